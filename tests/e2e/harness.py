@@ -338,6 +338,12 @@ class Server:
         kw.setdefault("socket_timeout", 10)
         return redis.Redis(**{"host": "127.0.0.1", "port": self.port, **kw})
 
+    def cpu_s(self):
+        """The processor time that it has used: beside others it says what a time on the clock doesn't."""
+        with open("/proc/%d/stat" % self.pid, encoding="ascii") as f:
+            fields = f.read().rsplit(")", 1)[1].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
     def info(self, section=""):
         """INFO as a dictionary of text."""
         with self.raw() as c:

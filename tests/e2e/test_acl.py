@@ -1,7 +1,6 @@
 """Users: who may log in, what each may do, and where that is written down."""
 
 import signal
-import time
 
 import pytest
 
@@ -267,9 +266,9 @@ def test_many_users(start, tmp_path):
     path.write_text("".join("user u%d on nopass ~%d:* +@read\n" % (i * 7919 % 20011, i) for i in range(20011)))
     s = start(["--aclfile", str(path)])
     with s.raw() as c:
-        began = time.monotonic()
+        before = s.cpu_s()
         assert c.cmd("ACL", "LOAD") == b"OK" and len(c.cmd("ACL", "USERS")) == 20012
-        assert time.monotonic() - began < 5, "it had been 20 seconds"
+        assert s.cpu_s() - before < 5, "it had been 20 seconds"
 
 
 @pytest.mark.parametrize("conf, text", [

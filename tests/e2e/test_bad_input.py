@@ -194,9 +194,9 @@ def test_no_descriptors_are_left(start):
         for w in waiting:
             w.send(b"PING\r\n")
         assert c.cmd("SET", "k", "v") == b"OK"
-        cpu = _cpu_s(s)
+        cpu = s.cpu_s()
         time.sleep(0.5)
-        assert _cpu_s(s) - cpu < 0.2, "it spins over a connection that it cannot take"
+        assert s.cpu_s() - cpu < 0.2, "it spins over a connection that it cannot take"
         assert isinstance(c.cmd("SAVE"), Error)
         assert isinstance(c.cmd("CONFIG", "REWRITE"), Error)
         resource.prlimit(s.pid, resource.RLIMIT_NOFILE, before)
@@ -209,12 +209,6 @@ def test_no_descriptors_are_left(start):
             w.close()
         with s.raw() as late:
             assert late.cmd("GET", "k") == b"v"
-
-
-def _cpu_s(s):
-    with open("/proc/%d/stat" % s.pid, encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 CONF = "port {port}\nbind 127.0.0.1\ndir {dir}\nsave ''\nhz 10\n# the end\n"

@@ -141,10 +141,11 @@ class TestRedisCli:
             pytest.skip("no redis-cli")
         p = subprocess.Popen(["stdbuf", "-oL", program, "-p", str(shared.port), "--stat", "-i",
                               "0.1"], stdout=subprocess.PIPE)
-        time.sleep(0.5)
-        p.kill()
-        out = p.communicate()[0]
-        assert out.count(b"\n") >= 3, out
+        try:
+            assert all(p.stdout.readline() for _ in range(3)), "it ended"
+        finally:
+            p.kill()
+            p.communicate()
 
     def test_monitor(self, shared):
         program = shutil.which("redis-cli")

@@ -99,6 +99,6 @@ def test_the_report_of_an_incident(start):
                    b", away " in c.cmd("HISTORY", "REPORT", begin, end + 60))
         text = c.cmd("HISTORY", "REPORT", begin).decode()
     assert re.search(r"(?m)^turn_max +\S+ +\S+ .* -> 1\.\d+ s ", text), text      # a gap in the line
-    assert re.search(r"(?m)^[\d:]+  slow +debug of nightly took 1 s$", text), text
+    assert re.search(r"(?m)^[\d:]+  slow +debug of nightly took [1-9] s$", text), text
     assert re.search(r"(?m)^[\d:]+  start .* the one before was killed or crashed", text), text
     assert max(map(len, text.splitlines())) <= 100

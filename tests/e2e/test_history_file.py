@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from harness import Closed, Error, wait_until
+from harness import Closed, Error, preload, wait_until
 
 pytestmark = pytest.mark.ouro_only
 MOVABLE = ["--enable-protected-configs", "yes"]     # dir may be set
@@ -135,14 +135,31 @@ def test_a_folder_that_is_gone_is_told_once(start, tmp_path):
 
 
 def test_a_folder_without_the_right_to_write(start, tmp_path):
-    if os.geteuid() == 0:
-        pytest.skip("root may write everywhere")
     server = start(MOVABLE)
     tmp_path.chmod(0o500)
-    server.config_set("dir", str(tmp_path))
+    server.config_set("dir", "/sys" if os.geteuid() == 0 else str(tmp_path))    # where root may not write either
     make_file(server)
     wait_until(lambda: complaints(server))
-    assert complaints(server)[0].endswith("Permission denied")
+    assert complaints(server)[0].endswith(("Permission denied", "Read-only file system"))
+    assert wait_until(lambda: newest(server))
+
+
+def test_a_clock_that_is_set_back_stops_nothing(start, tmp_path):
+    step = tmp_path / "step"
+    step.write_bytes(bytes(8))
+    server = start(env={**preload("clock_step", tmp_path), "CLOCK_STEP": str(step)})
+    make_file(server)
+    before = wait_until(lambda: newest(server))[0]
+    with open(step, "r+b") as f:
+        f.write(struct.pack("q", -3600 * 10**9))
+    at = wait_until(lambda: (r := newest(server)) and r[0] < before and r)[0]
+    assert wait_until(lambda: newest(server)[0] > at and newest(server)[0] < before - 3500)
+    server.stop()
+    server.start()
+    assert len(starts(server)) == 2
+    with server.raw() as c:         # the hour that came twice is there, with the seconds of both
+        c.cmd("HELLO", 3)
+        assert any(v is not None for v in c.cmd("HISTORY", "GET", "commands", "FROM", at - 5, "TO", at)[b"commands"])
 
 
 def test_two_servers_of_one_folder_and_port(start):

@@ -19,7 +19,8 @@ def test_what_happened_at_night(tmp_path):
         assert ask(port, "DEBUG", "HISTORY-FILE") == b"OK" and ask(port, "FLUSHALL") == b"OK"
         wait_until(lambda: any(ask(port, "HISTORY", "GET", "clients", "FROM", "-2s")[5]), 20)
         report, events, series, down = page("docs/history.md", "What happened at 3 a.m.?")
-        assert ", master, " in shell(report) and " 03:20:00" in shell(report)
+        said = shell(report)
+        assert ", master, " in said and " to 03:" in said      # 03:20:00, or now if it is just then
         assert "FLUSHALL by " in shell(events)
         assert "memory_used" in shell(series)
         assert shell(down).startswith("history-%d.ouro, " % port)

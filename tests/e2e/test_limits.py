@@ -150,13 +150,15 @@ def test_idle_clients_are_closed(start):
 
 
 def test_who_is_waited_with_is_not_idle(start):
-    """Longer than the timeout: blocked and then served, paused, watching, and in the middle of a long transfer."""
+    """Longer than the timeout: blocked and then served or told that the time is over, watching, and in the middle of a
+    long transfer."""
     s = start(["--timeout", "1"])
     s.redis().set("long", b"x" * (8 << 20))
     with s.raw() as waiting, s.raw() as timed, s.raw() as watching, s.raw() as sending, s.raw(rcvbuf=65536) as reading:
         assert watching.cmd("MONITOR") == b"OK"
         waiting.send(encode(["BLPOP", "q", 0]))
-        timed.send(encode(["BLPOP", "other", 2.5]))
+        timed_id = timed.cmd("CLIENT", "ID")
+        timed.send(encode(["BLPOP", "other", 0]))
         reading.send(encode(["GET", "long"]))
         request = encode(["SET", "k", b"y" * 35000, "EX", 100])
         for i in range(0, len(request), 1000):         # 36 pieces in 3 s
@@ -166,10 +168,10 @@ def test_who_is_waited_with_is_not_idle(start):
         assert sending.read() == b"OK"
         with s.raw() as c:
             assert c.cmd("RPUSH", "q", "job") == 1
-        assert waiting.read() == [b"q", b"job"] and timed.read() is None
+            assert waiting.read() == [b"q", b"job"] and waiting.cmd("PING") == b"PONG"
+            assert c.cmd("CLIENT", "UNBLOCK", timed_id, "TIMEOUT") == 1
+            assert timed.read() is None and timed.cmd("PING") == b"PONG"
         assert reading.socket.recv(1 << 16)
-        for c in (waiting, timed):
-            assert c.cmd("PING") == b"PONG"
         while b"\"RPUSH\"" not in watching.read():
             pass
     s.config_set("timeout", 0)
@@ -318,9 +320,9 @@ def test_very_many_blocked_clients_cost_nothing_while_they_wait(start):
         wait_until(lambda: int(s.info("clients")["blocked_clients"]) == count, 30, what="all are blocked")
         memory = int(s.info("memory")["used_memory"])
         assert memory / count < 4096, "bytes of a blocked client: %d" % (memory // count)
-        before = _cpu_s(s)
+        before = s.cpu_s()
         time.sleep(2)
-        assert _cpu_s(s) - before < 0.2, "CPU of two idle seconds"
+        assert s.cpu_s() - before < 0.2, "CPU of two idle seconds"
         with s.raw() as c:
             assert c.cmd("RPUSH", "all", "1", "2", "3") == 3
             assert c.cmd("RPUSH", "k7", "x") == 1
@@ -333,12 +335,6 @@ def test_very_many_blocked_clients_cost_nothing_while_they_wait(start):
             c.close()
         resource.setrlimit(resource.RLIMIT_NOFILE, (own, hard))
     wait_until(lambda: int(s.info("clients")["blocked_clients"]) == 0, 30, what="all are gone")
-
-
-def _cpu_s(s):
-    with open("/proc/%d/stat" % s.pid, encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def test_unix_socket(start):

@@ -101,7 +101,7 @@ def test_each_image_has_a_file_of_its_own(start, image):
     def talk(s, n):
         half = len(image) // 2
         handshake(s, b"+FULLRESYNC %040d 1\r\n$%d\r\n" % (n, len(image)) + image[:half])
-        wait_until(lambda: temporary(replica), 5)
+        wait_until(lambda: set(temporary(replica)) - names, 5)      # the one before may still be there
         names.update(temporary(replica))
         s.sendall(image[half:])
         s.recv(1000)

@@ -73,6 +73,18 @@ def where_to_write(sentinels):
     return Client([("127.0.0.1", s.port) for s in sentinels], socket_timeout=5).master_for("cache")
 
 
+def answered(ask):
+    """What `ask` gives. A Sentinel closes the clients of a server whose role it changes, perhaps after it has said so."""
+    import redis
+
+    def attempt():
+        try:
+            return [ask()]
+        except redis.RedisError:
+            return None
+    return wait_until(attempt, 60, 0.2, "an answer")[0]
+
+
 def test_a_dead_master_is_replaced_and_comes_back_as_a_replica(watched):
     master, replicas, sentinels = watched
     client = where_to_write(sentinels)
@@ -85,15 +97,15 @@ def test_a_dead_master_is_replaced_and_comes_back_as_a_replica(watched):
     new = wait_until(lambda: next((r for r in replicas if str(r.port) == sentinels[0].state()["port"]), None), 60, 0.2,
                      "another master")
     other = next(r for r in replicas if r is not new)
-    assert where_to_write(sentinels).get("before") == b"1"
-    where_to_write(sentinels).set("after", 2)
+    assert answered(lambda: where_to_write(sentinels).get("before")) == b"1"
+    assert answered(lambda: where_to_write(sentinels).set("after", 2))
     wait_until(lambda: other.info("replication")["master_port"] == str(new.port), 60, 0.2, "the other replica follows")
     linked(other, 60)
 
     master.start()
     wait_until(lambda: role(master) == "slave", 60, 0.2, "the old master is told to follow")
     linked(master, 60)
-    assert master.redis().get("after") == b"2"
+    assert answered(lambda: master.redis().get("after")) == b"2"
     for server, line in ((new, None), (other, new.port), (master, new.port)):     # CONFIG REWRITE was asked for, too
         with open(server.conf_path, encoding="utf-8") as f:
             followed = [words.split() for words in f if words.startswith(("replicaof", "slaveof"))]
@@ -123,4 +135,4 @@ def test_replicas_that_keep_their_data_against_a_restarted_master_can_replace_it
     master.send_signal(signal.SIGKILL)
     master.wait_exit()
     wait_until(lambda: any(str(r.port) == sentinels[0].state()["port"] for r in replicas), 60, 0.2, "another master")
-    assert where_to_write(sentinels).get("before") == b"1"
+    assert answered(lambda: where_to_write(sentinels).get("before")) == b"1"

@@ -215,12 +215,14 @@ class TestPlanAndRun:
         try:
             stops = 0
             for _ in range(4):
-                p = subprocess.Popen([TOOL, "run", str(plan), "--keys-per-second", "1000", "--batch", "20"],
+                p = subprocess.Popen([TOOL, "run", str(plan), "--keys-per-second", "1000", "--batch", "20", "--json"],
                                      stdout=subprocess.PIPE, text=True)
-                time.sleep(0.4)
+                for line in iter(p.stdout.readline, ""):
+                    if stops < 3 or json.loads(line)["slots_done"]:
+                        break
                 p.send_signal(signal.SIGINT if stops % 2 else signal.SIGTERM)
                 out, _ = p.communicate(timeout=60)
-                assert p.returncode in (0, -signal.SIGINT, -signal.SIGTERM)     # killed: it had not begun
+                assert p.returncode == 0
                 stops += "stopped" in out
             assert stops >= 1, "it was over before it could be stopped"
             assert 0 < int(tool("run", plan, "--dry-run").split()[0]) < total or stops < 4

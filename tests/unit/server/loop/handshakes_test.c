@@ -90,9 +90,11 @@ BOTH(handshakes, a_connection_may_end_during_its_step)
 
 /* ---- without a thread ---- */
 
-static void nothing(void *arg)
+static void park(void *parked)
 {
-    (void)arg;
+    atomic_store((atomic_int *)parked, 1);
+    for (;;)
+        (void)pause();
 }
 
 static uint64_t most_steps;
@@ -146,8 +148,11 @@ static int serve_in_child(struct world *w)
 
 static void run_without_thread(enum io_backend backend)
 {
+    static atomic_int parked;
     int status = -1;
-    cr_assert(thread_start("first", nothing, NULL)); /* from now on a child has none */
+    cr_assert(thread_start("first", park, &parked)); /* from now on a child has none */
+    /* A thread that starts or ends takes locks of ASan's allocator. A child forked then would inherit them locked. */
+    cr_assert(wait_for(&parked, 1));
     pid_t child = fork();
     if (child == 0) {
         struct world *w = calloc(1, sizeof(*w));
