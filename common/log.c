@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/thread.h"
 
 #define LINE_MAX_BYTES 1200 /* the prefix and LOG_TEXT_MAX bytes of text */
 #define LOG_TEXT_MAX 1024   /* longer texts are cut, as in Redis */
@@ -149,7 +150,9 @@ bool log_enabled(enum log_level level)
 static void write_syslog(enum log_level level, const char *text)
 {
     static const int priorities[] = { LOG_DEBUG, LOG_INFO, LOG_NOTICE, LOG_WARNING };
+    thread_hold_forks();
     syslog(priorities[level], "%s", text);
+    thread_allow_forks();
 }
 
 void log_write(enum log_level level, const char *format, ...)

@@ -13,8 +13,21 @@ static pthread_once_t once = PTHREAD_ONCE_INIT;
 static bool impossible; /* a child, or no way to learn that we became one */
 static struct helper *helpers;
 
+static pthread_mutex_t forks = PTHREAD_MUTEX_INITIALIZER;
+
+void thread_hold_forks(void)
+{
+    (void)pthread_mutex_lock(&forks);
+}
+
+void thread_allow_forks(void)
+{
+    (void)pthread_mutex_unlock(&forks);
+}
+
 static void forked(void)
 {
+    thread_allow_forks();
     impossible = true;
     for (struct helper *h = helpers; h; h = h->next)
         h->state = HELPER_IMPOSSIBLE;
@@ -22,7 +35,7 @@ static void forked(void)
 
 static void watch_forks(void)
 {
-    impossible = pthread_atfork(NULL, NULL, forked) != 0;
+    impossible = pthread_atfork(thread_hold_forks, thread_allow_forks, forked) != 0;
 }
 
 static void (*at_begin)(void);

@@ -12,6 +12,11 @@
 /* Runs `run(arg)` once. False: there is no thread to be had, or this is a forked child; nothing ran. */
 bool thread_start(const char *name, void (*run)(void *arg), void *arg);
 
+/* Between them no process is forked. For calls of libc with a lock of their own (localtime_r, syslog) on a thread: a
+ * child that was forked meanwhile would wait for that lock for ever, at its next line of the log. */
+void thread_hold_forks(void);
+void thread_allow_forks(void);
+
 /* What every thread runs first from now on: the system's business, which is not ours. */
 void thread_at_begin(void (*run)(void));
 

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "common/num.h"
+#include "common/thread.h"
 
 const char when_forms[] = "1766110200 (seconds since 1970), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10";
 
@@ -121,12 +122,15 @@ bool when_parse(struct bytes text, int64_t now_s, int64_t after_s, int64_t *ret_
     return true;
 }
 
+/* Reports are written by a thread. */
 static void format(char dst[static WHEN_MAX], int64_t at_s, const char *form)
 {
     time_t at = (time_t)at_s;
     struct tm tm;
+    thread_hold_forks();
     if (!localtime_r(&at, &tm) || !strftime(dst, WHEN_MAX, form, &tm))
         dst[0] = '\0';
+    thread_allow_forks();
 }
 
 void when_date(char dst[static WHEN_MAX], int64_t at_s)

@@ -1,8 +1,13 @@
 /* Times as people write them. */
 #include <criterion/criterion.h>
+#include <dlfcn.h>
+#include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 
+#include "common/thread.h"
 #include "server/watch/when.h"
 
 enum { DAY = 86400 };
@@ -115,4 +120,38 @@ Test(when, times_of_day_are_local)
     cr_expect_str_eq(text, "10:00:00");
     when_date(text, now);
     cr_expect_str_eq(text, "2026-03-29");
+}
+
+static atomic_bool slow, in_libc;
+
+struct tm *localtime_r(const time_t *at, struct tm *ret_tm) /* libc's, which has a lock */
+{
+    struct tm *(*libc)(const time_t *, struct tm *) = dlsym(RTLD_NEXT, "localtime_r");
+    atomic_store(&in_libc, true);
+    if (atomic_load(&slow))
+        usleep(20 * 1000);
+    struct tm *tm = libc(at, ret_tm);
+    atomic_store(&in_libc, false);
+    return tm;
+}
+
+static void write_time(void *arg)
+{
+    char text[WHEN_MAX];
+    (void)arg;
+    when_time(text, midnight);
+}
+
+Test(when, a_fork_waits_for_a_thread_that_writes_times)
+{
+    atomic_store(&slow, true);
+    cr_assert(thread_start("report", write_time, NULL));
+    while (!atomic_load(&in_libc))
+        usleep(100);
+    pid_t child = fork();
+    if (child == 0)
+        _exit(atomic_load(&in_libc));
+    int status;
+    cr_assert_eq(waitpid(child, &status, 0), child);
+    cr_expect_eq(status, 0, "the lock of libc is taken in the child, for ever");
 }
