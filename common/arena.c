@@ -39,12 +39,10 @@ void arena_done(struct arena *a)
     arena_init(a);
 }
 
-void arena_reset(struct arena *a)
+/* Chunks from `c` up to, not including, `end`. */
+static void give_back(struct arena *a, struct arena_chunk *c, const struct arena_chunk *end)
 {
-    struct arena_chunk *c = a->chunks;
-    a->chunks = NULL;
-    a->cur = a->end = NULL;
-    while (c) {
+    while (c != end) {
         struct arena_chunk *next = c->next;
         if (c->n == CHUNK_DATA && a->held <= ARENA_KEEP) {
             c->next = a->spare;
@@ -55,6 +53,31 @@ void arena_reset(struct arena *a)
         }
         c = next;
     }
+}
+
+void arena_reset(struct arena *a)
+{
+    give_back(a, a->chunks, NULL);
+    a->chunks = NULL;
+    a->cur = a->end = NULL;
+}
+
+struct arena_mark arena_mark(const struct arena *a)
+{
+    return (struct arena_mark){ a->cur, a->end, a->chunks, a->chunks ? a->chunks->next : NULL };
+}
+
+/* New chunks are before the one that was being filled then; large ones may be right behind it. */
+void arena_release(struct arena *a, struct arena_mark m)
+{
+    give_back(a, a->chunks, m.chunks);
+    if (m.chunks) {
+        give_back(a, m.chunks->next, m.below);
+        m.chunks->next = m.below;
+    }
+    a->chunks = m.chunks;
+    a->cur = m.cur;
+    a->end = m.end;
 }
 
 static struct arena_chunk *chunk_new(struct arena *a, size_t n)

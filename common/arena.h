@@ -23,6 +23,14 @@ struct arena {
 void arena_init(struct arena *);
 void arena_done(struct arena *);  /* frees all; the arena is empty and usable again */
 void arena_reset(struct arena *); /* ends the life of everything allocated from it */
+
+struct arena_mark {
+    char *cur, *end;
+    struct arena_chunk *chunks, *below;
+};
+/* Marks nest: releasing one ends the life of what was allocated since, and leaves the rest as it is. */
+struct arena_mark arena_mark(const struct arena *);
+void arena_release(struct arena *, struct arena_mark);
 void *arena_grow(struct arena *, size_t n); /* the slow way of arena_alloc */
 
 /* `n` bytes aligned to 8, content undefined, valid until reset. */

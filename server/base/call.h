@@ -38,7 +38,7 @@ struct call {
     struct db *db;
     struct keyspace *ks;
     msec_t now;            /* ms since 1970, frozen while the command (or transaction, script) runs */
-    struct arena *arena;   /* scratch of the turn */
+    struct arena *arena;   /* scratch: gone when the call ends */
     const struct types_limits *limits; /* thresholds of the encodings */
     const struct command_entry *cmd;
     struct client *client;

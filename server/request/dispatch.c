@@ -26,7 +26,8 @@ struct dispatch *dispatch_new(struct node *node)
     struct dispatch *d = mem_zalloc(sizeof(*d));
     d->node = node;
     arena_init(&d->arena);
-    d->call_arena = &d->arena;
+    arena_init(&d->scratch);
+    d->call_arena = &d->scratch;
     list_init(&d->paused);
     list_init(&d->guarded);
     d->guard = guard_new();
@@ -55,6 +56,7 @@ void dispatch_free(struct dispatch *d)
     aside_free(d->aside);
     guard_free(d->guard);
     arena_done(&d->arena);
+    arena_done(&d->scratch);
     mem_free(d);
 }
 
@@ -336,12 +338,18 @@ static void step(struct dispatch *d, struct request *r)
     run_request(d, r);
 }
 
+static void reset_arenas(struct dispatch *d)
+{
+    arena_reset(&d->arena);
+    arena_reset(&d->scratch);
+}
+
 void dispatch_run(struct dispatch *d)
 {
     if (d->running)
         return;
     if (d->n == 0) {
-        arena_reset(&d->arena); /* frames that were cut left their beginnings */
+        reset_arenas(d); /* frames that were cut left their beginnings */
         return;
     }
     d->running = true;
@@ -351,14 +359,17 @@ void dispatch_run(struct dispatch *d)
         if (n > 1)
             prefetch_group(d->queue, n, from);
         int to = from + PREFETCH_GROUP < n ? from + PREFETCH_GROUP : n;
-        for (int i = from < 0 ? 0 : from; i < to; i++)
+        for (int i = from < 0 ? 0 : from; i < to; i++) {
             step(d, &d->queue[i]);
+            if (__builtin_expect(d->scratch.held > ARENA_KEEP, 0))
+                arena_reset(&d->scratch); /* else a pipeline of SORT would need the memory of all at once */
+        }
     }
     d->n = 0;
     d->running = false;
     d->ticks = 0;
     *d->known = KS_KNOWN_NONE; /* the bytes of the requests go */
-    arena_reset(&d->arena);
+    reset_arenas(d);
 }
 
 void dispatch_config_changed(struct dispatch *d)

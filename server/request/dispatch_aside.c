@@ -137,7 +137,7 @@ static void advance(struct aside *a)
     d->ticks = 0;
     d->call_arena = &a->arena;
     (void)fiber_resume(a->fiber);
-    d->call_arena = &d->arena;
+    d->call_arena = &d->scratch;
     *d->known = KS_KNOWN_NONE;
     d->ticks = 0;
 }

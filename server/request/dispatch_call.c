@@ -332,7 +332,9 @@ void dispatch_call(struct dispatch *d, struct client *client, struct command_ent
     freeze_clock(d);
     d->ticks = 0;
     struct call c = dispatch_make_call(d, client, cmd, argc, argv, blobs, flags, bytes_of(NULL, 0));
+    struct arena_mark scratch = arena_mark(c.arena); /* a transaction may have many commands, a file more */
     dispatch_run_call(d, &c);
+    arena_release(c.arena, scratch);
 }
 
 void dispatch_call_again(struct client *client, struct command_entry *cmd, struct kept *k)
@@ -354,6 +356,7 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
         ks_set_touch(d->ks, false);
     struct call c = dispatch_make_call(d, inner, cmd, argc, argv, NULL,
                                        flags | CALL_SCRIPTED | CALL_DENY_BLOCKING, bytes_of(NULL, 0));
+    struct arena_mark scratch = arena_mark(c.arena);
     run_handler(d, &c);
     if (no_touch)
         ks_set_touch(d->ks, true);
@@ -361,6 +364,7 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
         c.client = caller;
         tracking_remember(d->tracking, &c);
     }
+    arena_release(c.arena, scratch);
     d->scripted_for = NULL;
     d->inner_errors = errors;
 }

@@ -40,7 +40,8 @@ STATIC_ASSERT(sizeof(struct request) == 64, "a line of the cache");
 
 struct dispatch {
     struct node *node;
-    struct arena arena;
+    struct arena arena;       /* of the requests that were gathered */
+    struct arena scratch;     /* of the calls: emptied between them when it gets large */
     struct arena *call_arena; /* of the call that runs */
     struct aside *aside;
     struct client *scripted_for; /* whose script runs */

@@ -81,3 +81,32 @@ def test_the_largest_buffers_are_remembered_for_some_seconds(server, field):
         wait_until(lambda: b" qbuf=1" not in c.cmd("CLIENT", "LIST"), what="the client has gone")
         wait_until(lambda: c.cmd("CLIENT", "LIST").count(b"\n") == 1, what="the client has gone")
         assert largest() > 900000
+
+
+def test_a_pipeline_needs_the_scratch_memory_of_one_command(server):
+    """SORT takes 5 MB for a moment. INFO is the last command of the same pipeline."""
+    calls = 20
+    with server.raw() as c:
+        c.cmd("RPUSH", "list", *range(20000))
+        before = memory(server)["used_memory"]
+        c.send(encode(["SORT", "list", "LIMIT", 0, 1]) * calls + encode(["INFO", "memory"]))
+        assert [c.read() for _ in range(calls)] == [[b"0"]] * calls
+        lines = dict(line.split(b":", 1) for line in c.read().split(b"\r\n") if b":" in line)
+        assert int(lines[b"used_memory"]) - before < 6 * MB
+
+
+def test_a_transaction_and_a_script_need_the_scratch_memory_of_one_command(server):
+    """INFO is their last command."""
+    script = "for i = 1, 20 do redis.call('SORT', 'list', 'LIMIT', 0, 1) end return redis.call('INFO', 'memory')"
+
+    def used(info):
+        return int(dict(line.split(b":", 1) for line in info.split(b"\r\n") if b":" in line)[b"used_memory"])
+    with server.raw() as c:
+        c.cmd("RPUSH", "list", *range(20000))
+        before = memory(server)["used_memory"]
+        c.cmd("MULTI")
+        for _ in range(20):
+            c.cmd("SORT", "list", "LIMIT", 0, 1)
+        c.cmd("INFO", "memory")
+        assert used(c.cmd("EXEC")[-1]) - before < 6 * MB
+        assert used(c.cmd("EVAL", script, 0)) - before < 6 * MB

@@ -46,6 +46,33 @@ Test(arena, a_reset_keeps_chunks_for_the_next_turn)
     arena_done(&a);
 }
 
+Test(arena, a_release_ends_what_came_after_the_mark_and_nothing_else)
+{
+    enum { N = 200 };
+    static unsigned char *p[N];
+    static size_t n[N];
+    size_t before = mem_used();
+    struct arena a = { 0 };
+    struct prng r;
+    prng_init(&r, 1);
+    for (int i = 0; i < N; i++) {
+        struct arena_mark m = arena_mark(&a);
+        for (uint64_t k = prng_below(&r, 50); k > 0; k--) {
+            size_t some = prng_below(&r, 3 * ARENA_CHUNK);
+            memset(arena_alloc(&a, some), 0xff, some);
+        }
+        arena_release(&a, m);
+        n[i] = prng_below(&r, ARENA_CHUNK) + 1;
+        p[i] = memset(arena_alloc(&a, n[i]), i, n[i]);
+    }
+    for (int i = 0; i < N; i++)
+        for (size_t k = 0; k < n[i]; k++)
+            cr_assert_eq(p[i][k], i);
+    cr_assert_lt(arena_held(&a), (size_t)N * 2 * ARENA_CHUNK, "no more than what lives, and some spare chunks");
+    arena_done(&a);
+    cr_assert_eq(mem_used(), before);
+}
+
 Test(arena, a_reset_gives_back_what_is_unusually_large)
 {
     size_t before = mem_used();
