@@ -254,19 +254,66 @@ size_t num_format_double(char *dst, double v)
     return at + layout(dst + at, digits, n, k);
 }
 
+#define DECIMALS 17
+#define SCALE    100000000000000000u /* 10^DECIMALS, less than 2^57 */
+
+/* v * SCALE as a whole number, rounded from the exact value to the nearest, and to even between two, as printf does.
+ * False: v is negative, no number, too large, or has more than 64 bits. */
+static bool scaled(long double v, unsigned __int128 *ret)
+{
+    if (!(v >= 0 && v < 0x1p63L))
+        return false;
+    int exponent;
+    long double whole = ldexpl(frexpl(v, &exponent), 64);
+    uint64_t mantissa = (uint64_t)whole;
+    if ((long double)mantissa != whole)
+        return false;
+    int shift = 64 - exponent; /* > 0, since v < 2^63 */
+    if (shift > 127) {
+        *ret = 0; /* v < 2^-63: nothing in 17 decimals */
+        return true;
+    }
+    unsigned __int128 product = (unsigned __int128)mantissa * SCALE, one = 1;
+    unsigned __int128 rest = product & ((one << shift) - 1), half = one << (shift - 1);
+    *ret = product >> shift;
+    *ret += rest > half || (rest == half && (*ret & 1));
+    return true;
+}
+
+/* v / SCALE with all decimals. */
+static size_t put_scaled(char *dst, unsigned __int128 v)
+{
+    uint64_t whole = (uint64_t)(v / SCALE), part = (uint64_t)(v - (unsigned __int128)whole * SCALE);
+    size_t n = num_format_u64(dst, whole);
+    dst[n++] = '.';
+    for (unsigned i = DECIMALS; i > 0; i--, part /= 10)
+        dst[n + i - 1] = (char)('0' + part % 10);
+    return n + DECIMALS;
+}
+
+static size_t print_17_decimals(char *text, long double v)
+{
+    unsigned __int128 whole;
+    bool negative = signbit(v);
+    if (!scaled(negative ? -v : v, &whole))
+        return (size_t)snprintf(text, NUM_LONG_DOUBLE_MAX, "%.17Lf", v);
+    *text = '-';
+    return negative + put_scaled(text + negative, whole);
+}
+
 size_t num_format_long_double(char *dst, long double v)
 {
     char text[NUM_LONG_DOUBLE_MAX];
-    int n = snprintf(text, sizeof text, "%.17Lf", v);
-    ASSERT(n > 0 && (size_t)n < sizeof text);
-    if (memchr(text, '.', (size_t)n)) {
+    size_t n = print_17_decimals(text, v);
+    ASSERT(n > 0 && n < sizeof text);
+    if (memchr(text, '.', n)) {
         while (text[n - 1] == '0')
             n--;
         n -= text[n - 1] == '.';
     }
     if (n == 2 && memcmp(text, "-0", 2) == 0)
         return put(dst, "0", 1);
-    return put(dst, text, n);
+    return put(dst, text, (int)n);
 }
 
 /* ---- reading ---- */

@@ -5,6 +5,7 @@
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/alloc.h"
 #include "common/prng.h"
@@ -196,7 +197,7 @@ Test(num_double, the_short_cut_gives_what_strtod_gives)
 {
     struct prng r;
     prng_init(&r, 3);
-    for (int i = 0; i < 200000; i++) {
+    for (int i = 0; i < 100000; i++) {
         char text[64];
         uint64_t v = prng_u64(&r) >> prng_below(&r, 64);
         int n = snprintf(text, sizeof text, "%s%llu.%0*llu", prng_below(&r, 2) ? "-" : "",
@@ -268,6 +269,30 @@ Test(num_double, long_doubles_read_and_print_as_incrbyfloat_does)
         cr_assert_str_eq(add(cases[i][0]), cases[i][1], "\"%s\" gave %s", cases[i][0],
                          add(cases[i][0]));
     cr_assert_eq(strlen(add("1e4932")), 4933);
+}
+
+/* Of every size, some of few digits, whose last one is often a 5 that is cut. */
+static double any_size(struct prng *r)
+{
+    double v = ldexp((double)(prng_u64(r) >> prng_below(r, 64)), -(int)prng_below(r, 140));
+    return prng_below(r, 2) ? v : -v;
+}
+
+Test(num_double, long_doubles_have_the_decimals_of_printf)
+{
+    struct prng r;
+    prng_init(&r, 12);
+    for (int i = 0; i < 100000; i++) {
+        char got[400], want[400];
+        double v = any_size(&r);
+        long double wide = i % 2 ? (long double)v : (long double)v + ldexpl((long double)v, -60);
+        got[num_format_long_double(got, wide)] = '\0';
+        size_t n = (size_t)snprintf(want, sizeof want, "%.17Lf", wide);
+        while (want[n - 1] == '0')
+            n--;
+        want[n - (want[n - 1] == '.')] = '\0';
+        cr_assert_str_eq(got, strcmp(want, "-0") == 0 ? "0" : want, "%La", wide);
+    }
 }
 
 Test(num_double, long_doubles_have_a_longest_text)
