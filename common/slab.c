@@ -138,7 +138,7 @@ size_t slab_release_empty(void)
 #define SMALL_CLASSES (SLAB_MAX / 8) /* then those of whole lines */
 #define CLASSES (SMALL_CLASSES + SLAB_LINES_MAX)
 #define QUARTERS 4
-#define SMALL_CHUNKS 2 /* a server with little data does not take more than it uses */
+#define SMALL_CHUNKS 4 /* a server with little data does not take more than it uses; classes used in passing fill two */
 #define READY_BELOW 24 /* slabs left: the next chunk is made ready */
 #define CHILL_EACH (SLAB_BYTES / 2) /* freed bytes that pay for giving a slab's pages back */
 #define WARM_MIN 32 /* slabs that stay warm even when their chunk could be unmapped: 2 MiB */

@@ -34,7 +34,7 @@ static inline size_t slab_good_size(size_t n) /* bytes really used for a request
 }
 
 /* The block is in a slab that is less than three quarters full and takes no new blocks: moved elsewhere, it helps to
- * empty it. Only for blocks of slab_alloc with up to SLAB_MAX bytes. */
+ * empty it. Only for blocks that lie in slabs. */
 bool slab_is_sparse(const void *p);
 
 struct slab_stats {

@@ -19,7 +19,7 @@ static void look(void *ctx, struct entry *e)
 {
     struct batch *b = ctx;
     size_t n = entry_size(e);
-    if (b->n < BATCH && n <= SLAB_MAX && slab_is_sparse(e))
+    if (b->n < BATCH && n <= ENTRY_SLAB_MAX && slab_is_sparse(e))
         b->entries[b->n++] = e; /* what does not fit has its turn in the next round */
     else
         b->stats->defrag_misses++;
@@ -28,11 +28,11 @@ static void look(void *ctx, struct entry *e)
 static void move(struct db *db, struct entry *e)
 {
     size_t n = entry_size(e);
-    struct entry *copy = slab_alloc(n);
+    struct entry *copy = entry_alloc(n);
     memcpy(copy, e, n);
     struct key_at at = db_locate(db, e);
     db_replace(db, &at, copy, expiry_raw(copy));
-    slab_free(e, n);
+    entry_give_back(e, n);
     db->ks->stats.defrag_hits++;
 }
 

@@ -22,7 +22,7 @@ struct entry_value entry_value_blob(struct blob *take)
 bool entry_string_is_short(size_t n, size_t key_n)
 {
     size_t rest = sizeof(struct entry) + EXPIRY_SHORT + key_size(key_n);
-    return n < BLOB_MIN && (rest + short_size(n) <= SLAB_MAX || rest + sizeof(void *) > SLAB_MAX);
+    return n < BLOB_MIN && (rest + short_size(n) <= ENTRY_SLAB_MAX || rest + sizeof(void *) > ENTRY_SLAB_MAX);
 }
 
 struct entry_value entry_value_string(struct bytes s, size_t key_n, enum value_encoding encoding)
@@ -60,15 +60,35 @@ static uint8_t *write_value(uint8_t *p, const struct entry_value *v)
 
 /* ---- entries ---- */
 
+static inline bool takes_lines(size_t n)
+{
+    return __builtin_expect(n > SLAB_MAX, 0) && n <= ENTRY_SLAB_MAX;
+}
+
+static inline size_t lines_of(size_t n)
+{
+    return (n + SLAB_LINE - 1) / SLAB_LINE;
+}
+
 static size_t class_of(size_t n)
 {
+    if (takes_lines(n))
+        return lines_of(n) * SLAB_LINE;
     return n <= SLAB_MAX ? slab_good_size(n) : mem_good_size(n);
 }
 
 /* Whole classes are asked for, since a value may grow in place within one. */
-static struct entry *entry_alloc(size_t n)
+struct entry *entry_alloc(size_t n)
 {
-    return slab_alloc(class_of(n));
+    return takes_lines(n) ? slab_alloc_lines(lines_of(n)) : slab_alloc(class_of(n));
+}
+
+void entry_give_back(struct entry *e, size_t n)
+{
+    if (takes_lines(n))
+        slab_free_lines(e, lines_of(n));
+    else
+        slab_free(e, n);
 }
 
 static uint8_t *write_expiry(struct entry *e, msec_t at)
@@ -115,7 +135,7 @@ struct entry *entry_new(struct bytes key, msec_t expire, const struct entry_valu
 
 void entry_free(struct entry *e)
 {
-    slab_free(e, entry_size(e));
+    entry_give_back(e, entry_size(e));
 }
 
 bool entry_fits(const struct entry *e, msec_t expire, const struct entry_value *v)
@@ -160,7 +180,7 @@ struct entry *entry_with_expire(struct entry *e, msec_t expire)
     struct entry *moved = entry_alloc(n - old + new);
     moved->head = e->head;
     memcpy(write_expiry(moved, expire), e->rest + old, rest);
-    slab_free(e, n);
+    entry_give_back(e, n);
     return moved;
 }
 
@@ -172,7 +192,7 @@ struct entry *entry_with_key(struct entry *e, struct bytes key)
     moved->head = e->head;
     memcpy(moved->rest, e->rest, expiry);
     memcpy(write_key(moved->rest + expiry, key), value, n - (size_t)(value - (uint8_t *)e));
-    slab_free(e, n);
+    entry_give_back(e, n);
     return moved;
 }
 

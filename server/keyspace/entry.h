@@ -239,6 +239,14 @@ static inline size_t entry_size(const struct entry *e)
     return (size_t)(value - (const uint8_t *)e) + value_size(form, n);
 }
 
+/* ---- memory (entry.c) ---- */
+
+/* Entries lie in slabs: in size classes of 8 bytes up to SLAB_MAX, then in whole cache lines, so that strings below
+ * BLOB_MIN bytes need no allocation of their own. Those with longer keys come from mem_alloc. */
+#define ENTRY_SLAB_MAX (18 * SLAB_LINE)
+struct entry *entry_alloc(size_t n);
+void entry_give_back(struct entry *, size_t n); /* n: its size */
+
 /* ---- making and changing (entry.c) ---- */
 
 /* A value on its way into an entry. */

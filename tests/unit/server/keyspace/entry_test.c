@@ -16,7 +16,7 @@ static size_t size_of(size_t key_n, msec_t expire, struct entry_value v)
 
 static struct entry_value text(size_t n)
 {
-    static char bytes[1000];
+    static char bytes[BLOB_MIN];
     return entry_value_string(bytes_of(bytes, n), 16, ENC_RAW);
 }
 
@@ -34,6 +34,7 @@ Test(entry, has_a_size_that_is_planned)
     cr_expect_eq(size_of(16, NO_EXPIRE, entry_value_i64(1LL << 40)), 29);
     cr_expect_eq(size_of(300, NO_EXPIRE, text(0)), 310);
     cr_expect_eq(size_of(16, NO_EXPIRE, text(300)), 324);
+    cr_expect_eq(size_of(16, NO_EXPIRE, text(1000)), 1024);
 }
 
 /* ---- every kind of entry into every other ---- */
@@ -163,16 +164,17 @@ Test(entry, text_that_is_a_number_is_read_as_one)
 
 Test(entry, stays_in_the_slabs_when_an_expiry_comes)
 {
-    for (size_t key_n = 0; key_n < 480; key_n += 7) {
+    for (size_t key_n = 0; key_n <= 1000; key_n += 8) {
         for (size_t n = 0; n < BLOB_MIN; n += 13) {
             if (!entry_string_is_short(n, key_n))
                 continue;
-            size_t size = size_of(key_n, 1700000000000, text(n < 400 ? n : 400));
-            cr_assert_leq(size, SLAB_MAX);
+            size_t size = size_of(key_n, 1700000000000, text(n));
+            cr_assert_leq(size, ENTRY_SLAB_MAX);
         }
     }
     cr_expect(!entry_string_is_short(BLOB_MIN, 5));
     cr_expect(entry_string_is_short(BLOB_MIN - 1, 5000),
               "next to a key that needs its own block anyway");
-    cr_expect(!entry_string_is_short(600, 16));
+    cr_expect(entry_string_is_short(BLOB_MIN - 1, 100));
+    cr_expect(!entry_string_is_short(600, 600));
 }
