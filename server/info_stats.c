@@ -57,10 +57,7 @@ static void info_keyspace_stats(struct node *n, struct buf *b)
     info_u64(b, "keyspace_misses", k->misses);
     info_u64(b, "expired_subkeys", k->expired_fields); /* Redis 7.4's name, then that of Valkey 9 */
     info_u64(b, "expired_fields", k->expired_fields);
-    uint64_t timed = 0;
-    for (int i = 0; i < ks_databases(node_keyspace(n)); i++)
-        timed += db_timed_hashes(ks_db(node_keyspace(n), i));
-    info_u64(b, "keys_with_volatile_items", timed);
+    info_u64(b, "keys_with_volatile_items", ks_timed_hashes(node_keyspace(n)));
 }
 
 static uint64_t all_commands_us(void)

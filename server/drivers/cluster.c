@@ -148,7 +148,7 @@ static struct cluster_repl repl_state(struct cluster_driver *d)
     d->repl.offset = repl_data_offset(machine);
     int64_t quiet = d->repl.offset - repl_last_change(machine);
     d->repl.quiet = quiet > 0 && quiet < UINT32_MAX ? quiet : 0;
-    bool has_data = !replication_is_replica(rep) || !ks_is_empty(node_keyspace(d->node));
+    bool has_data = !replication_is_replica(rep) || ks_keys(node_keyspace(d->node)) > 0;
     d->repl.lineage = has_data ? cluster_lineage(repl_lineage(machine)) : 0;
     d->repl.past = d->past;
     d->repl.past_n = 0;

@@ -93,11 +93,9 @@ static struct repl_env environment(const struct replication *r)
         .paused = dispatch_paused(node_dispatch(r->node)) != PAUSE_NONE,
         .node_id = bytes_of(cluster ? cluster_myid(cluster_driver_machine(cluster)) : NULL, cluster ? CLUSTER_NAME : 0),
         .keeps_data = cluster && cluster_refuses_resync(cluster_driver_machine(cluster)),
+        .keys = ks_keys(ks),
+        .field_times = ks_timed_hashes(ks) > 0,
     };
-    for (int i = 0; i < ks_databases(ks); i++) {
-        env.keys += db_size(ks_db(ks, i));
-        env.field_times |= db_timed_hashes(ks_db(ks, i)) > 0;
-    }
     return env;
 }
 

@@ -9,24 +9,26 @@ uint64_t db_size(const struct db *db)
     return db_count(db);
 }
 
-bool ks_is_empty(const struct keyspace *ks)
-{
-    for (int i = 0; i < ks->databases; i++)
-        if (db_count(&ks->dbs[i]))
-            return false;
-    return true;
-}
-
 uint64_t db_volatile(const struct db *db)
 {
-    return db->volatile_n;
+    return db->sums.volatile_n;
+}
+
+uint64_t ks_keys(const struct keyspace *ks)
+{
+    return ks->keys;
+}
+
+uint64_t ks_volatile(const struct keyspace *ks)
+{
+    return ks->sums.volatile_n;
 }
 
 msec_t db_avg_ttl(const struct db *db)
 {
-    if (!db->volatile_n)
+    if (!db->sums.volatile_n)
         return 0;
-    __int128 ttl = db->expire_sum / (__int128)db->volatile_n - db->ks->now;
+    __int128 ttl = db->expire_sum / (__int128)db->sums.volatile_n - db->ks->now;
     return ttl > 0 ? (msec_t)ttl : 0;
 }
 
@@ -47,7 +49,7 @@ size_t db_slot_bytes(const struct db *db)
 
 void db_reserve(struct db *db, uint64_t keys)
 {
-    db->removals++; /* if not so many come, the room goes again */
+    db_note_room(db); /* if not so many come, it goes again */
     if (!db->slots) /* small tables grow in small steps */
         table_reserve(&db->table, keys);
 }
@@ -59,11 +61,15 @@ static void free_entry_now(void *ctx, void *item)
 
 static void flush(struct db *db, enum ks_del how, struct bytes told)
 {
+    struct keyspace *ks = db->ks;
     ks_touched(db, told);
+    ks->keys -= db_count(db);
+    ks->sums.volatile_n -= db->sums.volatile_n;
+    ks->sums.timed_n -= db->sums.timed_n;
     if (how == KS_DEL_SYNC) {
         uint64_t pos = 0;
-        while (!(db->slots ? slots_clear_some(db->slots, &pos, free_entry_now, db->ks)
-                           : table_clear_some(&db->table, &pos, free_entry_now, db->ks)))
+        while (!(db->slots ? slots_clear_some(db->slots, &pos, free_entry_now, ks)
+                           : table_clear_some(&db->table, &pos, free_entry_now, ks)))
             ;
     }
     lazyfree_db(db);
@@ -86,6 +92,15 @@ void ks_flushed(struct keyspace *ks, int db, uint64_t keys)
         ks->hooks.flushed(ks->hooks.ctx, db, keys);
 }
 
+/* The database has got other tables: whatever they need is found out. */
+static void look_anew(struct db *db)
+{
+    db_note_filled(db);
+    db_note_room(db);
+    db_note_due(db, DUE_KEYS, DUE_UNKNOWN);
+    db_note_due(db, DUE_OWN, DUE_UNKNOWN);
+}
+
 void ks_swap(struct keyspace *ks, int a, int b)
 {
     struct db *x = ks_db(ks, a), *y = ks_db(ks, b);
@@ -97,21 +112,17 @@ void ks_swap(struct keyspace *ks, int a, int b)
     ks_touched(y, KS_SWAPPING);
     struct db tmp = *x;
     table_swap(&x->table, &y->table);
-    x->removals++; /* whatever the tables need is looked for */
-    y->removals++;
     table_swap(&x->own, &y->own);
     x->slots = y->slots;
     y->slots = tmp.slots;
     if (ks->dbs[0].slots)
         slots_own_heads(ks->dbs[0].slots);
-    x->volatile_n = y->volatile_n;
-    x->timed_n = y->timed_n;
+    x->sums = y->sums;
+    y->sums = tmp.sums;
     x->expire_sum = y->expire_sum;
-    y->volatile_n = tmp.volatile_n;
-    y->timed_n = tmp.timed_n;
     y->expire_sum = tmp.expire_sum;
-    db_note_expiring(x);
-    db_note_expiring(y);
+    look_anew(x);
+    look_anew(y);
     ks->pool_n = 0; /* candidates remember their database's number */
     ks_touched(x, KS_SWAPPED);
     ks_touched(y, KS_SWAPPED);
@@ -128,22 +139,21 @@ void ks_replace_all(struct keyspace *ks, struct keyspace *from)
         ks_touched(x, whole_db);
         lazyfree_db(x);
         table_swap(&x->table, &y->table);
-        x->removals++;
+        look_anew(x);
         struct slots *old = x->slots;
         x->slots = y->slots;
         y->slots = old;
         if (old && i == 0)
             slots_copy_stats(x->slots, old);
-        x->volatile_n = y->volatile_n;
-        x->timed_n = y->timed_n;
+        x->sums = y->sums;
+        y->sums = (struct db_sums){ 0 };
         x->expire_sum = y->expire_sum;
-        y->volatile_n = 0;
-        y->timed_n = 0;
         y->expire_sum = 0;
         ks_touched(x, KS_SWAPPED); /* keys that were not there are now */
     }
-    if (from->expiring_dbs > ks->expiring_dbs)
-        ks->expiring_dbs = from->expiring_dbs;
+    ks->keys = from->keys;
+    ks->sums = from->sums;
+    ks->is_measured = false;
     ks->pool_n = 0;
 }
 
@@ -228,6 +238,7 @@ void slot_weigh(const struct db *db, struct table *t, const struct entry *e, int
     s->bytes += (uint64_t)sign * entry_own_bytes(e);
     if (head_type(e) == TYPE_STRING)
         return;
+    db->ks->is_measured = false;
     s->collections += (uint32_t)sign;
     db->slots->collections += (uint64_t)(int64_t)sign;
 }
@@ -305,6 +316,7 @@ uint64_t db_drop_slot(struct db *db, unsigned slot)
         cursor = table_scan(&s->table, cursor, announce_gone, db);
     } while (cursor);
     heap_remove(&db->slots->due, &s->due);
+    db->ks->keys -= n;
     slots_counted(db->slots, s, -(int64_t)n);
     db->slots->collections -= s->collections;
     s->bytes = s->collections = 0;
@@ -342,53 +354,64 @@ static bool measure_slots(struct db *db, usec_t (*clock_us)(void), usec_t end)
     return db->measure_pos == 0;
 }
 
+/* A round through all databases begins when something has changed since the last one began. */
 static void measure_all(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
+    if (ks->measure_db == 0 && ks->dbs[0].measure_pos == 0) {
+        if (ks->is_measured && ks->measured == ks->stats.dirty)
+            return;
+        ks->is_measured = true;
+        ks->measured = ks->stats.dirty;
+    }
     usec_t end = clock_us() + budget_us;
-    for (int i = 0; i < ks->databases && measure_slots(&ks->dbs[ks->measure_db], clock_us, end); i++)
+    do {
+        if (!measure_slots(&ks->dbs[ks->measure_db], clock_us, end))
+            return;
         ks->measure_db = (ks->measure_db + 1) % ks->databases;
+    } while (ks->measure_db && clock_us() < end);
 }
 
-/* Shrinks the table after removals; without them there is nothing to find, and the walk would cost every tick's budget,
- * which requests that come meanwhile feel. False: time is up. */
+/* Shrinks the tables of a database. False: the round through them goes on the next time. */
 static bool tidy_db(struct db *db, usec_t (*clock_us)(void), usec_t end)
 {
-    enum { SEGMENTS = 8, ROUNDS = 32 }; /* a round halves at most what a segment, or the directory, has too much */
-    if (db->tidied != db->removals)
-        db->tidy_rounds = ROUNDS;
-    db->tidied = db->removals;
-    if (db->tidy_rounds == 0)
-        return true;
+    enum { SEGMENTS = 8, SLOTS = 128 };
+    if (db->slots) { /* many small tables: a round takes 128 calls, and memory does not wait for its end */
+        slots_tidy(db->slots, &db->tidy_pos, SLOTS);
+        return db->tidy_pos == 0;
+    }
     do {
         if (clock_us() >= end)
             return false;
         table_tidy(&db->table, &db->tidy_pos, SEGMENTS);
     } while (db->tidy_pos);
-    db->tidy_rounds--;
     return true;
+}
+
+/* One round through each database that had removals; without them there is nothing to find, and the walk would cost
+ * every tick's budget, which requests that come meanwhile feel. */
+static void tidy_all(struct keyspace *ks, usec_t (*clock_us)(void), usec_t end)
+{
+    struct list later;
+    list_init(&later);
+    while (!list_empty(&ks->untidy)) {
+        struct db *db = LIST_ITEM(list_first(&ks->untidy), struct db, untidy);
+        if (!tidy_db(db, clock_us, end))
+            break;
+        list_remove(&db->untidy);
+        if (--db->tidy_rounds)
+            list_push_back(&later, &db->untidy);
+    }
+    list_splice(&ks->untidy, &later);
 }
 
 void ks_housekeep(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
-    enum { SLOTS = 128 };
     if (ks->shared)
         return;
     if (ks_by_slot(ks))
         measure_all(ks, clock_us, budget_us / 2);
     usec_t end = clock_us() + budget_us;
-    for (int i = 0; i < ks->databases; i++) {
-        struct db *db = &ks->dbs[ks->tidy_db];
-        if (db->slots) { /* many small tables: a round takes 128 calls, and memory does not wait for its end */
-            slots_tidy(db->slots, &db->tidy_pos, SLOTS);
-            if (db->tidy_pos)
-                break;
-            ks->tidy_db = (ks->tidy_db + 1) % ks->databases;
-            continue;
-        }
-        if (!tidy_db(db, clock_us, end))
-            return; /* goes on from here the next time */
-        ks->tidy_db = (ks->tidy_db + 1) % ks->databases;
-    }
+    tidy_all(ks, clock_us, end);
     while (clock_us() < end && slab_release_some(1)) /* one at a time: the kernel may take long */
         ;
 }

@@ -36,16 +36,23 @@ static void move(struct db *db, struct entry *e)
     db->ks->stats.defrag_hits++;
 }
 
+/* Moves what is near the cursor; the next one. */
+static uint64_t scan(struct db *db, uint64_t cursor)
+{
+    struct batch b = { .stats = &db->ks->stats };
+    cursor = db_scan(db, cursor, look, &b);
+    for (unsigned i = 0; i < b.n; i++)
+        move(db, b.entries[i]);
+    return cursor;
+}
+
 bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
     enum { STEPS = 16 }; /* between two looks at the clock */
     usec_t end = clock_us() + budget_us;
     for (unsigned i = 1; i % STEPS || clock_us() < end; i++) {
         struct db *db = &ks->dbs[ks->defrag_db];
-        struct batch b = { .stats = &ks->stats };
-        ks->defrag_cursor = db_scan(db, ks->defrag_cursor, look, &b);
-        for (unsigned j = 0; j < b.n; j++)
-            move(db, b.entries[j]);
+        ks->defrag_cursor = db_count(db) ? scan(db, ks->defrag_cursor) : 0;
         if (ks->defrag_cursor)
             continue;
         ks->defrag_db = (ks->defrag_db + 1) % ks->databases;

@@ -29,6 +29,21 @@ static bool policy_is_allkeys(int policy)
            policy == POLICY_ALLKEYS_RANDOM;
 }
 
+/* The position to sample at: drawn two samples ago. Its bucket was fetched then and its items one sample later, so that
+ * they came from memory while commands ran. */
+static uint64_t next_position(struct db *db, unsigned max)
+{
+    uint64_t now = db->sample_at[0], next = db->sample_at[1], later = prng_u64(&db->ks->prng);
+    void *items[SAMPLES_MAX];
+    unsigned n = table_sample(&db->table, next, TABLE_SAMPLE_ALL, max, items, max);
+    for (unsigned i = 0; i < n; i++)
+        table_fetch(items[i]);
+    table_prefetch_bucket(table_place(&db->table, later), later);
+    db->sample_at[0] = next;
+    db->sample_at[1] = later;
+    return now;
+}
+
 static unsigned sample_any(struct db *db, bool allkeys, void **items, unsigned max)
 {
     struct prng *r = &db->ks->prng;
@@ -39,7 +54,7 @@ static unsigned sample_any(struct db *db, bool allkeys, void **items, unsigned m
         return n ? n : slots_sample_due(db->slots, r, items, max);
     }
     if (allkeys)
-        return table_sample(&db->table, prng_u64(r), TABLE_SAMPLE_ALL, max, items, max);
+        return table_sample(&db->table, next_position(db, max), TABLE_SAMPLE_ALL, max, items, max);
     unsigned n =
         table_sample(&db->table, prng_u64(r), TABLE_SAMPLE_VOLATILE, VOLATILE_BUCKETS, items, max);
     return n ? n : table_sample_due(&db->table, prng_u64(r), items, max);
@@ -58,7 +73,7 @@ static void find_expiring(void *ctx, struct entry *e)
 static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
 {
     unsigned all = sample_any(db, allkeys, items, max), n = 0;
-    if (allkeys || !db->timed_n)
+    if (allkeys || !db->sums.timed_n)
         return all;
     for (unsigned i = 0; i < all; i++) {
         if (expiry_get(items[i]) != NO_EXPIRE)
@@ -102,13 +117,21 @@ static void pool_add(struct keyspace *ks, const struct evict_candidate *c)
     ks->pool_n++;
 }
 
+/* One of the databases with keys; it leaves them if it has none any more. */
+static bool has_candidates(struct db *db, bool allkeys)
+{
+    if (!db_count(db))
+        list_remove(&db->filled);
+    return allkeys ? db_count(db) > 0 : db->sums.volatile_n > 0;
+}
+
 static void pool_fill(struct keyspace *ks, bool allkeys)
 {
     int samples = ks->config->maxmemory_samples;
     unsigned max = samples < 1 ? 1 : samples > SAMPLES_MAX ? SAMPLES_MAX : (unsigned)samples;
-    for (int i = 0; i < ks->databases; i++) {
-        struct db *db = &ks->dbs[i];
-        if (!(allkeys ? db_count(db) : db->volatile_n))
+    LIST_EACH_SAFE(&ks->filled, node) {
+        struct db *db = LIST_ITEM(node, struct db, filled);
+        if (!has_candidates(db, allkeys))
             continue;
         void *items[SAMPLES_MAX];
         unsigned n = sample(db, allkeys, items, max);
@@ -116,7 +139,7 @@ static void pool_fill(struct keyspace *ks, bool allkeys)
             table_fetch(items[j]);
         for (unsigned j = 0; j < n; j++) {
             struct entry *e = items[j];
-            struct evict_candidate c = { evict_score(ks, e), entry_hash(db, e), e, i };
+            struct evict_candidate c = { evict_score(ks, e), entry_hash(db, e), e, db->id };
             pool_add(ks, &c);
         }
     }
@@ -161,10 +184,9 @@ static void set_victim(struct victim *v, struct db *db, struct entry *e)
 /* A random key of the next database that has one. */
 static bool choose_random(struct keyspace *ks, bool allkeys, struct victim *ret_victim)
 {
-    for (int i = 0; i < ks->databases; i++) {
-        struct db *db = &ks->dbs[ks->evict_next_db++ % ks->databases];
-        ks->evict_next_db %= ks->databases;
-        if (!(allkeys ? db_count(db) : db->volatile_n))
+    LIST_EACH_SAFE(&ks->filled, node) {
+        struct db *db = LIST_ITEM(node, struct db, filled);
+        if (!has_candidates(db, allkeys))
             continue;
         void *items[SAMPLES_MAX];
         unsigned n = sample(db, allkeys, items, 8);
@@ -173,6 +195,8 @@ static bool choose_random(struct keyspace *ks, bool allkeys, struct victim *ret_
         if (n == 0)
             continue;
         set_victim(ret_victim, db, items[prng_below(&ks->prng, n)]);
+        list_remove(node); /* the others have their turn first */
+        list_push_back(&ks->filled, node);
         return true;
     }
     return false;
@@ -183,7 +207,7 @@ static struct entry *soonest_sampled(struct db *db)
 {
     void *items[SAMPLES_MAX];
     struct entry *soonest = NULL;
-    unsigned n = db->volatile_n ? sample(db, false, items, SAMPLES_MAX) : 0;
+    unsigned n = db->sums.volatile_n ? sample(db, false, items, SAMPLES_MAX) : 0;
     for (unsigned i = 0; i < n; i++) {
         if (!soonest || expiry_get(items[i]) < expiry_get(soonest))
             soonest = items[i];
@@ -195,8 +219,10 @@ static bool choose_soonest(struct keyspace *ks, struct victim *ret_victim)
 {
     struct db *db = NULL;
     struct entry *soonest = NULL;
-    for (int i = 0; i < ks->databases; i++) {
-        struct db *x = &ks->dbs[i];
+    LIST_EACH_SAFE(&ks->filled, node) {
+        struct db *x = LIST_ITEM(node, struct db, filled);
+        if (!has_candidates(x, false))
+            continue;
         struct entry *e =
             x->slots ? slots_earliest(x->slots, &entry_kind) : table_earliest(&x->table, &entry_kind);
         if (e && expiry_has_fields(expiry_raw(e)))

@@ -2,11 +2,13 @@
  *
  * The table knows for each bucket when its first key is due, and has the segments in a heap by that
  * time, so the cycle touches due buckets only and can say exactly when it wants to run again.
- * Nothing is sampled. */
+ * Nothing is sampled. The databases are in a heap, too: those that have nothing to expire cost nothing. */
 #include "server/keyspace/inner.h"
 
-static msec_t db_next_due(const struct db *db)
+static msec_t db_next_due(const struct db *db, enum due_kind kind)
 {
+    if (kind == DUE_OWN)
+        return own_next_due(db);
     return db->slots ? heap_top_key(&db->slots->due) : table_next_due(&db->table);
 }
 
@@ -20,19 +22,17 @@ static int64_t due_or_unknown(const void *item)
 
 static const struct table_kind taking_kind = { entry_table_key, hash_bytes, due_or_unknown };
 
-/* A batch of one database, keys and fields of hashes; false when nothing was due. It is small enough that the clock is
- * read every tenth of a millisecond. Hashes beyond BATCH_FIELDS are put back, so few more are taken than fill it. */
-static bool expire_some(struct db *db)
+/* A batch of one database, keys and fields of hashes. It is small enough that the clock is read every tenth of a
+ * millisecond. Hashes beyond BATCH_FIELDS are put back, so few more are taken than fill it. */
+static void expire_some(struct db *db)
 {
     enum { BATCH = 256, BATCH_HASHES = 16, BATCH_FIELDS = 128 };
-    unsigned fields = 0, max = db->timed_n ? BATCH_HASHES : BATCH;
+    unsigned fields = 0, max = db->sums.timed_n ? BATCH_HASHES : BATCH;
     void *due[BATCH];
     const struct keyspace *ks = db->ks;
-    if (db_next_due(db) >= ks->now)
-        return false;
     unsigned n = db->slots ? slots_take_due(db->slots, &taking_kind, ks->now, due, max)
                            : table_take_due(&db->table, &taking_kind, ks->now, due, max);
-    for (unsigned i = 0; i < n && db->timed_n; i++)
+    for (unsigned i = 0; i < n && db->sums.timed_n; i++)
         fields_fetch(due[i]);
     for (unsigned i = 0; i < n; i++) {
         struct entry *entry = due[i];
@@ -42,55 +42,56 @@ static bool expire_some(struct db *db)
         else
             fields += fields_expire(db, &entry, &at, fields < BATCH_FIELDS ? BATCH_FIELDS - fields : 0);
     }
-    return true;
+}
+
+/* The database in which something is due first; NULL: nothing expires. Times in the heap may be too early: the one at
+ * its top is made exact. */
+static struct db *first_due(struct keyspace *ks, enum due_kind kind, msec_t *ret_at)
+{
+    struct heap *heap = &ks->due[kind];
+    while (heap_top(heap)) {
+        struct db *db = HEAP_ITEM(heap_top(heap) - kind, struct db, due);
+        *ret_at = db_next_due(db, kind);
+        if (*ret_at == TABLE_NOT_DUE)
+            heap_remove(heap, &db->due[kind]);
+        else if (*ret_at <= heap_top_key(heap))
+            return db;
+        else
+            heap_set(heap, &db->due[kind], *ret_at);
+    }
+    return NULL;
 }
 
 /* A key whose time is t may be removed at t + 1. */
-msec_t ks_first_due(const struct keyspace *ks)
+static msec_t next_removal(struct keyspace *ks, enum due_kind kind)
 {
-    msec_t next = TABLE_NOT_DUE;
-    for (int i = 0; i < ks->expiring_dbs; i++) {
-        msec_t t = db_next_due(&ks->dbs[i]);
-        next = t < next ? t : next;
-    }
-    if (WITH_CHECKS)
-        for (int i = ks->expiring_dbs; i < ks->databases; i++)
-            ASSERT(db_next_due(&ks->dbs[i]) == TABLE_NOT_DUE);
-    return next == TABLE_NOT_DUE ? INT64_MAX : next + 1;
+    msec_t at;
+    return first_due(ks, kind, &at) ? at + 1 : INT64_MAX;
+}
+
+msec_t ks_first_due(struct keyspace *ks)
+{
+    return next_removal(ks, DUE_KEYS);
 }
 
 /* A replica leaves expiry to its master, but for the keys of its own clients. */
-static msec_t expire_own(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
-{
-    usec_t end = clock_us() + budget_us;
-    msec_t next = TABLE_NOT_DUE;
-    for (int i = 0; i < ks->databases; i++) {
-        struct db *db = &ks->dbs[i];
-        while (own_expire_some(db) && clock_us() < end)
-            ;
-        msec_t t = own_next_due(db);
-        next = t < next ? t : next;
-    }
-    return next == TABLE_NOT_DUE ? INT64_MAX : next < ks->now ? ks->now : next + 1;
-}
-
 msec_t ks_expire_cycle(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
+    enum due_kind kind = ks->expire_passive ? DUE_OWN : DUE_KEYS;
     if (!ks->active_expire)
         return INT64_MAX;
-    if (ks->expire_passive)
-        return expire_own(ks, clock_us, budget_us);
-    msec_t next = ks_first_due(ks);
+    msec_t next = next_removal(ks, kind);
     if (next > ks->now)
         return next;
 
     usec_t start = clock_us(), spent = 0;
-    for (int i = 0; i < ks->databases && spent < budget_us; i++) {
-        while (spent < budget_us && expire_some(&ks->dbs[i]))
-            spent = clock_us() - start;
+    struct db *db;
+    while (spent < budget_us && (db = first_due(ks, kind, &next)) && next < ks->now) {
+        (kind == DUE_OWN ? own_expire_some : expire_some)(db);
+        spent = clock_us() - start;
     }
-    ks->stats.expire_cycle_cpu_us += (uint64_t)(clock_us() - start);
-    next = ks_first_due(ks);
+    ks->stats.expire_cycle_cpu_us += (uint64_t)spent;
+    next = next_removal(ks, kind);
     if (next <= ks->now)
         ks->stats.expired_time_cap_reached++;
     return next > ks->now ? next : ks->now;

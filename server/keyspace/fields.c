@@ -66,6 +66,7 @@ static void note_due(struct db *db, const struct key_at *place, struct entry *e,
 {
     msec_t key_at = expiry_get(e);
     table_replace(place->table, &place->in, e, key_at != NO_EXPIRE && key_at < at ? key_at : at);
+    db_note_due(db, DUE_KEYS, at);
     if (db->slots)
         slots_note_due(db->slots, slot_of_table(place->table));
 }
@@ -101,10 +102,10 @@ void ks_fields_written(struct db *db, struct bytes key)
     ks->written.db = db;
 }
 
-uint64_t db_timed_hashes(struct db *db)
+uint64_t ks_timed_hashes(struct keyspace *ks)
 {
-    fields_settle(db->ks);
-    return db->timed_n;
+    fields_settle(ks);
+    return ks->sums.timed_n;
 }
 
 unsigned fields_expire(struct db *db, struct entry **entry, const struct key_at *at, unsigned max)

@@ -1,6 +1,7 @@
 /* What the files of the keyspace share. Nobody else includes this. */
 #pragma once
 
+#include "common/list.h"
 #include "common/prng.h"
 #include "server/keyspace/entry.h"
 #include "server/keyspace/keyspace.h"
@@ -8,20 +9,34 @@
 
 struct garbage;
 
+/* What expires in a database, each found by its time: see ks_expire_cycle. */
+enum due_kind {
+    DUE_KEYS, /* and fields of hashes */
+    DUE_OWN,  /* own.c */
+    DUE_KINDS
+};
+
+/* What the databases hold together, so that nobody has to ask all of them. */
+struct db_sums {
+    uint64_t volatile_n;
+    uint64_t timed_n; /* hashes whose fields have times; fields_settle first */
+};
+
 struct db {
     struct table table;
     struct slots *slots; /* or NULL: then the keys are in it, and `table` is empty */
     struct keyspace *ks;
     struct table own; /* own.c; empty but on a writable replica */
     int id;
-    uint64_t volatile_n;
-    uint64_t timed_n;    /* hashes whose fields have times; fields_settle first */
+    struct db_sums sums;
     __int128 expire_sum; /* of the volatile keys' times: db_avg_ttl is exact */
-    uint64_t evict_cursor;          /* evict.c */
-    uint64_t tidy_pos, measure_pos; /* ks_housekeep */
-    uint64_t removals;              /* keys that went, and the like: they leave room that can be given back */
-    uint64_t tidied;                /* of them, what tidying knows of */
-    unsigned tidy_rounds;           /* through the table that are due */
+    struct heap_node due[DUE_KINDS]; /* in keyspace.due */
+    uint64_t evict_cursor;           /* evict.c */
+    uint64_t sample_at[2];           /* the same: hashes near which it samples next, and after that */
+    uint64_t tidy_pos, measure_pos;  /* ks_housekeep */
+    struct list_node filled;         /* in keyspace.filled */
+    struct list_node untidy;         /* in keyspace.untidy */
+    unsigned tidy_rounds;            /* through the table that are due */
 };
 
 /* A candidate for eviction: it may have gone since, see evict.c. */
@@ -43,7 +58,11 @@ struct keyspace {
     bool expire_passive; /* replica || paused */
     bool replica, paused, expire_blind, expire_own, active_expire;
     int databases;
-    int expiring_dbs; /* no database from this number on ever had a key or field that expires */
+    uint64_t keys; /* in all databases, expired or not */
+    struct db_sums sums;
+    struct heap due[DUE_KINDS]; /* databases: nothing of one is due before its time here, which may be too early */
+    struct list filled;         /* all databases with keys; others leave it when they are met (evict.c) */
+    struct list untidy;         /* databases whose tables may have too much room */
     struct ks_known known;
     struct ks_stats stats;
     struct ks_hooks hooks;
@@ -54,14 +73,15 @@ struct keyspace {
 
     struct evict_candidate pool[EVICT_POOL]; /* ascending score */
     unsigned pool_n;
-    int evict_next_db; /* random policies go around */
     int64_t hook_bytes; /* memory that the hooks of removed keys took: messages to clients, the stream of replicas */
     struct {
         struct db *db; /* NULL: none */
         char *key;
         size_t key_n;
     } written; /* the hash with times that may have lost its last one: fields_settle */
-    int tidy_db, measure_db;
+    int measure_db;
+    uint64_t measured;   /* stats.dirty when the last round of measuring began */
+    bool is_measured;    /* no collection came or went since */
     int defrag_db; /* where defragmentation goes on */
     uint64_t defrag_cursor;
     struct db dbs[];
@@ -164,29 +184,56 @@ struct entry *db_add(struct db *, uint64_t hash, struct entry *take); /* counts,
 void db_take_out(struct db *, struct entry *, const struct key_at *);
 /* The keyspace itself removes a key: hooks, events, statistics, and frees it. */
 void db_drop(struct db *, struct entry *, const struct key_at *, enum notify_class why);
-/* The database has keys or fields that expire, or may have got some. */
-static inline void db_note_expiring(const struct db *db)
+
+/* Something in the database is due at `at`, or perhaps later. */
+static inline void db_note_due(struct db *db, enum due_kind kind, msec_t at)
 {
-    if (db->id >= db->ks->expiring_dbs)
-        db->ks->expiring_dbs = db->id + 1;
+    struct heap *heap = &db->ks->due[kind];
+    struct heap_node *node = &db->due[kind];
+    if (!heap_has(node) || at < heap_key(heap, node))
+        heap_set(heap, node, at);
 }
+
+#define DUE_UNKNOWN INT64_MIN /* the table is asked when */
+
+/* The database has keys, or may have. */
+static inline void db_note_filled(struct db *db)
+{
+    if (__builtin_expect(!list_linked(&db->filled), 0))
+        list_push_back(&db->ks->filled, &db->filled);
+}
+
+/* The database's tables may have room that can be given back. */
+static inline void db_note_room(struct db *db)
+{
+    enum { ROUNDS = 32 }; /* a round halves at most what a segment, or the directory, has too much */
+    db->tidy_rounds = ROUNDS;
+    if (!list_linked(&db->untidy))
+        list_push_back(&db->ks->untidy, &db->untidy);
+}
+
 /* An expiry that a key had and has, as they are stored. */
 static inline void db_count_expire(struct db *db, msec_t old, msec_t new)
 {
     if (__builtin_expect(old < NO_EXPIRE || new < NO_EXPIRE, 0)) {
-        db->timed_n += (uint64_t)expiry_has_fields(new) - expiry_has_fields(old);
-        db_note_expiring(db);
+        uint64_t more = (uint64_t)expiry_has_fields(new) - expiry_has_fields(old);
+        db->sums.timed_n += more;
+        db->ks->sums.timed_n += more;
+        if (expiry_has_fields(new))
+            db_note_due(db, DUE_KEYS, DUE_UNKNOWN);
         old = expiry_of_key(old);
         new = expiry_of_key(new);
     }
     if (old != NO_EXPIRE) {
-        db->volatile_n--;
+        db->sums.volatile_n--;
+        db->ks->sums.volatile_n--;
         db->expire_sum -= old;
     }
     if (new != NO_EXPIRE) {
-        db->volatile_n++;
+        db->sums.volatile_n++;
+        db->ks->sums.volatile_n++;
         db->expire_sum += new;
-        db_note_expiring(db);
+        db_note_due(db, DUE_KEYS, new);
     }
 }
 /* Sets a key: whatever was there is replaced. The heart of all ks_set_* and ks_replace_object. */
@@ -202,6 +249,7 @@ void entry_free_all(struct keyspace *, struct entry *, enum ks_del); /* and the 
 void lazyfree_db(struct db *);        /* takes the keys away, empties the database */
 void lazyfree_table(struct keyspace *, struct table *); /* takes the keys away, leaves it empty */
 void lazyfree_all(struct keyspace *); /* finishes everything now */
+void ks_end(struct keyspace *take);   /* its databases have gone */
 
 /* ---- fields.c ---- */
 /* Removes fields that are due, about `max` at most, and has the table know when the next one is. Returns how many. The
@@ -213,7 +261,7 @@ void fields_settle(struct keyspace *); /* timed_n becomes exact; to be called be
 /* ---- own.c ---- */
 void own_changed(struct db *, struct bytes key, msec_t at);
 void own_clear(struct db *);
-bool own_expire_some(struct db *); /* false: none was due */
+void own_expire_some(struct db *); /* that are due */
 msec_t own_next_due(const struct db *);
 
 static inline bool own_matters(const struct db *db)

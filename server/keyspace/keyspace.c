@@ -33,6 +33,8 @@ struct keyspace *ks_new(int databases, const struct ks_config *borrowed,
         ks->dbs[i].ks = ks;
         ks->dbs[i].id = i;
     }
+    list_init(&ks->filled);
+    list_init(&ks->untidy);
     return ks;
 }
 
@@ -54,6 +56,13 @@ void ks_free(struct keyspace *ks)
     lazyfree_all(ks);
     for (int i = 0; i < ks->databases; i++)
         slots_free(ks->dbs[i].slots);
+    ks_end(ks);
+}
+
+void ks_end(struct keyspace *ks)
+{
+    for (int kind = 0; kind < DUE_KINDS; kind++)
+        heap_done(&ks->due[kind]);
     mem_free(ks->written.key);
     mem_free(ks);
 }
@@ -174,6 +183,8 @@ struct entry *db_add(struct db *db, uint64_t hash, struct entry *e)
     } else {
         table_insert(&db->table, &entry_kind, hash, e, due_of(e, expire));
     }
+    db->ks->keys++;
+    db_note_filled(db);
     if (expire != NO_EXPIRE)
         db_count_expire(db, NO_EXPIRE, expire);
     if (__builtin_expect(db->ks->config->notify_flags & NOTIFY_NEW, 0))
@@ -187,7 +198,8 @@ void db_take_out(struct db *db, struct entry *e, const struct key_at *at)
         slots_counted(db->slots, slot_of_table(at->table), -1);
     db_weigh(db, at->table, e, -1);
     table_remove(at->table, &entry_kind, &at->in);
-    db->removals++;
+    db->ks->keys--;
+    db_note_room(db);
     if (e->head & HEAD_EXPIRES)
         db_count_expire(db, expiry_raw(e), NO_EXPIRE);
     if (__builtin_expect(db->own.count, 0))

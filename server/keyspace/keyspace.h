@@ -205,7 +205,7 @@ bool ks_is_expired(const struct keyspace *, const struct entry *);
  * ks_add_object of a hash that has times (not after ks_make_object). Returns the entry (may have moved). */
 struct entry *ks_fields_timed(struct db *, struct entry *, msec_t at);
 /* A hash with times is about to be written, which may take its last one. That is found out when another one is written,
- * or when somebody asks for db_timed_hashes. */
+ * or when somebody asks for ks_timed_hashes. */
 void ks_fields_written(struct db *, struct bytes key);
 /* Removes all fields that are due, where this node expires keys. NULL: the key went with its last one. */
 struct entry *ks_expire_fields(struct db *, struct entry *);
@@ -242,9 +242,10 @@ void ks_touched(struct db *, struct bytes key);                                 
 
 /* ---- whole databases ---- */
 uint64_t db_size(const struct db *);
-bool ks_is_empty(const struct keyspace *);    /* no database has a key */
 uint64_t db_volatile(const struct db *);      /* keys with an expiry */
-uint64_t db_timed_hashes(struct db *);        /* hashes some of whose fields have a time */
+uint64_t ks_keys(const struct keyspace *);    /* of all databases; the same for the next two */
+uint64_t ks_volatile(const struct keyspace *);
+uint64_t ks_timed_hashes(struct keyspace *);  /* hashes some of whose fields have a time */
 msec_t db_avg_ttl(const struct db *);
 uint64_t db_table_slots(const struct db *);   /* places in the table (DEBUG HTSTATS, INFO) */
 size_t db_table_bytes(const struct db *);     /* overhead of the table, or of all slots' tables */
@@ -294,7 +295,7 @@ uint64_t ks_drop_slot(struct keyspace *, unsigned slot);
 
 /* ---- background work, bounded by time ---- */
 /* When the first key of all databases may be removed, or should have been (ms); INT64_MAX none. */
-msec_t ks_first_due(const struct keyspace *);
+msec_t ks_first_due(struct keyspace *);
 /* Removes expired keys that are due; returns the time (ms) at which the next one may be due (INT64_MAX none).
  * Spends at most about budget_us; if there is more to do it returns now. `clock_us` reads a clock (monotonic us). */
 msec_t ks_expire_cycle(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);

@@ -99,8 +99,7 @@ void lazyfree_db(struct db *db)
     } else {
         table_done(&db->table);
     }
-    db->volatile_n = 0;
-    db->timed_n = 0;
+    db->sums = (struct db_sums){ 0 };
     db->expire_sum = 0;
     db->tidy_pos = 0;
 }
@@ -186,7 +185,7 @@ void ks_dissolve(struct keyspace *take, struct keyspace *heir)
         heir->garbage_end = take->garbage_end;
         heir->garbage_pending += take->garbage_pending;
     }
-    mem_free(take);
+    ks_end(take);
 }
 
 uint64_t ks_lazyfree_pending(const struct keyspace *ks)

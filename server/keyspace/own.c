@@ -46,6 +46,7 @@ void own_changed(struct db *db, struct bytes key, msec_t at)
     k->n = key.n;
     memcpy(k->name, key.p, key.n);
     table_insert(&db->own, &own_kind, hash_bytes(key), k, at);
+    db_note_due(db, DUE_OWN, at);
 }
 
 static void give(void *ctx, void *item)
@@ -78,16 +79,13 @@ static void expire_one(struct db *db, struct own_key *k)
         forget(db, key);
 }
 
-bool own_expire_some(struct db *db)
+void own_expire_some(struct db *db)
 {
     enum { BATCH = 64 };
     void *due[BATCH];
-    if (db->own.count == 0 || table_next_due(&db->own) >= db->ks->now)
-        return false;
     unsigned n = table_take_due(&db->own, &own_kind, db->ks->now, due, BATCH);
     for (unsigned i = 0; i < n; i++)
         expire_one(db, due[i]);
-    return true;
 }
 
 msec_t own_next_due(const struct db *db)

@@ -371,18 +371,9 @@ static void put_header(struct rdb_writer *w, const struct rdb_save_options *o)
     }
 }
 
-static bool any_times(struct keyspace *ks)
-{
-    for (int i = 0; i < ks_databases(ks); i++) {
-        if (db_timed_hashes(ks_db(ks, i)))
-            return true;
-    }
-    return false;
-}
-
 int rdb_save_version(struct keyspace *ks, int version)
 {
-    if (!any_times(ks))
+    if (!ks_timed_hashes(ks))
         return version < RDB_VERSION ? version : RDB_VERSION;
     return version < RDB_VERSION_TIMES ? RDB_VERSION_TIMES : version;
 }

@@ -250,14 +250,6 @@ static int run_child(void *ctx, struct io_child *self)
 
 /* ---- the parent ---- */
 
-static uint64_t count_keys(struct keyspace *ks)
-{
-    uint64_t n = 0;
-    for (int i = 0; i < ks_databases(ks); i++)
-        n += db_size(ks_db(ks, i));
-    return n;
-}
-
 static void note_cow(struct snapshots *s, size_t cow)
 {
     size_t *of = s->req.purpose == SNAPSHOT_SAVE   ? &s->figures.cow_save
@@ -335,7 +327,7 @@ int snapshot_start(struct snapshots *s, const struct snapshot_request *req)
     s->path = req->path ? mem_strdup(req->path) : NULL;
     s->req.path = s->path;
     s->killed = false;
-    s->keys_total = count_keys(s->ks);
+    s->keys_total = ks_keys(s->ks);
     s->started = clock_monotonic_us();
     int r = io_fork(s->io, &job, &s->child);
     if (r < 0) {

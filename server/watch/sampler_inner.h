@@ -28,11 +28,7 @@ struct sampler {
         bool reads, scripts;
     } *commands;
     int commands_n;
-    double command_calls, command_ns; /* of the last row */
-    struct sample_round {
-        int next; /* database */
-        uint64_t keys, expiring, keys_before, expiring_before;
-    } round;
+    double command_calls, command_ns, scripts_s; /* of the last row */
     struct sample_stream { /* of replication, in the last minute */
         char replid[8];
         unsigned n; /* taken so far */

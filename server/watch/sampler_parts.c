@@ -116,32 +116,13 @@ static void take_clients(struct sampler *s)
     sample_count(s, SERIES_PUBSUB_MESSAGES, (double)pubsub_delivered(node_pubsub(n)));
 }
 
-/* There may be millions of databases: the sum is that of the last round. */
-static void count_keys(struct sampler *s)
-{
-    enum { DATABASES_A_SECOND = 256 };
-    struct keyspace *ks = node_keyspace(s->node);
-    struct sample_round *r = &s->round;
-    for (int i = 0; i < DATABASES_A_SECOND; i++) {
-        r->keys += db_size(ks_db(ks, r->next));
-        r->expiring += db_volatile(ks_db(ks, r->next));
-        if (++r->next < ks_databases(ks))
-            continue;
-        r->keys_before = r->keys;
-        r->expiring_before = r->expiring;
-        *r = (struct sample_round){ .keys_before = r->keys, .expiring_before = r->expiring };
-        break;
-    }
-    sample_value(s, SERIES_KEYS, (double)r->keys_before);
-    sample_value(s, SERIES_KEYS_EXPIRING, (double)r->expiring_before);
-}
-
 static void take_keys(struct sampler *s)
 {
     struct keyspace *ks = node_keyspace(s->node);
     const struct ks_stats *k = ks_stats(ks);
     msec_t due = ks_first_due(ks), late = ks_now(ks) - due;
-    count_keys(s);
+    sample_value(s, SERIES_KEYS, (double)ks_keys(ks));
+    sample_value(s, SERIES_KEYS_EXPIRING, (double)ks_volatile(ks));
     sample_count(s, SERIES_WRITES, (double)k->dirty);
     sample_count(s, SERIES_EXPIRED, (double)k->expired);
     sample_value(s, SERIES_EXPIRY_LATE, late > 0 ? (double)late / 1000 : 0);

@@ -605,6 +605,14 @@ def test_many_databases_are_apart(raw):
     assert raw.cmd("MOVE", "k", 0) == 1 and raw.cmd("EXISTS", "k") == 0
 
 
+@pytest.mark.ouro_only
+def test_empty_databases_cost_an_idle_server_nothing(start):
+    s = start(["--databases", "500000"])
+    before = s.cpu_s()
+    time.sleep(0.5)             # the time that is measured
+    assert s.cpu_s() - before < 0.03, "each tick looks at every database"
+
+
 def test_clients_at_once_see_atomic_commands(shared):
     """Sixteen connections count; nothing is lost."""
     def work():

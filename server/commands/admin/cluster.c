@@ -48,7 +48,7 @@ const struct cluster_node *arg_node(struct call *c, int i)
 
 static void run(struct call *c, struct cluster_command command)
 {
-    command.dataset_empty = ks_is_empty(c->ks);
+    command.dataset_empty = ks_keys(c->ks) == 0;
     cluster_driver_command(node_cluster(c->node), c, &command);
     effect_none(c);
 }

@@ -244,6 +244,18 @@ Test(expire, the_cycle_finds_keys_in_any_database_however_they_came_there)
     expect_log("removed:expired:3:loaded touched:3:loaded ");
 }
 
+Test(expire, databases_without_keys_that_expire_are_not_looked_at)
+{
+    for (int i = 0; i < 4; i++)
+        ks_set_string(ks_db(fx.ks, i), BYTES("k"), BYTES("v"), 0, START + 10 + i);
+    cr_expect_eq(fx.ks->due[DUE_KEYS].n, 4);
+    cr_expect_eq(cycle(START + 12), START + 13);
+    cr_expect_eq(fx.ks->due[DUE_KEYS].n, 2);
+    ks_flush_all(fx.ks, KS_DEL_SYNC);
+    cr_expect_eq(cycle(START + 12), INT64_MAX);
+    cr_expect_eq(fx.ks->due[DUE_KEYS].n, 0);
+}
+
 static usec_t fake_clock(void)
 {
     return fake_us += 100;

@@ -88,7 +88,7 @@ Test(fields, go_when_they_are_due_and_the_key_with_the_last)
     told[0] = '\0';
     cr_expect_eq(cycle(START + 21), INT64_MAX);
     cr_expect_str_eq(told, "HDEL:0:h:b hexpired:0:h del:0:h ");
-    cr_expect_eq(db_size(db) + db_timed_hashes(db), 0);
+    cr_expect_eq(db_size(db) + ks_timed_hashes(ks), 0);
     cr_expect_eq(ks_stats(ks)->expired_fields, 2);
     cr_expect_eq(ks_stats(ks)->expired, 0);
 }
@@ -164,7 +164,7 @@ Test(fields, the_expiry_of_the_key_is_another_one)
     e = ks_set_expire(db, e, NO_EXPIRE);
     cr_expect_eq(entry_expire(e), NO_EXPIRE);
     cr_expect_eq(db_volatile(db), 0);
-    cr_expect_eq(db_timed_hashes(db), 1);
+    cr_expect_eq(ks_timed_hashes(ks), 1);
     cycle(START + 11);
     cr_expect_eq(db_size(db), 0);
     put(db, BYTES("h"), "a", START + 100);
@@ -203,7 +203,8 @@ static void check_db(struct db *in)
         cursor = db_scan(in, cursor, count_entry, &c);
     while (cursor);
     cr_assert_eq(c.overdue, 0);
-    cr_assert_eq(c.timed, db_timed_hashes(in));
+    fields_settle(ks);
+    cr_assert_eq(c.timed, in->sums.timed_n);
     cr_assert_eq(c.volatiles, db_volatile(in));
 }
 
@@ -255,6 +256,9 @@ Test(fields, none_is_forgotten_whatever_happens_to_the_key)
         cycle(ks_now(ks) + (msec_t)prng_below(&r, 30));
         check_db(ks_db(ks, 0));
         check_db(ks_db(ks, 1));
+        cr_assert_eq(ks_keys(ks), db_size(ks_db(ks, 0)) + db_size(ks_db(ks, 1)));
+        cr_assert_eq(ks_volatile(ks), db_volatile(ks_db(ks, 0)) + db_volatile(ks_db(ks, 1)));
+        cr_assert_eq(ks_timed_hashes(ks), ks_db(ks, 0)->sums.timed_n + ks_db(ks, 1)->sums.timed_n);
         if (i % 1000 == 0)
             ks_swap(ks, 0, 1);
         if (i % 5000 == 0)
@@ -265,7 +269,7 @@ Test(fields, none_is_forgotten_whatever_happens_to_the_key)
     cycle(ks_now(ks) + 1000);
     check_db(ks_db(ks, 0));
     ks_flush_all(ks, KS_DEL_LAZY);
-    cr_expect_eq(db_timed_hashes(db), 0);
+    cr_expect_eq(ks_timed_hashes(ks), 0);
 }
 
 Test(fields, a_time_makes_no_key_a_candidate_for_eviction_by_expiry)

@@ -67,6 +67,7 @@ static void setup(void)
     ks_keep_by_slot(fx.ks);
 #endif
     fx.db = ks_db(fx.ks, 0);
+    db_note_due(fx.db, DUE_KEYS, DUE_UNKNOWN); /* the heap has its memory: tests compare what is used */
     ks_set_now(fx.ks, START);
 }
 

@@ -125,9 +125,9 @@ Test(slots, a_slot_is_the_keys_of_all_databases)
 {
     struct db *other = ks_db(fx.ks, 2);
     size_t before = mem_used();
-    cr_expect(ks_is_empty(fx.ks));
+    cr_expect_eq(ks_keys(fx.ks), 0);
     ks_set_string(other, BYTES("{foo}1"), BYTES("v"), 0, NO_EXPIRE);
-    cr_expect_not(ks_is_empty(fx.ks));
+    cr_expect_neq(ks_keys(fx.ks), 0);
     cr_expect_geq(mem_used() - before, KEY_SLOTS * sizeof(struct slot_head)); /* which the others do not have yet */
     cr_expect_eq(ks_db(fx.ks, 1)->slots->heads, ks_db(fx.ks, 3)->slots->heads);
     fill("foo", 10, NO_EXPIRE);
@@ -140,7 +140,7 @@ Test(slots, a_slot_is_the_keys_of_all_databases)
     fx.log_n = 0;
     cr_expect_eq(ks_drop_slot(fx.ks, SLOT_FOO), 11);
     cr_expect(strstr(fx.log, "removed:evicted:2:{foo}1 ") != NULL);
-    cr_expect(ks_is_empty(fx.ks));
+    cr_expect_eq(ks_keys(fx.ks), 0);
     cr_expect_null(ks_read(other, BYTES("{foo}1")));
 }
 
