@@ -59,9 +59,13 @@ static void free_entry_now(void *ctx, void *item)
     entry_free_all(ctx, item, KS_DEL_SYNC);
 }
 
+/* Test suites flush an almost empty database before each test: new tables for all slots would take
+ * milliseconds. */
 static void flush(struct db *db, enum ks_del how, struct bytes told)
 {
+    enum { FEW = 2000 }; /* freed in less time than new tables take */
     struct keyspace *ks = db->ks;
+    bool few = db_count(db) <= FEW;
     ks_touched(db, told);
     ks->keys -= db_count(db);
     ks->sums.volatile_n -= db->sums.volatile_n;
@@ -72,7 +76,7 @@ static void flush(struct db *db, enum ks_del how, struct bytes told)
                            : table_clear_some(&db->table, &pos, free_entry_now, ks)))
             ;
     }
-    lazyfree_db(db);
+    lazyfree_db(db, few);
 }
 
 void ks_flush_db(struct db *db, enum ks_del how)
@@ -137,7 +141,7 @@ void ks_replace_all(struct keyspace *ks, struct keyspace *from)
         if (db_count(x) == 0 && db_count(y) == 0)
             continue;
         ks_touched(x, whole_db);
-        lazyfree_db(x);
+        lazyfree_db(x, false);
         table_swap(&x->table, &y->table);
         look_anew(x);
         struct slots *old = x->slots;

@@ -246,7 +246,8 @@ struct entry_value entry_value_of(struct bytes, size_t key_n); /* as SET takes i
 /* ---- lazyfree.c ---- */
 void value_free(struct keyspace *, struct entry *, enum ks_del);     /* what the entry points to */
 void entry_free_all(struct keyspace *, struct entry *, enum ks_del); /* and the entry */
-void lazyfree_db(struct db *);        /* takes the keys away, empties the database */
+/* Takes the keys away, empties the database. Few: they are freed at once, and a database by slot keeps its tables. */
+void lazyfree_db(struct db *, bool few);
 void lazyfree_table(struct keyspace *, struct table *); /* takes the keys away, leaves it empty */
 void lazyfree_all(struct keyspace *); /* finishes everything now */
 void ks_end(struct keyspace *take);   /* its databases have gone */

@@ -52,7 +52,7 @@ void ks_free(struct keyspace *ks)
     if (!ks)
         return;
     for (int i = 0; i < ks->databases; i++)
-        lazyfree_db(&ks->dbs[i]);
+        lazyfree_db(&ks->dbs[i], false);
     lazyfree_all(ks);
     for (int i = 0; i < ks->databases; i++)
         slots_free(ks->dbs[i].slots);

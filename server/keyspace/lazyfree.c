@@ -79,21 +79,53 @@ void lazyfree_table(struct keyspace *ks, struct table *t)
     queue(ks, g);
 }
 
-void lazyfree_db(struct db *db)
+static void give_entry(void *ctx, void *item)
+{
+    struct keyspace *ks = ctx;
+    struct entry *e = item;
+    if (is_large(e))
+        queue_object(ks, e, 0); /* it was counted as a key of its database */
+    else
+        free_now(e);
+    entry_free(e);
+}
+
+/* ---- whole databases ---- */
+
+/* False: other tables are needed. */
+static bool slots_clear(struct db *db)
+{
+    struct slots *s = db->slots;
+    uint64_t n = s->count, pos = 0;
+    if (db->id != 0 && !slots_untouched(s)) /* only database 0 may keep what its directories take */
+        return false;
+    while (!slots_clear_some(s, &pos, give_entry, db->ks))
+        ;
+    db->ks->stats.lazyfreed += n;
+    return slots_as_new(s);
+}
+
+static void slots_replace(struct db *db)
+{
+    struct slots *old = db->slots;
+    db->slots = slots_new();
+    if (db->id == 0)
+        slots_copy_stats(db->slots, old);
+    if (old->count == 0) {
+        slots_free(old);
+        return;
+    }
+    struct garbage *g = mem_alloc(sizeof *g);
+    *g = (struct garbage){ .counted = old->count, .slots = old };
+    queue(db->ks, g);
+}
+
+void lazyfree_db(struct db *db, bool few)
 {
     own_clear(db);
     if (db->slots) {
-        struct slots *old = db->slots;
-        db->slots = slots_new();
-        if (db->id == 0)
-            slots_copy_stats(db->slots, old);
-        if (old->count == 0) {
-            slots_free(old);
-        } else {
-            struct garbage *g = mem_alloc(sizeof *g);
-            *g = (struct garbage){ .counted = old->count, .slots = old };
-            queue(db->ks, g);
-        }
+        if (!few || !slots_clear(db))
+            slots_replace(db);
     } else if (db->table.count) {
         lazyfree_table(db->ks, &db->table);
     } else {
@@ -105,17 +137,6 @@ void lazyfree_db(struct db *db)
 }
 
 /* ---- working the queue off ---- */
-
-static void give_entry(void *ctx, void *item)
-{
-    struct keyspace *ks = ctx;
-    struct entry *e = item;
-    if (is_large(e))
-        queue_object(ks, e, 0); /* it was counted as a key of its database */
-    else
-        free_now(e);
-    entry_free(e);
-}
 
 static void count_freed(struct keyspace *ks, struct garbage *g, uint64_t n)
 {
@@ -177,7 +198,7 @@ void lazyfree_all(struct keyspace *ks)
 void ks_dissolve(struct keyspace *take, struct keyspace *heir)
 {
     for (int i = 0; i < take->databases; i++) {
-        lazyfree_db(&take->dbs[i]);
+        lazyfree_db(&take->dbs[i], false);
         slots_free(take->dbs[i].slots);
     }
     if (take->garbage) {

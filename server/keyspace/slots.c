@@ -35,6 +35,16 @@ void slots_own_heads(struct slots *s)
         s->heads[i].small[0] = empty_page.slots[0].table.dir[0];
 }
 
+bool slots_as_new(const struct slots *s)
+{
+    return s->count == 0 && s->table_bytes == 0;
+}
+
+bool slots_untouched(const struct slots *s)
+{
+    return s->heads == no_heads;
+}
+
 void slots_free(struct slots *s)
 {
     if (!s)
@@ -303,6 +313,15 @@ size_t slots_directory_bytes(const struct slots *s)
     return n;
 }
 
+/* The table's other segments hold no keys: they are freed in one go. */
+static void slot_emptied(struct slots *s, struct slot *slot)
+{
+    table_done(&slot->table);
+    s->collections -= slot->collections;
+    slot->bytes = slot->collections_bytes = 0;
+    slot->collections = 0;
+}
+
 bool slots_clear_some(struct slots *s, uint64_t *pos, void (*give)(void *ctx, void *item), void *ctx)
 {
     unsigned slot = slots_next(s, (unsigned)(*pos >> SLOT_HASH_BITS));
@@ -314,8 +333,12 @@ bool slots_clear_some(struct slots *s, uint64_t *pos, void (*give)(void *ctx, vo
         in_table = 0;
     if (in_table == 0)
         heap_remove(&s->due, &at->due);
-    bool done = table_clear_some(&at->table, &in_table, give, ctx);
+    table_clear_some(&at->table, &in_table, give, ctx);
     slots_counted(s, at, (int64_t)at->table.count - (int64_t)before);
+    if (at->table.count == 0) {
+        slot_emptied(s, at);
+        in_table = 0;
+    }
     *pos = (uint64_t)slot << SLOT_HASH_BITS | in_table >> (64 - SLOT_HASH_BITS);
-    return done && s->count == 0;
+    return s->count == 0;
 }

@@ -62,6 +62,8 @@ struct slots {
 struct slots *slots_new(void);
 void slots_own_heads(struct slots *); /* before requests are counted; else they come with the first key */
 void slots_free(struct slots *); /* without the keys, which must have gone */
+bool slots_untouched(const struct slots *); /* never had a key nor counted a request */
+bool slots_as_new(const struct slots *);    /* no keys, and no table that has kept memory of earlier ones */
 
 void slots_copy_stats(struct slots *to, const struct slots *from); /* all but the memory */
 

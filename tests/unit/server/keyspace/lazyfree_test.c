@@ -44,6 +44,8 @@ Test(lazyfree, overwriting_is_lazy_when_configured)
 
 Test(lazyfree, a_whole_database_goes_bit_by_bit)
 {
+    set("k", "for what the database keeps when few keys are flushed");
+    ks_flush_db(fx.db, KS_DEL_SYNC);
     size_t before = mem_used();
     char text[24];
     for (uint64_t i = 0; i < 50000; i++)

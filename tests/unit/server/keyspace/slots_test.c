@@ -157,6 +157,37 @@ Test(slots, counters_outlive_a_flush_but_the_memory_does_not)
     cr_expect_eq(db_slot_size(fx.db, SLOT_FOO), 1);
 }
 
+Test(slots, a_flush_of_few_keys_keeps_the_tables_and_nothing_else)
+{
+    for (int how = KS_DEL_SYNC; how <= KS_DEL_LAZY; how++) {
+        fill("foo", 1, START + 1000); /* makes what is made once: pages, the heap of times */
+        fill("bar", 1, START + 1000);
+        ks_flush_db(fx.db, KS_DEL_SYNC);
+        const struct slots *tables = fx.db->slots;
+        size_t before = mem_used();
+        uint64_t freed = ks_stats(fx.ks)->lazyfreed;
+        fill("foo", 60, START + 1000);
+        fill("bar", 1, NO_EXPIRE);
+        add_crowd("{bar}c", 1000);
+        ks_flush_db(fx.db, (enum ks_del)how);
+        cr_expect_eq(fx.db->slots, tables);
+        while (ks_lazyfree_step(fx.ks, clock_monotonic_us, 1000))
+            ;
+        cr_expect_eq(ks_stats(fx.ks)->lazyfreed - freed, how == KS_DEL_LAZY ? 62u : 0u);
+        cr_expect_eq(crowds, 0);
+        cr_expect_eq(tables->collections, 0);
+        cr_expect_eq(tables->table_bytes, 0);
+        cr_expect_eq(ks_slot_memory(fx.ks, SLOT_FOO), 0);
+        cr_expect_eq(ks_keys(fx.ks), 0);
+        cr_expect_eq(mem_used(), before);
+        fill("foo", 3, START + 5);
+        ks_set_now(fx.ks, START + 10);
+        ks_expire_cycle(fx.ks, clock_monotonic_us, 1000000);
+        cr_expect_eq(db_size(fx.db), 0);
+        ks_set_now(fx.ks, START);
+    }
+}
+
 Test(slots, counters_of_commands_go_on_beyond_32_bits)
 {
     fill("foo", 1, NO_EXPIRE);
