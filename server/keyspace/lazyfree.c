@@ -6,7 +6,7 @@
 #include "common/alloc.h"
 #include "server/keyspace/inner.h"
 
-#define LAZY_MIN       64 /* elements: below, freeing costs less than queueing */
+#define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */
 #define SLICE_ELEMENTS 32 /* each may be on a page that was not touched for long */
 
 struct garbage {
@@ -42,9 +42,11 @@ static void queue_object(struct keyspace *ks, const struct entry *e, uint64_t co
 
 static bool is_large(const struct entry *e)
 {
-    if (head_type(e) == TYPE_STRING)
+    enum value_encoding enc = entry_encoding(e);
+    if (head_type(e) == TYPE_STRING || enc == ENC_LISTPACK || enc == ENC_LISTPACK_TIMES || enc == ENC_INTSET)
         return false;
-    return value_ops(head_type(e))->elements(entry_object(e), entry_encoding(e)) > LAZY_MIN;
+    const struct value_ops *ops = value_ops(head_type(e));
+    return (ops->blocks ? ops->blocks(entry_object(e)) : ops->elements(entry_object(e), enc)) > LAZY_MIN;
 }
 
 static void free_now(struct entry *e)

@@ -235,6 +235,11 @@ static uint64_t object_elements(const void *object, enum value_encoding enc)
     return enc == ENC_LISTPACK ? lp_count(deque_lp(object)) : ((const struct list *)object)->count;
 }
 
+static uint64_t object_blocks(const void *object)
+{
+    return ((const struct list *)object)->chunks;
+}
+
 struct memory {
     uint64_t bytes, elements;
 };
@@ -285,7 +290,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops list_value_ops = VALUE_OPS_HERE;
+const struct value_ops list_value_ops = { VALUE_OPS_HERE, .blocks = object_blocks };
 
 void list_free(struct value_ref list)
 {

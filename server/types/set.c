@@ -105,7 +105,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops set_value_ops = VALUE_OPS_HERE;
+const struct value_ops set_value_ops = { VALUE_OPS_HERE };
 
 /* ---- changing the encoding ---- */
 

@@ -80,6 +80,13 @@ static uint64_t object_elements(const void *object, enum value_encoding enc)
     return ((const struct stream *)object)->length;
 }
 
+/* A node has a place in the tree as well. */
+static uint64_t object_blocks(const void *object)
+{
+    const struct stream *s = object;
+    return 2 * s->nodes.count + stream_groups_blocks(s);
+}
+
 static uint64_t object_memory(const void *object, enum value_encoding enc, uint64_t samples)
 {
     const struct stream *s = object;
@@ -109,7 +116,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops stream_value_ops = VALUE_OPS_HERE;
+const struct value_ops stream_value_ops = { VALUE_OPS_HERE, .blocks = object_blocks };
 
 /* ---- walking ---- */
 

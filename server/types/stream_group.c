@@ -285,6 +285,24 @@ static size_t group_memory(const struct stream_group *g)
     return sum;
 }
 
+static void add_blocks(void *ctx, void *item)
+{
+    const struct stream_group *g = item;
+    *(uint64_t *)ctx += 1 + g->pending.count;
+}
+
+uint64_t stream_groups_blocks(const struct stream *s)
+{
+    enum { MANY = 64 };
+    uint64_t blocks = 0, cursor = 0;
+    if (s->groups.count > MANY)
+        return s->groups.count;
+    do {
+        cursor = table_scan(&s->groups, cursor, add_blocks, &blocks);
+    } while (cursor);
+    return blocks;
+}
+
 size_t stream_groups_memory(const struct stream *s)
 {
     size_t n, sum = table_bytes(&s->groups);

@@ -94,6 +94,7 @@ struct value_ops {
     int (*free_some)(void *object, enum value_encoding, unsigned effort);
     void *(*copy)(const void *object, enum value_encoding);
     uint64_t (*elements)(const void *object, enum value_encoding);
+    uint64_t (*blocks)(const void *object); /* of memory, estimated: lists with chunks and streams; else NULL */
     /* Bytes of memory, estimated from `samples` elements (0 = all). */
     uint64_t (*memory)(const void *object, enum value_encoding, uint64_t samples);
     /* Adds the content to a digest as DEBUG DIGEST of Redis does (sha.h: digest_mix what has an order, digest_xor what
@@ -106,10 +107,8 @@ struct value_ops {
 
 /* The verbs of the file that says so: each type names them alike. */
 #define VALUE_OPS_HERE                                                                             \
-    {                                                                                              \
-        .free = object_free, .free_some = object_free_some, .copy = object_copy,                   \
-        .elements = object_elements, .memory = object_memory, .digest = object_digest,             \
-    }
+    .free = object_free, .free_some = object_free_some, .copy = object_copy,                       \
+    .elements = object_elements, .memory = object_memory, .digest = object_digest
 
 /* NULL for strings. Filled by types/value.c from the types that exist. */
 const struct value_ops *value_ops(enum value_type);

@@ -133,7 +133,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops zset_value_ops = VALUE_OPS_HERE;
+const struct value_ops zset_value_ops = { VALUE_OPS_HERE };
 
 static void become_table(struct value_ref *zset, uint64_t expected)
 {
