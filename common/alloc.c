@@ -24,6 +24,7 @@
 #endif
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
 
@@ -109,18 +110,32 @@ static size_t read_stat(const char *name)
     return mallctl(name, &value, &n, NULL, 0) == 0 ? value : 0;
 }
 
+static _Thread_local usec_t stats_until; /* until then the figures of the last call are good enough */
+
 void mem_stats_get(struct mem_stats *ret_stats)
 {
+    enum { FRESH_US = 100000, CHANGE_MAX = 64 * 1024 }; /* gathering takes 10 us, and some ask INFO all the time */
+    static _Thread_local struct mem_stats known;
+    static _Thread_local size_t known_used;
+    usec_t now = clock_monotonic_us();
+    size_t used = mem_used(), change = used > known_used ? used - known_used : known_used - used;
+    if (now < stats_until && change <= CHANGE_MAX) {
+        *ret_stats = known;
+        return;
+    }
     uint64_t epoch = 1;
     size_t n = sizeof epoch;
     (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
-    *ret_stats = (struct mem_stats){
+    known = (struct mem_stats){
         .allocated = read_stat("stats.allocated"),
         .active = read_stat("stats.active"),
         .resident = read_stat("stats.resident"),
         .retained = read_stat("stats.retained"),
         .metadata = read_stat("stats.metadata"),
     };
+    known_used = used;
+    stats_until = now + FRESH_US;
+    *ret_stats = known;
 }
 
 #define TEXT_OF(x) #x
@@ -129,6 +144,7 @@ void mem_stats_get(struct mem_stats *ret_stats)
 void mem_purge(void)
 {
     (void)mallctl(PURGE_NAME(MALLCTL_ARENAS_ALL), NULL, NULL, NULL, 0);
+    stats_until = 0;
     (void)slab_release_empty();
 }
 

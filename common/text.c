@@ -2,7 +2,7 @@
  * than what it read, so one allocation holds all arguments. */
 #include "common/text.h"
 
-#include <stdio.h>
+#include <math.h>
 
 #include "common/num.h"
 
@@ -178,16 +178,32 @@ bool text_parse_memory(struct bytes s, uint64_t *ret_bytes)
     return false;
 }
 
+size_t text_format_fixed(char dst[TEXT_FIXED_MAX], double v, unsigned decimals)
+{
+    static const uint64_t units[] = { 1, 10, 100, 1000, 10000, 100000, 1000000 };
+    if (!(v >= 0 && v < 1e9))
+        return 0;
+    uint64_t unit = units[decimals], scaled = (uint64_t)llrint(v * (double)unit), part = scaled % unit;
+    size_t n = num_format_u64(dst, scaled / unit);
+    if (decimals == 0)
+        return n;
+    dst[n] = '.';
+    for (unsigned i = decimals; i > 0; i--, part /= 10)
+        dst[n + i] = (char)('0' + part % 10);
+    return n + 1 + decimals;
+}
+
 size_t text_format_memory(char dst[TEXT_MEMORY_MAX], uint64_t bytes)
 {
     static const char units[] = "BKMGTP";
     int unit = 0;
     for (uint64_t n = bytes; n >= 1024 && unit < 5; n /= 1024)
         unit++;
-    int n = unit == 0 ? snprintf(dst, TEXT_MEMORY_MAX, "%uB", (unsigned)bytes)
-                      : snprintf(dst, TEXT_MEMORY_MAX, "%.2f%c",
-                                 (double)bytes / (double)((uint64_t)1 << 10 * unit), units[unit]);
-    return (size_t)n;
+    size_t n = unit == 0 ? num_format_u64(dst, bytes)
+                         : text_format_fixed(dst, (double)bytes / (double)((uint64_t)1 << 10 * unit), 2);
+    dst[n++] = units[unit];
+    dst[n] = '\0';
+    return n;
 }
 
 /* ---- letters ---- */

@@ -24,6 +24,10 @@ int text_quote(struct buf *, struct bytes);
  * False: unknown unit, a sign, spaces, or a product that does not fit. */
 bool text_parse_memory(struct bytes, uint64_t *ret_bytes);
 
+#define TEXT_FIXED_MAX 20
+/* What "%.*f" prints, but for the last digit in rare cases; at most 6 decimals, no NUL. 0: v is not in 0 ... 1e9. */
+size_t text_format_fixed(char dst[TEXT_FIXED_MAX], double v, unsigned decimals);
+
 #define TEXT_MEMORY_MAX 32
 /* "812B", "1.50M", "2.30G": the form of INFO's *_human fields. Writes at most TEXT_MEMORY_MAX bytes
  * with the NUL; returns their number without it. */

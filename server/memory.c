@@ -1,6 +1,7 @@
 /* See memory.h. */
 #include "server/memory.h"
 
+#include "common/clock.h"
 #include "common/pack.h"
 #include "common/slab.h"
 #include "server/disk/aof.h"
@@ -68,16 +69,32 @@ static struct mem_stats allocators(size_t used)
     return a;
 }
 
+/* The kernel takes as long to tell as the rest of INFO memory, and some ask all the time. */
+static unsigned long long resident(size_t used)
+{
+    enum { FRESH_US = 100000, CHANGE_MAX = 64 * 1024 };
+    static _Thread_local usec_t until;
+    static _Thread_local size_t known_used;
+    static _Thread_local unsigned long long known;
+    usec_t now = clock_monotonic_us();
+    size_t change = used > known_used ? used - known_used : known_used - used;
+    if (now >= until || change > CHANGE_MAX) {
+        known = process_rss();
+        known_used = used;
+        until = now + FRESH_US;
+    }
+    return known;
+}
+
 struct memory_figures memory_figures(struct node *n)
 {
     struct stats *s = node_stats(n);
-    struct keyspace *ks = node_keyspace(n);
-    struct memory_figures f = { .used = mem_used(), .rss = process_rss(), .overheads = overheads(n) };
+    size_t used = mem_used();
+    struct memory_figures f = { .used = used, .rss = resident(used), .overheads = overheads(n) };
     if (f.used > s->peak_memory)
         s->peak_memory = f.used;
     f.peak = s->peak_memory;
-    for (int i = 0; i < ks_databases(ks); i++)
-        f.keys += db_size(ks_db(ks, i));
+    f.keys = ks_keys(node_keyspace(n));
     f.dataset = f.used > f.overheads.total ? f.used - f.overheads.total : 0;
     size_t net = f.used > f.overheads.startup ? f.used - f.overheads.startup : 0;
     f.dataset_perc = net ? (double)f.dataset * 100 / (double)net : 0;

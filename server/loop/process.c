@@ -320,7 +320,10 @@ int process_pin_threads(const char *cpulist)
 
 long process_memory_total(void)
 {
-    return sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
+    static _Atomic long total; /* asked once: a system call, and part of each INFO */
+    if (!total)
+        total = sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
+    return total;
 }
 
 /* ---- signals ---- */

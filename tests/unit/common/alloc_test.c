@@ -175,6 +175,11 @@ Test(alloc, statistics_fit_the_allocator)
         cr_assert_geq(s.allocated, 100000);
         cr_assert_geq(s.active, s.allocated);
         cr_assert_geq(s.resident, s.active);
+        size_t before = s.allocated;
+        void *more = mem_alloc(100000); /* what the last call gathered is old now */
+        mem_stats_get(&s);
+        cr_assert_geq(s.allocated, before + 100000);
+        mem_free(more);
     }
     mem_free(p);
     mem_purge();

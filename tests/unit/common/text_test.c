@@ -2,6 +2,8 @@
 #include "common/text.h"
 
 #include <criterion/criterion.h>
+#include <math.h>
+#include <stdio.h>
 
 #include "common/prng.h"
 
@@ -180,6 +182,23 @@ Test(text, memory_sizes_print_as_in_info)
         cr_assert_str_eq(text, cases[i].text);
     }
     cr_assert_gt(text_format_memory(text, UINT64_MAX), 0);
+}
+
+Test(text, fixed_numbers_print_as_with_printf)
+{
+    static const double cases[] = { 0,       0.004,  0.125,   0.5,              0.999,      1.125,
+                                    3.14159, 99.996, 1536.25, 123456789.987654, 999999999.0 };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        for (unsigned decimals = 0; decimals <= 6; decimals++) {
+            char text[TEXT_FIXED_MAX + 1], wanted[64];
+            text[text_format_fixed(text, cases[i], decimals)] = '\0';
+            snprintf(wanted, sizeof wanted, "%.*f", (int)decimals, cases[i]);
+            cr_assert_str_eq(text, wanted);
+        }
+    char text[TEXT_FIXED_MAX];
+    cr_assert_eq(text_format_fixed(text, -1, 2), 0);
+    cr_assert_eq(text_format_fixed(text, 1e9, 2), 0);
+    cr_assert_eq(text_format_fixed(text, NAN, 2), 0);
 }
 
 Test(text, letters_and_hex)
