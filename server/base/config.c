@@ -94,13 +94,19 @@ void config_set_default(struct config *c, const char *name, const char *text)
     e->default_text = mem_strdup(text);
 }
 
+/* Nearly all rows are told apart by the first letter. */
+static inline bool is_called(struct bytes name, const char *text)
+{
+    return ((name.p[0] ^ text[0]) & ~0x20) == 0 && bytes_is(name, text);
+}
+
 struct config_entry *config_entry_find(const struct config *c, struct bytes name,
                                        bool *ret_by_alias)
 {
-    for (int i = 0; i < c->n; i++) {
+    for (int i = 0; i < c->n && name.n > 0; i++) {
         const struct config_row *r = c->entries[i].row;
-        bool by_alias = r->alias && bytes_is(name, r->alias);
-        if (!by_alias && !bytes_is(name, r->name))
+        bool by_alias = r->alias && is_called(name, r->alias);
+        if (!by_alias && !is_called(name, r->name))
             continue;
         if (ret_by_alias)
             *ret_by_alias = by_alias;
@@ -179,9 +185,25 @@ static void match_pattern(const struct config *c, struct bytes pattern, struct b
     }
 }
 
+static void get_one(const struct config *c, struct bytes name,
+                    void (*emit)(void *ctx, struct bytes name, struct bytes value), void *ctx)
+{
+    const struct config_entry *e = config_entry_find(c, name, NULL);
+    if (!e)
+        return;
+    struct buf value = BUF_INIT(BUF_UNLIMITED);
+    config_entry_text(e, &value);
+    emit(ctx, name, buf_bytes(&value));
+    buf_done(&value);
+}
+
 void config_get(struct config *c, int n, const struct bytes *patterns,
                 void (*emit)(void *ctx, struct bytes name, struct bytes value), void *ctx)
 {
+    if (n == 1 && glob_is_literal(patterns[0])) {
+        get_one(c, patterns[0], emit, ctx);
+        return;
+    }
     struct bytes *names = mem_zalloc(2 * (size_t)c->n * sizeof(*names) + 1);
     for (int i = 0; i < n; i++)
         match_pattern(c, patterns[i], names);

@@ -6,6 +6,7 @@
 #include "common/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
+#include "common/hash.h"
 #include "common/log.h"
 #include "common/sha.h"
 #include "common/table.h"
@@ -33,12 +34,15 @@ struct script {
     struct bytes text;
 };
 
+enum { RECENT = 64 }; /* scripts that EVAL finds without their SHA-1, which takes as long as a short script */
+
 struct scripting {
     struct node *node;
     struct script_host host;
     struct engine *engine; /* of scripts; functions have their own */
     struct functions *functions;
     struct table scripts;
+    struct script *recent[RECENT]; /* by the hash of their text, or NULL */
     size_t text_bytes, engine_start;
     struct client *inner; /* whose commands are the script's */
     bool allow_all;       /* DEBUG SET-DISABLE-DENY-SCRIPTS */
@@ -108,6 +112,7 @@ static void drop(void *ctx, void *item)
 {
     struct scripting *s = ctx;
     struct script *script = item;
+    memset(s->recent, 0, sizeof(s->recent));
     engine_drop(s->engine, script->compiled);
     mem_free((char *)script->text.p);
     mem_free(script);
@@ -188,11 +193,14 @@ static bool read_first_line(struct bytes *text, unsigned *flags, struct buf *ret
 
 struct script *scripting_add(struct scripting *s, struct bytes text, struct buf *ret_error)
 {
+    struct script **recent = &s->recent[hash_bytes(text) % RECENT];
+    if (*recent && bytes_eq((*recent)->text, text))
+        return *recent;
     char sha[SHA_DIGITS + 1] = "";
     sha1_hex(sha, text);
     struct script *known = find(s, sha);
     if (known)
-        return known;
+        return *recent = known;
     unsigned flags;
     struct bytes source = text;
     if (!read_first_line(&source, &flags, ret_error))
@@ -210,7 +218,7 @@ struct script *scripting_add(struct scripting *s, struct bytes text, struct buf 
     memcpy(script->sha, sha, sizeof(sha));
     table_insert(&s->scripts, &scripts_kind, sha_hash(script_key(script)), script, TABLE_NOT_DUE);
     s->text_bytes += text.n + sizeof(*script);
-    return script;
+    return *recent = script;
 }
 
 unsigned scripting_flags(struct scripting *s, const struct command_entry *cmd, const struct bytes *argv)

@@ -273,6 +273,13 @@ def test_what_it_does_is_done_by_its_client(server):
         assert c.cmd("EVAL", "return redis.call('blpop', 'none', 0)", 0) is None, "a script does not wait"
 
 
+def test_a_script_is_known_again_after_a_flush(raw):
+    sha = raw.cmd("SCRIPT", "LOAD", "return 7")
+    for _ in range(3):
+        assert raw.cmd("EVAL", "return 7", 0) == 7 and raw.cmd("SCRIPT", "EXISTS", sha) == [1]
+        assert raw.cmd("SCRIPT", "FLUSH") == b"OK" and raw.cmd("SCRIPT", "EXISTS", sha) == [0]
+
+
 def test_in_a_transaction(raw):
     raw.cmd("MULTI")
     raw.cmd("EVAL", "return redis.call('incr', 'n')", 0), raw.cmd("INCR", "n"), raw.cmd("EVAL", "error('x')", 0)
