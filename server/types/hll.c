@@ -4,6 +4,9 @@
 #include "server/types/hll.h"
 
 #include <math.h>
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
 
 #include "common/assert.h"
 
@@ -168,8 +171,8 @@ static const uint8_t *end_of(struct bytes v)
     return (const uint8_t *)v.p + v.n;
 }
 
-/* All runs in order; false unless they are 16384 registers in all. */
-static bool sparse_walk(struct bytes v,
+/* All runs in order; false unless they are 16384 registers in all. Inlined, so that no run costs a call. */
+static inline __attribute__((always_inline)) bool sparse_walk(struct bytes v,
                         void (*visit)(void *ctx, uint32_t index, const struct run *), void *ctx)
 {
     const uint8_t *p = (const uint8_t *)v.p + HLL_HEADER, *end = end_of(v);
@@ -304,10 +307,76 @@ static void raise_run(void *ctx, uint32_t index, const struct run *r)
     }
 }
 
-/* Four registers are three bytes. */
-static void merge_dense(const uint8_t *p, uint8_t *max)
+/* ---- dense registers and bytes: four registers are three bytes ---- */
+
+#if defined(__x86_64__)
+#define WITH_AVX2 __attribute__((target("avx2")))
+
+enum { VECTOR = 32, VECTORS_END = HLL_REGISTERS - VECTOR }; /* registers; loads and stores go 4 bytes beyond theirs */
+
+/* Raises max[] to the registers before VECTORS_END. */
+WITH_AVX2 static void merge_vectors(const uint8_t *p, uint8_t *max)
 {
-    for (uint32_t i = 0; i < HLL_REGISTERS; i += 4, p += 3) {
+    const __m256i apart = _mm256_broadcastsi128_si256(
+        _mm_setr_epi8(0, 1, 2, -1, 3, 4, 5, -1, 6, 7, 8, -1, 9, 10, 11, -1));
+    for (uint32_t i = 0; i < VECTORS_END; i += VECTOR, p += VECTOR * 6 / 8) {
+        __m128i low = _mm_loadu_si128((const void *)p), high = _mm_loadu_si128((const void *)(p + 12));
+        __m256i w = _mm256_shuffle_epi8(_mm256_set_m128i(high, low), apart);
+        __m256i a = _mm256_and_si256(w, _mm256_set1_epi32(0x3f));
+        __m256i b = _mm256_and_si256(_mm256_slli_epi32(w, 2), _mm256_set1_epi32(0x3f00));
+        __m256i c = _mm256_and_si256(_mm256_slli_epi32(w, 4), _mm256_set1_epi32(0x3f0000));
+        __m256i d = _mm256_and_si256(_mm256_slli_epi32(w, 6), _mm256_set1_epi32(0x3f000000));
+        __m256i all = _mm256_or_si256(_mm256_or_si256(a, b), _mm256_or_si256(c, d));
+        _mm256_storeu_si256((void *)(max + i), _mm256_max_epu8(all, _mm256_loadu_si256((const void *)(max + i))));
+    }
+}
+
+/* Writes the registers before VECTORS_END. */
+WITH_AVX2 static void fill_vectors(uint8_t *p, const uint8_t *registers)
+{
+    const __m256i together = _mm256_broadcastsi128_si256(
+        _mm_setr_epi8(0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, -1, -1, -1, -1));
+    for (uint32_t i = 0; i < VECTORS_END; i += VECTOR, p += VECTOR * 6 / 8) {
+        __m256i w = _mm256_loadu_si256((const void *)(registers + i));
+        __m256i a = _mm256_and_si256(w, _mm256_set1_epi32(0x3f));
+        __m256i b = _mm256_srli_epi32(_mm256_and_si256(w, _mm256_set1_epi32(0x3f00)), 2);
+        __m256i c = _mm256_srli_epi32(_mm256_and_si256(w, _mm256_set1_epi32(0x3f0000)), 4);
+        __m256i d = _mm256_srli_epi32(_mm256_and_si256(w, _mm256_set1_epi32(0x3f000000)), 6);
+        __m256i all = _mm256_shuffle_epi8(_mm256_or_si256(_mm256_or_si256(a, b), _mm256_or_si256(c, d)), together);
+        _mm_storeu_si128((void *)p, _mm256_castsi256_si128(all));
+        _mm_storeu_si128((void *)(p + 12), _mm256_extracti128_si256(all, 1));
+    }
+}
+#endif
+
+void hll_dense_fill(char *v, const uint8_t registers[static HLL_REGISTERS])
+{
+    uint8_t *bytes = (uint8_t *)v + HLL_HEADER;
+    uint32_t i = 0;
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2")) {
+        fill_vectors(bytes, registers);
+        i = VECTORS_END;
+    }
+#endif
+    for (uint8_t *p = bytes + i / 4 * 3; i < HLL_REGISTERS; i += 4, p += 3) {
+        const uint8_t *r = registers + i;
+        p[0] = (uint8_t)(r[0] | r[1] << 6);
+        p[1] = (uint8_t)(r[1] >> 2 | r[2] << 4);
+        p[2] = (uint8_t)(r[2] >> 4 | r[3] << 2);
+    }
+}
+
+static void merge_dense(const uint8_t *bytes, uint8_t *max)
+{
+    uint32_t i = 0;
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2")) {
+        merge_vectors(bytes, max);
+        i = VECTORS_END;
+    }
+#endif
+    for (const uint8_t *p = bytes + i / 4 * 3; i < HLL_REGISTERS; i += 4, p += 3) {
         uint32_t bits = p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16;
         for (unsigned k = 0; k < 4; k++, bits >>= 6) {
             uint8_t v = bits & 63;
@@ -365,11 +434,26 @@ static uint64_t estimate(const uint32_t histogram[HLL_REGISTER_MAX + 1])
     return (uint64_t)llroundl(alpha_infinite * m * m / z);
 }
 
+/* Neighbours are counted in different histograms: most registers have one of a few values, and an addition would wait
+ * for the one before it. */
 uint64_t hll_count_registers(const uint8_t *registers)
 {
-    uint32_t histogram[HLL_REGISTER_MAX + 1] = { 0 };
-    for (uint32_t i = 0; i < HLL_REGISTERS; i++)
-        histogram[registers[i] & HLL_REGISTER_MAX]++;
+    enum { APART = 8 };
+    uint32_t part[APART][HLL_REGISTER_MAX + 1] = { { 0 } }, histogram[HLL_REGISTER_MAX + 1] = { 0 };
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += APART) {
+        uint64_t all;
+        memcpy(&all, registers + i, sizeof all);
+        if (!all) {
+            histogram[0] += APART;
+            continue;
+        }
+        for (unsigned k = 0; k < APART; k++)
+            part[k][all >> 8 * k & HLL_REGISTER_MAX]++;
+    }
+    for (unsigned k = 0; k < APART; k++) {
+        for (unsigned v = 0; v <= HLL_REGISTER_MAX; v++)
+            histogram[v] += part[k][v];
+    }
     return estimate(histogram);
 }
 
@@ -381,20 +465,15 @@ static void count_run(void *ctx, uint32_t index, const struct run *r)
 
 bool hll_count(struct bytes v, uint64_t *ret_count)
 {
-    uint32_t histogram[HLL_REGISTER_MAX + 1] = { 0 };
-    if (hll_encoding(v) == HLL_SPARSE) {
-        if (!sparse_walk(v, count_run, histogram))
-            return false;
-    } else {
-        const uint8_t *p = (const uint8_t *)v.p + HLL_HEADER;
-        for (uint32_t i = 0; i < HLL_REGISTERS; i += 4, p += 3) {
-            uint32_t bits = p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16;
-            histogram[bits & 63]++;
-            histogram[bits >> 6 & 63]++;
-            histogram[bits >> 12 & 63]++;
-            histogram[bits >> 18]++;
-        }
+    if (hll_encoding(v) == HLL_DENSE) {
+        uint8_t registers[HLL_REGISTERS] = { 0 };
+        merge_dense((const uint8_t *)v.p + HLL_HEADER, registers);
+        *ret_count = hll_count_registers(registers);
+        return true;
     }
+    uint32_t histogram[HLL_REGISTER_MAX + 1] = { 0 };
+    if (!sparse_walk(v, count_run, histogram))
+        return false;
     *ret_count = estimate(histogram);
     return true;
 }

@@ -49,6 +49,7 @@ enum hll_set {
 enum hll_set hll_raise(struct buf *, struct hll_place, size_t sparse_max);
 enum hll_set hll_dense_raise(char *value, struct hll_place); /* the same in place */
 uint8_t hll_dense_get(const char *value, uint32_t index);
+void hll_dense_fill(char *value, const uint8_t registers[static HLL_REGISTERS]); /* sets all of them */
 bool hll_to_dense(struct buf *); /* false: corrupt, untouched. Nothing to do when dense */
 
 /* Raises each of max[HLL_REGISTERS] to the register of the value. False: corrupt. */

@@ -1,14 +1,21 @@
 /* Bit counting, searching and combining (see bits.h).
  *
- * Counting uses the popcnt instruction where the processor has it, four words at a time so that its
- * latency is hidden; that is as fast as memory delivers. Searching compares 32 bytes at a time;
- * combining works in vectors of 32 bytes, by pieces that stay in the first-level cache, so that
- * each source is read once and the result written once. */
+ * Counting uses the instruction of the processor for it: for 64 bytes at a time where there is one, else popcnt, four
+ * words at a time so that its latency is hidden. Searching skips 128 bytes at a time; combining works in vectors of 32
+ * bytes, by pieces that stay in the first-level cache, so that each source is read once and the result written once.
+ * Both are compiled a second time for AVX2, which halves their instructions. */
 #include "server/commands/data/bits.h"
+
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
 
 #include "common/assert.h"
 
-enum { PIECE = 8 * 1024 }; /* bytes of the result that are finished before the next are begun */
+enum {
+    PIECE = 8 * 1024,  /* bytes of the result that are finished before the next are begun */
+    VECTORS_MIN = 256, /* bytes from which on wide vectors pay */
+};
 
 static inline uint64_t load_word(const void *p)
 {
@@ -56,11 +63,25 @@ static uint64_t count_any(const uint8_t *p, size_t n)
 #if defined(__x86_64__)
 __attribute__((target("popcnt"))) static uint64_t count_popcnt(const uint8_t *p,
                                                                size_t n){ COUNT_BODY }
+
+#define COUNTS_VECTORS __attribute__((target("avx512f,avx512vpopcntdq,popcnt")))
+
+COUNTS_VECTORS static uint64_t count_vectors(const uint8_t *p, size_t n)
+{
+    __m512i a = _mm512_setzero_si512(), b = a;
+    for (; n >= 128; n -= 128, p += 128) {
+        a = _mm512_add_epi64(a, _mm512_popcnt_epi64(_mm512_loadu_si512(p)));
+        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_loadu_si512(p + 64)));
+    }
+    return (uint64_t)_mm512_reduce_add_epi64(_mm512_add_epi64(a, b)) + count_popcnt(p, n);
+}
 #endif
 
 uint64_t bits_count(const void *p, size_t n)
 {
 #if defined(__x86_64__)
+    if (n >= VECTORS_MIN && __builtin_cpu_supports("avx512vpopcntdq"))
+        return count_vectors(p, n);
     if (__builtin_cpu_supports("popcnt"))
         return count_popcnt(p, n);
 #endif
@@ -94,9 +115,31 @@ uint64_t bits_count_range(const void *data, uint64_t from, uint64_t to)
 
 /* ---- searching ---- */
 
+#if defined(__x86_64__)
+/* Skips blocks of 128 bytes that are all `same`. */
+__attribute__((target("avx2"))) static size_t skip_blocks(const uint8_t *p, size_t i, size_t end, uint64_t same)
+{
+    const __m256i all = _mm256_set1_epi64x((long long)same);
+    for (; end - i >= 128; i += 128) {
+        const __m256i *v = (const void *)(p + i);
+        __m256i a = _mm256_xor_si256(_mm256_loadu_si256(v), all), b = _mm256_xor_si256(_mm256_loadu_si256(v + 1), all);
+        __m256i c = _mm256_xor_si256(_mm256_loadu_si256(v + 2), all);
+        __m256i d = _mm256_xor_si256(_mm256_loadu_si256(v + 3), all);
+        __m256i diff = _mm256_or_si256(_mm256_or_si256(a, b), _mm256_or_si256(c, d));
+        if (!_mm256_testz_si256(diff, diff))
+            break;
+    }
+    return i;
+}
+#endif
+
 /* The first byte in [i, end) that is not `same` (0 or all ones); end if there is none. */
 static size_t skip_same(const uint8_t *p, size_t i, size_t end, uint64_t same)
 {
+#if defined(__x86_64__)
+    if (end - i >= VECTORS_MIN && __builtin_cpu_supports("avx2"))
+        i = skip_blocks(p, i, end, same);
+#endif
     for (; end - i >= 32; i += 32) {
         uint64_t diff = (load_word(p + i) ^ same) | (load_word(p + i + 8) ^ same) |
                         (load_word(p + i + 16) ^ same) | (load_word(p + i + 24) ^ same);
@@ -144,8 +187,9 @@ typedef uint64_t vec __attribute__((vector_size(32), aligned(1), may_alias));
             (dst)[i_] = (uint8_t)((a)[i_] OP(b)[i_]);                                              \
     } while (0)
 
-/* dst = a op b; dst may be a. */
-static void combine_two(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
+#define COMPILED_TWICE static inline __attribute__((always_inline))
+
+COMPILED_TWICE void combine_body(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
 {
     switch (op) {
     case BITS_AND:
@@ -165,13 +209,50 @@ static void combine_two(enum bits_op op, uint8_t *dst, const uint8_t *a, const u
     }
 }
 
-static void invert(uint8_t *dst, const uint8_t *src, size_t n)
+COMPILED_TWICE void invert_body(uint8_t *dst, const uint8_t *src, size_t n)
 {
     size_t i = 0;
     for (; n - i >= 32; i += 32)
         *(vec *)(dst + i) = ~*(const vec *)(src + i);
     for (; i < n; i++)
         dst[i] = (uint8_t)~src[i];
+}
+
+#if defined(__x86_64__)
+#define WITH_AVX2 __attribute__((target("avx2")))
+
+WITH_AVX2 static void combine_avx2(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
+{
+    combine_body(op, dst, a, b, n);
+}
+
+WITH_AVX2 static void invert_avx2(uint8_t *dst, const uint8_t *src, size_t n)
+{
+    invert_body(dst, src, n);
+}
+#endif
+
+/* dst = a op b; dst may be a. */
+static void combine_two(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
+{
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2")) {
+        combine_avx2(op, dst, a, b, n);
+        return;
+    }
+#endif
+    combine_body(op, dst, a, b, n);
+}
+
+static void invert(uint8_t *dst, const uint8_t *src, size_t n)
+{
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2")) {
+        invert_avx2(dst, src, n);
+        return;
+    }
+#endif
+    invert_body(dst, src, n);
 }
 
 /* A source within the piece [off, off + n) of the result. */

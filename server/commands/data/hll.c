@@ -185,9 +185,12 @@ static void cmd_pfmerge(struct call *c)
         buf_append(&b, value_of(e));
     else
         hll_new(&b);
-    if (dense)
+    if (dense) { /* max[] has the registers of the destination, too */
         ok = hll_to_dense(&b);
-    for (uint32_t i = 0; ok && i < HLL_REGISTERS; i++) {
+        if (ok)
+            hll_dense_fill(b.p, max);
+    }
+    for (uint32_t i = 0; ok && !dense && i < HLL_REGISTERS; i++) {
         if (max[i])
             ok = hll_raise(&b, (struct hll_place){ i, max[i] }, sparse_max(c)) != HLL_CORRUPT;
     }

@@ -55,9 +55,14 @@ Test(bits, counting_and_finding_agree_with_plain_loops)
     struct prng rng;
     prng_init(&rng, 7);
     for (int round = 0; round < 20000; round++) {
-        uint8_t data[160];
-        size_t n = prng_below(&rng, sizeof(data)) + 1;
+        uint8_t data[1200];
+        bool is_long = prng_below(&rng, 8) == 0; /* long enough for vectors, and one byte is not like the others */
+        size_t n = prng_below(&rng, is_long ? sizeof(data) : 160) + 1;
         fill(&rng, data, n);
+        if (is_long) {
+            memset(data, round % 2 ? 0xff : 0, n);
+            data[prng_below(&rng, n)] = (uint8_t)prng_u64(&rng);
+        }
         uint64_t from = prng_below(&rng, n * 8 + 1), to = prng_below(&rng, n * 8 + 1), ones = 0;
         int64_t first[2] = { -1, -1 };
         for (uint64_t i = from; i < to; i++) {

@@ -4,6 +4,7 @@
 
 #include <math.h>
 
+#include "common/alloc.h"
 #include "common/num.h"
 #include "model.h"
 
@@ -77,6 +78,38 @@ Test(hll, sparse_and_dense_have_the_same_registers)
     cr_expect(bytes_eq(buf_bytes(&sparse), buf_bytes(&dense)));
     buf_done(&sparse);
     buf_done(&dense);
+}
+
+Test(hll, dense_registers_are_set_and_merged_all_at_once)
+{
+    struct prng rng;
+    prng_init(&rng, 11);
+    char *a = mem_alloc(HLL_DENSE_BYTES), *b = mem_alloc(HLL_DENSE_BYTES); /* exact, for ASan */
+    uint8_t *of_a = mem_alloc(HLL_REGISTERS), *max = mem_alloc(HLL_REGISTERS);
+    for (int round = 0; round < 10; round++) {
+        memset(a, 0xaa, HLL_DENSE_BYTES);
+        memset(b, 0, HLL_DENSE_BYTES);
+        b[4] = HLL_DENSE;
+        for (uint32_t i = 0; i < HLL_REGISTERS; i++) {
+            of_a[i] = (uint8_t)prng_below(&rng, HLL_REGISTER_MAX + 1);
+            max[i] = (uint8_t)prng_below(&rng, HLL_REGISTER_MAX + 1);
+            hll_dense_raise(b, (struct hll_place){ i, (uint8_t)prng_below(&rng, HLL_REGISTER_MAX + 1) });
+        }
+        hll_dense_fill(a, of_a);
+        uint8_t *merged = memcpy(mem_alloc(HLL_REGISTERS), max, HLL_REGISTERS);
+        cr_assert(hll_merge(bytes_of(b, HLL_DENSE_BYTES), merged));
+        for (uint32_t i = 0; i < HLL_REGISTERS; i++) {
+            uint8_t of_b = hll_dense_get(b, i);
+            cr_assert_eq(hll_dense_get(a, i), of_a[i], "register %u", i);
+            cr_assert_eq(merged[i], of_b > max[i] ? of_b : max[i], "register %u", i);
+        }
+        cr_assert_eq((uint8_t)a[HLL_HEADER - 1], 0xaa);
+        mem_free(merged);
+    }
+    mem_free(a);
+    mem_free(b);
+    mem_free(of_a);
+    mem_free(max);
 }
 
 Test(hll, it_becomes_dense_when_too_large_or_too_high)
