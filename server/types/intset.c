@@ -111,6 +111,25 @@ bool intset_has(const struct intset *s, int64_t v)
     return width_of(v) <= s->width && search(s, v, &i);
 }
 
+bool intset_has_next(const struct intset *s, int64_t v, uint32_t *at)
+{
+    uint32_t low = *at && get(s->v, s->width, *at - 1) < v ? *at : 0, high = low;
+    for (uint32_t step = 1; high < s->count && get(s->v, s->width, high) < v; step *= 2) {
+        low = high + 1;
+        high += step;
+    }
+    high = high < s->count ? high : s->count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (get(s->v, s->width, middle) < v)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    *at = low;
+    return low < s->count && get(s->v, s->width, low) == v;
+}
+
 static struct intset *resize(struct intset *s, uint32_t width, uint32_t count)
 {
     return block_resize(s, intset_bytes(s), bytes_for(width, count));
@@ -138,7 +157,9 @@ bool intset_add(struct intset **ref, int64_t v)
         *ref = widen(s, width, v);
         return true;
     }
-    if (search(s, v, &i))
+    if (s->count == 0 || get(s->v, s->width, s->count - 1) < v)
+        i = s->count; /* many come in order */
+    else if (search(s, v, &i))
         return false;
     s = *ref = resize(s, s->width, s->count + 1);
     uint8_t *p = s->v + (size_t)s->width * i;

@@ -23,6 +23,8 @@ size_t intset_memory(const struct intset *);
 
 int64_t intset_at(const struct intset *, uint32_t i); /* the i-th smallest, i < count */
 bool intset_has(const struct intset *, int64_t v);
+/* The same for many, quicker when they ascend: *at, 0 at first, is where the last search ended. */
+bool intset_has_next(const struct intset *, int64_t v, uint32_t *at);
 /* True when it was not there. The block may move. */
 bool intset_add(struct intset **, int64_t v);
 /* True when it was there. */

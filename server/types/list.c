@@ -440,8 +440,10 @@ void list_extend(struct value_ref *list, enum list_end end, const struct bytes *
         expect(list, elements, n, &f, limits);
     if (list->enc == ENC_LISTPACK) {
         uint8_t *block = list->object;
-        for (size_t i = 0; i < n; i++)
-            deque_push(&block, end, elements[i], f.bytes);
+        if (n == 1)
+            deque_push(&block, end, elements[0], f.bytes);
+        else
+            deque_extend(&block, end, elements, n, f.bytes);
         list->object = block;
         return;
     }

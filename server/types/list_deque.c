@@ -178,6 +178,49 @@ void deque_push(uint8_t **block, enum list_end end, struct bytes s, size_t limit
     }
 }
 
+/* A small listpack gets its last size at once: one after the other the elements would move it each time. */
+static void extend_small(uint8_t **block, enum list_end end, const struct bytes *elements, size_t n, size_t added)
+{
+    uint8_t *lp = *block;
+    size_t bytes = lp_bytes(lp);
+    uint8_t *to = block_new(bytes + added);
+    size_t at = end == LIST_TAIL ? bytes - 1 : LP_HEADER; /* where the new ones go */
+    memcpy(to, lp, at);
+    memcpy(to + at + added, lp + at, bytes - at);
+    uint8_t *p = to + at + (end == LIST_TAIL ? 0 : added);
+    for (size_t i = 0; i < n; i++) {
+        struct lp_form f;
+        lp_form_of(&f, elements[i]);
+        if (end == LIST_HEAD)
+            p -= lp_form_bytes(&f);
+        uint8_t *behind = lp_form_write(p, &f);
+        if (end == LIST_TAIL)
+            p = behind;
+    }
+    write_header(to, bytes + added, lp_count(lp) + (uint32_t)n);
+    block_free(lp, bytes);
+    *block = to;
+}
+
+void deque_extend(uint8_t **block, enum list_end end, const struct bytes *elements, size_t n, size_t limit)
+{
+    size_t most = limit < DEQUE_MAX ? limit : DEQUE_MAX, bytes = lp_bytes(deque_lp(*block)), added = 0, i = 0;
+    for (; i < n && DEQUE_HEADER + bytes + added <= most; i++) {
+        struct lp_form f;
+        lp_form_of(&f, elements[i]);
+        added += lp_form_bytes(&f);
+    }
+    bool fits = i == n && DEQUE_HEADER + bytes + added <= most;
+    if (fits && bytes + added < DEQUE_MIN && !deque_is(*block)) {
+        extend_small(block, end, elements, n, added);
+        return;
+    }
+    if (fits && bytes + added >= DEQUE_MIN && !has_room(*block, end, added))
+        make_room(block, end, added, 0); /* and no more: many lists are made in one go, and stay as they are */
+    for (i = 0; i < n; i++)
+        deque_push(block, end, elements[i], limit);
+}
+
 /* ---- popping ---- */
 
 /* Bytes of the n entries at an end. */

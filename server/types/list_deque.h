@@ -40,4 +40,6 @@ uint8_t *deque_to_lp(uint8_t *block); /* takes the block, gives a bare listpack 
 
 /* `limit`: bytes of a block with room, at most. */
 void deque_push(uint8_t **block, enum list_end, struct bytes, size_t limit);
+/* Pushes one after the other, and makes room for all at once. */
+void deque_extend(uint8_t **block, enum list_end, const struct bytes *elements, size_t n, size_t limit);
 void deque_pop(uint8_t **block, enum list_end, uint32_t n); /* n <= elements */

@@ -439,9 +439,12 @@ uint32_t set_probe(struct value_ref set, struct set_batch *b, uint32_t which)
 {
     if (set.enc == ENC_HASHTABLE)
         return probe_table(set.object, b, which);
-    uint32_t there = 0;
-    for (uint32_t left = which; left; left &= left - 1)
-        there |= (uint32_t)set_has_element(set, &b->member[lowest(left)]) << lowest(left);
+    uint32_t there = 0, at = 0;
+    for (uint32_t left = which; left; left &= left - 1) {
+        const struct element *e = &b->member[lowest(left)];
+        bool has = set.enc == ENC_INTSET && !e->s.p ? intset_has_next(set.object, e->i, &at) : set_has_element(set, e);
+        there |= (uint32_t)has << lowest(left);
+    }
     return there;
 }
 

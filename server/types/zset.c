@@ -310,10 +310,22 @@ enum zset_added zset_add(struct value_ref *zset, double score, struct bytes memb
     return added;
 }
 
-void zset_drop_item(struct zset *z, void *item)
+/* Neighbours in the order lie anywhere in memory: names and buckets of all are fetched before they are needed. */
+void zset_drop_items(struct zset *z, void *const *items, unsigned n)
 {
-    struct table_at at = table_locate(&z->members->table, hash_bytes(member_name(item)), item);
-    members_remove(z->members, &zset_item_ops, &at);
+    const struct table *t = &z->members->table;
+    uint64_t hashes[ZLEAF_MAX];
+    ASSERT(n <= ZLEAF_MAX);
+    for (unsigned i = 0; i < n; i++)
+        table_fetch(items[i]);
+    for (unsigned i = 0; i < n; i++) {
+        hashes[i] = hash_bytes(member_name(items[i]));
+        table_prefetch_bucket(table_place(t, hashes[i]), hashes[i]);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        struct table_at at = table_locate(t, hashes[i], items[i]);
+        members_remove(z->members, &zset_item_ops, &at);
+    }
 }
 
 bool zset_remove(struct value_ref *zset, struct bytes member)

@@ -27,4 +27,5 @@ static inline void *zset_find(const struct zset *z, struct bytes member, struct 
 }
 
 struct zset *zset_copy(const struct zset *);
-void zset_drop_item(struct zset *, void *item); /* of the table; it has left the tree */
+/* Frees items that have left the tree, ZLEAF_MAX at most. */
+void zset_drop_items(struct zset *, void *const *items, unsigned n);

@@ -110,8 +110,12 @@ void zset_remove_span(struct value_ref *zset, struct zset_span s)
         return;
     }
     struct zset *z = zset->object;
-    for (uint64_t n = s.to - s.from; n > 0; n--)
-        zset_drop_item(z, ztree_remove_rank(&z->tree, s.from));
+    for (uint64_t n = s.to - s.from; n > 0;) {
+        void *items[ZLEAF_MAX];
+        unsigned removed = ztree_remove_ranks(&z->tree, s.from, n, items);
+        zset_drop_items(z, items, removed);
+        n -= removed;
+    }
 }
 
 /* ---- walking ---- */

@@ -504,13 +504,14 @@ static void lower_root(struct ztree *t)
     }
 }
 
-static void take_from_leaf(struct ztree *t, struct path *p)
+/* Elements p->i .. p->i + n - 1 of the leaf. */
+static void take_from_leaf(struct ztree *t, struct path *p, unsigned n)
 {
     struct zleaf *l = p->leaf;
-    l->n--;
-    leaf_move(l, p->i, l, p->i + 1, l->n - p->i);
-    t->count--;
-    add_counts(t, p, -1);
+    l->n = (uint16_t)(l->n - n);
+    leaf_move(l, p->i, l, p->i + n, l->n - p->i);
+    t->count -= n;
+    add_counts(t, p, -(int64_t)n);
     if (t->height == 0)
         return;
     if (t->count == 0) {
@@ -545,17 +546,19 @@ void ztree_remove(struct ztree *t, double score, const void *item)
 {
     struct path p;
     go_down_to(t, score, item, &p);
-    take_from_leaf(t, &p);
+    take_from_leaf(t, &p, 1);
 }
 
-void *ztree_remove_rank(struct ztree *t, uint64_t rank)
+unsigned ztree_remove_ranks(struct ztree *t, uint64_t rank, uint64_t n, void *ret_items[static ZLEAF_MAX])
 {
     struct path p;
-    ASSERT(rank < t->count);
+    ASSERT(rank < t->count && n > 0);
     go_down_rank(t, rank, &p);
-    void *item = zleaf_item(p.leaf, p.i);
-    take_from_leaf(t, &p);
-    return item;
+    unsigned there = p.leaf->n - p.i, taken = n < there ? (unsigned)n : there;
+    for (unsigned i = 0; i < taken; i++)
+        ret_items[i] = zleaf_item(p.leaf, p.i + i);
+    take_from_leaf(t, &p, taken);
+    return taken;
 }
 
 /* Whether the element may keep its place with another score: its neighbours in the leaf say so. */
@@ -579,7 +582,7 @@ void ztree_rescore(struct ztree *t, double from, double to, void *item)
             leaf_least_changed(t, &p);
         return;
     }
-    take_from_leaf(t, &p);
+    take_from_leaf(t, &p, 1);
     ztree_insert(t, to, item);
 }
 

@@ -73,7 +73,9 @@ void ztree_insert(struct ztree *, double score, void *item); /* no element of th
 /* Adds what is known to come last. */
 void ztree_append(struct ztree *, double score, void *item);
 void ztree_remove(struct ztree *, double score, const void *item); /* is in it (asserted) */
-void *ztree_remove_rank(struct ztree *, uint64_t rank); /* gives the item; rank < count */
+/* Removes up to n elements from this rank on, and gives their items: as many as lie in one leaf, at least one.
+ * rank < count, n > 0. */
+unsigned ztree_remove_ranks(struct ztree *, uint64_t rank, uint64_t n, void *ret_items[static ZLEAF_MAX]);
 void ztree_rescore(struct ztree *, double from, double to, void *item);
 
 /* How many elements lie before the bound; ret_at (unless NULL): the first that does not, maybe the

@@ -166,3 +166,22 @@ Test(intset, damaged_bytes_are_refused)
         free(exact);
     }
 }
+
+Test(intset, many_are_found_one_after_the_other_in_any_order)
+{
+    struct prng r;
+    prng_init(&r, 5);
+    for (int round = 0; round < 200; round++) {
+        struct intset *s = intset_new();
+        for (uint64_t n = prng_below(&r, 100); n > 0; n--)
+            (void)intset_add(&s, (int64_t)prng_below(&r, 300) - 100);
+        uint32_t at = 0;
+        for (int64_t v = -110; v < 210; v += 1 + (int64_t)prng_below(&r, 4))
+            cr_assert_eq(intset_has_next(s, v, &at), intset_has(s, v));
+        for (int i = 0; i < 100; i++) {
+            int64_t v = (int64_t)prng_below(&r, 320) - 110;
+            cr_assert_eq(intset_has_next(s, v, &at), intset_has(s, v));
+        }
+        intset_free(s);
+    }
+}

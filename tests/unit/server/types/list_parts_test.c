@@ -49,6 +49,46 @@ static void grow_and_shrink(unsigned heads, size_t limit, struct prng *r)
     texts_done(&m);
 }
 
+Test(list_deque, takes_several_elements_as_it_takes_them_one_by_one)
+{
+    enum { MOST = 150 };
+    struct prng r;
+    prng_init(&r, 5);
+    for (int round = 0; round < 3000; round++) {
+        size_t limit = (size_t)64 << prng_below(&r, 11);
+        struct texts m = { 0 };
+        uint8_t *block = lp_new();
+        for (int k = 0; k < 3; k++) {
+            struct bytes some[MOST];
+            enum list_end end = prng_below(&r, 2) ? LIST_HEAD : LIST_TAIL;
+            size_t n = prng_below(&r, prng_below(&r, 2) ? MOST : 8);
+            for (size_t i = 0; i < n; i++) {
+                struct text t = text_random(&r, 4);
+                some[i] = text_bytes(t);
+                texts_insert(&m, end == LIST_HEAD ? 0 : m.n, t);
+            }
+            deque_extend(&block, end, some, n, limit);
+            check_deque(block, &m, limit);
+            cr_assert_eq(lp_count(deque_lp(block)), m.n);
+        }
+        deque_free(block);
+        texts_done(&m);
+    }
+}
+
+/* n elements "x". The listpack is doubled, because under ASan each append copies all of it. */
+static uint8_t *listpack_of_x(uint32_t n)
+{
+    if (n == 0)
+        return lp_new();
+    uint8_t *half = listpack_of_x(n / 2), *lp = lp_copy(half);
+    lp_append_entries(&lp, lp_begin(half), lp_bytes(half) - LP_EMPTY, n / 2);
+    lp_free(half);
+    if (n % 2)
+        lp_append(&lp, BYTES("x"));
+    return lp;
+}
+
 /* A listpack from outside need not say how many elements it has, and one of very many cannot. */
 Test(list_deque, counts_the_elements_of_a_listpack_that_does_not_say)
 {
@@ -56,9 +96,7 @@ Test(list_deque, counts_the_elements_of_a_listpack_that_does_not_say)
     for (size_t i = 0; i < 2 * sizeof(sizes) / sizeof(*sizes); i++) {
         uint32_t n = sizes[i / 2], left = n > 9000 ? 9000 : n - 1;
         enum list_end end = i % 2 ? LIST_HEAD : LIST_TAIL;
-        uint8_t *block = lp_new();
-        for (uint32_t k = 0; k < n; k++)
-            lp_append(&block, BYTES("x"));
+        uint8_t *block = listpack_of_x(n);
         memset(block + 4, 0xFF, 2);
         deque_push(&block, end, BYTES("y"), DEQUE_MAX);
         cr_assert_eq(lp_count(deque_lp(block)), n + 1);

@@ -117,6 +117,23 @@ static double random_score(struct prng *r, unsigned kinds)
     return (double)prng_below(r, kinds) - kinds / 2.0;
 }
 
+/* Up to n elements from place i on. */
+static void remove_ranks(struct ztree *t, struct model *m, size_t i, size_t n)
+{
+    n = n < m->n - i ? n : m->n - i;
+    while (n > 0) {
+        void *items[ZLEAF_MAX];
+        unsigned removed = ztree_remove_ranks(t, i, n, items);
+        cr_assert(removed > 0 && removed <= n);
+        for (unsigned k = 0; k < removed; k++) {
+            struct pair p = model_take(m, i);
+            cr_assert_eq(items[k], p.item);
+            item_free(p.item);
+        }
+        n -= removed;
+    }
+}
+
 static void change(struct ztree *t, struct model *m, struct prng *r, unsigned kinds, unsigned grow,
                    unsigned long long id)
 {
@@ -138,9 +155,7 @@ static void change(struct ztree *t, struct model *m, struct prng *r, unsigned ki
         item_free(p.item);
     } else {
         size_t i = prng_below(r, m->n);
-        struct pair p = model_take(m, i);
-        cr_assert_eq(ztree_remove_rank(t, i), p.item);
-        item_free(p.item);
+        remove_ranks(t, m, i, prng_below(r, 100) ? 1 : 1 + prng_below(r, 2 * ZLEAF_MAX));
     }
 }
 
@@ -179,7 +194,8 @@ Test(zset_tree, is_a_sorted_array_that_is_quick)
 
 Test(zset_tree, empties_from_both_ends_and_the_middle)
 {
-    for (int how = 0; how < 3; how++) {
+    for (int how = 0; how < 6; how++) {
+        uint64_t run = how < 3 ? 1 : 100;
         struct ztree t;
         struct model m = { 0 };
         ztree_init(&t);
@@ -189,11 +205,9 @@ Test(zset_tree, empties_from_both_ends_and_the_middle)
             model_insert(&m, i, item);
         }
         while (m.n) {
-            size_t i = how == 0 ? 0 : how == 1 ? m.n - 1 : m.n / 2;
-            struct pair p = model_take(&m, i);
-            cr_assert_eq(ztree_remove_rank(&t, i), p.item);
-            item_free(p.item);
-            if (m.n % 1000 == 0)
+            size_t i = how % 3 == 0 ? 0 : how % 3 == 1 ? m.n - 1 : m.n / 2;
+            remove_ranks(&t, &m, i, run);
+            if (m.n % 1000 < run)
                 compare(&t, &m);
         }
         cr_assert_eq(t.height, 0);
