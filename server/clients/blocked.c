@@ -272,7 +272,7 @@ static void serve_key(struct blocked *b, int space, struct bytes key, bool came)
         /* Serving takes away the client's own link only, and the name with the last. */
         at = list_next(&name->links, at);
         /* An expired key is removed by the command that looks it up, as a part of its effect. */
-        struct entry *e = ks_find(db, key, KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY | KS_EXPIRED_TOO);
+        struct entry *e = ks_find(db, key, KS_ASIDE);
         if (!e && b->keys_wake_when_gone == 0)
             return; /* nothing left for all the others */
         if (client_is_closing(client) || !for_this_one(e, client->block, came))

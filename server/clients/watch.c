@@ -5,11 +5,9 @@
 #include "server/base/relation.h"
 #include "server/clients/client.h"
 
-enum { LOOK_ONLY = KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY | KS_EXPIRED_TOO };
-
 static bool there(struct db *db, struct bytes key)
 {
-    return ks_find(db, key, LOOK_ONLY) != NULL;
+    return ks_find(db, key, KS_ASIDE) != NULL;
 }
 
 struct watches { /* of a client; a link's mark: the key's time had passed already when it was watched */
@@ -61,7 +59,7 @@ void watch_add(struct watch_table *t, struct client *c, struct db *db, struct by
     struct relation_link *l = relation_link(&t->keys, &c->watches->side, c, db_id(db), key);
     if (!l)
         return;
-    struct entry *e = ks_find(db, key, LOOK_ONLY);
+    struct entry *e = ks_find(db, key, KS_ASIDE);
     l->mark = e && ks_is_expired(db_keyspace(db), e);
 }
 
@@ -100,7 +98,7 @@ static void mark_if_there(void *ctx, void *item)
 {
     const struct whole *whole = ctx;
     struct relation_name *key = item;
-    struct entry *e = key->space == db_id(whole->db) ? ks_find(whole->db, relation_text(key), LOOK_ONLY) : NULL;
+    struct entry *e = key->space == db_id(whole->db) ? ks_find(whole->db, relation_text(key), KS_ASIDE) : NULL;
     if (!e)
         return;
     bool expired = ks_is_expired(db_keyspace(whole->db), e);
@@ -139,7 +137,7 @@ bool watch_is_stale(const struct client *c)
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_side);
         if (l->mark)
             continue;
-        struct entry *e = ks_find(ks_db(ks, l->name->space), relation_text(l->name), LOOK_ONLY);
+        struct entry *e = ks_find(ks_db(ks, l->name->space), relation_text(l->name), KS_ASIDE);
         if (e && ks_is_expired(ks, e))
             return true;
     }

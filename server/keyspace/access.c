@@ -46,18 +46,26 @@ uint32_t access_new(const struct keyspace *ks)
     return policy_is_lfu(ks->config->maxmemory_policy) ? lfu_bits(ks, LFU_INIT) : ks->lru_now;
 }
 
-uint32_t access_overwritten(struct keyspace *ks, uint32_t old)
+uint32_t access_overwritten(struct keyspace *ks, const struct entry *e, bool looked_up)
 {
+    uint32_t old = head_access(e);
     if (!policy_is_lfu(ks->config->maxmemory_policy))
         return ks->lru_now;
     /* A write is an access like others: what is written all the time must not look cold. */
-    return ks->touching ? lfu_bits(ks, lfu_counted(ks, lfu_decayed(ks, old))) : old;
+    bool counted = looked_up && ks->known.counted == e;
+    return ks->touching && !counted ? lfu_bits(ks, lfu_counted(ks, lfu_decayed(ks, old))) : old;
 }
 
 void access_touch_lfu(struct keyspace *ks, struct entry *e)
 {
     uint32_t counter = lfu_counted(ks, lfu_decayed(ks, head_access(e)));
     head_set_access(e, lfu_bits(ks, counter));
+    ks->known.counted = e;
+}
+
+void entry_touch(struct keyspace *ks, struct entry *e)
+{
+    access_touch(ks, e);
 }
 
 uint64_t entry_idle_ms(const struct keyspace *ks, const struct entry *e)

@@ -88,9 +88,10 @@ struct keyspace {
 };
 
 /* ---- access.c ---- */
-/* Bits of a key that is born now, and of one with bits `old` that gets another value. */
+/* Bits of a key that is born now, and of one that gets another value. `looked_up`: it is changed in the place where the
+ * command found it, which has been counted. */
 uint32_t access_new(const struct keyspace *);
-uint32_t access_overwritten(struct keyspace *, uint32_t old);
+uint32_t access_overwritten(struct keyspace *, const struct entry *old, bool looked_up);
 void access_touch_lfu(struct keyspace *, struct entry *);
 
 static inline bool policy_is_lfu(int policy)

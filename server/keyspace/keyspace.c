@@ -402,7 +402,7 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
     if (flags & KS_KEEP_TTL)
         expire = expiry_of_key(old);
     int64_t due = expire == NO_EXPIRE ? TABLE_NOT_DUE : expire;
-    uint32_t access = access_overwritten(ks, head_access(e));
+    uint32_t access = access_overwritten(ks, e, flags & KS_KEEP_TTL);
     enum ks_del how = ks->config->lazyfree_lazy_server_del ? KS_DEL_LAZY : KS_DEL_SYNC;
     bool fits = entry_fits(e, expire, v),
          weighs_the_same = fits && !entry_has_pointer(e) && !v->pointer;
@@ -460,15 +460,26 @@ struct entry *ks_replace_object(struct db *db, struct bytes key, enum value_type
     return db_put(db, key, &v, flags, NO_EXPIRE);
 }
 
+/* e: what was found there, or NULL. */
+static bool remove_found(struct db *db, struct entry *e, const struct key_at *at, enum ks_del how)
+{
+    if (!e)
+        return false;
+    db_take_out(db, e, at);
+    entry_free_all(db->ks, e, how);
+    return true;
+}
+
 bool ks_delete(struct db *db, struct bytes key, enum ks_del how)
 {
     struct key_at at;
-    struct entry *e = db_find_present(db, db_hash(db, key), key, &at);
-    if (!e)
-        return false;
-    db_take_out(db, e, &at);
-    entry_free_all(db->ks, e, how);
-    return true;
+    return remove_found(db, db_find_present(db, db_hash(db, key), key, &at), &at, how);
+}
+
+bool ks_remove(struct db *db, struct bytes key, enum ks_del how)
+{
+    struct key_at at;
+    return remove_found(db, db_find(db, db_hash(db, key), key, &at), &at, how);
 }
 
 struct entry *ks_move(struct db *from, struct bytes key, struct db *to, struct bytes to_key)

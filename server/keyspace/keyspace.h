@@ -143,6 +143,7 @@ void *entry_object(const struct entry *);                    /* collections */
 struct value_ref entry_collection(const struct entry *);     /* the same with its encoding */
 void entry_set_collection(struct entry *, struct value_ref); /* writes what differs, frees nothing */
 void entry_set_encoding(struct entry *, enum value_encoding);
+void entry_touch(struct keyspace *, struct entry *); /* one more access than the lookup */
 uint64_t entry_idle_ms(const struct keyspace *, const struct entry *);
 uint8_t entry_freq(const struct keyspace *, const struct entry *); /* LFU counter, decayed */
 void entry_set_idle(const struct keyspace *, struct entry *, uint64_t idle_s);
@@ -156,6 +157,7 @@ enum ks_lookup_flags {
     KS_NO_STATS = 2,
     KS_NO_NOTIFY = 4,
     KS_EXPIRED_TOO = 8, /* finds a key whose time has passed too, and leaves it */
+    KS_ASIDE = 15,      /* a look that leaves no trace */
 };
 struct entry *ks_read(struct db *, struct bytes key);  /* counts hit/miss, touches LRU/LFU, notifies a miss */
 struct entry *ks_write(struct db *, struct bytes key); /* touches, no hit/miss */
@@ -192,6 +194,8 @@ struct entry *ks_replace_object(struct db *, struct bytes key, enum value_type, 
                                 unsigned flags);
 enum ks_del { KS_DEL_SYNC, KS_DEL_LAZY };
 bool ks_delete(struct db *, struct bytes key, enum ks_del); /* true when it was there (and not expired) */
+/* Also a key whose time has passed, without the event of its expiry. True when it was there. */
+bool ks_remove(struct db *, struct bytes key, enum ks_del);
 /* Renames within a db or moves to another; the destination must not exist (delete it first). Keeps expiry and LRU. */
 struct entry *ks_move(struct db *from, struct bytes key, struct db *to, struct bytes to_key);
 struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct bytes to_key);
@@ -231,8 +235,9 @@ void ks_drop_made(struct db *, struct entry *take); /* instead of putting it in 
 struct ks_known {
     struct bytes key;
     uint64_t hash;
+    const struct entry *counted; /* the access to it that LFU has counted: to overwrite it is not another one */
 };
-#define KS_KNOWN_NONE ((struct ks_known){ { NULL, SIZE_MAX }, 0 })
+#define KS_KNOWN_NONE ((struct ks_known){ { NULL, SIZE_MAX }, 0, NULL })
 struct ks_known *ks_known(struct keyspace *);
 
 /* ---- announcing ---- */

@@ -331,6 +331,7 @@ void dispatch_call(struct dispatch *d, struct client *client, struct command_ent
 {
     freeze_clock(d);
     d->ticks = 0;
+    d->known->counted = NULL;
     struct call c = dispatch_make_call(d, client, cmd, argc, argv, blobs, flags, bytes_of(NULL, 0));
     struct arena_mark scratch = arena_mark(c.arena); /* a transaction may have many commands, a file more */
     dispatch_run_call(d, &c);

@@ -164,7 +164,7 @@ static inline void drop_blobs(struct request *r)
 static inline void dispatch_know_key(struct dispatch *d, const struct request *r)
 {
     if (__builtin_expect(r->keys_n == 1 && !r->blobs, 1))
-        *d->known = (struct ks_known){ r->argv[r->cmd->row->keys.first], r->hash };
+        *d->known = (struct ks_known){ r->argv[r->cmd->row->keys.first], r->hash, NULL };
     else
         *d->known = KS_KNOWN_NONE;
 }

@@ -15,7 +15,7 @@
 
 static struct entry *find_quietly(struct call *c, struct bytes key)
 {
-    return ks_find(c->db, key, KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY);
+    return ks_find(c->db, key, KS_ASIDE);
 }
 
 /* Bytes of the value in a snapshot. */

@@ -33,7 +33,7 @@ void debug_mallctl(struct call *c)
  * string, memory of its own. */
 void debug_sdslen(struct call *c)
 {
-    struct entry *e = ks_find(c->db, c->argv[2], KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY);
+    struct entry *e = ks_find(c->db, c->argv[2], KS_ASIDE);
     if (!e) {
         reply_error(c, err_no_key);
         return;

@@ -22,7 +22,7 @@ static void cmd_memory_usage(struct call *c)
             return;
         }
     }
-    struct entry *e = ks_find(c->db, c->argv[2], KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY);
+    struct entry *e = ks_find(c->db, c->argv[2], KS_ASIDE);
     if (!e)
         reply_null(c);
     else

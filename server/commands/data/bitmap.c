@@ -4,6 +4,7 @@
 #include "common/num.h"
 #include "server/base/call.h"
 #include "server/commands/data/bits.h"
+#include "server/commands/data/collection.h"
 
 /* A bit offset that a string may have, or an error is replied. */
 static bool arg_offset(struct call *c, int i, uint64_t *ret_offset)
@@ -265,9 +266,7 @@ static void cmd_bitop(struct call *c)
     if (!arg_op(c, &op) || !read_sources(c, sources, &longest))
         return;
     if (longest == 0) {
-        if (ks_delete(c->db, dest,
-                      ks_config(c->ks)->lazyfree_lazy_server_del ? KS_DEL_LAZY : KS_DEL_SYNC))
-            ks_changed(c->db, dest, NOTIFY_GENERIC, "del");
+        store_nothing(c, dest);
         struct bytes argv[2] = { BYTES("DEL"), dest };
         if (op >= BITS_DIFF)
             effect_replace(c, 2, argv);

@@ -11,6 +11,12 @@ void delete_empty(struct call *c, struct bytes key)
     ks_notify(c->db, key, NOTIFY_GENERIC, "del");
 }
 
+void store_nothing(struct call *c, struct bytes key)
+{
+    if (ks_remove(c->db, key, deleted_by_server(c)))
+        ks_changed(c->db, key, NOTIFY_GENERIC, "del");
+}
+
 enum ks_del deleted_by_server(const struct call *c)
 {
     return ks_config(c->ks)->lazyfree_lazy_server_del ? KS_DEL_LAZY : KS_DEL_SYNC;

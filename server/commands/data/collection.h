@@ -46,6 +46,8 @@ static inline void changed_elements(struct call *c, struct bytes key, enum notif
  * the removal. */
 void delete_empty(struct call *c, struct bytes key);
 /* How values go that a command replaces or empties. */
+/* A STORE command has no result: removes what its key held. */
+void store_nothing(struct call *c, struct bytes key);
 enum ks_del deleted_by_server(const struct call *);
 
 /* For HRANDFIELD, SPOP, ...: seeded from the system at first use. */

@@ -151,7 +151,7 @@ static void cmd_restore(struct call *c)
     struct rdb_value v;
     if (!parse_options(c, &a))
         return;
-    if (!a.replace && ks_find(c->db, key, KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY)) {
+    if (!a.replace && ks_write(c->db, key)) {
         reply_error(c, "BUSYKEY Target key name already exists.");
         return;
     }

@@ -172,7 +172,7 @@ static void cmd_move(struct call *c)
         reply_error(c, err_same);
         return;
     }
-    if (!ks_write(c->db, key) || ks_find(to, key, KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY)) {
+    if (!ks_write(c->db, key) || ks_write(to, key)) {
         reply_int(c, 0);
         return;
     }
@@ -226,7 +226,7 @@ static void cmd_copy(struct call *c)
     }
     if (entry_type(e) != TYPE_STRING && !call_could_have(c, entry_memory(e, COPY_SAMPLES))) /* strings are shared */
         return;
-    if (ks_find(a.to, to, KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY)) {
+    if (ks_write(a.to, to)) {
         if (!a.replace) {
             reply_int(c, 0);
             return;

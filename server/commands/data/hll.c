@@ -231,7 +231,7 @@ static void debug_registers(struct call *c, const struct entry *e)
     bool changed;
     if (!make_dense(c, e, &changed))
         return;
-    struct bytes v = value_of(ks_write(c->db, c->argv[2]));
+    struct bytes v = value_of(ks_find(c->db, c->argv[2], KS_ASIDE));
     reply_array(c, HLL_REGISTERS);
     for (uint32_t i = 0; i < HLL_REGISTERS; i++)
         reply_int(c, hll_dense_get(v.p, i));
@@ -251,9 +251,9 @@ static void debug_decode(struct call *c, const struct entry *e)
 
 static void cmd_pfdebug(struct call *c)
 {
-    struct entry *e = ks_write(c->db, c->argv[2]);
+    struct entry *e;
     bool changed;
-    if (!e) {
+    if (!ks_exists(c->db, c->argv[2])) {
         reply_error(c, "ERR The specified key does not exist");
         return;
     }

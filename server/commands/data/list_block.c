@@ -52,6 +52,7 @@ static bool blocking_move(struct call *c, enum list_end from_end, enum list_end 
         return false;
     if (source) {
         uint64_t dirty = ks_stats(c->ks)->dirty;
+        entry_touch(c->ks, source); /* in Redis LMOVE looks it up once more */
         list_move(c, source, c->argv[1], c->argv[2], from_end, to_end);
         return ks_stats(c->ks)->dirty != dirty;
     }

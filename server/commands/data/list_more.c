@@ -208,9 +208,7 @@ void list_move(struct call *c, struct entry *source, struct bytes from, struct b
     else
         reply_bulk(c, s);
     blob_unref(blob);
-    source = ks_find(c->db, from,
-                     KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY |
-                         KS_EXPIRED_TOO); /* the push may move entries */
+    source = ks_find(c->db, from, KS_ASIDE); /* the push may move entries */
     list_popped(c, from, source, from_end);
 }
 

@@ -46,9 +46,10 @@ static void keys_visit(void *ctx, struct entry *e)
 /* A pattern without special bytes names one key at most. */
 static void keys_literal(struct call *c)
 {
-    struct entry *e = ks_find(c->db, c->argv[1], KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY);
-    reply_array(c, e ? 1 : 0);
-    if (e)
+    struct entry *e = ks_find(c->db, c->argv[1], KS_ASIDE);
+    bool shown = e && !ks_is_expired(c->ks, e);
+    reply_array(c, shown);
+    if (shown)
         reply_bulk(c, entry_key(e));
 }
 

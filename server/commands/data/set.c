@@ -70,13 +70,16 @@ static void cmd_smove(struct call *c)
 {
     struct bytes from = c->argv[1], to = c->argv[2], member = c->argv[3];
     struct entry *e, *dest;
-    if (!ks_write(c->db, from)) {
+    e = ks_write(c->db, from);
+    dest = ks_write(c->db, to);
+    if (!e) {
         reply_int(c, 0); /* whatever `to` holds */
         return;
     }
-    if (!write_typed(c, to, TYPE_SET, &dest) || !write_typed(c, from, TYPE_SET, &e))
+    if (entry_type(e) != TYPE_SET || (dest && entry_type(dest) != TYPE_SET)) {
+        reply_wrong_type(c);
         return;
-    ASSERT(e); /* time stands still in a command: it did not expire between the two lookups */
+    }
     struct value_ref set = ref_of(e);
     if (dest == e) {
         reply_int(c, set_has(set, member));
@@ -204,6 +207,7 @@ static void pop_all(struct call *c, struct value_ref set)
     struct bytes key = c->argv[1];
     uint64_t n = set_count(set);
     enum ks_del how = deleted_by_server(c);
+    ks_stats(c->ks)->hits++; /* of all ways to pop only this one reads the set */
     resp_set(c->w, (int64_t)n);
     reply_members(c, set);
     ks_delete(c->db, key, how);

@@ -281,8 +281,7 @@ static void store_result(struct call *c, operation *op, const char *event)
         ks_changed(c->db, key, NOTIFY_SET, event);
     } else {
         set_free(r.set);
-        if (ks_delete(c->db, key, deleted_by_server(c)))
-            ks_changed(c->db, key, NOTIFY_GENERIC, "del");
+        store_nothing(c, key);
     }
     reply_int(c, (int64_t)n);
 }

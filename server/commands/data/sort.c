@@ -350,8 +350,7 @@ static void store_items(struct call *c, const struct sort_args *a, const struct 
 {
     struct bytes key = c->argv[a->store_at];
     if (n == 0) {
-        if (ks_delete(c->db, key, deleted_by_server(c)))
-            ks_changed(c->db, key, NOTIFY_GENERIC, "del");
+        store_nothing(c, key);
         reply_int(c, 0);
         return;
     }

@@ -83,11 +83,15 @@ static bool set_condition(struct call *c, struct bytes key, const struct string_
     if (given & OPT_GET) {
         if (!read_typed(c, key, TYPE_STRING, &e))
             return false;
+        ks_known(c->ks)->counted = NULL; /* the new value is another access, with KEEPTTL too */
+        if (e && (given & OPT_NX))
+            entry_touch(c->ks, e); /* and so is the question whether it is there */
     } else if (given & OPT_IF) {
         if (!write_typed(c, key, TYPE_STRING, &e))
             return false;
     } else {
-        e = ks_write(c->db, key);
+        unsigned touch = given & OPT_XX ? KS_NO_TOUCH : 0; /* the new value is the access */
+        e = ks_find(c->db, key, KS_NO_STATS | KS_NO_NOTIFY | touch);
     }
     bool holds = true;
     if ((given & OPT_IF) && !string_compare(c, e, given & OPT_IF, c->argv[a->operand], &holds))

@@ -15,6 +15,8 @@ void zset_pop(struct call *c, struct bytes key, struct entry *e, bool max, uint6
     struct zset_walk w;
     struct element member;
     double score;
+    if (c->cmd->row->flags & CMD_BLOCKING)
+        entry_touch(c->ks, e); /* in Redis these look the key up once more */
     zset_walk_begin(&w, zset, max ? count - 1 : 0, max);
     for (uint64_t i = 0; i < n && zset_walk_next(&w, &member, &score); i++) {
         if (form == PAIRS_NESTED)

@@ -30,8 +30,7 @@ void store_zset(struct call *c, struct bytes key, struct value_ref zset, const c
     uint64_t n = zset_count(zset);
     if (n == 0) {
         zset_free(zset);
-        if (ks_delete(c->db, key, deleted_by_server(c)))
-            ks_changed(c->db, key, NOTIFY_GENERIC, "del");
+        store_nothing(c, key);
         reply_int(c, 0);
         return;
     }

@@ -444,11 +444,11 @@ Test(keyspace, a_known_hash_is_of_those_very_bytes)
     set("b", "2");
     char key[] = "a", same[] = "a";
     struct bytes a = bytes_of(key, 1);
-    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, BYTES("b")) };
+    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, BYTES("b")), NULL };
     cr_expect_null(ks_read(fx.db, a), "the hash is believed");
     cr_expect_not_null(ks_read(fx.db, bytes_of(same, 1)), "but not for the same key in another place");
     cr_expect_not_null(ks_read(fx.db, BYTES("b")));
-    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, a) };
+    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, a), NULL };
     cr_expect_not_null(ks_read(fx.db, a));
     *ks_known(fx.ks) = KS_KNOWN_NONE;
     cr_expect_not_null(ks_read(fx.db, a));
