@@ -113,9 +113,17 @@ def known(args, ours, theirs):
         return "Valkey gives up transactions that 7.2 runs: known.py"
     if any(e[0] == b"XCLAIM" for e in ours) and same(unwrapped(ours), unwrapped(theirs)):
         return "Valkey tells the counter of the group as well, 7.2 does not"
+    if any(set_in_the_past(e) for e in ours):
+        return "7.2 stores the key and lets it expire, Valkey deletes it or does nothing"
+    if name == b"PFADD" and not theirs:
+        return "damage was met after a change: Ouro tells replicas of it, to keep them equal"
     if name == b"BITFIELD" and not theirs:
         return "all was refused, but the string has grown: Ouro tells replicas of that"
     return None
+
+
+def set_in_the_past(effect):
+    return effect[0] == b"SET" and effect[-2].upper() == b"PXAT" and int(effect[-1]) < time.time() * 1000
 
 
 def parts_in_silence(args):

@@ -64,10 +64,6 @@ static void effect_unconditional(struct call *c, const struct string_args *a)
 
 void string_set_expiring(struct call *c, struct bytes key, int value, msec_t at, bool exact)
 {
-    if (expiry_is_past(c, at)) {
-        expiry_delete(c, key);
-        return;
-    }
     store(c, key, value, 0, at);
     ks_changed(c->db, key, NOTIFY_STRING, "set");
     ks_notify(c->db, key, NOTIFY_GENERIC, "expire");

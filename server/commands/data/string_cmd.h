@@ -49,6 +49,6 @@ static inline struct entry *store(struct call *c, struct bytes key, int i, unsig
     return ks_set_string(c->db, key, c->argv[i], flags, expire);
 }
 
-/* SET key value with an expiry. A time in the past leaves no key behind: the reply is that of a
- * SET, what was there is deleted. `exact`: the request says the time as others have to hear it. */
+/* SET key value with an expiry. A time in the past is fine: the key expires at once, and whoever waits for the
+ * event `expired` hears of it. `exact`: the request says the time as others have to hear it. */
 void string_set_expiring(struct call *, struct bytes key, int value, msec_t at, bool exact);

@@ -78,7 +78,9 @@ Test(string_more, several_keys_with_one_expiry)
         { "PTTL a", ":-1", "", "" },
         { "MSETEX 2 c 1 c 2 NX", ":1", "new c, set c, set c", "MSET c 1 c 2" },
         { "GET c", "'2'", "", "" },
-        { "MSETEX 2 c 1 none 2 PXAT 1", ":1", "del c", "DEL c" }, /* as SET with a past time */
+        { "MSETEX 2 c 1 none 2 PXAT 1", ":1", "set c, expire c, new none, set none, expire none",
+          "MULTI; SET c 1 PXAT 1; SET none 2 PXAT 1; EXEC" }, /* as SET with a past time */
+        { "GET c", "nil", NULL, NULL },
     };
     HARNESS_STEPS(&h, steps);
 }

@@ -209,13 +209,14 @@ Test(string, expiry_times_of_set)
         { "GET a", "'1'", "", "" },
         { "SETEX a 10 v", "OK", "set a, expire a", "SET a v PXAT 1700000010000" },
         { "PSETEX a 10 v", "OK", "set a, expire a", "SET a v PXAT 1700000000010" },
-        { "SET a 1 EXAT 1", "OK", "del a", "DEL a" },
+        { "SET a 1 EXAT 1", "OK", "set a, expire a", "SET a 1 PXAT 1000" },
+        { "DBSIZE", ":1", "", "" },
         { "EXISTS a", ":0", NULL, NULL },
-        { "SET a 1 PXAT 1700000000000", "OK", "", "" },
-        { "DBSIZE", ":0", "", "" },
+        { "SET a 1 PXAT 1700000000000", "OK", "new a, set a, expire a", NULL },
         { "SET a 1", "OK", NULL, NULL },
-        { "SET a 1 PXAT 1 GET", "'1'", "del a", "DEL a" },
-        { "SET a 1 PXAT 1 NX", "OK", "", "" },
+        { "SET a 1 PXAT 1 GET", "'1'", "set a, expire a", NULL },
+        { "SET a 1 PXAT 1 NX", "OK", NULL, NULL },
+        { "GET a", "nil", NULL, NULL },
     };
     HARNESS_STEPS(&h, steps);
 }
