@@ -94,7 +94,7 @@ static struct bytes kept_arg(struct bytes arg)
 }
 
 void slowlog_note(struct slowlog *s, struct client *client, int argc, const struct bytes *argv, int64_t value,
-                  msec_t now)
+                  int64_t own_us, msec_t now)
 {
     if (*s->max_len == 0)
         return;
@@ -103,6 +103,7 @@ void slowlog_note(struct slowlog *s, struct client *client, int argc, const stru
     e->id = s->next_id++;
     e->at_s = now / 1000;
     e->value = value;
+    e->own_us = own_us;
     e->argc = n;
     e->peer = mem_strdup(client->conn ? conn_peer_name(client->conn) : "");
     e->name = mem_strdup(client->name ? client->name : "");

@@ -13,6 +13,7 @@ struct slowlog_entry {
     int64_t id;
     int64_t at_s;        /* s since 1970 */
     int64_t value;       /* us that it took, or bytes */
+    int64_t own_us;      /* of that, what it ran for itself: not while others had the processor. -1: not measured */
     char *peer, *name;   /* of the client */
     int argc;
     struct bytes argv[]; /* cut: at most 32, of at most 128 bytes and a remark */
@@ -20,7 +21,8 @@ struct slowlog_entry {
 
 struct slowlog *slowlog_new(const int64_t *borrowed_max_len);
 void slowlog_free(struct slowlog *);
-void slowlog_note(struct slowlog *, struct client *, int argc, const struct bytes *argv, int64_t value, msec_t now);
+void slowlog_note(struct slowlog *, struct client *, int argc, const struct bytes *argv, int64_t value, int64_t own_us,
+                  msec_t now);
 void slowlog_trim(struct slowlog *); /* after the most entries changed */
 void slowlog_reset(struct slowlog *);
 int64_t slowlog_len(const struct slowlog *);

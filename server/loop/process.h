@@ -109,6 +109,12 @@ void process_pulse_get(const struct process_files *, struct process_pulse *ret_p
 double process_throttled_in(const char *stat); /* seconds, in the text of a cgroup's cpu.stat */
 /* The path of cpu.stat for the text of /proc/self/cgroup. */
 bool process_cgroup_in(const char *cgroups, char *ret_path, size_t size);
+/* What this thread has had: a system call of 0.5 us. */
+struct process_thread {
+    int64_t ran_us;
+    int64_t rests; /* times that it gave the processor away, to wait for something */
+};
+void process_thread_get(struct process_thread *ret_thread);
 unsigned long long process_thread_faults(void); /* page faults of this thread */
 unsigned long long process_rss(void);          /* bytes resident */
 /* Bytes of memory that are this process's own copy: in a child, what was copied since the fork. Takes the longer the

@@ -44,6 +44,15 @@ static uint64_t second_number(int fd)
     return sscanf(text, "%llu %llu", &first, &second) == 2 ? second : 0;
 }
 
+void process_thread_get(struct process_thread *ret_thread)
+{
+    struct rusage u;
+    (void)getrusage(RUSAGE_THREAD, &u);
+    ret_thread->ran_us =
+        (int64_t)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) * 1000000 + u.ru_utime.tv_usec + u.ru_stime.tv_usec;
+    ret_thread->rests = u.ru_nvcsw;
+}
+
 void process_pulse_get(const struct process_files *f, struct process_pulse *ret_pulse)
 {
     struct rusage u;

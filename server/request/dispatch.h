@@ -54,8 +54,11 @@ bool dispatch_keeps(const struct dispatch *, const struct client *); /* its requ
 struct longest_call {
     uint64_t ns;
     const struct command_entry *cmd; /* NULL: there was none */
+    bool waited;                     /* most of that time other processes had the processor */
 };
 struct longest_call dispatch_take_longest(struct dispatch *);
+/* Others have the processor at times: a call that is slow for that reason is told from one that works for long. */
+void dispatch_set_crowded(struct dispatch *, bool crowded);
 
 /* The command that runs now (outermost), or NULL. */
 const struct call *dispatch_current(const struct dispatch *);

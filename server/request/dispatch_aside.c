@@ -34,6 +34,7 @@ struct aside {
         struct client *scripted_for;
         int frozen, slot;
         uint64_t inner_errors;
+        struct process_thread before;
         msec_t now;
     } away;
 };
@@ -90,6 +91,7 @@ static void put_away(struct aside *a)
     a->away.frozen = d->frozen;
     a->away.slot = d->slot;
     a->away.inner_errors = d->inner_errors;
+    a->away.before = d->before;
     a->away.now = ks_now(d->ks);
     d->current = NULL;
     d->scripted_for = NULL;
@@ -108,6 +110,7 @@ static void put_back(struct aside *a)
     d->frozen = a->away.frozen;
     d->slot = a->away.slot;
     d->inner_errors = a->away.inner_errors;
+    d->before = a->away.before;
     ks_set_now(d->ks, a->away.now);
     if (a->loading)
         ks_set_expire_blind(d->ks, true);

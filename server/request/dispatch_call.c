@@ -22,12 +22,38 @@
 #include "server/base/stats.h"
 #include "server/clients/tracking.h"
 
+enum { SLOW_US = 10000 }; /* of events, whatever slowlog-log-slower-than says: they are few */
+
 void dispatch_set_clock(struct dispatch *d)
 {
     usec_t wall = io_now_wall(d->io);
     d->wall_us = wall;
     d->monotonic_ms = io_now_monotonic(d->io) / 1000;
     ks_set_now(d->ks, wall / 1000);
+    if (__builtin_expect(d->crowded, 0))
+        process_thread_get(&d->before);
+}
+
+void dispatch_set_crowded(struct dispatch *d, bool crowded)
+{
+    if (crowded && !d->crowded)
+        process_thread_get(&d->before);
+    d->crowded = crowded;
+}
+
+/* How much of the `us` that a call took it had the processor; -1: not measured, as others did not want it a moment ago.
+ * If the loop waited for something else, as for a disk, that was for the call. A script's calls are not measured one by
+ * one: 0. */
+static int64_t own_time(const struct dispatch *d, const struct call *c, int64_t us)
+{
+    struct process_thread now;
+    if (!d->crowded || us < SLOW_US)
+        return -1;
+    if (c->flags & CALL_SCRIPTED)
+        return 0;
+    process_thread_get(&now);
+    int64_t ran = now.ran_us - d->before.ran_us;
+    return now.rests == d->before.rests && ran < us ? ran : us;
 }
 
 void dispatch_freeze_time(struct dispatch *d)
@@ -129,18 +155,18 @@ static size_t request_bytes(int argc, const struct bytes *argv)
     return n;
 }
 
-static void log_command(struct dispatch *d, const struct call *c, enum commandlog which, int64_t limit, uint64_t value)
+static void log_command(struct dispatch *d, const struct call *c, enum commandlog which, int64_t limit, uint64_t value,
+                        int64_t own)
 {
     if (limit < 0 || value < (uint64_t)limit || (c->cmd->row->flags & CMD_SKIP_SLOWLOG))
         return;
     struct client *client = c->flags & CALL_SCRIPTED ? d->scripted_for : c->client;
-    slowlog_note(node_commandlog(d->node, which), client, c->argc, shown_argv(c), (int64_t)value, c->now);
+    slowlog_note(node_commandlog(d->node, which), client, c->argc, shown_argv(c), (int64_t)value, own, c->now);
 }
 
 /* Its time has one digit: the same command of the same client is then the same event. */
-static void note_slow(struct dispatch *d, const struct call *c, uint64_t us)
+static void note_slow(struct dispatch *d, const struct call *c, uint64_t us, bool waited)
 {
-    enum { SLOW_US = 10000 }; /* whatever slowlog-log-slower-than says: events are few */
     char who[CLIENT_WHO_MAX];
     uint64_t digit = SLOW_US;
     if (us < SLOW_US || (c->cmd->row->flags & CMD_SKIP_SLOWLOG))
@@ -148,9 +174,10 @@ static void note_slow(struct dispatch *d, const struct call *c, uint64_t us)
     while (us / digit >= 10)
         digit *= 10;
     uint64_t ms = (us + digit / 2) / digit * digit / 1000;
-    events_note(node_events(d->node), EVENT_SLOW, "%s of %s took %llu %s", c->cmd->full_name,
+    events_note(node_events(d->node), EVENT_SLOW, "%s of %s took %llu %s%s", c->cmd->full_name,
                 client_who(c->flags & CALL_SCRIPTED ? d->scripted_for : c->client, who),
-                (unsigned long long)(ms < 1000 ? ms : ms / 1000), ms < 1000 ? "ms" : "s");
+                (unsigned long long)(ms < 1000 ? ms : ms / 1000), ms < 1000 ? "ms" : "s",
+                waited ? ": others had the processor" : "");
 }
 
 /* A call that is longer than all before it is looked at closely, too: on the way of all others, that costs nothing. */
@@ -174,16 +201,18 @@ static __attribute__((noinline)) void look_closely(struct dispatch *d, const str
 {
     const struct monitor_config *cfg = &d->options->monitor;
     uint64_t us = ns / 1000;
+    int64_t own = own_time(d, c, (int64_t)us);
+    bool waited = own >= 0 && own * 2 < (int64_t)us && !(c->flags & CALL_SCRIPTED);
     if (ns > d->longest.ns)
-        d->longest = (struct longest_call){ ns, c->cmd };
+        d->longest = (struct longest_call){ ns, c->cmd, waited };
     if (!d->current || d->slow_ns)
         set_slow(d);
-    log_command(d, c, COMMANDLOG_SLOW, cfg->slowlog_log_slower_than, us);
-    note_slow(d, c, us);
+    log_command(d, c, COMMANDLOG_SLOW, cfg->slowlog_log_slower_than, us, own);
+    note_slow(d, c, us, waited);
     if (!(c->flags & CALL_SCRIPTED)) /* else it was never sent */
-        log_command(d, c, COMMANDLOG_LARGE_REQUEST, cfg->request_larger_than, request_bytes(c->argc, c->argv));
+        log_command(d, c, COMMANDLOG_LARGE_REQUEST, cfg->request_larger_than, request_bytes(c->argc, c->argv), 0);
     if (c->client->conn)
-        log_command(d, c, COMMANDLOG_LARGE_REPLY, cfg->reply_larger_than, conn_out_since(c->client->conn, reply));
+        log_command(d, c, COMMANDLOG_LARGE_REPLY, cfg->reply_larger_than, conn_out_since(c->client->conn, reply), 0);
     if (latency_enabled(d->latency))
         latency_event(d->latency, c->cmd->row->flags & CMD_FAST ? "fast-command" : "command", (msec_t)(us / 1000),
                       c->now);

@@ -11,6 +11,7 @@
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/list.h"
+#include "server/loop/process.h"
 #include "server/request/dispatch.h"
 #include "server/base/options.h"
 
@@ -84,6 +85,8 @@ struct dispatch {
     const struct options *options;
     struct request queue[QUEUE_MAX];
     struct longest_call longest; /* in look_closely: slow_ns is never above it */
+    bool crowded;                /* others have the processor at times; then */
+    struct process_thread before; /* is what the loop's thread had had in this turn, before the call that runs */
     struct writer lost; /* WITH_CHECKS: in place of the running call's writer when that goes to another client */
 };
 

@@ -70,6 +70,8 @@ static const char *cause_of_turn(const struct sampler *s, double turn_s, const f
 {
     const struct stats_worst *w = &s->worst;
     double half_us = turn_s * 5e5;
+    if ((double)s->longest.ns / 1000 >= half_us && s->longest.waited)
+        return "other processes had the processor";
     if ((double)s->longest.ns / 1000 >= half_us && s->longest.cmd) {
         snprintf(text, size, "the command %s", s->longest.cmd->full_name);
         return text;

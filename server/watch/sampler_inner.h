@@ -42,6 +42,7 @@ struct sampler {
     /* for events */
     struct stats_worst worst;
     struct longest_call longest;
+    double wait_s; /* of the loop, at the last row */
     struct sampler_state {
         bool on;
         double sum, quiet_s;

@@ -24,6 +24,14 @@ static double seconds(uint64_t us)
     return (double)us / 1e6;
 }
 
+/* Others had the processor for 1 % of the last second. */
+static bool is_crowded(struct sampler *s, double wait_s)
+{
+    double waited = wait_s - s->wait_s;
+    s->wait_s = wait_s;
+    return waited > 0.01 * s->elapsed;
+}
+
 static void take_loop(struct sampler *s)
 {
     struct stats *stats = node_stats(s->node);
@@ -31,6 +39,7 @@ static void take_loop(struct sampler *s)
     process_pulse_get(s->files, &p);
     sample_count(s, SERIES_LOOP_BUSY, p.active_s);
     sample_count(s, SERIES_LOOP_WAIT, p.wait_s);
+    dispatch_set_crowded(node_dispatch(s->node), is_crowded(s, p.wait_s));
     sample_value(s, SERIES_TURN_MAX, seconds(stats->worst.turn));
     sample_count(s, SERIES_MAJOR_FAULTS, (double)p.major_faults);
     sample_value(s, SERIES_MEMORY_USED, (double)mem_used());

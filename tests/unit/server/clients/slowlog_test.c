@@ -28,7 +28,7 @@ TestSuite(slowlog, .init = setup, .fini = teardown, .timeout = 10);
 static void note(usec_t us)
 {
     struct bytes argv[] = { BYTES("GET"), BYTES("k") };
-    slowlog_note(entries, &client, 2, argv, us, 1700000000123);
+    slowlog_note(entries, &client, 2, argv, us, us, 1700000000123);
 }
 
 Test(slowlog, holds_the_newest_first_with_growing_ids)
@@ -91,7 +91,7 @@ Test(slowlog, cuts_many_and_long_arguments_and_says_so)
         static struct bytes argv[1000];
         for (int k = 0; k < cases[i].argc; k++)
             argv[k] = bytes_of(text, cases[i].bytes);
-        slowlog_note(entries, &client, cases[i].argc, argv, 1, 0);
+        slowlog_note(entries, &client, cases[i].argc, argv, 1, 1, 0);
         const struct slowlog_entry *e = slowlog_first(entries);
         cr_expect_eq(e->argc, cases[i].kept, "case %zu", i);
         struct bytes last = e->argv[e->argc - 1];
