@@ -72,7 +72,9 @@ static void on_touched(void *ctx, struct db *db, struct bytes key)
     struct node *n = ctx;
     watch_touched(n->watches, db, key);
     if (__builtin_expect(tracking_active(n->tracking), 0)) {
-        tracking_touched(n->tracking, db, key, dispatch_actor(n->dispatch));
+        const struct call *c = dispatch_current(n->dispatch);
+        tracking_touched(n->tracking, db, key, dispatch_actor(n->dispatch),
+                         c && (c->client->flags & CLIENT_SCRIPTED));
         dispatch_retarget(n->dispatch);
     }
     if (__builtin_expect(blocked_clients(n->blocked) > 0, 0))

@@ -100,6 +100,7 @@ void effect_replace(struct call *, int argc, const struct bytes *argv); /* inste
 /* The newest RDB version that a payload in an effect may have: all its readers know it. INT_MAX: there are none. */
 int effect_payload_version(const struct call *);
 void effect_none(struct call *);  /* changed nothing that others must hear */
+void effect_untold(struct call *); /* counts a change that is not propagated */
 /* Keys that expire in this call may be of any slot: their removals are no transaction, unless it is a part of one. */
 void effect_apart(struct call *);
 void effect_force(struct call *); /* propagate the request even if nothing was counted (PUBLISH, ...) */
@@ -119,6 +120,8 @@ void block_on_keys(struct call *, const struct bytes *keys, int n, enum value_ty
                    unsigned flags);
 /* After block_on_keys: the command is also run again at `time` (ms since 1970), which is to come. */
 void block_until(struct call *, msec_t time);
+/* Arguments were rewritten for block_on_keys: if the client waits, SLOWLOG shows those that the call has now. */
+void block_show_request(struct call *);
 bool call_may_block(const struct call *);
 /* The key (of a type that clients may wait for) got something: clients blocked on it are served after the command. */
 void key_ready(struct call *, struct bytes key);

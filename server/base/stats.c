@@ -85,13 +85,6 @@ void stats_each_error(const struct stats *s, void (*visit)(void *ctx, struct byt
         visit(ctx, bytes_of_str(codes->list[i].code), codes->list[i].count);
 }
 
-void stats_count_waited(struct stats *s, const struct command_entry *cmd, bool failed)
-{
-    cmd->stats->calls++;
-    cmd->stats->failed += failed;
-    s->commands++;
-}
-
 void stats_sample(struct stats *s, enum stats_rate which, uint64_t value, msec_t now)
 {
     msec_t elapsed = now - s->rate[which].last_at;

@@ -53,8 +53,6 @@ static inline void stats_at_most(uint64_t *worst, usec_t took)
 }
 void stats_reset(struct stats *);                        /* CONFIG RESETSTAT's part */
 void stats_error(struct stats *, struct bytes text);     /* counts the error by its first word (at most 128 kinds) */
-/* A command that waited has ended without being run again. */
-void stats_count_waited(struct stats *, const struct command_entry *, bool failed);
 void stats_sample(struct stats *, enum stats_rate, uint64_t value_now, msec_t now); /* about every 100 ms */
 uint64_t stats_per_second(const struct stats *, enum stats_rate);
 void stats_each_error(const struct stats *, void (*visit)(void *ctx, struct bytes code, uint64_t count), void *ctx);

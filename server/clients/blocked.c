@@ -17,7 +17,6 @@
 #include "server/base/kept.h"
 #include "server/base/parts.h"
 #include "server/base/relation.h"
-#include "server/base/stats.h"
 #include "server/clients/tracking.h"
 
 struct block { /* of a client */
@@ -32,6 +31,7 @@ struct block { /* of a client */
     bool serving;    /* its command is being run again */
     bool again;      /* ... and has blocked again */
     struct kept *request;
+    struct kept *shown; /* the request as SLOWLOG shows it; NULL: no other */
 };
 
 struct ready_key {
@@ -67,6 +67,16 @@ void blocked_free(struct blocked *b)
     relation_done(&b->keys);
     heap_done(&b->deadlines);
     mem_free(b);
+}
+
+static const struct kept *shown_request(const struct block *k)
+{
+    return k->shown ? k->shown : k->request;
+}
+
+const struct bytes *blocked_shown_argv(const struct client *c)
+{
+    return shown_request(c->block)->argv;
 }
 
 size_t blocked_argument_bytes(const struct client *c)
@@ -173,6 +183,13 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
     link_keys(b, k, db_id(c->db), keys, n);
 }
 
+void block_show_request(struct call *c)
+{
+    struct block *k = c->client->block;
+    if (k && !k->shown)
+        k->shown = kept_new(c->argc, c->argv, NULL);
+}
+
 void block_until(struct call *c, msec_t time)
 {
     struct block *k = c->client->block;
@@ -192,6 +209,7 @@ static void release(struct blocked *b, struct client *client)
     client->flags &= ~(unsigned)CLIENT_BLOCKED;
     b->clients--;
     kept_free(k->request);
+    kept_free(k->shown);
     mem_free(k);
     client_hold(client, false);
 }
@@ -360,7 +378,7 @@ static void end_wait(struct blocked *b, struct client *client, bool error)
     else
         reply_timed_out(client);
     struct command_entry *cmd = client->block->cmd;
-    stats_count_waited(node_stats(b->node), cmd, error);
+    client_count_waited(client, cmd, shown_request(client->block), error);
     release(b, client);
     tracking_end_of_request(client, cmd);
     client_end_of_request(client);
@@ -433,7 +451,7 @@ void blocked_end_all(struct blocked *b, const char *error, const char *redirect)
         if (stays && !client_wants_master(client, client->block->cmd->row->flags))
             continue;
         resp_error_str(client_writer(client), stays ? redirect : error);
-        stats_count_waited(node_stats(b->node), client->block->cmd, true);
+        client_count_waited(client, client->block->cmd, shown_request(client->block), true);
         release(b, client);
         if (stays)
             client_end_of_request(client);

@@ -31,5 +31,6 @@ void blocked_send_away(struct blocked *,
                        void *ctx);
 uint64_t blocked_clients(const struct blocked *);
 size_t blocked_argument_bytes(const struct client *); /* of the command that waits; 0: none does */
+const struct bytes *blocked_shown_argv(const struct client *); /* of the client that waits: for SLOWLOG */
 uint64_t blocked_with_deadline(const struct blocked *);
 uint64_t blocked_keys(const struct blocked *), blocked_keys_on_nokey(const struct blocked *);

@@ -6,8 +6,11 @@
 #include "common/alloc.h"
 #include "common/log.h"
 #include "server/clients/clients.h"
+#include "server/clients/slowlog.h"
+#include "server/base/latency.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/base/stats.h"
 
 /* ---- its end ---- */
 
@@ -122,6 +125,21 @@ void client_check_output_limit(struct client *c)
     buf_done(&line);
     client_note_killed(c, "client-output-buffer-limit", conn_out_bytes(c->conn));
     client_close(c);
+}
+
+void client_count_waited(struct client *c, const struct command_entry *cmd, const struct kept *request, bool failed)
+{
+    const struct monitor_config *cfg = &node_options(c->node)->monitor;
+    int64_t us = c->blocked_ns / 1000;
+    cmd->stats->calls++;
+    cmd->stats->nsec += c->blocked_ns;
+    cmd->stats->failed += failed;
+    node_stats(c->node)->commands++;
+    if (cfg->latency_tracking)
+        latency_record(cmd->stats, c->blocked_ns);
+    if (request && cfg->slowlog_log_slower_than >= 0 && us >= cfg->slowlog_log_slower_than)
+        slowlog_note(node_commandlog(c->node, COMMANDLOG_SLOW), c, request->argc, request->argv, us, us,
+                     io_now_wall(node_io(c->node)) / 1000);
 }
 
 void client_end_of_request(struct client *c)

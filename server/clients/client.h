@@ -107,6 +107,7 @@ struct client {
     struct kept *stash_mark;  /* the last that this run stashed: they go before what is in the stash */
     struct acl_user *user;     /* who it is logged in as (acl.h) */
     uint32_t peak_period;      /* in which its output's peak began anew last: see clients_set_peak_period */
+    uint32_t blocked_ns;       /* what its command took until it waited */
 };
 
 /* ---- the set of all clients ---- */
@@ -174,6 +175,8 @@ static inline void client_request_ended(struct client *c)
     if ((c->flags & busy) || c->pushes || c->tracking || c->gathered == 0 || c->commands % OUTPUT_CHECK_EVERY == 0)
         client_end_of_request(c);
 }
+/* Its command, which waited, ends without being run again: counts in statistics. `request`: for SLOWLOG, or NULL. */
+void client_count_waited(struct client *, const struct command_entry *, const struct kept *request, bool failed);
 int client_set_name(struct client *, struct bytes name); /* -EINVAL: contains spaces or special characters */
 bool client_text_ok(struct bytes);              /* no spaces, newlines, special characters: SETNAME, SETINFO */
 int client_class(const struct client *);        /* CLIENT_CLASS_* of options.h */

@@ -297,7 +297,7 @@ static void invalidate_all(struct tracking *t)
     }
 }
 
-void tracking_touched(struct tracking *t, struct db *db, struct bytes key, struct client *by)
+void tracking_touched(struct tracking *t, struct db *db, struct bytes key, struct client *by, bool scripted)
 {
     (void)db;
     if (!key.p) {
@@ -305,8 +305,9 @@ void tracking_touched(struct tracking *t, struct db *db, struct bytes key, struc
             invalidate_all(t);
         return;
     }
+    /* With BCAST, Redis tells a client what its scripts have changed in spite of NOLOOP: it cannot know that itself. */
     if (!list_empty(&t->all_prefixes))
-        touch_prefixes(t, key, by ? by->id : 0);
+        touch_prefixes(t, key, by && !scripted ? by->id : 0);
     struct relation_name *name = relation_find(&t->keys, 0, key);
     if (name)
         invalidate(t, name, by);

@@ -29,8 +29,9 @@ void tracking_forget(struct tracking *, struct client *); /* CLIENT TRACKING off
 
 /* A read-only command of a tracking client ran: remembers its keys. */
 void tracking_remember(struct tracking *, struct call *);
-/* The keyspace's `touched` hook; key.p NULL: everything (flush). `by` is the client that runs now, or NULL. */
-void tracking_touched(struct tracking *, struct db *, struct bytes key, struct client *by);
+/* The keyspace's `touched` hook; key.p NULL: everything (flush). `by` is the client that runs now, or NULL; `scripted`:
+ * by a script. */
+void tracking_touched(struct tracking *, struct db *, struct bytes key, struct client *by, bool scripted);
 /* CACHING is good for one command or transaction; those about the client itself do not count. cmd: NULL if unknown. */
 void tracking_end_of_request(struct client *, const struct command_entry *cmd);
 void tracking_end_of_turn(struct tracking *);  /* sends broadcasts, trims the table to tracking-table-max-keys */

@@ -74,7 +74,9 @@ void downstream_attach(struct replication *r, uint64_t peer)
 void downstream_send(struct replication *r, uint64_t peer, struct bytes b)
 {
     struct client *client = client_of(r, peer);
-    if (client)
+    if (client && b.n && b.p[0] == '-') /* counted in the statistics as all errors are */
+        resp_error(client_writer(client), bytes_of(b.p + 1, b.n - 1));
+    else if (client)
         writer_append(conn_writer(client->conn, client->resp), b);
 }
 

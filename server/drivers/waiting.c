@@ -8,7 +8,6 @@
 #include "server/request/dispatch.h"
 #include "server/drivers/replication.h"
 #include "server/base/parts.h"
-#include "server/base/stats.h"
 
 struct waiter {
     struct list_node in_all, in_bucket;
@@ -113,7 +112,7 @@ static void answer(struct waiting *w, struct waiter *k, int replicas)
         resp_int(out, aof_has_synced(node_aof(w->node), k->offset));
     }
     resp_int(out, replicas);
-    stats_count_waited(node_stats(w->node), k->cmd, false);
+    client_count_waited(client, k->cmd, NULL, false);
     release(w, k);
     client_end_of_request(client);
     dispatch_retarget(node_dispatch(w->node));
@@ -132,7 +131,7 @@ static void refuse(struct waiting *w, struct waiter *k, const char *error)
     struct client *client = k->client;
     replication_unwait(node_replication(w->node), client);
     resp_error_str(client_writer(client), error);
-    stats_count_waited(node_stats(w->node), k->cmd, true);
+    client_count_waited(client, k->cmd, NULL, true);
     release(w, k);
     client_end_of_request(client);
     dispatch_retarget(node_dispatch(w->node));
@@ -159,7 +158,7 @@ void waiting_end_all(struct waiting *w, const char *error)
         struct client *client = k->client;
         replication_unwait(node_replication(w->node), client);
         resp_error_str(client_writer(client), error);
-        stats_count_waited(node_stats(w->node), k->cmd, true);
+        client_count_waited(client, k->cmd, NULL, true);
         release(w, k);
         client_close_after_reply(client);
     }

@@ -261,12 +261,20 @@ static inline void begin_request(struct dispatch *d, const struct request *r)
     client->commands++;
 }
 
+/* CLIENT LIST names what was refused, too, if there is such a command. */
+static __attribute__((noinline)) void name_refused(struct request *r)
+{
+    bool whole = r->cmd && !(r->cmd->row->flags & CMD_CONTAINER && r->argc > 1);
+    r->client->last_cmd = whole ? r->cmd : NULL;
+}
+
 /* Before it waits for the end of a pause: an error does not wait. False: it was refused, and has ended. */
 static __attribute__((noinline)) bool may_wait(struct dispatch *d, struct request *r)
 {
     begin_request(d, r);
     int slot = plain_slot(d, r);
     if (!pass_gates(d, r, &slot)) {
+        name_refused(r);
         dispatch_end_request(d, r);
         return false;
     }
@@ -293,6 +301,8 @@ static void run_request(struct dispatch *d, struct request *r)
         } else {
             call_plain(d, r, slot);
         }
+    } else {
+        name_refused(r);
     }
     dispatch_end_request(d, r);
 }

@@ -9,6 +9,7 @@
 #include "common/num.h"
 #include "server/request/dispatch_inner.h"
 #include "server/clients/acl.h"
+#include "server/clients/blocked.h"
 #include "server/request/gates.h"
 #include "server/clients/guard.h"
 #include "server/base/kept.h"
@@ -138,7 +139,7 @@ void dispatch_writer_moved(struct dispatch *d, const struct writer *w, const str
 static const struct bytes *shown_argv(const struct call *c)
 {
     if (!c->redacted)
-        return c->argv;
+        return c->flags & CALL_REPROCESS ? blocked_shown_argv(c->client) : c->argv;
     struct bytes *shown = arena_array(c->arena, (size_t)c->argc, sizeof(*shown));
     for (int i = 0; i < c->argc; i++)
         shown[i] = i < 64 && (c->redacted >> i & 1) ? BYTES("(redacted)") : c->argv[i];
@@ -307,6 +308,8 @@ static inline void run_handler(struct dispatch *d, struct call *c)
     uint64_t errors_made = c->w == w ? w->errors - errors : 0; /* a replica is written to elsewhere from then on */
     if (__builtin_expect(!(c->client->flags & CLIENT_BLOCKED), 1))
         account(d, c, ns, errors_made != d->inner_errors - inner, reply);
+    else
+        c->client->blocked_ns = ns < UINT32_MAX ? (uint32_t)ns : UINT32_MAX;
     d->ns = ns;
     d->ticks = end;
     d->inner_errors = inner + errors_made;

@@ -449,7 +449,8 @@ bool gate_is_for_scripts(struct client *inner, struct command_entry *cmd, int ar
                          const struct gate_script *s)
 {
     const char *obstacle = call_obstacle(cmd, argc, s);
-    return !obstacle || refuse(inner, cmd, obstacle);
+    bool unknown = !cmd || ((cmd->row->flags & CMD_CONTAINER) && argc > 1); /* a subcommand: counts for none */
+    return !obstacle || refuse(inner, unknown ? NULL : cmd, obstacle);
 }
 
 bool gates_pass_scripted(struct client *inner, struct command_entry *cmd, int argc, const struct bytes *argv,

@@ -281,6 +281,12 @@ void effect_none(struct call *c)
     c->fx->none = true;
 }
 
+void effect_untold(struct call *c)
+{
+    ks_stats(c->ks)->dirty++;
+    c->fx->dirty_before++;
+}
+
 void effect_apart(struct call *c)
 {
     if (c->fx->to && c->fx->to->multi_depth == 1)

@@ -3,12 +3,14 @@
 
     traces.py [--server build/ouro-server] [--groups strings,lists] [--seeds 1-10] [--commands 200]
 
-Keyspace events, keys that clients are told to forget, transactions that WATCH dooms, and how INFO counts hits, misses and
-changes. Only what the oracles agree in is compared. Exit code: 0 no finding, 1 findings.
+Keyspace events, keys that clients are told to forget, transactions that WATCH dooms, what MONITOR and CLIENT LIST show,
+how INFO counts hits, misses, changes, calls and errors, and how often LFU says that keys were used. Only what the oracles agree in is compared.
+Exit code: 0 no finding, 1 findings.
 """
 
 import argparse
 import os
+import re
 import sys
 import time
 
@@ -25,10 +27,13 @@ from servers import Server  # noqa: E402
 
 GROUPS = "bitmaps,expire,generic,geo,hashes,hll,lists,sets,sort,streams,strings,zsets"
 COUNTED = (b"keyspace_hits", b"keyspace_misses", b"rdb_changes_since_last_save")
+LOOK = [b"CLIENT", b"LIST", b"ID"]
+FIGURES = re.compile(rb"calls=(\d+),.*rejected_calls=(\d+),failed_calls=(\d+)|count=(\d+)")
+# LFU counts each access; without a limit of memory Redis shares small numbers among keys, and their counters with them.
+LFU = [b"CONFIG", b"SET", b"maxmemory", b"16gb", b"maxmemory-policy", b"allkeys-lfu", b"lfu-log-factor", b"0",
+       b"lfu-decay-time", b"0"]
 # Different on purpose, or by chance.
-KNOWN = {
-    ("SPOP", "counts"): "a set that is taken whole is looked up twice in Redis",
-}
+KNOWN = {}
 
 
 class Observer:
@@ -36,12 +41,14 @@ class Observer:
 
     def __init__(self, server):
         self.worker, self.watcher, self.listener = Link(server, False), Link(server, False), Link(server, True)
+        self.monitor = Link(server, False)
+        self.monitor.talk([b"MONITOR"])
         self.listener.talk([b"CLIENT", b"TRACKING", b"ON", b"BCAST"])
         self.heard()
 
     def begin(self):
         self.worker.talk([b"SELECT", b"0"], [b"FLUSHALL"], *sequence.RESTORE_LIMITS_ALL,
-                         [b"CONFIG", b"SET", b"notify-keyspace-events", b"AKEmn"])
+                         [b"CONFIG", b"SET", b"notify-keyspace-events", b"AKEmn"], LFU)
         self.listener.talk([b"PSUBSCRIBE", b"__keyevent@*"])
         self.heard()
 
@@ -59,23 +66,44 @@ class Observer:
             frames += more
         return sorted(f for f in frames if f[:1] == b">")
 
+    def shown(self):
+        """What MONITOR showed of the worker between the last two looks at INFO."""
+        lines, end = [], time.monotonic() + 10
+        while sum(b'"INFO"' in line for line in lines) < 2:
+            if self.monitor.closed or time.monotonic() > end:
+                raise OSError("MONITOR is silent")
+            self.monitor.read(1)
+            more, rest = resp.split(self.monitor.buf)
+            self.monitor.buf = bytearray(rest)
+            lines += more
+        first, last = [i for i, line in enumerate(lines) if b'"INFO"' in line][:2]
+        return [line.split(b"]", 1)[1] for line in lines[first + 1:last] if b'"LIST" "ID"' not in line]
+
     def counts(self):
+        """The figures of COUNTED, and by name those of commands and errors."""
         info = self.worker.talk([b"INFO", b"everything"])
         fields = dict(line.split(b":", 1) for line in info.split(b"\r\n") if b":" in line)
-        return [int(fields[name]) for name in COUNTED]
+        calls = {name: [int(n) for n in FIGURES.match(text).groups() if n] for name, text in fields.items()
+                 if name.startswith((b"cmdstat_", b"errorstat_")) and name != b"cmdstat_info"}
+        return [int(fields[name]) for name in COUNTED], calls
 
     def run(self, args):
         """The reply, and the traces by name."""
         self.watcher.talk([b"UNWATCH"], [b"WATCH"] + (args[1:] or [b"x"]))
-        before = self.counts()
+        before, calls_before = self.counts()
         reply = self.worker.talk(args)
-        after = self.counts()
+        row = self.watcher.talk(LOOK + [self.worker.id])
+        after, calls = self.counts()
         messages = self.heard()
         return reply, {
             "events": [m for m in messages if b"pmessage" in m],
             "forget": [m for m in messages if b"invalidate" in m],
             "watch": self.watcher.talk([b"MULTI"], [b"EXEC"]),
             "counts": [b - a for a, b in zip(before, after)],
+            "calls": {name: n for name, n in calls.items() if n != calls_before.get(name)},
+            "monitor": self.shown(),
+            "freq": [self.watcher.talk([b"OBJECT", b"FREQ", key]) for key in args[1:5]],
+            "client": re.findall(rb" (?:cmd|db|multi|flags)=\S*", row),
         }
 
 

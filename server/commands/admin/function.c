@@ -51,7 +51,7 @@ static void cmd_load(struct call *c)
     struct buf error = BUF_INIT(BUF_UNLIMITED);
     const struct library *l = functions_load(in_use(c), c->argv[c->argc - 1], replace, &error);
     if (l) {
-        effect_force(c);
+        ks_stats(c->ks)->dirty++;
         reply_bulk(c, l->name);
     } else {
         resp_error(c->w, buf_bytes(&error));
@@ -130,7 +130,7 @@ static void cmd_delete(struct call *c)
         reply_error(c, "ERR Library not found");
         return;
     }
-    effect_force(c);
+    ks_stats(c->ks)->dirty++;
     reply_ok(c);
 }
 
@@ -144,7 +144,7 @@ static void cmd_flush(struct call *c)
         reply_error(c, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
         return;
     }
-    effect_force(c);
+    ks_stats(c->ks)->dirty++;
     functions_clear(in_use(c));
     reply_ok(c);
 }
@@ -175,7 +175,7 @@ static bool read_policy(struct call *c, enum functions_policy *ret)
 /* States the effect: the request, with its payload marked so that all its readers take it. */
 static void restored_effect(struct call *c, struct bytes body)
 {
-    effect_force(c);
+    ks_stats(c->ks)->dirty++;
     if (rdb_dump_version(c->argv[2]) <= effect_payload_version(c))
         return;
     struct buf payload = BUF_INIT(BUF_UNLIMITED);

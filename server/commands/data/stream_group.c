@@ -20,6 +20,7 @@ struct stream_consumer *take_consumer(struct call *c, struct bytes key, struct s
     *ret_made = !consumer;
     if (!consumer) {
         consumer = stream_consumer_add(g, name, c->now);
+        effect_untold(c);
         ks_notify(c->db, key, NOTIFY_STREAM, "xgroup-createconsumer");
     }
     consumer->seen = c->now;

@@ -365,11 +365,12 @@ static bool read_stream(struct call *c, struct read_args *a, int i, struct sourc
             struct bytes argv[] = { BYTES("XGROUP"), BYTES("CREATECONSUMER"), key, a->group,
                                     a->consumer };
             effect_replace(c, 5, argv);
-            ks_stats(c->ks)->dirty++;
+            effect_force(c);
         }
         if (!src->fresh) {
             begin_stream(c, answer, key);
             reply_history(c, s, src, consumer, a->count);
+            effect_untold(c); /* entries were delivered once more */
             a->min_idle = -1; /* as in Redis 8.6, CLAIM ends with the first stream whose history is read */
             return true;
         }
@@ -433,7 +434,14 @@ static void read_streams(struct call *c, bool xreadgroup)
 
 static void cmd_xread(struct call *c)
 {
+    struct bytes *typed = c->argv; /* MONITOR and SLOWLOG show "$" */
+    c->argv = arena_array(c->arena, (size_t)c->argc, sizeof(*c->argv));
+    memcpy(c->argv, typed, (size_t)c->argc * sizeof(*typed));
     read_streams(c, false);
+    bool changed = memcmp(c->argv, typed, (size_t)c->argc * sizeof(*typed)) != 0;
+    c->argv = typed;
+    if (changed)
+        block_show_request(c);
 }
 
 static void cmd_xreadgroup(struct call *c)

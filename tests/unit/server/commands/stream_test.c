@@ -37,6 +37,10 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
 
 static msec_t again_in; /* ms */
 
+void block_show_request(struct call *c)
+{
+}
+
 void block_until(struct call *c, msec_t time)
 {
     again_in = time - c->now;
