@@ -59,6 +59,7 @@ struct command_entry {
     struct command_entry *subs;         /* subs_n registered subcommands */
     uint16_t subs_n;
     bool on_objects;        /* of a collection's family: the objects of its keys are worth fetching ahead */
+    bool removed;           /* by rename-command */
     uint16_t id;            /* dense, stable within a process; index for statistics and ACL bits */
     const char *full_name;  /* "get", "config|set" */
     struct command_stats *stats;
@@ -95,6 +96,9 @@ int command_rename(struct bytes old_name, struct bytes new_name); /* rename-comm
 void command_upper(struct bytes typed, char ret_name[static 64]);
 int command_count(void);                                          /* top level */
 struct command_entry *command_at(int i);                          /* 0 <= i < command_count(), order of registration */
+/* Those that rename-command has not removed; the first after NULL, NULL after the last. */
+int command_shown_count(void);
+const struct command_entry *command_shown_after(const struct command_entry *);
 int command_ids(void);                                            /* entries in all, subcommands included */
 struct command_entry *command_by_id(int id);
 static inline bool command_arity_ok(const struct command *row, int argc)

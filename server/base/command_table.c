@@ -327,8 +327,10 @@ int command_rename(struct bytes old_name, struct bytes new_name)
     memset(T.remembered, 0, sizeof(T.remembered));
     struct command_entry *e = s->entry;
     s->entry = NULL; /* the slot stays: probing goes past it, and it may know its original command */
-    if (new_name.n == 0)
+    if (new_name.n == 0) {
+        e->removed = true;
         return 0;
+    }
     s = find_slot(new_name);
     if (!s) {
         char *name = mem_text(new_name.p, new_name.n);
@@ -348,6 +350,22 @@ struct command_entry *command_at(int i)
 {
     ASSERT(i >= 0 && i < T.count);
     return &T.entries[i];
+}
+
+const struct command_entry *command_shown_after(const struct command_entry *e)
+{
+    for (e = e ? e + 1 : T.entries; e < T.entries + T.count; e++)
+        if (!e->removed)
+            return e;
+    return NULL;
+}
+
+int command_shown_count(void)
+{
+    int n = 0;
+    for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
+        n++;
+    return n;
 }
 
 int command_ids(void)

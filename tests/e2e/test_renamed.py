@@ -159,3 +159,13 @@ def test_rules_of_users_name_commands_as_they_were(start, is_ouro):
         if is_ouro:     # what older versions saved
             assert c.cmd("ACL", "SETUSER", "u", "-@all", "+cfg|set") == b"OK"
             assert b"+config|set" in b"\n".join(c.cmd("ACL", "LIST"))
+
+
+def test_a_removed_command_is_not_listed(start):
+    with start().raw() as plain, start(conf='rename-command CONFIG ""\nrename-command GET fetch\n').raw() as c:
+        assert c.cmd("COMMAND", "COUNT") == plain.cmd("COMMAND", "COUNT") - 1
+        for listing in (["COMMAND"], ["COMMAND", "DOCS"], ["COMMAND", "LIST"]):
+            want, got = ({row[0] if isinstance(row, list) else row for row in x.cmd(*listing) if row} for x in (plain, c))
+            assert b"config" in want and b"get" in got
+            assert want - got <= {b"config"} | {name for name in want if name.startswith(b"config|")}, listing
+            assert b"config" not in got, listing

@@ -43,6 +43,17 @@ def master(start):
     return m
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("container", ["CLIENT", "HISTORY", "SENTINEL"])
+def test_help_names_only_what_is_there(sentinel, container):
+    with sentinel(known=False).raw() as c:
+        lines = [line.decode() for line in c.cmd(container, "HELP")[1:]]
+        subcommands = {row[0].decode().split("|")[1] for row in c.cmd("COMMAND", "INFO", container)[0][9]}
+        others = [line for line in lines if line[0] not in " (" and line.split()[0].lower() not in subcommands]
+        assert others == (["Times are seconds since 1970, -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10."]
+                          if container == "HISTORY" else [])
+
+
 # Answers that must be the same but for times and ids.
 ASKED = """SENTINEL masters|SENTINEL master cache|SENTINEL master nosuch|SENTINEL master|SENTINEL replicas cache|SENTINEL slaves nosuch
 SENTINEL sentinels cache|SENTINEL get-master-addr-by-name cache|SENTINEL get-master-addr-by-name nosuch|SENTINEL foo

@@ -154,12 +154,28 @@ static void reply_info(struct writer *w, const struct command_entry *e)
     }
 }
 
+static struct blob *all_infos(int resp)
+{
+    struct writer_buf text;
+    writer_buf_init(&text, resp);
+    resp_array(&text.w, command_shown_count());
+    for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
+        reply_info(&text.w, e);
+    struct bytes s = writer_buf_bytes(&text);
+    struct blob *b = blob_new(s.n, s.n);
+    memcpy(b->data, s.p, s.n);
+    writer_buf_done(&text);
+    return b;
+}
+
+/* Kept once somebody has asked: many clients ask as they connect, and only the protocol changes it. */
 static void reply_info_all(struct writer *w)
 {
-    int n = command_count();
-    resp_array(w, n);
-    for (int i = 0; i < n; i++)
-        reply_info(w, command_at(i));
+    static struct blob *known[2];
+    struct blob **all = &known[w->resp == 3];
+    if (!*all)
+        *all = all_infos(w->resp);
+    w->ops->ref(w, *all, 0, (*all)->n);
 }
 
 static void cmd_command(struct call *c)
@@ -185,7 +201,7 @@ static void cmd_command_info(struct call *c)
 
 static void cmd_command_count(struct call *c)
 {
-    reply_int(c, command_count());
+    reply_int(c, command_shown_count());
 }
 
 /* ---- COMMAND DOCS ---- */
@@ -303,10 +319,9 @@ static void reply_docs(struct writer *w, const struct command_entry *e)
 static void cmd_command_docs(struct call *c)
 {
     if (c->argc == 2) {
-        int n = command_count();
-        resp_map(c->w, n);
-        for (int i = 0; i < n; i++)
-            reply_docs(c->w, command_at(i));
+        resp_map(c->w, command_shown_count());
+        for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
+            reply_docs(c->w, e);
         return;
     }
     struct writer_mark mark = resp_later(c->w);
@@ -371,8 +386,7 @@ static void cmd_command_list(struct call *c)
     int category = filter == LIST_CATEGORY ? acl_category_find(operand) : -1;
     struct writer_mark mark = resp_later(c->w);
     int64_t n = 0;
-    for (int i = 0; i < command_count(); i++) {
-        const struct command_entry *e = command_at(i);
+    for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e)) {
         for (int s = -1; s < e->subs_n; s++) {
             const struct command_entry *one = s < 0 ? e : &e->subs[s];
             if (!list_takes(one, filter, category, operand))
