@@ -220,6 +220,15 @@ class TestKill:
             assert raw.cmd("CLIENT", "KILL", "TYPE", "pubsub") == 1 and c.is_closed()
         assert raw.cmd("PUBLISH", "x", "m") == 0
 
+    def test_a_client_that_only_reads_its_last_replies(self, shared, raw):
+        raw.cmd("SET", "big", "x" * 2000000)
+        with shared.raw() as c:
+            me = my_id(c)
+            c.send(encode(["GET", "big"]) * 10 + encode(["QUIT"]))
+            wait_until(lambda: "c" in fields(raw.cmd("CLIENT", "LIST", "ID", me).decode())["flags"], 5)
+            assert raw.cmd("CLIENT", "KILL", "ID", me) == 1
+        assert raw.cmd("CLIENT", "KILL", "ID", me) == 0
+
 
 class TestPause:
     def test_all(self, server):

@@ -125,9 +125,10 @@ static bool has_letters(const char *letters, const struct client_condition *o)
     return true;
 }
 
+/* The link to the master is of its own type only: CLIENT KILL TYPE normal must not interrupt the replication. */
 static bool is_of_type(struct client *client, const struct client_condition *o)
 {
-    return o->number == CLASS_MASTER ? (client->flags & CLIENT_MASTER) != 0 : o->number == client_class(client);
+    return o->number == (client->flags & CLIENT_MASTER ? CLASS_MASTER : client_class(client));
 }
 
 static bool holds(enum client_filter_by by, const struct client_condition *o, struct client *client, msec_t now)

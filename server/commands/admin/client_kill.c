@@ -11,6 +11,12 @@ static msec_t now_ms(struct call *c)
     return io_now_monotonic(node_io(c->node)) / 1000;
 }
 
+/* A client that ends after its output is still there: KILL drops the output, LIST shows the flag c. */
+static bool is_closed(const struct client *client)
+{
+    return client->flags & CLIENT_CLOSE_ASAP;
+}
+
 void cmd_client_kill(struct call *c)
 {
     struct client_filter f = { .skip_me = true };
@@ -25,7 +31,7 @@ void cmd_client_kill(struct call *c)
     bool me = false;
     LIST_EACH(clients_list(node_clients(c->node)), n) {
         struct client *client = LIST_ITEM(n, struct client, all);
-        if (client_is_closing(client) || (client == c->client && f.skip_me) ||
+        if (is_closed(client) || (client == c->client && f.skip_me) ||
             !client_filter_chooses(&f, client, now_ms(c)))
             continue;
         if (client == c->client)
@@ -56,7 +62,7 @@ static int list_ids(struct call *c, struct buf *out)
     int i = 3;
     for (int64_t id; i < c->argc && num_parse_i64(c->argv[i], &id); i++) {
         struct client *client = client_by_id(node_clients(c->node), (uint64_t)id);
-        if (client && !client_is_closing(client))
+        if (client && !is_closed(client))
             list_line(client, out);
     }
     return i;
@@ -70,7 +76,7 @@ static bool list_chosen(struct call *c, struct buf *out)
         return false;
     LIST_EACH(clients_list(node_clients(c->node)), n) {
         struct client *client = LIST_ITEM(n, struct client, all);
-        if (!client_is_closing(client) && !(client == c->client && f.skip_me) &&
+        if (!is_closed(client) && !(client == c->client && f.skip_me) &&
             client_filter_chooses(&f, client, now_ms(c)))
             list_line(client, out);
     }
