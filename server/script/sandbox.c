@@ -261,12 +261,29 @@ static void add_library(lua_State *L, lua_CFunction open, const char *name)
         lua_pop(L, 1);
 }
 
+/* Processor time, with which scripts measure themselves: TIME stands still while they run. */
+static int os_clock(lua_State *L)
+{
+    lua_pushnumber(L, (double)clock_thread_cpu_us() / 1e6);
+    return 1;
+}
+
+/* Of Lua's own "os", clock() alone, as in Redis 7.4: the rest reaches files and processes. */
+static int open_os(lua_State *L)
+{
+    lua_newtable(L);
+    lua_pushcfunction(L, os_clock);
+    lua_setfield(L, -2, "clock");
+    return 1;
+}
+
 static void open_libraries(lua_State *L)
 {
     open_library(L, luaopen_base, "");
     open_library(L, luaopen_table, LUA_TABLIBNAME);
     open_library(L, luaopen_string, LUA_STRLIBNAME);
     open_library(L, luaopen_math, LUA_MATHLIBNAME);
+    add_library(L, open_os, "os");
     add_library(L, luaopen_cjson, "cjson");
     add_library(L, luaopen_bit, "bit");
     add_library(L, luaopen_struct, "struct");
@@ -288,7 +305,7 @@ static void open_libraries(lua_State *L)
 /* Every table among the globals goes behind a front. */
 static void protect_libraries(lua_State *L)
 {
-    static const char *const names[] = { "string", "table", "math", "coroutine", "cjson",
+    static const char *const names[] = { "string", "table", "math", "os", "coroutine", "cjson",
                                          "bit",    "struct", "cmsgpack", "redis" };
     for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++) {
         lua_getglobal(L, names[i]);

@@ -99,6 +99,14 @@ def test_errors(raw):
     assert raw.cmd("EVAL", "return 1", 2, "a") == "ERR Number of keys can't be greater than number of args"
 
 
+def test_scripts_measure_their_own_time(raw):
+    run = "local at = os.clock() for i = 1, 1e7 do if os.clock() > at then return 1 end end return 0"
+    assert raw.cmd("EVAL", run, 0) == 1
+    assert raw.cmd("EVAL", "local names = {} for name in pairs(os) do table.insert(names, name) end return names", 0) == [b"clock"]
+    for script, text in [("os.clock = 1", "Attempt to modify a readonly table"), ("os.exit(1)", "attempt to call field 'exit' (a nil value)")]:
+        assert raw.cmd("EVAL", script, 0) == "ERR user_script:1: " + text + place(script)
+
+
 def test_streams_are_not_waited_for(raw):
     raw.cmd("XADD", "s", "1-1", "f", "v")
     for name, group in (("xread", []), ("XREADGROUP", ["GROUP", "g", "c"])):
@@ -130,7 +138,7 @@ def test_nothing_is_left_behind(raw, script):
 
 
 def test_no_way_out_of_the_sandbox(raw):
-    for name in ("os", "io", "debug", "package", "require", "dofile", "loadfile", "getfenv", "setfenv", "print", "newproxy"):
+    for name in ("io", "debug", "package", "require", "dofile", "loadfile", "getfenv", "setfenv", "print", "newproxy"):
         assert raw.cmd("EVAL", "return rawget(_G, '%s') == nil" % name, 0) == 1, name
     assert isinstance(raw.cmd("EVAL", b"\x1bLuaQ\x00\x01\x04\x08\x04\x08\x00", 0), Error), "compiled elsewhere"
     assert isinstance(raw.cmd("EVAL", "return loadstring(string.dump(function() return 1 end))()", 0), (int, Error))
