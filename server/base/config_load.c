@@ -178,7 +178,9 @@ static int directive(const struct source *s, struct config_entry *e, size_t argc
 {
     if (argc == 2 && (e->row->flags & CONFIG_MULTI) && is_quoted_nothing(argv[1]))
         argc = 1;
-    bool adds = e->seen && (e->row->flags & CONFIG_MULTI);
+    /* The first line behind an included file replaces that file's lines, as in Redis: CONFIG REWRITE relies on it. */
+    bool overrides = e->in_include && s->depth == 0;
+    bool adds = e->seen && !overrides && (e->row->flags & CONFIG_MULTI);
     e->seen = true;
     e->in_include = s->depth > 0;
     return config_entry_set(e, (int)argc - 1, argv + 1, adds, ret_error);

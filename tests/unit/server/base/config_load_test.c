@@ -224,6 +224,23 @@ Test(config_load, includes_may_be_nested_and_globbed)
     unload(l);
 }
 
+Test(config_load, save_behind_an_include_replaces_what_that_file_said)
+{
+    static const char *const cases[][2] = {
+        { "include base.conf\n", "save=100 1 200 2\n" },
+        { "include base.conf\nsave 300 3\n", "save=300 3\n" },
+        { "include base.conf\nsave 300 3\nsave 400 4\n", "save=300 3 400 4\n" },
+        { "save 300 3\ninclude base.conf\n", "save=300 3 100 1 200 2\n" },
+    };
+    write_file("base.conf", "save 100 1\nsave 200 2\n");
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct loaded *l = load_text(cases[i][0]);
+        cr_expect_eq(l->result, 0, "%s", l->said);
+        cr_expect_str_eq(get(l->config, "save"), cases[i][1]);
+        unload(l);
+    }
+}
+
 Test(config_load, a_bad_line_of_an_included_file_names_that_file)
 {
     write_file("other.conf", "\nhz a\n");
