@@ -38,6 +38,8 @@ static void rewrite_failed(struct aof *a)
         return;
     if (a->tail)
         aof_close_tail(a);
+    if (!a->recovery.needed) /* what found no room has gone: nothing is left whose success would end the error */
+        aof_note_error(a, 0, "");
     a->rewrite.scheduled = true;
 }
 

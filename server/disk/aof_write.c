@@ -227,6 +227,8 @@ int aof_write_pending(struct aof *a)
         if (a->pending.cap > KEPT)
             buf_done(&a->pending);
         buf_clear(&a->pending);
+        if (a->error && !a->recovery.needed) /* here: while writes are refused nothing else may ever be written */
+            aof_note_error(a, 0, "");
         return 0;
     }
     int r = n < 0 ? (int)n : -ENOSPC;
@@ -244,7 +246,7 @@ void aof_end_of_turn(struct aof *a)
         int r = aof_write_pending(a);
         if (r < 0 && a->config->appendfsync == AOF_FSYNC_ALWAYS)
             aof_give_up(a, r, "writing");
-        if (r < 0 || (a->error && !a->recovery.needed))
+        if (r < 0)
             aof_note_error(a, r, "writing");
         a->retry_at = now + RETRY_EVERY_US;
     }

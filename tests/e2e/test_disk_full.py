@@ -214,6 +214,38 @@ def behind(port):
     link.close()
 
 
+def test_a_rewrite_writes_what_had_found_no_room(start, disk):
+    """Nothing is left to be tried again then, and writes are accepted."""
+    s = start(["--appendonly", "yes"], env=disk.env)
+    with s.raw() as c:
+        disk.full_after(0)
+        n = next(i for i in range(1000) if isinstance(c.cmd("SET", "k%d" % i, i), Error))
+        assert disk.free()
+        assert c.cmd("BGREWRITEAOF") == b"Background append only file rewriting started"
+        wait_until(lambda: c.cmd("SET", "last", 1) == b"OK", 3, what="MISCONF to end")
+    s.stop(signal.SIGKILL)
+    s.start()
+    with s.raw() as c:
+        wait_until(lambda: c.cmd("DBSIZE") == n + 1, 5, what="all keys to be loaded")
+
+
+def test_a_first_append_only_file_that_finds_no_room(start, disk):
+    """What was to be appended to it is given up with it, and refuses no writes."""
+    s = start(env=disk.env)
+    with s.raw() as c:
+        for i in range(40):
+            c.cmd("SET", "k%d" % i, i)
+        s.config_set("rdb-key-save-delay", 20000)
+        s.config_set("appendonly", "yes")
+        wait_until(lambda: [f for f in files(s) if f.endswith(".rdb")], 10, what="the child to be at it")
+        disk.full_after(0)
+        assert c.cmd("SET", "more", 1) == b"OK"
+        wait_until(lambda: persistence(s)["aof_last_bgrewrite_status"] == "err", 10)
+        assert disk.free() and "Error writing the append-only file" in s.log()
+        assert c.cmd("SET", "last", 1) == b"OK"
+        s.config_set("appendonly", "no")
+
+
 def test_the_spill_file(start, disk):
     """Without it a replica that is too slow is copied anew; the master's memory stays bounded."""
     master = start(FAST + ["--repl-backlog-spill-reserve", "0"], env=disk.env)
