@@ -228,6 +228,12 @@ static void look_at_reply(struct aof_load *l, const struct command_entry *cmd, i
         skip_or_fail(l);
 }
 
+/* Earlier versions wrote the moves of slots into the file, for which nodes.conf counts. */
+static bool is_move_of_slot(const struct command_entry *cmd)
+{
+    return cmd->parent && strcmp(cmd->full_name, "cluster|setslot") == 0;
+}
+
 /* A SELECT that can't be skipped: the commands behind it would change another database. */
 static bool lacks_database(struct aof_load *l, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
@@ -255,7 +261,7 @@ static void execute(struct aof_load *l, int argc, struct bytes *argv)
         skip_or_fail(l);
         return;
     }
-    if (lacks_database(l, cmd, argc, argv))
+    if (lacks_database(l, cmd, argc, argv) || is_move_of_slot(cmd))
         return;
     const unsigned flags = CALL_FROM_MASTER | CALL_DENY_BLOCKING | CALL_UNHEARD;
     client_scripted_begin(client, 2);

@@ -35,7 +35,7 @@ static void tell(struct node *node, const struct cluster *machine, unsigned slot
         cluster_view(machine, other, &v);
         argv[4] = bytes_of(v.name, CLUSTER_NAME);
     }
-    propagate_command(node_propagate(node), 0, other ? 5 : 4, argv);
+    propagate_to_replicas(node_propagate(node), 0, other ? 5 : 4, argv);
 }
 
 void moves_tell(struct node *node, const struct cluster *machine, unsigned slot)

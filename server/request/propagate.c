@@ -209,16 +209,30 @@ void propagate_settle(struct propagate *p)
     p->commands = 0;
 }
 
-void propagate_command(struct propagate *p, int db, int argc, const struct bytes *argv)
+static void put_for(struct propagate *p, unsigned audience, int db, int argc, const struct bytes *argv)
 {
     if (!propagate_wanted(p))
         return;
+    p->audience |= p->db != db ? FOR_ALL : audience; /* SELECT is for all */
     select_db(p, db);
+    struct part part = { .from = p->pending.n, .audience = audience };
     put_command(&p->pending, argc, argv);
-    p->audience = FOR_ALL;
+    part.to = p->pending.n;
+    if (audience != FOR_ALL)
+        buf_append(&p->parts, bytes_of(&part, sizeof(part)));
     p->commands++;
     if (!p->multi_depth)
         propagate_settle(p);
+}
+
+void propagate_command(struct propagate *p, int db, int argc, const struct bytes *argv)
+{
+    put_for(p, FOR_ALL, db, argc, argv);
+}
+
+void propagate_to_replicas(struct propagate *p, int db, int argc, const struct bytes *argv)
+{
+    put_for(p, FOR_REPLICAS, db, argc, argv);
 }
 
 void propagate_removed(struct propagate *p, int db, struct bytes key, bool lazy)

@@ -52,3 +52,4 @@ void propagate_fields_removed(struct propagate *, int db, struct bytes key, cons
 bool error_is_propagated(struct bytes error);
 /* Any command from inside the server (PUBLISH of a notification is not propagated; FLUSHALL of a failover is). */
 void propagate_command(struct propagate *, int db, int argc, const struct bytes *argv);
+void propagate_to_replicas(struct propagate *, int db, int argc, const struct bytes *argv); /* not to the file */

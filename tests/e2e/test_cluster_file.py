@@ -34,6 +34,24 @@ def test_a_node_that_is_started_again_is_the_same_node(alone):
     assert alone.cmd("SET", "foo", 1) == b"OK"
 
 
+def test_moves_of_slots_in_the_append_only_file_do_not_end_the_load():
+    """Earlier versions wrote them there when a master had a replica."""
+    node = Node(args=["--appendonly", "yes"])
+    try:
+        node.start()
+        assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        node.stop()
+        with open(os.path.join(node.dir, "appendonlydir", "appendonly.aof.1.incr.aof"), "ab") as f:
+            for command in (["SELECT", 0], ["SET", "a", 1], ["CLUSTER", "SETSLOT", 5, "MIGRATING", "f" * 40],
+                            ["CLUSTER", "SETSLOT", 5, "STABLE"], ["SET", "b", 2]):
+                f.write(encode(command))
+        node.start()
+        wait_until(lambda: node.cluster_info()["cluster_state"] == "ok", what="cluster ok")
+        assert node.cmd("DBSIZE") == 2 and node.me()["slots"] == ["0-16383"]
+    finally:
+        node.finish()
+
+
 def test_nodes_conf_belongs_to_one_server(alone):
     twin = Node(args=["--dir", alone.dir])
     code, out, _ = run_once("--port", twin.port, "--cluster-enabled", "yes", "--cluster-port", twin.bus_port, "--dir",

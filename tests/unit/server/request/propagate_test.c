@@ -266,3 +266,22 @@ Test(propagate, nested_blocks_become_one)
     cr_expect_eq(heard.bytes, want);
     propagate_free(q);
 }
+
+Test(propagate, what_is_for_replicas_is_not_in_the_file)
+{
+    struct propagate *q = propagate_new();
+    struct heard replicas = { 0 }, file = { 0 };
+    propagate_attach(q, &(struct propagate_sink){ &replicas, count });
+    propagate_attach(q, &(struct propagate_sink){ &file, count, .data_only = true });
+    propagate_command(q, 0, 3, set);
+    size_t one = strlen("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n"), before = file.bytes;
+    propagate_to_replicas(q, 0, 3, set);
+    cr_expect_eq(replicas.bytes, before + one);
+    cr_expect_eq(file.bytes, before);
+    propagate_multi_begin(q);
+    propagate_command(q, 0, 3, set);
+    propagate_to_replicas(q, 0, 3, set);
+    propagate_multi_end(q);
+    cr_expect_eq(file.bytes, before + one + strlen("*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n"));
+    propagate_free(q);
+}
