@@ -39,12 +39,10 @@ struct saving {
     uint64_t saved_dirty; /* the keyspace's count of changes that the last image has */
     msec_t last_save, last_try; /* wall */
     bool last_ok, scheduled;
-    int64_t last_took_s;
     uint64_t saves;
     struct io_keep *received; /* a file on its way to the disk; NULL: none */
     /* the background save under way */
     bool running;
-    msec_t started; /* wall */
     uint64_t dirty_at_start;
     void (*done)(void *ctx, const struct snapshot_result *);
     void *done_ctx;
@@ -211,7 +209,6 @@ static void background_done(void *ctx, const struct snapshot_result *r)
 {
     struct saving *s = ctx;
     s->running = false;
-    s->last_took_s = (now_ms() - s->started) / 1000;
     saving_note(s->node, "BGSAVE", r);
     if (r->error == 0) {
         log_notice("Background saving terminated with success");
@@ -255,7 +252,6 @@ int saving_background(struct saving *s, enum snapshot_purpose purpose, int versi
                 purpose == SNAPSHOT_SYNC ? " for a replica" : "", dirty - s->saved_dirty);
     s->running = true;
     s->scheduled = false;
-    s->started = s->last_try;
     s->dirty_at_start = dirty;
     s->done = done;
     s->done_ctx = ctx;
@@ -376,7 +372,6 @@ struct saving *saving_new(struct node *node)
     s->snapshots = snapshots_new(node_io(node), node_keyspace(node), &hooks);
     s->last_save = now_ms();
     s->last_ok = true;
-    s->last_took_s = -1;
     snapshots_on_idle(s->snapshots, begin_scheduled, s);
     rdb_count_checks(s->config->sanitize_dump_payload);
     rdb_prefer_valkey(s->config->rdb_save_version == RDB_SAVE_80);
@@ -405,14 +400,24 @@ void saving_configured(struct saving *s)
     rdb_prefer_valkey(s->config->rdb_save_version == RDB_SAVE_80);
 }
 
+/* How long the child is at it that writes an image, also one for a replica. */
+static int64_t current_s(const struct snapshots *all)
+{
+    struct snapshot_progress p;
+    if (!snapshot_running(all) || snapshot_purpose(all) == SNAPSHOT_AOF)
+        return -1;
+    snapshot_progress(all, &p);
+    return (clock_monotonic_us() / 1000 - p.started) / 1000;
+}
+
 void saving_figures(const struct saving *s, struct saving_figures *ret)
 {
     *ret = (struct saving_figures){
         .dirty = total_dirty(s) - s->saved_dirty,
         .last_save_ms = s->last_save,
         .last_ok = s->last_ok,
-        .last_took_s = s->last_took_s,
-        .current_s = s->running ? (now_ms() - s->started) / 1000 : -1,
+        .last_took_s = snapshot_figures(s->snapshots)->save_s,
+        .current_s = current_s(s->snapshots),
         .saves = s->saves,
     };
 }

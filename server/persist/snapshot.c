@@ -72,6 +72,7 @@ struct snapshots *snapshots_new(struct io *io, struct keyspace *ks,
     s->ks = ks;
     if (hooks)
         s->hooks = *hooks;
+    s->figures.save_s = -1;
     return s;
 }
 
@@ -250,12 +251,14 @@ static int run_child(void *ctx, struct io_child *self)
 
 /* ---- the parent ---- */
 
-static void note_cow(struct snapshots *s, size_t cow)
+static void note_figures(struct snapshots *s, const struct snapshot_result *r)
 {
-    size_t *of = s->req.purpose == SNAPSHOT_SAVE   ? &s->figures.cow_save
-                 : s->req.purpose == SNAPSHOT_SYNC ? &s->figures.cow_sync
-                                                   : &s->figures.cow_aof;
-    *of = cow;
+    if (s->req.purpose == SNAPSHOT_AOF) {
+        s->figures.cow_aof = r->cow_bytes;
+        return;
+    }
+    s->figures.cow_save = r->cow_bytes;
+    s->figures.save_s = r->took_us / 1000000;
 }
 
 static void remove_temp(const char *path, int pid)
@@ -287,13 +290,14 @@ static void on_ended(void *ctx, int status, int signo)
     char what[sizeof b->what];
     memcpy(what, b->what, sizeof what);
     what[sizeof what - 1] = '\0';
+    bool stopped = s->killed && (signo || !s->path); /* one that had ended: the rest of its stream was not read */
     struct snapshot_result r = {
-        .error = signo                      ? -EINTR
+        .error = signo || stopped           ? -EINTR
                  : status == 0 && b->whole ? 0
                  : b->error < 0             ? b->error
                                             : -EIO,
         .signo = signo,
-        .killed = s->killed && signo,
+        .killed = stopped,
         .what = what,
         .keys = b->keys,
         .bytes = b->bytes,
@@ -303,7 +307,7 @@ static void on_ended(void *ctx, int status, int signo)
     snapshot_progress(s, &s->last);
     s->last.keys = s->last.keys_total = 0;
     s->last.cow_bytes = 0;
-    note_cow(s, r.cow_bytes);
+    note_figures(s, &r);
     if (r.error < 0)
         remove_temp(s->path, io_child_pid(s->child));
     mem_free(s->path);

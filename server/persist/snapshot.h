@@ -88,7 +88,9 @@ struct snapshot_progress {
 void snapshot_progress(const struct snapshots *, struct snapshot_progress *ret);
 struct snapshot_figures {
     uint64_t forks;
-    usec_t fork_us;                     /* that the last fork held the server up */
-    size_t cow_save, cow_sync, cow_aof; /* of the last of each purpose, bytes */
+    usec_t fork_us; /* that the last fork held the server up */
+    /* The last of each kind; an image for a replica is a save, as in Redis. */
+    size_t cow_save, cow_aof; /* bytes */
+    int64_t save_s;           /* its duration; -1: there was none */
 };
 const struct snapshot_figures *snapshot_figures(const struct snapshots *);

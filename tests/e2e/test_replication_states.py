@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from harness import wait_until
+from harness import encode, wait_until
 from replication_harness import FAST, Proxy, RawReplica, caught_up, linked, of_master
 
 
@@ -37,7 +37,8 @@ def test_a_replica_waits_is_filled_and_follows(start):
     assert replication(replica)["master_sync_in_progress"] == "0"
     master.config_set("repl-diskless-sync-delay", 0)
     wait_until(lambda: master.info("persistence")["rdb_bgsave_in_progress"] == "1", 10)
-    assert master.info("persistence")["current_save_keys_total"] == "200"
+    persistence = master.info("persistence")
+    assert persistence["current_save_keys_total"] == "200" and int(persistence["rdb_current_bgsave_time_sec"]) >= 0
     assert replication(master)["slave0"].startswith("ip=127.0.0.1,port=%d,state=wait_bgsave,offset=0," % replica.port)
     wait_until(lambda: replication(replica)["master_sync_in_progress"] == "1", 10)
     info = wait_until(lambda: (i := replication(replica)).get("master_sync_total_bytes") == "0" and i, 10,
@@ -45,6 +46,9 @@ def test_a_replica_waits_is_filled_and_follows(start):
     assert int(info["master_sync_left_bytes"]) == -int(info["master_sync_read_bytes"])
     master.config_set("rdb-key-save-delay", 0)
     wait_until(lambda: states(master) == ["online"], 20)
+    persistence = master.info("persistence")
+    assert persistence["rdb_saves"] == "0" and persistence["rdb_current_bgsave_time_sec"] == "-1"
+    assert int(persistence["rdb_last_bgsave_time_sec"]) >= 0 and int(persistence["rdb_last_cow_size"]) > 0
     linked(replica)
     info = replication(replica)
     assert "master_sync_total_bytes" not in info and "master_link_down_since_seconds" not in info
@@ -277,3 +281,17 @@ def test_an_acknowledgement_from_the_future(start, ack):
     assert replica.commands(2) == ["select 0", "set k 1"]
     assert states(master) == ["online"]
     replica.close()
+
+
+def test_data_are_removed_when_the_image_for_a_replica_is_complete_but_not_sent(start):
+    """What was sent of it is not taken for the whole: the replica gets another one."""
+    master = start(FAST + ["--rdb-key-save-delay", "2000"])
+    populate(master, 50)
+    replica = start(of_master(master.port))
+    wait_until(lambda: master.info("persistence")["rdb_bgsave_in_progress"] == "1", 10)
+    with master.raw() as c:
+        c.send(encode(["DEBUG", "SLEEP", "0.4"]) + encode(["FLUSHALL"]))
+        assert [c.read(), c.read()] == [b"OK", b"OK"]
+    linked(replica)
+    assert replica.redis().dbsize() == 0
+    assert "could not be loaded" not in replica.log() and "can't be read" not in replica.log()
