@@ -50,6 +50,16 @@ def test_a_whole_snapshot(dump):
     assert run(RDB, dump.parent / "none").returncode == 1
 
 
+@pytest.mark.parametrize("zeros", [14, 50000])
+def test_zeros_at_the_end_become_no_value_and_no_key(start, tmp_path, zeros):
+    dump = tmp_path / "dump.rdb"
+    dump.write_bytes(b"REDIS0010\xfe\x00" + b"\x00\x01a\x05whole" + b"\x00\x01b\x09half" + bytes(zeros))
+    assert json.loads(run(RDB, "--json", dump).stdout)["keys"] == 1
+    assert run(RDB, "--fix", "--yes", dump).returncode == 0
+    r = start(["--dir", str(tmp_path)]).redis()
+    assert {k: r.get(k) for k in r.keys()} == {b"a": b"whole"}
+
+
 @pytest.mark.parametrize("damage", ["cut", "zeros", "checksum"])
 def test_a_damaged_snapshot_keeps_what_comes_before(start, dump, damage):
     text = bytearray(dump.read_bytes())

@@ -25,10 +25,45 @@ static const char usage[] =
     "\n"
     "Exit code: 0 if the file is whole or was repaired, else 1.\n";
 
-static ssize_t read_file(void *ctx, void *to, size_t n)
+struct range {
+    int fd;
+    uint64_t at, end;
+};
+
+static ssize_t read_range(void *ctx, void *to, size_t n)
 {
-    ssize_t got = read(*(int *)ctx, to, n);
-    return got < 0 ? -errno : got;
+    struct range *r = ctx;
+    ssize_t got = pread(r->fd, to, n < r->end - r->at ? n : r->end - r->at, (off_t)r->at);
+    if (got < 0)
+        return -errno;
+    r->at += (uint64_t)got;
+    return got;
+}
+
+/* Reads the first `end` bytes of a file of `size` bytes. */
+static void read_image(struct image *m, const struct repair_options *o, int fd, uint64_t end, uint64_t size)
+{
+    struct range range = { fd, 0, end };
+    struct rdb_source source = { read_range, &range, end };
+    struct rdb_reader r;
+    rdb_reader_init(&r, &source, true);
+    image_read(m, &r, o, o->path, size, o->fix);
+    rdb_reader_done(&r);
+}
+
+/* Where the zeros begin that the file ends with. */
+static uint64_t end_of_data(int fd, uint64_t end)
+{
+    char block[16384];
+    while (end > 0) {
+        size_t n = end < sizeof(block) ? end : sizeof(block);
+        if (pread(fd, block, n, (off_t)(end - n)) != (ssize_t)n)
+            break;
+        for (; n > 0; n--, end--)
+            if (block[n - 1])
+                return end;
+    }
+    return end;
 }
 
 static int complain(const char *path, int error)
@@ -42,6 +77,19 @@ static bool is_damaged(const struct image *m)
 {
     enum rdb_failure f = m->report.error.failure;
     return f == RDB_CORRUPT || f == RDB_CUT_SHORT;
+}
+
+/* A power loss can leave zeros in place of the end of a file. They read as the rest of a value and as an empty key, so
+ * a damaged file is read again without them. */
+static void read_sound_part(struct image *m, const struct repair_options *o, int fd, uint64_t size)
+{
+    enum { CHECKSUM_BYTES = 8 }; /* zeros in a file without a checksum */
+    read_image(m, o, fd, size, size);
+    uint64_t end = is_damaged(m) ? end_of_data(fd, size) : size;
+    if (end == 0 || size - end <= CHECKSUM_BYTES)
+        return;
+    image_done(m);
+    read_image(m, o, fd, end, size);
 }
 
 static void print_json(const struct repair_options *o, const struct image *m, bool repaired)
@@ -129,12 +177,8 @@ int main(int argc, char **argv)
         return complain(o.path, errno);
     if (!S_ISREG(st.st_mode))
         return complain(o.path, S_ISDIR(st.st_mode) ? EISDIR : EINVAL);
-    struct rdb_source source = { read_file, &fd, (uint64_t)st.st_size };
-    struct rdb_reader r;
     struct image m;
-    rdb_reader_init(&r, &source, true);
-    image_read(&m, &r, &o, o.path, source.size, o.fix);
-    rdb_reader_done(&r);
+    read_sound_part(&m, &o, fd, (uint64_t)st.st_size);
     (void)close(fd);
     bool whole = m.report.error.failure == RDB_FINE, repaired = false;
     if (!o.json)
