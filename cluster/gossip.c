@@ -128,7 +128,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .state = !c->ok,
         .current_epoch = c->current_epoch,
         .config_epoch = of->config_epoch,
-        .offset = (uint64_t)c->repl.offset,
+        .offset = (uint64_t)data_offset(c),
         .lineage = data_lineage(c),
         .quiet = (uint32_t)c->repl.quiet,
         .sender = c->me->name,

@@ -238,6 +238,7 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
+    int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t guard_until;            /* replica: the master lost data that we have; 0 = it did not */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     msec_t unlinked_since;         /* replica: its master lives, and is not followed */
@@ -259,6 +260,7 @@ struct cluster {
 /* ---- data.c ---- */
 
 enum data_heard { DATA_HEARD_SOME, DATA_HEARD_ALL, DATA_HEARD_MORE }; /* MORE: a replica has more than we */
+int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
 void data_watch_master(struct cluster *, struct cluster_node *, const struct frame *, int64_t our_offset);
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */

@@ -286,7 +286,9 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     if (f->type != WIRE_PONG) {
         if (!sender && f->type == WIRE_MEET && !l->to)
             stranger_meets(c, l, f);
+        c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
         send_pong(c, l);
+        c->asker_offset = 0;
     }
     if (l->to && node_is(l->node, CLUSTER_NODE_HANDSHAKE)) {
         if (f->type != WIRE_PONG || !(sender = handshake_done(c, l, sender, f)))

@@ -72,7 +72,7 @@ static void become_replica(struct repl *r, struct bytes host, int port)
 {
     struct link *l = &r->link;
     bool same = same_master(r, host, port);
-    r->files_known = false; /* the data become others */
+    r->files_known = r->files_unknown = false; /* the data become others */
     if (!r->replica) {
         l->trusted = r->started; /* what a master has written is its own history: it may go on from there */
         l->fresh_at = r->env.now;
@@ -183,6 +183,7 @@ void follow_started(struct repl *r, const struct repl_event *e)
         backlog_init(&r->backlog, r->past[r->past_n - 1].offset, r->config.backlog_size);
     }
     r->files_known = !e->started.unknown;
+    r->files_unknown = e->started.unknown;
     if (e->follow.host.n) {
         become_replica(r, e->follow.host, e->follow.port);
         r->link.trusted = known;

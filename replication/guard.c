@@ -32,6 +32,21 @@ struct bytes guard_verdict(struct repl *r, struct bytes id, int64_t offset)
     return r->files_known ? BYTES("lost") : BYTES("unknown");
 }
 
+/* A replica of the first release (it names no position in REPLCONF) takes a master that counts anew for one that lost
+ * its data. A start from files of unknown position has lost none: the answer to PSYNC must say so in its terms. */
+bool guard_is_misled(const struct repl *r, const struct replica *p)
+{
+    return r->files_unknown && p->capa & CAPA_OURO && !p->had_id.hex[0];
+}
+
+/* Where the first backlog begins. `had`: how far p has come; 0: not known. */
+int64_t guard_first_position(const struct repl *r, const struct replica *p, int64_t had)
+{
+    enum { SPARE = 1 << 20 }; /* its siblings may have a little more */
+    int64_t ours = history_offset(r);
+    return guard_is_misled(r, p) && had > ours && had < OFFSET_MAX / 2 ? had + SPARE : ours;
+}
+
 /* "at:<id>:<offset>" behind REPLCONF capa: a replica of ours wants a verdict. */
 void guard_note_position(struct replica *p, struct bytes word)
 {

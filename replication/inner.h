@@ -316,6 +316,7 @@ struct repl {
     bool replica;                /* role */
     bool started;
     bool files_known;            /* a master since its start, and it is known where the data of its files end */
+    bool files_unknown;          /* a master since its start, and that is not known */
     msec_t started_at;
     struct repl_id id, id2;
     int64_t second_offset;       /* as on the wire; -1 = none */
@@ -461,6 +462,8 @@ void transfer_failed(struct repl *, struct bytes why, unsigned how); /* enum rep
 void transfer_abort(struct repl *);
 
 /* ---- guard.c ---- */
+bool guard_is_misled(const struct repl *, const struct replica *);
+int64_t guard_first_position(const struct repl *, const struct replica *, int64_t had);
 struct bytes guard_verdict(struct repl *, struct bytes id, int64_t offset);
 void guard_note_position(struct replica *, struct bytes word);
 bool guard_watches(const struct repl *);

@@ -390,7 +390,7 @@ static const char *full_reason(enum psync_answer answer)
     return "it asks for all data";
 }
 
-static void accept_full(struct repl *r, struct replica *p, enum psync_answer answer)
+static void accept_full(struct repl *r, struct replica *p, enum psync_answer answer, int64_t had)
 {
     if (!snapshot_fits(r, p)) {
         repl_trace(r, REPL_WARNING, "Replica %s can't be synced: hashes have fields that expire, and it reads no RDB "
@@ -403,7 +403,7 @@ static void accept_full(struct repl *r, struct replica *p, enum psync_answer ans
         /* What was written while nobody listened is in no backlog: the old id must not mean it. */
         ASSERT(!r->replica);
         history_new_id(r, false);
-        history_backlog_make(r, history_offset(r));
+        history_backlog_make(r, guard_first_position(r, p, had));
         repl_trace(r, REPL_NOTICE, "Replication backlog created, my new replication IDs are '%s' and '%s'", r->id.hex,
               r->id2.hex);
     }
@@ -442,8 +442,9 @@ static void psync(struct repl *r, struct replica *p, const struct repl_command *
     }
     if (answer != PSYNC_ASKED_FULL)
         r->stats.partial_err++;
-    p->known = answer == PSYNC_NO_BACKLOG || answer == PSYNC_TOO_OLD || history_knows(r, c->argv[1], offset - 1);
-    accept_full(r, p, answer);
+    p->known = answer == PSYNC_NO_BACKLOG || answer == PSYNC_TOO_OLD || history_knows(r, c->argv[1], offset - 1) ||
+               guard_is_misled(r, p);
+    accept_full(r, p, answer, offset);
 }
 
 static void sync_command(struct repl *r, const struct repl_event *e, bool plain)
@@ -475,7 +476,7 @@ static void sync_command(struct repl *r, const struct repl_event *e, bool plain)
     p->sync_only = plain;
     if (plain) {
         repl_trace(r, REPL_NOTICE, "Replica %s asks for synchronization", p->name);
-        accept_full(r, p, PSYNC_ASKED_FULL);
+        accept_full(r, p, PSYNC_ASKED_FULL, 0);
     } else {
         psync(r, p, c);
     }
