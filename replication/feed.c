@@ -294,6 +294,8 @@ static void spill_done(struct repl *r)
 /* Blocks that are written to the spill file or dropped stay alive until the actions were performed: `leaving`. */
 static void drop_oldest(struct repl *r, const struct backlog_block *block)
 {
+    if (!ring_count(&r->leaving))
+        r->leaving_from = block->from;
     *(struct blob **)ring_push(&r->leaving) = blob_ref(block->blob);
     backlog_drop_oldest(&r->backlog);
 }

@@ -109,7 +109,8 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
     v->omit_left_ms = omit_left(r, now);
 }
 
-/* Bytes that left the backlog and are still queued for replicas. Replicas that stand at the same place share them. */
+/* Bytes that left the backlog and are still queued for replicas, or wait for the next step, which frees them. Replicas
+ * that stand at the same place share them. */
 static size_t queued_memory(const struct repl *r)
 {
     int64_t oldest = r->backlog.first, sum = 0;
@@ -121,8 +122,9 @@ static size_t queued_memory(const struct repl *r)
         sum += to - from;
         oldest = from < oldest ? from : oldest;
     }
-    int64_t range = r->backlog.first - oldest;
-    return (size_t)(sum < range ? sum : range);
+    int64_t range = r->backlog.first - oldest, queued = sum < range ? sum : range;
+    int64_t leaving = ring_count(&r->leaving) ? r->backlog.first - r->leaving_from : 0;
+    return (size_t)(queued > leaving ? queued : leaving);
 }
 
 void repl_view(const struct repl *r, msec_t now, struct repl_view *ret_view)

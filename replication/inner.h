@@ -337,6 +337,7 @@ struct repl {
     struct list buckets[BUCKETS];
     int replicas_n;
     struct ring leaving;         /* struct blob *: left the backlog in this step, named by its actions */
+    int64_t leaving_from;        /* position of the first of them */
     bool feed_more;              /* there was more to send than fits in a step */
     struct list snapshots;
     uint32_t snapshot_number;

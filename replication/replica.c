@@ -345,6 +345,14 @@ void link_ack(struct repl *r)
 
 /* ---- time ---- */
 
+/* A machine that is gone does not refuse. Its name may lead to another address by now, which a new attempt asks for. */
+static msec_t link_patience(const struct repl *r)
+{
+    enum { CONNECT_MS = 15 * SECOND_MS }; /* a slow name server included */
+    msec_t most = r->config.timeout_ms;
+    return r->link.state == REPL_LINK_CONNECTING && most > CONNECT_MS ? CONNECT_MS : most;
+}
+
 static msec_t ack_due(const struct repl *r)
 {
     const struct link *l = &r->link;
@@ -363,13 +371,16 @@ void link_tick(struct repl *r)
             link_start(r);
         break;
     case REPL_LINK_CONNECTING:
+        if (now >= l->last_io + link_patience(r))
+            link_fail(r, "Timeout connecting to the MASTER (nothing for %lld s)",
+                      (long long)(link_patience(r) / SECOND_MS));
+        break;
     case REPL_LINK_HANDSHAKE:
     case REPL_LINK_TRANSFER:
         if (now >= l->last_io + r->config.timeout_ms)
             link_fail(r, "Timeout %s (nothing for %lld s; if this repeats, raise repl-timeout)",
-                      l->state == REPL_LINK_CONNECTING  ? "connecting to the MASTER"
-                      : l->state == REPL_LINK_HANDSHAKE ? "in the handshake with the MASTER"
-                                                        : "receiving bulk data from MASTER",
+                      l->state == REPL_LINK_HANDSHAKE ? "in the handshake with the MASTER"
+                                                      : "receiving bulk data from MASTER",
                       (long long)(r->config.timeout_ms / SECOND_MS));
         break;
     case REPL_LINK_LOADING:
@@ -393,7 +404,7 @@ void link_tick(struct repl *r)
 msec_t link_deadline(const struct repl *r)
 {
     const struct link *l = &r->link;
-    msec_t silent = l->last_io + r->config.timeout_ms;
+    msec_t silent = l->last_io + link_patience(r);
     switch (l->state) {
     case REPL_LINK_GUARDED:
     case REPL_LINK_WAITING: return l->retry_at;

@@ -58,6 +58,10 @@ Test(feed, without_a_spill_file_a_replica_too_far_behind_is_closed)
     repl_view(b.r, b.env.now, &v);
     cr_assert_leq(v.backlog_memory, 160 * KB, "and its memory is given back");
     cr_assert_geq(v.backlog_histlen, 64 * KB);
+    cr_assert_geq(v.queued_memory, 250 * KB, "in the next step: until then it is no reason to evict keys");
+    does(appends(&b, 10), "");
+    repl_view(b.r, b.env.now, &v);
+    cr_assert_eq(v.queued_memory, 0);
     bench_done(&b);
 }
 

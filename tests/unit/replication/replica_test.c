@@ -316,7 +316,8 @@ Test(replica, silence_ends_every_state)
 {
     struct bench b = bench_new();
     says(&b, 9, "REPLICAOF m 6379");
-    does(at(&b, 60000), "CLOSE L1");
+    does(at(&b, 14999), "");
+    does(at(&b, 1), "CLOSE L1"); /* the name may have another address by now */
     does(at(&b, 0), "CONNECT L2 m:6379");
     simple(&b, REPL_PEER_UP, LINK(2));
     does(at(&b, 59999), "");
