@@ -110,6 +110,8 @@ static bool has_more(const struct cluster *c, const struct cluster_node *n)
 {
     if (!c->repl.lineage || !n->lineage)
         return false;
+    if (node_is(n, CLUSTER_NODE_NOFAILOVER)) /* it will not take over, so waiting saves nothing */
+        return false;
     if (c->repl.lineage == CLUSTER_NO_LINEAGE)
         return (n->lineage & IN_SYNC) && n->offset > 0;
     return has_later_history(c, n) || (lineage_of(n) == c->repl.lineage && n->offset - n->quiet > c->repl.offset);

@@ -3,8 +3,10 @@
  *          silence > timeout, or its process is gone            reports of a majority of masters
  *    ok ---------------------------------------------> PFAIL ------------------------------------> FAIL (told to all)
  *     ^______________ it answers ________________________|                                           |
- *     |______________ it answers: at once without slots, else when nobody took them for 2 timeouts __|         */
+ *     |______________ it answers, and no replica is about to take its slots (maybe_back) ____________|         */
 #include "cluster/machine.h"
+
+#define REPLICA_ASKS_MS 1000
 
 unsigned quorum(const struct cluster *c)
 {
@@ -105,7 +107,7 @@ static bool answers_us(const struct cluster *c, const struct cluster_node *n)
            (!n->ping_sent || c->now - n->ping_sent < 2 * CRON_MS);
 }
 
-/* The flag stays for a while, so that an election that is under way goes on. None must begin when it serves again. */
+/* It serves again: no election must begin in its place, and none go on. */
 bool failure_over(const struct cluster *c, const struct cluster_node *n)
 {
     return node_is(n, CLUSTER_NODE_FAIL) && n->answered_at > n->fail_at && answers_us(c, n) && n->serves;
@@ -145,11 +147,30 @@ void failure_report(struct cluster *c, struct cluster_node *n, struct cluster_no
     failure_weigh(c, n);
 }
 
+/* Is there a replica that could get our vote? */
+static bool has_successor(const struct cluster_node *n)
+{
+    enum { CANNOT = CLUSTER_NODE_NOFAILOVER | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR };
+    LIST_EACH(&n->replicas, r)
+        if (!node_is(LIST_ITEM(r, struct cluster_node, in_master), CANNOT))
+            return true;
+    return false;
+}
+
+/* It has come back while its replicas may be electing one of them: it must not execute anything that would be lost. */
+void failure_tell_itself(struct cluster *c, struct cluster_link *l, const struct cluster_node *n)
+{
+    if (node_is(n, CLUSTER_NODE_FAIL) && node_is(n, CLUSTER_NODE_MASTER) && has_successor(n) && !failure_over(c, n))
+        link_send(c, l, fail_frame(c, n), WIRE_FAIL);
+}
+
 /* FAIL is the word of one node about what the majority thinks. A node that does not answer us is believed to be dead at
  * once; one that does must be reported by the majority itself, so that a single voice (or a stranger who uses the
  * name of a node) cannot bury the living. */
 void failure_told(struct cluster *c, struct cluster_node *n, struct cluster_node *by, bool trusted)
 {
+    if (n == c->me && trusted)
+        by->gave_us_up_at = c->now;
     if (node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE) || n == c->me)
         return;
     n->fail_told_at = c->now;
@@ -160,19 +181,41 @@ void failure_told(struct cluster *c, struct cluster_node *n, struct cluster_node
         probe(c, n);
 }
 
+/* Have its replicas let the time pass in which they stand for election? A Redis replica asks for votes within 1 s after
+ * FAIL, and 1 s later for each sibling with more data. */
+static bool nobody_asks(const struct cluster *c, const struct cluster_node *n)
+{
+    if (n->lineage || c->now - n->fail_at < REPLICA_ASKS_MS * (1 + n->n_replicas))
+        return false; /* a master that sends its lineage has just started, and may have lost its data */
+    msec_t lasts = 2 * c->config.node_timeout_ms;
+    LIST_EACH(&n->replicas, r) {
+        const struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
+        if (replica->vote_asked_at && c->now - replica->vote_asked_at < lasts)
+            return false;
+    }
+    return c->me->master != n || c->now >= c->election.deadline;
+}
+
+/* A replica may be collecting votes, which count for two timeouts: so long Redis keeps the FAIL of a master with slots
+ * that answers again, and with it CLUSTERDOWN everywhere. Here the flag goes as soon as no such election can be under
+ * way, or is wanted any more. */
+static void maybe_back(struct cluster *c, struct cluster_node *n)
+{
+    if (node_is(n, CLUSTER_NODE_REPLICA) || n->n_slots == 0 || !has_successor(n) || failure_over(c, n) ||
+        nobody_asks(c, n) || c->now - n->fail_at > 2 * c->config.node_timeout_ms) {
+        trace(c, CLUSTER_TRACE_NOTICE, "Clear FAIL state for node %.40s: it is reachable again.", n->name);
+        cluster_note_node(c, n, "is back");
+        failure_clear(c, n, CLUSTER_NODE_FAIL);
+    }
+}
+
 /* It answered on our own link. */
 void failure_heard(struct cluster *c, struct cluster_node *n)
 {
     n->dropped_at = n->refused_at = 0;
     failure_clear(c, n, CLUSTER_NODE_PFAIL);
-    if (!node_is(n, CLUSTER_NODE_FAIL))
-        return;
-    if (node_is(n, CLUSTER_NODE_REPLICA) || n->n_slots == 0 ||
-        c->now - n->fail_at > 2 * c->config.node_timeout_ms) {
-        trace(c, CLUSTER_TRACE_NOTICE, "Clear FAIL state for node %.40s: it is reachable again.", n->name);
-        cluster_note_node(c, n, "is back");
-        failure_clear(c, n, CLUSTER_NODE_FAIL);
-    }
+    if (node_is(n, CLUSTER_NODE_FAIL))
+        maybe_back(c, n);
 }
 
 /* Silence. Ten times a second for each node. */
@@ -184,6 +227,8 @@ void failure_cron(struct cluster *c, struct cluster_node *n)
         if (c->now - n->fail_told_at > timeout)
             n->fail_told_at = 0;
     }
+    if (node_is(n, CLUSTER_NODE_FAIL) && n->answered_at > n->fail_at && answers_us(c, n))
+        maybe_back(c, n);
     if (!n->ping_sent)
         return;
     msec_t silent = c->now - silent_since(c, n);

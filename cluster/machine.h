@@ -74,6 +74,7 @@ struct cluster_node {
     msec_t took_ms;          /* its last answer */
     msec_t connect_at;       /* not before */
     msec_t fail_told_at;     /* somebody said FAIL and we did not believe it yet */
+    msec_t gave_us_up_at;    /* it said FAIL of us; 0 = it did not */
     struct cluster_node *master;
 
     char name[CLUSTER_NAME + 1], ip[CLUSTER_IP];
@@ -399,6 +400,7 @@ void failure_suspect(struct cluster *, struct cluster_node *, const char *why); 
 void failure_heard(struct cluster *, struct cluster_node *);                    /* it answers: PFAIL or FAIL may go */
 void failure_report(struct cluster *, struct cluster_node *, struct cluster_node *by, bool failing);
 void failure_doubted(struct cluster *, const struct cluster_node *, struct cluster_node *by); /* to `by` it is PFAIL */
+void failure_tell_itself(struct cluster *, struct cluster_link *, const struct cluster_node *);
 void failure_told(struct cluster *, struct cluster_node *, struct cluster_node *by, bool trusted); /* a FAIL message */
 void failure_weigh(struct cluster *, struct cluster_node *);                    /* are there enough reports? */
 bool failure_over(const struct cluster *, const struct cluster_node *);         /* FAIL still, but it is back */

@@ -277,6 +277,17 @@ static void maybe_moved(struct cluster *c, struct cluster_link *l, struct cluste
     trace(c, CLUSTER_TRACE_NOTICE, "Address updated for node %.40s, now %s:%d", n->name, n->ip, n->port);
 }
 
+/* A host that was away has lost our attempt to connect, and the kernel repeats it after seconds. It is there now: its
+ * silence must not go on until it is replaced while it serves. */
+static void connect_anew(struct cluster *c, struct cluster_node *n)
+{
+    enum { SYN_AGAIN_MS = 1000 };
+    if (!n->to || n->to->up || c->now - n->to->created < SYN_AGAIN_MS)
+        return;
+    link_close(c, n->to);
+    node_connect(c, n);
+}
+
 void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = sender && trusted(l, sender);
@@ -286,6 +297,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     if (f->type != WIRE_PONG) {
         if (!sender && f->type == WIRE_MEET && !l->to)
             stranger_meets(c, l, f);
+        if (sender)
+            failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
         send_pong(c, l);
         c->asker_offset = 0;
@@ -325,6 +338,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         take_proved(c, l, sender, f);
     } else {
         maybe_moved(c, l, sender, f);
+        connect_anew(c, sender);
         if (brings_news(c, sender, f))
             probe(c, sender);
     }

@@ -67,13 +67,22 @@ static void earn(struct cluster *c, bool quiet)
     ask_around(c, l->since);
 }
 
+/* Masters that have given us up vote for a replica of ours. That takes a moment. If none can be elected we go on. */
+static bool may_be_replaced(const struct cluster *c)
+{
+    bool given_up = false;
+    for (size_t i = 0; i < c->n_nodes && !given_up; i++)
+        given_up = is_voter(c, c->nodes[i]) && c->nodes[i]->gave_us_up_at >= c->lease.since;
+    return given_up && c->now - c->lease.since < min_ms(c->config.node_timeout_ms, 2000);
+}
+
 static bool earned(struct cluster *c)
 {
     struct lease *l = &c->lease;
     if (!c->loaded || (c->size > 1 && !majority_since(c, l->since)))
         return false;
     if (l->starting)
-        return data_is_safe(c);
+        return data_is_safe(c) && !may_be_replaced(c);
     if (c->current_epoch == l->epoch)
         return true;
     msec_t enough = min_ms(c->config.node_timeout_ms, 2000);

@@ -3,6 +3,7 @@ not belong to the cluster changes nothing."""
 
 import json
 import os
+import signal
 import socket
 import struct
 import subprocess
@@ -174,13 +175,13 @@ def test_a_master_that_came_back_empty_does_not_say_that_its_slots_are_empty(six
     replica = replica_of(six, master)
     assert master.cmd("SET", "foo", "1") == b"OK"
     wait_until(lambda: replica.cmd("DBSIZE") == 1, what="the replica has it")
-    assert replica.cmd("CONFIG", "SET", "cluster-replica-no-failover", "yes") == b"OK"
+    replica.process.send_signal(signal.SIGSTOP)     # so it can't be elected before the questions
     master.process.kill()
     master.process.wait()
     master.start()
     for question in (("COUNTKEYSINSLOT", FOO), ("GETKEYSINSLOT", FOO, 10), ("SETSLOT", FOO, "MIGRATING", six.nodes[0].id())):
         answer = master.cmd("CLUSTER", *question)
         assert isinstance(answer, Error) and answer.startswith("CLUSTERDOWN This master has just started"), answer
-    assert replica.cmd("CONFIG", "SET", "cluster-replica-no-failover", "no") == b"OK"
+    replica.process.send_signal(signal.SIGCONT)
     wait_until(replica.is_master, 30, what="its replica takes over")
     wait_until(lambda: master.in_sync() and master.cmd("CLUSTER", "COUNTKEYSINSLOT", FOO) == 1, 30, what="it has the key")

@@ -198,6 +198,8 @@ static bool is_peaceful(const struct play *p)
         const struct node *first = bus_node_data(p->crew.nodes[i % p->crew.masters]);
         if (node_loading(data) || (repl_is_replica(node_repl(data)) && !repl_link_up(node_repl(data))))
             return false;
+        if (!repl_is_replica(node_repl(data)) && bus_node_shard(p->crew.nodes[i]) < 0)
+            return false; /* outside its shard, whose data it still has */
         if (node_digest(data) != node_digest(first) || repl_offset(node_repl(data)) != repl_offset(node_repl(first)))
             return false;
     }

@@ -98,6 +98,70 @@ Test(lease, a_master_that_starts_does_not_know_its_data_before_its_replica_was_h
     end();
 }
 
+/* While its replica may be elected it would lose what it executes. */
+Test(lease, a_master_that_was_given_up_waits_for_the_election_of_its_replica)
+{
+    begin(WITH_REPLICA);
+    link_event(CLUSTER_LINK_UP, link_to(A), 0);
+    struct frame fail = frame_of(A, WIRE_FAIL), pong = frame_of(A, WIRE_PONG);
+    fail.fail.name = B;
+    receive(link_to(A), &fail);
+    receive(link_to(A), &pong);
+    connect_to(C);
+    connect_to(D);
+    cr_assert_not(cluster_ok(m), "the majority has answered, and votes for another one");
+    for (int i = 0; i < 21; i++)
+        tick_after(100);
+    cr_assert(cluster_ok(m), "nobody was elected");
+    end();
+}
+
+Test(lease, a_master_that_comes_back_hears_that_it_was_given_up)
+{
+    static const struct {
+        const char *replica;
+        bool told;
+    } cases[] = { { "slave", true }, { "slave,fail", false }, { "slave,nofailover", false } };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        char file[512];
+        (void)snprintf(file, sizeof file,
+                       A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n"
+                       B " 127.0.0.1:7001@17001 master,fail - 0 0 2 connected 5461-10921\n"
+                       D " 127.0.0.1:7003@17003 %s " B " 0 0 2 connected\n"
+                       "vars currentEpoch 3 lastVoteEpoch 0\n", cases[i].replica);
+        begin(file);
+        struct frame ping = frame_of(B, WIRE_PING), fail;
+        cluster_link_id id = accepted();
+        receive(id, &ping);
+        size_t at = place_of_send(id, WIRE_FAIL, &fail), pong = place_of_send(id, WIRE_PONG, NULL);
+        cr_assert_neq(pong, SIZE_MAX);
+        cr_assert_eq(at < pong, cases[i].told, "with the answer it may believe that it serves (%s)", cases[i].replica);
+        if (cases[i].told)
+            cr_assert_eq(memcmp(fail.fail.name, B, CLUSTER_NAME), 0);
+        end();
+    }
+}
+
+/* A replica of the first release takes the place of a master whose offset is smaller, even while that serves. */
+Test(lease, a_master_without_an_offset_names_none_below_that_of_its_replica)
+{
+    static const struct {
+        uint64_t lineage, offset;
+    } cases[] = { { 0, 200 }, { OURS, 100 }, { CLUSTER_NO_LINEAGE, 100 } };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        begin(WITH_REPLICA);
+        repl.offset = 100;
+        repl.lineage = cases[i].lineage;
+        struct frame ping = frame_of(D, WIRE_PING), pong;
+        ping.offset = 200;
+        cluster_link_id id = accepted();
+        receive(id, &ping);
+        cr_assert_neq(place_of_send(id, WIRE_PONG, &pong), SIZE_MAX);
+        cr_assert_eq(pong.offset, cases[i].offset, "case %zu: %d", i, (int)pong.offset);
+        end();
+    }
+}
+
 /* Nobody waits for a replica to take over because of an offset that cannot be compared: it never would. */
 Test(lease, only_offsets_of_one_history_are_compared)
 {
@@ -131,6 +195,23 @@ Test(lease, only_offsets_of_one_history_are_compared)
         cr_assert_eq(cluster_ok(m), !cases[i].waits, "case %zu", i);
         end();
     }
+}
+
+Test(lease, nobody_waits_for_a_replica_that_may_not_take_over)
+{
+    begin(WITH_REPLICA);
+    repl.offset = 100;
+    repl.lineage = OURS;
+    connect_to(A);
+    connect_to(C);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.offset = 200;
+    f.lineage = OURS;
+    f.flags |= CLUSTER_NODE_NOFAILOVER;
+    receive(link_to(D), &f);
+    cr_assert(cluster_ok(m));
+    end();
 }
 
 Test(lease, a_master_that_starts_waits_for_a_replica_that_is_gone_as_long_as_redis_does)

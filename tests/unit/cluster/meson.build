@@ -1,12 +1,14 @@
 cluster_vectors = '-DVECTORS="' + meson.project_source_root() / 'tests/vectors/bus' + '"'
 foreach name : [
     'commands',
+    'failure',
     'figures',
     'keyslot',
     'lease',
     'nodes_conf',
     'optional',
     'recv',
+    'restart',
     'route',
     'scenario',
     'trust',

@@ -1,5 +1,5 @@
 /* Stories of small clusters in a virtual world: what a user would see, and how long it takes. */
-#include "tests/sim/cluster_world.h"
+#include "tests/unit/cluster/world.h"
 #include "tests/sim/redis_rules.h"
 
 #include <criterion/criterion.h>
@@ -8,20 +8,9 @@
 
 #define TIMEOUT 2000
 
-static struct cworld w;
-
 static void make(int nodes, int masters, uint64_t seed)
 {
-    cworld_init(&w, nodes, seed, TIMEOUT);
-    cworld_form(&w, masters);
-    w.verbose = getenv("WORLD_VERBOSE") != NULL;
-    cr_assert(cworld_run_until(&w, cworld_converged, 5000), "%s %s", cworld_disagreement(&w), w.broken);
-}
-
-static void done(void)
-{
-    cr_assert_null(w.broken, "%s", w.broken);
-    cworld_done(&w);
+    make_world(nodes, masters, seed, TIMEOUT);
 }
 
 static bool slot_0_elsewhere(struct cworld *x)
