@@ -50,16 +50,29 @@ static void write_range(unsigned first, unsigned last, struct buf *b)
     (void)buf_append(b, bytes_of(text, n));
 }
 
-static void write_slots(const struct cluster *c, const struct cluster_node *n, struct buf *b)
+/* Where the owner changes: looked up once for all nodes, which are many where there are many ranges. */
+struct ranges {
+    unsigned n;
+    uint16_t first[CLUSTER_SLOTS + 1]; /* and behind the last one CLUSTER_SLOTS */
+};
+
+static void find_ranges(const struct cluster *c, struct ranges *r)
 {
-    for (unsigned s = 0, left = n->n_slots; left; s++) {
-        if (c->owner[s] != n->index)
+    r->n = 0;
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
+        if (s == 0 || c->owner[s] != c->owner[s - 1])
+            r->first[r->n++] = (uint16_t)s;
+    r->first[r->n] = CLUSTER_SLOTS;
+}
+
+static void write_slots(const struct cluster *c, const struct cluster_node *n, const struct ranges *r, struct buf *b)
+{
+    for (unsigned i = 0, left = n->n_slots; left && i < r->n; i++) {
+        unsigned first = r->first[i], behind = r->first[i + 1];
+        if (c->owner[first] != n->index)
             continue;
-        unsigned first = s;
-        while (s + 1 < CLUSTER_SLOTS && c->owner[s + 1] == n->index)
-            s++;
-        left -= s - first + 1;
-        write_range(first, s, b);
+        left -= behind - first;
+        write_range(first, behind - 1, b);
     }
 }
 
@@ -76,7 +89,8 @@ static msec_t pong_to_show(const struct cluster *c, const struct cluster_node *n
     return c->n_nodes > 1 ? c->wall / 1000 * 1000 : 0;
 }
 
-static void write_node(const struct cluster *c, const struct cluster_node *n, bool file, bool tls, struct buf *b)
+static void write_node(const struct cluster *c, const struct cluster_node *n, const struct ranges *ranges, bool file,
+                       bool tls, struct buf *b)
 {
     const char *hostname = node_hostname(c, n);
     const char *human = node_human(c, n);
@@ -97,7 +111,7 @@ static void write_node(const struct cluster *c, const struct cluster_node *n, bo
                      me ? 0 : to_wall(c, n->ping_sent), pong_to_show(c, n),
                      n->master && n->master->config_epoch ? n->master->config_epoch : n->config_epoch,
                      me || (n->to && n->to->up) ? "connected" : "disconnected");
-    write_slots(c, n, b);
+    write_slots(c, n, ranges, b);
     if (!me || (n->master && !file)) /* a replica remembers the moves of its master, and has none */
         return;
     for (size_t i = 0; i < c->migrating.n; i++)
@@ -108,22 +122,28 @@ static void write_node(const struct cluster *c, const struct cluster_node *n, bo
 
 void cluster_write_node(const struct cluster *c, const struct cluster_node *n, bool tls, struct buf *b)
 {
-    write_node(c, n, false, tls, b);
+    struct ranges ranges;
+    find_ranges(c, &ranges);
+    write_node(c, n, &ranges, false, tls, b);
 }
 
 void cluster_write_nodes(const struct cluster *c, bool tls, struct buf *b)
 {
+    struct ranges ranges;
+    find_ranges(c, &ranges);
     for (size_t i = 0; i < c->n_nodes; i++) {
-        write_node(c, c->nodes[i], false, tls, b);
+        write_node(c, c->nodes[i], &ranges, false, tls, b);
         (void)buf_append_char(b, '\n');
     }
 }
 
 void nodes_conf_write(const struct cluster *c, struct buf *b)
 {
+    struct ranges ranges;
+    find_ranges(c, &ranges);
     for (size_t i = 0; i < c->n_nodes; i++)
         if (!node_is(c->nodes[i], CLUSTER_NODE_HANDSHAKE)) {
-            write_node(c, c->nodes[i], true, false, b);
+            write_node(c, c->nodes[i], &ranges, true, false, b);
             (void)buf_append_char(b, '\n');
         }
     (void)buf_printf(b, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", c->current_epoch,

@@ -126,17 +126,42 @@ void cmd_cluster_slots(struct call *c)
 
 /* ---- SHARDS ---- */
 
-static void reply_shard_slots(struct call *c, const struct cluster_node *master)
+/* All nodes and ranges of slots, looked up once: each shard goes through them. */
+struct shards {
+    size_t size, ranges_n;
+    struct cluster_node_view *nodes; /* by cluster_at */
+    bool *seen;                      /* they have been told */
+    struct owned_range {
+        struct cluster_range range;
+        const struct cluster_node *owner;
+    } * ranges;
+};
+
+static void look_up_shards(struct call *c, struct shards *ret)
+{
+    const struct cluster *machine = cluster_of(c);
+    struct owned_range r;
+    *ret = (struct shards){ .size = cluster_size(machine) };
+    ret->nodes = arena_array(c->arena, ret->size, sizeof(*ret->nodes));
+    ret->seen = arena_zalloc(c->arena, ret->size);
+    for (size_t i = 0; i < ret->size; i++)
+        cluster_view(machine, cluster_at(machine, i), &ret->nodes[i]);
+    for (int at = 0; cluster_next_range(machine, at, &r.range, &r.owner); at = r.range.last + 1)
+        ret->ranges_n++;
+    ret->ranges = arena_array(c->arena, ret->ranges_n, sizeof(*ret->ranges));
+    for (size_t i = 0, at = 0; i < ret->ranges_n; at = (size_t)ret->ranges[i++].range.last + 1)
+        (void)cluster_next_range(machine, (int)at, &ret->ranges[i].range, &ret->ranges[i].owner);
+}
+
+static void reply_shard_slots(struct call *c, const struct shards *s, const struct cluster_node *master)
 {
     struct writer_mark m = resp_later(c->w);
     int64_t n = 0;
-    struct cluster_range r;
-    const struct cluster_node *owner;
-    for (int at = 0; cluster_next_range(cluster_of(c), at, &r, &owner); at = r.last + 1) {
-        if (owner != master)
+    for (size_t i = 0; i < s->ranges_n; i++) {
+        if (s->ranges[i].owner != master)
             continue;
-        reply_int(c, r.first);
-        reply_int(c, r.last);
+        reply_int(c, s->ranges[i].range.first);
+        reply_int(c, s->ranges[i].range.last);
         n += 2;
     }
     resp_later_array(c->w, m, n);
@@ -179,35 +204,34 @@ static void reply_shard_node(struct call *c, const struct cluster_node *n, const
     pair(c, "health", health(v));
 }
 
-/* The shard whose first node is number `first`; `seen` marks its nodes. */
-static void reply_shard(struct call *c, size_t first, bool *seen)
+/* The shard whose first node is number `first`. */
+static void reply_shard(struct call *c, struct shards *s, size_t first)
 {
     const struct cluster *machine = cluster_of(c);
-    struct cluster_node_view head, v;
-    cluster_view(machine, cluster_at(machine, first), &head);
+    const char *shard = s->nodes[first].shard;
     const struct cluster_node *owner = NULL;
-    for (size_t i = first; i < cluster_size(machine); i++) {
-        cluster_view(machine, cluster_at(machine, i), &v);
-        if (memcmp(v.shard, head.shard, CLUSTER_NAME) == 0 && (v.flags & CLUSTER_NODE_MASTER) && v.slots)
+    for (size_t i = first; i < s->size; i++) {
+        const struct cluster_node_view *v = &s->nodes[i];
+        if ((v->flags & CLUSTER_NODE_MASTER) && v->slots && memcmp(v->shard, shard, CLUSTER_NAME) == 0)
             owner = cluster_at(machine, i);
     }
     resp_map(c->w, 2);
     resp_bulk_str(c->w, "slots");
     if (owner)
-        reply_shard_slots(c, owner);
+        reply_shard_slots(c, s, owner);
     else
         resp_empty_array(c->w);
     resp_bulk_str(c->w, "nodes");
     struct writer_mark m = resp_later(c->w);
     int64_t n = 0;
     for (unsigned role = CLUSTER_NODE_MASTER; role <= CLUSTER_NODE_REPLICA; role *= 2)
-        for (size_t i = first; i < cluster_size(machine); i++) {
-            cluster_view(machine, cluster_at(machine, i), &v);
-            if (seen[i] || memcmp(v.shard, head.shard, CLUSTER_NAME) != 0 || !(v.flags & role) ||
-                (v.flags & CLUSTER_NODE_HANDSHAKE))
+        for (size_t i = first; i < s->size; i++) {
+            const struct cluster_node_view *v = &s->nodes[i];
+            if (s->seen[i] || !(v->flags & role) || (v->flags & CLUSTER_NODE_HANDSHAKE) ||
+                memcmp(v->shard, shard, CLUSTER_NAME) != 0)
                 continue;
-            seen[i] = true;
-            reply_shard_node(c, cluster_at(machine, i), &v);
+            s->seen[i] = true;
+            reply_shard_node(c, cluster_at(machine, i), v);
             n++;
         }
     resp_later_array(c->w, m, n);
@@ -217,17 +241,14 @@ void cmd_cluster_shards(struct call *c)
 {
     if (!cluster_is_on(c))
         return;
-    const struct cluster *machine = cluster_of(c);
-    size_t size = cluster_size(machine);
-    bool *seen = arena_zalloc(c->arena, size);
+    struct shards s;
+    look_up_shards(c, &s);
     struct writer_mark m = resp_later(c->w);
     int64_t n = 0;
-    for (size_t i = 0; i < size; i++) {
-        struct cluster_node_view v;
-        cluster_view(machine, cluster_at(machine, i), &v);
-        if (seen[i] || (v.flags & CLUSTER_NODE_HANDSHAKE))
+    for (size_t i = 0; i < s.size; i++) {
+        if (s.seen[i] || (s.nodes[i].flags & CLUSTER_NODE_HANDSHAKE))
             continue;
-        reply_shard(c, i, seen);
+        reply_shard(c, &s, i);
         n++;
     }
     resp_later_array(c->w, m, n);
