@@ -168,7 +168,10 @@ static void failover(struct request *r)
     struct master *m = named(r);
     if (!m)
         return;
-    if (m->state != FAILOVER_NONE) {
+    bool coordinated = r->argc == 3 && bytes_is(r->argv[2], "coordinated");
+    if (r->argc > 2 && !coordinated) {
+        resp_error_str(r->w, "ERR Unknown failover option specified");
+    } else if (m->state != FAILOVER_NONE) {
         resp_error_str(r->w, "INPROG Failover already in progress");
     } else if (!failover_choice(r->s, m)) {
         resp_error_str(r->w, "NOGOODSLAVE No suitable replica to promote");
@@ -176,6 +179,8 @@ static void failover(struct request *r)
         note(r->s, SENTINEL_WARNING, "Executing user requested FAILOVER of '%s'", m->i.name);
         failover_start(r->s, m);
         m->forced = true;
+        m->handover = HANDOVER_WANTED;
+        m->only_handover = coordinated;
         resp_ok(r->w);
     }
 }

@@ -4,6 +4,10 @@
  *        |             |                 |                   |             (its INFO says role:master)
  *        '-------------+-----------------+-------------------'--- abort: not elected, no good replica, too slow
  *
+ * A failover while the master serves, since a person asks for it or since the master is back, is a handover: the master
+ * itself promotes the replica, once the replica has every write. If it refuses or does not manage, the replica is
+ * promoted without it.
+ *
  * From reconf_slaves on there is no way back: the new address has a new config epoch and spreads by hellos. */
 #include <inttypes.h>
 #include <string.h>
@@ -48,6 +52,8 @@ void failover_start(struct sentinel *s, struct master *m)
 {
     enum { DESYNC = 1000 };
     go_to(s, m, FAILOVER_WAIT_START);
+    m->handover = HANDOVER_NONE;
+    m->only_handover = false;
     m->failover_epoch = ++s->epoch;
     m->failover_at = s->env.now + (msec_t)prng_below(&s->chance, DESYNC);
     tell_text(s, SENTINEL_WARNING, "+new-epoch", m, "%" PRIu64, s->epoch);
@@ -78,6 +84,8 @@ static void simulate(struct sentinel *s, enum failure failure)
 
 /* ---- the replica to promote ---- */
 
+/* A node that was made a replica by a command alone is an empty master after its restart. A Sentinel tells it to follow
+ * again; until then it is no successor of a master that lives, and the last choice for one that is dead. */
 static bool is_good(const struct sentinel *s, const struct replica *r)
 {
     enum { SILENT_PERIODS = 5, INFO_PERIODS = 3, DOWN_TIMES = 10 };
@@ -86,11 +94,16 @@ static bool is_good(const struct sentinel *s, const struct replica *r)
     msec_t info_max = m->i.down ? s->periods.ping * SILENT_PERIODS : s->periods.info * INFO_PERIODS;
     msec_t cut_max = m->down_after * DOWN_TIMES + (m->i.down ? now - m->i.down_since : 0);
     return !r->i.down && link_ok(r->i.link) && now - r->i.link->good_at <= s->periods.ping * SILENT_PERIODS &&
-           r->priority != 0 && now - r->i.info_at <= info_max && r->link_down_ms <= cut_max;
+           (r->i.role == REPLICA || m->i.down) && r->priority != 0 && now - r->i.info_at <= info_max &&
+           r->link_down_ms <= cut_max;
 }
 
 static bool is_better(const struct replica *a, const struct replica *b)
 {
+    if (a->i.role != b->i.role)
+        return a->i.role == REPLICA;
+    if (!a->guards_since != !b->guards_since)
+        return a->guards_since; /* the others may have copied a master without data */
     if (a->priority != b->priority)
         return a->priority < b->priority;
     if (a->offset != b->offset)
@@ -149,15 +162,73 @@ static bool too_slow(struct sentinel *s, struct master *m)
     return true;
 }
 
+/* Writes pause while the replica catches up. After this time it is promoted as it is. */
+static msec_t handover_max(const struct master *m)
+{
+    enum { PAUSE_MAX = 5000 };
+    return m->failover_timeout / 2 < PAUSE_MAX ? m->failover_timeout / 2 : PAUSE_MAX;
+}
+
+static bool ask_to_hand_over(struct sentinel *s, struct master *m)
+{
+    const struct address *to = &m->promoted->i.at;
+    char port[8], wait[24];
+    if (m->i.down || !link_ok(m->i.link))
+        return false;
+    (void)snprintf(port, sizeof(port), "%d", to->port);
+    (void)snprintf(wait, sizeof(wait), "%" PRId64, handover_max(m));
+    return ask_instance(s, &m->i, REPLY_HANDOVER, "FAILOVER", "TO", to->host, port, "TIMEOUT", wait,
+                        m->only_handover ? NULL : "FORCE", NULL);
+}
+
 static void promote(struct sentinel *s, struct master *m)
 {
     struct replica *r = m->promoted;
-    if (!link_ok(r->i.link) || !send_replicaof(s, &r->i, NULL)) {
+    bool told = m->handover == HANDOVER_REFUSED;
+    if (m->handover == HANDOVER_NONE && !m->i.down)
+        m->handover = HANDOVER_WANTED; /* it is back, and takes writes */
+    if (m->handover == HANDOVER_WANTED && ask_to_hand_over(s, m)) {
+        m->handover = HANDOVER_ASKED;
+    } else if (m->only_handover) {
+        give_up(s, m, "-failover-abort-slave-timeout");
+        return;
+    } else if (!link_ok(r->i.link) || !send_replicaof(s, &r->i, NULL)) {
         (void)too_slow(s, m);
         return;
     }
-    tell(s, SENTINEL_NOTICE, "+failover-state-wait-promotion", &r->i, NULL);
+    if (m->handover != HANDOVER_ASKED)
+        ask_info(s, &r->i); /* answered behind the promotion */
+    if (!told)
+        tell(s, SENTINEL_NOTICE, "+failover-state-wait-promotion", &r->i, NULL);
     go_to(s, m, FAILOVER_WAIT_PROMOTION);
+}
+
+void handover_refused(struct sentinel *s, struct master *m, struct bytes why)
+{
+    if (m->handover != HANDOVER_ASKED || m->state != FAILOVER_WAIT_PROMOTION)
+        return;
+    note(s, SENTINEL_WARNING, "Master '%s' does not hand over to its replica: %.*s", m->i.name, (int)why.n, why.p);
+    m->handover = HANDOVER_REFUSED;
+    if (m->only_handover)
+        give_up(s, m, "-failover-abort-slave-timeout");
+    else
+        go_to(s, m, FAILOVER_SEND_NOONE);
+}
+
+static void wait_promotion(struct sentinel *s, struct master *m)
+{
+    enum { SPARE = 3000 }; /* INFO is asked once a second */
+    if (m->handover == HANDOVER_ASKED && (m->i.down || s->env.now - m->state_since > handover_max(m) + SPARE))
+        handover_refused(s, m, BYTES("no answer in time"));
+    else
+        (void)too_slow(s, m);
+}
+
+/* The old master may be back, or was silent only: what clients go on to write there would be lost. */
+static void demote(struct sentinel *s, struct master *m)
+{
+    if (!m->demoted && link_ok(m->i.link))
+        m->demoted = send_replicaof(s, &m->i, &m->promoted->i.at);
 }
 
 void failover_promoted(struct sentinel *s, struct replica *r)
@@ -171,6 +242,12 @@ void failover_promoted(struct sentinel *s, struct replica *r)
     tell(s, SENTINEL_WARNING, "+failover-state-reconf-slaves", &m->i, NULL);
     script_reconfig(s, m, "leader", &m->i.at, &r->i.at);
     hello_soon(s, m);
+    m->demoted = m->handover == HANDOVER_ASKED;
+    demote(s, m);
+    if (m->handover == HANDOVER_ASKED) {
+        (void)ask_instance(s, &r->i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL);
+        (void)send_new_role(s, &m->i);
+    }
 }
 
 static void tell_to_follow(struct sentinel *s, struct replica *r, const char *event)
@@ -207,6 +284,7 @@ static void reconfigure(struct sentinel *s, struct master *m)
 {
     if (m->promoted->i.down)
         return;
+    demote(s, m);
     int missing = 0;
     EACH_INSTANCE(&m->replicas, i)
         missing += i != &m->promoted->i && replica_of(i)->reconf != RECONF_DONE && !i->down;
@@ -249,7 +327,7 @@ void failover_go_on(struct sentinel *s, struct master *m)
         promote(s, m);
         break;
     case FAILOVER_WAIT_PROMOTION:
-        (void)too_slow(s, m);
+        wait_promotion(s, m);
         break;
     case FAILOVER_RECONF:
         reconfigure(s, m);

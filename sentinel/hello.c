@@ -110,8 +110,11 @@ static void take_over(struct sentinel *s, struct master *m, struct peer *from, c
 {
     m->config_epoch = (uint64_t)h->config_epoch;
     save(s);
-    if (same_address(&m->i.at, &h->master))
+    if (same_address(&m->i.at, &h->master)) {
+        if (m->state != FAILOVER_NONE && m->failover_epoch < m->config_epoch)
+            failover_abort(s, m); /* else our older choice would go out under the newer epoch */
         return;
+    }
     struct address before = m->i.at;
     tell(s, SENTINEL_WARNING, "+config-update-from", &from->i, NULL);
     tell_text(s, SENTINEL_WARNING, "+switch-master", m, "%s %s %d %s %d", m->i.name, shown_host(s, &before),

@@ -24,7 +24,7 @@ struct address {
 
 /* ---- links ---- */
 
-enum reply_kind { REPLY_IGNORED, REPLY_PING, REPLY_INFO, REPLY_IS_DOWN };
+enum reply_kind { REPLY_IGNORED, REPLY_PING, REPLY_INFO, REPLY_IS_DOWN, REPLY_HANDOVER };
 
 struct waiting { /* a reply that is on its way */
     enum reply_kind kind;
@@ -67,6 +67,10 @@ enum failover_state {
     FAILOVER_UPDATE,
 };
 
+/* A master that serves is asked to give its role to the replica (FAILOVER): it waits until the replica has every write.
+ * Promoting the replica without the master loses what clients go on to write to the old master. */
+enum handover { HANDOVER_NONE, HANDOVER_WANTED, HANDOVER_ASKED, HANDOVER_REFUSED };
+
 enum reconf { RECONF_NONE, RECONF_SENT, RECONF_INPROG, RECONF_DONE };
 
 struct instance {
@@ -94,6 +98,7 @@ struct replica {
     struct instance i;
     msec_t link_down_ms; /* how long it has been without its master */
     bool link_ok;
+    msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
     int priority;
     bool announced;
     int64_t offset;
@@ -129,17 +134,21 @@ struct master {
     bool odown;         /* enough others agree */
     msec_t odown_since; /* when they did last */
     msec_t reboot_since; /* another run id came up; 0: no */
+    msec_t started_at;   /* its process, by its INFO; 0: not known */
 
     char leader[SENTINEL_ID_LEN + 1]; /* whom we voted for */
     uint64_t leader_epoch;
 
     enum failover_state state;
     bool forced;
+    enum handover handover;
+    bool only_handover; /* COORDINATED: the replica is not promoted without the master */
     uint64_t failover_epoch;
     msec_t state_since;
     msec_t failover_at;     /* it began, or another's did */
     msec_t delay_told;      /* the failover_at for which the log says how long we wait */
     struct replica *promoted;
+    bool demoted;           /* it was told to follow the promoted one */
 };
 
 /* ---- the machine ---- */
@@ -257,12 +266,15 @@ void link_input(struct sentinel *, sentinel_conn_id, struct bytes);
 
 /* ---- probe.c: what is asked regularly, and what the answers say ---- */
 void probe_instance(struct sentinel *, struct instance *);
+void ask_info(struct sentinel *, struct instance *);
 void on_ping(struct sentinel *, struct instance *, struct bytes answer, bool is_error);
 void on_info(struct sentinel *, struct instance *, struct bytes text);
 void send_hello(struct sentinel *, struct instance *);
 void hello_soon(struct sentinel *, struct master *); /* everybody is to know now */
 void on_hello(struct sentinel *, struct bytes payload);
-/* The sane way to another master, with its connections to clients closed. False: not sent. */
+/* Its new role is written to its file, and clients reconnect: they ask for the master again. False: not sent. */
+bool send_new_role(struct sentinel *, struct instance *);
+/* The sane way to another master, with the same. False: not sent. */
 bool send_replicaof(struct sentinel *, struct instance *, const struct address *master /* NULL: no one */);
 
 /* ---- judge.c: who is down, and who may lead ---- */
@@ -281,6 +293,7 @@ void failover_start(struct sentinel *, struct master *);
 void failover_go_on(struct sentinel *, struct master *);
 void failover_promoted(struct sentinel *, struct replica *); /* it says that it is a master */
 void failover_abort(struct sentinel *, struct master *);
+void handover_refused(struct sentinel *, struct master *, struct bytes why); /* the master does not hand over */
 struct replica *failover_choice(struct sentinel *, struct master *); /* NULL: no good one */
 const char *failover_state_name(enum failover_state);
 

@@ -238,7 +238,7 @@ void master_reset(struct sentinel *s, struct master *m, bool keep_peers)
     m->i.link = link_new();
     instance_begin(s, &m->i);
     m->i.down = m->odown = false;
-    m->i.down_since = m->odown_since = m->reboot_since = m->i.info_at = m->i.info_asked_at = 0;
+    m->i.down_since = m->odown_since = m->reboot_since = m->started_at = m->i.info_at = m->i.info_asked_at = 0;
     m->i.runid[0] = m->leader[0] = '\0';
     m->i.role = MASTER;
     m->i.killed_script = m->forced = false;

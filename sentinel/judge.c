@@ -6,10 +6,23 @@
 #include "common/assert.h"
 #include "sentinel/inner.h"
 
+/* It serves, but has lost what a replica still has: the replica is to replace it before it copies it. A replica that
+ * was away and finds out later has old data, and the master has taken writes for long. */
+static bool lost_its_data(struct master *m)
+{
+    enum { SOON = 60000 };
+    EACH_INSTANCE(&m->replicas, i) {
+        const struct replica *r = replica_of(i);
+        if (r->guards_since && r->guards_since - m->started_at <= SOON && r->priority && !i->down)
+            return true;
+    }
+    return false;
+}
+
 static bool looks_down(const struct sentinel *s, struct instance *i)
 {
     const struct link *l = i->link;
-    const struct master *m = i->master;
+    struct master *m = i->master;
     msec_t now = s->env.now, silent = 0;
     if (l->unanswered_since)
         silent = now - l->unanswered_since;
@@ -20,7 +33,7 @@ static bool looks_down(const struct sentinel *s, struct instance *i)
     if (i->kind != MASTER)
         return false;
     return (i->role == REPLICA && now - i->role_since > m->down_after + s->periods.info * 2) ||
-           (m->reboot_since && now - m->reboot_since > m->reboot_down_after);
+           (m->reboot_since && now - m->reboot_since > m->reboot_down_after) || lost_its_data(m);
 }
 
 void judge(struct sentinel *s, struct instance *i)

@@ -414,6 +414,10 @@ static void on_answer(struct sentinel *s, struct link *l, const struct answer *a
         if (a->n == 4 && t[1].kind == ':' && t[2].kind == '$' && t[3].kind == ':')
             on_is_down(s, peer_of(i), t[1].n == 1, t[2].text, (uint64_t)t[3].n);
         break;
+    case REPLY_HANDOVER:
+        if (t->kind == '-')
+            handover_refused(s, i->master, t->text);
+        break;
     case REPLY_IGNORED:
         break;
     }

@@ -6,12 +6,25 @@
 
 /* ---- asking ---- */
 
+static bool connected_lately(const struct sentinel *s, const struct instance *i)
+{
+    return s->env.now - i->link->commands.since < s->periods.info;
+}
+
 static msec_t info_period(const struct sentinel *s, struct instance *i)
 {
     enum { CLOSELY = 1000 };
     const struct master *m = i->master;
-    bool closely = i->kind == REPLICA && (m->odown || m->state != FAILOVER_NONE || replica_of(i)->link_down_ms);
+    bool restarted = connected_lately(s, i) || connected_lately(s, &m->i); /* perhaps, and without its data */
+    bool closely = restarted || (i->kind == REPLICA &&
+                                 (m->odown || m->state != FAILOVER_NONE || replica_of(i)->link_down_ms));
     return closely && s->periods.info > CLOSELY ? CLOSELY : s->periods.info;
+}
+
+void ask_info(struct sentinel *s, struct instance *i)
+{
+    if (ask_instance(s, i, REPLY_INFO, "INFO", NULL))
+        i->info_asked_at = s->env.now;
 }
 
 void probe_instance(struct sentinel *s, struct instance *i)
@@ -22,8 +35,8 @@ void probe_instance(struct sentinel *s, struct instance *i)
         return;
     msec_t ping = i->master->down_after < s->periods.ping ? i->master->down_after : s->periods.ping;
     if (i->kind != SENTINEL && (!i->info_at || now - i->info_at > info_period(s, i)) &&
-        (!i->info_asked_at || now - i->info_asked_at >= ping) && ask_instance(s, i, REPLY_INFO, "INFO", NULL))
-        i->info_asked_at = now;
+        (!i->info_asked_at || now - i->info_asked_at >= ping))
+        ask_info(s, i);
     if (now - l->answered_at > ping && now - l->pinged_at > ping / 2 && ask_instance(s, i, REPLY_PING, "PING", NULL)) {
         l->pinged_at = now;
         if (!l->unanswered_since)
@@ -55,6 +68,19 @@ void on_ping(struct sentinel *s, struct instance *i, struct bytes answer, bool i
     l->answered_at = s->env.now;
 }
 
+static bool ask_for_new_role(struct sentinel *s, struct instance *i)
+{
+    return ask_instance(s, i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL) &&
+           ask_instance(s, i, REPLY_IGNORED, "CLIENT", "KILL", "TYPE", "normal", NULL) &&
+           ask_instance(s, i, REPLY_IGNORED, "CLIENT", "KILL", "TYPE", "pubsub", NULL) &&
+           ask_instance(s, i, REPLY_IGNORED, "EXEC", NULL);
+}
+
+bool send_new_role(struct sentinel *s, struct instance *i)
+{
+    return ask_instance(s, i, REPLY_IGNORED, "MULTI", NULL) && ask_for_new_role(s, i);
+}
+
 bool send_replicaof(struct sentinel *s, struct instance *i, const struct address *master)
 {
     char port[8];
@@ -64,10 +90,7 @@ bool send_replicaof(struct sentinel *s, struct instance *i, const struct address
     return ask_instance(s, i, REPLY_IGNORED, "MULTI", NULL) &&
            ask_instance(s, i, REPLY_IGNORED, "SLAVEOF", master ? shown_host(s, master) : "NO", master ? port : "ONE",
                         NULL) &&
-           ask_instance(s, i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL) &&
-           ask_instance(s, i, REPLY_IGNORED, "CLIENT", "KILL", "TYPE", "normal", NULL) &&
-           ask_instance(s, i, REPLY_IGNORED, "CLIENT", "KILL", "TYPE", "pubsub", NULL) &&
-           ask_instance(s, i, REPLY_IGNORED, "EXEC", NULL);
+           ask_for_new_role(s, i);
 }
 
 /* ---- reading INFO ---- */
@@ -75,6 +98,7 @@ bool send_replicaof(struct sentinel *s, struct instance *i, const struct address
 struct report { /* what one INFO says */
     struct instance *about;
     enum kind role;
+    bool guards;
 };
 
 static int64_t number(struct bytes b)
@@ -164,15 +188,19 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         read_run_id(s, r->about, value);
     else if (bytes_is(name, "role"))
         r->role = bytes_is(value, "master") ? MASTER : REPLICA;
+    else if (bytes_is(name, "repl_guard"))
+        r->guards = true;
+    else if (bytes_is(name, "uptime_in_seconds") && r->about->kind == MASTER)
+        master_of(r->about)->started_at = s->env.now - number(value) * 1000;
     else if (begins(name, "slave") && name.n > 5 && name.p[5] >= '0' && name.p[5] <= '9')
         read_replica(s, r->about, value);
     else if (r->about->kind == REPLICA)
         read_of_replica(s, replica_of(r->about), name, value);
 }
 
-static enum kind read_all(struct sentinel *s, struct instance *i, struct bytes text)
+static struct report read_all(struct sentinel *s, struct instance *i, struct bytes text)
 {
-    struct report r = { i, i->role };
+    struct report r = { i, i->role, false };
     if (i->kind == REPLICA)
         replica_of(i)->link_down_ms = 0;
     for (size_t at = 0; at < text.n;) {
@@ -182,7 +210,7 @@ static enum kind read_all(struct sentinel *s, struct instance *i, struct bytes t
         read_line(s, &r, bytes_of(text.p + at, shown));
         at += n + 1;
     }
-    return r.role;
+    return r;
 }
 
 /* ---- what follows from it ---- */
@@ -250,11 +278,23 @@ static void reconf_goes_on(struct sentinel *s, struct replica *r)
     }
 }
 
+/* During a failover it may still speak of the old master, which says nothing about the new one. */
+static void note_guard(const struct sentinel *s, struct replica *r, bool guards)
+{
+    if (!guards || !follows(r, &r->i.master->i.at))
+        r->guards_since = 0;
+    else if (!r->guards_since)
+        r->guards_since = s->env.now;
+}
+
 void on_info(struct sentinel *s, struct instance *i, struct bytes text)
 {
     buf_clear(&i->info);
     (void)buf_append(&i->info, text);
-    role_changes(s, i, read_all(s, i, text));
+    struct report report = read_all(s, i, text);
+    role_changes(s, i, report.role);
+    if (i->kind == REPLICA)
+        note_guard(s, replica_of(i), report.guards);
     i->info_at = s->env.now;
     if (i->kind != REPLICA || s->tilt_since)
         return;

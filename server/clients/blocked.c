@@ -450,7 +450,8 @@ void blocked_end_all(struct blocked *b, const char *error, const char *redirect)
         bool stays = redirect && (client->capabilities & CAPABLE_OF_REDIRECT);
         if (stays && !client_wants_master(client, client->block->cmd->row->flags))
             continue;
-        resp_error_str(client_writer(client), stays ? redirect : error);
+        if (stays || error)
+            resp_error_str(client_writer(client), stays ? redirect : error);
         client_count_waited(client, client->block->cmd, shown_request(client->block), true);
         release(b, client);
         if (stays)

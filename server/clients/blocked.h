@@ -21,8 +21,9 @@ bool blocked_unblock(struct blocked *, struct client *, bool error);
 /* The keyspace's `touched` hook, called only while somebody is blocked: a key was changed or deleted, or (key.p NULL) a
  * database flushed or swapped. Wakes those who asked to be woken when their key goes. */
 void blocked_key_touched(struct blocked *, struct db *, struct bytes key);
-/* Everybody who waits hears `error` and is closed: a master that becomes a replica has nothing for them. `redirect`, if
- * not NULL, is for clients that understand it: they stay connected, and go on waiting if they read from replicas. */
+/* Everybody who waits hears `error`, if not NULL, and is closed: a master that becomes a replica has nothing for them.
+ * `redirect`, if not NULL, is for clients that understand it: they stay connected, and go on waiting if they read from
+ * replicas. */
 void blocked_end_all(struct blocked *, const char *error, const char *redirect);
 /* Asks of everybody who waits for keys whether they must go; they end with the error that `ask` wrote. */
 void blocked_send_away(struct blocked *,

@@ -129,9 +129,10 @@ static void set_role(struct replication *r, bool replica)
         static const char gone[] =
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
         struct buf redirect = BUF_INIT(BUF_UNLIMITED);
-        blocked_end_all(node_blocked(n), gone, replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
+        const char *why = r->role_by_sentinel ? NULL : gone;
+        blocked_end_all(node_blocked(n), why, replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
         buf_done(&redirect);
-        waiting_end_all(node_waiting(n), gone);
+        waiting_end_all(node_waiting(n), why);
     }
     dispatch_retarget(node_dispatch(n));
 }
@@ -382,8 +383,19 @@ static void hear_command(struct replication *r, struct client *client, const str
     dispatch_retarget(node_dispatch(r->node));
 }
 
+/* Clients behind Sentinels know a failover as the end of their connection: Redis' Sentinels send CLIENT KILL behind
+ * REPLICAOF. An error would end some that wait for keys for good, as workers of Celery. */
+static void note_who_changes_role(struct replication *r, const struct call *c)
+{
+    static const char sentinel[] = "sentinel-"; /* the names that Sentinels give themselves */
+    const char *command = c->cmd->row->name, *name = c->client->name;
+    if (!strcmp(command, "failover") || !strcmp(command, "replicaof") || !strcmp(command, "slaveof"))
+        r->role_by_sentinel = name && !strncmp(name, sentinel, sizeof(sentinel) - 1);
+}
+
 void replication_command(struct replication *r, struct call *c)
 {
+    note_who_changes_role(r, c);
     hear_command(r, c->client, c->cmd, c->argc, c->argv);
 }
 

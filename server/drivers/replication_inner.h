@@ -18,6 +18,7 @@ struct skim;
 
 struct replication {
     bool replica, started, ended;
+    bool role_by_sentinel; /* who asked last for another role was a Sentinel */
     char *first_host; /* whom the cluster named before the data were loaded, or NULL */
     int first_port;
     struct node *node;

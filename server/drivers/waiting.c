@@ -157,7 +157,8 @@ void waiting_end_all(struct waiting *w, const char *error)
         struct waiter *k = LIST_ITEM(list_first(&w->all), struct waiter, in_all);
         struct client *client = k->client;
         replication_unwait(node_replication(w->node), client);
-        resp_error_str(client_writer(client), error);
+        if (error)
+            resp_error_str(client_writer(client), error);
         client_count_waited(client, k->cmd, NULL, true);
         release(w, k);
         client_close_after_reply(client);

@@ -14,7 +14,7 @@ void wait_for_replicas(struct call *, int replicas, msec_t timeout_ms, bool fsyn
 void waiting_wake(struct waiting *, uint64_t client_id, int replicas); /* so many have it: the client runs on */
 /* CLIENT UNBLOCK: false if it does not wait. */
 bool waiting_unblock(struct waiting *, struct client *, bool error);
-void waiting_end_all(struct waiting *, const char *error); /* the role changed */
+void waiting_end_all(struct waiting *, const char *error); /* the role changed; NULL: nobody is told */
 void waiting_end_local(struct waiting *);                  /* there is no append-only file any more */
 extern const char waitaof_needs_aof[];
 void waiting_forget(struct waiting *, struct client *);

@@ -442,6 +442,19 @@ def test_blocked_clients_hear_of_the_change_of_role(start):
         assert blocked.is_closed()
 
 
+def test_a_failover_by_sentinel_just_closes_blocked_clients(start):
+    """Sentinel kills clients in the same transaction. Celery ends when it reads the error instead."""
+    master, other = start(FAST), start(FAST)
+    with master.raw() as blocked, master.raw() as c:
+        blocked.send(harness.encode(["BLPOP", "nothing", 0]))
+        wait_until(lambda: master.info("clients")["blocked_clients"] == "1")
+        c.cmd("MULTI")
+        c.cmd("REPLICAOF", "127.0.0.1", other.port)
+        c.cmd("CLIENT", "KILL", "TYPE", "normal")
+        assert c.cmd("EXEC") == [b"OK", 1]
+        assert blocked.read_all() == b""
+
+
 # ---- what is shown ----
 
 FIELDS_MASTER = ("role connected_slaves slave0 master_failover_state master_replid master_replid2 master_repl_offset "

@@ -8,8 +8,8 @@ import time
 import pytest
 
 import harness
-from harness import Closed, wait_until
-from replication_harness import FAST, REDIS, linked
+from harness import Closed, encode, wait_until
+from replication_harness import FAST, REDIS, Redis, linked
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not REDIS, reason="no redis-server here")]
 
@@ -110,6 +110,41 @@ def test_a_dead_master_is_replaced_and_comes_back_as_a_replica(watched):
         with open(server.conf_path, encoding="utf-8") as f:
             followed = [words.split() for words in f if words.startswith(("replicaof", "slaveof"))]
         assert [int(w[2]) for w in followed] == ([line] if line else []), server.conf_path
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("program", [harness.BINARY, REDIS], ids=["ours", "redis70"])
+def test_a_failover_on_request_loses_no_write(start, program):
+    """The client stays with the old master for as long as that takes its writes."""
+    conf = "port {port}\ndir {dir}\nbind 127.0.0.1\nsave ''\n"
+    master = start(FAST, conf=conf) if program != REDIS else Redis(FAST).start()
+    replica = start(FAST, conf=conf + "replicaof 127.0.0.1 %d\n" % master.port)
+    sentinel = Sentinel(master, harness.BINARY).start()
+    try:
+        linked(replica)
+        with sentinel.raw() as s:
+            waits = master.raw()
+            waits.send(encode(["BLPOP", "nothing", 0]))
+            wait_until(lambda: s.cmd("SENTINEL", "FAILOVER", "cache") == b"OK", what="the replica is known")
+            old, n, refused = master.raw(), 0, False
+            while not refused:
+                try:
+                    refused = isinstance(old.cmd("RPUSH", "written", n), harness.Error)
+                    n += not refused
+                except Closed:
+                    refused = True
+            old.close()
+            if program != REDIS:    # that one sends -UNBLOCKED first, which ends some clients
+                with pytest.raises(Closed):
+                    waits.read()
+            waits.close()
+            wait_until(lambda: int(s.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "cache")[1]) == replica.port)
+        linked(master)
+        assert n and replica.redis().lrange("written", 0, -1) == [b"%d" % i for i in range(n)]
+    finally:
+        sentinel.finish()
+        if program == REDIS:
+            master.finish()
 
 
 @pytest.mark.ouro_only

@@ -54,6 +54,29 @@ static bool moved(const struct world *w)
     return world_master_seen_by((struct world *)w, 0) != 0 && all_agree(w);
 }
 
+static bool somebody_tries(const struct world *w)
+{
+    return world_had(w, 0, "+try-failover") || world_had(w, 1, "+try-failover") || world_had(w, 2, "+try-failover");
+}
+
+static int promoted_alone(const struct world *w)
+{
+    return w->nodes[1].told_no_one + w->nodes[2].told_no_one + w->nodes[3].told_no_one;
+}
+
+static bool somebody_is_promoted(const struct world *w)
+{
+    return promoted_alone(w) > 0;
+}
+
+static bool one_master(const struct world *w)
+{
+    int n = 0;
+    for (int i = 0; i < w->nodes_n; i++)
+        n += w->nodes[i].master < 0;
+    return n == 1;
+}
+
 Test(sentinel, a_dead_master_is_replaced_by_the_replica_with_most_data)
 {
     struct world *w = begin(1, 3, 3);
@@ -64,6 +87,105 @@ Test(sentinel, a_dead_master_is_replaced_by_the_replica_with_most_data)
     w->nodes[0].gone = false; /* comes back as a master */
     w->nodes[0].master = -1;
     (void)world_until(w, all_agree, 30000, "the old one is told to follow");
+    end(w);
+}
+
+/* Redis lets it take writes for 8 s, which are lost then. */
+Test(sentinel, a_master_that_is_back_when_its_successor_is_promoted_follows_at_once)
+{
+    struct world *w = begin(11, 3, 3);
+    w->nodes[0].frozen = true;
+    (void)world_until(w, somebody_is_promoted, 15000, "a successor");
+    w->nodes[0].frozen = false;
+    cr_expect_lt(world_until(w, one_master, 15000, "the old one follows"), 200);
+    (void)world_until(w, all_agree, 30000, "all agree");
+    end(w);
+}
+
+Test(sentinel, a_master_that_is_back_before_a_successor_is_chosen_hands_over)
+{
+    struct world *w = begin(12, 3, 3);
+    w->nodes[0].frozen = true;
+    (void)world_until(w, somebody_tries, 15000, "a failover");
+    w->nodes[0].frozen = false;
+    (void)world_until(w, all_agree, 30000, "all agree");
+    cr_expect_eq(promoted_alone(w), 0, "writes to the old master would be lost");
+    end(w);
+}
+
+/* Too quickly to be down. */
+static void restart(struct world *w, int n)
+{
+    w->nodes[n].gone = true;
+    world_run(w, 300);
+    w->nodes[n].gone = false;
+    w->nodes[n].started_at = w->now;
+}
+
+Test(sentinel, a_master_that_came_back_without_its_data_is_replaced_by_who_has_them)
+{
+    struct world *w = begin(13, 3, 3);
+    restart(w, 0);
+    w->nodes[1].guards = true; /* the other one, with the larger offset, follows the empty master */
+    cr_expect_lt(world_until(w, moved, 15000, "another master"), 6000);
+    cr_expect_eq(world_master_seen_by(w, 0), 1);
+    end(w);
+}
+
+/* Each of them keeps the data until it is told to follow the new master, one after the other. */
+Test(sentinel, a_replica_that_guards_against_the_old_master_says_nothing_about_the_new_one)
+{
+    for (uint64_t seed = 20; seed < 30; seed++) {
+        struct world *w = begin(seed, 3, 4);
+        restart(w, 0);
+        for (int i = 1; i < 4; i++)
+            w->nodes[i].guards = true;
+        (void)world_until(w, moved, 30000, "another master");
+        int master = world_master_seen_by(w, 0);
+        world_run(w, 30000);
+        cr_expect_eq(promoted_alone(w), 1, "seed %d: promoted %d times", (int)seed, promoted_alone(w));
+        cr_expect_eq(world_master_seen_by(w, 0), master);
+        for (int i = 0; i < 3; i++)
+            cr_expect_not(world_had(w, i, "+sdown master m 127.0.0.1 7003"), "%s", buf_cstr(&w->events[i]));
+        end(w);
+    }
+}
+
+Test(sentinel, a_replica_that_was_away_does_not_replace_a_master_that_has_served_long_without_its_data)
+{
+    struct world *w = begin(14, 3, 3);
+    w->nodes[1].frozen = true;
+    restart(w, 0);
+    world_run(w, 100000);
+    w->nodes[1].frozen = false;
+    w->nodes[1].guards = true;
+    world_run(w, 30000);
+    cr_expect_eq(world_master_seen_by(w, 0), 0, "the writes since would be lost");
+    cr_expect_not(somebody_tries(w));
+    end(w);
+}
+
+/* It was made a replica by a command, which no file knows. */
+Test(sentinel, a_replica_that_came_back_as_an_empty_master_does_not_replace_one_with_data)
+{
+    struct world *w = begin(15, 3, 3);
+    w->nodes[2].master = -1;
+    restart(w, 2);
+    world_run(w, 2000);
+    w->nodes[0].gone = true;
+    (void)world_until(w, moved, 15000, "another master");
+    cr_expect_eq(world_master_seen_by(w, 0), 1);
+    end(w);
+
+    w = begin(16, 3, 2);
+    w->nodes[1].master = -1;
+    restart(w, 1);
+    world_run(w, 2000);
+    char *reply = world_ask(w, 0, "SENTINEL failover m");
+    cr_expect(strstr(reply, "NOGOODSLAVE"), "%s", reply);
+    mem_free(reply);
+    (void)world_until(w, all_agree, 30000, "it is told to follow");
+    cr_expect_eq(world_master_seen_by(w, 0), 0);
     end(w);
 }
 
@@ -128,6 +250,59 @@ Test(sentinel, a_failover_that_is_asked_for_needs_no_votes)
     w->sentinel_gone[1] = w->sentinel_gone[2] = false;
     (void)world_until(w, moved, 15000, "the new master");
     end(w);
+}
+
+Test(sentinel, a_master_that_serves_hands_over)
+{
+    struct world *w = begin(7, 3, 3);
+    mem_free(world_ask(w, 0, "SENTINEL failover m"));
+    cr_expect_lt(world_until(w, moved, 15000, "the new master"), 5000);
+    cr_expect_eq(promoted_alone(w), 0, "writes to the old master would be lost");
+    end(w);
+}
+
+Test(sentinel, a_replica_is_promoted_without_a_master_that_does_not_hand_over)
+{
+    for (int how = REFUSES_HANDOVER; how <= FORGETS_HANDOVER; how++) {
+        struct world *w = begin(8, 3, 3);
+        w->nodes[0].failover = (enum handover_answer)how;
+        mem_free(world_ask(w, 0, "SENTINEL failover m"));
+        (void)world_until(w, moved, 30000, "the new master");
+        cr_expect_eq(promoted_alone(w), 1);
+        end(w);
+    }
+}
+
+Test(sentinel, a_coordinated_failover_ends_when_the_master_refuses)
+{
+    struct world *w = begin(9, 3, 3);
+    w->nodes[0].failover = REFUSES_HANDOVER;
+    char *reply = world_ask(w, 0, "SENTINEL failover m quickly");
+    cr_expect_str_eq(reply, "-ERR Unknown failover option specified\r\n");
+    mem_free(reply);
+    mem_free(world_ask(w, 0, "SENTINEL failover m coordinated"));
+    world_run(w, 5000);
+    cr_expect(world_had(w, 0, "-failover-abort-slave-timeout"));
+    cr_expect_eq(promoted_alone(w), 0);
+    cr_expect_eq(world_master_seen_by(w, 0), 0);
+    end(w);
+}
+
+/* Whether it has failed before the request, or after it. */
+Test(sentinel, a_master_that_fails_is_replaced_after_a_coordinated_failover)
+{
+    for (int before = 0; before < 2; before++) {
+        struct world *w = begin(10, 3, 3);
+        w->nodes[0].failover = REFUSES_HANDOVER;
+        w->nodes[0].gone = before;
+        world_run(w, before ? 500 : 0);
+        for (int i = 0; i < w->sentinels_n; i++)
+            mem_free(world_ask(w, i, "SENTINEL failover m coordinated"));
+        world_run(w, 1000);
+        w->nodes[0].gone = true;
+        (void)world_until(w, moved, 60000, "the new master");
+        end(w);
+    }
 }
 
 static bool tries(const struct world *w)

@@ -15,8 +15,8 @@ static const char host[] = "127.0.0.1";
 static void node_info(struct world *w, int n, struct buf *b)
 {
     const struct world_node *node = &w->nodes[n];
-    (void)buf_printf(b, "# Server\r\nrun_id:%040d\r\n# Replication\r\nrole:%s\r\n", n + 1,
-                     node->master < 0 ? "master" : "slave");
+    (void)buf_printf(b, "# Server\r\nrun_id:%040d\r\nuptime_in_seconds:%d\r\n# Replication\r\nrole:%s\r\n", n + 1,
+                     (int)((w->now - node->started_at) / 1000), node->master < 0 ? "master" : "slave");
     if (node->master >= 0) {
         bool up = w->now - node->follows_since > 100 && !w->nodes[node->master].gone && !w->nodes[node->master].frozen;
         (void)buf_printf(b,
@@ -24,6 +24,8 @@ static void node_info(struct world *w, int n, struct buf *b)
                          "slave_priority:%d\r\nreplica_announced:1\r\n",
                          host, w->nodes[node->master].port, up ? "up" : "down",
                          up ? "" : "master_link_down_since_seconds:1\r\n", (long long)node->offset, node->priority);
+        if (node->guards && node->master == 0)
+            (void)buf_printf(b, "repl_guard:master restarted without data\r\n");
         return;
     }
     for (int i = 0, k = 0; i < w->nodes_n; i++)
@@ -48,7 +50,18 @@ static void follow(struct world *w, int n, struct bytes h, struct bytes p)
     int64_t port = 0;
     struct world_node *node = &w->nodes[n];
     node->follows_since = w->now;
+    node->told_no_one += bytes_is(h, "no");
     node->master = bytes_is(h, "no") ? -1 : num_parse_i64(p, &port) ? (int)port - FIRST_PORT : -1;
+}
+
+/* FAILOVER TO host port ... */
+static void hand_over(struct world *w, int n, struct bytes port)
+{
+    int64_t to = 0;
+    cr_assert(num_parse_i64(port, &to));
+    w->nodes[n].master = (int)to - FIRST_PORT;
+    w->nodes[to - FIRST_PORT].master = -1;
+    w->nodes[n].follows_since = w->now;
 }
 
 static void node_answers(struct world *w, struct world_conn *c, int n, int argc, const struct bytes *argv)
@@ -69,7 +82,11 @@ static void node_answers(struct world *w, struct world_conn *c, int n, int argc,
         (void)buf_append_str(&c->in, ":1\r\n");
     } else if (bytes_is(argv[0], "exec")) {
         (void)buf_append_str(&c->in, "*1\r\n+OK\r\n");
+    } else if (bytes_is(argv[0], "failover") && w->nodes[n].failover == REFUSES_HANDOVER) {
+        (void)buf_append_str(&c->in, "-NOPERM no\r\n");
     } else {
+        if (bytes_is(argv[0], "failover") && w->nodes[n].failover == HANDS_OVER)
+            hand_over(w, n, argv[3]);
         if (bytes_is(argv[0], "slaveof") && argc == 3)
             follow(w, n, argv[1], argv[2]);
         (void)buf_append_str(&c->in, "+OK\r\n");

@@ -13,13 +13,18 @@
 
 enum { SENTINELS_MAX = 5, NODES_MAX = 4, CONNS_MAX = 4096, HELLOS_MAX = 64, FIRST_PORT = 7000, SENTINEL_PORT = 26379 };
 
+enum handover_answer { HANDS_OVER, REFUSES_HANDOVER, FORGETS_HANDOVER };
+
 struct world_node { /* a data node */
     int port;
     int master; /* index of whom it follows, -1: it is a master */
     bool frozen, gone;
     int64_t offset;
     int priority;
-    msec_t follows_since;
+    bool guards;                   /* while it follows node 0, which has lost its data */
+    msec_t started_at, follows_since;
+    enum handover_answer failover; /* what it makes of FAILOVER */
+    int told_no_one;               /* SLAVEOF NO ONE: how often */
 };
 
 struct world_conn { /* from a Sentinel to anybody */
