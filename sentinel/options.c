@@ -165,6 +165,7 @@ static const struct option options[] = {
     { "rename-command", 2, false, false, false, set_rename,
       "Same command renamed multiple times with rename-command." },
     { "master-reboot-down-after-period", 1, false, false, false, set_reboot, "negative time parameter." },
+    { "primary-reboot-down-after-period", 1, false, false, false, set_reboot, "negative time parameter." }, /* Valkey */
 };
 
 const struct option *option_find(struct bytes name)

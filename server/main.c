@@ -95,7 +95,7 @@ static bool is_sentinel(int argc, char **argv)
 {
     const char *name = strrchr(argv[0], '/');
     name = name ? name + 1 : argv[0];
-    bool sentinel = strstr(name, "redis-sentinel") || strstr(name, "ouro-sentinel");
+    bool sentinel = strstr(name, "redis-sentinel") || strstr(name, "ouro-sentinel") || strstr(name, "valkey-sentinel");
     for (int i = 1; i < argc; i++)
         sentinel |= !strcmp(argv[i], "--sentinel");
     return sentinel;

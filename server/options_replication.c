@@ -98,8 +98,8 @@ const struct config_row replication_rows[] = {
     /* the link to the master */
     SPECIAL("replicaof", special_replicaof, "", OLD_NAME("slaveof"),
             .flags = CONFIG_WORDS | CONFIG_SOME_WORDS | CONFIG_IMMUTABLE),
-    SECRET("masterauth", masterauth, NULL, .flags = CONFIG_SENSITIVE, TELLS),
-    STRING_OR_NULL("masteruser", masteruser, .flags = CONFIG_SENSITIVE, TELLS),
+    SECRET("masterauth", masterauth, NULL, OLD_NAME("primaryauth"), .flags = CONFIG_SENSITIVE, TELLS),
+    STRING_OR_NULL("masteruser", masteruser, OLD_NAME("primaryuser"), .flags = CONFIG_SENSITIVE, TELLS),
     STRING_OR_NULL("replica-announce-ip", replica_announce_ip, OLD_NAME("slave-announce-ip"), TELLS),
     INT("replica-announce-port", replica_announce_port, "0", 0, 65535, OLD_NAME("slave-announce-port"), TELLS),
     BOOL("replica-announced", replica_announced, "yes"),

@@ -66,7 +66,7 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "error-hints", "
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",
-             "commandlog-slow-execution-max-len"}
+             "commandlog-slow-execution-max-len", "primaryauth", "primaryuser"}
 THEIRS_ALONE = {"aof-disable-auto-gc"}      # Redis 7.0 with Valkey 8: without the latter, what 7.2 no longer has
 STARTED_WITH = {"port", "dir", "bind", "save", "logfile", "proto-max-bulk-len", "enable-debug-command", "pidfile"}
 

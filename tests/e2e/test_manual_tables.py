@@ -37,7 +37,7 @@ def test_directives(shared):
     with shared.raw() as c:
         there = {name.decode() for name in c.cmd("CONFIG", "GET", "*")[::2]}
     of_valkey = set(re.findall("`([a-z-]+)` for", section("configuration", "Values").split("names of Valkey")[1]))
-    assert len(of_valkey & there) == 2
+    assert len(of_valkey & there) == 4
     there -= of_valkey
     ours, redis = first_column("configuration", "Directives of our own"), of_redis("directives")
     assert sorted(ours) == sorted(there - redis)

@@ -103,6 +103,20 @@ def test_settings_are_those_of_7_2(sentinel, master):
         assert ours.cmd(*line.split()) == theirs.cmd(*line.split()), line
 
 
+@pytest.mark.ouro_only
+def test_names_of_valkey(sentinel):
+    """Start scripts of its charts ask in this way."""
+    s = sentinel("sentinel primary-reboot-down-after-period cache 0\n", known=False)
+    with s.raw() as c:
+        for valkey, redis in ((["GET-PRIMARY-ADDR-BY-NAME", "cache"], ["GET-MASTER-ADDR-BY-NAME", "cache"]),
+                              (["PRIMARY", "cache"], ["MASTER", "cache"]), (["PRIMARIES"], ["MASTERS"]),
+                              (["IS-PRIMARY-DOWN-BY-ADDR", "127.0.0.1", 1, 0, "*"],
+                               ["IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", 1, 0, "*"])):
+            one, other = c.cmd("SENTINEL", *valkey), c.cmd("SENTINEL", *redis)
+            assert isinstance(one, list) and len(one) == len(other), valkey
+        assert c.cmd("SENTINEL", "PRIMARY", "cache")[:6] == c.cmd("SENTINEL", "MASTER", "cache")[:6]
+
+
 def test_there_are_no_data(sentinel):
     s = sentinel()
     info = s.info()

@@ -115,7 +115,7 @@ Test(options, every_value_can_be_set_to_what_it_is)
 Test(options, all_names_of_redis_7_2_are_there)
 {
     struct loaded *l = LOAD("--hz", "10");
-    int names = -7; /* without announce-redis-version and six of COMMANDLOG */
+    int names = -9; /* without announce-redis-version, six of COMMANDLOG, primaryauth and primaryuser */
     for (const char *p = get(l->config, "*"); *p; p++)
         names += *p == '\n';
     /* io-backend, availability-zone, cluster-databases, error-hints; three of HTTP, four of files, seven of
