@@ -11,13 +11,16 @@ RUN apt-get update && \
         liburing-dev libjemalloc-dev libssl-dev libhiredis-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev
 
 FROM ${BASE} AS runtime
-# The names of these two packages depend on the version of Debian.
-RUN apt-get update && \
+# One user with three names: images made from this one and --user may say redis or valkey. redis-tools takes the user that is there.
+# The names of two packages depend on the version of Debian.
+RUN for name in ouro redis valkey; do \
+        groupadd --non-unique --gid 6379 $name && \
+        useradd --non-unique --uid 6379 --gid $name --home-dir /data --no-create-home --shell /usr/sbin/nologin $name || exit; \
+    done && \
+    apt-get update && \
     apt-get install -y --no-install-recommends liburing2 libjemalloc2 redis-tools \
         $(apt-cache search --names-only '^(libhiredis[0-9.]+|libssl3(t64)?)$' | cut -d ' ' -f 1) && \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/apt /var/log/dpkg.log && \
-    groupadd --system --gid 6379 ouro && \
-    useradd --system --uid 6379 --gid ouro --home-dir /data --no-create-home --shell /usr/sbin/nologin ouro && \
     install -d -o ouro -g ouro -m 0777 /data
 
 FROM tools AS build
@@ -25,8 +28,11 @@ FROM tools AS build
 ARG BUILD_OPTIONS=
 LABEL ouro.stage=build
 COPY . /src
-# The programs of `meson install`, without manuals and services; symbols stay for crash reports.
-RUN meson setup /build /src --prefix /usr/local -Dtests=disabled -Dredis-names=true -Dservice=false ${BUILD_OPTIONS} && \
+# The programs of `meson install`, without manuals and services; symbols stay for crash reports. Containers are reached
+# through published ports and by other pods, which are strangers to the server: protected mode is off unless the
+# configuration sets it, as in the official image. Who lets others reach the port sets a password.
+RUN meson setup /build /src --prefix /usr/local -Dtests=disabled -Dredis-names=true -Dservice=false -Dprotected-mode=false \
+        ${BUILD_OPTIONS} && \
     meson install -C /build --destdir /image --tags runtime && \
     find /image -type f -perm /111 -exec strip --strip-debug {} +
 
@@ -34,7 +40,9 @@ FROM runtime
 COPY --from=build /image /
 COPY tools/docker/entrypoint tools/docker/healthy /usr/local/bin/
 COPY tools/docker/cluster.conf /etc/ouro/
-RUN ln -s entrypoint /usr/local/bin/docker-entrypoint.sh
+# Charts for Valkey start the same programs by its names. Probes may call redis-cli where the official image has it.
+RUN cd /usr/local/bin && ln -s entrypoint docker-entrypoint.sh && ln -s /usr/bin/redis-cli /usr/bin/redis-benchmark . && \
+    for name in server sentinel check-rdb check-aof cli benchmark; do ln -s "$(command -v redis-$name)" valkey-$name || exit; done
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379

@@ -19,6 +19,10 @@ if get_option('debug')
   add_project_arguments('-DWITH_CHECKS=1', language: 'c')
 endif
 
+if not get_option('protected-mode')
+  add_project_arguments('-DPROTECTED_MODE="no"', language: 'c')
+endif
+
 sanitized = get_option('b_sanitize') != 'none'
 thread_dep = dependency('threads')
 m_dep = cc.find_library('m')

@@ -75,6 +75,11 @@ static const char *check_zone(void *base)
     return NULL;
 }
 
+/* Off in the container image, where published ports look like strangers from inside. */
+#ifndef PROTECTED_MODE
+#define PROTECTED_MODE "yes"
+#endif
+
 #define BASE net_config
 static const struct config_row net_rows[] = {
     SPECIAL("bind", special_bind, "* -::*", .flags = CONFIG_WORDS, .apply = on_bind),
@@ -84,7 +89,7 @@ static const struct config_row net_rows[] = {
     INT("tcp-keepalive", tcp_keepalive, "300", 0, INT_MAX),
     STRING_OR_NULL("unixsocket", unixsocket, IMMUTABLE),
     ROW("unixsocketperm", CONFIG_OCTAL, AT(unixsocketperm, unsigned), "0", .max = 0777, IMMUTABLE),
-    BOOL("protected-mode", protected_mode, "yes"),
+    BOOL("protected-mode", protected_mode, PROTECTED_MODE),
     I64("maxclients", maxclients, "10000", 1, UINT32_MAX, .apply = on_maxclients),
     INT("timeout", timeout, "0", 0, INT_MAX),
     ENUM("io-backend", io_backend, "auto", io_backend_words, .apply = on_io_backend),
