@@ -12,9 +12,9 @@
  *          freed
  *
  * LINGERING is there because closing a socket with unread input makes the kernel send RST, which
- * can destroy the last reply before the peer read it. The owner hears `closed` once, at the end of
- * the turn in which CLOSING or LINGERING began; only a receive into the owner's own memory delays
- * that until the kernel gave it back. */
+ * can destroy the last reply before the peer read it. Refused peers skip it: parting.c keeps their
+ * sockets. The owner hears `closed` once, at the end of the turn in which CLOSING or LINGERING
+ * began; only a receive into the owner's own memory delays that until the kernel gave it back. */
 #include "server/loop/loop.h"
 
 #include <errno.h>
@@ -111,7 +111,9 @@ void conn_free(struct conn *c)
     s->generation = (s->generation + 1) & GENERATION_MASK;
     s->next_free = io->free_slot;
     io->free_slot = c->index;
-    if (c->fd >= 0)
+    if (c->flags & CONN_PARTING)
+        parting_add(io, c->fd);
+    else if (c->fd >= 0)
         (void)close(c->fd);
     listener_unref(c->listener);
     mem_free(c->peer_name);
@@ -218,8 +220,9 @@ static void output_finished(struct conn *c)
         conn_attend(c);
         return;
     }
-    /* Who was refused (no owner) is let go at once: under a flood of connections descriptors are what is short. */
-    if ((c->flags & CONN_EOF) || !(c->flags & CONN_OWNED)) {
+    if (!(c->flags & (CONN_EOF | CONN_OWNED))) /* refused */
+        c->flags |= CONN_PARTING;
+    if (c->flags & (CONN_EOF | CONN_PARTING)) {
         conn_end(c, 0);
         return;
     }
@@ -332,13 +335,13 @@ void conns_free(struct io *io)
 
 /* The system gives out the lowest free descriptor, so a high one tells that few are left. The limit may have been
  * raised since it was last read. */
-static bool takes_reserve(struct io *io, int fd)
+static bool takes_reserve(struct io *io, int *fd)
 {
     struct rlimit limit;
-    if (fd < io->fd_end || getrlimit(RLIMIT_NOFILE, &limit) < 0)
+    if (*fd < io->fd_end || getrlimit(RLIMIT_NOFILE, &limit) < 0)
         return false;
     io->fd_end = limit.rlim_cur < INT_MAX ? (int)limit.rlim_cur - LOOP_FILES : INT_MAX;
-    if (fd < io->fd_end)
+    if (*fd < io->fd_end || parting_gives_way(io, fd))
         return false;
     listener_log_error(io, EMFILE);
     return true;
@@ -347,7 +350,7 @@ static bool takes_reserve(struct io *io, int fd)
 void conn_accepted(struct listener *l, int fd)
 {
     struct io *io = l->io;
-    if (io->stopping || takes_reserve(io, fd)) {
+    if (io->stopping || takes_reserve(io, &fd)) {
         (void)close(fd);
         return;
     }

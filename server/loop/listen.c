@@ -15,6 +15,7 @@
 #include "common/alloc.h"
 #include "common/log.h"
 #include "server/loop/backend.h"
+#include "server/loop/secure.h"
 
 #define BIND_RETRY_US    (2 * 1000)
 #define BIND_PATIENCE_US (150 * 1000)
@@ -42,13 +43,10 @@ static int listener_new(struct io *io, int fd, char *path, int backlog,
     l->refs = 1;
     l->is_unix = path != NULL;
     l->path = path;
+    l->backlog = backlog;
     l->index = listener_slot(io);
     l->generation = ++io->listener_generation & 0xffffff;
-    int r = io->ops->listen(l);
-    if (r < 0) {
-        mem_free(l);
-        return r;
-    }
+    l->retry_at = 1; /* accepts from the next turn on: until then it is said what it is for */
     io->listeners[l->index] = l;
     *ret_listener = l;
     return 0;
@@ -234,7 +232,7 @@ void listeners_retry(struct io *io)
         if (!l || !l->retry_at || l->retry_at > io->now_monotonic)
             continue;
         l->retry_at = 0;
-        if (io->ops->listen(l) < 0)
+        if ((l->secure && secures_are_full(io)) || io->ops->listen(l) < 0)
             l->retry_at = io->now_monotonic + LOOP_ACCEPT_RETRY_US;
     }
 }

@@ -11,6 +11,7 @@
 #include <sys/socket.h>
 
 #include "server/io.h"
+#include "server/loop/parting.h"
 
 #define LOOP_BUF_BYTES       (16 * 1024)   /* one receive */
 #define LOOP_GATHER_BYTES    (1024 * 1024) /* input of a turn after which `execute` is called */
@@ -95,6 +96,7 @@ enum conn_flag {
     CONN_NODELAY = 1 << 16,
     CONN_LOOPBACK = 1 << 17,
     CONN_LOOPBACK_KNOWN = 1 << 18,
+    CONN_PARTING = 1 << 19, /* refused: the peer has time to read why (parting.c) */
 };
 
 struct conn {
@@ -147,6 +149,7 @@ struct listener {
     bool armed;      /* the backend watches it */
     bool secure;     /* speaks TLS */
     bool demands;    /* certificates of its clients, always */
+    int backlog;     /* connections that may wait for it */
     usec_t retry_at; /* monotonic; 0 = not waiting */
     char *path;      /* unix */
 };
@@ -172,6 +175,7 @@ struct io {
     uint32_t n_slots, cap_slots, free_slot; /* free_slot: UINT32_MAX = none */
     struct conn_vec attention, attention_first, ending;
     struct conn *timed_head, *timed_tail; /* by deadline */
+    struct partings partings;
 
     struct listener **listeners; /* NULL entries are free */
     uint32_t n_listeners, listener_generation;

@@ -84,6 +84,17 @@ static unsigned shaking_max(const struct io *io)
     return quarter < SHAKING_MAX ? quarter : SHAKING_MAX;
 }
 
+bool secures_are_full(const struct io *io)
+{
+    return io->secures->shaking && io->secures->shaking >= (unsigned)io->fd_end / 2;
+}
+
+/* As many may come again before a listener that is to rest does so. */
+bool secures_have_room(const struct io *io, int backlog)
+{
+    return shaking_max(io) + 2 * (int64_t)backlog < io->fd_end / 2;
+}
+
 void secure_accepted(struct conn *c, struct listener *l)
 {
     struct secures *all = c->io->secures;
@@ -342,14 +353,16 @@ static void log_failed(struct secure *s)
     all->unlogged = 0;
 }
 
-/* One try: the descriptor is closed right after. */
+/* One try: nothing is sent after it. */
 static void send_last_words(struct secure *s)
 {
     struct conn *c = s->conn;
     if (c->err == 0)
         say_bye(s);
-    if (s->next.n && s->sending.n == 0 && !(c->flags & (CONN_SENDING | CONN_CONNECTING)))
-        (void)send(c->fd, s->next.p, s->next.n, MSG_DONTWAIT | MSG_NOSIGNAL);
+    if (!s->next.n || s->sending.n || (c->flags & (CONN_SENDING | CONN_CONNECTING)))
+        return;
+    if (send(c->fd, s->next.p, s->next.n, MSG_DONTWAIT | MSG_NOSIGNAL) > 0 && !s->up && !(c->flags & CONN_EOF))
+        c->flags |= CONN_PARTING;
 }
 
 void secure_closing(struct conn *c)

@@ -5,6 +5,10 @@
 #include "server/loop/loop.h"
 
 /* ---- beginning ---- */
+/* Handshakes have half of the descriptors: no more are accepted. */
+bool secures_are_full(const struct io *);
+/* All who wait may be accepted at once: the descriptors that handshakes may have are enough for them. */
+bool secures_have_room(const struct io *, int backlog);
 void secure_accepted(struct conn *, struct listener *); /* `opened` follows when its handshake is done */
 bool secure_dials(struct conn *);                       /* before it connects. False: there is nothing to do it with */
 void secure_connected(struct conn *);                   /* `connected` follows when its handshake is done */

@@ -26,6 +26,7 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "server/loop/backend.h"
+#include "server/loop/secure.h"
 
 #define URING_BUFS     1024 /* of LOOP_BUF_BYTES, at most */
 #define URING_BUFS_MIN 64
@@ -328,10 +329,15 @@ static void uring_cancel(struct conn *c)
         cancel_tag(c->io, conn_tag(c, OP_CONNECT));
 }
 
+/* One operation accepts all that wait. With few descriptors, handshakes could get all of them in that way, and who is
+ * closed for that reason may be anybody: then one at a time is accepted, and the others wait in the kernel. */
 static int uring_listen(struct listener *l)
 {
     struct io_uring_sqe *sqe = sqe_get(l->io);
-    io_uring_prep_multishot_accept(sqe, l->fd, NULL, NULL, SOCK_CLOEXEC);
+    if (l->secure && !secures_have_room(l->io, l->backlog))
+        io_uring_prep_accept(sqe, l->fd, NULL, NULL, SOCK_CLOEXEC);
+    else
+        io_uring_prep_multishot_accept(sqe, l->fd, NULL, NULL, SOCK_CLOEXEC);
     set_tag(l->io, sqe, tag_of(OP_ACCEPT, l->generation, l->index));
     l->armed = true;
     return 0;

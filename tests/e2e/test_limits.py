@@ -179,10 +179,8 @@ def test_who_is_waited_with_is_not_idle(start):
 
 def test_too_many_clients(start):
     s = start(["--maxclients", "10"])
-    _nobody_else(s)
-    conns = [s.raw() for _ in range(10)]
-    for c in conns:
-        assert c.cmd("PING") == b"PONG"
+    conns = _fill(s)
+    assert len(conns) == 10
     with s.raw() as extra:
         assert extra.read_all() == b"-ERR max number of clients reached\r\n"
     conns.pop().close()
@@ -194,12 +192,32 @@ def test_too_many_clients(start):
         assert int(info.split("rejected_connections:")[1].split("\r")[0]) >= 1
 
 
-def _nobody_else(s):
-    """The connection that asked whether the server is ready is gone."""
-    with s.raw() as c:
-        wait_until(lambda: b"connected_clients:1\r\n" in c.cmd("INFO", "clients"), 5,
-                   what="one client")
-    time.sleep(0.05)
+def test_many_are_refused_with_few_descriptors(start):
+    """Refused sockets stay open for a moment: they must not take the descriptors of those who are refused next."""
+    s = start(launcher=["prlimit", "--nofile=60:60"])
+    conns = _fill(s)
+    for _ in range(40):
+        with s.raw() as extra:
+            assert extra.read_all() == b"-ERR max number of clients reached\r\n"
+    assert "accept: Too many open files" not in s.log()
+    assert all(c.cmd("PING") == b"PONG" for c in conns)
+
+
+def _only_client(s):
+    """A connection, once the server has released all earlier ones: a closed client counts until then."""
+    c = s.raw()
+    wait_until(lambda: b"connected_clients:1\r\n" in c.cmd("INFO", "clients"), 5, what="one client")
+    return c
+
+
+def _fill(s):
+    """As many connections as maxclients allows, all of them accepted."""
+    first = _only_client(s)
+    allowed = int(first.cmd("CONFIG", "GET", "maxclients")[1])
+    conns = [first] + [s.raw() for _ in range(allowed - 1)]
+    for c in conns:
+        assert c.cmd("PING") == b"PONG"
+    return conns
 
 
 def _pings(s):
@@ -214,7 +232,7 @@ def test_replicas_count_among_maxclients(start):
     s = start(["--maxclients", "4", "--repl-diskless-sync-delay", "0"])
     replica = start(["--replicaof", "127.0.0.1 %d" % s.port])
     wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
-    conns = [s.raw() for _ in range(5)]
+    conns = [_only_client(s)] + [s.raw() for _ in range(4)]
     assert [c.cmd("PING") for c in conns[:3]] == [b"PONG"] * 3
     assert conns[3].read_all() == b"-ERR max number of clients reached\r\n"
 
@@ -222,7 +240,7 @@ def test_replicas_count_among_maxclients(start):
 def test_links_of_the_cluster_bus_count_among_maxclients(start):
     """Two for each other node, as redis.conf says."""
     a, b = (start(["--maxclients", "5", "--cluster-enabled", "yes"]) for _ in range(2))
-    with a.raw() as c:
+    with _only_client(a) as c:
         assert c.cmd("CLUSTER", "MEET", "127.0.0.1", b.port) == b"OK"
         wait_until(lambda: len(c.cmd("CLUSTER", "LINKS")) == 2, what="two links")
         conns = [a.raw() for _ in range(3)]
@@ -235,10 +253,9 @@ def test_strangers_on_the_bus_take_nothing_from_clients_and_files(start):
     def limit():
         resource.setrlimit(resource.RLIMIT_NOFILE, (200, 200))
     s = start(["--maxclients", "50", "--cluster-enabled", "yes"], preexec=limit)
-    _nobody_else(s)
+    clients = [_only_client(s)]
     strangers = [socket.create_connection(("127.0.0.1", s.port + 10000)) for _ in range(250)]
-    clients = []
-    for _ in range(50):
+    while len(clients) < 50:
         clients.append(s.raw())
         assert clients[-1].cmd("PING") == b"PONG"
     strangers += [socket.create_connection(("127.0.0.1", s.port + 10000)) for _ in range(250)]

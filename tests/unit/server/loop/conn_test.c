@@ -646,6 +646,11 @@ static void script_refused(struct world *w)
     int fd = dial(w);
     CHECK(w, recv_n(fd, got, 64) == 36 &&
                  memcmp(got, "-ERR max number of clients reached\r\n", 36) == 0);
+    /* A closed socket would answer the first with RST, and fail the next. With TLS the peer has said goodbye. */
+    for (int i = 0; i < (SECURED ? 0 : 3); i++) {
+        CHECK(w, send(fd, "PING", 4, MSG_NOSIGNAL) == 4);
+        nap_ms(5);
+    }
     close(fd);
     nap_ms(20);
 }
