@@ -17,6 +17,7 @@ enum {
     RECORD = 16 * 1024,       /* plaintext that a record may have */
     RECORD_EXTRA = 128,       /* more than its header, nonce, padding and tag take */
     ANSWERS_MAX = 64 * 1024,  /* bytes that the peer can make us say while it reads none of them */
+    SILENT_MAX = 32 * 1024,   /* and bytes of its own in which it says nothing: two records, or 1200 new keys */
     WHY = 200,
 };
 
@@ -24,7 +25,8 @@ struct tls {
     SSL *ssl;
     struct bytes in;
     struct buf *out;
-    char *why; /* or NULL */
+    size_t silent; /* bytes read since the last plaintext */
+    char *why;     /* or NULL */
     bool said_bye;
 };
 
@@ -41,6 +43,7 @@ static int on_read(BIO *b, char *to, int n)
     size_t k = (size_t)n < t->in.n ? (size_t)n : t->in.n;
     memcpy(to, t->in.p, k);
     t->in = bytes_of(t->in.p + k, t->in.n - k);
+    t->silent += k;
     return (int)k;
 }
 
@@ -188,6 +191,7 @@ enum tls_state tls_shake(struct tls *t, struct buf *out)
     if (r != 1)
         return stopped(t, r);
     forget_handshake(t->ssl);
+    t->silent = 0;
     return TLS_UP;
 }
 
@@ -208,6 +212,9 @@ enum tls_state tls_take(struct tls *t, char *to, size_t n, size_t *ret_n, struct
             state = TLS_MORE;
     }
     *ret_n = have;
+    t->silent = have ? 0 : t->silent;
+    if (t->silent > SILENT_MAX && state == TLS_MORE) /* each new key costs as much as several requests */
+        return fail(t, "too many new keys without data");
     /* Requests for new keys are answered, and nobody has to read the answers. */
     return out->n > ANSWERS_MAX && state != TLS_FAILED ? fail(t, "too many requests for new keys") : state;
 }

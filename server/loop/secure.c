@@ -158,6 +158,17 @@ void secure_fail(struct secure *s, const char *why)
     conn_end(s->conn, EPROTO);
 }
 
+/* The end of a paused connection is told when it is read on, as without TLS: the next receive finds it. */
+static void hear_bye(struct secure *s)
+{
+    struct conn *c = s->conn;
+    s->heard_bye = true;
+    if ((c->flags & CONN_PAUSED) && !(c->flags & CONN_EOF))
+        (void)shutdown(c->fd, SHUT_RD);
+    else
+        conn_eof(c);
+}
+
 /* Hands out the next plaintext. False: there is no more, for now or ever. */
 static bool take(struct secure *s)
 {
@@ -178,10 +189,8 @@ static bool take(struct secure *s)
     }
     if (state == TLS_FAILED)
         secure_fail(s, tls_why(s->tls));
-    if (state == TLS_ENDED) {
-        s->heard_bye = true;
-        conn_eof(c);
-    }
+    if (state == TLS_ENDED)
+        hear_bye(s);
     return state == TLS_UP;
 }
 

@@ -1,6 +1,8 @@
-test('common/tls',
-    executable('common_tls_test', 'tls_test.c',
-        dependencies: [tls_dep, openssl_dep, certificates_dep, dependency('criterion')]),
-    suite: 'common',
-    args: ['--short-filename', '-j1'],
-    timeout: 60)
+foreach name : ['side', 'tls']
+    test('common/tls/' + name,
+        executable('common_' + name + '_test', name + '_test.c',
+            dependencies: [tls_dep, openssl_dep, certificates_dep, dependency('criterion')]),
+        suite: 'common',
+        args: ['--short-filename', '-j1'],
+        timeout: 60)
+endforeach

@@ -307,6 +307,7 @@ static const struct {
     { NULL, NULL, TLS1_3_VERSION, TLS_ASK_OPTIONAL, "" },
     { NULL, NULL, TLS1_3_VERSION, TLS_ASK_NO, "" },
     { NULL, NULL, TLS1_1_VERSION, TLS_ASK_NO, "error:0A000102:SSL routines::unsupported protocol" },
+    { NULL, NULL, TLS1_VERSION, TLS_ASK_NO, "error:0A000102:SSL routines::unsupported protocol" },
 };
 
 Test(tls, who_gets_in_and_why_not)
@@ -503,106 +504,55 @@ Test(tls, requests_for_new_keys_have_an_end)
     buf_done(&out);
 }
 
-/* ---- sides ---- */
-
-#define SYSTEM_NONE "error:80000002:system library::No such file or directory"
-
-static const struct {
-    struct tls_rules rules; /* over plain_rules; "-": not set */
-    enum tls_role role;
-    const char *why;
-} refused[] = {
-    { { .cert_file = "" }, TLS_ACCEPTS, "No tls-cert-file configured!" },
-    { { .key_file = "" }, TLS_ACCEPTS, "No tls-key-file configured!" },
-    { { .ca_file = "" }, TLS_ACCEPTS,
-      "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, tls-replication or "
-      "tls-auth-clients are enabled!" },
-    { { .cert_file = "/none" }, TLS_ACCEPTS, "Failed to load certificate: /none: " SYSTEM_NONE },
-    { { .cert_file = AT("server.key") }, TLS_ACCEPTS,
-      "Failed to load certificate: " AT("server.key") ": error:0480006C:PEM routines::no start line" },
-    { { .key_file = "/none" }, TLS_ACCEPTS, "Failed to load private key: /none: " SYSTEM_NONE },
-    { { .key_file = AT("client.key") }, TLS_DIALS,
-      "Failed to load private key: " AT("client.key") ": error:05800074:x509 certificate routines::key values "
-      "mismatch" },
-    { { .key_file = AT("secret.key") }, TLS_ACCEPTS,
-      "Failed to load private key: " AT("secret.key") ": error:07880109:common libcrypto routines::interrupted or "
-      "cancelled" },
-    { { .key_file = AT("secret.key"), .key_pass = "wrong" }, TLS_ACCEPTS,
-      "Failed to load private key: " AT("secret.key") ": error:1C800064:Provider routines::bad decrypt" },
-    { { .ca_file = "/none" }, TLS_ACCEPTS, "Failed to configure CA certificate(s) file/directory: " SYSTEM_NONE },
-    { { .ca_file = AT("server.key") }, TLS_DIALS,
-      "Failed to configure CA certificate(s) file/directory: error:05800088:x509 certificate routines::no certificate "
-      "or crl found" },
-    { { .protocols = "TLSv1.2 SSLv3" }, TLS_ACCEPTS,
-      "Invalid tls-protocols specified. Use a combination of 'TLSv1', 'TLSv1.1', 'TLSv1.2' and 'TLSv1.3'." },
-    { { .ciphers = "x" }, TLS_ACCEPTS, "Failed to configure ciphers: x" },
-    { { .ciphersuites = "x" }, TLS_ACCEPTS, "Failed to configure ciphersuites: x" },
-    { { .dh_file = "/none" }, TLS_ACCEPTS, "Failed to load /none: No such file or directory" },
-    { { .dh_file = AT("ca.crt") }, TLS_ACCEPTS, AT("ca.crt") ": failed to read DH params." },
-};
-
-static struct tls_rules over_plain(struct tls_rules r)
+Test(tls, new_keys_without_data_have_an_end)
 {
-    r.cert_file = r.cert_file ? r.cert_file : plain_rules.cert_file;
-    r.key_file = r.key_file ? r.key_file : plain_rules.key_file;
-    r.ca_file = r.ca_file ? r.ca_file : plain_rules.ca_file;
-    r.asks = plain_rules.asks;
-    return r;
-}
-
-Test(tls, what_cannot_be_used_is_refused_in_the_words_of_redis)
-{
-    for (size_t i = 0; i < sizeof(refused) / sizeof(*refused); i++) {
-        struct tls_rules rules = over_plain(refused[i].rules);
-        struct tls_side *side = NULL;
-        struct buf why = BUF_INIT(BUF_UNLIMITED);
-        cr_expect_eq(tls_side_new(&rules, refused[i].role, &side, &why), -EINVAL, "case %zu", i);
-        cr_expect_str_eq(buf_cstr(&why), refused[i].why);
-        cr_expect_null(side);
-        buf_done(&why);
+    struct tls *t = accepting(&plain_rules);
+    struct client c = client_new(AT("client.crt"), AT("client.key"), TLS1_3_VERSION, NULL);
+    struct buf out = BUF_INIT(BUF_UNLIMITED);
+    cr_assert_eq(meet(t, &c), TLS_UP);
+    enum tls_state state = TLS_MORE;
+    int keys = 0;
+    for (; keys < 5000 && state == TLS_MORE; keys++) {
+        SSL_key_update(c.ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
+        SSL_do_handshake(c.ssl);
+        if (keys == 500)
+            SSL_write(c.ssl, "x", 1);
+        char to[10];
+        size_t n;
+        tls_feed(t, client_said(&c));
+        state = tls_take(t, to, sizeof(to), &n, &out);
+        cr_expect_eq(n, keys == 500);
+        (void)BIO_reset(c.out);
     }
+    cr_expect_eq(state, TLS_FAILED);
+    cr_expect(keys > 1500 && keys < 2000, "%d", keys);
+    cr_expect_str_eq(tls_why(t), "too many new keys without data");
+    tls_free(t);
+    client_free(&c);
+    buf_done(&out);
 }
 
-Test(tls, a_key_of_another_kind_is_refused)
+/* The answer is an alert, and the connection serves on. */
+Test(tls, a_second_handshake_is_refused)
 {
-    struct tls_rules rules = plain_rules;
-    rules.key_file = AT("rsa.key");
-    struct tls_side *side = NULL;
-    struct buf why = BUF_INIT(BUF_UNLIMITED);
-    cr_expect_eq(tls_side_new(&rules, TLS_ACCEPTS, &side, &why), -EINVAL);
-    cr_expect(strstr(buf_cstr(&why), "Failed to load private key: " AT("rsa.key") ": error:"), "%s", buf_cstr(&why));
-    buf_done(&why);
-}
-
-Test(tls, all_that_redis_takes_is_taken)
-{
-    static const struct tls_rules good[] = {
-        { .key_file = AT("secret.key"), .key_pass = "secret" },
-        { .dh_file = AT("dh.pem") },
-        { .protocols = "tlsv1.3" },
-        { .protocols = "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3" },
-        { .ciphers = "DEFAULT:!MEDIUM", .ciphersuites = "TLS_CHACHA20_POLY1305_SHA256", .prefer_own_ciphers = true },
-        { .ca_dir = "/none" },
-        { .cert_file = AT("expired.crt"), .key_file = AT("expired.key") },
-    };
-    for (size_t i = 0; i < sizeof(good) / sizeof(*good); i++) {
-        struct tls_rules rules = over_plain(good[i]);
-        tls_side_free(side_of(&rules, TLS_ACCEPTS));
-    }
-    struct tls_rules open = plain_rules;
-    open.ca_file = NULL;
-    open.asks = TLS_ASK_NO;
-    tls_side_free(side_of(&open, TLS_ACCEPTS));
-}
-
-Test(tls, dates_are_known)
-{
-    struct tls_rules rules = plain_rules;
-    rules.cert_file = AT("expired.crt");
-    rules.key_file = AT("expired.key");
-    struct tls_side *side = side_of(&rules, TLS_ACCEPTS);
-    cr_expect_eq(tls_side_certificate(side).expires, 1609459200); /* 2021-01-01 */
-    cr_expect_gt(tls_side_authority(side).expires, 1609459200);
-    cr_expect_eq(strlen(tls_side_certificate(side).serial), 40);
-    tls_side_free(side);
+    struct tls *t = accepting(&plain_rules);
+    struct client c = client_new(AT("client.crt"), AT("client.key"), TLS1_2_VERSION, NULL);
+    struct buf out = BUF_INIT(BUF_UNLIMITED);
+    cr_assert_eq(meet(t, &c), TLS_UP);
+    cr_assert_eq(SSL_renegotiate(c.ssl), 1);
+    (void)SSL_do_handshake(c.ssl);
+    cr_assert_gt(client_said(&c).n, 0);
+    char to[10];
+    size_t n;
+    tls_feed(t, client_said(&c));
+    cr_expect_eq(tls_take(t, to, sizeof(to), &n, &out), TLS_MORE, "%s", tls_why(t));
+    cr_expect_eq(n, 0);
+    client_hears(&c, &out);
+    ERR_clear_error();
+    cr_expect_leq(SSL_do_handshake(c.ssl), 0);
+    cr_expect_eq(ERR_GET_REASON(ERR_peek_error()), SSL_R_NO_RENEGOTIATION);
+    ERR_clear_error();
+    tls_free(t);
+    client_free(&c);
+    buf_done(&out);
 }
