@@ -432,6 +432,17 @@ void certificates_info(const struct certificates *c, struct buf *b)
     info_u64(b, "tls_handshakes", io.handshakes);
     info_u64(b, "tls_handshakes_resumed", io.resumed);
     info_u64(b, "tls_handshake_errors", io.errors);
+    static const char *const faults[TLS_FAULTS] = {
+        [TLS_FAULT_NO_CERTIFICATE] = "tls_errors_no_certificate",
+        [TLS_FAULT_CERTIFICATE] = "tls_errors_bad_certificate",
+        [TLS_FAULT_REFUSED] = "tls_errors_refused",
+        [TLS_FAULT_VERSION] = "tls_errors_version",
+        [TLS_FAULT_PLAIN] = "tls_errors_plain",
+        [TLS_FAULT_OTHER] = "tls_errors_other",
+    };
+    for (int i = 0; i < TLS_FAULTS; i++)
+        info_u64(b, faults[i], io.faults[i]);
+    info_u64(b, "tls_errors_gone", io.gone);
     info_u64(b, "tls_handshakes_waiting", io.waiting);
     info_u64(b, "tls_handshake_usec", io.usec);
 }

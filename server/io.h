@@ -122,6 +122,7 @@ void io_use_tls(struct io *, struct tls_side *accepts, struct tls_side *dials);
 void listener_secure(struct listener *, bool demands);
 struct io_tls_stats {
     uint64_t handshakes, resumed, errors; /* resumed: of the handshakes. errors: of accepted connections */
+    uint64_t faults[TLS_FAULTS], gone;    /* of the errors; gone: the client ended it, or took too long */
     uint64_t steps, usec;                 /* of handshakes: how many, and the processor time they took */
     unsigned waiting;                     /* for a step of theirs */
 };

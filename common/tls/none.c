@@ -44,5 +44,6 @@ NEVER(enum tls_state, tls_take(struct tls *t, char *to, size_t n, size_t *ret_n,
 NEVER(size_t, tls_seal(struct tls *t, const struct iovec *v, unsigned n, size_t most, struct buf *out))
 NEVER(void, tls_bye(struct tls *t, struct buf *out))
 NEVER(const char *, tls_why(const struct tls *t))
+NEVER(enum tls_fault, tls_fault(const struct tls *t))
 NEVER(bool, tls_resumed(const struct tls *t))
 NEVER(bool, tls_identity(const struct tls *t, enum tls_field field, int i, struct buf *ret_name))

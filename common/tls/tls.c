@@ -27,6 +27,7 @@ struct tls {
     struct buf *out;
     size_t silent; /* bytes read since the last plaintext */
     char *why;     /* or NULL */
+    enum tls_fault fault;
     bool said_bye;
 };
 
@@ -117,10 +118,26 @@ static enum tls_state fail(struct tls *t, const char *why)
     return TLS_FAILED;
 }
 
+static enum tls_fault fault_of(unsigned long error)
+{
+    int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
+    switch (reason) {
+    case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE: return TLS_FAULT_NO_CERTIFICATE;
+    case SSL_R_CERTIFICATE_VERIFY_FAILED: return TLS_FAULT_CERTIFICATE;
+    case SSL_R_UNSUPPORTED_PROTOCOL:
+    case SSL_R_NO_SHARED_CIPHER:
+    case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION: return TLS_FAULT_VERSION;
+    case SSL_R_WRONG_VERSION_NUMBER:
+    case SSL_R_HTTP_REQUEST: return TLS_FAULT_PLAIN;
+    default: return reason > SSL_AD_REASON_OFFSET ? TLS_FAULT_REFUSED : TLS_FAULT_OTHER;
+    }
+}
+
 static enum tls_state note_failure(struct tls *t)
 {
     char text[WHY];
     unsigned long first = ERR_get_error();
+    t->fault = fault_of(first);
     if (first)
         ERR_error_string_n(first, text, sizeof(text));
     ERR_clear_error();
@@ -140,6 +157,11 @@ static enum tls_state stopped(struct tls *t, int r)
 const char *tls_why(const struct tls *t)
 {
     return t->why ? t->why : "";
+}
+
+enum tls_fault tls_fault(const struct tls *t)
+{
+    return t->fault;
 }
 
 /* ---- bytes ---- */

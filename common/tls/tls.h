@@ -71,6 +71,16 @@ size_t tls_seal(struct tls *, const struct iovec *v, unsigned n, size_t most, st
 void tls_bye(struct tls *, struct buf *out); /* close_notify; nothing can be sealed afterwards */
 
 const char *tls_why(const struct tls *); /* OpenSSL's text of what failed, or "" */
+enum tls_fault {
+    TLS_FAULT_OTHER,
+    TLS_FAULT_NO_CERTIFICATE, /* the peer has none, and one is demanded */
+    TLS_FAULT_CERTIFICATE,    /* the peer's is no good */
+    TLS_FAULT_REFUSED,        /* the peer sent an alert: ours is no good for it */
+    TLS_FAULT_VERSION,        /* there is no version, or cipher, that both allow */
+    TLS_FAULT_PLAIN,          /* the peer speaks something else */
+    TLS_FAULTS
+};
+enum tls_fault tls_fault(const struct tls *); /* the kind of what failed */
 bool tls_resumed(const struct tls *);
 
 enum tls_field { TLS_COMMON_NAME, TLS_URI };

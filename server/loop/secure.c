@@ -344,6 +344,10 @@ static void log_failed(struct secure *s)
     struct conn *c = s->conn;
     struct secures *all = c->io->secures;
     all->stats.errors++;
+    if (s->tls && tls_why(s->tls)[0])
+        all->stats.faults[tls_fault(s->tls)]++;
+    else
+        all->stats.gone++;
     const char *why = s->why ? s->why : c->err ? strerror(c->err) : "closed";
     usec_t now = c->io->now_monotonic;
     bool pause = all->logged_at && now - all->logged_at < LOG_PAUSE_US;

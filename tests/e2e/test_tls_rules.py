@@ -125,4 +125,4 @@ def test_ends_in_the_middle_of_a_handshake(start):
                         pass
     info = server.info("tls")
     assert agreed(server.tls_port) and info["tls_handshakes"] == "0"
-    assert info["tls_handshakes_waiting"] == "0"
+    assert info["tls_handshakes_waiting"] == "0" and int(info["tls_handshake_errors"]) == 14
