@@ -26,6 +26,7 @@
 #include "server/watch/upcalls.h"
 
 enum { DAY_S = 24 * 3600, WARN_S = 7 * DAY_S };
+enum { SERVER, CLIENT, AUTHORITY }; /* the CERTIFICATE_KINDS */
 
 struct sides {
     struct tls_side *accepts, *dials;
@@ -49,8 +50,9 @@ struct certificates {
     struct sides sides;
     bool refused;          /* the last change: what follows sets the old values back */
     uint64_t loaded, seen; /* fingerprints of the files: when they were loaded or tried, and at the last look */
-    usec_t next_look, next_warning; /* monotonic */
+    usec_t looked_at, next_warning; /* monotonic */
     int64_t loaded_at;              /* s since 1970 */
+    int64_t retry_at;               /* s since 1970: when the files that were tried become valid, or 0 */
 };
 
 static bool is_set(const char *text)
@@ -132,22 +134,48 @@ static uint64_t fingerprint(const struct tls_config *t)
     return sum;
 }
 
-static void warn_of_end(const struct certificates *c, const struct tls_side *side, const char *path)
+static struct tls_certificate certificate_of(const struct certificates *c, int i)
 {
-    int64_t left = side ? tls_side_certificate(side).expires - io_now_wall(node_io(c->node)) / 1000000 : INT64_MAX;
-    if (left <= 0)
-        log_warning("WARNING: The certificate %s has expired: clients will refuse it", path);
-    else if (left < WARN_S)
-        log_warning("WARNING: The certificate %s expires in %" PRId64 " hours", path, left / 3600);
+    const struct tls_certificate none = { .serial = "" };
+    const struct sides *s = &c->sides;
+    switch (i) {
+    case SERVER: return s->accepts ? tls_side_certificate(s->accepts) : none;
+    case CLIENT:
+        return s->dials && is_set(node_options(c->node)->tls.client_cert_file) ? tls_side_certificate(s->dials) : none;
+    default: return s->accepts ? tls_side_authority(s->accepts) : none;
+    }
+}
+
+static int64_t now_s(const struct certificates *c)
+{
+    return io_now_wall(node_io(c->node)) / 1000000;
+}
+
+/* whose: words before the path. harm: what happens while it is not valid. */
+static void warn_of_dates(struct tls_certificate cert, int64_t now, const char *whose, const char *path,
+                          const char *harm)
+{
+    if (!cert.serial[0])
+        return;
+    if (cert.expires <= now)
+        log_warning("WARNING: The certificate %s%s has expired: %s", whose, path, harm);
+    else if (cert.begins > now)
+        log_warning("WARNING: The certificate %s%s is not valid for another %" PRId64 " seconds: %s", whose, path,
+                    cert.begins - now, harm);
+    else if (cert.expires - now < WARN_S)
+        log_warning("WARNING: The certificate %s%s expires in %" PRId64 " hours", whose, path,
+                    (cert.expires - now) / 3600);
 }
 
 static void warn(struct certificates *c)
 {
     const struct tls_config *t = &node_options(c->node)->tls;
+    int64_t now = now_s(c);
     c->next_warning = io_now_monotonic(node_io(c->node)) + DAY_S * (usec_t)1000000;
-    warn_of_end(c, c->sides.accepts, t->cert_file);
-    if (is_set(t->client_cert_file))
-        warn_of_end(c, c->sides.dials, t->client_cert_file);
+    warn_of_dates(certificate_of(c, SERVER), now, "", t->cert_file, "clients will refuse it");
+    warn_of_dates(certificate_of(c, CLIENT), now, "", t->client_cert_file, "servers will refuse it");
+    warn_of_dates(certificate_of(c, AUTHORITY), now, "of an authority in ", t->ca_cert_file,
+                  "certificates that depend on it are refused");
 }
 
 static void use(struct certificates *c, struct sides fresh)
@@ -157,7 +185,8 @@ static void use(struct certificates *c, struct sides fresh)
     io_use_tls(node_io(c->node), fresh.accepts, fresh.dials);
     sides_free(&c->sides);
     c->sides = fresh;
-    c->loaded_at = io_now_wall(node_io(c->node)) / 1000000;
+    c->loaded_at = now_s(c);
+    c->retry_at = 0;
     warn(c);
 }
 
@@ -231,6 +260,26 @@ static struct sides take_sides(struct renewal *r)
 
 /* ---- renewal by itself ---- */
 
+static bool is_valid(struct tls_certificate cert, int64_t now)
+{
+    return cert.begins <= now && now < cert.expires;
+}
+
+/* A valid certificate is not replaced by one that peers would refuse. One that is not valid yet is tried again then. */
+static bool may_replace(struct certificates *c, const struct tls_side *old, const struct tls_side *fresh)
+{
+    if (!old || !fresh)
+        return true;
+    const struct tls_certificate cert = tls_side_certificate(fresh);
+    int64_t now = now_s(c);
+    if (is_valid(cert, now) || !is_valid(tls_side_certificate(old), now))
+        return true;
+    c->retry_at = cert.begins > now ? cert.begins : 0;
+    log_warning("The TLS files have changed, but the certificate with serial %s %s: the old ones stay in use",
+                cert.serial, c->retry_at ? "is not valid yet" : "has expired");
+    return false;
+}
+
 static void finish_renewal(struct certificates *c)
 {
     struct renewal *r = c->renewal;
@@ -238,7 +287,8 @@ static void finish_renewal(struct certificates *c)
         return;
     if (!c->outdated && r->result < 0) {
         log_warning("The TLS files have changed and cannot be used: the old ones stay in use");
-    } else if (!c->outdated) {
+    } else if (!c->outdated && may_replace(c, c->sides.accepts, r->sides.accepts) &&
+               may_replace(c, c->sides.dials, r->sides.dials)) {
         use(c, take_sides(r));
         log_notice("The TLS files have changed: new connections use them");
     }
@@ -387,15 +437,17 @@ void certificates_cron(struct certificates *c)
         return;
     if (now >= c->next_warning)
         warn(c);
-    if (t->auto_reload_interval == 0 || now < c->next_look)
+    if (t->auto_reload_interval == 0 || now - c->looked_at < t->auto_reload_interval * (usec_t)1000000)
         return;
-    c->next_look = now + t->auto_reload_interval * (usec_t)1000000;
+    c->looked_at = now;
     uint64_t sum = fingerprint(t);
     bool settled = sum == c->seen;
     c->seen = sum;
-    if (!settled || sum == c->loaded)
+    bool due = c->retry_at && now_s(c) >= c->retry_at;
+    if (!settled || (sum == c->loaded && !due))
         return;
     c->loaded = sum; /* tried once */
+    c->retry_at = 0;
     c->outdated = false;
     c->renewal = renewal_new(c);
 }
@@ -407,28 +459,36 @@ int64_t certificates_left(const struct certificates *c, int64_t *ret_loaded_at)
     if (!c->sides.accepts)
         return INT64_MAX;
     *ret_loaded_at = c->loaded_at;
-    return tls_side_certificate(c->sides.accepts).expires - io_now_wall(node_io(c->node)) / 1000000;
+    return tls_side_certificate(c->sides.accepts).expires - now_s(c);
 }
 
-static void info_certificate(struct buf *b, const char *kind, struct tls_certificate cert, int64_t now)
+int64_t certificates_early(const struct certificates *c)
 {
-    char name[64];
-    (void)snprintf(name, sizeof(name), "tls_%s_cert_serial", kind);
-    info_line(b, name, "%s", cert.serial[0] ? cert.serial : "none");
-    (void)snprintf(name, sizeof(name), "tls_%s_cert_expires_in_seconds", kind);
-    info_line(b, name, "%" PRId64, cert.serial[0] && cert.expires > now ? cert.expires - now : 0);
+    int64_t early = certificate_of(c, SERVER).begins - now_s(c);
+    return early > 0 ? early : 0;
+}
+
+struct certificate_view certificates_at(const struct certificates *c, int i)
+{
+    static const char *const kinds[CERTIFICATE_KINDS] = { "server", "client", "ca" };
+    const struct tls_certificate cert = certificate_of(c, i);
+    int64_t left = cert.expires - now_s(c);
+    struct certificate_view v = { .kind = kinds[i], .left_s = cert.serial[0] && left > 0 ? left : 0 };
+    memcpy(v.serial, cert.serial, sizeof(v.serial));
+    return v;
 }
 
 void certificates_info(const struct certificates *c, struct buf *b)
 {
-    const struct tls_certificate none = { .serial = "" };
-    const struct sides *s = &c->sides;
-    const struct tls_config *t = &node_options(c->node)->tls;
-    int64_t now = io_now_wall(node_io(c->node)) / 1000000;
     struct io_tls_stats io = io_tls_stats(node_io(c->node));
-    info_certificate(b, "server", s->accepts ? tls_side_certificate(s->accepts) : none, now);
-    info_certificate(b, "client", s->dials && is_set(t->client_cert_file) ? tls_side_certificate(s->dials) : none, now);
-    info_certificate(b, "ca", s->accepts ? tls_side_authority(s->accepts) : none, now);
+    for (int i = 0; i < CERTIFICATE_KINDS; i++) {
+        const struct certificate_view v = certificates_at(c, i);
+        char name[64];
+        (void)snprintf(name, sizeof(name), "tls_%s_cert_serial", v.kind);
+        info_line(b, name, "%s", v.serial[0] ? v.serial : "none");
+        (void)snprintf(name, sizeof(name), "tls_%s_cert_expires_in_seconds", v.kind);
+        info_line(b, name, "%" PRId64, v.left_s);
+    }
     info_u64(b, "tls_handshakes", io.handshakes);
     info_u64(b, "tls_handshakes_resumed", io.resumed);
     info_u64(b, "tls_handshake_errors", io.errors);

@@ -3,6 +3,8 @@
 
 #include <stdbool.h>
 
+#include "common/tls/tls.h"
+
 struct certificates;
 struct node;
 struct buf;
@@ -18,4 +20,11 @@ bool certificates_prepare(struct certificates *);
 int certificates_renew(struct certificates *, const char **ret_error);
 /* Now and then: looks whether the files have changed (tls-auto-reload-interval), and warns of certificates that end. */
 void certificates_cron(struct certificates *);
+#define CERTIFICATE_KINDS 3
+struct certificate_view {
+    const char *kind;        /* "server", "client", "ca" */
+    char serial[TLS_SERIAL]; /* "": there is none */
+    int64_t left_s;          /* 0: it has expired */
+};
+struct certificate_view certificates_at(const struct certificates *, int i); /* i < CERTIFICATE_KINDS */
 void certificates_info(const struct certificates *, struct buf *); /* INFO tls */

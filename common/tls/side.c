@@ -239,6 +239,7 @@ static struct tls_certificate describe(X509 *cert)
     if (!cert || !ASN1_TIME_to_tm(X509_get0_notAfter(cert), &at))
         return c;
     c.expires = (int64_t)timegm(&at);
+    c.begins = ASN1_TIME_to_tm(X509_get0_notBefore(cert), &at) ? (int64_t)timegm(&at) : 0;
     BIGNUM *serial = ASN1_INTEGER_to_BN(X509_get0_serialNumber(cert), NULL);
     char *hex = serial ? BN_bn2hex(serial) : NULL;
     (void)snprintf(c.serial, sizeof(c.serial), "%s", hex ? hex : "");

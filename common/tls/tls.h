@@ -42,7 +42,7 @@ void tls_side_inherit(struct tls_side *, const struct tls_side *old);
 #define TLS_SERIAL 48
 struct tls_certificate {
     char serial[TLS_SERIAL]; /* hex digits; "": there is none */
-    int64_t expires;         /* s since 1970 */
+    int64_t begins, expires; /* s since 1970 */
 };
 /* Our own one; of those we trust, the one that expires first. */
 struct tls_certificate tls_side_certificate(const struct tls_side *);

@@ -26,6 +26,7 @@ struct clients {
     msec_t peak_period;
     struct clients_stats stats;
     struct libraries libraries;
+    bool warned_of_nopass;
     struct writer_buf stray; /* what an attached replica would be answered: it must not be */
 };
 
@@ -172,6 +173,17 @@ static const char *refusal(struct clients *all, struct conn *conn)
     return NULL;
 }
 
+/* A certificate protects a user only if there is no easier way in. Logged once, not for each connection. */
+static void warn_of_nopass(struct clients *all, const struct acl_user *user)
+{
+    if (!user->nopass || all->warned_of_nopass || strcmp(user->name, "default") == 0)
+        return;
+    all->warned_of_nopass = true;
+    log_warning("WARNING: The user %s has a certificate and nopass: any client can become that user by AUTH. "
+                "'ACL SETUSER %s resetpass' leaves the certificate alone",
+                user->name, user->name);
+}
+
 /* Who shows a certificate with the name of a user is that user, without AUTH. */
 static void log_in_by_certificate(struct client *c)
 {
@@ -186,10 +198,12 @@ static void log_in_by_certificate(struct client *c)
             (void)buf_append(&first, buf_bytes(&name));
         buf_clear(&name);
     }
-    if (user)
+    if (user) {
         acl_log_in(c, user);
-    else if (first.n)
+        warn_of_nopass(node_clients(n), user);
+    } else if (first.n) {
         acl_log_add(node_acl_log(n), c, ACL_NO_CERTIFICATE, ACL_TOPLEVEL, BYTES(""), buf_bytes(&first));
+    }
     buf_done(&name);
     buf_done(&first);
 }

@@ -127,7 +127,7 @@ enum doctor_step doctor_hold_step(struct doctor_hold *h, bool holds, usec_t now)
 
 static void update(struct doctor *d, struct record *r, const struct doctor_check *check, usec_t now)
 {
-    struct doctor_words words = { "", "" };
+    struct doctor_words words = { .say = "" };
     enum doctor_state state = is_ignored(d, check) ? DOCTOR_IGNORED : judge(&d->facts, check, &words);
     bool holds = state == DOCTOR_FOUND;
     if (holds && !r->hold.holds && !r->hold.told)
@@ -186,10 +186,15 @@ int doctor_findings(const struct doctor *d)
     return d->findings;
 }
 
-static bool comes_before(const struct doctor *d, int a, int b)
+static enum doctor_severity severity_of(const struct doctor *d, int i)
 {
     const char *group;
-    enum doctor_severity of_a = check_at(a, &group)->severity, of_b = check_at(b, &group)->severity;
+    return d->records[i].words.urgent ? DOCTOR_ERROR : check_at(i, &group)->severity;
+}
+
+static bool comes_before(const struct doctor *d, int a, int b)
+{
+    enum doctor_severity of_a = severity_of(d, a), of_b = severity_of(d, b);
     if (of_a != of_b)
         return of_a > of_b;
     msec_t since_a = d->records[a].since, since_b = d->records[b].since;
@@ -207,7 +212,7 @@ bool doctor_finding(const struct doctor *d, int number, struct doctor_finding *r
         const struct record *r = &d->records[i];
         const struct doctor_check *check = check_at(i, &ret_finding->group);
         ret_finding->id = check->id;
-        ret_finding->severity = check->severity;
+        ret_finding->severity = severity_of(d, i);
         ret_finding->since = r->since;
         ret_finding->say = r->words.say;
         ret_finding->cure = r->words.cure;
@@ -223,7 +228,7 @@ void doctor_report(const struct doctor *d, int i, struct doctor_report *ret_repo
     const struct record *r = &d->records[i];
     ret_report->id = check->id;
     ret_report->looks_at = check->looks_at;
-    ret_report->severity = check->severity;
+    ret_report->severity = severity_of(d, i);
     ret_report->state = r->hold.told ? DOCTOR_FOUND : r->state == DOCTOR_FOUND ? DOCTOR_PENDING : r->state;
     ret_report->why = ret_report->state == DOCTOR_UNKNOWN ? r->words.say : "";
 }

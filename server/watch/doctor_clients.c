@@ -94,6 +94,12 @@ static enum doctor_state certificate(const struct doctor_facts *f, struct doctor
 {
     enum { SOON_S = 21 * 86400 };
     const char *file = f->options->tls.cert_file ? f->options->tls.cert_file : "";
+    if (f->certificate_early_s) {
+        w->urgent = true;
+        doctor_cure(w, "check the clock of this machine, or replace %s", file);
+        return doctor_found(w, "The certificate is not valid for another %s: clients refuse it.",
+                            doctor_time((double)f->certificate_early_s).s);
+    }
     if (f->certificate_s == INT64_MAX || (f->certificate_s >= SOON_S && !f->certificate_newer))
         return DOCTOR_FINE;
     if (f->certificate_newer)
@@ -101,14 +107,16 @@ static enum doctor_state certificate(const struct doctor_facts *f, struct doctor
     else
         doctor_cure(w, "renew %s", file);
     const char *newer = f->certificate_newer ? "; its file has another one, which is not loaded" : "";
-    if (f->certificate_s <= 0)
+    w->urgent = f->certificate_s <= 0;
+    if (w->urgent)
         return doctor_found(w, "The certificate has expired: clients refuse it%s.", newer);
     return doctor_found(w, "The certificate ends in %s%s.", doctor_time((double)f->certificate_s).s, newer);
 }
 
 const struct doctor_check doctor_security_checks[SECURITY_CHECKS] = {
     { "open-door", DOCTOR_ERROR, open_door, "no password, no protected mode, and not only loopback addresses" },
-    { "certificate", DOCTOR_WARNING, certificate, "the certificate ends within 21 days, or its file is newer" },
+    { "certificate", DOCTOR_WARNING, certificate,
+      "the certificate ends within 21 days, or its file is newer; an error while it is not valid" },
 };
 
 /* ---- Sentinel ---- */

@@ -121,6 +121,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     bool open;              /* the default user has no password */
     bool clients_from_afar; /* some of the latest connections are from other machines */
     int64_t certificate_s;  /* that it is still good; INT64_MAX: there is none */
+    int64_t certificate_early_s; /* until it becomes valid, or 0 */
     bool certificate_newer; /* its file is, than what is loaded */
 
     /* ---- Sentinel ---- */
@@ -135,6 +136,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 struct doctor_words {
     char say[320];  /* UNKNOWN: why */
     char cure[200]; /* a command, or what to do */
+    bool urgent;    /* an error, whatever the check's severity is */
 };
 
 typedef enum doctor_state doctor_judge(const struct doctor_facts *, struct doctor_words *);

@@ -221,6 +221,7 @@ void look_at_doors(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     (void)now;
     f->open = acl_default_is_open(node_acl(l->node));
     f->certificate_s = certificates_left(node_certificates(l->node), &loaded_at);
+    f->certificate_early_s = certificates_early(node_certificates(l->node));
     f->certificate_newer = f->certificate_s != INT64_MAX && f->options->tls.auto_reload_interval == 0 &&
                            l->system.certificate_at > loaded_at;
 }

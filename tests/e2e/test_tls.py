@@ -398,6 +398,14 @@ def test_users_by_certificate(start):
         assert c.cmd("ACL", "SETUSER", "spiffe://test/client", "on", "+acl") == b"OK"
     with TlsRaw(server.tls_port) as c:
         assert c.cmd("ACL", "WHOAMI") == b"client"
+        assert "has a certificate and nopass" not in server.log()
+        assert c.cmd("ACL", "SETUSER", "client", "nopass") == b"OK"
+    with TlsRaw(server.tls_port) as c:
+        assert c.cmd("ACL", "WHOAMI") == b"client"
+        server.wait_log("WARNING: The user client has a certificate and nopass")
+        assert c.cmd("ACL", "SETUSER", "client", "off") == b"OK"        # it stays
+    with TlsRaw(server.tls_port) as c:
+        assert c.cmd("ACL", "WHOAMI") == b"default", "a user that is off"
         assert c.cmd("CONFIG", "SET", "tls-auth-clients-user", "uri") == b"OK"
     with TlsRaw(server.tls_port) as c:
         assert c.cmd("ACL", "WHOAMI") == b"spiffe://test/client"
