@@ -341,13 +341,18 @@ void become_master(struct cluster *c)
     save_durable(c);
 }
 
+static int port_to_follow(const struct cluster *c)
+{
+    return cluster_client_port(c, c->me->master, c->config.tls_replication);
+}
+
 static void tell_master(struct cluster *c, bool again)
 {
     const struct cluster_node *m = c->me->master;
     struct cluster_action *a = act(c, CLUSTER_FOLLOW);
     a->follow.name = m->name;
     a->follow.ip = arena_copy(&c->out->arena, bytes_of(m->ip, CLUSTER_IP)).p;
-    a->follow.port = cluster_client_port(c, m, c->config.tls_replication);
+    a->follow.port = c->followed_port = port_to_follow(c);
     a->follow.again = again;
     c->unlinked_since = c->now;
 }
@@ -357,7 +362,8 @@ void follow_master(struct cluster *c)
     tell_master(c, false);
 }
 
-/* Ten times a second. Replication refuses a master that has less than we (its guard), until it is told again. By then
+/* Ten times a second. tls-replication may have changed: a link that is up stays, the next one needs the other port.
+ * Replication refuses a master that has less than we (its guard), until it is told again. By then
  * nobody was elected in its place, and it serves: its data are the shard's. */
 void follow_cron(struct cluster *c)
 {
@@ -370,6 +376,8 @@ void follow_cron(struct cluster *c)
         c->unlinked_since = c->now;
     else if (c->now - c->unlinked_since > 2 * c->config.node_timeout_ms + 5000)
         tell_master(c, true);
+    else if (!c->repl.link_up && c->followed_port != port_to_follow(c))
+        follow_master(c);
 }
 
 void become_replica_of(struct cluster *c, struct cluster_node *master)

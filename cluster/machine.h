@@ -242,6 +242,7 @@ struct cluster {
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t guard_until;            /* replica: the master lost data that we have; 0 = it did not */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
+    uint16_t followed_port;        /* of our master: what replication was told last */
     msec_t unlinked_since;         /* replica: its master lives, and is not followed */
     enum cluster_pause pause;
     msec_t pause_until;

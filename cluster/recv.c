@@ -27,13 +27,23 @@ static void frame_ports(const struct cluster *c, const struct frame *f, uint16_t
 
 /* ---- addresses ---- */
 
-static bool address_differs(const struct cluster *c, const struct cluster_node *n, const struct frame *f,
-                            const struct cluster_link *l)
+static bool has_ports(const struct frame *f)
+{
+    return f->port + f->other_port != 0 && f->bus_port;
+}
+
+static bool ports_differ(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
 {
     uint16_t port, tls_port;
     frame_ports(c, f, &port, &tls_port);
+    return port != n->port || tls_port != n->tls_port || f->bus_port != n->bus_port;
+}
+
+static bool address_differs(const struct cluster *c, const struct cluster_node *n, const struct frame *f,
+                            const struct cluster_link *l)
+{
     const char *ip = f->ip[0] || !l->to ? frame_ip(f, l) : n->ip;
-    return strcmp(ip, n->ip) != 0 || port != n->port || tls_port != n->tls_port || f->bus_port != n->bus_port;
+    return strcmp(ip, n->ip) != 0 || ports_differ(c, n, f);
 }
 
 static void address_take(struct cluster *c, struct cluster_node *n, const struct frame *f, const struct cluster_link *l)
@@ -194,6 +204,8 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
 {
     if (f->current_epoch > c->current_epoch || f->config_epoch > n->config_epoch)
         return true;
+    if (has_ports(f) && ports_differ(c, n, f))
+        return true;
     if (!f->master != node_is(n, CLUSTER_NODE_MASTER))
         return true;
     if (f->master && (!n->master || memcmp(f->master, n->master->name, CLUSTER_NAME) != 0))
@@ -241,7 +253,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     n->data_received = c->now;
     if (f->type == WIRE_PONG)
         note_answer(c, n, f);
-    if (address_differs(c, n, f, l) && f->port + f->other_port != 0 && f->bus_port)
+    if (address_differs(c, n, f, l) && has_ports(f))
         address_take(c, n, f, l);
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
     take_shard_of_successor(c, n, f);

@@ -114,6 +114,17 @@ static void configure(struct cluster *c, const struct cluster_config *config)
     c->todo_state = c->todo_served = true;
 }
 
+/* New ports are announced at once: until then the other nodes redirect clients to the old ones. */
+static void reconfigure(struct cluster *c, const struct cluster_config *config)
+{
+    const struct cluster_node *me = c->me;
+    bool moved = me->port != config->port || me->tls_port != config->tls_port || me->bus_port != config->bus_port;
+    configure(c, config);
+    save_later(c);
+    if (moved)
+        broadcast_pong(c, NULL);
+}
+
 struct cluster *cluster_new(const struct cluster_config *config, uint64_t seed)
 {
     struct cluster *c = mem_zalloc(sizeof *c);
@@ -298,8 +309,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     case CLUSTER_REPL:
         break;
     case CLUSTER_CONFIGURED:
-        configure(c, ev->config);
-        save_later(c);
+        reconfigure(c, ev->config);
         break;
     case CLUSTER_LOADED:
         loaded(c, ev->loaded.slots_with_keys);

@@ -87,6 +87,7 @@ int apply_port(struct node *n, const char **ret_error)
     apply_title(n, NULL);
     apply_replication(n, NULL); /* replicas announce their port */
     apply_history(n, NULL);     /* the file is named after it */
+    apply_cluster(n, NULL);
     return r;
 }
 

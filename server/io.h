@@ -118,8 +118,9 @@ bool listener_is_unix(const struct listener *);
 /* What connections use that begin from now on; NULL: there are none. The sides stay the caller's, and must be there
  * until they are replaced. */
 void io_use_tls(struct io *, struct tls_side *accepts, struct tls_side *dials);
-/* Right after it was made. `demands`: a certificate of every client, whatever the side says. */
+/* For connections accepted from now on. `demands`: a certificate of every client, whatever the side says. */
 void listener_secure(struct listener *, bool demands);
+void listener_plain(struct listener *);
 struct io_tls_stats {
     uint64_t handshakes, resumed, errors; /* resumed: of the handshakes. errors: of accepted connections */
     uint64_t faults[TLS_FAULTS], gone;    /* of the errors; gone: the client ended it, or took too long */

@@ -11,6 +11,12 @@
 #include "common/table.h"
 #include "server/base/options.h"
 
+struct port {
+    int number; /* 0: closed */
+    int n;
+    struct listener *listeners[BIND_MAX];
+};
+
 struct bus {
     struct io *io;
     const struct cluster *machine;
@@ -19,8 +25,8 @@ struct bus {
     struct table by_id;
     uint32_t accepted; /* number of the last */
     bool holds;
-    struct listener *listeners[BIND_MAX];
-    int listeners_n;
+    bool secure;
+    struct port port, former;
 };
 
 struct bus_link {
@@ -94,11 +100,19 @@ struct bus *bus_new(struct io *io, const struct cluster *machine, const struct b
     return b;
 }
 
+static void port_close(struct port *p)
+{
+    while (p->n)
+        listener_close(p->listeners[--p->n]);
+    p->number = 0;
+}
+
 void bus_free(struct bus *b)
 {
     if (!b)
         return;
-    bus_listen_no_more(b);
+    port_close(&b->port);
+    port_close(&b->former);
     while (!list_empty(&b->links)) {
         struct bus_link *l = LIST_ITEM(list_first(&b->links), struct bus_link, in_links);
         if (!l->ended)
@@ -111,28 +125,77 @@ void bus_free(struct bus *b)
 
 /* ---- listening ---- */
 
-int bus_listen(struct bus *b, const char *addr, int port, int backlog, bool secure)
+static void port_set_secure(const struct port *p, bool secure)
 {
-    ASSERT(b->listeners_n < BIND_MAX);
-    int r = io_listen_tcp(b->io, addr, port, backlog, &b->listeners[b->listeners_n]);
-    if (r == 0 && secure)
-        listener_secure(b->listeners[b->listeners_n], true);
-    b->listeners_n += r == 0;
-    return r;
+    for (int i = 0; i < p->n; i++) {
+        if (secure)
+            listener_secure(p->listeners[i], true);
+        else
+            listener_plain(p->listeners[i]);
+    }
 }
 
-void bus_listen_no_more(struct bus *b)
+static int port_open(const struct bus *b, const struct net_config *net, int number, struct port *ret_port)
 {
-    while (b->listeners_n)
-        listener_close(b->listeners[--b->listeners_n]);
+    struct port p = { .number = number };
+    for (int i = 0; i < net->bind_n; i++) {
+        bool optional = net->bind[i][0] == '-';
+        int r = io_listen_tcp(b->io, net->bind[i] + optional, number, net->tcp_backlog, &p.listeners[p.n]);
+        if (r < 0 && !optional) {
+            port_close(&p);
+            return r;
+        }
+        p.n += r == 0;
+    }
+    if (p.n == 0)
+        return -EADDRNOTAVAIL;
+    port_set_secure(&p, b->secure);
+    *ret_port = p;
+    return 0;
+}
+
+static bool port_has(const struct port *p, const struct listener *listener)
+{
+    for (int i = 0; i < p->n; i++)
+        if (p->listeners[i] == listener)
+            return true;
+    return false;
+}
+
+int bus_listen(struct bus *b, const struct net_config *net, int port)
+{
+    ASSERT(port != b->port.number);
+    if (port > UINT16_MAX)
+        return -ERANGE;
+    struct port next = b->former;
+    if (next.number != port) {
+        int r = port_open(b, net, port, &next);
+        if (r < 0)
+            return r;
+        port_close(&b->former);
+    }
+    b->former = b->port;
+    b->port = next;
+    return 0;
 }
 
 bool bus_listens(const struct bus *b, const struct listener *listener)
 {
-    for (int i = 0; i < b->listeners_n; i++)
-        if (b->listeners[i] == listener)
-            return true;
-    return false;
+    return port_has(&b->port, listener) || port_has(&b->former, listener);
+}
+
+void bus_set_secure(struct bus *b, bool secure)
+{
+    if (b->secure == secure)
+        return;
+    b->secure = secure;
+    port_set_secure(&b->port, secure);
+    port_set_secure(&b->former, secure);
+    LIST_EACH(&b->links, node) {
+        const struct bus_link *l = LIST_ITEM(node, struct bus_link, in_links);
+        if (!l->ended && !l->failing)
+            bus_fail(b, l->id, CLUSTER_DOWN_TIMEOUT); /* EOF would suggest that the peer has died */
+    }
 }
 
 /* NULL: too long for the machine. */
@@ -156,6 +219,8 @@ static void tell_up(struct bus_link *l)
 void *bus_accept(struct bus *b, struct conn *conn)
 {
     enum { KEEPALIVE_S = 15 };
+    if (conn_is_secure(conn) != b->secure)
+        return NULL; /* TLS was switched off during its handshake */
     do
         b->accepted = (b->accepted + 1) & ~CLUSTER_LINK_ACCEPTED;
     while (find(b, b->accepted | CLUSTER_LINK_ACCEPTED));
@@ -170,10 +235,10 @@ void *bus_accept(struct bus *b, struct conn *conn)
 
 /* ---- connecting and ending ---- */
 
-int bus_connect(struct bus *b, cluster_link_id id, const char *ip, int port, const char *source_addr, bool secure)
+int bus_connect(struct bus *b, cluster_link_id id, const char *ip, int port, const char *source_addr)
 {
     struct bus_link *l = link_new(b, id);
-    int r = io_connect(b->io, ip, port, source_addr, secure, l, &l->conn);
+    int r = io_connect(b->io, ip, port, source_addr, b->secure, l, &l->conn);
     if (r < 0) {
         link_end(l);
         link_free(l);

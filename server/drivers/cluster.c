@@ -40,7 +40,9 @@ struct cluster_driver {
     const struct cluster_settings *settings;
     struct cluster_actions actions;
     bool performing;
-    bool secure; /* the bus listens with TLS */
+    bool configured; /* directives have changed in this turn */
+    bool secure;     /* the bus uses TLS */
+    int bus_port;    /* where it listens */
     struct heard *heard;
     size_t heard_n, heard_cap;
     msec_t stepped_at;  /* the last step */
@@ -58,11 +60,16 @@ static msec_t now_ms(const struct cluster_driver *d)
 
 /* ---- configuration ---- */
 
-static int bus_port(const struct cluster_driver *d)
+/* The client port that the bus port is derived from; 0: it is closed. */
+static int base_port(const struct cluster_driver *d)
 {
-    const struct net_config *net = &node_options(d->node)->net;
-    const struct tls_config *tls = &node_options(d->node)->tls;
-    return d->settings->port ? d->settings->port : (tls->cluster && tls->port ? tls->port : net->port) + 10000;
+    const struct options *o = node_options(d->node);
+    return o->tls.cluster && o->tls.port ? o->tls.port : o->net.port;
+}
+
+static int wanted_bus_port(const struct cluster_driver *d)
+{
+    return d->settings->port ? d->settings->port : base_port(d) + 10000;
 }
 
 static struct cluster_config machine_config(const struct cluster_driver *d)
@@ -76,9 +83,9 @@ static struct cluster_config machine_config(const struct cluster_driver *d)
         .human_nodename = s->announce_human_nodename ? s->announce_human_nodename : "",
         .port = (uint16_t)(s->announce_port ? s->announce_port : net->port),
         .tls_port = (uint16_t)(s->announce_tls_port ? s->announce_tls_port : tls->port),
-        .tls_cluster = tls->cluster,
+        .tls_cluster = d->secure,
         .tls_replication = tls->replication,
-        .bus_port = (uint16_t)(s->announce_bus_port ? s->announce_bus_port : bus_port(d)),
+        .bus_port = (uint16_t)(s->announce_bus_port ? s->announce_bus_port : d->bus_port),
         .node_timeout_ms = s->node_timeout,
         .ping_interval_ms = s->ping_interval,
         .repl_ping_period_ms = (msec_t)node_options(d->node)->replication.repl_ping_replica_period * 1000,
@@ -107,8 +114,7 @@ static void hear(struct cluster_driver *d, struct heard h)
 static void do_connect(struct cluster_driver *d, const struct cluster_action *a)
 {
     const char *source = node_options(d->node)->net.bind_source_addr;
-    int r = bus_connect(d->bus, a->connect.id, a->connect.ip, a->connect.port, source,
-                        node_options(d->node)->tls.cluster);
+    int r = bus_connect(d->bus, a->connect.id, a->connect.ip, a->connect.port, source);
     if (r < 0) {
         log_debug("Unable to connect to Cluster Node [%s]:%d -> %s", a->connect.ip, a->connect.port, strerror(-r));
         hear(d, (struct heard){ a->connect.id });
@@ -323,9 +329,46 @@ static int save(struct cluster_driver *d)
     return r;
 }
 
+static void configure_machine(struct cluster_driver *d)
+{
+    struct cluster_config config = machine_config(d);
+    struct cluster_event e = { .kind = CLUSTER_CONFIGURED, .config = &config };
+    give(d, &e);
+}
+
+/* The bus moves to the port that the next start will use, so that nodes.conf of the other nodes holds then. It stays
+ * if its announced port is fixed, since that one is forwarded to the present port. */
+static void move_bus(struct cluster_driver *d)
+{
+    int port = wanted_bus_port(d);
+    if (port == d->bus_port || !base_port(d))
+        return;
+    bool fixed = d->settings->announce_bus_port != 0;
+    int r = fixed ? -EPERM : bus_listen(d->bus, &node_options(d->node)->net, port);
+    if (r < 0) {
+        log_warning("The cluster bus can't move to port %d (%s) and stays on %d: set cluster-port before a restart",
+                    port, fixed ? "cluster-announce-bus-port is set" : strerror(-r), d->bus_port);
+        return;
+    }
+    log_notice("The cluster bus has moved from port %d to %d", d->bus_port, port);
+    d->bus_port = port;
+}
+
+/* At the end of the turn, when a refused CONFIG SET has been rolled back. */
+static void configure_bus(struct cluster_driver *d)
+{
+    d->configured = false;
+    d->secure = node_options(d->node)->tls.cluster;
+    bus_set_secure(d->bus, d->secure);
+    move_bus(d);
+    configure_machine(d);
+}
+
 usec_t cluster_driver_before_wait(struct cluster_driver *d)
 {
     look_for_hole(d);
+    if (d->configured)
+        configure_bus(d);
     d->told = moves_tell_newcomers(d->node, d->machine, d->told);
     move_notes_tick(&d->move_notes, d->node, d->machine);
     const struct repl *repl = replication_machine(node_replication(d->node));
@@ -440,39 +483,20 @@ const struct cluster *cluster_driver_machine(const struct cluster_driver *d)
 
 static int listen_on_bus(struct cluster_driver *d)
 {
-    const struct net_config *net = &node_options(d->node)->net;
-    int port = bus_port(d), listening = 0;
-    d->secure = node_options(d->node)->tls.cluster;
-    if (port > 65535) {
+    bus_set_secure(d->bus, d->secure);
+    int r = bus_listen(d->bus, &node_options(d->node)->net, d->bus_port);
+    if (r == -ERANGE)
         log_warning("Redis port number too high for cluster mode. Cluster bus port number, which is generally port "
                     "plus 10000, should be between 1 and 65535.");
-        return -EINVAL;
-    }
-    for (int i = 0; i < net->bind_n; i++) {
-        bool optional = net->bind[i][0] == '-';
-        int r = bus_listen(d->bus, net->bind[i] + optional, port, net->tcp_backlog, d->secure);
-        if (r == 0)
-            listening++;
-        else if (!optional) {
-            log_warning("Failed listening on port %d (cluster), aborting: %s", port, strerror(-r));
-            return r;
-        }
-    }
-    if (listening)
-        return 0;
-    log_warning("Failed listening on port %d (cluster), aborting.", port);
-    return -EADDRNOTAVAIL;
+    else if (r < 0)
+        log_warning("Failed listening on port %d (cluster), aborting: %s", d->bus_port, strerror(-r));
+    return r;
 }
 
 void cluster_driver_configured(struct cluster_driver *d)
 {
-    if (d->secure != node_options(d->node)->tls.cluster) {
-        bus_listen_no_more(d->bus);
-        (void)listen_on_bus(d); /* it logs a failure */
-    }
-    struct cluster_config config = machine_config(d);
-    struct cluster_event e = { .kind = CLUSTER_CONFIGURED, .config = &config };
-    give(d, &e);
+    d->configured = true;
+    configure_machine(d);
 }
 
 int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
@@ -481,6 +505,8 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->node = node;
     d->io = node_io(node);
     d->settings = &node_options(node)->cluster;
+    d->secure = node_options(node)->tls.cluster;
+    d->bus_port = wanted_bus_port(d);
     cluster_actions_init(&d->actions);
     struct cluster_config config = machine_config(d);
     uint64_t seeds[2];

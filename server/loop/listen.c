@@ -170,6 +170,11 @@ void listener_secure(struct listener *l, bool demands)
     l->demands = demands;
 }
 
+void listener_plain(struct listener *l)
+{
+    l->secure = false;
+}
+
 void listener_rest(struct listener *l)
 {
     if (l->fd < 0 || l->retry_at)

@@ -26,8 +26,9 @@ VALKEY = os.environ.get("VALKEY81") or REDIS
 
 
 class Sentinel(harness.Server):
-    def __init__(self, master, program=REDIS):
-        super().__init__(conf=CONF.format(master=master.port))
+    def __init__(self, master, program=REDIS, watched="cache"):
+        super().__init__(conf=CONF.format(master=master.port).replace("cache", watched))
+        self.watched = watched
         self.program = program
 
     def argv(self):
@@ -35,7 +36,7 @@ class Sentinel(harness.Server):
 
     def state(self):
         with self.raw() as c:
-            flat = [v.decode() for v in c.cmd("SENTINEL", "MASTER", "cache")]
+            flat = [v.decode() for v in c.cmd("SENTINEL", "MASTER", self.watched)]
         return dict(zip(flat[::2], flat[1::2]))
 
 

@@ -80,6 +80,24 @@ Test(recv, what_a_node_answers_us_itself_counts)
     end();
 }
 
+Test(recv, new_ports_are_announced_and_checked_at_once)
+{
+    begin(THREE_MASTERS);
+    connect_all();
+    now += 20;
+    struct cluster_config config = test_config();
+    for (int moved = 0; moved < 2; moved++) {
+        config.tls_port = moved ? 8000 : 0;
+        step((struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
+        cr_assert_eq(sent(link_to(B), WIRE_PONG), moved);
+        struct frame f = frame_of(B, WIRE_PONG);
+        f.other_port = moved ? 8001 : 0;
+        receive(accepted(), &f);
+        cr_assert_eq(sent(link_to(B), WIRE_PING), moved);
+    }
+    end();
+}
+
 Test(recv, somebody_with_our_own_name_is_not_listened_to)
 {
     begin(THREE_MASTERS);
