@@ -15,3 +15,4 @@ struct tls_side {
 };
 
 void tls_make_transport(void); /* before the first connection; tls.c */
+bool tls_name(const X509 *, enum tls_field, int i, struct buf *ret_name); /* as tls_identity, of any certificate */

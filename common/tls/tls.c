@@ -334,7 +334,13 @@ static bool uri(const X509 *cert, int i, struct buf *ret_name)
             found = append_text(name->d.uniformResourceIdentifier, ret_name);
     }
     GENERAL_NAMES_free(names);
+    ERR_clear_error(); /* of a malformed extension */
     return found;
+}
+
+bool tls_name(const X509 *cert, enum tls_field field, int i, struct buf *ret_name)
+{
+    return field == TLS_COMMON_NAME ? common_name(cert, i, ret_name) : uri(cert, i, ret_name);
 }
 
 bool tls_identity(const struct tls *t, enum tls_field field, int i, struct buf *ret_name)
@@ -342,5 +348,5 @@ bool tls_identity(const struct tls *t, enum tls_field field, int i, struct buf *
     const X509 *cert = SSL_get0_peer_certificate(t->ssl);
     if (!cert || SSL_get_verify_result(t->ssl) != X509_V_OK)
         return false;
-    return field == TLS_COMMON_NAME ? common_name(cert, i, ret_name) : uri(cert, i, ret_name);
+    return tls_name(cert, field, i, ret_name);
 }

@@ -385,6 +385,12 @@ def test_a_change_by_a_client_that_sends_no_more(start, tmp_path):
                 c.socket.shutdown(socket.SHUT_WR)
                 assert c.read_all() == b"+OK\r\n"
         wait_until(lambda i=i: server.config("tls-session-cache-timeout") == str(100 + i))
+    for i, path in enumerate([str(bundle), at("ca.crt")]):
+        with TlsRaw(server.tls_port) as c:
+            c.send(encode(["CONFIG", "SET", "tls-ca-cert-file", path, "tls-session-cache-timeout", 200 + i]))
+            with contextlib.suppress(OSError):      # the answer comes after our close_notify
+                c.socket.unwrap()
+        wait_until(lambda i=i: server.config("tls-session-cache-timeout") == str(200 + i))
 
 
 def test_users_by_certificate(start):

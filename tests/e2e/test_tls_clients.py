@@ -1,7 +1,9 @@
-"""redis-py and redis-benchmark over TLS: a pair, a cluster and Sentinels. test_clients.py has go-redis."""
+"""redis-cli, redis-benchmark, redis-py and go-redis over TLS, each with a node, a pair, a cluster and Sentinels."""
 
+import contextlib
 import re
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -9,85 +11,126 @@ import redis
 import redis.cluster
 import redis.sentinel
 
-import harness
-from cluster import Node
+import tls_setups
 from harness import wait_until
-from ports import free_port
-from replication_harness import FAST, caught_up, linked, of_master
-from test_sentinel import Sentinel
-from tls_harness import at, start_tls, tls_args
+from loads import go_build
+from tls_harness import at, certificates
 
 pytestmark = pytest.mark.ouro_only
 
-
-def secure():
-    return {"ssl": True, "ssl_ca_certs": at("ca.crt"), "ssl_certfile": at("client.crt"), "ssl_keyfile": at("client.key")}
+OWN = ["--tls", "--cacert", "ca.crt", "--cert", "client.crt", "--key", "client.key"]
 
 
-def use(client):
-    pipe = client.pipeline(transaction=False)
+@pytest.fixture(scope="module")
+def go_program(tmp_path_factory):
+    return go_build(tmp_path_factory.mktemp("go"), "./anywhere", "anywhere")
+
+
+@pytest.fixture(scope="module", params=["node", "pair", "cluster", "sentinels"])
+def place(request):
+    with contextlib.ExitStack() as stack:
+        yield getattr(tls_setups, request.param)(stack)
+
+
+def run(program, port, *args):
+    """The output of one of Redis' programs."""
+    if not shutil.which(program):
+        pytest.skip("no %s here" % program)
+    done = subprocess.run([program, "-p", str(port), *OWN, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          timeout=60, cwd=certificates(), check=False)
+    assert done.returncode == 0, done.stdout
+    return done.stdout
+
+
+def master_port(place):
+    """As redis-cli is told: by a Sentinel, if there is one."""
+    if not place.name:
+        return place.ports[0]
+    host, port = run("redis-cli", place.ports[0], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", place.name).split()
+    assert host == "127.0.0.1"
+    return int(port)
+
+
+def test_redis_cli(place):
+    port = master_port(place)
+    follows = ["-c"] if place.is_cluster else []
+    for key in "abc":       # of both halves of a cluster
+        assert run("redis-cli", port, *follows, "SET", key, "1" + key).endswith("OK\n")
+        assert run("redis-cli", port, *follows, "GET", key).endswith("1%s\n" % key)
+    if place.replica:
+        wait_until(lambda: run("redis-cli", place.replica.tls_port, "GET", "c") == "1c\n", what="the replica has it")
+
+
+def test_redis_benchmark(place):
+    def benchmark(port, tests, *more):
+        out = run("redis-benchmark", port, "-n", "500", "-c", "5", "-P", "4", "-q", "-t", tests, *more)
+        assert len(re.findall(r"^\s*(?:SET|GET|PING_\w+): [\d.]+ requests per second", out.replace("\r", "\n"), re.M)) == 2, out
+    if place.name:
+        benchmark(place.ports[1], "ping")
+    benchmark(master_port(place), "set,get", *(["--cluster"] if place.is_cluster else []))
+
+
+def python_client(place):
+    secure = {"ssl": True, "ssl_ca_certs": at("ca.crt"), "ssl_certfile": at("client.crt"), "ssl_keyfile": at("client.key")}
+    if place.is_cluster:
+        return redis.cluster.RedisCluster("127.0.0.1", place.ports[0], **secure)
+    if place.name:
+        asked = redis.sentinel.Sentinel([("127.0.0.1", port) for port in place.ports], sentinel_kwargs=secure, **secure)
+        return asked.master_for(place.name)
+    return redis.Redis("127.0.0.1", place.ports[0], **secure)
+
+
+def test_redis_py(place):
+    client = python_client(place)
+    pipe = client.pipeline() if place.is_cluster else client.pipeline(transaction=False)
     for i in range(200):
-        pipe.set("k%d" % i, "x" * i)
+        pipe.set("python%d" % i, "x" * i)
     assert all(pipe.execute())
-    assert client.get("k150") == b"x" * 150
+    assert [len(client.get("python%d" % i)) for i in range(200)] == list(range(200))
+    if place.is_cluster:
+        assert {n.port for n in client.get_nodes()} == set(place.ports)
+    if place.replica:
+        assert client.wait(1, 10000) == 1
     client.close()
 
 
-@pytest.mark.skipif(not shutil.which("redis-benchmark"), reason="no redis-benchmark here")
-def test_redis_benchmark(start):
-    server = start_tls(start)
-    done = subprocess.run(["redis-benchmark", "-p", str(server.tls_port), "--tls", "--cacert", at("ca.crt"), "--cert",
-                           at("client.crt"), "--key", at("client.key"), "-n", "2000", "-c", "20", "-P", "4", "-t", "set,get",
-                           "-q"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60)
-    assert len(re.findall(r"(?:SET|GET): [\d.]+ requests per second", done.stdout)) == 2, done.stdout
+@contextlib.contextmanager
+def go_client(program, place, replica=None):
+    """A function that has go-redis use the servers, for keys that begin with a word."""
+    more = ["-master", place.name] if place.name else []
+    more += ["-replica", "127.0.0.1:%d" % replica.tls_port] if replica else []
+    with subprocess.Popen([program, *more, certificates(), *("127.0.0.1:%d" % port for port in place.ports)], text=True,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as p:
+        def use(word):
+            p.stdin.write(word + "\n")
+            p.stdin.flush()
+            assert p.stdout.readline() == "ok\n", p.stderr.read()
+        yield use
+        p.stdin.close()
 
 
-def test_a_pair_with_sentinels(start):
-    def member(args=()):
-        port = free_port()
-        server = start([*FAST, *tls_args(port, replication="yes"), *args])
-        server.tls_port = port
-        return server
-    master = member()
-    replica = member(of_master(master.tls_port))
-    linked(replica)
-    use(redis.Redis("127.0.0.1", master.tls_port, **secure()))
-    caught_up(master, replica)
-    assert redis.Redis("127.0.0.1", replica.tls_port, **secure()).dbsize() == 200
-    sentinel = Sentinel(master, harness.BINARY)
-    port = free_port()
-    words = [str(w) for w in tls_args(port, replication="yes")]
-    sentinel.conf = sentinel.conf.replace(str(master.port), str(master.tls_port)) + "".join(
-        "%s %s\n" % (a[2:], b) for a, b in zip(words[::2], words[1::2]))
-    sentinel.start()
-    try:
-        wait_until(lambda: sentinel.state()["num-slaves"] == "1", 40, 0.1, "the replica is known")
-        found = redis.sentinel.Sentinel([("127.0.0.1", port)], sentinel_kwargs=secure(), **secure())
-        name = sentinel.state()["name"]
-        assert found.discover_master(name) == ("127.0.0.1", master.tls_port)
-        use(found.master_for(name))
-    finally:
-        sentinel.finish()
+def test_go_redis(place, go_program):
+    with go_client(go_program, place, place.replica) as use:
+        use("go")
+    assert sum(server.redis().dbsize() for server in place.servers) >= 50
 
 
-def test_a_cluster():
-    nodes = []
-    try:
-        for _ in range(2):
-            port = free_port()
-            node = Node(None, [str(a) for a in tls_args(port, cluster="yes", replication="yes")])
-            node.tls_port = port
-            nodes.append(node.start())
-        first, second = nodes
-        assert first.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 8191) == b"OK"
-        assert second.cmd("CLUSTER", "ADDSLOTSRANGE", 8192, 16383) == b"OK"
-        assert first.cmd("CLUSTER", "MEET", "127.0.0.1", second.tls_port, second.bus_port) == b"OK"
-        wait_until(lambda: all(n.cluster_info()["cluster_state"] == "ok" for n in nodes), 30, what="the cluster is up")
-        client = redis.cluster.RedisCluster("127.0.0.1", first.tls_port, **secure())
-        for i in range(100):
-            assert client.set("k%d" % i, i) and client.get("k%d" % i) == b"%d" % i
-        assert {n.port for n in client.get_nodes()} == {first.tls_port, second.tls_port}
-        client.close()
-    finally:
-        for node in nodes:
-            node.finish()
+@pytest.mark.parametrize("place", ["sentinels"], indirect=True)
+def test_clients_follow_a_failover(place, go_program):
+    """The last test with these Sentinels: their master dies."""
+    python = python_client(place)
+    with go_client(go_program, place) as use:
+        use("before")
+        assert python.wait(1, 10000) == 1
+        master, replica = place.servers
+        master.may_die = True
+        master.send_signal(signal.SIGKILL)
+        use("after")
+
+        def python_writes():
+            with contextlib.suppress(redis.ConnectionError, redis.TimeoutError, redis.ReadOnlyError):
+                return python.set("python", 1)
+        wait_until(python_writes, 30, 0.1, "redis-py finds the new master")
+    assert master_port(place) == replica.tls_port
+    with replica.raw() as c:
+        assert c.cmd("MGET", "before49", "after49", "python") == [b"49", b"49", b"1"]

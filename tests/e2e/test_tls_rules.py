@@ -72,7 +72,7 @@ def test_the_certificate_for_other_servers(start, own):
 
 
 def test_renewals_lose_no_connection(start, tmp_path):
-    """Clients come and go while the files change again and again."""
+    """Clients come and go while the files change again and again, one of a pair after the other."""
     mine = [tmp_path / "mine.crt", tmp_path / "mine.key"]
     shutil.copy(at("server.crt"), mine[0])
     shutil.copy(at("server.key"), mine[1])
@@ -95,8 +95,10 @@ def test_renewals_lose_no_connection(start, tmp_path):
         try:
             for i in range(12):
                 name, before = ("server", "only-server")[i % 2], len(served)
-                for path, end in zip(mine, (".crt", ".key")):
-                    shutil.copy(at(name + end), path)
+                shutil.copy(at(name + ".crt"), mine[0])
+                if i:
+                    assert "Unable to update TLS" in c.cmd("CONFIG", "SET", "tls-cert-file", mine[0]), "half of a pair"
+                shutil.copy(at(name + ".key"), mine[1])
                 assert c.cmd("CONFIG", "SET", "tls-cert-file", mine[0]) == b"OK"
                 while len(served) < before + 5 and not failed:
                     assert c.cmd("PING") == b"PONG"

@@ -1,17 +1,22 @@
 """TLS between servers: replication, the cluster bus, MIGRATE and Sentinel, beside genuine servers of Redis 7."""
 
+import contextlib
+import re
+import shutil
+
 import pytest
 
 import harness
+import tls_setups
 from cluster import Node, key_slot
 from harness import wait_until
 from ports import free_port
 from replication_harness import FAST, REDIS, Redis, caught_up, linked, of_master
-from test_sentinel import Sentinel
-from tls_harness import TlsRaw, at, start_tls, tls_args
+from tls_harness import TlsRaw, at, context, tls_args
 
 needs_redis = pytest.mark.skipif(not REDIS, reason="no redis-server here")
 MAKES = [pytest.param(None, id="ours"), pytest.param(REDIS, id="redis", marks=needs_redis)]
+PAIRS = [(None, None), pytest.param(REDIS, None, marks=needs_redis), pytest.param(None, REDIS, marks=needs_redis)]
 
 
 @pytest.fixture
@@ -35,8 +40,7 @@ def member(start):
         server.finish()
 
 
-@pytest.mark.parametrize("first, second", [(None, None), pytest.param(REDIS, None, marks=needs_redis),
-                                           pytest.param(None, REDIS, marks=needs_redis)])
+@pytest.mark.parametrize("first, second", PAIRS)
 def test_replication(member, first, second):
     master = member(first)
     with master.raw() as m:
@@ -61,9 +65,10 @@ def test_a_master_that_is_not_trusted(member):
     linked(replica)
 
 
-def test_migrate(start):
+@pytest.mark.parametrize("first, second", PAIRS)
+def test_migrate(member, first, second):
     """It uses TLS exactly when the cluster does, in a transaction as well."""
-    source, target = start_tls(start, cluster="yes"), start_tls(start)
+    source, target = member(first, cluster="yes"), member(second)
     with source.raw() as s, target.raw() as t:
         for name, size in (("a", 10), ("b", 500000)):
             assert s.cmd("SET", name, b"x" * size) == b"OK"
@@ -105,27 +110,57 @@ def test_cluster(program):
                 assert c.cmd("GET", key) == "MOVED %d 127.0.0.1:%d" % (key_slot(key.encode()), want)
                 assert {range_[2][1] for range_ in c.cmd("CLUSTER", "SLOTS")} == {getattr(first, port), want}
                 assert b" 127.0.0.1:%d@%d" % (want, second.bus_port) in c.cmd("CLUSTER", "NODES")
+                shards = [dict(zip(n[::2], n[1::2])) for shard in c.cmd("CLUSTER", "SHARDS") for n in shard[3]]
+                assert sorted((n[b"port"], n[b"tls-port"]) for n in shards) == sorted((n.port, n.tls_port) for n in nodes)
+        with open(first.dir + "/nodes.conf", encoding="utf-8") as f:
+            assert re.search(r" 127.0.0.1:%d@%d,,tls-port=%d," % (second.port, second.bus_port, second.tls_port), f.read())
+        third.config_set("tls-replication", "no")       # counts at the next connect, whatever tls-cluster says
+        assert third.info("replication")["master_port"] == str(second.tls_port)
+        assert second.cmd("CLIENT", "KILL", "TYPE", "replica") == 1
+        wait_until(lambda: third.in_sync() and third.info("replication")["master_port"] == str(second.port), 30,
+                   what="the replica connects without TLS")
+        assert third.log().count("this port speaks TLS only") < 5, "it learns the other port at once"
     finally:
         for node in nodes:
             node.finish()
 
 
-def test_sentinel(member):
-    """Two Sentinels find a master that speaks TLS only, its replica and each other."""
+def test_clients_with_tls_of_a_cluster_without():
+    """tls-cluster is about the nodes; clients are still sent to the port of their own kind."""
+    with contextlib.ExitStack() as stack:
+        first, second = nodes = tls_setups.cluster(stack, cluster="no", replication="no").servers
+        for secure in (False, True):
+            ports = {n.tls_port if secure else n.port for n in nodes}
+            with (TlsRaw(first.tls_port) if secure else first.raw()) as c:
+                assert {range_[2][1] for range_ in c.cmd("CLUSTER", "SLOTS")} == ports
+                assert c.cmd("GET", "a").startswith("MOVED 15495 127.0.0.1:%d" % (second.tls_port if secure else second.port))
+
+
+def test_a_sentinel_renews_its_certificate(member, tmp_path):
     master = member(None)
-    replica = member(None, of_master(master.tls_port))
-    linked(replica)
-    made = []
-    try:
-        for _ in range(2):
-            sentinel = Sentinel(master, harness.BINARY)
-            port = free_port()
-            words = [str(w) for w in tls_args(port, replication="yes")]
-            sentinel.conf = sentinel.conf.replace(str(master.port), str(master.tls_port)) + "".join(
-                "%s %s\n" % (a[2:], b) for a, b in zip(words[::2], words[1::2]))
-            made.append(sentinel.start())
+    for end in (".crt", ".key"):
+        shutil.copy(at("server" + end), tmp_path / ("mine" + end))
+    with contextlib.ExitStack() as stack:
+        sentinel = tls_setups.sentinel(stack, master, None, cert_file=tmp_path / "mine.crt", key_file=tmp_path / "mine.key",
+                                       auto_reload_interval=1)
+        with TlsRaw(sentinel.tls_port) as c:
+            old = c.socket.getpeercert()["serialNumber"]
+            for end in (".crt", ".key"):
+                shutil.copy(at("rsa" + end), tmp_path / ("mine" + end))
+            sentinel.wait_log("The TLS files have changed: new connections use them")
+            assert c.cmd("PING") == b"PONG"
+        using = context()
+        using.check_hostname = False
+        with TlsRaw(sentinel.tls_port, using) as c:
+            assert c.socket.getpeercert()["serialNumber"] != old
+
+
+@pytest.mark.parametrize("program", MAKES)
+def test_sentinel(member, program):
+    """Two Sentinels, of both makes, find a master that speaks TLS only, its replica and each other."""
+    master = member(program)
+    linked(member(None, of_master(master.tls_port)))
+    with contextlib.ExitStack() as stack:
+        made = [tls_setups.sentinel(stack, master, make) for make in (None, program)]
         wait_until(lambda: all((s.state()["num-slaves"], s.state()["num-other-sentinels"], s.state()["flags"]) ==
                                ("1", "1", "master") for s in made), 40, 0.1, "all know all")
-    finally:
-        for sentinel in made:
-            sentinel.finish()

@@ -19,7 +19,8 @@ fuzz_drivers = {
   'script': script_dep,
 }
 if openssl_dep.found()
-  fuzz_drivers += { 'tls': declare_dependency(dependencies: [tls_dep, certificates_dep]) }
+  tls_fuzz_dep = declare_dependency(dependencies: [tls_dep, openssl_dep, certificates_dep])
+  fuzz_drivers += { 'tls': tls_fuzz_dep, 'tls_names': tls_fuzz_dep }
 endif
 foreach name, dep : fuzz_drivers
   if get_option('fuzz')

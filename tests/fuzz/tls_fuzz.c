@@ -1,15 +1,30 @@
 /* The TLS machine that accepts, and bytes of a peer that may know nothing of TLS, or nearly all. The first byte of the
  * input chooses how far an honest client gets before: not at all, to its hello, or through the handshake. Then the
  * input follows: as it is, laid over the client's next bytes, or as data of the client. The second byte cuts it. */
+#define OPENSSL_SUPPRESS_DEPRECATED /* RAND_set_rand_method */
+#include <openssl/rand.h>
 #include <stdint.h>
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/prng.h"
 #include "common/tls/tls.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { HONEST_STEPS = 3, RAW = 0, LAID_OVER, SEALED, MANNERS };
+
+/* OpenSSL's random numbers are the same for each input, so that a failure can be repeated. */
+static struct prng numbers;
+
+static int draw(unsigned char *to, int n)
+{
+    for (int i = 0; i < n; i++)
+        to[i] = (unsigned char)prng_u64(&numbers);
+    return 1;
+}
+
+static const RAND_METHOD seeded = { .bytes = draw, .pseudorand = draw };
 
 static struct tls_side *make(enum tls_role role)
 {
@@ -63,7 +78,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (!accepts) {
         accepts = make(TLS_ACCEPTS);
         dials = make(TLS_DIALS);
+        ASSERT(RAND_set_rand_method(&seeded) == 1);
     }
+    prng_init(&numbers, 1);
     if (size < 3 || size > 40000)
         return 0;
     int steps = data[0] % HONEST_STEPS, manner = data[0] / HONEST_STEPS % MANNERS;

@@ -10,6 +10,8 @@ import pytest
 
 import unit_calls
 from harness import BACKEND, encode, wait_until
+from ports import free_port
+from tls_harness import TlsRaw, at, tls_args
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -122,6 +124,16 @@ def test_nodes_of_a_cluster_and_sentinels(start, unit, backend):
     sentinel = start(["--sentinel"], conf="port {port}\ndir {dir}\nsentinel monitor m 127.0.0.1 %d 1\n" % node.port,
                      plain_args=True, launcher=unit)
     wait_until(lambda: "status=ok" in sentinel.info("sentinel")["master0"])
+
+
+def test_tls_with_its_threads(start, unit, backend):
+    """Handshakes in both directions, and a renewal."""
+    port = free_port()
+    master = start([*backend, *tls_args(port), "--repl-diskless-sync-delay", 0], launcher=unit)
+    master.config_set("tls-cert-file", at("only-server.crt"), "tls-key-file", at("only-server.key"))
+    start([*backend, *tls_args(0, replication="yes"), "--replicaof", "127.0.0.1 %d" % port], launcher=unit)
+    with TlsRaw(port, timeout=60) as c:
+        assert c.cmd("SET", "k", "v") == b"OK" and c.cmd("WAIT", 1, 30000) == 1
 
 
 @pytest.mark.crashes

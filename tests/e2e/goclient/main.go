@@ -5,17 +5,16 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sort"
 	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ouro/tests/goclient/certificates"
 )
 
 func check(what string, err error) {
@@ -148,16 +147,6 @@ func scan(ctx context.Context, db *redis.Client) {
 	expect("scanned keys", len(keys), 1000)
 }
 
-func secure(folder string) *tls.Config {
-	authority, err := os.ReadFile(filepath.Join(folder, "ca.crt"))
-	check("ca.crt", err)
-	own, err := tls.LoadX509KeyPair(filepath.Join(folder, "client.crt"), filepath.Join(folder, "client.key"))
-	check("client.crt", err)
-	trusted := x509.NewCertPool()
-	trusted.AppendCertsFromPEM(authority)
-	return &tls.Config{RootCAs: trusted, Certificates: []tls.Certificate{own}, ClientSessionCache: tls.NewLRUClientSessionCache(0)}
-}
-
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -167,7 +156,9 @@ func main() {
 	}
 	options := &redis.Options{Addr: os.Args[1], Protocol: protocol, DB: 2, PoolSize: 10}
 	if len(os.Args) > 3 {
-		options.TLSConfig = secure(os.Args[3])
+		secure, err := certificates.Client(os.Args[3])
+		check("certificates", err)
+		options.TLSConfig = secure
 	}
 	db := redis.NewClient(options)
 	defer db.Close()

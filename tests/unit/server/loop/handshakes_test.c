@@ -5,6 +5,7 @@
 
 #include "common/thread.h"
 #include "common/tls/tls.h"
+#include "server/loop/loop.h"
 
 TestSuite(handshakes, .timeout = 60);
 
@@ -86,6 +87,66 @@ BOTH(handshakes, a_connection_may_end_during_its_step)
 {
     w->on_turn = dial_and_close;
     world_run(w, script_wait_for_dials); /* and the loop ends while steps are under way */
+}
+
+/* ---- a peer that stops ---- */
+
+static void expire_from_step_1(struct world *w)
+{
+    struct conn *c = w->io->timed_head;
+    if (atomic_load(&w->step) != 1 || !c)
+        return;
+    usec_t now = io_now_monotonic(w->io);
+    cr_expect(c->deadline == now || c->deadline > now + 8 * 1000 * 1000, "ten seconds are given");
+    c->deadline = now;
+}
+
+static void script_stop_in_a_hello(struct world *w)
+{
+    static const char beginning[] = "\x16\x03\x01\x02\x00\x01";
+    char got[4];
+    int other = dial(w), fd = dial_plain(w);
+    send_all(w, other, "PING", 4);
+    CHECK(w, recv_n(other, got, 4) == 4);
+    send_all(w, fd, beginning, sizeof(beginning) - 1);
+    nap_ms(20);
+    atomic_store(&w->step, 1);
+    io_wake(w->io);
+    CHECK(w, recv_n(fd, got, 1) == 0);
+    send_all(w, other, "PING", 4);
+    CHECK(w, recv_n(other, got, 4) == 4);
+    close(other);
+    close(fd);
+}
+
+BOTH(handshakes, who_stops_in_the_middle_is_dropped_in_time)
+{
+    w->on_turn = expire_from_step_1;
+    world_run(w, script_stop_in_a_hello);
+    struct io_tls_stats s = io_tls_stats(w->io);
+    cr_assert_eq(s.errors, 1);
+    cr_assert_eq(s.handshakes, 1);
+    cr_assert_eq(s.waiting, 0);
+}
+
+static void script_speak_plainly(struct world *w)
+{
+    static const char answer[] = "-ERR TLS error: this port speaks TLS only\r\n";
+    char got[64];
+    int fd = dial_plain(w);
+    send_all(w, fd, "PING\r\n", 6);
+    CHECK(w, recv_n(fd, got, sizeof(got)) == sizeof(answer) - 1 && memcmp(got, answer, sizeof(answer) - 1) == 0);
+    for (int i = 0; i < 3; i++) { /* RST, which may destroy the answer, would fail the second */
+        CHECK(w, send(fd, "QUIT\r\n", 6, MSG_NOSIGNAL) == 6);
+        nap_ms(5);
+    }
+    close(fd);
+}
+
+BOTH(handshakes, a_client_without_tls_has_time_to_read_why)
+{
+    world_run(w, script_speak_plainly);
+    cr_assert_eq(io_tls_stats(w->io).errors, 1);
 }
 
 /* ---- without a thread ---- */
