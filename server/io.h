@@ -321,6 +321,13 @@ bool io_tail_sync_aside(struct io_tail *);        /* a thread does it. False: on
 uint64_t io_tail_synced(struct io_tail *, bool *ret_busy, int *ret_error);
 usec_t io_tail_unsynced_since(struct io_tail *); /* monotonic, of the oldest such write; 0: there is none */
 usec_t io_tail_slowest(struct io_tail *); /* sync since this was called last */
+#define IO_SYNC_STEPS 6
+extern const uint64_t io_sync_steps_us[IO_SYNC_STEPS]; /* ouro_aof_fsync_duration_seconds */
+struct io_syncs {
+    uint64_t n, us_sum;
+    uint64_t longer[IO_SYNC_STEPS]; /* than io_sync_steps_us[i], and not than the next */
+};
+struct io_syncs io_tail_syncs(struct io_tail *); /* all of this file */
 void io_tail_close(struct io_tail *); /* synced first, aside; NULL is fine */
 /* ---- a file of our own: nodes.conf ---- */
 struct io_lock;

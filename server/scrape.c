@@ -10,6 +10,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/base/version.h"
+#include "server/certificates.h"
 #include "server/clients/slowlog.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
@@ -353,15 +354,39 @@ static bool spikes(struct scrape *s)
     return scrape_each(s, 2, latency_series_count(node_latency(s->node)), write_spike);
 }
 
+/* Those that there are: an alert on their last days has nothing to say of a server without TLS. */
+static bool certificates(struct scrape *s)
+{
+    static const struct family info = { "redis_tls_certificate_info", GAUGE, "Always 1: the certificates in use" };
+    struct certificate_view v;
+    for (int i = 0; i < CERTIFICATE_KINDS; i++) {
+        char name[64];
+        v = certificates_at(node_certificates(s->node), i);
+        (void)snprintf(name, sizeof(name), "redis_tls_%s_cert_expires_in_seconds", v.kind);
+        if (v.serial[0])
+            scrape_one(s, name, GAUGE, "Time until this certificate expires; 0: it has", (double)v.left_s);
+    }
+    for (int i = 0; i < CERTIFICATE_KINDS; i++) {
+        v = certificates_at(node_certificates(s->node), i);
+        if (!v.serial[0])
+            continue;
+        scrape_open(s, &info, 2,
+                    (struct metrics_label[]){ { "certificate", bytes_of_str(v.kind) },
+                                              { "serial", bytes_of_str(v.serial) } });
+        metrics_count(&s->text, 1);
+    }
+    return false;
+}
+
 /* ---- the whole ---- */
 
 /* clang-format off */
 static scrape_step_fn *const steps[] = {
     server, clients, memory, persistence, stats, replication, cpu, cluster, sentinel, databases,
-    errors, configuration, command_logs, limits, spikes, scrape_replicas, scrape_libraries,
-    scrape_turns, scrape_watched, scrape_own, scrape_look_at_slots, scrape_heavy_slots,
-    scrape_slots, scrape_sentinel, scrape_findings, scrape_requests, scrape_commands,
-    scrape_percentiles, scrape_histograms,
+    errors, configuration, command_logs, limits, spikes, certificates, scrape_replicas,
+    scrape_libraries, scrape_turns, scrape_watched, scrape_own, scrape_look_at_slots,
+    scrape_heavy_slots, scrape_slots, scrape_sentinel, scrape_findings, scrape_requests,
+    scrape_commands, scrape_percentiles, scrape_histograms,
 };
 /* clang-format on */
 

@@ -7,32 +7,56 @@
 #include "server/base/stats.h"
 #include "server/disk/aof.h"
 #include "server/drivers/replication.h"
+#include "server/io.h"
 #include "server/watch/history.h"
 
+struct durations {
+    const char *name, *help;
+    int steps;
+    const uint64_t *steps_us, *longer; /* longer[i]: than steps_us[i], and not than the next */
+    uint64_t n, us_sum;
+};
+
 /* Cumulative, as a histogram has to be: each bucket counts what is in the ones before, too. */
+static void write_durations(struct scrape *s, const struct durations *d)
+{
+    char name[64];
+    uint64_t longer = 0;
+    for (int i = 0; i < d->steps; i++)
+        longer += d->longer[i];
+    uint64_t below = d->n > longer ? d->n - longer : 0;
+    metrics_family(&s->text, d->name, "histogram", d->help);
+    snprintf(name, sizeof(name), "%s_bucket", d->name);
+    for (int i = 0; i <= d->steps; i++) {
+        char le[16] = "+Inf";
+        if (i < d->steps)
+            snprintf(le, sizeof(le), "%g", (double)d->steps_us[i] / 1e6);
+        metrics_open(&s->text, name, 1, &(struct metrics_label){ "le", bytes_of_str(le) });
+        metrics_count(&s->text, below);
+        below += i < d->steps ? d->longer[i] : 0;
+    }
+    snprintf(name, sizeof(name), "%s_sum", d->name);
+    metrics_open(&s->text, name, 0, NULL);
+    metrics_value(&s->text, (double)d->us_sum / 1e6);
+    snprintf(name, sizeof(name), "%s_count", d->name);
+    metrics_open(&s->text, name, 0, NULL);
+    metrics_count(&s->text, below);
+}
+
 bool scrape_turns(struct scrape *s)
 {
-    static const char name[] = "ouro_turn_duration_seconds";
     const struct stats *st = node_stats(s->node);
-    uint64_t longer = 0, below;
-    for (int i = 0; i < TURN_STEPS; i++)
-        longer += st->longer_turns[i];
-    below = st->turns > longer ? st->turns - longer : 0;
-    metrics_family(&s->text, name, "histogram", "Duration of a turn of the event loop");
-    for (int i = 0; i <= TURN_STEPS; i++) {
-        char le[16] = "+Inf";
-        if (i < TURN_STEPS)
-            snprintf(le, sizeof(le), "%g", (double)turn_steps_us[i] / 1e6);
-        metrics_open(&s->text, "ouro_turn_duration_seconds_bucket", 1,
-                     &(struct metrics_label){ "le", bytes_of_str(le) });
-        metrics_count(&s->text, below);
-        below += i < TURN_STEPS ? st->longer_turns[i] : 0;
-    }
-    metrics_open(&s->text, "ouro_turn_duration_seconds_sum", 0, NULL);
-    metrics_value(&s->text, (double)st->turn_us_sum / 1e6);
-    metrics_open(&s->text, "ouro_turn_duration_seconds_count", 0, NULL);
-    metrics_count(&s->text, below);
+    write_durations(s, &(struct durations){ "ouro_turn_duration_seconds", "Duration of a turn of the event loop",
+                                            TURN_STEPS, turn_steps_us, st->longer_turns, st->turns, st->turn_us_sum });
     return false;
+}
+
+static void write_syncs(struct scrape *s)
+{
+    const struct io_syncs syncs = aof_syncs(node_aof(s->node));
+    write_durations(s, &(struct durations){ "ouro_aof_fsync_duration_seconds",
+                                            "How long the disk takes to sync the append-only file", IO_SYNC_STEPS,
+                                            io_sync_steps_us, syncs.longer, syncs.n, syncs.us_sum });
 }
 
 static void write_events(struct scrape *s)
@@ -79,9 +103,11 @@ bool scrape_watched(struct scrape *s)
     repl_view(replication_machine(rep), replication_now(rep), &v);
     write_second(s, v.replica);
     usec_t since = aof_unsynced_since(node_aof(n));
-    if (aof_is_on(node_aof(n)))
+    if (aof_is_on(node_aof(n))) {
         scrape_one(s, "ouro_aof_unsynced_age_seconds", GAUGE, "Time that a power failure would take back",
                    since ? (double)(clock_monotonic_us() - since) / 1e6 : 0);
+        write_syncs(s);
+    }
     if (v.replica)
         scrape_one(s, "ouro_stale_reads_refused_total", COUNTER, "Reads refused since the data were too old",
                    (double)node_stats(n)->stale_reads);

@@ -51,6 +51,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't save its data"
 
+      - alert: OuroCertificateEnds
+        expr: redis_tls_server_cert_expires_in_seconds < 7 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+
       - alert: OuroReplicaBehind
         expr: ouro_replica_lag_seconds > 10
         for: 1m

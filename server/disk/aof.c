@@ -56,6 +56,13 @@ static int finish_page(struct aof *a)
     return r;
 }
 
+static void end_tail(struct aof *a)
+{
+    a->syncs = aof_syncs(a);
+    io_tail_close(a->tail);
+    a->tail = NULL;
+}
+
 /* Changes go to another file from now on; what came before is in the old one. */
 int aof_turn_page(struct aof *a, int64_t seq, const char *when)
 {
@@ -75,7 +82,7 @@ int aof_turn_page(struct aof *a, int64_t seq, const char *when)
         io_tail_close(next);
         return r;
     }
-    io_tail_close(a->tail);
+    end_tail(a);
     a->tail = next;
     aof_position_forget(a);
     a->told_second = 0;
@@ -86,8 +93,7 @@ int aof_turn_page(struct aof *a, int64_t seq, const char *when)
 
 void aof_close_tail(struct aof *a)
 {
-    io_tail_close(a->tail);
-    a->tail = NULL;
+    end_tail(a);
     buf_clear(&a->pending);
     listen_to_effects(a, false);
     if (a->state == AOF_BEGINS && a->rewrite.early)
@@ -298,6 +304,19 @@ usec_t aof_slowest_sync(struct aof *a)
         events_note(node_events(a->node), EVENT_FSYNC, "an fsync of the append-only file took %.1f s",
                     (double)took / 1e6);
     return took;
+}
+
+struct io_syncs aof_syncs(const struct aof *a)
+{
+    struct io_syncs all = a->syncs;
+    if (!a->tail)
+        return all;
+    const struct io_syncs now = io_tail_syncs(a->tail);
+    all.n += now.n;
+    all.us_sum += now.us_sum;
+    for (int i = 0; i < IO_SYNC_STEPS; i++)
+        all.longer[i] += now.longer[i];
+    return all;
 }
 
 size_t aof_memory(const struct aof *a)

@@ -13,6 +13,7 @@
 
 struct aof;
 struct aof_files;
+struct io_syncs;
 struct node;
 
 struct aof *aof_new(struct node *);
@@ -50,4 +51,5 @@ uint64_t aof_unsynced(const struct aof *); /* bytes written that a power failure
 usec_t aof_unsynced_since(const struct aof *); /* monotonic, of the oldest of them; 0: there are none */
 /* Since this was called last. Above a second it becomes an event. */
 usec_t aof_slowest_sync(struct aof *);
+struct io_syncs aof_syncs(const struct aof *); /* since the start, but for the last one of each file */
 size_t aof_memory(const struct aof *); /* bytes that wait to be written */

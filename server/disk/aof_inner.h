@@ -5,6 +5,7 @@
 #include "server/disk/aof.h"
 #include "server/disk/aof_files.h"
 #include "server/disk/aof_position.h"
+#include "server/io.h"
 
 struct aof {
     struct node *node;
@@ -12,6 +13,7 @@ struct aof {
     enum { AOF_OFF, AOF_BEGINS, AOF_ON } state;
     struct aof_files files;
     struct io_tail *tail; /* NULL while off */
+    struct io_syncs syncs; /* of the tails before */
     struct aof_position *position;
     int sink;
     struct buf pending; /* not in the file yet */

@@ -22,6 +22,7 @@ struct io_tail {
     uint64_t to_sync, synced;
     int error; /* of the sync that failed: none follows it */
     usec_t slowest; /* sync, since io_tail_slowest was called */
+    struct io_syncs syncs;
     usec_t new_since, syncing_since; /* monotonic, the owner's: first write behind to_sync, and before it */
 };
 
@@ -91,9 +92,24 @@ int io_tail_cut(struct io_tail *t, uint64_t size)
     return 0;
 }
 
+const uint64_t io_sync_steps_us[IO_SYNC_STEPS] = { 1000, 5000, 20000, 100000, 500000, 2000000 };
+
+static void count_sync(struct io_syncs *s, uint64_t us)
+{
+    int i = IO_SYNC_STEPS;
+    while (i > 0 && us <= io_sync_steps_us[i - 1])
+        i--;
+    if (i > 0)
+        s->longer[i - 1]++;
+    s->n++;
+    s->us_sum += us;
+}
+
 static void note_synced(struct io_tail *t, uint64_t size, int r, usec_t took)
 {
     (void)pthread_mutex_lock(&t->lock);
+    if (t->error == 0) /* else there was none */
+        count_sync(&t->syncs, (uint64_t)took);
     if (took > t->slowest)
         t->slowest = took;
     t->error = r; /* once it is set, it stays: see sync_now */
@@ -189,6 +205,14 @@ usec_t io_tail_slowest(struct io_tail *t)
     t->slowest = 0;
     (void)pthread_mutex_unlock(&t->lock);
     return took;
+}
+
+struct io_syncs io_tail_syncs(struct io_tail *t)
+{
+    (void)pthread_mutex_lock(&t->lock);
+    struct io_syncs syncs = t->syncs;
+    (void)pthread_mutex_unlock(&t->lock);
+    return syncs;
 }
 
 void io_tail_close(struct io_tail *t)

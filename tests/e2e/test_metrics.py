@@ -14,7 +14,8 @@ import urllib.request
 
 import pytest
 
-from harness import ROOT, Error, Raw, free_port, wait_until
+from harness import ROOT, Error, Raw, free_port, preload, wait_until
+from tls_harness import at, tls_args
 
 pytestmark = pytest.mark.ouro_only
 
@@ -118,6 +119,7 @@ def test_names_of_a_master_and_a_replica(listen):
     of_master, of_replica = metrics(master.http), metrics(replica.http)
     check_names(of_master, "m")
     check_names(of_replica, "r")
+    assert not [name for name in of_master if name.startswith("redis_tls_")], "an alert on the last days would be false"
     assert value(of_master, "redis_db_keys", db="db3") == value(of_master, "redis_db_keys_expiring", db="db0") == 1
     assert value(of_master, "redis_commands_total", cmd="set") == 2
     assert value(of_master, "redis_errors_total", err="ERR") == 1
@@ -158,6 +160,18 @@ def test_names_of_a_sentinel(listen):
     check_names(families, "s")
     labels = {"master_name": "mymaster", "master_address": "127.0.0.1:%d" % master.port}
     assert value(families, "redis_sentinel_master_status", **labels, master_status="ok") == 1
+
+
+def test_certificates(listen):
+    """Prometheus is told when they expire."""
+    server = listen(tls_args(free_port(), client_cert_file=at("client.crt"), client_key_file=at("client.key")))
+    families, info = metrics(server.http), server.info("tls")
+    check_names(families, "t")
+    for kind in "server", "client", "ca":
+        labels = {"certificate": kind, "serial": info["tls_%s_cert_serial" % kind]}
+        assert value(families, "redis_tls_certificate_info", **labels) == 1
+        left = value(families, "redis_tls_%s_cert_expires_in_seconds" % kind)
+        assert 0 <= left - int(info["tls_%s_cert_expires_in_seconds" % kind]) < 60
 
 
 def test_label_values_may_be_anything(listen):
@@ -353,3 +367,18 @@ def test_what_the_server_keeps_of_itself(listen):
         c.cmd("CONFIG", "SET", "appendfsync", "always")
         c.cmd("SET", "k", "w")
     assert wait_until(lambda: (f := figures())["ouro_aof_unsynced_bytes"] == 0 and f)["ouro_aof_unsynced_age_seconds"] == 0
+
+
+def test_how_long_the_disk_takes(listen, tmp_path):
+    server = listen(["--appendonly", "yes", "--appendfsync", "always"], env=preload("slow_sync", tmp_path))
+    name = "ouro_aof_fsync_duration_seconds"
+    with server.raw() as c:
+        assert c.cmd("SET", "k", "v") == b"OK"
+        of_disk = metrics(server.http)[name][1]
+        n = int(of_disk[(name + "_count",)])
+        assert n >= 1 and float(of_disk[(name + "_sum",)]) > n
+        assert [of_disk[(name + "_bucket", ("le", le))] for le in ("0.5", "2", "+Inf")] == ["0", str(n), str(n)]
+        c.cmd("CONFIG", "SET", "appendfsync", "no")
+        c.cmd("BGREWRITEAOF")                           # another file
+        wait_until(lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0")
+        assert int(metrics(server.http)[name][1][(name + "_count",)]) >= n

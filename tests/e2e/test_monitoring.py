@@ -15,7 +15,8 @@ import urllib.request
 
 import pytest
 
-from harness import ROOT, free_port, wait_until
+from harness import ROOT, free_port, preload, wait_until
+from tls_harness import tls_args
 
 pytestmark = pytest.mark.ouro_only
 
@@ -92,7 +93,8 @@ def expressions():
 
 def test_dashboard_and_alerts_have_their_figures(start, prometheus):
     ports = [free_port() for _ in range(3)]
-    master = start(["--http-port", ports[0], "--maxmemory", "100mb", "--appendonly", "yes", "--repl-diskless-sync-delay", 0])
+    master = start(["--http-port", ports[0], "--maxmemory", "100mb", "--appendonly", "yes", "--repl-diskless-sync-delay", 0,
+                    *tls_args(free_port())])
     start(["--http-port", ports[1], "--replicaof", "127.0.0.1 %d" % master.port, "--maxmemory", "100mb"])
     node = start(["--http-port", ports[2], "--cluster-enabled", "yes", "--maxmemory", "100mb"])
     with node.raw() as c:
@@ -130,6 +132,7 @@ def test_alerts_fire(tools, tmp_path):
     series = [
         ("redis_memory_used_bytes", "95", "OuroMemoryFull", "a:1 uses 95% of maxmemory", ("redis_memory_max_bytes", "100")),
         ("ouro_replica_lag_seconds", "65", "OuroReplicaBehind", "Replica b:2 of a:1 has data that are 1m 5s old", None),
+        ("redis_tls_server_cert_expires_in_seconds", "172800", "OuroCertificateEnds", "The certificate of a:1 expires in 2d 0h 0m 0s", None),
         ("redis_cluster_state", "0", "OuroClusterDown", "The cluster doesn't serve all slots, says a:1", None),
     ]
     tests = []
