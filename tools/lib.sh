@@ -9,7 +9,7 @@ say() { printf '==> %s\n' "$*"; }
 packages_build="gcc libc6-dev meson ninja-build pkg-config python3 liburing-dev libjemalloc-dev libssl-dev libhiredis-dev
                 liblua5.1-0-dev lua-cjson-dev lua-bitop-dev"
 packages_test="libcriterion-dev clang libclang-rt-14-dev clang-format redis-server redis-tools python3-redis python3-pytest
-               python3-pytest-xdist golang-go libseccomp-dev openssl procps ca-certificates"
+               python3-pytest-xdist golang-go libseccomp-dev openssl iproute2 procps ca-certificates"
 packages_page="chromium" # tests of the page in the browser
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
 # Where a container engine runs: the base of the image, if none can be pulled.

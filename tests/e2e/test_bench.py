@@ -321,3 +321,15 @@ def test_expiry_tells_the_slowest_turn():
     assert out.returncode == 0, out.stderr
     rows = json.loads(out.stdout)
     assert len(rows) == 4 and all(row["slowest turn, ms"] > 0 for row in rows.values()), rows
+
+
+@pytest.mark.slow
+def test_scrapes_tells_turns_and_cpu_with_a_control():
+    out = subprocess.run([ROOT / "tools/bench/scrapes", "--clients", "20", "--pairs", "1", "--seconds", "1", "--json",
+                          "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    rounds = json.loads(out.stdout)["rounds"]
+    for how in "without", "with":
+        assert rounds[how][0]["slowest turn, ms"] > 0 and rounds[how][0]["server CPU a GET, us"] > 0, rounds

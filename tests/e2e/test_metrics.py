@@ -4,10 +4,14 @@ tests/vectors/redis_exporter-metrics.txt has the names, types and labels.
 """
 
 import base64
+import contextlib
+import ctypes
 import os
 import re
 import shutil
+import signal
 import socket
+import struct
 import subprocess
 import time
 import urllib.request
@@ -23,11 +27,16 @@ SAMPLE = re.compile(r'([a-zA-Z_:][\w:]*)(?:\{((?:\w+="(?:[^"\\]|\\[\\n"])*",?)+)
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 
 
-def ask(port, request):
+def ask(port, request, address="127.0.0.1"):
     """Status, fields in lower case, and body of the answer to exact bytes."""
-    with Raw(("127.0.0.1", port)) as c:
+    with Raw((address, port)) as c:
         c.send(request.encode("latin-1") if isinstance(request, str) else request)
-        return read_answer(c)
+        answer = read_answer(c)
+        # The server must have closed it: while a connection is open, the next scrape may get the last text again.
+        with contextlib.suppress(OSError):      # it may have closed first
+            c.socket.shutdown(socket.SHUT_WR)
+        c.read_all(20)
+        return answer
 
 
 def read_answer(c):
@@ -44,9 +53,9 @@ def read_answer(c):
     return int(first.split()[1]), fields, body[:int(fields["content-length"])].decode()
 
 
-def get(port, path="/metrics", host="127.0.0.1", **fields):
+def get(port, path="/metrics", host="127.0.0.1", address="127.0.0.1", **fields):
     lines = "".join("%s: %s\r\n" % (k.replace("_", "-"), v) for k, v in fields.items())
-    return ask(port, "GET %s HTTP/1.1\r\nHost: %s\r\n%s\r\n" % (path, host, lines))
+    return ask(port, "GET %s HTTP/1.1\r\nHost: %s\r\n%s\r\n" % (path, host, lines), address)
 
 
 def basic(user, password):
@@ -232,18 +241,85 @@ def test_users_log_in_as_on_the_data_port(listen):
         entry = c.cmd("ACL", "LOG")[0]
         log = dict(zip(entry[::2], entry[1::2]))
         assert (log[b"reason"], log[b"username"]) == (b"auth", b"metrics") and b"addr=127.0.0.1:" in log[b"client-info"]
-        codes = {get(server.http, Authorization=basic("metrics", "wrong"))[0] for _ in range(40)}
-        assert codes <= {401, 429}
 
 
 def test_who_guesses_a_password_keeps_out_nobody_else(listen):
+    """The logins arrive while the server is stopped: however slow it is, it sees them in one turn, at one time."""
     server = listen(["--requirepass", "secret"])
-    for _ in range(5):
-        codes = [get(server.http, Authorization=basic("metrics", "wrong"))[0] for _ in range(11)]
-        assert get(server.http, Authorization=basic("default", "secret"))[0] == 200
-        if codes[-1] == 429:  # all within a second
-            return
-    pytest.skip("11 requests took more than a second each time")
+    wrong, right = basic("metrics", "wrong"), basic("default", "secret")
+    logins = [wrong] * 12 + [right]
+    with contextlib.ExitStack() as stack:
+        conns = [stack.enter_context(Raw(("127.0.0.1", server.http))) for _ in logins]
+        assert get(server.http, "/health")[0] == 200    # those before it have been accepted
+        server.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, server.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        for c, login in zip(conns, logins):
+            c.send(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nAuthorization: %s\r\n\r\n" % login.encode())
+        server.send_signal(signal.SIGCONT)
+        *guesses, other = [read_answer(c) for c in conns]
+    assert sorted((status, fields.get("retry-after")) for status, fields, _ in guesses) == [(401, None)] * 10 + [(429, "1")] * 2
+    assert other[0] == 200
+    wait_until(lambda: get(server.http, Authorization=wrong)[0] == 401, what="passwords are looked at again")
+
+
+@pytest.fixture
+def outside():
+    """An address that is not of 127.0.0.0/8. The test and its servers run in a network namespace with no way out."""
+    address, clone_newnet, libc = "192.0.2.1", 0x40000000, ctypes.CDLL(None)
+    free_port()     # the block of ports is claimed here, where other processes see the claim
+    with open("/proc/thread-self/ns/net", "rb") as home:
+        # setns first: who may leave may not always come back
+        if not shutil.which("ip") or libc.setns(home.fileno(), clone_newnet) or libc.unshare(clone_newnet):
+            pytest.skip("needs ip and the right to make a network namespace")
+        try:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+            subprocess.run(["ip", "address", "add", address + "/32", "dev", "lo"], check=True)
+            yield address
+        finally:
+            assert libc.setns(home.fileno(), clone_newnet) == 0
+
+
+def test_protected_mode_refuses_other_machines_until_there_is_a_password(outside, listen):
+    server = listen(["--http-bind", "127.0.0.1", outside])
+    for path in "/", "/metrics", "/health", "/r?INFO&server":
+        status, _, text = get(server.http, path, address=outside)
+        assert status == 403 and text.startswith("Protected mode: "), path
+        assert get(server.http, path)[0] == 200, path
+    server.config_set("protected-mode", "no")
+    assert get(server.http, address=outside)[0] == 200
+    server.config_set("protected-mode", "yes")
+    login = basic("default", "secret")
+    assert get(server.http, address=outside, Authorization=login)[0] == 403     # any password is right as yet
+    server.config_set("requirepass", "secret")
+    assert get(server.http, address=outside)[0] == 401
+    assert get(server.http, address=outside, Authorization=login)[0] == 200
+
+
+def served_at(port):
+    """Those of three addresses at which the endpoint answers."""
+    found = []
+    for address in "127.0.0.1", "127.0.0.2", "127.0.0.3":
+        with contextlib.suppress(ConnectionRefusedError):
+            assert get(port, "/health", address=address)[0] == 200
+            found.append(address)
+    return found
+
+
+def test_the_port_is_open_on_127_0_0_1_alone_whatever_bind_says(listen):
+    server = listen(["--bind", "127.0.0.1", "127.0.0.2"])
+    assert server.config("http-bind") == "127.0.0.1"
+    assert served_at(server.http) == ["127.0.0.1"]
+
+
+def test_http_bind_names_the_addresses_and_can_be_changed(listen):
+    server = listen(["--http-bind", "127.0.0.2", "127.0.0.3"])
+    assert served_at(server.http) == ["127.0.0.2", "127.0.0.3"]
+    server.config_set("http-bind", "127.0.0.1 127.0.0.3")
+    assert served_at(server.http) == ["127.0.0.1", "127.0.0.3"]
+    with server.raw() as c, socket.create_server(("127.0.0.2", server.http)):
+        assert isinstance(c.cmd("CONFIG", "SET", "http-bind", "127.0.0.1 127.0.0.2"), Error)
+    assert server.config("http-bind") == "127.0.0.1 127.0.0.3"
+    assert served_at(server.http) == ["127.0.0.1", "127.0.0.3"]
 
 
 def test_connections_are_kept_and_limited(listen):
@@ -315,13 +391,54 @@ def test_health_while_loading_and_metrics_while_a_script_runs(listen):
     server.may_die = False
 
 
-@pytest.mark.slow
-def test_who_is_slow_is_given_up(listen):
-    server = listen()
+@pytest.fixture
+def hurried(listen, tmp_path):
+    """A server, and a function that lets seconds go by for it."""
+    path = tmp_path / "step"
+    path.write_bytes(bytes(8))
+    server = listen(env={**preload("clock_step", tmp_path), "CLOCK_STEP": str(path), "CLOCK_STEP_ID": str(time.CLOCK_BOOTTIME)})
+    client = server.raw()
+
+    def later(seconds):
+        with open(path, "r+b") as f:
+            ahead = struct.unpack("q", f.read())[0]
+            f.seek(0)
+            f.write(struct.pack("q", ahead + seconds * 10**9))
+        assert client.cmd("PING") == b"PONG"    # the data port notices nothing
+    yield server, later
+    client.close()
+
+
+def test_who_sends_a_byte_a_second_is_given_up(hurried):
+    server, later = hurried
     with Raw(("127.0.0.1", server.http)) as c:
-        c.send(b"GET /metrics HTTP/1.1\r\n")
+        for letter in b"GET /metr":
+            c.send(bytes([letter]))
+            later(1)
+        c.quiet()
+        later(2)
         assert read_answer(c)[0] == 408
         assert c.is_closed()
+
+
+def test_who_does_not_read_is_given_up(hurried):
+    server, later = hurried
+    asked = 500
+
+    def sockets():
+        found = subprocess.run(["ls", "-l", "/proc/%d/fd" % server.pid], stdout=subprocess.PIPE, text=True, check=False)
+        return found.stdout.count("socket:")
+
+    def is_given_up():
+        later(31)
+        return sockets() == before
+    before = sockets()
+    with Raw(("127.0.0.1", server.http), rcvbuf=4096) as c:
+        c.send(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n" * asked)
+        wait_until(lambda: sockets() > before)
+        assert get(server.http, "/health")[0] == 200
+        wait_until(is_given_up, what="the connection is closed")
+        assert c.read_all().count(b"HTTP/1.1 200 OK") < asked
 
 
 def test_clients_are_counted_by_library(listen):

@@ -7,6 +7,7 @@ PROMETHEUS: the folder of prometheus and promtool; default: what get-prometheus 
 import json
 import os
 import re
+import struct
 import subprocess
 import time
 import urllib.error
@@ -165,3 +166,129 @@ def test_the_text_has_no_mistakes(start, tools):
                          stderr=subprocess.STDOUT)
     assert run.returncode in (0, 3), run.stdout
     assert [line for line in run.stdout.decode().split("\n") if line.startswith("ouro_")] == []
+
+
+# ---- public alerts and dashboards for redis_exporter ----
+
+def public_sets():
+    """The alerts of tests/vectors/public-alerts.txt, and all metrics that they and the dashboards there read."""
+    alerts, metrics = set(), set()
+    with open(os.path.join(ROOT, "tests", "vectors", "public-alerts.txt"), encoding="utf-8") as f:
+        for line in f:
+            if line[0] not in "#[\n":
+                alerts |= {line.split(" | ")[0]} if " | " in line else set()
+                metrics |= set(re.findall(r"\bredis_\w+", line))
+    return alerts, metrics - {"redis_memory_fragmentation_ratio"}   # a rule of the mixin makes it
+
+
+class Sick:
+    """Servers, and what makes each public alert true: {name: condition}, by the port of /metrics."""
+
+    def __init__(self, start, folder):
+        self.http = [free_port() for _ in range(4)]
+        self.clock = folder / "step"
+        self.set_clock(0)
+        env = preload("small_machine", folder)
+        env["LD_PRELOAD"] += ":" + preload("clock_step", folder)["LD_PRELOAD"]
+        served = [["--http-port", port, "--maxmemory", "100mb"] for port in self.http]
+        self.master = start([*served[0], "--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", 0])
+        self.replica = start([*served[1], "--replicaof", "127.0.0.1 %d" % self.master.port])
+        self.old = start(served[2], env={**env, "CLOCK_STEP": str(self.clock)})
+        self.buses = [free_port() for _ in range(3)]
+        self.nodes = [start(["--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-node-timeout", 1000,
+                             *(served[3] if i == 0 else [])]) for i, bus in enumerate(self.buses)]
+        for i, node in enumerate(self.nodes):
+            with node.raw() as c:
+                c.cmd("CLUSTER", "ADDSLOTSRANGE", i * 5000, i * 5000 + 4999 if i < 2 else 16383)
+                c.cmd("CLUSTER", "SET-CONFIG-EPOCH", i + 1)
+                c.cmd("CLUSTER", "MEET", "127.0.0.1", self.nodes[0].port, self.buses[0])
+        self.clients = [self.master.raw().__enter__() for _ in range(10)]
+        m, r, o = ('127.0.0.1:%d' % port for port in self.http[:3])
+        replicas = 'redis_connected_slaves{instance=~"%s|%s|%s"}' % (m, r, o)
+        full = "redis_memory_used_bytes / %s > 0.9"
+        self.conditions = {
+            "RedisDown": "up == 0",
+            "RedisMissingMaster": 'absent(redis_instance_info{role="master"})',
+            "RedisDisconnectedSlaves": "count(%s) - sum(%s) > 2" % (replicas, replicas),
+            "RedisReplicationBroken": "delta(redis_connected_slaves[1m]) < 0",
+            "RedisClusterFlapping": "changes(redis_connected_slaves[1m]) >= 2",
+            "RedisMissingBackup": "redis_rdb_last_save_timestamp_seconds < time() - 86400",
+            "RedisOutOfSystemMemory": full % "redis_total_system_memory_bytes",
+            "RedisOutOfMemory": full % "redis_total_system_memory_bytes",
+            "RedisOutOfConfiguredMaxmemory": full % "redis_memory_max_bytes",
+            "RedisMemoryHigh": full % "(redis_memory_max_bytes > 0)",
+            "RedisTooManyConnections": "redis_connected_clients > 100",
+            "RedisNotEnoughConnections": 'redis_connected_clients{instance="%s"} < 5' % m,
+            "RedisRejectedConnections": "increase(redis_rejected_connections_total[1m]) > 0",
+            "RedisClusterSlotFail": "redis_cluster_slots_fail > 0",
+            "RedisClusterSlotPfail": "redis_cluster_slots_pfail > 0",
+            "RedisClusterStateNotOk": "redis_cluster_state == 0",
+            "RedisKeyEviction": "increase(redis_evicted_keys_total[5m]) > 0",
+        }
+
+    def set_clock(self, seconds):
+        with open(self.clock, "r+b" if self.clock.exists() else "wb") as f:
+            f.write(struct.pack("q", seconds * 10**9))
+
+    def kill(self, *servers):
+        for server in servers:
+            server.may_die = True
+            server.send_signal(9)
+
+    def first_troubles(self):
+        """A node of the cluster is lost, the replica leaves, clients and data are too many, the last save was two days ago."""
+        self.kill(self.nodes[1])
+        with self.old.raw() as c:
+            self.set_clock(-2 * 86400)
+            assert c.cmd("SAVE") == b"OK"
+            self.set_clock(0)
+            c.cmd("DEBUG", "POPULATE", 15000, "k", 1000)
+        with self.replica.raw() as c:
+            c.cmd("REPLICAOF", "NO", "ONE")
+        self.clients += [self.master.raw().__enter__() for _ in range(100)]
+        c = self.clients[0]
+        c.cmd("CONFIG", "SET", "maxclients", 100)
+        with self.master.raw() as refused:
+            assert refused.read_all().startswith(b"-ERR max number of clients reached")
+        c.cmd("CONFIG", "SET", "maxmemory", int(self.master_memory()) + 50000)
+        for i in range(200):
+            c.cmd("SET", i, "x" * 1000)
+
+    def master_memory(self):
+        text = self.clients[0].cmd("INFO", "memory").decode()
+        return re.search(r"used_memory:(\d+)", text)[1]
+
+    def second_troubles(self):
+        """The replica comes back, most clients go, the rest of the cluster is a minority."""
+        for c in self.clients[1:]:
+            c.close()
+        with self.replica.raw() as c:
+            c.cmd("REPLICAOF", "127.0.0.1", self.master.port)
+        self.kill(self.nodes[2])
+
+
+@pytest.mark.slow
+def test_public_alerts_become_true(start, prometheus, tmp_path):
+    """Each when its cause is there, and not before. Their metrics and those of public dashboards are there from the start."""
+    sick = Sick(start, tmp_path)
+    alerts, metrics = public_sets()
+    assert alerts == set(sick.conditions) and len(metrics) > 25
+    p = prometheus(sick.http)
+
+    def true():
+        return {name for name, condition in sick.conditions.items() if p.query(condition)}
+
+    def become_true(*names):
+        seen = set()
+        wait_until(lambda: seen.update(true()) or seen >= set(names), timeout=60, step=0.2, what="%s of %s" % (seen, names))
+    wait_until(lambda: len(p.query("up == 1")) == 4, timeout=60, what="four scrapes")
+    wait_until(lambda: not [name for name in metrics if not p.query(name)], timeout=60, step=0.2, what="all metrics")
+    wait_until(lambda: not true(), timeout=20, step=0.2, what="all is well: %s" % true())
+    sick.first_troubles()
+    become_true("RedisDisconnectedSlaves", "RedisReplicationBroken", "RedisOutOfSystemMemory", "RedisOutOfMemory",
+                "RedisOutOfConfiguredMaxmemory", "RedisMemoryHigh", "RedisTooManyConnections", "RedisRejectedConnections",
+                "RedisClusterSlotFail", "RedisKeyEviction", "RedisMissingBackup")
+    sick.second_troubles()
+    become_true("RedisClusterFlapping", "RedisNotEnoughConnections", "RedisClusterSlotPfail", "RedisClusterStateNotOk")
+    sick.kill(sick.master, sick.old, sick.nodes[0])
+    become_true("RedisDown", "RedisMissingMaster")
