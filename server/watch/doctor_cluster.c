@@ -33,7 +33,7 @@ static enum doctor_state heavy_slot(const struct doctor_facts *f, struct doctor_
         return doctor_unknown(w, no_loads);
     if (f->heavy.slot < 0 || f->heavy.share * f->masters <= 1 || f->all_busy < 0.1)
         return DOCTOR_FINE;
-    doctor_cure(w, "ouro-slots analyse %s", f->myself);
+    doctor_cure(w, "ouro-slots analyse %s --by cpu --slot %d", f->myself, f->heavy.slot);
     return doctor_found(w,
                         "Slot %d alone is %.0f %% of the load: more masters do not help. Split its hash tag; the tool "
                         "names it.",

@@ -141,7 +141,7 @@ class TestAnalyse:
         lines = "".join("{big}%d\t100\n" % i for i in range(60)) + "".join("k%d\t100\n" % i for i in range(40))
         out = json.loads(tool("analyse", "-", "--json", "--masters", "1,2", stdin=lines))
         assert out["keys"] == 100 and out["tags"] == 1 and out["by"] == "memory"
-        assert out["heaviest"][0]["tag"] == "big" and out["heaviest"][0]["masters_useful"] == 1
+        assert out["heaviest"][0]["tag"] == "big" and out["heaviest"][0]["masters_useful"] == 2
         assert [b["even_ranges"] for b in out["balance"]][0] == 1
         assert out["balance"][1]["bound"] == pytest.approx(1.2)
         text = tool("analyse", "-", "--map", "--no-color", stdin=lines)
@@ -158,6 +158,8 @@ class TestAnalyse:
         assert picture.read_text().rstrip().endswith("</svg>")
         few = json.loads(tool("analyse", "127.0.0.1:%d" % server.port, "--json", "--sample", 500))
         assert few["keys"] == 3001
+        lone = [h["load"] for h in few["heaviest"] if "key" in h]
+        assert lone and max(lone) < 200, "each is as large as it was measured"
 
     def test_a_password(self, start):
         server = start(["--requirepass", "secret"])
@@ -254,6 +256,19 @@ class TestPlanAndRun:
         plan.write_text("nonsense\n")
         assert "not a plan" in tool("run", plan, code=1)
 
+
+    def test_the_tag_that_takes_the_time(self, cluster):
+        slot = cluster.connections[0].cmd("CLUSTER", "KEYSLOT", "{hot}")
+        owner = next(c for c, s in zip(cluster.connections, cluster.nodes)
+                     if s.port == cluster.owners(cluster.connections[0])[slot])
+        for i in range(500):
+            owner.cmd("SET", "{hot}:%d" % (i % 3), i)
+        if str(owner.cmd("CLUSTER", "SLOT-STATS", "SLOTSRANGE", 0, 0)).startswith("ERR"):      # Redis 7.0
+            assert "nothing about ops" in tool("analyse", cluster.address, "--by", "ops", code=1)
+            return
+        found = json.loads(tool("analyse", cluster.address, "--by", "ops", "--json"))
+        assert found["heaviest"][0]["tag"] == "hot" and found["heaviest"][0]["load"] >= 500
+        assert json.loads(tool("analyse", cluster.address, "--by", "cpu", "--json"))["heaviest"][0]["share"] > 0
 
     def test_a_move_that_was_left_open(self, cluster, tmp_path):
         data = fill_zipf(cluster, 20)

@@ -20,6 +20,8 @@ struct analysis {
     struct tags *tags;
     enum metric by;
     bool has[METRICS];
+    double share;       /* of the keys, whose memory was measured */
+    struct load *slots; /* by cpu or ops of a cluster: what it counts by slot; else NULL */
 };
 
 /* ---- input ---- */
@@ -45,14 +47,33 @@ static void take_key(void *ctx, struct bytes key, double memory)
 {
     struct analysis *a = ctx;
     struct load l = { .of = { [BY_KEYS] = 1, [BY_MEMORY] = memory } };
+    const struct load *slot = a->slots ? &a->slots[key_slot(key)] : NULL;
+    if (slot && slot->of[BY_KEYS] >= 1) { /* nobody counts by key: all of a slot's have the same part */
+        l.of[BY_CPU] = slot->of[BY_CPU] / slot->of[BY_KEYS];
+        l.of[BY_OPS] = slot->of[BY_OPS] / slot->of[BY_KEYS];
+    }
     tags_add(a->tags, key, &l, &a->map);
+}
+
+/* The masters' counters by slot, which tell the work of hash tags. */
+static bool read_slots(struct analysis *a, struct live *l)
+{
+    bool wanted = a->o->by_given && (a->o->by == BY_CPU || a->o->by == BY_OPS);
+    if (!wanted || !live_is_cluster(l))
+        return true;
+    if (!live_slot_loads(l, &a->map, 1, a->has))
+        return false;
+    a->slots = mem_alloc(sizeof(a->map.loads));
+    memcpy(a->slots, a->map.loads, sizeof(a->map.loads));
+    memset(a->map.loads, 0, sizeof(a->map.loads));
+    return true;
 }
 
 static bool read_live(struct analysis *a)
 {
     struct live *l = live_open(a->o, &a->map);
     bool ok = !live_error(l);
-    ok = ok && live_keys(l, &a->map, a->o->sample ? a->o->sample : SAMPLE, take_key, a);
+    ok = ok && read_slots(a, l) && live_keys(l, &a->map, a->o->sample ? a->o->sample : SAMPLE, take_key, a, &a->share);
     if (!ok)
         (void)complain("%s", live_error(l) ? live_error(l) : "the server answers strangely");
     live_close(l);
@@ -106,19 +127,48 @@ static void print_text(struct bytes t)
         fputs("...", stdout);
 }
 
+/* The memory of a single key was measured, or it would not be here; a tag's is that of some of its keys, scaled up. */
+static double weight_of(const struct analysis *a, const struct tag *t)
+{
+    double w = t->load.of[a->by];
+    return a->by == BY_MEMORY && t->load.of[BY_KEYS] <= 1 ? w * a->share : w;
+}
+
+/* The heaviest by that, at most o->top. */
+static int find_heaviest(const struct analysis *a, const struct tag **ret_tags, int room)
+{
+    int n = tags_heaviest(a->tags, a->by, ret_tags, room);
+    for (int i = 1; i < n; i++) {
+        const struct tag *t = ret_tags[i];
+        int at = i;
+        for (; at > 0 && weight_of(a, ret_tags[at - 1]) < weight_of(a, t); at--)
+            ret_tags[at] = ret_tags[at - 1];
+        ret_tags[at] = t;
+    }
+    int kept = 0;
+    for (int i = 0; i < n && kept < a->o->top; i++)
+        if (a->o->slot < 0 || ret_tags[i]->slot == a->o->slot)
+            ret_tags[kept++] = ret_tags[i];
+    return kept;
+}
+
 static void report_tags(const struct analysis *a, const struct tag **heaviest, int n)
 {
     double total = tags_total(a->tags, a->by);
     printf("%llu keys, %llu hash tags; keys with a tag: %.1f %% of %s\n", (unsigned long long)tags_keys(a->tags),
            (unsigned long long)tags_count(a->tags), total > 0 ? tags_tagged(a->tags, a->by) * 100 / total : 0,
            metric_names[a->by]);
+    if (a->slots)
+        puts("What a slot counts is shared out among its keys.");
+    if (n == 0 && a->o->slot >= 0)
+        printf("\nSlot %d has no heavy tag or key.\n", a->o->slot);
     if (n == 0)
         return;
     printf("\nHeaviest by %s; beyond so many masters, more of them do not help:\n", metric_names[a->by]);
     printf("  %14s %7s %8s %6s %8s\n", metric_units[a->by], "share", "keys", "slot", "masters");
     for (int i = 0; i < n; i++) {
         const struct tag *t = heaviest[i];
-        double w = t->load.of[a->by];
+        double w = weight_of(a, t);
         printf("  %14.0f %6.2f%% %8.0f %6u %8d  ", w, w * 100 / total, t->load.of[BY_KEYS], t->slot,
                masters_useful(w, total));
         putchar(t->is_key ? ' ' : '{');
@@ -152,13 +202,14 @@ static void report_json(const struct analysis *a, const struct tag **heaviest, i
     json_number(&j, "tagged", tags_tagged(a->tags, a->by));
     json_array(&j, "heaviest");
     for (int i = 0; i < n; i++) {
+        double w = weight_of(a, heaviest[i]);
         json_object(&j, NULL);
         json_text(&j, heaviest[i]->is_key ? "key" : "tag", bytes_of(heaviest[i]->text, heaviest[i]->n));
         json_number(&j, "slot", heaviest[i]->slot);
-        json_number(&j, "load", heaviest[i]->load.of[a->by]);
-        json_number(&j, "share", heaviest[i]->load.of[a->by] / total);
+        json_number(&j, "load", w);
+        json_number(&j, "share", w / total);
         json_number(&j, "keys", heaviest[i]->load.of[BY_KEYS]);
-        json_number(&j, "masters_useful", masters_useful(heaviest[i]->load.of[a->by], total));
+        json_number(&j, "masters_useful", masters_useful(w, total));
         json_end_object(&j);
     }
     json_end_array(&j);
@@ -198,15 +249,17 @@ static int draw(const struct analysis *a)
 
 static int report(struct analysis *a)
 {
-    const struct tag **heaviest = mem_alloc(((size_t)a->o->top + 1) * sizeof(*heaviest));
-    int n = tags_heaviest(a->tags, a->by, heaviest, a->o->top);
+    int room = (a->o->slot < 0 ? a->o->top : (int)tags_count(a->tags)) + LONERS_KEPT;
+    const struct tag **heaviest = mem_alloc((size_t)room * sizeof(*heaviest));
+    int n = find_heaviest(a, heaviest, room);
     if (a->map.masters_n == 0)
         slot_map_even(&a->map, a->o->masters[0]);
     if (a->o->json) {
         report_json(a, heaviest, n);
     } else {
         report_tags(a, heaviest, n);
-        report_balance(a);
+        if (a->o->slot < 0)
+            report_balance(a);
         if (a->o->map) {
             putchar('\n');
             picture_text(stdout, &a->map, a->map.owner, a->by, !a->o->no_color && isatty(STDOUT_FILENO));
@@ -221,12 +274,14 @@ int cmd_analyse(const struct options *o)
     struct analysis *a = mem_zalloc(sizeof(*a));
     a->o = o;
     a->tags = tags_new();
+    a->share = 1;
     slot_map_init(&a->map);
     int code = 1;
     if ((o->live ? read_live(a) : read_file(a)) && choose_metric(a))
         code = report(a);
     slot_map_done(&a->map);
     tags_free(a->tags);
+    mem_free(a->slots);
     mem_free(a);
     return code;
 }

@@ -98,8 +98,9 @@ static void report_heaviest(const struct planning *p)
     }
     double most = p->map.loads[heaviest].of[p->o->by];
     if (most * p->map.masters_n > all)
-        printf("slot %d alone has %.0f %% of all, and a slot can't be split: `ouro-slots analyse` names its hash tag\n",
-               heaviest, 100 * most / all);
+        printf("slot %d alone has %.0f %% of all, and a slot can't be split: `ouro-slots analyse --by %s` names its "
+               "hash tag\n",
+               heaviest, 100 * most / all, metric_names[p->o->by]);
 }
 
 static void report_text(const struct planning *p)

@@ -534,7 +534,7 @@ static bool walk_node(struct walk *w)
 }
 
 bool live_keys(struct live *l, const struct slot_map *map, int sample,
-               void (*key)(void *ctx, struct bytes, double memory), void *ctx)
+               void (*key)(void *ctx, struct bytes, double memory), void *ctx, double *ret_share)
 {
     double all = 0;
     for (int i = 0; i < map->masters_n; i++) {
@@ -546,6 +546,7 @@ bool live_keys(struct live *l, const struct slot_map *map, int sample,
         freeReplyObject(r);
     }
     struct walk w = { .l = l, .share = all > sample ? sample / all : 1, .key = key, .ctx = ctx };
+    *ret_share = w.share;
     for (int i = 0; i < map->masters_n; i++) {
         w.c = live_master(l, i);
         if (!w.c || !walk_node(&w))

@@ -30,6 +30,7 @@ static const char help_analyse[] =
     "  --by keys|memory|cpu|ops  what counts (default: memory if it is known, else keys)\n"
     "  --masters 3,6,12          numbers of masters to look at\n"
     "  --top 20                  heaviest tags to show\n"
+    "  --slot N                  only the tags and keys of this slot\n"
     "  --sample 20000            keys whose memory is measured (live)\n"
     "  --map                     the 16384 slots as text\n"
     "  --svg FILE                and as a picture\n"
@@ -140,6 +141,8 @@ static bool parse_valued(struct options *o, const char *name, const char *v)
         return o->by_given = metric_parse(v, &o->by);
     if (strcmp(name, "--top") == 0)
         return parse_int(v, 0, 10000, &o->top);
+    if (strcmp(name, "--slot") == 0)
+        return parse_int(v, 0, SLOTS - 1, &o->slot);
     if (strcmp(name, "--sample") == 0)
         return parse_int(v, 1, 1000000000, &o->sample);
     if (strcmp(name, "--replicas") == 0)
@@ -204,7 +207,7 @@ static int show(const char *text, int *ret_exit)
 int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
 {
     *o = (struct options){ .by = BY_MEMORY, .top = 20, .batch = 100, .timeout_ms = 60000, .within = 0.02,
-                           .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = 1, .wait_s = 60,
+                           .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = 1, .wait_s = 60, .slot = -1,
                            .password = getenv("REDISCLI_AUTH") };
     if (argc < 2)
         return refuse("what to do? %s", "", ret_exit);

@@ -18,6 +18,7 @@ struct options {
     enum metric by;
     bool by_given, json, map, no_color, dry_run;
     int top, sample, batch, timeout_ms;
+    int slot; /* of which alone the tags are wanted; -1: of all */
     int masters[16], masters_n;
     double within, over_s, keys_per_second;
     const char *svg, *out;

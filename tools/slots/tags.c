@@ -221,7 +221,8 @@ int masters_useful(double part, double total)
 {
     if (part <= 0 || total <= 0)
         return MASTERS_MAX;
-    double n = floor(total / part + 1e-9);
+    const double worth = 1.05; /* one more that takes less than this off the fullest is none */
+    double n = ceil(total / part / worth - 1e-9);
     return n < 1 ? 1 : n > MASTERS_MAX ? MASTERS_MAX : (int)n;
 }
 

@@ -61,7 +61,9 @@ Test(slots_tags, of_very_many_lone_keys_the_heaviest_are_remembered)
 Test(slots_tags, the_number_of_masters_beyond_which_a_part_is_too_heavy)
 {
     cr_expect_eq(masters_useful(50, 100), 2);
-    cr_expect_eq(masters_useful(51, 100), 1);
+    cr_expect_eq(masters_useful(51, 100), 2);
+    cr_expect_eq(masters_useful(76, 100), 2, "the second takes the other 24");
+    cr_expect_eq(masters_useful(97, 100), 1);
     cr_expect_eq(masters_useful(100, 100), 1);
     cr_expect_eq(masters_useful(12, 100), 8);
     cr_expect_eq(masters_useful(10, 100), 10);
