@@ -389,6 +389,21 @@ class TestCreate:
         with Raw(("127.0.0.1", six[0].port)) as c:
             assert b"cluster_slots_assigned:16384" in c.cmd("CLUSTER", "INFO")
 
+    def test_nodes_with_keys_keep_them(self, six):
+        """A server with data that is restarted as a cluster node owns the slots of its keys."""
+        where = self.addresses(six)
+        with Raw(("127.0.0.1", six[0].port)) as a, Raw(("127.0.0.1", six[1].port)) as b:
+            for c in (a, b):
+                assert c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+                wait_until(lambda c=c: c.cmd("SET", "foo", "bar") == b"OK", what="it serves")
+            said = tool("create", *where[:3], "--replicas", 0, "--wait", 2, code=1)
+            assert "holds keys of another cluster" in said
+            assert b.cmd("FLUSHALL") == a.cmd("CLUSTER", "DELSLOTSRANGE", 0, 100) == b"OK"
+            assert b.cmd("CLUSTER", "RESET") == b"OK"
+            said = tool("create", *where[:3], "--replicas", 0, "--wait", 2, code=1)
+            assert "holds keys, and the cluster lacks slots" in said
+            assert a.cmd("DBSIZE") == 1 and b"cluster_known_nodes:1" in a.cmd("CLUSTER", "INFO")
+
     def test_without_replicas_and_what_goes_wrong(self, six, server):
         where = self.addresses(six)
         assert "too few" in tool("create", where[0], "--replicas", 2, code=1)

@@ -123,17 +123,38 @@ static int assigned(struct creation *k, struct node *n)
     return slots;
 }
 
-static bool is_empty(struct creation *k, int i)
+/* 0: it is empty; -1: failed. */
+static int has_keys(struct creation *k, int i)
 {
     char *size = ask(k, &k->nodes[i], "DBSIZE");
-    bool empty = size && strcmp(size, "0") == 0;
-    if (size && !empty)
-        live_fail(k->live, "%s holds %s keys and no slots: empty it first", k->o->nodes[i], size);
+    int keys = !size ? -1 : strcmp(size, "0") != 0;
     mem_free(size);
-    int db = empty ? live_next_db(k->live, k->nodes[i].c, 1) : -1;
-    if (db >= 0)
-        live_fail(k->live, "%s holds keys in database %d and no slots: empty it first", k->o->nodes[i], db);
-    return empty && !live_error(k->live);
+    if (keys == 0 && live_next_db(k->live, k->nodes[i].c, 1) >= 0)
+        keys = 1;
+    return live_error(k->live) ? -1 : keys;
+}
+
+/* A node that is told to own other slots deletes the keys that it has there. So while slots are to be dealt, nobody may
+ * have keys; and when nodes are to meet, only those of one cluster. */
+static bool keys_are_safe(struct creation *k, bool slots_are_missing)
+{
+    char *known = NULL; /* to the first with keys */
+    bool safe = true;
+    for (int i = 0; i < k->n && safe; i++) {
+        int keys = has_keys(k, i);
+        if (keys > 0 && slots_are_missing)
+            live_fail(k->live,
+                      "%s holds keys, and the cluster lacks slots: give it all of them with 'redis-cli --cluster fix', "
+                      "or empty it first",
+                      k->o->nodes[i]);
+        else if (keys > 0 && known && !line_of(known, k->nodes[i].id))
+            live_fail(k->live, "%s holds keys of another cluster: empty it first", k->o->nodes[i]);
+        else if (keys > 0 && !known)
+            known = ask(k, &k->nodes[i], "CLUSTER NODES");
+        safe = !live_error(k->live);
+    }
+    mem_free(known);
+    return safe;
 }
 
 /* ---- the steps ---- */
@@ -232,13 +253,10 @@ static bool create(struct creation *k)
             return false;
         most = slots > most ? slots : most;
     }
-    for (int i = 0; i < k->n && most == 0; i++)
-        if (!is_empty(k, i))
-            return false;
     bool whole = most == SLOTS;
     for (int i = 0; i < k->n && whole; i++)
         whole = agrees(k, &k->nodes[i], false);
-    if (live_error(k->live))
+    if (live_error(k->live) || (!whole && !keys_are_safe(k, most < SLOTS)))
         return false;
     if (!whole && ((most < SLOTS && !deal_slots(k)) || !meet(k) || !await(k, false)))
         return false;

@@ -77,7 +77,7 @@ static const char help_create[] =
     "\n"
     "Makes a cluster of nodes: the first are masters with even ranges of slots, the others their replicas in\n"
     "turn. It may be run again at any time: what is done already stays, so a cluster that is whole is left\n"
-    "alone. Nodes that hold keys but no slots are refused.\n"
+    "alone. While slots are to be dealt, nodes that hold keys are refused.\n"
     "\n"
     "  --replicas 1              of each master\n"
     "  --wait 60                 seconds until all nodes must be there, and until all agree\n"
