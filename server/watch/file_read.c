@@ -205,7 +205,7 @@ int history_file_read(const char *path, struct history_image *ret_image, const c
     struct buf file = BUF_INIT(BUF_UNLIMITED);
     int r = io_read_file(path, HISTORY_FILE_MAX, &file);
     if (r < 0) {
-        *ret_why = strerror(-r);
+        *ret_why = r == -EISDIR ? "no history-*.ouro here: a server writes it when it is a minute old" : strerror(-r);
         return r;
     }
     enum history_file_kind kind = history_file_parse(buf_bytes(&file), ret_image);

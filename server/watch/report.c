@@ -8,7 +8,8 @@
 #include "server/watch/grid.h"
 #include "server/watch/samples.h"
 
-enum { BEFORE_S = 3600, CELL_S = 10, CELL_OLD_S = 60, CELLS_MAX = 1440, MEDIAN_OF = 60 };
+/* The time before counts from BEFORE_LEAST_S on: the first seconds of a server are not its usual ones. */
+enum { BEFORE_S = 3600, BEFORE_LEAST_S = 10, CELL_S = 10, CELL_OLD_S = 60, CELLS_MAX = 1440, MEDIAN_OF = 60 };
 
 /* What may be reported. `least` is what makes no difference to anybody: 3 errors instead of one are nothing. */
 enum change { RISES = 1, FALLS = 2, BOTH = 3 };
@@ -174,13 +175,14 @@ static bool find_change(struct report_line *l, const struct history_image *image
                         const struct finding *f)
 {
     find_worst(l, image, r->from_s, r->to_s, f->knows_before);
-    if (!l->falls || l->worst * beyond_range < l->before)
+    float least = f->of->least;
+    if (!l->falls || l->before + least >= unusual * (l->worst + least))
         return true;
     if (!(f->of->change & RISES))
         return false;
     l->falls = false;
     find_worst(l, image, r->from_s, r->to_s, true);
-    return l->worst + f->of->least >= unusual * (l->before + f->of->least);
+    return l->worst + least >= unusual * (l->before + least);
 }
 
 static void draw(struct report_line *l, const struct history_image *image, const struct report *r)
@@ -205,15 +207,18 @@ static void note_gap(struct report *r, int64_t after_s, int64_t before_s)
         r->away[bar] = true;
 }
 
-/* What was before the first start is no gap: the range begins with that. */
+/* Also finds the end of what is known of before. What was before the first start is no gap: the range begins with that.
+ */
 static void look_for_gaps(struct report *r, const struct history_image *image)
 {
     enum { START_S = 2 }; /* its event comes before the first row */
     struct samples rows;
     struct sample s;
     int64_t last = 0;
-    samples_begin(&rows, image, r->from_s - BEFORE_S, r->to_s);
+    samples_begin(&rows, image, 0, r->to_s);
     while (samples_next(&rows, &s)) {
+        if (s.first_s <= r->from_s)
+            r->before_to_s = s.last_s < r->from_s ? s.last_s : r->from_s;
         if (!last && s.first_s - START_S - 1 > r->from_s)
             r->from_s = s.first_s - START_S - 1;
         if (last)
@@ -222,6 +227,18 @@ static void look_for_gaps(struct report *r, const struct history_image *image)
             r->known_s += s.last_s - (s.first_s > r->from_s ? s.first_s - 1 : r->from_s);
         last = s.last_s;
     }
+}
+
+/* The hour up to the end of what is known of before, be it long ago: a restart does not begin anew. */
+static void take_before(struct cells *c, struct report *r, const struct history_image *image, int64_t cell_s,
+                        uint64_t wanted)
+{
+    int64_t to_s = r->before_to_s, known_s = 0;
+    cells_init(c, image, to_s - BEFORE_S, to_s, cell_s, wanted);
+    for (int i = 0; i < c->mean.points; i++)
+        known_s += c->mean.seconds[i];
+    if (known_s < BEFORE_LEAST_S)
+        r->before_to_s = 0;
 }
 
 static uint64_t watched_bits(void)
@@ -247,15 +264,19 @@ void report_make(struct report *r, const struct history_image *image, int64_t fr
     from_s = r->from_s;
 
     /* Both ranges in cells of the same length: means of an hour fall less deep than those of a second. */
-    bool by_second = image->head.next_second <= HISTORY_SECONDS || from_s - BEFORE_S >= samples_oldest_second(image);
+    bool by_second =
+        image->head.next_second <= HISTORY_SECONDS || r->before_to_s - BEFORE_S >= samples_oldest_second(image);
     int64_t cell_s = by_second ? CELL_S : CELL_OLD_S;
     struct cells before, now;
-    cells_init(&before, image, from_s - BEFORE_S, from_s, cell_s, watched_bits());
+    take_before(&before, r, image, cell_s, watched_bits());
+    if (!r->before_to_s && by_second)
+        cell_s = 1; /* a median of its own needs many cells */
     cells_init(&now, image, from_s, to_s, cell_s, watched_bits());
     struct finding found[WATCHED_N];
     for (int i = 0; i < WATCHED_N; i++) {
         int column = column_of(&now.mean, watched[i].series);
         struct column was = look_at(&before, column), is = look_at(&now, column);
+        was.known = was.known && r->before_to_s;
         found[i] = judge(&watched[i], &was, &is);
     }
     qsort(found, WATCHED_N, sizeof(*found), by_strength);

@@ -9,7 +9,7 @@ enum { REPORT_LINES = 8, REPORT_BARS = 24 };
 struct report_line {
     int series;
     bool falls;          /* the worst is the least, not the most */
-    float before, worst; /* median of the hour before, or of the range if nothing is known of that */
+    float before, worst; /* median of the time before, or of the range if that is not known */
     int64_t worst_s;     /* when */
     int bars;
     float bar[REPORT_BARS]; /* NAN: the server was away, be it for a second */
@@ -20,6 +20,7 @@ struct report {
     int64_t away_s;         /* seconds without the server, ... */
     bool away[REPORT_BARS]; /* ... and in which bars they are */
     int64_t known_s;        /* seconds with it; 0: there are no rows */
+    int64_t before_to_s;    /* end of the hour that it is compared with; 0: too little is known of before */
     int lines;
     struct report_line line[REPORT_LINES]; /* the most unusual first */
 };

@@ -32,8 +32,10 @@ void report_json(struct buf *b, const struct report *r, const struct report_sour
 {
     buf_append_str(b, "{\"server\":");
     plain_json(b, s->who);
-    buf_printf(b, ",\"from\":%lld,\"to\":%lld,\"away\":%lld,\"series\":[", (long long)r->from_s, (long long)r->to_s,
+    buf_printf(b, ",\"from\":%lld,\"to\":%lld,\"away\":%lld,\"before_to\":", (long long)r->from_s, (long long)r->to_s,
                (long long)r->away_s);
+    buf_printf(b, r->before_to_s ? "%lld" : "null", (long long)r->before_to_s);
+    buf_append_str(b, ",\"series\":[");
     for (int i = 0; i < r->lines; i++) {
         buf_append_str(b, i ? "," : "");
         append_line(b, &r->line[i]);

@@ -20,10 +20,8 @@ struct scale {
 
 static const struct scale *scale_of(const char *unit, double v)
 {
-    static const struct scale counts[] = { { 1e9, 1e9, "G" }, { 1e6, 1e6, "M" }, { 1e4, 1e3, "k" }, { 0, 1, "" } };
-    static const struct scale rates[] = {
-        { 1e9, 1e9, "G/s" }, { 1e6, 1e6, "M/s" }, { 1e4, 1e3, "k/s" }, { 0, 1, "/s" }
-    };
+    static const struct scale counts[] = { { 1e9, 1e9, " G" }, { 1e6, 1e6, " M" }, { 0, 1, "" } };
+    static const struct scale rates[] = { { 1e9, 1e9, " G/s" }, { 1e6, 1e6, " M/s" }, { 0, 1, "/s" } };
     static const struct scale bytes[] = { { 1ull << 40, 1ull << 40, " TB" },
                                           { 1 << 30, 1 << 30, " GB" },
                                           { 1 << 20, 1 << 20, " MB" },
@@ -47,13 +45,16 @@ static const struct scale *scale_of(const char *unit, double v)
     return s;
 }
 
-/* At most three digits of a fraction: 9.8, 41.2, 310. */
+/* At most three digits of a fraction: 9.8, 41.2, 310, 41,204. */
 static void format_number(char dst[static VALUE_MAX], double v)
 {
-    snprintf(dst, VALUE_MAX, v < 999.5 ? "%.3g" : "%.0f", v);
+    if (v < 999.5)
+        snprintf(dst, VALUE_MAX, "%.3g", v);
+    else
+        snprintf(dst, VALUE_MAX, "%d,%03d", (int)(v + 0.5) / 1000, (int)(v + 0.5) % 1000);
 }
 
-/* "41.2k/s -> 310/s", "9.8 -> 15.9 GB" */
+/* "41,204 -> 310/s", "9.8 -> 15.9 GB" */
 static void format_change(char dst[static 2 * VALUE_MAX + 16], const struct report_line *l)
 {
     const char *unit = series_info[l->series].unit;
@@ -94,7 +95,18 @@ static void append_time(struct buf *b, struct clock_form form, int64_t at_s)
     buf_append_str(b, text);
 }
 
-static struct clock_form append_head(struct buf *b, const struct report *r, const char *who)
+/* Then times are missing in which the server ran. */
+static bool clock_went_ahead(const struct report *r, const struct events *events)
+{
+    struct report_events walk = report_events(r, events);
+    const struct event *e;
+    while ((e = report_events_next(&walk)))
+        if (e->kind == EVENT_CLOCK && strstr(e->text, "forward"))
+            return true;
+    return false;
+}
+
+static struct clock_form append_head(struct buf *b, const struct report *r, const struct report_source *s)
 {
     char from_date[WHEN_MAX], to_date[WHEN_MAX], from[WHEN_MAX], to[WHEN_MAX];
     when_date(from_date, r->from_s);
@@ -102,13 +114,30 @@ static struct clock_form append_head(struct buf *b, const struct report *r, cons
     when_time(from, r->from_s);
     when_time(to, r->to_s);
     struct clock_form form = { .dated = strcmp(from_date, to_date) != 0 };
-    plain_append(b, who, COLUMNS - 60);
+    plain_append(b, s->who, COLUMNS - 60);
     buf_printf(b, ", %s %s to %s%s%s", from_date, from, form.dated ? to_date : "", form.dated ? " " : "", to);
     if (r->away_s)
-        buf_printf(b, r->away_s < 7200 ? ", away %lld s" : ", away %lld h",
+        buf_printf(b, r->away_s < 7200 ? ", %s %lld s" : ", %s %lld h",
+                   clock_went_ahead(r, s->events) ? "no figures for" : "away",
                    (long long)(r->away_s < 7200 ? r->away_s : r->away_s / 3600));
     buf_append_char(b, '\n');
     return form;
+}
+
+/* With what the figures are compared, if it is not the hour that ends where the range begins. */
+static void append_basis(struct buf *b, const struct report *r)
+{
+    enum { SHORT_S = 60 };
+    char date[WHEN_MAX], time[WHEN_MAX];
+    if (!r->known_s || r->before_to_s + SHORT_S >= r->from_s)
+        return;
+    if (!r->before_to_s) {
+        buf_append_str(b, "Too little is known of the time before: compared with the median of this time itself.\n");
+        return;
+    }
+    when_date(date, r->before_to_s);
+    when_time(time, r->before_to_s);
+    buf_printf(b, "Compared with the last hour before it that is known, up to %s %s.\n", date, time);
 }
 
 static void append_series(struct buf *b, const struct report *r, struct clock_form form)
@@ -119,7 +148,8 @@ static void append_series(struct buf *b, const struct report *r, struct clock_fo
         name_width = n > name_width ? n : name_width;
     }
     if (r->lines)
-        buf_printf(b, "%*s  %-22s  %s\n", name_width + 2 + REPORT_BARS, "", "before -> worst", "at");
+        buf_printf(b, "%*s  %-22s  %s\n", name_width + 2 + REPORT_BARS, "",
+                   r->before_to_s ? "before -> worst" : "median -> worst", "at");
     for (int i = 0; i < r->lines; i++) {
         const struct report_line *l = &r->line[i];
         char change[2 * VALUE_MAX + 16];
@@ -131,7 +161,9 @@ static void append_series(struct buf *b, const struct report *r, struct clock_fo
         buf_append_char(b, '\n');
     }
     if (!r->lines)
-        buf_append_str(b, r->known_s ? "No series left its usual range.\n" : "Nothing is known of this time.\n");
+        buf_append_str(b, !r->known_s      ? "There are no figures of this time.\n"
+                          : r->before_to_s ? "No series left its usual range.\n"
+                                           : "No series changed much.\n");
 }
 
 static void append_event(struct buf *b, const struct event *e, struct clock_form form)
@@ -163,7 +195,8 @@ static void append_events(struct buf *b, const struct report *r, const struct ev
 
 void report_text(struct buf *b, const struct report *r, const struct report_source *s)
 {
-    struct clock_form form = append_head(b, r, s->who);
+    struct clock_form form = append_head(b, r, s);
+    append_basis(b, r);
     append_series(b, r, form);
     append_events(b, r, s->events, form);
     report_likely(b, r, s);

@@ -1,6 +1,7 @@
 /* Where the figures of a second come from (see sampler.h), in the order of series.h. */
 #include "server/watch/sampler_inner.h"
 
+#include <math.h>
 #include <string.h>
 
 #include "common/alloc.h"
@@ -16,6 +17,7 @@
 #include "server/drivers/waiting.h"
 #include "server/io.h"
 #include "server/loop/process.h"
+#include "server/request/scripting.h"
 #include "server/watch/doctor.h"
 #include "server/watch/heavy_slots.h"
 
@@ -50,6 +52,16 @@ static void take_loop(struct sampler *s)
     sample_value(s, SERIES_DISK_FREE, s->disk_free);
 }
 
+/* Of the script or function under way, s: commands count when they end. */
+static double script_so_far(struct node *n)
+{
+    const char *name;
+    msec_t ms = 0;
+    if (!scripting_running(node_scripting(n), SCRIPTING_SCRIPT, &name, &ms))
+        (void)scripting_running(node_scripting(n), SCRIPTING_FUNCTION, &name, &ms);
+    return (double)ms / 1000;
+}
+
 static void take_commands(struct sampler *s)
 {
     uint64_t calls = 0, ns = 0, reads = 0, rejected = 0, scripts_ns = 0;
@@ -69,7 +81,10 @@ static void take_commands(struct sampler *s)
     sample_count(s, SERIES_READS, (double)reads);
     sample_count(s, SERIES_REJECTED, (double)rejected);
     sample_value(s, SERIES_COMMAND_MEAN, new_calls > 0 ? new_ns / new_calls / 1e9 : 0);
-    sample_count(s, SERIES_SCRIPTS_SHARE, (double)scripts_ns / 1e9);
+    double scripts_s = (double)scripts_ns / 1e9 + script_so_far(s->node),
+           new_s = scripts_s - (reset ? 0 : s->scripts_s);
+    s->scripts_s = scripts_s;
+    sample_value(s, SERIES_SCRIPTS_SHARE, new_s > 0 ? fmin(new_s / s->elapsed, 1) : 0);
 }
 
 struct error_counts {

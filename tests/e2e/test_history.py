@@ -42,7 +42,14 @@ def test_a_report_of_a_time_without_rows(shared):
         c.cmd("HELLO", 3)
         assert frame(c, "HISTORY", "REPORT", 86400, 86401) == (b"=", b"txt:" + text.encode())
     who, _, rest = text.partition(", master, 1970-01-0")
-    assert who == "127.0.0.1:%d" % shared.port and rest.endswith(":01\nNothing is known of this time.\n")
+    assert who == "127.0.0.1:%d" % shared.port and rest.endswith(":01\nThere are no figures of this time.\n")
+
+
+def test_a_range_in_the_future_keeps_its_end(shared):
+    soon = int(time.time()) + 1000
+    with shared.raw() as c:
+        wait_until(lambda: any(c.cmd("HISTORY", "GET", "turn_max", "FROM", "-2s")[5]))
+        assert c.cmd("HISTORY", "GET", "keys", "FROM", soon, "TO", soon + 3)[5] == [None] * 3
 
 
 @pytest.mark.parametrize("line, error", [
@@ -102,3 +109,8 @@ def test_the_report_of_an_incident(start):
     assert re.search(r"(?m)^[\d:]+  slow +debug of nightly took [1-9] s$", text), text
     assert re.search(r"(?m)^[\d:]+  start .* the one before was killed or crashed", text), text
     assert max(map(len, text.splitlines())) <= 100
+
+
+def test_a_folder_without_a_history(tmp_path):
+    code, out, err = run_once("--history", tmp_path)
+    assert code == 1 and b"a server writes it when it is a minute old" in out + err

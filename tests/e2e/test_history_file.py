@@ -70,7 +70,7 @@ def test_the_second_before_a_kill_is_there_after_it(start):
         c.cmd("HELLO", 3)
         assert c.cmd("HISTORY", "GET", "commands", "FROM", at - 1, "TO", at, "POINTS", 1)[b"commands"][0] > 10
     last, first = starts(server)[:2]
-    assert re.fullmatch(r"Ouro [\d.]+; the one before was killed or crashed \d+ s ago, after \d+ s", last), last
+    assert re.fullmatch(r"Ouro [\d.]+; the one before was killed or crashed \d+ s earlier, after \d+ s", last), last
     assert re.fullmatch(r"Ouro [\d.]+", first), first
 
 

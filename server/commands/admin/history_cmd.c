@@ -206,7 +206,7 @@ static void reply_column(struct call *c, const struct grid *g, int column)
 static void end_at_newest(const struct history_image *image, struct asked *a)
 {
     int64_t newest = samples_newest(image);
-    if (a->to_s > newest && newest <= a->now_s && newest >= a->now_s - 2)
+    if (a->from_s <= newest && a->to_s > newest && newest <= a->now_s && newest >= a->now_s - 2)
         a->to_s = newest;
 }
 

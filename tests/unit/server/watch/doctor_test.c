@@ -546,7 +546,7 @@ Test(likely, a_kill_goes_before_what_does_not_explain_it)
     };
     for (int i = 0; i < 2; i++) {
         struct history_image *image = night(EVENT_SLOW, "get of 10.0.0.1 took 20 ms", kills[i].finding);
-        events_note(&events, EVENT_START, "Ouro 0.1.0; the one before was killed or crashed 5 s ago, after 96 s");
+        events_note(&events, EVENT_START, "Ouro 0.1.0; the one before was killed or crashed 5 s earlier, after 96 s");
         float v[SERIES_N] = {
             [SERIES_MEMORY_LIMIT_SHARE] = 0.02f, [SERIES_SAVE_PROGRESS] = 0.5f, [SERIES_CHANGES_UNSAVED] = 3000
         };

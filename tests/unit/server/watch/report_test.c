@@ -57,6 +57,7 @@ static struct night snapshot_that_kills(void)
             continue;
         usual(v, s);
         if (s >= three + 638 && s < three + 847) {
+            v[SERIES_SAVE_PROGRESS] = 0.5f;
             v[SERIES_COW_BYTES] = (float)(in - 638) * 3e7f;
             v[SERIES_MEMORY_LIMIT_SHARE] = 0.61f + (float)(in - 638) * 0.0018f;
             v[SERIES_MEMORY_RSS] += (float)(in - 638) * 3e7f;
@@ -89,12 +90,28 @@ Test(report, a_night_is_told)
                      "                                      before -> worst         at\n"
                      "cow_bytes   ▁▁▁▁▁▁▁▁▁▁▁▁▁▄▆█ ▁▁▁▁▁▁▁  0 B -> 5.81 GB          03:14:06\n"
                      "turn_max    ▁▁▁▁▁▁▁▁▁▁▁▁▁▁█▁ ▁▁▁▁▁▁▁  1.4 ms -> 2.1 s         03:12:02\n"
-                     "commands    ████████████▇▂▂▂ ███████  41.3k/s -> 310/s        03:10:40\n"
+                     "commands    ████████████▇▂▂▂ ███████  41,350 -> 310/s         03:10:40\n"
                      "memory_rss  ▆▆▆▆▆▆▆▆▆▆▆▆▆▇██ ▆▆▆▆▆▆▆  9.8 -> 15.6 GB          03:14:06\n"
                      "03:10:38  save            BGSAVE begins (900 s, 1 change)\n"
                      "03:14:09  start           the one before was killed\n"
                      "likely: the snapshot's copies filled the memory (DOCTOR limit-tight)\n"
                      "do: lower maxmemory\n");
+    mem_free(n.image);
+}
+
+Test(report, the_server_is_not_away_while_its_clock_is_set)
+{
+    struct night n = new_night();
+    float v[SERIES_N];
+    for (uint32_t s = 0; s < 60; s++) {
+        usual(v, three + s);
+        image_add(n.image, three + s + (s < 30 ? 0 : 600), v);
+    }
+    const char *text = text_of(&n, three, three + 659);
+    cr_expect(strstr(text, ", away 600 s\n"), "%s", text);
+    add_event(&n, three + 630, EVENT_CLOCK, "set forward by 600 s");
+    text = text_of(&n, three, three + 659);
+    cr_expect(strstr(text, ", no figures for 600 s\n"), "%s", text);
     mem_free(n.image);
 }
 
@@ -104,7 +121,7 @@ Test(report, a_usual_hour_has_nothing_to_tell)
     cr_expect_str_eq(text_of(&n, three, three + 600), "10.0.0.3:6379, master, 2025-12-19 03:00:00 to 03:10:00\n"
                                                       "No series left its usual range.\n");
     cr_expect_str_eq(text_of(&n, 1000000, 1000600), "10.0.0.3:6379, master, 1970-01-12 13:46:40 to 13:56:40\n"
-                                                    "Nothing is known of this time.\n");
+                                                    "There are no figures of this time.\n");
     mem_free(n.image);
 }
 
@@ -121,7 +138,58 @@ Test(report, a_new_server_that_fills_has_not_fallen)
     }
     const char *text = text_of(&n, three - 1, three + 599);
     cr_expect(!strstr(text, "keys "), "%s", text);
-    cr_expect(strstr(text, "41k/s -> 100/s") && strstr(text, "200 -> 1500"), "%s", text);
+    cr_expect(strstr(text, "-> 100/s") && strstr(text, "200 -> 1,500"), "%s", text);
+    mem_free(n.image);
+}
+
+Test(report, without_a_time_before_it_says_so)
+{
+    struct night n = new_night();
+    float v[SERIES_N];
+    for (uint32_t s = 0; s < 600; s++) {
+        usual(v, three + s);
+        v[SERIES_TURN_MAX] = s >= 300 && s < 310 ? 2 : 0.001f;
+        image_add(n.image, three + s, v);
+    }
+    const char *itself = "\nToo little is known of the time before: compared with the median of this time itself.\n";
+    const char *text = text_of(&n, three - 3000, three + 599);
+    cr_expect(strstr(text, itself) && strstr(text, " median -> worst ") && strstr(text, "1 ms -> 2 s"), "%s", text);
+    text = text_of(&n, three + 5, three + 200); /* a server's first seconds are not its usual ones */
+    cr_expect(strstr(text, itself) && strstr(text, "\nNo series changed much.\n"), "%s", text);
+    text = text_of(&n, three + 299, three + 309); /* all of it is the incident, but there is a time before */
+    cr_expect(!strstr(text, itself) && strstr(text, " before -> worst ") && strstr(text, "1 ms -> 2 s"), "%s", text);
+    mem_free(n.image);
+}
+
+Test(report, the_first_second_of_a_server_is_no_fall)
+{
+    struct night n = new_night();
+    float v[SERIES_N];
+    for (uint32_t s = 0; s < 60; s++) {
+        usual(v, three + s);
+        v[SERIES_COMMANDS] = s == 0 ? 0 : s == 40 ? 160 : 200;
+        image_add(n.image, three + s, v);
+    }
+    const char *text = text_of(&n, three - 1, three + 59);
+    cr_expect(!strstr(text, "commands "), "%s", text);
+    mem_free(n.image);
+}
+
+Test(report, after_hours_without_the_server_it_compares_with_the_run_before)
+{
+    struct night n = snapshot_that_kills();
+    float v[SERIES_N];
+    n.image->head.run++;
+    for (uint32_t s = three + 4 * 3600; s < three + 4 * 3600 + 60; s++) {
+        usual(v, s);
+        v[SERIES_CLIENTS] = 5000;
+        image_add(n.image, s, v);
+    }
+    const char *text = text_of(&n, three + 4 * 3600 - 10, three + 4 * 3600 + 59);
+    cr_expect(
+        strstr(text, ", away 9 s\nCompared with the last hour before it that is known, up to 2025-12-19 03:19:59.\n"),
+        "%s", text);
+    cr_expect(strstr(text, " before -> worst ") && strstr(text, "201 -> 5,000"), "%s", text);
     mem_free(n.image);
 }
 
@@ -147,7 +215,7 @@ Test(report, programs_get_it_as_json)
     const char *text = buf_cstr(&b), *points = strstr(text, "\"points\":["), *events = strstr(text, "],\"events\"");
     cr_assert(points && events, "%s", text);
     cr_expect(strstr(text, "{\"server\":\"here\",\"from\":1766113800,\"to\":1766114200,\"away\":2,"
-                           "\"series\":[{\"name\":"));
+                           "\"before_to\":1766113800,\"series\":[{\"name\":"));
     cr_expect(strstr(points, ",null,"), "the points without the server");
     cr_expect(strstr(events, "{\"ms\":1766114100500,\"kind\":\"flush\",\"times\":1,"
                              "\"text\":\"by \\\"a\\\\b\\\" \\\\x1b\\\\xff\"}],\"likely\":\"likely: "));
