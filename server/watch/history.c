@@ -9,6 +9,7 @@
 #include "server/base/version.h"
 #include "server/io.h"
 #include "server/watch/file.h"
+#include "server/watch/report_aside.h"
 #include "server/watch/sampler.h"
 
 enum {
@@ -23,6 +24,7 @@ struct history {
     struct io_errands *thread; /* what may wait for the disk or the kernel */
     struct history_file *file;
     struct sampler *sampler;
+    struct report_aside *reports;
     usec_t next;     /* monotonic; when the next second is over */
     usec_t at, wall; /* of the last row */
 };
@@ -36,6 +38,7 @@ struct history *history_new(struct node *n, msec_t now)
     h->events.ring = h->image->event;
     h->events.run = h->image->head.run;
     h->thread = io_errands_new("history");
+    h->reports = report_aside_new();
     h->file = history_file_new(node_options(n), h->thread, clock_monotonic_us());
     return h;
 }
@@ -46,6 +49,7 @@ void history_free(struct history *h)
         return;
     history_file_free(h->file);
     sampler_free(h->sampler);
+    report_aside_free(h->reports);
     io_errands_free(h->thread);
     mem_unmap(h->image, sizeof(*h->image));
     mem_free(h);
@@ -60,6 +64,11 @@ const struct history_image *history_image(const struct history *h)
 struct events *history_events(struct history *h)
 {
     return &h->events;
+}
+
+struct report_aside *history_reports(struct history *h)
+{
+    return h->reports;
 }
 
 /* ---- the run before ---- */
