@@ -92,6 +92,7 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
     v->read_offset = up ? l->received_to : history_offset(r);
     v->last_io_ms = up ? now - l->last_io : -1;
     v->down_ms = up || l->down_since < 0 ? -1 : now - l->down_since;
+    v->link_failure = !up && l->told_down ? l->failure : NULL;
     v->sync_in_progress = in_full_sync(l);
     if (v->sync_in_progress) {
         v->sync_total = !l->load_begun ? REPL_SIZE_UNKNOWN : l->mark_known ? 0 : l->size;

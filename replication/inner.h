@@ -224,6 +224,7 @@ struct link {
     uint64_t size, received;     /* of the payload */
     msec_t full_since;           /* it was promised */
     bool told_down;              /* by a note, since it was up */
+    char failure[128];           /* why it is down, while told_down */
     enum repl_load_mode load_mode;
     bool load_trial;             /* REPL_LOAD_BEGIN */
 

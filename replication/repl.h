@@ -358,6 +358,7 @@ struct repl_view {
     int master_port;
     enum repl_link_state link;
     uint64_t link_peer;              /* 0 = no connection */
+    const char *link_failure;        /* why the last attempt failed, or NULL */
     bool sync_in_progress;
     int64_t read_offset;             /* received, perhaps not applied */
     msec_t last_io_ms;               /* since bytes came; -1 = down */

@@ -121,6 +121,7 @@ static void give_up(struct repl *r, struct bytes why)
     else if (!l->told_down)
         repl_note(r, REPL_ABOUT_LINK, "to %s is down: %s", l->name, why.p);
     l->told_down = true;
+    (void)snprintf(l->failure, sizeof(l->failure), "%.*s", (int)sizeof(l->failure) - 1, why.p);
     omit_interrupted(r);
     repl_link_close(r);
     l->retry_at = r->env.now + pause;

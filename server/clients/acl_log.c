@@ -120,6 +120,24 @@ void acl_log_add(struct acl_log *l, struct client *c, int reason, enum acl_conte
         drop(l, LIST_ITEM(list_last(&l->refusals), struct refusal, in_log));
 }
 
+uint64_t acl_log_refused_logins(const struct acl_log *l, const char **ret_user, const char **ret_client)
+{
+    msec_t now = io_now_wall(node_io(l->node)) / 1000;
+    uint64_t most = 0;
+    LIST_EACH(&l->refusals, n)
+    {
+        const struct refusal *r = LIST_ITEM(n, struct refusal, in_log);
+        if (now - r->updated >= SAME_WITHIN_MS)
+            break; /* the others are older */
+        if (r->reason != ACL_NO_LOGIN || r->count <= most)
+            continue;
+        most = r->count;
+        *ret_user = r->user;
+        *ret_client = r->client;
+    }
+    return most;
+}
+
 static void put(struct writer *w, const char *field, const char *value)
 {
     resp_bulk_str(w, field);

@@ -29,7 +29,7 @@ enum {
     CHECKS = SYSTEM_CHECKS + MEMORY_CHECKS + PERSISTENCE_CHECKS + REPLICATION_CHECKS + CLUSTER_CHECKS + CLIENT_CHECKS +
              SECURITY_CHECKS + SENTINEL_CHECKS
 };
-_Static_assert(CHECKS == 40, "as docs/doctor.md says");
+_Static_assert(CHECKS == 46, "as docs/doctor.md says");
 
 const char *const doctor_severity_names[] = { "note", "warning", "error" };
 

@@ -56,11 +56,34 @@ static enum doctor_state keys_command(const struct doctor_facts *f, struct docto
                         crowded ? ", perhaps because other processes had the processor" : "");
 }
 
+/* Beyond 100 MB it is neither a large reply under way nor a short stall. */
+static enum doctor_state unread_replies(const struct doctor_facts *f, struct doctor_words *w)
+{
+    const double much = 100.0 * 1024 * 1024;
+    if (!f->rows)
+        return doctor_unknown(w, "the history has no figures yet");
+    if (f->unread <= much || f->unread * 10 <= (double)f->used)
+        return DOCTOR_FINE;
+    if (f->reader.id == 0 || f->reader.bytes * 2 < f->unread) {
+        doctor_cure(w, "CONFIG SET client-output-buffer-limit \"normal 256mb 64mb 60\"");
+        return doctor_found(w, "%s of replies wait for clients that do not read them. A limit closes such clients.",
+                            doctor_size(f->unread).s);
+    }
+    doctor_cure(w, "CLIENT KILL ID %" PRIu64, f->reader.id);
+    return doctor_found(w,
+                        "Client %s does not read its replies: %s wait for it%s. client-output-buffer-limit closes such "
+                        "clients by itself.",
+                        f->reader.who, doctor_size(f->reader.bytes).s,
+                        f->reader.bytes < (double)f->used ? ", and take memory from the data" : ""); /* else shared */
+}
+
 const struct doctor_check doctor_client_checks[CLIENT_CHECKS] = {
     { "clients-full", DOCTOR_ERROR, clients_full, "more than 90 % of maxclients are connected" },
     { "no-pool", DOCTOR_WARNING, no_pool, "10 new connections a second, and more than 1 for 10 commands, for 10 min" },
     { "keys-command", DOCTOR_WARNING, keys_command,
       "a KEYS in the slow log, or a command above 100 ms, in the last hour" },
+    { "unread-replies", DOCTOR_WARNING, unread_replies,
+      "100 MB of replies, and a tenth of the memory, wait for clients that do not read them" },
 };
 
 /* ---- security ---- */
@@ -113,10 +136,24 @@ static enum doctor_state certificate(const struct doctor_facts *f, struct doctor
     return doctor_found(w, "The certificate ends in %s%s.", doctor_time((double)f->certificate_s).s, newer);
 }
 
+static enum doctor_state wrong_password(const struct doctor_facts *f, struct doctor_words *w)
+{
+    enum { MANY = 20 }; /* a person who tries is none */
+    if (f->refused.times < MANY)
+        return DOCTOR_FINE;
+    doctor_cure(w, "give the client the right password; if it is not yours, keep it from this port");
+    return doctor_found(w,
+                        "Logins as user %s are refused again and again: %s times, the last one from %s. It has a wrong "
+                        "password, or somebody guesses.",
+                        f->refused.user, doctor_count((double)f->refused.times).s, f->refused.client);
+}
+
 const struct doctor_check doctor_security_checks[SECURITY_CHECKS] = {
     { "open-door", DOCTOR_ERROR, open_door, "no password, no protected mode, and not only loopback addresses" },
     { "certificate", DOCTOR_WARNING, certificate,
       "the certificate ends within 21 days, or its file is newer; an error while it is not valid" },
+    { "wrong-password", DOCTOR_WARNING, wrong_password,
+      "20 logins as the same user are refused, a minute apart at most" },
 };
 
 /* ---- Sentinel ---- */

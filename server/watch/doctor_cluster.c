@@ -7,6 +7,28 @@
 
 static const char no_loads[] = "a master has not told its load: it is another server, or has just come";
 
+static enum doctor_state cluster_down(const struct doctor_facts *f, struct doctor_words *w)
+{
+    enum { SLOTS = 16384 };
+    if (!f->cluster || (!f->refuses && f->failed.slots == 0))
+        return DOCTOR_FINE;
+    const char *whose = f->refuses ? "Clients get CLUSTERDOWN" : "Commands on some keys fail";
+    if (f->failed.slots) {
+        doctor_cure(w, "start %s again, or on a replica of it: CLUSTER FAILOVER TAKEOVER", f->failed.name);
+        return doctor_found(w, "%s: %u of %d slots belong to masters that failed, as %s.", whose, f->failed.slots,
+                            SLOTS, f->failed.name);
+    }
+    if (f->owned < SLOTS) {
+        if (f->owned)
+            doctor_cure(w, "redis-cli --cluster fix %s", f->myself);
+        else
+            doctor_cure(w, "redis-cli --cluster create, with the addresses of all nodes");
+        return doctor_found(w, "%s: %u of %d slots belong to no node.", whose, SLOTS - f->owned, SLOTS);
+    }
+    doctor_cure(w, "see in CLUSTER NODES which masters are away, and whether this machine reaches them");
+    return doctor_found(w, "%s: this node does not reach most of the masters.", whose);
+}
+
 static enum doctor_state one_is_enough(const struct doctor_facts *f, struct doctor_words *w)
 {
     enum { DAY_S = 24 * 3600 };
@@ -137,6 +159,8 @@ static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_w
 }
 
 const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
+    { "cluster-down", DOCTOR_ERROR, cluster_down,
+      "cluster_state is fail, or a master failed and nobody has its slots" },
     { "one-is-enough", DOCTOR_NOTE, one_is_enough,
       "all masters together use less than half a core and half a machine's memory, for 24 h" },
     { "heavy-slot", DOCTOR_WARNING, heavy_slot, "one slot has more of the load than a master's share" },

@@ -2,6 +2,8 @@
 #include "server/watch/doctor_facts.h"
 
 #include <math.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "server/base/options.h"
 
@@ -100,6 +102,50 @@ static enum doctor_state replica_slow(const struct doctor_facts *f, struct docto
                         doctor_size(f->slow.stream).s);
 }
 
+static enum doctor_state replica_gone(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->gone_n == 0)
+        return DOCTOR_FINE;
+    const struct doctor_gone *g = &f->gone[0];
+    char others[32] = "";
+    if (f->gone_n > 1)
+        snprintf(others, sizeof(others), " (and %d more)", f->gone_n - 1);
+    if (g->connected) {
+        doctor_cure(w, "see whether its process runs or was stopped (kill -CONT), and its machine answers");
+        return doctor_found(w, "Replica %s%s has not answered for %s: its data are at least that old.", g->name, others,
+                            doctor_time(g->s).s);
+    }
+    doctor_cure(w, "start it again; if it runs, its log says why it can't connect");
+    return doctor_found(w,
+                        "Replica %s%s left %s ago: its data get older, and it can't take over. If it was removed for "
+                        "good, this ends an hour after it left.",
+                        g->name, others, doctor_time(g->s).s);
+}
+
+static enum doctor_state master_lost(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->lost.name[0])
+        return DOCTOR_FINE;
+    const char *why = f->lost.why;
+    if (strstr(why, "NOAUTH") || strstr(why, "WRONGPASS") || strstr(why, "invalid password"))
+        doctor_cure(w, "CONFIG SET masterauth PASSWORD, with the password of the master");
+    else if (strstr(why, "DENIED"))
+        doctor_cure(w, "at the master a password (requirepass), and here the same as masterauth");
+    else
+        doctor_cure(w, "start the master again, or REPLICAOF HOST PORT of the new one");
+    return doctor_found(w, "This replica has no link to its master %s, and its data get older: %s", f->lost.name, why);
+}
+
+static enum doctor_state replicas_few(const struct doctor_facts *f, struct doctor_words *w)
+{
+    int least = f->options->replication.min_replicas_to_write;
+    if (f->replica || f->good_replicas >= least)
+        return DOCTOR_FINE;
+    doctor_cure(w, "start replicas, or CONFIG SET min-replicas-to-write %d", f->good_replicas);
+    return doctor_found(w, "Writes are refused: min-replicas-to-write is %d, and %d replicas are up to date.", least,
+                        f->good_replicas);
+}
+
 /* For repl-backlog-size: two minutes of writes, and more than there is. */
 static double better_backlog(const struct doctor_facts *f)
 {
@@ -150,6 +196,9 @@ static enum doctor_state stale_reads(const struct doctor_facts *f, struct doctor
 }
 
 const struct doctor_check doctor_replication_checks[REPLICATION_CHECKS] = {
+    { "replica-gone", DOCTOR_ERROR, replica_gone, "a replica has not answered for 5 s, or left in the last hour" },
+    { "master-lost", DOCTOR_ERROR, master_lost, "a replica has no link to its master" },
+    { "replicas-few", DOCTOR_ERROR, replicas_few, "writes are refused, for lack of min-replicas-to-write" },
     { "replica-slow", DOCTOR_ERROR, replica_slow, "a replica's lag grows for 60 s, and it takes less than is written" },
     { "full-sync-loop", DOCTOR_ERROR, full_sync_loop, "the same replica was copied whole three times in 1 h" },
     { "backlog-short", DOCTOR_NOTE, backlog_short, "there are replicas, and the backlog holds less than 60 s" },

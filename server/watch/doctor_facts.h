@@ -10,6 +10,7 @@
 struct options;
 
 #define DOCTOR_NAME 80 /* bytes of a name of a client, node or replica */
+#define DOCTOR_GONE 8  /* replicas that are missed, at most */
 
 /* Figures of the history over the last minutes. */
 struct doctor_span {
@@ -64,13 +65,30 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         char name[DOCTOR_NAME];
         int copies; /* full syncs in the last hour */
     } copied;
+    int gone_n;
+    struct doctor_gone {
+        char name[DOCTOR_NAME];
+        double s;       /* since its last answer */
+        bool connected; /* it does not answer, but its connection is still there */
+    } gone[DOCTOR_GONE];
     double backlog_window; /* s; -1: not known */
     double write_rate;     /* bytes/s of the stream */
     double data_age;       /* s; on a replica */
+    int good_replicas;     /* that count for min-replicas-to-write */
+    struct {
+        char name[DOCTOR_NAME]; /* of the master that a replica can't reach, or "" */
+        char why[128];
+    } lost;
 
     /* ---- the cluster ---- */
     int masters, cluster_nodes; /* masters: with slots */
     char myself[DOCTOR_NAME];   /* ip:port */
+    bool refuses;               /* cluster_state is fail */
+    struct {
+        char name[DOCTOR_NAME]; /* one of them, ip:port */
+        unsigned slots;
+    } failed;       /* masters that nobody has replaced */
+    unsigned owned; /* slots that belong to a node */
     struct {
         char name[DOCTOR_NAME], id[41], spare_host[DOCTOR_NAME]; /* ip:port; a replica that another can spare, or "" */
         int spare_port;
@@ -116,6 +134,12 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         double ms; /* 0: none */
     } slowest;     /* of the last hour */
     bool slow_log; /* it holds what takes 100 ms */
+    double unread;      /* bytes of replies that wait for their clients */
+    struct {
+        char who[DOCTOR_NAME];
+        uint64_t id; /* 0: not found */
+        double bytes;
+    } reader; /* for which most of them wait */
 
     /* ---- security ---- */
     bool open;              /* the default user has no password */
@@ -130,6 +154,10 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         int sentinels, alive;
     } watched;
     int masters_watched;
+    struct {
+        char user[DOCTOR_NAME], client[DOCTOR_NAME]; /* the latest one */
+        uint64_t times;                              /* 0: none in the last minute */
+    } refused;                                       /* logins as the same user */
 };
 
 /* What a check has to say. */
@@ -152,10 +180,10 @@ enum {
     SYSTEM_CHECKS = 10,
     MEMORY_CHECKS = 6,
     PERSISTENCE_CHECKS = 5,
-    REPLICATION_CHECKS = 4,
-    CLUSTER_CHECKS = 9,
-    CLIENT_CHECKS = 3,
-    SECURITY_CHECKS = 2,
+    REPLICATION_CHECKS = 7,
+    CLUSTER_CHECKS = 10,
+    CLIENT_CHECKS = 4,
+    SECURITY_CHECKS = 3,
     SENTINEL_CHECKS = 1
 };
 extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_memory_checks[MEMORY_CHECKS],

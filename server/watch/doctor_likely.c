@@ -32,9 +32,14 @@ static const struct {
     { "memory-only-master", "the master restarted without its data", E(START) | E(FLUSH) },
     { "clients-full", "no more clients fit", E(CLIENTS_FULL) },
     { "slot-stuck", "a slot hung between two nodes", E(SLOT_MOVE) },
+    { "cluster-down", "slots had no master that could be reached", E(CLUSTER_STATE) },
     { "bus-closed", "a node could not be reached on its bus port", E(NODE) | E(CLUSTER_STATE) },
     { "no-replica", "a master without a replica was away", E(CLUSTER_STATE) },
     { "same-host", "a host had a master and its replicas", E(CLUSTER_STATE) },
+    { "master-lost", "the master ended, or could not be reached", E(LINK) },
+    { "replica-gone", "a replica ended, or could not be reached", E(LAG) | E(REPLICA_GONE) },
+    { "unread-replies", "a client did not read its replies", E(CLIENT_KILLED) | E(FINDING) },
+    { "wrong-password", "a client had a wrong password", E(FINDING) },
 };
 enum { EXPLANATIONS = sizeof(explanations) / sizeof(*explanations) };
 

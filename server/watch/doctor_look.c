@@ -253,10 +253,20 @@ static void note_lag(struct look_replica *r, double lag, usec_t now)
     r->mark = now;
 }
 
+static void add_gone(struct doctor_facts *f, const char *name, double s, bool connected)
+{
+    if (f->gone_n == DOCTOR_GONE)
+        return;
+    struct doctor_gone *g = &f->gone[f->gone_n++];
+    look_put_name(g->name, bytes_of_str(name));
+    g->s = s;
+    g->connected = connected;
+}
+
 static void judge_replica(const struct look_replica *r, const struct repl_replica_view *v, struct doctor_facts *f,
                           usec_t now)
 {
-    enum { HOUR_S = 3600, LONG_S = 60 };
+    enum { HOUR_S = 3600, LONG_S = 60, SILENT_MS = 5000 };
     double lag = (double)v->lag_ms / 1000, grows_s = (double)(now - r->since) / 1e6;
     int copies = 0;
     for (int i = 0; i < 3; i++)
@@ -265,6 +275,8 @@ static void judge_replica(const struct look_replica *r, const struct repl_replic
         f->copied.copies = copies;
         look_put_name(f->copied.name, bytes_of_str(r->name));
     }
+    if (v->state == REPL_REPLICA_ONLINE && v->port && v->ack_age_ms >= SILENT_MS)
+        add_gone(f, r->name, (double)v->ack_age_ms / 1000, true);
     if (grows_s < LONG_S || lag <= 1 || lag <= f->slow.lag)
         return;
     look_put_name(f->slow.name, bytes_of_str(r->name));
@@ -272,6 +284,35 @@ static void judge_replica(const struct look_replica *r, const struct repl_replic
     f->slow.gain = (lag - r->lag_at_first) / grows_s;
     f->slow.drain = v->drain;
     f->slow.stream = f->write_rate;
+}
+
+/* One that comes for the first time replaces the one that is gone for the longest time: containers change their
+ * addresses when they start again. */
+static void note_online(struct look_data *l, struct look_replica *r, const struct repl_replica_view *v, usec_t now)
+{
+    struct look_replica *replaced = NULL;
+    if (v->state != REPL_REPLICA_ONLINE || v->port == 0 || r->missed)
+        return;
+    for (int i = 0; i < LOOK_REPLICAS; i++) {
+        struct look_replica *other = &l->replicas[i];
+        if (other->missed && other->seen < now && (!replaced || other->seen < replaced->seen))
+            replaced = other;
+    }
+    if (replaced)
+        replaced->missed = false;
+    r->missed = true;
+}
+
+/* Those that left in the last hour. A replica misses none: it had them as a master, or they follow another one now. */
+static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts *f, usec_t now)
+{
+    enum { HOUR_S = 3600 };
+    for (int i = 0; i < LOOK_REPLICAS; i++) {
+        struct look_replica *r = &l->replicas[i];
+        r->missed = r->missed && !replica && now - r->seen < HOUR_S * SECOND;
+        if (r->missed && r->seen < now)
+            add_gone(f, r->name, (double)(now - r->seen) / 1e6 + r->silent_s, false);
+    }
 }
 
 /* The stream's bytes a second, over one to two minutes. */
@@ -294,16 +335,30 @@ static void measure_stream(struct look_data *l, const struct repl_view *v, struc
         now - l->before.at < SPAN_S * SECOND ? -1 : (double)v->backlog_size / (f->write_rate > 1 ? f->write_rate : 1);
 }
 
+/* The master that this replica has no link to; while data come, it has one. */
+static void look_for_master(const struct repl_view *v, struct doctor_facts *f)
+{
+    const char *why = v->guard_text ? v->guard_text : v->halt_text ? v->halt_text : v->link_failure;
+    f->lost.name[0] = '\0';
+    if (!v->replica || v->link == REPL_LINK_CONNECTED || v->sync_in_progress || !why)
+        return;
+    snprintf(f->lost.name, sizeof(f->lost.name), "%.60s:%d", v->master_host, v->master_port);
+    snprintf(f->lost.why, sizeof(f->lost.why), "%s", why);
+}
+
 void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 {
     const struct replication *rep = node_replication(l->node);
     struct repl_view v;
     repl_view(replication_machine(rep), replication_now(rep), &v);
     measure_stream(&l->data, &v, f, now, io_now_monotonic(node_io(l->node)));
+    look_for_master(&v, f);
+    f->good_replicas = repl_good_replicas(replication_machine(rep), replication_now(rep));
     f->replicas = v.replicas;
     f->data_age = v.replica && v.staleness_ms > 0 ? (double)v.staleness_ms / 1000 : 0;
     memset(&f->slow, 0, sizeof(f->slow));
     memset(&f->copied, 0, sizeof(f->copied));
+    f->gone_n = 0;
     bool synced = v.sync_full > l->data.full_syncs;
     l->data.full_syncs = v.sync_full;
     for (int i = 0; i < v.replicas && i < LOOK_REPLICAS; i++) {
@@ -313,8 +368,11 @@ void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
         snprintf(name, sizeof(name), "%s:%d", r.ip, r.port);
         struct look_replica *past = find_replica(&l->data, name);
         past->seen = now;
+        past->silent_s = r.ack_age_ms > 0 ? (double)r.ack_age_ms / 1000 : 0;
+        note_online(&l->data, past, &r, now);
         note_copy(past, &r, synced || r.state != REPL_REPLICA_ONLINE, now);
         note_lag(past, r.lag_ms > 0 ? (double)r.lag_ms / 1000 : 0, now);
         judge_replica(past, &r, f, now);
     }
+    look_for_gone(&l->data, v.replica, f, now);
 }

@@ -32,10 +32,12 @@ struct look_system {
 struct look_replica {
     char name[DOCTOR_NAME];
     uint64_t peer;
-    usec_t since, seen;       /* its lag has grown since */
+    usec_t since, seen;       /* its lag has grown since; it was connected */
+    double silent_s;          /* then, since its last answer */
     double lag, lag_at_first; /* s; at the last mark, and when it began to grow */
     usec_t mark;
     usec_t copied[3]; /* its last full syncs; 0: none */
+    bool missed;      /* it had all data: when it goes, that is told */
 };
 
 struct look_data {

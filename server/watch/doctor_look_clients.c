@@ -8,7 +8,7 @@
 #include "common/hash.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/clients/acl.h"
+#include "server/clients/acl_log.h"
 #include "server/clients/clients.h"
 #include "server/clients/slowlog.h"
 #include "server/drivers/cluster.h"
@@ -67,6 +67,27 @@ static void take_sample(struct clients *all, msec_t now, struct sample *ret_samp
     ret_sample->n = ret_sample->idle = 0;
     for (struct list_node *at = list->head.prev; at != &list->head && ret_sample->n < SAMPLE; at = at->prev)
         sample_client(ret_sample, LIST_ITEM(at, struct client, all), now);
+}
+
+/* Some from both ends of the list: those that came last, and those that stay. */
+static void look_at_readers(struct doctor_look *l, struct doctor_facts *f)
+{
+    enum { EACH_END = 200 };
+    const struct list *list = clients_list(node_clients(l->node));
+    f->reader.id = 0;
+    f->reader.bytes = 0;
+    for (int end = 0; end < 2; end++) {
+        const struct list_node *at = end ? list->head.next : list->head.prev;
+        for (int i = 0; i < EACH_END && at != &list->head; i++, at = end ? at->next : at->prev) {
+            struct client *c = LIST_ITEM(at, struct client, all);
+            double waits = c->conn && !(c->flags & CLIENT_REPLICA) ? (double)conn_out_bytes(c->conn) : 0;
+            if (waits <= f->reader.bytes)
+                continue;
+            f->reader.bytes = waits;
+            f->reader.id = c->id;
+            look_put_name(f->reader.who, bytes_of_str(c->name && c->name[0] ? c->name : conn_peer_name(c->conn)));
+        }
+    }
 }
 
 static void look_at_programs(struct doctor_look *l, struct doctor_facts *f)
@@ -176,6 +197,9 @@ void look_at_clients(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     if (f->clients * 10 > f->maxclients * 8)
         look_at_programs(l, f);
     look_at_newest(l, f);
+    f->unread = f->rows ? (double)f->last[SERIES_OUTPUT_WAITING] : 0;
+    if (f->unread > 10e6)
+        look_at_readers(l, f);
 }
 
 /* ---- slow commands ---- */
@@ -215,10 +239,25 @@ void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 /* ---- who may come in ---- */
 
+static void look_at_refused_logins(struct doctor_look *l, struct doctor_facts *f)
+{
+    const char *user, *client;
+    f->refused.times = acl_log_refused_logins(node_acl_log(l->node), &user, &client);
+    if (!f->refused.times)
+        return;
+    const char *address = strstr(client, " addr=");
+    address = address ? address + strlen(" addr=") : "";
+    look_put_name(f->refused.user, bytes_of_str(user));
+    char name[DOCTOR_NAME];
+    snprintf(name, sizeof(name), "%.*s", (int)strcspn(address, " "), address);
+    look_put_name(f->refused.client, conn_name_host(name));
+}
+
 void look_at_doors(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 {
     int64_t loaded_at = 0;
     (void)now;
+    look_at_refused_logins(l, f);
     f->open = acl_default_is_open(node_acl(l->node));
     f->certificate_s = certificates_left(node_certificates(l->node), &loaded_at);
     f->certificate_early_s = certificates_early(node_certificates(l->node));

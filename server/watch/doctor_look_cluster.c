@@ -44,6 +44,11 @@ static void find_spare(const struct cluster *c, struct doctor_facts *f)
 static void judge_master(const struct cluster *c, const struct cluster_node *node, const struct cluster_node_view *v,
                          struct doctor_facts *found)
 {
+    found->owned += v->slots;
+    if (v->flags & CLUSTER_NODE_FAIL) {
+        put_address(found->failed.name, v);
+        found->failed.slots += v->slots;
+    }
     if (v->replicas == 0 && v->slots > found->alone.slots) {
         found->alone.slots = v->slots;
         put_address(found->alone.name, v);
@@ -77,6 +82,9 @@ static void end_round(const struct cluster *c, struct doctor_facts *f, struct do
     f->same_host = found->same_host;
     f->same_host.elsewhere = elsewhere;
     f->masters = found->masters;
+    f->failed = found->failed;
+    f->owned = found->owned;
+    f->refuses = !cluster_ok(c);
     if (!others_have)
         f->alone.slots = 0;
     if (f->alone.slots)

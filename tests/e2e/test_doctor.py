@@ -6,6 +6,7 @@ import os
 import re
 import resource
 import shutil
+import signal
 import subprocess
 import time
 
@@ -59,7 +60,7 @@ def mend(server, finding):
 def test_the_page_lists_all_checks(shared):
     with shared.raw() as c:
         checks = maps(c.cmd("DOCTOR", "CHECKS"))
-    assert len(checks) == 40
+    assert len(checks) == 46
     with open(os.path.join(ROOT, "docs/doctor.md"), encoding="utf-8") as f:
         rows = re.findall(r"(?m)^\| (\w+) \| `([\w-]+)` \| (\w+) \| (.*) \|$", f.read())
     assert rows == [(m["group"], m["id"], m["severity"], m["when"]) for m in checks]
@@ -71,7 +72,7 @@ def test_the_text_fits_a_terminal(start):
     with server.raw() as c:
         text = c.cmd("DOCTOR").decode()
     lines = text.split("\n")
-    assert re.match(r"\d+ findings? of 40 checks$", lines[0]), text
+    assert re.match(r"\d+ findings? of 46 checks$", lines[0]), text
     assert "do: " + finding["do"] in text and max(map(len, lines)) <= 100, text
     assert re.search(r"(?m)^error    open-door +since \d\d:\d\d$", text), text
 
@@ -209,6 +210,99 @@ def test_a_slow_replica(start):
     link.close()
 
 
+def test_a_replica_that_left_is_missed(start):
+    master = hurry(start(FAST))
+    replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
+    linked(replica)
+    wait_until(lambda: "replicas_gone" not in master.info("replication") and time.sleep(0.2) is None, what="DOCTOR looks at it")
+    replica.stop()
+    finding = found(master, "replica-gone")
+    name = "127.0.0.1:%d" % replica.port
+    assert "Replica %s left " % name in finding["say"]
+    assert master.info("replication")["replicas_gone"].startswith(name + "=")
+    tool = os.path.join(os.path.dirname(harness.BINARY), "ouro-lag")
+    said = subprocess.run([tool, "127.0.0.1:%d" % master.port, "--once", "--interval", "10"], capture_output=True, check=True)
+    assert re.search(name + r" +gone: it left \d+ s ago", said.stdout.decode())
+    replica.start()
+    gone(master, finding)
+    assert "replicas_gone" not in master.info("replication")
+
+
+def test_a_replica_without_the_password_of_its_master(start):
+    master = start([*FAST, "--requirepass", "secret"])
+    replica = hurry(start(["--replicaof", "127.0.0.1 %d" % master.port]))
+    finding = found(replica, "master-lost")
+    assert "127.0.0.1:%d, and its data get older: " % master.port in finding["say"] and "NOAUTH" in finding["say"]
+    command = finding["do"].split(",")[0].replace("PASSWORD", "secret")
+    mend(replica, {**finding, "do": command})
+
+
+def test_writes_that_wait_for_replicas(start):
+    server = hurry(start(["--min-replicas-to-write", 1]))
+    finding = found(server, "replicas-few")
+    mend(server, {**finding, "do": finding["do"].split(" or ")[1]})
+
+
+def test_a_replica_left_with_its_last_answer(start):
+    """It stands still until the master closes its connection: that is not when its data became old."""
+    master = hurry(start([*FAST, "--repl-timeout", 3]), 1)
+    replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
+    linked(replica)
+    time.sleep(1.2)     # DOCTOR looks at it
+    replica.send_signal(signal.SIGSTOP)
+    gone_s = wait_until(lambda: master.info("replication").get("replicas_gone"), what="it is missed").split("=")[1]
+    replica.send_signal(signal.SIGCONT)
+    assert int(gone_s) >= 2
+
+
+def test_data_that_were_loaded_are_no_writes(start):
+    """The offset of a stream goes on where the file has it: that is not what was written since the start."""
+    master = start([*FAST, "--repl-backlog-size", "16kb"])
+    linked(start(["--replicaof", "127.0.0.1 %d" % master.port]))
+    with master.raw() as c:
+        for i in range(100):
+            assert c.cmd("SET", "k%d" % i, "x" * 30000) == b"OK"
+        assert c.cmd("SAVE") == b"OK"
+    master.stop()
+    master.args += ["--hz", "500", "--key-load-delay", "5000"]      # 0.5 s, in which DOCTOR looks
+    hurry(master.start(), 20)
+    wait_until(lambda: master.info("replication")["connected_slaves"] == "1", what="the replica is back")
+
+    def state():
+        with master.raw() as c:
+            return next(m for m in maps(c.cmd("DOCTOR", "CHECKS")) if m["id"] == "backlog-short")["state"]
+    wait_until(lambda: state() == "not looked at", what="it waits for a minute of writes")
+    states = []
+    wait_until(lambda: states.append(state()) or states[-1] != "not looked at", what="the minute is over")
+    assert states[-1] == "fine"
+
+
+def test_a_client_that_does_not_read(start):
+    server = hurry(start())
+    with server.raw() as c, server.raw() as deaf:
+        deaf.cmd("CLIENT", "SETNAME", "deaf")
+        assert c.cmd("SET", "k", "x" * 1000000) == b"OK"
+        deaf.send(harness.encode(["GET", "k"]) * 120)
+        finding = found(server, "unread-replies")
+        assert "Client deaf does not read its replies: 1" in finding["say"]
+        mend(server, finding)
+
+
+@pytest.mark.parametrize("values", [0, 100], ids=["a tiny limit", "data far above the limit"])
+def test_the_advice_for_full_memory_makes_room(start, values):
+    server = hurry(start(), 10)
+    with server.raw() as c:
+        for i in range(values):
+            assert c.cmd("SET", i, "x" * 100000) == b"OK"
+        assert c.cmd("CONFIG", "SET", "maxmemory", 1250000) == b"OK"
+
+        def refused():
+            return isinstance(c.cmd("RPUSH", "list", "x" * 20000), harness.Error)
+        wait_until(lambda: refused() and b": memory is the limit" in c.cmd("DOCTOR"), 30, what="DOCTOR names the memory")
+        assert c.cmd(*found(server, "nearly-full")["do"].split()) == b"OK"
+        assert not refused()
+
+
 def test_clients_fill_the_server(start):
     server = hurry(start(["--maxclients", 21]))
     clients = [server.raw() for _ in range(19)]
@@ -239,6 +333,16 @@ def test_a_slow_command_and_its_client(start):
         assert report.count("likely: ") == 1, report
         assert c.cmd("SLOWLOG", "RESET") == b"OK"
     gone(server, finding)
+
+
+def test_a_client_with_a_wrong_password(start):
+    server = hurry(start())
+    with server.raw() as c:
+        c.cmd("ACL", "SETUSER", "shop", "on", ">right", "+@all")
+        for _ in range(20):
+            c.cmd("AUTH", "shop", "wrong")
+    assert "Logins as user shop are refused again and again: 20 times, the last one from 127.0.0.1." in \
+        found(server, "wrong-password")["say"]
 
 
 def test_a_newer_certificate_is_loaded(start, tmp_path):
@@ -287,6 +391,9 @@ def test_a_cluster(start):
         port = free_port()
         assert full.cmd("CLUSTER", "MEET", "127.0.0.1", port, port) == b"OK"
         assert "127.0.0.1:%d can't be reached on port %d" % (port, port) in found(full, "bus-closed")["say"]
+
+        assert full.cmd("CLUSTER", "DELSLOTS", 7) == b"OK"
+        assert found(full, "cluster-down")["say"] == "Clients get CLUSTERDOWN: 1 of 16384 slots belong to no node."
 
 
 @pytest.mark.slow

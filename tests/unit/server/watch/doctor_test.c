@@ -47,9 +47,11 @@ static struct doctor_facts healthy(void)
         .changes = 10,
         .fork_us = 10000,
         .replicas = 1,
+        .good_replicas = 1,
         .backlog_window = 600,
         .write_rate = 100000,
         .masters = 3,
+        .owned = 16384,
         .cluster_nodes = 6,
         .myself = "10.0.0.1:6379",
         .stuck = { .slot = -1 },
@@ -163,6 +165,40 @@ MAKE(fork_slow)
 {
     f->fork_us = 400000;
 }
+MAKE(replica_gone)
+{
+    f->gone_n = 2, f->gone[0].s = 84;
+    strcpy(f->gone[0].name, "10.0.0.3:6379");
+}
+MAKE(master_lost)
+{
+    f->replica = true;
+    strcpy(f->lost.name, "10.0.0.1:6379"), strcpy(f->lost.why, "it answered '-NOAUTH Authentication required.'");
+}
+MAKE(master_dead)
+{
+    master_lost(f);
+    strcpy(f->lost.why, "Connection refused");
+}
+MAKE(replicas_few)
+{
+    options.replication.min_replicas_to_write = 2;
+}
+MAKE(replica_silent)
+{
+    replica_gone(f);
+    f->gone[0].connected = true;
+}
+MAKE(unread_replies)
+{
+    f->used = 1 * GB, f->unread = 300.0 * MB, f->reader.bytes = 296.0 * MB, f->reader.id = 4;
+    strcpy(f->reader.who, "feed");
+}
+MAKE(many_that_do_not_read)
+{
+    unread_replies(f);
+    f->reader.bytes = 1.0 * MB;
+}
 MAKE(replica_slow)
 {
     strcpy(f->slow.name, "10.0.0.3:6379");
@@ -179,6 +215,23 @@ MAKE(backlog_short)
 MAKE(stale_reads)
 {
     f->replica = true, f->data_age = 4, f->last[SERIES_READS] = 100;
+}
+MAKE(cluster_down)
+{
+    strcpy(f->failed.name, "10.0.0.2:6379"), f->failed.slots = 5461, f->refuses = true;
+}
+MAKE(some_slots_gone)
+{
+    cluster_down(f);
+    f->refuses = false;
+}
+MAKE(no_slots)
+{
+    f->refuses = true, f->owned = 0;
+}
+MAKE(minority)
+{
+    f->refuses = true;
 }
 MAKE(one_is_enough)
 {
@@ -236,6 +289,10 @@ MAKE(certificate)
 {
     f->certificate_s = 5 * 86400;
 }
+MAKE(wrong_password)
+{
+    strcpy(f->refused.user, "shop"), strcpy(f->refused.client, "10.0.0.7"), f->refused.times = 1204;
+}
 MAKE(volatile_empty)
 {
     options.keyspace.maxmemory_policy = POLICY_VOLATILE_LFU;
@@ -278,14 +335,22 @@ static const struct {
     { "memory-only-master", memory_only_master, "all replicas (1) would copy", "CONFIG SET appendonly yes" },
     { "fsync-slow", fsync_slow, "3 times in 10 minutes", "disk" },
     { "fork-slow", fork_slow, "for 400 ms", "CONFIG SET save \"\"" },
+    { "replica-gone", replica_gone, "Replica 10.0.0.3:6379 (and 1 more) left 84 s ago", "start it again" },
+    { "master-lost", master_lost, "no link to its master 10.0.0.1:6379, and its data get older: it answered '-NOAUTH",
+      "CONFIG SET masterauth" },
+    { "replicas-few", replicas_few, "min-replicas-to-write is 2, and 1 replicas",
+      "CONFIG SET min-replicas-to-write 1" },
     { "replica-slow", replica_slow,
       "10.0.0.3:6379 are 6.5 s old, and get older: it takes 2.0 MB/s, writes are 5.1 MB/s", "REPLICATION LAG" },
     { "full-sync-loop", full_sync_loop, "10.0.0.3:6379 was copied whole 3 times",
       "CONFIG SET repl-backlog-size 128mb" },
     { "backlog-short", backlog_short, "more than 12 s", "CONFIG SET repl-backlog-size 600mb" },
     { "stale-reads", stale_reads, "4.0 s old", "CONFIG SET replica-max-staleness-ms 1000" },
+    { "cluster-down", cluster_down,
+      "get CLUSTERDOWN: 5461 of 16384 slots belong to masters that failed, as 10.0.0.2:6379",
+      "start 10.0.0.2:6379 again" },
     { "one-is-enough", one_is_enough, "costs you 6 processes", "CLUSTER LOAD" },
-    { "heavy-slot", heavy_slot, "Slot 7 alone is 50 %", "ouro-slots analyse 10.0.0.1:6379" },
+    { "heavy-slot", heavy_slot, "Slot 7 alone is 50 %", "ouro-slots analyse 10.0.0.1:6379 --by cpu --slot 7" },
     { "uneven", uneven, "2.0 times its share of the work", "ouro-slots plan 10.0.0.1:6379 --by cpu" },
     { "no-replica", no_replica, "If 10.0.0.2:6379 dies, 5461 slots", "CLUSTER REPLICATE" },
     { "same-host", same_host, "If 10.0.0.2 dies, 5461 slots", "CLUSTER REPLICATE" },
@@ -296,8 +361,11 @@ static const struct {
     { "clients-full", clients_full, "9,500 of 10,000 connections", "CONFIG SET maxclients 20000" },
     { "no-pool", no_pool, "5000 new connections a second for 10000 commands", "pool" },
     { "keys-command", keys_command, "Client cron ran KEYS in the last hour: everybody waited 340 ms", "SCAN" },
+    { "unread-replies", unread_replies, "Client feed does not read its replies: 296 MB wait", "CLIENT KILL ID 4" },
     { "open-door", open_door, "port 6379", "CONFIG SET protected-mode yes" },
     { "certificate", certificate, "ends in 5 days", "renew" },
+    { "wrong-password", wrong_password,
+      "as user shop are refused again and again: 1,204 times, the last one from 10.0.0.7", "the right password" },
     { "sentinels-few", sentinels_few, "2 of 2 Sentinels", "SENTINEL MONITOR mymaster" },
 };
 enum { CASES = sizeof(cases) / sizeof(*cases) };
