@@ -2,6 +2,7 @@
 #include "server/watch/doctor_facts.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "server/base/options.h"
@@ -39,6 +40,35 @@ static enum doctor_state no_pool(const struct doctor_facts *f, struct doctor_wor
                         new, commands, f->newest_host[0] ? f->newest_host : "several hosts");
 }
 
+/* What does the same in parts. */
+static const char *instead_of(const char *command)
+{
+    static const struct {
+        const char *commands, *instead;
+    } ways[] = {
+        { " KEYS ", "SCAN instead of KEYS; ACL SETUSER default -keys refuses it" },
+        { " LRANGE ", "LRANGE with smaller ranges, one after the other" },
+        { " LINDEX LINSERT LPOS LREM LSET ", "shorter lists, or a hash or sorted set, which find an element quickly" },
+        { " HGETALL HKEYS HVALS ", "HSCAN instead, or HMGET with the fields that are needed" },
+        { " SMEMBERS ", "SSCAN instead of SMEMBERS, or SMISMEMBER to look for some" },
+        { " SDIFF SINTER SUNION ", "smaller sets, or SSCAN of one and SMISMEMBER of the others" },
+        { " ZRANGE ZREVRANGE ", "ZSCAN instead, or smaller ranges, one after the other" },
+        { " ZRANGEBYLEX ZRANGEBYSCORE ZREVRANGEBYLEX ZREVRANGEBYSCORE ", "the same with LIMIT 0 1000, or ZSCAN" },
+        { " XRANGE XREAD XREADGROUP XREVRANGE ", "the same with COUNT 1000, again and again" },
+        { " GEORADIUS GEORADIUSBYMEMBER GEOSEARCH ", "a smaller radius, or COUNT 100 ANY" },
+        { " SORT SORT_RO ", "a sorted set, which is in order already, instead of SORT" },
+        { " DEL ", "UNLINK instead of DEL, or CONFIG SET lazyfree-lazy-user-del yes" },
+        { " FLUSHALL FLUSHDB ", "the same with ASYNC, or CONFIG SET lazyfree-lazy-user-flush yes" },
+        { " SAVE ", "BGSAVE instead of SAVE" },
+    };
+    char word[72];
+    snprintf(word, sizeof(word), " %s ", command);
+    for (size_t i = 0; i < sizeof(ways) / sizeof(*ways); i++)
+        if (strstr(ways[i].commands, word))
+            return ways[i].instead;
+    return "ask for less at a time; SLOWLOG GET 10 shows the arguments";
+}
+
 static enum doctor_state keys_command(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->slow_log)
@@ -47,13 +77,22 @@ static enum doctor_state keys_command(const struct doctor_facts *f, struct docto
     if (f->slowest.ms <= 0)
         return DOCTOR_FINE;
     bool keys = strcmp(f->slowest.command, "KEYS") == 0;
-    bool crowded = !keys && f->hour.mean[SERIES_LOOP_WAIT] > 0.1; /* then any command is slow at times */
-    doctor_cure(w, keys      ? "SCAN instead of KEYS; ACL SETUSER default -keys refuses it"
-                   : crowded ? "run fewer processes on these cores; SLOWLOG GET 10 shows the commands"
-                             : "SLOWLOG GET 10");
-    return doctor_found(w, "Client %s ran %s in the last hour: everybody waited %s%s.", f->slowest.who,
-                        f->slowest.command, doctor_time(f->slowest.ms / 1000).s,
-                        crowded ? ", perhaps because other processes had the processor" : "");
+    double others_ms = f->slowest.ms - f->slowest.own_ms;
+    bool crowded = !keys && !f->slowest.measured && f->hour.mean[SERIES_LOOP_WAIT] > 0.1; /* any is slow at times */
+    char others[64] = "";
+    if (others_ms * 2 > f->slowest.ms)
+        snprintf(others, sizeof(others), ", %s of it for other processes", doctor_time(others_ms / 1000).s);
+    const char *cure = crowded ? "run fewer processes on these cores; SLOWLOG GET 10 shows the commands"
+                               : instead_of(f->slowest.command);
+    const char *log = f->slowest.restarted ? strstr(cure, "; SLOWLOG") : NULL; /* it has begun anew */
+    doctor_cure(w, "%.*s", (int)(log ? log - cure : (ptrdiff_t)strlen(cure)), cure);
+    return doctor_found(w,
+                        "Client %s ran %s%s%s in the last hour: everybody waited %s%s. This ends an hour after the "
+                        "last one%s.",
+                        f->slowest.who, f->slowest.command, f->slowest.keys[0] ? " on " : "", f->slowest.keys,
+                        doctor_time(f->slowest.ms / 1000).s,
+                        crowded ? ", perhaps because other processes had the processor" : others,
+                        f->slowest.restarted ? "" : ", or with SLOWLOG RESET");
 }
 
 /* Beyond 100 MB it is neither a large reply under way nor a short stall. */

@@ -21,7 +21,7 @@ static enum doctor_state save_failed(const struct doctor_facts *f, struct doctor
     doctor_cure(w, "BGSAVE");
     return doctor_found(w,
                         "The last snapshot failed; the log says why. Nothing was saved for %s, unsaved changes: %s%s. "
-                        "Once dir can be written to, save again.",
+                        "Once that is mended, save again.",
                         doctor_time((double)(f->now - f->last_save) / 1000).s, doctor_count((double)f->changes).s,
                         refused);
 }
@@ -74,7 +74,7 @@ static enum doctor_state fork_slow(const struct doctor_facts *f, struct doctor_w
     const struct persist_config *p = &f->options->persist;
     if (f->fork_us <= SLOW_US || (p->save_n == 0 && !p->appendonly))
         return DOCTOR_FINE;
-    doctor_cure(w, "let a replica save the snapshots, then here: CONFIG SET save \"\"");
+    doctor_cure(w, "let a replica save; here, if nothing restarts it by itself: CONFIG SET save \"\"");
     return doctor_found(w, "Every snapshot stops all clients for %s: so long the fork takes.",
                         doctor_time((double)f->fork_us / 1e6).s);
 }

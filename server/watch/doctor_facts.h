@@ -43,7 +43,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     /* ---- memory ---- */
     uint64_t used, resident, counted; /* counted: of it, what maxmemory is about */
     uint64_t keys, keys_expiring;
-    double growth;   /* bytes/s, over the last hour */
+    double growth;   /* bytes/s; 0: they do not grow now */
     bool child;      /* a snapshot or rewrite runs */
     bool oom_lately; /* commands were refused above maxmemory in the last minute */
 
@@ -131,9 +131,13 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     char newest_host[DOCTOR_NAME]; /* from which most of the latest connections came */
     struct {
         char who[DOCTOR_NAME], command[64];
-        double ms; /* 0: none */
-    } slowest;     /* of the last hour */
-    bool slow_log; /* it holds what takes 100 ms */
+        char keys[32];  /* the beginning of its key and "*"; "": not known */
+        double ms;      /* 0: none */
+        double own_ms;  /* of that, for itself; else other processes had the processor */
+        bool measured;  /* that */
+        bool restarted; /* since then: it is known from the history */
+    } slowest;          /* of the last hour */
+    bool slow_log;      /* it holds what takes 100 ms */
     double unread;      /* bytes of replies that wait for their clients */
     struct {
         char who[DOCTOR_NAME];

@@ -14,8 +14,8 @@ static const struct {
     const char *check, *why;
     uint64_t events;
 } explanations[] = {
-    { "limit-tight", "the snapshot's copies filled the memory", E(START) | E(MEMORY_LIMIT) },
-    { "no-limit", "the data grew until the container was full", E(START) | E(MEMORY_LIMIT) },
+    { "limit-tight", "the snapshot's copies filled the memory", E(MEMORY_LIMIT) },
+    { "no-limit", "the data grew until the container was full", E(MEMORY_LIMIT) },
     { "swap", "the data were on the disk", E(LONG_TURN) | E(SLOW) },
     { "volatile-empty", "too few keys may be evicted", E(OOM) },
     { "nearly-full", "the data reached maxmemory", E(OOM) },
@@ -38,10 +38,21 @@ static const struct {
     { "same-host", "a host had a master and its replicas", E(CLUSTER_STATE) },
     { "master-lost", "the master ended, or could not be reached", E(LINK) },
     { "replica-gone", "a replica ended, or could not be reached", E(LAG) | E(REPLICA_GONE) },
+    { "cpu-neighbours", "other processes had the processor", E(SLOW) | E(LONG_TURN) },
     { "unread-replies", "a client did not read its replies", E(CLIENT_KILLED) | E(FINDING) },
     { "wrong-password", "a client had a wrong password", E(FINDING) },
 };
 enum { EXPLANATIONS = sizeof(explanations) / sizeof(*explanations) };
+
+/* Words that the text of an event has if something went wrong. Other kinds need none. */
+static const char *const trouble[EVENT_KINDS] = {
+    [EVENT_START] = "the one before",
+    [EVENT_SAVE] = "failed",
+    [EVENT_FULL_SYNC] = "left the backlog",
+    [EVENT_LINK] = "down",
+    [EVENT_NODE] = "failed",
+    [EVENT_CLUSTER_STATE] = "fail",
+};
 
 /* The event's text is "id: cure" when a finding begins. NULL: it is of another one, or ended. */
 static const char *cure_in(const struct event *e, const char *check)
@@ -59,7 +70,7 @@ struct last {
 
 static struct last last_before(const struct history_image *image, uint64_t start_ms)
 {
-    enum { LAST_S = 60, HOUR_S = 3600 };
+    enum { LAST_S = 60, HOUR_S = 3600, AT_ONCE_S = 5 };
     uint32_t at = (uint32_t)(start_ms / 1000), end = 0;
     struct last l = { .known = false };
     for (uint64_t back = 1; back <= HISTORY_SECONDS && back <= image->head.next_second; back++) {
@@ -72,7 +83,7 @@ static struct last last_before(const struct history_image *image, uint64_t start
         l.unsaved = l.known ? l.unsaved : (double)s->v[SERIES_CHANGES_UNSAVED];
         l.known = true;
         l.memory = fmax(l.memory, (double)s->v[SERIES_MEMORY_LIMIT_SHARE]);
-        l.saving |= s->v[SERIES_SAVE_PROGRESS] > 0 || s->v[SERIES_COW_BYTES] > 0;
+        l.saving |= s->v[SERIES_SAVE_PROGRESS] > 0 && s->at_s + AT_ONCE_S >= end;
     }
     return l;
 }
@@ -116,7 +127,8 @@ bool doctor_likely(const struct history_image *image, const struct events *event
             explain_full_memory(&killed, b);
             return true;
         }
-        seen |= UINT64_C(1) << e->kind;
+        if (!trouble[e->kind] || strstr(e->text, trouble[e->kind]))
+            seen |= UINT64_C(1) << e->kind;
         for (int k = 0; k < EXPLANATIONS && e->kind == EVENT_FINDING; k++)
             if (cure_in(e, explanations[k].check))
                 cures[k] = cure_in(e, explanations[k].check);

@@ -146,15 +146,25 @@ static int count_slow_fsyncs(struct look_data *l, bool slow, usec_t now)
     return n;
 }
 
-/* Bytes a second by which the data grew, over the minutes that there are of the last hour. */
-static double growth(const struct history_image *image, int minutes)
+/* By how much the memory grew in the last seconds of this run; 0 if it is younger. */
+static double grown(const struct history_image *image, int seconds)
 {
-    if (minutes < 2)
+    uint64_t next = image->head.next_second;
+    const struct history_second *last = next ? image_second(image, next - 1) : NULL;
+    const struct history_second *first =
+        next > (uint64_t)seconds ? image_second(image, next - 1 - (uint64_t)seconds) : NULL;
+    if (!first || !last || first->run != image->head.run || last->run != image->head.run)
         return 0;
-    const struct history_minute *first = image_minute(image, image->head.next_minute - (uint64_t)minutes);
-    const struct history_minute *last = image_minute(image, image->head.next_minute - 1);
-    double more = (double)last->mean[SERIES_MEMORY_USED] - (double)first->mean[SERIES_MEMORY_USED];
-    return more / (60.0 * (minutes - 1));
+    return (double)last->v[SERIES_MEMORY_USED] - (double)first->v[SERIES_MEMORY_USED];
+}
+
+double look_growth(const struct history_image *image)
+{
+    enum { LONG_S = 60, SHORT_S = 10 };
+    const double noise = 256.0 * 1024; /* buffers of clients that come and go */
+    double minute = grown(image, LONG_S), lately = grown(image, SHORT_S);
+    bool goes_on = minute > noise && lately * LONG_S > 0.1 * minute * SHORT_S;
+    return goes_on ? minute / LONG_S : 0;
 }
 
 void look_at_history(struct doctor_look *l, struct doctor_facts *f, usec_t now)
@@ -167,13 +177,13 @@ void look_at_history(struct doctor_look *l, struct doctor_facts *f, usec_t now)
         memcpy(f->last, s->v, sizeof(f->last));
     bool new = f->rows &&next != l->data.next_second;
     l->data.next_second = next;
+    f->growth = look_growth(image);
     f->slow_fsyncs = count_slow_fsyncs(&l->data, new && f->last[SERIES_AOF_FSYNC_MAX] > 1, now);
     if (l->data.next_minute == image->head.next_minute)
         return;
     l->data.next_minute = image->head.next_minute;
     sum_up(image, 10, &f->ten);
     sum_up(image, 60, &f->hour);
-    f->growth = growth(image, f->hour.minutes);
 }
 
 /* ---- the data ---- */
@@ -320,7 +330,8 @@ static void measure_stream(struct look_data *l, const struct repl_view *v, struc
                            usec_t real)
 {
     enum { SPAN_S = 60 };
-    bool begins = !l->last.at || v->offset < l->last.offset;
+    bool begins = !l->last.at || v->offset < l->last.offset || memcmp(l->replid, v->replid, sizeof(l->replid)) != 0;
+    memcpy(l->replid, v->replid, sizeof(l->replid));
     if (begins || now - l->last.at >= SPAN_S * SECOND) {
         l->before = l->last;
         l->last.at = now;

@@ -47,6 +47,7 @@ struct look_data {
         usec_t at, real; /* real: of the clock, for the rate */
         int64_t offset;
     } before, last; /* the stream, a minute ago or more; and since then */
+    char replid[8]; /* of these offsets: another stream has others */
     uint64_t oom;
     usec_t oom_at;                     /* 0: never */
     uint64_t next_second, next_minute; /* of the history, when it was last looked at */
@@ -70,11 +71,20 @@ struct look_cluster {
     usec_t calm_since; /* 0: it isn't */
 };
 
+/* The worst slow command of the runs before: the slow log begins anew, the history goes on. */
+struct look_slow {
+    bool known;
+    char command[64], who[DOCTOR_NAME];
+    double ms;
+    msec_t at; /* ms since 1970; 0: there is none */
+};
+
 struct doctor_look {
     struct node *node;
     struct look_system system;
     struct look_data data;
     struct look_cluster cluster;
+    struct look_slow before;
 };
 
 typedef void look_fn(struct doctor_look *, struct doctor_facts *, usec_t now);
@@ -82,6 +92,13 @@ look_fn look_at_node, look_at_system, look_at_history, look_at_data, look_at_rep
 look_fn look_at_nodes, look_at_moves, look_at_loads;                                   /* doctor_look_cluster.c */
 look_fn look_at_clients, look_at_slow_log, look_at_doors, look_at_sentinels;           /* doctor_look_clients.c */
 void look_done(struct doctor_look *);
+/* Bytes a second by which the data grew in the last minute. 0: not, or it has stopped in the last 10 s. */
+double look_growth(const struct history_image *);
 
 /* For names that users choose: one line, without control characters, cut. */
 void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes);
+/* What keys of its kind have in common: "feed:*" of feed:1204, "news" of news. No number of a user gets there. */
+void look_put_keys(char *ret_keys, size_t size, struct bytes key);
+/* A slow command as its event names it, "keys of cron took 600 ms". False: it was no KEYS, and others had the processor
+ * or it took less than 100 ms. */
+bool look_read_slow(const char *text, struct look_slow *ret_slow);

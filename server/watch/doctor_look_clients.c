@@ -6,6 +6,7 @@
 
 #include "cluster/cluster.h"
 #include "common/hash.h"
+#include "server/base/command.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/acl_log.h"
@@ -181,7 +182,7 @@ static void look_at_newest(struct doctor_look *l, struct doctor_facts *f)
     }
     for (int i = 0; i < n; i++) {
         int same = 0;
-        for (int k = 0; k < n; k++)
+        for (int k = i; k < n; k++)
             same += strcmp(hosts[i], hosts[k]) == 0;
         if (same <= best)
             continue;
@@ -215,6 +216,54 @@ static void put_command(char *to, size_t size, struct bytes name)
         *p = *p >= 'a' && *p <= 'z' ? (char)(*p - 'a' + 'A') : *p;
 }
 
+void look_put_keys(char *ret_keys, size_t size, struct bytes key)
+{
+    char name[DOCTOR_NAME];
+    look_put_name(name, key);
+    size_t n = strcspn(name, ":0123456789"), rest = strlen(name) - n;
+    n += name[n] == ':';
+    bool fits = n > 0 && n + 2 <= size;
+    snprintf(ret_keys, size, "%.*s%s", fits ? (int)n : 0, name, fits && rest ? "*" : "");
+}
+
+static struct bytes first_key(const struct slowlog_entry *e)
+{
+    const struct command_entry *command = command_find(e->argv[0]);
+    int first = command ? command->row->keys.first : 0;
+    return first > 0 && first < e->argc ? e->argv[first] : bytes_of_str("");
+}
+
+bool look_read_slow(const char *text, struct look_slow *ret_slow)
+{
+    const char *of = strstr(text, " of "), *took = of ? strstr(of, " took ") : NULL;
+    double time = 0;
+    char unit[3] = "";
+    if (!took || sscanf(took, " took %lf %2[ms]", &time, unit) != 2)
+        return false;
+    double ms = strcmp(unit, "ms") == 0 ? time : time * 1000;
+    bool keys = strncmp(text, "keys of ", strlen("keys of ")) == 0;
+    if (!keys && (ms < 100 || strstr(took, "others had the processor")))
+        return false;
+    ret_slow->ms = ms;
+    put_command(ret_slow->command, sizeof(ret_slow->command), bytes_of(text, (size_t)(of - text)));
+    look_put_name(ret_slow->who, bytes_of(of + strlen(" of "), (size_t)(took - of) - strlen(" of ")));
+    return true;
+}
+
+/* Once: later events are in the slow log, too. */
+static void look_at_runs_before(struct doctor_look *l, msec_t from)
+{
+    const struct events *events = node_events(l->node);
+    const struct event *e;
+    l->before.known = true;
+    for (uint64_t i = events->next; i > 0 && (e = events_at(events, i - 1)); i--) {
+        struct look_slow slow = { .known = true, .at = (msec_t)e->at_ms };
+        bool counts = e->kind == EVENT_SLOW && e->run != events->run && slow.at >= from;
+        if (counts && look_read_slow(e->text, &slow) && slow.ms > l->before.ms)
+            l->before = slow;
+    }
+}
+
 void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 {
     enum { ENTRIES = 128, HOUR_S = 3600, SLOW_US = 100000 };
@@ -222,19 +271,34 @@ void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     const struct slowlog *log = node_commandlog(l->node, COMMANDLOG_SLOW);
     (void)now;
     f->slow_log = m->slowlog_log_slower_than >= 0 && m->slowlog_log_slower_than <= SLOW_US && m->slowlog_max_len > 0;
-    f->slowest.ms = 0;
+    f->slowest.ms = f->slowest.own_ms = 0;
+    f->slowest.restarted = false;
     int n = 0;
     for (const struct slowlog_entry *e = slowlog_first(log); e && n < ENTRIES; e = slowlog_next(log, e), n++) {
         if (e->at_s < f->now / 1000 - HOUR_S)
             break;
         bool keys = e->argc && bytes_is(e->argv[0], "keys");
-        double ms = (double)e->value / 1000;
-        if ((e->value < SLOW_US && !keys) || ms <= f->slowest.ms || !e->argc)
+        bool measured = !keys && e->own_us >= 0;
+        double own_ms = (double)(measured ? e->own_us : e->value) / 1000;
+        if ((own_ms * 1000 < SLOW_US && !keys) || own_ms <= f->slowest.own_ms || !e->argc)
             continue;
-        f->slowest.ms = ms;
+        f->slowest.ms = (double)e->value / 1000;
+        f->slowest.own_ms = own_ms;
+        f->slowest.measured = measured;
         put_command(f->slowest.command, sizeof(f->slowest.command), e->argv[0]);
+        look_put_keys(f->slowest.keys, sizeof(f->slowest.keys), first_key(e));
         look_put_name(f->slowest.who, bytes_of_str(e->name && e->name[0] ? e->name : e->peer));
     }
+    if (!l->before.known)
+        look_at_runs_before(l, f->now - HOUR_S * (msec_t)1000);
+    if (f->slowest.ms > 0 || l->before.at < f->now - HOUR_S * (msec_t)1000)
+        return;
+    f->slowest.restarted = true;
+    f->slowest.measured = false;
+    f->slowest.ms = f->slowest.own_ms = l->before.ms;
+    f->slowest.keys[0] = '\0';
+    snprintf(f->slowest.command, sizeof(f->slowest.command), "%s", l->before.command);
+    snprintf(f->slowest.who, sizeof(f->slowest.who), "%s", l->before.who);
 }
 
 /* ---- who may come in ---- */

@@ -55,14 +55,14 @@ static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor
         doctor_size(most).s, f->system.memory_limit > 0 ? "container" : "machine", doctor_size(limit).s);
 }
 
-/* "now 84 %, full in about 5 h" */
+/* "now 84 %, full in about 5 h at this pace" */
 static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
 {
     double most = (double)f->options->keyspace.maxmemory, used = (double)f->counted;
     double left = f->growth > 0 ? fmax(most - used, 0) / f->growth : INFINITY;
     const double worth_telling = 30.0 * 86400;
     if (left > 0 && left < worth_telling)
-        snprintf(to, size, "now %.0f %%, full in about %s", 100 * used / most, doctor_time(left).s);
+        snprintf(to, size, "now %.0f %%, full in about %s at this pace", 100 * used / most, doctor_time(left).s);
     else
         snprintf(to, size, "now %.0f %%", 100 * used / most);
 }
@@ -70,7 +70,7 @@ static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
 /* More room first: an allkeys policy also evicts what was to be kept. */
 static void cure_full(const struct doctor_facts *f, struct doctor_words *w, const char *policy)
 {
-    double most = (double)f->options->keyspace.maxmemory;
+    double most = fmax((double)f->options->keyspace.maxmemory, (double)f->counted);
     double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
     double more = fmin(1.5 * most, room_for_data(limit));
     if (more > 1.1 * most)

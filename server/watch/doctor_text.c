@@ -78,8 +78,10 @@ struct doctor_text doctor_limit(double bytes)
     const double mb = 1024 * 1024, gb = 1024 * mb;
     if (bytes >= 10 * gb)
         snprintf(t.s, sizeof(t.s), "%.0fgb", floor(bytes / gb));
-    else if (bytes >= mb)
+    else if (bytes >= 10 * mb)
         snprintf(t.s, sizeof(t.s), "%.0fmb", floor(bytes / mb));
+    else if (bytes >= mb)
+        snprintf(t.s, sizeof(t.s), "%.0fkb", floor(bytes / 1024));
     else
         snprintf(t.s, sizeof(t.s), "%.0f", floor(bytes));
     return t;

@@ -45,22 +45,36 @@ static void write_finding(struct buf *b, const struct doctor_finding *f, msec_t 
 {
     buf_printf(b, "\n%-*s%-20s", INDENT, doctor_severity_names[f->severity], f->id);
     write_since(b, f->since, now);
-    buf_append_str(b, f->ended ? ", has ended\n" : "\n");
+    buf_append_str(b, f->ended ? ", has ended. It was:\n" : "\n");
     write_wrapped(b, f->say);
-    buf_printf(b, "%*sdo: %s\n", INDENT, "", f->cure);
+    if (!f->ended)
+        buf_printf(b, "%*sdo: %s\n", INDENT, "", f->cure);
 }
 
 /* ---- figures ---- */
 
-/* Whether one node is enough: commands have one thread. */
+/* Whether one node is enough: commands have one thread. While others have the processor, nobody knows what it could
+ * do alone. */
 static void write_load(struct buf *b, const struct doctor_facts *f)
 {
+    const double full = 0.8, crowded = 0.1;
+    double busy = (double)f->last[SERIES_LOOP_BUSY], waits = (double)f->last[SERIES_LOOP_WAIT];
     if (!f->rows)
         return;
-    buf_printf(b, "load: %.0f %% of what one node can do", 100 * (double)f->last[SERIES_LOOP_BUSY]);
+    buf_printf(b, "load: %.0f %% of what one node can do", 100 * busy);
     if (f->hour.minutes)
         buf_printf(b, ", %.0f %% over the last %d min", 100 * (double)f->hour.mean[SERIES_LOOP_BUSY], f->hour.minutes);
+    if (f->oom_lately)
+        buf_append_str(b, ": memory is the limit");
+    else if (waits > crowded)
+        buf_printf(
+            b, "\nwhether one node is enough is unknown: other processes have its processor for %.0f %% of the time",
+            100 * waits);
+    else
+        buf_append_str(b, busy < full ? ": one node is enough" : ": clients wait");
     buf_append_str(b, "\n");
+    if (f->cluster && f->masters > 1 && f->load_known)
+        buf_printf(b, "all %d masters together: %.0f %% of what one node can do\n", f->masters, 100 * f->all_busy);
 }
 
 struct figure {
@@ -102,11 +116,12 @@ void doctor_write(const struct doctor *d, struct buf *b)
 {
     struct doctor_finding f;
     const struct doctor_facts *facts = doctor_facts(d);
-    int n = doctor_findings(d), unknown = 0;
+    int n = doctor_findings(d), unknown = 0, pending = 0;
     for (int i = 0; i < doctor_checks(); i++) {
         struct doctor_report r;
         doctor_report(d, i, &r);
         unknown += r.state == DOCTOR_UNKNOWN;
+        pending += r.state == DOCTOR_PENDING;
     }
     int checks = doctor_checks() - (facts->sentinel ? unknown : 0); /* the others are not about Sentinels */
     const char *plural = checks == 1 ? "" : "s";
@@ -114,6 +129,8 @@ void doctor_write(const struct doctor *d, struct buf *b)
         buf_printf(b, "%d finding%s of %d check%s\n", n, n > 1 ? "s" : "", checks, plural);
     else
         buf_printf(b, "%d check%s, nothing found\n", checks, plural);
+    if (pending)
+        buf_printf(b, "%d more if it lasts for 10 seconds: DOCTOR CHECKS says what\n", pending);
     if (unknown && !facts->sentinel)
         buf_printf(b, "%d not looked at: DOCTOR CHECKS says why\n", unknown);
     if (!facts->sentinel)

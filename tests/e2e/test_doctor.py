@@ -329,10 +329,24 @@ def test_a_slow_command_and_its_client(start):
     assert "Client nightly ran DEBUG in the last hour" in finding["say"]
     with server.raw() as c:
         report = c.cmd("HISTORY", "REPORT", "-1h", "TO", "now").decode()
-        assert report.endswith("\nlikely: one command held up all others (DOCTOR keys-command)\ndo: SLOWLOG GET 10\n"), report
+        assert report.endswith("\nlikely: one command held up all others (DOCTOR keys-command)\n"
+                               "do: ask for less at a time; SLOWLOG GET 10 shows the arguments\n"), report
         assert report.count("likely: ") == 1, report
         assert c.cmd("SLOWLOG", "RESET") == b"OK"
     gone(server, finding)
+
+
+def test_a_slow_command_is_known_after_a_restart(start):
+    server = start()
+    with server.raw() as c:
+        assert c.cmd("CLIENT", "SETNAME", "nightly") == c.cmd("DEBUG", "HISTORY-FILE") == b"OK"
+        assert c.cmd("KEYS", "*") == []
+        assert c.cmd("DEBUG", "SLEEP", 0.12) == b"OK"
+    server.stop()
+    server.start()
+    finding = found(hurry(server), "keys-command")
+    assert re.match(r"Client nightly ran DEBUG in the last hour: everybody waited [1-9]\d\d ms\.", finding["say"]), finding
+    assert finding["say"].endswith("This ends an hour after the last one.") and "SLOWLOG" not in finding["do"]
 
 
 def test_a_client_with_a_wrong_password(start):

@@ -2,12 +2,15 @@
 
 import os
 import signal
+import subprocess
+import sys
 
 import pytest
 
 from cluster import Cluster
 from harness import BINARY, Closed, preload, wait_until
 from replication_harness import FAST, Proxy, caught_up, linked, of_master, write_much
+from test_doctor import found, hurry
 from test_sentinel import Sentinel
 
 pytestmark = pytest.mark.ouro_only
@@ -50,6 +53,30 @@ def test_acl(server):
         c.cmd("AUTH", "ann", SECRET)
         assert c.cmd("ACL", "SETUSER", "bob") == b"OK" and c.cmd("ACL", "DELUSER", "bob", "eve") == 1
     assert events(server, "acl") == ["user ann changed by default", "user bob changed by ann", "user bob deleted by ann"]
+
+
+def test_slow_for_lack_of_a_processor(start):
+    """Others are on its core: what then takes long is not the command's fault."""
+    core = {min(os.sched_getaffinity(0))}
+    others = [subprocess.Popen([sys.executable, "-c", "while True: pass"], preexec_fn=lambda: os.sched_setaffinity(0, core))
+              for _ in range(4)]
+    try:
+        server = start(preexec=lambda: os.sched_setaffinity(0, core))
+        with server.raw() as c:
+            wait_until(lambda: c.cmd("EVAL", "for i = 1, 3e6 do end return 1", 0) and
+                       any(text.startswith("eval of ") and text.endswith(": others had the processor")
+                           for text in events(server, "slow")), what="the event says why")
+            assert c.cmd("DEBUG", "SLEEP", 0.05) == b"OK"
+        assert not any(text.startswith("debug") and "others" in text for text in events(server, "slow"))
+        hurry(server)
+        with server.raw() as c:
+            assert c.cmd("SLOWLOG", "RESET") == b"OK"               # DEBUG may have taken longer
+            c.cmd("EVAL", "for i = 1, 6e7 do end return 1", 0)      # by itself it takes more than 100 ms, too
+        wait_until(lambda: "ran EVAL" in found(server, "keys-command")["say"], what="DOCTOR names it")
+    finally:
+        for other in others:
+            other.kill()
+            other.wait()
 
 
 def test_flush(server):

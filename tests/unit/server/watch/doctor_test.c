@@ -5,7 +5,7 @@
 
 #include "common/alloc.h"
 #include "server/base/options.h"
-#include "server/watch/doctor_facts.h"
+#include "server/watch/doctor_look.h"
 
 #define MB (INT64_C(1) << 20)
 #define GB (INT64_C(1) << 30)
@@ -279,7 +279,7 @@ MAKE(no_pool)
 }
 MAKE(keys_command)
 {
-    strcpy(f->slowest.command, "KEYS"), strcpy(f->slowest.who, "cron"), f->slowest.ms = 340;
+    strcpy(f->slowest.command, "KEYS"), strcpy(f->slowest.who, "cron"), f->slowest.ms = f->slowest.own_ms = 340;
 }
 MAKE(open_door)
 {
@@ -326,7 +326,7 @@ static const struct {
     { "disk-room", disk_room, "50.0 GB are free, it needs about 54.0 GB", "room" },
     { "no-limit", no_limit, "may have 8.0 GB", "CONFIG SET maxmemory 5734mb" },
     { "limit-tight", limit_tight, "maxmemory is 7.0 GB, the container has 8.0 GB", "CONFIG SET maxmemory 5734mb" },
-    { "nearly-full", nearly_full, "now 97 %, full in about 3 h", "CONFIG SET maxmemory 5734mb" },
+    { "nearly-full", nearly_full, "now 97 %, full in about 3 h at this pace", "CONFIG SET maxmemory 5734mb" },
     { "volatile-empty", volatile_empty, "Only 1,204 of 1.0 M keys", "CONFIG SET maxmemory 5734mb" },
     { "fragmented", fragmented, "1.0 GB are held", "MEMORY PURGE" },
     { "expiry-late", expiry_late, "wait 30 s", "CONFIG SET active-expire-effort 4" },
@@ -456,10 +456,83 @@ MAKE(no_room_for_more)
     f->system.memory_limit = 4 * GB;
 }
 
+MAKE(whole_list)
+{
+    strcpy(f->slowest.command, "LRANGE"), strcpy(f->slowest.who, "feed"), f->slowest.ms = f->slowest.own_ms = 340;
+}
+MAKE(whole_hash)
+{
+    strcpy(f->slowest.command, "HGETALL"), strcpy(f->slowest.who, "feed"), f->slowest.ms = f->slowest.own_ms = 340;
+}
+MAKE(own_script)
+{
+    strcpy(f->slowest.command, "EVAL"), strcpy(f->slowest.who, "feed"), f->slowest.ms = f->slowest.own_ms = 340;
+}
 MAKE(slow_for_lack_of_a_core)
 {
-    f->slow_log = true, f->slowest.ms = 121, f->hour.mean[SERIES_LOOP_WAIT] = 0.4f;
+    f->slow_log = true, f->slowest.ms = f->slowest.own_ms = 121, f->hour.mean[SERIES_LOOP_WAIT] = 0.4f;
     snprintf(f->slowest.command, sizeof(f->slowest.command), "SET");
+}
+
+MAKE(slow_itself_and_for_lack_of_a_core)
+{
+    slow_for_lack_of_a_core(f);
+    snprintf(f->slowest.command, sizeof(f->slowest.command), "DEL");
+    f->slowest.ms = 2800, f->slowest.own_ms = 600, f->slowest.measured = true;
+}
+
+Test(doctor, a_slow_command_takes_the_blame_for_its_own_time)
+{
+    struct doctor_words words = { .say = "" };
+    struct doctor_facts f = healthy();
+    slow_itself_and_for_lack_of_a_core(&f);
+    cr_expect_eq(find("keys-command")->judge(&f, &words), DOCTOR_FOUND);
+    cr_expect(strstr(words.say, "everybody waited 2.8 s, 2.2 s of it for other processes."), "%s", words.say);
+    cr_expect(strstr(words.cure, "UNLINK"), "%s", words.cure);
+}
+
+Test(doctor, a_slow_command_is_read_from_its_event)
+{
+    static const struct {
+        const char *text, *command, *who; /* NULL: it does not count */
+        double ms;
+    } texts[] = {
+        { "keys of nightly-report took 600 ms", "KEYS", "nightly-report", 600 },
+        { "keys of 10.0.0.7 took 20 ms: others had the processor", "KEYS", "10.0.0.7", 20 },
+        { "eval of a script took 5 s", "EVAL", "a script", 5000 },
+        { "set of shop took 90 ms", NULL, NULL, 0 },
+        { "set of shop took 3 s: others had the processor", NULL, NULL, 0 },
+        { "set of shop took", NULL, NULL, 0 },
+        { "", NULL, NULL, 0 },
+    };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++) {
+        struct look_slow slow = { .ms = 0 };
+        cr_expect_eq(look_read_slow(texts[i].text, &slow), texts[i].command != NULL, "%s", texts[i].text);
+        cr_expect_eq(slow.ms, texts[i].ms);
+        if (texts[i].command)
+            cr_expect(!strcmp(slow.command, texts[i].command) && !strcmp(slow.who, texts[i].who), "%s", slow.who);
+    }
+}
+
+Test(doctor, an_expired_certificate_can_not_wait)
+{
+    for (int expired = 0; expired < 2; expired++) {
+        struct doctor_words words = { .say = "" };
+        struct doctor_facts f = healthy();
+        f.certificate_s = expired ? -1 : 86400;
+        cr_expect_eq(find("certificate")->judge(&f, &words), DOCTOR_FOUND);
+        cr_expect_eq(words.urgent, expired);
+    }
+}
+
+Test(doctor, replies_that_are_shared_take_no_memory)
+{
+    struct doctor_words words = { .say = "" };
+    struct doctor_facts f = healthy();
+    unread_replies(&f);
+    f.used = (uint64_t)(f.reader.bytes / 100);
+    cr_expect_eq(find("unread-replies")->judge(&f, &words), DOCTOR_FOUND);
+    cr_expect_null(strstr(words.say, "memory"), "%s", words.say);
 }
 
 Test(doctor, advice_fits_the_cause)
@@ -469,7 +542,16 @@ Test(doctor, advice_fits_the_cause)
         void (*make)(struct doctor_facts *);
     } cases_of[] = { { "io-backend", "memlock", memlock },
                      { "open-door", "ACL SETUSER", door_in_use },
+                     { "replica-gone", "see whether its process", replica_silent },
+                     { "master-lost", "start the master again", master_dead },
+                     { "unread-replies", "client-output-buffer-limit", many_that_do_not_read },
+                     { "cluster-down", "CLUSTER FAILOVER TAKEOVER", some_slots_gone },
+                     { "cluster-down", "redis-cli --cluster create", no_slots },
+                     { "cluster-down", "CLUSTER NODES", minority },
                      { "keys-command", "fewer processes", slow_for_lack_of_a_core },
+                     { "keys-command", "LRANGE with smaller ranges", whole_list },
+                     { "keys-command", "HSCAN", whole_hash },
+                     { "keys-command", "ask for less at a time", own_script },
                      { "volatile-empty", "for a cache CONFIG SET maxmemory-policy allkeys-random", no_room_for_more } };
     for (size_t i = 0; i < sizeof(cases_of) / sizeof(*cases_of); i++) {
         struct doctor_words words;
@@ -478,6 +560,50 @@ Test(doctor, advice_fits_the_cause)
         cr_expect_eq(find(cases_of[i].id)->judge(&f, &words), DOCTOR_FOUND);
         cr_expect(strstr(words.cure, cases_of[i].cure), "%s", words.cure);
         cr_expect_leq(strlen(words.cure), 87, "%s", words.cure);
+    }
+}
+
+/* Memory at the end of each second, MB. */
+static double growth_of(const double *mb, int n)
+{
+    struct history_image *image = mem_zalloc(sizeof(*image));
+    image_init(image, 1000);
+    for (int i = 0; i < n; i++)
+        image_add(image, 1000 + (uint32_t)i, (float[SERIES_N]){ [SERIES_MEMORY_USED] = (float)(mb[i] * MB) });
+    double growth = look_growth(image);
+    mem_free(image);
+    return growth / MB;
+}
+
+Test(doctor, only_growth_that_goes_on_has_a_date)
+{
+    double grows[200], stopped[200], noise[200];
+    for (int i = 0; i < 200; i++) {
+        grows[i] = 100 + (i < 100 ? 0 : i - 100);   /* 1 MB/s, for 100 s */
+        stopped[i] = 100 + (i < 185 ? 5 * i : 925); /* nothing for the last 15 s */
+        noise[i] = 100 + 0.1 * (i % 3);
+    }
+    cr_expect_float_eq(growth_of(grows, 200), 1, 0.01);
+    cr_expect_eq(growth_of(stopped, 200), 0);
+    cr_expect_eq(growth_of(noise, 200), 0);
+    cr_expect_eq(growth_of(grows, 30), 0, "too young");
+}
+
+Test(doctor, a_key_is_named_by_its_kind)
+{
+    static const struct {
+        const char *key, *kind;
+    } keys[] = { { "feed:1204", "feed:*" },
+                 { "news", "news" },
+                 { "cart17:items", "cart*" },
+                 { "42", "" },
+                 { "", "" },
+                 { "a\n:1", "a?:*" },
+                 { "a-very-long-name-of-thirty-two-by", "" } };
+    for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
+        char kind[32];
+        look_put_keys(kind, sizeof(kind), bytes_of_str(keys[i].key));
+        cr_expect_str_eq(kind, keys[i].kind);
     }
 }
 
@@ -580,6 +706,40 @@ Test(likely, a_finding_explains_events_of_its_kind)
     cr_expect_str_eq(likely(night(EVENT_FSYNC, "3.1 s", "fsync-slow ended"), 0), "");
     cr_expect_str_eq(likely(night(EVENT_FSYNC, "3.1 s", NULL), 0), "");
     cr_expect_str_eq(likely(night(EVENT_FSYNC, "3.1 s", "fsync-slow: a faster disk"), UINT64_MAX - 1), "");
+}
+
+Test(likely, what_is_usual_needs_no_reason)
+{
+    static const struct {
+        enum event_kind kind;
+        const char *usual, *trouble, *finding;
+    } events_of[] = {
+        { EVENT_SAVE, "BGSAVE begins: 3 changes", "BGSAVE failed: No space left on device", "disk-room: make room" },
+        { EVENT_FULL_SYNC, "to 10.0.0.3:6379 begins: it asks for all data",
+          "to 10.0.0.3:6379 begins: what it missed has left the backlog", "backlog-short: a longer one" },
+        { EVENT_CLUSTER_STATE, "ok", "fail: slot 7 has no node", "no-replica: start one" },
+        { EVENT_LINK, "to 10.0.0.1:6379 is up", "to 10.0.0.1:6379 is down: reset", "master-lost: start it" },
+        { EVENT_START, "Ouro 0.1.0", "Ouro 0.1.0; the one before ended 3 s earlier, after 54 s",
+          "memory-only-master: CONFIG SET appendonly yes" },
+        { EVENT_START, "Ouro 0.1.0; the one before ended 3 s earlier, after 54 s", NULL, "limit-tight: less" },
+    };
+    for (size_t i = 0; i < sizeof(events_of) / sizeof(*events_of); i++) {
+        cr_expect_str_eq(likely(night(events_of[i].kind, events_of[i].usual, events_of[i].finding), 0), "");
+        if (events_of[i].trouble)
+            cr_expect_str_neq(likely(night(events_of[i].kind, events_of[i].trouble, events_of[i].finding), 0), "");
+    }
+}
+
+Test(likely, a_snapshot_that_had_ended_was_no_part_of_it)
+{
+    struct history_image *image = night(EVENT_SLOW, "get of 10.0.0.1 took 20 ms", NULL);
+    events_note(&events, EVENT_START, "Ouro 0.1.0; the one before was killed or crashed 5 s earlier, after 96 s");
+    uint32_t killed_s = (uint32_t)(image->event[0].at_ms / 1000) - 2;
+    float v[SERIES_N] = { [SERIES_SAVE_PROGRESS] = 0.5f };
+    image_add(image, killed_s - 30, v);
+    v[SERIES_SAVE_PROGRESS] = 0;
+    image_add(image, killed_s, v);
+    cr_expect_null(strstr(likely(image, 0), "snapshot"));
 }
 
 Test(likely, a_server_that_was_killed)
