@@ -2,8 +2,9 @@
  * replica's data has lines of its own. Ours are replicaN_lag_ms, replicaN_lag_bytes and slave_lag_ms;
  * slave_failed_commands and slave_last_failed_command when the data differ from the master's; repl_halt when it is not
  * copied now, or will be copied as a whole, because of a command or a format that is unknown here;
- * repl_spilled_bytes and repl_spill_error when slow replicas are (or cannot be) fed from the spill file, and repl_guard
- * with repl_guard_ends_in_seconds while data are kept, or nothing is served, because a master restarted with less. */
+ * replicas_gone while some are missed; repl_spilled_bytes and repl_spill_error when slow replicas are (or cannot be)
+ * fed from the spill file, and repl_guard with repl_guard_ends_in_seconds while data are kept, or nothing is served,
+ * because a master restarted with less. */
 #include <limits.h>
 #include <string.h>
 
@@ -12,6 +13,7 @@
 #include "server/info.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/watch/doctor.h"
 
 static msec_t seconds_of(msec_t ms)
 {
@@ -84,6 +86,15 @@ static void info_guards(struct node *n, const struct repl_view *v, struct buf *b
     }
 }
 
+static void info_gone(struct node *n, struct buf *b)
+{
+    struct buf gone = BUF_INIT(BUF_UNLIMITED);
+    doctor_write_gone(node_doctor(n), &gone);
+    if (gone.n)
+        info_line(b, "replicas_gone", "%s", buf_cstr(&gone));
+    buf_done(&gone);
+}
+
 void info_replication(struct node *n, struct buf *b)
 {
     static const char *const failover[] = { "no-failover", "waiting-for-sync", "failover-in-progress" };
@@ -110,6 +121,7 @@ void info_replication(struct node *n, struct buf *b)
     info_line(b, "repl_backlog_first_byte_offset", "%lld", (long long)v.backlog_first);
     info_line(b, "repl_backlog_histlen", "%lld", (long long)v.backlog_histlen);
     info_ages(machine, &v, now, b);
+    info_gone(n, b);
     if (v.replica)
         info_line(b, "slave_lag_ms", "%lld", (long long)v.staleness_ms);
     const char *last;

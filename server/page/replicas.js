@@ -18,7 +18,21 @@ const isLate = replica => replica.state !== "online" || ageOf(replica) === null 
 const isSilent = replica => replica.state === "online" && replica.ack_age_ms > SILENT_MS;
 const ageText = age => age === null ? "not known" : age < 0.001 ? "up to date" : duration(age);
 
-function answerReplicas(replicas, writes) {
+/** "10.0.0.3:6379=84,...": replicas that left, and the seconds since then. */
+const goneIn = text => (text || "").split(",").filter(Boolean).map(entry => {
+    const at = entry.lastIndexOf("=");
+    return { name: entry.slice(0, at), seconds: Number(entry.slice(at + 1)) };
+});
+
+const goneText = gone => gone.map(g => `${g.name} left ${duration(g.seconds)} ago and has not come back. `).join("");
+
+function answerReplicas(replicas, writes, gone) {
+    if (gone.length > 0) {
+        const left = replicas.length - replicas.filter(isLate).length;
+        return answer("bad", goneText(gone), replicas.length === 0 ? "There is no other." :
+            left === replicas.length ? `${left === 1 ? "The other one is" : `The other ${left} are`} up to date.` :
+                `Of the others ${left} of ${replicas.length} are up to date.`);
+    }
     const late = replicas.filter(isLate).sort((a, b) => ageOf(b) - ageOf(a)), worst = late[0];
     if (replicas.length === 0)
         return answer("note", "There is no replica: if this server goes, so does what is not on its disk.");
@@ -45,8 +59,9 @@ const replicasTable = replicas => table("Replicas", [
     ["Takes", r => isSilent(r) ? "nothing" : bytes(r.drain) + "/s", "number"],
 ], replicas);
 
-function showMaster(lag) {
-    const writes = streamRate(lag.offset), replicas = lag.replicas, said = answerReplicas(replicas, writes);
+async function showMaster(lag) {
+    const gone = goneIn((await info(5000, "replication")).replicas_gone);
+    const writes = streamRate(lag.offset), replicas = lag.replicas, said = answerReplicas(replicas, writes, gone);
     const away = writes > 0 && lag.backlog_size / writes;
     return [said,
         replicas.length > 0 && ages(said.textContent, replicas.map(r => ({

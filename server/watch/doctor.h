@@ -40,6 +40,9 @@ struct doctor_report {
 int doctor_checks(void); /* how many there are */
 void doctor_report(const struct doctor *, int i, struct doctor_report *ret_report);
 void doctor_write(const struct doctor *, struct buf *); /* the text of DOCTOR */
+/* Replicas that left in the last hour, "10.0.0.3:6379=84,..." with the seconds since their last answer; nothing
+ * if there are none. */
+void doctor_write_gone(const struct doctor *, struct buf *);
 /* Time passes so much faster for it, and only for it: DEBUG DOCTOR-PACE. */
 void doctor_set_pace(struct doctor *, int factor);
 

@@ -112,6 +112,18 @@ static void write_nearest(struct buf *b, const struct doctor_facts *f)
     buf_append_str(b, "\n");
 }
 
+void doctor_write_gone(const struct doctor *d, struct buf *b)
+{
+    const struct doctor_facts *f = doctor_facts(d);
+    const char *before = "";
+    for (int i = 0; i < f->gone_n; i++) {
+        if (f->gone[i].connected)
+            continue;
+        buf_printf(b, "%s%s=%.0f", before, f->gone[i].name, f->gone[i].s);
+        before = ",";
+    }
+}
+
 void doctor_write(const struct doctor *d, struct buf *b)
 {
     struct doctor_finding f;

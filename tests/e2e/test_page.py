@@ -5,6 +5,7 @@ import re
 import shlex
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -12,6 +13,7 @@ import guide
 from browser import CHROMIUM, Browser
 from cluster import Cluster, key_slot
 from harness import BINARY, free_port, wait_until
+from test_doctor import hurry
 
 VIEWS = "load", "replicas", "slots", "plan", "history", "doctor"
 EVIL = "<img/src=x/onerror=window.hacked=1>"
@@ -201,6 +203,20 @@ def test_a_replica_that_stands_still(listen, start, tab):
             return text && text.textContent.includes('does not answer') && document.body.innerText })()""")
     replica.send_signal(signal.SIGCONT)
     assert re.search(r"silent for [\d.]+\ss\s.*\snothing", said, re.S), said
+
+
+def test_a_replica_that_left(listen, start, tab):
+    master = listen(["--repl-diskless-sync-delay", 0])
+    hurry(master)
+    replicas = [start(["--replicaof", "127.0.0.1 %d" % master.port]) for _ in range(2)]
+    wait_until(lambda: str(master.info("replication")).count("state=online") == 2, what="the replicas are online")
+    time.sleep(0.3)     # DOCTOR looks at them
+    replicas[0].stop()
+    wait_until(lambda: "replicas_gone" in master.info("replication"), what="one is missed")
+    tab.open(master.page + "#replicas")
+    said = tab.wait("document.querySelector('.answer.bad') && document.querySelector('.answer').textContent")
+    assert re.match(r"127.0.0.1:%d left .* ago and has not come back. The other one is up to date." % replicas[0].port, said), said
+    replicas[0].start()
 
 
 def test_a_kill_is_told_behind_a_hundred_later_events(listen, tab):

@@ -14,7 +14,7 @@ struct lag_replica {
     int64_t lag_ms;    /* -1: not known */
     int64_t lag_bytes; /* behind the master */
     double drain;      /* bytes a second it takes; negative: not known yet */
-    double leaves_s;   /* seconds until it is behind the backlog; negative: it is not on its way there */
+    double leaves_s;   /* seconds until it is behind the backlog; negative: it keeps up */
 };
 
 struct lag_sample {
@@ -25,6 +25,7 @@ struct lag_sample {
     int64_t own_lag_ms; /* of a replica; -1 */
     int64_t offset, backlog_size, backlog_histlen;
     double produced; /* bytes a second; negative: not known yet */
+    char gone[1000]; /* "10.0.0.3:6379=84,...": replicas that left, and the seconds since then */
     int replicas_n;
     struct lag_replica replicas[LAG_REPLICAS_MAX];
 };

@@ -98,6 +98,8 @@ static void parse_line(const char *line, struct lag_sample *s)
         s->backlog_histlen = strtoll(v, NULL, 10);
     else if (strncmp(line, "slave", 5) == 0 && line[5] >= '0' && line[5] <= '9' && strchr(line, ':'))
         parse_replica(strchr(line, ':') + 1, s);
+    else if (field(line, "replicas_gone", &v))
+        copy(s->gone, sizeof(s->gone), v, "\r\n");
     else if (strncmp(line, "replica", 7) == 0)
         parse_age(line + 7, s);
 }
@@ -113,6 +115,7 @@ static const struct lag_replica *same(const struct lag_sample *s, const char *na
 /* How fast the stream grows, how fast each replica takes it, and when one that is too slow leaves the backlog. */
 static void add_rates(const struct lag_sample *before, struct lag_sample *s)
 {
+    enum { LATE_MS = 500 };
     double passed = s->at - before->at;
     if (passed <= 0 || s->offset < before->offset)
         return;
@@ -124,7 +127,8 @@ static void add_rates(const struct lag_sample *before, struct lag_sample *s)
             continue;
         r->drain = (double)(r->offset - old->offset) / passed;
         double grows = (double)(r->lag_bytes - old->lag_bytes) / passed;
-        if (grows > 0 && r->lag_bytes < s->backlog_size)
+        bool keeps_up = r->lag_ms >= 0 && r->lag_ms < LATE_MS; /* what is on its way to it differs from look to look */
+        if (grows > 0 && !keeps_up && r->lag_bytes < s->backlog_size)
             r->leaves_s = (double)(s->backlog_size - r->lag_bytes) / grows;
     }
 }

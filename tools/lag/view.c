@@ -1,4 +1,7 @@
 /* Samples for people and for programs. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "lag.h"
 
 static void print_bytes(char text[static 24], double v)
@@ -50,6 +53,27 @@ static void print_replica(const struct lag_sample *s, const struct lag_replica *
             colours ? "\033[0m" : "", bytes, drain, leaves);
 }
 
+/* Calls `each` for every "name=seconds". */
+static void each_gone(const struct lag_sample *s, void (*each)(const char *name, double gone_s, int i, FILE *f),
+                      FILE *f)
+{
+    char list[sizeof(s->gone)], *rest = list;
+    snprintf(list, sizeof(list), "%s", s->gone);
+    for (int i = 0; rest && *rest; i++) {
+        char *name = strsep(&rest, ","), *gone_s = strrchr(name, '=');
+        if (!gone_s)
+            return;
+        *gone_s++ = '\0';
+        each(name, strtod(gone_s, NULL), i, f);
+    }
+}
+
+static void print_gone(const char *name, double gone_s, int i, FILE *f)
+{
+    (void)i;
+    fprintf(f, "  %-24s gone: it left %.0f s ago\n", name, gone_s);
+}
+
 void lag_print_text(const struct lag_sample *s, const char *address, bool colours, FILE *f)
 {
     char size[24], rate[32], age[24];
@@ -62,11 +86,13 @@ void lag_print_text(const struct lag_sample *s, const char *address, bool colour
     }
     if (s->replicas_n == 0) {
         fprintf(f, "  no replicas\n");
+        each_gone(s, print_gone, f);
         return;
     }
     fprintf(f, "  %-24s %-12s %10s %12s %14s\n", "replica", "state", "lag", "behind", "takes");
     for (int i = 0; i < s->replicas_n; i++)
         print_replica(s, &s->replicas[i], colours, f);
+    each_gone(s, print_gone, f);
 }
 
 static void json_text(const char *name, const char *value, FILE *f)
@@ -98,6 +124,13 @@ static void json_replica(const struct lag_replica *r, FILE *f)
     fputc('}', f);
 }
 
+static void json_gone(const char *name, double gone_s, int i, FILE *f)
+{
+    fputs(i ? ",{" : "{", f);
+    json_text("replica", name, f);
+    fprintf(f, ",\"gone_s\":%.0f}", gone_s);
+}
+
 void lag_print_json(const struct lag_sample *s, FILE *f)
 {
     fputc('{', f);
@@ -114,5 +147,7 @@ void lag_print_json(const struct lag_sample *s, FILE *f)
             fputc(',', f);
         json_replica(&s->replicas[i], f);
     }
-    fprintf(f, "]}\n");
+    fputs("],\"gone\":[", f);
+    each_gone(s, json_gone, f);
+    fputs("]}\n", f);
 }

@@ -28,6 +28,7 @@ Test(lag, two_samples_tell_rates_and_when_the_backlog_is_left)
     cr_assert(lag_parse(second, 12, &a, &b));
     cr_expect_float_eq(b.produced, 500, 0.1);
     cr_expect_float_eq(b.replicas[0].drain, 100, 0.1);
+    cr_expect_lt(a.replicas[0].leaves_s, 0);
     cr_expect_float_eq(b.replicas[0].leaves_s, 3, 0.01, "1200 bytes are left, 400 a second go");
 }
 
@@ -55,4 +56,17 @@ Test(lag, json_is_one_line)
     cr_expect(strstr(text, "{\"replica\":\"10.0.0.2:6380\",\"state\":\"online\",\"offset\":1000,\"lag_ms\":12,"
                            "\"lag_bytes\":500,\"drain\":null"), "%s", text);
     cr_expect_eq(strchr(text, '\n'), text + strlen(text) - 1);
+}
+
+Test(lag, a_replica_that_keeps_up_does_not_leave_the_backlog)
+{
+    static const char then[] = "role:master\r\nslave0:ip=10.0.0.2,port=6380,state=online,offset=1000,lag=0\r\n"
+                               "master_repl_offset:1000\r\nrepl_backlog_size:2500\r\nreplica0_lag_ms:0\r\n";
+    static const char now[] = "role:master\r\nslave0:ip=10.0.0.2,port=6380,state=online,offset=1900,lag=0\r\n"
+                              "master_repl_offset:2000\r\nrepl_backlog_size:2500\r\nreplica0_lag_ms:3\r\n"
+                              "replica0_lag_bytes:100\r\nreplicas_gone:10.0.0.3:6380=84\r\n";
+    struct lag_sample a, b;
+    cr_assert(lag_parse(then, 10, NULL, &a) && lag_parse(now, 11, &a, &b));
+    cr_expect_lt(b.replicas[0].leaves_s, 0, "its 100 bytes are on their way");
+    cr_expect_str_eq(b.gone, "10.0.0.3:6380=84");
 }
