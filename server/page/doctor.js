@@ -3,7 +3,8 @@
 const WORDS = { error: "bad", warning: "note", note: "note" };
 
 /** A cure is a command, or a sentence. */
-const cure = text => /[;,:] | instead | or /.test(text) ? text : command(text);
+const cure = text => /^([A-Z]{3}|sysctl|echo|redis-cli|ouro-slots)/.test(text) && !/[;,:] | instead | or | with /.test(text) ?
+    command(text) : text[0].toUpperCase() + text.slice(1) + ".";
 
 const finding = f => el("li", { class: "finding " + (WORDS[f.severity] || "note") },
     el("h2", {}, el("span", { class: "mark", "aria-hidden": "true" }), f.say),

@@ -4,7 +4,7 @@ const LINES = [
     ["loop_busy", "Busy", percent, 1],
     ["commands", "Commands", v => number(v) + " /s"],
     ["turn_max", "Longest wait", duration],
-    ["memory_rss", "Memory", bytes],
+    ["memory_rss", "Memory (RSS)", bytes],
     ["errors", "Errors", v => number(v) + " /s"],
     ["clients", "Clients", number],
     ["replica_lag_max", "Replicas' lag", duration],
@@ -19,9 +19,9 @@ const RARE = ["restart", "memory", "persistence", "replication", "cluster", "cli
 const POINTS = 200; // of each line: with 1500 numbers /r ends
 const past = { span: 3600, until: "", moment: null };
 
-/** The end of the range, s since 1970: now, or the last time it was that late. */
+/** The end of the range, s since 1970: now, by the server's clock, or the last time it was that late. */
 function endOfRange() {
-    const now = new Date(), [hour, minute] = past.until.split(":").map(Number);
+    const now = new Date(Date.now() + frame.ahead), [hour, minute] = past.until.split(":").map(Number);
     if (!past.until)
         return Math.floor(now / 1000);
     const then = new Date(now);
@@ -69,11 +69,13 @@ function cropped(series, from) {
     const first = Math.min(...LINES.map(([name]) => firstKnown(series[name])));
     const lines = LINES.filter(([name]) => highest(series[name]) > 0)
         .map(([name, title, write, top]) => ({ title, write, top, values: series[name].slice(first) }));
-    return { lines, n: lines.length && lines[0].values.length, timeOf: i => from + (first + i + 0.5) * series.step };
+    const end = endOfRange(), timeOf = i => Math.min(from + (first + i + 0.5) * series.step, end);
+    return { lines, n: lines.length && lines[0].values.length, timeOf };
 }
 
 function mark(time, shown, kind) {
-    const x = Math.max(0, (time - shown.timeOf(0)) / (shown.timeOf(shown.n - 1) - shown.timeOf(0) || 1) * 100) + "%";
+    const part = (time - shown.timeOf(0)) / (shown.timeOf(shown.n - 1) - shown.timeOf(0) || 1);
+    const x = Math.min(Math.max(0, part), 1) * 100 + "%";
     return svg("line", { class: kind, x1: x, x2: x, y1: 0, y2: "100%" });
 }
 
@@ -120,12 +122,13 @@ views.history = {
     title: "History", question: "What happened at 3 a.m.?", every: 5000,
     async show(refresh) {
         this.refresh = refresh;
-        const step = Math.ceil(past.span / POINTS), to = Math.floor(endOfRange() / step) * step, from = to - past.span;
-        const age = past.until ? 60000 : 4500, range = ["FROM", String(from), "TO", String(to)];
+        const step = Math.ceil(past.span / POINTS), end = endOfRange();
+        const to = Math.ceil(end / step) * step, from = to - past.span, last = past.until ? end : to;
+        const age = past.until ? 60000 : 4500, range = until => ["FROM", String(from), "TO", String(until)];
         const names = LINES.map(([name]) => name);
         const series = !frame.sentinel && // which keeps events only
-            await tryAsk(age, ["HISTORY", "GET", ...names, ...range, "POINTS", String(POINTS), "MAX"]);
-        const events = await eventsOf(age, past.until ? range : range.slice(0, 2)); // up to now, not to the last point
+            await tryAsk(age, ["HISTORY", "GET", ...names, ...range(to), "POINTS", String(POINTS), "MAX"]);
+        const events = await eventsOf(age, range(last));
         const found = events instanceof Trouble ? [] : events;
         const said = events instanceof Trouble ? missing("Events", events) : answerHistory(found);
         const choose = (what, value) => {
@@ -135,7 +138,7 @@ views.history = {
         };
         return [said, !frame.sentinel && found.some(isGrave) &&
                 el("p", {}, "In the terminal, with the reason if it is known: ",
-                    command(`redis-cli --raw HISTORY REPORT ${from} ${past.until ? to : to + step}`)),
+                    command(`redis-cli -h ${location.hostname.replace(/[[\]]/g, "")} -p ${frame.port} --raw HISTORY REPORT ${from} ${last}`)),
             rangeControls(choose),
             series && orMissing("Figures", series, () => timeline(series, from, found, said.textContent)),
             found.length > 0 && table("Events, the newest first", [

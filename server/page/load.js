@@ -3,11 +3,12 @@
 const LOAD_SERIES = ["loop_busy", "loop_wait", "memory_used", "turn_max", "errors", "commands", "clients", "net_in",
     "net_out"];
 
-/** How full the memory is: 0 to 1, and of what. */
+/** How full the memory is: 0 to 1. A cache is full sooner or later, and makes room by itself: what it lacks is 0. */
 function fullness(now) {
     const used = Number(now.used_memory), max = Number(now.maxmemory), machine = Number(now.total_system_memory);
-    const limit = max || machine;
-    return { used, limit, share: limit ? used / limit : 0, text: max ? "maxmemory" : "this machine's memory" };
+    const limit = max || machine, share = limit ? used / limit : 0;
+    const cache = max > 0 && now.maxmemory_policy.startsWith("allkeys");
+    return { used, limit, lacks: cache ? 0 : share, evicts: cache && share > 0.9 };
 }
 
 function timesMore(busy, memory) {
@@ -18,20 +19,61 @@ function timesMore(busy, memory) {
     return `about ${rounded} times`;
 }
 
+const INSTEAD = { keys: "SCAN", smembers: "SSCAN", hgetall: "HSCAN", hkeys: "HSCAN", hvals: "HSCAN" };
+const spent = { of: {}, heavy: null }; // by all commands, at the last look: { name: [calls, us] }
+
+/** The command that took most of the time since the last look, if each call is long: { name, share, each (s) }. */
+function heavyCommand(stats) {
+    const now = Object.entries(stats).map(([key, text]) =>
+        [key.replace("cmdstat_", ""), text.match(/\d+/g).slice(0, 2).map(Number)]);
+    const since = now.map(([name, [calls, us]]) => {
+        const before = spent.of[name] || [0, 0];
+        return { name, calls: calls - before[0], us: us - before[1] };
+    });
+    const worst = since.reduce((a, b) => b.us > a.us ? b : a, { us: 0 }), all = sum(since.map(c => c.us));
+    const each = worst.us / worst.calls / 1e6;
+    spent.of = Object.fromEntries(now);
+    if (all > 0)
+        spent.heavy = worst.us > all / 2 && each > 0.001 ? { name: worst.name, share: worst.us / all, each } : null;
+    return spent.heavy;
+}
+
+/** "97 % of the commands' time goes to KEYS, 20 ms each, from report: use SCAN instead." */
+function sayHeavy(heavy, slow) {
+    const entry = slow instanceof Trouble ? null : slow.find(e => e[3][0].toLowerCase() === heavy.name);
+    const name = heavy.name.replace("|", " ").toUpperCase(), instead = INSTEAD[heavy.name];
+    return [` ${percent(heavy.share)} of the commands' time goes to ${name}, ${duration(heavy.each)} each`,
+        entry && `, from ${entry[5] || entry[4] || "a script"}`,
+        instead ? `: use ${instead} instead.` : ": ask for less at a time."];
+}
+
+/** No time is left, so nobody knows what this node could do without what takes it. */
+function answerBusy(busy, wait, heavy, slow) {
+    const works = `This node works ${percent(busy)} of the time`, why = heavy && sayHeavy(heavy, slow);
+    if (wait > busy || (wait > 0.1 && !heavy && busy <= 0.8))
+        return answer("bad", "Not known. ", works, `, and for ${percent(wait)} other processes have its processor: `,
+            "run fewer of them.", why);
+    return heavy && answer("bad", "Not with these commands. ", works, ".", why);
+}
+
 /** busy, wait: shares of the time in which it had a processor, and in which it was ready but others had it. */
-function answerLoad(busy, wait, memory) {
-    const uses = `uses ${bytes(memory.used)} of ${bytes(memory.limit)}`;
+function answerLoad(busy, wait, memory, heavy, slow) {
+    const full = busy + wait > 0.8 && answerBusy(busy, wait, heavy, slow);
+    if (full)
+        return full;
+    const uses = `uses ${bytes(memory.used)} of ${bytes(memory.limit)}` +
+        (memory.evicts ? ", where it evicts keys for new ones" : "");
     const works = `This node works ${percent(busy)} of the time and ${uses}`;
     if (busy > 0.8)
         return answer("bad", "No. ", works, ": clients wait for it. Let them read from replicas, or split the data.");
-    if (memory.share > 0.9)
+    if (memory.lacks > 0.9)
         return answer("bad", "No. ", works, ". Raise maxmemory, or split the data.");
     if (wait > 0.25)
         return answer(wait > 0.5 ? "bad" : "note", "Yes, but other processes have its processor for ",
             `${percent(wait)} of the time, and clients wait. `, works, ".");
-    if (busy > 0.5 || memory.share > 0.7)
+    if (busy > 0.5 || memory.lacks > 0.7)
         return answer("note", "Yes, with little to spare. ", works, ".");
-    return answer("good", "Yes. ", works, `; it can take ${timesMore(busy, memory.share)} this load.`);
+    return answer("good", "Yes. ", works, `; it can take ${timesMore(busy, memory.lacks)} this load.`);
 }
 
 const mastersOf = nodes => nodes.filter(n => n.role === "master" && n.busy !== null);
@@ -48,7 +90,11 @@ function answerNodes(nodes) {
         enough ? "together: one node with replicas would carry this load." : "together.");
 }
 
-const addressOf = node => node.ip.includes(":") ? `[${node.ip}]:${node.port}` : `${node.ip}:${node.port}`;
+/** A node that has met no other one does not know its address yet: the browser does. */
+function addressOf(node) {
+    const ip = node.ip || location.hostname;
+    return ip.includes(":") && !ip.startsWith("[") ? `[${ip}]:${node.port}` : `${ip}:${node.port}`;
+}
 
 /** A link to the page of another node, if it serves one. */
 function nodeLink(node, hash) {
@@ -56,9 +102,15 @@ function nodeLink(node, hash) {
     return port ? el("a", { href: `http://${name.slice(0, name.lastIndexOf(":"))}:${port}/${hash}` }, name) : name;
 }
 
+/** The role, and whether the figures beside it are old: each node of n tells its own once a second, or in n / 32 s. */
+function roleOf(node, n) {
+    const age = node["age-ms"] / 1000;
+    return age > 10 + n / 8 ? el("span", { class: "bad" }, `${node.role}, silent for ${duration(age)}`) : node.role;
+}
+
 const nodesTable = (nodes, hash, more = []) => table("Nodes of the cluster", [
     ["Node", n => nodeLink(n, hash)],
-    ["Role", n => n.role],
+    ["Role", n => roleOf(n, nodes.length)],
     ["Busy", n => orUnknown(percent)(n.busy), "number"],
     ["Memory", n => orUnknown(bytes)(n["memory-bytes"]), "number"],
     ["Commands/s", n => orUnknown(number)(n["commands-per-second"]), "number"],
@@ -71,7 +123,7 @@ function figures(now, series) {
         ["Clients", "clients", v => number(Math.round(v))],
         ["From clients", "net_in", v => bytes(v) + "/s"],
         ["To clients", "net_out", v => bytes(v) + "/s"],
-        ["Waits for a processor", "loop_wait", percent],
+        ["Waits for a processor", "loop_wait", v => percent(Math.min(v, 1))],
     ];
     const hits = Number(now.keyspace_hits), reads = hits + Number(now.keyspace_misses);
     return [table("In the last 10 minutes", [
@@ -100,15 +152,15 @@ function tiles(series, minute, memory) {
     const busy = mean(minute("loop_busy")), turn = highest(minute("turn_max"));
     return el("div", { class: "tiles" },
         picture("Busy", "loop_busy", percent, busy, 1, busy > 0.8),
-        picture("Memory", "memory_used", bytes, memory.used, memory.limit, memory.share > 0.9),
+        picture("Memory", "memory_used", bytes, memory.used, memory.limit, memory.lacks > 0.9),
         picture("Longest wait", "turn_max", duration, turn, 0, turn > 0.1),
         picture("Errors", "errors", v => number(v) + " /s", latest(series.errors)));
 }
 
-function showLoad(now, series) {
+function showLoad(now, series, heavy, slow) {
     const minute = name => known(series[name]).slice(-12), busy = mean(minute("loop_busy")), memory = fullness(now);
     if (busy !== null)
-        return [answerLoad(busy, mean(minute("loop_wait")), memory), tiles(series, minute, memory),
+        return [answerLoad(busy, mean(minute("loop_wait")), memory, heavy, slow), tiles(series, minute, memory),
             figures(now, series)];
     const uses = `This node uses ${bytes(memory.used)} of ${bytes(memory.limit)}`;
     return [answer("note", uses, ". How busy it is can't be told."),
@@ -123,7 +175,8 @@ views.load = {
         const nodes = now.cluster_enabled === "1" && await tryAsk(5000, ["CLUSTER", "LOAD"]);
         const slow = await tryAsk(10000, ["SLOWLOG", "GET", "8"]);
         const clients = ["Clients", n => orUnknown(number)(n.clients), "number"];
-        return [showLoad(now, series),
+        const heavy = heavyCommand(await info(2000, "commandstats"));
+        return [showLoad(now, series, heavy, slow),
             nodes && orMissing("Other nodes", nodes, () => [answerNodes(nodes), nodesTable(nodes, "#load", [clients])]),
             orMissing("Slow commands", slow, slowTable)];
     },

@@ -1,8 +1,8 @@
 /* The frame: which view is shown, and when it asks again. */
 
 const $ = id => document.getElementById(id);
-const RETRY_MS = [2000, 4000, 8000, 16000, 30000, 60000];
-const frame = { view: null, shown: null, sentinel: false, timer: 0, run: 0, failures: 0, asked: 0 };
+const RETRY_MS = [2000, 5000]; // who waits for a restart sees it soon
+const frame = { view: null, shown: null, sentinel: false, port: 0, timer: 0, run: 0, failures: 0, asked: 0, ahead: 0, told: "" };
 
 const VIEWS = ["load", "replicas", "slots", "plan", "history", "doctor"];
 const VIEWS_SENTINEL = ["masters", "history", "doctor"];
@@ -65,12 +65,22 @@ function showTrouble(trouble) {
     }
 }
 
+/** How far the server's clock is ahead of this one, ms; only a new reply tells. Less than a second is its way here. */
+function compareClocks(time) {
+    const ahead = Number(time) / 1000 - Date.now();
+    if (time !== frame.told)
+        frame.ahead = Math.abs(ahead) > 1000 ? ahead : 0;
+    frame.told = time;
+}
+
 async function refresh() {
     const run = ++frame.run;
     clearTimeout(frame.timer);
     try {
         const now = await info(frame.failures ? 0 : 5000, "server", "replication", "persistence");
+        compareClocks(now.server_time_usec);
         frame.sentinel = now.redis_mode === "sentinel";
+        frame.port = now.tcp_port;
         const names = frame.sentinel ? VIEWS_SENTINEL : VIEWS;
         frame.view = views[names.includes(location.hash.slice(1)) ? location.hash.slice(1) : names[0]];
         showNav(names);

@@ -26,6 +26,10 @@ const planFile = (nodes, me, moves) => ["ouro-slots plan 1",
     ...[nodes[me], ...nodes.filter((_, i) => i !== me)].map(seed => `seed ${seed.ip} ${seed.port}`),
     ...moves.map(move => `move ${move.slot} ${nodes[me].id} ${nodes[move.to].id}`), ""].join("\n");
 
+/* Below this no master has enough to be worth a move. Of the other masters the memory of the whole process is known:
+ * what that needs beside the data differs by some 100 KB. */
+const TOO_LITTLE = { memory: 1 << 20, cpu: 0.01 };
+
 /** Masters with what they have of the measure. What a process needs beside its slots is known of this one only, and
  * taken to be the same in all. */
 function loadsOf(cluster, by) {
@@ -77,6 +81,10 @@ views.plan = {
             return [answer("note", "Nothing, from here: this node has no slots. The page of a master plans what it ",
                 "can give away."),
                 nodesTable(cluster.nodes, "#plan")];
+        const most = Math.max(...nodes.map(node => node.load));
+        if (most < TOO_LITTLE[by])
+            return [answer("good", "Nothing worth while: the fullest master ",
+                by === "cpu" ? `works ${percent(most)} of the time.` : `holds ${bytes(most)}.`), controls];
         const unit = by === "cpu" ? nodes[me].load / (cluster.map.total || 1) : 1;
         const write = by === "cpu" ? percent : bytes;
         const slots = heaviestSlots(cluster.map, SLOTS).map(s => ({ slot: s.slot, weight: s.weight * unit }));
@@ -87,7 +95,7 @@ views.plan = {
                 name: addressOf(node), values: [node.load, result.load[i]].slice(0, result.moves.length ? 2 : 1),
             })), write),
             todo,
-            result.moves.length > 0 && table(`The first of ${several(result.moves.length, "move")}`, [
+            result.moves.length > 0 && table((result.moves.length > 10 ? "The first 10 of " : "") + several(result.moves.length, "move"), [
                 ["Slot", move => move.slot],
                 [by === "cpu" ? "Load" : "Memory", move => write(move.weight), "number"],
                 ["To", move => addressOf(nodes[move.to])],

@@ -104,16 +104,23 @@ function mapPoint(event, cluster) {
     moveCursor(event.target, cluster, row * SIDE + column);
 }
 
-/** The heaviest slot of all masters: no number of masters makes its share smaller. */
-function answerSlots(cluster) {
-    const masters = cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes);
+/** The heaviest slot of all masters, and its share of their work; undefined where there is next to none. */
+function heaviestOfAll(masters) {
     const busy = sum(masters.map(n => n.busy));
     const [heavy] = masters.filter(n => n["heaviest-slot"] !== null)
         .map(n => ({ slot: n["heaviest-slot"], share: n["heaviest-share"] * n.busy / busy }))
         .sort((a, b) => b.share - a.share);
-    if (!heavy || busy < 0.001 || !(heavy.share > 0))
+    return heavy && busy >= 0.001 && heavy.share > 0 ? heavy : undefined;
+}
+
+const heavyIn = cluster => heaviestOfAll(cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes));
+
+/** No number of masters makes the share of a slot smaller. */
+function answerSlots(cluster) {
+    const masters = cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes), heavy = heavyIn(cluster);
+    if (!heavy)
         return answer("good", "None: there is next to no load.");
-    const useful = Math.max(1, Math.floor(1 / heavy.share)), share = `${percent(heavy.share)} of the cluster's load`;
+    const useful = Math.max(1, Math.ceil(1 / heavy.share / 1.05)), share = `${percent(heavy.share)} of the cluster's load`;
     if (useful < masters.length * 2)
         return answer(useful < masters.length ? "bad" : "note", `Slot ${heavy.slot} alone is ${share}: `,
             `more than ${several(useful, "master")} would not help.`);
@@ -130,6 +137,14 @@ function mapOfSlots(cluster, what, said) {
             shown.cursor === null ? hint : describeSlot(cluster, shown.cursor)));
 }
 
+/** What names the hash tags of the heaviest slot, by time that of the answer: the page sees no keys. */
+function tagsOfHeaviest(cluster, by) {
+    const metric = by === "reads" || by === "writes" ? "ops" : by, heavy = by === "cpu" && heavyIn(cluster);
+    const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.masters[cluster.mine];
+    return el("p", {}, `Hash tags of slot ${slot}: `,
+        command(`ouro-slots analyse ${addressOf(node)} --by ${metric} --slot ${slot}`));
+}
+
 function heaviestTable(cluster, by) {
     const [what, write] = MEASURES[by], map = cluster.map, isNow = by === "memory" || by === "keys";
     if (cluster.mine < 0)
@@ -141,7 +156,7 @@ function heaviestTable(cluster, by) {
         ["Share", s => percent(s.weight / map.total), "number"],
         [isNow ? "About" : "Since the start", s => write(s.weight), "number"],
     ], heaviestSlots(map, 10)),
-    el("p", {}, "Keys of the heaviest: ", command(`CLUSTER GETKEYSINSLOT ${map["heaviest-slot"]} 5`)));
+    tagsOfHeaviest(cluster, by));
 }
 
 const heaviestOf = n => n["heaviest-slot"] === null ? "none" : `${n["heaviest-slot"]}, ${percent(n["heaviest-share"])}`;

@@ -154,7 +154,7 @@ def test_a_hidden_page_asks_nothing_and_a_lonely_one_says_so(listen, tab):
     hide = "Object.defineProperty(document, 'hidden', { value: %s, configurable: true }); " \
            "document.dispatchEvent(new Event('visibilitychange'))"
     tab.run("window.timers = new Set(); const set = setTimeout, clear = clearTimeout;"
-            "setTimeout = (f, ms) => { const id = set(f, ms); timers.add(id); return id };"
+            "setTimeout = (f, ms) => { window.pause = ms; const id = set(f, ms); timers.add(id); return id };"
             "clearTimeout = id => { timers.delete(id); clear(id) }; refresh()")
     assert tab.run("timers.size") == 1
     tab.run(hide % "true")
@@ -164,6 +164,7 @@ def test_a_hidden_page_asks_nothing_and_a_lonely_one_says_so(listen, tab):
     server.may_die = True
     tab.run(hide % "false")
     tab.wait("!notice.hidden && notice.textContent.startsWith('The server does not answer. The figures are of ')")
+    assert tab.run("frame.failures = 9, refresh().then(() => pause)") <= 5000, "it is soon back after a long time, too"
     server.start()
     tab.run("refresh()")
     tab.wait("notice.hidden")
@@ -189,6 +190,44 @@ def test_pages_of_a_sentinel_and_of_a_server_that_loads(listen, tab):
     with master.raw() as c:
         c.cmd("CONFIG", "SET", "key-load-delay", 0)
     tab.wait("notice.hidden")
+
+
+def test_the_command_that_fills_a_node_is_named(listen, tab):
+    server = listen(["--slowlog-log-slower-than", 0])
+    tab.open(server.page)
+    tab.wait("frame.shown && document.querySelector('.answer').textContent")
+    with server.raw() as c:
+        c.cmd("CLIENT", "SETNAME", "report")
+        c.cmd("DEBUG", "SLEEP", 0.05)
+        assert tab.run("clearTimeout(frame.timer), info(0, 'commandstats').then(heavyCommand).then(h => h.name)") == "debug"
+    say = "answerLoad(%s, %s, { used: 1, limit: 9, lacks: .1 }, %s, [[1, 0, 9, ['KEYS', '*'], '', 'report']]).textContent"
+    keys = "{ name: 'keys', share: .97, each: .02 }"
+    for busy, wait in (0.97, 0.01), (0.55, 0.43):   # others may have the processor meanwhile
+        said = tab.run(say % (busy, wait, keys)).replace("\u00a0", " ")
+        assert said.startswith("Not with these commands. This node works %d %% of the time" % (busy * 100)), said
+        assert said.endswith("97 % of the commands' time goes to KEYS, 20 ms each, from report: use SCAN instead."), said
+    assert tab.run(say % (0.5, 0.45, "null")).startswith("Not known. ")
+    said = tab.run(say % (0.3, 0.68, keys)).replace("\u00a0", " ")
+    assert said.startswith("Not known. ") and "for 68 % other processes have its processor" in said, said
+    assert "use SCAN instead" in said, said
+    assert tab.run(say % (0.2, 0.45, "null")).startswith("Yes, but other processes ")
+    assert tab.run(say % (0.2, 0.01, keys)).startswith("Yes. ")
+
+
+def test_the_heaviest_slot_comes_with_the_command_that_names_its_tag(listen, tab):
+    server = listen(["--cluster-enabled", "yes"])
+    with server.raw() as c:
+        c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        wait_until(lambda: b"cluster_state:ok" in c.cmd("CLUSTER", "INFO"), what="the cluster is up")
+        c.cmd("SET", "{big}1", "x" * 100000)
+        c.cmd("SET", "small", "x")
+    tab.open(server.page + "#slots")
+    tab.wait("frame.shown")
+    tab.run("shown.by = 'memory'; refresh()")
+    words = tab.wait("[...document.querySelectorAll('code')].map(e => e.textContent).find(t => t.includes('--by memory'))").split()
+    assert words[0] == "ouro-slots" and words[-1] == str(key_slot("{big}1")), words
+    ran = subprocess.run([os.path.join(os.path.dirname(BINARY), words[0]), *words[1:]], capture_output=True, text=True, check=True)
+    assert "{big}" in ran.stdout and "small" not in ran.stdout, ran.stdout
 
 
 def test_a_replica_that_stands_still(listen, start, tab):
@@ -239,6 +278,40 @@ def test_a_kill_is_told_behind_a_hundred_later_events(listen, tab):
     tab.open(server.page + "#history")
     said = tab.wait("document.querySelector('.answer') && document.querySelector('.answer').textContent")
     assert "killed or crashed" in said
+    assert "redis-cli -h 127.0.0.1 -p %d --raw HISTORY REPORT" % server.port in tab.wait("document.querySelector('main').textContent")
+
+
+def test_the_history_ends_now_for_a_browser_whose_clock_is_wrong(listen, tab):
+    tab.open(listen().page + "#history")
+    tab.wait("!!frame.shown")
+    late = tab.run("""const right = Date.now; Date.now = () => right.call(Date) - 7200000; kept.clear();
+        refresh().then(() => right.call(Date) / 1000 - endOfRange())""")
+    assert abs(late) < 60
+
+
+def test_the_history_of_a_new_server_begins_at_once(listen, tab):
+    tab.open(listen().page + "#history")
+    tab.wait("!!frame.shown")
+    tab.run("past.span = 86400")        # a point is 7 minutes
+    tab.wait("kept.clear(), refresh().then(() => !!document.querySelector('.timeline'))", 5)
+
+
+def test_a_full_cache_is_large_enough(listen, tab):
+    tab.open(listen().page)
+    tab.wait("!!frame.shown")
+    full = "{ used_memory: '40', maxmemory: '40', total_system_memory: '1000', maxmemory_policy: '%s' }"
+    said = [tab.run("answerLoad(0.01, 0, fullness(%s), null, []).textContent" % (full % policy))
+            for policy in ("noeviction", "volatile-lru", "allkeys-lru")]
+    assert said == ["No. This node works 1\xa0% of the time and uses 40\xa0B of 40\xa0B. Raise maxmemory, or split the data."] * 2 + [
+        "Yes. This node works 1\xa0% of the time and uses 40\xa0B of 40\xa0B, where it evicts keys for new ones; "
+        "it can take about 80 times this load."]
+
+
+def test_old_figures_of_a_node_are_told(listen, tab):
+    tab.open(listen().page)
+    tab.wait("!!frame.shown")
+    assert tab.run("[900, 95000, null].map(age => nodesTable([{ role: 'master', port: 1, 'age-ms': age }], '')"
+                   ".querySelector('tbody').rows[0].cells[1].textContent)") == ["master", "master, silent for 95\xa0s", "master"]
 
 
 def test_ouro_slots_carries_out_a_plan_of_the_page(tab, tmp_path):
@@ -248,9 +321,10 @@ def test_ouro_slots_carries_out_a_plan_of_the_page(tab, tmp_path):
         port = free_port()
         with first.raw() as c:
             assert c.cmd("CONFIG", "SET", "http-port", port) == b"OK"
+            tab.open("http://127.0.0.1:%d/#plan" % port)        # what there is yet is no reason to move anything
+            tab.wait("document.querySelector('.answer').textContent.startsWith('Nothing worth while: the fullest master holds ')")
             for tag in tags:
                 assert c.cmd("SET", "{%d}" % tag, "x" * 500000) == b"OK"
-        tab.open("http://127.0.0.1:%d/#plan" % port)
         said = tab.wait("""kept.clear(); refresh().then(() => {
             const text = document.querySelector('.answer').textContent; return text.startsWith('Moving 4 ') && text })""")
         assert "1.00 times the mean instead of " in said
