@@ -122,18 +122,17 @@ static bool supervise(struct process_config *p)
     return false;
 }
 
-static void banner(const struct options *o, const struct config *config)
+static void banner(bool configured)
 {
     log_notice("oO0OoO0OoO0Oo Ouro is starting oO0OoO0OoO0Oo");
     log_notice("Ouro version=%s, compatible with Redis version=%s, bits=%d, pid=%d, just started", OURO_VERSION,
                REDIS_VERSION, (int)sizeof(long) * 8, process_id());
-    if (config_file(config))
+    if (configured)
         log_notice("Configuration loaded");
     else
         log_warning(
             "Warning: no config file specified, using the default config. In order to specify a config file use "
             "ouro-server /path/to/redis.conf");
-    (void)o;
 }
 
 static void logo(const struct options *o)
@@ -187,7 +186,7 @@ static void pin(const struct process_config *p)
 }
 
 /* Everything between a good configuration and a node that may start. Returns the pid file's path or NULL. */
-static const char *become(struct options *o, struct config *config)
+static const char *become(struct options *o, bool configured)
 {
     struct process_config *p = &o->process;
     bool supervised = supervise(p);
@@ -198,7 +197,7 @@ static const char *become(struct options *o, struct config *config)
             exit(1);
         }
     }
-    banner(o, config);
+    banner(configured);
     const char *pidfile = p->pidfile[0] ? p->pidfile : p->daemonize ? "/var/run/redis.pid" : NULL;
     if (pidfile)
         process_write_pidfile(pidfile);
@@ -280,7 +279,7 @@ static int run(struct options *o, struct config *config, int argc, char **argv)
                       strerror(-unwritable));
         return 1;
     }
-    const char *pidfile = become(o, config);
+    const char *pidfile = become(o, argc > 1);
     if (node_new(config, o, argc, argv, &node) < 0)
         return 1;
     int r = serve(o, config, argc, argv);

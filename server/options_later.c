@@ -41,7 +41,7 @@ static int module_line(void *owner, struct config *c, const struct config_line *
                        const char **ret_error)
 {
     (void)owner, (void)c, (void)line;
-    *ret_error = "loadmodule is not supported yet";
+    *ret_error = "loadmodule is not supported";
     return -EINVAL;
 }
 

@@ -38,7 +38,7 @@ enum config_flag {
     CONFIG_SENSITIVE = 1 << 2,    /* hidden in logs and SLOWLOG */
     CONFIG_MULTI = 1 << 3,        /* may be given several times, adds up (save, ...) */
     CONFIG_HIDDEN = 1 << 4,       /* CONFIG GET * leaves it out, exact name shows it */
-    CONFIG_DEFAULT_ONLY = 1 << 5, /* its feature is not there yet: "... is not supported yet" */
+    CONFIG_DEFAULT_ONLY = 1 << 5, /* its feature is not there yet: "... is not supported" */
     CONFIG_VOLATILE = 1 << 6,     /* never rewritten */
     CONFIG_WORDS = 1 << 7,        /* any number of words; one word is split (FLAGS: always) */
     CONFIG_KEYED = 1 << 8,        /* several lines, told apart by their first word */

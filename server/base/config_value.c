@@ -258,7 +258,7 @@ int config_entry_set(struct config_entry *e, int argc, const struct bytes *argv,
     if (text)
         return fail(ret_error, text);
     if ((e->row->flags & CONFIG_DEFAULT_ONLY) && !config_entry_is_default(e))
-        return fail(ret_error, config_error("any value of %s but \"%s\" is not supported yet",
+        return fail(ret_error, config_error("any value of %s but \"%s\" is not supported",
                                             e->row->name, e->default_text));
     return 0;
 }

@@ -207,7 +207,7 @@ static const struct {
     { "pair '\"8'", FAILED("pair") "a pair of digits, please" },
     { "fixed yes", FAILED("fixed") "can't set immutable config" },
     { "secret x", FAILED("secret") "can't set protected config" },
-    { "later 1", FAILED("later") "any value of later but \"0\" is not supported yet" },
+    { "later 1", FAILED("later") "any value of later but \"0\" is not supported" },
     { "flag yes flag no", FAILED("flag") "duplicate parameter" },
     { "flag yes FLAG no", FAILED("FLAG") "duplicate parameter" },
     { "flag yes foo 1", "ERR Unknown option or number of arguments for CONFIG SET - 'foo'" },
