@@ -158,6 +158,7 @@ class Player:
         self.control = [Link(s, False) for s in servers]
         self.conns = {}
         self.commands = 0
+        self.stalled = False    # in the last sequence a key may have expired before its SLEEP
         # connection -> commands since MULTI, to know what an EXEC's parts belong to
         self.history = {}
 
@@ -187,12 +188,15 @@ class Player:
         """Plays from an empty server. Stops when judge says so."""
         self.reset()
         judge.look_ahead(steps)
-        at = 0
+        at, awake = 0, time.monotonic()
+        timed = any(kind == SLEEP for _, _, kind in steps)
+        self.stalled = False
         while at < len(steps):
             conn, args, kind = steps[at]
             end = at + 1
             if kind == SLEEP:
                 time.sleep(args[0] / 1000)
+                awake = time.monotonic()
             elif kind == BLOCK:
                 self._send_blocking(conn, args)
             else:
@@ -200,7 +204,9 @@ class Player:
                        steps[end][2] == kind and
                        not (_alone(steps[end][1]) or _alone(steps[end - 1][1]))):
                     end += 1
-                if self._batch(conn, [s[1] for s in steps[at:end]], at, judge):
+                stop = self._batch(conn, [s[1] for s in steps[at:end]], at, judge)
+                self.stalled |= timed and (time.monotonic() - awake) * 1000 >= session_groups.SHORTEST_TTL_MS - 1
+                if stop:
                     return
             at = end
         if keyspace:

@@ -28,6 +28,8 @@ from player import Link, Player  # noqa: E402
 from servers import Server, ServerDied  # noqa: E402
 from verdict import FINDING, Judge  # noqa: E402
 
+PLAYS = 5       # of a sequence that shows differences while the machine stalls; the last one counts
+
 
 def arguments():
     p = argparse.ArgumentParser(description=__doc__.split("\n\n")[0])
@@ -135,9 +137,12 @@ class Run:
     def one_seed(self, generator, seed):
         steps = generator.steps(seed, self.options.commands)
         names = [s.name for s in self.started]
-        judge = Judge(names)
         try:
-            self.player.play(steps, judge)
+            for _ in range(PLAYS):
+                judge = Judge(names)
+                self.player.play(steps, judge)
+                if not (judge.verdicts and self.player.stalled):
+                    break
         except OSError as e:
             print("\nseed %d: a server does not accept connections any more: %s" % (seed, e))
         time.sleep(0 if all(s.alive() for s in self.started) else 0.2)

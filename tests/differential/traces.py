@@ -32,6 +32,8 @@ FIGURES = re.compile(rb"calls=(\d+),.*rejected_calls=(\d+),failed_calls=(\d+)|co
 # LFU counts each access; without a limit of memory Redis shares small numbers among keys, and their counters with them.
 LFU = [b"CONFIG", b"SET", b"maxmemory", b"16gb", b"maxmemory-policy", b"allkeys-lfu", b"lfu-log-factor", b"0",
        b"lfu-decay-time", b"0"]
+# Keys that are set with a past time expire when they are accessed: a timer would send their events at any moment.
+NO_EXPIRY_TIMER = [b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0"]
 # Different on purpose, or by chance.
 KNOWN = {}
 
@@ -48,7 +50,7 @@ class Observer:
 
     def begin(self):
         self.worker.talk([b"SELECT", b"0"], [b"FLUSHALL"], *sequence.RESTORE_LIMITS_ALL,
-                         [b"CONFIG", b"SET", b"notify-keyspace-events", b"AKEmn"], LFU)
+                         [b"CONFIG", b"SET", b"notify-keyspace-events", b"AKEmn"], LFU, NO_EXPIRY_TIMER)
         self.listener.talk([b"PSUBSCRIBE", b"__keyevent@*"])
         self.heard()
 
@@ -57,7 +59,7 @@ class Observer:
         self.listener.send(resp.encode([b"PING"]))
         frames = []
         end = time.monotonic() + 10
-        while not frames or frames[-1] != b"+PONG\r\n":
+        while b"+PONG\r\n" not in frames:
             if self.listener.closed or time.monotonic() > end:
                 raise OSError("the listener is gone")
             self.listener.read(1)

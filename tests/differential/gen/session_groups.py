@@ -7,6 +7,7 @@ SLEEP (args: [ms]).
 """
 
 COMMAND, BLOCK, SLEEP = "c", "b", "s"
+SHORTEST_TTL_MS = 60    # the steps before a SLEEP must take less
 
 CONNECTION = [
     (5, "PING [{w}]"), (1, "PING {w} {w}"), (4, "ECHO {v}"), (4, "SELECT {db}"), (1, "SELECT 0"),
@@ -460,7 +461,7 @@ def passing_time(rng, any_command):
     keys = rng.sample([b"s1", b"s2", b"l1", b"t1", b"h1", b"z1", b"x1", b"n1"], 4)
     steps = []
     for key in keys:
-        ms = b"%d" % rng.randint(60, 90)
+        ms = b"%d" % rng.randint(SHORTEST_TTL_MS, 90)
         steps.append((0, rng.choice([[b"SET", key, b"1", b"PX", ms], [b"PEXPIRE", key, ms],
                                      [b"PSETEX", key, ms, b"v"],
                                      [b"GETEX", key, b"PX", ms]]), COMMAND))
