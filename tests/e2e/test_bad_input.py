@@ -175,7 +175,9 @@ def test_maxmemory_in_the_middle_of_a_pipeline(server):
         assert c.read() == b"OK"
         c.send(encode(["MULTI"]) + b"".join(encode(["SET", "m%d" % i, value]) for i in range(n)) + encode(["EXEC"]))
         replies = [c.read() for _ in range(n + 1)]
-        assert 200 < replies.count(b"QUEUED") < 500, "what is queued takes memory, too"
+        # Requests behind the first refusal are not kept, so there may be room to answer QUEUED again.
+        refused = replies.index("OOM command not allowed when used memory > 'maxmemory'.")
+        assert 200 < refused < 500, "what is queued takes memory, too"
         assert c.read().startswith("EXECABORT Transaction discarded because of")
         assert c.cmd("DBSIZE") == 1 and c.cmd("SET", "after", "w") == b"OK"
 
