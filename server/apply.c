@@ -98,7 +98,7 @@ int apply_http(struct node *n, const char **ret_error)
 
 int apply_tls(struct node *n, const char **ret_error)
 {
-    int r = certificates_renew(node_certificates(n), ret_error);
+    int r = certificates_change(node_certificates(n), ret_error);
     r = r < 0 ? r : node_relisten(n, false, ret_error);
     apply_title(n, NULL);
     apply_replication(n, NULL);

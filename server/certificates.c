@@ -48,7 +48,11 @@ struct certificates {
     struct renewal *prepared; /* for CONFIG SET, or NULL */
     usec_t prepared_at;       /* monotonic: when it was seen to be done, or 0 */
     struct sides sides;
-    bool refused;          /* the last change: what follows sets the old values back */
+    struct {
+        bool begun;           /* a second call of certificates_change sets the old values back */
+        struct sides sides;
+        uint64_t fingerprint;
+    } change;              /* by the CONFIG SET that runs */
     uint64_t loaded, seen; /* fingerprints of the files: when they were loaded or tried, and at the last look */
     usec_t looked_at, next_warning; /* monotonic */
     int64_t loaded_at;              /* s since 1970 */
@@ -377,22 +381,27 @@ static int load_as_asked(struct certificates *c, struct sides *ret_sides, uint64
     return result;
 }
 
-int certificates_renew(struct certificates *c, const char **ret_error)
+int certificates_change(struct certificates *c, const char **ret_error)
 {
-    struct sides fresh;
-    uint64_t files;
-    if (c->refused) {
-        c->refused = false;
+    if (c->change.begun)
         return 0;
-    }
-    int r = load_as_asked(c, &fresh, &files);
-    c->refused = r < 0;
-    c->outdated |= r == 0;
-    if (r == 0 && (fresh.accepts || c->sides.accepts))
-        use_as_asked(c, fresh, files);
-    else if (r < 0)
+    c->change.begun = true;
+    int r = load_as_asked(c, &c->change.sides, &c->change.fingerprint);
+    if (r < 0)
         *ret_error = "Unable to update TLS configuration. Check server logs.";
     return r;
+}
+
+void certificates_end_change(struct certificates *c, bool accepted)
+{
+    if (!c || !c->change.begun)
+        return;
+    c->outdated |= accepted;
+    if (accepted && (c->change.sides.accepts || c->sides.accepts))
+        use_as_asked(c, c->change.sides, c->change.fingerprint);
+    else
+        sides_free(&c->change.sides);
+    memset(&c->change, 0, sizeof(c->change));
 }
 
 /* ---- from the start to the end ---- */

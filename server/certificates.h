@@ -12,12 +12,14 @@ struct buf;
 /* At the start. Logs what is wrong; 0 or -EINVAL. */
 int certificates_new(struct node *, struct certificates **ret_certificates);
 void certificates_free(struct certificates *); /* after the loop; NULL is fine */
-/* Before certificates_renew, with the options that it will see: loads the files beside the loop. False: that goes on,
+/* Before certificates_change, with the options that it will see: loads the files beside the loop. False: that goes on,
  * ask again. */
 bool certificates_prepare(struct certificates *);
-/* Loads all files anew, for connections from now on; or keeps what is there, logs why, and gives the text for the
- * client. */
-int certificates_renew(struct certificates *, const char **ret_error);
+/* CONFIG SET: loads all files anew, or logs why not and gives the text for the client. They are not used yet. */
+int certificates_change(struct certificates *, const char **ret_error);
+/* After each CONFIG SET. Accepted: new connections use what was loaded. Else the certificates in use stay, whatever has
+ * become of their files. NULL is fine. */
+void certificates_end_change(struct certificates *, bool accepted);
 /* Now and then: looks whether the files have changed (tls-auto-reload-interval), and warns of certificates that end. */
 void certificates_cron(struct certificates *);
 #define CERTIFICATE_KINDS 3

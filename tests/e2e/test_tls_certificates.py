@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import socket
 import ssl
 import subprocess
 import time
@@ -116,3 +117,22 @@ def test_an_encrypted_key_for_the_link_to_the_master(start):
     master = start_tls(start, FAST)
     linked(start_tls(start, of_master(master.tls_port), name="only-server", replication="yes",
                      client_cert_file=at("server.crt"), client_key_file=at("secret.key"), client_key_file_pass="secret"))
+
+
+@pytest.mark.parametrize("old_files", ["removed", "expired"])
+@pytest.mark.parametrize("refused", ["tls-port", "http-port"])
+def test_a_refused_config_set_leaves_the_certificate_in_use(start, tmp_path, refused, old_files):
+    server = start_mounted(start, tmp_path, interval=0)
+    if old_files == "removed":
+        shutil.rmtree(tmp_path / "server")
+    else:
+        mount(tmp_path, "expired")
+    pair = ["tls-cert-file", at("only-server.crt"), "tls-key-file", at("only-server.key"),
+            "tls-ca-cert-file", at("ca.crt")]
+    with socket.create_server(("127.0.0.1", 0)) as taken, server.raw() as c:
+        assert "CONFIG SET failed" in c.cmd("CONFIG", "SET", *pair, refused, taken.getsockname()[1])
+    assert in_use(server) == serial_of("server")
+    with TlsRaw(server.tls_port) as c:
+        assert c.cmd("PING") == b"PONG"
+    server.config_set(*pair)
+    assert in_use(server) == serial_of("only-server")

@@ -106,7 +106,9 @@ static void cmd_config_set(struct call *c)
         return;
     }
     struct buf error = BUF_INIT(ERROR_MAX_BYTES);
-    if (config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, &error) < 0)
+    int r = config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, &error);
+    certificates_end_change(node_certificates(c->node), r == 0);
+    if (r < 0)
         resp_error(c->w, buf_bytes(&error));
     else
         reply_ok(c);
