@@ -58,6 +58,12 @@ class GoLoad:
         os.set_blocking(self.process.stderr.fileno(), False)
         return (self.process.stderr.read() or b"").decode()
 
+    def learn_slots(self):
+        """go-redis asks for them when it is redirected, at most every 200 ms, but not when a node is closed."""
+        self.process.stdin.write(b"slots\n")
+        self.process.stdin.flush()
+        assert self.line(60) == "known", self.complaints()
+
     def check(self):
         self.process.stdin.write(b"check\n")
         self.process.stdin.flush()

@@ -112,11 +112,13 @@ def test_slots_are_moved_both_ways(six, loads):
 
 
 def test_all_nodes_are_restarted_one_after_the_other(six, loads):
-    """As an upgrade is done: replicas first, a master when it has handed over its place. No acknowledged write is lost; a
-    client may find a node closed that it is about to ask, before it has heard of the new roles."""
+    """As an upgrade is done: replicas first, a master when it has handed over its place and clients know that. No
+    acknowledged write is lost, and no call fails."""
+    go_redis, _ = loads
     for node in six.nodes[3:] + six.nodes[:3]:
         if node.is_master():
             exchange(six, six.replica_of(node))
+            go_redis.learn_slots()
         node.stop()
         node.start()
         wait_until(node.in_sync, 30, what="the node is back and in sync")

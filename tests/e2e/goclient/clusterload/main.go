@@ -1,5 +1,6 @@
 // A go-redis cluster program under load: counters in all slots, each written by one goroutine that knows what it was last
-// told. It reads commands on stdin, a line each: "check" reads every counter back and compares, "quit" ends.
+// told. It reads commands on stdin, a line each: "check" reads every counter back and compares, "slots" has
+// go-redis ask for the slots anew and prints "known", "quit" ends.
 //
 //	clusterload HOST:PORT...
 //
@@ -121,6 +122,12 @@ func main() {
 	for in.Scan() {
 		if strings.TrimSpace(in.Text()) == "quit" {
 			break
+		}
+		if strings.TrimSpace(in.Text()) == "slots" {
+			// ForEachMaster asks for the slots first and waits for the answer, which ReloadState does not.
+			db.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
+			fmt.Println("known")
+			continue
 		}
 		var lost int64
 		for _, w := range all {
