@@ -104,11 +104,11 @@ function mapPoint(event, cluster) {
     moveCursor(event.target, cluster, row * SIDE + column);
 }
 
-/** The heaviest slot of all masters, and its share of their work; undefined where there is next to none. */
+/** The heaviest slot of all masters, its node and its share of their work; undefined where there is next to none. */
 function heaviestOfAll(masters) {
     const busy = sum(masters.map(n => n.busy));
     const [heavy] = masters.filter(n => n["heaviest-slot"] !== null)
-        .map(n => ({ slot: n["heaviest-slot"], share: n["heaviest-share"] * n.busy / busy }))
+        .map(n => ({ slot: n["heaviest-slot"], node: n, share: n["heaviest-share"] * n.busy / busy }))
         .sort((a, b) => b.share - a.share);
     return heavy && busy >= 0.001 && heavy.share > 0 ? heavy : undefined;
 }
@@ -121,10 +121,11 @@ function answerSlots(cluster) {
     if (!heavy)
         return answer("good", "None: there is next to no load.");
     const useful = Math.max(1, Math.ceil(1 / heavy.share / 1.05)), share = `${percent(heavy.share)} of the cluster's load`;
+    const slot = [`${heavy.slot} on `, heavy.node.id === cluster.me ? "this node" : nodeLink(heavy.node, "#slots")];
     if (useful < masters.length * 2)
-        return answer(useful < masters.length ? "bad" : "note", `Slot ${heavy.slot} alone is ${share}: `,
+        return answer(useful < masters.length ? "bad" : "note", "Slot ", ...slot, ` is ${share} by itself: `,
             `more than ${several(useful, "master")} would not help.`);
-    return answer("good", `None stands out. The heaviest slot, ${heavy.slot}, is ${share}.`);
+    return answer("good", "None stands out. The heaviest slot, ", ...slot, `, is ${share}.`);
 }
 
 function mapOfSlots(cluster, what, said) {

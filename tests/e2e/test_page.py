@@ -230,6 +230,19 @@ def test_the_heaviest_slot_comes_with_the_command_that_names_its_tag(listen, tab
     assert "{big}" in ran.stdout and "small" not in ran.stdout, ran.stdout
 
 
+def test_the_heaviest_slot_is_told_with_its_node(listen, tab):
+    tab.open(listen().page)
+    tab.wait("!!frame.shown")
+    say = """(a => [a.textContent.replaceAll("\\u00a0", " "), [...a.querySelectorAll("a")].map(e => e.href)])(
+        answerSlots({ me: %d, nodes: [1, 2].map(id => ({ id, role: "master", ip: "127.0.0.1", port: 7000 + id,
+            "http-port": 9000 + id, busy: id / 4, "heaviest-slot": id * 100, "heaviest-share": %s })) }))"""
+    assert tab.run(say % (1, 0.75)) == [
+        "Slot 200 on 127.0.0.1:7002 is 50 % of the cluster's load by itself: more than 2 masters would not help.",
+        ["http://127.0.0.1:9002/#slots"]]
+    assert tab.run(say % (2, 0.15)) == [
+        "None stands out. The heaviest slot, 200 on this node, is 10 % of the cluster's load.", []]
+
+
 def test_a_replica_that_stands_still(listen, start, tab):
     master = listen(["--repl-diskless-sync-delay", 0])
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
