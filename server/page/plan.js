@@ -40,6 +40,11 @@ function loadsOf(cluster, by) {
         node === own ? total : Math.max(0, node["memory-bytes"] - beside) }));
 }
 
+/** Tells that loadsOf estimates. A master with many clients or a large backlog seems to have more data than it has. */
+const estimateNote = (nodes, me, by) => by === "memory" && nodes.length > 1 && el("p", { class: "small" },
+    "The data of the other masters are estimated from the memory of their processes. This measures them: ",
+    command(`ouro-slots plan ${addressOf(nodes[me])} --by memory`));
+
 function save(text, name) {
     const url = URL.createObjectURL(new Blob([text], { type: "text/plain" }));
     el("a", { href: url, download: name }).click();
@@ -84,7 +89,8 @@ views.plan = {
         const most = Math.max(...nodes.map(node => node.load));
         if (most < TOO_LITTLE[by])
             return [answer("good", "Nothing worth while: the fullest master ",
-                by === "cpu" ? `works ${percent(most)} of the time.` : `holds ${bytes(most)}.`), controls];
+                by === "cpu" ? `works ${percent(most)} of the time.` : `holds ${bytes(most)}.`),
+                controls, estimateNote(nodes, me, by)];
         const unit = by === "cpu" ? nodes[me].load / (cluster.map.total || 1) : 1;
         const write = by === "cpu" ? percent : bytes;
         const slots = heaviestSlots(cluster.map, SLOTS).map(s => ({ slot: s.slot, weight: s.weight * unit }));
@@ -94,6 +100,7 @@ views.plan = {
             bars(said.textContent, result.moves.length ? ["Before", "After"] : ["Now"], nodes.map((node, i) => ({
                 name: addressOf(node), values: [node.load, result.load[i]].slice(0, result.moves.length ? 2 : 1),
             })), write),
+            estimateNote(nodes, me, by),
             todo,
             result.moves.length > 0 && table((result.moves.length > 10 ? "The first 10 of " : "") + several(result.moves.length, "move"), [
                 ["Slot", move => move.slot],

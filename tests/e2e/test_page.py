@@ -344,6 +344,11 @@ def test_ouro_slots_carries_out_a_plan_of_the_page(tab, tmp_path):
         (tmp_path / "plan.txt").write_text(tab.run("""save = text => window.saved = text;
             [...document.querySelectorAll("button")].find(b => b.textContent === "Save plan.txt").click(); saved"""))
         tool = os.path.join(os.path.dirname(BINARY), "ouro-slots")
+        note = tab.run("[...document.querySelectorAll('p')].find(p => p.textContent.includes('are estimated'))"
+                       ".querySelector('code').textContent").split()
+        assert note[:2] == ["ouro-slots", "plan"]
+        measured = subprocess.run([tool, *note[1:]], capture_output=True, text=True, check=True, cwd=tmp_path)
+        assert all("127.0.0.1:%d" % node.port in measured.stdout for node in cluster.nodes), measured.stdout
         ran = subprocess.run([tool, "run", tmp_path / "plan.txt"], capture_output=True, text=True, check=True)
         assert "4 slots moved, 0 left" in ran.stdout
         assert [n.cmd("DBSIZE") for n in (first, *others)] == [2, 2, 2]
