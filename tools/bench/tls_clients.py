@@ -14,6 +14,7 @@ GET = b"*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n"
 def context(certificates: str) -> ssl.SSLContext:
     c = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     c.check_hostname = False    # like redis-cli
+    c.set_ecdh_curve("prime256v1")    # the system's first choice may be P-384, four times the cost in OpenSSL 3.0
     c.load_verify_locations(os.path.join(certificates, "ca.crt"))
     c.load_cert_chain(os.path.join(certificates, "client.crt"), os.path.join(certificates, "client.key"))
     return c
