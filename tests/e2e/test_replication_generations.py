@@ -260,6 +260,7 @@ def test_a_valkey_master_that_shuts_down_hands_over_to_ouro():
     try:
         cluster.create_pairs(3)
         old, new = cluster.nodes[0], cluster.nodes[3]
+        wait_until(lambda: old.cmd("WAIT", 1, 100) == 1, 10, what="the master counts its replica as online")
         old.may_die = True
         with old.raw() as c:
             c.send(encode(["SHUTDOWN", "NOSAVE", "FAILOVER"]))
