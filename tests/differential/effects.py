@@ -204,8 +204,6 @@ class Comparison:
         if link.pending:
             control.talk([b"CLIENT", b"UNBLOCK", link.id])
             link.talk([b"PING"])
-            link.buf.clear()
-            link.pending = 0
         if not waits(args):
             link.talk(args)
             return

@@ -40,11 +40,13 @@ class Link:
             self.id = reply[1:-2]
 
     def talk(self, *commands):
-        """Sends and waits for as many replies; returns the last. For the harness' own needs."""
+        """Sends and waits for as many replies, behind those that are pending; returns the last. For the harness' own
+        needs."""
+        count, self.pending = len(commands) + self.pending, 0
         self.send(b"".join(map(resp.encode, commands)))
         end = time.monotonic() + WAIT_S
         got = []
-        while len(got) < len(commands):
+        while len(got) < count:
             frames, rest = resp.split(self.buf)
             if frames:
                 got += frames
