@@ -9,7 +9,7 @@
 #include "server/base/parts.h"
 #include "server/base/turns.h"
 #include "server/node.h"
-#include "server/watch/load_meter.h"
+#include "server/observe/load_meter.h"
 
 /* The node's own state, behind the table that its parts see. */
 struct node_state {

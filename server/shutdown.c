@@ -8,10 +8,10 @@
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
-#include "server/ending.h"
+#include "server/drivers/ending.h"
 #include "server/io.h"
 #include "server/loop/process.h"
-#include "server/persist/snapshot.h"
+#include "server/disk/snapshot.h"
 #include "server/request/dispatch.h"
 
 /* What the end of the process must not lose. */

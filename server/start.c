@@ -17,7 +17,7 @@
 #include "server/drivers/sentinel.h"
 #include "server/io.h"
 #include "server/persist/rdb_load.h"
-#include "server/watch/history.h"
+#include "server/observe/history.h"
 
 static void be_ready(struct node *n)
 {

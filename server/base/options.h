@@ -1,4 +1,4 @@
-/* The config structs of the parts of server/ itself, and their rows (server/options.c,
+/* The config structs of the parts of server/ itself, and their rows (server/config/options.c,
  * options_later.c). Each part is handed its own struct; nobody gets them all but the node. Names of
  * members are the directives' names; defaults in the rows. */
 #pragma once
@@ -14,7 +14,7 @@ struct node;
 
 #define BIND_MAX 16
 
-/* listeners and sockets: server/listeners.c, server/node.c */
+/* listeners and sockets: server/clients/listeners.c, server/node.c */
 struct net_config {
     char *bind[BIND_MAX]; /* words of `bind`, "-" prefix kept; the default is "*" "-::*" */
     int bind_n;           /* 0: no address at all */
@@ -65,7 +65,7 @@ enum shutdown_flags {
     SHUTDOWN_NOW = 1 << 2,
     SHUTDOWN_FORCE = 1 << 3,
 };
-/* main.c, server/apply.c, server/loop/process */
+/* main.c, server/config/apply.c, server/loop/process */
 struct process_config {
     bool daemonize, always_show_logo, set_proc_title, disable_thp, syslog_enabled;
     bool crash_log_enabled, crash_memcheck_enabled, use_exit_on_panic;
@@ -174,7 +174,7 @@ struct cluster_settings {
 
 enum { TLS_AUTH_NO, TLS_AUTH_YES, TLS_AUTH_OPTIONAL }; /* as enum tls_ask */
 enum { TLS_USER_OFF, TLS_USER_CN, TLS_USER_URI };
-/* server/certificates.c, server/listeners.c */
+/* server/clients/certificates.c, server/clients/listeners.c */
 struct tls_config {
     int port; /* 0: none */
     int session_cache_size, session_cache_timeout /* s */, auth_clients; /* TLS_AUTH_* */

@@ -3,7 +3,7 @@
  * it. */
 #pragma once
 
-#include "server/persist/snapshot.h"
+#include "server/disk/snapshot.h"
 
 struct node;
 struct saving;

@@ -11,7 +11,7 @@
 #include "server/drivers/replication_inner.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/persist/snapshot.h"
+#include "server/disk/snapshot.h"
 #include "server/disk/saving.h"
 
 enum {

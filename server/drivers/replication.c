@@ -17,7 +17,7 @@
 #include "server/base/events.h"
 #include "server/base/oom_score.h"
 #include "server/base/parts.h"
-#include "server/persist/snapshot.h"
+#include "server/disk/snapshot.h"
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
 #include "server/drivers/waiting.h"

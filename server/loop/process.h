@@ -35,7 +35,7 @@ long process_memory_total(void);                   /* bytes of physical memory *
 /* --test-memory: writes and reads so many megabytes, says how it went. False: an error, or too little there. */
 bool process_test_memory(size_t megabytes, int passes);
 
-/* ---- the machine, for the checks of server/watch/doctor_system.c ---- */
+/* ---- the machine, for the checks of server/observe/doctor_system.c ---- */
 /* What is not known is -1, "" in texts. */
 struct process_system {
     int overcommit, somaxconn; /* vm.overcommit_memory, net.core.somaxconn */

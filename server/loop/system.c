@@ -1,5 +1,5 @@
 /* What the kernel and the container say of this machine: settings, limits, what they did to the process. Nothing here
- * judges (server/watch/doctor_system.c does). */
+ * judges (server/observe/doctor_system.c does). */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>

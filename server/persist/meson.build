@@ -16,7 +16,6 @@ persist_lib = static_library('persist',
     'rdb_stream.c',
     'rdb_value.c',
     'rdb_writer.c',
-    'snapshot.c',
     include_directories: common_inc,
     dependencies: keyspace_dep,
 )

@@ -1,4 +1,4 @@
-/* What the request path asks of the folders above it. They implement it (drivers/ and disk/, server/eviction.c), so
+/* What the request path asks of the folders above it. They implement it (drivers/, disk/ and memory/eviction.c), so
  * that nothing here includes their headers. Plain calls: the gates of each request are among them. */
 #pragma once
 

@@ -1,6 +1,6 @@
 """DOCTOR on running servers: a condition is made true, the finding comes, what it advises is carried out, the finding goes.
 
-Conditions on made-up facts are in tests/unit/server/watch/doctor_test.c. DEBUG DOCTOR-PACE makes time pass faster."""
+Conditions on made-up facts are in tests/unit/server/observe/doctor_test.c. DEBUG DOCTOR-PACE makes time pass faster."""
 
 import os
 import re

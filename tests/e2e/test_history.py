@@ -1,4 +1,4 @@
-"""HISTORY: the forms of its replies and its refusals. What it makes of rows: tests/unit/server/watch."""
+"""HISTORY: the forms of its replies and its refusals. What it makes of rows: tests/unit/server/observe."""
 
 import re
 import signal

@@ -1,5 +1,5 @@
 """The file of the history: what survives a kill, and that no other file is ever harmed. Its format and bad bytes in it:
-tests/unit/server/watch/file_test.c."""
+tests/unit/server/observe/file_test.c."""
 
 import os
 import re

@@ -16,7 +16,7 @@
 #include "server/base/command.h"
 #include "server/base/config.h"
 #include "server/io.h"
-#include "server/options_rows.h"
+#include "server/config/options_rows.h"
 #include "server/base/options.h"
 #include "tests/unit/server/apply_none.h"
 

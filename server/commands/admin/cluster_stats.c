@@ -7,7 +7,7 @@
 #include "common/num.h"
 #include "server/base/parts.h"
 #include "server/commands/admin/cluster_cmd.h"
-#include "server/watch/heavy_slots.h"
+#include "server/observe/heavy_slots.h"
 
 enum metric { KEY_COUNT, CPU_USEC, BYTES_IN, BYTES_OUT, READS, WRITES, MEMORY_BYTES, METRICS_N };
 

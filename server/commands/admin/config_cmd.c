@@ -4,8 +4,8 @@
 #include "server/base/config.h"
 #include "server/clients/client.h"
 #include "server/request/gates.h"
-#include "server/certificates.h"
-#include "server/info.h"
+#include "server/clients/certificates.h"
+#include "server/observe/info.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 

@@ -24,8 +24,8 @@
 #include "server/persist/rdb_load.h"
 #include "server/disk/saving.h"
 #include "server/request/scripting.h"
-#include "server/watch/doctor.h"
-#include "server/watch/history.h"
+#include "server/observe/doctor.h"
+#include "server/observe/history.h"
 
 /* ---- replies of every kind ---- */
 

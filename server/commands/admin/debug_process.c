@@ -14,7 +14,7 @@
 #include "server/loop/process.h"
 #include "server/node.h"
 #include "server/disk/saving.h"
-#include "server/watch/history.h"
+#include "server/observe/history.h"
 
 void debug_segfault(struct call *c)
 {

@@ -1,7 +1,7 @@
-/* DOCTOR: what is wrong with this server, and what mends it (server/watch/doctor.h). */
+/* DOCTOR: what is wrong with this server, and what mends it (server/observe/doctor.h). */
 #include "server/base/call.h"
 #include "server/base/parts.h"
-#include "server/watch/doctor.h"
+#include "server/observe/doctor.h"
 
 static void cmd_doctor(struct call *c)
 {

@@ -11,11 +11,11 @@
 #include "server/drivers/replication.h"
 #include "server/io.h"
 #include "server/request/dispatch.h"
-#include "server/watch/grid.h"
-#include "server/watch/history.h"
-#include "server/watch/report_aside.h"
-#include "server/watch/samples.h"
-#include "server/watch/when.h"
+#include "server/observe/grid.h"
+#include "server/observe/history.h"
+#include "server/observe/report_aside.h"
+#include "server/observe/samples.h"
+#include "server/observe/when.h"
 
 /* ---- arguments ---- */
 

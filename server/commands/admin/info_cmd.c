@@ -1,6 +1,6 @@
 /* INFO. The sections are server/info*.c. */
 #include "server/base/call.h"
-#include "server/info.h"
+#include "server/observe/info.h"
 
 static void cmd_info(struct call *c)
 {

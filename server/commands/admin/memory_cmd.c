@@ -4,7 +4,7 @@
 #include "common/slab.h"
 #include "server/base/call.h"
 #include "server/clients/clients.h"
-#include "server/memory.h"
+#include "server/memory/memory.h"
 #include "server/base/parts.h"
 
 static void cmd_memory_usage(struct call *c)

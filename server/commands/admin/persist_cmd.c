@@ -5,7 +5,7 @@
 #include "server/base/parts.h"
 #include "server/disk/aof.h"
 #include "server/base/call.h"
-#include "server/ending.h"
+#include "server/drivers/ending.h"
 #include "server/node.h"
 #include "server/disk/saving.h"
 

@@ -1,9 +1,9 @@
-/* Configuration without a node: APPLY_ALL(f) defines the functions of server/apply.h; those that
+/* Configuration without a node: APPLY_ALL(f) defines the functions of server/config/apply.h; those that
  * may fail call `int f(const char **ret_error)`. */
 #pragma once
 
 #include "server/clients/acl.h"
-#include "server/apply.h"
+#include "server/config/apply.h"
 
 #define APPLY_ONE(f, name)                                                                         \
     int apply_##name(struct node *node, const char **ret_error)                                    \

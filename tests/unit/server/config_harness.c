@@ -11,7 +11,7 @@
 #include "common/text.h"
 #include "server/base/command.h"
 #include "tests/unit/server/apply_none.h"
-#include "server/options_rows.h"
+#include "server/config/options_rows.h"
 
 int applied;
 const char *fail_apply;

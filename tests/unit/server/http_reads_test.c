@@ -1,5 +1,5 @@
 /* What GET /r runs: commands that change nothing, with arguments that keep them short. */
-#include "server/http_reads.h"
+#include "server/http/http_reads.h"
 
 #include <criterion/criterion.h>
 

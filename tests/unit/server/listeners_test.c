@@ -1,5 +1,5 @@
 /* The sockets the node listens on, and how they change while it runs. */
-#include "server/listeners.h"
+#include "server/clients/listeners.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

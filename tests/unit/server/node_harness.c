@@ -13,8 +13,8 @@
 #include "common/alloc.h"
 #include "common/log.h"
 #include "common/num.h"
-#include "server/apply.h"
-#include "server/options_rows.h"
+#include "server/config/apply.h"
+#include "server/config/options_rows.h"
 #include "server/request/propagate.h"
 
 enum { PORT_FIRST = 7860, PORT_LAST = 7879, PATIENCE_MS = 5000, SOON_MS = 100 };

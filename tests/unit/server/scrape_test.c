@@ -1,6 +1,6 @@
 /* What a step of /metrics looks at. Time can't be tested, but work can: slots and clients lie in memory that can't be
  * read during a step, and each part of it that the step needs all the same is counted and given back. */
-#include "server/scrape.h"
+#include "server/http/scrape.h"
 
 #include <signal.h>
 #include <sys/mman.h>

@@ -1,0 +1,517 @@
+/* Certificates of the node (see certificates.h).
+ *
+ * Nothing is loaded, or checked, while no directive asks for TLS. There are two sides: one for connections that are
+ * accepted, one for those that we begin. The second needs somebody to trust, and is left out where nobody is named.
+ *
+ * Renewed files are noticed by their content, which holds through links and copies of any kind. They are loaded once
+ * they have been the same for an interval, so that no half of a pair is tried while the other is still written. A
+ * thread loads them, since a system's bundle of authorities takes tens of milliseconds; so it does for CONFIG SET,
+ * whose client waits. The loop loads them itself at the start, and where a client cannot wait (in a transaction). */
+#include "server/clients/certificates.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdio.h>
+
+#include "common/alloc.h"
+#include "common/hash.h"
+#include "common/log.h"
+#include "common/thread.h"
+#include "common/tls/tls.h"
+#include "server/base/info_line.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/io.h"
+#include "server/observe/upcalls.h"
+
+enum { DAY_S = 24 * 3600, WARN_S = 7 * DAY_S };
+enum { SERVER, CLIENT, AUTHORITY }; /* the CERTIFICATE_KINDS */
+
+struct sides {
+    struct tls_side *accepts, *dials;
+};
+
+/* Files on their way to become sides. The thread's until `done`. */
+struct renewal {
+    struct tls_config config; /* with texts of its own */
+    struct sides sides;
+    uint64_t fingerprint; /* of the files, before they were loaded */
+    int result;
+    atomic_bool done;
+};
+
+struct certificates {
+    struct node *node;
+    struct renewal *renewal;  /* under way, or NULL */
+    bool outdated;            /* directives have changed since it began */
+    struct renewal *prepared; /* for CONFIG SET, or NULL */
+    usec_t prepared_at;       /* monotonic: when it was seen to be done, or 0 */
+    struct sides sides;
+    struct {
+        bool begun;           /* a second call of certificates_change sets the old values back */
+        struct sides sides;
+        uint64_t fingerprint;
+    } change;              /* by the CONFIG SET that runs */
+    uint64_t loaded, seen; /* fingerprints of the files: when they were loaded or tried, and at the last look */
+    usec_t looked_at, next_warning; /* monotonic */
+    int64_t loaded_at;              /* s since 1970 */
+    int64_t retry_at;               /* s since 1970: when the files that were tried become valid, or 0 */
+};
+
+static bool is_set(const char *text)
+{
+    return text && text[0];
+}
+
+static bool is_wanted(const struct tls_config *t)
+{
+    return t->port || t->replication || t->cluster;
+}
+
+static struct tls_rules rules_of(const struct tls_config *t, enum tls_role role)
+{
+    bool own_pair = role == TLS_DIALS && is_set(t->client_cert_file) && is_set(t->client_key_file);
+    return (struct tls_rules){
+        .cert_file = own_pair ? t->client_cert_file : t->cert_file,
+        .key_file = own_pair ? t->client_key_file : t->key_file,
+        .key_pass = own_pair ? t->client_key_file_pass : t->key_file_pass,
+        .ca_file = t->ca_cert_file,
+        .ca_dir = t->ca_cert_dir,
+        .protocols = t->protocols,
+        .ciphers = t->ciphers,
+        .ciphersuites = t->ciphersuites,
+        .dh_file = t->dh_params_file,
+        .prefer_own_ciphers = t->prefer_server_ciphers,
+        .resumes = t->session_caching,
+        .resume_s = t->session_cache_timeout,
+        .asks = (enum tls_ask)t->auth_clients,
+    };
+}
+
+static void sides_free(struct sides *s)
+{
+    tls_side_free(s->accepts);
+    tls_side_free(s->dials);
+    *s = (struct sides){ NULL, NULL };
+}
+
+/* Loads what is asked for; the reason of a failure is logged. */
+static int load(const struct tls_config *t, struct sides *ret_sides)
+{
+    struct sides s = { NULL, NULL };
+    struct buf why = BUF_INIT(BUF_UNLIMITED);
+    const struct tls_rules accepts = rules_of(t, TLS_ACCEPTS), dials = rules_of(t, TLS_DIALS);
+    bool wanted = is_wanted(t);
+    bool trusts = t->replication || t->cluster || is_set(t->ca_cert_file) || is_set(t->ca_cert_dir);
+    int r = wanted ? tls_side_new(&accepts, TLS_ACCEPTS, &s.accepts, &why) : 0;
+    if (r == 0 && wanted && trusts)
+        r = tls_side_new(&dials, TLS_DIALS, &s.dials, &why);
+    if (r < 0) {
+        log_warning("%s", buf_cstr(&why));
+        sides_free(&s);
+    } else {
+        *ret_sides = s;
+    }
+    buf_done(&why);
+    return r;
+}
+
+static uint64_t add_file(uint64_t sum, const char *path)
+{
+    enum { FILE_MAX = 16 * 1024 * 1024 };
+    struct buf text = BUF_INIT(FILE_MAX);
+    if (is_set(path) && io_read_file(path, FILE_MAX, &text) == 0)
+        sum = hash_fold(sum + 1, 0x9e3779b97f4a7c15ull) ^ hash_bytes(buf_bytes(&text));
+    buf_done(&text);
+    return sum;
+}
+
+/* Of all that `load` reads, but for folders, which OpenSSL looks through anew for each connection. */
+static uint64_t fingerprint(const struct tls_config *t)
+{
+    const char *paths[] = { t->cert_file,       t->key_file,     t->client_cert_file,
+                            t->client_key_file, t->ca_cert_file, t->dh_params_file };
+    uint64_t sum = 0;
+    for (size_t i = 0; i < sizeof(paths) / sizeof(*paths); i++)
+        sum = add_file(sum, paths[i]);
+    return sum;
+}
+
+static struct tls_certificate certificate_of(const struct certificates *c, int i)
+{
+    const struct tls_certificate none = { .serial = "" };
+    const struct sides *s = &c->sides;
+    switch (i) {
+    case SERVER: return s->accepts ? tls_side_certificate(s->accepts) : none;
+    case CLIENT:
+        return s->dials && is_set(node_options(c->node)->tls.client_cert_file) ? tls_side_certificate(s->dials) : none;
+    default: return s->accepts ? tls_side_authority(s->accepts) : none;
+    }
+}
+
+static int64_t now_s(const struct certificates *c)
+{
+    return io_now_wall(node_io(c->node)) / 1000000;
+}
+
+/* whose: words before the path. harm: what happens while it is not valid. */
+static void warn_of_dates(struct tls_certificate cert, int64_t now, const char *whose, const char *path,
+                          const char *harm)
+{
+    if (!cert.serial[0])
+        return;
+    if (cert.expires <= now)
+        log_warning("WARNING: The certificate %s%s has expired: %s", whose, path, harm);
+    else if (cert.begins > now)
+        log_warning("WARNING: The certificate %s%s is not valid for another %" PRId64 " seconds: %s", whose, path,
+                    cert.begins - now, harm);
+    else if (cert.expires - now < WARN_S)
+        log_warning("WARNING: The certificate %s%s expires in %" PRId64 " hours", whose, path,
+                    (cert.expires - now) / 3600);
+}
+
+static void warn(struct certificates *c)
+{
+    const struct tls_config *t = &node_options(c->node)->tls;
+    int64_t now = now_s(c);
+    c->next_warning = io_now_monotonic(node_io(c->node)) + DAY_S * (usec_t)1000000;
+    warn_of_dates(certificate_of(c, SERVER), now, "", t->cert_file, "clients will refuse it");
+    warn_of_dates(certificate_of(c, CLIENT), now, "", t->client_cert_file, "servers will refuse it");
+    warn_of_dates(certificate_of(c, AUTHORITY), now, "of an authority in ", t->ca_cert_file,
+                  "certificates that depend on it are refused");
+}
+
+static void use(struct certificates *c, struct sides fresh)
+{
+    if (fresh.accepts && c->sides.accepts)
+        tls_side_inherit(fresh.accepts, c->sides.accepts);
+    io_use_tls(node_io(c->node), fresh.accepts, fresh.dials);
+    sides_free(&c->sides);
+    c->sides = fresh;
+    c->loaded_at = now_s(c);
+    c->retry_at = 0;
+    warn(c);
+}
+
+static void use_as_asked(struct certificates *c, struct sides fresh, uint64_t files)
+{
+    c->loaded = c->seen = fresh.accepts ? files : 0;
+    use(c, fresh);
+}
+
+/* ---- beside the loop ---- */
+
+/* What `load` reads of the texts. */
+static void each_text(struct tls_config *t, void (*change)(char **text))
+{
+    char **const texts[] = { &t->cert_file,        &t->key_file,        &t->key_file_pass,
+                             &t->client_cert_file, &t->client_key_file, &t->client_key_file_pass,
+                             &t->dh_params_file,   &t->ca_cert_file,    &t->ca_cert_dir,
+                             &t->protocols,        &t->ciphers,         &t->ciphersuites };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++)
+        change(texts[i]);
+}
+
+static void copy_text(char **text)
+{
+    *text = *text ? mem_strdup(*text) : NULL;
+}
+
+static void free_text(char **text)
+{
+    mem_free(*text);
+}
+
+static void load_aside(void *arg)
+{
+    struct renewal *r = arg;
+    r->fingerprint = fingerprint(&r->config);
+    r->result = load(&r->config, &r->sides);
+    atomic_store_explicit(&r->done, true, memory_order_release);
+}
+
+/* With the directives as they are now. */
+static struct renewal *renewal_new(const struct certificates *c)
+{
+    struct renewal *r = mem_zalloc(sizeof(*r));
+    r->config = node_options(c->node)->tls;
+    each_text(&r->config, copy_text);
+    if (!thread_start("tls_files", load_aside, r))
+        load_aside(r);
+    return r;
+}
+
+static bool is_done(const struct renewal *r)
+{
+    return atomic_load_explicit(&r->done, memory_order_acquire);
+}
+
+/* When it is done. The sides are freed, unless they were taken. */
+static void renewal_free(struct renewal *r)
+{
+    each_text(&r->config, free_text);
+    sides_free(&r->sides);
+    mem_free(r);
+}
+
+static struct sides take_sides(struct renewal *r)
+{
+    struct sides s = r->sides;
+    r->sides = (struct sides){ NULL, NULL };
+    return s;
+}
+
+/* ---- renewal by itself ---- */
+
+static bool is_valid(struct tls_certificate cert, int64_t now)
+{
+    return cert.begins <= now && now < cert.expires;
+}
+
+/* A valid certificate is not replaced by one that peers would refuse. One that is not valid yet is tried again then. */
+static bool may_replace(struct certificates *c, const struct tls_side *old, const struct tls_side *fresh)
+{
+    if (!old || !fresh)
+        return true;
+    const struct tls_certificate cert = tls_side_certificate(fresh);
+    int64_t now = now_s(c);
+    if (is_valid(cert, now) || !is_valid(tls_side_certificate(old), now))
+        return true;
+    c->retry_at = cert.begins > now ? cert.begins : 0;
+    log_warning("The TLS files have changed, but the certificate with serial %s %s: the old ones stay in use",
+                cert.serial, c->retry_at ? "is not valid yet" : "has expired");
+    return false;
+}
+
+static void finish_renewal(struct certificates *c)
+{
+    struct renewal *r = c->renewal;
+    if (!is_done(r))
+        return;
+    if (!c->outdated && r->result < 0) {
+        log_warning("The TLS files have changed and cannot be used: the old ones stay in use");
+    } else if (!c->outdated && may_replace(c, c->sides.accepts, r->sides.accepts) &&
+               may_replace(c, c->sides.dials, r->sides.dials)) {
+        use(c, take_sides(r));
+        log_notice("The TLS files have changed: new connections use them");
+    }
+    renewal_free(r);
+    c->renewal = NULL;
+}
+
+/* ---- CONFIG SET ---- */
+
+static void describe(const struct tls_config *t, struct buf *b)
+{
+    const char *texts[] = { t->cert_file,        t->key_file,        t->key_file_pass,
+                            t->client_cert_file, t->client_key_file, t->client_key_file_pass,
+                            t->dh_params_file,   t->ca_cert_file,    t->ca_cert_dir,
+                            t->protocols,        t->ciphers,         t->ciphersuites };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++)
+        (void)buf_append(b, bytes_of(texts[i] ? texts[i] : "", texts[i] ? strlen(texts[i]) + 1 : 1));
+    (void)buf_printf(b, "%d %d %d %d %d %d", is_wanted(t), t->replication || t->cluster, t->auth_clients,
+                     t->prefer_server_ciphers, t->session_caching, t->session_cache_timeout);
+}
+
+/* `load` would make the same of both. */
+static bool are_alike(const struct tls_config *t, const struct tls_config *u)
+{
+    struct buf a = BUF_INIT(BUF_UNLIMITED), b = BUF_INIT(BUF_UNLIMITED);
+    describe(t, &a);
+    describe(u, &b);
+    bool alike = bytes_eq(buf_bytes(&a), buf_bytes(&b));
+    buf_done(&a);
+    buf_done(&b);
+    return alike;
+}
+
+/* Whoever asked takes it within a millisecond, unless that client has gone. */
+static void drop_unclaimed(struct certificates *c)
+{
+    enum { KEEP_US = 1000 * 1000 };
+    usec_t now = io_now_monotonic(node_io(c->node));
+    if (!c->prepared || !is_done(c->prepared))
+        return;
+    c->prepared_at = c->prepared_at ? c->prepared_at : now;
+    if (now - c->prepared_at <= KEEP_US)
+        return;
+    renewal_free(c->prepared);
+    c->prepared = NULL;
+}
+
+/* The files may have changed since they were loaded: it was for another client, or took long. */
+static bool is_prepared(const struct certificates *c, const struct tls_config *t)
+{
+    const struct renewal *r = c->prepared;
+    return r && is_done(r) && are_alike(&r->config, t) && fingerprint(t) == r->fingerprint;
+}
+
+bool certificates_prepare(struct certificates *c)
+{
+    const struct tls_config *t = &node_options(c->node)->tls;
+    if (!is_wanted(t) || is_prepared(c, t))
+        return true;
+    if (c->prepared && is_done(c->prepared) && are_alike(&c->prepared->config, t)) {
+        renewal_free(c->prepared);
+        c->prepared = NULL;
+    }
+    drop_unclaimed(c);
+    if (!c->prepared) {
+        c->prepared = renewal_new(c);
+        c->prepared_at = 0;
+    }
+    return is_prepared(c, t);
+}
+
+/* What was prepared for the directives as they are, or else is loaded now. */
+static int load_as_asked(struct certificates *c, struct sides *ret_sides, uint64_t *ret_fingerprint)
+{
+    const struct tls_config *t = &node_options(c->node)->tls;
+    struct renewal *r = c->prepared;
+    if (!is_prepared(c, t)) {
+        *ret_fingerprint = fingerprint(t);
+        return load(t, ret_sides);
+    }
+    int result = r->result;
+    *ret_sides = take_sides(r);
+    *ret_fingerprint = r->fingerprint;
+    renewal_free(r);
+    c->prepared = NULL;
+    return result;
+}
+
+int certificates_change(struct certificates *c, const char **ret_error)
+{
+    if (c->change.begun)
+        return 0;
+    c->change.begun = true;
+    int r = load_as_asked(c, &c->change.sides, &c->change.fingerprint);
+    if (r < 0)
+        *ret_error = "Unable to update TLS configuration. Check server logs.";
+    return r;
+}
+
+void certificates_end_change(struct certificates *c, bool accepted)
+{
+    if (!c || !c->change.begun)
+        return;
+    c->outdated |= accepted;
+    if (accepted && (c->change.sides.accepts || c->sides.accepts))
+        use_as_asked(c, c->change.sides, c->change.fingerprint);
+    else
+        sides_free(&c->change.sides);
+    memset(&c->change, 0, sizeof(c->change));
+}
+
+/* ---- from the start to the end ---- */
+
+int certificates_new(struct node *node, struct certificates **ret_certificates)
+{
+    struct sides fresh;
+    uint64_t files = fingerprint(&node_options(node)->tls);
+    int r = load(&node_options(node)->tls, &fresh);
+    if (r < 0) {
+        log_warning("Failed to configure TLS. Check logs for more info.");
+        return r;
+    }
+    struct certificates *c = mem_zalloc(sizeof(*c));
+    c->node = node;
+    if (fresh.accepts)
+        use_as_asked(c, fresh, files);
+    *ret_certificates = c;
+    return 0;
+}
+
+void certificates_free(struct certificates *c)
+{
+    if (!c)
+        return;
+    if (c->renewal && is_done(c->renewal)) /* else it is the thread's, which the process ends */
+        renewal_free(c->renewal);
+    if (c->prepared && is_done(c->prepared))
+        renewal_free(c->prepared);
+    sides_free(&c->sides);
+    mem_free(c);
+}
+
+void certificates_cron(struct certificates *c)
+{
+    const struct tls_config *t = &node_options(c->node)->tls;
+    usec_t now = io_now_monotonic(node_io(c->node));
+    drop_unclaimed(c);
+    if (c->renewal)
+        finish_renewal(c);
+    if (!c->sides.accepts || c->renewal)
+        return;
+    if (now >= c->next_warning)
+        warn(c);
+    if (t->auto_reload_interval == 0 || now - c->looked_at < t->auto_reload_interval * (usec_t)1000000)
+        return;
+    c->looked_at = now;
+    uint64_t sum = fingerprint(t);
+    bool settled = sum == c->seen;
+    c->seen = sum;
+    bool due = c->retry_at && now_s(c) >= c->retry_at;
+    if (!settled || (sum == c->loaded && !due))
+        return;
+    c->loaded = sum; /* tried once */
+    c->retry_at = 0;
+    c->outdated = false;
+    c->renewal = renewal_new(c);
+}
+
+/* ---- DOCTOR, INFO ---- */
+
+int64_t certificates_left(const struct certificates *c, int64_t *ret_loaded_at)
+{
+    if (!c->sides.accepts)
+        return INT64_MAX;
+    *ret_loaded_at = c->loaded_at;
+    return tls_side_certificate(c->sides.accepts).expires - now_s(c);
+}
+
+int64_t certificates_early(const struct certificates *c)
+{
+    int64_t early = certificate_of(c, SERVER).begins - now_s(c);
+    return early > 0 ? early : 0;
+}
+
+struct certificate_view certificates_at(const struct certificates *c, int i)
+{
+    static const char *const kinds[CERTIFICATE_KINDS] = { "server", "client", "ca" };
+    const struct tls_certificate cert = certificate_of(c, i);
+    int64_t left = cert.expires - now_s(c);
+    struct certificate_view v = { .kind = kinds[i], .left_s = cert.serial[0] && left > 0 ? left : 0 };
+    memcpy(v.serial, cert.serial, sizeof(v.serial));
+    return v;
+}
+
+void certificates_info(const struct certificates *c, struct buf *b)
+{
+    struct io_tls_stats io = io_tls_stats(node_io(c->node));
+    for (int i = 0; i < CERTIFICATE_KINDS; i++) {
+        const struct certificate_view v = certificates_at(c, i);
+        char name[64];
+        (void)snprintf(name, sizeof(name), "tls_%s_cert_serial", v.kind);
+        info_line(b, name, "%s", v.serial[0] ? v.serial : "none");
+        (void)snprintf(name, sizeof(name), "tls_%s_cert_expires_in_seconds", v.kind);
+        info_line(b, name, "%" PRId64, v.left_s);
+    }
+    info_u64(b, "tls_handshakes", io.handshakes);
+    info_u64(b, "tls_handshakes_resumed", io.resumed);
+    info_u64(b, "tls_handshake_errors", io.errors);
+    static const char *const faults[TLS_FAULTS] = {
+        [TLS_FAULT_NO_CERTIFICATE] = "tls_errors_no_certificate",
+        [TLS_FAULT_CERTIFICATE] = "tls_errors_bad_certificate",
+        [TLS_FAULT_REFUSED] = "tls_errors_refused",
+        [TLS_FAULT_VERSION] = "tls_errors_version",
+        [TLS_FAULT_PLAIN] = "tls_errors_plain",
+        [TLS_FAULT_OTHER] = "tls_errors_other",
+    };
+    for (int i = 0; i < TLS_FAULTS; i++)
+        info_u64(b, faults[i], io.faults[i]);
+    info_u64(b, "tls_errors_gone", io.gone);
+    info_u64(b, "tls_handshakes_waiting", io.waiting);
+    info_u64(b, "tls_handshake_usec", io.usec);
+}

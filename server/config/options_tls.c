@@ -1,0 +1,57 @@
+/* The directives of TLS. Any of them changed means: load all anew, once a CONFIG SET (see certificates.h). Those that
+ * name files do so with the value they have, too: it is how a renewed certificate comes into use. */
+#include <errno.h>
+#include <limits.h>
+
+#include "server/config/apply.h"
+#include "server/config/options_private.h"
+
+#define BASE tls_config
+
+static int on_tls(void *owner, const char **ret_error)
+{
+    return apply_tls(owner, ret_error);
+}
+
+/* Without OpenSSL nothing may ask for TLS. */
+#ifdef HAVE_TLS
+#define SWITCH .apply = on_tls
+#else
+#define SWITCH .flags = CONFIG_DEFAULT_ONLY
+#endif
+#define RULE .apply = on_tls
+#define PATH .apply = on_tls, .flags = CONFIG_APPLY_SAME
+
+static const struct config_word auth_words[] = {
+    { "no", TLS_AUTH_NO }, { "yes", TLS_AUTH_YES }, { "optional", TLS_AUTH_OPTIONAL }, { NULL }
+};
+
+static const struct config_word user_words[] = {
+    { "off", TLS_USER_OFF }, { "CN", TLS_USER_CN }, { "URI", TLS_USER_URI }, { NULL }
+};
+
+const struct config_row tls_rows[] = {
+    INT("tls-port", port, "0", 0, 65535, SWITCH),
+    BOOL("tls-replication", replication, "no", SWITCH),
+    BOOL("tls-cluster", cluster, "no", SWITCH),
+    ENUM("tls-auth-clients", auth_clients, "yes", auth_words, RULE),
+    ENUM("tls-auth-clients-user", auth_clients_user, "off", user_words),
+    INT("tls-auto-reload-interval", auto_reload_interval, "60", 0, INT_MAX),
+    STRING_OR_NULL("tls-cert-file", cert_file, PATH),
+    STRING_OR_NULL("tls-key-file", key_file, PATH),
+    STRING_OR_NULL("tls-key-file-pass", key_file_pass, .apply = on_tls, .flags = CONFIG_SENSITIVE),
+    STRING_OR_NULL("tls-client-cert-file", client_cert_file, PATH),
+    STRING_OR_NULL("tls-client-key-file", client_key_file, PATH),
+    STRING_OR_NULL("tls-client-key-file-pass", client_key_file_pass, .apply = on_tls, .flags = CONFIG_SENSITIVE),
+    STRING_OR_NULL("tls-dh-params-file", dh_params_file, PATH),
+    STRING_OR_NULL("tls-ca-cert-file", ca_cert_file, PATH),
+    STRING_OR_NULL("tls-ca-cert-dir", ca_cert_dir, PATH),
+    STRING_OR_NULL("tls-protocols", protocols, RULE),
+    STRING_OR_NULL("tls-ciphers", ciphers, RULE),
+    STRING_OR_NULL("tls-ciphersuites", ciphersuites, RULE),
+    BOOL("tls-prefer-server-ciphers", prefer_server_ciphers, "no", RULE),
+    BOOL("tls-session-caching", session_caching, "yes", RULE),
+    INT("tls-session-cache-size", session_cache_size, "20480", 0, INT_MAX, RULE),
+    INT("tls-session-cache-timeout", session_cache_timeout, "300", 0, INT_MAX, RULE),
+    CONFIG_ROWS_END,
+};

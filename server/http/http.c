@@ -1,0 +1,381 @@
+/* See http.h. A connection:
+ *
+ *     READING -- a whole request --> SCRAPING (/metrics, until the text is made) --> SENDING -- all is sent --> READING
+ *
+ * Browsers are the danger of a port on this machine: any page on the Internet can make them ask it. They can't read the
+ * answer, since it has no Access-Control-* fields, unless the page's own name points here (DNS rebinding): so without a
+ * login only names are served that nobody else can have. */
+#include "server/http/http.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/alloc.h"
+#include "common/log.h"
+#include "common/metrics.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/acl.h"
+#include "server/disk/loading.h"
+#include "server/drivers/ending.h"
+#include "server/http/http_inner.h"
+
+#define SECOND ((usec_t)1000000)
+#define HEAD_US (10 * SECOND) /* for a request */
+#define IDLE_US (60 * SECOND) /* between requests */
+#define SEND_US (30 * SECOND) /* for taking an answer */
+#define POLL_US (SECOND / 50) /* another request waits for the answer before it to be taken */
+#define TEXT_US SECOND        /* that a scrape serves who asks next */
+enum { CONNS_MAX = 16, INPUT_MAX = 64 * 1024, OUTPUT_MAX = 4 << 20 };
+
+/* ---- answers ---- */
+
+void http_send(struct http_conn *c, int status, const struct http_body *b, usec_t now)
+{
+    struct http *h = c->http;
+    scrape_count(h->scrape, c->path, status);
+    const struct http_answer a = { status, b->type, b->fields, b->text.n, c->keep_alive };
+    buf_clear(&h->out);
+    http_write_head(&h->out, &a);
+    struct writer *w = conn_writer(c->conn, 2);
+    writer_append(w, buf_bytes(&h->out));
+    if (!c->head_only)
+        writer_append(w, b->text);
+    c->state = SENDING;
+    c->since = now;
+    if (!c->keep_alive)
+        conn_close_after_output(c->conn);
+}
+
+void http_say(struct http_conn *c, int status, const char *fields, const char *text, usec_t now)
+{
+    http_send(c, status, &(struct http_body){ "text/plain; charset=utf-8", fields, bytes_of_str(text) }, now);
+}
+
+static void answer_scrape(struct http_conn *c, usec_t now)
+{
+    http_send(c, 200, &(struct http_body){ METRICS_TYPE, NULL, scrape_text(c->http->scrape) }, now);
+}
+
+/* ---- paths ---- */
+
+static void health(struct http_conn *c, usec_t now)
+{
+    struct node *n = c->http->node;
+    if (ending_waits(node_ending(n)))
+        http_say(c, 503, NULL, "stopping\n", now);
+    else if (loading_state(node_loading(n)) == LOADING_BLOCKING || (node_gates(n) & GATE_LOADING))
+        http_say(c, 503, NULL, "loading\n", now);
+    else
+        http_say(c, 200, NULL, "ok\n", now);
+}
+
+static size_t waiting_output(const struct http *h)
+{
+    size_t n = 0;
+    LIST_EACH(&h->conns, i)
+        n += conn_out_bytes(LIST_ITEM(i, struct http_conn, in_list)->conn);
+    return n;
+}
+
+/* Whether there is no time or room for an answer of some size, which is said. */
+static bool is_overloaded(struct http_conn *c, usec_t now, bool busy)
+{
+    if (!busy && waiting_output(c->http) <= OUTPUT_MAX)
+        return false;
+    http_say(c, 503, "Retry-After: 1\r\n",
+             busy ? "A script is running.\n" : "Too many answers wait for their readers.\n", now);
+    return true;
+}
+
+static void metrics(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
+{
+    struct http *h = c->http;
+    if (!http_may_scrape(c, r, now) || is_overloaded(c, now, busy))
+        return;
+    if (!h->scraping && h->has_text && now - h->text_at < TEXT_US) {
+        answer_scrape(c, now);
+        return;
+    }
+    c->state = SCRAPING;
+    h->scraping = true;
+}
+
+static enum scrape_path path_of(struct bytes path)
+{
+    static const struct bytes paths[SCRAPE_PATHS] = {
+        [SCRAPE_METRICS] = BYTES("/metrics"), [SCRAPE_HEALTH] = BYTES("/health"),
+        [SCRAPE_READS] = BYTES("/r"), [SCRAPE_PAGE] = BYTES("/"),
+    };
+    for (int i = 0; i < SCRAPE_PATHS; i++)
+        if (bytes_eq(path, paths[i]))
+            return (enum scrape_path)i;
+    return SCRAPE_OTHER;
+}
+
+static void serve_path(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
+{
+    switch (c->path) {
+    case SCRAPE_METRICS: metrics(c, r, now, busy); return;
+    case SCRAPE_HEALTH: health(c, now); return;
+    case SCRAPE_PAGE: http_page(c, now); return;
+    case SCRAPE_READS:
+        if (!is_overloaded(c, now, busy))
+            http_read(c, r, now);
+        return;
+    case SCRAPE_OTHER:
+    case SCRAPE_PATHS: break;
+    }
+    http_say(c, 404, NULL, "There are /, /metrics, /health and /r.\n", now);
+}
+
+static void serve(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
+{
+    const struct node *n = c->http->node;
+    c->head_only = r->head_only;
+    c->keep_alive = r->keep_alive;
+    c->path = path_of(r->path);
+    if (n->options->net.protected_mode && acl_default_is_open(n->acl) && !conn_is_loopback(c->conn))
+        http_say(c, 403, NULL,
+                 "Protected mode: only this machine is served until the default user has a password.\n", now);
+    else if (r->origin.n && !http_origin_is_own(r->origin, r->host))
+        http_say(c, 403, NULL, "Pages of other sites are not served.\n", now);
+    else
+        serve_path(c, r, now, busy);
+}
+
+/* ---- connections ---- */
+
+static void refuse(struct http_conn *c, int status, usec_t now)
+{
+    static const struct {
+        int status;
+        const char *text;
+    } texts[] = {
+        { 400, "This is no request that can be understood; a body is not allowed.\n" },
+        { 405, "Only GET and HEAD are allowed.\n" },
+        { 408, "The request took too long.\n" },
+        { 431, "The request is larger than 8192 bytes.\n" },
+        { 505, "Only HTTP/1.1 and HTTP/1.0 are spoken here.\n" },
+    };
+    const char *text = "";
+    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++)
+        text = texts[i].status == status ? texts[i].text : text;
+    c->head_only = c->keep_alive = false;
+    c->path = SCRAPE_OTHER;
+    http_say(c, status, status == 405 ? "Allow: GET, HEAD\r\n" : NULL, text, now);
+}
+
+static void read_request(struct http_conn *c, usec_t now, bool busy)
+{
+    struct http_request r;
+    int status = c->in.n ? http_parse(buf_bytes(&c->in), &r) : 0;
+    if (status == 200 && c->http->ran && path_of(r.path) == SCRAPE_READS) {
+        c->http->news = true; /* one command a turn: clients of the data port come in between */
+    } else if (status == 200) {
+        serve(c, &r, now, busy);
+        buf_consume(&c->in, r.length);
+    } else if (status) {
+        refuse(c, status, now);
+    } else if (c->in.n && now - c->since >= HEAD_US) {
+        refuse(c, 408, now);
+    } else if (now - c->since >= IDLE_US) {
+        conn_close(c->conn);
+    }
+}
+
+/* Returns when it has to be looked at again. */
+static usec_t attend(struct http_conn *c, usec_t now, bool busy)
+{
+    if (conn_is_closing(c->conn)) /* the loop gives the peer 10 s */
+        return INT64_MAX;
+    if (c->state == SENDING && conn_out_bytes(c->conn) == 0) {
+        c->state = READING;
+        c->since = now;
+    }
+    if (c->state == SENDING && now - c->since >= SEND_US)
+        conn_close(c->conn);
+    if (c->state == READING)
+        read_request(c, now, busy);
+    if (conn_is_closing(c->conn) || c->state == SCRAPING)
+        return INT64_MAX;
+    if (c->state == SENDING)
+        return c->in.n ? now + POLL_US : c->since + SEND_US;
+    return c->since + (c->in.n ? HEAD_US : IDLE_US);
+}
+
+static void on_input(void *owner, struct bytes in)
+{
+    struct http_conn *c = owner;
+    if (conn_is_closing(c->conn))
+        return;
+    if (c->state == READING && c->in.n == 0)
+        c->since = io_now_monotonic(node_io(c->http->node));
+    if (buf_append(&c->in, in) < 0)
+        conn_close(c->conn);
+    c->http->news = true;
+}
+
+static void free_conn(struct http_conn *c)
+{
+    list_remove(&c->in_list);
+    c->http->conns_n--;
+    buf_done(&c->in);
+    mem_free(c);
+}
+
+static void on_closed(void *owner, int err)
+{
+    (void)err;
+    struct http *h = ((struct http_conn *)owner)->http;
+    free_conn(owner);
+    if (h->conns_n)
+        return;
+    scrape_forget(h->scrape);
+    h->scraping = h->has_text = false;
+}
+
+static const struct conn_handler handler = { .input = on_input, .closed = on_closed };
+
+/* The connection that has been without a request for the longest time goes. False: all have one. */
+static bool make_room(struct http *h)
+{
+    struct http_conn *idle = NULL;
+    int n = 0;
+    LIST_EACH(&h->conns, i) {
+        struct http_conn *c = LIST_ITEM(i, struct http_conn, in_list);
+        if (conn_is_closing(c->conn))
+            continue;
+        n++;
+        if (c->in.n == 0 && c->state != SCRAPING && conn_out_bytes(c->conn) == 0 && (!idle || c->since < idle->since))
+            idle = c;
+    }
+    if (n < CONNS_MAX)
+        return true;
+    if (idle)
+        conn_close(idle->conn);
+    return idle != NULL;
+}
+
+void *http_accept(struct http *h, struct conn *conn)
+{
+    enum { KEEPALIVE_S = 60 };
+    if (!make_room(h)) {
+        buf_clear(&h->out);
+        http_write_head(&h->out, &(struct http_answer){ .status = 503, .type = "text/plain" });
+        writer_append(conn_writer(conn, 2), buf_bytes(&h->out));
+        scrape_count(h->scrape, SCRAPE_OTHER, 503);
+        return NULL;
+    }
+    struct http_conn *c = mem_zalloc(sizeof(*c));
+    c->http = h;
+    c->conn = conn;
+    c->in = BUF_INIT(INPUT_MAX);
+    c->since = io_now_monotonic(node_io(h->node));
+    list_push_back(&h->conns, &c->in_list);
+    h->conns_n++;
+    h->news = true;
+    conn_set_handler(conn, &handler);
+    conn_keepalive(conn, KEEPALIVE_S);
+    return c;
+}
+
+static void end_scrape(struct http *h, usec_t now)
+{
+    h->scraping = false;
+    h->has_text = true;
+    h->text_at = now;
+    LIST_EACH(&h->conns, i) {
+        struct http_conn *c = LIST_ITEM(i, struct http_conn, in_list);
+        if (c->state == SCRAPING && !conn_is_closing(c->conn))
+            answer_scrape(c, now);
+    }
+    h->news = true;
+}
+
+usec_t http_before_wait(struct http *h, usec_t now, bool busy)
+{
+    if (__builtin_expect(h->conns_n == 0, 1))
+        return INT64_MAX;
+    if (h->scraping && !busy && !scrape_step(h->scrape))
+        end_scrape(h, now);
+    if (h->news || now >= h->deadline) {
+        h->news = h->ran = false;
+        h->deadline = INT64_MAX;
+        LIST_EACH(&h->conns, i) {
+            usec_t due = attend(LIST_ITEM(i, struct http_conn, in_list), now, busy);
+            h->deadline = due < h->deadline ? due : h->deadline;
+        }
+    }
+    return h->news || (h->scraping && !busy) ? now : h->deadline;
+}
+
+/* ---- listening ---- */
+
+bool http_listens(const struct http *h, const struct listener *l)
+{
+    for (int i = 0; i < h->listeners_n; i++)
+        if (h->listeners[i] == l)
+            return true;
+    return false;
+}
+
+void http_shut(struct http *h)
+{
+    for (int i = 0; h && i < h->listeners_n; i++)
+        listener_close(h->listeners[i]);
+    if (h)
+        h->listeners_n = 0;
+}
+
+int http_renew(struct http *h, const char **ret_error)
+{
+    const struct net_config *net = &node_options(h->node)->net;
+    http_shut(h);
+    char words[1024], *rest = words;
+    snprintf(words, sizeof(words), "%s", net->http_bind);
+    for (char *word; net->http_port && (word = strsep(&rest, " ")) != NULL;) {
+        bool optional = word[0] == '-';
+        if (!*word || h->listeners_n == BIND_MAX)
+            continue;
+        int r = io_listen_tcp(node_io(h->node), word + optional, net->http_port, net->tcp_backlog,
+                              &h->listeners[h->listeners_n]);
+        if (r == 0) {
+            h->listeners_n++;
+            continue;
+        }
+        if (optional && r != -EADDRINUSE && r != -EACCES)
+            continue;
+        log_warning("Can't listen for HTTP on %s, port %d: %s", word + optional, net->http_port, strerror(-r));
+        http_shut(h);
+        *ret_error = "Unable to listen on this port. Check server logs.";
+        return r;
+    }
+    return 0;
+}
+
+struct http *http_new(struct node *n)
+{
+    struct http *h = mem_zalloc(sizeof(*h));
+    const char *error;
+    h->node = n;
+    h->out = BUF_INIT(BUF_UNLIMITED);
+    h->page_fields = BUF_INIT(BUF_UNLIMITED);
+    list_init(&h->conns);
+    h->scrape = scrape_new(n);
+    (void)http_renew(h, &error);
+    return h;
+}
+
+void http_free(struct http *h)
+{
+    if (!h)
+        return;
+    while (!list_empty(&h->conns))
+        free_conn(LIST_ITEM(list_first(&h->conns), struct http_conn, in_list));
+    scrape_free(h->scrape);
+    buf_done(&h->out);
+    buf_done(&h->page_fields);
+    mem_free(h);
+}

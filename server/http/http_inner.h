@@ -1,0 +1,62 @@
+/* What the files of http.h share. */
+#pragma once
+
+#include "common/buf.h"
+#include "common/http.h"
+#include "common/list.h"
+#include "server/base/options.h"
+#include "server/http/http_logins.h"
+#include "server/io.h"
+#include "server/http/scrape.h"
+
+struct acl_user;
+struct node;
+
+struct http_conn {
+    struct list_node in_list;
+    struct http *http;
+    struct conn *conn;
+    struct buf in;
+    enum { READING, SCRAPING, SENDING } state;
+    usec_t since;          /* monotonic: the state, or the first byte of the request */
+    enum scrape_path path; /* of the request, as the two below */
+    bool head_only, keep_alive;
+};
+
+struct http {
+    struct node *node;
+    struct listener *listeners[BIND_MAX];
+    int listeners_n;
+    struct list conns;
+    int conns_n;
+    struct scrape *scrape;
+    bool scraping, has_text;
+    usec_t text_at, deadline;
+    bool news; /* some connection has to be looked at */
+    bool ran;  /* a command, in this turn */
+    struct buf out;
+    struct buf page_fields; /* see http_page.c */
+    struct http_logins logins;
+};
+
+struct http_body {
+    const char *type, *fields;
+    struct bytes text;
+};
+
+/* ---- http.c ---- */
+void http_send(struct http_conn *, int status, const struct http_body *, usec_t now);
+void http_say(struct http_conn *, int status, const char *fields, const char *text, usec_t now);
+
+/* ---- http_users.c ---- */
+/* The user, or NULL after a refusal. */
+struct acl_user *http_log_in(struct http_conn *, const struct http_request *, usec_t now);
+/* Whether the user may run INFO; false after a refusal. */
+bool http_may_scrape(struct http_conn *, const struct http_request *, usec_t now);
+
+/* ---- http_reads.c ---- */
+/* GET /r?WORD&WORD...: runs one command that reads, and answers its reply in RESP3. */
+void http_read(struct http_conn *, const struct http_request *, usec_t now);
+
+/* ---- http_page.c ---- */
+void http_page(struct http_conn *, usec_t now);

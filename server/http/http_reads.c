@@ -1,0 +1,177 @@
+/* GET /r?INFO&replication: commands for people and small tools that look at the server.
+ *
+ * A GET must change nothing, whatever its user may do, so there is a list of what can be asked. A command runs between
+ * the turns of all clients and can't rest: its arguments are limited to what takes a fraction of a millisecond. */
+#include "server/http/http_inner.h"
+
+#include "common/num.h"
+#include "server/base/command.h"
+#include "server/base/parts.h"
+#include "server/clients/acl.h"
+#include "server/clients/clients.h"
+#include "server/http/http_reads.h"
+#include "server/request/dispatch.h"
+#include "server/request/gates.h"
+
+enum { WORDS_MAX = 128, ITEMS_MAX = 100, POINTS_DEFAULT = 120, NUMBERS_MAX = 1500, REPLY_MAX = 1 << 20 };
+
+/* ---- what is wrong with the arguments; NULL: nothing ---- */
+
+static bool is_up_to(struct bytes word, int64_t max)
+{
+    int64_t n;
+    return num_parse_i64(word, &n) && n >= 0 && n <= max;
+}
+
+static const char *check_info(int argc, const struct bytes *argv)
+{
+    static const char *const whole[] = { "all", "default", "everything" };
+    bool fits = argc >= 2 && argc <= 4;
+    for (int i = 1; i < argc; i++)
+        for (size_t j = 0; j < sizeof(whole) / sizeof(*whole); j++)
+            fits = fits && !bytes_is(argv[i], whole[j]);
+    return fits ? NULL : "INFO needs the names of 1 to 3 sections.\n";
+}
+
+static const char *check_slowlog(int argc, const struct bytes *argv)
+{
+    return argc < 3 || is_up_to(argv[2], ITEMS_MAX) ? NULL : "SLOWLOG GET needs a number up to 100.\n";
+}
+
+static const char *check_slot_stats(int argc, const struct bytes *argv)
+{
+    int64_t from, to;
+    if (argc == 5 && bytes_is(argv[2], "slotsrange") && num_parse_i64(argv[3], &from) && num_parse_i64(argv[4], &to) &&
+        from >= 0 && to >= 0 && to - from < ITEMS_MAX)
+        return NULL;
+    return "CLUSTER SLOT-STATS needs SLOTSRANGE and at most 100 slots.\n";
+}
+
+static const char *check_clients(int argc, const struct bytes *argv)
+{
+    return argc >= 4 && argc <= 3 + ITEMS_MAX && bytes_is(argv[2], "id") ? NULL
+                                                                         : "CLIENT LIST needs ID and 1 to 100 ids.\n";
+}
+
+/* The number behind an option, or `missing`; -1: it is none. */
+static int64_t option(int argc, const struct bytes *argv, const char *name, int64_t missing)
+{
+    int64_t n = missing;
+    for (int i = 2; i < argc; i++)
+        if (bytes_is(argv[i], name) && (i + 1 == argc || !num_parse_i64(argv[i + 1], &n)))
+            return -1;
+    return n;
+}
+
+static const char *check_history(int argc, const struct bytes *argv)
+{
+    int64_t points = option(argc, argv, "points", POINTS_DEFAULT), series = 0;
+    bool fits = points >= 0 && points <= NUMBERS_MAX;
+    for (int i = 2; i < argc && !bytes_is(argv[i], "from") && !bytes_is(argv[i], "to") && !bytes_is(argv[i], "points");
+         i++, series++)
+        for (size_t at = 0; at < argv[i].n; at++)
+            fits = fits && !strchr("*?[", argv[i].p[at]);
+    fits = fits && series * points <= NUMBERS_MAX;
+    return fits ? NULL : "HISTORY GET needs names of series, and up to 1500 numbers.\n";
+}
+
+static const char *check_events(int argc, const struct bytes *argv)
+{
+    int64_t n = option(argc, argv, "count", ITEMS_MAX);
+    return n >= 0 && n <= ITEMS_MAX ? NULL : "HISTORY EVENTS needs a COUNT up to 100.\n";
+}
+
+static const char *check_docs(int argc, const struct bytes *argv)
+{
+    return argc == 3 ? NULL : "COMMAND DOCS needs the name of one command.\n";
+}
+
+static const struct {
+    const char *name;                                         /* as struct command_entry's full_name */
+    const char *(*check)(int argc, const struct bytes *argv); /* or NULL: any arguments do */
+} reads[] = {
+    { "acl|whoami", NULL },
+    { "client|list", check_clients },
+    { "cluster|info", NULL },
+    { "cluster|load", NULL },
+    { "cluster|myid", NULL },
+    { "cluster|nodes", NULL },
+    { "cluster|shards", NULL },
+    { "cluster|slot-map", NULL },
+    { "cluster|slot-stats", check_slot_stats },
+    { "command|docs", check_docs },
+    { "doctor", NULL },
+    { "doctor|checks", NULL },
+    { "doctor|list", NULL },
+    { "history|events", check_events },
+    { "history|get", check_history },
+    { "history|series", NULL },
+    { "info", check_info },
+    { "latency|latest", NULL },
+    { "replication|lag", NULL },
+    { "role", NULL },
+    { "slowlog|get", check_slowlog },
+    { "slowlog|len", NULL },
+};
+
+const char *http_reads_refusal(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    for (size_t i = 0; cmd && i < sizeof(reads) / sizeof(*reads); i++)
+        if (cmd == command_find_original(bytes_of_str(reads[i].name)))
+            return reads[i].check ? reads[i].check(argc, argv) : NULL;
+    return "This is none of the commands that /r runs.\n";
+}
+
+/* ---- running it ---- */
+
+static void answer_reply(struct http_conn *c, struct bytes reply, usec_t now)
+{
+    static const char no_right[] = "-NOPERM ";
+    const size_t n = sizeof(no_right) - 1;
+    struct http_body body = { "application/octet-stream", NULL, reply };
+    int status = 200;
+    if (reply.n > REPLY_MAX) {
+        status = 503;
+        body = (struct http_body){ "text/plain", NULL, BYTES("The reply is larger than 1 MB. Ask by redis-cli.\n") };
+    } else if (reply.n > n && memcmp(reply.p, no_right, n) == 0) {
+        status = 403;
+        body = (struct http_body){ "text/plain; charset=utf-8", NULL, bytes_of(reply.p + n, reply.n - n) };
+    }
+    http_send(c, status, &body, now);
+}
+
+/* By a client without a connection, as the commands of a script; logs show the address of who asked. */
+static void run(struct http_conn *c, struct acl_user *user, struct command_entry *cmd, int argc, struct bytes *argv,
+                usec_t now)
+{
+    struct node *n = c->http->node;
+    struct client *as = client_new_scripted(node_clients(n));
+    int slot = -1;
+    as->conn = c->conn;
+    acl_log_in(as, user);
+    client_scripted_begin(as, 3);
+    c->http->ran = true;
+    if (gates_pass(n, as, cmd, argc, argv, NULL, &slot))
+        dispatch_call_scripted(node_dispatch(n), as, as, cmd, argc, argv, CALL_UNHEARD);
+    answer_reply(c, client_scripted_reply(as), now);
+    as->conn = NULL;
+    client_free_scripted(as);
+}
+
+void http_read(struct http_conn *c, const struct http_request *r, usec_t now)
+{
+    struct acl_user *user = http_log_in(c, r, now);
+    if (!user)
+        return;
+    struct buf text = BUF_INIT(HTTP_HEAD_MAX);
+    struct bytes argv[WORDS_MAX];
+    int argc = http_words(r->query, &text, argv, WORDS_MAX);
+    struct command_entry *cmd = argc > 0 ? command_resolve(argv, argc) : NULL;
+    const char *refusal =
+        argc > 0 ? http_reads_refusal(cmd, argc, argv) : "Name a command and its arguments: /r?INFO&replication\n";
+    if (refusal)
+        http_say(c, 400, NULL, refusal, now);
+    else
+        run(c, user, cmd, argc, argv, now);
+    buf_done(&text);
+}

@@ -1,0 +1,81 @@
+/* Who may ask the HTTP endpoint: users of the ACL, by HTTP Basic (see http.h). */
+#include "server/http/http_inner.h"
+
+#include "server/base/command.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/acl.h"
+#include "server/clients/acl_log.h"
+#include "server/clients/clients.h"
+
+/* ACL LOG describes a client: one that has the connection's address. */
+static void log_refusal(struct http_conn *c, int reason, struct bytes object, struct bytes user)
+{
+    struct node *n = c->http->node;
+    struct client *as = client_new_scripted(node_clients(n));
+    as->conn = c->conn;
+    acl_log_add(node_acl_log(n), as, reason, ACL_TOPLEVEL, object, user);
+    as->conn = NULL;
+    client_free_scripted(as);
+}
+
+static const char ask_login[] = "WWW-Authenticate: Basic realm=\"ouro\", charset=\"UTF-8\"\r\n";
+
+/* NULL after a refusal. */
+static struct acl_user *by_password(struct http_conn *c, const struct http_request *r, usec_t now)
+{
+    struct http *h = c->http;
+    struct buf text = BUF_INIT(HTTP_HEAD_MAX);
+    struct bytes name = { 0 }, password;
+    struct acl_user *u = NULL;
+    bool readable = http_basic(r->authorization, &text, &name, &password);
+    uint64_t who = http_logins_who(conn_name_host(conn_peer_name(c->conn)), name);
+    if (http_logins_waits(&h->logins, who, now)) {
+        http_say(c, 429, "Retry-After: 1\r\n", "Too many wrong passwords.\n", now);
+        buf_done(&text);
+        return NULL;
+    }
+    if (readable)
+        u = acl_authenticate(node_acl(h->node), name, password);
+    if (!u) {
+        http_logins_wrong(&h->logins, who, now);
+        log_refusal(c, ACL_NO_LOGIN, BYTES("HTTP"), name);
+        http_say(c, 401, ask_login, "Wrong user name or password, or the user is disabled.\n", now);
+    }
+    buf_done(&text);
+    return u;
+}
+
+/* A foreign page can send any login but a password that it doesn't know. */
+struct acl_user *http_log_in(struct http_conn *c, const struct http_request *r, usec_t now)
+{
+    struct node *n = c->http->node;
+    struct acl_user *u = acl_default(node_acl(n));
+    if (r->authorization.n) {
+        u = by_password(c, r, now);
+    } else if (!acl_default_is_open(node_acl(n))) {
+        http_say(c, 401, ask_login, "Log in as a user of the ACL.\n", now);
+        return NULL;
+    }
+    if (!u || !u->nopass || r->host.n == 0 ||
+        http_host_is_own(r->host, bytes_of_str(node_options(n)->net.http_hosts)))
+        return u;
+    http_say(c, 421, NULL,
+           "Without a password, this server answers to its address, localhost and the names in http-hosts.\n", now);
+    return NULL;
+}
+
+bool http_may_scrape(struct http_conn *c, const struct http_request *r, usec_t now)
+{
+    struct acl_user *u = http_log_in(c, r, now);
+    if (!u)
+        return false;
+    const struct bytes argv[] = { BYTES("INFO") };
+    const struct command_entry *info = command_find_original(argv[0]);
+    int at;
+    if (info && acl_check(u, info, 1, argv, &at) == ACL_ALLOWED)
+        return true;
+    log_refusal(c, ACL_NO_COMMAND, BYTES("info"), bytes_of_str(u->name));
+    http_say(c, 403, NULL, "This user has no right to the command INFO.\n", now);
+    return false;
+}

@@ -1,0 +1,221 @@
+/* Metrics that redis_exporter doesn't have: the age of replicas' data, what kept the event loop from running. */
+#include "server/http/scrape_inner.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/base/stats.h"
+#include "server/base/version.h"
+#include "server/clients/client.h"
+#include "server/clients/libraries.h"
+#include "server/disk/aof.h"
+#include "server/drivers/replication.h"
+#include "server/io.h"
+#include "server/loop/process.h"
+#include "server/observe/doctor.h"
+
+/* ---- replicas ---- */
+
+/* The true age of its data, which redis_exporter's name never told: old alerts on it keep their meaning. */
+static double lag_of(const struct repl_replica_view *r)
+{
+    msec_t lag = r->lag_ms > r->ack_age_ms ? r->lag_ms : r->ack_age_ms;
+    return (double)(lag > 0 ? lag : 0) / 1000;
+}
+
+/* A replica that connected anew while its old connection lives: two samples with the same labels are an error. */
+static bool comes_again(const struct repl *machine, msec_t now, int replicas, int i)
+{
+    struct repl_replica_view r, other;
+    repl_replica_at(machine, i, now, &r);
+    for (int k = i + 1; k < replicas; k++) {
+        repl_replica_at(machine, k, now, &other);
+        if (r.port == other.port && strcmp(r.ip, other.ip) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void write_replica(struct scrape *s, int family, int i)
+{
+    static const struct family families[] = {
+        { "redis_connected_slave_offset_bytes", GAUGE, "Offset that the replica has acknowledged" },
+        { "redis_connected_slave_lag_seconds", GAUGE, "Age of the replica's data, or time since it was heard" },
+        { "ouro_replica_lag_seconds", GAUGE, "Age of the data that the replica serves; NaN until it is online" },
+        { "ouro_replica_behind_bytes", GAUGE, "Bytes that the replica has not acknowledged" },
+        { "ouro_replica_unsent_bytes", GAUGE, "Bytes that have not gone to the kernel: the link is too slow" },
+        { "ouro_replica_spilled_bytes", GAUGE, "Bytes that wait in the spill file" },
+        { "ouro_replica_ack_age_seconds", GAUGE, "Time since the replica was heard" },
+    };
+    static const char *const states[] = { "wait_bgsave", "send_bulk", "online" };
+    const struct replication *rep = node_replication(s->node);
+    struct repl_view v;
+    struct repl_replica_view r;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    if (comes_again(replication_machine(rep), replication_now(rep), v.replicas, i))
+        return;
+    repl_replica_at(replication_machine(rep), i, replication_now(rep), &r);
+    char port[16], address[METRICS_LABEL_MAX];
+    snprintf(port, sizeof(port), "%d", r.port);
+    snprintf(address, sizeof(address), "%s:%d", r.ip, r.port);
+    if (family < 2)
+        scrape_open(s, &families[family], 3,
+                    (struct metrics_label[]){ { "slave_ip", bytes_of_str(r.ip) },
+                                              { "slave_port", bytes_of_str(port) },
+                                              { "slave_state", bytes_of_str(states[r.state]) } });
+    else
+        scrape_open(s, &families[family], 1, &(struct metrics_label){ "replica", bytes_of_str(address) });
+    const double values[] = {
+        (double)r.ack_offset,        lag_of(&r),       r.lag_ms < 0 ? __builtin_nan("") : (double)r.lag_ms / 1000,
+        (double)r.lag_bytes,         (double)r.unsent, (double)r.spilled,
+        (double)r.ack_age_ms / 1000,
+    };
+    metrics_value(&s->text, values[family]);
+}
+
+bool scrape_replicas(struct scrape *s)
+{
+    const struct replication *rep = node_replication(s->node);
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    return scrape_each(s, 7, v.replicas, write_replica);
+}
+
+/* ---- clients ---- */
+
+static void write_library(struct scrape *s, const char *name, uint64_t clients)
+{
+    static const struct family libraries = { "ouro_clients_by_library", GAUGE,
+                                             "Clients by the library that they name; the most frequent ones" };
+    if (!clients)
+        return;
+    scrape_open(s, &libraries, 1, &(struct metrics_label){ "library", bytes_of_str(name) });
+    metrics_count(&s->text, clients);
+}
+
+bool scrape_libraries(struct scrape *s)
+{
+    enum { SHOWN = 10 };
+    const struct libraries *all = clients_libraries(node_clients(s->node));
+    const struct library *top[SHOWN];
+    uint64_t named = all->others, shown = 0, connected = clients_connections(node_clients(s->node));
+    for (size_t i = 0; i < sizeof(all->row) / sizeof(*all->row); i++)
+        named += all->row[i].clients;
+    int n = libraries_top(all, SHOWN, top);
+    for (int i = 0; i < n; i++) {
+        write_library(s, top[i]->text, top[i]->clients);
+        shown += top[i]->clients;
+    }
+    write_library(s, "other", named - shown);
+    write_library(s, "unknown", connected > named ? connected - named : 0);
+    return false;
+}
+
+/* ---- the node ---- */
+
+static void write_build(struct scrape *s)
+{
+    static const struct family build = { "ouro_build_info", GAUGE, "Always 1: version, and what the event loop uses" };
+    scrape_open(s, &build, 2,
+                (struct metrics_label[]){ { "version", bytes_of_str(OURO_VERSION) },
+                                          { "io_backend", bytes_of_str(io_backend_name(node_io(s->node))) } });
+    metrics_count(&s->text, 1);
+    s->headed = false;
+}
+
+static void write_phases(struct scrape *s)
+{
+    static const struct family phases = { "ouro_turn_phase_seconds_total", COUNTER,
+                                          "Time that turns of the event loop spent on this" };
+    const struct stats *st = node_stats(s->node);
+    uint64_t commands_ns = 0;
+    for (int i = 0; i < command_ids(); i++)
+        commands_ns += command_by_id(i)->stats->nsec;
+    const struct {
+        const char *name;
+        double seconds;
+    } all[] = { { "commands", (double)commands_ns / 1e9 },
+                { "cron", (double)st->cron_us_sum / 1e6 },
+                { "aof", (double)st->aof_us_sum / 1e6 } };
+    for (size_t i = 0; i < sizeof(all) / sizeof(*all); i++) {
+        scrape_open(s, &phases, 1, &(struct metrics_label){ "phase", bytes_of_str(all[i].name) });
+        metrics_value(&s->text, all[i].seconds);
+    }
+    s->headed = false;
+}
+
+bool scrape_own(struct scrape *s)
+{
+    struct node *n = s->node;
+    const struct replication *rep = node_replication(n);
+    struct process_load load;
+    struct repl_view v;
+    process_load_get(&load);
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    write_build(s);
+    write_phases(s);
+    scrape_one(s, "ouro_cpu_wait_seconds_total", COUNTER,
+               "Time that the event loop was ready to run, but other processes had the processor", load.wait_s);
+    scrape_one(s, "ouro_cpu_throttled_seconds_total", COUNTER,
+               "Time that the CPU limit of the container stopped the process", load.throttled_s);
+    scrape_one(s, "ouro_client_output_bytes", GAUGE, "Replies that wait for their clients",
+               (double)io_stats(node_io(n))->out_bytes);
+    scrape_one(s, "ouro_scrape_loop_seconds", GAUGE, "Time that the last scrape took of the event loop",
+               (double)s->spent_before / 1e6);
+    if (v.replica && v.staleness_ms >= 0)
+        scrape_one(s, "ouro_data_age_seconds", GAUGE, "Age of the data here, compared with the master",
+                   (double)v.staleness_ms / 1000);
+    if (aof_is_on(node_aof(n)))
+        scrape_one(s, "ouro_aof_unsynced_bytes", GAUGE, "Bytes that a power failure would take",
+                   (double)aof_unsynced(node_aof(n)));
+    return false;
+}
+
+/* ---- DOCTOR ---- */
+
+bool scrape_findings(struct scrape *s)
+{
+    static const struct family findings = { "ouro_doctor_finding", GAUGE, "1 for each finding of DOCTOR" };
+    struct doctor_finding f;
+    for (int i = 0; doctor_finding(node_doctor(s->node), i, &f); i++) {
+        scrape_open(s, &findings, 2,
+                    (struct metrics_label[]){ { "check", bytes_of_str(f.id) },
+                                              { "severity", bytes_of_str(doctor_severity_names[f.severity]) } });
+        metrics_count(&s->text, 1);
+    }
+    return false;
+}
+
+/* ---- the endpoint itself ---- */
+
+void scrape_count(struct scrape *s, enum scrape_path path, int status)
+{
+    for (int i = 0; i < SCRAPE_STATUSES; i++) {
+        if (s->requests[i].status && s->requests[i].status != status)
+            continue;
+        s->requests[i].status = status;
+        s->requests[i].n[path]++;
+        return;
+    }
+}
+
+bool scrape_requests(struct scrape *s)
+{
+    static const struct family requests = { "ouro_http_requests_total", COUNTER, "Requests to this endpoint" };
+    static const char *const paths[SCRAPE_PATHS] = { "other", "/metrics", "/health", "/r", "/" };
+    for (int i = 0; i < SCRAPE_STATUSES * SCRAPE_PATHS; i++) {
+        int status = s->requests[i / SCRAPE_PATHS].status;
+        uint64_t n = s->requests[i / SCRAPE_PATHS].n[i % SCRAPE_PATHS];
+        char code[8];
+        if (!n)
+            continue;
+        snprintf(code, sizeof(code), "%d", status);
+        scrape_open(s, &requests, 2,
+                    (struct metrics_label[]){ { "path", bytes_of_str(paths[i % SCRAPE_PATHS]) },
+                                              { "code", bytes_of_str(code) } });
+        metrics_count(&s->text, n);
+    }
+    return false;
+}

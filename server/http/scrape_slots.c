@@ -1,0 +1,167 @@
+/* Metrics of hash slots (see scrape.h). All slots would be 80,000 samples: shown are those with the most memory and
+ * those that took the most time, which are the ones to look at when the load of a cluster is uneven. */
+#include "server/http/scrape_inner.h"
+
+#include <stdio.h>
+
+#include "common/keyslot.h"
+#include "server/base/parts.h"
+#include "server/drivers/cluster.h"
+
+static const struct cluster *cluster_of(const struct scrape *s)
+{
+    return cluster_driver_machine(node_cluster(s->node));
+}
+
+static const struct keyspace *data_of(const struct scrape *s)
+{
+    return node_keyspace(s->node);
+}
+
+/* A whole round of looking at the slots, a step in each turn. The result is kept: it must not change between two
+ * families of this text. */
+bool scrape_look_at_slots(struct scrape *s)
+{
+    struct heavy_slots *h = node_heavy_slots(s->node);
+    if (!h)
+        return false;
+    if (s->item == 0)
+        heavy_slots_begin(h);
+    s->item = heavy_slots_step(h);
+    if (s->item)
+        return true;
+    s->by_time = *heavy_slots_ranking(h, SLOT_CPU_NS);
+    s->by_memory = *heavy_slots_ranking(h, SLOT_MEMORY);
+    s->slots_with_keys = heavy_slots_ranking(h, SLOT_KEYS)->used;
+    return false;
+}
+
+/* ---- the heaviest ---- */
+
+/* The i-th of both lists, each slot once; -1: it was in the first one. */
+static int slot_at(const struct scrape *s, int i)
+{
+    if (i < s->by_time.n)
+        return (int)s->by_time.top[i].slot;
+    unsigned slot = s->by_memory.top[i - s->by_time.n].slot;
+    for (int k = 0; k < s->by_time.n; k++)
+        if (s->by_time.top[k].slot == slot)
+            return -1;
+    return (int)slot;
+}
+
+static void write_pair(struct scrape *s, const struct family *f, const char *number, const char *label,
+                       const char *const names[2], const uint64_t values[2])
+{
+    for (int i = 0; i < 2; i++) {
+        scrape_open(s, f, 2,
+                    (struct metrics_label[]){ { "slot", bytes_of_str(number) }, { label, bytes_of_str(names[i]) } });
+        metrics_count(&s->text, values[i]);
+    }
+}
+
+static void write_slot(struct scrape *s, int family, int i)
+{
+    static const struct family families[] = {
+        { "ouro_slot_keys", GAUGE, "Keys of a slot; the heaviest slots only" },
+        { "ouro_slot_memory_bytes", GAUGE, "Memory of a slot" },
+        { "ouro_slot_cpu_seconds_total", COUNTER, "Time that commands on a slot took" },
+        { "ouro_slot_requests_total", COUNTER, "Requests to a slot" },
+        { "ouro_slot_network_bytes_total", COUNTER, "Traffic of a slot" },
+    };
+    static const char *const kinds[] = { "read", "write" }, *const directions[] = { "in", "out" };
+    int slot = slot_at(s, i);
+    if (slot < 0)
+        return;
+    char number[16];
+    snprintf(number, sizeof(number), "%d", slot);
+    const struct ks_slot_stats use = ks_slot_stats(data_of(s), (unsigned)slot);
+    if (family == 3) {
+        write_pair(s, &families[3], number, "kind", kinds, (uint64_t[]){ use.reads, use.writes });
+        return;
+    }
+    if (family == 4) {
+        write_pair(s, &families[4], number, "direction", directions, (uint64_t[]){ use.bytes_in, use.bytes_out });
+        return;
+    }
+    scrape_open(s, &families[family], 1, &(struct metrics_label){ "slot", bytes_of_str(number) });
+    if (family == 2)
+        metrics_value(&s->text, (double)use.cpu_ns / 1e9);
+    else
+        metrics_count(&s->text,
+                      family ? ks_slot_memory(data_of(s), (unsigned)slot) : ks_slot_size(data_of(s), (unsigned)slot));
+}
+
+bool scrape_heavy_slots(struct scrape *s)
+{
+    return node_cluster(s->node) && scrape_each(s, 5, s->by_time.n + s->by_memory.n, write_slot);
+}
+
+/* ---- sums ---- */
+
+static void write_ratios(struct scrape *s)
+{
+    static const struct family ratio = { "ouro_slot_heaviest_ratio", GAUGE,
+                                         "Share of the heaviest slot: it can't be split among masters" };
+    const struct {
+        const char *by;
+        enum slot_measure measure;
+    } all[] = { { "cpu", SLOT_CPU_NS }, { "memory", SLOT_MEMORY } };
+    for (size_t i = 0; i < sizeof(all) / sizeof(*all); i++) {
+        int slot;
+        scrape_open(s, &ratio, 1, &(struct metrics_label){ "by", bytes_of_str(all[i].by) });
+        metrics_value(&s->text, heavy_slots_share(node_heavy_slots(s->node), all[i].measure, &slot));
+    }
+    s->headed = false;
+}
+
+static void write_states(struct scrape *s, const struct cluster *c)
+{
+    static const struct family slots = { "ouro_slots", GAUGE, "Slots of this node by state" };
+    unsigned migrating = 0, importing = 0;
+    for (unsigned i = cluster_next_move(c, 0); i < KEY_SLOTS; i = cluster_next_move(c, i + 1)) {
+        migrating += cluster_migrating_to(c, i) != NULL;
+        importing += cluster_importing_from(c, i) != NULL;
+    }
+    struct cluster_node_view me;
+    cluster_view(c, cluster_myself(c), &me);
+    const struct {
+        const char *state;
+        unsigned n;
+    } all[] = { { "owned", me.slots },
+                { "with_keys", s->slots_with_keys },
+                { "migrating", migrating },
+                { "importing", importing } };
+    for (size_t i = 0; i < sizeof(all) / sizeof(*all); i++) {
+        scrape_open(s, &slots, 1, &(struct metrics_label){ "state", bytes_of_str(all[i].state) });
+        metrics_count(&s->text, all[i].n);
+    }
+    s->headed = false;
+}
+
+static void write_nodes(struct scrape *s, const struct cluster *c)
+{
+    static const struct family nodes = { "ouro_cluster_nodes", GAUGE, "Nodes of the cluster as this one sees them" };
+    static const char *const states[] = { "ok", "pfail", "fail", "handshake" };
+    unsigned n[4] = { 0 };
+    for (size_t i = 0; i < cluster_size(c); i++) {
+        struct cluster_node_view v;
+        cluster_view(c, cluster_at(c, i), &v);
+        n[v.flags & CLUSTER_NODE_HANDSHAKE ? 3 : v.flags & CLUSTER_NODE_FAIL ? 2 : !!(v.flags & CLUSTER_NODE_PFAIL)]++;
+    }
+    for (int i = 0; i < 4; i++) {
+        scrape_open(s, &nodes, 1, &(struct metrics_label){ "state", bytes_of_str(states[i]) });
+        metrics_count(&s->text, n[i]);
+    }
+    s->headed = false;
+}
+
+bool scrape_slots(struct scrape *s)
+{
+    if (node_cluster(s->node)) {
+        write_ratios(s);
+        write_states(s, cluster_of(s));
+        write_nodes(s, cluster_of(s));
+    }
+    return false;
+}

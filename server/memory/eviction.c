@@ -1,0 +1,88 @@
+/* See eviction.h. */
+#include "server/memory/eviction.h"
+
+#include "common/alloc.h"
+#include "server/base/latency.h"
+#include "server/base/parts.h"
+#include "server/base/stats.h"
+#include "server/clients/client_evict.h"
+#include "server/drivers/replication.h"
+#include "server/io.h"
+#include "server/memory/memory.h"
+#include "server/request/dispatch.h"
+#include "server/request/upcalls.h"
+
+struct eviction {
+    struct node *node;
+    bool running;       /* it has more to do */
+    bool later;         /* it is to begin at the end of the turn */
+    uint64_t turn;      /* in which it ran last */
+    int64_t hook_bytes; /* ks_hook_bytes when it began */
+};
+
+struct eviction *eviction_new(struct node *node)
+{
+    struct eviction *e = mem_zalloc(sizeof(*e));
+    e->node = node;
+    return e;
+}
+
+void eviction_free(struct eviction *e)
+{
+    mem_free(e);
+}
+
+void eviction_later(struct eviction *e)
+{
+    e->later = true;
+}
+
+bool eviction_is_due(const struct eviction *e)
+{
+    return e->running || e->later;
+}
+
+/* Messages that eviction caused since it began, as far as they are still queued: they are no reason to evict more. In
+ * the turn in which they were written no client could read them. */
+static size_t own_messages(struct eviction *e)
+{
+    struct keyspace *ks = node_keyspace(e->node);
+    const struct io_stats *io = io_stats(node_io(e->node));
+    if (!e->running && io->turns != e->turn)
+        e->hook_bytes = ks_hook_bytes(ks);
+    e->turn = io->turns;
+    int64_t told = ks_hook_bytes(ks) - e->hook_bytes;
+    return told <= 0 ? 0 : (size_t)told < io->out_bytes ? (size_t)told : io->out_bytes;
+}
+
+static enum evict_result evict_slice(struct eviction *e, size_t apart)
+{
+    struct keyspace *ks = node_keyspace(e->node);
+    struct stats *stats = node_stats(e->node);
+    usec_t began = clock_monotonic_us();
+    enum evict_result result = ks_evict(ks, apart, clock_monotonic_us);
+    usec_t now = clock_monotonic_us();
+    latency_event(node_latency(e->node), "eviction-cycle", (now - began) / 1000, ks_now(ks));
+    stats_over_memory(stats, true, began);
+    stats_over_memory(stats, result != EVICT_OK, now);
+    e->running = result == EVICT_RUNNING;
+    return result;
+}
+
+enum evict_result node_evict(struct node *n)
+{
+    struct eviction *e = node_eviction(n);
+    struct keyspace *ks = node_keyspace(n);
+    e->later = false;
+    clients_evict(node_clients(n)); /* they go before keys do */
+    bool over = ks_over_limit(ks, 0);
+    size_t apart = over ? memory_not_counted(n) + own_messages(e) : 0;
+    if (over)
+        over = ks_over_limit(ks, apart);
+    if (!over && node_stats(n)->over_memory_since)
+        stats_over_memory(node_stats(n), false, clock_monotonic_us());
+    if (over && !replication_leaves_eviction(node_replication(n)) && dispatch_paused(node_dispatch(n)) == PAUSE_NONE)
+        return evict_slice(e, apart);
+    e->running = false;
+    return EVICT_OK;
+}

@@ -1,0 +1,109 @@
+/* See memory.h. */
+#include "server/memory/memory.h"
+
+#include "common/clock.h"
+#include "common/pack.h"
+#include "common/slab.h"
+#include "server/disk/aof.h"
+#include "server/clients/clients.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/replication.h"
+#include "server/request/functions.h"
+#include "server/loop/process.h"
+#include "server/base/parts.h"
+#include "server/request/scripting.h"
+#include "server/base/stats.h"
+
+struct memory_buffers memory_buffers(struct node *n)
+{
+    struct repl_view v;
+    repl_view(replication_machine(node_replication(n)), replication_now(node_replication(n)), &v);
+    size_t stream = v.backlog_memory + v.queued_memory;
+    size_t backlog = stream < v.backlog_size ? stream : v.backlog_size;
+    return (struct memory_buffers){ backlog, stream - backlog, aof_memory(node_aof(n)) };
+}
+
+size_t memory_not_counted(struct node *n)
+{
+    struct memory_buffers b = memory_buffers(n);
+    return b.replicas + b.aof + clients_stats(node_clients(n))->memory_closing + io_idle_output(node_io(n));
+}
+
+static struct memory_overheads overheads(struct node *n)
+{
+    struct keyspace *ks = node_keyspace(n);
+    const struct clients_stats *clients = clients_stats(node_clients(n));
+    struct scripting_figures scripts = scripting_figures(node_scripting(n));
+    struct functions_figures functions = functions_figures(scripting_functions(node_scripting(n)));
+    struct memory_overheads o = {
+        .buffers = memory_buffers(n),
+        .startup = node_stats(n)->startup_memory,
+        .clients = clients->memory_normal,
+        .replicas = clients->memory_replicas,
+        .cluster_links = node_cluster(n) ? cluster_driver_figures(node_cluster(n)).memory : 0,
+        .scripts = scripts.cache_bytes,
+        .functions = functions.text_bytes + functions.engine_bytes,
+        .idle_output = io_idle_output(node_io(n)),
+    };
+    o.replicas += o.buffers.replicas;
+    for (int i = 0; i < ks_databases(ks); i++)
+        o.tables += db_table_bytes(ks_db(ks, i)) + db_slot_bytes(ks_db(ks, i));
+    o.total = o.startup + o.buffers.backlog + o.buffers.aof + o.clients + o.replicas + o.cluster_links + o.scripts +
+              o.functions + o.tables + o.idle_output;
+    return o;
+}
+
+/* Most of the data lie in slabs. Empty ones that are kept are resident, but not active. */
+static struct mem_stats allocators(size_t used)
+{
+    struct mem_stats a;
+    struct slab_stats s;
+    mem_stats_get(&a);
+    slab_stats_get(&s);
+    if (a.allocated == 0) /* libc does not say */
+        return (struct mem_stats){ .allocated = used, .active = used, .resident = used };
+    struct pack_stats p = pack_stats_get();
+    a.allocated += s.used_bytes + p.used_bytes;
+    a.active += s.active_bytes + p.held_bytes;
+    a.resident += s.slab_bytes + p.held_bytes;
+    return a;
+}
+
+/* The kernel takes as long to tell as the rest of INFO memory, and some ask all the time. */
+static unsigned long long resident(size_t used)
+{
+    enum { FRESH_US = 100000, CHANGE_MAX = 64 * 1024 };
+    static _Thread_local usec_t until;
+    static _Thread_local size_t known_used;
+    static _Thread_local unsigned long long known;
+    usec_t now = clock_monotonic_us();
+    size_t change = used > known_used ? used - known_used : known_used - used;
+    if (now >= until || change > CHANGE_MAX) {
+        known = process_rss();
+        known_used = used;
+        until = now + FRESH_US;
+    }
+    return known;
+}
+
+struct memory_figures memory_figures(struct node *n)
+{
+    struct stats *s = node_stats(n);
+    size_t used = mem_used();
+    struct memory_figures f = { .used = used, .rss = resident(used), .overheads = overheads(n) };
+    if (f.used > s->peak_memory)
+        s->peak_memory = f.used;
+    f.peak = s->peak_memory;
+    f.keys = ks_keys(node_keyspace(n));
+    f.dataset = f.used > f.overheads.total ? f.used - f.overheads.total : 0;
+    size_t net = f.used > f.overheads.startup ? f.used - f.overheads.startup : 0;
+    f.dataset_perc = net ? (double)f.dataset * 100 / (double)net : 0;
+    f.peak_perc = f.peak ? (double)f.used * 100 / (double)f.peak : 0;
+    f.allocator = allocators(f.used);
+    return f;
+}
+
+double memory_ratio(size_t a, size_t b)
+{
+    return b ? (double)a / (double)b : 0;
+}

@@ -1,0 +1,239 @@
+/* Looks at the facts part by part, judges them once a second, and remembers what holds (see doctor.h). */
+#include "server/observe/doctor.h"
+
+#include <string.h>
+
+#include "common/alloc.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/observe/doctor_look.h"
+
+enum { HOLD_S = 10, LINGER_S = 60, SECOND_US = 1000000 };
+
+static const struct {
+    const char *name;
+    const struct doctor_check *checks;
+    int n;
+} groups[] = {
+    { "system", doctor_system_checks, SYSTEM_CHECKS },
+    { "memory", doctor_memory_checks, MEMORY_CHECKS },
+    { "persistence", doctor_persistence_checks, PERSISTENCE_CHECKS },
+    { "replication", doctor_replication_checks, REPLICATION_CHECKS },
+    { "cluster", doctor_cluster_checks, CLUSTER_CHECKS },
+    { "clients", doctor_client_checks, CLIENT_CHECKS },
+    { "security", doctor_security_checks, SECURITY_CHECKS },
+    { "sentinel", doctor_sentinel_checks, SENTINEL_CHECKS },
+};
+enum {
+    GROUPS = sizeof(groups) / sizeof(*groups),
+    CHECKS = SYSTEM_CHECKS + MEMORY_CHECKS + PERSISTENCE_CHECKS + REPLICATION_CHECKS + CLUSTER_CHECKS + CLIENT_CHECKS +
+             SECURITY_CHECKS + SENTINEL_CHECKS
+};
+_Static_assert(CHECKS == 46, "as docs/doctor.md says");
+
+const char *const doctor_severity_names[] = { "note", "warning", "error" };
+
+/* What is known of a check. */
+struct record {
+    enum doctor_state state; /* at the last look */
+    struct doctor_hold hold;
+    msec_t since;              /* ms since 1970, when it began to hold */
+    struct doctor_words words; /* of when it held last, or why it can't be looked at */
+};
+
+struct doctor {
+    struct node *node;
+    struct doctor_look look;
+    struct doctor_facts facts;
+    size_t part;      /* of the look, that comes next */
+    usec_t next;      /* the next look begins */
+    usec_t real, own; /* its time runs faster by `pace`: see doctor_set_pace */
+    int pace;
+    int findings;
+    struct record records[CHECKS];
+};
+
+static const struct doctor_check *check_at(int i, const char **ret_group)
+{
+    int group = 0;
+    for (; i >= groups[group].n; group++)
+        i -= groups[group].n;
+    *ret_group = groups[group].name;
+    return &groups[group].checks[i];
+}
+
+int doctor_checks(void)
+{
+    return CHECKS;
+}
+
+struct doctor *doctor_new(struct node *n)
+{
+    struct doctor *d = mem_zalloc(sizeof(*d));
+    d->node = n;
+    d->look.node = n;
+    d->pace = 1;
+    for (int i = 0; i < CHECKS; i++) {
+        d->records[i].state = DOCTOR_UNKNOWN;
+        (void)doctor_unknown(&d->records[i].words, "the first look is under way");
+    }
+    return d;
+}
+
+void doctor_free(struct doctor *d)
+{
+    if (!d)
+        return;
+    look_done(&d->look);
+    mem_free(d);
+}
+
+void doctor_set_pace(struct doctor *d, int factor)
+{
+    d->pace = factor;
+}
+
+/* ---- judging ---- */
+
+static bool is_ignored(const struct doctor *d, const struct doctor_check *check)
+{
+    const char *ignored = node_options(d->node)->process.ignore_warnings;
+    return ignored && ignored[0] && doctor_is_ignored(check->id, ignored);
+}
+
+/* A Sentinel has no data: only the last group means something there, and only there. */
+static enum doctor_state judge(const struct doctor_facts *f, const struct doctor_check *check, struct doctor_words *w)
+{
+    bool of_sentinel = check == doctor_sentinel_checks;
+    if (of_sentinel && !f->sentinel)
+        return DOCTOR_FINE;
+    if (f->sentinel && !of_sentinel)
+        return doctor_unknown(w, "a Sentinel has no data");
+    if (f->loading)
+        return doctor_unknown(w, "the data are being loaded");
+    return check->judge(f, w);
+}
+
+enum doctor_step doctor_hold_step(struct doctor_hold *h, bool holds, usec_t now)
+{
+    if (holds != h->holds)
+        h->changed = now;
+    h->holds = holds;
+    if (holds == h->told || now - h->changed < (holds ? HOLD_S : LINGER_S) * (usec_t)SECOND_US)
+        return DOCTOR_STAYS;
+    h->told = holds;
+    return holds ? DOCTOR_BEGINS : DOCTOR_ENDS;
+}
+
+static void update(struct doctor *d, struct record *r, const struct doctor_check *check, usec_t now)
+{
+    struct doctor_words words = { .say = "" };
+    enum doctor_state state = is_ignored(d, check) ? DOCTOR_IGNORED : judge(&d->facts, check, &words);
+    bool holds = state == DOCTOR_FOUND;
+    if (holds && !r->hold.holds && !r->hold.told)
+        r->since = d->facts.now;
+    r->state = state;
+    if (holds || !r->hold.told) /* the words of one that ended are kept while it is shown */
+        r->words = words;
+    if (state == DOCTOR_IGNORED) /* it ends at once */
+        r->hold = (struct doctor_hold){ .told = r->hold.told, .changed = now - LINGER_S * (usec_t)SECOND_US };
+    switch (doctor_hold_step(&r->hold, holds, now)) {
+    case DOCTOR_BEGINS:
+        d->findings++;
+        events_note(node_events(d->node), EVENT_FINDING, "%s: %s", check->id, r->words.cure);
+        break;
+    case DOCTOR_ENDS:
+        d->findings--;
+        events_note(node_events(d->node), EVENT_FINDING, "%s ended", check->id);
+        break;
+    case DOCTOR_STAYS:
+        break;
+    }
+}
+
+static void judge_all(struct doctor *d, usec_t now)
+{
+    const char *group;
+    for (int i = 0; i < CHECKS; i++)
+        update(d, &d->records[i], check_at(i, &group), now);
+}
+
+void doctor_cron(struct doctor *d, usec_t now)
+{
+    static look_fn *const parts[] = {
+        look_at_node,     look_at_system, look_at_history,   look_at_data,     look_at_moves, look_at_clients,
+        look_at_replicas, look_at_doors,  look_at_sentinels, look_at_slow_log, look_at_nodes, look_at_loads,
+    };
+    enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
+    d->own += d->real ? (now - d->real) * d->pace : now;
+    d->real = now;
+    if (d->part == 0 && d->own < d->next)
+        return;
+    if (d->part == PARTS) {
+        judge_all(d, d->own);
+        d->part = 0;
+        d->next = d->own + SECOND_US;
+        return;
+    }
+    for (usec_t began = clock_monotonic_us(); d->part < PARTS && clock_monotonic_us() - began < ENOUGH_US;)
+        parts[d->part++](&d->look, &d->facts, d->own);
+}
+
+/* ---- asking ---- */
+
+int doctor_findings(const struct doctor *d)
+{
+    return d->findings;
+}
+
+static enum doctor_severity severity_of(const struct doctor *d, int i)
+{
+    const char *group;
+    return d->records[i].words.urgent ? DOCTOR_ERROR : check_at(i, &group)->severity;
+}
+
+static bool comes_before(const struct doctor *d, int a, int b)
+{
+    enum doctor_severity of_a = severity_of(d, a), of_b = severity_of(d, b);
+    if (of_a != of_b)
+        return of_a > of_b;
+    msec_t since_a = d->records[a].since, since_b = d->records[b].since;
+    return since_a != since_b ? since_a < since_b : a < b;
+}
+
+bool doctor_finding(const struct doctor *d, int number, struct doctor_finding *ret_finding)
+{
+    for (int i = 0; i < CHECKS; i++) {
+        int before = 0;
+        for (int k = 0; k < CHECKS; k++)
+            before += d->records[k].hold.told && k != i && comes_before(d, k, i);
+        if (!d->records[i].hold.told || before != number)
+            continue;
+        const struct record *r = &d->records[i];
+        const struct doctor_check *check = check_at(i, &ret_finding->group);
+        ret_finding->id = check->id;
+        ret_finding->severity = severity_of(d, i);
+        ret_finding->since = r->since;
+        ret_finding->say = r->words.say;
+        ret_finding->cure = r->words.cure;
+        ret_finding->ended = r->state != DOCTOR_FOUND;
+        return true;
+    }
+    return false;
+}
+
+void doctor_report(const struct doctor *d, int i, struct doctor_report *ret_report)
+{
+    const struct doctor_check *check = check_at(i, &ret_report->group);
+    const struct record *r = &d->records[i];
+    ret_report->id = check->id;
+    ret_report->looks_at = check->looks_at;
+    ret_report->severity = severity_of(d, i);
+    ret_report->state = r->hold.told ? DOCTOR_FOUND : r->state == DOCTOR_FOUND ? DOCTOR_PENDING : r->state;
+    ret_report->why = ret_report->state == DOCTOR_UNKNOWN ? r->words.say : "";
+}
+
+const struct doctor_facts *doctor_facts(const struct doctor *d)
+{
+    return &d->facts;
+}

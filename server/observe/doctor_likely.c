@@ -1,0 +1,145 @@
+/* Which check explains what happened: for the last line of HISTORY REPORT (see doctor.h).
+ *
+ * Findings of that time come first, if what they are about happened, too. A process that was killed leaves no finding:
+ * there its last figures tell. A kill matters more than what is unrelated to it. */
+#include <math.h>
+#include <string.h>
+
+#include "server/observe/doctor.h"
+#include "server/observe/doctor_facts.h"
+
+/* Kinds of event that a check is about. */
+#define E(kind) (UINT64_C(1) << EVENT_##kind)
+static const struct {
+    const char *check, *why;
+    uint64_t events;
+} explanations[] = {
+    { "limit-tight", "the snapshot's copies filled the memory", E(MEMORY_LIMIT) },
+    { "no-limit", "the data grew until the container was full", E(MEMORY_LIMIT) },
+    { "swap", "the data were on the disk", E(LONG_TURN) | E(SLOW) },
+    { "volatile-empty", "too few keys may be evicted", E(OOM) },
+    { "nearly-full", "the data reached maxmemory", E(OOM) },
+    { "disk-room", "the disk was full", E(SAVE) | E(STOPPED_WRITES) },
+    { "save-failed", "the data could not be saved", E(STOPPED_WRITES) | E(SAVE) },
+    { "fsync-slow", "the disk was slow", E(FSYNC) | E(LONG_TURN) },
+    { "cpu-throttled", "the CPU limit stopped the server", E(THROTTLED) | E(LONG_TURN) },
+    { "fork-slow", "the fork of a snapshot stopped the server", E(LONG_TURN) },
+    { "huge-pages", "huge pages were copied during a snapshot", E(LONG_TURN) },
+    { "keys-command", "one command held up all others", E(SLOW) | E(LONG_TURN) },
+    { "full-sync-loop", "a replica was away for longer than the backlog holds", E(FULL_SYNC) },
+    { "backlog-short", "a replica was away for longer than the backlog holds", E(FULL_SYNC) },
+    { "replica-slow", "a replica takes less than is written", E(LAG) | E(REPLICA_GONE) | E(SPILL) },
+    { "memory-only-master", "the master restarted without its data", E(START) | E(FLUSH) },
+    { "clients-full", "no more clients fit", E(CLIENTS_FULL) },
+    { "slot-stuck", "a slot hung between two nodes", E(SLOT_MOVE) },
+    { "cluster-down", "slots had no master that could be reached", E(CLUSTER_STATE) },
+    { "bus-closed", "a node could not be reached on its bus port", E(NODE) | E(CLUSTER_STATE) },
+    { "no-replica", "a master without a replica was away", E(CLUSTER_STATE) },
+    { "same-host", "a host had a master and its replicas", E(CLUSTER_STATE) },
+    { "master-lost", "the master ended, or could not be reached", E(LINK) },
+    { "replica-gone", "a replica ended, or could not be reached", E(LAG) | E(REPLICA_GONE) },
+    { "cpu-neighbours", "other processes had the processor", E(SLOW) | E(LONG_TURN) },
+    { "unread-replies", "a client did not read its replies", E(CLIENT_KILLED) | E(FINDING) },
+    { "wrong-password", "a client had a wrong password", E(FINDING) },
+};
+enum { EXPLANATIONS = sizeof(explanations) / sizeof(*explanations) };
+
+/* Words that the text of an event has if something went wrong. Other kinds need none. */
+static const char *const trouble[EVENT_KINDS] = {
+    [EVENT_START] = "the one before",
+    [EVENT_SAVE] = "failed",
+    [EVENT_FULL_SYNC] = "left the backlog",
+    [EVENT_LINK] = "down",
+    [EVENT_NODE] = "failed",
+    [EVENT_CLUSTER_STATE] = "fail",
+};
+
+/* The event's text is "id: cure" when a finding begins. NULL: it is of another one, or ended. */
+static const char *cure_in(const struct event *e, const char *check)
+{
+    size_t n = strlen(check);
+    return strncmp(e->text, check, n) == 0 && strncmp(e->text + n, ": ", 2) == 0 ? e->text + n + 2 : NULL;
+}
+
+/* A server's last minute. */
+struct last {
+    bool known, saving;
+    double memory;  /* most of its share of the memory that there is */
+    double unsaved; /* changes since the last snapshot */
+};
+
+static struct last last_before(const struct history_image *image, uint64_t start_ms)
+{
+    enum { LAST_S = 60, HOUR_S = 3600, AT_ONCE_S = 5 };
+    uint32_t at = (uint32_t)(start_ms / 1000), end = 0;
+    struct last l = { .known = false };
+    for (uint64_t back = 1; back <= HISTORY_SECONDS && back <= image->head.next_second; back++) {
+        const struct history_second *s = image_second(image, image->head.next_second - back);
+        if (!s || s->at_s > at)
+            continue;
+        end = end ? end : s->at_s;
+        if (s->at_s + LAST_S < end || s->at_s + HOUR_S < at)
+            break;
+        l.unsaved = l.known ? l.unsaved : (double)s->v[SERIES_CHANGES_UNSAVED];
+        l.known = true;
+        l.memory = fmax(l.memory, (double)s->v[SERIES_MEMORY_LIMIT_SHARE]);
+        l.saving |= s->v[SERIES_SAVE_PROGRESS] > 0 && s->at_s + AT_ONCE_S >= end;
+    }
+    return l;
+}
+
+static bool tells_of_a_kill(const struct event *e)
+{
+    return e->kind == EVENT_START && (strstr(e->text, "killed") || strstr(e->text, "crashed"));
+}
+
+static void explain_full_memory(const struct last *l, struct buf *b)
+{
+    buf_append_str(
+        b, l->saving ? "likely: the snapshot's copies filled the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
+                     : "likely: the data filled the memory (DOCTOR no-limit)\ndo: CONFIG SET maxmemory\n");
+}
+
+/* Not for lack of memory: the cause is not in the history, but what it cost is. */
+static void explain_kill(const struct last *l, struct buf *b)
+{
+    buf_printf(b, "likely: a kill from outside, or a crash%s; the memory was %.0f %% full\n",
+               l->saving ? ", during a snapshot" : "", l->memory * 100);
+    if (l->unsaved >= 1)
+        buf_printf(b, "lost: %s changes since the last snapshot, unless appendonly was on\n",
+                   doctor_count(l->unsaved).s);
+    buf_append_str(b, "do: search its log for BUG REPORT (a crash), else that of systemd, Docker or Kubernetes\n");
+}
+
+bool doctor_likely(const struct history_image *image, const struct events *events, uint64_t from_ms, uint64_t to_ms,
+                   struct buf *b)
+{
+    uint64_t seen = 0;
+    struct last killed = { .known = false };
+    const char *cures[EXPLANATIONS] = { NULL };
+    for (uint64_t i = events->next > EVENTS_KEPT ? events->next - EVENTS_KEPT : 0; i < events->next; i++) {
+        const struct event *e = events_at(events, i);
+        if (e->at_ms < from_ms || e->at_ms > to_ms || e->kind >= EVENT_KINDS)
+            continue;
+        if (tells_of_a_kill(e))
+            killed = last_before(image, e->at_ms);
+        if (killed.known && killed.memory > 0.9) {
+            explain_full_memory(&killed, b);
+            return true;
+        }
+        if (!trouble[e->kind] || strstr(e->text, trouble[e->kind]))
+            seen |= UINT64_C(1) << e->kind;
+        for (int k = 0; k < EXPLANATIONS && e->kind == EVENT_FINDING; k++)
+            if (cure_in(e, explanations[k].check))
+                cures[k] = cure_in(e, explanations[k].check);
+    }
+    for (int k = 0; k < EXPLANATIONS; k++) {
+        if (!cures[k] || !(explanations[k].events & (killed.known ? E(START) : seen)))
+            continue;
+        buf_printf(b, "likely: %s (DOCTOR %s)\ndo: %s\n", explanations[k].why, explanations[k].check, cures[k]);
+        return true;
+    }
+    if (killed.known)
+        explain_kill(&killed, b);
+    return killed.known;
+}

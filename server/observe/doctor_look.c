@@ -1,0 +1,389 @@
+/* Facts for DOCTOR: the system, the history, the data and their replicas (see doctor_look.h). */
+#include "server/observe/doctor_look.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/alloc.h"
+#include "common/thread.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/base/stats.h"
+#include "server/clients/clients.h"
+#include "server/disk/aof.h"
+#include "server/disk/loading.h"
+#include "server/disk/saving.h"
+#include "server/drivers/replication.h"
+#include "server/observe/history.h"
+#include "server/observe/upcalls.h"
+
+#define SECOND ((usec_t)1000000)
+
+void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes text)
+{
+    size_t n = text.n < DOCTOR_NAME - 1 ? text.n : DOCTOR_NAME - 1;
+    for (size_t i = 0; i < n; i++)
+        ret_name[i] = text.p[i] >= ' ' && text.p[i] < 0x7f ? text.p[i] : '?';
+    ret_name[n] = '\0';
+}
+
+void look_at_node(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    struct node *n = l->node;
+    struct io *io = node_io(n);
+    (void)now;
+    f->options = node_options(n);
+    f->sentinel = node_sentinel(n) != NULL;
+    f->cluster = node_cluster(n) != NULL;
+    f->replica = replication_is_replica(node_replication(n));
+    f->loading = loading_state(node_loading(n)) != LOADING_NONE;
+    f->now = io_now_wall(io) / 1000;
+    f->started = node_start_ms(n);
+    f->uring = strcmp(io_backend_name(io), "io_uring") == 0;
+    f->uring_reason = io_backend_reason(io);
+    f->maxclients = (uint64_t)f->options->net.maxclients;
+    f->maxclients_wanted = (uint64_t)f->options->net.maxclients_wanted;
+    if (f->memory_total == 0) {
+        f->memory_total = process_memory_total();
+        f->supervised = process_is_supervised();
+    }
+}
+
+/* ---- the system ---- */
+
+static void read_system(void *arg)
+{
+    struct system_look *s = arg;
+    process_look_at_system("", s->snapshot, &s->system);
+    s->certificate_at = s->certificate[0] ? process_file_time(s->certificate) : 0;
+    if (aside_ends(&s->state, ASIDE_DONE))
+        mem_free(s);
+}
+
+static void begin_system_look(struct doctor_look *l)
+{
+    const struct options *o = node_options(l->node);
+    struct system_look *s = mem_zalloc(sizeof(*s));
+    snprintf(s->snapshot, sizeof(s->snapshot), "%s", o->persist.dbfilename);
+    snprintf(s->certificate, sizeof(s->certificate), "%s", o->tls.cert_file ? o->tls.cert_file : "");
+    l->system.under_way = s;
+    if (!thread_start("doctor", read_system, s))
+        read_system(s);
+}
+
+static void take_system(struct look_system *l, const struct process_system *s, struct doctor_facts *f)
+{
+    if (!f->looked_at_system)
+        l->first_overflows = s->listen_overflows;
+    f->system = *s;
+    f->looked_at_system = true;
+    f->overflows_lately = s->listen_overflows - l->first_overflows;
+    if (l->n == LOOK_MINUTES)
+        memmove(l->cpu, l->cpu + 1, sizeof(l->cpu) - sizeof(l->cpu[0]));
+    else
+        l->n++;
+    l->cpu[l->n - 1].periods = s->cpu_periods;
+    l->cpu[l->n - 1].throttled = s->cpu_throttled;
+    l->cpu[l->n - 1].us = s->cpu_throttled_us;
+    f->periods_lately = s->cpu_periods < 0 ? -1 : s->cpu_periods - l->cpu[0].periods;
+    f->throttled_lately = s->cpu_throttled - l->cpu[0].throttled;
+    f->throttled_us_lately = s->cpu_throttled_us - l->cpu[0].us;
+}
+
+void look_at_system(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    enum { EVERY_S = 60 };
+    struct system_look *s = l->system.under_way;
+    if (s && aside_is_done(&s->state)) {
+        take_system(&l->system, &s->system, f);
+        l->system.certificate_at = s->certificate_at;
+        mem_free(s);
+        l->system.under_way = NULL;
+    }
+    if (l->system.under_way || now < l->system.next)
+        return;
+    l->system.next = now + EVERY_S * SECOND;
+    begin_system_look(l);
+}
+
+void look_done(struct doctor_look *l)
+{
+    struct system_look *s = l->system.under_way;
+    if (s && aside_ends(&s->state, ASIDE_LEFT))
+        mem_free(s);
+    mem_free(l->cluster.found);
+}
+
+/* ---- the history ---- */
+
+static void sum_up(const struct history_image *image, int minutes, struct doctor_span *ret_span)
+{
+    struct doctor_span s = { .minutes = 0 };
+    for (uint64_t back = 1; s.minutes < minutes && back <= image->head.next_minute; back++) {
+        const struct history_minute *m = image_minute(image, image->head.next_minute - back);
+        if (!m || m->run != image->head.run)
+            break;
+        for (int i = 0; i < SERIES_N; i++) {
+            s.mean[i] += m->mean[i];
+            s.max[i] = s.minutes == 0 || m->max[i] > s.max[i] ? m->max[i] : s.max[i];
+        }
+        s.minutes++;
+    }
+    for (int i = 0; i < SERIES_N && s.minutes; i++)
+        s.mean[i] /= (float)s.minutes;
+    *ret_span = s;
+}
+
+/* Seconds with an fsync above 1 s, of the last 10 min; no more than are remembered. */
+static int count_slow_fsyncs(struct look_data *l, bool slow, usec_t now)
+{
+    enum { SPAN_S = 600 };
+    int n = 0;
+    if (slow)
+        l->slow_fsyncs[l->slow_fsyncs_n++ % LOOK_FSYNCS] = now;
+    for (int i = 0; i < LOOK_FSYNCS; i++)
+        n += l->slow_fsyncs[i] && now - l->slow_fsyncs[i] < SPAN_S * SECOND;
+    return n;
+}
+
+/* By how much the memory grew in the last seconds of this run; 0 if it is younger. */
+static double grown(const struct history_image *image, int seconds)
+{
+    uint64_t next = image->head.next_second;
+    const struct history_second *last = next ? image_second(image, next - 1) : NULL;
+    const struct history_second *first =
+        next > (uint64_t)seconds ? image_second(image, next - 1 - (uint64_t)seconds) : NULL;
+    if (!first || !last || first->run != image->head.run || last->run != image->head.run)
+        return 0;
+    return (double)last->v[SERIES_MEMORY_USED] - (double)first->v[SERIES_MEMORY_USED];
+}
+
+double look_growth(const struct history_image *image)
+{
+    enum { LONG_S = 60, SHORT_S = 10 };
+    const double noise = 256.0 * 1024; /* buffers of clients that come and go */
+    double minute = grown(image, LONG_S), lately = grown(image, SHORT_S);
+    bool goes_on = minute > noise && lately * LONG_S > 0.1 * minute * SHORT_S;
+    return goes_on ? minute / LONG_S : 0;
+}
+
+void look_at_history(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    const struct history_image *image = history_image(node_history(l->node));
+    uint64_t next = image->head.next_second;
+    const struct history_second *s = next ? image_second(image, next - 1) : NULL;
+    f->rows = s && s->run == image->head.run;
+    if (f->rows)
+        memcpy(f->last, s->v, sizeof(f->last));
+    bool new = f->rows &&next != l->data.next_second;
+    l->data.next_second = next;
+    f->growth = look_growth(image);
+    f->slow_fsyncs = count_slow_fsyncs(&l->data, new && f->last[SERIES_AOF_FSYNC_MAX] > 1, now);
+    if (l->data.next_minute == image->head.next_minute)
+        return;
+    l->data.next_minute = image->head.next_minute;
+    sum_up(image, 10, &f->ten);
+    sum_up(image, 60, &f->hour);
+}
+
+/* ---- the data ---- */
+
+static void take_oom(void *ctx, struct bytes code, uint64_t count)
+{
+    if (bytes_is(code, "oom"))
+        *(uint64_t *)ctx = count;
+}
+
+void look_at_data(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    struct node *n = l->node;
+    struct saving_figures saved;
+    uint64_t oom = 0;
+    f->used = mem_used();
+    f->counted = f->used - memory_not_counted(n);
+    f->resident = process_rss();
+    f->keys = f->rows ? (uint64_t)f->last[SERIES_KEYS] : 0; /* there may be too many databases to ask them here */
+    f->keys_expiring = f->rows ? (uint64_t)f->last[SERIES_KEYS_EXPIRING] : 0;
+    stats_each_error(node_stats(n), take_oom, &oom);
+    if (oom > l->data.oom)
+        l->data.oom_at = now;
+    l->data.oom = oom;
+    f->oom_lately = l->data.oom_at && now - l->data.oom_at < 60 * SECOND;
+    saving_figures(node_saving(n), &saved);
+    f->saves_fail = !saved.last_ok;
+    f->appends_fail = node_gates(n) & GATE_AOF_ERROR;
+    f->writes_refused = node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR);
+    f->aof_on = aof_is_on(node_aof(n));
+    f->last_save = saved.last_save_ms;
+    f->changes = saved.dirty;
+    f->child = snapshot_running(saving_snapshots(node_saving(n)));
+    f->fork_us = snapshot_figures(saving_snapshots(node_saving(n)))->fork_us;
+}
+
+/* ---- replicas ---- */
+
+static struct look_replica *find_replica(struct look_data *l, const char *name)
+{
+    struct look_replica *oldest = l->replicas;
+    for (int i = 0; i < LOOK_REPLICAS; i++) {
+        if (strcmp(l->replicas[i].name, name) == 0)
+            return &l->replicas[i];
+        if (l->replicas[i].seen < oldest->seen)
+            oldest = &l->replicas[i];
+    }
+    memset(oldest, 0, sizeof(*oldest));
+    snprintf(oldest->name, sizeof(oldest->name), "%s", name);
+    return oldest;
+}
+
+/* A connection that was not there at the last look, when there were fewer full syncs. A backup (redis-cli --rdb) has no
+ * port, and wants all data each time. */
+static void note_copy(struct look_replica *r, const struct repl_replica_view *v, bool synced, usec_t now)
+{
+    if (r->peer == v->peer)
+        return;
+    r->peer = v->peer;
+    if (!synced || v->port == 0)
+        return;
+    r->copied[2] = r->copied[1];
+    r->copied[1] = r->copied[0];
+    r->copied[0] = now;
+}
+
+/* Its lag is compared with that of 10 s before: as long as it is larger each time, it grows. */
+static void note_lag(struct look_replica *r, double lag, usec_t now)
+{
+    if (r->mark && now - r->mark < 10 * SECOND && lag > 0)
+        return;
+    if (lag <= r->lag || !r->since) {
+        r->since = now;
+        r->lag_at_first = lag;
+    }
+    r->lag = lag;
+    r->mark = now;
+}
+
+static void add_gone(struct doctor_facts *f, const char *name, double s, bool connected)
+{
+    if (f->gone_n == DOCTOR_GONE)
+        return;
+    struct doctor_gone *g = &f->gone[f->gone_n++];
+    look_put_name(g->name, bytes_of_str(name));
+    g->s = s;
+    g->connected = connected;
+}
+
+static void judge_replica(const struct look_replica *r, const struct repl_replica_view *v, struct doctor_facts *f,
+                          usec_t now)
+{
+    enum { HOUR_S = 3600, LONG_S = 60, SILENT_MS = 5000 };
+    double lag = (double)v->lag_ms / 1000, grows_s = (double)(now - r->since) / 1e6;
+    int copies = 0;
+    for (int i = 0; i < 3; i++)
+        copies += r->copied[i] && now - r->copied[i] < HOUR_S * SECOND;
+    if (copies > f->copied.copies) {
+        f->copied.copies = copies;
+        look_put_name(f->copied.name, bytes_of_str(r->name));
+    }
+    if (v->state == REPL_REPLICA_ONLINE && v->port && v->ack_age_ms >= SILENT_MS)
+        add_gone(f, r->name, (double)v->ack_age_ms / 1000, true);
+    if (grows_s < LONG_S || lag <= 1 || lag <= f->slow.lag)
+        return;
+    look_put_name(f->slow.name, bytes_of_str(r->name));
+    f->slow.lag = lag;
+    f->slow.gain = (lag - r->lag_at_first) / grows_s;
+    f->slow.drain = v->drain;
+    f->slow.stream = f->write_rate;
+}
+
+/* One that comes for the first time replaces the one that is gone for the longest time: containers change their
+ * addresses when they start again. */
+static void note_online(struct look_data *l, struct look_replica *r, const struct repl_replica_view *v, usec_t now)
+{
+    struct look_replica *replaced = NULL;
+    if (v->state != REPL_REPLICA_ONLINE || v->port == 0 || r->missed)
+        return;
+    for (int i = 0; i < LOOK_REPLICAS; i++) {
+        struct look_replica *other = &l->replicas[i];
+        if (other->missed && other->seen < now && (!replaced || other->seen < replaced->seen))
+            replaced = other;
+    }
+    if (replaced)
+        replaced->missed = false;
+    r->missed = true;
+}
+
+/* Those that left in the last hour. A replica misses none: it had them as a master, or they follow another one now. */
+static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts *f, usec_t now)
+{
+    enum { HOUR_S = 3600 };
+    for (int i = 0; i < LOOK_REPLICAS; i++) {
+        struct look_replica *r = &l->replicas[i];
+        r->missed = r->missed && !replica && now - r->seen < HOUR_S * SECOND;
+        if (r->missed && r->seen < now)
+            add_gone(f, r->name, (double)(now - r->seen) / 1e6 + r->silent_s, false);
+    }
+}
+
+/* The stream's bytes a second, over one to two minutes. */
+static void measure_stream(struct look_data *l, const struct repl_view *v, struct doctor_facts *f, usec_t now,
+                           usec_t real)
+{
+    enum { SPAN_S = 60 };
+    bool begins = !l->last.at || v->offset < l->last.offset || memcmp(l->replid, v->replid, sizeof(l->replid)) != 0;
+    memcpy(l->replid, v->replid, sizeof(l->replid));
+    if (begins || now - l->last.at >= SPAN_S * SECOND) {
+        l->before = l->last;
+        l->last.at = now;
+        l->last.real = real;
+        l->last.offset = v->offset;
+    }
+    if (begins)
+        l->before = l->last;
+    double s = (double)(real - l->before.real) / 1e6;
+    f->write_rate = s > 0 ? (double)(v->offset - l->before.offset) / s : 0;
+    f->backlog_window =
+        now - l->before.at < SPAN_S * SECOND ? -1 : (double)v->backlog_size / (f->write_rate > 1 ? f->write_rate : 1);
+}
+
+/* The master that this replica has no link to; while data come, it has one. */
+static void look_for_master(const struct repl_view *v, struct doctor_facts *f)
+{
+    const char *why = v->guard_text ? v->guard_text : v->halt_text ? v->halt_text : v->link_failure;
+    f->lost.name[0] = '\0';
+    if (!v->replica || v->link == REPL_LINK_CONNECTED || v->sync_in_progress || !why)
+        return;
+    snprintf(f->lost.name, sizeof(f->lost.name), "%.60s:%d", v->master_host, v->master_port);
+    snprintf(f->lost.why, sizeof(f->lost.why), "%s", why);
+}
+
+void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    const struct replication *rep = node_replication(l->node);
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    measure_stream(&l->data, &v, f, now, io_now_monotonic(node_io(l->node)));
+    look_for_master(&v, f);
+    f->good_replicas = repl_good_replicas(replication_machine(rep), replication_now(rep));
+    f->replicas = v.replicas;
+    f->data_age = v.replica && v.staleness_ms > 0 ? (double)v.staleness_ms / 1000 : 0;
+    memset(&f->slow, 0, sizeof(f->slow));
+    memset(&f->copied, 0, sizeof(f->copied));
+    f->gone_n = 0;
+    bool synced = v.sync_full > l->data.full_syncs;
+    l->data.full_syncs = v.sync_full;
+    for (int i = 0; i < v.replicas && i < LOOK_REPLICAS; i++) {
+        struct repl_replica_view r;
+        char name[DOCTOR_NAME];
+        repl_replica_at(replication_machine(rep), i, replication_now(rep), &r);
+        snprintf(name, sizeof(name), "%s:%d", r.ip, r.port);
+        struct look_replica *past = find_replica(&l->data, name);
+        past->seen = now;
+        past->silent_s = r.ack_age_ms > 0 ? (double)r.ack_age_ms / 1000 : 0;
+        note_online(&l->data, past, &r, now);
+        note_copy(past, &r, synced || r.state != REPL_REPLICA_ONLINE, now);
+        note_lag(past, r.lag_ms > 0 ? (double)r.lag_ms / 1000 : 0, now);
+        judge_replica(past, &r, f, now);
+    }
+    look_for_gone(&l->data, v.replica, f, now);
+}

@@ -1,0 +1,267 @@
+/* Facts for DOCTOR: the nodes of the cluster and the slots that move (see doctor_look.h). */
+#include "server/observe/doctor_look.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/cluster.h"
+#include "common/alloc.h"
+#include "server/base/parts.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/replication.h"
+
+#define SECOND ((usec_t)1000000)
+
+static const struct cluster *machine_of(const struct doctor_look *l)
+{
+    return cluster_driver_machine(node_cluster(l->node));
+}
+
+static void put_address(char ret_name[static DOCTOR_NAME], const struct cluster_node_view *v)
+{
+    snprintf(ret_name, DOCTOR_NAME, "%s:%d", v->ip, v->port ? v->port : v->tls_port);
+}
+
+/* ---- masters and their replicas ---- */
+
+/* A replica of a master that has another one. */
+static void find_spare(const struct cluster *c, struct doctor_facts *f)
+{
+    struct cluster_node_view v, master;
+    f->alone.spare_port = 0;
+    for (size_t i = 0; i < cluster_size(c) && !f->alone.spare_port; i++) {
+        cluster_view(c, cluster_at(c, i), &v);
+        if (!v.master || (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)))
+            continue;
+        cluster_view(c, v.master, &master);
+        if (master.replicas < 2)
+            continue;
+        snprintf(f->alone.spare_host, sizeof(f->alone.spare_host), "%s", v.ip);
+        f->alone.spare_port = v.port ? v.port : v.tls_port;
+    }
+}
+
+static void judge_master(const struct cluster *c, const struct cluster_node *node, const struct cluster_node_view *v,
+                         struct doctor_facts *found)
+{
+    found->owned += v->slots;
+    if (v->flags & CLUSTER_NODE_FAIL) {
+        put_address(found->failed.name, v);
+        found->failed.slots += v->slots;
+    }
+    if (v->replicas == 0 && v->slots > found->alone.slots) {
+        found->alone.slots = v->slots;
+        put_address(found->alone.name, v);
+        snprintf(found->alone.id, sizeof(found->alone.id), "%s", v->name);
+    }
+    if (v->replicas == 0 || v->slots <= found->same_host.slots)
+        return;
+    bool together = true;
+    for (size_t i = 0; i < cluster_size(c) && together; i++) {
+        struct cluster_node_view r;
+        cluster_view(c, cluster_at(c, i), &r);
+        together = r.master != node || strcmp(r.ip, v->ip) == 0;
+    }
+    if (!together)
+        return;
+    found->same_host.slots = v->slots;
+    snprintf(found->same_host.host, sizeof(found->same_host.host), "%s", v->ip);
+}
+
+/* What a round over all masters has found becomes true at its end. */
+static void end_round(const struct cluster *c, struct doctor_facts *f, struct doctor_facts *found)
+{
+    bool others_have = false, elsewhere = false;
+    struct cluster_node_view v;
+    for (size_t i = 0; i < cluster_size(c); i++) {
+        cluster_view(c, cluster_at(c, i), &v);
+        others_have |= v.replicas > 0;
+        elsewhere |= v.ip[0] && strcmp(v.ip, found->same_host.host) != 0;
+    }
+    f->alone = found->alone;
+    f->same_host = found->same_host;
+    f->same_host.elsewhere = elsewhere;
+    f->masters = found->masters;
+    f->failed = found->failed;
+    f->owned = found->owned;
+    f->refuses = !cluster_ok(c);
+    if (!others_have)
+        f->alone.slots = 0;
+    if (f->alone.slots)
+        find_spare(c, f);
+    memset(found, 0, sizeof(*found));
+}
+
+/* A node that was named by MEET or gossip and does not answer. */
+static void note_handshake(struct look_cluster *l, const struct cluster_node_view *v, usec_t now)
+{
+    bool same = l->met.last && strcmp(l->met.ip, v->ip) == 0 && l->met.port == v->port;
+    if (!same && l->met.last && now - l->met.last < 5 * SECOND)
+        return; /* one after the other */
+    if (!same)
+        l->met.first = now;
+    l->met.last = now;
+    l->met.port = v->port;
+    l->met.bus_port = v->bus_port;
+    snprintf(l->met.ip, sizeof(l->met.ip), "%s", v->ip);
+}
+
+static void judge_bus(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    enum { SHOWN_S = 60 };
+    const struct cluster *c = machine_of(l);
+    struct look_cluster *past = &l->cluster;
+    struct cluster_node_view v;
+    bool joined = false;
+    f->bus.name[0] = '\0';
+    for (size_t i = 0; i < cluster_size(c); i++) {
+        cluster_view(c, cluster_at(c, i), &v);
+        if (v.flags & CLUSTER_NODE_HANDSHAKE)
+            note_handshake(past, &v, now);
+        else
+            joined |= past->met.last && strcmp(past->met.ip, v.ip) == 0 && past->met.port == v.port;
+    }
+    if (joined || now - past->met.last >= SHOWN_S * SECOND)
+        past->met.last = 0;
+    if (past->met.last && now - past->met.first >= SECOND) {
+        snprintf(f->bus.name, sizeof(f->bus.name), "%s:%d", past->met.ip, past->met.port);
+        f->bus.port = past->met.bus_port;
+    }
+    cluster_view(c, cluster_myself(c), &v);
+    struct repl_view link;
+    repl_view(replication_machine(node_replication(l->node)), replication_now(node_replication(l->node)), &link);
+    if (!v.master || !link.replica || link.last_io_ms < 0 || link.last_io_ms > 1000)
+        return;
+    cluster_view(c, v.master, &v);
+    if (!(v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)))
+        return;
+    put_address(f->bus.name, &v); /* its data port answers */
+    f->bus.port = v.bus_port;
+}
+
+void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    enum { VIEWS = 2000 }; /* of nodes in one look, some nanoseconds each */
+    if (!f->cluster)
+        return;
+    const struct cluster *c = machine_of(l);
+    struct look_cluster *past = &l->cluster;
+    struct cluster_node_view v;
+    if (!past->found)
+        past->found = mem_zalloc(sizeof(*past->found));
+    cluster_view(c, cluster_myself(c), &v);
+    put_address(f->myself, &v);
+    f->cluster_nodes = (int)cluster_size(c);
+    size_t looks = VIEWS / (cluster_size(c) + 1) + 1;
+    for (size_t i = 0; i < looks && past->next < cluster_size(c); i++, past->next++) {
+        const struct cluster_node *node = cluster_at(c, past->next);
+        cluster_view(c, node, &v);
+        if (v.slots == 0)
+            continue;
+        past->found->masters++;
+        judge_master(c, node, &v, past->found);
+    }
+    if (past->next >= cluster_size(c)) {
+        past->next = 0;
+        end_round(c, f, past->found);
+    }
+    judge_bus(l, f, now);
+}
+
+/* ---- slots on the move ---- */
+
+static usec_t still_since(struct look_cluster *l, int n, int slot, uint64_t keys, usec_t now)
+{
+    for (int i = 0; i < LOOK_MOVES; i++)
+        if (l->moves[i].since && l->moves[i].slot == slot) {
+            if (l->moves[i].keys != keys)
+                l->moves[i].since = now;
+            l->moves[i].keys = keys;
+            return l->moves[i].since;
+        }
+    l->moves[n].slot = slot;
+    l->moves[n].keys = keys;
+    l->moves[n].since = now;
+    return now;
+}
+
+void look_at_moves(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    f->stuck.slot = -1;
+    f->stuck.still = 0;
+    if (!f->cluster)
+        return;
+    const struct cluster *c = machine_of(l);
+    int n = 0;
+    unsigned slot = 0;
+    for (int i = 0; i < LOOK_MOVES; i++) /* those that are over make room */
+        if (l->cluster.moves[i].since && !cluster_migrating_to(c, (unsigned)l->cluster.moves[i].slot) &&
+            !cluster_importing_from(c, (unsigned)l->cluster.moves[i].slot))
+            l->cluster.moves[i].since = 0;
+    for (; n < LOOK_MOVES && (slot = cluster_next_move(c, slot)) < CLUSTER_SLOTS; slot++, n++) {
+        uint64_t keys = ks_slot_size(node_keyspace(l->node), slot);
+        usec_t since = still_since(&l->cluster, n, (int)slot, keys, now);
+        double still = (double)(now - since) / 1e6;
+        if (f->stuck.slot >= 0 && still <= f->stuck.still)
+            continue;
+        const struct cluster_node *from = cluster_importing_from(c, slot);
+        struct cluster_node_view v;
+        cluster_view(c, from ? from : cluster_migrating_to(c, slot), &v);
+        put_address(f->stuck.peer, &v);
+        f->stuck.slot = (int)slot;
+        f->stuck.importing = from != NULL;
+        f->stuck.still = still;
+        f->stuck.keys = keys;
+    }
+}
+
+/* ---- load ---- */
+
+/* One machine with half a core's work and half its memory would do for all masters. */
+static bool is_calm(const struct doctor_facts *f)
+{
+    return f->all_busy < 0.5 && f->all_memory < 0.5 * (double)f->memory_total;
+}
+
+static void add_load(struct doctor_facts *f, const struct cluster_figures *load, bool mine, double *heaviest)
+{
+    f->all_busy += load->busy;
+    f->all_memory += (double)load->memory;
+    if (mine) {
+        f->own_busy = load->busy;
+        f->own_memory = (double)load->memory;
+    }
+    double heavy = load->heaviest_slot < 0 ? 0 : load->busy * load->heaviest_share;
+    if (heavy <= *heaviest)
+        return;
+    *heaviest = heavy;
+    f->heavy.slot = load->heaviest_slot;
+}
+
+void look_at_loads(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+{
+    if (!f->cluster)
+        return;
+    const struct cluster *c = machine_of(l);
+    double heaviest = 0;
+    f->load_known = true;
+    f->heavy.slot = -1;
+    f->all_busy = f->all_memory = f->own_busy = f->own_memory = 0;
+    for (size_t i = 0; i < cluster_size(c); i++) {
+        struct cluster_figures load;
+        struct cluster_node_view v;
+        cluster_view(c, cluster_at(c, i), &v);
+        if (v.slots == 0)
+            continue;
+        if (cluster_figures(c, cluster_at(c, i), &load))
+            add_load(f, &load, v.flags & CLUSTER_NODE_MYSELF, &heaviest);
+        else
+            f->load_known = false;
+    }
+    f->heavy.share = f->all_busy > 0 ? heaviest / f->all_busy : 0;
+    if (!f->load_known || !is_calm(f))
+        l->cluster.calm_since = 0;
+    else if (!l->cluster.calm_since)
+        l->cluster.calm_since = now;
+    f->calm_s = l->cluster.calm_since ? (double)(now - l->cluster.calm_since) / 1e6 : 0;
+}

@@ -1,0 +1,160 @@
+/* Checks of DOCTOR: memory and its limits. */
+#include "server/observe/doctor_facts.h"
+
+#include <math.h>
+#include <stdio.h>
+
+#include "server/base/options.h"
+
+static bool evicts(const struct doctor_facts *f)
+{
+    return f->options->keyspace.maxmemory_policy != POLICY_NOEVICTION;
+}
+
+/* What there may be of data, so that a snapshot's copies fit beside them: 70 % of the limit. */
+static double room_for_data(double limit)
+{
+    return 0.7 * limit;
+}
+
+static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->looked_at_system)
+        return doctor_unknown(w, "the first look at the system is under way");
+    if (f->system.memory_limit < 0)
+        return doctor_unknown(w, "the memory limit of this control group can't be read");
+    if (f->options->keyspace.maxmemory || f->system.memory_limit == 0)
+        return DOCTOR_FINE;
+    double limit = (double)f->system.memory_limit, data = room_for_data(limit);
+    if ((double)f->used < data)
+        doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(data).s);
+    else
+        doctor_cure(w, "give the container %s, then CONFIG SET maxmemory %s", doctor_size((double)f->used * 1.6).s,
+                    doctor_limit(room_for_data((double)f->used * 1.6)).s);
+    return doctor_found(
+        w,
+        "The container may have %s, and maxmemory is not set: nothing stops the data (%s now) before the "
+        "kernel kills the server.",
+        doctor_size(limit).s, doctor_size((double)f->used).s);
+}
+
+static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->looked_at_system)
+        return doctor_unknown(w, "the first look at the system is under way");
+    double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
+    double most = (double)f->options->keyspace.maxmemory;
+    bool copies = f->options->persist.save_n > 0 || f->options->persist.appendonly || f->replicas > 0;
+    if (!copies || limit <= 0 || most <= 0.8 * limit)
+        return DOCTOR_FINE;
+    doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(limit)).s);
+    return doctor_found(
+        w,
+        "A snapshot under writes needs room beside the data: maxmemory is %s, the %s has %s. Beyond that "
+        "the kernel kills the server.",
+        doctor_size(most).s, f->system.memory_limit > 0 ? "container" : "machine", doctor_size(limit).s);
+}
+
+/* "now 84 %, full in about 5 h at this pace" */
+static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
+{
+    double most = (double)f->options->keyspace.maxmemory, used = (double)f->counted;
+    double left = f->growth > 0 ? fmax(most - used, 0) / f->growth : INFINITY;
+    const double worth_telling = 30.0 * 86400;
+    if (left > 0 && left < worth_telling)
+        snprintf(to, size, "now %.0f %%, full in about %s at this pace", 100 * used / most, doctor_time(left).s);
+    else
+        snprintf(to, size, "now %.0f %%", 100 * used / most);
+}
+
+/* More room first: an allkeys policy also evicts what was to be kept. */
+static void cure_full(const struct doctor_facts *f, struct doctor_words *w, const char *policy)
+{
+    double most = fmax((double)f->options->keyspace.maxmemory, (double)f->counted);
+    double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
+    double more = fmin(1.5 * most, room_for_data(limit));
+    if (more > 1.1 * most)
+        doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(more).s);
+    else
+        doctor_cure(w, "more memory, fewer data, or for a cache CONFIG SET maxmemory-policy %s", policy);
+}
+
+static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor_words *w)
+{
+    double most = (double)f->options->keyspace.maxmemory, used = (double)f->counted;
+    if (most <= 0 || (f->replica && f->options->replication.replica_ignore_maxmemory))
+        return DOCTOR_FINE;
+    if (!f->oom_lately && (evicts(f) || used <= 0.9 * most))
+        return DOCTOR_FINE;
+    char outlook[64];
+    write_outlook(f, outlook, sizeof(outlook));
+    cure_full(f, w, "allkeys-lru");
+    return doctor_found(w,
+                        f->oom_lately ? "Writes are refused: the data have reached maxmemory, %s (%s)."
+                                      : "Writes will be refused once the data reach maxmemory, %s (%s).",
+                        doctor_size(most).s, outlook);
+}
+
+static enum doctor_state volatile_empty(const struct doctor_facts *f, struct doctor_words *w)
+{
+    static const char *const all[] = { [POLICY_VOLATILE_LRU] = "allkeys-lru",
+                                       [POLICY_VOLATILE_LFU] = "allkeys-lfu",
+                                       [POLICY_VOLATILE_RANDOM] = "allkeys-random",
+                                       [POLICY_VOLATILE_TTL] = "allkeys-lru" };
+    double most = (double)f->options->keyspace.maxmemory;
+    int policy = f->options->keyspace.maxmemory_policy;
+    if (policy > POLICY_VOLATILE_TTL || most <= 0 || (double)f->counted <= 0.7 * most ||
+        f->keys_expiring * 10 >= f->keys)
+        return DOCTOR_FINE;
+    char outlook[64];
+    write_outlook(f, outlook, sizeof(outlook));
+    cure_full(f, w, all[policy]);
+    return doctor_found(
+        w,
+        "Only %s of %s keys have an expiry and may be evicted; at 100 %% writes fail as with noeviction "
+        "(%s).",
+        doctor_count((double)f->keys_expiring).s, doctor_count((double)f->keys).s, outlook);
+}
+
+static enum doctor_state fragmented(const struct doctor_facts *f, struct doctor_words *w)
+{
+    const double least = 100.0 * 1024 * 1024;
+    if (f->hour.minutes < 60)
+        return doctor_unknown(w, "the history has less than an hour yet");
+    double used = (double)f->hour.mean[SERIES_MEMORY_USED], resident = (double)f->hour.mean[SERIES_MEMORY_RSS];
+    double now = (double)f->resident - (double)f->used; /* it may be over before the mean tells */
+    if (f->child || resident <= 1.5 * used || resident - used <= least || now <= least)
+        return DOCTOR_FINE;
+    doctor_cure(w, "MEMORY PURGE");
+    return doctor_found(w, "%s are held and not used, for an hour: the data were larger, or are fragmented.",
+                        doctor_size(now).s);
+}
+
+static enum doctor_state expiry_late(const struct doctor_facts *f, struct doctor_words *w)
+{
+    enum { MOST = 10 };
+    if (!f->rows)
+        return doctor_unknown(w, "the history has no figures yet");
+    double late = (double)f->last[SERIES_EXPIRY_LATE];
+    int effort = f->options->keyspace.active_expire_effort;
+    if (late <= 10 || f->replica)
+        return DOCTOR_FINE;
+    if (effort < MOST)
+        doctor_cure(w, "CONFIG SET active-expire-effort %d", effort + 3 < MOST ? effort + 3 : MOST);
+    else
+        doctor_cure(w, "spread the expiries, or the keys over more masters");
+    return doctor_found(w, "Expired keys wait %s to go: their memory and their notifications are late.",
+                        doctor_time(late).s);
+}
+
+const struct doctor_check doctor_memory_checks[MEMORY_CHECKS] = {
+    { "no-limit", DOCTOR_WARNING, no_limit, "maxmemory is 0, and the container has a memory limit" },
+    { "limit-tight", DOCTOR_WARNING, limit_tight,
+      "maxmemory is above 80 % of the container or machine, and there are snapshots or replicas" },
+    { "nearly-full", DOCTOR_ERROR, nearly_full,
+      "noeviction and above 90 % of maxmemory, or writes were refused in the last minute" },
+    { "volatile-empty", DOCTOR_ERROR, volatile_empty,
+      "a volatile policy, above 70 % of maxmemory, and below 10 % of the keys expire" },
+    { "fragmented", DOCTOR_NOTE, fragmented, "for an hour 1.5 times the memory of the data, and 100 MB more" },
+    { "expiry-late", DOCTOR_WARNING, expiry_late, "keys are still there 10 s after their expiry" },
+};

@@ -1,0 +1,317 @@
+/* Checks of DOCTOR: the machine and the container.
+ *
+ * `settings` judges what the kernel is set to. The warnings at the start, --check-system and the checks below all ask
+ * this one table; its texts stay as they are, since tools know them. */
+#include "server/observe/doctor_facts.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/log.h"
+#include "server/base/options.h"
+
+#define CLOCKSOURCE "/sys/devices/system/clocksource/clocksource0/current_clocksource"
+
+/* ---- settings ---- */
+
+static enum doctor_state judge(bool known, bool bad)
+{
+    return !known ? DOCTOR_UNKNOWN : bad ? DOCTOR_FOUND : DOCTOR_FINE;
+}
+
+static enum doctor_state clock_is_slow(const struct process_system *s, int backlog)
+{
+    (void)backlog;
+    return judge(s->clock_ns > 0, s->clock_is_call);
+}
+
+static enum doctor_state clock_is_xen(const struct process_system *s, int backlog)
+{
+    (void)backlog;
+    return judge(s->clock_source[0], strstr(s->clock_source, "xen"));
+}
+
+static enum doctor_state refuses_copies(const struct process_system *s, int backlog)
+{
+    (void)backlog;
+    return judge(s->overcommit >= 0, s->overcommit != 1);
+}
+
+static enum doctor_state gives_huge_pages(const struct process_system *s, int backlog)
+{
+    (void)backlog;
+    return judge(s->huge_pages >= 0, s->huge_pages == 1);
+}
+
+static enum doctor_state cuts_backlog(const struct process_system *s, int backlog)
+{
+    return judge(s->somaxconn > 0, s->somaxconn < backlog);
+}
+
+static const struct setting {
+    const char *name,
+        *check; /* as ignore-warnings and --check-system know it; the check of DOCTOR that it is part of */
+    enum doctor_state (*judge)(const struct process_system *, int backlog);
+    const char *text; /* of --check-system; NULL: it doesn't ask */
+} settings[] = {
+    { "slow-clocksource", "clock", clock_is_slow,
+      "Reading the clock is a system call here, which each command pays for. See " CLOCKSOURCE " and what is available "
+      "beside it: 'tsc' is the fast one, where the machine has it." },
+    { "xen-clocksource", "clock", clock_is_xen,
+      "The clock source is 'xen', which is slow. To change it, run as root: echo tsc > " CLOCKSOURCE },
+    { "overcommit", "overcommit", refuses_copies,
+      "Memory overcommit must be enabled! Without it, a background save or replication may fail under low memory "
+      "condition. To fix this issue add 'vm.overcommit_memory = 1' to /etc/sysctl.conf and then reboot or run the "
+      "command "
+      "'sysctl vm.overcommit_memory=1' for this to take effect." },
+    { "THP", "huge-pages", gives_huge_pages,
+      "Transparent huge pages are given to every process that does not refuse them: memory and the time of a fork grow "
+      "with them. To change it, run as root: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled" },
+    { "tcp-backlog", "backlog-queue", cuts_backlog, NULL },
+};
+enum { SETTINGS = sizeof(settings) / sizeof(*settings) };
+
+static const struct setting *find_setting(const char *name)
+{
+    const struct setting *s = settings;
+    while (strcmp(s->name, name) != 0)
+        s++;
+    return s;
+}
+
+static bool is_bad(const char *name, const struct process_system *s, int backlog)
+{
+    return find_setting(name)->judge(s, backlog) == DOCTOR_FOUND;
+}
+
+bool doctor_check_system(void)
+{
+    static const char *const words[] = {
+        [DOCTOR_FINE] = "OK\n", [DOCTOR_UNKNOWN] = "skipped\n", [DOCTOR_FOUND] = "WARNING:\n"
+    };
+    struct process_system system;
+    bool good = true;
+    process_look_at_settings("", &system);
+    process_time_clock(&system);
+    for (int i = 0; i < SETTINGS; i++) {
+        if (!settings[i].text)
+            continue;
+        enum doctor_state verdict = settings[i].judge(&system, 0);
+        printf("[%s]...%s", settings[i].name, words[verdict]);
+        if (verdict == DOCTOR_FOUND)
+            puts(settings[i].text);
+        good = good && verdict != DOCTOR_FOUND;
+    }
+    return good;
+}
+
+void doctor_warn_of_system(int backlog, const char *ignored)
+{
+    struct process_system system;
+    process_look_at_settings("", &system);
+    if (!doctor_is_ignored("overcommit", ignored) && is_bad("overcommit", &system, backlog))
+        log_warning("WARNING %s", find_setting("overcommit")->text);
+    if (!doctor_is_ignored("backlog-queue", ignored) && is_bad("tcp-backlog", &system, backlog))
+        log_warning("WARNING: The TCP backlog setting of %d cannot be enforced because /proc/sys/net/core/somaxconn is "
+                    "set to the lower value of %d.",
+                    backlog, system.somaxconn);
+}
+
+/* Its id, or the name of one of its settings, is a word there. */
+bool doctor_is_ignored(const char *check, const char *ignored)
+{
+    char words[1024];
+    snprintf(words, sizeof(words), "%s", ignored);
+    for (char *rest = words, *word; (word = strsep(&rest, " "));) {
+        if (strcasecmp(word, check) == 0)
+            return true;
+        for (int i = 0; i < SETTINGS; i++)
+            if (strcasecmp(word, settings[i].name) == 0 && strcmp(settings[i].check, check) == 0)
+                return true;
+    }
+    return false;
+}
+
+/* ---- checks ---- */
+
+/* NULL: the look at the system has ended. */
+static const char *not_yet(const struct doctor_facts *f)
+{
+    return f->looked_at_system ? NULL : "the first look at the system is under way";
+}
+
+/* A snapshot, a rewrite or a full sync can happen. */
+static bool forks(const struct doctor_facts *f)
+{
+    return f->options->persist.save_n > 0 || f->options->persist.appendonly || f->replicas > 0;
+}
+
+/* Asked for a copy of the process, the kernel promises memory for all of it. By default (0) it refuses what could never
+ * be there; with 2 it promises half of the memory in all. */
+static enum doctor_state overcommit(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (f->system.overcommit < 0)
+        return doctor_unknown(w, "/proc/sys/vm/overcommit_memory can't be read");
+    double most = (f->system.overcommit == 2 ? 0.2 : 0.5) * (double)f->memory_total;
+    if (!is_bad("overcommit", &f->system, 0) || !forks(f) || (double)f->used <= most)
+        return DOCTOR_FINE;
+    doctor_cure(w, "sysctl -w vm.overcommit_memory=1");
+    return doctor_found(w,
+                        "The kernel may refuse the copy of this process (%s) that a snapshot needs, though memory is "
+                        "free: vm.overcommit_memory is %d.",
+                        doctor_size((double)f->used).s, f->system.overcommit);
+}
+
+static enum doctor_state huge_pages(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (f->system.huge_pages < 0)
+        return doctor_unknown(w, "/sys/kernel/mm/transparent_hugepage/enabled can't be read");
+    if (!is_bad("THP", &f->system, 0) || f->system.huge_bytes <= 0)
+        return DOCTOR_FINE;
+    doctor_cure(w, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled");
+    return doctor_found(
+        w,
+        "%s are in huge pages: while a snapshot is taken, a write copies 2 MB where it would copy 4 KB, "
+        "so writes wait and memory grows.",
+        doctor_size((double)f->system.huge_bytes).s);
+}
+
+static enum doctor_state backlog_queue(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (f->system.listen_overflows < 0 || f->system.somaxconn < 0)
+        return doctor_unknown(w, "/proc/net/netstat or /proc/sys/net/core/somaxconn can't be read");
+    int backlog = f->options->net.tcp_backlog;
+    if (!is_bad("tcp-backlog", &f->system, backlog) || f->overflows_lately <= 0)
+        return DOCTOR_FINE;
+    doctor_cure(w, "sysctl -w net.core.somaxconn=%d", backlog);
+    return doctor_found(w,
+                        "%s connections were dropped while they waited to be accepted: at most %d may wait, not the %d "
+                        "of tcp-backlog. In a container the setting is the container's; restart the server after it.",
+                        doctor_count((double)f->overflows_lately).s, f->system.somaxconn, backlog);
+}
+
+static enum doctor_state slow_clock(const struct doctor_facts *f, struct doctor_words *w)
+{
+    static const char *const quick[] = { "tsc", "kvm-clock", "arch_sys_counter", "hyperv_clocksource_tsc_page" };
+    enum { NS_MAX = 200 };
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (!f->system.clock_source[0])
+        return doctor_unknown(w, CLOCKSOURCE " can't be read");
+    for (size_t i = 0; i < sizeof(quick) / sizeof(*quick); i++)
+        if (strcmp(f->system.clock_source, quick[i]) == 0)
+            return DOCTOR_FINE;
+    if (f->system.clock_ns <= NS_MAX)
+        return DOCTOR_FINE;
+    doctor_cure(w, "echo tsc > " CLOCKSOURCE);
+    return doctor_found(w, "Reading the time costs %.0f ns with the clock source %s, and every command does it.",
+                        f->system.clock_ns, f->system.clock_source);
+}
+
+static enum doctor_state open_files(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->maxclients >= f->maxclients_wanted)
+        return DOCTOR_FINE;
+    doctor_cure(w, "LimitNOFILE=%llu in the unit, or --ulimit nofile=%llu",
+                (unsigned long long)f->maxclients_wanted + 64, (unsigned long long)f->maxclients_wanted + 64);
+    return doctor_found(w, "Only %llu clients fit, not the %llu of maxclients: the limit of open files is too low.",
+                        (unsigned long long)f->maxclients, (unsigned long long)f->maxclients_wanted);
+}
+
+static enum doctor_state io_backend(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->uring || strcmp(f->uring_reason, "configured") == 0)
+        return DOCTOR_FINE;
+    if (strstr(f->uring_reason, "RLIMIT_MEMLOCK"))
+        doctor_cure(w, "LimitMEMLOCK=infinity in the unit, or --ulimit memlock=-1");
+    else
+        doctor_cure(w, "allow io_uring_setup, io_uring_enter, io_uring_register in the seccomp profile");
+    return doctor_found(w, "io_uring can't be used (%s): requests cost up to 6 %% more.", f->uring_reason);
+}
+
+static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (f->periods_lately < 0)
+        return doctor_unknown(w, "the cpu.stat of this control group can't be read");
+    if (f->periods_lately == 0 || f->throttled_lately * 20 <= f->periods_lately)
+        return DOCTOR_FINE;
+    doctor_cure(w, "raise or remove the CPU limit of the container; keep the request");
+    return doctor_found(w,
+                        "The container's CPU limit stopped the server in %.0f %% of the periods, for %s at a time: "
+                        "clients see that as latency.",
+                        100.0 * (double)f->throttled_lately / (double)f->periods_lately,
+                        doctor_time((double)f->throttled_us_lately / 1e6 / (double)f->throttled_lately).s);
+}
+
+static enum doctor_state cpu_neighbours(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->ten.minutes < 10)
+        return doctor_unknown(w, "the history has less than 10 minutes yet");
+    if (f->ten.mean[SERIES_LOOP_WAIT] <= 0.1)
+        return DOCTOR_FINE;
+    doctor_cure(w, "run fewer processes on these cores, or set CPUAffinity= in the unit");
+    return doctor_found(w,
+                        "For 10 minutes the server was ready to work but had no core in %.0f %% of the time: others "
+                        "used it.",
+                        100 * (double)f->ten.mean[SERIES_LOOP_WAIT]);
+}
+
+static enum doctor_state swap(const struct doctor_facts *f, struct doctor_words *w)
+{
+    const int64_t few = 16 << 20; /* of an idle server the kernel takes the code and buffers that nobody uses */
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (f->system.swapped < 0)
+        return doctor_unknown(w, "/proc/self/status can't be read");
+    if (f->system.swapped * 100 <= f->system.resident || f->system.swapped < few)
+        return DOCTOR_FINE;
+    doctor_cure(w, "lower maxmemory, or MemorySwapMax=0 in the unit");
+    return doctor_found(w, "%s of the data are on the disk: a read of them takes milliseconds, for all clients.",
+                        doctor_size((double)f->system.swapped).s);
+}
+
+static enum doctor_state disk_room(const struct doctor_facts *f, struct doctor_words *w)
+{
+    const struct process_system *s = &f->system;
+    if (not_yet(f))
+        return doctor_unknown(w, not_yet(f));
+    if (s->disk_size <= 0)
+        return doctor_unknown(w, "the file system of dir doesn't tell its size");
+    if (!forks(f))
+        return DOCTOR_FINE;
+    const double plenty = 10.0 * 1024 * 1024 * 1024; /* 5 % of a large disk */
+    double needed = 1.2 * (double)s->snapshot_size, least = fmin(0.05 * (double)s->disk_size, plenty);
+    if ((double)s->disk_free >= needed && (double)s->disk_free >= least)
+        return DOCTOR_FINE;
+    doctor_cure(w, "make room on the disk, or CONFIG SET dir to another one");
+    if ((double)s->disk_free < needed)
+        return doctor_found(w, "The next snapshot will not fit: %s are free, it needs about %s beside the old one.",
+                            doctor_size((double)s->disk_free).s, doctor_size(needed).s);
+    return doctor_found(w, "The disk of dir is nearly full: %s of %s are free. Without room nothing is saved.",
+                        doctor_size((double)s->disk_free).s, doctor_size((double)s->disk_size).s);
+}
+
+const struct doctor_check doctor_system_checks[SYSTEM_CHECKS] = {
+    { "overcommit", DOCTOR_WARNING, overcommit,
+      "vm.overcommit_memory is not 1, and the data are too large for a copy that is not shared" },
+    { "huge-pages", DOCTOR_WARNING, huge_pages, "data are in huge pages that were not asked for" },
+    { "backlog-queue", DOCTOR_NOTE, backlog_queue,
+      "net.core.somaxconn is below tcp-backlog, and connections were dropped" },
+    { "clock", DOCTOR_WARNING, slow_clock, "reading the clock takes more than 200 ns" },
+    { "open-files", DOCTOR_WARNING, open_files, "maxclients was lowered to fit the limit of open files" },
+    { "io-backend", DOCTOR_NOTE, io_backend, "io_uring can't be used, and epoll was not asked for" },
+    { "cpu-throttled", DOCTOR_WARNING, cpu_throttled,
+      "a CPU limit stopped the server in 5 % of the periods of 10 min" },
+    { "cpu-neighbours", DOCTOR_NOTE, cpu_neighbours, "others had the core in 10 % of the time of 10 min" },
+    { "swap", DOCTOR_ERROR, swap, "more than 1 % of the memory, and 16 MB, are swapped out" },
+    { "disk-room", DOCTOR_ERROR, disk_room, "free room in dir is below 1.2 snapshots, or below 5 % and 10 GB" },
+};

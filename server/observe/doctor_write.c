@@ -1,0 +1,154 @@
+/* The text of DOCTOR, for people with a terminal of 100 columns. */
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "server/base/options.h"
+#include "server/observe/doctor_facts.h"
+
+enum { COLUMNS = 100, INDENT = 9 };
+
+/* Whole words, each line indented. */
+static void write_wrapped(struct buf *b, const char *text)
+{
+    enum { ROOM = COLUMNS - INDENT };
+    while (*text) {
+        size_t n = strlen(text);
+        if (n > ROOM) {
+            n = ROOM;
+            while (n > 0 && text[n] != ' ')
+                n--;
+            n = n ? n : ROOM;
+        }
+        buf_printf(b, "%*s%.*s\n", INDENT, "", (int)n, text);
+        text += n;
+        text += *text == ' ';
+    }
+}
+
+/* "02:10" today, "Mon" in the last days, else the date. */
+static void write_since(struct buf *b, msec_t since, msec_t now)
+{
+    enum { DAY_S = 24 * 3600, WEEK_S = 7 * DAY_S };
+    time_t then = (time_t)(since / 1000), today = (time_t)(now / 1000);
+    struct tm t, n;
+    char text[32];
+    localtime_r(&then, &t);
+    localtime_r(&today, &n);
+    bool same_day = t.tm_yday == n.tm_yday && t.tm_year == n.tm_year;
+    const char *format = same_day ? "%H:%M" : today - then < WEEK_S - DAY_S ? "%a %H:%M" : "%d %b %Y";
+    (void)strftime(text, sizeof(text), format, &t);
+    buf_printf(b, "since %s", text);
+}
+
+static void write_finding(struct buf *b, const struct doctor_finding *f, msec_t now)
+{
+    buf_printf(b, "\n%-*s%-20s", INDENT, doctor_severity_names[f->severity], f->id);
+    write_since(b, f->since, now);
+    buf_append_str(b, f->ended ? ", has ended. It was:\n" : "\n");
+    write_wrapped(b, f->say);
+    if (!f->ended)
+        buf_printf(b, "%*sdo: %s\n", INDENT, "", f->cure);
+}
+
+/* ---- figures ---- */
+
+/* Whether one node is enough: commands have one thread. While others have the processor, nobody knows what it could
+ * do alone. */
+static void write_load(struct buf *b, const struct doctor_facts *f)
+{
+    const double full = 0.8, crowded = 0.1;
+    double busy = (double)f->last[SERIES_LOOP_BUSY], waits = (double)f->last[SERIES_LOOP_WAIT];
+    if (!f->rows)
+        return;
+    buf_printf(b, "load: %.0f %% of what one node can do", 100 * busy);
+    if (f->hour.minutes)
+        buf_printf(b, ", %.0f %% over the last %d min", 100 * (double)f->hour.mean[SERIES_LOOP_BUSY], f->hour.minutes);
+    if (f->oom_lately)
+        buf_append_str(b, ": memory is the limit");
+    else if (waits > crowded)
+        buf_printf(
+            b, "\nwhether one node is enough is unknown: other processes have its processor for %.0f %% of the time",
+            100 * waits);
+    else
+        buf_append_str(b, busy < full ? ": one node is enough" : ": clients wait");
+    buf_append_str(b, "\n");
+    if (f->cluster && f->masters > 1 && f->load_known)
+        buf_printf(b, "all %d masters together: %.0f %% of what one node can do\n", f->masters, 100 * f->all_busy);
+}
+
+struct figure {
+    double share; /* of its limit; below 0: there is none */
+    const char *what, *limit;
+};
+
+static double share(double used, double limit)
+{
+    return limit > 0 ? used / limit : -1;
+}
+
+static void write_nearest(struct buf *b, const struct doctor_facts *f)
+{
+    const struct process_system *s = &f->system;
+    double most = f->options ? (double)f->options->keyspace.maxmemory : 0;
+    struct figure all[] = {
+        { share((double)f->counted, most), "memory", "of maxmemory" },
+        { share((double)f->resident, (double)(s->memory_limit > 0 ? s->memory_limit : f->memory_total)),
+          "resident memory", s->memory_limit > 0 ? "of the container's" : "of the machine's" },
+        { share((double)f->clients, (double)f->maxclients), "clients", "of maxclients" },
+        { share((double)(s->disk_size - s->disk_free), (double)s->disk_size), "disk of dir", "full" },
+    };
+    const char *before = "nearest to their limits: ";
+    for (int i = 0; i < 3; i++) {
+        struct figure *next = all;
+        for (size_t k = 1; k < sizeof(all) / sizeof(*all); k++)
+            next = all[k].share > next->share ? &all[k] : next;
+        if (next->share < 0)
+            break;
+        buf_printf(b, "%s%s %.0f %% %s", before, next->what, 100 * next->share, next->limit);
+        next->share = -1;
+        before = ", ";
+    }
+    buf_append_str(b, "\n");
+}
+
+void doctor_write_gone(const struct doctor *d, struct buf *b)
+{
+    const struct doctor_facts *f = doctor_facts(d);
+    const char *before = "";
+    for (int i = 0; i < f->gone_n; i++) {
+        if (f->gone[i].connected)
+            continue;
+        buf_printf(b, "%s%s=%.0f", before, f->gone[i].name, f->gone[i].s);
+        before = ",";
+    }
+}
+
+void doctor_write(const struct doctor *d, struct buf *b)
+{
+    struct doctor_finding f;
+    const struct doctor_facts *facts = doctor_facts(d);
+    int n = doctor_findings(d), unknown = 0, pending = 0;
+    for (int i = 0; i < doctor_checks(); i++) {
+        struct doctor_report r;
+        doctor_report(d, i, &r);
+        unknown += r.state == DOCTOR_UNKNOWN;
+        pending += r.state == DOCTOR_PENDING;
+    }
+    int checks = doctor_checks() - (facts->sentinel ? unknown : 0); /* the others are not about Sentinels */
+    const char *plural = checks == 1 ? "" : "s";
+    if (n)
+        buf_printf(b, "%d finding%s of %d check%s\n", n, n > 1 ? "s" : "", checks, plural);
+    else
+        buf_printf(b, "%d check%s, nothing found\n", checks, plural);
+    if (pending)
+        buf_printf(b, "%d more if it lasts for 10 seconds: DOCTOR CHECKS says what\n", pending);
+    if (unknown && !facts->sentinel)
+        buf_printf(b, "%d not looked at: DOCTOR CHECKS says why\n", unknown);
+    if (!facts->sentinel)
+        write_load(b, facts);
+    if (n == 0 && !facts->sentinel)
+        write_nearest(b, facts);
+    for (int i = 0; doctor_finding(d, i, &f); i++)
+        write_finding(b, &f, facts->now);
+}

@@ -1,0 +1,383 @@
+/* Keeps the file of the history up to date (see file.h): each second a thread writes the new rows, then the head that
+ * counts them. The loop only copies them. There is no fsync: what was written outlives the process, and after a loss of
+ * power a history may lack its last half minute.
+ *
+ * A file that this process did not write, or take over at its start, is never overwritten: it is renamed. */
+#include "server/observe/file.h"
+
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/alloc.h"
+#include "common/log.h"
+#include "server/base/options.h"
+#include "server/io.h"
+#include "server/loop/process.h"
+
+enum {
+    BORN_AFTER_S = 60,           /* short runs leave no file */
+    RETRY_AFTER_S = 60,          /* of one that failed */
+    RING_BYTES = 64 * 1024,      /* of each ring, that one job writes */
+    PIECES = 7,                  /* two of each ring, where it begins anew, and the head */
+    JOB_BYTES = 3 * RING_BYTES + HISTORY_HEAD_BYTES,
+    PATIENCE_MS = 1000,          /* at the end of the server */
+};
+
+/* What the thread has while `busy`. */
+struct job {
+    struct io_lock *file;
+    atomic_bool done;
+    int error;
+    int pieces;
+    size_t used;
+    struct {
+        uint64_t at;
+        struct bytes bytes;
+    } piece[PIECES];
+    char bytes[JOB_BYTES];
+};
+
+struct history_file {
+    const struct options *options;
+    struct io_errands *thread;
+    struct io_lock *file; /* NULL: not open */
+    struct job *job;      /* NULL until there is a file */
+    bool busy;
+    bool born;            /* the server is old enough to make one */
+    bool took;            /* over what the file had */
+    usec_t begins, retry; /* monotonic */
+    char path[256];
+    char trouble[512];                /* as it was logged last; "" none */
+    uint64_t second, minute, event;   /* numbers of the first rows that the file lacks */
+};
+
+struct history_file *history_file_new(const struct options *options, struct io_errands *thread, usec_t now)
+{
+    struct history_file *f = mem_zalloc(sizeof(*f));
+    f->options = options;
+    f->thread = thread;
+    f->begins = now;
+    return f;
+}
+
+/* ---- what is said of it ---- */
+
+static void tell_trouble(struct history_file *f, const char *why)
+{
+    char text[sizeof(f->trouble)];
+    snprintf(text, sizeof(text), "%s: %s", f->path, why);
+    if (strcmp(text, f->trouble) != 0)
+        log_warning("The history is kept in memory only. Can't write %s", text);
+    memcpy(f->trouble, text, sizeof(text));
+}
+
+static void tell_well(struct history_file *f)
+{
+    if (f->trouble[0])
+        log_notice("The history is written to %s again", f->path);
+    f->trouble[0] = '\0';
+}
+
+/* ---- opening ---- */
+
+/* history-file with the port in place of {port}. */
+static void make_path(struct history_file *f)
+{
+    static const char port[] = "{port}";
+    const char *name = f->options->persist.history_file, *at = strstr(name, port);
+    int number = f->options->net.port ? f->options->net.port : f->options->tls.port;
+    if (at)
+        snprintf(f->path, sizeof(f->path), "%.*s%d%s", (int)(at - name), name, number, at + sizeof(port) - 1);
+    else
+        snprintf(f->path, sizeof(f->path), "%s", name);
+}
+
+static bool is_taken(const struct history_file *f)
+{
+    const struct options *o = f->options;
+    const char *const names[] = { o->persist.dbfilename, o->persist.appendfilename, o->persist.appenddirname,
+                                  o->cluster.config_file };
+    for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
+        if (names[i] && strcmp(names[i], f->path) == 0)
+            return true;
+    return false;
+}
+
+/* Under a name that is free: the file may be worth something to somebody. */
+static int set_aside(struct history_file *f, const char *why)
+{
+    enum { NAMES = 100 };
+    char name[sizeof(f->path) + 16];
+    unsigned mode;
+    for (int i = 1; i < NAMES; i++) {
+        snprintf(name, sizeof(name), "%s.%d", f->path, i);
+        if (io_file_mode(name, &mode) != -ENOENT)
+            continue;
+        int r = io_rename(f->path, name);
+        if (r >= 0)
+            log_notice("%s was renamed to %s: %s", f->path, name, why);
+        return r < 0 ? r : 0;
+    }
+    return -EEXIST;
+}
+
+/* Whether this process wrote it: before CONFIG SET of dir or history-file, or before a failure. */
+static bool is_ours(const struct history_image *found, const struct history_image *image)
+{
+    return found->head.run == image->head.run && found->head.started_ms == image->head.started_ms;
+}
+
+/* Decides about the file that was there. 0: it is written from here on; -EAGAIN: it was renamed. */
+static int judge(struct history_file *f, struct history_image *image, bool starts, struct bytes file,
+                 struct history_image *found)
+{
+    static const char *const why[] = {
+        [HISTORY_FILE_FINE] = "it is the history of another server",
+        [HISTORY_FILE_OTHER] = "it is the history of another server",
+        [HISTORY_FILE_LATER] = "it was written by a later version",
+        [HISTORY_FILE_DAMAGED] = "it is damaged",
+    };
+    enum history_file_kind kind = history_file_parse(file, found);
+    if (kind == HISTORY_FILE_FOREIGN) {
+        tell_trouble(f, "there is a file of this name, which is no history");
+        return -EEXIST;
+    }
+    bool readable = kind == HISTORY_FILE_FINE || kind == HISTORY_FILE_OTHER;
+    if (readable && starts) {
+        if (kind == HISTORY_FILE_FINE) {
+            f->second = found->head.next_second;
+            f->minute = found->head.next_minute;
+            f->event = found->head.next_event;
+        }
+        memcpy(image, found, sizeof(*image));
+        f->took = true;
+        return 0;
+    }
+    if (readable && is_ours(found, image))
+        return 0;
+    int r = set_aside(f, why[kind]);
+    return r < 0 ? r : -EAGAIN;
+}
+
+/* Reads what is there and decides. */
+static int look_at_file(struct history_file *f, struct history_image *image, bool starts)
+{
+    struct buf file = BUF_INIT(BUF_UNLIMITED);
+    int r = io_read_file(f->path, HISTORY_FILE_MAX, &file);
+    if (r == 0 && file.n) {
+        struct history_image *found = mem_map(sizeof(*found));
+        r = judge(f, image, starts, buf_bytes(&file), found);
+        mem_unmap(found, sizeof(*found));
+    }
+    buf_done(&file);
+    return r;
+}
+
+/* 0 or -errno; trouble is told. */
+static int open_file(struct history_file *f, struct history_image *image, bool starts)
+{
+    if (is_taken(f)) {
+        tell_trouble(f, "another file of this server has this name");
+        return -EEXIST;
+    }
+    int r = io_lock_file(f->path, &f->file);
+    if (r == -EAGAIN) {
+        tell_trouble(f, "another server writes it. Give this one a history-file of its own");
+        return r;
+    }
+    f->second = f->minute = f->event = 0;
+    if (r == 0)
+        r = look_at_file(f, image, starts);
+    if (r < 0) {
+        io_lock_free(f->file);
+        f->file = NULL;
+    }
+    if (r == -EAGAIN && starts)
+        return r; /* a new one is made when it is due */
+    if (r == -EAGAIN)
+        r = io_lock_file(f->path, &f->file);
+    if (r < 0 && r != -EEXIST)
+        tell_trouble(f, strerror(-r));
+    return r;
+}
+
+bool history_file_take(struct history_file *f, struct history_image *image)
+{
+    unsigned mode;
+    make_path(f);
+    if (f->path[0] && io_file_mode(f->path, &mode) != -ENOENT)
+        (void)open_file(f, image, true); /* what is wrong is tried again in a minute, when the file is due */
+    return f->took;
+}
+
+/* ---- writing ---- */
+
+static int write_pieces(const struct job *j)
+{
+    int r = 0;
+    for (int i = 0; i < j->pieces && r == 0; i++)
+        r = io_lock_write(j->file, j->piece[i].at, j->piece[i].bytes);
+    return r;
+}
+
+static void run_job(void *arg)
+{
+    struct job *j = arg;
+    int r = io_lock_reserve(j->file, sizeof(struct history_image));
+    j->error = r < 0 ? r : write_pieces(j);
+    atomic_store_explicit(&j->done, true, memory_order_release);
+}
+
+static void add_piece(struct job *j, uint64_t at, const void *p, size_t n)
+{
+    char *copy = j->bytes + j->used;
+    memcpy(copy, p, n);
+    j->used += n;
+    j->piece[j->pieces].at = at;
+    j->piece[j->pieces++].bytes = bytes_of(copy, n);
+}
+
+struct ring {
+    size_t at, row; /* bytes: its place in the image, and the size of a row */
+    uint64_t rows;
+};
+
+/* The rows from *number on that fit into a job. */
+static void add_rows(struct job *j, const struct history_image *image, struct ring r, uint64_t *number, uint64_t next)
+{
+    if (next > r.rows && *number < next - r.rows)
+        *number = next - r.rows;
+    size_t left = RING_BYTES / r.row;
+    while (*number < next && left) {
+        uint64_t place = *number % r.rows, n = next - *number;
+        n = n < r.rows - place ? n : r.rows - place;
+        n = n < left ? n : left;
+        size_t at = r.at + place * r.row;
+        add_piece(j, at, (const char *)image + at, n * r.row);
+        *number += n;
+        left -= n;
+    }
+}
+
+static void fill_job(struct history_file *f, const struct history_image *image)
+{
+    static const struct ring seconds = { offsetof(struct history_image, second), sizeof(struct history_second),
+                                         HISTORY_SECONDS };
+    static const struct ring minutes = { offsetof(struct history_image, minute), sizeof(struct history_minute),
+                                         HISTORY_MINUTES };
+    static const struct ring events = { offsetof(struct history_image, event), sizeof(struct event), EVENTS_KEPT };
+    struct job *j = f->job;
+    j->file = f->file;
+    j->pieces = 0;
+    j->used = 0;
+    add_rows(j, image, seconds, &f->second, image->head.next_second);
+    add_rows(j, image, minutes, &f->minute, image->head.next_minute);
+    add_rows(j, image, events, &f->event, image->head.next_event);
+    union {
+        struct history_head head;
+        char bytes[HISTORY_HEAD_BYTES];
+    } u;
+    memcpy(&u, image->head_bytes, sizeof(u));
+    u.head.next_second = f->second;
+    u.head.next_minute = f->minute;
+    u.head.next_event = f->event;
+    u.head.check = image_head_check(u.bytes);
+    add_piece(j, 0, &u, sizeof(u));
+    atomic_store_explicit(&j->done, false, memory_order_relaxed);
+}
+
+/* False: the thread is still at it. */
+static bool take_result(struct history_file *f, usec_t now)
+{
+    if (!f->busy)
+        return true;
+    if (!atomic_load_explicit(&f->job->done, memory_order_acquire))
+        return false;
+    f->busy = false;
+    if (f->job->error == 0) {
+        tell_well(f);
+        return true;
+    }
+    tell_trouble(f, f->job->error == -ENOENT ? "it was removed" : strerror(-f->job->error));
+    io_lock_free(f->file);
+    f->file = NULL;
+    f->retry = now + RETRY_AFTER_S * (usec_t)1000000;
+    return true;
+}
+
+static bool open_when_due(struct history_file *f, struct history_image *image, usec_t now)
+{
+    f->born |= now - f->begins >= BORN_AFTER_S * (usec_t)1000000;
+    if (f->file)
+        return true;
+    if (!f->born || now < f->retry)
+        return false;
+    make_path(f);
+    if (!f->path[0])
+        return false;
+    if (open_file(f, image, false) == 0)
+        return true;
+    f->retry = now + RETRY_AFTER_S * (usec_t)1000000;
+    return false;
+}
+
+void history_file_turn(struct history_file *f, struct history_image *image, uint64_t changed_event, usec_t now)
+{
+    f->event = changed_event < f->event ? changed_event : f->event;
+    if (!take_result(f, now) || !open_when_due(f, image, now))
+        return;
+    if (!f->job)
+        f->job = mem_map(sizeof(*f->job));
+    fill_job(f, image);
+    f->busy = true;
+    io_errands_run(f->thread, run_job, f->job);
+}
+
+static bool wait_for_thread(struct history_file *f)
+{
+    for (int ms = 0; f->busy && ms < PATIENCE_MS; ms++) {
+        if (atomic_load_explicit(&f->job->done, memory_order_acquire))
+            return true;
+        process_sleep(0.001);
+    }
+    return !f->busy;
+}
+
+void history_file_grow_up(struct history_file *f)
+{
+    f->born = true;
+    f->retry = 0;
+}
+
+void history_file_end(struct history_file *f, struct history_image *image, uint64_t changed_event)
+{
+    int r = 0;
+    f->event = changed_event < f->event ? changed_event : f->event;
+    f->retry = 0;
+    if (!f->file || !wait_for_thread(f))
+        return; /* a thread that hangs keeps the file */
+    bool more = f->job && !(f->busy && f->job->error);
+    while (more && r == 0) {
+        fill_job(f, image);
+        r = write_pieces(f->job);
+        more = f->second < image->head.next_second || f->minute < image->head.next_minute ||
+               f->event < image->head.next_event;
+    }
+    f->busy = false;
+    io_lock_free(f->file);
+    f->file = NULL;
+}
+
+void history_file_free(struct history_file *f)
+{
+    if (!f)
+        return;
+    if (wait_for_thread(f)) { /* else the process ends with it */
+        io_lock_free(f->file);
+        if (f->job)
+            mem_unmap(f->job, sizeof(*f->job));
+    }
+    mem_free(f);
+}

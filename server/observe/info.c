@@ -1,0 +1,151 @@
+/* INFO (see info.h): which sections there are, and which are asked for. */
+#include "server/observe/info.h"
+
+#include "common/text.h"
+#include "server/clients/certificates.h"
+#include "server/clients/clients.h"
+#include "server/base/config.h"
+#include "server/request/dispatch.h"
+#include "server/drivers/sentinel.h"
+#include "server/loop/process.h"
+#include "server/base/parts.h"
+
+enum { DEFAULT = 1, ALL = 2, EVERYTHING = 4, IN_SENTINEL = 8 /* and nothing else there */ };
+
+static void info_modules(struct node *n, struct buf *b)
+{
+    (void)n;
+    (void)b; /* there are none: the heading alone */
+}
+
+static void info_sentinel(struct node *n, struct buf *b)
+{
+    sentinel_driver_info(node_sentinel(n), b);
+}
+
+static void info_tls(struct node *n, struct buf *b)
+{
+    certificates_info(node_certificates(n), b);
+}
+
+static const struct section {
+    const char *name;
+    info_section_fn *write;
+    unsigned in; /* the sets it belongs to */
+} sections[] = {
+    { "Server", info_server, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
+    { "Clients", info_clients, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
+    { "Memory", info_memory, DEFAULT | ALL | EVERYTHING },
+    { "Persistence", info_persistence, DEFAULT | ALL | EVERYTHING },
+    { "Stats", info_stats, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
+    { "Replication", info_replication, DEFAULT | ALL | EVERYTHING },
+    { "CPU", info_cpu, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
+    { "Modules", info_modules, DEFAULT | ALL | EVERYTHING },
+    { "Commandstats", info_commandstats, ALL | EVERYTHING },
+    { "Errorstats", info_errorstats, DEFAULT | ALL | EVERYTHING },
+    { "Latencystats", info_latencystats, ALL | EVERYTHING },
+    { "Cluster", info_cluster, DEFAULT | ALL | EVERYTHING },
+    { "Keyspace", info_keyspace, DEFAULT | ALL | EVERYTHING },
+    { "Sentinel", info_sentinel, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
+    { "TLS", info_tls, EVERYTHING | IN_SENTINEL },
+    { "Debug", info_debug, 0 }, /* only when asked for by name */
+};
+
+static bool wanted(const struct section *s, int n, const struct bytes *names)
+{
+    if (n == 0)
+        return s->in & DEFAULT;
+    for (int i = 0; i < n; i++) {
+        if (bytes_is(names[i], s->name) || (s->write == info_modules && bytes_is(names[i], "module_list")))
+            return true;
+        if ((s->in & DEFAULT) && bytes_is(names[i], "default"))
+            return true;
+        if ((s->in & ALL) && bytes_is(names[i], "all"))
+            return true;
+        if ((s->in & EVERYTHING) && bytes_is(names[i], "everything"))
+            return true;
+    }
+    return false;
+}
+
+void info_build(struct node *node, int n, const struct bytes *names, struct buf *b)
+{
+    for (size_t i = 0; i < sizeof(sections) / sizeof(*sections); i++) {
+        bool there = node_sentinel(node) ? sections[i].in & IN_SENTINEL : sections[i].write != info_sentinel;
+        if (!there || !wanted(&sections[i], n, names))
+            continue;
+        if (b->n)
+            buf_append_str(b, "\r\n");
+        buf_printf(b, "# %s\r\n", sections[i].name);
+        sections[i].write(node, b);
+    }
+}
+
+/* ---- for the crash report: part by part, so that what fails leaves those before it ---- */
+
+static void begin_part(struct buf *b, int fd, const char *title)
+{
+    process_write(fd, b->p, b->n);
+    buf_clear(b);
+    buf_printf(b, "\n------ %s ------\n", title);
+}
+
+static void describe_clients(struct node *node, struct buf *b)
+{
+    enum { CLIENTS_MAX = 100 };
+    int n = 0;
+    LIST_EACH(clients_list(node_clients(node)), i) {
+        if (n++ == CLIENTS_MAX)
+            break;
+        client_describe(LIST_ITEM(i, struct client, all), b);
+        buf_append_char(b, '\n');
+    }
+}
+
+static void describe_call(const struct call *c, struct buf *b)
+{
+    enum { ARGS_MAX = 32, ARG_MAX = 128 };
+    client_describe(c->client, b);
+    buf_append_char(b, '\n');
+    for (int i = 0; i < c->argc && i < ARGS_MAX; i++) {
+        buf_printf(b, "argv[%d]: '", i);
+        if (c->redacted >> i & 1)
+            buf_append_str(b, "(redacted)");
+        else
+            text_quote(b, bytes_of(c->argv[i].p, c->argv[i].n < ARG_MAX ? c->argv[i].n : ARG_MAX));
+        buf_append_str(b, "'\n");
+    }
+}
+
+static void describe_directive(void *ctx, struct bytes name, struct bytes value)
+{
+    buf_printf(ctx, "%.*s %.*s\n", (int)name.n, name.p, (int)value.n, value.p);
+}
+
+void info_write_fd(struct node *node, int fd)
+{
+    static const struct bytes all = BYTES("everything");
+    /* Those that change what the program does rather than how much. */
+    static const struct bytes directives[] = {
+        BYTES("io-backend"),  BYTES("client-query-buffer-limit"), BYTES("proto-max-bulk-len"),
+        BYTES("lazyfree-*"),  BYTES("repl-diskless-*"),           BYTES("replica-read-only"),
+        BYTES("maxmemory*"),  BYTES("list-compress-depth"),
+    };
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    begin_part(&b, fd, "INFO OUTPUT");
+    struct buf info = BUF_INIT(BUF_UNLIMITED);
+    info_build(node, 1, &all, &info);
+    buf_append(&b, buf_bytes(&info));
+    buf_done(&info);
+    begin_part(&b, fd, "CLIENT LIST OUTPUT");
+    describe_clients(node, &b);
+    const struct call *c = dispatch_current(node_dispatch(node));
+    if (c) {
+        begin_part(&b, fd, "CURRENT CLIENT INFO");
+        describe_call(c, &b);
+    }
+    begin_part(&b, fd, "CONFIG DEBUG OUTPUT");
+    config_get(node_config(node), sizeof(directives) / sizeof(*directives), directives, describe_directive, &b);
+    process_write(fd, b.p, b.n);
+    buf_done(&b);
+}

@@ -1,0 +1,55 @@
+/* See load_meter.h. */
+#include "server/observe/load_meter.h"
+
+#include "common/alloc.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/base/stats.h"
+#include "server/clients/clients.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/replication.h"
+#include "server/observe/heavy_slots.h"
+
+#define EVERY_US ((usec_t)1000000)
+
+static int64_t oldest_replica(const struct repl *r, msec_t now)
+{
+    struct repl_view v;
+    repl_view(r, now, &v);
+    msec_t oldest = -1;
+    for (int i = 0; i < v.replicas; i++) {
+        struct repl_replica_view replica;
+        repl_replica_at(r, i, now, &replica);
+        if (replica.lag_ms > oldest)
+            oldest = replica.lag_ms;
+    }
+    return oldest;
+}
+
+static uint32_t in_32_bits(uint64_t n)
+{
+    return n < UINT32_MAX ? (uint32_t)n : UINT32_MAX;
+}
+
+void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
+{
+    if (now - m->at < EVERY_US)
+        return;
+    /* What the kernel does for our sends is in the processor time; the time of turns lacks it. */
+    usec_t cpu = clock_thread_cpu_us();
+    struct cluster_figures f = {
+        .busy = (double)(cpu - m->cpu) / (double)(now - m->at),
+        .memory = mem_used(),
+        .maxmemory = node_options(n)->keyspace.maxmemory,
+        .commands = in_32_bits(stats_per_second(node_stats(n), RATE_COMMANDS)),
+        .clients = in_32_bits(clients_count(node_clients(n))),
+        .replica_lag_ms = oldest_replica(replication_machine(node_replication(n)), now / 1000),
+        .http_port = (uint16_t)node_options(n)->net.http_port,
+    };
+    f.heaviest_share = heavy_slots_share(node_heavy_slots(n), SLOT_CPU_NS, &f.heaviest_slot);
+    bool first = m->at == 0;
+    m->at = now;
+    m->cpu = cpu;
+    if (!first)
+        cluster_driver_measured(node_cluster(n), &f);
+}

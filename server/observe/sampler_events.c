@@ -1,0 +1,151 @@
+/* Events that follow from the rows (see sampler.h): what lasts has a beginning and an end, which comes when it has been
+ * quiet for a while. Texts are the same each time, so that the ring of events doesn't fill up with them. */
+#include "server/observe/sampler_inner.h"
+
+#include <stdio.h>
+
+#include "server/base/events.h"
+#include "server/base/parts.h"
+#include "server/base/stats.h"
+#include "server/drivers/replication.h"
+
+#define QUIET_S 10 /* before something has ended */
+
+/* ---- what begins and ends ---- */
+
+static const struct lasting {
+    enum event_kind kind;
+    enum series series;
+    float begins_above, ends_below;
+    const char *begin, *end; /* end: with the sum of the series over that time */
+} lasting[SAMPLER_LASTING] = {
+    { EVENT_EVICTION, SERIES_EVICTED, 0, 1, "keys are evicted", "eviction ended: %.0f keys" },
+    { EVENT_OOM, SERIES_OOM_REFUSED, 0, 1, "writes are refused above maxmemory",
+      "writes are accepted: %.0f were refused" },
+    { EVENT_MEMORY_LIMIT, SERIES_MEMORY_LIMIT_SHARE, 0.9f, 0.85f, "90 % of the memory that there is for this server",
+      "below 85 %% of the memory again" },
+    { EVENT_THROTTLED, SERIES_CPU_THROTTLED, 0.1f, 0.1f, "the CPU limit of the container stops the process",
+      "the CPU limit stopped it for %.1f s in all" },
+    { EVENT_CLIENTS_FULL, SERIES_CLIENTS_REFUSED, 0, 1, "maxclients reached",
+      "connections are accepted: %.0f were refused" },
+};
+
+static void look_at_lasting(struct sampler *s, struct events *events, const float v[SERIES_N])
+{
+    for (int i = 0; i < SAMPLER_LASTING; i++) {
+        const struct lasting *l = &lasting[i];
+        struct sampler_state *now = &s->lasting[i];
+        float value = v[l->series];
+        if (!now->on && value > l->begins_above) {
+            *now = (struct sampler_state){ .on = true };
+            events_note(events, l->kind, "%s", l->begin);
+        }
+        if (!now->on)
+            continue;
+        now->sum += (double)value * s->elapsed;
+        now->quiet_s = value < l->ends_below ? now->quiet_s + s->elapsed : 0;
+        if (now->quiet_s < QUIET_S)
+            continue;
+        now->on = false;
+        events_note(events, l->kind, l->end, now->sum);
+    }
+}
+
+static void look_at_gates(struct sampler *s, struct events *events)
+{
+    unsigned gates = node_gates(s->node) & (GATE_MISCONF | GATE_AOF_ERROR);
+    if (gates && !s->writes_stopped)
+        events_note(events, EVENT_STOPPED_WRITES, "writes are refused: %s",
+                    gates & GATE_AOF_ERROR ? "the append-only file can't be written" : "the last snapshot failed");
+    if (!gates && s->writes_stopped)
+        events_note(events, EVENT_STOPPED_WRITES, "writes are accepted again");
+    s->writes_stopped = gates != 0;
+}
+
+/* ---- turns ---- */
+
+/* What took at least half of the longest turn. */
+static const char *cause_of_turn(const struct sampler *s, double turn_s, const float v[SERIES_N], char *text,
+                                 size_t size)
+{
+    const struct stats_worst *w = &s->worst;
+    double half_us = turn_s * 5e5;
+    if ((double)s->longest.ns / 1000 >= half_us && s->longest.waited)
+        return "other processes had the processor";
+    if ((double)s->longest.ns / 1000 >= half_us && s->longest.cmd) {
+        snprintf(text, size, "the command %s", s->longest.cmd->full_name);
+        return text;
+    }
+    if ((double)w->fork >= half_us)
+        return "the fork of a child";
+    if ((double)(w->aof_write + w->aof_fsync) >= half_us)
+        return "the append-only file";
+    if ((double)w->cron >= half_us)
+        return "periodic work";
+    if ((double)v[SERIES_LOOP_WAIT] * s->elapsed * 1e6 >= half_us)
+        return "other processes had the processor";
+    return "many commands";
+}
+
+static void look_at_turn(struct sampler *s, struct events *events, const float v[SERIES_N])
+{
+    static const double steps[] = { 60, 30, 10, 5, 2, 1, 0.5, 0.2, 0.1 };
+    char text[80];
+    double turn = (double)v[SERIES_TURN_MAX];
+    for (size_t i = 0; i < sizeof(steps) / sizeof(*steps); i++) {
+        if (turn < steps[i])
+            continue;
+        const char *cause = cause_of_turn(s, turn, v, text, sizeof(text));
+        events_note(events, EVENT_LONG_TURN, "more than %g s: %s", steps[i], cause);
+        return;
+    }
+}
+
+/* ---- replicas ---- */
+
+static void name_oldest(const struct sampler *s, char *text, size_t size)
+{
+    const struct replication *rep = node_replication(s->node);
+    struct repl_view v;
+    msec_t now = replication_now(rep), oldest = -1;
+    repl_view(replication_machine(rep), now, &v);
+    snprintf(text, size, "a replica");
+    for (int i = 0; i < v.replicas; i++) {
+        struct repl_replica_view r;
+        repl_replica_at(replication_machine(rep), i, now, &r);
+        if (r.lag_ms <= oldest)
+            continue;
+        oldest = r.lag_ms;
+        snprintf(text, size, "%s:%d", r.ip, r.port);
+    }
+}
+
+static void look_at_lag(struct sampler *s, struct events *events, const float v[SERIES_N])
+{
+    static const int limits_s[] = { 0, 1, 10, 60 };
+    enum { LIMITS = 4 };
+    float lag = v[SERIES_REPLICA_LAG_MAX];
+    char who[80];
+    int passed = 0;
+    while (passed + 1 < LIMITS && lag > (float)limits_s[passed + 1])
+        passed++;
+    if (passed > s->lag.passed) {
+        name_oldest(s, who, sizeof(who));
+        events_note(events, EVENT_LAG, "%s is more than %d s behind", who, limits_s[passed]);
+        s->lag.passed = passed;
+    }
+    s->lag.quiet_s = passed ? 0 : s->lag.quiet_s + s->elapsed;
+    if (!s->lag.passed || s->lag.quiet_s < QUIET_S)
+        return;
+    s->lag.passed = 0;
+    if (v[SERIES_REPLICAS] > 0)
+        events_note(events, EVENT_LAG, "the replicas have caught up");
+}
+
+void sampler_note(struct sampler *s, struct events *events, const float v[SERIES_N])
+{
+    look_at_lasting(s, events, v);
+    look_at_gates(s, events);
+    look_at_turn(s, events, v);
+    look_at_lag(s, events, v);
+}
