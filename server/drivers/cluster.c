@@ -14,6 +14,7 @@
 #include "common/keyslot.h"
 #include "common/log.h"
 #include "server/drivers/cluster_clients.h"
+#include "server/drivers/cluster_repl.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/bus.h"
 #include "server/drivers/move_notes.h"
@@ -47,8 +48,7 @@ struct cluster_driver {
     size_t heard_n, heard_cap;
     msec_t stepped_at;  /* the last step */
     bool turn_begins;   /* all replies were given to the kernel: none is to be held */
-    struct cluster_repl repl; /* as the machine was told */
-    uint64_t past[REPL_PAST]; /* of it */
+    struct cluster_repl_memory repl; /* as the machine was told */
     int told;                 /* see moves_tell_newcomers */
     struct move_notes move_notes;
 };
@@ -145,31 +145,6 @@ static void follow(struct cluster_driver *d, const char *ip, int port, bool agai
     replication_follow(node_replication(d->node), ip ? bytes_of_str(ip) : bytes_of(NULL, 0), port, again);
 }
 
-/* How our own replication stands. While the link is down, what was heard last counts. The others send no clients to a
- * replica whose offset is 0, and prefer any other one in an election. */
-static struct cluster_repl repl_state(struct cluster_driver *d)
-{
-    const struct replication *rep = node_replication(d->node);
-    const struct repl *machine = replication_machine(rep);
-    d->repl.offset = repl_data_offset(machine);
-    int64_t quiet = d->repl.offset - repl_last_change(machine);
-    d->repl.quiet = quiet > 0 && quiet < UINT32_MAX ? quiet : 0;
-    bool has_data = !replication_is_replica(rep) || ks_keys(node_keyspace(d->node)) > 0;
-    d->repl.lineage = has_data ? cluster_lineage(repl_lineage(machine)) : 0;
-    d->repl.past = d->past;
-    d->repl.past_n = 0;
-    const char *id;
-    while (cluster_holds_back(d->machine) && (id = repl_past_id(machine, d->repl.past_n)))
-        d->past[d->repl.past_n++] = cluster_lineage(id);
-    d->repl.link_up = replication_is_replica(rep) && repl_link_up(machine);
-    if (d->repl.link_up) {
-        struct repl_view v;
-        repl_view(machine, now_ms(d), &v);
-        d->repl.heard = now_ms(d) - (v.last_io_ms > 0 ? v.last_io_ms : 0);
-    }
-    return d->repl;
-}
-
 static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
 {
     struct dispatch *dispatch = node_dispatch(d->node);
@@ -249,7 +224,8 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     d->performing = true;
     e->now = d->stepped_at = now_ms(d);
     e->wall = io_now_wall(d->io) / 1000;
-    e->repl = repl_state(d);
+    e->repl = cluster_repl_update(&d->repl, d->machine, replication_machine(node_replication(d->node)),
+                                  ks_keys(node_keyspace(d->node)), e->now);
     cluster_actions_clear(&d->actions);
     cluster_step(d->machine, e, &d->actions);
     for (size_t i = 0; i < d->actions.n; i++)
@@ -371,10 +347,7 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
         configure_bus(d);
     d->told = moves_tell_newcomers(d->node, d->machine, d->told);
     move_notes_tick(&d->move_notes, d->node, d->machine);
-    const struct repl *repl = replication_machine(node_replication(d->node));
-    bool link_up = replication_is_replica(node_replication(d->node)) && repl_link_up(repl);
-    bool moved = cluster_watches_offset(d->machine) && repl_data_offset(repl) != d->repl.offset;
-    if (link_up != d->repl.link_up || moved) {
+    if (cluster_repl_changed(&d->repl, d->machine, replication_machine(node_replication(d->node)))) {
         struct cluster_event e = { .kind = CLUSTER_REPL };
         give(d, &e);
     }

@@ -5,9 +5,9 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "server/drivers/cluster_repl.h"
 
 enum { PORT = 7000, BUS_PORT = 17000, LINKS_MAX = 2048, POLL_MS = 5, MEASURE_MS = 1000, SILENCE_MS = 50 };
-#define CLOCK_START 1000000 /* of the machine: its times are never 0 */
 #define WALL_START  INT64_C(1700000000000)
 
 enum tag { TAG_DEADLINE = 1, TAG_POLL, TAG_MEASURE };
@@ -32,8 +32,7 @@ struct bus_node {
     struct link links[LINKS_MAX];
     uint32_t accepted;
     msec_t armed, stepped_at, stalled_until;
-    struct cluster_repl repl;
-    uint64_t past[REPL_PAST]; /* of it */
+    struct cluster_repl_memory repl;
     enum cluster_pause pause;
     msec_t pause_until;
 };
@@ -208,7 +207,7 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
 
 static msec_t now_of(const struct bus_node *b)
 {
-    return CLOCK_START + world_now(b->w);
+    return node_now(b->data);
 }
 
 static bool paused(const struct bus_node *b)
@@ -216,27 +215,9 @@ static bool paused(const struct bus_node *b)
     return b->pause != CLUSTER_PAUSE_NOTHING && b->pause_until > now_of(b);
 }
 
-static void note_replication(struct bus_node *b)
-{
-    const struct repl *r = node_repl(b->data);
-    struct repl_view v;
-    repl_view(r, world_now(b->w), &v);
-    b->repl.offset = repl_data_offset(r);
-    int64_t quiet = b->repl.offset - repl_last_change(r);
-    b->repl.quiet = quiet > 0 && quiet < UINT32_MAX ? quiet : 0;
-    b->repl.lineage = cluster_lineage(repl_lineage(r));
-    b->repl.past = b->past;
-    const char *id;
-    for (b->repl.past_n = 0; (id = repl_past_id(r, b->repl.past_n)); b->repl.past_n++)
-        b->past[b->repl.past_n] = cluster_lineage(id);
-    b->repl.link_up = v.replica && repl_link_up(r);
-    if (b->repl.link_up)
-        b->repl.heard = now_of(b) - (v.last_io_ms > 0 ? v.last_io_ms : 0);
-}
-
 static void arm(struct bus_node *b)
 {
-    msec_t at = cluster_deadline(b->machine) - CLOCK_START;
+    msec_t at = cluster_deadline(b->machine) - now_of(b) + world_now(b->w);
     if (b->armed > world_now(b->w) && b->armed <= at)
         return;
     b->armed = at > world_now(b->w) ? at : world_now(b->w) + 1;
@@ -247,8 +228,7 @@ static void step(struct bus_node *b, struct cluster_event *e)
 {
     e->now = b->stepped_at = now_of(b);
     e->wall = WALL_START + world_now(b->w);
-    note_replication(b);
-    e->repl = b->repl;
+    e->repl = cluster_repl_update(&b->repl, b->machine, node_repl(b->data), node_keys(b->data), e->now);
     cluster_actions_clear(&b->actions);
     cluster_step(b->machine, e, &b->actions);
     for (size_t i = 0; i < b->actions.n; i++)
@@ -265,10 +245,7 @@ static void tick(struct bus_node *b)
 
 static void poll_replication(struct bus_node *b)
 {
-    struct cluster_repl before = b->repl;
-    note_replication(b);
-    bool moved = cluster_watches_offset(b->machine) && b->repl.offset != before.offset;
-    if (b->repl.link_up != before.link_up || moved) {
+    if (cluster_repl_changed(&b->repl, b->machine, node_repl(b->data))) {
         struct cluster_event e = { .kind = CLUSTER_REPL };
         step(b, &e);
     }
@@ -317,7 +294,7 @@ static void on_booted(void *self)
         world_fail(b->w, "%s: nodes.conf: %s", b->host_name, error);
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
-    b->repl = (struct cluster_repl){ 0 };
+    b->repl = (struct cluster_repl_memory){ 0 };
     struct cluster_event e = { .kind = CLUSTER_LOADED };
     step(b, &e);
     world_timer(b->w, b->host, world_now(b->w) + POLL_MS, TAG_POLL);

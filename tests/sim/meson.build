@@ -4,7 +4,8 @@ sim_world_dep = declare_dependency(link_with: sim_world, dependencies: common_de
 sim_repl = static_library('sim_repl', 'repl_node.c', 'checks.c', include_directories: root_inc,
   dependencies: [sim_world_dep, replication_dep])
 sim_repl_dep = declare_dependency(link_with: sim_repl, dependencies: [sim_world_dep, replication_dep])
-sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'whole.c')
+sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'whole.c',
+  '../../server/drivers/cluster_repl.c')
 # Cluster nodes have a world of their own: thousands of nodes, whole frames, no byte streams.
 cluster_world = static_library('cluster_world', 'cluster_world.c', 'redis_rules.c', dependencies: [cluster_dep])
 cluster_world_dep = declare_dependency(link_with: cluster_world, dependencies: [cluster_dep])

@@ -157,7 +157,7 @@ static void perform(struct node *n);
 static struct repl_env env_of(struct node *n)
 {
     return (struct repl_env){
-        .now = world_now(n->w),
+        .now = node_now(n),
         .stamp = 1700000000000 + world_now(n->w) + n->config.skew_ms,
         .keys = keys(&n->data),
         .child_busy = n->child,
@@ -169,7 +169,10 @@ static struct repl_env env_of(struct node *n)
 static void arm(struct node *n)
 {
     msec_t t = repl_deadline(n->repl);
-    if (t == REPL_NEVER || (n->armed >= 0 && n->armed <= t && n->armed > world_now(n->w)))
+    if (t == REPL_NEVER)
+        return;
+    t -= n->config.clock_start;
+    if (n->armed >= 0 && n->armed <= t && n->armed > world_now(n->w))
         return;
     n->armed = t;
     world_timer(n->w, n->host, t, TAG_DEADLINE);
@@ -182,7 +185,7 @@ static void check(struct node *n, const char *id_before, int64_t before, bool lo
     if (!loaded) /* a full sync from who has less, as the operator wanted */
         checks_monotone(n->checks, n->host, id_before, before, id, offset);
     struct repl_view v;
-    repl_view(n->repl, world_now(n->w), &v);
+    repl_view(n->repl, node_now(n), &v);
     /* A master without a backlog offers nobody to go on from here. */
     bool trusted = !n->loading && (v.replica ? v.link == REPL_LINK_CONNECTED : v.backlog);
     if (trusted && !ring_count(&n->events))
@@ -946,7 +949,7 @@ void node_wait(struct node *n, int replicas, msec_t ms)
     if (!n->repl || repl_is_replica(n->repl))
         return;
     struct repl_event e = { .kind = REPL_WAIT };
-    e.wait = (struct repl_wait){ ++id, repl_offset(n->repl), replicas, world_now(n->w) + ms, false };
+    e.wait = (struct repl_wait){ ++id, repl_offset(n->repl), replicas, node_now(n) + ms, false };
     n->waits++;
     event(n, &e);
 }
@@ -960,7 +963,7 @@ bool node_save(struct node *n)
     n->disk = (struct saved){ .there = true, .data = n->data, .offset = repl_offset(n->repl) };
     n->disk.past_n = repl_past(n->repl, n->disk.past).n;
     struct repl_view v;
-    repl_view(n->repl, world_now(n->w), &v);
+    repl_view(n->repl, node_now(n), &v);
     if (v.backlog) /* else the id is not written: it would mean other data soon */
         memcpy(n->disk.id, repl_replid(n->repl), REPL_ID_LEN);
     return true;
@@ -1020,6 +1023,16 @@ void node_in_cluster(struct node *n, bool paused, bool holds_back, bool keeps_da
     n->cluster_pause = paused;
     n->holds_back = holds_back;
     n->keeps_data = keeps_data;
+}
+
+msec_t node_now(const struct node *n)
+{
+    return n->config.clock_start + world_now(n->w);
+}
+
+uint64_t node_keys(const struct node *n)
+{
+    return keys(&n->data);
 }
 
 uint64_t node_digest(const struct node *n)

@@ -20,6 +20,7 @@ struct node_config {
     size_t image_pad_max;      /* bytes of an image beside the data */
     bool plain;                /* speaks like a Redis: no marks, no quick ACKs (hides capa ouro) */
     msec_t skew_ms;            /* of its stamps */
+    msec_t clock_start;        /* what the monotonic clock shows when the world begins */
 };
 
 struct node *node_new(struct world *, struct checks *, const char *name, const struct node_config *);
@@ -47,6 +48,8 @@ void node_calm(struct node *);                     /* nothing fails any more */
 void node_follow(struct node *, int host);
 void node_in_cluster(struct node *, bool paused, bool holds_back, bool keeps_data);
 
+msec_t node_now(const struct node *); /* the monotonic clock of its machines */
+uint64_t node_keys(const struct node *);
 uint64_t node_digest(const struct node *);
 uint64_t node_version(const struct node *);
 bool node_loading(const struct node *);

@@ -298,6 +298,7 @@ static struct node_config data_config(struct world *w)
         },
         .work_max_ms = (msec_t)world_between(w, 1, 200),
         .image_pad_max = 100,
+        .clock_start = 1000000, /* the times of the cluster machine are never 0 */
     };
 }
 

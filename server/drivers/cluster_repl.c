@@ -1,0 +1,34 @@
+/* See cluster_repl.h. */
+#include "server/drivers/cluster_repl.h"
+
+/* While the link is down, `heard` keeps its last value. Other nodes send no clients to a replica whose offset is 0, and
+ * prefer any other replica in an election. */
+struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
+                                        const struct repl *repl, uint64_t keys, msec_t now)
+{
+    struct cluster_repl *s = &memory->state;
+    s->offset = repl_data_offset(repl);
+    int64_t quiet = s->offset - repl_last_change(repl);
+    s->quiet = quiet > 0 && quiet < UINT32_MAX ? quiet : 0;
+    bool has_data = !repl_is_replica(repl) || keys > 0;
+    s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
+    s->past = memory->past;
+    s->past_n = 0;
+    const char *id;
+    while (cluster_holds_back(cluster) && (id = repl_past_id(repl, s->past_n)))
+        memory->past[s->past_n++] = cluster_lineage(id);
+    s->link_up = repl_link_up(repl);
+    if (s->link_up) {
+        struct repl_view v;
+        repl_view(repl, now, &v);
+        s->heard = now - (v.last_io_ms > 0 ? v.last_io_ms : 0);
+    }
+    return *s;
+}
+
+bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct cluster *cluster,
+                          const struct repl *repl)
+{
+    bool moved = cluster_watches_offset(cluster) && repl_data_offset(repl) != memory->state.offset;
+    return moved || repl_link_up(repl) != memory->state.link_up;
+}
