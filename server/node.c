@@ -373,8 +373,3 @@ void node_free(struct node *n)
     mem_free(n->argv);
     mem_free(state_of(n));
 }
-
-int node_relisten(struct node *n, bool addresses, const char **ret_error)
-{
-    return listeners_renew(n->listeners, addresses, ret_error);
-}

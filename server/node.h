@@ -19,7 +19,6 @@ void node_free(struct node *);
  * Negative: the data could not be saved. */
 int node_shutdown(struct node *, unsigned flags /* enum shutdown_flags */);
 bool node_shutdown_abort(struct node *); /* SHUTDOWN ABORT: false when none is under way */
-int node_relisten(struct node *, bool addresses, const char **ret_error); /* see listeners_renew */
 void node_take_signals(struct node *);         /* this node is the one that node_request_shutdown_signal means */
 void node_request_shutdown_signal(int signo); /* async-signal-safe */
 void node_pause_cron(struct node *, bool);    /* DEBUG PAUSE-CRON */

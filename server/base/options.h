@@ -209,3 +209,10 @@ static inline int options_peer_port(const struct options *o)
 {
     return o->tls.replication && o->tls.port ? o->tls.port : o->net.port;
 }
+
+static inline const char *maxmemory_policy_name(const struct options *o)
+{
+    static const char *const names[] = { "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
+                                         "allkeys-lru",  "allkeys-lfu",  "allkeys-random",  "noeviction" };
+    return names[o->keyspace.maxmemory_policy];
+}

@@ -23,7 +23,6 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/io.h"
-#include "server/observe/upcalls.h"
 
 enum { DAY_S = 24 * 3600, WARN_S = 7 * DAY_S };
 enum { SERVER, CLIENT, AUTHORITY }; /* the CERTIFICATE_KINDS */

@@ -22,6 +22,9 @@ int certificates_change(struct certificates *, const char **ret_error);
 void certificates_end_change(struct certificates *, bool accepted);
 /* Now and then: looks whether the files have changed (tls-auto-reload-interval), and warns of certificates that end. */
 void certificates_cron(struct certificates *);
+/* Seconds until the server certificate expires, or INT64_MAX if there is none. *ret_loaded_at is in Unix seconds. */
+int64_t certificates_left(const struct certificates *, int64_t *ret_loaded_at);
+int64_t certificates_early(const struct certificates *); /* seconds until that certificate becomes valid, or 0 */
 #define CERTIFICATE_KINDS 3
 struct certificate_view {
     const char *kind;        /* "server", "client", "ca" */

@@ -27,7 +27,6 @@
 #include "server/clients/certificates.h"
 #include "server/loop/process.h"
 #include "server/memory/memory.h"
-#include "server/node.h"
 #include "server/config/options_rows.h"
 #include "server/base/oom_score.h"
 #include "server/disk/saving.h"
@@ -78,12 +77,12 @@ int apply_log(struct node *n, const char **ret_error)
 
 int apply_bind(struct node *n, const char **ret_error)
 {
-    return node_relisten(n, true, ret_error);
+    return listeners_renew(node_listeners(n), true, ret_error);
 }
 
 int apply_port(struct node *n, const char **ret_error)
 {
-    int r = node_relisten(n, false, ret_error);
+    int r = listeners_renew(node_listeners(n), false, ret_error);
     apply_title(n, NULL);
     apply_replication(n, NULL); /* replicas announce their port */
     apply_history(n, NULL);     /* the file is named after it */
@@ -99,7 +98,7 @@ int apply_http(struct node *n, const char **ret_error)
 int apply_tls(struct node *n, const char **ret_error)
 {
     int r = certificates_change(node_certificates(n), ret_error);
-    r = r < 0 ? r : node_relisten(n, false, ret_error);
+    r = r < 0 ? r : listeners_renew(node_listeners(n), false, ret_error);
     apply_title(n, NULL);
     apply_replication(n, NULL);
     apply_cluster(n, NULL);

@@ -18,7 +18,6 @@
 #include "server/clients/acl.h"
 #include "server/config/apply.h"
 #include "server/io.h"
-#include "server/node.h"
 #include "server/config/options_rows.h"
 #include "server/base/version.h"
 #include "server/config/options_private.h"
@@ -346,9 +345,6 @@ static const struct config_row types_rows[] = {
 
 /* ---- keyspace ---- */
 
-const char *const policy_names[] = { "volatile-lru",   "volatile-lfu", "volatile-random",
-                                     "volatile-ttl",   "allkeys-lru",  "allkeys-lfu",
-                                     "allkeys-random", "noeviction",   NULL };
 static const struct config_word policy_words[] = {
     { "volatile-lru", POLICY_VOLATILE_LRU },
     { "volatile-lfu", POLICY_VOLATILE_LFU },

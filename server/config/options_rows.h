@@ -9,4 +9,3 @@ struct node;
 /* Attaches the rows of all structs. `node` is the owner that the apply functions get; NULL until config_set_owner. */
 void options_attach(struct options *, struct config *, struct node *node);
 void options_done(struct options *);     /* after config_free */
-extern const char *const policy_names[]; /* by enum maxmemory_policy, NULL-terminated */

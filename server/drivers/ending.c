@@ -7,7 +7,6 @@
 #include "server/base/parts.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/replication.h"
-#include "server/node.h"
 
 enum { LOOK_MS = 20 };
 

@@ -17,7 +17,6 @@
 #include "server/observe/info.h"
 #include "server/io.h"
 #include "server/loop/process.h"
-#include "server/config/options_rows.h"
 #include "server/http/scrape_inner.h"
 
 void scrape_one(struct scrape *s, const char *name, const char *type, const char *help, double v)
@@ -185,7 +184,7 @@ static void write_instance(struct scrape *s)
         { "redis_build_id", bytes_of_str(OURO_VERSION) },
         { "redis_mode", bytes_of_str(node_mode(n)) },
         { "os", bytes_of_str(process_os()) },
-        { "maxmemory_policy", bytes_of_str(sentinel ? "" : policy_names[o->keyspace.maxmemory_policy]) },
+        { "maxmemory_policy", bytes_of_str(sentinel ? "" : maxmemory_policy_name(o)) },
         { "tcp_port", bytes_of_str(port) },
         { "run_id", bytes_of_str(node_run_id(n)) },
         { "process_id", bytes_of_str(pid) },

@@ -15,7 +15,7 @@
 #include "server/disk/saving.h"
 #include "server/drivers/replication.h"
 #include "server/observe/history.h"
-#include "server/observe/upcalls.h"
+#include "server/memory/memory.h"
 
 #define SECOND ((usec_t)1000000)
 

@@ -14,7 +14,7 @@
 #include "server/clients/slowlog.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/sentinel.h"
-#include "server/observe/upcalls.h"
+#include "server/clients/certificates.h"
 
 /* ---- who is connected ---- */
 

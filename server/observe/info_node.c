@@ -18,7 +18,6 @@
 #include "server/disk/loading.h"
 #include "server/loop/process.h"
 #include "server/memory/memory.h"
-#include "server/config/options_rows.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
@@ -174,7 +173,7 @@ void info_memory(struct node *n, struct buf *b)
     info_human(b, "total_system_memory", (uint64_t)process_memory_total());
     info_memory_scripts(n, b);
     info_human(b, "maxmemory", o->keyspace.maxmemory);
-    info_line(b, "maxmemory_policy", "%s", policy_names[o->keyspace.maxmemory_policy]);
+    info_line(b, "maxmemory_policy", "%s", maxmemory_policy_name(o));
     info_memory_ratios(&f, b);
     info_u64(b, "mem_not_counted_for_evict", memory_not_counted(n));
     info_memory_overheads(&f, b);
