@@ -38,7 +38,7 @@
 #include "server/clients/slowlog.h"
 #include "server/base/stats.h"
 #include "server/clients/tracking.h"
-#include "server/drivers/waiting.h"
+#include "server/clients/wait.h"
 #include "server/observe/doctor.h"
 #include "server/observe/heavy_slots.h"
 #include "server/observe/history.h"
@@ -113,9 +113,7 @@ static bool on_kept(void *ctx, const struct client *c)
 static void on_leaves(void *ctx, struct client *c, bool closed)
 {
     struct node *n = ctx;
-    blocked_forget(n->blocked, c);
-    waiting_forget(n->waiting, c);
-    dispatch_forget(n->dispatch, c);
+    wait_end(c);
     pubsub_forget(n->pubsub, c);
     tracking_forget(n->tracking, c);
     monitors_forget(n->monitors, c);
@@ -261,8 +259,8 @@ static void make_parts(struct node *n)
     n->tracking = tracking_new(n);
     n->propagate = propagate_new();
     n->watches = watch_table_new();
-    n->blocked = blocked_new(n, dispatch_call_again);
-    n->waiting = waiting_new(n);
+    n->blocked = blocked_new(n);
+    n->waits = waits_new(dispatch_call_again);
     n->ending = ending_new(n);
     n->acl = acl_new(n);
     n->acl_log = acl_log_new(n);
@@ -348,7 +346,7 @@ void node_free(struct node *n)
     loading_free(n->loading); /* a load that is given up empties the keyspace, which tells the parts below */
     dispatch_free(n->dispatch);
     blocked_free(n->blocked);
-    waiting_free(n->waiting);
+    waits_free(n->waits);
     ending_free(n->ending);
     acl_log_free(n->acl_log);
     acl_free(n->acl);

@@ -12,6 +12,7 @@
 #include "server/clients/client_evict.h"
 #include "server/clients/clients.h"
 #include "server/clients/tracking.h"
+#include "server/clients/wait.h"
 #include "server/memory/defrag.h"
 #include "server/disk/aof.h"
 #include "server/disk/aof_load.h"
@@ -155,8 +156,8 @@ usec_t turn_before_wait(void *ctx)
     shutdown_check_signal(n);
     if (now >= dispatch_deadline(n->dispatch))
         dispatch_end_pauses(n->dispatch, now / 1000);
-    if (now >= blocked_deadline(n->blocked))
-        blocked_time_out(n->blocked, io_now_wall(n->io) / 1000, dispatch_paused(n->dispatch) != PAUSE_NONE);
+    if (now >= waits_deadline(n->waits))
+        waits_time_out(n->waits, now, dispatch_paused(n->dispatch) != PAUSE_NONE);
     migrations_turn(n->migrations, now);
     usec_t share_us = background_share_us(n, now);
     usec_t due = expire(n, now, share_us);
@@ -199,7 +200,7 @@ usec_t turn_before_wait(void *ctx)
     due = earlier(earlier(earlier(due, bus), earlier(stream, ending_deadline(n->ending))),
                   earlier(s->next_cron, dispatch_deadline(n->dispatch)));
     due = earlier(due, earlier(http, aof_position_deadline(n->aof)));
-    return earlier(due, earlier(blocked_deadline(n->blocked), migrations_deadline(n->migrations)));
+    return earlier(due, earlier(waits_deadline(n->waits), migrations_deadline(n->migrations)));
 }
 
 void node_pause_cron(struct node *n, bool pause)

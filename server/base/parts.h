@@ -43,7 +43,7 @@ struct sentinel_driver;
 struct slowlog;
 struct stats;
 struct tracking;
-struct waiting;
+struct waits;
 struct watch_table;
 
 /* Reasons to refuse commands that are rare: the gates look at them together. */
@@ -85,7 +85,7 @@ struct node {
     struct acl *acl;
     struct acl_log *acl_log;
     struct aof *aof;
-    struct waiting *waiting;
+    struct waits *waits;
     struct scripting *scripting;
     struct ending *ending;
     struct eviction *eviction;
@@ -128,7 +128,7 @@ static inline struct certificates *node_certificates(struct node *n) { return n-
 static inline struct acl *node_acl(struct node *n) { return n->acl; }
 static inline struct acl_log *node_acl_log(struct node *n) { return n->acl_log; }
 static inline struct aof *node_aof(struct node *n) { return n->aof; }
-static inline struct waiting *node_waiting(struct node *n) { return n->waiting; }
+static inline struct waits *node_waits(struct node *n) { return n->waits; }
 static inline struct scripting *node_scripting(struct node *n) { return n->scripting; }
 static inline struct ending *node_ending(struct node *n) { return n->ending; }
 static inline struct eviction *node_eviction(struct node *n) { return n->eviction; }

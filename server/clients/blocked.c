@@ -3,35 +3,23 @@
  * Keys and clients are a relation (space: the database), so that a key's clients are in the order
  * of their arrival. A key that became ready is queued once; after the command its clients are
  * served one by one, as long as the key holds something of the type they wait for. Serving may make
- * other keys ready (BLMOVE): the queue is worked off until it is empty.
- *
- *   running --block_on_keys--> waiting --key ready--> serving --done--> running
- *                                ^  |                    |
- *                                |  +--time-out, UNBLOCK-+--> reply --> running
- *                                +------ blocks again ---+     */
+ * other keys ready (BLMOVE): the queue is worked off until it is empty. */
 #include "server/clients/blocked.h"
 
 #include "common/alloc.h"
 #include "common/assert.h"
-#include "common/heap.h"
 #include "server/base/kept.h"
 #include "server/base/parts.h"
 #include "server/base/relation.h"
-#include "server/clients/tracking.h"
+#include "server/clients/wait.h"
 
-struct block { /* of a client */
+struct block {
+    struct wait wait;
     struct relation_side keys;
-    struct heap_node by_deadline; /* key: ms since 1970; in the heap only with a deadline */
-    struct client *client;
-    struct command_entry *cmd;
     enum value_type type;
     unsigned flags;  /* enum block_flags */
-    msec_t deadline; /* 0: none */
-    bool runs_again; /* when its time in the heap has come, which is before the deadline */
-    bool serving;    /* its command is being run again */
-    bool again;      /* ... and has blocked again */
-    struct kept *request;
-    struct kept *shown; /* the request as SLOWLOG shows it; NULL: no other */
+    msec_t deadline; /* ms since 1970; 0: none */
+    bool runs_again; /* the wait's deadline is that of block_until, which comes before `deadline` */
 };
 
 struct ready_key {
@@ -43,18 +31,15 @@ struct ready_key {
 struct blocked {
     struct node *node;
     struct relation keys;
-    struct heap deadlines;
     struct list ready; /* of struct ready_key */
     uint64_t clients, keys_wake_when_gone;
     bool serving;
-    blocked_run_fn *run_again;
 };
 
-struct blocked *blocked_new(struct node *node, blocked_run_fn *run_again)
+struct blocked *blocked_new(struct node *node)
 {
     struct blocked *b = mem_zalloc(sizeof(*b));
     b->node = node;
-    b->run_again = run_again;
     relation_init(&b->keys);
     list_init(&b->ready);
     return b;
@@ -65,37 +50,12 @@ void blocked_free(struct blocked *b)
     if (!b)
         return;
     relation_done(&b->keys);
-    heap_done(&b->deadlines);
     mem_free(b);
-}
-
-static const struct kept *shown_request(const struct block *k)
-{
-    return k->shown ? k->shown : k->request;
-}
-
-const struct bytes *blocked_shown_argv(const struct client *c)
-{
-    return shown_request(c->block)->argv;
-}
-
-size_t blocked_argument_bytes(const struct client *c)
-{
-    size_t n = 0;
-    const struct kept *request = c->block ? c->block->request : NULL;
-    for (int i = 0; request && i < request->argc; i++)
-        n += request->argv[i].n;
-    return n;
 }
 
 uint64_t blocked_clients(const struct blocked *b)
 {
     return b->clients;
-}
-
-uint64_t blocked_with_deadline(const struct blocked *b)
-{
-    return b->deadlines.n;
 }
 
 uint64_t blocked_keys(const struct blocked *b)
@@ -126,13 +86,88 @@ static void unlink_keys(struct blocked *b, struct block *k)
 {
     while (!list_empty(&k->keys.links))
         unlink_one(b, LIST_ITEM(list_first(&k->keys.links), struct relation_link, in_side));
-    heap_remove(&b->deadlines, &k->by_deadline);
 }
 
-static void link_keys(struct blocked *b, struct block *k, int db, const struct bytes *keys, int n)
+/* ---- the kind of wait ---- */
+
+static void serve(struct block *k)
 {
+    unlink_keys(node_blocked(k->wait.client->node), k);
+    wait_retry(&k->wait);
+}
+
+static void reply_timed_out(struct wait *w)
+{
+    if (((struct block *)w)->flags & BLOCK_NULL_BULK)
+        resp_null(client_writer(w->client));
+    else
+        resp_null_array(client_writer(w->client));
+}
+
+static void on_time_out(struct wait *w, bool writes_paused)
+{
+    enum { PAUSE_CHECK_US = 100 * 1000 };
+    struct block *k = (struct block *)w;
+    if (!k->runs_again) {
+        reply_timed_out(w);
+        wait_finish(w, false);
+    } else if (writes_paused) {
+        wait_set_deadline(w, io_now_monotonic(node_io(w->client->node)) + PAUSE_CHECK_US);
+    } else {
+        serve(k);
+    }
+}
+
+/* A client that understands redirects stays connected, and keeps waiting if it reads from replicas. */
+static void on_demoted(struct wait *w, const char *error, const char *redirect)
+{
+    if (!redirect || !(w->client->capabilities & CAPABLE_OF_REDIRECT))
+        wait_disconnect(w, error);
+    else if (client_wants_master(w->client, w->cmd->row->flags))
+        wait_fail(w, redirect);
+}
+
+static void on_release(struct wait *w)
+{
+    struct blocked *b = node_blocked(w->client->node);
+    unlink_keys(b, (struct block *)w);
+    b->clients--;
+}
+
+static const struct wait_kind for_keys = {
+    .size = sizeof(struct block),
+    .counted = true,
+    .retries = true,
+    .time_out = on_time_out,
+    .unblock = reply_timed_out,
+    .demoted = on_demoted,
+    .release = on_release,
+};
+
+/* ---- blocking ---- */
+
+/* Sets the deadline to the end of the given millisecond since 1970, so that no client is answered early. */
+static void wake_after(struct block *k, msec_t time)
+{
+    struct io *io = node_io(k->wait.client->node);
+    bool never = time >= INT64_MAX / 2000;
+    wait_set_deadline(&k->wait, never ? INT64_MAX : io_now_monotonic(io) + ((time + 1) * 1000 - io_now_wall(io)));
+}
+
+void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_type type,
+                   msec_t deadline, unsigned flags)
+{
+    struct blocked *b = node_blocked(c->node);
+    struct block *k = wait_in_call(c, &for_keys);
+    if (!k->wait.retrying) {
+        relation_side_init(&k->keys);
+        k->type = type;
+        k->flags = flags;
+        k->deadline = deadline;
+        b->clients++;
+    }
     for (int i = 0; i < n; i++) {
-        struct relation_link *l = relation_link(&b->keys, &k->keys, k->client, db, keys[i]);
+        struct relation_link *l = relation_link(&b->keys, &k->keys, k, db_id(c->db), keys[i]);
         if (!l)
             continue; /* given twice */
         l->mark = k->flags & BLOCK_WAKE_WHEN_GONE;
@@ -140,84 +175,24 @@ static void link_keys(struct blocked *b, struct block *k, int db, const struct b
     }
     k->runs_again = false;
     if (k->deadline)
-        heap_set(&b->deadlines, &k->by_deadline, k->deadline);
-}
-
-static struct block *new_block(struct call *c)
-{
-    struct block *k = mem_zalloc(sizeof(*k));
-    relation_side_init(&k->keys);
-    k->client = c->client;
-    k->cmd = (struct command_entry *)c->cmd;
-    k->request = kept_new(c->argc, c->argv, c->blobs);
-    return k;
-}
-
-bool call_may_block(const struct call *c)
-{
-    return !(c->flags & CALL_DENY_BLOCKING) && c->client->conn;
-}
-
-void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_type type,
-                   msec_t deadline, unsigned flags)
-{
-    ASSERT(call_may_block(c));
-    struct client *client = c->client;
-    struct blocked *b = node_blocked(c->node);
-    struct block *k = client->block;
-    if (k) {
-        ASSERT(k->serving);
-        k->again = true;
-        client->flags |= CLIENT_BLOCKED; /* this run is not over, and counts in no statistics */
-    } else {
-        k = client->block = new_block(c);
-        k->type = type;
-        k->flags = flags;
-        k->deadline = deadline;
-        b->clients++;
-        client->flags |= CLIENT_BLOCKED;
-        client_hold(client, true);
-        if (n == 0) /* a client that sends no more still has its request done, and answered */
-            conn_pause_input(client->conn, true);
-    }
-    link_keys(b, k, db_id(c->db), keys, n);
+        wake_after(k, k->deadline);
 }
 
 void block_show_request(struct call *c)
 {
-    struct block *k = c->client->block;
-    if (k && !k->shown)
-        k->shown = kept_new(c->argc, c->argv, NULL);
+    struct wait *w = wait_of(c->client, &for_keys);
+    if (w && !w->shown)
+        w->shown = kept_new(c->argc, c->argv, NULL);
 }
 
 void block_until(struct call *c, msec_t time)
 {
-    struct block *k = c->client->block;
+    struct block *k = wait_of(c->client, &for_keys);
     ASSERT(time > c->now);
     if (k->deadline && k->deadline < time)
         return;
     k->runs_again = true;
-    heap_set(&node_blocked(c->node)->deadlines, &k->by_deadline, time - 1); /* a deadline is over a ms later */
-}
-
-/* The client runs on: what it sent meanwhile comes next. */
-static void release(struct blocked *b, struct client *client)
-{
-    struct block *k = client->block;
-    unlink_keys(b, k);
-    client->block = NULL;
-    client->flags &= ~(unsigned)CLIENT_BLOCKED;
-    b->clients--;
-    kept_free(k->request);
-    kept_free(k->shown);
-    mem_free(k);
-    client_hold(client, false);
-}
-
-void blocked_forget(struct blocked *b, struct client *client)
-{
-    if (client->block)
-        release(b, client);
+    wake_after(k, time - 1);
 }
 
 /* ---- serving ---- */
@@ -247,28 +222,6 @@ bool blocked_any_ready(struct node *node)
     return !list_empty(&node_blocked(node)->ready);
 }
 
-/* Runs the client's command again. True when it was served, false when it waits on. */
-static bool serve(struct blocked *b, struct client *client)
-{
-    struct block *k = client->block;
-    unlink_keys(b, k);
-    k->serving = true;
-    k->again = false;
-    client->flags = (client->flags & ~(unsigned)CLIENT_BLOCKED) | CLIENT_PROTECTED;
-    b->run_again(client, k->cmd, k->request);
-    client->flags &= ~(unsigned)CLIENT_PROTECTED;
-    k->serving = false;
-    if (k->again)
-        return false;
-    struct command_entry *cmd = k->cmd;
-    release(b, client);
-    if (!client_is_closing(client))
-        conn_pause_input(client->conn, false);
-    tracking_end_of_request(client, cmd);
-    client_end_of_request(client);
-    return true;
-}
-
 /* Whether what the key holds, or that it is gone, is something for this client. */
 static bool for_this_one(const struct entry *e, const struct block *k, bool came)
 {
@@ -286,16 +239,16 @@ static void serve_key(struct blocked *b, int space, struct bytes key, bool came)
     struct db *db = ks_db(node_keyspace(b->node), space);
     struct list_node *at = list_first(&name->links);
     for (uint64_t left = name->links_n; at && left; left--) {
-        struct client *client = LIST_ITEM(at, struct relation_link, in_name)->owner;
+        struct block *k = LIST_ITEM(at, struct relation_link, in_name)->owner;
         /* Serving takes away the client's own link only, and the name with the last. */
         at = list_next(&name->links, at);
         /* An expired key is removed by the command that looks it up, as a part of its effect. */
         struct entry *e = ks_find(db, key, KS_ASIDE);
         if (!e && b->keys_wake_when_gone == 0)
             return; /* nothing left for all the others */
-        if (client_is_closing(client) || !for_this_one(e, client->block, came))
+        if (client_is_closing(k->wait.client) || !for_this_one(e, k, came))
             continue;
-        serve(b, client);
+        serve(k);
         if (at)
             name = LIST_ITEM(at, struct relation_link, in_name)->name;
     }
@@ -350,56 +303,6 @@ void blocked_key_touched(struct blocked *b, struct db *db, struct bytes key)
     } while (cursor);
 }
 
-/* ---- time-outs ---- */
-
-usec_t blocked_deadline(const struct blocked *b)
-{
-    msec_t first = heap_top_key(&b->deadlines);
-    if (first >= INT64_MAX / 1000 - 1)
-        return INT64_MAX; /* none, or one that no clock reaches */
-    struct io *io = node_io(b->node);
-    return io_now_monotonic(io) +
-           ((first + 1) * 1000 - io_now_wall(io)); /* by the turn's clocks, as it is asked for */
-}
-
-static void reply_timed_out(struct client *client)
-{
-    struct writer *w = client_writer(client);
-    if (client->block->flags & BLOCK_NULL_BULK)
-        resp_null(w);
-    else
-        resp_null_array(w);
-}
-
-static void end_wait(struct blocked *b, struct client *client, bool error)
-{
-    if (error)
-        resp_error_str(client_writer(client), "UNBLOCKED client unblocked via CLIENT UNBLOCK");
-    else
-        reply_timed_out(client);
-    struct command_entry *cmd = client->block->cmd;
-    client_count_waited(client, cmd, shown_request(client->block), error);
-    release(b, client);
-    tracking_end_of_request(client, cmd);
-    client_end_of_request(client);
-}
-
-/* A wait began within its first millisecond, so it lasts until its last one is over: clients measure, and none may be
- * answered early. */
-void blocked_time_out(struct blocked *b, msec_t now, bool paused)
-{
-    enum { PAUSE_CHECK_MS = 100 };
-    while (heap_top_key(&b->deadlines) < now) {
-        struct block *k = HEAP_ITEM(heap_top(&b->deadlines), struct block, by_deadline);
-        if (!k->runs_again)
-            end_wait(b, k->client, false);
-        else if (paused)
-            heap_set(&b->deadlines, &k->by_deadline, now + PAUSE_CHECK_MS);
-        else
-            serve(b, k->client);
-    }
-}
-
 void blocked_send_away(struct blocked *b,
                        bool (*ask)(void *ctx, struct client *, const struct command_entry *,
                                    int argc, const struct bytes *argv, struct buf *ret_error),
@@ -411,52 +314,16 @@ void blocked_send_away(struct blocked *b,
     struct buf error = BUF_INIT(BUF_UNLIMITED);
     for (struct list_node *at = list_first(all); at; at = list_next(all, at)) {
         struct client *client = LIST_ITEM(at, struct client, all);
-        struct block *k = client->block;
-        if (!k || k->serving || client_is_closing(client))
+        struct wait *k = wait_of(client, &for_keys);
+        if (!k || k->retrying || client_is_closing(client))
             continue;
         buf_clear(&error);
         if (!ask(ctx, client, k->cmd, k->request->argc, k->request->argv, &error))
             continue;
         resp_error(client_writer(client), buf_bytes(&error));
         k->cmd->stats->rejected++;
-        release(b, client);
+        wait_end(client);
         client_end_of_request(client);
     }
     buf_done(&error);
-}
-
-/* Not for work of the server (CONFIG SET): that ends by itself, and has another reply. */
-static bool waits_for_keys(const struct client *client)
-{
-    const struct block *k = client->block;
-    return k && !k->serving && !list_empty(&k->keys.links);
-}
-
-bool blocked_unblock(struct blocked *b, struct client *client, bool error)
-{
-    if (!waits_for_keys(client))
-        return false;
-    end_wait(b, client, error);
-    return true;
-}
-
-void blocked_end_all(struct blocked *b, const char *error, const char *redirect)
-{
-    struct list *all = clients_list(node_clients(b->node));
-    for (struct list_node *at = list_first(all); at; at = list_next(all, at)) {
-        struct client *client = LIST_ITEM(at, struct client, all);
-        if (!waits_for_keys(client) || client_is_closing(client))
-            continue;
-        bool stays = redirect && (client->capabilities & CAPABLE_OF_REDIRECT);
-        if (stays && !client_wants_master(client, client->block->cmd->row->flags))
-            continue;
-        if (stays || error)
-            resp_error_str(client_writer(client), stays ? redirect : error);
-        client_count_waited(client, client->block->cmd, shown_request(client->block), true);
-        release(b, client);
-        if (stays)
-            client_end_of_request(client);
-        else
-            client_close_after_reply(client);
-    }
 }

@@ -24,7 +24,7 @@ struct clients;
 struct transaction; /* multi.c */
 struct watches;     /* watch.c */
 struct subscriptions; /* pubsub.c */
-struct block;       /* blocked.c */
+struct wait;        /* wait.h */
 struct client_tracking; /* tracking.c */
 struct call;
 
@@ -32,7 +32,7 @@ enum client_flags {
     CLIENT_MULTI = 1 << 0,
     CLIENT_DIRTY_CAS = 1 << 1,   /* a watched key changed */
     CLIENT_DIRTY_EXEC = 1 << 2,  /* an error while queueing */
-    CLIENT_BLOCKED = 1 << 3,
+    CLIENT_BLOCKED = 1 << 3,     /* its command is suspended (wait.h) */
     CLIENT_CLOSE_ASAP = 1 << 4,  /* conn_close was asked; runs nothing more */
     CLIENT_CLOSE_AFTER = 1 << 5, /* closes after its output; runs nothing more */
     CLIENT_UNIX = 1 << 6,
@@ -49,9 +49,8 @@ enum client_flags {
     CLIENT_REPLICA = 1 << 17,
     CLIENT_MASTER = 1 << 18,
     CLIENT_PUBSUB = 1 << 19,     /* has subscriptions */
-    CLIENT_HELD = 1 << 20,       /* input waits (blocked, paused): queued bytes stay in `query` */
+    CLIENT_HELD = 1 << 20,       /* it waits (wait.h): its input stays in `query` */
     CLIENT_PROTECTED = 1 << 21,  /* executing right now; a close is deferred to the end of the command */
-    CLIENT_PAUSED = 1 << 22,     /* held by CLIENT PAUSE, or by a key that is under way (guard.h) */
     CLIENT_TRACKING_BROKEN = 1 << 23, /* its redirection target is gone */
     CLIENT_STASHING = 1 << 24,   /* this run stashed a request of it: those behind must follow (stash_mark) */
     CLIENT_REPLICATION = 1 << 25, /* the replication machine knows its id: hears when it goes */
@@ -83,11 +82,10 @@ struct client {
     char *name;        /* CLIENT SETNAME or NULL */
     char *lib_name, *lib_ver; /* CLIENT SETINFO or NULL */
     struct list_node all;    /* in clients, oldest first */
-    struct list_node paused; /* in the list of clients that wait for CLIENT PAUSE to end, or for a guarded key */
     struct transaction *multi;
     struct watches *watches;
     struct subscriptions *subs;
-    struct block *block;
+    struct wait *wait; /* NULL unless CLIENT_HELD */
     struct client_tracking *tracking;
     uint64_t soft_limit_since; /* monotonic ms; 0: below the soft output limit */
     size_t running_bytes;      /* bytes of the request that runs now (qbuf of CLIENT LIST) */
@@ -160,7 +158,6 @@ struct writer *client_push_writer(struct client *);
 void client_flush_pushes(struct client *); /* what waits for its reply goes out now; only before the reply begins */
 void client_close(struct client *);             /* now, output dropped; safe for the client that runs */
 void client_close_after_reply(struct client *);
-void client_hold(struct client *, bool hold);   /* stop / resume running its input (blocked, paused) */
 void client_reset(struct client *);             /* RESET: back to the state of a new connection, still connected */
 bool client_is_closing(const struct client *);
 /* Keeps a request of the queue for when the client is released, before those that were not gathered yet. */

@@ -1,5 +1,5 @@
-/* Clients whose input waits: the flag, the stash of requests that were gathered already, and the list of those that go
- * on after the next run. client_input.c runs what waited. */
+/* The input of waiting clients (wait.h): the stash of requests that were already parsed, and the list of clients to
+ * resume after the next run. request/client_input.c runs that input. */
 #include "common/alloc.h"
 #include "server/clients/clients.h"
 #include "server/base/parts.h"
@@ -35,18 +35,6 @@ struct kept *client_unstash(struct client *c)
     k->next = NULL;
     c->stash_memory -= k->memory;
     return k;
-}
-
-void client_hold(struct client *c, bool hold)
-{
-    if (hold) {
-        c->flags |= CLIENT_HELD;
-        return;
-    }
-    c->flags &= ~(unsigned)CLIENT_HELD;
-    c->last_active = io_now_monotonic(node_io(c->node)) / 1000; /* it waited, it was not idle */
-    if (c->stash_first || c->unparsed)
-        client_look_later(c);
 }
 
 void client_drop_input(struct client *c)

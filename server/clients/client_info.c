@@ -5,7 +5,7 @@
 #include "common/assert.h"
 #include "common/text.h"
 #include "server/clients/acl.h"
-#include "server/clients/blocked.h"
+#include "server/clients/wait.h"
 #include "server/clients/client.h"
 #include "server/clients/clients.h"
 #include "server/clients/multi.h"
@@ -59,7 +59,10 @@ static size_t query_free(const struct client *c)
 static size_t argument_bytes(const struct client *c)
 {
     const struct call *now = clients_running(node_clients(c->node));
-    size_t n = blocked_argument_bytes(c);
+    size_t n = 0;
+    const struct kept *request = c->wait ? c->wait->request : NULL;
+    for (int i = 0; request && i < request->argc; i++)
+        n += request->argv[i].n;
     for (int i = 0; now && now->client == c && i < now->argc; i++)
         n += now->argv[i].n;
     for (uint32_t i = 0; c->parser.args_left && i < c->parser.spans_n; i++)
@@ -141,7 +144,7 @@ void client_flag_letters(const struct client *c, char ret_letters[static CLIENT_
         char letter;
     } letters[] = {
         { CLIENT_REPLICA, 'S' },     { CLIENT_MASTER, 'M' },     { CLIENT_PUBSUB, 'P' },
-        { CLIENT_MULTI, 'x' },       { CLIENT_BLOCKED | CLIENT_PAUSED, 'b' },
+        { CLIENT_MULTI, 'x' },       { CLIENT_BLOCKED, 'b' },
         { CLIENT_TRACKING, 't' },    { CLIENT_TRACKING_BROKEN, 'R' },
         { 0, 'B' },                  { CLIENT_DIRTY_CAS, 'd' },  { CLIENT_CLOSE_AFTER, 'c' },
         { CLIENT_CLOSE_ASAP, 'A' },  { CLIENT_UNIX, 'U' },       { CLIENT_READONLY, 'r' },
@@ -155,6 +158,8 @@ void client_flag_letters(const struct client *c, char ret_letters[static CLIENT_
         bool on = c->flags & letters[i].flag;
         if (letters[i].letter == 'B')
             on = c->tracking && c->tracking->o.bcast;
+        if (letters[i].letter == 'b')
+            on |= c->wait && c->wait->kind->counted;
         if (on)
             *p++ = letters[i].letter;
     }

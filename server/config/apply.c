@@ -193,7 +193,7 @@ int apply_requirepass(struct node *n, const char **ret_error)
 int apply_appendonly(struct node *n, const char **ret_error)
 {
     if (!node_options(n)->persist.appendonly)
-        waiting_end_local(node_waiting(n));
+        waiting_end_local(n);
     int r = aof_switch(node_aof(n), node_options(n)->persist.appendonly);
     replication_configured(node_replication(n)); /* replicas tell how much of the stream is on their disk */
     if (r < 0 && ret_error)

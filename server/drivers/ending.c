@@ -5,6 +5,7 @@
 #include "common/log.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/clients/wait.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/replication.h"
 
@@ -101,7 +102,7 @@ bool ending_is_over(struct ending *e, unsigned *ret_flags)
 
 void ending_hold(struct ending *e, struct client *client)
 {
-    dispatch_hold(node_dispatch(e->node), client, &e->waiting);
+    wait_in_queue(client, &e->waiting);
 }
 
 void ending_failed(struct ending *e)
@@ -111,11 +112,11 @@ void ending_failed(struct ending *e)
     dispatch_unpause(d, PAUSE_FOR_SHUTDOWN);
     LIST_EACH(&e->waiting, n)
     {
-        struct client *client = LIST_ITEM(n, struct client, paused);
+        struct client *client = LIST_ITEM(n, struct wait, in_queue)->client;
         resp_error_str(client_writer(client), ending_error);
         client_end_of_request(client);
     }
-    dispatch_let_go(d, &e->waiting);
+    wait_end_queue(&e->waiting);
     dispatch_retarget(d);
 }
 

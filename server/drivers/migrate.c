@@ -19,7 +19,7 @@
 #include "common/heap.h"
 #include "common/list.h"
 #include "common/num.h"
-#include "server/clients/client.h"
+#include "server/clients/wait.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/replication.h"
 #include "server/clients/guard.h"
@@ -379,8 +379,7 @@ static void reply(struct migration *m)
         resp_error(client_writer(client), buf_bytes(&m->error));
     else
         resp_ok(client_writer(client));
-    client->flags &= ~(unsigned)CLIENT_BLOCKED;
-    client_hold(client, false);
+    wait_end(client);
     client_end_of_request(client);
 }
 
@@ -487,6 +486,9 @@ static void take_keys(struct migration *m, const struct migrate_request *q)
     m->round_n = m->keys_n;
 }
 
+/* The migration continues if its client disconnects, so it refers to the client by ID and has no release function. */
+static const struct wait_kind for_target = { .size = sizeof(struct wait) };
+
 void migrate_begin(struct call *c, const struct migrate_request *q)
 {
     ASSERT(call_may_block(c) && q->keys_n > 0);
@@ -514,8 +516,7 @@ void migrate_begin(struct call *c, const struct migrate_request *q)
     list_push_back(&all->running, &m->in_all);
     heap_set(&all->deadlines, &m->by_deadline, m->progress_at + m->timeout);
     take_keys(m, q);
-    c->client->flags |= CLIENT_BLOCKED;
-    client_hold(c->client, true);
+    (void)wait_in_call(c, &for_target);
     dial(m, true);
     dispatch_retarget(node_dispatch(c->node));
 }

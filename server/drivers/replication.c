@@ -9,7 +9,7 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
-#include "server/clients/blocked.h"
+#include "server/clients/wait.h"
 #include "server/clients/clients.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/cluster.h"
@@ -130,9 +130,8 @@ static void set_role(struct replication *r, bool replica)
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
         struct buf redirect = BUF_INIT(BUF_UNLIMITED);
         const char *why = r->role_by_sentinel ? NULL : gone;
-        blocked_end_all(node_blocked(n), why, replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
+        waits_demote(n, why, replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
         buf_done(&redirect);
-        waiting_end_all(node_waiting(n), why);
     }
     dispatch_retarget(node_dispatch(n));
 }
@@ -217,7 +216,7 @@ static void perform(struct replication *r, const struct repl_action *a)
     case REPL_RESELECT: propagate_forget_db(node_propagate(r->node)); break;
     case REPL_PAUSE_WRITES: pause_writes(r, a); break;
     case REPL_UNPAUSE_WRITES: dispatch_unpause(node_dispatch(r->node), PAUSE_FOR_FAILOVER); break;
-    case REPL_WAKE: waiting_wake(node_waiting(r->node), a->wait_id, (int)a->n); break;
+    case REPL_WAKE: waiting_wake(r->node, a->wait_id, (int)a->n); break;
     case REPL_SPILL_WRITE: spillfile_write(r, a); break;
     case REPL_SPILL_READ: spillfile_read(r, a); break;
     case REPL_SPILL_CLOSE: spillfile_close(r); break;

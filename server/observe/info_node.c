@@ -27,7 +27,7 @@
 #include "server/clients/tracking.h"
 #include "server/clients/watch.h"
 #include "server/base/version.h"
-#include "server/drivers/waiting.h"
+#include "server/clients/wait.h"
 
 static const char *supervised_name(const struct process_config *p)
 {
@@ -103,11 +103,9 @@ void info_clients(struct node *n, struct buf *b)
     info_u64(b, "maxclients", (uint64_t)node_options(n)->net.maxclients);
     info_u64(b, "client_recent_max_input_buffer", in_max);
     info_u64(b, "client_recent_max_output_buffer", out_max);
-    info_u64(b, "blocked_clients",
-             blocked_clients(node_blocked(n)) + waiting_clients(node_waiting(n)) + dispatch_held(node_dispatch(n)));
+    info_u64(b, "blocked_clients", waits_blocked(node_waits(n)));
     info_u64(b, "tracking_clients", tracking_clients(node_tracking(n)));
-    uint64_t timed = blocked_with_deadline(node_blocked(n)) + waiting_with_deadline(node_waiting(n));
-    info_u64(b, "clients_in_timeout_table", timed);
+    info_u64(b, "clients_in_timeout_table", waits_with_deadline(node_waits(n)));
     info_u64(b, "total_blocking_keys", blocked_keys(node_blocked(n)));
     info_u64(b, "total_blocking_keys_on_nokey", blocked_keys_on_nokey(node_blocked(n)));
     info_u64(b, "pubsub_clients", pubsub_clients(node_pubsub(n))); /* from here on: fields of Redis 7.4 */

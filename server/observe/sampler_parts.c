@@ -6,7 +6,7 @@
 
 #include "common/alloc.h"
 #include "server/base/parts.h"
-#include "server/clients/blocked.h"
+#include "server/clients/wait.h"
 #include "server/clients/clients.h"
 #include "server/clients/pubsub.h"
 #include "server/clients/slowlog.h"
@@ -14,7 +14,6 @@
 #include "server/disk/saving.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
-#include "server/drivers/waiting.h"
 #include "server/io.h"
 #include "server/loop/process.h"
 #include "server/request/scripting.h"
@@ -129,8 +128,7 @@ static void take_clients(struct sampler *s)
     sample_count(s, SERIES_NET_OUT, (double)io->bytes_out);
     sample_value(s, SERIES_OUTPUT_WAITING, (double)io->out_bytes);
     sample_value(s, SERIES_CLIENTS, (double)clients_count(node_clients(n)));
-    uint64_t blocked = blocked_clients(node_blocked(n)) + waiting_clients(node_waiting(n));
-    sample_value(s, SERIES_CLIENTS_BLOCKED, (double)(blocked + dispatch_held(node_dispatch(n))));
+    sample_value(s, SERIES_CLIENTS_BLOCKED, (double)waits_blocked(node_waits(n)));
     sample_count(s, SERIES_CLIENTS_NEW, (double)c->total);
     sample_count(s, SERIES_CLIENTS_REFUSED, (double)c->rejected);
     sample_count(s, SERIES_CLIENTS_KILLED, (double)(c->query_limit_closed + c->output_limit_closed + c->evicted));

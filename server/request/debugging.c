@@ -6,6 +6,7 @@
 #include "common/log.h"
 #include "common/resp/parse.h"
 #include "server/clients/clients.h"
+#include "server/clients/wait.h"
 #include "server/request/dispatch.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -129,7 +130,7 @@ static const struct conn_handler of_session = { .input = on_input, .closed = on_
 
 static void take_connection(struct session *s)
 {
-    client_hold(s->client, true); /* what it sent behind EVAL is not run */
+    wait_hold(s->client); /* what it sent behind EVAL is not run */
     conn_set_handler(s->client->conn, &of_session);
 }
 

@@ -102,11 +102,6 @@ bool dispatch_running(const struct dispatch *d)
     return d->running;
 }
 
-bool dispatch_idle(const struct dispatch *d)
-{
-    return d->n == 0;
-}
-
 /* ---- running the queue ---- */
 
 static struct bytes frame_of(const struct request *r)
@@ -324,18 +319,18 @@ static void step(struct dispatch *d, struct request *r)
             return;
         }
         if (paused && !(client->flags & stop))
-            dispatch_hold(d, client, &d->paused);
+            wait_in_queue(client, &d->paused);
         dispatch_hold_stream(d, r);
     }
     if (!(client->flags & stop)) {
         if (__builtin_expect(d->pause != PAUSE_NONE, 0) && dispatch_pause_applies(d, r)) {
             if (!may_wait(d, r))
                 return;
-            dispatch_hold(d, client, &d->paused);
+            wait_in_queue(client, &d->paused);
         } else if (__builtin_expect(guard_keys(d->guard) > 0, 0) &&
                    guard_stops(d->guard, client, r->cmd, (int)r->argc, r->argv)) {
             client->last_cmd = r->cmd;
-            dispatch_hold(d, client, &d->guarded);
+            wait_in_queue(client, &d->guarded);
         }
     }
     if (client->flags & stop) {
@@ -404,5 +399,5 @@ struct guard *dispatch_guard(struct dispatch *d)
 
 void dispatch_guard_released(struct dispatch *d)
 {
-    dispatch_let_go(d, &d->guarded);
+    wait_end_queue(&d->guarded);
 }

@@ -19,11 +19,9 @@ struct arena *dispatch_arena(struct dispatch *); /* scratch of the turn: argv, k
 void dispatch_gather(struct dispatch *, struct client *, const struct resp_command *take);
 bool dispatch_full(const struct dispatch *);  /* time to dispatch_run */
 bool dispatch_running(const struct dispatch *);
-bool dispatch_idle(const struct dispatch *);  /* nothing gathered */
 void dispatch_run(struct dispatch *);
 void dispatch_config_changed(struct dispatch *); /* slow log, latency monitor */
 void dispatch_output_grown(struct dispatch *, const struct client *); /* by more than fits into a block */
-void dispatch_forget(struct dispatch *, struct client *); /* the client goes */
 
 /* Runs one command now for a client, past the gates: EXEC's queue, a script's call, a block that ended. `flags`: enum
  * call_flags. The client's writer gets the reply. */
@@ -81,9 +79,5 @@ enum pause_reason { PAUSE_BY_COMMAND, PAUSE_FOR_FAILOVER, PAUSE_FOR_SHUTDOWN, PA
 void dispatch_pause(struct dispatch *, enum pause_reason, enum pause_kind, msec_t until /* monotonic ms */);
 void dispatch_unpause(struct dispatch *, enum pause_reason);
 void dispatch_end_pauses(struct dispatch *, msec_t now); /* monotonic ms: those that are over */
-/* The client, and what it sends, waits until dispatch_let_go of that list; it counts as blocked. */
-void dispatch_hold(struct dispatch *, struct client *, struct list *waiting);
-void dispatch_let_go(struct dispatch *, struct list *waiting);
 enum pause_kind dispatch_paused(const struct dispatch *);
-uint64_t dispatch_held(const struct dispatch *); /* clients that wait by dispatch_hold */
 usec_t dispatch_deadline(const struct dispatch *); /* monotonic us of the end of the pause, INT64_MAX none */

@@ -28,7 +28,7 @@ struct aside {
     unsigned loading; /* enum call_flags of a command of the append-only file; 0: a client's request */
     enum { ASIDE_IDLE, ASIDE_RUNS, ASIDE_RESTS, ASIDE_QUITS } state;
     struct arena arena;
-    struct list streams; /* masters' clients that wait until it has ended, by `paused` */
+    struct list streams; /* masters' clients that wait until it has ended */
     struct {             /* of dispatch, while it rests */
         struct call *current;
         struct client *scripted_for;
@@ -171,7 +171,7 @@ void dispatch_run_aside(struct dispatch *d, const struct request *r, int slot)
     d->aside->slot = slot;
     d->aside->loading = 0;
     if (!begin(d->aside, r))
-        client_hold(r->client, true);
+        wait_hold(r->client);
 }
 
 bool dispatch_call_aside(struct dispatch *d, struct client *client, struct command_entry *cmd, int argc,
@@ -220,13 +220,13 @@ void dispatch_go_on(struct dispatch *d)
     if (a->loading)
         ks_set_expire_blind(d->ks, false);
     else
-        client_hold(client, false);
+        wait_end(client);
     finish(a);
-    dispatch_let_go(d, &a->streams);
+    wait_end_queue(&a->streams);
 }
 
 void dispatch_hold_stream(struct dispatch *d, const struct request *r)
 {
     if (!(r->client->flags & (CLIENT_HELD | CLIENT_STASHING)))
-        dispatch_hold(d, r->client, &d->aside->streams);
+        wait_in_queue(r->client, &d->aside->streams);
 }

@@ -9,7 +9,6 @@
 #include "common/num.h"
 #include "server/request/dispatch_inner.h"
 #include "server/clients/acl.h"
-#include "server/clients/blocked.h"
 #include "server/request/gates.h"
 #include "server/clients/guard.h"
 #include "server/base/kept.h"
@@ -139,7 +138,7 @@ void dispatch_writer_moved(struct dispatch *d, const struct writer *w, const str
 static const struct bytes *shown_argv(const struct call *c)
 {
     if (!c->redacted)
-        return c->flags & CALL_REPROCESS ? blocked_shown_argv(c->client) : c->argv;
+        return c->flags & CALL_REPROCESS ? wait_shown_request(c->client->wait)->argv : c->argv;
     struct bytes *shown = arena_array(c->arena, (size_t)c->argc, sizeof(*shown));
     for (int i = 0; i < c->argc; i++)
         shown[i] = i < 64 && (c->redacted >> i & 1) ? BYTES("(redacted)") : c->argv[i];

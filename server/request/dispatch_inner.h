@@ -11,6 +11,7 @@
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/list.h"
+#include "server/clients/wait.h"
 #include "server/loop/process.h"
 #include "server/request/dispatch.h"
 #include "server/base/options.h"
@@ -67,10 +68,9 @@ struct dispatch {
         enum pause_kind kind;
         msec_t until; /* monotonic ms */
     } pauses[PAUSE_REASONS];
-    struct list paused;  /* clients held by the pause, by `paused` */
+    struct list paused;  /* clients held by the pause */
     struct command_entry *ping, *replconf;
-    uint64_t held;       /* clients in `paused` and `guarded` */
-    struct list guarded; /* clients held by a key under way, by `paused` too */
+    struct list guarded; /* clients held by a key under way */
     struct guard *guard;
     /* parts that every call needs, fetched once */
     struct io *io;

@@ -29,24 +29,6 @@ bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
            (command_is_exec(r->cmd) && multi_any(r->client, may_write, (void *)d));
 }
 
-void dispatch_hold(struct dispatch *d, struct client *client, struct list *waiting)
-{
-    client_hold(client, true);
-    d->held++;
-    client->flags |= CLIENT_PAUSED;
-    list_push_back(waiting, &client->paused);
-}
-
-void dispatch_let_go(struct dispatch *d, struct list *waiting)
-{
-    while (!list_empty(waiting)) {
-        struct client *client = LIST_ITEM(list_pop_front(waiting), struct client, paused);
-        client->flags &= ~(unsigned)CLIENT_PAUSED;
-        d->held--;
-        client_hold(client, false);
-    }
-}
-
 /* The pause in force, from those that were asked for. Who was held by more than that goes on, and may be held again. */
 static void settle_pause(struct dispatch *d)
 {
@@ -58,7 +40,7 @@ static void settle_pause(struct dispatch *d)
             d->pause = d->pauses[i].kind;
     ks_set_paused(d->ks, d->pause != PAUSE_NONE);
     if (d->pause < before || d->pause_of_streams < of_streams)
-        dispatch_let_go(d, &d->paused);
+        wait_end_queue(&d->paused);
 }
 
 void dispatch_pause(struct dispatch *d, enum pause_reason why, enum pause_kind kind, msec_t until)
@@ -90,23 +72,9 @@ void dispatch_end_pauses(struct dispatch *d, msec_t now)
             dispatch_unpause(d, (enum pause_reason)i);
 }
 
-void dispatch_forget(struct dispatch *d, struct client *client)
-{
-    if (!(client->flags & CLIENT_PAUSED))
-        return;
-    list_remove(&client->paused);
-    client->flags &= ~(unsigned)CLIENT_PAUSED;
-    d->held--;
-}
-
 enum pause_kind dispatch_paused(const struct dispatch *d)
 {
     return d->pause;
-}
-
-uint64_t dispatch_held(const struct dispatch *d)
-{
-    return d->held;
 }
 
 usec_t dispatch_deadline(const struct dispatch *d)
@@ -120,4 +88,3 @@ usec_t dispatch_deadline(const struct dispatch *d)
             first = d->pauses[i].until * 1000;
     return first;
 }
-

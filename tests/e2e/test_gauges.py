@@ -58,3 +58,12 @@ def test_what_points_upwards_is_reported(tmp_path, path, text, about):
     code, broken = gauges(tmp_path, {path: text, "server/commands/data/bits.h": ""})
     assert code == 1 and len(broken) == 1, broken
     assert path in broken[0] and about in broken[0]
+
+
+@pytest.mark.parametrize("path, owner, text", [
+    ("server/drivers/moves.c", "server/clients/wait.c", "c->flags |= CLIENT_HELD;\n"),
+    ("server/request/gates.c", "server/clients/wait.c", "c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_BLOCKED);\n"),
+])
+def test_a_second_mechanism_is_reported(tmp_path, path, owner, text):
+    code, broken = gauges(tmp_path, {path: text, owner: text})
+    assert code == 1 and len(broken) == 1 and path in broken[0], broken

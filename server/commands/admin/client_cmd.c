@@ -3,11 +3,10 @@
 
 #include "common/alloc.h"
 #include "common/num.h"
-#include "server/clients/blocked.h"
+#include "server/clients/wait.h"
 #include "server/clients/libraries.h"
 #include "server/request/dispatch.h"
 #include "server/base/parts.h"
-#include "server/drivers/waiting.h"
 
 static void cmd_client_getname(struct call *c)
 {
@@ -125,8 +124,7 @@ static void cmd_client_unblock(struct call *c)
     if (!arg_i64(c, 2, &id))
         return;
     struct client *target = client_by_id(node_clients(c->node), (uint64_t)id);
-    bool done = target && (blocked_unblock(node_blocked(c->node), target, error) ||
-                           waiting_unblock(node_waiting(c->node), target, error));
+    bool done = target && wait_unblock(target, error);
     c->w = client_writer(c->client); /* the other client was written to */
     reply_int(c, done);
 }

@@ -1,5 +1,6 @@
 /* Clients that wait for keys: who is served, when, and what is left of them. */
 #include "server/clients/blocked.h"
+#include "server/clients/wait.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -54,8 +55,8 @@ struct figures {
 static void look(struct call *call, void *ctx)
 {
     struct blocked *all = node_blocked(call->node);
-    *(struct figures *)ctx = (struct figures){ blocked_clients(all), blocked_with_deadline(all), blocked_keys(all),
-                                               blocked_keys_on_nokey(all) };
+    *(struct figures *)ctx = (struct figures){ blocked_clients(all), waits_with_deadline(node_waits(call->node)),
+                                               blocked_keys(all), blocked_keys_on_nokey(all) };
 }
 
 static struct figures figures(void)

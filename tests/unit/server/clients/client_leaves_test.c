@@ -11,7 +11,7 @@
 #include "server/clients/watch.h"
 #include "server/clients/pubsub.h"
 #include "server/clients/tracking.h"
-#include "server/drivers/waiting.h"
+#include "server/clients/wait.h"
 
 static struct node_harness h;
 
@@ -28,7 +28,7 @@ static void teardown(void)
 TestSuite(client_leaves, .init = setup, .fini = teardown, .timeout = 60);
 
 struct left { /* what the parts know of clients */
-    uint64_t clients, blocked, waiting, held, channels, trackers, monitors, watchers;
+    uint64_t clients, blocked, other_waits, channels, trackers, monitors, watchers;
 };
 
 static void look(struct call *c, void *ctx)
@@ -37,8 +37,7 @@ static void look(struct call *c, void *ctx)
     *(struct left *)ctx = (struct left){
         .clients = clients_count(node_clients(n)),
         .blocked = blocked_clients(node_blocked(n)),
-        .waiting = waiting_clients(node_waiting(n)),
-        .held = dispatch_held(node_dispatch(n)),
+        .other_waits = waits_blocked(node_waits(n)) - blocked_clients(node_blocked(n)),
         .channels = pubsub_count(node_pubsub(n), PUBSUB_CHANNEL),
         .trackers = tracking_clients(node_tracking(n)),
         .monitors = monitors_count(node_monitors(n)),
@@ -48,7 +47,7 @@ static void look(struct call *c, void *ctx)
 
 static uint64_t sum(const struct left *l)
 {
-    return l->blocked + l->waiting + l->held + l->channels + l->trackers + l->monitors + l->watchers;
+    return l->blocked + l->other_waits + l->channels + l->trackers + l->monitors + l->watchers;
 }
 
 /* Looks until the parts know `want` clients and things, or for 5 s. */

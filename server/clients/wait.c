@@ -1,0 +1,220 @@
+/* Waiting clients (see wait.h). No other file sets or clears CLIENT_HELD and CLIENT_BLOCKED; tools/gauges checks it. */
+#include "server/clients/wait.h"
+
+#include "common/alloc.h"
+#include "common/assert.h"
+#include "server/base/parts.h"
+#include "server/clients/clients.h"
+#include "server/clients/tracking.h"
+
+struct waits {
+    struct heap deadlines;
+    uint64_t blocked;
+    wait_retry_fn *retry;
+};
+
+/* ---- beginning ---- */
+
+static struct wait *begin(struct client *c, const struct wait_kind *kind)
+{
+    ASSERT(!c->wait);
+    ASSERT(kind->size >= sizeof(struct wait));
+    struct wait *w = c->wait = mem_zalloc(kind->size);
+    w->kind = kind;
+    w->client = c;
+    c->flags |= CLIENT_HELD;
+    node_waits(c->node)->blocked += kind->counted;
+    if (kind->survives_eof)
+        conn_pause_input(c->conn, true); /* EOF is reported only when input resumes */
+    return w;
+}
+
+bool call_may_block(const struct call *c)
+{
+    return !(c->flags & CALL_DENY_BLOCKING) && c->client->conn;
+}
+
+void *wait_in_call(struct call *c, const struct wait_kind *kind)
+{
+    ASSERT(call_may_block(c));
+    struct wait *w = wait_of(c->client, kind);
+    ASSERT(!w || w->retrying);
+    if (!w) {
+        w = begin(c->client, kind);
+        w->cmd = (struct command_entry *)c->cmd;
+        w->request = kind->retries ? kept_new(c->argc, c->argv, c->blobs) : NULL;
+    }
+    c->client->flags |= CLIENT_BLOCKED; /* this run of the handler does not count in the statistics */
+    return w;
+}
+
+void wait_in_queue(struct client *c, struct list *queue)
+{
+    static const struct wait_kind queued = { .size = sizeof(struct wait), .counted = true };
+    list_push_back(queue, &begin(c, &queued)->in_queue);
+}
+
+void wait_hold(struct client *c)
+{
+    static const struct wait_kind held = { .size = sizeof(struct wait) };
+    if (!c->wait)
+        (void)begin(c, &held);
+}
+
+/* ---- waiting ---- */
+
+void wait_set_deadline(struct wait *w, usec_t monotonic_us)
+{
+    heap_set(&node_waits(w->client->node)->deadlines, &w->by_deadline, monotonic_us);
+}
+
+void wait_wake(struct wait *w)
+{
+    wait_set_deadline(w, 0);
+}
+
+const struct kept *wait_shown_request(const struct wait *w)
+{
+    return w->shown ? w->shown : w->request;
+}
+
+/* ---- ending ---- */
+
+void wait_end(struct client *c)
+{
+    struct wait *w = c->wait;
+    if (!w)
+        return;
+    struct waits *all = node_waits(c->node);
+    c->wait = NULL;
+    c->flags &= ~(unsigned)(CLIENT_HELD | CLIENT_BLOCKED);
+    all->blocked -= w->kind->counted;
+    heap_remove(&all->deadlines, &w->by_deadline);
+    list_remove(&w->in_queue);
+    if (w->kind->survives_eof && !client_is_closing(c))
+        conn_pause_input(c->conn, false);
+    if (w->kind->release)
+        w->kind->release(w);
+    kept_free(w->request);
+    kept_free(w->shown);
+    mem_free(w);
+    c->last_active = io_now_monotonic(node_io(c->node)) / 1000; /* waiting is not idle time */
+    if (c->stash_first || c->unparsed)
+        client_look_later(c);
+}
+
+void wait_end_queue(struct list *queue)
+{
+    while (!list_empty(queue))
+        wait_end(LIST_ITEM(list_first(queue), struct wait, in_queue)->client);
+}
+
+static void end_request(struct wait *w)
+{
+    struct client *c = w->client;
+    struct command_entry *cmd = w->cmd;
+    wait_end(c);
+    tracking_end_of_request(c, cmd);
+    client_end_of_request(c);
+}
+
+void wait_retry(struct wait *w)
+{
+    struct client *c = w->client;
+    struct waits *all = node_waits(c->node);
+    ASSERT(w->request);
+    heap_remove(&all->deadlines, &w->by_deadline);
+    w->retrying = true;
+    c->flags = (c->flags & ~(unsigned)CLIENT_BLOCKED) | CLIENT_PROTECTED;
+    all->retry(c, w->cmd, w->request);
+    c->flags &= ~(unsigned)CLIENT_PROTECTED;
+    w->retrying = false;
+    if (!(c->flags & CLIENT_BLOCKED))
+        end_request(w);
+}
+
+void wait_finish(struct wait *w, bool failed)
+{
+    client_count_waited(w->client, w->cmd, wait_shown_request(w), failed);
+    end_request(w);
+}
+
+void wait_fail(struct wait *w, const char *error)
+{
+    resp_error_str(client_writer(w->client), error);
+    wait_finish(w, true);
+}
+
+void wait_disconnect(struct wait *w, const char *error)
+{
+    struct client *c = w->client;
+    if (error)
+        resp_error_str(client_writer(c), error);
+    wait_finish(w, true);
+    client_close_after_reply(c);
+}
+
+bool wait_unblock(struct client *c, bool error)
+{
+    struct wait *w = c->wait;
+    if (!w || w->retrying || !w->kind->unblock)
+        return false;
+    if (error) {
+        wait_fail(w, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+        return true;
+    }
+    w->kind->unblock(w);
+    wait_finish(w, false);
+    return true;
+}
+
+/* ---- all waits of a node ---- */
+
+struct waits *waits_new(wait_retry_fn *retry)
+{
+    struct waits *all = mem_zalloc(sizeof(*all));
+    all->retry = retry;
+    return all;
+}
+
+void waits_free(struct waits *all)
+{
+    if (all)
+        heap_done(&all->deadlines);
+    mem_free(all);
+}
+
+usec_t waits_deadline(const struct waits *all)
+{
+    return heap_top_key(&all->deadlines);
+}
+
+void waits_time_out(struct waits *all, usec_t now, bool writes_paused)
+{
+    while (heap_top_key(&all->deadlines) <= now) {
+        struct wait *w = HEAP_ITEM(heap_pop(&all->deadlines), struct wait, by_deadline);
+        if (w->kind->time_out)
+            w->kind->time_out(w, writes_paused);
+        else if (!(w->client->flags & CLIENT_CLOSE_ASAP)) /* a killed client's command must not run */
+            wait_retry(w);
+    }
+}
+
+void waits_demote(struct node *node, const char *error, const char *redirect)
+{
+    LIST_EACH(clients_list(node_clients(node)), at) {
+        struct wait *w = LIST_ITEM(at, struct client, all)->wait;
+        if (w && w->kind->demoted && !w->retrying && !client_is_closing(w->client))
+            w->kind->demoted(w, error, redirect);
+    }
+}
+
+uint64_t waits_blocked(const struct waits *all)
+{
+    return all->blocked;
+}
+
+uint64_t waits_with_deadline(const struct waits *all)
+{
+    return all->deadlines.n;
+}
