@@ -131,7 +131,9 @@ unsigned table_sample_due(const struct table *, uint64_t pick, void **ret_items,
 int64_t table_next_due(const struct table *);
 /* Items whose time is < now, at most `max` (>= 8). They stay in the table; the caller must remove
  * them or give them another time now (table_replace), since the table forgets their time. 0 does
- * not mean that none is left: see table_next_due. */
+ * not mean that none is left: see table_next_due. Further calls with the same `now` never return
+ * an item again, so a caller may collect several batches before it removes them. Items that are
+ * overdue by more than 24 days may afterward count as overdue by 24 days. */
 unsigned table_take_due(struct table *, const struct table_kind *, int64_t now, void **ret_items,
                         unsigned max);
 /* The volatile item that is due first (nearly: beyond some weeks from the segment's others it may

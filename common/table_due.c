@@ -106,7 +106,7 @@ static int64_t base_for(int64_t due)
     return due > INT64_MIN + HEADROOM ? due - HEADROOM : INT64_MIN;
 }
 
-/* Moves the base to HEADROOM before `due`, which no time of the segment is before. */
+/* Moves the base to HEADROOM before `due`. Times before the new base become the base. */
 static void segment_rebase(struct table *t, struct timed_segment *s, struct table_place p,
                            int64_t due)
 {
@@ -181,6 +181,14 @@ static unsigned due_segments(const struct table *t, int64_t now, struct due_segm
     return n;
 }
 
+/* A time long ago can leave the segment's whole range in the past. An item that is not due would then be noted at the
+ * end of that range, and its bucket would be due again at once, with the items that were just taken still in it. */
+static void reach_present(struct table *t, const struct due_segment *d, int64_t now)
+{
+    if ((uint64_t)now - (uint64_t)d->s->base >= DUE_LATER)
+        segment_rebase(t, d->s, d->p, now);
+}
+
 /* Adds the buckets of a segment that have a time before `now`. */
 static unsigned due_buckets(const struct due_segment *d, int64_t now, struct due_bucket *ret,
                             unsigned n, unsigned max)
@@ -234,8 +242,10 @@ unsigned table_take_due(struct table *t, const struct table_kind *kind, int64_t 
     struct due_bucket buckets[BUCKETS_AT_ONCE];
     unsigned most = max / TABLE_SLOTS < BUCKETS_AT_ONCE ? max / TABLE_SLOTS : BUCKETS_AT_ONCE;
     unsigned segments_n = due_segments(t, now, segments), n = 0, items = 0;
-    for (unsigned i = 0; i < segments_n; i++)
+    for (unsigned i = 0; i < segments_n; i++) {
+        reach_present(t, &segments[i], now);
         n = due_buckets(&segments[i], now, buckets, n, most);
+    }
     for (unsigned i = 0; i < n; i++)
         fetch_volatile(&buckets[i].in->p.buckets[buckets[i].i]);
     for (unsigned i = 0; i < n; i++)

@@ -645,6 +645,37 @@ Test(table, due_items_are_found_at_their_time_and_not_before)
     run_time(&bad, 500, 0, 7, 100, 4);
 }
 
+Test(table, batches_collected_before_removal_hold_each_due_item_once)
+{
+    const int64_t now = 1700000000000, day = 86400000;
+    const int64_t past[] = { now - 1, now - 24 * day, now - 26 * day, now - 50 * day, 3600000, 0, INT64_MIN + 1 };
+    const int64_t future[] = { now, now + 1000, now + 26 * day, INT64_MAX - 1 };
+    for (size_t kind = 0; kind < sizeof(past) / sizeof(*past); kind++) {
+        enum { IDS = 1000, OVERDUE_EVERY = 10 };
+        struct model m;
+        model_init(&m, &good, IDS, kind);
+        for (uint64_t id = 0; id < IDS; id++)
+            model_add(&m, id, id % OVERDUE_EVERY ? future[prng_below(&m.r, 4)] : past[kind]);
+        bool taken[IDS] = { false };
+        for (int calls = 0; table_next_due(&m.t) < now; calls++) {
+            void *items[64];
+            cr_assert_lt(calls, 100, "a bucket is examined more than once");
+            for (unsigned n = table_take_due(&m.t, &good, now, items, 64); n > 0; n--) {
+                const struct thing *x = items[n - 1];
+                cr_assert_not(taken[x->id], "time %zu", kind);
+                taken[x->id] = true;
+            }
+        }
+        for (uint64_t id = 0; id < IDS; id++) {
+            cr_assert_eq(taken[id], id % OVERDUE_EVERY == 0);
+            if (taken[id])
+                model_remove(&m, id);
+        }
+        check_model(&m);
+        model_done(&m);
+    }
+}
+
 Test(table, all_items_may_be_due_at_once)
 {
     struct model m;

@@ -106,6 +106,18 @@ Test(slots, keys_due_in_many_slots_go_in_their_time_and_no_earlier)
     }
 }
 
+Test(slots, a_key_that_expired_in_1970_is_removed_once)
+{
+    char buf[32];
+    for (int i = 0; i < 500; i++) {
+        ks_set_string(fx.db, tagged(buf, "a", i), BYTES("v"), 0, START + 1000000);
+        set_until("{a}old", "v", 3600000);
+        cr_assert_gt(ks_expire_cycle(fx.ks, clock_monotonic_us, 60000000), START);
+        cr_assert_eq(db_size(fx.db), (uint64_t)i + 1);
+        cr_assert_eq(fx.removed_n, (uint64_t)i + 1);
+    }
+}
+
 Test(slots, a_scan_under_growth_sees_every_key_that_was_there)
 {
     fill("foo", 2000, NO_EXPIRE);
