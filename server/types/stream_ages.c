@@ -1,94 +1,125 @@
 /* The pending entries of a group by the time of their delivery, for readers that claim the oldest (XREADGROUP CLAIM).
  *
- * Deliveries happen in the order of time, so an array does, to which each is appended. What was acknowledged, claimed
- * or delivered anew leaves its old place behind; such places are passed over at the front, and squeezed out when they
- * are the greater part of the array. So each delivery costs a constant time, and a group whose readers never claim
- * by age has no array. */
-#include <stdlib.h>
-
+ * The deliveries are a binary min-heap by time. They usually arrive in order, so adding one takes constant time, and
+ * one with an earlier time (XCLAIM with IDLE or TIME) takes logarithmic time. An entry that is acknowledged or
+ * delivered again leaves a stale record behind. Stale records are dropped when they reach the top or when the array is
+ * full. A group whose readers never claim by age has no heap. */
 #include "common/alloc.h"
+#include "common/assert.h"
 #include "server/types/stream.h"
 
+#define CAP_MIN 16
+
 struct delivery {
-    struct stream_id id;
     msec_t when;
+    uint64_t order; /* Deliveries of the same millisecond are claimed in the order in which they happened. */
+    struct stream_id id;
 };
 
 struct stream_ages {
-    size_t first, n, cap; /* in use: [first, n) */
-    struct delivery *list;
+    size_t n, cap;
+    uint64_t next_order;
+    struct delivery *heap;
 };
 
-static bool is_current(const struct stream_group *g, const struct delivery *d)
+/* ---- the heap ---- */
+
+static bool is_before(const struct delivery *x, const struct delivery *y)
 {
-    const struct stream_pending *p = id_tree_find(&g->pending, d->id);
-    return p && p->delivered == d->when;
+    return x->when != y->when ? x->when < y->when : x->order < y->order;
 }
 
-/* Room for one more at the end. */
-static void make_room(struct stream_group *g, struct stream_ages *a)
+static void push(struct stream_ages *a, struct delivery d)
 {
-    size_t n = 0;
-    if (a->n < a->cap)
-        return;
-    if (a->first + g->pending.count < a->cap / 2) {
-        for (size_t i = a->first; i < a->n; i++)
-            if (is_current(g, &a->list[i]))
-                a->list[n++] = a->list[i];
-        a->first = 0;
-        a->n = n;
-        return;
-    }
-    a->cap = a->cap ? 2 * a->cap : 16;
-    a->list = mem_realloc(a->list, a->cap * sizeof(*a->list));
-}
-
-static void append(struct stream_group *g, struct stream_ages *a, struct stream_id id, msec_t when)
-{
-    make_room(g, a);
+    ASSERT(a->n < a->cap);
     size_t i = a->n++;
-    for (; i > a->first && a->list[i - 1].when > when; i--) /* XCLAIM may say an earlier time */
-        a->list[i] = a->list[i - 1];
-    a->list[i] = (struct delivery){ id, when };
+    for (; i > 0 && is_before(&d, &a->heap[(i - 1) / 2]); i = (i - 1) / 2)
+        a->heap[i] = a->heap[(i - 1) / 2];
+    a->heap[i] = d;
+}
+
+static void resize(struct stream_ages *a, size_t cap)
+{
+    a->cap = cap < CAP_MIN ? CAP_MIN : cap;
+    a->heap = mem_realloc(a->heap, a->cap * sizeof(*a->heap));
+}
+
+static void pop(struct stream_ages *a)
+{
+    ASSERT(a->n > 0);
+    const struct delivery last = a->heap[--a->n];
+    size_t i = 0;
+    for (size_t child; (child = 2 * i + 1) < a->n; i = child) {
+        child += child + 1 < a->n && is_before(&a->heap[child + 1], &a->heap[child]);
+        if (!is_before(&a->heap[child], &last))
+            break;
+        a->heap[i] = a->heap[child];
+    }
+    a->heap[i] = last;
+    if (a->cap > CAP_MIN && a->n < a->cap / 4)
+        resize(a, a->cap / 2);
+}
+
+/* ---- deliveries ---- */
+
+/* Returns the pending entry that the record describes, or NULL if the record is stale. */
+static struct stream_pending *pending_of(const struct stream_group *g, const struct delivery *d)
+{
+    struct stream_pending *p = id_tree_find(&g->pending, d->id);
+    return p && p->delivered == d->when ? p : NULL;
+}
+
+/* Keeps at most one record for each pending entry, and leaves as much room as that takes. An entry can have several
+ * records with the same time. While one of them is kept, the entry is marked as not delivered, so the others are stale. */
+static void compact(struct stream_group *g, struct stream_ages *a)
+{
+    size_t before = a->n;
+    a->n = 0;
+    for (size_t i = 0; i < before; i++) {
+        struct stream_pending *p = pending_of(g, &a->heap[i]);
+        if (!p)
+            continue;
+        p->delivered = STREAM_NOT_DELIVERED;
+        push(a, a->heap[i]);
+    }
+    for (size_t i = 0; i < a->n; i++) {
+        struct stream_pending *p = id_tree_find(&g->pending, a->heap[i].id);
+        p->delivered = a->heap[i].when;
+    }
+    resize(a, 2 * a->n);
 }
 
 void stream_delivered(struct stream_group *g, struct stream_id id, struct stream_pending *p, msec_t when)
 {
-    bool has_place = p->delivered == when;
+    struct stream_ages *a = g->ages;
+    if (__builtin_expect(a != NULL, 0) && p->delivered != when) {
+        if (a->n == a->cap)
+            compact(g, a);
+        push(a, (struct delivery){ when, a->next_order++, id });
+    }
     p->delivered = when;
-    if (__builtin_expect(g->ages != NULL, 0) && !has_place)
-        append(g, g->ages, id, when);
-}
-
-static int by_time(const void *x, const void *y)
-{
-    const struct delivery *a = x, *b = y;
-    int r = (a->when > b->when) - (a->when < b->when);
-    return r ? r : stream_id_cmp(a->id, b->id);
 }
 
 static struct stream_ages *ages_new(const struct stream_group *g)
 {
     struct stream_ages *a = mem_zalloc(sizeof(*a));
-    a->cap = g->pending.count + 16;
-    a->list = mem_alloc(a->cap * sizeof(*a->list));
+    a->cap = g->pending.count + CAP_MIN;
+    a->heap = mem_alloc(a->cap * sizeof(*a->heap));
     for (struct id_at at = id_tree_first(&g->pending); at.leaf; id_at_next(&at)) {
         const struct stream_pending *p = id_at_value(at);
-        a->list[a->n++] = (struct delivery){ id_at_id(at), p->delivered };
+        push(a, (struct delivery){ p->delivered, a->next_order++, id_at_id(at) });
     }
-    qsort(a->list, a->n, sizeof(*a->list), by_time);
     return a;
 }
 
-/* The delivery that is the longest ago, of an entry that is still in the stream; NULL: none. */
+/* Returns the oldest delivery of an entry that is still in the stream, or NULL. */
 static const struct delivery *oldest(const struct stream *s, struct stream_group *g)
 {
     if (!g->ages)
         g->ages = ages_new(g);
-    for (struct stream_ages *a = g->ages; a->first < a->n; a->first++) {
-        const struct delivery *d = &a->list[a->first];
-        if (is_current(g, d) && stream_has(s, d->id))
-            return d;
+    for (struct stream_ages *a = g->ages; a->n > 0; pop(a)) {
+        if (pending_of(g, a->heap) && stream_has(s, a->heap->id))
+            return a->heap;
     }
     return NULL;
 }
@@ -104,21 +135,21 @@ struct stream_pending *stream_take_oldest(const struct stream *s, struct stream_
     const struct delivery *d = oldest(s, g);
     if (!d)
         return NULL;
-    g->ages->first++;
     *ret_id = d->id;
-    struct stream_pending *p = id_tree_find(&g->pending, d->id);
+    pop(g->ages);
+    struct stream_pending *p = id_tree_find(&g->pending, *ret_id);
     p->delivered = STREAM_NOT_DELIVERED;
     return p;
 }
 
 size_t stream_ages_memory(const struct stream_ages *a)
 {
-    return a ? mem_good_size(sizeof(*a)) + mem_usable(a->list) : 0;
+    return a ? mem_good_size(sizeof(*a)) + mem_usable(a->heap) : 0;
 }
 
 void stream_ages_free(struct stream_ages *a)
 {
     if (a)
-        mem_free(a->list);
+        mem_free(a->heap);
     mem_free(a);
 }

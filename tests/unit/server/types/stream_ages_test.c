@@ -118,3 +118,60 @@ Test(stream_ages, places_do_not_pile_up)
     cr_expect_lt(stream_ages_memory(m.g->ages), 16384);
     stream_free(m.s);
 }
+
+Test(stream_ages, the_same_delivery_may_repeat_forever)
+{
+    struct model m;
+    begin(&m);
+    stream_oldest_delivery(m.s, m.g);
+    for (int i = 0; i < 10000; i++) {
+        stream_acknowledge(m.g, sid(0));
+        deliver(&m, 0, 1000);
+    }
+    cr_expect_lt(stream_ages_memory(m.g->ages), 1024);
+    take(&m, 2000);
+    cr_expect_eq(stream_oldest_delivery(m.s, m.g), 2000);
+    stream_free(m.s);
+}
+
+Test(stream_ages, a_reader_that_keeps_up_needs_constant_memory)
+{
+    struct model m;
+    begin(&m);
+    for (msec_t now = 1; now < 100000; now++) {
+        cr_assert_eq(stream_oldest_delivery(m.s, m.g), INT64_MAX);
+        deliver(&m, (uint64_t)now % ENTRIES, now);
+        stream_acknowledge(m.g, sid((uint64_t)now % ENTRIES));
+    }
+    cr_expect_lt(stream_ages_memory(m.g->ages), 1024);
+    stream_free(m.s);
+}
+
+Test(stream_ages, deliveries_of_one_millisecond_keep_their_order)
+{
+    struct model m;
+    struct stream_id id;
+    begin(&m);
+    stream_oldest_delivery(m.s, m.g);
+    for (uint64_t i = 0; i < ENTRIES; i++)
+        deliver(&m, i * 7 % ENTRIES, 5);
+    for (uint64_t i = 0; i < ENTRIES; i++) {
+        cr_assert(stream_take_oldest(m.s, m.g, &id));
+        cr_assert_eq(id.ms, sid(i * 7 % ENTRIES).ms);
+    }
+    cr_expect_lt(stream_ages_memory(m.g->ages), 1024, "the heap shrinks again");
+    stream_free(m.s);
+}
+
+/* With an array sorted by insertion, this moves 45 billion records. */
+Test(stream_ages, many_deliveries_with_ever_earlier_times_are_not_quadratic, .timeout = 60)
+{
+    enum { MANY = 300000 };
+    struct model m;
+    begin(&m);
+    stream_oldest_delivery(m.s, m.g);
+    for (uint64_t i = MANY; i-- > 0;)
+        stream_delivered(m.g, sid(i), stream_pend(m.g, m.consumer, sid(i)), (msec_t)i + 1);
+    cr_expect_eq(stream_oldest_delivery(m.s, m.g), 1);
+    stream_free(m.s);
+}
