@@ -15,10 +15,10 @@
  * empty. So a free costs one comparison, and when the current slab is exhausted the fullest of the
  * others can be chosen, which lets the emptier ones drain.
  *
- * An empty slab is kept warm, for any class to take. A chunk with nothing in use is unmapped whole,
+ * An empty slab is kept warm, for any class to take. A chunk with nothing in use is released whole,
  * but for the last few, by a thread (slab_ready.h); single slabs give their pages back only when a
  * sixteenth of all are warm, because during a mass deletion their neighbours are about to follow, and
- * one unmap is much cheaper than 32 small ones (which split huge pages, too). And no faster than
+ * one release is much cheaper than 32 small ones (which split huge pages, too). And no faster than
  * blocks are freed: what is freed in random order becomes empty all at once, hundreds of slabs in a
  * few hundred frees, which would be a stall. What is kept by that goes when somebody has the time
  * (slab_release_some). Under ASan everything goes to malloc, so that it sees each block.
@@ -141,7 +141,7 @@ size_t slab_release_empty(void)
 #define SMALL_CHUNKS 4 /* a server with little data does not take more than it uses; classes used in passing fill two */
 #define READY_BELOW 24 /* slabs left: the next chunk is made ready */
 #define CHILL_EACH (SLAB_BYTES / 2) /* freed bytes that pay for giving a slab's pages back */
-#define WARM_MIN 32 /* slabs that stay warm even when their chunk could be unmapped: 2 MiB */
+#define WARM_MIN 32 /* slabs that stay warm even when their chunk could be released: 2 MiB */
 
 struct slab {
     void *free;        /* blocks given back, linked through their first word */
@@ -261,12 +261,12 @@ static void slab_chill(struct chunk *c, size_t i)
     slabs_warm--;
 }
 
-static void chunk_give_back(struct chunk *c, void (*unmap)(void *chunk))
+static void chunk_give_back(struct chunk *c, void (*release)(void *chunk))
 {
     slabs_warm -= (size_t)__builtin_popcount(c->warm);
     chunks--;
     chunk_unlink(c);
-    unmap((void *)((uintptr_t)c & ~(uintptr_t)(CHUNK_BYTES - 1)));
+    release((void *)((uintptr_t)c & ~(uintptr_t)(CHUNK_BYTES - 1)));
 }
 
 /* Takes a slab of the first chunk that has one among `wanted`; its index there. */
@@ -334,7 +334,7 @@ static void slab_give_back(struct slab *s)
     if (slabs_warm <= WARM_MIN)
         return;
     if ((c->warm | c->cold) == ALL_SLABS)
-        chunk_give_back(c, chunk_unmap_later);
+        chunk_give_back(c, chunk_release_later);
     else if (slabs_warm > 2 * WARM_MIN + slabs_in_use / 16 && chill_is_paid())
         slab_chill(c, i);
 }
@@ -538,7 +538,7 @@ size_t slab_release_some(size_t bytes)
     for (struct chunk *c = available, *next; c && (before - slabs_warm) * SLAB_BYTES < bytes; c = next) {
         next = c->next;
         if ((c->warm | c->cold) == ALL_SLABS) {
-            chunk_give_back(c, chunk_unmap);
+            chunk_give_back(c, chunk_release);
             continue;
         }
         while (c->warm && (before - slabs_warm) * SLAB_BYTES < bytes)

@@ -9,10 +9,6 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <stdbool.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <sys/mman.h>
-#include <sys/utsname.h>
 #include <time.h>
 
 #include "common/assert.h"
@@ -24,58 +20,18 @@ static sem_t wanted;
 static _Atomic(char *) ready;
 static atomic_bool under_way; /* one is to be made ready */
 
-/* At the start of a chunk that is to be unmapped. */
+/* At the start of a chunk that is to be released. */
 struct gone {
     struct gone *next;
 };
 static _Atomic(struct gone *) gone;
 
-/* Maps twice the size and cuts off what is not aligned. */
-static char *map(void)
-{
-    const int protection = PROT_READ | PROT_WRITE, kind = MAP_PRIVATE | MAP_ANONYMOUS;
-    char *p = mmap(NULL, 2 * CHUNK_BYTES, protection, kind, -1, 0);
-    if (p == MAP_FAILED)
-        return NULL;
-    size_t before = -(uintptr_t)p % CHUNK_BYTES;
-    if (before)
-        (void)munmap(p, before);
-    (void)munmap(p + before + CHUNK_BYTES, CHUNK_BYTES - before);
-    return p + before;
-}
-
 void *chunk_map(void)
 {
-    char *p = map();
+    char *p = chunk_try_map();
     if (!p)
         PANIC("out of memory mapping %zu bytes for slabs", CHUNK_BYTES);
     return p;
-}
-
-/* Before Linux 5.8 the first write to a huge page after a fork copies all of it. */
-static bool forks_copy_small_pages(void)
-{
-    static atomic_int known; /* 1: yes, -1: no */
-    int k = atomic_load_explicit(&known, memory_order_relaxed);
-    if (k == 0) {
-        struct utsname name;
-        int major = 0, minor = 0;
-        (void)(uname(&name) == 0 && sscanf(name.release, "%d.%d", &major, &minor));
-        k = major > 5 || (major == 5 && minor >= 8) ? 1 : -1;
-        atomic_store_explicit(&known, k, memory_order_relaxed);
-    }
-    return k > 0;
-}
-
-void chunk_advise_huge(void *chunk)
-{
-    if (forks_copy_small_pages())
-        (void)madvise(chunk, CHUNK_BYTES, MADV_HUGEPAGE);
-}
-
-void chunk_unmap(void *chunk)
-{
-    (void)munmap(chunk, CHUNK_BYTES);
 }
 
 size_t chunk_drop_ready(void)
@@ -83,7 +39,7 @@ size_t chunk_drop_ready(void)
     char *p = atomic_exchange(&ready, NULL);
     if (!p)
         return 0;
-    chunk_unmap(p);
+    chunk_release(p);
     return CHUNK_BYTES;
 }
 
@@ -106,7 +62,7 @@ static bool await_wish(time_t limit_s)
 
 static void make_ready(void)
 {
-    char *p = map();
+    char *p = chunk_try_map();
     if (p) {
         chunk_advise_huge(p);
         *(volatile char *)p = 0;
@@ -115,11 +71,11 @@ static void make_ready(void)
     atomic_store(&under_way, false);
 }
 
-static void unmap_gone(void)
+static void release_gone(void)
 {
     for (struct gone *g = atomic_exchange(&gone, NULL), *next; g; g = next) {
         next = g->next;
-        chunk_unmap(g);
+        chunk_release(g);
     }
 }
 
@@ -135,7 +91,7 @@ static void attend_chunks(void)
             make_ready();
             limit_s = KEEP_S;
         }
-        unmap_gone();
+        release_gone();
     }
 }
 
@@ -161,16 +117,16 @@ void chunk_want_ready(void)
     (void)sem_post(&wanted);
 }
 
-void chunk_unmap_later(void *chunk)
+void chunk_release_later(void *chunk)
 {
     if (!start_maker()) {
-        chunk_unmap(chunk);
+        chunk_release(chunk);
         return;
     }
     struct gone *g = chunk, *next = atomic_load(&gone);
     do
         g->next = next;
-    while (!atomic_compare_exchange_weak(&gone, &next, g)); /* from here on it may be unmapped */
+    while (!atomic_compare_exchange_weak(&gone, &next, g)); /* from here on it may be released */
     if (!next) /* else the thread has not looked since the last one */
         (void)sem_post(&wanted);
 }

@@ -4,16 +4,13 @@
 
 #include <stddef.h>
 
-#define CHUNK_BYTES ((size_t)2 * 1024 * 1024)
+#include "common/slab_space.h"
 
 /* A chunk aligned to its size; its pages come as they are touched. Panics when there is none. */
 void *chunk_map(void);
-/* Asks for huge pages, from Linux 5.8 on: an advice. Where a page was touched before, they come later if at all: by
- * khugepaged. */
-void chunk_advise_huge(void *chunk);
-void chunk_unmap(void *chunk);
-/* The same by the thread, soon: 10 us with huge pages, 250 without, and many chunks can become empty at once. */
-void chunk_unmap_later(void *chunk);
+/* Has the thread call chunk_release soon. A call takes 10 us with huge pages and 250 us without, and many chunks can
+ * become empty at once. */
+void chunk_release_later(void *chunk);
 
 /* A chunk of huge pages that are there; NULL: none is ready now. */
 void *chunk_take_ready(void);

@@ -1,0 +1,136 @@
+/* See slab_space.h. */
+#include "common/slab_space.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/utsname.h>
+
+#define RANGE_CHUNKS_MIN 8
+#define RANGE_CHUNKS_MAX 512 /* 1 GiB */
+#define GROWTH_DIVISOR   4   /* A new range adds a quarter to the address space. */
+#define UNUSED_ROOM_MIN  512 /* one page of pointers */
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static size_t chunks_n; /* in all ranges */
+
+/* The stack of chunks that are not in use. It has room for all chunks, so releasing one cannot fail. A link inside the
+ * chunk would keep a page resident, and possibly a huge one. */
+static struct {
+    char **chunks;
+    size_t n, room;
+} unused;
+
+static void take_lock(void)
+{
+    pthread_mutex_lock(&lock);
+}
+
+static void give_lock(void)
+{
+    pthread_mutex_unlock(&lock);
+}
+
+static void guard_forks(void)
+{
+    pthread_atfork(take_lock, give_lock, give_lock);
+}
+
+static char *map(size_t bytes)
+{
+    char *p = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    return p == MAP_FAILED ? NULL : p;
+}
+
+/* Makes the stack, which is empty, large enough for n chunks. */
+static bool reserve_unused(size_t n)
+{
+    if (n <= unused.room)
+        return true;
+    size_t room = unused.room ? 2 * unused.room : UNUSED_ROOM_MIN;
+    char **chunks = (char **)(void *)map(room * sizeof(*chunks));
+    if (!chunks)
+        return false;
+    if (unused.chunks)
+        (void)munmap((void *)unused.chunks, unused.room * sizeof(*chunks));
+    unused.chunks = chunks;
+    unused.room = room;
+    return true;
+}
+
+/* Maps n chunks and puts them on the stack. */
+static bool add_range(size_t n)
+{
+    size_t bytes = n * CHUNK_BYTES;
+    char *p = reserve_unused(chunks_n + n) ? map(bytes + CHUNK_BYTES) : NULL;
+    if (!p)
+        return false;
+    size_t before = -(uintptr_t)p % CHUNK_BYTES;
+    if (before)
+        (void)munmap(p, before);
+    p += before;
+    (void)munmap(p + bytes, CHUNK_BYTES - before);
+    /* Advice for one chunk splits the mapping. The kernel joins the parts again only if they share the bookkeeping for
+     * anonymous pages, which the first write creates for the whole range. */
+    (void)madvise(p, bytes, MADV_NOHUGEPAGE);
+    *(volatile char *)p = 0;
+    for (size_t i = n; i > 0; i--)
+        unused.chunks[unused.n++] = p + (i - 1) * CHUNK_BYTES;
+    chunks_n += n;
+    return true;
+}
+
+/* Near a limit on address space or committed memory, a single chunk may still fit. */
+static bool grow(void)
+{
+    size_t n = chunks_n / GROWTH_DIVISOR;
+    n = n < RANGE_CHUNKS_MIN ? RANGE_CHUNKS_MIN : n;
+    return add_range(n < RANGE_CHUNKS_MAX ? n : RANGE_CHUNKS_MAX) || add_range(1);
+}
+
+void *chunk_try_map(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, guard_forks);
+    take_lock();
+    char *chunk = unused.n || grow() ? unused.chunks[--unused.n] : NULL;
+    give_lock();
+    /* A reused chunk still has its old advice, and its first write would wait for a whole huge page. */
+    if (chunk)
+        (void)madvise(chunk, CHUNK_BYTES, MADV_NOHUGEPAGE);
+    return chunk;
+}
+
+/* Before Linux 5.8 the first write to a huge page after a fork copies all of it. */
+static bool forks_copy_small_pages(void)
+{
+    static atomic_int known; /* 1: yes, -1: no */
+    int k = atomic_load_explicit(&known, memory_order_relaxed);
+    if (k == 0) {
+        struct utsname name;
+        int major = 0, minor = 0;
+        (void)(uname(&name) == 0 && sscanf(name.release, "%d.%d", &major, &minor));
+        k = major > 5 || (major == 5 && minor >= 8) ? 1 : -1;
+        atomic_store_explicit(&known, k, memory_order_relaxed);
+    }
+    return k > 0;
+}
+
+void chunk_advise_huge(void *chunk)
+{
+    if (forks_copy_small_pages())
+        (void)madvise(chunk, CHUNK_BYTES, MADV_HUGEPAGE);
+}
+
+void chunk_release(void *chunk)
+{
+    if (madvise(chunk, CHUNK_BYTES, MADV_DONTNEED) != 0) /* Locked pages (mlockall) stay. */
+        memset(chunk, 0, CHUNK_BYTES);
+    take_lock();
+    unused.chunks[unused.n++] = chunk;
+    give_lock();
+}
