@@ -326,9 +326,7 @@ void node_free(struct node *n)
     listeners_close(n->listeners);
     http_shut(n->http);
     aof_load_free(state_of(n)->aof_load);
-    aof_free(n->aof);
-    saving_free(n->saving);
-    heavy_slots_free(n->heavy_slots);
+    saving_end(n->saving);
     sentinel_driver_free(n->sentinel);
     n->sentinel = NULL;
     cluster_driver_free(n->cluster);
@@ -344,6 +342,9 @@ void node_free(struct node *n)
     defrag_free(n->defrag);
     eviction_free(n->eviction);
     loading_free(n->loading); /* a load that is given up empties the keyspace, which tells the parts below */
+    aof_free(n->aof);         /* Closing clients and ending replication still use persistence. */
+    saving_free(n->saving);
+    heavy_slots_free(n->heavy_slots);
     dispatch_free(n->dispatch);
     blocked_free(n->blocked);
     waits_free(n->waits);

@@ -32,6 +32,7 @@ struct saving {
     struct node *node;
     const struct persist_config *config;
     struct snapshots *snapshots;
+    bool ended; /* The server is stopping. The RDB file may be the one that SHUTDOWN SAVE wrote, so it must stay. */
     void (*identity)(void *ctx, struct rdb_replication *ret);
     void *identity_ctx;
     struct rdb_replication replication; /* of the request that is made */
@@ -305,7 +306,7 @@ bool saving_drops_sync_files(const struct saving *s)
 
 void saving_sync_file_used(struct saving *s)
 {
-    if (!saving_drops_sync_files(s) || s->running)
+    if (!saving_drops_sync_files(s) || s->running || s->ended)
         return;
     if (io_unlink(saving_path(s)) == 0)
         log_notice("Removing the RDB file %s used to feed replicas in a persistence-less instance", saving_path(s));
@@ -376,6 +377,14 @@ struct saving *saving_new(struct node *node)
     rdb_count_checks(s->config->sanitize_dump_payload);
     rdb_prefer_valkey(s->config->rdb_save_version == RDB_SAVE_80);
     return s;
+}
+
+void saving_end(struct saving *s)
+{
+    if (!s)
+        return;
+    s->ended = true;
+    snapshots_end(s->snapshots);
 }
 
 void saving_free(struct saving *s)

@@ -10,6 +10,8 @@ struct saving;
 struct persist_config;
 
 struct saving *saving_new(struct node *);
+/* The first step of the teardown: kills the child while the components that it reports to still exist. */
+void saving_end(struct saving *);
 void saving_free(struct saving *);
 struct snapshots *saving_snapshots(struct saving *);
 void saving_configured(struct saving *); /* directives have changed */

@@ -76,15 +76,18 @@ struct snapshots *snapshots_new(struct io *io, struct keyspace *ks,
     return s;
 }
 
+void snapshots_end(struct snapshots *s)
+{
+    s->req.done = NULL;
+    s->waiting_n = 0;
+    snapshot_kill_and_wait(s);
+}
+
 void snapshots_free(struct snapshots *s)
 {
     if (!s)
         return;
-    if (s->child) {
-        s->req.done = NULL;
-        s->waiting_n = 0;
-        snapshot_kill_and_wait(s);
-    }
+    snapshots_end(s);
     mem_free(s);
 }
 

@@ -54,7 +54,8 @@ struct snapshot_hooks {
     void *ctx;
 };
 struct snapshots *snapshots_new(struct io *, struct keyspace *, const struct snapshot_hooks *);
-void snapshots_free(struct snapshots *); /* kills what runs, without `done` */
+void snapshots_end(struct snapshots *);  /* Kills the child without calling `done` or an idle callback. */
+void snapshots_free(struct snapshots *); /* Implies snapshots_end. */
 
 /* 0; -EBUSY: one is running; or the -errno of fork. Logs only what the child has to say. */
 int snapshot_start(struct snapshots *, const struct snapshot_request *);
