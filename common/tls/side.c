@@ -6,6 +6,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "common/alloc.h"
 #include "common/num.h"
@@ -13,10 +14,7 @@
 #include "common/sanitize.h"
 #include "common/text.h"
 
-enum {
-    TICKET_KEYS = 80,       /* bytes, of OpenSSL's own rules for tickets */
-    CHAIN_MAX = 32 * 1024,  /* certificates of a peer, which costs us memory before we know it */
-};
+enum { TICKET_KEYS = 80 }; /* bytes, of OpenSSL's own rules for tickets */
 
 bool tls_built(void)
 {
@@ -125,8 +123,21 @@ static int set_protocols(SSL_CTX *ctx, const char *text, struct buf *why)
     if (!good)
         return fail_text(why, "Invalid tls-protocols specified. Use a combination of 'TLSv1', 'TLSv1.1', 'TLSv1.2' and "
                               "'TLSv1.3'.%s", "");
-    (void)SSL_CTX_set_min_proto_version(ctx, 0); /* or the system's lower limit would hold as well */
+    if (is_set(text)) /* only an explicit list overrides MinProtocol of the system's openssl.cnf */
+        (void)SSL_CTX_set_min_proto_version(ctx, 0);
     SSL_CTX_set_options(ctx, off);
+    return 0;
+}
+
+/* The server reads its files more than once: for each direction, and to notice renewals. A pipe is empty by then. */
+static int reject_pipes(const struct tls_rules *r, struct buf *why)
+{
+    const char *paths[] = { r->cert_file, r->key_file, r->ca_file, r->dh_file };
+    for (size_t i = 0; i < sizeof(paths) / sizeof(*paths) && !r->is_tool; i++) {
+        struct stat st;
+        if (is_set(paths[i]) && stat(paths[i], &st) == 0 && S_ISFIFO(st.st_mode))
+            return fail_text(why, "Failed to load %s: it is a pipe, and TLS files must be regular files", paths[i]);
+    }
     return 0;
 }
 
@@ -219,8 +230,8 @@ static int configure(SSL_CTX *ctx, const struct tls_rules *r, enum tls_role role
 {
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
-    SSL_CTX_set_max_cert_list(ctx, CHAIN_MAX);
-    int e = load_pair(ctx, r, why);
+    int e = reject_pipes(r, why);
+    e = e < 0 ? e : load_pair(ctx, r, why);
     e = e < 0 ? e : load_trust(ctx, r, role, why);
     e = e < 0 ? e : set_protocols(ctx, r->protocols, why);
     e = e < 0 ? e : set_ciphers(ctx, r, why);

@@ -18,6 +18,7 @@ enum {
     RECORD_EXTRA = 128,       /* more than its header, nonce, padding and tag take */
     ANSWERS_MAX = 64 * 1024,  /* bytes that the peer can make us say while it reads none of them */
     SILENT_MAX = 32 * 1024,   /* and bytes of its own in which it says nothing: two records, or 1200 new keys */
+    TICKETS_MAX = 128 * 1024, /* a server may also send two tickets, each with a copy of our certificate */
     WHY = 200,
 };
 
@@ -75,6 +76,16 @@ void tls_make_transport(void)
 
 /* ---- birth and death ---- */
 
+/* OpenSSL asks for no certificate when it resumes a session. With a separate session ID context, a ticket from a port
+ * that requires none is ignored here, and the peer has to do a full handshake. */
+static void require_certificate(SSL *ssl)
+{
+    static const unsigned char context[] = "ouro, certificate required";
+    SSL_set_verify(ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    int r = SSL_set_session_id_context(ssl, context, sizeof(context) - 1);
+    ASSERT(r == 1);
+}
+
 struct tls *tls_new(const struct tls_side *side, enum tls_role role, bool demands)
 {
     struct tls *t = mem_zalloc(sizeof(*t));
@@ -85,7 +96,7 @@ struct tls *tls_new(const struct tls_side *side, enum tls_role role, bool demand
     BIO_set_init(b, 1);
     SSL_set_bio(t->ssl, b, b);
     if (demands)
-        SSL_set_verify(t->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+        require_certificate(t->ssl);
     if (role == TLS_ACCEPTS)
         SSL_set_accept_state(t->ssl);
     else
@@ -235,7 +246,8 @@ enum tls_state tls_take(struct tls *t, char *to, size_t n, size_t *ret_n, struct
     }
     *ret_n = have;
     t->silent = have ? 0 : t->silent;
-    if (t->silent > SILENT_MAX && state == TLS_MORE) /* each new key costs as much as several requests */
+    /* Each new key costs as much as several requests. */
+    if (t->silent > SILENT_MAX && state == TLS_MORE && (SSL_is_server(t->ssl) || t->silent > SILENT_MAX + TICKETS_MAX))
         return fail(t, "too many new keys without data");
     /* Requests for new keys are answered, and nobody has to read the answers. */
     return out->n > ANSWERS_MAX && state != TLS_FAILED ? fail(t, "too many requests for new keys") : state;

@@ -205,7 +205,6 @@ static void take_all(struct secure *s)
 /* Only up to a limit: a client may send its first requests before we had the time for its handshake. */
 static void hold(struct secure *s, struct bytes in)
 {
-    s->spoke = true;
     (void)buf_append(&s->held, in);
     if (s->listener && s->held.n >= HELD_MAX && !s->paused) {
         s->paused = true;
@@ -344,15 +343,16 @@ static void log_failed(struct secure *s)
     struct conn *c = s->conn;
     struct secures *all = c->io->secures;
     all->stats.errors++;
-    if (s->tls && tls_why(s->tls)[0])
+    bool tls_error = s->tls && tls_why(s->tls)[0];
+    if (tls_error)
         all->stats.faults[tls_fault(s->tls)]++;
     else
         all->stats.gone++;
     const char *why = s->why ? s->why : c->err ? strerror(c->err) : "closed";
     usec_t now = c->io->now_monotonic;
     bool pause = all->logged_at && now - all->logged_at < LOG_PAUSE_US;
-    if (!s->spoke || pause) { /* who says nothing looks whether the port answers */
-        all->unlogged += s->spoke;
+    if (!tls_error || pause) { /* health checks of load balancers disconnect before or during the handshake */
+        all->unlogged += tls_error;
         log_verbose("Error accepting a client connection: %s (addr=%s laddr=%s)", why, conn_peer_name(c),
                     conn_local_name(c));
         return;

@@ -18,7 +18,7 @@ struct secure {
     usec_t waits_since;
     struct listener *listener; /* counted. NULL: we dialed */
     char *why;                 /* why its handshake failed, or NULL */
-    bool up, begun, spoke, paused, said_bye, heard_bye, told;
+    bool up, begun, paused, said_bye, heard_bye, told;
     bool dialed; /* the TCP connection that we began is there */
 };
 

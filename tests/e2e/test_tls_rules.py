@@ -1,13 +1,15 @@
 """TLS: what a server agrees to, and that new files disturb nobody. The first half has the checks that Redis' own suite makes."""
 
+import os
 import shutil
 import socket
 import ssl
+import subprocess
 import threading
 
 import pytest
 
-from harness import Closed
+from harness import Closed, Raw, wait_until
 from ports import free_port
 from tls_harness import TlsRaw, at, context, start_tls, tls_args
 
@@ -26,6 +28,54 @@ def agreed(port, ciphers=None, version=None):
             return c.socket.version(), c.socket.cipher()[0]
     except (OSError, Closed):
         return None
+
+
+def test_the_minimum_version_of_the_system_applies_unless_tls_protocols_is_set(start, tmp_path):
+    conf = tmp_path / "openssl.cnf"
+    conf.write_text("openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = all\n"
+                    "[all]\nMinProtocol = TLSv1.3\n")
+    port = free_port()
+    server = start(tls_args(port), env={"OPENSSL_CONF": str(conf)})
+    assert agreed(port, version=V12) is None
+    assert agreed(port)[0] == "TLSv1.3"
+    server.config_set("tls-protocols", "TLSv1.2 TLSv1.3")
+    assert agreed(port, version=V12)[0] == "TLSv1.2"
+
+
+def test_replication_with_a_certificate_of_45_kb(start, tmp_path):
+    cert, key = str(tmp_path / "large.crt"), str(tmp_path / "large.key")
+    names = ",".join("DNS:node-%04d.cache.production.example.org" % i for i in range(1130))
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout",
+                    key, "-out", cert, "-subj", "/CN=large", "-addext", "subjectAltName=" + names],
+                   check=True, capture_output=True)
+    files = {"cert_file": cert, "key_file": key, "ca_cert_file": cert, "replication": "yes"}
+    master = start_tls(start, ["--repl-diskless-sync-delay", 0], **files)
+    replica = start_tls(start, ["--replicaof", "127.0.0.1", master.tls_port], **files)
+    wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 20, what="the replica is in sync")
+    assert master.info("tls")["tls_handshake_errors"] == "0" and "too many new keys" not in replica.log()
+
+
+def test_a_pipe_as_key_file_is_rejected_with_the_reason(start):
+    read_end, write_end = os.pipe()
+    os.close(write_end)
+    try:
+        server = start(tls_args(free_port(), key_file="/proc/%d/fd/%d" % (os.getpid(), read_end)), wait=False)
+        server.may_die = True
+        server.wait_log("it is a pipe, and TLS files must be regular files")
+    finally:
+        os.close(read_end)
+
+
+def test_probes_of_load_balancers_are_counted_and_cause_no_warning(start):
+    server = start_tls(start)
+    outgoing = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        context().wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="localhost").do_handshake()
+    for probe in b"", b"\n", outgoing.read():
+        with Raw(("127.0.0.1", server.tls_port)) as c:
+            c.send(probe)
+    wait_until(lambda: server.info("tls")["tls_errors_gone"] == "3", what="the probes are counted")
+    assert "Error accepting" not in server.log()
 
 
 def test_protocols(start):

@@ -556,3 +556,28 @@ Test(tls, a_second_handshake_is_refused)
     client_free(&c);
     buf_done(&out);
 }
+
+/* The cluster bus requires a certificate and shares its ticket keys with the client port, which may require none. */
+Test(tls, a_resumed_session_cannot_skip_a_required_certificate)
+{
+    for (int version = TLS1_2_VERSION; version <= TLS1_3_VERSION; version++) {
+        for (enum tls_ask asks = TLS_ASK_NO; asks <= TLS_ASK_OPTIONAL; asks += TLS_ASK_OPTIONAL) {
+            struct tls_rules rules = plain_rules;
+            rules.asks = asks;
+            struct tls_side *side = side_of(&rules, TLS_ACCEPTS);
+            SSL_SESSION *session = NULL;
+            for (int i = 0; i < 3; i++) { /* get a ticket, use it, then try it where a certificate is required */
+                bool required = i == 2;
+                struct tls *t = tls_new(side, TLS_ACCEPTS, required);
+                struct client c = client_new(NULL, NULL, version, &session);
+                cr_expect_eq(meet(t, &c), required ? TLS_FAILED : TLS_UP, "version %x, connection %d", version, i);
+                cr_expect_eq(tls_resumed(t), i == 1);
+                cr_expect(!required || tls_fault(t) == TLS_FAULT_NO_CERTIFICATE, "%s", tls_why(t));
+                tls_free(t);
+                client_free(&c);
+            }
+            SSL_SESSION_free(session);
+            tls_side_free(side);
+        }
+    }
+}
