@@ -155,6 +155,27 @@ static void write_syslog(enum log_level level, const char *text)
     thread_allow_forks();
 }
 
+/* Copies the text with control characters as \xNN, so that a key or a client name can neither forge a log entry nor
+ * send commands to a terminal. Returns the length of the copy, which is cut to fit. */
+static size_t escape(char to[static LOG_TEXT_MAX], const unsigned char *from, size_t n)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < n; i++) {
+        unsigned char c = from[i];
+        bool c1 = (c == 0xc2 && i + 1 < n && from[i + 1] >> 5 == 4) || /* U+0080 to U+009F in UTF-8 */
+                  (c >> 5 == 4 && i > 0 && from[i - 1] == 0xc2);
+        bool control = (c < ' ' && c != '\t') || c == 0x7f || c1;
+        if (len + (control ? 4 : 1) >= LOG_TEXT_MAX)
+            break;
+        if (control)
+            len += (size_t)snprintf(to + len, 5, "\\x%02x", c);
+        else
+            to[len++] = (char)c;
+    }
+    to[len] = '\0';
+    return len;
+}
+
 void log_write(enum log_level level, const char *format, ...)
 {
     if (!log_enabled(level))
@@ -165,14 +186,14 @@ void log_write(enum log_level level, const char *format, ...)
     int prefix = print_prefix(line, sizeof line, level);
     if (prefix < 0 || (size_t)prefix > sizeof line - LOG_TEXT_MAX - 1)
         return;
-    char *text = line + prefix;
+    char raw[LOG_TEXT_MAX], *text = line + prefix;
     va_list args;
     va_start(args, format);
-    int n = vsnprintf(text, LOG_TEXT_MAX, format, args);
+    int n = vsnprintf(raw, sizeof raw, format, args);
     va_end(args);
     if (n < 0)
         return;
-    size_t len = n < LOG_TEXT_MAX ? (size_t)n : LOG_TEXT_MAX - 1;
+    size_t len = escape(text, (const unsigned char *)raw, n < LOG_TEXT_MAX ? (size_t)n : LOG_TEXT_MAX - 1);
 
     if (config.syslog)
         write_syslog(level, text);

@@ -1,7 +1,8 @@
 /* The server's log, in Redis' format: `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL text`, one line an entry.
  *
  * Levels print as . (debug) - (verbose) * (notice) # (warning). To stdout, unbuffered, when no file is set; a file
- * is opened, appended to and closed for each line, so that it can be rotated or appended to by others. */
+ * is opened, appended to and closed for each line, so that it can be rotated or appended to by others.
+ * Control characters in the text are written as \xNN, so callers may log keys and names as they are. */
 #pragma once
 
 #include <stdbool.h>

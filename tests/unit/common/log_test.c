@@ -205,3 +205,17 @@ Test(log, syslog_can_be_switched_on_and_off, .fini = remove_file)
     log_configure(&(struct log_config){ .level = LOG_LEVEL_DEBUG, .path = path });
     cr_assert_not_null(strstr(read_file(), "also to the file"));
 }
+
+Test(log, control_characters_are_escaped, .fini = remove_file)
+{
+    open_file(LOG_LEVEL_DEBUG);
+    log_notice("key %s%c", "a\nb\r\033[2J\x7f\xc2\x9b\t\xc3\x9f\xc2\xa7", 0);
+    cr_assert_str_eq(strstr(read_file(), "key "), "key a\\x0ab\\x0d\\x1b[2J\\x7f\\xc2\\x9b\t\xc3\x9f\xc2\xa7\\x00\n");
+
+    char many[2000] = "";
+    memset(many, '\n', sizeof many - 1);
+    log_notice("long %s", many);
+    const char *text = strstr(read_file(), "long ");
+    cr_assert_leq(strlen(text), 1024);
+    cr_assert_str_eq(strchr(text, '\n') - 4, "\\x0a\n");
+}
