@@ -14,6 +14,10 @@ add_project_arguments(
     '-fno-semantic-interposition', '-Wno-format-nonliteral', '-D_GNU_SOURCE') + ['-DOURO_VERSION="@0@"'.format(meson.project_version())],
   language: 'c')
 
+# Fused multiply-add rounds differently. With it, GEO commands on aarch64 would miss points at the edge of a search and
+# store other scores than an x86 master or replica.
+add_project_arguments('-ffp-contract=off', language: 'c')
+
 # Checks that would cost instructions of each request (common/assert.h): not in buildtype=release.
 if get_option('debug')
   add_project_arguments('-DWITH_CHECKS=1', language: 'c')

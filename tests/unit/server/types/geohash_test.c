@@ -139,3 +139,26 @@ Test(geohash, ranges_have_what_is_within_a_polygon)
     }
     cr_expect_gt(inside, 5000);
 }
+
+#if defined(__x86_64__)
+#define WITH_FMA __attribute__((target("fma"), noinline))
+#define HAS_FMA  __builtin_cpu_supports("fma")
+#else
+#define WITH_FMA __attribute__((noinline))
+#define HAS_FMA  true
+#endif
+
+static WITH_FMA double multiply_and_subtract(double a, double b, double c)
+{
+    return a * b - c;
+}
+
+/* Checks the project's -ffp-contract=off, which keeps distances equal on all CPUs. An optimizing compiler fuses the
+ * two operations without that flag, and the result is then the rounding error of the product. */
+Test(geohash, multiplication_and_subtraction_are_not_fused)
+{
+    if (!HAS_FMA)
+        cr_skip_test("this CPU has no fused multiply-add");
+    volatile double a = 0.1, b = 0.7, product = a * b;
+    cr_expect_eq(multiply_and_subtract(a, b, product), 0.0);
+}
