@@ -2,6 +2,7 @@
 #include "common/http.h"
 
 #include <string.h>
+#include <time.h>
 
 #include "common/text.h"
 
@@ -42,6 +43,32 @@ static bool has_word(struct bytes list, char separator, struct bytes word)
     return false;
 }
 
+static bool skip_prefix(struct bytes *in, struct bytes prefix)
+{
+    if (in->n < prefix.n || strncasecmp(in->p, prefix.p, prefix.n) != 0)
+        return false;
+    *in = bytes_of(in->p + prefix.n, in->n - prefix.n);
+    return true;
+}
+
+/* "/path?query", or the absolute form "http://host/path?query", which servers must accept (RFC 9112, 3.2.2). */
+static bool parse_target(struct bytes target, struct http_request *r)
+{
+    struct bytes path;
+    (void)cut(&target, '?', &path);
+    r->query = target;
+    r->path = path;
+    if (!skip_prefix(&path, BYTES("http://")) && !skip_prefix(&path, BYTES("https://")))
+        return path.n && path.p[0] == '/';
+    size_t n = 0;
+    while (n < path.n && path.p[n] != '/')
+        n++;
+    r->host = bytes_of(path.p, n);
+    /* An empty path means "/": the scheme ends with one. */
+    r->path = n < path.n ? bytes_of(path.p + n, path.n - n) : bytes_of(path.p - 1, 1);
+    return n && !memchr(path.p, '@', n);
+}
+
 /* METHOD SP target SP HTTP/1.x */
 static int parse_first(struct bytes line, struct http_request *r)
 {
@@ -60,13 +87,10 @@ static int parse_first(struct bytes line, struct http_request *r)
         return 505;
     r->keep_alive = line.p[7] != '0';
     r->head_only = bytes_eq(method, BYTES("HEAD"));
-    if (!r->head_only && !bytes_eq(method, BYTES("GET")))
+    r->options = bytes_eq(method, BYTES("OPTIONS")) && !bytes_eq(target, BYTES("*"));
+    if (!r->head_only && !r->options && !bytes_eq(method, BYTES("GET")))
         return 405;
-    if (target.n == 0 || target.p[0] != '/') /* that of a proxy names another host */
-        return 400;
-    (void)cut(&target, '?', &r->path);
-    r->query = target;
-    return 200;
+    return parse_target(target, r) ? 200 : 400;
 }
 
 static int parse_field(struct bytes line, struct http_request *r, unsigned *seen)
@@ -91,7 +115,8 @@ static int parse_field(struct bytes line, struct http_request *r, unsigned *seen
         if (*seen >> i & 1)
             return 400;
         *seen |= 1u << i;
-        *fields[i].value = value;
+        if (fields[i].value->n == 0) /* the host of an absolute target takes precedence */
+            *fields[i].value = value;
     }
     if (bytes_is(name, "transfer-encoding") || (bytes_is(name, "content-length") && !bytes_eq(value, BYTES("0"))))
         return 400; /* a body */
@@ -263,12 +288,25 @@ static const char *reason_of(int status)
     }
 }
 
+/* RFC 9110, 5.6.7. The names are English in every locale, so strftime() will not do. */
+static void write_date(struct buf *b, time_t date_s)
+{
+    static const char days[7][4] = { "Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat" };
+    static const char months[12][4] = { "Jan", "Feb", "Mar", "Apr", "May", "Jun",
+                                        "Jul", "Aug", "Sep", "Oct", "Nov", "Dec" };
+    struct tm t;
+    if (gmtime_r(&date_s, &t))
+        (void)buf_printf(b, "Date: %s, %02d %s %d %02d:%02d:%02d GMT\r\n", days[t.tm_wday], t.tm_mday,
+                         months[t.tm_mon], t.tm_year + 1900, t.tm_hour, t.tm_min, t.tm_sec);
+}
+
 void http_write_head(struct buf *b, const struct http_answer *a)
 {
+    (void)buf_printf(b, "HTTP/1.1 %d %s\r\n", a->status, reason_of(a->status));
+    write_date(b, (time_t)a->date_s);
     (void)buf_printf(b,
-                     "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\nConnection: %s\r\n"
+                     "Content-Type: %s\r\nContent-Length: %zu\r\nConnection: %s\r\n"
                      "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
                      "Cross-Origin-Resource-Policy: same-origin\r\n%s\r\n",
-                     a->status, reason_of(a->status), a->type, a->length, a->keep_alive ? "keep-alive" : "close",
-                     a->fields ? a->fields : "");
+                     a->type, a->length, a->keep_alive ? "keep-alive" : "close", a->fields ? a->fields : "");
 }

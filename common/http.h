@@ -9,12 +9,14 @@
 #include "common/buf.h"
 #include "common/bytes.h"
 
-#define HTTP_HEAD_MAX 8192 /* bytes of a request */
+#define HTTP_HEAD_MAX 32768 /* bytes of a request; browsers add the cookies of other applications on the host */
 
 /* All point into the head; n = 0: it is not there. */
 struct http_request {
     struct bytes path, query; /* of the target, as sent: nothing is decoded */
-    struct bytes host, origin, authorization;
+    struct bytes host;        /* of the target if that is an absolute URL, otherwise of the Host field */
+    struct bytes origin, authorization;
+    bool options;    /* the method is OPTIONS */
     bool head_only;  /* HEAD: the answer's body is left out */
     bool keep_alive; /* another request may follow */
     size_t length;   /* bytes of the head */
@@ -43,5 +45,6 @@ struct http_answer {
     const char *fields; /* more lines, each with its CRLF, or NULL */
     size_t length;      /* of the body */
     bool keep_alive;
+    int64_t date_s; /* the current time, since 1970 */
 };
 void http_write_head(struct buf *, const struct http_answer *);

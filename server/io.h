@@ -68,6 +68,9 @@ struct conn_handler {
     void (*closed)(void *owner, int err);
     void (*connected)(void *owner, int err);
     void (*output_grown)(void *owner);
+    /* The peer has shut down its sending side. The connection stays open until the owner closes it, so that the owner
+     * can reply in a later turn. If this is NULL, it closes as soon as the queued output is sent. */
+    void (*input_ended)(void *owner);
 };
 
 /* Chooses the backend (IO_BACKEND_AUTO: io_uring when the kernel lets us, else epoll with one warning in the log).

@@ -4,7 +4,8 @@
  *
  * Browsers are the danger of a port on this machine: any page on the Internet can make them ask it. They can't read the
  * answer, since it has no Access-Control-* fields, unless the page's own name points here (DNS rebinding): so without a
- * login only names are served that nobody else can have. */
+ * login, /r is served only under names that nobody else can have. /metrics contains no keys or values and is served
+ * under any name, because Prometheus addresses its targets by service name. */
 #include "server/http/http.h"
 
 #include <errno.h>
@@ -31,11 +32,16 @@ enum { CONNS_MAX = 16, INPUT_MAX = 64 * 1024, OUTPUT_MAX = 4 << 20 };
 
 /* ---- answers ---- */
 
+static int64_t date_s(const struct http *h)
+{
+    return io_now_wall(node_io(h->node)) / SECOND;
+}
+
 void http_send(struct http_conn *c, int status, const struct http_body *b, usec_t now)
 {
     struct http *h = c->http;
     scrape_count(h->scrape, c->path, status);
-    const struct http_answer a = { status, b->type, b->fields, b->text.n, c->keep_alive };
+    const struct http_answer a = { status, b->type, b->fields, b->text.n, c->keep_alive, date_s(h) };
     buf_clear(&h->out);
     http_write_head(&h->out, &a);
     struct writer *w = conn_writer(c->conn, 2);
@@ -141,6 +147,8 @@ static void serve(struct http_conn *c, const struct http_request *r, usec_t now,
                  "Protected mode: only this machine is served until the default user has a password.\n", now);
     else if (r->origin.n && !http_origin_is_own(r->origin, r->host))
         http_say(c, 403, NULL, "Pages of other sites are not served.\n", now);
+    else if (r->options && c->path != SCRAPE_HEALTH) /* HAProxy's health checks use OPTIONS by default */
+        http_say(c, 405, "Allow: GET, HEAD\r\n", "Only GET and HEAD are allowed.\n", now);
     else
         serve_path(c, r, now, busy);
 }
@@ -156,7 +164,7 @@ static void refuse(struct http_conn *c, int status, usec_t now)
         { 400, "This is no request that can be understood; a body is not allowed.\n" },
         { 405, "Only GET and HEAD are allowed.\n" },
         { 408, "The request took too long.\n" },
-        { 431, "The request is larger than 8192 bytes.\n" },
+        { 431, "The request is larger than 32 KB.\n" },
         { 505, "Only HTTP/1.1 and HTTP/1.0 are spoken here.\n" },
     };
     const char *text = "";
@@ -185,6 +193,12 @@ static void read_request(struct http_conn *c, usec_t now, bool busy)
     }
 }
 
+static bool has_request(const struct http_conn *c)
+{
+    struct http_request r;
+    return c->state == SCRAPING || (c->in.n && http_parse(buf_bytes(&c->in), &r) != 0);
+}
+
 /* Returns when it has to be looked at again. */
 static usec_t attend(struct http_conn *c, usec_t now, bool busy)
 {
@@ -198,6 +212,8 @@ static usec_t attend(struct http_conn *c, usec_t now, bool busy)
         conn_close(c->conn);
     if (c->state == READING)
         read_request(c, now, busy);
+    if (c->input_ended && !has_request(c))
+        conn_close_after_output(c->conn);
     if (conn_is_closing(c->conn) || c->state == SCRAPING)
         return INT64_MAX;
     if (c->state == SENDING)
@@ -215,6 +231,12 @@ static void on_input(void *owner, struct bytes in)
     if (buf_append(&c->in, in) < 0)
         conn_close(c->conn);
     c->http->news = true;
+}
+
+static void on_input_ended(void *owner)
+{
+    struct http_conn *c = owner;
+    c->input_ended = c->http->news = true;
 }
 
 static void free_conn(struct http_conn *c)
@@ -236,7 +258,7 @@ static void on_closed(void *owner, int err)
     h->scraping = h->has_text = false;
 }
 
-static const struct conn_handler handler = { .input = on_input, .closed = on_closed };
+static const struct conn_handler handler = { .input = on_input, .input_ended = on_input_ended, .closed = on_closed };
 
 /* The connection that has been without a request for the longest time goes. False: all have one. */
 static bool make_room(struct http *h)
@@ -263,7 +285,7 @@ void *http_accept(struct http *h, struct conn *conn)
     enum { KEEPALIVE_S = 60 };
     if (!make_room(h)) {
         buf_clear(&h->out);
-        http_write_head(&h->out, &(struct http_answer){ .status = 503, .type = "text/plain" });
+        http_write_head(&h->out, &(struct http_answer){ .status = 503, .type = "text/plain", .date_s = date_s(h) });
         writer_append(conn_writer(conn, 2), buf_bytes(&h->out));
         scrape_count(h->scrape, SCRAPE_OTHER, 503);
         return NULL;

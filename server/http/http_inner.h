@@ -21,6 +21,7 @@ struct http_conn {
     usec_t since;          /* monotonic: the state, or the first byte of the request */
     enum scrape_path path; /* of the request, as the two below */
     bool head_only, keep_alive;
+    bool input_ended; /* the client has shut down its sending side */
 };
 
 struct http {
@@ -49,7 +50,7 @@ void http_send(struct http_conn *, int status, const struct http_body *, usec_t 
 void http_say(struct http_conn *, int status, const char *fields, const char *text, usec_t now);
 
 /* ---- http_users.c ---- */
-/* The user, or NULL after a refusal. */
+/* The user, or NULL after a refusal. A user without a password is served only under one of this server's names. */
 struct acl_user *http_log_in(struct http_conn *, const struct http_request *, usec_t now);
 /* Whether the user may run INFO; false after a refusal. */
 bool http_may_scrape(struct http_conn *, const struct http_request *, usec_t now);

@@ -22,26 +22,38 @@ static void log_refusal(struct http_conn *c, int reason, struct bytes object, st
 static const char ask_login[] = "WWW-Authenticate: Basic realm=\"ouro\", charset=\"UTF-8\"\r\n";
 
 /* NULL after a refusal. */
-static struct acl_user *by_password(struct http_conn *c, const struct http_request *r, usec_t now)
+static struct acl_user *by_password(struct http_conn *c, struct bytes name, struct bytes password, usec_t now)
 {
     struct http *h = c->http;
-    struct buf text = BUF_INIT(HTTP_HEAD_MAX);
-    struct bytes name = { 0 }, password;
-    struct acl_user *u = NULL;
-    bool readable = http_basic(r->authorization, &text, &name, &password);
     uint64_t who = http_logins_who(conn_name_host(conn_peer_name(c->conn)), name);
     if (http_logins_waits(&h->logins, who, now)) {
         http_say(c, 429, "Retry-After: 1\r\n", "Too many wrong passwords.\n", now);
-        buf_done(&text);
         return NULL;
     }
-    if (readable)
-        u = acl_authenticate(node_acl(h->node), name, password);
+    struct acl_user *u = acl_authenticate(node_acl(h->node), name, password);
     if (!u) {
         http_logins_wrong(&h->logins, who, now);
         log_refusal(c, ACL_NO_LOGIN, BYTES("HTTP"), name);
         http_say(c, 401, ask_login, "Wrong user name or password, or the user is disabled.\n", now);
     }
+    return u;
+}
+
+/* NULL after a refusal. Proxies and Prometheus jobs may pass on credentials that are meant for another system: a bearer
+ * token, or the name of a user that does not exist here. A server that requires no login ignores them. */
+static struct acl_user *authenticate(struct http_conn *c, const struct http_request *r, usec_t now)
+{
+    struct acl *acl = node_acl(c->http->node);
+    struct buf text = BUF_INIT(HTTP_HEAD_MAX);
+    struct bytes name, password;
+    struct acl_user *u = NULL;
+    bool open = acl_default_is_open(acl);
+    if (http_basic(r->authorization, &text, &name, &password) && (!open || acl_find(acl, name)))
+        u = by_password(c, name, password, now);
+    else if (open)
+        u = acl_default(acl);
+    else
+        http_say(c, 401, ask_login, "Log in as an ACL user, with HTTP Basic authentication.\n", now);
     buf_done(&text);
     return u;
 }
@@ -49,16 +61,9 @@ static struct acl_user *by_password(struct http_conn *c, const struct http_reque
 /* A foreign page can send any login but a password that it doesn't know. */
 struct acl_user *http_log_in(struct http_conn *c, const struct http_request *r, usec_t now)
 {
-    struct node *n = c->http->node;
-    struct acl_user *u = acl_default(node_acl(n));
-    if (r->authorization.n) {
-        u = by_password(c, r, now);
-    } else if (!acl_default_is_open(node_acl(n))) {
-        http_say(c, 401, ask_login, "Log in as a user of the ACL.\n", now);
-        return NULL;
-    }
+    struct acl_user *u = authenticate(c, r, now);
     if (!u || !u->nopass || r->host.n == 0 ||
-        http_host_is_own(r->host, bytes_of_str(node_options(n)->net.http_hosts)))
+        http_host_is_own(r->host, bytes_of_str(node_options(c->http->node)->net.http_hosts)))
         return u;
     http_say(c, 421, NULL,
            "Without a password, this server answers to its address, localhost and the names in http-hosts.\n", now);
@@ -67,7 +72,7 @@ struct acl_user *http_log_in(struct http_conn *c, const struct http_request *r, 
 
 bool http_may_scrape(struct http_conn *c, const struct http_request *r, usec_t now)
 {
-    struct acl_user *u = http_log_in(c, r, now);
+    struct acl_user *u = authenticate(c, r, now);
     if (!u)
         return false;
     const struct bytes argv[] = { BYTES("INFO") };

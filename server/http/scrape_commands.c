@@ -2,6 +2,7 @@
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "common/histogram.h"
 #include "server/base/command.h"
@@ -59,6 +60,18 @@ static const struct histogram *histogram_of(const struct command_entry *e)
     return h && h->n ? h : NULL;
 }
 
+/* Whether one of the first `n` percentiles has this label: a series must not appear twice. */
+static bool is_repeated(const double *percentiles, int n, const char *label)
+{
+    for (int i = 0; i < n; i++) {
+        char other[32];
+        snprintf(other, sizeof(other), "%g", percentiles[i]);
+        if (strcmp(other, label) == 0)
+            return true;
+    }
+    return false;
+}
+
 static void write_percentiles(struct scrape *s, int family, int id)
 {
     static const struct family percentiles = { "redis_latency_percentiles_usec", "summary",
@@ -73,6 +86,8 @@ static void write_percentiles(struct scrape *s, int family, int id)
         double p = cfg->latency_tracking_info_percentiles[i];
         char quantile[32];
         snprintf(quantile, sizeof(quantile), "%g", p);
+        if (is_repeated(cfg->latency_tracking_info_percentiles, i, quantile))
+            continue;
         scrape_open(s, &percentiles, 2,
                     (struct metrics_label[]){ name_of(e), { "quantile", bytes_of_str(quantile) } });
         metrics_value(&s->text, (double)histogram_percentile(h, p) / 1000);

@@ -105,6 +105,8 @@ bool scrape_libraries(struct scrape *s)
         named += all->row[i].clients;
     int n = libraries_top(all, SHOWN, top);
     for (int i = 0; i < n; i++) {
+        if (strcmp(top[i]->text, "other") == 0 || strcmp(top[i]->text, "unknown") == 0)
+            continue; /* counted as "other", because a series must not appear twice */
         write_library(s, top[i]->text, top[i]->clients);
         shown += top[i]->clients;
     }

@@ -173,10 +173,14 @@ void conn_eof(struct conn *c)
     c->flags |= CONN_EOF;
     if (c->secure && secure_eof(c))
         return;
-    if (c->flags & CONN_LINGERING)
+    if (c->flags & CONN_LINGERING) {
         conn_end(c, 0);
-    else
+    } else if ((c->flags & (CONN_OWNED | CONN_FINISHING)) == CONN_OWNED && c->handler->input_ended) {
+        conn_attend(c); /* the backend stops reading */
+        c->handler->input_ended(c->owner);
+    } else {
         finish(c); /* replies to what it sent before are still on their way */
+    }
 }
 
 void conn_close(struct conn *c)

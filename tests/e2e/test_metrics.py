@@ -6,6 +6,7 @@ tests/vectors/redis_exporter-metrics.txt has the names, types and labels.
 import base64
 import contextlib
 import ctypes
+import email.utils
 import os
 import re
 import shutil
@@ -202,13 +203,14 @@ def test_who_may_ask(listen):
     server = listen(["--http-hosts", "ouro.lan"])
     refused = [
         ("GET /nosuch HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", 404),
-        ("GET /metrics HTTP/1.1\r\nHost: evil.example\r\n\r\n", 421),
+        ("GET /r?ROLE HTTP/1.1\r\nHost: evil.example\r\n\r\n", 421),
+        ("GET http://evil.example/r?ROLE HTTP/1.1\r\nHost: localhost\r\n\r\n", 421),
         ("GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nOrigin: http://evil.example\r\n\r\n", 403),
         ("GET /metrics HTTP/1.1\r\n\r\n", 400),
         ("OPTIONS /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", 405),
         ("POST /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 3\r\n\r\nabc", 405),
         ("GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 3\r\n\r\nabc", 400),
-        ("GET /metrics HTTP/1.1\r\nX: " + "x" * 9000, 431),
+        ("GET /metrics HTTP/1.1\r\nX: " + "x" * 33000, 431),
         ("PING\r\n\r\n", 400),
     ]
     for request, status in refused:
@@ -216,12 +218,53 @@ def test_who_may_ask(listen):
         assert got == status, request[:100]
         assert not [f for f in fields if f.startswith("access-control")]
     for host in "127.0.0.1:1", "localhost", "[::1]:9121", "ouro.lan":
-        assert get(server.http, host=host)[0] == 200
-    for user, status in ("default", 421), ("nosuch", 401):     # any password is right for the former: no proof
-        assert get(server.http, host="evil.example", Authorization=basic(user, "x"))[0] == status
+        assert get(server.http, "/r?ROLE", host=host)[0] == 200
+    for login in basic("default", "x"), basic("nosuch", "x"), "Bearer x":      # none of them proves anything
+        assert get(server.http, "/r?ROLE", host="evil.example", Authorization=login)[0] == 421
     assert get(server.http, "/health", host="any.example")[::2] == (200, "ok\n")
     requests = metrics(server.http)["ouro_http_requests_total"][1]
-    assert requests[("ouro_http_requests_total", ("path", "/metrics"), ("code", "421"))] == "2"
+    assert requests[("ouro_http_requests_total", ("path", "/r"), ("code", "421"))] == "5"
+
+
+def test_requests_of_scrapers_proxies_and_load_balancers(listen):
+    server = listen(["--user", "metrics", "on", ">long", "+info"])
+    assert get(server.http, host="redis:9121")[0] == 200
+    assert get(server.http, "http://redis:9121/metrics")[0] == 200
+    assert get(server.http, Authorization="Bearer x")[0] == 200
+    assert get(server.http, Authorization=basic("user-of-the-proxy", "x"))[0] == 200
+    assert get(server.http, Authorization=basic("metrics", "wrong"))[0] == 401
+    assert get(server.http, "/", Cookie="a=" + "x" * 20000)[0] == 200
+    status, fields, text = ask(server.http, "OPTIONS /health HTTP/1.0\r\n\r\n")
+    assert (status, text) == (200, "ok\n")
+    assert abs(email.utils.parsedate_to_datetime(fields["date"]).timestamp() - time.time()) < 600
+
+
+def test_a_client_that_shuts_down_its_sending_side_gets_all_responses(listen):
+    """The requests and the end of input arrive while the server is stopped, so it sees them together."""
+    server = listen()
+    batches = [["/health"], ["/metrics"], ["/r?ROLE", "/metrics", "/r?ROLE", "/health"], []]
+    with contextlib.ExitStack() as stack:
+        conns = [stack.enter_context(Raw(("127.0.0.1", server.http))) for _ in batches]
+        server.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, server.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        for c, paths in zip(conns, batches):
+            c.send("".join("GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n" % p for p in paths).encode() + b"GET /incomplete")
+            c.socket.shutdown(socket.SHUT_WR)
+        server.send_signal(signal.SIGCONT)
+        for c, paths in zip(conns, batches):
+            assert [read_answer(c)[0] for _ in paths] == [200] * len(paths)
+            assert c.read_all(20) == b""
+
+
+def test_no_series_appears_twice(listen):
+    server = listen(["--latency-tracking-info-percentiles", "50", "50", "99.99999", "100"])
+    with server.raw() as other, server.raw() as unknown, server.raw() as unnamed:
+        assert other.cmd("CLIENT", "SETINFO", "LIB-NAME", "other") == b"OK"
+        assert unknown.cmd("CLIENT", "SETINFO", "LIB-NAME", "unknown") == b"OK"
+        assert unnamed.cmd("PING") == b"PONG"
+        families = metrics(server.http)     # rejects repeated series
+    assert value(families, "ouro_clients_by_library", library="other") == 2
+    assert value(families, "redis_latency_percentiles_usec", cmd="ping", quantile="100") >= 0
 
 
 def test_users_log_in_as_on_the_data_port(listen):

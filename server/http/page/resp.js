@@ -50,7 +50,7 @@ function parseReply(bytes, text = asText) {
 async function askNow(words, text) {
     let answer, body;
     try {
-        answer = await fetch("/r?" + words.map(encodeURIComponent).join("&"), { signal: AbortSignal.timeout(10000) });
+        answer = await fetch("r?" + words.map(encodeURIComponent).join("&"), { signal: AbortSignal.timeout(10000) });
         body = new Uint8Array(await answer.arrayBuffer());
     } catch {
         throw new Trouble("away", "The server does not answer.");

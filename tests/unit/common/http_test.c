@@ -32,7 +32,13 @@ Test(http, requests_are_understood_or_refused_with_the_right_status)
         { "GET / HTTP/1.1\r\n" A_HOST "X: a\nY: b\r\n\r\n", 400 },
         { "GET / HTTP/1.1\r\n" A_HOST "X: a\x01\r\n\r\n", 400 },
         { "GET / HTTP/1.1\r\n" A_HOST "no colon\r\n\r\n", 400 },
-        { "GET http://a/metrics HTTP/1.1\r\n" A_HOST "\r\n", 400 },
+        { "GET http://a/metrics HTTP/1.1\r\n" A_HOST "\r\n", 200 },
+        { "GET http://a/metrics HTTP/1.1\r\n\r\n", 400 }, /* no Host */
+        { "GET http:///metrics HTTP/1.1\r\n" A_HOST "\r\n", 400 },
+        { "GET http://user@a/ HTTP/1.1\r\n" A_HOST "\r\n", 400 },
+        { "GET ftp://a/ HTTP/1.1\r\n" A_HOST "\r\n", 400 },
+        { "GET ?a HTTP/1.1\r\n" A_HOST "\r\n", 400 },
+        { "OPTIONS /health HTTP/1.0\r\n\r\n", 200 },
         { "GET  / HTTP/1.1\r\n" A_HOST "\r\n", 400 },
         { "GET /\r\n\r\n", 400 },
         { "GET / HTTP/1.1 \r\n" A_HOST "\r\n", 400 },
@@ -92,6 +98,15 @@ Test(http, the_parts_of_a_request)
     cr_expect(!r.keep_alive);
 }
 
+Test(http, an_absolute_target_overrides_the_host_field)
+{
+    struct http_request r;
+    cr_assert_eq(http_parse(BYTES("GET HTTP://b:1/r?x/y HTTP/1.1\r\n" A_HOST "\r\n"), &r), 200);
+    cr_expect(same(r.host, "b:1") && same(r.path, "/r") && same(r.query, "x/y"));
+    cr_assert_eq(http_parse(BYTES("GET http://b?x/y HTTP/1.1\r\n" A_HOST "\r\n"), &r), 200);
+    cr_expect(same(r.host, "b") && same(r.path, "/") && same(r.query, "x/y"));
+}
+
 Test(http, names_and_passwords_of_basic)
 {
     static const struct {
@@ -148,11 +163,12 @@ Test(http, only_pages_of_the_same_host_have_its_origin)
 Test(http, heads_of_answers)
 {
     struct buf b = BUF_INIT(BUF_UNLIMITED);
-    http_write_head(&b, &(struct http_answer){ 405, "text/plain", "Allow: GET\r\n", 7, false });
+    http_write_head(&b, &(struct http_answer){ 405, "text/plain", "Allow: GET\r\n", 7, false, 784111777 });
     const char *text = buf_cstr(&b);
     cr_expect_eq(strncmp(text, "HTTP/1.1 405 Method Not Allowed\r\n", 33), 0);
     cr_expect(strstr(text, "\r\nContent-Length: 7\r\n") && strstr(text, "\r\nConnection: close\r\n"));
     cr_expect(strstr(text, "\r\nAllow: GET\r\n\r\n"));
+    cr_expect(strstr(text, "\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT\r\n"));
     cr_expect_not(strstr(text, "Access-Control"));
     buf_done(&b);
 }
