@@ -426,6 +426,7 @@ bool aof_load_step(struct aof_load *l)
 {
     if (!l->done)
         return false;
+    loading_extend_timeout(node_loading(l->node));
     step(l);
     if (l->state != LOAD_OVER)
         return true;

@@ -13,6 +13,7 @@
 #include "server/base/info_line.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/loop/process.h"
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
 #include "server/request/scripting.h"
@@ -30,6 +31,7 @@ struct loading {
     struct buf now, later; /* with key-load-delay: pushed bytes that are loaded, that wait for their turn */
     msec_t started; /* wall */
     usec_t tell_at; /* monotonic */
+    usec_t extend_at; /* monotonic: when systemd is next asked for more time */
     uint64_t used_memory_at_start;
     bool replaying;
     struct functions *functions; /* of the file that is loaded; NULL: none */
@@ -210,6 +212,17 @@ static double percent(const struct loading *l)
     return total ? 100.0 * (double)(done < total ? done : total) / (double)total : 0;
 }
 
+void loading_extend_timeout(struct loading *l)
+{
+    enum { EVERY_US = 1000 * 1000 };
+    const struct process_config *p = &node_options(l->node)->process;
+    usec_t now = clock_monotonic_us();
+    if (now < l->extend_at || (p->supervised != SUPERVISED_SYSTEMD && p->supervised != SUPERVISED_AUTO))
+        return;
+    l->extend_at = now + EVERY_US;
+    (void)process_notify_systemd("EXTEND_TIMEOUT_USEC=90000000\n");
+}
+
 static void tell_progress(struct loading *l)
 {
     usec_t now = clock_monotonic_us();
@@ -304,6 +317,8 @@ static enum rdb_loading_state went_on(struct loading *l, enum rdb_loading_state 
     }
     tell_origin(l, rdb_loading_report(l->load));
     tell_progress(l);
+    if (l->req.path)
+        loading_extend_timeout(l);
     l->stepping = true;
     if (l->req.slice)
         l->req.slice(l->req.ctx);

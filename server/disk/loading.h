@@ -52,6 +52,9 @@ void loading_propagate_expired(struct loading *);
 
 /* Commands are replayed behind the image, by somebody else (aof_load.h): the state is `blocking`, too. */
 void loading_set_replaying(struct loading *, bool);
+/* Called whenever the load of a file makes progress. Asks systemd for another 90 seconds, because it would otherwise
+ * kill and restart a server whose data takes longer than TimeoutStartSec to load. */
+void loading_extend_timeout(struct loading *);
 enum loading_state loading_state(const struct loading *);
 bool loading_step(struct loading *); /* before_wait: true when there is more to do now */
 

@@ -418,6 +418,27 @@ def test_started_as_redis_server(start, tmp_path):
         process.wait()
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_loading_extends_the_start_timeout_of_systemd(start, tmp_path, appendonly):
+    args = ["--dir", str(tmp_path), "--appendonly", appendonly]
+    first = start(args)
+    with first.raw() as c:
+        for i in range(200):
+            assert c.cmd("SET", i, "x" * 100) == b"OK"
+        assert c.cmd("SAVE") == b"OK"
+    first.may_die = True
+    first.stop()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+        sock.bind(str(tmp_path / "notify"))
+        sock.settimeout(20)
+        start([*args, "--supervised", "systemd", "--key-load-delay", "1000"], env={"NOTIFY_SOCKET": sock.getsockname()})
+        got = b""
+        while b"READY=1" not in got:
+            got += sock.recv(4096)
+    assert b"EXTEND_TIMEOUT_USEC=90000000\n" in got
+
+
 def test_supervised_by_systemd(start, tmp_path):
     path = str(tmp_path / "notify")
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
