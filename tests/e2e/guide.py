@@ -10,13 +10,22 @@ import harness
 from harness import BINARY, ROOT, Raw, free_ports
 
 
-def page(name, title):
-    """The commands in a section of a page (indented, or fenced as sh), without the remarks behind them."""
+def section(name, title):
+    """The text under a heading, including its subsections."""
     with open(os.path.join(ROOT, name), encoding="utf-8") as f:
         _, level, rest = re.split(r"(?m)^(#+) %s$" % re.escape(title), f.read())
-    section = re.split(r"\n#{1,%d} " % len(level), rest)[0]
+    return re.split(r"\n#{1,%d} " % len(level), rest)[0]
+
+
+def blocks(name, title, language="sh"):
+    """The fenced code blocks of a section, each exactly as a user would paste it."""
+    return re.findall(r"(?ms)^```%s\n(.*?)^```$" % language, section(name, title))
+
+
+def page(name, title):
+    """The commands in a section of a page (indented, or fenced as sh), without their trailing comments."""
     found, fence = [], None
-    for line in section.splitlines():
+    for line in section(name, title).splitlines():
         if line.startswith("```"):
             fence = line[3:].strip() if fence is None else None
         elif fence in ("sh", "bash") or fence is None and line.startswith("    "):
@@ -45,8 +54,13 @@ class Shell:
                                                else BINARY)
         self.env = dict(os.environ, PATH="%s:%s" % (folder / "bin", os.environ["PATH"]))
 
-    def __call__(self, line):
-        """Runs a line to its end; what it said. Servers that it left in the background go on."""
+    def paste(self, block):
+        """Runs a block that must not fail at any line. The next block starts in the directory where this one ends."""
+        self.env["TMPDIR"] = str(self.folder)
+        return self('set -e; [ ! -f "$TMPDIR/cwd" ] || cd "$(cat "$TMPDIR/cwd")"\n%spwd >"$TMPDIR/cwd"' % block, 180)
+
+    def __call__(self, line, seconds=60):
+        """Runs a line and returns its output. Servers that it started in the background keep running."""
         line = re.sub(*self.port_of, line)
         if harness.BACKEND:
             line = line.replace("ouro-server --port", "ouro-server --io-backend %s --port" % harness.BACKEND)
@@ -56,7 +70,7 @@ class Shell:
             p = subprocess.Popen(["bash", "-c", line], cwd=self.folder, env=self.env, stdin=stdin, stdout=out,
                                  stderr=subprocess.STDOUT, start_new_session=True)
             self.groups.append(p.pid)
-            code = p.wait(60)
+            code = p.wait(seconds)
             out.seek(0)
             said = out.read().decode()
         assert code == 0, (line, said)

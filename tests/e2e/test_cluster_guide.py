@@ -1,4 +1,4 @@
-"""The first example of docs/cluster.md as a new user types it; then a master is killed, and writes go on."""
+"""The cluster examples of docs/cluster.md and docs/operations.md, run as a new user would paste them."""
 
 import os
 import re
@@ -8,7 +8,7 @@ import time
 import pytest
 
 from cluster import REDIS_CLI, key_slot
-from guide import Shell, answers, ask, page
+from guide import Shell, answers, ask, blocks
 from harness import free_ports, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -16,27 +16,20 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not RE
 
 @pytest.fixture
 def shell(tmp_path):
-    base = -(-free_ports(16) // 10)      # BASE1 to BASE6 in place of 7001 to 7006
-    run = Shell(tmp_path, (r"\b700(?=[1-6{])", str(base)))
+    base = -(-free_ports(18) // 10)      # BASE1 to BASE8 replace 7001 to 7008
+    run = Shell(tmp_path, (r"\b700(?=[1-8{])", str(base)))
     run.ports = [base * 10 + i for i in range(1, 7)]
     yield run
     run.finish()
 
 
 def test_the_page_is_true(shell):
-    start, create, *examples = page("docs/cluster.md", "Cluster")
-    shell(start)
-    for port in shell.ports:
-        wait_until(lambda port=port: answers(port), 20)
-    assert "[OK] All 16384 slots covered." in shell(create)
-    wait_until(lambda: all(b"cluster_state:ok" in ask(p, "CLUSTER", "INFO") for p in shell.ports), 20)
-    said = [shell(line) for line in examples]
-    assert len(examples) >= 4
-    together, apart, explained = said[0], said[2], said[3]
-    assert together == "OK\n" and said[1].split() == ["3", "12.50"]
-    assert apart.startswith("CROSSSLOT Keys in request don't hash to the same slot")
-    assert "'cart:7:items' is in slot %d" % key_slot("cart:7:items") in apart and "'{cart:7}:items'" in apart
-    assert "slot" in explained
+    start, examples, stop = blocks("docs/cluster.md", "Quick start")
+    created, said = shell.paste(start + examples).split("\nOK\n3\n12.50\n")
+    assert "[OK] All 16384 slots covered." in created
+    assert said.startswith("CROSSSLOT Keys in request don't hash to the same slot")
+    assert "'cart:7:items' is in slot %d" % key_slot("cart:7:items") in said and "'{cart:7}:items'" in said
+    assert "\nslot\n" in said
 
     # one node killed, writes resume
     from redis.cluster import ClusterNode, RedisCluster
@@ -53,3 +46,31 @@ def test_the_page_is_true(shell):
     wait_until(lambda: any(ask(p, "INCR", "{cart:7}:items") == 4 for p in alive), 60, 0.05, "writes resume")
     print("writes resumed after %.1f s" % (time.monotonic() - begin))
     assert b"12.50" in [ask(p, "GET", "{cart:7}:total") for p in alive]
+    shell.paste(stop.replace("NOW;", "NOW || true;"))
+    wait_until(lambda: not any(map(answers, shell.ports)), 20)
+
+
+def test_adding_and_removing_a_shard_and_a_rolling_upgrade_keep_all_keys(shell):
+    from redis.cluster import RedisCluster
+    start, _, _ = blocks("docs/cluster.md", "Quick start")
+    shell.paste(start)
+    keys = ["k%d" % i for i in range(200)]
+    with RedisCluster("127.0.0.1", shell.ports[0]) as client:
+        for key in keys:
+            client.set(key, key)
+    added = shell.ports[-1] + 1
+
+    shell.paste(*blocks("docs/cluster.md", "Adding a shard"))
+    assert ask(added, "DBSIZE") > 20 and ask(added + 1, "ROLE")[2] == added
+    shell.paste(*blocks("docs/cluster.md", "Removing a shard"))
+    wait_until(lambda: not answers(added) and not answers(added + 1), 20)
+    assert b"cluster_known_nodes:6\r" in ask(shell.ports[0], "CLUSTER", "INFO")
+
+    def run_ids():
+        return {re.search(rb"run_id:(\w+)", ask(p, "INFO", "server")).group(1) for p in shell.ports}
+    before = run_ids()
+    shell.paste("".join(blocks("docs/operations.md", "Rolling upgrade of a cluster")).replace("sleep 3", "sleep 0"))
+    assert not before & run_ids()
+    wait_until(lambda: all(b"cluster_state:ok" in ask(p, "CLUSTER", "INFO") for p in shell.ports), 20)
+    with RedisCluster("127.0.0.1", shell.ports[0]) as client:
+        assert [client.get(key).decode() for key in keys] == keys

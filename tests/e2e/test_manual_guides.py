@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from guide import Shell, answers, ask, own_ports, page
+from guide import Shell, answers, ask, blocks, own_ports, page
 from harness import BINARY, wait_until
 
 TOOLS = [os.path.join(os.path.dirname(BINARY), name) for name in ("ouro-lag", "ouro-check-rdb", "ouro-check-aof")]
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not shutil.which("redis-
 
 @pytest.fixture
 def shell(tmp_path):
-    ports, exchange = own_ports(6379, 6380, 6381, 26379, 26380, 26381)
+    ports, exchange = own_ports(6379)
     run = Shell(tmp_path, exchange)
     run.ports = ports
     yield run
@@ -23,27 +23,19 @@ def shell(tmp_path):
 
 
 @pytest.mark.slow
-def test_three_sentinels(shell):
-    *start, quorum, where, failover = page("docs/sentinel.md", "Three Sentinels from nothing")
-    master, *replicas = shell.ports[:3]
-    for line in start:
-        shell(line)
-    for port in shell.ports:
-        wait_until(lambda port=port: answers(port), 20)
-    wait_until(lambda: ask(master, "INFO", "replication").count(b"state=online") == 2, 30, what="two replicas online")
-    wait_until(lambda: b"OK 3 usable" in ask_quorum(shell, quorum), 30, 0.2, "three Sentinels know each other")
-    assert shell(where).split() == ["127.0.0.1", str(master)]
-
-    def switched():
-        asked = ask(shell.ports[3], "SENTINEL", "REPLICAS", "mymaster")
-        return len(asked) == 2 and shell(failover) == "OK\n"
-    wait_until(switched, 30, 0.2, "the Sentinel begins a failover")
-    wait_until(lambda: shell(where).split()[1] in map(str, replicas), 60, 0.2, "a replica is the master")
-
-
-def ask_quorum(shell, line):
-    """A Sentinel that knows too few others answers with an error."""
-    return shell(line + " || true").encode()
+def test_sentinel_quick_start(tmp_path):
+    ports, exchange = own_ports(7201, 7202, 7203, 7211, 7212, 7213)
+    shell = Shell(tmp_path, exchange)
+    start, failover, stop = blocks("docs/sentinel.md", "Quick start")
+    try:
+        assert "OK 3 usable" in shell.paste(start)
+        *before, host, promoted = shell.paste(failover).split()
+        assert before == ["127.0.0.1", str(ports[0]), "OK"] and host == "127.0.0.1" and int(promoted) in ports[1:3]
+        assert ask(int(promoted), "SET", "k", "v") == b"OK"
+        shell.paste(stop)
+        wait_until(lambda: not any(map(answers, ports)), 20)
+    finally:
+        shell.finish()
 
 
 def rewritten(shell, line):
@@ -58,7 +50,7 @@ def test_append_only_file_backup_and_repair(shell):
     wait_until(lambda: answers(port), 20)
     assert ask(port, "SET", "greeting", "hello") == b"OK"
 
-    on, progress, rewrite = page("docs/persistence.md", "Switching the append-only file on")
+    on, progress, rewrite = page("docs/persistence.md", "Enabling the append-only file")
     assert shell(on) == "OK\n"
     rewritten(shell, progress)
     assert shell(rewrite) == "OK\n" and "appendonly yes\n" in (shell.folder / "redis.conf").read_text()
@@ -93,7 +85,7 @@ def test_append_only_file_backup_and_repair(shell):
 def test_a_first_look(shell):
     shell("ouro-server --port 6379 &")
     wait_until(lambda: answers(shell.ports[0]), 20)
-    doctor, report, lag, slow, info, system, *of_cluster = page("docs/operations.md", "A first look")
+    doctor, report, lag, slow, info, system, *of_cluster = page("docs/operations.md", "First checks")
     assert "checks" in shell(doctor) and ", master, " in shell(report)
     assert "io_backend:" in shell(info)
     shell(slow)

@@ -9,7 +9,7 @@ import pytest
 from harness import ROOT
 
 FOLDERS = ("server", "common", "replication", "cluster", "sentinel")
-PAGES = {"operations.md": "## Log lines\n", "compatibility.md": "## Log lines of our own\n"}
+PAGES = {"operations.md": "## Log messages\n", "compatibility.md": "## Additional log messages\n"}
 
 
 def texts():

@@ -36,14 +36,13 @@ def of_redis(kind):
 def test_directives(shared):
     with shared.raw() as c:
         there = {name.decode() for name in c.cmd("CONFIG", "GET", "*")[::2]}
-    of_valkey = set(re.findall("`([a-z-]+)` for", section("configuration", "Values").split("names of Valkey")[1]))
+    of_valkey = set(re.findall("`([a-z-]+)`\\sfor", section("configuration", "Values").split("Valkey names")[1]))
     assert len(of_valkey & there) == 4
     there -= of_valkey
-    ours, redis = first_column("configuration", "Directives of our own"), of_redis("directives")
+    ours, redis = first_column("configuration", "Additional directives"), of_redis("directives")
     assert sorted(ours) == sorted(there - redis)
     assert redis <= there
-    assert sorted(re.findall("`([a-z-]+)`", section("compatibility", "Directives of our own"))) == sorted(ours)
-    defaults = re.findall(r"(?m)^\| `(\S+)` \| `(\S+)` \|", section("configuration", "Directives of our own"))
+    defaults = re.findall(r"(?m)^\| `(\S+)` \| `(\S+)` \|", section("configuration", "Additional directives"))
     lines = text("redis.conf.sample").split("\n")      # which tests/unit/server/options_test.c holds
     assert [d for d in defaults if " ".join(d) not in lines] == [] and len(defaults) == len(ours)
 
@@ -52,8 +51,8 @@ def test_commands(shared):
     with shared.raw() as c:
         table = c.cmd("COMMAND")
     there = {name[0].decode() for command in table for name in [command] + command[9]}
-    ours, redis = first_column("compatibility", "Commands of our own"), of_redis("commands")
-    ours += first_column("compatibility", "Commands of newer servers")
+    ours, redis = first_column("compatibility", "Additional commands"), of_redis("commands")
+    ours += first_column("compatibility", "Commands from newer servers")
     containers = {name.split("|")[0] for name in there - redis if "|" in name}
     assert sorted(name.lower().replace(" ", "|") for name in ours) == sorted(there - redis - containers)
     assert redis <= there
@@ -73,7 +72,7 @@ def test_info_fields(start):
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
     there = fields(master) | fields(replica)
-    ours = first_column("compatibility", "INFO fields of our own")
+    ours = first_column("compatibility", "Additional INFO fields")
     assert there - of_redis("fields") <= set(ours)
     with open(BINARY, "rb") as f:       # the others are shown in trouble only
         program = f.read()
@@ -82,7 +81,7 @@ def test_info_fields(start):
 
 
 def test_log_lines():
-    lines = first_column("compatibility", "Log lines of our own")
+    lines = first_column("compatibility", "Additional log messages")
     with open(BINARY, "rb") as f:
         program = f.read()
     assert [line for line in lines for part in line.split("...") if part.strip(" .:,") and part.encode() not in program] == []

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from guide import Shell, answers, own_ports, page
+from guide import Shell, answers, blocks, own_ports, page
 from harness import wait_until
 
 pytestmark = [pytest.mark.ouro_only,
@@ -13,24 +13,23 @@ pytestmark = [pytest.mark.ouro_only,
 
 @pytest.fixture
 def shell(tmp_path):
-    ports, exchange = own_ports(6379, 6380, 9121)
+    ports, exchange = own_ports(6379, 7301, 9121)
     run = Shell(tmp_path, exchange)
     run.ports = ports
     yield run
     run.finish()
 
 
-def test_certificates_of_your_own(shell):
-    *make, serve, ping = page("docs/tls.md", "Certificates of your own")
-    shell("\n".join(make))
-    shell("cd tls && %s --port 0 &" % serve)
-    wait_until(lambda: shell("cd tls && %s 2>/dev/null || true" % ping) == "PONG\n", 20)
+def test_tls_quick_start(shell):
+    make, serve = blocks("docs/tls.md", "Quick start")
+    shell.paste(make)
+    assert shell.paste(serve + "wait\n") == "PONG\n"      # wait returns only if the example stops its server
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="no curl")
 def test_metrics(shell):
     shell("ouro-server --port 6379 --http-port 9121 &")
     wait_until(lambda: answers(shell.ports[0]), 20)
-    *_, metrics, health, user = page("docs/metrics.md", "Switch it on")
+    *_, metrics, health, user = page("docs/metrics.md", "Enabling the HTTP port")
     assert "\nredis_up 1\n" in shell(metrics) and shell(health + " 2>/dev/null").strip() == "ok"
     assert shell(user) == "OK\n"

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from guide import Shell, answers, ask, own_ports, page
+from guide import Shell, answers, ask, blocks, own_ports, page
 from harness import BINARY, wait_until
 
 TOOL = os.path.join(os.path.dirname(BINARY), "ouro-lag")
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
 
 @pytest.fixture
 def shell(tmp_path):
-    ports, exchange = own_ports(6379, 6380, 6381, 6382)
+    ports, exchange = own_ports(7101, 7102, 7103)
     run = Shell(tmp_path, exchange)
     run.ports = ports
     yield run
@@ -26,37 +26,27 @@ def shell(tmp_path):
 
 def test_the_page_is_true(shell):
     import redis
-    lines = page("docs/replication.md", "Replication")
-    servers = [line for line in lines if "ouro-server" in line]
-    assert len(servers) == 2
-    for line in servers:
-        shell(line)
+    start, use, stop = blocks("docs/replication.md", "Quick start")
     master, *replicas = shell.ports
-    for port in shell.ports:
-        wait_until(lambda port=port: answers(port), 20)
-
-    def online():
-        with redis.Redis(port=master) as r:
-            info = r.info("replication")
-        return [info.get("slave%d" % i, {}).get("state") for i in range(3)] == ["online"] * 3
-    wait_until(online, 30, what="three replicas are online")
-    write, read, lag = [line for line in lines if line.startswith(("redis-cli", "ouro-lag"))]
-    assert shell(write) == "OK\n"
-    assert ask(master, "WAIT", 3, 10000) == 3
-    assert shell(read) == "hello\n"
-    said = shell(lag)
-    assert all("127.0.0.1:%d" % port in said for port in replicas), said
+    said = shell.paste(start + use)
+    assert said.startswith("OK\n2\nhello\n") and all("127.0.0.1:%d" % port in said for port in replicas), said
 
     # reads on all of them, writes on none
     with redis.Redis(port=master) as r:
         for i in range(1000):
             r.set("k%d" % i, i)
-    assert ask(master, "WAIT", 3, 10000) == 3
+        assert r.wait(2, 10000) == 2
     for port in replicas:
         with redis.Redis(port=port) as r:
             assert r.mget("k%d" % i for i in range(1000)) == [b"%d" % i for i in range(1000)]
             with pytest.raises(redis.exceptions.ReadOnlyError):
                 r.set("k0", "x")
             assert r.info("replication")["slave_lag_ms"] >= 0
-    look = json.loads(shell(lag + " --json"))
-    assert len(look["replicas"]) == 3 and all(r["lag_ms"] < 10000 for r in look["replicas"])
+    look = json.loads(shell("ouro-lag 127.0.0.1:7101 --once --json"))
+    assert len(look["replicas"]) == 2 and all(r["lag_ms"] < 10000 for r in look["replicas"])
+
+    switch, = page("docs/replication.md", "Switching masters")
+    assert shell(switch) == "OK\n"
+    wait_until(lambda: ask(replicas[0], "ROLE")[0] == b"master", 20)
+    shell.paste(stop)
+    wait_until(lambda: not any(map(answers, shell.ports)), 30)
