@@ -75,7 +75,6 @@ static void become_replica(struct repl *r, struct bytes host, int port)
     r->files_known = r->files_unknown = false; /* the data become others */
     if (!r->replica) {
         l->trusted = r->started; /* what a master has written is its own history: it may go on from there */
-        l->fresh_at = r->env.now;
         l->down_since = -1;
         repl_trace(r, REPL_NOTICE,
                    "Before turning into a replica, using my own master parameters to synthesize a cached "
@@ -92,7 +91,7 @@ static void become_replica(struct repl *r, struct bytes host, int port)
     l->guard_text[0] = 0;
     halt_named(r, same);
     l->retry_ms = 0;
-    l->mark_heard = false;
+    fresh_forget(r);
     if (!same)
         set_role(r, true);
     repl_trace(r, REPL_NOTICE, "Connecting to MASTER %s", l->name);
@@ -188,7 +187,6 @@ void follow_started(struct repl *r, const struct repl_event *e)
         become_replica(r, e->follow.host, e->follow.port);
         r->link.trusted = known;
         r->link.guard_off = false;
-        r->link.fresh_at = -1;
         if (known)
             omit_load(r, e->started.past);
     } else if (known) {

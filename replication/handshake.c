@@ -139,9 +139,7 @@ static void on_capa(struct repl *r, struct bytes line)
         return;
     l->master_is_ouro = true;
     l->master_is_replica = bytes_is(role, "replica");
-    l->latency = (r->env.now - l->clock_asked_at) / 2;
-    l->clock_ahead = stamp + l->latency - r->env.stamp;
-    l->idle_marks = 0;
+    l->clock_ahead = stamp + (r->env.now - l->clock_asked_at) / 2 - r->env.stamp; /* passed on to older replicas */
 }
 
 static void judge_and_sync(struct repl *r)

@@ -11,7 +11,8 @@
  *               halt.c what can't be executed or read here, omit.c going on without it
  *   follow.c    REPLICAOF: change of role
  *   failover.c  FAILOVER
- *   wait.c      WAIT;   lag.c  who has which age;   info.c  views */
+ *   lag.c       the lag of our replicas; freshness.c  the age of our own data; marks.c  support for older replicas
+ *   wait.c      WAIT;   info.c  views */
 #pragma once
 
 #include "common/arena.h"
@@ -45,8 +46,7 @@
 #define ACK_RUSH_BYTES    (16 * 1024)
 #define ACKS_ASKED_MS     50                  /* between two GETACKs that nobody waits for */
 #define MARK_MS           25                  /* between marks in the stream while it flows */
-#define MARK_PREFIX       "ouro:"             /* PING ouro:<ms>[:i[:<ms until the next one>]] */
-#define BEAT_MS           1000                /* between marks while nothing is written, usually */
+#define QUIET_PING_MS     (300 * SECOND_MS)   /* a PING period this long asks for a stream that has only writes */
 #define SPILL_RETRY_MS    10000               /* after the file could not be written */
 #define BUCKETS           256
 
@@ -107,7 +107,6 @@ struct replica {
 
     int64_t acked, fsynced;
     msec_t ack_at, acked_all_at;
-    msec_t lag_at_ack;           /* -1 = not known */
     double drain;                /* bytes per ms, smoothed */
 };
 
@@ -233,7 +232,6 @@ struct link {
     bool paused;
 
     int64_t received_to;         /* position: of bytes that came */
-    msec_t applied_at;           /* unapplied bytes wait since; -1 = none do */
     msec_t last_io, down_since;  /* -1 = was never up */
     msec_t heard_at;             /* the last bytes of its stream came; -1 = none */
     msec_t ack_at;               /* of the last ACK */
@@ -249,30 +247,40 @@ struct link {
     msec_t master_age;           /* of its process, when it said so; -1 = it did not */
     msec_t clock_asked_at;
     msec_t clock_ahead;          /* stamp of the node at the top of the chain, less ours */
-    msec_t latency;              /* of the link, one way, in the handshake */
-    int idle_marks;              /* since clock_ahead was last learned from them ... */
-    msec_t idle_since, idle_least; /* ... the first of them came; the least delay */
-    msec_t fresh_at;             /* while down: our data were current then; -1 = not known */
-    bool mark_heard, mark_idle;
-    msec_t mark_beat;            /* an idle one: the next comes so soon; 0 = not promised */
-    msec_t mark_stamp, mark_at;   /* of the last mark applied: master's time, our `now` */
-    msec_t mark_delay;           /* how long it was on its way */
-    msec_t busy_since;           /* bytes after an idle mark came; -1 = none */
 };
 
 /* ---- lag.c ---- */
 struct lag_point {
-    int64_t offset;              /* bytes from the point before up to here ... */
-    msec_t from, at;             /* ... were produced between these, evenly */
+    int64_t offset;              /* the writes from the previous point up to here ... */
+    msec_t from, to;             /* ... were produced between these times */
 };
 
 struct lag {
     struct lag_point *points;
     int n;
-    int64_t begin, known;        /* our offset before the first point; when last looked at */
-    msec_t mark_due;
-    int64_t mark_end;            /* our offset behind the last mark */
-    msec_t mark_last;
+    int64_t begin, known;        /* the points cover the offsets between these */
+    int64_t asked;               /* `known` at the last GETACK that lag_tick requested */
+};
+
+/* ---- marks.c: the last mark ---- */
+struct marks {
+    msec_t at;
+    int64_t covers;              /* the end of the last write before it */
+    bool idle;
+};
+
+/* ---- freshness.c ---- */
+struct freshness {
+    bool known;                  /* we have every write that the master executed ... */
+    msec_t at;                   /* ... before this local time ... */
+    struct repl_id id;           /* ... in this history */
+    struct ring points;          /* answers whose offset is not applied yet */
+    msec_t connected_at;         /* just before the first probe of this connection */
+    msec_t asked, answered;      /* the times in the last probe that was sent and in the last one that was answered */
+    char marker[1 + REPL_ID_LEN]; /* the start of every answer on this connection */
+    size_t matched;              /* bytes of the marker at the end of the input so far */
+    char answer[96];             /* what has arrived after a complete marker */
+    size_t answer_n;
 };
 
 /* ---- wait.c ---- */
@@ -350,6 +358,8 @@ struct repl {
     int deferred_port;
 
     struct lag lag;
+    struct marks marks;
+    struct freshness fresh;
     struct waits waits;
     struct failover failover;
     struct {
@@ -531,10 +541,23 @@ void wait_tick(struct repl *);
 /* ---- lag.c ---- */
 void lag_produced(struct repl *);           /* bytes were appended since the last call */
 void lag_forget(struct repl *);             /* the history changed */
-msec_t lag_at(const struct repl *, int64_t offset, msec_t now); /* age of the first byte behind offset; 0 = none */
-msec_t lag_of(const struct repl *, const struct replica *, msec_t now);
-void lag_tick(struct repl *);               /* marks */
-void lag_pausing(struct repl *, msec_t ms); /* a last mark before the stream stands still for so long; 0: not known */
+msec_t lag_of(const struct repl *, const struct replica *, msec_t now); /* -1 = unknown */
+void lag_tick(struct repl *);
 msec_t lag_deadline(const struct repl *);
-msec_t lag_heartbeat(const struct repl *); /* what we ask for */
-void lag_mark_heard(struct repl *, struct bytes text);
+
+/* ---- marks.c ---- */
+void marks_pausing(struct repl *, msec_t ms); /* writes are about to be paused for this long; 0 = unknown */
+void marks_tick(struct repl *);
+msec_t marks_deadline(const struct repl *);
+
+/* ---- freshness.c ---- */
+void fresh_init(struct freshness *);
+void fresh_done(struct freshness *);
+void fresh_forget(struct repl *);           /* the master or the data changed, so the age is unknown */
+void fresh_connected(struct repl *);        /* the link has reached the stream */
+struct bytes fresh_probe(struct repl *);    /* the probe to send with an ACK; empty if none is due */
+msec_t fresh_deadline(const struct repl *); /* when the next probe is due, while the link is up */
+void fresh_answer(struct repl *, const struct replica *, struct bytes probe);
+size_t fresh_input(struct repl *, struct bytes); /* separates answers from the stream; returns the bytes taken */
+void fresh_applied(struct repl *);          /* our offset advanced */
+void fresh_polled(struct repl *, const struct repl_event *);

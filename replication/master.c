@@ -53,7 +53,6 @@ static struct replica *replica_new(struct repl *r, uint64_t peer, struct bytes i
     p->peer = peer;
     p->since = p->last_io = r->env.now;
     p->soft_since = -1;
-    p->lag_at_ack = -1;
     size_t n = ip.n < sizeof(p->ip_seen) - 1 ? ip.n : sizeof(p->ip_seen) - 1;
     memcpy(p->ip_seen, ip.p, n);
     set_name(p);
@@ -227,7 +226,7 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
     return NULL;
 }
 
-/* REPLCONF ACK offset [FACK offset] [MARKS ms]: no reply, whatever it says. */
+/* REPLCONF ACK offset [FACK offset] [PROBE text] [MARKS ms]: only a probe is answered. */
 static void replconf_ack(struct repl *r, struct replica *p, const struct repl_command *c)
 {
     int64_t offset, fsynced = -1, ms;
@@ -236,6 +235,8 @@ static void replconf_ack(struct repl *r, struct replica *p, const struct repl_co
     for (int i = 3; i + 1 < c->argc; i += 2) {
         if (bytes_is(c->argv[i], "fack"))
             (void)num_parse_i64(c->argv[i + 1], &fsynced);
+        else if (bytes_is(c->argv[i], "probe"))
+            fresh_answer(r, p, c->argv[i + 1]);
         else if (bytes_is(c->argv[i], "marks") && parse_int(c->argv[i + 1], 0, INT32_MAX, &ms))
             p->marks_ms = ms && ms < 2 * MARK_MS ? 2 * MARK_MS : ms;
     }
@@ -302,8 +303,10 @@ void master_acked(struct repl *r, struct replica *p, int64_t offset, int64_t fsy
     p->base = offset > p->base ? offset : p->base;
     p->fsynced = fsynced > p->fsynced ? fsynced : p->fsynced;
     p->ack_at = p->last_io = now;
+    /* A cluster lists no replica whose offset is 0, so the first PING does not wait for its period. */
+    if (!p->acked_once && ours == 0 && (p->capa & CAPA_OURO) && r->config.ping_period_ms < QUIET_PING_MS)
+        r->ping_at = now;
     p->acked_once = true;
-    p->lag_at_ack = lag_at(r, p->acked, now);
     if (p->hold_for_ack) {
         p->hold_for_ack = false;
         repl_trace(r, REPL_VERBOSE, "Replica %s has loaded its image and gets the stream.", p->name);

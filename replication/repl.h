@@ -76,6 +76,7 @@ struct repl_config {
     enum repl_on_unknown on_unknown;                 /* replica-on-unknown-command */
     bool empty_master_guard;                         /* replica-empty-master-guard */
     msec_t max_staleness_ms;                         /* replica-max-staleness-ms; 0 = off */
+    msec_t probe_ms;                                 /* between lag probes on an idle link; 0 = one second */
     int min_replicas;                                /* min-replicas-to-write; 0 = off */
     msec_t min_replicas_max_lag_ms;                  /* min-replicas-max-lag */
     msec_t min_replicas_max_staleness_ms;            /* min-replicas-max-staleness-ms; 0 = off */
@@ -106,8 +107,8 @@ enum repl_event_kind {
                             * callers; the commands REPLICAOF and SLAVEOF come as COMMAND) */
 
     REPL_COMMAND,          /* command: REPLCONF, PSYNC, SYNC, REPLICAOF, SLAVEOF, FAILOVER of a client; replies come as
-                            * SEND to that client. Of the link's stream (peer = link): REPLCONF GETACK, and PING with an
-                            * argument; after the APPLIED of all that was before it */
+                            * SEND to that client. Of the link's stream (peer = link): REPLCONF GETACK, after the
+                            * APPLIED of all that was before it */
     REPL_PEER_UP,          /* peer: the link is connected */
     REPL_PEER_DOWN,        /* peer, text: a link failed or ended, or a client of ours that was named here is gone */
     REPL_PEER_BYTES,       /* peer, bytes: from the link, as they came */
@@ -138,6 +139,8 @@ enum repl_event_kind {
     REPL_FSYNCED,          /* offset: our AOF is durable up to here */
     REPL_SPILL_READ_DONE,  /* offset, blob: what SPILL_READ asked for; blob NULL: failed */
     REPL_SPILL_FAILED,     /* text: the spill file could not be written */
+    REPL_MASTER_POSITION,  /* peer (link), text (replid), offset: reported by the master itself, not by a replica, in
+                            * reply to a request that was sent at the time n. See repl_poll_interval */
     REPL_NEW_ID,           /* the history gets a new id and forgets the one before: DEBUG CHANGE-REPL-ID */
 };
 
@@ -322,10 +325,12 @@ int repl_acked(const struct repl *, int64_t offset, bool fsynced);
 /* Of min_replicas: is a write allowed? Always true when min_replicas is 0 or we are a replica. */
 bool repl_writes_allowed(const struct repl *, msec_t now);
 int repl_good_replicas(const struct repl *, msec_t now);
-/* Replica: age of our data against the master's, in ms: 0 = all that we know of is applied; -1 = not known (a master
- * that does not tell its time says when bytes arrived, so then: time since the link was silent for too long). */
+/* An upper bound on the age of our data: we have every write that the master executed more than this many ms ago.
+ * -1 = unknown; 0 on a master. */
 msec_t repl_staleness(const struct repl *, msec_t now);
 bool repl_too_stale(const struct repl *, msec_t now); /* by max_staleness_ms */
+/* How often the driver should ask the master for its offset on a second connection; 0 = not at all. */
+msec_t repl_poll_interval(const struct repl *, msec_t now);
 bool repl_caught_up(const struct repl *);     /* every replica acknowledged repl_offset (SHUTDOWN) */
 
 enum repl_link_state {
@@ -388,7 +393,7 @@ struct repl_replica_view {
     enum repl_replica_state state;
     int64_t ack_offset;
     msec_t ack_age_ms;               /* since the last ACK; its seconds are `lag` */
-    msec_t lag_ms;                   /* age of its data; -1 = not known (not online) */
+    msec_t lag_ms;                   /* age of the oldest unacknowledged write; -1 = unknown */
     uint64_t lag_bytes;              /* behind us */
     uint64_t unsent;                 /* bytes it has not been given yet (of them in the spill file: spilled) */
     uint64_t spilled;

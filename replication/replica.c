@@ -80,8 +80,6 @@ static void leave(struct repl *r)
 {
     struct link *l = &r->link;
     if (l->state == REPL_LINK_CONNECTED) {
-        msec_t age = repl_staleness(r, r->env.now);
-        l->fresh_at = r->env.now - (age > 0 ? age : 0);
         l->down_since = r->env.now;
         l->heard_at = l->last_io;
         backlog_take_back(&r->backlog);
@@ -90,7 +88,6 @@ static void leave(struct repl *r)
     if (l->load_begun)
         transfer_abort(r);
     buf_done(&l->pending);
-    l->applied_at = l->busy_since = -1;
     l->paused = false;
 }
 
@@ -211,7 +208,7 @@ void link_bytes(struct repl *r, struct bytes in)
                 l->peer = 0;
             }
             break;
-        case REPL_LINK_CONNECTED: link_stream(r, in); break;
+        case REPL_LINK_CONNECTED: n = fresh_input(r, in); break;
         case REPL_LINK_NONE:
         case REPL_LINK_WAITING:
         case REPL_LINK_CONNECTING:
@@ -229,15 +226,14 @@ void link_connected(struct repl *r)
     struct link *l = &r->link;
     link_move(r, REPL_LINK_CONNECTED);
     l->received_to = history_offset(r);
-    l->down_since = l->applied_at = l->guard_since = -1;
+    l->down_since = l->guard_since = -1;
     repl_note(r, REPL_ABOUT_LINK, "to %s is up", l->name);
     l->told_down = false;
     l->synced = true;
     l->guard_off = false;
     l->trusted = !l->plain_sync;
     halt_end(r);
-    l->mark_heard = false;
-    l->mark_at = r->env.now; /* until the first comes, silence counts from here */
+    fresh_connected(r);
     l->acked = -1;
     if (l->paused)
         act_peer(r, REPL_LINK_RESUME, l->peer);
@@ -263,10 +259,6 @@ void link_stream(struct repl *r, struct bytes in)
     backlog_append(&r->backlog, in);
     l->received_to += (int64_t)in.n;
     ASSERT(l->received_to == r->backlog.end);
-    if (l->applied_at < 0)
-        l->applied_at = r->env.now;
-    if (l->mark_idle && l->busy_since < 0)
-        l->busy_since = r->env.now;
     struct repl_action *a = act_peer(r, REPL_APPLY, l->peer);
     a->bytes = in;
 }
@@ -296,7 +288,7 @@ void link_applied(struct repl *r, int64_t offset, uint64_t quiet)
     r->backlog.shown = offset;
     if (quiet)
         history_note_quiet(r);
-    l->applied_at = offset < l->received_to ? r->env.now : -1;
+    fresh_applied(r);
     tell_progress(r);
 }
 
@@ -313,13 +305,8 @@ void link_command(struct repl *r, const struct repl_command *c)
 {
     if (r->link.state != REPL_LINK_CONNECTED)
         return;
-    if (bytes_is(c->argv[0], "replconf")) {
-        if (c->argc >= 2 && bytes_is(c->argv[1], "getack"))
-            link_ack(r);
-    } else if (bytes_is(c->argv[0], "ping") && c->argc == 2) {
-        lag_mark_heard(r, c->argv[1]);
-        tell_progress(r);
-    }
+    if (bytes_is(c->argv[0], "replconf") && c->argc >= 2 && bytes_is(c->argv[1], "getack"))
+        link_ack(r);
 }
 
 void link_ack(struct repl *r)
@@ -334,9 +321,10 @@ void link_ack(struct repl *r)
         argv[n++] = BYTES("FACK");
         argv[n++] = arena_printf(&r->arena, "%lld", (long long)(l->fsynced < offset ? l->fsynced : offset));
     }
-    if (l->master_is_ouro) {
-        argv[n++] = BYTES("MARKS");
-        argv[n++] = arena_printf(&r->arena, "%lld", (long long)lag_heartbeat(r));
+    struct bytes probe = fresh_probe(r);
+    if (probe.n) {
+        argv[n++] = BYTES("PROBE");
+        argv[n++] = probe;
     }
     send_bytes(r, l->peer, encode(r, n, argv));
     l->ack_at = r->env.now;
@@ -358,7 +346,8 @@ static msec_t ack_due(const struct repl *r)
 {
     const struct link *l = &r->link;
     bool quick = l->master_is_ouro && l->acked != history_offset(r);
-    return l->plain_sync ? REPL_NEVER : l->ack_at + (quick ? ACK_QUICK_MS : l->unheard ? ACK_AGAIN_MS : SECOND_MS);
+    msec_t due = l->ack_at + (quick ? ACK_QUICK_MS : l->unheard ? ACK_AGAIN_MS : SECOND_MS);
+    return l->plain_sync ? REPL_NEVER : sooner(due, fresh_deadline(r));
 }
 
 void link_tick(struct repl *r)

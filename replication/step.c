@@ -162,9 +162,9 @@ struct repl *repl_new(const struct repl_config *c, const unsigned char seed[REPL
     wait_init(&r->waits);
     buf_init(&r->link.pending, PENDING_MAX);
     buf_init(&r->link.played, PENDING_MAX);
-    r->link.down_since = r->link.fresh_at = r->link.applied_at = r->link.busy_since = -1;
+    r->link.down_since = -1;
     r->link.heard_at = r->link.guard_since = r->link.halt.since = r->whole_to = -1;
-    r->lag.mark_due = REPL_NEVER;
+    fresh_init(&r->fresh);
     return r;
 }
 
@@ -190,6 +190,7 @@ void repl_free(struct repl *r)
     buf_done(&r->link.pending);
     buf_done(&r->link.played);
     mem_free(r->lag.points);
+    fresh_done(&r->fresh);
     config_done(&r->config);
     arena_done(&r->arena);
     mem_free(r);
@@ -253,6 +254,7 @@ static void on_tick(struct repl *r)
     wait_tick(r);
     history_tick(r);
     lag_tick(r);
+    marks_tick(r);
 }
 
 static void on_event(struct repl *r, const struct repl_event *e)
@@ -270,7 +272,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_PEER_DOWN:
     case REPL_PEER_BYTES: on_peer(r, e); break;
     case REPL_PEER_ALIVE: master_alive(r, e->peer); break;
-    case REPL_PAUSING: lag_pausing(r, (msec_t)e->n); break;
+    case REPL_PAUSING: marks_pausing(r, (msec_t)e->n); break;
     case REPL_PEER_SENT: master_sent(r, e); break;
     case REPL_APPENDED: break; /* settle() sends */
     case REPL_SNAPSHOT_READY: snapshot_ready(r, e->snapshot, e->n); break;
@@ -290,6 +292,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
         break;
     case REPL_SPILL_READ_DONE: feed_spill_read(r, e->offset, e->blob); break;
     case REPL_SPILL_FAILED: feed_spill_failed(r, e->text); break;
+    case REPL_MASTER_POSITION: fresh_polled(r, e); break;
     case REPL_NEW_ID: history_new_id(r, false); break;
     }
 }
@@ -326,5 +329,6 @@ msec_t repl_deadline(const struct repl *r)
     t = sooner(t, feed_deadline(r));
     t = sooner(t, failover_deadline(r));
     t = sooner(t, history_deadline(r));
+    t = sooner(t, marks_deadline(r));
     return sooner(t, lag_deadline(r));
 }

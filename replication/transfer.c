@@ -130,7 +130,7 @@ void transfer_loaded(struct repl *r, bool lacks)
     r->stats.forced += l->halt.full;
     l->halt.full = l->halt.unreadable = false;
     omit_loaded(r, lacks);
-    l->fresh_at = r->env.now;
+    fresh_forget(r);
     l->trusted = !l->plain_sync;
     repl_trace(r, REPL_NOTICE, "MASTER <-> REPLICA sync: Finished with success");
     char size[TEXT_MEMORY_MAX];

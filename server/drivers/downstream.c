@@ -265,8 +265,10 @@ void downstream_start_image(struct replication *r, const struct repl_action *a)
     i->stream = a->stream;
     i->making = true;
     list_push_back(&r->images, &i->in_images);
+    r->sync_offset = a->offset;
     int e = a->stream ? start_stream(r, i, a)
                       : saving_background(node_saving(r->node), SNAPSHOT_SYNC, a->rdb_version, on_done, i);
+    r->sync_offset = -1;
     if (e == 0)
         return;
     image_free(i);

@@ -13,6 +13,7 @@
 #include "server/clients/clients.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/cluster.h"
+#include "server/drivers/master_poll.h"
 #include "server/disk/loading.h"
 #include "server/base/events.h"
 #include "server/base/oom_score.h"
@@ -23,6 +24,8 @@
 #include "server/drivers/waiting.h"
 
 /* ---- configuration ---- */
+
+enum { PROBE_MS = 50 }; /* the resolution of slave_lag_ms on an idle link */
 
 static void fill_limits(const struct options *o, struct repl_config *c)
 {
@@ -68,6 +71,7 @@ static struct repl_config machine_config(struct replication *r)
         .empty_master_guard = from->replica_empty_master_guard,
         .guard_ms = from->replica_empty_master_guard_time * 1000,
         .max_staleness_ms = from->replica_max_staleness_ms,
+        .probe_ms = PROBE_MS,
         .min_replicas = from->min_replicas_to_write,
         .append_fsync_known = o->persist.appendonly,
         .abilities = command_count() * 1000 + RDB_VERSION_MAX,
@@ -108,6 +112,29 @@ bool replication_redirect(const struct replication *r, struct buf *b)
     return buf_printf(b, "REDIRECT %s:%d", v.master_host, v.master_port) == 0;
 }
 
+bool replication_hands_over(const struct replication *r)
+{
+    struct repl_view v;
+    if (!r->replica)
+        return false;
+    repl_view(r->machine, replication_now(r), &v);
+    return v.failover == REPL_FAILOVER_IN_PROGRESS;
+}
+
+/* During FAILOVER this is postponed until the outcome is known, because the target may not be a master yet. */
+static void demote_waits(struct replication *r)
+{
+    static const char gone[] =
+        "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
+    if (!r->demotes_waits || !repl_is_replica(r->machine) || replication_hands_over(r))
+        return;
+    r->demotes_waits = false;
+    struct buf redirect = BUF_INIT(BUF_UNLIMITED);
+    waits_demote(r->node, r->role_by_sentinel ? NULL : gone,
+                 replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
+    buf_done(&redirect);
+}
+
 static void set_role(struct replication *r, bool replica)
 {
     struct node *n = r->node;
@@ -125,14 +152,8 @@ static void set_role(struct replication *r, bool replica)
         events_note(node_events(n), EVENT_ROLE, "replica of %s:%d", v.master_host, v.master_port);
     else
         events_note(node_events(n), EVENT_ROLE, "master");
-    if (replica) { /* perhaps it was one already, of another master */
-        static const char gone[] =
-            "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
-        struct buf redirect = BUF_INIT(BUF_UNLIMITED);
-        const char *why = r->role_by_sentinel ? NULL : gone;
-        waits_demote(n, why, replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
-        buf_done(&redirect);
-    }
+    r->demotes_waits = replica; /* it may have been a replica of another master already */
+    demote_waits(r);
     dispatch_retarget(node_dispatch(n));
 }
 
@@ -215,7 +236,10 @@ static void perform(struct replication *r, const struct repl_action *a)
     case REPL_STREAM: set_stream(r, a->on); break;
     case REPL_RESELECT: propagate_forget_db(node_propagate(r->node)); break;
     case REPL_PAUSE_WRITES: pause_writes(r, a); break;
-    case REPL_UNPAUSE_WRITES: dispatch_unpause(node_dispatch(r->node), PAUSE_FOR_FAILOVER); break;
+    case REPL_UNPAUSE_WRITES:
+        demote_waits(r);
+        dispatch_unpause(node_dispatch(r->node), PAUSE_FOR_FAILOVER);
+        break;
     case REPL_WAKE: waiting_wake(r->node, a->wait_id, (int)a->n); break;
     case REPL_SPILL_WRITE: spillfile_write(r, a); break;
     case REPL_SPILL_READ: spillfile_read(r, a); break;
@@ -353,6 +377,11 @@ usec_t replication_before_wait(struct replication *r)
     upstream_run(r);
     msec_t next = next_tick(r);
     (void)looking; /* the lookup wakes the loop */
+    if (r->replica || r->polling) {
+        msec_t poll = master_poll_turn(r->poll);
+        r->polling = poll != REPL_NEVER;
+        next = poll < next ? poll : next;
+    }
     return next == REPL_NEVER ? INT64_MAX : next * 1000;
 }
 
@@ -395,13 +424,12 @@ static void note_who_changes_role(struct replication *r, const struct call *c)
 void replication_command(struct replication *r, struct call *c)
 {
     note_who_changes_role(r, c);
+    for (int i = 3; i + 1 < c->argc; i += 2)
+        if (bytes_is(c->argv[i], "probe"))
+            call_redact(c, i + 1); /* its token must never appear in the stream */
+    if (r->replica)
+        io_refresh_now(node_io(r->node)); /* the answer to a probe must not use a time from before the probe */
     hear_command(r, c->client, c->cmd, c->argc, c->argv);
-}
-
-void replication_pinged(struct replication *r, struct client *client, const struct command_entry *ping, int argc,
-                        const struct bytes *argv)
-{
-    hear_command(r, client, ping, argc, argv);
 }
 
 void replication_follow(struct replication *r, struct bytes host, int port, bool again)
@@ -481,7 +509,9 @@ bool replication_is_stale(const struct replication *r)
 
 bool replication_too_old(const struct replication *r)
 {
-    return r->replica && r->config->replica_max_staleness_ms && repl_too_stale(r->machine, replication_now(r));
+    /* The loop's cached time does not advance during a script or while the process is stopped. */
+    return r->replica && r->config->replica_max_staleness_ms &&
+           repl_too_stale(r->machine, clock_monotonic_us() / 1000);
 }
 
 bool replication_leaves_eviction(const struct replication *r)
@@ -543,7 +573,7 @@ static void identity(void *ctx, struct rdb_replication *ret)
         return; /* nobody could go on from here */
     ret->stream_db = repl_stream_db(r);
     ret->id = bytes_of_str(v.replid);
-    ret->offset = v.offset;
+    ret->offset = r->sync_offset >= 0 ? r->sync_offset : v.offset;
 }
 
 void replication_position(struct replication *r, struct rdb_replication *ret)
@@ -569,6 +599,8 @@ struct replication *replication_new(struct node *node)
     r->node = node;
     r->config = &node_options(node)->replication;
     r->sink = -1;
+    r->sync_offset = -1;
+    r->poll = master_poll_new(r);
     r->held = BUF_INIT(BUF_UNLIMITED);
     list_init(&r->attached);
     list_init(&r->images);
@@ -594,6 +626,7 @@ void replication_free(struct replication *r)
         return;
     set_stream(r, false);
     upstream_free(r);
+    master_poll_free(r->poll);
     loader_abort(r);
     downstream_free(r);
     repl_actions_done(&r->actions);

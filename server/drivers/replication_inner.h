@@ -13,12 +13,14 @@
 
 struct propagate;
 struct master_link;
+struct master_poll;
 struct later;
 struct skim;
 
 struct replication {
     bool replica, started, ended;
     bool role_by_sentinel; /* who asked last for another role was a Sentinel */
+    bool demotes_waits;    /* waiting clients have not been told of the new master yet */
     char *first_host; /* whom the cluster named before the data were loaded, or NULL */
     int first_port;
     struct node *node;
@@ -37,11 +39,14 @@ struct replication {
 
     struct list attached; /* of struct attached: replicas, in the order in which they came */
     struct list images;   /* of struct image */
+    int64_t sync_offset;  /* while a snapshot for a full sync starts: the offset in FULLRESYNC; otherwise -1 */
     struct io_scratch *spill; /* NULL: none */
     uint64_t spill_size;   /* as it was when the file was made */
     uint64_t spill_used;   /* bytes written since; beyond spill_size they take the place of others */
 
     struct master_link *link; /* the newest; NULL: none */
+    struct master_poll *poll;
+    bool polling;
     struct io_lookup *lookup; /* of the master's name */
     uint64_t lookup_peer;
     int lookup_port;
@@ -94,6 +99,7 @@ void upstream_run(struct replication *);    /* executes what is to be applied; o
 bool upstream_poll_lookup(struct replication *);
 int upstream_db(const struct replication *);
 uint64_t upstream_peer(const struct replication *);
+struct conn *upstream_conn(const struct replication *); /* NULL if there is none */
 void upstream_free(struct replication *);
 
 /* downstream.c */

@@ -198,6 +198,11 @@ uint64_t upstream_peer(const struct replication *r)
     return r->link ? r->link->peer : REPL_LINK;
 }
 
+struct conn *upstream_conn(const struct replication *r)
+{
+    return r->link && !r->link->closing ? r->link->conn : NULL;
+}
+
 int upstream_db(const struct replication *r)
 {
     return !r->db_missing && r->link && r->link->client ? db_id(r->link->client->db) : r->stream_db;

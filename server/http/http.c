@@ -20,6 +20,7 @@
 #include "server/clients/acl.h"
 #include "server/disk/loading.h"
 #include "server/drivers/ending.h"
+#include "server/drivers/replication.h"
 #include "server/http/http_inner.h"
 
 #define SECOND ((usec_t)1000000)
@@ -66,6 +67,17 @@ static void answer_scrape(struct http_conn *c, usec_t now)
 
 /* ---- paths ---- */
 
+/* A replica that is empty and not connected, or in its first full sync, does not have its master's data. */
+static bool lacks_data(struct node *n)
+{
+    const struct replication *rep = node_replication(n);
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    if (!v.replica || v.link == REPL_LINK_CONNECTED)
+        return false;
+    return ks_keys(node_keyspace(n)) == 0 || (v.sync_in_progress && v.down_ms < 0);
+}
+
 static void health(struct http_conn *c, usec_t now)
 {
     struct node *n = c->http->node;
@@ -73,6 +85,10 @@ static void health(struct http_conn *c, usec_t now)
         http_say(c, 503, NULL, "stopping\n", now);
     else if (loading_state(node_loading(n)) == LOADING_BLOCKING || (node_gates(n) & GATE_LOADING))
         http_say(c, 503, NULL, "loading\n", now);
+    else if (lacks_data(n))
+        http_say(c, 503, NULL, "syncing\n", now);
+    else if (replication_is_stale(node_replication(n)) || replication_too_old(node_replication(n)))
+        http_say(c, 503, NULL, "stale\n", now);
     else
         http_say(c, 200, NULL, "ok\n", now);
 }

@@ -187,6 +187,8 @@ static enum doctor_state stale_reads(const struct doctor_facts *f, struct doctor
         return DOCTOR_FINE;
     if (!f->rows)
         return doctor_unknown(w, "the history has no figures yet");
+    if (f->data_age < 0 && f->last[SERIES_READS] > 0)
+        return doctor_unknown(w, "the age of this replica's data is unknown");
     if (f->data_age <= 1 || f->last[SERIES_READS] <= 0)
         return DOCTOR_FINE;
     doctor_cure(w, "CONFIG SET replica-max-staleness-ms 1000");

@@ -73,7 +73,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     } gone[DOCTOR_GONE];
     double backlog_window; /* s; -1: not known */
     double write_rate;     /* bytes/s of the stream */
-    double data_age;       /* s; on a replica */
+    double data_age;       /* s; 0 on a master, -1 if unknown */
     int good_replicas;     /* that count for min-replicas-to-write */
     struct {
         char name[DOCTOR_NAME]; /* of the master that a replica can't reach, or "" */

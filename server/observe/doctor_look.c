@@ -366,7 +366,7 @@ void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     look_for_master(&v, f);
     f->good_replicas = repl_good_replicas(replication_machine(rep), replication_now(rep));
     f->replicas = v.replicas;
-    f->data_age = v.replica && v.staleness_ms > 0 ? (double)v.staleness_ms / 1000 : 0;
+    f->data_age = v.staleness_ms < 0 ? -1 : (double)v.staleness_ms / 1000;
     memset(&f->slow, 0, sizeof(f->slow));
     memset(&f->copied, 0, sizeof(f->copied));
     f->gone_n = 0;

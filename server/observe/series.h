@@ -55,7 +55,7 @@
     X(REPLICAS, "replicas", "1", GAUGE, "connected replicas")                                                          \
     X(REPLICA_LAG_MAX, "replica_lag_max", "seconds", MAX, "age of the data of the oldest replica")                     \
     X(REPLICA_BEHIND_MAX, "replica_behind_max", "bytes", MAX, "most bytes that a replica is behind")                   \
-    X(DATA_AGE, "data_age", "seconds", GAUGE, "age of the data here; 0 on a master")                                   \
+    X(DATA_AGE, "data_age", "seconds", GAUGE, "age of the data here; 0 on a master or if unknown")                     \
     X(MASTER_LINK, "master_link", "ratio", GAUGE, "1: the link to the master is up")                                   \
     X(STREAM, "stream", "bytes/s", RATE, "bytes of the replication stream")                                            \
     X(BACKLOG_WINDOW, "backlog_window", "seconds", GAUGE, "time that a replica may be away without a full sync")       \

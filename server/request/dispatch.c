@@ -324,7 +324,7 @@ static void step(struct dispatch *d, struct request *r)
     }
     if (!(client->flags & stop)) {
         if (__builtin_expect(d->pause != PAUSE_NONE, 0) && dispatch_pause_applies(d, r)) {
-            if (!may_wait(d, r))
+            if (!route_awaits_failover(client, r->cmd) && !may_wait(d, r))
                 return;
             wait_in_queue(client, &d->paused);
         } else if (__builtin_expect(guard_keys(d->guard) > 0, 0) &&

@@ -3,6 +3,7 @@
 #include "server/request/upcalls.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
+#include "server/request/route.h"
 #include "server/request/scripting.h"
 
 /* Commands that change data, here or, like PUBLISH, elsewhere; a script may unless it says that it does not. */
@@ -25,7 +26,7 @@ bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
         return kind == PAUSE_ALL;
     if (!r->cmd)
         return false;
-    return may_write((void *)d, r->cmd, (int)r->argc, r->argv) ||
+    return may_write((void *)d, r->cmd, (int)r->argc, r->argv) || route_awaits_failover(r->client, r->cmd) ||
            (command_is_exec(r->cmd) && multi_any(r->client, may_write, (void *)d));
 }
 

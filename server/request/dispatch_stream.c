@@ -69,10 +69,7 @@ void dispatch_run_streamed(struct dispatch *d, struct request *r)
         refuse_streamed(d, r);
     } else if ((client->flags & CLIENT_MULTI) && command_is_queued(r->cmd)) {
         transaction_queue(client, r->cmd, kept_new((int)r->argc, r->argv, r->blobs));
-    } else if (r->cmd == d->ping) {
-        if (r->argc == 2)
-            replication_pinged(node_replication(d->node), client, r->cmd, (int)r->argc, r->argv);
-    } else {
+    } else if (r->cmd != d->ping) {
         client->last_cmd = r->cmd;
         if (!replication_leaves_out(node_replication(d->node), r->cmd))
             call_streamed(d, r);

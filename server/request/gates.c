@@ -239,8 +239,41 @@ static bool takes_write(struct client *client, struct command_entry *cmd, unsign
     return !obstacle || refuse(client, cmd, obstacle);
 }
 
+/* Write commands count if they return data, such as GETSET or LPOP on a writable replica. Scripts do not: each command
+ * that they call is checked instead. */
+static bool reads_data(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    (void)unused;
+    unsigned flags = cmd->row->flags;
+    struct key_refs keys;
+    if ((flags & CMD_SCRIPT) || !(flags & (CMD_READ | CMD_WRITE)))
+        return false;
+    if (flags & CMD_READ)
+        return true;
+    if (command_keys(cmd, argv, argc, &keys) < 0)
+        return false;
+    bool reads = false;
+    for (int i = 0; i < keys.n; i++)
+        reads |= (keys.refs[i].flags & KEY_ACCESS) != 0;
+    key_refs_done(&keys);
+    return reads;
+}
+
+/* The only check of replica-max-staleness-ms. Requests, EXEC, commands called by scripts and commands that resume after
+ * blocking all pass through it. */
+static bool age_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    if (!replication_too_old(node_replication(client->node)))
+        return true;
+    if (!(command_is_exec(cmd) ? multi_any(client, reads_data, NULL) : reads_data(NULL, cmd, argc, argv)))
+        return true;
+    node_stats(client->node)->stale_reads++;
+    return refuse(client, cmd, "STALE The data of this replica are older than replica-max-staleness-ms allows.");
+}
+
 /* May a replica's data be shown: the link is up or nobody minds, and they are young enough. */
-static bool gives_answer(struct client *client, struct command_entry *cmd, unsigned gates)
+static bool gives_answer(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv,
+                         unsigned gates)
 {
     struct replication *rep = node_replication(client->node);
     if (!(gates & GATE_REPLICATION))
@@ -248,10 +281,8 @@ static bool gives_answer(struct client *client, struct command_entry *cmd, unsig
     bool stale_ok = (cmd->row->flags & CMD_STALE) && !(command_is_exec(cmd) && multi_lacks_flags(client, CMD_STALE));
     if (!stale_ok && replication_is_stale(rep))
         return refuse(client, cmd, masterdown_text);
-    if (replication_too_old(rep) && does(client, cmd, CMD_READ)) {
-        node_stats(client->node)->stale_reads++;
-        return refuse(client, cmd, "STALE The data of this replica are older than replica-max-staleness-ms allows.");
-    }
+    if (!(gates & GATE_LOADING) && !age_passes(client, cmd, argc, argv)) /* LOADING is the more specific error */
+        return false;
     if ((client->flags & (CLIENT_REPLICA | CLIENT_MONITOR)) &&
         (cmd->row->flags & (CMD_WRITE | CMD_READ | CMD_MAY_REPLICATE)))
         return refuse(client, cmd, "ERR Replica can't interact with the keyspace");
@@ -335,15 +366,16 @@ bool gates_pass(struct node *node, struct client *client, struct command_entry *
     if (__builtin_expect(gates == 0, 1))
         return memory_passes(client, cmd) && script_passes(client, cmd, argv) && subscriber_passes(client, cmd);
     return memory_passes(client, cmd) && disk_passes(client, cmd, gates) && takes_write(client, cmd, gates) &&
-           subscriber_passes(client, cmd) && gives_answer(client, cmd, gates) && loading_passes(client, cmd, gates) &&
-           busy_passes(client, cmd, argc, argv, gates) && script_passes(client, cmd, argv);
+           subscriber_passes(client, cmd) && gives_answer(client, cmd, argc, argv, gates) &&
+           loading_passes(client, cmd, gates) && busy_passes(client, cmd, argc, argv, gates) &&
+           script_passes(client, cmd, argv);
 }
 
 bool gates_pass_again(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     unsigned gates = node_gates(client->node);
     return user_passes(client, cmd, argc, argv) && memory_passes(client, cmd) && disk_passes(client, cmd, gates) &&
-           takes_write(client, cmd, gates);
+           takes_write(client, cmd, gates) && age_passes(client, cmd, argc, argv);
 }
 
 /* ---- scripts ---- */
@@ -459,5 +491,7 @@ bool gates_pass_scripted(struct client *inner, struct command_entry *cmd, int ar
     const char *obstacle = state_obstacle(inner->node, cmd, s);
     if (!obstacle && node_cluster(inner->node) && !s->obeyed)
         obstacle = slot_obstacle(inner, cmd, argc, argv, s);
-    return !obstacle || refuse(inner, cmd, obstacle);
+    if (obstacle)
+        return refuse(inner, cmd, obstacle);
+    return s->obeyed || age_passes(inner, cmd, argc, argv);
 }

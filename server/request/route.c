@@ -270,14 +270,25 @@ static bool tell(struct client *client, struct command_entry *cmd, enum cluster_
     return false;
 }
 
-bool route_stays(struct client *client, struct command_entry *cmd)
+static bool needs_master(const struct client *client, const struct command_entry *cmd)
 {
     unsigned flags = cmd->row->flags;
     if (command_is_exec(cmd))
         flags |= (multi_has_flags(client, CMD_WRITE) ? CMD_WRITE : 0) |
                  (multi_has_flags(client, CMD_READ) ? CMD_READ : 0);
+    return client_wants_master(client, flags);
+}
+
+bool route_awaits_failover(const struct client *client, const struct command_entry *cmd)
+{
+    return client->capabilities && cmd && needs_master(client, cmd) &&
+           replication_hands_over(node_replication(client->node));
+}
+
+bool route_stays(struct client *client, struct command_entry *cmd)
+{
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    bool stays = !client_wants_master(client, flags) || !replication_redirect(node_replication(client->node), &text);
+    bool stays = !needs_master(client, cmd) || !replication_redirect(node_replication(client->node), &text);
     if (!stays)
         send_away(client, cmd, buf_bytes(&text));
     buf_done(&text);

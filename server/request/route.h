@@ -40,6 +40,8 @@ bool route_pass(struct client *, struct command_entry *, int argc, const struct 
 /* Outside of a cluster, for a client with capabilities: a replica sends it to its master by -REDIRECT host:port. True:
  * it is served here. */
 bool route_stays(struct client *, struct command_entry *);
+/* True if the request would be redirected to the target of a FAILOVER that has not ended yet, and so must wait. */
+bool route_awaits_failover(const struct client *, const struct command_entry *);
 /* Whether a blocked client's command would still run here; else its error is written to `ret_error`. */
 bool route_still_served(struct client *, const struct command_entry *, int argc, const struct bytes *argv,
                         struct buf *ret_error);

@@ -25,6 +25,7 @@ bool replication_is_stale(const struct replication *);  /* the link is down, and
 bool replication_too_old(const struct replication *);   /* replica-max-staleness-ms */
 /* Appends "REDIRECT host:port" of our master. False: this is no replica, or one of a cluster. */
 bool replication_redirect(const struct replication *, struct buf *);
+bool replication_hands_over(const struct replication *); /* FAILOVER has demoted us, but its target has not accepted */
 const struct cluster *cluster_driver_machine(const struct cluster_driver *);
 const char *aof_obstacle(const struct aof *); /* why no data may be changed: "MISCONF ...", or NULL */
 /* A slice of eviction, where maxmemory asks for it and it is ours to do; what is left goes on by itself. */
@@ -36,9 +37,6 @@ void replication_ran(struct replication *, struct client *, size_t bytes, bool q
 /* Bytes of the stream that are in no frame: in front of the next request, or part of it and received elsewhere. */
 void replication_add_extra(struct replication *, size_t n);
 size_t replication_take_extra(struct replication *);
-/* PING with an argument: perhaps it says the master's time. */
-void replication_pinged(struct replication *, struct client *, const struct command_entry *ping, int argc,
-                        const struct bytes *argv);
 /* A command of it was answered with an error: by propagation-error-behavior that is told, or the end. `known`: it was
  * executed. Our data would differ from the master's: see replica-on-unknown-command, and replication/halt.c. */
 void replication_answered_error(struct replication *, const char *command, struct bytes error, bool known);

@@ -424,7 +424,7 @@ def test_reads_that_are_too_old_are_refused(start):
     replica = start(of_master(master.port) + ["--replica-max-staleness-ms", "300"])
     linked(replica)
     with replica.raw() as c:
-        assert c.cmd("GET", "a") == b"1"
+        wait_until(lambda: c.cmd("GET", "a") == b"1")
         os.kill(master.pid, signal.SIGSTOP)
         wait_until(lambda: str(c.cmd("GET", "a")).startswith("STALE "), 10)
         os.kill(master.pid, signal.SIGCONT)
@@ -606,16 +606,15 @@ def test_a_pause_of_writes_holds_the_stream(start):
 @pytest.mark.ouro_only
 @pytest.mark.parametrize("how", [["PAUSE", 3000, "WRITE"], ["PAUSE", 3000, "ALL"]])
 def test_data_do_not_age_while_writes_are_paused(start, how):
-    """The stream stands still then, marks too; the last one before says so."""
+    """The stream stands still during a pause, but the master still answers probes."""
     master = start(FAST)
     replica = start(of_master(master.port) + ["--replica-max-staleness-ms", "1200"])
     master.redis().set("k", 1)
     caught_up(master, replica)
     with replica.raw() as r, master.raw() as m:
-        wait_until(lambda: r.cmd("GET", "k") == b"1" and replication(replica)["slave_lag_ms"] == "0")
+        wait_until(lambda: r.cmd("GET", "k") == b"1")
         for again in range(2):
             assert m.cmd("CLIENT", *how) == b"OK"
-            offset = replication(replica)["master_repl_offset"]
             end = time.monotonic() + 2.5
             while time.monotonic() < end:
                 assert r.cmd("GET", "k") == b"1" and int(replication(replica)["slave_lag_ms"]) < 1200
@@ -624,8 +623,6 @@ def test_data_do_not_age_while_writes_are_paused(start, how):
                 assert m.cmd("CLIENT", "UNPAUSE") == b"OK"
             else:
                 time.sleep(0.6)
-        # marks come again: a master that stands still now is noticed
-        wait_until(lambda: replication(replica)["master_repl_offset"] != offset)
         os.kill(master.pid, signal.SIGSTOP)
         try:
             wait_until(lambda: str(r.cmd("GET", "k")).startswith("STALE "), 15)

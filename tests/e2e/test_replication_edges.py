@@ -357,28 +357,6 @@ def test_a_replica_that_saves_knows_what_it_has_applied(start):
     assert replica.redis().get("n") == b"1"
 
 
-# ---- age ----
-
-@pytest.mark.ouro_only
-def test_a_stalled_master_is_noticed_by_its_silence(start):
-    master = start(FAST)
-    replica = start(of_master(master.port))
-    linked(replica)
-    master.redis().set("a", 1)
-    caught_up(master, replica)
-    time.sleep(1.2)                          # a heartbeat
-    assert int(replication(replica)["slave_lag_ms"]) < 50
-    master.send_signal(signal.SIGSTOP)
-    try:
-        stopped = time.monotonic()
-        wait_until(lambda: int(replication(replica)["slave_lag_ms"]) > 0, 5)
-        truth = (time.monotonic() - stopped) * 1000
-        assert abs(int(replication(replica)["slave_lag_ms"]) - truth) < 1300
-    finally:
-        master.send_signal(signal.SIGCONT)
-    wait_until(lambda: int(replication(replica)["slave_lag_ms"]) < 50)
-
-
 # ---- directives that change at run time ----
 
 @pytest.mark.ouro_only
@@ -461,3 +439,46 @@ def test_many_clients_wait(start):
         assert c.read() == b"OK"
         assert c.read() == 1
         c.close()
+
+
+# ---- full syncs and failovers ----
+
+@pytest.mark.ouro_only
+def test_a_snapshot_on_disk_has_the_offset_of_fullresync(start):
+    master = start(FAST + ["--repl-diskless-sync", "no", "--rdbcompression", "no"])
+    replica = start(of_master(master.port))
+    linked(replica)
+    with master.raw() as c:
+        assert c.cmd("SET", "k", "v" * 200) == b"OK"
+        assert c.cmd("WAIT", 2, 1) <= 1         # appends a GETACK, which the offset of a snapshot leaves out
+        c.send(harness.encode(["PSYNC", "?", -1]))
+        offset = int(c.read().split()[2])
+        wait_until(lambda: master.info("persistence")["rdb_bgsave_in_progress"] == "0")
+    with open(os.path.join(master.dir, "dump.rdb"), "rb") as f:
+        assert b"repl-offset\xc1" + offset.to_bytes(2, "little") in f.read()
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("aborted", [False, True])
+def test_a_client_is_redirected_only_when_the_failover_has_ended(start, aborted):
+    master = start(FAST)
+    replica = start(of_master(master.port))
+    linked(replica)
+    with master.raw() as admin, master.raw() as writer, master.raw() as reader, master.raw() as blocked:
+        for c in writer, reader, blocked:
+            assert c.cmd("CLIENT", "CAPA", "redirect") == b"OK"
+        blocked.send(harness.encode(["BLPOP", "list", 0]))
+        replica.send_signal(signal.SIGSTOP)
+        try:
+            assert admin.cmd("SET", "k", 1) == b"OK"
+            assert admin.cmd("FAILOVER", "TO", "127.0.0.1", replica.port, "FORCE", "TIMEOUT", 1) == b"OK"
+            wait_until(lambda: replication(master)["master_failover_state"] == "failover-in-progress")
+            writer.send(harness.encode(["RPUSH", "list", "x"]))
+            reader.send(harness.encode(["GET", "k"]))
+            wait_until(lambda: master.info("clients")["blocked_clients"] == "3")
+            if aborted:
+                assert admin.cmd("FAILOVER", "ABORT") == b"OK"
+        finally:
+            replica.send_signal(signal.SIGCONT)
+        replies = [c.read() for c in (writer, reader, blocked)]
+    assert replies == ([1, b"1", [b"list", b"x"]] if aborted else ["REDIRECT 127.0.0.1:%d" % replica.port] * 3)

@@ -51,7 +51,8 @@ static struct node_config ordinary(void)
 {
     return (struct node_config){
         .repl = {
-            .timeout_ms = 60000, .ping_period_ms = 10000, .backlog_size = 1024 * 1024, .backlog_ttl_ms = 3600 * 1000,
+            .timeout_ms = 60000, .ping_period_ms = 10000, .probe_ms = 50,
+            .backlog_size = 1024 * 1024, .backlog_ttl_ms = 3600 * 1000,
             .diskless_sync = true, .rdb_version = 11, .empty_master_guard = true,
             .guard_ms = 300 * 1000,
         },

@@ -79,8 +79,8 @@ async function showReplica(lag) {
     const now = await info(5000, "replication"), master = `${now.master_host}:${now.master_port}`;
     const age = lag.lag_ms < 0 ? null : lag.lag_ms / 1000, up = now.master_link_status === "up";
     const bad = !up || age === null || age >= LATE;
-    const old = age === null ? "This replica has no data yet." : age < 0.001 ? "This replica is up to date." :
-        `The data of this replica are ${duration(age)} old.`;
+    const old = age === null ? "The age of this replica's data is unknown." :
+        `This replica is at most ${duration(age)} behind its master.`;
     const said = answer(bad ? "bad" : "good", !up && `The master ${master} does not answer. `, old);
     return [said,
         ages(said.textContent, [{ name: "this replica", age, bad, text: ageText(age) }]),

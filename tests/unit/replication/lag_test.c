@@ -1,4 +1,4 @@
-/* True lag, at the master and at the replica. */
+/* The lag of replicas as the master sees it, and the time marks for older replicas. */
 #include "tests/unit/replication/bench.h"
 
 static msec_t lag(const struct bench *b)
@@ -59,7 +59,7 @@ Test(lag, of_long_ago_is_known_to_a_twentieth)
         ack(&b, begin + 100000ll * i);
         double truth = 3600000.0 - 100000.0 * i;
         double error = (double)lag(&b) - truth;
-        error = error < 0 ? -error : error;
+        cr_assert_geq(error, -30, "the test reports writes up to 30 ms after it appends them");
         cr_assert_leq(error, truth * 0.05 + 50, "%lld for %g", (long long)lag(&b), truth);
     }
     bench_done(&b);
@@ -74,48 +74,79 @@ Test(lag, grows_when_acks_cease)
     ack(&b, repl_offset(b.r) - 5);
     cr_assert_eq(lag(&b), 10);
     b.env.now += 1000;
-    cr_assert_eq(lag(&b), 10, "the next ACK is not due");
+    cr_assert_eq(lag(&b), 1010);
     b.env.now += 1000;
     cr_assert_eq(lag(&b), 2010);
     bench_done(&b);
 }
 
-Test(lag, a_master_says_its_time_to_one_of_us_only)
+Test(lag, missing_pings_do_not_count)
+{
+    struct bench b = bench_new();
+    attached(&b, 5);
+    int64_t before = repl_offset(b.r);
+    at(&b, 10000);
+    cr_assert_gt(repl_offset(b.r), before);
+    b.env.now += 900;
+    cr_assert_eq(lag(&b), 0);
+    bench_done(&b);
+}
+
+Test(lag, a_redis_replica_is_asked_to_acknowledge_if_writes_depend_on_its_lag)
+{
+    struct repl_config c = bench_config();
+    c.min_replicas = 1;
+    c.min_replicas_max_staleness_ms = 200;
+    struct bench b = bench_with(&c);
+    attached(&b, 5);
+    for (int i = 0; i < 2; i++) {
+        appends(&b, 10);
+        int64_t written = repl_offset(b.r);
+        cr_assert_leq(repl_deadline(b.r), b.env.now + 51);
+        at(&b, 51);
+        cr_assert_eq(repl_offset(b.r), written + 37, "REPLCONF GETACK *");
+        ack(&b, written);
+        cr_assert(repl_writes_allowed(b.r, b.env.now + 900));
+    }
+    cr_assert_gt(repl_deadline(b.r), b.env.now + 1000);
+    bench_done(&b);
+}
+
+static bool sent(const struct bench *b, const char *text)
+{
+    const struct repl_action *a = b->actions.n ? &b->actions.v[b->actions.n - 1] : NULL;
+    return a && a->blob && memmem(a->blob->data + a->off, (size_t)(a->to - a->from), text, strlen(text));
+}
+
+Test(lag, only_an_older_ouro_replica_gets_time_marks)
 {
     struct bench b = bench_new();
     attached(&b, 5);
     appends(&b, 10);
-    does(at(&b, 100), "");
     says(&b, 6, "REPLCONF capa eof capa psync2 capa ouro");
     says(&b, 6, "PSYNC ? -1");
     snapshot(&b, REPL_SNAPSHOT_READY, 2, 0);
     simple(&b, REPL_SNAPSHOT_SENT, 6);
-    ack(&b, repl_offset(b.r));
-    does_have(says(&b, 6, "REPLCONF ACK 0"), "");
+    does(says(&b, 6, "REPLCONF ACK 10 PROBE ab:12"), "SEND 6 \"\\xffab:12:10:0\\n\"");
+    does(at(&b, 100), "");
+    says(&b, 6, "REPLCONF ACK 10 MARKS 1000");
     appends(&b, 10);
-    cr_assert_leq(repl_deadline(b.r), b.env.now + 25);
-    int64_t before = repl_offset(b.r);
     at(&b, 25);
-    cr_assert_gt(repl_offset(b.r), before);
-    const struct repl_action *a = &b.actions.v[b.actions.n - 1];
-    cr_assert(memmem(a->blob->data + a->off, (size_t)(a->to - a->from), "ouro:5000125:i:4400", 19),
-              "idle; 5 is of another make, so the next comes in the place of a PING");
-    before = repl_offset(b.r);
-    at(&b, 9999);
-    cr_assert_eq(repl_offset(b.r), before);
-    at(&b, 1);
-    cr_assert_gt(repl_offset(b.r), before);
+    cr_assert(sent(&b, "ouro:5000125\r\n"));
+    at(&b, 25);
+    cr_assert(sent(&b, "ouro:5000150:i:4400"), "with a Redis replica attached, marks are as rare as PINGs");
+    does(at(&b, 9999), "");
     simple(&b, REPL_PEER_DOWN, 5);
-    at(&b, 1000);
-    before = repl_offset(b.r);
-    at(&b, 999);
-    cr_assert_eq(repl_offset(b.r), before, "nothing more to say");
     at(&b, 1);
-    cr_assert_gt(repl_offset(b.r), before, "the heartbeat that was promised");
+    cr_assert(sent(&b, ":i:1000"));
+    does(at(&b, 999), "");
+    at(&b, 1);
+    cr_assert(sent(&b, ":i:1000"));
     says(&b, 6, "REPLCONF ACK 10 MARKS 100");
-    before = repl_offset(b.r);
     at(&b, 100);
-    cr_assert_gt(repl_offset(b.r), before, "a quicker one was asked for");
+    cr_assert(sent(&b, ":i:100\r\n"));
+    bench_step(&b, &(struct repl_event){ .kind = REPL_PAUSING, .n = 10000 });
+    cr_assert(sent(&b, ":i:4100"), "the replica tolerates 5/2 of this, which covers the pause");
     bench_done(&b);
 }
 
@@ -141,95 +172,6 @@ Test(lag, a_stream_that_shall_be_quiet_has_no_marks)
     bench_done(&b);
 }
 
-static void hear_mark(struct bench *b, msec_t wall, const char *tail)
-{
-    char line[64];
-    snprintf(line, sizeof(line), "PING ouro:%lld%s", (long long)wall, tail);
-    says(b, LINK(1), line);
-}
-
-Test(lag, a_replica_knows_its_age_by_the_marks)
-{
-    struct bench b = bench_new();
-    says(&b, 9, "REPLICAOF m 6379");
-    simple(&b, REPL_PEER_UP, LINK(1));
-    hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 7000000 master\r\n"); /* 2000 s ahead of us */
-    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
-    simple(&b, REPL_LOADED, 0);
-    cr_assert_eq(repl_staleness(b.r, b.env.now), 0);
-    hear_mark(&b, 7000000 - 700, "");
-    cr_assert_eq(repl_staleness(b.r, b.env.now), 700);
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 300), 1000, "writes go on over there");
-    hear_mark(&b, 7000000 - 20, ":i");
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 500), 0, "there was no more to say");
-    b.env.now += 600;
-    b.env.stamp += 600;
-    hears(&b, LINK(1), "xxxx");
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 100), 100);
-    simple(&b, REPL_PEER_DOWN, LINK(1));
-    cr_assert_geq(repl_staleness(b.r, b.env.now + 5000), 5000, "without a link it only grows");
-    bench_done(&b);
-}
-
-Test(lag, a_master_that_falls_silent_at_once_is_noticed)
-{
-    for (int refuses = 0; refuses < 2; refuses++) {
-        struct repl_config c = bench_config();
-        c.max_staleness_ms = refuses ? 300 : 0;
-        struct bench b = bench_with(&c);
-        says(&b, 9, "REPLICAOF m 6379");
-        simple(&b, REPL_PEER_UP, LINK(1));
-        hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 7000000 master\r\n");
-        hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
-        b.env.now += 5000; /* loading takes its time */
-        simple(&b, REPL_LOADED, 0);
-        cr_expect_eq(repl_staleness(b.r, b.env.now + 400), 0);
-        cr_expect_eq(repl_staleness(b.r, b.env.now + 1000), refuses ? 1000 : 0, "a heartbeat was due");
-        cr_expect_eq(repl_staleness(b.r, b.env.now + 12000), 12000);
-        bench_done(&b);
-    }
-}
-
-Test(lag, silence_behind_a_promised_heartbeat_is_a_stalled_link)
-{
-    struct bench b = bench_new();
-    linked(&b);
-    hear_mark(&b, b.env.stamp, ":i:1000");
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 2400), 0);
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 2600), 2600);
-    hear_mark(&b, b.env.stamp, ":i"); /* one that promises nothing */
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 9000), 0);
-    hear_mark(&b, b.env.stamp, ":i:x");
-    hear_mark(&b, b.env.stamp, ":i:-5");
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 9000), 0);
-    bench_done(&b);
-}
-
-Test(lag, a_pause_excuses_silence_for_its_own_time_only)
-{
-    struct bench master = bench_new(), b = bench_new();
-    attached(&master, 5);
-    says(&master, 6, "REPLCONF capa eof capa psync2 capa ouro");
-    says(&master, 6, "PSYNC ? -1");
-    snapshot(&master, REPL_SNAPSHOT_READY, 2, 0);
-    simple(&master, REPL_SNAPSHOT_SENT, 6);
-    says(&master, 6, "REPLCONF ACK 0");
-    simple(&master, REPL_PEER_DOWN, 5);
-    struct repl_event pausing = { .kind = REPL_PAUSING, .n = 10000 };
-    bench_step(&master, &pausing);
-    const struct repl_action *a = &master.actions.v[master.actions.n - 1];
-    const char *said = memmem(a->blob->data + a->off, (size_t)(a->to - a->from), ":i:", 3);
-    cr_assert_not_null(said);
-    char tail[16];
-    snprintf(tail, sizeof(tail), "%.*s", (int)strcspn(said, "\r"), said);
-    linked(&b);
-    hear_mark(&b, b.env.stamp, tail);
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 10000 + 2400), 0, "%s", tail);
-    cr_assert_eq(repl_staleness(b.r, b.env.now + 10000 + 2600), 12600, "the link was cut meanwhile");
-    bench_done(&master);
-    bench_done(&b);
-}
-
 Test(lag, acks_come_quickly_to_one_of_us)
 {
     struct bench b = bench_new();
@@ -252,60 +194,5 @@ Test(lag, acks_come_quickly_to_one_of_us)
     hears_bytes(&b, LINK(1), bytes_of(much, sizeof(much)));
     b.env.now += 1;
     does_have(applied(&b, 60110), "60110"); /* while it catches up */
-    bench_done(&b);
-}
-
-Test(lag, an_ack_comes_at_once_when_seconds_of_stream_came_in_a_moment)
-{
-    struct bench b = bench_new();
-    says(&b, 9, "REPLICAOF m 6379");
-    simple(&b, REPL_PEER_UP, LINK(1));
-    hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 5000000 master\r\n");
-    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
-    simple(&b, REPL_LOADED, 0);
-    b.env.now += 5000;
-    b.env.stamp += 5000;
-    hear_mark(&b, 5001000, "");
-    does_have(buf_cstr(&b.text), "ACK\\r\\n$3\\r\\n100"); /* four seconds old */
-    hears(&b, LINK(1), "0123456789");
-    does(applied(&b, 110), "");
-    hear_mark(&b, 5004990, "");
-    does_have(buf_cstr(&b.text), "ACK\\r\\n$3\\r\\n110");
-    bench_done(&b);
-}
-
-Test(lag, reads_that_are_too_old_are_known)
-{
-    struct repl_config c = bench_config();
-    c.max_staleness_ms = 1000;
-    struct bench b = bench_with(&c);
-    cr_assert(!repl_too_stale(b.r, b.env.now), "a master is never stale");
-    linked(&b);
-    hear_mark(&b, b.env.stamp - 800, "");
-    cr_assert(!repl_too_stale(b.r, b.env.now));
-    cr_assert(repl_too_stale(b.r, b.env.now + 300));
-    bench_done(&b);
-}
-
-Test(lag, clocks_that_drift_apart_are_learned_from_idle_marks)
-{
-    struct bench b = bench_new();
-    says(&b, 9, "REPLICAOF m 6379");
-    simple(&b, REPL_PEER_UP, LINK(1));
-    hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 7000000 master\r\n");
-    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
-    simple(&b, REPL_LOADED, 0);
-    msec_t ahead = 7000000 - b.env.stamp, drift = 400;
-    for (int i = 0; i < 12; i++) { /* marks look 400 ms old, though nothing is queued */
-        at(&b, 1000);
-        hear_mark(&b, b.env.stamp + ahead - drift, ":i:1000");
-    }
-    hear_mark(&b, b.env.stamp + ahead - drift, "");
-    cr_assert_leq(repl_staleness(b.r, b.env.now), 5);
-    ahead += 3000;
-    hear_mark(&b, b.env.stamp + ahead, "");
-    cr_assert_eq(repl_staleness(b.r, b.env.now), 0, "a mark from the future shows it at once");
-    hear_mark(&b, b.env.stamp + ahead - 700, "");
-    cr_assert_eq(repl_staleness(b.r, b.env.now), 700);
     bench_done(&b);
 }

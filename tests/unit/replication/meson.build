@@ -1,4 +1,4 @@
-foreach name : ['backlog', 'failover', 'feed', 'guard', 'halt', 'lag', 'master', 'psync', 'replica']
+foreach name : ['backlog', 'failover', 'feed', 'freshness', 'guard', 'halt', 'lag', 'master', 'psync', 'replica']
     test('replication/' + name,
         executable('replication_' + name + '_test', name + '_test.c',
             include_directories: root_inc,
