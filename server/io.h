@@ -319,7 +319,8 @@ ssize_t io_tail_write(struct io_tail *, struct bytes);
 int io_tail_cut(struct io_tail *, uint64_t size); /* what is behind goes; 0 or -errno */
 /* All that is written is on the disk: 0, or -errno. Once it has failed the file is spoilt: every later call fails. */
 int io_tail_sync(struct io_tail *);
-bool io_tail_sync_aside(struct io_tail *);        /* a thread does it. False: one is still at it */
+/* The same in a background job, which then wakes the loop (may be NULL). False: the previous one is still running. */
+bool io_tail_sync_aside(struct io_tail *, struct io *);
 /* Bytes on the disk; whether a thread is at it; the -errno that spoilt the file, or 0. */
 uint64_t io_tail_synced(struct io_tail *, bool *ret_busy, int *ret_error);
 usec_t io_tail_unsynced_since(struct io_tail *); /* monotonic, of the oldest such write; 0: there is none */
@@ -347,13 +348,6 @@ int io_lock_replace(struct io_lock *, struct bytes text, bool durable);
 int io_lock_reserve(struct io_lock *, uint64_t size);
 int io_lock_write(struct io_lock *, uint64_t at, struct bytes); /* 0 or -errno */
 void io_lock_free(struct io_lock *);
-
-/* ---- a thread for small things that may wait for the disk ---- */
-struct io_errands;
-struct io_errands *io_errands_new(const char *name /* static, at most 15 bytes */);
-/* One after the other, in the thread, which begins with the first; at once where there is none. At most 4 may wait. */
-void io_errands_run(struct io_errands *, void (*run)(void *arg), void *arg);
-void io_errands_free(struct io_errands *); /* does not wait for the thread, which ends after the last. NULL is fine */
 
 /* ---- folders (configuration; implemented in server/loop/paths.c) ---- */
 int io_chdir(const char *path);     /* 0 or -errno */

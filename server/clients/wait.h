@@ -33,7 +33,7 @@ struct wait {
 struct wait_kind {
     size_t size;       /* of the record, which begins with a struct wait */
     bool counted;      /* in blocked_clients of INFO */
-    bool retries;      /* wait_retry may be used, so the request is kept */
+    bool retries;      /* the request is kept, for wait_retry and SLOWLOG */
     bool survives_eof; /* a client that closes its sending side still gets the reply; the wait must be short */
     /* The deadline has passed. Ends the wait or sets a new deadline. If NULL, the command is retried. */
     void (*time_out)(struct wait *, bool writes_paused);

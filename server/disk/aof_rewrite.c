@@ -199,7 +199,7 @@ static bool has_settled(struct aof *a)
     if (!busy && !a->rewrite.settles)
         a->rewrite.settles = io_tail_size(a->tail);
     if (!busy)
-        (void)io_tail_sync_aside(a->tail);
+        (void)io_tail_sync_aside(a->tail, node_io(a->node));
     return false;
 }
 

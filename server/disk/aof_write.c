@@ -155,7 +155,7 @@ static void sync_aside(struct aof *a, usec_t now)
     tell_synced(a, synced);
     if (synced < io_tail_size(a->tail) && !a->pending.n && now - a->synced_at >= SYNC_EVERY_US && !child_has_disk(a)) {
         note_sync(a, now);
-        (void)io_tail_sync_aside(a->tail);
+        (void)io_tail_sync_aside(a->tail, node_io(a->node));
     }
 }
 

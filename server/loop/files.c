@@ -9,7 +9,7 @@
 
 #include "common/alloc.h"
 #include "common/durable.h"
-#include "common/thread.h"
+#include "server/loop/jobs.h"
 
 static int read_all(int fd, size_t max, struct buf *b)
 {
@@ -208,6 +208,7 @@ static void keep_run(void *arg)
 
 struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char *to)
 {
+    static struct job_queue queue = { .name = "file_sync", .parallel = true };
     struct io_keep *k = mem_zalloc(sizeof(*k));
     (void)pthread_mutex_init(&k->lock, NULL);
     k->refs = 2;
@@ -216,8 +217,7 @@ struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char
     k->folder = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     k->from = mem_strdup(from);
     k->to = mem_strdup(to);
-    if (!thread_start("file_sync", keep_run, k))
-        keep_run(k);
+    (void)job_start(NULL, &queue, keep_run, NULL, k);
     return k;
 }
 

@@ -26,7 +26,7 @@
 #include "common/alloc.h"
 #include "common/durable.h"
 #include "common/log.h"
-#include "common/thread.h"
+#include "server/loop/jobs.h"
 #include "server/loop/write_at.h"
 
 enum { PAGE = 4096 };
@@ -175,6 +175,7 @@ static void replace_aside(void *arg)
 
 static void hand_over(struct io_lock *l, struct bytes text)
 {
+    static struct job_queue queue = { .name = "nodes_conf" };
     (void)pthread_mutex_lock(&l->lock);
     buf_clear(&l->text);
     (void)buf_append(&l->text, text);
@@ -182,8 +183,8 @@ static void hand_over(struct io_lock *l, struct bytes text)
     bool begin = !l->busy;
     l->busy = true;
     (void)pthread_mutex_unlock(&l->lock);
-    if (begin && !thread_start("nodes_conf", replace_aside, l))
-        replace_aside(l);
+    if (begin)
+        (void)job_start(NULL, &queue, replace_aside, NULL, l);
 }
 
 /* Waits for the thread. `drop`: not for a text that it has not begun with. */

@@ -84,6 +84,7 @@ void io_free(struct io *io)
 {
     if (!io)
         return;
+    jobs_detach(io);
     out_release_window(io);
     listeners_free(io);
     io->ops->stop(io); /* from here on the kernel has nothing of ours */
@@ -202,6 +203,10 @@ static usec_t own_deadline(const struct io *io)
 static usec_t end_turn(struct io *io)
 {
     (void)conns_settle(io);
+    if (atomic_load(&io->jobs_finished)) { /* after the wake-up was consumed, so that none is lost */
+        jobs_complete(io);
+        io_wake(io); /* for owners that collect their results in after_wait */
+    }
     usec_t deadline = io->handler.before_wait(io->handler.ctx);
     /* An owner that hears of an end now may want another deadline than it just gave: ask again at
      * once. */

@@ -164,6 +164,7 @@ struct io {
     struct io_stats stats;
     usec_t now_wall, now_monotonic;
     atomic_bool stop;
+    atomic_bool jobs_finished; /* jobs_complete has work */
     bool stopping; /* the last flush: input is dropped */
     int wake_fd;
     int fd_end; /* accepted connections have lower descriptors than this; 0: not yet known */
@@ -187,6 +188,10 @@ struct io {
 /* loop.c */
 void loop_read_clocks(struct io *);
 void loop_execute(struct io *); /* what was gathered; its input may be overwritten afterwards */
+
+/* jobs.c */
+void jobs_complete(struct io *); /* calls `done` of the jobs that have finished */
+void jobs_detach(struct io *);   /* the loop is being freed: its jobs must not wake it */
 
 /* out.c */
 void out_init(struct io *);

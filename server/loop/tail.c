@@ -9,8 +9,8 @@
 
 #include "common/alloc.h"
 #include "common/durable.h"
-#include "common/thread.h"
 #include "server/io.h"
+#include "server/loop/jobs.h"
 
 struct io_tail {
     int fd;
@@ -161,8 +161,9 @@ static void sync_aside(void *arg)
     let_go(t);
 }
 
-bool io_tail_sync_aside(struct io_tail *t)
+bool io_tail_sync_aside(struct io_tail *t, struct io *io)
 {
+    static struct job_queue queue = { .name = "aof_fsync", .parallel = true }; /* a closed file delays no open one */
     (void)pthread_mutex_lock(&t->lock);
     bool busy = t->syncing;
     if (!busy) {
@@ -173,8 +174,7 @@ bool io_tail_sync_aside(struct io_tail *t)
     (void)pthread_mutex_unlock(&t->lock);
     if (busy)
         return false;
-    if (!thread_start("aof_fsync", sync_aside, t))
-        sync_aside(t);
+    (void)job_start(io, &queue, sync_aside, NULL, t);
     return true;
 }
 
@@ -219,7 +219,7 @@ void io_tail_close(struct io_tail *t)
 {
     if (!t)
         return;
-    (void)io_tail_sync_aside(t);
+    (void)io_tail_sync_aside(t, NULL);
     let_go(t);
 }
 
@@ -230,10 +230,11 @@ static void close_aside(void *arg)
 
 void io_unlink_large(const char *path)
 {
+    static struct job_queue queue = { .name = "unlink" };
     int fd = open(path, O_RDONLY | O_CLOEXEC); /* who has it open last pays for what is in it */
     (void)unlink(path);
-    if (fd >= 0 && !thread_start("unlink", close_aside, (void *)(intptr_t)fd))
-        (void)close(fd);
+    if (fd >= 0)
+        (void)job_start(NULL, &queue, close_aside, NULL, (void *)(intptr_t)fd);
 }
 
 int io_make_folder(const char *path)

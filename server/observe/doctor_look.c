@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "common/alloc.h"
-#include "common/thread.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
@@ -14,6 +13,7 @@
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
 #include "server/drivers/replication.h"
+#include "server/loop/jobs.h"
 #include "server/observe/history.h"
 #include "server/memory/memory.h"
 
@@ -56,19 +56,22 @@ static void read_system(void *arg)
     struct system_look *s = arg;
     process_look_at_system("", s->snapshot, &s->system);
     s->certificate_at = s->certificate[0] ? process_file_time(s->certificate) : 0;
-    if (aside_ends(&s->state, ASIDE_DONE))
-        mem_free(s);
+}
+
+static void on_system_read(void *arg)
+{
+    ((struct system_look *)arg)->job = NULL;
 }
 
 static void begin_system_look(struct doctor_look *l)
 {
+    static struct job_queue queue = { .name = "doctor" };
     const struct options *o = node_options(l->node);
     struct system_look *s = mem_zalloc(sizeof(*s));
     snprintf(s->snapshot, sizeof(s->snapshot), "%s", o->persist.dbfilename);
     snprintf(s->certificate, sizeof(s->certificate), "%s", o->tls.cert_file ? o->tls.cert_file : "");
     l->system.under_way = s;
-    if (!thread_start("doctor", read_system, s))
-        read_system(s);
+    s->job = job_start(node_io(l->node), &queue, read_system, on_system_read, s);
 }
 
 static void take_system(struct look_system *l, const struct process_system *s, struct doctor_facts *f)
@@ -94,7 +97,7 @@ void look_at_system(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 {
     enum { EVERY_S = 60 };
     struct system_look *s = l->system.under_way;
-    if (s && aside_is_done(&s->state)) {
+    if (s && !s->job) {
         take_system(&l->system, &s->system, f);
         l->system.certificate_at = s->certificate_at;
         mem_free(s);
@@ -109,7 +112,9 @@ void look_at_system(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 void look_done(struct doctor_look *l)
 {
     struct system_look *s = l->system.under_way;
-    if (s && aside_ends(&s->state, ASIDE_LEFT))
+    if (s && s->job)
+        job_cancel(s->job, mem_free);
+    else
         mem_free(s);
     mem_free(l->cluster.found);
 }

@@ -2,7 +2,6 @@
  * remembered here from look to look. All times are its own monotonic time (doctor_set_pace). */
 #pragma once
 
-#include "server/observe/aside.h"
 #include "server/observe/doctor_facts.h"
 
 #define LOOK_REPLICAS 32
@@ -10,12 +9,12 @@
 #define LOOK_MINUTES  10
 #define LOOK_FSYNCS   8
 
-/* The system, read by a thread, whose it is until that has ended. */
+/* Facts about the system, which a background job reads. */
 struct system_look {
     struct process_system system;
     char snapshot[4096], certificate[4096]; /* paths */
     int64_t certificate_at;                 /* when its file was written, s since 1970; 0: there is none */
-    atomic_int state; /* enum aside */
+    struct job *job;                        /* NULL once the fields above are filled in */
 };
 
 struct look_system {

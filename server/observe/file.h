@@ -23,10 +23,10 @@ enum history_file_kind history_file_parse(struct bytes file, struct history_imag
 
 /* ---- the file that a running server writes ---- */
 struct history_file;
-struct io_errands;
+struct io;
 struct options;
 
-struct history_file *history_file_new(const struct options *borrowed, struct io_errands *borrowed_thread, usec_t now);
+struct history_file *history_file_new(const struct options *borrowed, struct io *, usec_t now);
 void history_file_free(struct history_file *); /* NULL is fine */
 /* At the start: goes on with the file of the run before, whose history takes the place of *image. False: there is
  * none. */

@@ -6,7 +6,6 @@
 #include "server/observe/file.h"
 
 #include <errno.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -14,7 +13,8 @@
 #include "common/log.h"
 #include "server/base/options.h"
 #include "server/io.h"
-#include "server/loop/process.h"
+#include "server/loop/jobs.h"
+#include "server/observe/history.h"
 
 enum {
     BORN_AFTER_S = 60,           /* short runs leave no file */
@@ -25,10 +25,10 @@ enum {
     PATIENCE_MS = 1000,          /* at the end of the server */
 };
 
-/* What the thread has while `busy`. */
-struct job {
+/* The bytes that one job writes. */
+struct update {
     struct io_lock *file;
-    atomic_bool done;
+    struct job *job; /* NULL unless it is being written */
     int error;
     int pieces;
     size_t used;
@@ -41,10 +41,10 @@ struct job {
 
 struct history_file {
     const struct options *options;
-    struct io_errands *thread;
+    struct io *io;
     struct io_lock *file; /* NULL: not open */
-    struct job *job;      /* NULL until there is a file */
-    bool busy;
+    struct update *update; /* NULL until there is a file */
+    bool busy;            /* the result of `update` has not been examined yet */
     bool born;            /* the server is old enough to make one */
     bool took;            /* over what the file had */
     usec_t begins, retry; /* monotonic */
@@ -53,11 +53,11 @@ struct history_file {
     uint64_t second, minute, event;   /* numbers of the first rows that the file lacks */
 };
 
-struct history_file *history_file_new(const struct options *options, struct io_errands *thread, usec_t now)
+struct history_file *history_file_new(const struct options *options, struct io *io, usec_t now)
 {
     struct history_file *f = mem_zalloc(sizeof(*f));
     f->options = options;
-    f->thread = thread;
+    f->io = io;
     f->begins = now;
     return f;
 }
@@ -214,7 +214,7 @@ bool history_file_take(struct history_file *f, struct history_image *image)
 
 /* ---- writing ---- */
 
-static int write_pieces(const struct job *j)
+static int write_pieces(const struct update *j)
 {
     int r = 0;
     for (int i = 0; i < j->pieces && r == 0; i++)
@@ -222,15 +222,19 @@ static int write_pieces(const struct job *j)
     return r;
 }
 
-static void run_job(void *arg)
+static void write_update(void *arg)
 {
-    struct job *j = arg;
+    struct update *j = arg;
     int r = io_lock_reserve(j->file, sizeof(struct history_image));
     j->error = r < 0 ? r : write_pieces(j);
-    atomic_store_explicit(&j->done, true, memory_order_release);
 }
 
-static void add_piece(struct job *j, uint64_t at, const void *p, size_t n)
+static void on_written(void *arg)
+{
+    ((struct update *)arg)->job = NULL;
+}
+
+static void add_piece(struct update *j, uint64_t at, const void *p, size_t n)
 {
     char *copy = j->bytes + j->used;
     memcpy(copy, p, n);
@@ -245,7 +249,7 @@ struct ring {
 };
 
 /* The rows from *number on that fit into a job. */
-static void add_rows(struct job *j, const struct history_image *image, struct ring r, uint64_t *number, uint64_t next)
+static void add_rows(struct update *j, const struct history_image *image, struct ring r, uint64_t *number, uint64_t next)
 {
     if (next > r.rows && *number < next - r.rows)
         *number = next - r.rows;
@@ -261,14 +265,14 @@ static void add_rows(struct job *j, const struct history_image *image, struct ri
     }
 }
 
-static void fill_job(struct history_file *f, const struct history_image *image)
+static void fill_update(struct history_file *f, const struct history_image *image)
 {
     static const struct ring seconds = { offsetof(struct history_image, second), sizeof(struct history_second),
                                          HISTORY_SECONDS };
     static const struct ring minutes = { offsetof(struct history_image, minute), sizeof(struct history_minute),
                                          HISTORY_MINUTES };
     static const struct ring events = { offsetof(struct history_image, event), sizeof(struct event), EVENTS_KEPT };
-    struct job *j = f->job;
+    struct update *j = f->update;
     j->file = f->file;
     j->pieces = 0;
     j->used = 0;
@@ -285,7 +289,6 @@ static void fill_job(struct history_file *f, const struct history_image *image)
     u.head.next_event = f->event;
     u.head.check = image_head_check(u.bytes);
     add_piece(j, 0, &u, sizeof(u));
-    atomic_store_explicit(&j->done, false, memory_order_relaxed);
 }
 
 /* False: the thread is still at it. */
@@ -293,14 +296,14 @@ static bool take_result(struct history_file *f, usec_t now)
 {
     if (!f->busy)
         return true;
-    if (!atomic_load_explicit(&f->job->done, memory_order_acquire))
+    if (f->update->job)
         return false;
     f->busy = false;
-    if (f->job->error == 0) {
+    if (f->update->error == 0) {
         tell_well(f);
         return true;
     }
-    tell_trouble(f, f->job->error == -ENOENT ? "it was removed" : strerror(-f->job->error));
+    tell_trouble(f, f->update->error == -ENOENT ? "it was removed" : strerror(-f->update->error));
     io_lock_free(f->file);
     f->file = NULL;
     f->retry = now + RETRY_AFTER_S * (usec_t)1000000;
@@ -328,21 +331,16 @@ void history_file_turn(struct history_file *f, struct history_image *image, uint
     f->event = changed_event < f->event ? changed_event : f->event;
     if (!take_result(f, now) || !open_when_due(f, image, now))
         return;
-    if (!f->job)
-        f->job = mem_map(sizeof(*f->job));
-    fill_job(f, image);
+    if (!f->update)
+        f->update = mem_map(sizeof(*f->update));
+    fill_update(f, image);
     f->busy = true;
-    io_errands_run(f->thread, run_job, f->job);
+    f->update->job = job_start(f->io, &history_queue, write_update, on_written, f->update);
 }
 
 static bool wait_for_thread(struct history_file *f)
 {
-    for (int ms = 0; f->busy && ms < PATIENCE_MS; ms++) {
-        if (atomic_load_explicit(&f->job->done, memory_order_acquire))
-            return true;
-        process_sleep(0.001);
-    }
-    return !f->busy;
+    return !f->busy || !f->update->job || job_wait(f->update->job, PATIENCE_MS);
 }
 
 void history_file_grow_up(struct history_file *f)
@@ -358,10 +356,10 @@ void history_file_end(struct history_file *f, struct history_image *image, uint6
     f->retry = 0;
     if (!f->file || !wait_for_thread(f))
         return; /* a thread that hangs keeps the file */
-    bool more = f->job && !(f->busy && f->job->error);
+    bool more = f->update && !(f->busy && f->update->error);
     while (more && r == 0) {
-        fill_job(f, image);
-        r = write_pieces(f->job);
+        fill_update(f, image);
+        r = write_pieces(f->update);
         more = f->second < image->head.next_second || f->minute < image->head.next_minute ||
                f->event < image->head.next_event;
     }
@@ -376,8 +374,8 @@ void history_file_free(struct history_file *f)
         return;
     if (wait_for_thread(f)) { /* else the process ends with it */
         io_lock_free(f->file);
-        if (f->job)
-            mem_unmap(f->job, sizeof(*f->job));
+        if (f->update)
+            mem_unmap(f->update, sizeof(*f->update));
     }
     mem_free(f);
 }

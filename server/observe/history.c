@@ -9,7 +9,6 @@
 #include "server/base/version.h"
 #include "server/io.h"
 #include "server/observe/file.h"
-#include "server/observe/report_aside.h"
 #include "server/observe/sampler.h"
 
 enum {
@@ -21,13 +20,14 @@ struct history {
     struct node *node;
     struct history_image *image;
     struct events events;
-    struct io_errands *thread; /* what may wait for the disk or the kernel */
     struct history_file *file;
     struct sampler *sampler;
-    struct report_aside *reports;
+    struct list reports;
     usec_t next;     /* monotonic; when the next second is over */
     usec_t at, wall; /* of the last row */
 };
+
+struct job_queue history_queue = { .name = "history", .stays = true };
 
 struct history *history_new(struct node *n, msec_t now)
 {
@@ -37,9 +37,8 @@ struct history *history_new(struct node *n, msec_t now)
     image_init(h->image, now);
     h->events.ring = h->image->event;
     h->events.run = h->image->head.run;
-    h->thread = io_errands_new("history");
-    h->reports = report_aside_new();
-    h->file = history_file_new(node_options(n), h->thread, clock_monotonic_us());
+    list_init(&h->reports);
+    h->file = history_file_new(node_options(n), node_io(n), clock_monotonic_us());
     return h;
 }
 
@@ -49,8 +48,6 @@ void history_free(struct history *h)
         return;
     history_file_free(h->file);
     sampler_free(h->sampler);
-    report_aside_free(h->reports);
-    io_errands_free(h->thread);
     mem_unmap(h->image, sizeof(*h->image));
     mem_free(h);
 }
@@ -66,9 +63,9 @@ struct events *history_events(struct history *h)
     return &h->events;
 }
 
-struct report_aside *history_reports(struct history *h)
+struct list *history_reports(struct history *h)
 {
-    return h->reports;
+    return &h->reports;
 }
 
 /* ---- the run before ---- */
@@ -192,7 +189,7 @@ void history_turn(struct history *h)
         return;
     usec_t wall = clock_wall_us();
     if (!h->sampler)
-        h->sampler = sampler_new(h->node, h->thread);
+        h->sampler = sampler_new(h->node);
     if (!h->at || wall / SECOND_US != h->wall / SECOND_US)
         end_second(h, now, wall);
     uint64_t changed;

@@ -1,17 +1,18 @@
 /* The history of this server: who writes into the image that HISTORY and DOCTOR read. */
 #pragma once
 
+#include "server/loop/jobs.h"
 #include "server/observe/image.h"
 
 struct history;
-struct report_aside;
 struct node;
 
 struct history *history_new(struct node *, msec_t now);
 void history_free(struct history *);
 const struct history_image *history_image(const struct history *);
 struct events *history_events(struct history *);
-struct report_aside *history_reports(struct history *); /* for who asks on a connection */
+struct list *history_reports(struct history *); /* the clients that wait for HISTORY REPORT (report_aside.c) */
+extern struct job_queue history_queue;          /* writes the history file and reads the resource limits */
 
 void history_begin(struct history *); /* once, before the first turn: goes on from the file of the run before */
 void history_turn(struct history *);  /* several times a second: a row when a second of the wall clock is over */

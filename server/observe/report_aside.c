@@ -1,140 +1,121 @@
-/* See report_aside.h. One report is made at a time, so that many who ask cost no more than one: the others wait.
+/* See report_aside.h. Reports are made one at a time, so that memory use does not grow with the number of clients.
  *
- *     a thread gets memory --> the loop copies the history there --> a thread writes the text --> its client takes it
+ *     a job maps memory --> the loop copies the history there --> a job writes the text --> the loop replies
  *
- * The first step is for the page faults: they would take longer than the copy. */
+ * The first step takes the page faults, which cost more than the copy. */
 #include "server/observe/report_aside.h"
 
 #include <string.h>
 
 #include "common/alloc.h"
-#include "common/thread.h"
-#include "server/observe/aside.h"
+#include "server/base/parts.h"
+#include "server/clients/wait.h"
+#include "server/observe/history.h"
 
-struct job {
-    atomic_int state; /* enum aside */
+/* Separate from the wait, because a running job outlives a client that disconnects. */
+struct draft {
+    struct wait *wait;
+    struct job *job; /* NULL if none is running */
     struct report_order order;
-    struct history_image *image; /* a copy, once it was made; NULL when the text is there */
-    bool copied;
+    struct history_image *image;
     uint64_t next_event;
     struct buf text;
 };
 
-struct report_aside {
-    struct job *job;  /* or NULL */
-    usec_t unclaimed; /* since when its text is ready and somebody else waits; 0: it isn't */
+struct reader {
+    struct wait wait;
+    struct draft *draft;
 };
 
-void report_write(const struct report_order *o, const struct history_image *image, const struct events *events,
-                  struct buf *b)
+static struct job_queue queue = { .name = "report" };
+
+static void write_report(const struct report_order *o, const struct history_image *image, const struct events *events,
+                         struct buf *b)
 {
     struct report r;
     report_make(&r, image, o->from_s, o->to_s);
     report_text(b, &r, &(struct report_source){ image, events, o->who });
 }
 
-static void job_free(struct job *j)
+static void draft_free(void *arg)
 {
-    if (j->image)
-        mem_unmap(j->image, sizeof(*j->image));
-    buf_done(&j->text);
-    mem_free(j);
+    struct draft *d = arg;
+    if (d->image)
+        mem_unmap(d->image, sizeof(*d->image));
+    buf_done(&d->text);
+    mem_free(d);
 }
 
-static void ends(struct job *j)
+static void map_image(void *arg)
 {
-    if (aside_ends(&j->state, ASIDE_DONE))
-        job_free(j);
-}
-
-static void get_room(void *arg)
-{
-    struct job *j = arg;
-    j->image = mem_map(sizeof(*j->image));
-    memset(j->image, 1, sizeof(*j->image));
-    ends(j);
+    struct draft *d = arg;
+    d->image = mem_map(sizeof(*d->image));
+    memset(d->image, 1, sizeof(*d->image));
 }
 
 static void write_text(void *arg)
 {
-    struct job *j = arg;
-    struct events events = { .ring = j->image->event, .next = j->next_event };
-    report_write(&j->order, j->image, &events, &j->text);
-    mem_unmap(j->image, sizeof(*j->image));
-    j->image = NULL;
-    ends(j);
+    struct draft *d = arg;
+    struct events events = { .ring = d->image->event, .next = d->next_event };
+    write_report(&d->order, d->image, &events, &d->text);
+    mem_unmap(d->image, sizeof(*d->image));
+    d->image = NULL;
 }
 
-static void start(struct job *j, void (*step)(void *))
+static void on_written(void *arg)
 {
-    atomic_store_explicit(&j->state, ASIDE_RUNS, memory_order_relaxed);
-    if (!thread_start("report", step, j))
-        step(j);
+    struct draft *d = arg;
+    d->job = NULL;
+    resp_verbatim(client_writer(d->wait->client), "txt", buf_bytes(&d->text));
+    wait_finish(d->wait, false);
 }
 
-static struct job *begin(const struct report_order *o)
+static void on_mapped(void *arg)
 {
-    struct job *j = mem_zalloc(sizeof(*j));
-    j->order = *o;
-    j->text = (struct buf)BUF_INIT(BUF_UNLIMITED);
-    start(j, get_room);
-    return j;
+    struct draft *d = arg;
+    struct node *n = d->wait->client->node;
+    memcpy(d->image, history_image(node_history(n)), sizeof(*d->image));
+    d->next_event = node_events(n)->next;
+    d->job = job_start(node_io(n), &queue, write_text, on_written, d);
 }
 
-static void copy(struct job *j, const struct history_image *image, const struct events *events)
+static void start_first(struct node *n)
 {
-    memcpy(j->image, image, sizeof(*image));
-    j->next_event = events->next;
-    j->copied = true;
-    start(j, write_text);
+    struct list_node *first = list_first(history_reports(node_history(n)));
+    struct draft *d = first ? LIST_ITEM(first, struct reader, wait.in_queue)->draft : NULL;
+    if (d && !d->job)
+        d->job = job_start(node_io(n), &queue, map_image, on_mapped, d);
 }
 
-struct report_aside *report_aside_new(void)
+static void on_release(struct wait *w)
 {
-    return mem_zalloc(sizeof(struct report_aside));
+    struct draft *d = ((struct reader *)w)->draft;
+    if (d->job)
+        job_cancel(d->job, draft_free);
+    else
+        draft_free(d);
+    start_first(w->client->node);
 }
 
-static void drop(struct report_aside *a)
-{
-    if (a->job && aside_ends(&a->job->state, ASIDE_LEFT))
-        job_free(a->job);
-    a->job = NULL;
-    a->unclaimed = 0;
-}
+static const struct wait_kind for_report = {
+    .size = sizeof(struct reader), .counted = true, .retries = true, .survives_eof = true, .release = on_release,
+};
 
-void report_aside_free(struct report_aside *a)
+void report_reply(struct call *c, const struct report_order *order)
 {
-    if (!a)
+    struct history *history = node_history(c->node);
+    struct draft *d = mem_zalloc(sizeof(*d));
+    d->order = *order;
+    buf_init(&d->text, BUF_UNLIMITED);
+    if (!call_may_block(c) || conn_is_closing(c->client->conn)) {
+        write_report(order, history_image(history), node_events(c->node), &d->text);
+        resp_verbatim(c->w, "txt", buf_bytes(&d->text));
+        draft_free(d);
         return;
-    drop(a);
-    mem_free(a);
-}
-
-/* Its client has gone: one that waits asks each millisecond. */
-static bool is_left(struct report_aside *a)
-{
-    enum { KEEP_US = 1000 * 1000 };
-    usec_t now = clock_monotonic_us();
-    a->unclaimed = a->unclaimed ? a->unclaimed : now;
-    return now - a->unclaimed > KEEP_US;
-}
-
-bool report_aside_take(struct report_aside *a, const struct report_order *o, const struct history_image *image,
-                       const struct events *events, struct buf *ret_text)
-{
-    bool done = a->job && aside_is_done(&a->job->state), own = done && a->job->order.client == o->client;
-    if (own && !a->job->copied) {
-        copy(a->job, image, events);
-        return false;
     }
-    if (own) {
-        (void)buf_append(ret_text, buf_bytes(&a->job->text));
-        drop(a);
-        return true;
-    }
-    if (done && !own && is_left(a))
-        drop(a);
-    if (!a->job)
-        a->job = begin(o);
-    return false;
+    struct reader *r = wait_in_call(c, &for_report);
+    r->draft = d;
+    d->wait = &r->wait;
+    list_push_back(history_reports(history), &r->wait.in_queue);
+    start_first(c->node);
 }

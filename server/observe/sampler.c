@@ -4,15 +4,24 @@
 #include <string.h>
 
 #include "common/alloc.h"
-#include "server/io.h"
+#include "server/base/parts.h"
+#include "server/loop/jobs.h"
 #include "server/loop/process.h"
-#include "server/observe/aside.h"
+#include "server/observe/history.h"
 
-struct sampler *sampler_new(struct node *n, struct io_errands *thread)
+struct sampler_look {
+    struct sampler *sampler;
+    struct job *job;
+    usec_t began; /* monotonic */
+    struct process_limits limits;
+};
+
+struct sampler *sampler_new(struct node *n)
 {
     struct sampler *s = mem_zalloc(sizeof(*s));
     s->node = n;
-    s->thread = thread;
+    s->look = mem_zalloc(sizeof(*s->look));
+    s->look->sampler = s;
     s->machine_memory = (double)process_memory_total();
     s->commands_n = command_ids();
     s->commands = mem_zalloc((size_t)s->commands_n * sizeof(*s->commands));
@@ -28,55 +37,43 @@ struct sampler *sampler_new(struct node *n, struct io_errands *thread)
 
 /* ---- what the loop must not wait for ---- */
 
-struct sampler_look {
-    atomic_int state; /* enum aside */
-    bool busy;
-    struct process_limits limits;
-};
+static void read_limits(void *arg)
+{
+    process_look_at_limits("", &((struct sampler_look *)arg)->limits);
+}
 
-static void look(void *arg)
+static void take_limits(void *arg)
 {
     struct sampler_look *l = arg;
-    process_look_at_limits("", &l->limits);
-    if (aside_ends(&l->state, ASIDE_DONE))
-        mem_free(l);
+    struct sampler *s = l->sampler;
+    double time = s->looked_at ? (double)(l->began - s->looked_at) / 1e6 : 0;
+    s->throttled_share = time > 0 ? (l->limits.throttled_s - s->throttled_s) / time : 0;
+    s->throttled_s = l->limits.throttled_s;
+    s->memory_share = l->limits.memory_share;
+    s->disk_free = l->limits.disk_free;
+    s->looked_at = l->began;
+    l->job = NULL;
 }
 
-static void take_look(struct sampler *s, const struct process_limits *l, usec_t now)
-{
-    double time = s->looked_at ? (double)(now - s->looked_at) / 1e6 : 0;
-    s->throttled_share = time > 0 ? (l->throttled_s - s->throttled_s) / time : 0;
-    s->throttled_s = l->throttled_s;
-    s->memory_share = l->memory_share;
-    s->disk_free = l->disk_free;
-    s->looked_at = now;
-}
-
-/* Each second where there are limits, else now and then. The figures are those of the second before. */
+/* Reads the limits every second if there are any, and otherwise every 10 seconds. The next row uses the result. */
 static void look_aside(struct sampler *s, usec_t now)
 {
-    enum { NOW_AND_THEN_US = 10000000 };
-    if (!s->look)
-        s->look = mem_zalloc(sizeof(*s->look));
-    if (s->look->busy && !aside_is_done(&s->look->state))
-        return;
-    if (s->look->busy)
-        take_look(s, &s->look->limits, now);
-    s->look->busy = false;
+    enum { UNLIMITED_EVERY_US = 10000000 };
     bool limited = s->memory_share > 0 || s->throttled_s > 0;
-    if (now < s->next_look && !limited)
+    if (s->look->job || (now < s->next_look && !limited))
         return;
-    s->next_look = now + NOW_AND_THEN_US;
-    s->look->busy = true;
-    atomic_store_explicit(&s->look->state, ASIDE_RUNS, memory_order_relaxed);
-    io_errands_run(s->thread, look, s->look);
+    s->next_look = now + UNLIMITED_EVERY_US;
+    s->look->began = now;
+    s->look->job = job_start(node_io(s->node), &history_queue, read_limits, take_limits, s->look);
 }
 
 void sampler_free(struct sampler *s)
 {
     if (!s)
         return;
-    if (s->look && (!s->look->busy || aside_ends(&s->look->state, ASIDE_LEFT)))
+    if (s->look->job)
+        job_cancel(s->look->job, mem_free);
+    else
         mem_free(s->look);
     process_files_close(s->files);
     mem_free(s->commands);

@@ -6,11 +6,10 @@
 #include "server/observe/series.h"
 
 struct events;
-struct io_errands;
 struct node;
 struct sampler;
 
-struct sampler *sampler_new(struct node *, struct io_errands *borrowed);
+struct sampler *sampler_new(struct node *);
 void sampler_free(struct sampler *); /* NULL is fine */
 /* Since the last time; monotonic us. False: it was the first time, there is nothing to compare with. */
 bool sampler_take(struct sampler *, usec_t now, float ret_v[SERIES_N]);

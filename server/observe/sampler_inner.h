@@ -18,7 +18,6 @@ struct process_files;
 struct sampler {
     struct node *node;
     struct process_files *files;
-    struct io_errands *thread;
     usec_t at;               /* monotonic, of the last row; 0: there was none */
     double elapsed;          /* seconds since then */
     float *v;                /* the row under way */
@@ -36,7 +35,7 @@ struct sampler {
         usec_t at[SAMPLE_OFFSETS];
     } stream;
     double machine_memory; /* bytes */
-    struct sampler_look *look; /* at what a thread reads */
+    struct sampler_look *look; /* the job that reads the resource limits */
     double throttled_s, throttled_share, memory_share, disk_free;
     usec_t looked_at, next_look;
     /* for events */

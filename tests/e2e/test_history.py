@@ -1,7 +1,9 @@
 """HISTORY: the forms of its replies and its refusals. What it makes of rows: tests/unit/server/observe."""
 
+import contextlib
 import re
 import signal
+import socket
 import time
 
 import pytest
@@ -114,3 +116,27 @@ def test_the_report_of_an_incident(start):
 def test_a_folder_without_a_history(tmp_path):
     code, out, err = run_once("--history", tmp_path)
     assert code == 1 and b"a server writes it when it is a minute old" in out + err
+
+
+def test_clients_that_wait_for_reports_each_get_their_own(start):
+    """One of them is killed while it waits, one closes its sending side, and writes are paused."""
+    server = start()
+    with contextlib.ExitStack() as stack:
+        admin, killed, *readers = [stack.enter_context(server.raw()) for _ in range(6)]
+        killed_id = killed.cmd("CLIENT", "ID")
+        reports = [["HISTORY", "REPORT", 86400, 86400 + 3600 * (i + 1)] for i in range(len(readers))]
+        admin.cmd("MULTI")
+        for report in reports:
+            admin.cmd(*report)
+        expected = admin.cmd("EXEC")
+        assert len(set(expected)) == len(readers)
+        assert admin.cmd("CLIENT", "PAUSE", 600000, "WRITE") == b"OK"
+        killed.send(encode(["HISTORY", "REPORT"]) * 100)
+        for reader, report in zip(readers, reports):
+            reader.send(encode(report) + encode(["PING"]))
+        readers[0].socket.shutdown(socket.SHUT_WR)
+        assert admin.cmd("CLIENT", "KILL", "ID", killed_id) == 1
+        assert [reader.read() for reader in readers] == expected
+        assert [reader.read() for reader in readers[1:]] == [b"PONG"] * (len(readers) - 1)
+        assert server.info("clients")["blocked_clients"] == "0"
+        assert admin.cmd("CLIENT", "UNPAUSE") == b"OK"

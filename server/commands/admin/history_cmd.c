@@ -10,7 +10,6 @@
 #include "server/clients/client.h"
 #include "server/drivers/replication.h"
 #include "server/io.h"
-#include "server/request/dispatch.h"
 #include "server/observe/grid.h"
 #include "server/observe/history.h"
 #include "server/observe/report_aside.h"
@@ -285,13 +284,6 @@ static void describe_self(struct call *c, char *dst, size_t size)
     snprintf(dst, size, "%s, %s", address, replica ? "replica" : "master");
 }
 
-/* Who waits goes on after a pause only (CLIENT PAUSE, FAILOVER). */
-static bool may_wait(const struct call *c)
-{
-    return call_may_block(c) && !conn_is_closing(c->client->conn) &&
-           dispatch_paused(node_dispatch(c->node)) == PAUSE_NONE;
-}
-
 static void cmd_history_report(struct call *c)
 {
     const struct history_image *image = history_image(node_history(c->node));
@@ -299,18 +291,9 @@ static void cmd_history_report(struct call *c)
     if (!parse_options(c, 2, FROM | TO | BARE_TIMES, 3600, &a))
         return;
     end_at_newest(image, &a);
-    struct report_order order = { .client = c->client->id, .from_s = a.from_s, .to_s = a.to_s };
+    struct report_order order = { .from_s = a.from_s, .to_s = a.to_s };
     describe_self(c, order.who, sizeof(order.who));
-    struct buf b = BUF_INIT(BUF_UNLIMITED);
-    if (!may_wait(c))
-        report_write(&order, image, node_events(c->node), &b);
-    else if (!report_aside_take(history_reports(node_history(c->node)), &order, image, node_events(c->node), &b)) {
-        block_on_keys(c, NULL, 0, TYPE_STRING, 0, 0);
-        block_until(c, c->now + 1);
-        return;
-    }
-    resp_verbatim(c->w, "txt", buf_bytes(&b));
-    buf_done(&b);
+    report_reply(c, &order);
 }
 
 static void cmd_history_help(struct call *c)

@@ -1,6 +1,6 @@
 # One executable a file, so that a crash names its module.
-foreach name : ['batch', 'conn', 'crash_memory', 'files', 'loop', 'out', 'pause', 'probe', 'process', 'symbols',
-                'system']
+foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'loop', 'out', 'pause', 'probe', 'process',
+                'symbols', 'system']
     test('server/loop/' + name,
         executable('server_loop_' + name + '_test', name + '_test.c', 'harness.c',
             dependencies: [loop_dep, dependency('criterion'), dependency('threads')]),

@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "common/alloc.h"
+#include "server/observe/report.h"
 #include "server/observe/plain.h"
-#include "server/observe/report_aside.h"
 
 static const uint32_t three = 1766113200; /* 2025-12-19T03:00:00 UTC */
 
@@ -287,33 +287,4 @@ Test(report, no_event_is_wider_than_a_terminal)
     }
     cr_expect(strstr(text, " more events of these kinds\n"));
     mem_free(n.image);
-}
-
-/* Asks as a client that waits does. */
-static void take(struct report_aside *a, const struct report_order *o, const struct night *n, struct buf *b)
-{
-    while (!report_aside_take(a, o, n->image, &n->events, b))
-        usleep(1000);
-}
-
-Test(report, beside_the_loop_each_client_gets_its_own)
-{
-    struct night n = snapshot_that_kills();
-    struct report_aside *a = report_aside_new();
-    struct report_order whole = { .client = 1, .from_s = three, .to_s = three + 1200, .who = "whole" };
-    struct report_order part = { .client = 2, .from_s = three, .to_s = three + 60, .who = "part" };
-    struct buf texts[4] = { BUF_INIT(BUF_UNLIMITED), BUF_INIT(BUF_UNLIMITED), BUF_INIT(BUF_UNLIMITED),
-                            BUF_INIT(BUF_UNLIMITED) };
-    report_write(&whole, n.image, &n.events, &texts[0]);
-    report_write(&part, n.image, &n.events, &texts[1]);
-    cr_assert_not(report_aside_take(a, &whole, n.image, &n.events, &texts[2]), "nobody waits for it");
-    cr_assert_not(report_aside_take(a, &part, n.image, &n.events, &texts[3]), "the other one comes first");
-    take(a, &whole, &n, &texts[2]);
-    take(a, &part, &n, &texts[3]);
-    cr_expect_str_eq(buf_cstr(&texts[2]), buf_cstr(&texts[0]));
-    cr_expect_str_eq(buf_cstr(&texts[3]), buf_cstr(&texts[1]));
-    (void)report_aside_take(a, &whole, n.image, &n.events, &texts[2]);
-    report_aside_free(a); /* while its thread runs */
-    for (int i = 0; i < 4; i++)
-        buf_done(&texts[i]);
 }

@@ -12,7 +12,6 @@
 static struct node_harness h;
 static struct peer *p;
 static struct sampler *sampler;
-static struct io_errands *thread;
 static usec_t now = 5000000;
 static float row[SERIES_N];
 
@@ -20,7 +19,7 @@ static void take(struct call *c, void *ctx)
 {
     (void)ctx;
     if (!sampler)
-        sampler = sampler_new(c->node, thread = io_errands_new("test"));
+        sampler = sampler_new(c->node);
     cr_assert_eq(sampler_take(sampler, now, row), now > 5000000);
     now += 2000000;
 }
@@ -38,7 +37,6 @@ static void stop(struct call *c, void *ctx)
     (void)c;
     (void)ctx;
     sampler_free(sampler);
-    io_errands_free(thread);
 }
 
 static void teardown(void)
