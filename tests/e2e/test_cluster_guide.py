@@ -25,7 +25,7 @@ def shell(tmp_path):
 
 def test_the_page_is_true(shell):
     start, examples, stop = blocks("docs/cluster.md", "Quick start")
-    created, said = shell.paste(start + examples).split("\nOK\n3\n12.50\n")
+    created, said = shell.paste(start + examples).split("OK\n3\n12.50\n")
     assert "[OK] All 16384 slots covered." in created
     assert said.startswith("CROSSSLOT Keys in request don't hash to the same slot")
     assert "'cart:7:items' is in slot %d" % key_slot("cart:7:items") in said and "'{cart:7}:items'" in said

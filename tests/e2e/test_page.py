@@ -139,7 +139,7 @@ def test_a_missing_right_is_said(listen, browser, tab):
     tab.wait("document.body.innerText.includes('ACL SETUSER page +replication|lag')")
     with server.raw() as c:     # the rights that the manual gives are all that the page needs
         c.cmd("AUTH", "secret")
-        words = shlex.split(" ".join(guide.page("docs/page.md", "Who may look")).replace("\\", ""))
+        words = shlex.split(" ".join(guide.page("docs/page.md", "Access control")).replace("\\", ""))
         assert c.cmd("ACL", "SETUSER", "page", *[word for word in words if word[0] == "+"]) == b"OK"
     tab.run("kept.clear()")
     for view in VIEWS:
