@@ -30,7 +30,7 @@ endif
 sanitized = get_option('b_sanitize') != 'none'
 thread_dep = dependency('threads')
 m_dep = cc.find_library('m')
-liburing_dep = dependency('liburing')
+liburing_dep = dependency('liburing', version: '>=2.3')
 # A sanitizer sees every block only if the C library hands it out.
 jemalloc_dep = dependency('jemalloc', required: not sanitized, disabler: false)
 if sanitized

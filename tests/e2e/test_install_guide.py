@@ -79,11 +79,11 @@ def test_with_the_files_of_redis_and_back(shell):
     shell("redis-server /etc/redis/redis.conf")
     wait_until(lambda: answers(shell.port), 20)
     assert ask(shell.port, "SET", "from", "redis") == b"OK"
-    exchange(page("docs/install.md", "With the same files"), "redis-server", "ouro-server")
+    exchange(page("docs/install.md", "Reusing the existing files"), "redis-server", "ouro-server")
     assert ask(shell.port, "GET", "from") == b"redis"
     assert ask(shell.port, "HSET", "back", "from", "ouro") == 1
 
-    version, rewrite, *rest = page("docs/install.md", "Back to redis-server")
+    version, rewrite, *rest = page("docs/install.md", "Switching back to Redis")
     assert shell(version) == "OK\n"
     assert "rewriting" in shell(rewrite)
     idle = rb"aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0"
@@ -98,7 +98,7 @@ def test_without_a_stop(shell):
     shell("mkdir old && cd old && redis-server --port 6379 --save '' &")
     wait_until(lambda: answers(shell.port), 20)
     assert ask(shell.port, "SET", "from", "redis") == b"OK"
-    start, state, failover = page("docs/install.md", "Without a stop")
+    start, state, failover = page("docs/install.md", "Zero-downtime migration")
     shell(start)
     wait_until(lambda: answers(shell.other), 20)
     wait_until(lambda: "master_link_status:up" in shell(state), 30, 0.2)

@@ -1,23 +1,18 @@
-# What is installed beside the programs: see README.md.
+# Everything that is installed in addition to the programs. See README.md.
 etc_dir = get_option('prefix') / get_option('sysconfdir') / 'ouro'
 paths = { 'bin': get_option('prefix') / get_option('bindir'), 'etc': etc_dir }
 doc_dir = get_option('datadir') / 'doc' / 'ouro'
 
 make_man = find_program('make-man')
-pages = [
-  [server, 'in-memory key-value server, a drop-in for Redis'],
-  [bench, 'load generator for servers of the Redis protocol'],
-  [lag, 'how far replicas are behind, live'],
-  [check_rdb, 'check and repair a snapshot'],
-  [check_aof, 'check and repair an append-only file'],
-]
+programs = [server, bench, lag, check_rdb, check_aof]
 if hiredis_dep.found()
-  pages += [[slots, 'heavy hash tags, even slots, and moving them']]
+  programs += slots
 endif
-foreach page : pages
-  name = page[0].name() + '.1'
-  custom_target(name, output: name, capture: true, install: true, install_dir: get_option('mandir') / 'man1',
-                command: [make_man, page[0], page[1]])
+foreach program : programs
+  name = program.name() + '.1'
+  custom_target(name, input: 'man' / program.name() + '.txt', output: name, capture: true,
+                command: [make_man, program, '@INPUT@', meson.project_version(), etc_dir, get_option('prefix') / doc_dir],
+                install: true, install_dir: get_option('mandir') / 'man1')
 endforeach
 
 install_data('completion', rename: 'ouro-server', install_dir: get_option('datadir') / 'bash-completion' / 'completions')
@@ -35,7 +30,8 @@ endif
 
 if get_option('service')
   unit_dir = get_option('prefix') / 'lib/systemd/system'
-  install_data('ouro.conf', 'sentinel.conf', install_dir: etc_dir)
+  install_data('ouro.conf', 'sentinel.conf', 'create-config', install_dir: get_option('datadir') / 'ouro')
+  meson.add_install_script('create-config', meson.current_source_dir(), etc_dir)
   foreach unit : ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service']
     configure_file(input: unit + '.in', output: unit, configuration: paths, install_dir: unit_dir)
   endforeach
