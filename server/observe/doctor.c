@@ -93,6 +93,16 @@ void doctor_set_pace(struct doctor *d, int factor)
     d->pace = factor;
 }
 
+void doctor_reset(struct doctor *d)
+{
+    for (int i = 0; i < LOOK_REPLICAS; i++) {
+        struct look_replica *r = &d->look.data.replicas[i];
+        r->missed = r->missed && r->connected;
+        memset(r->copied, 0, sizeof(r->copied));
+    }
+    d->look.before = (struct look_slow){ .known = true };
+}
+
 /* ---- judging ---- */
 
 static bool is_ignored(const struct doctor *d, const struct doctor_check *check)
@@ -125,6 +135,13 @@ enum doctor_step doctor_hold_step(struct doctor_hold *h, bool holds, usec_t now)
     return holds ? DOCTOR_BEGINS : DOCTOR_ENDS;
 }
 
+/* HISTORY REPORT repeats the fix, so a command must not be cut to fit into the event. */
+static void note_finding(struct doctor *d, const char *id, const char *cure)
+{
+    bool fits = strlen(id) + strlen(": ") + strlen(cure) < sizeof((struct event){ 0 }.text);
+    events_note(node_events(d->node), EVENT_FINDING, "%s: %s", id, fits ? cure : "run DOCTOR to see the fix");
+}
+
 static void update(struct doctor *d, struct record *r, const struct doctor_check *check, usec_t now)
 {
     struct doctor_words words = { .say = "" };
@@ -140,7 +157,7 @@ static void update(struct doctor *d, struct record *r, const struct doctor_check
     switch (doctor_hold_step(&r->hold, holds, now)) {
     case DOCTOR_BEGINS:
         d->findings++;
-        events_note(node_events(d->node), EVENT_FINDING, "%s: %s", check->id, r->words.cure);
+        note_finding(d, check->id, r->words.cure);
         break;
     case DOCTOR_ENDS:
         d->findings--;

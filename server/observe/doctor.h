@@ -43,6 +43,8 @@ void doctor_write(const struct doctor *, struct buf *); /* the text of DOCTOR */
 /* Replicas that left in the last hour, "10.0.0.3:6379=84,..." with the seconds since their last answer; nothing
  * if there are none. */
 void doctor_write_gone(const struct doctor *, struct buf *);
+/* DOCTOR RESET: forgets replicas that have left, past full syncs, and slow commands from before the last restart. */
+void doctor_reset(struct doctor *);
 /* Time passes so much faster for it, and only for it: DEBUG DOCTOR-PACE. */
 void doctor_set_pace(struct doctor *, int factor);
 

@@ -17,26 +17,25 @@ static enum doctor_state clients_full(const struct doctor_facts *f, struct docto
         doctor_cure(w, "CONFIG SET timeout 3600");
     else
         doctor_cure(w, "CONFIG SET maxclients %" PRIu64, 2 * f->maxclients);
-    return doctor_found(
-        w,
-        "%s of %s connections are taken, %.0f %% of them idle for more than an hour; most (%.0f %%) are "
-        "%s. A pool in the client needs few.",
-        doctor_count((double)f->clients).s, doctor_count((double)f->maxclients).s, 100 * f->most.idle,
-        100 * f->most.share, f->most.who);
+    return doctor_found(w,
+                        "%s of %s connections are in use, and %.0f%% have been idle for over an hour. Most (%.0f%%) "
+                        "are %s. A connection pool needs far fewer.",
+                        doctor_count((double)f->clients).s, doctor_count((double)f->maxclients).s, 100 * f->most.idle,
+                        100 * f->most.share, f->most.who);
 }
 
 static enum doctor_state no_pool(const struct doctor_facts *f, struct doctor_words *w)
 {
     const double few = 10; /* health checks of an idle server, and what costs nothing */
     if (f->ten.minutes < 10)
-        return doctor_unknown(w, "the history has less than 10 minutes yet");
+        return doctor_unknown(w, "the history covers less than 10 minutes");
     double new = (double)f->ten.mean[SERIES_CLIENTS_NEW], commands = (double)f->ten.mean[SERIES_COMMANDS];
     if (new < few || new <= 0.1 * commands)
         return DOCTOR_FINE;
-    doctor_cure(w, "a pool of connections in the client");
+    doctor_cure(w, "use a connection pool in the client");
     return doctor_found(w,
-                        "%.0f new connections a second for %.0f commands, most from %s: connecting costs more than the "
-                        "request.",
+                        "Clients open %.0f connections per second for %.0f commands, mostly from %s. Connecting costs "
+                        "more than the request.",
                         new, commands, f->newest_host[0] ? f->newest_host : "several hosts");
 }
 
@@ -46,34 +45,34 @@ static const char *instead_of(const char *command)
     static const struct {
         const char *commands, *instead;
     } ways[] = {
-        { " KEYS ", "SCAN instead of KEYS; ACL SETUSER default -keys refuses it" },
-        { " LRANGE ", "LRANGE with smaller ranges, one after the other" },
-        { " LINDEX LINSERT LPOS LREM LSET ", "shorter lists, or a hash or sorted set, which find an element quickly" },
-        { " HGETALL HKEYS HVALS ", "HSCAN instead, or HMGET with the fields that are needed" },
-        { " SMEMBERS ", "SSCAN instead of SMEMBERS, or SMISMEMBER to look for some" },
-        { " SDIFF SINTER SUNION ", "smaller sets, or SSCAN of one and SMISMEMBER of the others" },
-        { " ZRANGE ZREVRANGE ", "ZSCAN instead, or smaller ranges, one after the other" },
-        { " ZRANGEBYLEX ZRANGEBYSCORE ZREVRANGEBYLEX ZREVRANGEBYSCORE ", "the same with LIMIT 0 1000, or ZSCAN" },
-        { " XRANGE XREAD XREADGROUP XREVRANGE ", "the same with COUNT 1000, again and again" },
-        { " GEORADIUS GEORADIUSBYMEMBER GEOSEARCH ", "a smaller radius, or COUNT 100 ANY" },
-        { " SORT SORT_RO ", "a sorted set, which is in order already, instead of SORT" },
-        { " DEL ", "UNLINK instead of DEL, or CONFIG SET lazyfree-lazy-user-del yes" },
-        { " FLUSHALL FLUSHDB ", "the same with ASYNC, or CONFIG SET lazyfree-lazy-user-flush yes" },
-        { " SAVE ", "BGSAVE instead of SAVE" },
+        { " KEYS ", "use SCAN instead of KEYS; the ACL rule -keys blocks KEYS" },
+        { " LRANGE ", "call LRANGE with smaller ranges, one at a time" },
+        { " LINDEX LINSERT LPOS LREM LSET ", "use shorter lists, or a hash or sorted set for fast lookups" },
+        { " HGETALL HKEYS HVALS ", "use HSCAN, or HMGET with only the fields that you need" },
+        { " SMEMBERS ", "use SSCAN instead of SMEMBERS, or SMISMEMBER to test for members" },
+        { " SDIFF SINTER SUNION ", "use smaller sets, or SSCAN on one set and SMISMEMBER on the others" },
+        { " ZRANGE ZREVRANGE ", "use ZSCAN, or read smaller ranges one at a time" },
+        { " ZRANGEBYLEX ZRANGEBYSCORE ZREVRANGEBYLEX ZREVRANGEBYSCORE ", "add LIMIT 0 1000, or use ZSCAN" },
+        { " XRANGE XREAD XREADGROUP XREVRANGE ", "add COUNT 1000 and read in batches" },
+        { " GEORADIUS GEORADIUSBYMEMBER GEOSEARCH ", "use a smaller radius, or add COUNT 100 ANY" },
+        { " SORT SORT_RO ", "use a sorted set instead of SORT" },
+        { " DEL ", "use UNLINK instead of DEL, or CONFIG SET lazyfree-lazy-user-del yes" },
+        { " FLUSHALL FLUSHDB ", "add ASYNC, or CONFIG SET lazyfree-lazy-user-flush yes" },
+        { " SAVE ", "use BGSAVE instead of SAVE" },
     };
     char word[72];
     snprintf(word, sizeof(word), " %s ", command);
     for (size_t i = 0; i < sizeof(ways) / sizeof(*ways); i++)
         if (strstr(ways[i].commands, word))
             return ways[i].instead;
-    return "ask for less at a time; SLOWLOG GET 10 shows the arguments";
+    return "split the work into smaller commands; SLOWLOG GET 10 shows the arguments";
 }
 
 static enum doctor_state keys_command(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->slow_log)
-        return doctor_unknown(w,
-                              "the slow log leaves out commands of 100 ms: slowlog-log-slower-than, slowlog-max-len");
+        return doctor_unknown(
+            w, "the slow log does not record commands of 100 ms: see slowlog-log-slower-than and slowlog-max-len");
     if (f->slowest.ms <= 0)
         return DOCTOR_FINE;
     bool keys = strcmp(f->slowest.command, "KEYS") == 0;
@@ -81,18 +80,17 @@ static enum doctor_state keys_command(const struct doctor_facts *f, struct docto
     bool crowded = !keys && !f->slowest.measured && f->hour.mean[SERIES_LOOP_WAIT] > 0.1; /* any is slow at times */
     char others[64] = "";
     if (others_ms * 2 > f->slowest.ms)
-        snprintf(others, sizeof(others), ", %s of it for other processes", doctor_time(others_ms / 1000).s);
-    const char *cure = crowded ? "run fewer processes on these cores; SLOWLOG GET 10 shows the commands"
+        snprintf(others, sizeof(others), " (%s of it was CPU contention)", doctor_time(others_ms / 1000).s);
+    const char *cure = crowded ? "run fewer processes on these CPUs; SLOWLOG GET 10 shows the commands"
                                : instead_of(f->slowest.command);
     const char *log = f->slowest.restarted ? strstr(cure, "; SLOWLOG") : NULL; /* it has begun anew */
     doctor_cure(w, "%.*s", (int)(log ? log - cure : (ptrdiff_t)strlen(cure)), cure);
     return doctor_found(w,
-                        "Client %s ran %s%s%s in the last hour: everybody waited %s%s. This ends an hour after the "
-                        "last one%s.",
+                        "Client %s ran %s%s%s in the last hour, which blocked all clients for %s%s. This finding "
+                        "clears an hour after the last slow command%s.",
                         f->slowest.who, f->slowest.command, f->slowest.keys[0] ? " on " : "", f->slowest.keys,
-                        doctor_time(f->slowest.ms / 1000).s,
-                        crowded ? ", perhaps because other processes had the processor" : others,
-                        f->slowest.restarted ? "" : ", or with SLOWLOG RESET");
+                        doctor_time(f->slowest.ms / 1000).s, crowded ? ", possibly because of CPU contention" : others,
+                        f->slowest.restarted ? "" : ", or after SLOWLOG RESET");
 }
 
 /* Beyond 100 MB it is neither a large reply under way nor a short stall. */
@@ -100,29 +98,31 @@ static enum doctor_state unread_replies(const struct doctor_facts *f, struct doc
 {
     const double much = 100.0 * 1024 * 1024;
     if (!f->rows)
-        return doctor_unknown(w, "the history has no figures yet");
+        return doctor_unknown(w, "the history has no samples yet");
     if (f->unread <= much || f->unread * 10 <= (double)f->used)
         return DOCTOR_FINE;
     if (f->reader.id == 0 || f->reader.bytes * 2 < f->unread) {
         doctor_cure(w, "CONFIG SET client-output-buffer-limit \"normal 256mb 64mb 60\"");
-        return doctor_found(w, "%s of replies wait for clients that do not read them. A limit closes such clients.",
-                            doctor_size(f->unread).s);
+        return doctor_found(
+            w, "%s of replies are buffered for clients that do not read them. A limit disconnects such clients.",
+            doctor_size(f->unread).s);
     }
     doctor_cure(w, "CLIENT KILL ID %" PRIu64, f->reader.id);
     return doctor_found(w,
-                        "Client %s does not read its replies: %s wait for it%s. client-output-buffer-limit closes such "
-                        "clients by itself.",
+                        "Client %s does not read its replies: %s are buffered for it%s. client-output-buffer-limit "
+                        "disconnects such clients automatically.",
                         f->reader.who, doctor_size(f->reader.bytes).s,
-                        f->reader.bytes < (double)f->used ? ", and take memory from the data" : ""); /* else shared */
+                        f->reader.bytes < (double)f->used ? " and take memory away from the data"
+                                                          : ""); /* else shared */
 }
 
 const struct doctor_check doctor_client_checks[CLIENT_CHECKS] = {
-    { "clients-full", DOCTOR_ERROR, clients_full, "more than 90 % of maxclients are connected" },
-    { "no-pool", DOCTOR_WARNING, no_pool, "10 new connections a second, and more than 1 for 10 commands, for 10 min" },
+    { "clients-full", DOCTOR_ERROR, clients_full, "more than 90% of maxclients are connected" },
+    { "no-pool", DOCTOR_WARNING, no_pool,
+      "at least 10 new connections per second, and more than 1 per 10 commands, for 10 min" },
     { "keys-command", DOCTOR_WARNING, keys_command,
-      "a KEYS in the slow log, or a command above 100 ms, in the last hour" },
-    { "unread-replies", DOCTOR_WARNING, unread_replies,
-      "100 MB of replies, and a tenth of the memory, wait for clients that do not read them" },
+      "the slow log has a KEYS command, or any command over 100 ms, from the last hour" },
+    { "unread-replies", DOCTOR_WARNING, unread_replies, "unread replies exceed 100 MB and a tenth of the used memory" },
 };
 
 /* ---- security ---- */
@@ -142,37 +142,41 @@ static enum doctor_state open_door(const struct doctor_facts *f, struct doctor_w
     int port = net->port ? net->port : f->options->tls.port;
     if (!open || !port || net->protected_mode || !f->open)
         return DOCTOR_FINE;
-    if (f->clients_from_afar)
-        doctor_cure(w, "a user with a password for the clients (ACL SETUSER), then ACL SETUSER default off");
+    if (!net->port && f->options->tls.auth_clients == TLS_AUTH_YES) /* every client needs a certificate */
+        return DOCTOR_FINE;
+    bool serves_other_hosts = f->clients_from_afar || f->cluster || f->replica || f->replicas > 0;
+    if (serves_other_hosts)
+        doctor_cure(w, "give clients and replicas passwords (ACL SETUSER), then disable the default user");
     else
         doctor_cure(w, "CONFIG SET protected-mode yes");
     return doctor_found(w,
-                        "Anybody who reaches port %d can read, change and delete everything: there is no password. "
-                        "Protected mode lets only this machine in until there is one%s.",
-                        port, f->clients_from_afar ? ", which would shut out clients that are connected" : "");
+                        "Anyone who can reach port %d can read, change and delete all data, because no password is "
+                        "required. Protected mode admits only local clients%s.",
+                        port, serves_other_hosts ? ", so it could lock out your remote clients and nodes" : "");
 }
 
 static enum doctor_state certificate(const struct doctor_facts *f, struct doctor_words *w)
 {
     enum { SOON_S = 21 * 86400 };
-    const char *file = f->options->tls.cert_file ? f->options->tls.cert_file : "";
+    const struct doctor_argument file =
+        doctor_quote(f->options->tls.cert_file ? f->options->tls.cert_file : "", "PATH");
     if (f->certificate_early_s) {
         w->urgent = true;
-        doctor_cure(w, "check the clock of this machine, or replace %s", file);
-        return doctor_found(w, "The certificate is not valid for another %s: clients refuse it.",
+        doctor_cure(w, "check this machine's clock, or replace %s", file.s);
+        return doctor_found(w, "The certificate is not valid for another %s, so clients reject it.",
                             doctor_time((double)f->certificate_early_s).s);
     }
     if (f->certificate_s == INT64_MAX || (f->certificate_s >= SOON_S && !f->certificate_newer))
         return DOCTOR_FINE;
     if (f->certificate_newer)
-        doctor_cure(w, "CONFIG SET tls-cert-file %s", file);
+        doctor_cure(w, "CONFIG SET tls-cert-file %s", file.s);
     else
-        doctor_cure(w, "renew %s", file);
-    const char *newer = f->certificate_newer ? "; its file has another one, which is not loaded" : "";
+        doctor_cure(w, "renew %s", file.s);
+    const char *newer = f->certificate_newer ? "; the file contains a newer one that is not loaded" : "";
     w->urgent = f->certificate_s <= 0;
     if (w->urgent)
-        return doctor_found(w, "The certificate has expired: clients refuse it%s.", newer);
-    return doctor_found(w, "The certificate ends in %s%s.", doctor_time((double)f->certificate_s).s, newer);
+        return doctor_found(w, "The certificate has expired, so clients reject it%s.", newer);
+    return doctor_found(w, "The certificate expires in %s%s.", doctor_time((double)f->certificate_s).s, newer);
 }
 
 static enum doctor_state wrong_password(const struct doctor_facts *f, struct doctor_words *w)
@@ -180,19 +184,19 @@ static enum doctor_state wrong_password(const struct doctor_facts *f, struct doc
     enum { MANY = 20 }; /* a person who tries is none */
     if (f->refused.times < MANY)
         return DOCTOR_FINE;
-    doctor_cure(w, "give the client the right password; if it is not yours, keep it from this port");
+    doctor_cure(w, "give the client the right password; if the client is not yours, block it");
     return doctor_found(w,
-                        "Logins as user %s are refused again and again: %s times, the last one from %s. It has a wrong "
-                        "password, or somebody guesses.",
+                        "Logins as user %s failed %s times, most recently from %s. A client has the wrong password, or "
+                        "someone is guessing it.",
                         f->refused.user, doctor_count((double)f->refused.times).s, f->refused.client);
 }
 
 const struct doctor_check doctor_security_checks[SECURITY_CHECKS] = {
-    { "open-door", DOCTOR_ERROR, open_door, "no password, no protected mode, and not only loopback addresses" },
+    { "open-door", DOCTOR_ERROR, open_door,
+      "other hosts can connect without a password or client certificate, and protected mode is off" },
     { "certificate", DOCTOR_WARNING, certificate,
-      "the certificate ends within 21 days, or its file is newer; an error while it is not valid" },
-    { "wrong-password", DOCTOR_WARNING, wrong_password,
-      "20 logins as the same user are refused, a minute apart at most" },
+      "the certificate expires within 21 days or its file has changed; an error if it is not valid" },
+    { "wrong-password", DOCTOR_WARNING, wrong_password, "20 logins as the same user fail, at most a minute apart" },
 };
 
 /* ---- Sentinel ---- */
@@ -201,17 +205,19 @@ static enum doctor_state sentinels_few(const struct doctor_facts *f, struct doct
 {
     enum { LEAST = 3 };
     if (f->masters_watched == 0)
-        return doctor_unknown(w, "no master is watched");
+        return doctor_unknown(w, "no master is monitored");
     if (!f->watched.name[0])
         return DOCTOR_FINE;
+    const struct doctor_argument name = doctor_quote(f->watched.name, "NAME");
     if (f->watched.sentinels < LEAST)
-        doctor_cure(w, "a third Sentinel on a third machine: SENTINEL MONITOR %s there", f->watched.name);
+        doctor_cure(w, "start a third Sentinel on a third host, and run SENTINEL MONITOR %s ... there", name.s);
     else
-        doctor_cure(w, "SENTINEL SENTINELS %s", f->watched.name);
-    return doctor_found(w, "If %s (%s) dies, nobody may choose a new master: %d of %d Sentinels answer.",
-                        f->watched.host, f->watched.name, f->watched.alive, f->watched.sentinels);
+        doctor_cure(w, "SENTINEL SENTINELS %s", name.s);
+    return doctor_found(w, "If %s (%s) fails, no failover is possible: %d of %d Sentinels respond.", f->watched.host,
+                        f->watched.name, f->watched.alive, f->watched.sentinels);
 }
 
 const struct doctor_check doctor_sentinel_checks[SENTINEL_CHECKS] = {
-    { "sentinels-few", DOCTOR_ERROR, sentinels_few, "fewer than 3 Sentinels, or no majority of them answers" },
+    { "sentinels-few", DOCTOR_ERROR, sentinels_few,
+      "there are fewer than 3 Sentinels, or no majority of them responds" },
 };

@@ -3,9 +3,16 @@
 
 #include <math.h>
 
+#include "cluster/cluster.h"
 #include "server/base/options.h"
 
-static const char no_loads[] = "a master has not told its load: it is another server, or has just come";
+static const char no_loads[] = "a master has not reported its load: it is not an Ouro node, or has just joined";
+
+static void suggest_cluster_fix(const struct doctor_facts *f, struct doctor_words *w)
+{
+    doctor_cure(w, "redis-cli%s --cluster fix %s", doctor_tool_options(f->options).s,
+                doctor_quote(f->myself, "HOST:PORT").s);
+}
 
 static enum doctor_state cluster_down(const struct doctor_facts *f, struct doctor_words *w)
 {
@@ -14,19 +21,19 @@ static enum doctor_state cluster_down(const struct doctor_facts *f, struct docto
         return DOCTOR_FINE;
     const char *whose = f->refuses ? "Clients get CLUSTERDOWN" : "Commands on some keys fail";
     if (f->failed.slots) {
-        doctor_cure(w, "start %s again, or on a replica of it: CLUSTER FAILOVER TAKEOVER", f->failed.name);
-        return doctor_found(w, "%s: %u of %d slots belong to masters that failed, as %s.", whose, f->failed.slots,
-                            SLOTS, f->failed.name);
+        doctor_cure(w, "restart %s; if it is lost for good, CLUSTER FAILOVER TAKEOVER on its replica", f->failed.name);
+        return doctor_found(w, "%s: %u of %d slots belong to failed masters such as %s.", whose, f->failed.slots, SLOTS,
+                            f->failed.name);
     }
     if (f->owned < SLOTS) {
         if (f->owned)
-            doctor_cure(w, "redis-cli --cluster fix %s", f->myself);
+            suggest_cluster_fix(f, w);
         else
-            doctor_cure(w, "redis-cli --cluster create, with the addresses of all nodes");
+            doctor_cure(w, "run ouro-slots create with the addresses of all nodes");
         return doctor_found(w, "%s: %u of %d slots belong to no node.", whose, SLOTS - f->owned, SLOTS);
     }
-    doctor_cure(w, "see in CLUSTER NODES which masters are away, and whether this machine reaches them");
-    return doctor_found(w, "%s: this node does not reach most of the masters.", whose);
+    doctor_cure(w, "check in CLUSTER NODES which masters are down, and whether this host can reach them");
+    return doctor_found(w, "%s: this node cannot reach a majority of the masters.", whose);
 }
 
 static enum doctor_state one_is_enough(const struct doctor_facts *f, struct doctor_words *w)
@@ -39,12 +46,11 @@ static enum doctor_state one_is_enough(const struct doctor_facts *f, struct doct
     if (f->calm_s < DAY_S)
         return DOCTOR_FINE;
     double times = fmin(1 / fmax(f->all_busy, 0.001), (double)f->memory_total / fmax(f->all_memory, 1));
-    doctor_cure(w, "nothing urgent: CLUSTER LOAD shows the sum");
-    return doctor_found(
-        w,
-        "One node with replicas would carry this load %.0f times. The cluster costs you %d processes, and "
-        "commands on keys of several slots.",
-        fmin(times, 1000), f->cluster_nodes);
+    doctor_cure(w, "no action is required; CLUSTER LOAD shows the total");
+    return doctor_found(w,
+                        "A single node with replicas could handle %.0f times this load. The cluster costs you %d "
+                        "processes and restricts multi-key commands.",
+                        fmin(times, 1000), f->cluster_nodes);
 }
 
 static enum doctor_state heavy_slot(const struct doctor_facts *f, struct doctor_words *w)
@@ -55,10 +61,11 @@ static enum doctor_state heavy_slot(const struct doctor_facts *f, struct doctor_
         return doctor_unknown(w, no_loads);
     if (f->heavy.slot < 0 || f->heavy.share * f->masters <= 1 || f->all_busy < 0.1)
         return DOCTOR_FINE;
-    doctor_cure(w, "ouro-slots analyse %s --by cpu --slot %d", f->myself, f->heavy.slot);
+    doctor_cure(w, "ouro-slots analyse %s --by cpu --slot %d%s", doctor_quote(f->myself, "HOST:PORT").s, f->heavy.slot,
+                doctor_tool_options(f->options).s);
     return doctor_found(w,
-                        "Slot %d alone is %.0f %% of the load: more masters do not help. Split its hash tag; the tool "
-                        "names it.",
+                        "Slot %d alone causes %.0f%% of the load, so more masters will not help. Split its hash tag, "
+                        "which this command identifies.",
                         f->heavy.slot, 100 * f->heavy.share);
 }
 
@@ -73,9 +80,10 @@ static enum doctor_state uneven(const struct doctor_facts *f, struct doctor_word
     bool by_cpu = busy > idle && f->own_busy > most * busy, by_memory = memory > small && f->own_memory > most * memory;
     if (!by_cpu && !by_memory)
         return DOCTOR_FINE;
-    doctor_cure(w, "ouro-slots plan %s --by %s", f->myself, by_cpu ? "cpu" : "memory");
+    doctor_cure(w, "ouro-slots plan %s --by %s%s", doctor_quote(f->myself, "HOST:PORT").s, by_cpu ? "cpu" : "memory",
+                doctor_tool_options(f->options).s);
     return doctor_found(w, "This node has %.1f times its share of the %s.",
-                        by_cpu ? f->own_busy / busy : f->own_memory / memory, by_cpu ? "work" : "data");
+                        by_cpu ? f->own_busy / busy : f->own_memory / memory, by_cpu ? "load" : "data");
 }
 
 static enum doctor_state no_replica(const struct doctor_facts *f, struct doctor_words *w)
@@ -83,12 +91,12 @@ static enum doctor_state no_replica(const struct doctor_facts *f, struct doctor_
     if (!f->cluster || f->alone.slots == 0)
         return DOCTOR_FINE;
     if (f->alone.spare_port)
-        doctor_cure(w, "redis-cli -h %s -p %d CLUSTER REPLICATE %s", f->alone.spare_host, f->alone.spare_port,
-                    f->alone.id);
+        doctor_cure(w, "redis-cli%s -h %s -p %d CLUSTER REPLICATE %s", doctor_tool_options(f->options).s,
+                    doctor_quote(f->alone.spare_host, "HOST").s, f->alone.spare_port, f->alone.id);
     else
-        doctor_cure(w, "start a node, join it, and there: CLUSTER REPLICATE %s", f->alone.id);
-    return doctor_found(w, "If %s dies, %u slots are gone: it has no replica, though others have.", f->alone.name,
-                        f->alone.slots);
+        doctor_cure(w, "add a node to the cluster, then run CLUSTER REPLICATE %s on it", f->alone.id);
+    return doctor_found(w, "If %s fails, %u slots become unavailable: unlike other masters, it has no replica.",
+                        f->alone.name, f->alone.slots);
 }
 
 static enum doctor_state same_host(const struct doctor_facts *f, struct doctor_words *w)
@@ -97,9 +105,9 @@ static enum doctor_state same_host(const struct doctor_facts *f, struct doctor_w
         return DOCTOR_FINE;
     if (!f->same_host.elsewhere)
         return doctor_unknown(w, "all nodes have one address");
-    doctor_cure(w, "CLUSTER REPLICATE on a node of another host, so that masters and replicas lie crosswise");
-    return doctor_found(w, "If %s dies, %u slots are gone: a master and all its replicas are there.", f->same_host.host,
-                        f->same_host.slots);
+    doctor_cure(w, "use CLUSTER REPLICATE to put each replica on a different host from its master");
+    return doctor_found(w, "If %s fails, %u slots become unavailable: a master and all its replicas run there.",
+                        f->same_host.host, f->same_host.slots);
 }
 
 static enum doctor_state slot_stuck(const struct doctor_facts *f, struct doctor_words *w)
@@ -107,17 +115,12 @@ static enum doctor_state slot_stuck(const struct doctor_facts *f, struct doctor_
     enum { LONG_S = 600 };
     if (!f->cluster || f->stuck.slot < 0 || f->stuck.still < LONG_S)
         return DOCTOR_FINE;
-    /* Without a key here the move has not begun, or is over for this node: nothing gets lost. */
-    if (f->stuck.importing && f->stuck.keys == 0)
-        doctor_cure(w, "CLUSTER SETSLOT %d STABLE", f->stuck.slot);
-    else
-        doctor_cure(w, "redis-cli --cluster fix %s", f->myself);
-    return doctor_found(
-        w,
-        "Slot %d hangs between two nodes for %s: it is %s %s, and no key moves. Commands on several of its "
-        "keys get TRYAGAIN.",
-        f->stuck.slot, doctor_time(f->stuck.still).s, f->stuck.importing ? "imported from" : "migrating to",
-        f->stuck.peer);
+    suggest_cluster_fix(f, w); /* SETSLOT STABLE on one side alone would send clients back and forth */
+    return doctor_found(w,
+                        "The migration of slot %d has been stuck for %s: it is %s %s, and no keys move. Multi-key "
+                        "commands on it fail with TRYAGAIN.",
+                        f->stuck.slot, doctor_time(f->stuck.still).s,
+                        f->stuck.importing ? "importing from" : "migrating to", f->stuck.peer);
 }
 
 static enum doctor_state bus_closed(const struct doctor_facts *f, struct doctor_words *w)
@@ -125,8 +128,7 @@ static enum doctor_state bus_closed(const struct doctor_facts *f, struct doctor_
     if (!f->cluster || !f->bus.name[0])
         return DOCTOR_FINE;
     doctor_cure(w, "open port %d between the nodes, or set cluster-announce-bus-port", f->bus.port);
-    return doctor_found(w,
-                        "Node %s can't be reached on port %d, the cluster's bus: it can't join, or counts as failed.",
+    return doctor_found(w, "Node %s is unreachable on cluster bus port %d, so it cannot join or is marked as failed.",
                         f->bus.name, f->bus.port);
 }
 
@@ -134,11 +136,14 @@ static enum doctor_state announce(const struct doctor_facts *f, struct doctor_wo
 {
     if (!f->cluster || !f->announce.told[0])
         return DOCTOR_FINE;
+    bool by_name = f->options->cluster.preferred_endpoint_type == CLUSTER_ENDPOINT_HOSTNAME;
+    const char *directive = by_name ? "cluster-announce-hostname" : "cluster-announce-ip";
     if (f->announce.used[0])
-        doctor_cure(w, "CONFIG SET cluster-announce-ip %s", f->announce.used);
+        doctor_cure(w, "CONFIG SET %s %s", directive, f->announce.used);
     else
-        doctor_cure(w, "CONFIG SET cluster-announce-ip, to the address that clients use");
-    return doctor_found(w, "Clients are sent to %s, which %s can't reach.", f->announce.told, f->announce.client);
+        doctor_cure(w, "set %s to the address that clients use", directive);
+    return doctor_found(w, "Clients are redirected to %s, which %s cannot reach.", f->announce.told,
+                        f->announce.client);
 }
 
 static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_words *w)
@@ -146,32 +151,31 @@ static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_w
     if (!f->cluster)
         return DOCTOR_FINE;
     if (f->ten.minutes < 10)
-        return doctor_unknown(w, "the history has less than 10 minutes yet");
+        return doctor_unknown(w, "the history covers less than 10 minutes");
     double errors = (double)f->ten.mean[SERIES_CROSSSLOT], commands = (double)f->ten.mean[SERIES_COMMANDS];
     if (errors <= 0.001 * (commands + errors))
         return DOCTOR_FINE;
-    doctor_cure(w, "CLUSTER EXPLAIN, with one of them behind it");
-    return doctor_found(
-        w,
-        "%s requests an hour fail with CROSSSLOT, because their keys are in several slots. A common hash "
-        "tag keeps keys together.",
-        doctor_count(errors * 3600).s);
+    doctor_cure(w, "run CLUSTER EXPLAIN followed by one of the failing commands");
+    return doctor_found(w,
+                        "%s requests per hour fail with CROSSSLOT because their keys are in different slots. A shared "
+                        "hash tag keeps keys in one slot.",
+                        doctor_count(errors * 3600).s);
 }
 
 const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
     { "cluster-down", DOCTOR_ERROR, cluster_down,
-      "cluster_state is fail, or a master failed and nobody has its slots" },
+      "cluster_state is fail, or a master has failed and no node has taken over its slots" },
     { "one-is-enough", DOCTOR_NOTE, one_is_enough,
-      "all masters together use less than half a core and half a machine's memory, for 24 h" },
+      "all masters together have used less than half a CPU and half of one host's memory for 24 h" },
     { "heavy-slot", DOCTOR_WARNING, heavy_slot,
-      "one slot has more of the load than a master's share, from 10 % busy on" },
+      "one slot causes more than a master's share of the load, at 10% CPU utilization or more" },
     { "uneven", DOCTOR_NOTE, uneven,
-      "this master has more than 1.3 times the mean of time (from 5 %) or memory (from 100 MB)" },
-    { "no-replica", DOCTOR_WARNING, no_replica, "a master with slots has no replica, while others have" },
-    { "same-host", DOCTOR_WARNING, same_host, "a master and all its replicas have one address" },
-    { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot is migrating or importing for 10 min, and no key moves" },
+      "this master has over 1.3 times the mean CPU utilization (from 5%) or memory (from 100 MB)" },
+    { "no-replica", DOCTOR_WARNING, no_replica, "a master with slots has no replica, while other masters have one" },
+    { "same-host", DOCTOR_WARNING, same_host, "a master and all its replicas have the same IP address" },
+    { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot has been migrating or importing for 10 min, and no keys move" },
     { "bus-closed", DOCTOR_ERROR, bus_closed,
-      "a node does not answer on its bus port, though it lives or was just named" },
-    { "announce", DOCTOR_ERROR, announce, "clients are told an address that they can't reach" },
+      "a running or newly introduced node does not respond on its cluster bus port" },
+    { "announce", DOCTOR_ERROR, announce, "clients are redirected to an address that they cannot reach" },
     { "crossslot", DOCTOR_NOTE, crossslot, "more than 1 in 1,000 commands fails with CROSSSLOT" },
 };

@@ -82,7 +82,8 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 
     /* ---- the cluster ---- */
     int masters, cluster_nodes; /* masters: with slots */
-    char myself[DOCTOR_NAME];   /* ip:port */
+    char myself[DOCTOR_NAME];   /* ip:port, for tools */
+    int cluster_replicas;       /* that the cluster lists for this node */
     bool refuses;               /* cluster_state is fail */
     struct {
         char name[DOCTOR_NAME]; /* one of them, ip:port */
@@ -104,7 +105,6 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         bool importing;
         char peer[DOCTOR_NAME];
         double still; /* s without a key moved */
-        uint64_t keys;
     } stuck;
     struct {
         char name[DOCTOR_NAME]; /* ip:port; "": all answer */
@@ -147,7 +147,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 
     /* ---- security ---- */
     bool open;              /* the default user has no password */
-    bool clients_from_afar; /* some of the latest connections are from other machines */
+    bool clients_from_afar; /* a connection from another machine has been seen since the start */
     int64_t certificate_s;  /* that it is still good; INT64_MAX: there is none */
     int64_t certificate_early_s; /* until it becomes valid, or 0 */
     bool certificate_newer; /* its file is, than what is loaded */
@@ -167,7 +167,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 /* What a check has to say. */
 struct doctor_words {
     char say[320];  /* UNKNOWN: why */
-    char cure[200]; /* a command, or what to do */
+    char cure[512]; /* a command, or what to do */
     bool urgent;    /* an error, whatever the check's severity is */
 };
 
@@ -212,6 +212,16 @@ enum doctor_state doctor_unknown(struct doctor_words *, const char *why);
 /* DOCTOR_FOUND, with the sentence. The cure is written beside: doctor_cure. */
 enum doctor_state doctor_found(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void doctor_cure(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+/* Parts of commands that operators paste into a shell or into redis-cli. */
+struct doctor_argument {
+    char s[408];
+};
+/* Quotes the text if necessary. Returns `placeholder` if the text cannot be quoted in the same way for both. */
+struct doctor_argument doctor_quote(const char *text, const char *placeholder);
+/* Whether tools must connect with TLS: there is no other port, or MIGRATE uses TLS. */
+bool doctor_tools_use_tls(const struct options *);
+struct doctor_argument doctor_tool_options(const struct options *); /* " --tls --cacert ...", or "" */
 
 #define DOCTOR_NUMBER 24
 struct doctor_text {

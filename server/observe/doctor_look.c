@@ -318,14 +318,25 @@ static void note_online(struct look_data *l, struct look_replica *r, const struc
     r->missed = true;
 }
 
+/* The cluster knows how many replicas this node should have. A replica that was moved with CLUSTER REPLICATE or removed
+ * with CLUSTER FORGET is no longer among them. If some are still missing, they are those that left last. */
+static bool is_expected(const struct look_data *l, const struct look_replica *r, const struct doctor_facts *f)
+{
+    int before_it = 0;
+    for (int i = 0; i < LOOK_REPLICAS; i++)
+        before_it += l->replicas[i].missed && l->replicas[i].seen > r->seen;
+    return !f->cluster || before_it < f->cluster_replicas;
+}
+
 /* Those that left in the last hour. A replica misses none: it had them as a master, or they follow another one now. */
 static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts *f, usec_t now)
 {
     enum { HOUR_S = 3600 };
     for (int i = 0; i < LOOK_REPLICAS; i++) {
         struct look_replica *r = &l->replicas[i];
+        r->connected = r->seen == now;
         r->missed = r->missed && !replica && now - r->seen < HOUR_S * SECOND;
-        if (r->missed && r->seen < now)
+        if (r->missed && !r->connected && is_expected(l, r, f))
             add_gone(f, r->name, (double)(now - r->seen) / 1e6 + r->silent_s, false);
     }
 }

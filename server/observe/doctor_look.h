@@ -36,6 +36,7 @@ struct look_replica {
     double lag, lag_at_first; /* s; at the last mark, and when it began to grow */
     usec_t mark;
     usec_t copied[3]; /* its last full syncs; 0: none */
+    bool connected;   /* at the last check */
     bool missed;      /* it had all data: when it goes, that is told */
 };
 

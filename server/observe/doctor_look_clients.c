@@ -139,18 +139,29 @@ static bool is_from_afar(struct client *c, const char *host)
     return strcmp(host, own) != 0;
 }
 
+/* A container runtime forwards a published port from the first address of its network. If the operator has chosen to
+ * announce a loopback address, such a client runs on the container's host, where that address works. */
+static bool is_on_container_host(const char *host, const struct options *o)
+{
+    const char *chosen = o->cluster.preferred_endpoint_type == CLUSTER_ENDPOINT_HOSTNAME ? o->cluster.announce_hostname
+                                                                                         : o->cluster.announce_ip;
+    const char *last = strrchr(host, '.');
+    return chosen && reach_of(chosen) == THIS_MACHINE && reach_of(host) == PRIVATE && last && strcmp(last, ".1") == 0;
+}
+
 /* One from farther away than the address reaches. */
 static void judge_told_address(const char *told, struct client *c, struct doctor_facts *f)
 {
     char host[DOCTOR_NAME], used[DOCTOR_NAME];
     put_host(host, conn_peer_name(c->conn));
     enum reach needed = reach_of(host), given = reach_of(told);
-    if (f->announce.told[0] || given == NOWHERE || needed <= given || !is_from_afar(c, host))
+    if (f->announce.told[0] || given == NOWHERE || needed <= given || !is_from_afar(c, host) ||
+        is_on_container_host(host, f->options))
         return;
     put_host(used, conn_local_name(c->conn));
     snprintf(f->announce.told, sizeof(f->announce.told), "%s", told);
     snprintf(f->announce.client, sizeof(f->announce.client), "%s", host);
-    snprintf(f->announce.used, sizeof(f->announce.used), "%s", reach_of(used) > given ? used : "");
+    snprintf(f->announce.used, sizeof(f->announce.used), "%s", reach_of(used) >= needed ? used : "");
 }
 
 static const char *told_address(struct node *n)
@@ -169,7 +180,6 @@ static void look_at_newest(struct doctor_look *l, struct doctor_facts *f)
     const char *told = told_address(l->node);
     int n = 0, best = 0;
     f->announce.told[0] = '\0';
-    f->clients_from_afar = false;
     for (struct list_node *at = list->head.prev; at != &list->head && n < NEWEST; at = at->prev) {
         struct client *c = LIST_ITEM(at, struct client, all);
         if (!c->conn || conn_is_unix(c->conn))
@@ -243,6 +253,8 @@ bool look_read_slow(const char *text, struct look_slow *ret_slow)
     double ms = strcmp(unit, "ms") == 0 ? time : time * 1000;
     bool keys = strncmp(text, "keys of ", strlen("keys of ")) == 0;
     if (!keys && (ms < 100 || strstr(took, "others had the processor")))
+        return false;
+    if (strncmp(text, "shutdown of ", strlen("shutdown of ")) == 0) /* it saves the data, and is meant to block */
         return false;
     ret_slow->ms = ms;
     put_command(ret_slow->command, sizeof(ret_slow->command), bytes_of(text, (size_t)(of - text)));

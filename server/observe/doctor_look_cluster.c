@@ -24,20 +24,41 @@ static void put_address(char ret_name[static DOCTOR_NAME], const struct cluster_
 
 /* ---- masters and their replicas ---- */
 
-/* A replica of a master that has another one. */
+static int port_for_tools(const struct cluster_node_view *v, const struct doctor_facts *f)
+{
+    return v->tls_port && (doctor_tools_use_tls(f->options) || !v->port) ? v->tls_port : v->port;
+}
+
+static bool is_healthy_replica(const struct cluster_node_view *v)
+{
+    return v->master && !(v->flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL));
+}
+
+/* Whether the master of the i-th node would keep a healthy replica without that node. */
+static bool can_be_spared(const struct cluster *c, size_t i, const struct cluster_node *master)
+{
+    struct cluster_node_view v;
+    cluster_view(c, master, &v);
+    if (v.replicas < 2 || (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)))
+        return false;
+    for (size_t k = 0; k < cluster_size(c); k++) {
+        cluster_view(c, cluster_at(c, k), &v);
+        if (k != i && v.master == master && is_healthy_replica(&v))
+            return true;
+    }
+    return false;
+}
+
 static void find_spare(const struct cluster *c, struct doctor_facts *f)
 {
-    struct cluster_node_view v, master;
+    struct cluster_node_view v;
     f->alone.spare_port = 0;
     for (size_t i = 0; i < cluster_size(c) && !f->alone.spare_port; i++) {
         cluster_view(c, cluster_at(c, i), &v);
-        if (!v.master || (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)))
-            continue;
-        cluster_view(c, v.master, &master);
-        if (master.replicas < 2)
+        if (!is_healthy_replica(&v) || !can_be_spared(c, i, v.master))
             continue;
         snprintf(f->alone.spare_host, sizeof(f->alone.spare_host), "%s", v.ip);
-        f->alone.spare_port = v.port ? v.port : v.tls_port;
+        f->alone.spare_port = port_for_tools(&v, f);
     }
 }
 
@@ -49,7 +70,7 @@ static void judge_master(const struct cluster *c, const struct cluster_node *nod
         put_address(found->failed.name, v);
         found->failed.slots += v->slots;
     }
-    if (v->replicas == 0 && v->slots > found->alone.slots) {
+    if (v->replicas == 0 && !(v->flags & CLUSTER_NODE_FAIL) && v->slots > found->alone.slots) {
         found->alone.slots = v->slots;
         put_address(found->alone.name, v);
         snprintf(found->alone.id, sizeof(found->alone.id), "%s", v->name);
@@ -150,7 +171,8 @@ void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     if (!past->found)
         past->found = mem_zalloc(sizeof(*past->found));
     cluster_view(c, cluster_myself(c), &v);
-    put_address(f->myself, &v);
+    snprintf(f->myself, sizeof(f->myself), "%s:%d", v.ip[0] ? v.ip : "127.0.0.1", port_for_tools(&v, f));
+    f->cluster_replicas = (int)v.replicas;
     f->cluster_nodes = (int)cluster_size(c);
     size_t looks = VIEWS / (cluster_size(c) + 1) + 1;
     for (size_t i = 0; i < looks && past->next < cluster_size(c); i++, past->next++) {
@@ -211,7 +233,6 @@ void look_at_moves(struct doctor_look *l, struct doctor_facts *f, usec_t now)
         f->stuck.slot = (int)slot;
         f->stuck.importing = from != NULL;
         f->stuck.still = still;
-        f->stuck.keys = keys;
     }
 }
 

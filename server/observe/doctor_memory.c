@@ -20,9 +20,9 @@ static double room_for_data(double limit)
 static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->looked_at_system)
-        return doctor_unknown(w, "the first look at the system is under way");
+        return doctor_unknown(w, "the first system check is still running");
     if (f->system.memory_limit < 0)
-        return doctor_unknown(w, "the memory limit of this control group can't be read");
+        return doctor_unknown(w, "the memory limit of this cgroup cannot be read");
     if (f->options->keyspace.maxmemory || f->system.memory_limit == 0)
         return DOCTOR_FINE;
     double limit = (double)f->system.memory_limit, data = room_for_data(limit);
@@ -31,28 +31,30 @@ static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_wo
     else
         doctor_cure(w, "give the container %s, then CONFIG SET maxmemory %s", doctor_size((double)f->used * 1.6).s,
                     doctor_limit(room_for_data((double)f->used * 1.6)).s);
-    return doctor_found(
-        w,
-        "The container may have %s, and maxmemory is not set: nothing stops the data (%s now) before the "
-        "kernel kills the server.",
-        doctor_size(limit).s, doctor_size((double)f->used).s);
+    return doctor_found(w,
+                        "The container is limited to %s, and maxmemory is not set. The data (now %s) can grow until "
+                        "the kernel kills the server.",
+                        doctor_size(limit).s, doctor_size((double)f->used).s);
 }
 
 static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->looked_at_system)
-        return doctor_unknown(w, "the first look at the system is under way");
+        return doctor_unknown(w, "the first system check is still running");
     double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
     double most = (double)f->options->keyspace.maxmemory;
     bool copies = f->options->persist.save_n > 0 || f->options->persist.appendonly || f->replicas > 0;
     if (!copies || limit <= 0 || most <= 0.8 * limit)
         return DOCTOR_FINE;
-    doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(limit)).s);
-    return doctor_found(
-        w,
-        "A snapshot under writes needs room beside the data: maxmemory is %s, the %s has %s. Beyond that "
-        "the kernel kills the server.",
-        doctor_size(most).s, f->system.memory_limit > 0 ? "container" : "machine", doctor_size(limit).s);
+    if ((double)f->used < room_for_data(limit))
+        doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(limit)).s);
+    else /* a lower limit would evict keys or reject writes at once */
+        doctor_cure(w, "provide %s of memory, or delete data and then lower maxmemory", doctor_size(most / 0.7).s);
+    return doctor_found(w,
+                        "A snapshot needs extra memory while clients write, but maxmemory is %s and the %s has only "
+                        "%s. The kernel may kill the server.",
+                        doctor_size(most).s, f->system.memory_limit > 0 ? "container" : "machine",
+                        doctor_size(limit).s);
 }
 
 /* "now 84 %, full in about 5 h at this pace" */
@@ -62,9 +64,9 @@ static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
     double left = f->growth > 0 ? fmax(most - used, 0) / f->growth : INFINITY;
     const double worth_telling = 30.0 * 86400;
     if (left > 0 && left < worth_telling)
-        snprintf(to, size, "now %.0f %%, full in about %s at this pace", 100 * used / most, doctor_time(left).s);
+        snprintf(to, size, "now %.0f%%, full in about %s at this rate", 100 * used / most, doctor_time(left).s);
     else
-        snprintf(to, size, "now %.0f %%", 100 * used / most);
+        snprintf(to, size, "now %.0f%%", 100 * used / most);
 }
 
 /* More room first: an allkeys policy also evicts what was to be kept. */
@@ -76,7 +78,7 @@ static void cure_full(const struct doctor_facts *f, struct doctor_words *w, cons
     if (more > 1.1 * most)
         doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(more).s);
     else
-        doctor_cure(w, "more memory, fewer data, or for a cache CONFIG SET maxmemory-policy %s", policy);
+        doctor_cure(w, "add memory, delete data, or for a cache CONFIG SET maxmemory-policy %s", policy);
 }
 
 static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor_words *w)
@@ -90,8 +92,8 @@ static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor
     write_outlook(f, outlook, sizeof(outlook));
     cure_full(f, w, "allkeys-lru");
     return doctor_found(w,
-                        f->oom_lately ? "Writes are refused: the data have reached maxmemory, %s (%s)."
-                                      : "Writes will be refused once the data reach maxmemory, %s (%s).",
+                        f->oom_lately ? "Writes are rejected because the data has reached maxmemory, %s (%s)."
+                                      : "Writes will be rejected once the data reaches maxmemory, %s (%s).",
                         doctor_size(most).s, outlook);
 }
 
@@ -110,9 +112,7 @@ static enum doctor_state volatile_empty(const struct doctor_facts *f, struct doc
     write_outlook(f, outlook, sizeof(outlook));
     cure_full(f, w, all[policy]);
     return doctor_found(
-        w,
-        "Only %s of %s keys have an expiry and may be evicted; at 100 %% writes fail as with noeviction "
-        "(%s).",
+        w, "Only %s of %s keys have a TTL and can be evicted. At 100%%, writes fail as with noeviction (%s).",
         doctor_count((double)f->keys_expiring).s, doctor_count((double)f->keys).s, outlook);
 }
 
@@ -120,13 +120,14 @@ static enum doctor_state fragmented(const struct doctor_facts *f, struct doctor_
 {
     const double least = 100.0 * 1024 * 1024;
     if (f->hour.minutes < 60)
-        return doctor_unknown(w, "the history has less than an hour yet");
+        return doctor_unknown(w, "the history covers less than an hour");
     double used = (double)f->hour.mean[SERIES_MEMORY_USED], resident = (double)f->hour.mean[SERIES_MEMORY_RSS];
     double now = (double)f->resident - (double)f->used; /* it may be over before the mean tells */
     if (f->child || resident <= 1.5 * used || resident - used <= least || now <= least)
         return DOCTOR_FINE;
     doctor_cure(w, "MEMORY PURGE");
-    return doctor_found(w, "%s are held and not used, for an hour: the data were larger, or are fragmented.",
+    return doctor_found(w,
+                        "%s of resident memory has been unused for an hour, because the data shrank or is fragmented.",
                         doctor_size(now).s);
 }
 
@@ -134,7 +135,7 @@ static enum doctor_state expiry_late(const struct doctor_facts *f, struct doctor
 {
     enum { MOST = 10 };
     if (!f->rows)
-        return doctor_unknown(w, "the history has no figures yet");
+        return doctor_unknown(w, "the history has no samples yet");
     double late = (double)f->last[SERIES_EXPIRY_LATE];
     int effort = f->options->keyspace.active_expire_effort;
     if (late <= 10 || f->replica)
@@ -142,19 +143,19 @@ static enum doctor_state expiry_late(const struct doctor_facts *f, struct doctor
     if (effort < MOST)
         doctor_cure(w, "CONFIG SET active-expire-effort %d", effort + 3 < MOST ? effort + 3 : MOST);
     else
-        doctor_cure(w, "spread the expiries, or the keys over more masters");
-    return doctor_found(w, "Expired keys wait %s to go: their memory and their notifications are late.",
+        doctor_cure(w, "spread the expiration times, or the keys across more masters");
+    return doctor_found(w, "Expired keys are deleted %s late, which holds memory and delays their notifications.",
                         doctor_time(late).s);
 }
 
 const struct doctor_check doctor_memory_checks[MEMORY_CHECKS] = {
     { "no-limit", DOCTOR_WARNING, no_limit, "maxmemory is 0, and the container has a memory limit" },
     { "limit-tight", DOCTOR_WARNING, limit_tight,
-      "maxmemory is above 80 % of the container or machine, and there are snapshots or replicas" },
+      "maxmemory exceeds 80% of the container's or host's memory, and there are snapshots or replicas" },
     { "nearly-full", DOCTOR_ERROR, nearly_full,
-      "noeviction and above 90 % of maxmemory, or writes were refused in the last minute" },
+      "usage exceeds 90% of maxmemory with noeviction, or writes were rejected in the last minute" },
     { "volatile-empty", DOCTOR_ERROR, volatile_empty,
-      "a volatile policy, above 70 % of maxmemory, and below 10 % of the keys expire" },
-    { "fragmented", DOCTOR_NOTE, fragmented, "for an hour 1.5 times the memory of the data, and 100 MB more" },
-    { "expiry-late", DOCTOR_WARNING, expiry_late, "keys are still there 10 s after their expiry" },
+      "usage exceeds 70% of maxmemory with a volatile policy, and under 10% of the keys have a TTL" },
+    { "fragmented", DOCTOR_NOTE, fragmented, "resident memory has exceeded used memory by 50% and 100 MB for an hour" },
+    { "expiry-late", DOCTOR_WARNING, expiry_late, "keys still exist 10 s after they expired" },
 };

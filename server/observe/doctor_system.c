@@ -4,6 +4,7 @@
  * this one table; its texts stay as they are, since tools know them. */
 #include "server/observe/doctor_facts.h"
 
+#include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
@@ -138,7 +139,7 @@ bool doctor_is_ignored(const char *check, const char *ignored)
 /* NULL: the look at the system has ended. */
 static const char *not_yet(const struct doctor_facts *f)
 {
-    return f->looked_at_system ? NULL : "the first look at the system is under way";
+    return f->looked_at_system ? NULL : "the first system check is still running";
 }
 
 /* A snapshot, a rewrite or a full sync can happen. */
@@ -160,8 +161,8 @@ static enum doctor_state overcommit(const struct doctor_facts *f, struct doctor_
         return DOCTOR_FINE;
     doctor_cure(w, "sysctl -w vm.overcommit_memory=1");
     return doctor_found(w,
-                        "The kernel may refuse the copy of this process (%s) that a snapshot needs, though memory is "
-                        "free: vm.overcommit_memory is %d.",
+                        "The kernel may refuse to fork this process (%s) for a snapshot even if memory is free, "
+                        "because vm.overcommit_memory is %d.",
                         doctor_size((double)f->used).s, f->system.overcommit);
 }
 
@@ -174,11 +175,10 @@ static enum doctor_state huge_pages(const struct doctor_facts *f, struct doctor_
     if (!is_bad("THP", &f->system, 0) || f->system.huge_bytes <= 0)
         return DOCTOR_FINE;
     doctor_cure(w, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled");
-    return doctor_found(
-        w,
-        "%s are in huge pages: while a snapshot is taken, a write copies 2 MB where it would copy 4 KB, "
-        "so writes wait and memory grows.",
-        doctor_size((double)f->system.huge_bytes).s);
+    return doctor_found(w,
+                        "%s are in huge pages. During a snapshot, a write copies 2 MB instead of 4 KB, which increases "
+                        "latency and memory usage.",
+                        doctor_size((double)f->system.huge_bytes).s);
 }
 
 static enum doctor_state backlog_queue(const struct doctor_facts *f, struct doctor_words *w)
@@ -192,8 +192,8 @@ static enum doctor_state backlog_queue(const struct doctor_facts *f, struct doct
         return DOCTOR_FINE;
     doctor_cure(w, "sysctl -w net.core.somaxconn=%d", backlog);
     return doctor_found(w,
-                        "%s connections were dropped while they waited to be accepted: at most %d may wait, not the %d "
-                        "of tcp-backlog. In a container the setting is the container's; restart the server after it.",
+                        "%s connections were dropped from the accept queue, which holds %d instead of the %d of "
+                        "tcp-backlog. In a container, change the container's setting. Then restart the server.",
                         doctor_count((double)f->overflows_lately).s, f->system.somaxconn, backlog);
 }
 
@@ -211,7 +211,7 @@ static enum doctor_state slow_clock(const struct doctor_facts *f, struct doctor_
     if (f->system.clock_ns <= NS_MAX)
         return DOCTOR_FINE;
     doctor_cure(w, "echo tsc > " CLOCKSOURCE);
-    return doctor_found(w, "Reading the time costs %.0f ns with the clock source %s, and every command does it.",
+    return doctor_found(w, "Reading the clock takes %.0f ns with the clock source %s, and every command reads it.",
                         f->system.clock_ns, f->system.clock_source);
 }
 
@@ -219,10 +219,11 @@ static enum doctor_state open_files(const struct doctor_facts *f, struct doctor_
 {
     if (f->maxclients >= f->maxclients_wanted)
         return DOCTOR_FINE;
-    doctor_cure(w, "LimitNOFILE=%llu in the unit, or --ulimit nofile=%llu",
+    doctor_cure(w, "set LimitNOFILE=%llu in the unit, or --ulimit nofile=%llu",
                 (unsigned long long)f->maxclients_wanted + 64, (unsigned long long)f->maxclients_wanted + 64);
-    return doctor_found(w, "Only %llu clients fit, not the %llu of maxclients: the limit of open files is too low.",
-                        (unsigned long long)f->maxclients, (unsigned long long)f->maxclients_wanted);
+    return doctor_found(
+        w, "Only %llu clients can connect instead of the %llu of maxclients, because the open file limit is too low.",
+        (unsigned long long)f->maxclients, (unsigned long long)f->maxclients_wanted);
 }
 
 static enum doctor_state io_backend(const struct doctor_facts *f, struct doctor_words *w)
@@ -230,10 +231,14 @@ static enum doctor_state io_backend(const struct doctor_facts *f, struct doctor_
     if (f->uring || strcmp(f->uring_reason, "configured") == 0)
         return DOCTOR_FINE;
     if (strstr(f->uring_reason, "RLIMIT_MEMLOCK"))
-        doctor_cure(w, "LimitMEMLOCK=infinity in the unit, or --ulimit memlock=-1");
+        doctor_cure(w, "set LimitMEMLOCK=infinity in the unit, or --ulimit memlock=-1");
+    else if (strstr(f->uring_reason, strerror(EPERM)) || strstr(f->uring_reason, strerror(EACCES)))
+        doctor_cure(w, "allow io_uring in the seccomp profile, and check sysctl kernel.io_uring_disabled");
+    else if (strstr(f->uring_reason, strerror(ENOSYS)))
+        doctor_cure(w, "use a kernel that has io_uring, or allow io_uring in the seccomp profile");
     else
-        doctor_cure(w, "allow io_uring_setup, io_uring_enter, io_uring_register in the seccomp profile");
-    return doctor_found(w, "io_uring can't be used (%s): requests cost up to 6 %% more.", f->uring_reason);
+        doctor_cure(w, "upgrade the kernel, or set io-backend epoll to accept this");
+    return doctor_found(w, "io_uring is unavailable (%s), so requests use up to 6%% more CPU.", f->uring_reason);
 }
 
 static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doctor_words *w)
@@ -241,13 +246,13 @@ static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doct
     if (not_yet(f))
         return doctor_unknown(w, not_yet(f));
     if (f->periods_lately < 0)
-        return doctor_unknown(w, "the cpu.stat of this control group can't be read");
+        return doctor_unknown(w, "the cpu.stat file of this cgroup cannot be read");
     if (f->periods_lately == 0 || f->throttled_lately * 20 <= f->periods_lately)
         return DOCTOR_FINE;
-    doctor_cure(w, "raise or remove the CPU limit of the container; keep the request");
+    doctor_cure(w, "raise or remove the container's CPU limit, and keep its CPU request");
     return doctor_found(w,
-                        "The container's CPU limit stopped the server in %.0f %% of the periods, for %s at a time: "
-                        "clients see that as latency.",
+                        "The container's CPU limit throttled the server in %.0f%% of the periods, for %s at a time. "
+                        "Clients see this as latency.",
                         100.0 * (double)f->throttled_lately / (double)f->periods_lately,
                         doctor_time((double)f->throttled_us_lately / 1e6 / (double)f->throttled_lately).s);
 }
@@ -255,13 +260,13 @@ static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doct
 static enum doctor_state cpu_neighbours(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (f->ten.minutes < 10)
-        return doctor_unknown(w, "the history has less than 10 minutes yet");
+        return doctor_unknown(w, "the history covers less than 10 minutes");
     if (f->ten.mean[SERIES_LOOP_WAIT] <= 0.1)
         return DOCTOR_FINE;
-    doctor_cure(w, "run fewer processes on these cores, or set CPUAffinity= in the unit");
+    doctor_cure(w, "run fewer processes on these CPUs, or set CPUAffinity= in the unit");
     return doctor_found(w,
-                        "For 10 minutes the server was ready to work but had no core in %.0f %% of the time: others "
-                        "used it.",
+                        "In the last 10 minutes, the server spent %.0f%% of the time waiting for a CPU that other "
+                        "processes were using.",
                         100 * (double)f->ten.mean[SERIES_LOOP_WAIT]);
 }
 
@@ -274,8 +279,8 @@ static enum doctor_state swap(const struct doctor_facts *f, struct doctor_words 
         return doctor_unknown(w, "/proc/self/status can't be read");
     if (f->system.swapped * 100 <= f->system.resident || f->system.swapped < few)
         return DOCTOR_FINE;
-    doctor_cure(w, "lower maxmemory, or MemorySwapMax=0 in the unit");
-    return doctor_found(w, "%s of the data are on the disk: a read of them takes milliseconds, for all clients.",
+    doctor_cure(w, "add memory or lower maxmemory, then set MemorySwapMax=0 in the unit");
+    return doctor_found(w, "%s of memory is swapped out. Each access to it blocks all clients for milliseconds.",
                         doctor_size((double)f->system.swapped).s);
 }
 
@@ -285,33 +290,36 @@ static enum doctor_state disk_room(const struct doctor_facts *f, struct doctor_w
     if (not_yet(f))
         return doctor_unknown(w, not_yet(f));
     if (s->disk_size <= 0)
-        return doctor_unknown(w, "the file system of dir doesn't tell its size");
+        return doctor_unknown(w, "the file system of the data directory does not report its size");
     if (!forks(f))
         return DOCTOR_FINE;
     const double plenty = 10.0 * 1024 * 1024 * 1024; /* 5 % of a large disk */
     double needed = 1.2 * (double)s->snapshot_size, least = fmin(0.05 * (double)s->disk_size, plenty);
     if ((double)s->disk_free >= needed && (double)s->disk_free >= least)
         return DOCTOR_FINE;
-    doctor_cure(w, "make room on the disk, or CONFIG SET dir to another one");
+    doctor_cure(w, "free up disk space, or move the data directory (dir) to another disk");
     if ((double)s->disk_free < needed)
-        return doctor_found(w, "The next snapshot will not fit: %s are free, it needs about %s beside the old one.",
-                            doctor_size((double)s->disk_free).s, doctor_size(needed).s);
-    return doctor_found(w, "The disk of dir is nearly full: %s of %s are free. Without room nothing is saved.",
-                        doctor_size((double)s->disk_free).s, doctor_size((double)s->disk_size).s);
+        return doctor_found(
+            w, "The next snapshot will not fit: %s are free, and it needs about %s in addition to the old one.",
+            doctor_size((double)s->disk_free).s, doctor_size(needed).s);
+    return doctor_found(
+        w, "The disk of the data directory is nearly full: %s of %s are free. When it is full, saving fails.",
+        doctor_size((double)s->disk_free).s, doctor_size((double)s->disk_size).s);
 }
 
 const struct doctor_check doctor_system_checks[SYSTEM_CHECKS] = {
     { "overcommit", DOCTOR_WARNING, overcommit,
-      "vm.overcommit_memory is not 1, and the data are too large for a copy that is not shared" },
-    { "huge-pages", DOCTOR_WARNING, huge_pages, "data are in huge pages that were not asked for" },
+      "vm.overcommit_memory is not 1, and the data is large enough for fork() to fail" },
+    { "huge-pages", DOCTOR_WARNING, huge_pages, "data is stored in transparent huge pages" },
     { "backlog-queue", DOCTOR_NOTE, backlog_queue,
       "net.core.somaxconn is below tcp-backlog, and connections were dropped" },
     { "clock", DOCTOR_WARNING, slow_clock, "reading the clock takes more than 200 ns" },
-    { "open-files", DOCTOR_WARNING, open_files, "maxclients was lowered to fit the limit of open files" },
-    { "io-backend", DOCTOR_NOTE, io_backend, "io_uring can't be used, and epoll was not asked for" },
+    { "open-files", DOCTOR_WARNING, open_files, "maxclients was lowered to fit the open file limit" },
+    { "io-backend", DOCTOR_NOTE, io_backend, "io_uring is unavailable, and io-backend is not set to epoll" },
     { "cpu-throttled", DOCTOR_WARNING, cpu_throttled,
-      "a CPU limit stopped the server in 5 % of the periods of 10 min" },
-    { "cpu-neighbours", DOCTOR_NOTE, cpu_neighbours, "others had the core in 10 % of the time of 10 min" },
-    { "swap", DOCTOR_ERROR, swap, "more than 1 % of the memory, and 16 MB, are swapped out" },
-    { "disk-room", DOCTOR_ERROR, disk_room, "free room in dir is below 1.2 snapshots, or below 5 % and 10 GB" },
+      "a CPU limit throttled the server in 5% of the periods within 10 min" },
+    { "cpu-neighbours", DOCTOR_NOTE, cpu_neighbours, "the server waited for a CPU for 10% of the last 10 min" },
+    { "swap", DOCTOR_ERROR, swap, "more than 1% of the memory, and at least 16 MB, is swapped out" },
+    { "disk-room", DOCTOR_ERROR, disk_room,
+      "free space in the data directory is below 1.2 snapshots, or below both 5% and 10 GB" },
 };

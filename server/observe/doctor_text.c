@@ -4,6 +4,9 @@
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
+
+#include "server/base/options.h"
 
 enum doctor_state doctor_unknown(struct doctor_words *w, const char *why)
 {
@@ -25,8 +28,51 @@ void doctor_cure(struct doctor_words *w, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(w->cure, sizeof(w->cure), format, args);
+    int n = vsnprintf(w->cure, sizeof(w->cure), format, args);
     va_end(args);
+    if (n < 0 || (size_t)n >= sizeof(w->cure)) /* a truncated command might do something else */
+        snprintf(w->cure, sizeof(w->cure), "see this check in the manual; the command is too long to show");
+}
+
+struct doctor_argument doctor_quote(const char *text, const char *placeholder)
+{
+    enum { LONGEST = 120 }; /* three paths fit into one doctor_argument */
+    struct doctor_argument a;
+    bool plain = text[0], quotable = strlen(text) <= LONGEST;
+    for (const unsigned char *p = (const unsigned char *)text; *p; p++) {
+        plain = plain && (((*p | 0x20) >= 'a' && (*p | 0x20) <= 'z') || strchr("0123456789_-./:@+", *p));
+        quotable = quotable && *p >= ' ' && *p != 0x7f && *p != '\'' && *p != '\\';
+    }
+    snprintf(a.s, sizeof(a.s), plain || !quotable ? "%s" : "'%s'", quotable ? text : placeholder);
+    return a;
+}
+
+bool doctor_tools_use_tls(const struct options *o)
+{
+    return o->tls.port && (o->net.port == 0 || o->tls.cluster);
+}
+
+static void add_option(struct doctor_argument *to, const char *name, const char *path)
+{
+    size_t n = strlen(to->s);
+    if (path && path[0])
+        snprintf(to->s + n, sizeof(to->s) - n, " %s %.122s", name, doctor_quote(path, "PATH").s);
+}
+
+struct doctor_argument doctor_tool_options(const struct options *o)
+{
+    const struct tls_config *t = &o->tls;
+    if (!doctor_tools_use_tls(o))
+        return (struct doctor_argument){ "" };
+    struct doctor_argument a = { " --tls" };
+    bool has_ca_file = t->ca_cert_file && t->ca_cert_file[0];
+    bool has_client_pair = t->client_cert_file && t->client_cert_file[0];
+    add_option(&a, has_ca_file ? "--cacert" : "--cacertdir", has_ca_file ? t->ca_cert_file : t->ca_cert_dir);
+    if (t->auth_clients == TLS_AUTH_YES) {
+        add_option(&a, "--cert", has_client_pair ? t->client_cert_file : t->cert_file);
+        add_option(&a, "--key", has_client_pair ? t->client_key_file : t->key_file);
+    }
+    return a;
 }
 
 struct doctor_text doctor_size(double bytes)

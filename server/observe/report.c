@@ -12,7 +12,12 @@
 enum { BEFORE_S = 3600, BEFORE_LEAST_S = 10, CELL_S = 10, CELL_OLD_S = 60, CELLS_MAX = 1440, MEDIAN_OF = 60 };
 
 /* What may be reported. `least` is what makes no difference to anybody: 3 errors instead of one are nothing. */
-enum change { RISES = 1, FALLS = 2, BOTH = 3 };
+enum change {
+    RISES = 1,
+    FALLS = 2,
+    BOTH = 3,
+    ACCUMULATES = 4 | RISES, /* grows while a problem lasts, so its median in the range is no baseline */
+};
 static const struct watched {
     enum series series;
     enum change change;
@@ -53,9 +58,9 @@ static const struct watched {
     { SERIES_AOF_UNSYNCED, RISES, 1e7f },
     { SERIES_DISK_FREE, FALLS, 1e9f },
     { SERIES_REPLICAS, FALLS, 0.5f },
-    { SERIES_REPLICA_LAG_MAX, RISES, 1 },
-    { SERIES_REPLICA_BEHIND_MAX, RISES, 1e7f },
-    { SERIES_DATA_AGE, RISES, 1 },
+    { SERIES_REPLICA_LAG_MAX, ACCUMULATES, 1 },
+    { SERIES_REPLICA_BEHIND_MAX, ACCUMULATES, 1e7f },
+    { SERIES_DATA_AGE, ACCUMULATES, 1 },
     { SERIES_MASTER_LINK, FALLS, 0.2f },
     { SERIES_BACKLOG_WINDOW, FALLS, 30 },
     { SERIES_SPILLED, RISES, 1e6f },
@@ -133,7 +138,8 @@ struct finding {
 
 static struct finding judge(const struct watched *w, const struct column *before, const struct column *now)
 {
-    struct finding f = { .of = w, .before = before->known ? before->median : now->median };
+    float own_baseline = w->change == ACCUMULATES ? now->min : now->median;
+    struct finding f = { .of = w, .before = before->known ? before->median : own_baseline };
     f.knows_before = before->known;
     float high = before->known ? before->max : f.before, low = before->known ? before->min : f.before;
     float rise = (now->max + w->least) / (f.before + w->least), fall = (f.before + w->least) / (now->min + w->least);

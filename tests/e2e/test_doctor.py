@@ -115,7 +115,7 @@ def test_data_without_a_limit_get_one(start, tmp_path):
     enter = "mount --bind %s /sys/fs/cgroup && exec \"$0\" \"$@\"" % tmp_path
     server = hurry(start(launcher=["unshare", "-m", "sh", "-c", enter]))
     finding = found(server, "no-limit")
-    assert "may have 1.0 GB" in finding["say"] and finding["do"] == "CONFIG SET maxmemory 716mb"
+    assert "is limited to 1.0 GB" in finding["say"] and finding["do"] == "CONFIG SET maxmemory 716mb"
     mend(server, finding)
 
 
@@ -127,7 +127,7 @@ def test_a_failed_snapshot_is_repeated(start):
         assert c.cmd("SET", "k", 1) == b"OK"
         assert c.cmd("BGSAVE") == b"Background saving started"
     finding = found(server, "save-failed")
-    assert "unsaved changes: 1; writes are refused" in finding["say"]
+    assert "(unsaved changes: 1); writes are rejected" in finding["say"]
     os.rmdir(dump)
     mend(server, finding)
 
@@ -151,7 +151,7 @@ def test_a_replica_that_is_copied_again_and_again(start):
             c.cmd("SET", "other", "data")
             c.cmd("REPLICAOF", "127.0.0.1", master.port)
     finding = found(master, "full-sync-loop")
-    assert "127.0.0.1:%d was copied whole 3 times" % replica.port in finding["say"]
+    assert "127.0.0.1:%d needed 3 full syncs" % replica.port in finding["say"]
     hurry(master, 10000)        # an hour later
     mend(master, finding)
 
@@ -198,7 +198,7 @@ def test_a_slow_replica(start):
             assert c.cmd("SET", "k", "x" * 100000) == b"OK"
         return findings(master).get("replica-slow")
     finding = wait_until(slow, what="the replica falls behind")
-    assert "The data of replica 127.0.0.1:%d are " % replica.port in finding["say"]
+    assert "Replica 127.0.0.1:%d is " % replica.port in finding["say"]
 
     def read():
         with replica.raw() as c:
@@ -232,15 +232,15 @@ def test_a_replica_without_the_password_of_its_master(start):
     master = start([*FAST, "--requirepass", "secret"])
     replica = hurry(start(["--replicaof", "127.0.0.1 %d" % master.port]))
     finding = found(replica, "master-lost")
-    assert "127.0.0.1:%d, and its data get older: " % master.port in finding["say"] and "NOAUTH" in finding["say"]
-    command = finding["do"].split(",")[0].replace("PASSWORD", "secret")
-    mend(replica, {**finding, "do": command})
+    assert "127.0.0.1:%d, so its data is getting stale: " % master.port in finding["say"] and "NOAUTH" in finding["say"]
+    assert "masterauth" in finding["do"]
+    mend(replica, {**finding, "do": "CONFIG SET masterauth secret"})
 
 
 def test_writes_that_wait_for_replicas(start):
     server = hurry(start(["--min-replicas-to-write", 1]))
     finding = found(server, "replicas-few")
-    mend(server, {**finding, "do": finding["do"].split(" or ")[1]})
+    mend(server, {**finding, "do": finding["do"].split(" with ")[1]})
 
 
 def test_a_replica_left_with_its_last_answer(start):
@@ -269,8 +269,7 @@ def test_data_that_were_loaded_are_no_writes(start):
     wait_until(lambda: master.info("replication")["connected_slaves"] == "1", what="the replica is back")
 
     def state():
-        with master.raw() as c:
-            return next(m for m in maps(c.cmd("DOCTOR", "CHECKS")) if m["id"] == "backlog-short")["state"]
+        return state_of(master, "backlog-short")
     wait_until(lambda: state() == "not looked at", what="it waits for a minute of writes")
     states = []
     wait_until(lambda: states.append(state()) or states[-1] != "not looked at", what="the minute is over")
@@ -317,7 +316,7 @@ def test_clients_fill_the_server(start):
 
 def test_fewer_files_than_clients(start):
     server = hurry(start(preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (200, 200))))
-    assert "Only 168 clients fit, not the 10000" in found(server, "open-files")["say"]
+    assert "Only 168 clients can connect instead of the 10000" in found(server, "open-files")["say"]
 
 
 def test_a_slow_command_and_its_client(start):
@@ -330,7 +329,7 @@ def test_a_slow_command_and_its_client(start):
     with server.raw() as c:
         report = c.cmd("HISTORY", "REPORT", "-1h", "TO", "now").decode()
         assert report.endswith("\nlikely: one command held up all others (DOCTOR keys-command)\n"
-                               "do: ask for less at a time; SLOWLOG GET 10 shows the arguments\n"), report
+                               "do: split the work into smaller commands; SLOWLOG GET 10 shows the arguments\n"), report
         assert report.count("likely: ") == 1, report
         assert c.cmd("SLOWLOG", "RESET") == b"OK"
     gone(server, finding)
@@ -345,8 +344,8 @@ def test_a_slow_command_is_known_after_a_restart(start):
     server.stop()
     server.start()
     finding = found(hurry(server), "keys-command")
-    assert re.match(r"Client nightly ran DEBUG in the last hour: everybody waited [1-9]\d\d ms\.", finding["say"]), finding
-    assert finding["say"].endswith("This ends an hour after the last one.") and "SLOWLOG" not in finding["do"]
+    assert re.match(r"Client nightly ran DEBUG in the last hour, which blocked all clients for [1-9]\d\d ms\.", finding["say"])
+    assert finding["say"].endswith("an hour after the last slow command.") and "SLOWLOG" not in finding["do"]
 
 
 def test_a_client_with_a_wrong_password(start):
@@ -355,7 +354,7 @@ def test_a_client_with_a_wrong_password(start):
         c.cmd("ACL", "SETUSER", "shop", "on", ">right", "+@all")
         for _ in range(20):
             c.cmd("AUTH", "shop", "wrong")
-    assert "Logins as user shop are refused again and again: 20 times, the last one from 127.0.0.1." in \
+    assert "Logins as user shop failed 20 times, most recently from 127.0.0.1." in \
         found(server, "wrong-password")["say"]
 
 
@@ -369,6 +368,55 @@ def test_a_newer_certificate_is_loaded(start, tmp_path):
     finding = found(server, "certificate")
     wait_until(lambda: time.time() > written, what="the file is of the past")
     mend(server, finding)
+
+
+def replica_is_missed(server):
+    return "replicas_gone" in server.info("replication")
+
+
+def state_of(server, check):
+    with server.raw() as c:
+        return next(m["state"] for m in maps(c.cmd("DOCTOR", "CHECKS")) if m["id"] == check)
+
+
+def wait_for_a_full_check(server):
+    """Returns after DOCTOR has seen the current state of the server."""
+    for ignored in "clock", "", "clock", "":
+        server.config_set("ignore-warnings", ignored)
+        wait_until(lambda want=bool(ignored): (state_of(server, "clock") == "ignored") == want, what="DOCTOR runs")
+
+
+def test_a_replica_that_was_removed_on_purpose_is_acknowledged(start):
+    master = hurry(start(FAST))
+    removed, stays = [start(["--replicaof", "127.0.0.1 %d" % master.port]) for _ in range(2)]
+    linked(removed)
+    linked(stays)
+    wait_until(lambda: all("state=online" in master.info("replication")["slave%d" % i] for i in range(2)))
+    wait_for_a_full_check(master)
+    with removed.raw() as c:
+        assert c.cmd("REPLICAOF", "NO", "ONE") == b"OK"
+    finding = found(master, "replica-gone")
+    assert finding["do"].endswith("DOCTOR RESET")
+    mend(master, {**finding, "do": "DOCTOR RESET"})
+    stays.may_die = True
+    stays.stop()
+    assert "Replica 127.0.0.1:%d left" % stays.port in found(master, "replica-gone")["say"]
+
+
+def test_a_cluster_misses_a_replica_that_died():
+    with Cluster(2) as cluster:
+        master, replica = cluster.nodes
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        assert replica.cmd("CLUSTER", "MEET", "127.0.0.1", master.port, master.bus_port) == b"OK"
+        cluster.wait_ok()
+        assert replica.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
+        cluster.wait_ok()
+        wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
+        wait_for_a_full_check(hurry(master))
+        replica_id, replica.may_die = replica.id(), True
+        replica.stop()
+        finding = found(master, "replica-gone")
+        mend(master, {**finding, "do": "CLUSTER FORGET " + replica_id})
 
 
 def test_a_cluster(start):
@@ -385,18 +433,23 @@ def test_a_cluster(start):
         for node in replicas:
             assert node.cmd("CLUSTER", "REPLICATE", full.id()) == b"OK"
         cluster.wait_ok()
+        wait_until(lambda: all(node.in_sync() for node in replicas), what="the replicas are in sync")
+        wait_for_a_full_check(full)
 
         finding = found(full, "no-replica")
-        assert "If %s dies, 8192 slots are gone" % alone.address in finding["say"]
+        assert "If %s fails, 8192 slots become unavailable" % alone.address in finding["say"]
         wait_until(lambda: findings(full)["no-replica"]["do"].startswith("redis-cli"), what="it knows both replicas of the other")
         finding = findings(full)["no-replica"]
         subprocess.run(finding["do"], shell=True, check=True, capture_output=True)
         gone(full, finding)
+        wait_until(lambda: full.info("replication")["connected_slaves"] == "1" and not replica_is_missed(full),
+                   what="a replica that was moved on purpose is not missed")
 
         assert alone.cmd("CLUSTER", "SETSLOT", 7, "IMPORTING", full.id()) == b"OK"
         finding = found(alone, "slot-stuck")
-        assert finding["do"] == "CLUSTER SETSLOT 7 STABLE"
-        mend(alone, finding)
+        assert finding["do"] == "redis-cli --cluster fix " + alone.address
+        subprocess.run(finding["do"], shell=True, check=True, capture_output=True, stdin=subprocess.DEVNULL)
+        gone(alone, finding)
 
         hurry(full, 100000)     # a day later
         assert "costs you 4 processes" in found(full, "one-is-enough")["say"]
@@ -404,7 +457,7 @@ def test_a_cluster(start):
 
         port = free_port()
         assert full.cmd("CLUSTER", "MEET", "127.0.0.1", port, port) == b"OK"
-        assert "127.0.0.1:%d can't be reached on port %d" % (port, port) in found(full, "bus-closed")["say"]
+        assert "127.0.0.1:%d is unreachable on cluster bus port %d" % (port, port) in found(full, "bus-closed")["say"]
 
         assert full.cmd("CLUSTER", "DELSLOTS", 7) == b"OK"
         assert found(full, "cluster-down")["say"] == "Clients get CLUSTERDOWN: 1 of 16384 slots belong to no node."
@@ -415,7 +468,7 @@ def test_a_lonely_sentinel(start):
     master = start()
     sentinel = start(["--sentinel"], conf="port {port}\ndir {dir}\nbind 127.0.0.1\n"
                      "sentinel monitor cache 127.0.0.1 %d 2\n" % master.port, plain_args=True)
-    assert "1 of 1 Sentinels answer" in found(sentinel, "sentinels-few")["say"]
+    assert "1 of 1 Sentinels respond" in found(sentinel, "sentinels-few")["say"]
     with sentinel.raw() as c:
         states = {m["id"]: m["state"] for m in maps(c.cmd("DOCTOR", "CHECKS"))}
         assert c.cmd("DOCTOR").startswith(b"1 finding of 1 check\n")

@@ -60,17 +60,25 @@ static void cmd_doctor_checks(struct call *c)
     }
 }
 
+static void cmd_doctor_reset(struct call *c)
+{
+    doctor_reset(node_doctor(c->node));
+    reply_ok(c);
+}
+
 static void cmd_doctor_help(struct call *c)
 {
     static const char *const lines[] = {
         "(no subcommand)",
-        "    Return what was found, as text: a fact, what comes of it, and what mends it.",
+        "    Return the findings as text, each with its consequence and a suggested fix.",
         "LIST",
         "    Return the findings as an array of maps, the worst first: id, severity (note, warning, error), group,",
         "    since (ms since 1970), say, do.",
         "CHECKS",
         "    Return all checks: id, severity, group, when (the condition), state (fine, pending, found, not looked at,",
         "    ignored), why (it was not looked at).",
+        "RESET",
+        "    Acknowledge past events: replicas that have left, full syncs, and slow commands before the last restart.",
         NULL,
     };
     reply_help(c, lines);
@@ -81,6 +89,7 @@ static const struct command doctor_subs[] = {
     { "checks", cmd_doctor_checks, 2, FLAGS, NO_KEYS, NULL },
     { "help", cmd_doctor_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "list", cmd_doctor_list, 2, FLAGS, NO_KEYS, NULL },
+    { "reset", cmd_doctor_reset, 2, FLAGS, NO_KEYS, NULL },
     COMMANDS_END,
 };
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/cluster.h"
 #include "common/alloc.h"
 #include "server/base/options.h"
 #include "server/observe/doctor_look.h"
@@ -255,7 +256,7 @@ MAKE(same_host)
 }
 MAKE(slot_stuck)
 {
-    strcpy(f->stuck.peer, "10.0.0.2:6379"), f->stuck.slot = 7, f->stuck.still = 700, f->stuck.keys = 1;
+    strcpy(f->stuck.peer, "10.0.0.2:6379"), f->stuck.slot = 7, f->stuck.still = 700;
 }
 MAKE(bus_closed)
 {
@@ -283,7 +284,8 @@ MAKE(keys_command)
 }
 MAKE(open_door)
 {
-    options.net.protected_mode = false;
+    options.net.protected_mode = f->cluster = false;
+    f->replicas = 0;
 }
 MAKE(certificate)
 {
@@ -318,54 +320,54 @@ static const struct {
     { "huge-pages", huge_pages, "100 MB are in huge pages", "echo madvise >" },
     { "backlog-queue", backlog_queue, "1,204 connections were dropped", "somaxconn=511" },
     { "clock", slow_clock, "900 ns with the clock source hpet", "echo tsc >" },
-    { "open-files", open_files, "Only 992 clients fit, not the 10000", "nofile=10064" },
+    { "open-files", open_files, "Only 992 clients can connect instead of the 10000", "nofile=10064" },
     { "io-backend", io_backend, "Operation not permitted", "seccomp" },
-    { "cpu-throttled", cpu_throttled, "in 10 % of the periods, for 50 ms", "CPU limit" },
-    { "cpu-neighbours", cpu_neighbours, "40 % of the time", "CPUAffinity" },
-    { "swap", swap, "50.0 MB of the data are on the disk", "maxmemory" },
-    { "disk-room", disk_room, "50.0 GB are free, it needs about 54.0 GB", "room" },
-    { "no-limit", no_limit, "may have 8.0 GB", "CONFIG SET maxmemory 5734mb" },
-    { "limit-tight", limit_tight, "maxmemory is 7.0 GB, the container has 8.0 GB", "CONFIG SET maxmemory 5734mb" },
-    { "nearly-full", nearly_full, "now 97 %, full in about 3 h at this pace", "CONFIG SET maxmemory 5734mb" },
+    { "cpu-throttled", cpu_throttled, "in 10% of the periods, for 50 ms", "CPU limit" },
+    { "cpu-neighbours", cpu_neighbours, "40% of the time", "CPUAffinity" },
+    { "swap", swap, "50.0 MB of memory is swapped out", "maxmemory" },
+    { "disk-room", disk_room, "50.0 GB are free, and it needs about 54.0 GB", "disk space" },
+    { "no-limit", no_limit, "is limited to 8.0 GB", "CONFIG SET maxmemory 5734mb" },
+    { "limit-tight", limit_tight, "maxmemory is 7.0 GB and the container has only 8.0 GB", "CONFIG SET maxmemory 5734mb" },
+    { "nearly-full", nearly_full, "now 97%, full in about 3 h at this rate", "CONFIG SET maxmemory 5734mb" },
     { "volatile-empty", volatile_empty, "Only 1,204 of 1.0 M keys", "CONFIG SET maxmemory 5734mb" },
-    { "fragmented", fragmented, "1.0 GB are held", "MEMORY PURGE" },
-    { "expiry-late", expiry_late, "wait 30 s", "CONFIG SET active-expire-effort 4" },
-    { "save-failed", save_failed, "unsaved changes: 10; writes are refused", "BGSAVE" },
+    { "fragmented", fragmented, "1.0 GB of resident memory", "MEMORY PURGE" },
+    { "expiry-late", expiry_late, "deleted 30 s late", "CONFIG SET active-expire-effort 4" },
+    { "save-failed", save_failed, "(unsaved changes: 10); writes are rejected", "BGSAVE" },
     { "save-old", save_old, "unsaved changes: 10. The last snapshot is 25 h old", "BGSAVE" },
-    { "memory-only-master", memory_only_master, "all replicas (1) would copy", "CONFIG SET appendonly yes" },
+    { "memory-only-master", memory_only_master, "its replicas (1)", "CONFIG SET appendonly yes" },
     { "fsync-slow", fsync_slow, "3 times in 10 minutes", "disk" },
-    { "fork-slow", fork_slow, "for 400 ms", "CONFIG SET save \"\"" },
-    { "replica-gone", replica_gone, "Replica 10.0.0.3:6379 (and 1 more) left 84 s ago", "start it again" },
-    { "master-lost", master_lost, "no link to its master 10.0.0.1:6379, and its data get older: it answered '-NOAUTH",
-      "CONFIG SET masterauth" },
+    { "fork-slow", fork_slow, "for 400 ms", "more masters" },
+    { "replica-gone", replica_gone, "Replica 10.0.0.3:6379 (and 1 more) left 84 s ago", "DOCTOR RESET" },
+    { "master-lost", master_lost, "no link to its master 10.0.0.1:6379, so its data is getting stale: it answered",
+      "set masterauth" },
     { "replicas-few", replicas_few, "min-replicas-to-write is 2, and 1 replicas",
       "CONFIG SET min-replicas-to-write 1" },
     { "replica-slow", replica_slow,
-      "10.0.0.3:6379 are 6.5 s old, and get older: it takes 2.0 MB/s, writes are 5.1 MB/s", "REPLICATION LAG" },
-    { "full-sync-loop", full_sync_loop, "10.0.0.3:6379 was copied whole 3 times",
+      "is 6.5 s behind and falling further behind: it receives 2.0 MB/s, and the master writes 5.1", "bandwidth" },
+    { "full-sync-loop", full_sync_loop, "10.0.0.3:6379 needed 3 full syncs",
       "CONFIG SET repl-backlog-size 128mb" },
     { "backlog-short", backlog_short, "more than 12 s", "CONFIG SET repl-backlog-size 600mb" },
     { "stale-reads", stale_reads, "4.0 s old", "CONFIG SET replica-max-staleness-ms 1000" },
     { "cluster-down", cluster_down,
-      "get CLUSTERDOWN: 5461 of 16384 slots belong to masters that failed, as 10.0.0.2:6379",
-      "start 10.0.0.2:6379 again" },
+      "get CLUSTERDOWN: 5461 of 16384 slots belong to failed masters such as 10.0.0.2:6379",
+      "restart 10.0.0.2:6379" },
     { "one-is-enough", one_is_enough, "costs you 6 processes", "CLUSTER LOAD" },
-    { "heavy-slot", heavy_slot, "Slot 7 alone is 50 %", "ouro-slots analyse 10.0.0.1:6379 --by cpu --slot 7" },
-    { "uneven", uneven, "2.0 times its share of the work", "ouro-slots plan 10.0.0.1:6379 --by cpu" },
-    { "no-replica", no_replica, "If 10.0.0.2:6379 dies, 5461 slots", "CLUSTER REPLICATE" },
-    { "same-host", same_host, "If 10.0.0.2 dies, 5461 slots", "CLUSTER REPLICATE" },
-    { "slot-stuck", slot_stuck, "Slot 7 hangs between two nodes for 12 min", "--cluster fix 10.0.0.1:6379" },
-    { "bus-closed", bus_closed, "10.0.0.2:6379 can't be reached on port 16379", "open port 16379" },
-    { "announce", announce, "sent to 127.0.0.1, which 10.0.0.9", "CONFIG SET cluster-announce-ip" },
-    { "crossslot", crossslot, "180,000 requests an hour", "CLUSTER EXPLAIN" },
+    { "heavy-slot", heavy_slot, "Slot 7 alone causes 50%", "ouro-slots analyse 10.0.0.1:6379 --by cpu --slot 7" },
+    { "uneven", uneven, "2.0 times its share of the load", "ouro-slots plan 10.0.0.1:6379 --by cpu" },
+    { "no-replica", no_replica, "If 10.0.0.2:6379 fails, 5461 slots", "CLUSTER REPLICATE" },
+    { "same-host", same_host, "If 10.0.0.2 fails, 5461 slots", "CLUSTER REPLICATE" },
+    { "slot-stuck", slot_stuck, "slot 7 has been stuck for 12 min", "--cluster fix 10.0.0.1:6379" },
+    { "bus-closed", bus_closed, "10.0.0.2:6379 is unreachable on cluster bus port 16379", "open port 16379" },
+    { "announce", announce, "redirected to 127.0.0.1, which 10.0.0.9", "cluster-announce-ip" },
+    { "crossslot", crossslot, "180,000 requests per hour", "CLUSTER EXPLAIN" },
     { "clients-full", clients_full, "9,500 of 10,000 connections", "CONFIG SET maxclients 20000" },
-    { "no-pool", no_pool, "5000 new connections a second for 10000 commands", "pool" },
-    { "keys-command", keys_command, "Client cron ran KEYS in the last hour: everybody waited 340 ms", "SCAN" },
-    { "unread-replies", unread_replies, "Client feed does not read its replies: 296 MB wait", "CLIENT KILL ID 4" },
+    { "no-pool", no_pool, "5000 connections per second for 10000 commands", "pool" },
+    { "keys-command", keys_command, "Client cron ran KEYS in the last hour, which blocked all clients for 340 ms", "SCAN" },
+    { "unread-replies", unread_replies, "Client feed does not read its replies: 296 MB", "CLIENT KILL ID 4" },
     { "open-door", open_door, "port 6379", "CONFIG SET protected-mode yes" },
-    { "certificate", certificate, "ends in 5 days", "renew" },
+    { "certificate", certificate, "expires in 5 days", "renew" },
     { "wrong-password", wrong_password,
-      "as user shop are refused again and again: 1,204 times, the last one from 10.0.0.7", "the right password" },
+      "as user shop failed 1,204 times, most recently from 10.0.0.7", "the right password" },
     { "sentinels-few", sentinels_few, "2 of 2 Sentinels", "SENTINEL MONITOR mymaster" },
 };
 enum { CASES = sizeof(cases) / sizeof(*cases) };
@@ -421,6 +423,12 @@ MAKE(health_checks)
     f->ten.mean[SERIES_CLIENTS_NEW] = 2, f->ten.mean[SERIES_COMMANDS] = 4;
 }
 
+MAKE(client_certificates)
+{
+    open_door(f);
+    options.net.port = 0, options.tls.port = 6379, options.tls.auth_clients = TLS_AUTH_YES;
+}
+
 Test(doctor, healthy_servers_have_no_findings)
 {
     static const struct {
@@ -429,6 +437,7 @@ Test(doctor, healthy_servers_have_no_findings)
     } fine[] = { { "swap", little_swap },
                  { "disk-room", large_disk },
                  { "heavy-slot", no_slot_with_load },
+                 { "open-door", client_certificates },
                  { "no-pool", health_checks } };
     for (size_t i = 0; i < sizeof(fine) / sizeof(*fine); i++) {
         struct doctor_words words;
@@ -487,7 +496,7 @@ Test(doctor, a_slow_command_takes_the_blame_for_its_own_time)
     struct doctor_facts f = healthy();
     slow_itself_and_for_lack_of_a_core(&f);
     cr_expect_eq(find("keys-command")->judge(&f, &words), DOCTOR_FOUND);
-    cr_expect(strstr(words.say, "everybody waited 2.8 s, 2.2 s of it for other processes."), "%s", words.say);
+    cr_expect(strstr(words.say, "for 2.8 s (2.2 s of it was CPU contention)."), "%s", words.say);
     cr_expect(strstr(words.cure, "UNLINK"), "%s", words.cure);
 }
 
@@ -500,6 +509,7 @@ Test(doctor, a_slow_command_is_read_from_its_event)
         { "keys of nightly-report took 600 ms", "KEYS", "nightly-report", 600 },
         { "keys of 10.0.0.7 took 20 ms: others had the processor", "KEYS", "10.0.0.7", 20 },
         { "eval of a script took 5 s", "EVAL", "a script", 5000 },
+        { "shutdown of 127.0.0.1 took 600 ms", NULL, NULL, 0 },
         { "set of shop took 90 ms", NULL, NULL, 0 },
         { "set of shop took 3 s: others had the processor", NULL, NULL, 0 },
         { "set of shop took", NULL, NULL, 0 },
@@ -542,16 +552,16 @@ Test(doctor, advice_fits_the_cause)
         void (*make)(struct doctor_facts *);
     } cases_of[] = { { "io-backend", "memlock", memlock },
                      { "open-door", "ACL SETUSER", door_in_use },
-                     { "replica-gone", "see whether its process", replica_silent },
-                     { "master-lost", "start the master again", master_dead },
+                     { "replica-gone", "check whether its process", replica_silent },
+                     { "master-lost", "restart the master", master_dead },
                      { "unread-replies", "client-output-buffer-limit", many_that_do_not_read },
                      { "cluster-down", "CLUSTER FAILOVER TAKEOVER", some_slots_gone },
-                     { "cluster-down", "redis-cli --cluster create", no_slots },
+                     { "cluster-down", "ouro-slots create", no_slots },
                      { "cluster-down", "CLUSTER NODES", minority },
                      { "keys-command", "fewer processes", slow_for_lack_of_a_core },
                      { "keys-command", "LRANGE with smaller ranges", whole_list },
                      { "keys-command", "HSCAN", whole_hash },
-                     { "keys-command", "ask for less at a time", own_script },
+                     { "keys-command", "smaller commands", own_script },
                      { "volatile-empty", "for a cache CONFIG SET maxmemory-policy allkeys-random", no_room_for_more } };
     for (size_t i = 0; i < sizeof(cases_of) / sizeof(*cases_of); i++) {
         struct doctor_words words;
@@ -560,6 +570,86 @@ Test(doctor, advice_fits_the_cause)
         cr_expect_eq(find(cases_of[i].id)->judge(&f, &words), DOCTOR_FOUND);
         cr_expect(strstr(words.cure, cases_of[i].cure), "%s", words.cure);
         cr_expect_leq(strlen(words.cure), 87, "%s", words.cure);
+    }
+}
+
+MAKE(optional_certificates)
+{
+    client_certificates(f);
+    options.tls.auth_clients = TLS_AUTH_OPTIONAL;
+}
+MAKE(plain_port_too)
+{
+    client_certificates(f);
+    options.net.port = 6380;
+}
+MAKE(open_master)
+{
+    open_door(f);
+    f->replicas = 1;
+}
+MAKE(old_kernel)
+{
+    f->uring = false, f->uring_reason = "multishot receive: Invalid argument";
+}
+MAKE(data_above_the_safe_limit)
+{
+    limit_tight(f);
+    f->used = 6 * GB;
+}
+MAKE(no_memory_for_a_backlog)
+{
+    backlog_short(f);
+    f->write_rate = 100.0 * MB;
+}
+MAKE(announced_by_name)
+{
+    announce(f);
+    strcpy(f->announce.used, "10.0.0.1");
+    options.cluster.preferred_endpoint_type = CLUSTER_ENDPOINT_HOSTNAME;
+}
+MAKE(stuck_with_tls)
+{
+    static char ca[] = "/my certs/ca.crt", cert[] = "/$(id).crt", key[] = "/it's.key";
+    slot_stuck(f);
+    options.tls = (struct tls_config){ .port = 6380, .cluster = true, .auth_clients = TLS_AUTH_YES,
+                                       .ca_cert_file = ca, .cert_file = cert, .key_file = key };
+}
+MAKE(newer_certificate)
+{
+    static char cert[] = "/my certs/server.crt";
+    options.tls.cert_file = cert, f->certificate_newer = true;
+}
+MAKE(master_with_an_odd_name)
+{
+    strcpy(f->watched.name, "a;b"), f->watched.sentinels = 3;
+}
+
+Test(doctor, fixes_are_safe_to_paste)
+{
+    static const struct {
+        const char *id;
+        void (*make)(struct doctor_facts *);
+        const char *start;
+    } fixes[] = {
+        { "open-door", optional_certificates, "CONFIG SET protected-mode yes" },
+        { "open-door", plain_port_too, "CONFIG SET protected-mode yes" },
+        { "open-door", open_master, "give clients and replicas passwords" },
+        { "io-backend", old_kernel, "upgrade the kernel" },
+        { "limit-tight", data_above_the_safe_limit, "provide 10.0 GB of memory" },
+        { "backlog-short", no_memory_for_a_backlog, "provide more memory" },
+        { "announce", announced_by_name, "CONFIG SET cluster-announce-hostname 10.0.0.1" },
+        { "slot-stuck", stuck_with_tls,
+          "redis-cli --tls --cacert '/my certs/ca.crt' --cert '/$(id).crt' --key PATH --cluster fix 10.0.0.1:6379" },
+        { "certificate", newer_certificate, "CONFIG SET tls-cert-file '/my certs/server.crt'" },
+        { "sentinels-few", master_with_an_odd_name, "SENTINEL SENTINELS 'a;b'" },
+    };
+    for (size_t i = 0; i < sizeof(fixes) / sizeof(*fixes); i++) {
+        struct doctor_words words = { .say = "" };
+        struct doctor_facts f = healthy();
+        fixes[i].make(&f);
+        cr_expect_eq(find(fixes[i].id)->judge(&f, &words), DOCTOR_FOUND, "case %zu", i);
+        cr_expect_eq(strncmp(words.cure, fixes[i].start, strlen(fixes[i].start)), 0, "%s", words.cure);
     }
 }
 

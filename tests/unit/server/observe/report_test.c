@@ -126,6 +126,23 @@ Test(report, a_usual_hour_has_nothing_to_tell)
     mem_free(n.image);
 }
 
+Test(report, a_lag_that_grows_throughout_the_range_comes_first)
+{
+    struct night n = new_night();
+    float v[SERIES_N];
+    for (uint32_t s = 0; s < 240; s++) {
+        usual(v, three + s);
+        v[SERIES_REPLICA_LAG_MAX] = (float)s;
+        v[SERIES_TURN_MAX] = s == 100 ? 0.1f : 0.001f;
+        image_add(n.image, three + s, v);
+    }
+    struct report r;
+    report_make(&r, n.image, three, three + 239);
+    cr_assert_eq(r.lines, 2);
+    cr_expect_eq(r.line[0].series, SERIES_REPLICA_LAG_MAX);
+    mem_free(n.image);
+}
+
 Test(report, a_new_server_that_fills_has_not_fallen)
 {
     struct night n = new_night();
