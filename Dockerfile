@@ -1,8 +1,8 @@
-# Ouro in a small image, for the place of Redis' official one: redis-server, redis-sentinel and redis-cli are there by name.
+# A small Ouro image that replaces the official Redis image. It provides redis-server, redis-sentinel and redis-cli.
 #   docker build -t ouro .                                        # on Debian 12; --build-arg BASE=debian:trixie-slim: on 13
 #   docker run -p 6379:6379 -v ouro-data:/data ouro
-# io_uring: Docker's default seccomp profile forbids it since version 25; the server then says so in its log and runs on
-# epoll. tools/docker/README.md tells how to allow it.
+# Since Docker 25, the default seccomp profile blocks io_uring, and the server falls back to epoll. tools/docker/README.md
+# explains how to allow it.
 ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS tools
