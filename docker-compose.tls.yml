@@ -1,7 +1,8 @@
-# The cluster of docker-compose.yml with TLS everywhere: for clients, replicas and the cluster bus. No port is plain.
+# The cluster of docker-compose.yml with TLS for clients, replication and the cluster bus. It has no plaintext port, and
+# therefore no web page. The commands work with `docker compose` and with `docker-compose` 1.29.
 #
-#   docker compose -f docker-compose.yml -f docker-compose.tls.yml up -d --build --wait
-#   docker compose cp node1:/tls .            the client's certificate and the authority
+#   docker compose -f docker-compose.yml -f docker-compose.tls.yml up -d --build
+#   docker compose exec -T node1 tar -C / -c tls | tar -x         Copies the certificates to ./tls.
 #   redis-cli -c -p 7001 --tls --cacert tls/ca.crt --cert tls/client.crt --key tls/client.key
 #   docker compose -f docker-compose.yml -f docker-compose.tls.yml down -v
 version: "3.8"
@@ -9,8 +10,11 @@ version: "3.8"
 x-node: &node
   depends_on: {certificates: {condition: service_healthy}}
 
+# DOCTOR checks that do not apply to a test cluster.
+x-ignored: &ignored io-backend one-is-enough
+
 services:
-  # Makes certificates, once; afterwards it finds them and does nothing. Healthy: they are there.
+  # Creates the certificates if they do not exist, and becomes healthy when they do.
   certificates:
     image: ${OURO_IMAGE:-ouro}-certificates
     build: {context: ., dockerfile: tools/docker/certificates.Dockerfile, args: {BASE: "${OURO_BASE:-debian:bookworm-slim}"}}
@@ -28,27 +32,33 @@ services:
 
   node1:
     <<: *node
-    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7001", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7001", "--ignore-warnings", *ignored,
+              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node2:
     <<: *node
-    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7002", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7002", "--ignore-warnings", *ignored,
+              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node3:
     <<: *node
-    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7003", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7003", "--ignore-warnings", *ignored,
+              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node4:
     <<: *node
-    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7004", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7004", "--ignore-warnings", *ignored,
+              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node5:
     <<: *node
-    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7005", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7005", "--ignore-warnings", *ignored,
+              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node6:
     <<: *node
-    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7006", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+    command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7006", "--ignore-warnings", *ignored,
+              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
 
   cluster:
