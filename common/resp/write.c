@@ -85,13 +85,13 @@ void resp_ok(struct writer *w)
     w->cur = p + 5;
 }
 
-/* `<type>text\r\n` with line breaks made spaces, so that no content can end the line early. */
+/* `<type>text\r\n` with line breaks made spaces, so that no content can end the line early. Type 0: none. */
 static void put_line(struct writer *w, char type, struct bytes text)
 {
     for (bool first = true; first || text.n; first = false) {
         size_t n = text.n < 1024 ? text.n : 1024;
         char *p = writer_room(w, n + 1);
-        if (first)
+        if (first && type)
             *p++ = type;
         for (size_t i = 0; i < n; i++) {
             char ch = text.p[i];
@@ -203,9 +203,8 @@ void resp_long_double(struct writer *w, long double v)
 void resp_big_number(struct writer *w, struct bytes digits)
 {
     if (w->resp == 2)
-        resp_bulk(w, digits);
-    else
-        put_line(w, '(', digits);
+        put_number(w, '$', (int64_t)digits.n);
+    put_line(w, w->resp == 2 ? '\0' : '(', digits);
 }
 
 void resp_verbatim(struct writer *w, const char ext[3], struct bytes text)
@@ -332,13 +331,21 @@ void resp_later_set(struct writer *w, struct writer_mark m, int64_t n)
 
 /* ---- a writer over memory of its own ---- */
 
+/* Above the maximum, the writer starts over, so that the writes that follow have a place to go. */
 static void buf_grow(struct writer *w, size_t n)
 {
     struct writer_buf *b = (struct writer_buf *)w;
     size_t used = (size_t)(w->cur - b->p);
     size_t cap = b->n_cap ? b->n_cap * 2 : 256;
-    while (cap - used < n)
-        cap *= 2;
+    if (w->muted || (b->max && used + n > b->max)) {
+        w->muted = true;
+        used = 0;
+        cap = b->n_cap > WRITER_ROOM_MAX ? b->n_cap : WRITER_ROOM_MAX;
+    } else {
+        while (cap - used < n)
+            cap *= 2;
+        cap = b->max && cap > b->max ? b->max : cap;
+    }
     b->p = mem_realloc(b->p, cap);
     b->n_cap = cap;
     w->cur = b->p + used;
@@ -349,6 +356,8 @@ static void buf_copy(struct writer *w, struct bytes raw)
 {
     if ((size_t)(w->end - w->cur) < raw.n)
         buf_grow(w, raw.n);
+    if (w->muted)
+        return;
     memcpy(w->cur, raw.p, raw.n);
     w->cur += raw.n;
 }
@@ -370,6 +379,8 @@ static void buf_fill(struct writer *w, struct writer_mark m, struct bytes header
 {
     struct writer_buf *b = (struct writer_buf *)w;
     writer_room(w, header.n);
+    if (w->muted)
+        return;
     memmove(b->p + m.a + header.n, b->p + m.a, (size_t)(w->cur - b->p) - m.a);
     memcpy(b->p + m.a, header.p, header.n);
     w->cur += header.n;
@@ -390,6 +401,7 @@ struct bytes writer_buf_bytes(struct writer_buf *b)
 void writer_buf_reset(struct writer_buf *b)
 {
     b->w.cur = b->p;
+    b->w.muted = false;
 }
 
 void writer_buf_done(struct writer_buf *b)

@@ -93,6 +93,7 @@ struct writer_buf {
     struct writer w; /* first */
     char *p;
     size_t n_cap;
+    size_t max; /* 0, or a size at which it stops growing: it is then muted, and its bytes are void until a reset */
 };
 void writer_buf_init(struct writer_buf *, int resp);
 struct bytes writer_buf_bytes(struct writer_buf *); /* what was written so far; borrowed */

@@ -78,6 +78,7 @@ struct process_config {
     int supervised;      /* enum supervised_mode */
     int enable_protected_configs, enable_debug_command, enable_module_command; /* PROTECTED_* */
     int64_t busy_reply_threshold; /* ms that a script runs before others are told so */
+    uint64_t lua_memory_limit;    /* bytes; 0: no limit */
     int hz; /* 1 .. 500 */
     bool dynamic_hz;
     bool jemalloc_bg_thread;

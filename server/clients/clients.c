@@ -268,10 +268,16 @@ void client_free_scripted(struct client *c)
     mem_free(c);
 }
 
+enum { SCRIPTED_REPLY_KEPT = 128 * 1024 };
+
+void client_scripted_limit(struct client *c, size_t reply_max)
+{
+    c->pushes->max = reply_max > SCRIPTED_REPLY_KEPT ? reply_max : SCRIPTED_REPLY_KEPT;
+}
+
 void client_scripted_begin(struct client *c, int resp)
 {
-    enum { KEPT = 64 * 1024 };
-    if (writer_buf_bytes(c->pushes).n > KEPT)
+    if (c->pushes->n_cap > SCRIPTED_REPLY_KEPT)
         writer_buf_done(c->pushes);
     writer_buf_reset(c->pushes);
     c->resp = c->pushes->w.resp = (uint8_t)resp;
@@ -279,7 +285,7 @@ void client_scripted_begin(struct client *c, int resp)
 
 struct bytes client_scripted_reply(struct client *c)
 {
-    return writer_buf_bytes(c->pushes);
+    return c->pushes->w.muted ? BYTES("") : writer_buf_bytes(c->pushes);
 }
 
 /* ---- death ---- */

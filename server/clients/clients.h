@@ -42,4 +42,5 @@ void clients_mark_replica(struct client *); /* an accepted client becomes a repl
 struct client *client_new_scripted(struct clients *);
 void client_free_scripted(struct client *);
 void client_scripted_begin(struct client *, int resp); /* drops the last reply */
-struct bytes client_scripted_reply(struct client *);   /* borrowed until the next begin */
+void client_scripted_limit(struct client *, size_t reply_max); /* bytes; small replies always fit */
+struct bytes client_scripted_reply(struct client *); /* borrowed until the next begin; empty if it was too large */

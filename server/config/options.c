@@ -177,6 +177,13 @@ static const char *check_hz(void *base)
     return NULL;
 }
 
+/* A smaller limit would not even leave room for the libraries. */
+static const char *check_lua_memory(void *base)
+{
+    uint64_t limit = ((const struct process_config *)base)->lua_memory_limit;
+    return limit && limit < 1024 * 1024 ? "argument must be 0 (no limit) or at least 1mb" : NULL;
+}
+
 static const char *check_shutdown(void *base)
 {
     const struct process_config *p = base;
@@ -265,6 +272,7 @@ static const struct config_row process_rows[] = {
            .check = check_title, .apply = on_title),
     STRING("locale-collate", locale_collate, NULL, .check = check_locale),
     I64("busy-reply-threshold", busy_reply_threshold, "5000", 0, INT64_MAX, OLD_NAME("lua-time-limit")),
+    MEMORY("lua-memory-limit", lua_memory_limit, "1gb", 0, INT64_MAX, .check = check_lua_memory),
     INT("hz", hz, "10", 0, INT_MAX, .check = check_hz, .apply = on_hz),
     BOOL("dynamic-hz", dynamic_hz, "yes", .apply = on_hz),
     BOOL("disable-thp", disable_thp, "yes", IMMUTABLE),

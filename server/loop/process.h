@@ -68,6 +68,13 @@ bool process_is_supervised(void);                 /* somebody starts it again wh
 /* SIGTERM and SIGINT call `stop` (async-signal-safe); SIGHUP, SIGPIPE and SIGXFSZ are ignored. */
 void process_catch_signals(void (*stop)(int signo));
 
+/* ---- timer on the CPU time of the calling thread (cpu_timer.c) ---- */
+/* Once started, it calls `tick` from a signal handler on that thread after each period, until `tick` returns false.
+ * cpu_timer_new returns NULL if the system refuses a timer; the other functions accept NULL. */
+struct cpu_timer *cpu_timer_new(int period_ms, bool (*tick)(void *ctx), void *ctx);
+void cpu_timer_start(struct cpu_timer *); /* makes no system call if the timer runs already */
+void cpu_timer_free(struct cpu_timer *);
+
 /* ---- crash report (crash.c) ---- */
 struct crash_info {
     const char *version;                /* first lines of the report */

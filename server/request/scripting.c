@@ -24,6 +24,7 @@
 #include "server/script/engine.h"
 #include "server/base/stats.h"
 #include "server/base/version.h"
+#include "server/loop/process.h"
 
 enum { SHA_DIGITS = 2 * SHA1_BYTES };
 
@@ -44,6 +45,10 @@ struct scripting {
     struct table scripts;
     struct script *recent[RECENT]; /* by the hash of their text, or NULL */
     size_t text_bytes, engine_start;
+    size_t code_bytes; /* that compiled scripts take in the engine; lua-memory-limit does not count them */
+    struct cpu_timer *timer;         /* interrupts `watched`; created for the first script */
+    struct engine *volatile watched; /* the engine that runs Lua code now, or NULL */
+    bool timer_tried;
     struct client *inner; /* whose commands are the script's */
     bool allow_all;       /* DEBUG SET-DISABLE-DENY-SCRIPTS */
     struct debugging *debugging;
@@ -57,7 +62,8 @@ struct scripting {
     int slot;       /* of its keys so far, -1: none */
     bool no_memory; /* at its beginning */
     bool has_written, slow, killed;
-    usec_t began;
+    usec_t began;      /* monotonic */
+    usec_t began_wall; /* what TIME returns */
 };
 
 /* ---- the scripts that are known ---- */
@@ -124,7 +130,7 @@ void scripting_flush(struct scripting *s)
     while (!table_clear_some(&s->scripts, &pos, drop, s))
         ;
     table_init(&s->scripts);
-    s->text_bytes = 0;
+    s->text_bytes = s->code_bytes = 0;
 }
 
 /* ---- the first line: "#!lua flags=no-writes,allow-stale" ---- */
@@ -206,6 +212,7 @@ struct script *scripting_add(struct scripting *s, struct bytes text, struct buf 
     if (!read_first_line(&source, &flags, ret_error))
         return NULL;
     struct buf why = BUF_INIT(BUF_UNLIMITED);
+    size_t before = engine_memory(s->engine);
     int compiled = engine_compile(s->engine, source, &why);
     if (compiled < 0)
         (void)buf_printf(ret_error, "ERR Error compiling script (new function): %s", buf_cstr(&why));
@@ -218,6 +225,7 @@ struct script *scripting_add(struct scripting *s, struct bytes text, struct buf 
     memcpy(script->sha, sha, sizeof(sha));
     table_insert(&s->scripts, &scripts_kind, sha_hash(script_key(script)), script, TABLE_NOT_DUE);
     s->text_bytes += text.n + sizeof(*script);
+    s->code_bytes += engine_memory(s->engine) > before ? engine_memory(s->engine) - before : 0;
     return *recent = script;
 }
 
@@ -258,7 +266,7 @@ static bool forbidden(struct scripting *s, struct command_entry *cmd, int argc, 
 }
 
 /* The statistics have its errors at once, whatever becomes of them in the script. */
-static struct bytes call_command(void *ctx, int resp, int argc, struct bytes *argv, bool *ret_counted)
+static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
     struct scripting *s = ctx;
     struct client *inner = s->inner;
@@ -276,6 +284,7 @@ static struct bytes call_command(void *ctx, int resp, int argc, struct bytes *ar
     if (s->debugger)
         debugger_called(s->debugger, argc, argv);
     client_scripted_begin(inner, resp);
+    client_scripted_limit(inner, reply_max);
     if (gate_is_for_scripts(inner, cmd, argc, argv, &asks) && !forbidden(s, cmd, argc, argv) &&
         gates_pass_scripted(inner, cmd, argc, argv, &asks)) {
         runs = true;
@@ -286,10 +295,10 @@ static struct bytes call_command(void *ctx, int resp, int argc, struct bytes *ar
         dispatch_call_scripted(d, s->caller->client, inner, cmd, argc, argv, unheard);
     }
     struct bytes reply = client_scripted_reply(inner);
-    *ret_counted = reply.p[0] == '-';
+    *ret_counted = reply.n && reply.p[0] == '-';
     if (*ret_counted)
         stats_error(node_stats(s->node), bytes_of(reply.p + 1, reply.n - 3));
-    if (s->debugger)
+    if (s->debugger && reply.n)
         debugger_answered(s->debugger, reply, !runs);
     return reply;
 }
@@ -309,12 +318,44 @@ static void set_repl(void *ctx, int flags)
     ((struct scripting *)ctx)->repl = flags;
 }
 
+static bool on_tick(void *ctx)
+{
+    struct engine *e = ((struct scripting *)ctx)->watched;
+    if (e)
+        engine_interrupt(e);
+    return e != NULL;
+}
+
+/* The timer stops at the first tick between scripts, so a stream of short scripts costs one system call per period. */
+static void watch_engine(void *ctx, struct engine *e)
+{
+    enum { PERIOD_MS = 50 };
+    struct scripting *s = ctx;
+    s->watched = e;
+    if (!e)
+        return;
+    if (!s->timer_tried) {
+        s->timer_tried = true;
+        s->timer = cpu_timer_new(PERIOD_MS, on_tick, s);
+        if (!s->timer)
+            log_warning("Cannot create a CPU timer: SCRIPT KILL may take longer to stop a script");
+    }
+    cpu_timer_start(s->timer);
+}
+
+usec_t scripting_busy_threshold(const struct scripting *s)
+{
+    int64_t ms = node_options(s->node)->process.busy_reply_threshold;
+    return ms > INT64_MAX / 1000 ? INT64_MAX : ms * 1000;
+}
+
 static const char *pause_script(void *ctx)
 {
     struct scripting *s = ctx;
-    usec_t threshold = node_options(s->node)->process.busy_reply_threshold * 1000;
+    usec_t threshold = scripting_busy_threshold(s);
     usec_t taken = clock_monotonic_us() - s->began;
-    if (threshold == 0 || taken < threshold)
+    bool forked = s->caller->client->flags & CLIENT_SCRIPTED; /* a debugging session: this process serves nobody else */
+    if (threshold == 0 || taken < threshold || forked)
         return NULL;
     if (!s->slow) {
         s->slow = true;
@@ -322,7 +363,9 @@ static const char *pause_script(void *ctx)
                     "using the %s KILL command. Script name is: %s.", (long long)(taken / 1000),
                     s->kind == SCRIPTING_FUNCTION ? "FUNCTION" : "SCRIPT", s->name);
     }
+    struct engine *watched = s->watched; /* a full sync may load libraries in the meantime */
     dispatch_rest(node_dispatch(s->node));
+    watch_engine(s, watched);
     return s->killed ? "Script killed by user with SCRIPT KILL..." : NULL;
 }
 
@@ -370,6 +413,11 @@ const struct call *scripting_running(const struct scripting *s, enum scripting_k
     return s->caller;
 }
 
+usec_t scripting_time(const struct scripting *s)
+{
+    return s->began_wall;
+}
+
 bool scripting_is_killed(const struct scripting *s)
 {
     return s->killed;
@@ -414,8 +462,20 @@ static void begin(struct scripting *s, struct call *c, const struct program *p)
     s->slot = dispatch_slot(node_dispatch(c->node));
     s->has_written = s->slow = s->killed = false;
     s->began = clock_monotonic_us();
+    s->began_wall = io_now_wall(node_io(c->node));
+    if (s->began_wall / 1000 != c->now) /* an earlier script of this transaction was slow */
+        s->began_wall = c->now * 1000;
     s->inner->db = c->db;
     s->inner->flags = (s->inner->flags & ~inherited) | (c->client->flags & inherited);
+}
+
+/* A script of the master or of the append-only file has already succeeded once, so it must succeed here too. */
+static size_t memory_limit(const struct scripting *s, const struct call *c, const struct program *p)
+{
+    size_t limit = node_options(s->node)->process.lua_memory_limit;
+    if (limit == 0 || (c->flags & CALL_FROM_MASTER))
+        return 0;
+    return limit + (p->kind == SCRIPTING_SCRIPT ? s->code_bytes : 0);
 }
 
 static void run(struct call *c, const struct program *p, int keys_n)
@@ -438,6 +498,7 @@ static void run(struct call *c, const struct program *p, int keys_n)
         .args = c->argv + 3 + keys_n,
         .args_n = c->argc - 3 - keys_n,
         .as_arguments = p->kind == SCRIPTING_FUNCTION,
+        .memory_limit = memory_limit(s, c, p),
     };
     debugger_attach(p->engine, s->debugger);
     dispatch_freeze_time(d);
@@ -445,6 +506,7 @@ static void run(struct call *c, const struct program *p, int keys_n)
     dispatch_thaw_time(d);
     debugger_attach(p->engine, NULL);
     s->caller = NULL;
+    client_scripted_begin(s->inner, 2); /* frees a large last reply */
     if (s->debugger) {
         debugger_end(s->debugger);
         dispatch_retarget(d);
@@ -517,7 +579,8 @@ struct scripting *scripting_new(struct node *node)
     struct scripting *s = mem_zalloc(sizeof(*s));
     s->node = node;
     s->host = (struct script_host){ s, call_command, may_call, set_repl, pause_script,
-                                    redis_version_parse(node_options(node)->process.announce_redis_version) };
+                                    redis_version_parse(node_options(node)->process.announce_redis_version),
+                                    watch_engine };
     s->engine = engine_new(&s->host);
     ASSERT(s->engine);
     s->engine_start = engine_memory(s->engine);
@@ -532,6 +595,7 @@ void scripting_free(struct scripting *s)
 {
     if (!s)
         return;
+    cpu_timer_free(s->timer);
     debugging_free(s->debugging);
     scripting_flush(s);
     table_done(&s->scripts);

@@ -41,6 +41,8 @@ void debugger_attach(struct engine *e, struct debugger *d)
 
 void debug_say(struct debugger *d, struct bytes line)
 {
+    if (d->lines.n > DEBUG_TEXT_MAX)
+        return;
     buf_append_char(&d->lines, '+');
     for (size_t i = 0; i < line.n; i++)
         buf_append_char(&d->lines, line.p[i] == '\r' || line.p[i] == '\n' ? ' ' : line.p[i]);
@@ -240,10 +242,8 @@ static void on_event(lua_State *L, lua_Debug *at)
     const char *why = d->aborting ? NULL : reason(d, at);
     if (why)
         stop(L, d, why);
-    if (!d->aborting)
-        return;
-    lua_pushliteral(L, "script aborted for user request"); /* again at every line: it cannot be caught */
-    lua_error(L);
+    if (d->aborting)
+        engine_stop(L, "script aborted for user request");
 }
 
 void debugger_watch(lua_State *L)

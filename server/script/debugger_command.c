@@ -268,7 +268,7 @@ static void run_command(struct command *c)
     struct engine *e = engine_of(c->L);
     bool counted;
     c->d->asked = true;
-    (void)e->host.call(e->host.ctx, e->resp, c->argc - 1, (struct bytes *)c->argv + 1, &counted);
+    (void)e->host.call(e->host.ctx, e->resp, engine_room(e), c->argc - 1, (struct bytes *)c->argv + 1, &counted);
     c->d->asked = false;
 }
 

@@ -11,6 +11,8 @@
 
 enum { BREAKPOINTS_MAX = 64 };
 
+enum { DEBUG_TEXT_MAX = 16 << 20 }; /* bytes of one value, and of the lines between two stops; the rest is omitted */
+
 struct debugger {
     struct debug_host host;
     struct bytes source;

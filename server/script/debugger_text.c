@@ -42,6 +42,11 @@ static void append_table(struct buf *b, lua_State *L, int table, int depth)
     bool array = is_array(L, table), first = true;
     buf_append_char(b, '{');
     for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) {
+        if (b->n > DEBUG_TEXT_MAX) {
+            buf_append_str(b, " ...");
+            lua_pop(L, 2);
+            break;
+        }
         if (!first)
             buf_append_str(b, "; ");
         first = false;

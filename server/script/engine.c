@@ -8,32 +8,6 @@
 #include "server/script/inner.h"
 #include "server/script/values.h"
 
-enum { INSTRUCTIONS_PER_ASK = 100000 };
-
-static const char engine_key; /* its address names the engine in Lua's registry */
-
-struct engine *engine_of(lua_State *L)
-{
-    lua_pushlightuserdata(L, (void *)&engine_key);
-    lua_rawget(L, LUA_REGISTRYINDEX);
-    struct engine *e = lua_touserdata(L, -1);
-    lua_pop(L, 1);
-    return e;
-}
-
-/* Lua's memory. NULL is an error that the script gets. Lua does not expect that when a block shrinks: it stays. */
-static void *reallocate(void *ctx, void *p, size_t old, size_t n)
-{
-    struct engine *e = ctx;
-    void *q = NULL;
-    if (n == 0)
-        mem_free(p);
-    else if (!(q = mem_try_realloc(p, n)) && !(p && n <= old))
-        return NULL;
-    e->bytes += n - (p ? old : 0);
-    return q || n == 0 ? q : p;
-}
-
 static int on_panic(lua_State *L)
 {
     (void)L;
@@ -79,7 +53,7 @@ void engine_push_constant(lua_State *L, enum engine_constant which)
 static int collect(lua_State *L, void *ctx)
 {
     (void)ctx;
-    lua_gc(L, LUA_GCCOLLECT, 0);
+    engine_collect(L);
     return 0;
 }
 
@@ -116,9 +90,6 @@ static void make_constants(lua_State *L)
 static int open_engine(lua_State *L)
 {
     lua_gc(L, LUA_GCSTOP, 0); /* closing in the middle of a collection is not safe */
-    lua_pushlightuserdata(L, (void *)&engine_key);
-    lua_pushvalue(L, 1);
-    lua_rawset(L, LUA_REGISTRYINDEX);
     lua_settop(L, 0);
     make_constants(L);
     sandbox_open(L);
@@ -131,7 +102,8 @@ struct engine *engine_new(const struct script_host *host)
     struct engine *e = mem_zalloc(sizeof(*e));
     e->host = *host;
     e->scratch = BUF_INIT(BUF_UNLIMITED);
-    e->L = lua_newstate(reallocate, e);
+    engine_limit_memory(e, 0);
+    e->L = lua_newstate(engine_reallocate, e);
     if (e->L)
         lua_atpanic(e->L, on_panic);
     if (e->L && lua_cpcall(e->L, open_engine, e) == 0)
@@ -252,34 +224,6 @@ int engine_on_error(lua_State *L)
     return 1;
 }
 
-/* Asked of every script now and then. One that is to end cannot catch it: it is told again at every line. */
-static void on_instructions(lua_State *L, lua_Debug *at)
-{
-    (void)at;
-    struct engine *e = engine_of(L);
-    const char *why = e->registering ? engine_asks(e) : e->host.pause(e->host.ctx);
-    if (!why)
-        return;
-    lua_sethook(L, on_instructions, LUA_MASKLINE, 0);
-    lua_pushstring(L, why);
-    lua_error(L);
-}
-
-void engine_watch_plainly(lua_State *L)
-{
-    lua_sethook(L, on_instructions, LUA_MASKCOUNT, INSTRUCTIONS_PER_ASK);
-}
-
-void engine_watch(struct engine *e, bool on)
-{
-    if (on && e->debugger)
-        debugger_watch(e->L);
-    else if (on)
-        engine_watch_plainly(e->L);
-    else
-        lua_sethook(e->L, NULL, 0, 0);
-}
-
 static void push_texts(lua_State *L, const struct bytes *texts, int n)
 {
     lua_createtable(L, n, 0);
@@ -297,6 +241,9 @@ struct run {
 static int run_script(lua_State *L, void *ctx)
 {
     const struct run *r = ctx;
+    struct engine *e = engine_of(L);
+    if (e->bytes > e->check_at) /* earlier scripts may have left garbage */
+        engine_collect(L);
     lua_rawgeti(L, LUA_REGISTRYINDEX, r->script);
     push_texts(L, r->in->keys, r->in->keys_n);
     push_texts(L, r->in->args, r->in->args_n);
@@ -333,21 +280,61 @@ static int finish_error(lua_State *L, void *ctx)
     return 1;
 }
 
+static int push_text(lua_State *L, void *text)
+{
+    lua_pushstring(L, text);
+    return 1;
+}
+
+/* Replaces the error on top. The new one is a string, so finish_error cannot run any code of the script for it. */
+static void replace_error(struct engine *e, const char *text)
+{
+    lua_pop(e->L, 1);
+    (void)engine_protect(e, push_text, (void *)text, 0);
+}
+
+static void end_run(struct engine *e)
+{
+    enum { SCRATCH_KEPT = 64 * 1024 };
+    engine_watch(e, false);
+    engine_limit_memory(e, 0);
+    if (e->scratch.cap > SCRATCH_KEPT)
+        buf_done(&e->scratch);
+}
+
+/* The script's error is on top. Reading it may run metamethods, so the script still counts as running at first. */
+static void end_failed_run(struct engine *e, int failed, const char *name)
+{
+    if (failed != LUA_ERRMEM)
+        failed = engine_protect(e, finish_error, (void *)name, 1);
+    const char *ending = e->ending;
+    end_run(e);
+    if (failed == LUA_ERRMEM || e->over_limit)
+        collect_garbage(e);
+    if (!failed)
+        return;
+    const char *cause = e->over_limit ? "not enough memory: lua-memory-limit exceeded." : "not enough memory";
+    replace_error(e, ending ? ending : cause);
+    if (engine_protect(e, finish_error, (void *)name, 1) != 0) {
+        lua_pop(e->L, 1);
+        engine_push_constant(e->L, CONSTANT_NO_MEMORY);
+    }
+}
+
 void engine_run(struct engine *e, int script, const struct script_input *in)
 {
-    lua_State *L = e->L;
-    ASSERT(lua_gettop(L) == 0);
+    ASSERT(lua_gettop(e->L) == 0);
     e->resp = 2;
+    e->over_limit = false;
+    engine_limit_memory(e, in->memory_limit);
+    e->result_max = e->limit;
     engine_watch(e, true);
     struct run r = { script, in };
     int failed = engine_protect(e, run_script, &r, 0);
-    if (failed == LUA_ERRMEM)
-        collect_garbage(e);
-    if (failed && engine_protect(e, finish_error, (void *)in->name, 1) != 0) {
-        lua_pop(L, 1);
-        engine_push_constant(L, CONSTANT_NO_MEMORY);
-    }
-    engine_watch(e, false);
+    if (failed)
+        end_failed_run(e, failed, in->name);
+    else
+        end_run(e);
 }
 
 static int collect_some(lua_State *L, void *ctx)

@@ -15,14 +15,17 @@ enum script_repl { SCRIPT_REPL_NONE = 0, SCRIPT_REPL_AOF = 1, SCRIPT_REPL_REPLIC
 
 struct script_host {
     void *ctx;
-    /* Runs a command. Its reply, of RESP version `resp`, is whole and borrowed until the next call. *ret_counted: it is
-     * an error that the statistics have already. */
-    struct bytes (*call)(void *ctx, int resp, int argc, struct bytes *argv, bool *ret_counted);
+    /* Runs a command. Its reply, of RESP version `resp`, is whole and borrowed until the next call; it is empty if it
+     * would take more than `reply_max` bytes. *ret_counted: it is an error that the statistics have already. */
+    struct bytes (*call)(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted);
     bool (*may_call)(void *ctx, int argc, const struct bytes *argv, bool *ret_known); /* redis.acl_check_cmd */
     void (*set_repl)(void *ctx, int flags); /* enum script_repl */
-    /* Asked every so many instructions. NULL: go on; else the script ends with this error. */
+    /* Called periodically. Returns NULL to continue, or the error (a constant) with which the script ends. */
     const char *(*pause)(void *ctx);
     int version; /* redis.REDIS_VERSION_NUM: major, minor and patch, a byte each. 0: REDIS_VERSION */
+    /* Optional. Called with the engine before it runs Lua code, and with NULL afterward. In between, the host should
+     * call engine_interrupt from a timer. */
+    void (*watch)(void *ctx, struct engine *);
 };
 
 struct engine *engine_new(const struct script_host *); /* NULL: no memory */
@@ -56,7 +59,10 @@ struct script_input {
     const struct bytes *keys, *args;
     int keys_n, args_n;
     bool as_arguments; /* a function's: two tables, and no globals */
+    size_t memory_limit; /* bytes that the whole engine may use, and the size of the result; 0: no limit */
 };
 /* Runs it to its end. The result, which may be an error, is kept until engine_reply writes it. */
 void engine_run(struct engine *, int script, const struct script_input *);
 void engine_reply(struct engine *, struct writer *);
+/* Makes the running script call `pause` as soon as possible. It is async-signal-safe on the thread of the script. */
+void engine_interrupt(struct engine *);

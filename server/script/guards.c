@@ -1,6 +1,6 @@
 /* Where Lua 5.1 or a library of Debian's trusts what it is given, and a script could break the process: arguments and
- * results whose size overflows an int, patterns that take the whole stack, compiled code, and a collector that finds
- * the half of a chunk. The functions of the libraries stay; in front of each stands one that looks first. */
+ * results whose size overflows an int, compiled code, and a collector that finds the half of a chunk. The functions of
+ * the libraries stay; in front of each stands one that looks first. */
 #include <lualib.h>
 #include <math.h>
 #include <string.h>
@@ -38,16 +38,19 @@ struct chunk {
     bool begun;
 };
 
-/* Compiled code is known by its first byte: behind a space it is text, and wrong. */
+/* Compiled code is known by its first byte: behind a space it is text, and wrong. The text comes in pieces because some
+ * expressions take quadratic time to compile; a script that is being stopped gets no more of them. */
 static const char *read_chunk(lua_State *L, void *ctx, size_t *ret_n)
 {
-    (void)L;
+    enum { PIECE = 4096 };
     struct chunk *c = ctx;
     bool compiled = !c->begun && c->text.n && c->text.p[0] == LUA_SIGNATURE[0];
-    c->begun = true;
-    struct bytes piece = compiled ? bytes_of(" ", 1) : c->text;
-    if (!compiled)
+    if (c->begun && c->text.n && !engine_may_continue(engine_of(L)))
         c->text.n = 0;
+    c->begun = true;
+    struct bytes piece = compiled ? bytes_of(" ", 1) : bytes_of(c->text.p, c->text.n < PIECE ? c->text.n : PIECE);
+    if (!compiled && piece.n)
+        c->text = bytes_of(c->text.p + piece.n, c->text.n - piece.n);
     *ret_n = piece.n;
     return piece.p;
 }
@@ -68,6 +71,8 @@ int guards_load(lua_State *L, struct bytes text, const char *name)
 /* The function, or nil and the error: as it lies on the stack. */
 static int give_loaded(lua_State *L, int failed)
 {
+    if (engine_of(L)->ending) /* the text was cut short */
+        return engine_stop(L, engine_of(L)->ending);
     if (!failed)
         return 1;
     lua_pushnil(L);
@@ -149,24 +154,6 @@ static int safe_tohex(lua_State *L)
     return go_on(L);
 }
 
-/* Every item of a pattern that can match in several ways is a call deeper. */
-static int safe_pattern(lua_State *L)
-{
-    enum { CALLS_MAX = 10000 };
-    size_t n = 0, calls = 0;
-    const char *p = lua_tolstring(L, 2, &n);
-    if (n <= CALLS_MAX)
-        return go_on(L);
-    for (size_t i = 0; i < n; i++)
-        calls += memchr("?*+-(", p[i], 5) != NULL;
-    return calls > CALLS_MAX ? luaL_error(L, "pattern too complex") : go_on(L);
-}
-
-static int safe_find(lua_State *L)
-{
-    return lua_toboolean(L, 4) ? go_on(L) : safe_pattern(L);
-}
-
 /* ---- JSON ---- */
 
 struct json {
@@ -209,6 +196,7 @@ static void add_table(struct json *j)
     }
     lua_pushnil(L);
     while (lua_next(L, table) && j->left >= 0 && !j->too_deep) {
+        engine_work(engine_of(L), L, 1);
         add_json(j);
         lua_pop(L, 1);
         if (lua_type(L, -1) == LUA_TSTRING)
@@ -277,16 +265,11 @@ void guards_install(lua_State *L)
                                         { "loadstring", safe_loadstring },
                                         { "unpack", safe_unpack },
                                         { NULL, NULL } };
-    static const char *const patterns[] = { "match", "gmatch", "gsub", "gfind" };
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     luaL_register(L, NULL, globals);
-    lua_getfield(L, -1, LUA_STRLIBNAME);
-    guard(L, "find", safe_find);
-    for (size_t i = 0; i < sizeof(patterns) / sizeof(*patterns); i++)
-        guard(L, patterns[i], safe_pattern);
-    lua_getfield(L, -2, "bit");
+    lua_getfield(L, -1, "bit");
     guard(L, "tohex", safe_tohex);
-    lua_getfield(L, -3, "cjson");
+    lua_getfield(L, -2, "cjson");
     guard_json(L);
-    lua_pop(L, 4);
+    lua_pop(L, 3);
 }

@@ -1,6 +1,8 @@
 /* What the files of the engine share. Nobody else includes this.
  *
  *   engine.c     compiles, runs, tells where an error was
+ *   watch.c      stops a script and limits its memory
+ *   string_lib.c, table_lib.c, coroutine_lib.c   standard functions, replaced so that they can be stopped
  *   sandbox.c    the libraries, made read-only
  *   guards.c     what Lua and its libraries do not look at
  *   library.c    libraries of functions
@@ -25,9 +27,26 @@ struct engine {
     struct debugger *debugger; /* of the script that runs; NULL: none */
     int resp;     /* of replies to the script that runs: redis.setresp */
     struct buf scratch; /* of a library function, which an error may end anywhere: nothing is lost */
+    /* Memory, in bytes (watch.c) */
+    size_t limit;      /* or ENGINE_NO_LIMIT */
+    size_t live;       /* left by the last full collection */
+    size_t collect_at; /* above this, a full collection is due */
+    size_t check_at;   /* the lower of `collect_at` and `limit` */
+    size_t result_max; /* the limit of the last script, which also applies to its reply */
+    bool over_limit;   /* the limit has refused an allocation of the running script */
+    /* Shared with engine_interrupt, which runs in a signal handler (watch.c) */
+    lua_State *volatile running; /* the current coroutine; NULL between scripts */
+    const char *volatile ending; /* the error that stops the script; NULL while it may continue */
+    volatile int interrupted;
+    volatile ptrdiff_t work_left; /* steps of library functions until the next check */
 };
 
-struct engine *engine_of(lua_State *);
+static inline struct engine *engine_of(lua_State *L)
+{
+    void *e;
+    (void)lua_getallocf(L, &e);
+    return e;
+}
 
 /* ---- engine.c ---- */
 /* Whatever may need memory, or call a script's metamethod, raises an error, and outside of a protected call that ends
@@ -46,9 +65,35 @@ typedef int engine_task(lua_State *, void *ctx);
 int engine_protect(struct engine *, engine_task *, void *ctx, int args);
 int engine_compile_as(struct engine *, const char *chunk, struct bytes source, struct buf *ret_error);
 int engine_on_error(lua_State *);   /* for lua_pcall: any error becomes {err, source, line} */
-void engine_watch(struct engine *, bool on); /* ask now and then whether what runs may go on, or its debugger */
-void engine_watch_plainly(lua_State *);      /* from inside: no debugger any more */
 const char *engine_asks(struct engine *); /* library.c: why the loading of a library has to end, or NULL */
+
+/* ---- watch.c ---- */
+#define ENGINE_NO_LIMIT (SIZE_MAX / 4)
+void *engine_reallocate(void *engine, void *p, size_t old, size_t n); /* Lua's allocator */
+void engine_limit_memory(struct engine *, size_t limit); /* 0: no limit */
+size_t engine_room(const struct engine *); /* bytes left below the limit */
+void engine_collect(lua_State *);          /* runs a full garbage collection */
+int engine_exceed_limit(lua_State *);      /* raises the error of an allocation above the limit */
+void engine_watch(struct engine *, bool on); /* turns the periodic checks, or the debugger, on or off */
+void engine_watch_plainly(lua_State *);      /* replaces the debugger's hook with the periodic checks */
+void engine_switch(struct engine *, lua_State *to); /* before a coroutine is resumed, and after it returns */
+bool engine_may_continue(struct engine *);     /* asks the host; raises no error and collects no garbage */
+void engine_check(lua_State *);                /* the same, but stops the script, and collects if that is due */
+int engine_stop(lua_State *, const char *why); /* raises an error that the script cannot catch */
+
+/* Accounts for work in a loop of a library function. It needs one free stack slot and may raise an error. */
+static inline void engine_work(struct engine *e, lua_State *L, size_t steps)
+{
+    ptrdiff_t left = e->work_left - (ptrdiff_t)steps;
+    e->work_left = left;
+    if (__builtin_expect(left < 0, 0))
+        engine_check(L);
+}
+
+/* ---- replacements of standard functions: installed when the libraries are open but not yet protected ---- */
+void coroutine_lib_install(lua_State *);
+void string_lib_install(lua_State *);
+void table_lib_install(lua_State *);
 
 /* ---- sandbox.c ---- */
 void sandbox_open(lua_State *); /* libraries, globals; before the first script */

@@ -8,6 +8,8 @@
 #include "server/script/inner.h"
 
 #define LOADING_MAX_US ((usec_t)500000) /* for which nobody is served */
+/* Memory that loading may add. It is not configurable, so that replicas and restarts accept the same libraries. */
+#define LOADING_MAX_BYTES ((size_t)1 << 30)
 
 struct registering {
     const char *(*add)(void *ctx, const struct script_function *);
@@ -183,9 +185,11 @@ int engine_load_library(struct engine *e, struct bytes source,
     }
     struct registering r = { add, ctx, clock_monotonic_us() + LOADING_MAX_US };
     e->registering = &r;
+    engine_limit_memory(e, e->bytes + LOADING_MAX_BYTES);
     engine_watch(e, true);
     int failed = engine_protect(e, run_library, &compiled, 0);
     engine_watch(e, false);
+    engine_limit_memory(e, 0);
     e->registering = NULL;
     engine_drop(e, compiled);
     if (failed)

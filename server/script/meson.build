@@ -4,6 +4,7 @@ cjson_dep = dependency('lua5.1-cjson', static: true)
 bitop_dep = dependency('lua5.1-bitop', static: true)
 
 script_lib = static_library('script',
+    'coroutine_lib.c',
     'debugger.c',
     'debugger_command.c',
     'debugger_text.c',
@@ -12,10 +13,14 @@ script_lib = static_library('script',
     'guards.c',
     'library.c',
     'msgpack_lib.c',
+    'pattern.c',
     'redis_lib.c',
     'sandbox.c',
+    'string_lib.c',
     'struct_lib.c',
+    'table_lib.c',
     'values.c',
+    'watch.c',
     include_directories: common_inc,
     dependencies: [common_dep, lua_dep, cjson_dep, bitop_dep],
 )

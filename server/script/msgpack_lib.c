@@ -4,6 +4,7 @@
 #include <math.h>
 
 #include "server/script/inner.h"
+#include "server/script/values.h"
 
 enum { NESTING_MAX = 16 }; /* tables deeper than that become nil */
 
@@ -87,34 +88,55 @@ static struct table_shape shape_of(lua_State *L)
     return s;
 }
 
-static void put_top(lua_State *L, struct buf *out, int depth);
+struct packer {
+    lua_State *L;
+    struct engine *engine;
+    size_t left; /* bytes until the memory limit, counted as values.h describes */
+};
 
-static void put_table(lua_State *L, struct buf *out, int depth)
+static void charge(struct packer *k, size_t bytes)
 {
+    if (bytes > k->left)
+        engine_exceed_limit(k->L);
+    k->left -= bytes;
+}
+
+static void put_top(struct packer *, int depth);
+
+static void put_table(struct packer *k, int depth)
+{
+    lua_State *L = k->L;
+    struct buf *out = &k->engine->scratch;
     struct table_shape s = shape_of(L);
+    charge(k, SCRIPT_TABLE_BYTES);
+    engine_work(k->engine, L, s.n + 1);
     put_length(out, s.array ? &of_array : &of_map, s.n);
     for (size_t i = 1; s.array && i <= s.n; i++) {
         lua_rawgeti(L, -1, (int)i);
-        put_top(L, out, depth + 1);
+        put_top(k, depth + 1);
     }
     if (s.array)
         return;
     for (lua_pushnil(L); lua_next(L, -2);) {
         lua_pushvalue(L, -2);
-        put_top(L, out, depth + 1);
-        put_top(L, out, depth + 1);
+        put_top(k, depth + 1);
+        put_top(k, depth + 1);
     }
 }
 
 /* Takes the value on top. */
-static void put_top(lua_State *L, struct buf *out, int depth)
+static void put_top(struct packer *k, int depth)
 {
     enum { NIL = 0xc0, FALSE = 0xc2 };
+    lua_State *L = k->L;
+    struct buf *out = &k->engine->scratch;
+    charge(k, SCRIPT_VALUE_BYTES);
     luaL_checkstack(L, 5, "in function mp_encode_lua_type");
     int type = lua_type(L, -1);
     if (type == LUA_TSTRING) {
         size_t n;
         const char *p = lua_tolstring(L, -1, &n);
+        charge(k, n);
         put_length(out, &of_text, n);
         (void)buf_append(out, bytes_of(p, n));
     } else if (type == LUA_TBOOLEAN) {
@@ -126,7 +148,7 @@ static void put_top(lua_State *L, struct buf *out, int depth)
         else
             put_double(out, v);
     } else if (type == LUA_TTABLE && depth < NESTING_MAX) {
-        put_table(L, out, depth);
+        put_table(k, depth);
     } else {
         put_number(out, NIL, 0, 0);
     }
@@ -138,12 +160,14 @@ static int pack(lua_State *L)
     int n = lua_gettop(L);
     if (n == 0)
         return luaL_argerror(L, 0, "MessagePack pack needs input.");
-    struct buf *out = &engine_of(L)->scratch;
+    struct engine *e = engine_of(L);
+    struct packer k = { L, e, e->limit };
+    struct buf *out = &e->scratch;
     buf_clear(out);
     for (int i = 1; i <= n; i++) {
         luaL_checkstack(L, 1, "in function mp_pack");
         lua_pushvalue(L, i);
-        put_top(L, out, 0);
+        put_top(&k, 0);
     }
     lua_pushlstring(L, out->p, out->n);
     return 1;

@@ -61,7 +61,9 @@ static void call_server(lua_State *L)
     }
     struct engine *e = engine_of(L);
     bool counted;
-    struct bytes reply = e->host.call(e->host.ctx, e->resp, argc, a.argv, &counted);
+    struct bytes reply = e->host.call(e->host.ctx, e->resp, engine_room(e), argc, a.argv, &counted);
+    if (reply.n == 0)
+        engine_exceed_limit(L);
     lua_settop(L, 0); /* many arguments fill the stack */
     script_push_reply(L, reply);
     if (counted) {

@@ -297,6 +297,9 @@ static void open_libraries(lua_State *L)
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     luaL_register(L, NULL, replaced);
     lua_pop(L, 1);
+    coroutine_lib_install(L);
+    string_lib_install(L);
+    table_lib_install(L);
     guard_changes(L);
     replace_chance(L);
     guards_install(L);

@@ -135,16 +135,24 @@ void script_push_reply(lua_State *L, struct bytes resp)
  * metamethod. The one exception is a stack that grows, which is done in a protected call. */
 
 enum { DEPTH_MAX = 1000 }; /* of tables in tables: one that holds itself has no end */
+enum { TOO_DEEP_MAX = 1000 }; /* how often a reply may reach that depth before it ends */
 
 struct out {
     struct engine *engine;
     lua_State *L; /* the engine's */
     struct writer *w;
     bool resp3;
-    int depth;
+    int depth, too_deep;
+    int64_t left; /* bytes until the limit, counted as values.h describes */
+    bool ended;   /* an error stands for the rest of the reply */
 };
 
 static void write_top(struct out *o);
+
+static bool wants_more(const struct out *o)
+{
+    return !o->ended && !o->w->muted;
+}
 
 /* The field on the stack, if it has the type; else nothing. */
 static bool take_field(lua_State *L, enum script_field name, int type)
@@ -157,10 +165,12 @@ static bool take_field(lua_State *L, enum script_field name, int type)
     return false;
 }
 
-static struct bytes top_text(lua_State *L)
+/* Counts the string against the limit. */
+static struct bytes top_text(struct out *o)
 {
     size_t n;
-    const char *p = lua_tolstring(L, -1, &n);
+    const char *p = lua_tolstring(o->L, -1, &n);
+    o->left -= (int64_t)n;
     return bytes_of(p, n);
 }
 
@@ -171,6 +181,10 @@ static void write_pairs(struct out *o, bool values)
     struct writer_mark m = resp_later(o->w);
     int64_t n = 0;
     for (lua_pushnil(L); lua_next(L, -2); n++) {
+        if (!wants_more(o)) {
+            lua_pop(L, 2);
+            break;
+        }
         lua_pushvalue(L, -2);
         write_top(o);
         if (values)
@@ -190,7 +204,7 @@ static void write_array(struct out *o)
     int n = 0;
     for (;; n++) {
         lua_rawgeti(o->L, -1, n + 1);
-        if (lua_isnil(o->L, -1))
+        if (lua_isnil(o->L, -1) || !wants_more(o))
             break;
         write_top(o);
     }
@@ -204,11 +218,11 @@ static bool write_verbatim(struct out *o)
     bool done = false;
     if (take_field(L, FIELD_FORMAT, LUA_TSTRING)) {
         char ext[3] = { ' ', ' ', ' ' };
-        struct bytes format = top_text(L);
+        struct bytes format = top_text(o);
         memcpy(ext, format.p, format.n < 3 ? format.n : 3);
         lua_pop(L, 1);
         if (take_field(L, FIELD_STRING, LUA_TSTRING)) {
-            resp_verbatim(o->w, ext, top_text(L));
+            resp_verbatim(o->w, ext, top_text(o));
             lua_pop(L, 1);
             done = true;
         }
@@ -224,9 +238,9 @@ static void write_error(struct out *o)
     bool counted = lua_toboolean(o->L, -1);
     lua_pop(o->L, 1);
     if (counted)
-        resp_error_known(o->w, top_text(o->L));
+        resp_error_known(o->w, top_text(o));
     else
-        resp_error(o->w, top_text(o->L));
+        resp_error(o->w, top_text(o));
 }
 
 static bool write_named(struct out *o)
@@ -236,7 +250,7 @@ static bool write_named(struct out *o)
     if (take_field(L, FIELD_ERR, LUA_TSTRING))
         write_error(o);
     else if (take_field(L, FIELD_OK, LUA_TSTRING))
-        resp_simple(o->w, top_text(L));
+        resp_simple(o->w, top_text(o));
     else if (take_field(L, FIELD_DOUBLE, LUA_TNUMBER))
         resp_double(o->w, lua_tonumber(L, -1));
     else if (take_field(L, FIELD_MAP, LUA_TTABLE))
@@ -244,7 +258,7 @@ static bool write_named(struct out *o)
     else if (take_field(L, FIELD_SET, LUA_TTABLE))
         write_pairs(o, false);
     else if (take_field(L, FIELD_BIG_NUMBER, LUA_TSTRING))
-        resp_big_number(o->w, top_text(L));
+        resp_big_number(o->w, top_text(o));
     else if (take_field(L, FIELD_VERBATIM, LUA_TTABLE))
         done = write_verbatim(o);
     else
@@ -279,8 +293,11 @@ static void write_table(struct out *o)
 {
     if (o->depth == DEPTH_MAX || !has_room(o)) {
         resp_error_str(o->w, "ERR reached lua stack limit");
+        if (++o->too_deep == TOO_DEEP_MAX) /* it contains itself many times, and would reach any limit */
+            o->left = 0;
         return;
     }
+    o->left -= SCRIPT_TABLE_BYTES;
     o->depth++;
     if (!write_named(o))
         write_array(o);
@@ -296,8 +313,14 @@ static int64_t whole(double v)
 static void write_top(struct out *o)
 {
     lua_State *L = o->L;
+    if (__builtin_expect((o->left -= SCRIPT_VALUE_BYTES) < 0, 0)) {
+        resp_error_str(o->w, "ERR the reply of the script exceeds lua-memory-limit");
+        o->ended = true;
+        lua_pop(L, 1);
+        return;
+    }
     switch (lua_type(L, -1)) {
-    case LUA_TSTRING: resp_bulk(o->w, top_text(L)); break;
+    case LUA_TSTRING: resp_bulk(o->w, top_text(o)); break;
     case LUA_TNUMBER: resp_int(o->w, whole(lua_tonumber(L, -1))); break;
     case LUA_TTABLE: write_table(o); break;
     case LUA_TBOOLEAN:
@@ -315,7 +338,7 @@ static void write_top(struct out *o)
 
 void script_write_value(struct engine *e, struct writer *w, bool resp3)
 {
-    struct out o = { .engine = e, .L = e->L, .w = w, .resp3 = resp3 };
+    struct out o = { .engine = e, .L = e->L, .w = w, .resp3 = resp3, .left = (int64_t)e->result_max };
     write_top(&o);
 }
 

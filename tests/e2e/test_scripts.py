@@ -408,6 +408,55 @@ def test_in_a_cluster(start):
             "ERR Script attempted to access keys that do not hash to the same slot")
 
 
+class TestMemoryLimit:
+    EXCEEDED = "ERR not enough memory: lua-memory-limit exceeded."
+
+    @pytest.fixture
+    def c(self, server):
+        server.config_set("lua-memory-limit", "4mb")
+        with server.raw() as c:
+            yield c
+
+    @pytest.mark.parametrize("script", [
+        "local t = {} for i = 1, 1e9 do t[i] = i end", "return string.rep('x', 2^30)",
+        "redis.call('srandmember', 'set', -2^31)", "redis.pcall('get', 'large')",
+        "local t = {} for i = 1, 9 do t[i] = t end return #cmsgpack.pack(t)",
+    ])
+    def test_scripts_and_functions_fail_above_it(self, c, script):
+        c.cmd("SADD", "set", "a"), c.cmd("SETRANGE", "large", 5000000, "x")
+        c.cmd("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() %s end)" % script)
+        assert c.cmd("EVAL", script, 0).startswith(self.EXCEEDED)
+        assert c.cmd("FCALL", "f", 0).startswith(self.EXCEEDED)
+        assert c.cmd("EVAL", "return redis.call('smembers', 'set')", 0) == [b"a"]
+
+    def test_it_can_be_changed_and_does_not_count_cached_scripts(self, c):
+        for i in range(6):
+            assert c.cmd("EVAL", "return #'%s'" % (str(i) * 1000000), 0) == 1000000
+        large = "return #string.rep('x', 2e7)"
+        assert c.cmd("EVAL", large, 0).startswith(self.EXCEEDED)
+        assert isinstance(c.cmd("CONFIG", "SET", "lua-memory-limit", 1000), Error)
+        assert c.cmd("CONFIG", "SET", "lua-memory-limit", 0) == b"OK" and c.cmd("EVAL", large, 0) == 20000000
+
+    @pytest.mark.parametrize("script", [
+        "local t = {} t[1] = t t[2] = t return t", "local t = {} t.map = {[t] = t} return t",
+        "local t = {} for i = 1, 100 do t = {t, t} end return t",
+        "local s, t = string.rep('x', 1e5), {} for i = 1, 1e4 do t[i] = s end return t",
+    ])
+    def test_replies_with_shared_values_end(self, c, script):
+        c.send(encode(["EVAL", script, 0]) + encode(["PING"]))
+        reply = bytearray()
+        while not reply.endswith(b"+PONG\r\n") and len(reply) < 10**7:
+            reply += c.socket.recv(1 << 20)
+        assert reply.endswith(b"exceeds lua-memory-limit\r\n+PONG\r\n")
+        lines = reply.split(b"\r\n")[:-2]
+        values = sum(line[:1] in b"*$-" for line in lines)
+        assert values == 1 + sum(int(line[1:]) for line in lines if line.startswith(b"*"))
+
+
+def test_a_big_number_has_no_line_breaks(raw):
+    assert raw.cmd("EVAL", "return {big_number = '1\\r\\n2'}", 0) == b"1  2"
+
+
 class TestLongScripts:
     FOREVER = "while true do end"
 
@@ -433,6 +482,42 @@ class TestLongScripts:
                 assert c.read().startswith("ERR Script killed by user with SCRIPT KILL...") and c.read() == b"PONG"
                 assert other.cmd("PING") == b"PONG"
         assert "Slow script detected" in server.output()
+
+    @pytest.mark.parametrize("script", [
+        "xpcall(error, function() while true do end end)",
+        "string.find(string.rep('a', 300), '.-.-.-.-.-.-b')",
+        "table.insert({1}, -2^31 + 1, 1)",
+        # Few instructions that take long, and many coroutines that each stay below the instruction count:
+        "local s = string.rep('x', 2e7) while true do local n = #s:upper() end",
+        "while true do redis.call('srandmember', 'set', -300000) end",
+        "local function f(n) for i = 1, 1000 do if n > 0 then coroutine.wrap(f)(n - 1) end end end f(9)",
+        "load(collectgarbage)",
+    ])
+    def test_every_script_can_be_killed(self, server, script):
+        self.slow(server)
+        with server.raw() as c, server.raw() as other:
+            c.cmd("SADD", "set", "a")
+            c.cmd("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() %s end)" % script)
+            for call, kind in (["EVAL", script, 0], "SCRIPT"), (["FCALL", "f", 0], "FUNCTION"):
+                c.send(encode(call))
+                self.busy(other)
+                assert other.cmd(kind, "KILL") == b"OK"
+                assert "Script killed by user" in c.read()
+                assert c.cmd("EVAL", "return 1", 0) == 1
+
+    def test_time_does_not_advance(self, server):
+        server.config_set("busy-reply-threshold", 1)
+        script = ("local before, start = redis.call('time'), os.clock() while os.clock() < start + 0.02 do end "
+                  "return {before, redis.call('time')}")
+        with server.raw() as c:
+            before, after = c.cmd("EVAL", script, 0)
+            assert before == after != c.cmd("TIME")
+
+    def test_the_largest_threshold_is_never_reached(self, server):
+        server.config_set("busy-reply-threshold", 2**63 - 1)
+        with server.raw() as c:
+            assert c.cmd("EVAL", "for i = 1, 1e6 do end return 1", 0) == 1
+        assert "Slow script detected" not in server.output()
 
     def test_one_that_has_written_goes_on(self, server):
         self.slow(server)

@@ -10,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static struct bytes no_command(void *ctx, int resp, int argc, struct bytes *argv, bool *ret_counted)
+static struct bytes no_command(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
     (void)ctx, (void)resp, (void)argc, (void)argv;
     *ret_counted = false;

@@ -7,10 +7,11 @@
 #include "server/clients/monitor.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/request/scripting.h"
 
 static void cmd_time(struct call *c)
 {
-    usec_t now = io_now_wall(node_io(c->node));
+    usec_t now = c->flags & CALL_SCRIPTED ? scripting_time(node_scripting(c->node)) : io_now_wall(node_io(c->node));
     reply_array(c, 2);
     resp_bulk_i64(c->w, now / 1000000);
     resp_bulk_i64(c->w, now % 1000000);

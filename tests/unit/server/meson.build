@@ -17,6 +17,7 @@ server_tests = [
   ['base/latency', [], server_dep],
   ['base/relation', [], server_dep],
   ['script/engine', [], script_dep],
+  ['script/standard_libs', [], script_dep],
   ['clients/slowlog', [], server_dep],
   ['base/stats', [], server_dep],
   ['base/title', [], server_dep],

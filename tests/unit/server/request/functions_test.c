@@ -5,7 +5,7 @@
 
 TestSuite(functions, .timeout = 20);
 
-static struct bytes no_call(void *ctx, int resp, int argc, struct bytes *argv, bool *ret_counted)
+static struct bytes no_call(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
     (void)ctx, (void)resp, (void)argc, (void)argv;
     *ret_counted = false;

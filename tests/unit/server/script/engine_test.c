@@ -14,16 +14,17 @@ struct server {
     char asked[256];
     int pauses, pauses_max; /* after so many the script must end */
     int repl;
+    size_t memory_limit;
 };
 
-static struct bytes on_call(void *ctx, int resp, int argc, struct bytes *argv, bool *ret_counted)
+static struct bytes on_call(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
     struct server *s = ctx;
     size_t n = (size_t)snprintf(s->asked, sizeof(s->asked), "%d:", resp);
     for (int i = 0; i < argc; i++)
         n += (size_t)snprintf(s->asked + n, sizeof(s->asked) - n, " %.*s", (int)argv[i].n, argv[i].p);
     *ret_counted = false;
-    return bytes_of_str(s->answer);
+    return bytes_of_str(strlen(s->answer) <= reply_max ? s->answer : "");
 }
 
 static const char *on_pause(void *ctx)
@@ -62,6 +63,7 @@ static void expect_reply(struct server *s, const char *source, const char *reply
     cr_assert(script >= 0, "%s", buf_cstr(&error));
     struct bytes texts[2] = { BYTES("one"), BYTES("two") };
     struct script_input in = { .name = "name", .keys = texts, .keys_n = 1, .args = texts, .args_n = 2 };
+    in.memory_limit = s->memory_limit;
     engine_run(s->engine, script, &in);
     engine_reply(s->engine, &w.w);
     engine_drop(s->engine, script);
@@ -112,6 +114,51 @@ Test(engine, nothing_holds_up_the_end)
     s->pauses = 0;
     expect_reply(s, "local f = coroutine.wrap(function() while true do end end) f()",
                  "-ERR user_script:1: enough script: name, on @user_script:1.\r\n");
+    engine_free(s->engine);
+}
+
+Test(engine, long_library_calls_and_error_handlers_are_stopped, .timeout = 60)
+{
+    static const char *const scripts[] = {
+        "xpcall(error, function() while true do end end)",
+        "xpcall(function() while true do end end, function() while true do end end)",
+        "string.find(string.rep('a', 300), '.-.-.-.-.-.-b')",
+        "string.rep('a', 300):match('a*a*a*a*a*a*b')",
+        "for w in string.rep('a', 60):gmatch(string.rep('a?', 60) .. 'b') do end",
+        "string.rep('(', 1e5):gsub('%b()', '')",
+        "table.insert({1}, -2^31 + 1, 1)",
+        "local t = {} for i = 1, 2e4 do t[i] = i end for i = 1, 2e4 do table.remove(t, 1) end",
+        "local t = {} for i = 1, 1e5 do t[i] = -i end table.sort(t, rawequal)",
+        "local t = {} for i = 1, 9 do t[i] = t end cmsgpack.pack(t)",
+        "loadstring('return ' .. string.rep('a and ', 1e5) .. 'a')",
+        "while true do pcall(string.find, string.rep('a', 300), '.-.-.-.-.-.-b') end",
+    };
+    struct server *s = open_server();
+    s->pauses_max = 10;
+    for (size_t i = 0; i < sizeof(scripts) / sizeof(*scripts); i++) {
+        s->pauses = 0;
+        expect_reply(s, scripts[i], "-ERR enough script: name, on @user_script:1.\r\n");
+    }
+    s->pauses = 0;
+    expect_reply(s, "return string.rep('', 2^31 - 1)", "$0\r\n\r\n");
+    expect_reply(s, "return string.rep('a', 4e5):find(string.rep('a', 2e5) .. 'b')", "$-1\r\n");
+    engine_free(s->engine);
+}
+
+Test(engine, the_memory_limit_applies_to_live_data_and_not_to_garbage, .timeout = 60)
+{
+    static const char exceeded[] = "-ERR not enough memory: lua-memory-limit exceeded. script: name\r\n";
+    struct server *s = open_server();
+    s->memory_limit = 2 << 20;
+    expect_reply(s, "local t = {} for i = 1, 1e9 do t[i] = {} end", exceeded);
+    expect_reply(s, "return string.rep('x', 2^30)", exceeded);
+    expect_reply(s, "local s = 'x' while true do s = s .. s end", exceeded);
+    expect_reply(s, "local t = {} for i = 1, 9 do t[i] = t end return #cmsgpack.pack(t)", exceeded);
+    cr_expect_lt(engine_memory(s->engine), 200000);
+    expect_reply(s, "return {pcall(string.rep, 'x', 2^30)}", "*2\r\n$-1\r\n$17\r\nnot enough memory\r\n");
+    /* 70% of the limit stays in use; Lua alone would collect at 140% */
+    expect_reply(s, "local t = {} for i = 1, 170 do t[i] = string.rep('x', 8000) .. i end "
+                    "for i = 1, 1e5 do local garbage = {i} end return #t", ":170\r\n");
     engine_free(s->engine);
 }
 

@@ -1,0 +1,158 @@
+/* Keeps a running script stoppable and within its memory limit.
+ *
+ * The host is asked whether the script may continue on three occasions:
+ *
+ *   - after every WORK_PER_CHECK instructions of a coroutine (Lua's count hook);
+ *   - after as many steps of a library function that can run for long (engine_work);
+ *   - at the next instruction or call after engine_interrupt. The host calls it from a timer, because counting is not
+ *     enough: one instruction can copy a large string, and each new coroutine starts with a new count.
+ *
+ * Lua 5.1 cannot collect garbage while it allocates. The allocator therefore requests a full collection, through the
+ * same interrupt, when half of the remaining memory has been used. */
+#include "common/alloc.h"
+#include "server/script/inner.h"
+
+enum { WORK_PER_CHECK = 100000 };
+
+static void on_hook(lua_State *, lua_Debug *);
+
+/* ---- memory ---- */
+
+/* The minimum distance keeps a script that is close to the limit from spending all its time in the collector. */
+static void plan_collection(struct engine *e)
+{
+    size_t half = e->live < e->limit ? (e->limit - e->live) / 2 : 0, least = e->limit / 16;
+    e->collect_at = e->live + (half > least ? half : least);
+    e->check_at = e->collect_at < e->limit ? e->collect_at : e->limit;
+}
+
+void engine_limit_memory(struct engine *e, size_t limit)
+{
+    e->limit = limit && limit < ENGINE_NO_LIMIT ? limit : ENGINE_NO_LIMIT;
+    e->live = e->live < e->bytes ? e->live : e->bytes;
+    plan_collection(e);
+}
+
+void engine_collect(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    e->live = e->bytes;
+    plan_collection(e);
+}
+
+size_t engine_room(const struct engine *e)
+{
+    return e->bytes < e->limit ? e->limit - e->bytes : 0;
+}
+
+static __attribute__((noinline)) bool may_grow(struct engine *e, size_t more)
+{
+    engine_interrupt(e);
+    if (more <= engine_room(e))
+        return true;
+    e->over_limit = true;
+    return false;
+}
+
+/* NULL is an error that the script gets. Lua does not expect that when a block shrinks, so the block then stays. */
+void *engine_reallocate(void *ctx, void *p, size_t old, size_t n)
+{
+    struct engine *e = ctx;
+    if (n == 0) {
+        mem_free(p);
+        e->bytes -= old;
+        return NULL;
+    }
+    if (__builtin_expect(e->bytes - old + n > e->check_at, 0) && n > old && !may_grow(e, n - old))
+        return NULL;
+    void *q = mem_try_realloc(p, n);
+    if (!q && n > old)
+        return NULL;
+    e->bytes += n - old;
+    return q ? q : p;
+}
+
+int engine_exceed_limit(lua_State *L)
+{
+    (void)lua_newuserdata(L, ENGINE_NO_LIMIT + 1); /* the only way to raise Lua's own memory error */
+    return luaL_error(L, "not enough memory");
+}
+
+/* ---- stopping ---- */
+
+void engine_interrupt(struct engine *e)
+{
+    lua_State *L = e->running;
+    if (!L || e->ending)
+        return;
+    e->interrupted = 1;
+    e->work_left = 0;
+    if (lua_gethook(L) == on_hook) /* the debugger has a hook of its own */
+        lua_sethook(L, on_hook, LUA_MASKCOUNT | LUA_MASKCALL, 1);
+}
+
+void engine_switch(struct engine *e, lua_State *to)
+{
+    e->running = to;
+    if (e->ending)
+        lua_sethook(to, on_hook, LUA_MASKCOUNT, 1);
+    else if (e->interrupted)
+        engine_interrupt(e);
+}
+
+bool engine_may_continue(struct engine *e)
+{
+    e->interrupted = 0;
+    e->work_left = WORK_PER_CHECK;
+    if (!e->ending && e->running)
+        e->ending = e->registering ? engine_asks(e) : e->host.pause(e->host.ctx);
+    return !e->ending;
+}
+
+/* A script cannot catch this error for good, because it is raised again at every instruction. */
+int engine_stop(lua_State *L, const char *why)
+{
+    engine_of(L)->ending = why;
+    lua_sethook(L, on_hook, LUA_MASKCOUNT, 1);
+    lua_pushstring(L, why);
+    return lua_error(L);
+}
+
+void engine_check(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    if (!engine_may_continue(e))
+        engine_stop(L, e->ending);
+    if (e->bytes > e->collect_at)
+        engine_collect(L);
+}
+
+static void on_hook(lua_State *L, lua_Debug *at)
+{
+    (void)at;
+    engine_watch_plainly(L);
+    engine_check(L);
+}
+
+void engine_watch_plainly(lua_State *L)
+{
+    lua_sethook(L, on_hook, LUA_MASKCOUNT, WORK_PER_CHECK);
+}
+
+void engine_watch(struct engine *e, bool on)
+{
+    e->running = NULL;
+    e->ending = NULL;
+    e->interrupted = 0;
+    e->work_left = WORK_PER_CHECK;
+    if (on && e->debugger)
+        debugger_watch(e->L);
+    else if (on)
+        engine_watch_plainly(e->L);
+    else
+        lua_sethook(e->L, NULL, 0, 0);
+    e->running = on ? e->L : NULL;
+    if (e->host.watch)
+        e->host.watch(e->host.ctx, on ? e : NULL);
+}
