@@ -15,6 +15,7 @@ struct transaction {
     int n, cap;
     struct db *db; /* multi_db */
     unsigned flags, lacks; /* what some of the commands have, and have not */
+    size_t request_bytes; /* of the arguments, as client-query-buffer-limit counts them */
     size_t memory;  /* bytes */
     size_t kept_memory; /* of these, what becomes values without being copied */
 };
@@ -62,6 +63,8 @@ void multi_queue(struct client *c, struct command_entry *cmd, struct kept *k, un
     }
     t->queue[t->n++] = (struct queued){ cmd, k };
     t->db = multi_select(t->db, cmd, k->argc, k->argv);
+    for (int i = 0; i < k->argc; i++)
+        t->request_bytes += k->argv[i].n + sizeof("$0\r\n\r\n") - 1; /* empty arguments take memory, too */
     t->memory += k->memory + sizeof(struct queued);
     if (cmd->row->flags & CMD_KEEPS_BLOBS)
         t->kept_memory += blob_memory(k);
@@ -98,6 +101,11 @@ struct kept *multi_at(const struct client *c, int i, struct command_entry **ret_
 size_t multi_memory(const struct client *c)
 {
     return c->multi ? c->multi->memory : 0;
+}
+
+size_t multi_request_bytes(const struct client *c)
+{
+    return c->multi ? c->multi->request_bytes : 0;
 }
 
 size_t multi_kept_memory(const struct client *c)

@@ -8,6 +8,7 @@ void multi_begin(struct client *);
 void multi_queue(struct client *, struct command_entry *, struct kept *take, unsigned flags /* gate_command_flags */);
 void multi_discard(struct client *); /* drops the queue and flags; does not unwatch */
 int multi_count(const struct client *); /* queued commands, -1 when not in MULTI (CLIENT LIST multi=) */
+size_t multi_request_bytes(const struct client *); /* about what the queued requests took on the wire */
 size_t multi_memory(const struct client *);
 size_t multi_kept_memory(const struct client *); /* of these, what EXEC makes values of without copying */
 bool multi_lacks_flags(const struct client *, unsigned flags); /* some queued command is without one of them */

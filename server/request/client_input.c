@@ -10,6 +10,7 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "server/clients/clients.h"
+#include "server/clients/multi.h"
 #include "server/request/dispatch.h"
 #include "server/request/upcalls.h"
 #include "server/base/options.h"
@@ -29,6 +30,19 @@ static void close_for(struct client *c, const char *why)
     client_close(c);
 }
 
+bool client_input_fits(struct client *c, size_t waiting)
+{
+    size_t bytes = waiting + multi_request_bytes(c);
+    if (bytes <= node_options(c->node)->client.client_query_buffer_limit || !c->conn || (c->flags & CLIENT_MASTER))
+        return true;
+    if (c->flags & CLIENT_CLOSE_ASAP)
+        return false;
+    clients_stats(node_clients(c->node))->query_limit_closed++;
+    client_note_killed(c, "client-query-buffer-limit", bytes);
+    close_for(c, "Closing client that reached max query buffer length");
+    return false;
+}
+
 static void keep(struct client *c, struct bytes in)
 {
     if (in.n == 0 || client_is_closing(c))
@@ -38,13 +52,7 @@ static void keep(struct client *c, struct bytes in)
         return;
     }
     client_memory_changed(c);
-    if (c->flags & CLIENT_MASTER)
-        return;
-    if (c->query.n + resp_parser_memory(&c->parser) > node_options(c->node)->client.client_query_buffer_limit) {
-        clients_stats(node_clients(c->node))->query_limit_closed++;
-        client_note_killed(c, "client-query-buffer-limit", c->query.n + resp_parser_memory(&c->parser));
-        close_for(c, "Closing client that reached max query buffer length");
-    }
+    (void)client_input_fits(c, c->query.n + resp_parser_memory(&c->parser));
 }
 
 /* The client gets an alert that it understands: a failed handshake. */

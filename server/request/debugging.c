@@ -7,8 +7,8 @@
 #include "common/resp/parse.h"
 #include "server/clients/clients.h"
 #include "server/clients/wait.h"
+#include "server/request/client_input.h"
 #include "server/request/dispatch.h"
-#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/request/propagate.h"
 #include "server/script/debugger.h"
@@ -18,6 +18,11 @@ struct debugging {
     struct node *node;
     struct list sessions;
     bool waits, pauses;
+};
+
+struct progress {
+    _Atomic size_t consumed; /* bytes of input that are no longer buffered */
+    _Atomic bool ended;      /* no more input is read; sending to a child that has exited would lose its last output */
 };
 
 struct session {
@@ -30,6 +35,8 @@ struct session {
     struct debugger *debugger;
     struct buf in; /* what the user sent; `used` bytes of it were the last command */
     size_t used;
+    size_t received; /* bytes from the user, in all */
+    struct progress progress; /* of a session that is not forked */
     struct resp_parser parser;
     struct arena arena;
 };
@@ -97,21 +104,23 @@ static struct session *session_of(const struct client *client)
     return NULL;
 }
 
-/* Of a forked session, seen by parent and child: the child reads no more. To send to one that has ended would be an
- * error, and cost what it still had to say. */
-static _Atomic bool *has_ended(const struct session *s)
+/* What the process that runs the script tells the one that receives the input. */
+static struct progress *progress_of(struct session *s)
 {
-    return io_child_page(s->child);
+    return s->child ? io_child_page(s->child) : &s->progress;
 }
 
 static void on_input(void *owner, struct bytes in)
 {
     struct session *s = session_of(owner);
-    if (s && s->child && *has_ended(s))
+    if (!s || progress_of(s)->ended)
         return;
-    if (s && s->child)
+    s->received += in.n;
+    if (!client_input_fits(s->client, s->received - progress_of(s)->consumed))
+        return;
+    if (s->child)
         io_child_send(s->child, in);
-    else if (s)
+    else
         buf_append(&s->in, in);
 }
 
@@ -161,11 +170,17 @@ static bool read_more(struct session *s)
     return n > 0;
 }
 
+static void consume(struct session *s, size_t n)
+{
+    buf_consume(&s->in, n);
+    progress_of(s)->consumed += n;
+}
+
 static bool read_command(void *ctx, int *ret_argc, struct bytes **ret_argv)
 {
     struct session *s = ctx;
     const struct resp_limits limits = { .bulk_max = RESP_PREAUTH_BULK, .authenticated = true };
-    buf_consume(&s->in, s->used);
+    consume(s, s->used);
     s->used = 0;
     arena_reset(&s->arena);
     for (;;) {
@@ -178,7 +193,7 @@ static bool read_command(void *ctx, int *ret_argc, struct bytes **ret_argv)
             return true;
         }
         if (st == RESP_EMPTY)
-            buf_consume(&s->in, cmd.used);
+            consume(s, cmd.used);
         else if (st != RESP_MORE || !read_more(s))
             return false;
     }
@@ -196,9 +211,7 @@ static void write_lines(void *ctx, struct bytes resp)
 
 static void end_reading(void *ctx)
 {
-    struct session *s = ctx;
-    if (s->child)
-        *has_ended(s) = true;
+    progress_of(ctx)->ended = true;
 }
 
 /* ---- running ---- */
@@ -211,7 +224,7 @@ static void run_script(struct session *s)
     struct writer_buf early; /* an error before the script runs: the session ends first */
     writer_buf_init(&early, c->client->resp);
     c->w = &early.w;
-    s->debugger = debugger_new(&host, c->argv[1], node_options(c->node)->process.busy_reply_threshold * 1000);
+    s->debugger = debugger_new(&host, c->argv[1], scripting_busy_threshold(scripting));
     scripting_debug(scripting, s->debugger);
     s->eval(c);
     scripting_debug(scripting, NULL);

@@ -4,6 +4,7 @@
 
 #include "common/num.h"
 #include "server/clients/acl_log.h"
+#include "server/request/client_input.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
 #include "server/clients/multi.h"
@@ -14,6 +15,7 @@
 void transaction_queue(struct client *c, struct command_entry *cmd, struct kept *k)
 {
     multi_queue(c, cmd, k, gate_command_flags(c->node, cmd, k->argc, k->argv));
+    (void)client_input_fits(c, 0);
 }
 
 /* The rules of its user have changed since it was queued. */

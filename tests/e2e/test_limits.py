@@ -132,6 +132,28 @@ def test_query_buffer_limit(start):
                what="log line; log:\n" + s.log())
 
 
+@pytest.mark.parametrize("begin, more", [
+    (b"MULTI\r\n", b"SET k " + b"x" * 10000 + b"\r\n"),
+    (b"SCRIPT DEBUG YES\r\nEVAL 'return 1' 0\r\n", b"$1000\r\n" + b"x" * 1000 + b"\r\n"),
+    (b"SCRIPT DEBUG SYNC\r\nEVAL 'return 1' 0\r\n", b"$1000\r\n" + b"x" * 1000 + b"\r\n"),
+], ids=["multi", "debug", "debug-sync"])
+def test_query_buffer_limit_in_transactions_and_debugging_sessions(start, begin, more):
+    s = start(["--client-query-buffer-limit", "1mb"])
+    with s.raw() as c:
+        c.send(begin)
+        assert c.read() == b"OK"
+        if b"DEBUG" in begin:
+            assert b"Stopped at 1" in c.read()[0]
+            c.send(b"*1000000\r\n")
+        try:
+            c.send(more * (3000000 // len(more)))
+        except OSError:
+            pass
+        wait_until(lambda: "Closing client that reached max query buffer length" in s.log())
+    with s.raw() as c:
+        assert b"client_query_buffer_limit_disconnections:1\r" in c.cmd("INFO", "stats")
+
+
 def test_idle_clients_are_closed(start):
     s = start(["--timeout", "1"])
     with s.raw() as idle, s.raw() as sub, s.raw() as busy, s.raw() as waiting:
