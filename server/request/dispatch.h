@@ -37,6 +37,8 @@ void dispatch_call_scripted(struct dispatch *, struct client *caller, struct cli
 int dispatch_slot(const struct dispatch *); /* in a cluster: that of the request that runs; -1: none */
 /* Who has the command run that runs now: its client, or that of the script. NULL: none runs. */
 struct client *dispatch_actor(const struct dispatch *);
+/* Whether the client of a call uses TLS. For a command of a script, that is the client that runs the script. */
+bool dispatch_is_secure(const struct call *);
 
 /* ---- a request that takes long (dispatch_aside.c): others are served in between ---- */
 /* Like dispatch_call, for a command of the append-only file that may run scripts. False: it rests, and `client` has to

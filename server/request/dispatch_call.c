@@ -85,6 +85,11 @@ struct client *dispatch_actor(const struct dispatch *d)
     return d->current->client->flags & CLIENT_SCRIPTED ? d->scripted_for : d->current->client;
 }
 
+bool dispatch_is_secure(const struct call *c)
+{
+    return client_is_secure(c->flags & CALL_SCRIPTED ? node_dispatch(c->node)->scripted_for : c->client);
+}
+
 void dispatch_retarget(struct dispatch *d)
 {
     if (d->current)

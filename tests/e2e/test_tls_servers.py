@@ -109,6 +109,8 @@ def test_cluster(program):
                 want = getattr(second, port)
                 assert c.cmd("GET", key) == "MOVED %d 127.0.0.1:%d" % (key_slot(key.encode()), want)
                 assert {range_[2][1] for range_ in c.cmd("CLUSTER", "SLOTS")} == {getattr(first, port), want}
+                scripted = c.cmd("EVAL", "return redis.call('cluster', 'slots')", 0)
+                assert {range_[2][1] for range_ in scripted} == {getattr(first, port), want}
                 assert b" 127.0.0.1:%d@%d" % (want, second.bus_port) in c.cmd("CLUSTER", "NODES")
                 shards = [dict(zip(n[::2], n[1::2])) for shard in c.cmd("CLUSTER", "SHARDS") for n in shard[3]]
                 assert sorted((n[b"port"], n[b"tls-port"]) for n in shards) == sorted((n.port, n.tls_port) for n in nodes)

@@ -6,6 +6,7 @@
 #include "server/base/parts.h"
 #include "server/clients/client.h"
 #include "server/drivers/replication.h"
+#include "server/request/dispatch.h"
 
 /* As exact as it is on the way from other nodes. */
 static void put_share(struct call *c, const char *field, double value)
@@ -54,7 +55,7 @@ static void put_node(struct call *c, const struct cluster_node *node, const stru
     resp_bulk(c->w, bytes_of(v->name, CLUSTER_NAME));
     resp_bulk_str(c->w, "ip");
     resp_bulk_str(c->w, v->ip);
-    put_field(c, "port", cluster_client_port(machine, node, client_is_secure(c->client)));
+    put_field(c, "port", cluster_client_port(machine, node, dispatch_is_secure(c)));
     resp_bulk_str(c->w, "role");
     resp_bulk_str(c->w, v->flags & CLUSTER_NODE_REPLICA ? "replica" : "master");
     put_field(c, "slots", v->slots);

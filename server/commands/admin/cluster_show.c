@@ -5,6 +5,7 @@
 #include "server/drivers/cluster.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/request/dispatch.h"
 
 static void reply_text(struct call *c, struct buf *text)
 {
@@ -17,7 +18,7 @@ void cmd_cluster_nodes(struct call *c)
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     if (!cluster_is_on(c))
         return;
-    cluster_write_nodes(cluster_of(c), client_is_secure(c->client), &b);
+    cluster_write_nodes(cluster_of(c), dispatch_is_secure(c), &b);
     reply_text(c, &b);
 }
 
@@ -47,7 +48,7 @@ void cmd_cluster_replicas(struct call *c)
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     for (size_t i = 0; (replica = cluster_replica(machine, n, i)); i++, count++) {
         buf_clear(&line);
-        cluster_write_node(machine, replica, client_is_secure(c->client), &line);
+        cluster_write_node(machine, replica, dispatch_is_secure(c), &line);
         reply_bulk(c, buf_bytes(&line));
     }
     buf_done(&line);
@@ -75,7 +76,7 @@ static void reply_slots_node(struct call *c, const struct cluster_node *n, const
 {
     reply_array(c, 4);
     reply_endpoint(c, n);
-    reply_int(c, cluster_client_port(cluster_of(c), n, client_is_secure(c->client)));
+    reply_int(c, cluster_client_port(cluster_of(c), n, dispatch_is_secure(c)));
     resp_bulk(c->w, bytes_of(v->name, CLUSTER_NAME));
     bool ip = preferred(c) != CLUSTER_ENDPOINT_IP;
     bool hostname = preferred(c) != CLUSTER_ENDPOINT_HOSTNAME && v->hostname[0];
