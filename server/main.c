@@ -253,12 +253,8 @@ static void announce_ready(void *ctx)
 static int serve(struct options *o, struct config *config, int argc, char **argv)
 {
     config_set_owner(config, node);
-    config_on_change(config, apply_note, node);
-    apply_oom_score(node, NULL);
-    apply_watchdog(node, NULL);
-    apply_allocator(node, NULL);
     process_title_init(argc, argv);
-    apply_title(node, NULL);
+    apply_to_process(node);
     logo(o);
     node_take_signals(node);
     process_catch_signals(node_request_shutdown_signal);

@@ -139,9 +139,10 @@ static bool on_asked_for_room(void *ctx, uint64_t connections)
 static void *on_opened(void *ctx, struct conn *conn, struct listener *l)
 {
     struct node *n = ctx;
-    if (n->cluster && cluster_driver_listens(n->cluster, l))
+    enum port_kind kind = listeners_kind(n->listeners, l);
+    if (kind == PORT_BUS)
         return cluster_driver_accept(n->cluster, conn);
-    if (http_listens(n->http, l))
+    if (kind == PORT_HTTP)
         return http_accept(n->http, conn);
     return clients_opened(n->clients, conn, l);
 }
@@ -324,7 +325,6 @@ void node_free(struct node *n)
         scripting_abort(n->scripting);
     replication_end(n->replication);
     listeners_close(n->listeners);
-    http_shut(n->http);
     aof_load_free(state_of(n)->aof_load);
     saving_end(n->saving);
     sentinel_driver_free(n->sentinel);

@@ -27,6 +27,7 @@
 #include "server/memory/eviction.h"
 #include "server/http/http.h"
 #include "server/io.h"
+#include "server/loop/process.h"
 #include "server/request/client_input.h"
 #include "server/request/debugging.h"
 #include "server/request/dispatch.h"
@@ -75,6 +76,8 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
         while (clients_count(n->clients) / (uint64_t)hz > 200 && hz < 500)
             hz *= 2;
     s->next_cron = now + 1000000 / hz;
+    if (n->options->process.watchdog_period)
+        crash_watchdog(n->options->process.watchdog_period, n->options->process.hz);
     if (s->cron_paused)
         return;
     usec_t begin = clock_monotonic_us();

@@ -32,7 +32,7 @@ struct call {
     int argc;
     unsigned flags;
     struct bytes *argv;    /* argv[0] is the command's name; borrowed for the call */
-    struct blob **blobs;   /* NULL, or per argument the blob that holds it whole (see call_take_blob) */
+    struct blob **blobs;   /* NULL, or per argument the blob that holds it whole */
     struct bytes frame;    /* the request as it came, when it is an array in one piece; else n = 0 */
     struct writer *w;
     struct db *db;
@@ -115,7 +115,7 @@ enum block_flags {
 };
 /* The client waits until one of the keys holds something of `type`, or `deadline` (ms since 1970, 0 = never). The
  * command is then run again from its arguments with CALL_REPROCESS in its flags; if it blocks again it keeps its
- * deadline. The keys are copied. Only when call_may_block. n = 0, with block_until: it waits for work of the server. */
+ * deadline. The keys are copied. Only when call_may_block. */
 void block_on_keys(struct call *, const struct bytes *keys, int n, enum value_type type, msec_t deadline,
                    unsigned flags);
 /* After block_on_keys: the command is also run again at `time` (ms since 1970), which is to come. */

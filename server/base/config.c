@@ -85,6 +85,11 @@ void config_set_owner(struct config *c, void *owner)
         c->rules[i].owner = owner;
 }
 
+void config_set_effects(struct config *c, const struct config_effect *effects)
+{
+    c->effects = effects;
+}
+
 void config_set_default(struct config *c, const char *name, const char *text)
 {
     struct config_entry *e = config_entry_find(c, bytes_of_str(name), NULL);
@@ -290,47 +295,40 @@ static int store_settings(int n, struct setting *settings, struct buf *error)
     return r;
 }
 
-/* Settings share apply functions (a limit's two numbers): each runs once. */
-static bool applied_before(const struct setting *settings, int i)
+/* The first changed directive that has the effect; an error is attributed to it. NULL if there is none. */
+static const struct setting *cause_of(const struct config_effect *effect, int n, const struct setting *settings)
 {
-    for (int k = 0; k < i; k++)
-        if (settings[k].changed && settings[k].e->row->apply == settings[i].e->row->apply)
-            return true;
-    return false;
+    for (int i = 0; i < n; i++)
+        if (settings[i].changed && (settings[i].e->row->apply & effect->mask))
+            return &settings[i];
+    return NULL;
 }
 
-/* Calls the apply functions of what changed; *ret_done: how many settings were gone through, the
- * failed one included. */
-static int apply_settings(int n, const struct setting *settings, int *ret_done, struct buf *error)
+/* *ret_tried is the number of effects that were visited, including one that failed. */
+static int prepare_effects(const struct config *c, int n, const struct setting *settings, struct call *call,
+                           int *ret_tried, struct buf *error)
 {
-    for (int i = 0; i < n; i++) {
-        const struct setting *s = &settings[i];
-        *ret_done = i + 1;
-        if (!s->changed || !s->e->row->apply || applied_before(settings, i))
-            continue;
+    for (const struct config_effect *effect = c->effects; effect && effect->mask; effect++) {
+        const struct setting *s = cause_of(effect, n, settings);
         const char *text = "it could not be applied";
-        int r = s->e->row->apply(s->e->owner, &text);
+        ++*ret_tried;
+        int r = s && effect->prepare ? effect->prepare(s->e->owner, call, &text) : 0;
+        if (r == -EINPROGRESS)
+            return r;
         if (r < 0) {
             log_warning("Failed applying new configuration. Possibly related to new %s setting. Restoring previous "
                         "settings.", s->name);
-            (void)fail_setting(error, bytes_of_str(s->name), text);
-            return r;
+            return fail_setting(error, bytes_of_str(s->name), text);
         }
     }
     return 0;
 }
 
-static void roll_back(int n, struct setting *settings, int n_applied)
+static void restore_settings(int n, struct setting *settings)
 {
     for (int i = n - 1; i >= 0; i--) /* the last first: a name and its alias may both be there */
         if (settings[i].set)
             config_entry_restore(settings[i].e, buf_bytes(&settings[i].old));
-    for (int i = 0; i < n_applied; i++) {
-        const char *text;
-        if (settings[i].changed && settings[i].e->row->apply && !applied_before(settings, i))
-            (void)settings[i].e->row->apply(settings[i].e->owner,
-                                            &text); /* it was so a moment ago */
-    }
 }
 
 void config_on_change(struct config *c, void (*changed)(void *ctx, const struct config_row *, struct bytes old),
@@ -353,57 +351,30 @@ static void tell_changes(const struct config *c, int n, const struct setting *se
     buf_done(&now);
 }
 
-/* Stores the values of all pairs, or fails with `error`; what was stored is in `ret_settings` either way. */
-static int begin_change(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected,
-                        struct setting **ret_settings, int *ret_n, struct buf *error)
+int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected, struct call *call,
+               struct buf *error)
 {
     ASSERT(argc > 0 && argc % 2 == 0);
-    int n = argc / 2;
-    int n_most = n <= 2 * c->n ? n : 2 * c->n + 1; /* beyond that one is a duplicate or unknown */
-    struct setting *settings = mem_zalloc((size_t)n_most * sizeof(*settings));
+    int n = argc / 2 <= 2 * c->n ? argc / 2 : 2 * c->n + 1; /* beyond that one is a duplicate or unknown */
+    struct setting *settings = mem_zalloc((size_t)n * sizeof(*settings));
     bool *taken = mem_zalloc(2 * (size_t)c->n + 1);
-    int r = find_settings(c, n_most, pairs, may_set_protected, settings, taken, error);
-    ASSERT(r < 0 || n_most == n);
-    r = r < 0 ? r : store_settings(n, settings, error);
+    int tried = 0, r = find_settings(c, n, pairs, may_set_protected, settings, taken, error);
     mem_free(taken);
-    *ret_settings = settings;
-    *ret_n = n_most;
-    return r;
-}
-
-static void end_change(int n, struct setting *settings)
-{
+    ASSERT(r < 0 || n == argc / 2);
+    r = r < 0 ? r : store_settings(n, settings, error);
+    r = r < 0 ? r : prepare_effects(c, n, settings, call, &tried, error);
+    if (r < 0)
+        restore_settings(n, settings);
+    for (int i = 0; i < tried; i++) {
+        const struct setting *s = cause_of(&c->effects[i], n, settings);
+        void (*end)(struct node *) = r < 0 ? c->effects[i].abort : c->effects[i].commit;
+        if (s && end)
+            end(s->e->owner);
+    }
+    if (r == 0)
+        tell_changes(c, n, settings);
     for (int i = 0; i < n; i++)
         buf_done(&settings[i].old);
     mem_free(settings);
-}
-
-int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected,
-               struct buf *error)
-{
-    struct setting *settings;
-    int n, n_applied = 0, r = begin_change(c, argc, pairs, may_set_protected, &settings, &n, error);
-    r = r < 0 ? r : apply_settings(n, settings, &n_applied, error);
-    if (r < 0)
-        roll_back(n, settings, n_applied);
-    else
-        tell_changes(c, n, settings);
-    end_change(n, settings);
-    return r < 0 ? -EINVAL : 0;
-}
-
-void config_try(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected,
-                const struct config_row *like, void (*look)(void *ctx), void *ctx)
-{
-    struct buf error = BUF_INIT(BUF_UNLIMITED);
-    struct setting *settings;
-    int n, r = begin_change(c, argc, pairs, may_set_protected, &settings, &n, &error);
-    bool applies = false;
-    for (int i = 0; i < n && r == 0; i++)
-        applies |= settings[i].changed && settings[i].e->row->apply == like->apply;
-    if (applies)
-        look(ctx);
-    roll_back(n, settings, 0);
-    end_change(n, settings);
-    buf_done(&error);
+    return r == 0 || r == -EINPROGRESS ? r : -EINVAL;
 }

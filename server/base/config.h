@@ -15,6 +15,7 @@
 
 struct config; /* the table with its values */
 struct call;
+struct node;
 
 enum config_type {
     CONFIG_BOOL,    /* bool: yes / no */
@@ -75,14 +76,23 @@ struct config_row {
     const struct config_word *values; /* enums, ended by { NULL } */
     unsigned flags;           /* enum config_flag */
     const struct config_special *special;
-    /* After the new value was stored, at run time only: makes it true. 0, or negative with
-     * *ret_error: the whole CONFIG SET is rolled back and apply is called again. `owner` is
-     * config_attach's. Called once per SET even if several rows share the function. */
-    int (*apply)(void *owner, const char **ret_error);
+    unsigned apply;           /* the effects of a change at run time: bits of config_effect.mask */
     /* Extra check of a new value, at start too; may clip it. NULL or the error's text. */
     const char *(*check)(void *base);
 };
 #define CONFIG_ROWS_END { .name = NULL }
+
+/* What CONFIG SET must do, besides storing the value, for the directives whose `apply` has a bit of `mask`. It first
+ * prepares all effects, in the order of their table, and then either commits or aborts all of them. Each function is
+ * optional and runs at most once per CONFIG SET. */
+struct config_effect {
+    unsigned mask;
+    void (*commit)(struct node *); /* cannot fail */
+    /* Acquires what `commit` needs, with the new values in place. Returns 0; -EINPROGRESS after it has suspended the
+     * call (which may be NULL, if the command cannot wait); or another negative value and *ret_error. */
+    int (*prepare)(struct node *, struct call *, const char **ret_error);
+    void (*abort)(struct node *); /* undoes `prepare`, even a failed one, with the old values in place */
+};
 
 /* Text of an error made up at run time, for ret_error and check: valid until the next call. */
 const char *config_error(const char *format, ...) __attribute__((format(printf, 1, 2)));
@@ -111,11 +121,13 @@ struct config_line_rule {
 struct config *config_new(void);
 /* Frees the strings in the attached structs too: they must still be there. */
 void config_free(struct config *);
-/* Adds rows over `base` and sets the defaults. `owner` is handed to apply; see config_set_owner. */
+/* Adds rows over `base` and sets the defaults. `owner` is passed to effects; see config_set_owner. */
 void config_attach(struct config *, const struct config_row *rows, void *base, void *owner);
 void config_attach_lines(struct config *, const struct config_line_rule *rules, void *owner);
 /* The owner of all rows and rules, once there is a node. */
 void config_set_owner(struct config *, void *owner);
+/* The table ends with a mask of 0. Without one, CONFIG SET only stores values. */
+void config_set_effects(struct config *, const struct config_effect *);
 /* Before config_load: another default for this kind of node. */
 void config_set_default(struct config *, const char *name, const char *text);
 
@@ -131,19 +143,13 @@ int config_line_count(const struct config *);   /* lines that were kept, in orde
 const struct config_line *config_line_at(const struct config *, int i);
 /* A line that was kept, and turned out to be wrong: the block of a fatal error. */
 void config_print_wrong_line(const struct config_line *, const char *why);
-/* The block of a fatal error that no line is to blame for (the log file cannot be opened, ...). */
-void config_print_fatal(const char *text);
 
 /* ---- run time ---- */
-/* Sets pairs (argc is even) atomically: all of them or none. 0, or -EINVAL with the full error text
- * (starting "ERR ...") in `error`. `may_set_protected`: what enable-protected-configs says of this
- * client. */
-int config_set(struct config *, int argc, const struct bytes *pairs, bool may_set_protected,
+/* Sets pairs (argc is even) atomically: all of them or none. Returns 0; -EINVAL with the full error text (starting
+ * "ERR ...") in `error`; or -EINPROGRESS if an effect has suspended `call`, in which case nothing has changed and the
+ * command will run again. `call` may be NULL. `may_set_protected`: what enable-protected-configs says of the client. */
+int config_set(struct config *, int argc, const struct bytes *pairs, bool may_set_protected, struct call *,
                struct buf *error);
-/* Would config_set apply something by the function that `like` has? Then `look` is called with the new values in place.
- * In the end there are the old ones. */
-void config_try(struct config *, int argc, const struct bytes *pairs, bool may_set_protected,
-                const struct config_row *like, void (*look)(void *ctx), void *ctx);
 /* `changed` hears of each value that CONFIG SET has changed; `old`: as CONFIG GET printed it. */
 void config_on_change(struct config *, void (*changed)(void *ctx, const struct config_row *, struct bytes old),
                       void *ctx);

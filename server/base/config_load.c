@@ -33,11 +33,6 @@ struct load {
 
 static int load_file(struct load *, const char *path, int depth);
 
-void config_print_fatal(const char *text)
-{
-    fprintf(stderr, "%s%s\n", fatal_title, text);
-}
-
 /* ---- errors ---- */
 
 static void nearest(struct bytes name, const char *candidate, const char **best,

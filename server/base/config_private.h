@@ -30,6 +30,7 @@ struct config {
     int n_lines, cap_lines;
     struct arena arena;
     char *file; /* or NULL */
+    const struct config_effect *effects; /* or NULL */
     struct config_rewriting *rewriting; /* while config_rewrite runs */
     void (*changed)(void *ctx, const struct config_row *, struct bytes old); /* or NULL */
     void *changed_ctx;

@@ -11,18 +11,17 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdatomic.h>
 #include <stdio.h>
 
 #include "common/alloc.h"
 #include "common/hash.h"
 #include "common/log.h"
-#include "common/thread.h"
 #include "common/tls/tls.h"
 #include "server/base/info_line.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/io.h"
+#include "server/clients/wait.h"
+#include "server/loop/jobs.h"
 
 enum { DAY_S = 24 * 3600, WARN_S = 7 * DAY_S };
 enum { SERVER, CLIENT, AUTHORITY }; /* the CERTIFICATE_KINDS */
@@ -31,27 +30,21 @@ struct sides {
     struct tls_side *accepts, *dials;
 };
 
-/* Files on their way to become sides. The thread's until `done`. */
+/* One attempt to load the files. */
 struct renewal {
-    struct tls_config config; /* with texts of its own */
+    struct job *job;          /* NULL unless it is running */
+    void *owner;              /* the certificates, or the wait of a CONFIG SET */
+    struct tls_config config; /* a deep copy */
     struct sides sides;
     uint64_t fingerprint; /* of the files, before they were loaded */
     int result;
-    atomic_bool done;
 };
 
 struct certificates {
     struct node *node;
-    struct renewal *renewal;  /* under way, or NULL */
-    bool outdated;            /* directives have changed since it began */
-    struct renewal *prepared; /* for CONFIG SET, or NULL */
-    usec_t prepared_at;       /* monotonic: when it was seen to be done, or 0 */
+    struct renewal *renewal;  /* the automatic reload in progress, or NULL */
+    struct renewal *prepared; /* between the two phases of CONFIG SET, or NULL */
     struct sides sides;
-    struct {
-        bool begun;           /* a second call of certificates_change sets the old values back */
-        struct sides sides;
-        uint64_t fingerprint;
-    } change;              /* by the CONFIG SET that runs */
     uint64_t loaded, seen; /* fingerprints of the files: when they were loaded or tried, and at the last look */
     usec_t looked_at, next_warning; /* monotonic */
     int64_t loaded_at;              /* s since 1970 */
@@ -222,36 +215,46 @@ static void free_text(char **text)
     mem_free(*text);
 }
 
-static void load_aside(void *arg)
+static struct renewal *renewal_new(const struct tls_config *t)
+{
+    struct renewal *r = mem_zalloc(sizeof(*r));
+    r->config = *t;
+    each_text(&r->config, copy_text);
+    return r;
+}
+
+static void renewal_load(void *arg)
 {
     struct renewal *r = arg;
     r->fingerprint = fingerprint(&r->config);
     r->result = load(&r->config, &r->sides);
-    atomic_store_explicit(&r->done, true, memory_order_release);
 }
 
-/* With the directives as they are now. */
-static struct renewal *renewal_new(const struct certificates *c)
+static struct renewal *renewal_start(struct node *n, job_fn *done, void *owner)
 {
-    struct renewal *r = mem_zalloc(sizeof(*r));
-    r->config = node_options(c->node)->tls;
-    each_text(&r->config, copy_text);
-    if (!thread_start("tls_files", load_aside, r))
-        load_aside(r);
+    static struct job_queue queue = { .name = "tls_files" };
+    struct renewal *r = renewal_new(&node_options(n)->tls);
+    r->owner = owner;
+    r->job = job_start(node_io(n), &queue, renewal_load, done, r);
     return r;
 }
 
-static bool is_done(const struct renewal *r)
+static void renewal_free(void *arg)
 {
-    return atomic_load_explicit(&r->done, memory_order_acquire);
-}
-
-/* When it is done. The sides are freed, unless they were taken. */
-static void renewal_free(struct renewal *r)
-{
+    struct renewal *r = arg;
     each_text(&r->config, free_text);
     sides_free(&r->sides);
     mem_free(r);
+}
+
+/* Cancels or frees it, and clears the pointer, which may already be NULL. */
+static void renewal_drop(struct renewal **r)
+{
+    if (*r && (*r)->job)
+        job_cancel((*r)->job, renewal_free);
+    else if (*r)
+        renewal_free(*r);
+    *r = NULL;
 }
 
 static struct sides take_sides(struct renewal *r)
@@ -283,15 +286,13 @@ static bool may_replace(struct certificates *c, const struct tls_side *old, cons
     return false;
 }
 
-static void finish_renewal(struct certificates *c)
+static void finish_renewal(void *arg)
 {
-    struct renewal *r = c->renewal;
-    if (!is_done(r))
-        return;
-    if (!c->outdated && r->result < 0) {
+    struct renewal *r = arg;
+    struct certificates *c = r->owner;
+    if (r->result < 0) {
         log_warning("The TLS files have changed and cannot be used: the old ones stay in use");
-    } else if (!c->outdated && may_replace(c, c->sides.accepts, r->sides.accepts) &&
-               may_replace(c, c->sides.dials, r->sides.dials)) {
+    } else if (may_replace(c, c->sides.accepts, r->sides.accepts) && may_replace(c, c->sides.dials, r->sides.dials)) {
         use(c, take_sides(r));
         log_notice("The TLS files have changed: new connections use them");
     }
@@ -325,82 +326,61 @@ static bool are_alike(const struct tls_config *t, const struct tls_config *u)
     return alike;
 }
 
-/* Whoever asked takes it within a millisecond, unless that client has gone. */
-static void drop_unclaimed(struct certificates *c)
+struct files_wait {
+    struct wait wait;
+    struct renewal *renewal;
+};
+
+static void on_loaded(void *arg)
 {
-    enum { KEEP_US = 1000 * 1000 };
-    usec_t now = io_now_monotonic(node_io(c->node));
-    if (!c->prepared || !is_done(c->prepared))
-        return;
-    c->prepared_at = c->prepared_at ? c->prepared_at : now;
-    if (now - c->prepared_at <= KEEP_US)
-        return;
-    renewal_free(c->prepared);
-    c->prepared = NULL;
+    struct renewal *r = arg;
+    r->job = NULL;
+    wait_wake(r->owner);
 }
 
-/* The files may have changed since they were loaded: it was for another client, or took long. */
-static bool is_prepared(const struct certificates *c, const struct tls_config *t)
+static void on_release(struct wait *w)
 {
-    const struct renewal *r = c->prepared;
-    return r && is_done(r) && are_alike(&r->config, t) && fingerprint(t) == r->fingerprint;
+    renewal_drop(&((struct files_wait *)w)->renewal);
 }
 
-bool certificates_prepare(struct certificates *c)
+static const struct wait_kind for_files = {
+    .size = sizeof(struct files_wait), .counted = true, .retries = true, .survives_eof = true, .release = on_release,
+};
+
+int certificates_prepare(struct node *n, struct call *call, const char **ret_error)
 {
-    const struct tls_config *t = &node_options(c->node)->tls;
-    if (!is_wanted(t) || is_prepared(c, t))
-        return true;
-    if (c->prepared && is_done(c->prepared) && are_alike(&c->prepared->config, t)) {
-        renewal_free(c->prepared);
-        c->prepared = NULL;
+    struct certificates *c = node_certificates(n);
+    const struct tls_config *t = &node_options(n)->tls;
+    struct files_wait *w = call ? wait_of(call->client, &for_files) : NULL;
+    /* The files or other directives may have changed while the client waited. */
+    if (w && are_alike(&w->renewal->config, t) && w->renewal->fingerprint == fingerprint(t)) {
+        c->prepared = w->renewal;
+        w->renewal = NULL;
+    } else if (call && is_wanted(t)) {
+        w = wait_in_call(call, &for_files);
+        renewal_drop(&w->renewal);
+        w->renewal = renewal_start(n, on_loaded, w);
+        return -EINPROGRESS;
+    } else {
+        c->prepared = renewal_new(t);
+        renewal_load(c->prepared);
     }
-    drop_unclaimed(c);
-    if (!c->prepared) {
-        c->prepared = renewal_new(c);
-        c->prepared_at = 0;
-    }
-    return is_prepared(c, t);
+    *ret_error = "Unable to update TLS configuration. Check server logs.";
+    return c->prepared->result;
 }
 
-/* What was prepared for the directives as they are, or else is loaded now. */
-static int load_as_asked(struct certificates *c, struct sides *ret_sides, uint64_t *ret_fingerprint)
+void certificates_commit(struct node *n)
 {
-    const struct tls_config *t = &node_options(c->node)->tls;
-    struct renewal *r = c->prepared;
-    if (!is_prepared(c, t)) {
-        *ret_fingerprint = fingerprint(t);
-        return load(t, ret_sides);
-    }
-    int result = r->result;
-    *ret_sides = take_sides(r);
-    *ret_fingerprint = r->fingerprint;
-    renewal_free(r);
-    c->prepared = NULL;
-    return result;
+    struct certificates *c = node_certificates(n);
+    renewal_drop(&c->renewal); /* it was started with the old directives */
+    if (c->prepared->sides.accepts || c->sides.accepts)
+        use_as_asked(c, take_sides(c->prepared), c->prepared->fingerprint);
+    renewal_drop(&c->prepared);
 }
 
-int certificates_change(struct certificates *c, const char **ret_error)
+void certificates_abort(struct node *n)
 {
-    if (c->change.begun)
-        return 0;
-    c->change.begun = true;
-    int r = load_as_asked(c, &c->change.sides, &c->change.fingerprint);
-    if (r < 0)
-        *ret_error = "Unable to update TLS configuration. Check server logs.";
-    return r;
-}
-
-void certificates_end_change(struct certificates *c, bool accepted)
-{
-    if (!c || !c->change.begun)
-        return;
-    c->outdated |= accepted;
-    if (accepted && (c->change.sides.accepts || c->sides.accepts))
-        use_as_asked(c, c->change.sides, c->change.fingerprint);
-    else
-        sides_free(&c->change.sides);
-    memset(&c->change, 0, sizeof(c->change));
+    renewal_drop(&node_certificates(n)->prepared);
 }
 
 /* ---- from the start to the end ---- */
@@ -426,10 +406,7 @@ void certificates_free(struct certificates *c)
 {
     if (!c)
         return;
-    if (c->renewal && is_done(c->renewal)) /* else it is the thread's, which the process ends */
-        renewal_free(c->renewal);
-    if (c->prepared && is_done(c->prepared))
-        renewal_free(c->prepared);
+    renewal_drop(&c->renewal);
     sides_free(&c->sides);
     mem_free(c);
 }
@@ -438,9 +415,6 @@ void certificates_cron(struct certificates *c)
 {
     const struct tls_config *t = &node_options(c->node)->tls;
     usec_t now = io_now_monotonic(node_io(c->node));
-    drop_unclaimed(c);
-    if (c->renewal)
-        finish_renewal(c);
     if (!c->sides.accepts || c->renewal)
         return;
     if (now >= c->next_warning)
@@ -456,8 +430,7 @@ void certificates_cron(struct certificates *c)
         return;
     c->loaded = sum; /* tried once */
     c->retry_at = 0;
-    c->outdated = false;
-    c->renewal = renewal_new(c);
+    c->renewal = renewal_start(c->node, finish_renewal, c);
 }
 
 /* ---- DOCTOR, INFO ---- */

@@ -5,6 +5,7 @@
 
 #include "common/tls/tls.h"
 
+struct call;
 struct certificates;
 struct node;
 struct buf;
@@ -12,14 +13,11 @@ struct buf;
 /* At the start. Logs what is wrong; 0 or -EINVAL. */
 int certificates_new(struct node *, struct certificates **ret_certificates);
 void certificates_free(struct certificates *); /* after the loop; NULL is fine */
-/* Before certificates_change, with the options that it will see: loads the files beside the loop. False: that goes on,
- * ask again. */
-bool certificates_prepare(struct certificates *);
-/* CONFIG SET: loads all files anew, or logs why not and gives the text for the client. They are not used yet. */
-int certificates_change(struct certificates *, const char **ret_error);
-/* After each CONFIG SET. Accepted: new connections use what was loaded. Else the certificates in use stay, whatever has
- * become of their files. NULL is fine. */
-void certificates_end_change(struct certificates *, bool accepted);
+/* The two phases of CONFIG SET (struct config_effect). Prepare loads all files: in a job, which the call waits for, or
+ * at once if the call is NULL. New connections use them after the commit. */
+int certificates_prepare(struct node *, struct call *, const char **ret_error);
+void certificates_commit(struct node *);
+void certificates_abort(struct node *);
 /* Now and then: looks whether the files have changed (tls-auto-reload-interval), and warns of certificates that end. */
 void certificates_cron(struct certificates *);
 /* Seconds until the server certificate expires, or INT64_MAX if there is none. *ret_loaded_at is in Unix seconds. */

@@ -1,84 +1,133 @@
-/* The sockets the node listens on (see listeners.h). */
+/* The sockets that the node listens on (see listeners.h).
+ *
+ * CONFIG SET opens the new sockets next to the old ones. A port number cannot be bound twice, however, so if the new
+ * sockets reuse a number (a change of `bind`, or two ports that swap), prepare closes the old ones and abort reopens
+ * them. Both happen within one command. */
 #include "server/clients/listeners.h"
-#include "server/clients/client.h"
-#include "server/base/options.h"
-#include "server/base/parts.h"
 
 #include <errno.h>
-#include <stdio.h>
 
 #include "common/alloc.h"
-#include "common/buf.h"
 #include "common/log.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/io.h"
 
-/* In INFO's order. */
-enum kind { TCP, UNIX, TLS };
+enum { PORTS = PORT_BUS + 1 };
 
-/* The sockets of a port. */
-struct door {
-    struct listener *v[BIND_MAX];
+/* One port number on several addresses. */
+struct port {
+    int number;      /* 0: disabled */
+    char *addresses; /* separated by spaces; NULL if this struct is unused */
+    bool suspended;  /* closed by listeners_prepare */
     int n;
-    int port; /* 0: it is shut */
+    struct listener *v[BIND_MAX];
 };
 
 struct listeners {
     struct node *node;
-    struct door tcp, tls;
+    struct port open[PORTS], prepared[PORTS], former_bus;
+    bool secure_bus;
     struct listener *unix_socket;
 };
 
-/* Errors of an address that this machine does not have: a '-' in front of it, or the default wildcard, forgives
- * them. */
-static bool not_here(int r)
+/* ---- one port ---- */
+
+/* What the options ask for, without any sockets yet. The bus keeps its number; see listeners_move_bus. */
+static struct port port_wanted(const struct listeners *ls, enum port_kind kind)
 {
-    return r == -EADDRNOTAVAIL || r == -EAFNOSUPPORT || r == -EPROTONOSUPPORT || r == -ENOPROTOOPT || r == -EINVAL;
+    const struct options *o = node_options(ls->node);
+    const int numbers[PORTS] = { o->net.port, o->tls.port, o->net.http_port, ls->open[PORT_BUS].number };
+    struct buf bind = BUF_INIT(BUF_UNLIMITED);
+    for (int i = 0; i < o->net.bind_n; i++)
+        (void)buf_printf(&bind, "%s ", o->net.bind[i]);
+    struct port p = { numbers[kind], .addresses = mem_strdup(kind == PORT_HTTP ? o->net.http_bind : buf_cstr(&bind)) };
+    buf_done(&bind);
+    return p;
 }
 
-/* socket-mark-id; without the right to set it the server serves all the same, as Redis does. */
-static void mark(const struct net_config *net, struct listener *l)
+static void port_close(struct port *p)
 {
-    int r = net->socket_mark_id ? listener_mark(l, (uint32_t)net->socket_mark_id) : 0;
-    if (r < 0)
-        log_warning("Can't mark the listening socket with socket-mark-id: %s", strerror(-r));
+    while (p->n)
+        listener_close(p->v[--p->n]);
 }
 
-static void shut(struct door *d)
+static void port_free(struct port *p)
 {
-    for (int i = 0; i < d->n; i++)
-        listener_close(d->v[i]);
-    *d = (struct door){ .n = 0 };
+    port_close(p);
+    mem_free(p->addresses);
+    *p = (struct port){ .number = 0 };
 }
 
-/* Opens the port on all of `bind`: 0, or -errno with nothing open. Port 0: there is none. */
-static int open_door(struct listeners *ls, bool tls, int port, struct door *ret_door)
+/* Logs a failure to listen, and returns whether the port may do without this address. */
+static bool may_skip(enum port_kind kind, const char *addr, int number, bool optional, int r)
 {
-    const struct net_config *net = &node_options(ls->node)->net;
-    struct door d = { .port = port };
-    for (int i = 0; i < net->bind_n && port; i++) {
-        bool optional = net->bind[i][0] == '-';
-        const char *addr = net->bind[i] + optional;
-        int r = io_listen_tcp(node_io(ls->node), addr, port, net->tcp_backlog, &d.v[d.n]);
-        if (r == 0) {
-            if (tls)
-                listener_secure(d.v[d.n], false);
-            mark(net, d.v[d.n++]);
-            continue;
-        }
-        log_warning("Warning: Could not create server TCP listening socket %s:%d: %s", addr, port, strerror(-r));
-        if (optional && not_here(r))
-            continue;
-        shut(&d);
-        return r;
+    if (kind == PORT_BUS)
+        return optional;
+    if (kind == PORT_HTTP) {
+        if (optional && r != -EADDRINUSE && r != -EACCES)
+            return true;
+        log_warning("Can't listen for HTTP on %s, port %d: %s", addr, number, strerror(-r));
+        return false;
     }
-    *ret_door = d;
-    return 0;
+    log_warning("Warning: Could not create server TCP listening socket %s:%d: %s", addr, number, strerror(-r));
+    return optional &&
+           (r == -EADDRNOTAVAIL || r == -EAFNOSUPPORT || r == -EPROTONOSUPPORT || r == -ENOPROTOOPT || r == -EINVAL);
+}
+
+static void configure(const struct listeners *ls, enum port_kind kind, struct listener *l)
+{
+    int64_t mark = node_options(ls->node)->net.socket_mark_id;
+    int r = mark && kind <= PORT_TLS ? listener_mark(l, (uint32_t)mark) : 0;
+    if (r < 0) /* without the permission to set it the server still serves, as Redis does */
+        log_warning("Can't mark the listening socket with socket-mark-id: %s", strerror(-r));
+    if (kind == PORT_TLS || (kind == PORT_BUS && ls->secure_bus))
+        listener_secure(l, kind == PORT_BUS);
+}
+
+/* Returns 0, or -errno with no socket open. */
+static int port_open(const struct listeners *ls, enum port_kind kind, struct port *p)
+{
+    char *words = mem_strdup(p->addresses), *rest = words;
+    int r = 0;
+    for (char *word; r == 0 && p->number && p->n < BIND_MAX && (word = strsep(&rest, " ")) != NULL;) {
+        bool optional = word[0] == '-';
+        if (!word[0])
+            continue;
+        r = io_listen_tcp(node_io(ls->node), word + optional, p->number, node_options(ls->node)->net.tcp_backlog,
+                          &p->v[p->n]);
+        if (r == 0)
+            configure(ls, kind, p->v[p->n++]);
+        else if (may_skip(kind, word + optional, p->number, optional, r))
+            r = 0;
+    }
+    if (r < 0)
+        port_close(p);
+    mem_free(words);
+    return r;
+}
+
+static bool port_has(const struct port *p, const struct listener *l)
+{
+    for (int i = 0; i < p->n; i++)
+        if (p->v[i] == l)
+            return true;
+    return false;
+}
+
+/* ---- startup and shutdown ---- */
+
+static int open_wanted(struct listeners *ls, enum port_kind kind)
+{
+    ls->open[kind] = port_wanted(ls, kind);
+    return port_open(ls, kind, &ls->open[kind]);
 }
 
 static int open_all(struct listeners *ls)
 {
     const struct options *o = node_options(ls->node);
     const struct net_config *net = &o->net;
-    int r = open_door(ls, false, net->port, &ls->tcp);
+    int r = open_wanted(ls, PORT_TCP);
     if (r < 0) {
         log_warning("Failed listening on port %d (tcp), aborting.", net->port);
         return r;
@@ -90,15 +139,16 @@ static int open_all(struct listeners *ls)
             return r;
         }
     }
-    r = open_door(ls, true, o->tls.port, &ls->tls);
+    r = open_wanted(ls, PORT_TLS);
     if (r < 0) {
         log_warning("Failed listening on port %d (tls), aborting.", o->tls.port);
         return r;
     }
-    if (ls->tcp.n == 0 && ls->tls.n == 0 && !ls->unix_socket) {
+    if (ls->open[PORT_TCP].n == 0 && ls->open[PORT_TLS].n == 0 && !ls->unix_socket) {
         log_warning("Configured to not listen anywhere, exiting.");
         return -EINVAL;
     }
+    (void)open_wanted(ls, PORT_HTTP);
     return 0;
 }
 
@@ -119,46 +169,126 @@ void listeners_close(struct listeners *ls)
 {
     if (!ls)
         return;
-    shut(&ls->tcp);
-    shut(&ls->tls);
+    for (int k = 0; k < PORTS; k++)
+        port_free(&ls->open[k]);
+    port_free(&ls->former_bus);
     if (ls->unix_socket)
         listener_close(ls->unix_socket);
     mem_free(ls);
 }
 
-static int renew(struct listeners *ls, bool tls, int port, bool addresses, const char **ret_error)
+enum port_kind listeners_kind(const struct listeners *ls, const struct listener *l)
 {
-    struct door *d = tls ? &ls->tls : &ls->tcp, fresh;
-    if (port == d->port && !addresses)
+    for (int k = 0; k < PORTS; k++)
+        if (port_has(&ls->open[k], l))
+            return (enum port_kind)k;
+    return port_has(&ls->former_bus, l) ? PORT_BUS : PORT_TCP;
+}
+
+/* ---- CONFIG SET ---- */
+
+static bool is_changing(const struct listeners *ls, enum port_kind kind)
+{
+    const struct port *open = &ls->open[kind];
+    struct port wanted = port_wanted(ls, kind);
+    bool changing = wanted.number != open->number || (open->number && strcmp(wanted.addresses, open->addresses) != 0);
+    port_free(&wanted);
+    return changing;
+}
+
+int listeners_prepare(struct node *n, enum port_kind kind, const char **ret_error)
+{
+    struct listeners *ls = node_listeners(n);
+    if (!is_changing(ls, kind))
         return 0;
-    bool same_port = port == d->port;
-    if (same_port) /* it cannot be bound twice: the old ones go first */
-        shut(d);
-    int r = open_door(ls, tls, port, &fresh);
-    if (r < 0) {
-        *ret_error = same_port ? "Failed to bind to specified addresses."
-                               : "Unable to listen on this port. Check server logs.";
-        return r;
+    struct port *next = &ls->prepared[kind];
+    *next = port_wanted(ls, kind);
+    for (int k = 0; k < PORTS; k++) {
+        struct port *old = &ls->open[k];
+        if (old->n && old->number == next->number && is_changing(ls, (enum port_kind)k)) {
+            port_close(old);
+            old->suspended = true;
+        }
     }
-    shut(d);
-    *d = fresh;
+    bool same_number = kind != PORT_HTTP && next->number == ls->open[kind].number;
+    *ret_error = same_number ? "Failed to bind to specified addresses."
+                             : "Unable to listen on this port. Check server logs.";
+    return port_open(ls, kind, next);
+}
+
+void listeners_commit(struct node *n)
+{
+    struct listeners *ls = node_listeners(n);
+    if (ls->prepared[PORT_BUS].addresses)
+        port_free(&ls->former_bus); /* it is still on the old addresses */
+    for (int k = 0; k < PORTS; k++) {
+        if (!ls->prepared[k].addresses)
+            continue;
+        port_free(&ls->open[k]);
+        ls->open[k] = ls->prepared[k];
+        ls->prepared[k] = (struct port){ .number = 0 };
+    }
+}
+
+void listeners_abort(struct node *n)
+{
+    struct listeners *ls = node_listeners(n);
+    for (int k = 0; k < PORTS; k++)
+        port_free(&ls->prepared[k]);
+    for (int k = 0; k < PORTS; k++) {
+        if (ls->open[k].suspended && port_open(ls, (enum port_kind)k, &ls->open[k]) < 0)
+            log_warning("Unable to reopen port %d after a rejected CONFIG SET", ls->open[k].number);
+        ls->open[k].suspended = false;
+    }
+}
+
+/* ---- the cluster bus ---- */
+
+int listeners_move_bus(struct listeners *ls, int port)
+{
+    if (port > UINT16_MAX)
+        return -ERANGE;
+    struct port next = ls->former_bus;
+    if (!next.addresses || next.number != port) {
+        next = port_wanted(ls, PORT_BUS);
+        next.number = port;
+        int r = port_open(ls, PORT_BUS, &next);
+        if (next.n == 0) {
+            port_free(&next);
+            return r < 0 ? r : -EADDRNOTAVAIL;
+        }
+        port_free(&ls->former_bus);
+    }
+    ls->former_bus = ls->open[PORT_BUS];
+    ls->open[PORT_BUS] = next;
     return 0;
 }
 
-int listeners_renew(struct listeners *ls, bool addresses, const char **ret_error)
+static void port_secure(const struct port *p, bool secure)
 {
-    const struct options *o = node_options(ls->node);
-    if (o->tls.port == 0) /* the other may want its place */
-        shut(&ls->tls);
-    int r = renew(ls, false, o->net.port, addresses, ret_error);
-    return r < 0 ? r : renew(ls, true, o->tls.port, addresses, ret_error);
+    for (int i = 0; i < p->n; i++) {
+        if (secure)
+            listener_secure(p->v[i], true);
+        else
+            listener_plain(p->v[i]);
+    }
 }
+
+void listeners_secure_bus(struct listeners *ls, bool secure)
+{
+    ls->secure_bus = secure;
+    port_secure(&ls->open[PORT_BUS], secure);
+    port_secure(&ls->former_bus, secure);
+}
+
+/* ---- INFO ---- */
 
 bool listeners_describe(const struct listeners *ls, int i, struct buf *b)
 {
+    enum { TCP, UNIX, TLS }; /* the order of INFO */
     const struct net_config *net = &node_options(ls->node)->net;
-    const struct door *d = i == TLS ? &ls->tls : &ls->tcp;
-    if (i == UNIX ? !ls->unix_socket : d->n == 0)
+    const struct port *p = &ls->open[i == TLS ? PORT_TLS : PORT_TCP];
+    if (i == UNIX ? !ls->unix_socket : p->n == 0)
         return false;
     if (i == UNIX) {
         buf_printf(b, "name=unix,bind=%s", net->unixsocket);
@@ -167,6 +297,6 @@ bool listeners_describe(const struct listeners *ls, int i, struct buf *b)
     buf_append_str(b, i == TLS ? "name=tls" : "name=tcp");
     for (int k = 0; k < net->bind_n; k++)
         buf_printf(b, ",bind=%s", net->bind[k]);
-    buf_printf(b, ",port=%d", d->port);
+    buf_printf(b, ",port=%d", p->number);
     return true;
 }

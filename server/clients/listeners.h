@@ -1,18 +1,32 @@
-/* The sockets the node listens on, as `bind`, `port`, `tls-port` and `unixsocket` say. */
+/* All sockets that the node listens on: for clients (`port`, `tls-port`, `unixsocket`), HTTP and the cluster bus. */
 #pragma once
 
 #include <stdbool.h>
 
+struct buf;
+struct listener;
 struct listeners;
 struct node;
 
-/* Listens on every address; those with a leading '-' may fail. Logs what fails; 0 or -errno. */
+enum port_kind { PORT_TCP, PORT_TLS, PORT_HTTP, PORT_BUS };
+
+/* Opens all but the bus; addresses with a leading '-' are optional. Logs failures, and returns 0 or -errno. A failure
+ * of the HTTP port is only logged, because the server must still serve its data. */
 int listeners_new(struct node *, struct listeners **ret_listeners);
 void listeners_close(struct listeners *);
-/* After a port changed, or `addresses`, which is `bind`: listens anew where need be, or keeps the old ones and gives
- * the reason. */
-int listeners_renew(struct listeners *, bool addresses, const char **ret_error);
-/* Text of INFO's listenerN line: "name=tcp,bind=127.0.0.1,port=6379". False: there is none of this kind. */
+enum port_kind listeners_kind(const struct listeners *, const struct listener *); /* the Unix socket is PORT_TCP */
+
+/* The two phases of CONFIG SET (struct config_effect). Prepare opens the port as the options now describe it. Commit
+ * and abort apply to all prepared ports and may be called repeatedly. */
+int listeners_prepare(struct node *, enum port_kind, const char **ret_error);
+void listeners_commit(struct node *);
+void listeners_abort(struct node *);
+
+/* Opens the bus on another port, at the addresses of `bind`. Returns 0, or -errno with nothing changed. The previous
+ * port stays open until the next move, because other nodes connect to it until they learn the new one. */
+int listeners_move_bus(struct listeners *, int port);
+void listeners_secure_bus(struct listeners *, bool secure); /* TLS with mandatory certificates, or plain TCP */
+
+/* Appends INFO's listenerN line, such as "name=tcp,bind=127.0.0.1,port=6379". False: there is none of this kind. */
 #define LISTENER_KINDS 3
-struct buf;
 bool listeners_describe(const struct listeners *, int i, struct buf *);

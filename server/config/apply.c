@@ -1,49 +1,124 @@
-/* What makes changed configuration true (see apply.h). */
+/* The effects of CONFIG SET (see apply.h, and struct config_effect for the two phases). */
 #include "server/config/apply.h"
 
 #include <errno.h>
 #include <locale.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "common/alloc.h"
 #include "common/log.h"
 #include "server/base/config.h"
-#include "server/base/options.h"
 #include "server/base/events.h"
-#include "server/base/parts.h"
-#include "server/clients/acl.h"
-#include "server/disk/aof.h"
-#include "server/disk/aof_files.h"
-#include "server/clients/client_evict.h"
-#include "server/clients/clients.h"
-#include "server/http/http.h"
-#include "server/io.h"
-#include "server/request/dispatch.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/memory/eviction.h"
-#include "server/clients/listeners.h"
-#include "server/clients/certificates.h"
-#include "server/loop/process.h"
-#include "server/memory/memory.h"
-#include "server/config/options_rows.h"
 #include "server/base/oom_score.h"
-#include "server/disk/saving.h"
-#include "server/request/scripting.h"
-#include "server/clients/slowlog.h"
+#include "server/base/parts.h"
 #include "server/base/title.h"
 #include "server/base/version.h"
+#include "server/clients/acl.h"
+#include "server/clients/certificates.h"
+#include "server/clients/client_evict.h"
+#include "server/clients/clients.h"
+#include "server/clients/listeners.h"
+#include "server/clients/slowlog.h"
 #include "server/clients/tracking.h"
+#include "server/config/options_rows.h"
+#include "server/disk/aof.h"
+#include "server/disk/aof_files.h"
+#include "server/disk/saving.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/replication.h"
 #include "server/drivers/waiting.h"
+#include "server/loop/process.h"
+#include "server/memory/eviction.h"
+#include "server/memory/memory.h"
 #include "server/observe/history.h"
+#include "server/request/dispatch.h"
+#include "server/request/scripting.h"
 
-static int fail(const char **ret_error, const char *text)
+/* ---- effects that can fail ---- */
+
+/* io-backend is not immutable, because tools write back everything that CONFIG GET * returned. */
+static int refuse_io_backend(struct node *n, struct call *call, const char **ret_error)
 {
-    if (ret_error)
-        *ret_error = text;
-    return -1;
+    (void)n, (void)call;
+    *ret_error = "the back end is chosen at the start";
+    return -EPERM;
 }
+
+/* A raised limit of open files needs no undo. */
+static int prepare_maxclients(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    int64_t want = node_options(n)->net.maxclients;
+    int fit = process_raise_file_limit(want < INT32_MAX - 64 ? (int)want : INT32_MAX - 64,
+                                       node_options(n)->cluster.enabled);
+    if (fit >= want)
+        return 0;
+    *ret_error =
+        config_error("The operating system is not able to handle the specified number of clients, try with %d", fit);
+    return -EMFILE;
+}
+
+static void commit_maxclients(struct node *n)
+{
+    node_options(n)->net.maxclients_wanted = node_options(n)->net.maxclients;
+}
+
+/* The version that scripts see and the OOM score can only be tested by setting them, so abort sets them back. */
+static int prepare_version(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    if (scripting_set_version(node_scripting(n), redis_version_parse(node_options(n)->process.announce_redis_version)))
+        return 0;
+    *ret_error = "there is no memory to tell scripts";
+    return -ENOMEM;
+}
+
+static void restore_version(struct node *n)
+{
+    const char *ignored;
+    (void)prepare_version(n, NULL, &ignored);
+}
+
+static int prepare_oom_score(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    enum oom_kind kind = replication_is_replica(node_replication(n)) ? OOM_REPLICA : OOM_MASTER;
+    return oom_score_set(&node_options(n)->process, kind, ret_error);
+}
+
+static void set_oom_score(struct node *n)
+{
+    (void)prepare_oom_score(n, NULL, NULL);
+}
+
+#define PREPARE_PORT(name, kind)                                                                                       \
+    static int name(struct node *n, struct call *call, const char **ret_error)                                         \
+    {                                                                                                                  \
+        (void)call;                                                                                                    \
+        return listeners_prepare(n, kind, ret_error);                                                                  \
+    }
+PREPARE_PORT(prepare_tcp_port, PORT_TCP)
+PREPARE_PORT(prepare_tls_port, PORT_TLS)
+PREPARE_PORT(prepare_http_port, PORT_HTTP)
+PREPARE_PORT(prepare_bus_port, PORT_BUS)
+
+/* Starts the first rewrite, which cannot be undone. No effect that can fail may follow this one in the table. */
+static int prepare_appendonly(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    *ret_error = "Unable to turn on AOF. Check server logs.";
+    return node_options(n)->persist.appendonly && aof_switch(node_aof(n), true) < 0 ? -EIO : 0;
+}
+
+static void commit_appendonly(struct node *n)
+{
+    if (node_options(n)->persist.appendonly)
+        return;
+    waiting_end_local(n);
+    (void)aof_switch(node_aof(n), false);
+}
+
+/* ---- effects that only commit ---- */
 
 static void configure_log(const struct process_config *p)
 {
@@ -57,72 +132,18 @@ static void configure_log(const struct process_config *p)
     log_configure(&cfg);
 }
 
-void node_owner_init(struct options *o, struct config *config)
+static void commit_log(struct node *n)
 {
-    options_attach(o, config, NULL);
-}
-
-void apply_at_start(struct options *o)
-{
-    configure_log(&o->process);
-    setlocale(LC_COLLATE, o->process.locale_collate);
-}
-
-int apply_log(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
     configure_log(&node_options(n)->process);
-    return 0;
 }
 
-int apply_bind(struct node *n, const char **ret_error)
+static void commit_requirepass(struct node *n)
 {
-    return listeners_renew(node_listeners(n), true, ret_error);
+    acl_set_password(node_acl(n), node_options(n)->client.requirepass);
 }
 
-int apply_port(struct node *n, const char **ret_error)
+static void commit_maxmemory(struct node *n)
 {
-    int r = listeners_renew(node_listeners(n), false, ret_error);
-    apply_title(n, NULL);
-    apply_replication(n, NULL); /* replicas announce their port */
-    apply_history(n, NULL);     /* the file is named after it */
-    apply_cluster(n, NULL);
-    return r;
-}
-
-int apply_http(struct node *n, const char **ret_error)
-{
-    return http_renew(node_http(n), ret_error);
-}
-
-int apply_tls(struct node *n, const char **ret_error)
-{
-    int r = certificates_change(node_certificates(n), ret_error);
-    r = r < 0 ? r : listeners_renew(node_listeners(n), false, ret_error);
-    apply_title(n, NULL);
-    apply_replication(n, NULL);
-    apply_cluster(n, NULL);
-    return r;
-}
-
-int apply_maxclients(struct node *n, const char **ret_error)
-{
-    static char text[128];
-    int64_t want = node_options(n)->net.maxclients;
-    int fit = process_raise_file_limit(want < INT32_MAX - 64 ? (int)want : INT32_MAX - 64,
-                                       node_options(n)->cluster.enabled);
-    if (fit >= want) {
-        node_options(n)->net.maxclients_wanted = want;
-        return 0;
-    }
-    snprintf(text, sizeof(text),
-             "The operating system is not able to handle the specified number of clients, try with %d", fit);
-    return fail(ret_error, text);
-}
-
-int apply_maxmemory(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
     uint64_t limit = node_options(n)->keyspace.maxmemory;
     size_t used = mem_used() - memory_not_counted(n);
     if (limit && limit < used)
@@ -132,43 +153,109 @@ int apply_maxmemory(struct node *n, const char **ret_error)
             "on the maxmemory-policy.",
             (unsigned long long)limit, used);
     eviction_later(node_eviction(n)); /* a transaction that sets it keeps its keys */
-    return 0;
 }
 
-int apply_client_memory(struct node *n, const char **ret_error)
+static void commit_client_memory(struct node *n)
 {
-    (void)ret_error;
     clients_limit_changed(node_clients(n));
-    return 0;
 }
 
-int apply_hz(struct node *n, const char **ret_error)
+static void commit_title(struct node *n)
 {
-    (void)ret_error;
-    io_wake(node_io(n)); /* the next turn computes the cron's next tick anew */
-    return 0;
-}
-
-int apply_title(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
     if (!node_options(n)->process.set_proc_title)
-        return 0;
+        return;
     struct buf title = BUF_INIT(BUF_UNLIMITED); /* as long as the template; the process shows what there is room for */
     title_expand(node_options(n), config_file(node_config(n)), &title);
     if (title.n)
         process_title_set(buf_cstr(&title));
     buf_done(&title);
-    return 0;
 }
 
-int apply_oom_score(struct node *n, const char **ret_error)
+static void commit_crash_log(struct node *n)
 {
-    enum oom_kind kind = replication_is_replica(node_replication(n)) ? OOM_REPLICA : OOM_MASTER;
-    return oom_score_set(&node_options(n)->process, kind, ret_error);
+    crash_enable(node_options(n)->process.crash_log_enabled, node_options(n)->process.crash_memcheck_enabled);
 }
 
-void apply_note(void *node, const struct config_row *row, struct bytes old)
+static void commit_watchdog(struct node *n)
+{
+    crash_watchdog(node_options(n)->process.watchdog_period, node_options(n)->process.hz);
+}
+
+static void commit_allocator(struct node *n)
+{
+    int r = mem_purge_aside(node_options(n)->process.jemalloc_bg_thread);
+    if (r < 0 && r != -ENOTSUP) /* the only consequence is that memory is returned more slowly */
+        log_warning("The allocator does not take jemalloc-bg-thread: %s", strerror(-r));
+}
+
+static void commit_slowlog(struct node *n)
+{
+    for (int i = 0; i < COMMANDLOGS_N; i++)
+        slowlog_trim(node_commandlog(n, (enum commandlog)i));
+    dispatch_config_changed(node_dispatch(n));
+}
+
+static void commit_tracking(struct node *n)
+{
+    tracking_end_of_turn(node_tracking(n));
+    dispatch_retarget(node_dispatch(n)); /* invalidations were written to other clients during the command */
+}
+
+static void commit_history(struct node *n)
+{
+    history_configured(node_history(n));
+}
+
+static void commit_saving(struct node *n)
+{
+    saving_configured(node_saving(n));
+    aof_files_clean(aof_files(node_aof(n)));
+}
+
+static void commit_replication(struct node *n)
+{
+    replication_configured(node_replication(n));
+}
+
+static void commit_cluster(struct node *n)
+{
+    if (node_cluster(n))
+        cluster_driver_configured(node_cluster(n));
+}
+
+/* The harder an effect is to undo, the later it is prepared. */
+static const struct config_effect effects[] = {
+    { APPLY_IO_BACKEND, NULL, refuse_io_backend, NULL },
+    { APPLY_CERTIFICATES, certificates_commit, certificates_prepare, certificates_abort },
+    { APPLY_MAXCLIENTS, commit_maxclients, prepare_maxclients, NULL },
+    { APPLY_VERSION, NULL, prepare_version, restore_version },
+    { APPLY_OOM_SCORE, NULL, prepare_oom_score, set_oom_score },
+    { APPLY_TCP_PORT, listeners_commit, prepare_tcp_port, listeners_abort },
+    { APPLY_TLS_PORT, listeners_commit, prepare_tls_port, listeners_abort },
+    { APPLY_HTTP_PORT, listeners_commit, prepare_http_port, listeners_abort },
+    { APPLY_BUS_PORT, listeners_commit, prepare_bus_port, listeners_abort },
+    { APPLY_APPENDONLY, commit_appendonly, prepare_appendonly, NULL },
+    { APPLY_LOG, .commit = commit_log },
+    { APPLY_REQUIREPASS, .commit = commit_requirepass },
+    { APPLY_MAXMEMORY, .commit = commit_maxmemory },
+    { APPLY_CLIENT_MEMORY, .commit = commit_client_memory },
+    { APPLY_TITLE, .commit = commit_title },
+    { APPLY_CRASH_LOG, .commit = commit_crash_log },
+    { APPLY_WATCHDOG, .commit = commit_watchdog },
+    { APPLY_ALLOCATOR, .commit = commit_allocator },
+    { APPLY_SLOWLOG, .commit = commit_slowlog },
+    { APPLY_TRACKING, .commit = commit_tracking },
+    { APPLY_HISTORY, .commit = commit_history },
+    { APPLY_SAVING, .commit = commit_saving },
+    { APPLY_REPLICATION, .commit = commit_replication },
+    { APPLY_CLUSTER, .commit = commit_cluster },
+    { 0 },
+};
+
+/* ---- startup ---- */
+
+/* Records a changed directive as an event of the history. */
+static void note_change(void *node, const struct config_row *row, struct bytes old)
 {
     enum { BOTH_FIT = 80 };
     struct node *n = node;
@@ -183,99 +270,22 @@ void apply_note(void *node, const struct config_row *row, struct bytes old)
     buf_done(&now);
 }
 
-int apply_requirepass(struct node *n, const char **ret_error)
+void node_owner_init(struct options *o, struct config *config)
 {
-    (void)ret_error;
-    acl_set_password(node_acl(n), node_options(n)->client.requirepass);
-    return 0;
+    options_attach(o, config, NULL);
+    config_set_effects(config, effects);
 }
 
-int apply_appendonly(struct node *n, const char **ret_error)
+void apply_at_start(struct options *o)
 {
-    if (!node_options(n)->persist.appendonly)
-        waiting_end_local(n);
-    int r = aof_switch(node_aof(n), node_options(n)->persist.appendonly);
-    replication_configured(node_replication(n)); /* replicas tell how much of the stream is on their disk */
-    if (r < 0 && ret_error)
-        *ret_error = "Unable to turn on AOF. Check server logs.";
-    return r;
+    configure_log(&o->process);
+    setlocale(LC_COLLATE, o->process.locale_collate);
 }
 
-int apply_history(struct node *n, const char **ret_error)
+void apply_to_process(struct node *n)
 {
-    (void)ret_error;
-    history_configured(node_history(n));
-    return 0;
-}
-
-int apply_saving(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    saving_configured(node_saving(n));
-    aof_files_clean(aof_files(node_aof(n)));
-    return 0;
-}
-
-int apply_crash_log(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    const struct process_config *p = &node_options(n)->process;
-    crash_enable(p->crash_log_enabled, p->crash_memcheck_enabled);
-    return 0;
-}
-
-int apply_watchdog(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    crash_watchdog(node_options(n)->process.watchdog_period);
-    return 0;
-}
-
-int apply_version(struct node *n, const char **ret_error)
-{
-    if (scripting_set_version(node_scripting(n), redis_version_parse(node_options(n)->process.announce_redis_version)))
-        return 0;
-    *ret_error = "there is no memory to tell scripts";
-    return -ENOMEM;
-}
-
-int apply_slowlog(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    for (int i = 0; i < COMMANDLOGS_N; i++)
-        slowlog_trim(node_commandlog(n, (enum commandlog)i));
-    dispatch_config_changed(node_dispatch(n));
-    return 0;
-}
-
-int apply_tracking(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    tracking_end_of_turn(node_tracking(n));
-    dispatch_retarget(node_dispatch(n)); /* others were written to, while the command that set it runs */
-    return 0;
-}
-
-int apply_cluster(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    if (node_cluster(n))
-        cluster_driver_configured(node_cluster(n));
-    return 0;
-}
-
-int apply_allocator(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    int r = mem_purge_aside(node_options(n)->process.jemalloc_bg_thread);
-    if (r < 0 && r != -ENOTSUP) /* it is slower to give memory back then, no more */
-        log_warning("The allocator does not take jemalloc-bg-thread: %s", strerror(-r));
-    return 0;
-}
-
-int apply_replication(struct node *n, const char **ret_error)
-{
-    (void)ret_error;
-    replication_configured(node_replication(n));
-    return 0;
+    config_on_change(node_config(n), note_change, n);
+    set_oom_score(n);
+    commit_allocator(n);
+    commit_title(n);
 }

@@ -1,46 +1,38 @@
-/* What makes changed configuration true: asked for by the rows (options.c) after CONFIG SET stored
- * the new values, and by main at start. Each returns 0, or negative with *ret_error set (static
- * text; ret_error may be NULL): the values are then put back and the function is called again,
- * which must succeed. All look at node_options(node) and change nothing when nothing changed.
- * Texts: "Failed to bind to specified addresses." (bind), "Unable to listen on this port. Check
- * server logs." (port), "The operating system is not able to handle the specified number of
- * clients, try with %d", "Failed to set current oom_score_adj. Check server logs.". */
+/* Applies changed directives at run time. The `apply` field of a row (options*.c) names the effects of changing that
+ * directive; apply.c has the table of effects (struct config_effect). */
 #pragma once
 
-#include "common/bytes.h"
-
 struct config;
-struct config_row;
 struct node;
 struct options;
 
-/* Attaches the rows with the node-to-be as owner, before config_load. */
-void node_owner_init(struct options *, struct config *);
-/* After config_load, before there is a node: log_configure, locale. */
-void apply_at_start(struct options *);
+enum apply {
+    APPLY_IO_BACKEND = 1 << 0,
+    APPLY_CERTIFICATES = 1 << 1,
+    APPLY_MAXCLIENTS = 1 << 2,
+    APPLY_VERSION = 1 << 3,
+    APPLY_OOM_SCORE = 1 << 4,
+    APPLY_TCP_PORT = 1 << 5,
+    APPLY_TLS_PORT = 1 << 6,
+    APPLY_HTTP_PORT = 1 << 7,
+    APPLY_BUS_PORT = 1 << 8,
+    APPLY_APPENDONLY = 1 << 9,
+    APPLY_LOG = 1 << 10,
+    APPLY_REQUIREPASS = 1 << 11,
+    APPLY_MAXMEMORY = 1 << 12,
+    APPLY_CLIENT_MEMORY = 1 << 13,
+    APPLY_TITLE = 1 << 14,
+    APPLY_CRASH_LOG = 1 << 15,
+    APPLY_WATCHDOG = 1 << 16,
+    APPLY_ALLOCATOR = 1 << 17,
+    APPLY_SLOWLOG = 1 << 18,
+    APPLY_TRACKING = 1 << 19,
+    APPLY_HISTORY = 1 << 20,
+    APPLY_SAVING = 1 << 21,
+    APPLY_REPLICATION = 1 << 22,
+    APPLY_CLUSTER = 1 << 23,
+};
 
-/* For config_on_change: an event of the history. */
-void apply_note(void *node, const struct config_row *, struct bytes old);
-int apply_requirepass(struct node *, const char **ret_error);   /* the password of `default` */
-int apply_log(struct node *, const char **ret_error);           /* loglevel */
-int apply_bind(struct node *, const char **ret_error);          /* bind */
-int apply_port(struct node *, const char **ret_error);          /* port */
-int apply_http(struct node *, const char **ret_error);          /* http-port, http-bind */
-int apply_tls(struct node *, const char **ret_error);           /* tls-* */
-int apply_maxclients(struct node *, const char **ret_error);    /* maxclients: RLIMIT_NOFILE */
-int apply_maxmemory(struct node *, const char **ret_error);     /* evicts; warns when above */
-int apply_client_memory(struct node *, const char **ret_error); /* maxmemory-clients: evicts */
-int apply_hz(struct node *, const char **ret_error);            /* hz, dynamic-hz: the next tick */
-int apply_title(struct node *, const char **ret_error);         /* proc-title-template */
-int apply_oom_score(struct node *, const char **ret_error);     /* oom-score-adj(-values) */
-int apply_crash_log(struct node *, const char **ret_error);     /* crash-*, use-exit-on-panic */
-int apply_watchdog(struct node *, const char **ret_error);      /* watchdog-period */
-int apply_version(struct node *, const char **ret_error);       /* announce-redis-version: of scripts */
-int apply_slowlog(struct node *, const char **ret_error);       /* slowlog-max-len: trims */
-int apply_tracking(struct node *, const char **ret_error);      /* tracking-table-max-keys */
-int apply_cluster(struct node *, const char **ret_error);       /* cluster-*: tells the machine */
-int apply_replication(struct node *, const char **ret_error);   /* repl-*, replica-*, min-replicas-* */
-int apply_allocator(struct node *, const char **ret_error);     /* jemalloc-bg-thread */
-int apply_appendonly(struct node *, const char **ret_error); /* appendonly */
-int apply_history(struct node *, const char **ret_error); /* history-file, dir */
-int apply_saving(struct node *, const char **ret_error); /* save, stop-writes-on-bgsave-error */
+void node_owner_init(struct options *, struct config *); /* before config_load: attaches the rows and the effects */
+void apply_at_start(struct options *);                   /* after config_load: configures the log and the locale */
+void apply_to_process(struct node *); /* after node_new and process_title_init: the settings of the process itself */

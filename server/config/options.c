@@ -1,8 +1,8 @@
 /* The rows of the directives that act in this server, grouped by the part whose struct they fill
  * (see options.h).
  *
- * A row's macro checks the member's type. Functions named on_* make a change true at run time
- * (server/config/apply.h); functions named check_* refuse or clip a value before it counts. */
+ * A row's macro checks the member's type. `apply` names the effects of a change at run time (apply.h); functions
+ * named check_* reject or clamp a new value. */
 #include "server/base/options.h"
 
 #include <ctype.h>
@@ -21,40 +21,6 @@
 #include "server/config/options_rows.h"
 #include "server/base/version.h"
 #include "server/config/options_private.h"
-
-/* apply functions get the owner, which is the node */
-#define ON(name)                                                                                   \
-    static int on_##name(void *owner, const char **ret_error)                                      \
-    {                                                                                              \
-        return apply_##name(owner, ret_error);                                                     \
-    }
-ON(log)
-ON(requirepass)
-ON(bind)
-ON(port)
-ON(http)
-ON(history)
-ON(maxclients)
-ON(maxmemory)
-ON(client_memory)
-ON(hz)
-ON(title)
-ON(oom_score)
-ON(crash_log)
-ON(allocator)
-ON(watchdog)
-ON(slowlog)
-ON(version)
-ON(tracking)
-ON(replication)
-
-/* Not IMMUTABLE: whoever sets back all that CONFIG GET * gave, as tools do for Redis' directives, must be able to. */
-static int on_io_backend(void *owner, const char **ret_error)
-{
-    (void)owner;
-    *ret_error = "the back end is chosen at the start";
-    return -EPERM;
-}
 
 /* ---- net ---- */
 
@@ -81,24 +47,26 @@ static const char *check_zone(void *base)
 
 #define BASE net_config
 static const struct config_row net_rows[] = {
-    SPECIAL("bind", special_bind, "* -::*", .flags = CONFIG_WORDS, .apply = on_bind),
+    SPECIAL("bind", special_bind, "* -::*", .flags = CONFIG_WORDS,
+            .apply = APPLY_TCP_PORT | APPLY_TLS_PORT | APPLY_BUS_PORT),
     STRING_OR_NULL("bind-source-addr", bind_source_addr),
-    INT("port", port, "6379", 0, 65535, .apply = on_port),
+    INT("port", port, "6379", 0, 65535,
+        .apply = APPLY_TCP_PORT | APPLY_TITLE | APPLY_HISTORY | APPLY_REPLICATION | APPLY_CLUSTER),
     INT("tcp-backlog", tcp_backlog, "511", 0, INT_MAX, IMMUTABLE),
     INT("tcp-keepalive", tcp_keepalive, "300", 0, INT_MAX),
     STRING_OR_NULL("unixsocket", unixsocket, IMMUTABLE),
     ROW("unixsocketperm", CONFIG_OCTAL, AT(unixsocketperm, unsigned), "0", .max = 0777, IMMUTABLE),
     BOOL("protected-mode", protected_mode, PROTECTED_MODE),
-    I64("maxclients", maxclients, "10000", 1, UINT32_MAX, .apply = on_maxclients),
+    I64("maxclients", maxclients, "10000", 1, UINT32_MAX, .apply = APPLY_MAXCLIENTS),
     INT("timeout", timeout, "0", 0, INT_MAX),
-    ENUM("io-backend", io_backend, "auto", io_backend_words, .apply = on_io_backend),
+    ENUM("io-backend", io_backend, "auto", io_backend_words, .apply = APPLY_IO_BACKEND),
     INT("io-threads", io_threads, "1", 1, 128, IMMUTABLE),
     BOOL("io-threads-do-reads", io_threads_do_reads, "no", IMMUTABLE),
     I64("socket-mark-id", socket_mark_id, "0", 0, UINT32_MAX, IMMUTABLE),
     STRING("availability-zone", availability_zone, "", .check = check_zone),
-    INT("http-port", http_port, "0", 0, 65535, .apply = on_http),
+    INT("http-port", http_port, "0", 0, 65535, .apply = APPLY_HTTP_PORT),
     ROW("http-bind", CONFIG_SPECIAL, AT(http_bind, char *), "127.0.0.1", .special = &special_names,
-        .flags = CONFIG_WORDS, .apply = on_http),
+        .flags = CONFIG_WORDS, .apply = APPLY_HTTP_PORT),
     ROW("http-hosts", CONFIG_SPECIAL, AT(http_hosts, char *), "", .special = &special_names, .flags = CONFIG_WORDS),
     CONFIG_ROWS_END,
 };
@@ -113,18 +81,18 @@ static const struct config_word pubsub_words[] = { { "allchannels", ACL_PUBSUB_A
 static const struct config_row client_rows[] = {
     SPECIAL("client-output-buffer-limit", special_output_limit,
             "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
-            .flags = CONFIG_WORDS | CONFIG_MULTI | CONFIG_KEYED, .apply = on_replication),
+            .flags = CONFIG_WORDS | CONFIG_MULTI | CONFIG_KEYED, .apply = APPLY_REPLICATION),
     MEMORY("client-query-buffer-limit", client_query_buffer_limit, "1gb", 1024 * 1024, INT64_MAX),
     MEMORY("proto-max-bulk-len", proto_max_bulk_len, "512mb", 1024 * 1024, INT64_MAX),
     ROW("maxmemory-clients", CONFIG_MEMORY_SIGNED, AT(maxmemory_clients, int64_t), "0",
-        .apply = on_client_memory),
-    SECRET("requirepass", requirepass, "", .flags = CONFIG_SENSITIVE, .apply = on_requirepass),
+        .apply = APPLY_CLIENT_MEMORY),
+    SECRET("requirepass", requirepass, "", .flags = CONFIG_SENSITIVE, .apply = APPLY_REQUIREPASS),
     STRING("aclfile", aclfile, NULL, IMMUTABLE),
     ENUM("acl-pubsub-default", acl_pubsub_default, "resetchannels", pubsub_words),
     I64("acllog-max-len", acllog_max_len, "128", 0, INT64_MAX),
     BOOL("error-hints", error_hints, "yes"),
     ROW("tracking-table-max-keys", CONFIG_I64, AT(tracking_table_max_keys, uint64_t), "1000000",
-        .max = INT64_MAX, .apply = on_tracking),
+        .max = INT64_MAX, .apply = APPLY_TRACKING),
     CONFIG_ROWS_END,
 };
 #undef BASE
@@ -253,30 +221,30 @@ static const struct config_row process_rows[] = {
     BOOL("daemonize", daemonize, "no", IMMUTABLE),
     ENUM("supervised", supervised, "no", supervised_words, IMMUTABLE),
     STRING("pidfile", pidfile, NULL, IMMUTABLE),
-    SPECIAL("dir", special_dir, NULL, .flags = CONFIG_PROTECTED | CONFIG_NOT_LOADING, .apply = on_history),
+    SPECIAL("dir", special_dir, NULL, .flags = CONFIG_PROTECTED | CONFIG_NOT_LOADING, .apply = APPLY_HISTORY),
     INT("databases", databases, "16", 1, INT_MAX, IMMUTABLE),
-    ENUM("loglevel", loglevel, "notice", loglevel_words, .apply = on_log),
+    ENUM("loglevel", loglevel, "notice", loglevel_words, .apply = APPLY_LOG),
     STRING("logfile", logfile, NULL, IMMUTABLE),
     BOOL("syslog-enabled", syslog_enabled, "no", IMMUTABLE),
     STRING("syslog-ident", syslog_ident, "redis", IMMUTABLE),
     ENUM("syslog-facility", syslog_facility, "local0", facility_words, IMMUTABLE),
-    BOOL("crash-log-enabled", crash_log_enabled, "yes", .apply = on_crash_log),
-    BOOL("crash-memcheck-enabled", crash_memcheck_enabled, "yes", .apply = on_crash_log),
+    BOOL("crash-log-enabled", crash_log_enabled, "yes", .apply = APPLY_CRASH_LOG),
+    BOOL("crash-memcheck-enabled", crash_memcheck_enabled, "yes", .apply = APPLY_CRASH_LOG),
     BOOL("use-exit-on-panic", use_exit_on_panic, "no", .flags = CONFIG_HIDDEN,
-         .apply = on_crash_log),
+         .apply = APPLY_CRASH_LOG),
     INT("watchdog-period", watchdog_period, "0", 0, INT_MAX, .flags = CONFIG_HIDDEN,
-        .apply = on_watchdog),
+        .apply = APPLY_WATCHDOG),
     BOOL("always-show-logo", always_show_logo, "no", IMMUTABLE),
     BOOL("set-proc-title", set_proc_title, "yes", IMMUTABLE),
     STRING("proc-title-template", proc_title_template, "{title} {listen-addr} {server-mode}",
-           .check = check_title, .apply = on_title),
+           .check = check_title, .apply = APPLY_TITLE),
     STRING("locale-collate", locale_collate, NULL, .check = check_locale),
     I64("busy-reply-threshold", busy_reply_threshold, "5000", 0, INT64_MAX, OLD_NAME("lua-time-limit")),
     MEMORY("lua-memory-limit", lua_memory_limit, "1gb", 0, INT64_MAX, .check = check_lua_memory),
-    INT("hz", hz, "10", 0, INT_MAX, .check = check_hz, .apply = on_hz),
-    BOOL("dynamic-hz", dynamic_hz, "yes", .apply = on_hz),
+    INT("hz", hz, "10", 0, INT_MAX, .check = check_hz),
+    BOOL("dynamic-hz", dynamic_hz, "yes"),
     BOOL("disable-thp", disable_thp, "yes", IMMUTABLE),
-    BOOL("jemalloc-bg-thread", jemalloc_bg_thread, "yes", .apply = on_allocator),
+    BOOL("jemalloc-bg-thread", jemalloc_bg_thread, "yes", .apply = APPLY_ALLOCATOR),
     BOOL("activedefrag", activedefrag, "no"),
     INT("active-defrag-cycle-min", defrag_cycle_min, "1", 1, 99),
     INT("active-defrag-cycle-max", defrag_cycle_max, "25", 1, 99),
@@ -284,16 +252,16 @@ static const struct config_row process_rows[] = {
     INT("active-defrag-threshold-upper", defrag_threshold_upper, "100", 0, 1000),
     MEMORY("active-defrag-ignore-bytes", defrag_ignore_bytes, "100mb", 1, INT64_MAX),
     I64("active-defrag-max-scan-fields", defrag_max_scan_fields, "1000", 1, INT64_MAX),
-    ENUM("oom-score-adj", oom_score_adj, "no", oom_words, .apply = on_oom_score),
+    ENUM("oom-score-adj", oom_score_adj, "no", oom_words, .apply = APPLY_OOM_SCORE),
     SPECIAL("oom-score-adj-values", special_oom_values, "0 200 800", .flags = CONFIG_WORDS,
-            .apply = on_oom_score),
+            .apply = APPLY_OOM_SCORE),
     STRING("server_cpulist", server_cpulist, NULL, IMMUTABLE),
     STRING("bio_cpulist", bio_cpulist, NULL, IMMUTABLE),
     STRING("aof_rewrite_cpulist", aof_rewrite_cpulist, NULL, IMMUTABLE),
     STRING("bgsave_cpulist", bgsave_cpulist, NULL, IMMUTABLE),
     STRING("ignore-warnings", ignore_warnings, NULL),
     STRING("announce-redis-version", announce_redis_version, REDIS_VERSION, .check = check_version,
-           .apply = on_version),
+           .apply = APPLY_VERSION),
     ENUM("enable-protected-configs", enable_protected_configs, "no", protected_words, IMMUTABLE),
     ENUM("enable-debug-command", enable_debug_command, "no", protected_words, IMMUTABLE),
     ENUM("enable-module-command", enable_module_command, "no", protected_words, IMMUTABLE),
@@ -310,15 +278,15 @@ static const struct config_row process_rows[] = {
 
 #define BASE monitor_config
 static const struct config_row monitor_rows[] = {
-    I64("slowlog-log-slower-than", slowlog_log_slower_than, "10000", -1, INT64_MAX, .apply = on_slowlog,
+    I64("slowlog-log-slower-than", slowlog_log_slower_than, "10000", -1, INT64_MAX, .apply = APPLY_SLOWLOG,
         OLD_NAME("commandlog-execution-slower-than")), /* of Valkey: later, but the same */
-    I64("slowlog-max-len", slowlog_max_len, "128", 0, INT64_MAX, .apply = on_slowlog,
+    I64("slowlog-max-len", slowlog_max_len, "128", 0, INT64_MAX, .apply = APPLY_SLOWLOG,
         OLD_NAME("commandlog-slow-execution-max-len")),
-    I64("commandlog-request-larger-than", request_larger_than, "1048576", -1, INT64_MAX, .apply = on_slowlog),
-    I64("commandlog-large-request-max-len", large_request_max_len, "128", 0, INT64_MAX, .apply = on_slowlog),
-    I64("commandlog-reply-larger-than", reply_larger_than, "1048576", -1, INT64_MAX, .apply = on_slowlog),
-    I64("commandlog-large-reply-max-len", large_reply_max_len, "128", 0, INT64_MAX, .apply = on_slowlog),
-    I64("latency-monitor-threshold", latency_monitor_threshold, "0", 0, INT64_MAX, .apply = on_slowlog),
+    I64("commandlog-request-larger-than", request_larger_than, "1048576", -1, INT64_MAX, .apply = APPLY_SLOWLOG),
+    I64("commandlog-large-request-max-len", large_request_max_len, "128", 0, INT64_MAX, .apply = APPLY_SLOWLOG),
+    I64("commandlog-reply-larger-than", reply_larger_than, "1048576", -1, INT64_MAX, .apply = APPLY_SLOWLOG),
+    I64("commandlog-large-reply-max-len", large_reply_max_len, "128", 0, INT64_MAX, .apply = APPLY_SLOWLOG),
+    I64("latency-monitor-threshold", latency_monitor_threshold, "0", 0, INT64_MAX, .apply = APPLY_SLOWLOG),
     BOOL("latency-tracking", latency_tracking, "yes"),
     SPECIAL("latency-tracking-info-percentiles", special_percentiles, "50 99 99.9",
             .flags = CONFIG_WORDS),
@@ -367,7 +335,7 @@ static const struct config_word policy_words[] = {
 
 #define BASE ks_config
 static const struct config_row keyspace_rows[] = {
-    MEMORY("maxmemory", maxmemory, "0", 0, 0, .apply = on_maxmemory),
+    MEMORY("maxmemory", maxmemory, "0", 0, 0, .apply = APPLY_MAXMEMORY),
     ENUM("maxmemory-policy", maxmemory_policy, "noeviction", policy_words),
     INT("maxmemory-samples", maxmemory_samples, "5", 1, INT_MAX),
     INT("maxmemory-eviction-tenacity", maxmemory_eviction_tenacity, "10", 0, 100),

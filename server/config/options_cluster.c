@@ -9,11 +9,7 @@
 #define BASE   cluster_settings
 #define HIDDEN .flags = CONFIG_HIDDEN
 
-static int on_change(void *owner, const char **ret_error)
-{
-    return apply_cluster(owner, ret_error);
-}
-#define TELLS .apply = on_change
+#define TELLS .apply = APPLY_CLUSTER
 
 static const char *check_hostname(void *base)
 {

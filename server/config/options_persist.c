@@ -11,11 +11,7 @@
 #define BASE   persist_config
 #define HIDDEN .flags = CONFIG_HIDDEN
 
-static int on_change(void *owner, const char **ret_error)
-{
-    return apply_saving(owner, ret_error);
-}
-#define TELLS .apply = on_change
+#define TELLS .apply = APPLY_SAVING
 
 static int fail(const char **ret_error, const char *text)
 {
@@ -117,25 +113,6 @@ static const char *check_append_names(void *base)
     return NULL;
 }
 
-static int on_history(void *owner, const char **ret_error)
-{
-    return apply_history(owner, ret_error);
-}
-
-static int on_appendonly(void *owner, const char **ret_error)
-{
-    return apply_appendonly(owner, ret_error);
-}
-
-/* Full syncs and payloads have this version, too. */
-static int on_version(void *owner, const char **ret_error)
-{
-    int r = apply_saving(owner, ret_error);
-    if (r < 0)
-        return r;
-    return apply_replication(owner, ret_error);
-}
-
 static const struct config_word fsync_words[] = {
     { "everysec", AOF_FSYNC_EVERY_SECOND }, { "always", AOF_FSYNC_ALWAYS }, { "no", AOF_FSYNC_NO }, { NULL }
 };
@@ -151,7 +128,7 @@ static const struct config_word version_words[] = {
 const struct config_row persist_rows[] = {
     SPECIAL("save", special_save, "3600 1 300 100 60 10000", .flags = CONFIG_WORDS | CONFIG_MULTI, TELLS),
     STRING("dbfilename", dbfilename, "dump.rdb", .flags = CONFIG_PROTECTED, .check = check_name),
-    STRING("history-file", history_file, "history-{port}.ouro", .check = check_history, .apply = on_history),
+    STRING("history-file", history_file, "history-{port}.ouro", .check = check_history, .apply = APPLY_HISTORY),
     BOOL("rdbcompression", rdbcompression, "yes"),
     BOOL("rdbchecksum", rdbchecksum, "yes", IMMUTABLE),
     BOOL("rdb-save-incremental-fsync", rdb_save_incremental_fsync, "yes"),
@@ -162,9 +139,9 @@ const struct config_row persist_rows[] = {
     INT("key-load-delay", key_load_delay, "0", INT_MIN, INT_MAX, HIDDEN),
     INT("loading-process-events-interval-bytes", loading_process_events_interval_bytes, "2097152",
         1024, INT_MAX, HIDDEN),
-    ENUM("rdb-save-version", rdb_save_version, "auto", version_words, .apply = on_version),
+    ENUM("rdb-save-version", rdb_save_version, "auto", version_words, .apply = APPLY_SAVING | APPLY_REPLICATION),
     BOOL("rdb-skip-unsupported-keys", rdb_skip_unsupported_keys, "no"),
-    BOOL("appendonly", appendonly, "no", .flags = CONFIG_NOT_LOADING, .apply = on_appendonly),
+    BOOL("appendonly", appendonly, "no", .flags = CONFIG_NOT_LOADING, .apply = APPLY_APPENDONLY | APPLY_REPLICATION),
     STRING("appendfilename", appendfilename, "appendonly.aof", IMMUTABLE, .check = check_append_names),
     STRING("appenddirname", appenddirname, "appendonlydir", IMMUTABLE, .check = check_append_names),
     ENUM("appendfsync", appendfsync, "everysec", fsync_words),

@@ -68,11 +68,7 @@ static const char *check_backlog(void *base)
     return NULL;
 }
 
-static int on_change(void *owner, const char **ret_error)
-{
-    return apply_replication(owner, ret_error);
-}
-#define TELLS .apply = on_change
+#define TELLS .apply = APPLY_REPLICATION
 
 static const struct config_word diskless_load_words[] = {
     { "disabled", DISKLESS_LOAD_DISABLED },

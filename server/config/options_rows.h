@@ -6,6 +6,6 @@
 struct config;
 struct node;
 
-/* Attaches the rows of all structs. `node` is the owner that the apply functions get; NULL until config_set_owner. */
+/* Attaches the rows of all structs. `node` is the owner that the effects get; NULL until config_set_owner. */
 void options_attach(struct options *, struct config *, struct node *node);
 void options_done(struct options *);     /* after config_free */

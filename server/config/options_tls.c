@@ -1,6 +1,5 @@
 /* The directives of TLS. Any of them changed means: load all anew, once a CONFIG SET (see certificates.h). Those that
  * name files do so with the value they have, too: it is how a renewed certificate comes into use. */
-#include <errno.h>
 #include <limits.h>
 
 #include "server/config/apply.h"
@@ -8,19 +7,14 @@
 
 #define BASE tls_config
 
-static int on_tls(void *owner, const char **ret_error)
-{
-    return apply_tls(owner, ret_error);
-}
-
 /* Without OpenSSL nothing may ask for TLS. */
 #ifdef HAVE_TLS
-#define SWITCH .apply = on_tls
+#define SWITCH .apply = APPLY_CERTIFICATES | APPLY_TLS_PORT | APPLY_TITLE | APPLY_REPLICATION | APPLY_CLUSTER
 #else
 #define SWITCH .flags = CONFIG_DEFAULT_ONLY
 #endif
-#define RULE .apply = on_tls
-#define PATH .apply = on_tls, .flags = CONFIG_APPLY_SAME
+#define RULE .apply = APPLY_CERTIFICATES
+#define PATH .apply = APPLY_CERTIFICATES, .flags = CONFIG_APPLY_SAME
 
 static const struct config_word auth_words[] = {
     { "no", TLS_AUTH_NO }, { "yes", TLS_AUTH_YES }, { "optional", TLS_AUTH_OPTIONAL }, { NULL }
@@ -39,10 +33,10 @@ const struct config_row tls_rows[] = {
     INT("tls-auto-reload-interval", auto_reload_interval, "60", 0, INT_MAX),
     STRING_OR_NULL("tls-cert-file", cert_file, PATH),
     STRING_OR_NULL("tls-key-file", key_file, PATH),
-    STRING_OR_NULL("tls-key-file-pass", key_file_pass, .apply = on_tls, .flags = CONFIG_SENSITIVE),
+    STRING_OR_NULL("tls-key-file-pass", key_file_pass, RULE, .flags = CONFIG_SENSITIVE),
     STRING_OR_NULL("tls-client-cert-file", client_cert_file, PATH),
     STRING_OR_NULL("tls-client-key-file", client_key_file, PATH),
-    STRING_OR_NULL("tls-client-key-file-pass", client_key_file_pass, .apply = on_tls, .flags = CONFIG_SENSITIVE),
+    STRING_OR_NULL("tls-client-key-file-pass", client_key_file_pass, RULE, .flags = CONFIG_SENSITIVE),
     STRING_OR_NULL("tls-dh-params-file", dh_params_file, PATH),
     STRING_OR_NULL("tls-ca-cert-file", ca_cert_file, PATH),
     STRING_OR_NULL("tls-ca-cert-dir", ca_cert_dir, PATH),

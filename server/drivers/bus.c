@@ -11,12 +11,6 @@
 #include "common/table.h"
 #include "server/base/options.h"
 
-struct port {
-    int number; /* 0: closed */
-    int n;
-    struct listener *listeners[BIND_MAX];
-};
-
 struct bus {
     struct io *io;
     const struct cluster *machine;
@@ -26,7 +20,6 @@ struct bus {
     uint32_t accepted; /* number of the last */
     bool holds;
     bool secure;
-    struct port port, former;
 };
 
 struct bus_link {
@@ -100,19 +93,10 @@ struct bus *bus_new(struct io *io, const struct cluster *machine, const struct b
     return b;
 }
 
-static void port_close(struct port *p)
-{
-    while (p->n)
-        listener_close(p->listeners[--p->n]);
-    p->number = 0;
-}
-
 void bus_free(struct bus *b)
 {
     if (!b)
         return;
-    port_close(&b->port);
-    port_close(&b->former);
     while (!list_empty(&b->links)) {
         struct bus_link *l = LIST_ITEM(list_first(&b->links), struct bus_link, in_links);
         if (!l->ended)
@@ -123,74 +107,11 @@ void bus_free(struct bus *b)
     mem_free(b);
 }
 
-/* ---- listening ---- */
-
-static void port_set_secure(const struct port *p, bool secure)
-{
-    for (int i = 0; i < p->n; i++) {
-        if (secure)
-            listener_secure(p->listeners[i], true);
-        else
-            listener_plain(p->listeners[i]);
-    }
-}
-
-static int port_open(const struct bus *b, const struct net_config *net, int number, struct port *ret_port)
-{
-    struct port p = { .number = number };
-    for (int i = 0; i < net->bind_n; i++) {
-        bool optional = net->bind[i][0] == '-';
-        int r = io_listen_tcp(b->io, net->bind[i] + optional, number, net->tcp_backlog, &p.listeners[p.n]);
-        if (r < 0 && !optional) {
-            port_close(&p);
-            return r;
-        }
-        p.n += r == 0;
-    }
-    if (p.n == 0)
-        return -EADDRNOTAVAIL;
-    port_set_secure(&p, b->secure);
-    *ret_port = p;
-    return 0;
-}
-
-static bool port_has(const struct port *p, const struct listener *listener)
-{
-    for (int i = 0; i < p->n; i++)
-        if (p->listeners[i] == listener)
-            return true;
-    return false;
-}
-
-int bus_listen(struct bus *b, const struct net_config *net, int port)
-{
-    ASSERT(port != b->port.number);
-    if (port > UINT16_MAX)
-        return -ERANGE;
-    struct port next = b->former;
-    if (next.number != port) {
-        int r = port_open(b, net, port, &next);
-        if (r < 0)
-            return r;
-        port_close(&b->former);
-    }
-    b->former = b->port;
-    b->port = next;
-    return 0;
-}
-
-bool bus_listens(const struct bus *b, const struct listener *listener)
-{
-    return port_has(&b->port, listener) || port_has(&b->former, listener);
-}
-
 void bus_set_secure(struct bus *b, bool secure)
 {
     if (b->secure == secure)
         return;
     b->secure = secure;
-    port_set_secure(&b->port, secure);
-    port_set_secure(&b->former, secure);
     LIST_EACH(&b->links, node) {
         const struct bus_link *l = LIST_ITEM(node, struct bus_link, in_links);
         if (!l->ended && !l->failing)

@@ -5,7 +5,6 @@
 #include "server/io.h"
 
 struct bus;
-struct net_config;
 
 struct bus_handler {
     void (*up)(void *ctx, cluster_link_id, const char *peer_ip, const char *local_ip);
@@ -16,13 +15,9 @@ struct bus_handler {
 
 struct bus *bus_new(struct io *, const struct cluster *, const struct bus_handler *);
 void bus_free(struct bus *);
-/* Listens on another port than so far, at the addresses of `bind`. 0, or -errno and nothing has changed. The previous
- * port stays open until the next call: other nodes connect to it until they have learned the new one. */
-int bus_listen(struct bus *, const struct net_config *, int port);
 /* TLS in both directions, with certificates demanded; or none. A change closes all links: none may stay unencrypted,
  * and nodes that differ in tls-cluster would read the two client ports of each other's frames swapped. */
 void bus_set_secure(struct bus *, bool secure);
-bool bus_listens(const struct bus *, const struct listener *);
 void *bus_accept(struct bus *, struct conn *);
 /* 0: up or down follows. -errno: nothing was begun. */
 int bus_connect(struct bus *, cluster_link_id, const char *ip, int port, const char *source_addr);

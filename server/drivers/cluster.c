@@ -16,6 +16,7 @@
 #include "server/drivers/cluster_clients.h"
 #include "server/drivers/cluster_repl.h"
 #include "server/request/dispatch.h"
+#include "server/clients/listeners.h"
 #include "server/drivers/bus.h"
 #include "server/drivers/move_notes.h"
 #include "server/drivers/moves.h"
@@ -320,7 +321,7 @@ static void move_bus(struct cluster_driver *d)
     if (port == d->bus_port || !base_port(d))
         return;
     bool fixed = d->settings->announce_bus_port != 0;
-    int r = fixed ? -EPERM : bus_listen(d->bus, &node_options(d->node)->net, port);
+    int r = fixed ? -EPERM : listeners_move_bus(node_listeners(d->node), port);
     if (r < 0) {
         log_warning("The cluster bus can't move to port %d (%s) and stays on %d: set cluster-port before a restart",
                     port, fixed ? "cluster-announce-bus-port is set" : strerror(-r), d->bus_port);
@@ -330,12 +331,13 @@ static void move_bus(struct cluster_driver *d)
     d->bus_port = port;
 }
 
-/* At the end of the turn, when a refused CONFIG SET has been rolled back. */
+/* Runs at the end of a turn in which CONFIG SET changed something. */
 static void configure_bus(struct cluster_driver *d)
 {
     d->configured = false;
     d->secure = node_options(d->node)->tls.cluster;
     bus_set_secure(d->bus, d->secure);
+    listeners_secure_bus(node_listeners(d->node), d->secure);
     move_bus(d);
     configure_machine(d);
 }
@@ -415,11 +417,6 @@ void cluster_driver_close_on_drop(struct cluster_driver *d, bool on)
 
 /* ---- the bus ---- */
 
-bool cluster_driver_listens(const struct cluster_driver *d, const struct listener *l)
-{
-    return bus_listens(d->bus, l);
-}
-
 bool cluster_driver_has_room(struct cluster_driver *d, uint64_t clients)
 {
     return clients + bus_links(d->bus) < (uint64_t)node_options(d->node)->net.maxclients || bus_drop_stranger(d->bus);
@@ -457,7 +454,8 @@ const struct cluster *cluster_driver_machine(const struct cluster_driver *d)
 static int listen_on_bus(struct cluster_driver *d)
 {
     bus_set_secure(d->bus, d->secure);
-    int r = bus_listen(d->bus, &node_options(d->node)->net, d->bus_port);
+    listeners_secure_bus(node_listeners(d->node), d->secure);
+    int r = listeners_move_bus(node_listeners(d->node), d->bus_port);
     if (r == -ERANGE)
         log_warning("Redis port number too high for cluster mode. Cluster bus port number, which is generally port "
                     "plus 10000, should be between 1 and 65535.");

@@ -21,7 +21,6 @@ void cluster_driver_after_wait(struct cluster_driver *);
 usec_t cluster_driver_before_wait(struct cluster_driver *); /* monotonic us of the next need */
 
 /* ---- the bus ---- */
-bool cluster_driver_listens(const struct cluster_driver *, const struct listener *);
 void *cluster_driver_accept(struct cluster_driver *, struct conn *);
 /* Whether one more connection fits into maxclients, which counts the links of the bus, too: as in Redis. A link that no
  * known node uses is closed to make room. */

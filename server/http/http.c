@@ -349,60 +349,14 @@ usec_t http_before_wait(struct http *h, usec_t now, bool busy)
     return h->news || (h->scraping && !busy) ? now : h->deadline;
 }
 
-/* ---- listening ---- */
-
-bool http_listens(const struct http *h, const struct listener *l)
-{
-    for (int i = 0; i < h->listeners_n; i++)
-        if (h->listeners[i] == l)
-            return true;
-    return false;
-}
-
-void http_shut(struct http *h)
-{
-    for (int i = 0; h && i < h->listeners_n; i++)
-        listener_close(h->listeners[i]);
-    if (h)
-        h->listeners_n = 0;
-}
-
-int http_renew(struct http *h, const char **ret_error)
-{
-    const struct net_config *net = &node_options(h->node)->net;
-    http_shut(h);
-    char words[1024], *rest = words;
-    snprintf(words, sizeof(words), "%s", net->http_bind);
-    for (char *word; net->http_port && (word = strsep(&rest, " ")) != NULL;) {
-        bool optional = word[0] == '-';
-        if (!*word || h->listeners_n == BIND_MAX)
-            continue;
-        int r = io_listen_tcp(node_io(h->node), word + optional, net->http_port, net->tcp_backlog,
-                              &h->listeners[h->listeners_n]);
-        if (r == 0) {
-            h->listeners_n++;
-            continue;
-        }
-        if (optional && r != -EADDRINUSE && r != -EACCES)
-            continue;
-        log_warning("Can't listen for HTTP on %s, port %d: %s", word + optional, net->http_port, strerror(-r));
-        http_shut(h);
-        *ret_error = "Unable to listen on this port. Check server logs.";
-        return r;
-    }
-    return 0;
-}
-
 struct http *http_new(struct node *n)
 {
     struct http *h = mem_zalloc(sizeof(*h));
-    const char *error;
     h->node = n;
     h->out = BUF_INIT(BUF_UNLIMITED);
     h->page_fields = BUF_INIT(BUF_UNLIMITED);
     list_init(&h->conns);
     h->scrape = scrape_new(n);
-    (void)http_renew(h, &error);
     return h;
 }
 

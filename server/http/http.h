@@ -9,16 +9,11 @@
 
 struct conn;
 struct http;
-struct listener;
 struct node;
 
-struct http *http_new(struct node *); /* a port that can't be opened is logged: the server is there for its data */
-void http_shut(struct http *);        /* closes the listeners */
+struct http *http_new(struct node *); /* clients/listeners.c opens the port */
 void http_free(struct http *);
-/* After http-port or http-bind changed: 0, or negative with the reason, and the port is closed. */
-int http_renew(struct http *, const char **ret_error);
 
-bool http_listens(const struct http *, const struct listener *);
 void *http_accept(struct http *, struct conn *); /* as `opened` of io_handler */
 /* In each turn: answers requests, and does one step of a scrape. `busy`: a script runs, so the data can't be looked at.
  * Returns the monotonic time of the next turn that it needs. */

@@ -26,8 +26,6 @@ struct http_conn {
 
 struct http {
     struct node *node;
-    struct listener *listeners[BIND_MAX];
-    int listeners_n;
     struct list conns;
     int conns_n;
     struct scrape *scrape;

@@ -232,8 +232,6 @@ void crash_forked(void)
 
 /* ---- watchdog ---- */
 
-static int watchdog_ms;
-
 static void on_watchdog(int signo, siginfo_t *si, void *context)
 {
     (void)signo;
@@ -245,20 +243,9 @@ static void on_watchdog(int signo, siginfo_t *si, void *context)
     errno = saved;
 }
 
-static void arm(int ms)
+void crash_watchdog(int period_ms, int hz)
 {
+    int ms = period_ms && period_ms < 2000 / hz ? 2000 / hz : period_ms;
     struct itimerval t = { .it_value = { ms / 1000, (ms % 1000) * 1000 } };
     setitimer(ITIMER_REAL, &t, NULL);
-}
-
-void crash_watchdog(int period_ms)
-{
-    watchdog_ms = period_ms;
-    arm(period_ms);
-}
-
-void crash_watchdog_pet(void)
-{
-    if (watchdog_ms)
-        arm(watchdog_ms);
 }

@@ -464,6 +464,7 @@ int process_restart(char **argv)
     if (!getcwd(back, sizeof(back)) || (start_folder[0] && chdir(start_folder) < 0))
         return -errno;
     (void)close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* ours are so already; libraries' may not be */
+    crash_watchdog(0, 1); /* the timer would survive exec, but its signal handler would not */
     execv(executable, argv);
     int r = -errno;
     (void)!chdir(back);

@@ -85,9 +85,9 @@ struct crash_info {
 void crash_install(
     const struct crash_info *); /* keeps a copy; catches SIGSEGV SIGBUS SIGFPE SIGILL SIGABRT and panics */
 void crash_enable(bool report, bool memory_test); /* crash-log-enabled, crash-memcheck-enabled */
-/* Logs a stack trace when the loop does not call crash_watchdog_pet; 0 off. A SIGALRM by hand logs one, too, always. */
-void crash_watchdog(int period_ms);
-void crash_watchdog_pet(void);
+/* Logs a stack trace unless it is called again within the period; 0 turns it off. The caller repeats the call `hz`
+ * times a second, so the period is raised to at least two such intervals. A SIGALRM sent by hand always logs one. */
+void crash_watchdog(int period_ms, int hz);
 void crash_forked(void); /* in a child: the pid file is not its own */
 
 /* ---- figures for INFO ---- */

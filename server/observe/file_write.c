@@ -249,7 +249,8 @@ struct ring {
 };
 
 /* The rows from *number on that fit into a job. */
-static void add_rows(struct update *j, const struct history_image *image, struct ring r, uint64_t *number, uint64_t next)
+static void add_rows(struct update *j, const struct history_image *image, struct ring r, uint64_t *number,
+                     uint64_t next)
 {
     if (next > r.rows && *number < next - r.rows)
         *number = next - r.rows;

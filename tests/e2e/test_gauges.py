@@ -63,6 +63,8 @@ def test_what_points_upwards_is_reported(tmp_path, path, text, about):
 @pytest.mark.parametrize("path, owner, text", [
     ("server/drivers/moves.c", "server/clients/wait.c", "c->flags |= CLIENT_HELD;\n"),
     ("server/request/gates.c", "server/clients/wait.c", "c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_BLOCKED);\n"),
+    ("server/disk/aof.c", "server/loop/jobs.c", 'thread_start("sync", run, NULL);\n'),
+    ("server/observe/doctor.c", "server/loop/handshakes.c", "helper_start(&helper);\n"),
 ])
 def test_a_second_mechanism_is_reported(tmp_path, path, owner, text):
     code, broken = gauges(tmp_path, {path: text, owner: text})

@@ -128,6 +128,19 @@ def test_the_watchdog_shows_where_the_loop_hangs(start):
         assert c.cmd("PING") == b"PONG"
 
 
+@pytest.mark.slow
+def test_the_watchdog_is_silent_while_idle_and_reports_every_stall(start):
+    s = start(["--watchdog-period", 1000])
+    s.may_report = True
+    with s.raw() as c:
+        assert c.cmd("BLPOP", "nothing", 1.5) is None
+        assert "WATCHDOG TIMER EXPIRED" not in s.log()
+        for stalls in 1, 2:
+            c.cmd("DEBUG", "SLEEP", "1.2")
+            assert s.log().count("WATCHDOG TIMER EXPIRED") == stalls
+            assert c.cmd("BLPOP", "nothing", 0.15) is None      # until the next timer tick
+
+
 @pytest.mark.parametrize("period", [0, 500])
 def test_sigalrm_by_hand_shows_what_the_loop_does(start, period):
     """Redis 7.0 knows the watchdog only; later ones answer a kill -ALRM at any time."""

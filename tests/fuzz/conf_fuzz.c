@@ -18,7 +18,7 @@
 #include "server/io.h"
 #include "server/config/options_rows.h"
 #include "server/base/options.h"
-#include "tests/unit/server/apply_none.h"
+#include "tests/unit/server/acl_stubs.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerInitialize(int *argc, char ***argv);
@@ -78,12 +78,7 @@ void io_paths_done(struct io_paths *paths)
     mem_free(paths->v);
 }
 
-static int apply(const char **ret_error)
-{
-    (void)ret_error;
-    return 0;
-}
-APPLY_ALL(apply)
+ACL_STUBS
 
 int command_rename(struct bytes old_name, struct bytes new_name)
 {
@@ -134,7 +129,7 @@ static void set_to_itself(struct config *c)
         buf_clear(&value);
         config_value(c, row, &value);
         struct bytes pair[2] = { bytes_of_str(row->name), value.n ? buf_bytes(&value) : BYTES("") };
-        if (config_set(c, 2, pair, true, &error) < 0)
+        if (config_set(c, 2, pair, true, NULL, &error) < 0)
             PANIC("%s", buf_cstr(&error));
     }
     buf_done(&error);
@@ -152,7 +147,7 @@ static void set_lines(struct config *c, struct bytes text)
         size_t count;
         if (text_split(bytes_of(text.p, n), &scratch, &words, &count) && count > 1) {
             struct buf before = all_values(c), error = BUF_INIT(1024);
-            if (config_set(c, (int)(count & ~(size_t)1), words, true, &error) < 0) {
+            if (config_set(c, (int)(count & ~(size_t)1), words, true, NULL, &error) < 0) {
                 struct buf after = all_values(c);
                 ASSERT(bytes_eq(buf_bytes(&before), buf_bytes(&after)));
                 ASSERT(error.n > 4 && memcmp(error.p, "ERR ", 4) == 0);

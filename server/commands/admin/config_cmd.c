@@ -1,10 +1,11 @@
 /* CONFIG: GET, SET, REWRITE, RESETSTAT over the table of server/base/config.h. */
+#include <errno.h>
+
 #include "common/log.h"
 #include "server/base/call.h"
 #include "server/base/config.h"
 #include "server/clients/client.h"
 #include "server/request/gates.h"
-#include "server/clients/certificates.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -59,32 +60,13 @@ static bool must_wait_for_load(struct call *c, bool may_set_protected)
     return waits;
 }
 
-struct tls_change {
-    struct certificates *certificates;
-    bool ready;
-};
-
-static void prepare_tls(void *ctx)
+/* With `dir` the command cannot wait: a job would resolve relative paths in the old directory. */
+static bool may_wait(const struct call *c)
 {
-    struct tls_change *t = ctx;
-    t->ready = certificates_prepare(t->certificates);
-}
-
-/* It changes TLS, and the files for that are still being loaded: the client waits, others do not. With `dir` the loop
- * loads them: their names may count from the new folder, which is not there yet for a thread. */
-static bool must_wait_for_files(struct call *c, bool may_set_protected)
-{
-    struct tls_change t = { node_certificates(c->node), true };
-    const struct config_row *like = config_find(node_config(c->node), BYTES("tls-cert-file"));
-    bool asks = false, moves = false;
-    for (int i = 2; i < c->argc; i += 2) {
-        const struct config_row *row = config_find(node_config(c->node), c->argv[i]);
-        asks |= row && row->apply == like->apply;
-        moves |= arg_is(c, i, "dir");
-    }
-    if (asks && !moves && t.certificates && call_may_block(c) && !conn_is_closing(c->client->conn))
-        config_try(node_config(c->node), c->argc - 2, c->argv + 2, may_set_protected, like, prepare_tls, &t);
-    return !t.ready;
+    for (int i = 2; i < c->argc; i += 2)
+        if (arg_is(c, i, "dir"))
+            return false;
+    return call_may_block(c) && !conn_is_closing(c->client->conn);
 }
 
 static void cmd_config_set(struct call *c)
@@ -100,18 +82,12 @@ static void cmd_config_set(struct call *c)
         resp_error_str(c->w, "LOADING Redis is loading the dataset in memory");
         return;
     }
-    if (must_wait_for_files(c, may)) {
-        block_on_keys(c, NULL, 0, TYPE_STRING, 0, 0);
-        block_until(c, c->now + 1);
-        return;
-    }
     struct buf error = BUF_INIT(ERROR_MAX_BYTES);
-    int r = config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, &error);
-    certificates_end_change(node_certificates(c->node), r == 0);
-    if (r < 0)
-        resp_error(c->w, buf_bytes(&error));
-    else
+    int r = config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, may_wait(c) ? c : NULL, &error);
+    if (r == 0)
         reply_ok(c);
+    else if (r != -EINPROGRESS)
+        resp_error(c->w, buf_bytes(&error));
     buf_done(&error);
 }
 

@@ -10,23 +10,26 @@
 #include "common/alloc.h"
 #include "common/text.h"
 #include "server/base/command.h"
-#include "tests/unit/server/apply_none.h"
+#include "tests/unit/server/acl_stubs.h"
 #include "server/config/options_rows.h"
 
 int applied;
 const char *fail_apply;
 
-static int apply(const char **ret_error)
+static int prepare(struct node *node, struct call *call, const char **ret_error)
 {
+    (void)node, (void)call;
     applied++;
     if (!fail_apply)
         return 0;
     *ret_error = fail_apply;
-    fail_apply = NULL; /* putting the old value back succeeds */
+    fail_apply = NULL;
     return -EIO;
 }
 
-APPLY_ALL(apply)
+static const struct config_effect effects[] = { { ~0u, .prepare = prepare }, { 0 } };
+
+ACL_STUBS
 
 /* Two commands: get may be renamed to what is not "set". */
 int command_rename(struct bytes old_name, struct bytes new_name)
@@ -78,6 +81,7 @@ struct loaded *load(const char *const *words, const char *input)
     struct loaded *l = mem_zalloc(sizeof(*l));
     l->config = config_new();
     options_attach(&l->options, l->config, NULL);
+    config_set_effects(l->config, effects);
     char *argv[64] = { (char *)"ouro-server" };
     int argc = 1;
     while (words[argc - 1] && argc < 63) {
@@ -131,7 +135,7 @@ static const char *set_as(struct config *c, const char *pairs, bool may_set_prot
     size_t n;
     cr_assert(text_split(bytes_of_str(pairs), &a, &words, &n));
     struct buf error = BUF_INIT(sizeof(text) - 1);
-    int r = config_set(c, (int)n, words, may_set_protected, &error);
+    int r = config_set(c, (int)n, words, may_set_protected, NULL, &error);
     (void)snprintf(text, sizeof(text), "%s", r == 0 ? "OK" : buf_cstr(&error));
     buf_done(&error);
     arena_done(&a);

@@ -6,8 +6,8 @@
 #include "server/base/config.h"
 #include "server/base/options.h"
 
-extern int applied;            /* calls of apply_* since it was last set to 0 */
-extern const char *fail_apply; /* apply_* fails with this text while it is not NULL */
+extern int applied;            /* CONFIG SETs with an effect since it was last set to 0 */
+extern const char *fail_apply; /* the next effect fails with this text while it is not NULL */
 
 void folder_enter(void); /* a new folder is the working directory */
 void write_file(const char *path, const char *text);

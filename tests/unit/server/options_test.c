@@ -101,7 +101,7 @@ Test(options, every_value_can_be_set_to_what_it_is)
         for (int k = 0; k < 2 && names[k]; k++, n++) {
             struct bytes pair[2] = { bytes_of_str(names[k]), bytes_of_str(value) };
             struct buf error = BUF_INIT(512);
-            cr_expect_eq(config_set(l->config, 2, pair, true, &error), 0, "%s", buf_cstr(&error));
+            cr_expect_eq(config_set(l->config, 2, pair, true, NULL, &error), 0, "%s", buf_cstr(&error));
             buf_done(&error);
             applied -= !!(row->flags & CONFIG_APPLY_SAME);
         }
@@ -255,7 +255,7 @@ Test(options, addresses_that_cannot_be_had_leave_the_old_ones)
     struct loaded *l = LOAD("--bind", "127.0.0.1");
     fail_apply = "Failed to bind to specified addresses.";
     cr_expect_str_eq(set(l->config, "hz 20 bind 1.2.3.4"),
-                     FAILED("hz") "Failed to bind to specified addresses.");
+                     FAILED("bind") "Failed to bind to specified addresses.");
     cr_expect_str_eq(get(l->config, "bind hz"), "bind=127.0.0.1\nhz=10\n");
     cr_expect_str_eq(l->options.net.bind[0], "127.0.0.1");
     unload(l);

@@ -52,30 +52,52 @@ static void pair_get(const void *base, const struct config_row *row, struct buf 
 
 static const struct config_special pair = { pair_set, pair_get, NULL };
 
-static int apply_calls, apply_a_calls;
-static bool apply_fails;
-static struct part *seen_owner;
+static struct part part;
+
+enum { NUMBER = 1, LIMITS = 2 };
+static char phases[16]; /* p, c, a: prepare, commit, abort of NUMBER; in capitals, of LIMITS */
+static int limits_result;
 static int seen_limits[2];
 
-static int apply_limits(void *owner, const char **ret_error)
+static void note(char phase)
 {
-    seen_owner = owner;
-    seen_limits[0] = seen_owner->limit_a;
-    seen_limits[1] = seen_owner->limit_b;
-    apply_calls++;
-    if (!apply_fails)
-        return 0;
-    apply_fails = false;
-    *ret_error = "no can do";
-    return -EIO;
+    phases[strlen(phases)] = phase;
+    seen_limits[0] = part.limit_a;
+    seen_limits[1] = part.limit_b;
 }
 
-static int apply_number(void *owner, const char **ret_error)
+static int prepare_number(struct node *n, struct call *c, const char **ret_error)
 {
-    (void)owner, (void)ret_error;
-    apply_a_calls++;
+    (void)n, (void)c, (void)ret_error;
+    note('p');
     return 0;
 }
+
+static int prepare_limits(struct node *n, struct call *c, const char **ret_error)
+{
+    (void)c;
+    cr_assert_eq((void *)n, (void *)&part);
+    note('P');
+    *ret_error = "no can do";
+    return limits_result;
+}
+
+#define PHASE(name, letter)                                                                        \
+    static void name(struct node *n)                                                               \
+    {                                                                                              \
+        (void)n;                                                                                   \
+        note(letter);                                                                              \
+    }
+PHASE(commit_number, 'c')
+PHASE(abort_number, 'a')
+PHASE(commit_limits, 'C')
+PHASE(abort_limits, 'A')
+
+static const struct config_effect effects[] = {
+    { NUMBER, commit_number, prepare_number, abort_number },
+    { LIMITS, commit_limits, prepare_limits, abort_limits },
+    { 0 },
+};
 
 static const char *check_number(void *base)
 {
@@ -91,7 +113,7 @@ static const char *check_number(void *base)
 static const struct config_row rows[] = {
     { "flag", "old-flag", CONFIG_BOOL, OFF(flag), "no" },
     { "number", NULL, CONFIG_INT, OFF(number), "7", .min = -1, .max = 100, .check = check_number,
-      .apply = apply_number },
+      .apply = NUMBER },
     { "big", NULL, CONFIG_I64, OFF(big), "0", .min = INT64_MIN, .max = INT64_MAX },
     { "memory", NULL, CONFIG_MEMORY, OFF(memory), "1mb" },
     { "share", NULL, CONFIG_MEMORY_SIGNED, OFF(share), "0" },
@@ -101,8 +123,8 @@ static const struct config_row rows[] = {
     { "text", NULL, CONFIG_STRING, OFF(text), "as is" },
     { "maybe", NULL, CONFIG_STRING_OR_NULL, OFF(maybe), NULL },
     { "pair", NULL, CONFIG_SPECIAL, 0, "1 2", .flags = CONFIG_WORDS, .special = &pair },
-    { "limit-a", NULL, CONFIG_INT, OFF(limit_a), "1", .max = 10, .apply = apply_limits },
-    { "limit-b", NULL, CONFIG_INT, OFF(limit_b), "2", .max = 10, .apply = apply_limits },
+    { "limit-a", NULL, CONFIG_INT, OFF(limit_a), "1", .max = 10, .apply = LIMITS },
+    { "limit-b", NULL, CONFIG_INT, OFF(limit_b), "2", .max = 10, .apply = LIMITS },
     { "secret", NULL, CONFIG_STRING, OFF(secret), "", .flags = CONFIG_PROTECTED },
     { "later", NULL, CONFIG_INT, OFF(later), "0", .max = 10, .flags = CONFIG_DEFAULT_ONLY },
     { "fixed", NULL, CONFIG_BOOL, OFF(flag), "no", .flags = CONFIG_IMMUTABLE },
@@ -110,14 +132,13 @@ static const struct config_row rows[] = {
     CONFIG_ROWS_END,
 };
 
-static struct part part;
 static struct config *config;
 
 static void begin(void)
 {
     config = config_new();
     config_attach(config, rows, &part, &part);
-    apply_calls = apply_a_calls = 0;
+    config_set_effects(config, effects);
 }
 
 static void end(void)
@@ -227,8 +248,7 @@ Test(config, what_is_refused_changes_nothing)
         cr_assert_str_eq(set(config, refusals[i].set), refusals[i].error);
         cr_assert_str_eq(get(config, "* lab-switch"), before, "%s", refusals[i].set);
     }
-    cr_assert_eq(apply_calls, 0);
-    cr_assert_eq(apply_a_calls, 0);
+    cr_assert_str_eq(phases, "");
 }
 
 Test(config, more_pairs_than_directives_end_in_an_error)
@@ -239,7 +259,7 @@ Test(config, more_pairs_than_directives_end_in_an_error)
         pairs[i + 1] = BYTES("yes");
     }
     struct buf error = BUF_INIT(1024);
-    cr_assert_lt(config_set(config, 400, pairs, false, &error), 0);
+    cr_assert_lt(config_set(config, 400, pairs, false, NULL, &error), 0);
     cr_assert_str_eq(buf_cstr(&error), FAILED("flag") "duplicate parameter");
     buf_done(&error);
 }
@@ -263,11 +283,10 @@ Test(config, a_client_with_the_right_sets_protected_ones)
                      FAILED("fixed") "can't set immutable config");
 }
 
-Test(config, directives_that_share_a_function_apply_it_once)
+Test(config, all_effects_are_prepared_once_and_then_committed)
 {
-    cr_assert_str_eq(set(config, "limit-a 5 limit-b 6 flag yes"), "OK");
-    cr_assert_eq(apply_calls, 1);
-    cr_assert_eq(seen_owner, &part);
+    cr_assert_str_eq(set(config, "limit-a 5 limit-b 6 number 8"), "OK");
+    cr_assert_str_eq(phases, "pPcC");
     cr_assert_eq(seen_limits[0], 5); /* both values were there when it ran */
     cr_assert_eq(seen_limits[1], 6);
 }
@@ -275,19 +294,18 @@ Test(config, directives_that_share_a_function_apply_it_once)
 Test(config, a_value_that_stays_is_not_applied)
 {
     cr_assert_str_eq(set(config, "limit-a 1 number 7"), "OK");
-    cr_assert_eq(apply_calls + apply_a_calls, 0);
+    cr_assert_str_eq(phases, "");
 }
 
 Test(config, a_value_that_cannot_be_applied_takes_all_back)
 {
-    apply_fails = true;
+    limits_result = -EIO;
     cr_assert_str_eq(set(config, "number 8 text new limit-b 9"), FAILED("limit-b") "no can do");
     cr_assert_eq(part.number, 7);
     cr_assert_str_eq(part.text, "as is");
     cr_assert_eq(part.limit_b, 2);
-    cr_assert_eq(apply_calls, 2); /* the second time with the old value */
+    cr_assert_str_eq(phases, "pPaA");
     cr_assert_eq(seen_limits[1], 2);
-    cr_assert_eq(apply_a_calls, 2);
 }
 
 Test(config, patterns_name_each_directive_once)
@@ -308,27 +326,13 @@ Test(config, hidden_directives_answer_to_their_name_only)
     cr_assert_null(strstr(get(config, "*"), "lab-switch"));
 }
 
-static void look(void *ctx)
+Test(config, nothing_changes_while_an_effect_waits)
 {
-    int *seen = ctx;
-    *seen = part.limit_a;
-}
-
-static int seen_by_try(const char *name, const char *value, const char *limit)
-{
-    int seen = -1;
-    const struct bytes pairs[] = { bytes_of_str(name), bytes_of_str(value), BYTES("limit-a"), bytes_of_str(limit) };
-    config_try(config, 4, pairs, false, config_find(config, BYTES("limit-b")), look, &seen);
-    return seen;
-}
-
-Test(config, what_is_tried_is_there_for_a_look_only)
-{
-    cr_assert_eq(seen_by_try("flag", "yes", "5"), 5);
-    cr_assert_eq(seen_by_try("flag", "yes", "1"), -1, "nothing to be applied");
-    cr_assert_eq(seen_by_try("flag", "perhaps", "5"), -1, "it would be refused");
-    cr_assert_eq(seen_by_try("unknown", "yes", "5"), -1);
-    cr_assert_eq(part.limit_a, 1);
-    cr_assert(!part.flag);
-    cr_assert_eq(apply_calls, 0);
+    const struct bytes pairs[] = { BYTES("number"), BYTES("8"), BYTES("limit-a"), BYTES("5") };
+    struct buf error = BUF_INIT(512);
+    limits_result = -EINPROGRESS;
+    cr_assert_eq(config_set(config, 4, pairs, false, NULL, &error), -EINPROGRESS);
+    cr_assert_eq(error.n, 0);
+    cr_assert_str_eq(get(config, "number limit-a"), "number=7\nlimit-a=1\n");
+    cr_assert_str_eq(phases, "pPaA");
 }

@@ -1,0 +1,127 @@
+"""CONFIG SET is atomic: a rejected command changes nothing, and an accepted one changes everything together."""
+
+import os
+import pathlib
+import socket
+
+import pytest
+
+from harness import Error, Raw, encode
+from ports import free_port
+from tls_harness import TlsRaw, at, start_tls
+
+pytestmark = pytest.mark.ouro_only
+
+# The first value that a directive accepts and does not already have is used. Small limits do the most damage.
+VALUES = ["1", "yes", "no", "2", "2mb", "1 2 3", "1 2", "always", "debug", "allkeys-lru", "allchannels", "nosave",
+          "swapdb", "hostname", "panic", "ignore", "CN", "10", "KEA", "C", "normal 1 1 1", "epoll", "io_uring", "9.9.9"]
+
+
+def listens(address, port):
+    with socket.socket() as s:
+        return s.connect_ex((address, port)) == 0
+
+
+def busy_port():
+    return socket.create_server(("127.0.0.1", free_port()))
+
+
+def blames(reply, name):
+    return isinstance(reply, Error) and "related to argument '%s'" % name in reply
+
+
+@pytest.mark.slow
+def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_path):
+    server = start_tls(start, ["--enable-protected-configs", "yes", "--slowlog-log-slower-than", 0])
+    special = {"port": free_port(), "tls-port": free_port(), "http-port": free_port(), "bind": "127.0.0.1 127.0.0.2",
+               "http-bind": "127.0.0.2", "dir": tmp_path, "cluster-announce-ip": "127.0.0.2",
+               "tls-cert-file": at("server.crt"), "tls-key-file": at("server.key"), "tls-ca-cert-file": at("ca.crt"),
+               "tls-ca-cert-dir": tmp_path, "tls-protocols": "TLSv1.3", "tls-ciphers": "HIGH",
+               "tls-ciphersuites": "TLS_AES_128_GCM_SHA256", "oom-score-adj": "absolute", "history-file": "other.ouro"}
+    proc = pathlib.Path("/proc/%d" % server.pid)
+    with server.raw() as c, server.raw() as tracker, busy_port() as busy:
+        tracker.cmd("HELLO", 3)
+        tracker.cmd("CLIENT", "TRACKING", "ON")
+        for i in range(20):
+            c.cmd("SET", i, i)
+            tracker.cmd("GET", i)
+        server.config_set("slowlog-log-slower-than", -1, "oom-score-adj-values", "900 900 900")
+
+        def state():
+            info = dict(line.split(":", 1) for line in c.cmd("INFO").decode().splitlines() if ":" in line)
+            fields = "listener0 listener2 aof_enabled aof_rewrites total_forks tracking_total_keys db0 evicted_clients"
+            return {"config": c.cmd("CONFIG", "GET", "*"), "slowlog": c.cmd("SLOWLOG", "LEN"), "acl": c.cmd("ACL", "LIST"),
+                    "script": c.cmd("EVAL", "return redis.REDIS_VERSION", 0), "info": [info[f] for f in fields.split()],
+                    "process": [(proc / name).read_bytes() for name in ("cmdline", "oom_score_adj")],
+                    "files": sorted(f for f in os.listdir(proc / "cwd") if not f.endswith(".ouro")),
+                    "ports": [listens("127.0.0.2", server.port), listens("127.0.0.1", special["port"]),
+                              listens("127.0.0.1", special["tls-port"]), listens("127.0.0.1", special["http-port"])]}
+
+        before = state()
+        config = {k.decode(): v.decode() for k, v in zip(before["config"][::2], before["config"][1::2])}
+        tried, without_value = 0, []
+        for name, current in config.items():
+            failing = "port" if name in ("http-port", "http-bind") else "http-port"
+            for value in [special[name]] if name in special else [v for v in VALUES if v != current]:
+                reply = c.cmd("CONFIG", "SET", name, value, failing, busy.getsockname()[1])
+                assert isinstance(reply, Error), (name, value)
+                if blames(reply, failing) or "immutable" in reply or "not supported" in reply:
+                    break
+            else:
+                without_value.append(name)
+            if "immutable" not in reply:
+                tried += 1
+                assert state() == before, (name, value, reply)
+        assert tried > 150
+        assert sorted(without_value) == ["io-backend", "tls-dh-params-file"]    # these fail by themselves
+        assert tracker.cmd("PING") == b"PONG", "it got no invalidation and is still connected"
+    with server.raw() as plain, TlsRaw(server.tls_port) as secure:
+        assert plain.cmd("PING") == secure.cmd("PING") == b"PONG"
+
+
+def test_a_rejected_change_keeps_the_append_only_file_and_its_waiting_clients(start):
+    server = start(["--appendonly", "yes", "--appendfsync", "no"])
+    with server.raw() as c, server.raw() as waiter, busy_port() as busy:
+        waiter.send(encode(["SET", "k", "v"]) + encode(["WAITAOF", 1, 1, 0]))
+        waiter.exactly(b"+OK\r\n")
+        assert blames(c.cmd("CONFIG", "SET", "appendonly", "no", "port", busy.getsockname()[1]), "port")
+        assert server.info("clients")["blocked_clients"] == "1"
+        assert server.info("persistence")["aof_rewrites"] == "0"
+
+
+def test_a_tls_change_does_not_wait_for_the_end_of_a_pause(start):
+    server = start_tls(start)
+    with server.raw() as c:
+        assert c.cmd("CLIENT", "PAUSE", 600000, "WRITE") == b"OK"
+        assert c.cmd("CONFIG", "SET", "tls-cert-file", at("server.crt")) == b"OK"
+        assert c.cmd("CLIENT", "UNPAUSE") == b"OK"
+
+
+def test_ports_can_swap_their_numbers(start):
+    server = start_tls(start)
+    plain, secure = server.port, server.tls_port
+    with server.raw() as c, busy_port() as busy:
+        swap = ["CONFIG", "SET", "port", secure, "tls-port", plain]
+        assert blames(c.cmd(*swap, "http-port", busy.getsockname()[1]), "http-port")
+        with server.raw() as a, TlsRaw(secure) as b:
+            assert a.cmd("PING") == b.cmd("PING") == b"PONG"
+        assert c.cmd(*swap) == b"OK"
+        server.port = secure
+        with server.raw() as a, TlsRaw(plain) as b:
+            assert a.cmd("PING") == b.cmd("PING") == b"PONG"
+
+
+def test_bind_moves_the_cluster_bus(start):
+    bus = free_port()
+    server = start(["--cluster-enabled", "yes", "--cluster-port", bus, "--bind", "127.0.0.1"])
+    both = ["CONFIG", "SET", "bind", "127.0.0.1 127.0.0.2"]
+    with server.raw() as c:
+        with socket.create_server(("127.0.0.2", bus)):
+            assert blames(c.cmd(*both), "bind")
+        assert listens("127.0.0.1", bus) and listens("127.0.0.1", server.port) and not listens("127.0.0.2", server.port)
+        assert c.cmd(*both) == b"OK"
+        assert listens("127.0.0.2", bus)
+        with Raw(("127.0.0.2", server.port)) as other:
+            assert other.cmd("PING") == b"PONG"
+        assert c.cmd("CONFIG", "SET", "bind", "127.0.0.1") == b"OK"
+        assert listens("127.0.0.1", bus) and not listens("127.0.0.2", bus)
