@@ -14,7 +14,9 @@ def section(name, title):
     """The text under a heading, including its subsections."""
     with open(os.path.join(ROOT, name), encoding="utf-8") as f:
         _, level, rest = re.split(r"(?m)^(#+) %s$" % re.escape(title), f.read())
-    return re.split(r"\n#{1,%d} " % len(level), rest)[0]
+    # Code blocks are matched first, so that a comment inside one is not taken for a heading.
+    headings = (m for m in re.finditer(r"(?ms)^```.*?^```|^(#{1,%d}) " % len(level), rest) if m.group(1))
+    return rest[:next((m.start() for m in headings), None)]
 
 
 def blocks(name, title, language="sh"):
@@ -49,7 +51,7 @@ class Shell:
         """port_of: the page's ports and paths, as a pattern and a function for re.sub."""
         self.folder, self.port_of, self.groups, self.lines = folder, port_of, [], 0
         (folder / "bin").mkdir()
-        for name in ("ouro-server", "ouro-lag", "ouro-slots", "ouro-check-rdb", "ouro-check-aof"):
+        for name in ("ouro-server", "ouro-lag", "ouro-slots", "ouro-bench", "ouro-check-rdb", "ouro-check-aof"):
             (folder / "bin" / name).symlink_to(os.path.join(os.path.dirname(BINARY), name) if name != "ouro-server"
                                                else BINARY)
         self.env = dict(os.environ, PATH="%s:%s" % (folder / "bin", os.environ["PATH"]))

@@ -47,7 +47,7 @@ def test_the_first_screen(shell):
     (shell.folder / "build" / "build.ninja").write_text("build all: phony\n")
     (shell.folder / "build" / "ouro-server").symlink_to(os.path.realpath(shell.folder / "bin" / "ouro-server"))
 
-    lines = page("README.md", "Ouro")
+    lines = page("README.md", "Quick start")
     assert lines[0] == "./tools/run"
     shell(lines[0] + " &")
     wait_until(lambda: answers(shell.port), 20)

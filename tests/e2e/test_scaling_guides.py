@@ -1,0 +1,172 @@
+"""Runs the examples of docs/clients.md, docs/scaling.md, docs/security.md and docs/production-cluster.md, and the
+benchmark example of docs/performance.md, exactly as the pages print them except for ports and addresses."""
+
+import os
+import re
+import shutil
+import signal
+import sys
+
+import pytest
+from redis.cluster import RedisCluster
+
+from guide import Shell, answers, ask, blocks, own_ports, page
+from harness import Raw, free_ports, wait_until
+from loads import go_build
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")]
+
+
+@pytest.fixture
+def shell_on(tmp_path):
+    """Returns a function that creates the shell, given the substitution of the page's ports."""
+    shells = []
+
+    def create(exchange):
+        shells.append(Shell(tmp_path, exchange))
+        return shells[-1]
+    yield create
+    for shell in shells:
+        shell.finish()
+
+
+def programs(shell, title):
+    """Command lines that run the Python program of a section and, if Go is installed, its Go program."""
+    for language, name in (("python", "example.py"), ("go", "main.go")):
+        source, = blocks("docs/clients.md", title, language)
+        (shell.folder / name).write_text(re.sub(*shell.port_of, source))
+    found = ["%s example.py" % sys.executable]
+    if shutil.which("go"):
+        go_build(shell.folder, str(shell.folder / "main.go"), "example")
+        found.append("./example")
+    return found
+
+
+@pytest.mark.slow
+def test_clients_fall_back_to_the_master_when_the_replica_is_stale_or_down(shell_on):
+    (master, replica, _), exchange = own_ports(7101, 7102, 7103)
+    shell = shell_on(exchange)
+    examples = programs(shell, "Reading from replicas")
+    start, use, _ = blocks("docs/replication.md", "Quick start")
+    shell.paste(start + use + blocks("docs/clients.md", "Reading from replicas")[0])
+    for example in examples:
+        wait_until(lambda example=example: shell(example) == "hello from the replica\n", 30)
+
+    assert ask(master, "ACL", "SETUSER", "default", "-psync", "-sync") == b"OK"      # replicas cannot reconnect
+    assert ask(master, "CLIENT", "KILL", "TYPE", "replica") == 2
+    wait_until(lambda: str(ask(replica, "GET", "greeting")).startswith("STALE"), 20)
+    assert {shell(example) for example in examples} == {"hello from the master\n"}
+
+    shell("redis-cli -p 7102 SHUTDOWN NOSAVE")
+    wait_until(lambda: not answers(replica), 20)
+    assert {shell(example + " 2>/dev/null") for example in examples} == {"hello from the master\n"}
+
+
+@pytest.mark.slow
+def test_clients_find_the_master_through_sentinel_before_and_after_a_failover(shell_on):
+    ports, exchange = own_ports(7201, 7202, 7203, 7211, 7212, 7213)
+    shell = shell_on(exchange)
+    examples = [example + " 2>/dev/null" for example in programs(shell, "Finding the master through Sentinel")]
+    start, failover, _ = blocks("docs/sentinel.md", "Quick start")
+    shell.paste(start)
+    said = [shell(example) for example in examples]
+    promoted = shell.paste(failover).split()[-1].encode()
+    wait_until(lambda: all(ask(p, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] == promoted and
+                           b"master" in ask(p, "SENTINEL", "MASTER", "mymaster") for p in ports[3:]), 60)
+    said += [shell(example) for example in examples]
+    assert said == ["visits: %d\n" % (i + 1) for i in range(len(said))]
+    assert ask(int(promoted), "GET", "visits") == b"%d" % len(said)
+
+
+@pytest.mark.slow
+def test_cluster_clients_read_from_replicas_and_the_scaling_commands_work(shell_on):
+    base = -(-free_ports(16) // 10)
+    ports = [base * 10 + i for i in range(1, 7)]
+    shell = shell_on((r"\b700(?=[1-6]\b|\{)", str(base)))
+    examples = programs(shell, "Using a cluster")
+    shell.paste("".join(blocks("docs/cluster.md", "Quick start")[:2]))
+    replicas = [p for p in ports if ask(p, "ROLE")[0] == b"slave"]
+    wait_until(lambda: all(b"link_status:up" in ask(p, "INFO", "replication") for p in replicas), 30)
+    for example in examples:
+        assert [ask(p, "CONFIG", "RESETSTAT") for p in replicas] == [b"OK"] * 3
+
+        def read_from_a_replica(example=example):
+            assert shell(example) == "cart: 3 12.50\npossibly stale: 3 12.50\n"
+            return any(re.search(rb"cmdstat_m?get:calls=[1-9]", ask(p, "INFO", "commandstats")) for p in replicas)
+        wait_until(read_from_a_replica, 30, 0.2)
+
+    doctor, errors, explain, analyse, lag, load, plan = map(shell, page("docs/scaling.md", "Common mistakes"))
+    assert "checks" in doctor and "errorstat_CROSSSLOT" in errors and "CROSSSLOT" in explain
+    assert "cart:7" in analyse and "online" in lag and load.count("heaviest-slot") == 6 and "cpu" in plan
+
+
+@pytest.mark.slow
+def test_hash_tags_can_be_checked_on_a_standalone_server(shell_on):
+    (port,), exchange = own_ports(6379)
+    shell = shell_on(exchange)
+    shell("ouro-server --port 6379 --bind 127.0.0.1 &")
+    wait_until(lambda: answers(port), 20)
+    assert ask(port, "MSET", *[word for i in range(100) for word in ("{cart}:%d" % i, "x")]) == b"OK"
+    assert "{cart}" in shell(*page("docs/scaling.md", "Designing hash tags"))
+    wait_until(lambda: "load" in shell(*page("docs/scaling.md", "When to scale")).lower(), 30, 0.2)
+
+
+def test_the_users_of_the_security_page_have_only_their_permissions(shell_on):
+    (port,), exchange = own_ports(6379)
+    shell = shell_on(exchange)
+    (shell.folder / "users.conf").write_text(*blocks("docs/security.md", "Authentication and permissions", "conf"))
+    shell("ouro-server users.conf --port 6379 --bind 127.0.0.1 &")
+    wait_until(lambda: "NOAUTH" in shell("redis-cli PING || true"), 20)
+    with Raw(("127.0.0.1", port)) as c:
+        assert c.cmd("AUTH", "app", "APP-PASSWORD") == b"OK" and c.cmd("SET", "app:1", "x") == b"OK"
+        for command in ("GET other", "FLUSHALL", "KEYS *", "INFO", "CONFIG GET dir"):
+            assert c.cmd(*command.split()).startswith("NOPERM"), command
+        assert c.cmd("AUTH", "metrics", "METRICS-PASSWORD") == b"OK" and b"ouro_version" in c.cmd("INFO")
+        assert c.cmd("GET", "app:1").startswith("NOPERM")
+        assert c.cmd("AUTH", "admin", "ADMIN-PASSWORD") == b"OK" and c.cmd("FLUSHALL") == b"OK"
+
+
+@pytest.mark.slow
+def test_the_production_cluster_survives_the_loss_of_a_host(shell_on, tmp_path):
+    """The three hosts are loopback addresses, and the test starts the nodes instead of systemd."""
+    name, first = "docs/production-cluster.md", free_ports(2)
+    local = {"10.0.0.": "127.0.0.", "/etc/ouro": str(tmp_path), "7000": str(first), "7001": str(first + 1)}
+    shell = shell_on((r"10\.0\.0\.|/etc/ouro|\b700[01]\b", lambda match: local[match.group(0)]))
+    common, own = blocks(name, "2. Write the configuration", "conf")
+    (tmp_path / "cluster.conf").write_text(common)
+    nodes = [("127.0.0.%d" % host, first + i) for host in (1, 2, 3) for i in (0, 1)]
+    for i, (host, port) in enumerate(nodes):
+        text = re.sub(*shell.port_of, own).replace("127.0.0.1", host).replace("port %d" % first, "port %d" % port)
+        (tmp_path / ("%d.conf" % i)).write_text(text)
+        shell("mkdir %d && ouro-server %d.conf --dir %d &" % (i, i, i))
+    for node in nodes:
+        wait_until(lambda node=node: "NOAUTH" in shell("redis-cli -h %s -p %d PING || true" % node), 20)
+
+    def admin(node, *command):
+        with Raw(node) as c:
+            assert c.cmd("AUTH", "ADMIN-PASSWORD") == b"OK"
+            return c.cmd(*command)
+    shell.paste(*blocks(name, "4. Create the cluster"))
+    wait_until(lambda: sum(b"link_status:up" in admin(node, "INFO", "replication") for node in nodes) == 3, 30)
+    roles = {node: admin(node, "ROLE") for node in nodes}
+    assert len({host for (host, _), role in roles.items() if role[0] == b"master"}) == 3
+    assert all(role[1].decode() != host for (host, _), role in roles.items() if role[0] == b"slave")
+    assert shell.paste(*blocks(name, "5. Connect and test")) == "OK\n"
+    with RedisCluster(*nodes[0], username="app", password="APP-PASSWORD") as client:
+        assert client.get("greeting") == b"hello"
+
+    wait_until(lambda: sum(admin(node, "DBSIZE") for node in nodes) == 2, 20)
+    lost = next(node[0] for node in nodes if roles[node][0] == b"master" and admin(node, "DBSIZE"))
+    for node in nodes:
+        if node[0] == lost:
+            os.kill(int(re.search(rb"process_id:(\d+)", admin(node, "INFO", "server")).group(1)), signal.SIGKILL)
+    wait_until(lambda: any(admin(node, "GET", "greeting") == b"hello" for node in nodes if node[0] != lost), 60, 0.1)
+
+
+@pytest.mark.slow
+def test_the_benchmark_example(shell_on):
+    _, exchange = own_ports(7401)
+    shell = shell_on(exchange)
+    example, = blocks("docs/performance.md", "Running your own benchmarks")
+    short = example.replace("1000000", "1000").replace(" --mix", " -t 0.2 --mix").replace(" --rate", " -t 0.2 --rate")
+    assert "<svg" in shell.paste(short + "wait; cat latency.svg\n")
