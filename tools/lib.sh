@@ -10,9 +10,10 @@ packages_build="gcc libc6-dev meson ninja-build pkg-config python3 liburing-dev 
                 liblua5.1-0-dev lua-cjson-dev lua-bitop-dev"
 packages_test="libcriterion-dev clang libclang-rt-14-dev clang-format redis-server redis-tools python3-redis python3-pytest
                python3-pytest-xdist golang-go libseccomp-dev openssl iproute2 procps ca-certificates"
-packages_page="chromium" # tests of the page in the browser
+packages_page="chromium" # the tests of the web page
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
-# Where a container engine runs: the base of the image, if none can be pulled.
+packages_package="debhelper dpkg-dev fakeroot"
+# debootstrap makes the base image when none can be pulled.
 packages_compose="debootstrap"
 docker compose version >/dev/null 2>&1 || packages_compose="$packages_compose docker-compose"
 
@@ -50,12 +51,16 @@ ensure_packages() {
 
 # build_dir DIR [meson options]: configures if there is need, builds what changed.
 build_dir() {
-    local dir=$1
+    local dir=$1 log
     shift
     if [ ! -f "$dir/build.ninja" ]; then
-        meson setup "$dir" "$root" "$@" >/dev/null
+        log=$(meson setup "$dir" "$root" "$@") || { echo "$log" >&2; return 1; }
     elif [ -n "$reconfigure" ]; then
         meson setup --reconfigure "$dir" "$root" >/dev/null
     fi
     ninja -C "$dir" >"$dir/build.log" 2>&1 || { cat "$dir/build.log" >&2; return 1; }
 }
+
+# The debug build has the unit tests and the assertions of WITH_CHECKS. Its options favor a short compilation.
+debug_options=(-Dtests=enabled -Db_lto=false -Ddebug=true -Dc_args=-g1)
+build_debug() { build_dir "$root/build-debug" "${debug_options[@]}" -Doptimization=0 --werror; }

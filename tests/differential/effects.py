@@ -255,7 +255,6 @@ def main():
     p.add_argument("--groups", default=GROUPS)
     p.add_argument("--seeds", default="1-10")
     p.add_argument("--commands", type=int, default=500)
-    p.add_argument("--seconds", type=float, default=0)
     options = p.parse_args()
     low, _, high = options.seeds.partition("-")
     began = time.monotonic()
@@ -269,8 +268,6 @@ def main():
         for seed in range(int(low), int(high or low) + 1):
             for generator in generators:
                 c.sequence([s for s in generator.steps(seed, options.commands) if usable(s)])
-            if options.seconds and time.monotonic() - began > options.seconds:
-                break
     finally:
         for s in servers:
             s.stop()

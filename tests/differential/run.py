@@ -53,7 +53,6 @@ def arguments():
                    help="also show where Ouro agrees with one oracle and nothing says which is right")
     p.add_argument("--json", metavar="FILE", help="write findings as JSON lines")
     p.add_argument("--most", type=int, default=25, help="stop after so many different findings")
-    p.add_argument("--seconds", type=float, default=0, help="stop after this time")
     p.add_argument("--quiet", action="store_true")
     return p.parse_args()
 
@@ -206,8 +205,7 @@ class Run:
             self.progress(seed)
             shown = sum(1 for v in self.found.values() if v[0] is None or v[0].kind == FINDING or
                         self.options.oracles_only)
-            if shown >= self.options.most or (
-                    self.options.seconds and time.monotonic() - self.began > self.options.seconds):
+            if shown >= self.options.most:
                 break
         return seed
 

@@ -134,7 +134,6 @@ def main():
     p.add_argument("--groups", default=GROUPS)
     p.add_argument("--seeds", default="1-10")
     p.add_argument("--commands", type=int, default=200)
-    p.add_argument("--seconds", type=float, default=0)
     options = p.parse_args()
     low, _, high = options.seeds.partition("-")
     paths = oracle_paths(options.oracles)
@@ -148,8 +147,6 @@ def main():
             for generator in generators:
                 steps = [s for s in generator.steps(seed, options.commands) if usable(s) and not waits(s[1])]
                 commands += compare(observers, steps, findings)
-            if options.seconds and time.monotonic() - began > options.seconds:
-                break
     finally:
         for s in servers:
             s.stop()

@@ -91,7 +91,7 @@ def start():
         return server.start(wait)
     yield make
     errors = []
-    for server in made:
+    for server in reversed(made):   # Replicas go first, because a master that shuts down waits for those that lag.
         try:
             server.finish()
         except AssertionError as e:

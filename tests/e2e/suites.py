@@ -1,0 +1,54 @@
+"""Selects and orders the end-to-end tests for the steps of tools/test (`--suite NAME`).
+
+A new test file belongs to every suite until a list below names it.
+"""
+
+import collections
+import fnmatch
+
+# These files check the source tree or the manual, so the server's build and backend make no difference to them.
+WITHOUT_SERVER = "gauges lint manual_log references".split()
+
+# These files test command semantics, file formats or tools, which do not depend on the I/O backend.
+BACKEND_INDEPENDENT = """
+    bench cluster_databases cluster_file cluster_load cluster_scan command commandlog composite_lines config_values defrag
+    doctor eviction expired_keys hash_fields history* liburing manual_tables memory_figures monitoring newer_commands
+    newer_files old_files page payloads renamed repair replication_generations replication_vectors restore samples sizes
+    slots traces""".split()
+
+# These files take long as a whole, or need a download, a browser or a Go compiler.
+LONG = """
+    *_guide *_guides bench clients cluster_databases cluster_load cluster_replicas config_values defrag disk_full doctor
+    failover gauges guards history_* liburing lint monitoring page power_loss replicaof replication_* samples sentinel_mode
+    sizes slots suspend tls_*""".split()
+
+# Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
+NOT_WITH_SANITIZERS = "crash switched_off bench defrag allocator spill".split()
+
+
+def is_in(item, patterns):
+    return any(fnmatch.fnmatch(item.path.name, "test_%s.py" % pattern) for pattern in patterns)
+
+
+def is_slow(item):
+    return item.get_closest_marker("slow") is not None
+
+
+def needs_plain_build(item):
+    return any(word in keyword.lower() for keyword in item.keywords for word in NOT_WITH_SANITIZERS)
+
+
+SUITES = {
+    "all": lambda item: True,
+    "quick": lambda item: not is_slow(item) and not is_in(item, LONG),
+    "backend": lambda item: not is_slow(item) and not is_in(item, WITHOUT_SERVER + BACKEND_INDEPENDENT),
+    "sanitizer": lambda item: not is_slow(item) and not is_in(item, WITHOUT_SERVER) and not needs_plain_build(item),
+}
+
+
+def longest_files_first(items):
+    """Orders the files by their estimated run time, so that no worker starts a long file when the others are nearly done."""
+    seconds = collections.Counter()
+    for item in items:
+        seconds[item.path] += 8 if is_slow(item) else 1 if is_in(item, LONG) else 0.2
+    return sorted(items, key=lambda item: (-seconds[item.path], item.path))
