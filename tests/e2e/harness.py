@@ -195,6 +195,13 @@ def wait_until(condition, timeout=15.0, step=0.01, what="condition"):
         time.sleep(step)
 
 
+def pass_time(seconds):
+    """Lets time pass where time itself is the subject: a TTL runs out, a load is paced, or something must not happen.
+
+    To wait for something that will happen, use wait_until instead."""
+    time.sleep(seconds)
+
+
 def run_once(*args, timeout=10, stdin=b"", env=None, cwd=None):
     """Runs the program to its end: (exit code, stdout, stderr). Killed (-9) when it does not
     end."""

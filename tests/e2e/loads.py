@@ -16,6 +16,7 @@ import time
 
 import pytest
 
+from harness import pass_time
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 # writes: acknowledged since the start. lost: acknowledged ones that are missing, found by this check. errors: calls that
@@ -110,7 +111,7 @@ class PyLoad:
             with self.turns[which]:
                 self.step(which, names[n % len(names)])
             n += 1
-            time.sleep(0.001)
+            pass_time(0.001)
 
     def step(self, which, name):
         try:
@@ -119,7 +120,7 @@ class PyLoad:
             with self.lock:
                 self.errors += 1
                 self.texts.append(repr(e))
-            time.sleep(0.01)
+            pass_time(0.01)
             return
         now = time.monotonic()
         with self.lock:
@@ -141,7 +142,7 @@ class PyLoad:
             except Exception:
                 if time.monotonic() > end:
                     raise
-                time.sleep(0.05)
+                pass_time(0.05)
 
     def check(self):
         for turn in self.turns:

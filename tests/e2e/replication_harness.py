@@ -11,7 +11,7 @@ import threading
 import time
 
 import harness
-from harness import wait_until
+from harness import pass_time, wait_until
 
 REDIS = shutil.which("redis-server")
 
@@ -244,7 +244,7 @@ class Proxy:
                 if not data:
                     break
                 if slow and self.rate:
-                    time.sleep(len(data) / self.rate)
+                    pass_time(len(data) / self.rate)
                 dst.sendall(data)
                 self.passed += len(data) if slow else 0
         except OSError:
@@ -356,7 +356,7 @@ def handshake(s, answer):
         if b"PING" in data.upper():
             s.sendall(b"+PONG\r\n")
         s.sendall(b"+OK\r\n" * data.upper().count(b"REPLCONF"))
-    time.sleep(0.02)
+    pass_time(0.02)
     s.sendall(answer)
 
 

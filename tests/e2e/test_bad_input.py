@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from harness import BINARY, Closed, Error, die_with_parent, encode, free_port, run_once, wait_until
+from harness import BINARY, Closed, Error, die_with_parent, encode, free_port, pass_time, run_once, wait_until
 
 NASTY = b"x\r\n+OK\r\n:1\0\n$-1\r\ny"
 
@@ -182,12 +182,18 @@ def test_maxmemory_in_the_middle_of_a_pipeline(server):
         assert c.cmd("DBSIZE") == 1 and c.cmd("SET", "after", "w") == b"OK"
 
 
+def has_half_closed_socket(server):
+    """Whether a connection to the server is in the state CLOSE_WAIT (08)."""
+    with open("/proc/net/tcp", encoding="ascii") as f:
+        return any(w[1].endswith(":%04X" % server.port) and w[3] == "08" for w in map(str.split, f))
+
+
 def test_no_descriptors_are_left(start):
     """While it runs the limit falls below what is open: nobody new comes in, those who are in are served, no CPU burns."""
     s = start()
     with s.raw() as c:
         wait_until(lambda: b"connected_clients:1\r\n" in c.cmd("INFO", "clients"), 5, what="one client")
-        time.sleep(0.05)
+        wait_until(lambda: not has_half_closed_socket(s), what="the server closed the sockets of earlier clients")
         before = resource.prlimit(s.pid, resource.RLIMIT_NOFILE)
         opened = {int(fd) for fd in os.listdir("/proc/%d/fd" % s.pid)}
         free = next(fd for fd in range(len(opened) + 1) if fd not in opened)
@@ -197,7 +203,7 @@ def test_no_descriptors_are_left(start):
             w.send(b"PING\r\n")
         assert c.cmd("SET", "k", "v") == b"OK"
         cpu = s.cpu_s()
-        time.sleep(0.5)
+        pass_time(0.5)
         assert s.cpu_s() - cpu < 0.2, "it spins over a connection that it cannot take"
         assert isinstance(c.cmd("SAVE"), Error)
         assert isinstance(c.cmd("CONFIG", "REWRITE"), Error)

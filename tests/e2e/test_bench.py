@@ -13,12 +13,11 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 import xml.dom.minidom
 
 import pytest
 
-from harness import free_port, free_ports
+from harness import free_port, free_ports, pass_time, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
@@ -39,15 +38,18 @@ class Server:
             [program("OURO_SERVER", ROOT / "build/ouro-server"), "--port", str(self.port), "--bind", "127.0.0.1",
              "--unixsocket", self.socket, "--save", "", "--appendonly", "no", "--dir", str(folder)],
             stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL)
-        limit = time.monotonic() + 10
-        while True:
-            try:
-                assert self.call("PING") == "PONG"
-                return
-            except OSError:
-                assert self.process.poll() is None, "the server ended"
-                assert time.monotonic() < limit, "the server does not answer"
-                time.sleep(0.02)
+        wait_until(self.answers, what="the server answers")
+
+    def answers(self):
+        try:
+            return self.call("PING") == "PONG"
+        except OSError:
+            assert self.process.poll() is None, "the server ended"
+            return False
+
+    def wait_for_load(self, before):
+        """Waits until ouro-bench sends requests. `before` is the result of calls() from before it started."""
+        wait_until(lambda: self.calls().get("GET", 0) > before.get("GET", 0), what="the load has begun")
 
     def call(self, *words):
         request = b"*%d\r\n" % len(words) + b"".join(
@@ -208,10 +210,12 @@ def test_the_rate_is_kept(server):
 
 
 def test_a_stall_is_charged_to_every_request_that_was_due(server):
+    before = server.calls()
+
     def stall():
-        time.sleep(0.5)
+        server.wait_for_load(before)
         server.process.send_signal(signal.SIGSTOP)
-        time.sleep(0.5)
+        pass_time(0.5)
         server.process.send_signal(signal.SIGCONT)
 
     thread = threading.Thread(target=stall)
@@ -236,8 +240,11 @@ def test_error_replies_are_counted_and_quoted(server):
 
 
 def test_lost_connections_are_told(server):
+    before = server.calls()
+
     def kill():
-        time.sleep(0.4)
+        server.wait_for_load(before)
+        pass_time(0.1)     # The connections are lost in the middle of the run.
         server.call("CLIENT", "KILL", "TYPE", "normal")
 
     thread = threading.Thread(target=kill)

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from harness import Closed, Error, Push, encode, wait_until
+from harness import Closed, Error, Push, encode, pass_time, wait_until
 
 LINE = (r"id=\d+ addr=\S+ laddr=\S+ fd=-?\d+ name=\S* age=\d+ idle=\d+ flags=\w+ db=\d+ sub=\d+ psub=\d+ ssub=\d+ multi=-?\d+ "
         r"(watch=\d+ )?qbuf=\d+ qbuf-free=\d+ argv-mem=\d+ multi-mem=\d+ rbs=\d+ rbp=\d+ obl=\d+ oll=\d+ omem=\d+ tot-mem=\d+ "
@@ -258,7 +258,7 @@ class TestPause:
         with server.raw() as a:
             a.cmd("SET", "k", "v", "PX", 50)
             a.cmd("CLIENT", "PAUSE", 100000, "WRITE")
-            time.sleep(0.1)
+            pass_time(0.1)
             assert a.cmd("GET", "k") is None and a.cmd("EXISTS", "k") == 0, "nobody sees it"
             assert a.cmd("DBSIZE") == 1, "nothing changes in the data set during a pause"
             assert server.info("stats")["expired_keys"] == "0"
@@ -488,7 +488,7 @@ def test_no_evict_and_no_touch(raw, is_ouro):
     if not is_ouro and isinstance(reply, Error):
         pytest.skip("older than 7.2")
     raw.cmd("SET", "k", "v")
-    time.sleep(1.2)
+    pass_time(1.2)
     raw.cmd("GET", "k")
     assert raw.cmd("OBJECT", "IDLETIME", "k") >= 1
     raw.cmd("CLIENT", "NO-TOUCH", "OFF")
@@ -558,7 +558,7 @@ def test_the_largest_clients_go_and_no_more_than_needed(start):
         assert alive() == [n for n, size, _ in clients if size < 6400000], "the largest alone"
         c.cmd("CONFIG", "SET", "maxmemory", 100 << 20)
         c.cmd("CONFIG", "SET", "maxmemory-clients", "10%")
-        time.sleep(0.3)
+        pass_time(0.3)
         assert len(alive()) == 6, "10 MB hold them"
         total = int(s.info("memory")["mem_clients_normal"])
         c.cmd("CONFIG", "SET", "maxmemory-clients", total - 3000000)

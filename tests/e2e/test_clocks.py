@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from harness import pass_time
 from replication_harness import FAST, caught_up, of_master
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -43,6 +44,6 @@ def test_a_clock_that_is_set_makes_no_data_old(start, library, tmp_path, whose, 
         assert abs(stepped - seconds) < 2, "the clock was not set"
         for i in range(1, 30):               # writes go on
             assert m.cmd("SET", "n", i) == b"OK"
-            time.sleep(0.01)
+            pass_time(0.01)
             assert int(r.cmd("GET", "n")) >= 0, "the read was refused"
             assert int(replica.info("replication")["slave_lag_ms"]) < 2000

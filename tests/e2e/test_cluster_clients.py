@@ -10,7 +10,7 @@ import time
 import pytest
 
 from cluster import REDIS_CLI, REDIS_SERVER, Cluster
-from harness import wait_until
+from harness import pass_time, wait_until
 from loads import GoLoad, PyLoad, go_build
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -38,7 +38,7 @@ def loads(six, clusterload):
     try:
         made.append(GoLoad(clusterload, six.nodes[0].address))
         made.append(PyLoad([n.port for n in six.nodes]))
-        time.sleep(0.5)
+        pass_time(0.5)
         for load in made:
             account(load, "in peace", lost=0, errors=0)
         yield made
@@ -69,7 +69,7 @@ def exchange(cluster, replica):
 def test_roles_are_exchanged_by_command_and_no_client_notices(six, loads):
     for i in (0, 1):
         exchange(six, six.nodes[i + 3])
-        time.sleep(0.3)
+        pass_time(0.3)
         exchange(six, six.nodes[i])
     for load in loads:
         account(load, "roles exchanged four times", lost=0, errors=0)
@@ -91,7 +91,7 @@ def test_a_master_is_killed(six, loads):
         print("the slots were taken over after %d ms" % ((time.monotonic() - begin) * 1000))
         accounts = [account(load, "%s master killed" % (master.program or "ouro"), 50 if master.program else 0)
                     for load in loads]
-        time.sleep(0.5)
+        pass_time(0.5)
         accounts = [account(load, "afterwards", lost=0, errors=0, since=a.errors)
                     for load, a in zip(loads, accounts)]
         master.start()

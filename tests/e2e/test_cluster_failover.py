@@ -8,7 +8,8 @@ import time
 import pytest
 
 from cluster import REDIS_CLI, REDIS_SERVER, Cluster, key_slot
-from harness import Closed, Error, wait_until
+from harness import Closed, Error, pass_time, wait_until
+from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
               pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -124,7 +125,7 @@ def test_a_replica_takes_over_when_asked_and_no_write_is_lost(six):
             if i == 50:
                 assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
             assert c.cmd("INCR", "{foo}n") == i + 1
-            time.sleep(0.002)
+            pass_time(0.002)
     wait_until(replica.is_master, 10, what="the replica is the master")
     wait_until(master.in_sync, 30, what="the old master follows")
     assert replica.cmd("GET", "{foo}n") == b"200"
@@ -159,7 +160,7 @@ def test_masters_and_replicas_of_both_kinds_stand_in_for_each_other(master_is_re
                 assert client.cmd("SET", "k%d" % i, i) == b"OK"
         master = c.owner(key_slot("k7"))
         master.may_die = True
-        time.sleep(1)       # an asynchronous replica may be a moment behind
+        caught_up(master, c.replica_of(master))
         master.send_signal(signal.SIGKILL)
         master.process.wait()
         taker, _ = write_until_taken(c, "{k7}x", "1", 30)

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from cluster import PEERS, REDIS_CLI, Cluster, key_slot
-from harness import Error, free_port, wait_until
+from harness import Error, free_port, pass_time, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
 TIMEOUT = 1000
@@ -69,7 +69,7 @@ def holds(seconds, condition):
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         assert condition()
-        time.sleep(0.1)
+        pass_time(0.1)
 
 
 # ---- replicas that go where there is none ----
@@ -88,7 +88,7 @@ def test_a_spare_replica_goes_to_a_master_without_one(make):
     holds(1, lambda: not moved())       # 2 must stay with the old master
     set_all(c, "cluster-migration-barrier", "1")
     wait_until(moved, 30, what="a spare replica moves")
-    time.sleep(0.5)
+    pass_time(0.5)
     assert len(moved()) == 1, "one is enough"
     went, = moved()
     assert went is min(spare, key=lambda n: n.id())
@@ -154,7 +154,7 @@ def test_a_replica_whose_data_are_too_old_does_not_take_over(make):
         link.cmd("AUTH", "secret")
         assert link.cmd("CLIENT", "KILL", "TYPE", "replica") == 1       # it cannot come back
     wait_until(lambda: replica.info("replication")["master_link_status"] == "down", 20, what="the link is down")
-    time.sleep(1 + TIMEOUT / 1000 * 2 + 1)
+    pass_time(1 + TIMEOUT / 1000 * 2 + 1)
     kill(master)
     failed(c, master)
     holds(3, lambda: not replica.is_master())
@@ -235,7 +235,7 @@ def test_a_link_that_takes_nothing_is_closed_at_its_limit(make):
                 sent += 1
                 assert sent < 400, "the limit is never reached"
                 if sent % 20 == 0:
-                    time.sleep(0.11)        # Redis looks ten times a second
+                    pass_time(0.11)        # Redis looks ten times a second
             used = int(re.search(r"mem_cluster_links:(\d+)", sender.cmd("INFO", "memory").decode()).group(1))
             assert used < 3 * limit
         finally:

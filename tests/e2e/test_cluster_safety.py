@@ -12,7 +12,7 @@ import time
 import pytest
 
 from cluster import Cluster
-from harness import BINARY, ROOT, Closed, Error, encode, free_ports, wait_until
+from harness import BINARY, ROOT, Closed, Error, encode, free_ports, pass_time, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 FOO = 12182
@@ -134,7 +134,7 @@ def test_strangers_who_know_all_names_change_nothing(six):
             for lie in lies:
                 with socket.create_connection(("127.0.0.1", target.bus_port)) as s:
                     s.sendall(lie)
-                    time.sleep(0.02)
+                    pass_time(0.02)
                     begin = time.monotonic()
                     assert c.cmd("SET", "foo", "1") == b"OK"
                     assert time.monotonic() - begin < 0.5, "writes are not paused"
@@ -144,7 +144,7 @@ def test_strangers_who_know_all_names_change_nothing(six):
                 body = {FAIL: other["id"].encode(), UPDATE: struct.pack(">Q", 9) + mine["id"].encode() + ALL_SLOTS}
                 with socket.create_connection(("127.0.0.1", target.bus_port)) as s:
                     s.sendall(frame(kind, name, 9, 10009, body=body.get(kind, b"")))
-        time.sleep(0.3)
+        pass_time(0.3)
     assert mind_of(target) == before
     assert len(target.nodes()) == 6
 

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import encode, wait_until
+from harness import encode, pass_time, wait_until
 
 
 def drain(c, first=0.3):
@@ -39,7 +39,7 @@ class TestKeysOfARequest:
 def lateness():
     """How late this machine wakes who sleeps, in ms: next to nothing, but when it is busy."""
     began = time.monotonic()
-    time.sleep(0.002)
+    pass_time(0.002)
     return (time.monotonic() - began) * 1000 - 2
 
 
@@ -56,7 +56,7 @@ class TestExpiry:
     def test_a_key_is_gone_when_its_time_has_come(self, raw):
         raw.cmd("SET", "k", "v", "PX", 60)
         assert raw.cmd("GET", "k") == b"v" and 0 < raw.cmd("PTTL", "k") <= 60
-        time.sleep(0.07)
+        pass_time(0.07)
         assert raw.cmd("GET", "k") is None
         assert raw.cmd("TTL", "k") == -2
         assert raw.cmd("EXISTS", "k") == 0
@@ -67,7 +67,7 @@ class TestExpiry:
             c.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)
             for name in ("a", "b", "c", "d"):
                 c.cmd("SET", name, "1", "PX", 1)
-            time.sleep(0.01)
+            pass_time(0.01)
             assert c.cmd("KEYS", "*") == []
             assert c.cmd("INCR", "a") == 1 and c.cmd("PTTL", "a") == -1
             assert c.cmd("RENAME", "b", "x") == "ERR no such key"
@@ -331,7 +331,7 @@ class TestScan:
             for i in range(50):
                 c.cmd("PEXPIRE", "k%d" % i, 1)
             c.cmd("SET", "stays", 1)
-            time.sleep(0.01)
+            pass_time(0.01)
             assert self.scan(c, "COUNT", 100) == [b"stays"]
 
     def test_odd_cursors(self, raw):
@@ -394,7 +394,7 @@ class TestEviction:
             for _ in range(5000):
                 c.read()
             hot = ["k%d" % i for i in range(0, 5000, 100)]
-            time.sleep(2.1)              # the clock of the policy ticks in seconds
+            pass_time(2.1)              # the clock of the policy ticks in seconds
             c.cmd("MGET", *hot)
             server.config_set("maxmemory-policy", "allkeys-lru", "maxmemory-samples", 10)
             server.config_set("maxmemory", int(server.info("memory")["used_memory"]) - 1200000)
@@ -427,7 +427,7 @@ class TestEviction:
             server.config_set("maxmemory-policy", "allkeys-random", "maxmemory", used // 4)
             sizes = []
             for pause in (0.2, 0.5, 1, 3, 10, 20):  # few commands: their own slices are far from enough
-                time.sleep(pause)
+                pass_time(pause)
                 sizes.append(c.cmd("DBSIZE"))
                 if sizes[-1] < n // 2:
                     break
@@ -609,7 +609,7 @@ def test_many_databases_are_apart(raw):
 def test_empty_databases_cost_an_idle_server_nothing(start):
     s = start(["--databases", "500000"])
     before = s.cpu_s()
-    time.sleep(0.5)             # the time that is measured
+    pass_time(0.5)             # the time that is measured
     assert s.cpu_s() - before < 0.03, "each tick looks at every database"
 
 

@@ -3,12 +3,11 @@
 import glob
 import os
 import re
-import time
 
 import pytest
 
 from cluster import Cluster
-from harness import Push, Status, encode, wait_until
+from harness import Push, Status, encode, pass_time, wait_until
 from replication_harness import FAST, caught_up, linked, of_master
 
 KEYS = ["k%d" % i for i in range(20)]
@@ -38,7 +37,7 @@ def test_keys_that_expired_while_the_master_was_away(start, kept):
         fill(c, 100)
         caught_up(master, replica)
     master.stop()
-    time.sleep(0.1)
+    pass_time(0.1)
     assert sizes(replica) == [len(KEYS) + 1]
     master.start()
     linked(replica)
@@ -55,7 +54,7 @@ def restarted_replica_keeps_expired_keys(master, replica):
         caught_up(master, replica)
         assert r.cmd("SAVE") == b"OK"
         replica.stop(9)
-        time.sleep(0.1)
+        pass_time(0.1)
         replica.start()
         linked(replica)
         assert sizes(master, replica) == [len(KEYS) + 1] * 2
@@ -108,7 +107,7 @@ def logged(start):
         c.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)
         for key in "abc":
             c.cmd("SET", key, "v", "PX", 1)
-        time.sleep(0.01)
+        pass_time(0.01)
     return server
 
 

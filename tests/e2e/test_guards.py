@@ -3,8 +3,8 @@ ever; whatever is whole goes on."""
 
 import contextlib
 import os
+import pathlib
 import signal
-import time
 
 import pytest
 
@@ -40,6 +40,16 @@ def restart(server, number):
     server.may_die = False
 
 
+def wait_for_position(server):
+    """Waits until the position file of an Ouro server with an AOF describes the AOF's current size."""
+    def recorded(path):
+        lines = path.read_text(errors="replace").split("\n")
+        return lines[0].startswith("ouro-aof-position") and any(
+            str(aof.stat().st_size) in lines[2:] for aof in path.parent.rglob(lines[1]))
+    if not isinstance(server, Redis) and server.config("appendonly") == "yes":
+        wait_until(lambda: any(map(recorded, pathlib.Path(server.dir).rglob("*.position"))), what="the position is recorded")
+
+
 def guard_of(replica):
     return replica.info("replication").get("repl_guard")
 
@@ -68,8 +78,8 @@ def pairs(master_of, replica_of, signals=SIGNALS):
             write(master, 10, KEYS - 10)
         for _, _, master, replica in found:
             caught_up(master, replica)
-        time.sleep(0.2)      # the position of the append-only file is written when the writes have paused
         for _, number, master, _ in found:
+            wait_for_position(master)
             restart(master, number)
         yield found
     finally:
@@ -138,7 +148,7 @@ def test_after_a_rewrite_a_restart_still_goes_on_by_a_partial_sync(start):
     write(master, 10, 100)
     master.redis().publish("c", "no data")
     caught_up(master, replica)
-    time.sleep(0.1)
+    wait_for_position(master)
     restart(master, signal.SIGKILL)
     linked(replica)
     assert syncs(master) == (0, 1)
@@ -156,7 +166,7 @@ def test_a_replica_with_an_append_only_file_goes_on_by_a_partial_sync(start):
     wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0", 15)
     write(master, 10, 100)
     caught_up(master, replica)
-    time.sleep(0.2)
+    wait_for_position(replica)
     before = syncs(master)
     restart(replica, signal.SIGKILL)
     linked(replica)

@@ -11,7 +11,7 @@ import time
 import pytest
 
 import servers
-from harness import Closed, Error, Raw, encode, free_port, wait_until
+from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
 from replication_harness import RawReplica
 
 pytestmark = pytest.mark.needs("MIGRATE")
@@ -453,7 +453,7 @@ class TestFailures:
 
     def test_the_time_is_that_of_no_progress(self, server, target):
         def slow(_):
-            time.sleep(0.2)
+            pass_time(0.2)
             return b"+OK\r\n"
         t = target(slow)
         with server.raw() as c:
@@ -542,7 +542,7 @@ class TestMeanwhile:
                 n = 5000
                 c.send(b"".join(encode(["SET", "x", i]) + encode(["GET", "k"]) +
                                 encode(["GET", "x"]) for i in range(n)))
-                time.sleep(0.1)
+                pass_time(0.1)
                 gate.open.set()
                 assert m.read() == b"OK"
                 for i in range(n):

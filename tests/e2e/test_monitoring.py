@@ -9,7 +9,6 @@ import os
 import re
 import struct
 import subprocess
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -112,10 +111,10 @@ def test_dashboard_and_alerts_have_their_figures(start, prometheus):
                     c.cmd("GET", "{a}%d" % (2 * i))
                 c.cmd("INCR", "{a}0", "more")
         return [title for title, e in expressions() if not p.query(e)]
-    end = time.monotonic() + 60
-    while (empty := empty_panels()) and time.monotonic() < end:
-        time.sleep(0.2)
-    assert empty == []
+    try:
+        wait_until(lambda: not empty_panels(), 60, 0.2)
+    except AssertionError:
+        assert empty_panels() == []
 
     groups = p.ask("rules")["groups"]
     rules = [r for g in groups for r in g["rules"]]

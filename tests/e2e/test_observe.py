@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from harness import Error, encode, wait_until
+from harness import Error, encode, pass_time, wait_until
 
 # Fields of a standalone server without replicas and AOF, by section; version differences left out.
 INFO = {
@@ -713,7 +713,7 @@ def test_a_command_is_not_charged_for_the_time_before_it(server):
         c.cmd("PEXPIRE", "s", 100)
         waits.send(encode(["XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">"]))
         assert isinstance(waits.read(), Error)
-        time.sleep(0.5)
+        pass_time(0.5)
         c.cmd("GET", "x")
         assert c.cmd("SLOWLOG", "GET") == []
 

@@ -5,14 +5,13 @@ import re
 import shlex
 import signal
 import subprocess
-import time
 
 import pytest
 
 import guide
 from browser import CHROMIUM, Browser
 from cluster import Cluster, key_slot
-from harness import BINARY, free_port, wait_until
+from harness import BINARY, free_port, pass_time, wait_until
 from test_doctor import hurry
 
 VIEWS = "load", "replicas", "slots", "plan", "history", "doctor"
@@ -262,7 +261,7 @@ def test_a_replica_that_left(listen, start, tab):
     hurry(master)
     replicas = [start(["--replicaof", "127.0.0.1 %d" % master.port]) for _ in range(2)]
     wait_until(lambda: str(master.info("replication")).count("state=online") == 2, what="the replicas are online")
-    time.sleep(0.3)     # DOCTOR looks at them
+    pass_time(0.3)     # DOCTOR looks at them
     replicas[0].stop()
     wait_until(lambda: "replicas_gone" in master.info("replication"), what="one is missed")
     tab.open(master.page + "#replicas")

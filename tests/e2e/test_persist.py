@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import Closed, Error, encode, preload, run_once, wait_until
+from harness import Closed, Error, encode, pass_time, preload, run_once, wait_until
 
 MISCONF = "MISCONF Redis is configured to save RDB snapshots"
 
@@ -190,7 +190,7 @@ def test_save_points(start):
     with s.raw() as c:
         c.cmd("CONFIG", "SET", "save", "1 3")
         c.cmd("SET", "a", 1)
-        time.sleep(1.5)
+        pass_time(1.5)
         assert not os.path.exists(rdb(s))
         c.cmd("SET", "a", 2)
         c.cmd("SET", "a", 3)
@@ -284,7 +284,7 @@ def test_a_folder_that_is_not_there(start):
         c.cmd("SET", "a", 1)
         wait_until(lambda: persistence(s)["rdb_last_bgsave_status"] == "err", 10)
         tries = int(persistence(s)["rdb_saves"])
-        time.sleep(2)
+        pass_time(2)
         assert int(persistence(s)["rdb_saves"]) <= tries + 1   # a failure is tried again after 5 s
         assert c.cmd("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
         s.send_signal(signal.SIGTERM)
@@ -577,7 +577,7 @@ def test_expired_keys_are_dropped_when_a_master_loads(start):
         c.cmd("SET", "stays", "v")
         c.cmd("SAVE")
         stop(s, c)
-    time.sleep(0.3)
+    pass_time(0.3)
     again(s)
     assert "keys loaded: 1, keys expired: 1" in s.log()
     assert persistence(s)["rdb_last_load_keys_expired"] == "1"

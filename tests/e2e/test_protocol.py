@@ -2,11 +2,10 @@
 at the limits, RESP3."""
 
 import socket
-import time
 
 import pytest
 
-from harness import Closed, Error, encode, wait_until
+from harness import Closed, Error, encode, pass_time, wait_until
 
 PIECES = [b"*1\r\n$4\r\nPING\r\n", b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\na\r\nb\0\r\n",
           b"PING inline\r\n",
@@ -18,7 +17,7 @@ ANSWERS = b"+PONG\r\n+OK\r\n$6\r\ninline\r\n$0\r\n\r\n$5\r\na\r\nb\0\r\n"
 def test_one_byte_at_a_time(raw):
     for byte in b"".join(PIECES):
         raw.send(bytes([byte]))
-        time.sleep(0.0005)
+        pass_time(0.0005)
     raw.exactly(ANSWERS)
     raw.quiet(0.05)
 
@@ -28,7 +27,7 @@ def test_every_cut_of_a_pipeline_in_two(shared):
     for at in range(1, len(data)):
         with shared.raw() as c:
             c.send(data[:at])
-            time.sleep(0.001)
+            pass_time(0.001)
             c.send(data[at:])
             c.exactly(ANSWERS)
 
@@ -162,7 +161,7 @@ def test_a_million_arguments_announced_and_never_sent(shared):
         c.send(b"*1000000\r\n")
     with shared.raw() as c:
         assert c.cmd("PING") == b"PONG"
-    time.sleep(0.1)
+    pass_time(0.1)
     assert shared.rss() - before < 200 << 20
     for c in conns:
         c.close()

@@ -10,7 +10,7 @@ import time
 import pytest
 
 import harness
-from harness import wait_until
+from harness import pass_time, wait_until
 from replication_harness import (FAST, REDIS, Counter, FakeMaster, Load, Proxy, RawReplica, Redis, caught_up, contents,
                                  fill, handshake, linked, of_master, write_much)
 
@@ -99,8 +99,8 @@ def test_chains_of_different_makes_hold_the_same_under_load(start, redis, kinds)
         else:
             linked(servers[-1])
     with Load(servers[0]):
-        time.sleep(1.5)
-    time.sleep(0.5)              # what expires does so
+        pass_time(1.5)
+    pass_time(0.5)              # what expires does so
     caught_up(servers[0], *servers[1:])
     want = contents(servers[0])
     for s in servers[1:]:
@@ -120,9 +120,9 @@ def test_a_cut_link_goes_on_where_it_was(start):
         for kill, server in (("replica", master), ("master", replica)) * 3:
             with server.raw() as c:
                 assert c.cmd("CLIENT", "KILL", "TYPE", kill) == 1
-            time.sleep(0.1)
+            pass_time(0.1)
             linked(replica)
-    time.sleep(0.5)              # what expires does so
+    pass_time(0.5)              # what expires does so
     caught_up(master, replica)
     stats = master.info("stats")
     assert (stats["sync_full"], stats["sync_partial_ok"], stats["sync_partial_err"]) == ("1", "6", "0")
@@ -285,7 +285,7 @@ def test_failover_under_load_loses_nothing(start):
     for s in (replica, third):
         linked(s)
     with Counter(master.port) as counter:
-        time.sleep(0.3)
+        wait_until(lambda: min(counter.acked) >= 100, what="all writers are running")
         with master.raw() as c:
             assert c.cmd("FAILOVER", "TO", "127.0.0.1", replica.port) == b"OK"
         wait_until(lambda: replication(replica)["role"] == "master", 10)
@@ -306,7 +306,8 @@ def test_a_killed_master_has_sent_what_it_acknowledged(start):
         replica = start(of_master(master.port))
         linked(replica)
         with Counter(master.port) as counter:
-            time.sleep(0.2 + 0.07 * trial)
+            wait_until(lambda: min(counter.acked) >= 100, what="all writers are running")
+            pass_time(0.07 * trial)
             master.may_die = True
             master.process.kill()
             wait_until(lambda: all(counter.failed), 10)
@@ -344,7 +345,7 @@ def test_the_stream_of_a_raw_sync(start):
         for words in ("SELECT 9", "MULTI", "SET a 1", "INCR a", "EXEC", "SELECT 0", "FLUSHALL", "PUBLISH ch hello",
                       "SET x y PX 1"):
             raw.cmd(*words.split())
-        time.sleep(0.05)
+        pass_time(0.05)
         raw.cmd("GET", "x")
     assert replica.commands(4) == ["multi", "set a 1", "incr a", "exec"]
     assert replica.commands(3) == ["select 0", "flushall", "publish ch hello"]
@@ -544,7 +545,7 @@ def test_keys_expire_on_a_replica_by_the_master(start):
         m.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)
         m.cmd("SET", "a", 1, "PX", 60)
         caught_up(master, replica)
-        time.sleep(0.1)
+        pass_time(0.1)
         assert r.cmd("GET", "a") is None and r.cmd("EXISTS", "a") == 0 and r.cmd("TTL", "a") == -2
         assert r.cmd("DBSIZE") == 1                    # its DEL has not come
         assert m.cmd("GET", "a") is None               # now it has
@@ -618,11 +619,11 @@ def test_data_do_not_age_while_writes_are_paused(start, how):
             end = time.monotonic() + 2.5
             while time.monotonic() < end:
                 assert r.cmd("GET", "k") == b"1" and int(replication(replica)["slave_lag_ms"]) < 1200
-                time.sleep(0.05)
+                pass_time(0.05)
             if how[-1] == "WRITE":
                 assert m.cmd("CLIENT", "UNPAUSE") == b"OK"
             else:
-                time.sleep(0.6)
+                pass_time(0.6)
         os.kill(master.pid, signal.SIGSTOP)
         try:
             wait_until(lambda: str(r.cmd("GET", "k")).startswith("STALE "), 15)
@@ -647,7 +648,7 @@ def test_lag_is_the_age_of_the_data(start, proxy):
             p.set("pad%d" % i, pad)
         p.set("clock", repr(time.time()))
         p.execute()
-        time.sleep(0.01)
+        pass_time(0.01)
         text = r.get("clock")
         truth = (time.time() - float(text)) * 1000 if text else 0
         said = int(replication(master).get("replica0_lag_ms", -1))
@@ -749,7 +750,7 @@ def test_garbage_in_the_stream_ends_the_link(start):
     def talk(s, n):
         handshake(s, b"+FULLRESYNC " + b"a" * 40 + b" 1\r\n$%d\r\n" % len(rdb) + rdb +
                   b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n*1\r\n$7\r\nNOSUCH!\r\n*2\r\n$3\r\nGET\r\n$1\r\na\r\n" + b"*x\r\n")
-        time.sleep(0.3)
+        pass_time(0.3)
     master = FakeMaster(talk)
     replica = start(of_master(master.port))
     with replica.raw() as c:

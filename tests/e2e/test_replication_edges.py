@@ -7,7 +7,7 @@ import time
 import pytest
 
 import harness
-from harness import wait_until
+from harness import pass_time, wait_until
 from replication_harness import FAST, RawReplica, caught_up, linked, of_master
 
 
@@ -344,7 +344,7 @@ def test_a_replica_that_saves_knows_what_it_has_applied(start):
         replica.send_signal(signal.SIGSTOP)
         try:
             assert m.cmd("INCR", "n") == 1
-            time.sleep(0.05)                 # so that it is there first
+            pass_time(0.05)                 # so that it is there first
             r.send(b"SAVE\r\n")
         finally:
             replica.send_signal(signal.SIGCONT)
@@ -433,7 +433,7 @@ def test_many_clients_wait(start):
     replica.send_signal(signal.SIGSTOP)
     for i, c in enumerate(clients):
         c.send(harness.encode(["SET", "k%d" % i, i]) + harness.encode(["WAIT", 1 + i % 3, 0 if i % 3 == 0 else 3000]))
-    time.sleep(0.2)
+    wait_until(lambda: master.redis().exists(*["k%d" % i for i in range(300)]) == 300, what="all writes are done")
     replica.send_signal(signal.SIGCONT)
     for c in clients:
         assert c.read() == b"OK"

@@ -9,7 +9,7 @@ import time
 import pytest
 
 import harness
-from harness import wait_until
+from harness import pass_time, wait_until
 from replication_harness import (FAST, FakeMaster, Proxy, RawReplica, caught_up, handshake, linked, of_master,
                                  write_much)
 
@@ -133,7 +133,7 @@ def damaged(image):
 def test_a_damaged_image_leaves_the_old_data(start, image, how, load):
     bad, said = damaged(image)[how]
     answer = b"+FULLRESYNC " + ID + b" 1\r\n$%d\r\n" % len(bad) + bad
-    master = FakeMaster(lambda s, _: (handshake(s, answer), time.sleep(0.1)))
+    master = FakeMaster(lambda s, _: (handshake(s, answer), pass_time(0.1)))
     replica = start(["--repl-diskless-load", load, "--replica-empty-master-guard", "no"])
     c = replica.redis()
     c.set("mine", 1)
@@ -154,7 +154,7 @@ def test_empty_lines_without_end_are_not_taken_for_a_sign_of_life(start):
         handshake(s, b"")
         for _ in range(20):
             s.sendall(b"\n" * 65536)
-        time.sleep(1)
+        pass_time(1)
     master = FakeMaster(talk)
     replica = start(of_master(master.port))
     replica.wait_log("it sends empty lines without end", timeout=20)

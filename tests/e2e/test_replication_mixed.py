@@ -3,11 +3,10 @@
 
 import os
 import random
-import time
 
 import pytest
 
-from harness import Error, wait_until
+from harness import Error, pass_time, wait_until
 from replication_harness import FAST, REDIS, Load, Redis, caught_up, contents, fill, linked, of_master
 
 VALKEY = os.environ.get("VALKEY81")
@@ -62,7 +61,7 @@ def test_the_middle_of_a_chain_is_promoted_and_its_master_follows(start, genuine
     with Load(second):
         linked(first)
         linked(third)
-    time.sleep(0.5)              # what expires does so
+    pass_time(0.5)              # what expires does so
     caught_up(second, first, third)
     want = contents(second)
     assert contents(first) == want and contents(third) == want
@@ -210,7 +209,7 @@ def test_killed_at_any_moment_of_a_sync(start, genuine, victim, ours):
         with replica.raw() as r:
             r.cmd("REPLICAOF", "127.0.0.1", master.port)
     for i in range(6):
-        time.sleep(rng.random() * 0.3)
+        pass_time(rng.random() * 0.3)
         killed.process.kill()
         killed.process.wait()
         killed.start()

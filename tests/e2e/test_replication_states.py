@@ -2,11 +2,10 @@
 
 import os
 import signal
-import time
 
 import pytest
 
-from harness import encode, wait_until
+from harness import encode, pass_time, wait_until
 from replication_harness import FAST, Proxy, RawReplica, caught_up, linked, of_master
 
 
@@ -94,7 +93,7 @@ def test_the_delay_gathers_replicas_and_their_number_ends_it(start):
     master = start(["--repl-diskless-sync-delay", "600", "--repl-diskless-sync-max-replicas", "3"])
     replicas = [start(of_master(master.port)) for _ in range(2)]
     wait_until(lambda: states(master) == ["wait_bgsave"] * 2, 10)
-    time.sleep(0.3)
+    pass_time(0.3)
     assert states(master) == ["wait_bgsave"] * 2 and master.info("persistence")["rdb_saves"] == "0"
     replicas.append(start(of_master(master.port)))
     for r in replicas:
@@ -203,7 +202,7 @@ def test_a_replica_that_minds_its_own_maxmemory(start):
     replica.config_set("maxmemory", limit)
     master.redis().set("more", "x")
     caught_up(master, replica)
-    time.sleep(0.3)
+    pass_time(0.3)
     assert replica.redis().dbsize() == 3001, "by default it leaves that to its master"
     replica.config_set("replica-ignore-maxmemory", "no")
     master.redis().set("more", "y")

@@ -3,12 +3,11 @@
 import json
 import os
 import re
-import time
 
 import pytest
 
 import harness
-from harness import wait_until
+from harness import pass_time, wait_until
 from replication_harness import FAST, REDIS, FakeMaster, RawReplica, Redis, contents, handshake, of_master
 
 VECTORS = os.path.join(os.path.dirname(__file__), "..", "vectors", "repl")
@@ -50,7 +49,7 @@ def play(server, c, case):
         words = [c.cmd("DUMP", "l2") if w == "@dump" else str(w).encode("latin-1") for w in words]
         c.cmd(*words)
     if case["label"] == "expire-active":
-        time.sleep(0.2)
+        pass_time(0.2)
 
 
 def joined(words):

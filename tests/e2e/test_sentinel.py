@@ -3,12 +3,11 @@ died, and make a replica of the old one when it is back. redis-py asks them wher
 
 import os
 import signal
-import time
 
 import pytest
 
 import harness
-from harness import Closed, encode, wait_until
+from harness import Closed, encode, pass_time, wait_until
 from replication_harness import FAST, REDIS, Redis, linked
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not REDIS, reason="no redis-server here")]
@@ -61,12 +60,13 @@ def watched(request, start):
             s.finish()
 
 
-def role(server):
-    """None in the moment in which a Sentinel gives it another one, and closes its clients."""
+def follows(replica, master):
+    """Whether the replication link is up. A Sentinel closes all clients of a server that it reconfigures, including this one."""
     try:
-        return server.info("replication")["role"]
-    except Closed:
-        return None
+        info = replica.info("replication")
+    except (Closed, ConnectionError):
+        return False
+    return (info.get("master_port"), info.get("master_link_status")) == (str(master.port), "up")
 
 
 def where_to_write(sentinels):
@@ -95,18 +95,16 @@ def test_a_dead_master_is_replaced_and_comes_back_as_a_replica(watched):
     master.send_signal(signal.SIGKILL)
     master.wait_exit()
 
-    new = wait_until(lambda: next((r for r in replicas if str(r.port) == sentinels[0].state()["port"]), None), 60, 0.2,
-                     "another master")
+    new = wait_until(lambda: next((r for r in replicas if str(r.port) == sentinels[0].state()["port"]), None), 120, 0.2,
+                     "another master")      # Each split vote delays the failover by twice the failover-timeout.
     other = next(r for r in replicas if r is not new)
     assert answered(lambda: where_to_write(sentinels).get("before")) == b"1"
     assert answered(lambda: where_to_write(sentinels).set("after", 2))
-    wait_until(lambda: other.info("replication")["master_port"] == str(new.port), 60, 0.2, "the other replica follows")
-    linked(other, 60)
+    wait_until(lambda: follows(other, new), 60, 0.2, "the other replica follows")
 
     master.start()
-    wait_until(lambda: role(master) == "slave", 60, 0.2, "the old master is told to follow")
-    linked(master, 60)
-    assert answered(lambda: master.redis().get("after")) == b"2"
+    wait_until(lambda: follows(master, new), 60, 0.2, "the old master follows")
+    wait_until(lambda: answered(lambda: master.redis().get("after")) == b"2", what="the old master has the new write")
     for server, line in ((new, None), (other, new.port), (master, new.port)):     # CONFIG REWRITE was asked for, too
         with open(server.conf_path, encoding="utf-8") as f:
             followed = [words.split() for words in f if words.startswith(("replicaof", "slaveof"))]
@@ -165,7 +163,7 @@ def test_replicas_that_keep_their_data_against_a_restarted_master_can_replace_it
     master.send_signal(signal.SIGKILL)
     master.wait_exit()
     master.start()
-    time.sleep(8)       # Sentinels refuse a replica that lost its master more than ten times down-after ago
+    pass_time(8)       # Sentinels refuse a replica that lost its master more than ten times down-after ago
     assert all("repl_guard" in r.info("replication") for r in replicas)
     set_patience(600)
     master.send_signal(signal.SIGKILL)

@@ -16,7 +16,7 @@ import pytest
 import cluster as pairs
 import harness
 import servers
-from harness import Error, Raw, wait_until
+from harness import Error, Raw, pass_time, wait_until
 
 TOOL = os.environ.get("OURO_SLOTS") or os.path.join(os.path.dirname(harness.BINARY), "ouro-slots")
 pytestmark = pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots beside the server")
@@ -229,7 +229,7 @@ class TestPlanAndRun:
             assert stops >= 1, "it was over before it could be stopped"
             assert 0 < int(tool("run", plan, "--dry-run").split()[0]) < total or stops < 4
             p = subprocess.Popen([TOOL, "run", str(plan), "--batch", "7"], stdout=subprocess.DEVNULL)
-            time.sleep(0.05)
+            pass_time(0.05)
             p.kill()
             p.wait()
             tool("run", plan)

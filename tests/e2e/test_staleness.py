@@ -9,7 +9,7 @@ import time
 import pytest
 
 import harness
-from harness import free_port, wait_until
+from harness import free_port, pass_time, wait_until
 from replication_harness import FAST, REDIS, Proxy, Redis, caught_up, linked, of_master
 
 pytestmark = pytest.mark.ouro_only
@@ -42,7 +42,7 @@ def test_an_idle_chain_reports_a_small_age_while_its_offsets_stand_still(start):
     leaf = start(of_master(replica.port))
     linked(leaf)
     offset = master.info("replication")["master_repl_offset"]
-    time.sleep(0.3)
+    pass_time(0.3)
     wait_until(lambda: 0 <= age(leaf) < 150)
     assert leaf.info("replication")["master_repl_offset"] == offset
     with frozen(master):
@@ -74,7 +74,7 @@ def test_the_age_is_never_underestimated_on_a_throttled_link(start, protected_ma
             while refused < 20:
                 assert m.cmd("MSET", "n", len(written), "pad", "x" * 5000) == b"OK"
                 written.append(time.monotonic())
-                time.sleep(0.03)
+                pass_time(0.03)
                 asked = time.monotonic()
                 value = r.cmd("GET", "n")
                 refused += is_stale(value)
@@ -119,7 +119,7 @@ def test_a_blocked_client_is_not_woken_with_old_data(start):
         assert r.cmd("CONFIG", "SET", "replica-max-staleness-ms", 300) == b"OK"
         with frozen(replica):
             m.cmd("XADD", "s", "*", "a", 1)
-            time.sleep(0.4)
+            pass_time(0.4)
         assert is_stale(blocked.read())
 
 

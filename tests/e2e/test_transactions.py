@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from harness import Error, encode
+from harness import Error, encode, pass_time
 
 
 def test_queue_and_run(raw):
@@ -121,13 +121,13 @@ def test_an_expired_watched_key(server):
     with server.raw() as c, server.raw() as other:
         c.cmd("SET", "k", 1, "PX", 30)
         c.cmd("WATCH", "k")
-        time.sleep(0.05)
+        pass_time(0.05)
         assert other.cmd("GET", "k") is None
         c.cmd("MULTI")
         assert c.cmd("EXEC") is None
         c.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)
         c.cmd("SET", "k", 1, "PX", 1)
-        time.sleep(0.01)
+        pass_time(0.01)
         c.cmd("WATCH", "k")       # it is gone already, and stays so
         c.cmd("MULTI")
         assert c.cmd("EXEC") == []
@@ -136,7 +136,7 @@ def test_an_expired_watched_key(server):
 def gone(c, key):
     """A key whose time has passed, and that nobody has removed yet."""
     c.cmd("SET", key, 1, "PX", 1)
-    time.sleep(0.01)
+    pass_time(0.01)
 
 
 def swap_in(c, make):

@@ -123,9 +123,11 @@ BOTH(loop, stopping_flushes_what_was_written)
 static void *stop_and_do_not_read(void *arg)
 {
     struct world *w = arg;
-    int fd = dial(w);
+    /* Without a fixed size the kernel may grow the receive buffer until it holds the whole reply. */
+    int fd = dial(w), buffer_bytes = 65536;
+    CHECK(w, setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &buffer_bytes, sizeof(buffer_bytes)) == 0);
     send_all(w, fd, "x", 1);
-    for (int i = 0; i < 1000 && atomic_load(&w->step) == 0; i++)
+    for (int i = 0; i < 3000 && atomic_load(&w->step) == 0; i++)
         nap_ms(10); /* does not read */
     CHECK(w, atomic_load(&w->step) == 1);
     close(fd);
