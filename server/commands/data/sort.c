@@ -115,8 +115,12 @@ static struct bytes pattern_key(struct call *c, struct bytes pattern, struct byt
     return bytes_of(p, n);
 }
 
-/* What the pattern comes to for the element; p NULL: nothing. Good until the keyspace changes. */
-static struct bytes lookup(struct call *c, struct bytes pattern, struct bytes element)
+/* Returns the value that the pattern names for the element, with p NULL if there is none. The value is valid until the
+ * keyspace changes.
+ *
+ * SORT with STORE is propagated as it came, and replicas do not hide expired fields, so these fields must be removed
+ * first. Only the first lookup in a hash removes any, so the values that earlier lookups returned stay valid. */
+static struct bytes lookup(struct call *c, const struct sort_args *a, struct bytes pattern, struct bytes element)
 {
     const struct bytes nothing = { NULL, 0 };
     struct bytes field;
@@ -129,8 +133,10 @@ static struct bytes lookup(struct call *c, struct bytes pattern, struct bytes el
         return nothing;
     if (!field.p)
         return entry_type(e) == TYPE_STRING ? entry_string(e, arena_alloc(c->arena, 24)) : nothing;
+    if (a->stores)
+        e = ks_expire_fields(c->db, e);
     struct element value;
-    if (entry_type(e) != TYPE_HASH || !hash_get(ref_of(e), field, &value))
+    if (!e || entry_type(e) != TYPE_HASH || !hash_get(ref_of(e), field, &value))
         return nothing;
     return keep_text(c, &value);
 }
@@ -262,7 +268,7 @@ static bool weigh(struct call *c, const struct sort_args *a, struct sort_item *i
     for (uint64_t i = 0; i < n; i++) {
         struct sort_item *item = &items[i];
         item->score = 0;
-        item->weight = a->by_pattern ? lookup(c, c->argv[a->by_at], item->text) : item->text;
+        item->weight = a->by_pattern ? lookup(c, a, c->argv[a->by_at], item->text) : item->text;
         if (!item->weight.p)
             continue;
         if (!a->alpha) {
@@ -336,7 +342,7 @@ static void reply_items(struct call *c, const struct sort_args *a, const struct 
         if (!a->gets_n)
             reply_bulk(c, items[i].text);
         for (int k = 0; k < a->gets_n; k++) {
-            struct bytes v = lookup(c, c->argv[a->gets[k]], items[i].text);
+            struct bytes v = lookup(c, a, c->argv[a->gets[k]], items[i].text);
             if (v.p)
                 reply_bulk(c, v);
             else
@@ -360,7 +366,7 @@ static void store_items(struct call *c, const struct sort_args *a, const struct 
         if (!a->gets_n)
             out[at++] = items[i].text;
         for (int k = 0; k < a->gets_n; k++) {
-            struct bytes v = lookup(c, c->argv[a->gets[k]], items[i].text);
+            struct bytes v = lookup(c, a, c->argv[a->gets[k]], items[i].text);
             out[at++] = v.p ? v : BYTES("");
         }
     }
