@@ -236,6 +236,10 @@ def test_words_of_cluster_masters(start):
         assert m.cmd("DEBUG", "REPLICATE", "TRIMSLOTS", "RANGES", 1, slot, slot) == b"OK"
         caught_up(*nodes)
         assert (m.cmd("DBSIZE"), r.cmd("DBSIZE")) == (101, 1)
+        assert m.cmd("TRIMSLOTS", "RANGES", 1, slot, slot) == "ERR the slot %d is served by this node" % slot
+        assert m.cmd("CLUSTER", "DELSLOTS", slot) == b"OK"
+        assert m.cmd("TRIMSLOTS", "RANGES", 2, slot, slot, 7, 7) == "ERR the slot 7 is served by this node"
+        assert m.cmd("DBSIZE") == 101
         assert m.cmd("TRIMSLOTS", "RANGES", 1, slot, slot) == b"OK"
         caught_up(*nodes)
         assert m.cmd("DBSIZE") == 1

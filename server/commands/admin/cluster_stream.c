@@ -4,37 +4,59 @@
 #include "server/commands/admin/cluster_cmd.h"
 #include "server/keyspace/keyspace.h"
 
-/* TRIMSLOTS RANGES n start end [start end ...]: the keys of these slots are somebody else's now. Whoever reads our
- * append-only file may know no TRIMSLOTS: the keyspace gives it a DEL for each key. */
-static void cmd_trimslots(struct call *c)
+/* Marks the slots of RANGES n start end [start end ...]. Returns false after an error reply. */
+static bool parse_ranges(struct call *c, bool ret_named[static KEY_SLOTS])
 {
     int64_t n;
-    int from, to;
-    if (!cluster_is_on(c))
-        return;
     if (!arg_is(c, 1, "ranges")) {
         reply_error(c, "ERR missing ranges argument");
-        return;
+        return false;
     }
     if (!arg_i64(c, 2, &n))
-        return;
+        return false;
     if (n < 1 || n > KEY_SLOTS || c->argc != 3 + 2 * n) {
         reply_error(c, "ERR invalid number of ranges");
-        return;
+        return false;
     }
-    for (int i = 3; i < c->argc; i += 2) {
+    for (int i = 3, from, to; i < c->argc; i += 2) {
         if (!arg_slot(c, i, &from) || !arg_slot(c, i + 1, &to))
-            return;
+            return false;
         if (from > to) {
-            reply_error(c, arena_printf(c->arena, "ERR start slot number %d is greater than end slot number %d", from,
-                                        to).p);
-            return;
+            resp_errorf(c->w, "ERR start slot number %d is greater than end slot number %d", from, to);
+            return false;
+        }
+        memset(ret_named + from, true, (size_t)(to - from) + 1);
+    }
+    return true;
+}
+
+/* Keys of a slot that this shard serves or imports may be the only copy. Returns false after an error reply. */
+static bool client_may_trim(struct call *c, const bool named[static KEY_SLOTS])
+{
+    const struct cluster *machine = cluster_of(c);
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++) {
+        bool served = named[slot] && slot_is_ours(machine, slot);
+        if (served || (named[slot] && cluster_importing_from(machine, slot))) {
+            resp_errorf(c->w, "ERR the slot %u is %s by this node", slot, served ? "served" : "being imported");
+            return false;
         }
     }
-    for (int i = 3; i < c->argc; i += 2) {
-        if (arg_slot(c, i, &from) && arg_slot(c, i + 1, &to))
-            for (int slot = from; slot <= to; slot++)
-                (void)ks_drop_slot(c->ks, (unsigned)slot);
+    return true;
+}
+
+/* TRIMSLOTS deletes the keys of slots that another shard serves now. A master is obeyed without a check, because its
+ * stream can arrive before the cluster bus reports the new owner. Readers of the append-only file may not know
+ * TRIMSLOTS, so the keyspace propagates a DEL for each key. */
+static void cmd_trimslots(struct call *c)
+{
+    bool named[KEY_SLOTS] = { false };
+    if (!cluster_is_on(c) || !parse_ranges(c, named))
+        return;
+    if (!(c->flags & CALL_FROM_MASTER) && !client_may_trim(c, named))
+        return;
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++) {
+        if (named[slot])
+            (void)ks_drop_slot(c->ks, slot);
     }
     reply_ok(c);
 }
