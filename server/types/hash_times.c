@@ -483,7 +483,7 @@ bool hash_walk_next_time(struct hash_walk *w, struct element *ret_field, struct 
     return true;
 }
 
-/* Fields that are hidden are few, and not for long: another draw finds one that is not. */
+/* If most fields are hidden, each call walks the whole hash. Callers that draw many times must allow for that. */
 bool hash_random_visible(struct value_ref hash, struct prng *r, struct element *ret_field, struct element *ret_value)
 {
     enum { DRAWS = 100 };

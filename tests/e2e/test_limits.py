@@ -80,8 +80,8 @@ def test_a_reply_over_the_hard_limit_stops_in_its_middle(start):
         c.cmd("ZADD", "z", "1", "a", "2", "b")
         for i in range(300):
             c.cmd("SET", "%d" % i + "x" * 1000, "")
-    for request in (["HRANDFIELD", "h", "-999999999"], ["SRANDMEMBER", "s", "-999999999"],
-                    ["ZRANDMEMBER", "z", "-999999999"], ["KEYS", "*"]):
+    for request in (["HRANDFIELD", "h", "-500000"], ["SRANDMEMBER", "s", "-500000"],
+                    ["ZRANDMEMBER", "z", "-500000"], ["KEYS", "*"]):
         with s.raw() as c:
             c.send(encode(request))
             assert c.read_all() == b"", request

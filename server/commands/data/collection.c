@@ -35,6 +35,65 @@ struct prng *command_prng(void)
     return &prng;
 }
 
+/* ---- draws with repetition ---- */
+
+#define DRAWS_BYTES_MAX ((uint64_t)512 << 20)
+#define BULK_BYTES_MIN  6 /* "$0\r\n\r\n" */
+
+static uint64_t bulk_bytes(const struct element *e)
+{
+    char scratch[ELEMENT_SCRATCH];
+    return BULK_BYTES_MIN + element_text(e, scratch).n;
+}
+
+static uint64_t drawn_bytes(const struct drawn *d, enum draw_with with)
+{
+    enum { SCORE_BYTES_MAX = 32 };
+    if (with == DRAW_WITH_VALUE)
+        return bulk_bytes(&d->name) + bulk_bytes(&d->value);
+    return bulk_bytes(&d->name) + (with == DRAW_WITH_SCORE ? SCORE_BYTES_MAX : 0);
+}
+
+static void reply_drawn(struct writer *w, const struct drawn *d, enum draw_with with)
+{
+    if (with != DRAW_NAME_ONLY && w->resp > 2)
+        resp_array(w, 2);
+    reply_element(w, &d->name);
+    if (with == DRAW_WITH_VALUE)
+        reply_element(w, &d->value);
+    else if (with == DRAW_WITH_SCORE)
+        resp_double(w, d->score);
+}
+
+/* The reply is measured before any of it is written. The first draws are kept, which covers the usual counts. The
+ * others are drawn a second time from the same state of the generator. */
+void reply_draws(struct call *c, uint64_t n, enum draw_with with, draw_one *draw, const void *from)
+{
+    enum { KEPT = 128 };
+    const uint64_t limit = call_bulk_max(c) > DRAWS_BYTES_MAX ? call_bulk_max(c) : DRAWS_BYTES_MAX;
+    struct drawn kept[KEPT], other;
+    struct prng *r = command_prng(), replay = *r;
+    bool fits = n <= limit / (BULK_BYTES_MIN + 1);
+    for (uint64_t i = 0, bytes = 0; fits && i < n; i++) {
+        struct drawn *d = i < KEPT ? &kept[i] : &other;
+        if (i == KEPT)
+            replay = *r;
+        draw(from, r, d);
+        bytes += drawn_bytes(d, with);
+        fits = bytes <= limit || n == 1;
+    }
+    if (!fits) {
+        reply_error(c, "ERR value is out of range");
+        return;
+    }
+    reply_array(c, (int64_t)(with != DRAW_NAME_ONLY && c->w->resp == 2 ? 2 * n : n));
+    for (uint64_t i = 0; i < n && !c->w->muted; i++) {
+        if (i >= KEPT)
+            draw(from, &replay, &other);
+        reply_drawn(c->w, i < KEPT ? &kept[i] : &other, with);
+    }
+}
+
 /* ---- scanning ---- */
 
 static bool scan_options(struct call *c, enum value_type type, struct scan_state *s)

@@ -53,9 +53,17 @@ enum ks_del deleted_by_server(const struct call *);
 /* For HRANDFIELD, SPOP, ...: seeded from the system at first use. */
 struct prng *command_prng(void);
 
-/* How many elements a random read may be asked for: with a negative count the reply grows without
- * bound. */
-#define DRAWS_MAX ((int64_t)UINT32_MAX)
+/* ---- SRANDMEMBER, HRANDFIELD and ZRANDMEMBER with a negative count ---- */
+enum draw_with { DRAW_NAME_ONLY, DRAW_WITH_VALUE, DRAW_WITH_SCORE };
+struct drawn {
+    struct element name, value;
+    double score;
+};
+/* Picks one element. The choice must depend only on `from` and on the generator. */
+typedef void draw_one(const void *from, struct prng *, struct drawn *ret);
+/* Replies with n independent draws. The size of the collection does not bound such a reply, so one that would exceed
+ * 512 MiB (or proto-max-bulk-len, if that is larger) is replaced by an error. */
+void reply_draws(struct call *, uint64_t n, enum draw_with, draw_one *, const void *from);
 
 /* ---- HSCAN, SSCAN, ZSCAN ---- */
 struct scan_state {

@@ -335,19 +335,9 @@ static void random_one(struct call *c)
     reply_element(c->w, &member);
 }
 
-/* A negative count: so many draws, the same member may come again. */
-static void random_draws(struct call *c, struct value_ref set, int64_t n)
+static void draw_member(const void *set, struct prng *r, struct drawn *ret)
 {
-    if (n > DRAWS_MAX) {
-        reply_error(c, "ERR value is out of range");
-        return;
-    }
-    reply_array(c, n);
-    for (; n > 0 && !c->w->muted; n--) {
-        struct element member;
-        set_random(set, command_prng(), &member);
-        reply_element(c->w, &member);
-    }
+    set_random(*(const struct value_ref *)set, r, &ret->name);
 }
 
 static void cmd_srandmember(struct call *c)
@@ -371,7 +361,7 @@ static void cmd_srandmember(struct call *c)
     }
     struct value_ref set = ref_of(e);
     if (count < 0) {
-        random_draws(c, set, -count);
+        reply_draws(c, (uint64_t)-count, DRAW_NAME_ONLY, draw_member, &set);
         return;
     }
     uint64_t n = set_count(set), k = (uint64_t)count < n ? (uint64_t)count : n;

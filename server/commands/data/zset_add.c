@@ -310,6 +310,11 @@ static void reply_random(void *ctx, const struct element *member, double score)
     reply_member(r->c, member, score, r->with_scores);
 }
 
+static void draw_member(const void *zset, struct prng *r, struct drawn *ret)
+{
+    zset_random(*(const struct value_ref *)zset, r, &ret->name, &ret->score);
+}
+
 /* A negative count may name a member several times, and is answered in full. */
 static void random_members(struct call *c, struct value_ref zset, int64_t count, bool with_scores)
 {
@@ -323,13 +328,7 @@ static void random_members(struct call *c, struct value_ref zset, int64_t count,
             zset_pick(zset, n, command_prng(), reply_random, &r);
         return;
     }
-    reply_members_head(c, -count, with_scores);
-    for (int64_t i = 0; i < -count && !c->w->muted; i++) {
-        struct element member;
-        double score;
-        zset_random(zset, command_prng(), &member, &score);
-        reply_random(&r, &member, score);
-    }
+    reply_draws(c, (uint64_t)-count, with_scores ? DRAW_WITH_SCORE : DRAW_NAME_ONLY, draw_member, &zset);
 }
 
 static void cmd_zrandmember(struct call *c)
@@ -364,8 +363,6 @@ static void cmd_zrandmember(struct call *c)
         return;
     if (!e || count == 0)
         reply_array(c, 0);
-    else if (count < -DRAWS_MAX)
-        reply_error(c, "ERR value is out of range");
     else
         random_members(c, ref_of(e), count, with_scores);
 }
