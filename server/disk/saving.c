@@ -91,6 +91,13 @@ bool saving_has_points(const struct saving *s)
     return s->config->save_n > 0;
 }
 
+static int configured_version(const struct saving *s)
+{
+    if (s->config->rdb_save_version == RDB_SAVE_10)
+        return RDB_VERSION_7_0;
+    return s->config->rdb_save_version == RDB_SAVE_80 ? RDB_VERSION_VALKEY : RDB_VERSION;
+}
+
 bool saving_version_is_auto(const struct saving *s)
 {
     return s->config->rdb_save_version == RDB_SAVE_AUTO;
@@ -106,9 +113,7 @@ void saving_fill_request(struct saving *s, int version, struct snapshot_request 
 {
     const struct persist_config *c = s->config;
     const struct functions *functions = scripting_functions(node_scripting(s->node));
-    int usual = c->rdb_save_version == RDB_SAVE_10   ? RDB_VERSION_7_0
-                : c->rdb_save_version == RDB_SAVE_80 ? RDB_VERSION_VALKEY
-                                                     : RDB_VERSION;
+    int usual = configured_version(s);
     *ret = (struct snapshot_request){
         .rdb = { .version = version ? version : usual,
                  .compress = c->rdbcompression,
@@ -375,7 +380,7 @@ struct saving *saving_new(struct node *node)
     s->last_ok = true;
     snapshots_on_idle(s->snapshots, begin_scheduled, s);
     rdb_count_checks(s->config->sanitize_dump_payload);
-    rdb_prefer_valkey(s->config->rdb_save_version == RDB_SAVE_80);
+    rdb_set_dump_version(configured_version(s));
     return s;
 }
 
@@ -406,7 +411,7 @@ void saving_configured(struct saving *s)
     bool refuse = s->config->stop_writes_on_bgsave_error && saving_has_points(s) && !s->last_ok;
     node_set_gate(s->node, GATE_MISCONF, refuse);
     rdb_count_checks(s->config->sanitize_dump_payload);
-    rdb_prefer_valkey(s->config->rdb_save_version == RDB_SAVE_80);
+    rdb_set_dump_version(configured_version(s));
 }
 
 /* How long the child is at it that writes an image, also one for a replica. */

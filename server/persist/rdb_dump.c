@@ -12,11 +12,16 @@ static int append(void *ctx, struct bytes b)
     return buf_append(ctx, b);
 }
 
-static bool prefers_valkey;
+static int dump_version = RDB_VERSION;
 
-void rdb_prefer_valkey(bool on)
+void rdb_set_dump_version(int version)
 {
-    prefers_valkey = on;
+    dump_version = version;
+}
+
+static bool prefers_valkey(void)
+{
+    return dump_version == RDB_VERSION_VALKEY;
 }
 
 /* mark 0: the oldest version that can read it. */
@@ -45,7 +50,9 @@ static bool has_times(const struct entry *e)
 
 int rdb_dump(const struct entry *e, bool compress, struct buf *to)
 {
-    int version = !has_times(e) ? RDB_VERSION : prefers_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_TIMES;
+    int version = dump_version < RDB_VERSION ? dump_version : RDB_VERSION;
+    if (has_times(e)) /* Older versions would lose the times. */
+        version = prefers_valkey() ? RDB_VERSION_VALKEY : RDB_VERSION_TIMES;
     return dump(e, version, version, false, compress, to);
 }
 
@@ -53,7 +60,7 @@ int rdb_dump_for(const struct entry *e, int version, bool compress, struct buf *
 {
     if (!has_times(e))
         return dump(e, version, 0, false, compress, to);
-    version = (version < RDB_VERSION) == prefers_valkey ? RDB_VERSION_TIMES : RDB_VERSION_VALKEY;
+    version = (version < RDB_VERSION) == prefers_valkey() ? RDB_VERSION_TIMES : RDB_VERSION_VALKEY;
     return dump(e, version, version, false, compress, to);
 }
 
