@@ -1,11 +1,12 @@
 /* Loading streams. The nodes' listpacks are kept as they come, so all that the verbs of a stream
  * rely on is checked here: the master of each node, every entry with its counts, the order of all
- * IDs, the totals. Of groups: each pending entry belongs to exactly one consumer.
+ * IDs, the last ID. Of groups: each pending entry belongs to exactly one consumer.
  *
  * Newer servers have two things more. Ids that producers gave to their entries (Redis 8.6) are passed over. Pending
  * entries that a consumer gave back (Redis 8.8) are in no consumer's list; here they go to the first one, as idle since
  * ever, so that whoever claims idle entries gets them. */
 #include "common/alloc.h"
+#include "common/log.h"
 #include "common/slab.h"
 #include "server/persist/rdb_inner.h"
 #include "server/types/stream.h"
@@ -155,15 +156,16 @@ static bool load_totals(struct stream_loading *l)
     struct stream_id first;
     if (!rdb_get_length(l->r, &s->length) || !get_id(l->r, &s->last))
         return false;
-    s->entries_added = s->length;
+    /* Some versions of Redis miscount and never count again. A client's payload must not be able to fill the log. */
+    if (s->length != l->live && l->r->source.read)
+        log_warning("A stream in the RDB data has %llu entries but a stored length of %llu. Using the actual number",
+                    (unsigned long long)l->live, (unsigned long long)s->length);
+    s->entries_added = s->length = l->live;
     /* Where the file says another first ID than the entries do, the entries are right. */
     if (l->type != RDB_STREAM_LISTPACKS &&
         (!get_id(l->r, &first) || !get_id(l->r, &s->max_deleted) ||
          !rdb_get_length(l->r, &s->entries_added)))
         return false;
-    if (s->length != l->live)
-        return rdb_corrupt(l->r, "the stream has %llu entries and says %llu",
-                           (unsigned long long)l->live, (unsigned long long)s->length);
     if (l->any && stream_id_cmp(l->last, s->last) > 0)
         return rdb_corrupt(l->r, "the stream's last ID is below that of an entry");
     return true;

@@ -358,6 +358,11 @@ void stream_group_advance(const struct stream *s, struct stream_group *g, struct
 
 bool stream_group_lag(const struct stream *s, const struct stream_group *g, int64_t *ret_lag)
 {
+    /* Entries that were trimmed before the group read them will never be delivered. */
+    if (s->length == 0 || (stream_id_cmp(g->last, s->first) < 0 && stream_id_cmp(s->max_deleted, s->first) < 0)) {
+        *ret_lag = (int64_t)s->length;
+        return true;
+    }
     int64_t read = 0;
     if (s->entries_added) {
         read = g->entries_read;

@@ -99,9 +99,10 @@ def _same_parsed(args, a, b, queued):
         return _unsorted(args) and _sorted(a) == _sorted(b) or _same_collation(args, a, b)
     if name == b"HELLO":
         return _drop(a, (b"version", b"id", b"server")) == _drop(b, (b"version", b"id", b"server"))
-    if name == b"XINFO STREAM":
-        return _drop(a, (b"radix-tree-keys", b"radix-tree-nodes")) == _drop(b, (b"radix-tree-keys",
-            b"radix-tree-nodes"))
+    if name in (b"XINFO STREAM", b"XINFO GROUPS"):
+        # The lag of both oracles includes trimmed entries. tests/e2e/test_data_edges.py checks it against the stream.
+        hidden = (b"radix-tree-keys", b"radix-tree-nodes", b"lag")
+        return _drop(a, hidden) == _drop(b, hidden)
     if name == b"XINFO CONSUMERS":
         return _drop(a, (b"idle", b"inactive")) == _drop(b, (b"idle", b"inactive"))
     if name == b"XPENDING" and len(args) > 3:
