@@ -8,6 +8,7 @@
 #include "server/drivers/cluster.h"
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
+#include "server/keyspace/keyspace.h"
 #include "server/request/route.h"
 
 /* ---- blocked ---- */
@@ -65,11 +66,22 @@ static void end_shard_subscriptions(struct node *node, const struct cluster *mac
     mem_free(l.names);
 }
 
+/* A slot that comes back later starts counting at zero. */
+static void reset_stats_of_lost_slots(struct keyspace *ks, const struct cluster *machine)
+{
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++) {
+        const struct ks_slot_stats s = ks_slot_stats(ks, slot);
+        if ((s.cpu_ns | s.bytes_in | s.reads | s.writes) && !is_of_this_shard(machine, slot))
+            ks_slot_reset_stats(ks, slot);
+    }
+}
+
 void cluster_clients_slots_changed(struct node *node)
 {
     const struct cluster *machine = cluster_driver_machine(node_cluster(node));
     blocked_send_away(node_blocked(node), must_leave, NULL);
     end_shard_subscriptions(node, machine);
+    reset_stats_of_lost_slots(node_keyspace(node), machine);
 }
 
 /* ---- the fence ---- */

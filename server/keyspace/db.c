@@ -283,9 +283,15 @@ void ks_slot_count(struct keyspace *ks, unsigned slot, unsigned use, uint64_t cp
         slots_add_stats(slots, slot, (struct ks_slot_stats){ 0 });
 }
 
+void ks_slot_reset_stats(struct keyspace *ks, unsigned slot)
+{
+    slots_reset_stats(ks->dbs[0].slots, slot);
+}
+
 void ks_slots_reset_stats(struct keyspace *ks)
 {
-    slots_reset_stats(ks->dbs[0].slots);
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
+        ks_slot_reset_stats(ks, slot);
 }
 
 uint64_t db_scan_slot(struct db *db, unsigned slot, uint64_t cursor, void (*visit)(void *ctx, struct entry *),

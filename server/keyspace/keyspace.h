@@ -291,6 +291,7 @@ struct ks_slot_stats ks_slot_stats(const struct keyspace *, unsigned slot);
 enum ks_use { KS_USE_WRITE = 1, KS_USE_READ = 2 };
 void ks_slot_count(struct keyspace *, unsigned slot, unsigned use, uint64_t cpu_ns, uint64_t bytes_in,
                    uint64_t bytes_out);
+void ks_slot_reset_stats(struct keyspace *, unsigned slot);
 void ks_slots_reset_stats(struct keyspace *); /* what was counted, of all slots */
 /* As db_scan, of one slot. */
 uint64_t db_scan_slot(struct db *, unsigned slot, uint64_t cursor, void (*visit)(void *ctx, struct entry *), void *ctx);

@@ -110,14 +110,12 @@ void slots_add_stats(struct slots *s, unsigned slot, struct ks_slot_stats more)
     s->heads[slot].use = (struct slot_use){ 0 };
 }
 
-void slots_reset_stats(struct slots *s)
+void slots_reset_stats(struct slots *s, unsigned slot)
 {
     slots_own_heads(s);
-    for (unsigned i = 0; i < KEY_SLOTS; i++) {
-        s->heads[i].use = (struct slot_use){ 0 };
-        if (s->pages[i / SLOT_PAGE] != &empty_page)
-            slots_at(s, i)->past = (struct ks_slot_stats){ 0 };
-    }
+    s->heads[slot].use = (struct slot_use){ 0 };
+    if (s->pages[slot / SLOT_PAGE] != &empty_page)
+        slots_at(s, slot)->past = (struct ks_slot_stats){ 0 };
 }
 
 void slots_copy_stats(struct slots *to, const struct slots *from)

@@ -87,7 +87,7 @@ static inline struct table_place slots_place(const struct slots *s, unsigned slo
 
 struct ks_slot_stats slots_stats(const struct slots *, unsigned slot);
 void slots_add_stats(struct slots *, unsigned slot, struct ks_slot_stats); /* however much */
-void slots_reset_stats(struct slots *);
+void slots_reset_stats(struct slots *, unsigned slot);
 struct slot *slots_make(struct slots *, unsigned slot);                /* slots_at, to be written to */
 void slots_note_due(struct slots *, struct slot *);                    /* after a key with an expiry came or changed */
 void slots_counted(struct slots *, const struct slot *, int64_t keys); /* that many came */

@@ -218,9 +218,30 @@ static inline __attribute__((always_inline)) void call_plain(struct dispatch *d,
         serve_others(d);
 }
 
+void dispatch_count_undeclared(struct dispatch *d, const struct call *c)
+{
+    struct route route;
+    route_find(c->client, c->cmd, c->argc, c->argv, NULL, &route);
+    if (route.slot < 0)
+        return;
+    ks_slot_count(d->ks, (unsigned)route.slot, dispatch_slot_use(c->cmd), 0, 0, 0);
+    if (d->undeclared_slot < 0)
+        d->undeclared_slot = route.slot;
+}
+
+/* Requests with scripts come here. The time of one without declared keys is charged to the first slot that it used. */
 void dispatch_call_plain(struct dispatch *d, const struct request *r, int slot)
 {
-    call_plain(d, r, slot);
+    if (slot >= 0) {
+        call_plain(d, r, slot);
+        return;
+    }
+    d->undeclared_slot = -1;
+    call_request(d, r);
+    if (d->undeclared_slot >= 0)
+        ks_slot_count(d->ks, (unsigned)d->undeclared_slot, 0, d->ns, r->bytes, 0);
+    if (blocked_any_ready(d->node))
+        serve_others(d);
 }
 
 /* What nearly no request leaves behind. */

@@ -394,6 +394,8 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
     struct call c = dispatch_make_call(d, inner, cmd, argc, argv, NULL,
                                        flags | CALL_SCRIPTED | CALL_DENY_BLOCKING, bytes_of(NULL, 0));
     struct arena_mark scratch = arena_mark(c.arena);
+    if (d->slot < 0 && node_served(d->node))
+        dispatch_count_undeclared(d, &c);
     run_handler(d, &c);
     if (no_touch)
         ks_set_touch(d->ks, true);

@@ -59,6 +59,7 @@ struct dispatch {
     size_t large_request;   /* requests of so many bytes take the long way past the gates */
     struct call *current;
     int slot;              /* in a cluster, of the request that runs; -1: none */
+    int undeclared_slot;   /* of the first key that a script without declared keys has used; -1: none */
     uint64_t ns;           /* that the last call took */
     uint64_t clock_ticks;  /* when the loop's clock was read, or a little later */
     uint64_t ticks;        /* when it ended, if nothing but the way to the next came since; else 0 */
@@ -127,6 +128,8 @@ void dispatch_run_call(struct dispatch *, struct call *);
 
 /* ---- dispatch.c ---- */
 void dispatch_call_plain(struct dispatch *, const struct request *, int slot); /* past the gates; -1: no slot */
+/* Counts a command of a script that has no slot because it declared no keys. For cluster mode only. */
+void dispatch_count_undeclared(struct dispatch *, const struct call *);
 void dispatch_end_request(struct dispatch *, struct request *);
 
 /* ---- dispatch_aside.c ---- */

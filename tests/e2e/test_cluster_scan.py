@@ -44,6 +44,22 @@ def test_slot_keeps_the_walk_in_one_slot(three):
     assert sorted(found) == sorted(k for k in KEYS if k[:5] == b"{tag}") and calls > 3
 
 
+def test_a_pattern_with_a_hash_tag_scans_only_that_slot(three):
+    def first_slot(pattern):
+        with three.client() as client:
+            return key_slot(client.cmd("CLUSTERSCAN", 0, "MATCH", pattern)[0])
+    for pattern, key in [("{tag}*", "tag"), ("x{tag}[ab]", "tag"), ("key:1", "key:1"), ("{}{tag}", "{}{tag}")]:
+        assert first_slot(pattern) == key_slot(key), pattern
+    for pattern in ["*{tag}", "{ta*}", "\\{tag}*", "a?{tag}", "{}{tag}*", "{tag*"]:
+        assert first_slot(pattern) == 0, pattern
+    assert scan(three, "MATCH", "key:1", "COUNT", 1000) == ([b"key:1"], 2)
+    assert scan(three, "MATCH", "{tag}*", "SLOT", 5) == ([], 1)
+    assert key_slot("b") < key_slot("tag") < key_slot("x")
+    with three.client() as client:
+        assert key_slot(client.cmd("CLUSTERSCAN", "0-{b}-0", "MATCH", "{tag}*")[0]) == key_slot("tag")
+        assert client.cmd("CLUSTERSCAN", "0-{x}-0", "MATCH", "{tag}*") == [b"0", []]
+
+
 def test_a_cursor_of_another_process_begins_its_slot_again(three):
     node = three.owner(key_slot("{tag}"))
     cursor, first = node.cmd("CLUSTERSCAN", "0-{tag}-0")

@@ -8,6 +8,7 @@
 
 #include "common/arena.h"
 #include "common/crc16.h"
+#include "common/glob.h"
 #include "common/keyslot.h"
 #include "common/num.h"
 #include "server/base/parts.h"
@@ -138,6 +139,35 @@ static struct place walk(struct call *c, const struct scan_args *a, struct key_s
     }
 }
 
+/* Returns the slot of all keys that can match, or -1. It is known if the pattern has no wildcard, or none before the end
+ * of a hash tag. */
+static int slot_of_pattern(const struct key_scan_filter *f)
+{
+    if (!f->by_pattern)
+        return -1;
+    struct bytes literal = bytes_of(f->pattern.p, 0);
+    while (literal.n < f->pattern.n && glob_is_literal(bytes_of(literal.p + literal.n, 1)))
+        literal.n++;
+    const char *open = memchr(literal.p, '{', literal.n);
+    const char *close = open ? memchr(open, '}', (size_t)(literal.p + literal.n - open)) : NULL;
+    return literal.n == f->pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
+}
+
+/* Scans from the cursor if it is in the one slot of SLOT or MATCH, or if there is no such slot. Otherwise it only
+ * returns the start of that slot, or the end. */
+static struct place advance(struct call *c, struct scan_args *a, struct key_scan_walk *s)
+{
+    const struct place end = { .slot = KEY_SLOTS };
+    int matching = slot_of_pattern(&a->options.filter);
+    if (matching >= 0 && a->only_slot >= 0 && matching != a->only_slot)
+        return end;
+    if (matching >= 0)
+        a->only_slot = matching;
+    if (a->begins || (int)a->from.slot < a->only_slot)
+        return (struct place){ .slot = a->only_slot < 0 ? 0 : (unsigned)a->only_slot };
+    return a->only_slot < 0 || (int)a->from.slot == a->only_slot ? walk(c, a, s) : end;
+}
+
 void cmd_clusterscan(struct call *c)
 {
     struct scan_args a;
@@ -145,8 +175,6 @@ void cmd_clusterscan(struct call *c)
         return;
     struct key_scan_walk s;
     key_scan_begin(&s, c, &a.options);
-    struct place next = { .slot = a.only_slot < 0 ? 0 : (unsigned)a.only_slot };
-    if (!a.begins)
-        next = walk(c, &a, &s);
+    struct place next = advance(c, &a, &s);
     key_scan_reply(c, &s, cursor_write(c, next));
 }
