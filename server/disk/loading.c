@@ -103,22 +103,32 @@ void loading_set_replaying(struct loading *l, bool on)
     set_gates(l);
 }
 
-bool loading_add_function(struct node *n, struct functions **to, struct bytes source, char *reason, size_t reason_max)
+static bool add_function(struct node *n, struct functions **to, struct bytes source, bool replace, char *reason,
+                         size_t reason_max)
 {
     struct buf error = BUF_INIT(BUF_UNLIMITED);
     if (!*to)
         *to = scripting_new_functions(node_scripting(n));
-    bool fine = functions_load(*to, source, false, &error) != NULL;
+    bool fine = functions_load(*to, source, replace, &error) != NULL;
     if (!fine)
         snprintf(reason, reason_max, "%s", buf_cstr(&error));
     buf_done(&error);
     return fine;
 }
 
+bool loading_add_function(struct node *n, struct functions **to, struct bytes source, char *reason, size_t reason_max)
+{
+    return add_function(n, to, source, false, reason, reason_max);
+}
+
+/* A load onto the existing data (DEBUG RELOAD NOFLUSH) adds to the libraries in use, as it adds to the keys. */
 static bool keep_function(void *ctx, struct bytes source, char *reason, size_t reason_max)
 {
     struct loading *l = ctx;
-    return loading_add_function(l->node, &l->functions, source, reason, reason_max);
+    if (!l->req.onto)
+        return add_function(l->node, &l->functions, source, false, reason, reason_max);
+    struct functions *in_use = scripting_functions(node_scripting(l->node));
+    return add_function(l->node, &in_use, source, l->req.replace, reason, reason_max);
 }
 
 /* Replicas that continue the history of the file still have the key. Where the file is loaded onto other keys, a newer
@@ -279,7 +289,8 @@ static void end(struct loading *l)
     set_gates(l);
     if (fine && !req.trial) {
         l->last = report;
-        scripting_take_functions(node_scripting(l->node), l->functions);
+        if (!req.onto)
+            scripting_take_functions(node_scripting(l->node), l->functions);
         l->functions = NULL;
         saving_loaded(node_saving(l->node));
     }

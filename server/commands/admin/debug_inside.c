@@ -160,7 +160,7 @@ void debug_listpack(struct call *c)
         reply_error(c, err_no_key);
         return;
     }
-    if (entry_encoding(e) != ENC_LISTPACK) {
+    if (entry_encoding(e) != ENC_LISTPACK && entry_encoding(e) != ENC_LISTPACK_TIMES) {
         reply_error(c, "ERR Not a listpack encoded object.");
         return;
     }
