@@ -6,17 +6,18 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "server/drivers/cluster_repl.h"
+#include "tests/sim/cluster_checks.h"
 
-enum { PORT = 7000, BUS_PORT = 17000, LINKS_MAX = 2048, POLL_MS = 5, MEASURE_MS = 1000, SILENCE_MS = 50 };
+enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 512, MEASURE_MS = 1000, SILENCE_MS = 50 };
 #define WALL_START  INT64_C(1700000000000)
 
-enum tag { TAG_DEADLINE = 1, TAG_POLL, TAG_MEASURE };
+enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE };
 
 struct link {
     uint64_t end; /* 0 = free */
     cluster_link_id id;
     bool up;
-    int to;       /* number of the node that we called; -1: it called us */
+    int peer;     /* the number of the node at the other end */
     struct buf in;
 };
 
@@ -24,14 +25,18 @@ struct bus_node {
     struct crew *crew;
     struct world *w;
     int i, host;
-    char host_name[16], data_name[16];
+    char host_name[16];
     struct node *data;
     struct cluster *machine; /* NULL while down */
     struct cluster_actions actions;
-    struct buf disk;
+    struct buf disk;    /* nodes.conf */
+    struct buf durable; /* the version of it that survives a power failure */
     struct link links[LINKS_MAX];
+    int links_n;        /* entries from here on are free */
+    bool told_soon;     /* a timer will tell the machine how replication stands */
+    unsigned spins;     /* consecutive ticks after which the deadline was still due */
     uint32_t accepted;
-    msec_t armed, stepped_at, stalled_until;
+    msec_t armed, stepped_at;
     struct cluster_repl_memory repl;
     enum cluster_pause pause;
     msec_t pause_until;
@@ -57,7 +62,7 @@ static struct bus_node *node_at(const struct crew *crew, int port)
 
 static struct link *link_by_end(struct bus_node *b, uint64_t end)
 {
-    for (int i = 0; i < LINKS_MAX; i++)
+    for (int i = 0; i < b->links_n; i++)
         if (b->links[i].end == end)
             return &b->links[i];
     return NULL;
@@ -65,17 +70,20 @@ static struct link *link_by_end(struct bus_node *b, uint64_t end)
 
 static struct link *link_by_id(struct bus_node *b, cluster_link_id id)
 {
-    for (int i = 0; i < LINKS_MAX; i++)
+    for (int i = 0; i < b->links_n; i++)
         if (b->links[i].end && b->links[i].id == id)
             return &b->links[i];
     return NULL;
 }
 
-static struct link *link_add(struct bus_node *b, uint64_t end, cluster_link_id id, int to)
+static struct link *link_add(struct bus_node *b, uint64_t end, cluster_link_id id, int peer)
 {
     struct link *l = link_by_end(b, 0);
-    ASSERT(l);
-    *l = (struct link){ .end = end, .id = id, .to = to, .in = BUF_INIT(BUF_UNLIMITED) };
+    if (!l) {
+        ASSERT(b->links_n < LINKS_MAX);
+        l = &b->links[b->links_n++];
+    }
+    *l = (struct link){ .end = end, .id = id, .peer = peer, .in = BUF_INIT(BUF_UNLIMITED) };
     return l;
 }
 
@@ -97,9 +105,11 @@ static void tell_link(struct bus_node *b, cluster_link_id id, enum cluster_event
 static void on_accepted(void *self, uint64_t end, int from)
 {
     struct bus_node *b = self;
-    (void)from;
+    int peer = 0;
+    while (b->crew->nodes[peer]->host != from)
+        peer++;
     b->accepted = (b->accepted + 1) & ~CLUSTER_LINK_ACCEPTED;
-    struct link *l = link_add(b, end, b->accepted | CLUSTER_LINK_ACCEPTED, -1);
+    struct link *l = link_add(b, end, b->accepted | CLUSTER_LINK_ACCEPTED, peer);
     l->up = true;
     tell_link(b, l->id, CLUSTER_LINK_UP, 0);
 }
@@ -120,11 +130,15 @@ static void on_bytes(void *self, uint64_t end, struct bytes bytes)
     struct link *l = link_by_end(b, end);
     if (!l)
         return;
+    if (!l->in.n && cluster_frame_size(b->machine, l->id, bytes) == (int64_t)bytes.n) { /* saves two copies */
+        step(b, &(struct cluster_event){ .kind = CLUSTER_PACKET, .packet = { l->id, bytes } });
+        return;
+    }
     buf_append(&l->in, bytes);
     while ((l = link_by_end(b, end))) { /* a frame may close it */
         int64_t n = cluster_frame_size(b->machine, l->id, buf_bytes(&l->in));
         if (n < 0)
-            world_fail(b->w, "%s was sent what is no frame", b->host_name);
+            world_fail(b->w, "protocol-error", "%s was sent bytes that are not a frame", b->host_name);
         if (n == 0 || l->in.n < (size_t)n)
             return;
         struct buf frame = BUF_INIT(BUF_UNLIMITED);
@@ -157,9 +171,20 @@ static void on_down(void *self, uint64_t end)
 
 /* ---- actions ---- */
 
-static void follow(struct bus_node *b, const struct bus_node *master)
+static void follow(struct bus_node *b, const struct bus_node *master, bool again)
 {
-    node_follow(b->data, master ? node_host(master->data) : -1);
+    node_follow(b->data, master ? node_host(master->data) : -1, again);
+}
+
+/* The kernel writes some files back before anybody asks it to. */
+static void save(struct bus_node *b, const struct cluster_action *a)
+{
+    buf_clear(&b->disk);
+    buf_append(&b->disk, a->save.bytes);
+    if (!a->save.durable && !world_chance(b->w, 10))
+        return;
+    buf_clear(&b->durable);
+    buf_append(&b->durable, a->save.bytes);
 }
 
 static void drop_keys(struct bus_node *b, const uint8_t *slots)
@@ -167,6 +192,23 @@ static void drop_keys(struct bus_node *b, const uint8_t *slots)
     for (int k = 0; k < b->crew->masters; k++)
         if (cluster_serves(slots, bus_node_key_slot(b->crew, k)) && node_key(b->data, k))
             (void)node_put(b->data, k, 0);
+}
+
+/* Node names are replaced by their numbers. */
+static void trace(struct bus_node *b, const char *text)
+{
+    char line[512], name[CLUSTER_NAME + 1];
+    if (!world_tracing)
+        return;
+    snprintf(line, sizeof(line), "%s", text);
+    for (int i = 0; i < b->crew->n; i++) {
+        name_of(i, name);
+        for (char *at; (at = strstr(line, name));) {
+            at[0] = b->crew->nodes[i]->host_name[0];
+            memmove(at + 1, at + CLUSTER_NAME, strlen(at + CLUSTER_NAME) + 1);
+        }
+    }
+    world_trace(b->w, b->host, "%s", line);
 }
 
 static void act_on(struct bus_node *b, const struct cluster_action *a)
@@ -186,21 +228,20 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
         }
         break;
     case CLUSTER_SEND:
-        if ((l = link_by_id(b, a->send.id)))
+        if ((l = link_by_id(b, a->send.id))) {
+            cluster_checks_sent(b->crew->checks, b->i, l->peer, a->send.bytes);
             world_send(b->w, l->end, a->send.bytes);
+        }
         break;
-    case CLUSTER_SAVE:
-        buf_clear(&b->disk);
-        buf_append(&b->disk, a->save.bytes);
-        break;
-    case CLUSTER_BECOME_MASTER: follow(b, NULL); break;
-    case CLUSTER_FOLLOW: follow(b, node_at(b->crew, a->follow.port)); break;
+    case CLUSTER_SAVE: save(b, a); break;
+    case CLUSTER_BECOME_MASTER: follow(b, NULL, false); break;
+    case CLUSTER_FOLLOW: follow(b, node_at(b->crew, a->follow.port), a->follow.again); break;
     case CLUSTER_PAUSE:
         b->pause = a->pause.what;
         b->pause_until = a->pause.until;
         break;
     case CLUSTER_DROP_SLOT_KEYS: drop_keys(b, a->drop.slots); break;
-    case CLUSTER_TRACE: world_trace(b->w, b->host, "%s", a->trace.text); break;
+    case CLUSTER_TRACE: trace(b, a->trace.text); break;
     default: break; /* no clients that wait */
     }
 }
@@ -224,16 +265,27 @@ static void arm(struct bus_node *b)
     world_timer(b->w, b->host, b->armed, TAG_DEADLINE);
 }
 
+static void tell_replication(struct bus_node *b)
+{
+    node_in_cluster(b->data, (struct node_cluster_state){
+        .id = bytes_of(cluster_myid(b->machine), CLUSTER_NAME),
+        .paused_until = paused(b) ? b->pause_until - now_of(b) + world_now(b->w) : 0,
+        .holds_back = cluster_holds_back(b->machine),
+        .keeps_data = cluster_refuses_resync(b->machine),
+    });
+}
+
 static void step(struct bus_node *b, struct cluster_event *e)
 {
     e->now = b->stepped_at = now_of(b);
     e->wall = WALL_START + world_now(b->w);
     e->repl = cluster_repl_update(&b->repl, b->machine, node_repl(b->data), node_keys(b->data), e->now);
     cluster_actions_clear(&b->actions);
-    cluster_step(b->machine, e, &b->actions);
+    cluster_checks_step(b->crew->checks, b->i, b->machine, e, &b->actions);
+    tell_replication(b);
     for (size_t i = 0; i < b->actions.n; i++)
         act_on(b, &b->actions.v[i]);
-    node_in_cluster(b->data, paused(b), cluster_holds_back(b->machine), cluster_refuses_resync(b->machine));
+    tell_replication(b); /* a pause may have begun or ended */
     arm(b);
 }
 
@@ -243,13 +295,20 @@ static void tick(struct bus_node *b)
     step(b, &e);
 }
 
-static void poll_replication(struct bus_node *b)
+/* The turn of the other half may be inside a step of this one, so the event is given from a timer. */
+static void on_turn(void *self, struct node *data, enum node_news news)
 {
-    if (cluster_repl_changed(&b->repl, b->machine, node_repl(b->data))) {
-        struct cluster_event e = { .kind = CLUSTER_REPL };
-        step(b, &e);
-    }
-    world_timer(b->w, b->host, world_now(b->w) + POLL_MS, TAG_POLL);
+    struct bus_node *b = self;
+    if (!b->machine || b->told_soon || !cluster_repl_changed(&b->repl, b->machine, node_repl(data)))
+        return;
+    b->told_soon = true;
+    world_timer(b->w, b->host, world_now(b->w), TAG_REPLICATION);
+}
+
+static void replication_changed(struct bus_node *b)
+{
+    b->told_soon = false;
+    step(b, &(struct cluster_event){ .kind = CLUSTER_REPL });
 }
 
 /* Its load, by which the others know it: see bus_node_knows_loads. */
@@ -261,15 +320,26 @@ static void measure(struct bus_node *b)
     world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
 }
 
+static void deadline_due(struct bus_node *b)
+{
+    enum { SPINS_MAX = 200 };
+    if (now_of(b) >= cluster_deadline(b->machine))
+        tick(b);
+    arm(b);
+    b->spins = cluster_deadline(b->machine) <= now_of(b) ? b->spins + 1 : 0;
+    if (b->spins > SPINS_MAX)
+        world_fail(b->w, "busy-loop", "the deadline of %s stays in the past, so its event loop spins", b->host_name);
+}
+
 static void on_timer(void *self, uint64_t tag)
 {
     struct bus_node *b = self;
-    if (tag == TAG_POLL)
-        poll_replication(b);
+    if (tag == TAG_REPLICATION)
+        replication_changed(b);
     else if (tag == TAG_MEASURE)
         measure(b);
-    else
-        tick(b);
+    else if (b->armed <= world_now(b->w)) /* else an earlier timer has replaced this one */
+        deadline_due(b);
 }
 
 /* ---- life ---- */
@@ -283,7 +353,7 @@ static void on_booted(void *self)
         .bus_port = (uint16_t)(BUS_PORT + b->i),
         .node_timeout_ms = b->crew->node_timeout,
         .ping_interval_ms = 1000,
-        .repl_ping_period_ms = 10000,
+        .repl_ping_period_ms = b->crew->repl_ping_period,
         .replica_validity_factor = 10,
         .migration_barrier = 1,
         .require_full_coverage = true,
@@ -291,13 +361,21 @@ static void on_booted(void *self)
     const char *error = NULL;
     b->machine = cluster_new(&config, prng_u64(world_prng(b->w)));
     if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error))
-        world_fail(b->w, "%s: nodes.conf: %s", b->host_name, error);
+        world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, error);
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
     b->repl = (struct cluster_repl_memory){ 0 };
-    struct cluster_event e = { .kind = CLUSTER_LOADED };
-    step(b, &e);
-    world_timer(b->w, b->host, world_now(b->w) + POLL_MS, TAG_POLL);
+    b->told_soon = false;
+    tick(b); /* as in server/start.c, the first step says whom to follow, and replication starts before LOADED */
+    node_start(b->data);
+    uint8_t with_keys[CLUSTER_SLOTS / 8] = { 0 };
+    bool any = false;
+    for (int k = 0; k < b->crew->masters; k++) {
+        unsigned slot = bus_node_key_slot(b->crew, k);
+        any |= node_key(b->data, k) != 0;
+        with_keys[slot / 8] |= (uint8_t)((node_key(b->data, k) != 0) << slot % 8);
+    }
+    step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded = { any ? with_keys : NULL } });
     world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
 }
 
@@ -306,7 +384,7 @@ static void on_crashed(void *self)
     struct bus_node *b = self;
     cluster_free(b->machine);
     b->machine = NULL;
-    for (int i = 0; i < LINKS_MAX; i++)
+    for (int i = 0; i < b->links_n; i++)
         if (b->links[i].end)
             link_forget(&b->links[i]);
 }
@@ -338,6 +416,7 @@ static void write_disk(struct bus_node *b)
         (void)buf_append_char(&b->disk, '\n');
     }
     (void)buf_printf(&b->disk, "vars currentEpoch %d lastVoteEpoch 0\n", masters);
+    buf_append(&b->durable, buf_bytes(&b->disk));
 }
 
 struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
@@ -348,7 +427,8 @@ struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
     b->i = i;
     b->data = data;
     snprintf(b->host_name, sizeof(b->host_name), "%d.bus", i);
-    buf_init(&b->disk, BUF_UNLIMITED);
+    b->disk = b->durable = BUF_INIT(BUF_UNLIMITED);
+    node_observe_turns(data, (struct node_observer){ on_turn, b });
     cluster_actions_init(&b->actions);
     b->host = world_host(b->w, b->host_name, &ops, b);
     crew->nodes[i] = b;
@@ -361,44 +441,23 @@ void bus_node_free(struct bus_node *b)
     on_crashed(b);
     cluster_actions_done(&b->actions);
     buf_done(&b->disk);
+    buf_done(&b->durable);
     node_free(b->data);
     mem_free(b);
 }
 
-void bus_node_boot(struct bus_node *b)
+void bus_node_lose_power(struct bus_node *b)
 {
-    b->stalled_until = 0;
-    world_boot(b->w, node_host(b->data));
-    world_boot(b->w, b->host);
-}
-
-void bus_node_crash(struct bus_node *b, bool silent)
-{
-    world_crash(b->w, b->host, silent);
-    world_crash(b->w, node_host(b->data), silent);
-}
-
-void bus_node_stall(struct bus_node *b, msec_t ms)
-{
-    world_stall(b->w, b->host, ms);
-    world_stall(b->w, node_host(b->data), ms);
-    b->stalled_until = world_now(b->w) + ms;
-}
-
-void bus_node_cut(struct bus_node *b, bool cut)
-{
-    world_trace(b->w, b->host, cut ? "is cut off" : "is reachable");
-    for (int i = 0; i < b->crew->n; i++) {
-        const struct bus_node *o = b->crew->nodes[i];
-        if (o == b)
-            continue;
-        world_path(b->w, b->host, o->host)->cut = world_path(b->w, o->host, b->host)->cut = cut;
-        int mine = node_host(b->data), its = node_host(o->data);
-        world_path(b->w, mine, its)->cut = world_path(b->w, its, mine)->cut = cut;
-    }
+    buf_clear(&b->disk);
+    buf_append(&b->disk, buf_bytes(&b->durable));
 }
 
 /* ---- what is asked ---- */
+
+int bus_node_host(const struct bus_node *b)
+{
+    return b->host;
+}
 
 struct node *bus_node_data(const struct bus_node *b)
 {
@@ -412,7 +471,7 @@ const struct cluster *bus_node_machine(const struct bus_node *b)
 
 bool bus_node_runs(const struct bus_node *b)
 {
-    return b->machine && world_now(b->w) >= b->stalled_until;
+    return world_runs(b->w, b->host);
 }
 
 static const struct cluster_node *owner_of(const struct bus_node *b, int shard)
@@ -432,6 +491,8 @@ bool bus_node_knows_loads(const struct bus_node *b)
 {
     for (int i = 0; i < b->crew->n; i++) {
         char name[CLUSTER_NAME + 1];
+        if (!b->crew->nodes[i]->machine)
+            continue;
         name_of(i, name);
         const struct cluster_node *n = cluster_find(b->machine, bytes_of(name, CLUSTER_NAME));
         struct cluster_figures f;
@@ -449,18 +510,12 @@ uint64_t bus_node_epoch(const struct bus_node *b)
     return v.slots ? v.config_epoch : 0;
 }
 
-bool bus_node_agrees(const struct bus_node *b)
+bool bus_node_agrees(const struct bus_node *b, const struct bus_node *other)
 {
-    const struct bus_node *first = b->crew->nodes[0];
-    for (int s = 0; s < b->crew->masters; s++) {
-        struct cluster_node_view v, u;
-        if (!owner_of(b, s) || !owner_of(first, s))
+    for (int s = 0; s < b->crew->masters; s++)
+        if (bus_node_shard_owner(b, s) != bus_node_shard_owner(other, s) ||
+            bus_node_key_owner(b, s) != bus_node_key_owner(other, s))
             return false;
-        cluster_view(b->machine, owner_of(b, s), &v);
-        cluster_view(first->machine, owner_of(first, s), &u);
-        if (memcmp(v.name, u.name, CLUSTER_NAME) != 0 || bus_node_key_owner(b, s) != bus_node_key_owner(first, s))
-            return false;
-    }
     return cluster_ok(b->machine);
 }
 
@@ -468,7 +523,8 @@ void bus_node_failover(struct bus_node *b, enum cluster_failover how)
 {
     if (!bus_node_runs(b) || !cluster_is_replica(b->machine))
         return;
-    world_trace(b->w, b->host, "CLUSTER FAILOVER %d", (int)how);
+    static const char *const options[] = { "", " FORCE", " TAKEOVER" };
+    world_trace(b->w, b->host, "is sent CLUSTER FAILOVER%s", options[how]);
     struct cluster_event e = { .kind = CLUSTER_COMMAND };
     e.command = (struct cluster_command){ .kind = CLUSTER_FAILOVER, .failover = how };
     step(b, &e);
@@ -486,7 +542,7 @@ static bool attends(struct bus_node *b)
 
 bool bus_node_write(struct bus_node *b, unsigned count)
 {
-    if (!attends(b))
+    if (bus_node_shard(b) < 0 || !attends(b))
         return false;
     int shard = bus_node_shard(b);
     unsigned slot = (unsigned)(CLUSTER_SLOTS * (shard < 0 ? 0 : shard) / b->crew->masters);
@@ -509,6 +565,11 @@ static int number_of(const struct bus_node *b, const struct cluster_node *n)
         return -1;
     cluster_view(b->machine, n, &v);
     return v.port - PORT;
+}
+
+int bus_node_shard_owner(const struct bus_node *b, int shard)
+{
+    return number_of(b, owner_of(b, shard));
 }
 
 int bus_node_key_owner(const struct bus_node *b, int key)
@@ -570,6 +631,12 @@ void bus_node_replicate(struct bus_node *b, const struct bus_node *master)
         .kind = CLUSTER_REPLICATE, .name = bytes_of_str(name), .dataset_empty = true });
 }
 
+void bus_node_bump_epoch(struct bus_node *b)
+{
+    world_trace(b->w, b->host, "is sent CLUSTER BUMPEPOCH");
+    (void)command(b, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH });
+}
+
 void bus_node_take_slot(struct bus_node *b, int key)
 {
     int slot = (int)bus_node_key_slot(b->crew, key);
@@ -584,7 +651,7 @@ bool bus_node_migrate(struct bus_node *b, struct bus_node *to, int key)
     uint64_t value = node_key(b->data, key);
     if (!value)
         return true;
-    if (!attends(b) || !attends(to) || world_path(b->w, b->host, to->host)->cut)
+    if (!attends(b) || !attends(to) || !world_reaches(b->w, b->host, to->host))
         return false;
     struct cluster_query q = { .slot = (int)bus_node_key_slot(b->crew, key), .write = true, .asking = true,
                                .counted = true, .keys = 1 };

@@ -5,32 +5,33 @@
 #include "cluster/cluster.h"
 #include "tests/sim/repl_node.h"
 
-enum { CREW_MAX = 12 };
+enum { CREW_MAX = 10, BUS_NODE_PORT = 7000 /* of node 0 */ };
 
 /* All nodes of a cluster. */
 struct crew {
     struct world *w;
     struct bus_node *nodes[CREW_MAX];
     int n, masters;
-    msec_t node_timeout;
+    msec_t node_timeout, repl_ping_period;
+    struct cluster_checks *checks;
 };
 
 /* Node i of a formed cluster, down: masters are the first, node k replicates k % masters. Takes `data`. */
 struct bus_node *bus_node_new(struct crew *, int i, struct node *data);
 void bus_node_free(struct bus_node *);
 
+int bus_node_host(const struct bus_node *); /* it boots after the host of the data and crashes before it */
 struct node *bus_node_data(const struct bus_node *);
 const struct cluster *bus_node_machine(const struct bus_node *); /* NULL while down */
 bool bus_node_runs(const struct bus_node *);   /* up, and not stalled */
-bool bus_node_agrees(const struct bus_node *); /* cluster ok, and all slots are of the same nodes as at node 0 */
-bool bus_node_knows_loads(const struct bus_node *); /* CLUSTER LOAD has fresh figures of all nodes */
+bool bus_node_agrees(const struct bus_node *, const struct bus_node *other); /* it is ok and knows the same owners */
+bool bus_node_knows_loads(const struct bus_node *); /* CLUSTER LOAD has fresh figures of all live nodes */
 uint64_t bus_node_epoch(const struct bus_node *); /* of its own slots; 0: it has none */
 int bus_node_shard(const struct bus_node *);   /* which third (or so) of the slots it serves; -1: none */
+int bus_node_shard_owner(const struct bus_node *, int shard); /* in its view; -1: nobody */
 
-void bus_node_boot(struct bus_node *);
-void bus_node_crash(struct bus_node *, bool silent);
-void bus_node_stall(struct bus_node *, msec_t);
-void bus_node_cut(struct bus_node *, bool cut); /* from all others, both ways */
+void bus_node_lose_power(struct bus_node *); /* nodes.conf goes back to its last durable version */
+void bus_node_bump_epoch(struct bus_node *);
 void bus_node_failover(struct bus_node *, enum cluster_failover);
 
 /* ---- one key in the last slot of each shard, which may move (travel.h) ---- */

@@ -1,7 +1,6 @@
 #include "tests/sim/checks.h"
 
 #include "common/alloc.h"
-#include "common/crc64.h"
 
 struct seen {
     uint64_t key, digest; /* key 0 = free */
@@ -10,6 +9,7 @@ struct seen {
 
 struct checks {
     struct world *world;
+    struct ledger *ledger;
     struct seen *table;
     size_t n, cap;
 };
@@ -18,15 +18,22 @@ struct checks *checks_new(struct world *w)
 {
     struct checks *c = mem_zalloc(sizeof(*c));
     c->world = w;
-    c->cap = 1 << 12;
+    c->ledger = ledger_new();
+    c->cap = 1 << 10;
     c->table = mem_zalloc(c->cap * sizeof(*c->table));
     return c;
 }
 
 void checks_free(struct checks *c)
 {
+    ledger_free(c->ledger);
     mem_free(c->table);
     mem_free(c);
+}
+
+struct ledger *checks_ledger(const struct checks *c)
+{
+    return c->ledger;
 }
 
 static struct seen *slot(const struct checks *c, uint64_t key)
@@ -51,14 +58,18 @@ static void grow(struct checks *c)
 
 void checks_state(struct checks *c, int host, const char *id, int64_t offset, uint64_t digest)
 {
-    uint64_t key = crc64(crc64(1, bytes_of(id, REPL_ID_LEN)), bytes_of(&offset, sizeof(offset))) | 1;
+    uint64_t words[2];
+    memcpy(words, id, sizeof(words)); /* IDs are random, so a part of one identifies it */
+    uint64_t state = prng_split(&words[0]) ^ words[1];
+    state = prng_split(&state) + (uint64_t)offset;
+    uint64_t key = prng_split(&state) | 1ull << 63;
     struct seen *s = slot(c, key);
     if (!s->key) {
         *s = (struct seen){ key, digest, host };
         if (++c->n > c->cap / 2)
             grow(c);
     } else if (s->digest != digest) {
-        world_fail(c->world, "%s:%lld means one thing on %s and another on %s", id, (long long)offset,
+        world_fail(c->world, "data-differs", "%s:%lld names different data on %s and on %s", id, (long long)offset,
                    world_name(c->world, host), world_name(c->world, s->host));
     }
 }
@@ -66,8 +77,8 @@ void checks_state(struct checks *c, int host, const char *id, int64_t offset, ui
 void checks_monotone(struct checks *c, int host, const char *id_before, int64_t before, const char *id, int64_t after)
 {
     if (memcmp(id_before, id, REPL_ID_LEN) == 0 && after < before)
-        world_fail(c->world, "the offset of %s went back from %lld to %lld within %s", world_name(c->world, host),
-                   (long long)before, (long long)after, id);
+        world_fail(c->world, "offset-went-back", "the offset of %s went from %lld to %lld within %s",
+                   world_name(c->world, host), (long long)before, (long long)after, id);
 }
 
 uint64_t checks_states(const struct checks *c)

@@ -7,6 +7,7 @@ struct checks;
 
 struct checks *checks_new(struct world *);
 void checks_free(struct checks *);
+struct ledger *checks_ledger(const struct checks *);
 
 /* A node is in a state that others could see: (id, offset) means this data. Fails when it meant others before. */
 void checks_state(struct checks *, int host, const char *id, int64_t offset, uint64_t digest);

@@ -1,66 +1,184 @@
-/* ouro-sim: master, replicas and chains in a world from a seed.
- *
- *   ouro-sim --seed 7 [--trace]        one run
- *   ouro-sim --runs 2000 [--seed 1]    as many, from that seed on
- *   ouro-sim --cluster --runs 500      whole clusters: in each node the machine of the cluster and that of replication
- *   ouro-sim FILE... [--write]         scenarios: their trace must be what the file says (--write: make it so) */
+/* ouro-sim: runs the state machines of replication/, cluster/ and sentinel/ in simulated worlds; see README.md. */
+#include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
+#include "common/num.h"
+#include "common/panic.h"
 #include "tests/sim/run.h"
 #include "tests/sim/world.h"
 
-static int usage(void)
+enum { KIND_MAX = 96, KINDS_MAX = 64, EXAMPLES = 5, RUN_SECONDS_MAX = 60 };
+
+static const char usage[] =
+    "usage: ouro-sim [--cluster | --sentinel] [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "       ouro-sim [--trace] [--write] SCENARIO...\n"
+    "\n"
+    "  --cluster     simulate clusters instead of standalone masters and replicas\n"
+    "  --sentinel    simulate a master with replicas and Sentinels\n"
+    "  --seed N      the first seed (default 1)\n"
+    "  --runs N      how many consecutive seeds to run (default 1)\n"
+    "  --keep-going  continue after a violation, and count the violations by kind\n"
+    "  --trace       print the faults and the log of every process\n"
+    "  --write       store the new trace in each scenario file instead of comparing it\n";
+
+struct options {
+    struct run_result (*run)(uint64_t seed);
+    uint64_t seed, runs;
+    bool keep_going, write;
+};
+
+/* Shared with the child processes of --keep-going. */
+struct progress {
+    uint64_t seed; /* the one that is running */
+    struct run_result sum;
+    char kind[KIND_MAX]; /* of its violation */
+};
+
+struct tally {
+    char kind[KIND_MAX];
+    uint64_t count, seeds[EXAMPLES];
+};
+
+static struct progress *progress;
+
+static void note_failure(const char *kind)
 {
-    printf("ouro-sim [--cluster] [--seed N] [--runs N] [--trace] | ouro-sim [--trace] [--write] SCENARIO...\n");
-    return 2;
+    snprintf(progress->kind, sizeof(progress->kind), "%s", kind);
 }
 
-static int random_runs(uint64_t seed, uint64_t runs, bool whole)
+static void on_panic(const struct panic *p)
 {
-    struct run_result sum = { 0 };
-    for (uint64_t i = 0; i < runs; i++) {
-        struct run_result one = whole ? run_whole(seed + i) : run_random(seed + i);
-        sum.writes += one.writes;
-        sum.states += one.states;
-        sum.full += one.full;
-        sum.partial += one.partial;
-        sum.virtual_ms += one.virtual_ms;
+    snprintf(progress->kind, sizeof(progress->kind), "assertion-%s:%d", basename(p->file), p->line);
+    printf("FAILED, seed %" PRIu64 ": %s: %s\n", progress->seed, progress->kind, p->text);
+    fflush(stdout);
+    _exit(1);
+}
+
+static void run_remaining(const struct options *o)
+{
+    for (; progress->seed - o->seed < o->runs; progress->seed++) {
+        if (o->keep_going)
+            alarm(RUN_SECONDS_MAX);
+        struct run_result one = o->run(progress->seed);
+        progress->sum.writes += one.writes;
+        progress->sum.states += one.states;
+        progress->sum.full += one.full;
+        progress->sum.partial += one.partial;
+        progress->sum.virtual_ms += one.virtual_ms;
     }
-    if (whole)
-        printf("clusters, %llu writes: ", (unsigned long long)sum.writes);
-    printf("%llu runs from seed %llu: %llu states compared, %llu full and %llu partial syncs, %llu h of virtual time\n",
-           (unsigned long long)runs, (unsigned long long)seed, (unsigned long long)sum.states,
-           (unsigned long long)sum.full, (unsigned long long)sum.partial,
-           (unsigned long long)(sum.virtual_ms / 3600000));
-    return 0;
+}
+
+/* False if a run has failed. */
+static bool run_in_child(const struct options *o)
+{
+    int status;
+    progress->kind[0] = 0;
+    fflush(stdout);
+    pid_t child = fork();
+    if (child == 0) {
+        run_remaining(o);
+        exit(0);
+    }
+    if (child < 0 || waitpid(child, &status, 0) < 0) {
+        perror("ouro-sim");
+        exit(2);
+    }
+    if (status && !progress->kind[0]) {
+        note_failure(WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM ? "hang" : "crash");
+        printf("FAILED, seed %" PRIu64 ": %s\n", progress->seed, progress->kind);
+    }
+    return status == 0;
+}
+
+static uint64_t count_violations(const struct options *o)
+{
+    struct tally kinds[KINDS_MAX] = { 0 };
+    uint64_t failures = 0;
+    for (; progress->seed - o->seed < o->runs && !run_in_child(o); progress->seed++, failures++) {
+        struct tally *t = kinds;
+        while (t < kinds + KINDS_MAX - 1 && t->count && strcmp(t->kind, progress->kind) != 0)
+            t++;
+        memcpy(t->kind, progress->kind, KIND_MAX);
+        if (t->count < EXAMPLES)
+            t->seeds[t->count] = progress->seed;
+        t->count++;
+    }
+    for (const struct tally *t = kinds; t < kinds + KINDS_MAX && t->count; t++) {
+        printf("%8" PRIu64 "  %-40s seeds", t->count, t->kind);
+        for (uint64_t i = 0; i < t->count && i < EXAMPLES; i++)
+            printf(" %" PRIu64, t->seeds[i]);
+        printf("\n");
+    }
+    return failures;
+}
+
+static int random_runs(const struct options *o)
+{
+    uint64_t failures = 0;
+    progress->seed = o->seed;
+    if (o->keep_going)
+        failures = count_violations(o);
+    else
+        run_remaining(o);
+    const struct run_result *sum = &progress->sum;
+    printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed: %" PRIu64 " states compared, %" PRIu64
+           " full and %" PRIu64 " partial syncs, %" PRIu64 " minutes of simulated time\n", o->runs, o->seed, failures,
+           sum->states, sum->full, sum->partial, sum->virtual_ms / 60000);
+    return failures > 0;
+}
+
+/* Returns how many arguments the option at `argv` takes up, or 0 if it is invalid. */
+static int parse_option(struct options *o, char **argv)
+{
+    uint64_t *number = strcmp(*argv, "--seed") == 0 ? &o->seed : strcmp(*argv, "--runs") == 0 ? &o->runs : NULL;
+    if (number)
+        return argv[1] && num_parse_u64(bytes_of_str(argv[1]), number) ? 2 : 0;
+    if (strcmp(*argv, "--cluster") == 0)
+        o->run = run_whole;
+    else if (strcmp(*argv, "--sentinel") == 0)
+        o->run = run_group;
+    else if (strcmp(*argv, "--keep-going") == 0)
+        o->keep_going = true;
+    else if (strcmp(*argv, "--trace") == 0)
+        world_tracing = true;
+    else if (strcmp(*argv, "--write") == 0)
+        o->write = true;
+    else
+        return 0;
+    return 1;
 }
 
 int main(int argc, char **argv)
 {
-    uint64_t seed = 1, runs = 1;
-    bool write = false, ok = true, whole = false;
+    struct options o = { .run = run_random, .seed = 1, .runs = 1 };
     int files = 0;
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--seed") == 0 && i + 1 < argc)
-            seed = strtoull(argv[++i], NULL, 10);
-        else if (strcmp(argv[i], "--runs") == 0 && i + 1 < argc)
-            runs = strtoull(argv[++i], NULL, 10);
-        else if (strcmp(argv[i], "--trace") == 0)
-            world_tracing = true;
-        else if (strcmp(argv[i], "--cluster") == 0)
-            whole = true;
-        else if (strcmp(argv[i], "--write") == 0)
-            write = true;
-        else if (argv[i][0] == '-')
-            return usage();
-        else
+    for (int i = 1, used = 1; i < argc; i += used) {
+        used = argv[i][0] == '-' ? parse_option(&o, argv + i) : 1;
+        if (!used) {
+            bool asked = strcmp(argv[i], "--help") == 0;
+            fputs(usage, asked ? stdout : stderr);
+            return asked ? 0 : 2;
+        }
+        if (argv[i][0] != '-')
             argv[1 + files++] = argv[i];
     }
+    bool ok = true;
     for (int i = 1; i <= files; i++)
-        ok &= run_scenario(argv[i], write);
+        ok &= run_scenario(argv[i], o.write);
     if (files)
         return ok ? 0 : 1;
-    return random_runs(seed, runs, whole);
+    progress = mmap(NULL, sizeof(*progress), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (progress == MAP_FAILED) {
+        perror("ouro-sim");
+        return 2;
+    }
+    world_on_failure = note_failure;
+    panic_set_handler(on_panic);
+    return random_runs(&o);
 }

@@ -12,6 +12,7 @@ struct game {
     struct checks *checks;
     struct node *nodes[NODES_MAX];
     int n;
+    enum node_persistence persistence;
     uint64_t full, partial;
 };
 
@@ -111,13 +112,16 @@ static void life_and_death(struct game *g)
             node_wipe(n);
         world_boot(g->w, host);
     } else if (world_chance(g->w, 40)) {
-        (void)node_save(n);
+        if (g->persistence < NODE_AOF_EVERYSEC)
+            (void)node_save(n);
     } else if (world_chance(g->w, 50)) {
         world_stall(g->w, host, (msec_t)world_between(g->w, 1, 4000));
     } else {
         if (world_chance(g->w, 30))
             node_save_commands(n);
-        world_crash(g->w, host, world_chance(g->w, 40));
+        enum node_death how = (enum node_death)world_between(g->w, NODE_STOPPED, NODE_POWER_LOST);
+        node_dying(n, how);
+        world_crash(g->w, host, how == NODE_POWER_LOST);
     }
 }
 
@@ -126,6 +130,16 @@ static void reconfigure(struct game *g, struct node *n)
     struct node_config c = random_config(g->w);
     c.repl.empty_master_guard = false;
     node_configure(n, &c.repl);
+}
+
+/* A client writes and waits for replicas. */
+static void write_and_wait(struct game *g, struct node *n)
+{
+    uint64_t last = g->persistence >= NODE_AOF_EVERYSEC ? NODE_WAITAOF_LOCAL : NODE_WAIT;
+    int replicas = (int)world_between(g->w, 1, 3);
+    msec_t timeout = (msec_t)world_between(g->w, 1, 2000);
+    if (node_write(n, 1, 0))
+        node_wait(n, replicas, timeout, (enum node_wait_for)world_between(g->w, NODE_WAIT, last));
 }
 
 static void disturb(struct game *g)
@@ -144,7 +158,7 @@ static void disturb(struct game *g)
     else if (what < 93)
         failover(g, any(g));
     else if (what < 97)
-        node_wait(any(g), (int)world_between(g->w, 1, 3), (msec_t)world_between(g->w, 1, 2000));
+        write_and_wait(g, any(g));
     else if (what < 98)
         node_child(any(g), world_chance(g->w, 30));
     else
@@ -158,7 +172,7 @@ static void heal(struct game *g)
     world_trace(g->w, -1, "peace");
     for (int i = 0; i < g->n; i++) {
         for (int k = 0; k < g->n; k++)
-            *world_path(g->w, i, k) = (struct path){ 1, 3, 0, false };
+            *world_path(g->w, i, k) = (struct path){ .delay_min = 1, .delay_max = 3 };
         if (!world_is_up(g->w, i))
             world_boot(g->w, i);
         node_calm(g->nodes[i]);
@@ -221,7 +235,7 @@ static void make_peace(struct game *g)
             printf("%s%s: %s:%lld link %d digest %llx\n", names[i], g->nodes[i] == master ? " (master)" : "", v.replid,
                    (long long)v.offset, (int)v.link, (unsigned long long)node_digest(g->nodes[i]));
         }
-        world_fail(g->w, "not equal after %d s of peace", PEACE_MS / 1000);
+        world_fail(g->w, "no-convergence", "the nodes differ %d s after the last fault", PEACE_MS / 1000);
     }
 }
 
@@ -241,9 +255,11 @@ struct run_result run_random(uint64_t seed)
     g.checks = checks_new(g.w);
     g.n = (int)world_between(g.w, 2, NODES_MAX);
     struct node_config c = random_config(g.w);
+    g.persistence = (enum node_persistence)world_between(g.w, NODE_NO_FILES, NODE_AOF_ALWAYS);
     for (int i = 0; i < g.n; i++) {
         if (world_chance(g.w, 30))
             c = random_config(g.w);
+        c.persistence = g.persistence;
         g.nodes[i] = node_new(g.w, g.checks, names[i], &c);
     }
     for (int i = 0; i < g.n; i++) {

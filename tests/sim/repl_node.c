@@ -1,53 +1,16 @@
 /* See repl_node.h. The driver here is what server/drivers/replication.c is in the server, with a world instead of
  * sockets, files and children. Events that arise while actions are performed wait in a queue. */
-#include "tests/sim/repl_node.h"
+#include "tests/sim/node_inner.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/alloc.h"
 #include "common/assert.h"
-#include "common/buf.h"
 #include "common/crc64.h"
 #include "common/num.h"
-#include "common/resp/parse.h"
-#include "common/ring.h"
+#include "common/text.h"
 #include "tests/sim/checks.h"
-
-enum { CELLS = 24, CONNS_MAX = 64, IMAGES_MAX = 16, AGES = 8192 };
-
-enum tag { TAG_DEADLINE = 1, TAG_IMAGE, TAG_LOADED, TAG_HELD };
-
-struct data {
-    uint64_t cell[CELLS];
-    uint64_t key[NODE_KEYS]; /* that may move to another node; 0 = not here */
-    uint64_t version, db;
-};
-
-struct image {
-    uint32_t number;       /* 0 = free */
-    bool stream;
-    struct buf bytes;
-    uint64_t peers[CONNS_MAX];
-    int peers_n;
-};
-
-struct conn {
-    uint64_t end;          /* 0 = free */
-    bool is_replica;
-    struct buf in;
-    struct resp_parser parser;
-};
-
-struct saved {
-    bool there;
-    struct data data;
-    char id[REPL_ID_LEN + 1];
-    int64_t offset;
-    char past[REPL_PAST_TEXT];
-    size_t past_n;
-    bool unknown;          /* an append-only file: all of the data, and nobody knows their id and offset */
-};
 
 /* An event that waits, with the memory of its bytes. */
 struct waiting {
@@ -55,53 +18,14 @@ struct waiting {
     char text[64];
 };
 
-struct node {
-    struct world *w;
-    struct checks *checks;
-    int host;
-    struct node_config config;
-    struct saved disk;
-    int boot_master;
-
-    struct repl *repl;
-    struct repl_actions actions;
-    bool busy;
-    struct ring events;
-    msec_t armed;
-    struct data data;
-    bool loading, paused, child;
-    bool cluster_pause, holds_back, keeps_data;
-    bool stream_on, reselect;
-    struct conn conns[CONNS_MAX];
-
-    uint64_t link_peer, link_end;
-    bool link_paused;
-    struct buf link_held;  /* bytes that came while paused */
-    struct buf stream;     /* of the link, not executed yet */
-    struct resp_parser stream_parser;
-    int64_t stream_at;     /* offset of its first byte */
-    int64_t quiet_from;    /* PINGs and REPLCONFs only since */
-    bool in_multi;
-    struct data multi_data;
-    struct buf load;
-    bool load_open;
-    enum repl_load_mode load_mode;
-
-    struct image images[IMAGES_MAX];
-    char *spill;           /* a ring of spill_size bytes */
-    size_t spill_size;
-    uint64_t waits;
-
-    struct {
-        uint64_t version;
-        msec_t at;
-    } ages[AGES];          /* when which version was written, as master */
-    unsigned ages_n;
-};
-
 /* ---- the data ---- */
 
 static uint64_t digest(const struct data *d)
+{
+    return d->db << 32 | d->head;
+}
+
+static uint64_t checksum(const struct data *d)
 {
     return crc64(0, bytes_of(d, sizeof(*d)));
 }
@@ -111,25 +35,35 @@ static uint64_t keys(const struct data *d)
     uint64_t n = 0;
     for (int i = 0; i < CELLS; i++)
         n += d->cell[i] != 0;
+    for (int i = 0; i < NODE_KEYS; i++)
+        n += d->key[i] != 0;
     return n;
 }
 
-static void add(struct data *d, uint64_t cell, uint64_t x)
+static void add(struct node *n, struct data *d, uint64_t cell, uint64_t x)
 {
     d->cell[cell % CELLS] = d->cell[cell % CELLS] * 31 + x;
+    d->head = ledger_apply(n->ledger, d->head, x << 8 | cell);
     d->version++;
 }
 
-static void put_key(struct data *d, uint64_t key, uint64_t value)
+static void put_key(struct node *n, struct data *d, uint64_t key, uint64_t value)
 {
     d->key[key] = value;
+    d->head = ledger_apply(n->ledger, d->head, value << 8 | (CELLS + key));
     d->version++;
+}
+
+static void tell(struct node *n, enum node_news news)
+{
+    if (n->observer.tell)
+        n->observer.tell(n->observer.ctx, n, news);
 }
 
 static void image_write(struct node *n, struct buf *b)
 {
     size_t pad = n->config.image_pad_max ? world_between(n->w, 0, n->config.image_pad_max) : 0;
-    uint64_t crc = digest(&n->data);
+    uint64_t crc = checksum(&n->data);
     buf_append(b, bytes_of(&crc, sizeof(crc)));
     buf_append(b, bytes_of(&n->data, sizeof(n->data)));
     buf_reserve(b, pad);
@@ -144,15 +78,21 @@ static bool image_read(struct bytes b, struct data *ret)
         return false;
     memcpy(&crc, b.p, sizeof(crc));
     memcpy(ret, b.p + sizeof(crc), sizeof(*ret));
-    for (size_t i = sizeof(crc) + sizeof(*ret); i < b.n; i++)
-        if (b.p[i] != 'p')
-            return false;
-    return crc == digest(ret);
+    const char *pad = b.p + sizeof(crc) + sizeof(*ret);
+    size_t pad_n = b.n - sizeof(crc) - sizeof(*ret);
+    if (pad_n && (pad[0] != 'p' || memcmp(pad, pad + 1, pad_n - 1) != 0))
+        return false;
+    return crc == checksum(ret);
 }
 
 /* ---- events ---- */
 
 static void perform(struct node *n);
+
+static bool is_paused(const struct node *n)
+{
+    return n->paused || world_now(n->w) < n->in_cluster.paused_until;
+}
 
 static struct repl_env env_of(struct node *n)
 {
@@ -161,8 +101,9 @@ static struct repl_env env_of(struct node *n)
         .stamp = 1700000000000 + world_now(n->w) + n->config.skew_ms,
         .keys = keys(&n->data),
         .child_busy = n->child,
-        .paused = n->paused || n->cluster_pause,
-        .keeps_data = n->keeps_data,
+        .paused = is_paused(n),
+        .node_id = n->in_cluster.id,
+        .keeps_data = n->in_cluster.keeps_data,
     };
 }
 
@@ -184,12 +125,51 @@ static void check(struct node *n, const char *id_before, int64_t before, bool lo
     int64_t offset = repl_offset(n->repl);
     if (!loaded) /* a full sync from who has less, as the operator wanted */
         checks_monotone(n->checks, n->host, id_before, before, id, offset);
-    struct repl_view v;
-    repl_view(n->repl, node_now(n), &v);
     /* A master without a backlog offers nobody to go on from here. */
-    bool trusted = !n->loading && (v.replica ? v.link == REPL_LINK_CONNECTED : v.backlog);
+    bool trusted = !n->loading && (repl_link_up(n->repl) || repl_streams(n->repl));
     if (trusted && !ring_count(&n->events))
         checks_state(n->checks, n->host, id, offset, digest(&n->data));
+}
+
+static void note_link(struct node *n)
+{
+    bool up = repl_link_up(n->repl);
+    if (up && !n->linked) {
+        n->facts.master = n->link_host;
+        n->facts.heard_at = world_now(n->w);
+        n->facts.refused = false;
+        disk_stream_begins(n);
+    } else if (!up && n->linked) {
+        n->facts.unlinked_at = world_now(n->w);
+    }
+    n->linked = up;
+    if (up || !repl_is_replica(n->repl))
+        return;
+    struct repl_view v;
+    repl_view(n->repl, node_now(n), &v);
+    n->facts.refused |= v.link == REPL_LINK_GUARDED || n->in_cluster.keeps_data;
+}
+
+/* Unless it is forced, FAILOVER hands over only to a replica that has every acknowledged write. */
+static void check_handover(struct node *n)
+{
+    struct repl_view v;
+    repl_view(n->repl, node_now(n), &v);
+    if (v.failover != REPL_FAILOVER_IN_PROGRESS || n->facts.force)
+        return;
+    if (!(ledger_hosts(n->ledger, n->facts.acknowledged, LEDGER_MEMORY) >> n->link_host & 1))
+        world_fail(n->w, "handover-loses-writes", "%s hands over to %s, which lacks an acknowledged write",
+                   world_name(n->w, n->host), world_name(n->w, n->link_host));
+}
+
+static void note_command(struct node *n, const struct repl_command *c)
+{
+    struct repl_view v;
+    if (!bytes_is(c->argv[0], "failover"))
+        return;
+    repl_view(n->repl, node_now(n), &v);
+    if (v.failover == REPL_NO_FAILOVER)
+        n->facts.force = bytes_is(c->argv[c->argc - 1], "force");
 }
 
 static void step(struct node *n, struct repl_event *e)
@@ -197,12 +177,25 @@ static void step(struct node *n, struct repl_event *e)
     char id[REPL_ID_LEN + 1];
     memcpy(id, repl_replid(n->repl), sizeof(id));
     int64_t offset = repl_offset(n->repl);
+    bool was_replica = repl_is_replica(n->repl);
+    if (e->kind == REPL_COMMAND)
+        note_command(n, &e->command);
+    ledger_mark(n->ledger, n->data.head, LEDGER_MEMORY, n->host);
     e->env = env_of(n);
     n->busy = true;
     repl_step(n->repl, e, &n->actions);
     perform(n);
+    if (!was_replica && repl_is_replica(n->repl)) {
+        check_handover(n);
+        waits_end(n);
+    }
     n->busy = false;
+    note_link(n);
     check(n, id, offset, e->kind == REPL_LOADED);
+    if (was_replica && !repl_is_replica(n->repl)) {
+        n->facts.acknowledged = 0;
+        tell(n, NODE_PROMOTED);
+    }
 }
 
 static bool execute_next(struct node *n);
@@ -221,12 +214,16 @@ static void settle(struct node *n)
             blob_unref(x.e.blob);
         }
     } while (n->repl && execute_next(n));
-    if (n->repl)
-        arm(n);
+    if (!n->repl)
+        return;
+    arm(n);
+    disk_turn(n);
+    if (n->cluster.tell)
+        n->cluster.tell(n->cluster.ctx, n, NODE_TURN_ENDS);
 }
 
 /* While actions are performed an event waits; such ones have no bytes, but perhaps a text. */
-static void event(struct node *n, struct repl_event *e)
+void node_event(struct node *n, struct repl_event *e)
 {
     if (!n->repl)
         return;
@@ -250,6 +247,7 @@ static void stream_reset(struct node *n)
 {
     n->in_multi = false;
     buf_done(&n->stream);
+    n->stream_used = 0;
     resp_parser_done(&n->stream_parser);
     n->stream_parser = (struct resp_parser){ 0 };
 }
@@ -261,14 +259,13 @@ static bool execute(struct node *n, const struct resp_command *cmd)
     if (bytes_is(v[0], "add") && cmd->argc >= 3) {
         if (!num_parse_u64(v[1], &a) || !num_parse_u64(v[2], &b))
             return false;
-        if (n->in_multi)
-            add(&n->multi_data, a, b);
-        else
-            add(&n->data, a, b);
+        add(n, n->in_multi ? &n->multi_data : &n->data, a, b);
     } else if (bytes_is(v[0], "put") && cmd->argc >= 3) {
         if (!num_parse_u64(v[1], &a) || !num_parse_u64(v[2], &b) || a >= NODE_KEYS)
             return false;
-        put_key(n->in_multi ? &n->multi_data : &n->data, a, b);
+        put_key(n, n->in_multi ? &n->multi_data : &n->data, a, b);
+    } else if (bytes_is(v[0], "publish") && cmd->argc == 3) {
+        clients_deliver(n, v[1], v[2]);
     } else if (bytes_is(v[0], "select")) {
         return cmd->argc == 2 && num_parse_u64(v[1], &n->data.db);
     } else if (bytes_is(v[0], "multi")) {
@@ -299,8 +296,8 @@ static void run_one(struct node *n, const struct resp_command *cmd)
     if (bytes_is(cmd->argv[0], "multi"))
         applied(n); /* from here on there is nothing to report until EXEC */
     if (!execute(n, cmd))
-        world_fail(n->w, "%s cannot execute its master's command %.*s", world_name(n->w, n->host), (int)cmd->argv[0].n,
-                   cmd->argv[0].p);
+        world_fail(n->w, "protocol-error", "%s cannot execute its master's command %.*s", world_name(n->w, n->host),
+                   (int)cmd->argv[0].n, cmd->argv[0].p);
     if (getack || mark) {
         applied(n);
         struct repl_event e = { .kind = REPL_COMMAND, .peer = n->link_peer };
@@ -312,19 +309,22 @@ static void run_one(struct node *n, const struct resp_command *cmd)
 /* One command of the stream. The machine learns of the last one at the latest; sometimes of those before. */
 static bool execute_next(struct node *n)
 {
-    struct arena arena = { 0 };
     struct resp_limits limits = { 1 << 20, true };
     struct resp_command cmd = { 0 };
     if (n->stream.n == 0)
         return false;
-    struct bytes copy = arena_copy(&arena, buf_bytes(&n->stream));
-    enum resp_status st = resp_parse(&n->stream_parser, copy, &limits, &arena, &cmd);
+    struct bytes rest = bytes_of(n->stream.p + n->stream_used, n->stream.n - n->stream_used);
+    arena_reset(&n->stream_arena);
+    enum resp_status st = resp_parse(&n->stream_parser, rest, &limits, &n->stream_arena, &cmd);
     if (st == RESP_COMMAND || st == RESP_EMPTY) {
-        buf_consume(&n->stream, cmd.used);
+        bool changes = st == RESP_COMMAND && !bytes_is(cmd.argv[0], "ping") && !bytes_is(cmd.argv[0], "replconf");
+        n->stream_used += cmd.used;
         if (st == RESP_COMMAND)
             run_one(n, &cmd);
+        if (n->stream_used == n->stream.n)
+            n->stream_used = n->stream.n = 0;
         n->stream_at += (int64_t)cmd.used;
-        if (st == RESP_COMMAND && !bytes_is(cmd.argv[0], "ping") && !bytes_is(cmd.argv[0], "replconf"))
+        if (changes)
             n->quiet_from = n->stream_at;
         if (repl_link_up(n->repl) && (n->stream.n == 0 || world_chance(n->w, 30)))
             applied(n);
@@ -335,7 +335,6 @@ static bool execute_next(struct node *n)
         struct repl_event e = { .kind = REPL_APPLY_FAILED, .text = BYTES("no RESP") };
         step(n, &e);
     }
-    arena_done(&arena);
     return st == RESP_COMMAND || st == RESP_EMPTY;
 }
 
@@ -356,13 +355,16 @@ static void loaded(struct node *n)
     struct data d;
     bool ok = image_read(buf_bytes(&n->load), &d) && !world_chance(n->w, n->config.fail_percent);
     buf_done(&n->load);
+    if (ok || n->load_mode != REPL_LOAD_SWAP) {
+        disk_replacing(n);
+        n->data = ok ? d : (struct data){ 0 };
+        tell(n, NODE_REPLACED);
+    }
     n->loading = false;
-    if (ok)
-        n->data = d;
-    else if (n->load_mode != REPL_LOAD_SWAP)
-        n->data = (struct data){ 0 };
     struct repl_event e = { .kind = ok ? REPL_LOADED : REPL_LOAD_FAILED, .text = BYTES("bad image") };
-    event(n, &e);
+    node_event(n, &e);
+    if (ok)
+        disk_replaced(n);
 }
 
 /* ---- images for our replicas ---- */
@@ -399,7 +401,7 @@ static void image_send(struct node *n, const struct image *im, uint64_t peer)
 {
     world_send(n->w, peer, buf_bytes(&im->bytes));
     struct repl_event e = { .kind = REPL_SNAPSHOT_SENT, .peer = peer };
-    event(n, &e);
+    node_event(n, &e);
 }
 
 static void image_done(struct node *n, uint32_t number)
@@ -409,12 +411,12 @@ static void image_done(struct node *n, uint32_t number)
         return;
     if (world_chance(n->w, n->config.fail_percent)) {
         struct repl_event e = { .kind = REPL_SNAPSHOT_FAILED, .snapshot = number, .text = BYTES("no space") };
-        event(n, &e);
+        node_event(n, &e);
         return;
     }
     struct repl_event e = { .kind = REPL_SNAPSHOT_READY, .snapshot = number, .n = im->bytes.n };
     bool stream = im->stream;
-    event(n, &e);
+    node_event(n, &e);
     for (int i = 0; stream && (im = image_find(n, number)) && i < im->peers_n; i++)
         image_send(n, im, im->peers[i]);
 }
@@ -440,7 +442,7 @@ static void spill_copy(struct node *n, const struct repl_action *a)
     size_t size = n->spill_size;
     if (world_chance(n->w, n->config.fail_percent)) {
         struct repl_event e = { .kind = REPL_SPILL_FAILED, .text = BYTES("no space") };
-        event(n, &e);
+        node_event(n, &e);
         return;
     }
     for (int64_t i = a->from; i < a->to; i++)
@@ -456,26 +458,11 @@ static void spill_read(struct node *n, int64_t from, int64_t to)
     if (world_chance(n->w, n->config.fail_percent))
         b->data[0] ^= 1;
     struct repl_event e = { .kind = REPL_SPILL_READ_DONE, .offset = from, .blob = b };
-    event(n, &e);
+    node_event(n, &e);
     blob_unref(b);
 }
 
 /* ---- actions ---- */
-
-static struct conn *conn_find(struct node *n, uint64_t end)
-{
-    for (int i = 0; i < CONNS_MAX; i++)
-        if (n->conns[i].end == end)
-            return &n->conns[i];
-    return NULL;
-}
-
-static void conn_forget(struct conn *c)
-{
-    buf_done(&c->in);
-    resp_parser_done(&c->parser);
-    *c = (struct conn){ 0 };
-}
 
 static uint64_t end_of_peer(struct node *n, uint64_t peer)
 {
@@ -504,6 +491,8 @@ static void do_connect(struct node *n, const struct repl_action *a)
     int to = world_find(n->w, a->text);
     ASSERT(to >= 0);
     n->link_peer = a->peer;
+    n->link_host = to;
+    n->facts.changed_master |= to != n->first_master;
     n->link_end = world_connect(n->w, n->host, to);
     n->link_paused = false;
     buf_clear(&n->link_held);
@@ -529,6 +518,16 @@ static void resume(struct node *n)
     if (!n->link_held.n)
         return;
     world_timer(n->w, n->host, world_now(n->w), TAG_HELD); /* gives them, after this step */
+}
+
+static void unpause(struct node *n)
+{
+    n->paused = false;
+    for (int i = 0; i < n->conns_n; i++)
+        if (n->conns[i].in.n) {
+            world_timer(n->w, n->host, world_now(n->w), TAG_UNPAUSED);
+            return;
+        }
 }
 
 static void act_on(struct node *n, const struct repl_action *a)
@@ -573,11 +572,8 @@ static void act_on(struct node *n, const struct repl_action *a)
     case REPL_STREAM: n->stream_on = a->on; break;
     case REPL_RESELECT: n->reselect = true; break;
     case REPL_PAUSE_WRITES: n->paused = true; break;
-    case REPL_UNPAUSE_WRITES: n->paused = false; break;
-    case REPL_WAKE:
-        n->waits--;
-        world_trace(n->w, n->host, "WAIT answers %llu", (unsigned long long)a->n);
-        break;
+    case REPL_UNPAUSE_WRITES: unpause(n); break;
+    case REPL_WAKE: waits_answer(n, a->wait_id, (int)a->n); break;
     case REPL_SPILL_WRITE: spill_copy(n, a); break;
     case REPL_SPILL_READ: spill_read(n, a->from, a->to); break;
     case REPL_SPILL_CLOSE:
@@ -600,10 +596,7 @@ static void perform(struct node *n)
 
 static void on_accepted(void *self, uint64_t end, int from)
 {
-    struct node *n = self;
-    struct conn *c = conn_find(n, 0);
-    ASSERT(c);
-    *c = (struct conn){ .end = end, .in = BUF_INIT(1 << 20) };
+    conn_accept(self, end);
 }
 
 static void on_up(void *self, uint64_t end)
@@ -612,7 +605,7 @@ static void on_up(void *self, uint64_t end)
     if (end != n->link_end)
         return;
     struct repl_event e = { .kind = REPL_PEER_UP, .peer = n->link_peer };
-    event(n, &e);
+    node_event(n, &e);
 }
 
 static void link_bytes(struct node *n, struct bytes b)
@@ -621,53 +614,10 @@ static void link_bytes(struct node *n, struct bytes b)
         buf_append(&n->link_held, b);
         return;
     }
+    if (n->linked)
+        n->facts.heard_at = world_now(n->w);
     struct repl_event e = { .kind = REPL_PEER_BYTES, .peer = n->link_peer, .bytes = b };
-    event(n, &e);
-}
-
-static void client_command(struct node *n, struct conn *c, const struct resp_command *cmd)
-{
-    struct bytes name = cmd->argv[0];
-    char ip[16];
-    if (bytes_is(name, "ping")) {
-        world_send(n->w, c->end, BYTES("+PONG\r\n"));
-    } else if ((n->loading || n->holds_back) && !bytes_is(name, "replconf")) {
-        world_send(n->w, c->end, BYTES("-LOADING the data set is being loaded\r\n"));
-    } else if (bytes_is(name, "replconf") || bytes_is(name, "psync") || bytes_is(name, "sync")) {
-        struct repl_event e = { .kind = REPL_COMMAND, .peer = c->end };
-        snprintf(ip, sizeof(ip), "?");
-        e.command = (struct repl_command){ .argc = cmd->argc, .argv = cmd->argv, .ip = bytes_of_str(ip) };
-        event(n, &e);
-    } else {
-        world_send(n->w, c->end, BYTES("-ERR unknown command\r\n"));
-    }
-}
-
-static void client_bytes(struct node *n, uint64_t end, struct bytes b)
-{
-    struct arena arena = { 0 };
-    struct resp_limits limits = { 1 << 20, true };
-    struct conn *c = conn_find(n, end);
-    ASSERT(c);
-    buf_append(&c->in, b);
-    while ((c = conn_find(n, end))) { /* it may be closed by a command */
-        struct resp_command cmd = { 0 };
-        enum resp_status st = resp_parse(&c->parser, buf_bytes(&c->in), &limits, &arena, &cmd);
-        if (st == RESP_MORE)
-            break;
-        if (st == RESP_EMPTY) {
-            struct repl_event e = { .kind = REPL_PEER_ALIVE, .peer = end };
-            event(n, &e);
-        } else if (st == RESP_COMMAND) {
-            client_command(n, c, &cmd);
-        } else {
-            world_fail(n->w, "a replica sent what is no command");
-        }
-        if ((c = conn_find(n, end)))
-            buf_consume(&c->in, cmd.used);
-        arena_reset(&arena);
-    }
-    arena_done(&arena);
+    node_event(n, &e);
 }
 
 static void on_bytes(void *self, uint64_t end, struct bytes b)
@@ -676,7 +626,7 @@ static void on_bytes(void *self, uint64_t end, struct bytes b)
     if (end == n->link_end)
         link_bytes(n, b);
     else
-        client_bytes(n, end, b);
+        clients_input(n, end, b);
 }
 
 static void on_sent(void *self, uint64_t end, size_t queued)
@@ -686,7 +636,7 @@ static void on_sent(void *self, uint64_t end, size_t queued)
     if (!c || !c->is_replica)
         return;
     struct repl_event e = { .kind = REPL_PEER_SENT, .peer = end, .n = queued };
-    event(n, &e);
+    node_event(n, &e);
 }
 
 static void on_down(void *self, uint64_t end)
@@ -702,21 +652,26 @@ static void on_down(void *self, uint64_t end)
             return;
         conn_forget(c);
     }
-    event(n, &e);
+    node_event(n, &e);
 }
 
 static void on_timer(void *self, uint64_t tag)
 {
     struct node *n = self;
-    switch ((enum tag)(tag & 7)) {
+    switch ((enum tag)(tag & 0xff)) {
     case TAG_DEADLINE: {
         n->armed = -1;
         struct repl_event e = { .kind = REPL_TICK };
-        event(n, &e);
+        node_event(n, &e);
         break;
     }
     case TAG_IMAGE: image_done(n, (uint32_t)(tag >> 32)); break;
     case TAG_LOADED: loaded(n); break;
+    case TAG_UNPAUSED: clients_resume(n); break;
+    case TAG_SNAPSHOT:
+    case TAG_FSYNC:
+    case TAG_FSYNCED:
+    case TAG_REWRITTEN: disk_timer(n, tag); break;
     case TAG_HELD: {
         struct buf held = n->link_held;
         n->link_held = BUF_INIT(BUF_UNLIMITED);
@@ -738,19 +693,31 @@ static void on_booted(void *self)
     n->repl = repl_new(&n->config.repl, seed);
     n->stream = n->link_held = BUF_INIT(BUF_UNLIMITED);
     ring_init(&n->events, sizeof(struct waiting), 1 << 20);
+    text_hex(n->run_id, seed, REPL_ID_LEN / 2);
+    n->booted_at = world_now(n->w);
+    n->facts = (struct node_facts){ .master = -1 };
+    disk_load(n);
+    if (n->config.clustered)
+        n->boot_master = -1; /* nodes.conf decides */
+    else
+        node_start(n);
+}
+
+void node_start(struct node *n)
+{
+    const struct files *f = &n->disk.files;
     struct repl_event e = { .kind = REPL_STARTED };
-    if (n->disk.there) {
-        n->data = n->disk.data;
-        e.started.replid = bytes_of_str(n->disk.id);
-        e.started.offset = n->disk.offset;
-        e.started.past = bytes_of(n->disk.past, n->disk.past_n);
-        e.started.unknown = n->disk.unknown;
-    }
+    e.started.replid = bytes_of_str(f->id);
+    e.started.offset = f->offset;
+    e.started.past = bytes_of(f->past, f->past_n);
+    e.started.unknown = f->unknown;
+    n->started = true;
+    n->first_master = n->boot_master;
     if (n->boot_master >= 0) {
         e.follow.host = bytes_of_str(world_name(n->w, n->boot_master));
         e.follow.port = n->boot_master + 1;
     }
-    event(n, &e);
+    node_event(n, &e);
 }
 
 static void on_crashed(void *self)
@@ -767,19 +734,21 @@ static void on_crashed(void *self)
     ring_done(&n->events);
     n->reselect = false;
     n->data = (struct data){ 0 };
-    n->cluster_pause = n->holds_back = n->keeps_data = false;
+    n->in_cluster = (struct node_cluster_state){ 0 };
+    n->started = n->linked = false;
     n->loading = n->paused = n->child = n->stream_on = n->load_open = n->in_multi = false;
     n->link_peer = n->link_end = 0;
     stream_reset(n);
     buf_done(&n->link_held);
     buf_done(&n->load);
-    for (int i = 0; i < CONNS_MAX; i++)
+    for (int i = 0; i < n->conns_n; i++)
         conn_forget(&n->conns[i]);
+    n->conns_n = 0;
     for (int i = 0; i < IMAGES_MAX; i++)
         image_drop(n, n->images[i].number);
     mem_free(n->spill);
     n->spill = NULL;
-    n->waits = 0;
+    memset(n->waits, 0, sizeof(n->waits));
 }
 
 static const struct host_ops ops = {
@@ -800,7 +769,10 @@ struct node *node_new(struct world *w, struct checks *checks, const char *name, 
     struct node *n = mem_zalloc(sizeof(*n));
     n->w = w;
     n->checks = checks;
+    n->ledger = checks_ledger(checks);
     n->config = *config;
+    n->config.repl.append_fsync_known = config->persistence >= NODE_AOF_EVERYSEC;
+    n->text = n->ages = BUF_INIT(BUF_UNLIMITED);
     n->boot_master = -1;
     n->host = world_host(w, name, &ops, n);
     n->config.repl.announce_ip = name;
@@ -812,6 +784,10 @@ void node_free(struct node *n)
 {
     on_crashed(n);
     repl_actions_done(&n->actions);
+    arena_done(&n->stream_arena);
+    arena_done(&n->client_arena);
+    buf_done(&n->text);
+    buf_done(&n->ages);
     mem_free(n);
 }
 
@@ -830,16 +806,24 @@ void node_follow_at_boot(struct node *n, int host)
     n->boot_master = host;
 }
 
-static void put(struct buf *b, const char *format, uint64_t x, uint64_t y, size_t pad)
+/* NAME x y, and a third argument of `pad` spaces. */
+static void put(struct buf *b, struct bytes name, uint64_t x, uint64_t y, size_t pad)
 {
-    char cell[24], value[24];
-    size_t c = num_format_u64(cell, x), v = num_format_u64(value, y);
-    buf_printf(b, format, (int)c, (int)c, cell, (int)v, (int)v, value, (int)pad, (int)pad, "");
+    char text[2][24];
+    append_header(b, '*', 4);
+    append_bulk(b, name);
+    append_bulk(b, bytes_of(text[0], num_format_u64(text[0], x)));
+    append_bulk(b, bytes_of(text[1], num_format_u64(text[1], y)));
+    append_header(b, '$', pad);
+    buf_reserve(b, pad);
+    memset(b->p + b->n, ' ', pad);
+    b->n += pad;
+    buf_append(b, BYTES("\r\n"));
 }
 
 /* `b` goes into the stream, behind a SELECT if that was asked for. The database is part of the data here, so that a
  * SELECT that is missing or too much is found. */
-static void written(struct node *n, const struct buf *b)
+static void append(struct node *n, struct bytes b)
 {
     if (n->stream_on && n->reselect) {
         char db[24];
@@ -851,23 +835,39 @@ static void written(struct node *n, const struct buf *b)
         buf_done(&select);
         n->reselect = false;
     }
-    repl_append(n->repl, n->stream_on ? buf_bytes(b) : BYTES(""));
-    n->ages[n->ages_n % AGES].version = n->data.version;
-    n->ages[n->ages_n++ % AGES].at = world_now(n->w);
+    if (n->stream_on)
+        repl_append(n->repl, b);
+}
+
+static void written(struct node *n, const struct buf *b)
+{
+    append(n, buf_bytes(b));
+    if (n->config.repl.append_fsync_known)
+        (void)repl_pass(n->repl);
+    struct age age = { n->data.version, world_now(n->w) };
+    buf_append(&n->ages, bytes_of(&age, sizeof(age)));
+    n->facts.acknowledged = n->data.head;
+    tell(n, NODE_WROTE);
 }
 
 static bool writable(const struct node *n)
 {
-    return n->repl && !repl_is_replica(n->repl) && !n->paused && !n->cluster_pause && !n->loading;
+    return n->repl && !repl_is_replica(n->repl) && !is_paused(n) && !n->loading;
 }
 
 static void turn(struct node *n)
 {
     struct repl_event e = { .kind = REPL_APPENDED };
-    event(n, &e);
+    node_event(n, &e);
 }
 
-static const char one[] = "*4\r\n$3\r\nADD\r\n$%d\r\n%.*s\r\n$%d\r\n%.*s\r\n$%d\r\n%*s\r\n";
+void node_propagate(struct node *n, struct bytes command)
+{
+    if (!n->stream_on)
+        return;
+    append(n, command);
+    turn(n);
+}
 
 bool node_write(struct node *n, unsigned count, size_t pad)
 {
@@ -876,8 +876,8 @@ bool node_write(struct node *n, unsigned count, size_t pad)
     for (unsigned i = 0; i < count; i++) {
         uint64_t cell = world_between(n->w, 0, CELLS - 1), x = world_between(n->w, 1, 1000000);
         struct buf b = BUF_INIT(BUF_UNLIMITED);
-        add(&n->data, cell, x);
-        put(&b, one, cell, x, pad);
+        add(n, &n->data, cell, x);
+        put(&b, BYTES("ADD"), cell, x, pad);
         written(n, &b);
         buf_done(&b);
     }
@@ -895,8 +895,8 @@ bool node_put(struct node *n, int key, uint64_t value)
     if (!writable(n))
         return false;
     struct buf b = BUF_INIT(BUF_UNLIMITED);
-    put_key(&n->data, (uint64_t)key, value);
-    put(&b, "*3\r\n$3\r\nPUT\r\n$%d\r\n%.*s\r\n$%d\r\n%.*s\r\n", (uint64_t)key, value, 0);
+    put_key(n, &n->data, (uint64_t)key, value);
+    put(&b, BYTES("PUT"), (uint64_t)key, value, 0);
     written(n, &b);
     buf_done(&b);
     turn(n);
@@ -911,8 +911,8 @@ void node_multi(struct node *n, unsigned count)
     buf_append_str(&b, "*1\r\n$5\r\nMULTI\r\n");
     for (unsigned i = 0; i < count; i++) {
         uint64_t cell = world_between(n->w, 0, CELLS - 1), x = world_between(n->w, 1, 1000000);
-        add(&n->data, cell, x);
-        put(&b, one, cell, x, 10);
+        add(n, &n->data, cell, x);
+        put(&b, BYTES("ADD"), cell, x, 10);
     }
     buf_append_str(&b, "*1\r\n$4\r\nEXEC\r\n");
     written(n, &b);
@@ -938,52 +938,16 @@ void node_command(struct node *n, int argc, const char *const *argv)
             k++;
         }
     }
-    struct repl_event e = { .kind = REPL_COMMAND, .peer = 1 };
+    struct repl_event e = { .kind = REPL_COMMAND, .peer = OPERATOR };
     e.command = (struct repl_command){ .argc = k, .argv = v, .ip = BYTES("?") };
-    event(n, &e);
-}
-
-void node_wait(struct node *n, int replicas, msec_t ms)
-{
-    static uint64_t id;
-    if (!n->repl || repl_is_replica(n->repl))
-        return;
-    struct repl_event e = { .kind = REPL_WAIT };
-    e.wait = (struct repl_wait){ ++id, repl_offset(n->repl), replicas, node_now(n) + ms, false };
-    n->waits++;
-    event(n, &e);
-}
-
-bool node_save(struct node *n)
-{
-    if (!n->repl || n->loading || n->in_multi || ring_count(&n->events))
-        return false;
-    if (repl_is_replica(n->repl) && !repl_link_up(n->repl))
-        return false;
-    n->disk = (struct saved){ .there = true, .data = n->data, .offset = repl_offset(n->repl) };
-    n->disk.past_n = repl_past(n->repl, n->disk.past).n;
-    struct repl_view v;
-    repl_view(n->repl, node_now(n), &v);
-    if (v.backlog) /* else the id is not written: it would mean other data soon */
-        memcpy(n->disk.id, repl_replid(n->repl), REPL_ID_LEN);
-    return true;
-}
-
-void node_save_commands(struct node *n)
-{
-    if (!node_save(n))
-        return;
-    n->disk.id[0] = 0;
-    n->disk.offset = 0;
-    n->disk.past_n = 0;
-    n->disk.unknown = true;
+    node_event(n, &e);
 }
 
 void node_child(struct node *n, bool runs)
 {
     n->child = runs;
     struct repl_event e = { .kind = REPL_TICK };
-    event(n, &e);
+    node_event(n, &e);
 }
 
 void node_configure(struct node *n, const struct repl_config *c)
@@ -992,8 +956,9 @@ void node_configure(struct node *n, const struct repl_config *c)
     n->config.repl = *c;
     n->config.repl.announce_ip = old.announce_ip;
     n->config.repl.listening_port = old.listening_port;
+    n->config.repl.append_fsync_known = old.append_fsync_known;
     struct repl_event e = { .kind = REPL_CONFIGURED, .config = &n->config.repl };
-    event(n, &e);
+    node_event(n, &e);
 }
 
 void node_calm(struct node *n)
@@ -1001,28 +966,45 @@ void node_calm(struct node *n)
     n->config.fail_percent = 0;
 }
 
-void node_wipe(struct node *n)
-{
-    n->disk.there = false;
-}
-
-void node_follow(struct node *n, int host)
+void node_follow(struct node *n, int host, bool again)
 {
     char text[16];
-    struct repl_event e = { .kind = REPL_FOLLOW };
+    struct repl_event e = { .kind = REPL_FOLLOW, .follow.again = again };
+    if (!n->started) {
+        n->boot_master = host;
+        return;
+    }
     if (host >= 0) {
         snprintf(text, sizeof(text), "%s", world_name(n->w, host));
         e.follow.host = bytes_of_str(text);
         e.follow.port = host + 1;
     }
-    event(n, &e);
+    node_event(n, &e);
 }
 
-void node_in_cluster(struct node *n, bool paused, bool holds_back, bool keeps_data)
+void node_in_cluster(struct node *n, struct node_cluster_state state)
 {
-    n->cluster_pause = paused;
-    n->holds_back = holds_back;
-    n->keeps_data = keeps_data;
+    n->in_cluster = state;
+}
+
+void node_observe(struct node *n, struct node_observer observer)
+{
+    n->observer = observer;
+}
+
+void node_observe_turns(struct node *n, struct node_observer observer)
+{
+    n->cluster = observer;
+}
+
+const struct node_facts *node_facts(const struct node *n)
+{
+    return &n->facts;
+}
+
+int node_master(const struct node *n)
+{
+    return n->repl && repl_is_replica(n->repl) ? n->link_host : -1;
 }
 
 msec_t node_now(const struct node *n)
@@ -1054,10 +1036,9 @@ msec_t node_true_age(const struct node *n, const struct node *master)
 {
     if (n->data.version >= master->data.version)
         return 0;
-    for (unsigned i = 0; i < AGES && i < master->ages_n; i++) {
-        unsigned k = (master->ages_n > AGES ? master->ages_n - AGES : 0) + i;
-        if (master->ages[k % AGES].version > n->data.version)
-            return world_now(n->w) - master->ages[k % AGES].at;
-    }
+    const struct age *ages = (const struct age *)(const void *)master->ages.p;
+    for (size_t i = 0; i < master->ages.n / sizeof(*ages); i++)
+        if (ages[i].version > n->data.version)
+            return world_now(n->w) - ages[i].at;
     return -1;
 }

@@ -1,11 +1,11 @@
-/* A node of the simulator that replicates: the machine of replication/, a driver for it, and a data set that notices
- * every mistake.
+/* A simulated server: the machine of replication/, a driver for it, files, and a dataset in which every mistake shows.
  *
- * The data are numbers in cells. A write is `ADD cell x`: cell = cell * 31 + x. Written twice, left out, or in another
- * order the cell differs; `version` counts writes. The digest of all cells stands for the data set. */
+ * The data is a set of cells. A write is `ADD cell x`, and each write is recorded in the ledger (ledger.h), so a write
+ * that is repeated, omitted or reordered yields a different dataset. */
 #pragma once
 
 #include "replication/repl.h"
+#include "tests/sim/ledger.h"
 #include "tests/sim/world.h"
 
 enum { NODE_KEYS = 12 };
@@ -13,44 +13,95 @@ enum { NODE_KEYS = 12 };
 struct node;
 struct checks;
 
+enum node_persistence { NODE_NO_FILES, NODE_SNAPSHOTS, NODE_AOF_EVERYSEC, NODE_AOF_ALWAYS };
+
 struct node_config {
     struct repl_config repl;
-    unsigned fail_percent;     /* of images, loads and spill operations */
-    msec_t work_max_ms;        /* an image or a load takes up to so long */
-    size_t image_pad_max;      /* bytes of an image beside the data */
-    bool plain;                /* speaks like a Redis: no marks, no quick ACKs (hides capa ouro) */
-    msec_t skew_ms;            /* of its stamps */
-    msec_t clock_start;        /* what the monotonic clock shows when the world begins */
+    enum node_persistence persistence;
+    unsigned fail_percent; /* of snapshots for replicas, loads and spill operations */
+    msec_t work_max_ms;    /* the longest time that making or loading a snapshot takes */
+    size_t image_pad_max;  /* bytes of a snapshot in addition to the data */
+    bool plain;            /* it hides `capa ouro`, so its master treats it as a Redis replica */
+    bool clustered;        /* replication starts with node_start instead of the boot */
+    bool read_only_config; /* CONFIG REWRITE has no effect */
+    msec_t skew_ms;        /* of its stamps */
+    msec_t clock_start;    /* what the monotonic clock shows when the world begins */
 };
 
 struct node *node_new(struct world *, struct checks *, const char *name, const struct node_config *);
 void node_free(struct node *);
 int node_host(const struct node *);
-const struct repl *node_repl(const struct node *); /* NULL while down */
-void node_follow_at_boot(struct node *, int host);  /* the directive replicaof; -1 = none */
+const struct repl *node_repl(const struct node *); /* NULL while the node is down */
+void node_follow_at_boot(struct node *, int host); /* the directive replicaof; -1 = none */
 
-/* Commands of a client on the spot. */
-bool node_write(struct node *, unsigned count, size_t pad); /* false: not a master, paused, loading */
+/* ---- commands of a local client ---- */
+
+bool node_write(struct node *, unsigned count, size_t pad); /* false if it is a replica, paused or loading */
 void node_multi(struct node *, unsigned count);
-uint64_t node_key(const struct node *, int key);            /* one that can move to another node; 0: it is not here */
-bool node_put(struct node *, int key, uint64_t value);      /* as node_write; 0 removes it */
-void node_command(struct node *, int argc, const char *const *argv); /* REPLICAOF, FAILOVER: hosts by name */
-void node_wait(struct node *, int replicas, msec_t ms);
-bool node_save(struct node *);                     /* as BGSAVE: data, id and offset on its disk; false: not now */
-void node_save_commands(struct node *);            /* its data alone: an append-only file without its position */
-void node_wipe(struct node *);                     /* its disk is lost */
-void node_child(struct node *, bool runs);         /* a BGSAVE of its own */
-void node_configure(struct node *, const struct repl_config *); /* names and ports stay */
-void node_calm(struct node *);                     /* nothing fails any more */
+uint64_t node_key(const struct node *, int key);       /* a key that can move to another node; 0 if it is not here */
+bool node_put(struct node *, int key, uint64_t value); /* as node_write; 0 deletes the key */
+void node_command(struct node *, int argc, const char *const *argv); /* REPLICAOF or FAILOVER, with hosts by name */
+enum node_wait_for { NODE_WAIT, NODE_WAITAOF, NODE_WAITAOF_LOCAL };
+void node_wait(struct node *, int replicas, msec_t ms, enum node_wait_for); /* for the node's last write */
+void node_child(struct node *, bool runs);                                  /* a BGSAVE of its own */
+void node_configure(struct node *, const struct repl_config *);             /* names and ports stay */
+void node_calm(struct node *);                                              /* sets fail_percent to 0 */
 
-/* What a cluster says of the node (bus_node.h): follow that host (-1: nobody); clients wait, PSYNC is answered with
- * LOADING, the master's full sync is not wanted. */
-void node_follow(struct node *, int host);
-void node_in_cluster(struct node *, bool paused, bool holds_back, bool keeps_data);
+/* ---- files ---- */
 
-msec_t node_now(const struct node *); /* the monotonic clock of its machines */
+enum node_death { NODE_STOPPED, NODE_KILLED, NODE_POWER_LOST };
+void node_dying(struct node *, enum node_death); /* before world_crash: decides what the files hold afterward */
+bool node_save(struct node *);                   /* as SAVE; false if the node cannot save now */
+void node_save_commands(struct node *);          /* saves the data without its position */
+void node_wipe(struct node *);                   /* deletes the data files */
+void node_back_up(struct node *);
+void node_restore(struct node *);                /* replaces the files with the last backup, if there is one */
+bool node_position_unknown(const struct node *); /* of the files of a node that is down */
+
+/* ---- for the cluster half of the node (bus_node.h) ---- */
+
+struct node_cluster_state {
+    struct bytes id;
+    msec_t paused_until; /* world time */
+    bool holds_back;     /* PSYNC is answered with LOADING */
+    bool keeps_data;     /* a full sync is not wanted */
+};
+void node_start(struct node *);
+void node_follow(struct node *, int host, bool again); /* -1: it becomes a master */
+void node_in_cluster(struct node *, struct node_cluster_state);
+
+/* ---- for the checks ---- */
+
+enum node_news {
+    NODE_WROTE,    /* it has acknowledged a write */
+    NODE_REPLACED, /* a full sync has replaced its dataset */
+    NODE_PROMOTED,
+    NODE_TURN_ENDS, /* only for the cluster half */
+};
+struct node_observer {
+    void (*tell)(void *ctx, struct node *, enum node_news);
+    void *ctx;
+};
+void node_observe(struct node *, struct node_observer);
+void node_observe_turns(struct node *, struct node_observer);
+
+/* What has happened to the running process. Times are world times. */
+struct node_facts {
+    write_id acknowledged; /* its last write since it became a master, or 0 */
+    int master;            /* the host to which its link was last up, or -1 */
+    msec_t heard_at;       /* when it last received bytes on a link that was up */
+    msec_t unlinked_at;    /* when that link went down */
+    bool refused;          /* since then it has refused a master in order to keep its data */
+    bool changed_master;   /* it was told to follow another master than at its start */
+    bool force;            /* the last FAILOVER command had the option FORCE */
+};
+const struct node_facts *node_facts(const struct node *);
+int node_master(const struct node *); /* the host that it follows, or -1 */
+
+write_id node_holds(const struct node *); /* its dataset, or that of its files while it is down */
+msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
 uint64_t node_keys(const struct node *);
 uint64_t node_digest(const struct node *);
 uint64_t node_version(const struct node *);
 bool node_loading(const struct node *);
-msec_t node_true_age(const struct node *, const struct node *master); /* age of its data, as the world sees it */
+msec_t node_true_age(const struct node *, const struct node *master); /* the real age of its data */

@@ -1,4 +1,4 @@
-/* The two ways to use the simulator (main.c): a run from a seed, and a scenario from a file. */
+/* The ways to use the simulator (main.c). A run that finds a violation prints it with its seed and ends the process. */
 #pragma once
 
 #include <stdbool.h>
@@ -8,9 +8,9 @@ struct run_result {
     uint64_t states, full, partial, virtual_ms, writes;
 };
 
-/* Random nodes, paths, faults; ends the process with a message and the seed when something does not hold. */
-struct run_result run_random(uint64_t seed);
-/* The same for whole clusters: each node with both machines. */
-struct run_result run_whole(uint64_t seed);
-/* Compares the trace with what the file expects; write: puts it there instead. False: they differ (said on stdout). */
+struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
+struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */
+struct run_result run_group(uint64_t seed);  /* a master with replicas and Sentinels (group.c) */
+
+/* Compares the trace with the one in the file and prints the first difference. `write` stores the trace instead. */
 bool run_scenario(const char *path, bool write);

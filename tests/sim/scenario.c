@@ -162,7 +162,7 @@ static void happen(struct play *p, int a, struct bytes *v, size_t n)
     else if (bytes_is(v[0], "multi") && n == 2)
         node_multi(node, (unsigned)number(p, v[1]));
     else if (bytes_is(v[0], "wait") && n == 3)
-        node_wait(node, (int)number(p, v[1]), (msec_t)number(p, v[2]));
+        node_wait(node, (int)number(p, v[1]), (msec_t)number(p, v[2]), NODE_WAIT);
     else if (bytes_is(v[0], "crash"))
         world_crash(p->w, a, n > 1);
     else if (bytes_is(v[0], "boot"))

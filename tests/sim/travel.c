@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+enum { SETTLE_MS = 1000 }; /* until the replicas have heard of a move that has ended */
 enum stage { RESTS, IMPORTING, MIGRATING, MOVED, TOLD_TARGET };
 static const char *const names[] = { "done", "importing", "migrating", "key moved", "the target owns its slot" };
 
@@ -22,10 +23,9 @@ void travel_count(struct travel *t, int key)
         if (answer != BUS_DONE)
             continue;
         if (k->promised && value != k->count + 1)
-            world_fail(w, "key %d is %" PRIu64 " at node %d, and %" PRIu64 " was acknowledged", key, value, at,
-                       k->count);
+            world_fail(w, "move-loses-writes", "key %d is %" PRIu64 " at node %d after %" PRIu64 " was acknowledged",
+                       key, value, at, k->count);
         k->count = value;
-        k->promised &= !t->cut[at];
         return;
     }
 }
@@ -39,7 +39,7 @@ static void begin(struct travel *t, int key)
         return;
     k->from = bus_node_key_owner(any, key);
     k->to = (int)world_between(w, 0, (uint64_t)t->crew->n - 1);
-    if (k->from < 0 || k->to == k->from || t->cut[k->to] || !bus_node_runs(t->crew->nodes[k->to]) ||
+    if (k->from < 0 || k->to == k->from || !bus_node_runs(t->crew->nodes[k->to]) ||
         bus_node_shard(t->crew->nodes[k->to]) < 0)
         return;
     if (bus_node_setslot(t->crew->nodes[k->to], CLUSTER_SETSLOT_IMPORTING, key, t->crew->nodes[k->from]))
@@ -51,8 +51,6 @@ void travel_step(struct travel *t, int key)
 {
     struct travel_key *k = &t->keys[key];
     struct bus_node *from = t->crew->nodes[k->from], *to = t->crew->nodes[k->to];
-    if (k->stage != RESTS && (t->cut[k->from] || t->cut[k->to]))
-        return; /* the operator is where most nodes are */
     int before = k->stage;
     switch ((enum stage)k->stage) {
     case RESTS:
@@ -71,7 +69,7 @@ void travel_step(struct travel *t, int key)
     case TOLD_TARGET:
         (void)bus_node_setslot(from, CLUSTER_SETSLOT_NODE, key, to); /* it may know already */
         k->stage = RESTS;
-        t->moves++;
+        k->settles_at = world_now(t->crew->w) + SETTLE_MS;
         break;
     }
     if (k->stage != before)
@@ -83,15 +81,10 @@ void travel_hurt(struct travel *t, int node)
     int masters = t->crew->masters;
     for (int i = 0; i < masters; i++) {
         struct travel_key *k = &t->keys[i];
-        if (k->stage != RESTS && (k->from % masters == node % masters || k->to % masters == node % masters))
-            k->hurt = true;
-        k->promised &= !k->hurt;
+        bool involved = k->from % masters == node % masters || k->to % masters == node % masters;
+        if (involved && (k->stage != RESTS || world_now(t->crew->w) < k->settles_at))
+            k->promised = false;
     }
-}
-
-void travel_promise(struct travel *t, int key)
-{
-    t->keys[key].promised = !t->keys[key].hurt;
 }
 
 /* ---- mending ---- */
@@ -139,7 +132,7 @@ void travel_mend(struct travel *t)
         if (owner)
             (void)bus_node_setslot(owner, CLUSTER_SETSLOT_STABLE, key, NULL);
         t->keys[key].stage = RESTS;
-        t->keys[key].promised = t->keys[key].hurt = false;
+        t->keys[key].promised = false;
     }
 }
 
@@ -148,7 +141,7 @@ bool travel_rests(const struct travel *t)
     for (int key = 0; key < t->crew->masters; key++)
         for (int i = 0; i < t->crew->n; i++) {
             const struct bus_node *b = t->crew->nodes[i];
-            if (cluster_is_replica(bus_node_machine(b)))
+            if (!bus_node_machine(b) || cluster_is_replica(bus_node_machine(b)))
                 continue;
             if (b != owner_of(t, key) && node_key(bus_node_data(b), key))
                 return false;

@@ -11,7 +11,7 @@
 #include "common/heap.h"
 #include "common/list.h"
 
-enum { HOSTS_MAX = 24, STEPS_AT_ONCE_MAX = 20000 };
+enum { STEPS_AT_ONCE_MAX = 20000, RETRANSMIT_MS = 200 };
 
 enum piece_kind { PIECE_SYN, PIECE_UP, PIECE_BYTES, PIECE_END };
 
@@ -33,6 +33,7 @@ struct due {
 /* What one end sends to the other. */
 struct direction {
     struct due due; /* first */
+    struct connection *connection;
     struct list queue;
     size_t queued;
     msec_t free_at, last_at; /* the path is busy until then; the last piece arrives then */
@@ -69,13 +70,15 @@ struct world {
     int hosts_n;
     struct path paths[HOSTS_MAX][HOSTS_MAX];
     struct list connections, timers;
-    uint64_t connection_number;
+    struct connection **by_number; /* NULL for those that have ended */
+    uint64_t connection_number, by_number_cap;
     uint64_t steps_now, seed;
     void (*on_line)(void *, const char *);
     void *on_line_ctx;
 };
 
 bool world_tracing;
+void (*world_on_failure)(const char *kind);
 
 /* ---- small things ---- */
 
@@ -88,7 +91,7 @@ struct world *world_new(uint64_t seed)
     list_init(&w->timers);
     for (int a = 0; a < HOSTS_MAX; a++)
         for (int b = 0; b < HOSTS_MAX; b++)
-            w->paths[a][b] = (struct path){ 1, 3, 0, false };
+            w->paths[a][b] = (struct path){ .delay_min = 1, .delay_max = 3 };
     return w;
 }
 
@@ -131,6 +134,17 @@ bool world_is_up(const struct world *w, int host)
     return w->hosts[host].up;
 }
 
+bool world_runs(const struct world *w, int host)
+{
+    return w->hosts[host].up && w->hosts[host].stalled_until <= w->now;
+}
+
+bool world_reaches(const struct world *w, int from, int to)
+{
+    const struct path *p = &w->paths[from][to];
+    return !p->cut && p->dropping_until <= w->now && p->rejecting_until <= w->now;
+}
+
 struct path *world_path(struct world *w, int from, int to)
 {
     return &w->paths[from][to];
@@ -158,15 +172,17 @@ void world_trace(struct world *w, int host, const char *format, ...)
         w->on_line(w->on_line_ctx, line);
 }
 
-_Noreturn void world_fail(struct world *w, const char *format, ...)
+_Noreturn void world_fail(struct world *w, const char *kind, const char *format, ...)
 {
     va_list ap;
     va_start(ap, format);
-    printf("FAILED at %lld ms, seed %llu: ", (long long)w->now, (unsigned long long)w->seed);
+    printf("FAILED at %lld ms, seed %llu: %s: ", (long long)w->now, (unsigned long long)w->seed, kind);
     vprintf(format, ap);
     va_end(ap);
     printf("\n");
     fflush(stdout);
+    if (world_on_failure)
+        world_on_failure(kind);
     exit(1);
 }
 
@@ -174,13 +190,7 @@ _Noreturn void world_fail(struct world *w, const char *format, ...)
 
 static struct connection *connection_of(const struct world *w, uint64_t end)
 {
-    LIST_EACH(&w->connections, n)
-    {
-        struct connection *c = LIST_ITEM(n, struct connection, in_list);
-        if (c->number == end / 2)
-            return c;
-    }
-    return NULL;
+    return end >= 2 && end / 2 <= w->connection_number ? w->by_number[end / 2] : NULL;
 }
 
 static uint64_t end_of(const struct connection *c, int side)
@@ -215,6 +225,8 @@ static void put(struct world *w, struct connection *c, int side, enum piece_kind
     msec_t begin = w->now > d->free_at ? w->now : d->free_at;
     d->free_at = begin + (p->bytes_per_s ? (msec_t)(b.n * 1000 / p->bytes_per_s) : 0);
     msec_t at = d->free_at + (msec_t)world_between(w, (uint64_t)p->delay_min, (uint64_t)p->delay_max);
+    if (w->now < p->lagging_until)
+        at += p->lag_ms;
     d->last_at = at > d->last_at ? at : d->last_at;
     *piece = (struct piece){ .kind = kind, .at = d->last_at, .n = b.n };
     if (b.n)
@@ -228,12 +240,18 @@ uint64_t world_connect(struct world *w, int from, int to)
 {
     struct connection *c = mem_zalloc(sizeof(*c));
     c->number = ++w->connection_number;
+    if (c->number >= w->by_number_cap) {
+        w->by_number_cap = 2 * c->number + 256;
+        w->by_number = mem_realloc((void *)w->by_number, w->by_number_cap * sizeof(struct connection *));
+    }
+    w->by_number[c->number] = c;
     c->host[0] = from;
     c->host[1] = to;
     c->open[0] = true;
     for (int i = 0; i < 2; i++) {
         list_init(&c->to[i].queue);
         c->to[i].due.kind = DUE_PIECE;
+        c->to[i].connection = c;
     }
     list_push_back(&w->connections, &c->in_list);
     put(w, c, 1, PIECE_SYN, BYTES(""));
@@ -246,6 +264,7 @@ static void reap(struct world *w, struct connection *c)
     if (c->open[0] || c->open[1] || !list_empty(&c->to[0].queue) || !list_empty(&c->to[1].queue))
         return;
     list_remove(&c->in_list);
+    w->by_number[c->number] = NULL;
     mem_free(c);
 }
 
@@ -382,6 +401,7 @@ void world_free(struct world *w)
         mem_free(c);
     }
     heap_done(&w->due);
+    mem_free((void *)w->by_number);
     mem_free(w);
 }
 
@@ -415,7 +435,7 @@ static void arrive(struct world *w, struct connection *c, int side, const struct
     struct host *h = &w->hosts[c->host[side]];
     uint64_t end = end_of(c, side);
     if (p->kind == PIECE_SYN) {
-        if (!h->up) {
+        if (!h->up || w->now < w->paths[c->host[!side]][c->host[side]].rejecting_until) {
             put(w, c, !side, PIECE_END, BYTES(""));
             return;
         }
@@ -449,19 +469,17 @@ static void tell_sent(struct world *w, uint64_t end)
 
 static void piece_due(struct world *w, struct direction *d)
 {
-    struct connection *c = NULL;
-    int side = 0;
-    LIST_EACH(&w->connections, n)
-    {
-        struct connection *x = LIST_ITEM(n, struct connection, in_list);
-        if (d == &x->to[0] || d == &x->to[1]) {
-            c = x;
-            side = d == &x->to[1];
-        }
-    }
-    ASSERT(c);
+    struct connection *c = d->connection;
+    int side = d == &c->to[1];
     const struct host *to = &w->hosts[c->host[side]];
-    if (w->paths[c->host[!side]][c->host[side]].cut || to->stalled_until > w->now) {
+    const struct path *path = &w->paths[c->host[!side]][c->host[side]];
+    if (w->now < path->dropping_until) {
+        msec_t left = path->dropping_until - w->now; /* looked at again, because the fault may be ended early */
+        msec_t wait = (left < 2000 ? left : 2000) + (msec_t)world_between(w, 0, RETRANSMIT_MS);
+        heap_set(&w->due, &d->due.in_heap, w->now + wait);
+        return;
+    }
+    if (path->cut || to->stalled_until > w->now) {
         msec_t again = w->now + 20;
         heap_set(&w->due, &d->due.in_heap, to->stalled_until > again ? to->stalled_until : again);
         return;
@@ -499,7 +517,7 @@ void world_run(struct world *w, msec_t until)
         msec_t at = heap_top_key(&w->due);
         w->steps_now = at > w->now ? 0 : w->steps_now + 1;
         if (w->steps_now > STEPS_AT_ONCE_MAX)
-            world_fail(w, "time stands still: %d steps at once", STEPS_AT_ONCE_MAX);
+            world_fail(w, "livelock", "%d steps without the time advancing", STEPS_AT_ONCE_MAX);
         w->now = at > w->now ? at : w->now;
         struct due *due = HEAP_ITEM(heap_top(&w->due), struct due, in_heap);
         if (due->kind == DUE_TIMER)

@@ -15,6 +15,8 @@
 #include "common/clock.h"
 #include "common/prng.h"
 
+enum { HOSTS_MAX = 24 };
+
 struct world;
 
 struct host_ops {
@@ -32,6 +34,11 @@ struct path {
     msec_t delay_min, delay_max; /* of a piece, one way */
     uint64_t bytes_per_s;        /* 0 = as fast as you like */
     bool cut;                    /* nothing gets through, nobody is told */
+    /* Faults that end by themselves, at these times: */
+    msec_t dropping_until;       /* as `cut`; what was held up arrives after a retransmission delay */
+    msec_t rejecting_until;      /* new connections are refused */
+    msec_t lagging_until;        /* each piece takes lag_ms longer */
+    msec_t lag_ms;
 };
 
 struct world *world_new(uint64_t seed);
@@ -45,12 +52,14 @@ int world_host(struct world *, const char *name, const struct host_ops *, void *
 const char *world_name(const struct world *, int host);
 int world_find(const struct world *, struct bytes name);  /* -1: nobody */
 bool world_is_up(const struct world *, int host);
+bool world_runs(const struct world *, int host);          /* up and not stalled */
 void world_boot(struct world *, int host);
 /* silent: as when the power goes: peers notice when they send next, or by their own time-outs. */
 void world_crash(struct world *, int host, bool silent);
 void world_stall(struct world *, int host, msec_t ms);    /* SIGSTOP: nothing happens to it for a while, then all */
 
 struct path *world_path(struct world *, int from, int to); /* to be changed at will */
+bool world_reaches(const struct world *, int from, int to);
 uint64_t world_connect(struct world *, int from, int to);  /* `up` or `down` follow */
 void world_send(struct world *, uint64_t end, struct bytes);
 void world_close(struct world *, uint64_t end);            /* now: what is under way may be lost; no `down` for us */
@@ -65,4 +74,7 @@ extern bool world_tracing;
 void world_trace(struct world *, int host, const char *format, ...) __attribute__((format(printf, 3, 4)));
 /* Hears every trace line, too; for scenarios. */
 void world_on_trace(struct world *, void (*line)(void *ctx, const char *), void *ctx);
-_Noreturn void world_fail(struct world *, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Reports a violation and ends the process. `kind` names the check, so that failures can be counted by it. */
+_Noreturn void world_fail(struct world *, const char *kind, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+extern void (*world_on_failure)(const char *kind); /* may be NULL */

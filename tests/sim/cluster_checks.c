@@ -1,0 +1,129 @@
+/* See cluster_checks.h. The votes are taken from the frames on the wire, so the checks also hold across restarts. */
+#include "tests/sim/cluster_checks.h"
+
+#include <inttypes.h>
+
+#include "cluster/machine.h"
+#include "common/alloc.h"
+
+struct vote {
+    uint64_t epoch;
+    int voter, candidate;
+};
+
+struct cluster_checks {
+    const struct crew *crew;
+    struct promotion_observer observer;
+    struct buf votes;
+    enum cluster_failover ordered[CREW_MAX]; /* the option of the last CLUSTER FAILOVER that the node accepted */
+    uint64_t own_epoch[CREW_MAX];            /* the highest config epoch that it had as a master */
+};
+
+/* The owner of a slot that can move, before a step. */
+struct ownership {
+    const struct cluster_node *owner;
+    uint64_t epoch;
+    bool unclaimed;
+};
+
+struct cluster_checks *cluster_checks_new(const struct crew *crew, struct promotion_observer observer)
+{
+    struct cluster_checks *k = mem_alloc(sizeof(*k));
+    *k = (struct cluster_checks){ .crew = crew, .observer = observer, .votes = BUF_INIT(BUF_UNLIMITED) };
+    return k;
+}
+
+void cluster_checks_free(struct cluster_checks *k)
+{
+    buf_done(&k->votes);
+    mem_free(k);
+}
+
+static const struct vote *votes_of(const struct cluster_checks *k, size_t *ret_count)
+{
+    *ret_count = k->votes.n / sizeof(struct vote);
+    return (const struct vote *)(const void *)k->votes.p;
+}
+
+void cluster_checks_sent(struct cluster_checks *k, int from, int to, struct bytes frame)
+{
+    enum { TYPE_LOW_BYTE = 13 };
+    struct frame f;
+    if (frame.p[TYPE_LOW_BYTE] != WIRE_AUTH_ACK || !wire_decode(frame, &f))
+        return;
+    size_t count;
+    const struct vote *votes = votes_of(k, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (votes[i].epoch != f.current_epoch || votes[i].voter != from)
+            continue;
+        if (votes[i].candidate != to)
+            world_fail(k->crew->w, "two-votes", "node %d votes for nodes %d and %d in epoch %" PRIu64, from,
+                       votes[i].candidate, to, f.current_epoch);
+        return;
+    }
+    struct vote v = { f.current_epoch, from, to };
+    buf_append(&k->votes, bytes_of(&v, sizeof(v)));
+}
+
+static void check_majority(const struct cluster_checks *k, int node, uint64_t epoch, unsigned voters)
+{
+    size_t count;
+    const struct vote *votes = votes_of(k, &count);
+    unsigned granted = 0;
+    for (size_t i = 0; i < count; i++)
+        granted += votes[i].epoch == epoch && votes[i].candidate == node;
+    if (granted <= voters / 2)
+        world_fail(k->crew->w, "no-majority", "node %d takes over in epoch %" PRIu64 " with %u of %u votes", node,
+                   epoch, granted, voters);
+}
+
+/* Cluster specification: a frame moves a slot only to a node with a higher config epoch than its owner has. */
+static void check_ownership(const struct cluster_checks *k, int node, const struct cluster *c, unsigned slot,
+                            struct ownership was)
+{
+    const struct cluster_node *owner = slot_owner(c, slot);
+    if (!was.owner || was.unclaimed || !owner || owner == was.owner || owner == c->me)
+        return;
+    if (owner->config_epoch <= was.epoch)
+        world_fail(k->crew->w, "stale-claim-wins", "node %d gives slot %u to a claim of epoch %" PRIu64
+                   ", although its owner has epoch %" PRIu64, node, slot, owner->config_epoch, was.epoch);
+}
+
+static void check_own_epoch(struct cluster_checks *k, int node, const struct cluster *c)
+{
+    if (c->me->master)
+        return;
+    if (c->me->config_epoch < k->own_epoch[node])
+        world_fail(k->crew->w, "epoch-went-back", "node %d has config epoch %" PRIu64 " after %" PRIu64, node,
+                   c->me->config_epoch, k->own_epoch[node]);
+    k->own_epoch[node] = c->me->config_epoch;
+}
+
+void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, const struct cluster_event *e,
+                         struct cluster_actions *out)
+{
+    const struct cluster_node *master = c->me->master;
+    bool manual = c->manual.can_start;
+    unsigned voters = c->size;
+    struct ownership was[CREW_MAX];
+    int tracked = e->kind == CLUSTER_PACKET ? k->crew->masters : 0;
+    for (int key = 0; key < tracked; key++) {
+        unsigned slot = bus_node_key_slot(k->crew, key);
+        const struct cluster_node *owner = slot_owner(c, slot);
+        was[key] = (struct ownership){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
+    }
+    cluster_step(c, e, out);
+    for (int key = 0; key < tracked; key++)
+        check_ownership(k, node, c, bus_node_key_slot(k->crew, key), was[key]);
+    check_own_epoch(k, node, c);
+    bool order = e->kind == CLUSTER_COMMAND && e->command.kind == CLUSTER_FAILOVER && !out->reply.error;
+    if (order)
+        k->ordered[node] = e->command.failover;
+    if (!master || c->me->master)
+        return;
+    if (!order)
+        check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
+    enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;
+    k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT,
+                         manual || order ? how : PROMOTED_BY_FAILURE);
+}

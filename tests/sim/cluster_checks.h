@@ -1,0 +1,20 @@
+/* Checks the rules of elections and slot ownership around each step of the cluster machines of a run. */
+#pragma once
+
+#include "tests/sim/bus_node.h"
+
+enum promotion { PROMOTED_BY_FAILURE, PROMOTED_BY_FAILOVER, PROMOTED_BY_FORCE };
+
+/* Is told that `node` takes the place of `master`, before the actions of that step are performed. */
+struct promotion_observer {
+    void (*promoted)(void *ctx, int node, int master, enum promotion);
+    void *ctx;
+};
+
+struct cluster_checks *cluster_checks_new(const struct crew *, struct promotion_observer);
+void cluster_checks_free(struct cluster_checks *);
+
+/* Calls cluster_step for the machine of `node`, and compares its state before and after. */
+void cluster_checks_step(struct cluster_checks *, int node, struct cluster *, const struct cluster_event *,
+                         struct cluster_actions *);
+void cluster_checks_sent(struct cluster_checks *, int from, int to, struct bytes frame);

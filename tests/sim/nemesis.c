@@ -1,0 +1,350 @@
+/* The faults of a run; see play.h.
+ *
+ * Each fault has its own duration, and the next one begins after an independent gap, so faults overlap. Most of them
+ * hit shard 0, because bugs hide where several faults meet. Each run uses a random subset of the kinds and may aim
+ * each kind at one role (Groce et al., "Swarm testing"), which makes long chains of a few specific faults likely. */
+#include "tests/sim/play.h"
+
+enum fault { CRASH, CRASH_SHARD, STALL, ISOLATE, CUT_LINK, CUT_REPLICATION, DELAY, OPERATE, FAULTS };
+enum aim { ANY_ROLE, MASTERS, REPLICAS };
+enum harm { DROP, REJECT, LAG };
+enum files { FILES_KEPT, FILES_DELETED, FILES_RESTORED };
+
+#define FOREVER ((msec_t)1 << 40)
+
+struct nemesis {
+    struct play *p;
+    struct world *w;
+    unsigned weights[FAULTS], total;
+    enum aim aims[FAULTS];
+    bool burst;            /* the faults follow each other closely */
+    unsigned loss_percent; /* of crashes: the node restarts without its files, or with a backup */
+};
+
+static msec_t between(struct nemesis *n, msec_t min, msec_t max)
+{
+    return (msec_t)world_between(n->w, (uint64_t)min, (uint64_t)max);
+}
+
+/* Around each threshold of the protocols: below the detection of a crash, below the timeout, and far beyond it. */
+static msec_t duration(struct nemesis *n)
+{
+    msec_t t = n->p->timeout, dice = between(n, 0, 99);
+    if (dice < 20)
+        return between(n, 1, 200);
+    if (dice < 50)
+        return between(n, 200, t);
+    return dice < 90 ? between(n, t, 3 * t) : between(n, 3 * t, 4 * t + 10000);
+}
+
+static msec_t gap(struct nemesis *n)
+{
+    msec_t t = n->p->timeout, dice = between(n, 0, 99);
+    if (dice < 25)
+        return between(n, 0, 20);
+    return dice < 70 || n->burst ? between(n, 20, t / 2) : between(n, t / 2, 2 * t + 1000);
+}
+
+static int any_member(struct nemesis *n, unsigned shard_0_percent)
+{
+    bool focused = world_chance(n->w, shard_0_percent);
+    for (;;) {
+        int i = (int)between(n, 0, n->p->n - 1);
+        if (!focused || n->p->members[i].shard == 0)
+            return i;
+    }
+}
+
+static int aimed_member(struct nemesis *n, enum aim aim, unsigned shard_0_percent)
+{
+    int i = any_member(n, shard_0_percent);
+    for (int tries = 0; tries < 8 && aim != ANY_ROLE && play_is_master(n->p, i) != (aim == MASTERS); tries++)
+        i = any_member(n, 100);
+    return i;
+}
+
+static int other_member(struct nemesis *n, int member, unsigned shard_0_percent)
+{
+    for (;;) {
+        int i = any_member(n, shard_0_percent);
+        if (i != member)
+            return i;
+    }
+}
+
+/* ---- bookkeeping for the checks ---- */
+
+static bool is_plain_replica(const struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    return m->data && !play_is_master(p, member) && p->shards[m->shard].writer != member;
+}
+
+static void note_noise(struct play *p, msec_t until)
+{
+    p->noise_until = until > p->noise_until ? until : p->noise_until;
+    for (int s = 0; s < p->shards_n; s++)
+        p->shards[s].death.member = NO_MEMBER;
+}
+
+static void note_fault(struct play *p, int member, msec_t until)
+{
+    struct member *m = &p->members[member];
+    if (until < FOREVER && until > p->faults_until)
+        p->faults_until = until;
+    p->master_hurt |= !is_plain_replica(p, member);
+    m->hurt = true;
+    if (m->data)
+        p->shards[m->shard].disturbed = true;
+    if (p->topology->hurt)
+        p->topology->hurt(p, member);
+}
+
+static struct quick_death quick_death_of(const struct play *p, int member)
+{
+    enum { STALE_MS = 1000 };
+    struct quick_death death = { member, world_now(p->w), 0 };
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        if (p->members[i].shard == p->members[member].shard && node_master(data) >= 0 &&
+            !repl_link_up(node_repl(data)) && death.at - node_facts(data)->unlinked_at > STALE_MS)
+            death.stale |= 1u << i;
+    }
+    return death;
+}
+
+/* ---- the network ---- */
+
+static void harm_path(struct nemesis *n, int from, int to, enum harm harm, msec_t until)
+{
+    struct path *path = world_path(n->w, from, to);
+    msec_t *end = harm == DROP ? &path->dropping_until : harm == REJECT ? &path->rejecting_until : &path->lagging_until;
+    *end = until > *end ? until : *end;
+    if (harm == LAG)
+        path->lag_ms = between(n, 100, 3 * n->p->timeout);
+    if (harm == LAG && until + path->lag_ms > n->p->faults_until)
+        n->p->faults_until = until + path->lag_ms;
+    if (harm == REJECT)
+        world_reset(n->w, from, to);
+}
+
+/* `layers` has a bit for the client port and one for the cluster bus. */
+static void harm_pair(struct nemesis *n, int a, int b, unsigned layers, bool both_ways, enum harm harm, msec_t until)
+{
+    const struct member *x = &n->p->members[a], *y = &n->p->members[b];
+    for (int i = 0; i < x->hosts_n; i++) {
+        if (!(layers >> i & 1))
+            continue;
+        harm_path(n, x->hosts[i], y->hosts[i], harm, until);
+        if (both_ways)
+            harm_path(n, y->hosts[i], x->hosts[i], harm, until);
+    }
+}
+
+static void harm_all(struct nemesis *n, int member, unsigned layers, enum harm harm, msec_t until)
+{
+    for (int i = 0; i < n->p->n; i++)
+        if (i != member)
+            harm_pair(n, member, i, layers, true, harm, until);
+}
+
+void nemesis_reconnect(struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    for (int i = 0; i < m->hosts_n; i++)
+        for (int other = 0; other < HOSTS_MAX; other++)
+            world_path(p->w, m->hosts[i], other)->dropping_until =
+                world_path(p->w, other, m->hosts[i])->dropping_until = 0;
+}
+
+static const char *const harms[] = { "drops packets", "resets connections", "delays packets" };
+static const char *const layer_names[] = { "", " (client port)", " (cluster bus)", "" };
+
+static unsigned random_layers(struct nemesis *n, int member)
+{
+    return n->p->members[member].hosts_n == 1 || world_chance(n->w, 60) ? 3 : (unsigned)between(n, 1, 2);
+}
+
+static void isolate(struct nemesis *n, int member)
+{
+    msec_t ms = duration(n), until = world_now(n->w) + ms;
+    enum harm harm = world_chance(n->w, 60) ? DROP : REJECT;
+    unsigned layers = random_layers(n, member);
+    world_trace(n->w, -1, "FAULT: the network of %s%s %s for %lld ms", play_name(n->p, member), layer_names[layers],
+                harms[harm], (long long)ms);
+    note_fault(n->p, member, until);
+    note_noise(n->p, until);
+    harm_all(n, member, layers, harm, until);
+}
+
+static void harm_link(struct nemesis *n, int a, int b, unsigned layers, enum harm harm)
+{
+    struct play *p = n->p;
+    msec_t ms = duration(n), until = world_now(n->w) + ms;
+    bool both_ways = harm == REJECT || world_chance(n->w, harm == LAG ? 20 : 70);
+    world_trace(n->w, -1, "FAULT: the link %s %s %s%s %s for %lld ms", play_name(p, a), both_ways ? "<->" : "->",
+                play_name(p, b), layer_names[layers], harms[harm], (long long)ms);
+    note_fault(p, is_plain_replica(p, a) ? a : b, until);
+    if (!is_plain_replica(p, a) && !is_plain_replica(p, b))
+        note_fault(p, a, until);
+    harm_pair(n, a, b, layers, both_ways, harm, until);
+    if (layers != 1)
+        note_noise(p, p->faults_until);
+}
+
+/* ---- processes ---- */
+
+static void crash(struct nemesis *n, int member, enum node_death how, enum files files, msec_t down)
+{
+    static const char *const deaths[] = { "is shut down", "is killed", "loses power" };
+    static const char *const fates[] = { "", "; its data files are deleted", "; a backup replaces its data files" };
+    struct play *p = n->p;
+    struct member *m = &p->members[member];
+    if (!play_is_up(p, member))
+        return;
+    world_trace(n->w, -1, "FAULT: %s %s%s%s", play_name(p, member), deaths[how], m->data ? fates[files] : "",
+                down == FOREVER ? "; it stays down" : "");
+    m->boot_at = world_now(n->w) + down;
+    bool quiet = p->noise_until == 0 || world_now(n->w) - p->noise_until > 2 * p->timeout;
+    bool quick = quiet && how != NODE_POWER_LOST && files == FILES_KEPT && play_is_master(p, member);
+    note_fault(p, member, m->boot_at);
+    note_noise(p, m->boot_at);
+    if (quick)
+        p->shards[m->shard].death = quick_death_of(p, member);
+    if (m->data)
+        node_dying(m->data, how);
+    for (int i = m->hosts_n; i-- > 0;)
+        world_crash(n->w, m->hosts[i], how == NODE_POWER_LOST);
+    if (how == NODE_POWER_LOST)
+        harm_all(n, member, 3, DROP, m->boot_at);
+    if (how == NODE_POWER_LOST && p->topology->lose_power)
+        p->topology->lose_power(p, member);
+    if (!m->data)
+        return;
+    if (files == FILES_DELETED)
+        node_wipe(m->data);
+    if (files == FILES_RESTORED)
+        node_restore(m->data);
+    promises_after_crash(p, member);
+}
+
+static enum node_death random_death(struct nemesis *n)
+{
+    msec_t dice = between(n, 0, 99);
+    return dice < 15 ? NODE_STOPPED : dice < 70 ? NODE_KILLED : NODE_POWER_LOST;
+}
+
+static enum files random_files(struct nemesis *n)
+{
+    if (!world_chance(n->w, n->loss_percent))
+        return FILES_KEPT;
+    return world_chance(n->w, 70) ? FILES_DELETED : FILES_RESTORED;
+}
+
+static void crash_and_restart(struct nemesis *n, int member, enum node_death how)
+{
+    enum files files = random_files(n);
+    crash(n, member, how, files, world_chance(n->w, 30) ? between(n, 0, 100) : duration(n));
+}
+
+/* Every server of shard 0, or every process. */
+static void crash_together(struct nemesis *n)
+{
+    enum node_death how = random_death(n);
+    bool all = world_chance(n->w, 25);
+    for (int i = 0; i < n->p->n; i++)
+        if (all || n->p->members[i].shard == 0)
+            crash_and_restart(n, i, how);
+}
+
+static void stall(struct nemesis *n, int member)
+{
+    const struct member *m = &n->p->members[member];
+    msec_t ms = duration(n);
+    if (!world_runs(n->w, m->hosts[0]))
+        return;
+    world_trace(n->w, -1, "FAULT: %s is frozen", play_name(n->p, member));
+    note_fault(n->p, member, world_now(n->w) + ms);
+    note_noise(n->p, world_now(n->w) + ms);
+    for (int i = 0; i < m->hosts_n; i++)
+        world_stall(n->w, m->hosts[i], ms);
+}
+
+/* ---- the sequence ---- */
+
+static void inject(struct nemesis *n, enum fault fault)
+{
+    enum { OPERATION_MS = 10 * 1000 };
+    struct play *p = n->p;
+    int a = aimed_member(n, n->aims[fault], fault == CUT_REPLICATION || fault == OPERATE ? 100 : 70);
+    int b = other_member(n, a, fault == CUT_REPLICATION ? 100 : 30);
+    unsigned layers = random_layers(n, a);
+    switch (fault) {
+    case CRASH: crash_and_restart(n, a, random_death(n)); break;
+    case CRASH_SHARD: crash_together(n); break;
+    case STALL: stall(n, a); break;
+    case ISOLATE: isolate(n, a); break;
+    case CUT_LINK: harm_link(n, a, b, layers, world_chance(n->w, 60) ? DROP : REJECT); break;
+    case CUT_REPLICATION: harm_link(n, a, b, 1, world_chance(n->w, 30) ? DROP : REJECT); break;
+    case DELAY: harm_link(n, a, b, layers, LAG); break;
+    default:
+        note_noise(p, world_now(n->w) + OPERATION_MS);
+        p->topology->operate(p, a);
+        break;
+    }
+}
+
+static void choose_kinds(struct nemesis *n)
+{
+    static const unsigned usual[FAULTS] = {
+        [CRASH] = 6, [CRASH_SHARD] = 1, [STALL] = 2, [ISOLATE] = 3, [CUT_LINK] = 2, [CUT_REPLICATION] = 2, [DELAY] = 3,
+        [OPERATE] = 5,
+    };
+    while (!n->total)
+        for (int f = 0; f < FAULTS; f++) {
+            n->weights[f] = world_chance(n->w, f == CRASH ? 70 : 45) ? usual[f] : 0;
+            n->total += n->weights[f];
+            n->aims[f] = (enum aim)between(n, ANY_ROLE, REPLICAS);
+        }
+    n->burst = world_chance(n->w, 35);
+    n->loss_percent = world_chance(n->w, 50) ? 40 : 0;
+}
+
+static void before_fault(struct nemesis *n)
+{
+    struct play *p = n->p;
+    if (!p->idle && world_chance(n->w, 50)) /* so that bytes are under way */
+        p->topology->serve(p);
+    for (int s = 0; s < p->shards_n; s++)
+        promises_advance(p, s);
+    p->faults++;
+}
+
+void nemesis_run(struct play *p)
+{
+    struct nemesis n = { .p = p, .w = p->w };
+    choose_kinds(&n);
+    bool one_stays_dead = world_chance(p->w, 35);
+    int count = (int)between(&n, !one_stays_dead, world_chance(p->w, 80) ? 5 : 10);
+    for (int i = 0; i < count; i++) {
+        unsigned dice = (unsigned)between(&n, 0, n.total - 1);
+        int fault = 0;
+        while (dice >= n.weights[fault])
+            dice -= n.weights[fault++];
+        before_fault(&n);
+        inject(&n, (enum fault)fault);
+        if (i + 1 < count || one_stays_dead)
+            play_for(p, gap(&n));
+    }
+    int last = aimed_member(&n, world_chance(p->w, 50) ? MASTERS : ANY_ROLE, 70);
+    if (!one_stays_dead || !play_is_up(p, last))
+        return;
+    before_fault(&n);
+    p->dead = last;
+    crash(&n, last, random_death(&n), FILES_KEPT, FOREVER);
+    if (world_chance(p->w, 30)) { /* an operator who has not noticed yet, or who reacts to it */
+        play_for(p, gap(&n));
+        before_fault(&n);
+        inject(&n, OPERATE);
+    }
+}

@@ -1,0 +1,208 @@
+/* The files of a simulated node, modeled on server/disk/.
+ *
+ * A snapshot holds the data with its replication ID and offset. An append-only file holds every write after the process
+ * is killed, but only the synced ones after a power failure. Its position is kept in a second file that is written at
+ * most every 10 ms and is valid for one boot of the machine (server/disk/aof_position.c), so the position is often
+ * unknown after a crash. */
+#include "tests/sim/node_inner.h"
+
+static bool has_aof(const struct node *n)
+{
+    return n->config.persistence >= NODE_AOF_EVERYSEC;
+}
+
+static void after(struct node *n, enum tag tag, msec_t min, msec_t max)
+{
+    msec_t at = world_now(n->w) + (msec_t)world_between(n->w, (uint64_t)min, (uint64_t)max);
+    world_timer(n->w, n->host, at, tag | (uint64_t)n->disk.generation << 32);
+}
+
+/* As `identity` in server/drivers/replication.c. */
+static void capture(const struct node *n, struct files *f)
+{
+    *f = (struct files){ .there = true, .data = n->data };
+    f->past_n = repl_past(n->repl, f->past).n;
+    if (!repl_is_replica(n->repl) && !repl_streams(n->repl))
+        return;
+    memcpy(f->id, repl_replid(n->repl), REPL_ID_LEN);
+    f->offset = has_aof(n) ? repl_last_change(n->repl) : repl_offset(n->repl);
+}
+
+static void forget_position(struct files *f)
+{
+    f->id[0] = 0;
+    f->offset = 0;
+    f->past_n = 0;
+    f->unknown = true;
+}
+
+static bool can_save(const struct node *n)
+{
+    return n->repl && !n->loading && !ring_count(&n->events);
+}
+
+/* ---- while the node runs ---- */
+
+void disk_load(struct node *n)
+{
+    struct disk *d = &n->disk;
+    n->data = d->files.there ? d->files.data : (struct data){ 0 };
+    d->told_offset = 0;
+    d->fsync_due = d->rewriting = false;
+    if (n->config.persistence == NODE_SNAPSHOTS)
+        after(n, TAG_SNAPSHOT, 500, 10000);
+}
+
+static void tell_offset(struct node *n, int64_t offset)
+{
+    if (offset == n->disk.told_offset)
+        return;
+    n->disk.told_offset = offset;
+    node_event(n, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = offset });
+}
+
+static void make_durable(struct node *n, const struct data *data)
+{
+    n->disk.synced = *data;
+    ledger_mark(n->ledger, data->head, LEDGER_DISK, n->host);
+}
+
+void disk_turn(struct node *n)
+{
+    struct disk *d = &n->disk;
+    if (!has_aof(n) || d->rewriting || d->fsync_due)
+        return;
+    bool dirty = d->synced.head != n->data.head || d->synced.db != n->data.db;
+    if (dirty && n->config.persistence == NODE_AOF_EVERYSEC) {
+        d->fsync_due = true;
+        after(n, TAG_FSYNC, 1, 1000);
+        return;
+    }
+    if (dirty)
+        make_durable(n, &n->data);
+    tell_offset(n, repl_offset(n->repl));
+}
+
+void disk_stream_begins(struct node *n)
+{
+    struct disk *d = &n->disk;
+    int64_t offset = repl_offset(n->repl);
+    d->syncing_offset = d->syncing_offset < offset ? d->syncing_offset : offset;
+    d->told_offset = d->told_offset < offset ? d->told_offset : offset;
+}
+
+/* The old append-only file is synced and stays until its rewrite is complete. */
+void disk_replacing(struct node *n)
+{
+    struct disk *d = &n->disk;
+    if (!has_aof(n))
+        return;
+    if (!d->rewriting) {
+        capture(n, &d->files);
+        make_durable(n, &n->data);
+    }
+    d->rewriting = true;
+    d->fsync_due = false;
+    d->generation++;
+    after(n, TAG_REWRITTEN, 1, 2 * n->config.work_max_ms);
+    tell_offset(n, 0);
+}
+
+/* A snapshot that was received into a file becomes the node's own. */
+void disk_replaced(struct node *n)
+{
+    if (n->config.persistence == NODE_SNAPSHOTS && n->load_mode == REPL_LOAD_FILE)
+        (void)node_save(n);
+}
+
+void disk_timer(struct node *n, uint64_t tag)
+{
+    struct disk *d = &n->disk;
+    if (tag >> 32 != d->generation)
+        return;
+    switch (tag & 0xff) {
+    case TAG_SNAPSHOT:
+        (void)node_save(n);
+        after(n, TAG_SNAPSHOT, 500, 10000);
+        return;
+    case TAG_FSYNC:
+        d->syncing = n->data;
+        d->syncing_offset = repl_offset(n->repl);
+        after(n, TAG_FSYNCED, 1, world_chance(n->w, 10) ? 1500 : 20);
+        return;
+    case TAG_FSYNCED:
+        make_durable(n, &d->syncing);
+        d->fsync_due = false;
+        tell_offset(n, d->syncing_offset);
+        break;
+    default:
+        make_durable(n, &n->data);
+        d->rewriting = false;
+        break;
+    }
+    disk_turn(n);
+}
+
+/* ---- what happens to the files ---- */
+
+bool node_save(struct node *n)
+{
+    if (!can_save(n))
+        return false;
+    capture(n, &n->disk.files);
+    return true;
+}
+
+void node_save_commands(struct node *n)
+{
+    if (!has_aof(n) && node_save(n))
+        forget_position(&n->disk.files);
+}
+
+void node_dying(struct node *n, enum node_death how)
+{
+    struct disk *d = &n->disk;
+    if (how == NODE_STOPPED && n->config.persistence == NODE_SNAPSHOTS)
+        (void)node_save(n);
+    if (!has_aof(n) || !n->repl)
+        return;
+    if (!d->rewriting)
+        capture(n, &d->files);
+    if (how == NODE_POWER_LOST && world_chance(n->w, 70))
+        d->files.data = d->synced;
+    if (how != NODE_KILLED)
+        make_durable(n, &d->files.data);
+    if (how == NODE_POWER_LOST || (how == NODE_KILLED && world_chance(n->w, 30)))
+        forget_position(&d->files);
+}
+
+void node_wipe(struct node *n)
+{
+    n->disk.files = (struct files){ 0 };
+    n->disk.synced = (struct data){ 0 };
+}
+
+void node_back_up(struct node *n)
+{
+    if (!can_save(n) || n->config.persistence == NODE_NO_FILES)
+        return;
+    capture(n, &n->disk.backup);
+    if (has_aof(n)) /* the record of the position names the inode of the original file */
+        forget_position(&n->disk.backup);
+}
+
+void node_restore(struct node *n)
+{
+    n->disk.files = n->disk.backup;
+    make_durable(n, &n->disk.files.data);
+}
+
+write_id node_holds(const struct node *n)
+{
+    return n->repl ? n->data.head : n->disk.files.data.head;
+}
+
+bool node_position_unknown(const struct node *n)
+{
+    return n->disk.files.unknown;
+}

@@ -1,0 +1,151 @@
+/* The state of a simulated node, shared by repl_node.c (the driver), node_disk.c (its files) and node_clients.c (the
+ * commands that it answers). */
+#pragma once
+
+#include "common/arena.h"
+#include "common/buf.h"
+#include "common/resp/parse.h"
+#include "common/ring.h"
+#include "tests/sim/repl_node.h"
+
+enum { CELLS = 24, CONNS_MAX = 128, IMAGES_MAX = 16, WAITS_MAX = 16, OPERATOR = 1 /* the peer of node_command */ };
+
+/* The low byte of a timer's tag. The upper 32 bits are for the timer's own use. */
+enum tag {
+    TAG_DEADLINE = 1,
+    TAG_IMAGE,
+    TAG_LOADED,
+    TAG_HELD,
+    TAG_UNPAUSED,
+    TAG_SNAPSHOT,
+    TAG_FSYNC,
+    TAG_FSYNCED,
+    TAG_REWRITTEN,
+};
+
+struct data {
+    uint64_t cell[CELLS];
+    uint64_t key[NODE_KEYS]; /* keys that can move to another node; 0 means that the key is not here */
+    uint32_t version;
+    write_id head;
+    uint64_t db;
+};
+
+struct image {
+    uint32_t number; /* 0 = free */
+    bool stream;
+    struct buf bytes;
+    uint64_t peers[HOSTS_MAX];
+    int peers_n;
+};
+
+struct conn {
+    uint64_t end; /* 0 = free */
+    bool is_replica, subscribed, in_multi;
+    struct buf in;
+    struct buf queued; /* the commands of an open MULTI */
+    struct resp_parser parser;
+};
+
+/* What a start loads. */
+struct files {
+    bool there;
+    struct data data;
+    char id[REPL_ID_LEN + 1];
+    int64_t offset;
+    char past[REPL_PAST_TEXT];
+    size_t past_n;
+    bool unknown; /* an append-only file without a valid record of its position */
+};
+
+struct disk {
+    struct files files, backup;
+    struct data synced;  /* the part of the append-only file that survives a power failure */
+    struct data syncing; /* what the running fsync covers, up to syncing_offset */
+    int64_t syncing_offset, told_offset;
+    bool fsync_due, rewriting;
+    uint32_t generation; /* timers from before the last rewrite are ignored */
+};
+
+struct client_wait {
+    struct repl_wait wait; /* id 0 = free */
+    write_id write;
+};
+
+struct age {
+    uint32_t version;
+    msec_t at;
+};
+
+struct node {
+    struct world *w;
+    struct checks *checks;
+    struct ledger *ledger;
+    int host;
+    struct node_config config;
+    struct disk disk;
+    int boot_master, first_master; /* at the next start, and at the last one */
+    struct node_observer observer, cluster;
+    struct node_facts facts;
+
+    struct repl *repl;
+    struct repl_actions actions;
+    bool busy, started, linked;
+    struct ring events;
+    msec_t armed, booted_at;
+    char run_id[REPL_ID_LEN + 1];
+    struct data data;
+    bool loading, paused, child;
+    struct node_cluster_state in_cluster;
+    bool stream_on, reselect;
+    struct conn conns[CONNS_MAX];
+    int conns_n; /* entries from here on are free */
+    struct buf text;
+
+    uint64_t link_peer, link_end;
+    int link_host;
+    bool link_paused;
+    struct buf link_held; /* bytes that came while paused */
+    struct buf stream;    /* bytes of the link; the first stream_used have been executed */
+    size_t stream_used;
+    struct resp_parser stream_parser;
+    struct arena stream_arena, client_arena;
+    int64_t stream_at;  /* offset of the next byte to execute */
+    int64_t quiet_from; /* PINGs and REPLCONFs only since */
+    bool in_multi;
+    struct data multi_data;
+    struct buf load;
+    bool load_open;
+    enum repl_load_mode load_mode;
+
+    struct image images[IMAGES_MAX];
+    char *spill; /* a ring of spill_size bytes */
+    size_t spill_size;
+    struct client_wait waits[WAITS_MAX];
+    uint64_t waits_begun;
+    struct buf ages; /* struct age: when it wrote each version as a master */
+};
+
+/* repl_node.c */
+void node_event(struct node *, struct repl_event *);
+void node_propagate(struct node *, struct bytes command); /* to the replicas, without changing data */
+
+/* node_disk.c */
+void disk_load(struct node *);
+void disk_turn(struct node *); /* at the end of each turn */
+void disk_timer(struct node *, uint64_t tag);
+void disk_replacing(struct node *); /* a full sync is about to replace the dataset */
+void disk_replaced(struct node *);  /* it has succeeded */
+void disk_stream_begins(struct node *);
+
+/* node_clients.c */
+void append_header(struct buf *, char kind, uint64_t count); /* RESP */
+void append_bulk(struct buf *, struct bytes);
+struct conn *conn_find(struct node *, uint64_t end);
+void conn_accept(struct node *, uint64_t end);
+void conn_forget(struct conn *);
+void clients_input(struct node *, uint64_t end, struct bytes);
+void clients_resume(struct node *); /* after a pause */
+void clients_deliver(struct node *, struct bytes channel, struct bytes message);
+void waits_answer(struct node *, uint64_t id, int replicas);
+void waits_end(struct node *);

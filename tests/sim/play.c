@@ -1,0 +1,261 @@
+/* The course of a run; see play.h. */
+#include "tests/sim/play.h"
+
+#include "common/assert.h"
+
+enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
+
+static struct node_config random_config(struct world *w)
+{
+    struct node_config c = {
+        .repl = {
+            .backlog_size = 1024 * 1024,
+            .backlog_ttl_ms = 3600 * 1000,
+            .rdb_version = 11,
+            .empty_master_guard = true,
+            .guard_ms = 300 * 1000,
+        },
+        .image_pad_max = 100,
+        .clock_start = 1000000, /* the times of the cluster machine are never 0 */
+    };
+    c.repl.ping_period_ms = world_chance(w, 50) ? 1000 : 10000;
+    c.repl.timeout_ms = 6 * c.repl.ping_period_ms;
+    c.repl.diskless_sync = world_chance(w, 70);
+    c.repl.load_mode = (enum repl_load_mode)world_between(w, REPL_LOAD_FILE, REPL_LOAD_SWAP);
+    c.persistence = (enum node_persistence)world_between(w, NODE_NO_FILES, NODE_AOF_ALWAYS);
+    c.work_max_ms = (msec_t)world_between(w, 1, 200);
+    return c;
+}
+
+void play_init(struct play *p, uint64_t seed, const struct topology *topology)
+{
+    static const char *const modes[] = { "none", "snapshots", "appendfsync everysec", "appendfsync always" };
+    *p = (struct play){ .w = world_new(seed), .topology = topology, .dead = NO_MEMBER };
+    p->checks = checks_new(p->w);
+    p->ledger = checks_ledger(p->checks);
+    p->config = random_config(p->w);
+    p->timeout = (msec_t)world_between(p->w, 1000, 3000);
+    p->write_gap = world_chance(p->w, 20) ? 100 : 800;
+    world_trace(p->w, -1, "timeout %lld ms, persistence: %s", (long long)p->timeout, modes[p->config.persistence]);
+}
+
+struct member *play_add_server(struct play *p, const char *name, int shard)
+{
+    ASSERT(p->n < MEMBERS_MAX);
+    ASSERT(shard < SHARDS_MAX);
+    struct node *data = node_new(p->w, p->checks, name, &p->config);
+    node_observe(data, (struct node_observer){ promises_observe, p });
+    if (shard == p->shards_n)
+        p->shards[p->shards_n++] = (struct shard){ .writer = p->n, .death.member = NO_MEMBER };
+    p->members[p->n] = (struct member){ .hosts = { node_host(data) }, .hosts_n = 1, .data = data, .shard = shard };
+    return &p->members[p->n++];
+}
+
+void play_boot(struct play *p, int member)
+{
+    struct member *m = &p->members[member];
+    m->promoted_behind = false;
+    for (int i = 0; i < m->hosts_n; i++)
+        world_boot(p->w, m->hosts[i]);
+}
+
+bool play_is_up(const struct play *p, int member)
+{
+    return world_is_up(p->w, p->members[member].hosts[0]);
+}
+
+bool play_is_master(const struct play *p, int member)
+{
+    const struct node *data = p->members[member].data;
+    return data && node_repl(data) && !repl_is_replica(node_repl(data));
+}
+
+const char *play_name(const struct play *p, int member)
+{
+    return world_name(p->w, p->members[member].hosts[0]);
+}
+
+bool play_has_data(const struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    const struct shard *s = &p->shards[m->shard];
+    write_id data = node_holds(m->data);
+    return play_is_up(p, member) && ledger_contains(p->ledger, data, s->promised) &&
+           ledger_contains(p->ledger, data, s->baseline);
+}
+
+/* Neither a cluster nor Sentinel promotes a replica that has been without its master for ten timeouts. */
+bool play_has_successor(const struct play *p, int dead)
+{
+    int host = p->members[dead].hosts[0];
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        if (data && play_has_data(p, i) && node_master(data) == host && node_facts(data)->master == host &&
+            world_now(p->w) - node_facts(data)->heard_at < 5 * p->timeout)
+            return true;
+    }
+    return false;
+}
+
+void play_wait(struct play *p, int member)
+{
+    uint64_t last = p->config.persistence >= NODE_AOF_EVERYSEC ? NODE_WAITAOF_LOCAL : NODE_WAIT;
+    if (!world_chance(p->w, 20))
+        return;
+    int replicas = (int)world_between(p->w, 1, 2);
+    node_wait(p->members[member].data, replicas, 1500, (enum node_wait_for)world_between(p->w, NODE_WAIT, last));
+}
+
+void play_for(struct play *p, msec_t ms)
+{
+    msec_t until = world_now(p->w) + ms;
+    do {
+        msec_t next = p->next_write < until ? p->next_write : until;
+        for (int i = 0; i < p->n; i++)
+            if (!play_is_up(p, i) && i != p->dead && p->members[i].boot_at < next)
+                next = p->members[i].boot_at;
+        world_run(p->w, next > world_now(p->w) ? next : world_now(p->w));
+        for (int i = 0; i < p->n; i++)
+            if (!play_is_up(p, i) && i != p->dead && p->members[i].boot_at <= world_now(p->w))
+                play_boot(p, i);
+        if (p->next_write > world_now(p->w))
+            continue;
+        p->next_write = world_now(p->w) + (msec_t)world_between(p->w, 1, (uint64_t)p->write_gap);
+        if (!p->idle)
+            p->topology->serve(p);
+        promises_check_service(p);
+    } while (world_now(p->w) < until);
+}
+
+/* ---- liveness ---- */
+
+/* The shard has one master, which has accepted a write since `since`, and that write is on every live replica. */
+static const char *shard_problem(const struct play *p, int shard, msec_t since)
+{
+    const struct shard *s = &p->shards[shard];
+    if (s->written_at <= since || !play_is_master(p, s->writer))
+        return "a shard accepts no writes";
+    const struct node *master = p->members[s->writer].data;
+    for (int i = 0; i < p->n; i++) {
+        const struct member *m = &p->members[i];
+        if (m->shard != shard || i == s->writer || !play_is_up(p, i))
+            continue;
+        if (play_is_master(p, i))
+            return "a shard has two masters";
+        if (!repl_link_up(node_repl(m->data)) || node_master(m->data) != node_host(master))
+            return "a replica does not follow its master";
+        if (node_digest(m->data) != node_digest(master))
+            return "a replica lacks writes";
+    }
+    return NULL;
+}
+
+static void describe(const struct play *p)
+{
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        struct repl_view v = { .replid = "" };
+        if (!data)
+            continue;
+        if (node_repl(data))
+            repl_view(node_repl(data), node_now(data), &v);
+        world_trace(p->w, node_host(data), "is %s%s, at %.8s:%lld with %u writes",
+                    !node_repl(data) ? "down" : v.replica ? "a replica of " : "a master",
+                    v.replica ? v.master_host : "", v.replid, (long long)v.offset,
+                    ledger_count(p->ledger, node_holds(data)));
+    }
+}
+
+static void await_agreement(struct play *p, const char *kind)
+{
+    enum { DELIVERY_MS = 30 };
+    msec_t began = world_now(p->w);
+    for (msec_t waited = 0;; waited = world_now(p->w) - began) {
+        msec_t since = world_now(p->w) - 1;
+        p->agreeing = true;
+        p->topology->serve(p);
+        p->agreeing = false;
+        world_run(p->w, world_now(p->w) + DELIVERY_MS);
+        const char *problem = p->topology->disagreement(p, waited);
+        if (problem == PLAY_LEFT_TO_OPERATOR)
+            return;
+        for (int s = 0; s < p->shards_n && !problem; s++)
+            problem = shard_problem(p, s, since);
+        if (!problem)
+            return;
+        promises_check_service(p);
+        if (waited > RECOVERY_MS) {
+            describe(p);
+            world_fail(p->w, kind, "%s %d s after the last fault%s%s", problem, RECOVERY_MS / 1000,
+                       p->dead == NO_MEMBER ? "" : ", without ", p->dead == NO_MEMBER ? "" : play_name(p, p->dead));
+        }
+        world_run(p->w, world_now(p->w) + LOOK_MS + waited / 16);
+    }
+}
+
+const char PLAY_LEFT_TO_OPERATOR[] = "only an operator can repair this";
+
+static void warm_up(struct play *p)
+{
+    for (int i = 0; i < p->n; i++)
+        play_boot(p, i);
+    world_run(p->w, 300);
+    await_agreement(p, "no-start");
+    if (world_chance(p->w, 60)) /* not before, so that the first sync is quick */
+        p->config.repl.diskless_delay_ms = (msec_t)world_between(p->w, 1000, 5000);
+    for (int i = 0; i < p->n; i++) {
+        if (!p->members[i].data)
+            continue;
+        node_configure(p->members[i].data, &p->config.repl);
+        node_back_up(p->members[i].data);
+    }
+    play_for(p, (msec_t)world_between(p->w, 0, 1200));
+    await_agreement(p, "no-start");
+    for (int s = 0; s < p->shards_n; s++) {
+        promises_advance(p, s);
+        p->shards[s].baseline = p->shards[s].promised;
+        ASSERT(p->shards[s].baseline);
+    }
+}
+
+void play_through(struct play *p)
+{
+    warm_up(p);
+    p->idle = world_chance(p->w, 10);
+    nemesis_run(p);
+    play_for(p, p->faults_until > world_now(p->w) ? p->faults_until - world_now(p->w) : 0);
+    world_trace(p->w, -1, "the faults have ended");
+    describe(p);
+    for (int s = 0; s < p->shards_n && p->idle; s++)
+        p->shards[s].written_at = world_now(p->w);
+    p->idle = false;
+    if (p->dead != NO_MEMBER) {
+        play_for(p, 500); /* the last words of the dead member arrive */
+        if (p->topology->can_recover(p, p->dead))
+            await_agreement(p, "no-recovery-with-dead-node");
+        else
+            play_for(p, (msec_t)world_between(p->w, 0, 4 * (uint64_t)p->timeout));
+        int dead = p->dead;
+        p->dead = NO_MEMBER;
+        nemesis_reconnect(p, dead);
+        play_boot(p, dead);
+    }
+    await_agreement(p, "no-recovery");
+}
+
+struct run_result play_end(struct play *p)
+{
+    struct run_result result = { .states = checks_states(p->checks), .virtual_ms = (uint64_t)world_now(p->w),
+                                 .writes = p->writes };
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        struct repl_view v;
+        if (!data)
+            continue;
+        repl_view(node_repl(data), node_now(data), &v);
+        result.full += v.sync_full;
+        result.partial += v.sync_partial_ok;
+    }
+    world_free(p->w);
+    return result;
+}

@@ -1,0 +1,104 @@
+/* What the runs of --cluster (whole.c) and --sentinel (group.c) share: the members of a deployment, clients, faults
+ * (nemesis.c), the guarantees about data (promises.c), and the course of a run (play.c).
+ *
+ *     warm-up until all agree -> overlapping faults -> they end, but one member may stay dead -> all that live agree
+ *                                                   -> the dead member returns -> all agree */
+#pragma once
+
+#include "tests/sim/checks.h"
+#include "tests/sim/run.h"
+
+enum { MEMBERS_MAX = 10, SHARDS_MAX = 4, NO_SHARD = -1, NO_MEMBER = -1 };
+
+/* A process: a server or a Sentinel. Times are world times. */
+struct member {
+    int hosts[2], hosts_n; /* in boot order; a cluster node has a second host for its bus */
+    struct node *data;     /* NULL for a Sentinel */
+    int shard;
+    msec_t boot_at;        /* while it is down */
+    bool hurt;             /* it was the victim of a fault */
+    bool promoted_behind;  /* this process was promoted without the shard's replicated data */
+};
+
+/* The master of a shard with `appendfsync always` has died, and nothing else was wrong but replication links. */
+struct quick_death {
+    int member;
+    msec_t at;
+    uint32_t stale; /* a bit for each member whose link had been down for a while */
+};
+
+struct shard {
+    write_id baseline;     /* the data at the end of the warm-up */
+    write_id promised;     /* data that every member had, and of which the faults have left a copy */
+    write_id acknowledged; /* the last write */
+    int writer;            /* the member that acknowledged it */
+    msec_t written_at;
+    bool lost_writes;      /* an acknowledged write is missing from a later one */
+    bool disturbed;
+    struct quick_death death;
+};
+
+struct play;
+
+extern const char PLAY_LEFT_TO_OPERATOR[]; /* a disagreement that is a documented limit, and ends the wait */
+
+struct topology {
+    void (*serve)(struct play *);             /* the clients send a round of writes */
+    void (*operate)(struct play *, int member); /* an operator's command, such as a failover */
+    void (*lose_power)(struct play *, int member); /* may be NULL */
+    void (*hurt)(struct play *, int member);  /* a fault begins; may be NULL */
+    /* Whether the deployment must recover while `dead` stays down. */
+    bool (*can_recover)(const struct play *, int dead);
+    /* NULL if the live members agree on their roles, or else what is wrong. It may repair what is an operator's job. */
+    const char *(*disagreement)(struct play *, msec_t waited);
+};
+
+struct play {
+    struct world *w;
+    struct checks *checks;
+    struct ledger *ledger;
+    const struct topology *topology;
+    struct node_config config;
+    msec_t timeout; /* cluster-node-timeout or down-after-milliseconds */
+    struct member members[MEMBERS_MAX];
+    int n;
+    struct shard shards[SHARDS_MAX];
+    int shards_n;
+    int dead; /* the member that is not restarted, or NO_MEMBER */
+
+    msec_t write_gap, next_write;
+    bool idle;     /* the clients do not write */
+    bool agreeing; /* the run waits for the members to agree, so every shard gets a write in each round */
+    uint64_t writes;
+
+    int faults;           /* how many have begun, including commands of the operator */
+    msec_t faults_until;  /* when the last one ends */
+    msec_t noise_until;   /* the same for those that do not only concern a replication link */
+    msec_t ordered_at;    /* the last failover that an operator ordered, or 0 */
+    bool master_hurt;     /* a fault has hit something other than a replica */
+};
+
+/* play.c */
+void play_init(struct play *, uint64_t seed, const struct topology *);
+struct member *play_add_server(struct play *, const char *name, int shard);
+void play_boot(struct play *, int member);
+bool play_is_up(const struct play *, int member);
+bool play_is_master(const struct play *, int member);
+const char *play_name(const struct play *, int member);
+void play_for(struct play *, msec_t);
+void play_wait(struct play *, int member); /* a client that has just written sometimes sends WAIT or WAITAOF */
+bool play_has_data(const struct play *, int member); /* it runs, and has data from before the faults */
+bool play_has_successor(const struct play *, int dead); /* a live replica was in sync with it recently */
+void play_through(struct play *);
+struct run_result play_end(struct play *); /* frees the world; the caller frees its nodes, and then `checks` */
+
+/* nemesis.c */
+void nemesis_run(struct play *);
+void nemesis_reconnect(struct play *, int member); /* the machine of a dead member answers again */
+
+/* promises.c */
+void promises_observe(void *play, struct node *, enum node_news);
+void promises_advance(struct play *, int shard);             /* before a fault */
+void promises_after_crash(struct play *, int member);        /* when its files are final */
+void promises_give_up(struct play *, int shard, write_id kept); /* an operator has decided to keep only this data */
+void promises_check_service(const struct play *);
