@@ -42,13 +42,20 @@ void wait_done(struct repl *r)
     heap_done(&r->waits.deadlines);
 }
 
+/* Writes from before the first replica attached all have offset 0, which a replica has only once it has loaded the
+ * snapshot. Its first ACK says so. */
+static bool counts(const struct replica *p)
+{
+    return p->state == ONLINE && p->acked_once;
+}
+
 int repl_acked(const struct repl *r, int64_t offset, bool fsynced)
 {
     int count = 0;
     LIST_EACH(&r->replicas, n)
     {
         const struct replica *p = LIST_ITEM(n, struct replica, in_list);
-        if (p->state == ONLINE && (fsynced ? p->fsynced : p->acked) >= offset)
+        if (counts(p) && (fsynced ? p->fsynced : p->acked) >= offset)
             count++;
     }
     return count;
@@ -118,7 +125,7 @@ static int best_offsets(const struct repl *r, bool fsynced, int64_t best[WAIT_CL
         const struct replica *p = LIST_ITEM(node, struct replica, in_list);
         int64_t have = fsynced ? p->fsynced : p->acked;
         int at = n;
-        if (p->state != ONLINE || (n == WAIT_CLASSES && have <= best[n - 1]))
+        if (!counts(p) || (n == WAIT_CLASSES && have <= best[n - 1]))
             continue;
         n += n < WAIT_CLASSES;
         for (at = at < n ? at : n - 1; at > 0 && best[at - 1] < have; at--)
