@@ -14,7 +14,7 @@ import pytest
 
 import harness
 from cluster import Cluster
-from harness import ROOT, wait_until
+from harness import ROOT, pass_time, wait_until
 from ports import free_port
 from replication_harness import FAST, Proxy, linked
 from tls_harness import at, start_tls
@@ -143,7 +143,7 @@ def test_a_replica_that_is_copied_again_and_again(start):
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     for _ in range(2):
         linked(replica)
-        wait_until(lambda: time.sleep(0.5) or True, what="DOCTOR looks at it")
+        pass_time(0.5)      # DOCTOR samples the replica during this time.
         with master.raw() as c:
             assert c.cmd("DEBUG", "CHANGE-REPL-ID") == b"OK"
         with replica.raw() as c:
@@ -162,7 +162,7 @@ def test_backups_are_not_replicas_that_come_back(start):
         with master.raw() as c:     # as redis-cli --rdb, which does not tell a port
             c.send(b"SYNC\r\n")
             wait_until(lambda: master.info("replication").get("slave0"), what="it is a replica")
-            wait_until(lambda: time.sleep(0.5) or True, what="DOCTOR looks at it")
+            pass_time(0.5)      # DOCTOR samples the replica during this time.
             assert "full-sync-loop" not in findings(master)
         wait_until(lambda: not master.info("replication").get("slave0"), what="it has gone")
 
@@ -214,7 +214,8 @@ def test_a_replica_that_left_is_missed(start):
     master = hurry(start(FAST))
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     linked(replica)
-    wait_until(lambda: "replicas_gone" not in master.info("replication") and time.sleep(0.2) is None, what="DOCTOR looks at it")
+    wait_until(lambda: "replicas_gone" not in master.info("replication"), what="no replica is missing")
+    pass_time(0.5)      # DOCTOR samples the replica during this time.
     replica.stop()
     finding = found(master, "replica-gone")
     name = "127.0.0.1:%d" % replica.port
@@ -248,7 +249,7 @@ def test_a_replica_left_with_its_last_answer(start):
     master = hurry(start([*FAST, "--repl-timeout", 3]), 1)
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     linked(replica)
-    time.sleep(1.2)     # DOCTOR looks at it
+    pass_time(1.2)     # DOCTOR looks at it
     replica.send_signal(signal.SIGSTOP)
     gone_s = wait_until(lambda: master.info("replication").get("replicas_gone"), what="it is missed").split("=")[1]
     replica.send_signal(signal.SIGCONT)

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import BINARY, Error, encode, wait_until
+from harness import BINARY, Error, encode, pass_time, wait_until
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -49,7 +49,7 @@ def test_sighup_and_sigpipe_are_ignored(start):
     s = start()
     s.send_signal(signal.SIGHUP)
     s.send_signal(signal.SIGPIPE)
-    time.sleep(0.1)
+    pass_time(0.1)      # The server must not exit during this time.
     with s.raw() as c:
         assert c.cmd("PING") == b"PONG"
 
@@ -60,7 +60,7 @@ def test_stop_and_continue(start):
         c.cmd("SET", "k", "v")
         s.send_signal(signal.SIGSTOP)
         c.send(encode(["GET", "k"]))
-        time.sleep(0.3)
+        pass_time(0.3)
         s.send_signal(signal.SIGCONT)
         assert c.read() == b"v"
 
@@ -387,7 +387,7 @@ def test_debug_sleep_blocks_everybody(server):
     with server.raw() as a, server.raw() as b:
         began = time.monotonic()
         a.send(encode(["DEBUG", "SLEEP", "0.3"]))
-        time.sleep(0.05)
+        pass_time(0.05)
         assert b.cmd("PING") == b"PONG"
         assert time.monotonic() - began >= 0.28
         assert a.read() == b"OK"

@@ -2,11 +2,10 @@
 
 import contextlib
 import hashlib
-import time
 
 import pytest
 
-from harness import Error, encode, wait_until
+from harness import Error, encode, pass_time, wait_until
 
 
 def sha(script):
@@ -572,7 +571,7 @@ class TestLongScripts:
             self.busy(other)
             for i in range(100):
                 m.cmd("RPUSH", "list", i)
-            time.sleep(0.05)
+            pass_time(0.05)
             assert other.cmd("SCRIPT", "KILL") == b"OK"
             assert m.cmd("WAIT", 1, 10000) == 1
             assert other.cmd("LRANGE", "list", 0, -1) == [b"%d" % i for i in range(100)]
