@@ -20,7 +20,7 @@ BACKEND_INDEPENDENT = """
 LONG = """
     *_guide *_guides bench clients cluster_databases cluster_load cluster_replicas config_values defrag disk_full doctor
     failover gauges guards history_* liburing lint monitoring page power_loss replicaof replication_* samples sentinel_mode
-    sizes slots suspend tls_*""".split()
+    sizes slots staleness suspend tls_*""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag allocator spill".split()
