@@ -6,7 +6,6 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <stdio.h>
-#include <sys/stat.h>
 
 #include "common/alloc.h"
 #include "common/num.h"
@@ -134,8 +133,11 @@ static int reject_pipes(const struct tls_rules *r, struct buf *why)
 {
     const char *paths[] = { r->cert_file, r->key_file, r->ca_file, r->dh_file };
     for (size_t i = 0; i < sizeof(paths) / sizeof(*paths) && !r->is_tool; i++) {
-        struct stat st;
-        if (is_set(paths[i]) && stat(paths[i], &st) == 0 && S_ISFIFO(st.st_mode))
+        BIO *file = is_set(paths[i]) ? BIO_new_file(paths[i], "r") : NULL;
+        bool is_pipe = file && BIO_seek(file, 0) < 0;
+        BIO_free(file);
+        ERR_clear_error(); /* a missing file is reported when it is loaded */
+        if (is_pipe)
             return fail_text(why, "Failed to load %s: it is a pipe, and TLS files must be regular files", paths[i]);
     }
     return 0;
