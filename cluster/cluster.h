@@ -141,6 +141,7 @@ struct cluster_repl {
                          * Replica: of its data, 0 without keys. Master: of what its process began with, or
                          * CLUSTER_NO_LINEAGE if no replica ever had any of it. 0: not known */
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
+    bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
 };
 
@@ -408,6 +409,9 @@ const struct cluster_node *cluster_owner(const struct cluster *, unsigned slot);
 const struct cluster_node *cluster_migrating_to(const struct cluster *, unsigned slot); /* NULL = it is not */
 const struct cluster_node *cluster_importing_from(const struct cluster *, unsigned slot);
 unsigned cluster_next_move(const struct cluster *, unsigned slot); /* from this one on; CLUSTER_SLOTS: none */
+/* Whether this SETSLOT would succeed and affects the slots or migrations of this master, so its replicas must know. */
+bool cluster_setslot_changes_shard(const struct cluster *, const struct cluster_command *);
+bool cluster_hands_over(const struct cluster *); /* this master has paused writes for a replica's CLUSTER FAILOVER */
 /* The run of slots of one owner that begins at `first` (or behind, over slots of nobody). False: none is left. */
 bool cluster_next_range(const struct cluster *, int first, struct cluster_range *ret,
                         const struct cluster_node **ret_owner);

@@ -120,6 +120,7 @@ static void start_asking(struct cluster *c)
 {
     struct election *e = &c->election;
     e->state = ELECTION_ASKING;
+    c->current_epoch += moves_master_may_have_new_epoch(c); /* skips the epoch that it took without being heard */
     e->epoch = ++c->current_epoch;
     e->deadline = c->now + auth_timeout(c);
     e->votes = 0;
@@ -318,6 +319,7 @@ void take_over(struct cluster *c)
     for (unsigned s = 0; old->n_slots && s < CLUSTER_SLOTS; s++)
         if (slot_owner(c, s) == old)
             slot_assign(c, s, c->me);
+    moves_take_over(c);
     c->slots_version++;
     election_stop(c);
     manual_reset(c);

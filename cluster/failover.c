@@ -87,3 +87,8 @@ bool cluster_watches_offset(const struct cluster *c)
 {
     return c->manual.end && c->me->master && !c->manual.can_start;
 }
+
+bool cluster_hands_over(const struct cluster *c)
+{
+    return c->manual.end && c->manual.replica;
+}

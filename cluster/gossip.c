@@ -136,7 +136,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .master = c->me->master ? c->me->master->name : NULL,
     };
     memcpy(f.ip, c->announce_ip, CLUSTER_IP);
-    if (node_is(c->me, CLUSTER_NODE_MASTER) && c->manual.end && c->manual.replica)
+    if (node_is(c->me, CLUSTER_NODE_MASTER) && cluster_hands_over(c) && !c->repl.writes_pending)
         f.mflags[0] |= WIRE_PAUSED;
     return f;
 }

@@ -221,6 +221,10 @@ struct cluster {
     struct moves rivals;           /* who claims a slot that we import from another one */
     struct moves arrived;          /* slots that came here lately, with their sources */
     msec_t arrived_at;             /* the last of them */
+    uint8_t imported[WIRE_SLOTS];  /* replica: our master has ended the import of these slots, or is about to */
+    uint8_t departed[WIRE_SLOTS];  /* slots that left this shard while we may still have their keys */
+    bool any_departed;
+    msec_t departed_at;            /* the last of them */
     uint8_t served[WIRE_SLOTS];
     uint8_t header_slots[WIRE_SLOTS]; /* of me, or of my master */
     uint64_t header_version;
@@ -461,6 +465,11 @@ void reply_ok(struct cluster *);
 void reply_error(struct cluster *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void reply_status(struct cluster *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void command_setslot(struct cluster *, const struct cluster_command *);
+bool moves_master_may_have_new_epoch(const struct cluster *); /* it was ending an import when we last heard it */
+void moves_take_over(struct cluster *);                       /* completes the imports that the old master ended */
+void moves_note_departure(struct cluster *, unsigned slot);
+void moves_loaded(struct cluster *, const uint8_t *slots_with_keys);
+void moves_step(struct cluster *);
 struct cluster_node *command_node(struct cluster *, struct bytes name); /* NULL: unknown */
 bool address_ok(struct bytes ip);
 void nodes_conf_write(const struct cluster *, struct buf *);

@@ -1,49 +1,10 @@
 /* CLUSTER SETSLOT: a slot moves from one master to another while both serve it. */
 #include "cluster/machine.h"
 
-/* The two ends of a move are masters that both know each other. NULL: the error is written. */
-static struct cluster_node *other_end(struct cluster *c, const struct cluster_command *cmd, bool unknown_is_short)
-{
-    struct cluster_node *n = command_node(c, cmd->name);
-    if (!n)
-        reply_error(c, unknown_is_short ? "ERR Unknown node %.*s" : "ERR I don't know about node %.*s",
-                    (int)(cmd->name.n < 200 ? cmd->name.n : 200), cmd->name.p);
-    else if (node_is(n, CLUSTER_NODE_REPLICA))
-        reply_error(c, "ERR Target node is not a master");
-    else
-        return n;
-    return NULL;
-}
+#include <stdarg.h>
+#include <stdio.h>
 
-static void migrating(struct cluster *c, const struct cluster_command *cmd)
-{
-    unsigned slot = (unsigned)cmd->slot;
-    if (slot_owner(c, slot) != c->me) {
-        reply_error(c, "ERR I'm not the owner of hash slot %u", slot);
-        return;
-    }
-    struct cluster_node *n = other_end(c, cmd, false);
-    if (!n)
-        return;
-    move_set(&c->migrating, slot, n);
-    move_set(&c->arrived, slot, NULL);
-    reply_ok(c);
-}
-
-static void importing(struct cluster *c, const struct cluster_command *cmd)
-{
-    unsigned slot = (unsigned)cmd->slot;
-    if (slot_owner(c, slot) == c->me) {
-        reply_error(c, "ERR I'm already the owner of hash slot %u", slot);
-        return;
-    }
-    struct cluster_node *n = other_end(c, cmd, false);
-    if (!n)
-        return;
-    move_set(&c->importing, slot, n);
-    move_set(&c->rivals, slot, NULL);
-    reply_ok(c);
-}
+enum { ERROR_MAX = 256 };
 
 /* Who has claimed the slot since we import it, by a better right than its owner as we know it. NULL: nobody. */
 static const struct cluster_node *went_to(const struct cluster *c, unsigned slot)
@@ -54,26 +15,62 @@ static const struct cluster_node *went_to(const struct cluster *c, unsigned slot
     return !owner || rival->config_epoch > owner->config_epoch ? rival : NULL;
 }
 
-/* The move is done: `n` owns the slot. The one who imported it takes a new epoch without asking, so that its claim
- * beats the old owner's everywhere. */
-static void finish(struct cluster *c, const struct cluster_command *cmd)
+static bool refuse(char error[ERROR_MAX], const char *format, ...) __attribute__((format(printf, 2, 3)));
+static bool refuse(char error[ERROR_MAX], const char *format, ...)
+{
+    va_list ap;
+    va_start(ap, format);
+    (void)vsnprintf(error, ERROR_MAX, format, ap);
+    va_end(ap);
+    return false;
+}
+
+/* Checks the command on a master and changes nothing. Returns false with the reply in `error` if it must fail. */
+static bool is_valid(const struct cluster *c, const struct cluster_command *cmd, char error[ERROR_MAX])
 {
     unsigned slot = (unsigned)cmd->slot;
-    struct cluster_node *n = other_end(c, cmd, true), *owner = slot_owner(c, slot);
+    bool mine = slot_owner(c, slot) == c->me, ends = cmd->kind == CLUSTER_SETSLOT_NODE;
+    if (cmd->kind == CLUSTER_SETSLOT_STABLE)
+        return true;
+    if (cmd->kind == CLUSTER_SETSLOT_MIGRATING && !mine)
+        return refuse(error, "ERR I'm not the owner of hash slot %u", slot);
+    if (cmd->kind == CLUSTER_SETSLOT_IMPORTING && mine)
+        return refuse(error, "ERR I'm already the owner of hash slot %u", slot);
+    const struct cluster_node *n = cluster_find(c, cmd->name);
     if (!n)
-        return;
-    if (owner == c->me && n != c->me && cmd->keys_in_slot) {
-        reply_error(c, "ERR Can't assign hashslot %u to a different node while I still hold keys for this hash slot.",
-                    slot);
-        return;
-    }
-    struct cluster_node *from = n == c->me ? move_get(&c->importing, slot) : NULL;
-    const struct cluster_node *rival = from ? went_to(c, slot) : NULL;
-    if (rival) {
-        reply_error(c, "ERR Hash slot %u went to %.40s meanwhile: 'redis-cli --cluster fix' takes the keys there",
-                    slot, rival->name);
-        return;
-    }
+        return refuse(error, ends ? "ERR Unknown node %.*s" : "ERR I don't know about node %.*s",
+                      (int)(cmd->name.n < 200 ? cmd->name.n : 200), cmd->name.p);
+    if (node_is(n, CLUSTER_NODE_REPLICA))
+        return refuse(error, "ERR Target node is not a master");
+    if (ends && mine && n != c->me && cmd->keys_in_slot)
+        return refuse(error,
+                      "ERR Can't assign hashslot %u to a different node while I still hold keys for this hash slot.",
+                      slot);
+    const struct cluster_node *rival = ends && n == c->me && move_get(&c->importing, slot) ? went_to(c, slot) : NULL;
+    return !rival ||
+           refuse(error, "ERR Hash slot %u went to %.40s meanwhile: 'redis-cli --cluster fix' takes the keys there",
+                  slot, rival->name);
+}
+
+bool cluster_setslot_changes_shard(const struct cluster *c, const struct cluster_command *cmd)
+{
+    char error[ERROR_MAX];
+    unsigned slot = (unsigned)cmd->slot;
+    if (node_is(c->me, CLUSTER_NODE_REPLICA) || !is_valid(c, cmd, error))
+        return false;
+    if (move_get(&c->migrating, slot) || move_get(&c->importing, slot))
+        return true;
+    if (cmd->kind == CLUSTER_SETSLOT_NODE)
+        return (slot_owner(c, slot) == c->me) != (cluster_find(c, cmd->name) == c->me);
+    return cmd->kind != CLUSTER_SETSLOT_STABLE;
+}
+
+/* The move is done: `n` owns the slot. The one who imported it takes a new epoch without asking, so that its claim
+ * beats the old owner's everywhere. */
+static void finish(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
+{
+    unsigned slot = (unsigned)cmd->slot;
+    struct cluster_node *owner = slot_owner(c, slot), *from = n == c->me ? move_get(&c->importing, slot) : NULL;
     if (cmd->keys_in_slot == 0)
         move_set(&c->migrating, slot, NULL);
     slot_assign(c, slot, n);
@@ -85,7 +82,6 @@ static void finish(struct cluster *c, const struct cluster_command *cmd)
         c->arrived_at = c->now;
         broadcast_pong(c, NULL);
     }
-    reply_ok(c);
     if (owner == c->me && n != c->me && c->me->n_slots == 0 && c->config.allow_replica_migration) {
         trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
               n->name);
@@ -93,47 +89,135 @@ static void finish(struct cluster *c, const struct cluster_command *cmd)
     }
 }
 
-/* Our master's moves are ours, should we take over. Who owns a slot at the end is heard from the owner itself: until
- * then a slot that came stays open here, or its keys could not be reached if the master ends now. */
-static void told_by_master(struct cluster *c, const struct cluster_command *cmd)
+/* Our master's moves become ours if we replace it. The new owner of a slot is learned from the cluster bus, so until
+ * then the slot stays open here; otherwise its keys could not be reached if the master failed now. */
+static void told_by_master(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
 {
     unsigned slot = (unsigned)cmd->slot;
-    struct cluster_node *n = cmd->name.n == CLUSTER_NAME ? node_find(c, cmd->name.p) : NULL;
     if (cmd->kind != CLUSTER_SETSLOT_NODE || n == slot_owner(c, slot)) {
         move_set(&c->migrating, slot, cmd->kind == CLUSTER_SETSLOT_MIGRATING ? n : NULL);
         move_set(&c->importing, slot, cmd->kind == CLUSTER_SETSLOT_IMPORTING ? n : NULL);
         save_later(c);
     }
-    reply_ok(c);
+    bit_clear(c->imported, slot);
+    if (cmd->kind == CLUSTER_SETSLOT_NODE && n && n == c->me->master && move_get(&c->importing, slot))
+        bit_set(c->imported, slot);
+}
+
+static void apply(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
+{
+    unsigned slot = (unsigned)cmd->slot;
+    switch (cmd->kind) {
+    case CLUSTER_SETSLOT_MIGRATING:
+        move_set(&c->migrating, slot, n);
+        move_set(&c->arrived, slot, NULL);
+        break;
+    case CLUSTER_SETSLOT_IMPORTING:
+        move_set(&c->importing, slot, n);
+        move_set(&c->rivals, slot, NULL);
+        break;
+    case CLUSTER_SETSLOT_NODE:
+        finish(c, cmd, n);
+        break;
+    default:
+        move_set(&c->migrating, slot, NULL);
+        move_set(&c->importing, slot, NULL);
+    }
+    c->todo_state = c->todo_served = true;
+    c->slots_version++; /* claims that an import held back are looked at again */
+    save_now(c);
 }
 
 void command_setslot(struct cluster *c, const struct cluster_command *cmd)
 {
-    if (node_is(c->me, CLUSTER_NODE_REPLICA)) {
-        if (cmd->from_master)
-            told_by_master(c, cmd);
-        else
-            reply_error(c, "ERR Please use SETSLOT only with masters.");
+    char error[ERROR_MAX];
+    bool replica = node_is(c->me, CLUSTER_NODE_REPLICA);
+    if (replica && !cmd->from_master)
+        return reply_error(c, "ERR Please use SETSLOT only with masters.");
+    if (!replica && !is_valid(c, cmd, error))
+        return reply_error(c, "%s", error);
+    if (replica)
+        told_by_master(c, cmd, command_node(c, cmd->name));
+    else
+        apply(c, cmd, command_node(c, cmd->name));
+    /* Resharding runs thousands of these commands, so most do not fsync. An import must survive a power failure,
+     * because the next start would otherwise delete the imported keys (moves_loaded). */
+    if (cmd->kind == CLUSTER_SETSLOT_IMPORTING) {
+        bit_clear(c->departed, (unsigned)cmd->slot);
+        save_durable(c);
+    }
+    reply_ok(c);
+}
+
+/* ---- failovers and restarts during a migration ---- */
+
+bool moves_master_may_have_new_epoch(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->importing.n; i++)
+        if (bit_get(c->imported, c->importing.v[i].slot))
+            return true;
+    return false;
+}
+
+/* The old master may have claimed these slots without being heard. If we left them open, it would return as their
+ * owner, with outdated keys. */
+void moves_take_over(struct cluster *c)
+{
+    for (size_t i = c->importing.n; i-- > 0;) {
+        struct move m = c->importing.v[i];
+        if (!bit_get(c->imported, m.slot))
+            continue;
+        slot_assign(c, m.slot, c->me);
+        move_set(&c->arrived, m.slot, m.node);
+        c->arrived_at = c->now;
+    }
+    memset(c->imported, 0, sizeof c->imported);
+}
+
+void moves_note_departure(struct cluster *c, unsigned slot)
+{
+    bit_set(c->departed, slot);
+    c->any_departed = true;
+    c->departed_at = c->now;
+}
+
+void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys)
+{
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        if (!bit_get(slots_with_keys, s))
+            continue;
+        if (slot_owner(c, s)) {
+            moves_note_departure(c, s); /* moves_step keeps the slots that we own or import */
+        } else if (!move_get(&c->importing, s)) {
+            trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
+            slot_assign(c, s, c->me);
+            save_durable(c);
+        }
+    }
+}
+
+/* A replica that is in sync well after the departure has applied its master's deletions. */
+static bool has_followed_departures(const struct cluster *c)
+{
+    return c->me->master && c->repl.link_up && c->repl.heard - c->departed_at > c->config.node_timeout_ms &&
+           c->repl.offset >= c->me->master->offset;
+}
+
+/* Keys that remain in a departed slot are outdated copies. Deleting them keeps them from overwriting newer values
+ * through `redis-cli --cluster fix`, and from reappearing if the slot returns. A master that has just started waits
+ * until it is known that no replica has newer data, so that it writes nothing before. */
+void moves_step(struct cluster *c)
+{
+    bool master = node_is(c->me, CLUSTER_NODE_MASTER);
+    if (!c->any_departed || (master ? cluster_holds_back(c) : !has_followed_departures(c)))
         return;
+    for (unsigned s = 0; master && s < CLUSTER_SLOTS; s++) {
+        const struct cluster_node *owner = slot_owner(c, s);
+        if (bit_get(c->departed, s) && owner && owner != c->me && !move_get(&c->importing, s)) {
+            bit_set(c->lost, s);
+            c->any_lost = true;
+        }
     }
-    switch (cmd->kind) {
-    case CLUSTER_SETSLOT_MIGRATING:
-        migrating(c, cmd);
-        break;
-    case CLUSTER_SETSLOT_IMPORTING:
-        importing(c, cmd);
-        break;
-    case CLUSTER_SETSLOT_NODE:
-        finish(c, cmd);
-        break;
-    default:
-        move_set(&c->migrating, (unsigned)cmd->slot, NULL);
-        move_set(&c->importing, (unsigned)cmd->slot, NULL);
-        reply_ok(c);
-    }
-    c->todo_state = c->todo_served = true;
-    c->slots_version++; /* claims that an import held back are looked at again */
-    /* A reshard is thousands of these: only a new epoch is worth an fsync (epoch_bump asks for it). */
-    if (!c->out->reply.error)
-        save_now(c);
+    memset(c->departed, 0, sizeof c->departed);
+    c->any_departed = false;
 }

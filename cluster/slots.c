@@ -19,6 +19,8 @@ static void moves_end(struct cluster *c, unsigned slot, const struct cluster_nod
         move_set(&c->migrating, slot, NULL);
     if (old == c->me)
         move_set(&c->arrived, slot, NULL);
+    else if (old == mine && new && !same_shard(new, mine))
+        moves_note_departure(c, slot);
     if (new == mine) {
         move_set(&c->importing, slot, NULL);
         move_set(&c->rivals, slot, NULL);

@@ -262,23 +262,8 @@ static void loaded(struct cluster *c, const uint8_t *slots)
     c->loaded = true;
     c->todo_state = true;
     c->next_cron = c->now; /* a master that has nobody to ask serves at once */
-    if (!slots || node_is(c->me, CLUSTER_NODE_REPLICA))
-        return;
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        struct cluster_node *owner = slot_owner(c, s);
-        if (!bit_get(slots, s) || owner == c->me || move_get(&c->importing, s))
-            continue;
-        if (!owner) {
-            trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
-            slot_assign(c, s, c->me);
-        } else {
-            trace(c, CLUSTER_TRACE_WARNING,
-                  "I have keys for slot %u, but the slot is assigned to another node. Setting it to importing state.",
-                  s);
-            move_set(&c->importing, s, owner);
-        }
-        save_durable(c);
-    }
+    if (slots && !node_is(c->me, CLUSTER_NODE_REPLICA))
+        moves_loaded(c, slots);
 }
 
 static void published(struct cluster *c, const struct cluster_event *ev)
@@ -383,6 +368,7 @@ static void finish(struct cluster *c)
     }
     manual_step(c);
     election_step(c);
+    moves_step(c);
     if (c->any_lost && node_is(c->me, CLUSTER_NODE_MASTER))
         act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
             (const uint8_t *)arena_copy(&c->out->arena, bytes_of(c->lost, WIRE_SLOTS)).p;

@@ -130,7 +130,7 @@ static void hand_over(struct repl *r, const char *host, int port)
 void failover_acked(struct repl *r)
 {
     struct failover *f = &r->failover;
-    if (f->state != REPL_FAILOVER_WAITING)
+    if (f->state != REPL_FAILOVER_WAITING || r->env.writes_pending)
         return;
     LIST_EACH(&r->replicas, n)
     {

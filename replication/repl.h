@@ -93,6 +93,7 @@ struct repl_env {
     uint64_t keys;       /* in the data set: is there something to lose? */
     bool child_busy;     /* a child that is not ours runs (BGSAVE): START_SNAPSHOT must wait. When it ends: TICK */
     bool paused;         /* writes are paused (CLIENT PAUSE, manual failover): the stream must stand still too */
+    bool writes_pending; /* a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool field_times;    /* hashes have fields that expire: no RDB version below 12 holds them */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
     bool keeps_data;     /* the cluster knows that our master lost data which we have: no full sync from it */
@@ -135,7 +136,8 @@ enum repl_event_kind {
 
     REPL_WAIT,             /* wait: a client blocks until its offset is acknowledged */
     REPL_UNWAIT,           /* wait.id: it went, or was unblocked otherwise */
-    REPL_ASK_ACKS,         /* acknowledge now, please: SHUTDOWN waits, somebody watches the lag (bounded to 20/s) */
+    REPL_ASK_ACKS,         /* acknowledge now, please: SHUTDOWN waits, somebody watches the lag. At most 20
+                            * times a second, unless n = 1 */
     REPL_FSYNCED,          /* offset: our AOF is durable up to here */
     REPL_SPILL_READ_DONE,  /* offset, blob: what SPILL_READ asked for; blob NULL: failed */
     REPL_SPILL_FAILED,     /* text: the spill file could not be written */

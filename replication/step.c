@@ -285,7 +285,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_APPLY_REFUSED: halt_command(r, e->text, (unsigned)e->n); break;
     case REPL_WAIT: wait_add(r, &e->wait); break;
     case REPL_UNWAIT: wait_remove(r, e->wait.id); break;
-    case REPL_ASK_ACKS: r->getack_wanted = r->env.now - r->getack_at >= ACKS_ASKED_MS; break;
+    case REPL_ASK_ACKS: r->getack_wanted = e->n || r->env.now - r->getack_at >= ACKS_ASKED_MS; break;
     case REPL_FSYNCED:
         r->link.fsynced = e->offset;
         wait_fsynced(r);

@@ -18,6 +18,7 @@
 #include "server/request/dispatch.h"
 #include "server/clients/listeners.h"
 #include "server/drivers/bus.h"
+#include "server/drivers/migrate.h"
 #include "server/drivers/move_notes.h"
 #include "server/drivers/moves.h"
 #include "server/drivers/nodes_file.h"
@@ -50,7 +51,7 @@ struct cluster_driver {
     msec_t stepped_at;  /* the last step */
     bool turn_begins;   /* all replies were given to the kernel: none is to be held */
     struct cluster_repl_memory repl; /* as the machine was told */
-    int told;                 /* see moves_tell_newcomers */
+    struct slot_moves moves;
     struct move_notes move_notes;
 };
 
@@ -166,7 +167,7 @@ static void do_drop_keys(struct cluster_driver *d, const struct cluster_action *
     for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
         if (cluster_serves(a->drop.slots, slot))
             keys += ks_drop_slot(ks, slot);
-    if (keys && !ks_is_single(ks))
+    if (keys)
         log_warning("Deleted %llu keys of slots that other nodes took over", (unsigned long long)keys);
 }
 
@@ -227,6 +228,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     e->wall = io_now_wall(d->io) / 1000;
     e->repl = cluster_repl_update(&d->repl, d->machine, replication_machine(node_replication(d->node)),
                                   ks_keys(node_keyspace(d->node)), e->now);
+    e->repl.writes_pending = migrations_pending(node_migrations(d->node));
     cluster_actions_clear(&d->actions);
     cluster_step(d->machine, e, &d->actions);
     for (size_t i = 0; i < d->actions.n; i++)
@@ -347,7 +349,7 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     look_for_hole(d);
     if (d->configured)
         configure_bus(d);
-    d->told = moves_tell_newcomers(d->node, d->machine, d->told);
+    moves_turn(&d->moves, d->node);
     move_notes_tick(&d->move_notes, d->node, d->machine);
     if (cluster_repl_changed(&d->repl, d->machine, replication_machine(node_replication(d->node)))) {
         struct cluster_event e = { .kind = CLUSTER_REPL };
@@ -391,6 +393,11 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
         resp_error(c->w, text);
     else
         resp_simple(c->w, text);
+}
+
+struct slot_moves *cluster_driver_moves(struct cluster_driver *d)
+{
+    return &d->moves;
 }
 
 void cluster_driver_published(struct cluster_driver *d, struct bytes channel, struct bytes message, bool sharded)
@@ -479,6 +486,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->secure = node_options(node)->tls.cluster;
     d->bus_port = wanted_bus_port(d);
     cluster_actions_init(&d->actions);
+    moves_init(&d->moves);
     struct cluster_config config = machine_config(d);
     uint64_t seeds[2];
     clock_random(seeds, sizeof(seeds));
@@ -504,6 +512,7 @@ void cluster_driver_free(struct cluster_driver *d)
     if (!d)
         return;
     bus_free(d->bus);
+    moves_done(&d->moves);
     cluster_free(d->machine);
     cluster_actions_done(&d->actions);
     nodes_file_close(d->nodes_conf);

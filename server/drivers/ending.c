@@ -7,6 +7,7 @@
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/request/dispatch.h"
+#include "server/drivers/migrate.h"
 #include "server/drivers/replication.h"
 
 enum { LOOK_MS = 20 };
@@ -39,9 +40,11 @@ static msec_t now(const struct ending *e)
     return replication_now(node_replication(e->node));
 }
 
+/* A MIGRATE that is cut off would leave its keys on both servers. */
 static bool replicas_have_all(const struct ending *e)
 {
-    return repl_caught_up(replication_machine(node_replication(e->node)));
+    return !migrations_pending(node_migrations(e->node)) &&
+           repl_caught_up(replication_machine(node_replication(e->node)));
 }
 
 bool ending_begin(struct ending *e, unsigned flags)

@@ -1,14 +1,20 @@
-/* Keys on their way (see migrate.h).
+/* MIGRATE in the background (see migrate.h).
  *
- *   connecting -> greeting (AUTH, SELECT, if there is need) -> moving (a round of RESTOREs) -> done -> reply
- *                                                               ^   |
- *                                                               +---+ a further round for those that changed meanwhile,
- *                                                               or
- *                                                                     that an older server wants in an older form
+ *   CONNECTING -> GREETING (AUTH, SELECT) -> MOVING (RESTOREs) -> [CONFIRMING (WAIT)] -> DONE -> [DELETED] -> reply
+ *                                              ^                                         | ^
+ *                                              +---- keys that changed meanwhile, or ----+ |
+ *                                                    that need an older format           v |
+ *                                                                                      UNDOING
  *
- * A name is looked up before the connection begins, beside the loop. Login and database are settled before the first
- * key is sent: a refusal leaves nothing on the other side. What is done waits for `migrations_turn`, and longer while
- * CLIENT PAUSE is in force: a failover may be counting bytes of the stream. */
+ * Login and database are settled before the first key is sent, so a refusal leaves nothing on the target.
+ *
+ * In a cluster, a failover on either side must neither lose a key nor bring back an old copy. Keys are therefore
+ * deleted here only after the target's replicas have acknowledged them (CONFIRMING) and our own replicas have proved
+ * responsive. Otherwise the copies are removed from the target again (UNDOING). Clients are sent to the target only
+ * after our replicas have acknowledged the deletion (DELETED).
+ *
+ * A migration in DONE waits for the end of a write pause, unless the pause belongs to a planned failover or SHUTDOWN,
+ * which in turn wait for the migration. */
 #include "server/drivers/migrate.h"
 
 #include <errno.h>
@@ -17,13 +23,17 @@
 #include "common/assert.h"
 #include "common/buf.h"
 #include "common/heap.h"
+#include "common/keyslot.h"
 #include "common/list.h"
 #include "common/num.h"
 #include "server/clients/wait.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/replication.h"
 #include "server/clients/guard.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/ending.h"
 #include "server/drivers/migrate_link.h"
+#include "server/drivers/moves.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/persist/rdb_format.h"
@@ -31,9 +41,13 @@
 #include "server/request/propagate.h"
 #include "server/base/stats.h"
 
-enum { ROUNDS_MAX = 8 };
+enum {
+    ROUNDS_MAX = 8,
+    RECHECK_MS = 100, /* while replicas are awaited: one of them may have been marked as failed */
+    DRAIN_MS = 1000,  /* the longest wait for replicas while a failover or SHUTDOWN waits for us */
+};
 
-enum phase { CONNECTING, GREETING, MOVING, DONE };
+enum phase { CONNECTING, GREETING, MOVING, CONFIRMING, UNDOING, DONE, DELETED };
 
 struct moved_key {
     struct guarded *name; /* COPY: a name only, not in the guard */
@@ -64,6 +78,11 @@ struct migration {
     int *round, round_n, round_at; /* keys sent, in order; answered so far */
     int rounds;
     int greetings; /* replies to come before the keys go */
+    int undo_replies;
+    int slot;          /* of the keys; -1 outside a cluster and with COPY, where no replicas are awaited */
+    bool unconfirmed;  /* a WAIT follows the keys of this round and has not succeeded yet */
+    int64_t offset;    /* our own replicas must acknowledge this; 0: none is needed */
+    msec_t wait_since; /* the start of the current wait for replicas */
     struct buf error; /* empty: none. The first counts */
 };
 
@@ -73,6 +92,7 @@ struct migrations {
     struct list running, done; /* of struct migration */
     struct heap deadlines;
     size_t lookups; /* under way */
+    size_t moving;  /* migrations without COPY */
 };
 
 static msec_t now_ms(const struct migrations *all)
@@ -80,13 +100,71 @@ static msec_t now_ms(const struct migrations *all)
     return io_now_monotonic(node_io(all->node)) / 1000;
 }
 
+/* ---- replicas ---- */
+
+static const char err_target_replicas[] = "NOREPLICAS The target's replicas did not acknowledge the keys; none moved.";
+static const char err_own_replicas[] = "NOREPLICAS The replicas of this node did not respond; no keys moved.";
+static const char err_deletion[] = "NOREPLICAS The keys moved, but the replicas of this node did not acknowledge it.";
+
+static const struct cluster *cluster_of(const struct migration *m)
+{
+    return cluster_driver_machine(node_cluster(m->all->node));
+}
+
+/* `redis-cli --cluster fix` also moves keys out of an importing slot; they go to its owner. */
+static int target_replicas(const struct migration *m)
+{
+    if (m->slot < 0)
+        return 0;
+    const struct cluster *c = cluster_of(m);
+    const struct cluster_node *to = cluster_migrating_to(c, (unsigned)m->slot);
+    to = to ? to : cluster_owner(c, (unsigned)m->slot);
+    return to && to != cluster_myself(c) ? moves_successors(c, to) : 0;
+}
+
+static void ask_own_replicas(struct migration *m)
+{
+    struct node *node = m->all->node;
+    m->offset = m->slot >= 0 && moves_replicas_needed(node) ? replication_request_acks(node_replication(node)) : 0;
+}
+
+static bool own_replicas_agree(const struct migration *m)
+{
+    return !m->offset || moves_replicated(m->all->node, m->offset);
+}
+
+/* A planned failover or SHUTDOWN has paused writes and waits until no migration is left. */
+static bool is_draining(struct node *node)
+{
+    const struct replication *rep = node_replication(node);
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    return v.failover == REPL_FAILOVER_WAITING || ending_waits(node_ending(node)) ||
+           (node_cluster(node) && cluster_hands_over(cluster_driver_machine(node_cluster(node))));
+}
+
+/* Clients of these keys are blocked meanwhile. Twice the node timeout is enough to mark a dead replica as failed. */
+static bool has_waited_enough(const struct migration *m)
+{
+    msec_t waited = now_ms(m->all) - m->wait_since;
+    return waited >= m->timeout || waited / 2 >= node_options(m->all->node)->cluster.node_timeout ||
+           (waited >= DRAIN_MS && is_draining(m->all->node));
+}
+
+static void note_error(struct migration *m, const char *text)
+{
+    if (m->error.n == 0)
+        (void)buf_append_str(&m->error, text);
+}
+
 /* ---- how it ends ---- */
 
 static void settle_done(struct migration *m)
 {
-    if (m->phase == DONE)
+    if (m->phase >= DONE)
         return;
     m->phase = DONE;
+    m->wait_since = now_ms(m->all);
     heap_remove(&m->all->deadlines, &m->by_deadline);
     list_remove(&m->in_all);
     list_push_back(&m->all->done, &m->in_all);
@@ -109,8 +187,9 @@ static void fail(struct migration *m, const char *text)
     end_lookup(m);
     migrate_link_drop(m->link);
     m->link = NULL;
-    if (m->error.n == 0)
-        (void)buf_append_str(&m->error, text);
+    note_error(m, text);
+    for (int i = 0; m->unconfirmed && i < m->round_n; i++)
+        m->keys[m->round[i]].acked = false; /* the target may have failed before its replicas received them */
     settle_done(m);
 }
 
@@ -138,6 +217,7 @@ static void free_migration(struct migration *m)
             guard_remove(g, m->keys[i].name);
     }
     end_lookup(m);
+    m->all->moving -= !m->copy;
     list_remove(&m->in_all);
     heap_remove(&m->all->deadlines, &m->by_deadline);
     buf_done(&m->login);
@@ -167,6 +247,45 @@ static bool send_key(struct migration *m, struct moved_key *k, struct buf *paylo
     return true;
 }
 
+static void send_wait(struct migration *m, int replicas)
+{
+    char count[24], timeout[24];
+    msec_t slice = m->timeout / 2 < RECHECK_MS ? (m->timeout + 1) / 2 : RECHECK_MS;
+    struct bytes argv[3] = { BYTES("WAIT"), number(count, replicas), number(timeout, slice) };
+    peer_request(peer_link_writer(m->link->peer), 3, argv);
+}
+
+static void set_running(struct migration *m)
+{
+    list_remove(&m->in_all);
+    list_push_back(&m->all->running, &m->in_all);
+    m->progress_at = now_ms(m->all);
+    heap_set(&m->all->deadlines, &m->by_deadline, m->progress_at + m->timeout);
+}
+
+/* The keys stay here. Their copies are deleted so that no client finds them through ASK, unless the target already
+ * owns the slot: its clients may have written to them by now. */
+static void undo(struct migration *m, const char *error)
+{
+    bool deletes = m->link && cluster_migrating_to(cluster_of(m), (unsigned)m->slot);
+    note_error(m, error);
+    for (int i = 0; i < m->keys_n; i++) {
+        if (m->keys[i].acked && deletes) {
+            struct writer *w = peer_link_writer(m->link->peer);
+            peer_request(w, 1, (struct bytes[]){ BYTES("ASKING") });
+            peer_request(w, 2, (struct bytes[]){ BYTES("DEL"), guarded_key(m->keys[i].name) });
+            m->undo_replies += 2;
+        }
+        m->keys[i].acked = false;
+    }
+    m->round_n = 0;
+    m->offset = 0;
+    set_running(m);
+    m->phase = UNDOING;
+    if (m->undo_replies == 0)
+        settle_done(m);
+}
+
 /* Sends the keys of the round; nothing left to send is the end. */
 static void send_round(struct migration *m)
 {
@@ -180,6 +299,10 @@ static void send_round(struct migration *m)
     m->round_at = 0;
     m->rounds++;
     m->phase = MOVING;
+    int replicas = n ? target_replicas(m) : 0;
+    m->unconfirmed = replicas > 0;
+    if (m->unconfirmed)
+        send_wait(m, replicas);
     m->unsent = peer_link_unsent(m->link->peer);
     if (n == 0)
         settle_done(m);
@@ -262,7 +385,7 @@ static void on_down(void *user, int err, size_t unsent)
     struct migration *m = user;
     bool reused = m->link->reused;
     m->link = NULL; /* it is gone */
-    if (m->phase == DONE)
+    if (m->phase >= DONE)
         return;
     /* A link out of the store may have been dead for long: once more over a new one, unless keys were answered for. */
     if (reused && m->rounds <= 1 && m->round_at == 0) {
@@ -296,7 +419,38 @@ static void on_answer(struct migration *m, const struct resp_token *t)
         k->again = true;
     else
         migrate_note_refusal(&m->error, t->text);
-    if (m->round_at == m->round_n)
+    if (m->round_at < m->round_n)
+        return;
+    m->wait_since = now_ms(m->all);
+    if (m->unconfirmed)
+        m->phase = CONFIRMING;
+    else
+        settle_done(m);
+}
+
+static bool starts_with(struct bytes b, struct bytes prefix)
+{
+    return b.n >= prefix.n && memcmp(b.p, prefix.p, prefix.n) == 0;
+}
+
+/* If the target does not let us run WAIT, the keys move without its replicas, as they do in Redis. */
+static void on_confirmation(struct migration *m, const struct resp_token *t)
+{
+    int replicas = target_replicas(m);
+    bool unavailable = starts_with(t->text, BYTES("NOPERM")) || starts_with(t->text, BYTES("ERR unknown command"));
+    if (t->kind == ':' ? t->n >= replicas : unavailable) {
+        m->unconfirmed = false;
+        settle_done(m);
+    } else if (t->kind == ':' && !has_waited_enough(m)) {
+        send_wait(m, replicas);
+    } else {
+        undo(m, err_target_replicas);
+    }
+}
+
+static void on_undone(struct migration *m)
+{
+    if (--m->undo_replies == 0)
         settle_done(m);
 }
 
@@ -304,10 +458,15 @@ static void on_token(void *user, const struct resp_token *t)
 {
     struct migration *m = user;
     m->progress_at = now_ms(m->all);
-    if (m->phase == DONE || (t->kind != '+' && t->kind != '-'))
+    bool counts = t->kind == ':' && (m->phase == CONFIRMING || m->phase == UNDOING);
+    if (m->phase >= DONE || (t->kind != '+' && t->kind != '-' && !counts))
         fail_io(m, false); /* nothing that we asked for is answered like this */
     else if (m->phase == GREETING)
         on_greeting(m, t);
+    else if (m->phase == CONFIRMING)
+        on_confirmation(m, t);
+    else if (m->phase == UNDOING)
+        on_undone(m);
     else
         on_answer(m, t);
 }
@@ -339,8 +498,8 @@ static bool next_round(struct migration *m)
     return n > 0;
 }
 
-/* What has arrived goes from here. */
-static void delete_moved(struct migration *m)
+/* Deletes the keys that have arrived. Returns whether there were any. */
+static bool delete_moved(struct migration *m)
 {
     struct node *node = m->all->node;
     struct propagate *p = node_propagate(node);
@@ -364,6 +523,7 @@ static void delete_moved(struct migration *m)
     if (n > 1 && client && propagate_wanted(p))
         client->write_offset = propagate_offset(p); /* WAIT waits for this */
     mem_free(argv);
+    return n > 1;
 }
 
 static void reply(struct migration *m)
@@ -390,11 +550,6 @@ static const char err_now_replica[] =
 static void finish(struct migration *m)
 {
     struct migrations *all = m->all;
-    bool mine = !replication_is_replica(node_replication(all->node));
-    if (!m->copy && mine)
-        delete_moved(m);
-    else if (!mine && m->error.n == 0)
-        (void)buf_append_str(&m->error, err_now_replica);
     if (m->link)
         migrate_link_give_back(m->link, now_ms(all));
     reply(m);
@@ -402,13 +557,40 @@ static void finish(struct migration *m)
     dispatch_guard_released(node_dispatch(all->node));
 }
 
-static void resume(struct migration *m)
+static void delete_and_finish(struct migration *m)
 {
-    list_remove(&m->in_all);
-    list_push_back(&m->all->running, &m->in_all);
-    m->progress_at = now_ms(m->all);
-    heap_set(&m->all->deadlines, &m->by_deadline, m->progress_at + m->timeout);
-    send_round(m);
+    m->offset = 0;
+    if (!m->copy && delete_moved(m))
+        ask_own_replicas(m);
+    m->phase = DELETED;
+    m->wait_since = now_ms(m->all);
+    if (own_replicas_agree(m))
+        finish(m);
+}
+
+/* Takes the next step of a migration in DONE or DELETED, if it can. */
+static void advance(struct migration *m)
+{
+    if (replication_is_replica(node_replication(m->all->node))) {
+        note_error(m, err_now_replica);
+        finish(m);
+    } else if (!own_replicas_agree(m)) {
+        if (!has_waited_enough(m))
+            return;
+        if (m->phase == DONE) {
+            undo(m, err_own_replicas);
+        } else {
+            note_error(m, err_deletion);
+            finish(m);
+        }
+    } else if (m->phase == DELETED) {
+        finish(m);
+    } else if (next_round(m)) {
+        set_running(m);
+        send_round(m);
+    } else {
+        delete_and_finish(m);
+    }
 }
 
 static void time_out(struct migration *m, msec_t now)
@@ -440,16 +622,15 @@ void migrations_turn(struct migrations *all, usec_t now)
     poll_lookups(all);
     while (heap_top_key(&all->deadlines) <= now / 1000)
         time_out(HEAP_ITEM(heap_top(&all->deadlines), struct migration, by_deadline), now / 1000);
-    if (!list_empty(&all->done) && dispatch_paused(node_dispatch(all->node)) == PAUSE_NONE) {
+    if (!list_empty(&all->done) && (dispatch_paused(node_dispatch(all->node)) == PAUSE_NONE || is_draining(all->node))) {
         struct list done;
         list_init(&done);
         list_splice(&done, &all->done);
         while (!list_empty(&done)) {
             struct migration *m = LIST_ITEM(list_first(&done), struct migration, in_all);
-            if (!replication_is_replica(node_replication(all->node)) && next_round(m))
-                resume(m);
-            else
-                finish(m);
+            list_remove(&m->in_all);
+            list_push_back(&all->done, &m->in_all);
+            advance(m);
         }
     }
     migrate_links_expire(all->links, now / 1000);
@@ -458,6 +639,8 @@ void migrations_turn(struct migrations *all, usec_t now)
 usec_t migrations_deadline(const struct migrations *all)
 {
     msec_t first = heap_top_key(&all->deadlines);
+    if (!list_empty(&all->done) && now_ms(all) + RECHECK_MS < first)
+        first = now_ms(all) + RECHECK_MS;
     return first == INT64_MAX ? INT64_MAX : first * 1000;
 }
 
@@ -516,7 +699,10 @@ void migrate_begin(struct call *c, const struct migrate_request *q)
     list_push_back(&all->running, &m->in_all);
     heap_set(&all->deadlines, &m->by_deadline, m->progress_at + m->timeout);
     take_keys(m, q);
+    m->slot = node_cluster(c->node) && !m->copy ? (int)key_slot(q->keys[0]) : -1;
+    all->moving += !m->copy;
     (void)wait_in_call(c, &for_target);
+    ask_own_replicas(m); /* they answer while the keys are being sent */
     dial(m, true);
     dispatch_retarget(node_dispatch(c->node));
 }
@@ -548,6 +734,11 @@ void migrations_free(struct migrations *all)
     migrate_links_free(all->links);
     heap_done(&all->deadlines);
     mem_free(all);
+}
+
+bool migrations_pending(const struct migrations *all)
+{
+    return all && all->moving > 0;
 }
 
 uint64_t migrations_sockets(const struct migrations *all)

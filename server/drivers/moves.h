@@ -1,13 +1,32 @@
-/* Slots on their way, told to our replicas in the stream: who takes over goes on with the move. As
- * in Valkey 8, which sends the same CLUSTER SETSLOT. Others would take it for an error: it is sent
- * when all replicas are Ouro. */
+/* Keeps the replicas of a master in step with its slot migrations, so that a promoted replica can continue them.
+ *
+ * CLUSTER SETSLOT is first sent to the replicas in the replication stream, as in Valkey 8, and takes effect on the
+ * master when they have acknowledged it. Redis would treat the command as an error, so it is sent only if all replicas
+ * run Ouro; otherwise the master just waits until they have caught up. */
 #pragma once
 
 #include "cluster/cluster.h"
+#include "common/list.h"
 
+struct call;
 struct node;
 
-void moves_tell(struct node *, const struct cluster *, unsigned slot); /* SETSLOT changed it */
-/* Who got an image knows of no move that began before. `told`: what this returned the last time, 0
- * at first. */
-int moves_tell_newcomers(struct node *, const struct cluster *, int told);
+struct slot_moves {
+    struct list waiting;                /* clients in CLUSTER SETSLOT */
+    uint8_t revoked[CLUSTER_SLOTS / 8]; /* the replicas were sent a change of these slots that did not happen */
+    bool any_revoked;
+    int online;                         /* replicas that have been sent all open slots */
+};
+
+void moves_init(struct slot_moves *);
+void moves_done(struct slot_moves *);
+void moves_turn(struct slot_moves *, struct node *);
+
+/* Runs CLUSTER SETSLOT and replies, or suspends the call until the replicas have acknowledged the change. It fails with
+ * NOREPLICAS after timeout_ms; 0 means no limit. */
+void moves_setslot(struct call *, struct cluster_command *, msec_t timeout_ms);
+
+/* The replicas of this master that could replace it: they are not marked as failed and have reported data. */
+int moves_successors(const struct cluster *, const struct cluster_node *master);
+int moves_replicas_needed(struct node *);             /* how many of our own replicas must acknowledge a step */
+bool moves_replicated(struct node *, int64_t offset); /* that many have acknowledged this offset */

@@ -14,6 +14,7 @@
 #include "server/request/dispatch.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/master_poll.h"
+#include "server/drivers/migrate.h"
 #include "server/disk/loading.h"
 #include "server/base/events.h"
 #include "server/base/oom_score.h"
@@ -98,6 +99,7 @@ static struct repl_env environment(const struct replication *r)
         .node_id = bytes_of(cluster ? cluster_myid(cluster_driver_machine(cluster)) : NULL, cluster ? CLUSTER_NAME : 0),
         .keeps_data = cluster && cluster_refuses_resync(cluster_driver_machine(cluster)),
         .keys = ks_keys(ks),
+        .writes_pending = migrations_pending(node_migrations(r->node)),
         .field_times = ks_timed_hashes(ks) > 0,
     };
     return env;
@@ -546,6 +548,16 @@ int64_t replication_offset(struct replication *r)
 void replication_ask_acks(struct replication *r)
 {
     repl_heard_kind(r, REPL_ASK_ACKS);
+}
+
+/* A replica answers GETACK with the offset before it, so the second one confirms the first. */
+int64_t replication_request_acks(struct replication *r)
+{
+    settle(r);
+    repl_heard(r, &(struct repl_event){ .kind = REPL_ASK_ACKS, .n = 1 });
+    int64_t offset = repl_offset(r->machine);
+    repl_heard(r, &(struct repl_event){ .kind = REPL_ASK_ACKS, .n = 1 });
+    return offset;
 }
 
 void replication_change_id(struct replication *r)

@@ -32,6 +32,8 @@ void replication_command(struct replication *, struct call *);
  * inside of a step. */
 void replication_follow(struct replication *, struct bytes host, int port, bool again);
 void replication_wait(struct replication *, struct client *, int replicas, msec_t timeout_ms, bool fsynced, bool local);
+/* Asks the replicas to acknowledge at once. Returns an offset that only a replica that is responsive now can reach. */
+int64_t replication_request_acks(struct replication *);
 void replication_unwait(struct replication *, struct client *);
 int replication_acked(const struct replication *, int64_t offset, bool fsynced);
 

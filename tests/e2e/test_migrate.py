@@ -507,6 +507,7 @@ class TestFailures:
             c.cmd("SET", "k", 1)
             c.send(encode(["MIGRATE", "127.0.0.1", gate.port, "k", 0, 5000]))
             gate.arrived()
+            server.redis().config_set("shutdown-timeout", 0)     # otherwise the shutdown waits for MIGRATE
             server.stop()
             server.may_die = True
             with pytest.raises(Closed):

@@ -99,6 +99,23 @@ static bool knows_its_data(struct call *c)
     return false;
 }
 
+/* Parses the optional TIMEOUT at the end, as in Valkey 8. Returns the number of arguments before it, or -1. */
+static int parse_setslot_timeout(struct call *c, msec_t *ret_ms)
+{
+    const char *error = NULL;
+    if (c->argc > 4 && arg_is(c, c->argc - 1, "timeout"))
+        error = "ERR Missing timeout value";
+    else if (c->argc < 6 || !arg_is(c, c->argc - 2, "timeout"))
+        return c->argc;
+    else if (!num_parse_i64(c->argv[c->argc - 1], ret_ms))
+        error = "ERR timeout is not an integer or out of range";
+    else if (*ret_ms < 0)
+        error = "ERR timeout is negative";
+    if (error)
+        reply_error(c, error);
+    return error ? -1 : c->argc - 2;
+}
+
 static void cmd_setslot(struct call *c)
 {
     static const struct {
@@ -121,18 +138,18 @@ static void cmd_setslot(struct call *c)
     }
     if (!knows_its_data(c) || !arg_slot(c, 2, &command.slot))
         return;
+    msec_t timeout_ms = 2000;
+    int argc = parse_setslot_timeout(c, &timeout_ms);
+    if (argc < 0)
+        return;
     for (size_t i = 0; i < sizeof(forms) / sizeof(*forms); i++) {
-        if (!arg_is(c, 3, forms[i].word) || c->argc != forms[i].argc)
+        if (!arg_is(c, 3, forms[i].word) || argc != forms[i].argc)
             continue;
         command.kind = forms[i].kind;
-        if (c->argc > 4)
+        if (argc > 4)
             command.name = c->argv[4];
         command.keys_in_slot = ks_slot_size(c->ks, (unsigned)command.slot);
-        bool comes = command.kind == CLUSTER_SETSLOT_NODE &&
-                     cluster_importing_from(cluster_of(c), (unsigned)command.slot);
-        run(c, command);
-        if (!command.from_master && !comes) /* whose a slot is that came, the bus tells */
-            moves_tell(c->node, cluster_of(c), (unsigned)command.slot);
+        moves_setslot(c, &command, timeout_ms);
         return;
     }
     reply_error(c, "ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP");
@@ -375,7 +392,7 @@ static void cmd_help(struct call *c)
         "    Reset current node (default: soft).",
         "SET-CONFIG-EPOCH <epoch>",
         "    Set config epoch of current node.",
-        "SETSLOT <slot> (IMPORTING <node-id>|MIGRATING <node-id>|STABLE|NODE <node-id>)",
+        "SETSLOT <slot> (IMPORTING <node-id>|MIGRATING <node-id>|STABLE|NODE <node-id>) [TIMEOUT <ms>]",
         "    Set slot state.",
         "SLOT-MAP BY (CPU|MEMORY|KEYS|READS|WRITES)",
         "    Return a byte for each slot: 0 nothing, 255 the heaviest slot of this node.",

@@ -176,3 +176,36 @@ Test(commands, failover_and_reset)
     cr_assert_not_null(find_action(CLUSTER_FLUSH));
     end();
 }
+
+#define REPLICA_OF_B                                                  \
+    A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"    \
+    B " 127.0.0.1:7001@17001 master - 0 0 2 connected 0-8000\n"       \
+    C " 127.0.0.1:7002@17002 master - 0 0 3 connected 8001-16383\n"   \
+    "vars currentEpoch 3 lastVoteEpoch 0\n"
+
+static void master_says(enum cluster_command_kind kind, int slot, const char *name)
+{
+    struct cluster_command cmd = setslot(kind, slot, name);
+    cmd.from_master = true;
+    says(cmd, "OK");
+}
+
+Test(commands, a_promoted_replica_claims_the_slots_whose_import_its_master_ended)
+{
+    begin(REPLICA_OF_B);
+    for (int slot = 9000; slot < 9003; slot++) {
+        master_says(CLUSTER_SETSLOT_IMPORTING, slot, C);
+        cr_assert(acts.v[0].kind == CLUSTER_SAVE && acts.v[0].save.durable);
+    }
+    master_says(CLUSTER_SETSLOT_NODE, 9000, B);
+    master_says(CLUSTER_SETSLOT_NODE, 9001, B);
+    master_says(CLUSTER_SETSLOT_IMPORTING, 9001, C); /* the master gave up waiting */
+    says((struct cluster_command){ .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER }, "OK");
+    cr_assert_eq(cluster_owner(m, 9000), cluster_myself(m));
+    cr_assert_null(cluster_importing_from(m, 9000));
+    for (unsigned slot = 9001; slot < 9003; slot++) {
+        cr_assert_neq(cluster_owner(m, slot), cluster_myself(m));
+        cr_assert_not_null(cluster_importing_from(m, slot));
+    }
+    end();
+}
