@@ -2,6 +2,7 @@
 common_inc = include_directories('..')
 common_threads = dependency('threads')
 common_m = meson.get_compiler('c').find_library('m', required: false)
+xxhash_dep = dependency('libxxhash', version: '>= 0.8')
 
 common_lib = static_library('common',
     'alloc.c',
@@ -23,13 +24,13 @@ common_lib = static_library('common',
     'heap.c',
     'histogram.c',
     'http.c',
+    'json.c',
     'log.c',
     'keyslot.c',
     'lzf.c',
     'metrics.c',
     'num.c',
     'num_double.c',
-    'pack.c',
     'ring.c',
     'sha.c',
     'slab.c',
@@ -49,11 +50,11 @@ common_lib = static_library('common',
     'resp/write.c',
     c_args: jemalloc_dep.found() ? ['-DHAVE_JEMALLOC'] : [],
     include_directories: common_inc,
-    dependencies: [jemalloc_dep, common_threads, common_m],
+    dependencies: [jemalloc_dep, common_threads, common_m, xxhash_dep],
 )
 common_dep = declare_dependency(
     link_with: common_lib,
     include_directories: common_inc,
-    dependencies: [jemalloc_dep, common_threads, common_m],
+    dependencies: [jemalloc_dep, common_threads, common_m, xxhash_dep],
 )
 subdir('tls')

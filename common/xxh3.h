@@ -1,5 +1,5 @@
-/* XXH3 with 64 bits, seed 0 and the default secret (xxHash specification, version 0.2.0): the sum that
- * DIGEST prints. It is public and the same everywhere, so tables must not use it: hash.h. */
+/* The 64-bit XXH3 hash of libxxhash, with seed 0. DIGEST returns it, and the history file uses it as a checksum. Clients
+ * can compute it, so hash tables must use the keyed hash of hash.h instead. */
 #pragma once
 
 #include "common/bytes.h"

@@ -9,8 +9,6 @@
 
 #include "common/alloc.h"
 #include "common/num.h"
-#include "common/pack.h"
-#include "common/sanitize.h"
 #include "common/text.h"
 
 enum { TICKET_KEYS = 80 }; /* bytes, of OpenSSL's own rules for tickets */
@@ -25,35 +23,23 @@ bool tls_built(void)
 static void *take(size_t n, const char *file, int line)
 {
     (void)file, (void)line;
-    void *p = pack_alloc(n);
-    return p || n == 0 ? p : mem_try_alloc(n);
+    return n ? mem_try_alloc(n) : NULL;
 }
 
 static void give(void *p, const char *file, int line)
 {
     (void)file, (void)line;
-    if (pack_has(p))
-        pack_free(p);
-    else
-        mem_free(p);
+    mem_free(p);
 }
 
 static void *resize(void *p, size_t n, const char *file, int line)
 {
-    if (!pack_has(p))
-        return mem_try_realloc(p, n);
-    void *other = take(n, file, line);
-    if (other)
-        memcpy(other, p, n < pack_usable(p) ? n : pack_usable(p));
-    if (other || n == 0)
-        give(p, file, line);
-    return other;
+    (void)file, (void)line;
+    return mem_try_realloc(p, n);
 }
 
 static void begin(void)
 {
-    if (!WITH_ASAN) /* which watches the general allocator alone */
-        pack_begin();
     (void)CRYPTO_set_mem_functions(take, resize, give); /* refused once OpenSSL has taken some */
     /* Or exit() would free what threads still use: nobody waits for them (common/thread.h). */
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);

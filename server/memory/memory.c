@@ -2,7 +2,6 @@
 #include "server/memory/memory.h"
 
 #include "common/clock.h"
-#include "common/pack.h"
 #include "common/slab.h"
 #include "server/disk/aof.h"
 #include "server/clients/clients.h"
@@ -62,10 +61,9 @@ static struct mem_stats allocators(size_t used)
     slab_stats_get(&s);
     if (a.allocated == 0) /* libc does not say */
         return (struct mem_stats){ .allocated = used, .active = used, .resident = used };
-    struct pack_stats p = pack_stats_get();
-    a.allocated += s.used_bytes + p.used_bytes;
-    a.active += s.active_bytes + p.held_bytes;
-    a.resident += s.slab_bytes + p.held_bytes;
+    a.allocated += s.used_bytes;
+    a.active += s.active_bytes;
+    a.resident += s.slab_bytes;
     return a;
 }
 

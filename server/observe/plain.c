@@ -86,20 +86,17 @@ size_t plain_append(struct buf *b, const char *text, size_t columns)
     return used + strlen(more);
 }
 
-void plain_json(struct buf *b, const char *text)
+void plain_json(struct json *j, const char *name, const char *text)
 {
-    buf_append_char(b, '"');
+    struct buf shown = BUF_INIT(BUF_UNLIMITED);
     for (const unsigned char *p = (const unsigned char *)text; *p;) {
         struct letter l = letter_at(p);
-        if (*p == '\n')
-            buf_append_str(b, "\\n");
-        else if (!l.code)
-            buf_printf(b, "\\\\x%02x", *p);
-        else if (l.code == '"' || l.code == '\\')
-            buf_printf(b, "\\%c", *p);
+        if (l.code || *p == '\n')
+            buf_append(&shown, bytes_of((const char *)p, l.bytes));
         else
-            buf_append(b, bytes_of((const char *)p, l.bytes));
+            buf_printf(&shown, "\\x%02x", *p);
         p += l.bytes;
     }
-    buf_append_char(b, '"');
+    json_text(j, name, buf_bytes(&shown));
+    buf_done(&shown);
 }

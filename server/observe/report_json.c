@@ -1,58 +1,59 @@
 /* A report as JSON. See report.h. */
 #include "server/observe/report.h"
 
-#include <math.h>
-
+#include "common/json.h"
 #include "server/observe/plain.h"
 
-static void append_number(struct buf *b, float v)
+static void write_series(struct json *j, const struct report_line *l)
 {
-    if (isfinite(v))
-        buf_printf(b, "%.7g", (double)v);
-    else
-        buf_append_str(b, "null");
+    json_object(j, NULL);
+    json_str(j, "name", series_info[l->series].name);
+    json_str(j, "unit", series_info[l->series].unit);
+    json_number(j, "before", l->before);
+    json_number(j, "worst", l->worst);
+    json_int(j, "at", l->worst_s);
+    json_array(j, "points");
+    for (int i = 0; i < l->bars; i++)
+        json_number(j, NULL, l->bar[i]);
+    json_end_array(j);
+    json_end_object(j);
 }
 
-static void append_line(struct buf *b, const struct report_line *l)
+static void write_event(struct json *j, const struct event *e)
 {
-    buf_printf(b, "{\"name\":\"%s\",\"unit\":\"%s\",\"before\":", series_info[l->series].name,
-               series_info[l->series].unit);
-    append_number(b, l->before);
-    buf_append_str(b, ",\"worst\":");
-    append_number(b, l->worst);
-    buf_printf(b, ",\"at\":%lld,\"points\":[", (long long)l->worst_s);
-    for (int i = 0; i < l->bars; i++) {
-        buf_append_str(b, i ? "," : "");
-        append_number(b, l->bar[i]);
-    }
-    buf_append_str(b, "]}");
+    json_object(j, NULL);
+    json_uint(j, "ms", e->at_ms);
+    json_str(j, "kind", event_info[e->kind].name);
+    json_uint(j, "times", e->times);
+    plain_json(j, "text", e->text);
+    json_end_object(j);
 }
 
 void report_json(struct buf *b, const struct report *r, const struct report_source *s)
 {
-    buf_append_str(b, "{\"server\":");
-    plain_json(b, s->who);
-    buf_printf(b, ",\"from\":%lld,\"to\":%lld,\"away\":%lld,\"before_to\":", (long long)r->from_s, (long long)r->to_s,
-               (long long)r->away_s);
-    buf_printf(b, r->before_to_s ? "%lld" : "null", (long long)r->before_to_s);
-    buf_append_str(b, ",\"series\":[");
-    for (int i = 0; i < r->lines; i++) {
-        buf_append_str(b, i ? "," : "");
-        append_line(b, &r->line[i]);
-    }
-    buf_append_str(b, "],\"events\":[");
+    struct json j = JSON_INIT;
+    json_object(&j, NULL);
+    plain_json(&j, "server", s->who);
+    json_int(&j, "from", r->from_s);
+    json_int(&j, "to", r->to_s);
+    json_int(&j, "away", r->away_s);
+    if (r->before_to_s)
+        json_int(&j, "before_to", r->before_to_s);
+    else
+        json_null(&j, "before_to");
+    json_array(&j, "series");
+    for (int i = 0; i < r->lines; i++)
+        write_series(&j, &r->line[i]);
+    json_end_array(&j);
+    json_array(&j, "events");
     struct report_events walk = report_events(r, s->events);
-    const char *before = "";
-    for (const struct event *e; (e = report_events_next(&walk)); before = ",") {
-        buf_printf(b, "%s{\"ms\":%llu,\"kind\":\"%s\",\"times\":%u,\"text\":", before, (unsigned long long)e->at_ms,
-                   event_info[e->kind].name, e->times);
-        plain_json(b, e->text);
-        buf_append_char(b, '}');
-    }
-    buf_append_str(b, "],\"likely\":");
+    for (const struct event *e; (e = report_events_next(&walk));)
+        write_event(&j, e);
+    json_end_array(&j);
     struct buf likely = BUF_INIT(BUF_UNLIMITED);
     report_likely(&likely, r, s);
-    plain_json(b, buf_cstr(&likely));
+    plain_json(&j, "likely", buf_cstr(&likely));
     buf_done(&likely);
-    buf_append_str(b, "}\n");
+    json_end_object(&j);
+    json_append_to(&j, b);
 }

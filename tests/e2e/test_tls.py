@@ -78,7 +78,7 @@ def test_memory_of_connections_is_counted(secure):
     after = secure.info("memory")
     used, allocated = (int(after[name]) - int(before[name]) for name in ("used_memory", "allocator_allocated"))
     assert used > 100 * 8000
-    assert allocated > 0.75 * used, (allocated, used)  # it has the packed blocks, too; what threads cache blurs it
+    assert allocated > 0.75 * used, (allocated, used)  # Thread caches make the figure inexact.
     for c in clients:
         assert c.cmd("PING") == b"PONG"
         c.close()

@@ -1,113 +1,106 @@
-/* The result as one JSON object. Times are in microseconds, CPU as well, memory in bytes. */
-#include <inttypes.h>
+/* Writes the result as one JSON object. Latency and CPU time are in microseconds, and memory is in bytes. */
+#include <math.h>
 
+#include "common/json.h"
 #include "tools/bench/report.h"
 
-static void string(FILE *f, const char *s)
+static void microseconds(struct json *j, const char *name, double ns)
 {
-    fputc('"', f);
-    for (; *s; s++) {
-        unsigned char c = (unsigned char)*s;
-        if (c == '"' || c == '\\')
-            fprintf(f, "\\%c", c);
-        else if (c < 0x20 || c >= 0x7f)
-            fprintf(f, "\\u%04x", c);
-        else
-            fputc(c, f);
-    }
-    fputc('"', f);
+    json_fixed(j, name, ns / 1000, 3);
 }
 
-static void latency(FILE *f, const struct histogram *h)
+static void latency(struct json *j, const struct histogram *h)
 {
-    fprintf(f, "\"latency_us\": {\"count\": %" PRIu64 ", \"mean\": %.3f, \"min\": %.3f", h->count,
-            histogram_mean(h) / 1000, h->count ? (double)h->min / 1000 : 0.0);
+    json_object(j, "latency_us");
+    json_uint(j, "count", h->count);
+    microseconds(j, "mean", histogram_mean(h));
+    microseconds(j, "min", h->count ? (double)h->min : 0);
     for (size_t i = 0; i < QUANTILES; i++)
-        fprintf(f, ", \"%s\": %.3f", quantiles[i].name,
-                (double)histogram_percentile(h, quantiles[i].percent) / 1000);
-    fprintf(f, ", \"max\": %.3f}", (double)h->max / 1000);
+        microseconds(j, quantiles[i].name, (double)histogram_percentile(h, quantiles[i].percent));
+    microseconds(j, "max", (double)h->max);
+    json_end_object(j);
 }
 
-static void server(FILE *f, const struct options *o, const struct run_result *r)
+static void server(struct json *j, const struct options *o, const struct run_result *r)
 {
-    fputs("  \"server\": {\"address\": ", f);
-    if (o->socket) {
-        string(f, o->socket);
-    } else {
-        char address[320];
-        (void)snprintf(address, sizeof address, "%s:%u", o->host, (unsigned)o->port);
-        string(f, address);
-    }
-    fputs(", \"version\": ", f);
-    string(f, r->target.version);
-    fputs(", \"multiplexing\": ", f);
-    string(f, r->target.io);
-    fprintf(f, ", \"pid\": %" PRId64, r->target.pid);
-    if (r->server_known)
-        fprintf(f, ", \"cpu_us\": %.3f, \"cpu_us_per_request\": %.4f",
-                (double)r->server_cpu_ns / 1000, report_server_cpu_us(r));
-    else
-        fputs(", \"cpu_us\": null, \"cpu_us_per_request\": null", f);
-    fprintf(f, ", \"rss_before\": %" PRIu64 ", \"rss_after\": %" PRIu64 "},\n", r->rss_before,
-            r->rss_after);
+    char address[320];
+    (void)snprintf(address, sizeof address, "%s:%u", o->host, (unsigned)o->port);
+    json_object(j, "server");
+    json_str(j, "address", o->socket ? o->socket : address);
+    json_str(j, "version", r->target.version);
+    json_str(j, "multiplexing", r->target.io);
+    json_int(j, "pid", r->target.pid);
+    microseconds(j, "cpu_us", r->server_known ? (double)r->server_cpu_ns : NAN);
+    json_fixed(j, "cpu_us_per_request", r->server_known ? report_server_cpu_us(r) : NAN, 4);
+    json_uint(j, "rss_before", r->rss_before);
+    json_uint(j, "rss_after", r->rss_after);
+    json_end_object(j);
 }
 
-static void asked(FILE *f, const struct options *o)
+static void asked(struct json *j, const struct options *o)
 {
     static const char *const dists[] = { "uniform", "zipf", "sequential" };
-    fprintf(f,
-            "  \"options\": {\"connections\": %u, \"pipeline\": %u, \"keyspace\": %" PRIu64
-            ", \"key_size\": %u, "
-            "\"value_min\": %u, \"value_max\": %u, \"dist\": \"%s\", \"duration\": %.3f, "
-            "\"warmup\": %.3f, "
-            "\"requests\": %" PRIu64 ", \"rate\": %.3f, \"resp\": %d, \"seed\": %" PRIu64 "},\n",
-            o->connections, o->pipeline, o->keyspace, o->key_size, o->value_min, o->value_max,
-            dists[o->dist], o->duration, o->warmup, o->requests, o->rate, o->resp3 ? 3 : 2,
-            o->seed);
+    json_object(j, "options");
+    json_uint(j, "connections", o->connections);
+    json_uint(j, "pipeline", o->pipeline);
+    json_uint(j, "keyspace", o->keyspace);
+    json_uint(j, "key_size", o->key_size);
+    json_uint(j, "value_min", o->value_min);
+    json_uint(j, "value_max", o->value_max);
+    json_str(j, "dist", dists[o->dist]);
+    json_fixed(j, "duration", o->duration, 3);
+    json_fixed(j, "warmup", o->warmup, 3);
+    json_uint(j, "requests", o->requests);
+    json_fixed(j, "rate", o->rate, 3);
+    json_int(j, "resp", o->resp3 ? 3 : 2);
+    json_uint(j, "seed", o->seed);
+    json_end_object(j);
 }
 
-static void commands(FILE *f, const struct run_result *r)
+static void command(struct json *j, const struct command_result *c)
 {
-    fputs("  \"commands\": [", f);
-    for (uint32_t i = 0; i < r->commands_n; i++) {
-        const struct command_result *c = &r->commands[i];
-        fprintf(f, "%s\n    {\"name\": ", i ? "," : "");
-        string(f, c->name);
-        fprintf(f,
-                ", \"sent\": %" PRIu64 ", \"replies\": %" PRIu64 ", \"measured\": %" PRIu64
-                ", \"errors\": %" PRIu64,
-                c->sent, c->replies, c->measured, c->errors);
-        fputs(", \"first_error\": ", f);
-        if (c->errors)
-            string(f, c->first_error);
-        else
-            fputs("null", f);
-        fputs(",\n     ", f);
-        latency(f, &c->latency);
-        fputc('}', f);
-    }
-    fputs("\n  ]\n", f);
+    json_object(j, NULL);
+    json_str(j, "name", c->name);
+    json_uint(j, "sent", c->sent);
+    json_uint(j, "replies", c->replies);
+    json_uint(j, "measured", c->measured);
+    json_uint(j, "errors", c->errors);
+    if (c->errors)
+        json_str(j, "first_error", c->first_error);
+    else
+        json_null(j, "first_error");
+    latency(j, &c->latency);
+    json_end_object(j);
 }
 
 void report_json(FILE *f, const struct options *o, const struct run_result *r)
 {
-    fputs("{\n", f);
-    server(f, o, r);
-    asked(f, o);
-    fprintf(f,
-            "  \"client\": {\"engine\": \"%s\", \"cpu_us\": %.3f, \"cpu_us_per_request\": %.4f},\n",
-            r->engine, (double)r->client_cpu_ns / 1000, report_client_cpu_us(r));
-    fprintf(f,
-            "  \"seconds\": %.6f, \"connect_seconds\": %.6f, \"requests\": %" PRIu64
-            ", \"requests_total\": %" PRIu64 ", \"requests_per_second\": %.1f,\n"
-            "  \"errors\": %" PRIu64 ", \"lost_connections\": %u, \"unanswered\": %" PRIu64
-            ", \"complete\": %s, "
-            "\"late_max_us\": %.3f, \"bytes_in\": %" PRIu64 ", \"bytes_out\": %" PRIu64 ",\n  ",
-            r->seconds, r->connect_seconds, r->requests, r->requests_total, report_rate(r),
-            r->errors, r->lost_connections, r->unanswered, r->complete ? "true" : "false",
-            (double)r->late_max / 1000, r->bytes_in, r->bytes_out);
-    latency(f, &r->latency);
-    fputs(",\n", f);
-    commands(f, r);
-    fputs("}\n", f);
+    struct json j = JSON_INIT;
+    json_object(&j, NULL);
+    server(&j, o, r);
+    asked(&j, o);
+    json_object(&j, "client");
+    json_str(&j, "engine", r->engine);
+    microseconds(&j, "cpu_us", (double)r->client_cpu_ns);
+    json_fixed(&j, "cpu_us_per_request", report_client_cpu_us(r), 4);
+    json_end_object(&j);
+    json_fixed(&j, "seconds", r->seconds, 6);
+    json_fixed(&j, "connect_seconds", r->connect_seconds, 6);
+    json_uint(&j, "requests", r->requests);
+    json_uint(&j, "requests_total", r->requests_total);
+    json_fixed(&j, "requests_per_second", report_rate(r), 1);
+    json_uint(&j, "errors", r->errors);
+    json_uint(&j, "lost_connections", r->lost_connections);
+    json_uint(&j, "unanswered", r->unanswered);
+    json_bool(&j, "complete", r->complete);
+    microseconds(&j, "late_max_us", (double)r->late_max);
+    json_uint(&j, "bytes_in", r->bytes_in);
+    json_uint(&j, "bytes_out", r->bytes_out);
+    latency(&j, &r->latency);
+    json_array(&j, "commands");
+    for (uint32_t i = 0; i < r->commands_n; i++)
+        command(&j, &r->commands[i]);
+    json_end_array(&j);
+    json_end_object(&j);
+    json_print(&j, f);
 }

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/json.h"
 #include "lag.h"
 
 static void print_bytes(char text[static 24], double v)
@@ -54,23 +55,21 @@ static void print_replica(const struct lag_sample *s, const struct lag_replica *
 }
 
 /* Calls `each` for every "name=seconds". */
-static void each_gone(const struct lag_sample *s, void (*each)(const char *name, double gone_s, int i, FILE *f),
-                      FILE *f)
+static void each_gone(const struct lag_sample *s, void (*each)(const char *name, double gone_s, void *to), void *to)
 {
     char list[sizeof(s->gone)], *rest = list;
     snprintf(list, sizeof(list), "%s", s->gone);
-    for (int i = 0; rest && *rest; i++) {
+    while (rest && *rest) {
         char *name = strsep(&rest, ","), *gone_s = strrchr(name, '=');
         if (!gone_s)
             return;
         *gone_s++ = '\0';
-        each(name, strtod(gone_s, NULL), i, f);
+        each(name, strtod(gone_s, NULL), to);
     }
 }
 
-static void print_gone(const char *name, double gone_s, int i, FILE *f)
+static void print_gone(const char *name, double gone_s, void *f)
 {
-    (void)i;
     fprintf(f, "  %-24s gone: it left %.0f s ago\n", name, gone_s);
 }
 
@@ -95,59 +94,54 @@ void lag_print_text(const struct lag_sample *s, const char *address, bool colour
     each_gone(s, print_gone, f);
 }
 
-static void json_text(const char *name, const char *value, FILE *f)
-{
-    fprintf(f, "\"%s\":\"", name);
-    for (; *value; value++)
-        fprintf(f, *value == '"' || *value == '\\' ? "\\%c" : (unsigned char)*value < ' ' ? " " : "%c", *value);
-    fputc('"', f);
-}
-
-static void json_rate(const char *name, double value, FILE *f)
+/* A negative rate is not known yet. */
+static void json_rate(struct json *j, const char *name, double value)
 {
     if (value < 0)
-        fprintf(f, ",\"%s\":null", name);
+        json_null(j, name);
     else
-        fprintf(f, ",\"%s\":%.1f", name, value);
+        json_fixed(j, name, value, 1);
 }
 
-static void json_replica(const struct lag_replica *r, FILE *f)
+static void json_replica(struct json *j, const struct lag_replica *r)
 {
-    fputc('{', f);
-    json_text("replica", r->name, f);
-    fputc(',', f);
-    json_text("state", r->state, f);
-    fprintf(f, ",\"offset\":%lld,\"lag_ms\":%lld,\"lag_bytes\":%lld", (long long)r->offset, (long long)r->lag_ms,
-            (long long)r->lag_bytes);
-    json_rate("drain", r->drain, f);
-    json_rate("leaves_backlog_in_s", r->leaves_s, f);
-    fputc('}', f);
+    json_object(j, NULL);
+    json_str(j, "replica", r->name);
+    json_str(j, "state", r->state);
+    json_int(j, "offset", r->offset);
+    json_int(j, "lag_ms", r->lag_ms);
+    json_int(j, "lag_bytes", r->lag_bytes);
+    json_rate(j, "drain", r->drain);
+    json_rate(j, "leaves_backlog_in_s", r->leaves_s);
+    json_end_object(j);
 }
 
-static void json_gone(const char *name, double gone_s, int i, FILE *f)
+static void json_gone(const char *name, double gone_s, void *j)
 {
-    fputs(i ? ",{" : "{", f);
-    json_text("replica", name, f);
-    fprintf(f, ",\"gone_s\":%.0f}", gone_s);
+    json_object(j, NULL);
+    json_str(j, "replica", name);
+    json_fixed(j, "gone_s", gone_s, 0);
+    json_end_object(j);
 }
 
 void lag_print_json(const struct lag_sample *s, FILE *f)
 {
-    fputc('{', f);
-    json_text("role", s->role, f);
-    fprintf(f, ",\"offset\":%lld,\"backlog_size\":%lld,", (long long)s->offset, (long long)s->backlog_size);
-    json_text("master", s->master, f);
-    fputc(',', f);
-    json_text("link", s->link, f);
-    fprintf(f, ",\"lag_ms\":%lld", (long long)s->own_lag_ms);
-    json_rate("produced", s->produced, f);
-    fprintf(f, ",\"replicas\":[");
-    for (int i = 0; i < s->replicas_n; i++) {
-        if (i)
-            fputc(',', f);
-        json_replica(&s->replicas[i], f);
-    }
-    fputs("],\"gone\":[", f);
-    each_gone(s, json_gone, f);
-    fputs("]}\n", f);
+    struct json j = JSON_INIT;
+    json_object(&j, NULL);
+    json_str(&j, "role", s->role);
+    json_int(&j, "offset", s->offset);
+    json_int(&j, "backlog_size", s->backlog_size);
+    json_str(&j, "master", s->master);
+    json_str(&j, "link", s->link);
+    json_int(&j, "lag_ms", s->own_lag_ms);
+    json_rate(&j, "produced", s->produced);
+    json_array(&j, "replicas");
+    for (int i = 0; i < s->replicas_n; i++)
+        json_replica(&j, &s->replicas[i]);
+    json_end_array(&j);
+    json_array(&j, "gone");
+    each_gone(s, json_gone, &j);
+    json_end_array(&j);
+    json_end_object(&j);
+    json_print(&j, f);
 }

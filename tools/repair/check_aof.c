@@ -15,11 +15,11 @@
 
 #include "common/buf.h"
 #include "common/durable.h"
+#include "common/json.h"
 #include "common/num.h"
 #include "server/persist/aof_manifest.h"
 #include "server/persist/aof_read.h"
 #include "tools/repair/options.h"
-#include "tools/slots/json.h"
 
 static const char usage[] =
     "Usage: ouro-check-aof [--fix [--yes]] [--truncate-to-timestamp SECONDS] [--skip-unsupported] [--json]\n"
@@ -247,7 +247,7 @@ static void print_text(const struct text *t)
 static void print_json(struct json *j, const struct text *t, bool repaired)
 {
     json_object(j, NULL);
-    json_text(j, "file", bytes_of_str(t->path));
+    json_str(j, "file", t->path);
     json_bool(j, "whole", !t->reason[0]);
     json_number(j, "keys", (double)t->keys);
     json_number(j, "commands", (double)t->commands);
@@ -257,7 +257,7 @@ static void print_json(struct json *j, const struct text *t, bool repaired)
         json_bool(j, "repaired", repaired);
     }
     if (t->reason[0])
-        json_text(j, "reason", bytes_of_str(t->reason));
+        json_str(j, "reason", t->reason);
     json_end_object(j);
 }
 
@@ -323,14 +323,14 @@ int main(int argc, char **argv)
     if (next != REPAIR_GO)
         return next == REPAIR_WRONG;
     size_t n = strlen(o.path);
-    struct json j = { .to = stdout };
+    struct json j = JSON_INIT;
     if (o.json)
         json_array(&j, NULL);
     bool manifest = n > 9 && strcmp(o.path + n - 9, ".manifest") == 0;
     bool fine = manifest ? check_manifest(&o, &j) : check_one(&o, o.path, true, &j);
     if (o.json) {
         json_end_array(&j);
-        putchar('\n');
+        json_print(&j, stdout);
     }
     return !fine;
 }

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "common/durable.h"
+#include "common/json.h"
 #include "tools/repair/options.h"
-#include "tools/slots/json.h"
 
 static const char usage[] =
     "Usage: ouro-check-rdb [--fix [--yes]] [--skip-unsupported] [--json] FILE\n"
@@ -96,12 +96,12 @@ static void print_json(const struct repair_options *o, const struct image *m, bo
 {
     const struct rdb_load_report *p = &m->report;
     char reason[512];
-    struct json j = { .to = stdout };
+    struct json j = JSON_INIT;
     json_object(&j, NULL);
-    json_text(&j, "file", bytes_of_str(o->path));
+    json_str(&j, "file", o->path);
     json_bool(&j, "whole", p->error.failure == RDB_FINE);
     json_number(&j, "version", p->version);
-    json_text(&j, "written_by", bytes_of_str(p->redis_ver));
+    json_str(&j, "written_by", p->redis_ver);
     json_number(&j, "keys", (double)image_keys(m));
     json_number(&j, "bytes", (double)m->size);
     if (p->foreign)
@@ -109,11 +109,11 @@ static void print_json(const struct repair_options *o, const struct image *m, bo
     if (p->error.failure != RDB_FINE) {
         json_bool(&j, "damaged", is_damaged(m));
         json_number(&j, "at", (double)p->error.offset);
-        json_text(&j, "reason", bytes_of_str(image_reason(p, reason)));
+        json_str(&j, "reason", image_reason(p, reason));
         json_bool(&j, "repaired", repaired);
     }
     json_end_object(&j);
-    putchar('\n');
+    json_print(&j, stdout);
 }
 
 static void print_text(const struct repair_options *o, const struct image *m)

@@ -5,7 +5,7 @@
 
 #include "commands.h"
 #include "common/alloc.h"
-#include "json.h"
+#include "common/json.h"
 #include "keyfile.h"
 #include "live.h"
 #include "picture.h"
@@ -192,10 +192,10 @@ static void report_balance(const struct analysis *a)
 
 static void report_json(const struct analysis *a, const struct tag **heaviest, int n)
 {
-    struct json j = { stdout, false };
+    struct json j = JSON_INIT;
     double total = tags_total(a->tags, a->by);
     json_object(&j, NULL);
-    json_text(&j, "by", bytes_of_str(metric_names[a->by]));
+    json_str(&j, "by", metric_names[a->by]);
     json_number(&j, "keys", (double)tags_keys(a->tags));
     json_number(&j, "tags", (double)tags_count(a->tags));
     json_number(&j, "total", total);
@@ -233,7 +233,7 @@ static void report_json(const struct analysis *a, const struct tag **heaviest, i
         json_end_array(&j);
     }
     json_end_object(&j);
-    putchar('\n');
+    json_print(&j, stdout);
 }
 
 static int draw(const struct analysis *a)

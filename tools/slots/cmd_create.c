@@ -9,7 +9,7 @@
 #include "commands.h"
 #include "common/alloc.h"
 #include "common/clock.h"
-#include "json.h"
+#include "common/json.h"
 #include "live.h"
 
 struct node {
@@ -274,19 +274,19 @@ static void report(const struct creation *k)
                k->masters);
         return;
     }
-    struct json j = { stdout, false };
+    struct json j = JSON_INIT;
     json_object(&j, NULL);
-    json_text(&j, "result", bytes_of_str(k->changed ? "created" : "already"));
+    json_str(&j, "result", k->changed ? "created" : "already");
     json_array(&j, "nodes");
     for (int i = 0; i < k->n; i++) {
         json_object(&j, NULL);
-        json_text(&j, "id", bytes_of_str(k->nodes[i].id));
-        json_text(&j, "address", bytes_of_str(k->o->nodes[i]));
+        json_str(&j, "id", k->nodes[i].id);
+        json_str(&j, "address", k->o->nodes[i]);
         json_end_object(&j);
     }
     json_end_array(&j);
     json_end_object(&j);
-    putchar('\n');
+    json_print(&j, stdout);
 }
 
 int cmd_create(const struct options *o)

@@ -4,7 +4,7 @@
 
 #include "commands.h"
 #include "common/alloc.h"
-#include "json.h"
+#include "common/json.h"
 #include "keyfile.h"
 #include "live.h"
 #include "open.h"
@@ -133,8 +133,8 @@ static void json_masters(struct json *j, const struct planning *p)
     json_array(j, "masters");
     for (int i = 0; i < p->map.masters_n; i++) {
         json_object(j, NULL);
-        json_text(j, "id", bytes_of_str(p->map.masters[i].id));
-        json_text(j, "host", bytes_of_str(p->map.masters[i].host));
+        json_str(j, "id", p->map.masters[i].id);
+        json_str(j, "host", p->map.masters[i].host);
         json_number(j, "port", p->map.masters[i].port);
         json_number(j, "before", before[i]);
         json_number(j, "after", after[i]);
@@ -147,9 +147,9 @@ static void json_masters(struct json *j, const struct planning *p)
 
 static void report_json(const struct planning *p)
 {
-    struct json j = { stdout, false };
+    struct json j = JSON_INIT;
     json_object(&j, NULL);
-    json_text(&j, "by", bytes_of_str(metric_names[p->o->by]));
+    json_str(&j, "by", metric_names[p->o->by]);
     json_number(&j, "before", p->plan.before);
     json_number(&j, "after", p->plan.after);
     json_number(&j, "bound", p->plan.bound);
@@ -163,13 +163,13 @@ static void report_json(const struct planning *p)
         json_object(&j, NULL);
         json_number(&j, "slot", m->slot);
         if (m->from >= 0)
-            json_text(&j, "from", bytes_of_str(p->map.masters[m->from].id));
-        json_text(&j, "to", bytes_of_str(p->map.masters[m->to].id));
+            json_str(&j, "from", p->map.masters[m->from].id);
+        json_str(&j, "to", p->map.masters[m->to].id);
         json_end_object(&j);
     }
     json_end_array(&j);
     json_end_object(&j);
-    putchar('\n');
+    json_print(&j, stdout);
 }
 
 static int write_files(const struct planning *p)

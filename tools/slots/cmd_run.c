@@ -10,7 +10,7 @@
 #include "commands.h"
 #include "common/alloc.h"
 #include "common/clock.h"
-#include "json.h"
+#include "common/json.h"
 #include "live.h"
 #include "open.h"
 #include "planfile.h"
@@ -55,7 +55,7 @@ static void tell(struct running *r, bool last)
     double seconds = (double)(now - r->begun) / 1e6, rate = seconds > 0 ? r->keys / seconds : 0;
     double eta = r->slots ? seconds / r->slots * r->left : 0;
     if (r->o->json) {
-        struct json j = { stdout, false };
+        struct json j = JSON_INIT;
         json_object(&j, NULL);
         json_number(&j, "slots_done", r->slots);
         json_number(&j, "slots_left", r->left);
@@ -63,9 +63,9 @@ static void tell(struct running *r, bool last)
         json_number(&j, "keys_per_second", rate);
         json_number(&j, "seconds", seconds);
         if (last)
-            json_text(&j, "result", bytes_of_str(live_error(r->live) ? "failed" : r->left ? "stopped" : "done"));
+            json_str(&j, "result", live_error(r->live) ? "failed" : r->left ? "stopped" : "done");
         json_end_object(&j);
-        putchar('\n');
+        json_print(&j, stdout);
     } else if (last || isatty(STDOUT_FILENO)) {
         printf("%s%d slots moved, %d left, %.0f keys, %.0f keys/s, %.0f s%s", isatty(STDOUT_FILENO) ? "\r" : "",
                r->slots, r->left, r->keys, rate, last ? seconds : eta, last ? "   \n" : " to go   ");

@@ -1,6 +1,6 @@
 # ouro-slots: the reckoning (a library that tests link), and what asks servers (hiredis; without it there is no ouro-slots).
 slots_lib = static_library('slots',
-  'model.c', 'tags.c', 'plan.c', 'picture.c', 'json.c', 'keyfile.c', 'planfile.c', 'options.c',
+  'model.c', 'tags.c', 'plan.c', 'picture.c', 'keyfile.c', 'planfile.c', 'options.c',
   include_directories: root_inc,
   dependencies: [common_dep, tls_dep, m_dep],
 )
