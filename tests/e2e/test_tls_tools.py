@@ -68,7 +68,7 @@ def test_refusals(server):
     assert "certificate required" in bench(*trust())
     assert "certificate verify failed" in bench("--tls", *own(), "--cacert", at("other-ca.crt"))
     assert "certificate verify failed" in bench("--tls", *own()), "the system trusts no such authority"
-    assert "need each other" in bench("--tls", "--cert", at("client.crt"))
+    assert "must be used together" in bench("--tls", "--cert", at("client.crt"))
     assert "--tls needs a port" in bench("--tls", "-s", "/nowhere")
     assert "this port speaks TLS only" in bench()
     assert "nowhere.crt" in bench("--tls", "--cert", "/nowhere.crt", "--key", at("client.key"))

@@ -20,7 +20,7 @@ static int tell(struct buf *error, const struct options *o, const char *what, in
         if (o->socket)
             (void)buf_printf(error, "%s %s: %s", what, o->socket, strerror(-e));
         else
-            (void)buf_printf(error, "%s %s:%u: %s", what, o->host, (unsigned)o->port, strerror(-e));
+            (void)buf_printf(error, "%s %s:%u: %s", what, o->server.host, (unsigned)o->server.port, strerror(-e));
     }
     return e;
 }

@@ -38,8 +38,8 @@ static int connect_tcp(const struct options *o, int *ret_fd)
 {
     struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV }, *list;
     char port[8];
-    (void)snprintf(port, sizeof port, "%u", (unsigned)o->port);
-    if (getaddrinfo(o->host, port, &hints, &list) != 0)
+    (void)snprintf(port, sizeof port, "%u", (unsigned)o->server.port);
+    if (getaddrinfo(o->server.host, port, &hints, &list) != 0)
         return -EHOSTUNREACH;
     int r = -EHOSTUNREACH;
     for (struct addrinfo *a = list; a && r < 0; a = a->ai_next) {
@@ -71,7 +71,7 @@ int link_open(const struct options *o, struct wire *ret_wire, struct buf *ret_er
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     struct wire w = { .fd = fd };
-    r = o->side ? wire_secure(&w, o->side, o->tls.sni, ret_error) : 0;
+    r = o->side ? wire_secure(&w, o->side, o->server.sni, ret_error) : 0;
     if (r < 0)
         wire_close(&w);
     else
@@ -90,17 +90,17 @@ static void put_command(struct buf *b, const char *const *words, size_t n)
 static uint64_t greeting(const struct options *o, struct buf *b)
 {
     char db[16];
-    (void)snprintf(db, sizeof db, "%u", (unsigned)o->db);
+    (void)snprintf(db, sizeof db, "%u", (unsigned)o->server.db);
     uint64_t n = 1;
-    if (o->password) {
-        put_command(b, (const char *[]){ "AUTH", o->user ? o->user : "default", o->password }, 3);
+    if (o->server.password) {
+        put_command(b, (const char *[]){ "AUTH", o->server.user ? o->server.user : "default", o->server.password }, 3);
         n++;
     }
     if (o->resp3) {
         put_command(b, (const char *[]){ "HELLO", "3" }, 2);
         n++;
     }
-    if (o->db) {
+    if (o->server.db) {
         put_command(b, (const char *[]){ "SELECT", db }, 2);
         n++;
     }

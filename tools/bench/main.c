@@ -24,7 +24,7 @@ static int report(const struct options *o, const struct run_result *r)
         report_json(stdout, o, r);
     } else {
         report_text(stdout, o, r);
-        if (!o->idle && (o->plot > 0 || (o->plot < 0 && isatty(STDOUT_FILENO))))
+        if (!o->idle && !o->no_plot && (o->plot || isatty(STDOUT_FILENO)))
             report_plot(stdout, r);
     }
     if (o->svg) {
@@ -50,7 +50,7 @@ int main(int argc, char **argv)
     struct workload *workload = mem_alloc(sizeof *workload);
     struct run_result *result = mem_zalloc(sizeof *result);
     if (!workload_init(workload, &options, &error) ||
-        tls_options_load(&options.tls, &options.side, &error) < 0) {
+        connection_load_tls(&options.server, &options.side, &error) < 0) {
         status = complain(buf_cstr(&error), "");
     } else if (run(&options, workload, result, &error) < 0) {
         status = complain(error.n ? buf_cstr(&error) : "failed", "");

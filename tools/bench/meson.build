@@ -7,6 +7,6 @@ bench_lib = static_library('bench',
   'run.c', 'engine.c', 'engine_epoll.c', bench_uring_dep.found() ? 'engine_uring.c' : [],
   'report.c', 'report_json.c', 'report_plot.c', 'report_svg.c',
   c_args: bench_args,
-  dependencies: [common_dep, tls_wire_dep, bench_uring_dep, m_dep],
+  dependencies: [common_dep, cli_dep, tls_wire_dep, bench_uring_dep, m_dep],
 )
-bench_dep = declare_dependency(link_with: bench_lib, dependencies: [common_dep, tls_wire_dep, bench_uring_dep, m_dep])
+bench_dep = declare_dependency(link_with: bench_lib, dependencies: [common_dep, cli_dep, tls_wire_dep, bench_uring_dep, m_dep])

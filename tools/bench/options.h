@@ -4,8 +4,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/tls/options.h"
 #include "tools/bench/keys.h"
+#include "tools/cli/connection.h"
 
 #define OPTIONS_COMMANDS_MAX 32
 #define OPTIONS_CONNECTIONS_MAX 60000
@@ -20,15 +20,11 @@ enum engine_kind {
 
 struct options {
     /* the server */
-    const char *host;
-    uint16_t port;
-    const char *socket;          /* path of a unix socket, or NULL */
-    const char *user, *password; /* or NULL */
-    uint32_t db;
+    struct connection_options server;
+    const char *socket; /* path of a unix socket, or NULL */
     bool resp3;
-    struct tls_options tls;
     struct tls_side *side; /* with --tls; main() loads it */
-    int64_t pid; /* 0 = ask the server when it is local */
+    int pid; /* 0 = ask the server when it is local */
 
     /* the load */
     uint32_t connections, pipeline;
@@ -55,7 +51,7 @@ struct options {
     uint64_t seed;
     bool json;
     const char *svg; /* path, or NULL */
-    int plot;        /* 0 no, 1 yes, -1 when standard output is a terminal */
+    bool plot, no_plot; /* With neither, the chart is shown when standard output is a terminal. */
 };
 
 /* Reads the command line. Returns -1 to go on, else the exit status (help, or a mistake that has

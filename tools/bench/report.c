@@ -75,7 +75,7 @@ static void headline(FILE *f, const struct options *o, const struct run_result *
     if (o->socket)
         fprintf(f, "%s", o->socket);
     else
-        fprintf(f, "%s:%u", o->host, (unsigned)o->port);
+        fprintf(f, "%s:%u", o->server.host, (unsigned)o->server.port);
     fprintf(f, " (%s)  %s  %u connections, pipeline %u, %s\n", r->target.version, what,
             o->connections, o->pipeline, r->engine);
 }
@@ -105,7 +105,7 @@ static void memory_line(FILE *f, const struct options *o, const struct run_resul
     fprintf(f, "server RSS    %.1f MB, %+.1f MB in the run", (double)r->rss_after / 1e6,
             grown / 1e6);
     if (o->idle)
-        fprintf(f, ", %.0f bytes a connection", grown / o->connections);
+        fprintf(f, ", %.0f bytes per connection", grown / o->connections);
     fputc('\n', f);
 }
 
@@ -115,12 +115,12 @@ void report_text(FILE *f, const struct options *o, const struct run_result *r)
     if (!o->idle) {
         /* bytes are counted over the whole run, requests over the window */
         double mega = r->requests_total ? report_rate(r) / (double)r->requests_total / 1e6 : 0;
-        fprintf(f, "requests      %llu in %.2f s: %.0f a second, %.1f MB/s in, %.1f MB/s out\n",
+        fprintf(f, "requests      %llu in %.2f s: %.0f per second, %.1f MB/s in, %.1f MB/s out\n",
                 (unsigned long long)r->requests, r->seconds, report_rate(r),
                 (double)r->bytes_in * mega, (double)r->bytes_out * mega);
         fprintf(f, "CPU           server ");
         if (r->server_known)
-            fprintf(f, "%.3f us a request (%.0f %% of a core)", report_server_cpu_us(r),
+            fprintf(f, "%.3f us per request (%.0f %% of a core)", report_server_cpu_us(r),
                     (double)r->server_cpu_ns / r->seconds / 1e7);
         else
             fprintf(f, "unknown (not local?)");
@@ -129,7 +129,7 @@ void report_text(FILE *f, const struct options *o, const struct run_result *r)
     memory_line(f, o, r);
     if (o->rate > 0) {
         char t[REPORT_TIME_MAX];
-        fprintf(f, "rate          %.0f a second asked for; a request waited up to %s to be sent\n",
+        fprintf(f, "rate          %.0f per second requested; a request waited up to %s to be sent\n",
                 o->rate, report_time(t, (double)r->late_max));
     }
     if (!o->idle)

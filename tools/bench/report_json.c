@@ -24,7 +24,7 @@ static void latency(struct json *j, const struct histogram *h)
 static void server(struct json *j, const struct options *o, const struct run_result *r)
 {
     char address[320];
-    (void)snprintf(address, sizeof address, "%s:%u", o->host, (unsigned)o->port);
+    (void)snprintf(address, sizeof address, "%s:%u", o->server.host, (unsigned)o->server.port);
     json_object(j, "server");
     json_str(j, "address", o->socket ? o->socket : address);
     json_str(j, "version", r->target.version);

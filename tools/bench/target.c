@@ -29,8 +29,8 @@ static bool info_field(const char *info, const char *name, char *ret_value, size
 
 static bool is_local(const struct options *o)
 {
-    return o->socket || strncmp(o->host, "127.", 4) == 0 || strcmp(o->host, "localhost") == 0 ||
-           strcmp(o->host, "::1") == 0;
+    return o->socket || strncmp(o->server.host, "127.", 4) == 0 || strcmp(o->server.host, "localhost") == 0 ||
+           strcmp(o->server.host, "::1") == 0;
 }
 
 int target_probe(struct target *t, const struct options *o, const struct wire *wire)

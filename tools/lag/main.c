@@ -8,31 +8,32 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/tls/options.h"
 #include "lag.h"
+#include "tools/cli/cli.h"
 #include "tools/tls/wire.h"
 
 enum { ANSWER_MAX = 1 << 20 };
 
 static const char usage[] =
-    "Usage: ouro-lag HOST:PORT [options]\n"
-    "Shows the role of a server, its replicas, how old their data are and how many bytes they are behind, how fast\n"
-    "they take the stream, and when one that is too slow will be behind the backlog. Of a Redis master the age is not\n"
-    "known.\n"
+    "Usage: ouro-lag [HOST:PORT] [OPTION]...\n"
+    "Shows the replication lag of a server's replicas in time and in bytes, the rate at which each replica applies\n"
+    "the stream, and when a slow replica will fall out of the backlog. A Redis master reports no lag in time.\n"
     "\n"
-    "  --once           two looks, then the end\n"
-    "  --json           a line of JSON for each look\n"
-    "  --interval MS    between two looks (1000)\n"
-    "  --user NAME, --pass SECRET   AUTH first; or REDISCLI_AUTH of the environment\n"
-    TLS_OPTIONS_HELP
-    "  --help\n";
+    "Options:\n"
+    "      --once                Take two samples, print one report and exit.\n"
+    "      --interval MS         Milliseconds between samples (default: 1000).\n"
+    "      --json                Print each report as one line of JSON.\n"
+    CLI_GENERAL_HELP
+    "\n"
+    CONNECTION_HELP
+    "\n"
+    "Exit status: 0 on success, 1 if the server could not be queried, 2 for a usage error.\n";
 
 struct options {
-    const char *address, *user, *pass;
-    char host[256], port[16];
+    struct connection_options server;
+    char address[280]; /* HOST:PORT, for the output */
     bool once, json;
-    long interval_ms;
-    struct tls_options tls;
+    int interval_ms;
 };
 
 static int fail(const char *what, const char *why)
@@ -50,41 +51,26 @@ static double now(void)
 
 /* ---- the command line ---- */
 
-static bool split_address(struct options *o)
+static enum cli_result parse_options(int argc, char **argv, struct options *o)
 {
-    const char *colon = strrchr(o->address, ':');
-    size_t n = colon ? (size_t)(colon - o->address) : 0;
-    if (!colon || n >= sizeof(o->host) || strlen(colon + 1) >= sizeof(o->port) || !colon[1])
-        return false;
-    memcpy(o->host, n ? o->address : "127.0.0.1", n ? n : 10);
-    snprintf(o->port, sizeof(o->port), "%s", colon + 1);
-    return true;
-}
-
-static bool parse_options(int argc, char **argv, struct options *o)
-{
-    *o = (struct options){ .interval_ms = 1000, .pass = getenv("REDISCLI_AUTH") };
-    for (int i = 1; i < argc; i++) {
-        const char *a = argv[i], *value = i + 1 < argc ? argv[i + 1] : NULL;
-        int used = tls_options_take(&o->tls, a, value);
-        if (used)
-            i += used - 1;
-        else if (strcmp(a, "--once") == 0)
-            o->once = true;
-        else if (strcmp(a, "--json") == 0)
-            o->json = true;
-        else if (strcmp(a, "--interval") == 0 && value)
-            o->interval_ms = atol(argv[++i]);
-        else if (strcmp(a, "--user") == 0 && value)
-            o->user = argv[++i];
-        else if (strcmp(a, "--pass") == 0 && value)
-            o->pass = argv[++i];
-        else if (a[0] != '-' && !o->address)
-            o->address = a;
-        else
-            return false;
-    }
-    return o->address && o->interval_ms > 0 && split_address(o);
+    *o = (struct options){ .interval_ms = 1000 };
+    const struct cli_option table[] = {
+        { "once", 0, CLI_FLAG, &o->once },
+        { "json", 0, CLI_FLAG, &o->json },
+        { "interval", 0, CLI_INT, &o->interval_ms, 1, INT32_MAX },
+        { 0 },
+    };
+    const char *address = NULL;
+    struct cli cli = { "ouro-lag", table, &o->server, &address, 1 };
+    enum cli_result result = cli_parse(&cli, argc, argv);
+    if (result != CLI_RUN)
+        return result;
+    if (address && o->server.address_given)
+        return cli_error(&cli, "give the server as HOST:PORT or with -h, -p or -u, not both");
+    if (address && !connection_set_address(&o->server, address))
+        return cli_error(&cli, "invalid address '%s': expected HOST:PORT", address);
+    (void)snprintf(o->address, sizeof(o->address), "%s:%d", o->server.host, o->server.port);
+    return CLI_RUN;
 }
 
 /* ---- the server ---- */
@@ -92,7 +78,9 @@ static bool parse_options(int argc, char **argv, struct options *o)
 static int dial(const struct options *o)
 {
     struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *found;
-    int r = getaddrinfo(o->host, o->port, &hints, &found);
+    char port[16];
+    (void)snprintf(port, sizeof(port), "%d", o->server.port);
+    int r = getaddrinfo(o->server.host, port, &hints, &found);
     if (r != 0) {
         fail(o->address, gai_strerror(r));
         return -1;
@@ -121,9 +109,9 @@ static int secure(const struct options *o, int fd)
     struct tls_side *side;
     struct wire w = { .fd = fd };
     struct buf why = BUF_INIT(4096);
-    int r = tls_options_load(&o->tls, &side, &why);
+    int r = connection_load_tls(&o->server, &side, &why);
     if (r == 0 && side) {
-        r = wire_secure(&w, side, o->tls.sni, &why);
+        r = wire_secure(&w, side, o->server.sni, &why);
         if (r == 0)
             r = wire_bridge(&w, &fd);
         tls_side_free(side);
@@ -141,19 +129,19 @@ static char *read_answer(FILE *in, char *answer)
 {
     char line[512];
     if (!fgets(line, sizeof(line), in)) {
-        fail("no answer", strerror(errno));
+        fail("no reply", strerror(errno));
         return NULL;
     }
     line[strcspn(line, "\r\n")] = '\0';
     if (line[0] == '-') {
-        fail("the server says", line + 1);
+        fail("the server replied", line + 1);
         return NULL;
     }
     if (line[0] != '$')
         return strcpy(answer, line + 1);
     long n = atol(line + 1);
     if (n < 0 || n > ANSWER_MAX - 3 || fread(answer, 1, (size_t)n + 2, in) != (size_t)n + 2) {
-        fail("the answer", "is cut");
+        fail("invalid reply", "it is truncated or too large");
         return NULL;
     }
     answer[n] = '\0';
@@ -167,7 +155,7 @@ static char *ask(int fd, FILE *in, char *answer, int n, const char *const *words
     for (int i = 0; i < n && used < (int)sizeof(request); i++)
         used += snprintf(request + used, sizeof(request) - (size_t)used, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
     if (used >= (int)sizeof(request) || send(fd, request, (size_t)used, MSG_NOSIGNAL) != used) {
-        fail("can't ask", used >= (int)sizeof(request) ? "the password is too long" : strerror(errno));
+        fail("cannot send the request", used >= (int)sizeof(request) ? "the password is too long" : strerror(errno));
         return NULL;
     }
     return read_answer(in, answer);
@@ -175,8 +163,9 @@ static char *ask(int fd, FILE *in, char *answer, int n, const char *const *words
 
 static bool log_in(const struct options *o, int fd, FILE *in, char *answer)
 {
-    const char *words[3] = { "AUTH", o->user ? o->user : o->pass, o->pass };
-    return !o->pass || ask(fd, in, answer, o->user ? 3 : 2, words);
+    const char *user = o->server.user, *password = o->server.password;
+    const char *words[3] = { "AUTH", user ? user : password, password };
+    return !password || ask(fd, in, answer, user ? 3 : 2, words);
 }
 
 /* ---- watching ---- */
@@ -203,12 +192,12 @@ static int watch(const struct options *o, int fd, FILE *in, char *answer)
             return 1;
         struct lag_sample *s = &samples[look % 2];
         if (!lag_parse(answer, now(), look ? &samples[(look + 1) % 2] : NULL, s))
-            return fail(o->address, "INFO replication tells no role");
+            return fail(o->address, "INFO replication reports no role");
         if (!o->once || look == 1)
             show(o, s);
         if (o->once && look == 1)
             return 0;
-        struct timespec rest = { o->interval_ms / 1000, o->interval_ms % 1000 * 1000000 };
+        struct timespec rest = { o->interval_ms / 1000, o->interval_ms % 1000 * 1000000L };
         nanosleep(&rest, NULL);
     }
     return 0;
@@ -217,16 +206,11 @@ static int watch(const struct options *o, int fd, FILE *in, char *answer)
 int main(int argc, char **argv)
 {
     struct options o;
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
-            fputs(usage, stdout);
-            return 0;
-        }
-    }
-    if (!parse_options(argc, argv, &o)) {
-        fputs(usage, stderr);
-        return 2;
-    }
+    enum cli_result result = parse_options(argc, argv, &o);
+    if (result == CLI_HELP)
+        fputs(usage, stdout);
+    if (result != CLI_RUN)
+        return result == CLI_ERROR ? 2 : 0;
     int fd = dial(&o);
     fd = fd < 0 ? fd : secure(&o, fd);
     if (fd < 0)

@@ -22,20 +22,22 @@
 #include "tools/repair/options.h"
 
 static const char usage[] =
-    "Usage: ouro-check-aof [--fix [--yes]] [--truncate-to-timestamp SECONDS] [--skip-unsupported] [--json]\n"
-    "                      FILE.manifest|FILE.aof\n"
-    "Reads an append-only file as the server does and names the first damage. Stop the server before a repair.\n"
+    "Usage: ouro-check-aof [OPTION]... FILE.manifest|FILE.aof\n"
+    "Reads an append-only file as the server does and reports the first corruption. Stop the server before a repair.\n"
     "\n"
-    "  --fix    cut the last file before the damage; what is cut off is kept as FILE.cut-OFFSET\n"
-    "  --truncate-to-timestamp SECONDS\n"
-    "           cut the last file before the first command that is younger (needs aof-timestamp-enabled)\n"
-    "  --yes    do not ask before that\n"
-    "  --skip-unsupported\n"
-    "           pass over keys of types that the server does not have (rdb-skip-unsupported-keys)\n"
-    "  --json   the result as one line of JSON\n"
-    "  --help, --version\n"
+    "Options:\n"
+    "      --fix                 Truncate the last file before the corruption. The removed part is kept as\n"
+    "                            FILE.cut-OFFSET.\n"
+    "      --truncate-to-timestamp SECONDS\n"
+    "                            Truncate the last file before the first command after this Unix time. The file\n"
+    "                            must have been written with aof-timestamp-enabled.\n"
+    "      --yes                 Do not ask for confirmation.\n"
+    "      --skip-unsupported    Skip keys of types that Ouro does not support, as the directive\n"
+    "                            rdb-skip-unsupported-keys does.\n"
+    "      --json                Print the result as one line of JSON.\n"
+    CLI_GENERAL_HELP
     "\n"
-    "Exit code: 0 if all files are whole or were repaired, else 1.\n";
+    "Exit status: 0 if all files are intact or were repaired, 1 otherwise.\n";
 
 enum { CHUNK = 1 << 20 };
 
@@ -319,9 +321,9 @@ static bool check_manifest(const struct repair_options *o, struct json *j)
 int main(int argc, char **argv)
 {
     struct repair_options o;
-    enum repair_next next = repair_options(argc, argv, true, usage, &o);
-    if (next != REPAIR_GO)
-        return next == REPAIR_WRONG;
+    enum cli_result next = repair_options(argc, argv, true, usage, &o);
+    if (next != CLI_RUN)
+        return next == CLI_ERROR;
     size_t n = strlen(o.path);
     struct json j = JSON_INIT;
     if (o.json)

@@ -12,18 +12,19 @@
 #include "tools/repair/options.h"
 
 static const char usage[] =
-    "Usage: ouro-check-rdb [--fix [--yes]] [--skip-unsupported] [--json] FILE\n"
-    "Reads an RDB file as the server does and names the first damage. Stop the server before a repair.\n"
+    "Usage: ouro-check-rdb [OPTION]... FILE\n"
+    "Reads an RDB file as the server does and reports the first corruption. Stop the server before a repair.\n"
     "\n"
-    "  --fix    write the keys before the damage into a new file that takes the place of FILE;\n"
-    "           the damaged file is kept as FILE.damaged\n"
-    "  --yes    do not ask before that\n"
-    "  --skip-unsupported\n"
-    "           pass over keys of types that the server does not have (rdb-skip-unsupported-keys)\n"
-    "  --json   the result as one line of JSON\n"
-    "  --help, --version\n"
+    "Options:\n"
+    "      --fix                 Replace FILE with a file that has the keys before the corruption. The original\n"
+    "                            is kept as FILE.damaged.\n"
+    "      --yes                 Do not ask for confirmation.\n"
+    "      --skip-unsupported    Skip keys of types that Ouro does not support, as the directive\n"
+    "                            rdb-skip-unsupported-keys does.\n"
+    "      --json                Print the result as one line of JSON.\n"
+    CLI_GENERAL_HELP
     "\n"
-    "Exit code: 0 if the file is whole or was repaired, else 1.\n";
+    "Exit status: 0 if the file is intact or was repaired, 1 otherwise.\n";
 
 struct range {
     int fd;
@@ -168,9 +169,9 @@ static bool exchange(const struct repair_options *o, struct image *m)
 int main(int argc, char **argv)
 {
     struct repair_options o;
-    enum repair_next next = repair_options(argc, argv, false, usage, &o);
-    if (next != REPAIR_GO)
-        return next == REPAIR_WRONG;
+    enum cli_result next = repair_options(argc, argv, false, usage, &o);
+    if (next != CLI_RUN)
+        return next == CLI_ERROR;
     int fd = open(o.path, O_RDONLY | O_CLOEXEC);
     struct stat st;
     if (fd < 0 || fstat(fd, &st) < 0)

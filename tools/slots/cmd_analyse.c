@@ -159,18 +159,20 @@ static void report_tags(const struct analysis *a, const struct tag **heaviest, i
            (unsigned long long)tags_count(a->tags), total > 0 ? tags_tagged(a->tags, a->by) * 100 / total : 0,
            metric_names[a->by]);
     if (a->slots)
-        puts("What a slot counts is shared out among its keys.");
+        puts("The load of a slot is divided evenly among its keys.");
     if (n == 0 && a->o->slot >= 0)
         printf("\nSlot %d has no heavy tag or key.\n", a->o->slot);
     if (n == 0)
         return;
-    printf("\nHeaviest by %s; beyond so many masters, more of them do not help:\n", metric_names[a->by]);
-    printf("  %14s %7s %8s %6s %8s\n", metric_units[a->by], "share", "keys", "slot", "masters");
+    printf("\nHeaviest tags and keys by %s, and the number of masters beyond which more do not help:\n",
+           metric_names[a->by]);
+    printf("  %14s %7s %8s %6s %8s\n", metric_names[a->by], "share", "keys", "slot", "masters");
     for (int i = 0; i < n; i++) {
         const struct tag *t = heaviest[i];
         double w = weight_of(a, t);
-        printf("  %14.0f %6.2f%% %8.0f %6u %8d  ", w, w * 100 / total, t->load.of[BY_KEYS], t->slot,
-               masters_useful(w, total));
+        char load[METRIC_TEXT_MAX];
+        printf("  %14s %6.2f%% %8.0f %6u %8d  ", metric_format(load, a->by, w), w * 100 / total, t->load.of[BY_KEYS],
+               t->slot, masters_useful(w, total));
         putchar(t->is_key ? ' ' : '{');
         print_text(bytes_of(t->text, t->n));
         puts(t->is_key ? "" : "}");
@@ -179,15 +181,17 @@ static void report_tags(const struct analysis *a, const struct tag **heaviest, i
 
 static void report_balance(const struct analysis *a)
 {
-    printf("\nHeaviest master over the mean (1.00 is even):\n");
-    printf("  %8s %12s %20s %14s %14s\n", "masters", "even ranges", "by chance (95 %)", "slots moved", "bound");
+    printf("\nLoad of the busiest master as a multiple of the mean (1.00x is even):\n");
+    printf("  %8s %13s %22s %15s %15s\n", "masters", "even ranges", "random (p95)", "rebalanced", "best possible");
     for (int i = 0; i < a->o->masters_n; i++) {
         struct balance b = balance_of(a, a->o->masters[i]);
-        printf("  %8d %12.2f %12.2f (%5.2f) %14.2f %14.2f\n", b.masters, b.even, b.chance.mean, b.chance.p95,
+        printf("  %8d %12.2fx %12.2fx (%5.2fx) %14.2fx %14.2fx\n", b.masters, b.even, b.chance.mean, b.chance.p95,
                b.planned, b.bound);
     }
-    printf("  even ranges: as redis-cli --cluster create deals slots; by chance: the same tags thrown at random;\n"
-           "  slots moved: what `plan` reaches; bound: no placement of whole slots has less\n");
+    printf("  even ranges: the slot ranges that redis-cli --cluster create assigns\n"
+           "  random: the same tags placed at random\n"
+           "  rebalanced: the result of ouro-slots plan\n"
+           "  best possible: a lower bound for any placement of whole slots\n");
 }
 
 static void report_json(const struct analysis *a, const struct tag **heaviest, int n)

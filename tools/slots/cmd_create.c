@@ -69,14 +69,15 @@ static bool tell(struct creation *k, struct node *n, const char *words, const ch
 static bool reach(struct creation *k, int i)
 {
     struct node *n = &k->nodes[i];
-    char host[256];
-    if (!options_address(k->o->nodes[i], host, sizeof(host), &n->port)) {
+    struct connection_options to = k->o->server;
+    if (!connection_set_address(&to, k->o->nodes[i])) {
         live_fail(k->live, "%s is not HOST:PORT", k->o->nodes[i]);
         return false;
     }
+    n->port = to.port;
     do {
         live_forget_error(k->live);
-        n->c = live_dial(k->live, host, n->port);
+        n->c = live_dial(k->live, to.host, n->port);
     } while (!n->c && in_time(k));
     if (!n->c)
         return false;

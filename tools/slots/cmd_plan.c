@@ -111,12 +111,13 @@ static void report_text(const struct planning *p)
     picture_bars(stdout, &p->map, p->map.owner, p->o->by);
     if (p->o->map)
         picture_text(stdout, &p->map, p->map.owner, p->o->by, colour);
-    printf("after: %.2f\n", plan->after);
+    printf("after: heaviest master %.2f times the mean\n", plan->after);
     picture_bars(stdout, &p->map, plan->owner, p->o->by);
     if (p->o->map)
         picture_text(stdout, &p->map, plan->owner, p->o->by, colour);
-    printf("\n%d slots move: %.0f keys, %.1f MB\n", plan->moves_n, plan->moved_load.of[BY_KEYS],
-           plan->moved_load.of[BY_MEMORY] / 1e6);
+    char memory[METRIC_TEXT_MAX];
+    printf("\n%d slots move: %.0f keys, %s\n", plan->moves_n, plan->moved_load.of[BY_KEYS],
+           metric_format(memory, BY_MEMORY, plan->moved_load.of[BY_MEMORY]));
     printf("the best possible is at least %.4f times the mean; this is %.1f %% above it\n", plan->bound,
            (plan->after / plan->bound - 1) * 100);
     report_heaviest(p);
@@ -191,7 +192,7 @@ static int write_files(const struct planning *p)
     FILE *f = open_for_writing(p->o->out);
     if (!f)
         return 1;
-    int r = planfile_write(f, &p->map, &p->plan, p->o->host, p->o->port);
+    int r = planfile_write(f, &p->map, &p->plan, p->o->server.host, p->o->server.port);
     if (fclose(f) != 0 || r < 0)
         return complain("%s: could not be written", p->o->out);
     if (!p->o->json)

@@ -101,11 +101,11 @@ static bool migrate(struct running *r, redisContext *from, int to, int db, const
     const char *head[] = { "MIGRATE", m->host, port, "", number, timeout, "REPLACE" };
     for (size_t i = 0; i < sizeof(head) / sizeof(*head); i++)
         argv[argc++] = head[i];
-    if (r->o->password) {
-        argv[argc++] = r->o->user ? "AUTH2" : "AUTH";
-        if (r->o->user)
-            argv[argc++] = r->o->user;
-        argv[argc++] = r->o->password;
+    if (r->o->server.password) {
+        argv[argc++] = r->o->server.user ? "AUTH2" : "AUTH";
+        if (r->o->server.user)
+            argv[argc++] = r->o->server.user;
+        argv[argc++] = r->o->server.password;
     }
     argv[argc++] = "KEYS";
     for (int i = 0; i < argc; i++)
@@ -276,19 +276,22 @@ static int work_off(struct running *r)
     return 0;
 }
 
-/* To the first of the plan's nodes that answers. */
+/* Connects to the node that the options name, or else to the first of the plan's nodes that answers. */
 static bool connect_to_one(struct running *r)
 {
-    for (int i = 0; i < r->plan.seeds_n; i++) {
+    bool given = r->o->server.address_given;
+    for (int i = 0; i < (given ? 1 : r->plan.seeds_n); i++) {
         live_close(r->live);
         slot_map_done(&r->map);
         slot_map_init(&r->map);
         r->seed = *r->o;
-        (void)snprintf(r->seed.host, sizeof(r->seed.host), "%s", r->plan.seeds[i].host);
-        r->seed.port = r->plan.seeds[i].port;
+        if (!given) {
+            (void)snprintf(r->seed.server.host, sizeof(r->seed.server.host), "%s", r->plan.seeds[i].host);
+            r->seed.server.port = r->plan.seeds[i].port;
+        }
         r->live = live_open(&r->seed, &r->map);
         if (!live_error(r->live) && !live_is_cluster(r->live))
-            live_fail(r->live, "%s:%d is not a node of a cluster", r->seed.host, r->seed.port);
+            live_fail(r->live, "%s:%d is not a node of a cluster", r->seed.server.host, r->seed.server.port);
         if (!live_error(r->live))
             return open_slots_find(r->live, &r->map, &r->open);
     }
@@ -311,6 +314,19 @@ static int connect_and_work(struct running *r)
     return code;
 }
 
+static int report_dry_run(const struct running *r)
+{
+    if (!r->o->json)
+        return printf("%d of %d slots are left to move\n", r->left, r->plan.moves_n) < 0;
+    struct json j = JSON_INIT;
+    json_object(&j, NULL);
+    json_int(&j, "slots_left", r->left);
+    json_int(&j, "slots_total", r->plan.moves_n);
+    json_end_object(&j);
+    json_print(&j, stdout);
+    return 0;
+}
+
 int cmd_run(const struct options *o)
 {
     struct running *r = mem_zalloc(sizeof(*r));
@@ -319,7 +335,7 @@ int cmd_run(const struct options *o)
     int code = 1;
     if (read_plan(r)) {
         if (o->dry_run)
-            code = printf("%d of %d slots are left to move\n", r->left, r->plan.moves_n) < 0;
+            code = report_dry_run(r);
         else
             code = connect_and_work(r);
     }

@@ -88,12 +88,12 @@ redisReply *live_words(struct live *l, redisContext *c, const char *words)
 static bool log_in(struct live *l, redisContext *c)
 {
     const struct options *o = l->options;
-    if (!o->password)
+    if (!o->server.password)
         return true;
-    const char *argv[3] = { "AUTH", o->user, o->password };
-    if (!o->user)
-        argv[1] = o->password;
-    redisReply *r = live_command(l, c, o->user ? 3 : 2, argv, NULL);
+    const char *argv[3] = { "AUTH", o->server.user, o->server.password };
+    if (!o->server.user)
+        argv[1] = o->server.password;
+    redisReply *r = live_command(l, c, o->server.user ? 3 : 2, argv, NULL);
     if (r)
         freeReplyObject(r);
     return r;
@@ -121,9 +121,9 @@ static redisContext *secure(struct live *l, redisContext *plain, const char *hos
     char ip[INET6_ADDRSTRLEN];
     live_ip(plain, ip, sizeof(ip));
     redisFree(plain);
-    int r = w.fd < 0 ? -errno : l->side ? 0 : tls_options_load(&l->options->tls, &l->side, &why);
+    int r = w.fd < 0 ? -errno : l->side ? 0 : connection_load_tls(&l->options->server, &l->side, &why);
     if (r == 0)
-        r = wire_secure(&w, l->side, l->options->tls.sni, &why);
+        r = wire_secure(&w, l->side, l->options->server.sni, &why);
     if (r == 0)
         r = wire_bridge(&w, &near);
     redisContext *c = r == 0 ? redisConnectFd(near) : NULL;
@@ -148,7 +148,7 @@ redisContext *live_dial(struct live *l, const char *host, int port)
         return NULL;
     }
     (void)redisSetTimeout(c, timeout);
-    if (l->options->tls.tls) {
+    if (l->options->server.tls) {
         c = secure(l, c, host, port);
         if (!c)
             return NULL;
@@ -182,7 +182,7 @@ static bool parse_node_address(struct live *l, const char *text, char *ret_host,
         return false;
     *colon = '\0';
     *ret_port = atoi(colon + 1);
-    (void)snprintf(ret_host, host_max, "%s", copy[0] ? copy : l->options->host);
+    (void)snprintf(ret_host, host_max, "%s", copy[0] ? copy : l->options->server.host);
     return *ret_port > 0;
 }
 
@@ -239,7 +239,7 @@ static void learn(struct live *l, struct slot_map *map)
     if (r)
         freeReplyObject(r);
     if (!l->cluster) {
-        (void)slot_map_add_master(map, "server", l->options->host, l->options->port);
+        (void)slot_map_add_master(map, "server", l->options->server.host, l->options->server.port);
         for (int s = 0; s < SLOTS; s++)
             map->owner[s] = 0;
         return;
@@ -266,7 +266,7 @@ struct live *live_open(const struct options *o, struct slot_map *map)
 {
     struct live *l = live_bare(o);
     l->map = map;
-    l->seed = live_dial(l, o->host, o->port);
+    l->seed = live_dial(l, o->server.host, o->server.port);
     if (l->seed)
         learn(l, map);
     return l;

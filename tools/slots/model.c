@@ -7,7 +7,21 @@
 #include "common/crc16.h"
 
 const char *const metric_names[METRICS] = { "keys", "memory", "cpu", "ops" };
-const char *const metric_units[METRICS] = { "keys", "bytes", "us", "ops" };
+
+const char *metric_format(char text[static METRIC_TEXT_MAX], enum metric metric, double amount)
+{
+    static const char *const units[METRICS][5] = {
+        [BY_KEYS] = { "keys" },
+        [BY_MEMORY] = { "B", "KB", "MB", "GB", "TB" },
+        [BY_CPU] = { "us", "ms", "s" },
+        [BY_OPS] = { "ops" },
+    };
+    int u = 0;
+    for (; amount >= 1000 && u < 4 && units[metric][u + 1]; u++)
+        amount /= 1000;
+    (void)snprintf(text, METRIC_TEXT_MAX, "%.*f %s", u > 0, amount, units[metric][u]);
+    return text;
+}
 
 bool metric_parse(const char *text, enum metric *ret_metric)
 {

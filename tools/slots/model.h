@@ -11,7 +11,10 @@
 
 enum metric { BY_KEYS, BY_MEMORY, BY_CPU, BY_OPS, METRICS };
 extern const char *const metric_names[METRICS]; /* "keys", "memory", "cpu", "ops" */
-extern const char *const metric_units[METRICS]; /* "keys", "bytes", "us", "ops" */
+
+#define METRIC_TEXT_MAX 32
+/* Writes an amount with its unit, such as "1.5 MB" (in powers of 1000) or "20 ms", and returns `text`. */
+const char *metric_format(char text[static METRIC_TEXT_MAX], enum metric, double amount);
 bool metric_parse(const char *text, enum metric *ret_metric);
 
 struct load {

@@ -5,106 +5,95 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "tools/cli/cli.h"
+
 static const char help_all[] =
-    "ouro-slots: hash slots, hash tags and where they should lie\n"
+    "Usage: ouro-slots COMMAND [ARGUMENT]... [OPTION]...\n"
+    "Analyzes how load is distributed over hash slots and hash tags, and rebalances a cluster.\n"
     "\n"
-    "  ouro-slots analyse FILE | HOST:PORT   what is heavy, how even it would be on 3, 6, 12 masters\n"
-    "  ouro-slots plan HOST:PORT | FILE      which slots to move, as a dry run with a picture\n"
-    "  ouro-slots run PLAN                   moves them; can be stopped and started again\n"
-    "  ouro-slots create HOST:PORT...        makes a cluster of empty nodes, or finishes one begun\n"
+    "Commands:\n"
+    "  analyze FILE|HOST:PORT    Find the heaviest hash tags and predict the balance on 3, 6 and 12 masters.\n"
+    "  plan FILE|HOST:PORT       Compute which slots to move. This changes nothing.\n"
+    "  run PLAN                  Move the slots of a plan. A run can be stopped and resumed.\n"
+    "  create HOST:PORT...       Create a cluster from empty nodes, or finish an interrupted creation.\n"
     "\n"
-    "Each has its own --help. Passwords: --password WORD [--user NAME], or REDISCLI_AUTH in the\n"
-    "environment. TLS: the options of redis-cli (--tls and others).\n";
+    "Run 'ouro-slots COMMAND --help' for the options of a command.\n"
+    "\n"
+    "Options:\n";
 
 static const char help_analyse[] =
-    "ouro-slots analyse FILE | HOST:PORT [options]\n"
+    "Usage: ouro-slots analyze FILE|HOST:PORT [OPTION]...\n"
+    "Finds the heaviest hash tags and predicts how evenly the load can be spread. 'analyse' is the same command.\n"
     "\n"
-    "FILE (- is stdin) has one key a line, then optional columns after TABs: bytes, operations. HOST:PORT\n"
-    "is one server, or any node of a cluster: its keys are walked by SCAN, and memory is measured by MEMORY\n"
-    "USAGE on a sample of them.\n"
+    "FILE has one key per line, optionally followed by its bytes and its operations, separated by tabs. Use - for\n"
+    "standard input. HOST:PORT (or -h, -p, -u) names a server or any node of a cluster. The keys of database 0 are\n"
+    "read with SCAN, and a sample of them is measured with MEMORY USAGE.\n"
     "\n"
-    "Keys with the same hash tag lie on the same master whatever is moved. For the heaviest tags it tells\n"
-    "the number of masters beyond which more of them cannot help; then how even the load is with slots\n"
-    "dealt out evenly, what chance would give, and what moving slots can reach.\n"
+    "Keys with the same hash tag always stay on one master. For each heavy tag, the report shows the number of masters\n"
+    "beyond which adding masters no longer helps.\n"
     "\n"
-    "  --by keys|memory|cpu|ops  what counts (default: memory if it is known, else keys)\n"
-    "  --masters 3,6,12          numbers of masters to look at\n"
-    "  --top 20                  heaviest tags to show\n"
-    "  --slot N                  only the tags and keys of this slot\n"
-    "  --sample 20000            keys whose memory is measured (live)\n"
-    "  --map                     the 16384 slots as text\n"
-    "  --svg FILE                and as a picture\n"
-    "  --no-color                no ANSI colours\n"
-    "  --json                    for machines\n"
-    "  --user NAME --password WORD\n"
-    TLS_OPTIONS_HELP;
+    "Options:\n"
+    "      --by METRIC           keys, memory, cpu or ops (default: memory if it is known, otherwise keys).\n"
+    "      --masters LIST        Numbers of masters to evaluate (default: 3,6,12).\n"
+    "      --top N               Number of tags to show (default: 20).\n"
+    "      --slot N              Show only the tags and keys of this slot.\n"
+    "      --sample N            Number of keys to measure on a server (default: 20000).\n"
+    "      --map                 Print a map of the 16384 slots.\n"
+    "      --svg FILE            Write the map as an image.\n"
+    "      --no-color            Do not use ANSI colors.\n";
 
 static const char help_plan[] =
-    "ouro-slots plan HOST:PORT | FILE [options]\n"
+    "Usage: ouro-slots plan FILE|HOST:PORT [OPTION]...\n"
+    "Computes a balanced placement of slots that needs few moves, and shows the load before and after. It does not\n"
+    "change the cluster.\n"
     "\n"
-    "Reads what a cluster counts by slot (CLUSTER SLOT-STATS; keys are counted and memory is sampled\n"
-    "where a node does not have that) and finds a placement with few moves. Nothing is changed: it shows\n"
-    "before and after, and how near the result is to the best possible. FILE is a table instead of a\n"
-    "cluster, one slot a line: slot, owner, keys, bytes, cpu (us), ops, with TABs or spaces between.\n"
+    "HOST:PORT (or -h, -p, -u) names any node of the cluster. The load comes from CLUSTER SLOT-STATS; on nodes without\n"
+    "that command, keys are counted and memory is sampled. FILE is a table with one slot per line: slot, owner, keys,\n"
+    "bytes, CPU time in microseconds, and operations.\n"
     "\n"
-    "  --by memory|keys|cpu|ops  what to spread (default: memory)\n"
-    "  --over SECONDS            cpu and ops: what is added in so many seconds, instead of since the start\n"
-    "  --within 2                percent above the best possible at which it stops looking\n"
-    "  --sample 5                keys of a slot whose memory is measured, where it is not counted\n"
-    "  --out PLAN                writes the moves, for `ouro-slots run`\n"
-    "  --svg FILE                before and after as a picture\n"
-    "  --map                     before and after as text\n"
-    "  --no-color --json --user NAME --password WORD\n"
-    TLS_OPTIONS_HELP;
+    "Options:\n"
+    "      --by METRIC           What to balance: memory (default), keys, cpu or ops.\n"
+    "      --over SECONDS        Measure cpu and ops over this period instead of using the totals since startup.\n"
+    "      --within PERCENT      Stop searching this close to the best possible balance (default: 2).\n"
+    "      --sample N            Keys to measure per slot on nodes that do not report memory (default: 5).\n"
+    "      --out PLAN            Write the moves to a file for 'ouro-slots run'.\n"
+    "      --map                 Print maps of the slots before and after.\n"
+    "      --svg FILE            Write the maps as an image.\n"
+    "      --no-color            Do not use ANSI colors.\n";
 
 static const char help_run[] =
-    "ouro-slots run PLAN [options]\n"
+    "Usage: ouro-slots run PLAN [OPTION]...\n"
+    "Moves the slots of a plan with the same commands as 'redis-cli --cluster reshard'. The cluster keeps serving\n"
+    "clients. Ctrl-C stops after the current batch. Progress is recorded in PLAN, so the same command resumes the run.\n"
+    "It connects to the nodes that PLAN lists, unless -h, -p or -u names another node of the cluster.\n"
     "\n"
-    "Moves the slots of a plan, as redis-cli --cluster reshard does (SETSLOT IMPORTING and MIGRATING,\n"
-    "GETKEYSINSLOT, MIGRATE, SETSLOT NODE): clients are served meanwhile. Ctrl-C stops after the batch\n"
-    "under way; what is done is noted in PLAN, and the same command goes on where it stopped.\n"
-    "\n"
-    "  --keys-per-second N       not faster than this (default: as fast as it goes)\n"
-    "  --batch 100               keys a MIGRATE\n"
-    "  --timeout 60000           of a MIGRATE, ms\n"
-    "  --dry-run                 tells what is left to do\n"
-    "  --json                    progress and result as JSON, one object a line\n"
-    "  --user NAME --password WORD\n"
-    TLS_OPTIONS_HELP;
+    "Options:\n"
+    "      --keys-per-second N   Limit the rate of migration (default: no limit).\n"
+    "      --batch N             Keys per MIGRATE command (default: 100).\n"
+    "      --timeout MS          Timeout of a MIGRATE command in milliseconds (default: 60000).\n"
+    "      --dry-run             Only show how many slots are left to move.\n";
 
 static const char help_create[] =
-    "ouro-slots create HOST:PORT... [options]\n"
+    "Usage: ouro-slots create HOST:PORT... [OPTION]...\n"
+    "Creates a cluster. The first nodes become masters with equal slot ranges, and the others become their replicas.\n"
+    "The command is safe to repeat: it skips completed steps and leaves a complete cluster unchanged. It refuses to\n"
+    "assign slots while any node holds keys. The nodes must be given as arguments, not with -h, -p or -u.\n"
     "\n"
-    "Makes a cluster of nodes: the first are masters with even ranges of slots, the others their replicas in\n"
-    "turn. It may be run again at any time: what is done already stays, so a cluster that is whole is left\n"
-    "alone. While slots are to be dealt, nodes that hold keys are refused.\n"
+    "Options:\n"
+    "      --replicas N          Replicas per master (default: 1).\n"
+    "      --wait SECONDS        Time limit for all nodes to be reachable and to agree (default: 60).\n";
+
+static const char help_shared[] =
+    "      --json                Print JSON, one object per line, instead of text.\n"
+    CLI_GENERAL_HELP
     "\n"
-    "  --replicas 1              of each master\n"
-    "  --wait 60                 seconds until all nodes must be there, and until all agree\n"
-    "  --json --user NAME --password WORD\n"
-    TLS_OPTIONS_HELP;
+    CONNECTION_HELP
+    "\n"
+    "Exit status: 0 on success, 1 on failure, 2 for a usage error.\n";
 
-static bool parse_number(const char *text, double min, double max, double *ret_v)
+static bool parse_masters(void *to, const char *text)
 {
-    char *end;
-    double v = strtod(text, &end);
-    if (end == text || *end || !(v >= min && v <= max))
-        return false;
-    *ret_v = v;
-    return true;
-}
-
-static bool parse_int(const char *text, int min, int max, int *ret_v)
-{
-    double v;
-    if (!parse_number(text, min, max, &v) || v != (int)v)
-        return false;
-    *ret_v = (int)v;
-    return true;
-}
-
-static bool parse_masters(const char *text, struct options *o)
-{
+    struct options *o = to;
     o->masters_n = 0;
     while (*text && o->masters_n < (int)(sizeof(o->masters) / sizeof(*o->masters))) {
         char *end;
@@ -117,135 +106,95 @@ static bool parse_masters(const char *text, struct options *o)
     return !*text && o->masters_n > 0;
 }
 
-bool options_address(const char *text, char *ret_host, size_t host_max, int *ret_port)
+static bool parse_metric(void *to, const char *text)
 {
-    const char *colon = strrchr(text, ':');
-    size_t n = colon ? (size_t)(colon - text) : 0;
-    if (n == 0 || n >= host_max || !parse_int(colon + 1, 1, 65535, ret_port))
-        return false;
-    (void)snprintf(ret_host, host_max, "%.*s", (int)n, text);
-    return true;
+    struct options *o = to;
+    o->by_given = true;
+    return metric_parse(text, &o->by);
 }
 
-/* An address where there is no such file. */
-static bool parse_address(struct options *o)
+/* Returns NULL if there is no such command. */
+static const char *help_of(const char *command)
 {
-    return access(o->what, F_OK) != 0 && options_address(o->what, o->host, sizeof(o->host), &o->port);
+    static const char *const commands[][2] = {
+        { "analyse", help_analyse }, { "analyze", help_analyse }, { "plan", help_plan },
+        { "run", help_run },         { "create", help_create },
+    };
+    for (size_t i = 0; command && i < sizeof(commands) / sizeof(*commands); i++)
+        if (strcmp(command, commands[i][0]) == 0)
+            return commands[i][1];
+    return NULL;
 }
 
-/* An option with a value. False: unknown, or the value is none. */
-static bool parse_valued(struct options *o, const char *name, const char *v)
+/* Decides what the command works on. An operand is an address if it looks like one and no such file exists. */
+static enum cli_result take_operands(struct options *o, const struct cli *cli)
 {
-    double percent;
-    if (strcmp(name, "--by") == 0)
-        return o->by_given = metric_parse(v, &o->by);
-    if (strcmp(name, "--top") == 0)
-        return parse_int(v, 0, 10000, &o->top);
-    if (strcmp(name, "--slot") == 0)
-        return parse_int(v, 0, SLOTS - 1, &o->slot);
-    if (strcmp(name, "--sample") == 0)
-        return parse_int(v, 1, 1000000000, &o->sample);
-    if (strcmp(name, "--replicas") == 0)
-        return parse_int(v, 0, 100, &o->replicas);
-    if (strcmp(name, "--wait") == 0)
-        return parse_int(v, 0, 86400, &o->wait_s);
-    if (strcmp(name, "--batch") == 0)
-        return parse_int(v, 1, 100000, &o->batch);
-    if (strcmp(name, "--timeout") == 0)
-        return parse_int(v, 1, 1000000000, &o->timeout_ms);
-    if (strcmp(name, "--masters") == 0)
-        return parse_masters(v, o);
-    if (strcmp(name, "--over") == 0)
-        return parse_number(v, 0, 86400, &o->over_s);
-    if (strcmp(name, "--keys-per-second") == 0)
-        return parse_number(v, 1, 1e9, &o->keys_per_second);
-    if (strcmp(name, "--within") == 0) {
-        bool ok = parse_number(v, 0, 100, &percent);
-        if (ok)
-            o->within = percent / 100;
-        return ok;
+    const char *help = help_of(o->command);
+    int n = cli->operands_n - 1;
+    bool given = o->server.address_given;
+    if (!help)
+        return o->command ? cli_error(cli, "unknown command '%s'", o->command) : cli_error(cli, "no command was given");
+    if (o->server.db)
+        return cli_error(cli, "the URI must not select a database other than 0");
+    if (help == help_create) {
+        o->nodes_n = n;
+        memcpy(o->nodes, cli->operands + 1, (size_t)n * sizeof(*o->nodes));
+        return n && !given ? CLI_RUN : cli_error(cli, "'create' needs every node as a HOST:PORT argument");
     }
-    const char **text = strcmp(name, "--svg") == 0        ? &o->svg
-                        : strcmp(name, "--out") == 0      ? &o->out
-                        : strcmp(name, "--user") == 0     ? &o->user
-                        : strcmp(name, "--password") == 0 ? &o->password
-                                                          : NULL;
-    if (!text)
-        return false;
-    *text = v;
-    return true;
-}
-
-static bool parse_flag(struct options *o, const char *name)
-{
-    bool *flag = strcmp(name, "--json") == 0       ? &o->json
-                 : strcmp(name, "--map") == 0      ? &o->map
-                 : strcmp(name, "--no-color") == 0 ? &o->no_color
-                 : strcmp(name, "--dry-run") == 0  ? &o->dry_run
-                                                   : NULL;
-    if (flag)
-        *flag = true;
-    return flag;
-}
-
-static int refuse(const char *format, const char *arg, int *ret_exit)
-{
-    fprintf(stderr, "ouro-slots: ");
-    fprintf(stderr, format, arg);
-    fprintf(stderr, " (see --help)\n");
-    *ret_exit = 2;
-    return -1;
-}
-
-static int show(const char *text, int *ret_exit)
-{
-    fputs(text, stdout);
-    *ret_exit = 0;
-    return -1;
+    if (n > 1)
+        return cli_error(cli, "unexpected argument '%s'", cli->operands[2]);
+    o->what = cli->operands[1];
+    if (help == help_run)
+        return n ? CLI_RUN : cli_error(cli, "'run' needs a plan file");
+    if (!n && !given)
+        return cli_error(cli, "'%s' needs a file, HOST:PORT, or -h, -p or -u", o->command);
+    if (n && given)
+        return cli_error(cli, "give a file or HOST:PORT, or use -h, -p or -u, not both");
+    o->live = given || (access(o->what, F_OK) != 0 && connection_set_address(&o->server, o->what));
+    if (given) {
+        (void)snprintf(o->address, sizeof(o->address), "%s:%d", o->server.host, o->server.port);
+        o->what = o->address;
+    }
+    return CLI_RUN;
 }
 
 int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
 {
-    *o = (struct options){ .by = BY_MEMORY, .top = 20, .batch = 100, .timeout_ms = 60000, .within = 0.02,
-                           .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = 1, .wait_s = 60, .slot = -1,
-                           .password = getenv("REDISCLI_AUTH") };
-    if (argc < 2)
-        return refuse("what to do? %s", "", ret_exit);
-    o->command = argv[1];
-    const char *help = strcmp(o->command, "analyse") == 0 || strcmp(o->command, "analyze") == 0 ? help_analyse
-                       : strcmp(o->command, "plan") == 0                                        ? help_plan
-                       : strcmp(o->command, "run") == 0                                         ? help_run
-                       : strcmp(o->command, "create") == 0                                      ? help_create
-                                                                                                : NULL;
-    if (!help) {
-        bool asks = strcmp(o->command, "--help") == 0 || strcmp(o->command, "-h") == 0;
-        return asks ? show(help_all, ret_exit) : refuse("unknown command '%s'", o->command, ret_exit);
-    }
-    bool create = help == help_create;
-    for (int i = 2; i < argc; i++) {
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)
-            return show(help, ret_exit);
-        if (argv[i][0] != '-' || strcmp(argv[i], "-") == 0) {
-            if (create ? o->nodes_n == NODES_MAX : o->what != NULL)
-                return refuse("too many files or addresses: '%s'", argv[i], ret_exit);
-            if (create)
-                o->nodes[o->nodes_n++] = argv[i];
-            o->what = argv[i];
-            continue;
-        }
-        int used = tls_options_take(&o->tls, argv[i], i + 1 < argc ? argv[i + 1] : NULL);
-        if (used) {
-            i += used - 1;
-        } else if (!parse_flag(o, argv[i])) {
-            if (i + 1 == argc || !parse_valued(o, argv[i], argv[i + 1]))
-                return refuse("bad option or value: '%s'", argv[i], ret_exit);
-            i++;
-        }
-    }
-    if (!o->what)
-        return refuse("'%s' needs a file or HOST:PORT", o->command, ret_exit);
-    o->live = parse_address(o);
-    if (o->password && !*o->password)
-        o->password = NULL;
-    return 0;
+    *o = (struct options){ .by = BY_MEMORY, .top = 20, .batch = 100, .timeout_ms = 60000,
+                           .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = 1, .wait_s = 60, .slot = -1 };
+    double within_percent = 2;
+    const struct cli_option table[] = {
+        { "by", 0, CLI_CUSTOM, o, .parse = parse_metric },
+        { "masters", 0, CLI_CUSTOM, o, .parse = parse_masters },
+        { "top", 0, CLI_INT, &o->top, 0, 10000 },
+        { "slot", 0, CLI_INT, &o->slot, 0, SLOTS - 1 },
+        { "sample", 0, CLI_INT, &o->sample, 1, 1e9 },
+        { "replicas", 0, CLI_INT, &o->replicas, 0, 100 },
+        { "wait", 0, CLI_INT, &o->wait_s, 0, 86400 },
+        { "batch", 0, CLI_INT, &o->batch, 1, 100000 },
+        { "timeout", 0, CLI_INT, &o->timeout_ms, 1, 1e9 },
+        { "over", 0, CLI_REAL, &o->over_s, 0, 86400 },
+        { "keys-per-second", 0, CLI_REAL, &o->keys_per_second, 1, 1e9 },
+        { "within", 0, CLI_REAL, &within_percent, 0, 100 },
+        { "svg", 0, CLI_TEXT, &o->svg },
+        { "out", 0, CLI_TEXT, &o->out },
+        { "json", 0, CLI_FLAG, &o->json },
+        { "map", 0, CLI_FLAG, &o->map },
+        { "no-color", 0, CLI_FLAG, &o->no_color },
+        { "dry-run", 0, CLI_FLAG, &o->dry_run },
+        { 0 },
+    };
+    const char *operands[1 + NODES_MAX] = { NULL };
+    struct cli cli = { "ouro-slots", table, &o->server, operands, 1 + NODES_MAX };
+    enum cli_result result = cli_parse(&cli, argc, argv);
+    o->command = operands[0];
+    o->within = within_percent / 100;
+    if (o->server.password && !*o->server.password)
+        o->server.password = NULL;
+    if (result == CLI_RUN)
+        result = take_operands(o, &cli);
+    if (result == CLI_HELP)
+        printf("%s%s", help_of(o->command) ? help_of(o->command) : help_all, help_shared);
+    *ret_exit = result == CLI_ERROR ? 2 : 0;
+    return result == CLI_RUN ? 0 : -1;
 }

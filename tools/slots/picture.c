@@ -94,8 +94,10 @@ void picture_bars(FILE *to, const struct slot_map *m, const int16_t owner[SLOTS]
         int slots = 0, n = max > 0 ? (int)lround(loads[i] / max * WIDTH) : 0;
         for (int s = 0; s < SLOTS; s++)
             slots += owner[s] == i;
-        fprintf(to, "  %c %.8s %21s%c%-5d %5d slots %14.0f %5.2fx ", letter(i), m->masters[i].id, m->masters[i].host,
-                m->masters[i].port ? ':' : ' ', m->masters[i].port, slots, loads[i], mean > 0 ? loads[i] / mean : 0);
+        char load[METRIC_TEXT_MAX];
+        fprintf(to, "  %c %.8s %21s%c%-5d %5d slots %14s %5.2fx ", letter(i), m->masters[i].id, m->masters[i].host,
+                m->masters[i].port ? ':' : ' ', m->masters[i].port, slots, metric_format(load, by, loads[i]),
+                mean > 0 ? loads[i] / mean : 0);
         for (int k = 0; k < n; k++)
             fputs("█", to);
         fputc('\n', to);

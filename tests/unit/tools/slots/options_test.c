@@ -20,12 +20,12 @@ Test(slots_options, what_is_understood)
 {
     struct options o;
     cr_assert_eq(parse(&o, "plan 10.0.0.1:7000 --by cpu --within 5 --over 2.5 --json --user u --password p"), -1);
-    cr_expect(o.live && strcmp(o.host, "10.0.0.1") == 0 && o.port == 7000);
+    cr_expect(o.live && strcmp(o.server.host, "10.0.0.1") == 0 && o.server.port == 7000);
     cr_expect(o.by == BY_CPU && o.within == 0.05 && o.over_s == 2.5 && o.json);
     cr_assert_eq(parse(&o, "analyse no-such-file --masters 2,4,8 --top 3"), -1);
     cr_expect(!o.live && o.masters_n == 3 && o.masters[2] == 8 && o.top == 3);
     cr_assert_eq(parse(&o, "analyse ::1:7000"), -1);
-    cr_expect(o.live && strcmp(o.host, "::1") == 0);
+    cr_expect(o.live && strcmp(o.server.host, "::1") == 0);
     cr_assert_eq(parse(&o, "run f --keys-per-second 5000 --batch 10"), -1);
     cr_expect(o.keys_per_second == 5000 && o.batch == 10);
 }
