@@ -1,6 +1,6 @@
 /* Writes one JSON value as a single line of text. The caller opens and closes objects and arrays in order.
  *
- * In every function `name` is the key of an object's member. It is NULL for an array element and for the outermost value. */
+ * `name` is the key of an object's member. It is NULL for an array element and for the outermost value. */
 #pragma once
 
 #include <stdbool.h>
@@ -27,7 +27,7 @@ void json_uint(struct json *, const char *name, uint64_t);
 void json_bool(struct json *, const char *name, bool);
 void json_null(struct json *, const char *name);
 
-/* Both write null for NaN and infinity. json_number writes integers exactly and other values with 7 significant digits. */
+/* Both write null for NaN and infinity. json_number writes integers exactly, and fractions with 7 digits. */
 void json_number(struct json *, const char *name, double);
 void json_fixed(struct json *, const char *name, double, int decimals);
 

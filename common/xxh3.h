@@ -1,5 +1,5 @@
-/* The 64-bit XXH3 hash of libxxhash, with seed 0. DIGEST returns it, and the history file uses it as a checksum. Clients
- * can compute it, so hash tables must use the keyed hash of hash.h instead. */
+/* The 64-bit XXH3 hash of libxxhash, with seed 0. DIGEST returns it, and the history file uses it as a checksum.
+ * Clients can compute it, so hash tables must use the keyed hash of hash.h instead. */
 #pragma once
 
 #include "common/bytes.h"

@@ -280,7 +280,7 @@ def test_the_picture_is_xml_and_the_text_is_there(server, tmp_path):
     root = xml.dom.minidom.parse(str(svg)).documentElement
     assert root.tagName == "svg"
     assert len(root.getElementsByTagName("polyline")) == 4  # a curve and a distribution for each command
-    for word in ("p99.9", "us a request", "GET", "SET", "█"):
+    for word in ("p99.9", "us per request", "GET", "SET", "█"):
         assert word in p.stdout
 
 

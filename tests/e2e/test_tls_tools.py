@@ -69,7 +69,7 @@ def test_refusals(server):
     assert "certificate verify failed" in bench("--tls", *own(), "--cacert", at("other-ca.crt"))
     assert "certificate verify failed" in bench("--tls", *own()), "the system trusts no such authority"
     assert "must be used together" in bench("--tls", "--cert", at("client.crt"))
-    assert "--tls needs a port" in bench("--tls", "-s", "/nowhere")
+    assert "--tls cannot be used with a Unix socket" in bench("--tls", "-s", "/nowhere")
     assert "this port speaks TLS only" in bench()
     assert "nowhere.crt" in bench("--tls", "--cert", "/nowhere.crt", "--key", at("client.key"))
     bench("--tls", "--insecure", *own(), code=0)

@@ -164,7 +164,7 @@ static void report_tags(const struct analysis *a, const struct tag **heaviest, i
         printf("\nSlot %d has no heavy tag or key.\n", a->o->slot);
     if (n == 0)
         return;
-    printf("\nHeaviest tags and keys by %s, and the number of masters beyond which more do not help:\n",
+    printf("\nHeaviest tags and keys (metric: %s), and the number of masters beyond which more do not help:\n",
            metric_names[a->by]);
     printf("  %14s %7s %8s %6s %8s\n", metric_names[a->by], "share", "keys", "slot", "masters");
     for (int i = 0; i < n; i++) {

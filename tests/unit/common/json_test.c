@@ -27,7 +27,7 @@ Test(json, nested_things_and_awkward_texts)
     json_append_to(&j, &text);
     cr_expect_str_eq(buf_cstr(&text),
                      "{\"a\":\"q\\\"b\\\\\\n\\u0001 \xc3\xa4 \\ufffd \\ufffd\\ufffd\\ufffd \\ufffd\","
-                     "\"b\":[1,-0.5,1e+18,null,1234567890123,12345678.123,-9223372036854775808,18446744073709551615,{}],"
-                     "\"c\":true}\n");
+                     "\"b\":[1,-0.5,1e+18,null,1234567890123,12345678.123,-9223372036854775808,"
+                     "18446744073709551615,{}],\"c\":true}\n");
     buf_done(&text);
 }
