@@ -73,7 +73,7 @@ def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_p
                 tried += 1
                 assert state() == before, (name, value, reply)
         assert tried > 150
-        assert sorted(without_value) == ["io-backend", "tls-dh-params-file"]    # these fail by themselves
+        assert sorted(without_value) == ["io-backend", "tls-dh-params-file"]    # no new value is valid
         assert tracker.cmd("PING") == b"PONG", "it got no invalidation and is still connected"
     with server.raw() as plain, TlsRaw(server.tls_port) as secure:
         assert plain.cmd("PING") == secure.cmd("PING") == b"PONG"

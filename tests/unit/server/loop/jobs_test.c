@@ -81,14 +81,14 @@ BOTH(jobs, a_queue_runs_in_order_and_wakes_the_loop)
 
 Test(jobs, a_job_that_hangs_delays_neither_another_queue_nor_a_parallel_job)
 {
-    struct task hangs = { 0 }, beside = { 0 }, other = { 0 };
+    struct task hangs = { 0 }, second = { 0 }, other = { 0 };
     struct job *j = start_gated(NULL, &parallel, &hangs);
-    cr_expect(job_wait(job_start(NULL, &parallel, run, done, &beside), 50000));
+    cr_expect(job_wait(job_start(NULL, &parallel, run, done, &second), 50000));
     cr_expect(job_wait(job_start(NULL, &serial, run, done, &other), 50000));
     cr_expect_not(job_wait(j, 1));
     (void)sem_post(&hangs.gate);
     cr_expect(job_wait(j, 50000));
-    cr_expect_eq(hangs.done + beside.done + other.done, 3);
+    cr_expect_eq(hangs.done + second.done + other.done, 3);
 }
 
 Test(jobs, a_canceled_job_is_discarded_once_in_any_state)
