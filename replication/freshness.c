@@ -13,9 +13,9 @@
  * if it has none.
  *
  * The answer travels on the replication connection but is not part of the stream: it has no offset, and it reaches
- * neither the backlog nor other replicas. Probes therefore work while writes are paused, and the offsets of an idle
- * master stand still. An answer may arrive between any two bytes of the stream. The replica recognizes it by the token,
- * which is random and new for each connection, like the delimiter of a diskless transfer.
+ * neither the backlog nor other replicas. Probes therefore work while writes are paused, and they do not advance the
+ * offset of an idle master. An answer may arrive between any two bytes of the stream. The replica recognizes it by the
+ * token, which is random and new for each connection, like the delimiter of a diskless transfer.
  *
  * If the master does not answer probes, the driver can ask for X on a second connection (REPL_MASTER_POSITION). */
 #include "replication/inner.h"

@@ -79,7 +79,7 @@ msec_t marks_deadline(const struct repl *r)
     msec_t heartbeat;
     if (!marks_wanted(r, &heartbeat))
         return REPL_NEVER;
-    if (r->env.paused) /* the stream must stand still, and no event reports the end of the pause */
+    if (r->env.paused) /* nothing may be appended, and no event reports the end of the pause */
         return r->env.now + MARK_MS;
     return r->marks.at + (r->marks.idle && !has_new_writes(r) ? heartbeat : MARK_MS);
 }

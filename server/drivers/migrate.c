@@ -622,7 +622,8 @@ void migrations_turn(struct migrations *all, usec_t now)
     poll_lookups(all);
     while (heap_top_key(&all->deadlines) <= now / 1000)
         time_out(HEAP_ITEM(heap_top(&all->deadlines), struct migration, by_deadline), now / 1000);
-    if (!list_empty(&all->done) && (dispatch_paused(node_dispatch(all->node)) == PAUSE_NONE || is_draining(all->node))) {
+    if (!list_empty(&all->done) &&
+        (dispatch_paused(node_dispatch(all->node)) == PAUSE_NONE || is_draining(all->node))) {
         struct list done;
         list_init(&done);
         list_splice(&done, &all->done);

@@ -217,7 +217,7 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
         k->revokes = false;
 }
 
-/* ---- the turn ---- */
+/* ---- once per event loop iteration ---- */
 
 void moves_turn(struct slot_moves *m, struct node *node)
 {

@@ -34,7 +34,7 @@ def frozen(server):
         os.kill(server.pid, signal.SIGCONT)
 
 
-def test_an_idle_chain_reports_a_small_age_while_its_offsets_stand_still(start):
+def test_an_idle_chain_reports_a_small_age_without_advancing_its_offsets(start):
     quiet = FAST + ["--repl-ping-replica-period", "3600"]
     master = start(quiet)
     replica = start(of_master(master.port) + quiet)

@@ -253,7 +253,8 @@ static void deliver_down(struct chain *c, int i)
         m->down.read += n;
         in = bytes_of(in.p + n, in.n - n);
     }
-    give(c, i - 1, (struct repl_event){ .kind = REPL_PEER_SENT, .peer = m->client, .n = m->down.bytes.n - m->down.read });
+    size_t queued = m->down.bytes.n - m->down.read;
+    give(c, i - 1, (struct repl_event){ .kind = REPL_PEER_SENT, .peer = m->client, .n = queued });
 }
 
 static void disconnect(struct chain *c, int i)
@@ -365,7 +366,8 @@ static void start_member(struct chain *c, int i)
     m->up.bytes = m->down.bytes = BUF_INIT(BUF_UNLIMITED);
     change_faults(c, m, below(c, 2));
     m->closing = false;
-    give(c, i, (struct repl_event){ .kind = REPL_STARTED, .follow = { .host = i ? BYTES("m") : BYTES(""), .port = 1 } });
+    struct bytes host = i ? BYTES("m") : BYTES("");
+    give(c, i, (struct repl_event){ .kind = REPL_STARTED, .follow = { .host = host, .port = 1 } });
 }
 
 static void run_chain(struct chain *c)
