@@ -35,7 +35,7 @@ enum value_encoding {
     ENCODINGS_N,
 };
 #define ENC_TIMES 8u /* the bit that tells hashes with times from those without */
-STATIC_ASSERT((ENC_LISTPACK_TIMES & ENC_TIMES) && (ENC_HASHTABLE_TIMES & ENC_TIMES) &&
+STATIC_ASSERT((ENC_LISTPACK_TIMES & ENC_TIMES) != 0 && (ENC_HASHTABLE_TIMES & ENC_TIMES) != 0 &&
                   !((ENC_LISTPACK | ENC_HASHTABLE) & ENC_TIMES),
               "it does (see entry_is_plain_hash, too)");
 
