@@ -126,10 +126,10 @@ static void titles(FILE *f, const struct options *o, const struct run_result *r)
     text(f, LEFT, 26, "start", 17, title);
     if (o->rate > 0)
         (void)snprintf(title, sizeof title,
-                       "%.0f requests a second answered of %.0f, latency from the due time",
+                       "%.0f of %.0f requests per second answered, latency from the due time",
                        report_rate(r), o->rate);
     else
-        (void)snprintf(title, sizeof title, "%.0f requests a second", report_rate(r));
+        (void)snprintf(title, sizeof title, "%.0f requests per second", report_rate(r));
     text(f, LEFT, 48, "start", 13, title);
     for (uint32_t i = 0; r->commands_n > 1 && i < r->commands_n; i++) {
         fprintf(f, "<rect x=\"%d\" y=\"%u\" width=\"12\" height=\"12\" fill=\"%s\"/>\n", LEFT + 12,
