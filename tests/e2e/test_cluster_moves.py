@@ -3,12 +3,11 @@
 import contextlib
 import pathlib
 import signal
-import time
 
 import pytest
 
 from cluster import Cluster, key_slot
-from harness import Error, encode, wait_until
+from harness import Error, encode, pass_time, wait_until
 from replication_harness import FAST, caught_up, linked, of_master
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -140,7 +139,7 @@ def test_a_cluster_failover_waits_for_migrate(move):
             wait_until(lambda: move.source.info("stats")["migrate_cached_sockets"] == "1")
             assert move.source_replica.cmd("CLUSTER", "FAILOVER") == b"OK"
             wait_until(lambda: "Manual failover requested" in move.source.output())
-            time.sleep(0.2)
+            pass_time(0.2)
         assert c.read() == b"OK"
     wait_until(move.source_replica.is_master)
     assert (keys(move.source_replica), keys(move.target)) == (1, 1)
@@ -158,7 +157,7 @@ def test_failover_and_shutdown_wait_for_migrate(start, command):
             c.send(encode(["MIGRATE", "127.0.0.1", target.port, "k", 0, 10000]))
             wait_until(lambda: source.info("stats")["migrate_cached_sockets"] == "1")
             admin.send(encode([command]))
-            time.sleep(0.3)
+            pass_time(0.3)
         assert c.read() == b"OK"
     wait_until(lambda: replica.info("replication")["role"] == "master" if command == "FAILOVER" else not source.alive())
     assert (replica.redis().dbsize(), target.redis().dbsize()) == (0, 1)

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import Closed, Error, Raw, encode, free_port, wait_until
+from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
 
 
 def _never_reads(s, size=1 << 20, times=400):
@@ -114,7 +114,7 @@ def test_a_slow_reader_gets_everything(shared):
     with shared.raw(rcvbuf=4096) as c:
         c.cmd("SET", "big", "y" * 1000000)
         c.send(encode(["GET", "big"]) * 20 + encode(["PING"]))
-        time.sleep(0.3)
+        pass_time(0.3)
         for _ in range(20):
             c.exactly(b"$1000000\r\n" + b"y" * 1000000 + b"\r\n", 30)
         c.exactly(b"+PONG\r\n")
@@ -165,7 +165,7 @@ def test_idle_clients_are_closed(start):
             assert busy.cmd("PING") == b"PONG"
             if closed is None and idle.is_closed(0.05):
                 closed = time.monotonic()
-            time.sleep(0.1)
+            pass_time(0.1)
         assert closed is not None, "the idle client is still there"
         assert sub.cmd("PING") == [b"pong", b""], "subscribers are not idle"
     s.config_set("timeout", 0)
@@ -186,7 +186,7 @@ def test_who_is_waited_with_is_not_idle(start):
         for i in range(0, len(request), 1000):         # 36 pieces in 3 s
             sending.send(request[i:i + 1000])
             reading.socket.recv(1 << 16)
-            time.sleep(0.08)
+            pass_time(0.08)
         assert sending.read() == b"OK"
         with s.raw() as c:
             assert c.cmd("RPUSH", "q", "job") == 1
@@ -360,7 +360,7 @@ def test_very_many_blocked_clients_cost_nothing_while_they_wait(start):
         memory = int(s.info("memory")["used_memory"])
         assert memory / count < 4096, "bytes of a blocked client: %d" % (memory // count)
         before = s.cpu_s()
-        time.sleep(2)
+        pass_time(2)
         assert s.cpu_s() - before < 0.2, "CPU of two idle seconds"
         with s.raw() as c:
             assert c.cmd("RPUSH", "all", "1", "2", "3") == 3
@@ -393,8 +393,11 @@ def test_unix_socket(start):
 def test_unix_socket_alone(start):
     s = start(["--port", "0", "--unixsocket", "{dir}/u.sock"], wait=False)
     path = os.path.join(s.dir, "u.sock")
-    wait_until(lambda: os.path.exists(path), 10, what="the socket")
-    time.sleep(0.1)
+
+    def listens():
+        with socket.socket(socket.AF_UNIX) as probe:
+            return probe.connect_ex(path) == 0
+    wait_until(listens, what="the socket accepts connections")
     with Raw(path) as c:
         assert c.cmd("PING") == b"PONG"
         c.send(b"SHUTDOWN\r\n")
