@@ -77,6 +77,24 @@ def test_sort_store_propagates_the_removal_of_expired_fields(start, options, exp
         assert c.cmd("LRANGE", "result", 0, -1) == expected
 
 
+def test_results_with_an_unspecified_order_are_the_same_on_a_replica(start):
+    """The order of a set and a range by name over different scores depend on how a server stores the value."""
+    master = start([*FAST, "--zset-max-listpack-entries", 0])
+    replica = start(of_master(master.port))
+    caught_up(master, replica)
+    rng = random.Random(1)
+    with master.raw() as c, replica.raw() as r:
+        c.cmd("SADD", "set", *["member%d" % i for i in range(300)])
+        assert c.cmd("SORT", "set", "BY", "missing:*", "ALPHA", "STORE", "sorted") == 300
+        for i in range(30):
+            c.cmd("ZADD", "z%d" % i, *[word for name in "abcdefghij" for word in (rng.randrange(100), name)])
+            c.cmd("ZRANGESTORE", "copy%d" % i, "z%d" % i, "[h", "(c", "BYLEX", "REV", "LIMIT", 1, 3)
+            c.cmd("ZREMRANGEBYLEX", "z%d" % i, "[c", "[g")
+        caught_up(master, replica)
+        assert r.cmd("LRANGE", "sorted", 0, -1) == c.cmd("LRANGE", "sorted", 0, -1)
+        assert r.cmd("DEBUG", "DIGEST") == c.cmd("DEBUG", "DIGEST")
+
+
 def test_hrandfield_does_not_walk_the_hash_for_each_draw(server):
     """With one walk per draw, the command visits 10 billion fields and the connection times out."""
     lasting = {b"lasting%d" % i for i in range(5)}

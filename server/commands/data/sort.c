@@ -19,6 +19,7 @@
 struct sort_args {
     bool descending, alpha, unsorted; /* unsorted: BY a pattern without a star */
     bool by_pattern, stores;
+    bool breaks_ties; /* Elements with equal weights are ordered by their own text. */
     int by_at, store_at;
     int64_t offset, count; /* LIMIT; count < 0: all */
     int *gets;             /* in argv */
@@ -228,7 +229,7 @@ struct order {
     int sign;
     bool weights; /* compare those, else scores */
     bool collate; /* by the locale, up to a zero byte: what is not stored */
-    bool locale_c;
+    bool locale_c, breaks_ties;
 };
 
 static int compare_texts(struct bytes a, struct bytes b, const struct order *o)
@@ -256,7 +257,7 @@ static int compare_items(const void *pa, const void *pb, void *ctx)
     } else {
         r = compare_texts(a->weight, b->weight, o);
     }
-    return o->sign * r;
+    return o->sign * (r == 0 && o->breaks_ties ? bytes_cmp(a->text, b->text) : r);
 }
 
 /* What the items are compared by. False: an error was replied; all were looked up all the same, as
@@ -308,6 +309,7 @@ static struct sort_item *sort_items(struct call *c, const struct sort_args *a,
         .sign = a->descending ? -1 : 1,
         .weights = a->alpha,
         .collate = a->alpha && !a->stores,
+        .breaks_ties = a->breaks_ties,
         .locale_c = !locale || strcmp(locale, "C") == 0 || strcmp(locale, "POSIX") == 0,
     };
     if (!weigh(c, a, items, n, &o))
@@ -399,6 +401,8 @@ static void sort(struct call *c, bool read_only)
         a.unsorted = a.by_pattern = false;
         a.alpha = true;
     }
+    /* The order of a set differs between servers, and replicas must store the same list. */
+    a.breaks_ties = a.stores && e && entry_type(e) == TYPE_SET;
     if (e && entry_type(e) == TYPE_ZSET && entry_encoding(e) == ENC_LISTPACK)
         leave_listpack(e);
     uint64_t n = elements_of(e), from, to;

@@ -168,6 +168,33 @@ static struct zset_span find_range(struct value_ref zset, const struct range *r)
     return (struct zset_span){ s.from + skip, s.from + skip + n };
 }
 
+static double score_at(struct value_ref zset, uint64_t rank)
+{
+    struct zset_walk w;
+    struct element member;
+    double score = 0;
+    zset_walk_begin(&w, zset, rank, false);
+    (void)zset_walk_next(&w, &member, &score);
+    return score;
+}
+
+/* A range by name is only defined if all scores are equal. Otherwise the result depends on the encoding and the shape of
+ * the tree, which differ on replicas, so a write must be propagated with the ranks that it found. */
+static bool is_ambiguous(struct value_ref zset, const struct range *r)
+{
+    return r->by == BY_LEX && score_at(zset, 0) != score_at(zset, zset_count(zset) - 1);
+}
+
+/* Replaces the effect by `command`, the first keys_n arguments, and the span as inclusive ranks. */
+static void effect_by_rank(struct call *c, struct bytes command, int keys_n, struct zset_span s)
+{
+    struct bytes argv[5] = { command, c->argv[1], c->argv[2] };
+    bool empty = s.from >= s.to;
+    argv[keys_n + 1] = effect_i64(c, empty ? 1 : (int64_t)s.from);
+    argv[keys_n + 2] = effect_i64(c, empty ? 0 : (int64_t)s.to - 1);
+    effect_replace(c, keys_n + 3, argv);
+}
+
 static void range(struct call *c, enum range_by by, bool fixed_direction, bool backwards)
 {
     struct range r = { .backwards = backwards };
@@ -241,6 +268,8 @@ static void cmd_zrangestore(struct call *c)
     struct zset_span s = { 0, 0 };
     if (e)
         s = find_range(ref_of(e), &r);
+    if (e && is_ambiguous(ref_of(e), &r))
+        effect_by_rank(c, BYTES("ZRANGESTORE"), 2, s);
     zset_build_begin(&b, s.to - s.from);
     if (s.from < s.to) {
         struct zset_walk w;
@@ -297,6 +326,8 @@ static void remove_range(struct call *c, enum range_by by, const char *event)
         s = find_range(ref_of(e), &r);
     if (s.from < s.to) {
         struct value_ref zset = ref_of(e);
+        if (is_ambiguous(zset, &r))
+            effect_by_rank(c, BYTES("ZREMRANGEBYRANK"), 1, s);
         zset_remove_span(&zset, s);
         zset_removed(c, key, e, zset, event, s.to - s.from);
     }
