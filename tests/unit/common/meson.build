@@ -21,6 +21,7 @@ foreach name : [
     'http',
     'json',
     'log',
+    'lineage',
     'lzf',
     'metrics',
     'num',

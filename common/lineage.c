@@ -1,0 +1,276 @@
+/* See lineage.h. */
+#include "common/lineage.h"
+
+#include <string.h>
+
+#include "common/assert.h"
+#include "common/num.h"
+#include "common/text.h"
+
+#define WORD "history:"
+
+void lineage_push(struct lineage *l, const char *id, int64_t end, enum lineage_end how, int64_t at)
+{
+    if (l->n >= LINEAGE_PAST + (how == LINEAGE_OPEN)) {
+        memmove(l->v, l->v + 1, (size_t)--l->n * sizeof(*l->v));
+        l->complete = false;
+    }
+    struct lineage_segment *s = &l->v[l->n++];
+    *s = (struct lineage_segment){ .how = how, .end = end, .at = at };
+    memcpy(s->id, id, LINEAGE_ID_LEN);
+}
+
+const struct lineage_segment *lineage_find(const struct lineage *l, struct bytes id)
+{
+    for (int i = l->n; i-- > 0;)
+        if (bytes_is(id, l->v[i].id))
+            return &l->v[i];
+    return NULL;
+}
+
+/* ---- comparing ---- */
+
+/* The last segment that two lineages share, as each of them recorded it. */
+struct fork {
+    const struct lineage_segment *a, *b;
+};
+
+static bool find_fork(const struct lineage *a, const struct lineage *b, struct fork *ret)
+{
+    for (int i = a->n; i-- > 0;) {
+        const struct lineage_segment *shared = lineage_find(b, bytes_of(a->v[i].id, LINEAGE_ID_LEN));
+        if (shared) {
+            *ret = (struct fork){ &a->v[i], shared };
+            return true;
+        }
+    }
+    return false;
+}
+
+static int64_t lesser(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Tells whether the data may have changed after `offset` of the segment `from`. */
+static bool wrote_after(const struct lineage *l, const struct lineage_segment *from, int64_t offset)
+{
+    for (const struct lineage_segment *s = from; s < l->v + l->n; s++)
+        if (s->how == LINEAGE_RENAMED)
+            return true;
+    return l->changed > offset;
+}
+
+static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
+                                       struct lineage_loss *loss)
+{
+    const struct lineage_segment *m = f.a, *r = f.b;
+    int64_t shared = lesser(m->end, r->end);
+    if ((m->how == LINEAGE_RENAMED && r->end <= m->end && (r->how == LINEAGE_OPEN || r->how == LINEAGE_RENAMED)) ||
+        !wrote_after(replica, r, shared))
+        return LINEAGE_KEPT;
+    if (m->how != LINEAGE_RESTARTED)
+        return LINEAGE_SUPERSEDED;
+    /* Both restarted. The one with the older files lost data; with equal files, the one that restarted later. */
+    if (r->how == LINEAGE_RESTARTED && (r->end < m->end || (r->end == m->end && r->at >= m->at)))
+        return LINEAGE_SUPERSEDED;
+    *loss = (struct lineage_loss){ m->at, wrote_after(master, m, m->end) };
+    return LINEAGE_LOST;
+}
+
+/* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */
+static bool was_replicated(const struct lineage *l)
+{
+    for (int i = 0; i < l->n; i++)
+        if (l->v[i].how == LINEAGE_RENAMED)
+            return true;
+    return !l->complete;
+}
+
+static enum lineage_verdict judge_unrelated(const struct lineage *master, const struct lineage *replica,
+                                            struct lineage_loss *loss)
+{
+    if (master->accepted)
+        return LINEAGE_SUPERSEDED;
+    *loss = (struct lineage_loss){ master->origin_at, !master->empty };
+    if (master->empty)
+        return LINEAGE_LOST;
+    if (master->origin <= LINEAGE_ORIGIN_FOREIGN || replica->origin == LINEAGE_ORIGIN_UNKNOWN ||
+        master->origin == replica->origin)
+        return LINEAGE_UNPROVEN;
+    /* Data that passed through another server may share an ID that the master no longer lists. */
+    if (replica->origin == LINEAGE_ORIGIN_FOREIGN && !master->complete)
+        return LINEAGE_UNPROVEN;
+    if (was_replicated(master) != was_replicated(replica))
+        return was_replicated(replica) ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
+    return replica->origin < master->origin ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
+}
+
+enum lineage_verdict lineage_judge(const struct lineage *master, const struct lineage *replica,
+                                   struct lineage_loss *ret_loss)
+{
+    if (replica->empty)
+        return LINEAGE_KEPT;
+    struct fork f;
+    struct lineage_loss loss = { 0 };
+    enum lineage_verdict verdict =
+        find_fork(master, replica, &f) ? judge_fork(master, replica, f, &loss) : judge_unrelated(master, replica, &loss);
+    if (verdict == LINEAGE_LOST && ret_loss)
+        *ret_loss = loss;
+    return verdict;
+}
+
+int lineage_order(const struct lineage *a, const struct lineage *b)
+{
+    int lost = (lineage_judge(b, a, NULL) == LINEAGE_LOST) - (lineage_judge(a, b, NULL) == LINEAGE_LOST);
+    struct fork f;
+    if (lost || !find_fork(a, b, &f))
+        return lost;
+    int64_t shared = lesser(f.a->end, f.b->end);
+    bool a_wrote = wrote_after(a, f.a, shared), b_wrote = wrote_after(b, f.b, shared);
+    if (a_wrote != b_wrote)
+        return a_wrote ? 1 : -1;
+    /* Each has writes that the other lacks. The branch that a failover began is the one that clients use. */
+    return a_wrote ? (f.a->how == LINEAGE_PROMOTED) - (f.b->how == LINEAGE_PROMOTED) : 0;
+}
+
+void lineage_accept(struct lineage *master, const struct lineage *replica)
+{
+    struct lineage had = *replica;
+    struct fork f;
+    had.empty = false; /* its own replicas may still have the keys */
+    if (lineage_judge(master, &had, NULL) != LINEAGE_LOST)
+        return;
+    if (find_fork(master, &had, &f))
+        master->v[f.a - master->v].how = LINEAGE_PROMOTED;
+    else
+        master->accepted = true;
+}
+
+/* ---- text: "<id>:<end> ... history:<origin>:<origin_at>:<changed>:<flags>:<how><at>:..." ---- */
+
+enum { FLAG_COMPLETE = 1, FLAG_ACCEPTED = 2, FLAG_EMPTY = 4 };
+
+size_t lineage_format(const struct lineage *l, char text[LINEAGE_TEXT])
+{
+    char *p = text;
+    for (int i = 0; i < l->n; i++) {
+        p = mempcpy(p, l->v[i].id, LINEAGE_ID_LEN);
+        *p++ = ':';
+        p += num_format_i64(p, l->v[i].end);
+        *p++ = ' ';
+    }
+    p = mempcpy(p, WORD, sizeof(WORD) - 1);
+    const int64_t numbers[] = { l->origin, l->origin_at, l->changed };
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(*numbers); i++) {
+        p += num_format_i64(p, numbers[i]);
+        *p++ = ':';
+    }
+    *p++ = (char)('0' + l->complete * FLAG_COMPLETE + l->accepted * FLAG_ACCEPTED + l->empty * FLAG_EMPTY);
+    for (int i = 0; i < l->n; i++) {
+        *p++ = ':';
+        *p++ = (char)l->v[i].how;
+        p += num_format_i64(p, l->v[i].at);
+    }
+    ASSERT(p <= text + LINEAGE_TEXT);
+    return (size_t)(p - text);
+}
+
+/* Removes the text up to and including the next separator from `rest`, and returns it without the separator. */
+static struct bytes take(struct bytes *rest, char separator)
+{
+    const char *end = rest->n ? memchr(rest->p, separator, rest->n) : NULL;
+    struct bytes part = bytes_of(rest->p, end ? (size_t)(end - rest->p) : rest->n);
+    *rest = end ? bytes_of(end + 1, rest->n - part.n - 1) : bytes_of(rest->p, 0);
+    return part;
+}
+
+static bool take_number(struct bytes *rest, int64_t *ret)
+{
+    return num_parse_i64(take(rest, ':'), ret) && *ret >= 0;
+}
+
+static bool parse_id(struct bytes in, char id[LINEAGE_ID_LEN + 1])
+{
+    unsigned char raw[LINEAGE_ID_LEN / 2];
+    if (!text_unhex(raw, sizeof(raw), in))
+        return false;
+    text_hex(id, raw, sizeof(raw));
+    id[LINEAGE_ID_LEN] = '\0';
+    return true;
+}
+
+/* Reads what follows WORD. Changes nothing unless all of it is valid. */
+static void parse_details(struct bytes rest, struct lineage *l)
+{
+    struct lineage with = *l;
+    int64_t flags;
+    if (!take_number(&rest, &with.origin) || !take_number(&rest, &with.origin_at) ||
+        !take_number(&rest, &with.changed) || !take_number(&rest, &flags))
+        return;
+    with.complete = flags & FLAG_COMPLETE;
+    with.accepted = flags & FLAG_ACCEPTED;
+    with.empty = flags & FLAG_EMPTY;
+    for (int i = 0; i < with.n; i++) {
+        if (!rest.n || !rest.p[0] || !strchr("onpr", rest.p[0]))
+            return;
+        with.v[i].how = (enum lineage_end)rest.p[0];
+        rest = bytes_of(rest.p + 1, rest.n - 1);
+        if (!take_number(&rest, &with.v[i].at))
+            return;
+    }
+    *l = with;
+}
+
+void lineage_parse(struct bytes text, struct lineage *ret)
+{
+    *ret = (struct lineage){ .changed = INT64_MAX };
+    while (text.n) {
+        struct bytes word = take(&text, ' '), name = take(&word, ':');
+        char id[LINEAGE_ID_LEN + 1];
+        int64_t end;
+        if (bytes_eq(name, bytes_of(WORD, sizeof(WORD) - 2))) {
+            parse_details(word, ret);
+        } else if (parse_id(name, id) && take_number(&word, &end) && end <= INT64_MAX / 4) {
+            lineage_push(ret, id, end, LINEAGE_OPEN, 0);
+            ret->v[ret->n - 1].how = LINEAGE_PROMOTED; /* until WORD says otherwise: this proves no loss */
+        }
+    }
+}
+
+/* ---- INFO ---- */
+
+void lineage_info_line(struct lineage_info *info, struct bytes line)
+{
+    struct bytes name = take(&line, ':');
+    if (bytes_is(name, "master_replid"))
+        (void)parse_id(line, info->id);
+    else if (bytes_is(name, "master_replid2"))
+        (void)parse_id(line, info->previous_id);
+    else if (bytes_is(name, "master_repl_offset"))
+        (void)num_parse_i64(line, &info->offset);
+    else if (bytes_is(name, "second_repl_offset") && num_parse_i64(line, &info->previous_end) && info->previous_end > 0)
+        info->previous_end--; /* INFO names the first offset after the segment */
+    else if (bytes_is(name, "repl_history_origin"))
+        (void)num_parse_i64(line, &info->origin);
+    else if (bytes_is(name, "# Keyspace"))
+        info->lists_keys = true;
+    else if (info->lists_keys && name.n > 2 && memcmp(name.p, "db", 2) == 0)
+        info->has_keys = true;
+    if (strspn(info->previous_id, "0") == LINEAGE_ID_LEN)
+        info->previous_id[0] = '\0';
+}
+
+void lineage_from_info(const struct lineage_info *info, enum lineage_end how, int64_t at, struct lineage *ret)
+{
+    *ret = (struct lineage){
+        .origin = info->origin,
+        .origin_at = at,
+        .changed = info->offset,
+        .empty = info->lists_keys && !info->has_keys,
+    };
+    if (info->previous_id[0])
+        lineage_push(ret, info->previous_id, info->previous_end, how, at);
+    if (info->id[0])
+        lineage_push(ret, info->id, info->offset, LINEAGE_OPEN, 0);
+}

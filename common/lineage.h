@@ -1,0 +1,95 @@
+/* The replication history of a data set, and the one rule that decides whether a full sync would destroy data.
+ * Replicas, cluster nodes and Sentinels all use this rule. Every function here is pure.
+ *
+ * A lineage begins at an origin, when a master starts without data, and is a list of segments. A segment is one
+ * replication ID with the offset at which it ended and the reason why:
+ *
+ *     origin --- a --- PROMOTED at 900 --- b --- RESTARTED at 1500 --- c --- OPEN at 1700
+ *
+ * Offsets are compared only within a segment that both lineages contain. The last such segment is where they forked.
+ * A promotion gives up the writes that the promoted replica had not received: that is what a failover means. A restart
+ * gives up nothing, so a master that restarted before the end of a replica's data has lost data.
+ *
+ * Times are Unix milliseconds. They never prove a loss. They only break ties between two restarts that look alike, so
+ * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
+#pragma once
+
+#include "common/bytes.h"
+
+enum {
+    LINEAGE_ID_LEN = 40,
+    LINEAGE_PAST = 16,                                           /* ended segments that are kept */
+    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 44) + 80, /* the longest result of lineage_format */
+};
+
+#define LINEAGE_ORIGIN_UNKNOWN 0
+#define LINEAGE_ORIGIN_FOREIGN 1 /* the data came from a server that records no origin; older than any other */
+
+enum lineage_end {
+    LINEAGE_OPEN = 'o',      /* the current segment */
+    LINEAGE_RENAMED = 'n',   /* the same master continued under a new ID; offsets may not count all writes */
+    LINEAGE_PROMOTED = 'p',  /* a replica took over, or an operator accepted the loss */
+    LINEAGE_RESTARTED = 'r', /* a master continued from its data files */
+};
+
+struct lineage_segment {
+    char id[LINEAGE_ID_LEN + 1];
+    enum lineage_end how;
+    int64_t end; /* replication offset */
+    int64_t at;  /* when it ended */
+};
+
+struct lineage {
+    int64_t origin;    /* start time of the process that began without data; also identifies the origin */
+    int64_t origin_at; /* when that process became a master */
+    int64_t changed;   /* offset of the last write; INT64_MAX if writes are not counted */
+    bool complete;     /* the segments reach back to the origin */
+    bool accepted;     /* an operator accepted that this data replaces data of an older origin */
+    bool empty;        /* the data set has no keys */
+    int n;
+    struct lineage_segment v[LINEAGE_PAST + 1]; /* oldest first */
+};
+
+enum lineage_verdict {
+    LINEAGE_KEPT,       /* the master has all of the replica's data */
+    LINEAGE_SUPERSEDED, /* a failover or an operator gave up what the master lacks */
+    LINEAGE_LOST,       /* the master lacks data of the replica, and no failover or operator gave it up */
+    LINEAGE_UNPROVEN,   /* the lineages do not tell */
+};
+
+struct lineage_loss {
+    int64_t at;       /* when the master began to serve without the data */
+    bool wrote_since; /* the master may have accepted writes since then */
+};
+
+/* Decides what it would mean for `replica` to copy `master`. `ret_loss` may be NULL and is set only for LINEAGE_LOST.
+ * The verdict is never LINEAGE_LOST in both directions. */
+enum lineage_verdict lineage_judge(const struct lineage *master, const struct lineage *replica,
+                                   struct lineage_loss *ret_loss);
+
+/* Orders two candidates for promotion: positive if `a` has the better data, negative if `b` has, and 0 if they have the
+ * same data or the lineages do not tell. */
+int lineage_order(const struct lineage *a, const struct lineage *b);
+
+/* Records in `master` that it replaced the data of `replica` on purpose, so that nodes with the same data follow. */
+void lineage_accept(struct lineage *master, const struct lineage *replica);
+
+/* Appends a segment. An ended segment displaces the oldest one when LINEAGE_PAST are kept already. */
+void lineage_push(struct lineage *, const char *id, int64_t end, enum lineage_end, int64_t at);
+const struct lineage_segment *lineage_find(const struct lineage *, struct bytes id); /* NULL: no such segment */
+
+/* The text form, for data files and the replication handshake (docs/protocols/replication.md). lineage_parse also
+ * reads the list of IDs that earlier releases wrote, and ignores words that it does not know. */
+size_t lineage_format(const struct lineage *, char text[LINEAGE_TEXT]);
+void lineage_parse(struct bytes, struct lineage *ret);
+
+/* What the INFO output of any server says about its lineage. Zero it, then pass every line. */
+struct lineage_info {
+    char id[LINEAGE_ID_LEN + 1], previous_id[LINEAGE_ID_LEN + 1]; /* empty if there is none */
+    int64_t offset, previous_end, origin;
+    bool lists_keys, has_keys;
+};
+
+void lineage_info_line(struct lineage_info *, struct bytes line);
+/* INFO does not say why or when the previous segment ended, so the caller must. */
+void lineage_from_info(const struct lineage_info *, enum lineage_end how, int64_t at, struct lineage *ret);

@@ -1,0 +1,166 @@
+/* The rule that decides whether a full sync would destroy data, and its text form. */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/lineage.h"
+#include "common/prng.h"
+
+enum { OLD = 1000, NEW = 2000 };
+
+/* `story` has one word per segment: the letter of its ID, how it ended, its offset, and optionally "@time". */
+static struct lineage make(int64_t origin, const char *story)
+{
+    struct lineage l = { .origin = origin, .origin_at = origin, .complete = origin > LINEAGE_ORIGIN_FOREIGN };
+    for (char *p = (char *)story; *p;) {
+        char id[LINEAGE_ID_LEN + 1] = { 0 };
+        memset(id, p[0], LINEAGE_ID_LEN);
+        enum lineage_end how = (enum lineage_end)p[1];
+        l.changed = strtoll(p + 2, &p, 10);
+        lineage_push(&l, id, l.changed, how, *p == '@' ? strtoll(p + 1, &p, 10) : 0);
+        p += *p == ' ';
+    }
+    return l;
+}
+
+Test(lineage, a_restart_loses_data_and_a_promotion_gives_it_up)
+{
+    static const struct {
+        const char *master, *replica;
+        enum lineage_verdict verdict;
+    } cases[] = {
+        { "ao200", "ao100", LINEAGE_KEPT },
+        { "ar100 bo150", "ao100", LINEAGE_KEPT },
+        { "ar50 bo5000", "ao100", LINEAGE_LOST }, /* a larger offset in another history means nothing */
+        { "ap50 bo60", "ao100", LINEAGE_SUPERSEDED },
+        { "ar50 bp70 co90", "ao100", LINEAGE_LOST },             /* a later promotion does not excuse the restart */
+        { "ar50@9 co50", "ar100@5 bo100", LINEAGE_LOST },        /* both restarted; ours are the newer files */
+        { "ar100 co150", "ap100 bo500", LINEAGE_LOST },          /* from a snapshot of its time as a replica */
+        { "ar100@9 co100", "ar100@5 bo500", LINEAGE_LOST },      /* a second time from the same snapshot */
+        { "ar100@5 bo500", "ar100@9 co120", LINEAGE_SUPERSEDED },
+        { "ar100@9 bo100", "ar50@5 co70", LINEAGE_SUPERSEDED },
+        { "ar0 co0", "an0 bo0", LINEAGE_LOST }, /* writes before the first replica are not counted */
+        { "an100 bo900", "ao100", LINEAGE_KEPT },
+        { "bo10", "ao100", LINEAGE_UNPROVEN }, /* the same origin, but it has forgotten its IDs */
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(OLD, cases[i].master), replica = make(OLD, cases[i].replica);
+        cr_assert_eq(lineage_judge(&master, &replica, NULL), cases[i].verdict, "%s against %s", cases[i].master,
+                     cases[i].replica);
+    }
+}
+
+Test(lineage, pings_after_the_last_write_are_not_data)
+{
+    struct lineage master = make(OLD, "ar100 bo100"), replica = make(OLD, "ao114");
+    replica.changed = 100;
+    cr_assert_eq(lineage_judge(&master, &replica, NULL), LINEAGE_KEPT);
+}
+
+Test(lineage, unrelated_data_yields_to_the_older_origin_but_never_to_an_empty_master)
+{
+    static const struct {
+        int64_t master, replica;
+        bool empty;
+        enum lineage_verdict verdict;
+    } cases[] = {
+        { NEW, OLD, false, LINEAGE_LOST },
+        { OLD, NEW, false, LINEAGE_SUPERSEDED },
+        { NEW, LINEAGE_ORIGIN_FOREIGN, false, LINEAGE_LOST },
+        { NEW, LINEAGE_ORIGIN_UNKNOWN, false, LINEAGE_UNPROVEN },
+        { LINEAGE_ORIGIN_UNKNOWN, OLD, false, LINEAGE_UNPROVEN },
+        { LINEAGE_ORIGIN_UNKNOWN, LINEAGE_ORIGIN_UNKNOWN, true, LINEAGE_LOST },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(cases[i].master, "bo5000"), replica = make(cases[i].replica, "ao100");
+        struct lineage_loss loss = { 0 };
+        master.empty = cases[i].empty;
+        cr_assert_eq(lineage_judge(&master, &replica, &loss), cases[i].verdict, "case %zu", i);
+        cr_assert_eq(loss.wrote_since, cases[i].verdict == LINEAGE_LOST && !cases[i].empty, "case %zu", i);
+    }
+}
+
+Test(lineage, a_wrong_clock_does_not_let_a_new_master_replace_replicated_data)
+{
+    struct lineage master = make(OLD, "bo5000"), replica = make(NEW, "cn0 ao100");
+    cr_assert_eq(lineage_judge(&master, &replica, NULL), LINEAGE_LOST);
+    cr_assert_eq(lineage_judge(&replica, &master, NULL), LINEAGE_SUPERSEDED);
+}
+
+Test(lineage, a_loss_that_an_operator_accepted_is_not_refused_again)
+{
+    struct lineage replica = make(OLD, "ao100"), masters[] = { make(OLD, "ar50 bo60"), make(NEW, "bo60") };
+    for (size_t i = 0; i < 2; i++) {
+        cr_assert_eq(lineage_judge(&masters[i], &replica, NULL), LINEAGE_LOST);
+        lineage_accept(&masters[i], &replica);
+        cr_assert_eq(lineage_judge(&masters[i], &replica, NULL), LINEAGE_SUPERSEDED);
+    }
+}
+
+Test(lineage, candidates_are_ordered_within_one_history)
+{
+    static const char *const better_then_worse[][2] = {
+        { "ao200", "ao100" },
+        { "ap100 bo120", "ao900" }, /* the deposed master has the larger offset */
+        { "ao100", "ar50 bo900" },
+    };
+    for (size_t i = 0; i < sizeof(better_then_worse) / sizeof(*better_then_worse); i++) {
+        struct lineage a = make(OLD, better_then_worse[i][0]), b = make(OLD, better_then_worse[i][1]);
+        cr_assert(lineage_order(&a, &b) > 0 && lineage_order(&b, &a) < 0, "case %zu", i);
+    }
+}
+
+/* Extends `l` by some writes and, usually, a new segment. */
+static void grow(struct lineage *l, struct prng *p, int64_t *clock)
+{
+    static const enum lineage_end ends[] = { LINEAGE_RENAMED, LINEAGE_PROMOTED, LINEAGE_RESTARTED, LINEAGE_RESTARTED };
+    struct lineage_segment last = l->v[--l->n];
+    last.end += (int64_t)prng_below(p, 3);
+    l->changed = last.end;
+    if (prng_below(p, 4)) {
+        lineage_push(l, last.id, last.end, ends[prng_below(p, 4)], ++*clock);
+        (void)snprintf(last.id, sizeof(last.id), "%040llx", (long long)*clock);
+    }
+    lineage_push(l, last.id, last.end, LINEAGE_OPEN, 0);
+}
+
+/* Otherwise two nodes would replace each other forever. */
+Test(lineage, two_nodes_never_both_refuse_to_copy_each_other)
+{
+    int refused = 0;
+    for (uint64_t seed = 1; seed <= 5000; seed++) {
+        struct prng p;
+        prng_init(&p, seed);
+        int64_t clock = NEW;
+        struct lineage a = make(OLD, "ao0");
+        for (uint64_t i = prng_below(&p, 20); i > 0; i--)
+            grow(&a, &p, &clock);
+        struct lineage b = prng_below(&p, 5) ? a : make(NEW, "bo0");
+        for (uint64_t i = prng_below(&p, 12); i > 0; i--)
+            grow(prng_below(&p, 2) ? &a : &b, &p, &clock);
+        int lost = (lineage_judge(&a, &b, NULL) == LINEAGE_LOST) + (lineage_judge(&b, &a, NULL) == LINEAGE_LOST);
+        cr_assert_leq(lost, 1, "seed %llu", (unsigned long long)seed);
+        refused += lost;
+
+        char text[LINEAGE_TEXT], again[LINEAGE_TEXT];
+        size_t n = lineage_format(&a, text);
+        lineage_parse(bytes_of(text, n), &b);
+        cr_assert(lineage_format(&b, again) == n && memcmp(text, again, n) == 0, "seed %llu", (unsigned long long)seed);
+    }
+    cr_assert_gt(refused, 500);
+}
+
+#define ID_A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+
+Test(lineage, the_list_of_an_earlier_release_and_damaged_details_prove_no_loss)
+{
+    static const char *const texts[] = { ID_A ":50", ID_A ":50 omitted:3:4", ID_A ":50 history:5:5:50:1:x7",
+                                         ID_A ":50 history:5", ID_A ":50 history:-1:5:50:1:r7" };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++) {
+        struct lineage master, replica = make(OLD, "ao100");
+        lineage_parse(bytes_of_str(texts[i]), &master);
+        cr_assert(master.n == 1 && master.v[0].end == 50 && master.origin == LINEAGE_ORIGIN_UNKNOWN, "%s", texts[i]);
+        cr_assert_eq(lineage_judge(&master, &replica, NULL), LINEAGE_SUPERSEDED, "%s", texts[i]);
+    }
+}
