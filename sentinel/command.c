@@ -173,7 +173,7 @@ static void failover(struct request *r)
         resp_error_str(r->w, "ERR Unknown failover option specified");
     } else if (m->state != FAILOVER_NONE) {
         resp_error_str(r->w, "INPROG Failover already in progress");
-    } else if (!failover_choice(r->s, m)) {
+    } else if (!choice_exists(r->s, m)) {
         resp_error_str(r->w, "NOGOODSLAVE No suitable replica to promote");
     } else {
         note(r->s, SENTINEL_WARNING, "Executing user requested FAILOVER of '%s'", m->i.name);
@@ -231,6 +231,26 @@ static void remove_master(struct request *r)
     instance_free(r->s, &m->i);
     save_or_refuse(r->s);
     resp_ok(r->w);
+}
+
+static void forget_replica(struct request *r)
+{
+    struct master *m = named(r);
+    if (!m)
+        return;
+    struct address a;
+    int64_t port;
+    bool valid = num_parse_i64(r->argv[3], &port) && address_set(&a, r->argv[2], port);
+    struct instance *i = valid ? instance_at(&m->replicas, &a) : NULL;
+    if (!i) {
+        resp_error_str(r->w, "ERR No such replica with that address");
+    } else if (m->state != FAILOVER_NONE) {
+        resp_error_str(r->w, "INPROG Failover already in progress");
+    } else {
+        membership_forget(r->s, replica_of(i));
+        save_or_refuse(r->s);
+        resp_ok(r->w);
+    }
 }
 
 static void reset(struct request *r)
@@ -306,6 +326,7 @@ static const struct {
     { "debug", show_debug },
     { "failover", failover },
     { "flushconfig", flushconfig },
+    { "forget-replica", forget_replica },
     { "get-master-addr-by-name", get_master_addr },
     { "get-primary-addr-by-name", get_master_addr },
     { "info-cache", info_cache },

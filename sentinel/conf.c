@@ -259,6 +259,7 @@ static void lines_of(const struct sentinel *s, struct out *o, struct master *m)
     line_count(o, "failover-timeout", m, (uint64_t)m->failover_timeout, (uint64_t)s->periods.default_failover_timeout);
     line_count(o, "parallel-syncs", m, (uint64_t)m->parallel_syncs, 1);
     line_count(o, "master-reboot-down-after-period", m, (uint64_t)m->reboot_down_after, 0);
+    line_count(o, "forget-replica-after-milliseconds", m, (uint64_t)m->forget_after, 0);
     line_text(o, "notification-script", m, m->notification_script);
     line_text(o, "client-reconfig-script", m, m->reconfig_script);
     line_text(o, "auth-pass", m, m->auth_pass);

@@ -5,8 +5,8 @@
  *        '-------------+-----------------+-------------------'--- abort: not elected, no good replica, too slow
  *
  * A failover while the master serves, since a person asks for it or since the master is back, is a handover: the master
- * itself promotes the replica, once the replica has every write. If it refuses or does not manage, the replica is
- * promoted without it.
+ * itself promotes the replica, once the replica has every write. If that fails, the handover is aborted and the choice
+ * is made again; a replica that still answers is then promoted without the master.
  *
  * From reconf_slaves on there is no way back: the new address has a new config epoch and spreads by hellos. */
 #include <inttypes.h>
@@ -34,6 +34,8 @@ bool failover_may_start(struct sentinel *s, struct master *m)
 {
     if (!m->odown || m->state != FAILOVER_NONE)
         return false;
+    if (choice_exists(s, m) && !choice_best(s, m, 0))
+        return false; /* only replicas that lack data: an attempt would fail and delay the next one */
     msec_t wait = m->failover_timeout * 2;
     if (!m->failover_at || s->env.now - m->failover_at >= wait)
         return true;
@@ -53,6 +55,7 @@ void failover_start(struct sentinel *s, struct master *m)
     enum { DESYNC = 1000 };
     go_to(s, m, FAILOVER_WAIT_START);
     m->handover = HANDOVER_NONE;
+    m->handovers = 0;
     m->only_handover = false;
     m->failover_epoch = ++s->epoch;
     m->failover_at = s->env.now + (msec_t)prng_below(&s->chance, DESYNC);
@@ -82,49 +85,15 @@ static void simulate(struct sentinel *s, enum failure failure)
     (void)add_action(s, SENTINEL_EXIT);
 }
 
-/* ---- the replica to promote ---- */
-
-/* A node that was made a replica by a command alone is an empty master after its restart. A Sentinel tells it to follow
- * again; until then it is no successor of a master that lives, and the last choice for one that is dead. */
-static bool is_good(const struct sentinel *s, const struct replica *r)
-{
-    enum { SILENT_PERIODS = 5, INFO_PERIODS = 3, DOWN_TIMES = 10 };
-    const struct master *m = r->i.master;
-    msec_t now = s->env.now;
-    msec_t info_max = m->i.down ? s->periods.ping * SILENT_PERIODS : s->periods.info * INFO_PERIODS;
-    msec_t cut_max = m->down_after * DOWN_TIMES + (m->i.down ? now - m->i.down_since : 0);
-    return !r->i.down && link_ok(r->i.link) && now - r->i.link->good_at <= s->periods.ping * SILENT_PERIODS &&
-           (r->i.role == REPLICA || m->i.down) && r->priority != 0 && now - r->i.info_at <= info_max &&
-           r->link_down_ms <= cut_max;
-}
-
-static bool is_better(const struct replica *a, const struct replica *b)
-{
-    if (a->i.role != b->i.role)
-        return a->i.role == REPLICA;
-    if (!a->guards_since != !b->guards_since)
-        return a->guards_since; /* the others may have copied a master without data */
-    if (a->priority != b->priority)
-        return a->priority < b->priority;
-    if (a->offset != b->offset)
-        return a->offset > b->offset;
-    if (!a->i.runid[0] || !b->i.runid[0])
-        return a->i.runid[0] != '\0';
-    return strcmp(a->i.runid, b->i.runid) < 0;
-}
-
-struct replica *failover_choice(struct sentinel *s, struct master *m)
-{
-    struct replica *best = NULL;
-    EACH_INSTANCE(&m->replicas, i) {
-        struct replica *r = replica_of(i);
-        if (is_good(s, r) && (!best || is_better(r, best)))
-            best = r;
-    }
-    return best;
-}
-
 /* ---- states ---- */
+
+/* The choice is made from new answers: a replica may have restarted or gone silent since its last INFO. */
+static void begin_selection(struct sentinel *s, struct master *m)
+{
+    go_to(s, m, FAILOVER_SELECT);
+    EACH_INSTANCE(&m->replicas, i)
+        ask_info(s, i);
+}
 
 static void wait_start(struct sentinel *s, struct master *m)
 {
@@ -137,20 +106,37 @@ static void wait_start(struct sentinel *s, struct master *m)
     }
     tell(s, SENTINEL_WARNING, "+elected-leader", &m->i, NULL);
     simulate(s, FAIL_AFTER_ELECTION);
-    go_to(s, m, FAILOVER_SELECT);
+    begin_selection(s, m);
     tell(s, SENTINEL_WARNING, "+failover-state-select-slave", &m->i, NULL);
+}
+
+static bool awaits_answers(const struct sentinel *s, struct master *m)
+{
+    enum { ANSWER_MS = 1000 };
+    EACH_INSTANCE(&m->replicas, i)
+        if (!i->down && link_ok(i->link) && i->info_at < m->state_since)
+            return s->env.now - m->state_since < ANSWER_MS;
+    return false;
 }
 
 static void select_replica(struct sentinel *s, struct master *m)
 {
-    struct replica *r = failover_choice(s, m);
+    enum { HANDOVERS_MAX = 2 };
+    if (awaits_answers(s, m))
+        return;
+    struct replica *r = choice_best(s, m, m->state_since);
     if (!r) {
-        give_up(s, m, "-failover-abort-no-good-slave");
+        if (!choice_exists(s, m) || s->env.now - m->state_since > m->failover_timeout)
+            give_up(s, m, "-failover-abort-no-good-slave");
         return;
     }
-    tell(s, SENTINEL_WARNING, "+selected-slave", &r->i, NULL);
-    m->promoted = r;
     go_to(s, m, FAILOVER_SEND_NOONE);
+    if (r == m->promoted)
+        return;
+    if (m->handover == HANDOVER_REFUSED && m->handovers < HANDOVERS_MAX)
+        m->handover = HANDOVER_WANTED; /* the master may be able to hand over to this one */
+    m->promoted = r;
+    tell(s, SENTINEL_WARNING, "+selected-slave", &r->i, NULL);
     tell(s, SENTINEL_NOTICE, "+failover-state-send-slaveof-noone", &r->i, NULL);
 }
 
@@ -162,7 +148,7 @@ static bool too_slow(struct sentinel *s, struct master *m)
     return true;
 }
 
-/* Writes pause while the replica catches up. After this time it is promoted as it is. */
+/* Writes pause for at most this long while the replica catches up. */
 static msec_t handover_max(const struct master *m)
 {
     enum { PAUSE_MAX = 5000 };
@@ -177,8 +163,7 @@ static bool ask_to_hand_over(struct sentinel *s, struct master *m)
         return false;
     (void)snprintf(port, sizeof(port), "%d", to->port);
     (void)snprintf(wait, sizeof(wait), "%" PRId64, handover_max(m));
-    return ask_instance(s, &m->i, REPLY_HANDOVER, "FAILOVER", "TO", to->host, port, "TIMEOUT", wait,
-                        m->only_handover ? NULL : "FORCE", NULL);
+    return ask_instance(s, &m->i, REPLY_HANDOVER, "FAILOVER", "TO", to->host, port, "TIMEOUT", wait, NULL);
 }
 
 static void promote(struct sentinel *s, struct master *m)
@@ -189,6 +174,7 @@ static void promote(struct sentinel *s, struct master *m)
         m->handover = HANDOVER_WANTED; /* it is back, and takes writes */
     if (m->handover == HANDOVER_WANTED && ask_to_hand_over(s, m)) {
         m->handover = HANDOVER_ASKED;
+        m->handovers++;
     } else if (m->only_handover) {
         give_up(s, m, "-failover-abort-slave-timeout");
         return;
@@ -212,16 +198,21 @@ void handover_refused(struct sentinel *s, struct master *m, struct bytes why)
     if (m->only_handover)
         give_up(s, m, "-failover-abort-slave-timeout");
     else
-        go_to(s, m, FAILOVER_SEND_NOONE);
+        begin_selection(s, m);
 }
 
 static void wait_promotion(struct sentinel *s, struct master *m)
 {
-    enum { SPARE = 3000 }; /* INFO is asked once a second */
-    if (m->handover == HANDOVER_ASKED && (m->i.down || s->env.now - m->state_since > handover_max(m) + SPARE))
-        handover_refused(s, m, BYTES("no answer in time"));
-    else
+    enum { SPARE_MS = 500 };
+    if (m->handover != HANDOVER_ASKED) {
         (void)too_slow(s, m);
+    } else if (m->i.down || s->env.now - m->state_since > handover_max(m) + SPARE_MS) {
+        /* Otherwise the master would stay the replica of a node that it cannot reach. */
+        (void)ask_instance(s, &m->i, REPLY_IGNORED, "FAILOVER", "ABORT", NULL);
+        handover_refused(s, m, BYTES("no answer in time"));
+    } else if (s->env.now - m->promoted->i.info_asked_at >= SPARE_MS / 2) {
+        ask_info(s, &m->promoted->i);
+    }
 }
 
 /* The old master may be back, or was silent only: what clients go on to write there would be lost. */
@@ -244,10 +235,10 @@ void failover_promoted(struct sentinel *s, struct replica *r)
     hello_soon(s, m);
     m->demoted = m->handover == HANDOVER_ASKED;
     demote(s, m);
-    if (m->handover == HANDOVER_ASKED) {
+    if (m->handovers) /* also one that succeeded after we had stopped waiting */
         (void)ask_instance(s, &r->i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL);
+    if (m->handover == HANDOVER_ASKED)
         (void)send_new_role(s, &m->i);
-    }
 }
 
 static void tell_to_follow(struct sentinel *s, struct replica *r, const char *event)
@@ -257,6 +248,14 @@ static void tell_to_follow(struct sentinel *s, struct replica *r, const char *ev
     r->reconf = RECONF_SENT;
     r->reconf_at = s->env.now;
     tell(s, SENTINEL_NOTICE, event, &r->i, NULL);
+}
+
+/* Without an INFO from the current connection, the server at that address may be a stranger. */
+static bool needs_reconf(const struct replica *r)
+{
+    const struct instance *i = &r->i;
+    return r != i->master->promoted && r->reconf == RECONF_NONE && !r->stranger && link_ok(i->link) &&
+           i->info_at >= i->link->commands.since;
 }
 
 /* At most parallel-syncs at a time: those that copy the new master's data do not serve. */
@@ -273,7 +272,7 @@ static void reconfigure_next(struct sentinel *s, struct master *m)
     }
     EACH_INSTANCE(&m->replicas, i) {
         struct replica *r = replica_of(i);
-        if (r == m->promoted || r->reconf != RECONF_NONE || !link_ok(i->link) || under_way >= m->parallel_syncs)
+        if (!needs_reconf(r) || under_way >= m->parallel_syncs)
             continue;
         tell_to_follow(s, r, "+slave-reconf-sent");
         under_way++;
@@ -287,7 +286,8 @@ static void reconfigure(struct sentinel *s, struct master *m)
     demote(s, m);
     int missing = 0;
     EACH_INSTANCE(&m->replicas, i)
-        missing += i != &m->promoted->i && replica_of(i)->reconf != RECONF_DONE && !i->down;
+        missing += i != &m->promoted->i && replica_of(i)->reconf != RECONF_DONE && !i->down &&
+                   !replica_of(i)->stranger;
     bool late = s->env.now - m->state_since > m->failover_timeout;
     if (missing && !late) {
         reconfigure_next(s, m);
@@ -298,7 +298,7 @@ static void reconfigure(struct sentinel *s, struct master *m)
     tell(s, SENTINEL_WARNING, "+failover-end", &m->i, NULL);
     EACH_INSTANCE(&m->replicas, i) {
         struct replica *r = replica_of(i);
-        if (missing && r != m->promoted && r->reconf == RECONF_NONE && link_ok(i->link))
+        if (missing && needs_reconf(r))
             tell_to_follow(s, r, "+slave-reconf-sent-be");
     }
     go_to(s, m, FAILOVER_UPDATE);

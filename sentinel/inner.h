@@ -10,11 +10,12 @@
 
 #include "common/arena.h"
 #include "common/buf.h"
+#include "common/lineage.h"
 #include "common/list.h"
 #include "common/prng.h"
 #include "sentinel/sentinel.h"
 
-enum { HOST_MAX = 256, IP_MAX = 46 };
+enum { HOST_MAX = 256, IP_MAX = 46, KNOWN_MAX = 64 };
 
 struct address {
     char host[HOST_MAX]; /* as it was given: numbers or a name */
@@ -91,6 +92,9 @@ struct instance {
     msec_t info_at, info_asked_at; /* 0: never */
     enum kind role;
     msec_t role_since;
+    msec_t started_at; /* of its process */
+    struct lineage_info history;
+    bool has_aof, failing_over;
     struct buf info;
 };
 
@@ -99,6 +103,9 @@ struct replica {
     msec_t link_down_ms; /* how long it has been without its master */
     bool link_ok;
     msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
+    bool wants_failover; /* while it guards: the loss is recent enough to replace the master */
+    bool stranger;       /* another server has its address (membership.c) */
+    msec_t master_until; /* when it was replaced as the master; 0: not by the last failover */
     int priority;
     bool announced;
     int64_t offset;
@@ -128,13 +135,15 @@ struct master {
     struct list replicas, peers;
     int quorum, parallel_syncs;
     msec_t down_after, failover_timeout, reboot_down_after;
+    msec_t forget_after; /* a replica that is down for this long; 0: never */
     char *auth_user, *auth_pass, *notification_script, *reconfig_script; /* NULL: none */
     struct list renamed;
     uint64_t config_epoch;
     bool odown;         /* enough others agree */
     msec_t odown_since; /* when they did last */
     msec_t reboot_since; /* another run id came up; 0: no */
-    msec_t started_at;   /* its process, by its INFO; 0: not known */
+    uint64_t known[KNOWN_MAX]; /* a ring of the IDs that members of the group have had (membership.c) */
+    unsigned known_n;
 
     char leader[SENTINEL_ID_LEN + 1]; /* whom we voted for */
     uint64_t leader_epoch;
@@ -142,6 +151,7 @@ struct master {
     enum failover_state state;
     bool forced;
     enum handover handover;
+    int handovers;      /* how many the master was asked for in this failover */
     bool only_handover; /* COORDINATED: the replica is not promoted without the master */
     uint64_t failover_epoch;
     msec_t state_since;
@@ -287,6 +297,16 @@ void vote(struct sentinel *, struct master *, uint64_t epoch, struct bytes candi
 bool is_leader(struct sentinel *, struct master *); /* of the failover that we began */
 int peers_usable(const struct master *); /* ours included */
 
+/* ---- choice.c ---- */
+bool choice_exists(const struct sentinel *, struct master *); /* a replica can be promoted, now or after a wait */
+/* The best replica whose last INFO is not older than `heard_since`, or NULL if none may be promoted now. */
+struct replica *choice_best(const struct sentinel *, struct master *, msec_t heard_since);
+
+/* ---- membership.c ---- */
+void membership_update(struct sentinel *, struct instance *, bool follows_master); /* after each INFO */
+void membership_forget(struct sentinel *, struct replica *);                       /* frees it */
+void membership_expire(struct sentinel *, struct master *);
+
 /* ---- failover.c ---- */
 bool failover_may_start(struct sentinel *, struct master *);
 void failover_start(struct sentinel *, struct master *);
@@ -294,7 +314,6 @@ void failover_go_on(struct sentinel *, struct master *);
 void failover_promoted(struct sentinel *, struct replica *); /* it says that it is a master */
 void failover_abort(struct sentinel *, struct master *);
 void handover_refused(struct sentinel *, struct master *, struct bytes why); /* the master does not hand over */
-struct replica *failover_choice(struct sentinel *, struct master *); /* NULL: no good one */
 const char *failover_state_name(enum failover_state);
 
 /* ---- scripts.c ---- */

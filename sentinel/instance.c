@@ -238,7 +238,8 @@ void master_reset(struct sentinel *s, struct master *m, bool keep_peers)
     m->i.link = link_new();
     instance_begin(s, &m->i);
     m->i.down = m->odown = false;
-    m->i.down_since = m->odown_since = m->reboot_since = m->started_at = m->i.info_at = m->i.info_asked_at = 0;
+    m->i.down_since = m->odown_since = m->reboot_since = m->i.info_at = m->i.info_asked_at = 0;
+    m->i.history = (struct lineage_info){ 0 };
     m->i.runid[0] = m->leader[0] = '\0';
     m->i.role = MASTER;
     m->i.killed_script = m->forced = false;
@@ -263,5 +264,8 @@ void master_switch(struct sentinel *s, struct master *m, const struct address *t
     for (int i = 0; i < n; i++)
         (void)replica_new(s, m, &others[i]);
     mem_free(others);
+    struct instance *replaced = instance_at(&m->replicas, &before);
+    if (replaced)
+        replica_of(replaced)->master_until = s->env.now;
     save(s);
 }

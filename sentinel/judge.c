@@ -6,14 +6,12 @@
 #include "common/assert.h"
 #include "sentinel/inner.h"
 
-/* It serves, but has lost what a replica still has: the replica is to replace it before it copies it. A replica that
- * was away and finds out later has old data, and the master has taken writes for long. */
+/* The master serves, but lost data that a replica still has, and that replica asks to replace it. */
 static bool lost_its_data(struct master *m)
 {
-    enum { SOON = 60000 };
     EACH_INSTANCE(&m->replicas, i) {
         const struct replica *r = replica_of(i);
-        if (r->guards_since && r->guards_since - m->started_at <= SOON && r->priority && !i->down)
+        if (r->guards_since && r->wants_failover && r->priority && !i->down)
             return true;
     }
     return false;

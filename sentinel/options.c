@@ -65,6 +65,12 @@ static bool set_reboot(struct sentinel *s, struct master *m, const struct bytes 
     return at_least(argv[0], 0, &m->reboot_down_after);
 }
 
+static bool set_forget_after(struct sentinel *s, struct master *m, const struct bytes *argv)
+{
+    (void)s;
+    return at_least(argv[0], 0, &m->forget_after);
+}
+
 static bool set_script(struct sentinel *s, char **at, struct bytes path)
 {
     char *text = mem_text(path.p, path.n);
@@ -164,6 +170,7 @@ static const struct option options[] = {
     { "quorum", 1, true, false, false, set_quorum, NULL },
     { "rename-command", 2, false, false, false, set_rename,
       "Same command renamed multiple times with rename-command." },
+    { "forget-replica-after-milliseconds", 1, false, false, false, set_forget_after, "negative time parameter." },
     { "master-reboot-down-after-period", 1, false, false, false, set_reboot, "negative time parameter." },
     { "primary-reboot-down-after-period", 1, false, false, false, set_reboot, "negative time parameter." }, /* Valkey */
 };

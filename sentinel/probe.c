@@ -42,7 +42,10 @@ void probe_instance(struct sentinel *s, struct instance *i)
         if (!l->unanswered_since)
             l->unanswered_since = now;
     }
-    if (now - i->published_at > s->periods.publish)
+    /* A master that hands over holds PUBLISH, and with it a FAILOVER ABORT that we might send later. */
+    bool paused = i->failing_over || (i->kind == MASTER && i->master->state == FAILOVER_WAIT_PROMOTION &&
+                                      i->master->handover == HANDOVER_ASKED);
+    if (now - i->published_at > s->periods.publish && !paused)
         send_hello(s, i);
 }
 
@@ -87,6 +90,8 @@ bool send_replicaof(struct sentinel *s, struct instance *i, const struct address
     (void)snprintf(port, sizeof(port), "%d", master ? master->port : 0);
     if (master && same_address(&i->at, master))
         return false;
+    if (i->failing_over) /* it refuses SLAVEOF until then, and the Sentinel that began the handover may be gone */
+        (void)ask_instance(s, i, REPLY_IGNORED, "FAILOVER", "ABORT", NULL);
     return ask_instance(s, i, REPLY_IGNORED, "MULTI", NULL) &&
            ask_instance(s, i, REPLY_IGNORED, "SLAVEOF", master ? shown_host(s, master) : "NO", master ? port : "ONE",
                         NULL) &&
@@ -99,6 +104,7 @@ struct report { /* what one INFO says */
     struct instance *about;
     enum kind role;
     bool guards;
+    struct bytes guard_failover; /* empty from servers that do not report it */
 };
 
 static int64_t number(struct bytes b)
@@ -106,6 +112,12 @@ static int64_t number(struct bytes b)
     int64_t v = 0;
     (void)num_parse_i64(b, &v);
     return v;
+}
+
+static msec_t seconds_as_ms(struct bytes b)
+{
+    int64_t v = number(b);
+    return (v < -1 ? -1 : v > INT32_MAX ? INT32_MAX : v) * 1000;
 }
 
 /* The value behind "name=" among comma-separated ones. */
@@ -168,7 +180,7 @@ static void read_of_replica(struct sentinel *s, struct replica *r, struct bytes 
     else if (bytes_is(name, "master_link_status"))
         r->link_ok = bytes_is(value, "up");
     else if (bytes_is(name, "master_link_down_since_seconds"))
-        r->link_down_ms = number(value) * 1000;
+        r->link_down_ms = seconds_as_ms(value);
     else if (bytes_is(name, "slave_priority"))
         r->priority = (int)number(value);
     else if (bytes_is(name, "slave_repl_offset"))
@@ -179,6 +191,7 @@ static void read_of_replica(struct sentinel *s, struct replica *r, struct bytes 
 
 static void read_line(struct sentinel *s, struct report *r, struct bytes line)
 {
+    lineage_info_line(&r->about->history, line);
     const char *colon = memchr(line.p, ':', line.n);
     if (!colon)
         return;
@@ -190,8 +203,14 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->role = bytes_is(value, "master") ? MASTER : REPLICA;
     else if (bytes_is(name, "repl_guard"))
         r->guards = true;
-    else if (bytes_is(name, "uptime_in_seconds") && r->about->kind == MASTER)
-        master_of(r->about)->started_at = s->env.now - number(value) * 1000;
+    else if (bytes_is(name, "repl_guard_failover"))
+        r->guard_failover = value;
+    else if (bytes_is(name, "uptime_in_seconds"))
+        r->about->started_at = s->env.now - seconds_as_ms(value);
+    else if (bytes_is(name, "aof_enabled"))
+        r->about->has_aof = number(value) != 0;
+    else if (bytes_is(name, "master_failover_state"))
+        r->about->failing_over = !bytes_is(value, "no-failover");
     else if (begins(name, "slave") && name.n > 5 && name.p[5] >= '0' && name.p[5] <= '9')
         read_replica(s, r->about, value);
     else if (r->about->kind == REPLICA)
@@ -200,7 +219,8 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
 
 static struct report read_all(struct sentinel *s, struct instance *i, struct bytes text)
 {
-    struct report r = { i, i->role, false };
+    struct report r = { .about = i, .role = i->role };
+    i->history = (struct lineage_info){ 0 };
     if (i->kind == REPLICA)
         replica_of(i)->link_down_ms = 0;
     for (size_t at = 0; at < text.n;) {
@@ -251,40 +271,61 @@ static bool follows(const struct replica *r, const struct address *master)
     return address_set(&now, bytes_of_str(r->master_host), r->master_port) && same_address(&now, master);
 }
 
-/* One that came back as a master, or follows another: it has had time to be told by whoever means it so. */
+static bool follows_master(const struct sentinel *s, const struct replica *r)
+{
+    const struct address *master = &r->i.master->i.at;
+    return r->i.role == REPLICA && (follows(r, master) || seems_to_follow(s, r, master));
+}
+
+/* A replaced master that still runs under the ID from which its successor continued. It cannot have been promoted by a
+ * failover that we have not heard of, because a promotion changes the ID. Every write that it accepts is lost. */
+static bool is_deposed(const struct replica *r)
+{
+    const struct master *m = r->i.master;
+    return r->i.role == MASTER && r->master_until && m->state == FAILOVER_NONE && r->i.history.id[0] &&
+           strcmp(r->i.history.id, m->i.history.previous_id) == 0;
+}
+
+/* Reconfigures a replica that came back as a master or follows another server. The delay lets a newer configuration
+ * reach us first. */
 static void put_right(struct sentinel *s, struct replica *r)
 {
     struct master *m = r->i.master;
     bool is_master = r->i.role == MASTER;
     msec_t patience = is_master ? s->periods.publish * 4 : m->failover_timeout;
     msec_t since = is_master ? r->i.role_since : r->master_since;
-    if (r == m->promoted || (!is_master && (follows(r, &m->i.at) || seems_to_follow(s, r, &m->i.at))) ||
-        !is_sane(s, m) || !quiet_for(s, &r->i, patience) || s->env.now - since <= patience)
+    bool waited = quiet_for(s, &r->i, patience) && s->env.now - since > patience;
+    if (r == m->promoted || r->stranger || follows_master(s, r) || !is_sane(s, m) || !(waited || is_deposed(r)))
         return;
     if (send_replicaof(s, &r->i, &m->i.at))
         tell(s, SENTINEL_NOTICE, is_master ? "+convert-to-slave" : "+fix-slave-config", &r->i, NULL);
 }
 
-static void reconf_goes_on(struct sentinel *s, struct replica *r)
+/* A replica that refuses the new master must not hold up the end of this failover: it is about to cause the next. */
+static void reconf_goes_on(struct sentinel *s, struct replica *r, bool guards)
 {
     const struct replica *promoted = r->i.master->promoted;
     if (r->reconf == RECONF_SENT && promoted && follows(r, &promoted->i.at)) {
         r->reconf = RECONF_INPROG;
         tell(s, SENTINEL_NOTICE, "+slave-reconf-inprog", &r->i, NULL);
     }
-    if (r->reconf == RECONF_INPROG && r->link_ok) {
+    if (r->reconf == RECONF_INPROG && (r->link_ok || guards)) {
         r->reconf = RECONF_DONE;
         tell(s, SENTINEL_NOTICE, "+slave-reconf-done", &r->i, NULL);
     }
 }
 
 /* During a failover it may still speak of the old master, which says nothing about the new one. */
-static void note_guard(const struct sentinel *s, struct replica *r, bool guards)
+static void note_guard(const struct sentinel *s, struct replica *r, const struct report *report)
 {
-    if (!guards || !follows(r, &r->i.master->i.at))
+    enum { RECENT_MS = 60000 };
+    if (!report->guards || !follows_master(s, r))
         r->guards_since = 0;
     else if (!r->guards_since)
         r->guards_since = s->env.now;
+    /* Earlier releases do not say whether the loss is recent. */
+    r->wants_failover = report->guard_failover.n ? bytes_is(report->guard_failover, "yes")
+                                                 : r->guards_since - r->i.master->i.started_at <= RECENT_MS;
 }
 
 void on_info(struct sentinel *s, struct instance *i, struct bytes text)
@@ -294,15 +335,18 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     struct report report = read_all(s, i, text);
     role_changes(s, i, report.role);
     if (i->kind == REPLICA)
-        note_guard(s, replica_of(i), report.guards);
+        note_guard(s, replica_of(i), &report);
+    membership_update(s, i, i->kind == REPLICA && follows_master(s, replica_of(i)));
     i->info_at = s->env.now;
     if (i->kind != REPLICA || s->tilt_since)
         return;
     struct replica *r = replica_of(i);
-    if (r->i.role == MASTER && r == r->i.master->promoted && r->i.master->state == FAILOVER_WAIT_PROMOTION)
+    const struct master *m = i->master;
+    bool awaited = m->state == FAILOVER_WAIT_PROMOTION || m->state == FAILOVER_SELECT; /* a late handover counts too */
+    if (r->i.role == MASTER && r == m->promoted && awaited)
         failover_promoted(s, r);
     else
         put_right(s, r);
     if (r->i.role == REPLICA)
-        reconf_goes_on(s, r);
+        reconf_goes_on(s, r, report.guards);
 }

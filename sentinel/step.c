@@ -113,6 +113,7 @@ static void decide(struct sentinel *s, struct master *m)
     }
     failover_go_on(s, m);
     ask_peers(s, m, false);
+    membership_expire(s, m);
 }
 
 static void tick(struct sentinel *s)

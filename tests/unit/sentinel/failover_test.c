@@ -269,8 +269,137 @@ Test(sentinel, a_replica_is_promoted_without_a_master_that_does_not_hand_over)
         mem_free(world_ask(w, 0, "SENTINEL failover m"));
         (void)world_until(w, moved, 30000, "the new master");
         cr_expect_eq(promoted_alone(w), 1);
+        cr_expect_eq(w->nodes[0].aborts, how == FORGETS_HANDOVER, "a handover must not outlive its failover");
         end(w);
     }
+}
+
+Test(sentinel, a_master_is_not_handed_over_to_a_replica_that_has_just_gone_silent)
+{
+    for (int silent = 1; silent <= 2; silent++) {
+        struct world *w = begin(17, 3, 3);
+        w->nodes[2].frozen = true; /* the one with the larger offset */
+        w->nodes[1].frozen = silent == 2;
+        mem_free(world_ask(w, 0, "SENTINEL failover m"));
+        world_run(w, 15000);
+        cr_expect_eq(world_master_seen_by(w, 0), silent == 1 ? 1 : 0);
+        cr_expect_eq(w->nodes[0].handovers, silent == 1);
+        cr_expect_eq(promoted_alone(w), 0);
+        end(w);
+    }
+}
+
+/* Three nodes with keys and one replication ID. */
+static struct world *begin_with_data(uint64_t seed)
+{
+    struct world *w = begin(seed, 3, 3);
+    for (int i = 0; i < 3; i++) {
+        w->nodes[i].history = 1;
+        w->nodes[i].has_keys = true;
+    }
+    world_run(w, 11000);
+    return w;
+}
+
+Test(sentinel, replicas_that_restarted_empty_are_promoted_only_after_a_wait)
+{
+    for (int returns = 0; returns < 2; returns++) {
+        struct world *w = begin_with_data(18);
+        w->nodes[0].frozen = true;
+        for (int i = 1; i < 3; i++) {
+            w->nodes[i].history = 10 + i;
+            w->nodes[i].has_keys = false;
+            w->nodes[i].never_linked = true;
+            restart(w, i);
+        }
+        world_run(w, 7000);
+        cr_expect_not(somebody_tries(w));
+        w->nodes[0].frozen = !returns;
+        world_run(w, 30000);
+        cr_expect_eq(promoted_alone(w), !returns);
+        end(w);
+    }
+}
+
+Test(sentinel, a_larger_offset_of_an_ended_history_does_not_win)
+{
+    struct world *w = begin_with_data(19);
+    w->nodes[0].previous = w->nodes[1].previous = 1;
+    w->nodes[0].history = w->nodes[1].history = 2;
+    w->nodes[2].offset = 1000000;
+    world_run(w, 11000);
+    w->nodes[0].gone = true;
+    (void)world_until(w, moved, 15000, "another master");
+    cr_expect_eq(world_master_seen_by(w, 0), 1);
+    end(w);
+}
+
+Test(sentinel, a_stranger_at_the_address_of_a_replica_is_neither_reconfigured_nor_promoted)
+{
+    static const struct {
+        int previous;
+        bool has_keys, converted;
+    } cases[] = { { 0, true, false }, { 0, false, true }, { 1, true, true } };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct world *w = begin_with_data(20);
+        w->nodes[2].master = -1;
+        w->nodes[2].history = 77;
+        w->nodes[2].previous = cases[i].previous;
+        w->nodes[2].has_keys = cases[i].has_keys;
+        restart(w, 2);
+        world_run(w, 30000);
+        cr_expect_eq(w->nodes[2].master == 0, cases[i].converted, "case %zu", i);
+        cr_expect_eq(world_had(w, 0, "+unrelated-slave"), !cases[i].converted, "case %zu", i);
+        w->nodes[0].gone = true;
+        world_run(w, 30000);
+        if (!cases[i].converted)
+            cr_expect(world_master_seen_by(w, 0) == 1 && w->nodes[2].master == -1 && !w->nodes[2].told_no_one);
+        end(w);
+    }
+}
+
+static bool has_one_master(const struct world *w)
+{
+    return w->nodes[0].master >= 0;
+}
+
+Test(sentinel, a_deposed_master_that_is_reachable_again_is_converted_at_once)
+{
+    struct world *w = begin_with_data(21);
+    w->nodes[0].frozen = true;
+    (void)world_until(w, moved, 15000, "another master");
+    struct world_node *successor = &w->nodes[world_master_seen_by(w, 0)];
+    successor->previous = 1;
+    successor->history = 2;
+    world_run(w, 11000);
+    w->nodes[0].frozen = false;
+    cr_expect_lt(world_until(w, has_one_master, 30000, "it is told to follow"), 3000);
+    end(w);
+}
+
+static int replicas_of(struct world *w, int sentinel)
+{
+    char *reply = world_ask(w, sentinel, "SENTINEL replicas m");
+    int n = atoi(reply + 1);
+    mem_free(reply);
+    return n;
+}
+
+Test(sentinel, a_dead_replica_is_forgotten_by_command_or_after_the_configured_time)
+{
+    struct world *w = begin(22, 3, 3);
+    w->nodes[2].gone = true;
+    w->nodes[2].master = -1; /* the master no longer lists it */
+    char *reply = world_ask(w, 0, "SENTINEL forget-replica m 127.0.0.1 7009");
+    cr_expect_str_eq(reply, "-ERR No such replica with that address\r\n");
+    mem_free(reply);
+    mem_free(world_ask(w, 0, "SENTINEL forget-replica m 127.0.0.1 7002"));
+    mem_free(world_ask(w, 1, "SENTINEL set m forget-replica-after-milliseconds 20000"));
+    world_run(w, 15000);
+    cr_expect(replicas_of(w, 0) == 1 && replicas_of(w, 1) == 2);
+    world_run(w, 15000);
+    cr_expect(replicas_of(w, 0) == 1 && replicas_of(w, 1) == 1 && replicas_of(w, 2) == 2);
+    end(w);
 }
 
 Test(sentinel, a_coordinated_failover_ends_when_the_master_refuses)

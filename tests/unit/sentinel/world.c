@@ -15,15 +15,23 @@ static const char host[] = "127.0.0.1";
 static void node_info(struct world *w, int n, struct buf *b)
 {
     const struct world_node *node = &w->nodes[n];
-    (void)buf_printf(b, "# Server\r\nrun_id:%040d\r\nuptime_in_seconds:%d\r\n# Replication\r\nrole:%s\r\n", n + 1,
-                     (int)((w->now - node->started_at) / 1000), node->master < 0 ? "master" : "slave");
+    (void)buf_printf(b, "# Server\r\nrun_id:%040d\r\nuptime_in_seconds:%d\r\n# Replication\r\nrole:%s\r\n",
+                     n + 1 + NODES_MAX * (int)node->started_at, (int)((w->now - node->started_at) / 1000),
+                     node->master < 0 ? "master" : "slave");
+    if (node->history)
+        (void)buf_printf(b,
+                         "master_replid:%040d\r\nmaster_replid2:%040d\r\nmaster_repl_offset:%lld\r\n"
+                         "second_repl_offset:1\r\n# Keyspace\r\n%s",
+                         node->history, node->previous, (long long)node->offset, node->has_keys ? "db0:keys=1\r\n" : "");
     if (node->master >= 0) {
         bool up = w->now - node->follows_since > 100 && !w->nodes[node->master].gone && !w->nodes[node->master].frozen;
+        const char *down = node->never_linked ? "master_link_down_since_seconds:-1\r\n"
+                                              : "master_link_down_since_seconds:1\r\n";
         (void)buf_printf(b,
                          "master_host:%s\r\nmaster_port:%d\r\nmaster_link_status:%s\r\n%sslave_repl_offset:%lld\r\n"
                          "slave_priority:%d\r\nreplica_announced:1\r\n",
                          host, w->nodes[node->master].port, up ? "up" : "down",
-                         up ? "" : "master_link_down_since_seconds:1\r\n", (long long)node->offset, node->priority);
+                         up ? "" : down, (long long)node->offset, node->priority);
         if (node->guards && node->master == 0)
             (void)buf_printf(b, "repl_guard:master restarted without data\r\n");
         return;
@@ -82,9 +90,13 @@ static void node_answers(struct world *w, struct world_conn *c, int n, int argc,
         (void)buf_append_str(&c->in, ":1\r\n");
     } else if (bytes_is(argv[0], "exec")) {
         (void)buf_append_str(&c->in, "*1\r\n+OK\r\n");
+    } else if (bytes_is(argv[0], "failover") && bytes_is(argv[1], "abort")) {
+        w->nodes[n].aborts++;
+        (void)buf_append_str(&c->in, "+OK\r\n");
     } else if (bytes_is(argv[0], "failover") && w->nodes[n].failover == REFUSES_HANDOVER) {
         (void)buf_append_str(&c->in, "-NOPERM no\r\n");
     } else {
+        w->nodes[n].handovers += bytes_is(argv[0], "failover");
         if (bytes_is(argv[0], "failover") && w->nodes[n].failover == HANDS_OVER)
             hand_over(w, n, argv[3]);
         if (bytes_is(argv[0], "slaveof") && argc == 3)

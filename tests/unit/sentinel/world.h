@@ -24,6 +24,9 @@ struct world_node { /* a data node */
     bool guards;                   /* while it follows node 0, which has lost its data */
     msec_t started_at, follows_since;
     enum handover_answer failover; /* what it makes of FAILOVER */
+    int history, previous;         /* numbers of its replication IDs; 0: it reports none */
+    bool has_keys, never_linked;
+    int handovers, aborts;         /* FAILOVER TO, FAILOVER ABORT: how often */
     int told_no_one;               /* SLAVEOF NO ONE: how often */
 };
 

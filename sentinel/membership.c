@@ -1,0 +1,106 @@
+/* Decides whether the server at a replica's address still belongs to the group, and forgets replicas that are gone.
+ *
+ * An address is not an identity: a container platform gives it to another server. Sentinel therefore remembers the run
+ * IDs, replication IDs and history origins of the master and of its connected replicas. A server that has keys and none
+ * of these is a stranger. It is reported, and is neither reconfigured nor promoted. */
+#include <string.h>
+
+#include "common/hash.h"
+#include "sentinel/inner.h"
+
+enum { MARKS = 4 };
+
+/* Returns how many identifying values the last INFO had. */
+static int marks_of(const struct instance *i, uint64_t marks[MARKS])
+{
+    const struct lineage_info *h = &i->history;
+    const char *const ids[] = { i->runid, h->id, h->previous_id };
+    int n = 0;
+    for (size_t k = 0; k < sizeof(ids) / sizeof(*ids); k++)
+        if (ids[k][0])
+            marks[n++] = hash_bytes(bytes_of_str(ids[k]));
+    if (h->origin > LINEAGE_ORIGIN_FOREIGN)
+        marks[n++] = (uint64_t)h->origin;
+    return n;
+}
+
+static bool is_known(const struct master *m, uint64_t mark)
+{
+    for (unsigned k = 0; k < m->known_n && k < KNOWN_MAX; k++)
+        if (m->known[k] == mark)
+            return true;
+    return false;
+}
+
+static void remember(struct instance *i)
+{
+    struct master *m = i->master;
+    uint64_t marks[MARKS];
+    for (int k = marks_of(i, marks); k-- > 0;)
+        if (!is_known(m, marks[k]))
+            m->known[m->known_n++ % KNOWN_MAX] = marks[k];
+}
+
+/* A server that restarts from an append-only file has new IDs, so they prove nothing unless it reports an origin. */
+static bool may_have_lost_its_ids(const struct instance *i)
+{
+    return i->has_aof && i->history.origin <= LINEAGE_ORIGIN_FOREIGN && !i->history.previous_id[0];
+}
+
+/* A master that restarted empty before it was replaced got its keys from the group's own clients. */
+static bool served_the_group(const struct replica *r)
+{
+    enum { UPTIME_UNIT_MS = 1000 };
+    return r->master_until && r->i.started_at < r->master_until + UPTIME_UNIT_MS;
+}
+
+static bool is_stranger(const struct replica *r)
+{
+    const struct instance *i = &r->i;
+    if (!i->history.has_keys || !i->history.id[0] || !i->master->known_n || may_have_lost_its_ids(i) ||
+        served_the_group(r))
+        return false;
+    uint64_t marks[MARKS];
+    for (int k = marks_of(i, marks); k-- > 0;)
+        if (is_known(i->master, marks[k]))
+            return false;
+    return true;
+}
+
+void membership_update(struct sentinel *s, struct instance *i, bool follows_master)
+{
+    if (i->kind == MASTER) {
+        remember(i);
+        return;
+    }
+    struct replica *r = replica_of(i);
+    if (follows_master && r->link_ok)
+        remember(i);
+    bool stranger = !follows_master && is_stranger(r);
+    if (stranger && !r->stranger)
+        note(s, SENTINEL_WARNING,
+             "The server at %s has keys but shares no replication history with master '%s', so it is left alone. Run "
+             "REPLICAOF on it if it belongs to the group, or SENTINEL FORGET-REPLICA if it does not.",
+             i->name, i->master->i.name);
+    if (stranger != r->stranger)
+        tell(s, SENTINEL_WARNING, stranger ? "+unrelated-slave" : "-unrelated-slave", i, NULL);
+    r->stranger = stranger;
+}
+
+void membership_forget(struct sentinel *s, struct replica *r)
+{
+    tell(s, SENTINEL_NOTICE, "-slave", &r->i, NULL);
+    instance_free(s, &r->i);
+}
+
+/* While the master is down, any replica may be the one that returns with the data. */
+void membership_expire(struct sentinel *s, struct master *m)
+{
+    if (!m->forget_after || m->i.down || m->state != FAILOVER_NONE)
+        return;
+    EACH_INSTANCE(&m->replicas, i)
+        if (i->down && s->env.now - i->down_since > m->forget_after) {
+            membership_forget(s, replica_of(i));
+            save(s);
+        }
+}
