@@ -138,8 +138,11 @@ struct cluster_repl {
     int past_n;
     int64_t quiet;      /* the last so many bytes of it changed no data: a restart may forget them */
     uint64_t lineage;   /* names the history that the offset counts in; offsets of different ones cannot be compared.
-                         * Replica: of its data, 0 without keys. Master: of what its process began with, or
+                         * Replica: of its data; 0 without keys, or once it has agreed to copy its master.
+                         * Master: of what its process began with, or
                          * CLUSTER_NO_LINEAGE if no replica ever had any of it. 0: not known */
+    uint64_t id;        /* cluster_lineage of the current replication ID */
+    bool master_lost;   /* replica: the master lost data that we have, recently enough for us to replace it */
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
@@ -237,7 +240,7 @@ struct cluster_action {
             const char *name; /* 40 digits, NUL-terminated */
             const char *ip;
             uint16_t port;
-            bool again;
+            bool ordered; /* by an operator, or our data is of another shard: it may be replaced */
         } follow;
         struct {
             enum cluster_pause what;
@@ -356,8 +359,6 @@ uint64_t cluster_lineage(const char *replid);
 /* When a pause is over: may the replies to what was executed before it be sent? False: somebody else may have been
  * given our place while we were away. */
 bool cluster_may_answer(const struct cluster *);
-/* A replica whose master came back with less than we have: our data must not be replaced by a full resync. */
-bool cluster_refuses_resync(const struct cluster *);
 
 /* ---- queries ---- */
 

@@ -222,8 +222,8 @@ static void replicate(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR To set a master the node must be empty and without assigned slots.");
     else {
         if (c->me->master == n)
-            follow_master(c); /* replication may wait for a decision */
-        become_replica_of(c, n);
+            follow_master(c, true); /* replication may wait for a decision */
+        become_replica_of(c, n, true);
         save_durable(c);
         reply_ok(c);
         broadcast_pong(c, NULL);

@@ -1,16 +1,18 @@
-/* Who has more of a shard's data: a master that has just started, or one of its replicas?
+/* Keeps a master that has just started from serving while a replica may have more of the shard's data.
  *
- * Offsets are compared only within one history (struct cluster_repl: lineage), which Ouro nodes put into their frames.
- * Those of other servers, and of a master that restarted from an append-only file of unknown position, prove nothing:
- * no master is replaced because of them, and nobody waits.
+ * Whether data was lost is decided on the replica, by the replication guard (replication/guard.c), which then asks for
+ * an election. This file only makes the master wait for that decision. Ouro nodes put the history and offset of their
+ * data into their frames, and the master waits while a replica names data that its own files do not cover:
  *
- *     master started:  PING, PONG: lineage, offset --->  replica has more: asks for votes (guard_until), keeps its data
- *                      waits, executes nothing     <---  its lineage, offset
- *                      until it is replaced, or heard that it has everything, or for WAIT_* */
+ *     master: starts, executes nothing  <--- lineage, offset ---  replica
+ *       covered, or the replica agreed to copy us (no lineage):   serve
+ *       not covered:                      wait until it has taken over, for wait_for_successor at most
+ *
+ * Offsets of other servers, and of a master whose append-only file has no known position, prove nothing. */
 #include "cluster/machine.h"
 
 #define IN_SYNC       1    /* bit of a replica's lineage: it has followed its master since its process began */
-#define WAIT_GONE_MS  2000 /* for a replica that cannot be reached: as long as a Redis master waits after its start */
+#define WAIT_GONE_MS  2000 /* for an unreachable replica: as long as a Redis master waits after its start */
 
 static msec_t wait_for_successor(const struct cluster *c)
 {
@@ -34,11 +36,10 @@ static uint64_t lineage_of(const struct cluster_node *n)
     return n->lineage & ~(uint64_t)IN_SYNC;
 }
 
-/* A replica that was in sync with our last process has its newest history. If our files do not know that, they are from
- * before it: those of a replica that was promoted since, say. */
+/* Its history is not among those that our files continue, so they may be older than its data. */
 static bool has_later_history(const struct cluster *c, const struct cluster_node *n)
 {
-    if (c->repl.lineage <= CLUSTER_NO_LINEAGE || !(n->lineage & IN_SYNC) || n->offset <= 0)
+    if (c->repl.lineage <= CLUSTER_NO_LINEAGE || !n->lineage)
         return false;
     for (int i = 0; i < c->repl.past_n; i++)
         if (c->repl.past[i] == lineage_of(n))
@@ -60,12 +61,12 @@ int64_t data_offset(const struct cluster *c)
     return c->asker_offset > offset ? c->asker_offset : offset;
 }
 
-/* What our frames say of our offset. A master that serves is compared with nobody. */
+/* The history of the offset in our frames. A master names it only while a replica has to compare the two offsets. */
 uint64_t data_lineage(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
     if (!m && !(c->lease.earning && c->lease.starting))
-        return 0;
+        return c->manual.end ? c->repl.id : 0;
     if (!m) {
         LIST_EACH(&c->me->replicas, r)
             if (has_later_history(c, LIST_ITEM(r, struct cluster_node, in_master)))
@@ -77,31 +78,13 @@ uint64_t data_lineage(const struct cluster *c)
 
 /* ---- as replica ---- */
 
-/* `f` answers a PING that was sent when our offset was `ours`. */
-static bool lost_data(const struct cluster *c, const struct cluster_node *m, const struct frame *f, int64_t ours)
+bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
 {
-    if (!f->lineage || !c->repl.lineage)
-        return false;
-    if (f->lineage == CLUSTER_NO_LINEAGE)
-        return m->synced && ours > 0;
-    return f->lineage == (c->repl.lineage & ~(uint64_t)IN_SYNC) && (int64_t)f->offset < ours;
-}
-
-void data_watch_master(struct cluster *c, struct cluster_node *n, const struct frame *f, int64_t our_offset)
-{
-    if (n != c->me->master || f->master)
-        return;
-    if (!lost_data(c, n, f, our_offset)) {
-        if (f->lineage || f->state == 0) /* it has everything after all, or serves: its data are the shard's */
-            c->guard_until = 0;
-        return;
-    }
-    if (c->guard_until)
-        return;
-    c->guard_until = c->now + 2 * wait_for_successor(c);
-    trace(c, CLUSTER_TRACE_WARNING,
-          "My master %.40s restarted with less data (offset %lld) than it gave me (offset %lld): I keep mine, and ask "
-          "to take over.", n->name, (long long)f->offset, (long long)our_offset);
+    bool comparable = !sibling->lineage || lineage_of(sibling) == c->repl.id;
+    if (comparable)
+        return sibling->offset > c->repl.offset;
+    /* The offsets count in different histories. The master's own history is the one that clients wrote to. */
+    return (sibling->lineage & IN_SYNC) && !c->me->master->synced;
 }
 
 /* ---- as master ---- */
@@ -113,16 +96,31 @@ static bool has_more(const struct cluster *c, const struct cluster_node *n)
     if (node_is(n, CLUSTER_NODE_NOFAILOVER)) /* it will not take over, so waiting saves nothing */
         return false;
     if (c->repl.lineage == CLUSTER_NO_LINEAGE)
-        return (n->lineage & IN_SYNC) && n->offset > 0;
+        return true;
     return has_later_history(c, n) || (lineage_of(n) == c->repl.lineage && n->offset - n->quiet > c->repl.offset);
 }
 
+static bool started_empty(const struct cluster *c)
+{
+    return c->lease.starting && c->repl.lineage == CLUSTER_NO_LINEAGE;
+}
+
+/* A master without data has nothing to serve in the meantime, so it waits longer, and also for a failed node. */
 static bool is_gone(const struct cluster *c, const struct cluster_node *n)
 {
-    if (node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR))
+    msec_t waited = c->now - c->lease.since;
+    if (node_is(n, CLUSTER_NODE_NOADDR))
         return true;
+    if (started_empty(c))
+        return waited >= wait_for_successor(c);
     bool reached = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL);
-    return !reached && c->now - c->lease.since >= min_ms(c->config.node_timeout_ms, WAIT_GONE_MS);
+    return node_is(n, CLUSTER_NODE_FAIL) || (!reached && waited >= min_ms(c->config.node_timeout_ms, WAIT_GONE_MS));
+}
+
+/* The master that we replaced has the shard's data too, although it has not become our replica yet. */
+static bool is_predecessor(const struct cluster *c, const struct cluster_node *n)
+{
+    return n != c->me && !n->master && !n->n_slots && same_shard(n, c->me);
 }
 
 enum data_heard data_heard(const struct cluster *c)
@@ -136,6 +134,9 @@ enum data_heard data_heard(const struct cluster *c)
         if (!answered && !is_gone(c, n))
             heard = DATA_HEARD_SOME;
     }
+    for (size_t i = 0; i < c->n_nodes && started_empty(c); i++)
+        if (is_predecessor(c, c->nodes[i]) && !is_gone(c, c->nodes[i]))
+            heard = DATA_HEARD_SOME;
     return heard;
 }
 
@@ -152,8 +153,8 @@ bool data_is_safe(struct cluster *c)
         return heard == DATA_HEARD_ALL;
     if (!l->richer_at) {
         l->richer_at = c->now;
-        trace(c, CLUSTER_TRACE_WARNING, "A replica has more data than I came back with: waiting for it to take over, "
-              "%lld s at most.", (long long)(wait_for_successor(c) / 1000));
+        trace(c, CLUSTER_TRACE_WARNING, "A replica may have data that this node restarted without. Waiting up to "
+              "%lld s for it to take over.", (long long)(wait_for_successor(c) / 1000));
     }
     return waited_enough(c);
 }

@@ -47,7 +47,7 @@ static unsigned my_rank(const struct cluster *c)
     unsigned rank = 0;
     LIST_EACH(&c->me->master->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        rank += n != c->me && n->offset > c->repl.offset &&
+        rank += n != c->me && data_is_ahead(c, n) &&
                 !node_is(n, CLUSTER_NODE_NOFAILOVER | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
     }
     return rank;
@@ -63,11 +63,32 @@ static void why_not(struct cluster *c, const char *text)
 
 static bool data_too_old(struct cluster *c)
 {
-    if (c->config.replica_validity_factor == 0 || c->manual.can_start || c->guard_until)
+    if (c->config.replica_validity_factor == 0 || c->manual.can_start || c->repl.master_lost)
         return false;
     msec_t age = c->repl.heard ? c->now - c->repl.heard : c->now;
     age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
     return age > c->config.repl_ping_period_ms + c->config.node_timeout_ms * c->config.replica_validity_factor;
+}
+
+/* The replication link ended together with the master's process, so we have all that it sent. A link that is still up
+ * has not delivered its last bytes. */
+static bool was_in_sync(const struct cluster *c)
+{
+    enum { TOGETHER_MS = 500 };
+    const struct cluster_node *m = c->me->master;
+    msec_t died_at = m->dropped_at ? m->dropped_at : m->fail_at;
+    return m->synced && !c->repl.link_up && c->unlinked_at >= died_at - TOGETHER_MS &&
+           c->unlinked_at <= died_at + TOGETHER_MS && c->awake_since < died_at - TOGETHER_MS;
+}
+
+/* A crashed process is detected long before the node timeout. That shortcut is safe only for a replica that was in
+ * sync. Any other one gives the master the whole timeout to restart with its files. */
+static bool master_may_return(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    if (c->manual.can_start || c->repl.master_lost || c->election.state != ELECTION_IDLE || was_in_sync(c))
+        return false;
+    return c->now - min_ms(max_ms(m->heard_at, m->dropped_at), m->fail_at) < c->config.node_timeout_ms;
 }
 
 static bool wanted(struct cluster *c)
@@ -79,7 +100,20 @@ static bool wanted(struct cluster *c)
         return true;
     if (c->config.replica_no_failover)
         return false;
-    return node_is(m, CLUSTER_NODE_FAIL) || (c->guard_until && c->now < c->guard_until);
+    return node_is(m, CLUSTER_NODE_FAIL) || c->repl.master_lost;
+}
+
+/* Why this replica must not stand for election now, or NULL. */
+static const char *obstacle(struct cluster *c)
+{
+    if (c->foreign_data && !c->manual.can_start)
+        return "This replica has not received the data of its master yet.";
+    if (data_too_old(c))
+        return "Disconnected from master for longer than allowed. Please check the "
+               "'cluster-replica-validity-factor' configuration option.";
+    if (master_may_return(c))
+        return "This replica was not in sync when its master failed. Waiting for the node timeout.";
+    return NULL;
 }
 
 static void ask_for_votes(struct cluster *c)
@@ -105,7 +139,6 @@ static void start_waiting(struct cluster *c)
 {
     struct election *e = &c->election;
     e->state = ELECTION_WAITING;
-    e->forced = c->manual.can_start || c->guard_until;
     e->rank = my_rank(c);
     e->votes = 0;
     e->start_at = c->now;
@@ -176,15 +209,13 @@ void election_step(struct cluster *c)
             election_stop(c);
         return;
     }
-    if (c->foreign_data && !c->manual.can_start) {
-        why_not(c, "I have not had the data of my master yet.");
+    const char *reason = obstacle(c);
+    if (reason) {
+        why_not(c, reason);
+        e->state = ELECTION_IDLE;
         return;
     }
-    if (data_too_old(c)) {
-        why_not(c, "Disconnected from master for longer than allowed. Please check the "
-                   "'cluster-replica-validity-factor' configuration option.");
-        return;
-    }
+    e->forced = c->manual.can_start || c->repl.master_lost;
     if (e->state == ELECTION_IDLE && (c->now >= e->again_at || c->manual.can_start))
         start_waiting(c);
     if (e->state == ELECTION_WAITING)
@@ -254,15 +285,23 @@ void votes_retry(struct cluster *c, struct cluster_node *master)
     }
 }
 
-/* Do the slots that it claims (its master's) belong to nobody with a newer configuration? */
-static bool claim_is_current(const struct cluster *c, const struct frame *f)
+/* A node that serves one of the slots that the candidate claims for its master under a newer epoch, or NULL. */
+static struct cluster_node *newer_owner(const struct cluster *c, const struct frame *f)
 {
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        const struct cluster_node *owner = bit_get(f->slots, s) ? slot_owner(c, s) : NULL;
+        struct cluster_node *owner = bit_get(f->slots, s) ? slot_owner(c, s) : NULL;
         if (owner && owner->config_epoch > f->config_epoch && !bit_get(c->unclaimed, s))
-            return false;
+            return owner;
     }
-    return true;
+    return NULL;
+}
+
+static bool omits_slots(const struct cluster *c, const struct cluster_node *master, const struct frame *f)
+{
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
+        if (slot_owner(c, s) == master && !bit_get(f->slots, s) && !bit_get(c->unclaimed, s))
+            return true;
+    return false;
 }
 
 static void refuse(struct cluster *c, struct cluster_node *n, const char *why)
@@ -293,7 +332,11 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms;
     if (lately && memcmp(m->voted_for, n->name, sizeof m->voted_for) != 0)
         return refuse(c, n, "a replica of the same master has had our vote a short time ago");
-    if (!claim_is_current(c, f))
+    /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
+    struct cluster_node *newer = newer_owner(c, f);
+    if (newer || omits_slots(c, m, f))
+        slots_tell_owner(c, n, newer ? newer : m);
+    if (newer)
         return refuse(c, n, "a slot that it claims is served under a newer epoch");
     n->vote_epoch = 0;
     if (!lately) /* else two of its replicas with a part of the votes each would keep them for ever */
@@ -323,7 +366,6 @@ void take_over(struct cluster *c)
     c->slots_version++;
     election_stop(c);
     manual_reset(c);
-    c->guard_until = 0;
     c->foreign_data = false;
     act(c, CLUSTER_BECOME_MASTER);
     save_durable(c);
@@ -336,7 +378,6 @@ void become_master(struct cluster *c)
         return;
     node_set_master(c, c->me, NULL);
     election_stop(c);
-    c->guard_until = 0;
     c->foreign_data = false;
     c->todo_served = true;
     act(c, CLUSTER_BECOME_MASTER);
@@ -348,41 +389,43 @@ static int port_to_follow(const struct cluster *c)
     return cluster_client_port(c, c->me->master, c->config.tls_replication);
 }
 
-static void tell_master(struct cluster *c, bool again)
+void follow_master(struct cluster *c, bool ordered)
 {
     const struct cluster_node *m = c->me->master;
     struct cluster_action *a = act(c, CLUSTER_FOLLOW);
     a->follow.name = m->name;
     a->follow.ip = arena_copy(&c->out->arena, bytes_of(m->ip, CLUSTER_IP)).p;
     a->follow.port = c->followed_port = port_to_follow(c);
-    a->follow.again = again;
-    c->unlinked_since = c->now;
+    a->follow.ordered = ordered || c->foreign_data;
 }
 
-void follow_master(struct cluster *c)
+/* The node to follow instead of our master, if that has lost all its slots while we were not listening. */
+static struct cluster_node *successor_of_master(const struct cluster *c)
 {
-    tell_master(c, false);
+    const struct cluster_node *m = c->me->master;
+    if (m->n_slots)
+        return NULL;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
+            return c->nodes[i];
+    return m->master && m->master->n_slots ? m->master : NULL;
 }
 
-/* Ten times a second. tls-replication may have changed: a link that is up stays, the next one needs the other port.
- * Replication refuses a master that has less than we (its guard), until it is told again. By then
- * nobody was elected in its place, and it serves: its data are the shard's. */
 void follow_cron(struct cluster *c)
 {
-    struct cluster_node *m = c->me->master;
-    if (m && c->guard_until && c->now >= c->guard_until) {
-        c->guard_until = 0;
-        m->synced = false; /* what it has now is what counts */
+    if (!c->me->master)
+        return;
+    struct cluster_node *successor = successor_of_master(c);
+    if (successor) {
+        trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+              successor->name);
+        become_replica_of(c, successor, false);
+    } else if (!c->repl.link_up && c->followed_port != port_to_follow(c)) {
+        follow_master(c, false); /* tls-replication has changed; a link that is up stays */
     }
-    if (!m || c->guard_until || c->repl.link_up || node_is(m, CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL))
-        c->unlinked_since = c->now;
-    else if (c->now - c->unlinked_since > 2 * c->config.node_timeout_ms + 5000)
-        tell_master(c, true);
-    else if (!c->repl.link_up && c->followed_port != port_to_follow(c))
-        follow_master(c);
 }
 
-void become_replica_of(struct cluster *c, struct cluster_node *master)
+void become_replica_of(struct cluster *c, struct cluster_node *master, bool ordered)
 {
     if (c->me->master == master)
         return;
@@ -399,17 +442,12 @@ void become_replica_of(struct cluster *c, struct cluster_node *master)
     c->any_lost = false; /* all of the data will be its master's */
     memset(c->lost, 0, sizeof c->lost);
     master->synced = false;
-    c->guard_until = 0;
     c->lease = (struct lease){ 0 };
     c->todo_state = c->todo_served = true;
     election_stop(c);
     manual_reset(c);
     save_durable(c);
-    follow_master(c);
+    c->repl.link_up = c->repl.master_lost = false; /* both were about the previous master */
+    follow_master(c, ordered);
     send_report(c, master); /* if it dies and comes back empty, it must know whom to ask first */
-}
-
-bool cluster_refuses_resync(const struct cluster *c)
-{
-    return c->guard_until > c->now;
 }

@@ -3,7 +3,7 @@
  *   replica                         master
  *     MFSTART --------------------->  writes are paused
  *     <------- PING, PAUSED, offset
- *     reaches the offset
+ *     reaches the offset, in the master's history
  *     election (FORCEACK) --------->  voters
  *     PONG to all: the slots are mine */
 #include "cluster/machine.h"
@@ -28,6 +28,8 @@ void manual_begin_replica(struct cluster *c)
 void manual_ask(struct cluster *c)
 {
     c->manual.ask_at = c->now + MANUAL_ASK_MS;
+    if (!c->repl.link_up)
+        return; /* we could not catch up, so the master would pause writes for nothing */
     struct frame f = frame_begin(c, WIRE_MFSTART);
     node_send(c, c->me->master, frame_end(c, &f), WIRE_MFSTART);
 }
@@ -47,15 +49,24 @@ void manual_asked(struct cluster *c, struct cluster_link *l, struct cluster_node
     link_send(c, l, frame_end(c, &f), WIRE_PING);
 }
 
-void manual_told_offset(struct cluster *c, int64_t offset)
+void manual_told_offset(struct cluster *c, int64_t offset, uint64_t lineage)
 {
     struct manual *m = &c->manual;
     if (!m->end || !c->me->master || m->master_offset >= 0)
         return;
     m->master_offset = offset;
+    m->master_lineage = lineage;
     m->ask_at = INT64_MAX;
     trace(c, CLUSTER_TRACE_NOTICE,
           "Received replication offset for paused master manual failover: %lld", (long long)offset);
+}
+
+/* A larger offset of a history that has ended does not mean that we have the master's writes. */
+static bool has_caught_up(const struct cluster *c)
+{
+    const struct manual *m = &c->manual;
+    bool same_history = c->repl.link_up && (!m->master_lineage || m->master_lineage == c->repl.id);
+    return m->master_offset >= 0 && same_history && c->repl.offset >= m->master_offset;
 }
 
 void manual_step(struct cluster *c)
@@ -67,8 +78,7 @@ void manual_step(struct cluster *c)
         trace(c, CLUSTER_TRACE_WARNING, "Manual failover timed out.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "the ordered one timed out");
         manual_reset(c);
-    } else if (c->me->master && !c->foreign_data && !m->can_start && m->master_offset >= 0 &&
-               c->repl.offset >= m->master_offset) {
+    } else if (c->me->master && !m->can_start && has_caught_up(c)) {
         m->can_start = true;
         trace(c, CLUSTER_TRACE_NOTICE,
               "All master replication stream processed, manual failover can start.");

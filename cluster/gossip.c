@@ -280,8 +280,7 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
 static void note_ping(struct cluster *c, struct cluster_node *n)
 {
     ASSERT(n->n_probes < PROBES);
-    bool ours = n == c->me->master && c->repl.lineage;
-    n->probes[n->n_probes++] = (struct probe){ c->now, ours ? c->repl.offset - c->repl.quiet : 0, c->steps };
+    n->probes[n->n_probes++] = (struct probe){ c->now, c->steps };
     if (!n->ping_sent)
         n->ping_sent = c->now;
 }

@@ -44,7 +44,6 @@ struct report {
 
 struct probe {
     msec_t at;      /* when the PING was sent */
-    int64_t offset; /* ours then, to be compared with our master's; 0: it is not our master, or we have no data */
     uint64_t step;  /* in which it was sent */
 };
 
@@ -159,6 +158,7 @@ struct manual {
     bool can_start;                 /* replica: the election may begin */
     msec_t ask_at;                  /* replica: when the master is asked again; INT64_MAX = not at all */
     int64_t master_offset;          /* replica: to be reached; -1 = not told yet */
+    uint64_t master_lineage;        /* replica: the history in which that offset counts; 0 = not told */
     struct cluster_node *replica;   /* master: who takes over */
     cluster_link_id link;           /* master: where it asked */
     msec_t paused_until;            /* master */
@@ -244,10 +244,9 @@ struct cluster {
     struct manual manual;
     struct lease lease;
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
-    msec_t guard_until;            /* replica: the master lost data that we have; 0 = it did not */
+    msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     uint16_t followed_port;        /* of our master: what replication was told last */
-    msec_t unlinked_since;         /* replica: its master lives, and is not followed */
     enum cluster_pause pause;
     msec_t pause_until;
 
@@ -268,7 +267,7 @@ struct cluster {
 enum data_heard { DATA_HEARD_SOME, DATA_HEARD_ALL, DATA_HEARD_MORE }; /* MORE: a replica has more than we */
 int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
-void data_watch_master(struct cluster *, struct cluster_node *, const struct frame *, int64_t our_offset);
+bool data_is_ahead(const struct cluster *, const struct cluster_node *sibling); /* it should be elected before us */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */
 bool data_is_safe(struct cluster *);                /* after a start: nobody is to take our place because of it */
 
@@ -392,6 +391,7 @@ void slots_drop_all(struct cluster *, struct cluster_node *);
 void slots_note_unclaimed(struct cluster *, const struct cluster_node *sender, const uint8_t *slots);
 /* `sender` says that it owns these; it is proved. */
 void slots_claim(struct cluster *, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots);
+void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_node *owner); /* sends UPDATE */
 bool slots_claim_is_known(struct cluster *, struct cluster_node *, uint64_t epoch, const uint8_t *slots);
 bool slots_all_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots); /* exactly its own */
 bool slots_any_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots);
@@ -436,8 +436,8 @@ void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 void election_masters_reset(struct cluster *); /* a node goes: forget it as voter */
 void take_over(struct cluster *);              /* won, or TAKEOVER: we are the master now */
-void become_replica_of(struct cluster *, struct cluster_node *master);
-void follow_master(struct cluster *);          /* tells replication whom, again if need be */
+void become_replica_of(struct cluster *, struct cluster_node *master, bool ordered);
+void follow_master(struct cluster *, bool ordered); /* tells replication whom to follow */
 void follow_cron(struct cluster *);
 void become_master(struct cluster *);
 void vote_proved(struct cluster *, struct cluster_node *, const struct frame *);
@@ -446,7 +446,7 @@ void votes_retry(struct cluster *, struct cluster_node *master);
 void manual_begin_replica(struct cluster *);
 void manual_ask(struct cluster *); /* the master, now and until it answers */
 void manual_asked(struct cluster *, struct cluster_link *, struct cluster_node *replica);
-void manual_told_offset(struct cluster *, int64_t offset);
+void manual_told_offset(struct cluster *, int64_t offset, uint64_t lineage);
 void manual_step(struct cluster *);
 void manual_reset(struct cluster *);
 msec_t manual_deadline(const struct cluster *);

@@ -58,7 +58,7 @@ static void address_take(struct cluster *c, struct cluster_node *n, const struct
     n->flags &= (uint16_t)~CLUSTER_NODE_NOADDR;
     save_later(c);
     if (c->me->master == n)
-        follow_master(c);
+        follow_master(c, false);
 }
 
 /* Nobody tells us our own address but those who reach us by it. */
@@ -222,14 +222,13 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
     return false;
 }
 
-static void note_answer(struct cluster *c, struct cluster_node *n, const struct frame *f)
+static void note_answer(struct cluster *c, struct cluster_node *n)
 {
     if (n->n_probes) {
         struct probe p = n->probes[0];
         memmove(n->probes, n->probes + 1, --n->n_probes * sizeof *n->probes);
         n->proved_at = p.at;
         n->took_ms = c->now - p.at;
-        data_watch_master(c, n, f, p.offset);
     }
     n->ping_sent = n->n_probes ? n->probes[0].at : 0;
     n->pong_received = n->answered_at = c->now;
@@ -252,7 +251,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
 {
     n->data_received = c->now;
     if (f->type == WIRE_PONG)
-        note_answer(c, n, f);
+        note_answer(c, n);
     if (address_differs(c, n, f, l) && has_ports(f))
         address_take(c, n, f, l);
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
@@ -345,7 +344,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         figures_take(c, sender, f);
     }
     if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master)
-        manual_told_offset(c, (int64_t)f->offset);
+        manual_told_offset(c, (int64_t)f->offset, f->lineage);
     if (l->to) {
         take_proved(c, l, sender, f);
     } else {
@@ -365,7 +364,10 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
 static void recv_update(struct cluster *c, const struct frame *f, bool counts)
 {
     struct cluster_node *n = node_find(c, f->update.name);
-    if (!n || n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE) || f->update.epoch <= n->config_epoch)
+    if (!n || n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE) || f->update.epoch < n->config_epoch)
+        return;
+    /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
+    if (f->update.epoch == n->config_epoch && n != c->me->master)
         return;
     bool answers = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
     if (answers && !(counts && c->lease.earning)) {

@@ -48,5 +48,5 @@ void replica_migration_cron(struct cluster *c)
     if (!orphan || have != most || !my_turn(c, most))
         return;
     trace(c, CLUSTER_TRACE_NOTICE, "Migrating to orphaned master %.40s", orphan->name);
-    become_replica_of(c, orphan);
+    become_replica_of(c, orphan, false);
 }

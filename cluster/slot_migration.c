@@ -85,7 +85,7 @@ static void finish(struct cluster *c, const struct cluster_command *cmd, struct 
     if (owner == c->me && n != c->me && c->me->n_slots == 0 && c->config.allow_replica_migration) {
         trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
               n->name);
-        become_replica_of(c, n);
+        become_replica_of(c, n, false);
     }
 }
 

@@ -156,15 +156,14 @@ bool slots_claim_is_known(struct cluster *c, struct cluster_node *n, uint64_t ep
     return n->claim_version == c->slots_version + 1 && n->claim_hash == claim_hash(epoch, slots);
 }
 
-/* Somebody with an older epoch claims what belongs to another one now: tell it. */
-static void tell_newer_owner(struct cluster *c, struct cluster_node *sender, struct cluster_node *owner)
+void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster_node *owner)
 {
     uint8_t space[WIRE_SLOTS];
     struct frame f = frame_begin(c, WIRE_UPDATE);
     f.update.epoch = owner->config_epoch;
     f.update.name = owner->name;
     f.update.slots = slots_bitmap(c, owner, space);
-    node_send(c, sender, frame_end(c, &f), WIRE_UPDATE);
+    node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
 
 /* The slots of ours (or of our master) that were the last ones went to `sender`: we serve it from now on. */
@@ -176,7 +175,7 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
     if (loser->n_slots == 0 && (c->config.allow_replica_migration || successor)) {
         trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
               sender->name);
-        become_replica_of(c, sender);
+        become_replica_of(c, sender, false);
     }
 }
 
@@ -288,7 +287,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         broadcast_pong(c, NULL);
     moves_follow(&c->migrating, sender);
     if (newer)
-        tell_newer_owner(c, sender, newer);
+        slots_tell_owner(c, sender, newer);
     if (taken && mine != sender)
         follow_the_slots(c, sender, mine, taken, slots);
     sender->claim_version = c->slots_version + 1;

@@ -392,7 +392,7 @@ static void first_step(struct cluster *c)
     c->first_step_done = true;
     c->next_cron = c->now;
     if (c->me->master)
-        follow_master(c);
+        follow_master(c, false);
 }
 
 void cluster_step(struct cluster *c, const struct cluster_event *ev, struct cluster_actions *out)
@@ -402,6 +402,8 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
     msec_t before = c->first_step_done ? c->now : 0;
     c->now = ev->now;
     c->wall = ev->wall;
+    if (c->repl.link_up && !ev->repl.link_up)
+        c->unlinked_at = c->now;
     c->repl = ev->repl;
     c->out = out;
     c->steps++;

@@ -5,7 +5,7 @@
  *        |<-----ABORT, time is over: -------- -+     the master becomes a replica of the target and     |
  *        |      writes go on                         asks PSYNC id offset FAILOVER                      |
  *        |<-----it answered: writes go on (they are refused now: we are a replica)----------------------+
- *        |<-----it refused, ABORT: we are a master again -----------------------------------------------+
+ *        |<-----it refused, ABORT, repl-timeout: we are a master again ---------------------------------+
  *
  * A replica has all when it acknowledged what was written before the pause; behind that there is only our GETACK. */
 #include "replication/inner.h"
@@ -117,13 +117,13 @@ static void hand_over(struct repl *r, const char *host, int port)
     struct bytes to = arena_printf(&r->arena, "%s", host);
     struct failover was = *f;
     *f = (struct failover){ 0 }; /* follow() must not take it for a change of role by somebody else */
-    follow(r, to, port);
+    follow(r, to, port, true);
     *f = was;
     f->named = true; /* the one that it is */
     memcpy(f->host, to.p, to.n + 1);
     f->port = port;
     f->state = REPL_FAILOVER_IN_PROGRESS;
-    f->deadline = 0;
+    f->deadline = r->env.now + r->config.timeout_ms;
     r->link.psync_failover = true;
 }
 
@@ -151,9 +151,11 @@ void failover_acked(struct repl *r)
 void failover_tick(struct repl *r)
 {
     struct failover *f = &r->failover;
-    if (f->state != REPL_FAILOVER_WAITING || f->deadline == 0 || r->env.now < f->deadline)
+    if (f->deadline == 0 || r->env.now < f->deadline)
         return;
-    if (f->force) {
+    if (f->state == REPL_FAILOVER_IN_PROGRESS) {
+        abort_failover(r, "Failover target did not answer within repl-timeout");
+    } else if (f->force) {
         repl_trace(r, REPL_NOTICE, "FAILOVER to %s time out exceeded, failing over.", target(r));
         hand_over(r, f->host, f->port);
     } else {
@@ -164,7 +166,7 @@ void failover_tick(struct repl *r)
 msec_t failover_deadline(const struct repl *r)
 {
     const struct failover *f = &r->failover;
-    return f->state == REPL_FAILOVER_WAITING && f->deadline ? f->deadline : REPL_NEVER;
+    return f->deadline ? f->deadline : REPL_NEVER;
 }
 
 static void begin(struct repl *r, const struct request *q)

@@ -46,7 +46,11 @@ void follow_promote(struct repl *r)
         return;
     bool known = r->link.trusted;
     repl_link_close(r);
-    history_new_id(r, known);
+    /* Promoting a replica that restarted from an old snapshot is no ordinary failover: other nodes may have more. */
+    history_new_id(r, known, history_offset(r) < r->caught_up_at ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
+    r->caught_up_at = 0;
+    if (!r->past.origin_at)
+        r->past.origin_at = r->env.wall;
     if (known)
         repl_trace(r, REPL_NOTICE,
                    "Setting secondary replication ID to %s, valid up to offset: %lld. New replication ID "
@@ -68,7 +72,7 @@ void follow_promote(struct repl *r)
     repl_trace(r, REPL_NOTICE, "MASTER MODE enabled");
 }
 
-static void become_replica(struct repl *r, struct bytes host, int port)
+static void become_replica(struct repl *r, struct bytes host, int port, bool ordered)
 {
     struct link *l = &r->link;
     bool same = same_master(r, host, port);
@@ -85,8 +89,7 @@ static void become_replica(struct repl *r, struct bytes host, int port)
     set_master(r, host, port);
     l->told_down = false;
     l->synced = false;
-    l->heard_at = -1;
-    l->guard_off = true;
+    l->guard_off = ordered;
     l->guard_since = -1;
     l->guard_text[0] = 0;
     halt_named(r, same);
@@ -99,21 +102,22 @@ static void become_replica(struct repl *r, struct bytes host, int port)
     link_start(r);
 }
 
-void follow(struct repl *r, struct bytes host, int port)
+void follow(struct repl *r, struct bytes host, int port, bool ordered)
 {
     if (data_in_pieces(r)) {
         r->follow_deferred = true;
         memcpy(r->deferred_host, host.p, host.n);
         r->deferred_host[host.n] = 0;
         r->deferred_port = port;
+        r->deferred_ordered = ordered;
         repl_trace(r, REPL_NOTICE, "The change of role waits until the data set is loaded.");
         return;
     }
     failover_cancel(r);
     if (host.n == 0)
         follow_promote(r);
-    else if (!same_master(r, host, port) || decides(r))
-        become_replica(r, host, port);
+    else if (!same_master(r, host, port) || (ordered && decides(r)))
+        become_replica(r, host, port, ordered);
 }
 
 void follow_deferred(struct repl *r)
@@ -122,7 +126,7 @@ void follow_deferred(struct repl *r)
         return;
     r->follow_deferred = false;
     struct bytes host = arena_printf(&r->arena, "%s", r->deferred_host);
-    follow(r, host, r->deferred_port);
+    follow(r, host, r->deferred_port, r->deferred_ordered);
 }
 
 void follow_command(struct repl *r, uint64_t client, const struct repl_command *c)
@@ -153,7 +157,8 @@ void follow_command(struct repl *r, uint64_t client, const struct repl_command *
             return;
         }
     }
-    if (!none && same_master(r, host, (int)port) && !decides(r) && !r->follow_deferred) {
+    bool ordered = !c->by_sentinel;
+    if (!none && same_master(r, host, (int)port) && !(ordered && decides(r)) && !r->follow_deferred) {
         repl_trace(r, REPL_NOTICE,
                    "REPLICAOF would result into synchronization with the master we are already connected "
               "with. "
@@ -161,7 +166,7 @@ void follow_command(struct repl *r, uint64_t client, const struct repl_command *
         send_bytes(r, client, BYTES("+OK Already connected to specified master\r\n"));
         return;
     }
-    follow(r, none ? BYTES("") : host, (int)port);
+    follow(r, none ? BYTES("") : host, (int)port, ordered);
     send_bytes(r, client, BYTES("+OK\r\n"));
 }
 
@@ -174,23 +179,22 @@ void follow_started(struct repl *r, const struct repl_event *e)
     struct repl_id id;
     bool known = ids_parse(e->started.replid, &id) && e->started.offset >= 0 && e->started.offset <= OFFSET_MAX;
     r->no_replicas_since = r->env.now;
-    history_load_past(r, e->started.past);
-    if (known) {
+    if (known)
         r->id = id;
-        history_backlog_make(r, e->started.offset);
-    } else if (r->past_n) { /* nobody listened when it was saved: no bytes have been counted since the last who did */
-        backlog_init(&r->backlog, r->past[r->past_n - 1].offset, r->config.backlog_size);
-    }
-    r->files_known = !e->started.unknown;
-    r->files_unknown = e->started.unknown;
+    history_restore(r, e, known);
+    r->files_unknown = e->started.unknown && r->env.keys > 0;
+    r->files_known = !r->files_unknown;
     if (e->follow.host.n) {
-        become_replica(r, e->follow.host, e->follow.port);
+        become_replica(r, e->follow.host, e->follow.port, false);
         r->link.trusted = known;
-        r->link.guard_off = false;
+        r->caught_up_at = e->started.current ? 0 : INT64_MAX;
         if (known)
             omit_load(r, e->started.past);
-    } else if (known) {
-        history_new_id(r, true);
+    } else {
+        if (known)
+            history_new_id(r, true, LINEAGE_RESTARTED);
+        if (!r->past.origin_at)
+            r->past.origin_at = r->env.wall;
     }
     r->started = true;
     r->started_at = r->env.now;

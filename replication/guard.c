@@ -1,42 +1,51 @@
-/* The guard: a replica keeps its data when its master restarts with less than it had given away.
+/* The guard: before a full sync that no operator ordered, a replica checks that it would not lose data that only it
+ * still has. The rule is lineage_judge (common/lineage.h). An Ouro master sends its history in the handshake; for any
+ * other master, the history is reconstructed from INFO.
  *
- * Offsets of two processes cannot be compared by themselves. A master that restarts from an append-only file may have
- * all data and offset 0. So the guard acts on a proof only:
+ *     handshake --data lost--> GUARDED --LOOK_MS--> handshake --still lost--> GUARDED ... --guard_ms--> full sync
+ *                                                       \--not any more--> PSYNC
  *
- *     the master's process began after we lost it, and
- *     - an Ouro master says "lost": its files end before our position, or there were none;
- *     - of any other master, INFO shows that its second id is ours with a smaller offset, or that it has no keys.
- *
- *     handshake --proof--> GUARDED --LOOK_MS--> handshake --still--> GUARDED ... --guard_ms--> full sync
- *                                                   \--no proof any more--> PSYNC
- *
- * Everything is judged before PSYNC is sent: the master never forks for a payload that nobody takes. */
+ * While it is GUARDED, the replica tells Sentinel or the cluster whether it should replace the master. The check comes
+ * before PSYNC, so the master never forks for a snapshot that would be refused. */
 #include <stdio.h>
 
 #include "common/num.h"
 #include "replication/inner.h"
 
-#define LOOK_MS 5000 /* between two looks at a master that is refused */
+#define LOOK_MS   5000  /* between two checks of a master that is refused */
+#define RECENT_MS 60000 /* a failover to the replica discards the master's writes of at most this long */
 
 /* ---- as master ---- */
 
-/* What became of the data that a replica has up to `offset` of the history `id`? "kept <n>": the stream can go on from
- * n, if the replica has nothing but PINGs behind it. */
-struct bytes guard_verdict(struct repl *r, struct bytes id, int64_t offset)
+/* The verdict that replicas of earlier releases expect. "kept <n>" also lets any replica continue from offset n if it
+ * has only PINGs after it. */
+static struct bytes verdict_for(struct repl *r, struct bytes id, int64_t offset)
 {
     int64_t ours = bytes_is(id, r->id.hex) ? history_offset(r) : bytes_is(id, r->id2.hex) ? r->second_offset - 1 : -1;
     if (ours >= offset)
-        return arena_printf(&r->arena, "kept %lld", (long long)ours);
+        return arena_printf(&r->arena, " kept %lld", (long long)ours);
     if (history_knows(r, id, offset))
-        return BYTES("kept");
-    return r->files_known ? BYTES("lost") : BYTES("unknown");
+        return BYTES(" kept");
+    return r->files_known ? BYTES(" lost") : BYTES(" unknown");
 }
 
-/* A replica of the first release (it names no position in REPLCONF) takes a master that counts anew for one that lost
- * its data. A start from files of unknown position has lost none: the answer to PSYNC must say so in its terms. */
+struct bytes guard_answer(struct repl *r, const struct replica *p)
+{
+    struct bytes verdict = p->had_id.hex[0] ? verdict_for(r, bytes_of_str(p->had_id.hex), p->had_offset) : BYTES("");
+    if (!(p->capa & CAPA_LINEAGE))
+        return verdict;
+    struct lineage ours;
+    char text[LINEAGE_TEXT];
+    history_lineage(r, &ours);
+    int n = (int)lineage_format(&ours, text);
+    return arena_printf(&r->arena, "%s lineage %lld %.*s", verdict.p, (long long)r->env.wall, n, text);
+}
+
+/* A replica of the first release (it names no position in REPLCONF) takes a master that counts from zero for one that
+ * lost its data. A start from files of unknown position has lost none: the answer to PSYNC must say so in its terms. */
 bool guard_is_misled(const struct repl *r, const struct replica *p)
 {
-    return r->files_unknown && p->capa & CAPA_OURO && !p->had_id.hex[0];
+    return r->files_unknown && p->capa & CAPA_OURO && !(p->capa & CAPA_LINEAGE) && !p->had_id.hex[0];
 }
 
 /* Where the first backlog begins. `had`: how far p has come; 0: not known. */
@@ -47,7 +56,7 @@ int64_t guard_first_position(const struct repl *r, const struct replica *p, int6
     return guard_is_misled(r, p) && had > ours && had < OFFSET_MAX / 2 ? had + SPARE : ours;
 }
 
-/* "at:<id>:<offset>" behind REPLCONF capa: a replica of ours wants a verdict. */
+/* "at:<id>:<offset>" after REPLCONF capa: an Ouro replica asks for a verdict. */
 void guard_note_position(struct replica *p, struct bytes word)
 {
     int64_t offset;
@@ -62,29 +71,25 @@ void guard_note_position(struct replica *p, struct bytes word)
 
 const char *repl_past_id(const struct repl *r, int i)
 {
-    return i < r->past_n ? r->past[i].id.hex : NULL;
+    return i < r->past.n ? r->past.v[i].id : NULL;
 }
 
 const char *repl_lineage(const struct repl *r)
 {
     if (r->replica)
-        return r->id.hex;
+        return r->link.agreed ? NULL : r->id.hex;
     if (!r->started || !r->files_known)
         return NULL;
-    return r->past_n ? r->past[r->past_n - 1].id.hex : "";
+    return r->past.n ? r->past.v[r->past.n - 1].id : "";
 }
 
-/* ---- as replica ---- */
+/* ---- as replica: what the master says ---- */
 
-/* Is there something to guard against this master? */
-bool guard_watches(const struct repl *r)
+static bool guard_watches(const struct repl *r)
 {
-    const struct link *l = &r->link;
-    return r->config.empty_master_guard && !l->guard_off && l->trusted && l->synced && l->heard_at >= 0 &&
-           r->env.keys > 0;
+    return r->config.empty_master_guard && !r->link.guard_off && r->env.keys > 0;
 }
 
-/* What a master of ours is told when we come back to it; n = 0: nothing. */
 struct bytes guard_position(struct repl *r)
 {
     if (!r->link.trusted || !r->link.synced)
@@ -92,14 +97,41 @@ struct bytes guard_position(struct repl *r)
     return arena_printf(&r->arena, "at:%s:%lld", r->id.hex, (long long)r->quiet_from);
 }
 
-void guard_heard_verdict(struct repl *r, struct bytes verdict)
+/* "[kept [<offset>] | lost | unknown] [lineage <time> <history>]" */
+void guard_heard_answer(struct repl *r, struct bytes rest)
 {
-    struct link *l = &r->link;
-    l->judged = verdict.n > 0;
-    l->master_lost = bytes_is(verdict, "lost");
-    if (verdict.n <= 5 || memcmp(verdict.p, "kept ", 5) != 0 ||
-        !num_parse_i64(bytes_of(verdict.p + 5, verdict.n - 5), &l->master_has))
-        l->master_has = -1;
+    struct master_report *m = &r->link.report;
+    while (rest.n) {
+        struct bytes word = take_word(&rest);
+        if (bytes_is(word, "lineage")) {
+            m->has_lineage = num_parse_i64(take_word(&rest), &m->wall) && m->wall >= 0;
+            lineage_parse(rest, &m->lineage);
+            return;
+        }
+        if (m->kept)
+            (void)num_parse_i64(word, &r->link.master_has);
+        m->kept |= bytes_is(word, "kept");
+        m->lost |= bytes_is(word, "lost");
+    }
+}
+
+/* Only an Ouro master of this release says whether its ID changed by a restart or by a promotion. For others, it was a
+ * restart if the process is younger than our last connection to this address. */
+static bool master_restarted(const struct repl *r)
+{
+    const struct link *l = &r->link;
+    return l->synced && l->master_age >= 0 && l->master_age < r->env.now - l->synced_at;
+}
+
+static bool must_reconstruct(const struct repl *r)
+{
+    const struct link *l = &r->link;
+    return !l->report.has_lineage && !l->report.kept && !l->master_is_replica;
+}
+
+bool guard_needs_info(const struct repl *r)
+{
+    return guard_watches(r) && must_reconstruct(r) && !(r->link.report.lost && master_restarted(r));
 }
 
 static bool take_field(struct bytes line, const char *name, struct bytes *ret_value)
@@ -111,84 +143,112 @@ static bool take_field(struct bytes line, const char *name, struct bytes *ret_va
     return true;
 }
 
-/* One line of INFO, of a master that gives no verdict. */
 void guard_info_line(struct repl *r, struct bytes line)
 {
     struct link *l = &r->link;
     struct bytes v;
     int64_t n;
-    if (take_field(line, "uptime_in_seconds:", &v) && num_parse_i64(v, &n) && n >= 0 && l->master_age < 0)
+    lineage_info_line(&l->report.info, line);
+    if (take_field(line, "uptime_in_seconds:", &v) && num_parse_i64(v, &n) && n >= 0 && n < INT32_MAX &&
+        l->master_age < 0)
         l->master_age = n * SECOND_MS;
     else if (take_field(line, "run_id:", &v) && v.n < sizeof(l->info.run_id))
         memcpy(l->info.run_id, v.p, v.n); /* the struct was zeroed */
     else if (take_field(line, "role:", &v))
         l->master_is_replica = bytes_is(v, "slave");
-    else if (take_field(line, "master_replid:", &v))
-        l->info.same_id = bytes_is(v, r->id.hex);
-    else if (take_field(line, "master_replid2:", &v))
-        l->info.second_is_ours = bytes_is(v, r->id.hex);
-    else if (take_field(line, "second_repl_offset:", &v) && num_parse_i64(v, &n))
-        l->info.second_offset = n;
-    else if (take_field(line, "# Keyspace", &v))
-        l->info.keyspace = true;
-    else if (l->info.keyspace && take_field(line, "db", &v))
-        l->info.has_keys = true;
 }
 
-void guard_info_end(struct repl *r)
+static void reconstruct_lineage(struct repl *r)
 {
     struct link *l = &r->link;
-    if (l->judged)
-        return;
-    if (l->info.second_is_ours)
-        l->master_lost = l->info.second_offset <= r->quiet_from;
-    else
-        l->master_lost = l->info.keyspace && !l->info.has_keys && !l->info.same_id;
+    struct master_report *m = &l->report;
+    bool restarted = master_restarted(r);
+    m->wall = r->env.wall;
+    int64_t started_at = m->wall - (l->master_age > 0 ? l->master_age : 0);
+    lineage_from_info(&m->info, restarted ? LINEAGE_RESTARTED : LINEAGE_PROMOTED, started_at, &m->lineage);
+    if (restarted && m->lost) { /* the verdict of an earlier release: it began without our history */
+        m->lineage.origin = INT64_MAX;
+        m->lineage.complete = true;
+    }
 }
 
-static bool began_after_we_lost_it(const struct repl *r)
-{
-    const struct link *l = &r->link;
-    return l->master_age >= 0 && l->master_age < r->env.now - l->heard_at;
-}
+/* ---- as replica: the decision ---- */
 
-/* The master restarted, perhaps not for the first time: who is to decide has the whole time again. */
-static void begin_guarding(struct repl *r)
+static bool master_lost_data(struct repl *r, struct lineage_loss *ret_loss)
 {
     struct link *l = &r->link;
+    if (!guard_watches(r) || (!l->report.has_lineage && !must_reconstruct(r)))
+        return false;
+    if (!l->report.has_lineage)
+        reconstruct_lineage(r);
+    struct lineage ours;
+    history_lineage(r, &ours);
+    return lineage_judge(&l->report.lineage, &ours, ret_loss) == LINEAGE_LOST;
+}
+
+/* A master that loses data again gives the operator the whole time again. */
+static void begin_guarding(struct repl *r, const struct lineage_loss *loss)
+{
+    struct link *l = &r->link;
+    int64_t age = l->report.wall > loss->at ? l->report.wall - loss->at : 0;
     l->guard_since = r->env.now;
+    l->lost_at = loss->at;
+    l->loss_is_recent = age <= RECENT_MS;
     snprintf(l->guard_text, sizeof(l->guard_text), "master %s restarted %lld s ago without data that this replica has",
-             l->name, (long long)(l->master_age / SECOND_MS));
+             l->name, (long long)((loss->at ? age : l->master_age) / SECOND_MS));
     repl_trace(r, REPL_WARNING,
-               "Full sync refused, our %llu keys are kept: %s. REPLICAOF (again) copies the master all the same, "
-               "REPLICAOF NO ONE or a failover makes this node the master. Without a decision the master is copied "
-               "in %lld s.", (unsigned long long)r->env.keys, l->guard_text,
+               "Full sync refused, our %llu keys are kept: %s. To copy the master anyway, run %s again. To keep this "
+               "data, promote this node. Without a decision, the full sync starts in %lld s.",
+               (unsigned long long)r->env.keys, l->guard_text, r->env.node_id.n ? "CLUSTER REPLICATE" : "REPLICAOF",
                (long long)(r->config.guard_ms / SECOND_MS));
 }
 
-/* Before PSYNC. True: this master is not to be copied now, and the link is closed. */
+static void stop_guarding(struct link *l)
+{
+    l->guard_since = -1;
+    l->agreed = true;
+}
+
+/* A replica that has no history yet is about to get one from its own master. */
+static bool master_is_syncing(const struct link *l)
+{
+    const struct lineage *of = &l->report.lineage;
+    return l->master_is_replica && (of->n == 0 || of->v[of->n - 1].how != LINEAGE_OPEN);
+}
+
 bool guard_refuses(struct repl *r)
 {
     struct link *l = &r->link;
-    if (!guard_watches(r) || l->master_is_replica || !l->master_lost || !began_after_we_lost_it(r)) {
-        l->guard_since = -1;
+    struct lineage_loss loss;
+    if (!master_lost_data(r, &loss)) {
+        stop_guarding(l);
         return false;
     }
-    if (l->guard_since < 0 || r->env.now - l->master_age > l->guard_since + SECOND_MS)
-        begin_guarding(r);
+    if (master_is_syncing(l)) {
+        link_fail(r, "it is not ready to sync: it has not loaded the data of its own master yet");
+        return true;
+    }
+    if (l->guard_since < 0 || loss.at - l->lost_at > 2 * SECOND_MS) /* INFO counts whole seconds */
+        begin_guarding(r, &loss);
     msec_t left = l->guard_since + r->config.guard_ms - r->env.now;
     if (left <= 0) {
-        repl_trace(r, REPL_WARNING, "Nobody has decided for %lld s: copying master %s, which restarted with less data.",
+        repl_trace(r, REPL_WARNING, "No decision was made within %lld s. Copying master %s, which has less data.",
                    (long long)(r->config.guard_ms / SECOND_MS), l->name);
-        l->guard_since = -1;
+        stop_guarding(l);
         l->guard_off = true;
         return false;
     }
+    l->guard_failover = !l->master_is_replica && (l->loss_is_recent || !loss.wrote_since);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->retry_at = r->env.now + (left < LOOK_MS ? left : LOOK_MS);
-    l->down_since = r->env.now; /* it lives: whoever replaces it later must not take our data for old */
+    l->down_since = r->env.now; /* the master is alive, so a later election must not take our data for outdated */
     return true;
+}
+
+bool repl_wants_failover(const struct repl *r)
+{
+    return r->replica && r->link.guard_since >= 0 && r->link.guard_failover;
 }
 
 msec_t guard_left(const struct repl *r, msec_t now)
@@ -198,21 +258,52 @@ msec_t guard_left(const struct repl *r, msec_t now)
     return left > 0 ? left : 0;
 }
 
-/* ---- full syncs that have been offered ---- */
+/* ---- as replica: the sync that the master offers ---- */
 
-/* The cluster decides against our master, or a master of the same history is behind us: not now. */
+/* Tells whether the history from the handshake describes the data that the master offers under `id`. A master without a
+ * backlog takes a new ID for its first replica. */
+static bool lineage_describes(const struct link *l, const struct repl_id *id)
+{
+    const struct lineage *of = &l->report.lineage;
+    if (!l->report.has_lineage || of->n == 0 || of->v[of->n - 1].how != LINEAGE_OPEN)
+        return false;
+    return strcmp(of->v[of->n - 1].id, id->hex) == 0 || (of->changed == INT64_MAX && !l->master_is_replica);
+}
+
 bool guard_postpones(struct repl *r)
 {
     const struct link *l = &r->link;
-    if (r->env.keeps_data && r->env.keys) {
-        link_fail(r, "it has lost data that we have, and the cluster is to put us in its place");
+    if (l->report.has_lineage && !lineage_describes(l, &l->full_id) && !l->psync_failover) {
+        link_fail(r, "its replication history changed during the handshake");
         return true;
     }
     bool same_id = memcmp(l->full_id.hex, r->id.hex, REPL_ID_LEN) == 0;
     bool behind = l->trusted && same_id && l->full_offset < r->quiet_from;
-    if (!behind || !guard_watches(r) || l->master_is_replica || r->env.now - l->heard_at >= r->config.timeout_ms)
+    if (!behind || !guard_watches(r) || !l->synced || l->master_is_replica ||
+        r->env.now - l->down_since >= r->config.timeout_ms)
         return false;
     link_fail(r, "it is %lld bytes behind us in the same history and should catch up first",
               (long long)(history_offset(r) - l->full_offset));
+    return true;
+}
+
+bool guard_inherit(const struct repl *r, const struct repl_id *id, int64_t offset, struct lineage *ret)
+{
+    const struct link *l = &r->link;
+    if (!l->report.has_lineage || l->report.lineage.n == 0)
+        return false;
+    struct lineage ours;
+    history_lineage(r, &ours);
+    *ret = l->report.lineage;
+    ret->accepted |= ours.accepted && ours.origin == ret->origin;
+    if (l->guard_off)
+        lineage_accept(ret, &ours);
+    struct lineage_segment last = ret->v[--ret->n];
+    if (strcmp(last.id, id->hex) == 0)
+        return true;
+    if (l->master_is_replica) /* our own PSYNC FAILOVER has just promoted it */
+        lineage_push(ret, last.id, offset, LINEAGE_PROMOTED, r->env.wall);
+    else
+        lineage_push(ret, last.id, last.end, LINEAGE_RENAMED, r->env.wall);
     return true;
 }

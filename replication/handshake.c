@@ -54,11 +54,10 @@ static void send_introduction(struct repl *r)
     }
     struct bytes version[] = { BYTES("REPLCONF"), BYTES("version"), BYTES(READS_LIKE) };
     send_command(r, 3, version);
-    struct bytes capa[9] = { BYTES("REPLCONF"), BYTES("capa"), BYTES("eof"), BYTES("capa"), BYTES("psync2"),
-                             BYTES("capa"), BYTES("ouro") };
-    capa[7] = BYTES("capa");
-    capa[8] = guard_position(r); /* capabilities that a master does not know are ignored */
-    send_command(r, capa[8].n ? 9 : 7, capa);
+    struct bytes position = guard_position(r); /* capabilities that a master does not know are ignored */
+    struct bytes capa[] = { BYTES("REPLCONF"), BYTES("capa"), BYTES("eof"), BYTES("capa"), BYTES("psync2"),
+                            BYTES("capa"), BYTES("ouro"), BYTES("capa"), BYTES("lineage"), BYTES("capa"), position };
+    send_command(r, position.n ? 11 : 9, capa);
     l->clock_asked_at = r->env.now;
     l->expects = r->config.master_auth.n ? REPLY_AUTH : REPLY_PORT;
 }
@@ -114,7 +113,7 @@ static void say_not_critical(struct repl *r, const char *what, struct bytes line
         repl_trace(r, REPL_NOTICE, "(Non critical) Master does not understand REPLCONF %s: %s", what, shown(r, line).p);
 }
 
-static struct bytes take_word(struct bytes *rest)
+struct bytes take_word(struct bytes *rest)
 {
     const char *space = memchr(rest->p, ' ', rest->n);
     struct bytes word = bytes_of(rest->p, space ? (size_t)(space - rest->p) : rest->n);
@@ -122,7 +121,7 @@ static struct bytes take_word(struct bytes *rest)
     return word;
 }
 
-/* "+OK ouro <stamp> master|replica <ms since its start> [verdict]": one of us. */
+/* "+OK ouro <stamp> master|replica <ms since its start> [guard_answer]": an Ouro master. */
 static void on_capa(struct repl *r, struct bytes line)
 {
     struct link *l = &r->link;
@@ -134,7 +133,7 @@ static void on_capa(struct repl *r, struct bytes line)
     struct bytes number = take_word(&rest), role = take_word(&rest), since = take_word(&rest);
     if (num_parse_i64(since, &age) && age >= 0)
         l->master_age = age;
-    guard_heard_verdict(r, rest);
+    guard_heard_answer(r, rest);
     if (!num_parse_i64(number, &stamp) || stamp < 0 || stamp > OFFSET_MAX)
         return;
     l->master_is_ouro = true;
@@ -148,11 +147,10 @@ static void judge_and_sync(struct repl *r)
         send_psync(r);
 }
 
-/* A master that gives no verdict is asked what it came back with, if there is something to guard. */
+/* A master that does not send its history is asked for INFO, if there is data to guard. */
 static void after_introduction(struct repl *r)
 {
-    bool guarded = !r->link.judged && !r->link.master_is_replica && guard_watches(r);
-    if (!guarded && !halt_asks(r)) {
+    if (!guard_needs_info(r) && !halt_asks(r)) {
         judge_and_sync(r);
         return;
     }
@@ -183,7 +181,6 @@ static void on_info(struct repl *r, struct bytes line, size_t bytes)
     guard_info_line(r, line);
     if (l->info.left)
         return;
-    guard_info_end(r);
     judge_and_sync(r);
 }
 
@@ -232,8 +229,8 @@ static void on_continue(struct repl *r, struct bytes rest)
     if (memcmp(id.hex, r->id.hex, REPL_ID_LEN) != 0) {
         repl_trace(r, REPL_NOTICE, "Master replication ID changed to %s", id.hex);
         history_rewind(r, l->asked);
-        history_continue_as(r, &id);
     }
+    history_continue_as(r, &id);
     if (!r->has_backlog)
         history_backlog_make(r, history_offset(r));
     l->known = history_offset(r) - l->asked;

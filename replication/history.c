@@ -5,8 +5,6 @@
  * new id, so that a pair of id and offset never means two things. */
 #include "replication/inner.h"
 
-#include "common/num.h"
-
 int64_t history_offset(const struct repl *r)
 {
     return r->backlog.shown;
@@ -74,71 +72,72 @@ static void forget_second(struct repl *r)
     r->second_offset = -1;
 }
 
-/* ---- the past: whoever comes back from there copies newer data, never the loss of his own ---- */
+/* ---- the lineage: the IDs that ours continues (common/lineage.h) ---- */
 
-static void remember(struct repl *r, const struct repl_id *id, int64_t offset)
+void history_lineage(const struct repl *r, struct lineage *ret)
 {
-    if (r->past_n == REPL_PAST)
-        memmove(r->past, r->past + 1, (size_t)--r->past_n * sizeof(*r->past));
-    r->past[r->past_n++] = (struct past){ *id, offset };
+    *ret = r->past;
+    ret->changed = r->has_backlog ? r->quiet_from : INT64_MAX;
+    ret->empty = r->env.keys == 0;
+    if (!r->replica || r->link.trusted)
+        lineage_push(ret, r->id.hex, history_offset(r), LINEAGE_OPEN, 0);
 }
 
 bool history_knows(const struct repl *r, struct bytes id, int64_t offset)
 {
-    for (int i = 0; i < r->past_n; i++)
-        if (bytes_is(id, r->past[i].id.hex) && offset <= r->past[i].offset)
-            return true;
-    return false;
+    const struct lineage_segment *s = lineage_find(&r->past, id);
+    return s && offset <= s->end;
 }
 
 struct bytes repl_past(const struct repl *r, char text[REPL_PAST_TEXT])
 {
-    char *p = text;
-    for (int i = 0; i < r->past_n; i++) {
-        if (i)
-            *p++ = ' ';
-        memcpy(p, r->past[i].id.hex, REPL_ID_LEN);
-        p[REPL_ID_LEN] = ':';
-        p += REPL_ID_LEN + 1;
-        p += num_format_i64(p, r->past[i].offset);
-    }
-    char omitted[REPL_OMIT_TEXT];
-    size_t n = omit_save(r, omitted);
-    if (n && p > text)
-        *p++ = ' ';
-    memcpy(p, omitted, n);
-    p += n;
-    return bytes_of(text, (size_t)(p - text));
+    struct lineage ours;
+    history_lineage(r, &ours);
+    size_t n = lineage_format(&ours, text), omitted = omit_save(r, text + n + 1);
+    text[n] = ' ';
+    return bytes_of(text, omitted ? n + 1 + omitted : n);
 }
 
-void history_load_past(struct repl *r, struct bytes text)
+void history_new_origin(struct repl *r)
 {
-    while (text.n > REPL_ID_LEN + 1) {
-        struct repl_id id;
-        int64_t offset;
-        const char *space = memchr(text.p, ' ', text.n);
-        size_t n = space ? (size_t)(space - text.p) : text.n;
-        if (n <= REPL_ID_LEN + 1 || !ids_parse(bytes_of(text.p, REPL_ID_LEN), &id) ||
-            !num_parse_i64(bytes_of(text.p + REPL_ID_LEN + 1, n - REPL_ID_LEN - 1), &offset) || offset < 0 ||
-            offset > OFFSET_MAX)
-            return;
-        remember(r, &id, offset);
-        n += space != NULL;
-        text = bytes_of(text.p + n, text.n - n);
-    }
+    int64_t now = r->env.wall > LINEAGE_ORIGIN_FOREIGN ? r->env.wall : LINEAGE_ORIGIN_FOREIGN + 1;
+    r->past = (struct lineage){ .origin = now, .complete = true };
 }
 
-void history_forget_past(struct repl *r)
+void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
 {
-    r->past_n = 0;
+    struct lineage *past = &r->past;
+    lineage_parse(e->started.past, past);
+    if (e->started.unknown && r->env.keys == 0) { /* whatever the files held is gone */
+        history_new_origin(r);
+    } else if (e->started.unknown) { /* only the origin still holds for all of the data */
+        past->n = 0;
+        past->complete = false;
+    } else if (!has_id && past->n == 0 && past->origin == LINEAGE_ORIGIN_UNKNOWN) {
+        if (!e->follow.host.n || r->env.keys == 0) /* a replica's file without a history says nothing about its age */
+            history_new_origin(r);
+    } else if (past->origin == LINEAGE_ORIGIN_UNKNOWN) {
+        past->origin = LINEAGE_ORIGIN_FOREIGN;
+    }
+    struct lineage_segment *last = past->n ? &past->v[past->n - 1] : NULL;
+    if (has_id) {
+        past->n -= last && last->how == LINEAGE_OPEN;
+        history_backlog_make(r, e->started.offset);
+        r->quiet_from = past->changed < r->quiet_from ? past->changed : r->quiet_from;
+    } else if (last) { /* it had no backlog when it was saved, so no bytes were counted after this segment */
+        struct lineage_segment ended = *last;
+        past->n--;
+        lineage_push(past, ended.id, ended.end, LINEAGE_RESTARTED, r->env.wall);
+        backlog_init(&r->backlog, ended.end, r->config.backlog_size);
+    }
 }
 
 /* ---- ids ---- */
 
-void history_new_id(struct repl *r, bool keep_old)
+void history_new_id(struct repl *r, bool keep_old, enum lineage_end how)
 {
-    if (r->has_backlog) /* else nobody was told it */
-        remember(r, &r->id, history_offset(r));
+    if (r->has_backlog || !r->replica || r->link.trusted) /* otherwise the ID never named any data */
+        lineage_push(&r->past, r->id.hex, history_offset(r), how, r->env.wall);
     if (keep_old) {
         r->id2 = r->id;
         r->second_offset = history_offset(r) + 1;
@@ -151,15 +150,30 @@ void history_new_id(struct repl *r, bool keep_old)
 void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
 {
     replica_drop_all(r, "our data set was replaced");
-    history_forget_past(r);
+    struct lineage past = { .origin = LINEAGE_ORIGIN_FOREIGN, .accepted = r->link.guard_off };
+    (void)guard_inherit(r, id, offset, &past);
+    r->past = past;
     r->id = *id;
+    r->caught_up_at = 0;
     forget_second(r);
     history_backlog_make(r, offset);
 }
 
 void history_continue_as(struct repl *r, const struct repl_id *id)
 {
-    remember(r, &r->id, history_offset(r));
+    bool renamed = strcmp(id->hex, r->id.hex) != 0;
+    const struct lineage *told = &r->link.report.lineage;
+    struct lineage past = r->past;
+    if (r->caught_up_at == INT64_MAX)
+        r->caught_up_at = r->link.report.has_lineage && told->n ? told->v[told->n - 1].end : 0;
+    if (!guard_inherit(r, id, history_offset(r), &past)) {
+        past.origin = LINEAGE_ORIGIN_FOREIGN;
+        if (renamed)
+            lineage_push(&past, r->id.hex, history_offset(r), LINEAGE_PROMOTED, r->env.wall);
+    }
+    r->past = past;
+    if (!renamed)
+        return;
     r->id2 = r->id;
     r->second_offset = history_offset(r) + 1;
     r->id = *id;
@@ -253,7 +267,7 @@ void history_tick(struct repl *r)
     /* Writes will not be counted any more: whoever comes later must not find his id here. */
     repl_trace(r, REPL_NOTICE, "Replication backlog freed after %lld seconds without connected replicas.",
           (long long)(r->config.backlog_ttl_ms / SECOND_MS));
-    history_new_id(r, false);
+    history_new_id(r, false, LINEAGE_RENAMED);
     history_backlog_drop(r);
 }
 

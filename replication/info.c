@@ -136,6 +136,7 @@ void repl_view(const struct repl *r, msec_t now, struct repl_view *ret_view)
         .replid2 = r->id2.hex,
         .offset = history_offset(r),
         .second_offset = r->second_offset,
+        .origin = r->past.origin,
         .backlog = r->has_backlog,
         .backlog_size = r->config.backlog_size,
         .backlog_memory = r->backlog.memory,

@@ -66,6 +66,7 @@ enum replica_capa {
     CAPA_EOF = 1,
     CAPA_PSYNC2 = 2,
     CAPA_OURO = 4,
+    CAPA_LINEAGE = 1 << 8,       /* it judges our history itself (guard.c) */
     CAPA_RDB_CHANNEL = 8,        /* Redis 8.0 or later, which names no version */
 };
 
@@ -179,6 +180,14 @@ struct omit {                    /* omit.c */
     char run_id[REPL_ID_LEN + 1]; /* of the master that was copied */
 };
 
+struct master_report {           /* guard.c: what the master said in this handshake */
+    bool has_lineage;
+    bool kept, lost;             /* its own verdict, which is all that earlier releases give */
+    int64_t wall;                /* its clock */
+    struct lineage lineage;
+    struct lineage_info info;
+};
+
 struct link {
     enum repl_link_state state;
     uint64_t peer, number;       /* number: of attempts, never used again */
@@ -198,16 +207,19 @@ struct link {
     int64_t known;               /* so many bytes come again: they were asked for, and the id is still ours */
     bool unheard;                /* the stream waits for our ACK, which a master drops that still has its child */
     bool trusted;                /* our data belong to (id, offset): PSYNC may name them */
-    bool synced;                 /* was in step with this master since FOLLOW: the guard watches */
+    bool synced;                 /* was in sync with this master since FOLLOW ... */
+    msec_t synced_at;            /* ... last over a connection that began at this time */
     bool guard_off;              /* the operator named this master: one full sync goes through */
     char guard_text[512];
     msec_t guard_since;          /* our data are kept against this master since then; -1 = they are not */
-    bool judged, master_lost;    /* it gave a verdict; it restarted without data that we have */
+    int64_t lost_at;             /* while guarding: when the master lost the data, by its clock */
+    bool loss_is_recent;         /* ... which was shortly before we found out */
+    bool guard_failover;         /* ... and we should replace it */
+    bool agreed;                 /* the guard let this attempt go on to PSYNC */
+    struct master_report report;
     int64_t master_has;          /* so far it knows our id; -1 = it did not say */
     struct {                     /* INFO of a master that gives none */
         uint64_t left;           /* bytes of the reply that are still to come */
-        bool same_id, second_is_ours, keyspace, has_keys;
-        int64_t second_offset;
         char run_id[REPL_ID_LEN + 1];
     } info;
     struct halt halt;
@@ -233,7 +245,6 @@ struct link {
 
     int64_t received_to;         /* position: of bytes that came */
     msec_t last_io, down_since;  /* -1 = was never up */
-    msec_t heard_at;             /* the last bytes of its stream came; -1 = none */
     msec_t ack_at;               /* of the last ACK */
     int64_t acked;
     msec_t acked_age;            /* of our data then */
@@ -309,11 +320,6 @@ struct failover {
     msec_t deadline;             /* 0 = none */
 };
 
-struct past {
-    struct repl_id id;
-    int64_t offset;              /* so far it is ours, too */
-};
-
 struct repl {
     struct repl_config config;   /* strings are copies */
     struct repl_env env;
@@ -329,8 +335,8 @@ struct repl {
     msec_t started_at;
     struct repl_id id, id2;
     int64_t second_offset;       /* as on the wire; -1 = none */
-    struct past past[REPL_PAST]; /* ids that we had, the newest last */
-    int past_n;
+    struct lineage past;         /* the IDs that ours continues; history_lineage adds the current one */
+    int64_t caught_up_at;        /* a replica that started from a snapshot is outdated below this offset */
     bool has_backlog;
     bool stream_on;              /* as the driver was told */
     struct backlog backlog;      /* empty at its position when !has_backlog */
@@ -356,6 +362,7 @@ struct repl {
     bool follow_deferred;        /* REPLICAOF while the data set is being replaced */
     char deferred_host[REPL_ADDR_MAX + 1];
     int deferred_port;
+    bool deferred_ordered;
 
     struct lag lag;
     struct marks marks;
@@ -394,12 +401,13 @@ void history_backlog_drop(struct repl *);
 int64_t history_common(const struct repl *);        /* from where a new master may let us go on */
 void history_note_quiet(struct repl *);              /* the last command changed no data */
 void history_rewind(struct repl *, int64_t to);     /* not before quiet_from */
-void history_new_id(struct repl *, bool keep_old);  /* keep_old: as replid2, up to our offset */
+void history_new_id(struct repl *, bool keep_old, enum lineage_end); /* keep_old: as replid2, up to our offset */
+void history_lineage(const struct repl *, struct lineage *ret);
 bool history_knows(const struct repl *, struct bytes id, int64_t offset); /* ours goes on from there */
-void history_load_past(struct repl *, struct bytes text);
-void history_forget_past(struct repl *);            /* our data are others now */
+void history_new_origin(struct repl *);             /* the data set is empty: a new origin */
+void history_restore(struct repl *, const struct repl_event *started, bool has_id);
 void history_adopt(struct repl *, const struct repl_id *, int64_t offset); /* full sync: all of it is new */
-void history_continue_as(struct repl *, const struct repl_id *);           /* +CONTINUE with another id */
+void history_continue_as(struct repl *, const struct repl_id *);           /* +CONTINUE */
 void history_stream(struct repl *);                 /* tells the driver whether bytes are wanted */
 void history_append_command(struct repl *, int argc, const struct bytes *argv);
 void history_getack(struct repl *);                 /* if one is wanted */
@@ -464,6 +472,7 @@ void link_command(struct repl *, const struct repl_command *);
 void link_ack(struct repl *);
 void link_tick(struct repl *);
 msec_t link_deadline(const struct repl *);
+struct bytes take_word(struct bytes *rest);
 void handshake_begin(struct repl *);
 bool handshake_wants_empty(const struct repl *);          /* in the middle of a text */
 void handshake_line(struct repl *, struct bytes line, size_t bytes); /* bytes: with its end */
@@ -476,15 +485,16 @@ void transfer_abort(struct repl *);
 /* ---- guard.c ---- */
 bool guard_is_misled(const struct repl *, const struct replica *);
 int64_t guard_first_position(const struct repl *, const struct replica *, int64_t had);
-struct bytes guard_verdict(struct repl *, struct bytes id, int64_t offset);
+struct bytes guard_answer(struct repl *, const struct replica *); /* the end of our reply to REPLCONF capa ouro */
 void guard_note_position(struct replica *, struct bytes word);
-bool guard_watches(const struct repl *);
 struct bytes guard_position(struct repl *);          /* the word that guard_note_position reads */
-void guard_heard_verdict(struct repl *, struct bytes word);
+void guard_heard_answer(struct repl *, struct bytes);
+bool guard_needs_info(const struct repl *);
 void guard_info_line(struct repl *, struct bytes);
-void guard_info_end(struct repl *);
 bool guard_refuses(struct repl *);                   /* before PSYNC */
 bool guard_postpones(struct repl *);                 /* a full sync that is offered */
+/* The past of our data once we follow the master under `id` from `offset`. False: the master did not tell it. */
+bool guard_inherit(const struct repl *, const struct repl_id *id, int64_t offset, struct lineage *ret);
 msec_t guard_left(const struct repl *, msec_t now);  /* until the master is copied all the same */
 
 /* ---- halt.c ---- */
@@ -514,7 +524,7 @@ size_t omit_save(const struct repl *, char *text);   /* a word for files, at mos
 void omit_load(struct repl *, struct bytes past);
 
 /* ---- follow.c ---- */
-void follow(struct repl *, struct bytes host, int port);
+void follow(struct repl *, struct bytes host, int port, bool ordered); /* ordered: by an operator */
 void follow_promote(struct repl *);
 void follow_started(struct repl *, const struct repl_event *);
 void follow_command(struct repl *, uint64_t client, const struct repl_command *);

@@ -170,6 +170,8 @@ static void set_capa(struct replica *p, struct bytes word)
         p->capa |= CAPA_PSYNC2;
     else if (bytes_is(word, "ouro"))
         p->capa |= CAPA_OURO;
+    else if (bytes_is(word, "lineage"))
+        p->capa |= CAPA_LINEAGE;
     else if (bytes_is(word, "rdb-channel-repl"))
         p->capa |= CAPA_RDB_CHANNEL;
     else
@@ -277,10 +279,9 @@ static void replconf(struct repl *r, const struct repl_event *e)
     if (p)
         set_name(p);
     if (ouro) /* one of us: it learns our time, which is that of the master at the top of the chain, our role and age */
-        send_text(r, e->peer, "+OK ouro %lld %s %lld%s%s\r\n",
+        send_text(r, e->peer, "+OK ouro %lld %s %lld%s\r\n",
                   (long long)(r->env.stamp + (r->replica ? r->link.clock_ahead : 0)), r->replica ? "replica" : "master",
-                  (long long)(r->env.now - r->started_at), p->had_id.hex[0] ? " " : "",
-                  p->had_id.hex[0] ? guard_verdict(r, bytes_of_str(p->had_id.hex), p->had_offset).p : "");
+                  (long long)(r->env.now - r->started_at), guard_answer(r, p).p);
     else
         send_bytes(r, e->peer, BYTES("+OK\r\n"));
 }
@@ -405,7 +406,7 @@ static void accept_full(struct repl *r, struct replica *p, enum psync_answer ans
     if (!r->has_backlog) {
         /* What was written while nobody listened is in no backlog: the old id must not mean it. */
         ASSERT(!r->replica);
-        history_new_id(r, false);
+        history_new_id(r, false, LINEAGE_RENAMED);
         history_backlog_make(r, guard_first_position(r, p, had));
         repl_trace(r, REPL_NOTICE, "Replication backlog created, my new replication IDs are '%s' and '%s'", r->id.hex,
               r->id2.hex);

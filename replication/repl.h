@@ -33,6 +33,7 @@
 #include "common/blob.h"
 #include "common/bytes.h"
 #include "common/clock.h"
+#include "common/lineage.h"
 
 struct repl;
 
@@ -90,13 +91,13 @@ struct repl_config {
 struct repl_env {
     msec_t now;          /* monotonic */
     msec_t stamp;        /* of a clock that nobody sets; goes over the wire for the lag of replicas */
+    msec_t wall;         /* Unix time, for the replication history */
     uint64_t keys;       /* in the data set: is there something to lose? */
     bool child_busy;     /* a child that is not ours runs (BGSAVE): START_SNAPSHOT must wait. When it ends: TICK */
     bool paused;         /* writes are paused (CLIENT PAUSE, manual failover): the stream must stand still too */
     bool writes_pending; /* a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool field_times;    /* hashes have fields that expire: no RDB version below 12 holds them */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
-    bool keeps_data;     /* the cluster knows that our master lost data which we have: no full sync from it */
 };
 
 enum repl_event_kind {
@@ -163,6 +164,7 @@ struct repl_command {
     const struct bytes *argv; /* argv[0]: the command's own name, in any case */
     struct bytes ip;       /* the client's address without port */
     bool pending_output;   /* replies are queued for it */
+    bool by_sentinel;      /* it is not an operator's decision */
     bool in_link;          /* it is not a client but our master's stream */
 };
 
@@ -190,13 +192,14 @@ struct repl_event {
     struct {
         struct bytes host; /* n = 0: no master */
         int port;
-        bool again;        /* nobody decided anything: a halt (halt.c) goes on */
+        bool ordered;      /* by an operator: our data may be replaced, and a halt (halt.c) ends */
     } follow;
     struct {
         struct bytes replid;     /* repl-id and repl-offset of the file that was loaded; n = 0: there were none */
         int64_t offset;
         struct bytes past;       /* repl_past, when the file was made */
-        bool unknown;            /* nobody knows which history the loaded data are of, and how far they go */
+        bool unknown;            /* the position of the data is not known; `past` is that of its first part */
+        bool current;            /* the files hold all that the node had executed (AOF), unlike a snapshot */
     } started;
 };
 
@@ -313,13 +316,14 @@ int64_t repl_offset(const struct repl *);     /* of the stream: produced as mast
 int64_t repl_data_offset(const struct repl *);
 int64_t repl_last_change(const struct repl *); /* behind this offset only PINGs and GETACKs follow */
 const char *repl_replid(const struct repl *); /* NUL-terminated */
-/* The id under which repl_offset can be compared with that of others. Replica: ours. Master since the start: the last
- * id of its files, "" when no replica ever had any of it. NULL: not known. */
+/* The ID under which repl_offset can be compared with that of others. Replica: ours, until the guard has agreed to copy
+ * the master. Master since the start: the last ID of its files, "" if it had none. NULL: not known. */
 const char *repl_lineage(const struct repl *);
 const char *repl_past_id(const struct repl *, int i); /* ids that ours goes on from, i < REPL_PAST; NULL: no more */
-/* The histories that ours goes on from, the newest last: "<id>:<offset> ...", and what omit.c adds. A file keeps it,
- * for `started`. */
-enum { REPL_PAST = 16, REPL_OMIT_TEXT = 38, REPL_PAST_TEXT = REPL_PAST * (REPL_ID_LEN + 21) + REPL_OMIT_TEXT + 1 };
+/* The master lost data that this replica has, and a failover to it would discard few writes or none. */
+bool repl_wants_failover(const struct repl *);
+/* The replication history (lineage_format) and what omit.c adds. A file keeps it, for `started`. */
+enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_PAST_TEXT = LINEAGE_TEXT + REPL_OMIT_TEXT + 2 };
 struct bytes repl_past(const struct repl *, char text[REPL_PAST_TEXT]);
 bool repl_past_omits(struct bytes past); /* who wrote it had omitted commands of its master */
 /* Replicas that have `offset` (fsynced: on disk); online ones. */
@@ -351,6 +355,7 @@ struct repl_view {
     bool replica;
     const char *replid, *replid2;
     int64_t offset, second_offset;   /* second: -1 = none */
+    int64_t origin;                  /* of the replication history (struct lineage) */
     bool backlog;
     size_t backlog_size, backlog_memory; /* configured; blocks in memory, all of them */
     size_t queued_memory;            /* older blocks, which only the output of slow replicas holds */

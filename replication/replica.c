@@ -56,7 +56,8 @@ void link_start(struct repl *r)
     l->unheard = false;
     l->master_is_ouro = l->master_is_replica = false;
     l->master_age = -1;
-    l->judged = l->master_lost = false;
+    l->agreed = false;
+    l->report = (struct master_report){ 0 };
     l->master_has = -1;
     memset(&l->info, 0, sizeof(l->info));
     struct repl_action *a = act_peer(r, REPL_CONNECT, l->peer);
@@ -81,7 +82,6 @@ static void leave(struct repl *r)
     struct link *l = &r->link;
     if (l->state == REPL_LINK_CONNECTED) {
         l->down_since = r->env.now;
-        l->heard_at = l->last_io;
         backlog_take_back(&r->backlog);
         repl_act(r, REPL_APPLY_RESET);
     }
@@ -230,7 +230,8 @@ void link_connected(struct repl *r)
     repl_note(r, REPL_ABOUT_LINK, "to %s is up", l->name);
     l->told_down = false;
     l->synced = true;
-    l->guard_off = false;
+    l->synced_at = l->attempt_at;
+    l->guard_off = l->agreed = false;
     l->trusted = !l->plain_sync;
     halt_end(r);
     fresh_connected(r);

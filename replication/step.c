@@ -163,7 +163,7 @@ struct repl *repl_new(const struct repl_config *c, const unsigned char seed[REPL
     buf_init(&r->link.pending, PENDING_MAX);
     buf_init(&r->link.played, PENDING_MAX);
     r->link.down_since = -1;
-    r->link.heard_at = r->link.guard_since = r->link.halt.since = r->whole_to = -1;
+    r->link.guard_since = r->link.halt.since = r->whole_to = -1;
     fresh_init(&r->fresh);
     return r;
 }
@@ -263,10 +263,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_TICK: on_tick(r); break;
     case REPL_CONFIGURED: on_configured(r, e->config); break;
     case REPL_STARTED: follow_started(r, e); break;
-    case REPL_FOLLOW:
-        if (!e->follow.again || r->link.halt.kind == HALT_NONE)
-            follow(r, e->follow.host, e->follow.port);
-        break;
+    case REPL_FOLLOW: follow(r, e->follow.host, e->follow.port, e->follow.ordered); break;
     case REPL_COMMAND: on_command(r, e); break;
     case REPL_PEER_UP:
     case REPL_PEER_DOWN:
@@ -293,7 +290,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_SPILL_READ_DONE: feed_spill_read(r, e->offset, e->blob); break;
     case REPL_SPILL_FAILED: feed_spill_failed(r, e->text); break;
     case REPL_MASTER_POSITION: fresh_polled(r, e); break;
-    case REPL_NEW_ID: history_new_id(r, false); break;
+    case REPL_NEW_ID: history_new_id(r, false, LINEAGE_RENAMED); break;
     }
 }
 

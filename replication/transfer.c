@@ -143,6 +143,8 @@ void transfer_loaded(struct repl *r, bool lacks)
         return;
     }
     l->synced = true;
+    l->synced_at = l->attempt_at;
+    l->guard_off = false;
     repl_link_close(r);
     l->retry_at = r->env.now;
     follow_deferred(r);
@@ -160,8 +162,8 @@ void transfer_failed(struct repl *r, struct bytes why, unsigned how)
         /* Our data are no longer what id and offset say. */
         l->trusted = false;
         replica_drop_all(r, "our data set was lost in a failed full sync");
-        history_new_id(r, false);
-        history_forget_past(r);
+        history_new_id(r, false, LINEAGE_RENAMED);
+        history_new_origin(r);
         history_backlog_make(r, history_offset(r));
     }
     const char *result = data_lost ? "Nothing is served until a full sync succeeds" : "The old data set is kept";

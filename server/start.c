@@ -25,15 +25,17 @@ static void be_ready(struct node *n)
     /* What the base of an append-only file says of replication is not true of the whole. */
     struct rdb_load_report position = { .repl_stream_db = -1 };
     bool known = !s->aof_load || aof_position_read(n->aof, &position);
-    if (aof_start(n->aof) < 0) {
+    if (!known) /* the base still tells the origin of the data */
+        memcpy(position.repl_past, loading_last_report(n->loading)->repl_past, sizeof(position.repl_past));
+    if (n->cluster) /* its first step says whom to follow: replication goes on from there by what the file says */
+        cluster_driver_after_wait(n->cluster);
+    replication_started(n->replication, s->aof_load ? &position : loading_last_report(n->loading), known);
+    if (aof_start(n->aof) < 0) { /* after replication has started, so that a first base records the origin */
         s->status = -EIO;
         s->stopping = true;
         io_stop(n->io);
         return;
     }
-    if (n->cluster) /* its first step says whom to follow: replication goes on from there by what the file says */
-        cluster_driver_after_wait(n->cluster);
-    replication_started(n->replication, s->aof_load ? &position : loading_last_report(n->loading), known);
     loading_propagate_expired(n->loading);
     if (n->cluster) /* what it came back with is known by now */
         cluster_driver_loaded(n->cluster);

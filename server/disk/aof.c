@@ -201,14 +201,6 @@ int aof_switch(struct aof *a, bool on)
     return r;
 }
 
-void aof_replaced(struct aof *a)
-{
-    if (a->state == AOF_OFF)
-        return;
-    stop(a); /* the old files stay, whole and of the old data, until the new ones are */
-    (void)aof_switch(a, true);
-}
-
 bool aof_is_on(const struct aof *a)
 {
     return a->state != AOF_OFF;

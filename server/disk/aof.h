@@ -23,7 +23,6 @@ void aof_free(struct aof *);
 int aof_start(struct aof *);
 int aof_switch(struct aof *, bool on); /* 0 or -errno (logged) */
 bool aof_is_on(const struct aof *);
-void aof_replaced(struct aof *); /* all data are others now: a master's */
 
 /* Before the replies of the turn are sent: what they promise is in the file. */
 void aof_end_of_turn(struct aof *);

@@ -6,6 +6,7 @@
 #include "server/disk/aof_files.h"
 #include "server/disk/aof_position.h"
 #include "server/io.h"
+#include "server/persist/rdb_save.h"
 
 struct aof {
     struct node *node;
@@ -41,6 +42,7 @@ struct aof {
         usec_t rests_until;
         uint64_t settles; /* size of the file that is synced beside, before a rewrite that can wait; 0: none */
     } rewrite;
+    struct rdb_replication base_history; /* of the base that is requested */
     struct { /* from a sync that failed: see "a spoilt file" */
         bool needed;
         int pause_s; /* after the last failure */

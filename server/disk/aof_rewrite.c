@@ -88,7 +88,10 @@ void aof_fill_base_request(struct aof *a, struct snapshot_request *ret)
     ret->rdb.aof_base = true;
     ret->rdb.as_commands = a->rewrite.as_commands;
     ret->rdb.dated = a->config->aof_timestamp_enabled;
-    ret->rdb.replication = NULL; /* it is true of the base alone */
+    if (ret->rdb.replication) { /* the position would hold for the base alone, but the origin holds for all files */
+        a->base_history = (struct rdb_replication){ .past = ret->rdb.replication->past };
+        ret->rdb.replication = &a->base_history;
+    }
     ret->incremental_fsync = a->config->aof_rewrite_incremental_fsync;
     ret->done = rewrite_done;
     ret->ctx = a;

@@ -142,9 +142,9 @@ static void do_save(struct cluster_driver *d, const struct cluster_action *a)
 }
 
 /* ip NULL: nobody, the node is a master. */
-static void follow(struct cluster_driver *d, const char *ip, int port, bool again)
+static void follow(struct cluster_driver *d, const char *ip, int port, bool ordered)
 {
-    replication_follow(node_replication(d->node), ip ? bytes_of_str(ip) : bytes_of(NULL, 0), port, again);
+    replication_follow(node_replication(d->node), ip ? bytes_of_str(ip) : bytes_of(NULL, 0), port, ordered);
 }
 
 static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
@@ -201,7 +201,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_SLOTS_CHANGED: cluster_clients_slots_changed(d->node); break;
     case CLUSTER_BECOME_MASTER: follow(d, NULL, 0, false); break;
     case CLUSTER_FOLLOW:
-        follow(d, a->follow.ip, a->follow.port, a->follow.again);
+        follow(d, a->follow.ip, a->follow.port, a->follow.ordered);
         break;
     case CLUSTER_PAUSE: do_pause(d, a); break;
     case CLUSTER_DROP_SLOT_KEYS: do_drop_keys(d, a); break;

@@ -12,6 +12,8 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     s->quiet = quiet > 0 && quiet < UINT32_MAX ? quiet : 0;
     bool has_data = !repl_is_replica(repl) || keys > 0;
     s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
+    s->id = cluster_lineage(repl_replid(repl));
+    s->master_lost = repl_wants_failover(repl);
     s->past = memory->past;
     s->past_n = 0;
     const char *id;
@@ -30,5 +32,6 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
                           const struct repl *repl)
 {
     bool moved = cluster_watches_offset(cluster) && repl_data_offset(repl) != memory->state.offset;
-    return moved || repl_link_up(repl) != memory->state.link_up;
+    return moved || repl_link_up(repl) != memory->state.link_up ||
+           repl_wants_failover(repl) != memory->state.master_lost;
 }

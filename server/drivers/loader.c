@@ -81,9 +81,13 @@ static void on_loaded(void *ctx, const struct rdb_load_report *report)
     r->stream_db = report->repl_stream_db < 0 ? 0 : report->repl_stream_db;
     r->failed = 0;
     r->failed_names[0] = 0;
-    aof_replaced(node_aof(r->node));
+    /* The old append-only files stay until new ones are complete. The new base must record the new history. */
+    struct aof *aof = node_aof(r->node);
+    bool had_aof = aof_is_on(aof);
+    (void)aof_switch(aof, false);
     bool lacks = report->foreign || repl_past_omits(bytes_of_str(report->repl_past));
     repl_heard(r, &(struct repl_event){ .kind = REPL_LOADED, .n = lacks });
+    (void)aof_switch(aof, had_aof);
 }
 
 static void empty_keyspace(struct replication *r)

@@ -80,6 +80,10 @@ static struct repl_config machine_config(struct replication *r)
         .min_replicas_max_staleness_ms = from->min_replicas_max_staleness_ms,
     };
     fill_limits(o, &c);
+    if (o->cluster.enabled && !c.empty_master_guard) { /* a cluster still gets the time to elect this replica */
+        c.empty_master_guard = true;
+        c.guard_ms = 2 * o->cluster.node_timeout + 5000;
+    }
     return c;
 }
 
@@ -97,7 +101,7 @@ static struct repl_env environment(const struct replication *r)
                       !propagate_is_settled(node_propagate(r->node)), /* an image would have more than the stream */
         .paused = dispatch_paused(node_dispatch(r->node)) != PAUSE_NONE,
         .node_id = bytes_of(cluster ? cluster_myid(cluster_driver_machine(cluster)) : NULL, cluster ? CLUSTER_NAME : 0),
-        .keeps_data = cluster && cluster_refuses_resync(cluster_driver_machine(cluster)),
+        .wall = io_now_wall(io) / 1000,
         .keys = ks_keys(ks),
         .writes_pending = migrations_pending(node_migrations(r->node)),
         .field_times = ks_timed_hashes(ks) > 0,
@@ -389,6 +393,12 @@ usec_t replication_before_wait(struct replication *r)
 
 /* ---- clients ---- */
 
+static bool is_sentinel(const struct client *client)
+{
+    static const char prefix[] = "sentinel-"; /* of the names that Sentinels give their connections */
+    return client->name && !strncmp(client->name, prefix, sizeof(prefix) - 1);
+}
+
 /* The machine knows commands by their own names, not by those that rename-command gives them. */
 static void hear_command(struct replication *r, struct client *client, const struct command_entry *cmd, int argc,
                          const struct bytes *typed)
@@ -405,6 +415,7 @@ static void hear_command(struct replication *r, struct client *client, const str
                      .argv = argv,
                      .ip = client->conn ? conn_name_host(conn_peer_name(client->conn)) : BYTES(""),
                      .pending_output = client->conn && !of_master && conn_out_bytes(client->conn) > 0,
+                     .by_sentinel = is_sentinel(client),
                      .in_link = of_master },
     };
     if (!of_master)
@@ -417,10 +428,9 @@ static void hear_command(struct replication *r, struct client *client, const str
  * REPLICAOF. An error would end some that wait for keys for good, as workers of Celery. */
 static void note_who_changes_role(struct replication *r, const struct call *c)
 {
-    static const char sentinel[] = "sentinel-"; /* the names that Sentinels give themselves */
-    const char *command = c->cmd->row->name, *name = c->client->name;
+    const char *command = c->cmd->row->name;
     if (!strcmp(command, "failover") || !strcmp(command, "replicaof") || !strcmp(command, "slaveof"))
-        r->role_by_sentinel = name && !strncmp(name, sentinel, sizeof(sentinel) - 1);
+        r->role_by_sentinel = is_sentinel(c->client);
 }
 
 void replication_command(struct replication *r, struct call *c)
@@ -434,12 +444,12 @@ void replication_command(struct replication *r, struct call *c)
     hear_command(r, c->client, c->cmd, c->argc, c->argv);
 }
 
-void replication_follow(struct replication *r, struct bytes host, int port, bool again)
+void replication_follow(struct replication *r, struct bytes host, int port, bool ordered)
 {
     ASSERT(!r->performing);
     if (r->started) {
         settle(r);
-        repl_heard(r, &(struct repl_event){ .kind = REPL_FOLLOW, .follow = { host, port, again } });
+        repl_heard(r, &(struct repl_event){ .kind = REPL_FOLLOW, .follow = { host, port, ordered } });
         return;
     }
     mem_free(r->first_host); /* our own data come first */
@@ -680,6 +690,7 @@ void replication_started(struct replication *r, const struct rdb_load_report *fi
         e.started.replid = bytes_of_str(file->repl_id);
     e.started.offset = file->repl_offset;
     e.started.unknown = !known;
+    e.started.current = node_options(r->node)->persist.appendonly;
     e.started.past = bytes_of_str(file->repl_past);
     configured_master(r, &e);
     r->started = true;

@@ -28,9 +28,9 @@ usec_t replication_before_wait(struct replication *); /* sends, ticks; monotonic
 void replication_client_gone(struct replication *, struct client *); /* one with CLIENT_REPLICATION */
 /* A command of replication: REPLCONF, PSYNC, SYNC, REPLICAOF, SLAVEOF, FAILOVER. The machine replies. */
 void replication_command(struct replication *, struct call *);
-/* The cluster says whom to follow; host.n = 0: nobody, this is a master. `again`: nobody decided anything new. Not from
+/* The cluster says whom to follow; host.n = 0: nobody, this is a master. `ordered`: our data may be replaced. Not from
  * inside of a step. */
-void replication_follow(struct replication *, struct bytes host, int port, bool again);
+void replication_follow(struct replication *, struct bytes host, int port, bool ordered);
 void replication_wait(struct replication *, struct client *, int replicas, msec_t timeout_ms, bool fsynced, bool local);
 /* Asks the replicas to acknowledge at once. Returns an offset that only a replica that is responsive now can reach. */
 int64_t replication_request_acks(struct replication *);

@@ -73,14 +73,13 @@ static void info_ages(const struct repl *machine, const struct repl_view *v, mse
 }
 
 /* Why a node does not do what its role says, and until when (replication/guard.c, cluster/data.c). */
-static void info_guards(struct node *n, const struct repl_view *v, struct buf *b)
+static void info_guards(struct node *n, const struct repl *machine, const struct repl_view *v, struct buf *b)
 {
     const struct cluster *cluster = node_cluster(n) ? cluster_driver_machine(node_cluster(n)) : NULL;
     if (v->guard_text) {
         info_line(b, "repl_guard", "%s", v->guard_text);
         info_line(b, "repl_guard_ends_in_seconds", "%lld", (long long)(v->guard_left_ms + 999) / 1000);
-    } else if (cluster && cluster_refuses_resync(cluster)) {
-        info_line(b, "repl_guard", "the master restarted without data that this replica has: asking to take over");
+        info_line(b, "repl_guard_failover", "%s", repl_wants_failover(machine) ? "yes" : "no");
     } else if (cluster && cluster_awaits_data(cluster)) {
         info_line(b, "repl_guard", "this master has just started: asking its replicas whether they have more data");
     }
@@ -120,6 +119,7 @@ void info_replication(struct node *n, struct buf *b)
     info_u64(b, "repl_backlog_size", v.backlog_size);
     info_line(b, "repl_backlog_first_byte_offset", "%lld", (long long)v.backlog_first);
     info_line(b, "repl_backlog_histlen", "%lld", (long long)v.backlog_histlen);
+    info_line(b, "repl_history_origin", "%lld", (long long)v.origin);
     info_ages(machine, &v, now, b);
     info_gone(n, b);
     if (v.replica)
@@ -144,7 +144,7 @@ void info_replication(struct node *n, struct buf *b)
         info_line(b, "repl_omitted_reason", "%s", v.omit_text);
         info_line(b, "repl_omitted_copy_in_seconds", "%lld", (long long)(v.omit_left_ms + 999) / 1000);
     }
-    info_guards(n, &v, b);
+    info_guards(n, machine, &v, b);
     if (v.spill_failure)
         info_line(b, "repl_spill_error", "%s", v.spill_failure);
     if (v.spilled)

@@ -117,7 +117,7 @@ struct rdb_load_report {
     int repl_stream_db; /* -1 none */
     char repl_id[41];
     int64_t repl_offset;
-    char repl_past[1024];
+    char repl_past[2048];
     /* after a failure */
     struct rdb_error error;
     char key[RDB_KEY_SHOWN]; /* in quotes; "" when it is not about a key */

@@ -171,9 +171,9 @@ static void on_down(void *self, uint64_t end)
 
 /* ---- actions ---- */
 
-static void follow(struct bus_node *b, const struct bus_node *master, bool again)
+static void follow(struct bus_node *b, const struct bus_node *master, bool ordered)
 {
-    node_follow(b->data, master ? node_host(master->data) : -1, again);
+    node_follow(b->data, master ? node_host(master->data) : -1, ordered);
 }
 
 /* The kernel writes some files back before anybody asks it to. */
@@ -235,7 +235,7 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
         break;
     case CLUSTER_SAVE: save(b, a); break;
     case CLUSTER_BECOME_MASTER: follow(b, NULL, false); break;
-    case CLUSTER_FOLLOW: follow(b, node_at(b->crew, a->follow.port), a->follow.again); break;
+    case CLUSTER_FOLLOW: follow(b, node_at(b->crew, a->follow.port), a->follow.ordered); break;
     case CLUSTER_PAUSE:
         b->pause = a->pause.what;
         b->pause_until = a->pause.until;
@@ -271,7 +271,6 @@ static void tell_replication(struct bus_node *b)
         .id = bytes_of(cluster_myid(b->machine), CLUSTER_NAME),
         .paused_until = paused(b) ? b->pause_until - now_of(b) + world_now(b->w) : 0,
         .holds_back = cluster_holds_back(b->machine),
-        .keeps_data = cluster_refuses_resync(b->machine),
     });
 }
 

@@ -272,11 +272,11 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
             break;
         case CLUSTER_BECOME_MASTER:
             p->follows = CWORLD_NOWHERE;
-            p->in_sync = p->repl.link_up = false;
+            p->in_sync = p->repl.link_up = p->repl.master_lost = false;
             break;
         case CLUSTER_FOLLOW:
             p->follows = node_at(w, a->follow.ip, a->follow.port);
-            p->in_sync = p->repl.link_up = false;
+            p->in_sync = p->repl.link_up = p->repl.master_lost = false;
             break;
         case CLUSTER_PAUSE:
             p->pause = a->pause.what;
@@ -547,7 +547,18 @@ static bool can_replicate(const struct cworld *w, const struct cworld_node *p)
     const struct cworld_node *m = &w->nodes[p->follows];
     if (!m->m || m->frozen || !reach(w, p->index, m->index) || cluster_holds_back(m->m))
         return false;
-    return p->in_sync || m->n_data >= p->n_data || !cluster_refuses_resync(p->m);
+    return !p->repl.master_lost;
+}
+
+/* A model of the replication guard, which runs as soon as the replica reaches a master that has restarted. */
+static bool master_lost_data(const struct cworld *w, const struct cworld_node *p)
+{
+    if (!p->m || p->frozen || p->follows == CWORLD_NOWHERE || p->in_sync)
+        return false;
+    const struct cworld_node *m = &w->nodes[p->follows];
+    if (!m->m || m->frozen || !reach(w, p->index, m->index))
+        return p->repl.master_lost;
+    return (cluster_holds_back(m->m) || p->repl.master_lost) && m->n_data < p->n_data;
 }
 
 static void replicate(struct cworld *w)
@@ -564,6 +575,8 @@ static void replicate(struct cworld *w)
                     break;
                 }
         }
+        bool had_lost = p->repl.master_lost;
+        p->repl.master_lost = master_lost_data(w, p);
         bool up = can_replicate(w, p), was = p->repl.link_up;
         if (up) {
             data_copy(p, &w->nodes[p->follows]);
@@ -572,7 +585,7 @@ static void replicate(struct cworld *w)
             p->in_sync = false;
         }
         p->repl.link_up = up;
-        if (p->m && !p->frozen && (up != was || cluster_watches_offset(p->m))) {
+        if (p->m && !p->frozen && (up != was || had_lost != p->repl.master_lost || cluster_watches_offset(p->m))) {
             struct cluster_event ev = { .kind = CLUSTER_REPL };
             cworld_step(w, i, &ev);
         }
@@ -639,8 +652,8 @@ void cworld_start(struct cworld *w, int i)
     p->next_tick = 0;
     p->pause = CLUSTER_PAUSE_NOTHING;
     p->follows = CWORLD_NOWHERE;
-    p->in_sync = false;
-    p->repl.link_up = false;
+    p->in_sync = p->repl.link_up = p->repl.master_lost = false;
+    p->repl.id = LINEAGE;
     struct cluster_event ev = { .kind = CLUSTER_LOADED };
     cworld_step(w, i, &ev);
 }
@@ -668,6 +681,8 @@ void cworld_kill(struct cworld *w, int i)
     }
     p->repl.link_up = false;
     p->next_tick = 0;
+    for (int k = 0; k < w->n; k++)
+        w->nodes[k].in_sync &= w->nodes[k].follows != i;
 }
 
 void cworld_lose_data(struct cworld *w, int i)

@@ -93,8 +93,11 @@ static void info(struct node *n, struct buf *b)
     buf_printf(b, "master_failover_state:%s\r\nmaster_replid:%s\r\nmaster_replid2:%s\r\nmaster_repl_offset:%lld\r\n"
                "second_repl_offset:%lld\r\n", failover[v.failover], v.replid, v.replid2, (long long)v.offset,
                (long long)v.second_offset);
+    buf_printf(b, "repl_history_origin:%lld\r\naof_enabled:%d\r\n", (long long)v.origin,
+               n->config.persistence >= NODE_AOF_EVERYSEC);
     if (v.guard_text)
-        buf_printf(b, "repl_guard:%s\r\n", v.guard_text);
+        buf_printf(b, "repl_guard:%s\r\nrepl_guard_failover:%s\r\n", v.guard_text,
+                   repl_wants_failover(n->repl) ? "yes" : "no");
     buf_append_str(b, "# Keyspace\r\n");
     if (node_keys(n))
         buf_printf(b, "db0:keys=%llu,expires=0,avg_ttl=0\r\n", (unsigned long long)node_keys(n));
@@ -165,6 +168,7 @@ static void to_machine(struct node *n, uint64_t end, const struct resp_command *
 {
     struct repl_event e = { .kind = REPL_COMMAND, .peer = end };
     e.command = (struct repl_command){ .argc = cmd->argc, .argv = cmd->argv, .ip = BYTES("?") };
+    e.command.by_sentinel = true; /* nobody else changes roles over a connection */
     node_event(n, &e);
 }
 

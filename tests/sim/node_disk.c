@@ -28,11 +28,11 @@ static void capture(const struct node *n, struct files *f)
     f->offset = has_aof(n) ? repl_last_change(n->repl) : repl_offset(n->repl);
 }
 
+/* `past` stays, because the base of the file records the origin of the data. */
 static void forget_position(struct files *f)
 {
     f->id[0] = 0;
     f->offset = 0;
-    f->past_n = 0;
     f->unknown = true;
 }
 
@@ -155,8 +155,10 @@ bool node_save(struct node *n)
 
 void node_save_commands(struct node *n)
 {
-    if (!has_aof(n) && node_save(n))
-        forget_position(&n->disk.files);
+    if (has_aof(n) || !node_save(n))
+        return;
+    forget_position(&n->disk.files);
+    n->disk.files.past_n = 0;
 }
 
 void node_dying(struct node *n, enum node_death how)

@@ -103,7 +103,7 @@ static struct repl_env env_of(struct node *n)
         .child_busy = n->child,
         .paused = is_paused(n),
         .node_id = n->in_cluster.id,
-        .keeps_data = n->in_cluster.keeps_data,
+        .wall = 1700000000000 + world_now(n->w) + n->config.skew_ms,
     };
 }
 
@@ -147,7 +147,7 @@ static void note_link(struct node *n)
         return;
     struct repl_view v;
     repl_view(n->repl, node_now(n), &v);
-    n->facts.refused |= v.link == REPL_LINK_GUARDED || n->in_cluster.keeps_data;
+    n->facts.refused |= v.link == REPL_LINK_GUARDED;
 }
 
 /* Unless it is forced, FAILOVER hands over only to a replica that has every acknowledged write. */
@@ -474,12 +474,12 @@ static uint64_t end_of_peer(struct node *n, uint64_t peer)
 /* What a Redis would not say: its capability word is taken out. */
 static void send_peer(struct node *n, uint64_t peer, struct bytes b)
 {
-    static const char word[] = "$4\r\ncapa\r\n$4\r\nouro\r\n";
+    static const char word[] = "$4\r\ncapa\r\n$4\r\nouro\r\n$4\r\ncapa\r\n$7\r\nlineage\r\n";
     const char *at = n->config.plain && (peer & REPL_LINK) ? memmem(b.p, b.n, word, sizeof(word) - 1) : NULL;
     if (at) {
-        size_t before = (size_t)(at - b.p);
-        world_send(n->w, end_of_peer(n, peer), b.p[1] == '7' ? BYTES("*5\r\n") : BYTES("*7\r\n"));
-        world_send(n->w, end_of_peer(n, peer), bytes_of(b.p + 4, before - 4));
+        size_t before = (size_t)(at - b.p), header = b.p[1] == '9' ? 4 : 5;
+        world_send(n->w, end_of_peer(n, peer), header == 4 ? BYTES("*5\r\n") : BYTES("*7\r\n"));
+        world_send(n->w, end_of_peer(n, peer), bytes_of(b.p + header, before - header));
         world_send(n->w, end_of_peer(n, peer), bytes_of(at + sizeof(word) - 1, b.n - before - (sizeof(word) - 1)));
         return;
     }
@@ -711,6 +711,7 @@ void node_start(struct node *n)
     e.started.offset = f->offset;
     e.started.past = bytes_of(f->past, f->past_n);
     e.started.unknown = f->unknown;
+    e.started.current = n->config.persistence >= NODE_AOF_EVERYSEC;
     n->started = true;
     n->first_master = n->boot_master;
     if (n->boot_master >= 0) {
@@ -966,10 +967,10 @@ void node_calm(struct node *n)
     n->config.fail_percent = 0;
 }
 
-void node_follow(struct node *n, int host, bool again)
+void node_follow(struct node *n, int host, bool ordered)
 {
     char text[16];
-    struct repl_event e = { .kind = REPL_FOLLOW, .follow.again = again };
+    struct repl_event e = { .kind = REPL_FOLLOW, .follow.ordered = ordered };
     if (!n->started) {
         n->boot_master = host;
         return;

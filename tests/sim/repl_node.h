@@ -64,10 +64,9 @@ struct node_cluster_state {
     struct bytes id;
     msec_t paused_until; /* world time */
     bool holds_back;     /* PSYNC is answered with LOADING */
-    bool keeps_data;     /* a full sync is not wanted */
 };
 void node_start(struct node *);
-void node_follow(struct node *, int host, bool again); /* -1: it becomes a master */
+void node_follow(struct node *, int host, bool ordered); /* -1: it becomes a master */
 void node_in_cluster(struct node *, struct node_cluster_state);
 
 /* ---- for the checks ---- */

@@ -123,7 +123,7 @@ Test(commands, forget_and_replicate)
     cr_assert(cluster_is_replica(m));
     cr_assert_str_eq(find_action(CLUSTER_FOLLOW)->follow.name, B);
     says(about(CLUSTER_REPLICATE, B), "OK");
-    cr_assert(!find_action(CLUSTER_FOLLOW)->follow.again, "this is a decision");
+    cr_assert(find_action(CLUSTER_FOLLOW)->follow.ordered, "this is a decision");
     says(about(CLUSTER_FORGET, B), "ERR Can't forget my master!");
     says(setslot(CLUSTER_SETSLOT_STABLE, 5, ""), "ERR Please use SETSLOT only with masters.");
     end();

@@ -172,13 +172,13 @@ Test(lease, only_offsets_of_one_history_are_compared)
     } cases[] = {
         { OURS, OURS, true },
         { OURS, OURS | IN_SYNC, true },
-        { OURS, OTHERS, false },
+        { OURS, OTHERS, true },                      /* it has restarted too, perhaps from newer files */
         { OURS, OTHERS | IN_SYNC, true },            /* what it got from us is younger than our files */
         { OURS, OTHERS | IN_SYNC, false, OTHERS },   /* it has been away since */
         { OURS, 0, false },                          /* a Redis node */
         { 0, OURS | IN_SYNC, false },                /* we came back from an append-only file that others wrote */
         { CLUSTER_NO_LINEAGE, OURS | IN_SYNC, true },
-        { CLUSTER_NO_LINEAGE, OURS, false },         /* it has just started as well */
+        { CLUSTER_NO_LINEAGE, OURS, true },          /* it has just started as well */
         { CLUSTER_NO_LINEAGE, 0, false },
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -233,6 +233,22 @@ Test(lease, a_master_that_starts_waits_for_a_replica_that_is_gone_as_long_as_red
         answer(C);
     }
     cr_assert(cluster_ok(m));
+    end();
+}
+
+Test(lease, a_master_that_starts_empty_waits_longer_for_a_replica_that_is_gone)
+{
+    begin(WITH_REPLICA);
+    repl.lineage = CLUSTER_NO_LINEAGE;
+    connect_to(A);
+    connect_to(C);
+    msec_t waited = 0;
+    for (; !cluster_ok(m) && waited < 100000; waited += 100) {
+        tick_after(100);
+        answer(A);
+        answer(C);
+    }
+    cr_assert(waited > 5000 && waited < 100000, "%d ms", (int)waited);
     end();
 }
 

@@ -57,7 +57,7 @@ Test(guard, a_master_that_lost_data_is_looked_at_every_few_seconds_and_copied_in
         else
             does_have(did, "PSYNC");
     }
-    said(&b, "Nobody has decided for 300 s");
+    said(&b, "No decision was made within 300 s");
     does(hears(&b, LINK(62), "+FULLRESYNC " ID_B " 14\r\n$3\r\n"), "LOAD_BEGIN L62 3");
     repl_view(b.r, b.env.now, &v);
     cr_assert_null(v.guard_text);
@@ -119,7 +119,8 @@ Test(guard, without_a_proof_every_master_is_copied)
         returns(&b, 1000);
         hears(&b, LINK(2), "+OK\r\n+OK\r\n");
         hears(&b, LINK(2), answers[i]);
-        does_have(hears(&b, LINK(2), "\r\n"), "PSYNC");
+        const char *did = hears(&b, LINK(2), "\r\n");
+        does_have(strstr(did, "INFO") ? hears(&b, LINK(2), "-NOPERM no\r\n") : did, "PSYNC");
         does(hears(&b, LINK(2), "+FULLRESYNC " ID_B " 0\r\n$3\r\n"), "LOAD_BEGIN L2 3");
         bench_done(&b);
     }
@@ -177,7 +178,7 @@ Test(guard, the_verdict_follows_from_ids_and_files)
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         struct repl_config c = bench_config();
         unsigned char seed[REPL_SEED_BYTES] = { 1 };
-        struct bench b = { .r = repl_new(&c, seed), .env = { .now = 1000, .stamp = 5000000 } };
+        struct bench b = { .r = repl_new(&c, seed), .env = { .now = 1000, .stamp = 5000000, .keys = 12 } };
         b.text = b.traces = BUF_INIT(BUF_UNLIMITED);
         struct repl_event e = { .kind = REPL_STARTED };
         e.started.replid = bytes_of_str(cases[i].file ? cases[i].file : "");
@@ -191,25 +192,89 @@ Test(guard, the_verdict_follows_from_ids_and_files)
     }
 }
 
-/* Whatever its offset is, and whatever the directive says. */
-Test(guard, a_master_that_the_cluster_is_to_replace_is_not_copied)
+#define ID_C "cccccccccccccccccccccccccccccccccccccccc"
+#define EMPTY_START ID_B ":0 history:9000:9000:9223372036854775807:5:o0"
+
+/* A replica that has just started from a snapshot at offset 100 of ID_A. */
+static struct bench restarted_replica(void)
 {
     struct repl_config c = bench_config();
-    c.empty_master_guard = false;
-    struct bench b = bench_with(&c);
-    linked(&b);
-    b.env.keys = 12;
-    b.env.keeps_data = true;
-    simple(&b, REPL_PEER_DOWN, LINK(1));
-    at(&b, 0);
-    simple(&b, REPL_PEER_UP, LINK(2));
-    hears(&b, LINK(2), "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
-    does(hears(&b, LINK(2), "+FULLRESYNC " ID_B " 1000000\r\n"), "CLOSE L2");
-    said(&b, "it has lost data that we have");
-    b.env.keeps_data = false; /* nobody was elected: it is the master after all */
-    does_have(at(&b, 1000), "CONNECT L3");
-    simple(&b, REPL_PEER_UP, LINK(3));
-    hears(&b, LINK(3), "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
-    does(hears(&b, LINK(3), "+FULLRESYNC " ID_B " 1000000\r\n$3\r\n"), "LOAD_BEGIN L3 3");
+    unsigned char seed[REPL_SEED_BYTES] = { 1 };
+    struct bench b = { .r = repl_new(&c, seed), .env = { .now = 1000, .wall = 10000, .keys = 12 } };
+    b.text = b.traces = BUF_INIT(BUF_UNLIMITED);
+    struct repl_event e = { .kind = REPL_STARTED, .follow = { BYTES("m"), 6379 } };
+    e.started.replid = BYTES(ID_A);
+    e.started.offset = 100;
+    e.started.past = BYTES(ID_A ":100 history:5000:5000:100:1:o0");
+    bench_step(&b, &e);
+    return b;
+}
+
+/* The handshake with an Ouro master whose clock shows `wall`. Returns whether the replica goes on to PSYNC. */
+static bool syncs_with(struct bench *b, int link, int wall, const char *lineage)
+{
+    char line[400];
+    simple(b, REPL_PEER_UP, LINK(link));
+    hears(b, LINK(link), "+PONG\r\n");
+    snprintf(line, sizeof(line), "+OK\r\n+OK\r\n+OK ouro 1 master 1000 lineage %d %s\r\n", wall, lineage);
+    return strstr(hears(b, LINK(link), line), "PSYNC") != NULL;
+}
+
+Test(guard, a_replica_that_has_restarted_too_still_keeps_its_data)
+{
+    static const struct {
+        const char *lineage;
+        int wall;
+        bool syncs, failover;
+    } cases[] = {
+        { EMPTY_START, 10000, false, true },
+        { EMPTY_START, 900000, false, true }, /* long ago, but it has taken no writes since */
+        { ID_B ":70 history:9000:9000:70:1:o0", 10000, false, true },
+        { ID_B ":70 history:9000:9000:70:1:o0", 900000, false, false }, /* a failover would discard too much */
+        { ID_A ":50 " ID_B ":70 history:5000:5000:70:1:r9000:o0", 10000, false, true },
+        { ID_A ":50 " ID_B ":70 history:5000:5000:70:1:p9000:o0", 10000, true, false },
+        { ID_A ":100 " ID_B ":170 history:5000:5000:170:1:r9000:o0", 10000, true, false },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct bench b = restarted_replica();
+        cr_assert_eq(syncs_with(&b, 1, cases[i].wall, cases[i].lineage), cases[i].syncs, "case %zu", i);
+        cr_assert_eq(repl_wants_failover(b.r), cases[i].failover, "case %zu", i);
+        bench_done(&b);
+    }
+}
+
+Test(guard, only_an_operator_can_order_a_replica_to_drop_its_data)
+{
+    struct bench b = restarted_replica();
+    struct bytes argv[] = { BYTES("slaveof"), BYTES("other"), BYTES("6379") };
+    struct repl_event sentinel = { .kind = REPL_COMMAND, .peer = 9, .command = { 3, argv, .by_sentinel = true } };
+    does_have(bench_step(&b, &sentinel), "CONNECT L2");
+    cr_assert_not(syncs_with(&b, 2, 10000, EMPTY_START));
+    does_have(bench_step(&b, &sentinel), "Already connected");
+    struct repl_event cluster = { .kind = REPL_FOLLOW, .follow = { BYTES("third"), 6379 } };
+    does_have(bench_step(&b, &cluster), "CONNECT L3");
+    cr_assert_not(syncs_with(&b, 3, 10000, EMPTY_START));
+    does_have(says(&b, 9, "REPLICAOF third 6379"), "CONNECT L4");
+    cr_assert(syncs_with(&b, 4, 10000, EMPTY_START));
+    hears(&b, LINK(4), "+FULLRESYNC " ID_C " 0\r\n$3\r\nrdb");
+    simple(&b, REPL_LOADED, 0);
+    /* Its own replicas inherit the master's history and the decision (flags: complete, accepted). */
+    does_have(says(&b, 5, "REPLCONF capa ouro capa lineage"), ID_B ":0 " ID_C ":0 history:9000:9000:0:3:n");
+    bench_done(&b);
+}
+
+Test(guard, a_promotion_from_an_old_snapshot_does_not_supersede_newer_data)
+{
+    struct bench b = restarted_replica();
+    says(&b, 9, "REPLICAOF NO ONE");
+    does_have(says(&b, 5, "REPLCONF capa ouro capa lineage"), "history:5000:5000:100:1:r10000:o0");
+    bench_done(&b);
+}
+
+Test(guard, a_master_whose_history_changes_after_the_check_is_checked_again)
+{
+    struct bench b = restarted_replica();
+    cr_assert(syncs_with(&b, 1, 10000, ID_A ":100 history:5000:5000:100:1:o0"));
+    does_have(hears(&b, LINK(1), "+FULLRESYNC " ID_C " 0\r\n"), "CLOSE L1");
     bench_done(&b);
 }

@@ -148,14 +148,14 @@ Test(halt, a_stopped_replica_goes_on_when_somebody_decides)
     }
 }
 
-/* A cluster names the master again and again while the link is down. */
+/* A cluster names the master again when its address may have changed. */
 Test(halt, a_master_that_is_named_without_a_decision_ends_no_pause)
 {
     struct bench b = bench_of(REPL_UNKNOWN_STOP);
-    struct repl_event e = { .kind = REPL_FOLLOW, .follow = { BYTES("m"), 6379, true } };
+    struct repl_event e = { .kind = REPL_FOLLOW, .follow = { BYTES("m"), 6379 } };
     refuses(&b, true);
     does(bench_step(&b, &e), "");
-    e.follow.again = false;
+    e.follow.ordered = true;
     does_have(bench_step(&b, &e), "CONNECT L2");
     bench_done(&b);
 }
