@@ -56,13 +56,23 @@ static void grow(struct checks *c)
     mem_free(old);
 }
 
-void checks_state(struct checks *c, int host, const char *id, int64_t offset, uint64_t digest)
+static uint64_t key_of(const char *id, int64_t offset)
 {
     uint64_t words[2];
     memcpy(words, id, sizeof(words)); /* IDs are random, so a part of one identifies it */
     uint64_t state = prng_split(&words[0]) ^ words[1];
     state = prng_split(&state) + (uint64_t)offset;
-    uint64_t key = prng_split(&state) | 1ull << 63;
+    return prng_split(&state) | 1ull << 63;
+}
+
+uint64_t checks_digest(const struct checks *c, const char *id, int64_t offset)
+{
+    return slot(c, key_of(id, offset))->digest;
+}
+
+void checks_state(struct checks *c, int host, const char *id, int64_t offset, uint64_t digest)
+{
+    uint64_t key = key_of(id, offset);
     struct seen *s = slot(c, key);
     if (!s->key) {
         *s = (struct seen){ key, digest, host };

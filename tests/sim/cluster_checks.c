@@ -61,6 +61,7 @@ void cluster_checks_sent(struct cluster_checks *k, int from, int to, struct byte
                        votes[i].candidate, to, f.current_epoch);
         return;
     }
+    world_moment(k->crew->w, bus_node_host(k->crew->nodes[from]), bus_node_host(k->crew->nodes[to]));
     struct vote v = { f.current_epoch, from, to };
     buf_append(&k->votes, bytes_of(&v, sizeof(v)));
 }
@@ -96,6 +97,8 @@ static void check_own_epoch(struct cluster_checks *k, int node, const struct clu
     if (c->me->config_epoch < k->own_epoch[node])
         world_fail(k->crew->w, "epoch-went-back", "node %d has config epoch %" PRIu64 " after %" PRIu64, node,
                    c->me->config_epoch, k->own_epoch[node]);
+    if (k->own_epoch[node] && c->me->config_epoch > k->own_epoch[node])
+        world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);
     k->own_epoch[node] = c->me->config_epoch;
 }
 

@@ -2,7 +2,10 @@
  *
  * Each fault has its own duration, and the next one begins after an independent gap, so faults overlap. Most of them
  * hit shard 0, because bugs hide where several faults meet. Each run uses a random subset of the kinds and may aim
- * each kind at one role (Groce et al., "Swarm testing"), which makes long chains of a few specific faults likely. */
+ * each kind at one role (Groce et al., "Swarm testing"), which makes long chains of a few specific faults likely.
+ *
+ * Some windows last only a millisecond, such as the one between a vote and its arrival. An ambush waits for such a
+ * moment (world_moment) and then hits the process or the link involved. */
 #include "tests/sim/play.h"
 
 enum fault { CRASH, CRASH_SHARD, STALL, ISOLATE, CUT_LINK, CUT_REPLICATION, DELAY, OPERATE, FAULTS };
@@ -17,8 +20,10 @@ struct nemesis {
     struct world *w;
     unsigned weights[FAULTS], total;
     enum aim aims[FAULTS];
-    bool burst;            /* the faults follow each other closely */
-    unsigned loss_percent; /* of crashes: the node restarts without its files, or with a backup */
+    unsigned ambush_percent; /* of gaps */
+    bool long_faults;        /* the next fault outlasts the timeout */
+    bool burst;              /* the faults follow each other closely */
+    unsigned loss_percent;   /* of crashes: the node restarts without its files, or with a backup */
 };
 
 static msec_t between(struct nemesis *n, msec_t min, msec_t max)
@@ -30,6 +35,8 @@ static msec_t between(struct nemesis *n, msec_t min, msec_t max)
 static msec_t duration(struct nemesis *n)
 {
     msec_t t = n->p->timeout, dice = between(n, 0, 99);
+    if (n->long_faults)
+        return between(n, t, 3 * t + 2000);
     if (dice < 20)
         return between(n, 1, 200);
     if (dice < 50)
@@ -173,7 +180,8 @@ static void isolate(struct nemesis *n, int member)
     world_trace(n->w, -1, "FAULT: the network of %s%s %s for %lld ms", play_name(n->p, member), layer_names[layers],
                 harms[harm], (long long)ms);
     note_fault(n->p, member, until);
-    note_noise(n->p, until);
+    if (layers != 1)
+        note_noise(n->p, until);
     harm_all(n, member, layers, harm, until);
 }
 
@@ -272,12 +280,14 @@ static void stall(struct nemesis *n, int member)
 
 /* ---- the sequence ---- */
 
-static void inject(struct nemesis *n, enum fault fault)
+static void inject(struct nemesis *n, enum fault fault, enum aim aim)
 {
     enum { OPERATION_MS = 10 * 1000 };
     struct play *p = n->p;
-    int a = aimed_member(n, n->aims[fault], fault == CUT_REPLICATION || fault == OPERATE ? 100 : 70);
+    int a = aimed_member(n, aim, fault == CUT_REPLICATION || fault == OPERATE || aim != ANY_ROLE ? 100 : 60);
     int b = other_member(n, a, fault == CUT_REPLICATION ? 100 : 30);
+    if (fault == CUT_REPLICATION && a != p->shards[0].writer)
+        b = p->shards[0].writer;
     unsigned layers = random_layers(n, a);
     switch (fault) {
     case CRASH: crash_and_restart(n, a, random_death(n)); break;
@@ -306,6 +316,7 @@ static void choose_kinds(struct nemesis *n)
             n->total += n->weights[f];
             n->aims[f] = (enum aim)between(n, ANY_ROLE, REPLICAS);
         }
+    n->ambush_percent = world_chance(n->w, 30) ? 70 : 0;
     n->burst = world_chance(n->w, 35);
     n->loss_percent = world_chance(n->w, 50) ? 40 : 0;
 }
@@ -320,21 +331,89 @@ static void before_fault(struct nemesis *n)
     p->faults++;
 }
 
+static int member_at(const struct play *p, int host)
+{
+    for (int i = 0; i < p->n; i++)
+        for (int k = 0; k < p->members[i].hosts_n; k++)
+            if (p->members[i].hosts[k] == host)
+                return i;
+    return NO_MEMBER;
+}
+
+static void strike(struct nemesis *n, int a, int b)
+{
+    msec_t dice = between(n, 0, 99);
+    before_fault(n);
+    if (dice < 45)
+        crash_and_restart(n, a, world_chance(n->w, 70) ? NODE_POWER_LOST : NODE_KILLED);
+    else if (dice < 55)
+        stall(n, a);
+    else if (dice < 65 || b == NO_MEMBER)
+        isolate(n, a);
+    else
+        harm_link(n, a, b, 3, DROP);
+}
+
+/* Lets the time between two faults pass. */
+static void pause_between_faults(struct nemesis *n)
+{
+    struct play *p = n->p;
+    for (int strikes = 0; strikes < 2 && world_chance(n->w, n->ambush_percent); strikes++) {
+        p->ambush = (struct ambush){ .percent = 50 };
+        world_set_ambush(n->w, &p->ambush);
+        play_for(p, p->timeout + 1500);
+        world_set_ambush(n->w, NULL);
+        struct ambush ambush = p->ambush;
+        p->ambush.sprung = false;
+        if (!ambush.sprung)
+            return;
+        strike(n, member_at(p, ambush.host), member_at(p, ambush.peer));
+    }
+    play_for(p, gap(n));
+}
+
+/* A replica is impaired, and meanwhile its master crashes or the operator acts. Most protocols are safe against either
+ * fault alone. */
+static void overlap(struct nemesis *n)
+{
+    static const enum fault impairments[] = { CUT_REPLICATION, CUT_REPLICATION, ISOLATE, STALL, CRASH };
+    struct play *p = n->p;
+    n->long_faults = true;
+    before_fault(n);
+    inject(n, impairments[between(n, 0, sizeof(impairments) / sizeof(*impairments) - 1)], REPLICAS);
+    n->long_faults = false;
+    msec_t until = p->faults_until;
+    bool operates = world_chance(n->w, 45);
+    for (msec_t left = between(n, 1, operates ? 3 : 2); left > 0; left--) {
+        play_for(p, between(n, 0, until > world_now(n->w) ? until - world_now(n->w) : 500));
+        before_fault(n);
+        if (operates)
+            inject(n, OPERATE, world_chance(n->w, 65) ? REPLICAS : MASTERS);
+        else
+            inject(n, CRASH, MASTERS);
+    }
+    play_for(p, gap(n));
+}
+
 void nemesis_run(struct play *p)
 {
     struct nemesis n = { .p = p, .w = p->w };
     choose_kinds(&n);
     bool one_stays_dead = world_chance(p->w, 35);
     int count = (int)between(&n, !one_stays_dead, world_chance(p->w, 80) ? 5 : 10);
+    if (world_chance(p->w, 35)) {
+        overlap(&n);
+        count /= 3;
+    }
     for (int i = 0; i < count; i++) {
         unsigned dice = (unsigned)between(&n, 0, n.total - 1);
         int fault = 0;
         while (dice >= n.weights[fault])
             dice -= n.weights[fault++];
         before_fault(&n);
-        inject(&n, (enum fault)fault);
-        if (i + 1 < count || one_stays_dead)
-            play_for(p, gap(&n));
+        inject(&n, (enum fault)fault, n.aims[fault]);
+        if (i + 1 < count || one_stays_dead || n.ambush_percent)
+            pause_between_faults(&n);
     }
     int last = aimed_member(&n, world_chance(p->w, 50) ? MASTERS : ANY_ROLE, 70);
     if (!one_stays_dead || !play_is_up(p, last))
@@ -345,6 +424,6 @@ void nemesis_run(struct play *p)
     if (world_chance(p->w, 30)) { /* an operator who has not noticed yet, or who reacts to it */
         play_for(p, gap(&n));
         before_fault(&n);
-        inject(&n, OPERATE);
+        inject(&n, OPERATE, ANY_ROLE);
     }
 }

@@ -4,6 +4,8 @@
  * is killed, but only the synced ones after a power failure. Its position is kept in a second file that is written at
  * most every 10 ms and is valid for one boot of the machine (server/disk/aof_position.c), so the position is often
  * unknown after a crash. */
+#include <stdlib.h>
+
 #include "tests/sim/node_inner.h"
 
 static bool has_aof(const struct node *n)
@@ -89,6 +91,19 @@ void disk_stream_begins(struct node *n)
     int64_t offset = repl_offset(n->repl);
     d->syncing_offset = d->syncing_offset < offset ? d->syncing_offset : offset;
     d->told_offset = d->told_offset < offset ? d->told_offset : offset;
+}
+
+/* REPLCONF ACK ... FACK <offset> promises that the stream is on the disk up to that offset. */
+void disk_check_ack(struct node *n, struct bytes sent)
+{
+    static const char word[] = "FACK\r\n$";
+    const char *at = has_aof(n) ? memmem(sent.p, sent.n, word, sizeof(word) - 1) : NULL;
+    if (!at)
+        return;
+    long long offset = strtoll(strchr(at + sizeof(word) - 1, '\n') + 1, NULL, 10);
+    if (offset > n->disk.told_offset)
+        world_fail(n->w, "ack-overstates-fsync", "%s reports offset %lld as synced, but only %lld is",
+                   world_name(n->w, n->host), offset, (long long)n->disk.told_offset);
 }
 
 /* The old append-only file is synced and stays until its rewrite is complete. */

@@ -137,6 +137,7 @@ void disk_timer(struct node *, uint64_t tag);
 void disk_replacing(struct node *); /* a full sync is about to replace the dataset */
 void disk_replaced(struct node *);  /* it has succeeded */
 void disk_stream_begins(struct node *);
+void disk_check_ack(struct node *, struct bytes sent); /* to its master */
 
 /* node_clients.c */
 void append_header(struct buf *, char kind, uint64_t count); /* RESP */

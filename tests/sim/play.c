@@ -9,7 +9,7 @@ static struct node_config random_config(struct world *w)
 {
     struct node_config c = {
         .repl = {
-            .backlog_size = 1024 * 1024,
+            .backlog_size = 64 * 1024,
             .backlog_ttl_ms = 3600 * 1000,
             .rdb_version = 11,
             .empty_master_guard = true,
@@ -115,6 +115,8 @@ void play_for(struct play *p, msec_t ms)
             if (!play_is_up(p, i) && i != p->dead && p->members[i].boot_at < next)
                 next = p->members[i].boot_at;
         world_run(p->w, next > world_now(p->w) ? next : world_now(p->w));
+        if (p->ambush.sprung)
+            return;
         for (int i = 0; i < p->n; i++)
             if (!play_is_up(p, i) && i != p->dead && p->members[i].boot_at <= world_now(p->w))
                 play_boot(p, i);

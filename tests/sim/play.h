@@ -20,7 +20,7 @@ struct member {
     bool promoted_behind;  /* this process was promoted without the shard's replicated data */
 };
 
-/* The master of a shard with `appendfsync always` has died, and nothing else was wrong but replication links. */
+/* The process of a master has ended and kept its files, and nothing else was wrong but replication links. */
 struct quick_death {
     int member;
     msec_t at;
@@ -64,6 +64,7 @@ struct play {
     int n;
     struct shard shards[SHARDS_MAX];
     int shards_n;
+    struct ambush ambush; /* play_for ends early when it is sprung */
     int dead; /* the member that is not restarted, or NO_MEMBER */
 
     msec_t write_gap, next_write;

@@ -165,6 +165,22 @@ static void disturb(struct game *g)
         reconfigure(g, any(g));
 }
 
+/* A replica may overestimate the age of its data, but never underestimate it. */
+static void check_staleness(const struct game *g, const struct node *n)
+{
+    const struct repl *repl = node_repl(n);
+    msec_t said = node_master(n) >= 0 ? repl_staleness(repl, node_now(n)) : -1;
+    for (int i = 0; i < g->n && said >= 0 && !node_loading(n); i++) {
+        const struct repl *master = node_repl(g->nodes[i]);
+        if (!master || repl_is_replica(master) || strcmp(repl_replid(master), repl_replid(repl)) != 0)
+            continue;
+        msec_t age = node_true_age(n, g->nodes[i]);
+        if (age > said + 1)
+            world_fail(g->w, "staleness-too-low", "%s reports an age of %lld ms, but its data is %lld ms old",
+                       world_name(g->w, node_host(n)), (long long)said, (long long)age);
+    }
+}
+
 /* ---- the end ---- */
 
 static void heal(struct game *g)
@@ -271,6 +287,8 @@ struct run_result run_random(uint64_t seed)
     bool dense = world_chance(g.w, 50);
     while (world_now(g.w) < until) {
         world_run(g.w, world_now(g.w) + (msec_t)world_between(g.w, 0, dense ? 40 : 300));
+        for (int i = 0; i < g.n; i++)
+            check_staleness(&g, g.nodes[i]);
         disturb(&g);
     }
     make_peace(&g);

@@ -119,12 +119,25 @@ static void arm(struct node *n)
     world_timer(n->w, n->host, t, TAG_DEADLINE);
 }
 
+/* Replicas may continue from the second ID, so the data that it names must be a part of ours. */
+static void check_second_id(struct node *n)
+{
+    struct repl_view v;
+    repl_view(n->repl, node_now(n), &v);
+    write_id named = v.second_offset > 0 ? (write_id)checks_digest(n->checks, v.replid2, v.second_offset - 1) : 0;
+    if (!ledger_contains(n->ledger, n->data.head, named))
+        world_fail(n->w, "wrong-second-id", "%s offers to continue %s, whose data it does not have",
+                   world_name(n->w, n->host), v.replid2);
+}
+
 static void check(struct node *n, const char *id_before, int64_t before, bool loaded)
 {
     const char *id = repl_replid(n->repl);
     int64_t offset = repl_offset(n->repl);
     if (!loaded) /* a full sync from who has less, as the operator wanted */
         checks_monotone(n->checks, n->host, id_before, before, id, offset);
+    if (!n->loading && (loaded || memcmp(id, id_before, REPL_ID_LEN) != 0))
+        check_second_id(n);
     /* A master without a backlog offers nobody to go on from here. */
     bool trusted = !n->loading && (repl_link_up(n->repl) || repl_streams(n->repl));
     if (trusted && !ring_count(&n->events))
@@ -187,6 +200,7 @@ static void step(struct node *n, struct repl_event *e)
     perform(n);
     if (!was_replica && repl_is_replica(n->repl)) {
         check_handover(n);
+        world_moment(n->w, n->host, n->link_host);
         waits_end(n);
     }
     n->busy = false;
@@ -194,7 +208,9 @@ static void step(struct node *n, struct repl_event *e)
     check(n, id, offset, e->kind == REPL_LOADED);
     if (was_replica && !repl_is_replica(n->repl)) {
         n->facts.acknowledged = 0;
+        n->ages.n = 0;
         tell(n, NODE_PROMOTED);
+        world_moment(n->w, n->host, n->link_host);
     }
 }
 
@@ -359,6 +375,7 @@ static void loaded(struct node *n)
         disk_replacing(n);
         n->data = ok ? d : (struct data){ 0 };
         tell(n, NODE_REPLACED);
+        world_moment(n->w, n->host, n->link_host);
     }
     n->loading = false;
     struct repl_event e = { .kind = ok ? REPL_LOADED : REPL_LOAD_FAILED, .text = BYTES("bad image") };
@@ -534,7 +551,11 @@ static void act_on(struct node *n, const struct repl_action *a)
 {
     switch (a->kind) {
     case REPL_CONNECT: do_connect(n, a); break;
-    case REPL_SEND: send_peer(n, a->peer, a->bytes); break;
+    case REPL_SEND:
+        if (a->peer & REPL_LINK)
+            disk_check_ack(n, a->bytes);
+        send_peer(n, a->peer, a->bytes);
+        break;
     case REPL_CLOSE: do_close(n, a->peer, false); break;
     case REPL_CLOSE_SENT: do_close(n, a->peer, true); break;
     case REPL_LINK_PAUSE: n->link_paused = true; break;
@@ -695,6 +716,7 @@ static void on_booted(void *self)
     ring_init(&n->events, sizeof(struct waiting), 1 << 20);
     text_hex(n->run_id, seed, REPL_ID_LEN / 2);
     n->booted_at = world_now(n->w);
+    n->ages.n = 0;
     n->facts = (struct node_facts){ .master = -1 };
     disk_load(n);
     if (n->config.clustered)
@@ -1038,8 +1060,8 @@ msec_t node_true_age(const struct node *n, const struct node *master)
     if (n->data.version >= master->data.version)
         return 0;
     const struct age *ages = (const struct age *)(const void *)master->ages.p;
-    for (size_t i = 0; i < master->ages.n / sizeof(*ages); i++)
-        if (ages[i].version > n->data.version)
-            return world_now(n->w) - ages[i].at;
-    return -1;
+    size_t count = master->ages.n / sizeof(*ages), first_missing = count;
+    while (first_missing && ages[first_missing - 1].version > n->data.version)
+        first_missing--;
+    return first_missing < count ? world_now(n->w) - ages[first_missing].at : -1;
 }

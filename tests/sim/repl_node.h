@@ -100,7 +100,7 @@ int node_master(const struct node *); /* the host that it follows, or -1 */
 write_id node_holds(const struct node *); /* its dataset, or that of its files while it is down */
 msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
 uint64_t node_keys(const struct node *);
-uint64_t node_digest(const struct node *);
+uint64_t node_digest(const struct node *); /* its low 32 bits are the write_id of the dataset */
 uint64_t node_version(const struct node *);
 bool node_loading(const struct node *);
 msec_t node_true_age(const struct node *, const struct node *master); /* the real age of its data */

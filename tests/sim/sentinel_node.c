@@ -64,6 +64,7 @@ static void check_vote(struct sentinel_node *s)
     EACH_RECORD(struct ballot, b, s->council->votes)
         if (b->epoch == ballot.epoch && b->voter == s->host)
             world_fail(s->w, "two-votes", "%s votes twice in epoch %" PRIu64, world_name(s->w, s->host), b->epoch);
+    world_moment(s->w, s->host, -1);
     buf_append(&s->council->votes, bytes_of(&ballot, sizeof(ballot)));
 }
 
@@ -98,6 +99,8 @@ static void check_configuration(struct sentinel_node *s)
     if (now.epoch < s->config_epoch)
         world_fail(s->w, "epoch-went-back", "%s has config epoch %" PRIu64 " after %" PRIu64, name, now.epoch,
                    s->config_epoch);
+    if (now.epoch > s->config_epoch)
+        world_moment(s->w, s->host, -1);
     s->config_epoch = now.epoch;
     EACH_RECORD(struct configuration, c, s->council->configurations) {
         if (c->epoch != now.epoch)

@@ -112,7 +112,8 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
 static void check_stale_replica(const struct play *p, int node, int master)
 {
     const struct shard *s = &p->shards[p->members[node].shard];
-    if (p->config.persistence != NODE_AOF_ALWAYS || s->death.member != master || !(s->death.stale >> node & 1))
+    if (s->death.member != master || !(s->death.stale >> node & 1) ||
+        !ledger_contains(p->ledger, node_holds(p->members[master].data), s->acknowledged))
         return;
     msec_t soon = s->death.at + p->timeout / 2;
     if ((world_now(p->w) < soon || p->members[master].boot_at < soon) &&

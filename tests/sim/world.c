@@ -75,6 +75,7 @@ struct world {
     uint64_t steps_now, seed;
     void (*on_line)(void *, const char *);
     void *on_line_ctx;
+    struct ambush *ambush;
 };
 
 bool world_tracing;
@@ -511,6 +512,17 @@ static void timer_due(struct world *w, struct timer *t)
     h->ops->timer(h->self, tag);
 }
 
+void world_set_ambush(struct world *w, struct ambush *ambush)
+{
+    w->ambush = ambush;
+}
+
+void world_moment(struct world *w, int host, int peer)
+{
+    if (w->ambush && !w->ambush->sprung && world_chance(w, w->ambush->percent))
+        *w->ambush = (struct ambush){ .sprung = true, .host = host, .peer = peer };
+}
+
 void world_run(struct world *w, msec_t until)
 {
     while (heap_top_key(&w->due) <= until) {
@@ -524,6 +536,8 @@ void world_run(struct world *w, msec_t until)
             timer_due(w, (struct timer *)due);
         else
             piece_due(w, (struct direction *)due);
+        if (w->ambush && w->ambush->sprung)
+            return;
     }
     w->now = until;
 }

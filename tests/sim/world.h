@@ -70,6 +70,15 @@ void world_reset(struct world *, int a, int b);            /* all connections be
 void world_timer(struct world *, int host, msec_t at, uint64_t tag); /* dies with the host's crash */
 
 void world_run(struct world *, msec_t until);
+/* A critical moment of a protocol, such as a vote, between a host and a peer (or -1). While `ambush` is set, the next
+ * such moment is stored there and ends world_run early, so that a fault can strike exactly then. */
+struct ambush {
+    bool sprung;
+    int host, peer;
+    unsigned percent; /* of the moments that spring it */
+};
+void world_moment(struct world *, int host, int peer);
+void world_set_ambush(struct world *, struct ambush *); /* NULL removes it */
 extern bool world_tracing;
 void world_trace(struct world *, int host, const char *format, ...) __attribute__((format(printf, 3, 4)));
 /* Hears every trace line, too; for scenarios. */
