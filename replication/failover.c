@@ -135,7 +135,7 @@ void failover_acked(struct repl *r)
     LIST_EACH(&r->replicas, n)
     {
         const struct replica *p = LIST_ITEM(n, struct replica, in_list);
-        if (p->state != ONLINE || p->acked < f->need || p->sync_only)
+        if (p->state != ONLINE || !p->acked_once || p->acked < f->need || p->sync_only)
             continue;
         if (f->named && !is_target(p, f->host, strlen(f->host), f->port))
             continue;
