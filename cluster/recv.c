@@ -303,8 +303,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
 {
     bool counts = sender && trusted(l, sender);
     learn_own_ip(c, l, f, counts);
-    if (counts && understands_extensions(f))
-        sender->extensions = true;
+    if (counts) /* the latest frame decides, because an older server may have replaced the node */
+        sender->extensions = understands_extensions(f);
     if (f->type != WIRE_PONG) {
         if (!sender && f->type == WIRE_MEET && !l->to)
             stranger_meets(c, l, f);
@@ -335,8 +335,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     if (counts) {
         if (f->type == WIRE_PING)
             ping_later(c, sender, c->now);
-        if (understands_extensions(f))
-            sender->extensions = true;
+        sender->extensions = understands_extensions(f);
         sender->offset = (int64_t)f->offset;
         sender->lineage = f->lineage;
         sender->quiet = f->quiet;

@@ -206,6 +206,10 @@ Test(recv, extensions_go_only_to_those_who_know_them)
     cr_assert_neq(place_of_send(id, WIRE_PONG, &pong), SIZE_MAX);
     cr_assert_eq(pong.ext.n, 48, "the shard id");
     cr_assert(pong.mflags[0] & WIRE_EXT_DATA);
+    ping = frame_of(B, WIRE_PING); /* the node was replaced by Redis 7.0, which logs each unknown extension */
+    receive(id, &ping);
+    cr_assert_neq(place_of_send(id, WIRE_PONG, &pong), SIZE_MAX);
+    cr_assert_eq(pong.ext.n, 0);
     end();
 }
 
