@@ -194,12 +194,6 @@ void resp_double(struct writer *w, double v)
     w->cur = p;
 }
 
-void resp_long_double(struct writer *w, long double v)
-{
-    char text[NUM_LONG_DOUBLE_MAX];
-    resp_bulk(w, bytes_of(text, num_format_long_double(text, v)));
-}
-
 void resp_big_number(struct writer *w, struct bytes digits)
 {
     if (w->resp == 2)

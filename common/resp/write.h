@@ -65,7 +65,6 @@ void resp_null(struct writer *w);                        /* $-1 or _ */
 void resp_null_array(struct writer *w);                  /* *-1 or _ */
 void resp_bool(struct writer *w, bool v);                /* :1/:0 or #t/#f */
 void resp_double(struct writer *w, double v);            /* bulk or ,v: shortest text (7.2) */
-void resp_long_double(struct writer *w, long double v);  /* bulk in both: human form of INCRBYFLOAT */
 void resp_big_number(struct writer *w, struct bytes digits);
 void resp_verbatim(struct writer *w, const char ext[3], struct bytes text); /* bulk or =n ext:text */
 void resp_array(struct writer *w, int64_t n);

@@ -132,15 +132,6 @@ bool arg_is(const struct call *c, int i, const char *word)
     return i >= 0 && i < c->argc && bytes_is(c->argv[i], word);
 }
 
-struct blob *call_take_blob(struct call *c, int i)
-{
-    if (!c->blobs || !c->blobs[i])
-        return NULL;
-    struct blob *b = c->blobs[i];
-    c->blobs[i] = NULL;
-    return b;
-}
-
 static bool check_type(struct call *c, struct entry *e, enum value_type type)
 {
     if (!e || entry_type(e) == type)

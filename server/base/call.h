@@ -87,8 +87,6 @@ static inline void call_redact(struct call *c, int i)
 {
     c->redacted |= i < 64 ? 1ull << i : 0;
 }
-/* Takes over the blob of argument i (NULL if it came as a slice). */
-struct blob *call_take_blob(struct call *, int i);
 
 /* ---- keys by type: NULL entry when not there; false after a WRONGTYPE reply ---- */
 bool read_typed(struct call *, struct bytes key, enum value_type, struct entry **ret_entry);

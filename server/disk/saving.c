@@ -98,11 +98,6 @@ static int configured_version(const struct saving *s)
     return s->config->rdb_save_version == RDB_SAVE_80 ? RDB_VERSION_VALKEY : RDB_VERSION;
 }
 
-bool saving_version_is_auto(const struct saving *s)
-{
-    return s->config->rdb_save_version == RDB_SAVE_AUTO;
-}
-
 void saving_set_identity(struct saving *s, void (*identity)(void *ctx, struct rdb_replication *ret), void *ctx)
 {
     s->identity = identity;

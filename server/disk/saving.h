@@ -31,7 +31,6 @@ void saving_schedule(struct saving *);
 /* What a stream for replicas is to be made with: everything of the request but purpose, filters,
  * output, done. Version 0 as above. Good until the next verb of this header. */
 void saving_fill_request(struct saving *, int version, struct snapshot_request *ret);
-bool saving_version_is_auto(const struct saving *); /* each replica gets what it can read */
 
 /* Who knows what every image says of replication. */
 void saving_set_identity(struct saving *, void (*identity)(void *ctx, struct rdb_replication *ret), void *ctx);

@@ -361,11 +361,6 @@ enum snapshot_purpose snapshot_purpose(const struct snapshots *s)
     return s->req.purpose;
 }
 
-bool snapshot_is_stream(const struct snapshots *s)
-{
-    return s->child && !s->path;
-}
-
 int snapshot_pid(const struct snapshots *s)
 {
     return s->child ? io_child_pid(s->child) : 0;

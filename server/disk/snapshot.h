@@ -62,7 +62,6 @@ int snapshot_start(struct snapshots *, const struct snapshot_request *);
 bool snapshot_running(const struct snapshots *);
 enum snapshot_purpose
 snapshot_purpose(const struct snapshots *); /* of the one that runs (asserted) */
-bool snapshot_is_stream(const struct snapshots *);
 int snapshot_pid(const struct snapshots *); /* of the child; 0: none */
 void snapshot_pause(struct snapshots *,
                     bool);              /* a stream's reader cannot take more, or can again */
