@@ -6,11 +6,13 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/list.h"
 #include "common/thread.h"
 #include "server/loop/loop.h"
 
 struct job {
-    struct list_node in_all, in_queue;
+    struct list_node in_all;
+    struct job_queue *queue; /* in which it waits for its thread; NULL once it has one */
     struct io *io;
     job_fn *run, *done;
     job_fn *discard; /* set by job_cancel */
@@ -21,7 +23,7 @@ struct job {
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed; /* a job was queued or has finished */
-static struct list all;
+static struct list all;        /* in the order in which they were started */
 static bool forked; /* a child process has neither the threads nor a loop */
 
 static void lock(void)
@@ -86,16 +88,27 @@ static void execute(void *job)
         unlock();
 }
 
+/* Requires the lock. */
+static struct job *first_queued(const struct job_queue *q)
+{
+    LIST_EACH(&all, at) {
+        struct job *j = LIST_ITEM(at, struct job, in_all);
+        if (j->queue == q) /* NOLINT(clang-analyzer-unix.Malloc): `retire` unlinks before it frees */
+            return j;
+    }
+    return NULL;
+}
+
 static void serve(void *queue)
 {
     struct job_queue *q = queue;
     lock();
-    while (q->stays || !list_empty(&q->waiting)) {
-        if (list_empty(&q->waiting)) {
+    for (struct job *j; (j = first_queued(q)) != NULL || q->stays;) {
+        if (!j) {
             (void)pthread_cond_wait(&changed, &mutex);
             continue;
         }
-        struct job *j = LIST_ITEM(list_pop_front(&q->waiting), struct job, in_queue);
+        j->queue = NULL;
         unlock();
         execute(j);
         lock();
@@ -111,12 +124,9 @@ static bool hand_over(struct job_queue *q, struct job *j)
 {
     if (q->parallel)
         return thread_start(q->name, execute, j);
-    if (!q->has_thread) {
-        list_init(&q->waiting);
-        q->has_thread = thread_start(q->name, serve, q);
-    }
+    q->has_thread = q->has_thread || thread_start(q->name, serve, q);
     if (q->has_thread) {
-        list_push_back(&q->waiting, &j->in_queue);
+        j->queue = q;
         (void)pthread_cond_broadcast(&changed);
     }
     return q->has_thread;
@@ -136,7 +146,7 @@ struct job *job_start(struct io *io, struct job_queue *q, job_fn *run, job_fn *d
     unlock();
     if (!handed_over)
         execute(j);
-    return handle;
+    return handle; /* NOLINT(clang-analyzer-unix.Malloc): `execute` frees only jobs that have no handle */
 }
 
 void job_cancel(struct job *j, job_fn *discard)
@@ -173,7 +183,7 @@ static struct job *first_finished(const struct io *io)
 {
     LIST_EACH(&all, at) {
         struct job *j = LIST_ITEM(at, struct job, in_all);
-        if (j->io == io && j->finished)
+        if (j->io == io && j->finished) /* NOLINT(clang-analyzer-unix.Malloc): `retire` unlinks before it frees */
             return j;
     }
     return NULL;

@@ -9,7 +9,6 @@
 #include <stdbool.h>
 
 #include "common/clock.h"
-#include "common/list.h"
 
 struct io;
 struct job;
@@ -21,9 +20,7 @@ struct job_queue {
     const char *name; /* of the thread; at most 15 bytes */
     bool parallel;    /* each job gets a thread of its own instead */
     bool stays;       /* the thread keeps running while idle; for jobs that cost less than starting a thread */
-    /* Private to jobs.c. */
-    bool has_thread;
-    struct list waiting;
+    bool has_thread;  /* private to jobs.c */
 };
 
 /* Starts a job. The handle is valid until `done` is called or the job is canceled. `done` is never called from here; it

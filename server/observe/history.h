@@ -1,6 +1,7 @@
 /* The history of this server: who writes into the image that HISTORY and DOCTOR read. */
 #pragma once
 
+#include "common/list.h"
 #include "server/loop/jobs.h"
 #include "server/observe/image.h"
 
