@@ -225,3 +225,31 @@ void log_raw(const char *text)
     if (fd >= 0)
         write_all(fd, text, strlen(text));
 }
+
+/* ---- user data ---- */
+
+static const char redacted[] = "*redacted*";
+
+bool log_hides_user_data(void)
+{
+    return config.hide_user_data;
+}
+
+const char *log_user_text(const char *text)
+{
+    return config.hide_user_data ? redacted : text;
+}
+
+struct bytes log_user_bytes(struct bytes text)
+{
+    return config.hide_user_data ? bytes_of_str(redacted) : text;
+}
+
+struct bytes log_user_error(struct bytes error)
+{
+    size_t n = 0;
+    while (n < error.n && error.p[n] >= 'A' && error.p[n] <= 'Z')
+        n++;
+    bool has_code = n > 0 && n < error.n && error.p[n] == ' ';
+    return config.hide_user_data && has_code ? bytes_of(error.p, n) : log_user_bytes(error);
+}

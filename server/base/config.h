@@ -51,6 +51,7 @@ enum config_flag {
 struct config_word {
     const char *word;
     int value;
+    bool unlisted; /* accepted for compatibility, but not offered in error messages */
 };
 
 struct config_row;

@@ -132,7 +132,8 @@ static int fail_words(const struct config_word *words, const char **ret_error)
     char list[256];
     size_t n = 0;
     for (const struct config_word *w = words; w->word && n < sizeof(list); w++)
-        n += (size_t)snprintf(list + n, sizeof(list) - n, "%s%s", w == words ? "" : ", ", w->word);
+        if (!w->unlisted)
+            n += (size_t)snprintf(list + n, sizeof(list) - n, "%s%s", w == words ? "" : ", ", w->word);
     return fail(ret_error, config_error("argument(s) must be one of the following: %s", list));
 }
 

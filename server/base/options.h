@@ -64,10 +64,12 @@ enum shutdown_flags {
     SHUTDOWN_NOSAVE = 1 << 1,
     SHUTDOWN_NOW = 1 << 2,
     SHUTDOWN_FORCE = 1 << 3,
+    SHUTDOWN_FAILOVER = 1 << 4, /* Valkey's; it has no effect */
 };
 /* main.c, server/config/apply.c, server/loop/process */
 struct process_config {
     bool daemonize, always_show_logo, set_proc_title, disable_thp, syslog_enabled;
+    bool hide_user_data;
     bool crash_log_enabled, crash_memcheck_enabled, use_exit_on_panic;
     char *pidfile, *logfile, *syslog_ident, *proc_title_template, *locale_collate; /* never NULL */
     char *server_cpulist, *bio_cpulist, *aof_rewrite_cpulist, *bgsave_cpulist;     /* "" = any */
@@ -96,6 +98,7 @@ struct process_config {
 };
 
 enum { DISKLESS_LOAD_DISABLED, DISKLESS_LOAD_EMPTY_DB, DISKLESS_LOAD_SWAPDB };
+enum { DISKLESS_LOAD_FLUSHDB = -1, DISKLESS_LOAD_FLUSH_BEFORE = -2 }; /* of newer servers; they act as "disabled" */
 enum { PROPAGATION_IGNORE, PROPAGATION_PANIC, PROPAGATION_PANIC_ON_REPLICAS };
 enum { ON_UNKNOWN_RESYNC, ON_UNKNOWN_STOP, ON_UNKNOWN_IGNORE }; /* as enum repl_on_unknown */
 /* server/drivers/replication.c, gates.c */
@@ -203,6 +206,7 @@ struct options {
     struct cluster_settings cluster;
     struct tls_config tls;
     struct later_config *later;
+    struct newer_config *newer; /* values that have no effect (config/options_newer.c) */
 };
 
 /* Where masters and other Sentinels reach this server. */

@@ -62,7 +62,7 @@ static void count(struct acl_log *l, int reason)
     struct stats *s = node_stats(l->node);
     s->denied_auth += reason == ACL_NO_LOGIN;
     s->denied_tls_cert += reason == ACL_NO_CERTIFICATE;
-    s->denied_cmd += reason == ACL_NO_COMMAND;
+    s->denied_cmd += reason == ACL_NO_COMMAND || reason == ACL_NO_DATABASE;
     s->denied_key += reason == ACL_NO_KEY;
     s->denied_channel += reason == ACL_NO_CHANNEL;
 }
@@ -152,7 +152,7 @@ static void put_number(struct writer *w, const char *field, int64_t value)
 
 void acl_log_reply(const struct acl_log *l, int64_t max, struct writer *w)
 {
-    static const char *const reasons[] = { "", "command", "key", "channel", "auth", "tls-cert" };
+    static const char *const reasons[] = { "", "command", "database", "key", "channel", "auth", "tls-cert" };
     static const char *const contexts[] = { "toplevel", "multi", "lua" };
     msec_t now = io_now_wall(node_io(l->node)) / 1000;
     int64_t n = (int64_t)l->n < max ? (int64_t)l->n : max;

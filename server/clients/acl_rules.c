@@ -6,6 +6,7 @@
 #include "common/alloc.h"
 #include "common/glob.h"
 #include "server/base/command_docs.h"
+#include "server/clients/acl_newer.h"
 
 static const char syntax_error[] = "Syntax error";
 static const char unknown_command[] = "Unknown command or category name in ACL";
@@ -169,11 +170,17 @@ static const char *apply_first_arg(struct acl_rights *r, struct bytes name, bool
     return NULL;
 }
 
+static const char *keep_as_text(struct acl_rights *r, struct bytes name, bool on)
+{
+    note_rule(r, on ? '+' : '-', name);
+    return NULL;
+}
+
 static const char *apply_command(struct acl_rights *r, struct bytes name, bool on)
 {
     const struct command_entry *cmd = find_command(name);
     if (!cmd)
-        return apply_first_arg(r, name, on);
+        return acl_is_newer_name(name) ? keep_as_text(r, name, on) : apply_first_arg(r, name, on);
     set_command(r, cmd, on);
     r->all_commands = r->all_commands && on;
     note_rule(r, on ? '+' : '-', bytes_of_str(cmd->full_name));
@@ -190,7 +197,7 @@ static const char *apply_commands(struct acl_rights *r, struct bytes name, bool 
         return apply_command(r, name, on);
     int category = acl_category_find(bytes_of(name.p + 1, name.n - 1));
     if (category < 0)
-        return unknown_command;
+        return acl_is_newer_name(name) ? keep_as_text(r, name, on) : unknown_command;
     set_category(r, category, on);
     r->all_commands = r->all_commands && on;
     note_rule(r, on ? '+' : '-', name);
@@ -267,6 +274,8 @@ const char *acl_rights_apply(struct acl_rights *r, struct bytes rule)
         return allow_all(&r->keys);
     if (bytes_is(rule, "allchannels") || bytes_is(rule, "&*"))
         return allow_all(&r->channels);
+    if (acl_databases_is_rule(rule))
+        return acl_databases_apply(&r->databases, rule);
     if (bytes_is(rule, "resetkeys"))
         patterns_clear(&r->keys);
     else if (bytes_is(rule, "resetchannels"))
@@ -294,6 +303,7 @@ void acl_rights_done(struct acl_rights *r)
     mem_free(r->commands);
     patterns_clear(&r->keys);
     patterns_clear(&r->channels);
+    acl_databases_done(&r->databases);
     buf_done(&r->text);
 }
 
@@ -311,13 +321,14 @@ void acl_rights_copy(struct acl_rights *to, const struct acl_rights *from)
     (void)buf_append(&to->text, buf_bytes(&from->text));
     patterns_copy(&to->keys, &from->keys);
     patterns_copy(&to->channels, &from->channels);
+    acl_databases_copy(&to->databases, &from->databases);
 }
 
 /* ---- checks ---- */
 
 bool acl_rights_are_full(const struct acl_rights *r)
 {
-    return r->all_commands && r->keys.all && r->channels.all;
+    return r->all_commands && r->keys.all && r->channels.all && !r->databases.restricted;
 }
 
 static bool may_run(const struct acl_rights *r, const struct command_entry *cmd, int argc, const struct bytes *argv)
@@ -402,12 +413,14 @@ static enum acl_verdict check_channels(const struct acl_rights *r, const struct 
     return ACL_ALLOWED;
 }
 
-enum acl_verdict acl_rights_check(const struct acl_rights *r, const struct command_entry *cmd, int argc,
+enum acl_verdict acl_rights_check(const struct acl_rights *r, int db, const struct command_entry *cmd, int argc,
                                   const struct bytes *argv, int *ret_at)
 {
     *ret_at = 0;
     if (!may_run(r, cmd, argc, argv))
         return ACL_NO_COMMAND;
+    if (!acl_databases_allow(&r->databases, db, cmd, argc, argv, ret_at))
+        return ACL_NO_DATABASE;
     enum acl_verdict v = check_keys(r, cmd, argc, argv, ret_at);
     return v == ACL_ALLOWED ? check_channels(r, cmd, argc, argv, ret_at) : v;
 }
@@ -454,5 +467,9 @@ void acl_rights_text(const struct acl_rights *r, struct buf *b)
         (void)buf_append_str(b, r->channels.n ? "resetchannels " : "resetchannels");
     acl_rights_channels_text(r, b);
     (void)buf_append_char(b, ' ');
+    if (r->databases.restricted) {
+        acl_databases_text(&r->databases, b);
+        (void)buf_append_char(b, ' ');
+    }
     (void)buf_append(b, buf_bytes(&r->text));
 }

@@ -4,8 +4,9 @@
 
 #include "common/buf.h"
 #include "server/base/command.h"
+#include "server/clients/acl_databases.h"
 
-enum acl_verdict { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_KEY, ACL_NO_CHANNEL };
+enum acl_verdict { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_DATABASE, ACL_NO_KEY, ACL_NO_CHANNEL };
 enum acl_access { ACL_READS = 1, ACL_WRITES = 2 };
 
 struct acl_pattern {
@@ -30,6 +31,7 @@ struct acl_rights {
     size_t first_args_n;
     struct buf text; /* of the rules about commands, in their order, without those that say nothing any more */
     struct acl_patterns keys, channels;
+    struct acl_databases databases;
 };
 
 void acl_rights_init(struct acl_rights *, bool all_channels); /* nothing else is allowed */
@@ -39,8 +41,8 @@ void acl_rights_copy(struct acl_rights *to /* uninitialized */, const struct acl
 const char *acl_rights_apply(struct acl_rights *, struct bytes rule);
 bool acl_rights_are_full(const struct acl_rights *);
 
-/* *ret_at: the argument that is to blame. */
-enum acl_verdict acl_rights_check(const struct acl_rights *, const struct command_entry *, int argc,
+/* `db`: the database in which the command would run. *ret_at: the argument that is to blame. */
+enum acl_verdict acl_rights_check(const struct acl_rights *, int db, const struct command_entry *, int argc,
                                   const struct bytes *argv, int *ret_at);
 bool acl_rights_key(const struct acl_rights *, struct bytes key, unsigned access);
 bool acl_rights_channel(const struct acl_rights *, struct bytes channel, bool is_pattern);

@@ -206,14 +206,14 @@ bool acl_user_has_password(const struct acl_user *u, struct bytes text)
 
 /* ---- asking ---- */
 
-enum acl_verdict acl_check(const struct acl_user *u, const struct command_entry *cmd, int argc,
+enum acl_verdict acl_check(const struct acl_user *u, int db, const struct command_entry *cmd, int argc,
                            const struct bytes *argv, int *ret_at)
 {
     enum acl_verdict worst = ACL_NO_COMMAND;
     *ret_at = 0;
     for (size_t i = 0; i < u->rights_n; i++) {
         int at;
-        enum acl_verdict v = acl_rights_check(&u->rights[i], cmd, argc, argv, &at);
+        enum acl_verdict v = acl_rights_check(&u->rights[i], db, cmd, argc, argv, &at);
         if (v == ACL_ALLOWED)
             return v;
         if (v > worst || (v == worst && at > *ret_at)) { /* whoever came furthest tells why */
@@ -230,6 +230,9 @@ void acl_explain(const struct acl_user *u, const struct command_entry *cmd, enum
     const char *thing = v == ACL_NO_KEY ? "key" : "channel";
     if (v == ACL_NO_COMMAND)
         (void)buf_printf(b, "User %s has no permissions to run the '%s' command", u->name, cmd->full_name);
+    else if (v == ACL_NO_DATABASE)
+        (void)buf_printf(b, "User %s has no permissions to access the database that '%s' uses", u->name,
+                         cmd->full_name);
     else if (verbose)
         (void)buf_printf(b, "User %s has no permissions to access the '%.*s' %s", u->name, (int)what.n, what.p, thing);
     else
@@ -244,10 +247,10 @@ bool acl_hears(const struct acl_user *u, struct bytes channel, bool is_pattern)
     return false;
 }
 
-bool acl_reads_all_keys(const struct acl_user *u)
+bool acl_reads_all_keys(const struct acl_user *u, int db)
 {
     for (size_t i = 0; i < u->rights_n; i++)
-        if (u->rights[i].keys.all || acl_rights_key(&u->rights[i], BYTES("*"), ACL_READS))
+        if (acl_databases_have(&u->rights[i].databases, db) && acl_rights_key(&u->rights[i], BYTES("*"), ACL_READS))
             return true;
     return false;
 }
@@ -285,12 +288,18 @@ static void reply_rights(const struct acl_rights *r, struct writer *w)
     resp_bulk_str(w, "channels");
     acl_rights_channels_text(r, &b);
     resp_bulk(w, buf_bytes(&b));
+    if (r->databases.restricted) { /* otherwise the reply is that of Redis 7.2 */
+        buf_clear(&b);
+        resp_bulk_str(w, "databases");
+        acl_databases_text(&r->databases, &b);
+        resp_bulk(w, buf_bytes(&b));
+    }
     buf_done(&b);
 }
 
 void acl_user_reply(const struct acl_user *u, struct writer *w)
 {
-    resp_map(w, 6);
+    resp_map(w, 6 + u->rights->databases.restricted);
     resp_bulk_str(w, "flags");
     resp_set(w, 2 + u->nopass);
     resp_bulk_str(w, u->on ? "on" : "off");
@@ -305,7 +314,7 @@ void acl_user_reply(const struct acl_user *u, struct writer *w)
     resp_bulk_str(w, "selectors");
     resp_array(w, (int64_t)u->rights_n - 1);
     for (size_t i = 1; i < u->rights_n; i++) {
-        resp_map(w, 3);
+        resp_map(w, 3 + u->rights[i].databases.restricted);
         reply_rights(&u->rights[i], w);
     }
 }

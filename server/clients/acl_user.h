@@ -27,13 +27,13 @@ void acl_user_set_password(struct acl_user *, struct bytes text);       /* the o
 bool acl_user_has_password(const struct acl_user *, struct bytes text); /* takes the same time, right or wrong */
 
 bool acl_user_is_full(const struct acl_user *); /* it may do everything */
-enum acl_verdict acl_check(const struct acl_user *, const struct command_entry *, int argc, const struct bytes *argv,
-                           int *ret_at);
+enum acl_verdict acl_check(const struct acl_user *, int db, const struct command_entry *, int argc,
+                           const struct bytes *argv, int *ret_at);
 /* "User u has no permissions to run the 'get' command", "No permissions to access a key", ...: verbose names the key.
  */
 void acl_explain(const struct acl_user *, const struct command_entry *, enum acl_verdict, struct bytes what,
                  bool verbose, struct buf *);
-bool acl_reads_all_keys(const struct acl_user *);
+bool acl_reads_all_keys(const struct acl_user *, int db);
 bool acl_hears(const struct acl_user *, struct bytes channel, bool is_pattern);
 
 void acl_user_text(const struct acl_user *, struct buf *);     /* "user x on ~* ...": a line of a file */

@@ -119,7 +119,7 @@ void client_check_output_limit(struct client *c)
         return; /* what replicas have not read yet is the replication machine's to judge */
     clients_stats(node_clients(c->node))->output_limit_closed++;
     struct buf line = BUF_INIT(BUF_UNLIMITED);
-    client_describe(c, &line);
+    client_describe_for_log(c, &line);
     log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits.",
                 line.n ? buf_cstr(&line) : "");
     buf_done(&line);

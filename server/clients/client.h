@@ -198,6 +198,7 @@ const char *client_who(const struct client *, char dst[static CLIENT_WHO_MAX]);
 void client_note_killed(const struct client *, const char *limit, uint64_t bytes);
 /* One line of CLIENT LIST / INFO, without a newline. */
 void client_describe(struct client *, struct buf *);
+void client_describe_for_log(struct client *, struct buf *); /* the same, subject to hide-user-data-from-log */
 #define CLIENT_LETTERS 24
 void client_flag_letters(const struct client *, char ret_letters[static CLIENT_LETTERS]); /* flags= in that line */
 /* Only the client that runs now has a call: NULL otherwise. */

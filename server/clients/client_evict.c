@@ -34,7 +34,7 @@ static unsigned bucket_of(const struct client *c)
 static void evict(struct clients *all, struct client *c)
 {
     struct buf line = BUF_INIT(BUF_UNLIMITED);
-    client_describe(c, &line);
+    client_describe_for_log(c, &line);
     log_notice("Evicting client: %s", line.n ? buf_cstr(&line) : "");
     buf_done(&line);
     client_note_killed(c, "maxmemory-clients", c->memory_counted);

@@ -3,6 +3,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/log.h"
 #include "common/text.h"
 #include "server/clients/acl.h"
 #include "server/clients/wait.h"
@@ -179,7 +180,12 @@ static void describe_output(const struct conn_output *out, bool running, struct 
                out->peak, in_buffer, list ? out->blocks : 0, list ? out->bytes : 0);
 }
 
-void client_describe(struct client *c, struct buf *b)
+static const char *as_it_is(const char *text)
+{
+    return text;
+}
+
+static void describe(struct client *c, const char *(*shown)(const char *), struct buf *b)
 {
     msec_t now = io_now_monotonic(node_io(c->node)) / 1000;
     struct conn_output out = c->conn ? conn_output(c->conn) : (struct conn_output){ 0 };
@@ -187,7 +193,7 @@ void client_describe(struct client *c, struct buf *b)
     client_flag_letters(c, letters);
     buf_printf(b, "id=%llu addr=%s laddr=%s fd=%d name=%s age=%lld idle=%lld flags=%s", (unsigned long long)c->id,
                c->conn ? conn_peer_name(c->conn) : "", c->conn ? conn_local_name(c->conn) : "",
-               c->conn ? conn_fd(c->conn) : -1, c->name ? c->name : "", (long long)(now - c->created) / 1000,
+               c->conn ? conn_fd(c->conn) : -1, c->name ? shown(c->name) : "", (long long)(now - c->created) / 1000,
                (long long)(now - c->last_active) / 1000, letters);
     bool running = c->flags & CLIENT_PROTECTED;
     uint64_t redirect = c->tracking ? c->tracking->o.redirect : 0;
@@ -199,8 +205,19 @@ void client_describe(struct client *c, struct buf *b)
     describe_output(&out, running, b);
     buf_printf(b, " tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s lib-ver=%s", client_memory(c),
                out.bytes && !running ? "rw" : "r", c->last_cmd ? c->last_cmd->full_name : "NULL",
-               c->flags & CLIENT_MASTER ? "(superuser)" : c->user->name, c->tracking ? (long long)redirect : -1LL,
-               c->resp, c->lib_name ? c->lib_name : "", c->lib_ver ? c->lib_ver : "");
+               c->flags & CLIENT_MASTER ? "(superuser)" : shown(c->user->name),
+               c->tracking ? (long long)redirect : -1LL, c->resp, c->lib_name ? c->lib_name : "",
+               c->lib_ver ? c->lib_ver : "");
     if (c->capabilities & CAPABLE_OF_REDIRECT) /* the lines of others are those of Redis 7.2 */
         buf_append_str(b, " capa=r");
+}
+
+void client_describe(struct client *c, struct buf *b)
+{
+    describe(c, as_it_is, b);
+}
+
+void client_describe_for_log(struct client *c, struct buf *b)
+{
+    describe(c, log_user_text, b);
 }

@@ -181,7 +181,7 @@ static void warn_of_nopass(struct clients *all, const struct acl_user *user)
     all->warned_of_nopass = true;
     log_warning("WARNING: The user %s has a certificate and nopass: any client can become that user by AUTH. "
                 "'ACL SETUSER %s resetpass' leaves the certificate alone",
-                user->name, user->name);
+                log_user_text(user->name), log_user_text(user->name));
 }
 
 /* Who shows a certificate with the name of a user is that user, without AUTH. */
@@ -355,14 +355,15 @@ void clients_disconnect_stray(struct clients *all, struct client *c, const char 
 {
     struct bytes said = clients_stray(all);
     struct buf who = BUF_INIT(4096);
-    client_describe(c, &who);
+    client_describe_for_log(c, &who);
     log_warning("Replica generated a reply to command '%s', disconnecting it: %s", command,
                 who.n ? buf_cstr(&who) : "");
     if (said.p[0] == '-') {
         size_t skip = said.n > 5 && memcmp(said.p, "-ERR ", 5) == 0 ? 5 : 1;
         const char *end = memchr(said.p, '\r', said.n);
+        struct bytes error = log_user_error(bytes_of(said.p + skip, (size_t)(end - said.p) - skip));
         log_warning("== CRITICAL == This master is sending an error to its replica: '%.*s' after processing the "
-                    "command '%s'", (int)(end - said.p - (ptrdiff_t)skip), said.p + skip, command);
+                    "command '%s'", (int)error.n, error.p, command);
         node_stats(c->node)->unexpected_errors++;
     }
     buf_done(&who);

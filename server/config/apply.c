@@ -125,6 +125,7 @@ static void configure_log(const struct process_config *p)
     struct log_config cfg = {
         .level = (enum log_level)p->loglevel,
         .path = p->logfile,
+        .hide_user_data = p->hide_user_data,
         .syslog = p->syslog_enabled,
         .syslog_ident = p->syslog_ident,
         .syslog_facility = p->syslog_facility,
@@ -261,6 +262,7 @@ static void note_change(void *node, const struct config_row *row, struct bytes o
     struct node *n = node;
     struct buf now = BUF_INIT(BUF_UNLIMITED);
     config_value(node_config(n), row, &now);
+    newer_log_if_ignored(node_config(n), row);
     if (row->flags & CONFIG_SENSITIVE)
         events_note(node_events(n), EVENT_CONFIG, "%s: *** -> ***", row->name);
     else if (old.n + now.n <= BOTH_FIT)
@@ -285,6 +287,8 @@ void apply_at_start(struct options *o)
 void apply_to_process(struct node *n)
 {
     config_on_change(node_config(n), note_change, n);
+    for (int i = 0; i < config_count(node_config(n)); i++)
+        newer_log_if_ignored(node_config(n), config_row_at(node_config(n), i));
     set_oom_score(n);
     commit_allocator(n);
     commit_title(n);

@@ -126,7 +126,8 @@ static const struct config_word protected_words[] = {
 };
 static const struct config_word shutdown_words[] = {
     { "default", SHUTDOWN_DEFAULT }, { "save", SHUTDOWN_SAVE },   { "nosave", SHUTDOWN_NOSAVE },
-    { "now", SHUTDOWN_NOW },         { "force", SHUTDOWN_FORCE }, { NULL },
+    { "now", SHUTDOWN_NOW },         { "force", SHUTDOWN_FORCE }, { "failover", SHUTDOWN_FAILOVER, .unlisted = true },
+    { NULL },
 };
 static const struct config_word oom_words[] = {
     { "no", OOM_ADJUST_NO },
@@ -225,6 +226,7 @@ static const struct config_row process_rows[] = {
     INT("databases", databases, "16", 1, INT_MAX, IMMUTABLE),
     ENUM("loglevel", loglevel, "notice", loglevel_words, .apply = APPLY_LOG),
     STRING("logfile", logfile, NULL, IMMUTABLE),
+    BOOL("hide-user-data-from-log", hide_user_data, "no", .apply = APPLY_LOG),
     BOOL("syslog-enabled", syslog_enabled, "no", IMMUTABLE),
     STRING("syslog-ident", syslog_ident, "redis", IMMUTABLE),
     ENUM("syslog-facility", syslog_facility, "local0", facility_words, IMMUTABLE),
@@ -255,10 +257,10 @@ static const struct config_row process_rows[] = {
     ENUM("oom-score-adj", oom_score_adj, "no", oom_words, .apply = APPLY_OOM_SCORE),
     SPECIAL("oom-score-adj-values", special_oom_values, "0 200 800", .flags = CONFIG_WORDS,
             .apply = APPLY_OOM_SCORE),
-    STRING("server_cpulist", server_cpulist, NULL, IMMUTABLE),
-    STRING("bio_cpulist", bio_cpulist, NULL, IMMUTABLE),
-    STRING("aof_rewrite_cpulist", aof_rewrite_cpulist, NULL, IMMUTABLE),
-    STRING("bgsave_cpulist", bgsave_cpulist, NULL, IMMUTABLE),
+    STRING("server_cpulist", server_cpulist, NULL, IMMUTABLE, OLD_NAME("server-cpulist")),
+    STRING("bio_cpulist", bio_cpulist, NULL, IMMUTABLE, OLD_NAME("bio-cpulist")),
+    STRING("aof_rewrite_cpulist", aof_rewrite_cpulist, NULL, IMMUTABLE, OLD_NAME("aof-rewrite-cpulist")),
+    STRING("bgsave_cpulist", bgsave_cpulist, NULL, IMMUTABLE, OLD_NAME("bgsave-cpulist")),
     STRING("ignore-warnings", ignore_warnings, NULL),
     STRING("announce-redis-version", announce_redis_version, REDIS_VERSION, .check = check_version,
            .apply = APPLY_VERSION),
@@ -402,6 +404,7 @@ static const struct config_line_rule lines[] = {
 void options_attach(struct options *o, struct config *c, struct node *node)
 {
     o->later = later_new();
+    o->newer = newer_new();
     config_attach(c, net_rows, &o->net, node);
     config_attach(c, client_rows, &o->client, node);
     config_attach(c, process_rows, &o->process, node);
@@ -413,6 +416,7 @@ void options_attach(struct options *o, struct config *c, struct node *node)
     config_attach(c, cluster_rows, &o->cluster, node);
     config_attach(c, tls_rows, &o->tls, node);
     config_attach(c, later_rows, o->later, node);
+    config_attach(c, newer_rows, o->newer, node);
     config_attach_lines(c, lines, node);
     config_attach_lines(c, later_lines, node);
 }
@@ -425,4 +429,6 @@ void options_done(struct options *o)
     persist_config_done(&o->persist);
     later_free(o->later);
     o->later = NULL;
+    mem_free(o->newer);
+    o->newer = NULL;
 }

@@ -57,3 +57,7 @@ extern const struct config_row later_rows[];
 extern const struct config_line_rule later_lines[];
 struct later_config *later_new(void);
 void later_free(struct later_config *);
+
+/* options_newer.c */
+extern const struct config_row newer_rows[];
+struct newer_config *newer_new(void); /* freed with mem_free, after config_free */

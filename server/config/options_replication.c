@@ -74,6 +74,8 @@ static const struct config_word diskless_load_words[] = {
     { "disabled", DISKLESS_LOAD_DISABLED },
     { "on-empty-db", DISKLESS_LOAD_EMPTY_DB },
     { "swapdb", DISKLESS_LOAD_SWAPDB },
+    { "flushdb", DISKLESS_LOAD_FLUSHDB, .unlisted = true },
+    { "flush-before-load", DISKLESS_LOAD_FLUSH_BEFORE, .unlisted = true },
     { NULL },
 };
 static const struct config_word propagation_words[] = {

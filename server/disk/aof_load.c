@@ -221,9 +221,9 @@ static void look_at_reply(struct aof_load *l, const struct command_entry *cmd, i
     struct bytes error = error_in(client_scripted_reply(l->client), command_is_exec(cmd));
     if (__builtin_expect(error.n == 0, 1))
         return;
-    struct bytes key = argc > 1 ? shown(l, argv[1]) : BYTES("");
+    struct bytes key = argc > 1 ? log_user_bytes(shown(l, argv[1])) : BYTES(""), said = log_user_error(error);
     log_warning("The command '%s' %.*s before byte %" PRIu64 " of the append only file %s failed: %.*s", cmd->full_name,
-                (int)key.n, key.p, l->position, name_of(l), (int)(error.n < 256 ? error.n : 256), error.p);
+                (int)key.n, key.p, l->position, name_of(l), (int)(said.n < 256 ? said.n : 256), said.p);
     if (!(cmd->row->flags & CMD_SCRIPT) && !error_is_propagated(error))
         skip_or_fail(l);
 }

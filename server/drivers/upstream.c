@@ -375,7 +375,9 @@ bool replication_leaves_out(struct replication *r, const struct command_entry *c
 void replication_answered_error(struct replication *r, const char *command, struct bytes error, bool known)
 {
     node_stats(r->node)->unexpected_errors++;
-    if (!error_is_propagated(error))
+    bool propagated = error_is_propagated(error);
+    error = log_user_error(error);
+    if (!propagated)
         note_failed(r, command, error, known);
     log_warning("== CRITICAL == This replica is sending an error to its master: '-%.*s' after processing the command "
                 "'%s'", (int)(error.n < 256 ? error.n : 256), error.p, command);

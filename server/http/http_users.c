@@ -78,7 +78,7 @@ bool http_may_scrape(struct http_conn *c, const struct http_request *r, usec_t n
     const struct bytes argv[] = { BYTES("INFO") };
     const struct command_entry *info = command_find_original(argv[0]);
     int at;
-    if (info && acl_check(u, info, 1, argv, &at) == ACL_ALLOWED)
+    if (info && acl_check(u, 0, info, 1, argv, &at) == ACL_ALLOWED)
         return true;
     log_refusal(c, ACL_NO_COMMAND, BYTES("info"), bytes_of_str(u->name));
     http_say(c, 403, NULL, "This user has no right to the command INFO.\n", now);

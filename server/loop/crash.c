@@ -167,7 +167,8 @@ static void on_fatal(int signo, siginfo_t *si, void *context)
     if (si->si_code <= 0 && si->si_pid)
         crash_say("%d:M # Killed by PID: %ld, UID: %d\n", (int)getpid(), (long)si->si_pid, (int)si->si_uid);
     stack_trace(context);
-    registers(context);
+    if (!log_hides_user_data()) /* registers and the stack can hold pieces of keys and values */
+        registers(context);
     end_report(context);
     die_by(signo);
 }

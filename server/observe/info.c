@@ -1,6 +1,7 @@
 /* INFO (see info.h): which sections there are, and which are asked for. */
 #include "server/observe/info.h"
 
+#include "common/log.h"
 #include "common/text.h"
 #include "server/clients/certificates.h"
 #include "server/clients/clients.h"
@@ -97,7 +98,7 @@ static void describe_clients(struct node *node, struct buf *b)
     LIST_EACH(clients_list(node_clients(node)), i) {
         if (n++ == CLIENTS_MAX)
             break;
-        client_describe(LIST_ITEM(i, struct client, all), b);
+        client_describe_for_log(LIST_ITEM(i, struct client, all), b);
         buf_append_char(b, '\n');
     }
 }
@@ -105,11 +106,11 @@ static void describe_clients(struct node *node, struct buf *b)
 static void describe_call(const struct call *c, struct buf *b)
 {
     enum { ARGS_MAX = 32, ARG_MAX = 128 };
-    client_describe(c->client, b);
+    client_describe_for_log(c->client, b);
     buf_append_char(b, '\n');
     for (int i = 0; i < c->argc && i < ARGS_MAX; i++) {
         buf_printf(b, "argv[%d]: '", i);
-        if (c->redacted >> i & 1)
+        if ((c->redacted >> i & 1) || (i > 0 && log_hides_user_data()))
             buf_append_str(b, "(redacted)");
         else
             text_quote(b, bytes_of(c->argv[i].p, c->argv[i].n < ARG_MAX ? c->argv[i].n : ARG_MAX));

@@ -160,7 +160,7 @@ static void show_key(struct load *l, struct bytes key)
     if (key.n > SHOWN)
         key.n = SHOWN; /* each byte may take four */
     if (text_quote(&b, key) == 0)
-        keep_text(l->report->key, sizeof l->report->key, buf_bytes(&b));
+        keep_text(l->report->key, sizeof l->report->key, log_user_bytes(buf_bytes(&b)));
     buf_done(&b);
 }
 
@@ -273,9 +273,10 @@ static bool load_key(struct load *l, unsigned type)
     bool stored = true;
     if (v.empty) {
         enum { SHOWN_MAX = 10 };
+        struct bytes shown = log_user_bytes(key);
         if (l->report->empty++ < SHOWN_MAX)
             log_notice("A collection without elements: skipping empty key: %.*s",
-                       (int)(key.n < 128 ? key.n : 128), key.p);
+                       (int)(shown.n < 128 ? shown.n : 128), shown.p);
         rdb_value_done(&v);
     } else if (l->o->drop_expired && l->prefix.expire != NO_EXPIRE &&
                l->prefix.expire < l->o->now) {

@@ -24,7 +24,7 @@ static bool must_wait(const struct client *c)
 static void close_for(struct client *c, const char *why)
 {
     struct buf line = BUF_INIT(BUF_UNLIMITED);
-    client_describe(c, &line);
+    client_describe_for_log(c, &line);
     log_warning("%s: %s", why, line.n ? buf_cstr(&line) : "");
     buf_done(&line);
     client_close(c);

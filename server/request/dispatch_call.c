@@ -411,7 +411,7 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
 bool call_reads_all_keys(const struct call *c)
 {
     const struct client *client = dispatch_actor(node_dispatch(c->node));
-    return !client || !(client->flags & CLIENT_RESTRICTED) || acl_reads_all_keys(client->user);
+    return !client || !(client->flags & CLIENT_RESTRICTED) || acl_reads_all_keys(client->user, db_id(c->db));
 }
 
 size_t call_bulk_max(const struct call *c)

@@ -122,11 +122,11 @@ static bool protected_passes(struct client *client, struct command_entry *cmd)
                   "then restart the server.");
 }
 
-int gate_forbids(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv,
-                 int context, struct buf *ret_why)
+int gate_forbids(struct client *client, struct db *db, const struct command_entry *cmd, int argc,
+                 const struct bytes *argv, int context, struct buf *ret_why)
 {
     int at;
-    enum acl_verdict v = acl_check(client->user, cmd, argc, argv, &at);
+    enum acl_verdict v = acl_check(client->user, db_id(db), cmd, argc, argv, &at);
     if (v == ACL_ALLOWED)
         return v;
     struct bytes object = v == ACL_NO_COMMAND ? bytes_of_str(cmd->full_name) : argv[at];
@@ -144,8 +144,8 @@ static bool user_passes(struct client *client, struct command_entry *cmd, int ar
     struct buf why = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append_str(&why, "NOPERM ");
     client->last_cmd = cmd; /* ACL LOG shows the client */
-    bool forbidden = gate_forbids(client, cmd, argc, argv, client->flags & CLIENT_MULTI ? ACL_IN_MULTI : ACL_TOPLEVEL,
-                                  &why);
+    int context = client->flags & CLIENT_MULTI ? ACL_IN_MULTI : ACL_TOPLEVEL;
+    bool forbidden = gate_forbids(client, multi_db(client), cmd, argc, argv, context, &why);
     if (forbidden)
         (void)refuse(client, cmd, buf_cstr(&why));
     buf_done(&why);

@@ -39,7 +39,7 @@ bool gate_lacks_memory(struct node *); /* over maxmemory, and nothing can be evi
 bool gate_has_room(struct client *, struct command_entry *, int argc, struct blob **blobs);
 /* What its user may not do: enum acl_verdict, noted in ACL LOG, and "User u has no permissions to run ..." unless
  * `ret_why` is NULL. For a client with CLIENT_RESTRICTED. */
-int gate_forbids(struct client *, const struct command_entry *, int argc, const struct bytes *argv, int context,
-                 struct buf *ret_why);
+int gate_forbids(struct client *, struct db *runs_in, const struct command_entry *, int argc, const struct bytes *argv,
+                 int context, struct buf *ret_why);
 /* Whether a command protected by `mode` (PROTECTED_* of options.h) may be used by this client. */
 bool gate_protected_ok(struct client *, int mode);

@@ -256,7 +256,7 @@ static bool forbidden(struct scripting *s, struct command_entry *cmd, int argc, 
         return false;
     struct buf why = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append_str(&why, "ERR ACL failure in script: ");
-    bool is = gate_forbids(caller, cmd, argc, argv, ACL_IN_SCRIPT, &why);
+    bool is = gate_forbids(caller, s->inner->db, cmd, argc, argv, ACL_IN_SCRIPT, &why);
     if (is) {
         cmd->stats->rejected++;
         resp_error(client_writer(s->inner), buf_bytes(&why));
@@ -305,12 +305,13 @@ static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc
 
 static bool may_call(void *ctx, int argc, const struct bytes *argv, bool *ret_known)
 {
-    const struct client *caller = ((struct scripting *)ctx)->caller->client;
+    const struct scripting *s = ctx;
+    const struct client *caller = s->caller->client;
     const struct command_entry *cmd = command_resolve_whole(argv, argc);
     int at;
     *ret_known = cmd != NULL;
     return cmd && (!(caller->flags & CLIENT_RESTRICTED) ||
-                   acl_check(caller->user, cmd, argc, argv, &at) == ACL_ALLOWED);
+                   acl_check(caller->user, db_id(s->inner->db), cmd, argc, argv, &at) == ACL_ALLOWED);
 }
 
 static void set_repl(void *ctx, int flags)

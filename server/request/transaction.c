@@ -25,10 +25,11 @@ static bool forbidden_since(struct client *client, const struct command_entry *c
         return false;
     static const char *const reasons[] = {
         [ACL_NO_COMMAND] = "no permission to execute the command or subcommand",
+        [ACL_NO_DATABASE] = "no permission to access the database",
         [ACL_NO_KEY] = "no permission to touch the specified keys",
         [ACL_NO_CHANNEL] = "no permission to access one of the channels used as arguments",
     };
-    int verdict = gate_forbids(client, cmd, request->argc, request->argv, ACL_IN_MULTI, NULL);
+    int verdict = gate_forbids(client, client->db, cmd, request->argc, request->argv, ACL_IN_MULTI, NULL);
     if (verdict == ACL_ALLOWED)
         return false;
     resp_errorf(client_writer(client),

@@ -60,13 +60,15 @@ KNOWN = {
 NOT_IN_A_LINE = ' ,"\r'      # of nodes.conf: no part of a node's address and name, which they take and then cannot read
 SAID_OTHERWISE_BEFORE = {"loglevel"}        # before 7.2
 OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "error-hints", "history-file", "http-bind", "http-hosts",
-              "http-port", "io-backend", "min-replicas-max-staleness-ms", "rdb-save-version", "rdb-skip-unsupported-keys",
+              "http-port", "io-backend", "lua-memory-limit",
+              "min-replicas-max-staleness-ms", "rdb-save-version", "rdb-skip-unsupported-keys",
               "repl-backlog-spill-reserve", "repl-backlog-spill-size", "replica-empty-master-guard", "replica-empty-master-guard-time",
               "replica-max-staleness-ms", "tls-auth-clients-user", "tls-auto-reload-interval", "replica-on-unknown-command"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",
-             "commandlog-slow-execution-max-len", "primaryauth", "primaryuser"}
+             "commandlog-slow-execution-max-len", "primaryauth", "primaryuser", "hide-user-data-from-log",
+             "server-cpulist", "bio-cpulist", "aof-rewrite-cpulist", "bgsave-cpulist"}
 THEIRS_ALONE = {"aof-disable-auto-gc"}      # Redis 7.0 with Valkey 8: without the latter, what 7.2 no longer has
 STARTED_WITH = {"port", "dir", "bind", "save", "logfile", "proto-max-bulk-len", "enable-debug-command", "pidfile"}
 
@@ -162,7 +164,7 @@ def test_there_is_what_is_there_with_the_same_defaults(all_of_them):
     theirs = [directives(c) for c in all_of_them[1:]]
     assert OURS_ALONE <= names - set.union(*theirs) <= OURS_ALONE | SINCE_7_2
     assert set.intersection(*theirs) - names <= THEIRS_ALONE
-    for name in sorted((names & set.union(*theirs)) - STARTED_WITH):
+    for name in sorted((names & set.union(*theirs)) - STARTED_WITH - {"hide-user-data-from-log"}):  # as in Redis 8
         defaults = [read(c, name) for c in all_of_them]
         assert defaults[0] in defaults[1:], (name, defaults)
 

@@ -37,7 +37,7 @@ def test_directives(shared):
     with shared.raw() as c:
         there = {name.decode() for name in c.cmd("CONFIG", "GET", "*")[::2]}
     of_valkey = set(re.findall("`([a-z-]+)`\\sfor", section("configuration", "Values").split("Valkey names")[1]))
-    assert len(of_valkey & there) == 4
+    assert len(of_valkey & there) == 8
     there -= of_valkey
     ours, redis = first_column("configuration", "Additional directives"), of_redis("directives")
     assert sorted(ours) == sorted(there - redis)

@@ -169,7 +169,7 @@ static void cmd_dryrun(struct call *c)
         resp_errorf(c->w, "ERR wrong number of arguments for '%s' command", cmd->full_name);
         return;
     }
-    enum acl_verdict v = acl_check(u, cmd, argc, argv, &at);
+    enum acl_verdict v = acl_check(u, db_id(c->db), cmd, argc, argv, &at);
     if (v == ACL_ALLOWED) {
         reply_ok(c);
         return;
