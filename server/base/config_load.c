@@ -11,6 +11,7 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
+#include "common/textfile.h"
 #include "server/base/config_private.h"
 #include "server/io.h"
 #include "server/base/version.h"
@@ -71,6 +72,8 @@ static void print_error(const struct source *s, int number, struct bytes line, b
 {
     fprintf(stderr, "%sReading the configuration file, at line %d\n>>> '%.*s'\n%s\n", fatal_title,
             number, (int)(line.n < 4096 ? line.n : 4096), line.p, text);
+    if (textfile_pitfall(line))
+        fprintf(stderr, "%s\n", textfile_pitfall(line));
     if (meant)
         fprintf(stderr, "Did you mean '%s'?\n", meant);
     if (is_arg)
@@ -219,6 +222,9 @@ static int parse_line(struct load *l, const struct source *s, int number, struct
     }
     if (r < 0 && error)
         print_error(s, number, line, is_arg, error, meant);
+    if (r == 0 && !is_arg && textfile_pitfall(line))
+        fprintf(stderr, "Warning: check line %d of %s. %s\n", number, s->file ? s->file : "the standard input",
+                textfile_pitfall(line));
     return r;
 }
 
@@ -253,15 +259,6 @@ static int parse_text(struct load *l, const struct source *s, struct bytes text)
 
 /* ---- files ---- */
 
-/* Editors of other systems put a mark before the text. Whether it is text that a line can be read of. */
-static bool skip_mark(struct bytes *text)
-{
-    static const char utf8[] = "\xef\xbb\xbf";
-    if (text->n >= 3 && memcmp(text->p, utf8, 3) == 0)
-        *text = bytes_of(text->p + 3, text->n - 3);
-    return text->n < 2 || (memcmp(text->p, "\xff\xfe", 2) != 0 && memcmp(text->p, "\xfe\xff", 2) != 0);
-}
-
 /* Appends a file; says why not. */
 static int read_source(const char *path, struct buf *text)
 {
@@ -271,14 +268,14 @@ static int read_source(const char *path, struct buf *text)
         log_warning("Fatal error, can't open config file '%s': %s", path, strerror(-r));
         return r;
     }
-    struct bytes read = buf_bytes(&b);
-    if (!skip_mark(&read)) {
-        log_warning("Fatal error, config file '%s' is in UTF-16: save it as UTF-8", path);
+    const char *cause = textfile_decode_commands(&b, NULL);
+    if (cause) {
+        log_warning("Fatal error, config file '%s' %s", path, cause);
         r = -EILSEQ;
     }
     if (text->n && text->p[text->n - 1] != '\n')
         (void)buf_append_char(text, '\n');
-    (void)buf_append(text, read);
+    (void)buf_append(text, buf_bytes(&b));
     buf_done(&b);
     return r;
 }

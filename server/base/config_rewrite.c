@@ -12,6 +12,7 @@
 
 #include "common/alloc.h"
 #include "common/text.h"
+#include "common/textfile.h"
 #include "server/base/config_private.h"
 #include "server/io.h"
 
@@ -325,6 +326,19 @@ static void build(const struct config_rewriting *w, struct buf *file)
     (void)buf_append(file, buf_bytes(&w->tail));
 }
 
+/* A file that could only be loaded after conversion is rewritten in its converted form. Others keep every byte. */
+static int convert_old(struct buf *text)
+{
+    bool converted = false;
+    struct buf copy = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&copy, buf_bytes(text));
+    const char *cause = textfile_decode_commands(&copy, &converted);
+    buf_done(converted ? text : &copy);
+    if (converted)
+        *text = copy;
+    return cause ? -EILSEQ : 0;
+}
+
 int config_rewrite(struct config *c, bool force_all, struct buf *error)
 {
     if (!c->file) {
@@ -335,6 +349,8 @@ int config_rewrite(struct config *c, bool force_all, struct buf *error)
     struct buf file = BUF_INIT(BUF_UNLIMITED);
     unsigned mode = 0644;
     int r = io_read_file(c->file, FILE_MAX_BYTES, &text);
+    if (r == 0)
+        r = convert_old(&text);
     if (r == 0)
         r = io_file_mode(c->file,
                          &mode); /* it may hold passwords: as readable as it was, not more */

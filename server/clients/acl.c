@@ -11,6 +11,7 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
+#include "common/textfile.h"
 #include "server/clients/clients.h"
 #include "server/base/config.h"
 #include "server/base/options.h"
@@ -320,24 +321,38 @@ static struct bytes *split_line(struct bytes line, struct arena *arena, size_t *
     return words;
 }
 
+/* The rule could be a password without its '>', so it is quoted only if it looks like a pattern. */
+static void explain_syntax_error(const struct wrong *wrong, const struct bytes *words, size_t n, struct buf *error)
+{
+    struct bytes rule = bytes_of_str(wrong->rule);
+    size_t at = 2;
+    while (at < n && !bytes_eq(words[at], rule))
+        at++;
+    if (at == n)
+        return;
+    (void)buf_printf(error, "Word %zu ", at + 1);
+    if (rule.p[rule.n - 1] == '*')
+        (void)buf_printf(error, "('%s') ", log_user_text(wrong->rule));
+    (void)buf_append_str(error, "is not a rule: key patterns begin with ~, channels with &, commands with + or -, and "
+                                "passwords with >. ");
+}
+
 /* One line of the file into a set that is made beside. Errors are gathered, to be told together. */
 static void read_line(struct acl *set, struct bytes line, int number, struct arena *arena, struct buf *error)
 {
     struct wrong wrong;
     size_t n;
     const char *file = file_of(set);
-    while (line.n && isspace((unsigned char)line.p[line.n - 1]))
-        line.n--;
-    if (!line.n || line.p[0] == '#')
-        return;
     struct bytes *words = split_line(line, arena, &n);
+    if (n == 0 || words[0].p[0] == '#')
+        return;
     if (n < 2 || !bytes_is(words[0], "user")) {
         (void)buf_printf(error, "%s:%d should start with user keyword followed by the username. ", file, number);
         return;
     }
     if (acl_find(set, words[1])) {
-        (void)buf_printf(error, "WARNING: Duplicate user '%.*s' found on line %d. ", (int)words[1].n, words[1].p,
-                         number);
+        struct bytes name = log_user_bytes(words[1]);
+        (void)buf_printf(error, "WARNING: Duplicate user '%.*s' found on line %d. ", (int)name.n, name.p, number);
         return;
     }
     struct acl_user *u = make_user(set, words[1], (int)n - 2, words + 2, &wrong);
@@ -353,6 +368,27 @@ static void read_line(struct acl *set, struct bytes line, int number, struct are
         (void)buf_printf(error, "%s:%d: Error in applying operation '%s': %s. ", file, number, wrong.rule, wrong.why);
     else
         (void)buf_printf(error, "%s:%d: %s. ", file, number, wrong.why);
+    if (strcmp(wrong.why, "Syntax error") == 0)
+        explain_syntax_error(&wrong, words, n, error);
+}
+
+static void read_lines(struct acl *set, struct bytes text, struct buf *error)
+{
+    struct arena arena;
+    arena_init(&arena);
+    for (int number = 1; text.n; number++) {
+        const char *end = memchr(text.p, '\n', text.n);
+        struct bytes line = bytes_of(text.p, end ? (size_t)(end - text.p) : text.n);
+        size_t errors = error->n;
+        read_line(set, line, number, &arena, error);
+        const char *pitfall = textfile_pitfall(line);
+        if (pitfall && error->n > errors)
+            (void)buf_printf(error, "%s ", pitfall);
+        else if (pitfall)
+            log_warning("Check line %d of %s. %s", number, file_of(set), pitfall);
+        text = bytes_of(text.p + line.n + (end != NULL), text.n - line.n - (end != NULL));
+    }
+    arena_done(&arena);
 }
 
 static void free_users(struct acl *a)
@@ -421,21 +457,17 @@ static void replace_users(struct acl *a, struct acl *set)
 int acl_load(struct acl *a, struct buf *ret_error)
 {
     struct buf text;
-    struct arena arena;
-    int number = 1, r = io_read_file(file_of(a), INT_MAX, &text);
+    int r = io_read_file(file_of(a), INT_MAX, &text);
     if (r < 0) {
         (void)buf_printf(ret_error, "Error loading ACLs, opening file '%s': %s", file_of(a), strerror(-r));
         return -EINVAL;
     }
     struct acl set = { .node = a->node };
-    arena_init(&arena);
-    for (struct bytes left = buf_bytes(&text); left.n; number++) {
-        const char *end = memchr(left.p, '\n', left.n);
-        size_t n = end ? (size_t)(end - left.p) : left.n;
-        read_line(&set, bytes_of(left.p, n), number, &arena, ret_error);
-        left = bytes_of(left.p + n + (end != NULL), left.n - n - (end != NULL));
-    }
-    arena_done(&arena);
+    const char *cause = textfile_decode_commands(&text, NULL);
+    if (cause)
+        (void)buf_printf(ret_error, "The file %s %s. ", file_of(a), cause);
+    else
+        read_lines(&set, buf_bytes(&text), ret_error);
     buf_done(&text);
     if (ret_error->n) {
         free_users(&set);
@@ -496,8 +528,9 @@ static int start_with_line(struct acl *a, const struct config_line *line)
         take_over(a, u);
         return 0;
     }
-    log_warning("Error loading ACL rule '%s' for the user named '%.*s': %s", wrong.rule, (int)name.n, name.p,
-                *wrong.why ? wrong.why : "Unmatched parenthesis");
+    name = log_user_bytes(name);
+    log_warning("Error loading ACL rule '%s' for the user named '%.*s': %s", log_user_text(wrong.rule), (int)name.n,
+                name.p, *wrong.why ? wrong.why : "Unmatched parenthesis");
     log_warning("Critical error while loading ACLs. Exiting.");
     return -EINVAL;
 }
@@ -609,7 +642,7 @@ static void warn_of_disabled(const struct acl *a)
             log_warning(
                 "The user '%s' is disabled (there is no 'on' modifier in the user description). Make sure this is "
                 "not a configuration error.",
-                a->users[i]->name);
+                log_user_text(a->users[i]->name));
 }
 
 int acl_start(struct acl *a)

@@ -7,6 +7,7 @@
 
 #include "common/alloc.h"
 #include "common/log.h"
+#include "common/textfile.h"
 
 #define NODES_CONF_MAX ((size_t)256 * 1024 * 1024)
 
@@ -56,11 +57,13 @@ int nodes_file_load(const struct nodes_file *f, struct cluster *machine, msec_t 
         log_warning("Loading the cluster node config from %s: %s", f->path, strerror(-r));
         return r;
     }
-    bool ok = cluster_load(machine, buf_bytes(&text), now, wall, &error);
+    const char *cause = textfile_decode(&text);
+    bool ok = !cause && cluster_load(machine, buf_bytes(&text), now, wall, &error);
     buf_done(&text);
     if (ok)
         return 0;
-    log_warning("Unrecoverable error: corrupted cluster config file \"%s\": %s", f->path, error);
+    log_warning("Unrecoverable error: corrupted cluster config file \"%s\": %s%s", f->path, cause ? "the file " : "",
+                cause ? cause : error);
     return -EINVAL;
 }
 

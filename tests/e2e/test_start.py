@@ -120,15 +120,6 @@ def test_bad_lines_in_a_file(tmp_path, line):
     assert code == 1 and b">>> '" + line.encode() in err, err
 
 
-def test_a_file_as_editors_of_other_systems_save_it(start, tmp_path):
-    (tmp_path / "a.conf").write_bytes(b"\xef\xbb\xbfhz 21\r\nmaxclients 111\r\n")
-    s = start(conf="include %s\n" % (tmp_path / "a.conf"))
-    assert s.config("hz") == "21" and s.config("maxclients") == "111"
-    (tmp_path / "b.conf").write_text("hz 21\n", encoding="utf-16")
-    code, out, err = run_once(tmp_path / "b.conf")
-    assert code == 1 and b"is in UTF-16: save it as UTF-8" in out + err
-
-
 def test_a_missing_config_file_is_fatal():
     code, out, err = run_once("/nonexistent/ouro.conf")
     assert code == 1

@@ -33,6 +33,7 @@ foreach name : [
     'sort',
     'table',
     'text',
+    'textfile',
     'thread',
     'xxh3',
 ]

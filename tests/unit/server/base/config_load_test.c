@@ -173,7 +173,9 @@ Test(config_load, lines_of_a_file_are_split_as_redis_does)
         { "requirepass 'a\\x41\\''", "requirepass", "requirepass=a\\x41'\n" },
         { "\n\r\n  # comment\n\t HZ \t 7 \r\n", "hz", "hz=7\n" },
         { "\"hz\" '7'", "hz", "hz=7\n" },
-        { "hz 5 # five", NULL, "1\n>>> 'hz 5 # five'\nwrong number of arguments\n" },
+        { "hz 5 # five", NULL,
+          "1\n>>> 'hz 5 # five'\nwrong number of arguments\n"
+          "A comment must be on a line of its own; here it is read as more values.\n" },
         { "port 7\n\nlogfile \"abc\n", NULL,
           "3\n>>> 'logfile \"abc'\nUnbalanced quotes in configuration line\n" },
         { "save 10 1\nsave 20 2 30 3", "save", "save=10 1 20 2 30 3\n" },
