@@ -4,12 +4,12 @@
 #include <errno.h>
 #include <limits.h>
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <stdio.h>
 
 #include "common/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
+#include "common/tls/pem.h"
 
 enum { TICKET_KEYS = 80 }; /* bytes, of OpenSSL's own rules for tickets */
 
@@ -64,22 +64,19 @@ static int fail_text(struct buf *why, const char *text, const char *value)
     return -EINVAL;
 }
 
+/* Adds what pem.h found out about the file to the reason that is already there. */
+static int add_cause(int error, struct buf *why, const char *cause)
+{
+    if (cause)
+        (void)buf_printf(why, " (the file %s)", cause);
+    return error;
+}
+
 /* ---- the steps ---- */
 
 static bool is_set(const char *text)
 {
     return text && text[0];
-}
-
-/* Never asks on the terminal. */
-static int on_passphrase(char *to, int n, int writes, void *pass)
-{
-    (void)writes;
-    struct bytes text = bytes_of_str(pass ? pass : "");
-    if (text.n == 0 || text.n > (size_t)n)
-        return -1;
-    memcpy(to, text.p, text.n);
-    return (int)text.n;
 }
 
 static int set_protocols(SSL_CTX *ctx, const char *text, struct buf *why)
@@ -137,14 +134,11 @@ static int load_pair(SSL_CTX *ctx, const struct tls_rules *r, struct buf *why)
         return fail_text(why, "No tls-cert-file configured!%s", "");
     if (!is_set(r->key_file))
         return fail_text(why, "No tls-key-file configured!%s", "");
-    SSL_CTX_set_default_passwd_cb(ctx, on_passphrase);
-    SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(uintptr_t)r->key_pass);
-    if (SSL_CTX_use_certificate_chain_file(ctx, r->cert_file) <= 0)
-        return fail(why, "Failed to load certificate", r->cert_file);
-    /* The check finds a key of another kind, which the loading leaves for the first handshake. */
-    if (SSL_CTX_use_PrivateKey_file(ctx, r->key_file, SSL_FILETYPE_PEM) <= 0 || SSL_CTX_check_private_key(ctx) <= 0)
-        return fail(why, "Failed to load private key", r->key_file);
-    SSL_CTX_set_default_passwd_cb_userdata(ctx, NULL);
+    const char *cause = NULL;
+    if (!pem_use_chain(ctx, r->cert_file, &cause))
+        return add_cause(fail(why, "Failed to load certificate", r->cert_file), why, cause);
+    if (!pem_use_key(ctx, r->key_file, r->key_pass, &cause))
+        return add_cause(fail(why, "Failed to load private key", r->key_file), why, cause);
     return 0;
 }
 
@@ -158,27 +152,23 @@ static int load_trust(SSL_CTX *ctx, const struct tls_rules *r, enum tls_role rol
                    ? 0
                    : fail_text(why, "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, "
                                     "tls-replication or tls-auth-clients are enabled!%s", "");
-    if (SSL_CTX_load_verify_locations(ctx, file, dir) <= 0)
-        return fail(why, "Failed to configure CA certificate(s) file/directory", NULL);
+    const char *cause = NULL;
+    if ((file && !pem_use_authorities(ctx, file, &cause)) || (dir && SSL_CTX_load_verify_dir(ctx, dir) <= 0))
+        return add_cause(fail(why, "Failed to configure CA certificate(s) file/directory", NULL), why, cause);
     return 0;
 }
 
 static int load_dh(SSL_CTX *ctx, const char *path, struct buf *why)
 {
-    if (!is_set(path))
+    const char *cause = NULL;
+    if (!is_set(path) || pem_use_dh(ctx, path, &cause))
         return 0;
-    BIO *file = BIO_new_file(path, "r");
-    if (!file) {
-        (void)buf_printf(why, "Failed to load %s: %s", path, strerror(errno));
-        ERR_clear_error();
-        return -EINVAL;
-    }
-    EVP_PKEY *dh = PEM_read_bio_Parameters(file, NULL);
-    BIO_free(file);
-    if (dh && SSL_CTX_set0_tmp_dh_pkey(ctx, dh) > 0)
-        return 0;
-    EVP_PKEY_free(dh);
-    return fail_text(why, "%s: failed to read DH params.", path);
+    unsigned long first = ERR_peek_error();
+    if (!ERR_SYSTEM_ERROR(first))
+        return add_cause(fail_text(why, "%s: failed to read DH params.", path), why, cause);
+    (void)buf_printf(why, "Failed to load %s: %s", path, strerror(ERR_GET_REASON(first)));
+    ERR_clear_error();
+    return -EINVAL;
 }
 
 static int set_ciphers(SSL_CTX *ctx, const struct tls_rules *r, struct buf *why)

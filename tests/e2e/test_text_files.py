@@ -1,11 +1,15 @@
-"""Configuration, ACL and cluster files as editors and shells of other systems save them."""
+"""Configuration, ACL, cluster and PEM files as editors and shells of other systems save them."""
 
+import base64
 import gzip
 import pathlib
+import ssl
+import textwrap
 
 import pytest
 
 from harness import run_once
+from tls_harness import TlsRaw, at, context, start_tls, tls_args
 
 pytestmark = pytest.mark.ouro_only
 
@@ -68,3 +72,46 @@ def test_the_cause_is_named_for_an_acl_file(start, tmp_path):
         assert "hunter2" not in said
         users.write_bytes(gzip.compress(b"user app on\n"))
         assert "is compressed with gzip" in c.cmd("ACL", "LOAD")
+
+
+# ---- PEM ----
+
+def pem(name):
+    return pathlib.Path(at(name)).read_text()
+
+
+PEM_FORMS = {"utf-16": FORMS["utf-16"], "cr": FORMS["cr"], "indented": lambda text: textwrap.indent(text, "    ").encode(),
+             "joined": lambda text: text.replace("-----\n-----BEGIN", "----------BEGIN").encode()}
+
+
+@pytest.mark.parametrize("form", PEM_FORMS)
+def test_pem_files(start, tmp_path, form):
+    files = {"cert_file": pem("server.crt") + pem("ca.crt"), "key_file": pem("server.key"),
+             "ca_cert_file": pem("server.crt") + pem("ca.crt")}
+    for name, text in files.items():
+        (tmp_path / name).write_bytes(PEM_FORMS[form](text))
+    s = start_tls(start, **{name: tmp_path / name for name in files})
+    with TlsRaw(s.tls_port) as c:
+        assert c.cmd("PING") == b"PONG"
+
+
+def test_an_authority_that_was_disabled_by_indenting_it_stays_untrusted(start, tmp_path):
+    (tmp_path / "ca.crt").write_text(pem("server.crt") + textwrap.indent(pem("ca.crt"), "  "))
+    s = start_tls(start, ca_cert_file=tmp_path / "ca.crt")
+    with pytest.raises(OSError), TlsRaw(s.tls_port, context(version=ssl.TLSVersion.TLSv1_2)):
+        pass
+
+
+@pytest.mark.parametrize("change, said", [
+    (ssl.PEM_cert_to_DER_cert, "binary format (DER"),
+    (lambda text: base64.b64encode(text.encode()), "decode it with base64 -d"),
+    (lambda text: text.replace("\n", "\\n").encode(), "in place of line breaks"),
+    (lambda text: text.replace("\n", " ").encode(), "has lost its line breaks"),
+    (lambda text: text[:300].encode(), "is truncated"),
+    (lambda text: gzip.compress(text.encode()), "gzip"),
+    (lambda text: b"", "is empty"),
+])
+def test_the_cause_is_named_for_a_certificate(tmp_path, change, said):
+    (tmp_path / "a.crt").write_bytes(change(pem("server.crt")))
+    code, out, _ = run_once("--port", 0, "--dir", tmp_path, *tls_args(1, cert_file=tmp_path / "a.crt"))
+    assert code == 1 and said.encode() in out

@@ -33,26 +33,29 @@ static const struct {
       "tls-auth-clients are enabled!" },
     { { .cert_file = "/none" }, TLS_ACCEPTS, "Failed to load certificate: /none: " SYSTEM_NONE },
     { { .cert_file = AT("server.key") }, TLS_ACCEPTS,
-      "Failed to load certificate: " AT("server.key") ": error:0480006C:PEM routines::no start line" },
+      "Failed to load certificate: " AT("server.key") ": error:0480006C:PEM routines::no start line"
+      " (the file contains a private key instead)" },
     { { .key_file = "/none" }, TLS_ACCEPTS, "Failed to load private key: /none: " SYSTEM_NONE },
     { { .key_file = AT("client.key") }, TLS_DIALS,
       "Failed to load private key: " AT("client.key") ": error:05800074:x509 certificate routines::key values "
       "mismatch" },
     { { .key_file = AT("secret.key") }, TLS_ACCEPTS,
       "Failed to load private key: " AT("secret.key") ": error:07880109:common libcrypto routines::interrupted or "
-      "cancelled" },
+      "cancelled (the file is encrypted, and tls-key-file-pass is not set)" },
     { { .key_file = AT("secret.key"), .key_pass = "wrong" }, TLS_ACCEPTS,
-      "Failed to load private key: " AT("secret.key") ": error:1C800064:Provider routines::bad decrypt" },
+      "Failed to load private key: " AT("secret.key") ": error:1C800064:Provider routines::bad decrypt"
+      " (the file is encrypted, and the passphrase does not decrypt it)" },
     { { .ca_file = "/none" }, TLS_ACCEPTS, "Failed to configure CA certificate(s) file/directory: " SYSTEM_NONE },
     { { .ca_file = AT("server.key") }, TLS_DIALS,
       "Failed to configure CA certificate(s) file/directory: error:05800088:x509 certificate routines::no certificate "
-      "or crl found" },
+      "or crl found (the file contains a private key instead)" },
     { { .protocols = "TLSv1.2 SSLv3" }, TLS_ACCEPTS,
       "Invalid tls-protocols specified. Use a combination of 'TLSv1', 'TLSv1.1', 'TLSv1.2' and 'TLSv1.3'." },
     { { .ciphers = "x" }, TLS_ACCEPTS, "Failed to configure ciphers: x" },
     { { .ciphersuites = "x" }, TLS_ACCEPTS, "Failed to configure ciphersuites: x" },
     { { .dh_file = "/none" }, TLS_ACCEPTS, "Failed to load /none: No such file or directory" },
-    { { .dh_file = AT("ca.crt") }, TLS_ACCEPTS, AT("ca.crt") ": failed to read DH params." },
+    { { .dh_file = AT("ca.crt") }, TLS_ACCEPTS,
+      AT("ca.crt") ": failed to read DH params. (the file contains a certificate instead)" },
 };
 
 static struct tls_rules over_plain(struct tls_rules r)
