@@ -115,12 +115,10 @@ Test(options, every_value_can_be_set_to_what_it_is)
 Test(options, all_names_of_redis_7_2_are_there)
 {
     struct loaded *l = LOAD("--hz", "10");
-    int names = -9; /* without announce-redis-version, six of COMMANDLOG, primaryauth and primaryuser */
+    int names = 0;
     for (const char *p = get(l->config, "*"); *p; p++)
         names += *p == '\n';
-    /* io-backend, availability-zone, cluster-databases, error-hints; three of HTTP, four of files, seven of
-     * replication, two of TLS */
-    cr_expect_eq(names, 195 + 4 + 3 + 4 + 7 + 2);
+    cr_expect_geq(names, 195); /* tests/e2e/test_manual_tables.py compares the names one by one */
     unload(l);
 }
 
