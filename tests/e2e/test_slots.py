@@ -168,6 +168,11 @@ class TestAnalyse:
         tool("analyse", address, "--password", "secret")
         tool("analyse", address, "--user", "default", "--password", "secret")
 
+    def test_tags_are_printed_as_text(self):
+        said = tool("analyse", "-", stdin="key;bytes\n{caf\u00e9}:1;1.200,5\n{a\x1b[2J\u009b}:1;5\n")
+        assert "{caf\u00e9}" in said and "{a?[2J??}" in said
+        assert "1200" in tool("analyse", "-", "--json", "--decimal-mark", ",", stdin="k\t1.200\n")
+
     def test_what_goes_wrong(self, server):
         assert "line 1" in tool("analyse", "-", stdin="k\tx\n", code=1)
         assert "refused" in tool("analyse", "127.0.0.1:%d" % servers.free_port(), code=1)

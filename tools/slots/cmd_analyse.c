@@ -30,16 +30,13 @@ static bool read_file(struct analysis *a)
 {
     const char *path = a->o->what;
     FILE *f = strcmp(path, "-") == 0 ? stdin : fopen(path, "r");
-    long line = 0;
+    struct sheet_report said = SHEET_REPORT_INIT;
     if (!f)
         return complain("%s: %s", path, strerror(errno)) == 0;
-    bool ok = keyfile_read(f, a->tags, &a->map, &a->has[BY_MEMORY], &a->has[BY_OPS], &line);
+    bool ok = keyfile_read(f, &a->o->input, a->tags, &a->map, &a->has[BY_MEMORY], &a->has[BY_OPS], &said);
     if (f != stdin)
         (void)fclose(f);
-    if (!ok && line)
-        (void)complain("%s, line %ld: not a key with bytes and operations behind TABs", path, line);
-    else if (!ok)
-        (void)complain("%s: could not be read", path);
+    sheet_report_print(&said, path);
     return ok;
 }
 
@@ -118,12 +115,28 @@ static struct balance balance_of(const struct analysis *a, int masters)
     return b;
 }
 
+/* The length of the printable ASCII or UTF-8 character at the start of the text, or 0. */
+static size_t printable_bytes(const unsigned char *p, size_t n)
+{
+    if (p[0] < 0x80)
+        return p[0] >= ' ' && p[0] != 0x7f;
+    size_t bytes = p[0] < 0xc2 || p[0] > 0xf4 ? 0 : p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : 4;
+    for (size_t i = 1; i < bytes; i++)
+        if (i == n || (p[i] & 0xc0) != 0x80)
+            return 0;
+    return p[0] == 0xc2 && p[1] < 0xa0 ? 0 : bytes; /* U+0080 to U+009F are control characters */
+}
+
 static void print_text(struct bytes t)
 {
-    enum { SHOWN = 48 };
-    for (size_t i = 0; i < t.n && i < SHOWN; i++)
-        putchar(t.p[i] >= ' ' && (unsigned char)t.p[i] != 0x7F ? t.p[i] : '?');
-    if (t.n > SHOWN)
+    enum { SHOWN = 48 }; /* characters */
+    size_t i = 0;
+    for (int shown = 0; i < t.n && shown < SHOWN; shown++) {
+        size_t n = printable_bytes((const unsigned char *)t.p + i, t.n - i);
+        printf("%.*s", n ? (int)n : 1, n ? t.p + i : "?");
+        i += n ? n : 1;
+    }
+    if (i < t.n)
         fputs("...", stdout);
 }
 

@@ -23,13 +23,12 @@ struct planning {
 static bool read_table(struct planning *p)
 {
     FILE *f = fopen(p->o->what, "r");
-    long line = 0;
+    struct sheet_report said = SHEET_REPORT_INIT;
     if (!f)
         return complain("%s: %s", p->o->what, strerror(errno)) == 0;
-    bool ok = slotfile_read(f, &p->map, &line);
+    bool ok = slotfile_read(f, &p->o->input, &p->map, &said);
     (void)fclose(f);
-    if (!ok)
-        (void)complain("%s, line %ld: not \"slot owner keys bytes cpu ops\"", p->o->what, line);
+    sheet_report_print(&said, p->o->what);
     return ok;
 }
 

@@ -1,13 +1,14 @@
-/* Files of keys and files of slots, as texts. */
+/* Key lists and slot tables, in any of the forms that sheet.h reads. Both functions return false with the reason in the
+ * report. */
 #pragma once
 
-#include <stdio.h>
-
 #include "model.h"
+#include "sheet.h"
 #include "tags.h"
 
-/* One key a line, then TAB bytes, TAB operations, both optional. ret_has_memory, ret_has_ops: whether any line had
- * them. False: a line is malformed (its number in ret_line), or a read error (0). */
-bool keyfile_read(FILE *, struct tags *, struct slot_map *, bool *ret_has_memory, bool *ret_has_ops, long *ret_line);
-/* A table of slots: slot, owner, keys, bytes, cpu, ops; owners are any words, "-": nobody. "#" begins a comment. */
-bool slotfile_read(FILE *, struct slot_map *, long *ret_line);
+/* One key per row, optionally with bytes and operations; or the output of KEYS or SCAN as redis-cli prints it.
+ * ret_has_memory, ret_has_ops: whether any row had that column. */
+bool keyfile_read(FILE *, const struct sheet_options *, struct tags *, struct slot_map *, bool *ret_has_memory,
+                  bool *ret_has_ops, struct sheet_report *);
+/* One slot per row: slot, owner, keys, bytes, cpu, ops. An owner is any word, or "-" for none. "#" begins a comment. */
+bool slotfile_read(FILE *, const struct sheet_options *, struct slot_map *, struct sheet_report *);

@@ -1,6 +1,7 @@
 # ouro-slots: the reckoning (a library that tests link), and what asks servers (hiredis; without it there is no ouro-slots).
 slots_lib = static_library('slots',
   'model.c', 'tags.c', 'plan.c', 'picture.c', 'keyfile.c', 'planfile.c', 'options.c',
+  'sheet.c', 'sheet_layout.c', 'sheet_number.c',
   include_directories: root_inc,
   dependencies: [cli_dep, m_dep],
 )

@@ -21,13 +21,17 @@ static const char help_all[] =
     "\n"
     "Options:\n";
 
+#define INPUT_HELP                                                                                               \
+    "      --input FORMAT        auto (default), csv, or plain to take FILE literally: no header, quotes or CSV.\n" \
+    "      --decimal-mark CHAR   '.' or ',', for files in which numbers such as 1.200 are ambiguous.\n"
+
 static const char help_analyse[] =
     "Usage: ouro-slots analyze FILE|HOST:PORT [OPTION]...\n"
     "Finds the heaviest hash tags and predicts how evenly the load can be spread. 'analyse' is the same command.\n"
     "\n"
-    "FILE has one key per line, optionally followed by its bytes and its operations, separated by tabs. Use - for\n"
-    "standard input. HOST:PORT (or -h, -p, -u) names a server or any node of a cluster. The keys of database 0 are\n"
-    "read with SCAN, and a sample of them is measured with MEMORY USAGE.\n"
+    "FILE has one key per line, optionally followed by its bytes and its operations, separated by tabs. It can also\n"
+    "be a CSV file or the output of redis-cli. Use - for standard input. HOST:PORT (or -h, -p, -u) names a server or\n"
+    "any node of a cluster. The keys of database 0 are read with SCAN, and a sample is measured with MEMORY USAGE.\n"
     "\n"
     "Keys with the same hash tag always stay on one master. For each heavy tag, the report shows the number of\n"
     "masters beyond which adding masters no longer helps.\n"
@@ -38,6 +42,7 @@ static const char help_analyse[] =
     "      --top N               Number of tags to show (default: 20).\n"
     "      --slot N              Show only the tags and keys of this slot.\n"
     "      --sample N            Number of keys to measure on a server (default: 20000).\n"
+    INPUT_HELP
     "      --map                 Print a map of the 16384 slots.\n"
     "      --svg FILE            Write the map as an image.\n"
     "      --no-color            Do not use ANSI colors.\n";
@@ -49,7 +54,7 @@ static const char help_plan[] =
     "\n"
     "HOST:PORT (or -h, -p, -u) names any node of the cluster. The load comes from CLUSTER SLOT-STATS; on nodes\n"
     "without that command, keys are counted and memory is sampled. FILE is a table with one slot per line: slot,\n"
-    "owner, keys, bytes, CPU time in microseconds, and operations.\n"
+    "owner, keys, bytes, CPU time in microseconds, and operations, separated by spaces or tabs, or as CSV.\n"
     "\n"
     "Options:\n"
     "      --by METRIC           What to balance: memory (default), keys, cpu or ops.\n"
@@ -57,6 +62,7 @@ static const char help_plan[] =
     "      --within PERCENT      Stop searching this close to the best possible balance (default: 2).\n"
     "      --sample N            Keys to measure per slot on nodes that do not report memory (default: 5).\n"
     "      --out PLAN            Write the moves to a file for 'ouro-slots run'.\n"
+    INPUT_HELP
     "      --map                 Print maps of the slots before and after.\n"
     "      --svg FILE            Write the maps as an image.\n"
     "      --no-color            Do not use ANSI colors.\n";
@@ -113,6 +119,24 @@ static bool parse_metric(void *to, const char *text)
     return metric_parse(text, &o->by);
 }
 
+static bool parse_input(void *to, const char *text)
+{
+    static const char *const names[] = { [SHEET_AUTO] = "auto", [SHEET_PLAIN] = "plain", [SHEET_CSV] = "csv" };
+    for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++) {
+        if (strcmp(text, names[i]) != 0)
+            continue;
+        *(enum sheet_format *)to = (enum sheet_format)i;
+        return true;
+    }
+    return false;
+}
+
+static bool parse_decimal_mark(void *to, const char *text)
+{
+    *(char *)to = text[0];
+    return strcmp(text, ".") == 0 || strcmp(text, ",") == 0;
+}
+
 /* Returns NULL if there is no such command. */
 static const char *help_of(const char *command)
 {
@@ -166,6 +190,8 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
     const struct cli_option table[] = {
         { "by", 0, CLI_CUSTOM, o, .parse = parse_metric },
         { "masters", 0, CLI_CUSTOM, o, .parse = parse_masters },
+        { "input", 0, CLI_CUSTOM, &o->input.format, .parse = parse_input },
+        { "decimal-mark", 0, CLI_CUSTOM, &o->input.decimal_mark, .parse = parse_decimal_mark },
         { "top", 0, CLI_INT, &o->top, 0, 10000 },
         { "slot", 0, CLI_INT, &o->slot, 0, SLOTS - 1 },
         { "sample", 0, CLI_INT, &o->sample, 1, 1e9 },

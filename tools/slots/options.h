@@ -2,6 +2,7 @@
 #pragma once
 
 #include "model.h"
+#include "sheet.h"
 #include "tools/cli/connection.h"
 
 #define NODES_MAX 1000
@@ -14,6 +15,7 @@ struct options {
     bool live;           /* it is HOST:PORT */
     struct connection_options server;
     char address[280]; /* holds `what` when options named the server */
+    struct sheet_options input; /* how to read `what` if it is a file */
     enum metric by;
     bool by_given, json, map, no_color, dry_run;
     int top, sample, batch, timeout_ms;
