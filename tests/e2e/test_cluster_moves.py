@@ -116,6 +116,25 @@ def test_a_failed_replica_is_not_awaited_and_drops_the_moved_keys_when_it_is_pro
     assert replica.is_master() and keys(replica) == 0
 
 
+def test_a_target_that_dies_before_its_claim_is_heard_returns_as_a_replica(move):
+    def drop_packets(kind):
+        for node in move.cluster.nodes:
+            assert node is target or node.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", kind) == b"OK"
+    target, replica = move.target, move.target_replica
+    assert move.source.cmd("CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")
+    wait_until(lambda: all(n.nodes()[move.source.id()]["epoch"] == move.source.me()["epoch"] for n in (target, replica)))
+    move.open()
+    assert move.source.cmd(*move.migrate("{b}x", "{b}y")) == b"OK"
+    drop_packets(1)     # PONG, which carries claims
+    assert target.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", target.id()) == b"OK"
+    target.stop(signal.SIGKILL)
+    drop_packets(-1)
+    wait_until(lambda: move.cluster.owner(SLOT) is replica, 30)
+    target.start()
+    wait_until(target.in_sync, 30)
+    assert move.cluster.owner(SLOT) is replica and keys(replica) == keys(target) == 2
+
+
 def test_a_master_that_restarts_from_an_older_snapshot_does_not_reopen_a_moved_slot():
     with Cluster(3) as cluster:
         source, target, _ = cluster.create().nodes
