@@ -14,13 +14,13 @@ BACKEND_INDEPENDENT = """
     bench cluster_databases cluster_file cluster_load cluster_scan command commandlog composite_lines config_values defrag
     doctor eviction expired_keys hash_fields history* liburing manual_tables memory_figures monitoring newer_commands
     newer_files old_files page payloads renamed repair replication_generations replication_vectors restore samples sizes
-    slots traces data_edges generated_commands steady_memory""".split()
+    slots traces data_edges generated_commands steady_memory cluster_moves""".split()
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
     *_guide *_guides bench clients cluster_databases cluster_load cluster_replicas config_values defrag disk_full doctor
     failover gauges guards history_* liburing lint monitoring page power_loss replicaof replication_* samples sentinel_mode
-    sizes slots staleness suspend tls_* generated_commands steady_memory""".split()
+    sizes slots staleness suspend tls_* generated_commands steady_memory cluster_moves""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag allocator spill".split()
