@@ -91,6 +91,7 @@ static void simulate(struct sentinel *s, enum failure failure)
 static void begin_selection(struct sentinel *s, struct master *m)
 {
     go_to(s, m, FAILOVER_SELECT);
+    ask_info(s, &m->i);
     EACH_INSTANCE(&m->replicas, i)
         ask_info(s, i);
 }
@@ -119,6 +120,19 @@ static bool awaits_answers(const struct sentinel *s, struct master *m)
     return false;
 }
 
+/* The master handed over to a replica that died before any Sentinel saw it promoted, or the two follow each other. No
+ * replica can take over, but the master still has the data. Only the leader may do this: another Sentinel may have
+ * demoted it on purpose. */
+static void reinstate(struct sentinel *s, struct master *m)
+{
+    const struct instance *followed = followed_by_master(m);
+    if (!followed || !(followed->down || followed->role == REPLICA) || !send_replicaof(s, &m->i, NULL))
+        return;
+    note(s, SENTINEL_WARNING, "Master '%s' follows %s, which cannot serve. Making it a master again.", m->i.name,
+         followed->name);
+    ask_info(s, &m->i);
+}
+
 static void select_replica(struct sentinel *s, struct master *m)
 {
     enum { HANDOVERS_MAX = 2 };
@@ -126,8 +140,10 @@ static void select_replica(struct sentinel *s, struct master *m)
         return;
     struct replica *r = choice_best(s, m, m->state_since);
     if (!r) {
-        if (!choice_exists(s, m) || s->env.now - m->state_since > m->failover_timeout)
-            give_up(s, m, "-failover-abort-no-good-slave");
+        if (choice_exists(s, m) && s->env.now - m->state_since <= m->failover_timeout)
+            return;
+        reinstate(s, m);
+        give_up(s, m, "-failover-abort-no-good-slave");
         return;
     }
     go_to(s, m, FAILOVER_SEND_NOONE);

@@ -105,7 +105,7 @@ struct replica {
     msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
     bool wants_failover; /* while it guards: the loss is recent enough to replace the master */
     bool stranger;       /* another server has its address (membership.c) */
-    msec_t master_until; /* when it was replaced as the master; 0: not by the last failover */
+    msec_t master_until; /* when it was replaced as the master; 0: we have not seen that */
     int priority;
     bool announced;
     int64_t offset;
@@ -279,6 +279,8 @@ void probe_instance(struct sentinel *, struct instance *);
 void ask_info(struct sentinel *, struct instance *);
 void on_ping(struct sentinel *, struct instance *, struct bytes answer, bool is_error);
 void on_info(struct sentinel *, struct instance *, struct bytes text);
+/* The replica of ours that the master itself follows without a connection, according to its last INFO, or NULL. */
+struct instance *followed_by_master(struct master *);
 void send_hello(struct sentinel *, struct instance *);
 void hello_soon(struct sentinel *, struct master *); /* everybody is to know now */
 void on_hello(struct sentinel *, struct bytes payload);

@@ -252,20 +252,23 @@ void master_reset(struct sentinel *s, struct master *m, bool keep_peers)
 void master_switch(struct sentinel *s, struct master *m, const struct address *to)
 {
     struct address now = *to, before = m->i.at;
+    struct other {
+        struct address at;
+        msec_t master_until;
+    } *others = mem_alloc(((size_t)instances(&m->replicas) + 1) * sizeof(*others));
     int n = 0;
-    struct address *others = mem_alloc(((size_t)instances(&m->replicas) + 1) * sizeof(*others));
     EACH_INSTANCE(&m->replicas, i)
         if (!same_address(&i->at, &now))
-            others[n++] = i->at;
+            others[n++] = (struct other){ i->at, replica_of(i)->master_until };
     if (!same_address(&before, &now))
-        others[n++] = before;
+        others[n++] = (struct other){ before, s->env.now };
     master_reset(s, m, true);
     m->i.at = now;
-    for (int i = 0; i < n; i++)
-        (void)replica_new(s, m, &others[i]);
+    for (int i = 0; i < n; i++) {
+        struct replica *r = replica_new(s, m, &others[i].at);
+        if (r)
+            r->master_until = others[i].master_until;
+    }
     mem_free(others);
-    struct instance *replaced = instance_at(&m->replicas, &before);
-    if (replaced)
-        replica_of(replaced)->master_until = s->env.now;
     save(s);
 }

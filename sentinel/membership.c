@@ -47,18 +47,24 @@ static bool may_have_lost_its_ids(const struct instance *i)
     return i->has_aof && i->history.origin <= LINEAGE_ORIGIN_FOREIGN && !i->history.previous_id[0];
 }
 
-/* A master that restarted empty before it was replaced got its keys from the group's own clients. */
-static bool served_the_group(const struct replica *r)
+/* A master that restarted empty shortly before it was replaced got its keys from the group's own clients. If it has
+ * restarted again since then, the origin of its data still tells when that was. */
+static bool served_the_group(const struct sentinel *s, const struct replica *r)
 {
-    enum { UPTIME_UNIT_MS = 1000 };
-    return r->master_until && r->i.started_at < r->master_until + UPTIME_UNIT_MS;
+    enum { SLACK_MS = 1000 }; /* INFO counts whole seconds */
+    if (!r->master_until)
+        return false;
+    const struct master *m = r->i.master;
+    int64_t origin = r->i.history.origin, replaced_at = s->env.wall - (s->env.now - r->master_until);
+    bool began_then = origin < replaced_at + SLACK_MS && replaced_at - origin - SLACK_MS < m->failover_timeout;
+    return r->i.started_at < r->master_until + SLACK_MS || (origin > LINEAGE_ORIGIN_FOREIGN && began_then);
 }
 
-static bool is_stranger(const struct replica *r)
+static bool is_stranger(const struct sentinel *s, const struct replica *r)
 {
     const struct instance *i = &r->i;
     if (!i->history.has_keys || !i->history.id[0] || !i->master->known_n || may_have_lost_its_ids(i) ||
-        served_the_group(r))
+        served_the_group(s, r))
         return false;
     uint64_t marks[MARKS];
     for (int k = marks_of(i, marks); k-- > 0;)
@@ -76,7 +82,7 @@ void membership_update(struct sentinel *s, struct instance *i, bool follows_mast
     struct replica *r = replica_of(i);
     if (follows_master && r->link_ok)
         remember(i);
-    bool stranger = !follows_master && is_stranger(r);
+    bool stranger = !follows_master && is_stranger(s, r);
     if (stranger && !r->stranger)
         note(s, SENTINEL_WARNING,
              "The server at %s has keys but shares no replication history with master '%s', so it is left alone. Run "

@@ -233,6 +233,24 @@ static struct report read_all(struct sentinel *s, struct instance *i, struct byt
     return r;
 }
 
+static struct bytes info_value(const struct instance *i, const char *line_start)
+{
+    struct bytes text = buf_bytes(&i->info);
+    size_t n = strlen(line_start);
+    const char *at = text.n ? memmem(text.p, text.n, line_start, n) : NULL;
+    const char *end = at ? memchr(at + n, '\r', text.n - (size_t)(at + n - text.p)) : NULL;
+    return end ? bytes_of(at + n, (size_t)(end - at) - n) : BYTES("");
+}
+
+struct instance *followed_by_master(struct master *m)
+{
+    struct address a;
+    if (m->i.role != REPLICA || !bytes_is(info_value(&m->i, "\nmaster_link_status:"), "down") ||
+        !address_set(&a, info_value(&m->i, "\nmaster_host:"), number(info_value(&m->i, "\nmaster_port:"))))
+        return NULL;
+    return instance_at(&m->replicas, &a);
+}
+
 /* ---- what follows from it ---- */
 
 static void role_changes(struct sentinel *s, struct instance *i, enum kind role)
