@@ -113,8 +113,8 @@ enum lineage_verdict lineage_judge(const struct lineage *master, const struct li
         return LINEAGE_KEPT;
     struct fork f;
     struct lineage_loss loss = { 0 };
-    enum lineage_verdict verdict =
-        find_fork(master, replica, &f) ? judge_fork(master, replica, f, &loss) : judge_unrelated(master, replica, &loss);
+    enum lineage_verdict verdict = find_fork(master, replica, &f) ? judge_fork(master, replica, f, &loss)
+                                                                  : judge_unrelated(master, replica, &loss);
     if (verdict == LINEAGE_LOST && ret_loss)
         *ret_loss = loss;
     return verdict;

@@ -22,7 +22,8 @@ static void node_info(struct world *w, int n, struct buf *b)
         (void)buf_printf(b,
                          "master_replid:%040d\r\nmaster_replid2:%040d\r\nmaster_repl_offset:%lld\r\n"
                          "second_repl_offset:1\r\n# Keyspace\r\n%s",
-                         node->history, node->previous, (long long)node->offset, node->has_keys ? "db0:keys=1\r\n" : "");
+                         node->history, node->previous, (long long)node->offset,
+                         node->has_keys ? "db0:keys=1\r\n" : "");
     if (node->master >= 0) {
         bool up = w->now - node->follows_since > 100 && !w->nodes[node->master].gone && !w->nodes[node->master].frozen;
         const char *down = node->never_linked ? "master_link_down_since_seconds:-1\r\n"
