@@ -6,7 +6,7 @@
 #include "common/text.h"
 #include "sheet_inner.h"
 
-enum { PIECE_BYTES = 256 * 1024 };
+enum { PIECE_BYTES = 256 * 1024, FENCE_MAX = sizeof("```console") };
 
 /* ---- messages ---- */
 
@@ -158,6 +158,8 @@ bool sheet_is_blank(const struct sheet *s, struct bytes line)
     if (s->options.format == SHEET_PLAIN && !s->schema->has_comments)
         return line.n == 0;
     line = sheet_trim(line);
+    if (line.n >= 3 && line.n <= FENCE_MAX && memcmp(line.p, "```", 3) == 0) /* around a block of Markdown */
+        return true;
     size_t i = 0;
     while (i < line.n && line.p[i] && strchr(",;\t\"", line.p[i]))
         i++;
@@ -274,6 +276,8 @@ static bool resolve_quotes(struct sheet *s, struct bytes line, struct cells *c)
         return sheet_unescape(s, bare, &c->v[0]);
     if (c->unclosed && (memmem(bare.p, bare.n, "\",\"", 3) || memmem(bare.p, bare.n, "\";\"", 3)) && bare.p[0] == '"')
         return sheet_fail(s, "the line has several quoted values; the columns are %s", s->schema->layout);
+    if (c->unclosed)
+        sheet_note(s, "a quote that does not enclose the whole cell is read as part of the key");
     if (!c->first_quoted)
         return true;
     struct bytes inner = c->v[0];

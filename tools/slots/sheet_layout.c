@@ -104,6 +104,8 @@ static bool is_header(struct sheet *s, const struct sample *m, int row, char sep
     int found = map_columns(s->schema, &c, cell_of), width = c.n;
     if (found != 1)
         return found > 1 && (separator != ' ' || found == width);
+    if (row + 1 == m->n)
+        return false;
     for (int i = 0; i < row; i++)
         if (!looks_like_title(m->text[i]))
             return false;
@@ -132,7 +134,7 @@ static void use_header(struct sheet *s, const struct sample *m, int row, char se
 /* Returns the first row of data, or 0 if there is no header. */
 static int find_header(struct sheet *s, const struct sample *m)
 {
-    for (int row = 0; row < TITLE_ROWS && row + 1 < m->n; row++) {
+    for (int row = 0; row < TITLE_ROWS && row < m->n; row++) {
         for (const char *separator = separators; *separator; separator++) {
             if (!is_header(s, m, row, *separator))
                 continue;
@@ -154,7 +156,7 @@ static bool fits(struct sheet *s, struct bytes line, char separator)
     sheet_split(s, line, separator, &c);
     if (c.n < schema->required || (separator == ' ' ? c.n : c.all_n) < 2)
         return false;
-    if (c.n > schema->n && separator != schema->separator)
+    if ((c.n > schema->n && separator != schema->separator) || (c.n == 1 && looks_like_title(c.v[0])))
         return false;
     for (int i = 0; i < c.n && i < schema->n; i++)
         if (schema->columns[i].kind != SHEET_TEXT && c.v[i].n && sheet_number(c.v[i], 0, &number) == NUMBER_INVALID)

@@ -55,6 +55,7 @@ Test(slots_files, every_form_of_a_key_list_gives_the_same_result)
     static const char *const forms[] = {
         "{t}:a\t1200\t1.5\nb\t30\nc\t4\t2",
         "\xef\xbb\xbf{t}:a\t1,200\t1.5\t\r\n\t\t\r\nb\t30\t\r\n   \r\nc\t4 \t2\r\n",
+        "Key report\t\t\n\t\t\n{t}:a\t1200\t1.5\nb\t30\t\nc\t4\t2\n",
         "{t}:a,1200,1.5\rb,30,\rc,4,2\r",
         "{t}:a 1200 1.5\nb   30\nc 4 2\n",
         "\"{t}:a\",\"1,200\",\"1.5\"\n,,\n\"b\", 30 ,\"\"\n\"c\",4,2\n",
@@ -133,6 +134,7 @@ Test(slots_files, errors_in_key_lists_name_the_line_and_the_cause)
         { "1) \"a\"\nb\n", "line 2: 'b' is not a key as redis-cli prints it" },
         { "\x1f\x8b\x08", "gzip" },
         { " \n\n", "no keys" },
+        { "```csv\nkey,bytes\n```\n", "no keys" },
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++) {
         struct result r = read_keys(bad[i][0]);
