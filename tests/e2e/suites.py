@@ -18,9 +18,10 @@ BACKEND_INDEPENDENT = """
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
-    *_guide *_guides bench clients cluster_databases cluster_load cluster_replicas config_values defrag disk_full doctor
-    failover gauges guards history_* liburing lint monitoring page power_loss replicaof replication_* samples sentinel_mode
-    sizes slots staleness suspend tls_* generated_commands steady_memory cluster_moves""".split()
+    *_guide *_guides bad_input bench clients clocks cluster_databases cluster_load cluster_moves cluster_replicas
+    cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands guards history_*
+    liburing lint migrate monitoring names newer_files overlapping_faults page power_loss renamed replicaof replication*
+    samples script_debug sentinel_mode shutdown_states sizes slots staleness steady_memory suspend tls*""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag allocator spill".split()
