@@ -105,6 +105,7 @@ struct replica {
     msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
     bool wants_failover; /* while it guards: the loss is recent enough to replace the master */
     bool stranger;       /* another server has its address (membership.c) */
+    bool unidentified;   /* it was replaced as the master before we had ever seen its INFO */
     msec_t master_until; /* when it was replaced as the master; 0: we have not seen that */
     int priority;
     bool announced;

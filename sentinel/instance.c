@@ -255,19 +255,22 @@ void master_switch(struct sentinel *s, struct master *m, const struct address *t
     struct other {
         struct address at;
         msec_t master_until;
+        bool unidentified;
     } *others = mem_alloc(((size_t)instances(&m->replicas) + 1) * sizeof(*others));
     int n = 0;
     EACH_INSTANCE(&m->replicas, i)
         if (!same_address(&i->at, &now))
-            others[n++] = (struct other){ i->at, replica_of(i)->master_until };
+            others[n++] = (struct other){ i->at, replica_of(i)->master_until, replica_of(i)->unidentified };
     if (!same_address(&before, &now))
-        others[n++] = (struct other){ before, s->env.now };
+        others[n++] = (struct other){ before, s->env.now, !m->i.info_at };
     master_reset(s, m, true);
     m->i.at = now;
     for (int i = 0; i < n; i++) {
         struct replica *r = replica_new(s, m, &others[i].at);
-        if (r)
-            r->master_until = others[i].master_until;
+        if (!r)
+            continue;
+        r->master_until = others[i].master_until;
+        r->unidentified = others[i].unidentified;
     }
     mem_free(others);
     save(s);

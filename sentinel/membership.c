@@ -64,7 +64,7 @@ static bool is_stranger(const struct sentinel *s, const struct replica *r)
 {
     const struct instance *i = &r->i;
     if (!i->history.has_keys || !i->history.id[0] || !i->master->known_n || may_have_lost_its_ids(i) ||
-        served_the_group(s, r))
+        r->unidentified || served_the_group(s, r))
         return false;
     uint64_t marks[MARKS];
     for (int k = marks_of(i, marks); k-- > 0;)
@@ -80,8 +80,10 @@ void membership_update(struct sentinel *s, struct instance *i, bool follows_mast
         return;
     }
     struct replica *r = replica_of(i);
-    if (follows_master && r->link_ok)
+    if (follows_master && r->link_ok) {
         remember(i);
+        r->unidentified = false;
+    }
     bool stranger = !follows_master && is_stranger(s, r);
     if (stranger && !r->stranger)
         note(s, SENTINEL_WARNING,
