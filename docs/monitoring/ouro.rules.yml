@@ -1,5 +1,5 @@
-# Alerts for Ouro, and for redis-server behind redis_exporter where the name begins with redis_.
-# Each one says what is wrong with its numbers; the doctor of the node (redis-cli --raw DOCTOR) names the cure.
+# Alerts for Ouro. Rules that use only redis_* metrics also work for redis-server with redis_exporter.
+# Each summary includes the measured value. For a suggested fix, run redis-cli --raw DOCTOR on the node.
 groups:
   - name: ouro
     rules:
@@ -8,21 +8,21 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} doesn't answer"
+          summary: "{{ $labels.instance }} is down or unreachable"
 
       - alert: OuroBusy
         expr: rate(redis_active_time_main_thread_seconds_total[5m]) > 0.8
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} works {{ $value | humanizePercentage }} of the time: one node can do little more"
+          summary: "{{ $labels.instance }} is near capacity: CPU utilization is {{ $value | humanizePercentage }}"
 
       - alert: OuroStopped
         expr: rate(ouro_cpu_throttled_seconds_total[5m]) > 0.05 or rate(ouro_cpu_wait_seconds_total[5m]) > 0.2
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has work and no processor for {{ $value | humanizePercentage }} of the time"
+          summary: "{{ $labels.instance }} is throttled or waiting for a CPU {{ $value | humanizePercentage }} of the time"
 
       - alert: OuroMemoryFull
         expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
@@ -36,20 +36,20 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes: {{ $labels.err }}"
+          summary: "{{ $labels.instance }} is rejecting writes: {{ $labels.err }}"
 
       - alert: OuroClientsFull
         expr: redis_connected_clients / redis_config_maxclients > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the clients that it may have"
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of maxclients"
 
       - alert: OuroSaveFailed
         expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} can't save its data"
+          summary: "{{ $labels.instance }} cannot write its snapshot or AOF"
 
       - alert: OuroCertificateEnds
         expr: redis_tls_server_cert_expires_in_seconds < 7 * 86400
@@ -62,7 +62,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Replica {{ $labels.replica }} of {{ $labels.instance }} has data that are {{ $value | humanizeDuration }} old"
+          summary: "Replica {{ $labels.replica }} of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
 
       - alert: OuroMasterLinkDown
         expr: redis_master_link_up == 0
@@ -76,18 +76,18 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The cluster doesn't serve all slots, says {{ $labels.instance }}"
+          summary: "{{ $labels.instance }} reports that the cluster is not serving all slots"
 
       - alert: OuroHeavySlot
         expr: ouro_slot_heaviest_ratio{by="cpu"} > 0.5 and on(instance) rate(redis_active_time_main_thread_seconds_total[5m]) > 0.5
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "One slot has {{ $value | humanizePercentage }} of the load of {{ $labels.instance }}: more masters don't help"
+          summary: "One slot causes {{ $value | humanizePercentage }} of the load on {{ $labels.instance }}; more masters will not help"
 
       - alert: OuroFinding
         expr: ouro_doctor_finding{severity="error"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The doctor of {{ $labels.instance }} found {{ $labels.check }}; redis-cli --raw DOCTOR says what to do"
+          summary: "DOCTOR reports {{ $labels.check }} on {{ $labels.instance }}; run redis-cli --raw DOCTOR for the fix"

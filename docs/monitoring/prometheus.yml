@@ -1,4 +1,4 @@
-# Prometheus asks each node of a deployment; see docs/metrics.md.
+# Prometheus scrapes every node of a deployment; see docs/metrics.md.
 global:
   scrape_interval: 15s
 
@@ -9,6 +9,6 @@ scrape_configs:
   - job_name: redis                 # the name that public dashboards and alerts expect
     static_configs:
       - targets: ["127.0.0.1:9121"] # http-port of each node
-    # basic_auth:                   # a user of the ACL who may run INFO
+    # basic_auth:                   # an ACL user with permission to run INFO
     #   username: metrics
     #   password_file: /etc/prometheus/ouro-password

@@ -107,7 +107,7 @@ static bool is_overloaded(struct http_conn *c, usec_t now, bool busy)
     if (!busy && waiting_output(c->http) <= OUTPUT_MAX)
         return false;
     http_say(c, 503, "Retry-After: 1\r\n",
-             busy ? "A script is running.\n" : "Too many answers wait for their readers.\n", now);
+             busy ? "A script is running.\n" : "Too many responses are waiting to be sent.\n", now);
     return true;
 }
 
@@ -149,7 +149,7 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     case SCRAPE_OTHER:
     case SCRAPE_PATHS: break;
     }
-    http_say(c, 404, NULL, "There are /, /metrics, /health and /r.\n", now);
+    http_say(c, 404, NULL, "Not found. The available paths are /, /metrics, /health and /r.\n", now);
 }
 
 static void serve(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
@@ -160,9 +160,9 @@ static void serve(struct http_conn *c, const struct http_request *r, usec_t now,
     c->path = path_of(r->path);
     if (n->options->net.protected_mode && acl_default_is_open(n->acl) && !conn_is_loopback(c->conn))
         http_say(c, 403, NULL,
-                 "Protected mode: only this machine is served until the default user has a password.\n", now);
+                 "Protected mode: only local connections are accepted until the default user has a password.\n", now);
     else if (r->origin.n && !http_origin_is_own(r->origin, r->host))
-        http_say(c, 403, NULL, "Pages of other sites are not served.\n", now);
+        http_say(c, 403, NULL, "Cross-site requests are not allowed.\n", now);
     else if (r->options && c->path != SCRAPE_HEALTH) /* HAProxy's health checks use OPTIONS by default */
         http_say(c, 405, "Allow: GET, HEAD\r\n", "Only GET and HEAD are allowed.\n", now);
     else
@@ -177,11 +177,11 @@ static void refuse(struct http_conn *c, int status, usec_t now)
         int status;
         const char *text;
     } texts[] = {
-        { 400, "This is no request that can be understood; a body is not allowed.\n" },
+        { 400, "Malformed request. Requests must not have a body.\n" },
         { 405, "Only GET and HEAD are allowed.\n" },
-        { 408, "The request took too long.\n" },
+        { 408, "The request timed out.\n" },
         { 431, "The request is larger than 32 KB.\n" },
-        { 505, "Only HTTP/1.1 and HTTP/1.0 are spoken here.\n" },
+        { 505, "Only HTTP/1.1 and HTTP/1.0 are supported.\n" },
     };
     const char *text = "";
     for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++)

@@ -30,12 +30,12 @@ static const char *check_info(int argc, const struct bytes *argv)
     for (int i = 1; i < argc; i++)
         for (size_t j = 0; j < sizeof(whole) / sizeof(*whole); j++)
             fits = fits && !bytes_is(argv[i], whole[j]);
-    return fits ? NULL : "INFO needs the names of 1 to 3 sections.\n";
+    return fits ? NULL : "INFO requires 1 to 3 section names.\n";
 }
 
 static const char *check_slowlog(int argc, const struct bytes *argv)
 {
-    return argc < 3 || is_up_to(argv[2], ITEMS_MAX) ? NULL : "SLOWLOG GET needs a number up to 100.\n";
+    return argc < 3 || is_up_to(argv[2], ITEMS_MAX) ? NULL : "SLOWLOG GET requires a count of at most 100.\n";
 }
 
 static const char *check_slot_stats(int argc, const struct bytes *argv)
@@ -44,13 +44,14 @@ static const char *check_slot_stats(int argc, const struct bytes *argv)
     if (argc == 5 && bytes_is(argv[2], "slotsrange") && num_parse_i64(argv[3], &from) && num_parse_i64(argv[4], &to) &&
         from >= 0 && to >= 0 && to - from < ITEMS_MAX)
         return NULL;
-    return "CLUSTER SLOT-STATS needs SLOTSRANGE and at most 100 slots.\n";
+    return "CLUSTER SLOT-STATS requires SLOTSRANGE with at most 100 slots.\n";
 }
 
 static const char *check_clients(int argc, const struct bytes *argv)
 {
-    return argc >= 4 && argc <= 3 + ITEMS_MAX && bytes_is(argv[2], "id") ? NULL
-                                                                         : "CLIENT LIST needs ID and 1 to 100 ids.\n";
+    return argc >= 4 && argc <= 3 + ITEMS_MAX && bytes_is(argv[2], "id")
+               ? NULL
+               : "CLIENT LIST requires ID with 1 to 100 client IDs.\n";
 }
 
 /* The number behind an option, or `missing`; -1: it is none. */
@@ -72,18 +73,18 @@ static const char *check_history(int argc, const struct bytes *argv)
         for (size_t at = 0; at < argv[i].n; at++)
             fits = fits && !strchr("*?[", argv[i].p[at]);
     fits = fits && series * points <= NUMBERS_MAX;
-    return fits ? NULL : "HISTORY GET needs names of series, and up to 1500 numbers.\n";
+    return fits ? NULL : "HISTORY GET requires series names and can return at most 1500 values.\n";
 }
 
 static const char *check_events(int argc, const struct bytes *argv)
 {
     int64_t n = option(argc, argv, "count", ITEMS_MAX);
-    return n >= 0 && n <= ITEMS_MAX ? NULL : "HISTORY EVENTS needs a COUNT up to 100.\n";
+    return n >= 0 && n <= ITEMS_MAX ? NULL : "HISTORY EVENTS requires a COUNT of at most 100.\n";
 }
 
 static const char *check_docs(int argc, const struct bytes *argv)
 {
-    return argc == 3 ? NULL : "COMMAND DOCS needs the name of one command.\n";
+    return argc == 3 ? NULL : "COMMAND DOCS requires exactly one command name.\n";
 }
 
 static const struct {
@@ -119,7 +120,7 @@ const char *http_reads_refusal(const struct command_entry *cmd, int argc, const 
     for (size_t i = 0; cmd && i < sizeof(reads) / sizeof(*reads); i++)
         if (cmd == command_find_original(bytes_of_str(reads[i].name)))
             return reads[i].check ? reads[i].check(argc, argv) : NULL;
-    return "This is none of the commands that /r runs.\n";
+    return "This command is not available through /r.\n";
 }
 
 /* ---- running it ---- */
@@ -132,7 +133,8 @@ static void answer_reply(struct http_conn *c, struct bytes reply, usec_t now)
     int status = 200;
     if (reply.n > REPLY_MAX) {
         status = 503;
-        body = (struct http_body){ "text/plain", NULL, BYTES("The reply is larger than 1 MB. Ask by redis-cli.\n") };
+        body =
+            (struct http_body){ "text/plain", NULL, BYTES("The reply is larger than 1 MB. Use redis-cli instead.\n") };
     } else if (reply.n > n && memcmp(reply.p, no_right, n) == 0) {
         status = 403;
         body = (struct http_body){ "text/plain; charset=utf-8", NULL, bytes_of(reply.p + n, reply.n - n) };
@@ -167,8 +169,9 @@ void http_read(struct http_conn *c, const struct http_request *r, usec_t now)
     struct bytes argv[WORDS_MAX];
     int argc = http_words(r->query, &text, argv, WORDS_MAX);
     struct command_entry *cmd = argc > 0 ? command_resolve(argv, argc) : NULL;
-    const char *refusal =
-        argc > 0 ? http_reads_refusal(cmd, argc, argv) : "Name a command and its arguments: /r?INFO&replication\n";
+    const char *refusal = argc > 0 ? http_reads_refusal(cmd, argc, argv)
+                                   : "Specify a command and its arguments, for example "
+                                     "/r?INFO&replication\n";
     if (refusal)
         http_say(c, 400, NULL, refusal, now);
     else

@@ -27,7 +27,7 @@ static struct acl_user *by_password(struct http_conn *c, struct bytes name, stru
     struct http *h = c->http;
     uint64_t who = http_logins_who(conn_name_host(conn_peer_name(c->conn)), name);
     if (http_logins_waits(&h->logins, who, now)) {
-        http_say(c, 429, "Retry-After: 1\r\n", "Too many wrong passwords.\n", now);
+        http_say(c, 429, "Retry-After: 1\r\n", "Too many failed login attempts.\n", now);
         return NULL;
     }
     struct acl_user *u = acl_authenticate(node_acl(h->node), name, password);
@@ -66,7 +66,8 @@ struct acl_user *http_log_in(struct http_conn *c, const struct http_request *r, 
         http_host_is_own(r->host, bytes_of_str(node_options(c->http->node)->net.http_hosts)))
         return u;
     http_say(c, 421, NULL,
-           "Without a password, this server answers to its address, localhost and the names in http-hosts.\n", now);
+             "Without a password, the Host header must be this server's address, localhost or a name in http-hosts.\n",
+             now);
     return NULL;
 }
 
@@ -81,6 +82,6 @@ bool http_may_scrape(struct http_conn *c, const struct http_request *r, usec_t n
     if (info && acl_check(u, 0, info, 1, argv, &at) == ACL_ALLOWED)
         return true;
     log_refusal(c, ACL_NO_COMMAND, BYTES("info"), bytes_of_str(u->name));
-    http_say(c, 403, NULL, "This user has no right to the command INFO.\n", now);
+    http_say(c, 403, NULL, "This user does not have permission to run INFO.\n", now);
     return false;
 }

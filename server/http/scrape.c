@@ -190,7 +190,7 @@ static void write_instance(struct scrape *s)
         { "process_id", bytes_of_str(pid) },
         { "master_replid", bytes_of_str(sentinel ? "" : v.replid) },
     };
-    static const struct family info = { "redis_instance_info", GAUGE, "Always 1: what this server is" };
+    static const struct family info = { "redis_instance_info", GAUGE, "Server information in labels; always 1" };
     s->headed = false;
     scrape_open(s, &info, sizeof(labels) / sizeof(*labels), labels);
     metrics_count(&s->text, 1);
@@ -199,8 +199,8 @@ static void write_instance(struct scrape *s)
 
 static bool server(struct scrape *s)
 {
-    scrape_one(s, "redis_up", GAUGE, "Always 1; alert on up == 0, since a server that is away says nothing", 1);
-    scrape_one(s, "redis_start_time_seconds", GAUGE, "Start of the process, seconds since 1970",
+    scrape_one(s, "redis_up", GAUGE, "Always 1; alert on up == 0, because a server that is down cannot be scraped", 1);
+    scrape_one(s, "redis_start_time_seconds", GAUGE, "Unix time at which the process started",
                (double)node_start_ms(s->node) / 1000);
     write_instance(s);
     return section(s, BYTES("server"));
@@ -212,7 +212,8 @@ static bool replication(struct scrape *s)
         return false;
     const struct repl_view v = replication_of(s->node);
     if (v.replica) {
-        static const struct family info = { "redis_slave_info", GAUGE, "Always 1: whose replica this is" };
+        static const struct family info = { "redis_slave_info", GAUGE,
+                                            "The master of this replica, in labels; always 1" };
         char port[16];
         snprintf(port, sizeof(port), "%d", v.master_port);
         bool read_only = node_options(s->node)->replication.replica_read_only;
@@ -229,8 +230,8 @@ static bool replication(struct scrape *s)
 static void write_database(struct scrape *s, int family, int i)
 {
     static const struct family families[] = {
-        { "redis_db_keys", GAUGE, "Keys of a database" },
-        { "redis_db_keys_expiring", GAUGE, "Keys with an expiry" },
+        { "redis_db_keys", GAUGE, "Keys in the database" },
+        { "redis_db_keys_expiring", GAUGE, "Keys with a TTL" },
         { "redis_db_avg_ttl_seconds", GAUGE, "Average time to live" },
     };
     const struct db *db = ks_db(node_keyspace(s->node), i);
@@ -252,7 +253,7 @@ static bool databases(struct scrape *s)
 
 static void write_error(void *ctx, struct bytes code, uint64_t count)
 {
-    static const struct family errors = { "redis_errors_total", COUNTER, "Error replies by their first word" };
+    static const struct family errors = { "redis_errors_total", COUNTER, "Error replies by error code" };
     scrape_open(ctx, &errors, 1, &(struct metrics_label){ "err", code });
     metrics_count(&((struct scrape *)ctx)->text, count);
 }
@@ -269,7 +270,7 @@ static void write_output_limit(struct scrape *s, int family, int i)
     static const struct family families[] = {
         { "redis_config_client_output_buffer_limit_bytes", GAUGE, "Limits of client-output-buffer-limit" },
         { "redis_config_client_output_buffer_limit_overcome_seconds", GAUGE,
-          "Time that a client may be above the soft limit" },
+          "How long a client may exceed the soft limit" },
     };
     static const char *const classes[CLIENT_CLASSES] = { "normal", "slave", "pubsub" };
     const struct output_limit *l = &node_options(s->node)->client.output_limit[i / 2];
@@ -295,14 +296,13 @@ static bool configuration(struct scrape *s)
     if (node_sentinel(s->node))
         return false;
     scrape_one(s, "redis_config_io_threads", GAUGE, "Configured I/O threads", o->net.io_threads);
-    scrape_one(s, "redis_config_maxclients", GAUGE, "Configured limit of clients", (double)o->net.maxclients);
-    scrape_one(s, "redis_config_maxmemory", GAUGE, "Configured limit of memory", (double)o->keyspace.maxmemory);
+    scrape_one(s, "redis_config_maxclients", GAUGE, "Value of maxclients", (double)o->net.maxclients);
+    scrape_one(s, "redis_config_maxmemory", GAUGE, "Value of maxmemory", (double)o->keyspace.maxmemory);
     scrape_one(s, "redis_config_repl_backlog_size", GAUGE, "Configured size of the replication backlog",
                (double)o->replication.repl_backlog_size);
     scrape_one(s, "redis_slowlog_length", GAUGE, "Entries in the slow log", (double)slowlog_len(slow));
-    scrape_one(s, "redis_slowlog_last_id", GAUGE, "Id of the newest entry of the slow log",
-               last ? (double)last->id : 0);
-    scrape_one(s, "redis_last_slow_execution_duration_seconds", GAUGE, "Duration of the newest entry of the slow log",
+    scrape_one(s, "redis_slowlog_last_id", GAUGE, "ID of the newest slow log entry", last ? (double)last->id : 0);
+    scrape_one(s, "redis_last_slow_execution_duration_seconds", GAUGE, "Duration of the newest slow log entry",
                last ? (double)last->value / 1e6 : 0);
     return false;
 }
@@ -316,20 +316,21 @@ static bool command_logs(struct scrape *s)
         const char *name, *help;
         int64_t value;
     } all[] = {
-        { "redis_commandlog_slow_length", "Entries in the log of slow commands",
+        { "redis_commandlog_slow_length", "Entries in the slow command log",
           slowlog_len(node_commandlog(n, COMMANDLOG_SLOW)) },
-        { "redis_commandlog_slow_execution_max_len", "Most entries of the log of slow commands", o->slowlog_max_len },
-        { "redis_commandlog_execution_slower_than", "Microseconds from which on a command is slow",
+        { "redis_commandlog_slow_execution_max_len", "Maximum length of the slow command log", o->slowlog_max_len },
+        { "redis_commandlog_execution_slower_than", "Threshold of the slow command log in microseconds",
           o->slowlog_log_slower_than },
-        { "redis_commandlog_large_request_length", "Entries in the log of large requests",
+        { "redis_commandlog_large_request_length", "Entries in the large request log",
           slowlog_len(node_commandlog(n, COMMANDLOG_LARGE_REQUEST)) },
-        { "redis_commandlog_large_request_max_len", "Most entries of the log of large requests",
+        { "redis_commandlog_large_request_max_len", "Maximum length of the large request log",
           o->large_request_max_len },
-        { "redis_commandlog_request_larger_than", "Bytes from which on a request is large", o->request_larger_than },
-        { "redis_commandlog_large_reply_length", "Entries in the log of large replies",
+        { "redis_commandlog_request_larger_than", "Threshold of the large request log in bytes",
+          o->request_larger_than },
+        { "redis_commandlog_large_reply_length", "Entries in the large reply log",
           slowlog_len(node_commandlog(n, COMMANDLOG_LARGE_REPLY)) },
-        { "redis_commandlog_large_reply_max_len", "Most entries of the log of large replies", o->large_reply_max_len },
-        { "redis_commandlog_reply_larger_than", "Bytes from which on a reply is large", o->reply_larger_than },
+        { "redis_commandlog_large_reply_max_len", "Maximum length of the large reply log", o->large_reply_max_len },
+        { "redis_commandlog_reply_larger_than", "Threshold of the large reply log in bytes", o->reply_larger_than },
     };
     for (size_t i = 0; i < sizeof(all) / sizeof(*all) && !node_sentinel(n); i++)
         scrape_one(s, all[i].name, GAUGE, all[i].help, (double)all[i].value);
@@ -339,8 +340,8 @@ static bool command_logs(struct scrape *s)
 static void write_spike(struct scrape *s, int family, int i)
 {
     static const struct family families[] = {
-        { "redis_latency_spike_last", GAUGE, "When the event last happened, seconds since 1970" },
-        { "redis_latency_spike_duration_seconds", GAUGE, "How long it took then" },
+        { "redis_latency_spike_last", GAUGE, "Unix time of the latest latency spike" },
+        { "redis_latency_spike_duration_seconds", GAUGE, "Duration of the latest latency spike" },
     };
     const struct latency_series *l = latency_series_at(node_latency(s->node), i);
     const struct latency_sample *last = &l->samples[(l->next + LATENCY_SAMPLES - 1) % LATENCY_SAMPLES];
@@ -356,14 +357,15 @@ static bool spikes(struct scrape *s)
 /* Those that there are: an alert on their last days has nothing to say of a server without TLS. */
 static bool certificates(struct scrape *s)
 {
-    static const struct family info = { "redis_tls_certificate_info", GAUGE, "Always 1: the certificates in use" };
+    static const struct family info = { "redis_tls_certificate_info", GAUGE,
+                                        "The certificates in use, in labels; always 1" };
     struct certificate_view v;
     for (int i = 0; i < CERTIFICATE_KINDS; i++) {
         char name[64];
         v = certificates_at(node_certificates(s->node), i);
         (void)snprintf(name, sizeof(name), "redis_tls_%s_cert_expires_in_seconds", v.kind);
         if (v.serial[0])
-            scrape_one(s, name, GAUGE, "Time until this certificate expires; 0: it has", (double)v.left_s);
+            scrape_one(s, name, GAUGE, "Time until the certificate expires; 0 if it has expired", (double)v.left_s);
     }
     for (int i = 0; i < CERTIFICATE_KINDS; i++) {
         v = certificates_at(node_certificates(s->node), i);

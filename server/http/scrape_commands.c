@@ -20,8 +20,8 @@ static void write_command(struct scrape *s, int family, int id)
     static const struct family families[] = {
         { "redis_commands_total", COUNTER, "Calls of each command" },
         { "redis_commands_duration_seconds_total", COUNTER, "Time spent in each command" },
-        { "redis_commands_rejected_calls_total", COUNTER, "Calls that were refused before they ran" },
-        { "redis_commands_failed_calls_total", COUNTER, "Calls that ended in an error" },
+        { "redis_commands_rejected_calls_total", COUNTER, "Calls rejected before execution" },
+        { "redis_commands_failed_calls_total", COUNTER, "Calls that returned an error" },
     };
     const struct command_entry *e = command_by_id(id);
     const struct command_stats *c = e->stats;
@@ -75,7 +75,7 @@ static bool is_repeated(const double *percentiles, int n, const char *label)
 static void write_percentiles(struct scrape *s, int family, int id)
 {
     static const struct family percentiles = { "redis_latency_percentiles_usec", "summary",
-                                               "Percentiles of each command, in microseconds" };
+                                               "Latency percentiles of each command in microseconds" };
     (void)family;
     const struct monitor_config *cfg = &node_options(s->node)->monitor;
     const struct command_entry *e = command_by_id(id);
@@ -103,7 +103,7 @@ bool scrape_percentiles(struct scrape *s)
 }
 
 static const struct family latencies = { "redis_commands_latencies_usec", "histogram",
-                                         "Calls of each command by their duration, in microseconds" };
+                                         "Latency histogram of each command in microseconds" };
 
 struct bucket_of {
     struct scrape *scrape;

@@ -42,12 +42,14 @@ static void write_replica(struct scrape *s, int family, int i)
 {
     static const struct family families[] = {
         { "redis_connected_slave_offset_bytes", GAUGE, "Offset that the replica has acknowledged" },
-        { "redis_connected_slave_lag_seconds", GAUGE, "Age of the replica's data, or time since it was heard" },
-        { "ouro_replica_lag_seconds", GAUGE, "Age of the data that the replica serves; NaN until it is online" },
+        { "redis_connected_slave_lag_seconds", GAUGE,
+          "Replication lag, or time since the last contact with the "
+          "replica" },
+        { "ouro_replica_lag_seconds", GAUGE, "Replication lag; NaN until the replica is online" },
         { "ouro_replica_behind_bytes", GAUGE, "Bytes that the replica has not acknowledged" },
-        { "ouro_replica_unsent_bytes", GAUGE, "Bytes that have not gone to the kernel: the link is too slow" },
-        { "ouro_replica_spilled_bytes", GAUGE, "Bytes that wait in the spill file" },
-        { "ouro_replica_ack_age_seconds", GAUGE, "Time since the replica was heard" },
+        { "ouro_replica_unsent_bytes", GAUGE, "Bytes not yet sent to the replica; grows if the link is too slow" },
+        { "ouro_replica_spilled_bytes", GAUGE, "Bytes queued in the spill file" },
+        { "ouro_replica_ack_age_seconds", GAUGE, "Time since the last contact with the replica" },
     };
     static const char *const states[] = { "wait_bgsave", "send_bulk", "online" };
     const struct replication *rep = node_replication(s->node);
@@ -88,7 +90,7 @@ bool scrape_replicas(struct scrape *s)
 static void write_library(struct scrape *s, const char *name, uint64_t clients)
 {
     static const struct family libraries = { "ouro_clients_by_library", GAUGE,
-                                             "Clients by the library that they name; the most frequent ones" };
+                                             "Clients by client library, for the most common libraries" };
     if (!clients)
         return;
     scrape_open(s, &libraries, 1, &(struct metrics_label){ "library", bytes_of_str(name) });
@@ -119,7 +121,8 @@ bool scrape_libraries(struct scrape *s)
 
 static void write_build(struct scrape *s)
 {
-    static const struct family build = { "ouro_build_info", GAUGE, "Always 1: version, and what the event loop uses" };
+    static const struct family build = { "ouro_build_info", GAUGE,
+                                         "Version and event loop backend in labels; always 1" };
     scrape_open(s, &build, 2,
                 (struct metrics_label[]){ { "version", bytes_of_str(OURO_VERSION) },
                                           { "io_backend", bytes_of_str(io_backend_name(node_io(s->node))) } });
@@ -130,7 +133,7 @@ static void write_build(struct scrape *s)
 static void write_phases(struct scrape *s)
 {
     static const struct family phases = { "ouro_turn_phase_seconds_total", COUNTER,
-                                          "Time that turns of the event loop spent on this" };
+                                          "Time spent in each phase of the event loop" };
     const struct stats *st = node_stats(s->node);
     uint64_t commands_ns = 0;
     for (int i = 0; i < command_ids(); i++)
@@ -158,19 +161,18 @@ bool scrape_own(struct scrape *s)
     repl_view(replication_machine(rep), replication_now(rep), &v);
     write_build(s);
     write_phases(s);
-    scrape_one(s, "ouro_cpu_wait_seconds_total", COUNTER,
-               "Time that the event loop was ready to run, but other processes had the processor", load.wait_s);
+    scrape_one(s, "ouro_cpu_wait_seconds_total", COUNTER, "Time that the event loop was runnable but waiting for a CPU",
+               load.wait_s);
     scrape_one(s, "ouro_cpu_throttled_seconds_total", COUNTER,
-               "Time that the CPU limit of the container stopped the process", load.throttled_s);
-    scrape_one(s, "ouro_client_output_bytes", GAUGE, "Replies that wait for their clients",
+               "Time that the process was throttled by the container's CPU limit", load.throttled_s);
+    scrape_one(s, "ouro_client_output_bytes", GAUGE, "Reply bytes not yet sent to clients",
                (double)io_stats(node_io(n))->out_bytes);
-    scrape_one(s, "ouro_scrape_loop_seconds", GAUGE, "Time that the last scrape took of the event loop",
+    scrape_one(s, "ouro_scrape_loop_seconds", GAUGE, "Event loop time used by the last scrape",
                (double)s->spent_before / 1e6);
     if (v.replica && v.staleness_ms >= 0)
-        scrape_one(s, "ouro_data_age_seconds", GAUGE, "Age of the data here, compared with the master",
-                   (double)v.staleness_ms / 1000);
+        scrape_one(s, "ouro_data_age_seconds", GAUGE, "Replication lag of this server", (double)v.staleness_ms / 1000);
     if (aof_is_on(node_aof(n)))
-        scrape_one(s, "ouro_aof_unsynced_bytes", GAUGE, "Bytes that a power failure would take",
+        scrape_one(s, "ouro_aof_unsynced_bytes", GAUGE, "Bytes that would be lost in a power failure",
                    (double)aof_unsynced(node_aof(n)));
     return false;
 }
@@ -179,7 +181,7 @@ bool scrape_own(struct scrape *s)
 
 bool scrape_findings(struct scrape *s)
 {
-    static const struct family findings = { "ouro_doctor_finding", GAUGE, "1 for each finding of DOCTOR" };
+    static const struct family findings = { "ouro_doctor_finding", GAUGE, "1 for each active DOCTOR finding" };
     struct doctor_finding f;
     for (int i = 0; doctor_finding(node_doctor(s->node), i, &f); i++) {
         scrape_open(s, &findings, 2,
@@ -205,7 +207,7 @@ void scrape_count(struct scrape *s, enum scrape_path path, int status)
 
 bool scrape_requests(struct scrape *s)
 {
-    static const struct family requests = { "ouro_http_requests_total", COUNTER, "Requests to this endpoint" };
+    static const struct family requests = { "ouro_http_requests_total", COUNTER, "HTTP requests received" };
     static const char *const paths[SCRAPE_PATHS] = { "other", "/metrics", "/health", "/r", "/" };
     for (int i = 0; i < SCRAPE_STATUSES * SCRAPE_PATHS; i++) {
         int status = s->requests[i / SCRAPE_PATHS].status;

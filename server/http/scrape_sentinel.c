@@ -82,21 +82,40 @@ static const struct sentinel_metric {
     double scale, more;
     const char *counts; /* a subcommand */
 } metrics[] = {
-    { { "redis_sentinel_master_status", GAUGE, "1 if the master answers" }, FIELDS, 1, 0, NULL },
+    { { "redis_sentinel_master_status", GAUGE, "1 if the master is reachable" }, FIELDS, 1, 0, NULL },
     { { "redis_sentinel_master_slaves", GAUGE, "Known replicas" }, REPLICAS, 1, 0, NULL },
-    { { "redis_sentinel_master_sentinels", GAUGE, "Known Sentinels with this one" }, SENTINELS, 1, 1, NULL },
-    { { "redis_sentinel_master_ok_slaves", GAUGE, "Replicas that answer" }, FIELDS, 1, 0, "REPLICAS" },
-    { { "redis_sentinel_master_ok_sentinels", GAUGE, "Sentinels that answer, with this one" }, FIELDS, 1, 1,
+    { { "redis_sentinel_master_sentinels", GAUGE, "Known Sentinels, including this one" }, SENTINELS, 1, 1, NULL },
+    { { "redis_sentinel_master_ok_slaves", GAUGE, "Reachable replicas" }, FIELDS, 1, 0, "REPLICAS" },
+    { { "redis_sentinel_master_ok_sentinels", GAUGE, "Reachable Sentinels, including this one" },
+      FIELDS,
+      1,
+      1,
       "SENTINELS" },
-    { { "redis_sentinel_master_config_epoch", GAUGE, "Rises with each failover" }, EPOCH, 1, 0, NULL },
-    { { "redis_sentinel_master_last_ok_ping_reply_seconds", GAUGE, "Time since the master answered a PING" }, LAST_PING,
-      1e-3, 0, NULL },
+    { { "redis_sentinel_master_config_epoch", GAUGE, "Configuration epoch; increases with each failover" },
+      EPOCH,
+      1,
+      0,
+      NULL },
+    { { "redis_sentinel_master_last_ok_ping_reply_seconds", GAUGE, "Time since the master last replied to PING" },
+      LAST_PING,
+      1e-3,
+      0,
+      NULL },
     { { "redis_sentinel_master_setting_ckquorum", GAUGE, "Configured quorum" }, QUORUM, 1, 0, NULL },
     { { "redis_sentinel_master_setting_down_after_milliseconds", GAUGE, "Configured down-after-milliseconds" },
-      DOWN_AFTER, 1, 0, NULL },
+      DOWN_AFTER,
+      1,
+      0,
+      NULL },
     { { "redis_sentinel_master_setting_failover_timeout", GAUGE, "Configured failover-timeout, milliseconds" },
-      FAILOVER_TIMEOUT, 1, 0, NULL },
-    { { "redis_sentinel_master_setting_parallel_syncs", GAUGE, "Configured parallel-syncs" }, PARALLEL_SYNCS, 1, 0,
+      FAILOVER_TIMEOUT,
+      1,
+      0,
+      NULL },
+    { { "redis_sentinel_master_setting_parallel_syncs", GAUGE, "Configured parallel-syncs" },
+      PARALLEL_SYNCS,
+      1,
+      0,
       NULL },
 };
 
@@ -126,7 +145,7 @@ static void write_metric(struct scrape *s, const struct sentinel_metric *m, cons
 static void write_quorum(struct scrape *s, struct bytes master)
 {
     static const struct family quorum = { "redis_sentinel_master_ckquorum_status", GAUGE,
-                                          "1 if a failover can be agreed on; message is the reply of CKQUORUM" };
+                                          "1 if a failover can be authorized; message is the CKQUORUM reply" };
     struct writer_buf reply;
     ask(s, "CKQUORUM", master, &reply);
     struct bytes rest = writer_buf_bytes(&reply);

@@ -63,11 +63,11 @@ static void write_pair(struct scrape *s, const struct family *f, const char *num
 static void write_slot(struct scrape *s, int family, int i)
 {
     static const struct family families[] = {
-        { "ouro_slot_keys", GAUGE, "Keys of a slot; the heaviest slots only" },
-        { "ouro_slot_memory_bytes", GAUGE, "Memory of a slot" },
-        { "ouro_slot_cpu_seconds_total", COUNTER, "Time that commands on a slot took" },
-        { "ouro_slot_requests_total", COUNTER, "Requests to a slot" },
-        { "ouro_slot_network_bytes_total", COUNTER, "Traffic of a slot" },
+        { "ouro_slot_keys", GAUGE, "Keys in the slot; only the top slots are exported" },
+        { "ouro_slot_memory_bytes", GAUGE, "Memory used by the slot" },
+        { "ouro_slot_cpu_seconds_total", COUNTER, "Time spent in commands on the slot" },
+        { "ouro_slot_requests_total", COUNTER, "Requests to the slot" },
+        { "ouro_slot_network_bytes_total", COUNTER, "Network traffic of the slot" },
     };
     static const char *const kinds[] = { "read", "write" }, *const directions[] = { "in", "out" };
     int slot = slot_at(s, i);
@@ -102,7 +102,7 @@ bool scrape_heavy_slots(struct scrape *s)
 static void write_ratios(struct scrape *s)
 {
     static const struct family ratio = { "ouro_slot_heaviest_ratio", GAUGE,
-                                         "Share of the heaviest slot: it can't be split among masters" };
+                                         "Share of the top slot; a slot cannot be split across masters" };
     const struct {
         const char *by;
         enum slot_measure measure;
@@ -141,7 +141,7 @@ static void write_states(struct scrape *s, const struct cluster *c)
 
 static void write_nodes(struct scrape *s, const struct cluster *c)
 {
-    static const struct family nodes = { "ouro_cluster_nodes", GAUGE, "Nodes of the cluster as this one sees them" };
+    static const struct family nodes = { "ouro_cluster_nodes", GAUGE, "Cluster nodes by state, as seen by this node" };
     static const char *const states[] = { "ok", "pfail", "fail", "handshake" };
     unsigned n[4] = { 0 };
     for (size_t i = 0; i < cluster_size(c); i++) {

@@ -46,7 +46,7 @@ static void write_durations(struct scrape *s, const struct durations *d)
 bool scrape_turns(struct scrape *s)
 {
     const struct stats *st = node_stats(s->node);
-    write_durations(s, &(struct durations){ "ouro_turn_duration_seconds", "Duration of a turn of the event loop",
+    write_durations(s, &(struct durations){ "ouro_turn_duration_seconds", "Duration of an event loop iteration",
                                             TURN_STEPS, turn_steps_us, st->longer_turns, st->turns, st->turn_us_sum });
     return false;
 }
@@ -54,14 +54,14 @@ bool scrape_turns(struct scrape *s)
 static void write_syncs(struct scrape *s)
 {
     const struct io_syncs syncs = aof_syncs(node_aof(s->node));
-    write_durations(s, &(struct durations){ "ouro_aof_fsync_duration_seconds",
-                                            "How long the disk takes to sync the append-only file", IO_SYNC_STEPS,
-                                            io_sync_steps_us, syncs.longer, syncs.n, syncs.us_sum });
+    write_durations(s, &(struct durations){ "ouro_aof_fsync_duration_seconds", "Duration of an AOF fsync",
+                                            IO_SYNC_STEPS, io_sync_steps_us, syncs.longer, syncs.n, syncs.us_sum });
 }
 
 static void write_events(struct scrape *s)
 {
-    static const struct family events = { "ouro_events_total", COUNTER, "What HISTORY EVENTS noted since the start" };
+    static const struct family events = { "ouro_events_total", COUNTER,
+                                          "Events recorded in HISTORY EVENTS since startup" };
     for (int i = 0; i < EVENT_KINDS; i++) {
         scrape_open(s, &events, 1, &(struct metrics_label){ "event", bytes_of_str(event_info[i].name) });
         metrics_count(&s->text, node_events(s->node)->times[i]);
@@ -77,18 +77,18 @@ static void write_second(struct scrape *s, bool replica)
     const struct history_second *row = next ? image_second(image, next - 1) : NULL;
     if (!row)
         return;
-    scrape_one(s, "ouro_expiry_late_seconds", GAUGE, "Age of the oldest expiry that is due and not done",
+    scrape_one(s, "ouro_expiry_late_seconds", GAUGE, "How long the oldest expired key has been waiting for deletion",
                (double)row->v[SERIES_EXPIRY_LATE]);
     if (!replica && row->v[SERIES_BACKLOG_WINDOW] > 0)
         scrape_one(s, "ouro_backlog_window_seconds", GAUGE,
-                   "How long a replica may be away and go on without a full sync",
+                   "How long a replica can be disconnected without needing a full resync",
                    (double)row->v[SERIES_BACKLOG_WINDOW]);
     if (row->v[SERIES_DISK_FREE] > 0)
-        scrape_one(s, "ouro_disk_free_bytes", GAUGE, "Free room where the data are saved",
+        scrape_one(s, "ouro_disk_free_bytes", GAUGE, "Free disk space in the data directory",
                    (double)row->v[SERIES_DISK_FREE]);
     if (row->v[SERIES_MEMORY_LIMIT_SHARE] > 0)
         scrape_one(s, "ouro_memory_limit_ratio", GAUGE,
-                   "Share of the container's memory, or of the machine's, that the server has",
+                   "Memory usage as a fraction of the container limit or host memory",
                    (double)row->v[SERIES_MEMORY_LIMIT_SHARE]);
 }
 
@@ -104,12 +104,12 @@ bool scrape_watched(struct scrape *s)
     write_second(s, v.replica);
     usec_t since = aof_unsynced_since(node_aof(n));
     if (aof_is_on(node_aof(n))) {
-        scrape_one(s, "ouro_aof_unsynced_age_seconds", GAUGE, "Time that a power failure would take back",
+        scrape_one(s, "ouro_aof_unsynced_age_seconds", GAUGE, "Seconds of writes that would be lost in a power failure",
                    since ? (double)(clock_monotonic_us() - since) / 1e6 : 0);
         write_syncs(s);
     }
     if (v.replica)
-        scrape_one(s, "ouro_stale_reads_refused_total", COUNTER, "Reads refused since the data were too old",
+        scrape_one(s, "ouro_stale_reads_refused_total", COUNTER, "Reads rejected because the data was stale",
                    (double)node_stats(n)->stale_reads);
     return false;
 }

@@ -14,39 +14,39 @@ static const struct {
     const char *check, *why;
     uint64_t events;
 } explanations[] = {
-    { "limit-tight", "the snapshot's copies filled the memory", E(MEMORY_LIMIT) },
-    { "no-limit", "the data grew until the container was full", E(MEMORY_LIMIT) },
-    { "swap", "the data were on the disk", E(LONG_TURN) | E(SLOW) },
-    { "volatile-empty", "too few keys may be evicted", E(OOM) },
-    { "nearly-full", "the data reached maxmemory", E(OOM) },
+    { "limit-tight", "copy-on-write during a snapshot exhausted the memory", E(MEMORY_LIMIT) },
+    { "no-limit", "the dataset outgrew the container's memory limit", E(MEMORY_LIMIT) },
+    { "swap", "data was swapped out to disk", E(LONG_TURN) | E(SLOW) },
+    { "volatile-empty", "too few keys were eligible for eviction", E(OOM) },
+    { "nearly-full", "the dataset reached maxmemory", E(OOM) },
     { "disk-room", "the disk was full", E(SAVE) | E(STOPPED_WRITES) },
-    { "save-failed", "the data could not be saved", E(STOPPED_WRITES) | E(SAVE) },
+    { "save-failed", "the dataset could not be saved", E(STOPPED_WRITES) | E(SAVE) },
     { "fsync-slow", "the disk was slow", E(FSYNC) | E(LONG_TURN) },
-    { "cpu-throttled", "the CPU limit stopped the server", E(THROTTLED) | E(LONG_TURN) },
-    { "fork-slow", "the fork of a snapshot stopped the server", E(LONG_TURN) },
+    { "cpu-throttled", "the CPU limit throttled the server", E(THROTTLED) | E(LONG_TURN) },
+    { "fork-slow", "fork() for a snapshot blocked the server", E(LONG_TURN) },
     { "huge-pages", "huge pages were copied during a snapshot", E(LONG_TURN) },
-    { "keys-command", "one command held up all others", E(SLOW) | E(LONG_TURN) },
-    { "full-sync-loop", "a replica was away for longer than the backlog holds", E(FULL_SYNC) },
-    { "backlog-short", "a replica was away for longer than the backlog holds", E(FULL_SYNC) },
-    { "replica-slow", "a replica takes less than is written", E(LAG) | E(REPLICA_GONE) | E(SPILL) },
+    { "keys-command", "one slow command blocked all clients", E(SLOW) | E(LONG_TURN) },
+    { "full-sync-loop", "a replica was disconnected for longer than the backlog covers", E(FULL_SYNC) },
+    { "backlog-short", "a replica was disconnected for longer than the backlog covers", E(FULL_SYNC) },
+    { "replica-slow", "a replica could not keep up with the writes", E(LAG) | E(REPLICA_GONE) | E(SPILL) },
     { "memory-only-master", "the master restarted without its data", E(START) | E(FLUSH) },
-    { "clients-full", "no more clients fit", E(CLIENTS_FULL) },
-    { "slot-stuck", "a slot hung between two nodes", E(SLOT_MOVE) },
-    { "cluster-down", "slots had no master that could be reached", E(CLUSTER_STATE) },
-    { "bus-closed", "a node could not be reached on its bus port", E(NODE) | E(CLUSTER_STATE) },
-    { "no-replica", "a master without a replica was away", E(CLUSTER_STATE) },
-    { "same-host", "a host had a master and its replicas", E(CLUSTER_STATE) },
-    { "master-lost", "the master ended, or could not be reached", E(LINK) },
-    { "replica-gone", "a replica ended, or could not be reached", E(LAG) | E(REPLICA_GONE) },
-    { "cpu-neighbours", "other processes had the processor", E(SLOW) | E(LONG_TURN) },
+    { "clients-full", "maxclients was reached", E(CLIENTS_FULL) },
+    { "slot-stuck", "a slot migration was stuck", E(SLOT_MOVE) },
+    { "cluster-down", "some slots had no reachable master", E(CLUSTER_STATE) },
+    { "bus-closed", "a node's cluster bus port was unreachable", E(NODE) | E(CLUSTER_STATE) },
+    { "no-replica", "a master without a replica was down", E(CLUSTER_STATE) },
+    { "same-host", "a master and its replicas were on the same host", E(CLUSTER_STATE) },
+    { "master-lost", "the master was down or unreachable", E(LINK) },
+    { "replica-gone", "a replica was down or unreachable", E(LAG) | E(REPLICA_GONE) },
+    { "cpu-neighbours", "CPU contention from other processes", E(SLOW) | E(LONG_TURN) },
     { "unread-replies", "a client did not read its replies", E(CLIENT_KILLED) | E(FINDING) },
-    { "wrong-password", "a client had a wrong password", E(FINDING) },
+    { "wrong-password", "a client used a wrong password", E(FINDING) },
 };
 enum { EXPLANATIONS = sizeof(explanations) / sizeof(*explanations) };
 
 /* Words that the text of an event has if something went wrong. Other kinds need none. */
 static const char *const trouble[EVENT_KINDS] = {
-    [EVENT_START] = "the one before",
+    [EVENT_START] = "earlier, after",
     [EVENT_SAVE] = "failed",
     [EVENT_FULL_SYNC] = "left the backlog",
     [EVENT_LINK] = "down",
@@ -95,20 +95,21 @@ static bool tells_of_a_kill(const struct event *e)
 
 static void explain_full_memory(const struct last *l, struct buf *b)
 {
-    buf_append_str(
-        b, l->saving ? "likely: the snapshot's copies filled the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
-                     : "likely: the data filled the memory (DOCTOR no-limit)\ndo: CONFIG SET maxmemory\n");
+    buf_append_str(b, l->saving ? "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\n"
+                                  "do: lower maxmemory\n"
+                                : "likely: the dataset exhausted the memory (DOCTOR no-limit)\ndo: set maxmemory\n");
 }
 
 /* Not for lack of memory: the cause is not in the history, but what it cost is. */
 static void explain_kill(const struct last *l, struct buf *b)
 {
-    buf_printf(b, "likely: a kill from outside, or a crash%s; the memory was %.0f %% full\n",
-               l->saving ? ", during a snapshot" : "", l->memory * 100);
+    buf_printf(b, "likely: the process was killed or crashed%s; memory usage was %.0f%%\n",
+               l->saving ? " during a snapshot" : "", l->memory * 100);
     if (l->unsaved >= 1)
         buf_printf(b, "lost: %s changes since the last snapshot, unless appendonly was on\n",
                    doctor_count(l->unsaved).s);
-    buf_append_str(b, "do: search its log for BUG REPORT (a crash), else that of systemd, Docker or Kubernetes\n");
+    buf_append_str(b, "do: search the log for BUG REPORT (a crash), then check the systemd, Docker or Kubernetes "
+                      "logs\n");
 }
 
 bool doctor_likely(const struct history_image *image, const struct events *events, uint64_t from_ms, uint64_t to_ms,

@@ -198,14 +198,15 @@ enum history_file_kind history_file_parse(struct bytes file, struct history_imag
 int history_file_read(const char *path, struct history_image *ret_image, const char **ret_why)
 {
     static const char *const why[] = {
-        [HISTORY_FILE_LATER] = "it was written by a later version of Ouro",
-        [HISTORY_FILE_DAMAGED] = "it is damaged",
-        [HISTORY_FILE_FOREIGN] = "it is not a history of Ouro",
+        [HISTORY_FILE_LATER] = "the file was written by a newer version of Ouro",
+        [HISTORY_FILE_DAMAGED] = "the file is corrupt",
+        [HISTORY_FILE_FOREIGN] = "not an Ouro history file",
     };
     struct buf file = BUF_INIT(BUF_UNLIMITED);
     int r = io_read_file(path, HISTORY_FILE_MAX, &file);
     if (r < 0) {
-        *ret_why = r == -EISDIR ? "no history-*.ouro here: a server writes it when it is a minute old" : strerror(-r);
+        *ret_why = r == -EISDIR ? "no history-*.ouro file found; a server creates it after running for one minute"
+                                : strerror(-r);
         return r;
     }
     enum history_file_kind kind = history_file_parse(buf_bytes(&file), ret_image);

@@ -69,14 +69,14 @@ static void tell_trouble(struct history_file *f, const char *why)
     char text[sizeof(f->trouble)];
     snprintf(text, sizeof(text), "%s: %s", f->path, why);
     if (strcmp(text, f->trouble) != 0)
-        log_warning("The history is kept in memory only. Can't write %s", text);
+        log_warning("History is kept in memory only. Cannot write %s", text);
     memcpy(f->trouble, text, sizeof(text));
 }
 
 static void tell_well(struct history_file *f)
 {
     if (f->trouble[0])
-        log_notice("The history is written to %s again", f->path);
+        log_notice("Resumed writing history to %s", f->path);
     f->trouble[0] = '\0';
 }
 
@@ -134,14 +134,14 @@ static int judge(struct history_file *f, struct history_image *image, bool start
                  struct history_image *found)
 {
     static const char *const why[] = {
-        [HISTORY_FILE_FINE] = "it is the history of another server",
-        [HISTORY_FILE_OTHER] = "it is the history of another server",
-        [HISTORY_FILE_LATER] = "it was written by a later version",
-        [HISTORY_FILE_DAMAGED] = "it is damaged",
+        [HISTORY_FILE_FINE] = "the file belongs to another server",
+        [HISTORY_FILE_OTHER] = "the file belongs to another server",
+        [HISTORY_FILE_LATER] = "the file was written by a newer version",
+        [HISTORY_FILE_DAMAGED] = "the file is corrupt",
     };
     enum history_file_kind kind = history_file_parse(file, found);
     if (kind == HISTORY_FILE_FOREIGN) {
-        tell_trouble(f, "there is a file of this name, which is no history");
+        tell_trouble(f, "the file exists and is not a history file");
         return -EEXIST;
     }
     bool readable = kind == HISTORY_FILE_FINE || kind == HISTORY_FILE_OTHER;
@@ -179,12 +179,12 @@ static int look_at_file(struct history_file *f, struct history_image *image, boo
 static int open_file(struct history_file *f, struct history_image *image, bool starts)
 {
     if (is_taken(f)) {
-        tell_trouble(f, "another file of this server has this name");
+        tell_trouble(f, "this server uses the same name for another file");
         return -EEXIST;
     }
     int r = io_lock_file(f->path, &f->file);
     if (r == -EAGAIN) {
-        tell_trouble(f, "another server writes it. Give this one a history-file of its own");
+        tell_trouble(f, "another server is writing to the file. Set a different history-file for this server");
         return r;
     }
     f->second = f->minute = f->event = 0;
@@ -304,7 +304,7 @@ static bool take_result(struct history_file *f, usec_t now)
         tell_well(f);
         return true;
     }
-    tell_trouble(f, f->update->error == -ENOENT ? "it was removed" : strerror(-f->update->error));
+    tell_trouble(f, f->update->error == -ENOENT ? "the file was removed" : strerror(-f->update->error));
     io_lock_free(f->file);
     f->file = NULL;
     f->retry = now + RETRY_AFTER_S * (usec_t)1000000;

@@ -105,8 +105,8 @@ static void note_start(struct history *h, bool found, uint64_t now_s)
     }
     put_duration(ago, sizeof(ago), now_s > ended ? (double)(now_s - ended) : 0);
     put_duration(after, sizeof(after), (double)(ended - began));
-    events_note(&h->events, EVENT_START, "Ouro %s; the one before %s %s earlier, after %s", OURO_VERSION,
-                before->ended_well ? "ended" : "was killed or crashed", ago, after);
+    events_note(&h->events, EVENT_START, "Ouro %s; the previous process %s %s earlier, after %s", OURO_VERSION,
+                before->ended_well ? "exited" : "was killed or crashed", ago, after);
 }
 
 /* Events that were noted before the file was read go behind those that it has. */

@@ -38,7 +38,7 @@ static bool parse(int argc, const char *const *argv, struct request *ret)
     }
     if (n >= 1 && n != SIZE_MAX)
         return true;
-    (void)fprintf(stderr, "Usage: ouro-server --history DIR|FILE [FROM [TO]] [--json]\nTimes look like %s\n",
+    (void)fprintf(stderr, "Usage: ouro-server --history DIR|FILE [FROM [TO]] [--json]\nExample times: %s\n",
                   when_forms);
     return false;
 }
@@ -58,7 +58,7 @@ static bool find_file(const char *path, struct buf *ret_file)
     buf_append_str(ret_file, found.n == 1 ? found.v[0] : path);
     bool one = found.n <= 1;
     for (size_t i = 0; i < found.n && !one; i++)
-        (void)complain(found.v[i], "one of several: name it");
+        (void)complain(found.v[i], "the directory contains several history files; specify one");
     io_paths_done(&found);
     buf_done(&pattern);
     return one;
@@ -76,11 +76,11 @@ static bool parse_range(const struct request *q, int64_t end_s, int64_t *ret_fro
 {
     int64_t from = end_s - HOUR_S, to = end_s;
     if (q->from && !when_parse(bytes_of_str(q->from), end_s, INT64_MIN, &from))
-        return complain(q->from, "this is no time") || complain("Times look like", when_forms);
+        return complain(q->from, "invalid time") || complain("Example times:", when_forms);
     if (q->to && !when_parse(bytes_of_str(q->to), end_s, from, &to))
-        return complain(q->to, "this is no time") || complain("Times look like", when_forms);
+        return complain(q->to, "invalid time") || complain("Example times:", when_forms);
     if (from >= to)
-        return complain(q->from, "this is the end of the history, or behind");
+        return complain(q->from, "this time is at or after the end of the history");
     *ret_from = from;
     *ret_to = to;
     return true;

@@ -33,7 +33,7 @@ static const struct scale *scale_of(const char *unit, double v)
     static const struct scale times[] = {
         { 7200, 3600, " h" }, { 120, 60, " min" }, { 1, 1, " s" }, { 1e-3, 1e-3, " ms" }, { 0, 1e-6, " us" }
     };
-    static const struct scale shares[] = { { 0, 0.01, " %" } };
+    static const struct scale shares[] = { { 0, 0.01, "%" } };
     const struct scale *s = !strcmp(unit, "bytes")     ? bytes
                             : !strcmp(unit, "bytes/s") ? flows
                             : !strcmp(unit, "seconds") ? times
@@ -118,7 +118,7 @@ static struct clock_form append_head(struct buf *b, const struct report *r, cons
     buf_printf(b, ", %s %s to %s%s%s", from_date, from, form.dated ? to_date : "", form.dated ? " " : "", to);
     if (r->away_s)
         buf_printf(b, r->away_s < 7200 ? ", %s %lld s" : ", %s %lld h",
-                   clock_went_ahead(r, s->events) ? "no figures for" : "away",
+                   clock_went_ahead(r, s->events) ? "no samples for" : "down for",
                    (long long)(r->away_s < 7200 ? r->away_s : r->away_s / 3600));
     buf_append_char(b, '\n');
     return form;
@@ -132,12 +132,12 @@ static void append_basis(struct buf *b, const struct report *r)
     if (!r->known_s || r->before_to_s + SHORT_S >= r->from_s)
         return;
     if (!r->before_to_s) {
-        buf_append_str(b, "Too little is known of the time before: compared with the median of this time itself.\n");
+        buf_append_str(b, "There are too few earlier samples, so the baseline is the median of this period.\n");
         return;
     }
     when_date(date, r->before_to_s);
     when_time(time, r->before_to_s);
-    buf_printf(b, "Compared with the last hour before it that is known, up to %s %s.\n", date, time);
+    buf_printf(b, "The baseline is the last recorded hour, which ended at %s %s.\n", date, time);
 }
 
 static void append_series(struct buf *b, const struct report *r, struct clock_form form)
@@ -161,9 +161,9 @@ static void append_series(struct buf *b, const struct report *r, struct clock_fo
         buf_append_char(b, '\n');
     }
     if (!r->lines)
-        buf_append_str(b, !r->known_s      ? "There are no figures of this time.\n"
+        buf_append_str(b, !r->known_s      ? "There are no samples for this period.\n"
                           : r->before_to_s ? "No series left its usual range.\n"
-                                           : "No series changed much.\n");
+                                           : "No series changed significantly.\n");
 }
 
 static void append_event(struct buf *b, const struct event *e, struct clock_form form)
@@ -190,7 +190,7 @@ static void append_events(struct buf *b, const struct report *r, const struct ev
             left_out++;
     }
     if (left_out)
-        buf_printf(b, "%d more events of these kinds\n", left_out);
+        buf_printf(b, "%d more events of the same kinds are not shown\n", left_out);
 }
 
 void report_text(struct buf *b, const struct report *r, const struct report_source *s)

@@ -19,15 +19,15 @@ static const struct lasting {
     float begins_above, ends_below;
     const char *begin, *end; /* end: with the sum of the series over that time */
 } lasting[SAMPLER_LASTING] = {
-    { EVENT_EVICTION, SERIES_EVICTED, 0, 1, "keys are evicted", "eviction ended: %.0f keys" },
-    { EVENT_OOM, SERIES_OOM_REFUSED, 0, 1, "writes are refused above maxmemory",
-      "writes are accepted: %.0f were refused" },
-    { EVENT_MEMORY_LIMIT, SERIES_MEMORY_LIMIT_SHARE, 0.9f, 0.85f, "90 % of the memory that there is for this server",
-      "below 85 %% of the memory again" },
-    { EVENT_THROTTLED, SERIES_CPU_THROTTLED, 0.1f, 0.1f, "the CPU limit of the container stops the process",
-      "the CPU limit stopped it for %.1f s in all" },
+    { EVENT_EVICTION, SERIES_EVICTED, 0, 1, "eviction started", "eviction ended: %.0f keys evicted" },
+    { EVENT_OOM, SERIES_OOM_REFUSED, 0, 1, "writes are rejected because maxmemory is exceeded",
+      "writes are accepted again: %.0f were rejected" },
+    { EVENT_MEMORY_LIMIT, SERIES_MEMORY_LIMIT_SHARE, 0.9f, 0.85f,
+      "memory usage is above 90% of the container or host limit", "memory usage is below 85%% again" },
+    { EVENT_THROTTLED, SERIES_CPU_THROTTLED, 0.1f, 0.1f, "the container's CPU limit is throttling the process",
+      "CPU throttling ended: %.1f s in total" },
     { EVENT_CLIENTS_FULL, SERIES_CLIENTS_REFUSED, 0, 1, "maxclients reached",
-      "connections are accepted: %.0f were refused" },
+      "connections are accepted again: %.0f were rejected" },
 };
 
 static void look_at_lasting(struct sampler *s, struct events *events, const float v[SERIES_N])
@@ -55,8 +55,8 @@ static void look_at_gates(struct sampler *s, struct events *events)
 {
     unsigned gates = node_gates(s->node) & (GATE_MISCONF | GATE_AOF_ERROR);
     if (gates && !s->writes_stopped)
-        events_note(events, EVENT_STOPPED_WRITES, "writes are refused: %s",
-                    gates & GATE_AOF_ERROR ? "the append-only file can't be written" : "the last snapshot failed");
+        events_note(events, EVENT_STOPPED_WRITES, "writes are rejected: %s",
+                    gates & GATE_AOF_ERROR ? "the AOF cannot be written" : "the last snapshot failed");
     if (!gates && s->writes_stopped)
         events_note(events, EVENT_STOPPED_WRITES, "writes are accepted again");
     s->writes_stopped = gates != 0;
@@ -71,20 +71,20 @@ static const char *cause_of_turn(const struct sampler *s, double turn_s, const f
     const struct stats_worst *w = &s->worst;
     double half_us = turn_s * 5e5;
     if ((double)s->longest.ns / 1000 >= half_us && s->longest.waited)
-        return "other processes had the processor";
+        return "CPU contention";
     if ((double)s->longest.ns / 1000 >= half_us && s->longest.cmd) {
-        snprintf(text, size, "the command %s", s->longest.cmd->full_name);
+        snprintf(text, size, "command %s", s->longest.cmd->full_name);
         return text;
     }
     if ((double)w->fork >= half_us)
-        return "the fork of a child";
+        return "fork()";
     if ((double)(w->aof_write + w->aof_fsync) >= half_us)
-        return "the append-only file";
+        return "AOF write or fsync";
     if ((double)w->cron >= half_us)
-        return "periodic work";
+        return "periodic tasks";
     if ((double)v[SERIES_LOOP_WAIT] * s->elapsed * 1e6 >= half_us)
-        return "other processes had the processor";
-    return "many commands";
+        return "CPU contention";
+    return "many commands in one iteration";
 }
 
 static void look_at_turn(struct sampler *s, struct events *events, const float v[SERIES_N])
@@ -96,7 +96,7 @@ static void look_at_turn(struct sampler *s, struct events *events, const float v
         if (turn < steps[i])
             continue;
         const char *cause = cause_of_turn(s, turn, v, text, sizeof(text));
-        events_note(events, EVENT_LONG_TURN, "more than %g s: %s", steps[i], cause);
+        events_note(events, EVENT_LONG_TURN, "event loop blocked for more than %g s: %s", steps[i], cause);
         return;
     }
 }
@@ -139,7 +139,7 @@ static void look_at_lag(struct sampler *s, struct events *events, const float v[
         return;
     s->lag.passed = 0;
     if (v[SERIES_REPLICAS] > 0)
-        events_note(events, EVENT_LAG, "the replicas have caught up");
+        events_note(events, EVENT_LAG, "all replicas have caught up");
 }
 
 void sampler_note(struct sampler *s, struct events *events, const float v[SERIES_N])

@@ -6,7 +6,7 @@
 #include "common/num.h"
 #include "common/thread.h"
 
-const char when_forms[] = "1766110200 (seconds since 1970), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10";
+const char when_forms[] = "1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10";
 
 enum { LATEST_S = 1000 * 1000 * 1000 }; /* with two more digits: the year 5138 */
 static const int64_t seconds_max = 100 * (int64_t)LATEST_S;

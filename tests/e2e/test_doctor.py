@@ -329,7 +329,7 @@ def test_a_slow_command_and_its_client(start):
     assert "Client nightly ran DEBUG in the last hour" in finding["say"]
     with server.raw() as c:
         report = c.cmd("HISTORY", "REPORT", "-1h", "TO", "now").decode()
-        assert report.endswith("\nlikely: one command held up all others (DOCTOR keys-command)\n"
+        assert report.endswith("\nlikely: one slow command blocked all clients (DOCTOR keys-command)\n"
                                "do: split the work into smaller commands; SLOWLOG GET 10 shows the arguments\n"), report
         assert report.count("likely: ") == 1, report
         assert c.cmd("SLOWLOG", "RESET") == b"OK"

@@ -24,7 +24,7 @@ def test_series_are_described(shared):
         flat = c.cmd("HISTORY", "SERIES")
         c.cmd("HELLO", 3)
         series = c.cmd("HISTORY", "SERIES")
-    assert series[b"turn_max"] == [b"seconds", b"max", b"longest turn of the event loop"]
+    assert series[b"turn_max"] == [b"seconds", b"max", b"longest event loop iteration"]
     assert flat[::2] == list(series) and b"spare" not in series
 
 
@@ -44,7 +44,7 @@ def test_a_report_of_a_time_without_rows(shared):
         c.cmd("HELLO", 3)
         assert frame(c, "HISTORY", "REPORT", 86400, 86401) == (b"=", b"txt:" + text.encode())
     who, _, rest = text.partition(", master, 1970-01-0")
-    assert who == "127.0.0.1:%d" % shared.port and rest.endswith(":01\nThere are no figures of this time.\n")
+    assert who == "127.0.0.1:%d" % shared.port and rest.endswith(":01\nThere are no samples for this period.\n")
 
 
 def test_a_range_in_the_future_keeps_its_end(shared):
@@ -105,17 +105,17 @@ def test_the_report_of_an_incident(start):
     server.start()
     with server.raw() as c:
         wait_until(lambda: b"start " in c.cmd("HISTORY", "REPORT", begin, end + 60) and
-                   b", away " in c.cmd("HISTORY", "REPORT", begin, end + 60))
+                   b", down for " in c.cmd("HISTORY", "REPORT", begin, end + 60))
         text = c.cmd("HISTORY", "REPORT", begin).decode()
     assert re.search(r"(?m)^turn_max +\S+ +\S+ .* -> 1\.\d+ s ", text), text      # a gap in the line
     assert re.search(r"(?m)^[\d:]+  slow +debug of nightly took [1-9] s$", text), text
-    assert re.search(r"(?m)^[\d:]+  start .* the one before was killed or crashed", text), text
+    assert re.search(r"(?m)^[\d:]+  start .* the previous process was killed or crashed", text), text
     assert max(map(len, text.splitlines())) <= 100
 
 
 def test_a_folder_without_a_history(tmp_path):
     code, out, err = run_once("--history", tmp_path)
-    assert code == 1 and b"a server writes it when it is a minute old" in out + err
+    assert code == 1 and b"a server creates it after running for one minute" in out + err
 
 
 def test_clients_that_wait_for_reports_each_get_their_own(start):

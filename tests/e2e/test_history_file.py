@@ -42,7 +42,7 @@ def make_file(server):
 
 
 def complaints(server):
-    return re.findall(r"The history is kept in memory only\. Can't write (.*)", server.log())
+    return re.findall(r"History is kept in memory only\. Cannot write (.*)", server.log())
 
 
 def write_until_killed(server):
@@ -70,7 +70,7 @@ def test_the_second_before_a_kill_is_there_after_it(start):
         c.cmd("HELLO", 3)
         assert c.cmd("HISTORY", "GET", "commands", "FROM", at - 1, "TO", at, "POINTS", 1)[b"commands"][0] > 10
     last, first = starts(server)[:2]
-    assert re.fullmatch(r"Ouro [\d.]+; the one before was killed or crashed \d+ s earlier, after \d+ s", last), last
+    assert re.fullmatch(r"Ouro [\d.]+; the previous process was killed or crashed \d+ s earlier, after \d+ s", last), last
     assert re.fullmatch(r"Ouro [\d.]+", first), first
 
 
@@ -80,7 +80,7 @@ def test_an_orderly_end_is_told_as_such(start):
     wait_until(lambda: os.path.exists(path_of(server)) and os.path.getsize(path_of(server)))
     server.stop()
     server.start()
-    assert "; the one before ended " in starts(server)[0]
+    assert "; the previous process exited " in starts(server)[0]
 
 
 def test_events_of_a_clock_that_was_ahead_are_shown(start):
@@ -114,7 +114,7 @@ def test_a_full_disk_is_told_once(start):
     assert complaints(server) == ["history-%d.ouro: File too large" % server.port]
     resource.prlimit(server.pid, resource.RLIMIT_FSIZE, limit)
     make_file(server)
-    server.wait_log(r"The history is written to history-\d+\.ouro again")
+    server.wait_log(r"Resumed writing history to history-\d+\.ouro")
 
 
 def test_a_folder_that_is_gone_is_told_once(start, tmp_path):
@@ -130,7 +130,7 @@ def test_a_folder_that_is_gone_is_told_once(start, tmp_path):
     wait_until(lambda: complaints(server))
     make_file(server)
     wait_until(lambda: len(complaints(server)) == 2)
-    assert complaints(server)[0].endswith("it was removed")
+    assert complaints(server)[0].endswith("the file was removed")
     assert complaints(server)[1].endswith("No such file or directory")
 
 
@@ -167,7 +167,7 @@ def test_two_servers_of_one_folder_and_port(start):
     make_file(one)
     wait_until(lambda: os.path.exists(path_of(one)) and os.path.getsize(path_of(one)))
     two = start(["--dir", one.dir, "--history-file", os.path.basename(path_of(one))])
-    two.wait_log("Can't write history-.*another server writes it. Give this one a history-file of its own")
+    two.wait_log("Can't write history-.*another server is writing to the file. Set a different history-file for this server")
     assert starts(two) == starts(one)[:1]
     two.config_set("history-file", "history-two.ouro")
     make_file(two)
@@ -191,7 +191,7 @@ def test_no_file_is_overwritten_that_can_not_be_read(start, content, aside):
         server.wait_log(r"was renamed to history-\d+\.ouro\.1")
         wait_until(lambda: os.path.exists(path_of(server)) and os.path.getsize(path_of(server)) > len(content))
     else:
-        server.wait_log("there is a file of this name, which is no history")
+        server.wait_log("the file exists and is not a history file")
     with open(path_of(server) + (".1" if aside else ""), "rb") as f:
         assert f.read() == content
 

@@ -82,7 +82,7 @@ def test_every_view_fits_and_can_be_used_by_keyboard(listen, tab):
         tab.open(server.page)
         assert EVIL in tab.wait("document.body && document.body.innerText.includes('onerror') && document.body.innerText")
     for view in VIEWS:
-        assert "This can't be told" not in show(tab, view)
+        assert "This view is not available" not in show(tab, view)
         for width in 320, 1280:
             for dark in False, True:
                 tab.look(width, dark=dark)
@@ -93,7 +93,7 @@ def test_every_view_fits_and_can_be_used_by_keyboard(listen, tab):
     tab.run("document.querySelector('canvas').focus()")
     for _ in range(3):
         tab.press("ArrowRight", 39)
-    assert tab.run("slot.textContent") == "Slot 2, this node: nothing."
+    assert tab.run("slot.textContent") == "Slot 2, this node: no load."
     show(tab, "doctor")
     tab.run("skip.click()")
     assert tab.run("frame.view === views.doctor && document.activeElement.id") == "main"
@@ -162,7 +162,7 @@ def test_a_hidden_page_asks_nothing_and_a_lonely_one_says_so(listen, tab):
     server.wait_exit()
     server.may_die = True
     tab.run(hide % "false")
-    tab.wait("!notice.hidden && notice.textContent.startsWith('The server does not answer. The figures are of ')")
+    tab.wait("!notice.hidden && notice.textContent.startsWith('The server is not responding. Last updated at ')")
     assert tab.run("frame.failures = 9, refresh().then(() => pause)") <= 5000, "it is soon back after a long time, too"
     server.start()
     tab.run("refresh()")
@@ -185,7 +185,7 @@ def test_pages_of_a_sentinel_and_of_a_server_that_loads(listen, tab):
     master.start()
     tab.open(master.page)
     text = tab.wait("window.notice && !notice.hidden && notice.textContent")
-    assert re.match(r"Loading the data: [\d.]+ % is there", text)
+    assert re.match(r"Loading the dataset: [\d.]+% complete", text)
     with master.raw() as c:
         c.cmd("CONFIG", "SET", "key-load-delay", 0)
     tab.wait("notice.hidden")
@@ -203,14 +203,23 @@ def test_the_command_that_fills_a_node_is_named(listen, tab):
     keys = "{ name: 'keys', share: .97, each: .02 }"
     for busy, wait in (0.97, 0.01), (0.55, 0.43):   # others may have the processor meanwhile
         said = tab.run(say % (busy, wait, keys)).replace("\u00a0", " ")
-        assert said.startswith("Not with these commands. This node works %d %% of the time" % (busy * 100)), said
-        assert said.endswith("97 % of the commands' time goes to KEYS, 20 ms each, from report: use SCAN instead."), said
-    assert tab.run(say % (0.5, 0.45, "null")).startswith("Not known. ")
+        assert said.startswith("Not with these commands. CPU utilization is %d%%" % (busy * 100)), said
+        assert said.endswith("KEYS accounts for 97% of command time (20 ms per call, from report). Use SCAN instead."), said
+    assert tab.run(say % (0.5, 0.45, "null")).startswith("Unknown. ")
     said = tab.run(say % (0.3, 0.68, keys)).replace("\u00a0", " ")
-    assert said.startswith("Not known. ") and "for 68 % other processes have its processor" in said, said
-    assert "use SCAN instead" in said, said
-    assert tab.run(say % (0.2, 0.45, "null")).startswith("Yes, but other processes ")
+    assert said.startswith("Unknown. ") and "waits for a CPU 68% of the time" in said, said
+    assert "Use SCAN instead" in said, said
+    assert tab.run(say % (0.2, 0.45, "null")).startswith("Yes, but CPU contention ")
     assert tab.run(say % (0.2, 0.01, keys)).startswith("Yes. ")
+
+
+def test_the_landing_view_reports_a_cluster_that_is_down(listen, tab):
+    server = listen(["--cluster-enabled", "yes"])
+    tab.open(server.page)
+    assert "The cluster is down" in tab.wait("document.querySelector('.answer.bad')?.textContent")
+    with server.raw() as c:
+        c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    tab.wait("!document.querySelector('.answer').textContent.includes('The cluster is down')")
 
 
 def test_the_heaviest_slot_comes_with_the_command_that_names_its_tag(listen, tab):
@@ -236,10 +245,10 @@ def test_the_heaviest_slot_is_told_with_its_node(listen, tab):
         answerSlots({ me: %d, nodes: [1, 2].map(id => ({ id, role: "master", ip: "127.0.0.1", port: 7000 + id,
             "http-port": 9000 + id, busy: id / 4, "heaviest-slot": id * 100, "heaviest-share": %s })) }))"""
     assert tab.run(say % (1, 0.75)) == [
-        "Slot 200 on 127.0.0.1:7002 is 50 % of the cluster's load by itself: more than 2 masters would not help.",
+        "Slot 200 on 127.0.0.1:7002 accounts for 50% of the cluster's load, so more than 2 masters would not help.",
         ["http://127.0.0.1:9002/#slots"]]
     assert tab.run(say % (2, 0.15)) == [
-        "None stands out. The heaviest slot, 200 on this node, is 10 % of the cluster's load.", []]
+        "No slot stands out. The hottest slot, 200 on this node, accounts for 10% of the cluster's load.", []]
 
 
 def test_a_replica_that_stands_still(listen, start, tab):
@@ -253,7 +262,7 @@ def test_a_replica_that_stands_still(listen, start, tab):
         said = tab.wait("""(() => { const text = document.querySelector('.answer.bad');
             return text && text.textContent.includes('does not answer') && document.body.innerText })()""")
     replica.send_signal(signal.SIGCONT)
-    assert re.search(r"silent for [\d.]+\ss\s.*\snothing", said, re.S), said
+    assert re.search(r"no contact for [\d.]+\ss\s.*\snone", said, re.S), said
 
 
 def test_a_replica_that_left(listen, start, tab):
@@ -266,7 +275,7 @@ def test_a_replica_that_left(listen, start, tab):
     wait_until(lambda: "replicas_gone" in master.info("replication"), what="one is missed")
     tab.open(master.page + "#replicas")
     said = tab.wait("document.querySelector('.answer.bad') && document.querySelector('.answer').textContent")
-    assert re.match(r"127.0.0.1:%d left .* ago and has not come back. The other one is up to date." % replicas[0].port, said), said
+    assert re.match(r"127.0.0.1:%d disconnected .* ago and has not reconnected. The other one is up to date." % replicas[0].port, said), said
     replicas[0].start()
 
 
@@ -314,16 +323,16 @@ def test_a_full_cache_is_large_enough(listen, tab):
     full = "{ used_memory: '40', maxmemory: '40', total_system_memory: '1000', maxmemory_policy: '%s' }"
     said = [tab.run("answerLoad(0.01, 0, fullness(%s), null, []).textContent" % (full % policy))
             for policy in ("noeviction", "volatile-lru", "allkeys-lru")]
-    assert said == ["No. This node works 1\xa0% of the time and uses 40\xa0B of 40\xa0B. Raise maxmemory, or split the data."] * 2 + [
-        "Yes. This node works 1\xa0% of the time and uses 40\xa0B of 40\xa0B, where it evicts keys for new ones; "
-        "it can take about 80 times this load."]
+    assert said == ["No. CPU utilization is 1% and memory usage is 40\xa0B of 40\xa0B. Raise maxmemory or shard the data."] * 2 + [
+        "Yes. CPU utilization is 1% and memory usage is 40\xa0B of 40\xa0B, so keys are being evicted. "
+        "This node can handle about 80 times this load."]
 
 
 def test_old_figures_of_a_node_are_told(listen, tab):
     tab.open(listen().page)
     tab.wait("!!frame.shown")
     assert tab.run("[900, 95000, null].map(age => nodesTable([{ role: 'master', port: 1, 'age-ms': age }], '')"
-                   ".querySelector('tbody').rows[0].cells[1].textContent)") == ["master", "master, silent for 95\xa0s", "master"]
+                   ".querySelector('tbody').rows[0].cells[1].textContent)") == ["master", "master, no contact for 95\xa0s", "master"]
 
 
 def test_ouro_slots_carries_out_a_plan_of_the_page(tab, tmp_path):
@@ -334,12 +343,12 @@ def test_ouro_slots_carries_out_a_plan_of_the_page(tab, tmp_path):
         with first.raw() as c:
             assert c.cmd("CONFIG", "SET", "http-port", port) == b"OK"
             tab.open("http://127.0.0.1:%d/#plan" % port)        # what there is yet is no reason to move anything
-            tab.wait("document.querySelector('.answer').textContent.startsWith('Nothing worth while: the fullest master holds ')")
+            tab.wait("document.querySelector('.answer').textContent.startsWith('No rebalance is needed. The most loaded master holds ')")
             for tag in tags:
                 assert c.cmd("SET", "{%d}" % tag, "x" * 500000) == b"OK"
         said = tab.wait("""kept.clear(); refresh().then(() => {
             const text = document.querySelector('.answer').textContent; return text.startsWith('Moving 4 ') && text })""")
-        assert "1.00 times the mean instead of " in said
+        assert " to 1.00 times the mean." in said
         (tmp_path / "plan.txt").write_text(tab.run("""save = text => window.saved = text;
             [...document.querySelectorAll("button")].find(b => b.textContent === "Save plan.txt").click(); saved"""))
         tool = os.path.join(os.path.dirname(BINARY), "ouro-slots")

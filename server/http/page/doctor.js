@@ -1,4 +1,4 @@
-/* What should I do? */
+/* What needs attention? */
 
 const WORDS = { error: "bad", warning: "note", note: "note" };
 
@@ -12,17 +12,15 @@ const finding = f => el("li", { class: "finding " + (WORDS[f.severity] || "note"
     el("p", { class: "small" }, `${f.severity}, ${f.id}, since ${clock(f.since, false)}`));
 
 views.doctor = {
-    title: "Doctor", question: "What should I do?", every: 60000,
+    title: "Doctor", question: "What needs attention?", every: 60000,
     async show() {
         const findings = await ask(50000, ["DOCTOR", "LIST"]);
         if (findings.length === 0)
-            return [answer("good", "Nothing. The doctor has found nothing to mend."),
-                el("p", {}, "What it looks at: ", command("DOCTOR CHECKS"))];
-        const errors = findings.filter(f => f.severity === "error").length;
-        const rest = findings.length - errors;
-        const later = rest > 0 && `${errors ? ", and " : " now; "}${several(rest, "thing")} when there is time`;
-        const now = errors ? `Mend ${several(errors, "thing")} now` : "Nothing";
-        return [answer(errors ? "bad" : "note", now, later, "."),
+            return [answer("good", "No problems were found."),
+                el("p", {}, "To list the checks, run ", command("DOCTOR CHECKS"))];
+        const count = severity => findings.filter(f => f.severity === severity).length;
+        const counts = Object.keys(WORDS).filter(count).map(severity => several(count(severity), severity));
+        return [answer(count("error") ? "bad" : "note", counts.join(", "), "."),
             el("ol", { class: "findings" }, findings.map(finding))];
     },
 };

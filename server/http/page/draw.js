@@ -1,6 +1,6 @@
 /* Pictures: lines over time, and places on a scale. Each has its sentence as its name. */
 
-/* Values may be null: the server was away, or has not counted yet. A figure of none is null, which is "not known". */
+/* Values may be null: the server was away, or has not counted yet. A figure of none is null, which is "unknown". */
 const known = values => (values || []).filter(v => v !== null);
 const highest = values => known(values).length ? Math.max(...known(values)) : null;
 const sum = values => values.reduce((all, v) => all + v, 0);
@@ -11,7 +11,7 @@ const firstKnown = values => {
     const i = (values || []).findIndex(v => v !== null);
     return i < 0 ? Infinity : i;
 };
-const orUnknown = write => v => v === null || v === undefined ? "not known" : write(v);
+const orUnknown = write => v => v === null || v === undefined ? "unknown" : write(v);
 
 /** The line of values between 0 and `top`, with gaps where there are none. */
 function line(values, top) {
@@ -38,10 +38,10 @@ function line(values, top) {
 
 /** A figure of now with its last minutes. `bad`: it is what has to be looked at. */
 function tile({ title, now, most, values, top, bad }) {
-    const label = `${title}: ${now}, at most ${most}`;
+    const label = `${title}: ${now}, peak ${most}`;
     return el("figure", { class: bad ? "tile bad" : "tile", role: "img", "aria-label": label },
         el("figcaption", {}, title), el("strong", {}, now),
-        line((values || []).slice(firstKnown(values)), top), el("small", {}, "at most " + most));
+        line((values || []).slice(firstKnown(values)), top), el("small", {}, "peak " + most));
 }
 
 /* A logarithmic scale of ages, from 1 ms to an hour. */

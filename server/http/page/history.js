@@ -1,13 +1,13 @@
-/* What happened at 3 a.m.? */
+/* What happened? */
 
 const LINES = [
-    ["loop_busy", "Busy", percent, 1],
+    ["loop_busy", "CPU", percent, 1],
     ["commands", "Commands", v => number(v) + " /s"],
-    ["turn_max", "Longest wait", duration],
+    ["turn_max", "Longest stall", duration],
     ["memory_rss", "Memory (RSS)", bytes],
     ["errors", "Errors", v => number(v) + " /s"],
     ["clients", "Clients", number],
-    ["replica_lag_max", "Replicas' lag", duration],
+    ["replica_lag_max", "Replica lag", duration],
 ];
 const SPANS = { 600: "10 minutes", 3600: "hour", 21600: "6 hours", 86400: "day" };
 /* Events that need somebody, the worst first; with a pattern, only if the text has it. */
@@ -56,12 +56,12 @@ function answerHistory(events) {
     const range = past.until ? `the ${SPANS[past.span]} before ${past.until}` : `the last ${SPANS[past.span]}`;
     const worst = events.filter(isGrave).sort((a, b) => gravity(a) - gravity(b))[0];
     if (events.length === 0)
-        return answer("good", `Nothing in ${range}.`);
+        return answer("good", `No events in ${range}.`);
     if (!worst)
-        return answer("good", `Nothing grave in ${range}.`);
+        return answer("good", `No serious events in ${range}.`);
     const all = events.length < 100 ? events.length : "many";
     return answer("bad", `${clock(worst[0])}, ${eventText(worst)}.`,
-        events.length > 1 && ` This is the gravest of ${all} events in ${range}.`);
+        events.length > 1 && ` This is the most serious of ${all} events in ${range}.`);
 }
 
 /** The series without the time before the server's first start, and when each point is (s since 1970). */
@@ -84,7 +84,7 @@ function timeline(series, from, events, label) {
     const shown = cropped(series, from), at = Math.min(past.moment ?? shown.n, shown.n - 1);
     const now = clock(shown.timeOf(at) * 1000);
     if (shown.n === 0)
-        return el("p", {}, "There are no figures of this time.");
+        return el("p", {}, "There are no samples for this period.");
     const choose = event => {
         past.moment = Number(event.target.value);
         views.history.refresh();
@@ -96,7 +96,7 @@ function timeline(series, from, events, label) {
                 events.filter(([, kind]) => kind !== "slow").map(event =>
                     mark(event[0] / 1000, shown, isGrave(event) ? "event grave" : "event")),
                 mark(shown.timeOf(at), shown, "moment"))))),
-        el("div", { class: "row" }, el("label", { for: "moment" }, "Moment ", el("b", {}, now)),
+        el("div", { class: "row" }, el("label", { for: "moment" }, "Time ", el("b", {}, now)),
             el("input", { type: "range", id: "moment", min: 0, max: shown.n - 1, value: at, "aria-valuetext": now,
                 oninput: choose })),
         el("div", { class: "row axis", "aria-hidden": "true" }, el("span"), el("small", {}, [0, 0.5, 1].map(part =>
@@ -110,16 +110,16 @@ function rangeControls(choose) {
         choose("until", "");
     };
     return el("div", { class: "controls" },
-        el("label", {}, "The ", el("select", { onchange: event => choose("span", Number(event.target.value)) },
+        el("label", {}, "Show the ", el("select", { onchange: event => choose("span", Number(event.target.value)) },
             Object.entries(SPANS).map(([s, text]) =>
                 el("option", { value: s, selected: Number(s) === past.span }, text)))),
-        el("label", {}, " until ", el("input", { type: "time", value: past.until,
+        el("label", {}, " before ", el("input", { type: "time", value: past.until,
             onchange: event => choose("until", event.target.value) })),
         past.until && el("button", { type: "button", onclick: now }, "Now"));
 }
 
 views.history = {
-    title: "History", question: "What happened at 3 a.m.?", every: 5000,
+    title: "History", question: "What happened?", every: 5000,
     async show(refresh) {
         this.refresh = refresh;
         const step = Math.ceil(past.span / POINTS), end = endOfRange();
@@ -137,13 +137,13 @@ views.history = {
             refresh();
         };
         return [said, !frame.sentinel && found.some(isGrave) &&
-                el("p", {}, "In the terminal, with the reason if it is known: ",
+                el("p", {}, "For a report with the likely cause, run ",
                     command(`redis-cli -h ${location.hostname.replace(/[[\]]/g, "")} -p ${frame.port} --raw HISTORY REPORT ${from} ${last}`)),
             rangeControls(choose),
-            series && orMissing("Figures", series, () => timeline(series, from, found, said.textContent)),
-            found.length > 0 && table("Events, the newest first", [
-                ["When", event => el("span", { class: isGrave(event) ? "bad" : null }, clock(event[0]))],
-                ["What", eventText],
+            series && orMissing("Metrics", series, () => timeline(series, from, found, said.textContent)),
+            found.length > 0 && table("Events, newest first", [
+                ["Time", event => el("span", { class: isGrave(event) ? "bad" : null }, clock(event[0]))],
+                ["Event", eventText],
             ], found)];
     },
 };

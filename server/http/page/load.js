@@ -38,21 +38,21 @@ function heavyCommand(stats) {
     return spent.heavy;
 }
 
-/** "97 % of the commands' time goes to KEYS, 20 ms each, from report: use SCAN instead." */
+/** "KEYS accounts for 97% of command time (20 ms per call, from report). Use SCAN instead." */
 function sayHeavy(heavy, slow) {
     const entry = slow instanceof Trouble ? null : slow.find(e => e[3][0].toLowerCase() === heavy.name);
     const name = heavy.name.replace("|", " ").toUpperCase(), instead = INSTEAD[heavy.name];
-    return [` ${percent(heavy.share)} of the commands' time goes to ${name}, ${duration(heavy.each)} each`,
+    return [` ${name} accounts for ${percent(heavy.share)} of command time (${duration(heavy.each)} per call`,
         entry && `, from ${entry[5] || entry[4] || "a script"}`,
-        instead ? `: use ${instead} instead.` : ": ask for less at a time."];
+        instead ? `). Use ${instead} instead.` : "). Process fewer elements per call."];
 }
 
 /** No time is left, so nobody knows what this node could do without what takes it. */
 function answerBusy(busy, wait, heavy, slow) {
-    const works = `This node works ${percent(busy)} of the time`, why = heavy && sayHeavy(heavy, slow);
+    const works = `CPU utilization is ${percent(busy)}`, why = heavy && sayHeavy(heavy, slow);
     if (wait > busy || (wait > 0.1 && !heavy && busy <= 0.8))
-        return answer("bad", "Not known. ", works, `, and for ${percent(wait)} other processes have its processor: `,
-            "run fewer of them.", why);
+        return answer("bad", "Unknown. ", works, `, and this node waits for a CPU ${percent(wait)} of the time. `,
+            "Reduce the load from other processes.", why);
     return heavy && answer("bad", "Not with these commands. ", works, ".", why);
 }
 
@@ -61,19 +61,19 @@ function answerLoad(busy, wait, memory, heavy, slow) {
     const full = busy + wait > 0.8 && answerBusy(busy, wait, heavy, slow);
     if (full)
         return full;
-    const uses = `uses ${bytes(memory.used)} of ${bytes(memory.limit)}` +
-        (memory.evicts ? ", where it evicts keys for new ones" : "");
-    const works = `This node works ${percent(busy)} of the time and ${uses}`;
+    const uses = `memory usage is ${bytes(memory.used)} of ${bytes(memory.limit)}` +
+        (memory.evicts ? ", so keys are being evicted" : "");
+    const works = `CPU utilization is ${percent(busy)} and ${uses}`;
     if (busy > 0.8)
-        return answer("bad", "No. ", works, ": clients wait for it. Let them read from replicas, or split the data.");
+        return answer("bad", "No. ", works, ". Send reads to replicas or shard the data.");
     if (memory.lacks > 0.9)
-        return answer("bad", "No. ", works, ". Raise maxmemory, or split the data.");
+        return answer("bad", "No. ", works, ". Raise maxmemory or shard the data.");
     if (wait > 0.25)
-        return answer(wait > 0.5 ? "bad" : "note", "Yes, but other processes have its processor for ",
-            `${percent(wait)} of the time, and clients wait. `, works, ".");
+        return answer(wait > 0.5 ? "bad" : "note", "Yes, but CPU contention is adding latency: this node waits ",
+            `for a CPU ${percent(wait)} of the time. `, works, ".");
     if (busy > 0.5 || memory.lacks > 0.7)
-        return answer("note", "Yes, with little to spare. ", works, ".");
-    return answer("good", "Yes. ", works, `; it can take ${timesMore(busy, memory.lacks)} this load.`);
+        return answer("note", "Yes, but with little headroom. ", works, ".");
+    return answer("good", "Yes. ", works, `. This node can handle ${timesMore(busy, memory.lacks)} this load.`);
 }
 
 const mastersOf = nodes => nodes.filter(n => n.role === "master" && n.busy !== null);
@@ -86,8 +86,8 @@ function answerNodes(nodes) {
     if (masters.length < 2)
         return null;
     const enough = busy < 0.4 && used < limit * 0.7;
-    return el("p", {}, `The ${masters.length} masters work ${percent(busy)} of one processor and hold ${bytes(used)} `,
-        enough ? "together: one node with replicas would carry this load." : "together.");
+    return el("p", {}, `The ${masters.length} masters use ${percent(busy)} of one CPU and ${bytes(used)} of memory `,
+        enough ? "in total. One master with replicas could handle this load." : "in total.");
 }
 
 /** A node that has met no other one does not know its address yet: the browser does. */
@@ -105,13 +105,13 @@ function nodeLink(node, hash) {
 /** The role, and whether the figures beside it are old: each node of n tells its own once a second, or in n / 32 s. */
 function roleOf(node, n) {
     const age = node["age-ms"] / 1000;
-    return age > 10 + n / 8 ? el("span", { class: "bad" }, `${node.role}, silent for ${duration(age)}`) : node.role;
+    return age > 10 + n / 8 ? el("span", { class: "bad" }, `${node.role}, no contact for ${duration(age)}`) : node.role;
 }
 
-const nodesTable = (nodes, hash, more = []) => table("Nodes of the cluster", [
+const nodesTable = (nodes, hash, more = []) => table("Cluster nodes", [
     ["Node", n => nodeLink(n, hash)],
     ["Role", n => roleOf(n, nodes.length)],
-    ["Busy", n => orUnknown(percent)(n.busy), "number"],
+    ["CPU", n => orUnknown(percent)(n.busy), "number"],
     ["Memory", n => orUnknown(bytes)(n["memory-bytes"]), "number"],
     ["Commands/s", n => orUnknown(number)(n["commands-per-second"]), "number"],
     ...more,
@@ -121,26 +121,26 @@ function figures(now, series) {
     const rows = [
         ["Commands", "commands", v => number(v) + " /s"],
         ["Clients", "clients", v => number(Math.round(v))],
-        ["From clients", "net_in", v => bytes(v) + "/s"],
-        ["To clients", "net_out", v => bytes(v) + "/s"],
-        ["Waits for a processor", "loop_wait", v => percent(Math.min(v, 1))],
+        ["Network in", "net_in", v => bytes(v) + "/s"],
+        ["Network out", "net_out", v => bytes(v) + "/s"],
+        ["CPU wait", "loop_wait", v => percent(Math.min(v, 1))],
     ];
     const hits = Number(now.keyspace_hits), reads = hits + Number(now.keyspace_misses);
-    return [table("In the last 10 minutes", [
-        ["Figure", row => row[0]],
+    return [table("Last 10 minutes", [
+        ["Metric", row => row[0]],
         ["Now", row => orUnknown(row[2])(latest(series[row[1]])), "number"],
         ["Mean", row => orUnknown(row[2])(mean(series[row[1]])), "number"],
-        ["At most", row => orUnknown(row[2])(highest(series[row[1]])), "number"],
+        ["Peak", row => orUnknown(row[2])(highest(series[row[1]])), "number"],
     ], rows),
-    reads > 0 && el("p", {}, `${percent(hits / reads)} of the reads found their key since the start.`)];
+    reads > 0 && el("p", {}, `The hit rate since startup is ${percent(hits / reads)}.`)];
 }
 
 const cut = (text, n) => text.length > n ? text.slice(0, n) + "..." : text;
 const shortened = words => cut(words.map(word => cut(word, 30)).join(" "), 90);
 
-const slowTable = slow => slow.length === 0 ? el("p", {}, "The slow log is empty.") : table("Newest slow commands", [
-    ["When", entry => clock(entry[1] * 1000)],
-    ["Took", entry => duration(entry[2] / 1e6), "number"],
+const slowTable = slow => slow.length === 0 ? el("p", {}, "The slow log is empty.") : table("Recent slow commands", [
+    ["Time", entry => clock(entry[1] * 1000)],
+    ["Duration", entry => duration(entry[2] / 1e6), "number"],
     ["Client", entry => entry[5] || entry[4] || "a script"],
     ["Command", entry => el("code", {}, shortened(entry[3]))],
 ], slow);
@@ -151,10 +151,18 @@ function tiles(series, minute, memory) {
         most: orUnknown(write)(highest(series[name])), values: series[name], top: top || highest(series[name]) });
     const busy = mean(minute("loop_busy")), turn = highest(minute("turn_max"));
     return el("div", { class: "tiles" },
-        picture("Busy", "loop_busy", percent, busy, 1, busy > 0.8),
+        picture("CPU", "loop_busy", percent, busy, 1, busy > 0.8),
         picture("Memory", "memory_used", bytes, memory.used, memory.limit, memory.lacks > 0.9),
-        picture("Longest wait", "turn_max", duration, turn, 0, turn > 0.1),
+        picture("Longest stall", "turn_max", duration, turn, 0, turn > 0.1),
         picture("Errors", "errors", v => number(v) + " /s", latest(series.errors)));
+}
+
+/** A cluster that is down has little load, so its state takes precedence over spare capacity. */
+function answerOutage(state) {
+    if (typeof state !== "string" || !state.includes("cluster_state:fail"))
+        return null;
+    return answer("bad", "The cluster is down (cluster_state:fail) and is rejecting commands. See ",
+        el("a", { href: "#doctor" }, "Doctor"), " for the cause.");
 }
 
 function showLoad(now, series, heavy, slow) {
@@ -162,9 +170,9 @@ function showLoad(now, series, heavy, slow) {
     if (busy !== null)
         return [answerLoad(busy, mean(minute("loop_wait")), memory, heavy, slow), tiles(series, minute, memory),
             figures(now, series)];
-    const uses = `This node uses ${bytes(memory.used)} of ${bytes(memory.limit)}`;
-    return [answer("note", uses, ". How busy it is can't be told."),
-        orMissing("Load", series, () => el("p", {}, "The server has not counted long enough."))];
+    const uses = `Memory usage is ${bytes(memory.used)} of ${bytes(memory.limit)}`;
+    return [answer("note", uses, ". CPU utilization is not available."),
+        orMissing("Load", series, () => el("p", {}, "The server has not collected enough samples yet."))];
 }
 
 views.load = {
@@ -176,8 +184,11 @@ views.load = {
         const slow = await tryAsk(10000, ["SLOWLOG", "GET", "8"]);
         const clients = ["Clients", n => orUnknown(number)(n.clients), "number"];
         const heavy = heavyCommand(await info(2000, "commandstats"));
-        return [showLoad(now, series, heavy, slow),
-            nodes && orMissing("Other nodes", nodes, () => [answerNodes(nodes), nodesTable(nodes, "#load", [clients])]),
+        const state = nodes && await tryAsk(2000, ["CLUSTER", "INFO"]);
+        const [said, ...details] = showLoad(now, series, heavy, slow), outage = answerOutage(state);
+        return [outage || said, state instanceof Trouble && missing("Cluster state", state), details,
+            nodes && orMissing("Other nodes", nodes, () =>
+                [!outage && answerNodes(nodes), nodesTable(nodes, "#load", [clients])]),
             orMissing("Slow commands", slow, slowTable)];
     },
 };

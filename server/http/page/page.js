@@ -8,7 +8,7 @@ const VIEWS = ["load", "replicas", "slots", "plan", "history", "doctor"];
 const VIEWS_SENTINEL = ["masters", "history", "doctor"];
 
 function showNav(names) {
-    patch($("nav"), el("nav", { "aria-label": "Questions", id: "nav" }, names.map(name =>
+    patch($("nav"), el("nav", { "aria-label": "Views", id: "nav" }, names.map(name =>
         el("a", { href: "#" + name, "aria-current": views[name] === frame.view ? "page" : null }, views[name].title))));
 }
 
@@ -28,8 +28,8 @@ function showServer(now) {
     if (now.loading !== "1")
         return;
     const left = Number(now.loading_eta_seconds);
-    showNotice(`Loading the data: ${number(Number(now.loading_loaded_perc))} % is there`,
-        left > 0 ? `, about ${duration(left)} left.` : ".", " Clients get LOADING until then.");
+    showNotice(`Loading the dataset: ${number(Number(now.loading_loaded_perc))}% complete`,
+        left > 0 ? `, about ${duration(left)} left.` : ".", " Clients receive LOADING errors until it finishes.");
 }
 
 function fill(parts) {
@@ -54,13 +54,13 @@ function grantOf(text) {
 function showTrouble(trouble) {
     if (trouble.kind === "login") {
         showNotice();
-        fill([answer("note", "Log in as a user of the ACL."), el("p", {}, trouble.message),
+        fill([answer("note", "Log in as an ACL user."), el("p", {}, trouble.message),
             el("p", {}, el("button", { type: "button", onclick: refresh }, "Log in"))]);
     } else if (trouble.kind === "away") {
-        showNotice(`${trouble.message} `, frame.asked ? `The figures are of ${clock(frame.asked)}.` : "");
+        showNotice(`${trouble.message} `, frame.asked ? `Last updated at ${clock(frame.asked)}.` : "");
         $("main").classList.add("old");
     } else {
-        fill([answer("note", "This can't be told."), el("p", { class: "missing" }, trouble.message),
+        fill([answer("note", "This view is not available."), el("p", { class: "missing" }, trouble.message),
             el("p", {}, grantOf(trouble.message))]);
     }
 }

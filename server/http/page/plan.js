@@ -42,7 +42,7 @@ function loadsOf(cluster, by) {
 
 /** Tells that loadsOf estimates. A master with many clients or a large backlog seems to have more data than it has. */
 const estimateNote = (nodes, me, by) => by === "memory" && nodes.length > 1 && el("p", { class: "small" },
-    "The data of the other masters are estimated from the memory of their processes. This measures them: ",
+    "The data sizes of the other masters are estimated from their memory usage. To measure them, run ",
     command(`ouro-slots plan ${addressOf(nodes[me])} --by memory`));
 
 function save(text, name) {
@@ -55,19 +55,19 @@ function showPlan(nodes, me, plan, by, text) {
     const write = by === "cpu" ? percent : bytes, moved = sum(plan.moves.map(move => move.weight));
     const busiest = nodes.reduce((a, b) => b.load > a.load ? b : a);
     if (plan.moves.length === 0 && plan.before > 1.1 && busiest !== nodes[me])
-        return [answer("note", `Nothing, from here. The fullest master is `, nodeLink(busiest, "#plan"),
-            ` with ${number(plan.before)} times the mean: its page plans what it can give away.`)];
+        return [answer("note", "This node has no slots to move. The most loaded master is ", nodeLink(busiest, "#plan"),
+            `, at ${number(plan.before)} times the mean. Open its page for a plan.`)];
     if (plan.moves.length === 0 && plan.before > 1.1)
-        return [answer("good", "Nothing: a slot can't be split, and the heaviest is ",
-            `${number(plan.bound)} times the mean of the masters.`)];
+        return [answer("good", "No move would help. A slot cannot be split, and the top slot alone is ",
+            `${number(plan.bound)} times the mean load per master.`)];
     if (plan.moves.length === 0)
-        return [answer("good", `Nothing worth while: the fullest master has ${number(plan.before)} times the mean.`)];
+        return [answer("good", `No rebalance is needed. The most loaded master is at ${number(plan.before)} times the mean.`)];
     return [
-        answer("note", `Moving ${several(plan.moves.length, "slot")} (${write(moved)}) away from here makes the `,
-            `fullest master ${plan.after.toFixed(2)} times the mean instead of ${plan.before.toFixed(2)}.`),
+        answer("note", `Moving ${several(plan.moves.length, "slot")} (${write(moved)}) off this node takes the most loaded `,
+            `master from ${plan.before.toFixed(2)} to ${plan.after.toFixed(2)} times the mean.`),
         el("p", { class: "controls" },
             el("button", { type: "button", onclick: () => save(text, "plan.txt") }, "Save plan.txt"),
-            "then ", command("ouro-slots run plan.txt"), " does it."),
+            "and then run ", command("ouro-slots run plan.txt")),
     ];
 }
 
@@ -78,18 +78,17 @@ views.plan = {
         if (!cluster)
             return noCluster();
         if (cluster.nodes instanceof Trouble)
-            return missing("Loads of the masters", cluster.nodes);
+            return missing("Load per master", cluster.nodes);
         const nodes = loadsOf(cluster, by), me = nodes.findIndex(node => node.id === cluster.me);
         const choose = event => { planned.by = event.target.value; refresh(); };
         const controls = el("div", { class: "controls" }, measureChoice(by, ["memory", "cpu"], choose));
         if (me < 0)
-            return [answer("note", "Nothing, from here: this node has no slots. The page of a master plans what it ",
-                "can give away."),
+            return [answer("note", "This node owns no slots. Open the page of a master for a plan."),
                 nodesTable(cluster.nodes, "#plan")];
         const most = Math.max(...nodes.map(node => node.load));
         if (most < TOO_LITTLE[by])
-            return [answer("good", "Nothing worth while: the fullest master ",
-                by === "cpu" ? `works ${percent(most)} of the time.` : `holds ${bytes(most)}.`),
+            return [answer("good", "No rebalance is needed. The most loaded master ",
+                by === "cpu" ? `uses ${percent(most)} of a CPU.` : `holds ${bytes(most)}.`),
                 controls, estimateNote(nodes, me, by)];
         const unit = by === "cpu" ? nodes[me].load / (cluster.map.total || 1) : 1;
         const write = by === "cpu" ? percent : bytes;

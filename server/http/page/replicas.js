@@ -1,4 +1,4 @@
-/* How old are the data on my replicas? */
+/* How far behind are the replicas? */
 
 const LATE = 1; // s: older data are worth a look
 const SILENT_MS = 3000; // a replica is heard each second
@@ -16,7 +16,7 @@ function streamRate(offset) {
 const ageOf = replica => replica.lag_ms < 0 ? null : replica.lag_ms / 1000;
 const isLate = replica => replica.state !== "online" || ageOf(replica) === null || ageOf(replica) >= LATE;
 const isSilent = replica => replica.state === "online" && replica.ack_age_ms > SILENT_MS;
-const ageText = age => age === null ? "not known" : age < 0.001 ? "up to date" : duration(age);
+const ageText = age => age === null ? "unknown" : age < 0.001 ? "up to date" : duration(age);
 
 /** "10.0.0.3:6379=84,...": replicas that left, and the seconds since then. */
 const goneIn = text => (text || "").split(",").filter(Boolean).map(entry => {
@@ -24,39 +24,40 @@ const goneIn = text => (text || "").split(",").filter(Boolean).map(entry => {
     return { name: entry.slice(0, at), seconds: Number(entry.slice(at + 1)) };
 });
 
-const goneText = gone => gone.map(g => `${g.name} left ${duration(g.seconds)} ago and has not come back. `).join("");
+const goneText = gone => gone.map(g => `${g.name} disconnected ${duration(g.seconds)} ago and has not reconnected. `).join("");
 
 function answerReplicas(replicas, writes, gone) {
     if (gone.length > 0) {
         const left = replicas.length - replicas.filter(isLate).length;
-        return answer("bad", goneText(gone), replicas.length === 0 ? "There is no other." :
+        return answer("bad", goneText(gone), replicas.length === 0 ? "No other replica is connected." :
             left === replicas.length ? `${left === 1 ? "The other one is" : `The other ${left} are`} up to date.` :
-                `Of the others ${left} of ${replicas.length} are up to date.`);
+                `${left} of the other ${replicas.length} replicas are up to date.`);
     }
     const late = replicas.filter(isLate).sort((a, b) => ageOf(b) - ageOf(a)), worst = late[0];
     if (replicas.length === 0)
-        return answer("note", "There is no replica: if this server goes, so does what is not on its disk.");
+        return answer("note", "No replica is connected. If this server fails, any data that is not on disk is lost.");
     if (!worst) {
         const oldest = Math.max(...replicas.map(ageOf));
-        return answer("good", oldest < 0.001 ? "Up to date" : `At most ${duration(oldest)} old`,
-            replicas.length === 1 ? ", on the one replica." : `, on all ${replicas.length} replicas.`);
+        return answer("good", replicas.length === 1 ? "The replica is " : `All ${replicas.length} replicas are `,
+            oldest < 0.001 ? "up to date." : `at most ${duration(oldest)} behind.`);
     }
     if (worst.state !== "online")
-        return answer("bad", `${worst.replica} has no data that can be read: it is being copied.`);
+        return answer("bad", `${worst.replica} is in a full sync and has no current data yet.`);
     const slow = writes !== null && !isSilent(worst) && worst.drain < writes && worst.lag_bytes > 0;
     return answer("bad", `${late.length} of ${replicas.length} ${late.length === 1 ? "is" : "are"} behind: `,
         `${worst.replica} by ${ageText(ageOf(worst))}`,
-        isSilent(worst) && ", and it does not answer",
-        slow && `, and it gets worse: it takes ${bytes(worst.drain)}/s, writes are ${bytes(writes)}/s`, ".");
+        isSilent(worst) && ", and it is not responding",
+        slow && `. The lag is growing: it receives ${bytes(worst.drain)}/s, but the master writes ${bytes(writes)}/s`,
+        ".");
 }
 
 const replicasTable = replicas => table("Replicas", [
     ["Replica", r => r.replica],
-    ["State", r => isSilent(r) ? `silent for ${duration(r.ack_age_ms / 1000)}` : r.state.replace(/_/g, " ")],
-    ["Age", r => ageText(ageOf(r)), "number"],
-    ["Behind", r => bytes(r.lag_bytes), "number"],
-    ["Waits here", r => bytes(r.unsent), "number"],
-    ["Takes", r => isSilent(r) ? "nothing" : bytes(r.drain) + "/s", "number"],
+    ["State", r => isSilent(r) ? `no contact for ${duration(r.ack_age_ms / 1000)}` : r.state.replace(/_/g, " ")],
+    ["Lag", r => ageText(ageOf(r)), "number"],
+    ["Unacknowledged", r => bytes(r.lag_bytes), "number"],
+    ["Unsent", r => bytes(r.unsent), "number"],
+    ["Receive rate", r => isSilent(r) ? "none" : bytes(r.drain) + "/s", "number"],
 ], replicas);
 
 async function showMaster(lag) {
@@ -69,8 +70,8 @@ async function showMaster(lag) {
             text: r.state === "online" ? ageText(ageOf(r)) : r.state.replace(/_/g, " "),
         }))),
         replicas.length > 0 && replicasTable(replicas),
-        replicas.length > 0 && away && el("p", {}, `With ${bytes(writes)}/s of writes, a replica may be away for `,
-            `${duration(away)}; after that it is copied anew. `, el("code", {}, "repl-backlog-size"),
+        replicas.length > 0 && away && el("p", {}, `At ${bytes(writes)}/s of writes, a replica needs a full resync `,
+            `if it is disconnected for more than ${duration(away)}. `, el("code", {}, "repl-backlog-size"),
             ` is ${bytes(lag.backlog_size)}.`),
     ];
 }
@@ -79,19 +80,19 @@ async function showReplica(lag) {
     const now = await info(5000, "replication"), master = `${now.master_host}:${now.master_port}`;
     const age = lag.lag_ms < 0 ? null : lag.lag_ms / 1000, up = now.master_link_status === "up";
     const bad = !up || age === null || age >= LATE;
-    const old = age === null ? "The age of this replica's data is unknown." :
+    const old = age === null ? "This replica's lag is unknown." :
         `This replica is at most ${duration(age)} behind its master.`;
-    const said = answer(bad ? "bad" : "good", !up && `The master ${master} does not answer. `, old);
+    const said = answer(bad ? "bad" : "good", !up && `The master ${master} is unreachable. `, old);
     return [said,
         ages(said.textContent, [{ name: "this replica", age, bad, text: ageText(age) }]),
-        table("Link to the master", [["Figure", row => row[0]], ["Now", row => row[1]]], [
+        table("Link to the master", [["Metric", row => row[0]], ["Now", row => row[1]]], [
             ["Master", master], ["Link", lag.link.replace(/_/g, " ")], ["Offset", number(lag.offset)]]),
         lag.replicas.length > 0 && replicasTable(lag.replicas),
     ];
 }
 
 views.replicas = {
-    title: "Replicas", question: "How old are the data on my replicas?", every: 1000,
+    title: "Replicas", question: "How far behind are the replicas?", every: 1000,
     async show() {
         const lag = await ask(900, ["REPLICATION", "LAG"]);
         return lag.role === "master" ? showMaster(lag) : showReplica(lag);

@@ -53,7 +53,7 @@ async function askNow(words, text) {
         answer = await fetch("r?" + words.map(encodeURIComponent).join("&"), { signal: AbortSignal.timeout(10000) });
         body = new Uint8Array(await answer.arrayBuffer());
     } catch {
-        throw new Trouble("away", "The server does not answer.");
+        throw new Trouble("away", "The server is not responding.");
     }
     if (answer.ok)
         return parseReply(body, text);

@@ -1,8 +1,8 @@
-/* Which slots and nodes are heavy? And what would a rebalance do? */
+/* Which slots and nodes are hot? And what would a rebalance do? */
 
 const SLOTS = 16384, SIDE = 128;
 const MEASURES = {
-    cpu: ["time", v => duration(v / 1e6)],
+    cpu: ["CPU time", v => duration(v / 1e6)],
     memory: ["memory", bytes],
     keys: ["keys", number],
     reads: ["reads", number],
@@ -49,8 +49,8 @@ async function askCluster(by) {
 }
 
 const noCluster = () => [
-    answer("good", "This server is no node of a cluster: all data are in one place, and nothing has to be spread."),
-    el("p", {}, "Whether one node is enough says ", el("a", { href: "#load" }, "Load"), ".")];
+    answer("good", "Cluster mode is disabled, so there are no slots to balance."),
+    el("p", {}, "See ", el("a", { href: "#load" }, "Load"), " for this node's capacity.")];
 
 /* ---- the map ---- */
 
@@ -77,9 +77,9 @@ function drawMap(canvas, cluster) {
 function describeSlot(cluster, slot) {
     const owner = cluster.masters[cluster.owner[slot]], weight = weightOf(cluster.map, slot), total = cluster.map.total;
     if (!owner)
-        return `Slot ${slot} is nobody's.`;
+        return `Slot ${slot} is unassigned.`;
     const of = owner.id === cluster.me ? "this node" : addressOf(owner);
-    return `Slot ${slot}, ${of}` + (owner.id !== cluster.me ? "" : total === 0 || weight === 0 ? ": nothing." :
+    return `Slot ${slot}, ${of}` + (owner.id !== cluster.me ? "" : total === 0 || weight === 0 ? ": no load." :
         `: about ${percent(weight / total)} of its ${MEASURES[shown.by][0]}.`);
 }
 
@@ -119,18 +119,18 @@ const heavyIn = cluster => heaviestOfAll(cluster.nodes instanceof Trouble ? [] :
 function answerSlots(cluster) {
     const masters = cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes), heavy = heavyIn(cluster);
     if (!heavy)
-        return answer("good", "None: there is next to no load.");
+        return answer("good", "None. The cluster is almost idle.");
     const useful = Math.max(1, Math.ceil(1 / heavy.share / 1.05)), share = `${percent(heavy.share)} of the cluster's load`;
     const slot = [`${heavy.slot} on `, heavy.node.id === cluster.me ? "this node" : nodeLink(heavy.node, "#slots")];
     if (useful < masters.length * 2)
-        return answer(useful < masters.length ? "bad" : "note", "Slot ", ...slot, ` is ${share} by itself: `,
+        return answer(useful < masters.length ? "bad" : "note", "Slot ", ...slot, ` accounts for ${share}, so `,
             `more than ${several(useful, "master")} would not help.`);
-    return answer("good", "None stands out. The heaviest slot, ", ...slot, `, is ${share}.`);
+    return answer("good", "No slot stands out. The hottest slot, ", ...slot, `, accounts for ${share}.`);
 }
 
 function mapOfSlots(cluster, what, said) {
-    const hint = "Each dot is a slot. Coloured: this node's, the stronger the heavier. Grey: of other masters.";
-    const label = `Map of the 16384 slots by ${what}. Arrow keys go from slot to slot. ${said.textContent}`;
+    const hint = "Each dot is a slot. This node's are colored by load; those of other masters are gray.";
+    const label = `Map of the 16384 slots by ${what}. Use the arrow keys to move between slots. ${said.textContent}`;
     return el("figure", { class: "map" },
         el("canvas", { width: 512, height: 512, tabindex: 0, role: "img", "aria-label": label,
             onkeydown: event => mapKey(event, cluster), onclick: event => mapPoint(event, cluster) }),
@@ -142,20 +142,20 @@ function mapOfSlots(cluster, what, said) {
 function tagsOfHeaviest(cluster, by) {
     const metric = by === "reads" || by === "writes" ? "ops" : by, heavy = by === "cpu" && heavyIn(cluster);
     const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.masters[cluster.mine];
-    return el("p", {}, `Hash tags of slot ${slot}: `,
+    return el("p", {}, `To list the hash tags in slot ${slot}, run `,
         command(`ouro-slots analyse ${addressOf(node)} --by ${metric} --slot ${slot}`));
 }
 
 function heaviestTable(cluster, by) {
     const [what, write] = MEASURES[by], map = cluster.map, isNow = by === "memory" || by === "keys";
     if (cluster.mine < 0)
-        return el("p", {}, "This node is a replica or has no slots: look at its master.");
+        return el("p", {}, "This node owns no slots. If it is a replica, open the page of its master.");
     if (map.total === 0)
-        return el("p", {}, `No slot of this node has any ${what}.`);
-    return el("div", {}, table(`Heaviest slots of this node by ${what}`, [
+        return el("p", {}, `This node's slots report no ${what}.`);
+    return el("div", {}, table(`Top slots on this node by ${what}`, [
         ["Slot", s => s.slot],
         ["Share", s => percent(s.weight / map.total), "number"],
-        [isNow ? "About" : "Since the start", s => write(s.weight), "number"],
+        [isNow ? "Estimate" : "Since startup", s => write(s.weight), "number"],
     ], heaviestSlots(map, 10)),
     tagsOfHeaviest(cluster, by));
 }
@@ -163,7 +163,7 @@ function heaviestTable(cluster, by) {
 const heaviestOf = n => n["heaviest-slot"] === null ? "none" : `${n["heaviest-slot"]}, ${percent(n["heaviest-share"])}`;
 
 views.slots = {
-    title: "Slots", question: "Which slots and nodes are heavy?", every: 10000,
+    title: "Slots", question: "Which slots and nodes are hot?", every: 10000,
     async show(refresh) {
         const by = shown.by, cluster = await askCluster(by);
         this.cluster = cluster;
@@ -177,7 +177,7 @@ views.slots = {
             el("div", { class: "controls" }, measureChoice(by, Object.keys(MEASURES), choose)),
             el("div", { class: "beside" }, mapOfSlots(cluster, MEASURES[by][0], said), heaviestTable(cluster, by)),
             orMissing("Other nodes", cluster.nodes, nodes => nodesTable(nodes, "#slots", [
-                ["Slots", n => number(n.slots), "number"], ["Heaviest slot", heaviestOf, "number"]])),
+                ["Slots", n => number(n.slots), "number"], ["Hottest slot", heaviestOf, "number"]])),
         ];
     },
     drawn(main) {

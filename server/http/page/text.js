@@ -18,7 +18,7 @@ function withUnit(v, units, step) {
 
 const bytes = v => withUnit(v, ["B", "KB", "MB", "GB", "TB"], 1024);
 const percent = v =>
-    (v > 0 && v < 0.0005 ? "< 0.1" : number(v < 0.1 ? Math.round(v * 1000) / 10 : v * 100)) + "\u00a0%";
+    (v > 0 && v < 0.0005 ? "< 0.1" : number(v < 0.1 ? Math.round(v * 1000) / 10 : v * 100)) + "%";
 
 /** Of seconds: "2.1 ms", "6.5 s", "4 min", "3 h", "12 days". */
 function duration(s) {
@@ -113,7 +113,7 @@ async function copy(button, text, shown) {
         button.textContent = "Copied";
     } catch {
         getSelection().selectAllChildren(shown);
-        button.textContent = "Selected: press Ctrl-C";
+        button.textContent = "Press Ctrl-C to copy";
     }
     setTimeout(() => button.textContent = before, 2000);
 }

@@ -809,9 +809,9 @@ Test(likely, what_is_usual_needs_no_reason)
           "to 10.0.0.3:6379 begins: what it missed has left the backlog", "backlog-short: a longer one" },
         { EVENT_CLUSTER_STATE, "ok", "fail: slot 7 has no node", "no-replica: start one" },
         { EVENT_LINK, "to 10.0.0.1:6379 is up", "to 10.0.0.1:6379 is down: reset", "master-lost: start it" },
-        { EVENT_START, "Ouro 0.1.0", "Ouro 0.1.0; the one before ended 3 s earlier, after 54 s",
+        { EVENT_START, "Ouro 0.1.0", "Ouro 0.1.0; the previous process exited 3 s earlier, after 54 s",
           "memory-only-master: CONFIG SET appendonly yes" },
-        { EVENT_START, "Ouro 0.1.0; the one before ended 3 s earlier, after 54 s", NULL, "limit-tight: less" },
+        { EVENT_START, "Ouro 0.1.0; the previous process exited 3 s earlier, after 54 s", NULL, "limit-tight: less" },
     };
     for (size_t i = 0; i < sizeof(events_of) / sizeof(*events_of); i++) {
         cr_expect_str_eq(likely(night(events_of[i].kind, events_of[i].usual, events_of[i].finding), 0), "");
@@ -823,7 +823,7 @@ Test(likely, what_is_usual_needs_no_reason)
 Test(likely, a_snapshot_that_had_ended_was_no_part_of_it)
 {
     struct history_image *image = night(EVENT_SLOW, "get of 10.0.0.1 took 20 ms", NULL);
-    events_note(&events, EVENT_START, "Ouro 0.1.0; the one before was killed or crashed 5 s earlier, after 96 s");
+    events_note(&events, EVENT_START, "Ouro 0.1.0; the previous process was killed or crashed 5 s earlier, after 96 s");
     uint32_t killed_s = (uint32_t)(image->event[0].at_ms / 1000) - 2;
     float v[SERIES_N] = { [SERIES_SAVE_PROGRESS] = 0.5f };
     image_add(image, killed_s - 30, v);
@@ -835,13 +835,14 @@ Test(likely, a_snapshot_that_had_ended_was_no_part_of_it)
 Test(likely, a_server_that_was_killed)
 {
     static const char *const because[] = {
-        "likely: a kill from outside, or a crash; the memory was 50 % full\n"
-        "do: search its log for BUG REPORT (a crash), else that of systemd, Docker or Kubernetes\n",
-        "likely: the data filled the memory (DOCTOR no-limit)\ndo: CONFIG SET maxmemory\n",
-        "likely: the snapshot's copies filled the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
+        "likely: the process was killed or crashed; memory usage was 50%\n"
+        "do: search the log for BUG REPORT (a crash), then check the systemd, Docker or Kubernetes logs\n",
+        "likely: the dataset exhausted the memory (DOCTOR no-limit)\ndo: set maxmemory\n",
+        "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
     };
     for (int i = 0; i < 3; i++) {
-        struct history_image *image = night(EVENT_START, "0.1.0; the one before was killed at 03:14:07", NULL);
+        struct history_image *image =
+            night(EVENT_START, "0.1.0; the previous process was killed 2 s earlier, after 9 s", NULL);
         float v[SERIES_N] = {
             [SERIES_MEMORY_LIMIT_SHARE] = i ? 0.97f : 0.5f, [SERIES_SAVE_PROGRESS] = i == 2 ? 0.5f : 0
         };
@@ -856,15 +857,16 @@ Test(likely, a_kill_goes_before_what_does_not_explain_it)
         const char *finding, *why;
     } kills[] = {
         { "keys-command: SLOWLOG GET 10",
-          "likely: a kill from outside, or a crash, during a snapshot; the memory was 2 % full\n"
+          "likely: the process was killed or crashed during a snapshot; memory usage was 2%\n"
           "lost: 3,076 changes since the last snapshot, unless appendonly was on\n"
-          "do: search its log for BUG REPORT (a crash), else that of systemd, Docker or Kubernetes\n" },
+          "do: search the log for BUG REPORT (a crash), then check the systemd, Docker or Kubernetes logs\n" },
         { "memory-only-master: CONFIG SET save 3600 1",
           "likely: the master restarted without its data (DOCTOR memory-only-master)\ndo: CONFIG SET save 3600 1\n" },
     };
     for (int i = 0; i < 2; i++) {
         struct history_image *image = night(EVENT_SLOW, "get of 10.0.0.1 took 20 ms", kills[i].finding);
-        events_note(&events, EVENT_START, "Ouro 0.1.0; the one before was killed or crashed 5 s earlier, after 96 s");
+        events_note(&events, EVENT_START,
+                    "Ouro 0.1.0; the previous process was killed or crashed 5 s earlier, after 96 s");
         float v[SERIES_N] = {
             [SERIES_MEMORY_LIMIT_SHARE] = 0.02f, [SERIES_SAVE_PROGRESS] = 0.5f, [SERIES_CHANGES_UNSAVED] = 3000
         };

@@ -169,5 +169,5 @@ Test(file, what_is_wrong_is_said)
     cr_assert_eq(history_file_read("/no/such/file", back, &why), -ENOENT);
     cr_assert_str_eq(why, "No such file or directory");
     cr_assert_eq(history_file_read(SOURCE_ROOT "/redis.conf.sample", back, &why), -EINVAL);
-    cr_assert_str_eq(why, "it is not a history of Ouro");
+    cr_assert_str_eq(why, "not an Ouro history file");
 }

@@ -69,7 +69,7 @@ static struct night snapshot_that_kills(void)
     }
     add_event(&n, three - 100, EVENT_CONFIG, "not in the range");
     add_event(&n, three + 638, EVENT_SAVE, "BGSAVE begins (900 s, 1 change)");
-    add_event(&n, three + 849, EVENT_START, "the one before was killed");
+    add_event(&n, three + 849, EVENT_START, "the previous process was killed");
     return n;
 }
 
@@ -87,15 +87,15 @@ Test(report, a_night_is_told)
 {
     struct night n = snapshot_that_kills();
     cr_expect_str_eq(text_of(&n, three, three + 1199),
-                     "10.0.0.3:6379, master, 2025-12-19 03:00:00 to 03:19:59, away 2 s\n"
+                     "10.0.0.3:6379, master, 2025-12-19 03:00:00 to 03:19:59, down for 2 s\n"
                      "                                      before -> worst         at\n"
                      "cow_bytes   ▁▁▁▁▁▁▁▁▁▁▁▁▁▄▆█ ▁▁▁▁▁▁▁  0 B -> 5.81 GB          03:14:06\n"
                      "turn_max    ▁▁▁▁▁▁▁▁▁▁▁▁▁▁█▁ ▁▁▁▁▁▁▁  1.4 ms -> 2.1 s         03:12:02\n"
                      "commands    ████████████▇▂▂▂ ███████  41,350 -> 310/s         03:10:40\n"
                      "memory_rss  ▆▆▆▆▆▆▆▆▆▆▆▆▆▇██ ▆▆▆▆▆▆▆  9.8 -> 15.6 GB          03:14:06\n"
                      "03:10:38  save            BGSAVE begins (900 s, 1 change)\n"
-                     "03:14:09  start           the one before was killed\n"
-                     "likely: the snapshot's copies filled the memory (DOCTOR limit-tight)\n"
+                     "03:14:09  start           the previous process was killed\n"
+                     "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\n"
                      "do: lower maxmemory\n");
     mem_free(n.image);
 }
@@ -109,10 +109,10 @@ Test(report, the_server_is_not_away_while_its_clock_is_set)
         image_add(n.image, three + s + (s < 30 ? 0 : 600), v);
     }
     const char *text = text_of(&n, three, three + 659);
-    cr_expect(strstr(text, ", away 600 s\n"), "%s", text);
+    cr_expect(strstr(text, ", down for 600 s\n"), "%s", text);
     add_event(&n, three + 630, EVENT_CLOCK, "set forward by 600 s");
     text = text_of(&n, three, three + 659);
-    cr_expect(strstr(text, ", no figures for 600 s\n"), "%s", text);
+    cr_expect(strstr(text, ", no samples for 600 s\n"), "%s", text);
     mem_free(n.image);
 }
 
@@ -122,7 +122,7 @@ Test(report, a_usual_hour_has_nothing_to_tell)
     cr_expect_str_eq(text_of(&n, three, three + 600), "10.0.0.3:6379, master, 2025-12-19 03:00:00 to 03:10:00\n"
                                                       "No series left its usual range.\n");
     cr_expect_str_eq(text_of(&n, 1000000, 1000600), "10.0.0.3:6379, master, 1970-01-12 13:46:40 to 13:56:40\n"
-                                                    "There are no figures of this time.\n");
+                                                    "There are no samples for this period.\n");
     mem_free(n.image);
 }
 
@@ -169,11 +169,11 @@ Test(report, without_a_time_before_it_says_so)
         v[SERIES_TURN_MAX] = s >= 300 && s < 310 ? 2 : 0.001f;
         image_add(n.image, three + s, v);
     }
-    const char *itself = "\nToo little is known of the time before: compared with the median of this time itself.\n";
+    const char *itself = "\nThere are too few earlier samples, so the baseline is the median of this period.\n";
     const char *text = text_of(&n, three - 3000, three + 599);
     cr_expect(strstr(text, itself) && strstr(text, " median -> worst ") && strstr(text, "1 ms -> 2 s"), "%s", text);
     text = text_of(&n, three + 5, three + 200); /* a server's first seconds are not its usual ones */
-    cr_expect(strstr(text, itself) && strstr(text, "\nNo series changed much.\n"), "%s", text);
+    cr_expect(strstr(text, itself) && strstr(text, "\nNo series changed significantly.\n"), "%s", text);
     text = text_of(&n, three + 299, three + 309); /* all of it is the incident, but there is a time before */
     cr_expect(!strstr(text, itself) && strstr(text, " before -> worst ") && strstr(text, "1 ms -> 2 s"), "%s", text);
     mem_free(n.image);
@@ -205,7 +205,7 @@ Test(report, after_hours_without_the_server_it_compares_with_the_run_before)
     }
     const char *text = text_of(&n, three + 4 * 3600 - 10, three + 4 * 3600 + 59);
     cr_expect(
-        strstr(text, ", away 9 s\nCompared with the last hour before it that is known, up to 2025-12-19 03:19:59.\n"),
+        strstr(text, ", down for 9 s\nThe baseline is the last recorded hour, which ended at 2025-12-19 03:19:59.\n"),
         "%s", text);
     cr_expect(strstr(text, " before -> worst ") && strstr(text, "201 -> 5,000"), "%s", text);
     mem_free(n.image);
@@ -302,6 +302,6 @@ Test(report, no_event_is_wider_than_a_terminal)
         for (const char *p = line; *p != '\n'; p++)
             cr_assert((unsigned char)*p >= ' ' && *p != 0x7f, "%s", line);
     }
-    cr_expect(strstr(text, " more events of these kinds\n"));
+    cr_expect(strstr(text, " more events of the same kinds are not shown\n"));
     mem_free(n.image);
 }

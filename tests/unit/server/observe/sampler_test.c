@@ -134,6 +134,7 @@ Test(sampler, what_lasts_has_a_beginning_and_an_end)
     cr_assert_str_eq(ask(p, "DEBUG SLEEP 0.5"), "OK");
     node_probe(&h, take, NULL);
     node_probe(&h, note, text);
-    cr_assert_str_eq(text, "eviction: keys are evicted x1; long_turn: more than 0.5 s: the command debug x3; "
-                           "eviction: eviction ended: 300 keys x1");
+    cr_assert_str_eq(text, "eviction: eviction started x1; "
+                           "long_turn: event loop blocked for more than 0.5 s: command debug x3; "
+                           "eviction: eviction ended: 300 keys evicted x1");
 }
