@@ -198,7 +198,7 @@ static void forget(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR Can't forget my master!");
     else {
         nodes_blacklist(c, n->name, BLACKLIST_MS);
-        cluster_note_node(c, n, "is forgotten");
+        cluster_note_node(c, n, "was forgotten");
         node_remove(c, n);
         save_durable(c);
         reply_ok(c);
@@ -246,7 +246,7 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
         return;
     }
     reply_ok(c);
-    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "ordered by CLUSTER FAILOVER");
+    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "requested by CLUSTER FAILOVER");
     manual_begin_replica(c);
     if (cmd->failover == CLUSTER_FAILOVER_TAKEOVER) {
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");

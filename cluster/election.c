@@ -159,7 +159,7 @@ static void start_asking(struct cluster *c)
     e->votes = 0;
     save_durable(c);
     trace(c, CLUSTER_TRACE_NOTICE, "Starting a failover election for epoch %llu.", (unsigned long long)e->epoch);
-    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election of epoch %llu begins", (unsigned long long)e->epoch);
+    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu started", (unsigned long long)e->epoch);
     ask_for_votes(c);
 }
 
@@ -188,12 +188,12 @@ static void while_asking(struct cluster *c)
     struct election *e = &c->election;
     if (e->votes >= quorum(c)) {
         trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: I'm the new master.");
-        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election of epoch %llu won", (unsigned long long)e->epoch);
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)e->epoch);
         c->me->config_epoch = e->epoch;
         take_over(c);
     } else if (c->now >= e->deadline || outdated(c)) {
-        why_not(c, c->now >= e->deadline ? "Failover attempt expired." : "Another epoch has begun.");
-        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election of epoch %llu lost", (unsigned long long)e->epoch);
+        why_not(c, c->now >= e->deadline ? "Failover attempt expired." : "A newer epoch has started.");
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu lost", (unsigned long long)e->epoch);
         e->state = ELECTION_IDLE;
         e->again_at = c->now + DELAY_MS + (msec_t)prng_below(&c->rng, 4 * DELAY_MS);
     } else if (c->now >= e->again_at) {
@@ -322,22 +322,22 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     if (f->current_epoch < epoch)
         return; /* its answer is older than its request, or the request was not its own */
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !c->me->n_slots || !node_is(n, CLUSTER_NODE_REPLICA) || !m)
-        return refuse(c, n, "it is no replica of a known master");
+        return refuse(c, n, "it is not a replica of a known master");
     if (epoch < c->current_epoch)
-        return refuse(c, n, "its epoch is over");
+        return refuse(c, n, "its epoch is outdated");
     if (epoch <= c->last_vote_epoch)
         return refuse(c, n, "already voted in this epoch");
     if ((!node_is(m, CLUSTER_NODE_FAIL) || failure_over(c, m)) && !n->vote_forced)
         return; /* its master is up, as far as we know: if we hear of its end soon, the answer is yes */
     bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms;
     if (lately && memcmp(m->voted_for, n->name, sizeof m->voted_for) != 0)
-        return refuse(c, n, "a replica of the same master has had our vote a short time ago");
+        return refuse(c, n, "this node recently voted for another replica of the same master");
     /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
     struct cluster_node *newer = newer_owner(c, f);
     if (newer || omits_slots(c, m, f))
         slots_tell_owner(c, n, newer ? newer : m);
     if (newer)
-        return refuse(c, n, "a slot that it claims is served under a newer epoch");
+        return refuse(c, n, "a slot that it claims has a newer config epoch");
     n->vote_epoch = 0;
     if (!lately) /* else two of its replicas with a part of the votes each would keep them for ever */
         m->voted_at = c->now;

@@ -76,7 +76,7 @@ void manual_step(struct cluster *c)
         return;
     if (c->now >= m->end) {
         trace(c, CLUSTER_TRACE_WARNING, "Manual failover timed out.");
-        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "the ordered one timed out");
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "manual failover timed out");
         manual_reset(c);
     } else if (c->me->master && !m->can_start && has_caught_up(c)) {
         m->can_start = true;

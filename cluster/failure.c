@@ -94,8 +94,8 @@ void failure_set(struct cluster *c, struct cluster_node *n, bool tell)
     c->todo_state = true;
     save_later(c);
     trace(c, CLUSTER_TRACE_NOTICE, "Marking node %.40s as failing (%s).", n->name,
-          tell ? "quorum reached" : "told by another node");
-    cluster_note_node(c, n, node_is(n, CLUSTER_NODE_MASTER) ? "failed, a master" : "failed, a replica");
+          tell ? "quorum reached" : "reported by another node");
+    cluster_note_node(c, n, node_is(n, CLUSTER_NODE_MASTER) ? "failed (master)" : "failed (replica)");
     if (tell)
         broadcast(c, fail_frame(c, n), WIRE_FAIL);
     votes_retry(c, n);
@@ -204,7 +204,7 @@ static void maybe_back(struct cluster *c, struct cluster_node *n)
     if (node_is(n, CLUSTER_NODE_REPLICA) || n->n_slots == 0 || !has_successor(n) || failure_over(c, n) ||
         nobody_asks(c, n) || c->now - n->fail_at > 2 * c->config.node_timeout_ms) {
         trace(c, CLUSTER_TRACE_NOTICE, "Clear FAIL state for node %.40s: it is reachable again.", n->name);
-        cluster_note_node(c, n, "is back");
+        cluster_note_node(c, n, "is reachable again");
         failure_clear(c, n, CLUSTER_NODE_FAIL);
     }
 }
@@ -233,7 +233,7 @@ void failure_cron(struct cluster *c, struct cluster_node *n)
         return;
     msec_t silent = c->now - silent_since(c, n);
     if (silent > timeout)
-        failure_suspect(c, n, "no answer within the node timeout");
+        failure_suspect(c, n, "no response within the node timeout");
     else if (node_is(n, CLUSTER_NODE_PFAIL))
         failure_weigh(c, n);
     /* The connection may be the trouble, not the node. One that is not up yet: after a partition the kernel may wait

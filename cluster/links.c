@@ -141,7 +141,7 @@ static void note_refusal(struct cluster *c, struct cluster_node *n)
         n->refused_at = c->now;
     msec_t wait = max_ms(CRON_MS + CRON_MS / 2, c->config.node_timeout_ms / 20);
     if (c->now - n->refused_at >= wait)
-        failure_suspect(c, n, "its process is gone: connection reset, then refused");
+        failure_suspect(c, n, "its process has exited: connection reset, then refused");
     else
         n->connect_at = min_ms(c->now + CRON_MS, n->refused_at + wait);
 }

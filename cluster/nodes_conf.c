@@ -217,13 +217,13 @@ static bool read_aux(struct reader *r, struct cluster_node *n, struct bytes aux)
     uint64_t v;
     if (bytes_eq(name, BYTES("shard-id"))) {
         if (value.n != CLUSTER_NAME || !wire_name_ok(value.p))
-            return broken(r, "not a shard id", value);
+            return broken(r, "invalid shard ID", value);
         memcpy(n->shard, value.p, CLUSTER_NAME);
         return true;
     }
     if (bytes_eq(name, BYTES("tls-port"))) {
         if (!number(value, UINT16_MAX, &v))
-            return broken(r, "not a port", value);
+            return broken(r, "invalid port", value);
         n->tls_port = (uint16_t)v;
     } else if (bytes_eq(name, BYTES("nodename"))) {
         read_text(&n->human, value);
@@ -242,13 +242,13 @@ static bool read_address(struct reader *r, struct cluster_node *n, struct bytes 
         colon--;
     uint64_t port, bus_port;
     if (colon == 0)
-        return broken(r, "an address without a port", word);
+        return broken(r, "address without a port", word);
     struct bytes ip = bytes_of(host_port.p, colon - 1);
     if (!number(bytes_of(host_port.p + colon, host_port.n - colon), UINT16_MAX, &port))
-        return broken(r, "not a port", host_port);
+        return broken(r, "invalid port", host_port);
     bus_port = port + 10000;
     if (host_port.n < address.n && !number(bus, UINT16_MAX, &bus_port))
-        return broken(r, "not a bus port", address);
+        return broken(r, "invalid bus port", address);
     memset(n->ip, 0, CLUSTER_IP);
     if (ip.n < CLUSTER_IP && wire_text_ok(ip)) /* else the node tells us when it reaches us */
         memcpy(n->ip, ip.p, ip.n);
@@ -279,7 +279,7 @@ static bool read_flags(struct reader *r, struct cluster_node *n, struct bytes wo
             unknown = !bytes_eq(name, BYTES("noflags"));
     }
     if (unknown && !(flags & (CLUSTER_NODE_MASTER | CLUSTER_NODE_REPLICA)))
-        return broken(r, "neither a master nor a replica", word);
+        return broken(r, "node is neither a master nor a replica", word);
     n->flags |= (uint16_t)(flags & ~(CLUSTER_NODE_PFAIL | CLUSTER_NODE_HANDSHAKE));
     if (flags & CLUSTER_NODE_FAIL)
         n->fail_at = r->c->now;
@@ -290,7 +290,7 @@ static bool read_flags(struct reader *r, struct cluster_node *n, struct bytes wo
     if (!(flags & CLUSTER_NODE_MYSELF))
         return true;
     if (r->c->me)
-        return broken(r, "a second node that is \"myself\"", word);
+        return broken(r, "more than one node is \"myself\"", word);
     r->c->me = n;
     return true;
 }
@@ -302,10 +302,10 @@ static bool read_move(struct reader *r, struct cluster_node *n, struct bytes wor
     uint64_t s;
     if (n != r->c->me || !number(slot, CLUSTER_SLOTS - 1, &s) || rest.n < 3 || (rest.p[0] != '>' && rest.p[0] != '<') ||
         rest.p[1] != '-')
-        return broken(r, "not a slot on its way", word);
+        return broken(r, "invalid migrating or importing slot", word);
     struct cluster_node *other = node_named(r, bytes_of(rest.p + 2, rest.n - 2));
     if (!other)
-        return broken(r, "not a node's name", word);
+        return broken(r, "invalid node ID", word);
     move_set(rest.p[0] == '>' ? &r->c->migrating : &r->c->importing, (unsigned)s, other);
     return true;
 }
@@ -317,13 +317,13 @@ static bool read_slots(struct reader *r, struct cluster_node *n, struct bytes wo
     struct bytes last = word, first = cut(&last, '-');
     uint64_t a, b;
     if (!number(first, CLUSTER_SLOTS - 1, &a))
-        return broken(r, "not a slot", word);
+        return broken(r, "invalid slot", word);
     b = a;
     if (first.n < word.n && (!number(last, CLUSTER_SLOTS - 1, &b) || b < a))
-        return broken(r, "not a range of slots", word);
+        return broken(r, "invalid slot range", word);
     for (; a <= b; a++) {
         if (slot_owner(r->c, (unsigned)a))
-            return broken(r, "a slot that has an owner already", word);
+            return broken(r, "slot is assigned to more than one node", word);
         slot_assign(r->c, (unsigned)a, n);
     }
     return true;
@@ -338,7 +338,7 @@ static bool read_vars(struct reader *r)
                           : bytes_eq(name, BYTES("lastVoteEpoch")) ? &r->c->last_vote_epoch
                                                                    : NULL;
         if (epoch && !number(value, EPOCH_MAX, epoch))
-            return broken(r, "not an epoch", value);
+            return broken(r, "invalid epoch", value);
     }
     return true;
 }
@@ -348,27 +348,27 @@ static bool read_node(struct reader *r, struct bytes name)
     struct cluster *c = r->c;
     struct cluster_node *n = node_named(r, name);
     if (!n)
-        return broken(r, "not a node's name", name);
+        return broken(r, "invalid node ID", name);
     if (r->defined[n->index])
-        return broken(r, "a node that has a line already", name);
+        return broken(r, "duplicate node", name);
     r->defined[n->index] = true;
     if (!read_address(r, n, next_word(r)) || !read_flags(r, n, next_word(r)))
         return false;
     struct bytes master = next_word(r), ping = next_word(r), pong = next_word(r), epoch = next_word(r);
     uint64_t v;
     if (!number(ping, INT64_MAX, &v) || !number(pong, INT64_MAX, &v))
-        return broken(r, "not a time", pong);
+        return broken(r, "invalid timestamp", pong);
     n->pong_received = v ? c->now : 0;
     n->heard_at = n->answered_at = c->now;
     if (!number(epoch, EPOCH_MAX, &n->config_epoch))
-        return broken(r, "not an epoch", epoch);
+        return broken(r, "invalid epoch", epoch);
     struct bytes link = next_word(r);
     if (!bytes_eq(link, BYTES("connected")) && !bytes_eq(link, BYTES("disconnected")))
-        return broken(r, "not the state of a link", link);
+        return broken(r, "invalid link state", link);
     if (!bytes_eq(master, BYTES("-"))) {
         struct cluster_node *m = node_named(r, master);
         if (!m || m == n)
-            return broken(r, "not a master's name", master);
+            return broken(r, "invalid master ID", master);
         node_set_master(c, n, m);
     }
     for (struct bytes word = next_word(r); word.n; word = next_word(r))
@@ -382,13 +382,13 @@ static bool check_whole(struct reader *r)
     struct cluster *c = r->c;
     struct bytes none = BYTES("");
     if (!c->me)
-        return broken(r, "no line says \"myself\"", none);
+        return broken(r, "no node has the flag \"myself\"", none);
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         if (!r->defined[n->index])
-            return broken(r, "a node that is named but has no line", bytes_of(n->name, CLUSTER_NAME));
+            return broken(r, "reference to an undefined node", bytes_of(n->name, CLUSTER_NAME));
         if (n->n_slots && !node_is(n, CLUSTER_NODE_MASTER))
-            return broken(r, "a node with slots that is no master", bytes_of(n->name, CLUSTER_NAME));
+            return broken(r, "node has slots but is not a master", bytes_of(n->name, CLUSTER_NAME));
         if (n->config_epoch > c->current_epoch)
             c->current_epoch = n->config_epoch;
         if (n->master) /* whose line may have come later */
@@ -401,7 +401,7 @@ static bool read_lines(struct reader *r, struct bytes text)
 {
     while (text.n) {
         if (!memchr(text.p, '\n', text.n))
-            return broken(r, "the file ends within the line that follows", text);
+            return broken(r, "the file is truncated in the next line", text);
         r->rest = cut(&text, '\n');
         r->line++;
         if (r->rest.n && r->rest.p[r->rest.n - 1] == '\r')

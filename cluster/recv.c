@@ -321,7 +321,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         if (f->type != WIRE_PONG)
             return;
         struct cluster_node *n = l->node; /* another node listens at this address now */
-        trace(c, CLUSTER_TRACE_DEBUG, "PONG contains mismatching sender ID: node %.40s has lost its address", n->name);
+        trace(c, CLUSTER_TRACE_DEBUG, "PONG contains mismatching sender ID: clearing the address of node %.40s",
+              n->name);
         n->flags |= CLUSTER_NODE_NOADDR;
         n->ip[0] = '\0';
         n->port = n->tls_port = n->bus_port = 0;

@@ -47,9 +47,10 @@ static bool is_valid(const struct cluster *c, const struct cluster_command *cmd,
                       "ERR Can't assign hashslot %u to a different node while I still hold keys for this hash slot.",
                       slot);
     const struct cluster_node *rival = ends && n == c->me && move_get(&c->importing, slot) ? went_to(c, slot) : NULL;
-    return !rival ||
-           refuse(error, "ERR Hash slot %u went to %.40s meanwhile: 'redis-cli --cluster fix' takes the keys there",
-                  slot, rival->name);
+    return !rival || refuse(error,
+                            "ERR Hash slot %u has since been assigned to %.40s. Run 'redis-cli --cluster fix' to move "
+                            "the keys there",
+                            slot, rival->name);
 }
 
 bool cluster_setslot_changes_shard(const struct cluster *c, const struct cluster_command *cmd)

@@ -240,8 +240,9 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
 {
     if (move_get(&c->arrived, slot) && !same_shard(sender, c->me)) {
         trace(c, CLUSTER_TRACE_WARNING,
-              "Slot %u came here, and went to %.40s at the same time: what I have of it stays until "
-              "`redis-cli --cluster fix` moves it.", slot, sender->name);
+              "Slot %u was assigned to this node and to %.40s at the same time. Its keys remain here until "
+              "`redis-cli --cluster fix` moves them.",
+              slot, sender->name);
         move_set(&c->importing, slot, sender);
         return false;
     }

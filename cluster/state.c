@@ -94,7 +94,7 @@ void lease_heard(struct cluster *c)
     if (!c->lease.earning || !earned(c))
         return;
     if (c->lease.quiet)
-        trace(c, CLUSTER_TRACE_NOTICE, "The majority of masters answers, after %lld ms: executing commands again.",
+        trace(c, CLUSTER_TRACE_NOTICE, "A majority of masters responded after %lld ms; resuming commands.",
               (long long)(c->now - c->lease.since));
     c->lease.earning = c->lease.starting = c->lease.minority = false;
     c->todo_state = true;
@@ -121,7 +121,9 @@ void lease_step(struct cluster *c, msec_t before)
         ask_around(c, c->now);
         return;
     }
-    trace(c, CLUSTER_TRACE_WARNING, "I was away for %lld ms: asking the other masters before I execute anything.",
+    trace(c, CLUSTER_TRACE_WARNING,
+          "Process stalled for %lld ms; pausing commands until a majority of masters "
+          "responds.",
           (long long)(c->now - before));
     earn(c, true);
 }
@@ -201,7 +203,7 @@ static void hold(struct cluster *c)
         l->minority = true;
         l->suspect = false;
         c->todo_state = true;
-        trace(c, CLUSTER_TRACE_WARNING, "The majority of masters does not answer: taking no writes.");
+        trace(c, CLUSTER_TRACE_WARNING, "A majority of masters is not responding; rejecting writes.");
     } else if (c->now - l->asked_at >= max_ms(CRON_MS, c->config.node_timeout_ms / 20)) {
         ask_around(c, l->suspect_since);
     }
@@ -271,18 +273,18 @@ static void served_update(struct cluster *c)
 void state_update(struct cluster *c)
 {
     unsigned reachable = state_count(c);
-    const char *why = c->loaded ? NULL : "the data are being loaded";
+    const char *why = c->loaded ? NULL : "the dataset is loading";
     if (c->config.require_full_coverage && c->slots_assigned < CLUSTER_SLOTS)
-        why = "slots belong to nobody";
+        why = "some slots are unassigned";
     if (c->config.require_full_coverage && c->slots_fail > 0)
-        why = "slots belong to nodes that failed";
+        why = "some slots belong to failed nodes";
     if (reachable < quorum(c))
-        why = "most masters are not reachable";
+        why = "a majority of masters is unreachable";
     bool serves = node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0;
     if (serves && c->lease.earning && !c->lease.quiet)
-        why = "this node asks the other masters whether it is still one";
+        why = "this node is confirming with the other masters that it is still a master";
     if (serves && c->lease.minority)
-        why = "most masters do not answer this node";
+        why = "a majority of masters is not responding to this node";
     bool ok = !why;
     if (ok != c->ok) {
         c->ok = ok;

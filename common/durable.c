@@ -71,7 +71,8 @@ int durable_rename(int folder, int fd, const char *from, const char *to)
     r = sync_folder_at(folder, to);
     if (r == 0)
         return 0;
-    log_warning("Can't sync the folder of %s: %s. After a power loss the former file may be back.", to, strerror(-r));
+    log_warning("Can't fsync the directory of %s: %s. A power failure could restore the previous version of the file.",
+                to, strerror(-r));
     return DURABLE_UNSURE;
 }
 

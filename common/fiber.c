@@ -74,7 +74,7 @@ void fiber_begin(struct fiber *f)
     f->done = true;
     go_out(f);
     fiber_switch(&f->inside, f->outside);
-    PANIC("a fiber that has returned went on");
+    PANIC("resumed a fiber that has already returned");
 }
 
 /* What fiber_switch takes off a stack that it goes to: the registers, the place to go on at. */

@@ -81,7 +81,7 @@ static void abort_failover(struct repl *r, const char *why)
 {
     enum repl_failover_state was = r->failover.state;
     repl_trace(r, REPL_NOTICE, "FAILOVER to %s aborted: %s", target(r), why);
-    repl_note(r, REPL_ABOUT_FAILOVER, "to %s given up: %s", target(r), why);
+    repl_note(r, REPL_ABOUT_FAILOVER, "to %s aborted: %s", target(r), why);
     end(r);
     if (was == REPL_FAILOVER_IN_PROGRESS)
         follow_promote(r);
@@ -91,8 +91,8 @@ void failover_cancel(struct repl *r)
 {
     if (r->failover.state == REPL_NO_FAILOVER)
         return;
-    repl_trace(r, REPL_NOTICE, "Failover aborted: our role was changed otherwise.");
-    repl_note(r, REPL_ABOUT_FAILOVER, "to %s given up: our role was changed otherwise", target(r));
+    repl_trace(r, REPL_NOTICE, "Failover aborted: this server's role was changed by another operation.");
+    repl_note(r, REPL_ABOUT_FAILOVER, "to %s aborted: this server's role was changed by another operation", target(r));
     end(r);
 }
 
@@ -106,7 +106,7 @@ void failover_linked(struct repl *r)
 {
     if (r->failover.state != REPL_FAILOVER_IN_PROGRESS)
         return;
-    repl_trace(r, REPL_NOTICE, "Failover succeeded: %s is the master now.", r->link.name);
+    repl_trace(r, REPL_NOTICE, "Failover succeeded: %s is now the master.", r->link.name);
     repl_note(r, REPL_ABOUT_FAILOVER, "to %s succeeded", r->link.name);
     end(r);
 }
@@ -180,7 +180,7 @@ static void begin(struct repl *r, const struct request *q)
     if (q->timed && !checked_add_i64(r->env.now, q->timeout, &f->deadline))
         f->deadline = REPL_NEVER;
     repl_trace(r, REPL_NOTICE, "FAILOVER requested to %s.", target(r));
-    repl_note(r, REPL_ABOUT_FAILOVER, "to %s begins", target(r));
+    repl_note(r, REPL_ABOUT_FAILOVER, "to %s started", target(r));
     marks_pausing(r, q->timed ? q->timeout : 0);
     repl_act(r, REPL_PAUSE_WRITES);
     f->need = history_offset(r);

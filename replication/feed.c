@@ -48,7 +48,7 @@ static void lose(struct repl *r, struct replica *p, const char *why)
 {
     repl_trace(r, REPL_WARNING, "Closing replica %s, %llu bytes behind: %s. It will need a full sync.", p->name,
           (unsigned long long)feed_unsent(r, p), why);
-    repl_note(r, REPL_ABOUT_REPLICA, "%s is cut off, %llu bytes behind: %s", p->name,
+    repl_note(r, REPL_ABOUT_REPLICA, "%s was disconnected, %llu bytes behind: %s", p->name,
               (unsigned long long)feed_unsent(r, p), why);
     replica_drop(r, p, true);
 }
@@ -99,7 +99,7 @@ static void feed_one(struct repl *r, struct replica *p)
             if (spill_has(&r->spill, p->next))
                 ask_spill(r, p);
             else
-                lose(r, p, "what it misses is gone");
+                lose(r, p, "the data that it needs is no longer available");
             return;
         }
         const struct backlog_block *block = backlog_at(b, p->next);
@@ -128,7 +128,7 @@ void feed_spill_read(struct repl *r, int64_t from, struct blob *blob)
             continue;
         p->spill_wanted = false;
         if (!good)
-            lose(r, p, blob ? "the spill file is damaged" : "the spill file cannot be read");
+            lose(r, p, blob ? "the spill file is corrupt" : "the spill file cannot be read");
         else
             send_range(r, p, blob, (size_t)(p->next - from), blob->n - (size_t)(p->next - from));
     }
@@ -136,9 +136,10 @@ void feed_spill_read(struct repl *r, int64_t from, struct blob *blob)
 
 void feed_spill_failed(struct repl *r, struct bytes why)
 {
-    repl_trace(r, REPL_WARNING, "The spill file cannot be written: %s. Replicas that need it are closed; it is tried "
-          "again when "
-          "one falls behind after %d s.", shown(r, why).p, SPILL_RETRY_MS / SECOND_MS);
+    repl_trace(r, REPL_WARNING,
+               "Can't write the spill file: %s. Disconnecting the replicas that need it. Spilling "
+               "can be retried in %d s.",
+               shown(r, why).p, SPILL_RETRY_MS / SECOND_MS);
     repl_note(r, REPL_ABOUT_SPILL, "failed: %s", shown(r, why).p);
     r->spill.retry_at = r->env.now + SPILL_RETRY_MS;
     struct bytes text = shown(r, why);
@@ -171,7 +172,7 @@ void feed_keep(struct repl *r, const struct replica *p)
     s->kept_from = s->kept_n && s->kept_from < p->base ? s->kept_from : p->base;
     s->kept_n++;
     s->kept_until = r->env.now + r->config.timeout_ms;
-    repl_trace(r, REPL_NOTICE, "What replica %s has not read yet is kept in the spill file for %lld s.", p->name,
+    repl_trace(r, REPL_NOTICE, "Keeping the unread data of replica %s in the spill file for %lld s.", p->name,
                (long long)(r->config.timeout_ms / SECOND_MS));
 }
 
@@ -239,9 +240,11 @@ static void lose_below(struct repl *r, int64_t position, const char *why)
 static void spill_write(struct repl *r, const struct backlog_block *block)
 {
     if (!r->spill.open) {
-        repl_trace(r, REPL_NOTICE, "A replica is %lld bytes behind; what memory cannot hold for it goes into the spill "
-              "file.", (long long)(r->backlog.shown - needed_from(r)));
-        repl_note(r, REPL_ABOUT_SPILL, "begins: a replica is %lld bytes behind",
+        repl_trace(r, REPL_NOTICE,
+                   "A replica is %lld bytes behind; writing the data that does not fit in memory to "
+                   "the spill file.",
+                   (long long)(r->backlog.shown - needed_from(r)));
+        repl_note(r, REPL_ABOUT_SPILL, "started: a replica is %lld bytes behind",
                   (long long)(r->backlog.shown - needed_from(r)));
     }
     r->spill.size = r->spill.open ? r->spill.size : r->config.spill_size;
@@ -273,7 +276,7 @@ static bool spill_room(struct repl *r, const struct backlog_block *block)
     if ((uint64_t)(to - r->spill.first) > size)
         spill_drop_to(&r->spill, lowest(r, true));
     if ((uint64_t)(to - r->spill.first) > size) {
-        lose_below(r, to - (int64_t)size + SPILL_PIECE, "it is further behind than repl-backlog-spill-size");
+        lose_below(r, to - (int64_t)size + SPILL_PIECE, "its lag exceeds repl-backlog-spill-size");
         spill_drop_to(&r->spill, lowest(r, true));
     }
     return ring_count(&r->spill.pieces) == 0 || (uint64_t)(to - r->spill.first) <= size;
@@ -287,7 +290,7 @@ static void spill_done(struct repl *r)
         return;
     spill_clear(&r->spill);
     r->spill.open = false;
-    repl_note(r, REPL_ABOUT_SPILL, "ends");
+    repl_note(r, REPL_ABOUT_SPILL, "ended");
     repl_act(r, REPL_SPILL_CLOSE);
 }
 
@@ -314,7 +317,7 @@ static void trim(struct repl *r)
                 if (needed_from(r) < to) /* room may have been made by losing all who need it */
                     spill_write(r, block);
             } else {
-                lose_below(r, to, "the memory for slow replicas is used up and no spill file is to be had");
+                lose_below(r, to, "the memory for slow replicas is exhausted and no spill file is available");
                 spill_drop_to(&r->spill, to); /* it would have a hole */
             }
         }

@@ -65,7 +65,7 @@ void follow_promote(struct repl *r)
     r->whole_to = -1; /* our data are the ones that count now */
     r->link.trusted = true;
     set_role(r, false);
-    replica_drop_all(r, "we are a master now, with a new id, which they must learn");
+    replica_drop_all(r, "this server is now a master with a new replication ID");
     r->no_replicas_since = r->env.now;
     if (r->has_backlog)
         repl_act(r, REPL_RESELECT);
@@ -110,7 +110,7 @@ void follow(struct repl *r, struct bytes host, int port, bool ordered)
         r->deferred_host[host.n] = 0;
         r->deferred_port = port;
         r->deferred_ordered = ordered;
-        repl_trace(r, REPL_NOTICE, "The change of role waits until the data set is loaded.");
+        repl_trace(r, REPL_NOTICE, "Deferring the role change until the dataset is loaded.");
         return;
     }
     failover_cancel(r);

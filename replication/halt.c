@@ -70,14 +70,17 @@ void halt_command(struct repl *r, struct bytes why, unsigned how)
     if (r->config.on_unknown == REPL_UNKNOWN_STOP) {
         rest(r, HALT_COMMAND, why, REPL_NEVER);
         repl_trace(r, REPL_WARNING,
-                   "Replication of master %s is stopped, so that the data don't differ from its: %s. REPLICAOF (again) "
-                   "copies the master, CONFIG SET replica-on-unknown-command goes on.", l->name, l->halt.text);
+                   "Replication from master %s is stopped to prevent the data from diverging: %s. Run REPLICAOF "
+                   "again for a full sync, or change replica-on-unknown-command to continue.",
+                   l->name, l->halt.text);
         return;
     }
     msec_t pause = next_pause(r, 0);
     rest(r, HALT_COMMAND, why, pause);
-    repl_trace(r, REPL_WARNING, "A full sync with master %s is needed, since the data would differ from its: %s. It "
-               "begins in %lld s.", l->name, l->halt.text, (long long)(pause / SECOND_MS));
+    repl_trace(r, REPL_WARNING,
+               "A full sync with master %s is required because the data would diverge: %s. It "
+               "starts in %lld s.",
+               l->name, l->halt.text, (long long)(pause / SECOND_MS));
 }
 
 /* The master's snapshot is of a format, or has data, that can't be read here. `result`: what became of ours. */
@@ -85,8 +88,9 @@ void halt_snapshot(struct repl *r, struct bytes why, const char *result)
 {
     msec_t pause = next_pause(r, PAUSE_MIN);
     rest(r, HALT_SNAPSHOT, why, pause);
-    repl_trace(r, REPL_WARNING, "The snapshot of master %s can't be read: %s. %s. The next attempt is in %lld s, or "
-               "when the master is restarted; REPLICAOF (again) tries at once.",
+    repl_trace(r, REPL_WARNING,
+               "The snapshot of master %s can't be read: %s. %s. Retrying in %lld s or when the "
+               "master restarts; run REPLICAOF again to retry now.",
                r->link.name, r->link.halt.text, result, (long long)(pause / SECOND_MS));
 }
 

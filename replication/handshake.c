@@ -74,7 +74,7 @@ static void send_psync(struct repl *r)
         argv[2] = arena_printf(&r->arena, "%lld", (long long)l->asked + 1);
         repl_trace(r, REPL_NOTICE, "Trying a partial resynchronization (request %s:%s).", argv[1].p, argv[2].p);
     } else {
-        const char *why = l->trusted ? "it would bring a command that fails here" : "no cached master";
+        const char *why = l->trusted ? "the stream contains a command that fails on this replica" : "no cached master";
         repl_trace(r, REPL_NOTICE, "Partial resynchronization not possible (%s)", why);
     }
     send_command(r, l->psync_failover && l->trusted ? 4 : 3, argv);
@@ -170,11 +170,11 @@ static void on_info(struct repl *r, struct bytes line, size_t bytes)
         else if (line.p[0] == '-')
             judge_and_sync(r);
         else
-            link_fail(r, "it answered INFO with '%s'", shown(r, line).p);
+            link_fail(r, "it replied to INFO with '%s'", shown(r, line).p);
         return;
     }
     if (bytes > l->info.left) {
-        link_fail(r, "its answer to INFO is longer than it said");
+        link_fail(r, "its INFO reply is longer than the declared length");
         return;
     }
     l->info.left -= bytes;
@@ -198,7 +198,7 @@ static void on_full(struct repl *r, struct bytes rest)
     int64_t offset;
     if (rest.n < REPL_ID_LEN + 2 || rest.p[REPL_ID_LEN] != ' ' || !ids_parse(bytes_of(rest.p, REPL_ID_LEN), &id) ||
         !parse_offset(behind(rest, REPL_ID_LEN + 1), &offset) || offset < 0 || offset > OFFSET_MAX) {
-        link_fail(r, "it answered PSYNC with a malformed FULLRESYNC '%s'", shown(r, rest).p);
+        link_fail(r, "it replied to PSYNC with a malformed FULLRESYNC '%s'", shown(r, rest).p);
         return;
     }
     l->full_id = id;
@@ -206,7 +206,7 @@ static void on_full(struct repl *r, struct bytes rest)
     repl_trace(r, REPL_NOTICE, "Full resync from master: %s:%lld", id.hex, (long long)offset);
     if (guard_postpones(r))
         return;
-    repl_note(r, REPL_ABOUT_FULL_SYNC, "from %s begins", l->name);
+    repl_note(r, REPL_ABOUT_FULL_SYNC, "from %s started", l->name);
     l->full_since = r->env.now;
     failover_linked(r);
     l->expects = REPLY_SIZE;
@@ -218,11 +218,11 @@ static void on_continue(struct repl *r, struct bytes rest)
     struct link *l = &r->link;
     struct repl_id id = r->id;
     if (!l->trusted) {
-        link_fail(r, "it wants to continue what we never began");
+        link_fail(r, "it replied CONTINUE to a request for a full sync");
         return;
     }
     if (rest.n && (rest.p[0] != ' ' || !ids_parse(behind(rest, 1), &id))) {
-        link_fail(r, "it answered PSYNC with a malformed CONTINUE '%s'", shown(r, rest).p);
+        link_fail(r, "it replied to PSYNC with a malformed CONTINUE '%s'", shown(r, rest).p);
         return;
     }
     repl_trace(r, REPL_NOTICE, "Successful partial resynchronization with master.");
@@ -284,7 +284,7 @@ void handshake_line(struct repl *r, struct bytes line, size_t bytes)
     }
     ASSERT(line.n > 0);
     if (line.p[0] != '+' && line.p[0] != '-') {
-        link_fail(r, "it does not speak our protocol: '%s'", shown(r, line).p);
+        link_fail(r, "protocol error: '%s'", shown(r, line).p);
         return;
     }
     switch (l->expects) {

@@ -54,7 +54,7 @@ void history_rewind(struct repl *r, int64_t to)
     ASSERT(to >= r->quiet_from && to <= history_offset(r));
     if (to == history_offset(r))
         return;
-    replica_drop_all(r, "our new master does not know the last PINGs that they have");
+    replica_drop_all(r, "they received PINGs that the new master does not have");
     feed_forget(r);
     if (to < r->backlog.first) /* trimmed since we asked: CONFIG SET repl-backlog-size, a slow replica that left */
         history_backlog_make(r, to);
@@ -149,7 +149,7 @@ void history_new_id(struct repl *r, bool keep_old, enum lineage_end how)
 
 void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
 {
-    replica_drop_all(r, "our data set was replaced");
+    replica_drop_all(r, "the dataset was replaced");
     struct lineage past = { .origin = LINEAGE_ORIGIN_FOREIGN, .accepted = r->link.guard_off };
     (void)guard_inherit(r, id, offset, &past);
     r->past = past;
@@ -177,7 +177,7 @@ void history_continue_as(struct repl *r, const struct repl_id *id)
     r->id2 = r->id;
     r->second_offset = history_offset(r) + 1;
     r->id = *id;
-    replica_drop_all(r, "our history has a new id, which they must learn");
+    replica_drop_all(r, "the replication ID changed");
 }
 
 void history_stream(struct repl *r)

@@ -76,8 +76,8 @@ void replica_drop(struct repl *r, struct replica *p, bool close)
 void replica_drop_all(struct repl *r, const char *why)
 {
     if (r->replicas_n)
-        repl_trace(r, REPL_NOTICE, "Closing the connections of %d replicas: %s. They will ask to go on.", r->replicas_n,
-              why);
+        repl_trace(r, REPL_NOTICE, "Disconnecting %d replicas: %s. They will request a partial resync.", r->replicas_n,
+                   why);
     LIST_EACH_SAFE(&r->replicas, n)
     {
         replica_drop(r, LIST_ITEM(n, struct replica, in_list), true);
@@ -115,14 +115,14 @@ void replica_online(struct repl *r, struct replica *p)
 {
     char size[TEXT_MEMORY_MAX];
     text_format_memory(size, p->snapshot ? p->snapshot->size : 0);
-    repl_note(r, REPL_ABOUT_FULL_SYNC, "to %s ends: %s in %.1f s", p->name, size,
+    repl_note(r, REPL_ABOUT_FULL_SYNC, "to %s finished: %s in %.1f s", p->name, size,
               (double)(r->env.now - p->full_since) / SECOND_MS);
     snapshot_leave(r, p);
     replica_move(r, p, ONLINE);
     p->ack_at = r->env.now;
     p->queued = 0;
     if (p->rdb_only) {
-        repl_trace(r, REPL_NOTICE, "Replica %s wanted the data set alone and has it.", p->name);
+        repl_trace(r, REPL_NOTICE, "Replica %s requested only the RDB, and the transfer is complete.", p->name);
         act_peer(r, REPL_CLOSE_SENT, p->peer);
         replica_drop(r, p, false);
         return;
@@ -310,7 +310,7 @@ void master_acked(struct repl *r, struct replica *p, int64_t offset, int64_t fsy
     p->acked_once = true;
     if (p->hold_for_ack) {
         p->hold_for_ack = false;
-        repl_trace(r, REPL_VERBOSE, "Replica %s has loaded its image and gets the stream.", p->name);
+        repl_trace(r, REPL_VERBOSE, "Replica %s has loaded the RDB and is receiving the replication stream.", p->name);
     }
     wait_acked(r);
     failover_acked(r);
@@ -375,7 +375,7 @@ static void accept_partial(struct repl *r, struct replica *p, int64_t offset)
     repl_trace(r, REPL_NOTICE, "Partial resynchronization request from %s accepted. Sending %lld bytes of backlog "
           "starting from "
           "offset %lld.", p->name, (long long)(history_offset(r) - p->next), (long long)offset);
-    repl_note(r, REPL_ABOUT_REPLICA, "%s is there, %lld bytes behind", p->name,
+    repl_note(r, REPL_ABOUT_REPLICA, "%s reconnected, %lld bytes behind", p->name,
               (long long)(history_offset(r) - p->next));
 }
 
@@ -383,23 +383,31 @@ static void accept_partial(struct repl *r, struct replica *p, int64_t offset)
 static const char *full_reason(enum psync_answer answer)
 {
     switch (answer) {
-    case PSYNC_ID_UNKNOWN: return "its data are of another history";
-    case PSYNC_OFFSET_FOREIGN: return "its history has parted from ours";
+    case PSYNC_ID_UNKNOWN:
+        return "its replication ID is unknown";
+    case PSYNC_OFFSET_FOREIGN:
+        return "its replication history has diverged";
     case PSYNC_NO_BACKLOG: return "there is no backlog";
-    case PSYNC_TOO_OLD: return "what it missed has left the backlog";
-    case PSYNC_FROM_FUTURE: return "it has more than we have";
+    case PSYNC_TOO_OLD:
+        return "the data that it needs has left the backlog";
+    case PSYNC_FROM_FUTURE:
+        return "it is ahead of this server";
     case PSYNC_CONTINUE:
     case PSYNC_ASKED_FULL: break;
     }
-    return "it asks for all data";
+    return "it requested a full sync";
 }
 
 static void accept_full(struct repl *r, struct replica *p, enum psync_answer answer, int64_t had)
 {
     if (!snapshot_fits(r, p)) {
-        repl_trace(r, REPL_WARNING, "Replica %s can't be synced: hashes have fields that expire, and it reads no RDB "
-                   "version that holds them (Redis 8.0 and Valkey 9.0 do)", p->name);
-        reply_error(r, p->peer, "NOMASTERLINK Can't SYNC a replica of this version: hashes have fields that expire");
+        repl_trace(r, REPL_WARNING,
+                   "Can't sync replica %s: the dataset has hash fields with a TTL, which the "
+                   "replica's RDB version does not support (Redis 8.0 and Valkey 9.0 do)",
+                   p->name);
+        reply_error(r, p->peer,
+                    "NOMASTERLINK Can't SYNC a replica of this version: the dataset has hash fields with "
+                    "a TTL");
         return;
     }
     r->stats.full++;
@@ -411,7 +419,7 @@ static void accept_full(struct repl *r, struct replica *p, enum psync_answer ans
         repl_trace(r, REPL_NOTICE, "Replication backlog created, my new replication IDs are '%s' and '%s'", r->id.hex,
               r->id2.hex);
     }
-    repl_note(r, REPL_ABOUT_FULL_SYNC, "to %s begins: %s", p->name, full_reason(answer));
+    repl_note(r, REPL_ABOUT_FULL_SYNC, "to %s started: %s", p->name, full_reason(answer));
     p->full_since = r->env.now;
     attach(r, p, WAIT_START);
     snapshot_want(r, p);
@@ -496,7 +504,7 @@ void master_command(struct repl *r, const struct repl_event *e)
     else if (bytes_is(name, "sync"))
         sync_command(r, e, true);
     else
-        PANIC("not a command of replication: %s", shown(r, name).p);
+        PANIC("not a replication command: %s", shown(r, name).p);
 }
 
 /* ---- life ---- */
@@ -540,7 +548,7 @@ void master_tick(struct repl *r)
         if (r->env.now >= timeout_at(r, p)) {
             repl_trace(r, REPL_WARNING, "Disconnecting timedout replica (%s): %s",
                   p->state == ONLINE ? "streaming sync" : "full sync", p->name);
-            repl_note(r, REPL_ABOUT_REPLICA, "%s is cut off: it was silent for too long", p->name);
+            repl_note(r, REPL_ABOUT_REPLICA, "%s was disconnected: timeout", p->name);
             feed_keep(r, p);
             replica_drop(r, p, true);
         } else if (gets_newlines(p) && r->env.now >= p->newline_at) {

@@ -61,9 +61,11 @@ bool omit_begin(struct repl *r, struct bytes why)
     halt_end(r);
     repl_link_close(r);
     l->retry_at = r->env.now;
-    repl_trace(r, REPL_WARNING, "The copy of master %s can't be loaded: %s. The replication goes on without the "
-               "commands that fail here, and the data differ from the master's. The next copy is made in %lld s; "
-               "REPLICAOF (again) makes one at once.", l->name, l->omit.why, (long long)(l->omit.pause / SECOND_MS));
+    repl_trace(r, REPL_WARNING,
+               "Can't load the RDB from master %s: %s. Replication continues without the commands "
+               "that fail here, so the data differs from the master's. The next full sync is in "
+               "%lld s; run REPLICAOF again to start one now.",
+               l->name, l->omit.why, (long long)(l->omit.pause / SECOND_MS));
     return true;
 }
 
@@ -79,11 +81,13 @@ bool omit_at_once(struct repl *r, struct bytes why, unsigned how)
     o->took = o->lacks ? 0 : TOOK_GUESS;
     plan_copy(r);
     if (o->lacks)
-        snprintf(o->why, sizeof(o->why), "the last copy lacks keys of types that this server does not have");
+        snprintf(o->why, sizeof(o->why), "the last full sync skipped keys of unsupported types");
     else
-        snprintf(o->why, sizeof(o->why), "%s, which is for a type that this server does not have", shown(r, why).p);
-    repl_trace(r, REPL_WARNING, "Commands of master %s that fail here are omitted: %s. The next copy is made in "
-               "%lld s.", l->name, o->why, (long long)(o->pause / SECOND_MS));
+        snprintf(o->why, sizeof(o->why), "%s, which applies to an unsupported type", shown(r, why).p);
+    repl_trace(r, REPL_WARNING,
+               "Skipping commands from master %s that fail here: %s. The next full sync is in %lld "
+               "s.",
+               l->name, o->why, (long long)(o->pause / SECOND_MS));
     return true;
 }
 
@@ -116,12 +120,14 @@ void omit_tick(struct repl *r)
     struct link *l = &r->link;
     if (too_many_writes(r)) {
         plan_copy(r);
-        repl_trace(r, REPL_WARNING, "Master %s is not copied now, though commands of it were omitted: it writes more "
-                   "during a copy than half of repl-backlog-size. The next look is in %lld s.", l->name,
-                   (long long)(l->omit.pause / SECOND_MS));
+        repl_trace(r, REPL_WARNING,
+                   "Postponing the full sync with master %s despite skipped commands, because its "
+                   "writes during a sync would exceed half of repl-backlog-size. Checking again in "
+                   "%lld s.",
+                   l->name, (long long)(l->omit.pause / SECOND_MS));
         return;
     }
-    repl_trace(r, REPL_NOTICE, "Copying master %s, since commands of it were omitted", l->name);
+    repl_trace(r, REPL_NOTICE, "Starting a full sync with master %s because commands were skipped", l->name);
     l->halt.full = true;
     repl_link_close(r);
     l->retry_at = r->env.now;
@@ -201,6 +207,6 @@ void omit_load(struct repl *r, struct bytes past)
         return;
     plan_copy(r);
     o->took = TOOK_GUESS;
-    snprintf(o->why, sizeof(o->why), "commands of the master were omitted before the restart");
+    snprintf(o->why, sizeof(o->why), "commands from the master were skipped before the restart");
     r->link.halt.full = abilities != r->config.abilities;
 }

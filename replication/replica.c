@@ -144,8 +144,8 @@ void repl_link_is_down(struct repl *r, struct bytes why)
     l->peer = 0;
     if (l->state == REPL_LINK_LOADING) {
         repl_trace(r, REPL_NOTICE,
-                   "Connection with master %s lost while its data are being loaded; we go on from there.",
-              l->name);
+                   "Connection with master %s lost while loading its data; replication will resume from that point.",
+                   l->name);
         return;
     }
     if (l->state == REPL_LINK_CONNECTED)
@@ -176,7 +176,7 @@ static size_t take_line(struct repl *r, struct bytes in)
     l->line_n = 0;
     if (line.n == 0 && !(l->state == REPL_LINK_HANDSHAKE && handshake_wants_empty(r))) {
         if (++l->newlines > NEWLINES_MAX)
-            link_fail(r, "it sends empty lines without end");
+            link_fail(r, "it sent too many empty lines");
     } else if (l->state == REPL_LINK_HANDSHAKE) {
         l->newlines = 0;
         handshake_line(r, line, all);
@@ -200,9 +200,10 @@ void link_bytes(struct repl *r, struct bytes in)
         case REPL_LINK_TRANSFER: n = l->load_begun ? transfer_bytes(r, in) : take_line(r, in); break;
         case REPL_LINK_LOADING:
             if (buf_append(&l->pending, in) < 0) {
-                repl_trace(r, REPL_WARNING, "MASTER %s sent more than %u bytes while its data are being loaded; we ask "
-                      "for them "
-                      "again.", l->name, PENDING_MAX);
+                repl_trace(r, REPL_WARNING,
+                           "MASTER %s sent more than %u bytes while its data was loading; they will "
+                           "be requested again.",
+                           l->name, PENDING_MAX);
                 act_peer(r, REPL_CLOSE, l->peer);
                 buf_done(&l->pending);
                 l->peer = 0;
@@ -298,7 +299,7 @@ void link_apply_failed(struct repl *r, struct bytes why)
     if (r->link.state != REPL_LINK_CONNECTED)
         return;
     r->link.trusted = false;
-    link_fail(r, "its stream is broken at offset %lld: %s; a full sync is next", (long long)history_offset(r) + 1,
+    link_fail(r, "its stream is corrupt at offset %lld: %s; a full sync is required", (long long)history_offset(r) + 1,
               shown(r, why).p);
 }
 
@@ -363,13 +364,13 @@ void link_tick(struct repl *r)
         break;
     case REPL_LINK_CONNECTING:
         if (now >= l->last_io + link_patience(r))
-            link_fail(r, "Timeout connecting to the MASTER (nothing for %lld s)",
+            link_fail(r, "Timeout connecting to the MASTER (no data for %lld s)",
                       (long long)(link_patience(r) / SECOND_MS));
         break;
     case REPL_LINK_HANDSHAKE:
     case REPL_LINK_TRANSFER:
         if (now >= l->last_io + r->config.timeout_ms)
-            link_fail(r, "Timeout %s (nothing for %lld s; if this repeats, raise repl-timeout)",
+            link_fail(r, "Timeout %s (no data for %lld s; if this repeats, raise repl-timeout)",
                       l->state == REPL_LINK_HANDSHAKE ? "in the handshake with the MASTER"
                                                       : "receiving bulk data from MASTER",
                       (long long)(r->config.timeout_ms / SECOND_MS));

@@ -123,8 +123,9 @@ void snapshot_leave(struct repl *r, struct replica *p)
     if (--s->users > 0)
         return;
     if (s->running)
-        repl_trace(r, REPL_NOTICE, "%s", s->stream ? "Diskless rdb transfer, last replica dropped, killing fork child."
-                                              : "The last replica that waited for this BGSAVE is gone.");
+        repl_trace(r, REPL_NOTICE, "%s",
+                   s->stream ? "Diskless rdb transfer, last replica dropped, killing fork child."
+                             : "The last replica waiting for this BGSAVE has disconnected.");
     drop(r, s);
 }
 
@@ -156,8 +157,9 @@ void snapshot_failed(struct repl *r, uint32_t number, struct bytes text)
     if (!s)
         return;
     repl_trace(r, REPL_WARNING,
-               "SYNC failed. BGSAVE child returned an error: %s. Closing the replicas that wait for it; they "
-               "will ask again.", shown(r, text).p);
+               "SYNC failed. BGSAVE child returned an error: %s. Disconnecting the waiting replicas, which will "
+               "retry.",
+               shown(r, text).p);
     repl_note(r, REPL_ABOUT_FULL_SYNC, "failed: %s", shown(r, text).p);
     s->running = false;
     s->users++; /* ours, so that it lives until the end of this */

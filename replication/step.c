@@ -229,7 +229,7 @@ static void on_peer(struct repl *r, const struct repl_event *e)
         if (e->kind == REPL_PEER_DOWN && p) {
             if (p->state != KNOWN) {
                 repl_trace(r, REPL_NOTICE, "Connection with replica %s lost.", p->name);
-                repl_note(r, REPL_ABOUT_REPLICA, "%s is gone: the connection was lost", p->name);
+                repl_note(r, REPL_ABOUT_REPLICA, "%s disconnected: the connection was lost", p->name);
             }
             feed_keep(r, p);
             replica_drop(r, p, false);

@@ -49,7 +49,7 @@ bool transfer_header(struct repl *r, struct bytes line)
         repl_trace(r, REPL_NOTICE, "MASTER <-> REPLICA sync: receiving %llu bytes from master to %s",
               (unsigned long long)l->size, to);
     if (!l->mark_known && l->size == 0)
-        link_fail(r, "it sent a payload of no bytes");
+        link_fail(r, "it sent an empty payload");
     return true;
 }
 
@@ -135,7 +135,7 @@ void transfer_loaded(struct repl *r, bool lacks)
     repl_trace(r, REPL_NOTICE, "MASTER <-> REPLICA sync: Finished with success");
     char size[TEXT_MEMORY_MAX];
     text_format_memory(size, l->received);
-    repl_note(r, REPL_ABOUT_FULL_SYNC, "from %s ends: %s in %.1f s", l->name, size,
+    repl_note(r, REPL_ABOUT_FULL_SYNC, "from %s finished: %s in %.1f s", l->name, size,
               (double)(r->env.now - l->full_since) / SECOND_MS);
     if (l->peer && !r->follow_deferred) {
         l->unheard = !l->master_is_ouro;
@@ -161,12 +161,13 @@ void transfer_failed(struct repl *r, struct bytes why, unsigned how)
     if (data_lost) {
         /* Our data are no longer what id and offset say. */
         l->trusted = false;
-        replica_drop_all(r, "our data set was lost in a failed full sync");
+        replica_drop_all(r, "the dataset was lost in a failed full sync");
         history_new_id(r, false, LINEAGE_RENAMED);
         history_new_origin(r);
         history_backlog_make(r, history_offset(r));
     }
-    const char *result = data_lost ? "Nothing is served until a full sync succeeds" : "The old data set is kept";
+    const char *result =
+        data_lost ? "Data commands are rejected until a full sync succeeds" : "The previous dataset was kept";
     l->halt.unreadable = (how & REPL_UNREADABLE) && !data_lost;
     bool goes_on = (how & REPL_UNSUPPORTED) && !data_lost && omit_begin(r, why);
     if (goes_on)

@@ -209,7 +209,8 @@ void handover_refused(struct sentinel *s, struct master *m, struct bytes why)
 {
     if (m->handover != HANDOVER_ASKED || m->state != FAILOVER_WAIT_PROMOTION)
         return;
-    note(s, SENTINEL_WARNING, "Master '%s' does not hand over to its replica: %.*s", m->i.name, (int)why.n, why.p);
+    note(s, SENTINEL_WARNING, "Master '%s' did not complete the coordinated failover: %.*s", m->i.name, (int)why.n,
+         why.p);
     m->handover = HANDOVER_REFUSED;
     if (m->only_handover)
         give_up(s, m, "-failover-abort-slave-timeout");

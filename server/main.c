@@ -41,12 +41,12 @@ static void print_usage(void)
          "       ouro-server -v or --version\n"
          "       ouro-server -h or --help\n"
          "       ouro-server --test-memory <megabytes>\n"
-         "       ouro-server --check-system (warn of kernel settings)\n"
-         "       ouro-server --history <folder or file> [<from> [<to>]] [--json]\n"
-         "           (what happened, from the files of a server that is down)\n"
+         "       ouro-server --check-system (check the kernel settings)\n"
+         "       ouro-server --history <directory or file> [<from> [<to>]] [--json]\n"
+         "           (print a report from the history file of a stopped server)\n"
          "\n"
-         "Options are the directives of redis.conf with two dashes in front; they override the file.\n"
-         "redis.conf.sample describes each of them.\n"
+         "Any redis.conf directive can be passed as --<directive> <value>. Options override the file.\n"
+         "See redis.conf.sample for a description of each directive.\n"
          "\n"
          "Examples:\n"
          "       ouro-server (run the server with default conf)\n"
@@ -217,9 +217,9 @@ static void check_data_folder(const struct options *o)
     int r = o->sentinel || o->persist.save_n == 0 ? 0 : io_may_write(".");
     (void)io_getcwd(&folder);
     if (r < 0)
-        log_warning("WARNING: The data folder %s is not writable: %s. After the first failed snapshot writes are "
-                    "refused and SIGTERM does not end the server. Give the server's user the right to write there, set "
-                    "'dir' to another folder, or switch snapshots off with 'save \"\"'.",
+        log_warning("WARNING: The data directory %s is not writable: %s. After the first failed snapshot, the server "
+                    "will reject writes and will not exit on SIGTERM. Give the server's user write permission on the "
+                    "directory, set 'dir' to another directory, or disable snapshots with 'save \"\"'.",
                     buf_cstr(&folder), strerror(-r));
     buf_done(&folder);
 }

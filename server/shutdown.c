@@ -89,7 +89,7 @@ static bool signal_must_wait(struct node *n, unsigned flags)
     if (s->stopping || n->sentinel || (flags & SHUTDOWN_FORCE) || !aof_begins(n->aof))
         return false;
     if (!s->signal_waits)
-        log_warning("The append-only file is being written for the first time: shutting down when it is complete");
+        log_warning("The initial append-only file is still being written; shutting down when it is complete");
     s->signal_waits = s->ends_by_signal = true;
     return true;
 }

@@ -133,7 +133,7 @@ static usec_t busy_turn(struct node *n, usec_t now)
     struct node_state *s = state_of(n);
     if (s->signalled && s->signal_ignored != s->signalled) {
         s->signal_ignored = s->signalled;
-        log_warning("A script is running: shutting down when it has ended");
+        log_warning("A script is running; shutting down when it finishes");
         if (scripting_kill(n->scripting, SCRIPTING_SCRIPT) == SCRIPT_OF_OTHER_KIND)
             (void)scripting_kill(n->scripting, SCRIPTING_FUNCTION);
     }

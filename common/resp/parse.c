@@ -67,7 +67,7 @@ static inline bool parse_length(const char *p, size_t n, int64_t *ret_v)
 
 static enum resp_status fail_for_memory(struct resp_parser *ps)
 {
-    return fail(ps, "ERR Protocol error: insufficient memory for so many arguments");
+    return fail(ps, "ERR Protocol error: insufficient memory for this many arguments");
 }
 
 /* False: there is no memory for it. So with all that add arguments. */
@@ -274,7 +274,7 @@ static enum resp_status parse_multibulk(struct resp_parser *ps, struct frame *f,
     return finish_frame(ps, f, a, ret);
 }
 
-const char resp_error_tls[] = "ERR Protocol error: a client hello of TLS";
+const char resp_error_tls[] = "ERR Protocol error: TLS handshake received on a plaintext port";
 
 /* "GET / HTTP/1.1": a browser, or a program that was made to send this. The lines behind it may be commands. */
 static bool is_http(const struct bytes *argv, size_t argc)

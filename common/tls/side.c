@@ -264,7 +264,7 @@ int tls_side_new(const struct tls_rules *rules, enum tls_role role, struct tls_s
     (void)CRYPTO_THREAD_run_once(&once, begin);
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     if (!ctx)
-        return fail(ret_why, "Failed to make a TLS configuration", NULL);
+        return fail(ret_why, "Failed to create the TLS configuration", NULL);
     int r = configure(ctx, rules, role, ret_why);
     if (r < 0) {
         SSL_CTX_free(ctx);

@@ -248,9 +248,9 @@ enum tls_state tls_take(struct tls *t, char *to, size_t n, size_t *ret_n, struct
     t->silent = have ? 0 : t->silent;
     /* Each new key costs as much as several requests. */
     if (t->silent > SILENT_MAX && state == TLS_MORE && (SSL_is_server(t->ssl) || t->silent > SILENT_MAX + TICKETS_MAX))
-        return fail(t, "too many new keys without data");
+        return fail(t, "too many TLS key updates without application data");
     /* Requests for new keys are answered, and nobody has to read the answers. */
-    return out->n > ANSWERS_MAX && state != TLS_FAILED ? fail(t, "too many requests for new keys") : state;
+    return out->n > ANSWERS_MAX && state != TLS_FAILED ? fail(t, "too many TLS key update requests") : state;
 }
 
 static bool seal(struct tls *t, const char *p, size_t n)

@@ -351,7 +351,7 @@ void config_entry_restore(struct config_entry *e, struct bytes text)
     arena_done(&scratch);
     if (r < 0 &&
         e->default_text) /* a folder that is gone is the world's doing; all else is a bug */
-        PANIC("directive %s: its own value is not taken back: %s", e->row->name, error);
+        PANIC("directive %s rejects its own value: %s", e->row->name, error);
 }
 
 bool config_entry_is_default(const struct config_entry *e)

@@ -493,7 +493,7 @@ int acl_save(struct acl *a)
     (void)io_file_mode(file_of(a), &mode); /* as readable as it was, not more */
     int r = io_replace_file(file_of(a), buf_bytes(&b), mode);
     if (r < 0)
-        log_warning("Saving the ACL file: %s", strerror(-r));
+        log_warning("Failed to save the ACL file: %s", strerror(-r));
     buf_done(&b);
     return r < 0 ? r : 0;
 }
@@ -654,8 +654,7 @@ int acl_start(struct acl *a)
     }
     if (start_with_lines(a, true) > 0) {
         log_warning(
-            "Configuring users in the configuration file and an aclfile at the same time is refused: it leads to "
-            "errors and security holes. Define them in one of the two.");
+            "Users cannot be defined in both the configuration file and an aclfile. Define them in only one place.");
         return -EINVAL;
     }
     struct buf error = BUF_INIT(BUF_UNLIMITED);

@@ -168,10 +168,10 @@ static void warn(struct certificates *c)
     const struct tls_config *t = &node_options(c->node)->tls;
     int64_t now = now_s(c);
     c->next_warning = io_now_monotonic(node_io(c->node)) + DAY_S * (usec_t)1000000;
-    warn_of_dates(certificate_of(c, SERVER), now, "", t->cert_file, "clients will refuse it");
-    warn_of_dates(certificate_of(c, CLIENT), now, "", t->client_cert_file, "servers will refuse it");
-    warn_of_dates(certificate_of(c, AUTHORITY), now, "of an authority in ", t->ca_cert_file,
-                  "certificates that depend on it are refused");
+    warn_of_dates(certificate_of(c, SERVER), now, "", t->cert_file, "clients will reject it");
+    warn_of_dates(certificate_of(c, CLIENT), now, "", t->client_cert_file, "servers will reject it");
+    warn_of_dates(certificate_of(c, AUTHORITY), now, "of a CA in ", t->ca_cert_file,
+                  "certificates that it signed will be rejected");
 }
 
 static void use(struct certificates *c, struct sides fresh)
@@ -281,7 +281,8 @@ static bool may_replace(struct certificates *c, const struct tls_side *old, cons
     if (is_valid(cert, now) || !is_valid(tls_side_certificate(old), now))
         return true;
     c->retry_at = cert.begins > now ? cert.begins : 0;
-    log_warning("The TLS files have changed, but the certificate with serial %s %s: the old ones stay in use",
+    log_warning("The TLS files have changed, but the certificate with serial %s %s; still using the previous "
+                "certificates",
                 cert.serial, c->retry_at ? "is not valid yet" : "has expired");
     return false;
 }
@@ -291,10 +292,10 @@ static void finish_renewal(void *arg)
     struct renewal *r = arg;
     struct certificates *c = r->owner;
     if (r->result < 0) {
-        log_warning("The TLS files have changed and cannot be used: the old ones stay in use");
+        log_warning("The TLS files have changed but cannot be loaded; still using the previous certificates");
     } else if (may_replace(c, c->sides.accepts, r->sides.accepts) && may_replace(c, c->sides.dials, r->sides.dials)) {
         use(c, take_sides(r));
-        log_notice("The TLS files have changed: new connections use them");
+        log_notice("The TLS files were reloaded and apply to new connections");
     }
     renewal_free(r);
     c->renewal = NULL;

@@ -179,8 +179,8 @@ static void warn_of_nopass(struct clients *all, const struct acl_user *user)
     if (!user->nopass || all->warned_of_nopass || strcmp(user->name, "default") == 0)
         return;
     all->warned_of_nopass = true;
-    log_warning("WARNING: The user %s has a certificate and nopass: any client can become that user by AUTH. "
-                "'ACL SETUSER %s resetpass' leaves the certificate alone",
+    log_warning("WARNING: The user %s has a certificate and nopass, so any client can AUTH as that user. To require "
+                "the certificate, run 'ACL SETUSER %s resetpass'",
                 log_user_text(user->name), log_user_text(user->name));
 }
 

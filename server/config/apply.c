@@ -40,7 +40,7 @@
 static int refuse_io_backend(struct node *n, struct call *call, const char **ret_error)
 {
     (void)n, (void)call;
-    *ret_error = "the back end is chosen at the start";
+    *ret_error = "the I/O backend can only be set at startup";
     return -EPERM;
 }
 
@@ -69,7 +69,7 @@ static int prepare_version(struct node *n, struct call *call, const char **ret_e
     (void)call;
     if (scripting_set_version(node_scripting(n), redis_version_parse(node_options(n)->process.announce_redis_version)))
         return 0;
-    *ret_error = "there is no memory to tell scripts";
+    *ret_error = "not enough memory to apply the setting to scripts";
     return -ENOMEM;
 }
 
@@ -186,7 +186,7 @@ static void commit_allocator(struct node *n)
 {
     int r = mem_purge_aside(node_options(n)->process.jemalloc_bg_thread);
     if (r < 0 && r != -ENOTSUP) /* the only consequence is that memory is returned more slowly */
-        log_warning("The allocator does not take jemalloc-bg-thread: %s", strerror(-r));
+        log_warning("The allocator rejected jemalloc-bg-thread: %s", strerror(-r));
 }
 
 static void commit_slowlog(struct node *n)

@@ -36,7 +36,7 @@ static const char *check_zone(void *base)
 {
     for (const char *p = ((const struct net_config *)base)->availability_zone; *p; p++)
         if ((unsigned char)*p < ' ' || *p == 0x7f)
-            return "an availability zone has no control characters";
+            return "the availability zone must not contain control characters";
     return NULL;
 }
 
@@ -214,7 +214,7 @@ static const char *check_version(void *base)
     const struct process_config *p = base;
     return redis_version_parse(p->announce_redis_version) >= REDIS_VERSION_NUMBER
                ? NULL
-               : "argument must be a version of Redis as " REDIS_VERSION ", which is the lowest";
+               : "argument must be a Redis version no lower than " REDIS_VERSION;
 }
 
 #define BASE process_config

@@ -96,7 +96,7 @@ static const char *check_history(void *base)
     size_t n = name ? strlen(name) : 0, end = sizeof(ending) - 1;
     if (n == 0 || (n > end && n < 200 && !strchr(name, '/') && strcmp(name + n - end, ending) == 0))
         return NULL;
-    return "history-file must be a name without a folder that ends in .ouro, or empty";
+    return "history-file must be empty or a file name without a directory that ends in .ouro";
 }
 
 static const char *check_append_names(void *base)

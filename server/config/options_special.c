@@ -92,7 +92,7 @@ static int names_set(void *base, const struct config_row *row, int argc, const s
     for (int i = 0; i < argc; i++) {
         if (!can_be_address(argv[i])) {
             buf_done(&b);
-            return fail(ret_error, "names and addresses have no quotes, spaces or special characters");
+            return fail(ret_error, "names and addresses must not contain quotes, spaces or special characters");
         }
         (void)buf_append_str(&b, i ? " " : "");
         (void)buf_append(&b, argv[i]);

@@ -293,8 +293,7 @@ usec_t aof_slowest_sync(struct aof *a)
 {
     usec_t took = a->tail ? io_tail_slowest(a->tail) : 0;
     if (took > 1000000)
-        events_note(node_events(a->node), EVENT_FSYNC, "an fsync of the append-only file took %.1f s",
-                    (double)took / 1e6);
+        events_note(node_events(a->node), EVENT_FSYNC, "AOF fsync took %.1f s", (double)took / 1e6);
     return took;
 }
 

@@ -327,8 +327,9 @@ int aof_files_check_base(struct aof_files *f, int64_t seq, bool as_commands, uin
     if (r == 0 && size != bytes)
         r = -EIO;
     if (r < 0)
-        log_warning("The new AOF base file %s is missing or incomplete (%" PRIu64 " of %" PRIu64 " bytes): %s. The old "
-                    "files are kept.", f->path, size, bytes, strerror(-r));
+        log_warning("The new AOF base file %s is missing or incomplete (%" PRIu64 " of %" PRIu64 " bytes): %s. Keeping "
+                    "the previous files.",
+                    f->path, size, bytes, strerror(-r));
     return r;
 }
 

@@ -189,8 +189,8 @@ static void skip_or_fail(struct aof_load *l)
         l->skipped++;
         return;
     }
-    log_warning("The append-only file is not changed. Load it with a server that knows the command, or set "
-                "aof-load-skip-failed yes to go on without this one and others that fail");
+    log_warning("The append-only file was not modified. Load it with a server that supports the command, or set "
+                "aof-load-skip-failed yes to skip commands that fail");
     fail(l, -EINVAL);
 }
 
@@ -242,9 +242,10 @@ static bool lacks_database(struct aof_load *l, const struct command_entry *cmd, 
     if (cmd->row->keys.first || argc != 2 || !command_is(cmd, "select") || !num_parse_i64(argv[1], &id) ||
         (id >= 0 && id < ks_databases(ks)))
         return false;
-    log_warning("The append only file %s has a database %" PRId64 " before byte %" PRIu64 ", this server has %d (see "
-                "`%s`). The file is not changed.", name_of(l), id, l->position, ks_databases(ks),
-                ks_by_slot(ks) ? "cluster-databases" : "databases");
+    log_warning("The append only file %s selects database %" PRId64 " before byte %" PRIu64
+                ", but this server has only "
+                "%d databases (see `%s`). The file was not modified.",
+                name_of(l), id, l->position, ks_databases(ks), ks_by_slot(ks) ? "cluster-databases" : "databases");
     fail(l, -EINVAL);
     return true;
 }
@@ -385,8 +386,7 @@ static void end(struct aof_load *l)
     if (l->error == 0)
         log_notice("DB loaded from append only file: %.3f seconds", seconds_since(l->began));
     if (l->skipped)
-        log_warning("%" PRIu64 " commands of the append-only file failed and were skipped (aof-load-skip-failed)",
-                    l->skipped);
+        log_warning("Skipped %" PRIu64 " failed commands in the append-only file (aof-load-skip-failed)", l->skipped);
     loading_set_replaying(node_loading(l->node), false);
     void (*done)(void *, int) = l->done;
     l->done = NULL;

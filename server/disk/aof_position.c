@@ -94,8 +94,9 @@ static void write_text(struct aof *a, const struct rdb_replication *now, bool cl
 static void give_up(struct aof *a, int r)
 {
     struct aof_position *p = a->position;
-    log_warning("Can't keep the replication offset beside the append-only file (%s): replicas will need a full sync "
-                "after a restart", strerror(-r));
+    log_warning("Can't save the replication offset for the append-only file (%s); replicas will need a full sync "
+                "after a restart",
+                strerror(-r));
     io_spot_close(p->spot);
     p->spot = NULL;
     p->failed = true;

@@ -118,7 +118,7 @@ static int begin_base(struct aof *a, int64_t first_incr)
     a->rewrite.running = true;
     a->rewrite.started++;
     log_notice("Background append only file rewriting started by pid %d", snapshot_pid(images));
-    events_note(node_events(a->node), EVENT_SAVE, "AOF rewrite begins");
+    events_note(node_events(a->node), EVENT_SAVE, "AOF rewrite started");
     return 0;
 }
 

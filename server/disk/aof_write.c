@@ -102,7 +102,7 @@ void aof_spoil(struct aof *a, int r)
     if (a->recovery.needed)
         return;
     aof_note_error(a, r, "syncing");
-    log_warning("The append-only file may be incomplete on the disk. Writes are refused until it has been rewritten.");
+    log_warning("The append-only file on disk may be incomplete. Writes are rejected until it has been rewritten.");
     a->recovery.needed = true;
     a->recovery.pause_s = 0;
     a->recovery.next = 0;
@@ -115,7 +115,7 @@ void aof_recovery_failed(struct aof *a)
     int pause = a->recovery.pause_s ? a->recovery.pause_s * 2 : 1;
     a->recovery.pause_s = pause < LONGEST_S ? pause : LONGEST_S;
     a->recovery.next = clock_monotonic_us() + a->recovery.pause_s * (usec_t)1000000;
-    log_warning("Writes are still refused. The next attempt to rewrite the append-only file is in %d seconds.",
+    log_warning("Writes are still rejected. Retrying the rewrite of the append-only file in %d seconds.",
                 a->recovery.pause_s);
 }
 

@@ -255,8 +255,8 @@ static void tell_failure(const struct loading *l, const struct rdb_load_report *
         log_warning("Internal error in RDB reading offset %" PRIu64 " of %s: %s", p->error.offset, from,
                     p->error.reason);
     if (p->error.failure == RDB_FOREIGN)
-        log_warning("To load the rest without what this server does not have, set rdb-skip-unsupported-keys yes. Keep "
-                    "a copy of the file: the next one that is saved lacks these keys.");
+        log_warning("To skip unsupported keys and load the rest, set rdb-skip-unsupported-keys yes. Back up the file "
+                    "first, because the next snapshot will not contain those keys.");
 }
 
 static void tell_success(const struct rdb_load_report *p)
@@ -267,8 +267,7 @@ static void tell_success(const struct rdb_load_report *p)
     else
         log_notice("Done loading RDB, keys loaded: %" PRIu64 ", keys expired: %" PRIu64 ".", p->keys, p->expired);
     if (p->foreign)
-        log_warning("%" PRIu64 " keys of types that this server does not have were skipped "
-                    "(rdb-skip-unsupported-keys).", p->foreign);
+        log_warning("Skipped %" PRIu64 " keys of unsupported types (rdb-skip-unsupported-keys).", p->foreign);
 }
 
 /* ---- the end ---- */

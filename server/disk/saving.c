@@ -147,7 +147,7 @@ static void look_at_received(struct saving *s)
     if (r == -EINPROGRESS)
         return;
     if (r < 0)
-        log_warning("Can't keep the image of the master as %s: %s", saving_path(s), strerror(-r));
+        log_warning("Can't save the RDB received from the master as %s: %s", saving_path(s), strerror(-r));
     drop_received(s);
 }
 
@@ -160,10 +160,10 @@ void saving_note(struct node *n, const char *what, const struct snapshot_result 
     text_format_memory(size, r->bytes);
     text_format_memory(copied, r->cow_bytes);
     if (r->error == 0)
-        events_note(events, EVENT_SAVE, "%s ends: %s in %.1f s%s%s", what, size, (double)r->took_us / 1e6,
-                    r->cow_bytes ? ", memory copied: " : "", r->cow_bytes ? copied : "");
+        events_note(events, EVENT_SAVE, "%s finished: %s in %.1f s%s%s", what, size, (double)r->took_us / 1e6,
+                    r->cow_bytes ? ", copy-on-write: " : "", r->cow_bytes ? copied : "");
     else if (r->killed)
-        events_note(events, EVENT_SAVE, "%s was stopped", what);
+        events_note(events, EVENT_SAVE, "%s was canceled", what);
     else if (r->signo)
         events_note(events, EVENT_SAVE, "%s failed: killed by signal %d", what, r->signo);
     else
@@ -249,7 +249,7 @@ int saving_background(struct saving *s, enum snapshot_purpose purpose, int versi
         return r;
     }
     log_notice("Background saving started by pid %d", snapshot_pid(s->snapshots));
-    events_note(node_events(s->node), EVENT_SAVE, "BGSAVE begins%s: %" PRIu64 " changes",
+    events_note(node_events(s->node), EVENT_SAVE, "BGSAVE started%s: %" PRIu64 " changes",
                 purpose == SNAPSHOT_SYNC ? " for a replica" : "", dirty - s->saved_dirty);
     s->running = true;
     s->scheduled = false;
@@ -329,7 +329,7 @@ void saving_replaced(struct saving *s)
 
 void saving_flushed(struct saving *s)
 {
-    end_child(s, "All data are removed");
+    end_child(s, "Flushing all data");
     if (saving_has_points(s))
         (void)saving_now(s);
 }

@@ -189,8 +189,10 @@ static void explain_open_error(int r, const char *temp)
     bool denied = r == -EACCES || r == -EPERM || r == -EROFS;
     (void)io_getcwd(&folder);
     log_warning("Failed opening the temp RDB file %s (in server root dir %s) for saving: %s%s", temp, buf_cstr(&folder),
-                strerror(-r), denied ? ". Give the server's user the right to write there, set 'dir' to another "
-                                       "folder, or switch snapshots off with 'save \"\"'" : "");
+                strerror(-r),
+                denied ? ". Give the server's user write permission on the directory, set 'dir' to "
+                         "another directory, or disable snapshots with 'save \"\"'"
+                       : "");
     buf_done(&folder);
 }
 

@@ -168,7 +168,7 @@ static void do_drop_keys(struct cluster_driver *d, const struct cluster_action *
         if (cluster_serves(a->drop.slots, slot))
             keys += ks_drop_slot(ks, slot);
     if (keys)
-        log_warning("Deleted %llu keys of slots that other nodes took over", (unsigned long long)keys);
+        log_warning("Deleted %llu keys in slots that are now owned by other nodes", (unsigned long long)keys);
 }
 
 static void do_trace(const struct cluster_action *a)
@@ -325,7 +325,8 @@ static void move_bus(struct cluster_driver *d)
     bool fixed = d->settings->announce_bus_port != 0;
     int r = fixed ? -EPERM : listeners_move_bus(node_listeners(d->node), port);
     if (r < 0) {
-        log_warning("The cluster bus can't move to port %d (%s) and stays on %d: set cluster-port before a restart",
+        log_warning("Can't move the cluster bus to port %d (%s), so it remains on port %d. Set cluster-port before "
+                    "the next restart",
                     port, fixed ? "cluster-announce-bus-port is set" : strerror(-r), d->bus_port);
         return;
     }

@@ -220,7 +220,7 @@ static void on_done(void *ctx, const struct snapshot_result *result)
         say_streamed(i, result);
     if (result->error) {
         image_free(i);
-        const char *why = result->killed ? "it was stopped" : strerror(-result->error);
+        const char *why = result->killed ? "it was canceled" : strerror(-result->error);
         repl_heard(r, &(struct repl_event){ .kind = REPL_SNAPSHOT_FAILED, .snapshot = id, .text = bytes_of_str(why) });
         return;
     }
@@ -289,7 +289,7 @@ void downstream_send_image(struct replication *r, const struct repl_action *act)
     const char *path = saving_path(node_saving(r->node));
     int e = io_file_open(path, &a->file);
     if (e < 0) {
-        log_warning("Can't open the image %s for a replica: %s", path, strerror(-e));
+        log_warning("Can't open the RDB file %s for a replica: %s", path, strerror(-e));
         client_close(a->client);
     }
 }
@@ -319,7 +319,7 @@ static void send_pieces(struct attached *a)
         } else if (n == 0) {
             a->at_end = true;
         } else {
-            log_warning("Can't read the image for a replica: %s", strerror((int)-n));
+            log_warning("Can't read the RDB file for a replica: %s", strerror((int)-n));
             client_close(a->client);
             a->at_end = true;
         }
@@ -410,7 +410,7 @@ static bool leaves_room(struct replication *r, size_t n, struct buf *why)
     uint64_t room = io_scratch_room(r->spill);
     if (room >= n && room - n >= reserve)
         return true;
-    (void)buf_printf(why, "the disk has %llu MB left and repl-backlog-spill-reserve is %llu MB",
+    (void)buf_printf(why, "the disk has %llu MB free and repl-backlog-spill-reserve is %llu MB",
                      (unsigned long long)(room >> 20), (unsigned long long)(reserve >> 20));
     return false;
 }

@@ -73,7 +73,7 @@ static void on_loaded(void *ctx, const struct rdb_load_report *report)
         keep_file(r);
     remove_file(r);
     if (report->error.failure != RDB_FINE) {
-        log_warning("The image of the master can't be loaded: %s (at byte %llu%s%s)", report->error.reason,
+        log_warning("Can't load the RDB received from the master: %s (at byte %llu%s%s)", report->error.reason,
                     (unsigned long long)report->error.offset, report->key[0] ? ", key " : "", report->key);
         failed(r, report->error.reason, failure_of(report, was_file));
         return;
@@ -126,7 +126,7 @@ static int begin(struct replication *r, const char *path, uint64_t size, bool be
 
 static void give_up(struct replication *r, const char *why, unsigned how)
 {
-    log_warning("Can't load the image of the master: %s", why);
+    log_warning("Can't load the RDB received from the master: %s", why);
     remove_file(r);
     failed(r, why, REPL_DATA_KEPT | how);
 }
@@ -194,7 +194,7 @@ void loader_begin(struct replication *r, const struct repl_action *a)
     int e = a->load_mode == REPL_LOAD_FILE ? begin_file(r) : begin(r, NULL, a->n, swap, a->foreign);
     if (e == 0)
         return;
-    log_warning("Can't begin to take the image of the master: %s", strerror(-e));
+    log_warning("Can't start receiving the RDB from the master: %s", strerror(-e));
     remove_file(r);
     failed(r, strerror(-e), REPL_DATA_KEPT);
 }
@@ -217,7 +217,7 @@ void loader_chunk(struct replication *r, struct bytes b)
     }
     if (e == 0)
         return;
-    log_warning("Can't write the image of the master to %s: %s", r->load_path, strerror(-e));
+    log_warning("Can't write the RDB received from the master to %s: %s", r->load_path, strerror(-e));
     remove_file(r);
     failed(r, strerror(-e), REPL_DATA_KEPT);
 }

@@ -492,7 +492,7 @@ static bool next_round(struct migration *m)
     }
     m->round_n = n;
     if (n && m->rounds == ROUNDS_MAX) {
-        fail(m, "IOERR keys kept changing while they were moved; they are still here");
+        fail(m, "IOERR the keys kept changing during the migration and remain on this node");
         n = 0;
     }
     return n > 0;

@@ -20,10 +20,10 @@ static void end(struct move_notes *m, struct node *n)
     const char *way = m->out ? "to" : "from";
     char given_up[32] = "";
     if (m->heard_at && m->given_up)
-        snprintf(given_up, sizeof(given_up), ", %d given up", m->given_up);
+        snprintf(given_up, sizeof(given_up), ", %d aborted", m->given_up);
     if (m->heard_at && m->moved)
         events_note(node_events(n), EVENT_SLOT_MOVE, "%d slots (%d to %d) %s %s %s%s", m->moved, m->first, m->last,
-                    m->out ? "went" : "came", way, m->peer, given_up);
+                    "moved", way, m->peer, given_up);
     else if (m->heard_at)
         events_note(node_events(n), EVENT_SLOT_MOVE, "no slots moved %s %s%s", way, m->peer, given_up);
     *m = (struct move_notes){ 0 };
@@ -43,7 +43,7 @@ static void begin(struct move_notes *m, struct node *n, const struct cluster *c,
         end(m, n);
         m->out = out;
         memcpy(m->peer, peer, sizeof(peer));
-        events_note(node_events(n), EVENT_SLOT_MOVE, "slots begin to %s %s", out ? "go to" : "come from", peer);
+        events_note(node_events(n), EVENT_SLOT_MOVE, "slot migration %s %s started", out ? "to" : "from", peer);
     }
     m->heard_at = now_of(n);
 }

@@ -414,11 +414,11 @@ static int load(struct sentinel_driver *d)
 static void warn_of_ports(const struct options *o)
 {
     if (o->tls.replication && !o->tls.port)
-        log_warning("WARNING: tls-replication is on without a tls-port: other Sentinels speak TLS to the plain port, "
-                    "and will find this one down");
+        log_warning("WARNING: tls-replication is enabled without a tls-port. Other Sentinels will use TLS on the "
+                    "plaintext port and mark this Sentinel as down");
     if (!o->tls.replication && !o->net.port)
-        log_warning("WARNING: There is no plain port, and tls-replication is off: other Sentinels cannot reach this "
-                    "one");
+        log_warning("WARNING: The plaintext port and tls-replication are both disabled, so other Sentinels cannot "
+                    "reach this Sentinel");
 }
 
 int sentinel_driver_new(struct node *n, struct sentinel_driver **ret_driver)
@@ -471,8 +471,9 @@ int sentinel_driver_start(struct sentinel_driver *d)
         return r;
     }
     if (save_first(d) < 0)
-        log_warning("Sentinel runs, but forgets its state when it ends. %s must be in a folder that it may write to, "
-                    "and not be a mount of its own.", file);
+        log_warning("Sentinel is running but cannot save its state, which will be lost when it exits. %s must be in "
+                    "a writable directory and must not be a mount point.",
+                    file);
     perform_all(d);
     return 0;
 }

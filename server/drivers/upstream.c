@@ -138,7 +138,7 @@ bool upstream_poll_lookup(struct replication *r)
     io_lookup_drop(r->lookup);
     r->lookup = NULL;
     if (e < 0)
-        connect_failed(r, r->lookup_peer, "the name of the master is not known");
+        connect_failed(r, r->lookup_peer, "cannot resolve the master's hostname");
     else
         open_link(r, r->lookup_peer, ip, r->lookup_port);
     return false;

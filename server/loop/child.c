@@ -149,7 +149,7 @@ static void finish(struct io_child *c)
     while ((pid = waitpid(c->pid, &status, 0)) < 0 && errno == EINTR)
         ;
     if (pid < 0) {
-        log_warning("Can't get the exit status of child process %d: %s. It counts as failed.", (int)c->pid,
+        log_warning("Can't get the exit status of child process %d: %s. Treating it as failed.", (int)c->pid,
                     strerror(errno));
         status = UNKNOWN << 8;
     }

@@ -95,7 +95,7 @@ static void registers(void *context)
     for (size_t i = 0; i < sizeof(regs) / sizeof(*regs); i++)
         crash_say("%s:%016llx%s", regs[i].name, (unsigned long long)uc->uc_mcontext.gregs[regs[i].reg],
             i % 4 == 3 ? "\n" : " ");
-    log_raw("\nThe stack, from its top:\n");
+    log_raw("\nStack contents, from the top:\n");
     const uintptr_t *stack = (const uintptr_t *)uc->uc_mcontext.gregs[REG_RSP];
     for (int i = 0; i < STACK_WORDS && (uintptr_t)stack % sizeof(*stack) == 0; i++)
         crash_say("(%016zx) -> %016zx\n", (uintptr_t)(stack + i), stack[i]);
@@ -139,9 +139,14 @@ static void end_report(void *context)
     if (tests_memory && !WITH_ASAN) /* whose own memory must not be touched */
         crash_test_memory();
     code_at(context);
-    log_raw("\n=== REDIS BUG REPORT END. ===\n\n"
-            "       Please report the crash with everything between the two lines to the project's issue tracker.\n\n"
-            "  Suspect RAM error? Use ouro-server --test-memory to verify it.\n\n");
+    log_raw("\n"
+            "=== REDIS BUG REPORT END. ===\n"
+            "\n"
+            "       Please report this crash in the project's issue tracker and include everything from START to "
+            "END.\n"
+            "\n"
+            "  Suspect RAM error? Use ouro-server --test-memory to verify it.\n"
+            "\n");
     if (info.pidfile)
         unlink(info.pidfile);
 }

@@ -175,7 +175,7 @@ static void test_page(uintptr_t page, struct tested *t)
         t->blocks++;
         if (block_is_sound(at))
             continue;
-        crash_say("*** MEMORY ERROR DETECTED: the memory at %zx does not keep what is written\n", at);
+        crash_say("*** MEMORY ERROR DETECTED: the value read at %zx differs from the value written\n", at);
         t->bad++;
     }
 }
@@ -217,8 +217,8 @@ void crash_test_memory(void)
     if (t.pagemap >= 0)
         (void)close(t.pagemap);
     crash_say("%zu kilobytes in %d regions tested%s\n", t.blocks * (BLOCK / 1024), n,
-              t.in_time ? "" : ", then the time was up");
-    log_raw(t.bad ? "Fast memory test FAILED: this machine's memory is broken. Replace it before you trust any data.\n"
+              t.in_time ? "" : " before the time limit was reached");
+    log_raw(t.bad ? "Fast memory test FAILED: this machine has faulty RAM. Replace it before you trust any data.\n"
                   : "Fast memory test PASSED, however your memory can still be broken. Please run a memory test for "
                     "several hours if possible.\n");
 }

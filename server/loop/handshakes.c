@@ -105,7 +105,7 @@ static struct step *begin(struct secure *s)
     const struct secures *all = s->conn->io->secures;
     struct tls_side *side = s->listener ? all->accepts : all->dials;
     if (!s->tls && !side) {
-        secure_fail(s, "TLS was switched off");
+        secure_fail(s, "TLS was disabled");
         return NULL;
     }
     struct step *step = mem_zalloc(sizeof(*step));
@@ -128,7 +128,7 @@ static void answer_plainly(struct secure *s)
     buf_clear(&s->next);
     (void)buf_append_str(&s->next, "-ERR TLS error: this port speaks TLS only\r\n");
     struct buf why = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_printf(&why, "%s (a client without TLS)", tls_why(s->tls));
+    (void)buf_printf(&why, "%s (the client is not using TLS)", tls_why(s->tls));
     secure_fail(s, buf_cstr(&why));
     buf_done(&why);
 }
@@ -205,7 +205,7 @@ static bool has_thread(void)
     static bool told;
     bool has = steps_have_thread();
     if (!has && !told)
-        log_warning("TLS handshakes run in the event loop: their thread could not be started");
+        log_warning("Can't start the TLS handshake thread; handshakes will run in the event loop");
     told |= !has;
     return has;
 }

@@ -113,12 +113,12 @@ void io_remove_leftovers(const char *keep)
     char newest[NAME_MAX_BYTES];
     find_newest(d, keep, newest);
     if (newest[0])
-        log_notice("Keeping %s: a full sync has brought it, and it is newer than %s", newest, keep);
+        log_notice("Keeping %s: it was received in a full sync and is newer than %s", newest, keep);
     (void)sigaction(SIGIO, &ignore, &before); /* comes when another process opens a file that is leased, and kills */
     for (const struct dirent *e = readdir(d); e; e = readdir(d)) {
         if (strcmp(e->d_name, keep) == 0 || strcmp(e->d_name, newest) == 0 || !is_left(dirfd(d), e->d_name))
             continue;
-        log_notice("Removing %s, which a process left that was killed", e->d_name);
+        log_notice("Removing %s, which was left behind by a killed process", e->d_name);
         io_unlink_large(e->d_name);
     }
     (void)sigaction(SIGIO, &before, NULL);

@@ -109,8 +109,9 @@ static int overwrite(struct io_lock *l, struct bytes content)
 static int replace_in_place(struct io_lock *l, struct bytes content, int why)
 {
     if (!l->in_place)
-        log_warning("Can't replace %s: %s. It is written in place, where a crash can damage it. Give the server a "
-                    "folder that it may write to, not the file alone.", l->path, strerror(-why));
+        log_warning("Can't replace %s: %s. Overwriting it in place, so a crash could corrupt it. Give the server "
+                    "write permission on the directory, not only on the file.",
+                    l->path, strerror(-why));
     l->in_place = true;
     l->page &= content.n == PAGE;
     int r = overwrite(l, content);

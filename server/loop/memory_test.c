@@ -58,7 +58,7 @@ static bool is_as_filled(volatile uint64_t *words, size_t n, const struct patter
         uint64_t wanted = p->word((uintptr_t)&words[i], turn), found = words[i];
         if (found == wanted)
             continue;
-        printf("\n*** MEMORY ERROR DETECTED: at %p %016llx was written and %016llx read ***\n", (void *)&words[i],
+        printf("\n*** MEMORY ERROR DETECTED: at %p, wrote %016llx but read %016llx ***\n", (void *)&words[i],
                (unsigned long long)wanted, (unsigned long long)found);
         return false;
     }
@@ -96,7 +96,9 @@ bool process_test_memory(size_t megabytes, int passes)
         fine = pass_is_fine(p, size / sizeof(uint64_t), pass);
     munmap(p, size);
     if (fine)
-        puts("\nYour memory passed this test.\nIt saw only pages that the kernel gave; a tester that the machine is "
-             "started with (memtest86+) sees all of them.");
+        puts("\n"
+             "Your memory passed this test.\n"
+             "The test covers only the pages that the kernel allocated to it. To test all memory, boot a tool such "
+             "as memtest86+.");
     return fine;
 }

@@ -193,7 +193,7 @@ void uring_explain(const char *step, int r, char *ret_reason, size_t n)
 {
     struct rlimit limit;
     if (r == -ENOMEM && getrlimit(RLIMIT_MEMLOCK, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
-        (void)snprintf(ret_reason, n, "%s: %s; the limit of locked memory (RLIMIT_MEMLOCK) is %llu KiB", step,
+        (void)snprintf(ret_reason, n, "%s: %s; the locked memory limit (RLIMIT_MEMLOCK) is %llu KiB", step,
                        strerror(-r), (unsigned long long)limit.rlim_cur / 1024);
     else
         (void)snprintf(ret_reason, n, "%s: %s", step, strerror(-r));

@@ -359,7 +359,7 @@ static void log_failed(struct secure *s)
     }
     char more[40] = "";
     if (all->unlogged)
-        (void)snprintf(more, sizeof(more), " (and %u more since)", all->unlogged);
+        (void)snprintf(more, sizeof(more), " (%u similar messages suppressed)", all->unlogged);
     log_warning("Error accepting a client connection: %s (addr=%s laddr=%s)%s", why, conn_peer_name(c),
                 conn_local_name(c), more);
     all->logged_at = now;

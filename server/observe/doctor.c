@@ -75,7 +75,7 @@ struct doctor *doctor_new(struct node *n)
     d->pace = 1;
     for (int i = 0; i < CHECKS; i++) {
         d->records[i].state = DOCTOR_UNKNOWN;
-        (void)doctor_unknown(&d->records[i].words, "the first look is under way");
+        (void)doctor_unknown(&d->records[i].words, "the first check is still running");
     }
     return d;
 }
@@ -120,7 +120,7 @@ static enum doctor_state judge(const struct doctor_facts *f, const struct doctor
     if (f->sentinel && !of_sentinel)
         return doctor_unknown(w, "a Sentinel has no data");
     if (f->loading)
-        return doctor_unknown(w, "the data are being loaded");
+        return doctor_unknown(w, "the dataset is loading");
     return check->judge(f, w);
 }
 

@@ -99,6 +99,6 @@ double look_growth(const struct history_image *);
 void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes);
 /* What keys of its kind have in common: "feed:*" of feed:1204, "news" of news. No number of a user gets there. */
 void look_put_keys(char *ret_keys, size_t size, struct bytes key);
-/* A slow command as its event names it, "keys of cron took 600 ms". False: it was no KEYS, and others had the processor
- * or it took less than 100 ms. */
+/* A slow command as its event names it, "keys from cron took 600 ms". False: it was no KEYS, and others had the
+ * processor or it took less than 100 ms. */
 bool look_read_slow(const char *text, struct look_slow *ret_slow);

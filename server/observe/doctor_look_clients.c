@@ -245,20 +245,22 @@ static struct bytes first_key(const struct slowlog_entry *e)
 
 bool look_read_slow(const char *text, struct look_slow *ret_slow)
 {
-    const char *of = strstr(text, " of "), *took = of ? strstr(of, " took ") : NULL;
+    /* "COMMAND from CLIENT took ...". History files of earlier releases have "of" in place of "from". */
+    const char *of = strchr(text, ' '), *who = of ? strchr(of + 1, ' ') : NULL;
+    const char *took = who ? strstr(++who, " took ") : NULL;
     double time = 0;
     char unit[3] = "";
     if (!took || sscanf(took, " took %lf %2[ms]", &time, unit) != 2)
         return false;
     double ms = strcmp(unit, "ms") == 0 ? time : time * 1000;
-    bool keys = strncmp(text, "keys of ", strlen("keys of ")) == 0;
-    if (!keys && (ms < 100 || strstr(took, "others had the processor")))
+    bool keys = strncmp(text, "keys ", strlen("keys ")) == 0;
+    if (!keys && (ms < 100 || strstr(took, "CPU contention") || strstr(took, "others had the processor")))
         return false;
-    if (strncmp(text, "shutdown of ", strlen("shutdown of ")) == 0) /* it saves the data, and is meant to block */
+    if (strncmp(text, "shutdown ", strlen("shutdown ")) == 0) /* it saves the data, and is meant to block */
         return false;
     ret_slow->ms = ms;
     put_command(ret_slow->command, sizeof(ret_slow->command), bytes_of(text, (size_t)(of - text)));
-    look_put_name(ret_slow->who, bytes_of(of + strlen(" of "), (size_t)(took - of) - strlen(" of ")));
+    look_put_name(ret_slow->who, bytes_of(who, (size_t)(took - who)));
     return true;
 }
 

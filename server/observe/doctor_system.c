@@ -57,8 +57,9 @@ static const struct setting {
     const char *text; /* of --check-system; NULL: it doesn't ask */
 } settings[] = {
     { "slow-clocksource", "clock", clock_is_slow,
-      "Reading the clock is a system call here, which each command pays for. See " CLOCKSOURCE " and what is available "
-      "beside it: 'tsc' is the fast one, where the machine has it." },
+      "Reading the clock requires a system call on this host, which slows down every command. Check " CLOCKSOURCE
+      " and the available clock sources. Use 'tsc' if the machine "
+      "supports it." },
     { "xen-clocksource", "clock", clock_is_xen,
       "The clock source is 'xen', which is slow. To change it, run as root: echo tsc > " CLOCKSOURCE },
     { "overcommit", "overcommit", refuses_copies,
@@ -67,8 +68,8 @@ static const struct setting {
       "command "
       "'sysctl vm.overcommit_memory=1' for this to take effect." },
     { "THP", "huge-pages", gives_huge_pages,
-      "Transparent huge pages are given to every process that does not refuse them: memory and the time of a fork grow "
-      "with them. To change it, run as root: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled" },
+      "Transparent huge pages are enabled for all processes, which increases memory usage and fork latency. To "
+      "change this, run as root: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled" },
     { "tcp-backlog", "backlog-queue", cuts_backlog, NULL },
 };
 enum { SETTINGS = sizeof(settings) / sizeof(*settings) };

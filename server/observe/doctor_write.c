@@ -45,7 +45,7 @@ static void write_finding(struct buf *b, const struct doctor_finding *f, msec_t 
 {
     buf_printf(b, "\n%-*s%-20s", INDENT, doctor_severity_names[f->severity], f->id);
     write_since(b, f->since, now);
-    buf_append_str(b, f->ended ? ", has ended. It was:\n" : "\n");
+    buf_append_str(b, f->ended ? ", now resolved:\n" : "\n");
     write_wrapped(b, f->say);
     if (!f->ended)
         buf_printf(b, "%*sdo: %s\n", INDENT, "", f->cure);
@@ -61,20 +61,19 @@ static void write_load(struct buf *b, const struct doctor_facts *f)
     double busy = (double)f->last[SERIES_LOOP_BUSY], waits = (double)f->last[SERIES_LOOP_WAIT];
     if (!f->rows)
         return;
-    buf_printf(b, "load: %.0f %% of what one node can do", 100 * busy);
+    buf_printf(b, "load: %.0f%% of one node's capacity", 100 * busy);
     if (f->hour.minutes)
-        buf_printf(b, ", %.0f %% over the last %d min", 100 * (double)f->hour.mean[SERIES_LOOP_BUSY], f->hour.minutes);
+        buf_printf(b, ", %.0f%% over the last %d min", 100 * (double)f->hour.mean[SERIES_LOOP_BUSY], f->hour.minutes);
     if (f->oom_lately)
-        buf_append_str(b, ": memory is the limit");
+        buf_append_str(b, "; memory is the limit");
     else if (waits > crowded)
-        buf_printf(
-            b, "\nwhether one node is enough is unknown: other processes have its processor for %.0f %% of the time",
-            100 * waits);
+        buf_printf(b, "\ncapacity is unknown because of CPU contention: the server waits for a CPU %.0f%% of the time",
+                   100 * waits);
     else
-        buf_append_str(b, busy < full ? ": one node is enough" : ": clients wait");
+        buf_append_str(b, busy < full ? "; one node is enough" : "; the node is saturated");
     buf_append_str(b, "\n");
     if (f->cluster && f->masters > 1 && f->load_known)
-        buf_printf(b, "all %d masters together: %.0f %% of what one node can do\n", f->masters, 100 * f->all_busy);
+        buf_printf(b, "total of all %d masters: %.0f%% of one node's capacity\n", f->masters, 100 * f->all_busy);
 }
 
 struct figure {
@@ -93,19 +92,19 @@ static void write_nearest(struct buf *b, const struct doctor_facts *f)
     double most = f->options ? (double)f->options->keyspace.maxmemory : 0;
     struct figure all[] = {
         { share((double)f->counted, most), "memory", "of maxmemory" },
-        { share((double)f->resident, (double)(s->memory_limit > 0 ? s->memory_limit : f->memory_total)),
-          "resident memory", s->memory_limit > 0 ? "of the container's" : "of the machine's" },
+        { share((double)f->resident, (double)(s->memory_limit > 0 ? s->memory_limit : f->memory_total)), "RSS",
+          s->memory_limit > 0 ? "of the container limit" : "of host memory" },
         { share((double)f->clients, (double)f->maxclients), "clients", "of maxclients" },
-        { share((double)(s->disk_size - s->disk_free), (double)s->disk_size), "disk of dir", "full" },
+        { share((double)(s->disk_size - s->disk_free), (double)s->disk_size), "data disk", "full" },
     };
-    const char *before = "nearest to their limits: ";
+    const char *before = "closest to a limit: ";
     for (int i = 0; i < 3; i++) {
         struct figure *next = all;
         for (size_t k = 1; k < sizeof(all) / sizeof(*all); k++)
             next = all[k].share > next->share ? &all[k] : next;
         if (next->share < 0)
             break;
-        buf_printf(b, "%s%s %.0f %% %s", before, next->what, 100 * next->share, next->limit);
+        buf_printf(b, "%s%s %.0f%% %s", before, next->what, 100 * next->share, next->limit);
         next->share = -1;
         before = ", ";
     }
@@ -138,13 +137,13 @@ void doctor_write(const struct doctor *d, struct buf *b)
     int checks = doctor_checks() - (facts->sentinel ? unknown : 0); /* the others are not about Sentinels */
     const char *plural = checks == 1 ? "" : "s";
     if (n)
-        buf_printf(b, "%d finding%s of %d check%s\n", n, n > 1 ? "s" : "", checks, plural);
+        buf_printf(b, "%d finding%s from %d check%s\n", n, n > 1 ? "s" : "", checks, plural);
     else
-        buf_printf(b, "%d check%s, nothing found\n", checks, plural);
+        buf_printf(b, "%d check%s, no findings\n", checks, plural);
     if (pending)
-        buf_printf(b, "%d more if it lasts for 10 seconds: DOCTOR CHECKS says what\n", pending);
+        buf_printf(b, "%d pending for up to 10 seconds; see DOCTOR CHECKS\n", pending);
     if (unknown && !facts->sentinel)
-        buf_printf(b, "%d not looked at: DOCTOR CHECKS says why\n", unknown);
+        buf_printf(b, "%d could not be checked; see DOCTOR CHECKS for the reasons\n", unknown);
     if (!facts->sentinel)
         write_load(b, facts);
     if (n == 0 && !facts->sentinel)

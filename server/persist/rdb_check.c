@@ -46,12 +46,12 @@ const char *rdb_check_end(struct rdb_check *c, bool checksum)
     c->unreadable = version < RDB_VERSION_MIN || version > RDB_VERSION_MAX;
     c->newer = version > known && said && said == c->crc;
     if (version < 0)
-        return "it is no RDB file";
+        return "not an RDB file";
     if (!rdb_header_is_possible(c->head, version) || version > known) {
         (void)snprintf(c->reason, sizeof(c->reason), "Can't handle RDB format version %d", version);
         return c->reason;
     }
     if (checksum && version >= RDB_VERSION_CHECKSUM && said && said != c->crc)
-        return "the checksum is wrong: it is damaged, or not whole";
+        return "wrong checksum: the file is corrupt or truncated";
     return NULL;
 }

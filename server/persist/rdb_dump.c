@@ -193,7 +193,7 @@ static bool load_body(struct rdb_reader *r, const struct types_limits *limits,
             (v.s.p < (const char *)r->buf || v.s.p > (const char *)r->buf + r->end)) {
             v.blob = blob_try_new(v.s.n, v.s.n); /* it lies in a slot, which goes with the reader */
             if (!v.blob)
-                return rdb_fail(r, RDB_NO_MEMORY, "no memory for a string of %zu bytes", v.s.n);
+                return rdb_fail(r, RDB_NO_MEMORY, "out of memory for a string of %zu bytes", v.s.n);
             memcpy(v.blob->data, v.s.p, v.s.n);
             v.s = blob_bytes(v.blob);
         }
@@ -202,8 +202,7 @@ static bool load_body(struct rdb_reader *r, const struct types_limits *limits,
     }
     bool empty = v.empty;
     rdb_value_done(&v);
-    return empty ? rdb_corrupt(r, "a collection without elements")
-                 : rdb_corrupt(r, "bytes follow the value");
+    return empty ? rdb_corrupt(r, "empty collection") : rdb_corrupt(r, "unexpected data after the value");
 }
 
 bool rdb_dump_load(struct bytes body, int version, const struct types_limits *limits, struct rdb_value *ret,

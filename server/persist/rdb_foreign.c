@@ -50,7 +50,7 @@ static bool skip_module_data(struct rdb_reader *r)
             ok = rdb_skip_string(r);
             break;
         default:
-            (void)rdb_corrupt(r, "module data cannot have the opcode %llu", (unsigned long long)op);
+            (void)rdb_corrupt(r, "invalid opcode %llu in module data", (unsigned long long)op);
             break;
         }
         if (!ok)
@@ -70,12 +70,12 @@ bool rdb_refuse_foreign(struct rdb_reader *r, unsigned type)
 {
     char name[RDB_MODULE_NAME + 1];
     if (type == RDB_ARRAY)
-        return rdb_fail(r, RDB_FOREIGN, "the value is an array (Redis 8.8), a type that this server does not have");
+        return rdb_fail(r, RDB_FOREIGN, "unsupported value type: array (Redis 8.8)");
     if (!skip_id(r, name))
         return false;
     if (strcmp(name, "vectorset") == 0)
-        return rdb_fail(r, RDB_FOREIGN, "the value is a vector set (Redis 8), a type that this server does not have");
-    return rdb_fail(r, RDB_FOREIGN, "the value is of the module type '%s': modules are not supported", name);
+        return rdb_fail(r, RDB_FOREIGN, "unsupported value type: vector set (Redis 8)");
+    return rdb_fail(r, RDB_FOREIGN, "the value has the module type '%s', but modules are not supported", name);
 }
 
 /* Elements by their indexes: strings, integers, doubles. */
@@ -88,7 +88,7 @@ static bool skip_array(struct rdb_reader *r)
         if (!skip_number(r) || !rdb_get_length(r, &kind))
             return false;
         if (kind > 3)
-            return rdb_corrupt(r, "no element of an array has the kind %llu", (unsigned long long)kind);
+            return rdb_corrupt(r, "invalid array element type %llu", (unsigned long long)kind);
         if (!(kind == 0 || kind == 3 ? rdb_skip_string(r) : rdb_skip(r, sizeof(uint64_t))))
             return false;
     }
@@ -109,7 +109,8 @@ bool rdb_load_module_aux(struct rdb_reader *r, bool skip)
     if (!skip_id(r, name))
         return false;
     if (!skip)
-        return rdb_fail(r, RDB_FOREIGN, "there is data of the module '%s': modules are not supported", name);
+        return rdb_fail(r, RDB_FOREIGN, "the file contains data for the module '%s', but modules are not supported",
+                        name);
     return skip_module_data(r); /* it begins with when it was written, as one of the module's numbers */
 }
 
@@ -125,7 +126,8 @@ bool rdb_load_key_meta(struct rdb_reader *r, bool skip)
             return false;
         name_of(id, 32, RDB_KEY_META_NAME, name);
         if (!skip && !(id & RDB_KEY_META_OPTIONAL))
-            return rdb_fail(r, RDB_FOREIGN, "a key has data of a module ('%s'): modules are not supported", name);
+            return rdb_fail(r, RDB_FOREIGN, "a key has metadata for the module '%s', but modules are not supported",
+                            name);
         if (!skip_module_data(r))
             return false;
     }

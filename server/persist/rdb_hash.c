@@ -19,7 +19,7 @@ static inline bool add_field(struct loading *l, struct bytes field, struct bytes
 {
     bool is_new = __builtin_expect(at == HASH_NO_TIME, 1) ? hash_set(l->hash, field, value, blob, l->limits)
                                                           : hash_put(l->hash, field, value, blob, at, l->limits);
-    return is_new || rdb_corrupt(l->r, "a field is twice in the hash");
+    return is_new || rdb_corrupt(l->r, "duplicate hash field");
 }
 
 /* ---- fields one by one ---- */
@@ -44,7 +44,7 @@ static bool get_distance(struct rdb_reader *r, msec_t lowest, msec_t *ret_at)
     if (v == 0)
         return true;
     if (lowest < 0 || v - 1 > (uint64_t)(INT64_MAX - lowest))
-        return rdb_corrupt(r, "a field of the hash expires at no time that there is");
+        return rdb_corrupt(r, "invalid expiration time for a hash field");
     *ret_at = lowest + (msec_t)(v - 1);
     return true;
 }
@@ -60,7 +60,7 @@ static bool load_field(struct loading *l, unsigned type, msec_t lowest)
         return false;
     bool ok = type != RDB_VALKEY_HASH_TIMES || get_time(l->r, &at);
     if (at < HASH_NO_TIME)
-        ok = rdb_corrupt(l->r, "a field of the hash expires at no time that there is");
+        ok = rdb_corrupt(l->r, "invalid expiration time for a hash field");
     ok = ok && add_field(l, field, value, blob, at);
     blob_unref(blob);
     return ok;
@@ -105,7 +105,7 @@ static bool load_triples(struct loading *l, const uint8_t *lp)
         lp_get(p, &value);
         p = lp_skip(p);
         if (!lp_get_i64(p, &at) || at < 0)
-            return rdb_corrupt(l->r, "a field of the hash expires at no time that there is");
+            return rdb_corrupt(l->r, "invalid expiration time for a hash field");
         if (!add_field(l, element_text(&field, field_text), element_text(&value, value_text), NULL,
                        at ? at : HASH_NO_TIME))
             return false;
@@ -196,7 +196,7 @@ static bool get_own_names(struct rdb_reader *r, struct arena *a, struct names *s
     if (!rdb_get_length(r, &form))
         return false;
     if (form > 1)
-        return rdb_corrupt(r, "names of fields cannot have the form %llu", (unsigned long long)form);
+        return rdb_corrupt(r, "invalid encoding %llu for field names", (unsigned long long)form);
     return form == 0 ? get_packed_names(r, a, s) : get_names(r, a, s);
 }
 
@@ -235,7 +235,7 @@ static const struct names *find_names(struct rdb_reader *r, uint64_t id)
         found = bsearch(&sought, all->sets, all->n, sizeof *all->sets, by_id);
     }
     if (!found)
-        (void)rdb_corrupt(r, "nothing in the file has the names of the hash's fields (%llu)", (unsigned long long)id);
+        (void)rdb_corrupt(r, "the hash refers to an unknown set of field names (%llu)", (unsigned long long)id);
     return found;
 }
 
@@ -326,6 +326,6 @@ bool rdb_load_hash(struct rdb_reader *r, unsigned type, const struct types_limit
     case RDB_HASH_LISTPACK_SHARED:
         return load_packed_values(&l, NULL);
     default:
-        return rdb_corrupt(r, "no hash has the type %u", type);
+        return rdb_corrupt(r, "invalid hash type %u", type);
     }
 }

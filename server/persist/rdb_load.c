@@ -81,9 +81,9 @@ static bool load_header(struct load *l)
         return false;
     int version = rdb_header_version(header);
     if (version == RDB_HEADER_NONE)
-        return rdb_corrupt(l->r, "this is no RDB file: it does not begin with " RDB_MAGIC " or " RDB_MAGIC_VALKEY);
+        return rdb_corrupt(l->r, "not an RDB file: it does not begin with " RDB_MAGIC " or " RDB_MAGIC_VALKEY);
     if (version < 0)
-        return rdb_corrupt(l->r, "the version of the RDB file is no number");
+        return rdb_corrupt(l->r, "invalid RDB version number");
     l->report->version = version;
     if (!rdb_header_is_possible(header, version))
         return rdb_fail(l->r, RDB_UNSUPPORTED, "Can't handle RDB format version %d", version);
@@ -146,7 +146,7 @@ static bool load_function(struct load *l)
         return true;
     }
     if (!l->o->function(l->o->function_ctx, source, reason, sizeof reason))
-        return rdb_corrupt(l->r, "a library of functions cannot be loaded: %s", reason);
+        return rdb_corrupt(l->r, "cannot load a function library: %s", reason);
     l->report->functions++;
     return true;
 }
@@ -181,7 +181,7 @@ static bool put(struct load *l, const struct made *m)
 {
     if (__builtin_expect(!ks_put_made(l->db, m->hash, m->e), 0) && !put_over(l, m)) {
         show_key(l, entry_key(m->e));
-        return rdb_corrupt(l->r, "the key is twice in the database");
+        return rdb_corrupt(l->r, "duplicate key in the database");
     }
     return true;
 }
@@ -239,8 +239,7 @@ static bool skip_key(struct load *l, unsigned type, struct bytes key)
     if (!rdb_skip_foreign(l->r, type))
         return false;
     if (l->report->foreign++ < SHOWN_MAX && !l->o->skim)
-        log_warning("Skipping the key %s of database %d: this server does not have its type", l->report->key,
-                    db_id(l->db));
+        log_warning("Skipping the key %s in database %d: its type is not supported", l->report->key, db_id(l->db));
     l->report->key[0] = '\0';
     l->prefix = no_prefix;
     return true;
@@ -275,7 +274,7 @@ static bool load_key(struct load *l, unsigned type)
         enum { SHOWN_MAX = 10 };
         struct bytes shown = log_user_bytes(key);
         if (l->report->empty++ < SHOWN_MAX)
-            log_notice("A collection without elements: skipping empty key: %.*s",
+            log_notice("Found an empty collection, skipping empty key: %.*s",
                        (int)(shown.n < 128 ? shown.n : 128), shown.p);
         rdb_value_done(&v);
     } else if (l->o->drop_expired && l->prefix.expire != NO_EXPIRE &&
@@ -321,9 +320,9 @@ static bool select_db(struct load *l)
     if (!rdb_get_length(l->r, &n))
         return false;
     if (n >= (uint64_t)ks_databases(l->ks))
-        return rdb_fail(l->r, RDB_UNSUPPORTED,
-                        "the file has a database %llu, this server has %d (see `%s`)", (unsigned long long)n,
-                        ks_databases(l->ks), ks_by_slot(l->ks) ? "cluster-databases" : "databases");
+        return rdb_fail(
+            l->r, RDB_UNSUPPORTED, "the file uses database %llu, but this server has only %d databases (see `%s`)",
+            (unsigned long long)n, ks_databases(l->ks), ks_by_slot(l->ks) ? "cluster-databases" : "databases");
     if (!put_all(l))
         return false;
     l->db = ks_db(l->ks, (int)n);
@@ -346,7 +345,8 @@ static bool resize_db(struct load *l)
 static bool end_without_checksum(struct load *l)
 {
     return rdb_reader_ended(l->r) ||
-           rdb_corrupt(l->r, "bytes follow the end of a file of version %d, which has no checksum", l->report->version);
+           rdb_corrupt(l->r, "unexpected data after the end of a version %d file, which has no checksum",
+                       l->report->version);
 }
 
 static bool load_end(struct load *l)
@@ -362,8 +362,7 @@ static bool load_end(struct load *l)
     if (want == 0)
         return true; /* saved without */
     if (l->r->checksum && !rdb_skips_checksums() && is != want)
-        return rdb_corrupt(l->r,
-                           "the checksum is %016llx and should be %016llx: the file is damaged",
+        return rdb_corrupt(l->r, "the checksum is %016llx but should be %016llx: the file is corrupt",
                            (unsigned long long)is, (unsigned long long)want);
     l->report->checked = l->r->checksum;
     return true;
@@ -379,7 +378,7 @@ static bool load_dialect_op(struct load *l, uint8_t op)
     if (l->r->valkey)
         return load_key(l, op);
     if (l->report->keys)
-        return rdb_corrupt(l->r, "names of fields come behind the first key");
+        return rdb_corrupt(l->r, "field names appear after the first key");
     return rdb_load_names(l->r);
 }
 
@@ -390,7 +389,7 @@ static bool skip_slot(struct load *l)
     uint64_t slot, keys, expires;
     if (!rdb_get_length(l->r, &slot) || !rdb_get_length(l->r, &keys) || !rdb_get_length(l->r, &expires))
         return false;
-    return slot < SLOTS || rdb_corrupt(l->r, "there is no slot %llu", (unsigned long long)slot);
+    return slot < SLOTS || rdb_corrupt(l->r, "invalid slot %llu", (unsigned long long)slot);
 }
 
 static bool load_next(struct load *l)
@@ -421,8 +420,7 @@ static bool load_next(struct load *l)
     case RDB_OP_FUNCTION2:
         return load_function(l);
     case RDB_OP_FUNCTION_PRE_GA:
-        return rdb_fail(l->r, RDB_UNSUPPORTED,
-                        "there are functions in the form of an unfinished version of Redis");
+        return rdb_fail(l->r, RDB_UNSUPPORTED, "the file contains functions in a Redis pre-release format");
     case RDB_OP_SLOT_INFO:
         return skip_slot(l);
     case RDB_OP_HASH_NAMES:
@@ -439,8 +437,7 @@ static bool tell_progress(struct load *l)
     if (!l->o->progress || at < l->progress_at)
         return true;
     l->progress_at = at + l->o->progress_bytes;
-    return l->o->progress(l->o->ctx, at, l->report->keys) ||
-           rdb_fail(l->r, RDB_CANCELLED, "loading was given up");
+    return l->o->progress(l->o->ctx, at, l->report->keys) || rdb_fail(l->r, RDB_CANCELLED, "loading was canceled");
 }
 
 /* After a failure: the keys that were whole before it. */
@@ -463,7 +460,7 @@ static void blame_version(const struct load *l)
         return;
     e->failure = RDB_UNSUPPORTED;
     (void)snprintf(e->reason + n, sizeof e->reason - n,
-                   ". The file has version %d, and this server knows versions up to %d", version, known);
+                   ". The file has version %d, and this server supports versions up to %d", version, known);
 }
 
 enum rdb_failure rdb_load(struct rdb_reader *r, struct keyspace *ks,

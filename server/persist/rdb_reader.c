@@ -71,7 +71,7 @@ bool rdb_fail(struct rdb_reader *r, enum rdb_failure failure, const char *format
 
 static bool cut_short(struct rdb_reader *r)
 {
-    return rdb_fail(r, RDB_CUT_SHORT, "the data ends too early");
+    return rdb_fail(r, RDB_CUT_SHORT, "unexpected end of data");
 }
 
 /* ---- bytes ---- */
@@ -97,7 +97,7 @@ static bool read_some(struct rdb_reader *r, void *dst, size_t n, size_t *ret_n)
     ssize_t got = r->source.read(r->source.ctx, dst, n);
     if (got < 0) {
         r->error.io = (int)got;
-        return rdb_fail(r, RDB_IO, "the data cannot be read: %s", strerror((int)-got));
+        return rdb_fail(r, RDB_IO, "read error: %s", strerror((int)-got));
     }
     if (got == 0)
         return cut_short(r);
@@ -133,7 +133,7 @@ bool rdb_reader_ended(struct rdb_reader *r)
     ssize_t got = r->source.read(r->source.ctx, r->own, READER_BUF);
     if (got < 0) {
         r->error.io = (int)got;
-        return rdb_fail(r, RDB_IO, "the data cannot be read: %s", strerror((int)-got));
+        return rdb_fail(r, RDB_IO, "read error: %s", strerror((int)-got));
     }
     r->end = (size_t)got;
     return got == 0;
@@ -244,7 +244,7 @@ static bool get_length_rest(struct rdb_reader *r, uint8_t first, uint64_t *ret)
     }
     if (first == RDB_LEN_64)
         return rdb_get_u64be(r, ret);
-    return rdb_corrupt(r, "a length cannot begin with the byte %u", first);
+    return rdb_corrupt(r, "invalid length prefix %u", first);
 }
 
 bool rdb_get_length(struct rdb_reader *r, uint64_t *ret)
@@ -267,9 +267,9 @@ struct shape {
 static bool check_bytes(struct rdb_reader *r, uint64_t n)
 {
     if (n > STRING_MAX)
-        return rdb_corrupt(r, "a string cannot have %llu bytes", (unsigned long long)n);
+        return rdb_corrupt(r, "invalid string length %llu", (unsigned long long)n);
     if (n > rdb_reader_left(r))
-        return rdb_fail(r, RDB_CUT_SHORT, "a string of %llu bytes is longer than the data",
+        return rdb_fail(r, RDB_CUT_SHORT, "a string of %llu bytes extends past the end of the data",
                         (unsigned long long)n);
     return true;
 }
@@ -305,8 +305,8 @@ static bool get_lzf_shape(struct rdb_reader *r, struct shape *s)
     if (!rdb_get_length(r, &packed) || !rdb_get_length(r, &n) || !check_bytes(r, packed))
         return false;
     if (n == 0 || n / LZF_RATIO_MAX > packed)
-        return rdb_corrupt(r, "%llu compressed bytes cannot stand for %llu",
-                           (unsigned long long)packed, (unsigned long long)n);
+        return rdb_corrupt(r, "%llu compressed bytes cannot expand to %llu bytes", (unsigned long long)packed,
+                           (unsigned long long)n);
     *s = (struct shape){ .kind = SHAPE_LZF, .n = n, .packed = packed };
     return true;
 }
@@ -335,7 +335,7 @@ static bool make_room(struct rdb_reader *r, char **p, size_t *cap, size_t n)
     n = n < 64 ? 64 : n;
     char *new = mem_try_realloc(*p, n);
     if (!new)
-        return rdb_fail(r, RDB_NO_MEMORY, "no memory for a string of %zu bytes", n);
+        return rdb_fail(r, RDB_NO_MEMORY, "out of memory for a string of %zu bytes", n);
     *p = new;
     *cap = n;
     return true;
@@ -371,7 +371,7 @@ static bool get_packed(struct rdb_reader *r, size_t n, struct bytes *ret)
 
 static bool unpack(struct rdb_reader *r, struct bytes packed, char *dst, size_t n)
 {
-    return lzf_decompress(packed, dst, n) || rdb_corrupt(r, "a compressed string is damaged");
+    return lzf_decompress(packed, dst, n) || rdb_corrupt(r, "corrupt compressed string");
 }
 
 static bool get_shaped(struct rdb_reader *r, enum rdb_slot slot, const struct shape *s,
@@ -422,7 +422,7 @@ static bool fill_blob(struct rdb_reader *r, const struct shape *s, struct blob *
             return false;
         *b = blob_try_new(s->n, s->n);
         return *b ? unpack(r, packed, (*b)->data, s->n)
-                  : rdb_fail(r, RDB_NO_MEMORY, "no memory for a string of %zu bytes", s->n);
+                  : rdb_fail(r, RDB_NO_MEMORY, "out of memory for a string of %zu bytes", s->n);
     }
     size_t step = rdb_reader_left(r) != RDB_SIZE_UNKNOWN ? s->n : GROWTH_FIRST;
     size_t first = s->n < step ? s->n : step;
@@ -438,8 +438,7 @@ static bool fill_blob(struct rdb_reader *r, const struct shape *s, struct blob *
         room->n = done + more;
         step = room->n;
     }
-    return (*b && (*b)->n == s->n) ||
-           rdb_fail(r, RDB_NO_MEMORY, "no memory for a string of %zu bytes", s->n);
+    return (*b && (*b)->n == s->n) || rdb_fail(r, RDB_NO_MEMORY, "out of memory for a string of %zu bytes", s->n);
 }
 
 bool rdb_get_value(struct rdb_reader *r, enum rdb_slot slot, struct bytes *ret,

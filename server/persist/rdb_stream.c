@@ -104,7 +104,7 @@ static bool load_node(struct stream_loading *l)
     if (!rdb_get_string(r, RDB_SLOT_A, &key) || !rdb_get_string(r, RDB_SLOT_B, &b))
         return false;
     if (key.n != 2 * sizeof(uint64_t))
-        return rdb_corrupt(r, "the ID of a stream's node has %zu bytes", key.n);
+        return rdb_corrupt(r, "a stream node ID has an invalid length of %zu bytes", key.n);
     uint64_t raw[2];
     memcpy(raw, key.p, sizeof raw);
     struct stream_id master = { __builtin_bswap64(raw[0]), __builtin_bswap64(raw[1]) };
@@ -113,8 +113,7 @@ static bool load_node(struct stream_loading *l)
     uint8_t *lp = lp_from_bytes(b, &facts);
     if (!check_node(l, lp, master)) {
         lp_free(lp);
-        return rdb_corrupt(r,
-                           "Stream listpack integrity check failed: the entries of node %llu-%llu.",
+        return rdb_corrupt(r, "Stream listpack integrity check failed: invalid entries in node %llu-%llu.",
                            (unsigned long long)master.ms, (unsigned long long)master.seq);
     }
     stream_add_node(l->s, master, lp);
@@ -167,7 +166,7 @@ static bool load_totals(struct stream_loading *l)
          !rdb_get_length(l->r, &s->entries_added)))
         return false;
     if (l->any && stream_id_cmp(l->last, s->last) > 0)
-        return rdb_corrupt(l->r, "the stream's last ID is below that of an entry");
+        return rdb_corrupt(l->r, "the stream's last ID is smaller than the ID of an entry");
     return true;
 }
 
@@ -180,7 +179,7 @@ static bool load_pending(struct rdb_reader *r, struct stream_group *g)
     if (!get_raw_id(r, &id) || !get_time(r, &p.delivered) || !rdb_get_length(r, &p.deliveries))
         return false;
     if (id_tree_find(&g->pending, id))
-        return rdb_corrupt(r, "an entry is pending twice in a group");
+        return rdb_corrupt(r, "duplicate pending entry in a consumer group");
     struct stream_pending *kept = slab_alloc(sizeof *kept);
     *kept = p;
     id_tree_insert(&g->pending, id, kept);
@@ -206,7 +205,7 @@ static bool get_name(struct rdb_reader *r, struct bytes *ret)
 {
     if (!rdb_get_string(r, RDB_SLOT_A, ret))
         return false;
-    return ret->n < UINT32_MAX || rdb_corrupt(r, "a name of %zu bytes", ret->n);
+    return ret->n < UINT32_MAX || rdb_corrupt(r, "invalid name length of %zu bytes", ret->n);
 }
 
 static bool load_consumer(struct stream_loading *l, struct stream_group *g, uint64_t *owned)
@@ -253,7 +252,7 @@ static bool load_given_back(struct rdb_reader *r, struct stream_group *g, uint64
             return false;
         struct stream_pending *p = id_tree_find(&g->pending, id);
         if (!p || p->consumer)
-            return rdb_corrupt(r, "an entry that was given back is not pending, or has a consumer");
+            return rdb_corrupt(r, "a released entry is not pending or still has a consumer");
         p->consumer = c;
         p->delivered = 0;
         id_tree_insert(&c->pending, id, p);
@@ -276,7 +275,7 @@ static bool load_group(struct stream_loading *l)
         return false;
     struct stream_group *g = stream_group_add(l->s, name, last, (int64_t)read);
     if (!g)
-        return rdb_corrupt(r, "a group is twice in a stream");
+        return rdb_corrupt(r, "duplicate consumer group in a stream");
     if (!rdb_get_length(r, &n))
         return false;
     for (uint64_t i = 0; i < n; i++) {

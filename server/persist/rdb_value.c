@@ -34,7 +34,7 @@ static bool push(struct loading *l, struct value_ref *list, size_t bytes_min)
     if (!rdb_get_value(l->r, RDB_SLOT_A, &s, &blob))
         return false;
     if (s.n < bytes_min)
-        return rdb_corrupt(l->r, "a plain node of a list is empty"); /* no blob holds so little */
+        return rdb_corrupt(l->r, "empty plain node in a list"); /* no blob holds so little */
     list_expect(list, &s, 1, l->limits);
     list_push(list, LIST_TAIL, s, blob, l->limits);
     blob_unref(blob);
@@ -74,8 +74,7 @@ static bool load_node(struct loading *l, unsigned type, struct value_ref *list)
     if (container == RDB_NODE_PLAIN)
         return push(l, list, 1);
     if (container != RDB_NODE_PACKED)
-        return rdb_corrupt(l->r, "no kind of node of a list has the number %llu",
-                           (unsigned long long)container);
+        return rdb_corrupt(l->r, "invalid list node type %llu", (unsigned long long)container);
     if (!rdb_get_string(l->r, RDB_SLOT_A, &b))
         return false;
     return type == RDB_LIST_QUICKLIST_2 ? add_node(l, list, b) : add_old_node(l, list, b);
@@ -107,7 +106,7 @@ static bool load_set(struct loading *l, struct value_ref *ret)
         if (!rdb_get_string(l->r, RDB_SLOT_A, &member))
             return false;
         if (!set_add(ret, member, l->limits))
-            return rdb_corrupt(l->r, "a member is twice in the set");
+            return rdb_corrupt(l->r, "duplicate set member");
     }
     return true;
 }
@@ -135,7 +134,7 @@ static bool get_old_score(struct rdb_reader *r, double *ret)
     }
     if (!rdb_get(r, text, n))
         return false;
-    return num_parse_double(bytes_of(text, n), ret) || rdb_corrupt(r, "a score is no number");
+    return num_parse_double(bytes_of(text, n), ret) || rdb_corrupt(r, "a score is not a number");
 }
 
 static bool build_zset(struct loading *l, unsigned type, uint64_t n, struct zset_build *b)
@@ -147,10 +146,10 @@ static bool build_zset(struct loading *l, unsigned type, uint64_t n, struct zset
             !(type == RDB_ZSET ? get_old_score(l->r, &score) : rdb_get_double(l->r, &score)))
             return false;
         if (isnan(score))
-            return rdb_corrupt(l->r, "a score is no number");
+            return rdb_corrupt(l->r, "a score is not a number");
         uint64_t hash = hash_bytes(member);
         if (zset_build_find(b, hash, member))
-            return rdb_corrupt(l->r, "a member is twice in the sorted set");
+            return rdb_corrupt(l->r, "duplicate sorted set member");
         zset_build_add(b, hash, member, score);
     }
     return true;
@@ -289,11 +288,11 @@ static bool load_collection(struct loading *l, unsigned type, struct value_ref *
     case RDB_ARRAY:
         return rdb_refuse_foreign(l->r, type);
     case RDB_MODULE_PRE_GA:
-        return rdb_fail(l->r, RDB_UNSUPPORTED, "the value has the type %u, of an unfinished version of Redis", type);
+        return rdb_fail(l->r, RDB_UNSUPPORTED, "value type %u is a Redis pre-release format", type);
     default:
         if (type > RDB_VALKEY)
-            return rdb_fail(l->r, RDB_UNSUPPORTED, "the value has the type %u of a newer Valkey", type - RDB_VALKEY);
-        return rdb_corrupt(l->r, "no value has the type %u", type);
+            return rdb_fail(l->r, RDB_UNSUPPORTED, "value type %u requires a newer Valkey version", type - RDB_VALKEY);
+        return rdb_corrupt(l->r, "unknown value type %u", type);
     }
 }
 

@@ -48,7 +48,7 @@ static void keep(struct client *c, struct bytes in)
     if (in.n == 0 || client_is_closing(c))
         return;
     if (buf_append(&c->query, in) < 0) {
-        close_for(c, "Closing client: there is no memory for its requests");
+        close_for(c, "Closing client: out of memory for its query buffer");
         return;
     }
     client_memory_changed(c);
@@ -62,8 +62,8 @@ static void refuse_tls(struct client *c)
     struct clients_stats *stats = clients_stats(node_clients(c->node));
     usec_t now = io_now_monotonic(node_io(c->node));
     if (now >= stats->tls_told_until) {
-        log_warning("A client speaks TLS to the plain port (addr=%s laddr=%s)", conn_peer_name(c->conn),
-                    conn_local_name(c->conn));
+        log_warning("A client attempted a TLS handshake on the plaintext port (addr=%s laddr=%s)",
+                    conn_peer_name(c->conn), conn_local_name(c->conn));
         stats->tls_told_until = now + 1000 * 1000;
     }
     writer_append(client_writer(c), bytes_of(alert, sizeof(alert)));
@@ -92,8 +92,8 @@ static void refuse_http(struct client *c)
 {
     if (client_is_closing(c))
         return;
-    log_warning("Possible SECURITY ATTACK detected. An HTTP request came to the data port, perhaps from a browser that "
-                "was made to send it. Nothing of it was executed. Connection from %s aborted.",
+    log_warning("Possible SECURITY ATTACK detected. The data port received an HTTP request, possibly from a browser "
+                "in a cross-protocol attack. No commands were executed. Connection from %s aborted.",
                 conn_peer_name(c->conn));
     client_close(c);
 }

@@ -263,7 +263,7 @@ static void on_ended(void *ctx, int status, int signo)
 {
     struct session *s = ctx;
     if (signo || status)
-        log_warning("The debugging session of a script ended early (status %d, signal %d)", status, signo);
+        log_warning("The script debugging session exited unexpectedly (status %d, signal %d)", status, signo);
     if (s->client)
         client_close_after_reply(s->client);
     free_session(s);

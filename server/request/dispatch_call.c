@@ -179,10 +179,10 @@ static void note_slow(struct dispatch *d, const struct call *c, uint64_t us, boo
     while (us / digit >= 10)
         digit *= 10;
     uint64_t ms = (us + digit / 2) / digit * digit / 1000;
-    events_note(node_events(d->node), EVENT_SLOW, "%s of %s took %llu %s%s", c->cmd->full_name,
+    events_note(node_events(d->node), EVENT_SLOW, "%s from %s took %llu %s%s", c->cmd->full_name,
                 client_who(c->flags & CALL_SCRIPTED ? d->scripted_for : c->client, who),
                 (unsigned long long)(ms < 1000 ? ms : ms / 1000), ms < 1000 ? "ms" : "s",
-                waited ? ": others had the processor" : "");
+                waited ? " (CPU contention)" : "");
 }
 
 /* A call that is longer than all before it is looked at closely, too: on the way of all others, that costs nothing. */

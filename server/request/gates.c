@@ -268,7 +268,7 @@ static bool age_passes(struct client *client, struct command_entry *cmd, int arg
     if (!(command_is_exec(cmd) ? multi_any(client, reads_data, NULL) : reads_data(NULL, cmd, argc, argv)))
         return true;
     node_stats(client->node)->stale_reads++;
-    return refuse(client, cmd, "STALE The data of this replica are older than replica-max-staleness-ms allows.");
+    return refuse(client, cmd, "STALE The data on this replica is older than replica-max-staleness-ms allows.");
 }
 
 /* May a replica's data be shown: the link is up or nobody minds, and they are young enough. */

@@ -220,7 +220,7 @@ static void write_crossslot_hint(struct buf *b, const struct route *r)
     write_key(b, r->other);
     buf_printf(b, " in slot %u", key_slot(r->other));
     if (memchr(r->key.p, '{', r->key.n) || memchr(r->other.p, '{', r->other.n)) {
-        buf_append_str(b, ": both need the same text in the first {...}");
+        buf_append_str(b, ": both keys need the same hash tag (the text in the first {...})");
         return;
     }
     size_t n = common_part(r->key, r->other);
@@ -228,7 +228,7 @@ static void write_crossslot_hint(struct buf *b, const struct route *r)
     write_cured(b, r->key, n);
     buf_append_str(b, " and ");
     write_cured(b, r->other, n);
-    buf_append_str(b, ", puts keys into one slot");
+    buf_append_str(b, ", maps keys to the same slot");
 }
 
 void route_write_error(struct client *client, enum cluster_route answer, const struct route *r,

@@ -11,7 +11,7 @@
 static int on_panic(lua_State *L)
 {
     (void)L;
-    PANIC("an error of Lua outside of a script");
+    PANIC("Lua error outside a script");
     return 0;
 }
 

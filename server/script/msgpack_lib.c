@@ -270,7 +270,7 @@ static void get_value(struct input *in)
     enum { DEPTH_MAX = 1000 };
     lua_State *L = in->L;
     if (++in->depth > DEPTH_MAX)
-        luaL_error(L, "Too many tables in tables.");
+        luaL_error(L, "Tables are nested too deeply.");
     luaL_checkstack(L, 5, "too many return values at once; use unpack_one or unpack_limit instead.");
     unsigned tag = (unsigned)get_number(in, 1);
     if (tag < 0x80)

@@ -280,7 +280,7 @@ static enum hll_set sparse_raise(struct buf *b, struct hll_place place, size_t s
     if (n > old && b->n + n - old > sparse_max)
         return sparse_promote(b, place);
     if (buf_reserve(b, NEW_MAX) < 0)
-        PANIC("no room in the buffer of a HyperLogLog");
+        PANIC("HyperLogLog buffer overflow");
     if (f.at + old <= b->n)
         memmove(b->p + f.at + n, b->p + f.at + old, b->n - f.at - old);
     memcpy(b->p + f.at, made, n);

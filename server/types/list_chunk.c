@@ -36,7 +36,7 @@ static void write_raw(const struct chunk *c, uint8_t *to)
     }
     const struct compressed *z = c->data;
     if (!lzf_decompress(bytes_of(z->data, z->bytes), (char *)to, z->raw_bytes))
-        PANIC("a compressed chunk of a list is damaged");
+        PANIC("corrupt compressed list chunk");
 }
 
 static const uint8_t *view_of(const struct chunk *c)
@@ -93,7 +93,7 @@ void chunk_free(struct chunk *c)
         block_free(z, compressed_bytes(z));
         return;
     }
-    PANIC("a chunk of form %u", c->form);
+    PANIC("invalid list chunk encoding %u", c->form);
 }
 
 struct chunk chunk_copy(const struct chunk *c)
@@ -124,7 +124,7 @@ size_t chunk_memory(const struct chunk *c)
     case CHUNK_LZF_PLAIN:
         return block_memory(compressed_bytes(c->data));
     }
-    PANIC("a chunk of form %u", c->form);
+    PANIC("invalid list chunk encoding %u", c->form);
 }
 
 size_t chunk_bytes(const struct chunk *c)
@@ -140,7 +140,7 @@ size_t chunk_bytes(const struct chunk *c)
     case CHUNK_LZF_PLAIN:
         return ((const struct compressed *)c->data)->raw_bytes;
     }
-    PANIC("a chunk of form %u", c->form);
+    PANIC("invalid list chunk encoding %u", c->form);
 }
 
 /* ---- changing the form ---- */

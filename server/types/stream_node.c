@@ -81,7 +81,7 @@ int64_t stream_node_number(const uint8_t *p)
 {
     int64_t v;
     if (!lp_get_i64(p, &v))
-        PANIC("a stream's node has text where a number should be");
+        PANIC("a stream node contains a string where an integer is expected");
     return v;
 }
 

@@ -94,7 +94,7 @@ def test_the_keys_of_a_slot_that_is_lost_go_from_all_databases(three):
     assert target.cmd("CLUSTER", "SETSLOT", 0, "IMPORTING", source.id()) == b"OK"
     assert target.cmd("CLUSTER", "SETSLOT", 0, "NODE", target.id()) == b"OK"
     wait_until(lambda: sizes(source) == [30] * DATABASES, what="the keys of the slot are gone")
-    source.wait_log("Deleted 120 keys of slots that other nodes took over")
+    source.wait_log("Deleted 120 keys in slots that are now owned by other nodes")
     wait_until(lambda: sizes(replica) == [30] * DATABASES, what="the replica has followed")
     assert sizes(target) == [0] * DATABASES
 
@@ -106,7 +106,7 @@ def test_redis_cli_fails_before_it_loses_the_keys_of_other_databases(three):
     fill(source, "06S", [0, 2], 5)
     out = three.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
                     "--cluster-slots", 1, "--cluster-yes", fails=True)
-    assert "Hash slot 0 still has keys in other databases" in out
+    assert "Hash slot 0 still has keys in databases other than" in out
     assert (sizes(source), sizes(target)) == ([0, 0, 5, 0], [5, 0, 0, 0])
     with source.raw() as c:     # as valkey-cli does it
         assert "still has keys" in c.cmd("CLUSTER", "GETKEYSINSLOT", 0, 10)

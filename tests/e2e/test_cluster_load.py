@@ -85,7 +85,7 @@ def test_a_map_has_a_byte_for_each_slot(four):
 def test_wrong_questions_are_refused(four):
     node = four.nodes[0]
     assert node.cmd("CLUSTER", "SLOT-MAP", "OF", "keys") == "ERR syntax error"
-    assert node.cmd("CLUSTER", "SLOT-MAP", "BY", "x") == "ERR BY takes cpu, memory, keys, reads or writes"
+    assert node.cmd("CLUSTER", "SLOT-MAP", "BY", "x") == "ERR BY must be cpu, memory, keys, reads or writes"
     assert node.cmd("CLUSTER", "SLOT-MAP", "BY").startswith("ERR wrong number of arguments")
 
 

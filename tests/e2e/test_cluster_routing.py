@@ -53,7 +53,7 @@ def test_keys_of_several_slots_are_refused_and_the_error_says_how_to_cure_it(thr
     assert "'{user:1000}:name' and '{user:1000}:mail'" in got
     assert key_slot("{user:1000}:name") == key_slot("{user:1000}:mail")
     assert "'{tag}:a' and '{tag}:b'" in n.cmd("MGET", "a", "b")
-    assert "need the same text in the first {...}" in n.cmd("MGET", "{a}x", "{b}x")
+    assert "need the same hash tag (the text in the first {...})" in n.cmd("MGET", "{a}x", "{b}x")
     n.config_set("error-hints", "no")
     assert n.cmd("MGET", "a", "b") == bare
     assert n.cmd("ZUNIONSTORE", "a", 2, "b", "c") == bare

@@ -175,7 +175,7 @@ def test_what_only_ours_has_can_be_set_back(own):
         for name in OURS_ALONE:
             assert c.cmd("CONFIG", "SET", name, read(c, name)) == b"OK", name
         other = "epoll" if read(c, "io-backend") != b"epoll" else "io_uring"
-        assert "chosen at the start" in c.cmd("CONFIG", "SET", "io-backend", other)
+        assert "can only be set at startup" in c.cmd("CONFIG", "SET", "io-backend", other)
 
 
 def another_value(c, name):

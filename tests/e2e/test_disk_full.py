@@ -158,16 +158,16 @@ def test_the_image_that_a_replica_receives(start, disk):
         c.set("mine", n)
         assert c.save()
         mine = content(replica)
-        failures = replica.log().count("The old data set is kept")
+        failures = replica.log().count("The previous dataset was kept")
         disk.full_after(n)
         c.execute_command("REPLICAOF", "127.0.0.1", master.port)
 
         def settled():
-            return (replica.log().count("The old data set is kept") > failures or
+            return (replica.log().count("The previous dataset was kept") > failures or
                     replica.info("replication")["master_link_status"] == "up")
         wait_until(settled, 20, what="write %d" % n)
         wait_until(lambda: not [f for f in files(replica) if f.startswith("temp-")], 20, what="the file's fate")
-        kept = replica.log().count("The old data set is kept") > failures
+        kept = replica.log().count("The previous dataset was kept") > failures
         if kept:
             assert c.get("mine") == b"%d" % n and c.dbsize() == 1
         file = content(replica)
@@ -176,7 +176,7 @@ def test_the_image_that_a_replica_receives(start, disk):
         caught_up(master, replica)
         assert c.get("mine") is None and c.dbsize() == master.redis().dbsize()
         if missed and not kept:
-            wait_until(lambda: "Can't keep the image of the master" in replica.log(), 20)
+            wait_until(lambda: "Can't save the RDB received from the master" in replica.log(), 20)
         return missed
     assert every_write(disk, receive) > 1
 
@@ -253,11 +253,11 @@ def test_the_spill_file(start, disk):
         replica = start(of_master(slow.port))
         linked(replica)
         for n in (0, 3):
-            told = master.log().count("The spill file cannot be written: No space left on device")
+            told = master.log().count("Can't write the spill file: No space left on device")
             slow.rate = 1000 * 1000
             disk.full_after(n)
             write_much(master, 60)
-            wait_until(lambda: master.log().count("The spill file cannot be written: No space") > told, 20,
+            wait_until(lambda: master.log().count("Can't write the spill file: No space") > told, 20,
                        what="write %d missed" % n)
             assert "repl_spill_error" in master.info("replication")
             assert FACTS.sanitized() or master.rss() < 200 * 1024 * 1024   # a sanitizer keeps what was freed

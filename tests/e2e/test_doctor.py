@@ -72,14 +72,14 @@ def test_the_text_fits_a_terminal(start):
     with server.raw() as c:
         text = c.cmd("DOCTOR").decode()
     lines = text.split("\n")
-    assert re.match(r"\d+ findings? of 46 checks$", lines[0]), text
+    assert re.match(r"\d+ findings? from 46 checks$", lines[0]), text
     assert "do: " + finding["do"] in text and max(map(len, lines)) <= 100, text
     assert re.search(r"(?m)^error    open-door +since \d\d:\d\d$", text), text
 
 
 def test_the_text_tells_the_load(start):
     with start().raw() as c:
-        wait_until(lambda: re.search(rb"(?m)^load: \d+ % of what one node can do", c.cmd("DOCTOR")), what="a row of the history")
+        wait_until(lambda: re.search(rb"(?m)^load: \d+% of one node's capacity", c.cmd("DOCTOR")), what="a row of the history")
 
 
 def test_an_open_door_is_closed(start):
@@ -223,7 +223,7 @@ def test_a_replica_that_left_is_missed(start):
     assert master.info("replication")["replicas_gone"].startswith(name + "=")
     tool = os.path.join(os.path.dirname(harness.BINARY), "ouro-lag")
     said = subprocess.run([tool, "127.0.0.1:%d" % master.port, "--once", "--interval", "10"], capture_output=True, check=True)
-    assert re.search(name + r" +gone: it left \d+ s ago", said.stdout.decode())
+    assert re.search(name + r" +disconnected \d+ s ago", said.stdout.decode())
     replica.start()
     gone(master, finding)
     assert "replicas_gone" not in master.info("replication")
@@ -298,7 +298,7 @@ def test_the_advice_for_full_memory_makes_room(start, values):
 
         def refused():
             return isinstance(c.cmd("RPUSH", "list", "x" * 20000), harness.Error)
-        wait_until(lambda: refused() and b": memory is the limit" in c.cmd("DOCTOR"), 30, what="DOCTOR names the memory")
+        wait_until(lambda: refused() and b"; memory is the limit" in c.cmd("DOCTOR"), 30, what="DOCTOR names the memory")
         assert c.cmd(*found(server, "nearly-full")["do"].split()) == b"OK"
         assert not refused()
 
@@ -472,5 +472,5 @@ def test_a_lonely_sentinel(start):
     assert "1 of 1 Sentinels respond" in found(sentinel, "sentinels-few")["say"]
     with sentinel.raw() as c:
         states = {m["id"]: m["state"] for m in maps(c.cmd("DOCTOR", "CHECKS"))}
-        assert c.cmd("DOCTOR").startswith(b"1 finding of 1 check\n")
+        assert c.cmd("DOCTOR").startswith(b"1 finding from 1 check\n")
     assert [name for name, state in states.items() if state != "not looked at"] == ["sentinels-few"]

@@ -11,7 +11,7 @@ import pytest
 from harness import Error, encode, resp, run_once, wait_until
 
 pytestmark = pytest.mark.ouro_only
-TIMES = "Times look like 1766110200 (seconds since 1970), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10"
+TIMES = "Example times: 1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10"
 
 
 def frame(c, *args):
@@ -56,25 +56,25 @@ def test_a_range_in_the_future_keeps_its_end(shared):
 
 @pytest.mark.parametrize("line, error", [
     ("GET", "ERR wrong number of arguments for 'history|get' command"),
-    ("GET nosuch", "ERR no series matches 'nosuch'. HISTORY SERIES lists them"),
-    ("GET keys nosuch*", "ERR no series matches 'nosuch*'. HISTORY SERIES lists them"),
+    ("GET nosuch", "ERR no series matches 'nosuch'. See HISTORY SERIES"),
+    ("GET keys nosuch*", "ERR no series matches 'nosuch*'. See HISTORY SERIES"),
     ("GET FROM -1h", "ERR syntax error"),
     ("GET keys FROM", "ERR syntax error"),
     ("GET keys COUNT 3", "ERR syntax error"),
-    ("GET keys FROM yesterday", "ERR 'yesterday' is no time. " + TIMES),
-    ("GET keys FROM -1h TO 25:00", "ERR '25:00' is no time. " + TIMES),
+    ("GET keys FROM yesterday", "ERR invalid time 'yesterday'. " + TIMES),
+    ("GET keys FROM -1h TO 25:00", "ERR invalid time '25:00'. " + TIMES),
     ("GET keys FROM now", "ERR FROM must be before TO"),
     ("GET keys FROM -10m TO -20m", "ERR FROM must be before TO"),
     ("GET keys POINTS 3601", "ERR POINTS must be a number from 1 to 3600"),
     ("GET keys POINTS 0", "ERR POINTS must be a number from 1 to 3600"),
-    ("GET * FROM -3h POINTS 3600", "ERR 61 series may have 590 POINTS"),
+    ("GET * FROM -3h POINTS 3600", "ERR with 61 series, POINTS must be at most 590"),
     ("EVENTS COUNT 4097", "ERR COUNT must be a number from 1 to 4096"),
     ("EVENTS MAX", "ERR syntax error"),
-    ("EVENTS most", "ERR 'most' is no time. " + TIMES),
+    ("EVENTS most", "ERR invalid time 'most'. " + TIMES),
     ("EVENTS -2h -1h now", "ERR syntax error"),
     ("REPORT -1h -2h", "ERR FROM must be before TO"),
     ("REPORT -1h POINTS 3", "ERR syntax error"),
-    ("EVENTS GROUP fire", "ERR there is no group 'fire'. Groups are restart, clock, config, replication, memory, "
+    ("EVENTS GROUP fire", "ERR unknown group 'fire'. Valid groups are restart, clock, config, replication, memory, "
                           "persistence, load, clients, data, cluster, sentinel, doctor"),
 ])
 def test_wrong_arguments_are_told(shared, line, error):
@@ -108,7 +108,7 @@ def test_the_report_of_an_incident(start):
                    b", down for " in c.cmd("HISTORY", "REPORT", begin, end + 60))
         text = c.cmd("HISTORY", "REPORT", begin).decode()
     assert re.search(r"(?m)^turn_max +\S+ +\S+ .* -> 1\.\d+ s ", text), text      # a gap in the line
-    assert re.search(r"(?m)^[\d:]+  slow +debug of nightly took [1-9] s$", text), text
+    assert re.search(r"(?m)^[\d:]+  slow +debug from nightly took [1-9] s$", text), text
     assert re.search(r"(?m)^[\d:]+  start .* the previous process was killed or crashed", text), text
     assert max(map(len, text.splitlines())) <= 100
 

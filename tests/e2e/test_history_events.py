@@ -64,10 +64,10 @@ def test_slow_for_lack_of_a_processor(start):
         server = start(preexec=lambda: os.sched_setaffinity(0, core))
         with server.raw() as c:
             wait_until(lambda: c.cmd("EVAL", "for i = 1, 3e6 do end return 1", 0) and
-                       any(text.startswith("eval of ") and text.endswith(": others had the processor")
+                       any(text.startswith("eval from ") and text.endswith(" (CPU contention)")
                            for text in events(server, "slow")), what="the event says why")
             assert c.cmd("DEBUG", "SLEEP", 0.05) == b"OK"
-        assert not any(text.startswith("debug") and "others" in text for text in events(server, "slow"))
+        assert not any(text.startswith("debug") and "contention" in text for text in events(server, "slow"))
         hurry(server)
         with server.raw() as c:
             assert c.cmd("SLOWLOG", "RESET") == b"OK"               # DEBUG may have taken longer
@@ -96,7 +96,7 @@ def test_slow_commands(server):
         c.cmd("CONFIG", "SET", "slowlog-log-slower-than", 0)
         c.cmd("GET", "private")
     text = events(server, "slow")[0]
-    assert text.startswith("debug of worker took ") and text.endswith(" ms")
+    assert text.startswith("debug from worker took ") and text.endswith(" ms")
 
 
 def test_a_client_that_does_not_read(server):
@@ -118,10 +118,10 @@ def test_saving(server):
         assert c.cmd("SAVE") == b"OK"
         c.cmd("BGSAVE")
         texts = ended(3)
-        assert [t.partition(":")[0] for t in texts] == ["SAVE ends", "BGSAVE begins", "BGSAVE ends"]
-        assert texts[1] == "BGSAVE begins: 0 changes"
+        assert [t.partition(":")[0] for t in texts] == ["SAVE finished", "BGSAVE started", "BGSAVE finished"]
+        assert texts[1] == "BGSAVE started: 0 changes"
         c.cmd("BGREWRITEAOF")
-        assert [t.partition(":")[0] for t in ended(5)[3:]] == ["AOF rewrite begins", "AOF rewrite ends"]
+        assert [t.partition(":")[0] for t in ended(5)[3:]] == ["AOF rewrite started", "AOF rewrite finished"]
         c.cmd("SET", "private", 2)
         os.remove(os.path.join(server.dir, "dump.rdb"))
         os.mkdir(os.path.join(server.dir, "dump.rdb"))
@@ -136,7 +136,7 @@ def test_a_slow_disk(start, tmp_path):
             c.cmd("INCR", "private")
             return events(server, "fsync")
         text = wait_until(seen, 20, 0.1)[0]
-    assert text.startswith("an fsync of the append-only file took 1.")
+    assert text.startswith("AOF fsync took 1.")
 
 
 def test_replication(start):
@@ -148,15 +148,15 @@ def test_replication(start):
         linked(replica)
         wait_until(lambda: len(events(master, "full_sync")) == 2)
         begins, ends = events(master, "full_sync")
-        assert begins == "to %s begins: its data are of another history" % me and ends.startswith("to %s ends: " % me)
+        assert begins == "to %s started: its replication ID is unknown" % me and ends.startswith("to %s finished: " % me)
         begins, ends = events(replica, "full_sync")
-        assert begins == "from %s begins" % at and ends.startswith("from %s ends: " % at)
+        assert begins == "from %s started" % at and ends.startswith("from %s finished: " % at)
 
         with master.raw() as m:
             m.cmd("CLIENT", "KILL", "TYPE", "replica")
         wait_until(lambda: len(events(master, "replica_gone")) == 2)
         gone, there = events(master, "replica_gone")
-        assert gone == me + " is gone: the connection was lost" and there.startswith(me + " is there, ")
+        assert gone == me + " disconnected: the connection was lost" and there.startswith(me + " reconnected, ")
         up, down, again = wait_until(lambda: (t := events(replica, "link"))[2:] and t)
         assert up == again == "to %s is up" % at and down.startswith("to %s is down: " % at)
 
@@ -173,7 +173,7 @@ def test_failover(start):
     with master.raw() as c:
         assert c.cmd("FAILOVER", "TO", "127.0.0.1", replica.port) == b"OK"
         wait_until(lambda: len(events(master, "failover")) == 2)
-    assert events(master, "failover") == ["to %s begins" % me, "to %s succeeded" % me]
+    assert events(master, "failover") == ["to %s started" % me, "to %s succeeded" % me]
     assert events(master, "role") == ["replica of " + me]
 
 
@@ -187,10 +187,10 @@ def test_spilling(start):
         write_much(master, 50)
         slow.rate = 0
         caught_up(master, replica)
-        told = wait_until(lambda: (t := events(master, "spill"))[1:] and t[-1] == "ends" and t)     # perhaps it began again
+        told = wait_until(lambda: (t := events(master, "spill"))[1:] and t[-1] == "ended" and t)     # perhaps it began again
     finally:
         slow.close()
-    assert told[0].startswith("begins: a replica is ")
+    assert told[0].startswith("started: a replica is ")
 
 
 def test_cluster():
@@ -207,15 +207,16 @@ def test_cluster():
                 assert node.cmd("CLUSTER", "SETSLOT", slot, "NODE", target.id()) == b"OK"
         moved = "3 slots (%d to %d) " % (slots[0], slots[2])
         wait_until(lambda: events(source, "slot_move")[1:] and events(target, "slot_move")[1:])
-        assert events(source, "slot_move") == ["slots begin to go to " + target.address, moved + "went to " + target.address]
-        assert events(target, "slot_move") == ["slots begin to come from " + source.address,
-                                               moved + "came from " + source.address]
+        assert events(source, "slot_move") == ["slot migration to %s started" % target.address,
+                                               moved + "moved to " + target.address]
+        assert events(target, "slot_move") == ["slot migration from %s started" % source.address,
+                                               moved + "moved from " + source.address]
         third.may_die = True
         third.send_signal(signal.SIGKILL)
-        wait_until(lambda: third.address + " failed, a master" in events(source, "node"), 30)
-        wait_until(lambda: events(source, "cluster_state")[-1] == "fail: slots belong to nodes that failed", 30)
+        wait_until(lambda: third.address + " failed (master)" in events(source, "node"), 30)
+        wait_until(lambda: events(source, "cluster_state")[-1] == "fail: some slots belong to failed nodes", 30)
         assert source.cmd("CLUSTER", "FORGET", next(i for i, n in source.nodes().items() if n["port"] == third.port)) == b"OK"
-        assert events(source, "node")[-1] == third.address + " is forgotten"
+        assert events(source, "node")[-1] == third.address + " was forgotten"
     finally:
         cluster.finish()
 
@@ -228,7 +229,7 @@ def test_a_replica_that_takes_over():
         assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
         wait_until(replica.is_master, 30)
         ordered, begins, won = events(replica, "failover")
-        assert ordered == "ordered by CLUSTER FAILOVER" and begins.endswith(" begins") and won.endswith(" won")
+        assert ordered == "requested by CLUSTER FAILOVER" and begins.endswith(" started") and won.endswith(" won")
         assert events(replica, "role")[-1] == "master"
     finally:
         cluster.finish()

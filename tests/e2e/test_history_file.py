@@ -167,7 +167,7 @@ def test_two_servers_of_one_folder_and_port(start):
     make_file(one)
     wait_until(lambda: os.path.exists(path_of(one)) and os.path.getsize(path_of(one)))
     two = start(["--dir", one.dir, "--history-file", os.path.basename(path_of(one))])
-    two.wait_log("Can't write history-.*another server is writing to the file. Set a different history-file for this server")
+    two.wait_log("Cannot write history-.*another server is writing to the file. Set a different history-file for this server")
     assert starts(two) == starts(one)[:1]
     two.config_set("history-file", "history-two.ouro")
     make_file(two)
@@ -200,6 +200,6 @@ def test_no_file_is_overwritten_that_can_not_be_read(start, content, aside):
 def test_names_that_are_refused(shared, name):
     with shared.raw() as c:
         reply = c.cmd("CONFIG", "SET", "history-file", name)
-        assert isinstance(reply, Error) and "history-file must be a name without a folder that ends in .ouro" in reply
+        assert isinstance(reply, Error) and "history-file must be empty or a file name without a directory that ends in .ouro" in reply
         assert c.cmd("CONFIG", "SET", "history-file", "") == b"OK"
         assert c.cmd("CONFIG", "SET", "history-file", "history-{port}.ouro") == b"OK"

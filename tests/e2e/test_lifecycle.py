@@ -245,7 +245,7 @@ def test_a_restart_that_fails_leaves_the_server_as_it_was(start, tmp_path):
         assert c.cmd("SET", "k", "v") == b"OK"
         assert c.cmd("DEBUG", "RESTART") == "ERR failed to restart the server. Check server logs."
         assert c.cmd("GET", "k") == b"v"
-    assert "cannot be started again: No such file or directory" in s.log()
+    assert "Cannot restart the server: No such file or directory" in s.log()
 
 
 REWRITTEN = """\

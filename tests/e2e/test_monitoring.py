@@ -131,9 +131,9 @@ def test_alerts_fire(tools, tmp_path):
     """Figures of a sick server, made up, and the text of the alerts."""
     series = [
         ("redis_memory_used_bytes", "95", "OuroMemoryFull", "a:1 uses 95% of maxmemory", ("redis_memory_max_bytes", "100")),
-        ("ouro_replica_lag_seconds", "65", "OuroReplicaBehind", "Replica b:2 of a:1 has data that are 1m 5s old", None),
+        ("ouro_replica_lag_seconds", "65", "OuroReplicaBehind", "Replica b:2 of a:1 is 1m 5s behind", None),
         ("redis_tls_server_cert_expires_in_seconds", "172800", "OuroCertificateEnds", "The certificate of a:1 expires in 2d 0h 0m 0s", None),
-        ("redis_cluster_state", "0", "OuroClusterDown", "The cluster doesn't serve all slots, says a:1", None),
+        ("redis_cluster_state", "0", "OuroClusterDown", "a:1 reports that the cluster is not serving all slots", None),
     ]
     tests = []
     for name, value, alert, summary, other in series:

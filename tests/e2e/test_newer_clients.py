@@ -224,5 +224,5 @@ def test_announced_version(start):
             assert c.cmd("EVAL", "return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}", 0) == [version, number]
             assert c.cmd("FCALL", "version", 0) == [b"8.0.0", version, number]
         for wrong in ("7.2.3", "8", "8.0", "8.0.0.1", "8.0.256", "999.0.0", "-8.0.0", "x", "8.0.0 "):
-            assert "which is the lowest" in c.cmd("CONFIG", "SET", "announce-redis-version", wrong), wrong
+            assert "no lower than" in c.cmd("CONFIG", "SET", "announce-redis-version", wrong), wrong
         assert server.config("announce-redis-version") == "7.2.4"

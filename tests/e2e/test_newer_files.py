@@ -63,18 +63,18 @@ def test_keys_of_types_that_are_not_there(start):
     with open(os.path.join(s.dir, "dump.rdb"), "wb") as f:
         f.write(sealed(b"REDIS0013\x00\x01a\x01b" + VECTOR_SET + b"\x00\x01c\x01d\xff"))
     text = refusal(s)
-    assert 'key "my:set": the value is a vector set (Redis 8)' in text
+    assert 'key "my:set": unsupported value type: vector set (Redis 8)' in text
     assert "set rdb-skip-unsupported-keys yes" in text
     check = [CHECK_RDB, os.path.join(s.dir, "dump.rdb")]
     assert "vector set" in subprocess.run(check, stdout=subprocess.PIPE, text=True, check=False).stdout
     whole = subprocess.run(check + ["--skip-unsupported"], stdout=subprocess.PIPE, text=True, check=True).stdout
-    assert "2 keys" in whole and "1 keys of types" in whole
+    assert "2 keys" in whole and "1 keys of unsupported types" in whole
     again(s, *SKIP)
     with s.raw() as c:
         assert sorted(c.cmd("KEYS", "*")) == [b"a", b"c"]
     assert s.info("persistence")["rdb_last_load_keys_skipped"] == "1"
     assert 'Skipping the key "my:set" of database 0' in s.log()
-    assert "1 keys of types that this server does not have were skipped" in s.log()
+    assert "Skipped 1 keys of unsupported types" in s.log()
 
 
 def test_a_repaired_file_keeps_its_format(tmp_path):
@@ -85,14 +85,14 @@ def test_a_repaired_file_keeps_its_format(tmp_path):
             path.write_bytes(f.read()[:-9])
         subprocess.run([CHECK_RDB, "--fix", "--yes", path], stdout=subprocess.DEVNULL, check=True)
         assert path.read_bytes()[:9] == head
-        assert "whole" in subprocess.run([CHECK_RDB, path], stdout=subprocess.PIPE, text=True, check=True).stdout
+        assert "intact" in subprocess.run([CHECK_RDB, path], stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
 def test_restore_names_what_it_cannot_have(server):
     with server.raw() as c:
         payload = sealed(VECTOR_SET[:1] + VECTOR_SET[8:] + b"\x0d\x00")
         assert str(c.cmd("RESTORE", "k", 0, payload)) == (
-            "ERR Bad data format: the value is a vector set (Redis 8), a type that this server does not have")
+            "ERR Bad data format: unsupported value type: vector set (Redis 8)")
         assert c.cmd("EXISTS", "k") == 0
 
 
@@ -224,7 +224,7 @@ def test_a_failing_command_ends_the_load(start, command, reason):
     again(s, "--aof-load-skip-failed", "yes")
     with s.raw() as c:
         assert c.cmd("MGET", "a", "b", "c") == [b"1", None, b"3"]
-    assert "1 commands of the append-only file failed and were skipped" in s.log()
+    assert "Skipped 1 failed commands in the append-only file" in s.log()
 
 
 @pytest.mark.parametrize("block", [[], [["MULTI"]]])
@@ -235,7 +235,7 @@ def test_a_database_that_is_not_here_ends_the_load(start, block):
         f.write(b"".join(encode(c) for c in (["SELECT", "0"], ["SET", "a", "zero"], *block, ["SELECT", "3"],
                                              ["SET", "a", "three"], *([["EXEC"]] if block else []))))
     s.args += ["--aof-load-skip-failed", "yes"]
-    assert "has a database 3" in refusal(s)
+    assert "selects database 3" in refusal(s)
     again(s, "--databases", "4")
     with s.raw() as c:
         assert c.cmd("GET", "a") == b"zero"

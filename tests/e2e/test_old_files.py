@@ -127,4 +127,4 @@ def test_a_damaged_version_does_not_switch_the_checksum_off(start):
         f.write(whole.replace(b"REDIS0006", b"REDIS0002"))
     with server.raw() as c:
         assert isinstance(c.cmd("DEBUG", "RELOAD", "NOSAVE"), Error)
-    assert "bytes follow the end of a file of version 2" in server.output()
+    assert "unexpected data after the end of a version 2 file" in server.output()

@@ -260,7 +260,7 @@ def test_a_replica_that_stands_still(listen, start, tab):
     with master.raw() as c:
         c.cmd("SET", "a", "b")
         said = tab.wait("""(() => { const text = document.querySelector('.answer.bad');
-            return text && text.textContent.includes('does not answer') && document.body.innerText })()""")
+            return text && text.textContent.includes('is not responding') && document.body.innerText })()""")
     replica.send_signal(signal.SIGCONT)
     assert re.search(r"no contact for [\d.]+\ss\s.*\snone", said, re.S), said
 

@@ -307,7 +307,7 @@ def test_a_folder_of_another_user(start, is_ouro):
     s = start(["--port", "{port}", "--save", "1 1"], plain_args=True, preexec=be_nobody)
     with s.raw() as c:
         if is_ouro:
-            assert "The data folder %s is not writable: Permission denied" % s.dir in s.log()
+            assert "The data directory %s is not writable: Permission denied" % s.dir in s.log()
         assert c.cmd("SET", "a", 1) == b"OK"
         wait_until(lambda: persistence(s)["rdb_last_bgsave_status"] == "err", 10)
         assert c.cmd("SET", "a", 1).startswith(MISCONF)
@@ -536,11 +536,11 @@ def test_commands_while_loading(start):
 
 def damaged(data):
     middle = len(data) // 2
-    yield "cut", data[:middle], r"offset \d+ .*ends too early|longer than the data"
+    yield "cut", data[:middle], r"offset \d+ .*unexpected end of data|past the end of the data"
     yield "flipped", data[:middle] + bytes([data[middle] ^ 0x10]) + data[middle + 1:], r"offset \d+"
     yield "future", data[:5] + b"0099" + data[9:], r"Can't handle RDB format version 99"
-    yield "text", b"hello world", r"no RDB file"
-    yield "empty", b"", r"ends too early"
+    yield "text", b"hello world", r"not an RDB file"
+    yield "empty", b"", r"unexpected end of data"
 
 
 @pytest.mark.parametrize("number", range(5))

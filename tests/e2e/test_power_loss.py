@@ -232,7 +232,7 @@ def test_a_disk_that_stays_full_is_tried_again(start, lossy):
         assert c.cmd("SET", "a", 1) == b"OK" and c.cmd("WAITAOF", 1, 0, 5000) == [1, 0]
         lossy.fail()
         assert c.cmd("SET", "b", 1) == b"OK"
-        wait_until(lambda: s.log().count("The next attempt to rewrite") >= 2)
+        wait_until(lambda: s.log().count("Retrying the rewrite") >= 2)
         assert c.cmd("SET", "c", 1).startswith("MISCONF Errors writing to the AOF file")
         assert c.cmd("WAITAOF", 1, 0, 10) == [0, 0]
         lossy.recover()

@@ -99,7 +99,7 @@ def test_nothing_of_an_http_request_is_executed(start, first):
         assert c.read_all() in (b"+OK\r\n", b"")
         assert [other.cmd("GET", "before"), other.cmd("GET", "evil")] == [b"1", None]
         assert other.cmd("ECHO", "HTTP/1.1") == b"HTTP/1.1"
-        server.wait_log("An HTTP request came to the data port")
+        server.wait_log("The data port received an HTTP request")
 
 
 @pytest.mark.parametrize("line, argument", [

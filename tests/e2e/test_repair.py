@@ -44,7 +44,7 @@ def dump(start, tmp_path):
 
 def test_a_whole_snapshot(dump):
     p = run(RDB, dump)
-    assert p.returncode == 0 and "whole" in p.stdout and "301 keys" in p.stdout
+    assert p.returncode == 0 and "intact" in p.stdout and "301 keys" in p.stdout
     assert json.loads(run(RDB, "--json", dump).stdout)["keys"] == 301
     assert run(RDB, "--help").stdout.startswith("Usage") and run(RDB).returncode == 1
     assert run(RDB, dump.parent / "none").returncode == 1
@@ -89,7 +89,7 @@ def test_a_file_of_a_newer_server_is_not_damaged(dump):
     text = b"REDIS0099" + dump.read_bytes()[9:]
     dump.write_bytes(text)
     p = run(RDB, "--fix", "--yes", dump)
-    assert p.returncode == 1 and "no damage" in p.stderr and dump.read_bytes() == text
+    assert p.returncode == 1 and "not corruption" in p.stderr and dump.read_bytes() == text
     assert os.listdir(dump.parent) == ["dump.rdb"]
 
 

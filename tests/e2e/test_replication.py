@@ -507,7 +507,7 @@ def test_ouro_lag_shows_it(start):
     assert look["replicas"][0]["replica"] == "127.0.0.1:%d" % replica.port and look["replicas"][0]["lag_ms"] >= 0
     text = subprocess.run([tool, "127.0.0.1:%d" % replica.port, "--once", "--interval", "50"], check=True,
                           capture_output=True, timeout=20).stdout
-    assert b"follows 127.0.0.1:%d, link up" % master.port in text
+    assert b"replica of 127.0.0.1:%d, link up" % master.port in text
     assert subprocess.run([tool, "--help"], capture_output=True, timeout=20, check=True).stdout.startswith(b"Usage")
     assert subprocess.run([tool, "127.0.0.1:1", "--once"], capture_output=True, timeout=20, check=False).returncode == 1
 
@@ -699,7 +699,7 @@ def test_a_slow_replica_whose_link_is_cut_goes_on_from_the_spill_file(start, pro
     wait_until(lambda: acknowledged() > 12 * 1000 * 1000, 20)    # beyond what was under way when it became slow
     for _ in range(2):
         slow.cut()
-        master.wait_log("is kept in the spill file")
+        master.wait_log("Keeping the unread data of replica")
         c.set("between", 1)
         linked(replica)
     slow.rate = 0

@@ -140,7 +140,7 @@ def test_a_damaged_image_leaves_the_old_data(start, image, how, load):
     before = replication(replica)["master_replid"]
     c.execute_command("REPLICAOF", "127.0.0.1", master.port)
     attempts = 1 if how in UNREADABLE else 2
-    wait_until(lambda: replica.output().count("The old data set is kept") >= attempts, 20, what="attempts that failed")
+    wait_until(lambda: replica.output().count("The previous dataset was kept") >= attempts, 20, what="attempts that failed")
     assert ("repl_halt" in replication(replica)) == (how in UNREADABLE)
     master.close()
     assert c.get("mine") == b"1" and c.dbsize() == 1
@@ -157,7 +157,7 @@ def test_empty_lines_without_end_are_not_taken_for_a_sign_of_life(start):
         pass_time(1)
     master = FakeMaster(talk)
     replica = start(of_master(master.port))
-    replica.wait_log("it sends empty lines without end", timeout=20)
+    replica.wait_log("it sent too many empty lines", timeout=20)
     assert replica.redis().ping()
     master.close()
 
@@ -187,7 +187,7 @@ def test_no_room_for_the_image_that_is_received(start):
     c.set("mine", 1)
     c.execute_command("REPLICAOF", "127.0.0.1", master.port)
     replica.wait_log("File too large")
-    replica.wait_log("The old data set is kept")
+    replica.wait_log("The previous dataset was kept")
     assert c.get("mine") == b"1" and c.dbsize() == 1
     replica.config_set("repl-diskless-load", "swapdb")       # which needs none
     caught_up(master, replica)
@@ -206,8 +206,8 @@ def test_no_folder_for_the_image_that_is_received(start):
     c = replica.redis()
     c.set("mine", 1)
     c.execute_command("REPLICAOF", "127.0.0.1", master.port)
-    replica.wait_log("Can't begin to take the image of the master: No such file or directory")
-    replica.wait_log("The old data set is kept. Next attempt in")
+    replica.wait_log("Can't start receiving the RDB from the master: No such file or directory")
+    replica.wait_log("The previous dataset was kept. Next attempt in")
     assert c.get("mine") == b"1" and c.dbsize() == 1
     replica.config_set("dir", replica.dir)
     caught_up(master, replica)
@@ -246,7 +246,7 @@ def test_no_room_for_the_spill_file(start, slow_link):
     linked(replica)
     slow.rate = 1000 * 1000
     write_much(master, 60)
-    master.wait_log("The spill file cannot be written: File too large")
+    master.wait_log("Can't write the spill file: File too large")
     assert master.redis().ping()
     assert master.rss() < 200 * 1024 * 1024
     slow.rate = 0
@@ -263,7 +263,7 @@ def test_the_spill_file_leaves_the_disk_its_reserve(start, slow_link):
     linked(replica)
     slow.rate = 1000 * 1000
     write_much(master, 60)
-    text = r"The spill file cannot be written: the disk has \d+ MB left and repl-backlog-spill-reserve is 8192000000 MB"
+    text = r"Can't write the spill file: the disk has \d+ MB free and repl-backlog-spill-reserve is 8192000000 MB"
     master.wait_log(text)
     assert "repl-backlog-spill-reserve" in master.info("replication")["repl_spill_error"]
     assert master.rss() < 200 * 1024 * 1024

@@ -53,7 +53,7 @@ def test_the_first_unknown_command_is_healed_by_a_copy_and_the_next_waits(start)
     assert (state["slave_failed_commands"], state["slave_last_failed_command"]) == ("1", "nosuch")
     c = replica.redis()
     assert (c.get("a"), c.get("b")) == (b"1", None)     # an older state of the master, and a true one
-    assert "A full sync with master 127.0.0.1:%d is needed" % master.port in replica.output()
+    assert "A full sync with master 127.0.0.1:%d is required" % master.port in replica.output()
     replica.config_set("replica-on-unknown-command", "ignore")
     caught_up(master, replica)
     assert c.get("b") == b"2"
@@ -145,8 +145,8 @@ def test_a_snapshot_of_an_unknown_format_is_not_asked_for_again(start):
         assert r.cmd("REPLICAOF", "127.0.0.1", master.port) == b"OK"
         wait_until(lambda: len(asked) == 2)
         halted(replica)
-    assert ("can't be read: Can't handle RDB format version 99. The old data set is kept. "
-            "The next attempt is in 60 s") in replica.output()
+    assert ("can't be read: Can't handle RDB format version 99. The previous dataset was kept. "
+            "Retrying in 60 s") in replica.output()
     master.close()
 
 
@@ -168,9 +168,9 @@ def function(source):
 
 
 @pytest.mark.parametrize("has, text", [
-    (vector_set(b"v"), 'vector set (Redis 8), a type that this server does not have, key "v"'),
-    (b"\xfe\x10\x00\x01a\x011", "the file has a database 16, this server has 16"),
-    (function(b"#!lua name=new\nredis.new_call()"), "a library of functions cannot be loaded"),
+    (vector_set(b"v"), 'unsupported value type: vector set (Redis 8), key "v"'),
+    (b"\xfe\x10\x00\x01a\x011", "the file uses database 16, but this server has only 16"),
+    (function(b"#!lua name=new\nredis.new_call()"), "cannot load a function library"),
 ], ids=["type", "database", "function"])
 def test_a_first_copy_that_cannot_be_loaded_leaves_the_old_data(start, has, text):
     """In all databases, with their functions, and the server's own replica stays as it is."""
@@ -194,7 +194,7 @@ def test_a_first_copy_that_cannot_be_loaded_leaves_the_old_data(start, has, text
         assert [r.cmd("GET", "ours"), r.cmd("SELECT", 0), r.cmd("GET", "ours"), r.cmd("GET", "theirs")] == \
             [b"9", b"OK", b"1", None]
         assert len(r.cmd("FUNCTION", "LIST")) == 1
-        assert "Flushing old data" not in replica.output() and "The old data set is kept" in replica.output()
+        assert "Flushing old data" not in replica.output() and "The previous dataset was kept" in replica.output()
         assert r.cmd("REPLICAOF", "NO", "ONE") == b"OK"
     caught_up(replica, last)
     assert (last.redis().get("ours"), replica.info("stats")["sync_full"]) == (b"1", "1")
@@ -267,7 +267,7 @@ def test_the_stream_goes_on_when_no_copy_can_be_loaded(start):
     assert "vector set" in state["repl_omitted_reason"] and 'key "v"' in state["repl_omitted_reason"]
     assert 800 < int(state["repl_omitted_copy_in_seconds"]) <= 900
     assert asked == [[b"?", b"-1"], [b"?", b"-1"], [b"a" * 40, b"2"]]
-    assert "The replication goes on without the commands that fail here" in replica.output()
+    assert "Replication continues without the commands that fail here" in replica.output()
     last = start(of_master(replica.port))
     linked(last)
     more.set()
@@ -351,7 +351,7 @@ def test_commands_for_keys_that_were_skipped_are_omitted(start):
     wait_until(lambda: replica.redis().get("b") == b"2", what=replica.output()[-1500:])
     state = info(replica)
     assert (state["master_link_status"], state["slave_priority"], master.connections) == ("up", LAST_CHOICE, 1)
-    assert "the last copy lacks keys" in state["repl_omitted_reason"]
+    assert "the last full sync skipped keys" in state["repl_omitted_reason"]
     master.close()
 
 

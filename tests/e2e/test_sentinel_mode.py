@@ -50,7 +50,7 @@ def test_help_names_only_what_is_there(sentinel, container):
         lines = [line.decode() for line in c.cmd(container, "HELP")[1:]]
         subcommands = {row[0].decode().split("|")[1] for row in c.cmd("COMMAND", "INFO", container)[0][9]}
         others = [line for line in lines if line[0] not in " (" and line.split()[0].lower() not in subcommands]
-        assert others == (["Times are seconds since 1970, -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10."]
+        assert others == (["Example times: 1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10."]
                           if container == "HISTORY" else [])
 
 

@@ -177,7 +177,7 @@ class TestAnalyse:
         assert "line 1" in tool("analyse", "-", stdin="k\tx\n", code=1)
         assert "refused" in tool("analyse", "127.0.0.1:%d" % servers.free_port(), code=1)
         assert "No such file" in tool("analyse", "/no/such/file", code=1)
-        assert "not a node of a cluster" in tool("plan", "127.0.0.1:%d" % server.port, code=1)
+        assert "not a cluster node" in tool("plan", "127.0.0.1:%d" % server.port, code=1)
 
 
 class TestPlanAndRun:
@@ -257,9 +257,9 @@ class TestPlanAndRun:
         plan.write_text("\n".join(text[:2] + ["move %s %s %s" % (move[1], other, move[3])]) + "\n")
         assert "make a new plan" in tool("run", plan, code=1)
         plan.write_text("\n".join(text[:2] + ["move %s %s %s" % (move[1], move[2], "f" * 40)]) + "\n")
-        assert "no master" in tool("run", plan, code=1)
+        assert "not a reachable master" in tool("run", plan, code=1)
         plan.write_text("nonsense\n")
-        assert "not a plan" in tool("run", plan, code=1)
+        assert "not an ouro-slots plan" in tool("run", plan, code=1)
 
 
     def test_the_tag_that_takes_the_time(self, cluster):
@@ -269,7 +269,7 @@ class TestPlanAndRun:
         for i in range(500):
             owner.cmd("SET", "{hot}:%d" % (i % 3), i)
         if str(owner.cmd("CLUSTER", "SLOT-STATS", "SLOTSRANGE", 0, 0)).startswith("ERR"):      # Redis 7.0
-            assert "nothing about ops" in tool("analyse", cluster.address, "--by", "ops", code=1)
+            assert "no per-key data for ops" in tool("analyse", cluster.address, "--by", "ops", code=1)
             return
         found = json.loads(tool("analyse", cluster.address, "--by", "ops", "--json"))
         assert found["heaviest"][0]["tag"] == "hot" and found["heaviest"][0]["load"] >= 500
@@ -291,11 +291,11 @@ class TestPlanAndRun:
         assert found["keys"] == len(data)
         p = subprocess.run([TOOL, "plan", cluster.address, "--json"], capture_output=True, text=True, timeout=60)
         assert p.returncode == 0 and json.loads(p.stdout)
-        assert "warning: slot %d is on its way from %s to %s" % (slot, source[1], target[1]) in p.stderr
+        assert "warning: slot %d is migrating from %s to %s" % (slot, source[1], target[1]) in p.stderr
         plan = tmp_path / "plan"
         head = "ouro-slots plan 1\nseed 127.0.0.1 %d\n" % source[2]
         plan.write_text(head + "move %d %s %s\n" % (slot, source[1], third[1]))
-        assert "slot %d is on its way" % slot in tool("run", plan, code=1)      # the five keys would be left behind
+        assert "slot %d is already migrating" % slot in tool("run", plan, code=1)      # the five keys would be left behind
         plan.write_text(head + "move %d %s %s\n" % (slot, source[1], target[1]))
         assert "1 slots moved, 0 left" in tool("run", plan)
         wait_until(cluster.agreed, 20, what="all nodes agree")
@@ -335,7 +335,7 @@ class TestPlanAndRun:
             victim.send_signal(signal.SIGKILL)
             victim.process.wait()
             _, said = p.communicate(timeout=90)
-            assert p.returncode == 1 and "what is done is noted" in said
+            assert p.returncode == 1 and "progress has been saved" in said
             wait_until(replica.is_master, 30, what="the replica takes over")
             wait_until(lambda: all(n.cluster_info()["cluster_state"] == "ok" for n in c.alive()), 30, what="ok")
             end = time.monotonic() + 30
@@ -390,7 +390,7 @@ class TestCreate:
         with Raw(("127.0.0.1", six[1].port)) as c:
             c.cmd("CLUSTER", "ADDSLOTSRANGE", 5461, 10922)
             c.cmd("SET", "foo", "bar")
-        assert "made a cluster" in tool("create", *where)
+        assert "created a cluster" in tool("create", *where)
         with Raw(("127.0.0.1", six[0].port)) as c:
             assert b"cluster_slots_assigned:16384" in c.cmd("CLUSTER", "INFO")
 
@@ -402,21 +402,21 @@ class TestCreate:
                 assert c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
                 wait_until(lambda c=c: c.cmd("SET", "foo", "bar") == b"OK", what="it serves")
             said = tool("create", *where[:3], "--replicas", 0, "--wait", 2, code=1)
-            assert "holds keys of another cluster" in said
+            assert "has keys from another cluster" in said
             assert b.cmd("FLUSHALL") == a.cmd("CLUSTER", "DELSLOTSRANGE", 0, 100) == b"OK"
             assert b.cmd("CLUSTER", "RESET") == b"OK"
             said = tool("create", *where[:3], "--replicas", 0, "--wait", 2, code=1)
-            assert "holds keys, and the cluster lacks slots" in said
+            assert "has keys, and some slots are unassigned" in said
             assert a.cmd("DBSIZE") == 1 and b"cluster_known_nodes:1" in a.cmd("CLUSTER", "INFO")
 
     def test_without_replicas_and_what_goes_wrong(self, six, server):
         where = self.addresses(six)
-        assert "too few" in tool("create", where[0], "--replicas", 2, code=1)
+        assert "not enough" in tool("create", where[0], "--replicas", 2, code=1)
         assert "refused" in tool("create", where[0], "127.0.0.1:%d" % servers.free_port(), "--wait", 1,
                                  "--replicas", 0, code=1)
         alone = tool("create", "127.0.0.1:%d" % server.port, "--replicas", 0, "--wait", 1, code=1)
         assert "cluster support disabled" in alone or "unknown command 'CLUSTER'" in alone
-        assert "of 3 nodes, 3 of them masters" in tool("create", *where[:3], "--replicas", 0)
+        assert "of 3 nodes with 3 masters" in tool("create", *where[:3], "--replicas", 0)
 
 
 def _answer_two_questions(c, port):

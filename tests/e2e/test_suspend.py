@@ -84,4 +84,4 @@ def test_a_master_that_slept_acknowledges_nothing_before_the_majority_answers(ma
             for n in c.nodes[:3]:
                 n.send_signal(signal.SIGCONT)
             assert client.read() == b"OK"
-        assert "I was away for 60" in sleeper.log()
+        assert "Process stalled for 60" in sleeper.log()

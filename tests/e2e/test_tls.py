@@ -116,11 +116,11 @@ def test_the_wrong_kind_of_client(start):
     server = start_tls(start)
     with Raw(("127.0.0.1", server.tls_port)) as c:
         c.send(encode(["PING"]))
-        assert c.read_all() == b"-ERR TLS error: this port speaks TLS only\r\n"
-    server.wait_log(r"wrong version number \(a client without TLS\)")
+        assert c.read_all() == b"-ERR TLS error: this port requires TLS\r\n"
+    server.wait_log(r"wrong version number \(the client is not using TLS\)")
     with pytest.raises(ssl.SSLError, match="HANDSHAKE_FAILURE"):
         TlsRaw(server.port)
-    server.wait_log(r"# A client speaks TLS to the plain port \(addr=127.0.0.1")
+    server.wait_log(r"# A client attempted a TLS handshake on the plaintext port \(addr=127.0.0.1")
     with Raw(("127.0.0.1", server.tls_port)):
         pass                                    # a probe is no warning
     with server.raw() as c:
@@ -293,10 +293,10 @@ def test_renewal_by_itself(start, tmp_path):
     server = start_tls(start, cert_file=tmp_path / "mine.crt", key_file=tmp_path / "mine.key", auto_reload_interval=1)
     old = serial(server.tls_port)
     shutil.copy(at("only-server.crt"), tmp_path / "mine.crt")
-    server.wait_log("The TLS files have changed and cannot be used")
+    server.wait_log("The TLS files have changed but cannot be loaded")
     assert serial(server.tls_port) == old
     shutil.copy(at("only-server.key"), tmp_path / "mine.key")
-    server.wait_log("The TLS files have changed: new connections use them")
+    server.wait_log("The TLS files were reloaded and apply to new connections")
     assert serial(server.tls_port) != old
     assert server.log().count("key values mismatch") == 1
 
@@ -317,7 +317,7 @@ def test_renewal_beside_the_loop(start, tmp_path):
 
     def by_itself(_):
         bundle.write_bytes(authority * 1000)
-        server.wait_log("The TLS files have changed: new connections use them", 60)
+        server.wait_log("The TLS files were reloaded and apply to new connections", 60)
 
     def by_command(c):
         c.send(encode(["CONFIG", "SET", "tls-ca-cert-file", str(bundle)]) + encode(["PING"]))

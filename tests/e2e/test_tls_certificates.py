@@ -15,7 +15,7 @@ from test_doctor import found, gone, hurry
 from tls_harness import TlsRaw, at, certificates, context, start_tls
 
 pytestmark = pytest.mark.ouro_only
-RENEWED = "The TLS files have changed: new connections use them"
+RENEWED = "The TLS files were reloaded and apply to new connections"
 
 
 def openssl(*args):
@@ -62,7 +62,7 @@ def test_a_secret_is_renewed_and_a_shorter_interval_counts_at_once(start, tmp_pa
 def test_renewal_keeps_a_valid_certificate(start, tmp_path, kind, name, why):
     server = start_mounted(start, tmp_path, "client_" if kind == "client" else "")
     mount(tmp_path, name)
-    server.wait_log("serial %s %s: the old ones stay in use" % (serial_of(name), why))
+    server.wait_log("serial %s %s; still using the previous certificates" % (serial_of(name), why))
     assert in_use(server, kind) == serial_of("server")
 
 
@@ -80,7 +80,7 @@ def test_a_certificate_that_comes_early_is_used_once_it_is_valid(start, tmp_path
 
 def test_a_certificate_that_is_not_valid_yet_is_served_with_a_warning(start):
     server = hurry(start_tls(start, name="future"))
-    server.wait_log(r"WARNING: The certificate .*/future.crt is not valid for another \d+ seconds: clients will refuse it")
+    server.wait_log(r"WARNING: The certificate .*/future.crt is not valid for another \d+ seconds: clients will reject it")
     finding = found(server, "certificate")
     assert finding["severity"] == "error" and "is not valid for another" in finding["say"]
     server.config_set("tls-cert-file", at("server.crt"), "tls-key-file", at("server.key"))
@@ -89,9 +89,9 @@ def test_a_certificate_that_is_not_valid_yet_is_served_with_a_warning(start):
 
 def test_an_expired_authority_is_named(start):
     server = start_tls(start)
-    assert "of an authority" not in server.log()
+    assert "of a CA" not in server.log()
     server.config_set("tls-ca-cert-file", at("expired.crt"))
-    server.wait_log("WARNING: The certificate of an authority in .*/expired.crt has expired")
+    server.wait_log("WARNING: The certificate of a CA in .*/expired.crt has expired")
 
 
 def test_a_folder_of_authorities_admits_their_clients_and_no_self_signed_one(start, tmp_path):

@@ -120,7 +120,7 @@ def test_the_bus_stays_if_its_new_port_is_taken(start):
             open_tls(node)
             stack.enter_context(socket.create_server(("127.0.0.1", node.tls_port + 10000)))
             node.config_set("tls-cluster", "yes")
-            node.wait_log("The cluster bus can't move to port %d .* stays on %d" % (node.tls_port + 10000, node.bus))
+            node.wait_log("Can't move the cluster bus to port %d .* remains on port %d" % (node.tls_port + 10000, node.bus))
         reconnected(nodes)
         serves(nodes)
 
@@ -130,14 +130,14 @@ def test_a_refused_change_leaves_the_bus_alone(start):
     for change in (["tls-cluster", "yes"], ["port", second.port], ["port", free_port(), "tls-cluster", "yes"]):
         assert isinstance(ask(first, "CONFIG", "SET", *change), Error)
     reconnected(nodes)
-    assert "The cluster bus" not in first.log()
+    assert not re.search("(The|move the) cluster bus", first.log())
 
 
 def test_a_bus_whose_announced_port_is_fixed_stays_with_a_warning(start):
     node, = cluster_of(start, 1)
     open_tls(node)
     node.config_set("cluster-announce-bus-port", node.bus, "tls-cluster", "yes")
-    node.wait_log(r"\(cluster-announce-bus-port is set\) and stays on %d: set cluster-port before a restart" % node.bus)
+    node.wait_log(r"\(cluster-announce-bus-port is set\), so it remains on port %d. Set cluster-port before the next restart" % node.bus)
 
 
 def test_a_handshake_that_ends_after_the_change_makes_no_link(start):

@@ -27,7 +27,7 @@ def serves(port):
 
 def test_a_certificate_that_ends_is_served_with_a_warning(start, tmp_path):
     server = start_tls(start, name="expired")
-    server.wait_log("WARNING: The certificate .*/expired.crt has expired: clients will refuse it")
+    server.wait_log("WARNING: The certificate .*/expired.crt has expired: clients will reject it")
     using = context()
     using.check_hostname = False        # it has only the date against it
     with pytest.raises(ssl.SSLCertVerificationError, match="expired"):
@@ -193,16 +193,16 @@ def test_a_replica_of_the_wrong_kind(start, secure):
         assert c.cmd("PING") == b"PONG"
     port = master.port if secure else master.tls_port
     replica = start([*FAST, *tls_args(free_port(), replication="yes" if secure else "no"), *of_master(port)])
-    master.wait_log("A client speaks TLS to the plain port" if secure else r"wrong version number \(a client without TLS\)")
+    master.wait_log("A client attempted a TLS handshake on the plaintext port" if secure else r"wrong version number \(the client is not using TLS\)")
     replica.wait_log("handshake failure" if secure else "this port speaks TLS only")
 
 
 def test_sentinels_warn_of_ports_that_others_cannot_reach(start):
     master = start()
     for lines, why in (("tls-replication yes\ntls-cert-file %s\ntls-key-file %s\ntls-ca-cert-file %s\n" %
-                        (at("server.crt"), at("server.key"), at("ca.crt")), "tls-replication is on without a tls-port"),
+                        (at("server.crt"), at("server.key"), at("ca.crt")), "tls-replication is enabled without a tls-port"),
                        ("port 0\ntls-port %d\ntls-cert-file %s\ntls-key-file %s\ntls-ca-cert-file %s\n" %
-                        (free_port(), at("server.crt"), at("server.key"), at("ca.crt")), "There is no plain port")):
+                        (free_port(), at("server.crt"), at("server.key"), at("ca.crt")), "The plaintext port and tls-replication are both disabled")):
         sentinel = Sentinel(master, harness.BINARY)
         sentinel.conf += lines
         sentinel.start(wait=False)

@@ -52,7 +52,7 @@ def test_replication_with_a_certificate_of_45_kb(start, tmp_path):
     master = start_tls(start, ["--repl-diskless-sync-delay", 0], **files)
     replica = start_tls(start, ["--replicaof", "127.0.0.1", master.tls_port], **files)
     wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 20, what="the replica is in sync")
-    assert master.info("tls")["tls_handshake_errors"] == "0" and "too many new keys" not in replica.log()
+    assert master.info("tls")["tls_handshake_errors"] == "0" and "too many TLS key update" not in replica.log()
 
 
 def test_a_pipe_as_key_file_is_rejected_with_the_reason(start):

@@ -149,7 +149,7 @@ def test_a_sentinel_renews_its_certificate(member, tmp_path):
             old = c.socket.getpeercert()["serialNumber"]
             for end in (".crt", ".key"):
                 shutil.copy(at("rsa" + end), tmp_path / ("mine" + end))
-            sentinel.wait_log("The TLS files have changed: new connections use them")
+            sentinel.wait_log("The TLS files were reloaded and apply to new connections")
             assert c.cmd("PING") == b"PONG"
         using = context()
         using.check_hostname = False

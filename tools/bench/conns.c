@@ -45,7 +45,7 @@ int conns_probe(const struct options *o, struct target *ret_target, struct buf *
     if (e == 0)
         e = target_probe(ret_target, o, &wire);
     wire_close(&wire);
-    return e < 0 ? tell(ret_error, o, "no sensible answer from", e) : 0;
+    return e < 0 ? tell(ret_error, o, "invalid reply from", e) : 0;
 }
 
 static void allow_files(uint32_t n)
@@ -76,7 +76,7 @@ int conns_open(const struct options *o, const struct workload *w, struct conn **
 {
     uint32_t n = o->connections;
     if ((uint64_t)n * o->pipeline * w->request_max > OUTPUT_BYTES_MAX && !o->idle) {
-        (void)buf_append_str(ret_error, "connections x pipeline x request size is too much memory");
+        (void)buf_append_str(ret_error, "not enough memory for connections x pipeline x request size");
         return -EINVAL;
     }
     allow_files(n + FILES_SPARE);

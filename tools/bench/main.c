@@ -30,7 +30,7 @@ static int report(const struct options *o, const struct run_result *r)
     if (o->svg) {
         int e = report_svg(o->svg, o, r);
         if (e < 0)
-            return complain("cannot write the picture: ", strerror(-e));
+            return complain("cannot write the chart: ", strerror(-e));
     }
     if (fflush(stdout) != 0)
         return complain("cannot write the report", "");

@@ -93,8 +93,7 @@ static void trouble(FILE *f, const struct options *o, const struct run_result *r
     if (r->unanswered)
         fprintf(f, "UNANSWERED    %llu requests\n", (unsigned long long)r->unanswered);
     if (!r->complete)
-        fprintf(f, "INCOMPLETE    %s\n",
-                o->requests || o->load ? "the time was over first" : "interrupted");
+        fprintf(f, "INCOMPLETE    %s\n", o->requests || o->load ? "the time limit was reached" : "interrupted");
 }
 
 static void memory_line(FILE *f, const struct options *o, const struct run_result *r)
@@ -102,8 +101,7 @@ static void memory_line(FILE *f, const struct options *o, const struct run_resul
     if (!r->rss_before || !r->rss_after)
         return;
     double grown = (double)r->rss_after - (double)r->rss_before;
-    fprintf(f, "server RSS    %.1f MB, %+.1f MB in the run", (double)r->rss_after / 1e6,
-            grown / 1e6);
+    fprintf(f, "server RSS    %.1f MB, %+.1f MB during the run", (double)r->rss_after / 1e6, grown / 1e6);
     if (o->idle)
         fprintf(f, ", %.0f bytes per connection", grown / o->connections);
     fputc('\n', f);
@@ -120,7 +118,7 @@ void report_text(FILE *f, const struct options *o, const struct run_result *r)
                 (double)r->bytes_in * mega, (double)r->bytes_out * mega);
         fprintf(f, "CPU           server ");
         if (r->server_known)
-            fprintf(f, "%.3f us per request (%.0f %% of a core)", report_server_cpu_us(r),
+            fprintf(f, "%.3f us per request (%.0f%% of a core)", report_server_cpu_us(r),
                     (double)r->server_cpu_ns / r->seconds / 1e7);
         else
             fprintf(f, "unknown (not local?)");

@@ -55,7 +55,7 @@ static bool expand_name(struct builder *b, struct buf *argument, const char *pre
     uint64_t n = source == PATCH_KEY ? b->options->keyspace : b->options->fields;
     size_t prefix_n = strlen(prefix), size = b->options->key_size;
     if (size < prefix_n + digits_for(n))
-        return fail(b, "--key-size is too small for the key space behind the prefix ", prefix);
+        return fail(b, "--key-size is too small for --keyspace with the prefix ", prefix);
     size_t digits = size - prefix_n;
     if (digits > NUM_I64_MAX - 1) /* more than any number needs: the rest are zeros of the prefix */
         digits = NUM_I64_MAX - 1;
@@ -196,7 +196,7 @@ static bool add_command(struct workload *w, struct builder *b, struct bytes text
     size_t argc;
     bool ok = text_split(text, &arena, &argv, &argc) && argc > 0;
     if (!ok)
-        (void)fail(b, "an empty command, or unbalanced quotes in it", "");
+        (void)fail(b, "a command is empty or has unbalanced quotes", "");
     struct workload_command *c = &w->commands[w->commands_n];
     if (ok) {
         uint32_t n = forms_for(b->options, argv, argc);
@@ -220,7 +220,7 @@ static bool add_builtin(struct workload *w, struct builder *b, struct bytes name
 {
     const struct builtin *f = builtin_find(name);
     if (!f) {
-        (void)buf_append_str(b->error, "--mix has no command ");
+        (void)buf_append_str(b->error, "unknown command in --mix: ");
         (void)buf_append(b->error, name);
         return false;
     }
@@ -243,7 +243,7 @@ static bool add_mix(struct workload *w, struct builder *b, const char *mix)
         double weight = 1;
         if (name_n < n && (!num_parse_double(bytes_of(p + name_n + 1, n - name_n - 1), &weight) ||
                            !(weight > 0) || weight > 1e9))
-            return fail(b, "--mix takes NAME:WEIGHT,... with weights above 0, not ", mix);
+            return fail(b, "--mix expects NAME:WEIGHT,... with weights above 0, not ", mix);
         if (!add_builtin(w, b, bytes_of(p, name_n), weight))
             return false;
         p += n + (p[n] == ',');

@@ -47,9 +47,9 @@ static void print_replica(const struct lag_sample *s, const struct lag_replica *
     print_bytes(bytes, (double)r->lag_bytes);
     print_rate(drain, r->drain);
     if (r->leaves_s >= 0)
-        snprintf(leaves, sizeof(leaves), "leaves the backlog in %.0f s", r->leaves_s);
+        snprintf(leaves, sizeof(leaves), "falls out of the backlog in %.0f s", r->leaves_s);
     else if (r->lag_bytes > s->backlog_size)
-        snprintf(leaves, sizeof(leaves), "behind the backlog");
+        snprintf(leaves, sizeof(leaves), "beyond the backlog");
     fprintf(f, "  %-24s %-12s %s%10s%s %12s %14s  %s\n", r->name, r->state, colours ? colour_of(r) : "", age,
             colours ? "\033[0m" : "", bytes, drain, leaves);
 }
@@ -70,7 +70,7 @@ static void each_gone(const struct lag_sample *s, void (*each)(const char *name,
 
 static void print_gone(const char *name, double gone_s, void *f)
 {
-    fprintf(f, "  %-24s gone: it left %.0f s ago\n", name, gone_s);
+    fprintf(f, "  %-24s disconnected %.0f s ago\n", name, gone_s);
 }
 
 void lag_print_text(const struct lag_sample *s, const char *address, bool colours, FILE *f)
@@ -81,7 +81,7 @@ void lag_print_text(const struct lag_sample *s, const char *address, bool colour
     fprintf(f, "%s  %s  offset %lld  backlog %s  writes %s\n", address, s->role, (long long)s->offset, size, rate);
     if (s->master[0]) {
         print_age(age, s->own_lag_ms);
-        fprintf(f, "  follows %s, link %s, data %s old\n", s->master, s->link, age);
+        fprintf(f, "  replica of %s, link %s, lag %s\n", s->master, s->link, age);
     }
     if (s->replicas_n == 0) {
         fprintf(f, "  no replicas\n");

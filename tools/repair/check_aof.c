@@ -166,9 +166,10 @@ static void check_commands(struct text *t, int64_t until)
             t->good = at;
     }
     if (t->good < t->size && !t->too_young)
-        damaged(t, in_multi && at == t->size ? "a transaction is not finished"
-                   : t->in.n - used && t->in.p[used] != '*' && t->in.p[used] != '#' ? "this is no command"
-                                                                                      : "a command is cut or damaged");
+        damaged(t, in_multi && at == t->size ? "unterminated transaction"
+                   : t->in.n - used && t->in.p[used] != '*' && t->in.p[used] != '#'
+                       ? "invalid command"
+                       : "a command is truncated or corrupt");
     arena_done(&arena);
     say_progress_over();
 }
@@ -211,8 +212,8 @@ static bool cut(const struct repair_options *o, const struct text *t)
     char kept[4200], question[9000];
     snprintf(kept, sizeof(kept), "%s.cut-%" PRIu64, t->path, t->good);
     snprintf(question, sizeof(question),
-             "%s will be cut from %" PRIu64 " to %" PRIu64 " bytes. What is cut off is kept as %s.", t->path, t->size,
-             t->good, kept);
+             "%s will be truncated from %" PRIu64 " to %" PRIu64 " bytes. The removed part will be saved as %s.",
+             t->path, t->size, t->good, kept);
     if (!say_confirm(o, question))
         return false;
     int fd = open(t->path, O_RDWR | O_CLOEXEC), copy = open(kept, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
@@ -228,7 +229,7 @@ static bool cut(const struct repair_options *o, const struct text *t)
     if (r < 0)
         return complain(t->path, strerror(-r)) == 0;
     if (!o->json)
-        printf("%s is repaired.\n", t->path);
+        printf("%s was repaired.\n", t->path);
     return true;
 }
 
@@ -237,13 +238,12 @@ static bool cut(const struct repair_options *o, const struct text *t)
 static void print_text(const struct text *t)
 {
     if (t->reason[0])
-        printf("%s: DAMAGED behind byte %" PRIu64 " of %" PRIu64 ": %s.\n", t->path, t->good, t->size, t->reason);
+        printf("%s: DAMAGED after byte %" PRIu64 " of %" PRIu64 ": %s.\n", t->path, t->good, t->size, t->reason);
     else if (t->too_young)
-        printf("%s: whole; younger commands begin behind byte %" PRIu64 " of %" PRIu64 ".\n", t->path, t->good,
-               t->size);
+        printf("%s: intact; newer commands begin after byte %" PRIu64 " of %" PRIu64 ".\n", t->path, t->good, t->size);
     else
-        printf("%s: whole. %" PRIu64 " keys in an image, %" PRIu64 " commands, %" PRIu64 " bytes.\n", t->path, t->keys,
-               t->commands, t->size);
+        printf("%s: intact. %" PRIu64 " keys in RDB format, %" PRIu64 " commands, %" PRIu64 " bytes.\n", t->path,
+               t->keys, t->commands, t->size);
 }
 
 static void print_json(struct json *j, const struct text *t, bool repaired)
@@ -274,9 +274,9 @@ static bool check_one(const struct repair_options *o, const char *path, bool las
         print_text(&t);
     if (!fine && (o->fix || t.too_young)) {
         if (t.image_bad)
-            (void)complain(path, "the damage is in the image at the beginning: try ouro-check-rdb --fix on it");
+            (void)complain(path, "the corruption is in the RDB preamble; try ouro-check-rdb --fix on this file");
         else if (!last)
-            (void)complain(path, "only the last file can be cut: the files behind it would not fit");
+            (void)complain(path, "only the last file can be truncated, because later files depend on the earlier ones");
         else
             repaired = cut(o, &t);
     }
@@ -301,7 +301,7 @@ static bool check_manifest(const struct repair_options *o, struct json *j)
         (void)close(fd);
     bool fine = fd >= 0 && n == 0;
     if (!fine)
-        (void)complain(o->path, n > 0 ? "it is too large for a manifest" : strerror(why));
+        (void)complain(o->path, n > 0 ? "the file is too large to be a manifest" : strerror(why));
     else if (aof_manifest_read(buf_bytes(&text), &m, &error) < 0)
         fine = complain(o->path, buf_cstr(&error)) == 0;
     const struct aof_file *last = fine ? aof_manifest_last(&m) : NULL;

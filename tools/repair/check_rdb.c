@@ -122,16 +122,18 @@ static void print_text(const struct repair_options *o, const struct image *m)
     const struct rdb_load_report *p = &m->report;
     char reason[512];
     if (p->error.failure != RDB_FINE) {
-        printf("%s: %s at byte %" PRIu64 " of %" PRIu64 ": %s.\n%" PRIu64 " keys before it are whole.\n", o->path,
-               is_damaged(m) ? "DAMAGED" : "can't be read", p->error.offset, m->size, image_reason(p, reason),
+        printf("%s: %s at byte %" PRIu64 " of %" PRIu64 ": %s.\n%" PRIu64 " keys before that point are intact.\n",
+               o->path, is_damaged(m) ? "DAMAGED" : "can't be read", p->error.offset, m->size, image_reason(p, reason),
                image_keys(m));
         return;
     }
-    printf("%s: whole. RDB version %d%s%s, %" PRIu64 " keys, %" PRIu64 " bytes, %s.\n", o->path, p->version,
-           !p->redis_ver[0] ? "" : p->of_valkey ? " of Valkey " : " of Redis ", p->redis_ver, image_keys(m), m->size,
-           p->checked ? "the checksum is right" : "without a checksum");
+    printf("%s: intact. RDB version %d%s%s, %" PRIu64 " keys, %" PRIu64 " bytes, %s.\n", o->path, p->version,
+           !p->redis_ver[0] ? ""
+           : p->of_valkey   ? " of Valkey "
+                            : " of Redis ",
+           p->redis_ver, image_keys(m), m->size, p->checked ? "checksum OK" : "no checksum");
     if (p->foreign)
-        printf("%" PRIu64 " keys of types that the server does not have are not counted.\n", p->foreign);
+        printf("%" PRIu64 " keys of unsupported types were not counted.\n", p->foreign);
 }
 
 /* The new file is whole and on the disk before the old one is touched. */
@@ -141,10 +143,10 @@ static bool exchange(const struct repair_options *o, struct image *m)
     snprintf(fresh, sizeof(fresh), "%s.repaired", o->path);
     snprintf(damaged, sizeof(damaged), "%s.damaged", o->path);
     if (image_keys(m) == 0 && m->functions_n == 0) {
-        fprintf(stderr, "ouro-check-rdb: nothing before the damage can be kept\n");
+        fprintf(stderr, "ouro-check-rdb: no data before the corruption can be recovered\n");
         return false;
     }
-    snprintf(question, sizeof(question), "%s will have %" PRIu64 " keys. The damaged file is kept as %s.", o->path,
+    snprintf(question, sizeof(question), "%s will contain %" PRIu64 " keys. The original will be saved as %s.", o->path,
              image_keys(m), damaged);
     if (!say_confirm(o, question))
         return false;
@@ -162,7 +164,7 @@ static bool exchange(const struct repair_options *o, struct image *m)
     if (r < 0)
         return complain(o->path, -r) == 0;
     if (!o->json)
-        printf("%s is repaired.\n", o->path);
+        printf("%s was repaired.\n", o->path);
     return true;
 }
 
@@ -185,7 +187,7 @@ int main(int argc, char **argv)
     if (!o.json)
         print_text(&o, &m);
     if (!whole && o.fix && !is_damaged(&m))
-        fprintf(stderr, "ouro-check-rdb: this is no damage, so nothing is repaired\n");
+        fprintf(stderr, "ouro-check-rdb: the error is not corruption, so there is nothing to repair\n");
     else if (!whole && o.fix)
         repaired = exchange(&o, &m);
     if (o.json)

@@ -124,7 +124,7 @@ void image_done(struct image *m)
 const char *image_reason(const struct rdb_load_report *p, char text[static 512])
 {
     const char *what = p->error.failure == RDB_IO          ? strerror(-p->error.io)
-                       : p->error.failure == RDB_CUT_SHORT ? "the file ends too early"
+                       : p->error.failure == RDB_CUT_SHORT ? "unexpected end of file"
                                                            : p->error.reason;
     snprintf(text, 512, "%s%s%s", what, p->key[0] ? ", in the key " : "", p->key);
     return text;

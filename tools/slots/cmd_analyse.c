@@ -72,7 +72,7 @@ static bool read_live(struct analysis *a)
     bool ok = !live_error(l);
     ok = ok && read_slots(a, l) && live_keys(l, &a->map, a->o->sample ? a->o->sample : SAMPLE, take_key, a, &a->share);
     if (!ok)
-        (void)complain("%s", live_error(l) ? live_error(l) : "the server answers strangely");
+        (void)complain("%s", live_error(l) ? live_error(l) : "unexpected reply from the server");
     live_close(l);
     a->has[BY_MEMORY] = true;
     return ok;
@@ -85,7 +85,7 @@ static bool choose_metric(struct analysis *a)
     a->by = a->o->by_given ? a->o->by : a->has[BY_MEMORY] ? BY_MEMORY : BY_KEYS;
     if (a->has[a->by])
         return true;
-    (void)complain("there is nothing about %s of single keys here", metric_names[a->by]);
+    (void)complain("this source has no per-key data for %s", metric_names[a->by]);
     return false;
 }
 
@@ -168,7 +168,7 @@ static int find_heaviest(const struct analysis *a, const struct tag **ret_tags, 
 static void report_tags(const struct analysis *a, const struct tag **heaviest, int n)
 {
     double total = tags_total(a->tags, a->by);
-    printf("%llu keys, %llu hash tags; keys with a tag: %.1f %% of %s\n", (unsigned long long)tags_keys(a->tags),
+    printf("%llu keys, %llu hash tags; keys with a tag: %.1f%% of %s\n", (unsigned long long)tags_keys(a->tags),
            (unsigned long long)tags_count(a->tags), total > 0 ? tags_tagged(a->tags, a->by) * 100 / total : 0,
            metric_names[a->by]);
     if (a->slots)

@@ -145,11 +145,11 @@ static bool keys_are_safe(struct creation *k, bool slots_are_missing)
         int keys = has_keys(k, i);
         if (keys > 0 && slots_are_missing)
             live_fail(k->live,
-                      "%s holds keys, and the cluster lacks slots: give it all of them with 'redis-cli --cluster fix', "
-                      "or empty it first",
+                      "%s has keys, and some slots are unassigned. Assign them with 'redis-cli --cluster fix', or "
+                      "flush the node first",
                       k->o->nodes[i]);
         else if (keys > 0 && known && !line_of(known, k->nodes[i].id))
-            live_fail(k->live, "%s holds keys of another cluster: empty it first", k->o->nodes[i]);
+            live_fail(k->live, "%s has keys from another cluster; flush it first", k->o->nodes[i]);
         else if (keys > 0 && !known)
             known = ask(k, &k->nodes[i], "CLUSTER NODES");
         safe = !live_error(k->live);
@@ -220,7 +220,7 @@ static bool await(struct creation *k, bool roles)
         else if (live_error(k->live))
             return false;
         else if (!in_time(k)) {
-            live_fail(k->live, "%s does not find the cluster whole after %d s", k->o->nodes[i], k->o->wait_s);
+            live_fail(k->live, "%s does not report a complete cluster after %d s", k->o->nodes[i], k->o->wait_s);
             return false;
         }
     }
@@ -271,8 +271,7 @@ static bool create(struct creation *k)
 static void report(const struct creation *k)
 {
     if (!k->o->json) {
-        printf("%s a cluster of %d nodes, %d of them masters\n", k->changed ? "made" : "it is already", k->n,
-               k->masters);
+        printf("%s a cluster of %d nodes with %d masters\n", k->changed ? "created" : "already", k->n, k->masters);
         return;
     }
     struct json j = JSON_INIT;
@@ -294,7 +293,7 @@ int cmd_create(const struct options *o)
 {
     int masters = o->nodes_n / (1 + o->replicas);
     if (masters < 1)
-        return complain("%d nodes are too few for masters with %d replicas each", o->nodes_n, o->replicas);
+        return complain("%d nodes are not enough for masters with %d replicas each", o->nodes_n, o->replicas);
     struct creation k = { .o = o, .n = o->nodes_n, .masters = masters, .live = live_bare(o) };
     k.nodes = mem_zalloc((size_t)k.n * sizeof(*k.nodes));
     k.deadline = clock_monotonic_us() + (usec_t)o->wait_s * 1000000;
@@ -302,7 +301,7 @@ int cmd_create(const struct options *o)
     if (create(&k))
         report(&k);
     else
-        code = complain("%s", live_error(k.live) ? live_error(k.live) : "a node answers strangely");
+        code = complain("%s", live_error(k.live) ? live_error(k.live) : "unexpected reply from a node");
     for (int i = 0; i < k.n; i++)
         if (k.nodes[i].c)
             redisFree(k.nodes[i].c);

@@ -56,9 +56,8 @@ static void warn_of_open_slots(const struct planning *p, struct live *l)
     (void)open_slots_find(l, &p->map, &open);
     for (int i = 0; i < open.n; i++)
         if (open.list[i].importing)
-            (void)complain("warning: slot %d is on its way from %s to %s; its keys lie on both. "
-                           "The plan that began it "
-                           "ends it when run again, or redis-cli --cluster fix",
+            (void)complain("warning: slot %d is migrating from %s to %s, and both have its keys. To finish the "
+                           "migration, rerun the plan that started it or run redis-cli --cluster fix",
                            open.list[i].slot, open.list[i].other, p->map.masters[open.list[i].master].id);
     open_slots_done(&open);
 }
@@ -69,17 +68,17 @@ static bool read_cluster(struct planning *p)
     int sample = p->o->sample ? p->o->sample : SAMPLE;
     bool has[METRICS] = { false };
     if (!live_error(l) && !live_is_cluster(l))
-        live_fail(l, "%s is not a node of a cluster", p->o->what);
+        live_fail(l, "%s is not a cluster node", p->o->what);
     if (!live_error(l))
         warn_of_open_slots(p, l);
     bool ok = !live_error(l) && live_slot_loads(l, &p->map, sample, has);
     if (ok && p->o->over_s > 0)
         ok = measure_rates(p, l, sample, has);
     if (ok && !has[p->o->by])
-        live_fail(l, "not all nodes count %s by slot", metric_names[p->o->by]);
+        live_fail(l, "not all nodes report %s per slot", metric_names[p->o->by]);
     ok = ok && !live_error(l);
     if (!ok)
-        (void)complain("%s", live_error(l) ? live_error(l) : "the cluster answers strangely");
+        (void)complain("%s", live_error(l) ? live_error(l) : "unexpected reply from the cluster");
     live_close(l);
     return ok;
 }
@@ -97,8 +96,8 @@ static void report_heaviest(const struct planning *p)
     }
     double most = p->map.loads[heaviest].of[p->o->by];
     if (most * p->map.masters_n > all)
-        printf("slot %d alone has %.0f %% of all, and a slot can't be split: `ouro-slots analyse --by %s` names its "
-               "hash tag\n",
+        printf("slot %d alone has %.0f%% of the total, and a slot cannot be split. To find its hash tag, run "
+               "`ouro-slots analyse --by %s`\n",
                heaviest, 100 * most / all, metric_names[p->o->by]);
 }
 
@@ -106,18 +105,18 @@ static void report_text(const struct planning *p)
 {
     const struct plan *plan = &p->plan;
     bool colour = !p->o->no_color && isatty(STDOUT_FILENO);
-    printf("before (by %s): heaviest master %.2f times the mean\n", metric_names[p->o->by], plan->before);
+    printf("before (by %s): the most loaded master is at %.2f times the mean\n", metric_names[p->o->by], plan->before);
     picture_bars(stdout, &p->map, p->map.owner, p->o->by);
     if (p->o->map)
         picture_text(stdout, &p->map, p->map.owner, p->o->by, colour);
-    printf("after: heaviest master %.2f times the mean\n", plan->after);
+    printf("after: the most loaded master is at %.2f times the mean\n", plan->after);
     picture_bars(stdout, &p->map, plan->owner, p->o->by);
     if (p->o->map)
         picture_text(stdout, &p->map, plan->owner, p->o->by, colour);
     char memory[METRIC_TEXT_MAX];
-    printf("\n%d slots move: %.0f keys, %s\n", plan->moves_n, plan->moved_load.of[BY_KEYS],
+    printf("\n%d slots to move: %.0f keys, %s\n", plan->moves_n, plan->moved_load.of[BY_KEYS],
            metric_format(memory, BY_MEMORY, plan->moved_load.of[BY_MEMORY]));
-    printf("the best possible is at least %.4f times the mean; this is %.1f %% above it\n", plan->bound,
+    printf("the best possible balance is at least %.4f times the mean; this plan is %.1f%% above that\n", plan->bound,
            (plan->after / plan->bound - 1) * 100);
     report_heaviest(p);
     if (plan->moves_n && !p->o->out)
@@ -179,7 +178,7 @@ static int write_files(const struct planning *p)
         if (!f)
             return 1;
         char title[160];
-        (void)snprintf(title, sizeof(title), "%.100s: %d slots move", p->o->what, p->plan.moves_n);
+        (void)snprintf(title, sizeof(title), "%.100s: %d slots to move", p->o->what, p->plan.moves_n);
         picture_svg(f, &p->map, p->plan.owner, p->o->by, title);
         if (fclose(f) != 0)
             return complain("%s: could not be written", p->o->svg);
@@ -187,7 +186,7 @@ static int write_files(const struct planning *p)
     if (!p->o->out)
         return 0;
     if (!p->o->live)
-        return complain("--out needs a cluster: the plan of a table cannot be run");
+        return complain("--out requires a live cluster; a plan computed from a table cannot be run");
     FILE *f = open_for_writing(p->o->out);
     if (!f)
         return 1;
@@ -195,7 +194,7 @@ static int write_files(const struct planning *p)
     if (fclose(f) != 0 || r < 0)
         return complain("%s: could not be written", p->o->out);
     if (!p->o->json)
-        printf("ouro-slots run %s    moves them\n", p->o->out);
+        printf("ouro-slots run %s    # executes this plan\n", p->o->out);
     return 0;
 }
 

@@ -200,23 +200,21 @@ static enum outcome move_slot(struct running *r, const struct planned_move *m)
     int from = find_master(&r->map, from_id), to = find_master(&r->map, to_id),
         owner = r->map.owner[m->slot];
     if (to < 0) {
-        live_fail(r->live,
-                  "slot %d should go to %s, which is no master that is up: make a new plan, or "
-                  "bring it back",
+        live_fail(r->live, "the target of slot %d, %s, is not a reachable master; make a new plan or restore the node",
                   m->slot, m->to);
         return FAILED;
     }
     if (owner == to)
         return MOVED; /* stopped between the last word and its note */
     if (owner != from) {
-        live_fail(r->live, "slot %d is not with %s any more: make a new plan", m->slot, m->from);
+        live_fail(r->live, "slot %d is no longer owned by %s; make a new plan", m->slot, m->from);
         return FAILED;
     }
     const struct open_slot *open = open_slots_conflict(&r->open, &r->map, m->slot, from_id, to_id);
     if (open) {
         live_fail(r->live,
-                  "slot %d is on its way %s %s already: end that first (its own plan, or redis-cli "
-                  "--cluster fix)",
+                  "slot %d is already migrating %s %s; finish that migration first with its plan or with redis-cli "
+                  "--cluster fix",
                   m->slot, open->importing ? "from" : "to", open->other);
         return FAILED;
     }
@@ -251,7 +249,7 @@ static bool read_plan(struct running *r)
     bool ok = planfile_read(f, &r->plan, &line);
     (void)fclose(f);
     if (!ok)
-        (void)complain("%s, line %ld: not a plan of ouro-slots", r->o->what, line);
+        (void)complain("%s, line %ld: not an ouro-slots plan", r->o->what, line);
     for (int i = 0; i < r->plan.moves_n; i++)
         r->left += !r->plan.moves[i].done;
     return ok;
@@ -268,11 +266,10 @@ static int work_off(struct running *r)
     }
     tell(r, true);
     if (live_error(r->live))
-        return complain("%s; what is done is noted%s", live_error(r->live),
-                        strstr(live_error(r->live), "make a new plan") ? ""
-                                                                       : ", run it again to go on");
+        return complain("%s; progress has been saved%s", live_error(r->live),
+                        strstr(live_error(r->live), "make a new plan") ? "" : ", run the command again to resume");
     if (r->left && !r->o->json)
-        printf("stopped; run it again to go on\n");
+        printf("stopped; run the command again to resume\n");
     return 0;
 }
 
@@ -291,7 +288,7 @@ static bool connect_to_one(struct running *r)
         }
         r->live = live_open(&r->seed, &r->map);
         if (!live_error(r->live) && !live_is_cluster(r->live))
-            live_fail(r->live, "%s:%d is not a node of a cluster", r->seed.server.host, r->seed.server.port);
+            live_fail(r->live, "%s:%d is not a cluster node", r->seed.server.host, r->seed.server.port);
         if (!live_error(r->live))
             return open_slots_find(r->live, &r->map, &r->open);
     }

@@ -252,7 +252,7 @@ static void learn(struct live *l, struct slot_map *map)
         parse_node(l, line, map);
     freeReplyObject(r);
     if (map->masters_n == 0)
-        live_fail(l, "the cluster has no masters that are up");
+        live_fail(l, "the cluster has no reachable masters");
 }
 
 struct live *live_bare(const struct options *o)
@@ -373,7 +373,7 @@ int64_t live_slot_keys(struct live *l, redisContext *c, int slot)
         return -1;
     live_forget_error(l); /* not known there, or not allowed */
     if (live_next_db(l, c, 1) >= 0)
-        live_fail(l, "%s:%d has several databases: this needs CLUSTER SLOT-STATS", c->tcp.host, c->tcp.port);
+        live_fail(l, "%s:%d has multiple databases, which requires CLUSTER SLOT-STATS", c->tcp.host, c->tcp.port);
     return live_error(l) ? -1 : 0;
 }
 

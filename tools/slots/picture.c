@@ -74,7 +74,7 @@ static void rows(FILE *to, const struct slot_map *m, const int16_t owner[SLOTS],
 
 void picture_text(FILE *to, const struct slot_map *m, const int16_t owner[SLOTS], enum metric by, bool colour)
 {
-    fprintf(to, "16384 slots by %s, 16 a character: ░ below half of the mean, ▒ about, ▓ over 1.5, █ over 4 times\n",
+    fprintf(to, "16384 slots by %s, 16 per character: ░ below half the mean, ▒ near the mean, ▓ over 1.5x, █ over 4x\n",
             metric_names[by]);
     rows(to, m, owner, by, colour, false);
     if (colour || m->masters_n < 2)
@@ -202,8 +202,14 @@ void picture_svg(FILE *to, const struct slot_map *m, const int16_t *after, enum 
     for (int i = 0; i < panels; i++) {
         int x = GAP / 2 + i * panel;
         const int16_t *owner = i ? after : m->owner;
-        fprintf(to, "<text x=\"%d\" y=\"%d\">%s: slot 0 top left, 128 a row; colour: owner, darker: more %s%s</text>\n",
-                x, TOP - 8, !after ? "now" : i ? "after" : "before", metric_names[by], i ? ", framed: moved" : "");
+        fprintf(to,
+                "<text x=\"%d\" y=\"%d\">%s: slot 0 at top left, 128 per row; color: owner, darker: more "
+                "%s%s</text>\n",
+                x, TOP - 8,
+                !after ? "now"
+                : i    ? "after"
+                       : "before",
+                metric_names[by], i ? ", outlined: moved" : "");
         svg_map(to, m, owner, i ? m->owner : NULL, by, heaviest, x);
         svg_bars(to, m, owner, by, x + MAP + GAP / 2);
     }

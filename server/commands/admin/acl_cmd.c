@@ -217,7 +217,7 @@ static void cmd_load(struct call *c)
     if (!has_file(c))
         return;
     if (acl_load(acl_of(c), &error) == 0) {
-        events_note(node_events(c->node), EVENT_ACL, "users read from the ACL file by %s", c->client->user->name);
+        events_note(node_events(c->node), EVENT_ACL, "ACL file reloaded by %s", c->client->user->name);
         reply_ok(c);
     } else {
         resp_errorf(c->w, "ERR %s", buf_cstr(&error));

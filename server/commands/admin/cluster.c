@@ -95,7 +95,7 @@ static bool knows_its_data(struct call *c)
 {
     if (!cluster_awaits_data(cluster_of(c)))
         return true;
-    reply_error(c, "CLUSTERDOWN This master has just started, and asks its replicas whether they have newer data");
+    reply_error(c, "CLUSTERDOWN This master has just started and is checking whether its replicas have newer data");
     return false;
 }
 
@@ -204,8 +204,10 @@ static void cmd_getkeysinslot(struct call *c)
         return;
     }
     if (forgets_databases(c, (unsigned)slot)) {
-        resp_errorf(c->w, "ERR Hash slot %d still has keys in other databases than %d: SELECT and move each of them "
-                    "(cluster-databases)", (int)slot, db_id(c->db));
+        resp_errorf(c->w,
+                    "ERR Hash slot %d still has keys in databases other than %d: SELECT each database and "
+                    "migrate its keys (cluster-databases)",
+                    (int)slot, db_id(c->db));
         return;
     }
     uint64_t there = db_slot_size(c->db, (unsigned)slot), cursor = 0;
@@ -362,7 +364,7 @@ static void cmd_help(struct call *c)
         "DELSLOTSRANGE <start slot> <end slot> [<start slot> <end slot> ...]",
         "    Delete slots information which are between <start-slot> and <end-slot> from current node.",
         "EXPLAIN <command> [<arg> ...]",
-        "    Return the slots of the command's keys, who serves them, and what this node would answer.",
+        "    Return the slots of the command's keys, their owners, and how this node would route the command.",
         "FAILOVER [FORCE|TAKEOVER]",
         "    Promote current replica node to being a master.",
         "FORGET <node-id>",
@@ -376,7 +378,7 @@ static void cmd_help(struct call *c)
         "KEYSLOT <key>",
         "    Return the hash slot for <key>.",
         "LOAD",
-        "    Return how busy each node is, as it said last.",
+        "    Return the load that each node last reported.",
         "MEET <ip> <port> [<bus-port>]",
         "    Connect nodes into a working cluster.",
         "MYID",
@@ -395,10 +397,10 @@ static void cmd_help(struct call *c)
         "SETSLOT <slot> (IMPORTING <node-id>|MIGRATING <node-id>|STABLE|NODE <node-id>) [TIMEOUT <ms>]",
         "    Set slot state.",
         "SLOT-MAP BY (CPU|MEMORY|KEYS|READS|WRITES)",
-        "    Return a byte for each slot: 0 nothing, 255 the heaviest slot of this node.",
+        "    Return one byte per slot, from 0 (no load) to 255 (the top slot on this node).",
         "SLOT-STATS SLOTSRANGE <start slot> <end slot>",
         "SLOT-STATS ORDERBY <metric> [LIMIT <limit>] [ASC|DESC]",
-        "    Return what was done with the slots of this node.",
+        "    Return usage statistics for this node's slots.",
         "REPLICAS <node-id>",
         "    Return <node-id> replicas.",
         "SAVECONFIG",

@@ -197,7 +197,7 @@ void cmd_cluster_slot_map(struct call *c)
     while (by < SLOT_MEASURES && !arg_is(c, 3, names[by]))
         by++;
     if (by == SLOT_MEASURES) {
-        reply_error(c, "ERR BY takes cpu, memory, keys, reads or writes");
+        reply_error(c, "ERR BY must be cpu, memory, keys, reads or writes");
         return;
     }
     const struct heavy_slots *h = node_heavy_slots(c->node);

@@ -78,7 +78,7 @@ static void restart(struct call *c, bool gracefully)
         if (gracefully)
             history_end(node_history(c->node));
         int r = process_restart(restart_argv(c));
-        log_warning("The program cannot be started again: %s", strerror(-r));
+        log_warning("Cannot restart the server: %s", strerror(-r));
     }
     reply_error(c, "ERR failed to restart the server. Check server logs.");
 }

@@ -51,7 +51,8 @@ static void reply_unknown_group(struct call *c, struct bytes name)
     for (int i = 0; i < EVENT_KINDS; i++)
         if (begins_group(i))
             n += (size_t)snprintf(groups + n, sizeof(groups) - n, "%s%s", i ? ", " : "", event_info[i].group);
-    resp_errorf(c->w, "ERR there is no group '%.*s'. Groups are %s", (int)(name.n < 64 ? name.n : 64), name.p, groups);
+    resp_errorf(c->w, "ERR unknown group '%.*s'. Valid groups are %s", (int)(name.n < 64 ? name.n : 64), name.p,
+                groups);
 }
 
 static bool arg_when(struct call *c, int i, int64_t after_s, struct asked *a, int64_t *ret_s)
@@ -59,7 +60,7 @@ static bool arg_when(struct call *c, int i, int64_t after_s, struct asked *a, in
     struct bytes t = c->argv[i];
     if (when_parse(t, a->now_s, after_s, ret_s))
         return true;
-    resp_errorf(c->w, "ERR '%.*s' is no time. Times look like %s", (int)(t.n < 64 ? t.n : 64), t.p, when_forms);
+    resp_errorf(c->w, "ERR invalid time '%.*s'. Example times: %s", (int)(t.n < 64 ? t.n : 64), t.p, when_forms);
     return false;
 }
 
@@ -169,7 +170,7 @@ static uint64_t parse_patterns(struct call *c, int *ret_options)
                 found = true;
             }
         if (!found) {
-            resp_errorf(c->w, "ERR no series matches '%.*s'. HISTORY SERIES lists them",
+            resp_errorf(c->w, "ERR no series matches '%.*s'. See HISTORY SERIES",
                         (int)(c->argv[i].n < 64 ? c->argv[i].n : 64), c->argv[i].p);
             return 0;
         }
@@ -221,7 +222,7 @@ static void cmd_history_get(struct call *c)
     end_at_newest(image, &a);
     int64_t series_n = __builtin_popcountll(wanted), seconds = a.to_s - a.from_s;
     if (series_n * (a.points < seconds ? a.points : seconds) > NUMBERS_MAX) {
-        resp_errorf(c->w, "ERR %lld series may have %lld POINTS", (long long)series_n,
+        resp_errorf(c->w, "ERR with %lld series, POINTS must be at most %lld", (long long)series_n,
                     (long long)(NUMBERS_MAX / series_n));
         return;
     }
@@ -300,16 +301,16 @@ static void cmd_history_help(struct call *c)
 {
     static const char *const lines[] = {
         "EVENTS [FROM <time>] [TO <time>] [GROUP <group>] [COUNT <n>]",
-        "    Return what happened, the newest first: milliseconds since 1970, kind, how often, text.",
-        "    A group is also the name of a kind. Default: the newest 100.",
+        "    Return events, newest first: Unix time in milliseconds, kind, repeat count and description.",
+        "    GROUP also accepts a single kind. COUNT defaults to 100.",
         "GET <pattern> [<pattern> ...] [FROM <time>] [TO <time>] [POINTS <n>] [MAX]",
-        "    Return series as numbers, the first of them at <from> and a <step> of seconds between them.",
-        "    Null: the server was away. MAX: the worst instead of the mean. Default: 10 minutes in 120 points.",
+        "    Return the values of the matching series, starting at <from> and <step> seconds apart.",
+        "    Null means the server was down. MAX returns peaks instead of means. Default: 10 minutes, 120 points.",
         "REPORT [<from> [<to>]]",
-        "    Return a text on what was unusual, and the events. Default: the last hour.",
+        "    Return a text report of anomalies and events. The default period is the last hour.",
         "SERIES",
-        "    Return the unit, kind and meaning of each series.",
-        "Times are seconds since 1970, -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10.",
+        "    Return the unit, kind and description of each series.",
+        "Example times: 1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10.",
         NULL,
     };
     reply_help(c, lines);

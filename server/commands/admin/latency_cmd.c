@@ -162,11 +162,13 @@ static void cmd_latency_doctor(struct call *c)
         for (int i = 0; i < latency_series_count(l); i++)
             describe_series(&b, latency_series_at(l, i), i + 1);
         buf_append_str(
-            &b, "\nWhat to look at:\n\n"
-                "- SLOWLOG GET names the commands that took long; KEYS, SORT and whole-collection reads on large "
-                "keys are the usual ones. SCAN and its kin do the same work in small steps.\n"
-                "- UNLINK and FLUSHALL ASYNC free large values outside of the command.\n"
-                "- INFO commandstats and LATENCY HISTOGRAM show which commands cost the time.\n");
+            &b, "\n"
+                "What to check:\n"
+                "\n"
+                "- SLOWLOG GET lists slow commands. Common causes are KEYS, SORT and reading a large collection in "
+                "one call. SCAN, HSCAN, SSCAN and ZSCAN do the same work incrementally.\n"
+                "- UNLINK and FLUSHALL ASYNC free large values in the background.\n"
+                "- INFO commandstats and LATENCY HISTOGRAM show which commands use the most time.\n");
     }
     resp_verbatim(c->w, "txt", buf_bytes(&b));
     buf_done(&b);

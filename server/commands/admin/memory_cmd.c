@@ -117,8 +117,11 @@ static void cmd_memory_doctor(struct call *c)
                 "allocator may keep the difference for a while; MEMORY PURGE returns free pages.\n\n",
                 f.peak >> 20);
         if (memory_ratio(f.rss, f.used) > 1.4 && f.rss > f.used + 10 * 1024 * 1024)
-            buf_printf(&b, " * High fragmentation: the process holds %.2f times the memory that the data set takes "
-                           "(mem_fragmentation_ratio).\n\n", memory_ratio(f.rss, f.used));
+            buf_printf(&b,
+                       " * High fragmentation: the RSS of the process is %.2f times the allocated memory "
+                       "(mem_fragmentation_ratio).\n"
+                       "\n",
+                       memory_ratio(f.rss, f.used));
         uint64_t clients = clients_count(node_clients(c->node));
         size_t normal = clients_stats(node_clients(c->node))->memory_normal;
         if (clients && normal / clients > 200 * 1024)

@@ -23,7 +23,7 @@ static void cmd_module_load(struct call *c)
 {
     if (!allowed(c))
         return;
-    log_warning("Module %.*s is not loaded: this server has no modules", (int)(c->argv[2].n < 512 ? c->argv[2].n : 512),
+    log_warning("Cannot load module %.*s: modules are not supported", (int)(c->argv[2].n < 512 ? c->argv[2].n : 512),
                 c->argv[2].p);
     reply_error(c, "ERR Error loading the extension. Please check the server logs.");
 }

@@ -234,9 +234,9 @@ static void cmd_replication_lag(struct call *c)
 
 static void cmd_replication_help(struct call *c)
 {
-    static const char *const lines[] = {
-        "LAG", "    Prints how old the data of each replica are, in milliseconds and bytes.", NULL
-    };
+    static const char *const lines[] = { "LAG",
+                                         "    Return the replication lag of each replica in milliseconds and bytes.",
+                                         NULL };
     reply_help(c, lines);
 }
 

@@ -145,7 +145,7 @@ static void cmd_help(struct call *c)
         "LOAD <script>",
         "    Load a script into the scripts cache without executing it.",
         "SHOW <sha1>",
-        "    Return the text of a script of the scripts cache.",
+        "    Return the source of a cached script.",
         NULL,
     };
     reply_help(c, lines);

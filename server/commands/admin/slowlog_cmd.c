@@ -127,7 +127,7 @@ static void cmd_commandlog_help(struct call *c)
         "LEN <type>",
         "    Return the length of a log.",
         "RESET <type>",
-        "    Empty a log.",
+        "    Clear a log.",
         NULL,
     };
     reply_help(c, lines);

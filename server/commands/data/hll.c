@@ -328,9 +328,9 @@ static void cmd_pfselftest(struct call *c)
     hll_new(&d);
     bool ok = hll_to_dense(&a) && hll_to_dense(&b);
     if (!ok || !registers_hold(&a, command_prng()))
-        reply_error(c, "TESTFAILED a register does not hold its value");
+        reply_error(c, "TESTFAILED a register has the wrong value");
     else if (!counts_well(&d, &b, command_prng()))
-        reply_error(c, "TESTFAILED the count is too far off, or the encodings disagree");
+        reply_error(c, "TESTFAILED the estimate is outside the error bound, or the encodings disagree");
     else
         reply_ok(c);
     buf_done(&a);

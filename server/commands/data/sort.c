@@ -108,7 +108,7 @@ static struct bytes pattern_key(struct call *c, struct bytes pattern, struct byt
     }
     size_t before = (size_t)(star - pattern.p), behind = (size_t)(key_end - star - 1), n;
     if (__builtin_add_overflow(before + behind, element.n, &n))
-        PANIC("the name of a key is too long");
+        PANIC("the key name is too long");
     char *p = arena_alloc(c->arena, n ? n : 1);
     memcpy(p, pattern.p, before);
     memcpy(p + before, element.p, element.n);

@@ -14,7 +14,7 @@ const SPANS = { 600: "10 minutes", 3600: "hour", 21600: "6 hours", 86400: "day" 
 const GRAVE = [["start", /killed|crash/], ["oom"], ["stopped_writes"], ["cluster_state", /fail/], ["clients_full"],
     ["failover"], ["node", /fail|down/], ["replica_gone"], ["link"], ["memory_limit"], ["save", /failed/], ["lag"],
     ["long_turn", /than \d+ s/], ["throttled"], ["fsync"]];
-const OVER = /\b(ends|ended|back|caught up|again|accepted|in all)\b/;
+const OVER = /\b(ends|ended|finished|back|reconnected|is up|caught up|again|accepted|in all)\b/;
 const RARE = ["restart", "memory", "persistence", "replication", "cluster", "clients", "long_turn", "throttled"];
 const POINTS = 200; // of each line: with 1500 numbers /r ends
 const past = { span: 3600, until: "", moment: null };

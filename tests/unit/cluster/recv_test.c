@@ -543,7 +543,7 @@ Test(recv, no_vote_without_reason)
     } cases[] = {
         { "its master lives", false, false, false, false, false, 4 },
         { "its master lives, but it is a manual failover", false, true, false, false, true, 4 },
-        { "its epoch is over", true, false, false, false, false, 2 },
+        { "its epoch is outdated", true, false, false, false, false, 2 },
         { "a second vote in one epoch", true, false, true, true, false, 4 },
         { "a second vote later, for the same replica", true, false, true, false, true, 5 },
     };

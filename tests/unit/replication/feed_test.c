@@ -157,7 +157,7 @@ static int64_t cut_off(struct bench *b, struct file *f)
     repl_view(b->r, b->env.now, &v);
     cr_assert_gt(v.backlog_first, 30001);
     simple(b, REPL_PEER_DOWN, 5);
-    said(b, "is kept in the spill file");
+    said(b, "Keeping the unread data of replica");
     return 30000;
 }
 

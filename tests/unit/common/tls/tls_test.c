@@ -526,7 +526,7 @@ Test(tls, new_keys_without_data_have_an_end)
     }
     cr_expect_eq(state, TLS_FAILED);
     cr_expect(keys > 1500 && keys < 2000, "%d", keys);
-    cr_expect_str_eq(tls_why(t), "too many new keys without data");
+    cr_expect_str_eq(tls_why(t), "too many TLS key updates without application data");
     tls_free(t);
     client_free(&c);
     buf_done(&out);

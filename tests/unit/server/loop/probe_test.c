@@ -103,7 +103,7 @@ Test(probe, a_ring_over_the_limit_of_locked_memory_names_it)
     cr_assert_eq(getuid() ? 0 : setresuid(65534, 65534, 65534), 0); /* root has no such limit */
     if (probe_uring(&probe, reason, sizeof reason) == 0)
         cr_skip_test("this kernel does not count rings as locked memory");
-    cr_assert_str_eq(reason, "io_uring_setup: Cannot allocate memory; the limit of locked memory (RLIMIT_MEMLOCK) is "
+    cr_assert_str_eq(reason, "io_uring_setup: Cannot allocate memory; the locked memory limit (RLIMIT_MEMLOCK) is "
                              "0 KiB");
 }
 

@@ -449,7 +449,7 @@ Test(doctor, healthy_servers_have_no_findings)
 
 MAKE(memlock)
 {
-    f->uring = false, f->uring_reason = "io_uring_setup: Cannot allocate memory; the limit of locked memory "
+    f->uring = false, f->uring_reason = "io_uring_setup: Cannot allocate memory; the locked memory limit "
                                         "(RLIMIT_MEMLOCK) is 64 KiB";
 }
 MAKE(door_in_use)
@@ -506,6 +506,12 @@ Test(doctor, a_slow_command_is_read_from_its_event)
         const char *text, *command, *who; /* NULL: it does not count */
         double ms;
     } texts[] = {
+        { "keys from nightly-report took 600 ms", "KEYS", "nightly-report", 600 },
+        { "eval from a script took 5 s", "EVAL", "a script", 5000 },
+        { "shutdown from 127.0.0.1 took 600 ms", NULL, NULL, 0 },
+        { "set from shop took 3 s (CPU contention)", NULL, NULL, 0 },
+        { "set from took 3 s", NULL, NULL, 0 },
+        /* History files of earlier releases have the following form. */
         { "keys of nightly-report took 600 ms", "KEYS", "nightly-report", 600 },
         { "keys of 10.0.0.7 took 20 ms: others had the processor", "KEYS", "10.0.0.7", 20 },
         { "eval of a script took 5 s", "EVAL", "a script", 5000 },
@@ -805,8 +811,8 @@ Test(likely, what_is_usual_needs_no_reason)
         const char *usual, *trouble, *finding;
     } events_of[] = {
         { EVENT_SAVE, "BGSAVE begins: 3 changes", "BGSAVE failed: No space left on device", "disk-room: make room" },
-        { EVENT_FULL_SYNC, "to 10.0.0.3:6379 begins: it asks for all data",
-          "to 10.0.0.3:6379 begins: what it missed has left the backlog", "backlog-short: a longer one" },
+        { EVENT_FULL_SYNC, "to 10.0.0.3:6379 begins: it requested a full sync",
+          "to 10.0.0.3:6379 begins: the data that it needs has left the backlog", "backlog-short: a longer one" },
         { EVENT_CLUSTER_STATE, "ok", "fail: slot 7 has no node", "no-replica: start one" },
         { EVENT_LINK, "to 10.0.0.1:6379 is up", "to 10.0.0.1:6379 is down: reset", "master-lost: start it" },
         { EVENT_START, "Ouro 0.1.0", "Ouro 0.1.0; the previous process exited 3 s earlier, after 54 s",

@@ -59,7 +59,7 @@ Test(rdb_check, what_is_not_whole_or_not_ours_is_refused)
     cr_assert_not_null(judge(file, 0, 1, false));
     cr_assert_not_null(judge(file, 8, 3, false));
     make(file, "REDIS00x1");
-    cr_assert_str_eq(judge(file, SIZE, 7, true), "it is no RDB file");
+    cr_assert_str_eq(judge(file, SIZE, 7, true), "not an RDB file");
     make(file, "REDIS0099");
     cr_assert_str_eq(judge(file, SIZE, 7, true), "Can't handle RDB format version 99");
     make(file, "REDIS0016");

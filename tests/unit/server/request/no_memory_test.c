@@ -87,7 +87,7 @@ static bool refused(const char *reply)
     static const char *const texts[] = {
         "-ERR insufficient memory for this value",
         "-ERR Protocol error: insufficient memory for a bulk of this length",
-        "-ERR Protocol error: insufficient memory for so many arguments",
+        "-ERR Protocol error: insufficient memory for this many arguments",
         "-ERR Insufficient memory, failed allocating transient memory for LCS",
     };
     for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++)

@@ -15,7 +15,7 @@ Test(route, keys_of_one_slot_are_served_and_the_error_for_several_names_a_cure)
         { "MGET {foo}a {foo}b foo", "['1' '2' nil]" },
         { "MGET user:1:a user:1:b",
           CROSS ". 'user:1:a' is in slot 323, 'user:1:b' in slot 12576: a common hash tag, as in "
-                "'{user:1}:a' and '{user:1}:b', puts keys into one slot" },
+                "'{user:1}:a' and '{user:1}:b', maps keys to the same slot" },
         { "CONFIG SET error-hints no", "OK" },
         { "MGET user:1:a user:1:b", CROSS },
         { "SUNIONSTORE foo a b", CROSS },
