@@ -131,6 +131,8 @@ static void on_closed(void *owner, int err)
         s->client = NULL;
         if (s->child)
             io_child_kill(s->child);
+        else if (!s->all->waits) /* it runs code and may never ask for another command: let SCRIPT KILL through */
+            pause_others(s->all, false);
     }
     client_closed(owner, err);
 }

@@ -244,10 +244,26 @@ static bool compile(struct command *c)
     return fine;
 }
 
+/* Calls the function on top, and replaces it with its result or error. The debugger runs inside a hook, where Lua calls
+ * no other hooks, so the function needs a coroutine of its own to be stoppable. */
+static bool call_stoppably(lua_State *L)
+{
+    lua_State *co = lua_newthread(L);
+    lua_insert(L, -2);
+    lua_xmove(L, co, 1);
+    engine_watch_plainly(co);
+    engine_switch(engine_of(L), co);
+    bool failed = lua_pcall(co, 0, 1, 0);
+    engine_switch(engine_of(L), L);
+    lua_xmove(co, L, 1);
+    lua_remove(L, -2);
+    return !failed;
+}
+
 static void evaluate(struct command *c)
 {
     lua_State *L = c->L;
-    if (compile(c) && lua_pcall(L, 0, 1, 0) == 0) {
+    if (compile(c) && call_stoppably(L)) {
         say_value(c, "<retval> ", NULL);
         return;
     }

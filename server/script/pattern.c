@@ -14,7 +14,6 @@ static const char *set_end(struct matcher *m, const char *set)
             luaL_error(m->L, "malformed pattern (missing ']')");
         p += *p == '%' && p[1] != '\0' ? 2 : 1;
     } while (*p != ']');
-    engine_work(m->engine, m->L, (size_t)(p - set));
     return p + 1;
 }
 
@@ -247,7 +246,7 @@ void pattern_check(lua_State *L, struct bytes pattern)
     if (pattern.n <= CALLS_MAX)
         return;
     for (size_t i = 0; i < pattern.n; i++)
-        calls += memchr("?*+-(", pattern.p[i], 5) != NULL;
+        calls += pattern.p[i] && strchr("?*+-(", pattern.p[i]);
     if (calls > CALLS_MAX)
         luaL_error(L, "pattern too complex");
 }

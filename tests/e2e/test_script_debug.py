@@ -122,10 +122,13 @@ def test_the_user_goes_away(shared, mode, n):
 
 
 @pytest.mark.ouro_only
-def test_a_loop_without_its_user_can_be_killed(server):
+@pytest.mark.parametrize("code", [None, "while true do end", "string.find(string.rep('a', 300), '.-.-.-.-.-.-b')"])
+def test_a_loop_without_its_user_can_be_killed(server, code):
     server.config_set("busy-reply-threshold", 50)
-    with session(server, "SYNC", b"while true do end", (0,)):
-        pass
+    with session(server, "SYNC", b"while true do end", (0,)) as c:
+        if code:
+            c.send(encode(["eval", code]))
+            server.wait_log("Slow script detected")
     with server.raw() as other:
         wait_until(lambda: isinstance(other.cmd("PING"), Error))
         assert other.cmd("SCRIPT", "KILL") == b"OK"
