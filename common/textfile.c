@@ -58,6 +58,11 @@ static enum textfile_encoding encoding_of(struct bytes head)
     return little > most ? TEXTFILE_UTF16LE : big > most ? TEXTFILE_UTF16BE : TEXTFILE_BYTES;
 }
 
+static bool is_control(char c)
+{
+    return (unsigned char)c < ' ' && (c < '\t' || c > '\r');
+}
+
 /* A stray control character does not make a file binary, and neither do zero bytes that a crash left at its end. */
 static bool is_binary(struct bytes head)
 {
@@ -66,7 +71,7 @@ static bool is_binary(struct bytes head)
     while (head.n && head.p[head.n - 1] == '\0')
         head.n--;
     for (size_t i = 0; i < head.n; i++)
-        controls += (unsigned char)head.p[i] < ' ' && (head.p[i] < '\t' || head.p[i] > '\r');
+        controls += is_control(head.p[i]);
     return controls >= CONTROLS_MIN && controls > head.n / ONE_IN;
 }
 
@@ -77,7 +82,7 @@ static const char *identify(struct textfile *t, struct bytes head)
     const char *cause = foreign_format(head);
     t->encoding = encoding_of(head);
     t->converted = t->encoding != TEXTFILE_BYTES;
-    if (!cause && t->encoding == TEXTFILE_BYTES && is_binary(head))
+    if (!cause && t->encoding == TEXTFILE_BYTES && !t->allow_controls && is_binary(head))
         cause = "contains binary data, not plain text";
     return cause;
 }
@@ -213,7 +218,7 @@ static bool is_pasted(struct bytes line)
 
 const char *textfile_decode_commands(struct buf *text, bool *ret_converted)
 {
-    struct textfile t = { 0 };
+    struct textfile t = { .allow_controls = true };
     const char *cause = decode_whole(&t, text);
     if (cause)
         return cause;
@@ -251,10 +256,11 @@ static const char *pitfall_at(struct bytes text)
         { BYTES("\xe2\x80\x93"), dash },      { BYTES("\xe2\x80\x94"), dash },
         { BYTES("\xe2\x80\x91"), dash },      { BYTES("\xe2\x88\x92"), dash },
         { BYTES("\xe2\x80\x8b"), invisible }, { BYTES("\xef\xbb\xbf"), invisible },
-        { BYTES("\0"), "The line contains a zero byte, as text that was appended in UTF-16 does." },
         { BYTES(" # "), "A comment must be on a line of its own; here it is read as more values." },
         { BYTES("\t# "), "A comment must be on a line of its own; here it is read as more values." },
     };
+    if (is_control(text.p[0]))
+        return "The line contains binary data or control characters, as text that was appended in UTF-16 does.";
     if (textfile_hard_space(text))
         return "The line contains a no-break space, which is read as part of a word.";
     for (size_t i = 0; i < sizeof(pitfalls) / sizeof(*pitfalls); i++)

@@ -77,7 +77,7 @@ Test(textfile, no_break_spaces_are_replaced_only_where_they_cannot_be_part_of_a_
     cr_expect_str_eq(buf_cstr(&text), "save 9 1\n hz 5\nrequirepass x" NBSP "y\n");
     cr_expect(converted);
     buf_done(&text);
-    text = buf_of(BYTES("\xef\xbb\xbf#" NBSP "x\r\nhz 5\r\n"));
+    text = buf_of(BYTES("\xef\xbb\xbf#" NBSP "x\0\0\0\0\0\0\0\0\0\r\nhz 5\r\n"));
     cr_assert_null(textfile_decode_commands(&text, &converted));
     cr_expect_not(converted);
     buf_done(&text);
