@@ -165,6 +165,8 @@ static void describe(const struct play *p)
                     !node_repl(data) ? "down" : v.replica ? "a replica of " : "a master",
                     v.replica ? v.master_host : "", v.replid, (long long)v.offset,
                     ledger_count(p->ledger, node_holds(data)));
+        if (world_tracing && node_repl(data) && p->topology->describe)
+            p->topology->describe(p, i);
     }
 }
 

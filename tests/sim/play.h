@@ -47,6 +47,7 @@ struct topology {
     void (*operate)(struct play *, int member); /* an operator's command, such as a failover */
     void (*lose_power)(struct play *, int member); /* may be NULL */
     void (*hurt)(struct play *, int member);  /* a fault begins; may be NULL */
+    void (*describe)(const struct play *, int member); /* traces the view of a live member; may be NULL */
     /* Whether the deployment must recover while `dead` stays down. */
     bool (*can_recover)(const struct play *, int dead);
     /* NULL if the live members agree on their roles, or else what is wrong. It may repair what is an operator's job. */

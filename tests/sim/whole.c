@@ -237,6 +237,18 @@ static const char *disagreement(struct play *p, msec_t waited)
     return NULL;
 }
 
+static void describe(const struct play *p, int member)
+{
+    const struct crew *crew = &((const struct cluster_play *)p)->crew;
+    const struct bus_node *b = crew->nodes[member];
+    struct buf owners = BUF_INIT(BUF_UNLIMITED);
+    for (int s = 0; s < crew->masters; s++)
+        buf_printf(&owners, " %d/%d", bus_node_shard_owner(b, s), bus_node_key_owner(b, s));
+    world_trace(p->w, bus_node_host(b), "is %s with epoch %" PRIu64 "; owners of each shard/its last slot:%s",
+                cluster_ok(bus_node_machine(b)) ? "ok" : "down", bus_node_epoch(b), buf_cstr(&owners));
+    buf_done(&owners);
+}
+
 /* ---- a run ---- */
 
 static const struct topology topology = {
@@ -244,6 +256,7 @@ static const struct topology topology = {
     .operate = operate,
     .lose_power = lose_power,
     .hurt = hurt,
+    .describe = describe,
     .can_recover = can_recover,
     .disagreement = disagreement,
 };
