@@ -289,10 +289,11 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
     moves_follow(&c->migrating, sender);
     if (newer)
         slots_tell_owner(c, sender, newer);
-    if (taken && mine != sender)
-        follow_the_slots(c, sender, mine, taken, slots);
     sender->claim_version = c->slots_version + 1;
     sender->claim_hash = claim_hash(epoch, slots);
     if (newer)
         sender->claim_version = 0; /* it is to be told again until it knows */
+    /* This comes last: a claim that our own import held back has to be examined again once we are a replica. */
+    if (taken && mine != sender)
+        follow_the_slots(c, sender, mine, taken, slots);
 }
