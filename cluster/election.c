@@ -13,6 +13,7 @@
 #include "cluster/machine.h"
 
 #include "common/alloc.h"
+#include "common/assert.h"
 
 #define DELAY_MS      50
 #define RANK_MS       300
@@ -138,6 +139,8 @@ static void ask_for_votes(struct cluster *c)
 static void start_waiting(struct cluster *c)
 {
     struct election *e = &c->election;
+    ASSERT(e->state == ELECTION_IDLE);
+    ASSERT(c->me->master);
     e->state = ELECTION_WAITING;
     e->rank = my_rank(c);
     e->votes = 0;
@@ -152,6 +155,7 @@ static void start_waiting(struct cluster *c)
 static void start_asking(struct cluster *c)
 {
     struct election *e = &c->election;
+    ASSERT(e->state == ELECTION_WAITING);
     e->state = ELECTION_ASKING;
     c->current_epoch += moves_master_may_have_new_epoch(c); /* skips the epoch that it took without being heard */
     e->epoch = ++c->current_epoch;
@@ -186,6 +190,7 @@ static bool outdated(const struct cluster *c)
 static void while_asking(struct cluster *c)
 {
     struct election *e = &c->election;
+    ASSERT(e->epoch <= c->current_epoch);
     if (e->votes >= quorum(c)) {
         trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: I'm the new master.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)e->epoch);
@@ -222,6 +227,7 @@ void election_step(struct cluster *c)
         while_waiting(c);
     if (e->state == ELECTION_ASKING)
         while_asking(c);
+    ASSERT(election_deadline(c) > c->now); /* otherwise the event loop would spin */
 }
 
 msec_t election_deadline(const struct cluster *c)
@@ -256,6 +262,8 @@ void recv_vote(struct cluster *c, struct cluster_node *n, const struct frame *f)
 
 static void send_vote(struct cluster *c, struct cluster_node *n)
 {
+    ASSERT(node_is(c->me, CLUSTER_NODE_MASTER)); /* cluster spec: only masters that serve slots vote */
+    ASSERT(c->me->n_slots);
     struct frame ack = frame_begin(c, WIRE_AUTH_ACK);
     node_send(c, n, frame_end(c, &ack), WIRE_AUTH_ACK);
 }
@@ -342,6 +350,7 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     if (!lately) /* else two of its replicas with a part of the votes each would keep them for ever */
         m->voted_at = c->now;
     memcpy(m->voted_for, n->name, sizeof m->voted_for);
+    ASSERT(epoch == c->current_epoch); /* the candidate counts the vote for the epoch in its frame */
     c->last_vote_epoch = epoch;
     memcpy(c->last_vote_for, n->name, CLUSTER_NAME);
     save_durable(c);
@@ -358,10 +367,12 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
 void take_over(struct cluster *c)
 {
     struct cluster_node *old = c->me->master;
+    ASSERT(old);
     node_set_master(c, c->me, NULL);
     for (unsigned s = 0; old->n_slots && s < CLUSTER_SLOTS; s++)
         if (slot_owner(c, s) == old)
             slot_assign(c, s, c->me);
+    ASSERT(old->n_slots == 0);
     moves_take_over(c);
     c->slots_version++;
     election_stop(c);

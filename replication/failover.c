@@ -114,6 +114,8 @@ void failover_linked(struct repl *r)
 static void hand_over(struct repl *r, const char *host, int port)
 {
     struct failover *f = &r->failover;
+    ASSERT(f->state == REPL_FAILOVER_WAITING);
+    ASSERT(!r->replica);
     struct bytes to = arena_printf(&r->arena, "%s", host);
     struct failover was = *f;
     *f = (struct failover){ 0 }; /* follow() must not take it for a change of role by somebody else */

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "common/assert.h"
 #include "sentinel/inner.h"
 
 const char *failover_state_name(enum failover_state state)
@@ -53,6 +54,7 @@ bool failover_may_start(struct sentinel *s, struct master *m)
 void failover_start(struct sentinel *s, struct master *m)
 {
     enum { DESYNC = 1000 };
+    ASSERT(m->state == FAILOVER_NONE);
     go_to(s, m, FAILOVER_WAIT_START);
     m->handover = HANDOVER_NONE;
     m->handovers = 0;
@@ -242,6 +244,8 @@ static void demote(struct sentinel *s, struct master *m)
 void failover_promoted(struct sentinel *s, struct replica *r)
 {
     struct master *m = r->i.master;
+    ASSERT(r == m->promoted);
+    ASSERT(m->state < FAILOVER_RECONF);
     m->config_epoch = m->failover_epoch;
     go_to(s, m, FAILOVER_RECONF);
     save(s);
