@@ -39,6 +39,10 @@ static void kill_or_start(struct cworld *w, int i)
         cworld_kill(w, i);
         if (pick(w, 5) == 0)
             cworld_lose_data(w, i);
+        if (pick(w, 3) == 0) {
+            say(w, "unsynced saves are lost at", i);
+            cworld_lose_power(w, i);
+        }
     } else {
         say(w, "start", i);
         cworld_start(w, i);
@@ -147,6 +151,7 @@ static bool run(uint64_t seed)
     const char *what = NULL;
     if (!cworld_run_until(&w, cworld_converged, 10000))
         what = "it did not come up";
+    cworld_write_back(&w); /* MEET and ADDSLOTS do not fsync */
     for (unsigned k = 4 + pick(&w, 12); k > 0 && !what && !w.broken; k--) {
         fault(&w);
         cworld_run_for(&w, 20 + pick(&w, pick(&w, 3) ? 300 : 2500));

@@ -241,12 +241,31 @@ static void do_send(struct cworld *w, struct cworld_node *p, const struct cluste
     push(w, e);
 }
 
+static void copy_file(struct buf *to, const struct buf *from)
+{
+    buf_clear(to);
+    (void)buf_append(to, buf_bytes(from));
+}
+
+void cworld_write_back(struct cworld *w)
+{
+    for (int i = 0; i < w->n; i++)
+        copy_file(&w->nodes[i].durable, &w->nodes[i].disk);
+}
+
+void cworld_lose_power(struct cworld *w, int i)
+{
+    copy_file(&w->nodes[i].disk, &w->nodes[i].durable);
+}
+
 static bool do_save(struct cworld_node *p, const struct cluster_action *a)
 {
     if (p->disk_fails)
         return false;
     buf_clear(&p->disk);
     (void)buf_append(&p->disk, a->save.bytes);
+    if (a->save.durable)
+        copy_file(&p->durable, &p->disk);
     return true;
 }
 
@@ -642,6 +661,8 @@ void cworld_start(struct cworld *w, int i)
         .require_full_coverage = true,
         .allow_pubsubshard_when_down = true,
     };
+    if (!p->durable.n)
+        copy_file(&p->durable, &p->disk);
     p->m = cluster_new(&config, prng_u64(&w->rng));
     const char *error = NULL;
     if (!cluster_load(p->m, buf_bytes(&p->disk), ms(w) + 1000000, WALL_START + ms(w) + p->wall_skew, &error)) {
@@ -740,6 +761,7 @@ void cworld_init(struct cworld *w, int nodes, uint64_t seed, msec_t node_timeout
         p->index = i;
         p->follows = CWORLD_NOWHERE;
         buf_init(&p->disk, BUF_UNLIMITED);
+        buf_init(&p->durable, BUF_UNLIMITED);
         p->wall_skew = (msec_t)prng_below(&w->rng, 200) - 100;
     }
     push(w, event_new(w, EV_REPL, w->now, 0, NULL, 0));
@@ -752,6 +774,7 @@ void cworld_done(struct cworld *w)
         if (p->m)
             cworld_kill(w, i);
         buf_done(&p->disk);
+        buf_done(&p->durable);
         mem_free(p->data);
         mem_free(p->out);
         mem_free(p->in);

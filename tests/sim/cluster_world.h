@@ -19,6 +19,7 @@ struct cworld_node {
     bool frozen;
     unsigned side;          /* nodes of different sides do not reach each other */
     struct buf disk;        /* nodes.conf */
+    struct buf durable;     /* the version of it that survives a power failure */
     bool disk_fails;
     usec_t next_tick, last_step;
     msec_t wall_skew;
@@ -76,6 +77,8 @@ bool cworld_run_until(struct cworld *, bool (*done)(struct cworld *), msec_t mos
 
 void cworld_kill(struct cworld *, int i);          /* kill -9 */
 void cworld_lose_data(struct cworld *, int i);     /* of a dead node: restarted without its dataset */
+void cworld_lose_power(struct cworld *, int i);    /* of a dead node: saves that were not durable are lost */
+void cworld_write_back(struct cworld *);           /* all saves become durable, as they do after some time */
 void cworld_freeze(struct cworld *, int i);
 void cworld_thaw(struct cworld *, int i);
 void cworld_side(struct cworld *, int i, unsigned side);

@@ -116,6 +116,7 @@ struct node {
     struct data multi_data;
     struct buf load;
     bool load_open;
+    uint32_t loads; /* how many have begun */
     enum repl_load_mode load_mode;
 
     struct image images[IMAGES_MAX];

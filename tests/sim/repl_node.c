@@ -360,12 +360,12 @@ static void load_end(struct node *n)
 {
     n->loading = n->load_mode != REPL_LOAD_SWAP;
     msec_t t = (msec_t)world_between(n->w, 0, (uint64_t)n->config.work_max_ms);
-    world_timer(n->w, n->host, world_now(n->w) + t, TAG_LOADED);
+    world_timer(n->w, n->host, world_now(n->w) + t, TAG_LOADED | (uint64_t)n->loads << 32);
 }
 
-static void loaded(struct node *n)
+static void loaded(struct node *n, uint32_t number)
 {
-    if (!n->load_open)
+    if (!n->load_open || number != n->loads) /* that load was aborted */
         return;
     n->load_open = false; /* LOADED and LOAD_FAILED end it */
     struct data d;
@@ -572,6 +572,7 @@ static void act_on(struct node *n, const struct repl_action *a)
     case REPL_LOAD_BEGIN:
         ASSERT(!n->load_open);
         n->load_open = true;
+        n->loads++;
         n->load_mode = a->load_mode;
         n->loading = a->load_mode == REPL_LOAD_ON_EMPTY;
         n->load = BUF_INIT(BUF_UNLIMITED);
@@ -687,7 +688,7 @@ static void on_timer(void *self, uint64_t tag)
         break;
     }
     case TAG_IMAGE: image_done(n, (uint32_t)(tag >> 32)); break;
-    case TAG_LOADED: loaded(n); break;
+    case TAG_LOADED: loaded(n, (uint32_t)(tag >> 32)); break;
     case TAG_UNPAUSED: clients_resume(n); break;
     case TAG_SNAPSHOT:
     case TAG_FSYNC:
