@@ -3,7 +3,7 @@
 #include "tests/sim/play.h"
 #include "tests/sim/sentinel_node.h"
 
-enum { SENTINELS = 3, SERVERS_MAX = 3 };
+enum { SENTINELS = 3, SERVERS_MAX = 3, PATIENCE_MS = 60 * 1000 /* of the operator */ };
 
 /* The servers are the first members, and the number of a member is that of its host. */
 struct group {
@@ -65,11 +65,32 @@ static bool can_recover(const struct play *p, int dead)
     return true;
 }
 
+static void resync(struct play *p, int member, int master)
+{
+    node_command(p->members[member].data, 2, (const char *[]){ "REPLICAOF", play_name(p, master) });
+}
+
+/* Sentinels remember the histories of the group only in memory. If all of them have restarted, and the master has lost
+ * the data of a returning server, they report that server as unrelated and leave it to an operator. */
+static bool is_forgotten(const struct group *g, int server)
+{
+    const struct play *p = &g->play;
+    for (int i = 0; i < SENTINELS; i++)
+        if (named_by(g, i) != NO_MEMBER &&
+            (!p->members[g->servers + i].boot_at || !sentinel_node_disowns(g->sentinels[i], server)))
+            return false;
+    return play_is_up(p, server) &&
+           !ledger_contains(p->ledger, p->shards[0].acknowledged, node_holds(p->members[server].data));
+}
+
 static const char *disagreement(struct play *p, msec_t waited)
 {
     const struct group *g = group_of(p);
     if (g->council.split_by_force)
         return PLAY_LEFT_TO_OPERATOR;
+    for (int server = 0; server < g->servers && waited > PATIENCE_MS; server++)
+        if (is_forgotten(g, server))
+            play_resync(p, server);
     for (int i = 0; i < SENTINELS; i++) {
         if (named_by(g, i) == NO_MEMBER)
             continue;
@@ -86,6 +107,7 @@ static const char *disagreement(struct play *p, msec_t waited)
 static const struct topology topology = {
     .serve = serve,
     .operate = operate,
+    .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
 };

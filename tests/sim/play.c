@@ -170,6 +170,30 @@ static void describe(const struct play *p)
     }
 }
 
+void play_resync(struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    int master = p->shards[m->shard].writer;
+    if (master == member || !play_is_master(p, master))
+        return;
+    world_trace(p->w, m->hosts[0], "is sent an order to copy %s", play_name(p, master));
+    promises_give_up(p, m->shard, node_holds(p->members[master].data));
+    p->topology->resync(p, member, master);
+}
+
+/* A replica that finds a loss more than a minute after it happened keeps its data, but leaves the decision to an
+ * operator, because a failover would discard too many newer writes. */
+static void decide_old_losses(struct play *p)
+{
+    enum { RECENT_MS = 60 * 1000 };
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        if (data && node_repl(data) && node_facts(data)->refused && !repl_wants_failover(node_repl(data)) &&
+            node_facts(data)->refused_at - p->faults_from > RECENT_MS)
+            play_resync(p, i);
+    }
+}
+
 static void await_agreement(struct play *p, const char *kind)
 {
     enum { DELIVERY_MS = 30 };
@@ -188,6 +212,8 @@ static void await_agreement(struct play *p, const char *kind)
         if (!problem)
             return;
         promises_check_service(p);
+        if (waited > RECOVERY_MS * 2 / 3)
+            decide_old_losses(p);
         if (waited > RECOVERY_MS) {
             describe(p);
             world_fail(p->w, kind, "%s %d s after the last fault%s%s", problem, RECOVERY_MS / 1000,
@@ -226,6 +252,7 @@ void play_through(struct play *p)
 {
     warm_up(p);
     p->idle = world_chance(p->w, 10);
+    p->faults_from = world_now(p->w);
     nemesis_run(p);
     play_for(p, p->faults_until > world_now(p->w) ? p->faults_until - world_now(p->w) : 0);
     world_trace(p->w, -1, "the faults have ended");

@@ -48,6 +48,7 @@ struct topology {
     void (*lose_power)(struct play *, int member); /* may be NULL */
     void (*hurt)(struct play *, int member);  /* a fault begins; may be NULL */
     void (*describe)(const struct play *, int member); /* traces the view of a live member; may be NULL */
+    void (*resync)(struct play *, int member, int master); /* the operator tells it to copy that master */
     /* Whether the deployment must recover while `dead` stays down. */
     bool (*can_recover)(const struct play *, int dead);
     /* NULL if the live members agree on their roles, or else what is wrong. It may repair what is an operator's job. */
@@ -74,6 +75,7 @@ struct play {
     uint64_t writes;
 
     int faults;           /* how many have begun, including commands of the operator */
+    msec_t faults_from;   /* when the first one began */
     msec_t faults_until;  /* when the last one ends */
     msec_t noise_until;   /* the same for those that do not only concern a replication link */
     msec_t ordered_at;    /* the last failover that an operator ordered, or 0 */
@@ -91,6 +93,7 @@ void play_for(struct play *, msec_t);
 void play_wait(struct play *, int member); /* a client that has just written sometimes sends WAIT or WAITAOF */
 bool play_has_data(const struct play *, int member); /* it runs, and has data from before the faults */
 bool play_has_successor(const struct play *, int dead); /* a live replica was in sync with it recently */
+void play_resync(struct play *, int member); /* the operator discards its data in favor of the last writer */
 void play_through(struct play *);
 struct run_result play_end(struct play *); /* frees the world; the caller frees its nodes, and then `checks` */
 

@@ -160,7 +160,10 @@ static void note_link(struct node *n)
         return;
     struct repl_view v;
     repl_view(n->repl, node_now(n), &v);
-    n->facts.refused |= v.link == REPL_LINK_GUARDED;
+    if (n->facts.refused || v.link != REPL_LINK_GUARDED)
+        return;
+    n->facts.refused = true;
+    n->facts.refused_at = world_now(n->w);
 }
 
 /* Unless it is forced, FAILOVER hands over only to a replica that has every acknowledged write. */

@@ -91,6 +91,7 @@ struct node_facts {
     msec_t heard_at;       /* when it last received bytes on a link that was up */
     msec_t unlinked_at;    /* when that link went down */
     bool refused;          /* since then it has refused a master in order to keep its data */
+    msec_t refused_at;     /* when it first did so */
     bool changed_master;   /* it was told to follow another master than at its start */
     bool force;            /* the last FAILOVER command had the option FORCE */
 };

@@ -398,6 +398,14 @@ bool sentinel_node_knows(const struct sentinel_node *s, int replicas, int sentin
     return instances(&m->replicas) == replicas && instances(&m->peers) == sentinels - 1;
 }
 
+bool sentinel_node_disowns(const struct sentinel_node *s, int host)
+{
+    EACH_INSTANCE(&monitored(s)->replicas, i)
+        if (i->at.port == host + 1)
+            return replica_of(i)->stranger;
+    return false;
+}
+
 bool sentinel_node_is_idle(const struct sentinel_node *s)
 {
     return monitored(s)->state == FAILOVER_NONE;

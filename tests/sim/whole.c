@@ -237,6 +237,11 @@ static const char *disagreement(struct play *p, msec_t waited)
     return NULL;
 }
 
+static void resync(struct play *p, int member, int master)
+{
+    bus_node_replicate(cluster_of(p)->crew.nodes[member], cluster_of(p)->crew.nodes[master]);
+}
+
 static void describe(const struct play *p, int member)
 {
     const struct crew *crew = &((const struct cluster_play *)p)->crew;
@@ -257,6 +262,7 @@ static const struct topology topology = {
     .lose_power = lose_power,
     .hurt = hurt,
     .describe = describe,
+    .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
 };
