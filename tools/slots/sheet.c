@@ -370,6 +370,7 @@ bool sheet_unescape(struct sheet *s, struct bytes quoted, struct bytes *ret_text
     bool ok = text_split(quoted, &arena, &words, &n) && n == 1;
     if (ok) {
         buf_clear(&s->unquoted);
+        (void)buf_reserve(&s->unquoted, words[0].n + 1); /* an empty key needs an address, too */
         (void)buf_append(&s->unquoted, words[0]);
         *ret_text = buf_bytes(&s->unquoted);
     }
