@@ -506,8 +506,7 @@ class TestLongScripts:
 
     def test_time_does_not_advance(self, server):
         server.config_set("busy-reply-threshold", 1)
-        script = ("local before, start = redis.call('time'), os.clock() while os.clock() < start + 0.02 do end "
-                  "return {before, redis.call('time')}")
+        script = "local before = redis.call('time') for i = 1, 3e6 do end return {before, redis.call('time')}"
         with server.raw() as c:
             before, after = c.cmd("EVAL", script, 0)
             assert before == after != c.cmd("TIME")
