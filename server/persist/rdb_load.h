@@ -41,8 +41,8 @@ int rdb_dump_for(const struct entry *, int version, bool compress, struct buf *)
 int rdb_dump_timeless(const struct entry *, int version, bool compress, struct buf *);
 typedef void rdb_command(void *ctx, int argc, const struct bytes *argv);
 void rdb_field_times(const struct entry *, rdb_command *put, void *ctx);
-/* Applies rdb-save-version to rdb_dump, for the whole process. With RDB_VERSION_7_0, Redis 7.0 can read the payloads. With
- * RDB_VERSION_VALKEY, hashes with fields that expire have Valkey's form. */
+/* Applies rdb-save-version to rdb_dump, for the whole process. With RDB_VERSION_7_0, Redis 7.0 can read the payloads.
+ * With RDB_VERSION_VALKEY, hashes with fields that expire have Valkey's form. */
 void rdb_set_dump_version(int version);
 void rdb_dump_functions(const struct bytes *sources, size_t n, struct buf *); /* libraries: FUNCTION DUMP */
 /* As rdb_dump_timeless, of an entry that was loaded from `payload`, which is used where it can be. */

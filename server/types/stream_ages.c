@@ -70,7 +70,8 @@ static struct stream_pending *pending_of(const struct stream_group *g, const str
 }
 
 /* Keeps at most one record for each pending entry, and leaves as much room as that takes. An entry can have several
- * records with the same time. While one of them is kept, the entry is marked as not delivered, so the others are stale. */
+ * records with the same time. While one of them is kept, the entry is marked as not delivered, so the others are
+ * stale. */
 static void compact(struct stream_group *g, struct stream_ages *a)
 {
     size_t before = a->n;

@@ -139,8 +139,8 @@ static struct place walk(struct call *c, const struct scan_args *a, struct key_s
     }
 }
 
-/* Returns the slot of all keys that can match, or -1. It is known if the pattern has no wildcard, or none before the end
- * of a hash tag. */
+/* Returns the slot of all keys that can match, or -1. It is known if the pattern has no wildcard, or none before the
+ * end of a hash tag. */
 static int slot_of_pattern(const struct key_scan_filter *f)
 {
     if (!f->by_pattern)

@@ -178,8 +178,8 @@ static double score_at(struct value_ref zset, uint64_t rank)
     return score;
 }
 
-/* A range by name is only defined if all scores are equal. Otherwise the result depends on the encoding and the shape of
- * the tree, which differ on replicas, so a write must be propagated with the ranks that it found. */
+/* A range by name is only defined if all scores are equal. Otherwise the result depends on the encoding and the shape
+ * of the tree, which differ on replicas, so a write must be propagated with the ranks that it found. */
 static bool is_ambiguous(struct value_ref zset, const struct range *r)
 {
     return r->by == BY_LEX && score_at(zset, 0) != score_at(zset, zset_count(zset) - 1);
