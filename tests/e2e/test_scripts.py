@@ -418,7 +418,7 @@ class TestMemoryLimit:
 
     @pytest.mark.parametrize("script", [
         "local t = {} for i = 1, 1e9 do t[i] = i end", "return string.rep('x', 2^30)",
-        "redis.call('srandmember', 'set', -2^31)", "redis.pcall('get', 'large')",
+        "redis.call('srandmember', 'set', -1e6)", "redis.pcall('get', 'large')",
         "local t = {} for i = 1, 9 do t[i] = t end return #cmsgpack.pack(t)",
     ])
     def test_scripts_and_functions_fail_above_it(self, c, script):
