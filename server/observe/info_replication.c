@@ -81,7 +81,7 @@ static void info_guards(struct node *n, const struct repl *machine, const struct
         info_line(b, "repl_guard_ends_in_seconds", "%lld", (long long)(v->guard_left_ms + 999) / 1000);
         info_line(b, "repl_guard_failover", "%s", repl_wants_failover(machine) ? "yes" : "no");
     } else if (cluster && cluster_awaits_data(cluster)) {
-        info_line(b, "repl_guard", "this master has just started: asking its replicas whether they have more data");
+        info_line(b, "repl_guard", "this master has just started and is checking whether its replicas have newer data");
     }
 }
 

@@ -73,7 +73,7 @@ def test_keys_of_types_that_are_not_there(start):
     with s.raw() as c:
         assert sorted(c.cmd("KEYS", "*")) == [b"a", b"c"]
     assert s.info("persistence")["rdb_last_load_keys_skipped"] == "1"
-    assert 'Skipping the key "my:set" of database 0' in s.log()
+    assert 'Skipping the key "my:set" in database 0' in s.log()
     assert "Skipped 1 keys of unsupported types" in s.log()
 
 

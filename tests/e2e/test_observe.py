@@ -761,6 +761,6 @@ def test_there_are_no_modules(start, allowed):
     if allowed == "yes":
         assert load == "ERR Error loading the extension. Please check the server logs."
         assert unload == "ERR Error unloading module: no such module with that name"
-        assert "Module /x.so is not loaded" in s.log()
+        assert "Cannot load module /x.so: modules are not supported" in s.log()
     else:
         assert load == unload and load.startswith("ERR MODULE command not allowed. If the enable-module-command option")

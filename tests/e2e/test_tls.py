@@ -116,7 +116,7 @@ def test_the_wrong_kind_of_client(start):
     server = start_tls(start)
     with Raw(("127.0.0.1", server.tls_port)) as c:
         c.send(encode(["PING"]))
-        assert c.read_all() == b"-ERR TLS error: this port requires TLS\r\n"
+        assert c.read_all() == b"-ERR TLS error: this port speaks TLS only\r\n"
     server.wait_log(r"wrong version number \(the client is not using TLS\)")
     with pytest.raises(ssl.SSLError, match="HANDSHAKE_FAILURE"):
         TlsRaw(server.port)

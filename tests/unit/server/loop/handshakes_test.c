@@ -131,7 +131,7 @@ BOTH(handshakes, who_stops_in_the_middle_is_dropped_in_time)
 
 static void script_speak_plainly(struct world *w)
 {
-    static const char answer[] = "-ERR TLS error: this port requires TLS\r\n";
+    static const char answer[] = "-ERR TLS error: this port speaks TLS only\r\n";
     char got[64];
     int fd = dial_plain(w);
     send_all(w, fd, "PING\r\n", 6);
