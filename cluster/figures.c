@@ -1,7 +1,7 @@
-/* How busy the nodes are (CLUSTER LOAD). Each tells it once a second, in a PONG that nobody asked for.
+/* Exchanges the load metrics of CLUSTER LOAD. Each node sends its own once per second, in an unsolicited PONG.
  *
- * Only Ouro nodes are told: Redis 7.0 logs a line for each extension that it does not know. A node has shown that it is
- * Ouro when it has sent back the secret that went to its address (trust.c). */
+ * Only Ouro nodes receive them, because Redis 7.0 logs a line for each unknown extension. A node proves that it is Ouro
+ * by returning the secret that was sent to its address (trust.c). */
 #include "cluster/machine.h"
 
 static bool is_told(const struct cluster_node *n)
@@ -9,7 +9,7 @@ static bool is_told(const struct cluster_node *n)
     return n->proves && n->to && n->to->up && !node_is(n, CLUSTER_NODE_MYSELF | CLUSTER_NODE_HANDSHAKE);
 }
 
-/* At most SMALL_CLUSTER nodes a second: among more, each has its turn less often. */
+/* Sends to at most SMALL_CLUSTER nodes per second. In a larger cluster, the nodes take turns. */
 static void tell(struct cluster *c)
 {
     size_t parts = (c->n_nodes + SMALL_CLUSTER - 1) / SMALL_CLUSTER;

@@ -11,7 +11,7 @@ static bool is_token(char c)
     return c > ' ' && c < 0x7f && !strchr("\"(),/:;<=>?@[\\]{}", c);
 }
 
-/* Cuts `in` at the first `c`, which goes; false: there is none, and all of it is the front. */
+/* Splits off the part of `in` before the first `c`. If there is no `c`, takes all of `in` and returns false. */
 static bool cut(struct bytes *in, char c, struct bytes *ret_front)
 {
     const char *at = in->n ? memchr(in->p, c, in->n) : NULL;
@@ -30,7 +30,7 @@ static struct bytes trim(struct bytes v)
     return v;
 }
 
-/* Whether a list of words ("close, te") has this one, in any case. */
+/* Returns true if a list such as "close, te" contains the word, ignoring case. */
 static bool has_word(struct bytes list, char separator, struct bytes word)
 {
     while (list.n) {
@@ -64,7 +64,7 @@ static bool parse_target(struct bytes target, struct http_request *r)
     while (n < path.n && path.p[n] != '/')
         n++;
     r->host = bytes_of(path.p, n);
-    /* An empty path means "/": the scheme ends with one. */
+    /* An empty path means "/", so point at the last slash of the scheme. */
     r->path = n < path.n ? bytes_of(path.p + n, path.n - n) : bytes_of(path.p - 1, 1);
     return n && !memchr(path.p, '@', n);
 }
@@ -119,7 +119,7 @@ static int parse_field(struct bytes line, struct http_request *r, unsigned *seen
             *fields[i].value = value;
     }
     if (bytes_is(name, "transfer-encoding") || (bytes_is(name, "content-length") && !bytes_eq(value, BYTES("0"))))
-        return 400; /* a body */
+        return 400; /* request bodies are not supported */
     if (bytes_is(name, "connection"))
         r->keep_alive = !has_word(value, ',', BYTES("close")) &&
                         (r->keep_alive || has_word(value, ',', BYTES("keep-alive")));
@@ -130,10 +130,10 @@ int http_parse(struct bytes in, struct http_request *ret_request)
 {
     struct http_request r = { 0 };
     struct bytes rest = in;
-    while (rest.n >= 2 && memcmp(rest.p, "\r\n", 2) == 0) /* RFC 9112, 2.2: in front of a request */
+    while (rest.n >= 2 && memcmp(rest.p, "\r\n", 2) == 0) /* RFC 9112, 2.2: ignore empty lines before a request */
         rest = bytes_of(rest.p + 2, rest.n - 2);
     if (rest.n && *rest.p != '\r' && !is_token(*rest.p))
-        return 400; /* no HTTP at all, perhaps TLS */
+        return 400; /* not HTTP, perhaps TLS */
     const char *end = rest.n ? memmem(rest.p, rest.n, "\r\n\r\n", 4) : NULL;
     if (!end || end + 4 - in.p > HTTP_HEAD_MAX)
         return in.n >= HTTP_HEAD_MAX ? 431 : 0;
@@ -141,7 +141,7 @@ int http_parse(struct bytes in, struct http_request *ret_request)
     rest.n = (size_t)(end + 2 - rest.p);
     unsigned seen = 0;
     int status = 200;
-    bool names_host = false; /* HTTP/1.1 asks for a Host field */
+    bool names_host = false; /* HTTP/1.1 requires a Host field */
     for (bool first = true; rest.n && status == 200; first = false) {
         struct bytes line;
         if (!cut(&rest, '\n', &line) || line.n == 0 || line.p[line.n - 1] != '\r')
@@ -157,7 +157,7 @@ int http_parse(struct bytes in, struct http_request *ret_request)
     return status;
 }
 
-/* Appends the word with its %xx replaced. */
+/* Appends the percent-decoded word. */
 static bool decode(struct bytes word, struct buf *text)
 {
     for (size_t i = 0; i < word.n; i++) {
@@ -179,7 +179,7 @@ int http_words(struct bytes query, struct buf *ret_text, struct bytes *ret_words
     buf_clear(ret_text);
     if (query.n == 0)
         return 0;
-    if (buf_reserve(ret_text, query.n) < 0) /* it stays where it is: decoding makes nothing longer */
+    if (buf_reserve(ret_text, query.n) < 0) /* decoding only shrinks, so the buffer will not move */
         return -1;
     for (bool more = true; more; n++) {
         struct bytes word;
@@ -192,7 +192,7 @@ int http_words(struct bytes query, struct buf *ret_text, struct bytes *ret_words
     return n;
 }
 
-/* ---- who asks ---- */
+/* ---- credentials and origin ---- */
 
 static int digit_of_64(char c)
 {
@@ -230,7 +230,7 @@ bool http_basic(struct bytes authorization, struct buf *ret_text, struct bytes *
     return true;
 }
 
-/* Without the port; an address of IPv6 keeps its brackets. */
+/* Removes the port. An IPv6 address keeps its brackets. */
 static struct bytes without_port(struct bytes host)
 {
     size_t n = host.n;
@@ -267,7 +267,7 @@ bool http_origin_is_own(struct bytes origin, struct bytes host)
            strncasecmp(origin.p + scheme.n, host.p, host.n) == 0;
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 static const char *reason_of(int status)
 {

@@ -17,11 +17,11 @@ void metrics_family(struct buf *b, const char *name, const char *type, const cha
     (void)buf_printf(b, "\n# TYPE %s %s\n", name, type);
 }
 
-/* Bytes of the character of UTF-8 at the beginning, 0: it is none. */
+/* Returns the length of the first UTF-8 character, or 0 if it is invalid. */
 static size_t character(struct bytes v)
 {
     static const struct {
-        unsigned char first, last, low, high; /* first byte, then what the second may be (Unicode, table 3-7) */
+        unsigned char first, last, low, high; /* ranges of the first and second byte (Unicode, table 3-7) */
         size_t n;
     } forms[] = { { 0xc2, 0xdf, 0x80, 0xbf, 2 }, { 0xe0, 0xe0, 0xa0, 0xbf, 3 }, { 0xe1, 0xec, 0x80, 0xbf, 3 },
                   { 0xed, 0xed, 0x80, 0x9f, 3 }, { 0xee, 0xef, 0x80, 0xbf, 3 }, { 0xf0, 0xf0, 0x90, 0xbf, 4 },
@@ -42,7 +42,7 @@ static size_t character(struct bytes v)
     return 0;
 }
 
-/* What is no text is written as \xNN, with its backslash escaped. */
+/* Writes control characters and invalid UTF-8 as \xNN, with the backslash escaped. */
 static void write_label(struct buf *b, struct bytes v)
 {
     for (size_t i = 0; i < v.n;) {

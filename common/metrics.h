@@ -1,10 +1,10 @@
-/* The text format of Prometheus, version 0.0.4: families of samples, appended to a buffer.
+/* Writes the Prometheus text format, version 0.0.4, to a buffer.
  *
  *   # HELP redis_db_keys Keys in the database
  *   # TYPE redis_db_keys gauge
  *   redis_db_keys{db="db0"} 17
  *
- * All samples of a family stand together, and each family comes once: the caller sees to that. */
+ * The caller must write each family once, with all of its samples together. */
 #pragma once
 
 #include <stdint.h>
@@ -13,16 +13,16 @@
 #include "common/bytes.h"
 
 #define METRICS_TYPE "text/plain; version=0.0.4; charset=utf-8"
-#define METRICS_LABEL_MAX 280 /* bytes of a value that are shown: a host name and a port fit */
+#define METRICS_LABEL_MAX 280 /* longer label values are truncated; a host name with a port fits */
 
-/* `type`: counter, gauge, histogram, summary. */
+/* Writes the HELP and TYPE lines. `type` is counter, gauge, histogram or summary. */
 void metrics_family(struct buf *, const char *name, const char *type, const char *help);
 
 struct metrics_label {
     const char *name;
-    struct bytes value; /* anything: it is cut and escaped */
+    struct bytes value; /* any bytes; truncated and escaped on output */
 };
-/* "name{labels} ", to be followed by the number and a newline. */
+/* Writes "name{labels} ". Call metrics_value or metrics_count next. */
 void metrics_open(struct buf *, const char *name, int n, const struct metrics_label *);
-void metrics_value(struct buf *, double); /* and the newline */
+void metrics_value(struct buf *, double); /* also ends the line */
 void metrics_count(struct buf *, uint64_t);

@@ -1,33 +1,32 @@
-/* Halts: a replica that can't execute a command of its master, or can't read its snapshot.
+/* Halts replication when a replica cannot execute a command from its master, or cannot load its snapshot.
  *
- * It must not go on as if nothing had happened, since its data would differ from then on. Another copy of the master
- * includes what the command did, but costs the master a snapshot, and the same command may come again a moment later.
- * So the first copy is made at once, and each further one after a longer pause:
+ * Continuing would let the data diverge. A full sync includes the effect of the command, but costs the master a
+ * snapshot, and the same command may come again. So the first full sync starts at once, and later ones back off:
  *
- *     CONNECTED --command fails--> [resync]  full sync now; again within an hour: after 1, 2, 4, 8, 15 minutes
- *                                  [stop]    no sync until the operator decides
- *                                  [ignore]  nothing: the stream goes on, without that command
- *     TRANSFER, LOADING --unknown format-->  full sync after 1, 2, 4, 8, 15 minutes; if the snapshot was for a command
- *                                  that failed, the stream goes on without that (omit.c)
+ *   CONNECTED --command fails--> [resync] full sync now; again within an hour: after 1, 2, 4, 8, 15 minutes
+ *                                [stop]   no sync until the operator decides
+ *                                [ignore] the stream continues without that command
+ *   TRANSFER, LOADING --unknown format--> full sync after 1, 2, 4, 8, 15 minutes; if a failed command caused the
+ *                                         sync, the stream continues without that command (omit.c)
  *
- * Meanwhile the link is down and the data are those of the offset before the command: an older state of the master, and
- * a true one. During a pause the master is asked every few seconds for its run_id, without PSYNC. Another process may
- * be another version, or without the data that were unreadable, and is tried at once. */
+ * During a halt the link is down, and the data is a consistent older state of the master, from just before the command.
+ * The replica polls the master's run_id every few seconds, without PSYNC. If it changes, the replica retries at once,
+ * because a new process may run another version or no longer have the unsupported data. */
 #include <stdio.h>
 
 #include "replication/inner.h"
 
-#define LOOK_MS   5000                  /* between two looks at the master */
+#define LOOK_MS   5000                  /* interval for polling the master's run_id */
 #define PAUSE_MIN (60 * SECOND_MS)
 #define PAUSE_MAX (15 * 60 * SECOND_MS)
-#define MEMORY_MS (60 * 60 * SECOND_MS) /* after so long without a halt the next one counts as the first */
+#define MEMORY_MS (60 * 60 * SECOND_MS) /* the backoff resets after this long without a halt */
 
 static bool waits(const struct repl *r)
 {
     return r->link.halt.kind != HALT_NONE && r->env.now < r->link.halt.until;
 }
 
-/* How long the next copy waits: `first` after a long time without a halt, else longer than the last one. */
+/* Returns the delay before the next full sync: `first` after a long time without a halt, otherwise a longer one. */
 static msec_t next_pause(struct repl *r, msec_t first)
 {
     struct halt *h = &r->link.halt;
@@ -38,7 +37,7 @@ static msec_t next_pause(struct repl *r, msec_t first)
     return h->pause;
 }
 
-/* The link rests. The master is seen for the first time after a second: its run_id is not known yet. */
+/* Closes the link for `pause`. The first poll comes after a second, because the master's run_id is not known yet. */
 static void rest(struct repl *r, enum halt_kind kind, struct bytes why, msec_t pause)
 {
     struct link *l = &r->link;
@@ -50,7 +49,8 @@ static void rest(struct repl *r, enum halt_kind kind, struct bytes why, msec_t p
     snprintf(l->halt.text, sizeof(l->halt.text), "%s", shown(r, why).p);
 }
 
-/* A command of the stream failed, `why` names it. REPL_WHOLE: the data are those of our offset all the same. */
+/* Handles a failed command from the master, which `why` names. REPL_WHOLE means that the data still matches the
+ * offset. */
 void halt_command(struct repl *r, struct bytes why, unsigned how)
 {
     struct link *l = &r->link;
@@ -83,7 +83,7 @@ void halt_command(struct repl *r, struct bytes why, unsigned how)
                l->name, l->halt.text, (long long)(pause / SECOND_MS));
 }
 
-/* The master's snapshot is of a format, or has data, that can't be read here. `result`: what became of ours. */
+/* Handles a snapshot with an unsupported format or value. `result` describes what happened to the local data. */
 void halt_snapshot(struct repl *r, struct bytes why, const char *result)
 {
     msec_t pause = next_pause(r, PAUSE_MIN);
@@ -94,13 +94,13 @@ void halt_snapshot(struct repl *r, struct bytes why, const char *result)
                r->link.name, r->link.halt.text, result, (long long)(pause / SECOND_MS));
 }
 
-/* Before PSYNC: is the master to be asked for its run_id? */
+/* Returns true if the master's run_id must be requested before PSYNC. */
 bool halt_asks(const struct repl *r)
 {
     return waits(r) || omit_on(r);
 }
 
-/* Before PSYNC. True: it is too early for it, and the link is closed. */
+/* Call before PSYNC. If the halt is not over, closes the link and returns true. */
 bool halt_refuses(struct repl *r)
 {
     struct link *l = &r->link;
@@ -121,14 +121,14 @@ bool halt_refuses(struct repl *r)
     return true;
 }
 
-/* The next sync must be a full one: a partial one would bring the same command. */
+/* Returns true if the next sync must be a full one, because a partial sync would deliver the same command again. */
 bool halt_wants_full(const struct repl *r)
 {
     return r->link.halt.full;
 }
 
-/* The payload may have what can't be loaded here, and our data are all there is for a failover. To read it twice costs
- * time, so a normal sync does not. */
+/* Returns true if the snapshot should be checked before it replaces data that a failover may need. Reading it twice
+ * takes time, so a normal sync skips the check. */
 bool halt_doubts(const struct repl *r)
 {
     const struct halt *h = &r->link.halt;
@@ -136,15 +136,15 @@ bool halt_doubts(const struct repl *r)
     return doubt && (r->env.keys || (h->full && r->link.trusted));
 }
 
-/* In the master's stream again. What it cost stays known, for the next pause. */
+/* Call when the stream resumes. The backoff state is kept for the next halt. */
 void halt_end(struct repl *r)
 {
     r->link.halt.kind = HALT_NONE;
     r->link.halt.full = false;
 }
 
-/* The operator names a master: nothing waits any more. The same one as before is copied, for its command would stop us
- * again. */
+/* Ends the halt after REPLICAOF. If the master is the same, a full sync is still needed to get past the failed
+ * command. */
 void halt_named(struct repl *r, bool same)
 {
     struct halt *h = &r->link.halt;
@@ -172,7 +172,7 @@ void halt_configured(struct repl *r)
         l->retry_at = l->halt.until;
 }
 
-/* Until the next attempt; 0: none is held back; REPL_NEVER: the operator decides. */
+/* Returns the time until the next attempt: 0 without a halt, or REPL_NEVER if the operator must decide. */
 msec_t halt_left(const struct repl *r, msec_t now)
 {
     const struct halt *h = &r->link.halt;

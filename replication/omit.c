@@ -1,22 +1,21 @@
-/* Omitted commands: a replica that can't execute a command of its master, and can't load a copy of the master either.
+/* Omits commands when a replica can neither execute a command from its master nor load the master's snapshot.
  *
- * The copy has a value of a type, or is of a format, that this server does not have. So no copy can make the data equal
- * as long as the master has that value. To stand still would cost every later write at a failover. Instead the stream
- * goes on from before the command, without the commands that fail here:
+ * The snapshot has an unsupported type or format, so no full sync can succeed while the master has that value. Halting
+ * would lose every later write in a failover. Instead, the stream resumes from before the command and skips the
+ * commands that fail:
  *
- *     CONNECTED --command fails--> full sync --unsupported--> partial sync --> CONNECTED, commands are omitted
- *                                      ^                                           |
- *                                      +-- after 15, 30, 60 minutes; another process as master; a newer version here
+ *   CONNECTED --command fails--> full sync --unsupported--> partial sync --> CONNECTED, commands are omitted
+ *                                    ^                                            |
+ *                                    +-- after 15, 30, 60 minutes; a new master process; a newer version here
  *
- * A command for a type that this server does not have is omitted without a copy before. The copy would be in vain, and
- * cost the place in the stream if the master writes much.
+ * A command for an unsupported type is omitted without trying a full sync, which would fail anyway.
  *
- * The first copy that can be loaded makes the data equal and ends this. If it was loaded without some keys, commands
- * that fail are omitted from the first one on. A copy puts the place in the master's backlog at risk, since the stream
- * is not read meanwhile. So none is made while the master writes too much for that.
+ * The first snapshot that loads makes the data equal and ends this state. If some of its keys were skipped, failing
+ * commands are omitted from the start. The stream is not read during a full sync, so the replica's offset may drop out
+ * of the master's backlog. For that reason, no full sync is tried while the master's write rate is too high.
  *
- * The files name the offset of the first omitted command: "omits:<offset>:<abilities>" behind repl_past, where older
- * versions stop to read. A server with other abilities copies its master at once after the start. */
+ * Saved files record the offset of the first omitted command as "omits:<offset>:<abilities>" after repl_past, where
+ * older versions stop reading. A server that starts with different abilities does a full sync at once. */
 #include <stdio.h>
 
 #include "common/num.h"
@@ -24,7 +23,7 @@
 
 #define PAUSE_MIN  (15 * 60 * SECOND_MS)
 #define PAUSE_MAX  (60 * 60 * SECOND_MS)
-#define TOOK_GUESS (30 * SECOND_MS) /* a copy, as long as none was made since the start */
+#define TOOK_GUESS (30 * SECOND_MS) /* assumed duration of a full sync until one is measured */
 #define WORD       "omits:"
 
 bool omit_on(const struct repl *r)
@@ -46,8 +45,8 @@ static void plan_copy(struct repl *r)
     o->since_offset = history_offset(r);
 }
 
-/* The copy that a failed command led to can't be loaded, `why` says what it has. Our data are still there. True: the
- * stream goes on from them. */
+/* Call when the snapshot requested after a failed command cannot be loaded, for the reason `why`, and the local data is
+ * intact. Returns true if the stream resumes from that data. */
 bool omit_begin(struct repl *r, struct bytes why)
 {
     struct link *l = &r->link;
@@ -69,9 +68,9 @@ bool omit_begin(struct repl *r, struct bytes why)
     return true;
 }
 
-/* No copy can have what the command did. Either it is for a type that we lack, and then the copy would not even be
- * loaded. Or the last copy was loaded without some keys: rdb-skip-unsupported-keys is set, or our master omits commands
- * itself. */
+/* Returns true if the command is omitted without a full sync, which could not help. Either the command is for an
+ * unsupported type, or keys were missing from the last snapshot because rdb-skip-unsupported-keys is set or the master
+ * itself omits commands. */
 bool omit_at_once(struct repl *r, struct bytes why, unsigned how)
 {
     struct link *l = &r->link;
@@ -99,9 +98,9 @@ void omit_loaded(struct repl *r, bool lacks)
     r->link.omit.pause = lacks ? pause : 0;
 }
 
-/* ---- the next copy ---- */
+/* ---- the next full sync ---- */
 
-/* The writes during a copy might push our place out of the master's backlog, which should be as large as ours. */
+/* Returns true if the writes during a full sync could overrun the master's backlog, assumed to be as large as ours. */
 static bool too_many_writes(const struct repl *r)
 {
     const struct omit *o = &r->link.omit;
@@ -114,7 +113,7 @@ msec_t omit_deadline(const struct repl *r)
     return omit_on(r) ? r->link.omit.copy_at : REPL_NEVER;
 }
 
-/* In the stream, at omit_deadline. */
+/* Call at omit_deadline while the stream is connected. */
 void omit_tick(struct repl *r)
 {
     struct link *l = &r->link;
@@ -133,7 +132,7 @@ void omit_tick(struct repl *r)
     l->retry_at = r->env.now;
 }
 
-/* Before PSYNC. Another process may be without the value that could not be loaded. */
+/* Call before PSYNC. A new master process may no longer have the unsupported value. */
 void omit_look(struct repl *r)
 {
     struct omit *o = &r->link.omit;
@@ -145,7 +144,7 @@ void omit_look(struct repl *r)
     memcpy(o->run_id, run_id, sizeof(o->run_id));
 }
 
-/* The link failed. If it was in the middle of a copy, the stream is more urgent than the next attempt. */
+/* Call when the link fails. If a full sync was interrupted, resuming the stream takes priority over retrying it. */
 void omit_interrupted(struct repl *r)
 {
     struct link *l = &r->link;
@@ -163,7 +162,7 @@ msec_t omit_left(const struct repl *r, msec_t now)
 
 /* ---- files ---- */
 
-/* Also while the replica stands still because its place is lost: its data lack the same. */
+/* Also writes the marker while the replica is halted after losing its offset, because the same commands are missing. */
 size_t omit_save(const struct repl *r, char *text)
 {
     if (!r->replica || r->whole_to < 0 || r->whole_to >= history_offset(r))
@@ -176,7 +175,7 @@ size_t omit_save(const struct repl *r, char *text)
     return (size_t)(p - text);
 }
 
-/* The last word, if it is ours; else n = 0. */
+/* Returns what follows "omits:" in the last word, or an empty string. */
 static struct bytes word_of(struct bytes past)
 {
     size_t from = past.n;

@@ -1,4 +1,4 @@
-/* A build without OpenSSL: no side can be made, so no connection either. */
+/* Stubs for a build without OpenSSL. tls_side_new fails, so the connection functions are never called. */
 #include <errno.h>
 
 #include "common/assert.h"

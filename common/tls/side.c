@@ -1,4 +1,4 @@
-/* Certificates, trust and rules: what the directives say becomes an SSL_CTX, or a reason in Redis' words. */
+/* Builds an SSL_CTX from the tls-* directives. Error messages are worded as in Redis. */
 #include "common/tls/side.h"
 
 #include <errno.h>
@@ -11,14 +11,14 @@
 #include "common/text.h"
 #include "common/tls/pem.h"
 
-enum { TICKET_KEYS = 80 }; /* bytes, of OpenSSL's own rules for tickets */
+enum { TICKET_KEYS = 80 }; /* size of OpenSSL's ticket key block */
 
 bool tls_built(void)
 {
     return true;
 }
 
-/* ---- once; memory is counted with ours ---- */
+/* ---- one-time setup; OpenSSL's allocations count as used memory ---- */
 
 static void *take(size_t n, const char *file, int line)
 {
@@ -40,13 +40,13 @@ static void *resize(void *p, size_t n, const char *file, int line)
 
 static void begin(void)
 {
-    (void)CRYPTO_set_mem_functions(take, resize, give); /* refused once OpenSSL has taken some */
-    /* Or exit() would free what threads still use: nobody waits for them (common/thread.h). */
+    (void)CRYPTO_set_mem_functions(take, resize, give); /* fails if OpenSSL has already allocated */
+    /* Otherwise exit() would free memory that threads still use; they are not joined (common/thread.h). */
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
     tls_make_transport();
 }
 
-/* ---- reasons ---- */
+/* ---- error messages ---- */
 
 static int fail(struct buf *why, const char *what, const char *path)
 {
@@ -72,7 +72,7 @@ static int add_cause(int error, struct buf *why, const char *cause)
     return error;
 }
 
-/* ---- the steps ---- */
+/* ---- configuration ---- */
 
 static bool is_set(const char *text)
 {
@@ -186,7 +186,7 @@ static void set_resumption(SSL_CTX *ctx, const struct tls_rules *r, enum tls_rol
 {
     static const unsigned char name[] = "ouro"; /* without one, clients with certificates cannot resume */
     (void)SSL_CTX_set_session_id_context(ctx, name, sizeof(name) - 1);
-    /* The state is in the tickets: the server keeps none, however many clients come. */
+    /* Session state is stored only in tickets, so it uses no server memory. */
     (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_timeout(ctx, r->resume_s);
     (void)SSL_CTX_set_num_tickets(ctx, r->resumes);
@@ -237,7 +237,7 @@ static struct tls_certificate describe(X509 *cert)
     return c;
 }
 
-/* Those of a folder are read as they are needed, and do not count. */
+/* CA certificates in a directory are loaded on demand and are not included. */
 static void describe_trust(struct tls_side *side)
 {
     struct tls_certificate first = { .serial = "" };
@@ -291,7 +291,7 @@ void tls_side_free(struct tls_side *side)
 {
     if (!side || atomic_fetch_sub(&side->refs, 1) > 1)
         return;
-    SSL_CTX_free(side->ctx); /* connections count it, too */
+    SSL_CTX_free(side->ctx); /* connections hold their own references */
     mem_free(side);
 }
 

@@ -1,4 +1,4 @@
-/* The inside of common/tls: what its files share. */
+/* Declarations shared by the files of common/tls. */
 #pragma once
 
 #include <openssl/ssl.h>
@@ -10,9 +10,9 @@ struct tls_side {
     atomic_uint refs;
     SSL_CTX *ctx;
     struct tls_certificate own, authority;
-    unsigned char trust[EVP_MAX_MD_SIZE]; /* digest of all authorities */
-    bool trusts_folder;                   /* whose content is not known */
+    unsigned char trust[EVP_MAX_MD_SIZE]; /* digest of all CA certificates */
+    bool trusts_folder;                   /* a CA directory is in use, so the digest is incomplete */
 };
 
-void tls_make_transport(void); /* before the first connection; tls.c */
-bool tls_name(const X509 *, enum tls_field, int i, struct buf *ret_name); /* as tls_identity, of any certificate */
+void tls_make_transport(void); /* call once, before the first connection */
+bool tls_name(const X509 *, enum tls_field, int i, struct buf *ret_name); /* tls_identity for any certificate */

@@ -1,7 +1,7 @@
-/* Connections (see tls.h). OpenSSL reads and writes through a BIO of our own: a read takes from the bytes that were
- * fed, a write appends to the buffer of the call and always succeeds. So nothing here waits, and no write is repeated.
+/* TLS connections (see tls.h). OpenSSL uses a custom BIO: reads consume the bytes from tls_feed, and writes append to
+ * the caller's buffer and always succeed. As a result, nothing blocks and no write is retried.
  *
- * SSL_get_error looks at the thread's queue of errors. Who fails empties it (note_failure), so it is empty before each
+ * SSL_get_error inspects the thread's error queue. Every failure clears it (note_failure), so it is empty before each
  * call. */
 #include "common/tls/tls.h"
 
@@ -14,10 +14,10 @@
 #include "common/tls/side.h"
 
 enum {
-    RECORD = 16 * 1024,       /* plaintext that a record may have */
-    RECORD_EXTRA = 128,       /* more than its header, nonce, padding and tag take */
-    ANSWERS_MAX = 64 * 1024,  /* bytes that the peer can make us say while it reads none of them */
-    SILENT_MAX = 32 * 1024,   /* and bytes of its own in which it says nothing: two records, or 1200 new keys */
+    RECORD = 16 * 1024,       /* maximum plaintext per record */
+    RECORD_EXTRA = 128,       /* upper bound for a record's header, nonce, padding and tag */
+    ANSWERS_MAX = 64 * 1024,  /* limit on protocol responses that the peer has not read */
+    SILENT_MAX = 32 * 1024,   /* limit on input without plaintext: two records, or 1200 key updates */
     TICKETS_MAX = 128 * 1024, /* a server may also send two tickets, each with a copy of our certificate */
     WHY = 200,
 };
@@ -74,7 +74,7 @@ void tls_make_transport(void)
     BIO_meth_set_ctrl(transport, on_control);
 }
 
-/* ---- birth and death ---- */
+/* ---- creating and freeing ---- */
 
 /* OpenSSL asks for no certificate when it resumes a session. With a separate session ID context, a ticket from a port
  * that requires none is ignored here, and the peer has to do a full handshake. */
@@ -117,10 +117,10 @@ void tls_free(struct tls *t)
 void tls_set_sni(struct tls *t, const char *host)
 {
     if (SSL_set_tlsext_host_name(t->ssl, host) != 1)
-        ERR_clear_error(); /* too long for a name: none is sent */
+        ERR_clear_error(); /* the name is too long, so no SNI is sent */
 }
 
-/* ---- failing ---- */
+/* ---- errors ---- */
 
 static enum tls_state fail(struct tls *t, const char *why)
 {
@@ -155,7 +155,7 @@ static enum tls_state note_failure(struct tls *t)
     return fail(t, first ? text : "the connection is broken");
 }
 
-/* What a call that did not succeed means. */
+/* Converts the result of an unsuccessful OpenSSL call. */
 static enum tls_state stopped(struct tls *t, int r)
 {
     switch (SSL_get_error(t->ssl, r)) {
@@ -175,7 +175,7 @@ enum tls_fault tls_fault(const struct tls *t)
     return t->fault;
 }
 
-/* ---- bytes ---- */
+/* ---- input and output ---- */
 
 void tls_feed(struct tls *t, struct bytes cipher)
 {
@@ -184,12 +184,12 @@ void tls_feed(struct tls *t, struct bytes cipher)
 
 static void empty_key(EVP_PKEY *key)
 {
-    (void)EVP_PKEY_set_type(key, EVP_PKEY_X25519); /* frees what it had, of any kind */
+    (void)EVP_PKEY_set_type(key, EVP_PKEY_X25519); /* frees the key material of any type */
 }
 
-/* OpenSSL keeps what only the handshake needs for as long as the connection: half a kilobyte for X25519, 7 for the keys
- * with ML-KEM of OpenSSL 3.5; the client's list of ciphers; the key of the peer's certificate, and the certificates
- * that came along with it, some kilobytes each. The certificate itself stays, for its names. */
+/* Frees handshake data that OpenSSL would keep for the whole connection: the ephemeral keys (0.5 KB for X25519, 7 KB
+ * for ML-KEM in OpenSSL 3.5), the client's cipher list, and the peer's public key and chain (several KB each). The
+ * peer's certificate is kept for its names. */
 static void forget_handshake(SSL *ssl)
 {
     EVP_PKEY *keys[2] = { NULL, NULL };
@@ -246,10 +246,10 @@ enum tls_state tls_take(struct tls *t, char *to, size_t n, size_t *ret_n, struct
     }
     *ret_n = have;
     t->silent = have ? 0 : t->silent;
-    /* Each new key costs as much as several requests. */
+    /* Each key update costs as much as several requests. */
     if (t->silent > SILENT_MAX && state == TLS_MORE && (SSL_is_server(t->ssl) || t->silent > SILENT_MAX + TICKETS_MAX))
         return fail(t, "too many TLS key updates without application data");
-    /* Requests for new keys are answered, and nobody has to read the answers. */
+    /* Each key update request is answered, and the peer may never read the answers. */
     return out->n > ANSWERS_MAX && state != TLS_FAILED ? fail(t, "too many TLS key update requests") : state;
 }
 
@@ -264,7 +264,7 @@ static bool seal(struct tls *t, const char *p, size_t n)
 
 size_t tls_seal(struct tls *t, const struct iovec *v, unsigned n, size_t most, struct buf *out)
 {
-    char stage[RECORD]; /* small pieces are gathered to a record; large ones are read where they lie */
+    char stage[RECORD]; /* gathers small pieces into a record; large ones are encrypted without a copy */
     size_t staged = 0, taken = 0, all = 0;
     for (unsigned i = 0; i < n && all < most; i++)
         all += v[i].iov_len;
@@ -316,7 +316,7 @@ static bool append_text(const ASN1_STRING *s, struct buf *ret_name)
 {
     unsigned char *utf8 = NULL;
     int n = ASN1_STRING_to_UTF8(&utf8, s);
-    bool good = n > 0 && !memchr(utf8, 0, (size_t)n); /* a name is what all of it says */
+    bool good = n > 0 && !memchr(utf8, 0, (size_t)n); /* an embedded NUL would truncate the name */
     if (good)
         (void)buf_append(ret_name, bytes_of(utf8, (size_t)n));
     OPENSSL_free(utf8);
@@ -346,7 +346,7 @@ static bool uri(const X509 *cert, int i, struct buf *ret_name)
             found = append_text(name->d.uniformResourceIdentifier, ret_name);
     }
     GENERAL_NAMES_free(names);
-    ERR_clear_error(); /* of a malformed extension */
+    ERR_clear_error(); /* left by a malformed extension */
     return found;
 }
 

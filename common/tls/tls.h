@@ -1,8 +1,8 @@
-/* TLS as a machine over bytes: ciphertext in, plaintext out, and the reverse. It knows no socket and no clock: the
- * event loop feeds it, and tests drive it from memory.
+/* A TLS state machine that converts between ciphertext and plaintext. It uses no socket and no clock: the event loop
+ * feeds it, and tests drive it from memory.
  *
- * OpenSSL does the cryptography; only this folder includes its headers. A build without it has tls_built() false, and
- * tls_side_new fails. One thread at a time may use a struct tls. */
+ * OpenSSL does the cryptography, and only this directory includes its headers. In a build without OpenSSL, tls_built
+ * returns false and tls_side_new fails. Only one thread at a time may use a struct tls. */
 #pragma once
 
 #include <sys/uio.h>
@@ -10,79 +10,80 @@
 #include "common/buf.h"
 #include "common/bytes.h"
 
-struct tls_side; /* certificates, trust and rules of one direction */
+struct tls_side; /* certificates, CAs and settings for either incoming or outgoing connections */
 struct tls;      /* a connection */
 
 enum tls_role { TLS_ACCEPTS, TLS_DIALS };
-enum tls_ask { TLS_ASK_NO, TLS_ASK_YES, TLS_ASK_OPTIONAL }; /* the peer for its certificate */
+enum tls_ask { TLS_ASK_NO, TLS_ASK_YES, TLS_ASK_OPTIONAL }; /* whether to request the peer's certificate */
 
-/* What the directives tls-* say. Texts: NULL = not set. */
+/* The values of the tls-* directives. A NULL string is unset. */
 struct tls_rules {
     const char *cert_file, *key_file, *key_pass;
     const char *ca_file, *ca_dir;
     const char *protocols, *ciphers, *ciphersuites, *dh_file;
     bool prefer_own_ciphers, resumes;
-    int resume_s;      /* lifetime of a ticket */
-    enum tls_ask asks; /* TLS_ACCEPTS. Who dials always checks its peer */
-    /* TLS_DIALS, of a tool: it needs no certificate, and without ca_* the system's authorities count. */
+    int resume_s;      /* lifetime of a session ticket */
+    enum tls_ask asks; /* for TLS_ACCEPTS; outgoing connections always verify the peer */
+    /* For the outgoing connections of tools: a certificate is optional, and the system's CAs are the default. */
     bool is_tool, checks_nobody;
 };
 
 bool tls_built(void);
 
-/* Loads the files, in any thread. -EINVAL: `ret_why` has the reason, in Redis' words. Connections outlive their
- * side. */
+/* Loads the files; any thread may call it. On -EINVAL, `ret_why` has the reason, worded as in Redis. Connections may
+ * outlive their side. */
 int tls_side_new(const struct tls_rules *, enum tls_role, struct tls_side **ret_side, struct buf *ret_why);
-struct tls_side *tls_side_ref(struct tls_side *); /* for any thread; each needs its tls_side_free */
+struct tls_side *tls_side_ref(struct tls_side *); /* thread-safe; release with tls_side_free */
 void tls_side_free(struct tls_side *);            /* NULL is fine */
-/* Tickets of the old side stay good for the new one, unless it trusts others or asks for other certificates: who
- * resumes is not checked again. */
+/* Keeps the session tickets of `old` valid, unless the CAs or the client certificate requirement changed: a resumed
+ * session is not verified again. */
 void tls_side_inherit(struct tls_side *, const struct tls_side *old);
 
 #define TLS_SERIAL 48
 struct tls_certificate {
-    char serial[TLS_SERIAL]; /* hex digits; "": there is none */
-    int64_t begins, expires; /* s since 1970 */
+    char serial[TLS_SERIAL]; /* hex digits; "" if there is no certificate */
+    int64_t begins, expires; /* Unix seconds */
 };
-/* Our own one; of those we trust, the one that expires first. */
+/* Return this side's own certificate, and the CA certificate that expires first. */
 struct tls_certificate tls_side_certificate(const struct tls_side *);
 struct tls_certificate tls_side_authority(const struct tls_side *);
 
 enum tls_state {
     TLS_MORE,   /* all input was used */
     TLS_UP,     /* tls_shake: the handshake is done; tls_take: there may be more plaintext */
-    TLS_ENDED,  /* the peer said close_notify */
+    TLS_ENDED,  /* the peer sent close_notify */
     TLS_FAILED, /* see tls_why; an alert for the peer may have been written */
 };
 
-/* `demands`: a certificate of the peer, whatever the side asks. */
+/* If `demands` is true, the peer must present a certificate regardless of the side's setting. */
 struct tls *tls_new(const struct tls_side *, enum tls_role, bool demands);
 void tls_free(struct tls *); /* NULL is fine */
-void tls_set_sni(struct tls *, const char *host); /* TLS_DIALS: the name that the server is asked for */
+void tls_set_sni(struct tls *, const char *host); /* for TLS_DIALS */
 
-/* The next ciphertext. Borrowed until tls_shake or tls_take returns TLS_MORE, or the next tls_feed. */
+/* Supplies ciphertext, which is borrowed until tls_shake or tls_take returns TLS_MORE, or until the next tls_feed. */
 void tls_feed(struct tls *, struct bytes cipher);
-/* What these write for the peer is appended to `out`. tls_shake: one step of the handshake, up to some milliseconds. */
+/* Runs one handshake step, which can take milliseconds. This and the following functions append the ciphertext for the
+ * peer to `out`. */
 enum tls_state tls_shake(struct tls *, struct buf *out);
-/* Up to n bytes of plaintext; *ret_n may be positive with any result. */
+/* Decrypts up to n bytes into `to`. *ret_n can be positive with any result. */
 enum tls_state tls_take(struct tls *, char *to, size_t n, size_t *ret_n, struct buf *out);
-/* Encrypts the beginning of v, at most `most` bytes; returns how many. 0: it failed. */
+/* Encrypts up to `most` bytes from the start of v. Returns the number of bytes consumed, or 0 on failure. */
 size_t tls_seal(struct tls *, const struct iovec *v, unsigned n, size_t most, struct buf *out);
-void tls_bye(struct tls *, struct buf *out); /* close_notify; nothing can be sealed afterwards */
+void tls_bye(struct tls *, struct buf *out); /* writes close_notify; tls_seal fails afterwards */
 
-const char *tls_why(const struct tls *); /* OpenSSL's text of what failed, or "" */
+const char *tls_why(const struct tls *); /* OpenSSL's error message, or "" */
 enum tls_fault {
     TLS_FAULT_OTHER,
-    TLS_FAULT_NO_CERTIFICATE, /* the peer has none, and one is demanded */
-    TLS_FAULT_CERTIFICATE,    /* the peer's is no good */
-    TLS_FAULT_REFUSED,        /* the peer sent an alert: ours is no good for it */
-    TLS_FAULT_VERSION,        /* there is no version, or cipher, that both allow */
-    TLS_FAULT_PLAIN,          /* the peer speaks something else */
+    TLS_FAULT_NO_CERTIFICATE, /* the peer presented no certificate, but one is required */
+    TLS_FAULT_CERTIFICATE,    /* the peer's certificate failed verification */
+    TLS_FAULT_REFUSED,        /* the peer sent an alert, usually because it rejects our certificate */
+    TLS_FAULT_VERSION,        /* no protocol version or cipher in common */
+    TLS_FAULT_PLAIN,          /* the peer does not speak TLS */
     TLS_FAULTS
 };
-enum tls_fault tls_fault(const struct tls *); /* the kind of what failed */
+enum tls_fault tls_fault(const struct tls *); /* the category of the failure */
 bool tls_resumed(const struct tls *);
 
 enum tls_field { TLS_COMMON_NAME, TLS_URI };
-/* The i-th name of this kind in the peer's certificate, appended; false: it has no such one. */
+/* Appends the i-th name of this kind in the peer's verified certificate. Returns false if there is none. */
 bool tls_identity(const struct tls *, enum tls_field, int i, struct buf *ret_name);

@@ -12,7 +12,7 @@ _Static_assert(sizeof(struct event) == 128, "the file of the history has this si
 
 enum {
     SAME_WITHIN_MS = 60000,
-    EACH_MS = 60000, /* beyond EVENTS_AT_ONCE */
+    EACH_MS = 60000, /* interval between events once the burst is used up */
 };
 
 const struct event *events_at(const struct events *e, uint64_t number)
@@ -21,7 +21,7 @@ const struct event *events_at(const struct events *e, uint64_t number)
     return there ? &e->ring[number % EVENTS_KEPT] : NULL;
 }
 
-/* The bytes of the character at p: 1 for what is not UTF-8, too. */
+/* Returns the length of the character at p, or 1 for invalid UTF-8. */
 static size_t char_bytes(const unsigned char *p)
 {
     size_t n = *p >= 0xf0 ? 4 : *p >= 0xe0 ? 3 : *p >= 0xc0 ? 2 : 1;
@@ -31,7 +31,8 @@ static size_t char_bytes(const unsigned char *p)
     return n;
 }
 
-/* One line, whatever a client calls itself: control characters as \xNN, cut between characters. `to` is zeroed. */
+/* Copies text as one line, with control characters as \xNN, and truncates at a character boundary. `to` must be
+ * zeroed. */
 static void write_text(char *to, size_t size, const char *from)
 {
     size_t at = 0;
@@ -49,7 +50,7 @@ static void write_text(char *to, size_t size, const char *from)
     }
 }
 
-/* The last event of a kind in this run, if it may be changed still: its place in the file is written again. */
+/* Returns the last event of this kind in the current run if it can still be updated, or NULL. */
 static struct event *last_of(struct events *e, enum event_kind kind, uint64_t now)
 {
     uint64_t last = e->of[kind].last;
@@ -61,7 +62,7 @@ static bool is_too_often(struct events *e, enum event_kind kind, uint64_t now)
 {
     const uint64_t whole = (uint64_t)EVENTS_AT_ONCE * EACH_MS;
     uint64_t full_at = e->of[kind].full_at;
-    if (full_at <= now || full_at > now + whole) /* or the clock was set */
+    if (full_at <= now || full_at > now + whole) /* the second case means that the clock went back */
         full_at = now;
     if (full_at + EACH_MS > now + whole)
         return true;
@@ -85,7 +86,7 @@ void events_note(struct events *e, enum event_kind kind, const char *format, ...
     bool same = last && strcmp(last->text, text) == 0 && now - last->at_ms <= SAME_WITHIN_MS;
     if (same || (is_too_often(e, kind, now) && last)) {
         last->times++;
-        memcpy(last->text, text, sizeof(text)); /* how it stands now */
+        memcpy(last->text, text, sizeof(text)); /* keep the latest text */
         if (e->of[kind].last <= e->changed)
             e->changed = e->of[kind].last - 1;
         return;

@@ -1,6 +1,6 @@
-/* What happened to this server, for HISTORY EVENTS: a ring of short texts that any part may write to.
+/* A ring of recent events for HISTORY EVENTS. Any part of the server may add to it.
  *
- * Texts hold no keys and no values: the file of the history may be copied around. */
+ * Event texts must not contain keys or values, because users may share the history file. */
 #pragma once
 
 #include "common/clock.h"
@@ -45,33 +45,33 @@ struct event_info {
 };
 extern const struct event_info event_info[EVENT_KINDS];
 
-/* As it lies in memory and in the file. */
+/* The layout is the same in memory and in the history file. */
 struct event {
-    uint64_t at_ms; /* since 1970, of the first time */
+    uint64_t at_ms; /* Unix time of the first occurrence */
     uint16_t kind;  /* enum event_kind */
-    uint16_t run;   /* number of the start of the server */
-    uint32_t times; /* the same text came so often within a minute; see EVENTS_AT_ONCE */
-    char text[112]; /* ends with 0; control characters are escaped */
+    uint16_t run;   /* sequence number of the server start */
+    uint32_t times; /* occurrences merged into this event; see EVENTS_AT_ONCE */
+    char text[112]; /* NUL-terminated; control characters are escaped */
 };
 
 #define EVENTS_KEPT 4096
-/* A kind may write so many events at once, and then one a minute: it must not push out all others. What comes above
- * that is counted in its last one, which gets the text. */
+/* Rate limit: each kind may add a burst of this many events, and then one per minute, so that it cannot displace the
+ * others. An event beyond the limit is merged into the kind's last event and replaces its text. */
 #define EVENTS_AT_ONCE 30
 
 struct events {
-    struct event *ring; /* borrowed, EVENTS_KEPT of them; event n is at n % EVENTS_KEPT */
+    struct event *ring; /* borrowed; event n is at n % EVENTS_KEPT */
     uint64_t next;      /* number of the next event */
-    uint64_t changed;   /* no event before this one has changed since somebody set it to `next` */
-    uint16_t run;       /* of the events to come */
-    uint64_t times[EVENT_KINDS]; /* since the start */
+    uint64_t changed;   /* the first event that changed since the owner last set this to `next` */
+    uint16_t run;       /* stored in new events */
+    uint64_t times[EVENT_KINDS]; /* occurrences since startup */
     struct {
-        uint64_t full_at; /* ms since 1970, when it may write EVENTS_AT_ONCE again */
+        uint64_t full_at; /* Unix ms at which the full burst is available again */
         uint64_t last;    /* number of its last event + 1 */
     } of[EVENT_KINDS];
 };
 
-/* Notes what happened now. `events` may be NULL: nothing is kept. */
+/* Records an event at the current time. Does nothing if the ring is NULL. */
 void events_note(struct events *, enum event_kind, const char *format, ...) __attribute__((format(printf, 3, 4)));
-/* The event of this number; NULL when it has been overwritten or never was. */
+/* Returns the event with this number, or NULL if it was overwritten or does not exist yet. */
 const struct event *events_at(const struct events *, uint64_t number);

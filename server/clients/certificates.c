@@ -1,12 +1,12 @@
-/* Certificates of the node (see certificates.h).
+/* Loads and reloads the TLS files (see certificates.h). Nothing is loaded or checked unless a directive enables TLS.
  *
- * Nothing is loaded, or checked, while no directive asks for TLS. There are two sides: one for connections that are
- * accepted, one for those that we begin. The second needs somebody to trust, and is left out where nobody is named.
+ * There is one side for incoming connections and one for outgoing ones. The outgoing side exists only if a CA is
+ * configured.
  *
- * Renewed files are noticed by their content, which holds through links and copies of any kind. They are loaded once
- * they have been the same for an interval, so that no half of a pair is tried while the other is still written. A
- * thread loads them, since a system's bundle of authorities takes tens of milliseconds; so it does for CONFIG SET,
- * whose client waits. The loop loads them itself at the start, and where a client cannot wait (in a transaction). */
+ * Renewals are detected by file content, which works with any kind of link or copy. Changed files are loaded once they
+ * have been stable for one interval, so that a new certificate is not paired with a key that is still being written. A
+ * job loads them, because a system CA bundle takes tens of milliseconds; CONFIG SET waits for such a job too. Loading
+ * is synchronous only at startup and when the client cannot wait, as in a transaction. */
 #include "server/clients/certificates.h"
 
 #include <errno.h>
@@ -45,10 +45,10 @@ struct certificates {
     struct renewal *renewal;  /* the automatic reload in progress, or NULL */
     struct renewal *prepared; /* between the two phases of CONFIG SET, or NULL */
     struct sides sides;
-    uint64_t loaded, seen; /* fingerprints of the files: when they were loaded or tried, and at the last look */
+    uint64_t loaded, seen; /* file fingerprints at the last load attempt and at the last check */
     usec_t looked_at, next_warning; /* monotonic */
-    int64_t loaded_at;              /* s since 1970 */
-    int64_t retry_at;               /* s since 1970: when the files that were tried become valid, or 0 */
+    int64_t loaded_at;              /* Unix seconds */
+    int64_t retry_at;               /* Unix seconds at which the rejected certificate becomes valid, or 0 */
 };
 
 static bool is_set(const char *text)
@@ -88,7 +88,7 @@ static void sides_free(struct sides *s)
     *s = (struct sides){ NULL, NULL };
 }
 
-/* Loads what is asked for; the reason of a failure is logged. */
+/* Loads the sides that the configuration needs. Logs the reason on failure. */
 static int load(const struct tls_config *t, struct sides *ret_sides)
 {
     struct sides s = { NULL, NULL };
@@ -119,7 +119,7 @@ static uint64_t add_file(uint64_t sum, const char *path)
     return sum;
 }
 
-/* Of all that `load` reads, but for folders, which OpenSSL looks through anew for each connection. */
+/* Hashes the files that `load` reads. The CA directory is excluded because OpenSSL searches it for each connection. */
 static uint64_t fingerprint(const struct tls_config *t)
 {
     const char *paths[] = { t->cert_file,       t->key_file,     t->client_cert_file,
@@ -147,7 +147,7 @@ static int64_t now_s(const struct certificates *c)
     return io_now_wall(node_io(c->node)) / 1000000;
 }
 
-/* whose: words before the path. harm: what happens while it is not valid. */
+/* `whose` precedes the path in the message. `harm` describes the consequence of an invalid certificate. */
 static void warn_of_dates(struct tls_certificate cert, int64_t now, const char *whose, const char *path,
                           const char *harm)
 {
@@ -192,9 +192,9 @@ static void use_as_asked(struct certificates *c, struct sides fresh, uint64_t fi
     use(c, fresh);
 }
 
-/* ---- beside the loop ---- */
+/* ---- loading in the background ---- */
 
-/* What `load` reads of the texts. */
+/* Applies `change` to each string that `load` reads. */
 static void each_text(struct tls_config *t, void (*change)(char **text))
 {
     char **const texts[] = { &t->cert_file,        &t->key_file,        &t->key_file_pass,
@@ -264,7 +264,7 @@ static struct sides take_sides(struct renewal *r)
     return s;
 }
 
-/* ---- renewal by itself ---- */
+/* ---- automatic reload ---- */
 
 static bool is_valid(struct tls_certificate cert, int64_t now)
 {
@@ -315,7 +315,7 @@ static void describe(const struct tls_config *t, struct buf *b)
                      t->prefer_server_ciphers, t->session_caching, t->session_cache_timeout);
 }
 
-/* `load` would make the same of both. */
+/* Returns true if `load` gives the same result for both configurations. */
 static bool are_alike(const struct tls_config *t, const struct tls_config *u)
 {
     struct buf a = BUF_INIT(BUF_UNLIMITED), b = BUF_INIT(BUF_UNLIMITED);
@@ -384,7 +384,7 @@ void certificates_abort(struct node *n)
     renewal_drop(&node_certificates(n)->prepared);
 }
 
-/* ---- from the start to the end ---- */
+/* ---- lifecycle ---- */
 
 int certificates_new(struct node *node, struct certificates **ret_certificates)
 {
@@ -429,7 +429,7 @@ void certificates_cron(struct certificates *c)
     bool due = c->retry_at && now_s(c) >= c->retry_at;
     if (!settled || (sum == c->loaded && !due))
         return;
-    c->loaded = sum; /* tried once */
+    c->loaded = sum; /* do not retry the same files */
     c->retry_at = 0;
     c->renewal = renewal_start(c->node, finish_renewal, c);
 }

@@ -1,4 +1,4 @@
-/* The set of clients: who is accepted, found by id, looked at now and then, and freed (see clients.h). */
+/* The set of clients: accepts them, finds them by ID, checks them periodically and frees them (see clients.h). */
 #include "server/clients/clients.h"
 #include "server/clients/libraries.h"
 
@@ -18,16 +18,16 @@
 struct clients {
     struct node *node;
     struct clients_hooks hooks;
-    struct list all;    /* by `all`, oldest first */
-    struct list later;  /* by `later` */
+    struct list all;    /* linked through client.all, oldest first */
+    struct list later;  /* linked through client.later */
     struct table by_id;
     uint64_t count, next_id;
-    struct list_node *cron_next; /* where clients_cron goes on; NULL: from the start */
+    struct list_node *cron_next; /* where clients_cron continues; NULL for the start */
     msec_t peak_period;
     struct clients_stats stats;
     struct libraries libraries;
     bool warned_of_nopass;
-    struct writer_buf stray; /* what an attached replica would be answered: it must not be */
+    struct writer_buf stray; /* catches replies to replicas, which must not be sent */
 };
 
 static struct bytes id_key(const void *item)
@@ -114,7 +114,7 @@ struct client *client_by_id(struct clients *all, uint64_t id)
     return table_find(&all->by_id, &by_id_kind, id_hash(key), key, &at);
 }
 
-/* ---- birth ---- */
+/* ---- creating ---- */
 
 static void begin_as_default(struct client *c)
 {
@@ -160,7 +160,7 @@ static const char protected_text[] =
     "no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the "
     "above things in order for the server to start accepting connections from the outside.";
 
-/* Why a new connection may not become a client, or NULL. */
+/* Returns the error that rejects a new connection, or NULL. */
 static const char *refusal(struct clients *all, struct conn *conn)
 {
     const struct options *o = node_options(all->node);
@@ -173,7 +173,7 @@ static const char *refusal(struct clients *all, struct conn *conn)
     return NULL;
 }
 
-/* A certificate protects a user only if there is no easier way in. Logged once, not for each connection. */
+/* Warns once if a user who logs in by certificate can also log in without a password. */
 static void warn_of_nopass(struct clients *all, const struct acl_user *user)
 {
     if (!user->nopass || all->warned_of_nopass || strcmp(user->name, "default") == 0)
@@ -184,7 +184,7 @@ static void warn_of_nopass(struct clients *all, const struct acl_user *user)
                 log_user_text(user->name), log_user_text(user->name));
 }
 
-/* Who shows a certificate with the name of a user is that user, without AUTH. */
+/* Authenticates the client as the ACL user that its certificate names. */
 static void log_in_by_certificate(struct client *c)
 {
     struct node *n = c->node;
@@ -288,19 +288,19 @@ struct bytes client_scripted_reply(struct client *c)
     return c->pushes->w.muted ? BYTES("") : writer_buf_bytes(c->pushes);
 }
 
-/* ---- death ---- */
+/* ---- freeing ---- */
 
 void client_closed(struct client *c, int err)
 {
     struct clients *all = node_clients(c->node);
-    if (all->hooks.keeps(all->hooks.ctx, c)) { /* its script goes on; it is told again then */
+    if (all->hooks.keeps(all->hooks.ctx, c)) { /* its script is still running; this is called again afterwards */
         c->conn = NULL;
         return;
     }
     log_verbose("Client closed connection %s (%s)", c->conn ? conn_peer_name(c->conn) : "",
                 err ? strerror(err) : "orderly");
     all->hooks.leaves(all->hooks.ctx, c, true);
-    client_drop_input(c); /* now: a part that made it wait has put it on the list of those who go on */
+    client_drop_input(c); /* must follow `leaves`, which may have queued the client to resume */
     if (all->cron_next == &c->all)
         all->cron_next = list_next(&all->all, &c->all);
     list_remove(&c->all);
@@ -350,7 +350,7 @@ struct bytes clients_stray(struct clients *all)
     return writer_buf_bytes(&all->stray);
 }
 
-/* Amid the stream the answer would be taken for a part of it. */
+/* Disconnects a replica whose command produced a reply, which would corrupt the replication stream. */
 void clients_disconnect_stray(struct clients *all, struct client *c, const char *command)
 {
     struct bytes said = clients_stray(all);
@@ -371,7 +371,7 @@ void clients_disconnect_stray(struct clients *all, struct client *c, const char 
     client_close(c);
 }
 
-/* ---- now and then ---- */
+/* ---- periodic checks ---- */
 
 static bool timed_out(const struct client *c, msec_t now, int timeout_s)
 {
@@ -380,7 +380,7 @@ static bool timed_out(const struct client *c, msec_t now, int timeout_s)
     return timeout_s && !(c->flags & exempt) && now - c->last_active > (msec_t)timeout_s * 1000;
 }
 
-/* A request that is still coming, or a reply that is still being sent. */
+/* Returns true if a request is still arriving or a reply is still being sent. */
 static bool in_transfer(struct client *c, msec_t now, int timeout_s)
 {
     msec_t silent = c->conn ? conn_silence(c->conn) : 0;

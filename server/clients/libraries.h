@@ -1,11 +1,11 @@
-/* How many clients use which library (CLIENT SETINFO): who still has the old version? */
+/* Counts clients by library and version (CLIENT SETINFO), so that operators can find outdated ones. */
 #pragma once
 
 #include <stdint.h>
 
 struct client;
 
-/* What a client is counted as. The names come from clients: more of them than there are rows count as one. */
+/* Clients choose the names, so the table is bounded. Libraries that do not fit are counted in `others`. */
 struct libraries {
     struct library {
         char text[64]; /* "redis-py 5.0.1" */
@@ -14,8 +14,8 @@ struct libraries {
     uint32_t others;
 };
 
-/* Before and after its name or version changes; `leave` also before it goes. */
+/* Call these before and after a client's library name or version changes. Also call libraries_leave on disconnect. */
 void libraries_leave(struct libraries *, struct client *);
 void libraries_enter(struct libraries *, struct client *);
-/* The `n` with the most clients, most first. Returns how many there are, at most n. */
+/* Finds up to `n` libraries with the most clients, in descending order. Returns how many it found. */
 int libraries_top(const struct libraries *, int n, const struct library **ret_top);

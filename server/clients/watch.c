@@ -10,12 +10,12 @@ static bool there(struct db *db, struct bytes key)
     return ks_find(db, key, KS_ASIDE) != NULL;
 }
 
-struct watches { /* of a client; a link's mark: the key's time had passed already when it was watched */
+struct watches { /* per client; a link's mark means that the key had already expired at WATCH */
     struct relation_side side;
 };
 
 struct watch_table {
-    struct relation keys; /* space: the database */
+    struct relation keys; /* the space is the database */
     uint64_t clients;
 };
 
@@ -30,7 +30,7 @@ void watch_table_free(struct watch_table *t)
 {
     if (!t)
         return;
-    relation_done(&t->keys); /* the clients went first */
+    relation_done(&t->keys); /* all clients are already freed */
     mem_free(t);
 }
 
@@ -81,19 +81,19 @@ static void mark(struct relation_name *key, bool exists)
     LIST_EACH(&key->links, n) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
         if (l->mark && !exists)
-            l->mark = false; /* it was gone for this client already */
+            l->mark = false; /* the key had already expired for this client */
         else
             ((struct client *)l->owner)->flags |= CLIENT_DIRTY_CAS;
     }
 }
 
-struct whole { /* a database that goes, or has come */
+struct whole { /* a database that is about to be emptied, or was just swapped in */
     struct db *db;
     bool came;
 };
 
-/* A key whose time has passed is as good as none: it may go for those who watched it so, and may come for all who have
- * not seen another go. */
+/* An expired key counts as missing. Removing it does not affect clients that watched it after it expired, and swapping
+ * it in affects no client. */
 static void mark_if_there(void *ctx, void *item)
 {
     const struct whole *whole = ctx;

@@ -1,4 +1,4 @@
-/* The rows of all directives (options*.c), joined with the structs of base/options.h that they fill. */
+/* Connects the directive tables (options*.c) to the structs of base/options.h that hold their values. */
 #pragma once
 
 #include "server/base/options.h"
@@ -7,7 +7,7 @@ struct config;
 struct config_row;
 struct node;
 
-/* Attaches the rows of all structs. `node` is the owner that the effects get; NULL until config_set_owner. */
+/* Registers all directives. `node` is passed to their effects; it may be NULL until config_set_owner. */
 void options_attach(struct options *, struct config *, struct node *node);
 void options_done(struct options *);     /* after config_free */
 /* Logs a line if the directive has a value from a newer server that Ouro accepts without effect. */

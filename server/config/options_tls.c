@@ -1,5 +1,5 @@
-/* The directives of TLS. Any of them changed means: load all anew, once a CONFIG SET (see certificates.h). Those that
- * name files do so with the value they have, too: it is how a renewed certificate comes into use. */
+/* The TLS directives. Changing them reloads all TLS files, once per CONFIG SET (see certificates.h). Setting a file
+ * directive to its current value also reloads them, which is how operators activate a renewed certificate. */
 #include <limits.h>
 
 #include "server/config/apply.h"
@@ -7,7 +7,7 @@
 
 #define BASE tls_config
 
-/* Without OpenSSL nothing may ask for TLS. */
+/* Without OpenSSL, TLS cannot be enabled. */
 #ifdef HAVE_TLS
 enum { SWITCH_EFFECTS = APPLY_CERTIFICATES | APPLY_TLS_PORT | APPLY_TITLE | APPLY_REPLICATION | APPLY_CLUSTER };
 #define SWITCH .apply = SWITCH_EFFECTS

@@ -1,5 +1,5 @@
-/* Rewrites of the append-only file: a child writes a new base, while changes go on to a new file beside it. When: on
- * request, when the file has grown, and to recover from one that is damaged. */
+/* Rewrites the append-only file: a child process writes a new base file while changes go to a new incremental file. A
+ * rewrite starts on request, when the file has grown enough, or to recover from a damaged file. */
 #include "server/disk/aof_inner.h"
 
 #include <errno.h>
@@ -12,9 +12,9 @@
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
 
-enum { FAILURES_BEFORE_REST = 3 }; /* of rewrites in a row */
+enum { FAILURES_BEFORE_REST = 3 }; /* consecutive failed rewrites before backing off */
 
-/* A disk that is full, or a memory, is not tried all the time. */
+/* Backs off, so that a full disk or lack of memory does not cause constant retries. */
 static void rest(struct aof *a)
 {
     enum { HOUR = 60 };
@@ -25,7 +25,8 @@ static void rest(struct aof *a)
                 a->rewrite.rest_minutes);
 }
 
-/* The first base is tried again: until then nothing is appended, for nobody could make use of it. */
+/* If the first base file failed, schedules a retry and stops appending, because an incremental file is useless
+ * alone. */
 static void rewrite_failed(struct aof *a)
 {
     a->rewrite.last_ok = false;
@@ -38,7 +39,7 @@ static void rewrite_failed(struct aof *a)
         return;
     if (a->tail)
         aof_close_tail(a);
-    if (!a->recovery.needed) /* what found no room has gone: nothing is left whose success would end the error */
+    if (!a->recovery.needed) /* the unwritten data was dropped, so no later write would clear the error */
         aof_note_error(a, 0, "");
     a->rewrite.scheduled = true;
 }
@@ -88,7 +89,7 @@ void aof_fill_base_request(struct aof *a, struct snapshot_request *ret)
     ret->rdb.aof_base = true;
     ret->rdb.as_commands = a->rewrite.as_commands;
     ret->rdb.dated = a->config->aof_timestamp_enabled;
-    if (ret->rdb.replication) { /* the position would hold for the base alone, but the origin holds for all files */
+    if (ret->rdb.replication) { /* the offset holds only for the base file; the origin holds for all files */
         a->base_history = (struct rdb_replication){ .past = ret->rdb.replication->past };
         ret->rdb.replication = &a->base_history;
     }
@@ -97,7 +98,7 @@ void aof_fill_base_request(struct aof *a, struct snapshot_request *ret)
     ret->ctx = a;
 }
 
-/* The base is an image of now; changes from now on are in the incr of `first_incr`. */
+/* Starts a snapshot of the current data as the base. Later changes go to the incremental file `first_incr`. */
 static int begin_base(struct aof *a, int64_t first_incr)
 {
     struct snapshots *images = saving_snapshots(node_saving(a->node));
@@ -122,18 +123,18 @@ static int begin_base(struct aof *a, int64_t first_incr)
     return 0;
 }
 
-/* From here on it is as if the append-only file had just been switched on. */
+/* Abandons the damaged file and continues as if the append-only file had just been enabled. */
 static void leave_spoilt_file(struct aof *a)
 {
-    (void)aof_write_pending(a); /* for a process that is killed before the new files are there */
+    (void)aof_write_pending(a); /* in case the process is killed before the new files exist */
     aof_close_tail(a);
     a->state = AOF_BEGINS;
 }
 
 int aof_rewrite_now(struct aof *a)
 {
-    /* In the middle of a transaction the image would have what is still to be appended; in the middle of a load it
-     * would not have what is still to come. */
+    /* During a transaction, the snapshot would include changes that are appended later. During a load, it would be
+     * incomplete. */
     if (snapshot_running(saving_snapshots(node_saving(a->node))) || !propagate_is_settled(node_propagate(a->node)) ||
         loading_state(node_loading(a->node)) != LOADING_NONE) {
         a->rewrite.scheduled = true;
@@ -152,7 +153,7 @@ int aof_rewrite_now(struct aof *a)
     return r;
 }
 
-/* A rewrite begins with a sync of the file, which holds the loop up. */
+/* A rewrite starts with an fsync that blocks the event loop. */
 static bool has_much_to_sync(const struct aof *a)
 {
     enum { MUCH = 32 << 20 };
@@ -171,11 +172,11 @@ int aof_rewrite(struct aof *a)
 {
     int r = a->rewrite.running ? -EALREADY : has_much_to_sync(a) ? rewrite_soon(a) : aof_rewrite_now(a);
     if (r == -EBUSY)
-        a->rewrite.failures = 0; /* whoever asks does not want to wait for more than the child */
+        a->rewrite.failures = 0; /* an explicit request skips the backoff */
     return r;
 }
 
-/* Percent since the last rewrite; 0: not enough for another. */
+/* Returns the growth since the last rewrite in percent, or 0 if it is below the threshold. */
 static uint64_t growth_that_counts(const struct aof *a)
 {
     if (a->state != AOF_ON || !a->config->auto_aof_rewrite_percentage)
@@ -188,7 +189,7 @@ static uint64_t growth_that_counts(const struct aof *a)
     return growth < (uint64_t)a->config->auto_aof_rewrite_percentage ? 0 : growth;
 }
 
-/* Before a rewrite the file is synced in the loop. What has gathered until now is synced beside it first. */
+/* Syncs the pending data in the background first, so that the blocking fsync at the start of a rewrite is short. */
 static bool has_settled(struct aof *a)
 {
     bool busy;

@@ -11,7 +11,7 @@
 struct skim {
     struct node *node;
     struct rdb_loading *load;
-    struct functions *functions; /* of the file, so that none is there twice; NULL: none */
+    struct functions *functions; /* the file's functions, to detect duplicates; or NULL */
 };
 
 static bool check_function(void *ctx, struct bytes source, char *reason, size_t reason_max)

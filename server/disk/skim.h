@@ -1,5 +1,5 @@
-/* Whether an RDB file that comes piece by piece could be loaded here. Its values are passed over, not read, so that
- * this costs little time and no memory. */
+/* Checks whether this server could load an RDB file that arrives in pieces. Values are skipped instead of decoded, so
+ * the check needs little time and no memory for the data. */
 #pragma once
 
 #include "server/base/call.h"
@@ -10,4 +10,4 @@ struct skim;
 struct skim *skim_new(struct node *);
 void skim_free(struct skim *); /* NULL is fine */
 void skim_add(struct skim *, struct bytes);
-const struct rdb_load_report *skim_end(struct skim *); /* all of it was added; good until skim_free */
+const struct rdb_load_report *skim_end(struct skim *); /* call after the last piece; valid until skim_free */

@@ -1,4 +1,4 @@
-/* What the append-only file asks of replication, whose driver (drivers/replication.c) implements it. */
+/* Replication functions that the append-only file calls. drivers/replication.c implements them. */
 #pragma once
 
 #include <stdint.h>
@@ -6,10 +6,11 @@
 struct rdb_replication;
 struct replication;
 
-int64_t replication_pass(struct replication *); /* a write is in the append-only file: repl_pass */
-void replication_synced(struct replication *, int64_t offset); /* our stream is on the disk up to here */
+int64_t replication_pass(struct replication *); /* a write reached the append-only file; see repl_pass */
+void replication_synced(struct replication *, int64_t offset); /* the stream is on disk up to this offset */
 int64_t replication_offset(struct replication *);
-/* What our data set is in the history now: id, the offset behind its last change, past. Good until the next call. */
+/* Returns the data set's replication position: the ID, the offset after its last change, and the earlier IDs. The
+ * result is valid until the next call. */
 void replication_position(struct replication *, struct rdb_replication *ret);
-/* The same id (40 characters) and offset, cheaply: for asking whether anything has changed. */
+/* Returns only the ID (40 characters) and the offset, as a cheap way to detect changes. */
 const char *replication_last_change(const struct replication *, int64_t *ret_offset);

@@ -8,7 +8,7 @@
 #include "server/base/parts.h"
 #include "server/io.h"
 
-enum { QUIET_MS = 5000 }; /* between two slots a tool may move many keys */
+enum { QUIET_MS = 5000 }; /* a tool may spend this long moving keys between two SETSLOT commands */
 
 static msec_t now_of(struct node *n)
 {
@@ -51,7 +51,7 @@ static void begin(struct move_notes *m, struct node *n, const struct cluster *c,
 static void count(struct move_notes *m, const struct cluster *c, int slot)
 {
     if ((cluster_owner(c, (unsigned)slot) == cluster_myself(c)) == m->out)
-        return; /* it is where it was */
+        return; /* the owner did not change */
     m->first = !m->moved || slot < m->first ? slot : m->first;
     m->last = !m->moved || slot > m->last ? slot : m->last;
     m->moved++;

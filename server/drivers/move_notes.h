@@ -1,4 +1,4 @@
-/* Moves of slots as events of the history: a reshard is thousands of CLUSTER SETSLOT, and two events. */
+/* Records slot migrations in the history. The thousands of CLUSTER SETSLOT commands of a reshard become two events. */
 #pragma once
 
 #include "cluster/cluster.h"
@@ -6,13 +6,13 @@
 struct node;
 
 struct move_notes {
-    msec_t heard_at; /* monotonic, of its last command; 0: no move is under way */
+    msec_t heard_at; /* monotonic time of the last SETSLOT; 0 if no migration is in progress */
     bool out;        /* slots leave this node */
     char peer[CLUSTER_HOST + 8];
     int first, last, moved, given_up;
 };
 
-/* After the command was carried out. */
+/* Call after a cluster command has run. */
 void move_notes_command(struct move_notes *, struct node *, const struct cluster *, const struct cluster_command *);
-/* In each turn: a move has ended when nothing more is heard of it. */
+/* Call in each event loop iteration. Records the end of a migration once its commands have stopped. */
 void move_notes_tick(struct move_notes *, struct node *, const struct cluster *);

@@ -1,11 +1,11 @@
-/* See http.h. A connection:
+/* HTTP connections and routing (see http.h). A connection moves through these states:
  *
- *     READING -- a whole request --> SCRAPING (/metrics, until the text is made) --> SENDING -- all is sent --> READING
+ *   READING -- complete request --> SCRAPING (/metrics only) --> SENDING -- all sent --> READING
  *
- * Browsers are the danger of a port on this machine: any page on the Internet can make them ask it. They can't read the
- * answer, since it has no Access-Control-* fields, unless the page's own name points here (DNS rebinding): so without a
- * login, /r is served only under names that nobody else can have. /metrics contains no keys or values and is served
- * under any name, because Prometheus addresses its targets by service name. */
+ * Any website can make a browser send requests to a local port. It cannot read the response, which has no
+ * Access-Control-* fields, unless its own host name points to this machine (DNS rebinding). So without a password, /r
+ * is served only under names that no other site can have. /metrics contains no keys or values and is served under any
+ * name, because Prometheus addresses its targets by service name. */
 #include "server/http/http.h"
 
 #include <errno.h>
@@ -24,14 +24,14 @@
 #include "server/http/http_inner.h"
 
 #define SECOND ((usec_t)1000000)
-#define HEAD_US (10 * SECOND) /* for a request */
-#define IDLE_US (60 * SECOND) /* between requests */
-#define SEND_US (30 * SECOND) /* for taking an answer */
-#define POLL_US (SECOND / 50) /* another request waits for the answer before it to be taken */
-#define TEXT_US SECOND        /* that a scrape serves who asks next */
+#define HEAD_US (10 * SECOND) /* timeout for receiving a request */
+#define IDLE_US (60 * SECOND) /* timeout between requests */
+#define SEND_US (30 * SECOND) /* timeout for sending a response */
+#define POLL_US (SECOND / 50) /* poll interval while a pipelined request waits for the previous response */
+#define TEXT_US SECOND        /* how long a scrape result is reused */
 enum { CONNS_MAX = 16, INPUT_MAX = 64 * 1024, OUTPUT_MAX = 4 << 20 };
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 static int64_t date_s(const struct http *h)
 {
@@ -101,7 +101,7 @@ static size_t waiting_output(const struct http *h)
     return n;
 }
 
-/* Whether there is no time or room for an answer of some size, which is said. */
+/* Responds with 503 and returns true if a script is running or too much output is queued. */
 static bool is_overloaded(struct http_conn *c, usec_t now, bool busy)
 {
     if (!busy && waiting_output(c->http) <= OUTPUT_MAX)
@@ -196,7 +196,7 @@ static void read_request(struct http_conn *c, usec_t now, bool busy)
     struct http_request r;
     int status = c->in.n ? http_parse(buf_bytes(&c->in), &r) : 0;
     if (status == 200 && c->http->ran && path_of(r.path) == SCRAPE_READS) {
-        c->http->news = true; /* one command a turn: clients of the data port come in between */
+        c->http->news = true; /* one command per iteration, so that regular clients run in between */
     } else if (status == 200) {
         serve(c, &r, now, busy);
         buf_consume(&c->in, r.length);
@@ -215,7 +215,7 @@ static bool has_request(const struct http_conn *c)
     return c->state == SCRAPING || (c->in.n && http_parse(buf_bytes(&c->in), &r) != 0);
 }
 
-/* Returns when it has to be looked at again. */
+/* Advances the connection. Returns its next deadline. */
 static usec_t attend(struct http_conn *c, usec_t now, bool busy)
 {
     if (conn_is_closing(c->conn)) /* the loop gives the peer 10 s */
@@ -276,7 +276,7 @@ static void on_closed(void *owner, int err)
 
 static const struct conn_handler handler = { .input = on_input, .input_ended = on_input_ended, .closed = on_closed };
 
-/* The connection that has been without a request for the longest time goes. False: all have one. */
+/* At the connection limit, closes the connection that has been idle longest. Returns false if none is idle. */
 static bool make_room(struct http *h)
 {
     struct http_conn *idle = NULL;

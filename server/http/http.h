@@ -1,6 +1,6 @@
-/* The HTTP endpoint (http-port): /metrics for Prometheus, /health for load balancers, / for people. It changes nothing.
+/* The read-only HTTP endpoint (http-port): /metrics for Prometheus, /health for load balancers, and the web page at /.
  *
- * Its connections are no clients: they don't count for maxclients, and run only commands that read (http_reads.c). */
+ * Its connections do not count toward maxclients and can run only read-only commands (http_reads.c). */
 #pragma once
 
 #include <stdbool.h>
@@ -14,7 +14,7 @@ struct node;
 struct http *http_new(struct node *); /* clients/listeners.c opens the port */
 void http_free(struct http *);
 
-void *http_accept(struct http *, struct conn *); /* as `opened` of io_handler */
-/* In each turn: answers requests, and does one step of a scrape. `busy`: a script runs, so the data can't be looked at.
- * Returns the monotonic time of the next turn that it needs. */
+void *http_accept(struct http *, struct conn *); /* the `opened` callback of io_handler */
+/* Call in each event loop iteration. Answers requests and runs one step of a scrape. `busy` means that a script is
+ * running, so the data must not be read. Returns the monotonic time at which to call it again. */
 usec_t http_before_wait(struct http *, usec_t now, bool busy);

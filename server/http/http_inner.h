@@ -1,4 +1,4 @@
-/* What the files of http.h share. */
+/* Declarations shared by the files that implement http.h. */
 #pragma once
 
 #include "common/buf.h"
@@ -18,8 +18,8 @@ struct http_conn {
     struct conn *conn;
     struct buf in;
     enum { READING, SCRAPING, SENDING } state;
-    usec_t since;          /* monotonic: the state, or the first byte of the request */
-    enum scrape_path path; /* of the request, as the two below */
+    usec_t since;          /* monotonic time of the last state change, or of the request's first byte */
+    enum scrape_path path; /* this and the next two describe the current request */
     bool head_only, keep_alive;
     bool input_ended; /* the client has shut down its sending side */
 };
@@ -31,8 +31,8 @@ struct http {
     struct scrape *scrape;
     bool scraping, has_text;
     usec_t text_at, deadline;
-    bool news; /* some connection has to be looked at */
-    bool ran;  /* a command, in this turn */
+    bool news; /* a connection needs attention */
+    bool ran;  /* a command ran in this event loop iteration */
     struct buf out;
     struct buf page_fields; /* see http_page.c */
     struct http_logins logins;
@@ -48,13 +48,14 @@ void http_send(struct http_conn *, int status, const struct http_body *, usec_t 
 void http_say(struct http_conn *, int status, const char *fields, const char *text, usec_t now);
 
 /* ---- http_users.c ---- */
-/* The user, or NULL after a refusal. A user without a password is served only under one of this server's names. */
+/* Returns the authenticated user, or NULL after an error response. A user without a password is accepted only if the
+ * Host field names this server. */
 struct acl_user *http_log_in(struct http_conn *, const struct http_request *, usec_t now);
-/* Whether the user may run INFO; false after a refusal. */
+/* Returns true if the user may run INFO, or false after an error response. */
 bool http_may_scrape(struct http_conn *, const struct http_request *, usec_t now);
 
 /* ---- http_reads.c ---- */
-/* GET /r?WORD&WORD...: runs one command that reads, and answers its reply in RESP3. */
+/* Serves GET /r?WORD&WORD...: runs one read-only command and sends its reply in RESP3. */
 void http_read(struct http_conn *, const struct http_request *, usec_t now);
 
 /* ---- http_page.c ---- */

@@ -7,7 +7,7 @@
 
 enum {
     SLOTS = sizeof((struct http_logins){ 0 }.slot) / sizeof(*(struct http_logins){ 0 }.slot),
-    WRONG_MAX = 10, /* a second */
+    WRONG_MAX = 10, /* failed logins per second */
 };
 
 uint64_t http_logins_who(struct bytes ip, struct bytes user)

@@ -1,7 +1,7 @@
-/* Wrong passwords of the HTTP endpoint: whoever guesses has to wait, and nobody else has to.
+/* Rate-limits failed logins at the HTTP endpoint.
  *
- * They are counted for each pair of address and user name, so a scraper with an old password doesn't keep out the one
- * beside it that has the new one. */
+ * Failures are counted per pair of address and user name, so a scraper with an old password does not lock out
+ * others. */
 #pragma once
 
 #include <stdint.h>
@@ -12,12 +12,12 @@
 struct http_logins {
     struct {
         uint64_t who; /* hash of the pair */
-        usec_t since; /* monotonic, of its first wrong password in this second */
+        usec_t since; /* monotonic time of the first failure in the current second */
         int wrong;
     } slot[64];
 };
 
 uint64_t http_logins_who(struct bytes ip, struct bytes user);
-/* It had too many wrong passwords in this second: the next one isn't looked at. */
+/* Returns true if the pair failed too often in this second. The caller must then not check the password. */
 bool http_logins_waits(const struct http_logins *, uint64_t who, usec_t now);
 void http_logins_wrong(struct http_logins *, uint64_t who, usec_t now);

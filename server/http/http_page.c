@@ -1,7 +1,7 @@
-/* GET /: the page of server/http/page, which is the same for everybody and asks for the rest by /r.
+/* GET / serves the static page of server/http/page, which fetches its data from /r.
  *
- * Its policy lets it load nothing and run only the script that is in it, known by a hash: text that gets into the page
- * as HTML by a mistake does nothing. */
+ * The Content-Security-Policy blocks other resources and allows only the embedded script, identified by its hash. So
+ * text that is injected as HTML by mistake cannot run. */
 #include "server/http/http_inner.h"
 
 #include "common/sha.h"
@@ -31,7 +31,7 @@ static void append_hash(struct buf *b, struct bytes text)
         for (int shift = 18; shift >= 0; shift -= 6)
             (void)buf_append_char(b, digits[bits >> shift & 63]);
     }
-    b->p[b->n - 1] = '='; /* the zero was added */
+    b->p[b->n - 1] = '='; /* Base64 padding for the extra zero byte */
 }
 
 static void make_fields(struct buf *b, struct bytes page)

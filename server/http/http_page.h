@@ -1,4 +1,4 @@
-/* The page that the HTTP endpoint shows, made of the files of server/http/page (join.py). */
+/* The web page, which join.py builds from the files of server/http/page. */
 #pragma once
 
 #include <stddef.h>

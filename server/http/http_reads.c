@@ -1,7 +1,7 @@
-/* GET /r?INFO&replication: commands for people and small tools that look at the server.
+/* GET /r?INFO&replication runs commands for the web page and for small monitoring tools.
  *
- * A GET must change nothing, whatever its user may do, so there is a list of what can be asked. A command runs between
- * the turns of all clients and can't rest: its arguments are limited to what takes a fraction of a millisecond. */
+ * A GET must not change anything, whatever its user may do, so only listed commands are accepted. They block the event
+ * loop, so their arguments are limited to what takes a fraction of a millisecond. */
 #include "server/http/http_inner.h"
 
 #include "common/num.h"
@@ -15,7 +15,7 @@
 
 enum { WORDS_MAX = 128, ITEMS_MAX = 100, POINTS_DEFAULT = 120, NUMBERS_MAX = 1500, REPLY_MAX = 1 << 20 };
 
-/* ---- what is wrong with the arguments; NULL: nothing ---- */
+/* ---- argument checks: each returns an error message or NULL ---- */
 
 static bool is_up_to(struct bytes word, int64_t max)
 {
@@ -54,7 +54,7 @@ static const char *check_clients(int argc, const struct bytes *argv)
                : "CLIENT LIST requires ID with 1 to 100 client IDs.\n";
 }
 
-/* The number behind an option, or `missing`; -1: it is none. */
+/* Returns the number after an option, `missing` if the option is absent, or -1 if the number is invalid. */
 static int64_t option(int argc, const struct bytes *argv, const char *name, int64_t missing)
 {
     int64_t n = missing;
@@ -89,7 +89,7 @@ static const char *check_docs(int argc, const struct bytes *argv)
 
 static const struct {
     const char *name;                                         /* as struct command_entry's full_name */
-    const char *(*check)(int argc, const struct bytes *argv); /* or NULL: any arguments do */
+    const char *(*check)(int argc, const struct bytes *argv); /* NULL accepts any arguments */
 } reads[] = {
     { "acl|whoami", NULL },
     { "client|list", check_clients },
@@ -142,7 +142,7 @@ static void answer_reply(struct http_conn *c, struct bytes reply, usec_t now)
     http_send(c, status, &body, now);
 }
 
-/* By a client without a connection, as the commands of a script; logs show the address of who asked. */
+/* Runs the command on a temporary client, as scripts do. Logs show the HTTP peer's address. */
 static void run(struct http_conn *c, struct acl_user *user, struct command_entry *cmd, int argc, struct bytes *argv,
                 usec_t now)
 {

@@ -1,7 +1,7 @@
-/* Which commands GET /r runs, and with which arguments. */
+/* Decides which commands and arguments GET /r accepts. */
 #pragma once
 
 #include "server/base/command.h"
 
-/* NULL: it may run, if its user may. Else a line for who asked. `cmd` NULL: unknown. */
+/* Returns NULL if the command is allowed, subject to the ACL, or else an error message. `cmd` is NULL if unknown. */
 const char *http_reads_refusal(const struct command_entry *cmd, int argc, const struct bytes *argv);

@@ -1,4 +1,4 @@
-/* Who may ask the HTTP endpoint: users of the ACL, by HTTP Basic (see http.h). */
+/* Authenticates HTTP requests as ACL users, with HTTP Basic authentication (see http.h). */
 #include "server/http/http_inner.h"
 
 #include "server/base/command.h"
@@ -8,7 +8,7 @@
 #include "server/clients/acl_log.h"
 #include "server/clients/clients.h"
 
-/* ACL LOG describes a client: one that has the connection's address. */
+/* Adds an ACL LOG entry, using a temporary client with the connection's address. */
 static void log_refusal(struct http_conn *c, int reason, struct bytes object, struct bytes user)
 {
     struct node *n = c->http->node;
@@ -21,7 +21,7 @@ static void log_refusal(struct http_conn *c, int reason, struct bytes object, st
 
 static const char ask_login[] = "WWW-Authenticate: Basic realm=\"ouro\", charset=\"UTF-8\"\r\n";
 
-/* NULL after a refusal. */
+/* Returns NULL after an error response. */
 static struct acl_user *by_password(struct http_conn *c, struct bytes name, struct bytes password, usec_t now)
 {
     struct http *h = c->http;
@@ -39,8 +39,9 @@ static struct acl_user *by_password(struct http_conn *c, struct bytes name, stru
     return u;
 }
 
-/* NULL after a refusal. Proxies and Prometheus jobs may pass on credentials that are meant for another system: a bearer
- * token, or the name of a user that does not exist here. A server that requires no login ignores them. */
+/* Returns NULL after an error response. Proxies and Prometheus jobs may pass on credentials that are meant for another
+ * system: a bearer token, or the name of a user that does not exist here. A server that requires no login ignores
+ * them. */
 static struct acl_user *authenticate(struct http_conn *c, const struct http_request *r, usec_t now)
 {
     struct acl *acl = node_acl(c->http->node);
@@ -58,7 +59,7 @@ static struct acl_user *authenticate(struct http_conn *c, const struct http_requ
     return u;
 }
 
-/* A foreign page can send any login but a password that it doesn't know. */
+/* Another site can log in as any user without a password, so only those users need the Host check. */
 struct acl_user *http_log_in(struct http_conn *c, const struct http_request *r, usec_t now)
 {
     struct acl_user *u = authenticate(c, r, now);

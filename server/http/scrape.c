@@ -1,4 +1,4 @@
-/* See scrape.h: the order of the steps, and the metrics that take more than a line of INFO. */
+/* The order of the scrape steps, and the metrics that are more than a single INFO field (see scrape.h). */
 #include "server/http/scrape.h"
 
 #include <stdio.h>
@@ -64,7 +64,7 @@ static struct bytes next_line(struct bytes *text)
     return line;
 }
 
-/* Numbers as they are; states as 1 and 0. False: the value is neither. */
+/* Parses a number, or a state word as 1 or 0. Returns false for anything else. */
 static bool value_of(struct bytes text, double *ret)
 {
     static const struct {
@@ -307,7 +307,7 @@ static bool configuration(struct scrape *s)
     return false;
 }
 
-/* COMMANDLOG, by the names of Valkey 8.1. */
+/* COMMANDLOG metrics, named as for Valkey 8.1. */
 static bool command_logs(struct scrape *s)
 {
     struct node *n = s->node;
@@ -354,7 +354,7 @@ static bool spikes(struct scrape *s)
     return scrape_each(s, 2, latency_series_count(node_latency(s->node)), write_spike);
 }
 
-/* Those that there are: an alert on their last days has nothing to say of a server without TLS. */
+/* Exports only certificates that exist, so that expiry alerts do not fire for a server without TLS. */
 static bool certificates(struct scrape *s)
 {
     static const struct family info = { "redis_tls_certificate_info", GAUGE,
@@ -379,7 +379,7 @@ static bool certificates(struct scrape *s)
     return false;
 }
 
-/* ---- the whole ---- */
+/* ---- running the steps ---- */
 
 /* clang-format off */
 static scrape_step_fn *const steps[] = {

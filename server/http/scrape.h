@@ -1,6 +1,6 @@
-/* The text of /metrics: what INFO says, under the names that redis_exporter gives it, and figures of our own.
+/* Builds the response of /metrics: INFO fields under the names that redis_exporter uses, and Ouro-specific metrics.
  *
- * It is made in steps, one in each turn of the event loop, so that no client waits for it. */
+ * The work is split into steps, one per event loop iteration, so that it does not delay clients. */
 #pragma once
 
 #include "common/buf.h"
@@ -11,10 +11,10 @@ struct scrape;
 
 struct scrape *scrape_new(struct node *);
 void scrape_free(struct scrape *);
-/* Does the next step; false: the text is whole, and the next call begins anew. */
+/* Runs the next step. Returns false when the text is complete; the next call starts a new scrape. */
 bool scrape_step(struct scrape *);
 struct bytes scrape_text(const struct scrape *); /* borrowed until the next step */
 void scrape_forget(struct scrape *);             /* frees the text */
-/* For ouro_http_requests_total. */
+/* Counts a response in ouro_http_requests_total. */
 enum scrape_path { SCRAPE_OTHER, SCRAPE_METRICS, SCRAPE_HEALTH, SCRAPE_READS, SCRAPE_PAGE, SCRAPE_PATHS };
 void scrape_count(struct scrape *, enum scrape_path, int status);

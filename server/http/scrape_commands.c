@@ -1,4 +1,4 @@
-/* Metrics of each command (see scrape.h): what INFO commandstats, INFO latencystats and LATENCY HISTOGRAM say. */
+/* Per-command metrics, as in INFO commandstats, INFO latencystats and LATENCY HISTOGRAM (see scrape.h). */
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
@@ -136,7 +136,7 @@ static void write_histogram(struct scrape *s, int family, int id)
     if (!h)
         return;
     latency_each_power(h, write_bucket, &b);
-    open_bucket(&b, "+Inf"); /* with the calls while latency-tracking was off */
+    open_bucket(&b, "+Inf"); /* includes calls made while latency-tracking was off */
     metrics_count(&s->text, b.command->stats->calls);
     write_totals(s, latencies.name, b.command);
 }

@@ -1,4 +1,4 @@
-/* What the files of scrape.h share. */
+/* Declarations shared by the files that implement scrape.h. */
 #pragma once
 
 #include "common/metrics.h"
@@ -9,13 +9,13 @@
 
 struct scrape {
     struct node *node;
-    struct buf text, info; /* info: a section of INFO */
+    struct buf text, info; /* info holds one section of INFO */
     unsigned step;
-    int family, item; /* where each_item goes on */
-    bool headed;      /* the family has a sample already */
+    int family, item; /* where scrape_each continues */
+    bool headed;      /* the current family's HELP and TYPE lines were written */
     struct slot_ranking by_time, by_memory;
     unsigned slots_with_keys;
-    usec_t spent, spent_before; /* by the steps of this text, and of the one before */
+    usec_t spent, spent_before; /* time spent on this scrape and on the previous one */
     struct {
         int status;
         uint64_t n[SCRAPE_PATHS];
@@ -25,30 +25,30 @@ struct scrape {
 struct family {
     const char *name, *type, *help;
 };
-/* A sample of a family without others. */
+/* Writes a family with a single sample. */
 void scrape_one(struct scrape *, const char *name, const char *type, const char *help, double);
-/* Opens a sample of several; the first one writes the head of the family. metrics_value or metrics_count follows. */
+/* Starts a sample, preceded by the family's header if it is the first. Call metrics_value or metrics_count next. */
 void scrape_open(struct scrape *, const struct family *, int n, const struct metrics_label *);
-/* Some items of some families, in order, each in its turn. False: that was the last. */
+/* scrape_each calls the function for the next batch of items, family by family. It returns false after the last one. */
 typedef void scrape_item_fn(struct scrape *, int family, int item);
 bool scrape_each(struct scrape *, int families, int items, scrape_item_fn *);
 
 #define COUNTER "counter"
 #define GAUGE   "gauge"
 
-/* A line of INFO or CLUSTER INFO as a metric. */
+/* Maps a field of INFO or CLUSTER INFO to a metric. */
 struct scrape_row {
     const char *field, *name, *type, *help;
-    double scale;   /* 0: the number stays as it is */
-    bool of_master; /* labelled with the master's address */
+    double scale;   /* 0 for no scaling */
+    bool of_master; /* labeled with the master's address */
 };
-const struct scrape_row *scrape_row(struct bytes field); /* NULL: there is no metric for it */
+const struct scrape_row *scrape_row(struct bytes field); /* NULL if the field has no metric */
 
-/* Steps: false when they are done. scrape_commands.c */
+/* A step returns false when it is done. These are in scrape_commands.c. */
 typedef bool scrape_step_fn(struct scrape *);
 scrape_step_fn scrape_commands, scrape_percentiles, scrape_histograms;
 scrape_step_fn scrape_sentinel; /* scrape_sentinel.c */
-/* scrape_own.c: figures that only Ouro has */
+/* scrape_own.c: Ouro-specific metrics */
 scrape_step_fn scrape_own, scrape_replicas, scrape_libraries, scrape_requests, scrape_findings;
 scrape_step_fn scrape_turns, scrape_watched; /* scrape_watch.c */
 /* scrape_slots.c, in this order */

@@ -1,4 +1,4 @@
-/* Metrics that redis_exporter doesn't have: the age of replicas' data, what kept the event loop from running. */
+/* Metrics that redis_exporter lacks, such as replication lag and the event loop's CPU wait time. */
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
@@ -18,14 +18,15 @@
 
 /* ---- replicas ---- */
 
-/* The true age of its data, which redis_exporter's name never told: old alerts on it keep their meaning. */
+/* Returns the larger of the lag and the time since the last ACK, so that alerts written for redis_exporter still
+ * fire. */
 static double lag_of(const struct repl_replica_view *r)
 {
     msec_t lag = r->lag_ms > r->ack_age_ms ? r->lag_ms : r->ack_age_ms;
     return (double)(lag > 0 ? lag : 0) / 1000;
 }
 
-/* A replica that connected anew while its old connection lives: two samples with the same labels are an error. */
+/* Returns true if the replica also has a newer connection. Two samples with the same labels would be invalid. */
 static bool comes_again(const struct repl *machine, msec_t now, int replicas, int i)
 {
     struct repl_replica_view r, other;

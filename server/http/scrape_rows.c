@@ -1,5 +1,5 @@
-/* The metrics that are a line of INFO or CLUSTER INFO: names and types are those of redis_exporter, so that dashboards
- * and alerts go on working. In the order of the fields. */
+/* Maps fields of INFO and CLUSTER INFO to metrics. Names and types are those of redis_exporter, so that existing
+ * dashboards and alerts keep working. Rows must be sorted by field. */
 #include "server/http/scrape_inner.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Metrics of a Sentinel (see scrape.h): what SENTINEL MASTERS, REPLICAS, SENTINELS and CKQUORUM say. */
+/* Sentinel metrics, built from the replies of SENTINEL MASTERS, REPLICAS, SENTINELS and CKQUORUM (see scrape.h). */
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
@@ -62,7 +62,7 @@ static const char *status_of(const struct bytes *fields)
     return has(fields[FLAGS], "o_down") ? "odown" : has(fields[FLAGS], "s_down") ? "sdown" : "ok";
 }
 
-/* Those of the master that answer. */
+/* Counts the master's replicas or Sentinels that are not down. */
 static double count_usable(struct scrape *s, const char *subcommand, struct bytes master)
 {
     struct writer_buf reply;
@@ -78,9 +78,9 @@ static double count_usable(struct scrape *s, const char *subcommand, struct byte
 
 static const struct sentinel_metric {
     struct family family;
-    enum field field;  /* whose number it is, FIELDS: see value_of */
+    enum field field;  /* the source of the value; for FIELDS, see value_of */
     double scale, more;
-    const char *counts; /* a subcommand */
+    const char *counts; /* the subcommand whose usable instances are counted, or NULL */
 } metrics[] = {
     { { "redis_sentinel_master_status", GAUGE, "1 if the master is reachable" }, FIELDS, 1, 0, NULL },
     { { "redis_sentinel_master_slaves", GAUGE, "Known replicas" }, REPLICAS, 1, 0, NULL },

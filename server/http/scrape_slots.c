@@ -1,5 +1,5 @@
-/* Metrics of hash slots (see scrape.h). All slots would be 80,000 samples: shown are those with the most memory and
- * those that took the most time, which are the ones to look at when the load of a cluster is uneven. */
+/* Hash slot metrics (see scrape.h). All slots would be 80,000 samples, so only those with the most memory or CPU time
+ * are exported. */
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
@@ -18,8 +18,8 @@ static const struct keyspace *data_of(const struct scrape *s)
     return node_keyspace(s->node);
 }
 
-/* A whole round of looking at the slots, a step in each turn. The result is kept: it must not change between two
- * families of this text. */
+/* Runs a complete scan of the slots, one step per call. The rankings are copied so that all families use the same
+ * ones. */
 bool scrape_look_at_slots(struct scrape *s)
 {
     struct heavy_slots *h = node_heavy_slots(s->node);
@@ -38,7 +38,7 @@ bool scrape_look_at_slots(struct scrape *s)
 
 /* ---- the heaviest ---- */
 
-/* The i-th of both lists, each slot once; -1: it was in the first one. */
+/* Returns the i-th slot of the two rankings combined, or -1 for a duplicate. */
 static int slot_at(const struct scrape *s, int i)
 {
     if (i < s->by_time.n)

@@ -1,4 +1,4 @@
-/* Metrics of what the server keeps of itself: its turns, the last second of HISTORY, events. */
+/* Metrics from the server's own records: event loop and fsync durations, events, and the latest HISTORY sample. */
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
@@ -13,11 +13,11 @@
 struct durations {
     const char *name, *help;
     int steps;
-    const uint64_t *steps_us, *longer; /* longer[i]: than steps_us[i], and not than the next */
+    const uint64_t *steps_us, *longer; /* longer[i] counts durations above steps_us[i], up to the next step */
     uint64_t n, us_sum;
 };
 
-/* Cumulative, as a histogram has to be: each bucket counts what is in the ones before, too. */
+/* Writes a histogram with cumulative buckets. */
 static void write_durations(struct scrape *s, const struct durations *d)
 {
     char name[64];

@@ -1,7 +1,7 @@
-/* Fields of hashes that expire.
+/* Hash field expiry in the keyspace.
  *
- * A hash with such fields is a volatile key like those with an expiry: the table knows when its first field is due
- * (entry_due_fields), so the cycle of expire.c finds it in the same way, among the keys. The hash itself finds its due
+ * A hash with expiring fields is treated as a volatile key. The table knows when its first field is due
+ * (entry_due_fields), so the cycle in expire.c finds it like any expiring key. The hash then finds its own expired
  * fields (value_ops.expire). */
 #include "common/alloc.h"
 #include "server/keyspace/inner.h"
@@ -17,7 +17,7 @@ void ks_fields_expired(struct db *db, struct bytes key, const struct bytes *fiel
     if (ks->hooks.fields_removed)
         ks->hooks.fields_removed(ks->hooks.ctx, db, key, fields, n);
     ks->stats.expired_fields += n;
-    /* Redis 8 sends it to those who want events of hashes, Valkey 9 to those who want expired keys. */
+    /* Redis 8 sends this in the hash class and Valkey 9 in the expired class. */
     ks_notify(db, key, (enum notify_class)(NOTIFY_HASH | NOTIFY_EXPIRED), "hexpired");
     ks_touched(db, key);
 }
@@ -49,7 +49,7 @@ void fields_fetch(const struct entry *e)
     table_fetch(object + 64);
 }
 
-/* The last time has gone: the hash is one like others. */
+/* Clears the entry's field expiry flag after the last field expiry was removed. */
 static struct entry *end_times(struct db *db, struct entry *e, const struct key_at *at)
 {
     msec_t old = expiry_raw(e), new = expiry_of_key(old);
@@ -61,7 +61,7 @@ static struct entry *end_times(struct db *db, struct entry *e, const struct key_
     return e;
 }
 
-/* Has the table know when the first field is due; `at` may be too early. */
+/* Records in the table when the first field is due. `at` may be earlier than the true time. */
 static void note_due(struct db *db, const struct key_at *place, struct entry *e, msec_t at)
 {
     msec_t key_at = expiry_get(e);
@@ -158,6 +158,6 @@ struct entry *ks_fields_timed(struct db *db, struct entry *e, msec_t at)
         db_weigh(db, place.table, e, 1);
         db_count_expire(db, old, new);
     }
-    note_due(db, &place, e, at); /* the table keeps the earliest that it was told */
+    note_due(db, &place, e, at); /* the table keeps the earliest time that it was given */
     return e;
 }

@@ -1,7 +1,6 @@
-/* Steps of handshakes, and the thread that does them.
- *
- * What a step has is the thread's until it comes back: the loop looks at none of it meanwhile. The thread also frees
- * the machines of closed connections, as thousands may end at once. It starts with the first handshake. */
+/* TLS handshake steps and the thread that runs them, which starts with the first handshake. The thread owns a step's
+ * data until it returns the step. It also frees the TLS state of closed connections, because thousands may close at
+ * once. */
 #include "server/loop/handshake_step.h"
 
 #include <pthread.h>
@@ -35,7 +34,7 @@ void step_free(struct step *s)
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t wanted = PTHREAD_COND_INITIALIZER;
-static struct step *first, **last = &first; /* under the lock */
+static struct step *first, **last = &first; /* protected by the lock */
 
 static struct step *take_first(void)
 {
@@ -57,9 +56,9 @@ static void give_back(struct step *s)
     do {
         s->next = before;
     } while (!atomic_compare_exchange_weak(&desk->done, &before, s));
-    if (!before) /* else the loop has yet to answer the last call */
+    if (!before) /* otherwise a wakeup is already pending */
         io_wake(desk->io);
-    atomic_fetch_sub(&desk->away, 1); /* last: the desk may be gone from now on */
+    atomic_fetch_sub(&desk->away, 1); /* must be last: the loop may free the structure after this */
 }
 
 static void do_steps(void)

@@ -1,4 +1,4 @@
-/* One step of a handshake: up to 2 ms of cryptography, so a thread does it (see handshake_step.c). */
+/* One step of a TLS handshake. It can take 2 ms of CPU time, so a thread runs it (see handshake_step.c). */
 #pragma once
 
 #include <stdatomic.h>
@@ -9,34 +9,34 @@
 
 struct io;
 
-/* Where the steps of a loop come back. */
+/* Collects the finished steps of one event loop. */
 struct step_desk {
-    struct io *io; /* is woken */
+    struct io *io; /* woken when a step finishes */
     _Atomic(struct step *) done;
     atomic_uint away;
 };
 
 struct step {
     void *owner;
-    struct tls *tls;       /* NULL: the step makes it */
-    struct tls_side *side; /* for that: counted, or NULL */
+    struct tls *tls;       /* if NULL, the step creates it */
+    struct tls_side *side; /* a reference for creating `tls`, or NULL */
     enum tls_role role;
     bool demands;
-    struct buf in; /* ciphertext. What follows the handshake is still the machine's afterwards: tls_take reads it */
+    struct buf in; /* ciphertext; bytes after the handshake stay in `tls` for tls_take */
     struct buf out;
     bool was_done;
     enum tls_state state;
-    usec_t took;         /* processor time */
-    atomic_bool dropped; /* the connection has ended: a step that has not begun is left out */
+    usec_t took;         /* CPU time */
+    atomic_bool dropped; /* the connection closed, so the step is skipped unless it has started */
     struct step_desk *desk;
     struct step *next;
 };
 
-void step_do(struct step *);   /* here and now */
-void step_free(struct step *); /* with all that it has */
+void step_do(struct step *);   /* runs the step in the calling thread */
+void step_free(struct step *); /* also frees what the step owns */
 
-bool steps_have_thread(void); /* starts it if need be. False: it is not to be had, now or ever */
+bool steps_have_thread(void); /* starts the thread if necessary; false if that failed, which is permanent */
 void step_do_aside(struct step *take, struct step_desk *);
-struct step *steps_done(struct step_desk *); /* a list of those that have come back since the last time */
-void steps_wait(struct step_desk *);         /* until all are back */
+struct step *steps_done(struct step_desk *); /* takes the list of finished steps */
+void steps_wait(struct step_desk *);         /* blocks until all steps have finished */
 void tls_free_aside(struct tls *take);

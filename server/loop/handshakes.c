@@ -1,23 +1,23 @@
-/* Handshakes: who is next, and where.
+/* Schedules TLS handshakes.
  *
- * A step costs up to 2 ms, and all clients may come at once. Their bytes are kept, and the connections wait in queues:
- * those that we began, those that have begun, new ones. A thread does the steps, AHEAD of which it is given at a time;
- * all others can still be put in another order. A peer that has gone costs no cryptography; one that may have closed
- * its own half only, behind its requests, comes last.
+ * A step costs up to 2 ms, and all clients may connect at once. Their input is buffered, and they wait in queues, in
+ * this order: outgoing connections, handshakes in progress, new ones. The thread gets only AHEAD steps at a time, so
+ * the rest can still be reordered. A disconnected peer costs no cryptography. A peer that may have only half-closed
+ * after sending its requests comes last.
  *
- * A connection whose step is under way is not freed before it has come back (`inflight`, as for the kernel). What
- * arrives meanwhile is kept for the next step.
+ * A connection is not freed while its step is running (`inflight`, as for kernel operations). Input that arrives
+ * meanwhile is kept for the next step.
  *
- * Where no thread can be had the loop does the steps: at most one a turn, after the replies of the last one were
- * submitted, and while others are served steps get a quarter of the time. */
+ * If the thread cannot be started, the event loop runs at most one step per iteration, after submitting the previous
+ * replies. While other clients are active, steps get a quarter of the time. */
 #include "common/alloc.h"
 #include "common/log.h"
 #include "server/loop/secure_inner.h"
 
 enum {
-    AHEAD = 4,              /* a turn that takes longer than so many steps lets the thread rest */
-    STALE_US = 1000 * 1000, /* a hello that waits longer has probably been given up */
-    OTHERS_SHARE = 3,       /* time for those who are served, of the time of a step */
+    AHEAD = 4,              /* steps submitted at a time; the thread idles if an iteration outlasts them */
+    STALE_US = 1000 * 1000, /* a client that has waited longer has probably given up */
+    OTHERS_SHARE = 3,       /* time left to other clients, as a multiple of a step's time */
 };
 
 #define EOF_WHY "error:0A000126:SSL routines::unexpected eof while reading"
@@ -66,7 +66,7 @@ void handshake_leave(struct secure *s)
 void handshake_eof(struct secure *s)
 {
     if (s->begun && s->step)
-        return; /* seen when it is back */
+        return; /* handled when the step finishes */
     if (s->begun && s->held.n) {
         unqueue(s);
         push(&s->conn->io->secures->ended, s);
@@ -81,8 +81,8 @@ static struct secure *first_of(const struct list *l)
     return n ? LIST_ITEM(n, struct secure, in_queue) : NULL;
 }
 
-/* Among hellos the newest goes first once the oldest is stale: in a storm, clients that gave up and came again would
- * otherwise be served just when they give up anew. */
+/* Once the oldest ClientHello is stale, the newest goes first. Otherwise, in a connection storm, every client would be
+ * served just as it times out. */
 static struct secure *choose(const struct io *io)
 {
     const struct secures *all = io->secures;
@@ -99,7 +99,7 @@ static struct secure *choose(const struct io *io)
 
 /* ---- a step ---- */
 
-/* NULL: it failed. */
+/* Prepares the next step. Returns NULL if the connection failed. */
 static struct step *begin(struct secure *s)
 {
     const struct secures *all = s->conn->io->secures;
@@ -122,7 +122,7 @@ static struct step *begin(struct secure *s)
     return step;
 }
 
-/* What a client without TLS can read. */
+/* Sends an unencrypted error to a client that does not use TLS. */
 static void answer_plainly(struct secure *s)
 {
     buf_clear(&s->next);
@@ -168,7 +168,7 @@ static void end(struct step *step)
     step->tls = NULL;
     c->io->secures->stats.steps += step->was_done;
     c->io->secures->stats.usec += (uint64_t)step->took;
-    if (s->paused) /* before its owner may want a pause of its own */
+    if (s->paused) /* resume first, because the owner may pause input itself */
         conn_pause_input(c, s->paused = false);
     if (!(c->flags & CONN_CLOSING)) {
         (void)buf_append(&s->next, buf_bytes(&step->out));
@@ -179,9 +179,9 @@ static void end(struct step *step)
     step_free(step);
 }
 
-/* ---- the turn ---- */
+/* ---- each event loop iteration ---- */
 
-/* In the loop itself. */
+/* Runs one step in the event loop's thread. */
 static void step_here(struct io *io)
 {
     struct secures *all = io->secures;
@@ -193,7 +193,7 @@ static void step_here(struct io *io)
     if (!step)
         return;
     step_do(step);
-    usec_t took = step->took; /* what others make it wait is no reason to wait longer */
+    usec_t took = step->took; /* CPU time, so that contention does not lengthen the pause */
     end(step);
     bool serves_others = io->stats.read_events != all->reads;
     all->reads = io->stats.read_events;
@@ -239,7 +239,7 @@ void secures_hand_out(struct io *io)
 usec_t secures_deadline(const struct io *io)
 {
     const struct secures *all = io->secures;
-    if (!all->stats.waiting || all->away == AHEAD) /* who comes back wakes the loop */
+    if (!all->stats.waiting || all->away == AHEAD) /* a finished step wakes the loop */
         return INT64_MAX;
     return all->rests_until;
 }

@@ -1,14 +1,14 @@
-/* Temporary RDB files of servers that were killed. Each may be as large as the data set, and a server that is killed
- * again and again would fill the disk with them.
+/* Removes the temporary RDB files of killed servers. Each can be as large as the data set, so a server that is killed
+ * repeatedly would fill the disk.
  *
- * A file of a user may have such a name: a copy of a snapshot, or what somebody wants to load. So a file stays if it is
- * the one to be loaded, if its name could not be ours, and if it is a whole snapshot that no full sync has brought.
+ * A user's file may have a similar name. So a file is kept if it is the one to load, if this server could not have
+ * chosen its name, or if it is a complete snapshot that did not come from a full sync.
  *
- * A replica that is killed while it loads leaves a whole snapshot of its master, perhaps the newest copy that there is.
- * The newest of these stays, too, until the file to be loaded is newer.
+ * A replica that is killed while loading leaves a complete snapshot of its master, which may be the newest copy in
+ * existence. The newest such file is also kept, until the file to load is newer.
  *
- * Another server may use the same folder, in another container even. So a file goes only if no process has it open: a
- * write lease is granted for no other. Where the file system has no leases, the files stay. */
+ * Another server, even one in another container, may share the directory. So a file is removed only if a write lease
+ * shows that no process has it open. On file systems without leases, nothing is removed. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -22,14 +22,14 @@
 #include "server/io.h"
 
 enum {
-    PID_END = 1 << 22,        /* of Linux: a date is no process */
-    SECONDS_MIN = 1000000000, /* since 1970 */
+    PID_END = 1 << 22,        /* the PID limit of Linux; rules out names with a date */
+    SECONDS_MIN = 1000000000, /* the smallest plausible Unix time */
     NAME_MAX_BYTES = 64,
-    RDB_END = 0xff, /* and 8 bytes of checksum behind it */
+    RDB_END = 0xff, /* followed by an 8-byte checksum */
     RDB_END_BYTES = 9,
 };
 
-/* Who wrote "temp-<pid>.rdb", by a save, or "temp-<seconds>.<pid>.rdb", by a full sync. 0: nobody. */
+/* Returns the PID in "temp-<pid>.rdb" (a save) or "temp-<seconds>.<pid>.rdb" (a full sync), or 0 for other names. */
 static int writer_of(const char *name, bool *ret_synced)
 {
     char same[NAME_MAX_BYTES];
@@ -59,7 +59,7 @@ static bool is_whole(int fd)
            end == RDB_END;
 }
 
-/* When it was written, if it is a whole snapshot; else 0. */
+/* Returns the modification time if the file is a complete snapshot, otherwise 0. */
 static int64_t whole_since(int folder, const char *name)
 {
     struct stat st;
@@ -71,7 +71,8 @@ static int64_t whole_since(int folder, const char *name)
     return whole ? st.st_mtim.tv_sec * (int64_t)1000000000 + st.st_mtim.tv_nsec : 0;
 }
 
-/* The newest whole snapshot that a full sync brought, if it is newer than the file to be loaded; else "". */
+/* Finds the newest complete snapshot from a full sync that is newer than the file to load. The name is "" if none
+ * is. */
 static void find_newest(DIR *d, const char *loaded, char ret_name[NAME_MAX_BYTES])
 {
     int64_t newest = whole_since(dirfd(d), loaded);
@@ -84,7 +85,7 @@ static void find_newest(DIR *d, const char *loaded, char ret_name[NAME_MAX_BYTES
         if (since <= newest)
             continue;
         newest = since;
-        memcpy(ret_name, e->d_name, strlen(e->d_name) + 1); /* as long as writer_of accepts */
+        memcpy(ret_name, e->d_name, strlen(e->d_name) + 1); /* writer_of has bounded the length */
     }
     rewinddir(d);
 }
@@ -114,7 +115,7 @@ void io_remove_leftovers(const char *keep)
     find_newest(d, keep, newest);
     if (newest[0])
         log_notice("Keeping %s: it was received in a full sync and is newer than %s", newest, keep);
-    (void)sigaction(SIGIO, &ignore, &before); /* comes when another process opens a file that is leased, and kills */
+    (void)sigaction(SIGIO, &ignore, &before); /* SIGIO is fatal, and is sent if another process opens a leased file */
     for (const struct dirent *e = readdir(d); e; e = readdir(d)) {
         if (strcmp(e->d_name, keep) == 0 || strcmp(e->d_name, newest) == 0 || !is_left(dirfd(d), e->d_name))
             continue;

@@ -1,7 +1,7 @@
-/* Processor time of the event loop, and the time it was ready to run but had no processor (see process.h).
+/* Measures the event loop's CPU time and the time that it waits for a CPU (see process.h).
  *
- * eventloop_duration_sum can't tell this: what the kernel does for the loop's sends happens in the call that waits, and
- * time without a processor counts as if it were work. */
+ * eventloop_duration_sum cannot provide this: it misses the kernel's work for sends, which happens in the waiting
+ * system call, and it counts time without a CPU as work. */
 #include "server/loop/process.h"
 
 #include <fcntl.h>
@@ -51,7 +51,7 @@ bool process_cgroup_in(const char *cgroups, char *ret_path, size_t size)
     return false;
 }
 
-/* A container may see its own group as the root of the mounted tree, under a path that is the host's. */
+/* In a container, the process's cgroup may be mounted as the root while /proc shows the host's path. */
 static double throttled(void)
 {
     char text[4096], path[600];
@@ -76,7 +76,7 @@ static double waited(void)
 
 void process_load_get(struct process_load *ret_load)
 {
-    enum { FRESH_US = 1000000 }; /* the files take 80 us, and some ask INFO all the time */
+    enum { FRESH_US = 1000000 }; /* reading the files takes 80 us, and some clients poll INFO constantly */
     static _Thread_local struct process_load known;
     static _Thread_local usec_t known_at;
     usec_t now = clock_monotonic_us();

@@ -1,6 +1,7 @@
-/* Sockets of peers that were refused. Each got a last answer and the end of our side. Closing the socket at once would
- * answer what the peer still sends with RST, which can destroy the answer before the peer has read it: the socket stays
- * open for PARTING_US. Only few stay, as descriptors are short in a flood of connections: the oldest gives way. */
+/* Delays closing the sockets of rejected peers, which were sent an error and a FIN. An immediate close would answer
+ * further input with RST, which can discard the error before the peer reads it. So the socket stays open for
+ * PARTING_US. Descriptors are scarce in a connection flood, so only a few sockets are kept and the oldest is closed
+ * first. */
 #include "server/loop/parting.h"
 
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* Sockets of refused peers, open until the peers have read why. */
+/* Keeps the sockets of rejected peers open long enough for them to read the error. */
 #pragma once
 
 #include <stdbool.h>
@@ -17,9 +17,9 @@ struct partings {
     unsigned first, n;
 };
 
-void parting_add(struct io *, int fd); /* takes over fd, whose last output is with the kernel */
+void parting_add(struct io *, int fd); /* takes ownership of fd, whose last output is already sent */
 usec_t partings_deadline(const struct io *);
 void partings_expire(struct io *);
-/* Closes the oldest: fd, for which there was no other room, moves to its number. False: there is none. */
+/* Closes the oldest socket and moves *fd to its lower descriptor number. Returns false if there is no such socket. */
 bool parting_gives_way(struct io *, int *fd);
 void partings_drop(struct io *); /* closes all at once */

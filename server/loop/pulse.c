@@ -1,5 +1,5 @@
-/* What the kernel says of this process each second (see process.h). The files stay open: a read takes 2 us, opening one
- * takes longer. */
+/* Reads the process statistics that are sampled every second (see process.h). The files stay open, because opening one
+ * takes longer than the 2 us of a read. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/resource.h>
@@ -10,7 +10,7 @@
 #include "server/loop/process.h"
 
 struct process_files {
-    int schedstat, statm; /* -1: the kernel does not have it */
+    int schedstat, statm; /* -1 if unavailable */
     uint64_t page;
 };
 
@@ -34,7 +34,7 @@ void process_files_close(struct process_files *f)
     mem_free(f);
 }
 
-/* The second number in the file; 0: there is none. */
+/* Returns the second number in the file, or 0. */
 static uint64_t second_number(int fd)
 {
     char text[128];

@@ -1,13 +1,13 @@
-/* TLS: joins the byte machine of common/tls with connections.
+/* Connects the TLS state machine of common/tls to the event loop's connections.
  *
- *     the kernel -> secure_deliver -> plaintext in `arena`, or where conn_recv_into wants it -> the owner
- *     the owner -> segments of out.c -> secure_sends: one block of ciphertext -> the kernel
+ *   kernel -> secure_deliver -> plaintext in `arena`, or in the buffer of conn_recv_into -> owner
+ *   owner -> segments of out.c -> secure_sends: one block of ciphertext -> kernel
  *
- * Output is encrypted when the loop is about to send, so that the replies of a turn are one record, and its segments
- * are consumed when all of the block has left: conn_out_bytes stays exact. At most one block a connection is under way;
- * what the machine says by itself (answers to new keys, close_notify) waits in `next`, in order.
+ * Output is encrypted just before it is sent, so the replies of one iteration share a record. Segments are consumed
+ * only after the whole block is sent, which keeps conn_out_bytes exact. Each connection has at most one block in
+ * flight; protocol messages (key update responses, close_notify) wait in `next`.
  *
- * Before that there is a handshake, whose steps handshakes.c arranges. */
+ * handshakes.c schedules the handshake that comes first. */
 #include <errno.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -19,10 +19,10 @@
 enum {
     BLOCK = 64 * 1024,             /* plaintext of one block */
     BLOCK_FIRST = 256 * 1024,      /* the same, for replicas */
-    PLAIN_BYTES = 64 * 1024,       /* a piece of the arena */
-    PLAIN_ROOM = 16 * 1024,        /* and what must be free of it: a record */
-    HELD_MAX = 16 * 1024,          /* bytes kept of a handshake, after which no more are read */
-    SHAKING_MAX = 1024,            /* handshakes at once, after which no more are accepted */
+    PLAIN_BYTES = 64 * 1024,       /* size of an arena chunk */
+    PLAIN_ROOM = 16 * 1024,        /* free space needed in a chunk: one record */
+    HELD_MAX = 16 * 1024,          /* reading pauses at this much buffered handshake input */
+    SHAKING_MAX = 1024,            /* accepting pauses at this many concurrent handshakes */
     LOG_PAUSE_US = 1000 * 1000,
 };
 
@@ -66,7 +66,7 @@ void secures_free(struct io *io)
     mem_free(all);
 }
 
-/* ---- beginning ---- */
+/* ---- connecting ---- */
 
 static struct secure *secure_new(struct conn *c)
 {
@@ -77,7 +77,7 @@ static struct secure *secure_new(struct conn *c)
     return s;
 }
 
-/* Who never says hello leaves descriptors to the others. */
+/* Limits handshakes, so that silent peers cannot use up the descriptors. */
 static unsigned shaking_max(const struct io *io)
 {
     unsigned quarter = (unsigned)io->fd_end / 4;
@@ -89,7 +89,7 @@ bool secures_are_full(const struct io *io)
     return io->secures->shaking && io->secures->shaking >= (unsigned)io->fd_end / 2;
 }
 
-/* As many may come again before a listener that is to rest does so. */
+/* A second backlog of connections may arrive before the listener pauses. */
 bool secures_have_room(const struct io *io, int backlog)
 {
     return shaking_max(io) + 2 * (int64_t)backlog < io->fd_end / 2;
@@ -138,7 +138,7 @@ static char *plain_room(struct secures *all, size_t *ret_n)
     return p->data + p->used;
 }
 
-/* The oldest piece stays: the next turn begins in the same memory. */
+/* Keeps the oldest chunk for the next iteration. */
 void secures_executed(struct io *io)
 {
     struct secures *all = io->secures;
@@ -158,7 +158,7 @@ void secure_fail(struct secure *s, const char *why)
     conn_end(s->conn, EPROTO);
 }
 
-/* The end of a paused connection is told when it is read on, as without TLS: the next receive finds it. */
+/* EOF on a paused connection is reported when input resumes, as without TLS. */
 static void hear_bye(struct secure *s)
 {
     struct conn *c = s->conn;
@@ -169,7 +169,7 @@ static void hear_bye(struct secure *s)
         conn_eof(c);
 }
 
-/* Hands out the next plaintext. False: there is no more, for now or ever. */
+/* Delivers the next plaintext to the owner. Returns false if there is no more. */
 static bool take(struct secure *s)
 {
     struct conn *c = s->conn;
@@ -202,7 +202,7 @@ static void take_all(struct secure *s)
         conn_attend(s->conn);
 }
 
-/* Only up to a limit: a client may send its first requests before we had the time for its handshake. */
+/* Buffers input during the handshake. The amount is limited because a client may send requests before its step runs. */
 static void hold(struct secure *s, struct bytes in)
 {
     (void)buf_append(&s->held, in);
@@ -240,7 +240,7 @@ void secure_shaken(struct secure *s)
     } else {
         conn_up(c);
     }
-    take_all(s); /* requests that came along */
+    take_all(s); /* requests that arrived with the handshake */
     tls_feed(s->tls, buf_bytes(&s->held));
     if (s->held.n)
         take_all(s);
@@ -303,7 +303,7 @@ bool secure_is_idle(const struct conn *c)
     return c->secure->sending.n == 0 && c->secure->next.n == 0;
 }
 
-/* ---- ending ---- */
+/* ---- closing ---- */
 
 bool secure_is_up(const struct conn *c)
 {
@@ -323,7 +323,7 @@ bool secure_eof(struct conn *c)
     return true;
 }
 
-/* Nobody waits for it who has closed the socket, and not the other half of TLS alone. */
+/* Queues close_notify, unless the peer closed the socket without sending its own. */
 static void say_bye(struct secure *s)
 {
     if (!s->up || s->said_bye || ((s->conn->flags & CONN_EOF) && !s->heard_bye))
@@ -366,7 +366,7 @@ static void log_failed(struct secure *s)
     all->unlogged = 0;
 }
 
-/* One try: nothing is sent after it. */
+/* Makes one attempt to send the final alert or close_notify. */
 static void send_last_words(struct secure *s)
 {
     struct conn *c = s->conn;
@@ -411,7 +411,7 @@ void secure_free(struct conn *c)
     mem_free(s);
 }
 
-/* ---- what they are ---- */
+/* ---- properties ---- */
 
 bool conn_is_secure(const struct conn *c)
 {

@@ -1,40 +1,40 @@
-/* Connections with TLS, inside of the loop: what conn.c, the backends and the turn ask. A connection without TLS has no
- * struct secure, and meets this file in no more than that comparison. */
+/* The TLS layer of the event loop, as called by conn.c, the backends and the loop itself. A connection without TLS has
+ * no struct secure and pays only for that NULL check. */
 #pragma once
 
 #include "server/loop/loop.h"
 
-/* ---- beginning ---- */
-/* Handshakes have half of the descriptors: no more are accepted. */
+/* ---- connecting ---- */
+/* Returns true if handshakes hold half of the descriptors, so that accepting must pause. */
 bool secures_are_full(const struct io *);
-/* All who wait may be accepted at once: the descriptors that handshakes may have are enough for them. */
+/* Returns true if there are enough descriptors to accept the whole listen backlog at once. */
 bool secures_have_room(const struct io *, int backlog);
 void secure_accepted(struct conn *, struct listener *); /* `opened` follows when its handshake is done */
-bool secure_dials(struct conn *);                       /* before it connects. False: there is nothing to do it with */
+bool secure_dials(struct conn *); /* call before connecting; false if outgoing TLS is not configured */
 void secure_connected(struct conn *);                   /* `connected` follows when its handshake is done */
 
-/* ---- bytes ---- */
+/* ---- input and output ---- */
 void secure_deliver(struct conn *, const char *p, size_t n);
-/* For conn_sends: whether there is something for the kernel. Encrypts the next block when none is under way. */
+/* For conn_sends: returns true if there is ciphertext to send. Encrypts the next block if none is in flight. */
 bool secure_sends(struct conn *);
 unsigned secure_block(const struct conn *, struct iovec *ret_iov); /* for conn_iovec */
 void secure_sent(struct conn *, size_t n);
-bool secure_is_idle(const struct conn *); /* all that was encrypted has left */
+bool secure_is_idle(const struct conn *); /* all ciphertext was sent */
 
-/* ---- ending ---- */
+/* ---- closing ---- */
 bool secure_is_up(const struct conn *);
-bool secure_waits_for_us(const struct conn *); /* the next step of its handshake is ours */
-bool secure_eof(struct conn *);    /* the peer sends no more. True: it had not finished its handshake, and ends */
-bool secure_bye(struct conn *);    /* after its last output. True: close_notify has to leave first */
-void secure_closing(struct conn *); /* it is CONN_CLOSING: tells who waits for its handshake, says its last words */
+bool secure_waits_for_us(const struct conn *); /* a handshake step is queued or running */
+bool secure_eof(struct conn *);    /* handles EOF; true if the handshake was incomplete and deals with it */
+bool secure_bye(struct conn *);    /* call after the last output; true if close_notify must be sent first */
+void secure_closing(struct conn *); /* on CONN_CLOSING: sends any final alert and reports a failed handshake */
 void secure_free(struct conn *);
 
 const struct tls_side *secures_dials(const struct io *); /* what outgoing connections use, or NULL */
 
-/* ---- the turn ---- */
-void secures_step(struct io *);     /* handshakes go on whose steps are done */
-void secures_executed(struct io *); /* plaintext that was lent may be overwritten */
-void secures_hand_out(struct io *); /* next steps to the thread; after the turn's input: it tells who has gone */
+/* ---- each event loop iteration ---- */
+void secures_step(struct io *);     /* continues the handshakes whose steps have finished */
+void secures_executed(struct io *); /* releases the plaintext that was lent to the owners */
+void secures_hand_out(struct io *); /* submits steps to the thread; call after input, to skip closed peers */
 usec_t secures_deadline(const struct io *);
-void secures_stop(struct io *); /* before its connections are freed */
+void secures_stop(struct io *); /* call before the connections are freed */
 void secures_free(struct io *);

@@ -1,4 +1,4 @@
-/* The inside of TLS in the loop: what secure.c (bytes) and handshakes.c (who is next, and where) share. */
+/* Declarations shared by secure.c, which moves the data, and handshakes.c, which schedules the handshakes. */
 #pragma once
 
 #include "common/list.h"
@@ -8,26 +8,26 @@
 
 struct secure {
     struct conn *conn;
-    struct tls *tls;    /* NULL before its first step, and while `step` has it */
-    struct step *step;  /* of its handshake: under way; or NULL */
-    struct buf sending; /* ciphertext; `sent` of it has left */
-    struct buf next;    /* what follows */
-    size_t sent, plain; /* plain: bytes of the queue that `sending` has */
-    struct buf held;    /* of the handshake, until its next step */
+    struct tls *tls;    /* NULL before the first step and while `step` owns it */
+    struct step *step;  /* the handshake step in progress, or NULL */
+    struct buf sending; /* ciphertext, of which `sent` bytes were sent */
+    struct buf next;    /* ciphertext to send after that */
+    size_t sent, plain; /* `sending` encrypts this many bytes of the output queue */
+    struct buf held;    /* handshake input for the next step */
     struct list_node in_queue;
     usec_t waits_since;
-    struct listener *listener; /* counted. NULL: we dialed */
+    struct listener *listener; /* a reference, or NULL for an outgoing connection */
     char *why;                 /* why its handshake failed, or NULL */
     bool up, begun, paused, said_bye, heard_bye, told;
-    bool dialed; /* the TCP connection that we began is there */
+    bool dialed; /* the outgoing TCP connection is established */
 };
 
 struct secures {
     struct tls_side *accepts, *dials;
     struct list dialing, begun, hellos, ended;
-    struct step_desk desk; /* for steps that the thread does */
-    unsigned away;         /* so many have not come back */
-    unsigned shaking;      /* accepted connections without a handshake */
+    struct step_desk desk;
+    unsigned away;         /* steps submitted to the thread and not collected yet */
+    unsigned shaking;      /* accepted connections whose handshake is incomplete */
     struct plain *arena;
     usec_t rests_until; /* monotonic */
     uint64_t reads;     /* read_events at the last step */
@@ -38,11 +38,11 @@ struct secures {
 
 /* secure.c */
 void secure_fail(struct secure *, const char *why);
-/* The handshake is done; the machine still has ciphertext that came along, and `held` what came later. */
+/* Completes the handshake and processes the ciphertext that is left in `tls` and in `held`. */
 void secure_shaken(struct secure *);
 
 /* handshakes.c */
-void handshake_queue(struct secure *); /* for its next step, unless it waits already */
-void handshake_eof(struct secure *);   /* the peer sends no more */
-void handshake_leave(struct secure *); /* the connection ends */
+void handshake_queue(struct secure *); /* queues the next step, unless one is queued or running */
+void handshake_eof(struct secure *);   /* the peer has shut down its sending side */
+void handshake_leave(struct secure *); /* the connection is closing */
 void handshakes_init(struct io *, struct secures *);

@@ -1,5 +1,5 @@
-/* What the kernel and the container say of this machine: settings, limits, what they did to the process. Nothing here
- * judges (server/observe/doctor_system.c does). */
+/* Reads kernel settings, container limits and their effects on this process. server/observe/doctor_system.c evaluates
+ * them. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -18,7 +18,7 @@
 
 enum { PATH_BYTES = 1024, TEXT_BYTES = 16384 };
 
-/* The first bytes of a small file of the kernel's. False: it is not there. */
+/* Reads the start of a small kernel file. Returns false if it is missing or empty. */
 static bool read_file(const char *root, const char *path, char *text, size_t size)
 {
     char whole[PATH_BYTES];
@@ -40,7 +40,7 @@ static int64_t read_number(const char *root, const char *path)
     return read_file(root, path, text, sizeof(text)) ? strtoll(text, NULL, 10) : -1;
 }
 
-/* The number behind a word that begins a line: "VmSwap:  12 kB". -1: there is none. */
+/* Returns the number after a word at the start of a line, as in "VmSwap:   12 kB", or -1. */
 static int64_t number_of(const char *text, const char *word)
 {
     size_t n = strlen(word);
@@ -80,7 +80,7 @@ static void read_by_call(void)
     (void)syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &t);
 }
 
-/* Nanoseconds of one, in the best of some rounds: others may take the processor in between. */
+/* Returns the nanoseconds per call in the fastest of several rounds, because the process may be preempted. */
 static double time_of(void (*read_clock)(void))
 {
     enum { ROUNDS = 5, READS = 200 };
@@ -105,7 +105,8 @@ void process_time_clock(struct process_system *s)
 
 /* ---- the container ---- */
 
-/* Our group of a controller, as "/a/b"; "" for the root. `ret_old`: it is one of cgroup 1. False: there is none. */
+/* Finds this process's cgroup for a controller, such as "/a/b", or "" for the root. *ret_old is true for cgroup v1.
+ * Returns false if there is none. */
 static bool find_group(const char *root, const char *controller, char *ret_path, size_t size, bool *ret_old)
 {
     char text[TEXT_BYTES], word[64];
@@ -138,8 +139,8 @@ struct group_file {
     const char *controller, *old, *new; /* names of the same file in cgroup 1 and 2 */
 };
 
-/* Calls `visit` with the file's text for our group and all above it: each may have a limit. A container may see its own
- * group as the root of what is mounted, under a path that is the host's: then only that is there. */
+/* Calls `visit` with the file's text for this process's cgroup and each ancestor, because any of them may set a limit.
+ * In a container, only the root may exist, while /proc shows the host's path. */
 static void each_group(const char *root, const struct group_file *f,
                        void (*visit)(struct process_system *, const char *), struct process_system *s)
 {
@@ -161,7 +162,7 @@ static void each_group(const char *root, const struct group_file *f,
 
 static void take_memory_limit(struct process_system *s, const char *text)
 {
-    const int64_t none = INT64_C(1) << 60; /* cgroup 1 says a huge number, cgroup 2 "max" */
+    const int64_t none = INT64_C(1) << 60; /* for no limit, cgroup v1 has a huge number and v2 has "max" */
     int64_t limit = text[0] == 'm' ? none : strtoll(text, NULL, 10);
     if (s->memory_limit < 0)
         s->memory_limit = 0;
@@ -169,7 +170,7 @@ static void take_memory_limit(struct process_system *s, const char *text)
         s->memory_limit = limit;
 }
 
-/* The group that was stopped most. */
+/* Keeps the values of the cgroup that was throttled most. */
 static void take_throttling(struct process_system *s, const char *text)
 {
     int64_t periods = number_of(text, "nr_periods "), stopped = number_of(text, "nr_throttled ");
@@ -185,7 +186,7 @@ static void take_throttling(struct process_system *s, const char *text)
 
 /* ---- the process ---- */
 
-/* Connections that nobody accepted in time, of this network namespace: the second line has the numbers of the first. */
+/* Returns the listen queue overflows of this network namespace. The first TcpExt line has names, the second values. */
 static int64_t listen_overflows(const char *root)
 {
     char text[TEXT_BYTES], *names = NULL, *values = NULL;
@@ -216,7 +217,7 @@ static void look_at_memory(const char *root, struct process_system *s)
         s->swapped = swapped < 0 ? -1 : swapped * 1024;
         s->resident = resident < 0 ? 0 : resident * 1024;
     }
-    /* The kernel walks all memory for this: only where huge pages come unasked, and are not refused. */
+    /* Reading smaps_rollup walks all memory, so do it only if transparent huge pages are in effect. */
     if (s->huge_pages == 1 && prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0) == 0 &&
         read_file(root, "/proc/self/smaps_rollup", text, sizeof(text)) && number_of(text, "AnonHugePages:") > 0)
         s->huge_bytes = number_of(text, "AnonHugePages:") * 1024;
@@ -228,7 +229,7 @@ static void look_at_disk(const char *snapshot, struct process_system *s)
     struct stat file;
     if (statvfs(".", &disk) == 0) {
         s->disk_free = (int64_t)disk.f_bavail * (int64_t)disk.f_frsize;
-        /* Without what is reserved for others, as df reckons. */
+        /* Excludes reserved blocks, as df does. */
         s->disk_size = (int64_t)(disk.f_blocks - disk.f_bfree + disk.f_bavail) * (int64_t)disk.f_frsize;
     }
     s->snapshot_size = stat(snapshot, &file) == 0 ? file.st_size : 0;
@@ -267,10 +268,11 @@ static int64_t group_number(const char *root, const char *group, bool old, const
     return read_number(root, path);
 }
 
-/* Memory in use, without files that the kernel can drop at once: such as a snapshot that was just written. */
+/* Returns the fraction of the limit in use, excluding reclaimable page cache such as a snapshot that was just
+ * written. */
 static double memory_share(const char *root, const char *group, bool old)
 {
-    const int64_t none = INT64_C(1) << 60; /* "max" gives 0 */
+    const int64_t none = INT64_C(1) << 60; /* "max" parses as 0 */
     char path[PATH_BYTES], stat[TEXT_BYTES];
     int64_t limit = group_number(root, group, old, old ? "memory.limit_in_bytes" : "memory.max");
     if (limit <= 0 || limit >= none)
@@ -294,7 +296,7 @@ void process_look_at_limits(const char *root, struct process_limits *ret_limits)
     l.throttled_s = load.throttled_s;
     l.disk_free = statvfs(".", &disk) == 0 ? (double)disk.f_bavail * (double)disk.f_frsize : 0;
     bool more = find_group(root, "memory", group, sizeof(group), &old);
-    while (more) { /* the fullest of our group and all above it */
+    while (more) { /* take the maximum over this cgroup and its ancestors */
         double share = memory_share(root, group, old);
         l.memory_share = share > l.memory_share ? share : l.memory_share;
         char *last = strrchr(group, '/');

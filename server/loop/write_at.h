@@ -1,4 +1,4 @@
-/* Writes all bytes at a place of a file. */
+/* A pwrite that handles short writes and EINTR. */
 #pragma once
 
 #include <errno.h>
@@ -6,7 +6,7 @@
 
 #include "common/bytes.h"
 
-/* 0 or -errno. */
+/* Returns 0 or -errno. */
 static inline int write_at(int fd, uint64_t at, struct bytes b)
 {
     while (b.n) {

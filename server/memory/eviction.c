@@ -14,9 +14,9 @@
 
 struct eviction {
     struct node *node;
-    bool running;       /* it has more to do */
-    bool later;         /* it is to begin at the end of the turn */
-    uint64_t turn;      /* in which it ran last */
+    bool running;       /* more keys must be evicted */
+    bool later;         /* scheduled for the end of this event loop iteration */
+    uint64_t turn;      /* the iteration in which it last ran */
     int64_t hook_bytes; /* ks_hook_bytes when it began */
 };
 
@@ -42,8 +42,8 @@ bool eviction_is_due(const struct eviction *e)
     return e->running || e->later;
 }
 
-/* Messages that eviction caused since it began, as far as they are still queued: they are no reason to evict more. In
- * the turn in which they were written no client could read them. */
+/* Returns the queued output that this eviction itself produced. It must not cause more eviction, because clients have
+ * not had a chance to read it. */
 static size_t own_messages(struct eviction *e)
 {
     struct keyspace *ks = node_keyspace(e->node);
@@ -74,7 +74,7 @@ enum evict_result node_evict(struct node *n)
     struct eviction *e = node_eviction(n);
     struct keyspace *ks = node_keyspace(n);
     e->later = false;
-    clients_evict(node_clients(n)); /* they go before keys do */
+    clients_evict(node_clients(n)); /* evict clients before keys */
     bool over = ks_over_limit(ks, 0);
     size_t apart = over ? memory_not_counted(n) + own_messages(e) : 0;
     if (over)

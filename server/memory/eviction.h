@@ -1,5 +1,5 @@
-/* maxmemory: when keys are evicted. A command's gate does a slice (node_evict of request/upcalls.h); what is left over,
- * and what no command waits for, is done at the end of the turn. Which keys go: keyspace/evict.c. */
+/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. One slice runs before a command (node_evict in
+ * request/upcalls.h). The rest, and eviction that no command waits for, runs at the end of the event loop iteration. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,5 +9,5 @@ struct node;
 
 struct eviction *eviction_new(struct node *);
 void eviction_free(struct eviction *);       /* NULL is fine */
-void eviction_later(struct eviction *);      /* begins at the end of the turn, unless a command's gate does it first */
-bool eviction_is_due(const struct eviction *); /* there is something to do at the end of this turn, or of the next */
+void eviction_later(struct eviction *);      /* schedules eviction for the end of this iteration */
+bool eviction_is_due(const struct eviction *); /* eviction is scheduled or unfinished */

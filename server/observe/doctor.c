@@ -1,4 +1,4 @@
-/* Looks at the facts part by part, judges them once a second, and remembers what holds (see doctor.h). */
+/* Collects the facts in parts, evaluates the checks once per second, and tracks the findings (see doctor.h). */
 #include "server/observe/doctor.h"
 
 #include <string.h>
@@ -33,21 +33,21 @@ _Static_assert(CHECKS == 46, "as docs/doctor.md says");
 
 const char *const doctor_severity_names[] = { "note", "warning", "error" };
 
-/* What is known of a check. */
+/* The state of one check. */
 struct record {
-    enum doctor_state state; /* at the last look */
+    enum doctor_state state; /* the latest result */
     struct doctor_hold hold;
-    msec_t since;              /* ms since 1970, when it began to hold */
-    struct doctor_words words; /* of when it held last, or why it can't be looked at */
+    msec_t since;              /* Unix ms at which the condition began to hold */
+    struct doctor_words words; /* the latest finding, or the reason for DOCTOR_UNKNOWN */
 };
 
 struct doctor {
     struct node *node;
     struct doctor_look look;
     struct doctor_facts facts;
-    size_t part;      /* of the look, that comes next */
-    usec_t next;      /* the next look begins */
-    usec_t real, own; /* its time runs faster by `pace`: see doctor_set_pace */
+    size_t part;      /* the next part of the facts to collect */
+    usec_t next;      /* when the next round starts */
+    usec_t real, own; /* `own` advances `pace` times as fast as `real`; see doctor_set_pace */
     int pace;
     int findings;
     struct record records[CHECKS];
@@ -103,7 +103,7 @@ void doctor_reset(struct doctor *d)
     d->look.before = (struct look_slow){ .known = true };
 }
 
-/* ---- judging ---- */
+/* ---- evaluating ---- */
 
 static bool is_ignored(const struct doctor *d, const struct doctor_check *check)
 {
@@ -111,7 +111,7 @@ static bool is_ignored(const struct doctor *d, const struct doctor_check *check)
     return ignored && ignored[0] && doctor_is_ignored(check->id, ignored);
 }
 
-/* A Sentinel has no data: only the last group means something there, and only there. */
+/* The Sentinel checks apply only to a Sentinel, and all others only to a data server. */
 static enum doctor_state judge(const struct doctor_facts *f, const struct doctor_check *check, struct doctor_words *w)
 {
     bool of_sentinel = check == doctor_sentinel_checks;
@@ -150,7 +150,7 @@ static void update(struct doctor *d, struct record *r, const struct doctor_check
     if (holds && !r->hold.holds && !r->hold.told)
         r->since = d->facts.now;
     r->state = state;
-    if (holds || !r->hold.told) /* the words of one that ended are kept while it is shown */
+    if (holds || !r->hold.told) /* keep the text of an ended finding while it is shown */
         r->words = words;
     if (state == DOCTOR_IGNORED) /* it ends at once */
         r->hold = (struct doctor_hold){ .told = r->hold.told, .changed = now - LINGER_S * (usec_t)SECOND_US };
@@ -196,7 +196,7 @@ void doctor_cron(struct doctor *d, usec_t now)
         parts[d->part++](&d->look, &d->facts, d->own);
 }
 
-/* ---- asking ---- */
+/* ---- queries ---- */
 
 int doctor_findings(const struct doctor *d)
 {

@@ -26,7 +26,7 @@ static enum doctor_state clients_full(const struct doctor_facts *f, struct docto
 
 static enum doctor_state no_pool(const struct doctor_facts *f, struct doctor_words *w)
 {
-    const double few = 10; /* health checks of an idle server, and what costs nothing */
+    const double few = 10; /* lower rates are harmless, such as health checks of an idle server */
     if (f->ten.minutes < 10)
         return doctor_unknown(w, "the history covers less than 10 minutes");
     double new = (double)f->ten.mean[SERIES_CLIENTS_NEW], commands = (double)f->ten.mean[SERIES_COMMANDS];
@@ -39,7 +39,7 @@ static enum doctor_state no_pool(const struct doctor_facts *f, struct doctor_wor
                         new, commands, f->newest_host[0] ? f->newest_host : "several hosts");
 }
 
-/* What does the same in parts. */
+/* Suggests an alternative that blocks for less time. */
 static const char *instead_of(const char *command)
 {
     static const struct {
@@ -77,13 +77,14 @@ static enum doctor_state keys_command(const struct doctor_facts *f, struct docto
         return DOCTOR_FINE;
     bool keys = strcmp(f->slowest.command, "KEYS") == 0;
     double others_ms = f->slowest.ms - f->slowest.own_ms;
-    bool crowded = !keys && !f->slowest.measured && f->hour.mean[SERIES_LOOP_WAIT] > 0.1; /* any is slow at times */
+    /* then any command can be slow */
+    bool crowded = !keys && !f->slowest.measured && f->hour.mean[SERIES_LOOP_WAIT] > 0.1;
     char others[64] = "";
     if (others_ms * 2 > f->slowest.ms)
         snprintf(others, sizeof(others), " (%s of it was CPU contention)", doctor_time(others_ms / 1000).s);
     const char *cure = crowded ? "run fewer processes on these CPUs; SLOWLOG GET 10 shows the commands"
                                : instead_of(f->slowest.command);
-    const char *log = f->slowest.restarted ? strstr(cure, "; SLOWLOG") : NULL; /* it has begun anew */
+    const char *log = f->slowest.restarted ? strstr(cure, "; SLOWLOG") : NULL; /* a restart cleared the slow log */
     doctor_cure(w, "%.*s", (int)(log ? log - cure : (ptrdiff_t)strlen(cure)), cure);
     return doctor_found(w,
                         "Client %s ran %s%s%s in the last hour, which blocked all clients for %s%s. This finding "
@@ -93,7 +94,7 @@ static enum doctor_state keys_command(const struct doctor_facts *f, struct docto
                         f->slowest.restarted ? "" : ", or after SLOWLOG RESET");
 }
 
-/* Beyond 100 MB it is neither a large reply under way nor a short stall. */
+/* More than 100 MB is unlikely to be one large reply or a brief stall. */
 static enum doctor_state unread_replies(const struct doctor_facts *f, struct doctor_words *w)
 {
     const double much = 100.0 * 1024 * 1024;
@@ -113,7 +114,7 @@ static enum doctor_state unread_replies(const struct doctor_facts *f, struct doc
                         "disconnects such clients automatically.",
                         f->reader.who, doctor_size(f->reader.bytes).s,
                         f->reader.bytes < (double)f->used ? " and take memory away from the data"
-                                                          : ""); /* else shared */
+                                                          : ""); /* otherwise the buffers share memory with values */
 }
 
 const struct doctor_check doctor_client_checks[CLIENT_CHECKS] = {
@@ -181,7 +182,7 @@ static enum doctor_state certificate(const struct doctor_facts *f, struct doctor
 
 static enum doctor_state wrong_password(const struct doctor_facts *f, struct doctor_words *w)
 {
-    enum { MANY = 20 }; /* a person who tries is none */
+    enum { MANY = 20 }; /* more than a person would mistype */
     if (f->refused.times < MANY)
         return DOCTOR_FINE;
     doctor_cure(w, "give the client the right password; if the client is not yours, block it");

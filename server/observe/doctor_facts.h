@@ -1,5 +1,5 @@
-/* What the checks of DOCTOR judge, and how they say it. A check is a pure function of these facts: doctor_look.c
- * gathers them, tests make them up. */
+/* The input and output of DOCTOR's checks. Each check is a pure function of the facts, which doctor_look.c collects and
+ * tests construct. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,43 +9,43 @@
 
 struct options;
 
-#define DOCTOR_NAME 80 /* bytes of a name of a client, node or replica */
-#define DOCTOR_GONE 8  /* replicas that are missed, at most */
+#define DOCTOR_NAME 80 /* buffer size for the name of a client, node or replica */
+#define DOCTOR_GONE 8  /* maximum number of missing replicas to report */
 
-/* Figures of the history over the last minutes. */
+/* History metrics aggregated over recent minutes. */
 struct doctor_span {
-    int minutes; /* that there are; 0: none yet */
+    int minutes; /* minutes of history available */
     float mean[SERIES_N], max[SERIES_N];
 };
 
-/* In the order of their subjects, not of their sizes. */
+/* Fields are grouped by subject, not by size. */
 struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     const struct options *options;
     bool sentinel, cluster, replica, loading;
-    msec_t now, started; /* since 1970 */
+    msec_t now, started; /* Unix ms */
 
     /* ---- the machine ---- */
     bool looked_at_system;
     struct process_system system;
-    int64_t overflows_lately;                                      /* listen_overflows since the start */
-    int64_t periods_lately, throttled_lately, throttled_us_lately; /* of the last 10 min; periods -1: not known */
+    int64_t overflows_lately;                                      /* listen queue overflows since startup */
+    int64_t periods_lately, throttled_lately, throttled_us_lately; /* in the last 10 min; periods is -1 if unknown */
     int64_t memory_total;                                          /* of the machine */
     bool supervised;
-    bool uring; /* the event loop uses io_uring; else why not: */
+    bool uring; /* the event loop uses io_uring; otherwise uring_reason says why not */
     const char *uring_reason;
 
     /* ---- the history ---- */
-    bool rows;                    /* there are some of this run */
-    float last[SERIES_N];         /* the newest */
+    bool rows;                    /* the history has samples from this run */
+    float last[SERIES_N];         /* the newest sample */
     struct doctor_span ten, hour; /* 10 and 60 minutes */
-    int slow_fsyncs;              /* seconds with one above 1 s, of the last 10 min */
+    int slow_fsyncs;              /* seconds in the last 10 min with an fsync that took over 1 s */
 
     /* ---- memory ---- */
-    uint64_t used, resident, counted; /* counted: of it, what maxmemory is about */
+    uint64_t used, resident, counted; /* counted is the part that counts toward maxmemory */
     uint64_t keys, keys_expiring;
-    double growth;   /* bytes/s; 0: they do not grow now */
-    bool child;      /* a snapshot or rewrite runs */
-    bool oom_lately; /* commands were refused above maxmemory in the last minute */
+    double growth;   /* memory growth in bytes/s, or 0 */
+    bool child;      /* a snapshot or rewrite is running */
+    bool oom_lately; /* maxmemory rejected commands in the last minute */
 
     /* ---- persistence ---- */
     bool saves_fail, appends_fail, writes_refused;
@@ -57,9 +57,9 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     /* ---- replication ---- */
     int replicas;
     struct {
-        char name[DOCTOR_NAME]; /* "": none falls behind */
-        double lag, gain;       /* s; s of lag a second */
-        double drain, stream;   /* bytes/s */
+        char name[DOCTOR_NAME]; /* "" if no replica is falling behind */
+        double lag, gain;       /* seconds, and seconds of lag added per second */
+        double drain, stream;   /* bytes/s that the replica receives and that the master writes */
     } slow;
     struct {
         char name[DOCTOR_NAME];
@@ -68,89 +68,90 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     int gone_n;
     struct doctor_gone {
         char name[DOCTOR_NAME];
-        double s;       /* since its last answer */
-        bool connected; /* it does not answer, but its connection is still there */
+        double s;       /* seconds since it last responded */
+        bool connected; /* it is connected but does not respond */
     } gone[DOCTOR_GONE];
-    double backlog_window; /* s; -1: not known */
-    double write_rate;     /* bytes/s of the stream */
-    double data_age;       /* s; 0 on a master, -1 if unknown */
-    int good_replicas;     /* that count for min-replicas-to-write */
+    double backlog_window; /* seconds of writes that the backlog holds; -1 if unknown */
+    double write_rate;     /* bytes/s of the replication stream */
+    double data_age;       /* replication lag in seconds; 0 on a master, -1 if unknown */
+    int good_replicas;     /* replicas that count for min-replicas-to-write */
     struct {
-        char name[DOCTOR_NAME]; /* of the master that a replica can't reach, or "" */
+        char name[DOCTOR_NAME]; /* the master that this replica cannot reach, or "" */
         char why[128];
     } lost;
 
     /* ---- the cluster ---- */
-    int masters, cluster_nodes; /* masters: with slots */
+    int masters, cluster_nodes; /* counts only masters with slots */
     char myself[DOCTOR_NAME];   /* ip:port, for tools */
-    int cluster_replicas;       /* that the cluster lists for this node */
+    int cluster_replicas;       /* this node's replicas according to the cluster */
     bool refuses;               /* cluster_state is fail */
     struct {
         char name[DOCTOR_NAME]; /* one of them, ip:port */
         unsigned slots;
-    } failed;       /* masters that nobody has replaced */
-    unsigned owned; /* slots that belong to a node */
+    } failed;       /* failed masters that have not been replaced */
+    unsigned owned; /* slots that are assigned to a node */
     struct {
-        char name[DOCTOR_NAME], id[41], spare_host[DOCTOR_NAME]; /* ip:port; a replica that another can spare, or "" */
+        /* spare_host has a replica that another master can spare */
+        char name[DOCTOR_NAME], id[41], spare_host[DOCTOR_NAME];
         int spare_port;
-        unsigned slots; /* 0: there is none */
+        unsigned slots; /* 0 if there is no such master */
     } alone;            /* a master without a replica, while others have some */
     struct {
         char host[DOCTOR_NAME];
-        unsigned slots; /* 0: none */
+        unsigned slots; /* 0 if no master shares a host with all its replicas */
         bool elsewhere; /* there are nodes on other hosts */
     } same_host;
     struct {
-        int slot; /* -1: none */
+        int slot; /* -1 if no slot is migrating */
         bool importing;
         char peer[DOCTOR_NAME];
-        double still; /* s without a key moved */
+        double still; /* seconds since a key last moved */
     } stuck;
     struct {
-        char name[DOCTOR_NAME]; /* ip:port; "": all answer */
+        char name[DOCTOR_NAME]; /* ip:port of a node whose bus port is unreachable, or "" */
         int port;
     } bus;
     struct {
-        char told[DOCTOR_NAME], client[DOCTOR_NAME], used[DOCTOR_NAME]; /* told "": fine */
+        char told[DOCTOR_NAME], client[DOCTOR_NAME], used[DOCTOR_NAME]; /* told is the unreachable address, or "" */
     } announce;
-    bool load_known;             /* of all nodes */
-    double all_busy, all_memory; /* of all masters: cores, bytes */
+    bool load_known;             /* every master has reported its load */
+    double all_busy, all_memory; /* sums over all masters: CPU cores and bytes */
     double own_busy, own_memory;
-    double calm_s; /* for so long one machine could have carried it all */
+    double calm_s; /* seconds for which one machine could have handled the whole load */
     struct {
-        int slot; /* -1: not known */
+        int slot; /* -1 if unknown */
         double share;
     } heavy;
 
     /* ---- clients ---- */
     uint64_t clients, maxclients, maxclients_wanted;
     struct {
-        char who[DOCTOR_NAME]; /* library at host that has most connections */
-        double share, idle;    /* its share; that of clients idle for more than an hour */
+        char who[DOCTOR_NAME]; /* the library and host with the most connections */
+        double share, idle;    /* its share of the clients, and the share idle for over an hour */
     } most;
-    char newest_host[DOCTOR_NAME]; /* from which most of the latest connections came */
+    char newest_host[DOCTOR_NAME]; /* the source of most recent connections */
     struct {
         char who[DOCTOR_NAME], command[64];
-        char keys[32];  /* the beginning of its key and "*"; "": not known */
-        double ms;      /* 0: none */
-        double own_ms;  /* of that, for itself; else other processes had the processor */
-        bool measured;  /* that */
-        bool restarted; /* since then: it is known from the history */
-    } slowest;          /* of the last hour */
-    bool slow_log;      /* it holds what takes 100 ms */
-    double unread;      /* bytes of replies that wait for their clients */
+        char keys[32];  /* the key's prefix followed by "*", or "" if unknown */
+        double ms;      /* 0 if there was no slow command */
+        double own_ms;  /* the part of `ms` that was not CPU contention */
+        bool measured;  /* own_ms was measured, not assumed */
+        bool restarted; /* it ran before the last restart and is known from the history */
+    } slowest;          /* the slowest command in the last hour */
+    bool slow_log;      /* the slow log records commands that take 100 ms */
+    double unread;      /* bytes of replies that clients have not read */
     struct {
         char who[DOCTOR_NAME];
-        uint64_t id; /* 0: not found */
+        uint64_t id; /* 0 if none was found */
         double bytes;
-    } reader; /* for which most of them wait */
+    } reader; /* the client with the most unread replies */
 
     /* ---- security ---- */
     bool open;              /* the default user has no password */
-    bool clients_from_afar; /* a connection from another machine has been seen since the start */
-    int64_t certificate_s;  /* that it is still good; INT64_MAX: there is none */
-    int64_t certificate_early_s; /* until it becomes valid, or 0 */
-    bool certificate_newer; /* its file is, than what is loaded */
+    bool clients_from_afar; /* a client has connected from another machine since startup */
+    int64_t certificate_s;  /* seconds until it expires; INT64_MAX without a certificate */
+    int64_t certificate_early_s; /* seconds until it becomes valid, or 0 */
+    bool certificate_newer; /* the file is newer than the loaded certificate */
 
     /* ---- Sentinel ---- */
     struct {
@@ -159,16 +160,16 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     } watched;
     int masters_watched;
     struct {
-        char user[DOCTOR_NAME], client[DOCTOR_NAME]; /* the latest one */
-        uint64_t times;                              /* 0: none in the last minute */
-    } refused;                                       /* logins as the same user */
+        char user[DOCTOR_NAME], client[DOCTOR_NAME]; /* the latest failed login */
+        uint64_t times;                              /* 0 if none failed in the last minute */
+    } refused;                                       /* failed logins as the same user */
 };
 
-/* What a check has to say. */
+/* The text of a finding. */
 struct doctor_words {
-    char say[320];  /* UNKNOWN: why */
-    char cure[512]; /* a command, or what to do */
-    bool urgent;    /* an error, whatever the check's severity is */
+    char say[320];  /* the description, or the reason for DOCTOR_UNKNOWN */
+    char cure[512]; /* the fix: a command or an instruction */
+    bool urgent;    /* raises the severity to error */
 };
 
 typedef enum doctor_state doctor_judge(const struct doctor_facts *, struct doctor_words *);
@@ -195,21 +196,21 @@ extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_mem
     doctor_cluster_checks[CLUSTER_CHECKS], doctor_client_checks[CLIENT_CHECKS], doctor_security_checks[SECURITY_CHECKS],
     doctor_sentinel_checks[SENTINEL_CHECKS];
 
-const struct doctor_facts *doctor_facts(const struct doctor *); /* of the last look */
+const struct doctor_facts *doctor_facts(const struct doctor *); /* the most recently collected facts */
 bool doctor_is_ignored(const char *check, const char *ignored); /* by ignore-warnings (doctor_system.c) */
 
-/* ---- when it is told (doctor.c) ---- */
+/* ---- debouncing (doctor.c) ---- */
 struct doctor_hold {
     bool holds, told;
-    usec_t changed; /* since then it holds, or no longer does */
+    usec_t changed; /* when `holds` last changed */
 };
 enum doctor_step { DOCTOR_STAYS, DOCTOR_BEGINS, DOCTOR_ENDS };
-/* A condition that came or went must stay so for a while before its finding begins or ends. */
+/* Updates the condition's state. A finding begins or ends only after the condition has been stable for a while. */
 enum doctor_step doctor_hold_step(struct doctor_hold *, bool holds, usec_t now);
 
-/* ---- for the texts ---- */
+/* ---- writing findings ---- */
 enum doctor_state doctor_unknown(struct doctor_words *, const char *why);
-/* DOCTOR_FOUND, with the sentence. The cure is written beside: doctor_cure. */
+/* Sets the description and returns DOCTOR_FOUND. doctor_cure sets the fix. */
 enum doctor_state doctor_found(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void doctor_cure(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 

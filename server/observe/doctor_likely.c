@@ -1,14 +1,14 @@
-/* Which check explains what happened: for the last line of HISTORY REPORT (see doctor.h).
+/* Finds the likely cause for the last lines of HISTORY REPORT (see doctor.h).
  *
- * Findings of that time come first, if what they are about happened, too. A process that was killed leaves no finding:
- * there its last figures tell. A kill matters more than what is unrelated to it. */
+ * A finding in the time range is used if a related event also occurred. A killed process leaves no finding, so its last
+ * samples are used instead. A kill takes precedence over unrelated findings. */
 #include <math.h>
 #include <string.h>
 
 #include "server/observe/doctor.h"
 #include "server/observe/doctor_facts.h"
 
-/* Kinds of event that a check is about. */
+/* The event kinds that each check can explain. */
 #define E(kind) (UINT64_C(1) << EVENT_##kind)
 static const struct {
     const char *check, *why;
@@ -44,7 +44,7 @@ static const struct {
 };
 enum { EXPLANATIONS = sizeof(explanations) / sizeof(*explanations) };
 
-/* Words that the text of an event has if something went wrong. Other kinds need none. */
+/* For these kinds, an event indicates a problem only if its text contains the given words. */
 static const char *const trouble[EVENT_KINDS] = {
     [EVENT_START] = "earlier, after",
     [EVENT_SAVE] = "failed",
@@ -54,17 +54,17 @@ static const char *const trouble[EVENT_KINDS] = {
     [EVENT_CLUSTER_STATE] = "fail",
 };
 
-/* The event's text is "id: cure" when a finding begins. NULL: it is of another one, or ended. */
+/* Returns the fix from an event "id: fix" that starts this check's finding, or NULL for any other event. */
 static const char *cure_in(const struct event *e, const char *check)
 {
     size_t n = strlen(check);
     return strncmp(e->text, check, n) == 0 && strncmp(e->text + n, ": ", 2) == 0 ? e->text + n + 2 : NULL;
 }
 
-/* A server's last minute. */
+/* The last minute before a server was killed. */
 struct last {
     bool known, saving;
-    double memory;  /* most of its share of the memory that there is */
+    double memory;  /* peak fraction of the available memory */
     double unsaved; /* changes since the last snapshot */
 };
 
@@ -100,7 +100,7 @@ static void explain_full_memory(const struct last *l, struct buf *b)
                                 : "likely: the dataset exhausted the memory (DOCTOR no-limit)\ndo: set maxmemory\n");
 }
 
-/* Not for lack of memory: the cause is not in the history, but what it cost is. */
+/* For a kill that memory does not explain. The history lacks the cause but shows what was lost. */
 static void explain_kill(const struct last *l, struct buf *b)
 {
     buf_printf(b, "likely: the process was killed or crashed%s; memory usage was %.0f%%\n",

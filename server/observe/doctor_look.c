@@ -139,7 +139,7 @@ static void sum_up(const struct history_image *image, int minutes, struct doctor
     *ret_span = s;
 }
 
-/* Seconds with an fsync above 1 s, of the last 10 min; no more than are remembered. */
+/* Counts the seconds in the last 10 minutes with an fsync over 1 s, up to LOOK_FSYNCS. */
 static int count_slow_fsyncs(struct look_data *l, bool slow, usec_t now)
 {
     enum { SPAN_S = 600 };
@@ -151,7 +151,7 @@ static int count_slow_fsyncs(struct look_data *l, bool slow, usec_t now)
     return n;
 }
 
-/* By how much the memory grew in the last seconds of this run; 0 if it is younger. */
+/* Returns the memory growth over the last `seconds`, or 0 if this run is shorter. */
 static double grown(const struct history_image *image, int seconds)
 {
     uint64_t next = image->head.next_second;
@@ -207,7 +207,7 @@ void look_at_data(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     f->used = mem_used();
     f->counted = f->used - memory_not_counted(n);
     f->resident = process_rss();
-    f->keys = f->rows ? (uint64_t)f->last[SERIES_KEYS] : 0; /* there may be too many databases to ask them here */
+    f->keys = f->rows ? (uint64_t)f->last[SERIES_KEYS] : 0; /* summing all databases here could be slow */
     f->keys_expiring = f->rows ? (uint64_t)f->last[SERIES_KEYS_EXPIRING] : 0;
     stats_each_error(node_stats(n), take_oom, &oom);
     if (oom > l->data.oom)
@@ -241,8 +241,8 @@ static struct look_replica *find_replica(struct look_data *l, const char *name)
     return oldest;
 }
 
-/* A connection that was not there at the last look, when there were fewer full syncs. A backup (redis-cli --rdb) has no
- * port, and wants all data each time. */
+/* Records a full sync if the connection is new and one occurred. Backups (redis-cli --rdb) have no port and are
+ * ignored. */
 static void note_copy(struct look_replica *r, const struct repl_replica_view *v, bool synced, usec_t now)
 {
     if (r->peer == v->peer)
@@ -255,7 +255,7 @@ static void note_copy(struct look_replica *r, const struct repl_replica_view *v,
     r->copied[0] = now;
 }
 
-/* Its lag is compared with that of 10 s before: as long as it is larger each time, it grows. */
+/* Compares the lag with its value 10 s ago, and restarts `since` unless it grew. */
 static void note_lag(struct look_replica *r, double lag, usec_t now)
 {
     if (r->mark && now - r->mark < 10 * SECOND && lag > 0)
@@ -301,8 +301,7 @@ static void judge_replica(const struct look_replica *r, const struct repl_replic
     f->slow.stream = f->write_rate;
 }
 
-/* One that comes for the first time replaces the one that is gone for the longest time: containers change their
- * addresses when they start again. */
+/* A new replica replaces the one that has been missing longest, because restarted containers change their addresses. */
 static void note_online(struct look_data *l, struct look_replica *r, const struct repl_replica_view *v, usec_t now)
 {
     struct look_replica *replaced = NULL;
@@ -328,7 +327,7 @@ static bool is_expected(const struct look_data *l, const struct look_replica *r,
     return !f->cluster || before_it < f->cluster_replicas;
 }
 
-/* Those that left in the last hour. A replica misses none: it had them as a master, or they follow another one now. */
+/* Reports the replicas that left in the last hour. A replica reports none, because they now follow another master. */
 static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts *f, usec_t now)
 {
     enum { HOUR_S = 3600 };
@@ -341,7 +340,7 @@ static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts
     }
 }
 
-/* The stream's bytes a second, over one to two minutes. */
+/* Measures the replication stream in bytes/s over one to two minutes. */
 static void measure_stream(struct look_data *l, const struct repl_view *v, struct doctor_facts *f, usec_t now,
                            usec_t real)
 {
@@ -362,7 +361,7 @@ static void measure_stream(struct look_data *l, const struct repl_view *v, struc
         now - l->before.at < SPAN_S * SECOND ? -1 : (double)v->backlog_size / (f->write_rate > 1 ? f->write_rate : 1);
 }
 
-/* The master that this replica has no link to; while data come, it has one. */
+/* Records the master if this replica has no link to it and no sync is in progress. */
 static void look_for_master(const struct repl_view *v, struct doctor_facts *f)
 {
     const char *why = v->guard_text ? v->guard_text : v->halt_text ? v->halt_text : v->link_failure;

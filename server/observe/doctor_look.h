@@ -1,5 +1,5 @@
-/* How DOCTOR gathers its facts, in parts, so that none takes the event loop for long. What only a difference tells is
- * remembered here from look to look. All times are its own monotonic time (doctor_set_pace). */
+/* Collects DOCTOR's facts in small parts, so that none blocks the event loop for long. The structs hold the state
+ * needed to compare one round with the next. Times use DOCTOR's own monotonic clock (doctor_set_pace). */
 #pragma once
 
 #include "server/observe/doctor_facts.h"
@@ -13,7 +13,7 @@
 struct system_look {
     struct process_system system;
     char snapshot[4096], certificate[4096]; /* paths */
-    int64_t certificate_at;                 /* when its file was written, s since 1970; 0: there is none */
+    int64_t certificate_at;                 /* the file's modification time in Unix seconds, or 0 */
     struct job *job;                        /* NULL once the fields above are filled in */
 };
 
@@ -23,7 +23,7 @@ struct look_system {
     int64_t first_overflows;
     struct {
         int64_t periods, throttled, us;
-    } cpu[LOOK_MINUTES]; /* the last looks, the newest at n - 1 */
+    } cpu[LOOK_MINUTES]; /* recent readings, the newest at n - 1 */
     int n;
     int64_t certificate_at;
 };
@@ -31,33 +31,33 @@ struct look_system {
 struct look_replica {
     char name[DOCTOR_NAME];
     uint64_t peer;
-    usec_t since, seen;       /* its lag has grown since; it was connected */
-    double silent_s;          /* then, since its last answer */
-    double lag, lag_at_first; /* s; at the last mark, and when it began to grow */
+    usec_t since, seen;       /* when its lag began to grow, and when it was last connected */
+    double silent_s;          /* seconds since its last response, at `seen` */
+    double lag, lag_at_first; /* seconds, at `mark` and at `since` */
     usec_t mark;
-    usec_t copied[3]; /* its last full syncs; 0: none */
+    usec_t copied[3]; /* times of its last full syncs, or 0 */
     bool connected;   /* at the last check */
-    bool missed;      /* it had all data: when it goes, that is told */
+    bool missed;      /* it was online, so its departure is reported */
 };
 
 struct look_data {
     struct look_replica replicas[LOOK_REPLICAS];
     uint64_t full_syncs;
     struct {
-        usec_t at, real; /* real: of the clock, for the rate */
+        usec_t at, real; /* real is not affected by the pace; used for the rate */
         int64_t offset;
-    } before, last; /* the stream, a minute ago or more; and since then */
-    char replid[8]; /* of these offsets: another stream has others */
+    } before, last; /* stream positions at least a minute ago and more recently */
+    char replid[8]; /* the stream that these offsets belong to */
     uint64_t oom;
-    usec_t oom_at;                     /* 0: never */
-    uint64_t next_second, next_minute; /* of the history, when it was last looked at */
+    usec_t oom_at;                     /* 0 if never */
+    uint64_t next_second, next_minute; /* the history's position at the last check */
     usec_t slow_fsyncs[LOOK_FSYNCS];
     unsigned slow_fsyncs_n;
 };
 
 struct look_cluster {
-    size_t next;                /* the master to be looked at */
-    struct doctor_facts *found; /* of the round under way: only alone, same_host, masters */
+    size_t next;                /* index of the next node to check */
+    struct doctor_facts *found; /* partial results of the current round */
     struct {
         int slot;
         uint64_t keys;
@@ -66,17 +66,17 @@ struct look_cluster {
     struct {
         char ip[48];
         int port, bus_port;
-        usec_t first, last; /* it was named; last: still waited for. 0: none */
+        usec_t first, last; /* when the handshake was first and last seen; 0 if none */
     } met;
-    usec_t calm_since; /* 0: it isn't */
+    usec_t calm_since; /* since when one machine would have been enough, or 0 */
 };
 
-/* The worst slow command of the runs before: the slow log begins anew, the history goes on. */
+/* The slowest command of earlier runs. It comes from the history, because a restart clears the slow log. */
 struct look_slow {
     bool known;
     char command[64], who[DOCTOR_NAME];
     double ms;
-    msec_t at; /* ms since 1970; 0: there is none */
+    msec_t at; /* Unix ms; 0 if there is none */
 };
 
 struct doctor_look {
@@ -92,13 +92,13 @@ look_fn look_at_node, look_at_system, look_at_history, look_at_data, look_at_rep
 look_fn look_at_nodes, look_at_moves, look_at_loads;                                   /* doctor_look_cluster.c */
 look_fn look_at_clients, look_at_slow_log, look_at_doors, look_at_sentinels;           /* doctor_look_clients.c */
 void look_done(struct doctor_look *);
-/* Bytes a second by which the data grew in the last minute. 0: not, or it has stopped in the last 10 s. */
+/* Returns the memory growth of the last minute in bytes/s, or 0 if there was none or it stopped in the last 10 s. */
 double look_growth(const struct history_image *);
 
-/* For names that users choose: one line, without control characters, cut. */
+/* Copies a user-chosen name, truncated and with unprintable bytes replaced. */
 void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes);
-/* What keys of its kind have in common: "feed:*" of feed:1204, "news" of news. No number of a user gets there. */
+/* Reduces a key to its prefix: "feed:1204" becomes "feed:*", and "news" stays. This keeps user IDs out of findings. */
 void look_put_keys(char *ret_keys, size_t size, struct bytes key);
-/* A slow command as its event names it, "keys from cron took 600 ms". False: it was no KEYS, and others had the
- * processor or it took less than 100 ms. */
+/* Parses a slow command event, such as "keys from cron took 600 ms". Returns false for a command other than KEYS that
+ * took less than 100 ms or was slowed by CPU contention. */
 bool look_read_slow(const char *text, struct look_slow *ret_slow);

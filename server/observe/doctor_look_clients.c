@@ -1,4 +1,4 @@
-/* Facts for DOCTOR: clients, slow commands, who may come in, Sentinels (see doctor_look.h). */
+/* Facts for DOCTOR: clients, slow commands, access control and Sentinels (see doctor_look.h). */
 #include "server/observe/doctor_look.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@
 #include "server/drivers/sentinel.h"
 #include "server/clients/certificates.h"
 
-/* ---- who is connected ---- */
+/* ---- connected clients ---- */
 
 static void put_host(char ret_name[static DOCTOR_NAME], const char *address)
 {
@@ -52,7 +52,7 @@ static void sample_client(struct sample *s, struct client *c, msec_t now)
     s->idle += now - c->last_active > IDLE_MS;
 }
 
-/* Some clients from all over the range of ids; where most of those have gone, the latest. */
+/* Samples clients across the ID range. If most of those IDs are gone, samples the newest clients instead. */
 static void take_sample(struct clients *all, msec_t now, struct sample *ret_sample)
 {
     const struct list *list = clients_list(all);
@@ -70,7 +70,7 @@ static void take_sample(struct clients *all, msec_t now, struct sample *ret_samp
         sample_client(ret_sample, LIST_ITEM(at, struct client, all), now);
 }
 
-/* Some from both ends of the list: those that came last, and those that stay. */
+/* Finds the client with the most unread replies among the oldest and the newest clients. */
 static void look_at_readers(struct doctor_look *l, struct doctor_facts *f)
 {
     enum { EACH_END = 200 };
@@ -109,7 +109,7 @@ static void look_at_programs(struct doctor_look *l, struct doctor_facts *f)
     f->most.idle = s.n ? (double)s.idle / s.n : 0;
 }
 
-/* ---- whether they reach the address that they are told ---- */
+/* ---- whether clients can reach the announced address ---- */
 
 enum reach { NOWHERE, THIS_MACHINE, PRIVATE, ANYWHERE };
 
@@ -129,7 +129,7 @@ static enum reach reach_of(const char *ip)
     return private ? PRIVATE : ANYWHERE;
 }
 
-/* From another machine: this one may use any of its own addresses. */
+/* Returns true if the client is on another machine. A local client may connect through any local address. */
 static bool is_from_afar(struct client *c, const char *host)
 {
     char own[DOCTOR_NAME];
@@ -149,7 +149,7 @@ static bool is_on_container_host(const char *host, const struct options *o)
     return chosen && reach_of(chosen) == THIS_MACHINE && reach_of(host) == PRIVATE && last && strcmp(last, ".1") == 0;
 }
 
-/* One from farther away than the address reaches. */
+/* Finds a remote client that cannot reach the announced address. */
 static void judge_told_address(const char *told, struct client *c, struct doctor_facts *f)
 {
     char host[DOCTOR_NAME], used[DOCTOR_NAME];
@@ -171,7 +171,7 @@ static const char *told_address(struct node *n)
     return told ? told : "";
 }
 
-/* The latest clients: where most come from, and whether they are sent to the right place. */
+/* Finds the most common source of the newest clients, and checks that they can reach the announced address. */
 static void look_at_newest(struct doctor_look *l, struct doctor_facts *f)
 {
     enum { NEWEST = 16 };
@@ -215,7 +215,7 @@ void look_at_clients(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 /* ---- slow commands ---- */
 
-/* Names of commands are short words; anything else is a client's text. */
+/* Copies a command name in upper case, replacing unprintable bytes because a client supplied it. */
 static void put_command(char *to, size_t size, struct bytes name)
 {
     size_t n = name.n < size - 1 ? name.n : size - 1;
@@ -264,7 +264,7 @@ bool look_read_slow(const char *text, struct look_slow *ret_slow)
     return true;
 }
 
-/* Once: later events are in the slow log, too. */
+/* Finds the slowest command of earlier runs. It runs once, because later commands are also in the slow log. */
 static void look_at_runs_before(struct doctor_look *l, msec_t from)
 {
     const struct events *events = node_events(l->node);
@@ -315,7 +315,7 @@ void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     snprintf(f->slowest.who, sizeof(f->slowest.who), "%s", l->before.who);
 }
 
-/* ---- who may come in ---- */
+/* ---- access control ---- */
 
 static void look_at_refused_logins(struct doctor_look *l, struct doctor_facts *f)
 {

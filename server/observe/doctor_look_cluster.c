@@ -89,7 +89,7 @@ static void judge_master(const struct cluster *c, const struct cluster_node *nod
     snprintf(found->same_host.host, sizeof(found->same_host.host), "%s", v->ip);
 }
 
-/* What a round over all masters has found becomes true at its end. */
+/* Publishes the results of a complete round over the masters. */
 static void end_round(const struct cluster *c, struct doctor_facts *f, struct doctor_facts *found)
 {
     bool others_have = false, elsewhere = false;
@@ -113,12 +113,12 @@ static void end_round(const struct cluster *c, struct doctor_facts *f, struct do
     memset(found, 0, sizeof(*found));
 }
 
-/* A node that was named by MEET or gossip and does not answer. */
+/* Tracks a node that was introduced by MEET or gossip and has not completed its handshake. */
 static void note_handshake(struct look_cluster *l, const struct cluster_node_view *v, usec_t now)
 {
     bool same = l->met.last && strcmp(l->met.ip, v->ip) == 0 && l->met.port == v->port;
     if (!same && l->met.last && now - l->met.last < 5 * SECOND)
-        return; /* one after the other */
+        return; /* track one node at a time */
     if (!same)
         l->met.first = now;
     l->met.last = now;
@@ -162,7 +162,7 @@ static void judge_bus(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 {
-    enum { VIEWS = 2000 }; /* of nodes in one look, some nanoseconds each */
+    enum { VIEWS = 2000 }; /* node views per call, a few nanoseconds each */
     if (!f->cluster)
         return;
     const struct cluster *c = machine_of(l);
@@ -190,7 +190,7 @@ void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     judge_bus(l, f, now);
 }
 
-/* ---- slots on the move ---- */
+/* ---- slot migrations ---- */
 
 static usec_t still_since(struct look_cluster *l, int n, int slot, uint64_t keys, usec_t now)
 {
@@ -216,7 +216,7 @@ void look_at_moves(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     const struct cluster *c = machine_of(l);
     int n = 0;
     unsigned slot = 0;
-    for (int i = 0; i < LOOK_MOVES; i++) /* those that are over make room */
+    for (int i = 0; i < LOOK_MOVES; i++) /* free the entries of finished migrations */
         if (l->cluster.moves[i].since && !cluster_migrating_to(c, (unsigned)l->cluster.moves[i].slot) &&
             !cluster_importing_from(c, (unsigned)l->cluster.moves[i].slot))
             l->cluster.moves[i].since = 0;
@@ -238,7 +238,7 @@ void look_at_moves(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 /* ---- load ---- */
 
-/* One machine with half a core's work and half its memory would do for all masters. */
+/* Returns true if all masters together use less than half a core and half of this machine's memory. */
 static bool is_calm(const struct doctor_facts *f)
 {
     return f->all_busy < 0.5 && f->all_memory < 0.5 * (double)f->memory_total;

@@ -11,7 +11,7 @@ static bool evicts(const struct doctor_facts *f)
     return f->options->keyspace.maxmemory_policy != POLICY_NOEVICTION;
 }
 
-/* What there may be of data, so that a snapshot's copies fit beside them: 70 % of the limit. */
+/* Returns the data size that leaves room for copy-on-write during a snapshot: 70% of the limit. */
 static double room_for_data(double limit)
 {
     return 0.7 * limit;
@@ -57,7 +57,7 @@ static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor
                         doctor_size(limit).s);
 }
 
-/* "now 84 %, full in about 5 h at this pace" */
+/* Writes text such as "now 84%, full in about 5 h at this rate". */
 static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
 {
     double most = (double)f->options->keyspace.maxmemory, used = (double)f->counted;
@@ -69,7 +69,7 @@ static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
         snprintf(to, size, "now %.0f%%", 100 * used / most);
 }
 
-/* More room first: an allkeys policy also evicts what was to be kept. */
+/* Prefers raising maxmemory, because an allkeys policy also evicts keys that were meant to stay. */
 static void cure_full(const struct doctor_facts *f, struct doctor_words *w, const char *policy)
 {
     double most = fmax((double)f->options->keyspace.maxmemory, (double)f->counted);
@@ -122,7 +122,7 @@ static enum doctor_state fragmented(const struct doctor_facts *f, struct doctor_
     if (f->hour.minutes < 60)
         return doctor_unknown(w, "the history covers less than an hour");
     double used = (double)f->hour.mean[SERIES_MEMORY_USED], resident = (double)f->hour.mean[SERIES_MEMORY_RSS];
-    double now = (double)f->resident - (double)f->used; /* it may be over before the mean tells */
+    double now = (double)f->resident - (double)f->used; /* the hourly mean lags behind a recovery */
     if (f->child || resident <= 1.5 * used || resident - used <= least || now <= least)
         return DOCTOR_FINE;
     doctor_cure(w, "MEMORY PURGE");

@@ -1,7 +1,7 @@
 /* Checks of DOCTOR: the machine and the container.
  *
- * `settings` judges what the kernel is set to. The warnings at the start, --check-system and the checks below all ask
- * this one table; its texts stay as they are, since tools know them. */
+ * The `settings` table evaluates kernel settings for the startup warnings, --check-system and the checks below. Do not
+ * change its texts, because tools match them. */
 #include "server/observe/doctor_facts.h"
 
 #include <errno.h>
@@ -52,9 +52,9 @@ static enum doctor_state cuts_backlog(const struct process_system *s, int backlo
 
 static const struct setting {
     const char *name,
-        *check; /* as ignore-warnings and --check-system know it; the check of DOCTOR that it is part of */
+        *check; /* its name in ignore-warnings and --check-system, and its DOCTOR check */
     enum doctor_state (*judge)(const struct process_system *, int backlog);
-    const char *text; /* of --check-system; NULL: it doesn't ask */
+    const char *text; /* the warning of --check-system, or NULL if that skips it */
 } settings[] = {
     { "slow-clocksource", "clock", clock_is_slow,
       "Reading the clock requires a system call on this host, which slows down every command. Check " CLOCKSOURCE
@@ -120,7 +120,7 @@ void doctor_warn_of_system(int backlog, const char *ignored)
                     backlog, system.somaxconn);
 }
 
-/* Its id, or the name of one of its settings, is a word there. */
+/* A check is ignored if the list has its ID or the name of one of its settings. */
 bool doctor_is_ignored(const char *check, const char *ignored)
 {
     char words[1024];
@@ -137,7 +137,7 @@ bool doctor_is_ignored(const char *check, const char *ignored)
 
 /* ---- checks ---- */
 
-/* NULL: the look at the system has ended. */
+/* Returns the reason if the system facts are not available yet, otherwise NULL. */
 static const char *not_yet(const struct doctor_facts *f)
 {
     return f->looked_at_system ? NULL : "the first system check is still running";
@@ -149,8 +149,8 @@ static bool forks(const struct doctor_facts *f)
     return f->options->persist.save_n > 0 || f->options->persist.appendonly || f->replicas > 0;
 }
 
-/* Asked for a copy of the process, the kernel promises memory for all of it. By default (0) it refuses what could never
- * be there; with 2 it promises half of the memory in all. */
+/* fork() must commit memory for a full copy of the process. The default mode 0 refuses requests that could never fit,
+ * and mode 2 commits only half of the RAM in total. */
 static enum doctor_state overcommit(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (not_yet(f))
@@ -273,7 +273,7 @@ static enum doctor_state cpu_neighbours(const struct doctor_facts *f, struct doc
 
 static enum doctor_state swap(const struct doctor_facts *f, struct doctor_words *w)
 {
-    const int64_t few = 16 << 20; /* of an idle server the kernel takes the code and buffers that nobody uses */
+    const int64_t few = 16 << 20; /* the kernel swaps out unused code and buffers of an idle server */
     if (not_yet(f))
         return doctor_unknown(w, not_yet(f));
     if (f->system.swapped < 0)
@@ -294,7 +294,7 @@ static enum doctor_state disk_room(const struct doctor_facts *f, struct doctor_w
         return doctor_unknown(w, "the file system of the data directory does not report its size");
     if (!forks(f))
         return DOCTOR_FINE;
-    const double plenty = 10.0 * 1024 * 1024 * 1024; /* 5 % of a large disk */
+    const double plenty = 10.0 * 1024 * 1024 * 1024; /* caps the 5% threshold on large disks */
     double needed = 1.2 * (double)s->snapshot_size, least = fmin(0.05 * (double)s->disk_size, plenty);
     if ((double)s->disk_free >= needed && (double)s->disk_free >= least)
         return DOCTOR_FINE;

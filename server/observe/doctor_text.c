@@ -1,4 +1,4 @@
-/* Numbers and sentences of DOCTOR (see doctor_facts.h). */
+/* Formats the numbers, findings and commands of DOCTOR (see doctor_facts.h). */
 #include "server/observe/doctor_facts.h"
 
 #include <math.h>

@@ -1,4 +1,4 @@
-/* The text of DOCTOR, for people with a terminal of 100 columns. */
+/* Formats the reply of DOCTOR for a terminal with 100 columns. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -8,7 +8,7 @@
 
 enum { COLUMNS = 100, INDENT = 9 };
 
-/* Whole words, each line indented. */
+/* Wraps the text at spaces and indents each line. */
 static void write_wrapped(struct buf *b, const char *text)
 {
     enum { ROOM = COLUMNS - INDENT };
@@ -51,10 +51,10 @@ static void write_finding(struct buf *b, const struct doctor_finding *f, msec_t 
         buf_printf(b, "%*sdo: %s\n", INDENT, "", f->cure);
 }
 
-/* ---- figures ---- */
+/* ---- load and limits ---- */
 
-/* Whether one node is enough: commands have one thread. While others have the processor, nobody knows what it could
- * do alone. */
+/* Reports whether one node is enough, from the utilization of the thread that runs commands. Under CPU contention, the
+ * capacity is unknown. */
 static void write_load(struct buf *b, const struct doctor_facts *f)
 {
     const double full = 0.8, crowded = 0.1;
@@ -77,7 +77,7 @@ static void write_load(struct buf *b, const struct doctor_facts *f)
 }
 
 struct figure {
-    double share; /* of its limit; below 0: there is none */
+    double share; /* fraction of its limit; negative if there is none */
     const char *what, *limit;
 };
 
@@ -134,7 +134,7 @@ void doctor_write(const struct doctor *d, struct buf *b)
         unknown += r.state == DOCTOR_UNKNOWN;
         pending += r.state == DOCTOR_PENDING;
     }
-    int checks = doctor_checks() - (facts->sentinel ? unknown : 0); /* the others are not about Sentinels */
+    int checks = doctor_checks() - (facts->sentinel ? unknown : 0); /* the others do not apply to a Sentinel */
     const char *plural = checks == 1 ? "" : "s";
     if (n)
         buf_printf(b, "%d finding%s from %d check%s\n", n, n > 1 ? "s" : "", checks, plural);

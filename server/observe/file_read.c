@@ -1,5 +1,5 @@
-/* Reads a file of the history (see file.h). Nothing in it is believed: each row has a check, sizes are bounded, texts
- * are made harmless. */
+/* Reads a history file (see file.h). The content is untrusted: rows are checksummed, sizes are bounded, and texts are
+ * sanitized. */
 #include <errno.h>
 #include <string.h>
 
@@ -9,20 +9,20 @@
 
 enum {
     COLUMNS_MAX = (HISTORY_HEAD_BYTES - offsetof(struct history_head, column)) / sizeof(struct history_column),
-    ROWS_MAX = 100000, /* of a ring */
-    LATE_MAX = 64,     /* rows that were written after the head: a job of the writer has no more */
+    ROWS_MAX = 100000, /* per ring */
+    LATE_MAX = 64,     /* rows to accept beyond the count in the header */
 };
 
 struct file_ring {
     const char *p; /* its first row */
     size_t row;    /* bytes */
-    uint32_t rows; /* that the ring has */
-    size_t there;  /* rows that the file has: fewer in a truncated one */
+    uint32_t rows; /* capacity of the ring */
+    size_t there;  /* rows present; fewer if the file is truncated */
 };
 
 struct source {
     struct history_head head;
-    int series[COLUMNS_MAX]; /* of each column; -1: unknown here */
+    int series[COLUMNS_MAX]; /* the series of each column, or -1 if unknown */
     struct file_ring seconds, minutes, events;
 };
 
@@ -51,7 +51,7 @@ static enum history_file_kind open_source(struct bytes file, struct source *ret)
         char bytes[HISTORY_HEAD_BYTES];
     } u;
     if (file.n >= sizeof(magic) && memcmp(file.p, nothing, sizeof(magic)) == 0)
-        return HISTORY_FILE_DAMAGED; /* the power failed when it had its size and not yet its bytes */
+        return HISTORY_FILE_DAMAGED; /* allocated but not written before a power failure */
     if (file.n < sizeof(magic) || memcmp(file.p, magic, sizeof(magic)) != 0)
         return HISTORY_FILE_FOREIGN;
     if (file.n < sizeof(u))
@@ -83,7 +83,7 @@ struct row_head {
 };
 _Static_assert(sizeof(struct row_head) == IMAGE_ROW_HEAD, "what seconds and minutes begin with");
 
-/* NULL: never written, cut off, or damaged. */
+/* Returns NULL if the row was never written, is truncated or is damaged. */
 static const char *row_at(const struct file_ring *r, uint64_t number, struct row_head *ret_head)
 {
     size_t place = number % r->rows;
@@ -94,7 +94,7 @@ static const char *row_at(const struct file_ring *r, uint64_t number, struct row
     return ret_head->at_s && ret_head->check == image_check(row, r->row) ? row : NULL;
 }
 
-/* A process that was killed may have written rows and not yet the head that counts them. */
+/* A killed process may have written rows without updating the header that counts them. */
 static uint64_t with_late_rows(const struct source *s, const struct file_ring *r, uint64_t next)
 {
     struct row_head last, late;
@@ -153,7 +153,7 @@ static void take_minutes(const struct source *s, struct history_image *image)
     }
 }
 
-/* Kinds of a later version are left out, which changes the numbers of those behind them. */
+/* Skips event kinds of newer versions, which renumbers the later events. */
 static void take_events(const struct source *s, struct history_image *image)
 {
     uint64_t next = s->head.next_event, last_ms = 0;

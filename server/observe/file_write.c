@@ -1,8 +1,8 @@
-/* Keeps the file of the history up to date (see file.h): each second a thread writes the new rows, then the head that
- * counts them. The loop only copies them. There is no fsync: what was written outlives the process, and after a loss of
- * power a history may lack its last half minute.
+/* Keeps the history file up to date (see file.h). Each second, the event loop copies the new rows, and a job writes
+ * them, followed by the header that counts them. There is no fsync: the data survives a process crash, but a power
+ * failure may lose the last half minute.
  *
- * A file that this process did not write, or take over at its start, is never overwritten: it is renamed. */
+ * A file that this process neither wrote nor adopted at startup is renamed, never overwritten. */
 #include "server/observe/file.h"
 
 #include <errno.h>
@@ -18,11 +18,11 @@
 
 enum {
     BORN_AFTER_S = 60,           /* short runs leave no file */
-    RETRY_AFTER_S = 60,          /* of one that failed */
-    RING_BYTES = 64 * 1024,      /* of each ring, that one job writes */
-    PIECES = 7,                  /* two of each ring, where it begins anew, and the head */
+    RETRY_AFTER_S = 60,          /* after a failure */
+    RING_BYTES = 64 * 1024,      /* per ring and job */
+    PIECES = 7,                  /* two per ring if it wraps, plus the header */
     JOB_BYTES = 3 * RING_BYTES + HISTORY_HEAD_BYTES,
-    PATIENCE_MS = 1000,          /* at the end of the server */
+    PATIENCE_MS = 1000,          /* how long shutdown waits for the job */
 };
 
 /* The bytes that one job writes. */
@@ -42,14 +42,14 @@ struct update {
 struct history_file {
     const struct options *options;
     struct io *io;
-    struct io_lock *file; /* NULL: not open */
+    struct io_lock *file; /* NULL if not open */
     struct update *update; /* NULL until there is a file */
     bool busy;            /* the result of `update` has not been examined yet */
-    bool born;            /* the server is old enough to make one */
-    bool took;            /* over what the file had */
+    bool born;            /* the server has run long enough to create a file */
+    bool took;            /* the previous run's history was adopted */
     usec_t begins, retry; /* monotonic */
     char path[256];
-    char trouble[512];                /* as it was logged last; "" none */
+    char trouble[512];                /* the last error logged, or "" */
     uint64_t second, minute, event;   /* numbers of the first rows that the file lacks */
 };
 
@@ -62,7 +62,7 @@ struct history_file *history_file_new(const struct options *options, struct io *
     return f;
 }
 
-/* ---- what is said of it ---- */
+/* ---- logging ---- */
 
 static void tell_trouble(struct history_file *f, const char *why)
 {
@@ -82,7 +82,7 @@ static void tell_well(struct history_file *f)
 
 /* ---- opening ---- */
 
-/* history-file with the port in place of {port}. */
+/* Expands {port} in history-file. */
 static void make_path(struct history_file *f)
 {
     static const char port[] = "{port}";
@@ -105,7 +105,7 @@ static bool is_taken(const struct history_file *f)
     return false;
 }
 
-/* Under a name that is free: the file may be worth something to somebody. */
+/* Renames the file to an unused name, because it may still be needed. */
 static int set_aside(struct history_file *f, const char *why)
 {
     enum { NAMES = 100 };
@@ -123,13 +123,13 @@ static int set_aside(struct history_file *f, const char *why)
     return -EEXIST;
 }
 
-/* Whether this process wrote it: before CONFIG SET of dir or history-file, or before a failure. */
+/* Returns true if this process wrote the file, before a failure or a CONFIG SET of dir or history-file. */
 static bool is_ours(const struct history_image *found, const struct history_image *image)
 {
     return found->head.run == image->head.run && found->head.started_ms == image->head.started_ms;
 }
 
-/* Decides about the file that was there. 0: it is written from here on; -EAGAIN: it was renamed. */
+/* Decides what to do with an existing file. Returns 0 to keep writing it, or -EAGAIN if it was renamed. */
 static int judge(struct history_file *f, struct history_image *image, bool starts, struct bytes file,
                  struct history_image *found)
 {
@@ -161,7 +161,7 @@ static int judge(struct history_file *f, struct history_image *image, bool start
     return r < 0 ? r : -EAGAIN;
 }
 
-/* Reads what is there and decides. */
+/* Reads the existing file and decides what to do with it. */
 static int look_at_file(struct history_file *f, struct history_image *image, bool starts)
 {
     struct buf file = BUF_INIT(BUF_UNLIMITED);
@@ -175,7 +175,7 @@ static int look_at_file(struct history_file *f, struct history_image *image, boo
     return r;
 }
 
-/* 0 or -errno; trouble is told. */
+/* Returns 0, or -errno after logging the problem. */
 static int open_file(struct history_file *f, struct history_image *image, bool starts)
 {
     if (is_taken(f)) {
@@ -208,7 +208,7 @@ bool history_file_take(struct history_file *f, struct history_image *image)
     unsigned mode;
     make_path(f);
     if (f->path[0] && io_file_mode(f->path, &mode) != -ENOENT)
-        (void)open_file(f, image, true); /* what is wrong is tried again in a minute, when the file is due */
+        (void)open_file(f, image, true); /* a failure is retried in a minute, when the file is due */
     return f->took;
 }
 
@@ -244,11 +244,11 @@ static void add_piece(struct update *j, uint64_t at, const void *p, size_t n)
 }
 
 struct ring {
-    size_t at, row; /* bytes: its place in the image, and the size of a row */
+    size_t at, row; /* the ring's offset in the image and the size of a row, in bytes */
     uint64_t rows;
 };
 
-/* The rows from *number on that fit into a job. */
+/* Adds as many rows from *number as fit into one job. */
 static void add_rows(struct update *j, const struct history_image *image, struct ring r, uint64_t *number,
                      uint64_t next)
 {
@@ -292,7 +292,7 @@ static void fill_update(struct history_file *f, const struct history_image *imag
     add_piece(j, 0, &u, sizeof(u));
 }
 
-/* False: the thread is still at it. */
+/* Handles the result of the last job. Returns false if it is still running. */
 static bool take_result(struct history_file *f, usec_t now)
 {
     if (!f->busy)
@@ -356,7 +356,7 @@ void history_file_end(struct history_file *f, struct history_image *image, uint6
     f->event = changed_event < f->event ? changed_event : f->event;
     f->retry = 0;
     if (!f->file || !wait_for_thread(f))
-        return; /* a thread that hangs keeps the file */
+        return; /* a stuck job still uses the file */
     bool more = f->update && !(f->busy && f->update->error);
     while (more && r == 0) {
         fill_update(f, image);
@@ -373,7 +373,7 @@ void history_file_free(struct history_file *f)
 {
     if (!f)
         return;
-    if (wait_for_thread(f)) { /* else the process ends with it */
+    if (wait_for_thread(f)) { /* otherwise the stuck job keeps them until exit */
         io_lock_free(f->file);
         if (f->update)
             mem_unmap(f->update, sizeof(*f->update));

@@ -11,25 +11,26 @@
 
 enum {
     STEP_SLOTS = 1024,
-    STEP_US = 150,   /* with many databases a step looks at fewer slots */
-    STEP_CHECK = 16, /* slots between two looks at the clock */
-    STEP_CRONS = 2,  /* a step each so many tenths of a second */
+    STEP_US = 150,   /* time limit, which shortens steps when there are many databases */
+    STEP_CHECK = 16, /* slots between clock reads */
+    STEP_CRONS = 2,  /* cron calls per step */
     SPAN_MS = 300000,
-    SPANS_US = 700000000, /* more than two spans of one core */
+    SPANS_US = 700000000, /* more CPU time than one core can use in two spans */
 };
 
 struct heavy_slots {
     struct node *node;
-    unsigned next;                                                          /* slot to look at */
-    struct slot_ranking now[SLOT_MEASURES];                                 /* the round under way */
-    struct slot_ranking last[SLOT_MEASURES];                                /* the last whole one */
+    unsigned next;                                                          /* the next slot to scan */
+    struct slot_ranking now[SLOT_MEASURES];                                 /* the current round */
+    struct slot_ranking last[SLOT_MEASURES];                                /* the last complete round */
     uint8_t codes[SLOT_MEASURES][KEY_SLOTS];                                /* see code_of */
-    struct {                                                                /* time of commands, us modulo 2^32 */
-        uint32_t now[KEY_SLOTS], span_ago[KEY_SLOTS], spans_ago[KEY_SLOTS]; /* one span, two spans */
-        msec_t began_at;                                                    /* the last span */
-        struct slot_ranking ranking, last;                                  /* of one to two spans */
+    struct { /* CPU time of commands, in us modulo 2^32 */
+        /* totals now, one span ago and two spans ago */
+        uint32_t now[KEY_SLOTS], span_ago[KEY_SLOTS], spans_ago[KEY_SLOTS];
+        msec_t began_at;                                                    /* start of the current span */
+        struct slot_ranking ranking, last;                                  /* over the last one to two spans */
     } lately;
-    msec_t began_at, last_began_at; /* monotonic; 0: no round was whole yet */
+    msec_t began_at, last_began_at; /* monotonic; last_began_at is 0 until a round completes */
     unsigned crons;
 };
 
@@ -47,8 +48,9 @@ void heavy_slots_free(struct heavy_slots *h)
 
 /* ---- a value in a byte ---- */
 
-/* Five codes for each doubling, so that 2^51 fits. The scale of a map depends on the heaviest slot, which is known only
- * at the end of a round. The bits of a float, as an integer, are nearly its logarithm. */
+/* Values are stored logarithmically, with five codes per doubling so that 2^51 fits. They cannot be scaled for the map
+ * yet, because the maximum is known only after the round. A float's bits, read as an integer, approximate its
+ * logarithm. */
 #define CODES_A_DOUBLING 5
 #define FLOAT_FRACTION   23
 
@@ -96,7 +98,7 @@ static void rank(struct slot_ranking *r, unsigned slot, uint64_t value)
     r->top[at].value = value;
 }
 
-/* Microseconds of the last one to two spans. A slot that is new here, or was reset, begins with nothing. */
+/* Returns the slot's CPU microseconds over the last one to two spans. A new or reset slot starts from zero. */
 static uint32_t time_lately(struct heavy_slots *h, unsigned slot, uint32_t us)
 {
     uint32_t since = us - h->lately.spans_ago[slot];
@@ -157,7 +159,7 @@ static void end_round(struct heavy_slots *h)
     h->next = 0;
 }
 
-/* Whose slots are looked at: a replica has those of its master. */
+/* Returns the node whose slots are scanned: this one, or its master on a replica. */
 static const struct cluster_node *owner_of_ours(const struct cluster *c)
 {
     struct cluster_node_view me;
@@ -190,7 +192,7 @@ void heavy_slots_cron(struct heavy_slots *h)
         (void)heavy_slots_step(h);
 }
 
-/* ---- answers ---- */
+/* ---- queries ---- */
 
 const struct slot_ranking *heavy_slots_ranking(const struct heavy_slots *h, enum slot_measure by)
 {

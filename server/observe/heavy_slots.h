@@ -1,7 +1,7 @@
-/* The heaviest hash slots of this node, by what they cost. Cluster mode only.
+/* Ranks this node's hash slots by CPU time, memory, keys, reads and writes. Cluster mode only.
  *
- * The slots are looked at a part at a time, one step in a turn of the loop: 16 steps are a round. A step takes at most
- * a quarter of a millisecond. A round takes 3 s, and answers come from the last whole one. */
+ * The slots are scanned in rounds of 16 steps, each of which takes at most 0.25 ms. A round takes 3 s, and queries use
+ * the last complete one. */
 #pragma once
 
 #include <stdbool.h>
@@ -13,39 +13,40 @@
 struct heavy_slots;
 struct node;
 
-/* As CLUSTER SLOT-STATS counts them: time and requests since the start or CONFIG RESETSTAT, keys and memory now. */
+/* As in CLUSTER SLOT-STATS: time and requests are totals since startup or CONFIG RESETSTAT; keys and memory are
+ * current. */
 enum slot_measure { SLOT_CPU_NS, SLOT_MEMORY, SLOT_KEYS, SLOT_READS, SLOT_WRITES, SLOT_MEASURES };
 
 #define HEAVY_SLOTS 10
 
 struct slot_ranking {
-    int n; /* of top */
+    int n; /* entries in `top` */
     struct {
         unsigned slot;
         uint64_t value;
-    } top[HEAVY_SLOTS]; /* the heaviest first */
-    uint64_t sum;       /* of all slots of this node */
-    unsigned used;      /* slots with a value */
+    } top[HEAVY_SLOTS]; /* in descending order */
+    uint64_t sum;       /* over all slots of this node */
+    unsigned used;      /* slots with a nonzero value */
 };
 
 struct heavy_slots *heavy_slots_new(struct node *);
 void heavy_slots_free(struct heavy_slots *);
-void heavy_slots_cron(struct heavy_slots *); /* ten times a second */
+void heavy_slots_cron(struct heavy_slots *); /* call ten times per second */
 
-/* The share of the heaviest slot in all of this node, 0 to 1, and which it is; for SLOT_CPU_NS in the last 5 to 10
- * minutes, so that it tells when a hash tag was split. 0 without any load: *ret_slot is -1 then. h NULL (no cluster
- * mode): likewise. */
+/* Returns the top slot's share of this node's total, from 0 to 1, and the slot in *ret_slot. SLOT_CPU_NS covers only
+ * the last 5 to 10 minutes, so that splitting a hash tag shows. Without load, or if `h` is NULL (no cluster mode),
+ * returns 0 and sets *ret_slot to -1. */
 double heavy_slots_share(const struct heavy_slots *h, enum slot_measure, int *ret_slot);
 const struct slot_ranking *heavy_slots_ranking(const struct heavy_slots *, enum slot_measure);
 
-/* The time of commands is forgotten after two spans. One ends by itself after 5 minutes. */
+/* Starts a new span, which otherwise happens every 5 minutes. CPU time is forgotten after two spans. */
 void heavy_slots_next_span(struct heavy_slots *);
 
-/* For who needs fresh figures: begins a round, and takes a step of it. False: the round is over. */
+/* For callers that need fresh data: restart the round, then step until heavy_slots_step returns false. */
 void heavy_slots_begin(struct heavy_slots *);
 bool heavy_slots_step(struct heavy_slots *);
 
-/* A byte for each slot: 0 nothing, 255 the heaviest, on a logarithmic scale between them. A byte b stands for about
- * (heaviest + 1) ^ (b / 255) - 1. */
+/* Writes one byte per slot, on a logarithmic scale from 0 (nothing) to 255 (the top slot). A byte b stands for about
+ * (top + 1) ^ (b / 255) - 1. */
 void heavy_slots_map(const struct heavy_slots *, enum slot_measure, uint8_t ret_map[KEY_SLOTS]);
-msec_t heavy_slots_age(const struct heavy_slots *); /* since the last whole round began; -1: there was none yet */
+msec_t heavy_slots_age(const struct heavy_slots *); /* ms since the last complete round began, or -1 */

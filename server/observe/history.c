@@ -13,7 +13,7 @@
 
 enum {
     SECOND_US = 1000000,
-    FILLED_S = 60, /* a longer pause is a gap in the history, as if the server was away */
+    FILLED_S = 60, /* a longer stall is recorded as a gap, like downtime */
 };
 
 struct history {
@@ -68,7 +68,7 @@ struct list *history_reports(struct history *h)
     return &h->reports;
 }
 
-/* ---- the run before ---- */
+/* ---- the previous run ---- */
 
 static void put_duration(char *text, size_t size, double seconds)
 {
@@ -82,7 +82,7 @@ static void put_duration(char *text, size_t size, double seconds)
         snprintf(text, size, "%.0f days", seconds / 86400);
 }
 
-/* The last second that a run is known to have lived, since 1970. */
+/* Returns the last Unix second at which the run is known to have been alive. */
 static uint64_t end_of_run(const struct history_image *image)
 {
     const struct history_head *h = &image->head;
@@ -109,7 +109,7 @@ static void note_start(struct history *h, bool found, uint64_t now_s)
                 before->ended_well ? "exited" : "was killed or crashed", ago, after);
 }
 
-/* Events that were noted before the file was read go behind those that it has. */
+/* Appends the events that were recorded before the file was loaded to those from the file. */
 static void go_on_from_file(struct history *h, uint64_t early, const struct event *events)
 {
     struct history_head *head = &h->image->head;
@@ -139,7 +139,7 @@ void history_begin(struct history *h)
 
 /* ---- each second ---- */
 
-/* How far the wall clock was set, us. */
+/* Returns how far the wall clock jumped, in microseconds, or 0. */
 static usec_t clock_jump(const struct history *h, usec_t now, usec_t wall)
 {
     usec_t jump = (wall - h->wall) - (now - h->at);
@@ -148,7 +148,7 @@ static usec_t clock_jump(const struct history *h, usec_t now, usec_t wall)
     return jump;
 }
 
-/* A turn that took several seconds is the same figure in each of them. */
+/* After a stall of several seconds, repeats the sample for each of them. */
 static void add_rows(struct history *h, uint32_t at_s, bool jumped, const float v[SERIES_N])
 {
     uint32_t last = (uint32_t)(h->wall / SECOND_US);
@@ -173,7 +173,7 @@ static void end_second(struct history *h, usec_t now, usec_t wall)
     h->wall = wall;
 }
 
-/* The image with all events, for the file. */
+/* Returns the image with its event count updated, ready to be written. */
 static struct history_image *image_now(struct history *h, uint64_t *ret_changed)
 {
     *ret_changed = h->events.changed;
@@ -204,7 +204,7 @@ void history_end(struct history *h)
     struct history_image *image = image_now(h, &changed);
     image->head.ended_well = 1;
     history_file_end(h->file, image, changed);
-    image->head.ended_well = 0; /* it may go on: with another file, or as the program could not be started again */
+    image->head.ended_well = 0; /* the server may continue with another file, or after a failed restart */
 }
 
 void history_configured(struct history *h)

@@ -1,4 +1,4 @@
-/* The history of this server: who writes into the image that HISTORY and DOCTOR read. */
+/* Records this server's history in the image that HISTORY and DOCTOR read. */
 #pragma once
 
 #include "common/list.h"
@@ -15,8 +15,8 @@ struct events *history_events(struct history *);
 struct list *history_reports(struct history *); /* the clients that wait for HISTORY REPORT (report_aside.c) */
 extern struct job_queue history_queue;          /* writes the history file and reads the resource limits */
 
-void history_begin(struct history *); /* once, before the first turn: goes on from the file of the run before */
-void history_turn(struct history *);  /* several times a second: a row when a second of the wall clock is over */
-void history_end(struct history *);   /* the server ends in order: the file says so */
+void history_begin(struct history *); /* call once at startup; loads the previous run's file */
+void history_turn(struct history *);  /* call several times per second; adds one row per wall-clock second */
+void history_end(struct history *);   /* records a clean shutdown in the file */
 void history_configured(struct history *); /* history-file or dir changed */
-void history_make_file(struct history *);  /* now, as if the server was a minute old: DEBUG HISTORY-FILE */
+void history_make_file(struct history *);  /* DEBUG HISTORY-FILE: creates the file without waiting a minute */

@@ -60,7 +60,7 @@ const struct history_minute *image_minute(const struct history_image *image, uin
     return kept && row->at_s ? row : NULL;
 }
 
-/* Mean and maximum of the last row and those of the same minute and run before it. */
+/* Appends the mean and maximum of the newest row's minute, within its run. */
 static void close_minute(struct history_image *image)
 {
     struct history_head *h = &image->head;

@@ -35,7 +35,7 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
 {
     if (now - m->at < EVERY_US)
         return;
-    /* What the kernel does for our sends is in the processor time; the time of turns lacks it. */
+    /* Thread CPU time includes the kernel's work for sends, which the iteration durations miss. */
     usec_t cpu = clock_thread_cpu_us();
     struct cluster_figures f = {
         .busy = (double)(cpu - m->cpu) / (double)(now - m->at),

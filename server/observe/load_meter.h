@@ -1,4 +1,4 @@
-/* What this node has to do, measured once a second in cluster mode and told to the other nodes (CLUSTER LOAD). */
+/* Measures this node's load once per second in cluster mode and passes it to the cluster bus (CLUSTER LOAD). */
 #pragma once
 
 #include "common/clock.h"
@@ -6,7 +6,8 @@
 struct node;
 
 struct load_meter {
-    usec_t at, cpu; /* when it was measured last, and the processor time of this thread until then */
+    usec_t at, cpu; /* time of the last measurement, and this thread's CPU time then */
 };
 
-void load_meter_cron(struct load_meter *, struct node *, usec_t now); /* ten times a second; monotonic */
+/* call ten times per second; `now` is monotonic */
+void load_meter_cron(struct load_meter *, struct node *, usec_t now);

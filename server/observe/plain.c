@@ -6,11 +6,10 @@
 
 struct letter {
     size_t bytes;
-    uint32_t code; /* 0: not to be shown as it is */
+    uint32_t code; /* 0 if it must be escaped */
 };
 
-/* Of characters beyond ASCII: Unicode's control and format characters, separators of lines, surrogates, private ones.
- */
+/* Rejects non-ASCII control and format characters, line separators, surrogates and private-use characters. */
 static bool is_harmless(uint32_t code)
 {
     static const uint32_t harmful[][2] = {
@@ -42,7 +41,7 @@ static struct letter letter_at(const unsigned char *p)
     return (struct letter){ n, code };
 }
 
-/* Letters of East Asia and pictures take two columns. */
+/* East Asian characters and emoji take two columns. */
 static size_t columns_of(uint32_t code)
 {
     bool wide = (code >= 0x1100 && code < 0x1160) || (code >= 0x2e80 && code < 0xa4d0) ||

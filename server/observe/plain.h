@@ -1,4 +1,4 @@
-/* Text that stays where it is put: names of clients in a table for a terminal, or in JSON. */
+/* Escapes untrusted text, such as client names, for terminal tables and JSON. */
 #pragma once
 
 #include <stddef.h>
@@ -6,8 +6,8 @@
 #include "common/buf.h"
 #include "common/json.h"
 
-/* Appends the text without what moves a cursor, hides or turns letters around: such characters and bytes that are no
- * UTF-8 become \xNN. Cut with "..." beyond `columns`. Returns the columns it takes. */
+/* Appends the text with control, invisible and bidirectional characters and invalid UTF-8 written as \xNN. Text wider
+ * than `columns` is truncated with "...". Returns the number of columns used. */
 size_t plain_append(struct buf *, const char *text, size_t columns);
 /* Writes the text as a JSON string with the same replacements, except that newlines are kept. */
 void plain_json(struct json *, const char *name, const char *text);

@@ -43,7 +43,7 @@ static bool parse(int argc, const char *const *argv, struct request *ret)
     return false;
 }
 
-/* The file in a folder, or the path itself. False: there are several. */
+/* Resolves a directory to its history file; any other path is used as is. Returns false if there are several. */
 static bool find_file(const char *path, struct buf *ret_file)
 {
     struct buf pattern = BUF_INIT(BUF_UNLIMITED);
@@ -64,7 +64,7 @@ static bool find_file(const char *path, struct buf *ret_file)
     return one;
 }
 
-/* Times are as seen from the end of the history: -10m are its last ten minutes. */
+/* Relative times count from the end of the history, so -10m means its last ten minutes. */
 static int64_t end_of(const struct history_image *image, const struct events *events)
 {
     int64_t newest = samples_newest(image);

@@ -1,5 +1,5 @@
-/* ouro-server --history: the report of a server that is down, from its file. */
+/* ouro-server --history: prints a report from a history file, without a running server. */
 #pragma once
 
-/* argv: DIR or FILE, perhaps a time or two, perhaps --json. Prints the report, or what is wrong; the exit status. */
+/* argv is DIR|FILE [FROM [TO]] [--json]. Prints the report or an error, and returns the exit status. */
 int history_print(int argc, const char *const *argv);

@@ -8,10 +8,10 @@
 #include "server/observe/grid.h"
 #include "server/observe/samples.h"
 
-/* The time before counts from BEFORE_LEAST_S on: the first seconds of a server are not its usual ones. */
+/* A baseline needs BEFORE_LEAST_S of data, because the first seconds of a server are not typical. */
 enum { BEFORE_S = 3600, BEFORE_LEAST_S = 10, CELL_S = 10, CELL_OLD_S = 60, CELLS_MAX = 1440, MEDIAN_OF = 60 };
 
-/* What may be reported. `least` is what makes no difference to anybody: 3 errors instead of one are nothing. */
+/* The series that can be reported. Changes smaller than `least` are insignificant, such as 3 errors instead of 1. */
 enum change {
     RISES = 1,
     FALLS = 2,
@@ -132,7 +132,7 @@ struct finding {
     const struct watched *of;
     float strength; /* how many times the usual value */
     bool falls;
-    bool knows_before; /* else `before` is what is usual in the range itself */
+    bool knows_before; /* otherwise `before` comes from the range itself */
     float before;
 };
 
@@ -156,7 +156,8 @@ static int by_strength(const void *a, const void *b)
     return (x->strength < y->strength) - (x->strength > y->strength);
 }
 
-/* By seconds: a mean is not the worst. What was not yet `high` can't have fallen: a new server begins with nothing. */
+/* Finds the worst value in the individual samples, because means hide it. A fall counts only after the value was
+ * `high`, because a new server starts at zero. */
 static void find_worst(struct report_line *l, const struct history_image *image, int64_t from_s, int64_t to_s,
                        bool high)
 {
@@ -176,7 +177,7 @@ static void find_worst(struct report_line *l, const struct history_image *image,
     }
 }
 
-/* The fall, or else the rise. */
+/* Confirms a fall, or else tries a rise. Returns false if neither is significant. */
 static bool find_change(struct report_line *l, const struct history_image *image, const struct report *r,
                         const struct finding *f)
 {
@@ -201,7 +202,7 @@ static void draw(struct report_line *l, const struct history_image *image, const
     grid_done(&g);
 }
 
-/* Seconds without the server from after_s to before_s, both with it. */
+/* Records the downtime between the samples at after_s and before_s. */
 static void note_gap(struct report *r, int64_t after_s, int64_t before_s)
 {
     int64_t step = (r->to_s - r->from_s + REPORT_BARS - 1) / REPORT_BARS;
@@ -213,11 +214,10 @@ static void note_gap(struct report *r, int64_t after_s, int64_t before_s)
         r->away[bar] = true;
 }
 
-/* Also finds the end of what is known of before. What was before the first start is no gap: the range begins with that.
- */
+/* Finds the downtime and the end of the baseline. Time before the first start is trimmed from the range instead. */
 static void look_for_gaps(struct report *r, const struct history_image *image)
 {
-    enum { START_S = 2 }; /* its event comes before the first row */
+    enum { START_S = 2 }; /* the start event precedes the first row */
     struct samples rows;
     struct sample s;
     int64_t last = 0;
@@ -235,7 +235,7 @@ static void look_for_gaps(struct report *r, const struct history_image *image)
     }
 }
 
-/* The hour up to the end of what is known of before, be it long ago: a restart does not begin anew. */
+/* The baseline is the last known hour before the range, however long ago, so that it survives a restart. */
 static void take_before(struct cells *c, struct report *r, const struct history_image *image, int64_t cell_s,
                         uint64_t wanted)
 {
@@ -269,14 +269,14 @@ void report_make(struct report *r, const struct history_image *image, int64_t fr
     look_for_gaps(r, image);
     from_s = r->from_s;
 
-    /* Both ranges in cells of the same length: means of an hour fall less deep than those of a second. */
+    /* Use the same cell length for both ranges, because longer cells smooth out dips. */
     bool by_second =
         image->head.next_second <= HISTORY_SECONDS || r->before_to_s - BEFORE_S >= samples_oldest_second(image);
     int64_t cell_s = by_second ? CELL_S : CELL_OLD_S;
     struct cells before, now;
     take_before(&before, r, image, cell_s, watched_bits());
     if (!r->before_to_s && by_second)
-        cell_s = 1; /* a median of its own needs many cells */
+        cell_s = 1; /* the range's own median needs many cells */
     cells_init(&now, image, from_s, to_s, cell_s, watched_bits());
     struct finding found[WATCHED_N];
     for (int i = 0; i < WATCHED_N; i++) {

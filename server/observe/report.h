@@ -1,4 +1,4 @@
-/* What was unusual in a range of time: the series that left their usual range most, and the events. */
+/* Summarizes a time range of the history: the series that deviated most from their baseline, and the events. */
 #pragma once
 
 #include "common/buf.h"
@@ -8,43 +8,43 @@ enum { REPORT_LINES = 8, REPORT_BARS = 24 };
 
 struct report_line {
     int series;
-    bool falls;          /* the worst is the least, not the most */
-    float before, worst; /* median of the time before, or of the range if that is not known */
-    int64_t worst_s;     /* when */
+    bool falls;          /* `worst` is the minimum instead of the maximum */
+    float before, worst; /* `before` is the median of the preceding hour, or else of the range */
+    int64_t worst_s;     /* Unix time of the worst value */
     int bars;
-    float bar[REPORT_BARS]; /* NAN: the server was away, be it for a second */
+    float bar[REPORT_BARS]; /* NAN if the server was down for any part of the bar */
 };
 
 struct report {
     int64_t from_s, to_s;
-    int64_t away_s;         /* seconds without the server, ... */
-    bool away[REPORT_BARS]; /* ... and in which bars they are */
-    int64_t known_s;        /* seconds with it; 0: there are no rows */
-    int64_t before_to_s;    /* end of the hour that it is compared with; 0: too little is known of before */
+    int64_t away_s;         /* seconds of downtime */
+    bool away[REPORT_BARS]; /* the bars that contain downtime */
+    int64_t known_s;        /* seconds with data */
+    int64_t before_to_s;    /* end of the baseline hour; 0 if there is too little earlier data */
     int lines;
     struct report_line line[REPORT_LINES]; /* the most unusual first */
 };
 
 void report_make(struct report *, const struct history_image *, int64_t from_s, int64_t to_s);
 
-/* The events of its range in the order in which they happened. */
+/* Iterates over the events of a report's range in chronological order. */
 struct report_events {
     const struct events *events;
     uint64_t next;
     int64_t from_s, to_s;
 };
 struct report_events report_events(const struct report *, const struct events *);
-const struct event *report_events_next(struct report_events *); /* NULL: no more */
+const struct event *report_events_next(struct report_events *); /* NULL at the end */
 
-/* Whose history it is. */
+/* The history that a report describes. */
 struct report_source {
     const struct history_image *image;
     const struct events *events;
-    const char *who; /* the server's address, its file */
+    const char *who; /* the server's address or the file name */
 };
-/* For people: at most 100 columns wide, but for the command in the last line. */
+/* Formats the report for a terminal. Only the command in the last line may exceed 100 columns. */
 void report_text(struct buf *, const struct report *, const struct report_source *);
-/* For programs: one line of JSON. */
+/* Formats the report as one line of JSON. */
 void report_json(struct buf *, const struct report *, const struct report_source *);
-/* The last lines: what DOCTOR thinks of it. Perhaps none. */
+/* Appends DOCTOR's likely cause, if there is one. */
 void report_likely(struct buf *, const struct report *, const struct report_source *);

@@ -1,4 +1,4 @@
-/* A report as text for a terminal. See report.h. */
+/* Formats a report as text for a terminal (see report.h). */
 #include "server/observe/report.h"
 
 #include <math.h>
@@ -10,7 +10,7 @@
 
 enum { COLUMNS = 100, OF_A_KIND = 6, VALUE_MAX = 24 };
 
-/* ---- figures ---- */
+/* ---- numbers ---- */
 
 struct scale {
     double from;
@@ -45,7 +45,7 @@ static const struct scale *scale_of(const char *unit, double v)
     return s;
 }
 
-/* At most three digits of a fraction: 9.8, 41.2, 310, 41,204. */
+/* Formats with three significant digits, or as an integer: 9.8, 41.2, 310, 41,204. */
 static void format_number(char dst[static VALUE_MAX], double v)
 {
     if (v < 999.5)
@@ -79,7 +79,7 @@ static void append_bars(struct buf *b, const struct report_line *l)
     }
 }
 
-/* Times have a date where the range has several. */
+/* Times include the date if the range spans several days. */
 struct clock_form {
     bool dated;
 };
@@ -95,7 +95,7 @@ static void append_time(struct buf *b, struct clock_form form, int64_t at_s)
     buf_append_str(b, text);
 }
 
-/* Then times are missing in which the server ran. */
+/* If the clock jumped forward, a gap does not mean downtime. */
 static bool clock_went_ahead(const struct report *r, const struct events *events)
 {
     struct report_events walk = report_events(r, events);
@@ -124,7 +124,7 @@ static struct clock_form append_head(struct buf *b, const struct report *r, cons
     return form;
 }
 
-/* With what the figures are compared, if it is not the hour that ends where the range begins. */
+/* Describes the baseline, unless it is the hour just before the range. */
 static void append_basis(struct buf *b, const struct report *r)
 {
     enum { SHORT_S = 60 };
@@ -178,7 +178,7 @@ static void append_event(struct buf *b, const struct event *e, struct clock_form
     buf_printf(b, "%s\n", times);
 }
 
-/* The first ones of each kind: a slow command that comes each second must not hide the rest. */
+/* Shows only the first few events of each kind, so that a frequent one does not hide the rest. */
 static void append_events(struct buf *b, const struct report *r, const struct events *events, struct clock_form form)
 {
     int seen[EVENT_KINDS] = { 0 }, left_out = 0;

@@ -35,7 +35,7 @@ struct sampler *sampler_new(struct node *n)
     return s;
 }
 
-/* ---- what the loop must not wait for ---- */
+/* ---- reading limits in the background ---- */
 
 static void read_limits(void *arg)
 {
@@ -91,7 +91,7 @@ bool sampler_take(struct sampler *s, usec_t now, float ret_v[SERIES_N])
 {
     bool first = s->at == 0;
     if (first)
-        s->files = process_files_open(); /* here: they are those of the loop's thread */
+        s->files = process_files_open(); /* must run in the event loop's thread */
     s->elapsed = first || now <= s->at ? 1 : (double)(now - s->at) / 1e6;
     s->at = now;
     s->v = ret_v;

@@ -1,5 +1,5 @@
-/* The row of a second: what all parts say of themselves, reckoned as series.h wants it. Reads figures that are there
- * anyway and walks over no keys, clients or slots. */
+/* Samples the series of series.h once per second. It reads only existing counters and never iterates over keys, clients
+ * or slots. */
 #pragma once
 
 #include "common/clock.h"
@@ -11,7 +11,8 @@ struct sampler;
 
 struct sampler *sampler_new(struct node *);
 void sampler_free(struct sampler *); /* NULL is fine */
-/* Since the last time; monotonic us. False: it was the first time, there is nothing to compare with. */
+/* Samples the interval since the last call; `now` is monotonic. Returns false the first time, when it has no
+ * baseline. */
 bool sampler_take(struct sampler *, usec_t now, float ret_v[SERIES_N]);
-/* Notes what follows from the row that was taken last: eviction begins, a turn was long, ... */
+/* Records the events that the latest sample implies, such as the start of eviction or a long event loop iteration. */
 void sampler_note(struct sampler *, struct events *, const float v[SERIES_N]);

@@ -1,5 +1,5 @@
-/* Events that follow from the rows (see sampler.h): what lasts has a beginning and an end, which comes when it has been
- * quiet for a while. Texts are the same each time, so that the ring of events doesn't fill up with them. */
+/* Derives events from the samples (see sampler.h). A lasting condition gets a start event, and an end event after a
+ * quiet period. Texts are constant so that repeats merge instead of filling the ring. */
 #include "server/observe/sampler_inner.h"
 
 #include <stdio.h>
@@ -9,15 +9,15 @@
 #include "server/base/stats.h"
 #include "server/drivers/replication.h"
 
-#define QUIET_S 10 /* before something has ended */
+#define QUIET_S 10 /* quiet seconds before a condition ends */
 
-/* ---- what begins and ends ---- */
+/* ---- lasting conditions ---- */
 
 static const struct lasting {
     enum event_kind kind;
     enum series series;
     float begins_above, ends_below;
-    const char *begin, *end; /* end: with the sum of the series over that time */
+    const char *begin, *end; /* `end` is formatted with the sum of the series over the period */
 } lasting[SAMPLER_LASTING] = {
     { EVENT_EVICTION, SERIES_EVICTED, 0, 1, "eviction started", "eviction ended: %.0f keys evicted" },
     { EVENT_OOM, SERIES_OOM_REFUSED, 0, 1, "writes are rejected because maxmemory is exceeded",
@@ -62,9 +62,9 @@ static void look_at_gates(struct sampler *s, struct events *events)
     s->writes_stopped = gates != 0;
 }
 
-/* ---- turns ---- */
+/* ---- long event loop iterations ---- */
 
-/* What took at least half of the longest turn. */
+/* Names what took at least half of the longest iteration. */
 static const char *cause_of_turn(const struct sampler *s, double turn_s, const float v[SERIES_N], char *text,
                                  size_t size)
 {

@@ -1,8 +1,8 @@
-/* What the files of the sampler share. Nobody else includes this.
+/* Declarations shared by the sampler's files:
  *
- *     sampler.c         the row: counters to rates
- *     sampler_parts.c   where each figure comes from
- *     sampler_events.c  what follows from the row */
+ *   sampler.c          builds a row and converts counters to rates
+ *   sampler_parts.c    reads each metric
+ *   sampler_events.c   derives events from a row */
 #pragma once
 
 #include "server/base/command.h"
@@ -18,19 +18,19 @@ struct process_files;
 struct sampler {
     struct node *node;
     struct process_files *files;
-    usec_t at;               /* monotonic, of the last row; 0: there was none */
+    usec_t at;               /* monotonic time of the last row, or 0 */
     double elapsed;          /* seconds since then */
-    float *v;                /* the row under way */
-    double total[SERIES_N];  /* of counters, at the last row */
-    struct command_stats_of { /* all commands, side by side */
+    float *v;                /* the row being built */
+    double total[SERIES_N];  /* counter values at the last row */
+    struct command_stats_of { /* the statistics of all commands, in one array */
         const struct command_stats *stats;
         bool reads, scripts;
     } *commands;
     int commands_n;
-    double command_calls, command_ns, scripts_s; /* of the last row */
-    struct sample_stream { /* of replication, in the last minute */
+    double command_calls, command_ns, scripts_s; /* totals at the last row */
+    struct sample_stream { /* replication offsets of the last minute */
         char replid[8];
-        unsigned n; /* taken so far */
+        unsigned n; /* offsets recorded so far */
         int64_t offset[SAMPLE_OFFSETS];
         usec_t at[SAMPLE_OFFSETS];
     } stream;
@@ -41,14 +41,14 @@ struct sampler {
     /* for events */
     struct stats_worst worst;
     struct longest_call longest;
-    double wait_s; /* of the loop, at the last row */
+    double wait_s; /* the event loop's CPU wait time at the last row */
     struct sampler_state {
         bool on;
         double sum, quiet_s;
     } lasting[SAMPLER_LASTING];
     bool writes_stopped;
     struct {
-        int passed; /* limits */
+        int passed; /* the number of lag thresholds exceeded */
         double quiet_s;
     } lag;
 };
@@ -57,6 +57,6 @@ static inline void sample_value(struct sampler *s, enum series i, double value)
 {
     s->v[i] = (float)value;
 }
-/* The difference of a counter, a second. One that is smaller than before was reset. */
+/* Stores a counter's increase per second. A counter that decreased is taken to have been reset. */
 void sample_count(struct sampler *, enum series, double total);
 void sample_parts(struct sampler *);

@@ -1,4 +1,4 @@
-/* Where the figures of a second come from (see sampler.h), in the order of series.h. */
+/* Reads the metrics of each sample (see sampler.h), in the order of series.h. */
 #include "server/observe/sampler_inner.h"
 
 #include <math.h>
@@ -25,7 +25,7 @@ static double seconds(uint64_t us)
     return (double)us / 1e6;
 }
 
-/* Others had the processor for 1 % of the last second. */
+/* Returns true if the event loop waited for a CPU for more than 1% of the last second. */
 static bool is_crowded(struct sampler *s, double wait_s)
 {
     double waited = wait_s - s->wait_s;
@@ -51,7 +51,7 @@ static void take_loop(struct sampler *s)
     sample_value(s, SERIES_DISK_FREE, s->disk_free);
 }
 
-/* Of the script or function under way, s: commands count when they end. */
+/* Returns the seconds spent so far in the running script or function, which command statistics do not include yet. */
 static double script_so_far(struct node *n)
 {
     const char *name;
@@ -170,7 +170,7 @@ static void take_disk(struct sampler *s)
     sample_value(s, SERIES_AOF_UNSYNCED, (double)aof_unsynced(node_aof(n)));
 }
 
-/* How long the backlog reaches back at the pace of the last minute. */
+/* Returns the seconds of writes that the backlog holds, at the rate of the last minute. */
 static double backlog_window(struct sampler *s, const struct repl_view *v)
 {
     enum { LONGEST_S = 86400, N = SAMPLE_OFFSETS };
@@ -214,7 +214,7 @@ static void take_replication(struct sampler *s)
     sample_value(s, SERIES_DATA_AGE, v.replica && v.staleness_ms > 0 ? (double)v.staleness_ms / 1000 : 0);
     sample_value(s, SERIES_MASTER_LINK, v.replica && v.link == REPL_LINK_CONNECTED);
     if (memcmp(s->stream.replid, v.replid, sizeof(s->stream.replid)) != 0)
-        s->total[SERIES_STREAM] = (double)v.offset; /* another history: its offsets say nothing of ours */
+        s->total[SERIES_STREAM] = (double)v.offset; /* offsets of a different stream are not comparable */
     sample_count(s, SERIES_STREAM, (double)v.offset);
     sample_value(s, SERIES_BACKLOG_WINDOW, backlog_window(s, &v));
     sample_value(s, SERIES_SPILLED, (double)v.spilled);

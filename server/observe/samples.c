@@ -14,13 +14,14 @@ static const struct history_second *oldest_second(const struct history_image *im
     return row;
 }
 
-/* Whether the minute is that of the second, or was before it. Runs have an order, which the clock may not have. */
+/* Returns true if the minute contains or precedes the second. Runs are compared by number, because the clock may
+ * jump. */
 static bool is_before(const struct history_minute *m, const struct history_second *s)
 {
     return m->run == s->run ? m->at_s / 60 <= s->at_s / 60 : (int16_t)(m->run - s->run) < 0;
 }
 
-/* Where the minutes end that are needed: with that of the oldest second. */
+/* Returns the end of the minutes to read. The last one needed contains the oldest second. */
 static uint64_t end_of_minutes(const struct history_image *image, const struct history_second *first)
 {
     uint64_t end = image->head.next_minute, begin = oldest(end, HISTORY_MINUTES);
@@ -41,13 +42,13 @@ void samples_begin(struct samples *s, const struct history_image *image, int64_t
     s->seconds_from_s = first ? first->at_s : INT64_MAX;
 }
 
-/* Spares the check of rows that are far from the range: a minute begins up to a minute before its time. */
+/* Skips rows far from the range. A minute row starts up to 60 s before its time. */
 static bool is_near(const struct samples *s, int64_t at_s)
 {
     return at_s > s->from_s && at_s < s->to_s + 60;
 }
 
-/* Cuts the sample to what is new and asked for; false: nothing is left. */
+/* Trims the sample to the requested seconds not yet returned. Returns false if none remain. */
 static bool cut(struct samples *s, struct sample *sample)
 {
     if (s->last_s >= sample->first_s && s->last_s < sample->last_s)

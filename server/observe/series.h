@@ -1,10 +1,10 @@
-/* What HISTORY keeps of each second: one float a series, in this order in memory and in the file.
+/* The series that HISTORY records each second: one float each, in this order in memory and in the file.
  *
- * The file names its columns, so a new series may take the place of `spare` without a new format. */
+ * The file names its columns, so a new series can replace `spare` without a format change. */
 #pragma once
 
 /* X(id, name, unit, kind, text)
- * GAUGE: the value at the end of the second. RATE: a counter's difference a second. MAX: the worst of the second. */
+ * GAUGE is the value at the end of the second, RATE a counter's increase per second, and MAX the second's maximum. */
 #define SERIES_ROWS(X)                                                                                                 \
     X(LOOP_BUSY, "loop_busy", "ratio", GAUGE, "CPU utilization of the event loop thread")                              \
     X(LOOP_WAIT, "loop_wait", "ratio", GAUGE, "fraction of time that the event loop waited for a CPU")                 \
@@ -81,4 +81,4 @@ struct series_info {
     enum series_kind kind;
 };
 extern const struct series_info series_info[SERIES_N];
-int series_find(const char *name); /* -1: there is none */
+int series_find(const char *name); /* -1 if unknown */

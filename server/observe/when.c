@@ -8,7 +8,7 @@
 
 const char when_forms[] = "1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10";
 
-enum { LATEST_S = 1000 * 1000 * 1000 }; /* with two more digits: the year 5138 */
+enum { LATEST_S = 1000 * 1000 * 1000 }; /* 100 times this is in the year 5138 */
 static const int64_t seconds_max = 100 * (int64_t)LATEST_S;
 
 static int64_t seconds_of(char unit)
@@ -37,7 +37,7 @@ static bool parse_ago(struct bytes text, int64_t now_s, int64_t *ret_s)
     return true;
 }
 
-/* Two digits at p, below `limit`; -1: they are not. */
+/* Parses two digits. Returns -1 unless they form a number below `limit`. */
 static int two_digits(const char *p, int limit)
 {
     bool digits = p[0] >= '0' && p[0] <= '9' && p[1] >= '0' && p[1] <= '9';
@@ -63,7 +63,7 @@ static int days_of(int year, int month)
     return days[month - 1] + (month == 2 && leap);
 }
 
-/* 2026-12-19, perhaps with T or a space and a time of day */
+/* 2026-12-19, optionally followed by T or a space and a time of day */
 static bool parse_date(struct bytes t, struct tm *tm)
 {
     enum { DATE = 10 };
@@ -78,7 +78,7 @@ static bool parse_date(struct bytes t, struct tm *tm)
     return t.n == DATE || (clock && parse_clock(bytes_of(t.p + DATE + 1, t.n - DATE - 1), tm));
 }
 
-/* The time `days` after the day of now_s at the hour of `clock`: not each day has 24 hours. */
+/* Returns the time of day `clock`, `days` days from now_s. It uses mktime because not every day has 24 hours. */
 static int64_t at_clock(int64_t now_s, const struct tm *clock, int days)
 {
     time_t now = (time_t)now_s;
@@ -122,7 +122,7 @@ bool when_parse(struct bytes text, int64_t now_s, int64_t after_s, int64_t *ret_
     return true;
 }
 
-/* Reports are written by a thread. */
+/* Reports are formatted in a thread, so a fork must not happen while libc holds its time zone lock. */
 static void format(char dst[static WHEN_MAX], int64_t at_s, const char *form)
 {
     time_t at = (time_t)at_s;

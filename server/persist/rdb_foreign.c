@@ -1,10 +1,10 @@
-/* What files of other servers have and this one does not: values of modules, vector sets, arrays. They are named, so
- * that an operator knows what to do, and can be walked over, so that the rest of the file can be loaded. */
+/* Handles RDB content that Ouro does not support: module values, vector sets and arrays. The error names the type so
+ * that the operator can act, and the content can be skipped so that the rest of the file loads. */
 #include "server/persist/rdb_inner.h"
 
 static const char name_letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/* An id begins with its name, 6 bits a character. */
+/* Decodes the name at the start of an ID, 6 bits per character. */
 static void name_of(uint64_t id, unsigned bits, unsigned n, char *name)
 {
     for (unsigned i = 0; i < n; i++)
@@ -27,7 +27,7 @@ static bool skip_id(struct rdb_reader *r, char name[RDB_MODULE_NAME + 1])
     return true;
 }
 
-/* What a module has written, up to its end mark. */
+/* Skips a module's data up to its end marker. */
 static bool skip_module_data(struct rdb_reader *r)
 {
     uint64_t op;
@@ -78,7 +78,7 @@ bool rdb_refuse_foreign(struct rdb_reader *r, unsigned type)
     return rdb_fail(r, RDB_FOREIGN, "the value has the module type '%s', but modules are not supported", name);
 }
 
-/* Elements by their indexes: strings, integers, doubles. */
+/* Skips the indexed elements of an array: strings, integers and doubles. */
 static bool skip_array(struct rdb_reader *r)
 {
     uint64_t n, kind;
@@ -100,9 +100,9 @@ bool rdb_skip_foreign(struct rdb_reader *r, unsigned type)
     return type == RDB_ARRAY ? skip_array(r) : skip_number(r) && skip_module_data(r);
 }
 
-/* ---- what hangs on no key, or beside its value ---- */
+/* ---- module data and metadata ---- */
 
-/* Redis too refuses to start without the module: the data would be lost. */
+/* Redis also refuses to start without the module, because the data would be lost. */
 bool rdb_load_module_aux(struct rdb_reader *r, bool skip)
 {
     char name[RDB_MODULE_NAME + 1];
@@ -111,7 +111,7 @@ bool rdb_load_module_aux(struct rdb_reader *r, bool skip)
     if (!skip)
         return rdb_fail(r, RDB_FOREIGN, "the file contains data for the module '%s', but modules are not supported",
                         name);
-    return skip_module_data(r); /* it begins with when it was written, as one of the module's numbers */
+    return skip_module_data(r); /* the leading `when` field is encoded as module data too */
 }
 
 bool rdb_load_key_meta(struct rdb_reader *r, bool skip)
@@ -134,7 +134,7 @@ bool rdb_load_key_meta(struct rdb_reader *r, bool skip)
     return true;
 }
 
-/* Its name, then ranges of slots. The keys that had come are in the file, as any others. */
+/* Skips the import's name and slot ranges. Keys that were already imported are stored like any others. */
 bool rdb_skip_slot_import(struct rdb_reader *r)
 {
     uint64_t n;

@@ -1,5 +1,5 @@
-/* Loading hashes whose fields come one by one, or with times, or with their names elsewhere. (Compact ones without
- * times are taken over whole: rdb_value.c.) All forms end in add_field. */
+/* Loads hashes that are stored field by field, with expiry times, or with separate field names. All of these encodings
+ * end in add_field. rdb_value.c loads compact hashes without expiry times. */
 #include <stdlib.h>
 
 #include "common/alloc.h"
@@ -13,8 +13,8 @@ struct loading {
     struct value_ref *hash;
 };
 
-/* `blob`, unless NULL, holds the value. `at`: when the field expires, ms since 1970, or HASH_NO_TIME. Fields whose time
- * has come stay: the keyspace removes them as any others, and tells replicas and the append-only file. */
+/* `blob` holds the value unless it is NULL. `at` is the expiry in Unix ms, or HASH_NO_TIME. Expired fields are loaded
+ * too: the keyspace deletes them later and propagates that to replicas and the append-only file. */
 static inline bool add_field(struct loading *l, struct bytes field, struct bytes value, struct blob *blob, msec_t at)
 {
     bool is_new = __builtin_expect(at == HASH_NO_TIME, 1) ? hash_set(l->hash, field, value, blob, l->limits)
@@ -24,7 +24,6 @@ static inline bool add_field(struct loading *l, struct bytes field, struct bytes
 
 /* ---- fields one by one ---- */
 
-/* A time as the file has it. */
 static bool get_time(struct rdb_reader *r, msec_t *ret)
 {
     uint64_t v;
@@ -34,7 +33,7 @@ static bool get_time(struct rdb_reader *r, msec_t *ret)
     return true;
 }
 
-/* In front of a field: 0 for none, else one more than the distance to the lowest. */
+/* Reads the expiry that precedes a field: 0 for none, otherwise 1 plus its offset from `lowest`. */
 static bool get_distance(struct rdb_reader *r, msec_t lowest, msec_t *ret_at)
 {
     uint64_t v;
@@ -80,7 +79,7 @@ static bool load_fields(struct loading *l, unsigned type, msec_t lowest)
 
 /* ---- listpacks ---- */
 
-/* NULL: the reader tells why. */
+/* Returns NULL after recording the error in the reader. */
 static uint8_t *get_listpack(struct rdb_reader *r)
 {
     struct bytes b;
@@ -93,7 +92,7 @@ static uint8_t *get_listpack(struct rdb_reader *r)
     return NULL;
 }
 
-/* Field, value and time in turn; 0 is none. */
+/* Loads (field, value, expiry) triples. An expiry of 0 means none. */
 static bool load_triples(struct loading *l, const uint8_t *lp)
 {
     for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p)) {
@@ -123,7 +122,7 @@ static bool load_listpack_times(struct loading *l)
     return ok;
 }
 
-/* ---- names apart from the values ---- */
+/* ---- field names stored separately ---- */
 
 struct names {
     uint64_t id;
@@ -189,7 +188,7 @@ static bool get_packed_names(struct rdb_reader *r, struct arena *a, struct names
     return true;
 }
 
-/* In front of the values: 0 and a listpack, or 1 and strings. */
+/* Reads the names that precede the values: 0 and a listpack, or 1 and strings. */
 static bool get_own_names(struct rdb_reader *r, struct arena *a, struct names *s)
 {
     uint64_t form;
@@ -254,7 +253,7 @@ static bool load_values(struct loading *l, const struct names *s)
     return true;
 }
 
-/* A listpack whose first element is the id of the names. `s` NULL: they are found by it. */
+/* Loads a listpack of values whose first element is the ID of the names. If `s` is NULL, that ID is looked up. */
 static bool load_packed_values(struct loading *l, const struct names *s)
 {
     int64_t id = 0;
@@ -299,7 +298,7 @@ static bool load_shared(struct loading *l)
     return s && load_values(l, s);
 }
 
-/* ---- any ---- */
+/* ---- entry point ---- */
 
 bool rdb_load_hash(struct rdb_reader *r, unsigned type, const struct types_limits *limits, struct value_ref *ret)
 {
@@ -312,7 +311,7 @@ bool rdb_load_hash(struct rdb_reader *r, unsigned type, const struct types_limit
         return load_fields(&l, type, 0);
     case RDB_HASH_TIMES:
         return get_time(r, &lowest) && load_fields(&l, type, lowest);
-    case RDB_HASH_TIMES_RC: /* the distance is one from 1 */
+    case RDB_HASH_TIMES_RC: /* absolute times, which equal offsets from 1 */
         return load_fields(&l, RDB_HASH_TIMES, 1);
     case RDB_HASH_LISTPACK_TIMES:
         return get_time(r, &lowest) && load_listpack_times(&l);

@@ -1,5 +1,5 @@
-/* Saving hashes, whose form depends on the reader: version 12 (Redis 7.4) and Valkey 9 have each their own for fields
- * that expire, and older ones have none (rdb_save.h says what happens then). */
+/* Saves hashes in the encoding of the target RDB version. Version 12 (Redis 7.4) and Valkey 9 encode field expiry
+ * differently, and older versions cannot store it (see rdb_save.h). */
 #include <stdlib.h>
 
 #include "common/alloc.h"
@@ -25,12 +25,12 @@ unsigned rdb_hash_type(const struct rdb_writer *w, struct value_ref hash)
     return hash.enc == ENC_LISTPACK_TIMES && !lp_has_edge(hash.object) ? RDB_HASH_LISTPACK_TIMES : RDB_HASH_TIMES;
 }
 
-/* ---- packed: field, value, time; the soonest first, those without a time last ---- */
+/* ---- listpack of (field, value, expiry), sorted by expiry, persistent fields last ---- */
 
 struct triple {
     const uint8_t *p;
     size_t n;
-    uint64_t order; /* the time; none is the largest */
+    uint64_t order; /* the expiry; no expiry sorts last */
 };
 
 static int by_time(const void *a, const void *b)

@@ -1,8 +1,8 @@
-/* What the files that save values share. */
+/* Declarations shared by the files that save values. */
 #pragma once
 
 #include "server/persist/rdb_save.h"
 
-bool rdb_hash_has_times(struct value_ref hash); /* a field expires */
+bool rdb_hash_has_times(struct value_ref hash); /* at least one field has an expiry */
 unsigned rdb_hash_type(const struct rdb_writer *, struct value_ref hash);
 void rdb_put_hash(struct rdb_writer *, struct value_ref hash, unsigned type);

@@ -1,13 +1,13 @@
-/* Passing over values, so that a file can be checked for what this server can't load without the time and the memory of
- * a load. The form of each type is a text:
+/* Skips values, so that a file can be checked for unsupported content without the time and memory of a load. A format
+ * string describes each type:
  *
- *     s  string    l  length    8  eight bytes    i  raw ID of a stream's entry    z  score as text
- *     [...]  repeated as often as the length in front of it says */
+ *   s string   l length   8 eight bytes   i raw stream entry ID   z score as text
+ *   [...] a count, followed by that many repetitions */
 #include "server/persist/rdb_inner.h"
 
 #define PENDING "[i8l]"
 
-/* NULL: the type has no such form. */
+/* Returns the type's format string, or NULL. */
 static const char *form_of(unsigned type)
 {
     switch (type) {
@@ -65,7 +65,7 @@ static bool skip_part(struct rdb_reader *r, char part)
     }
 }
 
-/* Behind the bracket that closes what begins at `form`. */
+/* Returns the position after the bracket that closes the group starting at `form`. */
 static const char *behind(const char *form)
 {
     for (int open = 1; open; form++)
@@ -73,7 +73,7 @@ static const char *behind(const char *form)
     return form;
 }
 
-/* Up to the end of the text, or of the repeated part that `form` is in. */
+/* Skips input up to the end of the format string or of the current group. */
 static bool skip_form(struct rdb_reader *r, const char *form)
 {
     for (; *form && *form != ']'; form++) {
@@ -94,7 +94,8 @@ static bool skip_form(struct rdb_reader *r, const char *form)
     return true;
 }
 
-/* Types without a form are read: names of fields may lie elsewhere, or this server does not have the type. */
+/* Types without a format string go through the loader: their field names may be stored elsewhere, or they are
+ * unsupported. */
 bool rdb_skip_value(struct rdb_reader *r, unsigned byte, const struct types_limits *limits)
 {
     const char *form = form_of(rdb_type_of(r, byte));

@@ -1,12 +1,12 @@
-/* The fields of large hashes: items of the table (members.h), a name and then the value:
+/* The layout of a field in a large hash. A table item (members.h) holds the name and then the value:
  *
- *   length n  1 byte: 0..253, the value's bytes follow
- *   254       2 bytes of length, then the bytes (less than HASH_BLOB_MIN)
- *   255       8 bytes: pointer to a blob, one reference
- *   255       an odd byte instead of a pointer's first: the field's time (members.h), then the value
- *             in one of the forms above
+ *   length n   1 byte: 0..253, the value's bytes follow
+ *   254        2 bytes of length, then the bytes (less than HASH_BLOB_MIN)
+ *   255        8 bytes: pointer to a blob, one reference
+ *   255        an odd byte, which no pointer starts with: the field's expiry (members.h), then the value
+ *              in one of the forms above
  *
- * For hash.c and hash_times.c. Common items are read inline; the others by functions of their own. */
+ * Used by hash.c and hash_times.c. The common forms are decoded inline. */
 #pragma once
 
 #include "server/types/hash.h"
@@ -17,9 +17,9 @@ STATIC_ASSERT(VALUE_BLOB == MEMBER_TIMED, "a time stands where a blob's pointer 
 
 extern const struct member_ops hash_item_ops;
 
-/* Of a value that begins with a time. */
+/* For values that start with an expiry. */
 size_t hash_timed_size(const uint8_t *value);
-bool hash_timed_value(const uint8_t *value, struct element *ret); /* false: the field is hidden */
+bool hash_timed_value(const uint8_t *value, struct element *ret); /* false if the field has expired */
 
 static inline uint8_t *value_at(const void *item)
 {
@@ -34,20 +34,20 @@ static inline struct blob *blob_at(const uint8_t *value)
     return b;
 }
 
-/* Without the time in front, if there is one. */
+/* Skips the expiry, if there is one. */
 static inline const uint8_t *value_behind_time(const uint8_t *value)
 {
     return member_rest_is_timed(value) ? value + MEMBER_TIME_SIZE : value;
 }
 
-static inline size_t value_size(size_t n) /* bytes that a value of n takes in an item */
+static inline size_t value_size(size_t n) /* encoded size of a value of n bytes */
 {
     if (n >= HASH_BLOB_MIN)
         return 1 + sizeof(struct blob *);
     return n < VALUE_LONG ? 1 + n : 1 + sizeof(uint16_t) + n;
 }
 
-static inline size_t value_bytes(const uint8_t *value) /* that it takes in its item */
+static inline size_t value_bytes(const uint8_t *value) /* encoded size of a stored value */
 {
     if (*value < VALUE_LONG)
         return 1 + (size_t)*value;
@@ -64,7 +64,7 @@ static inline size_t item_size(const void *item)
     return (size_t)(value - (const uint8_t *)item) + value_bytes(value);
 }
 
-/* False: the field is hidden; the value is given all the same. */
+/* Decodes the value. Returns false if the field has expired, but still fills in *ret. */
 static inline bool value_get(const uint8_t *value, struct element *ret)
 {
     ret->blob = NULL;
@@ -103,12 +103,12 @@ static inline bool listpack_takes(const struct types_limits *limits, size_t n)
     return limit_takes(limits->hash_max_listpack_value, n);
 }
 
-/* ---- hash_times.c: a listpack of fields, values and times ---- */
+/* ---- hash_times.c: hashes with field expiry ---- */
 
 bool triples_get(const uint8_t *lp, struct bytes field, struct element *ret_value);
 bool hash_delete_timed(struct value_ref *, struct bytes field);
 void triples_walk_begin(struct hash_walk *);
 bool triples_walk_next(struct hash_walk *, struct element *ret_field, struct element *ret_value);
 struct members *hash_copy_table(const struct members *);
-size_t hash_due_memory(const struct members *); /* of what finds the fields that are due */
+size_t hash_due_memory(const struct members *); /* memory of the expiry index */
 bool hash_random_visible(struct value_ref, struct prng *, struct element *ret_field, struct element *ret_value);

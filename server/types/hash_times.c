@@ -1,10 +1,10 @@
-/* Hashes whose fields expire (see hash.h).
+/* Hashes with field expiry (see hash.h).
  *
- * While small: a listpack of field, value and time in turn, the time 0 for none: 2 bytes for a field without, 10 for
- * one with. There is no order by time: the few fields are looked through. Large: the table of hash.c, whose items
- * have the time (hash_item.h), and which finds what is due as the keyspace's does.
+ * A small hash is a listpack of (field, value, expiry) triples, searched linearly. The expiry takes 10 bytes, or 2 for
+ * the 0 that means none. A large hash is the table of hash.c, whose items hold the expiry (hash_item.h) and which finds
+ * due items as the keyspace does.
  *
- * Verbs that write a field with a time always make a new item: simpler than in place, and seldom. */
+ * Writing a field with an expiry always allocates a new item, which is simpler than updating in place and is rare. */
 #include "common/heap.h"
 #include "server/types/block.h"
 #include "server/types/hash_item.h"
@@ -54,7 +54,7 @@ static msec_t stored_time(msec_t at)
 
 /* ---- the table ---- */
 
-/* The value may lie in the item that goes. */
+/* Replaces an item. `value` may point into the old one. */
 static void table_exchange(struct members *m, const struct table_at *at, struct bytes value, struct blob *shared,
                            msec_t time)
 {
@@ -146,7 +146,6 @@ static bool table_delete(struct members *m, struct bytes field)
 
 /* ---- the listpack ---- */
 
-/* A field of it. */
 struct triple {
     uint8_t *field, *value, *time;
 };
@@ -173,7 +172,7 @@ static msec_t triple_time(const struct triple *t)
     return at == 0 ? HASH_NO_TIME : at;
 }
 
-static int64_t triples_time(msec_t at) /* a field of 1970's first millisecond has expired as surely a ms later */
+static int64_t triples_time(msec_t at) /* 0 means no expiry, so time 0 is stored as 1 */
 {
     return at == HASH_NO_TIME ? 0 : at == 0 ? 1 : at;
 }
@@ -204,7 +203,7 @@ static void triples_append(uint8_t **lp, struct bytes field, struct bytes value,
     lp_append_i64(lp, triples_time(at));
 }
 
-/* A listpack of pairs becomes one with times. */
+/* Converts a listpack of pairs to triples. */
 static void become_triples(struct value_ref *hash)
 {
     uint8_t *lp = lp_new();
@@ -276,7 +275,7 @@ static unsigned triples_due_names(const uint8_t *lp, int64_t now, unsigned max, 
     return n;
 }
 
-/* The fields that stay are copied, run by run. */
+/* Copies the remaining fields to a new listpack, in contiguous runs. */
 static unsigned triples_expire(struct value_ref *hash, int64_t now, unsigned max, value_gone *gone, void *ctx)
 {
     struct bytes names[HASH_EXPIRE_MAX];
@@ -320,9 +319,9 @@ static int64_t triples_due(const uint8_t *lp)
     return due;
 }
 
-/* ---- both ---- */
+/* ---- both encodings ---- */
 
-/* The hash gets an encoding with times. */
+/* Converts the hash to an encoding that supports field expiry. */
 static void take_times(struct value_ref *hash)
 {
     if (hash->enc == ENC_LISTPACK)
@@ -371,7 +370,7 @@ bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
     return true;
 }
 
-/* Hidden fields too. */
+/* Also finds expired fields. */
 static bool find_time(struct value_ref hash, struct bytes field, msec_t *ret_at)
 {
     if (hash.enc == ENC_LISTPACK_TIMES) {

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""What came after Redis 7.2: random commands to Ouro and to one newer server at a time.
+"""Sends random commands newer than Redis 7.2 to Ouro and to one newer server at a time, and compares the results.
 
-    newer.py [--server build/ouro-server] [--seeds 1-10] [--commands 500]
+  newer.py [--server build/ouro-server] [--seeds 1-10] [--commands 500]
 
-REDIS86, VALKEY91: programs of Redis 8.6 and Valkey 9.1. Without either there is nothing to do. Commands are those of
-gen/newer_groups.py. Exit code: 0 no finding, 1 findings.
-"""
+REDIS86 and VALKEY91 name the binaries of Redis 8.6 and Valkey 9.1; without either, nothing runs. The commands come from
+gen/newer_groups.py. The exit status is 1 if there are differences, otherwise 0."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""Chromium without a window, driven over a pipe (https://chromedevtools.github.io/devtools-protocol/)."""
+"""Drives headless Chromium over a pipe (https://chromedevtools.github.io/devtools-protocol/)."""
 import base64
 import itertools
 import json

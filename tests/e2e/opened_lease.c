@@ -1,4 +1,4 @@
-/* Preload: another process opens each file just as this one has got a lease of it. */
+/* LD_PRELOAD library: another process opens each file just after this one takes a lease on it. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-/* Preload: each fdatasync takes a little more than a second, as on a disk that others keep busy. */
+/* LD_PRELOAD library: each fdatasync takes slightly over a second, as on a busy disk. */
 #include <dlfcn.h>
 #include <time.h>
 

@@ -1,4 +1,4 @@
-/* Preload: the machine has 16 MB of memory. */
+/* LD_PRELOAD library: the machine reports 16 MB of memory. */
 #include <dlfcn.h>
 #include <unistd.h>
 

@@ -1,4 +1,4 @@
-"""cluster-databases: a slot is the keys of all databases, wherever it goes."""
+"""cluster-databases: a slot includes its keys in all databases, also when it moves."""
 
 import os
 import subprocess

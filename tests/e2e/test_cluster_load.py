@@ -1,4 +1,4 @@
-"""CLUSTER LOAD, the load of all nodes as they tell each other, and CLUSTER SLOT-MAP, that of the slots of one."""
+"""CLUSTER LOAD, which reports the load of all nodes, and CLUSTER SLOT-MAP, which reports one node's load per slot."""
 
 import time
 

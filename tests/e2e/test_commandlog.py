@@ -1,5 +1,5 @@
-"""COMMANDLOG: slow commands, large requests and large replies. Valkey 9.1 does the same (OURO_SERVER), but
-counts the reply of a command in EXEC to those behind it."""
+"""COMMANDLOG: slow commands, large requests and large replies. Valkey 9.1 (OURO_SERVER) behaves the same, except that
+it adds the reply size of a command in EXEC to the commands after it."""
 
 import pytest
 

@@ -1,6 +1,6 @@
-"""DOCTOR on running servers: a condition is made true, the finding comes, what it advises is carried out, the finding goes.
-
-Conditions on made-up facts are in tests/unit/server/observe/doctor_test.c. DEBUG DOCTOR-PACE makes time pass faster."""
+"""DOCTOR on running servers. Each test causes a condition, waits for the finding, applies the suggested fix, and waits
+for the finding to end. DEBUG DOCTOR-PACE speeds up time. tests/unit/server/observe/doctor_test.c tests the conditions
+on synthetic facts."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""tools/gauges fails for a file that includes or calls what lies above it (docs/architecture.md, Layers)."""
+"""tools/gauges fails for a file that includes or calls a higher layer (docs/architecture.md, Layers)."""
 
 import os
 import shutil

@@ -1,7 +1,7 @@
-"""Fields of hashes that expire: replies that Redis 8.6 and Valkey 9.1 share, and what replicas, the append-only file,
-subscribers, WATCH and tracking clients notice.
+"""Hash field expiry: the replies that Redis 8.6 and Valkey 9.1 agree on, and the effects on replicas, the append-only
+file, subscribers, WATCH and client tracking.
 
-REDIS86, VALKEY91: programs of these servers. The replies are then checked with them too."""
+If REDIS86 and VALKEY91 name the binaries of these servers, the replies are also checked against them."""
 
 import os
 

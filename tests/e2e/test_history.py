@@ -1,4 +1,4 @@
-"""HISTORY: the forms of its replies and its refusals. What it makes of rows: tests/unit/server/observe."""
+"""HISTORY: reply formats and errors. tests/unit/server/observe tests the calculations."""
 
 import contextlib
 import re

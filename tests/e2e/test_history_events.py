@@ -1,4 +1,4 @@
-"""HISTORY EVENTS: each kind is seen when it happens, and holds no keys, no values and no secrets."""
+"""HISTORY EVENTS: each kind is recorded when it happens, and contains no keys, values or secrets."""
 
 import os
 import signal

@@ -1,5 +1,5 @@
-"""The file of the history: what survives a kill, and that no other file is ever harmed. Its format and bad bytes in it:
-tests/unit/server/observe/file_test.c."""
+"""The history file survives a kill and never overwrites another file. tests/unit/server/observe/file_test.c tests its
+format and damaged input."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""tools/lint in a small project of its own: findings in new files fail, files of the list are left out."""
+"""tools/lint in a small sample project: findings fail in new files and are ignored in exempt files."""
 import os
 import shutil
 import subprocess

@@ -1,7 +1,6 @@
-"""The HTTP endpoint: /metrics has the names of redis_exporter, /health answers, and nobody else gets in.
+"""The HTTP endpoint: /metrics uses the names of redis_exporter, /health responds, and unauthorized access fails.
 
-tests/vectors/redis_exporter-metrics.txt has the names, types and labels.
-"""
+tests/vectors/redis_exporter-metrics.txt has the names, types and labels."""
 
 import base64
 import contextlib

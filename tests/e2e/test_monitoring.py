@@ -1,8 +1,7 @@
-"""The files of docs/monitoring in a real Prometheus: it reads /metrics, and every expression of the alerts and of the dashboard
-gives what it should from a master, its replica and a node of a cluster.
+"""The files of docs/monitoring in a real Prometheus that scrapes a master, its replica and a cluster node. Every alert
+and dashboard expression must give the expected result.
 
-PROMETHEUS: the folder of prometheus and promtool; default: what get-prometheus finds or unpacks.
-"""
+PROMETHEUS names the directory of prometheus and promtool. By default, get-prometheus finds or unpacks them."""
 
 import json
 import os

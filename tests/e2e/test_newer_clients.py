@@ -1,5 +1,5 @@
-"""What client libraries of newer servers say about themselves and ask: CLIENT CAPA redirect, the availability zone, the
-filters of CLIENT LIST and KILL. All but one holds for Valkey 9.1 as well (OURO_SERVER)."""
+"""Features that newer client libraries use: CLIENT CAPA redirect, the availability zone, and the filters of CLIENT LIST
+and CLIENT KILL. All tests but one also pass with Valkey 9.1 (OURO_SERVER)."""
 
 import re
 

@@ -1,6 +1,7 @@
-"""Commands that came after Redis 7.2, between servers: older replicas and append-only files get what they know, and the
-streams of newer masters are obeyed. REDIS86, VALKEY91: programs of Redis 8.6 and Valkey 9.1; their parts are skipped
-without them."""
+"""Replication of commands newer than Redis 7.2. Older replicas and append-only files receive commands that they
+understand, and Ouro executes the streams of newer masters.
+
+REDIS86 and VALKEY91 name the binaries of Redis 8.6 and Valkey 9.1. Tests that need a missing one are skipped."""
 
 import os
 

@@ -1,8 +1,7 @@
-"""Files and payloads of newer servers, and ours for them: what they have and this one does not, fields that expire,
-commands of an append-only file that fail. What the files of each server hold is in
-tests/unit/server/persist/newer_test.c.
+"""Exchanging files and DUMP payloads with newer servers: unsupported types, hash field expiry, and failing commands in
+an append-only file. tests/unit/server/persist/newer_test.c covers each server's file format.
 
-REDIS86, VALKEY91: programs of Redis 8.6 and Valkey 9.1; their parts are skipped without."""
+REDIS86 and VALKEY91 name the binaries of Redis 8.6 and Valkey 9.1. Tests that need a missing one are skipped."""
 
 import os
 import shutil

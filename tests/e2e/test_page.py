@@ -1,4 +1,4 @@
-"""The page of the HTTP port, in a browser: it fits, it can be used by keyboard, it asks nobody else, text stays text."""
+"""The web page in a browser: it fits the screen, works by keyboard, contacts no other host and escapes user text."""
 import json
 import os
 import re

@@ -1,4 +1,4 @@
-"""GET /r runs a command that reads, as the user who logged in."""
+"""GET /r runs a read-only command as the authenticated user."""
 import base64
 import http.client
 

@@ -1,11 +1,13 @@
-"""Ouro between servers of other generations: Redis 7.0 to 8.6, Valkey 8.1 and 9.1. Each test is a chain of three with writes
-of all kinds, so that Ouro is replica and master in it, or the peer is. The link is cut, then the middle one is promoted and
-steps back. REDIS80, REDIS86, VALKEY81 and VALKEY91 name the programs; without them their tests are skipped. The whole table (two
-minutes, after the first time):
+"""Replication between Ouro and other server versions: Redis 7.0 to 8.6, and Valkey 8.1 and 9.1.
 
-    export $(tests/differential/get-oracles DIR newer | awk '{ print toupper($1) "=" $2 }')
-    tests/e2e/run test_replication_generations.py
-"""
+Each test sends writes of all kinds through a chain of three servers, with either Ouro or the peer in the middle. The
+link is cut, and then the middle server is promoted and demoted again.
+
+REDIS80, REDIS86, VALKEY81 and VALKEY91 name the binaries. Tests that need a missing one are skipped. To run all
+combinations, which takes two minutes once the binaries exist:
+
+  export $(tests/differential/get-oracles DIR newer | awk '{ print toupper($1) "=" $2 }')
+  tests/e2e/run test_replication_generations.py"""
 
 import os
 

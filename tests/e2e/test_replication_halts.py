@@ -1,4 +1,4 @@
-"""A replica never differs from its master in silence: commands that it can't execute, snapshots that it can't read."""
+"""A replica never diverges silently from its master after an unsupported command or an unreadable snapshot."""
 
 import os
 import struct

@@ -1,4 +1,4 @@
-"""TLS for clients. Texts are those of redis-server 7.0 and 7.2, which were asked."""
+"""TLS for clients. The expected messages were observed on redis-server 7.0 and 7.2."""
 
 import contextlib
 import pathlib

@@ -1,4 +1,4 @@
-"""Certificates as operators provide them: their dates, folders of authorities, and the volume of a Kubernetes secret."""
+"""Certificates as operators provide them: validity dates, CA directories, and Kubernetes secret volumes."""
 
 import os
 import shutil

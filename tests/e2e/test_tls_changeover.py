@@ -1,4 +1,4 @@
-"""Running deployments change their ports or go from plain to TLS, by the steps of docs/tls.md."""
+"""Running deployments change their ports or switch to TLS, following the steps of docs/tls.md."""
 
 import contextlib
 import itertools

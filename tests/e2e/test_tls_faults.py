@@ -1,4 +1,5 @@
-"""TLS that goes wrong: dates, files, ports and peers. Each gets a clear text, and the others are served."""
+"""TLS failures caused by dates, files, ports and peers. Each gives a clear message and leaves other clients
+unaffected."""
 
 import contextlib
 import resource

@@ -1,4 +1,5 @@
-"""TLS: what a server agrees to, and that new files disturb nobody. The first half has the checks that Redis' own suite makes."""
+"""TLS negotiation rules, and reloading files without disrupting clients. The first half covers behavior that Redis' own
+test suite also checks."""
 
 import os
 import shutil

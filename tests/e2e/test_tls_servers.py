@@ -1,4 +1,4 @@
-"""TLS between servers: replication, the cluster bus, MIGRATE and Sentinel, beside genuine servers of Redis 7."""
+"""TLS between servers: replication, the cluster bus, MIGRATE and Sentinel, together with real Redis 7 servers."""
 
 import contextlib
 import re

@@ -1,5 +1,6 @@
-"""What a command leaves behind beside its reply: statistics, MONITOR, CLIENT LIST, events, messages of CLIENT TRACKING.
-tests/differential/traces.py compares the same for random commands; here are the cases that it does not make."""
+"""The side effects of commands: statistics, MONITOR, CLIENT LIST, notifications and CLIENT TRACKING messages.
+
+tests/differential/traces.py compares these for random commands. This file has the cases that it does not generate."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Certificates, and servers and connections with TLS. tests/certificates makes what each test folder needs."""
+"""Helpers for TLS certificates, servers and connections. tests/certificates generates the files."""
 
 import atexit
 import os

@@ -1,4 +1,4 @@
-"""Servers that speak TLS among themselves: a pair, a cluster, Sentinels. A set-up ends with the `stack` that it is given."""
+"""Deployments that use TLS internally: a pair, a cluster and Sentinels. Each stops when its `stack` is closed."""
 
 from cluster import Node
 from harness import BINARY, Server, wait_until

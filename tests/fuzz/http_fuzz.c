@@ -1,5 +1,5 @@
-/* Requests of HTTP, whole and cut: a prefix of a request is never another request, and every part lies inside of it.
- * What a request says about its sender goes into a label, which must stay one line of text. */
+/* Fuzzes the HTTP parser with complete and truncated requests. A prefix never parses as a different request, and all
+ * parts point into the input. Text from the request is also written as a metric label, which must stay on one line. */
 #include <stdint.h>
 
 #include "common/assert.h"

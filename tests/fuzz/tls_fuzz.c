@@ -1,6 +1,8 @@
-/* The TLS machine that accepts, and bytes of a peer that may know nothing of TLS, or nearly all. The first byte of the
- * input chooses how far an honest client gets before: not at all, to its hello, or through the handshake. Then the
- * input follows: as it is, laid over the client's next bytes, or as data of the client. The second byte cuts it. */
+/* Fuzzes the accepting side of the TLS state machine.
+ *
+ * The first input byte selects how far a valid client gets first: nowhere, to its ClientHello, or through the
+ * handshake. The input is then sent raw, overlaid on the client's next bytes, or as the client's application data. The
+ * second byte selects how it is split. */
 #define OPENSSL_SUPPRESS_DEPRECATED /* RAND_set_rand_method */
 #include <openssl/rand.h>
 #include <stdint.h>

@@ -1,5 +1,7 @@
-/* Names in a certificate, which choose the user. The first byte of the input is the ASN.1 type of the common name. The
- * rest is that name, and also the DER text of subjectAltName. */
+/* Fuzzes the certificate names that select the ACL user.
+ *
+ * The first input byte is the ASN.1 type of the common name. The rest is that name, and also the DER value of
+ * subjectAltName. */
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
-"""Clients of TLS whose cryptography is done beforehand: what they send lies ready, so that only the server works while
-the clock runs. Certificates are those that tests/certificates makes."""
+"""TLS clients that prepare their cryptography in advance, so that only the server works during a measurement. They use
+the certificates from tests/certificates."""
 import multiprocessing
 import os
 import socket
@@ -21,7 +21,7 @@ def context(certificates: str) -> ssl.SSLContext:
 
 
 class Client:
-    """A connection that has sent nothing yet. `ready`: what it will."""
+    """A connection that has sent nothing yet. `ready` holds the bytes to send next."""
 
     def __init__(self, port: int, using: ssl.SSLContext, session: ssl.SSLSession | None = None) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=LIMIT_S)
@@ -32,7 +32,7 @@ class Client:
         self.ready = self.outgoing.read()
 
     def shake(self) -> bool:
-        """Whether the handshake is done, for its part."""
+        """Advances the handshake. Returns True once the client's part is done."""
         try:
             self.tls.do_handshake()
             return True
@@ -40,7 +40,7 @@ class Client:
             return False
 
     def prepare_request(self) -> None:
-        """Answers the server's part of the handshake; a GET follows at once."""
+        """Prepares the rest of the handshake, followed by a GET."""
         self.incoming.write(self.answer)
         while not self.shake():
             self.incoming.write(self.socket.recv(65536))
@@ -48,7 +48,7 @@ class Client:
         self.ready = self.outgoing.read()
 
     def read_reply(self) -> ssl.SSLSession | None:
-        """What came after the handshake; the session, to resume it."""
+        """Reads the reply to the GET and returns the session for resumption."""
         self.incoming.write(self.answer)
         while True:
             try:
@@ -59,7 +59,7 @@ class Client:
 
 
 def exchange(clients: list[Client]) -> None:
-    """All send at once what they have ready; returns when each has an answer."""
+    """Sends every client's prepared bytes, and returns when each has a response."""
     for c in clients:
         c.socket.sendall(c.ready)
     for c in clients:
@@ -69,7 +69,7 @@ def exchange(clients: list[Client]) -> None:
 
 
 def visit(port: int, using: ssl.SSLContext, n: int, session: ssl.SSLSession | None = None) -> ssl.SSLSession | None:
-    """So many clients come together, ask once and go; the session of one of them."""
+    """Connects n clients at once, which send one GET each and disconnect. Returns the session of one."""
     clients = [Client(port, using, session) for _ in range(n)]
     exchange(clients)
     for c in clients:
@@ -85,7 +85,7 @@ def visit(port: int, using: ssl.SSLContext, n: int, session: ssl.SSLSession | No
 
 
 class Watcher:
-    """A connected client in a process of its own: sends a GET again and again, and notes its longest wait."""
+    """A client in a separate process that sends GET repeatedly and records its highest latency."""
 
     def __init__(self, port: int, certificates: str) -> None:
         self.pipe, theirs = multiprocessing.Pipe()
@@ -111,7 +111,7 @@ class Watcher:
                 time.sleep(0.0003)
 
     def worst_ms(self) -> float:
-        """Since the last call."""
+        """Returns the highest latency since the last call."""
         self.pipe.send("worst")
         return float(self.pipe.recv())
 

@@ -1,5 +1,5 @@
-/* The thread between a plain socket and one with TLS (see wire.h). Either direction reads only when its last piece has
- * left, so that a side that does not read stops the other, as on one connection. */
+/* A thread that relays between an unencrypted socket and a TLS connection (see wire.h). Each direction reads only after
+ * its previous data was sent, so backpressure works as on a single connection. */
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
@@ -16,11 +16,11 @@ struct bridge {
     struct wire far;
     int near;
     struct buf to_far, to_near; /* ciphertext, plaintext */
-    bool far_ended;             /* what is left for the near side still goes there */
+    bool far_ended;             /* buffered plaintext is still delivered */
     char piece[PIECE];
 };
 
-/* Sends what it can. False: the other end is gone. */
+/* Sends as much as possible without blocking. Returns false if the peer has disconnected. */
 static bool push(int fd, struct buf *b)
 {
     ssize_t n = send(fd, b->p, b->n, MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -29,7 +29,7 @@ static bool push(int fd, struct buf *b)
     return n >= 0 || errno == EAGAIN || errno == EINTR;
 }
 
-/* The next piece; 0: nothing yet; -1: the end. */
+/* Returns the number of bytes received, 0 if none are available, or -1 on EOF or error. */
 static ssize_t pull(int fd, char *to)
 {
     ssize_t n = recv(fd, to, PIECE, MSG_DONTWAIT);
@@ -61,14 +61,14 @@ static void open_piece(struct bridge *b)
     b->far_ended |= state == TLS_ENDED || state == TLS_FAILED;
 }
 
-/* One wait and what follows from it. False: it is over. */
+/* Polls once and handles the events. Returns false when the relay is finished. */
 static bool turn(struct bridge *b)
 {
     if (b->far_ended && b->to_near.n == 0)
         return false;
     int near = (b->to_near.n ? POLLOUT : 0) | (b->to_far.n || b->far_ended ? 0 : POLLIN);
     int far = b->far_ended ? 0 : (b->to_far.n ? POLLOUT : 0) | (b->to_near.n ? 0 : POLLIN);
-    struct pollfd p[2] = { /* -1: a hang-up of a side that nothing is wanted of would end each wait at once */
+    struct pollfd p[2] = { /* use -1 for an idle side, whose hangup would make poll return at once */
         { near ? b->near : -1, (short)near, 0 },
         { far ? b->far.fd : -1, (short)far, 0 },
     };
@@ -78,7 +78,7 @@ static bool turn(struct bridge *b)
     if (p[0].revents & (POLLOUT | ended) && b->to_near.n && !push(b->near, &b->to_near))
         return false;
     if (p[1].revents & (POLLOUT | ended) && b->to_far.n && !push(b->far.fd, &b->to_far))
-        buf_clear(&b->to_far); /* reading tells why */
+        buf_clear(&b->to_far); /* the next read reports the error */
     if (p[1].revents & (POLLIN | ended) && b->to_near.n == 0 && !b->far_ended)
         open_piece(b);
     return !(p[0].revents & (POLLIN | ended)) || b->to_far.n || b->far_ended || seal_piece(b);

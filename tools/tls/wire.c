@@ -21,7 +21,7 @@ static int send_all(int fd, struct bytes b)
     return 0;
 }
 
-/* The number of bytes, or negative errno. */
+/* Returns the number of bytes received, or -errno. */
 static ssize_t receive(int fd, char *to, size_t n)
 {
     ssize_t got;
@@ -42,7 +42,7 @@ int wire_secure(struct wire *w, const struct tls_side *side, const char *sni, st
     int r;
     for (;;) {
         state = tls_shake(t, &out);
-        r = send_all(w->fd, buf_bytes(&out)); /* an alert, too */
+        r = send_all(w->fd, buf_bytes(&out)); /* also sends an alert after a failure */
         buf_clear(&out);
         if (state != TLS_MORE || r < 0)
             break;

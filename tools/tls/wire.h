@@ -1,5 +1,5 @@
-/* A connected, blocking socket that may be inside of TLS. Its time-outs (SO_RCVTIMEO, SO_SNDTIMEO) bound every wait.
- * Results are 0 or negative errno; -EPROTO: TLS failed, and tls_why(wire->tls) tells how. */
+/* A connected, blocking socket with optional TLS. SO_RCVTIMEO and SO_SNDTIMEO bound every wait. Functions return 0 or
+ * -errno; after -EPROTO, tls_why(wire->tls) describes the TLS failure. */
 #pragma once
 
 #include "common/buf.h"
@@ -7,16 +7,16 @@
 
 struct wire {
     int fd;
-    struct tls *tls; /* NULL: plain */
+    struct tls *tls; /* NULL without TLS */
 };
 
-/* The handshake. `sni` may be NULL. On failure `ret_why` has the reason, and the wire is plain as before. */
+/* Performs the handshake. `sni` may be NULL. On failure, `ret_why` has the reason and wire->tls stays NULL. */
 int wire_secure(struct wire *, const struct tls_side *, const char *sni, struct buf *ret_why);
-int wire_put(const struct wire *, struct bytes); /* all of them */
-/* Appends what one receive brings, which may be nothing; -ECONNRESET at the end. */
+int wire_put(const struct wire *, struct bytes); /* sends all bytes */
+/* Receives once and appends the plaintext, which may be empty. Returns -ECONNRESET on EOF. */
 int wire_get(const struct wire *, struct buf *in);
 void wire_close(struct wire *);
 
-/* For libraries that want a descriptor of their own: a thread moves the bytes between the wire, which is its from now
- * on, and a socket that speaks plain. When TLS fails, the reason goes to stderr and the socket ends. */
+/* For libraries that need an unencrypted descriptor: starts a thread that takes ownership of the wire and relays
+ * between it and *ret_fd. If TLS fails, the thread prints the reason to stderr and closes its end. */
 int wire_bridge(struct wire *, int *ret_fd);

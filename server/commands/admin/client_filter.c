@@ -11,11 +11,11 @@
 #include "server/clients/acl.h"
 #include "server/clients/client.h"
 
-enum { CLASS_MASTER = CLIENT_CLASSES }; /* behind the CLIENT_CLASS_* */
+enum { CLASS_MASTER = CLIENT_CLASSES }; /* follows the CLIENT_CLASS_* values */
 
-/* ---- values: the condition, or an error reply and false ---- */
+/* ---- values: each parser fills in the condition, or returns false after an error reply ---- */
 
-/* What argv[i] names: `name` is the option as errors show it, "NOT-" included. */
+/* The value at argv[i]. `name` is the option as shown in errors, including "NOT-". */
 struct option_value {
     struct call *c;
     int i;
@@ -85,7 +85,7 @@ static bool take_seconds(const struct option_value *v, struct client_condition *
     return ret->number >= 1;
 }
 
-/* Letters, each of which the client must have. */
+/* Parses letters that must all be in `known`. A client matches if it has all of them. */
 static bool take_letters(const struct option_value *v, const char *known, const char *what,
                          struct client_condition *ret)
 {
@@ -102,7 +102,8 @@ static bool take_letters(const struct option_value *v, const char *known, const 
 
 static bool take_flags(const struct option_value *v, struct client_condition *ret)
 {
-    return take_letters(v, "ABEIMNOPRSTUbcdeirtux", "flags", ret); /* those of later servers, too: nobody has them */
+    /* includes flags of newer servers, which no client has */
+    return take_letters(v, "ABEIMNOPRSTUbcdeirtux", "flags", ret);
 }
 
 static bool take_capa(const struct option_value *v, struct client_condition *ret)
@@ -125,7 +126,7 @@ static bool has_letters(const char *letters, const struct client_condition *o)
     return true;
 }
 
-/* The link to the master is of its own type only: CLIENT KILL TYPE normal must not interrupt the replication. */
+/* The master link matches only TYPE master, so that CLIENT KILL TYPE normal does not interrupt replication. */
 static bool is_of_type(struct client *client, const struct client_condition *o)
 {
     return o->number == (client->flags & CLIENT_MASTER ? CLASS_MASTER : client_class(client));
@@ -184,7 +185,7 @@ static struct bytes option_word(const struct call *c, int i, bool *ret_negated)
     return *ret_negated ? bytes_of(word.p + not_.n, word.n - not_.n) : word;
 }
 
-/* FILTERS_N: none. */
+/* Returns FILTERS_N if the option is unknown. */
 static int find_condition(const struct call *c, int i, bool *ret_negated)
 {
     struct bytes word = option_word(c, i, ret_negated);
@@ -216,7 +217,7 @@ static bool parse_condition(struct call *c, int i, struct client_filter *f)
     return options[by].take(&(struct option_value){ c, i + 1, name, negated }, condition);
 }
 
-/* One id or more. Returns how many, 0 after an error reply. */
+/* Parses one or more IDs. Returns their number, or 0 after an error reply. */
 static int parse_ids(struct call *c, int i, struct client_ids *ids)
 {
     int n = 0;

@@ -1,4 +1,4 @@
-/* Which connections CLIENT LIST and CLIENT KILL are about: their options. */
+/* Parses and evaluates the filters of CLIENT LIST and CLIENT KILL. */
 #pragma once
 
 #include "server/base/call.h"
@@ -22,16 +22,17 @@ struct client_ids {
     bool set;
 };
 
-/* The second of each pair is of the option with NOT- in front. Of an option that is given twice the last one counts;
- * ids add up. */
+/* Index 1 of each pair is the NOT- form of the option. If an option is repeated, the last one applies, but IDs
+ * accumulate. */
 struct client_filter {
     struct client_condition by[FILTERS_N][2];
     struct client_ids ids[2];
     bool skip_me;
 };
 
-/* Reads the options from argv[from] on into `f`, which begins as {0} but for skip_me. False after an error reply. */
+/* Parses the options from argv[from] into `f`, which must be zeroed except for skip_me. Returns false after an error
+ * reply. */
 bool client_filter_parse(struct call *, int from, struct client_filter *f);
-bool client_filter_is_option(const struct call *, int i); /* argv[i] is the name of one */
-/* Whether the client meets all conditions. `now`: monotonic ms. */
+bool client_filter_is_option(const struct call *, int i); /* argv[i] names a filter */
+/* Returns true if the client meets all conditions. `now` is monotonic. */
 bool client_filter_chooses(const struct client_filter *, struct client *, msec_t now);

@@ -1,4 +1,4 @@
-/* CLUSTER LOAD: what every node has to do, as it told last. */
+/* CLUSTER LOAD: the load that each node last reported. */
 #include "server/commands/admin/cluster_cmd.h"
 
 #include <math.h>
@@ -8,7 +8,7 @@
 #include "server/drivers/replication.h"
 #include "server/request/dispatch.h"
 
-/* As exact as it is on the way from other nodes. */
+/* Rounds to the precision of the cluster bus. */
 static void put_share(struct call *c, const char *field, double value)
 {
     resp_bulk_str(c->w, field);

@@ -1,9 +1,9 @@
-/* CLUSTERSCAN: walks the keys of a cluster, in the form of Valkey 9.1.
+/* CLUSTERSCAN: iterates over the keys of a cluster, compatible with Valkey 9.1.
  *
- * A cursor is `<fingerprint>-{<tag>}-<position>`. The tag hashes to the slot that is read next, so clients route a call
- * by its cursor as by a key, and a node that does not serve the slot answers MOVED. The position belongs to the slot's
- * hash table, whose order differs between processes: with the fingerprint of another process, the slot begins anew.
- * Then some keys come twice, and none is missed. */
+ * A cursor is `<fingerprint>-{<tag>}-<position>`. The tag hashes to the next slot to read, so clients route the call by
+ * its cursor as they would by a key, and a node that does not serve the slot replies MOVED. The position refers to the
+ * slot's hash table, whose order differs between processes. If the fingerprint belongs to another process, the slot is
+ * scanned again from its start, so keys may repeat but none is missed. */
 #include <stdio.h>
 
 #include "common/arena.h"
@@ -19,11 +19,11 @@ enum { TAG = 3, FINGERPRINT = 8 };
 
 struct place {
     unsigned slot;
-    uint64_t position; /* 0: the slot's begin */
+    uint64_t position; /* 0 is the start of the slot */
 };
 
-/* Three letters or digits that hash to the slot. The lower byte of a CRC-16 depends on the last lookup in its table
- * alone; so the last character follows from the first two. */
+/* Finds three letters or digits that hash to the slot. The low byte of a CRC-16 depends only on the last table lookup,
+ * so the first two characters determine the third. */
 static void slot_tag(unsigned slot, char ret_tag[static TAG])
 {
     static const char set[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -118,8 +118,7 @@ static bool parse(struct call *c, struct scan_args *a)
     return false;
 }
 
-/* Goes through the slots of this node that follow each other. Where the first one is not ours (it is being imported),
- * the next one belongs to another node. */
+/* Scans consecutive slots of this node. If the first slot is still being imported, stops after it. */
 static struct place walk(struct call *c, const struct scan_args *a, struct key_scan_walk *s)
 {
     const struct cluster *machine = cluster_of(c);

@@ -1,5 +1,5 @@
-/* What newer masters say in their stream while slots move: TRIMSLOTS (Redis 8.4) and CLUSTER SYNCSLOTS (Redis 8.4,
- * Valkey 9.0). The keys themselves come and go by ordinary commands. */
+/* Commands that newer masters replicate during slot migration: TRIMSLOTS (Redis 8.4) and CLUSTER SYNCSLOTS (Redis 8.4,
+ * Valkey 9.0). The keys themselves are replicated as ordinary commands. */
 #include "common/keyslot.h"
 #include "server/commands/admin/cluster_cmd.h"
 #include "server/keyspace/keyspace.h"
@@ -61,7 +61,8 @@ static void cmd_trimslots(struct call *c)
     reply_ok(c);
 }
 
-/* In a stream it says that a move begins, goes on, or has ended: the master cleans up by DEL or TRIMSLOTS. */
+/* A master sends this to report the progress of a migration. It needs no action: the master cleans up with DEL or
+ * TRIMSLOTS. */
 void cmd_cluster_syncslots(struct call *c)
 {
     if (c->flags & CALL_FROM_MASTER)

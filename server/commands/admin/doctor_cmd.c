@@ -1,4 +1,4 @@
-/* DOCTOR: what is wrong with this server, and what mends it (server/observe/doctor.h). */
+/* DOCTOR: reports problems of this server with suggested fixes (server/observe/doctor.h). */
 #include "server/base/call.h"
 #include "server/base/parts.h"
 #include "server/observe/doctor.h"

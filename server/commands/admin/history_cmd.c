@@ -1,4 +1,4 @@
-/* HISTORY: what the server remembers of the last day. */
+/* HISTORY: the metrics and events of the last 24 hours. */
 #include "server/base/call.h"
 
 #include <math.h>
@@ -86,7 +86,7 @@ static enum option option_at(const struct call *c, int i)
     return 0;
 }
 
-/* One option at argv[i]; how many arguments it took. 0: an error was replied. */
+/* Parses the option at argv[i]. Returns the number of arguments consumed, or 0 after an error reply. */
 static int parse_option(struct call *c, int i, unsigned allowed, struct asked *a)
 {
     enum option option = option_at(c, i);
@@ -123,7 +123,7 @@ static int parse_option(struct call *c, int i, unsigned allowed, struct asked *a
     }
 }
 
-/* The options from argv[i] on. Without FROM the range has `default_s` seconds. False: an error was replied. */
+/* Parses the options from argv[i]. Without FROM, the range is `default_s` long. Returns false after an error reply. */
 static bool parse_options(struct call *c, int i, unsigned allowed, int64_t default_s, struct asked *a)
 {
     *a = (struct asked){ .now_s = c->now / 1000, .to_s = c->now / 1000, .points = 120, .count = 100 };
@@ -140,7 +140,7 @@ static bool parse_options(struct call *c, int i, unsigned allowed, int64_t defau
 
 /* ---- SERIES, GET ---- */
 
-enum { NUMBERS_MAX = 10 * GRID_POINTS_MAX }; /* of a reply: others wait while it is written */
+enum { NUMBERS_MAX = 10 * GRID_POINTS_MAX }; /* per reply, because other clients wait while it is written */
 
 static void cmd_history_series(struct call *c)
 {
@@ -156,7 +156,8 @@ static void cmd_history_series(struct call *c)
     }
 }
 
-/* The series that the patterns name, a bit each, and where the options begin. 0: an error was replied. */
+/* Returns a bit mask of the matching series, or 0 after an error reply. *ret_options is the index of the first
+ * option. */
 static uint64_t parse_patterns(struct call *c, int *ret_options)
 {
     uint64_t wanted = 0;
@@ -181,7 +182,7 @@ static uint64_t parse_patterns(struct call *c, int *ret_options)
     return wanted;
 }
 
-/* Seven digits, which is what a float knows; larger numbers are whole. */
+/* Rounds to the seven significant digits of a float. Larger numbers are rounded to integers. */
 static double round_digits(double v)
 {
     double scale = 1;
@@ -203,7 +204,7 @@ static void reply_column(struct call *c, const struct grid *g, int column)
     }
 }
 
-/* The second under way has no row yet, but the server is not away. */
+/* Ends the range at the newest row, so that the current second, which has no row yet, does not appear as downtime. */
 static void end_at_newest(const struct history_image *image, struct asked *a)
 {
     int64_t newest = samples_newest(image);
@@ -243,7 +244,7 @@ static void cmd_history_get(struct call *c)
 static bool is_asked(const struct asked *a, const struct event *e)
 {
     if (e->kind >= EVENT_KINDS)
-        return false; /* of a later version */
+        return false; /* written by a newer version */
     const struct event_info *info = &event_info[e->kind];
     int64_t at_s = (int64_t)(e->at_ms / 1000);
     return at_s >= a->from_s && at_s <= a->to_s &&
@@ -257,7 +258,7 @@ static void cmd_history_events(struct call *c)
     if (!parse_options(c, 2, FROM | TO | GROUP | COUNT | BARE_TIMES, INT64_MAX / 2, &a))
         return;
     if (!a.to_given)
-        a.to_s = INT64_MAX; /* the clock may have been ahead when they were noted */
+        a.to_s = INT64_MAX; /* the clock may have been ahead when events were recorded */
     struct writer_mark mark = resp_later(c->w);
     int64_t n = 0;
     const struct event *e;
@@ -276,7 +277,7 @@ static void cmd_history_events(struct call *c)
 
 /* ---- REPORT ---- */
 
-/* Who this server is for the client that asks: "10.0.0.3:6379, replica". */
+/* Describes this server as the client sees it, such as "10.0.0.3:6379, replica". */
 static void describe_self(struct call *c, char *dst, size_t size)
 {
     struct replication *replication = node_replication(c->node);

@@ -1,12 +1,12 @@
-/* What the files of the hash commands share. */
+/* Declarations shared by the hash commands. */
 #pragma once
 
 #include "server/commands/data/collection.h"
 #include "server/types/hash.h"
 
-/* The hash under the key as a write meets it; NULL: there is none. Fields that the request names and that have expired
- * are removed before, with HDEL as an effect of their own: so what follows does the same on replicas, which still have
- * them. False after a WRONGTYPE reply. */
+/* Looks up a hash for writing; *ret_entry is NULL if the key is missing. Expired fields that the request names are
+ * deleted first and propagated as HDEL, so that the command has the same result on replicas, which still store them.
+ * Returns false after a WRONGTYPE reply. */
 bool write_hash(struct call *, struct bytes key, struct entry **ret_entry);
 
 static inline struct blob *blob_of(const struct call *c, int i)
@@ -14,7 +14,7 @@ static inline struct blob *blob_of(const struct call *c, int i)
     return c->blobs ? c->blobs[i] : NULL;
 }
 
-/* Stores the hash: under the key if there was none. */
+/* Stores the hash in `e`, or under a new key if `e` is NULL. */
 static inline struct entry *hash_give(struct call *c, struct entry *e, struct value_ref hash)
 {
     if (!e)

@@ -1,7 +1,8 @@
-/* Fields of hashes that expire: the commands of Redis 7.4 and 8.0 and of Valkey 9. Where the two differ, both forms are
- * taken: options may stand before FIELDS or behind the fields. Error texts are those of Redis.
+/* The hash field expiry commands of Redis 7.4, Redis 8.0 and Valkey 9. Both syntaxes are accepted: options may come
+ * before FIELDS or after the fields. Error messages are those of Redis.
  *
- * Others get absolute times: HPEXPIREAT, HSETEX with PXAT, HPERSIST, HDEL, with the fields that were changed. */
+ * Changes are propagated with absolute times and only the changed fields, as HPEXPIREAT, HSETEX with PXAT, HPERSIST or
+ * HDEL. */
 #include "common/arena.h"
 #include "common/num.h"
 #include "server/commands/data/expiry.h"
@@ -10,11 +11,11 @@
 
 /* ---- arguments ---- */
 
-enum field_options { /* beside those of string_cmd.h */
+enum field_options { /* in addition to those of string_cmd.h */
                      OPT_GT = 1 << 16,
                      OPT_LT = 1 << 17,
                      OPT_FNX = 1 << 18, /* none of the fields exists */
-                     OPT_FXX = 1 << 19, /* all do */
+                     OPT_FXX = 1 << 19, /* all of the fields exist */
 };
 #define OPT_WHEN_TIME  (OPT_NX | OPT_XX | OPT_GT | OPT_LT) /* HEXPIRE */
 #define OPT_WHEN_KEY   (OPT_NX | OPT_XX)                   /* HSETEX */
@@ -22,9 +23,9 @@ enum field_options { /* beside those of string_cmd.h */
 
 struct field_args {
     unsigned given;       /* options */
-    int time;             /* argument with the time, when one of OPT_TIME is given */
-    int first, n;         /* argument with the first field; fields */
-    int step;             /* arguments a field: 2, a value follows */
+    int time;             /* index of the time argument, if one of OPT_TIME is given */
+    int first, n;         /* index of the first field, and the number of fields */
+    int step;             /* arguments per field: 2 if a value follows */
     struct bytes *fields; /* argv + first */
 };
 
@@ -39,7 +40,7 @@ static unsigned field_option_of(struct bytes word)
     return bytes_is(word, "FXX") ? OPT_FXX : string_option_of(word);
 }
 
-/* FIELDS is argument i. */
+/* Parses the FIELDS clause at argv[i]. */
 static bool take_fields(struct call *c, int i, struct field_args *a)
 {
     int64_t n;
@@ -61,8 +62,8 @@ static bool take_fields(struct call *c, int i, struct field_args *a)
     return true;
 }
 
-/* The error when an option may not stand beside another one that was given. The same option twice is fine: the last one
- * counts. */
+/* Returns the error if the option conflicts with one already given, or NULL. If an option is repeated, the last one
+ * applies. */
 static const char *clash_with(unsigned option, unsigned given, unsigned allowed)
 {
     if (option & OPT_LIFE && given & OPT_LIFE)
@@ -93,7 +94,7 @@ static bool take_option(struct call *c, int i, unsigned allowed, struct field_ar
     return true;
 }
 
-/* Everything from argument `from` on, in any order. False after the error reply. */
+/* Parses the options and fields from argv[from], in any order. Returns false after an error reply. */
 static bool parse_fields(struct call *c, int from, unsigned allowed, int step, struct field_args *ret_args)
 {
     struct field_args a = { .step = step };
@@ -116,7 +117,7 @@ static bool parse_fields(struct call *c, int from, unsigned allowed, int step, s
     return true;
 }
 
-/* A time in the past is one: the fields go. */
+/* A time in the past is valid and deletes the fields. */
 static bool arg_time(struct call *c, int i, bool seconds, bool relative, msec_t *ret_at)
 {
     int64_t v;
@@ -138,9 +139,9 @@ static bool option_time(struct call *c, const struct field_args *a, msec_t *ret_
            arg_time(c, a->time, a->given & (OPT_EX | OPT_EXAT), a->given & (OPT_EX | OPT_PX), ret_at);
 }
 
-/* ---- what was changed, for everybody ---- */
+/* ---- notifying and propagating changes ---- */
 
-/* Fields of the request that were changed, in front of them room for the words of an effect. */
+/* The changed fields, preceded by room for the first arguments of the propagated command. */
 enum { WORDS = 5 };
 struct changed {
     struct bytes *argv;
@@ -157,7 +158,7 @@ static void changed_add(struct changed *ch, struct bytes field)
     ch->argv[WORDS + ch->n++] = field;
 }
 
-/* The effect: n words, then the fields. */
+/* Propagates the n words followed by the changed fields. */
 static void changed_effect(struct call *c, const struct changed *ch, int n, const struct bytes *words)
 {
     struct bytes *argv = ch->argv + WORDS - n;
@@ -165,7 +166,7 @@ static void changed_effect(struct call *c, const struct changed *ch, int n, cons
     effect_replace(c, n + ch->n, argv);
 }
 
-/* Keeps the hash and says what happened to the fields. False: nothing did. */
+/* Stores the hash and sends the notification. Returns false if no field changed. */
 static bool fields_changed(struct call *c, struct entry *e, struct value_ref hash, const struct changed *ch,
                            const char *event)
 {
@@ -319,7 +320,7 @@ static void reply_times(struct call *c, bool seconds, bool relative)
         }
         if (at != HASH_NO_TIME) {
             at = !relative ? at : at > c->now ? at - c->now : 0;
-            at = seconds ? (at + 999) / 1000 : at; /* the next full second, as Redis does */
+            at = seconds ? (at + 999) / 1000 : at; /* round up, as Redis does */
         }
         reply_int(c, at);
     }
@@ -377,7 +378,7 @@ static void cmd_hgetdel(struct call *c)
         fields_deleted(c, e, hash, &ch);
 }
 
-/* What HGETEX does to a field that was replied. True: it is another now. */
+/* Applies the option of HGETEX to an existing field. Returns true if the field changed. */
 static bool touch_field(struct value_ref *hash, struct bytes field, unsigned given, msec_t at, bool past)
 {
     msec_t old;
@@ -431,7 +432,7 @@ static bool conditions_hold(const struct entry *e, const struct field_args *a)
     return true;
 }
 
-/* Set and expired at once: whoever listens hears both. */
+/* The fields are set and expire at once, so both notifications are sent. */
 static void set_in_the_past(struct call *c, struct entry *e, const struct field_args *a)
 {
     struct changed ch = changed_new(c, a->n);
@@ -450,7 +451,7 @@ static void set_in_the_past(struct call *c, struct entry *e, const struct field_
         ks_notify(c->db, c->argv[1], NOTIFY_GENERIC, "del");
 }
 
-/* As HSET where that says all: older readers know it. */
+/* Propagates as HSET where that is equivalent, because older servers understand it. */
 static void set_effect(struct call *c, const struct field_args *a, msec_t at, bool has_times)
 {
     struct bytes key = c->argv[1], *argv = arena_array(c->arena, (size_t)a->n * 2 + 6, sizeof(*argv));

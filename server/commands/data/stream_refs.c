@@ -1,7 +1,7 @@
-/* Entries of a stream together with what groups refer to: XDELEX, XACKDEL, and XADD and XTRIM with DELREF or ACKED, all
- * of Redis 8.2. An entry is referred to by each group that has not been given it yet or where it is pending.
+/* Stream deletion that respects consumer group references: XDELEX, XACKDEL, and XADD and XTRIM with DELREF or ACKED
+ * (all Redis 8.2). A group references an entry that it has not received yet or that is pending in it.
  *
- * Others hear of XDEL, XACK and plain trimming, which Redis 7.0 knows. */
+ * Changes are propagated as XDEL, XACK and ordinary trimming, which Redis 7.0 understands. */
 #include "server/commands/data/stream.h"
 
 #include "common/alloc.h"
@@ -23,7 +23,7 @@ bool arg_refs(const struct call *c, int i, enum stream_refs *ret_refs)
 /* ---- references ---- */
 
 struct all_groups {
-    struct stream_group **groups; /* in the order of their names, so that effects are repeatable */
+    struct stream_group **groups; /* sorted by name, so that propagation is deterministic */
     size_t n;
 };
 
@@ -42,7 +42,7 @@ static bool is_referenced(const struct all_groups *all, struct stream_id id)
     return false;
 }
 
-/* `command` key [group] id ..; does nothing without IDs. */
+/* Propagates "command key [group] id ...", unless there are no IDs. */
 static void effect_ids(struct call *c, const char *command, struct bytes key, const struct bytes *group,
                        const struct stream_id *ids, size_t n)
 {
@@ -59,7 +59,7 @@ static void effect_ids(struct call *c, const char *command, struct bytes key, co
     effect_replace(c, argc, argv);
 }
 
-/* The entries are pending nowhere any more. */
+/* Removes the entries from the pending lists of all groups. */
 static void drop_references(struct call *c, struct bytes key, const struct all_groups *all, const struct stream_id *ids,
                             size_t n)
 {
@@ -101,7 +101,7 @@ uint64_t trim_with_refs(struct stream *s, const struct trim_args *a, struct buf 
     trim.may_go = may_go;
     trim.ctx = &choice;
     trim.last = STREAM_ID_MAX;
-    for (size_t i = 0; choice.acked && i < choice.all.n; i++) /* what comes later is referred to by that group */
+    for (size_t i = 0; choice.acked && i < choice.all.n; i++) /* a group references all entries after its last ID */
         if (stream_id_cmp(choice.all.groups[i]->last, trim.last) < 0)
             trim.last = choice.all.groups[i]->last;
     uint64_t removed = stream_trim(s, &trim);
@@ -114,7 +114,7 @@ void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, cons
     size_t n = ids->n / sizeof(struct stream_id);
     const struct stream_id *went = (const struct stream_id *)(const void *)ids->p;
     if (n && a->refs == REFS_ACKED) {
-        /* There may be holes now, which XDEL makes, too: groups count with them. */
+        /* This can leave gaps, as XDEL does, and groups must know about them. */
         if (stream_id_cmp(went[n - 1], s->max_deleted) > 0)
             s->max_deleted = went[n - 1];
         effect_ids(c, "XDEL", key, NULL, went, n);
@@ -183,8 +183,8 @@ static void reply_none(struct call *c, int n)
 
 enum deleted { NOT_THERE = -1, DELETED = 1, STILL_REFERENCED = 2 };
 
-/* XDELEX key .., and with a group XACKDEL key group ..: what is not pending there is not touched, what is gone
- * counts as deleted. */
+/* Implements XDELEX, or XACKDEL if `g` is set. XACKDEL skips entries that are not pending in the group, and reports a
+ * pending entry that no longer exists as deleted. */
 static void delete_entries(struct call *c, struct stream *s, struct stream_group *g, const struct delete_args *a,
                            const struct stream_id *ids)
 {
@@ -200,8 +200,8 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
             reply_int(c, NOT_THERE);
             continue;
         }
-        acked[acked_n++] = ids[i]; /* or, without a group, what others may have pending */
-        if (a->refs == REFS_ACKED && is_referenced(&all, ids[i])) { /* there or not, as in Redis */
+        acked[acked_n++] = ids[i]; /* without a group, collects the IDs for drop_references */
+        if (a->refs == REFS_ACKED && is_referenced(&all, ids[i])) { /* even if the entry is gone, as in Redis */
             outcome = STILL_REFERENCED;
         } else if (stream_delete(s, ids[i])) {
             outcome = DELETED;

@@ -1,4 +1,4 @@
-/* What the files of the string commands share: the options of SET and its kin, and setting a key by them. */
+/* Declarations shared by the string commands: the options of SET and related commands, and storing a value. */
 #pragma once
 
 #include "server/base/call.h"
@@ -13,9 +13,9 @@ enum string_options {
     OPT_PX = 1 << 6,
     OPT_EXAT = 1 << 7,
     OPT_PXAT = 1 << 8,
-    OPT_IFEQ = 1 << 9, /* the value equals the operand. Of Valkey 8.1; with the other three of Redis 8.4 */
+    OPT_IFEQ = 1 << 9, /* the value equals the operand (Valkey 8.1; Redis 8.4 has all four) */
     OPT_IFNE = 1 << 10,
-    OPT_IFDEQ = 1 << 11, /* its digest (DIGEST) does */
+    OPT_IFDEQ = 1 << 11, /* the value's DIGEST equals the operand */
     OPT_IFDNE = 1 << 12,
 };
 #define OPT_TIME (OPT_EX | OPT_PX | OPT_EXAT | OPT_PXAT)         /* an argument follows */
@@ -25,22 +25,22 @@ enum string_options {
 
 struct string_args {
     unsigned given; /* enum string_options */
-    int time;       /* argument with the time, when one of OPT_TIME is given */
-    int operand;    /* argument to compare with, when one of OPT_IF is given; else 0 */
+    int time;       /* index of the time argument, if one of OPT_TIME is given */
+    int operand;    /* index of the argument to compare with, if one of OPT_IF is given; else 0 */
 };
 
-/* What the word means, 0 for nothing. */
+/* Returns the option that the word names, or 0. */
 unsigned string_option_of(struct bytes word);
-/* Options from argument `from` to the end; false after the error reply. */
+/* Parses the options from argv[from] to the end. Returns false after an error reply. */
 bool string_options(struct call *, int from, unsigned allowed, struct string_args *ret_args);
-/* The time that argument i gives by the option OPT_EX, ..., or an error is replied. */
+/* Converts argv[i] to an absolute time according to `option`, one of OPT_TIME. Returns false after an error reply. */
 bool string_arg_expire(struct call *, int i, unsigned option, msec_t *ret_at);
-/* Whether the condition, one of OPT_IF, holds for the string. A missing key (NULL) differs from everything. False
- * after the error reply to a digest that is none. */
+/* Evaluates a condition, one of OPT_IF, for a string. A missing key (NULL) differs from every operand. Returns false
+ * after an error reply if the digest is malformed. */
 bool string_compare(struct call *, const struct entry *, unsigned option, struct bytes operand, bool *ret_holds);
 
-/* Argument i becomes the value. The blob is shared with the request, which still needs its bytes
- * for the effect even when the same command replaces the value again (MSET k v1 k v2). */
+/* Stores argv[i] as the value. The blob is shared with the request, which still needs it for propagation even if the
+ * same command replaces the value again (MSET k v1 k v2). */
 static inline struct entry *store(struct call *c, struct bytes key, int i, unsigned flags,
                                   msec_t expire)
 {
@@ -49,6 +49,6 @@ static inline struct entry *store(struct call *c, struct bytes key, int i, unsig
     return ks_set_string(c->db, key, c->argv[i], flags, expire);
 }
 
-/* SET key value with an expiry. A time in the past is fine: the key expires at once, and whoever waits for the
- * event `expired` hears of it. `exact`: the request says the time as others have to hear it. */
+/* Sets a key with an expiry. A time in the past expires the key at once, with the `expired` notification. `exact` means
+ * that the request already has the time in the form that is propagated. */
 void string_set_expiring(struct call *, struct bytes key, int value, msec_t at, bool exact);

@@ -1,11 +1,11 @@
-/* Commands of strings that are newer than Redis 7.2: DIGEST, DELEX and DELIFEQ (a key that is deleted while its value
- * is the expected one), MSETEX. Their effects are commands that every replica and every reader of a file knows. */
+/* String commands newer than Redis 7.2: DIGEST, MSETEX, and the conditional deletes DELEX and DELIFEQ. They are
+ * propagated as older commands that every replica and AOF reader understands. */
 #include "common/arena.h"
 #include "common/num.h"
 #include "common/xxh3.h"
 #include "server/commands/data/string_cmd.h"
 
-/* Of Redis 8.4 */
+/* DIGEST key (Redis 8.4) */
 static void cmd_digest(struct call *c)
 {
     struct entry *e;
@@ -31,7 +31,7 @@ static void delete_one(struct call *c, struct bytes key)
     reply_int(c, 1);
 }
 
-/* DELEX key [IFEQ | IFNE | IFDEQ | IFDNE operand], of Redis 8.4 */
+/* DELEX key [IFEQ | IFNE | IFDEQ | IFDNE operand] (Redis 8.4) */
 static void cmd_delex(struct call *c)
 {
     struct bytes key = c->argv[1];
@@ -64,7 +64,7 @@ static void cmd_delex(struct call *c)
         reply_int(c, 0);
 }
 
-/* DELIFEQ key value, of Valkey 9.0 */
+/* DELIFEQ key value (Valkey 9.0) */
 static void cmd_delifeq(struct call *c)
 {
     struct entry *e;
@@ -79,7 +79,7 @@ static void cmd_delifeq(struct call *c)
 
 /* ---- MSETEX numkeys key value [key value ..] [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL] ---- */
 
-enum { PAIRS = 2 }; /* argument where they begin */
+enum { PAIRS = 2 }; /* index of the first key */
 
 static bool arg_pairs(struct call *c, int *ret_n)
 {
@@ -104,7 +104,7 @@ static bool all_are(struct call *c, int n, bool there)
     return true;
 }
 
-/* What others hear of a pair with KEEPTTL. */
+/* Propagates one pair as SET with KEEPTTL. */
 static void effect_keeping(struct call *c, int i)
 {
     struct bytes argv[4] = { BYTES("SET"), c->argv[i], c->argv[i + 1], BYTES("KEEPTTL") };
@@ -119,7 +119,7 @@ static void effect_mset(struct call *c, int n)
     effect_replace(c, 1 + 2 * n, argv);
 }
 
-/* Of Redis 8.4 and Valkey 9.1 */
+/* Added in Redis 8.4 and Valkey 9.1. */
 static void cmd_msetex(struct call *c)
 {
     struct string_args a;

@@ -44,15 +44,15 @@ unsigned string_option_of(struct bytes word)
     }
 }
 
-/* What may not stand beside an option. The same option twice is fine: the last one counts. */
+/* Returns the options that conflict with this one. If an option is repeated, the last one applies. */
 static unsigned excluded_by(const struct call *c, unsigned option)
 {
     if (option & OPT_LIFE)
         return OPT_LIFE & ~option;
     if (option & OPT_IF)
-        return OPT_WHEN; /* also twice, as in Valkey */
+        return OPT_WHEN; /* a condition cannot be repeated, as in Valkey */
     if ((option & OPT_WHEN) && (c->flags & CALL_FROM_MASTER))
-        return OPT_WHEN & ~option & ~(unsigned)OPT_IF; /* Redis 8.4 to 8.8 take IFEQ x XX */
+        return OPT_WHEN & ~option & ~(unsigned)OPT_IF; /* Redis 8.4 to 8.8 accept IFEQ x XX */
     if (option & OPT_WHEN)
         return OPT_WHEN & ~option;
     return 0;
@@ -106,7 +106,7 @@ bool string_compare(struct call *c, const struct entry *e, unsigned option, stru
     } else if (e && is_digest(operand)) {
         xxh3_hex(hex, entry_string(e, scratch));
         equal = strncasecmp(hex, operand.p, sizeof hex) == 0;
-    } else if (e && !(c->flags & CALL_FROM_MASTER)) { /* Redis looks at the length alone */
+    } else if (e && !(c->flags & CALL_FROM_MASTER)) { /* a Redis master checks only the length */
         reply_error(c, "ERR must be exactly 16 hexadecimal characters");
         return false;
     }

@@ -1,8 +1,8 @@
-/* What needs attention? */
+/* The Doctor view: findings and their fixes. */
 
 const WORDS = { error: "bad", warning: "note", note: "note" };
 
-/** A cure is a command, or a sentence. */
+/** Renders a fix as a copyable command or as a sentence. */
 const cure = text => /^([A-Z]{3}|sysctl|echo|redis-cli|ouro-slots)/.test(text) && !/[;,:] | instead | or | with /.test(text) ?
     command(text) : text[0].toUpperCase() + text.slice(1) + ".";
 

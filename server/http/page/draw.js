@@ -1,19 +1,19 @@
-/* Pictures: lines over time, and places on a scale. Each has its sentence as its name. */
+/* Charts: lines over time, scales and bars. Each has a sentence as its accessible name. */
 
-/* Values may be null: the server was away, or has not counted yet. A figure of none is null, which is "unknown". */
+/* A value is null if the server was down or has no sample yet. An aggregate of no values is also null. */
 const known = values => (values || []).filter(v => v !== null);
 const highest = values => known(values).length ? Math.max(...known(values)) : null;
 const sum = values => values.reduce((all, v) => all + v, 0);
 const mean = values => known(values).length ? sum(known(values)) / known(values).length : null;
 const latest = values => known(values).pop() ?? null;
-/** Where the values begin: before, the server did not run yet. */
+/** Returns the index of the first value that is not null. */
 const firstKnown = values => {
     const i = (values || []).findIndex(v => v !== null);
     return i < 0 ? Infinity : i;
 };
 const orUnknown = write => v => v === null || v === undefined ? "unknown" : write(v);
 
-/** The line of values between 0 and `top`, with gaps where there are none. */
+/** Draws the values on a scale from 0 to `top`, with gaps for null. */
 function line(values, top) {
     const height = 100, scale = (height - 12) / (top || 1), n = Math.max(values.length - 1, 1);
     const at = (v, i) => i + " " + (height - 2 - Math.min(v, top || 1) * scale).toFixed(1);
@@ -36,7 +36,7 @@ function line(values, top) {
         svg("path", { class: "area", d: area }), svg("path", { class: "line", d: path }));
 }
 
-/** A figure of now with its last minutes. `bad`: it is what has to be looked at. */
+/** Draws a metric's current value and recent history. `bad` highlights it. */
 function tile({ title, now, most, values, top, bad }) {
     const label = `${title}: ${now}, peak ${most}`;
     return el("figure", { class: bad ? "tile bad" : "tile", role: "img", "aria-label": label },
@@ -63,7 +63,7 @@ function ages(label, rows) {
             ]), el("b", {}, row.age === null ? "" : row.text))), scale);
 }
 
-/** Horizontal bars, those of the titles side by side. rows: { name, values: a number for each title }. */
+/** Draws horizontal bars, one column per title. rows: { name, values: a number for each title }. */
 function bars(label, titles, rows, write) {
     const top = Math.max(...rows.flatMap(row => row.values), 1e-9);
     return el("div", { class: "bars", role: "img", "aria-label": label },

@@ -1,4 +1,4 @@
-/* What happened? */
+/* The History view: metrics and events over a time range. */
 
 const LINES = [
     ["loop_busy", "CPU", percent, 1],
@@ -10,16 +10,17 @@ const LINES = [
     ["replica_lag_max", "Replica lag", duration],
 ];
 const SPANS = { 600: "10 minutes", 3600: "hour", 21600: "6 hours", 86400: "day" };
-/* Events that need somebody, the worst first; with a pattern, only if the text has it. */
+/* Serious event kinds, the worst first. If a pattern is given, the event's text must match it. */
 const GRAVE = [["start", /killed|crash/], ["oom"], ["stopped_writes"], ["cluster_state", /fail/], ["clients_full"],
     ["failover"], ["node", /fail|down/], ["replica_gone"], ["link"], ["memory_limit"], ["save", /failed/], ["lag"],
     ["long_turn", /than \d+ s/], ["throttled"], ["fsync"]];
 const OVER = /\b(ends|ended|finished|back|reconnected|is up|caught up|again|accepted|in all)\b/;
 const RARE = ["restart", "memory", "persistence", "replication", "cluster", "clients", "long_turn", "throttled"];
-const POINTS = 200; // of each line: with 1500 numbers /r ends
+const POINTS = 200; // per line; /r returns at most 1500 numbers
 const past = { span: 3600, until: "", moment: null };
 
-/** The end of the range, s since 1970: now, by the server's clock, or the last time it was that late. */
+/** Returns the end of the range in Unix seconds: the server's current time, or the latest occurrence of the chosen
+ * time. */
 function endOfRange() {
     const now = new Date(Date.now() + frame.ahead), [hour, minute] = past.until.split(":").map(Number);
     if (!past.until)
@@ -31,7 +32,8 @@ function endOfRange() {
     return then / 1000;
 }
 
-/** The newest first. Slow commands may fill the newest 100, so what may be grave is asked by itself. */
+/** Fetches the events, newest first. Slow commands may fill the newest 100, so serious groups are fetched
+ * separately. */
 async function eventsOf(age, range) {
     const groups = frame.sentinel ? [] : RARE.map(group => ["GROUP", group]);
     const asked = await Promise.all([...groups, []].map(group =>
@@ -45,7 +47,7 @@ async function eventsOf(age, range) {
     return [...known.values()].sort((a, b) => b[0] - a[0]);
 }
 
-/** Its place among the grave ones; -1: it is none. */
+/** Returns the event's rank among the serious kinds, or -1. */
 const gravity = ([, kind, , text]) => OVER.test(text) ? -1 :
     GRAVE.findIndex(([name, pattern]) => name === kind && (!pattern || pattern.test(text)));
 const isGrave = event => gravity(event) >= 0;
@@ -64,7 +66,7 @@ function answerHistory(events) {
         events.length > 1 && ` This is the most serious of ${all} events in ${range}.`);
 }
 
-/** The series without the time before the server's first start, and when each point is (s since 1970). */
+/** Drops the points before the server's first start. timeOf gives a point's Unix time. */
 function cropped(series, from) {
     const first = Math.min(...LINES.map(([name]) => firstKnown(series[name])));
     const lines = LINES.filter(([name]) => highest(series[name]) > 0)
@@ -79,7 +81,7 @@ function mark(time, shown, kind) {
     return svg("line", { class: kind, x1: x, x2: x, y1: 0, y2: "100%" });
 }
 
-/** Lines one below the other, with the events across all of them and the chosen moment. */
+/** Draws stacked lines, with markers for the events and the selected moment. */
 function timeline(series, from, events, label) {
     const shown = cropped(series, from), at = Math.min(past.moment ?? shown.n, shown.n - 1);
     const now = clock(shown.timeOf(at) * 1000);
@@ -103,7 +105,7 @@ function timeline(series, from, events, label) {
             el("span", {}, clock(shown.timeOf((shown.n - 1) * part) * 1000, shown.n * series.step < 300))))));
 }
 
-/** What is shown, and until when. */
+/** Builds the controls for the length and end of the range. */
 function rangeControls(choose) {
     const now = () => {
         document.querySelector("input[type=time]").value = "";
@@ -126,7 +128,7 @@ views.history = {
         const to = Math.ceil(end / step) * step, from = to - past.span, last = past.until ? end : to;
         const age = past.until ? 60000 : 4500, range = until => ["FROM", String(from), "TO", String(until)];
         const names = LINES.map(([name]) => name);
-        const series = !frame.sentinel && // which keeps events only
+        const series = !frame.sentinel && // a Sentinel records only events
             await tryAsk(age, ["HISTORY", "GET", ...names, ...range(to), "POINTS", String(POINTS), "MAX"]);
         const events = await eventsOf(age, range(last));
         const found = events instanceof Trouble ? [] : events;

@@ -1,9 +1,7 @@
 #!/usr/bin/env python3
-"""join.py OUT.c INDEX.html STYLE.css SCRIPT.js...: the page as one C string.
+"""join.py OUT.c INDEX.html STYLE.css SCRIPT.js...: embeds the page in a C string.
 
-The style and the scripts take the place of <style></style> and <script></script>. The scripts become one, so they
-share their names.
-"""
+The style and the scripts replace <style></style> and <script></script>. The scripts share one scope."""
 import sys
 
 LINE = 100
@@ -15,7 +13,7 @@ def read(path: str) -> str:
 
 
 def quote(data: bytes) -> str:
-    """Octal escapes: they end after three digits, whatever follows."""
+    """Escapes in octal, because an octal escape ends after three digits regardless of what follows."""
     return "".join(chr(b) if 32 <= b < 127 and chr(b) not in '"\\?' else "\\%03o" % b for b in data)
 
 

@@ -1,9 +1,9 @@
-/* Is one node enough? */
+/* The Load view: whether one node is enough. */
 
 const LOAD_SERIES = ["loop_busy", "loop_wait", "memory_used", "turn_max", "errors", "commands", "clients", "net_in",
     "net_out"];
 
-/** How full the memory is: 0 to 1. A cache is full sooner or later, and makes room by itself: what it lacks is 0. */
+/** `lacks` is the memory pressure from 0 to 1. It is 0 for a cache, which is expected to fill up and evict. */
 function fullness(now) {
     const used = Number(now.used_memory), max = Number(now.maxmemory), machine = Number(now.total_system_memory);
     const limit = max || machine, share = limit ? used / limit : 0;
@@ -20,9 +20,9 @@ function timesMore(busy, memory) {
 }
 
 const INSTEAD = { keys: "SCAN", smembers: "SSCAN", hgetall: "HSCAN", hkeys: "HSCAN", hvals: "HSCAN" };
-const spent = { of: {}, heavy: null }; // by all commands, at the last look: { name: [calls, us] }
+const spent = { of: {}, heavy: null }; // command totals at the last refresh: { name: [calls, us] }
 
-/** The command that took most of the time since the last look, if each call is long: { name, share, each (s) }. */
+/** Returns the command that dominated since the last refresh, if its calls are slow: { name, share, each (s) }. */
 function heavyCommand(stats) {
     const now = Object.entries(stats).map(([key, text]) =>
         [key.replace("cmdstat_", ""), text.match(/\d+/g).slice(0, 2).map(Number)]);
@@ -47,7 +47,7 @@ function sayHeavy(heavy, slow) {
         instead ? `). Use ${instead} instead.` : "). Process fewer elements per call."];
 }
 
-/** No time is left, so nobody knows what this node could do without what takes it. */
+/** Summarizes a saturated node whose capacity is hidden by CPU contention or by one slow command. */
 function answerBusy(busy, wait, heavy, slow) {
     const works = `CPU utilization is ${percent(busy)}`, why = heavy && sayHeavy(heavy, slow);
     if (wait > busy || (wait > 0.1 && !heavy && busy <= 0.8))
@@ -56,7 +56,7 @@ function answerBusy(busy, wait, heavy, slow) {
     return heavy && answer("bad", "Not with these commands. ", works, ".", why);
 }
 
-/** busy, wait: shares of the time in which it had a processor, and in which it was ready but others had it. */
+/** `busy` and `wait` are the fractions of time that the event loop ran and that it waited for a CPU. */
 function answerLoad(busy, wait, memory, heavy, slow) {
     const full = busy + wait > 0.8 && answerBusy(busy, wait, heavy, slow);
     if (full)
@@ -78,7 +78,7 @@ function answerLoad(busy, wait, memory, heavy, slow) {
 
 const mastersOf = nodes => nodes.filter(n => n.role === "master" && n.busy !== null);
 
-/** Masters of a cluster that has more of them than it needs, or has one that is full. */
+/** Summarizes the total load of a cluster's masters, and says if one node could handle it. */
 function answerNodes(nodes) {
     const masters = mastersOf(nodes), busy = sum(masters.map(n => n.busy));
     const used = sum(masters.map(n => n["memory-bytes"]));
@@ -90,7 +90,7 @@ function answerNodes(nodes) {
         enough ? "in total. One master with replicas could handle this load." : "in total.");
 }
 
-/** A node that has met no other one does not know its address yet: the browser does. */
+/** A node that has not met another one does not know its address, so the page's host name is used. */
 function addressOf(node) {
     const ip = node.ip || location.hostname;
     return ip.includes(":") && !ip.startsWith("[") ? `[${ip}]:${node.port}` : `${ip}:${node.port}`;
@@ -102,7 +102,7 @@ function nodeLink(node, hash) {
     return port ? el("a", { href: `http://${name.slice(0, name.lastIndexOf(":"))}:${port}/${hash}` }, name) : name;
 }
 
-/** The role, and whether the figures beside it are old: each node of n tells its own once a second, or in n / 32 s. */
+/** Returns the role, with a warning if the metrics are stale. Each of n nodes reports every max(1, n / 32) seconds. */
 function roleOf(node, n) {
     const age = node["age-ms"] / 1000;
     return age > 10 + n / 8 ? el("span", { class: "bad" }, `${node.role}, no contact for ${duration(age)}`) : node.role;
@@ -145,7 +145,7 @@ const slowTable = slow => slow.length === 0 ? el("p", {}, "The slow log is empty
     ["Command", entry => el("code", {}, shortened(entry[3]))],
 ], slow);
 
-/** Four figures with their last 10 minutes. `minute` gives the newest values of a series. */
+/** Draws four metrics with their last 10 minutes. `minute` returns the newest values of a series. */
 function tiles(series, minute, memory) {
     const picture = (title, name, write, now, top, bad) => tile({ title, now: orUnknown(write)(now), bad,
         most: orUnknown(write)(highest(series[name])), values: series[name], top: top || highest(series[name]) });

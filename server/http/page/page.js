@@ -1,7 +1,7 @@
-/* The frame: which view is shown, and when it asks again. */
+/* The page frame: selects the view and refreshes it. */
 
 const $ = id => document.getElementById(id);
-const RETRY_MS = [2000, 5000]; // who waits for a restart sees it soon
+const RETRY_MS = [2000, 5000]; // short, so that a restart shows quickly
 const frame = { view: null, shown: null, sentinel: false, port: 0, timer: 0, run: 0, failures: 0, asked: 0, ahead: 0, told: "" };
 
 const VIEWS = ["load", "replicas", "slots", "plan", "history", "doctor"];
@@ -19,7 +19,7 @@ function showNotice(...text) {
         notice.replaceChildren(...text);
 }
 
-/** Who this is, above all views. */
+/** Shows the server's address, role and uptime above every view. */
 function showServer(now) {
     const name = `${location.hostname}:${now.tcp_port}`, up = duration(Number(now.uptime_in_seconds));
     const role = frame.sentinel ? "Sentinel" : now.role === "slave" ? "replica" : now.role;
@@ -39,13 +39,13 @@ function fill(parts) {
     if (frame.view.drawn)
         frame.view.drawn($("main"));
     const first = main.querySelector(".answer"), mark = frame.view.title + (first ? first.className : "");
-    if (first && $("said").dataset.mark !== mark) { // read aloud when the answer turns, not at each figure
+    if (first && $("said").dataset.mark !== mark) { // announce only when the verdict changes
         $("said").dataset.mark = mark;
         $("said").textContent = first.textContent;
     }
 }
 
-/** "User page has no permissions to run the 'slowlog|get' command" */
+/** Builds the ACL command that fixes "User page has no permissions to run the 'slowlog|get' command". */
 function grantOf(text) {
     const found = /^User (\S+) has no permissions to run the '(.+)' command/.exec(text);
     return found && command(`ACL SETUSER ${found[1]} +${found[2]}`);
@@ -65,7 +65,7 @@ function showTrouble(trouble) {
     }
 }
 
-/** How far the server's clock is ahead of this one, ms; only a new reply tells. Less than a second is its way here. */
+/** Updates the server's clock offset (ms) from a fresh reply. Offsets under a second are treated as latency. */
 function compareClocks(time) {
     const ahead = Number(time) / 1000 - Date.now();
     if (time !== frame.told)
@@ -98,7 +98,7 @@ async function refresh() {
         if (trouble instanceof Trouble)
             showTrouble(trouble);
         else
-            reportError(trouble); // a mistake in this page: the next try may do better
+            reportError(trouble); // a bug in this page; the next refresh may succeed
         frame.failures += trouble.kind === "away";
     }
     const wait = frame.failures ? RETRY_MS[Math.min(frame.failures, RETRY_MS.length) - 1] : frame.view.every;
@@ -107,7 +107,7 @@ async function refresh() {
 }
 
 $("skip").onclick = event => {
-    event.preventDefault(); // the address names the view
+    event.preventDefault(); // the URL fragment selects the view
     $("main").focus();
 };
 addEventListener("hashchange", () => {

@@ -1,5 +1,5 @@
-/* What would a rebalance do? As tools/slots/plan.c in small: the heaviest slots of this node go to whoever has least.
- * Only the slots of this node are known one by one, of the others the sums: so each node's page plans what it gives. */
+/* The Plan view: previews a rebalance. A simplified tools/slots/plan.c moves this node's heaviest slots to the least
+ * loaded masters. Only this node's slots are known individually, so the page plans only moves away from it. */
 
 const planned = { by: "memory" };
 
@@ -21,17 +21,17 @@ function makePlan(nodes, me, slots, heaviestElsewhere = 0) {
     return { moves, load, before, after: overMean(), bound: mean ? bound / mean : 1 };
 }
 
-/** A file for `ouro-slots run`. */
+/** Formats a plan file for `ouro-slots run`. */
 const planFile = (nodes, me, moves) => ["ouro-slots plan 1",
     ...[nodes[me], ...nodes.filter((_, i) => i !== me)].map(seed => `seed ${seed.ip} ${seed.port}`),
     ...moves.map(move => `move ${move.slot} ${nodes[me].id} ${nodes[move.to].id}`), ""].join("\n");
 
-/* Below this no master has enough to be worth a move. Of the other masters the memory of the whole process is known:
- * what that needs beside the data differs by some 100 KB. */
+/* Loads below these values are not worth moving. Other masters report only the memory of their whole process, whose
+ * overhead varies by a few hundred KB. */
 const TOO_LITTLE = { memory: 1 << 20, cpu: 0.01 };
 
-/** Masters with what they have of the measure. What a process needs beside its slots is known of this one only, and
- * taken to be the same in all. */
+/** Returns the masters with their load. The memory overhead outside of slots is known only for this node and is assumed
+ * to be the same on all. */
 function loadsOf(cluster, by) {
     const masters = cluster.nodes.filter(node => node.role === "master" && node.slots > 0 && node.busy !== null);
     const own = masters.find(node => node.id === cluster.me), total = cluster.map.total;
@@ -40,7 +40,8 @@ function loadsOf(cluster, by) {
         node === own ? total : Math.max(0, node["memory-bytes"] - beside) }));
 }
 
-/** Tells that loadsOf estimates. A master with many clients or a large backlog seems to have more data than it has. */
+/** Notes that loadsOf estimates. A master with many clients or a large backlog appears to have more data than it
+ * has. */
 const estimateNote = (nodes, me, by) => by === "memory" && nodes.length > 1 && el("p", { class: "small" },
     "The data sizes of the other masters are estimated from their memory usage. To measure them, run ",
     command(`ouro-slots plan ${addressOf(nodes[me])} --by memory`));

@@ -1,7 +1,7 @@
-/* How far behind are the replicas? */
+/* The Replicas view: replication lag. */
 
-const LATE = 1; // s: older data are worth a look
-const SILENT_MS = 3000; // a replica is heard each second
+const LATE = 1; // lag in seconds that is highlighted
+const SILENT_MS = 3000; // a replica acknowledges every second
 let lastOffset = null; // of the master's stream: { at (ms), offset, rate (bytes/s) }
 
 function streamRate(offset) {
@@ -18,7 +18,7 @@ const isLate = replica => replica.state !== "online" || ageOf(replica) === null 
 const isSilent = replica => replica.state === "online" && replica.ack_age_ms > SILENT_MS;
 const ageText = age => age === null ? "unknown" : age < 0.001 ? "up to date" : duration(age);
 
-/** "10.0.0.3:6379=84,...": replicas that left, and the seconds since then. */
+/** Parses "10.0.0.3:6379=84,...": replicas that left, with the seconds since then. */
 const goneIn = text => (text || "").split(",").filter(Boolean).map(entry => {
     const at = entry.lastIndexOf("=");
     return { name: entry.slice(0, at), seconds: Number(entry.slice(at + 1)) };

@@ -1,12 +1,12 @@
 "use strict";
-/* Commands and their replies. The server answers RESP3 as it is:
+/* Sends commands to /r and parses the RESP3 replies:
  * https://github.com/redis/redis-specifications/blob/master/protocol/RESP3.md */
 
 const utf8 = new TextDecoder();
 const asText = bytes => utf8.decode(bytes);
 const asBytes = bytes => Array.from(bytes, byte => String.fromCharCode(byte)).join("");
 
-/** Why a question has no answer. kind: "right", "login", "refused", "away". */
+/** A failed request. `kind` is "right" (no permission), "login", "refused" (error reply) or "away" (unreachable). */
 class Trouble extends Error {
     constructor(kind, text) {
         super(text);
@@ -14,7 +14,7 @@ class Trouble extends Error {
     }
 }
 
-/** The value of a reply. `text` makes strings of bytes. */
+/** Parses a reply. `text` converts bytes to strings. */
 function parseReply(bytes, text = asText) {
     let at = 0;
     const take = n => bytes.subarray(at, at += n);
@@ -61,12 +61,12 @@ async function askNow(words, text) {
     throw new Trouble(kinds[answer.status] || "refused", asText(body).trim());
 }
 
-/* Answers are kept: what several pictures need is asked once, and a missing right is not tried again each second. */
+/* Replies are cached, so that charts share requests and a denied command is not retried every second. */
 const kept = new Map();
 const REFUSAL_MS = 60000;
 const FORGET_MS = 120000; // longer than any age
 
-/** The reply to a command, at most `age` ms old. */
+/** Returns the reply to a command, from the cache if it is at most `age` ms old. */
 function ask(age, words, text) {
     const key = words.join(" "), old = kept.get(key), now = Date.now();
     if (old && now - old.at < (old.refused ? REFUSAL_MS : age))
@@ -83,7 +83,7 @@ function ask(age, words, text) {
     return entry.reply;
 }
 
-/** As ask, but trouble with this command alone is a value, to be said where the answer would be. */
+/** Like ask, but returns errors that affect only this command, so that they can be shown in place of the reply. */
 async function tryAsk(age, words, text) {
     try {
         return await ask(age, words, text);

@@ -1,4 +1,4 @@
-/* Of a Sentinel: are its masters up? */
+/* The Masters view of a Sentinel. */
 
 /** "name=mymaster,status=ok,address=127.0.0.1:6379,slaves=1,sentinels=3" */
 const fieldsOf = text => Object.fromEntries(text.split(",").map(field => field.split("=")));

@@ -1,4 +1,4 @@
-/* Which slots and nodes are hot? And what would a rebalance do? */
+/* The Slots view: the load of each slot and node. */
 
 const SLOTS = 16384, SIDE = 128;
 const MEASURES = {
@@ -12,7 +12,7 @@ const MEASURES = {
 const measureChoice = (chosen, measures, onchange) => el("label", {}, "By ", el("select", { onchange },
     measures.map(name => el("option", { value: name, selected: name === chosen }, MEASURES[name][0]))));
 
-/** The masters, and whose each slot is (its index, or -1). */
+/** Returns the masters and, for each slot, its owner's index or -1. */
 function ownersOf(shards) {
     const owner = new Int16Array(SLOTS).fill(-1);
     const masters = shards.filter(shard => shard.slots.length).map((shard, i) => {
@@ -23,7 +23,7 @@ function ownersOf(shards) {
     return { owner, masters };
 }
 
-/** What a byte of CLUSTER SLOT-MAP stands for. */
+/** Decodes a slot's byte of CLUSTER SLOT-MAP. */
 const weightOf = (map, slot) => {
     const b = map.map.charCodeAt(slot);
     return b && (map.heaviest + 1) ** (b / 255) - 1;
@@ -104,7 +104,8 @@ function mapPoint(event, cluster) {
     moveCursor(event.target, cluster, row * SIDE + column);
 }
 
-/** The heaviest slot of all masters, its node and its share of their work; undefined where there is next to none. */
+/** Returns the cluster's hottest slot, its node and its share of the load, or undefined if the cluster is nearly
+ * idle. */
 function heaviestOfAll(masters) {
     const busy = sum(masters.map(n => n.busy));
     const [heavy] = masters.filter(n => n["heaviest-slot"] !== null)
@@ -115,7 +116,7 @@ function heaviestOfAll(masters) {
 
 const heavyIn = cluster => heaviestOfAll(cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes));
 
-/** No number of masters makes the share of a slot smaller. */
+/** Summarizes the hottest slot, whose share limits how many masters are useful. */
 function answerSlots(cluster) {
     const masters = cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes), heavy = heavyIn(cluster);
     if (!heavy)
@@ -138,7 +139,7 @@ function mapOfSlots(cluster, what, said) {
             shown.cursor === null ? hint : describeSlot(cluster, shown.cursor)));
 }
 
-/** What names the hash tags of the heaviest slot, by time that of the answer: the page sees no keys. */
+/** Shows the command that lists the top slot's hash tags, because the page cannot read keys. */
 function tagsOfHeaviest(cluster, by) {
     const metric = by === "reads" || by === "writes" ? "ops" : by, heavy = by === "cpu" && heavyIn(cluster);
     const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.masters[cluster.mine];

@@ -1,8 +1,8 @@
-/* Numbers, times and elements. Text of users gets into the page only as text nodes. */
+/* Formats numbers and times, and builds elements. User-supplied text enters the page only as text nodes. */
 
 const grouped = new Intl.NumberFormat("en-US");
 
-/** Two digits that count: 0.12, 3.1, 41, 41,200. */
+/** Formats with at least two significant digits: 0.12, 3.1, 41, 41,200. */
 function number(v) {
     if (v === 0 || Math.abs(v) >= 10)
         return grouped.format(Math.round(v));
@@ -13,14 +13,14 @@ function withUnit(v, units, step) {
     let i = 0;
     while (i < units.length - 1 && Math.abs(v) >= step * 0.9995)
         v /= step, i++;
-    return number(v) + "\u00a0" + units[i]; // no line ends between them
+    return number(v) + "\u00a0" + units[i]; // a no-break space
 }
 
 const bytes = v => withUnit(v, ["B", "KB", "MB", "GB", "TB"], 1024);
 const percent = v =>
     (v > 0 && v < 0.0005 ? "< 0.1" : number(v < 0.1 ? Math.round(v * 1000) / 10 : v * 100)) + "%";
 
-/** Of seconds: "2.1 ms", "6.5 s", "4 min", "3 h", "12 days". */
+/** Formats seconds: "2.1 ms", "6.5 s", "4 min", "3 h", "12 days". */
 function duration(s) {
     const units = [["days", 86400], ["h", 3600], ["min", 60]], long = units.find(([, length]) => s >= 2 * length);
     if (long)
@@ -54,7 +54,7 @@ function make(node, props, children) {
 const el = (name, props, ...children) => make(document.createElement(name), props, children);
 const svg = (name, props, ...children) => make(document.createElementNS(SVG, name), props, children);
 
-/** Makes `old` look like `now`, and keeps what is the same: the focus, a selection, a place in a list. */
+/** Updates `old` in place to match `now`, which preserves focus, selection and scroll position. */
 function patch(old, now) {
     if (old.nodeType !== now.nodeType || old.nodeName !== now.nodeName) {
         old.replaceWith(now);
@@ -80,21 +80,22 @@ function patch(old, now) {
 
 /* ---- parts of all views ---- */
 
-/** By name: title, question, every (ms), show(refresh): its elements, the sentence that answers first; drawn(main). */
+/** The views by name: title, question, every (refresh ms), show(refresh) for the elements, and an optional
+ * drawn(main). */
 const views = {};
 
-/** The first thing to read. mark: "good", "note", "bad". */
+/** Builds a view's one-sentence summary. `mark` is "good", "note" or "bad". */
 const answer = (mark, ...text) =>
     el("p", { class: "answer " + mark }, el("span", { class: "mark", "aria-hidden": "true" }), ...text);
 
-/** What can't be shown, and why: never a zero instead. */
+/** Explains why something cannot be shown, instead of showing a zero. */
 const missing = (what, trouble) => el("p", { class: "missing" }, what + ": " + trouble.message);
 
-/** What a reply of tryAsk shows. */
+/** Renders a result of tryAsk, or its error. */
 const orMissing = (what, reply, show) => reply instanceof Trouble ? missing(what, reply) : show(reply);
 
-/** columns: [title, of a row, "number" or nothing]. On narrow screens each row becomes a block, which takes the meaning
- * from the elements: so the roles are named. */
+/** A column is [title, function of a row, optional "number"]. On narrow screens, rows are styled as blocks, which
+ * removes their table semantics, so the ARIA roles are explicit. */
 function table(caption, columns, rows) {
     return el("table", { role: "table" }, el("caption", {}, caption),
         el("thead", { role: "rowgroup" }, el("tr", { role: "row" },
@@ -104,7 +105,7 @@ function table(caption, columns, rows) {
                 el("td", { role: "cell", "data-title": title, class: kind }, of(row)))))));
 }
 
-/** Copies; without a secure connection browsers refuse, and the text is selected instead. */
+/** Copies the text to the clipboard. Browsers forbid that without HTTPS; the text is then selected instead. */
 async function copy(button, text, shown) {
     const before = button.dataset.text || button.textContent;
     button.dataset.text = before;

@@ -1,6 +1,7 @@
-"""Templates of what came after Redis 7.2, for newer.py: (weight, makers, template). Makers: r: Redis 8.6 has it, v: Valkey
-9.1 has it. Plain commands are among them, so that there is something to work on. Nothing depends on the time: fields
-of hashes expire in the far future, CLAIM finds new entries only."""
+"""Command templates newer than Redis 7.2, for newer.py: (weight, makers, template).
+
+In makers, r means that Redis 8.6 has the command and v that Valkey 9.1 has it. Older commands are included to create
+data. Nothing depends on time: hash fields expire in the far future, and CLAIM finds only new entries."""
 
 ROWS = [
     (8, "rv", "SET {ks} {w}"), (4, "rv", "SET {ks} 12345"), (4, "rv", "GET {ks}"), (1, "rv", "RPUSH {ks} a"),

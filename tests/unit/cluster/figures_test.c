@@ -1,4 +1,4 @@
-/* How busy nodes are: what goes over the wire, who is told, and what is kept of it. */
+/* Load metrics on the cluster bus: their encoding, which nodes receive them, and what is stored. */
 #include "tests/unit/cluster/harness.h"
 
 static const struct cluster_figures some = {

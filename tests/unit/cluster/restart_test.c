@@ -1,4 +1,4 @@
-/* Clusters that are stopped and started as a whole: how long after the start nobody serves, and what is lost. */
+/* Restarting a whole cluster: how long it is unavailable afterwards, and what is lost. */
 #include "tests/unit/cluster/world.h"
 
 #define TIMEOUT 15000 /* the default, with which waiting for it hurts */

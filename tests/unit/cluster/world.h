@@ -1,4 +1,4 @@
-/* The one virtual cluster of a test program. */
+/* The single simulated cluster of a test program. */
 #pragma once
 
 #include <criterion/criterion.h>

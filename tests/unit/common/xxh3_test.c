@@ -1,4 +1,4 @@
-/* XXH3: what DIGEST of Redis 8.6 answers at the lengths around which the procedure changes. */
+/* XXH3 matches DIGEST of Redis 8.6 around the input lengths at which the algorithm changes. */
 #include <criterion/criterion.h>
 
 #include "common/xxh3.h"

@@ -1,4 +1,4 @@
-/* Halts: what follows from a command that a replica can't execute, and from a snapshot that it can't read. */
+/* Replication halts after a command that a replica cannot execute or a snapshot that it cannot read. */
 #include "tests/unit/replication/bench.h"
 
 static struct repl_view view(struct bench *b)

@@ -1,4 +1,4 @@
-/* What GET /r runs: commands that change nothing, with arguments that keep them short. */
+/* GET /r accepts only read-only commands, with arguments that keep them fast. */
 #include "server/http/http_reads.h"
 
 #include <criterion/criterion.h>

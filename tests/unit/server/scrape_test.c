@@ -1,5 +1,5 @@
-/* What a step of /metrics looks at. Time can't be tested, but work can: slots and clients lie in memory that can't be
- * read during a step, and each part of it that the step needs all the same is counted and given back. */
+/* Bounds the work of each /metrics step. Time cannot be tested reliably, so the memory of slots and clients is made
+ * unreadable during a step, and each part that the step touches is counted and made readable again. */
 #include "server/http/scrape.h"
 
 #include <signal.h>

@@ -1,4 +1,4 @@
-/* Sides: which rules and files make one, and the words for those that don't. */
+/* tls_side_new: which settings and files it accepts, and its error messages. */
 #include <criterion/criterion.h>
 #include <errno.h>
 

@@ -1,4 +1,4 @@
-/* The byte machine: joined with itself in memory, and with OpenSSL as any other peer uses it. */
+/* The TLS state machine, connected in memory to itself and to an ordinary OpenSSL peer. */
 #include <criterion/criterion.h>
 #include <inttypes.h>
 #include <openssl/err.h>

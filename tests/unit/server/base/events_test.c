@@ -1,4 +1,4 @@
-/* The ring of events: what is merged, what is cut, what clients' names can't do. */
+/* The event ring: merging, truncation, and escaping of client names. */
 #include <criterion/criterion.h>
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Fields of hashes that expire: replies, events and effects. Replies are those on which Redis 8.6 and Valkey 9.1
- * agree, or Redis' where they differ. */
+/* Hash field expiry: replies, notifications and propagation. Replies are those of Redis 8.6, which mostly agrees with
+ * Valkey 9.1. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
-/* XDELEX, XACKDEL, XADD and XTRIM with KEEPREF, DELREF and ACKED: replies and events as Redis 8.6 gives them, effects
- * that Redis 7.0 reads. */
+/* XDELEX, XACKDEL, XADD and XTRIM with KEEPREF, DELREF and ACKED. Replies and notifications match Redis 8.6, and the
+ * propagated commands are valid in Redis 7.0. */
 #include <criterion/criterion.h>
 
 #include "harness.h"

@@ -1,5 +1,5 @@
-/* DIGEST, DELEX, DELIFEQ, MSETEX: replies and events as Redis 8.6 and Valkey 9.1 give them, effects that Redis 7.0
- * reads. */
+/* DIGEST, DELEX, DELIFEQ and MSETEX. Replies and notifications match Redis 8.6 and Valkey 9.1, and the propagated
+ * commands are valid in Redis 7.0. */
 #include <criterion/criterion.h>
 
 #include "harness.h"

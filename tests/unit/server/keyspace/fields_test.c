@@ -1,4 +1,4 @@
-/* Hashes whose fields expire, in a keyspace: fields go when they are due, whatever happens to the key meanwhile. */
+/* Hash field expiry in the keyspace: fields are deleted on time, whatever happens to the key meanwhile. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 

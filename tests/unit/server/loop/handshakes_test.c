@@ -1,4 +1,4 @@
-/* Handshakes and their thread: who is served when, by count. Clients are there before the loop looks at any of them. */
+/* The order in which TLS handshakes are served, measured in steps. All clients connect before the loop runs. */
 #include "tests/unit/server/loop/harness.h"
 
 #include <sys/wait.h>

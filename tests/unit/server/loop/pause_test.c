@@ -1,4 +1,4 @@
-/* Output that is held, input that is paused, over both backends. */
+/* Holding output and pausing input, on both backends. */
 #include "tests/unit/server/loop/harness.h"
 
 #ifdef SECURE

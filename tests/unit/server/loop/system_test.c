@@ -1,4 +1,4 @@
-/* What is read of the machine and the container, from made-up files of the kernel's. */
+/* Reading machine and container limits from synthetic kernel files. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

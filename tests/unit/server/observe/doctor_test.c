@@ -1,4 +1,4 @@
-/* Each check of DOCTOR on made-up facts: it holds when its condition does, and not when all is well. */
+/* Each DOCTOR check on synthetic facts: it fires when its condition holds, and not on a healthy server. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

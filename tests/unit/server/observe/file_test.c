@@ -1,4 +1,4 @@
-/* The file of the history: what is read of good ones, of those of other versions, and of bad ones. */
+/* Reading history files that are valid, from other versions, or damaged. */
 #include "server/observe/file.h"
 
 #include <criterion/criterion.h>

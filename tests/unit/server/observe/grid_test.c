@@ -1,4 +1,4 @@
-/* Points over time, of a history that was made up: where seconds end and minutes begin, restarts, clocks. */
+/* Resampling a synthetic history: the boundary between minutes and seconds, restarts, and clock jumps. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The sampler of slots, in the loop's thread of a node that owns all of them. */
+/* The slot ranking, run in the event loop of a node that owns all slots. */
 #include "server/observe/heavy_slots.h"
 
 #include <math.h>

@@ -1,4 +1,4 @@
-/* The rings of the history: what is kept, what a minute says. */
+/* The history's rings: retention and per-minute summaries. */
 #include <criterion/criterion.h>
 
 #include "common/alloc.h"

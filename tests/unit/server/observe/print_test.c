@@ -1,4 +1,4 @@
-/* ouro-server --history, on files that were made up. */
+/* ouro-server --history on synthetic files. */
 #include <criterion/criterion.h>
 #include <criterion/redirect.h>
 #include <stdio.h>

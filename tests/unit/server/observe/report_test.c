@@ -1,4 +1,4 @@
-/* The report of a made-up night: which series it shows, how it looks, what it does with odd texts. */
+/* Reports on a synthetic history: the choice of series, the layout, and escaping of unusual text. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The row of a second: what requests do to its figures, two seconds apart by a clock of the test. */
+/* How requests change the sampled metrics, with samples two seconds apart on a test clock. */
 #include "server/observe/sampler.h"
 
 #include <criterion/criterion.h>

@@ -1,4 +1,4 @@
-/* Times as people write them. */
+/* Parsing the times that HISTORY accepts. */
 #include <criterion/criterion.h>
 #include <dlfcn.h>
 #include <stdatomic.h>

@@ -1,5 +1,5 @@
-/* RDB files and DUMP payloads of Redis 7.4 to 8.10 and of Valkey 9: their dialects, what they have and we do not, and
- * listpacks that they write otherwise. */
+/* RDB files and DUMP payloads of Redis 7.4 to 8.10 and Valkey 9: their dialects, unsupported content, and listpacks
+ * that they encode differently. */
 #include "describe.h"
 
 #include "common/crc64.h"

@@ -1,4 +1,4 @@
-/* Replies go to the client whose command runs, also when others are written to in its middle. */
+/* Replies go to the client whose command is running, even if the command also writes to other clients. */
 #include <criterion/criterion.h>
 #include <signal.h>
 

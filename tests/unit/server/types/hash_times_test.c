@@ -1,4 +1,4 @@
-/* Fields that expire: each change does what a plain list of fields, values and times does. */
+/* Hash field expiry: each operation matches a simple model, a list of fields, values and times. */
 #include "common/alloc.h"
 #include "common/table.h"
 #include "model.h"

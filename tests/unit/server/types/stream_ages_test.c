@@ -1,4 +1,4 @@
-/* The pending entries of a group by age, against a search through all of them. */
+/* A group's pending entries ordered by age, checked against a linear search. */
 #include <criterion/criterion.h>
 
 #include "common/alloc.h"
