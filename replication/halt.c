@@ -16,7 +16,7 @@
 
 #include "replication/inner.h"
 
-#define LOOK_MS   5000                  /* interval for polling the master's run_id */
+#define POLL_MS   5000                  /* interval for polling the master's run_id */
 #define PAUSE_MIN (60 * SECOND_MS)
 #define PAUSE_MAX (15 * 60 * SECOND_MS)
 #define MEMORY_MS (60 * 60 * SECOND_MS) /* the backoff resets after this long without a halt */
@@ -104,7 +104,7 @@ bool halt_asks(const struct repl *r)
 bool halt_refuses(struct repl *r)
 {
     struct link *l = &r->link;
-    omit_look(r);
+    omit_check_run_id(r);
     if (!waits(r))
         return false;
     const char *run_id = l->info.run_id;
@@ -117,7 +117,7 @@ bool halt_refuses(struct repl *r)
         memcpy(l->halt.run_id, run_id, sizeof(l->halt.run_id));
     repl_link_close(r);
     if (l->halt.until != REPL_NEVER)
-        l->retry_at = sooner(l->halt.until, r->env.now + LOOK_MS);
+        l->retry_at = sooner(l->halt.until, r->env.now + POLL_MS);
     return true;
 }
 

@@ -517,7 +517,7 @@ void omit_loaded(struct repl *, bool lacks);
 void omit_end(struct repl *);
 void omit_tick(struct repl *);                       /* in the stream */
 msec_t omit_deadline(const struct repl *);
-void omit_look(struct repl *);                       /* before PSYNC */
+void omit_check_run_id(struct repl *);                       /* before PSYNC */
 void omit_interrupted(struct repl *);
 msec_t omit_left(const struct repl *, msec_t now);   /* until the next copy */
 size_t omit_save(const struct repl *, char *text);   /* a word for files, at most REPL_OMIT_TEXT bytes; 0: none */

@@ -133,7 +133,7 @@ void omit_tick(struct repl *r)
 }
 
 /* Call before PSYNC. A new master process may no longer have the unsupported value. */
-void omit_look(struct repl *r)
+void omit_check_run_id(struct repl *r)
 {
     struct omit *o = &r->link.omit;
     const char *run_id = r->link.info.run_id;

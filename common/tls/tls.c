@@ -139,7 +139,7 @@ static enum tls_fault fault_of(unsigned long error)
     case SSL_R_NO_SHARED_CIPHER:
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION: return TLS_FAULT_VERSION;
     case SSL_R_WRONG_VERSION_NUMBER:
-    case SSL_R_HTTP_REQUEST: return TLS_FAULT_PLAIN;
+    case SSL_R_HTTP_REQUEST: return TLS_FAULT_NOT_TLS;
     default: return reason > SSL_AD_REASON_OFFSET ? TLS_FAULT_REFUSED : TLS_FAULT_OTHER;
     }
 }

@@ -78,7 +78,7 @@ enum tls_fault {
     TLS_FAULT_CERTIFICATE,    /* the peer's certificate failed verification */
     TLS_FAULT_REFUSED,        /* the peer sent an alert, usually because it rejects our certificate */
     TLS_FAULT_VERSION,        /* no protocol version or cipher in common */
-    TLS_FAULT_PLAIN,          /* the peer does not speak TLS */
+    TLS_FAULT_NOT_TLS,        /* the peer does not speak TLS */
     TLS_FAULTS
 };
 enum tls_fault tls_fault(const struct tls *); /* the category of the failure */

@@ -45,10 +45,10 @@ struct certificates {
     struct renewal *renewal;  /* the automatic reload in progress, or NULL */
     struct renewal *prepared; /* between the two phases of CONFIG SET, or NULL */
     struct sides sides;
-    uint64_t loaded, seen; /* file fingerprints at the last load attempt and at the last check */
-    usec_t looked_at, next_warning; /* monotonic */
-    int64_t loaded_at;              /* Unix seconds */
-    int64_t retry_at;               /* Unix seconds at which the rejected certificate becomes valid, or 0 */
+    uint64_t loaded, seen;           /* file fingerprints at the last load attempt and at the last check */
+    usec_t checked_at, next_warning; /* monotonic */
+    int64_t loaded_at;               /* Unix seconds */
+    int64_t retry_at;                /* Unix seconds at which the rejected certificate becomes valid, or 0 */
 };
 
 static bool is_set(const char *text)
@@ -420,9 +420,9 @@ void certificates_cron(struct certificates *c)
         return;
     if (now >= c->next_warning)
         warn(c);
-    if (t->auto_reload_interval == 0 || now - c->looked_at < t->auto_reload_interval * (usec_t)1000000)
+    if (t->auto_reload_interval == 0 || now - c->checked_at < t->auto_reload_interval * (usec_t)1000000)
         return;
-    c->looked_at = now;
+    c->checked_at = now;
     uint64_t sum = fingerprint(t);
     bool settled = sum == c->seen;
     c->seen = sum;
@@ -479,7 +479,7 @@ void certificates_info(const struct certificates *c, struct buf *b)
         [TLS_FAULT_CERTIFICATE] = "tls_errors_bad_certificate",
         [TLS_FAULT_REFUSED] = "tls_errors_refused",
         [TLS_FAULT_VERSION] = "tls_errors_version",
-        [TLS_FAULT_PLAIN] = "tls_errors_plain",
+        [TLS_FAULT_NOT_TLS] = "tls_errors_plain",
         [TLS_FAULT_OTHER] = "tls_errors_other",
     };
     for (int i = 0; i < TLS_FAULTS; i++)

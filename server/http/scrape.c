@@ -36,9 +36,9 @@ void scrape_open(struct scrape *s, const struct family *f, int n, const struct m
 
 bool scrape_each(struct scrape *s, int families, int items, scrape_item_fn *item)
 {
-    enum { BETWEEN_LOOKS = 8, BUDGET_US = 100 };
+    enum { BETWEEN_CLOCK_READS = 8, BUDGET_US = 100 };
     usec_t end = clock_monotonic_us() + BUDGET_US;
-    for (int i = 1; s->family < families && (i % BETWEEN_LOOKS || clock_monotonic_us() < end); i++) {
+    for (int i = 1; s->family < families && (i % BETWEEN_CLOCK_READS || clock_monotonic_us() < end); i++) {
         if (s->item < items)
             item(s, s->family, s->item++);
         if (s->item < items)
@@ -385,7 +385,7 @@ static bool certificates(struct scrape *s)
 static scrape_step_fn *const steps[] = {
     server, clients, memory, persistence, stats, replication, cpu, cluster, sentinel, databases,
     errors, configuration, command_logs, limits, spikes, certificates, scrape_replicas,
-    scrape_libraries, scrape_turns, scrape_watched, scrape_own, scrape_look_at_slots,
+    scrape_libraries, scrape_turns, scrape_history, scrape_own, scrape_scan_slots,
     scrape_heavy_slots, scrape_slots, scrape_sentinel, scrape_findings, scrape_requests,
     scrape_commands, scrape_percentiles, scrape_histograms,
 };

@@ -50,6 +50,6 @@ scrape_step_fn scrape_commands, scrape_percentiles, scrape_histograms;
 scrape_step_fn scrape_sentinel; /* scrape_sentinel.c */
 /* scrape_own.c: Ouro-specific metrics */
 scrape_step_fn scrape_own, scrape_replicas, scrape_libraries, scrape_requests, scrape_findings;
-scrape_step_fn scrape_turns, scrape_watched; /* scrape_watch.c */
+scrape_step_fn scrape_turns, scrape_history; /* scrape_history.c */
 /* scrape_slots.c, in this order */
-scrape_step_fn scrape_look_at_slots, scrape_heavy_slots, scrape_slots;
+scrape_step_fn scrape_scan_slots, scrape_heavy_slots, scrape_slots;

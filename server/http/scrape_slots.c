@@ -20,7 +20,7 @@ static const struct keyspace *data_of(const struct scrape *s)
 
 /* Runs a complete scan of the slots, one step per call. The rankings are copied so that all families use the same
  * ones. */
-bool scrape_look_at_slots(struct scrape *s)
+bool scrape_scan_slots(struct scrape *s)
 {
     struct heavy_slots *h = node_heavy_slots(s->node);
     if (!h)

@@ -12,7 +12,7 @@
  *          freed
  *
  * LINGERING is there because closing a socket with unread input makes the kernel send RST, which
- * can destroy the last reply before the peer read it. Refused peers skip it: parting.c keeps their
+ * can destroy the last reply before the peer read it. Refused peers skip it: close_delay.c keeps their
  * sockets. The owner hears `closed` once, at the end of the turn in which CLOSING or LINGERING
  * began; only a receive into the owner's own memory delays that until the kernel gave it back. */
 #include "server/loop/loop.h"
@@ -111,8 +111,8 @@ void conn_free(struct conn *c)
     s->generation = (s->generation + 1) & GENERATION_MASK;
     s->next_free = io->free_slot;
     io->free_slot = c->index;
-    if (c->flags & CONN_PARTING)
-        parting_add(io, c->fd);
+    if (c->flags & CONN_CLOSE_DELAY)
+        close_delay_add(io, c->fd);
     else if (c->fd >= 0)
         (void)close(c->fd);
     listener_unref(c->listener);
@@ -225,8 +225,8 @@ static void output_finished(struct conn *c)
         return;
     }
     if (!(c->flags & (CONN_EOF | CONN_OWNED))) /* refused */
-        c->flags |= CONN_PARTING;
-    if (c->flags & (CONN_EOF | CONN_PARTING)) {
+        c->flags |= CONN_CLOSE_DELAY;
+    if (c->flags & (CONN_EOF | CONN_CLOSE_DELAY)) {
         conn_end(c, 0);
         return;
     }
@@ -345,7 +345,7 @@ static bool takes_reserve(struct io *io, int *fd)
     if (*fd < io->fd_end || getrlimit(RLIMIT_NOFILE, &limit) < 0)
         return false;
     io->fd_end = limit.rlim_cur < INT_MAX ? (int)limit.rlim_cur - LOOP_FILES : INT_MAX;
-    if (*fd < io->fd_end || parting_gives_way(io, fd))
+    if (*fd < io->fd_end || close_delay_reuse_fd(io, fd))
         return false;
     listener_log_error(io, EMFILE);
     return true;

@@ -51,14 +51,14 @@ static struct step *take_first(void)
 
 static void give_back(struct step *s)
 {
-    struct step_desk *desk = s->desk;
-    struct step *before = atomic_load(&desk->done);
+    struct step_results *results = s->results;
+    struct step *before = atomic_load(&results->done);
     do {
         s->next = before;
-    } while (!atomic_compare_exchange_weak(&desk->done, &before, s));
+    } while (!atomic_compare_exchange_weak(&results->done, &before, s));
     if (!before) /* otherwise a wakeup is already pending */
-        io_wake(desk->io);
-    atomic_fetch_sub(&desk->away, 1); /* must be last: the loop may free the structure after this */
+        io_wake(results->io);
+    atomic_fetch_sub(&results->in_flight, 1); /* must be last: the loop may free the structure after this */
 }
 
 static void do_steps(void)
@@ -67,7 +67,7 @@ static void do_steps(void)
         struct step *s = take_first();
         if (!atomic_load(&s->dropped))
             step_do(s);
-        if (s->desk)
+        if (s->results)
             give_back(s);
         else
             step_free(s);
@@ -91,25 +91,25 @@ static void put_last(struct step *s)
     pthread_mutex_unlock(&lock);
 }
 
-void step_do_aside(struct step *s, struct step_desk *desk)
+void step_submit(struct step *s, struct step_results *results)
 {
-    s->desk = desk;
-    atomic_fetch_add(&desk->away, 1);
+    s->results = results;
+    atomic_fetch_add(&results->in_flight, 1);
     put_last(s);
 }
 
-struct step *steps_done(struct step_desk *desk)
+struct step *steps_done(struct step_results *results)
 {
-    return atomic_load_explicit(&desk->done, memory_order_relaxed) ? atomic_exchange(&desk->done, NULL) : NULL;
+    return atomic_load_explicit(&results->done, memory_order_relaxed) ? atomic_exchange(&results->done, NULL) : NULL;
 }
 
-void steps_wait(struct step_desk *desk)
+void steps_wait(struct step_results *results)
 {
-    while (helper_runs(&thread) && atomic_load(&desk->away))
+    while (helper_runs(&thread) && atomic_load(&results->in_flight))
         (void)nanosleep(&(struct timespec){ .tv_nsec = 100 * 1000 }, NULL);
 }
 
-void tls_free_aside(struct tls *t)
+void tls_free_in_thread(struct tls *t)
 {
     if (!t || !helper_runs(&thread)) {
         tls_free(t);

@@ -10,10 +10,10 @@
 struct io;
 
 /* Collects the finished steps of one event loop. */
-struct step_desk {
+struct step_results {
     struct io *io; /* woken when a step finishes */
     _Atomic(struct step *) done;
-    atomic_uint away;
+    atomic_uint in_flight;
 };
 
 struct step {
@@ -28,7 +28,7 @@ struct step {
     enum tls_state state;
     usec_t took;         /* CPU time */
     atomic_bool dropped; /* the connection closed, so the step is skipped unless it has started */
-    struct step_desk *desk;
+    struct step_results *results;
     struct step *next;
 };
 
@@ -36,7 +36,7 @@ void step_do(struct step *);   /* runs the step in the calling thread */
 void step_free(struct step *); /* also frees what the step owns */
 
 bool steps_have_thread(void); /* starts the thread if necessary; false if that failed, which is permanent */
-void step_do_aside(struct step *take, struct step_desk *);
-struct step *steps_done(struct step_desk *); /* takes the list of finished steps */
-void steps_wait(struct step_desk *);         /* blocks until all steps have finished */
-void tls_free_aside(struct tls *take);
+void step_submit(struct step *take, struct step_results *);
+struct step *steps_done(struct step_results *); /* takes the list of finished steps */
+void steps_wait(struct step_results *);         /* blocks until all steps have finished */
+void tls_free_in_thread(struct tls *take);

@@ -24,7 +24,7 @@ enum {
 
 void handshakes_init(struct io *io, struct secures *all)
 {
-    all->desk.io = io;
+    all->results.io = io;
     list_init(&all->dialing);
     list_init(&all->begun);
     list_init(&all->hellos);
@@ -123,7 +123,7 @@ static struct step *begin(struct secure *s)
 }
 
 /* Sends an unencrypted error to a client that does not use TLS. */
-static void answer_plainly(struct secure *s)
+static void reject_non_tls(struct secure *s)
 {
     buf_clear(&s->next);
     (void)buf_append_str(&s->next, "-ERR TLS error: this port speaks TLS only\r\n");
@@ -149,7 +149,7 @@ static void judge(struct secure *s, const struct step *step)
     bool was_begun = s->begun;
     s->begun = true;
     if (step->state == TLS_FAILED && s->listener && !was_begun && step->in.p[0] != HANDSHAKE_RECORD)
-        answer_plainly(s);
+        reject_non_tls(s);
     else if (step->state == TLS_FAILED || step->state == TLS_ENDED)
         secure_fail(s, tls_why(s->tls));
     else if (step->state == TLS_UP)
@@ -213,9 +213,9 @@ static bool has_thread(void)
 void secures_step(struct io *io)
 {
     struct secures *all = io->secures;
-    for (struct step *step = steps_done(&all->desk), *next; step; step = next) {
+    for (struct step *step = steps_done(&all->results), *next; step; step = next) {
         next = step->next;
-        all->away--;
+        all->in_flight--;
         end(step);
     }
     if (all->stats.waiting && !has_thread())
@@ -225,21 +225,21 @@ void secures_step(struct io *io)
 void secures_hand_out(struct io *io)
 {
     struct secures *all = io->secures;
-    while (all->stats.waiting && all->away < AHEAD && has_thread()) {
+    while (all->stats.waiting && all->in_flight < AHEAD && has_thread()) {
         struct secure *s = choose(io);
         unqueue(s);
         struct step *step = begin(s);
         if (!step)
             continue;
-        all->away++;
-        step_do_aside(step, &all->desk);
+        all->in_flight++;
+        step_submit(step, &all->results);
     }
 }
 
 usec_t secures_deadline(const struct io *io)
 {
     const struct secures *all = io->secures;
-    if (!all->stats.waiting || all->away == AHEAD) /* a finished step wakes the loop */
+    if (!all->stats.waiting || all->in_flight == AHEAD) /* a finished step wakes the loop */
         return INT64_MAX;
     return all->rests_until;
 }
@@ -249,8 +249,8 @@ void secures_stop(struct io *io)
     struct secures *all = io->secures;
     if (!all)
         return;
-    steps_wait(&all->desk);
-    for (struct step *step = steps_done(&all->desk), *next; step; step = next) {
+    steps_wait(&all->results);
+    for (struct step *step = steps_done(&all->results), *next; step; step = next) {
         next = step->next;
         ((struct secure *)step->owner)->step = NULL;
         step_free(step);

@@ -90,7 +90,7 @@ void io_free(struct io *io)
     io->ops->stop(io); /* from here on the kernel has nothing of ours */
     secures_stop(io);
     conns_free(io);
-    partings_drop(io);
+    close_delay_drop(io);
     secures_free(io);
     out_done(io);
     (void)close(io->wake_fd);
@@ -111,7 +111,7 @@ void io_child_close(struct io *io, const struct conn *keep)
         if (c && c != keep)
             (void)close(c->fd);
     }
-    partings_drop(io);
+    close_delay_drop(io);
 }
 
 const char *io_backend_name(const struct io *io)
@@ -194,7 +194,7 @@ static usec_t own_deadline(const struct io *io)
     usec_t t = listeners_deadline(io);
     if (io->secures)
         t = min_time(t, secures_deadline(io));
-    t = min_time(t, partings_deadline(io));
+    t = min_time(t, close_delay_deadline(io));
     return io->timed_head ? min_time(t, io->timed_head->deadline) : t;
 }
 
@@ -231,7 +231,7 @@ static void begin_turn(struct io *io, usec_t timeout)
     io->handler.after_wait(io->handler.ctx);
     if (io->timed_head)
         conns_expire(io);
-    partings_expire(io);
+    close_delay_expire(io);
     listeners_retry(io);
     if (io->secures)
         secures_step(io); /* the replies of the last turn have left */

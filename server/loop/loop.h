@@ -11,7 +11,7 @@
 #include <sys/socket.h>
 
 #include "server/io.h"
-#include "server/loop/parting.h"
+#include "server/loop/close_delay.h"
 
 #define LOOP_BUF_BYTES       (16 * 1024)   /* one receive */
 #define LOOP_GATHER_BYTES    (1024 * 1024) /* input of a turn after which `execute` is called */
@@ -96,7 +96,7 @@ enum conn_flag {
     CONN_NODELAY = 1 << 16,
     CONN_LOOPBACK = 1 << 17,
     CONN_LOOPBACK_KNOWN = 1 << 18,
-    CONN_PARTING = 1 << 19, /* refused: the peer has time to read why (parting.c) */
+    CONN_CLOSE_DELAY = 1 << 19, /* refused: the peer has time to read why (close_delay.c) */
 };
 
 struct conn {
@@ -176,7 +176,7 @@ struct io {
     uint32_t n_slots, cap_slots, free_slot; /* free_slot: UINT32_MAX = none */
     struct conn_vec attention, attention_first, ending;
     struct conn *timed_head, *timed_tail; /* by deadline */
-    struct partings partings;
+    struct close_delay close_delay;
 
     struct listener **listeners; /* NULL entries are free */
     uint32_t n_listeners, listener_generation;

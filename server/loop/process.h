@@ -52,8 +52,8 @@ struct process_system {
 };
 /* `root` stands before all paths of the kernel's files: "". The first only reads four settings; the second takes
  * milliseconds, and may be called in a thread. `snapshot`: the path of the RDB file. */
-void process_look_at_settings(const char *root, struct process_system *ret_system);
-void process_look_at_system(const char *root, const char *snapshot, struct process_system *ret_system);
+void process_read_settings(const char *root, struct process_system *ret_system);
+void process_read_system(const char *root, const char *snapshot, struct process_system *ret_system);
 void process_time_clock(struct process_system *); /* clock_ns, clock_is_call: 1 ms */
 /* What changes from second to second, and takes 100 us: for a thread. */
 struct process_limits {
@@ -61,7 +61,7 @@ struct process_limits {
     double memory_share; /* of the container's limit, in use; 0: there is none */
     double disk_free;    /* bytes; of the working folder */
 };
-void process_look_at_limits(const char *root, struct process_limits *ret_limits);
+void process_read_limits(const char *root, struct process_limits *ret_limits);
 int64_t process_file_time(const char *path);      /* when it was written, s since 1970; 0: there is none */
 bool process_is_supervised(void);                 /* somebody starts it again when it ends */
 

@@ -17,19 +17,19 @@
 #include "server/loop/secure_inner.h"
 
 enum {
-    BLOCK = 64 * 1024,             /* plaintext of one block */
-    BLOCK_FIRST = 256 * 1024,      /* the same, for replicas */
-    PLAIN_BYTES = 64 * 1024,       /* size of an arena chunk */
-    PLAIN_ROOM = 16 * 1024,        /* free space needed in a chunk: one record */
-    HELD_MAX = 16 * 1024,          /* reading pauses at this much buffered handshake input */
-    SHAKING_MAX = 1024,            /* accepting pauses at this many concurrent handshakes */
+    BLOCK = 64 * 1024,        /* plaintext of one block */
+    BLOCK_FIRST = 256 * 1024, /* the same, for replicas */
+    CHUNK_BYTES = 64 * 1024,  /* size of an arena chunk */
+    CHUNK_ROOM = 16 * 1024,   /* free space needed in a chunk: one record */
+    HELD_MAX = 16 * 1024,     /* reading pauses at this much buffered handshake input */
+    SHAKING_MAX = 1024,       /* accepting pauses at this many concurrent handshakes */
     LOG_PAUSE_US = 1000 * 1000,
 };
 
-struct plain {
-    struct plain *older;
+struct plaintext {
+    struct plaintext *older;
     size_t used;
-    char data[PLAIN_BYTES];
+    char data[CHUNK_BYTES];
 };
 
 void io_use_tls(struct io *io, struct tls_side *accepts, struct tls_side *dials)
@@ -59,7 +59,7 @@ void secures_free(struct io *io)
     if (!all)
         return;
     while (all->arena) {
-        struct plain *p = all->arena;
+        struct plaintext *p = all->arena;
         all->arena = p->older;
         mem_free(p);
     }
@@ -125,16 +125,16 @@ void secure_connected(struct conn *c)
 
 /* ---- input ---- */
 
-static char *plain_room(struct secures *all, size_t *ret_n)
+static char *plaintext_room(struct secures *all, size_t *ret_n)
 {
-    struct plain *p = all->arena;
-    if (!p || PLAIN_BYTES - p->used < PLAIN_ROOM) {
+    struct plaintext *p = all->arena;
+    if (!p || CHUNK_BYTES - p->used < CHUNK_ROOM) {
         p = mem_alloc(sizeof(*p));
         p->older = all->arena;
         p->used = 0;
         all->arena = p;
     }
-    *ret_n = PLAIN_BYTES - p->used;
+    *ret_n = CHUNK_BYTES - p->used;
     return p->data + p->used;
 }
 
@@ -143,7 +143,7 @@ void secures_executed(struct io *io)
 {
     struct secures *all = io->secures;
     while (all->arena && all->arena->older) {
-        struct plain *p = all->arena;
+        struct plaintext *p = all->arena;
         all->arena = p->older;
         mem_free(p);
     }
@@ -176,7 +176,7 @@ static bool take(struct secure *s)
     struct secures *all = c->io->secures;
     bool into = c->into_n > 0;
     size_t room = c->into_n, n;
-    char *to = into ? c->into : plain_room(all, &room);
+    char *to = into ? c->into : plaintext_room(all, &room);
     enum tls_state state = tls_take(s->tls, to, room, &n, &s->next);
     if (n) {
         conn_count_input(c->io, n);
@@ -260,8 +260,8 @@ bool secure_sends(struct conn *c)
     if (s->up && c->out.bytes) {
         struct iovec v[OUT_IOV_MAX];
         unsigned n = out_iovec(c, v, OUT_IOV_MAX);
-        s->plain = tls_seal(s->tls, v, n, c->flags & CONN_FIRST ? BLOCK_FIRST : BLOCK, &s->next);
-        if (!s->plain) {
+        s->plaintext = tls_seal(s->tls, v, n, c->flags & CONN_FIRST ? BLOCK_FIRST : BLOCK, &s->next);
+        if (!s->plaintext) {
             secure_fail(s, tls_why(s->tls));
             return false;
         }
@@ -290,12 +290,12 @@ void secure_sent(struct conn *c, size_t n)
         conn_attend(c);
         return;
     }
-    size_t plain = s->plain;
-    s->plain = s->sent = 0;
+    size_t plaintext = s->plaintext;
+    s->plaintext = s->sent = 0;
     buf_done(&s->sending);
     if (s->next.n)
         conn_attend(c);
-    conn_sent_plain(c, plain);
+    conn_sent_plain(c, plaintext);
 }
 
 bool secure_is_idle(const struct conn *c)
@@ -375,7 +375,7 @@ static void send_last_words(struct secure *s)
     if (!s->next.n || s->sending.n || (c->flags & (CONN_SENDING | CONN_CONNECTING)))
         return;
     if (send(c->fd, s->next.p, s->next.n, MSG_DONTWAIT | MSG_NOSIGNAL) > 0 && !s->up && !(c->flags & CONN_EOF))
-        c->flags |= CONN_PARTING;
+        c->flags |= CONN_CLOSE_DELAY;
 }
 
 void secure_closing(struct conn *c)
@@ -402,7 +402,7 @@ void secure_free(struct conn *c)
     if (!s)
         return;
     handshake_leave(s);
-    tls_free_aside(s->tls);
+    tls_free_in_thread(s->tls);
     buf_done(&s->sending);
     buf_done(&s->next);
     buf_done(&s->held);

@@ -8,12 +8,12 @@
 
 struct secure {
     struct conn *conn;
-    struct tls *tls;    /* NULL before the first step and while `step` owns it */
-    struct step *step;  /* the handshake step in progress, or NULL */
-    struct buf sending; /* ciphertext, of which `sent` bytes were sent */
-    struct buf next;    /* ciphertext to send after that */
-    size_t sent, plain; /* `sending` encrypts this many bytes of the output queue */
-    struct buf held;    /* handshake input for the next step */
+    struct tls *tls;        /* NULL before the first step and while `step` owns it */
+    struct step *step;      /* the handshake step in progress, or NULL */
+    struct buf sending;     /* ciphertext, of which `sent` bytes were sent */
+    struct buf next;        /* ciphertext to send after that */
+    size_t sent, plaintext; /* `sending` encrypts this many bytes of the output queue */
+    struct buf held;        /* handshake input for the next step */
     struct list_node in_queue;
     usec_t waits_since;
     struct listener *listener; /* a reference, or NULL for an outgoing connection */
@@ -25,10 +25,10 @@ struct secure {
 struct secures {
     struct tls_side *accepts, *dials;
     struct list dialing, begun, hellos, ended;
-    struct step_desk desk;
-    unsigned away;         /* steps submitted to the thread and not collected yet */
-    unsigned shaking;      /* accepted connections whose handshake is incomplete */
-    struct plain *arena;
+    struct step_results results;
+    unsigned in_flight; /* steps submitted to the thread and not collected yet */
+    unsigned shaking;   /* accepted connections whose handshake is incomplete */
+    struct plaintext *arena;
     usec_t rests_until; /* monotonic */
     uint64_t reads;     /* read_events at the last step */
     usec_t logged_at;   /* monotonic */

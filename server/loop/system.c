@@ -52,7 +52,7 @@ static int64_t number_of(const char *text, const char *word)
     return -1;
 }
 
-void process_look_at_settings(const char *root, struct process_system *s)
+void process_read_settings(const char *root, struct process_system *s)
 {
     char mode[128];
     *s = (struct process_system){ .cpu_periods = -1, .listen_overflows = -1, .swapped = -1, .memory_limit = -1 };
@@ -209,7 +209,7 @@ static int64_t listen_overflows(const char *root)
     return -1;
 }
 
-static void look_at_memory(const char *root, struct process_system *s)
+static void read_memory(const char *root, struct process_system *s)
 {
     char text[4096];
     if (read_file(root, "/proc/self/status", text, sizeof(text))) {
@@ -223,7 +223,7 @@ static void look_at_memory(const char *root, struct process_system *s)
         s->huge_bytes = number_of(text, "AnonHugePages:") * 1024;
 }
 
-static void look_at_disk(const char *snapshot, struct process_system *s)
+static void read_disk(const char *snapshot, struct process_system *s)
 {
     struct statvfs disk;
     struct stat file;
@@ -235,17 +235,17 @@ static void look_at_disk(const char *snapshot, struct process_system *s)
     s->snapshot_size = stat(snapshot, &file) == 0 ? file.st_size : 0;
 }
 
-void process_look_at_system(const char *root, const char *snapshot, struct process_system *s)
+void process_read_system(const char *root, const char *snapshot, struct process_system *s)
 {
     static const struct group_file limit = { "memory", "memory.limit_in_bytes", "memory.max" };
     static const struct group_file cpu = { "cpu", "cpu.stat", "cpu.stat" };
-    process_look_at_settings(root, s);
+    process_read_settings(root, s);
     process_time_clock(s);
     each_group(root, &limit, take_memory_limit, s);
     each_group(root, &cpu, take_throttling, s);
     s->listen_overflows = listen_overflows(root);
-    look_at_memory(root, s);
-    look_at_disk(snapshot, s);
+    read_memory(root, s);
+    read_disk(snapshot, s);
 }
 
 int64_t process_file_time(const char *path)
@@ -285,7 +285,7 @@ static double memory_share(const char *root, const char *group, bool old)
     return files < used ? (double)(used - (files > 0 ? files : 0)) / (double)limit : 0;
 }
 
-void process_look_at_limits(const char *root, struct process_limits *ret_limits)
+void process_read_limits(const char *root, struct process_limits *ret_limits)
 {
     struct process_limits l = { 0 };
     struct process_load load;

@@ -6,7 +6,7 @@
 #include "common/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/observe/doctor_look.h"
+#include "server/observe/doctor_collect.h"
 
 enum { HOLD_S = 10, LINGER_S = 60, SECOND_US = 1000000 };
 
@@ -43,7 +43,7 @@ struct record {
 
 struct doctor {
     struct node *node;
-    struct doctor_look look;
+    struct doctor_collector collector;
     struct doctor_facts facts;
     size_t part;      /* the next part of the facts to collect */
     usec_t next;      /* when the next round starts */
@@ -71,7 +71,7 @@ struct doctor *doctor_new(struct node *n)
 {
     struct doctor *d = mem_zalloc(sizeof(*d));
     d->node = n;
-    d->look.node = n;
+    d->collector.node = n;
     d->pace = 1;
     for (int i = 0; i < CHECKS; i++) {
         d->records[i].state = DOCTOR_UNKNOWN;
@@ -84,7 +84,7 @@ void doctor_free(struct doctor *d)
 {
     if (!d)
         return;
-    look_done(&d->look);
+    collect_done(&d->collector);
     mem_free(d);
 }
 
@@ -95,12 +95,12 @@ void doctor_set_pace(struct doctor *d, int factor)
 
 void doctor_reset(struct doctor *d)
 {
-    for (int i = 0; i < LOOK_REPLICAS; i++) {
-        struct look_replica *r = &d->look.data.replicas[i];
+    for (int i = 0; i < TRACKED_REPLICAS; i++) {
+        struct tracked_replica *r = &d->collector.data.replicas[i];
         r->missed = r->missed && r->connected;
         memset(r->copied, 0, sizeof(r->copied));
     }
-    d->look.before = (struct look_slow){ .known = true };
+    d->collector.before = (struct slow_command){ .known = true };
 }
 
 /* ---- evaluating ---- */
@@ -136,10 +136,10 @@ enum doctor_step doctor_hold_step(struct doctor_hold *h, bool holds, usec_t now)
 }
 
 /* HISTORY REPORT repeats the fix, so a command must not be cut to fit into the event. */
-static void note_finding(struct doctor *d, const char *id, const char *cure)
+static void note_finding(struct doctor *d, const char *id, const char *fix)
 {
-    bool fits = strlen(id) + strlen(": ") + strlen(cure) < sizeof((struct event){ 0 }.text);
-    events_note(node_events(d->node), EVENT_FINDING, "%s: %s", id, fits ? cure : "run DOCTOR to see the fix");
+    bool fits = strlen(id) + strlen(": ") + strlen(fix) < sizeof((struct event){ 0 }.text);
+    events_note(node_events(d->node), EVENT_FINDING, "%s: %s", id, fits ? fix : "run DOCTOR to see the fix");
 }
 
 static void update(struct doctor *d, struct record *r, const struct doctor_check *check, usec_t now)
@@ -157,7 +157,7 @@ static void update(struct doctor *d, struct record *r, const struct doctor_check
     switch (doctor_hold_step(&r->hold, holds, now)) {
     case DOCTOR_BEGINS:
         d->findings++;
-        note_finding(d, check->id, r->words.cure);
+        note_finding(d, check->id, r->words.fix);
         break;
     case DOCTOR_ENDS:
         d->findings--;
@@ -177,9 +177,9 @@ static void judge_all(struct doctor *d, usec_t now)
 
 void doctor_cron(struct doctor *d, usec_t now)
 {
-    static look_fn *const parts[] = {
-        look_at_node,     look_at_system, look_at_history,   look_at_data,     look_at_moves, look_at_clients,
-        look_at_replicas, look_at_doors,  look_at_sentinels, look_at_slow_log, look_at_nodes, look_at_loads,
+    static collect_fn *const parts[] = {
+        collect_node, collect_system, collect_history, collect_data, collect_moves, collect_clients,
+        collect_replicas, collect_security, collect_sentinels, collect_slow_log, collect_nodes, collect_loads,
     };
     enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
     d->own += d->real ? (now - d->real) * d->pace : now;
@@ -193,7 +193,7 @@ void doctor_cron(struct doctor *d, usec_t now)
         return;
     }
     for (usec_t began = clock_monotonic_us(); d->part < PARTS && clock_monotonic_us() - began < ENOUGH_US;)
-        parts[d->part++](&d->look, &d->facts, d->own);
+        parts[d->part++](&d->collector, &d->facts, d->own);
 }
 
 /* ---- queries ---- */
@@ -232,7 +232,7 @@ bool doctor_finding(const struct doctor *d, int number, struct doctor_finding *r
         ret_finding->severity = severity_of(d, i);
         ret_finding->since = r->since;
         ret_finding->say = r->words.say;
-        ret_finding->cure = r->words.cure;
+        ret_finding->fix = r->words.fix;
         ret_finding->ended = r->state != DOCTOR_FOUND;
         return true;
     }
@@ -244,7 +244,7 @@ void doctor_report(const struct doctor *d, int i, struct doctor_report *ret_repo
     const struct doctor_check *check = check_at(i, &ret_report->group);
     const struct record *r = &d->records[i];
     ret_report->id = check->id;
-    ret_report->looks_at = check->looks_at;
+    ret_report->condition = check->condition;
     ret_report->severity = severity_of(d, i);
     ret_report->state = r->hold.told ? DOCTOR_FOUND : r->state == DOCTOR_FOUND ? DOCTOR_PENDING : r->state;
     ret_report->why = ret_report->state == DOCTOR_UNKNOWN ? r->words.say : "";

@@ -20,7 +20,7 @@ void doctor_free(struct doctor *); /* NULL is fine */
 void doctor_cron(struct doctor *, usec_t now);
 
 struct doctor_finding {
-    const char *id, *group, *say, *cure; /* valid until the next doctor_cron */
+    const char *id, *group, *say, *fix; /* valid until the next doctor_cron */
     enum doctor_severity severity;
     msec_t since; /* Unix ms */
     bool ended;   /* the condition no longer holds */
@@ -32,8 +32,8 @@ bool doctor_finding(const struct doctor *, int i, struct doctor_finding *ret_fin
 /* PENDING: the condition has held for less than 10 s. IGNORED: listed in ignore-warnings. */
 enum doctor_state { DOCTOR_FINE, DOCTOR_PENDING, DOCTOR_FOUND, DOCTOR_UNKNOWN, DOCTOR_IGNORED };
 struct doctor_report {
-    const char *id, *group, *looks_at; /* the last one describes the condition */
-    const char *why;                   /* the reason for DOCTOR_UNKNOWN, otherwise "" */
+    const char *id, *group, *condition; /* the last one describes the condition */
+    const char *why;                    /* the reason for DOCTOR_UNKNOWN, otherwise "" */
     enum doctor_severity severity;
     enum doctor_state state;
 };

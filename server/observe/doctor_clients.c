@@ -14,9 +14,9 @@ static enum doctor_state clients_full(const struct doctor_facts *f, struct docto
     if (f->clients * 10 <= f->maxclients * 9)
         return DOCTOR_FINE;
     if (f->options->net.timeout == 0 && f->most.idle > 0.1)
-        doctor_cure(w, "CONFIG SET timeout 3600");
+        doctor_fix(w, "CONFIG SET timeout 3600");
     else
-        doctor_cure(w, "CONFIG SET maxclients %" PRIu64, 2 * f->maxclients);
+        doctor_fix(w, "CONFIG SET maxclients %" PRIu64, 2 * f->maxclients);
     return doctor_found(w,
                         "%s of %s connections are in use, and %.0f%% have been idle for over an hour. Most (%.0f%%) "
                         "are %s. A connection pool needs far fewer.",
@@ -32,7 +32,7 @@ static enum doctor_state no_pool(const struct doctor_facts *f, struct doctor_wor
     double new = (double)f->ten.mean[SERIES_CLIENTS_NEW], commands = (double)f->ten.mean[SERIES_COMMANDS];
     if (new < few || new <= 0.1 * commands)
         return DOCTOR_FINE;
-    doctor_cure(w, "use a connection pool in the client");
+    doctor_fix(w, "use a connection pool in the client");
     return doctor_found(w,
                         "Clients open %.0f connections per second for %.0f commands, mostly from %s. Connecting costs "
                         "more than the request.",
@@ -82,10 +82,10 @@ static enum doctor_state keys_command(const struct doctor_facts *f, struct docto
     char others[64] = "";
     if (others_ms * 2 > f->slowest.ms)
         snprintf(others, sizeof(others), " (%s of it was CPU contention)", doctor_time(others_ms / 1000).s);
-    const char *cure = crowded ? "run fewer processes on these CPUs; SLOWLOG GET 10 shows the commands"
-                               : instead_of(f->slowest.command);
-    const char *log = f->slowest.restarted ? strstr(cure, "; SLOWLOG") : NULL; /* a restart cleared the slow log */
-    doctor_cure(w, "%.*s", (int)(log ? log - cure : (ptrdiff_t)strlen(cure)), cure);
+    const char *fix = crowded ? "run fewer processes on these CPUs; SLOWLOG GET 10 shows the commands"
+                              : instead_of(f->slowest.command);
+    const char *log = f->slowest.restarted ? strstr(fix, "; SLOWLOG") : NULL; /* a restart cleared the slow log */
+    doctor_fix(w, "%.*s", (int)(log ? log - fix : (ptrdiff_t)strlen(fix)), fix);
     return doctor_found(w,
                         "Client %s ran %s%s%s in the last hour, which blocked all clients for %s%s. This finding "
                         "clears an hour after the last slow command%s.",
@@ -103,12 +103,12 @@ static enum doctor_state unread_replies(const struct doctor_facts *f, struct doc
     if (f->unread <= much || f->unread * 10 <= (double)f->used)
         return DOCTOR_FINE;
     if (f->reader.id == 0 || f->reader.bytes * 2 < f->unread) {
-        doctor_cure(w, "CONFIG SET client-output-buffer-limit \"normal 256mb 64mb 60\"");
+        doctor_fix(w, "CONFIG SET client-output-buffer-limit \"normal 256mb 64mb 60\"");
         return doctor_found(
             w, "%s of replies are buffered for clients that do not read them. A limit disconnects such clients.",
             doctor_size(f->unread).s);
     }
-    doctor_cure(w, "CLIENT KILL ID %" PRIu64, f->reader.id);
+    doctor_fix(w, "CLIENT KILL ID %" PRIu64, f->reader.id);
     return doctor_found(w,
                         "Client %s does not read its replies: %s are buffered for it%s. client-output-buffer-limit "
                         "disconnects such clients automatically.",
@@ -147,9 +147,9 @@ static enum doctor_state open_door(const struct doctor_facts *f, struct doctor_w
         return DOCTOR_FINE;
     bool serves_other_hosts = f->clients_from_afar || f->cluster || f->replica || f->replicas > 0;
     if (serves_other_hosts)
-        doctor_cure(w, "give clients and replicas passwords (ACL SETUSER), then disable the default user");
+        doctor_fix(w, "give clients and replicas passwords (ACL SETUSER), then disable the default user");
     else
-        doctor_cure(w, "CONFIG SET protected-mode yes");
+        doctor_fix(w, "CONFIG SET protected-mode yes");
     return doctor_found(w,
                         "Anyone who can reach port %d can read, change and delete all data, because no password is "
                         "required. Protected mode admits only local clients%s.",
@@ -163,16 +163,16 @@ static enum doctor_state certificate(const struct doctor_facts *f, struct doctor
         doctor_quote(f->options->tls.cert_file ? f->options->tls.cert_file : "", "PATH");
     if (f->certificate_early_s) {
         w->urgent = true;
-        doctor_cure(w, "check this machine's clock, or replace %s", file.s);
+        doctor_fix(w, "check this machine's clock, or replace %s", file.s);
         return doctor_found(w, "The certificate is not valid for another %s, so clients reject it.",
                             doctor_time((double)f->certificate_early_s).s);
     }
     if (f->certificate_s == INT64_MAX || (f->certificate_s >= SOON_S && !f->certificate_newer))
         return DOCTOR_FINE;
     if (f->certificate_newer)
-        doctor_cure(w, "CONFIG SET tls-cert-file %s", file.s);
+        doctor_fix(w, "CONFIG SET tls-cert-file %s", file.s);
     else
-        doctor_cure(w, "renew %s", file.s);
+        doctor_fix(w, "renew %s", file.s);
     const char *newer = f->certificate_newer ? "; the file contains a newer one that is not loaded" : "";
     w->urgent = f->certificate_s <= 0;
     if (w->urgent)
@@ -185,7 +185,7 @@ static enum doctor_state wrong_password(const struct doctor_facts *f, struct doc
     enum { MANY = 20 }; /* more than a person would mistype */
     if (f->refused.times < MANY)
         return DOCTOR_FINE;
-    doctor_cure(w, "give the client the right password; if the client is not yours, block it");
+    doctor_fix(w, "give the client the right password; if the client is not yours, block it");
     return doctor_found(w,
                         "Logins as user %s failed %s times, most recently from %s. A client has the wrong password, or "
                         "someone is guessing it.",
@@ -211,9 +211,9 @@ static enum doctor_state sentinels_few(const struct doctor_facts *f, struct doct
         return DOCTOR_FINE;
     const struct doctor_argument name = doctor_quote(f->watched.name, "NAME");
     if (f->watched.sentinels < LEAST)
-        doctor_cure(w, "start a third Sentinel on a third host, and run SENTINEL MONITOR %s ... there", name.s);
+        doctor_fix(w, "start a third Sentinel on a third host, and run SENTINEL MONITOR %s ... there", name.s);
     else
-        doctor_cure(w, "SENTINEL SENTINELS %s", name.s);
+        doctor_fix(w, "SENTINEL SENTINELS %s", name.s);
     return doctor_found(w, "If %s (%s) fails, no failover is possible: %d of %d Sentinels respond.", f->watched.host,
                         f->watched.name, f->watched.alive, f->watched.sentinels);
 }

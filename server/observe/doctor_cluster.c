@@ -10,8 +10,8 @@ static const char no_loads[] = "a master has not reported its load: it is not an
 
 static void suggest_cluster_fix(const struct doctor_facts *f, struct doctor_words *w)
 {
-    doctor_cure(w, "redis-cli%s --cluster fix %s", doctor_tool_options(f->options).s,
-                doctor_quote(f->myself, "HOST:PORT").s);
+    doctor_fix(w, "redis-cli%s --cluster fix %s", doctor_tool_options(f->options).s,
+               doctor_quote(f->myself, "HOST:PORT").s);
 }
 
 static enum doctor_state cluster_down(const struct doctor_facts *f, struct doctor_words *w)
@@ -21,7 +21,7 @@ static enum doctor_state cluster_down(const struct doctor_facts *f, struct docto
         return DOCTOR_FINE;
     const char *whose = f->refuses ? "Clients get CLUSTERDOWN" : "Commands on some keys fail";
     if (f->failed.slots) {
-        doctor_cure(w, "restart %s; if it is lost for good, CLUSTER FAILOVER TAKEOVER on its replica", f->failed.name);
+        doctor_fix(w, "restart %s; if it is lost for good, CLUSTER FAILOVER TAKEOVER on its replica", f->failed.name);
         return doctor_found(w, "%s: %u of %d slots belong to failed masters such as %s.", whose, f->failed.slots, SLOTS,
                             f->failed.name);
     }
@@ -29,10 +29,10 @@ static enum doctor_state cluster_down(const struct doctor_facts *f, struct docto
         if (f->owned)
             suggest_cluster_fix(f, w);
         else
-            doctor_cure(w, "run ouro-slots create with the addresses of all nodes");
+            doctor_fix(w, "run ouro-slots create with the addresses of all nodes");
         return doctor_found(w, "%s: %u of %d slots belong to no node.", whose, SLOTS - f->owned, SLOTS);
     }
-    doctor_cure(w, "check in CLUSTER NODES which masters are down, and whether this host can reach them");
+    doctor_fix(w, "check in CLUSTER NODES which masters are down, and whether this host can reach them");
     return doctor_found(w, "%s: this node cannot reach a majority of the masters.", whose);
 }
 
@@ -46,7 +46,7 @@ static enum doctor_state one_is_enough(const struct doctor_facts *f, struct doct
     if (f->calm_s < DAY_S)
         return DOCTOR_FINE;
     double times = fmin(1 / fmax(f->all_busy, 0.001), (double)f->memory_total / fmax(f->all_memory, 1));
-    doctor_cure(w, "no action is required; CLUSTER LOAD shows the total");
+    doctor_fix(w, "no action is required; CLUSTER LOAD shows the total");
     return doctor_found(w,
                         "A single node with replicas could handle %.0f times this load. The cluster costs you %d "
                         "processes and restricts multi-key commands.",
@@ -61,8 +61,8 @@ static enum doctor_state heavy_slot(const struct doctor_facts *f, struct doctor_
         return doctor_unknown(w, no_loads);
     if (f->heavy.slot < 0 || f->heavy.share * f->masters <= 1 || f->all_busy < 0.1)
         return DOCTOR_FINE;
-    doctor_cure(w, "ouro-slots analyse %s --by cpu --slot %d%s", doctor_quote(f->myself, "HOST:PORT").s, f->heavy.slot,
-                doctor_tool_options(f->options).s);
+    doctor_fix(w, "ouro-slots analyse %s --by cpu --slot %d%s", doctor_quote(f->myself, "HOST:PORT").s, f->heavy.slot,
+               doctor_tool_options(f->options).s);
     return doctor_found(w,
                         "Slot %d alone causes %.0f%% of the load, so more masters will not help. Split its hash tag, "
                         "which this command identifies.",
@@ -80,8 +80,8 @@ static enum doctor_state uneven(const struct doctor_facts *f, struct doctor_word
     bool by_cpu = busy > idle && f->own_busy > most * busy, by_memory = memory > small && f->own_memory > most * memory;
     if (!by_cpu && !by_memory)
         return DOCTOR_FINE;
-    doctor_cure(w, "ouro-slots plan %s --by %s%s", doctor_quote(f->myself, "HOST:PORT").s, by_cpu ? "cpu" : "memory",
-                doctor_tool_options(f->options).s);
+    doctor_fix(w, "ouro-slots plan %s --by %s%s", doctor_quote(f->myself, "HOST:PORT").s, by_cpu ? "cpu" : "memory",
+               doctor_tool_options(f->options).s);
     return doctor_found(w, "This node has %.1f times its share of the %s.",
                         by_cpu ? f->own_busy / busy : f->own_memory / memory, by_cpu ? "load" : "data");
 }
@@ -91,10 +91,10 @@ static enum doctor_state no_replica(const struct doctor_facts *f, struct doctor_
     if (!f->cluster || f->alone.slots == 0)
         return DOCTOR_FINE;
     if (f->alone.spare_port)
-        doctor_cure(w, "redis-cli%s -h %s -p %d CLUSTER REPLICATE %s", doctor_tool_options(f->options).s,
-                    doctor_quote(f->alone.spare_host, "HOST").s, f->alone.spare_port, f->alone.id);
+        doctor_fix(w, "redis-cli%s -h %s -p %d CLUSTER REPLICATE %s", doctor_tool_options(f->options).s,
+                   doctor_quote(f->alone.spare_host, "HOST").s, f->alone.spare_port, f->alone.id);
     else
-        doctor_cure(w, "add a node to the cluster, then run CLUSTER REPLICATE %s on it", f->alone.id);
+        doctor_fix(w, "add a node to the cluster, then run CLUSTER REPLICATE %s on it", f->alone.id);
     return doctor_found(w, "If %s fails, %u slots become unavailable: unlike other masters, it has no replica.",
                         f->alone.name, f->alone.slots);
 }
@@ -105,7 +105,7 @@ static enum doctor_state same_host(const struct doctor_facts *f, struct doctor_w
         return DOCTOR_FINE;
     if (!f->same_host.elsewhere)
         return doctor_unknown(w, "all nodes have one address");
-    doctor_cure(w, "use CLUSTER REPLICATE to put each replica on a different host from its master");
+    doctor_fix(w, "use CLUSTER REPLICATE to put each replica on a different host from its master");
     return doctor_found(w, "If %s fails, %u slots become unavailable: a master and all its replicas run there.",
                         f->same_host.host, f->same_host.slots);
 }
@@ -127,7 +127,7 @@ static enum doctor_state bus_closed(const struct doctor_facts *f, struct doctor_
 {
     if (!f->cluster || !f->bus.name[0])
         return DOCTOR_FINE;
-    doctor_cure(w, "open port %d between the nodes, or set cluster-announce-bus-port", f->bus.port);
+    doctor_fix(w, "open port %d between the nodes, or set cluster-announce-bus-port", f->bus.port);
     return doctor_found(w, "Node %s is unreachable on cluster bus port %d, so it cannot join or is marked as failed.",
                         f->bus.name, f->bus.port);
 }
@@ -139,9 +139,9 @@ static enum doctor_state announce(const struct doctor_facts *f, struct doctor_wo
     bool by_name = f->options->cluster.preferred_endpoint_type == CLUSTER_ENDPOINT_HOSTNAME;
     const char *directive = by_name ? "cluster-announce-hostname" : "cluster-announce-ip";
     if (f->announce.used[0])
-        doctor_cure(w, "CONFIG SET %s %s", directive, f->announce.used);
+        doctor_fix(w, "CONFIG SET %s %s", directive, f->announce.used);
     else
-        doctor_cure(w, "set %s to the address that clients use", directive);
+        doctor_fix(w, "set %s to the address that clients use", directive);
     return doctor_found(w, "Clients are redirected to %s, which %s cannot reach.", f->announce.told,
                         f->announce.client);
 }
@@ -155,7 +155,7 @@ static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_w
     double errors = (double)f->ten.mean[SERIES_CROSSSLOT], commands = (double)f->ten.mean[SERIES_COMMANDS];
     if (errors <= 0.001 * (commands + errors))
         return DOCTOR_FINE;
-    doctor_cure(w, "run CLUSTER EXPLAIN followed by one of the failing commands");
+    doctor_fix(w, "run CLUSTER EXPLAIN followed by one of the failing commands");
     return doctor_found(w,
                         "%s requests per hour fail with CROSSSLOT because their keys are in different slots. A shared "
                         "hash tag keeps keys in one slot.",

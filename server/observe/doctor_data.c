@@ -15,10 +15,10 @@ static enum doctor_state save_failed(const struct doctor_facts *f, struct doctor
         return DOCTOR_FINE;
     const char *refused = f->writes_refused ? "; writes are rejected" : "";
     if (f->appends_fail) {
-        doctor_cure(w, "free up space in the data directory; the log shows what failed");
+        doctor_fix(w, "free up space in the data directory; the log shows what failed");
         return doctor_found(w, "Changes cannot be written to the append-only file%s.", refused);
     }
-    doctor_cure(w, "BGSAVE");
+    doctor_fix(w, "BGSAVE");
     return doctor_found(w,
                         "The last snapshot failed; the log shows why. Nothing has been saved for %s (unsaved changes: "
                         "%s)%s. Fix the cause, then save again.",
@@ -32,7 +32,7 @@ static enum doctor_state save_old(const struct doctor_facts *f, struct doctor_wo
     msec_t age = f->now - f->last_save;
     if (f->options->persist.save_n == 0 || f->aof_on || f->changes == 0 || age <= DAY_MS)
         return DOCTOR_FINE;
-    doctor_cure(w, "BGSAVE");
+    doctor_fix(w, "BGSAVE");
     return doctor_found(w,
                         "A crash would lose unsaved changes: %s. The last snapshot is %s old: the save points are too "
                         "far apart, or saving fails.",
@@ -44,7 +44,7 @@ static enum doctor_state memory_only_master(const struct doctor_facts *f, struct
     if (f->replica || f->replicas == 0 || !f->supervised || f->options->persist.save_n > 0 ||
         f->options->persist.appendonly)
         return DOCTOR_FINE;
-    doctor_cure(w, "CONFIG SET appendonly yes");
+    doctor_fix(w, "CONFIG SET appendonly yes");
     return doctor_found(w,
                         "This master saves nothing to disk and is restarted automatically. It would come back empty, "
                         "which endangers the data on its replicas (%d). Make the change permanent with CONFIG REWRITE.",
@@ -60,7 +60,7 @@ static enum doctor_state fsync_slow(const struct doctor_facts *f, struct doctor_
         return doctor_unknown(w, "the history has no samples yet");
     if (f->slow_fsyncs < OFTEN)
         return DOCTOR_FINE;
-    doctor_cure(w, "move the data directory to a faster or dedicated disk");
+    doctor_fix(w, "move the data directory to a faster or dedicated disk");
     return doctor_found(w,
                         "fsync took over a second %d times in 10 minutes, and %s at worst. A power failure would lose "
                         "the writes of that period.",
@@ -73,7 +73,7 @@ static enum doctor_state fork_slow(const struct doctor_facts *f, struct doctor_w
     const struct persist_config *p = &f->options->persist;
     if (f->fork_us <= SLOW_US || (p->save_n == 0 && !p->appendonly))
         return DOCTOR_FINE;
-    doctor_cure(w, "split the data across more masters, or persist on a replica instead");
+    doctor_fix(w, "split the data across more masters, or persist on a replica instead");
     return doctor_found(w, "fork() blocks all clients for %s on every snapshot.",
                         doctor_time((double)f->fork_us / 1e6).s);
 }
@@ -93,7 +93,7 @@ static enum doctor_state replica_slow(const struct doctor_facts *f, struct docto
 {
     if (!f->slow.name[0] || f->slow.gain <= 0 || f->slow.drain >= f->slow.stream)
         return DOCTOR_FINE;
-    doctor_cure(w, "give the replica more CPU or bandwidth; REPLICATION LAG shows the bottleneck");
+    doctor_fix(w, "give the replica more CPU or bandwidth; REPLICATION LAG shows the bottleneck");
     return doctor_found(
         w, "Replica %s is %s behind and falling further behind: it receives %s/s, and the master writes %s/s.",
         f->slow.name, doctor_time(f->slow.lag).s, doctor_size(f->slow.drain).s, doctor_size(f->slow.stream).s);
@@ -108,11 +108,11 @@ static enum doctor_state replica_gone(const struct doctor_facts *f, struct docto
     if (f->gone_n > 1)
         snprintf(others, sizeof(others), " (and %d more)", f->gone_n - 1);
     if (g->connected) {
-        doctor_cure(w, "check whether its process is running or stopped, and whether its host is reachable");
+        doctor_fix(w, "check whether its process is running or stopped, and whether its host is reachable");
         return doctor_found(w, "Replica %s%s has not responded for %s, so its data is at least that old.", g->name,
                             others, doctor_time(g->s).s);
     }
-    doctor_cure(w, "restart it or check its log; if you removed it on purpose, run DOCTOR RESET");
+    doctor_fix(w, "restart it or check its log; if you removed it on purpose, run DOCTOR RESET");
     return doctor_found(w,
                         "Replica %s%s left %s ago. Its data is getting stale, and it cannot take over. This finding "
                         "clears after an hour.",
@@ -125,11 +125,11 @@ static enum doctor_state master_lost(const struct doctor_facts *f, struct doctor
         return DOCTOR_FINE;
     const char *why = f->lost.why;
     if (strstr(why, "NOAUTH") || strstr(why, "WRONGPASS") || strstr(why, "invalid password"))
-        doctor_cure(w, "set masterauth to the master's password");
+        doctor_fix(w, "set masterauth to the master's password");
     else if (strstr(why, "DENIED"))
-        doctor_cure(w, "set requirepass on the master, and the same password as masterauth here");
+        doctor_fix(w, "set requirepass on the master, and the same password as masterauth here");
     else
-        doctor_cure(w, "restart the master, or point this replica to the new one with REPLICAOF");
+        doctor_fix(w, "restart the master, or point this replica to the new one with REPLICAOF");
     return doctor_found(w, "This replica has no link to its master %s, so its data is getting stale: %s", f->lost.name,
                         why);
 }
@@ -139,7 +139,7 @@ static enum doctor_state replicas_few(const struct doctor_facts *f, struct docto
     int least = f->options->replication.min_replicas_to_write;
     if (f->replica || f->good_replicas >= least)
         return DOCTOR_FINE;
-    doctor_cure(w, "start replicas, or accept the risk with CONFIG SET min-replicas-to-write %d", f->good_replicas);
+    doctor_fix(w, "start replicas, or accept the risk with CONFIG SET min-replicas-to-write %d", f->good_replicas);
     return doctor_found(w, "Writes are rejected: min-replicas-to-write is %d, and %d replicas are up to date.", least,
                         f->good_replicas);
 }
@@ -152,9 +152,9 @@ static void suggest_larger_backlog(const struct doctor_facts *f, struct doctor_w
     if (f->options->keyspace.maxmemory)
         limit = fmin(limit, (double)f->options->keyspace.maxmemory);
     if (better - current <= (limit - (double)f->used) / 2)
-        doctor_cure(w, "CONFIG SET repl-backlog-size %s", doctor_limit(better).s);
+        doctor_fix(w, "CONFIG SET repl-backlog-size %s", doctor_limit(better).s);
     else
-        doctor_cure(w, "provide more memory, then raise repl-backlog-size to %s", doctor_limit(better).s);
+        doctor_fix(w, "provide more memory, then raise repl-backlog-size to %s", doctor_limit(better).s);
 }
 
 static enum doctor_state full_sync_loop(const struct doctor_facts *f, struct doctor_words *w)
@@ -195,7 +195,7 @@ static enum doctor_state stale_reads(const struct doctor_facts *f, struct doctor
         return doctor_unknown(w, "the age of this replica's data is unknown");
     if (f->data_age <= 1 || f->last[SERIES_READS] <= 0)
         return DOCTOR_FINE;
-    doctor_cure(w, "CONFIG SET replica-max-staleness-ms 1000");
+    doctor_fix(w, "CONFIG SET replica-max-staleness-ms 1000");
     return doctor_found(w,
                         "Clients read data that is %s old from this replica. With a limit, such reads fail or are "
                         "redirected to the master.",

@@ -1,5 +1,5 @@
-/* The input and output of DOCTOR's checks. Each check is a pure function of the facts, which doctor_look.c collects and
- * tests construct. */
+/* The input and output of DOCTOR's checks. Each check is a pure function of the facts, which doctor_collect.c collects
+ * and tests construct. */
 #pragma once
 
 #include <stdbool.h>
@@ -25,7 +25,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     msec_t now, started; /* Unix ms */
 
     /* ---- the machine ---- */
-    bool looked_at_system;
+    bool system_known;
     struct process_system system;
     int64_t overflows_lately;                                      /* listen queue overflows since startup */
     int64_t periods_lately, throttled_lately, throttled_us_lately; /* in the last 10 min; periods is -1 if unknown */
@@ -167,9 +167,9 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 
 /* The text of a finding. */
 struct doctor_words {
-    char say[320];  /* the description, or the reason for DOCTOR_UNKNOWN */
-    char cure[512]; /* the fix: a command or an instruction */
-    bool urgent;    /* raises the severity to error */
+    char say[320]; /* the description, or the reason for DOCTOR_UNKNOWN */
+    char fix[512]; /* the fix: a command or an instruction */
+    bool urgent;   /* raises the severity to error */
 };
 
 typedef enum doctor_state doctor_judge(const struct doctor_facts *, struct doctor_words *);
@@ -178,7 +178,7 @@ struct doctor_check {
     const char *id;
     enum doctor_severity severity;
     doctor_judge *judge;
-    const char *looks_at;
+    const char *condition;
 };
 
 enum {
@@ -210,9 +210,9 @@ enum doctor_step doctor_hold_step(struct doctor_hold *, bool holds, usec_t now);
 
 /* ---- writing findings ---- */
 enum doctor_state doctor_unknown(struct doctor_words *, const char *why);
-/* Sets the description and returns DOCTOR_FOUND. doctor_cure sets the fix. */
+/* Sets the description and returns DOCTOR_FOUND. doctor_fix sets the fix. */
 enum doctor_state doctor_found(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void doctor_cure(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void doctor_fix(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Parts of commands that operators paste into a shell or into redis-cli. */
 struct doctor_argument {

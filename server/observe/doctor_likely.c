@@ -55,7 +55,7 @@ static const char *const trouble[EVENT_KINDS] = {
 };
 
 /* Returns the fix from an event "id: fix" that starts this check's finding, or NULL for any other event. */
-static const char *cure_in(const struct event *e, const char *check)
+static const char *fix_in(const struct event *e, const char *check)
 {
     size_t n = strlen(check);
     return strncmp(e->text, check, n) == 0 && strncmp(e->text + n, ": ", 2) == 0 ? e->text + n + 2 : NULL;
@@ -117,7 +117,7 @@ bool doctor_likely(const struct history_image *image, const struct events *event
 {
     uint64_t seen = 0;
     struct last killed = { .known = false };
-    const char *cures[EXPLANATIONS] = { NULL };
+    const char *fixes[EXPLANATIONS] = { NULL };
     for (uint64_t i = events->next > EVENTS_KEPT ? events->next - EVENTS_KEPT : 0; i < events->next; i++) {
         const struct event *e = events_at(events, i);
         if (e->at_ms < from_ms || e->at_ms > to_ms || e->kind >= EVENT_KINDS)
@@ -131,13 +131,13 @@ bool doctor_likely(const struct history_image *image, const struct events *event
         if (!trouble[e->kind] || strstr(e->text, trouble[e->kind]))
             seen |= UINT64_C(1) << e->kind;
         for (int k = 0; k < EXPLANATIONS && e->kind == EVENT_FINDING; k++)
-            if (cure_in(e, explanations[k].check))
-                cures[k] = cure_in(e, explanations[k].check);
+            if (fix_in(e, explanations[k].check))
+                fixes[k] = fix_in(e, explanations[k].check);
     }
     for (int k = 0; k < EXPLANATIONS; k++) {
-        if (!cures[k] || !(explanations[k].events & (killed.known ? E(START) : seen)))
+        if (!fixes[k] || !(explanations[k].events & (killed.known ? E(START) : seen)))
             continue;
-        buf_printf(b, "likely: %s (DOCTOR %s)\ndo: %s\n", explanations[k].why, explanations[k].check, cures[k]);
+        buf_printf(b, "likely: %s (DOCTOR %s)\ndo: %s\n", explanations[k].why, explanations[k].check, fixes[k]);
         return true;
     }
     if (killed.known)

@@ -19,7 +19,7 @@ static double room_for_data(double limit)
 
 static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_words *w)
 {
-    if (!f->looked_at_system)
+    if (!f->system_known)
         return doctor_unknown(w, "the first system check is still running");
     if (f->system.memory_limit < 0)
         return doctor_unknown(w, "the memory limit of this cgroup cannot be read");
@@ -27,10 +27,10 @@ static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_wo
         return DOCTOR_FINE;
     double limit = (double)f->system.memory_limit, data = room_for_data(limit);
     if ((double)f->used < data)
-        doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(data).s);
+        doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(data).s);
     else
-        doctor_cure(w, "give the container %s, then CONFIG SET maxmemory %s", doctor_size((double)f->used * 1.6).s,
-                    doctor_limit(room_for_data((double)f->used * 1.6)).s);
+        doctor_fix(w, "give the container %s, then CONFIG SET maxmemory %s", doctor_size((double)f->used * 1.6).s,
+                   doctor_limit(room_for_data((double)f->used * 1.6)).s);
     return doctor_found(w,
                         "The container is limited to %s, and maxmemory is not set. The data (now %s) can grow until "
                         "the kernel kills the server.",
@@ -39,7 +39,7 @@ static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_wo
 
 static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor_words *w)
 {
-    if (!f->looked_at_system)
+    if (!f->system_known)
         return doctor_unknown(w, "the first system check is still running");
     double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
     double most = (double)f->options->keyspace.maxmemory;
@@ -47,9 +47,9 @@ static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor
     if (!copies || limit <= 0 || most <= 0.8 * limit)
         return DOCTOR_FINE;
     if ((double)f->used < room_for_data(limit))
-        doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(limit)).s);
+        doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(limit)).s);
     else /* a lower limit would evict keys or reject writes at once */
-        doctor_cure(w, "provide %s of memory, or delete data and then lower maxmemory", doctor_size(most / 0.7).s);
+        doctor_fix(w, "provide %s of memory, or delete data and then lower maxmemory", doctor_size(most / 0.7).s);
     return doctor_found(w,
                         "A snapshot needs extra memory while clients write, but maxmemory is %s and the %s has only "
                         "%s. The kernel may kill the server.",
@@ -70,15 +70,15 @@ static void write_outlook(const struct doctor_facts *f, char *to, size_t size)
 }
 
 /* Prefers raising maxmemory, because an allkeys policy also evicts keys that were meant to stay. */
-static void cure_full(const struct doctor_facts *f, struct doctor_words *w, const char *policy)
+static void suggest_more_memory(const struct doctor_facts *f, struct doctor_words *w, const char *policy)
 {
     double most = fmax((double)f->options->keyspace.maxmemory, (double)f->counted);
     double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
     double more = fmin(1.5 * most, room_for_data(limit));
     if (more > 1.1 * most)
-        doctor_cure(w, "CONFIG SET maxmemory %s", doctor_limit(more).s);
+        doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(more).s);
     else
-        doctor_cure(w, "add memory, delete data, or for a cache CONFIG SET maxmemory-policy %s", policy);
+        doctor_fix(w, "add memory, delete data, or for a cache CONFIG SET maxmemory-policy %s", policy);
 }
 
 static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor_words *w)
@@ -90,7 +90,7 @@ static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor
         return DOCTOR_FINE;
     char outlook[64];
     write_outlook(f, outlook, sizeof(outlook));
-    cure_full(f, w, "allkeys-lru");
+    suggest_more_memory(f, w, "allkeys-lru");
     return doctor_found(w,
                         f->oom_lately ? "Writes are rejected because the data has reached maxmemory, %s (%s)."
                                       : "Writes will be rejected once the data reaches maxmemory, %s (%s).",
@@ -110,7 +110,7 @@ static enum doctor_state volatile_empty(const struct doctor_facts *f, struct doc
         return DOCTOR_FINE;
     char outlook[64];
     write_outlook(f, outlook, sizeof(outlook));
-    cure_full(f, w, all[policy]);
+    suggest_more_memory(f, w, all[policy]);
     return doctor_found(
         w, "Only %s of %s keys have a TTL and can be evicted. At 100%%, writes fail as with noeviction (%s).",
         doctor_count((double)f->keys_expiring).s, doctor_count((double)f->keys).s, outlook);
@@ -125,7 +125,7 @@ static enum doctor_state fragmented(const struct doctor_facts *f, struct doctor_
     double now = (double)f->resident - (double)f->used; /* the hourly mean lags behind a recovery */
     if (f->child || resident <= 1.5 * used || resident - used <= least || now <= least)
         return DOCTOR_FINE;
-    doctor_cure(w, "MEMORY PURGE");
+    doctor_fix(w, "MEMORY PURGE");
     return doctor_found(w,
                         "%s of resident memory has been unused for an hour, because the data shrank or is fragmented.",
                         doctor_size(now).s);
@@ -141,9 +141,9 @@ static enum doctor_state expiry_late(const struct doctor_facts *f, struct doctor
     if (late <= 10 || f->replica)
         return DOCTOR_FINE;
     if (effort < MOST)
-        doctor_cure(w, "CONFIG SET active-expire-effort %d", effort + 3 < MOST ? effort + 3 : MOST);
+        doctor_fix(w, "CONFIG SET active-expire-effort %d", effort + 3 < MOST ? effort + 3 : MOST);
     else
-        doctor_cure(w, "spread the expiration times, or the keys across more masters");
+        doctor_fix(w, "spread the expiration times, or the keys across more masters");
     return doctor_found(w, "Expired keys are deleted %s late, which holds memory and delays their notifications.",
                         doctor_time(late).s);
 }

@@ -94,7 +94,7 @@ bool doctor_check_system(void)
     };
     struct process_system system;
     bool good = true;
-    process_look_at_settings("", &system);
+    process_read_settings("", &system);
     process_time_clock(&system);
     for (int i = 0; i < SETTINGS; i++) {
         if (!settings[i].text)
@@ -111,7 +111,7 @@ bool doctor_check_system(void)
 void doctor_warn_of_system(int backlog, const char *ignored)
 {
     struct process_system system;
-    process_look_at_settings("", &system);
+    process_read_settings("", &system);
     if (!doctor_is_ignored("overcommit", ignored) && is_bad("overcommit", &system, backlog))
         log_warning("WARNING %s", find_setting("overcommit")->text);
     if (!doctor_is_ignored("backlog-queue", ignored) && is_bad("tcp-backlog", &system, backlog))
@@ -140,7 +140,7 @@ bool doctor_is_ignored(const char *check, const char *ignored)
 /* Returns the reason if the system facts are not available yet, otherwise NULL. */
 static const char *not_yet(const struct doctor_facts *f)
 {
-    return f->looked_at_system ? NULL : "the first system check is still running";
+    return f->system_known ? NULL : "the first system check is still running";
 }
 
 /* A snapshot, a rewrite or a full sync can happen. */
@@ -160,7 +160,7 @@ static enum doctor_state overcommit(const struct doctor_facts *f, struct doctor_
     double most = (f->system.overcommit == 2 ? 0.2 : 0.5) * (double)f->memory_total;
     if (!is_bad("overcommit", &f->system, 0) || !forks(f) || (double)f->used <= most)
         return DOCTOR_FINE;
-    doctor_cure(w, "sysctl -w vm.overcommit_memory=1");
+    doctor_fix(w, "sysctl -w vm.overcommit_memory=1");
     return doctor_found(w,
                         "The kernel may refuse to fork this process (%s) for a snapshot even if memory is free, "
                         "because vm.overcommit_memory is %d.",
@@ -175,7 +175,7 @@ static enum doctor_state huge_pages(const struct doctor_facts *f, struct doctor_
         return doctor_unknown(w, "/sys/kernel/mm/transparent_hugepage/enabled can't be read");
     if (!is_bad("THP", &f->system, 0) || f->system.huge_bytes <= 0)
         return DOCTOR_FINE;
-    doctor_cure(w, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled");
+    doctor_fix(w, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled");
     return doctor_found(w,
                         "%s are in huge pages. During a snapshot, a write copies 2 MB instead of 4 KB, which increases "
                         "latency and memory usage.",
@@ -191,7 +191,7 @@ static enum doctor_state backlog_queue(const struct doctor_facts *f, struct doct
     int backlog = f->options->net.tcp_backlog;
     if (!is_bad("tcp-backlog", &f->system, backlog) || f->overflows_lately <= 0)
         return DOCTOR_FINE;
-    doctor_cure(w, "sysctl -w net.core.somaxconn=%d", backlog);
+    doctor_fix(w, "sysctl -w net.core.somaxconn=%d", backlog);
     return doctor_found(w,
                         "%s connections were dropped from the accept queue, which holds %d instead of the %d of "
                         "tcp-backlog. In a container, change the container's setting. Then restart the server.",
@@ -211,7 +211,7 @@ static enum doctor_state slow_clock(const struct doctor_facts *f, struct doctor_
             return DOCTOR_FINE;
     if (f->system.clock_ns <= NS_MAX)
         return DOCTOR_FINE;
-    doctor_cure(w, "echo tsc > " CLOCKSOURCE);
+    doctor_fix(w, "echo tsc > " CLOCKSOURCE);
     return doctor_found(w, "Reading the clock takes %.0f ns with the clock source %s, and every command reads it.",
                         f->system.clock_ns, f->system.clock_source);
 }
@@ -220,8 +220,8 @@ static enum doctor_state open_files(const struct doctor_facts *f, struct doctor_
 {
     if (f->maxclients >= f->maxclients_wanted)
         return DOCTOR_FINE;
-    doctor_cure(w, "set LimitNOFILE=%llu in the unit, or --ulimit nofile=%llu",
-                (unsigned long long)f->maxclients_wanted + 64, (unsigned long long)f->maxclients_wanted + 64);
+    doctor_fix(w, "set LimitNOFILE=%llu in the unit, or --ulimit nofile=%llu",
+               (unsigned long long)f->maxclients_wanted + 64, (unsigned long long)f->maxclients_wanted + 64);
     return doctor_found(
         w, "Only %llu clients can connect instead of the %llu of maxclients, because the open file limit is too low.",
         (unsigned long long)f->maxclients, (unsigned long long)f->maxclients_wanted);
@@ -232,13 +232,13 @@ static enum doctor_state io_backend(const struct doctor_facts *f, struct doctor_
     if (f->uring || strcmp(f->uring_reason, "configured") == 0)
         return DOCTOR_FINE;
     if (strstr(f->uring_reason, "RLIMIT_MEMLOCK"))
-        doctor_cure(w, "set LimitMEMLOCK=infinity in the unit, or --ulimit memlock=-1");
+        doctor_fix(w, "set LimitMEMLOCK=infinity in the unit, or --ulimit memlock=-1");
     else if (strstr(f->uring_reason, strerror(EPERM)) || strstr(f->uring_reason, strerror(EACCES)))
-        doctor_cure(w, "allow io_uring in the seccomp profile, and check sysctl kernel.io_uring_disabled");
+        doctor_fix(w, "allow io_uring in the seccomp profile, and check sysctl kernel.io_uring_disabled");
     else if (strstr(f->uring_reason, strerror(ENOSYS)))
-        doctor_cure(w, "use a kernel that has io_uring, or allow io_uring in the seccomp profile");
+        doctor_fix(w, "use a kernel that has io_uring, or allow io_uring in the seccomp profile");
     else
-        doctor_cure(w, "upgrade the kernel, or set io-backend epoll to accept this");
+        doctor_fix(w, "upgrade the kernel, or set io-backend epoll to accept this");
     return doctor_found(w, "io_uring is unavailable (%s), so requests use up to 6%% more CPU.", f->uring_reason);
 }
 
@@ -250,7 +250,7 @@ static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doct
         return doctor_unknown(w, "the cpu.stat file of this cgroup cannot be read");
     if (f->periods_lately == 0 || f->throttled_lately * 20 <= f->periods_lately)
         return DOCTOR_FINE;
-    doctor_cure(w, "raise or remove the container's CPU limit, and keep its CPU request");
+    doctor_fix(w, "raise or remove the container's CPU limit, and keep its CPU request");
     return doctor_found(w,
                         "The container's CPU limit throttled the server in %.0f%% of the periods, for %s at a time. "
                         "Clients see this as latency.",
@@ -264,7 +264,7 @@ static enum doctor_state cpu_neighbours(const struct doctor_facts *f, struct doc
         return doctor_unknown(w, "the history covers less than 10 minutes");
     if (f->ten.mean[SERIES_LOOP_WAIT] <= 0.1)
         return DOCTOR_FINE;
-    doctor_cure(w, "run fewer processes on these CPUs, or set CPUAffinity= in the unit");
+    doctor_fix(w, "run fewer processes on these CPUs, or set CPUAffinity= in the unit");
     return doctor_found(w,
                         "In the last 10 minutes, the server spent %.0f%% of the time waiting for a CPU that other "
                         "processes were using.",
@@ -280,7 +280,7 @@ static enum doctor_state swap(const struct doctor_facts *f, struct doctor_words 
         return doctor_unknown(w, "/proc/self/status can't be read");
     if (f->system.swapped * 100 <= f->system.resident || f->system.swapped < few)
         return DOCTOR_FINE;
-    doctor_cure(w, "add memory or lower maxmemory, then set MemorySwapMax=0 in the unit");
+    doctor_fix(w, "add memory or lower maxmemory, then set MemorySwapMax=0 in the unit");
     return doctor_found(w, "%s of memory is swapped out. Each access to it blocks all clients for milliseconds.",
                         doctor_size((double)f->system.swapped).s);
 }
@@ -298,7 +298,7 @@ static enum doctor_state disk_room(const struct doctor_facts *f, struct doctor_w
     double needed = 1.2 * (double)s->snapshot_size, least = fmin(0.05 * (double)s->disk_size, plenty);
     if ((double)s->disk_free >= needed && (double)s->disk_free >= least)
         return DOCTOR_FINE;
-    doctor_cure(w, "free up disk space, or move the data directory (dir) to another disk");
+    doctor_fix(w, "free up disk space, or move the data directory (dir) to another disk");
     if ((double)s->disk_free < needed)
         return doctor_found(
             w, "The next snapshot will not fit: %s are free, and it needs about %s in addition to the old one.",

@@ -11,7 +11,7 @@
 enum doctor_state doctor_unknown(struct doctor_words *w, const char *why)
 {
     snprintf(w->say, sizeof(w->say), "%s", why);
-    w->cure[0] = '\0';
+    w->fix[0] = '\0';
     return DOCTOR_UNKNOWN;
 }
 
@@ -24,14 +24,14 @@ enum doctor_state doctor_found(struct doctor_words *w, const char *format, ...)
     return DOCTOR_FOUND;
 }
 
-void doctor_cure(struct doctor_words *w, const char *format, ...)
+void doctor_fix(struct doctor_words *w, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    int n = vsnprintf(w->cure, sizeof(w->cure), format, args);
+    int n = vsnprintf(w->fix, sizeof(w->fix), format, args);
     va_end(args);
-    if (n < 0 || (size_t)n >= sizeof(w->cure)) /* a truncated command might do something else */
-        snprintf(w->cure, sizeof(w->cure), "see this check in the manual; the command is too long to show");
+    if (n < 0 || (size_t)n >= sizeof(w->fix)) /* a truncated command might do something else */
+        snprintf(w->fix, sizeof(w->fix), "see this check in the manual; the command is too long to show");
 }
 
 struct doctor_argument doctor_quote(const char *text, const char *placeholder)

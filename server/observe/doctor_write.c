@@ -48,7 +48,7 @@ static void write_finding(struct buf *b, const struct doctor_finding *f, msec_t 
     buf_append_str(b, f->ended ? ", now resolved:\n" : "\n");
     write_wrapped(b, f->say);
     if (!f->ended)
-        buf_printf(b, "%*sdo: %s\n", INDENT, "", f->cure);
+        buf_printf(b, "%*sdo: %s\n", INDENT, "", f->fix);
 }
 
 /* ---- load and limits ---- */

@@ -106,7 +106,7 @@ static bool is_taken(const struct history_file *f)
 }
 
 /* Renames the file to an unused name, because it may still be needed. */
-static int set_aside(struct history_file *f, const char *why)
+static int rename_to_unused(struct history_file *f, const char *why)
 {
     enum { NAMES = 100 };
     char name[sizeof(f->path) + 16];
@@ -157,12 +157,12 @@ static int judge(struct history_file *f, struct history_image *image, bool start
     }
     if (readable && is_ours(found, image))
         return 0;
-    int r = set_aside(f, why[kind]);
+    int r = rename_to_unused(f, why[kind]);
     return r < 0 ? r : -EAGAIN;
 }
 
 /* Reads the existing file and decides what to do with it. */
-static int look_at_file(struct history_file *f, struct history_image *image, bool starts)
+static int examine_file(struct history_file *f, struct history_image *image, bool starts)
 {
     struct buf file = BUF_INIT(BUF_UNLIMITED);
     int r = io_read_file(f->path, HISTORY_FILE_MAX, &file);
@@ -189,7 +189,7 @@ static int open_file(struct history_file *f, struct history_image *image, bool s
     }
     f->second = f->minute = f->event = 0;
     if (r == 0)
-        r = look_at_file(f, image, starts);
+        r = examine_file(f, image, starts);
     if (r < 0) {
         io_lock_free(f->file);
         f->file = NULL;

@@ -109,7 +109,7 @@ static uint32_t time_lately(struct heavy_slots *h, unsigned slot, uint32_t us)
     return us < SPANS_US ? us : 0;
 }
 
-static void look_at(struct heavy_slots *h, const struct keyspace *ks, unsigned slot, bool ours)
+static void scan_slot(struct heavy_slots *h, const struct keyspace *ks, unsigned slot, bool ours)
 {
     uint64_t v[SLOT_MEASURES] = { 0 };
     if (ours) {
@@ -178,7 +178,7 @@ bool heavy_slots_step(struct heavy_slots *h)
     for (unsigned end = h->next + STEP_SLOTS; h->next < end && h->next < KEY_SLOTS; h->next++) {
         if (h->next % STEP_CHECK == 0 && clock_monotonic_us() - began > STEP_US)
             return true;
-        look_at(h, ks, h->next, cluster_owner(c, h->next) == owner);
+        scan_slot(h, ks, h->next, cluster_owner(c, h->next) == owner);
     }
     if (h->next < KEY_SLOTS)
         return true;

@@ -12,7 +12,7 @@ struct history *history_new(struct node *, msec_t now);
 void history_free(struct history *);
 const struct history_image *history_image(const struct history *);
 struct events *history_events(struct history *);
-struct list *history_reports(struct history *); /* the clients that wait for HISTORY REPORT (report_aside.c) */
+struct list *history_reports(struct history *); /* the clients that wait for HISTORY REPORT (report_job.c) */
 extern struct job_queue history_queue;          /* writes the history file and reads the resource limits */
 
 void history_begin(struct history *); /* call once at startup; loads the previous run's file */

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "server/observe/doctor.h"
-#include "server/observe/grid.h"
+#include "server/observe/resample.h"
 #include "server/observe/samples.h"
 
 /* A baseline needs BEFORE_LEAST_S of data, because the first seconds of a server are not typical. */
@@ -77,7 +77,7 @@ static const float beyond_range = 1.1f; /* times the limits of the hour before *
 /* ---- a range in cells ---- */
 
 struct cells {
-    struct grid mean, worst;
+    struct resampled mean, worst;
 };
 
 struct column {
@@ -91,7 +91,7 @@ static int by_value(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-static struct column look_at(const struct cells *c, int column)
+static struct column summarize(const struct cells *c, int column)
 {
     struct column r = { .known = false };
     float some[MEDIAN_OF];
@@ -99,7 +99,7 @@ static struct column look_at(const struct cells *c, int column)
     for (int i = 0; i < c->mean.points; i++) {
         if (!c->mean.seconds[i])
             continue;
-        float mean = grid_at(&c->mean, i, column), worst = grid_at(&c->worst, i, column);
+        float mean = resampled_at(&c->mean, i, column), worst = resampled_at(&c->worst, i, column);
         r.min = !r.known || mean < r.min ? mean : r.min;
         r.max = !r.known || worst > r.max ? worst : r.max;
         if (n < MEDIAN_OF && (!r.known || i % each == 0))
@@ -116,14 +116,14 @@ static void cells_init(struct cells *c, const struct history_image *image, int64
 {
     int64_t points = (to_s - from_s + cell_s - 1) / cell_s;
     points = points < 1 ? 1 : points > CELLS_MAX ? CELLS_MAX : points;
-    grid_init(&c->mean, image, from_s, to_s, (int)points, wanted, GRID_MEAN);
-    grid_init(&c->worst, image, from_s, to_s, (int)points, wanted, GRID_WORST);
+    resample(&c->mean, image, from_s, to_s, (int)points, wanted, RESAMPLE_MEAN);
+    resample(&c->worst, image, from_s, to_s, (int)points, wanted, RESAMPLE_MAX);
 }
 
 static void cells_done(struct cells *c)
 {
-    grid_done(&c->mean);
-    grid_done(&c->worst);
+    resampled_done(&c->mean);
+    resampled_done(&c->worst);
 }
 
 /* ---- choosing ---- */
@@ -194,12 +194,12 @@ static bool find_change(struct report_line *l, const struct history_image *image
 
 static void draw(struct report_line *l, const struct history_image *image, const struct report *r)
 {
-    struct grid g;
-    grid_init(&g, image, r->from_s, r->to_s, REPORT_BARS, 1ull << l->series, l->falls ? GRID_MEAN : GRID_WORST);
+    struct resampled g;
+    resample(&g, image, r->from_s, r->to_s, REPORT_BARS, 1ull << l->series, l->falls ? RESAMPLE_MEAN : RESAMPLE_MAX);
     l->bars = g.points;
     for (int i = 0; i < g.points; i++)
-        l->bar[i] = g.seconds[i] && !r->away[i] ? grid_at(&g, i, 0) : NAN;
-    grid_done(&g);
+        l->bar[i] = g.seconds[i] && !r->away[i] ? resampled_at(&g, i, 0) : NAN;
+    resampled_done(&g);
 }
 
 /* Records the downtime between the samples at after_s and before_s. */
@@ -215,7 +215,7 @@ static void note_gap(struct report *r, int64_t after_s, int64_t before_s)
 }
 
 /* Finds the downtime and the end of the baseline. Time before the first start is trimmed from the range instead. */
-static void look_for_gaps(struct report *r, const struct history_image *image)
+static void find_gaps(struct report *r, const struct history_image *image)
 {
     enum { START_S = 2 }; /* the start event precedes the first row */
     struct samples rows;
@@ -255,7 +255,7 @@ static uint64_t watched_bits(void)
     return bits;
 }
 
-static int column_of(const struct grid *g, enum series series)
+static int column_of(const struct resampled *g, enum series series)
 {
     int i = 0;
     while (g->series[i] != series)
@@ -266,7 +266,7 @@ static int column_of(const struct grid *g, enum series series)
 void report_make(struct report *r, const struct history_image *image, int64_t from_s, int64_t to_s)
 {
     *r = (struct report){ .from_s = from_s, .to_s = to_s };
-    look_for_gaps(r, image);
+    find_gaps(r, image);
     from_s = r->from_s;
 
     /* Use the same cell length for both ranges, because longer cells smooth out dips. */
@@ -281,7 +281,7 @@ void report_make(struct report *r, const struct history_image *image, int64_t fr
     struct finding found[WATCHED_N];
     for (int i = 0; i < WATCHED_N; i++) {
         int column = column_of(&now.mean, watched[i].series);
-        struct column was = look_at(&before, column), is = look_at(&now, column);
+        struct column was = summarize(&before, column), is = summarize(&now, column);
         was.known = was.known && r->before_to_s;
         found[i] = judge(&watched[i], &was, &is);
     }

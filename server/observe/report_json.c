@@ -2,7 +2,7 @@
 #include "server/observe/report.h"
 
 #include "common/json.h"
-#include "server/observe/plain.h"
+#include "server/observe/escape.h"
 
 static void write_series(struct json *j, const struct report_line *l)
 {
@@ -25,7 +25,7 @@ static void write_event(struct json *j, const struct event *e)
     json_uint(j, "ms", e->at_ms);
     json_str(j, "kind", event_info[e->kind].name);
     json_uint(j, "times", e->times);
-    plain_json(j, "text", e->text);
+    escape_json(j, "text", e->text);
     json_end_object(j);
 }
 
@@ -33,7 +33,7 @@ void report_json(struct buf *b, const struct report *r, const struct report_sour
 {
     struct json j = JSON_INIT;
     json_object(&j, NULL);
-    plain_json(&j, "server", s->who);
+    escape_json(&j, "server", s->who);
     json_int(&j, "from", r->from_s);
     json_int(&j, "to", r->to_s);
     json_int(&j, "away", r->away_s);
@@ -52,7 +52,7 @@ void report_json(struct buf *b, const struct report *r, const struct report_sour
     json_end_array(&j);
     struct buf likely = BUF_INIT(BUF_UNLIMITED);
     report_likely(&likely, r, s);
-    plain_json(&j, "likely", buf_cstr(&likely));
+    escape_json(&j, "likely", buf_cstr(&likely));
     buf_done(&likely);
     json_end_object(&j);
     json_append_to(&j, b);

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "server/observe/plain.h"
+#include "server/observe/escape.h"
 #include "server/observe/when.h"
 
 enum { COLUMNS = 100, OF_A_KIND = 6, VALUE_MAX = 24 };
@@ -114,7 +114,7 @@ static struct clock_form append_head(struct buf *b, const struct report *r, cons
     when_time(from, r->from_s);
     when_time(to, r->to_s);
     struct clock_form form = { .dated = strcmp(from_date, to_date) != 0 };
-    plain_append(b, s->who, COLUMNS - 60);
+    escape_append(b, s->who, COLUMNS - 60);
     buf_printf(b, ", %s %s to %s%s%s", from_date, from, form.dated ? to_date : "", form.dated ? " " : "", to);
     if (r->away_s)
         buf_printf(b, r->away_s < 7200 ? ", %s %lld s" : ", %s %lld h",
@@ -174,7 +174,7 @@ static void append_event(struct buf *b, const struct event *e, struct clock_form
     size_t taken = (form.dated ? strlen("12-19 ") : 0) + strlen("03:10:40  ") + strlen("stopped_writes  ");
     append_time(b, form, (int64_t)(e->at_ms / 1000));
     buf_printf(b, "  %-14s  ", event_info[e->kind].name);
-    plain_append(b, e->text, COLUMNS - taken - strlen(times));
+    escape_append(b, e->text, COLUMNS - taken - strlen(times));
     buf_printf(b, "%s\n", times);
 }
 

@@ -9,7 +9,7 @@
 #include "server/loop/process.h"
 #include "server/observe/history.h"
 
-struct sampler_look {
+struct limits_job {
     struct sampler *sampler;
     struct job *job;
     usec_t began; /* monotonic */
@@ -20,8 +20,8 @@ struct sampler *sampler_new(struct node *n)
 {
     struct sampler *s = mem_zalloc(sizeof(*s));
     s->node = n;
-    s->look = mem_zalloc(sizeof(*s->look));
-    s->look->sampler = s;
+    s->reading = mem_zalloc(sizeof(*s->reading));
+    s->reading->sampler = s;
     s->machine_memory = (double)process_memory_total();
     s->commands_n = command_ids();
     s->commands = mem_zalloc((size_t)s->commands_n * sizeof(*s->commands));
@@ -39,42 +39,42 @@ struct sampler *sampler_new(struct node *n)
 
 static void read_limits(void *arg)
 {
-    process_look_at_limits("", &((struct sampler_look *)arg)->limits);
+    process_read_limits("", &((struct limits_job *)arg)->limits);
 }
 
 static void take_limits(void *arg)
 {
-    struct sampler_look *l = arg;
+    struct limits_job *l = arg;
     struct sampler *s = l->sampler;
-    double time = s->looked_at ? (double)(l->began - s->looked_at) / 1e6 : 0;
+    double time = s->limits_at ? (double)(l->began - s->limits_at) / 1e6 : 0;
     s->throttled_share = time > 0 ? (l->limits.throttled_s - s->throttled_s) / time : 0;
     s->throttled_s = l->limits.throttled_s;
     s->memory_share = l->limits.memory_share;
     s->disk_free = l->limits.disk_free;
-    s->looked_at = l->began;
+    s->limits_at = l->began;
     l->job = NULL;
 }
 
 /* Reads the limits every second if there are any, and otherwise every 10 seconds. The next row uses the result. */
-static void look_aside(struct sampler *s, usec_t now)
+static void start_limits_job(struct sampler *s, usec_t now)
 {
     enum { UNLIMITED_EVERY_US = 10000000 };
     bool limited = s->memory_share > 0 || s->throttled_s > 0;
-    if (s->look->job || (now < s->next_look && !limited))
+    if (s->reading->job || (now < s->next_limits_at && !limited))
         return;
-    s->next_look = now + UNLIMITED_EVERY_US;
-    s->look->began = now;
-    s->look->job = job_start(node_io(s->node), &history_queue, read_limits, take_limits, s->look);
+    s->next_limits_at = now + UNLIMITED_EVERY_US;
+    s->reading->began = now;
+    s->reading->job = job_start(node_io(s->node), &history_queue, read_limits, take_limits, s->reading);
 }
 
 void sampler_free(struct sampler *s)
 {
     if (!s)
         return;
-    if (s->look->job)
-        job_cancel(s->look->job, mem_free);
+    if (s->reading->job)
+        job_cancel(s->reading->job, mem_free);
     else
-        mem_free(s->look);
+        mem_free(s->reading);
     process_files_close(s->files);
     mem_free(s->commands);
     mem_free(s);
@@ -96,7 +96,7 @@ bool sampler_take(struct sampler *s, usec_t now, float ret_v[SERIES_N])
     s->at = now;
     s->v = ret_v;
     memset(ret_v, 0, SERIES_N * sizeof(*ret_v));
-    look_aside(s, now);
+    start_limits_job(s, now);
     sample_parts(s);
     s->v = NULL;
     return !first;

@@ -30,7 +30,7 @@ static const struct lasting {
       "connections are accepted again: %.0f were rejected" },
 };
 
-static void look_at_lasting(struct sampler *s, struct events *events, const float v[SERIES_N])
+static void note_lasting(struct sampler *s, struct events *events, const float v[SERIES_N])
 {
     for (int i = 0; i < SAMPLER_LASTING; i++) {
         const struct lasting *l = &lasting[i];
@@ -51,7 +51,7 @@ static void look_at_lasting(struct sampler *s, struct events *events, const floa
     }
 }
 
-static void look_at_gates(struct sampler *s, struct events *events)
+static void note_gates(struct sampler *s, struct events *events)
 {
     unsigned gates = node_gates(s->node) & (GATE_MISCONF | GATE_AOF_ERROR);
     if (gates && !s->writes_stopped)
@@ -87,7 +87,7 @@ static const char *cause_of_turn(const struct sampler *s, double turn_s, const f
     return "many commands in one iteration";
 }
 
-static void look_at_turn(struct sampler *s, struct events *events, const float v[SERIES_N])
+static void note_long_turn(struct sampler *s, struct events *events, const float v[SERIES_N])
 {
     static const double steps[] = { 60, 30, 10, 5, 2, 1, 0.5, 0.2, 0.1 };
     char text[80];
@@ -120,7 +120,7 @@ static void name_oldest(const struct sampler *s, char *text, size_t size)
     }
 }
 
-static void look_at_lag(struct sampler *s, struct events *events, const float v[SERIES_N])
+static void note_lag(struct sampler *s, struct events *events, const float v[SERIES_N])
 {
     static const int limits_s[] = { 0, 1, 10, 60 };
     enum { LIMITS = 4 };
@@ -144,8 +144,8 @@ static void look_at_lag(struct sampler *s, struct events *events, const float v[
 
 void sampler_note(struct sampler *s, struct events *events, const float v[SERIES_N])
 {
-    look_at_lasting(s, events, v);
-    look_at_gates(s, events);
-    look_at_turn(s, events, v);
-    look_at_lag(s, events, v);
+    note_lasting(s, events, v);
+    note_gates(s, events);
+    note_long_turn(s, events, v);
+    note_lag(s, events, v);
 }

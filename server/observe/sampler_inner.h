@@ -34,10 +34,10 @@ struct sampler {
         int64_t offset[SAMPLE_OFFSETS];
         usec_t at[SAMPLE_OFFSETS];
     } stream;
-    double machine_memory; /* bytes */
-    struct sampler_look *look; /* the job that reads the resource limits */
+    double machine_memory;      /* bytes */
+    struct limits_job *reading; /* the job that reads the resource limits */
     double throttled_s, throttled_share, memory_share, disk_free;
-    usec_t looked_at, next_look;
+    usec_t limits_at, next_limits_at;
     /* for events */
     struct stats_worst worst;
     struct longest_call longest;

@@ -34,7 +34,7 @@ static void cmd_doctor_list(struct call *c)
         resp_bulk_str(c->w, "since");
         reply_int(c, f.since);
         put(c, "say", f.say);
-        put(c, "do", f.cure);
+        put(c, "do", f.fix);
     }
 }
 
@@ -54,7 +54,7 @@ static void cmd_doctor_checks(struct call *c)
         put(c, "id", r.id);
         put(c, "severity", doctor_severity_names[r.severity]);
         put(c, "group", r.group);
-        put(c, "when", r.looks_at);
+        put(c, "when", r.condition);
         put(c, "state", states[r.state]);
         put(c, "why", r.why);
     }

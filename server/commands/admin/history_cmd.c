@@ -10,9 +10,9 @@
 #include "server/clients/client.h"
 #include "server/drivers/replication.h"
 #include "server/io.h"
-#include "server/observe/grid.h"
+#include "server/observe/resample.h"
 #include "server/observe/history.h"
-#include "server/observe/report_aside.h"
+#include "server/observe/report_job.h"
 #include "server/observe/samples.h"
 #include "server/observe/when.h"
 
@@ -108,7 +108,7 @@ static int parse_option(struct call *c, int i, unsigned allowed, struct asked *a
         a->to_given = true;
         return 2 * arg_when(c, i + 1, a->from_given ? a->from_s : INT64_MIN, a, &a->to_s);
     case POINTS:
-        return 2 * arg_number(c, i + 1, "POINTS", GRID_POINTS_MAX, &a->points);
+        return 2 * arg_number(c, i + 1, "POINTS", RESAMPLE_POINTS_MAX, &a->points);
     case COUNT:
         return 2 * arg_number(c, i + 1, "COUNT", EVENTS_KEPT, &a->count);
     case GROUP:
@@ -140,7 +140,7 @@ static bool parse_options(struct call *c, int i, unsigned allowed, int64_t defau
 
 /* ---- SERIES, GET ---- */
 
-enum { NUMBERS_MAX = 10 * GRID_POINTS_MAX }; /* per reply, because other clients wait while it is written */
+enum { NUMBERS_MAX = 10 * RESAMPLE_POINTS_MAX }; /* per reply, because other clients wait while it is written */
 
 static void cmd_history_series(struct call *c)
 {
@@ -191,12 +191,12 @@ static double round_digits(double v)
     return round(v * scale) / scale;
 }
 
-static void reply_column(struct call *c, const struct grid *g, int column)
+static void reply_column(struct call *c, const struct resampled *g, int column)
 {
     resp_bulk_str(c->w, series_info[g->series[column]].name);
     reply_array(c, g->points);
     for (int i = 0; i < g->points; i++) {
-        float v = grid_at(g, i, column);
+        float v = resampled_at(g, i, column);
         if (g->seconds[i] && isfinite(v))
             resp_double(c->w, round_digits(v));
         else
@@ -227,8 +227,8 @@ static void cmd_history_get(struct call *c)
                     (long long)(NUMBERS_MAX / series_n));
         return;
     }
-    struct grid g;
-    grid_init(&g, image, a.from_s, a.to_s, (int)a.points, wanted, a.max ? GRID_WORST : GRID_MEAN);
+    struct resampled g;
+    resample(&g, image, a.from_s, a.to_s, (int)a.points, wanted, a.max ? RESAMPLE_MAX : RESAMPLE_MEAN);
     resp_map(c->w, 2 + g.series_n);
     resp_bulk_str(c->w, "from");
     reply_int(c, g.from_s);
@@ -236,7 +236,7 @@ static void cmd_history_get(struct call *c)
     reply_int(c, g.step_s);
     for (int i = 0; i < g.series_n; i++)
         reply_column(c, &g, i);
-    grid_done(&g);
+    resampled_done(&g);
 }
 
 /* ---- EVENTS ---- */

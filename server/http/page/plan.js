@@ -1,4 +1,4 @@
-/* The Plan view: previews a rebalance. A simplified tools/slots/plan.c moves this node's heaviest slots to the least
+/* The Plan view: previews a rebalance. A simplified tools/slots/plan.c moves this node's top slots to the least
  * loaded masters. Only this node's slots are known individually, so the page plans only moves away from it. */
 
 const planned = { by: "memory" };

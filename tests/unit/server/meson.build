@@ -41,7 +41,7 @@ server_tests = [
   ['clients/pubsub', ['node_harness.c'], [server_dep, thread_dep]],
   ['clients/tracking', ['node_harness.c'], [server_dep, thread_dep]],
   ['observe/file', [], server_dep],
-  ['observe/grid', [], server_dep],
+  ['observe/resample', [], server_dep],
   ['observe/doctor', [], server_dep],
   ['observe/heavy_slots', ['node_harness.c'], [server_dep, thread_dep]],
   ['observe/image', [], server_dep],

@@ -40,7 +40,7 @@ static void put(const char *path, const char *text)
 static struct process_system look(void)
 {
     struct process_system s;
-    process_look_at_system(root, "/nonexistent", &s);
+    process_read_system(root, "/nonexistent", &s);
     return s;
 }
 

@@ -6,7 +6,7 @@
 #include "cluster/cluster.h"
 #include "common/alloc.h"
 #include "server/base/options.h"
-#include "server/observe/doctor_look.h"
+#include "server/observe/doctor_collect.h"
 
 #define MB (INT64_C(1) << 20)
 #define GB (INT64_C(1) << 30)
@@ -33,7 +33,7 @@ static struct doctor_facts healthy(void)
         .options = &options,
         .cluster = true,
         .now = INT64_C(1700000000000),
-        .looked_at_system = true,
+        .system_known = true,
         .memory_total = 16 * GB,
         .supervised = true,
         .uring = true,
@@ -314,7 +314,7 @@ MAKE(sentinels_few)
 static const struct {
     const char *id;
     void (*make)(struct doctor_facts *);
-    const char *say, *cure; /* parts of the texts */
+    const char *say, *fix; /* parts of the texts */
 } cases[] = {
     { "overcommit", overcommit, "vm.overcommit_memory is 0", "sysctl -w vm.overcommit_memory=1" },
     { "huge-pages", huge_pages, "100 MB are in huge pages", "echo madvise >" },
@@ -400,8 +400,8 @@ Test(doctor, every_check_holds_when_its_condition_does_and_else_not)
         cases[i].make(&f);
         cr_expect_eq(check->judge(&f, &words), DOCTOR_FOUND, "%s does not hold: %s", cases[i].id, words.say);
         cr_expect(strstr(words.say, cases[i].say), "%s says: %s", cases[i].id, words.say);
-        cr_expect(strstr(words.cure, cases[i].cure), "%s advises: %s", cases[i].id, words.cure);
-        cr_expect_leq(strlen(words.cure), 87, "%s does not fit behind 'do:': %s", cases[i].id, words.cure);
+        cr_expect(strstr(words.fix, cases[i].fix), "%s advises: %s", cases[i].id, words.fix);
+        cr_expect_leq(strlen(words.fix), 87, "%s does not fit behind 'do:': %s", cases[i].id, words.fix);
     }
 }
 
@@ -497,7 +497,7 @@ Test(doctor, a_slow_command_takes_the_blame_for_its_own_time)
     slow_itself_and_for_lack_of_a_core(&f);
     cr_expect_eq(find("keys-command")->judge(&f, &words), DOCTOR_FOUND);
     cr_expect(strstr(words.say, "for 2.8 s (2.2 s of it was CPU contention)."), "%s", words.say);
-    cr_expect(strstr(words.cure, "UNLINK"), "%s", words.cure);
+    cr_expect(strstr(words.fix, "UNLINK"), "%s", words.fix);
 }
 
 Test(doctor, a_slow_command_is_read_from_its_event)
@@ -522,8 +522,8 @@ Test(doctor, a_slow_command_is_read_from_its_event)
         { "", NULL, NULL, 0 },
     };
     for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++) {
-        struct look_slow slow = { .ms = 0 };
-        cr_expect_eq(look_read_slow(texts[i].text, &slow), texts[i].command != NULL, "%s", texts[i].text);
+        struct slow_command slow = { .ms = 0 };
+        cr_expect_eq(doctor_parse_slow(texts[i].text, &slow), texts[i].command != NULL, "%s", texts[i].text);
         cr_expect_eq(slow.ms, texts[i].ms);
         if (texts[i].command)
             cr_expect(!strcmp(slow.command, texts[i].command) && !strcmp(slow.who, texts[i].who), "%s", slow.who);
@@ -554,7 +554,7 @@ Test(doctor, replies_that_are_shared_take_no_memory)
 Test(doctor, advice_fits_the_cause)
 {
     static const struct {
-        const char *id, *cure;
+        const char *id, *fix;
         void (*make)(struct doctor_facts *);
     } cases_of[] = { { "io-backend", "memlock", memlock },
                      { "open-door", "ACL SETUSER", door_in_use },
@@ -574,8 +574,8 @@ Test(doctor, advice_fits_the_cause)
         struct doctor_facts f = healthy();
         cases_of[i].make(&f);
         cr_expect_eq(find(cases_of[i].id)->judge(&f, &words), DOCTOR_FOUND);
-        cr_expect(strstr(words.cure, cases_of[i].cure), "%s", words.cure);
-        cr_expect_leq(strlen(words.cure), 87, "%s", words.cure);
+        cr_expect(strstr(words.fix, cases_of[i].fix), "%s", words.fix);
+        cr_expect_leq(strlen(words.fix), 87, "%s", words.fix);
     }
 }
 
@@ -655,7 +655,7 @@ Test(doctor, fixes_are_safe_to_paste)
         struct doctor_facts f = healthy();
         fixes[i].make(&f);
         cr_expect_eq(find(fixes[i].id)->judge(&f, &words), DOCTOR_FOUND, "case %zu", i);
-        cr_expect_eq(strncmp(words.cure, fixes[i].start, strlen(fixes[i].start)), 0, "%s", words.cure);
+        cr_expect_eq(strncmp(words.fix, fixes[i].start, strlen(fixes[i].start)), 0, "%s", words.fix);
     }
 }
 
@@ -666,7 +666,7 @@ static double growth_of(const double *mb, int n)
     image_init(image, 1000);
     for (int i = 0; i < n; i++)
         image_add(image, 1000 + (uint32_t)i, (float[SERIES_N]){ [SERIES_MEMORY_USED] = (float)(mb[i] * MB) });
-    double growth = look_growth(image);
+    double growth = collect_growth(image);
     mem_free(image);
     return growth / MB;
 }
@@ -698,7 +698,7 @@ Test(doctor, a_key_is_named_by_its_kind)
                  { "a-very-long-name-of-thirty-two-by", "" } };
     for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
         char kind[32];
-        look_put_keys(kind, sizeof(kind), bytes_of_str(keys[i].key));
+        doctor_key_prefix(kind, sizeof(kind), bytes_of_str(keys[i].key));
         cr_expect_str_eq(kind, keys[i].kind);
     }
 }
@@ -711,7 +711,7 @@ Test(doctor, what_cannot_be_known_is_not_called_fine)
     static const char *const load[] = { "one-is-enough", "heavy-slot", "uneven" };
     struct doctor_words words;
     struct doctor_facts f = healthy();
-    f.looked_at_system = f.rows = f.load_known = false;
+    f.system_known = f.rows = f.load_known = false;
     f.ten.minutes = f.hour.minutes = 0;
     for (size_t i = 0; i < sizeof(system) / sizeof(*system); i++)
         cr_expect_eq(find(system[i])->judge(&f, &words), DOCTOR_UNKNOWN, "%s", system[i]);

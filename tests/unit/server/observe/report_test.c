@@ -7,7 +7,7 @@
 
 #include "common/alloc.h"
 #include "server/observe/report.h"
-#include "server/observe/plain.h"
+#include "server/observe/escape.h"
 
 static const uint32_t three = 1766113200; /* 2025-12-19T03:00:00 UTC */
 
@@ -247,7 +247,7 @@ static const char *plain(const char *text, size_t columns)
 {
     static struct buf b = BUF_INIT(BUF_UNLIMITED);
     buf_clear(&b);
-    size_t used = plain_append(&b, text, columns);
+    size_t used = escape_append(&b, text, columns);
     cr_expect_leq(used, columns);
     return buf_cstr(&b);
 }

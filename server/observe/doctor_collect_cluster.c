@@ -1,5 +1,5 @@
-/* Facts for DOCTOR: the nodes of the cluster and the slots that move (see doctor_look.h). */
-#include "server/observe/doctor_look.h"
+/* Facts for DOCTOR: the nodes of the cluster and the slots that move (see doctor_collect.h). */
+#include "server/observe/doctor_collect.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -12,7 +12,7 @@
 
 #define SECOND ((usec_t)1000000)
 
-static const struct cluster *machine_of(const struct doctor_look *l)
+static const struct cluster *machine_of(const struct doctor_collector *l)
 {
     return cluster_driver_machine(node_cluster(l->node));
 }
@@ -114,7 +114,7 @@ static void end_round(const struct cluster *c, struct doctor_facts *f, struct do
 }
 
 /* Tracks a node that was introduced by MEET or gossip and has not completed its handshake. */
-static void note_handshake(struct look_cluster *l, const struct cluster_node_view *v, usec_t now)
+static void note_handshake(struct cluster_tracking *l, const struct cluster_node_view *v, usec_t now)
 {
     bool same = l->met.last && strcmp(l->met.ip, v->ip) == 0 && l->met.port == v->port;
     if (!same && l->met.last && now - l->met.last < 5 * SECOND)
@@ -127,11 +127,11 @@ static void note_handshake(struct look_cluster *l, const struct cluster_node_vie
     snprintf(l->met.ip, sizeof(l->met.ip), "%s", v->ip);
 }
 
-static void judge_bus(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+static void judge_bus(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     enum { SHOWN_S = 60 };
     const struct cluster *c = machine_of(l);
-    struct look_cluster *past = &l->cluster;
+    struct cluster_tracking *past = &l->cluster;
     struct cluster_node_view v;
     bool joined = false;
     f->bus.name[0] = '\0';
@@ -160,13 +160,13 @@ static void judge_bus(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     f->bus.port = v.bus_port;
 }
 
-void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_nodes(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     enum { VIEWS = 2000 }; /* node views per call, a few nanoseconds each */
     if (!f->cluster)
         return;
     const struct cluster *c = machine_of(l);
-    struct look_cluster *past = &l->cluster;
+    struct cluster_tracking *past = &l->cluster;
     struct cluster_node_view v;
     if (!past->found)
         past->found = mem_zalloc(sizeof(*past->found));
@@ -174,8 +174,8 @@ void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     snprintf(f->myself, sizeof(f->myself), "%s:%d", v.ip[0] ? v.ip : "127.0.0.1", port_for_tools(&v, f));
     f->cluster_replicas = (int)v.replicas;
     f->cluster_nodes = (int)cluster_size(c);
-    size_t looks = VIEWS / (cluster_size(c) + 1) + 1;
-    for (size_t i = 0; i < looks && past->next < cluster_size(c); i++, past->next++) {
+    size_t batch = VIEWS / (cluster_size(c) + 1) + 1;
+    for (size_t i = 0; i < batch && past->next < cluster_size(c); i++, past->next++) {
         const struct cluster_node *node = cluster_at(c, past->next);
         cluster_view(c, node, &v);
         if (v.slots == 0)
@@ -192,9 +192,9 @@ void look_at_nodes(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 /* ---- slot migrations ---- */
 
-static usec_t still_since(struct look_cluster *l, int n, int slot, uint64_t keys, usec_t now)
+static usec_t still_since(struct cluster_tracking *l, int n, int slot, uint64_t keys, usec_t now)
 {
-    for (int i = 0; i < LOOK_MOVES; i++)
+    for (int i = 0; i < TRACKED_MOVES; i++)
         if (l->moves[i].since && l->moves[i].slot == slot) {
             if (l->moves[i].keys != keys)
                 l->moves[i].since = now;
@@ -207,7 +207,7 @@ static usec_t still_since(struct look_cluster *l, int n, int slot, uint64_t keys
     return now;
 }
 
-void look_at_moves(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_moves(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     f->stuck.slot = -1;
     f->stuck.still = 0;
@@ -216,11 +216,11 @@ void look_at_moves(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     const struct cluster *c = machine_of(l);
     int n = 0;
     unsigned slot = 0;
-    for (int i = 0; i < LOOK_MOVES; i++) /* free the entries of finished migrations */
+    for (int i = 0; i < TRACKED_MOVES; i++) /* free the entries of finished migrations */
         if (l->cluster.moves[i].since && !cluster_migrating_to(c, (unsigned)l->cluster.moves[i].slot) &&
             !cluster_importing_from(c, (unsigned)l->cluster.moves[i].slot))
             l->cluster.moves[i].since = 0;
-    for (; n < LOOK_MOVES && (slot = cluster_next_move(c, slot)) < CLUSTER_SLOTS; slot++, n++) {
+    for (; n < TRACKED_MOVES && (slot = cluster_next_move(c, slot)) < CLUSTER_SLOTS; slot++, n++) {
         uint64_t keys = ks_slot_size(node_keyspace(l->node), slot);
         usec_t since = still_since(&l->cluster, n, (int)slot, keys, now);
         double still = (double)(now - since) / 1e6;
@@ -259,7 +259,7 @@ static void add_load(struct doctor_facts *f, const struct cluster_figures *load,
     f->heavy.slot = load->heaviest_slot;
 }
 
-void look_at_loads(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_loads(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     if (!f->cluster)
         return;

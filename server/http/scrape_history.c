@@ -92,7 +92,7 @@ static void write_second(struct scrape *s, bool replica)
                    (double)row->v[SERIES_MEMORY_LIMIT_SHARE]);
 }
 
-bool scrape_watched(struct scrape *s)
+bool scrape_history(struct scrape *s)
 {
     struct node *n = s->node;
     write_events(s);

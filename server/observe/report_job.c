@@ -1,9 +1,9 @@
-/* See report_aside.h. Reports are made one at a time, so that memory use does not grow with the number of clients.
+/* See report_job.h. Reports are made one at a time, so that memory use does not grow with the number of clients.
  *
  *     a job maps memory --> the loop copies the history there --> a job writes the text --> the loop replies
  *
  * The first step takes the page faults, which cost more than the copy. */
-#include "server/observe/report_aside.h"
+#include "server/observe/report_job.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
-/* See plain.h. */
-#include "server/observe/plain.h"
+/* See escape.h. */
+#include "server/observe/escape.h"
 
 #include <stdint.h>
 #include <string.h>
@@ -62,7 +62,7 @@ static size_t width(const char *text)
     return n;
 }
 
-size_t plain_append(struct buf *b, const char *text, size_t columns)
+size_t escape_append(struct buf *b, const char *text, size_t columns)
 {
     static const char more[] = "...";
     bool all = width(text) <= columns;
@@ -85,7 +85,7 @@ size_t plain_append(struct buf *b, const char *text, size_t columns)
     return used + strlen(more);
 }
 
-void plain_json(struct json *j, const char *name, const char *text)
+void escape_json(struct json *j, const char *name, const char *text)
 {
     struct buf shown = BUF_INIT(BUF_UNLIMITED);
     for (const unsigned char *p = (const unsigned char *)text; *p;) {

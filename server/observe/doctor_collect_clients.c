@@ -1,5 +1,5 @@
-/* Facts for DOCTOR: clients, slow commands, access control and Sentinels (see doctor_look.h). */
-#include "server/observe/doctor_look.h"
+/* Facts for DOCTOR: clients, slow commands, access control and Sentinels (see doctor_collect.h). */
+#include "server/observe/doctor_collect.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -20,7 +20,7 @@
 
 static void put_host(char ret_name[static DOCTOR_NAME], const char *address)
 {
-    look_put_name(ret_name, conn_name_host(address));
+    doctor_copy_name(ret_name, conn_name_host(address));
 }
 
 /* "redis-py at 10.0.0.7" */
@@ -30,7 +30,7 @@ static void put_program(char ret_name[static DOCTOR_NAME], struct client *c)
     const char *program = c->lib_name ? c->lib_name : c->name;
     put_host(host, conn_peer_name(c->conn));
     snprintf(text, sizeof(text), "%.30s%s%s", program ? program : "", program ? " at " : "at ", host);
-    look_put_name(ret_name, bytes_of_str(text));
+    doctor_copy_name(ret_name, bytes_of_str(text));
 }
 
 enum { SAMPLE = 32 };
@@ -71,7 +71,7 @@ static void take_sample(struct clients *all, msec_t now, struct sample *ret_samp
 }
 
 /* Finds the client with the most unread replies among the oldest and the newest clients. */
-static void look_at_readers(struct doctor_look *l, struct doctor_facts *f)
+static void collect_readers(struct doctor_collector *l, struct doctor_facts *f)
 {
     enum { EACH_END = 200 };
     const struct list *list = clients_list(node_clients(l->node));
@@ -86,12 +86,12 @@ static void look_at_readers(struct doctor_look *l, struct doctor_facts *f)
                 continue;
             f->reader.bytes = waits;
             f->reader.id = c->id;
-            look_put_name(f->reader.who, bytes_of_str(c->name && c->name[0] ? c->name : conn_peer_name(c->conn)));
+            doctor_copy_name(f->reader.who, bytes_of_str(c->name && c->name[0] ? c->name : conn_peer_name(c->conn)));
         }
     }
 }
 
-static void look_at_programs(struct doctor_look *l, struct doctor_facts *f)
+static void collect_programs(struct doctor_collector *l, struct doctor_facts *f)
 {
     struct sample s;
     int most = 0;
@@ -103,7 +103,7 @@ static void look_at_programs(struct doctor_look *l, struct doctor_facts *f)
         if (same <= most)
             continue;
         most = same;
-        look_put_name(f->most.who, bytes_of_str(s.who[i]));
+        doctor_copy_name(f->most.who, bytes_of_str(s.who[i]));
     }
     f->most.share = s.n ? (double)most / s.n : 0;
     f->most.idle = s.n ? (double)s.idle / s.n : 0;
@@ -172,7 +172,7 @@ static const char *told_address(struct node *n)
 }
 
 /* Finds the most common source of the newest clients, and checks that they can reach the announced address. */
-static void look_at_newest(struct doctor_look *l, struct doctor_facts *f)
+static void collect_newest(struct doctor_collector *l, struct doctor_facts *f)
 {
     enum { NEWEST = 16 };
     char hosts[NEWEST][DOCTOR_NAME];
@@ -197,20 +197,20 @@ static void look_at_newest(struct doctor_look *l, struct doctor_facts *f)
         if (same <= best)
             continue;
         best = same;
-        look_put_name(f->newest_host, bytes_of_str(hosts[i]));
+        doctor_copy_name(f->newest_host, bytes_of_str(hosts[i]));
     }
 }
 
-void look_at_clients(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_clients(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     (void)now;
     f->clients = clients_connections(node_clients(l->node));
     if (f->clients * 10 > f->maxclients * 8)
-        look_at_programs(l, f);
-    look_at_newest(l, f);
+        collect_programs(l, f);
+    collect_newest(l, f);
     f->unread = f->rows ? (double)f->last[SERIES_OUTPUT_WAITING] : 0;
     if (f->unread > 10e6)
-        look_at_readers(l, f);
+        collect_readers(l, f);
 }
 
 /* ---- slow commands ---- */
@@ -226,10 +226,10 @@ static void put_command(char *to, size_t size, struct bytes name)
         *p = *p >= 'a' && *p <= 'z' ? (char)(*p - 'a' + 'A') : *p;
 }
 
-void look_put_keys(char *ret_keys, size_t size, struct bytes key)
+void doctor_key_prefix(char *ret_keys, size_t size, struct bytes key)
 {
     char name[DOCTOR_NAME];
-    look_put_name(name, key);
+    doctor_copy_name(name, key);
     size_t n = strcspn(name, ":0123456789"), rest = strlen(name) - n;
     n += name[n] == ':';
     bool fits = n > 0 && n + 2 <= size;
@@ -243,7 +243,7 @@ static struct bytes first_key(const struct slowlog_entry *e)
     return first > 0 && first < e->argc ? e->argv[first] : bytes_of_str("");
 }
 
-bool look_read_slow(const char *text, struct look_slow *ret_slow)
+bool doctor_parse_slow(const char *text, struct slow_command *ret_slow)
 {
     /* "COMMAND from CLIENT took ...". History files of earlier releases have "of" in place of "from". */
     const char *of = strchr(text, ' '), *who = of ? strchr(of + 1, ' ') : NULL;
@@ -260,25 +260,25 @@ bool look_read_slow(const char *text, struct look_slow *ret_slow)
         return false;
     ret_slow->ms = ms;
     put_command(ret_slow->command, sizeof(ret_slow->command), bytes_of(text, (size_t)(of - text)));
-    look_put_name(ret_slow->who, bytes_of(who, (size_t)(took - who)));
+    doctor_copy_name(ret_slow->who, bytes_of(who, (size_t)(took - who)));
     return true;
 }
 
 /* Finds the slowest command of earlier runs. It runs once, because later commands are also in the slow log. */
-static void look_at_runs_before(struct doctor_look *l, msec_t from)
+static void collect_earlier_runs(struct doctor_collector *l, msec_t from)
 {
     const struct events *events = node_events(l->node);
     const struct event *e;
     l->before.known = true;
     for (uint64_t i = events->next; i > 0 && (e = events_at(events, i - 1)); i--) {
-        struct look_slow slow = { .known = true, .at = (msec_t)e->at_ms };
+        struct slow_command slow = { .known = true, .at = (msec_t)e->at_ms };
         bool counts = e->kind == EVENT_SLOW && e->run != events->run && slow.at >= from;
-        if (counts && look_read_slow(e->text, &slow) && slow.ms > l->before.ms)
+        if (counts && doctor_parse_slow(e->text, &slow) && slow.ms > l->before.ms)
             l->before = slow;
     }
 }
 
-void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_slow_log(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     enum { ENTRIES = 128, HOUR_S = 3600, SLOW_US = 100000 };
     const struct monitor_config *m = &f->options->monitor;
@@ -300,11 +300,11 @@ void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
         f->slowest.own_ms = own_ms;
         f->slowest.measured = measured;
         put_command(f->slowest.command, sizeof(f->slowest.command), e->argv[0]);
-        look_put_keys(f->slowest.keys, sizeof(f->slowest.keys), first_key(e));
-        look_put_name(f->slowest.who, bytes_of_str(e->name && e->name[0] ? e->name : e->peer));
+        doctor_key_prefix(f->slowest.keys, sizeof(f->slowest.keys), first_key(e));
+        doctor_copy_name(f->slowest.who, bytes_of_str(e->name && e->name[0] ? e->name : e->peer));
     }
     if (!l->before.known)
-        look_at_runs_before(l, f->now - HOUR_S * (msec_t)1000);
+        collect_earlier_runs(l, f->now - HOUR_S * (msec_t)1000);
     if (f->slowest.ms > 0 || l->before.at < f->now - HOUR_S * (msec_t)1000)
         return;
     f->slowest.restarted = true;
@@ -317,7 +317,7 @@ void look_at_slow_log(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 /* ---- access control ---- */
 
-static void look_at_refused_logins(struct doctor_look *l, struct doctor_facts *f)
+static void collect_refused_logins(struct doctor_collector *l, struct doctor_facts *f)
 {
     const char *user, *client;
     f->refused.times = acl_log_refused_logins(node_acl_log(l->node), &user, &client);
@@ -325,17 +325,17 @@ static void look_at_refused_logins(struct doctor_look *l, struct doctor_facts *f
         return;
     const char *address = strstr(client, " addr=");
     address = address ? address + strlen(" addr=") : "";
-    look_put_name(f->refused.user, bytes_of_str(user));
+    doctor_copy_name(f->refused.user, bytes_of_str(user));
     char name[DOCTOR_NAME];
     snprintf(name, sizeof(name), "%.*s", (int)strcspn(address, " "), address);
-    look_put_name(f->refused.client, conn_name_host(name));
+    doctor_copy_name(f->refused.client, conn_name_host(name));
 }
 
-void look_at_doors(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_security(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     int64_t loaded_at = 0;
     (void)now;
-    look_at_refused_logins(l, f);
+    collect_refused_logins(l, f);
     f->open = acl_default_is_open(node_acl(l->node));
     f->certificate_s = certificates_left(node_certificates(l->node), &loaded_at);
     f->certificate_early_s = certificates_early(node_certificates(l->node));
@@ -343,7 +343,7 @@ void look_at_doors(struct doctor_look *l, struct doctor_facts *f, usec_t now)
                            l->system.certificate_at > loaded_at;
 }
 
-void look_at_sentinels(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_sentinels(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     (void)now;
     f->watched.name[0] = '\0';
@@ -355,7 +355,7 @@ void look_at_sentinels(struct doctor_look *l, struct doctor_facts *f, usec_t now
         f->masters_watched++;
         if (f->watched.name[0] || (w.sentinels >= 3 && w.usable * 2 > w.sentinels))
             continue;
-        look_put_name(f->watched.name, bytes_of_str(w.name));
+        doctor_copy_name(f->watched.name, bytes_of_str(w.name));
         snprintf(f->watched.host, sizeof(f->watched.host), "%s", w.host);
         f->watched.sentinels = w.sentinels;
         f->watched.alive = w.usable;

@@ -5,12 +5,12 @@
 
 #include "server/observe/image.h"
 
-enum grid_value {
-    GRID_MEAN,  /* the mean, except for series of kind MAX */
-    GRID_WORST, /* the maximum */
+enum resample_mode {
+    RESAMPLE_MEAN, /* the mean, except for series of kind MAX */
+    RESAMPLE_MAX,  /* the maximum */
 };
 
-struct grid {
+struct resampled {
     int64_t from_s, step_s; /* point i covers the step_s seconds after from_s + i * step_s */
     int points, series_n;
     uint8_t series[SERIES_N]; /* the series of each column */
@@ -18,13 +18,13 @@ struct grid {
     float *cells;             /* indexed by point, then by column */
 };
 
-#define GRID_POINTS_MAX 3600
+#define RESAMPLE_POINTS_MAX 3600
 
 /* Creates at most `points` points of whole seconds. `wanted` is a bit mask of series. */
-void grid_init(struct grid *, const struct history_image *, int64_t from_s, int64_t to_s, int points, uint64_t wanted,
-               enum grid_value);
-void grid_done(struct grid *);
-static inline float grid_at(const struct grid *g, int point, int column) /* valid if seconds[point] */
+void resample(struct resampled *, const struct history_image *, int64_t from_s, int64_t to_s, int points,
+              uint64_t wanted, enum resample_mode);
+void resampled_done(struct resampled *);
+static inline float resampled_at(const struct resampled *g, int point, int column) /* valid if seconds[point] */
 {
     return g->cells[(size_t)point * (size_t)g->series_n + (size_t)column];
 }

@@ -4,31 +4,31 @@
 
 #include "server/observe/doctor_facts.h"
 
-#define LOOK_REPLICAS 32
-#define LOOK_MOVES    16
-#define LOOK_MINUTES  10
-#define LOOK_FSYNCS   8
+#define TRACKED_REPLICAS 32
+#define TRACKED_MOVES    16
+#define TRACKED_MINUTES  10
+#define TRACKED_FSYNCS   8
 
 /* Facts about the system, which a background job reads. */
-struct system_look {
+struct system_job {
     struct process_system system;
     char snapshot[4096], certificate[4096]; /* paths */
     int64_t certificate_at;                 /* the file's modification time in Unix seconds, or 0 */
     struct job *job;                        /* NULL once the fields above are filled in */
 };
 
-struct look_system {
-    struct system_look *under_way; /* or NULL */
+struct system_state {
+    struct system_job *under_way; /* or NULL */
     usec_t next;
     int64_t first_overflows;
     struct {
         int64_t periods, throttled, us;
-    } cpu[LOOK_MINUTES]; /* recent readings, the newest at n - 1 */
+    } cpu[TRACKED_MINUTES]; /* recent readings, the newest at n - 1 */
     int n;
     int64_t certificate_at;
 };
 
-struct look_replica {
+struct tracked_replica {
     char name[DOCTOR_NAME];
     uint64_t peer;
     usec_t since, seen;       /* when its lag began to grow, and when it was last connected */
@@ -40,8 +40,8 @@ struct look_replica {
     bool missed;      /* it was online, so its departure is reported */
 };
 
-struct look_data {
-    struct look_replica replicas[LOOK_REPLICAS];
+struct data_state {
+    struct tracked_replica replicas[TRACKED_REPLICAS];
     uint64_t full_syncs;
     struct {
         usec_t at, real; /* real is not affected by the pace; used for the rate */
@@ -51,18 +51,18 @@ struct look_data {
     uint64_t oom;
     usec_t oom_at;                     /* 0 if never */
     uint64_t next_second, next_minute; /* the history's position at the last check */
-    usec_t slow_fsyncs[LOOK_FSYNCS];
+    usec_t slow_fsyncs[TRACKED_FSYNCS];
     unsigned slow_fsyncs_n;
 };
 
-struct look_cluster {
+struct cluster_tracking {
     size_t next;                /* index of the next node to check */
     struct doctor_facts *found; /* partial results of the current round */
     struct {
         int slot;
         uint64_t keys;
         usec_t since;
-    } moves[LOOK_MOVES];
+    } moves[TRACKED_MOVES];
     struct {
         char ip[48];
         int port, bus_port;
@@ -72,33 +72,33 @@ struct look_cluster {
 };
 
 /* The slowest command of earlier runs. It comes from the history, because a restart clears the slow log. */
-struct look_slow {
+struct slow_command {
     bool known;
     char command[64], who[DOCTOR_NAME];
     double ms;
     msec_t at; /* Unix ms; 0 if there is none */
 };
 
-struct doctor_look {
+struct doctor_collector {
     struct node *node;
-    struct look_system system;
-    struct look_data data;
-    struct look_cluster cluster;
-    struct look_slow before;
+    struct system_state system;
+    struct data_state data;
+    struct cluster_tracking cluster;
+    struct slow_command before;
 };
 
-typedef void look_fn(struct doctor_look *, struct doctor_facts *, usec_t now);
-look_fn look_at_node, look_at_system, look_at_history, look_at_data, look_at_replicas; /* doctor_look.c */
-look_fn look_at_nodes, look_at_moves, look_at_loads;                                   /* doctor_look_cluster.c */
-look_fn look_at_clients, look_at_slow_log, look_at_doors, look_at_sentinels;           /* doctor_look_clients.c */
-void look_done(struct doctor_look *);
+typedef void collect_fn(struct doctor_collector *, struct doctor_facts *, usec_t now);
+collect_fn collect_node, collect_system, collect_history, collect_data, collect_replicas; /* doctor_collect.c */
+collect_fn collect_nodes, collect_moves, collect_loads;                                   /* doctor_collect_cluster.c */
+collect_fn collect_clients, collect_slow_log, collect_security, collect_sentinels;        /* doctor_collect_clients.c */
+void collect_done(struct doctor_collector *);
 /* Returns the memory growth of the last minute in bytes/s, or 0 if there was none or it stopped in the last 10 s. */
-double look_growth(const struct history_image *);
+double collect_growth(const struct history_image *);
 
 /* Copies a user-chosen name, truncated and with unprintable bytes replaced. */
-void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes);
+void doctor_copy_name(char ret_name[static DOCTOR_NAME], struct bytes);
 /* Reduces a key to its prefix: "feed:1204" becomes "feed:*", and "news" stays. This keeps user IDs out of findings. */
-void look_put_keys(char *ret_keys, size_t size, struct bytes key);
+void doctor_key_prefix(char *ret_keys, size_t size, struct bytes key);
 /* Parses a slow command event, such as "keys from cron took 600 ms". Returns false for a command other than KEYS that
  * took less than 100 ms or was slowed by CPU contention. */
-bool look_read_slow(const char *text, struct look_slow *ret_slow);
+bool doctor_parse_slow(const char *text, struct slow_command *ret_slow);

@@ -1,5 +1,5 @@
-/* See grid.h. */
-#include "server/observe/grid.h"
+/* See resample.h. */
+#include "server/observe/resample.h"
 
 #include "common/alloc.h"
 #include "common/assert.h"
@@ -7,12 +7,12 @@
 
 _Static_assert(SERIES_N <= 64, "a bit each");
 
-static bool keeps_max(const struct grid *g, int column, enum grid_value value)
+static bool keeps_max(const struct resampled *g, int column, enum resample_mode value)
 {
-    return value == GRID_WORST || series_info[g->series[column]].kind == SERIES_KIND_MAX;
+    return value == RESAMPLE_MAX || series_info[g->series[column]].kind == SERIES_KIND_MAX;
 }
 
-static void add(struct grid *g, int64_t point, const struct sample *s, int64_t seconds, enum grid_value value)
+static void add(struct resampled *g, int64_t point, const struct sample *s, int64_t seconds, enum resample_mode value)
 {
     float *cell = g->cells + (size_t)point * (size_t)g->series_n;
     bool first = g->seconds[point] == 0;
@@ -26,12 +26,12 @@ static void add(struct grid *g, int64_t point, const struct sample *s, int64_t s
     }
 }
 
-void grid_init(struct grid *g, const struct history_image *image, int64_t from_s, int64_t to_s, int points,
-               uint64_t wanted, enum grid_value value)
+void resample(struct resampled *g, const struct history_image *image, int64_t from_s, int64_t to_s, int points,
+              uint64_t wanted, enum resample_mode value)
 {
-    ASSERT(points > 0 && points <= GRID_POINTS_MAX);
+    ASSERT(points > 0 && points <= RESAMPLE_POINTS_MAX);
     int64_t range = to_s > from_s ? to_s - from_s : 0;
-    *g = (struct grid){ .from_s = from_s, .step_s = range > points ? (range + points - 1) / points : 1 };
+    *g = (struct resampled){ .from_s = from_s, .step_s = range > points ? (range + points - 1) / points : 1 };
     g->points = (int)((range + g->step_s - 1) / g->step_s);
     for (int i = 0; i < SERIES_N; i++)
         if (wanted >> i & 1)
@@ -51,7 +51,7 @@ void grid_init(struct grid *g, const struct history_image *image, int64_t from_s
         }
 }
 
-void grid_done(struct grid *g)
+void resampled_done(struct resampled *g)
 {
     mem_free(g->seconds);
     mem_free(g->cells);

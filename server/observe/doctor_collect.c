@@ -1,5 +1,5 @@
-/* Facts for DOCTOR: the system, the history, the data and their replicas (see doctor_look.h). */
-#include "server/observe/doctor_look.h"
+/* Facts for DOCTOR: the system, the history, the data and their replicas (see doctor_collect.h). */
+#include "server/observe/doctor_collect.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -19,7 +19,7 @@
 
 #define SECOND ((usec_t)1000000)
 
-void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes text)
+void doctor_copy_name(char ret_name[static DOCTOR_NAME], struct bytes text)
 {
     size_t n = text.n < DOCTOR_NAME - 1 ? text.n : DOCTOR_NAME - 1;
     for (size_t i = 0; i < n; i++)
@@ -27,7 +27,7 @@ void look_put_name(char ret_name[static DOCTOR_NAME], struct bytes text)
     ret_name[n] = '\0';
 }
 
-void look_at_node(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     struct node *n = l->node;
     struct io *io = node_io(n);
@@ -53,35 +53,35 @@ void look_at_node(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 static void read_system(void *arg)
 {
-    struct system_look *s = arg;
-    process_look_at_system("", s->snapshot, &s->system);
+    struct system_job *s = arg;
+    process_read_system("", s->snapshot, &s->system);
     s->certificate_at = s->certificate[0] ? process_file_time(s->certificate) : 0;
 }
 
 static void on_system_read(void *arg)
 {
-    ((struct system_look *)arg)->job = NULL;
+    ((struct system_job *)arg)->job = NULL;
 }
 
-static void begin_system_look(struct doctor_look *l)
+static void start_system_job(struct doctor_collector *l)
 {
     static struct job_queue queue = { .name = "doctor" };
     const struct options *o = node_options(l->node);
-    struct system_look *s = mem_zalloc(sizeof(*s));
+    struct system_job *s = mem_zalloc(sizeof(*s));
     snprintf(s->snapshot, sizeof(s->snapshot), "%s", o->persist.dbfilename);
     snprintf(s->certificate, sizeof(s->certificate), "%s", o->tls.cert_file ? o->tls.cert_file : "");
     l->system.under_way = s;
     s->job = job_start(node_io(l->node), &queue, read_system, on_system_read, s);
 }
 
-static void take_system(struct look_system *l, const struct process_system *s, struct doctor_facts *f)
+static void take_system(struct system_state *l, const struct process_system *s, struct doctor_facts *f)
 {
-    if (!f->looked_at_system)
+    if (!f->system_known)
         l->first_overflows = s->listen_overflows;
     f->system = *s;
-    f->looked_at_system = true;
+    f->system_known = true;
     f->overflows_lately = s->listen_overflows - l->first_overflows;
-    if (l->n == LOOK_MINUTES)
+    if (l->n == TRACKED_MINUTES)
         memmove(l->cpu, l->cpu + 1, sizeof(l->cpu) - sizeof(l->cpu[0]));
     else
         l->n++;
@@ -93,10 +93,10 @@ static void take_system(struct look_system *l, const struct process_system *s, s
     f->throttled_us_lately = s->cpu_throttled_us - l->cpu[0].us;
 }
 
-void look_at_system(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_system(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     enum { EVERY_S = 60 };
-    struct system_look *s = l->system.under_way;
+    struct system_job *s = l->system.under_way;
     if (s && !s->job) {
         take_system(&l->system, &s->system, f);
         l->system.certificate_at = s->certificate_at;
@@ -106,12 +106,12 @@ void look_at_system(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     if (l->system.under_way || now < l->system.next)
         return;
     l->system.next = now + EVERY_S * SECOND;
-    begin_system_look(l);
+    start_system_job(l);
 }
 
-void look_done(struct doctor_look *l)
+void collect_done(struct doctor_collector *l)
 {
-    struct system_look *s = l->system.under_way;
+    struct system_job *s = l->system.under_way;
     if (s && s->job)
         job_cancel(s->job, mem_free);
     else
@@ -139,14 +139,14 @@ static void sum_up(const struct history_image *image, int minutes, struct doctor
     *ret_span = s;
 }
 
-/* Counts the seconds in the last 10 minutes with an fsync over 1 s, up to LOOK_FSYNCS. */
-static int count_slow_fsyncs(struct look_data *l, bool slow, usec_t now)
+/* Counts the seconds in the last 10 minutes with an fsync over 1 s, up to TRACKED_FSYNCS. */
+static int count_slow_fsyncs(struct data_state *l, bool slow, usec_t now)
 {
     enum { SPAN_S = 600 };
     int n = 0;
     if (slow)
-        l->slow_fsyncs[l->slow_fsyncs_n++ % LOOK_FSYNCS] = now;
-    for (int i = 0; i < LOOK_FSYNCS; i++)
+        l->slow_fsyncs[l->slow_fsyncs_n++ % TRACKED_FSYNCS] = now;
+    for (int i = 0; i < TRACKED_FSYNCS; i++)
         n += l->slow_fsyncs[i] && now - l->slow_fsyncs[i] < SPAN_S * SECOND;
     return n;
 }
@@ -163,7 +163,7 @@ static double grown(const struct history_image *image, int seconds)
     return (double)last->v[SERIES_MEMORY_USED] - (double)first->v[SERIES_MEMORY_USED];
 }
 
-double look_growth(const struct history_image *image)
+double collect_growth(const struct history_image *image)
 {
     enum { LONG_S = 60, SHORT_S = 10 };
     const double noise = 256.0 * 1024; /* buffers of clients that come and go */
@@ -172,7 +172,7 @@ double look_growth(const struct history_image *image)
     return goes_on ? minute / LONG_S : 0;
 }
 
-void look_at_history(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_history(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     const struct history_image *image = history_image(node_history(l->node));
     uint64_t next = image->head.next_second;
@@ -182,7 +182,7 @@ void look_at_history(struct doctor_look *l, struct doctor_facts *f, usec_t now)
         memcpy(f->last, s->v, sizeof(f->last));
     bool new = f->rows &&next != l->data.next_second;
     l->data.next_second = next;
-    f->growth = look_growth(image);
+    f->growth = collect_growth(image);
     f->slow_fsyncs = count_slow_fsyncs(&l->data, new && f->last[SERIES_AOF_FSYNC_MAX] > 1, now);
     if (l->data.next_minute == image->head.next_minute)
         return;
@@ -199,7 +199,7 @@ static void take_oom(void *ctx, struct bytes code, uint64_t count)
         *(uint64_t *)ctx = count;
 }
 
-void look_at_data(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_data(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     struct node *n = l->node;
     struct saving_figures saved;
@@ -227,10 +227,10 @@ void look_at_data(struct doctor_look *l, struct doctor_facts *f, usec_t now)
 
 /* ---- replicas ---- */
 
-static struct look_replica *find_replica(struct look_data *l, const char *name)
+static struct tracked_replica *find_replica(struct data_state *l, const char *name)
 {
-    struct look_replica *oldest = l->replicas;
-    for (int i = 0; i < LOOK_REPLICAS; i++) {
+    struct tracked_replica *oldest = l->replicas;
+    for (int i = 0; i < TRACKED_REPLICAS; i++) {
         if (strcmp(l->replicas[i].name, name) == 0)
             return &l->replicas[i];
         if (l->replicas[i].seen < oldest->seen)
@@ -243,7 +243,7 @@ static struct look_replica *find_replica(struct look_data *l, const char *name)
 
 /* Records a full sync if the connection is new and one occurred. Backups (redis-cli --rdb) have no port and are
  * ignored. */
-static void note_copy(struct look_replica *r, const struct repl_replica_view *v, bool synced, usec_t now)
+static void note_copy(struct tracked_replica *r, const struct repl_replica_view *v, bool synced, usec_t now)
 {
     if (r->peer == v->peer)
         return;
@@ -256,7 +256,7 @@ static void note_copy(struct look_replica *r, const struct repl_replica_view *v,
 }
 
 /* Compares the lag with its value 10 s ago, and restarts `since` unless it grew. */
-static void note_lag(struct look_replica *r, double lag, usec_t now)
+static void note_lag(struct tracked_replica *r, double lag, usec_t now)
 {
     if (r->mark && now - r->mark < 10 * SECOND && lag > 0)
         return;
@@ -273,12 +273,12 @@ static void add_gone(struct doctor_facts *f, const char *name, double s, bool co
     if (f->gone_n == DOCTOR_GONE)
         return;
     struct doctor_gone *g = &f->gone[f->gone_n++];
-    look_put_name(g->name, bytes_of_str(name));
+    doctor_copy_name(g->name, bytes_of_str(name));
     g->s = s;
     g->connected = connected;
 }
 
-static void judge_replica(const struct look_replica *r, const struct repl_replica_view *v, struct doctor_facts *f,
+static void judge_replica(const struct tracked_replica *r, const struct repl_replica_view *v, struct doctor_facts *f,
                           usec_t now)
 {
     enum { HOUR_S = 3600, LONG_S = 60, SILENT_MS = 5000 };
@@ -288,13 +288,13 @@ static void judge_replica(const struct look_replica *r, const struct repl_replic
         copies += r->copied[i] && now - r->copied[i] < HOUR_S * SECOND;
     if (copies > f->copied.copies) {
         f->copied.copies = copies;
-        look_put_name(f->copied.name, bytes_of_str(r->name));
+        doctor_copy_name(f->copied.name, bytes_of_str(r->name));
     }
     if (v->state == REPL_REPLICA_ONLINE && v->port && v->ack_age_ms >= SILENT_MS)
         add_gone(f, r->name, (double)v->ack_age_ms / 1000, true);
     if (grows_s < LONG_S || lag <= 1 || lag <= f->slow.lag)
         return;
-    look_put_name(f->slow.name, bytes_of_str(r->name));
+    doctor_copy_name(f->slow.name, bytes_of_str(r->name));
     f->slow.lag = lag;
     f->slow.gain = (lag - r->lag_at_first) / grows_s;
     f->slow.drain = v->drain;
@@ -302,13 +302,13 @@ static void judge_replica(const struct look_replica *r, const struct repl_replic
 }
 
 /* A new replica replaces the one that has been missing longest, because restarted containers change their addresses. */
-static void note_online(struct look_data *l, struct look_replica *r, const struct repl_replica_view *v, usec_t now)
+static void note_online(struct data_state *l, struct tracked_replica *r, const struct repl_replica_view *v, usec_t now)
 {
-    struct look_replica *replaced = NULL;
+    struct tracked_replica *replaced = NULL;
     if (v->state != REPL_REPLICA_ONLINE || v->port == 0 || r->missed)
         return;
-    for (int i = 0; i < LOOK_REPLICAS; i++) {
-        struct look_replica *other = &l->replicas[i];
+    for (int i = 0; i < TRACKED_REPLICAS; i++) {
+        struct tracked_replica *other = &l->replicas[i];
         if (other->missed && other->seen < now && (!replaced || other->seen < replaced->seen))
             replaced = other;
     }
@@ -319,20 +319,20 @@ static void note_online(struct look_data *l, struct look_replica *r, const struc
 
 /* The cluster knows how many replicas this node should have. A replica that was moved with CLUSTER REPLICATE or removed
  * with CLUSTER FORGET is no longer among them. If some are still missing, they are those that left last. */
-static bool is_expected(const struct look_data *l, const struct look_replica *r, const struct doctor_facts *f)
+static bool is_expected(const struct data_state *l, const struct tracked_replica *r, const struct doctor_facts *f)
 {
     int before_it = 0;
-    for (int i = 0; i < LOOK_REPLICAS; i++)
+    for (int i = 0; i < TRACKED_REPLICAS; i++)
         before_it += l->replicas[i].missed && l->replicas[i].seen > r->seen;
     return !f->cluster || before_it < f->cluster_replicas;
 }
 
 /* Reports the replicas that left in the last hour. A replica reports none, because they now follow another master. */
-static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts *f, usec_t now)
+static void find_gone_replicas(struct data_state *l, bool replica, struct doctor_facts *f, usec_t now)
 {
     enum { HOUR_S = 3600 };
-    for (int i = 0; i < LOOK_REPLICAS; i++) {
-        struct look_replica *r = &l->replicas[i];
+    for (int i = 0; i < TRACKED_REPLICAS; i++) {
+        struct tracked_replica *r = &l->replicas[i];
         r->connected = r->seen == now;
         r->missed = r->missed && !replica && now - r->seen < HOUR_S * SECOND;
         if (r->missed && !r->connected && is_expected(l, r, f))
@@ -341,7 +341,7 @@ static void look_for_gone(struct look_data *l, bool replica, struct doctor_facts
 }
 
 /* Measures the replication stream in bytes/s over one to two minutes. */
-static void measure_stream(struct look_data *l, const struct repl_view *v, struct doctor_facts *f, usec_t now,
+static void measure_stream(struct data_state *l, const struct repl_view *v, struct doctor_facts *f, usec_t now,
                            usec_t real)
 {
     enum { SPAN_S = 60 };
@@ -362,7 +362,7 @@ static void measure_stream(struct look_data *l, const struct repl_view *v, struc
 }
 
 /* Records the master if this replica has no link to it and no sync is in progress. */
-static void look_for_master(const struct repl_view *v, struct doctor_facts *f)
+static void find_lost_master(const struct repl_view *v, struct doctor_facts *f)
 {
     const char *why = v->guard_text ? v->guard_text : v->halt_text ? v->halt_text : v->link_failure;
     f->lost.name[0] = '\0';
@@ -372,13 +372,13 @@ static void look_for_master(const struct repl_view *v, struct doctor_facts *f)
     snprintf(f->lost.why, sizeof(f->lost.why), "%s", why);
 }
 
-void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
+void collect_replicas(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     const struct replication *rep = node_replication(l->node);
     struct repl_view v;
     repl_view(replication_machine(rep), replication_now(rep), &v);
     measure_stream(&l->data, &v, f, now, io_now_monotonic(node_io(l->node)));
-    look_for_master(&v, f);
+    find_lost_master(&v, f);
     f->good_replicas = repl_good_replicas(replication_machine(rep), replication_now(rep));
     f->replicas = v.replicas;
     f->data_age = v.staleness_ms < 0 ? -1 : (double)v.staleness_ms / 1000;
@@ -387,12 +387,12 @@ void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
     f->gone_n = 0;
     bool synced = v.sync_full > l->data.full_syncs;
     l->data.full_syncs = v.sync_full;
-    for (int i = 0; i < v.replicas && i < LOOK_REPLICAS; i++) {
+    for (int i = 0; i < v.replicas && i < TRACKED_REPLICAS; i++) {
         struct repl_replica_view r;
         char name[DOCTOR_NAME];
         repl_replica_at(replication_machine(rep), i, replication_now(rep), &r);
         snprintf(name, sizeof(name), "%s:%d", r.ip, r.port);
-        struct look_replica *past = find_replica(&l->data, name);
+        struct tracked_replica *past = find_replica(&l->data, name);
         past->seen = now;
         past->silent_s = r.ack_age_ms > 0 ? (double)r.ack_age_ms / 1000 : 0;
         note_online(&l->data, past, &r, now);
@@ -400,5 +400,5 @@ void look_at_replicas(struct doctor_look *l, struct doctor_facts *f, usec_t now)
         note_lag(past, r.lag_ms > 0 ? (double)r.lag_ms / 1000 : 0, now);
         judge_replica(past, &r, f, now);
     }
-    look_for_gone(&l->data, v.replica, f, now);
+    find_gone_replicas(&l->data, v.replica, f, now);
 }
