@@ -54,6 +54,13 @@ def test_two_addresses_are_refused(server, name):
     assert done.returncode == 2 and "not both" in done.stderr
 
 
+def test_the_last_of_plot_and_no_plot_wins(server):
+    def lines(*options):
+        return run("bench", "-p", server.port, *CLIENTS["bench"], *options).stdout.count("\n")
+
+    assert lines("--no-plot", "--plot") > lines("--plot", "--no-plot") == lines() > 0
+
+
 def test_a_plan_shows_units(tmp_path):
     table = tmp_path / "slots.txt"
     table.write_text("1 a 10 3000000 2500000 7\n2 a 10 3000000 2500000 7\n3 b 1 500 40 1\n")

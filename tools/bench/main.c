@@ -24,7 +24,7 @@ static int report(const struct options *o, const struct run_result *r)
         report_json(stdout, o, r);
     } else {
         report_text(stdout, o, r);
-        if (!o->idle && !o->no_plot && (o->plot || isatty(STDOUT_FILENO)))
+        if (!o->idle && (o->plot == PLOT_ALWAYS || (o->plot == PLOT_ON_TERMINAL && isatty(STDOUT_FILENO))))
             report_plot(stdout, r);
     }
     if (o->svg) {

@@ -211,8 +211,8 @@ int options_parse(struct options *o, int argc, char **argv)
         { "seed", 0, CLI_U64, &o->seed, 0, 0x1p64 },
         { "json", 0, CLI_FLAG, &o->json },
         { "svg", 0, CLI_TEXT, &o->svg },
-        { "plot", 0, CLI_FLAG, &o->plot },
-        { "no-plot", 0, CLI_FLAG, &o->no_plot },
+        { "plot", 0, CLI_CHOICE, &o->plot, PLOT_ALWAYS },
+        { "no-plot", 0, CLI_CHOICE, &o->plot, PLOT_NEVER },
         { 0 },
     };
     struct cli cli = { .program = "ouro-bench", .options = table, .connection = &o->server };

@@ -18,6 +18,8 @@ enum engine_kind {
     ENGINE_EPOLL,
 };
 
+enum plot { PLOT_ON_TERMINAL, PLOT_ALWAYS, PLOT_NEVER };
+
 struct options {
     /* the server */
     struct connection_options server;
@@ -51,7 +53,7 @@ struct options {
     uint64_t seed;
     bool json;
     const char *svg; /* path, or NULL */
-    bool plot, no_plot; /* With neither, the chart is shown when standard output is a terminal. */
+    int plot;        /* enum plot */
 };
 
 /* Reads the command line. Returns -1 to go on, else the exit status (help, or a mistake that has

@@ -66,7 +66,7 @@ static void add_options(struct parser *p, const struct cli_option *rows)
 {
     for (const struct cli_option *o = rows; o->type != CLI_END; o++) {
         ASSERT(p->n < OPTIONS_MAX);
-        bool flag = o->type == CLI_FLAG;
+        bool flag = o->type == CLI_FLAG || o->type == CLI_CHOICE;
         p->longs[p->n] = (struct option){ o->name, flag ? no_argument : required_argument, NULL, FIRST_LONG + p->n };
         p->rows[p->n++] = *o;
         if (!o->letter)
@@ -132,6 +132,7 @@ static bool store(const struct cli_option *o, const char *value)
     uint64_t v;
     switch (o->type) {
     case CLI_FLAG: *(bool *)o->to = true; return true;
+    case CLI_CHOICE: *(int *)o->to = (int)o->min; return true;
     case CLI_TEXT: *(const char **)o->to = value; return true;
     case CLI_REAL: return cli_real(value, o->min, o->max, o->to);
     case CLI_CUSTOM: return o->parse(o->to, value);

@@ -11,6 +11,7 @@
 enum cli_type {
     CLI_END,    /* ends the table */
     CLI_FLAG,   /* sets a bool and takes no value */
+    CLI_CHOICE, /* sets an int to min and takes no value; of several such options, the last one wins */
     CLI_TEXT,   /* const char *, which points into argv */
     CLI_INT,    /* int, from min to max */
     CLI_U32,    /* uint32_t, from min to max */
