@@ -393,7 +393,6 @@ void slots_note_unclaimed(struct cluster *, const struct cluster_node *sender, c
 void slots_claim(struct cluster *, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots);
 void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_node *owner); /* sends UPDATE */
 bool slots_claim_is_known(struct cluster *, struct cluster_node *, uint64_t epoch, const uint8_t *slots);
-bool slots_all_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots); /* exactly its own */
 bool slots_any_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots);
 const uint8_t *slots_bitmap(struct cluster *, struct cluster_node *, uint8_t *space);
 struct cluster_node *move_get(const struct moves *, unsigned slot);

@@ -124,18 +124,6 @@ const uint8_t *slots_bitmap(struct cluster *c, struct cluster_node *n, uint8_t *
     return space;
 }
 
-bool slots_all_of(const struct cluster *c, const struct cluster_node *n, const uint8_t *slots)
-{
-    unsigned seen = 0;
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
-        if (bit_get(slots, s)) {
-            if (c->owner[s] != n->index)
-                return false;
-            seen++;
-        }
-    return seen == n->n_slots;
-}
-
 bool slots_any_of(const struct cluster *c, const struct cluster_node *n, const uint8_t *slots)
 {
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
