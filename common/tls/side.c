@@ -111,21 +111,6 @@ static int set_protocols(SSL_CTX *ctx, const char *text, struct buf *why)
     return 0;
 }
 
-/* The server reads its files more than once: for each direction, and to notice renewals. A pipe is empty by then. */
-static int reject_pipes(const struct tls_rules *r, struct buf *why)
-{
-    const char *paths[] = { r->cert_file, r->key_file, r->ca_file, r->dh_file };
-    for (size_t i = 0; i < sizeof(paths) / sizeof(*paths) && !r->is_tool; i++) {
-        BIO *file = is_set(paths[i]) ? BIO_new_file(paths[i], "r") : NULL;
-        bool is_pipe = file && BIO_seek(file, 0) < 0;
-        BIO_free(file);
-        ERR_clear_error(); /* a missing file is reported when it is loaded */
-        if (is_pipe)
-            return fail_text(why, "Failed to load %s: it is a pipe, and TLS files must be regular files", paths[i]);
-    }
-    return 0;
-}
-
 static int load_pair(SSL_CTX *ctx, const struct tls_rules *r, struct buf *why)
 {
     if (r->is_tool && !is_set(r->cert_file))
@@ -208,8 +193,7 @@ static int configure(SSL_CTX *ctx, const struct tls_rules *r, enum tls_role role
 {
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
-    int e = reject_pipes(r, why);
-    e = e < 0 ? e : load_pair(ctx, r, why);
+    int e = load_pair(ctx, r, why);
     e = e < 0 ? e : load_trust(ctx, r, role, why);
     e = e < 0 ? e : set_protocols(ctx, r->protocols, why);
     e = e < 0 ? e : set_ciphers(ctx, r, why);

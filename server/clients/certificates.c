@@ -81,6 +81,19 @@ static struct tls_rules rules_of(const struct tls_config *t, enum tls_role role)
     };
 }
 
+/* The files are read more than once: for each direction, and to detect renewals. Opening a pipe again would block. */
+static int side_new(const struct tls_rules *r, enum tls_role role, struct tls_side **ret_side, struct buf *why)
+{
+    const char *paths[] = { r->cert_file, r->key_file, r->ca_file, r->dh_file };
+    for (size_t i = 0; i < sizeof(paths) / sizeof(*paths); i++) {
+        if (is_set(paths[i]) && io_file_kind(paths[i]) == IO_FILE_PIPE) {
+            (void)buf_printf(why, "Failed to load %s: it is a pipe, and TLS files must be regular files", paths[i]);
+            return -EINVAL;
+        }
+    }
+    return tls_side_new(r, role, ret_side, why);
+}
+
 static void sides_free(struct sides *s)
 {
     tls_side_free(s->accepts);
@@ -96,9 +109,9 @@ static int load(const struct tls_config *t, struct sides *ret_sides)
     const struct tls_rules accepts = rules_of(t, TLS_ACCEPTS), dials = rules_of(t, TLS_DIALS);
     bool wanted = is_wanted(t);
     bool trusts = t->replication || t->cluster || is_set(t->ca_cert_file) || is_set(t->ca_cert_dir);
-    int r = wanted ? tls_side_new(&accepts, TLS_ACCEPTS, &s.accepts, &why) : 0;
+    int r = wanted ? side_new(&accepts, TLS_ACCEPTS, &s.accepts, &why) : 0;
     if (r == 0 && wanted && trusts)
-        r = tls_side_new(&dials, TLS_DIALS, &s.dials, &why);
+        r = side_new(&dials, TLS_DIALS, &s.dials, &why);
     if (r < 0) {
         log_warning("%s", buf_cstr(&why));
         sides_free(&s);
@@ -113,7 +126,7 @@ static uint64_t add_file(uint64_t sum, const char *path)
 {
     enum { FILE_MAX = 16 * 1024 * 1024 };
     struct buf text = BUF_INIT(FILE_MAX);
-    if (is_set(path) && io_read_file(path, FILE_MAX, &text) == 0)
+    if (is_set(path) && io_file_kind(path) == IO_FILE_REGULAR && io_read_file(path, FILE_MAX, &text) == 0)
         sum = hash_fold(sum + 1, 0x9e3779b97f4a7c15ull) ^ hash_bytes(buf_bytes(&text));
     buf_done(&text);
     return sum;

@@ -43,6 +43,14 @@ int io_file_mode(const char *path, unsigned *ret_mode)
     return 0;
 }
 
+enum io_file_kind io_file_kind(const char *path)
+{
+    struct stat st;
+    if (stat(path, &st) < 0)
+        return IO_FILE_OTHER;
+    return S_ISREG(st.st_mode) ? IO_FILE_REGULAR : S_ISFIFO(st.st_mode) ? IO_FILE_PIPE : IO_FILE_OTHER;
+}
+
 static void add_path(struct io_paths *paths, const char *path)
 {
     paths->v = mem_realloc(paths->v, (paths->n + 1) * sizeof(*paths->v));

@@ -97,6 +97,18 @@ def test_a_tls_change_does_not_wait_for_the_end_of_a_pause(start):
         assert c.cmd("CLIENT", "UNPAUSE") == b"OK"
 
 
+def test_a_named_pipe_as_tls_file_blocks_nothing(start, tmp_path):
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    server = start_tls(start)
+    with server.raw() as c:
+        for name in ("tls-cert-file", "tls-key-file", "tls-ca-cert-file", "tls-dh-params-file"):
+            assert blames(c.cmd("CONFIG", "SET", name, pipe), name)
+        server.wait_log("it is a pipe, and TLS files must be regular files")
+        assert c.cmd("CONFIG", "SET", "tls-key-file", at("server.key")) == b"OK"
+        assert c.cmd("CONFIG", "SET", "tls-port", 0, "tls-key-file", pipe) == b"OK"  # Without TLS, nothing is loaded.
+
+
 def test_ports_can_swap_their_numbers(start):
     server = start_tls(start)
     plain, secure = server.port, server.tls_port
