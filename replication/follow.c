@@ -49,6 +49,8 @@ void follow_promote(struct repl *r)
     /* Promoting a replica that restarted from an old snapshot is no ordinary failover: other nodes may have more. */
     history_new_id(r, known, history_offset(r) < r->caught_up_at ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
     r->caught_up_at = 0;
+    if (!r->past.origin_at && r->past.origin > LINEAGE_ORIGIN_FOREIGN)
+        r->past.origin = r->env.wall; /* it never had data, so its start must not make it older than data that exists */
     if (!r->past.origin_at)
         r->past.origin_at = r->env.wall;
     if (known)
