@@ -84,6 +84,8 @@ void membership_update(struct sentinel *s, struct instance *i, bool follows_mast
         remember(i);
         r->unidentified = false;
     }
+    if (served_the_group(s, r))
+        remember(i); /* other replicas may have copied it while it was the master */
     bool stranger = !follows_master && is_stranger(s, r);
     if (stranger && !r->stranger)
         note(s, SENTINEL_WARNING,
