@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-typedef uint32_t write_id; /* 0 is the empty dataset */
+typedef uint32_t write_id; /* in chronological order; 0 is the empty dataset */
 
 enum ledger_place { LEDGER_MEMORY, LEDGER_DISK };
 

@@ -34,6 +34,7 @@ struct shard {
     int writer;            /* the member that acknowledged it */
     msec_t written_at;
     bool lost_writes;      /* an acknowledged write is missing from a later one */
+    bool position_lost;    /* a member has had an append-only file of unknown position */
     bool disturbed;
     struct quick_death death;
 };

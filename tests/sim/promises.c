@@ -2,6 +2,7 @@
  *
  * Data that every member of a shard has had is promised. Only two things release it: a fault that destroys its last
  * copy, and an operator who forces a failover. A full sync must never replace the last copy. */
+#include "common/lineage.h"
 #include "tests/sim/play.h"
 
 static int member_of(const struct play *p, const struct node *data)
@@ -42,13 +43,39 @@ void promises_give_up(struct play *p, int shard, write_id kept)
     p->shards[shard].promised = ledger_common(p->ledger, p->shards[shard].promised, kept);
 }
 
-/* Nothing tells whether an append-only file of unknown position is complete, so its data has to be trusted. */
+/* Nothing tells whether an append-only file of unknown position is complete, so its data has to be trusted. And files
+ * from before a total loss take precedence over the data that was written since. */
 void promises_after_crash(struct play *p, int member)
 {
     const struct member *m = &p->members[member];
-    p->shards[m->shard].promised = surviving(p, m->shard);
-    if (node_position_unknown(m->data) && node_holds(m->data))
-        promises_give_up(p, m->shard, node_holds(m->data));
+    struct shard *s = &p->shards[m->shard];
+    write_id files = node_holds(m->data);
+    s->promised = surviving(p, m->shard);
+    s->position_lost |= node_position_unknown(m->data);
+    bool older_origin = files < s->promised && !ledger_common(p->ledger, files, s->promised);
+    if (files && (node_position_unknown(m->data) || older_origin))
+        promises_give_up(p, m->shard, files);
+}
+
+static bool share_an_id(const struct repl *a, const struct repl *b)
+{
+    char text[REPL_PAST_TEXT];
+    struct lineage of_a, of_b;
+    lineage_parse(repl_past(a, text), &of_a);
+    lineage_parse(repl_past(b, text), &of_b);
+    for (int i = 0; i < of_a.n; i++)
+        if (lineage_find(&of_b, bytes_of_str(of_a.v[i].id)))
+            return true;
+    return false;
+}
+
+/* A start from an append-only file of unknown position forgets the earlier IDs. Two datasets of the same origin may
+ * then have no ID in common, and nothing proves which of them is newer. */
+static bool is_unprovable(const struct play *p, int member, int master, write_id kept)
+{
+    const struct repl *theirs = node_repl(p->members[master].data);
+    return kept && p->shards[p->members[member].shard].position_lost &&
+           (!theirs || !share_an_id(node_repl(p->members[member].data), theirs));
 }
 
 /* The kinds tell which defense has failed. */
@@ -69,13 +96,17 @@ static const char *kind_of_loss(const struct play *p, int member, int master)
 static void replaced(struct play *p, int member)
 {
     const struct member *m = &p->members[member];
-    const struct shard *s = &p->shards[m->shard];
+    struct shard *s = &p->shards[m->shard];
     write_id left = surviving(p, m->shard);
     if (left == s->promised)
         return;
     int master = 0;
     while (p->members[master].hosts[0] != node_master(m->data))
         master++;
+    if (is_unprovable(p, member, master, ledger_common(p->ledger, s->promised, node_holds(m->data)))) {
+        s->promised = left;
+        return;
+    }
     world_fail(p->w, kind_of_loss(p, member, master), "%s had the last copy of replicated data and copies %s: "
                "%u of %u writes are left (%u are from before the faults)", play_name(p, member), play_name(p, master),
                ledger_count(p->ledger, left), ledger_count(p->ledger, s->promised),
