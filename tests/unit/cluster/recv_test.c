@@ -846,7 +846,7 @@ Test(recv, a_move_does_not_take_a_slot_that_went_to_a_third_one_meanwhile)
     cr_assert_not(setslot(CLUSTER_SETSLOT_IMPORTING, 10921, B).error);
     claims(C, 10921, 16383, 4);
     struct cluster_reply r = setslot(CLUSTER_SETSLOT_NODE, 10921, A);
-    cr_assert(r.error && memmem(r.text.p, r.text.n, "went to " C, 48));
+    cr_assert(r.error && memmem(r.text.p, r.text.n, "assigned to " C, 52));
     claims(C, 10922, 16383, 4);
     cr_assert_not(setslot(CLUSTER_SETSLOT_NODE, 10921, A).error, "C has no part in it any more");
     end();
