@@ -114,6 +114,9 @@ int io_listen_unix(struct io *, const char *path, unsigned perm /* 0 = leave */,
 int listener_mark(struct listener *, uint32_t mark); /* SO_MARK, of its connections too; 0 or -errno */
 void listener_close(struct listener *); /* a unix socket's path is unlinked */
 bool listener_is_unix(const struct listener *);
+/* A number for the owner, initially 0. It stays valid for a TLS handshake that ends after the listener was closed. */
+void listener_set_tag(struct listener *, int tag);
+int listener_tag(const struct listener *);
 
 /* ---- TLS ----
  * The owner of a connection notices nothing: `opened` and `connected` come when the handshake is done, all that is

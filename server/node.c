@@ -139,7 +139,7 @@ static bool on_asked_for_room(void *ctx, uint64_t connections)
 static void *on_opened(void *ctx, struct conn *conn, struct listener *l)
 {
     struct node *n = ctx;
-    enum port_kind kind = listeners_kind(n->listeners, l);
+    enum port_kind kind = (enum port_kind)listener_tag(l);
     if (kind == PORT_BUS)
         return cluster_driver_accept(n->cluster, conn);
     if (kind == PORT_HTTP)

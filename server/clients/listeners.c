@@ -83,6 +83,7 @@ static void configure(const struct listeners *ls, enum port_kind kind, struct li
         log_warning("Can't mark the listening socket with socket-mark-id: %s", strerror(-r));
     if (kind == PORT_TLS || (kind == PORT_BUS && ls->secure_bus))
         listener_secure(l, kind == PORT_BUS);
+    listener_set_tag(l, (int)kind);
 }
 
 /* Returns 0, or -errno with no socket open. */
@@ -105,14 +106,6 @@ static int port_open(const struct listeners *ls, enum port_kind kind, struct por
         port_close(p);
     mem_free(words);
     return r;
-}
-
-static bool port_has(const struct port *p, const struct listener *l)
-{
-    for (int i = 0; i < p->n; i++)
-        if (p->v[i] == l)
-            return true;
-    return false;
 }
 
 /* ---- startup and shutdown ---- */
@@ -175,14 +168,6 @@ void listeners_close(struct listeners *ls)
     if (ls->unix_socket)
         listener_close(ls->unix_socket);
     mem_free(ls);
-}
-
-enum port_kind listeners_kind(const struct listeners *ls, const struct listener *l)
-{
-    for (int k = 0; k < PORTS; k++)
-        if (port_has(&ls->open[k], l))
-            return (enum port_kind)k;
-    return port_has(&ls->former_bus, l) ? PORT_BUS : PORT_TCP;
 }
 
 /* ---- CONFIG SET ---- */

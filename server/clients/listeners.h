@@ -4,17 +4,16 @@
 #include <stdbool.h>
 
 struct buf;
-struct listener;
 struct listeners;
 struct node;
 
+/* The tag of each listener (listener_tag). The Unix socket is PORT_TCP. */
 enum port_kind { PORT_TCP, PORT_TLS, PORT_HTTP, PORT_BUS };
 
 /* Opens all but the bus; addresses with a leading '-' are optional. Logs failures, and returns 0 or -errno. A failure
  * of the HTTP port is only logged, because the server must still serve its data. */
 int listeners_new(struct node *, struct listeners **ret_listeners);
 void listeners_close(struct listeners *);
-enum port_kind listeners_kind(const struct listeners *, const struct listener *); /* the Unix socket is PORT_TCP */
 
 /* The two phases of CONFIG SET (struct config_effect). Prepare opens the port as the options now describe it. Commit
  * and abort apply to all prepared ports and may be called repeatedly. */

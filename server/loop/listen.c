@@ -202,6 +202,16 @@ bool listener_is_unix(const struct listener *l)
     return l->is_unix;
 }
 
+void listener_set_tag(struct listener *l, int tag)
+{
+    l->tag = tag;
+}
+
+int listener_tag(const struct listener *l)
+{
+    return l->tag;
+}
+
 void listener_log_error(struct io *io, int err)
 {
     io->stats.accept_errors++;

@@ -149,6 +149,7 @@ struct listener {
     bool armed;      /* the backend watches it */
     bool secure;     /* speaks TLS */
     bool demands;    /* certificates of its clients, always */
+    int tag;         /* see listener_set_tag */
     int backlog;     /* connections that may wait for it */
     usec_t retry_at; /* monotonic; 0 = not waiting */
     char *path;      /* unix */

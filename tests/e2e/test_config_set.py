@@ -1,14 +1,16 @@
 """CONFIG SET is atomic: a rejected command changes nothing, and an accepted one changes everything together."""
 
+import contextlib
 import os
 import pathlib
 import socket
+import ssl
 
 import pytest
 
 from harness import Error, Raw, encode
 from ports import free_port
-from tls_harness import TlsRaw, at, start_tls
+from tls_harness import TlsRaw, at, context, start_tls
 
 pytestmark = pytest.mark.ouro_only
 
@@ -137,3 +139,28 @@ def test_bind_moves_the_cluster_bus(start):
             assert other.cmd("PING") == b"PONG"
         assert c.cmd("CONFIG", "SET", "bind", "127.0.0.1") == b"OK"
         assert listens("127.0.0.1", bus) and not listens("127.0.0.2", bus)
+
+
+def test_a_bus_handshake_that_outlives_its_listener_does_not_become_a_client(start):
+    bus = free_port()
+    server = start_tls(start, ["--cluster-enabled", "yes", "--cluster-port", bus, "--bind", "127.0.0.1"], cluster="yes")
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    tls = context("server").wrap_bio(incoming, outgoing, server_hostname="localhost")
+    with socket.create_connection(("127.0.0.1", bus), timeout=30) as peer:
+        while True:  # Stop before the last flight of TLS 1.3 is sent.
+            try:
+                tls.do_handshake()
+                break
+            except ssl.SSLWantReadError:
+                peer.sendall(outgoing.read())
+                incoming.write(peer.recv(65536))
+        server.config_set("bind", "127.0.0.1 127.0.0.2")
+        tls.write(b"PING\r\n" * 1000 + b"QUIT\r\n")
+        peer.sendall(outgoing.read())
+        with contextlib.suppress(ConnectionResetError):
+            while data := peer.recv(65536):
+                incoming.write(data)
+    reply = b""
+    with contextlib.suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+        reply = tls.read()
+    assert reply == b""
