@@ -169,6 +169,7 @@ struct cluster_event {
         const struct cluster_config *config;
         struct {
             const uint8_t *slots_with_keys; /* 2048 bytes, slot n = bit n % 8 of byte n / 8 */
+            bool foreign;                   /* the data files may have been written by another server */
         } loaded;
         struct cluster_command command;
         const struct cluster_figures *figures;

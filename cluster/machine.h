@@ -467,7 +467,7 @@ void command_setslot(struct cluster *, const struct cluster_command *);
 bool moves_master_may_have_new_epoch(const struct cluster *); /* it was ending an import when we last heard it */
 void moves_take_over(struct cluster *);                       /* completes the imports that the old master ended */
 void moves_note_departure(struct cluster *, unsigned slot);
-void moves_loaded(struct cluster *, const uint8_t *slots_with_keys);
+void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign);
 void moves_step(struct cluster *);
 struct cluster_node *command_node(struct cluster *, struct bytes name); /* NULL: unknown */
 bool address_ok(struct bytes ip);

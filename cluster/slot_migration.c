@@ -182,17 +182,26 @@ void moves_note_departure(struct cluster *c, unsigned slot)
     c->departed_at = c->now;
 }
 
-void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys)
+/* Keys in another node's slot are outdated copies only if this node wrote the files. Files from elsewhere, such as the
+ * snapshot of a standalone server, may hold the only copy, so the slot is opened for `redis-cli --cluster fix`. */
+void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreign)
 {
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!bit_get(slots_with_keys, s))
+        struct cluster_node *owner = slot_owner(c, s);
+        if (!bit_get(slots_with_keys, s) || owner == c->me || move_get(&c->importing, s))
             continue;
-        if (slot_owner(c, s)) {
-            moves_note_departure(c, s); /* moves_step keeps the slots that we own or import */
-        } else if (!move_get(&c->importing, s)) {
+        if (!owner) {
             trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
             slot_assign(c, s, c->me);
             save_durable(c);
+        } else if (foreign) {
+            trace(c, CLUSTER_TRACE_WARNING,
+                  "I have keys for slot %u, but the slot is assigned to another node. Setting it to importing state.",
+                  s);
+            move_set(&c->importing, s, owner);
+            save_durable(c);
+        } else {
+            moves_note_departure(c, s);
         }
     }
 }

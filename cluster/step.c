@@ -256,14 +256,13 @@ static void cron(struct cluster *c)
 
 /* ---- events ---- */
 
-/* Slots with keys that nobody owns are ours; keys of slots of others are there to be moved. As Redis does at start. */
-static void loaded(struct cluster *c, const uint8_t *slots)
+static void loaded(struct cluster *c, const uint8_t *slots, bool foreign)
 {
     c->loaded = true;
     c->todo_state = true;
     c->next_cron = c->now; /* a master that has nobody to ask serves at once */
     if (slots && !node_is(c->me, CLUSTER_NODE_REPLICA))
-        moves_loaded(c, slots);
+        moves_loaded(c, slots, foreign);
 }
 
 static void published(struct cluster *c, const struct cluster_event *ev)
@@ -297,7 +296,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
         reconfigure(c, ev->config);
         break;
     case CLUSTER_LOADED:
-        loaded(c, ev->loaded.slots_with_keys);
+        loaded(c, ev->loaded.slots_with_keys, ev->loaded.foreign);
         break;
     case CLUSTER_COMMAND:
         command_run(c, &ev->command);

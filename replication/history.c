@@ -89,11 +89,32 @@ bool history_knows(const struct repl *r, struct bytes id, int64_t offset)
     return s && offset <= s->end;
 }
 
+/* Writes " node:<cluster node ID>" and returns its length, or 0 outside a cluster. */
+static size_t format_node(const struct repl *r, char text[REPL_NODE_TEXT])
+{
+    static const char word[] = " node:";
+    struct bytes id = r->env.node_id;
+    if (id.n == 0)
+        return 0;
+    ASSERT(sizeof(word) - 1 + id.n <= REPL_NODE_TEXT);
+    memcpy(mempcpy(text, word, sizeof(word) - 1), id.p, id.n);
+    return sizeof(word) - 1 + id.n;
+}
+
+bool repl_past_is_ours(const struct repl *r, struct bytes past)
+{
+    char word[REPL_NODE_TEXT];
+    size_t n = format_node(r, word);
+    return n && past.n && memmem(past.p, past.n, word, n);
+}
+
 struct bytes repl_past(const struct repl *r, char text[REPL_PAST_TEXT])
 {
     struct lineage ours;
     history_lineage(r, &ours);
-    size_t n = lineage_format(&ours, text), omitted = omit_save(r, text + n + 1);
+    size_t n = lineage_format(&ours, text);
+    n += format_node(r, text + n);
+    size_t omitted = omit_save(r, text + n + 1);
     text[n] = ' ';
     return bytes_of(text, omitted ? n + 1 + omitted : n);
 }

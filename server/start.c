@@ -29,7 +29,8 @@ static void be_ready(struct node *n)
         memcpy(position.repl_past, loading_last_report(n->loading)->repl_past, sizeof(position.repl_past));
     if (n->cluster) /* its first step says whom to follow: replication goes on from there by what the file says */
         cluster_driver_after_wait(n->cluster);
-    replication_started(n->replication, s->aof_load ? &position : loading_last_report(n->loading), known);
+    const struct rdb_load_report *file = s->aof_load ? &position : loading_last_report(n->loading);
+    replication_started(n->replication, file, known);
     if (aof_start(n->aof) < 0) { /* after replication has started, so that a first base records the origin */
         s->status = -EIO;
         s->stopping = true;
@@ -38,7 +39,7 @@ static void be_ready(struct node *n)
     }
     loading_propagate_expired(n->loading);
     if (n->cluster) /* what it came back with is known by now */
-        cluster_driver_loaded(n->cluster);
+        cluster_driver_loaded(n->cluster, bytes_of_str(file->repl_past));
     if (s->ready)
         s->ready(s->ready_ctx);
 }

@@ -366,14 +366,15 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     return next >= INT64_MAX / 1000 ? INT64_MAX : next * 1000;
 }
 
-void cluster_driver_loaded(struct cluster_driver *d)
+void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
 {
     uint8_t with_keys[KEY_SLOTS / 8] = { 0 };
     const struct keyspace *ks = node_keyspace(d->node);
     for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
         if (ks_slot_size(ks, slot))
             with_keys[slot / 8] |= (uint8_t)(1u << slot % 8);
-    struct cluster_event e = { .kind = CLUSTER_LOADED, .loaded = { with_keys } };
+    bool foreign = !repl_past_is_ours(replication_machine(node_replication(d->node)), past);
+    struct cluster_event e = { .kind = CLUSTER_LOADED, .loaded = { with_keys, foreign } };
     give(d, &e);
 }
 

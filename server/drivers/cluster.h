@@ -13,7 +13,8 @@ struct cluster_driver;
 int cluster_driver_new(struct node *, struct cluster_driver **ret_driver);
 void cluster_driver_free(struct cluster_driver *);
 void cluster_driver_configured(struct cluster_driver *); /* directives changed */
-void cluster_driver_loaded(struct cluster_driver *);     /* the data are in memory: once, before the first turn */
+/* Called once, when the data is in memory. `past` is the replication history in the data files. */
+void cluster_driver_loaded(struct cluster_driver *, struct bytes past);
 
 /* ---- the turn ---- */
 /* Before anything is executed: the machine hears of the time, so that it notices when some was lost. */

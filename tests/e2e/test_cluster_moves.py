@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import shutil
 import signal
 
 import pytest
@@ -148,6 +149,20 @@ def test_a_master_that_restarts_from_an_older_snapshot_does_not_reopen_a_moved_s
         source.start()
         wait_until(lambda: source.cmd("GET", "f") == b"1")
         assert keys(source) == 0 and not is_open(source)
+
+
+def test_a_master_that_starts_from_the_snapshot_of_another_server_keeps_all_its_keys(start):
+    standalone = start()
+    with standalone.raw() as c:
+        assert c.cmd("MSET", "{b}x", 0, "{b}y", 0) == b"OK" and c.cmd("SAVE") == b"OK"
+    with Cluster(3) as cluster:
+        _, node, _ = cluster.create().nodes
+        node.stop(signal.SIGKILL)
+        shutil.copy(pathlib.Path(standalone.dir, "dump.rdb"), node.dir)
+        node.start()
+        wait_until(lambda: node.cmd("GET", "c") is None)        # slot 7365: it serves again
+        assert keys(node) == 2
+        wait_until(lambda: is_open(node))
 
 
 def test_a_cluster_failover_waits_for_migrate(move):

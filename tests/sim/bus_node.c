@@ -374,7 +374,7 @@ static void on_booted(void *self)
         any |= node_key(b->data, k) != 0;
         with_keys[slot / 8] |= (uint8_t)((node_key(b->data, k) != 0) << slot % 8);
     }
-    step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded = { any ? with_keys : NULL } });
+    step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = any ? with_keys : NULL });
     world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
 }
 
