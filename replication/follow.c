@@ -49,6 +49,7 @@ void follow_promote(struct repl *r)
     /* Promoting a replica that restarted from an old snapshot is no ordinary failover: other nodes may have more. */
     history_new_id(r, known, history_offset(r) < r->caught_up_at ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
     r->caught_up_at = 0;
+    r->alone = false;
     if (!r->past.origin_at && r->past.origin > LINEAGE_ORIGIN_FOREIGN)
         r->past.origin = r->env.wall; /* it never had data, so its start must not make it older than data that exists */
     if (!r->past.origin_at)
@@ -82,6 +83,8 @@ static void become_replica(struct repl *r, struct bytes host, int port, bool ord
     if (!r->replica) {
         l->trusted = r->started; /* what a master has written is its own history: it may go on from there */
         l->down_since = -1;
+        if (r->alone)
+            history_concede_restart(r);
         repl_trace(r, REPL_NOTICE,
                    "Before turning into a replica, using my own master parameters to synthesize a cached "
               "master: "
@@ -184,6 +187,8 @@ void follow_started(struct repl *r, const struct repl_event *e)
     if (known)
         r->id = id;
     history_restore(r, e, known);
+    r->alone = true;
+    r->leftover = e->started.leftover;
     r->files_unknown = e->started.unknown && r->env.keys > 0;
     r->files_known = !r->files_unknown;
     if (e->follow.host.n) {

@@ -85,9 +85,10 @@ const char *repl_lineage(const struct repl *r)
 
 /* ---- as replica: what the master says ---- */
 
+/* A leftover snapshot can be months old, and nobody asked to keep it. Guarding it would bring deleted keys back. */
 static bool guard_watches(const struct repl *r)
 {
-    return r->config.empty_master_guard && !r->link.guard_off && r->env.keys > 0;
+    return r->config.empty_master_guard && !r->link.guard_off && r->env.keys > 0 && !(r->leftover && r->alone);
 }
 
 struct bytes guard_position(struct repl *r)

@@ -246,8 +246,6 @@ static void fall_back(struct repl *r, struct bytes line)
           shown(r, line).p);
     ids_next(&r->ids, &l->full_id);
     l->full_offset = 0;
-    if (guard_postpones(r))
-        return;
     l->plain_sync = true;
     send_bytes(r, l->peer, BYTES("SYNC\r\n"));
     l->expects = REPLY_SIZE;

@@ -79,7 +79,7 @@ void history_lineage(const struct repl *r, struct lineage *ret)
     *ret = r->past;
     ret->changed = r->has_backlog ? r->quiet_from : INT64_MAX;
     ret->empty = r->env.keys == 0;
-    if (!r->replica || r->link.trusted)
+    if (!r->replica || r->link.trusted || r->link.state == REPL_LINK_CONNECTED) /* the last: after SYNC */
         lineage_push(ret, r->id.hex, history_offset(r), LINEAGE_OPEN, 0);
 }
 
@@ -123,6 +123,16 @@ void history_new_origin(struct repl *r)
 {
     int64_t now = r->env.wall > LINEAGE_ORIGIN_FOREIGN ? r->env.wall : LINEAGE_ORIGIN_FOREIGN + 1;
     r->past = (struct lineage){ .origin = now, .complete = true };
+}
+
+/* A replica that was configured by REPLICAOF alone restarts as a master, where expiring keys and Sentinel's messages
+ * count as writes. If its real master restarted from equal files, that master has lost nothing. The later restart
+ * yields in such a tie (lineage_judge), so ours is dated to now. */
+void history_concede_restart(struct repl *r)
+{
+    struct lineage_segment *last = r->past.n ? &r->past.v[r->past.n - 1] : NULL;
+    if (last && last->how == LINEAGE_RESTARTED)
+        last->at = r->env.wall;
 }
 
 void history_restore(struct repl *r, const struct repl_event *e, bool has_id)

@@ -330,6 +330,8 @@ struct repl {
 
     bool replica;                /* role */
     bool started;
+    bool alone;                  /* since its start it has had no replica, no link to a master and no promotion */
+    bool leftover;               /* started.leftover */
     bool files_known;            /* a master since its start, and it is known where the data of its files end */
     bool files_unknown;          /* a master since its start, and that is not known */
     msec_t started_at;
@@ -405,6 +407,7 @@ void history_new_id(struct repl *, bool keep_old, enum lineage_end); /* keep_old
 void history_lineage(const struct repl *, struct lineage *ret);
 bool history_knows(const struct repl *, struct bytes id, int64_t offset); /* ours goes on from there */
 void history_new_origin(struct repl *);             /* the data set is empty: a new origin */
+void history_concede_restart(struct repl *);
 void history_restore(struct repl *, const struct repl_event *started, bool has_id);
 void history_adopt(struct repl *, const struct repl_id *, int64_t offset); /* full sync: all of it is new */
 void history_continue_as(struct repl *, const struct repl_id *);           /* +CONTINUE */

@@ -107,6 +107,7 @@ static void attach(struct repl *r, struct replica *p, enum replica_state state)
     if (r->replicas_n++ == 0)
         r->ping_at = r->env.now + r->config.ping_period_ms;
     p->ack_at = r->env.now;
+    r->alone = false;
     replica_move(r, p, state);
     act_peer(r, REPL_ATTACH, p->peer);
 }

@@ -200,6 +200,7 @@ struct repl_event {
         struct bytes past;       /* repl_past, when the file was made */
         bool unknown;            /* the position of the data is not known; `past` is that of its first part */
         bool current;            /* the files hold all that the node had executed (AOF), unlike a snapshot */
+        bool leftover;           /* persistence is off, and the file is the snapshot of an earlier full sync */
     } started;
 };
 

@@ -230,8 +230,10 @@ void link_connected(struct repl *r)
     l->down_since = l->guard_since = -1;
     repl_note(r, REPL_ABOUT_LINK, "to %s is up", l->name);
     l->told_down = false;
+    r->alone = false;
     l->synced = true;
     l->synced_at = l->attempt_at;
+    l->stream_at = r->env.now;
     l->guard_off = l->agreed = false;
     l->trusted = !l->plain_sync;
     halt_end(r);

@@ -692,6 +692,8 @@ void replication_started(struct replication *r, const struct rdb_load_report *fi
     e.started.unknown = !known;
     e.started.current = node_options(r->node)->persist.appendonly;
     e.started.past = bytes_of_str(file->repl_past);
+    bool persists = e.started.current || saving_has_points(node_saving(r->node));
+    e.started.leftover = !persists && file->has_replication && e.started.past.n == 0; /* SAVE adds the history */
     configured_master(r, &e);
     r->started = true;
     repl_heard(r, &e);

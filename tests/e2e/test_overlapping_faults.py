@@ -125,6 +125,54 @@ def test_a_replica_without_its_position_copies_a_master_that_lost_nothing(start)
     wait_until(lambda: has(replica, "new"))
 
 
+@pytest.mark.parametrize("saved", [False, True])
+def test_a_replica_without_persistence_guards_only_a_snapshot_that_was_asked_for(start, saved):
+    master = start(FAST)
+    write(master)
+    replica = start(of_master(master.port))
+    caught_up(master, replica)
+    if saved:
+        assert cmd(replica, "SAVE") == b"OK"
+    stop(replica, signal.SIGTERM)
+    assert glob.glob(os.path.join(replica.dir, "dump.rdb"))
+    wipe(master)
+    master.start()
+    write(master, "new")
+    replica.start()
+    wait_until(lambda: guards(replica) or has(replica, "new"))
+    assert guards(replica) == has(replica) == saved
+
+
+def test_sentinel_keeps_the_master_when_its_replica_restarts_first_as_a_master(start):
+    master, replica = start([*FAST, *RDB]), start(RDB)
+    assert cmd(replica, "REPLICAOF", "127.0.0.1", master.port) == b"OK"
+    write(master)
+    caught_up(master, replica)
+    for server in (master, replica):
+        stop(server, signal.SIGTERM)
+    replica.start()
+    master.start()
+    write(master, "new")
+    with replica.raw() as sentinel:
+        assert sentinel.cmd("CLIENT", "SETNAME", "sentinel-1-cmd") == b"OK"
+        assert sentinel.cmd("PUBLISH", "__sentinel__:hello", "hello") == 0
+        assert sentinel.cmd("REPLICAOF", "127.0.0.1", master.port) == b"OK"
+    wait_until(lambda: guards(replica) or has(replica, "new"))
+    assert not guards(replica)
+
+
+def test_a_chain_below_a_master_without_psync_syncs_again_and_again(start):
+    master = start([*FAST, "--rename-command", "PSYNC", ""])
+    middle = start([*FAST, *of_master(master.port)])
+    linked(middle)
+    last = start(of_master(middle.port))
+    write(master)
+    wait_until(lambda: has(last))
+    assert cmd(middle, "CLIENT", "KILL", "TYPE", "master") == 1
+    write(master, "new")
+    wait_until(lambda: has(last, "new"))
+
+
 def test_a_sub_replica_keeps_its_data_until_an_operator_decides(start):
     master = start(FAST)
     middle = start([*FAST, *of_master(master.port)])
