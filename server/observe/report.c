@@ -100,6 +100,8 @@ static struct column summarize(const struct cells *c, int column)
         if (!c->mean.seconds[i])
             continue;
         float mean = resampled_at(&c->mean, i, column), worst = resampled_at(&c->worst, i, column);
+        if (worst < 0) /* the value was unknown */
+            continue;
         r.min = !r.known || mean < r.min ? mean : r.min;
         r.max = !r.known || worst > r.max ? worst : r.max;
         if (n < MEDIAN_OF && (!r.known || i % each == 0))

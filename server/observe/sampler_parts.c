@@ -211,7 +211,7 @@ static void take_replication(struct sampler *s)
     take_replicas(s, replication_machine(rep), now, v.replicas);
     sample_count(s, SERIES_REPL_OUT, (double)v.output_bytes);
     sample_count(s, SERIES_REPL_IN, (double)v.input_bytes);
-    sample_value(s, SERIES_DATA_AGE, v.replica && v.staleness_ms > 0 ? (double)v.staleness_ms / 1000 : 0);
+    sample_value(s, SERIES_DATA_AGE, !v.replica ? 0 : v.staleness_ms < 0 ? -1 : (double)v.staleness_ms / 1000);
     sample_value(s, SERIES_MASTER_LINK, v.replica && v.link == REPL_LINK_CONNECTED);
     if (memcmp(s->stream.replid, v.replid, sizeof(s->stream.replid)) != 0)
         s->total[SERIES_STREAM] = (double)v.offset; /* offsets of a different stream are not comparable */

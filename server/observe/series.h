@@ -54,7 +54,7 @@
     X(REPLICAS, "replicas", "1", GAUGE, "connected replicas")                                                          \
     X(REPLICA_LAG_MAX, "replica_lag_max", "seconds", MAX, "lag of the slowest replica")                                \
     X(REPLICA_BEHIND_MAX, "replica_behind_max", "bytes", MAX, "largest replica lag in bytes")                          \
-    X(DATA_AGE, "data_age", "seconds", GAUGE, "lag of this replica; 0 on a master or if unknown")                      \
+    X(DATA_AGE, "data_age", "seconds", MAX, "lag of this replica; 0 on a master, -1 if unknown")                       \
     X(MASTER_LINK, "master_link", "ratio", GAUGE, "1 if the link to the master is up")                                 \
     X(STREAM, "stream", "bytes/s", RATE, "bytes of the replication stream")                                            \
     X(BACKLOG_WINDOW, "backlog_window", "seconds", GAUGE, "longest disconnection that needs no full resync")           \

@@ -12,6 +12,7 @@ import guide
 from browser import CHROMIUM, Browser
 from cluster import Cluster, key_slot
 from harness import BINARY, free_port, pass_time, wait_until
+from replication_harness import REDIS, Redis, linked, of_master
 from test_doctor import hurry
 
 VIEWS = "load", "replicas", "slots", "plan", "history", "doctor"
@@ -263,6 +264,18 @@ def test_a_replica_that_stands_still(listen, start, tab):
             return text && text.textContent.includes('is not responding') && document.body.innerText })()""")
     replica.send_signal(signal.SIGCONT)
     assert re.search(r"no contact for [\d.]+\ss\s.*\snone", said, re.S), said
+
+
+@pytest.mark.skipif(not REDIS, reason="needs redis-server")
+def test_an_unknown_age_is_not_shown_as_a_problem(listen, tab):
+    master = Redis().start()
+    try:
+        replica = listen(of_master(master.port))
+        linked(replica)
+        tab.open(replica.page + "#replicas")
+        assert "unknown" in tab.wait("document.querySelector('.answer.note')?.textContent")
+    finally:
+        master.finish()
 
 
 def test_a_replica_that_left(listen, start, tab):

@@ -79,10 +79,10 @@ async function showMaster(lag) {
 async function showReplica(lag) {
     const now = await info(5000, "replication"), master = `${now.master_host}:${now.master_port}`;
     const age = lag.lag_ms < 0 ? null : lag.lag_ms / 1000, up = now.master_link_status === "up";
-    const bad = !up || age === null || age >= LATE;
+    const bad = !up || (age !== null && age >= LATE);
     const old = age === null ? "This replica's lag is unknown." :
         `This replica is at most ${duration(age)} behind its master.`;
-    const said = answer(bad ? "bad" : "good", !up && `The master ${master} is unreachable. `, old);
+    const said = answer(bad ? "bad" : age === null ? "note" : "good", !up && `The master ${master} is unreachable. `, old);
     return [said,
         ages(said.textContent, [{ name: "this replica", age, bad, text: ageText(age) }]),
         table("Link to the master", [["Metric", row => row[0]], ["Now", row => row[1]]], [
