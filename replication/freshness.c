@@ -145,7 +145,9 @@ msec_t fresh_deadline(const struct repl *r)
 {
     if (!r->link.master_is_ouro)
         return REPL_NEVER;
-    return next_probe(r, r->config.probe_ms ? r->config.probe_ms : SECOND_MS);
+    bool needed = r->config.max_staleness_ms || r->replicas_n > 0; /* our replicas add our age to theirs */
+    msec_t interval = !needed && r->config.rare_probe_ms ? r->config.rare_probe_ms : r->config.probe_ms;
+    return next_probe(r, interval ? interval : SECOND_MS);
 }
 
 struct bytes fresh_probe(struct repl *r)
@@ -167,8 +169,9 @@ void fresh_answer(struct repl *r, const struct replica *p, struct bytes probe)
     msec_t age = repl_staleness(r, r->env.now);
     if (r->replica && age >= 0)
         age += 1 + age / 500;
-    send_text(r, p->peer, "%c%s:%lld:%lld\n", MARKER_START, shown(r, probe).p, (long long)history_offset(r),
-              (long long)age);
+    struct bytes answer = arena_printf(&r->arena, "%c%s:%lld:%lld\n", MARKER_START, shown(r, probe).p,
+                                       (long long)history_offset(r), (long long)age);
+    act_peer(r, REPL_SEND, p->peer)->bytes = answer; /* not counted as replication output */
 }
 
 /* ---- reading the answers ---- */
@@ -220,6 +223,16 @@ static size_t take_answer(struct repl *r, struct bytes in)
     return n + (end != NULL);
 }
 
+/* INFO counts and dates only the stream, so that an idle link looks idle, as in Redis. */
+static void pass_on(struct repl *r, struct bytes stream)
+{
+    if (stream.n == 0)
+        return;
+    r->stats.input += stream.n;
+    r->link.stream_at = r->env.now;
+    link_stream(r, stream);
+}
+
 /* The previous input ended with the start of a marker. Those bytes belong to the stream if the rest does not follow. */
 static size_t continue_marker(struct repl *r, struct bytes in)
 {
@@ -229,7 +242,7 @@ static size_t continue_marker(struct repl *r, struct bytes in)
         f->matched += n;
         return n;
     }
-    link_stream(r, bytes_of(f->marker, f->matched));
+    pass_on(r, bytes_of(f->marker, f->matched));
     f->matched = 0;
     return 0;
 }
@@ -250,7 +263,7 @@ static size_t take_stream(struct repl *r, struct bytes in)
             size = 0;
         }
     }
-    link_stream(r, bytes_of(in.p, (size_t)(start - in.p)));
+    pass_on(r, bytes_of(in.p, (size_t)(start - in.p)));
     f->matched = size;
     return (size_t)(start - in.p) + size;
 }
@@ -264,7 +277,7 @@ size_t fresh_input(struct repl *r, struct bytes in)
         return continue_marker(r, in);
     if (f->answered < f->asked)
         return take_stream(r, in);
-    link_stream(r, in); /* no answer is due, so there is nothing to search for */
+    pass_on(r, in); /* no answer is due, so there is nothing to search for */
     return in.n;
 }
 

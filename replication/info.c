@@ -91,6 +91,7 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
     v->link_peer = l->peer;
     v->read_offset = up ? l->received_to : history_offset(r);
     v->last_io_ms = up ? now - l->last_io : -1;
+    v->last_stream_ms = up ? now - l->stream_at : -1;
     v->down_ms = up || l->down_since < 0 ? -1 : now - l->down_since;
     v->link_failure = !up && l->told_down ? l->failure : NULL;
     v->sync_in_progress = in_full_sync(l);
@@ -151,6 +152,7 @@ void repl_view(const struct repl *r, msec_t now, struct repl_view *ret_view)
         .sync_partial_ok = r->stats.partial_ok,
         .sync_partial_err = r->stats.partial_err,
         .last_io_ms = -1,
+        .last_stream_ms = -1,
         .down_ms = -1,
         .input_bytes = r->stats.input,
         .output_bytes = r->stats.output,

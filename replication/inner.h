@@ -245,6 +245,7 @@ struct link {
 
     int64_t received_to;         /* position: of bytes that came */
     msec_t last_io, down_since;  /* -1 = was never up */
+    msec_t stream_at;            /* like last_io, but without the answers to lag probes */
     msec_t ack_at;               /* of the last ACK */
     int64_t acked;
     msec_t acked_age;            /* of our data then */

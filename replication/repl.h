@@ -78,6 +78,7 @@ struct repl_config {
     bool empty_master_guard;                         /* replica-empty-master-guard */
     msec_t max_staleness_ms;                         /* replica-max-staleness-ms; 0 = off */
     msec_t probe_ms;                                 /* between lag probes on an idle link; 0 = one second */
+    msec_t rare_probe_ms;                            /* the same while no limit can depend on them; 0 = probe_ms */
     int min_replicas;                                /* min-replicas-to-write; 0 = off */
     msec_t min_replicas_max_lag_ms;                  /* min-replicas-max-lag */
     msec_t min_replicas_max_staleness_ms;            /* min-replicas-max-staleness-ms; 0 = off */
@@ -377,6 +378,7 @@ struct repl_view {
     bool sync_in_progress;
     int64_t read_offset;             /* received, perhaps not applied */
     msec_t last_io_ms;               /* since bytes came; -1 = down */
+    msec_t last_stream_ms;           /* the same without the answers to lag probes */
     msec_t down_ms;                  /* since it went down; -1 = up, or never was up */
     uint64_t sync_total, sync_read;  /* total: REPL_SIZE_UNKNOWN before the payload begins; 0: a mark ends it */
     msec_t sync_last_io_ms;

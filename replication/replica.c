@@ -192,9 +192,9 @@ void link_bytes(struct repl *r, struct bytes in)
     struct link *l = &r->link;
     uint64_t peer = l->peer;
     l->last_io = r->env.now;
-    r->stats.input += in.n;
     while (in.n && l->peer == peer) {
         size_t n = in.n;
+        bool streams = l->state == REPL_LINK_CONNECTED; /* fresh_input counts these bytes */
         switch (l->state) {
         case REPL_LINK_HANDSHAKE: n = take_line(r, in); break;
         case REPL_LINK_TRANSFER: n = l->load_begun ? transfer_bytes(r, in) : take_line(r, in); break;
@@ -215,6 +215,7 @@ void link_bytes(struct repl *r, struct bytes in)
         case REPL_LINK_CONNECTING:
         case REPL_LINK_GUARDED: break;
         }
+        r->stats.input += streams ? 0 : n;
         in.p += n;
         in.n -= n;
     }

@@ -37,6 +37,7 @@ struct attached {
     struct io_file *file; /* of a disk image: what comes next is where it stands */
     bool at_end;          /* all of the image is with the loop */
     size_t out;           /* bytes in the loop, as the machine knows it */
+    int64_t counted_s;    /* the second in which a lag probe was last counted as a command */
 };
 
 static struct client *client_of(struct replication *r, uint64_t peer)
@@ -69,6 +70,17 @@ void downstream_attach(struct replication *r, uint64_t peer)
     conn_send_first(client->conn, true);
     if (r->config->repl_disable_tcp_nodelay)
         conn_nodelay(client->conn, false);
+}
+
+bool downstream_counts_probe(struct replication *r, const struct client *client)
+{
+    struct attached *a = attached_of(r, client->id);
+    int64_t second = replication_now(r) / 1000;
+    if (!a)
+        return true;
+    bool first = a->counted_s != second;
+    a->counted_s = second;
+    return first;
 }
 
 void downstream_send(struct replication *r, uint64_t peer, struct bytes b)

@@ -8,6 +8,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/histogram.h"
 #include "common/log.h"
 #include "server/clients/wait.h"
 #include "server/clients/clients.h"
@@ -19,6 +20,7 @@
 #include "server/base/events.h"
 #include "server/base/oom_score.h"
 #include "server/base/parts.h"
+#include "server/base/stats.h"
 #include "server/disk/snapshot.h"
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
@@ -26,7 +28,7 @@
 
 /* ---- configuration ---- */
 
-enum { PROBE_MS = 50 }; /* the resolution of slave_lag_ms on an idle link */
+enum { PROBE_MS = 50, RARE_PROBE_MS = 250 }; /* the resolution of slave_lag_ms on an idle link */
 
 static void fill_limits(const struct options *o, struct repl_config *c)
 {
@@ -73,6 +75,7 @@ static struct repl_config machine_config(struct replication *r)
         .guard_ms = from->replica_empty_master_guard_time * 1000,
         .max_staleness_ms = from->replica_max_staleness_ms,
         .probe_ms = PROBE_MS,
+        .rare_probe_ms = RARE_PROBE_MS,
         .min_replicas = from->min_replicas_to_write,
         .append_fsync_known = o->persist.appendonly,
         .abilities = command_count() * 1000 + RDB_VERSION_MAX,
@@ -433,12 +436,27 @@ static void note_who_changes_role(struct replication *r, const struct call *c)
         r->role_by_sentinel = is_sentinel(c->client);
 }
 
+/* The statistics show one REPLCONF per second for each replica, as in Redis. The dispatcher counts every call after it
+ * returns, so the other probes are charged to a private copy of the command. */
+static void count_probe(struct replication *r, struct call *c)
+{
+    if (c->cmd == &r->probe || downstream_counts_probe(r, c->client))
+        return;
+    r->probe = *c->cmd;
+    r->probe.stats = &r->probe_stats;
+    c->cmd = &r->probe;
+    node_stats(r->node)->commands--;
+}
+
 void replication_command(struct replication *r, struct call *c)
 {
     note_who_changes_role(r, c);
-    for (int i = 3; i + 1 < c->argc; i += 2)
-        if (bytes_is(c->argv[i], "probe"))
+    for (int i = 3; i + 1 < c->argc; i += 2) {
+        if (bytes_is(c->argv[i], "probe")) {
             call_redact(c, i + 1); /* its token must never appear in the stream */
+            count_probe(r, c);
+        }
+    }
     if (r->replica)
         io_refresh_now(node_io(r->node)); /* the answer to a probe must not use a time from before the probe */
     hear_command(r, c->client, c->cmd, c->argc, c->argv);
@@ -653,6 +671,7 @@ void replication_free(struct replication *r)
     downstream_free(r);
     repl_actions_done(&r->actions);
     repl_free(r->machine);
+    histogram_free(r->probe_stats.latency);
     mem_free(r->later);
     mem_free(r->first_host);
     mem_free(r);

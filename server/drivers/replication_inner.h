@@ -6,6 +6,7 @@
  *     loader.c        what the master sends becomes the data set */
 #pragma once
 
+#include "server/base/command.h"
 #include "server/drivers/replication.h"
 #include "server/io.h"
 #include "server/persist/rdb_check.h"
@@ -45,6 +46,8 @@ struct replication {
     uint64_t spill_used;   /* bytes written since; beyond spill_size they take the place of others */
 
     struct master_link *link; /* the newest; NULL: none */
+    struct command_entry probe; /* stands in for REPLCONF in calls that are not counted */
+    struct command_stats probe_stats;
     struct master_poll *poll;
     bool polling;
     struct io_lookup *lookup; /* of the master's name */
@@ -104,6 +107,7 @@ void upstream_free(struct replication *);
 
 /* downstream.c */
 void downstream_attach(struct replication *, uint64_t peer);
+bool downstream_counts_probe(struct replication *, const struct client *); /* true once a second for a replica */
 void downstream_send(struct replication *, uint64_t peer, struct bytes);
 void downstream_range(struct replication *, const struct repl_action *);
 void downstream_close(struct replication *, uint64_t peer, bool after_output);

@@ -37,7 +37,7 @@ static void info_replica(const struct repl_view *v, const struct replication_con
     info_line(b, "master_host", "%s", v->master_host);
     info_line(b, "master_port", "%d", v->master_port);
     info_line(b, "master_link_status", "%s", up ? "up" : "down");
-    info_line(b, "master_last_io_seconds_ago", "%lld", up ? (long long)seconds_of(v->last_io_ms) : -1LL);
+    info_line(b, "master_last_io_seconds_ago", "%lld", up ? (long long)seconds_of(v->last_stream_ms) : -1LL);
     info_u64(b, "master_sync_in_progress", v->sync_in_progress);
     info_line(b, "slave_read_repl_offset", "%lld", (long long)v->read_offset);
     info_line(b, "slave_repl_offset", "%lld", (long long)v->offset);

@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import os
+import re
 import signal
 import time
 
@@ -47,6 +48,33 @@ def test_an_idle_chain_reports_a_small_age_without_advancing_its_offsets(start):
     assert leaf.info("replication")["master_repl_offset"] == offset
     with frozen(master):
         wait_until(lambda: age(leaf) > 400)
+
+
+@pytest.mark.slow
+def test_probes_do_not_make_an_idle_link_look_busy(start):
+    master = start(FAST + ["--repl-ping-replica-period", "3600"])
+    replica = start(of_master(master.port) + ["--replica-max-staleness-ms", "40"])
+    wait_until(lambda: age(replica) >= 0)
+
+    def traffic():
+        return master.info("stats")["total_net_repl_output_bytes"], replica.info("stats")["total_net_repl_input_bytes"]
+    began = time.monotonic()
+    with master.raw() as m:
+        assert m.cmd("CONFIG", "RESETSTAT") == b"OK"
+    before = traffic()
+    wait_until(lambda: int(replica.info("replication")["master_last_io_seconds_ago"]) >= 2)
+    assert traffic() == before
+    info = master.info("everything")
+    calls = int(re.match(r"calls=(\d+)", info["cmdstat_replconf"]).group(1))
+    assert 1 <= calls <= time.monotonic() - began + 2
+    assert int(info["total_commands_processed"]) < calls + 10
+
+
+@pytest.mark.slow
+def test_the_history_tells_an_unknown_age_from_zero(start):
+    replica = start(of_master(free_port()))
+    with replica.raw() as r:
+        wait_until(lambda: b"-1" in repr(r.cmd("HISTORY", "GET", "data_age")).encode())
 
 
 @pytest.fixture(params=["ouro", "redis"])

@@ -30,6 +30,7 @@ static struct repl_config probing(msec_t limit)
 {
     struct repl_config c = bench_config();
     c.probe_ms = 50;
+    c.rare_probe_ms = 250;
     c.max_staleness_ms = limit;
     return c;
 }
@@ -83,13 +84,22 @@ Test(freshness, the_age_grows_without_a_link_and_is_unknown_under_another_master
 
 Test(freshness, the_age_of_an_intermediate_replica_is_added)
 {
-    struct bench b = replica_with(0);
+    struct bench b = replica_with(1000);
     answer(&b, last_probe(&b), 100, 70000);
     cr_assert_eq(age(&b), 70000);
     at(&b, 50);
     answer(&b, last_probe(&b), 100, -1);
     cr_assert_eq(age(&b), -1);
     bench_done(&b);
+}
+
+Test(freshness, probes_are_rarer_without_a_limit)
+{
+    struct bench limited = replica_with(1000), unlimited = replica_with(0);
+    cr_assert_eq(repl_deadline(limited.r) - limited.env.now, 50);
+    cr_assert_eq(repl_deadline(unlimited.r) - unlimited.env.now, 250);
+    bench_done(&limited);
+    bench_done(&unlimited);
 }
 
 Test(freshness, an_answer_to_a_probe_that_was_not_sent_ends_the_link)
@@ -355,7 +365,7 @@ static void check_ages(struct chain *c)
 
 static void start_member(struct chain *c, int i)
 {
-    struct repl_config config = probing(0);
+    struct repl_config config = probing(1000);
     config.ping_period_ms = 3600 * 1000;
     config.diskless_sync = config.empty_master_guard = false;
     config.backlog_size = config.feed_window = 16384;
