@@ -61,7 +61,7 @@ void link_start(struct repl *r)
     l->master_has = -1;
     memset(&l->info, 0, sizeof(l->info));
     struct repl_action *a = act_peer(r, REPL_CONNECT, l->peer);
-    a->text = bytes_of_str(l->host);
+    a->text = arena_printf(&r->arena, "%s", l->host); /* a promotion later in this step clears the host */
     a->port = l->port;
 }
 
