@@ -70,17 +70,20 @@ static void resync(struct play *p, int member, int master)
     node_command(p->members[member].data, 2, (const char *[]){ "REPLICAOF", play_name(p, master) });
 }
 
-/* Sentinels remember the histories of the group only in memory. If all of them have restarted, and the master has lost
- * the data of a returning server, they report that server as unrelated and leave it to an operator. */
+/* Sentinels leave a server to an operator if they know nothing of its history. That happens if it restarted empty and
+ * accepted writes before they noticed, or if the master has lost that history and all of them have restarted. */
 static bool is_forgotten(const struct group *g, int server)
 {
     const struct play *p = &g->play;
-    for (int i = 0; i < SENTINELS; i++)
-        if (named_by(g, i) != NO_MEMBER &&
-            (!p->members[g->servers + i].boot_at || !sentinel_node_disowns(g->sentinels[i], server)))
+    write_id data = node_holds(p->members[server].data);
+    write_id shared = ledger_common(p->ledger, p->shards[0].acknowledged, data);
+    for (int i = 0; i < SENTINELS; i++) {
+        if (named_by(g, i) == NO_MEMBER)
+            continue;
+        if (!sentinel_node_disowns(g->sentinels[i], server) || (shared && !p->members[g->servers + i].boot_at))
             return false;
-    return play_is_up(p, server) &&
-           !ledger_contains(p->ledger, p->shards[0].acknowledged, node_holds(p->members[server].data));
+    }
+    return play_is_up(p, server) && shared != data;
 }
 
 static const char *disagreement(struct play *p, msec_t waited)

@@ -186,8 +186,8 @@ static bool can_recover(const struct play *p, int dead)
     return owns ? crew->masters >= 3 && play_has_successor(p, dead) : served;
 }
 
-/* A master that has lost its shard to a replica, and then its last slot by a move, belongs to no shard. The operator
- * returns it to its own. */
+/* A master that has lost its shard to a replica, and then its last slot by a move, belongs to no shard. Neither
+ * does a replica that took over from a master without slots. The operator returns such a node to its shard. */
 static void reattach(struct cluster_play *c)
 {
     for (int i = 0; i < c->crew.n; i++)
@@ -217,10 +217,10 @@ static const char *disagreement(struct play *p, msec_t waited)
 {
     struct cluster_play *c = cluster_of(p);
     bool repairs = c->moves && p->faults;
-    if (repairs && waited > 3 * p->timeout) {
+    if (repairs && waited > 3 * p->timeout)
         travel_mend(&c->travel);
+    if ((repairs || c->forced[0]) && waited > 3 * p->timeout)
         reattach(c);
-    }
     const struct bus_node *first = c->crew.nodes[p->dead == 0];
     for (int i = 0; i < p->n; i++)
         if (i != p->dead && !bus_node_agrees(c->crew.nodes[i], first))
