@@ -56,6 +56,19 @@ static void repair_layout(struct pem *p)
     p->text = out;
 }
 
+/* CR LF that was converted twice is CR CR LF. OpenSSL accepts that, but the decoder would make it two line breaks, and
+ * an empty line is not allowed within a block. */
+static void drop_doubled_cr(struct buf *text)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < text->n; i++) {
+        while (text->p[i] == '\n' && kept >= 2 && text->p[kept - 1] == '\r' && text->p[kept - 2] == '\r')
+            kept--;
+        text->p[kept++] = text->p[i];
+    }
+    text->n = kept;
+}
+
 static struct pem pem_open(const char *path)
 {
     enum { PIECE = 16 * 1024, FILE_MAX = 64 << 20 };
@@ -71,6 +84,7 @@ static struct pem pem_open(const char *path)
     BIO_free(file);
     if (n > 0)
         buf_clear(&p.text);
+    drop_doubled_cr(&p.text);
     p.cause = n > 0 ? "is larger than 64 MB" : textfile_decode(&p.text);
     repair_layout(&p);
     p.bio = BIO_new_mem_buf(p.text.p, (int)p.text.n);

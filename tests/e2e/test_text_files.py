@@ -81,6 +81,7 @@ def pem(name):
 
 
 PEM_FORMS = {"utf-16": FORMS["utf-16"], "cr": FORMS["cr"], "indented": lambda text: textwrap.indent(text, "    ").encode(),
+             "cr-cr-lf": lambda text: text.replace("\n", "\r\r\n").encode(),
              "joined": lambda text: text.replace("-----\n-----BEGIN", "----------BEGIN").encode()}
 
 
