@@ -256,6 +256,17 @@ static void cron(struct cluster *c)
 
 /* ---- events ---- */
 
+/* A replica that was moved to another shard and restarted before its first sync still has the keys of the old one. */
+static void check_replica_keys(struct cluster *c, const uint8_t *slots)
+{
+    static const uint8_t none[WIRE_SLOTS];
+    const struct cluster_node *m = c->me->master;
+    if (!m || !m->n_slots || memcmp(slots, none, WIRE_SLOTS) == 0 || slots_any_of(c, m, slots))
+        return;
+    c->foreign_data = true;
+    follow_master(c, true);
+}
+
 static void loaded(struct cluster *c, const uint8_t *slots, bool foreign)
 {
     c->loaded = true;
@@ -263,6 +274,8 @@ static void loaded(struct cluster *c, const uint8_t *slots, bool foreign)
     c->next_cron = c->now; /* a master that has nobody to ask serves at once */
     if (slots && !node_is(c->me, CLUSTER_NODE_REPLICA))
         moves_loaded(c, slots, foreign);
+    else if (slots)
+        check_replica_keys(c, slots);
 }
 
 static void published(struct cluster *c, const struct cluster_event *ev)

@@ -123,6 +123,8 @@ void follow(struct repl *r, struct bytes host, int port, bool ordered)
         follow_promote(r);
     else if (!same_master(r, host, port) || (ordered && decides(r)))
         become_replica(r, host, port, ordered);
+    else if (ordered && !repl_link_up(r))
+        r->link.guard_off = true;
 }
 
 void follow_deferred(struct repl *r)

@@ -308,6 +308,19 @@ def test_a_stale_replica_does_not_replace_a_master_that_restarts_with_its_files(
     wait_until(lambda: replica.cmd("DBSIZE") == 2 * KEYS, 30)
 
 
+@needs_cli
+def test_a_replica_that_restarts_with_the_keys_of_its_previous_shard_does_not_take_over(shard):
+    cluster, _, replica = shard
+    other = cluster.owner(key_slot("{c}"))
+    assert other.cmd("SET", "{c}own", 1) == b"OK"
+    cut_link(replica)
+    assert replica.cmd("CLUSTER", "REPLICATE", other.id()) == b"OK"
+    stop(replica, signal.SIGTERM)
+    replica.start()
+    wait_until(lambda: replica.in_sync() or replica.info("replication")["role"] == "master", 30)
+    assert other.cmd("GET", "{c}own") == b"1" and replica.cmd("DBSIZE") == 1
+
+
 # ---- Sentinel ----
 
 @pytest.fixture
