@@ -248,6 +248,14 @@ static void warm_up(struct play *p)
     }
 }
 
+/* How long a dead member stays down if the others cannot recover without it. One time in four, that is long enough for
+ * its replicas to become too old for an election. */
+static msec_t outage(struct play *p)
+{
+    msec_t ms = (msec_t)world_between(p->w, 0, 4 * (uint64_t)p->timeout);
+    return ms % 4 ? ms : ms + 11 * p->timeout + p->config.repl.ping_period_ms;
+}
+
 void play_through(struct play *p)
 {
     warm_up(p);
@@ -265,7 +273,7 @@ void play_through(struct play *p)
         if (p->topology->can_recover(p, p->dead))
             await_agreement(p, "no-recovery-with-dead-node");
         else
-            play_for(p, (msec_t)world_between(p->w, 0, 4 * (uint64_t)p->timeout));
+            play_for(p, outage(p));
         int dead = p->dead;
         p->dead = NO_MEMBER;
         nemesis_reconnect(p, dead);
