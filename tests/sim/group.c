@@ -1,5 +1,6 @@
 /* ouro-sim --sentinel: a master with one or two replicas, monitored by three Sentinels; see play.h. Servers are named
  * 10.0.0.x and Sentinels 10.0.1.x. */
+#include "common/assert.h"
 #include "tests/sim/play.h"
 #include "tests/sim/sentinel_node.h"
 
@@ -121,7 +122,7 @@ static const char *const sentinel_names[SENTINELS] = { "10.0.1.1", "10.0.1.2", "
 /* Discovery takes seconds, so most runs start from the file of a Sentinel that has run before. */
 static void write_known(const struct group *g, int sentinel, struct buf *file)
 {
-    for (int i = 1; i < g->servers; i++)
+    for (int i = 1; i < g->servers && i < SERVERS_MAX; i++)
         buf_printf(file, "known-replica m %s %d\n", server_names[i], i + 1);
     for (int i = 0; i < SENTINELS; i++)
         if (i != sentinel)
@@ -132,9 +133,10 @@ static void write_known(const struct group *g, int sentinel, struct buf *file)
 static void build(struct group *g)
 {
     struct play *p = &g->play;
-    g->servers = (int)world_between(p->w, 2, SERVERS_MAX);
+    int servers = g->servers = (int)world_between(p->w, 2, SERVERS_MAX);
+    ASSERT(servers <= SERVERS_MAX);
     p->config.read_only_config = world_chance(p->w, 10);
-    for (int i = 0; i < g->servers; i++)
+    for (int i = 0; i < servers; i++)
         node_follow_at_boot(play_add_server(p, server_names[i], 0)->data, i ? 0 : -1);
     council_init(&g->council, p->w);
     bool discovered = world_chance(p->w, 90);

@@ -227,8 +227,12 @@ static void exec(struct node *n, struct conn *c)
     buf_clear(&n->text);
     append_header(&n->text, '*', count);
     world_send(n->w, end, buf_bytes(&n->text));
+    int master = node_master(n);
     for (uint64_t i = 0; i < count && (c = conn_find(n, end)); i++)
         run(n, c, &commands[i]);
+    if (node_master(n) != master && node_master(n) != n->boot_master && !n->config.read_only_config)
+        world_fail(n->w, "role-not-saved", "a restart would undo the role that a Sentinel gave to %s",
+                   world_name(n->w, n->host));
 }
 
 static void command(struct node *n, struct conn *c, const struct resp_command *cmd)

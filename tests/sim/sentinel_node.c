@@ -46,8 +46,10 @@ struct configuration {
 
 /* ---- checks ---- */
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): `type` and `r` form a declaration. */
 #define EACH_RECORD(type, r, b) \
     for (const type *r = (const type *)(const void *)(b).p; (b).n && (const char *)r < (b).p + (b).n; r++)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static struct master *monitored(const struct sentinel_node *s)
 {
