@@ -214,6 +214,7 @@ static void stop(lua_State *L, struct debugger *d, const char *why)
     char text[128];
     int argc;
     struct bytes *argv;
+    engine_cover_frame(L);
     snprintf(text, sizeof(text), "* Stopped at %d, stop reason = %s", d->line, why);
     debug_say_text(d, text);
     debug_say_line(d, d->line);

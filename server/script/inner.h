@@ -73,6 +73,7 @@ void *engine_reallocate(void *engine, void *p, size_t old, size_t n); /* Lua's a
 void engine_limit_memory(struct engine *, size_t limit); /* 0: no limit */
 size_t engine_room(const struct engine *); /* bytes left below the limit */
 void engine_collect(lua_State *);          /* runs a full garbage collection */
+void engine_cover_frame(lua_State *);      /* required in a hook before anything that can collect garbage */
 int engine_exceed_limit(lua_State *);      /* raises the error of an allocation above the limit */
 void engine_watch(struct engine *, bool on); /* turns the periodic checks, or the debugger, on or off */
 void engine_watch_plainly(lua_State *);      /* replaces the debugger's hook with the periodic checks */

@@ -119,13 +119,23 @@ int engine_stop(lua_State *L, const char *why)
     return lua_error(L);
 }
 
+/* Between the calls of f(g()), Lua 5.1 tells a hook that the frame ends right after the results of g. A collection
+ * would then shrink the stack below registers that the function uses later. */
+void engine_cover_frame(lua_State *L)
+{
+    enum { REGISTERS_MAX = 250 };
+    (void)lua_checkstack(L, REGISTERS_MAX); /* fails only if the top is already far above the registers */
+}
+
 void engine_check(lua_State *L)
 {
     struct engine *e = engine_of(L);
     if (!engine_may_continue(e))
         engine_stop(L, e->ending);
-    if (e->bytes > e->collect_at)
-        engine_collect(L);
+    if (e->bytes <= e->collect_at)
+        return;
+    engine_cover_frame(L);
+    engine_collect(L);
 }
 
 static void on_hook(lua_State *L, lua_Debug *at)

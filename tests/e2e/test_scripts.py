@@ -428,6 +428,14 @@ class TestMemoryLimit:
         assert c.cmd("FCALL", "f", 0).startswith(self.EXCEEDED)
         assert c.cmd("EVAL", "return redis.call('smembers', 'set')", 0) == [b"a"]
 
+    def test_a_collection_between_nested_calls_keeps_the_stack(self, c):
+        names = ["a%d" % i for i in range(190)]
+        body = "local n = select('#', text:sub(i)) local %s = %s tostring(n) return %s" % (
+            ",".join(names), ",".join("i" * len(names)), "+".join(names))
+        script = """local text = string.rep('x', 1e5) local function f(i) %s end
+                    for i = 1, 300 do collectgarbage('stop') assert(coroutine.wrap(f)(i) == 190 * i) end return 1"""
+        assert c.cmd("EVAL", script % body, 0) == 1
+
     def test_it_can_be_changed_and_does_not_count_cached_scripts(self, c):
         for i in range(6):
             assert c.cmd("EVAL", "return #'%s'" % (str(i) * 1000000), 0) == 1000000
