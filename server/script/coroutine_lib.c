@@ -28,10 +28,9 @@ static int run_coroutine(lua_State *L, lua_State *co, int args)
         return -1;
     }
     /* An allocation failure in a coroutine that does not run would end the process, so the limit does not apply. */
-    size_t check_at = e->check_at;
-    e->check_at = ENGINE_NO_LIMIT;
+    e->limit_waived = true;
     bool fits = lua_checkstack(co, args);
-    e->check_at = check_at;
+    e->limit_waived = false;
     if (!fits)
         luaL_error(L, "too many arguments to resume");
     lua_xmove(L, co, args);

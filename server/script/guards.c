@@ -225,17 +225,76 @@ static void add_json(struct json *j)
         add_table(j);
 }
 
+/* Whether Lua may reach its limit while it stores this many bytes. Its stack and string table can grow as well. */
+static bool may_reach_limit(const struct engine *e, size_t bytes)
+{
+    return bytes + e->bytes / 2 > engine_room(e);
+}
+
+/* cjson leaks its buffer if an allocation of Lua fails, so the limit is checked after the call instead. */
+static int go_on_past_limit(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    lua_pushvalue(L, lua_upvalueindex(GUARDED));
+    lua_insert(L, 1);
+    e->limit_waived = true;
+    int failed = lua_pcall(L, 1, 1, 0);
+    e->limit_waived = false;
+    if (failed) {
+        luaL_where(L, 1);
+        lua_insert(L, -2);
+        lua_concat(L, 2);
+        return lua_error(L);
+    }
+    if (engine_room(e) == 0)
+        engine_collect(L);
+    return engine_room(e) == 0 ? engine_exceed_limit(L) : 1;
+}
+
 static int safe_encode(lua_State *L)
 {
     struct json j = { .L = L, .left = TEXT_MAX };
-    if (lua_gettop(L) == 1)
-        add_json(&j);
-    return j.left < 0 && !j.too_deep ? luaL_error(L, "Cannot serialise, text too large") : go_on(L);
+    if (lua_gettop(L) != 1)
+        return go_on(L);
+    add_json(&j);
+    if (j.left < 0 && !j.too_deep)
+        return luaL_error(L, "Cannot serialise, text too large");
+    return may_reach_limit(engine_of(L), (size_t)(TEXT_MAX - j.left)) ? go_on_past_limit(L) : go_on(L);
+}
+
+/* The memory that the tables of a JSON text need, without their strings and unused slots. */
+static size_t decoded_bytes(const char *text, size_t n)
+{
+    enum { TABLE_BYTES = 64, ELEMENT_BYTES = 16, KEY_BYTES = 24 };
+    size_t bytes = 0;
+    bool in_string = false;
+    for (size_t i = 0; i < n; i++) {
+        char c = text[i];
+        if (c == '"')
+            in_string = !in_string;
+        else if (in_string)
+            i += c == '\\';
+        else
+            bytes += c == '[' || c == '{' ? TABLE_BYTES : c == ',' ? ELEMENT_BYTES : c == ':' ? KEY_BYTES : 0;
+    }
+    return bytes;
 }
 
 static int safe_decode(lua_State *L)
 {
-    return lua_objlen(L, 1) > TEXT_MAX ? luaL_error(L, "JSON text too large") : go_on(L);
+    enum { EXPANSION_MAX = 64 }; /* bytes of Lua values per byte of text */
+    struct engine *e = engine_of(L);
+    if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
+        return go_on(L);
+    size_t n = lua_objlen(L, 1);
+    if (n > TEXT_MAX)
+        return luaL_error(L, "JSON text too large");
+    if (!may_reach_limit(e, n * EXPANSION_MAX))
+        return go_on(L);
+    size_t needed = decoded_bytes(lua_tostring(L, 1), n);
+    if (needed > engine_room(e))
+        engine_collect(L);
+    return needed > engine_room(e) ? engine_exceed_limit(L) : go_on_past_limit(L);
 }
 
 static void guard_json(lua_State *L);

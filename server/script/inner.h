@@ -33,6 +33,7 @@ struct engine {
     size_t collect_at; /* above this, a full collection is due */
     size_t check_at;   /* the lower of `collect_at` and `limit` */
     size_t result_max; /* the limit of the last script, which also applies to its reply */
+    bool limit_waived; /* for code that cannot handle a failed allocation */
     bool over_limit;   /* the limit has refused an allocation of the running script */
     /* Shared with engine_interrupt, which runs in a signal handler (watch.c) */
     lua_State *volatile running; /* the current coroutine; NULL between scripts */

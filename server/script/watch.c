@@ -49,7 +49,7 @@ size_t engine_room(const struct engine *e)
 static __attribute__((noinline)) bool may_grow(struct engine *e, size_t more)
 {
     engine_interrupt(e);
-    if (more <= engine_room(e))
+    if (more <= engine_room(e) || e->limit_waived)
         return true;
     e->over_limit = true;
     return false;

@@ -5,6 +5,7 @@ import hashlib
 
 import pytest
 
+from fixtures import FACTS
 from harness import Error, encode, pass_time, wait_until
 
 
@@ -435,6 +436,23 @@ class TestMemoryLimit:
         script = """local text = string.rep('x', 1e5) local function f(i) %s end
                     for i = 1, 300 do collectgarbage('stop') assert(coroutine.wrap(f)(i) == 190 * i) end return 1"""
         assert c.cmd("EVAL", script % body, 0) == 1
+
+    @pytest.mark.parametrize("call, value", [
+        ("cjson.decode", "'[\"' .. string.rep('x', 5e5) .. '\",' .. string.rep('{},', 1e5) .. '1]'"),
+        ("cjson.decode", "'[\"' .. string.rep('x', 5e5) .. '\",' .. string.rep('1,', 1.4e5) .. '1]'"),
+        ("cjson.encode", "cjson.encode_keep_buffer(false) or {string.rep('\\1', 7e5)}"),
+    ], ids=["tables", "array", "encode"])
+    def test_cjson_leaks_nothing_at_the_limit(self, server, c, call, value):
+        script = "local v = %s for i = 1, ARGV[1] do assert(not pcall(%s, v)) collectgarbage() end return 1"
+        assert c.cmd("EVAL", script % (value, call), 0, 3) == 1
+        before = server.rss()
+        assert c.cmd("EVAL", script % (value, call), 0, 40) == 1
+        assert server.rss() - before < 12e6 or FACTS.sanitized()  # which keeps freed memory
+
+    def test_cjson_works_as_usual_near_the_limit(self, c):
+        script = "return #cjson.decode('[' .. string.rep('\"{[,\\\\\"\",', 5e4) .. ARGV[1])"
+        assert c.cmd("EVAL", script, 0, "1]") == 50001
+        assert c.cmd("EVAL", script, 0, "]").startswith("ERR user_script:1: Expected value but found T_ARR_END")
 
     def test_it_can_be_changed_and_does_not_count_cached_scripts(self, c):
         for i in range(6):
