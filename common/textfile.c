@@ -82,7 +82,7 @@ static const char *identify(struct textfile *t, struct bytes head)
     const char *cause = foreign_format(head);
     t->encoding = encoding_of(head);
     t->converted = t->encoding != TEXTFILE_BYTES;
-    if (!cause && t->encoding == TEXTFILE_BYTES && !t->allow_controls && is_binary(head))
+    if (!cause && t->encoding == TEXTFILE_BYTES && !t->commands && is_binary(head))
         cause = "contains binary data, not plain text";
     return cause;
 }
@@ -93,8 +93,7 @@ static const char *identify(struct textfile *t, struct bytes head)
 static void put_byte(struct textfile *t, char c, struct buf *out)
 {
     bool ends_crlf = t->after_cr && c == '\n';
-    t->converted |= t->after_cr && c != '\n';
-    t->after_cr = c == '\r';
+    t->after_cr = c == '\r' && !t->commands;
     t->mid_line = c != '\r' && c != '\n';
     if (!ends_crlf)
         out->p[out->n++] = t->after_cr ? '\n' : c;
@@ -202,6 +201,14 @@ static bool is_blank(char c)
     return c == ' ' || c == '\t';
 }
 
+/* The quote that is open after `c`, or 0. */
+static char next_quote(char open, char c)
+{
+    if (open)
+        return c == open ? '\0' : open;
+    return c == '"' || c == '\'' ? c : '\0';
+}
+
 /* Whether a no-break space precedes or directly follows the first word. No directive has such a name. */
 static bool is_pasted(struct bytes line)
 {
@@ -216,24 +223,48 @@ static bool is_pasted(struct bytes line)
     return false;
 }
 
+/* Cuts off a line and its ending. A script that fills a template with values from a CR LF file leaves a CR after each
+ * value, so in a file that has LF, a CR inside quotes or before a blank does not end a directive. If that guess is
+ * wrong, the line has too many words. A comment always ends at CR, or it could hide a directive. */
+static struct bytes cut_line(struct bytes *rest, bool has_lf, struct bytes *ret_ending)
+{
+    size_t i = 0;
+    char quote = 0;
+    while (i < rest->n && is_blank(rest->p[i]))
+        i++;
+    bool cr_may_stay = has_lf && i < rest->n && rest->p[i] != '#' && rest->p[i] != '\r', escaped = false;
+    for (; i < rest->n && rest->p[i] != '\n' && !starts_with(skip(*rest, i), BYTES("\r\n")); i++) {
+        char c = rest->p[i];
+        if (c == '\r' && !(cr_may_stay && (quote || (i + 1 < rest->n && is_blank(rest->p[i + 1])))))
+            break;
+        quote = escaped ? quote : next_quote(quote, c);
+        escaped = !escaped && quote && c == '\\';
+    }
+    struct bytes line = bytes_of(rest->p, i);
+    *ret_ending = bytes_of(rest->p + i, starts_with(skip(*rest, i), BYTES("\r\n")) ? 2 : i < rest->n);
+    *rest = skip(*rest, i + ret_ending->n);
+    return line;
+}
+
 const char *textfile_decode_commands(struct buf *text, bool *ret_converted)
 {
-    struct textfile t = { .allow_controls = true };
+    struct textfile t = { .commands = true };
     const char *cause = decode_whole(&t, text);
     if (cause)
         return cause;
     size_t kept = 0;
+    bool has_lf = memchr(text->p, '\n', text->n);
     for (struct bytes rest = buf_bytes(text); rest.n;) {
-        const char *end = memchr(rest.p, '\n', rest.n);
-        struct bytes line = bytes_of(rest.p, end ? (size_t)(end - rest.p) + 1 : rest.n);
+        struct bytes ending, line = cut_line(&rest, has_lf, &ending);
         bool pasted = is_pasted(line);
-        t.converted |= pasted;
-        rest = skip(rest, line.n);
+        t.converted |= pasted || bytes_eq(ending, BYTES("\r"));
         while (line.n) {
             size_t space = pasted ? textfile_hard_space(line) : 0;
             text->p[kept++] = space ? ' ' : line.p[0];
             line = skip(line, space ? space : 1);
         }
+        if (ending.n)
+            text->p[kept++] = '\n';
     }
     text->n = kept;
     if (ret_converted)
@@ -281,8 +312,8 @@ const char *textfile_pitfall(struct bytes line)
             return found;
         if (quote && c == '\\')
             i++;
-        else if (c == '"' || c == '\'')
-            quote = !quote ? c : quote == c ? '\0' : quote;
+        else
+            quote = next_quote(quote, c);
     }
     return NULL;
 }

@@ -11,7 +11,7 @@ enum textfile_encoding { TEXTFILE_UNKNOWN, TEXTFILE_BYTES, TEXTFILE_UTF16LE, TEX
 
 struct textfile { /* starts zeroed */
     enum textfile_encoding encoding;
-    bool allow_controls; /* do not reject a file for its control characters alone */
+    bool commands; /* for textfile_decode_commands: control characters and line endings stay */
     bool mid_line, after_cr;
     bool converted; /* the text differed in more than CR LF and byte order marks */
 };
@@ -26,6 +26,7 @@ const char *textfile_decode(struct buf *text);
 /* The same for files with one command per line, such as redis.conf. In a line whose first word is next to a no-break
  * space, as in text that was copied from a web page, all no-break spaces become spaces. Elsewhere they may be part of a
  * value, and stay. Control characters are left to the parser, because they are harmless in a comment.
+ * In a file that has LF, a CR inside quotes or between the words of a command stays, too.
  * *ret_converted is optional; see struct textfile. */
 const char *textfile_decode_commands(struct buf *text, bool *ret_converted);
 

@@ -83,6 +83,27 @@ Test(textfile, no_break_spaces_are_replaced_only_where_they_cannot_be_part_of_a_
     buf_done(&text);
 }
 
+Test(textfile, a_cr_inside_a_command_stays_if_the_file_has_lf)
+{
+    static const struct {
+        const char *in, *out;
+        bool converted;
+    } cases[] = {
+        { "replicaof host\r 6379\r\n", "replicaof host\r 6379\n", false },
+        { "requirepass \"a\\\"\rb\r\"\n", "requirepass \"a\\\"\rb\r\"\n", false },
+        { "# it's\r requirepass 'x'\rhz 5\n", "# it's\n requirepass 'x'\nhz 5\n", true },
+        { "hz 5\r port 1\r", "hz 5\n port 1\n", true },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        bool converted;
+        struct buf text = buf_of(bytes_of_str(cases[i].in));
+        cr_assert_null(textfile_decode_commands(&text, &converted));
+        cr_expect_str_eq(buf_cstr(&text), cases[i].out);
+        cr_expect_eq(converted, cases[i].converted, "%zu", i);
+        buf_done(&text);
+    }
+}
+
 Test(textfile, pitfalls_are_found_outside_of_quotes)
 {
     cr_expect(strstr(textfile_pitfall(BYTES("requirepass \xe2\x80\x9cx\xe2\x80\x9d")), "typographic quotes"));
