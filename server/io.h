@@ -111,6 +111,7 @@ size_t io_idle_output(const struct io *);
 /* addr: "127.0.0.1", "::1", "*" (all IPv4), "::*" (all IPv6). Sets SO_REUSEADDR, IPV6_V6ONLY. 0 or -errno. */
 int io_listen_tcp(struct io *, const char *addr, int port, int backlog, struct listener **ret_listener);
 int io_listen_unix(struct io *, const char *path, unsigned perm /* 0 = leave */, int backlog, struct listener **ret_l);
+int listener_set_group(struct listener *, const char *name); /* of a Unix socket; -ENOENT: there is no such group */
 int listener_mark(struct listener *, uint32_t mark); /* SO_MARK, of its connections too; 0 or -errno */
 void listener_close(struct listener *); /* a unix socket's path is unlinked */
 bool listener_is_unix(const struct listener *);

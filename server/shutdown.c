@@ -8,6 +8,7 @@
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
+#include "server/drivers/cluster.h"
 #include "server/drivers/ending.h"
 #include "server/io.h"
 #include "server/loop/process.h"
@@ -94,6 +95,15 @@ static bool signal_must_wait(struct node *n, unsigned flags)
     return true;
 }
 
+static bool is_unsafe(struct node *n, unsigned flags)
+{
+    struct cluster_pulse pulse;
+    if (!(flags & SHUTDOWN_SAFE) || (flags & SHUTDOWN_FORCE) || !n->cluster)
+        return false;
+    cluster_pulse(cluster_driver_machine(n->cluster), &pulse);
+    return pulse.slots > 0;
+}
+
 void shutdown_check_signal(struct node *n)
 {
     struct node_state *s = state_of(n);
@@ -111,6 +121,12 @@ void shutdown_check_signal(struct node *n)
         exit(1);
     }
     log_warning(signo == 2 ? "Received SIGINT scheduling shutdown..." : "Received SIGTERM scheduling shutdown...");
+    if (is_unsafe(n, flags)) {
+        log_warning("Not shutting down, because 'safe' is set and this master serves slots. Run CLUSTER FAILOVER on a "
+                    "replica first, or use the SHUTDOWN command.");
+        s->ends_by_signal = ending_waits(n->ending);
+        return;
+    }
     s->ends_by_signal = true;
     int r = node_shutdown(n, flags);
     s->ends_by_signal = r > 0; /* it waits for replicas */

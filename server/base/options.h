@@ -23,6 +23,7 @@ struct net_config {
     int tcp_backlog, tcp_keepalive /* s */;
     char *unixsocket; /* or NULL */
     unsigned unixsocketperm;
+    char *unixsocketgroup; /* "" = unchanged */
     bool protected_mode;
     int64_t maxclients, maxclients_wanted; /* wanted: at the start, before the limit of open files lowered it */
     int timeout;    /* s, 0 = never */
@@ -65,6 +66,7 @@ enum shutdown_flags {
     SHUTDOWN_NOW = 1 << 2,
     SHUTDOWN_FORCE = 1 << 3,
     SHUTDOWN_FAILOVER = 1 << 4, /* Valkey's; it has no effect */
+    SHUTDOWN_SAFE = 1 << 5,     /* Valkey's: refuse while this node is a cluster master with slots */
 };
 /* main.c, server/config/apply.c, server/loop/process */
 struct process_config {

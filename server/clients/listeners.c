@@ -116,6 +116,23 @@ static int open_wanted(struct listeners *ls, enum port_kind kind)
     return port_open(ls, kind, &ls->open[kind]);
 }
 
+static int open_unix(struct listeners *ls, const struct net_config *net)
+{
+    const char *group = net->unixsocketgroup;
+    int r = io_listen_unix(node_io(ls->node), net->unixsocket, net->unixsocketperm, net->tcp_backlog, &ls->unix_socket);
+    if (r < 0) {
+        log_warning("Failed opening Unix socket: bind: %s", strerror(-r));
+        return r;
+    }
+    r = group[0] ? listener_set_group(ls->unix_socket, group) : 0;
+    if (r == -ENOENT)
+        log_warning("Cannot apply unixsocketgroup: the group '%s' does not exist", group);
+    else if (r < 0)
+        log_warning("Cannot apply unixsocketgroup: %s. The server's user must be a member of the group '%s', and a "
+                    "systemd unit must have SystemCallFilter=@chown.", strerror(-r), group);
+    return r;
+}
+
 static int open_all(struct listeners *ls)
 {
     const struct options *o = node_options(ls->node);
@@ -125,13 +142,9 @@ static int open_all(struct listeners *ls)
         log_warning("Failed listening on port %d (tcp), aborting.", net->port);
         return r;
     }
-    if (net->unixsocket && net->unixsocket[0]) {
-        r = io_listen_unix(node_io(ls->node), net->unixsocket, net->unixsocketperm, net->tcp_backlog, &ls->unix_socket);
-        if (r < 0) {
-            log_warning("Failed opening Unix socket: bind: %s", strerror(-r));
-            return r;
-        }
-    }
+    r = net->unixsocket && net->unixsocket[0] ? open_unix(ls, net) : 0;
+    if (r < 0)
+        return r;
     r = open_wanted(ls, PORT_TLS);
     if (r < 0) {
         log_warning("Failed listening on port %d (tls), aborting.", o->tls.port);

@@ -56,6 +56,7 @@ static const struct config_row net_rows[] = {
     INT("tcp-keepalive", tcp_keepalive, "300", 0, INT_MAX),
     STRING_OR_NULL("unixsocket", unixsocket, IMMUTABLE),
     ROW("unixsocketperm", CONFIG_OCTAL, AT(unixsocketperm, unsigned), "0", .max = 0777, IMMUTABLE),
+    STRING("unixsocketgroup", unixsocketgroup, NULL, IMMUTABLE),
     BOOL("protected-mode", protected_mode, PROTECTED_MODE),
     I64("maxclients", maxclients, "10000", 1, UINT32_MAX, .apply = APPLY_MAXCLIENTS),
     INT("timeout", timeout, "0", 0, INT_MAX),
@@ -127,7 +128,7 @@ static const struct config_word protected_words[] = {
 static const struct config_word shutdown_words[] = {
     { "default", SHUTDOWN_DEFAULT }, { "save", SHUTDOWN_SAVE },   { "nosave", SHUTDOWN_NOSAVE },
     { "now", SHUTDOWN_NOW },         { "force", SHUTDOWN_FORCE }, { "failover", SHUTDOWN_FAILOVER, .unlisted = true },
-    { NULL },
+    { "safe", SHUTDOWN_SAFE, .unlisted = true }, { NULL },
 };
 static const struct config_word oom_words[] = {
     { "no", OOM_ADJUST_NO },

@@ -51,7 +51,6 @@ const struct config_row newer_rows[] = {
     UNSET_TEXT("hash-seed"),
     NEXT("import-mode", CONFIG_BOOL, "no", CONFIG_DEFAULT_ONLY, ),
     UNSET_PORT("rdma-port"),
-    UNSET_TEXT("unixsocketgroup"),
     /* Connections and threads */
     NUMBER("events-per-io-thread", "2", 0, INT_MAX),
     SWITCH("io-threads-always-active", "no"),

@@ -6,6 +6,7 @@
 #include "server/loop/loop.h"
 
 #include <errno.h>
+#include <grp.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <sys/stat.h>
@@ -149,6 +150,17 @@ int io_listen_unix(struct io *io, const char *path, unsigned perm, int backlog,
     if (r < 0)
         (void)close(fd);
     return r;
+}
+
+int listener_set_group(struct listener *l, const char *name)
+{
+    const struct group *group = getgrnam(name);
+    struct stat now;
+    if (!group)
+        return -ENOENT;
+    if (stat(l->path, &now) == 0 && now.st_gid == group->gr_gid) /* a service unit may forbid chown */
+        return 0;
+    return lchown(l->path, (uid_t)-1, group->gr_gid) < 0 ? -errno : 0;
 }
 
 void listener_unref(struct listener *l)

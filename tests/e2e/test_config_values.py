@@ -68,7 +68,7 @@ SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-anno
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",
              "commandlog-slow-execution-max-len", "primaryauth", "primaryuser", "hide-user-data-from-log",
-             "server-cpulist", "bio-cpulist", "aof-rewrite-cpulist", "bgsave-cpulist"}
+             "server-cpulist", "bio-cpulist", "aof-rewrite-cpulist", "bgsave-cpulist", "unixsocketgroup"}
 THEIRS_ALONE = {"aof-disable-auto-gc"}      # Redis 7.0 with Valkey 8: without the latter, what 7.2 no longer has
 STARTED_WITH = {"port", "dir", "bind", "save", "logfile", "proto-max-bulk-len", "enable-debug-command", "pidfile"}
 

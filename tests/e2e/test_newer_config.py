@@ -1,11 +1,14 @@
 """Configuration files and ACL rules of Redis 8 and Valkey 8 and 9."""
 
+import grp
+import os
 import pathlib
 import re
+import signal
 
 import pytest
 
-from harness import ROOT, Error, encode, run_once
+from harness import ROOT, Error, encode, free_port, run_once
 
 pytestmark = pytest.mark.ouro_only
 
@@ -45,10 +48,32 @@ def test_settings_without_effect_are_logged_and_rewritten(start):
 
 
 @pytest.mark.parametrize("line", ["import-mode yes", "rdma-port 6379", "cluster-announce-client-ipv4 192.0.2.1",
-                                  "hash-seed x", "unixsocketgroup wheel"])
+                                  "hash-seed x"])
 def test_a_value_that_cannot_be_honored_prevents_startup(line):
     code, _, err = run_once("-", stdin=line.encode())
     assert code == 1 and line.encode() in err and b"is not supported" in err
+
+
+def test_unixsocketgroup(start, tmp_path):
+    others = [g for g in os.getgroups() if g != os.getegid()] if os.geteuid() else [1]
+    group = grp.getgrgid((others + [os.getegid()])[0])
+    path = tmp_path / "u.sock"
+    start(["--unixsocket", path, "--unixsocketgroup", group.gr_name])
+    assert path.stat().st_gid == group.gr_gid
+    code, out, _ = run_once("--port", "0", "--unixsocket", str(path) + "2", "--unixsocketgroup", "no-such-group")
+    assert code == 1 and b"the group 'no-such-group' does not exist" in out
+
+
+@pytest.mark.parametrize("way_out", [("CLUSTER", "FLUSHSLOTS"), ("CONFIG", "SET", "shutdown-on-sigterm", "safe force")])
+def test_a_safe_shutdown_is_refused_while_the_node_serves_slots(start, way_out):
+    s = start(["--cluster-enabled", "yes", "--cluster-port", free_port(), "--shutdown-on-sigterm", "safe"])
+    with s.raw() as c:
+        assert c.cmd("CLUSTER", "ADDSLOTS", 1) == b"OK"
+        s.send_signal(signal.SIGTERM)
+        s.wait_log("Not shutting down")
+        assert c.cmd(*way_out) == b"OK"
+    s.send_signal(signal.SIGTERM)
+    assert s.wait_exit() == 0
 
 
 @pytest.mark.crashes
