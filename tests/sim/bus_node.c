@@ -343,6 +343,22 @@ static void on_timer(void *self, uint64_t tag)
 
 /* ---- life ---- */
 
+/* The cells of the dataset count as keys in the first slot of the node's shard. */
+static void tell_loaded(struct bus_node *b)
+{
+    uint8_t with_keys[CLUSTER_SLOTS / 8] = { 0 };
+    uint64_t cells = node_keys(b->data);
+    for (int k = 0; k < b->crew->masters; k++) {
+        unsigned slot = bus_node_key_slot(b->crew, k);
+        bool here = node_key(b->data, k) != 0;
+        cells -= here;
+        with_keys[slot / 8] |= (uint8_t)(here << slot % 8);
+    }
+    int first = CLUSTER_SLOTS * (b->i % b->crew->masters) / b->crew->masters;
+    with_keys[first / 8] |= (uint8_t)((cells > 0) << first % 8);
+    step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded = { with_keys } });
+}
+
 static void on_booted(void *self)
 {
     struct bus_node *b = self;
@@ -367,14 +383,7 @@ static void on_booted(void *self)
     b->told_soon = false;
     tick(b); /* as in server/start.c, the first step says whom to follow, and replication starts before LOADED */
     node_start(b->data);
-    uint8_t with_keys[CLUSTER_SLOTS / 8] = { 0 };
-    bool any = false;
-    for (int k = 0; k < b->crew->masters; k++) {
-        unsigned slot = bus_node_key_slot(b->crew, k);
-        any |= node_key(b->data, k) != 0;
-        with_keys[slot / 8] |= (uint8_t)((node_key(b->data, k) != 0) << slot % 8);
-    }
-    step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = any ? with_keys : NULL });
+    tell_loaded(b);
     world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
 }
 
