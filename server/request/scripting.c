@@ -330,7 +330,7 @@ static bool on_tick(void *ctx)
 /* The timer stops at the first tick between scripts, so a stream of short scripts costs one system call per period. */
 static void watch_engine(void *ctx, struct engine *e)
 {
-    enum { PERIOD_MS = 50 };
+    enum { PERIOD_MS = 10 };
     struct scripting *s = ctx;
     s->watched = e;
     if (!e)
