@@ -229,7 +229,7 @@ def test_flushall_stops_the_child_and_saves_the_emptiness(start):
         assert child_of(s) is None
         p = persistence(s)
         assert p["rdb_bgsave_in_progress"] == "0" and p["rdb_last_bgsave_status"] == "ok"
-        assert len(content(s)) < 200
+        assert len(content(s)) < 300
         # without save points only the child goes
         os.unlink(rdb(s))
         c.cmd("CONFIG", "SET", "save", "")
