@@ -61,7 +61,7 @@ static enum doctor_state heavy_slot(const struct doctor_facts *f, struct doctor_
         return doctor_unknown(w, no_loads);
     if (f->heavy.slot < 0 || f->heavy.share * f->masters <= 1 || f->all_busy < 0.1)
         return DOCTOR_FINE;
-    doctor_fix(w, "ouro-slots analyse %s --by cpu --slot %d%s", doctor_quote(f->myself, "HOST:PORT").s, f->heavy.slot,
+    doctor_fix(w, "ouro-slots analyze %s --by cpu --slot %d%s", doctor_quote(f->myself, "HOST:PORT").s, f->heavy.slot,
                doctor_tool_options(f->options).s);
     return doctor_found(w,
                         "Slot %d alone causes %.0f%% of the load, so more masters will not help. Split its hash tag, "

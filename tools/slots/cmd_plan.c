@@ -97,7 +97,7 @@ static void report_heaviest(const struct planning *p)
     double most = p->map.loads[heaviest].of[p->o->by];
     if (most * p->map.masters_n > all)
         printf("slot %d alone has %.0f%% of the total, and a slot cannot be split. To find its hash tag, run "
-               "`ouro-slots analyse --by %s`\n",
+               "`ouro-slots analyze --by %s`\n",
                heaviest, 100 * most / all, metric_names[p->o->by]);
 }
 

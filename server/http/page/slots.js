@@ -144,7 +144,7 @@ function tagsOfHeaviest(cluster, by) {
     const metric = by === "reads" || by === "writes" ? "ops" : by, heavy = by === "cpu" && heavyIn(cluster);
     const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.masters[cluster.mine];
     return el("p", {}, `To list the hash tags in slot ${slot}, run `,
-        command(`ouro-slots analyse ${addressOf(node)} --by ${metric} --slot ${slot}`));
+        command(`ouro-slots analyze ${addressOf(node)} --by ${metric} --slot ${slot}`));
 }
 
 function heaviestTable(cluster, by) {

@@ -351,7 +351,7 @@ static const struct {
     { "cluster-down", cluster_down,
       "get CLUSTERDOWN: 5461 of 16384 slots belong to failed masters such as 10.0.0.2:6379", "restart 10.0.0.2:6379" },
     { "one-is-enough", one_is_enough, "costs you 6 processes", "CLUSTER LOAD" },
-    { "heavy-slot", heavy_slot, "Slot 7 alone causes 50%", "ouro-slots analyse 10.0.0.1:6379 --by cpu --slot 7" },
+    { "heavy-slot", heavy_slot, "Slot 7 alone causes 50%", "ouro-slots analyze 10.0.0.1:6379 --by cpu --slot 7" },
     { "uneven", uneven, "2.0 times its share of the load", "ouro-slots plan 10.0.0.1:6379 --by cpu" },
     { "no-replica", no_replica, "If 10.0.0.2:6379 fails, 5461 slots", "CLUSTER REPLICATE" },
     { "same-host", same_host, "If 10.0.0.2 fails, 5461 slots", "CLUSTER REPLICATE" },
