@@ -355,7 +355,9 @@ static const char *pause_script(void *ctx)
     struct scripting *s = ctx;
     usec_t threshold = scripting_busy_threshold(s);
     usec_t taken = clock_monotonic_us() - s->began;
-    bool forked = s->caller->client->flags & CLIENT_SCRIPTED; /* a debugging session: this process serves nobody else */
+    /* A forked debugging session serves no other client. The client that loads the AOF has the flag, but no socket. */
+    const struct client *client = s->caller->client;
+    bool forked = client->flags & CLIENT_SCRIPTED && client->conn;
     if (threshold == 0 || taken < threshold || forked)
         return NULL;
     if (!s->slow) {

@@ -499,7 +499,7 @@ def test_commands_wait_while_it_is_loaded(start):
 @pytest.mark.parametrize("in_transaction", [False, True])
 def test_others_are_answered_while_a_script_of_the_file_runs(start, tmp_path, in_transaction):
     """Files of Redis before 7.0 have scripts, not their effects."""
-    slow = "for i = 1, 200000000 do end redis.call('set', KEYS[1], 'slow')"
+    slow = "for i = 1, 60000000 do end redis.call('set', KEYS[1], 'slow')"
     script = [["MULTI"], ["SET", "k", 1], ["EVAL", slow, 1, "k"], ["EXEC"]] if in_transaction else [["EVAL", slow, 1, "k"]]
     written = b"".join(map(encode, [["SELECT", 0], *script]))
     (tmp_path / "appendonly.aof").write_bytes(written)
