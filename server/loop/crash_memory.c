@@ -132,7 +132,7 @@ static void stand_still(int signo)
  * that block the signal, and those of the kernel, never stop; they sleep nearly always. */
 static void wait_standing(int threads)
 {
-    enum { MOST_MS = 100 };
+    enum { MOST_MS = 1000 };
     const struct timespec pause = { .tv_nsec = 100000 };
     for (int64_t until = now_ms() + MOST_MS; standing < threads && now_ms() < until;)
         (void)nanosleep(&pause, NULL);
