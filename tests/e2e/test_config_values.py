@@ -131,6 +131,8 @@ def is_known(name, value):
 def differences(name, connections):
     """(value, what everybody answered, what everybody kept) where ours is like none of the others."""
     having = [c for c in connections if read(c, name) is not None]
+    if name == "hide-user-data-from-log":       # the default is that of Redis 8, not that of Valkey
+        assert all(c.cmd("CONFIG", "SET", name, "no") == b"OK" for c in having)
     before = [read(c, name) for c in having]
     for value in [v for v in SPECIAL.get(name, []) + ANY if not is_known(name, v)]:
         replies = [ask(c, "CONFIG", "SET", name, value) for c in having]

@@ -71,8 +71,8 @@ def test_clients_find_the_master_through_sentinel_before_and_after_a_failover(sh
     shell.paste(start)
     said = [shell(example) for example in examples]
     promoted = shell.paste(failover).split()[-1].encode()
-    wait_until(lambda: all(ask(p, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] == promoted and
-                           b"master" in ask(p, "SENTINEL", "MASTER", "mymaster") for p in ports[3:]), 60)
+    # redis-py reads SENTINEL MASTERS, which shows the new address only when the failover has ended.
+    wait_until(lambda: all(promoted in ask(p, "SENTINEL", "MASTER", "mymaster")[:6] for p in ports[3:]), 60)
     said += [shell(example) for example in examples]
     assert said == ["visits: %d\n" % (i + 1) for i in range(len(said))]
     assert ask(int(promoted), "GET", "visits") == b"%d" % len(said)
