@@ -77,7 +77,7 @@ struct age {
     msec_t at;
 };
 
-struct node {
+struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by topic */
     struct world *w;
     struct checks *checks;
     struct ledger *ledger;
