@@ -357,7 +357,7 @@ static void log_failed(struct secure *s)
                     conn_local_name(c));
         return;
     }
-    char more[40] = "";
+    char more[48] = "";
     if (all->unlogged)
         (void)snprintf(more, sizeof(more), " (%u similar messages suppressed)", all->unlogged);
     log_warning("Error accepting a client connection: %s (addr=%s laddr=%s)%s", why, conn_peer_name(c),
