@@ -83,7 +83,7 @@ static void become_replica(struct repl *r, struct bytes host, int port, bool ord
     if (!r->replica) {
         l->trusted = r->started; /* what a master has written is its own history: it may go on from there */
         l->down_since = -1;
-        if (r->alone)
+        if (r->alone && r->started) /* a node that starts as a replica has only inherited its last restart */
             history_concede_restart(r);
         repl_trace(r, REPL_NOTICE,
                    "Before turning into a replica, using my own master parameters to synthesize a cached "

@@ -325,6 +325,8 @@ static const char *refusal(struct repl *r, const struct repl_command *c, bool fa
         return "ERR PSYNC FAILOVER can't be sent to a master.";
     if (failover && !bytes_is(c->argv[1], r->id.hex))
         return "ERR PSYNC FAILOVER replid must match my replid.";
+    if (failover && !r->link.synced) /* its acknowledgment came from an earlier process, which may have had more */
+        return "ERR PSYNC FAILOVER can't be sent to a replica that has not synced since it restarted.";
     if (r->failover.state == REPL_FAILOVER_IN_PROGRESS)
         return "NOMASTERLINK Can't SYNC while failing over";
     if (!failover && r->replica && r->link.state != REPL_LINK_CONNECTED)

@@ -196,7 +196,7 @@ Test(guard, the_verdict_follows_from_ids_and_files)
 #define EMPTY_START ID_B ":0 history:9000:9000:9223372036854775807:5:o0"
 
 /* A replica that has just started from a snapshot at offset 100 of ID_A. */
-static struct bench restarted_replica(void)
+static struct bench replica_from(const char *past)
 {
     struct repl_config c = bench_config();
     unsigned char seed[REPL_SEED_BYTES] = { 1 };
@@ -205,9 +205,14 @@ static struct bench restarted_replica(void)
     struct repl_event e = { .kind = REPL_STARTED, .follow = { BYTES("m"), 6379 } };
     e.started.replid = BYTES(ID_A);
     e.started.offset = 100;
-    e.started.past = BYTES(ID_A ":100 history:5000:5000:100:1:o0");
+    e.started.past = bytes_of_str(past);
     bench_step(&b, &e);
     return b;
+}
+
+static struct bench restarted_replica(void)
+{
+    return replica_from(ID_A ":100 history:5000:5000:100:1:o0");
 }
 
 /* The handshake with an Ouro master whose clock shows `wall`. Returns whether the replica goes on to PSYNC. */
@@ -276,5 +281,21 @@ Test(guard, a_master_whose_history_changes_after_the_check_is_checked_again)
     struct bench b = restarted_replica();
     cr_assert(syncs_with(&b, 1, 10000, ID_A ":100 history:5000:5000:100:1:o0"));
     does_have(hears(&b, LINK(1), "+FULLRESYNC " ID_C " 0\r\n"), "CLOSE L1");
+    bench_done(&b);
+}
+
+/* The master restarted from a snapshot, replicated more writes, and restarted from the same snapshot again. */
+Test(guard, a_restarted_replica_keeps_the_time_of_a_restart_that_it_inherited)
+{
+    struct bench b = replica_from(ID_C ":50 " ID_A ":100 history:5000:5000:100:1:r6000:o0");
+    cr_assert_not(syncs_with(&b, 1, 10000, ID_C ":50 " ID_B ":50 history:5000:5000:50:1:r9000:o0"));
+    bench_done(&b);
+}
+
+Test(guard, a_replica_that_restarted_does_not_accept_a_handover_that_was_meant_for_its_predecessor)
+{
+    struct bench b = restarted_replica();
+    does_have(says(&b, 5, "PSYNC " ID_A " 900 FAILOVER"), "has not synced since it restarted");
+    cr_assert(repl_is_replica(b.r));
     bench_done(&b);
 }
