@@ -19,6 +19,7 @@
 #define RANK_MS       300
 #define ASK_AGAIN_MS  150
 #define OWN_VOTE_MS   500
+#define STARTUP_MS    3000 /* a restarted master waits up to 2 s for an election before it serves */
 
 static msec_t auth_timeout(const struct cluster *c)
 {
@@ -89,6 +90,9 @@ static bool master_may_return(const struct cluster *c)
     const struct cluster_node *m = c->me->master;
     if (c->manual.can_start || c->repl.master_lost || c->election.state != ELECTION_IDLE || was_in_sync(c))
         return false;
+    bool is_back = m->answered_at > m->fail_at && m->to && m->to->created > m->fail_at;
+    if (is_back && c->now - m->to->created < STARTUP_MS)
+        return true;
     return c->now - min_ms(max_ms(m->heard_at, m->dropped_at), m->fail_at) < c->config.node_timeout_ms;
 }
 

@@ -290,10 +290,13 @@ static void maybe_moved(struct cluster *c, struct cluster_link *l, struct cluste
 
 /* A host that was away has lost our attempt to connect, and the kernel repeats it after seconds. It is there now: its
  * silence must not go on until it is replaced while it serves. */
-static void connect_anew(struct cluster *c, struct cluster_node *n)
+static void connect_anew(struct cluster *c, const struct cluster_link *from, struct cluster_node *n)
 {
     enum { SYN_AGAIN_MS = 1000 };
-    if (!n->to || n->to->up || c->now - n->to->created < SYN_AGAIN_MS)
+    if (!n->to || n->to->up)
+        return;
+    bool nearly_failed = n->ping_sent && c->now - n->ping_sent > c->config.node_timeout_ms / 2;
+    if (c->now - n->to->created < SYN_AGAIN_MS && !(nearly_failed && n->to->created < from->created))
         return;
     link_close(c, n->to);
     node_connect(c, n);
@@ -349,7 +352,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         take_proved(c, l, sender, f);
     } else {
         maybe_moved(c, l, sender, f);
-        connect_anew(c, sender);
+        connect_anew(c, l, sender);
         if (brings_news(c, sender, f))
             probe(c, sender);
     }
