@@ -350,8 +350,11 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
 {
     buf_clear(&i->info);
     (void)buf_append(&i->info, text);
+    struct lineage_info before = i->history;
     struct report report = read_all(s, i, text);
     role_changes(s, i, report.role);
+    if (i->kind == REPLICA && i->role == MASTER && before.id[0] && strcmp(before.id, i->history.id) != 0)
+        i->role_since = s->env.now; /* it may have been demoted and promoted again since its last INFO */
     if (i->kind == REPLICA)
         note_guard(s, replica_of(i), &report);
     membership_update(s, i, i->kind == REPLICA && follows_master(s, replica_of(i)));
