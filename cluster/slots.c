@@ -158,6 +158,9 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
 static void follow_the_slots(struct cluster *c, struct cluster_node *sender, struct cluster_node *loser,
                              unsigned taken, const uint8_t *slots)
 {
+    for (size_t i = 0; i < c->n_nodes && !loser->n_slots && !same_shard(sender, c->me); i++)
+        if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
+            sender = c->nodes[i]; /* our successor has the other slots, and gave this one away */
     /* A failover of this shard: it holds nothing but what was ours; or more by now, but is of the same shard. */
     bool successor = taken == sender->n_slots || same_shard(sender, c->me);
     if (loser->n_slots == 0 && (c->config.allow_replica_migration || successor)) {
