@@ -104,6 +104,7 @@ struct report { /* what one INFO says */
     struct instance *about;
     enum kind role;
     bool guards;
+    bool loading; /* until it has loaded its files, its IDs and keys are not its own yet */
     struct bytes guard_failover; /* empty from servers that do not report it */
 };
 
@@ -207,6 +208,8 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->guard_failover = value;
     else if (bytes_is(name, "uptime_in_seconds"))
         r->about->started_at = s->env.now - seconds_as_ms(value);
+    else if (bytes_is(name, "loading"))
+        r->loading = number(value) != 0;
     else if (bytes_is(name, "aof_enabled"))
         r->about->has_aof = number(value) != 0;
     else if (bytes_is(name, "master_failover_state"))
@@ -357,7 +360,8 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
         i->role_since = s->env.now; /* it may have been demoted and promoted again since its last INFO */
     if (i->kind == REPLICA)
         note_guard(s, replica_of(i), &report);
-    membership_update(s, i, i->kind == REPLICA && follows_master(s, replica_of(i)));
+    if (!report.loading)
+        membership_update(s, i, i->kind == REPLICA && follows_master(s, replica_of(i)));
     i->info_at = s->env.now;
     if (i->kind != REPLICA || s->tilt_since)
         return;
@@ -366,7 +370,7 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     bool awaited = m->state == FAILOVER_WAIT_PROMOTION || m->state == FAILOVER_SELECT; /* a late handover counts too */
     if (r->i.role == MASTER && r == m->promoted && awaited)
         failover_promoted(s, r);
-    else
+    else if (!report.loading)
         put_right(s, r);
     if (r->i.role == REPLICA)
         reconf_goes_on(s, r, report.guards);
