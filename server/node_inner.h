@@ -24,6 +24,7 @@ struct node_state {
     struct turns turns;
     struct load_meter load; /* cluster mode */
     volatile int signalled;
+    int last_signal; /* that began a shutdown */
     bool signal_waits; /* `signalled` counts when the append-only file has its first base */
     volatile bool ends_by_signal; /* a signal's shutdown waits for replicas or saves the data */
     int signal_ignored; /* it was said that it has to wait */

@@ -24,6 +24,18 @@ static int keep_data(struct node *n, unsigned flags)
     return r ? r : saving_at_shutdown(n->saving, flags);
 }
 
+/* SHUTDOWN would fail now. Who sends a signal hears of no failure, and kills what does not end. */
+static bool signal_must_wait(struct node *n, unsigned flags)
+{
+    struct node_state *s = state_of(n);
+    if (s->stopping || n->sentinel || (flags & SHUTDOWN_FORCE) || !aof_begins(n->aof))
+        return false;
+    if (!s->signal_waits)
+        log_warning("The initial append-only file is still being written; shutting down when it is complete");
+    s->signal_waits = s->ends_by_signal = true;
+    return true;
+}
+
 int node_shutdown(struct node *n, unsigned flags)
 {
     struct node_state *s = state_of(n);
@@ -33,6 +45,11 @@ int node_shutdown(struct node *n, unsigned flags)
         log_warning("User requested shutdown...");
     if (ending_begin(n->ending, flags))
         return 1;
+    if (s->ends_by_signal && signal_must_wait(n, flags)) { /* a first base was begun while we waited for replicas */
+        ending_failed(n->ending);
+        s->signalled = s->last_signal;
+        return 1;
+    }
     if (loading_state(n->loading) == LOADING_BLOCKING) /* a part of the data must not replace all of them */
         flags = (flags & ~(unsigned)SHUTDOWN_SAVE) | SHUTDOWN_NOSAVE;
     enum supervised_mode supervised = node_options(n)->process.supervised;
@@ -83,18 +100,6 @@ void node_request_shutdown_signal(int signo)
     io_wake(n->io);
 }
 
-/* SHUTDOWN would fail now. Who sends a signal hears of no failure, and kills what does not end. */
-static bool signal_must_wait(struct node *n, unsigned flags)
-{
-    struct node_state *s = state_of(n);
-    if (s->stopping || n->sentinel || (flags & SHUTDOWN_FORCE) || !aof_begins(n->aof))
-        return false;
-    if (!s->signal_waits)
-        log_warning("The initial append-only file is still being written; shutting down when it is complete");
-    s->signal_waits = s->ends_by_signal = true;
-    return true;
-}
-
 static bool is_unsafe(struct node *n, unsigned flags)
 {
     struct cluster_pulse pulse;
@@ -116,6 +121,7 @@ void shutdown_check_signal(struct node *n)
         return;
     s->signal_waits = false;
     s->signalled = 0;
+    s->last_signal = signo;
     if (s->stopping) {
         log_warning("You insist... exiting now.");
         exit(1);

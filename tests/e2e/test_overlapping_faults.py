@@ -195,6 +195,20 @@ def test_a_sub_replica_keeps_its_data_until_an_operator_decides(start):
     wait_until(lambda: has(last, "new"), 30)
 
 
+def test_sigterm_is_not_forgotten_when_an_aof_begins_while_the_master_waits_for_a_replica(start):
+    master = start([*FAST, "--rdb-key-save-delay", 20000])
+    replica = start(of_master(master.port))
+    linked(replica)
+    replica.send_signal(signal.SIGSTOP)
+    write(master)
+    master.may_die = True
+    master.send_signal(signal.SIGTERM)
+    master.wait_log("Waiting for replicas before shutting down")
+    assert cmd(master, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+    replica.send_signal(signal.SIGCONT)
+    assert master.wait_exit(30) == 0
+
+
 # ---- cluster ----
 
 @pytest.fixture
