@@ -102,6 +102,7 @@ static void configure(struct cluster *c, const struct cluster_config *config)
     c->config.human_nodename = c->human;
     if (c->config.node_timeout_ms < 1)
         c->config.node_timeout_ms = 1;
+    c->config.node_timeout_ms = min_ms(c->config.node_timeout_ms, INT32_MAX); /* 24 days; multiples must not overflow */
     struct cluster_node *me = c->me;
     me->port = config->port;
     me->tls_port = config->tls_port;

@@ -85,7 +85,7 @@ static struct repl_config machine_config(struct replication *r)
     fill_limits(o, &c);
     if (o->cluster.enabled && !c.empty_master_guard) { /* a cluster still gets the time to elect this replica */
         c.empty_master_guard = true;
-        c.guard_ms = 2 * o->cluster.node_timeout + 5000;
+        c.guard_ms = 2 * (o->cluster.node_timeout < INT32_MAX ? o->cluster.node_timeout : INT32_MAX) + 5000;
     }
     return c;
 }

@@ -209,3 +209,18 @@ Test(commands, a_promoted_replica_claims_the_slots_whose_import_its_master_ended
     }
     end();
 }
+
+/* The sanitizer build reports the overflow; the test also fails if it makes a deadline pass at once. */
+Test(commands, the_largest_node_timeout_overflows_nothing)
+{
+    begin(THREE_MASTERS);
+    struct cluster_config config = test_config();
+    config.node_timeout_ms = INT64_MAX;
+    step((struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
+    connect_to(B);
+    connect_to(C);
+    for (int i = 0; i < 50; i++)
+        tick_after(100);
+    cr_assert(cluster_ok(m));
+    end();
+}
