@@ -454,6 +454,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     node_set_master(c, c->me, master);
     c->slots_version++;
     c->todo_slots = true; /* clients that wait for slots of the old one must go */
+    c->keep_lost_until = 0;
     c->any_lost = false; /* all of the data will be its master's */
     memset(c->lost, 0, sizeof c->lost);
     master->synced = false;

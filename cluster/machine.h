@@ -231,6 +231,7 @@ struct cluster {
     struct cluster_node *header_of;
     uint8_t lost[WIRE_SLOTS];      /* this step: ours until now */
     bool any_lost;
+    msec_t keep_lost_until;        /* their keys are not deleted before this time */
     unsigned slots_assigned;
 
     uint64_t current_epoch, last_vote_epoch;

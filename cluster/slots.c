@@ -237,6 +237,10 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
         move_set(&c->importing, slot, sender);
         return false;
     }
+    /* We have been replaced, and are about to hear that the remaining slots moved on. As a replica we may then have the
+     * only copy of these keys. */
+    if (same_shard(sender, c->me))
+        c->keep_lost_until = c->now + c->config.node_timeout_ms + 2000;
     bit_set(c->lost, slot);
     c->any_lost = true;
     return true;

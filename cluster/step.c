@@ -373,6 +373,19 @@ static void save_if_due(struct cluster *c)
         c->save_step = c->steps;
 }
 
+static void drop_lost_keys(struct cluster *c)
+{
+    for (unsigned s = 0; c->keep_lost_until && s < CLUSTER_SLOTS; s++)
+        if (slot_owner(c, s) == c->me || move_get(&c->importing, s)) /* it has come back in the meantime */
+            bit_clear(c->lost, s);
+    if (node_is(c->me, CLUSTER_NODE_MASTER))
+        act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
+            (const uint8_t *)arena_copy(&c->out->arena, bytes_of(c->lost, WIRE_SLOTS)).p;
+    c->any_lost = false;
+    c->keep_lost_until = 0;
+    memset(c->lost, 0, sizeof c->lost);
+}
+
 static void finish(struct cluster *c)
 {
     if (c->todo_state) {
@@ -382,13 +395,8 @@ static void finish(struct cluster *c)
     manual_step(c);
     election_step(c);
     moves_step(c);
-    if (c->any_lost && node_is(c->me, CLUSTER_NODE_MASTER))
-        act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
-            (const uint8_t *)arena_copy(&c->out->arena, bytes_of(c->lost, WIRE_SLOTS)).p;
-    if (c->any_lost) {
-        c->any_lost = false;
-        memset(c->lost, 0, sizeof c->lost);
-    }
+    if (c->any_lost && c->now >= c->keep_lost_until)
+        drop_lost_keys(c);
     if (c->todo_slots)
         act(c, CLUSTER_SLOTS_CHANGED);
     if (c->todo_state || c->todo_slots || c->todo_served) { /* an election may have been won */

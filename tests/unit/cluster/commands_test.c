@@ -224,3 +224,31 @@ Test(commands, the_largest_node_timeout_overflows_nothing)
     cr_assert(cluster_ok(m));
     end();
 }
+
+/* D took over from us and then gave slot 5461 to A, which we have not heard yet. */
+Test(commands, a_replaced_master_keeps_its_keys_until_it_knows_that_it_stays_a_master)
+{
+    begin(B " 127.0.0.1:7001@17001 myself,master - 0 0 2 connected 5461-10921\n"
+          A " 127.0.0.1:7000@17000 master - 0 0 1 connected 0-5460\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+          D " 127.0.0.1:7003@17003 slave " B " 0 0 2 connected\n"
+          "vars currentEpoch 3 lastVoteEpoch 0\n");
+    connect_to(D);
+    uint8_t slots[WIRE_SLOTS] = { 0 };
+    for (unsigned s = 5462; s <= 10921; s++)
+        slots[s / 8] |= (uint8_t)(1U << s % 8);
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = NULL;
+    f.flags = CLUSTER_NODE_MASTER;
+    f.slots = slots;
+    f.current_epoch = f.config_epoch = 4;
+    receive(link_to(D), &f);
+    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    bool dropped = false;
+    for (int i = 0; i < 300 && !dropped; i++) {
+        tick_after(100);
+        dropped = find_action(CLUSTER_DROP_SLOT_KEYS) != NULL;
+    }
+    cr_assert(dropped);
+    end();
+}
