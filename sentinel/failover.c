@@ -190,6 +190,9 @@ static void promote(struct sentinel *s, struct master *m)
     bool told = m->handover == HANDOVER_REFUSED;
     if (m->handover == HANDOVER_NONE && !m->i.down)
         m->handover = HANDOVER_WANTED; /* it is back, and takes writes */
+    bool reconnecting = !m->i.down && !link_ok(m->i.link) && s->env.now - m->state_since < 2 * s->periods.ping;
+    if (m->handover == HANDOVER_WANTED && reconnecting)
+        return; /* it may have restarted a moment ago and be accepting writes */
     if (m->handover == HANDOVER_WANTED && ask_to_hand_over(s, m)) {
         m->handover = HANDOVER_ASKED;
         m->handovers++;

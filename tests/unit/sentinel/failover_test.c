@@ -289,6 +289,21 @@ Test(sentinel, a_master_is_not_handed_over_to_a_replica_that_has_just_gone_silen
     }
 }
 
+Test(sentinel, a_master_that_has_just_restarted_is_asked_to_hand_over)
+{
+    struct world *w = begin(23, 3, 3);
+    for (int i = 0; i < 3; i++)
+        mem_free(world_ask(w, i, "SENTINEL set m down-after-milliseconds 5000"));
+    w->nodes[0].gone = true;
+    world_run(w, 200);
+    mem_free(world_ask(w, 0, "SENTINEL failover m"));
+    world_run(w, 400);
+    w->nodes[0].gone = false;
+    (void)world_until(w, moved, 15000, "the new master");
+    cr_expect_eq(promoted_alone(w), 0, "writes to the old master would be lost");
+    end(w);
+}
+
 /* Three nodes with keys and one replication ID. */
 static struct world *begin_with_data(uint64_t seed)
 {
