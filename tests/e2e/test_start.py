@@ -488,6 +488,7 @@ MB = 1 << 20
 
 
 @pytest.mark.ouro_only
+@pytest.mark.slow       # keeps it out of the quick run, whose unoptimized build is larger
 def test_the_program_and_an_empty_server_are_small(start):
     """Ceilings, raised only on purpose: redis-server 7.0 has 11.4 MB resident and 0.88 MB of its own at the start."""
     if FACTS.sanitized():
