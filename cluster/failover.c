@@ -56,9 +56,22 @@ void manual_told_offset(struct cluster *c, int64_t offset, uint64_t lineage)
         return;
     m->master_offset = offset;
     m->master_lineage = lineage;
+    m->told_at = c->now;
     m->ask_at = INT64_MAX;
     trace(c, CLUSTER_TRACE_NOTICE,
           "Received replication offset for paused master manual failover: %lld", (long long)offset);
+}
+
+/* A master that has restarted forgets its pause, and accepts writes once we have answered it. The votes must no longer
+ * count then. A frame on a link from before the pause proves nothing, because it may have been delayed. */
+void manual_told_unpaused(struct cluster *c, const struct cluster_link *l)
+{
+    struct manual *m = &c->manual;
+    if (!m->end || m->master_offset < 0 || l->created <= m->told_at)
+        return;
+    trace(c, CLUSTER_TRACE_WARNING, "The master is no longer paused; starting the manual failover again.");
+    *m = (struct manual){ .end = m->end, .master_offset = -1, .ask_at = c->now + MANUAL_ASK_MS };
+    election_stop(c);
 }
 
 /* A larger offset of a history that has ended does not mean that we have the master's writes. */

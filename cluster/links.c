@@ -137,8 +137,10 @@ static void note_refusal(struct cluster *c, struct cluster_node *n)
 {
     if (!n->dropped_at)
         return; /* never was there, as far as we know */
-    if (!n->refused_at)
+    if (!n->refused_at) {
         n->refused_at = c->now;
+        lease_refused(c);
+    }
     msec_t wait = max_ms(CRON_MS + CRON_MS / 2, c->config.node_timeout_ms / 20);
     if (c->now - n->refused_at >= wait)
         failure_suspect(c, n, "its process has exited: connection reset, then refused");

@@ -158,6 +158,7 @@ struct manual {
     bool can_start;                 /* replica: the election may begin */
     msec_t ask_at;                  /* replica: when the master is asked again; INT64_MAX = not at all */
     int64_t master_offset;          /* replica: to be reached; -1 = not told yet */
+    msec_t told_at;                 /* replica: when the master reported that offset */
     uint64_t master_lineage;        /* replica: the history in which that offset counts; 0 = not told */
     struct cluster_node *replica;   /* master: who takes over */
     cluster_link_id link;           /* master: where it asked */
@@ -427,6 +428,7 @@ void lease_step(struct cluster *, msec_t before);  /* first thing of a step: is 
 void lease_cron(struct cluster *);
 void lease_heard(struct cluster *);   /* an answer came while earning */
 void pause_update(struct cluster *);
+void lease_refused(struct cluster *); /* a peer whose link was reset has refused a connection */
 bool lease_applies(const struct cluster *);
 
 /* ---- election.c, failover.c, epoch.c, replica_migration.c ---- */
@@ -447,6 +449,7 @@ void manual_begin_replica(struct cluster *);
 void manual_ask(struct cluster *); /* the master, now and until it answers */
 void manual_asked(struct cluster *, struct cluster_link *, struct cluster_node *replica);
 void manual_told_offset(struct cluster *, int64_t offset, uint64_t lineage);
+void manual_told_unpaused(struct cluster *, const struct cluster_link *);
 void manual_step(struct cluster *);
 void manual_reset(struct cluster *);
 msec_t manual_deadline(const struct cluster *);

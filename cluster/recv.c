@@ -255,13 +255,15 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     if (address_differs(c, n, f, l) && has_ports(f))
         address_take(c, n, f, l);
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
+    /* We may have taken the epoch of our replica's election without being heard. The majority's choice wins the tie. */
+    bool wins_tie = n->master == c->me && f->config_epoch == c->me->config_epoch;
     take_shard_of_successor(c, n, f);
     take_role(c, n, f);
     take_extensions(c, n, f);
     if (node_is(n, CLUSTER_NODE_MASTER)) {
         if (!slots_claim_is_known(c, n, f->config_epoch, f->slots)) {
             slots_note_unclaimed(c, n, f->slots);
-            slots_claim(c, n, f->config_epoch, f->slots);
+            slots_claim(c, n, f->config_epoch + wins_tie, f->slots);
         }
         epoch_collision(c, n);
     }
@@ -348,6 +350,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     }
     if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master)
         manual_told_offset(c, (int64_t)f->offset, f->lineage);
+    if (!(f->mflags[0] & WIRE_PAUSED) && sender == c->me->master)
+        manual_told_unpaused(c, l); /* also on a link that is not verified yet, because this is the safe side */
     if (l->to) {
         take_proved(c, l, sender, f);
     } else {

@@ -158,9 +158,20 @@ static msec_t majority_proved_at(const struct cluster *c)
     return at;
 }
 
+/* Nodes whose connections to us are refused take us for crashed, and replace us long before the node timeout. */
+static bool majority_refuses(const struct cluster *c)
+{
+    unsigned others = 0;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        others += is_voter(c, c->nodes[i]) && !c->nodes[i]->refused_at;
+    return 1 + others < quorum(c);
+}
+
 static bool silence(const struct cluster *c)
 {
     const struct lease *l = &c->lease;
+    if (majority_refuses(c))
+        return true;
     if (c->n_nodes <= SMALL_CLUSTER) {
         unsigned heard = 1;
         for (size_t i = 0; i < c->n_nodes; i++)
@@ -207,6 +218,12 @@ static void hold(struct cluster *c)
     } else if (c->now - l->asked_at >= max_ms(CRON_MS, c->config.node_timeout_ms / 20)) {
         ask_around(c, l->suspect_since);
     }
+}
+
+void lease_refused(struct cluster *c)
+{
+    if (lease_applies(c) && !c->lease.earning)
+        hold(c);
 }
 
 void lease_cron(struct cluster *c)

@@ -262,3 +262,77 @@ Test(lease, a_master_whose_peers_are_all_gone_answers_for_its_slots_after_a_whil
     cr_assert_not(cluster_awaits_data(m));
     end();
 }
+
+static void reset_and_refuse(const char *name)
+{
+    link_event(CLUSTER_LINK_DOWN, link_to(name), CLUSTER_DOWN_RESET);
+    link_event(CLUSTER_LINK_DOWN, link_to(name), CLUSTER_DOWN_REFUSED);
+    note_pause();
+}
+
+/* Behind a firewall that rejects connections, the other nodes take this one for crashed and replace it quickly. */
+Test(lease, writes_pause_as_soon_as_a_majority_refuses_connections)
+{
+    begin_with_timeout(15000);
+    reset_and_refuse(B);
+    cr_assert_eq(paused, CLUSTER_PAUSE_NOTHING);
+    reset_and_refuse(C);
+    cr_assert_eq(paused, CLUSTER_PAUSE_WRITES);
+    tick_after(200);
+    connect_to(B);
+    for (int i = 0; i < 2; i++) {
+        note_pause();
+        tick_after(100);
+    }
+    note_pause();
+    cr_assert_eq(paused, CLUSTER_PAUSE_NOTHING);
+    end();
+}
+
+/* The master took epoch 4 for an imported slot and stalled before anybody heard of it. */
+Test(lease, a_master_yields_to_its_replica_that_was_elected_in_the_same_epoch)
+{
+    begin(B " 127.0.0.1:7001@17001 myself,master - 0 0 4 connected 5461-10921\n"
+          A " 127.0.0.1:7000@17000 master - 0 0 1 connected 0-5460\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+          D " 127.0.0.1:7003@17003 slave " B " 0 0 2 connected\n"
+          "vars currentEpoch 4 lastVoteEpoch 0\n");
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = NULL;
+    f.flags = CLUSTER_NODE_MASTER | CLUSTER_NODE_MYSELF;
+    f.current_epoch = f.config_epoch = 4;
+    receive(link_to(D), &f);
+    cr_assert(cluster_is_replica(m));
+    end();
+}
+
+Test(lease, a_manual_failover_starts_over_when_the_paused_master_restarts)
+{
+    begin(D " 127.0.0.1:7003@17003 myself,slave " B " 0 0 2 connected\n"
+          A " 127.0.0.1:7000@17000 master - 0 0 1 connected 0-5460\n"
+          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+          "vars currentEpoch 3 lastVoteEpoch 0\n");
+    repl.link_up = true;
+    connect_to(A);
+    connect_to(B);
+    connect_to(C);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_FAILOVER });
+    struct frame f = frame_of(B, WIRE_PING);
+    f.mflags[0] |= WIRE_PAUSED;
+    receive(link_to(B), &f);
+    cr_assert(sent(link_to(A), WIRE_AUTH_REQUEST));
+
+    f = frame_of(B, WIRE_PING);
+    now += 20;
+    receive(accepted(), &f);
+    const char *voters[] = { A, C };
+    for (int i = 0; i < 2; i++) {
+        f = frame_of(voters[i], WIRE_AUTH_ACK);
+        f.current_epoch = 4;
+        receive(link_to(voters[i]), &f);
+    }
+    cr_assert(cluster_is_replica(m), "the master has forgotten its pause and may accept writes");
+    end();
+}
