@@ -6,6 +6,7 @@
 #include "common/alloc.h"
 #include "common/json.h"
 #include "keyfile.h"
+#include "limits.h"
 #include "live.h"
 #include "open.h"
 #include "picture.h"
@@ -71,7 +72,7 @@ static bool read_cluster(struct planning *p)
         live_fail(l, "%s is not a cluster node", p->o->what);
     if (!live_error(l))
         warn_of_open_slots(p, l);
-    bool ok = !live_error(l) && live_slot_loads(l, &p->map, sample, has);
+    bool ok = !live_error(l) && limits_read(l, &p->map) && live_slot_loads(l, &p->map, sample, has);
     if (ok && p->o->over_s > 0)
         ok = measure_rates(p, l, sample, has);
     if (ok && !has[p->o->by])

@@ -3,8 +3,8 @@ slots_lib = static_library('slots',
   'model.c', 'tags.c', 'plan.c', 'picture.c', 'keyfile.c', 'planfile.c', 'options.c',
   'sheet.c', 'sheet_layout.c', 'sheet_number.c',
   include_directories: root_inc,
-  dependencies: [cli_dep, m_dep],
+  dependencies: [cli_dep, m_dep, cluster_dep],
 )
-slots_dep = declare_dependency(link_with: slots_lib, dependencies: [cli_dep, m_dep])
+slots_dep = declare_dependency(link_with: slots_lib, dependencies: [cli_dep, m_dep, cluster_dep])
 hiredis_dep = dependency('hiredis', required: false)
-slots_sources = files('main.c', 'live.c', 'open.c', 'cmd_analyse.c', 'cmd_plan.c', 'cmd_run.c', 'cmd_create.c')
+slots_sources = files('main.c', 'limits.c', 'live.c', 'open.c', 'cmd_analyse.c', 'cmd_plan.c', 'cmd_run.c', 'cmd_create.c')

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "common/alloc.h"
-#include "common/crc16.h"
 
 const char *const metric_names[METRICS] = { "keys", "memory", "cpu", "ops" };
 
@@ -54,6 +53,7 @@ int slot_map_add_master(struct slot_map *m, const char *id, const char *host, in
         return -1;
     m->masters = mem_realloc(m->masters, (size_t)(m->masters_n + 1) * sizeof(*m->masters));
     struct master *one = &m->masters[m->masters_n];
+    *one = (struct master){ .weight = 1 };
     (void)snprintf(one->id, sizeof(one->id), "%s", id);
     (void)snprintf(one->host, sizeof(one->host), "%s", host);
     one->port = port;
@@ -89,12 +89,6 @@ struct bytes hash_tag(struct bytes key, bool *ret_tagged)
         return key;
     *ret_tagged = true;
     return bytes_of(open, (size_t)(end - open));
-}
-
-unsigned key_slot(struct bytes key)
-{
-    bool tagged;
-    return crc16(hash_tag(key, &tagged)) % SLOTS;
 }
 
 double loads_by_master(const struct slot_map *m, const int16_t owner[SLOTS], enum metric by, double *ret_loads)

@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include "common/bytes.h"
+#include "common/keyslot.h"
 
 #define SLOTS 16384
 #define MASTERS_MAX 1000
@@ -24,6 +25,9 @@ struct load {
 struct master {
     char id[41], host[256];
     int port;
+    double weight;                 /* relative capacity, 1 by default; 0 drains the master */
+    double used_memory, maxmemory; /* bytes; maxmemory 0: no limit */
+    bool frozen;                   /* a plan neither takes slots from it nor gives it any */
 };
 
 struct slot_map {
@@ -31,6 +35,7 @@ struct slot_map {
     int16_t owner[SLOTS]; /* index of a master, -1: nobody */
     struct master *masters;
     int masters_n;
+    bool spread_empty; /* a plan also evens out slot counts by moving empty slots */
 };
 
 void slot_map_init(struct slot_map *);
@@ -42,7 +47,6 @@ void slot_map_even(struct slot_map *, int masters);
 
 /* The part of a key that is hashed: between the first '{' and the next '}' if there is anything, else all. */
 struct bytes hash_tag(struct bytes key, bool *ret_tagged);
-unsigned key_slot(struct bytes key);
 
 /* Sums by owner; `ret_loads` has masters_n places. Returns the sum of all slots that have an owner. */
 double loads_by_master(const struct slot_map *, const int16_t owner[SLOTS], enum metric, double *ret_loads);

@@ -1,28 +1,31 @@
-/* Where the slots should lie: packing 16384 loads on N masters, moving little. No I/O.
- *
- * A slot is never split, so no plan beats the bound: the mean, the heaviest slot, or two that must share a master. */
+/* Runs the planner (cluster/planner.h) on a slot map. Each master's weight and memory limit are in struct master. */
 #pragma once
 
+#include "cluster/planner.h"
 #include "model.h"
 
 struct move {
     uint16_t slot;
-    int16_t from, to; /* masters; from -1: nobody's */
+    int16_t from, to; /* masters; `from` is -1 for an unassigned slot */
 };
 
 struct plan {
-    int16_t owner[SLOTS]; /* afterwards */
-    struct move *moves;
+    int16_t owner[SLOTS]; /* afterward */
+    struct move *moves;   /* in slot order */
     int moves_n;
-    double before, after; /* heaviest master over the mean */
+    struct planner_range *ranges; /* the same moves as contiguous ranges, which may be moved in any order */
+    int ranges_n;
+    double before, after; /* load of the most loaded master, divided by the mean */
     double bound;         /* no placement of these slots has less */
-    double moved;         /* load that moves, of the metric */
+    double moved;         /* load that moves, in the chosen metric */
     struct load moved_load;
+    enum planner_limit limit; /* why the result is not even */
+    int limit_slot, limit_master;
+    int stranded; /* slots of drained masters that fit nowhere */
 };
 
-/* What the heaviest master has at least, over the mean. */
+/* Returns the lower bound of `after`. */
 double plan_bound(const struct slot_map *, enum metric);
-/* A placement within `tolerance` (0.02: 2 %) of the bound where one is found, with few moves; else the best found.
- * Slots without load stay, those without an owner get one. */
+/* `tolerance` 0.02 accepts masters within 2% of their share. Unassigned slots get an owner. */
 void plan_make(const struct slot_map *, enum metric, double tolerance, struct plan *ret_plan);
 void plan_done(struct plan *);
