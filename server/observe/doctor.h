@@ -51,7 +51,7 @@ void doctor_set_pace(struct doctor *, int factor);
 /* Appends the most likely cause of the events between two times (Unix ms), as the lines "likely: why (DOCTOR id)" and
  * "do: fix". After a kill, "lost: changes" may come between them. Returns false and appends nothing if no check
  * explains the events. It needs no running server, so it also works on a history file. */
-bool doctor_likely(const struct history_image *, const struct events *, uint64_t from_ms, uint64_t to_ms, struct buf *);
+bool doctor_cause(const struct history_image *, const struct events *, uint64_t from_ms, uint64_t to_ms, struct buf *);
 
 /* ---- system settings; these need no running server (doctor_system.c) ---- */
 /* Logs the startup warnings, except those named in `ignored`. */

@@ -9,7 +9,7 @@
 #include "server/observe/file.h"
 #include "server/observe/report.h"
 #include "server/observe/samples.h"
-#include "server/observe/when.h"
+#include "server/observe/local_time.h"
 
 enum { HOUR_S = 3600 };
 
@@ -39,7 +39,7 @@ static bool parse(int argc, const char *const *argv, struct request *ret)
     if (n >= 1 && n != SIZE_MAX)
         return true;
     (void)fprintf(stderr, "Usage: ouro-server --history DIR|FILE [FROM [TO]] [--json]\nExample times: %s\n",
-                  when_forms);
+                  local_time_forms);
     return false;
 }
 
@@ -75,10 +75,10 @@ static int64_t end_of(const struct history_image *image, const struct events *ev
 static bool parse_range(const struct request *q, int64_t end_s, int64_t *ret_from, int64_t *ret_to)
 {
     int64_t from = end_s - HOUR_S, to = end_s;
-    if (q->from && !when_parse(bytes_of_str(q->from), end_s, INT64_MIN, &from))
-        return complain(q->from, "invalid time") || complain("Example times:", when_forms);
-    if (q->to && !when_parse(bytes_of_str(q->to), end_s, from, &to))
-        return complain(q->to, "invalid time") || complain("Example times:", when_forms);
+    if (q->from && !local_time_parse(bytes_of_str(q->from), end_s, INT64_MIN, &from))
+        return complain(q->from, "invalid time") || complain("Example times:", local_time_forms);
+    if (q->to && !local_time_parse(bytes_of_str(q->to), end_s, from, &to))
+        return complain(q->to, "invalid time") || complain("Example times:", local_time_forms);
     if (from >= to)
         return complain(q->from, "this time is at or after the end of the history");
     *ret_from = from;

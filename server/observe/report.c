@@ -320,5 +320,5 @@ const struct event *report_events_next(struct report_events *w)
 
 void report_likely(struct buf *b, const struct report *r, const struct report_source *s)
 {
-    (void)doctor_likely(s->image, s->events, (uint64_t)r->from_s * 1000, (uint64_t)r->to_s * 1000 + 999, b);
+    (void)doctor_cause(s->image, s->events, (uint64_t)r->from_s * 1000, (uint64_t)r->to_s * 1000 + 999, b);
 }

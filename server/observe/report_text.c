@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "server/observe/escape.h"
-#include "server/observe/when.h"
+#include "server/observe/local_time.h"
 
 enum { COLUMNS = 100, OF_A_KIND = 6, VALUE_MAX = 24 };
 
@@ -86,12 +86,12 @@ struct clock_form {
 
 static void append_time(struct buf *b, struct clock_form form, int64_t at_s)
 {
-    char text[WHEN_MAX];
+    char text[LOCAL_TIME_MAX];
     if (form.dated) {
-        when_date(text, at_s);
+        local_time_date(text, at_s);
         buf_printf(b, "%s ", text + strlen("2026-"));
     }
-    when_time(text, at_s);
+    local_time_of_day(text, at_s);
     buf_append_str(b, text);
 }
 
@@ -108,11 +108,11 @@ static bool clock_went_ahead(const struct report *r, const struct events *events
 
 static struct clock_form append_head(struct buf *b, const struct report *r, const struct report_source *s)
 {
-    char from_date[WHEN_MAX], to_date[WHEN_MAX], from[WHEN_MAX], to[WHEN_MAX];
-    when_date(from_date, r->from_s);
-    when_date(to_date, r->to_s);
-    when_time(from, r->from_s);
-    when_time(to, r->to_s);
+    char from_date[LOCAL_TIME_MAX], to_date[LOCAL_TIME_MAX], from[LOCAL_TIME_MAX], to[LOCAL_TIME_MAX];
+    local_time_date(from_date, r->from_s);
+    local_time_date(to_date, r->to_s);
+    local_time_of_day(from, r->from_s);
+    local_time_of_day(to, r->to_s);
     struct clock_form form = { .dated = strcmp(from_date, to_date) != 0 };
     escape_append(b, s->who, COLUMNS - 60);
     buf_printf(b, ", %s %s to %s%s%s", from_date, from, form.dated ? to_date : "", form.dated ? " " : "", to);
@@ -128,15 +128,15 @@ static struct clock_form append_head(struct buf *b, const struct report *r, cons
 static void append_basis(struct buf *b, const struct report *r)
 {
     enum { SHORT_S = 60 };
-    char date[WHEN_MAX], time[WHEN_MAX];
+    char date[LOCAL_TIME_MAX], time[LOCAL_TIME_MAX];
     if (!r->known_s || r->before_to_s + SHORT_S >= r->from_s)
         return;
     if (!r->before_to_s) {
         buf_append_str(b, "There are too few earlier samples, so the baseline is the median of this period.\n");
         return;
     }
-    when_date(date, r->before_to_s);
-    when_time(time, r->before_to_s);
+    local_time_date(date, r->before_to_s);
+    local_time_of_day(time, r->before_to_s);
     buf_printf(b, "The baseline is the last recorded hour, which ended at %s %s.\n", date, time);
 }
 

@@ -88,7 +88,7 @@ void lag_print_text(const struct lag_sample *s, const char *address, bool colour
         each_gone(s, print_gone, f);
         return;
     }
-    fprintf(f, "  %-24s %-12s %10s %12s %14s\n", "replica", "state", "lag", "behind", "takes");
+    fprintf(f, "  %-24s %-12s %10s %12s %14s\n", "replica", "state", "lag", "behind", "apply rate");
     for (int i = 0; i < s->replicas_n; i++)
         print_replica(s, &s->replicas[i], colours, f);
     each_gone(s, print_gone, f);

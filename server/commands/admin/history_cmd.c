@@ -14,7 +14,7 @@
 #include "server/observe/history.h"
 #include "server/observe/report_job.h"
 #include "server/observe/samples.h"
-#include "server/observe/when.h"
+#include "server/observe/local_time.h"
 
 /* ---- arguments ---- */
 
@@ -58,9 +58,9 @@ static void reply_unknown_group(struct call *c, struct bytes name)
 static bool arg_when(struct call *c, int i, int64_t after_s, struct asked *a, int64_t *ret_s)
 {
     struct bytes t = c->argv[i];
-    if (when_parse(t, a->now_s, after_s, ret_s))
+    if (local_time_parse(t, a->now_s, after_s, ret_s))
         return true;
-    resp_errorf(c->w, "ERR invalid time '%.*s'. Example times: %s", (int)(t.n < 64 ? t.n : 64), t.p, when_forms);
+    resp_errorf(c->w, "ERR invalid time '%.*s'. Example times: %s", (int)(t.n < 64 ? t.n : 64), t.p, local_time_forms);
     return false;
 }
 
@@ -144,8 +144,9 @@ enum { NUMBERS_MAX = 10 * RESAMPLE_POINTS_MAX }; /* per reply, because other cli
 
 static void cmd_history_series(struct call *c)
 {
-    static const char *const kinds[] = { [SERIES_KIND_GAUGE] = "gauge", [SERIES_KIND_RATE] = "rate",
-                                         [SERIES_KIND_MAX] = "max" };
+    static const char *const kinds[] = {
+        [SERIES_KIND_GAUGE] = "gauge", [SERIES_KIND_RATE] = "rate", [SERIES_KIND_MAX] = "max"
+    };
     resp_map(c->w, SERIES_SPARE);
     for (int i = 0; i < SERIES_SPARE; i++) {
         resp_bulk_str(c->w, series_info[i].name);

@@ -786,7 +786,7 @@ static const char *likely(struct history_image *image, uint64_t from_ms)
 {
     static char text[512];
     struct buf b = BUF_INIT(sizeof(text));
-    bool found = doctor_likely(image, &events, from_ms, UINT64_MAX, &b);
+    bool found = doctor_cause(image, &events, from_ms, UINT64_MAX, &b);
     cr_assert_eq(found, b.n > 0);
     snprintf(text, sizeof(text), "%.*s", (int)b.n, b.p ? b.p : "");
     buf_done(&b);

@@ -112,7 +112,7 @@ static void explain_kill(const struct last *l, struct buf *b)
                       "logs\n");
 }
 
-bool doctor_likely(const struct history_image *image, const struct events *events, uint64_t from_ms, uint64_t to_ms,
+bool doctor_cause(const struct history_image *image, const struct events *events, uint64_t from_ms, uint64_t to_ms,
                    struct buf *b)
 {
     uint64_t seen = 0;

@@ -1,12 +1,12 @@
-/* See when.h. */
-#include "server/observe/when.h"
+/* See local_time.h. */
+#include "server/observe/local_time.h"
 
 #include <time.h>
 
 #include "common/num.h"
 #include "common/thread.h"
 
-const char when_forms[] = "1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10";
+const char local_time_forms[] = "1766110200 (Unix time), -90s, -10m, -3h, -2d, 03:10, 03:10:40 or 2026-12-19T03:10";
 
 enum { LATEST_S = 1000 * 1000 * 1000 }; /* 100 times this is in the year 5138 */
 static const int64_t seconds_max = 100 * (int64_t)LATEST_S;
@@ -104,7 +104,7 @@ static int64_t last_clock(int64_t now_s, int64_t after_s, const struct tm *clock
     return at > after_s ? at : at_clock(after_s, clock, 1);
 }
 
-bool when_parse(struct bytes text, int64_t now_s, int64_t after_s, int64_t *ret_s)
+bool local_time_parse(struct bytes text, int64_t now_s, int64_t after_s, int64_t *ret_s)
 {
     uint64_t n;
     struct tm tm;
@@ -123,22 +123,22 @@ bool when_parse(struct bytes text, int64_t now_s, int64_t after_s, int64_t *ret_
 }
 
 /* Reports are formatted in a thread, so a fork must not happen while libc holds its time zone lock. */
-static void format(char dst[static WHEN_MAX], int64_t at_s, const char *form)
+static void format(char dst[static LOCAL_TIME_MAX], int64_t at_s, const char *form)
 {
     time_t at = (time_t)at_s;
     struct tm tm;
     thread_hold_forks();
-    if (!localtime_r(&at, &tm) || !strftime(dst, WHEN_MAX, form, &tm))
+    if (!localtime_r(&at, &tm) || !strftime(dst, LOCAL_TIME_MAX, form, &tm))
         dst[0] = '\0';
     thread_allow_forks();
 }
 
-void when_date(char dst[static WHEN_MAX], int64_t at_s)
+void local_time_date(char dst[static LOCAL_TIME_MAX], int64_t at_s)
 {
     format(dst, at_s, "%Y-%m-%d");
 }
 
-void when_time(char dst[static WHEN_MAX], int64_t at_s)
+void local_time_of_day(char dst[static LOCAL_TIME_MAX], int64_t at_s)
 {
     format(dst, at_s, "%H:%M:%S");
 }

@@ -5,12 +5,12 @@
 #include "common/clock.h"
 
 /* Examples of valid times, for error messages. */
-extern const char when_forms[];
+extern const char local_time_forms[];
 
 /* Accepts Unix seconds or milliseconds; -90s, -10m, -3h, -2d, now; 03:10, 03:10:40; 2026-12-19, 2026-12-19T03:10:40. A
  * time of day means its latest occurrence up to `now_s`. If that is not after `after_s`, it means the first occurrence
  * after `after_s`, so that 23:50 to 00:10 works. */
-bool when_parse(struct bytes, int64_t now_s, int64_t after_s, int64_t *ret_s);
-#define WHEN_MAX 24
-void when_date(char dst[static WHEN_MAX], int64_t at_s); /* 2026-12-19 */
-void when_time(char dst[static WHEN_MAX], int64_t at_s); /* 03:10:40 */
+bool local_time_parse(struct bytes, int64_t now_s, int64_t after_s, int64_t *ret_s);
+#define LOCAL_TIME_MAX 24
+void local_time_date(char dst[static LOCAL_TIME_MAX], int64_t at_s);   /* 2026-12-19 */
+void local_time_of_day(char dst[static LOCAL_TIME_MAX], int64_t at_s); /* 03:10:40 */

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "common/thread.h"
-#include "server/observe/when.h"
+#include "server/observe/local_time.h"
 
 enum { DAY = 86400 };
 static const int64_t midnight = 1766102400; /* 2025-12-19T00:00:00 UTC */
@@ -22,7 +22,7 @@ static void set_zone(const char *zone)
 static int64_t parsed(const char *text, int64_t now_s, int64_t after_s)
 {
     int64_t at = -1;
-    cr_assert(when_parse(bytes_of_str(text), now_s, after_s, &at), "%s", text);
+    cr_assert(local_time_parse(bytes_of_str(text), now_s, after_s, &at), "%s", text);
     return at;
 }
 
@@ -92,7 +92,7 @@ Test(when, what_is_no_time_is_refused)
     };
     for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++) {
         int64_t at;
-        cr_expect_not(when_parse(bytes_of_str(texts[i]), midnight, INT64_MIN, &at), "%s", texts[i]);
+        cr_expect_not(local_time_parse(bytes_of_str(texts[i]), midnight, INT64_MIN, &at), "%s", texts[i]);
     }
 }
 
@@ -115,10 +115,10 @@ Test(when, times_of_day_are_local)
     cr_expect_eq(parsed("09:00", now, INT64_MIN), now - 3600);
     cr_expect_eq(parsed("01:00", now, INT64_MIN), now - 8 * 3600);
     cr_expect_eq(parsed("23:00", now, INT64_MIN), now - 10 * 3600);
-    char text[WHEN_MAX];
-    when_time(text, now);
+    char text[LOCAL_TIME_MAX];
+    local_time_of_day(text, now);
     cr_expect_str_eq(text, "10:00:00");
-    when_date(text, now);
+    local_time_date(text, now);
     cr_expect_str_eq(text, "2026-03-29");
 }
 
@@ -137,9 +137,9 @@ struct tm *localtime_r(const time_t *at, struct tm *ret_tm) /* libc's, which has
 
 static void write_time(void *arg)
 {
-    char text[WHEN_MAX];
+    char text[LOCAL_TIME_MAX];
     (void)arg;
-    when_time(text, midnight);
+    local_time_of_day(text, midnight);
 }
 
 Test(when, a_fork_waits_for_a_thread_that_writes_times)
