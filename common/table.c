@@ -193,11 +193,13 @@ static void set_displacement(struct table_bucket *b, unsigned d)
     b->item[1][0] = (uint8_t)((b->item[1][0] & ~SLOT_LOW_BITS) | (d >> 2) << 1);
 }
 
+/* Empty slots have fragment 0, which few items have. */
 static int empty_slot(const struct table_bucket *b)
 {
-    for (int i = 0; i < TABLE_SLOTS; i++) {
-        if (slot_is_empty(b, (unsigned)i))
-            return i;
+    for (unsigned mask = table_match(b, 0); mask; mask &= mask - 1) {
+        unsigned slot = (unsigned)__builtin_ctz(mask);
+        if (slot_is_empty(b, slot))
+            return (int)slot;
     }
     return -1;
 }
@@ -225,14 +227,21 @@ static int segment_place(struct table_place p, uint32_t fragment, uint64_t word,
     return -1;
 }
 
-/* The same into a new array that has room: near if possible, else anywhere. */
-static uint32_t segment_place_new(struct table_place p, uint32_t fragment, uint64_t word)
+/* The same into a new array that has room. Its buckets fill from slot 0, so used[], which counts the items of each
+ * bucket, replaces the search for an empty slot. */
+static inline uint32_t segment_place_new(struct table_place p, uint8_t *used, uint32_t fragment, uint64_t word)
 {
-    int i = segment_place(p, fragment, word, REACH_NEAR);
-    if (i < 0)
-        i = segment_place(p, fragment, word, p.n);
-    ASSERT(i >= 0);
-    return (uint32_t)i;
+    uint32_t home = table_home(fragment, p.n), i = home, d = 0;
+    for (; used[i] == TABLE_SLOTS; d++) {
+        ASSERT(d < p.n);
+        i = i + 1 < p.n ? i + 1 : 0;
+    }
+    unsigned slot = used[i]++, far = d < TABLE_FAR ? d : TABLE_FAR;
+    slot_write(&p.buckets[i], slot, word);
+    p.buckets[i].fragment[slot] = (uint16_t)fragment;
+    if (far && far > table_displacement(&p.buckets[home]))
+        set_displacement(&p.buckets[home], far);
+    return i;
 }
 
 /* ---- growing ---- */
@@ -243,13 +252,15 @@ static void segment_resize(struct table *t, uint64_t hash, uint32_t n)
     struct table_place from = table_place(t, hash), to;
     struct table_segment *old = table_segment(t, hash);
     struct table_segment *s = segment_new(t, segment_has_times(old), n, from.depth, hash, &to);
+    uint8_t used[BUCKETS_MAX];
+    memset(used, 0, to.n);
     for (uint32_t i = 0; old && i < from.n; i++) {
         const struct table_bucket *b = &from.buckets[i];
         for (unsigned slot = 0; slot < TABLE_SLOTS; slot++) {
             uint64_t word = slot_word(b, slot);
             if (!word)
                 continue;
-            uint32_t j = segment_place_new(to, b->fragment[slot], word);
+            uint32_t j = segment_place_new(to, used, b->fragment[slot], word);
             if (word & SLOT_VOLATILE)
                 segment_note(t, s, to, j, segment_due(old, from, i));
         }
@@ -314,12 +325,14 @@ static void segment_split(struct table *t, const struct table_kind *kind, uint64
     }
     struct table_place to[2];
     struct table_segment *s[2];
+    uint8_t used[2][BUCKETS_MAX];
     uint64_t first = segment_first_hash(hash, from.depth), half = 1ull << (63 - from.depth);
     for (unsigned side = 0; side < 2; side++) {
         uint32_t n = step_for(t, counts[side]);
         s[side] = segment_new(t, segment_has_times(old), n, from.depth + 1, first + side * half,
                               &to[side]);
         s[side]->count = counts[side];
+        memset(used[side], 0, to[side].n);
     }
 
     for (uint32_t i = 0; i < FETCH_AHEAD && i < from.n; i++)
@@ -335,7 +348,7 @@ static void segment_split(struct table *t, const struct table_kind *kind, uint64
             const void *item = table_slot_item(b, slot);
             unsigned side = b->fragment[slot] >> 15;
             uint32_t fragment = table_fragment(kind->hash(kind->key(item)), from.depth + 1);
-            uint32_t j = segment_place_new(to[side], fragment, word);
+            uint32_t j = segment_place_new(to[side], used[side], fragment, word);
             if (word & SLOT_VOLATILE)
                 segment_note(t, s[side], to[side], j, kind->due(item));
         }
@@ -550,8 +563,10 @@ static void segment_merge(struct table *t, uint64_t hash, uint64_t sibling)
         timed |= slots[i].due != TABLE_NOT_DUE;
     struct table_place to;
     struct table_segment *s = segment_new(t, timed, step_for(t, n), depth - 1, hash, &to);
+    uint8_t used[BUCKETS_MAX];
+    memset(used, 0, to.n);
     for (uint32_t i = 0; i < n; i++)
-        segment_note(t, s, to, segment_place_new(to, slots[i].fragment, slots[i].word),
+        segment_note(t, s, to, segment_place_new(to, used, slots[i].fragment, slots[i].word),
                      slots[i].due);
     s->count = n;
     dir_set(t, hash, to, s);

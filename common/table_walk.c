@@ -17,19 +17,36 @@ static void fetch_slots(const struct table_bucket *b)
         table_fetch(table_slot_item(b, slot));
 }
 
-/* Visits the items with home `home` whose fragment is at least `from`; gives how many. */
-static unsigned scan_home(struct table_place p, uint32_t home, uint32_t from,
+/* One bit per slot whose fragment is between `from` and `last`, inclusive. */
+static unsigned slots_between(const struct table_bucket *b, uint32_t from, uint32_t last)
+{
+#ifdef __SSE2__
+    __m128i above = _mm_sub_epi16(_mm_loadu_si128((const __m128i *)b->fragment), _mm_set1_epi16((short)from));
+    __m128i excess = _mm_subs_epu16(above, _mm_set1_epi16((short)(last - from))), zero = _mm_setzero_si128();
+    return (unsigned)_mm_movemask_epi8(_mm_packs_epi16(_mm_cmpeq_epi16(excess, zero), zero));
+#else
+    unsigned mask = 0;
+    for (unsigned i = 0; i < TABLE_SLOTS; i++)
+        mask |= (unsigned)(b->fragment[i] - from <= last - from) << i;
+    return mask;
+#endif
+}
+
+/* Visits the items with home `home`, whose fragments are between `from` and `last`; gives how many. */
+static unsigned scan_home(struct table_place p, uint32_t home, uint32_t from, uint32_t last,
                           void (*visit)(void *ctx, void *item), void *ctx)
 {
+    enum { FETCH_AHEAD = 3 }; /* buckets; most scans continue with the next one */
     unsigned far = table_displacement(&p.buckets[home]), visited = 0;
     if (far == TABLE_FAR)
         far = p.n - 1;
-    fetch_slots(&p.buckets[home]);
+    for (uint32_t i = home ? home + FETCH_AHEAD : 0; i <= home + FETCH_AHEAD && i < p.n; i++)
+        fetch_slots(&p.buckets[i]);
     for (uint32_t d = 0; d <= far; d++) {
         const struct table_bucket *b = &p.buckets[home + d < p.n ? home + d : home + d - p.n];
-        for (unsigned slot = 0; slot < TABLE_SLOTS; slot++) {
-            void *item = table_slot_item(b, slot);
-            if (item && b->fragment[slot] >= from && table_home(b->fragment[slot], p.n) == home) {
+        for (unsigned mask = slots_between(b, from, last); mask; mask &= mask - 1) {
+            void *item = table_slot_item(b, (unsigned)__builtin_ctz(mask));
+            if (item) {
                 visit(ctx, item);
                 visited++;
             }
@@ -48,10 +65,10 @@ uint64_t table_scan(const struct table *t, uint64_t cursor, void (*visit)(void *
         uint64_t hash = cursor << (64 - CURSOR_BITS);
         struct table_place p = table_place(t, hash);
         uint32_t from = table_fragment(hash, p.depth), home = table_home(from, p.n);
-        unsigned visited = scan_home(p, home, from, visit, ctx);
-
         uint64_t next = (((uint64_t)(home + 1) << 16) + p.n - 1) /
                         p.n; /* fragment at which the next home starts */
+        unsigned visited = scan_home(p, home, from, (uint32_t)next - 1, visit, ctx);
+
         uint64_t prefix = p.depth ? hash >> (64 - p.depth) : 0;
         cursor = ((prefix << 16) + next) << (CURSOR_BITS - 16 - p.depth);
         if (cursor >> CURSOR_BITS)
