@@ -20,10 +20,29 @@ static int by_tie(const void *a, const void *b, void *ctx)
     return t->compare(x->item, y->item, t->ctx);
 }
 
-static int by_key_and_tie(const void *a, const void *b, void *ctx)
+/* Merges from[0..half) and from[half..n) into `to`, without a branch on the keys. */
+static void merge(const struct sort_keyed *from, struct sort_keyed *to, size_t half, size_t n)
 {
-    uint64_t x = ((const struct sort_keyed *)a)->key, y = ((const struct sort_keyed *)b)->key;
-    return x != y ? (x > y) - (x < y) : by_tie(a, b, ctx);
+    size_t a = 0, b = half;
+    while (a < half && b < n) {
+        size_t right = from[b].key < from[a].key;
+        *to++ = from[a + ((b - a) & -right)];
+        b += right;
+        a += 1 - right;
+    }
+    while (a < half)
+        *to++ = from[a++];
+    while (b < n)
+        *to++ = from[b++];
+}
+
+/* Merges neighboring sorted runs of `width` items. */
+static void merge_runs(const struct sort_keyed *from, struct sort_keyed *to, size_t n, size_t width)
+{
+    for (size_t i = 0; i < n; i += 2 * width) {
+        size_t left = n - i;
+        merge(from + i, to + i, left < width ? left : width, left < 2 * width ? left : 2 * width);
+    }
 }
 
 /* One pass. False: all have the same digit, nothing was moved. */
@@ -51,18 +70,20 @@ struct sort_keyed *sort_keyed(struct sort_keyed *all, size_t n, sort_tie *compar
     struct sort_keyed *from = all, *to = all + n;
     struct tie tie = { compare, ctx };
     ASSERT(n < UINT32_MAX);
-    if (n < RADIX_FROM) {
-        qsort_r(all, n, sizeof *all, by_key_and_tie, &tie);
-        return all;
+    for (size_t width = 1; n < RADIX_FROM && width < n; width *= 2) {
+        merge_runs(from, to, n, width);
+        struct sort_keyed *t = from;
+        from = to;
+        to = t;
     }
-    for (unsigned shift = 0; shift < 64; shift += DIGIT_BITS) {
+    for (unsigned shift = 0; n >= RADIX_FROM && shift < 64; shift += DIGIT_BITS) {
         if (!sort_by_digit(from, to, n, shift))
             continue;
         struct sort_keyed *t = from;
         from = to;
         to = t;
     }
-    for (size_t i = 0, end; i < n; i = end) {
+    for (size_t i = 0, end; compare && i < n; i = end) {
         for (end = i + 1; end < n && from[end].key == from[i].key; end++)
             ;
         if (end - i > 1)

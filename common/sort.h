@@ -1,5 +1,5 @@
-/* Sorting many things by a number of 64 bits each, equal ones by a function: a radix sort, which
- * does not ask the function but for equal numbers. Not stable. */
+/* Sorting many things by a number of 64 bits each, equal ones by a function: a radix sort, or a merge sort
+ * for few things. The function is asked only about equal numbers. If it is NULL, they keep their order. */
 #pragma once
 
 #include <stddef.h>
