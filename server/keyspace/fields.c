@@ -5,6 +5,7 @@
  * fields (value_ops.expire). */
 #include "common/alloc.h"
 #include "server/keyspace/inner.h"
+#include "server/types/hash.h"
 
 bool ks_expires(const struct keyspace *ks)
 {
@@ -71,11 +72,6 @@ static void note_due(struct db *db, const struct key_at *place, struct entry *e,
         slots_note_due(db->slots, slot_of_table(place->table));
 }
 
-static bool has_times(const struct entry *e)
-{
-    return value_ops(head_type(e))->due(entry_collection(e)) != TABLE_NOT_DUE;
-}
-
 void fields_settle(struct keyspace *ks)
 {
     struct db *db = ks->written.db;
@@ -84,7 +80,7 @@ void fields_settle(struct keyspace *ks)
     struct bytes key = bytes_of(ks->written.key, ks->written.key_n);
     struct key_at at;
     struct entry *e = db_find(db, db_hash(db, key), key, &at);
-    if (e && expiry_has_fields(expiry_raw(e)) && !has_times(e))
+    if (e && expiry_has_fields(expiry_raw(e)) && !hash_any_field_timed(entry_collection(e)))
         (void)end_times(db, e, &at);
     mem_free(ks->written.key);
     ks->written.key = NULL;

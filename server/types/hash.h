@@ -82,6 +82,7 @@ static inline uint64_t hash_visible(struct value_ref hash) /* fields that are no
 }
 /* No field is due before this; it may be too early. TABLE_NOT_DUE: no field has a time. */
 int64_t hash_due(struct value_ref);
+bool hash_any_field_timed(struct value_ref); /* hash_due() != TABLE_NOT_DUE, but stops at the first such field */
 /* Removes fields whose time is before `now`, up to `max` (>= 8) and HASH_EXPIRE_MAX, after telling their names. 0 does
  * not mean that none is left: see hash_due. */
 #define HASH_EXPIRE_MAX 64

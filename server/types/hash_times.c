@@ -415,6 +415,19 @@ int64_t hash_due(struct value_ref hash)
     return hash.enc == ENC_HASHTABLE_TIMES && m->timed ? table_next_due(&m->table) : TABLE_NOT_DUE;
 }
 
+bool hash_any_field_timed(struct value_ref hash)
+{
+    if (hash.enc != ENC_LISTPACK_TIMES)
+        return hash_due(hash) != TABLE_NOT_DUE;
+    for (uint8_t *p = lp_begin(hash.object); !lp_is_end(p);) {
+        struct triple t = triple_at(p);
+        if (triple_time(&t) != HASH_NO_TIME)
+            return true;
+        p = lp_skip(t.time);
+    }
+    return false;
+}
+
 unsigned hash_expire(struct value_ref *hash, int64_t now, unsigned max, value_gone *gone, void *ctx)
 {
     max = max < HASH_EXPIRE_MAX ? max : HASH_EXPIRE_MAX;

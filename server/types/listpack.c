@@ -308,7 +308,7 @@ static inline __attribute__((always_inline)) uint8_t *find(const uint8_t *p,
 {
     const struct sought s = sought_of(f);
     const uint8_t head = f->head[0];
-    size_t guess = LP_NO_GUESS, guess_between = LP_NO_GUESS;
+    size_t guess = LP_NO_GUESS, guess_between[2] = { LP_NO_GUESS, LP_NO_GUESS };
     for (;;) {
         if (*p == head) {
             if (tail_at(p, &s) == s.tail && form_is_at(f, p))
@@ -319,10 +319,11 @@ static inline __attribute__((always_inline)) uint8_t *find(const uint8_t *p,
         } else {
             p = lp_skip_like(p, &guess);
         }
+#pragma GCC unroll 2
         for (unsigned i = 0; i < skip; i++) {
             if (lp_is_end(p))
                 return NULL;
-            p = lp_skip_like(p, &guess_between);
+            p = lp_skip_like(p, &guess_between[i % 2]);
         }
     }
 }
@@ -347,6 +348,8 @@ uint8_t *lp_find(const uint8_t *p, struct bytes s, unsigned skip)
         return find_long(p, &f, skip);
     if (skip == 1)
         return find(p, &f, 1);
+    if (skip == 2)
+        return find(p, &f, 2);
     return skip == 0 ? find(p, &f, 0) : find(p, &f, skip);
 }
 

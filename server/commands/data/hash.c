@@ -5,14 +5,15 @@
 /* ---- fields that expire ---- */
 
 /* Removes those of the given fields whose time has come. NULL: the key went with the last one. */
-static struct entry *drop_expired(struct call *c, struct bytes key, struct entry *e, const struct bytes *fields, int n)
+static struct entry *drop_expired(struct call *c, struct bytes key, struct entry *e, struct named_fields named)
 {
     enum { AT_ONCE = 64 };
+    const struct bytes *fields = named.first;
     struct bytes gone[AT_ONCE];
     struct value_ref hash = ref_of(e);
-    for (int i = 0; i < n;) {
+    for (int i = 0; i < named.n;) {
         unsigned gone_n = 0;
-        for (; i < n && gone_n < AT_ONCE; i++) {
+        for (; i < named.n && gone_n < AT_ONCE; i += named.step) {
             if (hash_is_hidden(hash, fields[i]) && hash_delete(&hash, fields[i]))
                 gone[gone_n++] = fields[i];
         }
@@ -26,23 +27,24 @@ static struct entry *drop_expired(struct call *c, struct bytes key, struct entry
     return NULL;
 }
 
-static __attribute__((noinline)) bool write_timed(struct call *c, struct bytes key, struct entry *e,
+static __attribute__((noinline)) bool write_timed(struct call *c, struct named_fields named, struct entry *e,
                                                   struct entry **ret_entry)
 {
+    struct bytes key = c->argv[1];
     if (entry_type(e) != TYPE_HASH) {
         reply_wrong_type(c);
         return false;
     }
     ks_fields_written(c->db, key);
-    *ret_entry = ks_expires(c->ks) ? drop_expired(c, key, e, c->argv + 2, c->argc - 2) : e;
+    *ret_entry = ks_expires(c->ks) ? drop_expired(c, key, e, named) : e;
     return true;
 }
 
-bool write_hash(struct call *c, struct bytes key, struct entry **ret_entry)
+bool write_hash(struct call *c, struct named_fields named, struct entry **ret_entry)
 {
-    struct entry *e = ks_write(c->db, key);
+    struct entry *e = ks_write(c->db, c->argv[1]);
     if (__builtin_expect(e && !entry_is_plain_hash(e), 0))
-        return write_timed(c, key, e, ret_entry);
+        return write_timed(c, named, e, ret_entry);
     *ret_entry = e;
     return true;
 }
@@ -52,7 +54,7 @@ bool write_hash(struct call *c, struct bytes key, struct entry **ret_entry)
 /* The hash under the key, or a new one that hash_give adds. False: the key holds something else. */
 static bool hash_take(struct call *c, struct entry **ret_entry, struct value_ref *ret_hash)
 {
-    if (!write_hash(c, c->argv[1], ret_entry))
+    if (!write_hash(c, fields_from(c, 2, 2), ret_entry))
         return false;
     *ret_hash = *ret_entry ? ref_of(*ret_entry) : hash_new();
     return true;
@@ -99,7 +101,7 @@ static void cmd_hsetnx(struct call *c)
     struct entry *e;
     struct value_ref hash;
     struct element value;
-    if (!write_hash(c, c->argv[1], &e))
+    if (!write_hash(c, fields_from(c, 2, 2), &e))
         return;
     if (e && hash_get(ref_of(e), c->argv[2], &value)) {
         reply_int(c, 0);
@@ -116,7 +118,7 @@ static void cmd_hdel(struct call *c)
 {
     struct bytes key = c->argv[1];
     struct entry *e;
-    if (!write_hash(c, key, &e))
+    if (!write_hash(c, fields_from(c, 2, 1), &e))
         return;
     uint64_t deleted = 0;
     if (e) {

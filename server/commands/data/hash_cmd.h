@@ -4,10 +4,21 @@
 #include "server/commands/data/collection.h"
 #include "server/types/hash.h"
 
-/* Looks up a hash for writing; *ret_entry is NULL if the key is missing. Expired fields that the request names are
- * deleted first and propagated as HDEL, so that the command has the same result on replicas, which still store them.
- * Returns false after a WRONGTYPE reply. */
-bool write_hash(struct call *, struct bytes key, struct entry **ret_entry);
+/* The fields that a request names: every step-th of the n arguments from `first` on. */
+struct named_fields {
+    const struct bytes *first;
+    int n, step;
+};
+
+static inline struct named_fields fields_from(const struct call *c, int at, int step)
+{
+    return (struct named_fields){ c->argv + at, c->argc - at, step };
+}
+
+/* Looks up the hash at argv[1] for writing; *ret_entry is NULL if the key is missing. Named fields that have expired
+ * are deleted first and propagated as HDEL, so that the command has the same result on replicas, which still store
+ * them. Returns false after a WRONGTYPE reply. */
+bool write_hash(struct call *, struct named_fields, struct entry **ret_entry);
 
 static inline struct blob *blob_of(const struct call *c, int i)
 {

@@ -29,6 +29,11 @@ struct field_args {
     struct bytes *fields; /* argv + first */
 };
 
+static struct named_fields named_by(const struct field_args *a)
+{
+    return (struct named_fields){ a->fields, a->n * a->step, a->step };
+}
+
 static unsigned field_option_of(struct bytes word)
 {
     if (bytes_is(word, "GT"))
@@ -238,7 +243,7 @@ static void expire_fields(struct call *c, bool seconds, bool relative)
     struct entry *e;
     msec_t at;
     if (!parse_fields(c, 3, OPT_WHEN_TIME, 1, &a) || !arg_time(c, 2, seconds, relative, &at) ||
-        !write_hash(c, c->argv[1], &e))
+        !write_hash(c, named_by(&a), &e))
         return;
     reply_array(c, a.n);
     if (!e) {
@@ -285,7 +290,7 @@ static void cmd_hpersist(struct call *c)
 {
     struct field_args a;
     struct entry *e;
-    if (!parse_fields(c, 2, 0, 1, &a) || !write_hash(c, c->argv[1], &e))
+    if (!parse_fields(c, 2, 0, 1, &a) || !write_hash(c, named_by(&a), &e))
         return;
     reply_array(c, a.n);
     struct changed ch = changed_new(c, a.n);
@@ -363,7 +368,7 @@ static void cmd_hgetdel(struct call *c)
 {
     struct field_args a;
     struct entry *e;
-    if (!parse_fields(c, 2, 0, 1, &a) || !write_hash(c, c->argv[1], &e))
+    if (!parse_fields(c, 2, 0, 1, &a) || !write_hash(c, named_by(&a), &e))
         return;
     reply_array(c, a.n);
     struct changed ch = changed_new(c, a.n);
@@ -395,7 +400,7 @@ static void cmd_hgetex(struct call *c)
     struct entry *e;
     msec_t at = HASH_NO_TIME;
     if (!parse_fields(c, 2, OPT_TIME | OPT_PERSIST, 1, &a) || !option_time(c, &a, &at) ||
-        !write_hash(c, c->argv[1], &e))
+        !write_hash(c, named_by(&a), &e))
         return;
     reply_array(c, a.n);
     bool past = a.given & OPT_TIME && expiry_is_past(c, at);
@@ -480,7 +485,7 @@ static void cmd_hsetex(struct call *c)
     struct entry *e;
     msec_t at = HASH_NO_TIME;
     if (!parse_fields(c, 2, OPT_WHEN_KEY | OPT_WHEN_FIELD | OPT_TIME | OPT_KEEPTTL, 2, &a) ||
-        !option_time(c, &a, &at) || !write_hash(c, key, &e))
+        !option_time(c, &a, &at) || !write_hash(c, named_by(&a), &e))
         return;
     if (!conditions_hold(e, &a)) {
         reply_int(c, 0);

@@ -27,7 +27,7 @@ static void cmd_hincrby(struct call *c)
     struct entry *e;
     struct element old;
     int64_t by, v = 0;
-    if (!arg_i64(c, 3, &by) || !write_hash(c, c->argv[1], &e))
+    if (!arg_i64(c, 3, &by) || !write_hash(c, fields_from(c, 2, 2), &e))
         return;
     if (e && hash_get(ref_of(e), c->argv[2], &old) && !element_i64(&old, &v)) {
         reply_error(c, "ERR hash value is not an integer");
@@ -69,7 +69,7 @@ static void cmd_hincrbyfloat(struct call *c)
     struct entry *e;
     struct element old;
     long double by, v = 0;
-    if (!arg_increment(c, 3, &by) || !write_hash(c, key, &e))
+    if (!arg_increment(c, 3, &by) || !write_hash(c, fields_from(c, 2, 2), &e))
         return;
     if (e && hash_get(ref_of(e), field, &old) && !element_long_double(&old, &v)) {
         reply_error(c, "ERR hash value is not a float");
