@@ -7,7 +7,9 @@
 #include "server/loop/loop.h"
 
 #include <errno.h>
+#include <linux/sockios.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "common/alloc.h"
@@ -237,12 +239,19 @@ static void begin_turn(struct io *io, usec_t timeout)
         secures_step(io); /* the replies of the last turn have left */
 }
 
+/* If the peer sends anything after we have closed the socket, the kernel resets it and discards these bytes. */
+static bool kernel_has_unsent(const struct conn *c)
+{
+    int unsent = 0;
+    return ioctl(c->fd, SIOCOUTQNSD, &unsent) == 0 && unsent > 0;
+}
+
 static bool output_pending(const struct io *io)
 {
     const uint32_t never = CONN_HELD | CONN_CLOSING | CONN_CONNECTING;
     for (uint32_t i = 0; i < io->n_slots; i++) {
         const struct conn *c = io->slots[i].conn;
-        if (c && c->out.bytes && !(c->flags & never))
+        if (c && !(c->flags & never) && (c->out.bytes || kernel_has_unsent(c)))
             return true;
     }
     return false;
@@ -251,13 +260,14 @@ static bool output_pending(const struct io *io)
 /* What was written leaves, if the peers take it in time; their input is dropped. */
 static void flush_at_stop(struct io *io)
 {
+    const usec_t poll_us = 5000; /* no event tells that the kernel has sent everything */
     usec_t until = clock_monotonic_us() + LOOP_STOP_US;
     io->stopping = true;
     for (;;) {
         (void)carry_out(io);
         usec_t now = clock_monotonic_us();
         bool pending = output_pending(io) && now < until;
-        io->ops->wait(io, pending ? until - now : 0); /* at least once, to submit */
+        io->ops->wait(io, pending ? min_time(until - now, poll_us) : 0); /* at least once, to submit */
         loop_read_clocks(io);
         io->ops->collect(io);
         io->ops->executed(io);

@@ -1,13 +1,14 @@
 """A server stops cleanly in the middle of long-running work. The sanitizer build also checks that the teardown does not
 use a component that it has already freed."""
 
+import contextlib
 import os
 import signal
 import socket
 
 import pytest
 
-from harness import encode, wait_until
+from harness import encode, pass_time, wait_until
 from replication_harness import FAST, of_master
 
 SLOW_SAVE = ["--rdb-key-save-delay", 200000]
@@ -72,3 +73,22 @@ def test_sigterm_during_a_rewrite_with_waiting_clients(start):
             terminate(server)
     for client in clients:
         client.close()
+
+
+def test_a_slow_reader_that_keeps_sending_gets_its_whole_reply(start):
+    """Input for a closed socket is answered with a reset, which discards what the kernel has not sent yet."""
+    s = start()
+    value = b"x" * 100_000
+    with s.raw(rcvbuf=4096) as c:
+        assert c.cmd("SET", "k", value) == b"OK"
+        c.send(encode(["GET", "k"]))
+        received = c.socket.recv(1)
+        s.may_die = True
+        s.send_signal(signal.SIGTERM)
+        s.wait_log("User requested shutdown")
+        pass_time(0.1)
+        c.send(encode(["PING"]))
+        with contextlib.suppress(ConnectionError):
+            while chunk := c.socket.recv(65536):
+                received += chunk
+    assert received.startswith(b"$100000\r\n" + value + b"\r\n") and s.wait_exit() == 0
