@@ -30,9 +30,10 @@ LABEL ouro.stage=build
 COPY . /src
 # The programs of `meson install`, without manuals and services; symbols stay for crash reports. Containers are reached
 # through published ports and by other pods, which are strangers to the server: protected mode is off unless the
-# configuration sets it, as in the official image. Who lets others reach the port sets a password.
+# configuration sets it, as in the official image. Set a password if others can reach the port. When its container is
+# stopped, a master first hands over to a replica.
 RUN meson setup /build /src --prefix /usr/local -Dtests=disabled -Dredis-names=true -Dservice=false -Dprotected-mode=false \
-        ${BUILD_OPTIONS} && \
+        -Dsigterm-failover=true ${BUILD_OPTIONS} && \
     meson install -C /build --destdir /image --tags runtime && \
     find /image -type f -perm /111 -exec strip --strip-debug {} +
 

@@ -27,6 +27,10 @@ if not get_option('protected-mode')
   add_project_arguments('-DPROTECTED_MODE="no"', language: 'c')
 endif
 
+if get_option('sigterm-failover')
+  add_project_arguments('-DSHUTDOWN_ON_SIGTERM="failover"', language: 'c')
+endif
+
 sanitized = get_option('b_sanitize') != 'none'
 thread_dep = dependency('threads')
 m_dep = cc.find_library('m')

@@ -77,6 +77,7 @@ enum cluster_event_kind {
     CLUSTER_REPL,       /* repl (below) changed: give it when the link to the master comes or goes, and, while
                            cluster_watches_offset, whenever the offset has moved */
     CLUSTER_MEASURED,   /* figures of this node: once a second */
+    CLUSTER_NOMINATED,  /* successor: this master is shutting down and asks that replica to run CLUSTER FAILOVER */
     CLUSTER_PUBLISHED,  /* publish: a local client published; goes to the others */
 };
 
@@ -145,6 +146,7 @@ struct cluster_repl {
     bool master_lost;   /* replica: the master lost data that we have, recently enough for us to replace it */
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
+    bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
 };
 
@@ -172,6 +174,7 @@ struct cluster_event {
             bool foreign;                   /* the data files may have been written by another server */
         } loaded;
         struct cluster_command command;
+        const struct cluster_node *successor;
         const struct cluster_figures *figures;
         struct {
             cluster_link_id id;
@@ -414,6 +417,9 @@ unsigned cluster_next_move(const struct cluster *, unsigned slot); /* from this 
 /* Whether this SETSLOT would succeed and affects the slots or migrations of this master, so its replicas must know. */
 bool cluster_setslot_changes_shard(const struct cluster *, const struct cluster_command *);
 bool cluster_hands_over(const struct cluster *); /* this master has paused writes for a replica's CLUSTER FAILOVER */
+/* The i-th replica that could take over from this master, or NULL. Ouro nodes, which accept NOMINATED, come first. */
+const struct cluster_node *cluster_successor(const struct cluster *, size_t i, bool *ret_is_ouro);
+const char *cluster_handover_obstacle(const struct cluster *); /* why no replica can take over now, or NULL */
 /* The run of slots of one owner that begins at `first` (or behind, over slots of nobody). False: none is left. */
 bool cluster_next_range(const struct cluster *, int first, struct cluster_range *ret,
                         const struct cluster_node **ret_owner);

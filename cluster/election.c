@@ -99,7 +99,7 @@ static bool master_may_return(const struct cluster *c)
 static bool wanted(struct cluster *c)
 {
     struct cluster_node *m = c->me->master;
-    if (!m || !m->n_slots)
+    if (!m || !m->n_slots || c->repl.leaving)
         return false;
     if (c->manual.can_start)
         return true;
@@ -183,6 +183,15 @@ static void while_waiting(struct cluster *c)
         start_asking(c);
 }
 
+/* The replica of another master has won the same epoch. Our master would pause writes until the failover times out. */
+static bool lost_manual_election(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes && c->manual.can_start; i++)
+        if (c->nodes[i]->n_slots && c->nodes[i]->config_epoch == c->election.epoch)
+            return true;
+    return false;
+}
+
 /* Those who have not voted will not: they have heard of a newer epoch. */
 static bool outdated(const struct cluster *c)
 {
@@ -200,7 +209,7 @@ static void while_asking(struct cluster *c)
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)e->epoch);
         c->me->config_epoch = e->epoch;
         take_over(c);
-    } else if (c->now >= e->deadline || outdated(c)) {
+    } else if (c->now >= e->deadline || outdated(c) || lost_manual_election(c)) {
         why_not(c, c->now >= e->deadline ? "Failover attempt expired." : "A newer epoch has started.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu lost", (unsigned long long)e->epoch);
         e->state = ELECTION_IDLE;

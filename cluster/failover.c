@@ -5,8 +5,13 @@
  *     <------- PING, PAUSED, offset
  *     reaches the offset, in the master's history
  *     election (FORCEACK) --------->  voters
- *     PONG to all: the slots are mine */
+ *     PONG to all: the slots are mine
+ *
+ * A master that is shutting down nominates a replica by sending MFSTART in the other direction, which Redis ignores.
+ * The replica starts the exchange above only if it is responsive and nearly up to date, so the pause stays short. */
 #include "cluster/machine.h"
+
+#define NOMINATION_MS 250
 
 void manual_reset(struct cluster *c)
 {
@@ -49,6 +54,34 @@ void manual_asked(struct cluster *c, struct cluster_link *l, struct cluster_node
     link_send(c, l, frame_end(c, &f), WIRE_PING);
 }
 
+void manual_nominate(struct cluster *c, const struct cluster_node *replica)
+{
+    struct frame f = frame_begin(c, WIRE_MFSTART);
+    node_send(c, c->nodes[replica->index], frame_end(c, &f), WIRE_MFSTART);
+}
+
+/* A nomination that is read after a stall may be old: the master has asked another replica or aborted its shutdown. */
+void manual_nominated(struct cluster *c, int64_t offset)
+{
+    if (c->manual.end || (c->awake_since && c->now - c->awake_since < NOMINATION_MS))
+        return;
+    c->manual.nominated_until = c->now + NOMINATION_MS;
+    c->manual.nominated_offset = offset;
+}
+
+static void accept_nomination(struct cluster *c)
+{
+    struct manual *m = &c->manual;
+    if (c->now >= m->nominated_until || c->repl.leaving || c->config.replica_no_failover) {
+        m->nominated_until = 0;
+    } else if (c->repl.link_up && c->repl.offset >= m->nominated_offset) {
+        trace(c, CLUSTER_TRACE_NOTICE, "The master is shutting down and has asked this replica to take over.");
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "requested by the master, which is shutting down");
+        manual_begin_replica(c);
+        manual_ask(c);
+    }
+}
+
 void manual_told_offset(struct cluster *c, int64_t offset, uint64_t lineage)
 {
     struct manual *m = &c->manual;
@@ -85,6 +118,8 @@ static bool has_caught_up(const struct cluster *c)
 void manual_step(struct cluster *c)
 {
     struct manual *m = &c->manual;
+    if (m->nominated_until)
+        accept_nomination(c);
     if (!m->end)
         return;
     if (c->now >= m->end) {
@@ -108,10 +143,41 @@ msec_t manual_deadline(const struct cluster *c)
 
 bool cluster_watches_offset(const struct cluster *c)
 {
-    return c->manual.end && c->me->master && !c->manual.can_start;
+    return (c->manual.end || c->manual.nominated_until) && c->me->master && !c->manual.can_start;
 }
 
 bool cluster_hands_over(const struct cluster *c)
 {
     return c->manual.end && c->manual.replica;
+}
+
+static bool is_reachable(const struct cluster_node *n)
+{
+    return n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+}
+
+const struct cluster_node *cluster_successor(const struct cluster *c, size_t i, bool *ret_is_ouro)
+{
+    for (int ouro = 1; ouro >= 0; ouro--)
+        LIST_EACH(&c->me->replicas, r) {
+            const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+            if (!is_reachable(n) || node_is(n, CLUSTER_NODE_NOFAILOVER) || (n->echo != 0) != ouro || i-- > 0)
+                continue;
+            *ret_is_ouro = ouro;
+            return n;
+        }
+    return NULL;
+}
+
+const char *cluster_handover_obstacle(const struct cluster *c)
+{
+    unsigned voters = 0;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        voters += c->nodes[i]->n_slots && (c->nodes[i] == c->me || is_reachable(c->nodes[i]));
+    if (voters < quorum(c) || c->lease.minority)
+        return "a majority of masters is unreachable";
+    if (cluster_hands_over(c))
+        return is_reachable(c->manual.replica) ? NULL : "the replica that was taking over is unreachable";
+    bool is_ouro;
+    return cluster_successor(c, 0, &is_ouro) ? NULL : "no replica is reachable and allowed to fail over";
 }

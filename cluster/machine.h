@@ -160,6 +160,8 @@ struct manual {
     int64_t master_offset;          /* replica: to be reached; -1 = not told yet */
     msec_t told_at;                 /* replica: when the master reported that offset */
     uint64_t master_lineage;        /* replica: the history in which that offset counts; 0 = not told */
+    msec_t nominated_until;         /* replica: it begins if it reaches nominated_offset by then; 0 = not nominated */
+    int64_t nominated_offset;
     struct cluster_node *replica;   /* master: who takes over */
     cluster_link_id link;           /* master: where it asked */
     msec_t paused_until;            /* master */
@@ -450,6 +452,8 @@ void manual_ask(struct cluster *); /* the master, now and until it answers */
 void manual_asked(struct cluster *, struct cluster_link *, struct cluster_node *replica);
 void manual_told_offset(struct cluster *, int64_t offset, uint64_t lineage);
 void manual_told_unpaused(struct cluster *, const struct cluster_link *);
+void manual_nominate(struct cluster *, const struct cluster_node *replica);
+void manual_nominated(struct cluster *, int64_t offset);
 void manual_step(struct cluster *);
 void manual_reset(struct cluster *);
 msec_t manual_deadline(const struct cluster *);

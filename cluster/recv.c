@@ -429,6 +429,8 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
     case WIRE_MFSTART:
         if (counts && sender->master == c->me)
             manual_asked(c, l, sender);
+        else if (counts && sender == c->me->master)
+            manual_nominated(c, (int64_t)f->offset);
         break;
     default:
         break; /* MODULE: there are none */

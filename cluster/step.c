@@ -337,6 +337,9 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     case CLUSTER_MEASURED:
         figures_measured(c, ev->figures);
         break;
+    case CLUSTER_NOMINATED:
+        manual_nominate(c, ev->successor);
+        break;
     case CLUSTER_PUBLISHED:
         published(c, ev);
         break;

@@ -58,7 +58,7 @@ void failover_start(struct sentinel *s, struct master *m)
     go_to(s, m, FAILOVER_WAIT_START);
     m->handover = HANDOVER_NONE;
     m->handovers = 0;
-    m->only_handover = false;
+    m->only_handover = m->for_shutdown = false;
     m->failover_epoch = ++s->epoch;
     m->failover_at = s->env.now + (msec_t)prng_below(&s->chance, DESYNC);
     tell_text(s, SENTINEL_WARNING, "+new-epoch", m, "%" PRIu64, s->epoch);
@@ -66,8 +66,28 @@ void failover_start(struct sentinel *s, struct master *m)
     save(s);
 }
 
+void failover_for_shutdown(struct sentinel *s, struct master *m)
+{
+    m->says_leaving = false;
+    if (m->state != FAILOVER_NONE || m->i.role != MASTER || m->i.failing_over || !choice_exists(s, m))
+        return;
+    note(s, SENTINEL_WARNING, "Master '%s' is shutting down and has requested a failover", m->i.name);
+    failover_start(s, m);
+    m->forced = m->only_handover = m->for_shutdown = true;
+    m->handover = HANDOVER_WANTED;
+    s->next_tick = s->env.now;
+}
+
+bool failover_is_urgent(const struct sentinel *s, const struct master *m)
+{
+    enum { URGENT_MS = 1000 };
+    return m->for_shutdown && m->state != FAILOVER_NONE && s->env.now - m->state_since < URGENT_MS;
+}
+
 void failover_abort(struct sentinel *s, struct master *m)
 {
+    if (m->for_shutdown) /* the master is about to exit, and the failover that replaces it must not be delayed */
+        m->failover_at = 0;
     go_to(s, m, FAILOVER_NONE);
     m->forced = false;
     m->promoted = NULL;

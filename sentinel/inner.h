@@ -36,6 +36,7 @@ struct channel { /* one connection */
     sentinel_conn_id conn;
     bool up;
     bool refused; /* the other side wants other credentials; it stays so until a connection is accepted */
+    bool subscribed; /* to the hello channel */
     msec_t since;
     char local[IP_MAX]; /* our own address on it */
     struct buf in;      /* of a reply that is cut */
@@ -52,6 +53,7 @@ struct link {
     msec_t good_at;          /* last answer that says: it serves */
     msec_t answered_at;      /* last answer of any kind to a PING */
     msec_t heard_at;         /* anything in the hello channel */
+    bool hears_shutdown;     /* the hello connection has also asked for SENTINEL_SHUTDOWN */
 };
 
 /* ---- instances ---- */
@@ -94,7 +96,7 @@ struct instance {
     msec_t role_since;
     msec_t started_at; /* of its process */
     struct lineage_info history;
-    bool has_aof, failing_over;
+    bool has_aof, failing_over, is_ouro;
     struct buf info;
 };
 
@@ -154,6 +156,8 @@ struct master {
     enum handover handover;
     int handovers;      /* how many the master was asked for in this failover */
     bool only_handover; /* COORDINATED: the replica is not promoted without the master */
+    bool says_leaving;  /* it has asked us for a failover, which its next INFO must confirm */
+    bool for_shutdown;  /* this failover was started for that reason */
     uint64_t failover_epoch;
     msec_t state_since;
     msec_t failover_at;     /* it began, or another's did */
@@ -313,6 +317,9 @@ void membership_expire(struct sentinel *, struct master *);
 /* ---- failover.c ---- */
 bool failover_may_start(struct sentinel *, struct master *);
 void failover_start(struct sentinel *, struct master *);
+void failover_for_shutdown(struct sentinel *, struct master *);
+/* Clients are waiting for the result, so the Sentinel ticks and asks for INFO every few milliseconds. */
+bool failover_is_urgent(const struct sentinel *, const struct master *);
 void failover_go_on(struct sentinel *, struct master *);
 void failover_promoted(struct sentinel *, struct replica *); /* it says that it is a master */
 void failover_abort(struct sentinel *, struct master *);

@@ -69,7 +69,7 @@ static void channel_end(struct sentinel *s, struct channel *c)
     if (r)
         r->link = NULL;
     c->conn = 0;
-    c->up = false;
+    c->up = c->subscribed = false;
     buf_done(&c->in);
 }
 
@@ -261,6 +261,7 @@ static void connect_missing(struct sentinel *s, struct instance *i)
         introduce(s, i, &l->hello, "pubsub");
         say(s, i, &l->hello, "SUBSCRIBE", SENTINEL_HELLO, NULL);
         l->heard_at = s->env.now;
+        l->hears_shutdown = false;
     }
 }
 
@@ -282,6 +283,10 @@ void link_keep(struct sentinel *s, struct instance *i)
     }
     if (!l->commands.conn || (!l->hello.conn && i->kind != SENTINEL))
         connect_missing(s, i);
+    if (i->kind == MASTER && i->is_ouro && l->hello.subscribed && !l->hears_shutdown) {
+        say(s, i, &l->hello, "SUBSCRIBE", SENTINEL_SHUTDOWN, NULL);
+        l->hears_shutdown = true;
+    }
 }
 
 /* ---- what comes ---- */
@@ -423,11 +428,28 @@ static void on_answer(struct sentinel *s, struct link *l, const struct answer *a
     }
 }
 
+static void on_shutdown(struct sentinel *s, const struct link *l, struct bytes addressee)
+{
+    struct instance *i = on_link(&s->masters, l);
+    if (!i || !bytes_eq(addressee, arena_printf(&s->arena, "sentinel-%.8s-pubsub", s->id)))
+        return;
+    master_of(i)->says_leaving = true;
+    ask_info(s, i);
+}
+
 static void on_message(struct sentinel *s, struct link *l, const struct answer *a)
 {
     l->heard_at = s->env.now;
-    l->hello.refused = a->token[0].kind == '-'; /* SUBSCRIBE is the last that is asked there */
-    if (a->n == 4 && bytes_is(a->token[1].text, "message"))
+    /* SUBSCRIBE is the last request there. An ACL user that is limited to the hello channel still works. */
+    bool subscribed = a->n == 4 && bytes_is(a->token[1].text, "subscribe");
+    if (!l->hello.subscribed)
+        l->hello.refused = a->token[0].kind == '-';
+    l->hello.subscribed |= subscribed;
+    if (a->n != 4 || !bytes_is(a->token[1].text, "message"))
+        return;
+    if (bytes_is(a->token[2].text, SENTINEL_SHUTDOWN))
+        on_shutdown(s, l, a->token[3].text);
+    else
         on_hello(s, a->token[3].text);
 }
 

@@ -37,6 +37,8 @@ void probe_instance(struct sentinel *s, struct instance *i)
     if (i->kind != SENTINEL && (!i->info_at || now - i->info_at > info_period(s, i)) &&
         (!i->info_asked_at || now - i->info_asked_at >= ping))
         ask_info(s, i);
+    else if (i->kind == REPLICA && failover_is_urgent(s, i->master) && l->waiting_n == 0)
+        ask_info(s, i);
     if (now - l->answered_at > ping && now - l->pinged_at > ping / 2 && ask_instance(s, i, REPLY_PING, "PING", NULL)) {
         l->pinged_at = now;
         if (!l->unanswered_since)
@@ -104,6 +106,7 @@ struct report { /* what one INFO says */
     struct instance *about;
     enum kind role;
     bool guards;
+    bool leaving; /* a shutdown is in progress */
     bool loading; /* until it has loaded its files, its IDs and keys are not its own yet */
     struct bytes guard_failover; /* empty from servers that do not report it */
 };
@@ -210,6 +213,10 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->about->started_at = s->env.now - seconds_as_ms(value);
     else if (bytes_is(name, "loading"))
         r->loading = number(value) != 0;
+    else if (bytes_is(name, "ouro_version"))
+        r->about->is_ouro = true;
+    else if (bytes_is(name, "shutdown_in_milliseconds"))
+        r->leaving = true;
     else if (bytes_is(name, "aof_enabled"))
         r->about->has_aof = number(value) != 0;
     else if (bytes_is(name, "master_failover_state"))
@@ -224,6 +231,7 @@ static struct report read_all(struct sentinel *s, struct instance *i, struct byt
 {
     struct report r = { .about = i, .role = i->role };
     i->history = (struct lineage_info){ 0 };
+    i->is_ouro = false;
     if (i->kind == REPLICA)
         replica_of(i)->link_down_ms = 0;
     for (size_t at = 0; at < text.n;) {
@@ -363,6 +371,10 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     if (!report.loading)
         membership_update(s, i, i->kind == REPLICA && follows_master(s, replica_of(i)));
     i->info_at = s->env.now;
+    if (i->kind == MASTER && master_of(i)->says_leaving && report.leaving && !s->tilt_since)
+        failover_for_shutdown(s, master_of(i));
+    if (i->kind == MASTER && i->link->waiting_n == 0) /* otherwise this INFO may be older than the request */
+        master_of(i)->says_leaving = false;
     if (i->kind != REPLICA || s->tilt_since)
         return;
     struct replica *r = replica_of(i);

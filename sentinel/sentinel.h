@@ -24,6 +24,8 @@ typedef uint32_t sentinel_conn_id; /* 0: none */
 
 #define SENTINEL_ID_LEN 40
 #define SENTINEL_HELLO "__sentinel__:hello"
+/* An Ouro master that is shutting down publishes the connection name of the Sentinel that it asks for a failover. */
+#define SENTINEL_SHUTDOWN "__sentinel__:shutdown"
 
 struct sentinel_env {
     msec_t now;  /* monotonic */

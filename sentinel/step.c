@@ -74,8 +74,11 @@ void step_begin(struct sentinel *s, const struct sentinel_env *env, struct senti
 /* More often than ten times a second, and never in step with others. */
 static void next_tick(struct sentinel *s)
 {
-    enum { PER_SECOND = 10 };
+    enum { PER_SECOND = 10, URGENT_MS = 2 };
     s->next_tick = s->env.now + 1000 / (PER_SECOND + (msec_t)prng_below(&s->chance, PER_SECOND));
+    EACH_INSTANCE(&s->masters, i)
+        if (failover_is_urgent(s, master_of(i)))
+            s->next_tick = s->env.now + URGENT_MS;
 }
 
 msec_t sentinel_deadline(const struct sentinel *s)

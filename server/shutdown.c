@@ -1,6 +1,7 @@
 /* The end of the process: SHUTDOWN, SIGTERM, SIGINT. That replicas get all before it: ending.c. */
 #include "server/node_inner.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "common/log.h"
@@ -36,6 +37,18 @@ static bool signal_must_wait(struct node *n, unsigned flags)
     return true;
 }
 
+static bool refuses_as_unsafe(struct node *n, unsigned flags)
+{
+    struct cluster_pulse pulse;
+    if (!(flags & SHUTDOWN_SAFE) || (flags & SHUTDOWN_FORCE) || !n->cluster)
+        return false;
+    cluster_pulse(cluster_driver_machine(n->cluster), &pulse);
+    if (pulse.slots > 0)
+        log_warning("Not shutting down, because 'safe' is set and this master serves slots. Run CLUSTER FAILOVER on a "
+                    "replica first, or use the SHUTDOWN command.");
+    return pulse.slots > 0;
+}
+
 int node_shutdown(struct node *n, unsigned flags)
 {
     struct node_state *s = state_of(n);
@@ -45,6 +58,10 @@ int node_shutdown(struct node *n, unsigned flags)
         log_warning("User requested shutdown...");
     if (ending_begin(n->ending, flags))
         return 1;
+    if (refuses_as_unsafe(n, flags)) { /* the handover has failed */
+        ending_failed(n->ending);
+        return -EBUSY;
+    }
     if (s->ends_by_signal && signal_must_wait(n, flags)) { /* a first base was begun while we waited for replicas */
         ending_failed(n->ending);
         s->signalled = s->last_signal;
@@ -100,15 +117,6 @@ void node_request_shutdown_signal(int signo)
     io_wake(n->io);
 }
 
-static bool is_unsafe(struct node *n, unsigned flags)
-{
-    struct cluster_pulse pulse;
-    if (!(flags & SHUTDOWN_SAFE) || (flags & SHUTDOWN_FORCE) || !n->cluster)
-        return false;
-    cluster_pulse(cluster_driver_machine(n->cluster), &pulse);
-    return pulse.slots > 0;
-}
-
 void shutdown_check_signal(struct node *n)
 {
     struct node_state *s = state_of(n);
@@ -127,12 +135,11 @@ void shutdown_check_signal(struct node *n)
         exit(1);
     }
     log_warning(signo == 2 ? "Received SIGINT scheduling shutdown..." : "Received SIGTERM scheduling shutdown...");
-    if (is_unsafe(n, flags)) {
-        log_warning("Not shutting down, because 'safe' is set and this master serves slots. Run CLUSTER FAILOVER on a "
-                    "replica first, or use the SHUTDOWN command.");
+    if (!(flags & SHUTDOWN_FAILOVER) && refuses_as_unsafe(n, flags)) {
         s->ends_by_signal = ending_waits(n->ending);
         return;
     }
+    ending_skip_handover(n->ending); /* a second signal */
     s->ends_by_signal = true;
     int r = node_shutdown(n, flags);
     s->ends_by_signal = r > 0; /* it waits for replicas */

@@ -65,7 +65,7 @@ enum shutdown_flags {
     SHUTDOWN_NOSAVE = 1 << 1,
     SHUTDOWN_NOW = 1 << 2,
     SHUTDOWN_FORCE = 1 << 3,
-    SHUTDOWN_FAILOVER = 1 << 4, /* Valkey's; it has no effect */
+    SHUTDOWN_FAILOVER = 1 << 4, /* a master first hands over to a replica */
     SHUTDOWN_SAFE = 1 << 5,     /* Valkey's: refuse while this node is a cluster master with slots */
 };
 /* main.c, server/config/apply.c, server/loop/process */

@@ -41,6 +41,9 @@ static const char *check_zone(void *base)
 }
 
 /* Off in the container image, where published ports look like strangers from inside. */
+#ifndef SHUTDOWN_ON_SIGTERM
+#define SHUTDOWN_ON_SIGTERM "default"
+#endif
 #ifndef PROTECTED_MODE
 #define PROTECTED_MODE "yes"
 #endif
@@ -270,7 +273,7 @@ static const struct config_row process_rows[] = {
     ENUM("enable-module-command", enable_module_command, "no", protected_words, IMMUTABLE),
     FLAGS("shutdown-on-sigint", shutdown_on_sigint, "default", shutdown_words,
           .check = check_shutdown),
-    FLAGS("shutdown-on-sigterm", shutdown_on_sigterm, "default", shutdown_words,
+    FLAGS("shutdown-on-sigterm", shutdown_on_sigterm, SHUTDOWN_ON_SIGTERM, shutdown_words,
           .check = check_shutdown),
     INT("shutdown-timeout", shutdown_timeout, "10", 0, INT_MAX),
     CONFIG_ROWS_END,

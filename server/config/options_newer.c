@@ -107,8 +107,6 @@ _Static_assert(sizeof(newer_rows) / sizeof(*newer_rows) <= ROWS_MAX, "each row n
 static const struct {
     const char *directive, *word, *instead;
 } newer_words[] = {
-    { "shutdown-on-sigterm", "failover", "a replica takes over after this master has exited" },
-    { "shutdown-on-sigint", "failover", "a replica takes over after this master has exited" },
     { "repl-diskless-load", "flush-before-load", "a full sync is stored on disk before it is loaded" },
     { "repl-diskless-load", "flushdb", "a full sync is stored on disk before it is loaded" },
 };

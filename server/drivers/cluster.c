@@ -18,6 +18,7 @@
 #include "server/request/dispatch.h"
 #include "server/clients/listeners.h"
 #include "server/drivers/bus.h"
+#include "server/drivers/ending.h"
 #include "server/drivers/migrate.h"
 #include "server/drivers/move_notes.h"
 #include "server/drivers/moves.h"
@@ -229,6 +230,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     e->repl = cluster_repl_update(&d->repl, d->machine, replication_machine(node_replication(d->node)),
                                   ks_keys(node_keyspace(d->node)), e->now);
     e->repl.writes_pending = migrations_pending(node_migrations(d->node));
+    e->repl.leaving = ending_waits(node_ending(d->node));
     cluster_actions_clear(&d->actions);
     cluster_step(d->machine, e, &d->actions);
     for (size_t i = 0; i < d->actions.n; i++)
@@ -411,6 +413,12 @@ void cluster_driver_published(struct cluster_driver *d, struct bytes channel, st
 void cluster_driver_measured(struct cluster_driver *d, const struct cluster_figures *f)
 {
     struct cluster_event e = { .kind = CLUSTER_MEASURED, .figures = f };
+    give(d, &e);
+}
+
+void cluster_driver_nominate(struct cluster_driver *d, const struct cluster_node *successor)
+{
+    struct cluster_event e = { .kind = CLUSTER_NOMINATED, .successor = successor };
     give(d, &e);
 }
 

@@ -42,5 +42,6 @@ void cluster_driver_measured(struct cluster_driver *, const struct cluster_figur
 void cluster_driver_command(struct cluster_driver *, struct call *, struct cluster_command *);
 struct slot_moves *cluster_driver_moves(struct cluster_driver *); /* for moves.c */
 void cluster_driver_published(struct cluster_driver *, struct bytes channel, struct bytes message, bool sharded);
+void cluster_driver_nominate(struct cluster_driver *, const struct cluster_node *successor); /* see CLUSTER_NOMINATED */
 void cluster_driver_drop_packets(struct cluster_driver *, int message_type); /* DEBUG DROP-CLUSTER-PACKET-FILTER */
 void cluster_driver_close_on_drop(struct cluster_driver *, bool); /* DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP */

@@ -7,6 +7,7 @@
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/request/dispatch.h"
+#include "server/drivers/handover.h"
 #include "server/drivers/migrate.h"
 #include "server/drivers/replication.h"
 
@@ -17,6 +18,7 @@ const char ending_error[] = "ERR Errors trying to SHUTDOWN. Check logs.";
 struct ending {
     struct node *node;
     bool waits;
+    struct handover *handover; /* the first stage of the wait, or NULL */
     unsigned flags;
     msec_t until;     /* monotonic */
     struct list waiting; /* clients that asked for it */
@@ -47,23 +49,54 @@ static bool replicas_have_all(const struct ending *e)
            repl_caught_up(replication_machine(node_replication(e->node)));
 }
 
+static void end_handover(struct ending *e)
+{
+    handover_free(e->handover);
+    e->handover = NULL;
+}
+
+/* Returns false if there is nothing to wait for. */
+static bool wait_for_replicas(struct ending *e)
+{
+    if (replication_is_replica(node_replication(e->node)) || replicas_have_all(e))
+        return false;
+    log_notice("Waiting for replicas before shutting down.");
+    replication_ask_acks(node_replication(e->node)); /* before the stream stands still */
+    dispatch_pause(node_dispatch(e->node), PAUSE_FOR_SHUTDOWN, PAUSE_WRITE, INT64_MAX);
+    return true;
+}
+
 bool ending_begin(struct ending *e, unsigned flags)
 {
-    int timeout_s = node_options(e->node)->process.shutdown_timeout;
-    if ((flags & SHUTDOWN_NOW) || timeout_s == 0 || replication_is_replica(node_replication(e->node)) ||
-        replicas_have_all(e)) {
+    msec_t timeout = (msec_t)node_options(e->node)->process.shutdown_timeout * 1000;
+    if ((flags & SHUTDOWN_NOW) || timeout == 0) {
+        end_handover(e);
         e->waits = false;
         return false;
     }
     if (e->waits)
         return true;
-    log_notice("Waiting for replicas before shutting down.");
-    e->waits = true;
     e->flags = flags;
-    e->until = now(e) + (msec_t)timeout_s * 1000;
-    replication_ask_acks(node_replication(e->node)); /* before the stream stands still */
-    dispatch_pause(node_dispatch(e->node), PAUSE_FOR_SHUTDOWN, PAUSE_WRITE, INT64_MAX);
-    return true;
+    e->until = now(e) + timeout;
+    /* A busy script would never let the handover begin. */
+    if ((flags & SHUTDOWN_FAILOVER) && !dispatch_is_busy(node_dispatch(e->node)))
+        e->handover = handover_begin(e->node, timeout);
+    e->waits = e->handover || wait_for_replicas(e);
+    return e->waits;
+}
+
+void ending_skip_handover(struct ending *e)
+{
+    if (!e->handover)
+        return;
+    log_warning("Not waiting any longer for a replica to take over.");
+    end_handover(e);
+    (void)wait_for_replicas(e);
+}
+
+bool ending_pauses(const struct ending *e)
+{
+    return e->waits && !e->handover;
 }
 
 bool ending_waits(const struct ending *e)
@@ -95,9 +128,17 @@ static void tell(const struct ending *e)
 
 bool ending_is_over(struct ending *e, unsigned *ret_flags)
 {
-    if (!e->waits || (now(e) < e->until && !replicas_have_all(e)))
+    if (!e->waits || (e->handover && handover_continues(e->handover)))
         return false;
-    tell(e);
+    if (e->handover) {
+        end_handover(e);
+        (void)wait_for_replicas(e);
+    }
+    bool is_master = !replication_is_replica(node_replication(e->node));
+    if (is_master && now(e) < e->until && !replicas_have_all(e))
+        return false;
+    if (is_master)
+        tell(e);
     e->waits = false;
     *ret_flags = e->flags | SHUTDOWN_NOW;
     return true;
@@ -111,6 +152,7 @@ void ending_hold(struct ending *e, struct client *client)
 void ending_failed(struct ending *e)
 {
     struct dispatch *d = node_dispatch(e->node);
+    end_handover(e);
     e->waits = false;
     dispatch_unpause(d, PAUSE_FOR_SHUTDOWN);
     LIST_EACH(&e->waiting, n)

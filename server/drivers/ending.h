@@ -1,5 +1,6 @@
-/* The end of a master that waits: SHUTDOWN, until its replicas have everything (shutdown-timeout). Writes are paused
- * meanwhile; SHUTDOWN ABORT takes it back. */
+/* What a master waits for before it shuts down, for at most shutdown-timeout. With FAILOVER it first hands over to a
+ * replica (handover.h). If it is still a master, it then pauses writes until its replicas have all of them. SHUTDOWN
+ * ABORT cancels both. */
 #pragma once
 
 #include "server/clients/client.h"
@@ -10,6 +11,8 @@ void ending_free(struct ending *);
 /* A shutdown was asked for (enum shutdown_flags). False: there is nothing to wait for. */
 bool ending_begin(struct ending *, unsigned flags);
 bool ending_waits(const struct ending *);
+bool ending_pauses(const struct ending *); /* it waits for replicas, with writes paused */
+void ending_skip_handover(struct ending *);
 /* Each turn: true once, when the wait is over; the flags are those it began with. */
 bool ending_is_over(struct ending *, unsigned *ret_flags);
 bool ending_abort(struct ending *);           /* false: none is under way */

@@ -139,7 +139,7 @@ static bool is_draining(struct node *node)
     const struct replication *rep = node_replication(node);
     struct repl_view v;
     repl_view(replication_machine(rep), replication_now(rep), &v);
-    return v.failover == REPL_FAILOVER_WAITING || ending_waits(node_ending(node)) ||
+    return v.failover == REPL_FAILOVER_WAITING || ending_pauses(node_ending(node)) ||
            (node_cluster(node) && cluster_hands_over(cluster_driver_machine(node_cluster(node))));
 }
 

@@ -19,7 +19,7 @@ BACKEND_INDEPENDENT = """
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_databases cluster_load cluster_moves cluster_replicas
-    cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands guards history_*
+    cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands guards handover history_*
     liburing lint migrate monitoring names newer_files overlapping_faults page power_loss renamed replicaof replication*
     samples script_debug sentinel_mode shutdown_states sizes slots staleness steady_memory suspend tls*""".split()
 

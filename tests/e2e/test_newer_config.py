@@ -36,7 +36,7 @@ def test_the_manual_names_every_directive_without_effect():
 
 
 def test_settings_without_effect_are_logged_and_rewritten(start):
-    lines = ["dual-channel-replication-enabled yes", "shutdown-on-sigterm failover", "repl-diskless-load flushdb"]
+    lines = ["dual-channel-replication-enabled yes", "repl-diskless-load flushdb"]
     s = start(conf="\n".join(lines) + "\ncluster-slot-stats-enabled cpu net\n")
     s.config_set("log-format", "json")
     with s.raw() as c:

@@ -6,6 +6,7 @@
 #include "server/disk/aof.h"
 #include "server/base/call.h"
 #include "server/drivers/ending.h"
+#include "server/drivers/handover.h"
 #include "server/node.h"
 #include "server/disk/saving.h"
 
@@ -86,6 +87,7 @@ static bool shutdown_words(const struct call *c, unsigned *ret_flags, bool *ret_
         unsigned flag;
     } words[] = {
         { "nosave", SHUTDOWN_NOSAVE }, { "save", SHUTDOWN_SAVE }, { "now", SHUTDOWN_NOW }, { "force", SHUTDOWN_FORCE },
+        { "failover", SHUTDOWN_FAILOVER },
     };
     unsigned flags = 0;
     bool stop = false;
@@ -117,6 +119,10 @@ static void cmd_shutdown(struct call *c)
             reply_ok(c);
         else
             reply_error(c, "ERR No shutdown in progress.");
+        return;
+    }
+    if ((flags & SHUTDOWN_FAILOVER) && !handover_is_supported(c->node)) {
+        reply_error(c, "ERR SHUTDOWN FAILOVER is only supported in cluster mode or under Sentinel.");
         return;
     }
     int r = node_shutdown(c->node, flags);
