@@ -2,6 +2,11 @@
  * feeding of blocks is written once, over a table of what differs. */
 #include "common/sha.h"
 
+#if defined(__x86_64__)
+#include <cpuid.h>
+#include <immintrin.h>
+#endif
+
 #include "common/text.h"
 
 #define BLOCK 64
@@ -62,7 +67,7 @@ static inline __attribute__((always_inline)) void sha1_round(int round, uint32_t
     }
 }
 
-static void sha1_block(uint32_t *h, const unsigned char *p)
+static void sha1_block_portable(uint32_t *h, const unsigned char *p)
 {
     uint32_t w[80];
     for (int t = 0; t < 16; t++)
@@ -78,6 +83,56 @@ static void sha1_block(uint32_t *h, const unsigned char *p)
     sha1_round(3, v, w + 60);
     for (int i = 0; i < 5; i++)
         h[i] += v[i];
+}
+
+#if defined(__x86_64__)
+
+static bool has_sha_instructions;
+
+__attribute__((constructor(101))) static void look_for_sha_instructions(void)
+{
+    unsigned a, b, c, d;
+    has_sha_instructions = __get_cpuid_count(7, 0, &a, &b, &c, &d) && (b & bit_SHA);
+}
+
+/* Each pass of the loop does four steps, and w holds the last 16 words of the message schedule. */
+__attribute__((target("sha,sse4.1"))) static void sha1_block_x86(uint32_t *h, const unsigned char *p)
+{
+    const __m128i reverse = _mm_set_epi64x(0x0001020304050607, 0x08090a0b0c0d0e0f);
+    const __m128i first = _mm_shuffle_epi32(_mm_loadu_si128((const __m128i *)h), 0x1b);
+    const __m128i first_e = _mm_set_epi32((int)h[4], 0, 0, 0);
+    __m128i abcd = first, before = first, w[4];
+#pragma GCC unroll 20
+    for (int i = 0; i < 20; i++) {
+        if (i < 4)
+            w[i] = _mm_shuffle_epi8(_mm_loadu_si128((const __m128i *)p + i), reverse);
+        else
+            w[i % 4] = _mm_sha1msg2_epu32(_mm_xor_si128(_mm_sha1msg1_epu32(w[i % 4], w[(i + 1) % 4]), w[(i + 2) % 4]),
+                                          w[(i + 3) % 4]);
+        __m128i e = i == 0 ? _mm_add_epi32(first_e, w[0]) : _mm_sha1nexte_epu32(before, w[i % 4]);
+        before = abcd;
+        switch (i / 5) {
+        case 0: abcd = _mm_sha1rnds4_epu32(abcd, e, 0); break;
+        case 1: abcd = _mm_sha1rnds4_epu32(abcd, e, 1); break;
+        case 2: abcd = _mm_sha1rnds4_epu32(abcd, e, 2); break;
+        default: abcd = _mm_sha1rnds4_epu32(abcd, e, 3); break;
+        }
+    }
+    _mm_storeu_si128((__m128i *)h, _mm_shuffle_epi32(_mm_add_epi32(abcd, first), 0x1b));
+    h[4] = (uint32_t)_mm_extract_epi32(_mm_sha1nexte_epu32(before, first_e), 3);
+}
+
+#endif
+
+static void sha1_block(uint32_t *h, const unsigned char *p)
+{
+#if defined(__x86_64__)
+    if (has_sha_instructions) {
+        sha1_block_x86(h, p);
+        return;
+    }
+#endif
+    sha1_block_portable(h, p);
 }
 
 static const uint32_t sha256_k[64] = {
@@ -127,6 +182,11 @@ static void feed(uint32_t *h, uint64_t *n, unsigned char *block, struct bytes s,
     size_t have = *n % BLOCK;
     *n += s.n;
     while (s.n) {
+        if (have == 0 && s.n >= BLOCK) {
+            compress(h, (const unsigned char *)s.p);
+            s = bytes_of(s.p + BLOCK, s.n - BLOCK);
+            continue;
+        }
         size_t take = BLOCK - have < s.n ? BLOCK - have : s.n;
         memcpy(block + have, s.p, take);
         s = bytes_of(s.p + take, s.n - take);

@@ -3,8 +3,13 @@
 
 #include <xxhash.h>
 
+/* The same hash with the widest vector instructions of the CPU. Only some builds of the library for x86 have it. */
+XXH64_hash_t XXH3_64bits_dispatch(const void *, size_t) __attribute__((weak));
+
 uint64_t xxh3(struct bytes s)
 {
+    if (XXH3_64bits_dispatch)
+        return XXH3_64bits_dispatch(s.p, s.n);
     return XXH3_64bits(s.p, s.n);
 }
 
