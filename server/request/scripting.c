@@ -73,13 +73,9 @@ static struct bytes script_key(const void *item)
     return bytes_of(((const struct script *)item)->sha, SHA_DIGITS);
 }
 
-/* Its digits are as good as random. */
 static uint64_t sha_hash(struct bytes sha)
 {
-    uint64_t h = 0;
-    for (size_t i = 0; i < 16; i++)
-        h = h << 4 | (uint64_t)(sha.p[i] <= '9' ? sha.p[i] - '0' : sha.p[i] - 'a' + 10);
-    return h;
+    return hash_bytes(bytes_of(sha.p, 16));
 }
 
 static const struct table_kind scripts_kind = { .key = script_key, .hash = sha_hash };
@@ -96,6 +92,9 @@ struct script *scripting_find(struct scripting *s, struct bytes sha)
     char lower[SHA_DIGITS];
     if (sha.n != SHA_DIGITS)
         return NULL;
+    struct script *as_given = find(s, sha.p);
+    if (as_given)
+        return as_given;
     for (size_t i = 0; i < SHA_DIGITS; i++) {
         if (!isxdigit((unsigned char)sha.p[i]))
             return NULL;

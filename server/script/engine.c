@@ -24,8 +24,10 @@ struct task {
 
 static int run_task(lua_State *L)
 {
-    const struct task *t = lua_touserdata(L, 1);
-    lua_remove(L, 1);
+    const struct task *t = L->base->pointer;
+    for (struct vm_value *v = L->base + 1; v < L->top; v++)
+        vm_copy(v - 1, v);
+    L->top--;
     return t->run(L, t->ctx);
 }
 
@@ -34,20 +36,18 @@ int engine_protect(struct engine *e, engine_task *run, void *ctx, int args)
     lua_State *L = e->L;
     struct task t = { run, ctx };
     int at = lua_gettop(L) - args + 1;
+    enum { PUSHED = 3 };
+    for (int i = 1; i <= args; i++)
+        vm_copy(L->top - i + PUSHED, L->top - i);
+    L->top -= args;
     engine_push_constant(L, CONSTANT_ON_ERROR);
-    lua_insert(L, at);
     engine_push_constant(L, CONSTANT_RUN_TASK);
-    lua_insert(L, at + 1);
-    lua_pushlightuserdata(L, &t);
-    lua_insert(L, at + 2);
+    vm_set_object(L->top++, LUA_TLIGHTUSERDATA, &t);
+    L->top += args;
     int failed = lua_pcall(L, args + 1, 1, at);
-    lua_remove(L, at);
+    vm_copy(L->top - 2, L->top - 1);
+    lua_pop(L, 1);
     return failed;
-}
-
-void engine_push_constant(lua_State *L, enum engine_constant which)
-{
-    lua_rawgeti(L, LUA_REGISTRYINDEX, which);
 }
 
 static int collect(lua_State *L, void *ctx)
@@ -66,9 +66,18 @@ static void collect_garbage(struct engine *e)
 
 /* ---- life ---- */
 
+static struct vm_string *make_name(lua_State *L, enum engine_constant which, const char *text)
+{
+    lua_pushstring(L, text);
+    struct vm_string *name = vm_at(L, -1)->string;
+    lua_rawseti(L, LUA_REGISTRYINDEX, which);
+    return name;
+}
+
 /* The numbers of luaL_ref follow those of the constants. */
 static void make_constants(lua_State *L)
 {
+    struct engine *e = engine_of(L);
     lua_pushcfunction(L, engine_on_error);
     lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_ON_ERROR);
     lua_pushcfunction(L, run_task);
@@ -79,10 +88,10 @@ static void make_constants(lua_State *L)
     lua_pushliteral(L, "ERR not enough memory");
     lua_setfield(L, -2, "err");
     lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_NO_MEMORY);
-    for (int i = 0; i < SCRIPT_FIELDS; i++) {
-        lua_pushstring(L, script_field_names[i]);
-        lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_FIELDS + i);
-    }
+    e->keys_name = make_name(L, CONSTANT_KEYS, "KEYS");
+    e->args_name = make_name(L, CONSTANT_ARGV, "ARGV");
+    for (int i = 0; i < SCRIPT_FIELDS; i++)
+        e->fields[i] = make_name(L, CONSTANT_FIELDS + i, script_field_names[i]);
     lua_pushinteger(L, 0);
     lua_rawseti(L, LUA_REGISTRYINDEX, 0); /* luaL_unref writes here, and must not need memory */
 }
@@ -90,6 +99,7 @@ static void make_constants(lua_State *L)
 static int open_engine(lua_State *L)
 {
     lua_gc(L, LUA_GCSTOP, 0); /* closing in the middle of a collection is not safe */
+    vm_check_layout(L);
     lua_settop(L, 0);
     make_constants(L);
     sandbox_open(L);
@@ -110,6 +120,7 @@ struct engine *engine_new(const struct script_host *host)
         return e;
     if (e->L)
         lua_close(e->L);
+    engine_drop_cached_blocks(e);
     mem_free(e);
     return NULL;
 }
@@ -120,6 +131,7 @@ void engine_free(struct engine *e)
         return;
     collect_garbage(e); /* closing in the middle of a collection is not safe */
     lua_close(e->L);
+    engine_drop_cached_blocks(e);
     buf_done(&e->scratch);
     mem_free(e);
 }
@@ -178,8 +190,11 @@ int engine_compile(struct engine *e, struct bytes source, struct buf *ret_error)
     return engine_compile_as(e, "@user_script", source, ret_error);
 }
 
+enum { COLLECTIONS_TO_FREE = 2 }; /* one that is in progress may have marked the garbage already */
+
 void engine_drop(struct engine *e, int script)
 {
+    e->collections_owed = COLLECTIONS_TO_FREE;
     luaL_unref(e->L, LUA_REGISTRYINDEX, script);
 }
 
@@ -251,8 +266,9 @@ static int run_script(lua_State *L, void *ctx)
         lua_call(L, 2, 1);
         return 1;
     }
-    sandbox_set_global(L, "ARGV");
-    sandbox_set_global(L, "KEYS");
+    vm_set_field(L, e->globals, e->args_name, vm_at(L, -1));
+    vm_set_field(L, e->globals, e->keys_name, vm_at(L, -2));
+    lua_pop(L, 2);
     lua_call(L, 0, 1);
     return 1;
 }
@@ -329,8 +345,12 @@ void engine_run(struct engine *e, int script, const struct script_input *in)
     engine_limit_memory(e, in->memory_limit);
     e->result_max = e->limit;
     engine_watch(e, true);
+    enum { LARGE = 64 * 1024 };
     struct run r = { script, in };
+    size_t before = e->bytes;
     int failed = engine_protect(e, run_script, &r, 0);
+    if (e->bytes > before + LARGE)
+        e->collections_owed = COLLECTIONS_TO_FREE;
     if (failed)
         end_failed_run(e, failed, in->name);
     else
@@ -341,7 +361,8 @@ static int collect_some(lua_State *L, void *ctx)
 {
     enum { STEP = 50 };
     (void)ctx;
-    lua_gc(L, LUA_GCSTEP, STEP);
+    if (lua_gc(L, LUA_GCSTEP, STEP) && engine_of(L)->collections_owed)
+        engine_of(L)->collections_owed--;
     return 0;
 }
 
@@ -351,7 +372,8 @@ void engine_reply(struct engine *e, struct writer *w)
     script_write_value(e, w, e->resp == 3);
     /* Lua collects when its memory has doubled; this is for what a large script left to many small ones. */
     enum { RUNS_PER_STEP = 64 };
-    if (++e->runs % RUNS_PER_STEP == 0) {
+    bool stopped = e->L->global->gc_threshold > ENGINE_NO_LIMIT; /* by collectgarbage('stop'); a step restarts it */
+    if (++e->runs % RUNS_PER_STEP == 0 && (e->collections_owed || stopped || e->L->global->gc_pause != LUAI_GCPAUSE)) {
         (void)engine_protect(e, collect_some, NULL, 0);
         lua_pop(e->L, 1);
     }

@@ -62,9 +62,10 @@ int guards_load(lua_State *L, struct bytes text, const char *name)
         return LUA_ERRSYNTAX;
     }
     struct chunk c = { .text = text };
+    size_t threshold = L->global->gc_threshold; /* LUA_GCRESTART would begin a collection for each chunk */
     lua_gc(L, LUA_GCSTOP, 0);
     int failed = lua_load(L, read_chunk, &c, name);
-    lua_gc(L, LUA_GCRESTART, 0);
+    L->global->gc_threshold = threshold;
     return failed;
 }
 
@@ -280,9 +281,10 @@ static size_t decoded_bytes(const char *text, size_t n)
     return bytes;
 }
 
+enum { EXPANSION_MAX = 64 }; /* bytes of Lua values per byte of text */
+
 static int safe_decode(lua_State *L)
 {
-    enum { EXPANSION_MAX = 64 }; /* bytes of Lua values per byte of text */
     struct engine *e = engine_of(L);
     if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
         return go_on(L);
@@ -297,24 +299,62 @@ static int safe_decode(lua_State *L)
     return needed > engine_room(e) ? engine_exceed_limit(L) : go_on_past_limit(L);
 }
 
-static void guard_json(lua_State *L);
+static int fast_encode(lua_State *L)
+{
+    return lua_gettop(L) == 1 && engine_of(L)->json_is_usual && json_try_encode(L) ? 1 : safe_encode(L);
+}
+
+static int fast_decode(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    bool fits = lua_gettop(L) == 1 && lua_type(L, 1) == LUA_TSTRING &&
+                !may_reach_limit(e, vm_at(L, 1)->string->n * EXPANSION_MAX);
+    return fits && e->json_is_usual && json_try_decode(L) ? 1 : safe_decode(L);
+}
+
+/* Stands in front of a setting that json_lib.c depends on. Without arguments, it only reports the value. */
+static int change_setting(lua_State *L)
+{
+    if (lua_gettop(L) == 0)
+        return go_on(L);
+    engine_of(L)->json_is_usual = false;
+    int results = go_on(L);
+    engine_of(L)->json_is_usual = json_settings_are_usual(L, lua_upvalueindex(INFORMER));
+    return results;
+}
+
+/* The table on top is `cjson` itself. Those from cjson.new() have their own settings and always use the library. */
+static void speed_up_json(lua_State *L)
+{
+    static const char *const settings[] = { "encode_number_precision", "encode_max_depth", "decode_max_depth" };
+    for (size_t i = 0; i < sizeof(settings) / sizeof(*settings); i++) {
+        guard(L, settings[i], change_setting);
+        lua_getfield(L, -1, settings[i]);
+        lua_pushvalue(L, -2);
+        lua_setupvalue(L, -2, INFORMER);
+        lua_pop(L, 1);
+    }
+    engine_of(L)->json_is_usual = json_settings_are_usual(L, lua_gettop(L));
+}
+
+static void guard_json(lua_State *L, lua_CFunction encode, lua_CFunction decode);
 
 static int safe_new(lua_State *L)
 {
     int n = go_on(L);
-    guard_json(L);
+    guard_json(L, safe_encode, safe_decode);
     return n;
 }
 
 /* The table on top: the library, or one that it made. */
-static void guard_json(lua_State *L)
+static void guard_json(lua_State *L, lua_CFunction encode, lua_CFunction decode)
 {
-    guard(L, "encode", safe_encode);
+    guard(L, "encode", encode);
     lua_getfield(L, -1, "encode");
     lua_getfield(L, -2, "encode_sparse_array");
     lua_setupvalue(L, -2, INFORMER);
     lua_pop(L, 1);
-    guard(L, "decode", safe_decode);
+    guard(L, "decode", decode);
     guard(L, "new", safe_new);
 }
 
@@ -329,6 +369,7 @@ void guards_install(lua_State *L)
     lua_getfield(L, -1, "bit");
     guard(L, "tohex", safe_tohex);
     lua_getfield(L, -2, "cjson");
-    guard_json(L);
+    guard_json(L, fast_encode, fast_decode);
+    speed_up_json(L);
     lua_pop(L, 3);
 }

@@ -9,13 +9,23 @@
  *   debugger.c   stops scripts (with debugger_inner.h)
  *   redis_lib.c  redis.*
  *   struct_lib.c, msgpack_lib.c   struct.*, cmsgpack.*
+ *   json_lib.c   the common cases of cjson.*
+ *   vm_*.c       faster replacements of Lua's internals
  *   values.c     replies to values and back */
 #pragma once
 
-#include <lauxlib.h>
-#include <lua.h>
-
 #include "server/script/engine.h"
+#include "server/script/values.h"
+#include "server/script/vm_api.h"
+
+enum { BLOCK_STEP = 16, BLOCK_CLASSES = 40 };
+
+/* Free blocks, in a list for each size class (vm_memory.c). */
+struct block_cache {
+    void *first[BLOCK_CLASSES];
+    size_t bytes;
+    unsigned next_victim;
+};
 
 struct engine {
     lua_State *L;
@@ -27,6 +37,12 @@ struct engine {
     struct debugger *debugger; /* of the script that runs; NULL: none */
     int resp;     /* of replies to the script that runs: redis.setresp */
     struct buf scratch; /* of a library function, which an error may end anywhere: nothing is lost */
+    bool json_is_usual; /* the settings of `cjson` allow json_lib.c to be used */
+    int collections_owed; /* to free what a large script or a dropped one has left */
+    /* The registry keeps these alive. */
+    struct vm_table *globals; /* the real ones */
+    struct vm_string *keys_name, *args_name, *fields[SCRIPT_FIELDS];
+    struct block_cache blocks;
     /* Memory, in bytes (watch.c) */
     size_t limit;      /* or ENGINE_NO_LIMIT */
     size_t live;       /* left by the last full collection */
@@ -44,9 +60,7 @@ struct engine {
 
 static inline struct engine *engine_of(lua_State *L)
 {
-    void *e;
-    (void)lua_getallocf(L, &e);
-    return e;
+    return L->global->allocate_ctx;
 }
 
 /* ---- engine.c ---- */
@@ -57,9 +71,14 @@ enum engine_constant { /* by number in the registry, from 1 on without a gap */
     CONSTANT_RUN_TASK,
     CONSTANT_INDEX,     /* "__index" */
     CONSTANT_NO_MEMORY, /* {err = ...} */
+    CONSTANT_KEYS,      /* "KEYS" */
+    CONSTANT_ARGV,      /* "ARGV" */
     CONSTANT_FIELDS,    /* names, as in enum script_field (values.h) */
 };
-void engine_push_constant(lua_State *, enum engine_constant);
+static inline void engine_push_constant(lua_State *L, enum engine_constant which)
+{
+    lua_rawgeti(L, LUA_REGISTRYINDEX, which);
+}
 /* Runs the task with the `args` values on top of the stack, which it takes. Pushes its result (nil: none) and returns
  * 0, or pushes the error and returns Lua's code. */
 typedef int engine_task(lua_State *, void *ctx);
@@ -70,7 +89,7 @@ const char *engine_asks(struct engine *); /* library.c: why the loading of a lib
 
 /* ---- watch.c ---- */
 #define ENGINE_NO_LIMIT (SIZE_MAX / 4)
-void *engine_reallocate(void *engine, void *p, size_t old, size_t n); /* Lua's allocator */
+bool engine_may_grow(struct engine *, size_t more); /* for an allocation that passes `check_at` */
 void engine_limit_memory(struct engine *, size_t limit); /* 0: no limit */
 size_t engine_room(const struct engine *); /* bytes left below the limit */
 void engine_collect(lua_State *);          /* runs a full garbage collection */
@@ -92,7 +111,16 @@ static inline void engine_work(struct engine *e, lua_State *L, size_t steps)
         engine_check(L);
 }
 
+/* ---- vm_memory.c ---- */
+void engine_drop_cached_blocks(struct engine *);
+
+/* ---- json_lib.c: each converts the first argument and pushes the result, or returns false ---- */
+bool json_try_encode(lua_State *);
+bool json_try_decode(lua_State *);
+bool json_settings_are_usual(lua_State *, int library); /* `library` is the stack position of a cjson table */
+
 /* ---- replacements of standard functions: installed when the libraries are open but not yet protected ---- */
+void base_lib_install(lua_State *);
 void coroutine_lib_install(lua_State *);
 void string_lib_install(lua_State *);
 void table_lib_install(lua_State *);
@@ -107,7 +135,6 @@ void sandbox_set_version(lua_State *); /* in the `redis` that scripts have */
 void sandbox_refuse_unknown(lua_State *); /* a name that is not in the table on top is an error */
 /* The value on top, a table, is replaced by one that shows the same and takes nothing. */
 void sandbox_protect(lua_State *);
-void sandbox_set_global(lua_State *, const char *name); /* takes the value on top; scripts cannot */
 
 /* ---- guards.c ---- */
 void guards_install(lua_State *); /* once the libraries are open and nothing is protected yet */

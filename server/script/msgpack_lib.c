@@ -1,8 +1,6 @@
 /* The library `cmsgpack` of scripts: Lua values as MessagePack and back. Format:
  * https://github.com/msgpack/msgpack/blob/master/spec.md; which Lua value becomes what:
  * https://redis.io/docs/latest/develop/interact/programmability/lua-api (cmsgpack library). */
-#include <math.h>
-
 #include "server/script/inner.h"
 #include "server/script/values.h"
 
@@ -10,12 +8,15 @@ enum { NESTING_MAX = 16 }; /* tables deeper than that become nil */
 
 /* ---- packing ---- */
 
-static void put_number(struct buf *out, int tag, uint64_t v, int bytes)
+static inline void put_number(struct buf *out, int tag, uint64_t v, int bytes)
 {
-    char raw[9] = { (char)tag };
-    for (int i = 0; i < bytes; i++)
-        raw[1 + i] = (char)(v >> (8 * (bytes - 1 - i)));
-    (void)buf_append(out, bytes_of(raw, (size_t)bytes + 1));
+    if (out->cap - out->n <= sizeof(v))
+        (void)buf_reserve(out, 1 + sizeof(v));
+    char *to = out->p + out->n;
+    out->n += (size_t)bytes + 1;
+    *to++ = (char)tag;
+    while (bytes-- > 0)
+        *to++ = (char)(v >> (8 * bytes));
 }
 
 /* The tags of a kind: with the length in them, and of lengths of 1, 2 and 4 bytes (0: there is none). */
@@ -81,7 +82,8 @@ static struct table_shape shape_of(lua_State *L)
     for (lua_pushnil(L); lua_next(L, -2); s.n++) {
         lua_pop(L, 1);
         double key = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
-        s.array = s.array && key >= 1 && key == floor(key);
+        int position;
+        s.array = s.array && vm_is_position(key, &position);
         max = key > max ? key : max;
     }
     s.array = s.array && max == (double)s.n;
@@ -143,7 +145,7 @@ static void put_top(struct packer *k, int depth)
         put_number(out, FALSE + lua_toboolean(L, -1), 0, 0);
     } else if (type == LUA_TNUMBER) {
         double v = lua_tonumber(L, -1);
-        if (v == floor(v) && v >= -0x1p63 && v < 0x1p63)
+        if (v >= -0x1p63 && v < 0x1p63 && v == (double)(int64_t)v)
             put_integer(out, (int64_t)v);
         else
             put_double(out, v);

@@ -41,11 +41,18 @@ static const char *take_arguments(lua_State *L, int argc, struct arguments *a)
     a->numbers = a->few_numbers;
     if (argc > ARGS_ON_STACK) {
         a->argv = lua_newuserdata(L, (size_t)argc * sizeof(*a->argv));
-        a->numbers = lua_newuserdata(L, (size_t)argc * sizeof(*a->numbers));
+        size_t numbers = 0;
+        for (int i = 0; i < argc; i++)
+            numbers += L->base[i].type == LUA_TNUMBER;
+        if (numbers > ARGS_ON_STACK)
+            a->numbers = lua_newuserdata(L, numbers * sizeof(*a->numbers));
     }
-    for (int i = 0; i < argc; i++)
-        if (!script_argument(L, i + 1, a->numbers[i], &a->argv[i]))
+    for (int i = 0; i < argc; i++) {
+        if (L->base[i].type == LUA_TSTRING)
+            a->argv[i] = vm_text(L->base[i].string);
+        else if (!script_argument(L, i + 1, *a->numbers++, &a->argv[i]))
             return "ERR Lua redis lib command arguments must be strings or integers";
+    }
     return NULL;
 }
 
@@ -80,13 +87,7 @@ static int redis_pcall(lua_State *L)
 
 static bool is_error(lua_State *L)
 {
-    if (!lua_istable(L, -1))
-        return false;
-    lua_pushliteral(L, "err");
-    lua_rawget(L, -2);
-    bool is = !lua_isnil(L, -1);
-    lua_pop(L, 1);
-    return is;
+    return lua_istable(L, -1) && vm_get_field(vm_at(L, -1)->table, engine_of(L)->fields[FIELD_ERR])->type != LUA_TNIL;
 }
 
 static int redis_call(lua_State *L)

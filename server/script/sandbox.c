@@ -36,10 +36,11 @@ static int no_such_global(lua_State *L)
 }
 
 /* Pushes the table behind a front; false and nothing: it is none. */
-static bool push_behind(lua_State *L, int index)
+static inline bool push_behind(lua_State *L, int index)
 {
-    if (!lua_istable(L, index) || !lua_getmetatable(L, index))
+    if (!lua_istable(L, index) || !(vm_at(L, index)->table->marked & VM_PROXY))
         return false;
+    (void)lua_getmetatable(L, index);
     lua_pushlightuserdata(L, (void *)&real_key);
     lua_rawget(L, -2);
     lua_remove(L, -2);
@@ -54,15 +55,18 @@ void sandbox_protect(lua_State *L)
     luaL_checkstack(L, 6, "protect");
     int real = lua_gettop(L);
     lua_newtable(L); /* the front */
-    lua_newtable(L); /* its metatable */
+    lua_createtable(L, 1, 3); /* its metatable */
     lua_pushlightuserdata(L, (void *)&real_key);
     lua_pushvalue(L, real);
     lua_rawset(L, -3);
     lua_pushvalue(L, real);
     lua_setfield(L, -2, "__index");
+    lua_pushvalue(L, real);
+    lua_rawseti(L, -2, 1); /* see VM_PROXY */
     lua_pushcfunction(L, refuse_write);
     lua_setfield(L, -2, "__newindex");
     lua_setmetatable(L, -2);
+    vm_at(L, -1)->table->marked |= VM_PROXY;
     lua_replace(L, real);
 }
 
@@ -88,7 +92,7 @@ static int safe_next(lua_State *L)
 static int safe_pairs(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushcfunction(L, safe_next);
+    lua_pushvalue(L, lua_upvalueindex(1));
     lua_pushvalue(L, 1);
     lua_pushnil(L);
     return 3;
@@ -121,7 +125,7 @@ static int safe_change(lua_State *L)
 {
     if (push_behind(L, 1))
         return refuse_raw(L);
-    return lua_tocfunction(L, lua_upvalueindex(1))(L);
+    return vm_at(L, lua_upvalueindex(1))->closure->function(L);
 }
 
 static void guard_changes(lua_State *L)
@@ -227,7 +231,6 @@ static void replace_chance(lua_State *L)
 
 static const luaL_Reg replaced[] = {
     { "next", safe_next },
-    { "pairs", safe_pairs },
     { "rawget", safe_rawget },
     { "rawset", safe_rawset },
     { "setmetatable", safe_setmetatable },
@@ -296,7 +299,11 @@ static void open_libraries(lua_State *L)
     }
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     luaL_register(L, NULL, replaced);
+    lua_pushcfunction(L, safe_next);
+    lua_pushcclosure(L, safe_pairs, 1);
+    lua_setfield(L, -2, "pairs");
     lua_pop(L, 1);
+    base_lib_install(L);
     coroutine_lib_install(L);
     string_lib_install(L);
     table_lib_install(L);
@@ -364,6 +371,8 @@ void sandbox_restrict(lua_State *L)
     engine_push_constant(L, CONSTANT_INDEX);
     lua_pushvalue(L, -3);
     lua_rawset(L, -3);
+    lua_pushvalue(L, -2);
+    lua_rawseti(L, -2, 1);
     lua_pop(L, 2);
 }
 
@@ -373,10 +382,11 @@ static void protect_globals(lua_State *L)
     lua_pushlightuserdata(L, (void *)&globals_key);
     lua_pushvalue(L, -2);
     lua_rawset(L, LUA_REGISTRYINDEX);
+    engine_of(L)->globals = vm_at(L, -1)->table;
     sandbox_refuse_unknown(L);
     sandbox_protect(L);
     lua_pushvalue(L, -1);
-    sandbox_set_global(L, "_G");
+    lua_setglobal(L, "_G");
     lua_replace(L, LUA_GLOBALSINDEX);
 }
 
@@ -386,14 +396,4 @@ void sandbox_open(lua_State *L)
     protect_libraries(L);
     protect_globals(L);
     ASSERT(lua_gettop(L) == 0);
-}
-
-void sandbox_set_global(lua_State *L, const char *name)
-{
-    push_globals(L);
-    lua_insert(L, -2);
-    lua_pushstring(L, name);
-    lua_insert(L, -2);
-    lua_rawset(L, -3);
-    lua_pop(L, 1);
 }

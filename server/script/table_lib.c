@@ -3,6 +3,7 @@
  *
  * The sort is not stable and comparison functions can have side effects, so it makes the same comparisons in the same
  * order as Lua 5.1 does. */
+#include <locale.h>
 #include <lualib.h>
 
 #include "server/script/inner.h"
@@ -12,7 +13,7 @@ enum { TABLE = 1, ORDER = 2 }; /* stack positions of the arguments */
 static int checked_length(lua_State *L)
 {
     luaL_checktype(L, TABLE, LUA_TTABLE);
-    return (int)lua_objlen(L, TABLE);
+    return luaH_getn(vm_at(L, TABLE)->table);
 }
 
 static void copy_element(struct engine *e, lua_State *L, int from, int to)
@@ -56,15 +57,25 @@ struct sort {
     lua_State *L;
     struct engine *engine;
     bool has_order; /* the script passed a comparison function */
+    bool bytewise;  /* the locale orders strings by their bytes */
 };
 
+VM_INLINE bool is_less(const struct sort *s, const struct vm_value *a, const struct vm_value *b)
+{
+    if (a->type == LUA_TNUMBER && b->type == LUA_TNUMBER)
+        return a->number < b->number;
+    if (a->type == LUA_TSTRING && b->type == LUA_TSTRING && s->bytewise)
+        return bytes_cmp(vm_text(a->string), vm_text(b->string)) < 0;
+    return luaV_lessthan(s->L, a, b);
+}
+
 /* `a` and `b` are negative stack positions. */
-static bool less(const struct sort *s, int a, int b)
+VM_INLINE bool less(const struct sort *s, int a, int b)
 {
     lua_State *L = s->L;
     engine_work(s->engine, L, 1);
     if (!s->has_order)
-        return lua_lessthan(L, a, b);
+        return is_less(s, vm_at(L, a), vm_at(L, b));
     lua_pushvalue(L, ORDER);
     lua_pushvalue(L, a - 1);
     lua_pushvalue(L, b - 2);
@@ -75,7 +86,7 @@ static bool less(const struct sort *s, int a, int b)
 }
 
 /* Pops the top value into element `top`, and the one below it into element `below`. */
-static void store_two(lua_State *L, int top, int below)
+VM_INLINE void store_two(lua_State *L, int top, int below)
 {
     lua_rawseti(L, TABLE, top);
     lua_rawseti(L, TABLE, below);
@@ -163,7 +174,9 @@ static int table_sort(lua_State *L)
 {
     enum { OVERRUN = 3 }; /* an invalid comparison function moves the indexes this far past the end */
     int n = checked_length(L);
-    struct sort s = { L, engine_of(L), !lua_isnoneornil(L, ORDER) };
+    const char *locale = setlocale(LC_COLLATE, NULL);
+    bool bytewise = strcmp(locale, "C") == 0 || strncmp(locale, "C.", 2) == 0;
+    struct sort s = { L, engine_of(L), !lua_isnoneornil(L, ORDER), bytewise };
     luaL_argcheck(L, n <= INT32_MAX - OVERRUN, TABLE, "array too big");
     if (s.has_order)
         luaL_checktype(L, ORDER, LUA_TFUNCTION);

@@ -16,11 +16,12 @@ const char *const script_field_names[SCRIPT_FIELDS] = {
 
 /* ---- RESP to Lua ---- */
 
-static void push_field(lua_State *L, const char *name, struct bytes text)
+static void push_field(lua_State *L, enum script_field name, struct bytes text)
 {
     lua_createtable(L, 0, 1);
     lua_pushlstring(L, text.p, text.n);
-    lua_setfield(L, -2, name);
+    vm_set_field(L, vm_at(L, -2)->table, engine_of(L)->fields[name], vm_at(L, -1));
+    lua_pop(L, 1);
 }
 
 static void push_double(lua_State *L, struct bytes text)
@@ -49,9 +50,9 @@ static void push_scalar(lua_State *L, const struct resp_token *t)
 {
     switch (t->kind) {
     case ':': lua_pushnumber(L, (lua_Number)t->n); break;
-    case '+': push_field(L, "ok", t->text); break;
-    case '-': push_field(L, "err", t->text); break;
-    case '(': push_field(L, "big_number", t->text); break;
+    case '+': push_field(L, FIELD_OK, t->text); break;
+    case '-': push_field(L, FIELD_ERR, t->text); break;
+    case '(': push_field(L, FIELD_BIG_NUMBER, t->text); break;
     case ',': push_double(L, t->text); break;
     case '=': push_verbatim(L, t->text); break;
     case '#': lua_pushboolean(L, t->text.p[0] == 't'); break;
@@ -68,10 +69,44 @@ static void push_null(lua_State *L, const struct resp_token *t)
         lua_pushboolean(L, 0);
 }
 
-static struct bytes push_value(lua_State *L, struct bytes in);
+static struct bytes push_any(lua_State *L, struct bytes in);
+
+/* Reads a line with a small number that is not negative. Returns the length of the line, or 0 for any other line. */
+VM_INLINE size_t read_count(struct bytes in, size_t *ret)
+{
+    enum { LINE_BYTES_MAX = 18 };
+    size_t n = 0, at = 1, end = in.n < LINE_BYTES_MAX ? in.n : LINE_BYTES_MAX;
+    for (; at < end && in.p[at] >= '0' && in.p[at] <= '9'; at++)
+        n = n * 10 + (size_t)(in.p[at] - '0');
+    *ret = n;
+    return at > 1 && at + 2 <= end && in.p[at] == '\r' ? at + 2 : 0;
+}
+
+static struct bytes push_array(lua_State *L, struct bytes in, int64_t n);
+
+/* Pushes the first value of `in` and returns the rest. The most common kinds do not need the general reader. */
+VM_INLINE struct bytes push_value(lua_State *L, struct bytes in)
+{
+    size_t n, used = read_count(in, &n);
+    if (used && in.p[0] == '$' && used + n + 2 <= in.n) {
+        lua_pushlstring(L, in.p + used, n);
+        return bytes_of(in.p + used + n + 2, in.n - used - n - 2);
+    }
+    if (used && in.p[0] == '*' && n < in.n && n <= INT32_MAX)
+        return push_array(L, bytes_of(in.p + used, in.n - used), (int64_t)n);
+    if (used && in.p[0] == ':') {
+        lua_pushnumber(L, (lua_Number)(int64_t)n);
+        return bytes_of(in.p + used, in.n - used);
+    }
+    if (!bytes_eq(in, BYTES("+OK\r\n")))
+        return push_any(L, in);
+    push_field(L, FIELD_OK, BYTES("OK"));
+    return BYTES("");
+}
 
 static struct bytes push_array(lua_State *L, struct bytes in, int64_t n)
 {
+    luaL_checkstack(L, 4, "a reply");
     lua_createtable(L, (int)n, 0);
     for (int i = 1; i <= n; i++) {
         in = push_value(L, in);
@@ -97,8 +132,8 @@ static struct bytes push_named(lua_State *L, struct bytes in, int64_t n, const c
     return in;
 }
 
-/* Pushes the first value of `in`, returns what is behind it. Replies of commands nest a few levels. */
-static struct bytes push_value(lua_State *L, struct bytes in)
+/* Replies of commands nest a few levels. */
+static struct bytes push_any(lua_State *L, struct bytes in)
 {
     struct resp_token t;
     if (resp_read_own(in, &t) != RESP_READ_TOKEN)
@@ -149,6 +184,26 @@ struct out {
 
 static void write_top(struct out *o);
 
+/* As a C cast does it on this machine: what does not fit is the smallest number. */
+static int64_t whole(double v)
+{
+    return v >= -9223372036854775808.0 && v < 9223372036854775808.0 ? (int64_t)v : INT64_MIN;
+}
+
+static inline void write_scalar(const struct out *o, const struct vm_value *v)
+{
+    if (v->type == LUA_TSTRING)
+        resp_bulk(o->w, vm_text(v->string));
+    else if (v->type == LUA_TNUMBER)
+        resp_int(o->w, whole(v->number));
+    else if (v->type == LUA_TBOOLEAN && o->resp3)
+        resp_bool(o->w, v->boolean);
+    else if (v->type == LUA_TBOOLEAN && v->boolean)
+        resp_int(o->w, 1);
+    else
+        resp_null(o->w);
+}
+
 static bool wants_more(const struct out *o)
 {
     return !o->ended && !o->w->muted;
@@ -157,12 +212,10 @@ static bool wants_more(const struct out *o)
 /* The field on the stack, if it has the type; else nothing. */
 static bool take_field(lua_State *L, enum script_field name, int type)
 {
-    engine_push_constant(L, CONSTANT_FIELDS + name);
-    lua_rawget(L, -2);
-    if (lua_type(L, -1) == type)
-        return true;
-    lua_pop(L, 1);
-    return false;
+    const struct vm_value *v = vm_get_field(vm_at(L, -1)->table, engine_of(L)->fields[name]);
+    if (v->type == type)
+        vm_push(L, v);
+    return v->type == type;
 }
 
 /* Counts the string against the limit. */
@@ -198,8 +251,30 @@ static void write_pairs(struct out *o, bool values)
         resp_later_set(o->w, m, n);
 }
 
+/* Writes an array without tables in it that is within the limit, so its length is known. False: it is another. */
+static bool write_flat_array(struct out *o)
+{
+    struct vm_table *t = vm_at(o->L, -1)->table;
+    int64_t bytes = 0;
+    int n = 0;
+    for (const struct vm_value *v; (v = vm_get_element(t, n + 1))->type != LUA_TNIL; n++) {
+        if (v->type == LUA_TTABLE)
+            return false;
+        bytes += SCRIPT_VALUE_BYTES + (v->type == LUA_TSTRING ? (int64_t)v->string->n : 0);
+    }
+    if (bytes > o->left || !wants_more(o))
+        return false;
+    o->left -= bytes;
+    resp_array(o->w, n);
+    for (int i = 1; i <= n && wants_more(o); i++)
+        write_scalar(o, vm_get_element(t, i));
+    return true;
+}
+
 static void write_array(struct out *o)
 {
+    if (write_flat_array(o))
+        return;
     struct writer_mark m = resp_later(o->w);
     int n = 0;
     for (;; n++) {
@@ -304,12 +379,6 @@ static void write_table(struct out *o)
     o->depth--;
 }
 
-/* As a C cast does it on this machine: what does not fit is the smallest number. */
-static int64_t whole(double v)
-{
-    return v >= -9223372036854775808.0 && v < 9223372036854775808.0 ? (int64_t)v : INT64_MIN;
-}
-
 static void write_top(struct out *o)
 {
     lua_State *L = o->L;
@@ -319,20 +388,12 @@ static void write_top(struct out *o)
         lua_pop(L, 1);
         return;
     }
-    switch (lua_type(L, -1)) {
-    case LUA_TSTRING: resp_bulk(o->w, top_text(o)); break;
-    case LUA_TNUMBER: resp_int(o->w, whole(lua_tonumber(L, -1))); break;
-    case LUA_TTABLE: write_table(o); break;
-    case LUA_TBOOLEAN:
-        if (o->resp3)
-            resp_bool(o->w, lua_toboolean(L, -1));
-        else if (lua_toboolean(L, -1))
-            resp_int(o->w, 1);
-        else
-            resp_null(o->w);
-        break;
-    default: resp_null(o->w); break;
-    }
+    const struct vm_value *v = vm_at(L, -1);
+    o->left -= v->type == LUA_TSTRING ? (int64_t)v->string->n : 0;
+    if (v->type == LUA_TTABLE)
+        write_table(o);
+    else
+        write_scalar(o, v);
     lua_pop(L, 1);
 }
 

@@ -9,7 +9,6 @@
  *
  * Lua 5.1 cannot collect garbage while it allocates. The allocator therefore requests a full collection, through the
  * same interrupt, when half of the remaining memory has been used. */
-#include "common/alloc.h"
 #include "server/script/inner.h"
 
 enum { WORK_PER_CHECK = 100000 };
@@ -46,31 +45,13 @@ size_t engine_room(const struct engine *e)
     return e->bytes < e->limit ? e->limit - e->bytes : 0;
 }
 
-static __attribute__((noinline)) bool may_grow(struct engine *e, size_t more)
+bool engine_may_grow(struct engine *e, size_t more)
 {
     engine_interrupt(e);
     if (more <= engine_room(e) || e->limit_waived)
         return true;
     e->over_limit = true;
     return false;
-}
-
-/* NULL is an error that the script gets. Lua does not expect that when a block shrinks, so the block then stays. */
-void *engine_reallocate(void *ctx, void *p, size_t old, size_t n)
-{
-    struct engine *e = ctx;
-    if (n == 0) {
-        mem_free(p);
-        e->bytes -= old;
-        return NULL;
-    }
-    if (__builtin_expect(e->bytes - old + n > e->check_at, 0) && n > old && !may_grow(e, n - old))
-        return NULL;
-    void *q = mem_try_realloc(p, n);
-    if (!q && n > old)
-        return NULL;
-    e->bytes += n - old;
-    return q ? q : p;
 }
 
 int engine_exceed_limit(lua_State *L)

@@ -7,6 +7,7 @@
 
 #include "common/alloc.h"
 #include "common/resp/read.h"
+#include "server/script/inner.h"
 
 struct server {
     struct engine *engine;
@@ -171,7 +172,51 @@ Test(engine, memory_is_counted_and_given_back)
     cr_expect(engine_memory(s->engine) > before + 1000000);
     for (int i = 0; i < 50000; i++)
         expect_reply(s, "return 1", ":1\r\n");
-    cr_expect(engine_memory(s->engine) < 2 * before, "%zu", engine_memory(s->engine));
+    cr_expect(engine_memory(s->engine) < before + 400000, "%zu", engine_memory(s->engine));
+    engine_free(s->engine);
+}
+
+static size_t longest_string_chain(const struct engine *e)
+{
+    const struct vm_global *g = e->L->global;
+    size_t longest = 0;
+    for (int i = 0; i < g->buckets_n; i++) {
+        size_t n = 0;
+        for (const struct vm_object *o = g->strings[i]; o; o = o->next)
+            n++;
+        longest = n > longest ? n : longest;
+    }
+    return longest;
+}
+
+/* Creating a string takes one comparison for each string in its chain. */
+Test(engine, similar_strings_do_not_share_a_hash_chain)
+{
+    static const int lengths[] = { 40, 100, 128, 300, 2000 };
+    for (size_t i = 0; i < sizeof(lengths) / sizeof(*lengths); i++) {
+        struct server *s = open_server();
+        char script[300];
+        snprintf(script, sizeof(script),
+                 "collectgarbage('stop') local rest = ('x'):rep(%d - 5) for i = 0, 4999 do "
+                 "local s = string.char(i %% 71) .. 'x' .. string.char(i / 71 - i / 71 %% 1) .. 'xx' .. rest end",
+                 lengths[i]);
+        expect_reply(s, script, "$-1\r\n");
+        cr_expect_geq(s->engine->L->global->strings_n, 5000);
+        cr_expect_leq(longest_string_chain(s->engine), 16, "length %d", lengths[i]);
+        engine_free(s->engine);
+    }
+}
+
+Test(engine, objects_stored_in_old_ones_survive_incremental_collection, .timeout = 60)
+{
+    struct server *s = open_server();
+    expect_reply(s,
+                 "local fields, list, last, ballast = {}, {}, nil, {} for i = 1, 2e4 do ballast[i] = {} end "
+                 "local function keep(v) local old = last last = v return old end "
+                 "for i = 1, 1e5 do fields['k' .. i] = true list[i] = {{'v' .. i}} local old = keep({i}) "
+                 "  assert(i == 1 or old[1] == i - 1) end "
+                 "for i = 1, 1e5 do assert(fields['k' .. i] and list[i][1][1] == 'v' .. i) end return 1",
+                 ":1\r\n");
     engine_free(s->engine);
 }
 

@@ -1,7 +1,10 @@
-/* The engine replaces some standard functions so that it can interrupt them. Each program here logs the results and
- * errors of seeded random calls, and must log the same in the engine and in an unmodified Lua 5.1. */
+/* The engine replaces some standard functions and internals of Lua, so that they are faster or can be interrupted. Each
+ * program here logs the results and errors of seeded random calls, and must log the same in the engine and in an
+ * unmodified Lua 5.1. */
 #include <criterion/criterion.h>
 #include <lauxlib.h>
+#include <lua5.1/lua-bitop.h>
+#include <lua5.1/lua-cjson.h>
 #include <lualib.h>
 
 #include "server/script/engine.h"
@@ -40,6 +43,10 @@ static void compare(const char *body)
     struct buf program = program_of(body), error = BUF_INIT(BUF_UNLIMITED);
     lua_State *L = luaL_newstate();
     luaL_openlibs(L);
+    cr_assert_eq(lua_cpcall(L, luaopen_bit, NULL), 0);
+    lua_pushcfunction(L, luaopen_cjson);
+    lua_call(L, 0, 1);
+    lua_setglobal(L, "cjson");
     int failed = luaL_loadbuffer(L, program.p, program.n, "@user_script") || lua_pcall(L, 0, 1, 0);
     cr_assert(!failed, "%s", lua_tostring(L, -1));
     struct writer_buf want, got;
@@ -116,4 +123,123 @@ Test(standard_libs, coroutines_and_error_handlers_behave_as_in_lua)
             "log(xpcall(function() return 1, nil end, error)) log(xpcall(error, error)) log(xpcall(error, 1)) "
             "log(xpcall(function() error('x') end, function(...) return select('#', ...) .. ..., 2 end)) "
             "log(xpcall(nil, function(e) return e end)) log(xpcall(error, function() end)) log(pcall(xpcall, 1))");
+}
+
+Test(standard_libs, random_programs_run_as_in_lua, .timeout = 120)
+{
+    compare(
+        "local expression, block "
+        "local atoms = {'a', 'b', 'c', 'u', 't', 'o', '1', '2', '3', '0', '-2.5', '\"7\"', '\"x\"', 'nil', 'true', "
+        "  'false', 'select(2, ...)', '#t', '{}', '{...}', 't[1]', 'o.x', 'o.inherited', '(...)'} "
+        "local forms = {'(E+E)', '(E- E)', '(E*E)', '(E/E)', '(E%E)', '(E^E)', '(- E)', '(not E)', '#(E)', "
+        "  '(E .. E)', '(E .. E .. E)', '(E==E)', '(E~=E)', '(E<E)', '(E<=E)', '(E>E)', '(E and E)', '(E or E)', "
+        "  'f(E)', 'f(E, E, E)', 'v(E, E)', 'o:m(E)', 'o(E)', '(E)[E]', '{E, k = E, [E] = E, v(E)}', '(E):len()', "
+        "  '(function(p) u = p return a, p end)(E)'} "
+        "local statements = {'a = E', 'b, c = E', 'u = E', 't[E] = E', 'o.x = E', 'o[E] = E', 'note(E, E)', "
+        "  'local a, b = E note(a, b)', 'if E then B else B end', 'for i = E, 2 do note(i) B break end', "
+        "  'for i = 3, \"1\", -1 do t.f = function() return i end B end', 'for k, x in ipairs{E, E} do B end', "
+        "  'repeat local z = E t.f = function() return z end until true', 'do return E end', 'note(pcall(f, E))', "
+        "  'do return f(E) end', 'note(coroutine.wrap(function(...) B coroutine.yield(E) end)(E))'} "
+        "local function expand(form, depth) return (form:gsub('[EB]', function(kind) "
+        "  return (kind == 'E' and expression or block)(depth - 1) end)) end "
+        "expression = function(depth) "
+        "  return depth > 0 and random(2) == 1 and expand(pick(forms), depth) or pick(atoms) end "
+        "block = function(depth) "
+        "  return depth > 0 and expand(pick(statements), depth) .. '; ' .. expand(pick(statements), depth) or '' end "
+        "local function note(...) local t = {...} for i = 1, select('#', ...) do "
+        "  if t[i] ~= t[i] then t[i] = 'nan' elseif type(t[i]) == 'string' then t[i] = t[i]:gsub('-nan', 'nan') "
+        "  elseif type(t[i]) == 'function' then t[i] = 'function' end end log(unpack(t, 1, select('#', ...))) end "
+        "local class = {inherited = 4, m = function(self, x) return x, self.x end} "
+        "local meta = {__index = class, __call = function(_, x) return x end} "
+        "for _, event in ipairs{'add', 'mul', 'unm', 'concat', 'lt', 'le', 'eq', 'newindex'} do "
+        "  meta['__' .. event] = function(x, y) note(event, x, y) return 5 end end "
+        "for i = 1, 6000 do "
+        "  local source = 'local note, o = ... local u, t = 1, {5, 6} local function f(x, y) return y, x end ' .. "
+        "    'local function v(...) return ... end return function(a, b, ...) local c = 2 ' .. block(3) .. ' end' "
+        "  local run = assert(loadstring(source, '=program'))(note, setmetatable({x = 1}, meta)) "
+        "  note(source, pcall(run, 3, '4', 5, 6)) "
+        "end "
+        "local function deep(n) if n == 0 then return 0 end return 1 + deep(n - 1) end "
+        "local function tail(n) if n == 0 then error('end', 2) end return tail(n - 1) end "
+        "log(pcall(deep, 15000)) log(pcall(deep, 1e6)) log(pcall(tail, 1e5)) "
+        "log(#loadstring('return {' .. ('1,'):rep(30000) .. '}')()) ");
+}
+
+Test(standard_libs, tables_have_the_same_order_and_length_as_in_lua, .timeout = 120)
+{
+    compare(
+        "local function dump(t) local all = {} for k, v in pairs(t) do all[#all + 1] = tostring(k) .. '=' .. v[1] end "
+        "  log(#t, table.concat(all, ' ')) end "
+        "collectgarbage('stop') "
+        "for i = 1, 3000 do "
+        "  local t, kinds = pick{{}, {}, {{1}, {2}, {3}}, {a = {1}, b = {2}, c = {3}}}, random(5) "
+        "  for k = 1, random(80) do "
+        "    local keys = {'k' .. random(60), #t + 1, random(40), random(9) / 2, true} "
+        "    local key = keys[kinds == 2 and 2 or random(kinds)] "
+        "    t[key] = (i % 2 == 0 or random(6) > 1) and {k .. 'v'} or nil "
+        "  end "
+        "  dump(t) "
+        "  for k, v in ipairs(t) do log(k) end "
+        "end "
+        "log(pcall(next, {}, 'a')) log(pcall(next, {1}, 2)) log(pcall(ipairs)) log(pcall(ipairs({}), {1}, '0')) "
+        "log(pcall(function() local t = {} t[nil] = 1 end)) log(pcall(function() local t = {} t[0 / 0] = 1 end)) "
+        "for i = 1, 500 do local t = {} for k = 1, 20 do t[k] = word({'a', 'b', '\\0', '\\200'}, 4) end "
+        "  table.sort(t) log(unpack(t)) end ");
+}
+
+Test(standard_libs, numbers_and_text_convert_as_in_lua, .timeout = 120)
+{
+    compare(
+        "local edges = {0, 1 / -math.huge, 0.5, 1.5, 2.5, 0.125, 0.001, 0.01, 0.1, 1e13, 1e14, 1e15, 2^52, 2^53, 2^63, "
+        "  0.99999999999999995, 9.9999999999999995, 99999999999999.5, 0.00999999999999999, 1e-300, math.huge, 0 / 0} "
+        "local formats = {'%', '%', '%', 'd', 'f', 's', '%d', '%s', '%f', '%.3f', '%05d', '%8s', '%%', '%.0f', "
+        "'%.18f', "
+        "  '0', '12', '.', '-', 'x', ' ', '\\0'} "
+        "for i = 1, 30000 do "
+        "  local x = pick{pick(edges), random(2^30) * random(2^22), random(1e6) / 2^random(30), random(1e6) / 1000, "
+        "    random(2^30) / random(2^30) * 10^(random(24) - 8), pick(edges) * (1 + (random(9) - 5) * 2^-52)} "
+        "  x = random(2) == 1 and x or -x "
+        "  log(x, 'n' .. x, math.floor(x), math.ceil(x), math.min(x, pick(edges)), math.max(x, pick(edges))) "
+        "  log(bit[pick{'band', 'bor', 'bxor', 'lshift', 'rshift'}](x, pick{random(70) - 9, -x * 3, '5'})) "
+        "  log(pcall(string.format, word(formats, 4), x, pick{x, 'text', 'a\\0b', '12', ('y'):rep(1010), {}})) "
+        "  local text = word({'0', '1', '9', '37', '9007199254740', '.', '.', '-', 'e', ' ', 'x', '\\0'}, 6) "
+        "  log(text, tonumber(text) and ('%.17g'):format(tonumber(text)), ('%.17g'):format(tonumber(tostring(x)) or "
+        "0)) "
+        "end ");
+}
+
+/* Keys of 32 bytes or more have another hash than in Lua 5.1, so their order is not compared. */
+Test(standard_libs, cjson_gives_the_same_results_as_the_library, .timeout = 120)
+{
+    compare(
+        "local function show(v) if type(v) ~= 'table' then "
+        "    return type(v) == 'number' and ('%.17g'):format(v) or v == cjson.null and 'null' or tostring(v) end "
+        "  local all, long = {}, false "
+        "  for k, x in pairs(v) do all[#all + 1] = k .. '=' .. show(x) long = long or #(k .. '') >= 32 end "
+        "  if long then table.sort(all) end "
+        "  return #v .. '{' .. table.concat(all, ' ') .. '}' end "
+        "local function text() return word({'a', 'key', '\"', '/', '\\\\', '0123456789', string.char(random(256) - "
+        "1)}, 3) end "
+        "local function value(depth) "
+        "  if depth == 0 or random(3) == 1 then "
+        "    return pick{text(), random(1000) - 9, random(1e6) / 7e3, true, false, cjson.null, random(30) > 1 or 1 / "
+        "0} end "
+        "  local t, kind = {}, random(8) "
+        "  for i = 2, random(8) do "
+        "    t[kind < 4 and i - 1 or kind < 7 and text() or pick{random(14), i - 1, 1.5, 'k'}] = value(depth - 1) end "
+        "  return t end "
+        "local pieces = {'\"', '\\\\', '\\\\u00e9', '\\\\u20AC', '\\\\ud83d', '\\\\ude00', '\\\\ud83d\\\\ude00', "
+        "'\\\\u0000', '\\\\u12', ' ', "
+        "  '\\n', '\\0', ',', ':', '[', ']', '{', '}', '0', '-', '.', 'e', 'E+2', 'x', 'nul', '12345678901234567890', "
+        "''} "
+        "local function try(v) local ok, json = pcall(cjson.encode, v) log(ok, json) "
+        "  for i = 1, 4 do local ok, v = pcall(cjson.decode, json) log(json, ok, show(v)) local at = random(#json) "
+        "    json = json:sub(1, at - 1) .. pick(pieces) .. json:sub(at + random(2) - 1) end end "
+        "for i = 1, 8000 do try(value(random(4) - 1)) end "
+        "for i = 1, 3000 do local ok, v = pcall(cjson.decode, '\"' .. word(pieces, 3) .. '\"') log(ok, v) end "
+        "local nested = {} for i = 1, 70 do nested = {nested} try(nested) end "
+        "try({[true] = 1}) try({type}) try(nil) "
+        "cjson.encode_number_precision(3) try(1 / 3) cjson.encode_number_precision(14) try(1 / 3) "
+        "cjson.decode_max_depth(2) try({{{1}}}) cjson.encode_max_depth(2) try({{{1}}}) "
+        "log(pcall(cjson.encode_max_depth, 0)) log(cjson.encode_max_depth()) ");
 }

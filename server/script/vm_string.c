@@ -1,0 +1,169 @@
+/* Interning strings, and converting between strings and numbers without printf and strtod. */
+#include <math.h>
+#include <stdio.h>
+
+#include "common/num.h"
+#include "common/xxh3.h"
+#include "server/script/vm.h"
+
+/* ---- interning ---- */
+
+/* Lua 5.1 hashes at most 32 bytes of a string, so strings that differ only in other bytes share one chain, and creating
+ * them takes quadratic time. This hash covers every byte. It also decides the order in which `pairs` visits keys, so
+ * strings that are short enough to be typical keys use Lua's formula, which gives the same order as Redis. */
+VM_INLINE uint32_t hash_string(const char *p, size_t n)
+{
+    enum { SAME_ORDER_MAX = 128 };
+    if (n > SAME_ORDER_MAX)
+        return (uint32_t)xxh3(bytes_of(p, n));
+    uint32_t h = (uint32_t)n;
+    while (n > 0)
+        h ^= (h << 5) + (h >> 2) + (unsigned char)p[--n];
+    return h;
+}
+
+/* The collector halves a sparse string table after each cycle, and the next scripts would have to grow it again. */
+void vm_resize_strings(lua_State *L, int buckets_n)
+{
+    enum { BUCKETS_KEPT = 4096 };
+    if (buckets_n > L->global->buckets_n || buckets_n >= BUCKETS_KEPT || vm_is_stock(L))
+        stock_resize_strings(L, buckets_n);
+}
+
+static struct vm_string *add_string(lua_State *L, const char *p, size_t n, uint32_t hash)
+{
+    struct vm_global *g = L->global;
+    struct vm_string *s = luaM_realloc_(L, NULL, 0, sizeof(*s) + n + 1);
+    struct vm_object **bucket = &g->strings[hash & (uint32_t)(g->buckets_n - 1)];
+    *s =
+        (struct vm_string){ .next = *bucket, .type = LUA_TSTRING, .marked = g->white & VM_WHITE, .hash = hash, .n = n };
+    if (n)
+        memcpy(s->text, p, n);
+    s->text[n] = '\0';
+    *bucket = (struct vm_object *)s;
+    if (++g->strings_n > (uint32_t)g->buckets_n && g->buckets_n < INT32_MAX / 2)
+        stock_resize_strings(L, g->buckets_n * 2);
+    return s;
+}
+
+struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)
+{
+    if (vm_is_stock(L))
+        return stock_intern(L, p, n);
+    const struct vm_global *g = L->global;
+    uint32_t hash = hash_string(p, n);
+    for (struct vm_object *o = g->strings[hash & (uint32_t)(g->buckets_n - 1)]; o; o = o->next) {
+        struct vm_string *s = (struct vm_string *)o;
+        if (s->hash != hash || !bytes_eq(vm_text(s), bytes_of(p, n)))
+            continue;
+        if (s->marked & ~g->white & VM_WHITE) /* it was garbage, but has not been freed yet */
+            s->marked ^= VM_WHITE;
+        return s;
+    }
+    return add_string(L, p, n, hash);
+}
+
+/* ---- numbers ---- */
+
+enum { DECIMALS_MAX = 18, DIGITS = 14 };
+static const uint64_t powers[DECIMALS_MAX + 1] = {
+    1,
+    10,
+    100,
+    1000,
+    10000,
+    100000,
+    1000000,
+    10000000,
+    100000000,
+    1000000000,
+    10000000000,
+    100000000000,
+    1000000000000,
+    10000000000000,
+    100000000000000,
+    1000000000000000,
+    10000000000000000,
+    100000000000000000,
+    1000000000000000000,
+};
+
+/* Returns v * 10^decimals, rounded exactly, with ties to even. It must fit, and 2^-60 <= v < 2^52. */
+static uint64_t scale(double v, int decimals)
+{
+    enum { FRACTION_BITS = 52, BIAS = 1023 };
+    uint64_t bits, one = (uint64_t)1 << FRACTION_BITS;
+    memcpy(&bits, &v, sizeof(bits));
+    int shift = BIAS + FRACTION_BITS - (int)(bits >> FRACTION_BITS);
+    unsigned __int128 exact = (unsigned __int128)((bits & (one - 1)) | one) * powers[decimals];
+    unsigned __int128 half = (unsigned __int128)1 << (shift - 1);
+    return (uint64_t)((exact + half - 1 + ((exact >> shift) & 1)) >> shift);
+}
+
+size_t vm_format_fixed(char to[VM_NUMBER_MAX], double v, int decimals)
+{
+    double size = fabs(v);
+    if (decimals > DECIMALS_MAX || !(size < 0x1p52 && size * (double)powers[decimals] < 0x1p63) ||
+        (size < 0x1p-60 && size != 0))
+        return 0;
+    uint64_t scaled = size == 0 ? 0 : scale(size, decimals), unit = powers[decimals];
+    size_t n = signbit(v) ? 1 : 0;
+    to[0] = '-';
+    n += num_format_u64(to + n, scaled / unit);
+    if (decimals == 0)
+        return n;
+    (void)num_format_u64(to + n, unit + scaled % unit); /* the leading 1 preserves zeros and makes room for the point */
+    to[n] = '.';
+    return n + 1 + (size_t)decimals;
+}
+
+size_t vm_format_number(char to[VM_NUMBER_MAX], double v)
+{
+    double size = fabs(v);
+    if (size < 1e14 && (double)(int64_t)v == v && (v != 0 || !signbit(v)))
+        return num_format_i64(to, (int64_t)v);
+    if (!(size >= 1e-3 && size < 1e13))
+        return (size_t)snprintf(to, VM_NUMBER_MAX, LUA_NUMBER_FMT, v);
+    int whole_digits = size >= 1 ? (int)num_digits10((uint64_t)size) : -(size < 0.1) - (size < 0.01);
+    size_t n = vm_format_fixed(to, v, DIGITS - whole_digits);
+    while (to[n - 1] == '0')
+        n--;
+    return n - (to[n - 1] == '.');
+}
+
+int vm_to_string(lua_State *L, struct vm_value *v)
+{
+    if (v->type != LUA_TNUMBER || vm_is_stock(L))
+        return stock_to_string(L, v);
+    char text[VM_NUMBER_MAX];
+    vm_set_object(v, LUA_TSTRING, vm_intern(L, text, vm_format_number(text, v->number)));
+    return 1;
+}
+
+VM_INLINE const char *read_digits(const char *p, uint64_t *v)
+{
+    for (; *p >= '0' && *p <= '9'; p++)
+        *v = *v * 10 + (uint64_t)(*p - '0');
+    return p;
+}
+
+/* The digits and the power of ten are exact as doubles, so their quotient is rounded correctly. */
+const char *vm_read_decimal(const char *text, double *ret)
+{
+    uint64_t digits = 0;
+    const char *first = text + (*text == '-'), *point = read_digits(first, &digits);
+    const char *end = *point == '.' ? read_digits(point + 1, &digits) : point;
+    if (point == first || end == point + 1 || end - first > DECIMALS_MAX || digits > (uint64_t)1 << 53)
+        return NULL;
+    double v = (double)(int64_t)digits;
+    if (end != point)
+        v /= (double)(int64_t)powers[end - point - 1];
+    *ret = first == text ? v : -v;
+    return end;
+}
+
+int vm_parse_number(const char *text, double *ret)
+{
+    const char *end = vm_read_decimal(text, ret);
+    return (end && *end == '\0') || stock_parse_number(text, ret);
+}

@@ -1,0 +1,193 @@
+/* Creating, growing and traversing tables, for the common cases of string keys and appended elements.
+ *
+ * Scripts can observe the size of each part of a table and the node that each key occupies, through `next` and `#`.
+ * These functions therefore make the same choices as Lua does, and call Lua for all other cases. */
+#include "common/assert.h"
+#include "server/script/vm.h"
+
+enum { PART_MAX = 1 << 20 }; /* Lua itself creates larger parts, since it checks their limits */
+
+static struct vm_node *no_nodes; /* Lua's constant node, shared by all tables without a hash part */
+
+static bool state_matches(lua_State *L)
+{
+    const struct vm_global *g = L->global;
+    return L->top - L->base == lua_gettop(L) && g->allocate == engine_reallocate && g->main_thread == L &&
+           g->bytes / 1024 == (size_t)lua_gc(L, LUA_GCCOUNT, 0) && g->gc_pause == LUAI_GCPAUSE &&
+           L->globals.table == lua_topointer(L, LUA_GLOBALSINDEX) && bytes_eq(vm_text(g->index_name), BYTES("__index"));
+}
+
+void vm_check_layout(lua_State *L)
+{
+    STATIC_ASSERT(LUA_VERSION_NUM == 501, "vm.h describes Lua 5.1");
+    ASSERT(state_matches(L));
+    size_t before = L->global->bytes;
+    const struct vm_table *t = luaH_new(L, 3, 2);
+    ASSERT(L->global->bytes - before == sizeof(*t) + 3 * sizeof(*t->array) + 2 * sizeof(*t->nodes));
+    ASSERT(t->array_n == 3 && t->last_free == t->nodes + 2 && L->global->objects == (const void *)t);
+    no_nodes = luaH_new(L, 0, 0)->nodes;
+}
+
+/* Gives the table an empty hash part for at least `n` keys. The caller owns the previous one. */
+VM_INLINE void set_nodes(lua_State *L, struct vm_table *t, unsigned n)
+{
+    unsigned log2 = n == 1 ? 0 : 32 - (unsigned)__builtin_clz(n - 1);
+    size_t size = (size_t)1 << log2;
+    struct vm_node *nodes = luaM_realloc_(L, NULL, 0, size * sizeof(*nodes));
+    for (size_t i = 0; i < size; i++) {
+        nodes[i].value.type = nodes[i].key.type = LUA_TNIL;
+        nodes[i].next = NULL;
+    }
+    t->nodes = nodes;
+    t->nodes_log2 = (uint8_t)log2;
+    t->last_free = nodes + size;
+}
+
+VM_INLINE void grow_array(lua_State *L, struct vm_table *t, int n)
+{
+    t->array = luaM_realloc_(L, t->array, (size_t)t->array_n * sizeof(*t->array), (size_t)n * sizeof(*t->array));
+    for (int i = t->array_n; i < n; i++)
+        t->array[i].type = LUA_TNIL;
+    t->array_n = n;
+}
+
+struct vm_table *vm_table_new(lua_State *L, int array_n, int nodes_n)
+{
+    if (VM_UNLIKELY((unsigned)array_n > PART_MAX || (unsigned)nodes_n > PART_MAX))
+        return luaH_new(L, array_n, nodes_n);
+    struct vm_global *g = L->global;
+    struct vm_table *t = luaM_realloc_(L, NULL, 0, sizeof(*t));
+    *t = (struct vm_table){ .next = g->objects,
+                            .type = LUA_TTABLE,
+                            .marked = g->white & VM_WHITE,
+                            .absent = UINT8_MAX,
+                            .nodes = no_nodes,
+                            .last_free = no_nodes };
+    g->objects = (struct vm_object *)t;
+    if (array_n)
+        grow_array(L, t, array_n);
+    if (nodes_n)
+        set_nodes(L, t, (unsigned)nodes_n);
+    return t;
+}
+
+/* ---- string keys ---- */
+
+VM_INLINE struct vm_node *take_free_node(struct vm_table *t)
+{
+    while (t->last_free > t->nodes)
+        if ((--t->last_free)->key.type == LUA_TNIL)
+            return t->last_free;
+    return NULL;
+}
+
+/* Returns the node for a new key whose main position is `taken`. The key there moves to `spare` unless this is its own
+ * main position. */
+VM_INLINE struct vm_node *resolve_collision(const struct vm_table *t, struct vm_node *taken, struct vm_node *spare)
+{
+    struct vm_node *previous = vm_main_node(t, taken->key.string);
+    if (previous == taken) {
+        spare->next = taken->next;
+        taken->next = spare;
+        return spare;
+    }
+    while (previous->next != taken)
+        previous = previous->next;
+    previous->next = spare;
+    *spare = *taken;
+    taken->next = NULL;
+    taken->value.type = LUA_TNIL;
+    return taken;
+}
+
+/* NULL if the table has to grow, or if the key collides with one that is not a string. */
+VM_INLINE struct vm_node *place_key(struct vm_table *t, struct vm_string *key)
+{
+    struct vm_node *node = vm_main_node(t, key);
+    if (node == no_nodes)
+        return NULL;
+    if (node->value.type != LUA_TNIL) {
+        struct vm_node *spare = node->key.type == LUA_TSTRING ? take_free_node(t) : NULL;
+        if (!spare)
+            return NULL;
+        node = resolve_collision(t, node, spare);
+    }
+    vm_set_object(&node->key, LUA_TSTRING, key);
+    return node;
+}
+
+/* Doubles a table that is full of string keys and has nothing else. Returns false for any other table. */
+static bool grow_fields(lua_State *L, struct vm_table *t)
+{
+    struct vm_node *old = t->nodes;
+    size_t n = old == no_nodes ? 0 : vm_nodes_n(t);
+    if (t->array_n || n >= PART_MAX || t->last_free != old)
+        return false;
+    for (size_t i = 0; i < n; i++)
+        if (old[i].key.type != LUA_TSTRING || old[i].value.type == LUA_TNIL)
+            return false;
+    set_nodes(L, t, (unsigned)n + 1);
+    for (size_t i = n; i-- > 0;)
+        vm_copy(&place_key(t, old[i].key.string)->value, &old[i].value);
+    if (n)
+        (void)luaM_realloc_(L, old, n * sizeof(*old), 0);
+    return true;
+}
+
+struct vm_value *vm_add_field(lua_State *L, struct vm_table *t, struct vm_string *key)
+{
+    struct vm_node *node = place_key(t, key);
+    if (!node && grow_fields(L, t))
+        node = place_key(t, key);
+    if (!node)
+        return luaH_setstr(L, t, key);
+    if (VM_UNLIKELY(t->marked & VM_BLACK) && (key->marked & VM_WHITE))
+        luaC_barrierback(L, t);
+    return &node->value;
+}
+
+/* ---- elements ---- */
+
+static bool array_is_full(const struct vm_table *t)
+{
+    for (int i = t->array_n; i-- > 0;)
+        if (t->array[i].type == LUA_TNIL)
+            return false;
+    return true;
+}
+
+struct vm_value *vm_add_element(lua_State *L, struct vm_table *t, int key)
+{
+    int n = t->array_n;
+    if (key != n + 1 || t->nodes != no_nodes || n >= PART_MAX || !array_is_full(t))
+        return luaH_setnum(L, t, key);
+    grow_array(L, t, n == 0 ? 1 : 1 << (32 - __builtin_clz((unsigned)n))); /* the next power of two */
+    return &t->array[n];
+}
+
+/* ---- traversal ---- */
+
+bool vm_next(lua_State *L, struct vm_table *t, struct vm_value pair[2])
+{
+    const struct vm_value *slot = pair->type == LUA_TSTRING ? vm_find_field(t, pair->string) : NULL;
+    const struct vm_node *node = slot ? (const struct vm_node *)slot + 1 : t->nodes;
+    int at = slot ? t->array_n : 0;
+    bool in_array = pair->type == LUA_TNUMBER && vm_is_position(pair->number, &at) && at <= t->array_n;
+    if (!slot && !in_array && pair->type != LUA_TNIL)
+        return luaH_next(L, t, pair);
+    for (; at < t->array_n; at++) {
+        if (t->array[at].type != LUA_TNIL) {
+            vm_set_number(&pair[0], at + 1);
+            vm_copy(&pair[1], &t->array[at]);
+            return true;
+        }
+    }
+    for (const struct vm_node *end = t->nodes + vm_nodes_n(t); node < end; node++) {
+        if (node->value.type != LUA_TNIL) {
+            vm_copy(&pair[0], &node->key);
+            vm_copy(&pair[1], &node->value);
+            return true;
+        }
+    }
+    return false;
+}
