@@ -160,6 +160,8 @@ struct cluster_figures {
     int heaviest_slot;       /* the one that takes most of its time; -1: none does */
     double heaviest_share;   /* of its time */
     uint16_t http_port;      /* 0: none */
+    bool on_change;          /* the node sends and expects extra frames only after a significant change */
+    bool watched;            /* not sent: a client has called CLUSTER LOAD since the last measurement */
 };
 
 struct cluster_event {

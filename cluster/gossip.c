@@ -182,6 +182,7 @@ static bool worth_telling(const struct cluster *c, const struct cluster_node *n,
 struct news {
     size_t wanted;
     struct cluster_node *about;
+    bool shared; /* the frame also goes to other nodes, which may not be Ouro */
 };
 
 static void add_gossip(struct cluster *c, struct frame *f, struct cluster_node *to, struct news news)
@@ -271,7 +272,7 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         trust_stamp(c, to, &f);
     add_gossip(c, &f, to, news);
     if (to && to->extensions)
-        add_extensions(c, &f, NULL);
+        add_extensions(c, &f, news.shared ? NULL : load_gossip_for(c, to));
     return frame_end(c, &f);
 }
 
@@ -358,7 +359,7 @@ void broadcast_pong(struct cluster *c, struct cluster_node *siblings_of)
             continue;
         struct bytes *b = n->extensions ? &extended : &plain;
         if (!b->n)
-            *b = ping_frame(c, n, WIRE_PONG, (struct news){ 0 });
+            *b = ping_frame(c, n, WIRE_PONG, (struct news){ .shared = true });
         node_send(c, n, *b, WIRE_PONG);
     }
 }

@@ -108,6 +108,7 @@ struct cluster_node {
 
     struct cluster_figures figures;
     msec_t figures_at;       /* when it told them; 0: unknown */
+    uint64_t load_version;   /* of our own metrics, as last sent to it */
 
     struct report *reports;
     unsigned n_reports, cap_reports;
@@ -258,7 +259,11 @@ struct cluster {
     bool save_failed;
     msec_t save_at;                /* a save that may wait waits until then */
     uint64_t frames;               /* number of the last frame with gossip */
-    uint64_t measured;             /* how many times our figures came */
+    struct {
+        uint64_t rounds, version;         /* measurements; significant changes */
+        struct cluster_figures announced; /* as of the last significant change */
+        bool has_offset;
+    } load;
 
     uint64_t sent[WIRE_TYPES], received[WIRE_TYPES], limit_exceeded;
     int debug_drop;
@@ -366,10 +371,12 @@ void ping_in_silence(struct cluster *); /* ten times a second */
 msec_t patience(const struct cluster *, const struct cluster_node *); /* an answer later than that is late */
 void late_answer(struct cluster *, struct cluster_node *);
 
-/* ---- figures.c ---- */
+/* ---- load_gossip.c ---- */
 
-void figures_measured(struct cluster *, const struct cluster_figures *); /* ours: keeps and tells them */
-void figures_take(struct cluster *, struct cluster_node *sender, const struct frame *);
+void load_gossip_measured(struct cluster *, const struct cluster_figures *); /* this node's */
+/* Returns the metrics that a frame to this node carries, or NULL. */
+const struct cluster_figures *load_gossip_for(struct cluster *, struct cluster_node *to);
+void load_gossip_take(struct cluster *, struct cluster_node *sender, const struct frame *);
 
 /* ---- recv.c ---- */
 

@@ -1,8 +1,8 @@
 cluster_lib = static_library('cluster',
-  'actions.c', 'commands.c', 'data.c', 'election.c', 'epoch.c', 'failover.c', 'failure.c', 'figures.c', 'gossip.c', 'links.c',
+  'actions.c', 'commands.c', 'data.c', 'election.c', 'epoch.c', 'failover.c', 'failure.c', 'gossip.c', 'links.c',
   'map.c', 'node_table.c', 'nodes_conf.c', 'query.c', 'recv.c', 'replica_migration.c', 'route.c', 'slot_migration.c', 'slots.c',
   'state.c', 'step.c', 'trust.c', 'wire.c',
-  'planner.c',
+  'load_gossip.c', 'planner.c',
   include_directories: root_inc,
   dependencies: [common_dep, m_dep],
 )

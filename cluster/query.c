@@ -101,7 +101,10 @@ bool cluster_next_range(const struct cluster *c, int first, struct cluster_range
         first++;
     if (first >= CLUSTER_SLOTS)
         return false;
+    enum { BLOCK = 64 };
     int last = first;
+    while (last + BLOCK < CLUSTER_SLOTS && memcmp(c->owner + last, c->owner + last + 1, BLOCK * sizeof(*c->owner)) == 0)
+        last += BLOCK;
     while (last + 1 < CLUSTER_SLOTS && c->owner[last + 1] == c->owner[first])
         last++;
     *ret = (struct cluster_range){ first, last };

@@ -346,7 +346,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         sender->lineage = f->lineage;
         sender->quiet = f->quiet;
         sender->serves = f->state == 0;
-        figures_take(c, sender, f);
+        load_gossip_take(c, sender, f);
     }
     if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master)
         manual_told_offset(c, (int64_t)f->offset, f->lineage);

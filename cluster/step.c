@@ -335,7 +335,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
         c->save_step = 0;
         break;
     case CLUSTER_MEASURED:
-        figures_measured(c, ev->figures);
+        load_gossip_measured(c, ev->figures);
         break;
     case CLUSTER_NOMINATED:
         manual_nominate(c, ev->successor);

@@ -236,7 +236,7 @@ void wire_gossip_put(char *p, const struct gossip_entry *e)
 /* The figures of a node, 40 bytes:
  *
  *   0 version 1  2 busy  4 commands a second  8 memory  16 maxmemory  24 clients  28 replica's lag in ms
- *   32 heaviest slot  34 its share  36 http port  38 zero
+ *   32 heaviest slot  34 its share  36 http port  38 flags: 1 = on_change
  *
  * Shares are in 1/10000; all bits set: there is none. A later version may be longer; one that changes what is here has
  * another number. */
@@ -269,6 +269,7 @@ static bool get_figures(struct bytes data, struct cluster_figures *f)
         .heaviest_slot = slot < CLUSTER_SLOTS ? slot : -1,
         .heaviest_share = get_share(data.p + 34),
         .http_port = get16(data.p + 36),
+        .on_change = get16(data.p + 38) & 1,
     };
     return true;
 }
@@ -286,6 +287,7 @@ static void put_figures(char *p, const struct cluster_figures *f)
     put16(p + 32, f->heaviest_slot < 0 ? UINT16_MAX : (uint16_t)f->heaviest_slot);
     put_share(p + 34, f->heaviest_share);
     put16(p + 36, f->http_port);
+    put16(p + 38, f->on_change);
 }
 
 /* Reads the data of one extension. False: we cannot hold what it says. */

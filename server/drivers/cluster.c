@@ -54,6 +54,9 @@ struct cluster_driver {
     struct cluster_repl_memory repl; /* as the machine was told */
     struct slot_moves moves;
     struct move_notes move_notes;
+    bool load_watched;                 /* CLUSTER LOAD was called since the last measurement */
+    struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
+    bool slots_cached;
 };
 
 static msec_t now_ms(const struct cluster_driver *d)
@@ -231,6 +234,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
                                   ks_keys(node_keyspace(d->node)), e->now);
     e->repl.writes_pending = migrations_pending(node_migrations(d->node));
     e->repl.leaving = ending_waits(node_ending(d->node));
+    d->slots_cached = false;
     cluster_actions_clear(&d->actions);
     cluster_step(d->machine, e, &d->actions);
     for (size_t i = 0; i < d->actions.n; i++)
@@ -412,7 +416,10 @@ void cluster_driver_published(struct cluster_driver *d, struct bytes channel, st
 
 void cluster_driver_measured(struct cluster_driver *d, const struct cluster_figures *f)
 {
-    struct cluster_event e = { .kind = CLUSTER_MEASURED, .figures = f };
+    struct cluster_figures figures = *f;
+    figures.watched = d->load_watched;
+    d->load_watched = false;
+    struct cluster_event e = { .kind = CLUSTER_MEASURED, .figures = &figures };
     give(d, &e);
 }
 
@@ -420,6 +427,19 @@ void cluster_driver_nominate(struct cluster_driver *d, const struct cluster_node
 {
     struct cluster_event e = { .kind = CLUSTER_NOMINATED, .successor = successor };
     give(d, &e);
+}
+
+void cluster_driver_watch_load(struct cluster_driver *d)
+{
+    d->load_watched = true;
+}
+
+struct writer_buf *cluster_driver_slots_reply(struct cluster_driver *d, int resp, bool tls)
+{
+    for (int i = 0; i < 4 && !d->slots_cached; i++)
+        writer_buf_reset(&d->slots_replies[i / 2][i % 2]);
+    d->slots_cached = true;
+    return &d->slots_replies[resp == 3][tls];
 }
 
 void cluster_driver_drop_packets(struct cluster_driver *d, int type)
@@ -497,6 +517,8 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->bus_port = wanted_bus_port(d);
     cluster_actions_init(&d->actions);
     moves_init(&d->moves);
+    for (int i = 0; i < 4; i++)
+        writer_buf_init(&d->slots_replies[i / 2][i % 2], 2 + i / 2);
     struct cluster_config config = machine_config(d);
     uint64_t seeds[2];
     clock_random(seeds, sizeof(seeds));
@@ -523,6 +545,8 @@ void cluster_driver_free(struct cluster_driver *d)
         return;
     bus_free(d->bus);
     moves_done(&d->moves);
+    for (int i = 0; i < 4; i++)
+        writer_buf_done(&d->slots_replies[i / 2][i % 2]);
     cluster_free(d->machine);
     cluster_actions_done(&d->actions);
     nodes_file_close(d->nodes_conf);

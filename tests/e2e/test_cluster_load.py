@@ -103,3 +103,18 @@ def test_other_servers_are_told_nothing_and_their_load_is_unknown(peer):
         for node in ours:
             assert [load(node)[other.port][field] for field in FIGURES] == [None] * len(FIGURES)
         assert "extension type 20341" not in other.output()
+
+
+def test_the_cached_slots_reply_follows_every_change(four):
+    node = four.nodes[0]
+
+    def own_entry():
+        return next(r[2] for r in node.cmd("CLUSTER", "SLOTS") if r[2][1] == node.port)
+
+    assert own_entry()[0] == own_entry()[0] == b"127.0.0.1"
+    try:
+        node.cmd("CONFIG", "SET", "cluster-announce-hostname", "a.example", "cluster-preferred-endpoint-type", "hostname")
+        assert own_entry()[0] == b"a.example"
+    finally:
+        node.cmd("CONFIG", "SET", "cluster-announce-hostname", "", "cluster-preferred-endpoint-type", "ip")
+    assert own_entry()[0] == b"127.0.0.1"

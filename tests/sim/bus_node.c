@@ -505,7 +505,7 @@ bool bus_node_knows_loads(const struct bus_node *b)
         const struct cluster_node *n = cluster_find(b->machine, bytes_of(name, CLUSTER_NAME));
         struct cluster_figures f;
         msec_t at = n ? cluster_figures(b->machine, n, &f) : 0;
-        if (!at || now_of(b) - at > 3 * MEASURE_MS || f.clients != (uint32_t)i || f.heaviest_slot != i)
+        if (!at || f.clients != (uint32_t)i || f.heaviest_slot != i)
             return false;
     }
     return true;

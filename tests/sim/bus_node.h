@@ -25,7 +25,7 @@ struct node *bus_node_data(const struct bus_node *);
 const struct cluster *bus_node_machine(const struct bus_node *); /* NULL while down */
 bool bus_node_runs(const struct bus_node *);   /* up, and not stalled */
 bool bus_node_agrees(const struct bus_node *, const struct bus_node *other); /* it is ok and knows the same owners */
-bool bus_node_knows_loads(const struct bus_node *); /* CLUSTER LOAD has fresh figures of all live nodes */
+bool bus_node_knows_loads(const struct bus_node *); /* CLUSTER LOAD has the metrics of all live nodes */
 uint64_t bus_node_epoch(const struct bus_node *); /* of its own slots; 0: it has none */
 int bus_node_shard(const struct bus_node *);   /* which third (or so) of the slots it serves; -1: none */
 int bus_node_shard_owner(const struct bus_node *, int shard); /* in its view; -1: nobody */

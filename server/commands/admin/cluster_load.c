@@ -5,6 +5,7 @@
 
 #include "server/base/parts.h"
 #include "server/clients/client.h"
+#include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
 #include "server/request/dispatch.h"
 
@@ -72,6 +73,7 @@ void cmd_cluster_load(struct call *c)
     if (!cluster_is_on(c))
         return;
     const struct cluster *machine = cluster_of(c);
+    cluster_driver_watch_load(node_cluster(c->node));
     struct writer_mark m = resp_later(c->w);
     int64_t n = 0;
     for (size_t i = 0; i < cluster_size(machine); i++) {

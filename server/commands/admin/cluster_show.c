@@ -112,10 +112,8 @@ static void reply_slots_range(struct call *c, struct cluster_range r, const stru
     resp_later_array(c->w, m, n);
 }
 
-void cmd_cluster_slots(struct call *c)
+static void reply_slots(struct call *c)
 {
-    if (!cluster_is_on(c))
-        return;
     struct writer_mark m = resp_later(c->w);
     int64_t n = 0;
     struct cluster_range r;
@@ -123,6 +121,19 @@ void cmd_cluster_slots(struct call *c)
     for (int at = 0; cluster_next_range(cluster_of(c), at, &r, &owner); at = r.last + 1, n++)
         reply_slots_range(c, r, owner);
     resp_later_array(c->w, m, n);
+}
+
+void cmd_cluster_slots(struct call *c)
+{
+    if (!cluster_is_on(c))
+        return;
+    struct writer_buf *cached = cluster_driver_slots_reply(node_cluster(c->node), c->w->resp, dispatch_is_secure(c));
+    if (writer_buf_bytes(cached).n == 0) {
+        struct call into_cache = *c;
+        into_cache.w = &cached->w;
+        reply_slots(&into_cache);
+    }
+    writer_append(c->w, writer_buf_bytes(cached));
 }
 
 /* ---- SHARDS ---- */

@@ -2,9 +2,9 @@ cluster_vectors = '-DVECTORS="' + meson.project_source_root() / 'tests/vectors/b
 foreach name : [
     'commands',
     'failure',
-    'figures',
     'keyslot',
     'lease',
+    'load_gossip',
     'nodes_conf',
     'optional',
     'recv',

@@ -101,16 +101,35 @@ static void join(const char *name, bool proves)
     receive(accepted(), &f);
 }
 
+static void measure_as(struct cluster_figures f)
+{
+    step((struct cluster_event){ .kind = CLUSTER_MEASURED, .figures = &f });
+}
+
 static void measure(void)
 {
-    step((struct cluster_event){ .kind = CLUSTER_MEASURED, .figures = &some });
+    measure_as(some);
+}
+
+static void hear_as(cluster_link_id id, const char *name, bool on_change)
+{
+    char ext[64];
+    struct cluster_figures figures = some;
+    figures.on_change = on_change;
+    struct frame f = frame_of(name, WIRE_PONG);
+    f.flags |= CLUSTER_NODE_EXTENSIONS;
+    f.ext = bytes_of(ext, encode(&figures, ext));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    receive(id, &f);
 }
 
 /* The figures that went to `name` in this step. */
 static bool told(const char *name, struct cluster_figures *ret)
 {
     struct frame f;
-    if (place_of_send(link_to(name), WIRE_PONG, &f) == SIZE_MAX)
+    if (place_of_send(link_to(name), WIRE_PONG, &f) == SIZE_MAX &&
+        place_of_send(link_to(name), WIRE_PING, &f) == SIZE_MAX)
         return false;
     size_t at = 0;
     struct wire_ext x;
@@ -136,19 +155,75 @@ Test(figures, go_to_nodes_that_have_shown_that_they_are_ouro)
     end();
 }
 
-Test(figures, are_in_no_other_frame)
+Test(figures, need_a_frame_of_their_own_only_after_a_significant_change)
+{
+    struct cluster_figures got, changed = some;
+    begin(THREE_MASTERS);
+    join(B, true);
+    measure();
+    hear_as(link_to(B), B, true);
+    changed.commands++;
+    measure_as(changed);
+    cr_expect_not(told(B, &got));
+    changed.memory *= 2;
+    measure_as(changed);
+    cr_assert(told(B, &got));
+    expect_equal(&changed, &got);
+    measure_as(changed);
+    cr_expect_not(told(B, &got));
+    end();
+}
+
+Test(figures, go_to_an_earlier_release_every_second)
 {
     struct cluster_figures got;
     begin(THREE_MASTERS);
     join(B, true);
+    hear_as(link_to(B), B, false);
+    for (int i = 0; i < 3; i++) {
+        measure();
+        cr_expect(told(B, &got));
+    }
+    end();
+}
+
+Test(figures, are_requested_while_a_client_watches)
+{
+    struct cluster_figures watched = some;
+    begin(THREE_MASTERS);
+    join(B, true);
     measure();
-    cr_assert(told(B, &got));
+    hear_as(link_to(B), B, true);
+    for (int i = 0; i < 100; i++) { /* B answers every PING, but its metrics get old */
+        struct frame pong = frame_of(B, WIRE_PONG);
+        pong.flags |= CLUSTER_NODE_EXTENSIONS;
+        tick_after(20);
+        receive(link_to(B), &pong);
+    }
+    measure();
+    cr_expect_not(sent(link_to(B), WIRE_PING));
+    watched.watched = true;
+    measure_as(watched);
+    cr_expect(sent(link_to(B), WIRE_PING));
+    end();
+}
+
+Test(figures, never_reach_other_servers)
+{
+    begin(THREE_MASTERS);
+    join(C, false);
+    measure();
+    int frames = 0;
     for (int i = 0; i < 100; i++) {
         tick_after(100);
-        for (size_t k = 0; k < acts.n; k++)
-            if (acts.v[k].kind == CLUSTER_SEND)
-                cr_assert_null(memmem(acts.v[k].send.bytes.p, acts.v[k].send.bytes.n, "\x4f\x75\0\0\0\1", 6));
+        for (size_t k = 0; k < acts.n; k++) {
+            if (acts.v[k].kind != CLUSTER_SEND)
+                continue;
+            cr_assert_null(memmem(acts.v[k].send.bytes.p, acts.v[k].send.bytes.n, "\x4f\x75\0\0\0\1", 6));
+            frames++;
+        }
     }
+    cr_expect_gt(frames, 0);
     end();
 }
 
@@ -175,7 +250,9 @@ Test(figures, go_to_each_node_less_often_among_many)
     join(C, true);
     int to_b = 0, to_c = 0;
     for (int i = 0; i < 30; i++) {
-        measure();
+        struct cluster_figures changed = some;
+        changed.maxmemory += (uint64_t)i;
+        measure_as(changed);
         to_b += told(B, &got);
         to_c += told(C, &got);
     }
@@ -185,25 +262,15 @@ Test(figures, go_to_each_node_less_often_among_many)
 
 /* ---- what is kept ---- */
 
-static void hear(cluster_link_id id, const char *name)
-{
-    char ext[64];
-    struct frame f = frame_of(name, WIRE_PONG);
-    f.ext = bytes_of(ext, encode(&some, ext));
-    f.extensions = 1;
-    f.mflags[0] |= WIRE_EXT_DATA;
-    receive(id, &f);
-}
-
 Test(figures, are_kept_with_their_time_until_the_node_connects_anew)
 {
     struct cluster_figures got;
     begin(THREE_MASTERS);
     join(B, true);
     cr_expect_eq(cluster_figures(m, node_of(B), &got), 0);
-    hear(accepted(), B); /* anybody could say so */
+    hear_as(accepted(), B, true); /* anybody could say so */
     cr_expect_eq(cluster_figures(m, node_of(B), &got), 0);
-    hear(link_to(B), B);
+    hear_as(link_to(B), B, true);
     msec_t at = now;
     tick_after(1000);
     cr_expect_eq(cluster_figures(m, node_of(B), &got), at);

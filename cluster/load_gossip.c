@@ -1,0 +1,106 @@
+/* Exchanges the load metrics of CLUSTER LOAD.
+ *
+ * The metrics are part of the usual PINGs and PONGs. A frame of their own costs over 2 kB, so a node sends one only
+ * after a significant change, and asks for fresh metrics only while a client is calling CLUSTER LOAD. Nodes of earlier
+ * releases expect metrics every second and still get them.
+ *
+ * Only Ouro nodes receive metrics, because Redis 7.0 logs a line for each unknown extension. A node proves that it is
+ * Ouro by returning the secret that was sent to its address (trust.c). */
+#include "cluster/machine.h"
+
+#include <math.h>
+
+enum { FRESH_MS = 1500 };
+
+static bool is_ouro_peer(const struct cluster_node *n)
+{
+    return n->proves && n->to && n->to->up && !node_is(n, CLUSTER_NODE_MYSELF | CLUSTER_NODE_HANDSHAKE);
+}
+
+static bool differs(double a, double b, double fraction, double at_least)
+{
+    return fabs(a - b) > fmax(fmax(a, b) * fraction, at_least);
+}
+
+static bool is_significant(const struct cluster_figures *a, const struct cluster_figures *b)
+{
+    if (a->maxmemory != b->maxmemory || a->http_port != b->http_port ||
+        (a->replica_lag_ms < 0) != (b->replica_lag_ms < 0))
+        return true;
+    if (a->heaviest_slot != b->heaviest_slot && fmax(a->heaviest_share, b->heaviest_share) > 0.1)
+        return true;
+    return differs(a->busy, b->busy, 0.1, 0.03) || differs(a->commands, b->commands, 0.2, 50) ||
+           differs((double)a->memory, (double)b->memory, 0.05, 1 << 20) || differs(a->clients, b->clients, 0.2, 10) ||
+           differs((double)a->replica_lag_ms, (double)b->replica_lag_ms, 0.5, 1000) ||
+           differs(a->heaviest_share, b->heaviest_share, 0, 0.1);
+}
+
+const struct cluster_figures *load_gossip_for(struct cluster *c, struct cluster_node *to)
+{
+    if (!c->me->figures_at || !is_ouro_peer(to))
+        return NULL;
+    to->load_version = c->load.version;
+    return &c->me->figures;
+}
+
+static bool needs_update(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->load_version != c->load.version || (n->figures_at && !n->figures.on_change);
+}
+
+/* Contacts at most SMALL_CLUSTER nodes per second. In a larger cluster, the nodes take turns. */
+static void exchange(struct cluster *c, bool watched)
+{
+    size_t parts = (c->n_nodes + SMALL_CLUSTER - 1) / SMALL_CLUSTER;
+    struct bytes frame = { 0 };
+    for (size_t i = c->load.rounds++ % parts; i < c->n_nodes; i += parts) {
+        struct cluster_node *n = c->nodes[i];
+        if (!is_ouro_peer(n))
+            continue;
+        if (!n->ping_sent && (!n->figures_at || (watched && c->now - n->figures_at > FRESH_MS)))
+            send_report(c, n);
+        if (!needs_update(c, n))
+            continue;
+        const struct cluster_figures *figures = load_gossip_for(c, n);
+        if (!frame.n) {
+            struct frame f = frame_begin(c, WIRE_PONG);
+            add_extensions(c, &f, figures);
+            frame = frame_end(c, &f);
+        }
+        node_send(c, n, frame, WIRE_PONG);
+    }
+}
+
+void load_gossip_measured(struct cluster *c, const struct cluster_figures *f)
+{
+    /* The frame also carries the offset. CLUSTER SLOTS lists a replica only after that has become nonzero. */
+    bool has_offset = c->repl.offset > 0;
+    if (!c->me->figures_at || has_offset != c->load.has_offset || is_significant(f, &c->load.announced)) {
+        c->load.version++;
+        c->load.announced = *f;
+        c->load.has_offset = has_offset;
+    }
+    c->me->figures = *f;
+    c->me->figures.on_change = true;
+    c->me->figures_at = c->now;
+    exchange(c, f->watched);
+}
+
+void load_gossip_take(struct cluster *c, struct cluster_node *sender, const struct frame *f)
+{
+    size_t at = 0;
+    struct wire_ext x;
+    while (wire_ext_next(f->ext, &at, &x)) {
+        if (x.type != WIRE_EXT_FIGURES)
+            continue;
+        sender->figures = x.figures;
+        sender->figures_at = c->now;
+    }
+}
+
+msec_t cluster_figures(const struct cluster *c, const struct cluster_node *n, struct cluster_figures *ret)
+{
+    (void)c;
+    *ret = n->figures;
+    return n->figures_at;
+}
