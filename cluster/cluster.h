@@ -31,6 +31,8 @@
 
 struct cluster;
 struct cluster_node;
+struct migration_event;  /* migration.h */
+struct migration_action;
 
 /* ---- configuration ---- */
 
@@ -48,6 +50,8 @@ struct cluster_config {
     msec_t node_timeout_ms;
     msec_t ping_interval_ms;      /* cluster-ping-interval (debug), 1000 */
     msec_t repl_ping_period_ms;   /* repl-ping-replica-period, for the validity of a replica's data */
+    msec_t repl_timeout_ms;       /* a migration fails after this much silence on its link; 0 means 60 s */
+    size_t migration_log_max;     /* cluster-slot-migration-log-max-len */
     int replica_validity_factor;
     int migration_barrier;
     bool replica_no_failover;
@@ -79,6 +83,7 @@ enum cluster_event_kind {
     CLUSTER_MEASURED,   /* figures of this node: once a second */
     CLUSTER_NOMINATED,  /* successor: this master is shutting down and asks that replica to run CLUSTER FAILOVER */
     CLUSTER_PUBLISHED,  /* publish: a local client published; goes to the others */
+    CLUSTER_MIGRATION,  /* migration: see migration.h */
 };
 
 enum cluster_down {
@@ -178,6 +183,7 @@ struct cluster_event {
         struct cluster_command command;
         const struct cluster_node *successor;
         const struct cluster_figures *figures;
+        const struct migration_event *migration;
         struct {
             cluster_link_id id;
             enum cluster_down reason; /* LINK_DOWN */
@@ -217,6 +223,7 @@ enum cluster_action_kind {
     CLUSTER_PUBLISH,       /* publish.channel, .message, .sharded: deliver to local subscribers */
     CLUSTER_TRACE,         /* trace.level, .text: a line for the log, stable text */
     CLUSTER_NOTE,          /* note.about, .text: short, for people who ask later what happened */
+    CLUSTER_MIGRATE,       /* migration: see migration.h */
 };
 
 enum cluster_pause { CLUSTER_PAUSE_NOTHING, CLUSTER_PAUSE_WRITES, CLUSTER_PAUSE_ALL };
@@ -270,6 +277,7 @@ struct cluster_action {
             enum cluster_about about;
             const char *text;
         } note;
+        const struct migration_action *migration;
     };
 };
 
@@ -320,6 +328,7 @@ enum cluster_route {
     CLUSTER_ROUTE_TRYAGAIN,    /* ret->text is the whole error */
     CLUSTER_ROUTE_DOWN,
     CLUSTER_ROUTE_CROSSSLOT,
+    CLUSTER_ROUTE_HOLD,        /* the slot is changing hands: wait, then ask again (see migration_held) */
 };
 
 struct cluster_query {

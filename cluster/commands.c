@@ -268,6 +268,7 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR CLUSTER RESET can't be called with master nodes containing keys");
         return;
     }
+    cluster_jobs_demoted(c, false);
     if (replica) {
         become_master(c);
         act(c, CLUSTER_FLUSH);

@@ -99,7 +99,9 @@ static bool master_may_return(const struct cluster *c)
 static bool wanted(struct cluster *c)
 {
     struct cluster_node *m = c->me->master;
-    if (!m || !m->n_slots || c->repl.leaving)
+    if (!m || c->repl.leaving)
+        return false;
+    if (!m->n_slots && !cluster_jobs_importing(c)) /* the source of an import may be waiting for this shard's answer */
         return false;
     if (c->manual.can_start)
         return true;
@@ -392,6 +394,7 @@ void take_over(struct cluster *c)
     manual_reset(c);
     c->foreign_data = false;
     act(c, CLUSTER_BECOME_MASTER);
+    cluster_jobs_promoted(c);
     save_durable(c);
     broadcast_pong(c, NULL);
 }
@@ -453,6 +456,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
 {
     if (c->me->master == master)
         return;
+    cluster_jobs_demoted(c, same_shard(master, c->me));
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         slots_drop_all(c, c->me);
     c->me->flags &= (uint16_t)~CLUSTER_NODE_MIGRATE_TO;

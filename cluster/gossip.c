@@ -110,6 +110,8 @@ static void header_refresh(struct cluster *c, struct cluster_node *of)
     if (c->header_of == of && c->header_version == c->slots_version)
         return;
     slots_bitmap(c, of, c->header_slots);
+    for (size_t i = 0; c->migrations.n_running && i < WIRE_SLOTS; i++)
+        c->header_slots[i] &= (uint8_t)~c->migrations.withheld[i];
     c->header_of = of;
     c->header_version = c->slots_version;
 }
@@ -136,7 +138,8 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .master = c->me->master ? c->me->master->name : NULL,
     };
     memcpy(f.ip, c->announce_ip, CLUSTER_IP);
-    if (node_is(c->me, CLUSTER_NODE_MASTER) && cluster_hands_over(c) && !c->repl.writes_pending)
+    if (node_is(c->me, CLUSTER_NODE_MASTER) && cluster_hands_over(c) && !c->repl.writes_pending &&
+        !c->migrations.n_running)
         f.mflags[0] |= WIRE_PAUSED;
     return f;
 }
@@ -223,6 +226,12 @@ static size_t gossip_wanted(const struct cluster *c)
     return wanted < others ? wanted : others;
 }
 
+/* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none. */
+static bool tells_migrations(const struct cluster *c)
+{
+    return c->asker_is_ouro && c->migrations.n_running;
+}
+
 static size_t put_extensions(struct cluster *c, const struct cluster_figures *figures, char *p, uint16_t *ret_count)
 {
     size_t n = 0;
@@ -251,6 +260,11 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
+    if (tells_migrations(c)) {
+        struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = bytes_of(c->migrations.busy, WIRE_SLOTS) };
+        n += wire_ext_put(p ? p + n : NULL, &x);
+        count++;
+    }
     *ret_count = count;
     return n;
 }
@@ -273,6 +287,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     add_gossip(c, &f, to, news);
     if (to && to->extensions)
         add_extensions(c, &f, news.shared ? NULL : load_gossip_for(c, to));
+    else if (tells_migrations(c))
+        add_extensions(c, &f, NULL);
     return frame_end(c, &f);
 }
 

@@ -185,6 +185,21 @@ struct lease {
     msec_t richer_at;   /* first heard of a replica that has more than we; 0 = none */
 };
 
+/* The jobs of atomic slot migration (migration_job.h), and their slots as bitmaps. */
+struct job_list {
+    struct job **v;
+    size_t n, cap;
+};
+struct cluster_jobs {
+    struct job_list all, running; /* both oldest first */
+    size_t n_running;             /* without those that have ended in this step */
+    uint64_t last_id, last_ticket;
+    uint8_t busy[WIRE_SLOTS];     /* all slots that have a running job */
+    uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
+    uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
+    bool holds_changed;
+};
+
 struct forgotten {
     char name[CLUSTER_NAME + 1];
     msec_t until;
@@ -229,6 +244,7 @@ struct cluster {
     uint8_t departed[WIRE_SLOTS];  /* slots that left this shard while we may still have their keys */
     bool any_departed;
     msec_t departed_at;            /* the last of them */
+    struct cluster_jobs migrations;
     uint8_t served[WIRE_SLOTS];
     uint8_t header_slots[WIRE_SLOTS]; /* of me, or of my master */
     uint64_t header_version;
@@ -248,6 +264,7 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
+    bool asker_is_ouro;            /* the PING that is being answered */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
@@ -409,6 +426,11 @@ const uint8_t *slots_bitmap(struct cluster *, struct cluster_node *, uint8_t *sp
 struct cluster_node *move_get(const struct moves *, unsigned slot);
 void move_set(struct moves *, unsigned slot, struct cluster_node *); /* NULL: not any more */
 
+void moves_set_all(struct moves *, const uint8_t *slots, struct cluster_node *); /* move_set for a whole bitmap */
+void slots_give(struct cluster *, const uint8_t *slots, struct cluster_node *to); /* ours; their keys are deleted */
+/* A node reports that `owner` has these slots, under an epoch that we already know. */
+void slots_insist(struct cluster *, const struct cluster_node *owner, const uint8_t *slots);
+
 /* ---- failure.c ---- */
 
 void failure_suspect(struct cluster *, struct cluster_node *, const char *why); /* sets PFAIL, tells */
@@ -472,6 +494,26 @@ uint64_t epoch_max(const struct cluster *);
 
 void replica_migration_cron(struct cluster *);
 
+/* ---- migration*.c ---- */
+
+void cluster_jobs_event(struct cluster *, const struct migration_event *);
+void cluster_jobs_heard(struct cluster *, struct cluster_node *, const struct frame *); /* it answers a PING of ours */
+void cluster_jobs_saved(struct cluster *);
+void cluster_jobs_step(struct cluster *);
+void cluster_jobs_cron(struct cluster *);
+msec_t cluster_jobs_deadline(const struct cluster *);
+void cluster_jobs_started(struct cluster *); /* in the first step */
+void cluster_jobs_promoted(struct cluster *);
+void cluster_jobs_demoted(struct cluster *, bool stays_in_shard); /* before it follows another master, or is reset */
+bool cluster_jobs_importing(const struct cluster *);
+bool cluster_jobs_setslot(struct cluster *, const struct cluster_command *); /* true: a job has answered the command */
+bool cluster_jobs_refuse_setslot(const struct cluster *, const struct cluster_command *);
+/* For a slot that has a job and an owner. */
+enum cluster_route cluster_jobs_route(const struct cluster *, const struct cluster_query *, struct cluster_redirect *);
+void cluster_jobs_write(const struct cluster *, struct buf *);
+bool cluster_jobs_read(struct cluster *, struct bytes value); /* false: the value is malformed */
+void cluster_jobs_free(struct cluster *);
+
 /* ---- commands.c, slot_migration.c, nodes_conf.c ---- */
 
 void command_run(struct cluster *, const struct cluster_command *);
@@ -486,5 +528,6 @@ void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign
 void moves_step(struct cluster *);
 struct cluster_node *command_node(struct cluster *, struct bytes name); /* NULL: unknown */
 bool address_ok(struct bytes ip);
+struct bytes text_cut(struct bytes *rest, char at); /* takes the text before `at`, and the separator */
 void nodes_conf_write(const struct cluster *, struct buf *);
 void start_from_file(struct cluster *); /* step.c: nodes.conf is read */

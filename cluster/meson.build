@@ -1,6 +1,7 @@
 cluster_lib = static_library('cluster',
   'actions.c', 'commands.c', 'data.c', 'election.c', 'epoch.c', 'failover.c', 'failure.c', 'gossip.c', 'links.c',
-  'map.c', 'node_table.c', 'nodes_conf.c', 'query.c', 'recv.c', 'replica_migration.c', 'route.c', 'slot_migration.c', 'slots.c',
+  'map.c', 'migration.c', 'migration_replica.c', 'migration_resolve.c', 'migration_source.c', 'migration_target.c',
+  'migration_text.c', 'node_table.c', 'nodes_conf.c', 'query.c', 'recv.c', 'replica_migration.c', 'route.c', 'slot_migration.c', 'slots.c',
   'state.c', 'step.c', 'trust.c', 'wire.c',
   'load_gossip.c', 'planner.c',
   include_directories: root_inc,

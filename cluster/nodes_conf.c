@@ -146,6 +146,7 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
             write_node(c, c->nodes[i], &ranges, true, false, b);
             (void)buf_append_char(b, '\n');
         }
+    cluster_jobs_write(c, b);
     (void)buf_printf(b, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", c->current_epoch,
                      c->last_vote_epoch);
 }
@@ -167,7 +168,7 @@ static bool broken(struct reader *r, const char *what, struct bytes at)
     return false;
 }
 
-static struct bytes cut(struct bytes *rest, char at)
+struct bytes text_cut(struct bytes *rest, char at)
 {
     const char *end = rest->n ? memchr(rest->p, at, rest->n) : NULL;
     struct bytes word = bytes_of(rest->p, end ? (size_t)(end - rest->p) : rest->n);
@@ -180,7 +181,7 @@ static struct bytes next_word(struct reader *r)
 {
     struct bytes w;
     do
-        w = cut(&r->rest, ' ');
+        w = text_cut(&r->rest, ' ');
     while (w.n == 0 && r->rest.n);
     return w;
 }
@@ -213,7 +214,7 @@ static void read_text(char **field, struct bytes value)
 static bool read_aux(struct reader *r, struct cluster_node *n, struct bytes aux)
 {
     struct bytes value = aux;
-    struct bytes name = cut(&value, '=');
+    struct bytes name = text_cut(&value, '=');
     uint64_t v;
     if (bytes_eq(name, BYTES("shard-id"))) {
         if (value.n != CLUSTER_NAME || !wire_name_ok(value.p))
@@ -234,9 +235,9 @@ static bool read_aux(struct reader *r, struct cluster_node *n, struct bytes aux)
 /* ip:port@bus,hostname,aux=value,... */
 static bool read_address(struct reader *r, struct cluster_node *n, struct bytes word)
 {
-    struct bytes rest = word, address = cut(&rest, ',');
+    struct bytes rest = word, address = text_cut(&rest, ',');
     struct bytes bus = address;
-    struct bytes host_port = cut(&bus, '@');
+    struct bytes host_port = text_cut(&bus, '@');
     size_t colon = host_port.n;
     while (colon > 0 && host_port.p[colon - 1] != ':')
         colon--;
@@ -256,9 +257,9 @@ static bool read_address(struct reader *r, struct cluster_node *n, struct bytes 
     n->bus_port = (uint16_t)bus_port;
     if (address.n == word.n)
         return true;
-    read_text(&n->hostname, cut(&rest, ','));
+    read_text(&n->hostname, text_cut(&rest, ','));
     while (rest.n)
-        if (!read_aux(r, n, cut(&rest, ',')))
+        if (!read_aux(r, n, text_cut(&rest, ',')))
             return false;
     return true;
 }
@@ -269,7 +270,7 @@ static bool read_flags(struct reader *r, struct cluster_node *n, struct bytes wo
     unsigned flags = 0;
     bool unknown = false;
     while (rest.n) {
-        struct bytes name = cut(&rest, ',');
+        struct bytes name = text_cut(&rest, ',');
         size_t i = 0;
         while (i < FLAG_NAMES && !bytes_eq(name, bytes_of_str(flag_names[i].name)))
             i++;
@@ -298,7 +299,7 @@ static bool read_flags(struct reader *r, struct cluster_node *n, struct bytes wo
 static bool read_move(struct reader *r, struct cluster_node *n, struct bytes word)
 {
     struct bytes rest = bytes_of(word.p + 1, word.n - 2);
-    struct bytes slot = cut(&rest, '-');
+    struct bytes slot = text_cut(&rest, '-');
     uint64_t s;
     if (n != r->c->me || !number(slot, CLUSTER_SLOTS - 1, &s) || rest.n < 3 || (rest.p[0] != '>' && rest.p[0] != '<') ||
         rest.p[1] != '-')
@@ -314,7 +315,7 @@ static bool read_slots(struct reader *r, struct cluster_node *n, struct bytes wo
 {
     if (word.n > 2 && word.p[0] == '[' && word.p[word.n - 1] == ']')
         return read_move(r, n, word);
-    struct bytes last = word, first = cut(&last, '-');
+    struct bytes last = word, first = text_cut(&last, '-');
     uint64_t a, b;
     if (!number(first, CLUSTER_SLOTS - 1, &a))
         return broken(r, "invalid slot", word);
@@ -339,6 +340,8 @@ static bool read_vars(struct reader *r)
                                                                    : NULL;
         if (epoch && !number(value, EPOCH_MAX, epoch))
             return broken(r, "invalid epoch", value);
+        if (bytes_eq(name, BYTES("migration")) && !cluster_jobs_read(r->c, value))
+            return broken(r, "invalid slot migration", value);
     }
     return true;
 }
@@ -402,7 +405,7 @@ static bool read_lines(struct reader *r, struct bytes text)
     while (text.n) {
         if (!memchr(text.p, '\n', text.n))
             return broken(r, "the file is truncated in the next line", text);
-        r->rest = cut(&text, '\n');
+        r->rest = text_cut(&text, '\n');
         r->line++;
         if (r->rest.n && r->rest.p[r->rest.n - 1] == '\r')
             r->rest.n--;

@@ -247,6 +247,18 @@ static void note_answer(struct cluster *c, struct cluster_node *n)
     }
 }
 
+/* A master without slots is replaced only while it imports some. No claim tells the rest of its shard about that. */
+static void follow_empty_successor(struct cluster *c, struct cluster_node *n, const struct cluster_node *its_master)
+{
+    const struct cluster_node *mine = c->me->master ? c->me->master : c->me;
+    if (its_master != mine || mine->n_slots || !node_is(n, CLUSTER_NODE_MASTER) || !same_shard(n, c->me) ||
+        n->config_epoch <= mine->config_epoch)
+        return;
+    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+          n->name);
+    become_replica_of(c, n, false);
+}
+
 static void take_proved(struct cluster *c, struct cluster_link *l, struct cluster_node *n, const struct frame *f)
 {
     n->data_received = c->now;
@@ -257,6 +269,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
     /* We may have taken the epoch of our replica's election without being heard. The majority's choice wins the tie. */
     bool wins_tie = n->master == c->me && f->config_epoch == c->me->config_epoch;
+    const struct cluster_node *its_master = n->master;
     take_shard_of_successor(c, n, f);
     take_role(c, n, f);
     take_extensions(c, n, f);
@@ -267,6 +280,9 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
         }
         epoch_collision(c, n);
     }
+    if (f->type == WIRE_PONG)
+        cluster_jobs_heard(c, n, f);
+    follow_empty_successor(c, n, its_master);
     if (n->vote_epoch)
         vote_proved(c, n, f);
     lease_heard(c);
@@ -316,7 +332,9 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         if (sender)
             failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
+        c->asker_is_ouro = f->secret != 0;
         send_pong(c, l);
+        c->asker_is_ouro = false;
         c->asker_offset = 0;
     }
     if (l->to && node_is(l->node, CLUSTER_NODE_HANDSHAKE)) {
@@ -373,6 +391,8 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
     struct cluster_node *n = node_find(c, f->update.name);
     if (!n || n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE) || f->update.epoch < n->config_epoch)
         return;
+    if (counts && f->update.epoch == n->config_epoch)
+        slots_insist(c, n, f->update.slots);
     /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
     if (f->update.epoch == n->config_epoch && n != c->me->master)
         return;

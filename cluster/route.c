@@ -44,6 +44,8 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
     const char *why = down(c, q, owner);
     if (why)
         return say(ret, CLUSTER_ROUTE_DOWN, why);
+    if (bit_get(c->migrations.busy, slot))
+        return cluster_jobs_route(c, q, ret);
 
     const struct cluster_node *to = owner == c->me ? move_get(&c->migrating, slot) : NULL;
     const struct cluster_node *from = owner == c->me ? NULL : move_get(&c->importing, slot);

@@ -57,7 +57,7 @@ bool cluster_setslot_changes_shard(const struct cluster *c, const struct cluster
 {
     char error[ERROR_MAX];
     unsigned slot = (unsigned)cmd->slot;
-    if (node_is(c->me, CLUSTER_NODE_REPLICA) || !is_valid(c, cmd, error))
+    if (node_is(c->me, CLUSTER_NODE_REPLICA) || cluster_jobs_refuse_setslot(c, cmd) || !is_valid(c, cmd, error))
         return false;
     if (move_get(&c->migrating, slot) || move_get(&c->importing, slot))
         return true;
@@ -135,6 +135,8 @@ void command_setslot(struct cluster *c, const struct cluster_command *cmd)
     bool replica = node_is(c->me, CLUSTER_NODE_REPLICA);
     if (replica && !cmd->from_master)
         return reply_error(c, "ERR Please use SETSLOT only with masters.");
+    if (!replica && cluster_jobs_setslot(c, cmd))
+        return;
     if (!replica && !is_valid(c, cmd, error))
         return reply_error(c, "%s", error);
     if (replica)
@@ -157,7 +159,7 @@ bool moves_master_may_have_new_epoch(const struct cluster *c)
     for (size_t i = 0; i < c->importing.n; i++)
         if (bit_get(c->imported, c->importing.v[i].slot))
             return true;
-    return false;
+    return cluster_jobs_importing(c);
 }
 
 /* The old master may have claimed these slots without being heard. If we left them open, it would return as their
@@ -223,7 +225,8 @@ void moves_step(struct cluster *c)
         return;
     for (unsigned s = 0; master && s < CLUSTER_SLOTS; s++) {
         const struct cluster_node *owner = slot_owner(c, s);
-        if (bit_get(c->departed, s) && owner && owner != c->me && !move_get(&c->importing, s)) {
+        if (bit_get(c->departed, s) && owner && owner != c->me && !move_get(&c->importing, s) &&
+            !bit_get(c->migrations.hidden, s)) {
             bit_set(c->lost, s);
             c->any_lost = true;
         }

@@ -103,6 +103,28 @@ void move_set(struct moves *m, unsigned slot, struct cluster_node *n)
     m->v[i] = (struct move){ (uint16_t)slot, n };
 }
 
+void moves_set_all(struct moves *m, const uint8_t *slots, struct cluster_node *n)
+{
+    size_t kept = 0, added = 0;
+    for (size_t i = 0; i < m->n; i++)
+        if (!bit_get(slots, m->v[i].slot))
+            m->v[kept++] = m->v[i];
+    for (size_t i = 0; n && i < WIRE_SLOTS; i++)
+        added += slots[i] ? (size_t)__builtin_popcount(slots[i]) : 0;
+    m->n = kept + added;
+    if (m->n > m->cap) {
+        m->cap = 2 * m->n;
+        m->v = mem_realloc(m->v, m->cap * sizeof *m->v);
+    }
+    for (unsigned s = CLUSTER_SLOTS; added && s-- > 0;) { /* merges from the end, in place */
+        if (!bit_get(slots, s))
+            continue;
+        for (; kept && m->v[kept - 1].slot > s; kept--)
+            m->v[kept - 1 + added] = m->v[kept - 1];
+        m->v[kept + --added] = (struct move){ (uint16_t)s, n };
+    }
+}
+
 /* `n` may have taken over from a master to which slots are on their way: they go to it now. */
 static void moves_follow(struct moves *m, struct cluster_node *n)
 {
@@ -163,6 +185,8 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
             sender = c->nodes[i]; /* our successor has the other slots, and gave this one away */
     /* A failover of this shard: it holds nothing but what was ours; or more by now, but is of the same shard. */
     bool successor = taken == sender->n_slots || same_shard(sender, c->me);
+    if (cluster_jobs_importing(c) && !same_shard(sender, c->me))
+        return; /* the shard is about to have other slots */
     if (loser->n_slots == 0 && (c->config.allow_replica_migration || successor)) {
         trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
               sender->name);
@@ -244,6 +268,37 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
     bit_set(c->lost, slot);
     c->any_lost = true;
     return true;
+}
+
+/* Redis 7.0 does not notice that a master has stopped claiming a slot. If the source of a migration took a new epoch
+ * before such a node heard our claim, only a higher epoch can convince it. */
+void slots_insist(struct cluster *c, const struct cluster_node *owner, const uint8_t *slots)
+{
+    if (owner->config_epoch < c->me->config_epoch)
+        return;
+    for (size_t i = 0; i < c->arrived.n; i++) {
+        if (!bit_get(slots, c->arrived.v[i].slot) || !same_shard(c->arrived.v[i].node, owner))
+            continue;
+        if (epoch_bump(c))
+            broadcast_pong(c, NULL);
+        return;
+    }
+}
+
+void slots_give(struct cluster *c, const uint8_t *slots, struct cluster_node *to)
+{
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        if (!bit_get(slots, s) || slot_owner(c, s) != c->me)
+            continue;
+        bit_set(c->lost, s);
+        c->any_lost = true;
+        slot_assign(c, s, to);
+    }
+    if (to && !c->me->n_slots && c->config.allow_replica_migration && !cluster_jobs_importing(c)) {
+        trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+              to->name);
+        become_replica_of(c, to, false);
+    }
 }
 
 void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots)

@@ -285,6 +285,8 @@ static void served_update(struct cluster *c)
         unsigned s = c->migrating.v[i].slot;
         bit_clear(c->served, s);
     }
+    for (size_t i = 0; c->migrations.n_running && i < WIRE_SLOTS; i++)
+        c->served[i] &= (uint8_t)~(c->migrations.held[i] | c->migrations.hidden[i]);
 }
 
 void state_update(struct cluster *c)

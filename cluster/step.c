@@ -174,6 +174,7 @@ void cluster_free(struct cluster *c)
     mem_free(c->links);
     map_done(&c->by_name);
     map_done(&c->by_link);
+    cluster_jobs_free(c);
     mem_free(c->forgotten);
     mem_free(c->migrating.v);
     mem_free(c->importing.v);
@@ -247,6 +248,7 @@ static void cron(struct cluster *c)
     lease_cron(c);
     replica_migration_cron(c);
     follow_cron(c);
+    cluster_jobs_cron(c);
     if (c->now - c->arrived_at > 2 * c->config.node_timeout_ms + ARRIVAL_MS)
         c->arrived.n = 0;
     if (c->crons % 100 == 0 && c->n_forgotten)
@@ -331,6 +333,8 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
             c->save_failed = c->todo_save = true;
             pings_unsent(c);
             c->save_at = c->now + CRON_MS;
+        } else {
+            cluster_jobs_saved(c);
         }
         c->save_step = 0;
         break;
@@ -342,6 +346,9 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
         break;
     case CLUSTER_PUBLISHED:
         published(c, ev);
+        break;
+    case CLUSTER_MIGRATION:
+        cluster_jobs_event(c, ev->migration);
         break;
     }
 }
@@ -397,6 +404,7 @@ static void finish(struct cluster *c)
     }
     manual_step(c);
     election_step(c);
+    cluster_jobs_step(c);
     moves_step(c);
     if (c->any_lost && c->now >= c->keep_lost_until)
         drop_lost_keys(c);
@@ -417,6 +425,7 @@ static void first_step(struct cluster *c)
     c->next_cron = c->now;
     if (c->me->master)
         follow_master(c, false);
+    cluster_jobs_started(c);
 }
 
 void cluster_step(struct cluster *c, const struct cluster_event *ev, struct cluster_actions *out)
@@ -450,5 +459,6 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
 msec_t cluster_deadline(const struct cluster *c)
 {
     msec_t at = min_ms(c->next_cron, min_ms(election_deadline(c), manual_deadline(c)));
+    at = min_ms(at, cluster_jobs_deadline(c));
     return c->todo_save ? min_ms(at, max_ms(c->save_at, c->now + 1)) : at;
 }

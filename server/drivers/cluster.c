@@ -219,6 +219,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
         break;
     case CLUSTER_TRACE: do_trace(a); break;
     case CLUSTER_NOTE: do_note(d, a); break;
+    case CLUSTER_MIGRATE: break;
     }
 }
 

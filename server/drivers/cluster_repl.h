@@ -16,3 +16,8 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
                                         uint64_t keys, msec_t now);
 /* Whether the cluster machine needs a CLUSTER_REPL event because replication has changed since the last update. */
 bool cluster_repl_changed(const struct cluster_repl_memory *, const struct cluster *, const struct repl *);
+
+/* Whether this master's shard has everything up to `offset`: every replica that could be elected has acknowledged it.
+ * Atomic slot migration relies on this one decision (MIGRATION_SYNC). A replica that is in the middle of a full sync
+ * counts too, unless it has no data, because it could still be elected with the data that it had before. */
+bool cluster_repl_shard_has(const struct cluster *, const struct repl *, int64_t offset, msec_t now);

@@ -1,0 +1,172 @@
+/* Atomic slot migration on replicas, and what becomes of a job when a node changes its role or restarts.
+ *
+ * A replica learns about its master's jobs from the replication stream. It keeps a job until the cluster bus shows the
+ * outcome, so that it can complete the job if it replaces the master before then. */
+#include "cluster/migration_job.h"
+
+#include <stdio.h>
+
+#include "common/assert.h"
+
+/* The decision to import counts only together with the data that preceded it. A master that restarts, or a sibling
+ * that takes over, has another history, in which the copy may have been deleted. */
+static bool decision_holds(const struct cluster *c, const struct job *j)
+{
+    return j->decided && (j->exports || j->history == c->repl.id);
+}
+
+/* ---- the replication stream ---- */
+
+/* The master has begun another job for some of these slots, so this one is over. */
+static void supersede(struct cluster *c, struct job *j)
+{
+    if (!decision_holds(c, j))
+        return job_end(c, j, MIGRATION_STATE_FAILED, "The master no longer has this job");
+    job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    struct cluster_node *master = c->me->master, *to = j->exports ? job_peer_master(c, j) : master;
+    JOB_EACH_SLOT(j, s)
+    if (!j->exports || slot_owner(c, s) == master)
+        slot_assign(c, s, to);
+}
+
+static void take_record(struct cluster *c, const struct parts *p, bool exports)
+{
+    if (!p->node[0] || !p->ranges.n)
+        return;
+    EACH_JOB(c, old)
+    if (bits_overlap(old->slots, p->ranges.slots))
+        supersede(c, old);
+    struct job *j = job_new(c, MIGRATION_STATE_ON_MASTER, exports, p->name, p->node, &p->ranges);
+    j->ouro = p->ouro;
+    j->classic = p->classic;
+    if (exports || j->classic)
+        save_now(c);
+}
+
+static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
+{
+    char message[JOB_MESSAGE_MAX];
+    if (bytes_is(p->state, "SUCCESS")) {
+        j->decided = true;
+        j->history = c->repl.id;
+        if (p->epoch > c->current_epoch)
+            c->current_epoch = p->epoch;
+        if (j->exports)
+            save_later(c);
+        return;
+    }
+    snprintf(message, sizeof message, "%.*s", (int)(p->message.n < sizeof message ? p->message.n : sizeof message),
+             p->message.n ? p->message.p : "");
+    job_end(c, j, MIGRATION_STATE_FAILED, message);
+}
+
+/* A Valkey master relays all messages of its link. Those that only concern the link are ignored. */
+void replica_message(struct cluster *c, struct words w)
+{
+    struct parts p;
+    bool imports = words_take(&w, "ESTABLISH"), exports = !imports && words_take(&w, "EXPORT");
+    bool known = imports || exports || words_take(&w, "FINISH");
+    bool valid = known && c->me->master && words_take_parts(c, &w, false, &p) && p.name[0];
+    c->out->reply = (struct cluster_reply){ 0 };
+    if (!valid)
+        return;
+    struct job *j = job_named(c, bytes_of_str(p.name));
+    if (!j && (imports || exports))
+        take_record(c, &p, exports);
+    else if (j && !imports && !exports)
+        take_finish(c, j, &p);
+}
+
+/* ---- the cluster bus ---- */
+
+/* A full sync skips the end of a job, and a master that restarts forgets its imports. */
+void replica_heard(struct cluster *c, struct job *j, const uint8_t *claimed, const uint8_t *busy)
+{
+    const struct cluster_node *master = c->me->master;
+    if (!master->proves || master->proved_at <= j->since || (busy && bits_overlap(busy, j->slots)))
+        return;
+    if (bits_overlap(claimed, j->slots) == j->exports) {
+        job_end(c, j, MIGRATION_STATE_FAILED, "The master no longer has this job");
+    } else if (!decision_holds(c, j)) {
+        j->decided = true;
+        j->history = c->repl.id;
+    }
+}
+
+/* ---- changes of role ---- */
+
+/* The job was begun by this node's former master, or by this node before it restarted. */
+static void adopt(struct cluster *c, struct job *j, const char *reason)
+{
+    if (j->exports && j->decided) {
+        j->decided = false; /* so that the replicas are told again */
+        source_yield(c, j, job_peer_master(c, j));
+    } else if (j->exports) {
+        resolve_begin(c, j);
+    } else if (job_slots_of(c, j, c->me)) {
+        job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    } else if (decision_holds(c, j)) {
+        resolve_begin(c, j);
+    } else {
+        job_end(c, j, MIGRATION_STATE_FAILED, reason);
+    }
+}
+
+void cluster_jobs_promoted(struct cluster *c)
+{
+    EACH_JOB(c, j)
+    adopt(c, j, "A failover occurred during slot import");
+}
+
+/* An export must be withheld from the first frame on. An import waits until its keys can be deleted. */
+void cluster_jobs_started(struct cluster *c)
+{
+    EACH_JOB(c, j)
+    if (j->exports && node_is(c->me, CLUSTER_NODE_MASTER))
+        resolve_begin(c, j);
+}
+
+void replica_step(struct cluster *c, struct job *j)
+{
+    const struct cluster_node *master = c->me->master;
+    if (node_is(c->me, CLUSTER_NODE_MASTER)) {
+        if (c->loaded && !cluster_holds_back(c))
+            adopt(c, j, "Process restarted");
+    } else if (master && j->decided && (job_slots_of(c, j, master) == 0) == j->exports) {
+        job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    }
+}
+
+static bool went_to_peer(const struct cluster *c, const struct job *j)
+{
+    const struct cluster_node *owner = slot_owner(c, (unsigned)j->ranges[0].first);
+    return j->exports && owner && job_is_peer(j, owner);
+}
+
+/* Within the shard, a grant stays on record, because this node could be elected again before it has synced. */
+static void demote(struct cluster *c, struct job *j, bool stays_in_shard)
+{
+    job_close(c, j); /* the new master decides now, so this node must not report an outcome */
+    if (went_to_peer(c, j) && (job_withholds(j) || j->state == MIGRATION_STATE_ON_MASTER)) {
+        job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    } else if (stays_in_shard && job_withholds(j)) {
+        job_enter(c, j, MIGRATION_STATE_ON_MASTER);
+    } else if (!stays_in_shard || j->state != MIGRATION_STATE_ON_MASTER) {
+        job_end(c, j, MIGRATION_STATE_FAILED,
+                j->exports ? "Slots are no longer owned by myself" : "A failover occurred during slot import");
+    }
+}
+
+void cluster_jobs_demoted(struct cluster *c, bool stays_in_shard)
+{
+    EACH_JOB(c, j)
+    demote(c, j, stays_in_shard);
+}
+
+bool cluster_jobs_importing(const struct cluster *c)
+{
+    EACH_JOB(c, j)
+    if (!j->exports)
+        return true;
+    return false;
+}

@@ -1,0 +1,243 @@
+/* Finds the outcome of a migration whose link is gone after the slots may have been granted.
+ *
+ * The node PINGs the masters and all members of both shards. An answer names the slots that its sender claims, and an
+ * Ouro node adds the slots for which it has a job.
+ *
+ *   source   The target's shard claims the slots: yield. It has a job for them: ask again. Otherwise it will never
+ *            claim them: serve them again.
+ *   target   It gets here only after its shard has decided to take the slots. Another master claims them, so that
+ *            decision was lost and the source has resumed: delete the copy. Otherwise claim them.
+ *
+ * Silence proves nothing. While the other shard has no master that answers, the slots stay unavailable, just as they
+ * would if that shard owned them. It takes two rounds without an objection to conclude, because the answers of one
+ * round come from different moments, and the slots could have moved from a late answerer to an early one. */
+#include "cluster/migration_job.h"
+
+#include "common/assert.h"
+
+#define ROUNDS   2
+#define RETRY_MS 50
+
+static void ask_from(struct job *j, msec_t at)
+{
+    j->asked_since = j->ask_at = at;
+}
+
+void resolve_begin(struct cluster *c, struct job *j)
+{
+    job_enter(c, j, MIGRATION_STATE_RESOLVING);
+    j->rounds = 0;
+    ask_from(j, c->now + 1);
+}
+
+static void ask_again(struct cluster *c, struct job *j)
+{
+    j->rounds = 0;
+    ask_from(j, c->now + RETRY_MS);
+}
+
+/* ---- who has to answer ---- */
+
+static bool is_master(const struct cluster_node *n)
+{
+    return node_is(n, CLUSTER_NODE_MASTER);
+}
+
+static bool is_replaced(const struct cluster *c, const struct cluster_node *n)
+{
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (is_master(c->nodes[i]) && c->nodes[i]->config_epoch > n->config_epoch && same_shard(c->nodes[i], n))
+            return true;
+    return false;
+}
+
+struct cluster_node *job_peer_master(const struct cluster *c, const struct job *j)
+{
+    struct cluster_node *best = NULL;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n != c->me && is_master(n) && job_is_peer(j, n) && (!best || n->config_epoch > best->config_epoch))
+            best = n;
+    }
+    return best;
+}
+
+static bool must_answer(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    if (n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE))
+        return false;
+    bool failed = node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR);
+    if (job_is_peer(j, n))
+        return !failed || (is_master(n) && !is_replaced(c, n));
+    if (same_shard(n, c->me))
+        return !failed;
+    return is_master(n) && !failed && !node_is(n, CLUSTER_NODE_PFAIL);
+}
+
+static bool all_have_answered(struct cluster *c, struct job *j)
+{
+    bool asks = c->now >= j->ask_at, all = true;
+    unsigned voters = 0;
+    if (asks)
+        j->ask_at = c->now + CRON_MS;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        bool answered = n == c->me || n->proved_at >= j->asked_since;
+        voters += answered && n->n_slots && is_master(n);
+        if (answered || !must_answer(c, j, n))
+            continue;
+        all = false;
+        if (asks)
+            probe(c, n);
+    }
+    return all && (voters >= quorum(c) || !c->size);
+}
+
+/* ---- answers ---- */
+
+static bool claims_our_slots(const struct cluster *c, const struct job *j, const uint8_t *claimed)
+{
+    JOB_EACH_SLOT(j, s)
+    if (bit_get(claimed, s) && slot_owner(c, s) == c->me)
+        return true;
+    return false;
+}
+
+/* A claim with a higher epoch has already taken the slots. Our epoch may have risen since the grant, though, so the
+ * claim of the target's shard counts whatever its epoch is. That of a third master may be outdated, and counts only if
+ * the rest of the cluster has not corrected it after a long time. */
+static void source_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
+                         const uint8_t *busy)
+{
+    bool claims = claimed && !same_shard(n, c->me) && claims_our_slots(c, j, claimed) && !is_replaced(c, n);
+    if (claims && (job_is_peer(j, n) || j->overdue))
+        source_yield(c, j, n);
+    else if (claims || (busy && job_is_peer(j, n) && bits_overlap(busy, j->slots)))
+        ask_again(c, j);
+}
+
+static void target_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed)
+{
+    if (!claimed || !bits_overlap(claimed, j->slots) || is_replaced(c, n))
+        return;
+    if (job_is_peer(j, n) || j->overdue)
+        job_end(c, j, MIGRATION_STATE_FAILED, "Another node serves the slots");
+    else
+        ask_again(c, j);
+}
+
+static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
+                          const uint8_t *busy)
+{
+    if (n->proved_at < j->asked_since)
+        return;
+    if (j->exports)
+        source_heard(c, j, n, claimed, busy);
+    else
+        target_heard(c, j, n, claimed);
+}
+
+/* ---- conclusions ---- */
+
+static void conclude(struct cluster *c, struct job *j)
+{
+    if (j->exports)
+        source_resume(c, j, "The target did not claim the slots");
+    else if (j->committed)
+        target_claim(c, j);
+    else
+        target_commit(c, j); /* the replicas of a new master have to acknowledge the decision again */
+}
+
+static void note_overdue(struct cluster *c, struct job *j)
+{
+    if (j->overdue || c->now - j->since < max_ms(2 * c->config.node_timeout_ms, 2 * JOB_VALKEY_GRANT_MS))
+        return;
+    j->overdue = c->migrations.holds_changed = true;
+    trace(c, CLUSTER_TRACE_WARNING,
+          "The outcome of slot migration %s is unknown because the shard of node %s does not answer, so its %u slots "
+          "are unavailable. If that shard is gone for good, run CLUSTER SETSLOT %d NODE %s on this node.",
+          j->name, j->peer, j->n_slots, j->ranges[0].first, c->me->name);
+}
+
+void resolve_step(struct cluster *c, struct job *j)
+{
+    if (j->exports && !job_slots_of(c, j, c->me))
+        return job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    note_overdue(c, j);
+    if (!all_have_answered(c, j) || !has_lease(c))
+        return;
+    /* A Valkey target does not tell whether it has a job, so it gets time to read the grant. */
+    if (j->exports && !j->ouro && j->asked_since - j->since < JOB_VALKEY_GRANT_MS)
+        ask_again(c, j);
+    else if (++j->rounds < ROUNDS)
+        ask_from(j, c->now + 1);
+    else
+        conclude(c, j);
+}
+
+void resolve_by_operator(struct cluster *c, struct job *j, struct cluster_node *owner)
+{
+    static const char reason[] = "Ended by CLUSTER SETSLOT";
+    ASSERT(j->state == MIGRATION_STATE_RESOLVING);
+    if (j->exports && owner == c->me) {
+        (void)epoch_bump(c);
+        source_resume(c, j, reason);
+    } else if (j->exports) {
+        source_yield(c, j, owner);
+    } else if (owner == c->me) {
+        target_claim(c, j);
+    } else {
+        job_end(c, j, MIGRATION_STATE_FAILED, reason);
+    }
+}
+
+/* ---- the cluster bus ---- */
+
+/* A new master does not claim the slots that its predecessor may have granted, but they are its to resolve. Otherwise
+ * the predecessor would keep them, and another of its replicas could be elected for them. */
+static void inherit_withheld(struct cluster *c, struct cluster_node *n, const uint8_t *claimed, const uint8_t *busy)
+{
+    uint8_t slots[WIRE_SLOTS];
+    bool any = false;
+    memcpy(slots, claimed, WIRE_SLOTS);
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        if (!busy[s >> 3]) {
+            s |= 7;
+            continue;
+        }
+        const struct cluster_node *owner = bit_get(busy, s) ? slot_owner(c, s) : NULL;
+        if (owner && owner->config_epoch < n->config_epoch && same_shard(owner, n)) {
+            bit_set(slots, s);
+            any = true;
+        }
+    }
+    if (!any)
+        return;
+    slots_claim(c, n, n->config_epoch, slots);
+    slots_note_unclaimed(c, n, claimed);
+}
+
+static const uint8_t *busy_slots_of(const struct frame *f)
+{
+    size_t at = 0;
+    struct wire_ext x;
+    while (wire_ext_next(f->ext, &at, &x))
+        if (x.type == WIRE_EXT_MIGRATIONS && x.text.n >= WIRE_SLOTS)
+            return (const uint8_t *)x.text.p;
+    return NULL;
+}
+
+void cluster_jobs_heard(struct cluster *c, struct cluster_node *n, const struct frame *f)
+{
+    const uint8_t *claimed = f->master ? NULL : f->slots, *busy = busy_slots_of(f);
+    if (claimed && busy)
+        inherit_withheld(c, n, claimed, busy);
+    EACH_JOB(c, j)
+    {
+        if (j->state == MIGRATION_STATE_RESOLVING)
+            resolve_heard(c, j, n, claimed, busy);
+        else if (j->state == MIGRATION_STATE_ON_MASTER && n == c->me->master && claimed)
+            replica_heard(c, j, claimed, busy);
+    }
+}

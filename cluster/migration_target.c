@@ -1,0 +1,171 @@
+/* Atomic slot migration on the target: it receives a hidden copy of the slots, and claims them once they are granted.
+ *
+ * The target's shard decides the outcome. The replicas acknowledge the data before the target asks for the slots, and
+ * the decision before it claims them. Whichever member of the shard is the master later can therefore serve them. */
+#include "cluster/migration_job.h"
+
+#include "common/assert.h"
+
+/* A Valkey source resumes writes on its own, so the claim has to reach it in time. */
+#define VALKEY_SYNC_MS  (JOB_VALKEY_GRANT_MS / 4)
+#define VALKEY_CLAIM_MS (JOB_VALKEY_GRANT_MS * 3 / 4)
+
+/* ---- ESTABLISH ---- */
+
+/* Whether SETSLOT IMPORTING has opened all of these slots for this source, and MIGRATE has brought no key yet. */
+static bool is_classic(const struct cluster *c, const struct range_list *ranges, const uint8_t *slots_with_keys)
+{
+    for (size_t i = 0; i < ranges->n; i++)
+        for (int s = ranges->v[i].first; s <= ranges->v[i].last; s++)
+            if (move_get(&c->importing, (unsigned)s) != ranges->owner)
+                return false;
+    return !bits_overlap(ranges->slots, slots_with_keys);
+}
+
+static const char *check_request(const struct cluster *c, const struct parts *p)
+{
+    if (!p->name[0] || !p->node[0] || !p->ranges.n)
+        return "ERR syntax error";
+    const struct cluster_node *source = node_find(c, p->node);
+    if (!source)
+        return "ERR Target node does not know the source node";
+    if (source == c->me)
+        return "ERR Source node is target node itself";
+    if (bits_overlap(p->ranges.slots, c->migrations.busy) || job_named(c, bytes_of_str(p->name)))
+        return "ERR Slot is already being imported on the target by a different migration";
+    if (p->ranges.owner != source)
+        return "ERR Target node does not agree about current slot ownership";
+    return NULL;
+}
+
+void target_establish(struct cluster *c, struct words w, const uint8_t *slots_with_keys)
+{
+    struct parts p;
+    const char *error = jobs_obstacle(c, true);
+    if (!error && !words_take_parts(c, &w, true, &p))
+        return;
+    bool classic = !error && p.ranges.n && is_classic(c, &p.ranges, slots_with_keys);
+    error = error ? error : jobs_obstacle(c, classic);
+    error = error ? error : check_request(c, &p);
+    if (error)
+        return reply_error(c, "%s", error);
+    struct job *j = job_new(c, MIGRATION_STATE_WAITING_FOR_ACK, false, p.name, p.node, &p.ranges);
+    j->classic = classic;
+    if (classic)
+        save_durable(c);
+    else
+        target_drop_keys(c, j); /* leftovers of an earlier ownership must not mix with the copy */
+    job_record(c, j);
+    job_act(c, j, MIGRATION_ACCEPT);
+    j->linked = true;
+    reply_ok(c);
+}
+
+void target_drop_keys(struct cluster *c, const struct job *j)
+{
+    uint8_t *slots = memset(arena_alloc(&c->out->arena, WIRE_SLOTS), 0, WIRE_SLOTS);
+    JOB_EACH_SLOT(j, s)
+    {
+        if (slot_owner(c, s) == c->me)
+            continue;
+        bit_set(slots, s);
+        bit_clear(c->lost, s); /* a later deletion could hit the next copy */
+        bit_clear(c->departed, s);
+        if (c->me->master)
+            moves_note_departure(c, s); /* the master may fail before it has deleted them */
+    }
+    if (node_is(c->me, CLUSTER_NODE_MASTER))
+        act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots = slots;
+}
+
+/* ---- the handoff ---- */
+
+void target_commit(struct cluster *c, struct job *j)
+{
+    job_enter(c, j, MIGRATION_STATE_COMMITTING);
+    j->decided = true;
+    /* A replica that takes over has to skip the epoch of our claim, so it needs to know which one that will be. */
+    if (j->source_epoch > c->current_epoch)
+        c->current_epoch = j->source_epoch;
+    job_tell_finish(c, j, MIGRATION_REPLICATE, true);
+    job_sync(c, j);
+}
+
+/* The epoch is taken without an election, like that of CLUSTER SETSLOT NODE. It has to exceed the source's. */
+void target_claim(struct cluster *c, struct job *j)
+{
+    job_enter(c, j, MIGRATION_STATE_CLAIMING);
+    if (!epoch_bump(c) && c->me->config_epoch <= j->source_epoch)
+        c->me->config_epoch = c->current_epoch = epoch_max(c) + 1;
+    JOB_EACH_SLOT(j, s)
+    slot_assign(c, s, c->me);
+    moves_set_all(&c->arrived, j->slots, job_peer_master(c, j));
+    c->arrived_at = c->now;
+    job_save(c, j);
+    broadcast_pong(c, NULL);
+}
+
+static bool too_late_for_valkey(struct cluster *c, struct job *j)
+{
+    if (j->ouro || !j->handoff_at || c->now - j->handoff_at <= VALKEY_CLAIM_MS)
+        return false;
+    job_end(c, j, MIGRATION_STATE_FAILED, "The slots were granted too late to claim them before the source resumes");
+    return true;
+}
+
+static bool take_grant(struct cluster *c, struct job *j, struct words w)
+{
+    struct parts p;
+    if (!words_take_parts(c, &w, false, &p))
+        return false;
+    j->source_epoch = p.epoch;
+    if (!too_late_for_valkey(c, j))
+        target_commit(c, j);
+    return true;
+}
+
+bool target_message(struct cluster *c, struct job *j, struct words w)
+{
+    if (j->state == MIGRATION_STATE_RECEIVING && words_take(&w, "SNAPSHOT-EOF")) {
+        job_enter(c, j, MIGRATION_STATE_WAITING_FOR_PAUSED);
+        job_sync(c, j); /* the replicas catch up now, and not while writes are held */
+    } else if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && words_take(&w, "PAUSED")) {
+        job_enter(c, j, MIGRATION_STATE_REQUESTED);
+        job_sync(c, j);
+    } else {
+        return j->state == MIGRATION_STATE_REQUESTED && !j->waiting && words_take(&w, "FAILOVER-GRANTED") &&
+               take_grant(c, j, w);
+    }
+    return true;
+}
+
+static void while_committing(struct cluster *c, struct job *j)
+{
+    bool valkey = !j->ouro && j->handoff_at;
+    if (too_late_for_valkey(c, j) || (j->ticket && !(valkey && c->now - j->since >= VALKEY_SYNC_MS)))
+        return;
+    j->committed = true;
+    /* After a long wait or without a majority, a replica may have been elected that is completing this job too. */
+    bool certain = c->ok && has_lease(c) && c->now - j->since < c->config.node_timeout_ms / 2;
+    if (valkey || certain)
+        target_claim(c, j);
+    else
+        resolve_begin(c, j);
+}
+
+void target_step(struct cluster *c, struct job *j)
+{
+    bool due = j->waiting && !j->ticket;
+    if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && due) {
+        j->waiting = false;
+        job_send(c, j, "REQUEST-PAUSE");
+    } else if (j->state == MIGRATION_STATE_REQUESTED && due) {
+        j->waiting = false;
+        j->handoff_at = c->now;
+        job_send(c, j, "REQUEST-FAILOVER");
+    } else if (j->state == MIGRATION_STATE_COMMITTING) {
+        while_committing(c, j);
+    } else if (j->state == MIGRATION_STATE_CLAIMING && !j->saving) {
+        job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    }
+}
