@@ -328,7 +328,8 @@ class TestPlanAndRun:
             last = [line.split() for line in plan.read_text().splitlines() if line.startswith("move")][-1]
             victim = next(n for n in c.nodes if n.id() == last[3])
             replica = c.replica_of(victim)
-            p = subprocess.Popen([TOOL, "run", str(plan), "--keys-per-second", "300", "--batch", "20"],
+            p = subprocess.Popen([TOOL, "run", str(plan), "--keys-per-second", "300", "--batch", "20",
+                                  "--key-by-key"],
                                  stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
             wait_until(lambda: any("[" in w for n in c.nodes[:3] for w in n.me()["slots"]), 20, what="it moves")
             victim.may_die = True
@@ -421,7 +422,7 @@ class TestCreate:
 
 def _answer_two_questions(c, port):
     """A node that dies in the middle: INFO and CLUSTER NODES are answered, then the connection is reset."""
-    answers = {b"INFO": b"# Cluster\r\ncluster_enabled:1\r\n",
+    answers = {b"INFO": b"# Cluster\r\ncluster_enabled:1\r\nused_memory:1\r\nmaxmemory:0\r\n",
                b"NODES": b"a" * 40 + b" 127.0.0.1:%d@1 myself,master - 0 0 1 connected 0-16383\n" % port}
     while True:
         request = c.recv(4096)

@@ -1,287 +1,166 @@
-/* ouro-slots create: a cluster of nodes that are empty, or of those that a run before left half done.
+/* ouro-slots create: forms a cluster from empty nodes, or finishes an earlier attempt.
  *
- * Every step may be repeated: slots that somebody owns are left, nodes that know each other meet again without effect,
- * a replica stays one. So it can be started with the nodes, each time (docker-compose.yml does), and by two at once. */
-#include <stdlib.h>
-#include <sys/time.h>
-#include <unistd.h>
-
+ * Every step is safe to repeat: slots that have an owner stay with it, and a replica stays a replica. The command can
+ * therefore run at every start of the nodes, as in docker-compose.yml, and twice at the same time. */
 #include "commands.h"
 #include "common/alloc.h"
-#include "common/clock.h"
-#include "common/json.h"
-#include "live.h"
+#include "join.h"
 
-struct node {
-    redisContext *c;
-    char id[41], ip[64];
-    int port, bus_port;
-    bool replica;
-};
-
-struct creation {
-    const struct options *o;
-    struct live *live; /* for its errors and replies alone */
-    struct node *nodes;
-    int n, masters;
-    usec_t deadline;
-    bool changed;
-};
-
-static bool in_time(struct creation *k)
+static bool same_cluster(const struct member *a, const struct member *b)
 {
-    if (clock_monotonic_us() >= k->deadline)
-        return false;
-    (void)usleep(100 * 1000);
+    EACH_MEMBER(a->fleet, m)
+        if (member_knows(a, m) && member_knows(b, m))
+            return true;
+    return false;
+}
+
+static bool all_assigned(const struct fleet *f)
+{
+    for (int s = 0; s < SLOTS; s++)
+        if (!f->owner[s])
+            return false;
     return true;
 }
 
-/* Text of a reply; NULL: failed. mem_free. */
-static char *ask(struct creation *k, struct node *n, const char *words)
+/* A node deletes its keys in slots that it loses. So no node may have keys while slots are being assigned, and all
+ * nodes with keys or peers must be in one cluster. Returns the node that should introduce the others. */
+static struct member *check_nodes(struct fleet *f)
 {
-    redisReply *r = live_words(k->live, n->c, words);
-    if (!r)
-        return NULL;
-    char number[24];
-    (void)snprintf(number, sizeof(number), "%lld", r->integer);
-    char *text = mem_strdup(r->str ? r->str : number);
-    freeReplyObject(r);
-    return text;
+    struct member *base = NULL;
+    EACH_MEMBER(f, m) {
+        bool keys = info_keys(m->info) > 0;
+        if (!m->named || (!keys && !m->peers))
+            continue;
+        if (keys && !all_assigned(f))
+            (void)fleet_fail(f,
+                             "%s has keys, and some slots are unassigned. Assign them with 'ouro-slots fix', or "
+                             "flush the node first",
+                             m->address);
+        else if (base && !same_cluster(base, m))
+            (void)fleet_fail(f,
+                             keys ? "%s has keys from another cluster; flush it first"
+                                  : "%s belongs to another cluster; run CLUSTER RESET on it first",
+                             m->address);
+        base = base ? base : m;
+    }
+    bool overlap = false;
+    EACH_MEMBER(f, m)
+        overlap |= m->claimed > m->slots;
+    EACH_MEMBER(f, m)
+        if (overlap && m->claimed && !m->peers && m != base)
+            (void)fleet_fail(f, "%s and another node claim the same slots; run CLUSTER RESET on it first", m->address);
+    return fleet_error(f) ? NULL : base ? base : f->members[0];
 }
 
-/* An error that names `harmless` is none. */
-static bool tell(struct creation *k, struct node *n, const char *words, const char *harmless)
+/* A range goes to the node that already has a part of it, or else to the next master that has no slots. */
+static struct member *range_owner(struct fleet *f, const struct seat *seats, int first, int last)
 {
-    char *text = ask(k, n, words);
-    if (text) {
-        k->changed = true;
-        mem_free(text);
-        return true;
+    for (int s = first; s <= last; s++)
+        if (f->owner[s])
+            return f->owner[s];
+    struct member *best = NULL;
+    for (int i = 0; i < f->n; i++)
+        if (seats[i].role == SEAT_MASTER && (!best || f->members[i]->slots < best->slots))
+            best = f->members[i];
+    return best;
+}
+
+static bool assign_range(struct fleet *f, struct member *m, int first, int last)
+{
+    for (int s = first; m && s <= last; s++) {
+        int from = s;
+        while (s <= last && !f->owner[s])
+            s++;
+        if (s == from)
+            continue;
+        m->slots += s - from;
+        if (!member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", from, s - 1) && !strstr(m->error, "is already busy"))
+            return member_failed(m);
     }
-    if (!harmless || !strstr(live_error(k->live), harmless))
-        return false;
-    live_forget_error(k->live);
     return true;
 }
 
-/* ---- the nodes ---- */
-
-static bool reach(struct creation *k, int i)
+static bool assign_slots(struct fleet *f, const struct seat *seats, int masters)
 {
-    struct node *n = &k->nodes[i];
-    struct connection_options to = k->o->server;
-    if (!connection_set_address(&to, k->o->nodes[i])) {
-        live_fail(k->live, "%s is not HOST:PORT", k->o->nodes[i]);
-        return false;
-    }
-    n->port = to.port;
-    do {
-        live_forget_error(k->live);
-        n->c = live_dial(k->live, to.host, n->port);
-    } while (!n->c && in_time(k));
-    if (!n->c)
-        return false;
-    live_ip(n->c, n->ip, sizeof(n->ip));
-    char *id = ask(k, n, "CLUSTER MYID");
-    if (id)
-        (void)snprintf(n->id, sizeof(n->id), "%s", id);
-    mem_free(id);
-    return n->id[0];
-}
-
-/* The line of a node in CLUSTER NODES, NULL: not known there. */
-static const char *line_of(const char *nodes, const char *id)
-{
-    for (const char *line = nodes; line; line = strchr(line, '\n')) {
-        line += *line == '\n';
-        if (strncmp(line, id, 40) == 0)
-            return line;
-    }
-    return NULL;
-}
-
-/* Its own line: bus port and role. */
-static bool look_at(struct creation *k, struct node *n)
-{
-    char *nodes = ask(k, n, "CLUSTER NODES");
-    const char *line = nodes ? line_of(nodes, n->id) : NULL;
-    char address[300] = "", flags[100] = "";
-    if (line && sscanf(line, "%*s %299s %99s", address, flags) == 2) {
-        const char *at = strchr(address, '@');
-        n->bus_port = at ? atoi(at + 1) : n->port + 10000;
-        n->replica = strstr(flags, "slave");
-    }
-    mem_free(nodes);
-    return line;
-}
-
-static int assigned(struct creation *k, struct node *n)
-{
-    char *info = ask(k, n, "CLUSTER INFO");
-    const char *at = info ? strstr(info, "cluster_slots_assigned:") : NULL;
-    int slots = at ? atoi(at + sizeof("cluster_slots_assigned:") - 1) : -1;
-    mem_free(info);
-    return slots;
-}
-
-/* 0: it is empty; -1: failed. */
-static int has_keys(struct creation *k, int i)
-{
-    char *size = ask(k, &k->nodes[i], "DBSIZE");
-    int keys = !size ? -1 : strcmp(size, "0") != 0;
-    mem_free(size);
-    if (keys == 0 && live_next_db(k->live, k->nodes[i].c, 1) >= 0)
-        keys = 1;
-    return live_error(k->live) ? -1 : keys;
-}
-
-/* A node that is told to own other slots deletes the keys that it has there. So while slots are to be dealt, nobody may
- * have keys; and when nodes are to meet, only those of one cluster. */
-static bool keys_are_safe(struct creation *k, bool slots_are_missing)
-{
-    char *known = NULL; /* to the first with keys */
-    bool safe = true;
-    for (int i = 0; i < k->n && safe; i++) {
-        int keys = has_keys(k, i);
-        if (keys > 0 && slots_are_missing)
-            live_fail(k->live,
-                      "%s has keys, and some slots are unassigned. Assign them with 'redis-cli --cluster fix', or "
-                      "flush the node first",
-                      k->o->nodes[i]);
-        else if (keys > 0 && known && !line_of(known, k->nodes[i].id))
-            live_fail(k->live, "%s has keys from another cluster; flush it first", k->o->nodes[i]);
-        else if (keys > 0 && !known)
-            known = ask(k, &k->nodes[i], "CLUSTER NODES");
-        safe = !live_error(k->live);
-    }
-    mem_free(known);
-    return safe;
-}
-
-/* ---- the steps ---- */
-
-static bool deal_slots(struct creation *k)
-{
-    struct slot_map *even = mem_zalloc(sizeof(*even));
+    for (int i = 0; i < f->n; i++) /* This fails harmlessly on a node that has an epoch or peers. */
+        if (seats[i].role == SEAT_MASTER)
+            (void)member_try(f->members[i], "CLUSTER SET-CONFIG-EPOCH %d", i + 1);
+    struct slot_map *even = mem_alloc(sizeof(*even));
     slot_map_init(even);
-    slot_map_even(even, k->masters);
+    slot_map_even(even, masters);
     bool ok = true;
-    for (int i = 0; i < k->masters && ok; i++) {
-        int first = 0, last = SLOTS - 1;
-        while (even->owner[first] != i)
-            first++;
-        while (even->owner[last] != i)
-            last--;
-        char words[80];
-        (void)snprintf(words, sizeof(words), "CLUSTER SET-CONFIG-EPOCH %d", i + 1);
-        (void)tell(k, &k->nodes[i], words, NULL);
-        live_forget_error(k->live); /* it has one already, or knows others: fine */
-        (void)snprintf(words, sizeof(words), "CLUSTER ADDSLOTSRANGE %d %d", first, last);
-        ok = tell(k, &k->nodes[i], words, "is already busy");
+    for (int first = 0, last = 0; ok && first < SLOTS; first = ++last) {
+        while (last + 1 < SLOTS && even->owner[last + 1] == even->owner[first])
+            last++;
+        ok = assign_range(f, range_owner(f, seats, first, last), first, last);
     }
     slot_map_done(even);
     mem_free(even);
     return ok;
 }
 
-static bool meet(struct creation *k)
+static bool named_are_reachable(struct fleet *f, void *context)
 {
-    for (int i = 1; i < k->n; i++) {
-        char words[128];
-        (void)snprintf(words, sizeof(words), "CLUSTER MEET %s %d %d", k->nodes[i].ip, k->nodes[i].port,
-                       k->nodes[i].bus_port);
-        if (!tell(k, &k->nodes[0], words, NULL))
-            return false;
-    }
+    (void)context;
+    EACH_MEMBER(f, m)
+        if (m->named && !m->reachable)
+            return fleet_pending(f, "%s", m->error);
     return true;
 }
 
-/* Whether this node knows all of them, replicas as such if `roles`, and finds the cluster whole. */
-static bool agrees(struct creation *k, struct node *n, bool roles)
+static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_changed)
 {
-    char *nodes = ask(k, n, "CLUSTER NODES"), *info = nodes ? ask(k, n, "CLUSTER INFO") : NULL;
-    bool ok = info && strstr(info, "cluster_state:ok");
-    for (int i = 0; i < k->n && ok; i++) {
-        const char *line = line_of(nodes, k->nodes[i].id);
-        char flags[100] = "";
-        ok = line && sscanf(line, "%*s %*s %99s", flags) == 1 && !strstr(flags, "handshake") &&
-             !strstr(flags, "fail") && (!roles || i < k->masters || strstr(flags, "slave") || k->nodes[i].replica);
+    int masters = f->o->nodes_n / (1 + f->o->replicas), missing = masters, n = f->n;
+    bool assigned = all_assigned(f);
+    struct seat *seats = join_seats(f);
+    for (int i = 0; i < n; i++)
+        missing -= f->members[i]->named && seats[i].role == SEAT_MASTER;
+    spread_seats(seats, n, missing);
+    *ret_changed = !assigned;
+    for (int i = 0; i < n; i++) {
+        const struct member *m = f->members[i];
+        *ret_changed |= m->named && (!member_knows(via, m) || (seats[i].role == SEAT_REPLICA && !m->replica));
+        if (assigned && m->named && seats[i].role == SEAT_MASTER && !m->slots)
+            progress_warn("%s gets no slots, because all are assigned; use 'ouro-slots add' to move some to it",
+                          m->address);
     }
-    mem_free(nodes);
-    mem_free(info);
+    if (*ret_changed && !quiet)
+        join_describe(f, seats);
+    if (!quiet)
+        join_warn_of_risk(f, seats);
+    bool ok = f->o->dry_run || assigned || assign_slots(f, seats, masters);
+    if (ok && !f->o->dry_run) {
+        progress_bar(1, 3, "introducing the nodes");
+        ok = join_meet(f, via);
+        progress_bar(2, 3, "attaching the replicas");
+        ok = ok && join_replicate(f, seats, n);
+    }
+    mem_free(seats);
     return ok;
 }
 
-static bool await(struct creation *k, bool roles)
+bool create_cluster(struct fleet *f, bool quiet, struct member *ret_nodes[], bool *ret_changed)
 {
-    for (int i = 0; i < k->n;) {
-        if (agrees(k, &k->nodes[i], roles))
-            i++;
-        else if (live_error(k->live))
-            return false;
-        else if (!in_time(k)) {
-            live_fail(k->live, "%s does not report a complete cluster after %d s", k->o->nodes[i], k->o->wait_s);
-            return false;
-        }
-    }
-    return true;
-}
-
-static bool replicate(struct creation *k)
-{
-    for (int i = k->masters; i < k->n; i++) {
-        char words[80];
-        if (k->nodes[i].replica)
-            continue;
-        (void)snprintf(words, sizeof(words), "CLUSTER REPLICATE %s", k->nodes[(i - k->masters) % k->masters].id);
-        while (!tell(k, &k->nodes[i], words, NULL)) {
-            if (!strstr(live_error(k->live), "nknown node") || !in_time(k))
-                return false;
-            live_forget_error(k->live); /* gossip has not brought its master yet */
-        }
-    }
-    return true;
-}
-
-static bool create(struct creation *k)
-{
-    int most = 0;
-    for (int i = 0; i < k->n; i++) {
-        if (!reach(k, i) || !look_at(k, &k->nodes[i]))
-            return false;
-        int slots = assigned(k, &k->nodes[i]);
-        if (slots < 0)
-            return false;
-        most = slots > most ? slots : most;
-    }
-    bool whole = most == SLOTS;
-    for (int i = 0; i < k->n && whole; i++)
-        whole = agrees(k, &k->nodes[i], false);
-    if (live_error(k->live) || (!whole && !keys_are_safe(k, most < SLOTS)))
+    const struct options *o = f->o;
+    if (o->nodes_n < 1 + o->replicas)
+        return fleet_fail(f, "%d nodes are not enough for masters with %d replicas each", o->nodes_n, o->replicas);
+    if (!join_dial(f, o->wait_s, ret_nodes) || !fleet_wait(f, o->wait_s, named_are_reachable, NULL))
         return false;
-    if (!whole && ((most < SLOTS && !deal_slots(k)) || !meet(k) || !await(k, false)))
-        return false;
-    int replicas = 0;
-    for (int i = 0; i < k->n; i++)
-        replicas += k->nodes[i].replica;
-    /* A failover may have changed who is one. */
-    return replicas >= k->n - k->masters || (replicate(k) && await(k, true));
+    struct member *via = check_nodes(f);
+    return via && form(f, via, quiet, ret_changed);
 }
 
-static void report(const struct creation *k)
+static void print_json(const struct options *o, struct member *const nodes[], const char *result)
 {
-    if (!k->o->json) {
-        printf("%s a cluster of %d nodes with %d masters\n", k->changed ? "created" : "already", k->n, k->masters);
-        return;
-    }
     struct json j = JSON_INIT;
-    json_object(&j, NULL);
-    json_str(&j, "result", k->changed ? "created" : "already");
+    progress_result(&j, result);
     json_array(&j, "nodes");
-    for (int i = 0; i < k->n; i++) {
+    for (int i = 0; i < o->nodes_n; i++) {
         json_object(&j, NULL);
-        json_str(&j, "id", k->nodes[i].id);
-        json_str(&j, "address", k->o->nodes[i]);
+        json_str(&j, "id", nodes[i]->id);
+        json_str(&j, "address", o->nodes[i]);
+        if (!o->dry_run)
+            json_str(&j, "role", nodes[i]->replica ? "replica" : "master");
         json_end_object(&j);
     }
     json_end_array(&j);
@@ -291,21 +170,18 @@ static void report(const struct creation *k)
 
 int cmd_create(const struct options *o)
 {
-    int masters = o->nodes_n / (1 + o->replicas);
-    if (masters < 1)
-        return complain("%d nodes are not enough for masters with %d replicas each", o->nodes_n, o->replicas);
-    struct creation k = { .o = o, .n = o->nodes_n, .masters = masters, .live = live_bare(o) };
-    k.nodes = mem_zalloc((size_t)k.n * sizeof(*k.nodes));
-    k.deadline = clock_monotonic_us() + (usec_t)o->wait_s * 1000000;
-    int code = 0;
-    if (create(&k))
-        report(&k);
+    progress_start(o, o->dry_run); /* Scripts read the output of a real run as a single JSON object. */
+    struct fleet *f = fleet_new(o);
+    struct member *nodes[NODES_MAX];
+    bool changed = false, ok = create_cluster(f, false, nodes, &changed);
+    int code = 0, masters = 0;
+    EACH_MEMBER(f, m)
+        masters += m->named && !m->replica;
+    const char *result = changed ? "created" : "already";
+    if (ok && o->json)
+        print_json(o, nodes, o->dry_run ? "dry-run" : result);
     else
-        code = complain("%s", live_error(k.live) ? live_error(k.live) : "unexpected reply from a node");
-    for (int i = 0; i < k.n; i++)
-        if (k.nodes[i].c)
-            redisFree(k.nodes[i].c);
-    live_close(k.live);
-    mem_free(k.nodes);
+        code = progress_finish(fleet_error(f), "%s a cluster of %d nodes with %d masters", result, o->nodes_n, masters);
+    fleet_free(f);
     return code;
 }

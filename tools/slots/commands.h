@@ -7,6 +7,18 @@ int cmd_analyse(const struct options *);
 int cmd_plan(const struct options *);
 int cmd_run(const struct options *);
 int cmd_create(const struct options *);
+int cmd_demo(const struct options *);
+int cmd_status(const struct options *);
+int cmd_add(const struct options *);
+int cmd_remove(const struct options *);
+int cmd_roll(const struct options *);
+int cmd_fix(const struct options *);
+
+struct fleet;
+struct member;
+/* The work of `create`, which `demo` shares. `ret_nodes` receives the nodes of the command line. */
+bool create_cluster(struct fleet *, bool quiet, struct member *ret_nodes[], bool *ret_changed);
+
 /* "ouro-slots: text" on stderr; returns 1. */
 int complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Opens the file of --svg or --out; complains. */

@@ -24,6 +24,7 @@ struct live {
     } * replicas;
     int replicas_n;
     bool cluster;
+    int timeout_s;
     char error[512];
 };
 
@@ -138,9 +139,14 @@ static redisContext *secure(struct live *l, redisContext *plain, const char *hos
     return c;
 }
 
+void live_set_timeout(struct live *l, int seconds)
+{
+    l->timeout_s = seconds;
+}
+
 redisContext *live_dial(struct live *l, const char *host, int port)
 {
-    struct timeval timeout = { .tv_sec = TIMEOUT_S };
+    struct timeval timeout = { .tv_sec = l->timeout_s };
     redisContext *c = redisConnectWithTimeout(host, port, timeout);
     if (!c || c->err) {
         live_fail(l, "%s:%d: %s", host, port, c ? c->errstr : "out of memory");
@@ -259,6 +265,7 @@ struct live *live_bare(const struct options *o)
 {
     struct live *l = mem_zalloc(sizeof(*l));
     l->options = o;
+    l->timeout_s = TIMEOUT_S;
     return l;
 }
 

@@ -13,6 +13,7 @@ struct live;
 struct live *live_open(const struct options *, struct slot_map *);
 struct live *live_bare(const struct options *); /* connected to nothing yet */
 redisContext *live_dial(struct live *, const char *host, int port); /* logged in; the caller's. NULL: live_error */
+void live_set_timeout(struct live *, int seconds); /* of the connections made from now on */
 void live_ip(const redisContext *, char *ret_ip, size_t max); /* of the node: numbers, no name */
 void live_close(struct live *);
 const char *live_error(const struct live *); /* NULL: none yet */

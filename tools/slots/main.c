@@ -1,4 +1,4 @@
-/* ouro-slots: see options.c for what it does. */
+/* ouro-slots: see help.c for what it does. */
 #include <errno.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -35,11 +35,11 @@ int main(int argc, char **argv)
         return code;
     (void)signal(SIGPIPE, SIG_IGN); /* hiredis uses write(): a node that ends is an error with a text, not our end */
     hash_seed(1, 2); /* the same input gives the same output */
-    if (strcmp(o.command, "plan") == 0)
-        return cmd_plan(&o);
-    if (strcmp(o.command, "run") == 0)
-        return cmd_run(&o);
-    if (strcmp(o.command, "create") == 0)
-        return cmd_create(&o);
-    return cmd_analyse(&o);
+    static int (*const commands[COMMANDS])(const struct options *) = {
+        [COMMAND_DEMO] = cmd_demo,     [COMMAND_CREATE] = cmd_create, [COMMAND_STATUS] = cmd_status,
+        [COMMAND_ADD] = cmd_add,       [COMMAND_REMOVE] = cmd_remove, [COMMAND_ROLL] = cmd_roll,
+        [COMMAND_FIX] = cmd_fix,       [COMMAND_PLAN] = cmd_plan,     [COMMAND_RUN] = cmd_run,
+        [COMMAND_ANALYZE] = cmd_analyse,
+    };
+    return commands[o.which](&o);
 }

@@ -7,96 +7,6 @@
 
 #include "tools/cli/cli.h"
 
-static const char help_all[] =
-    "Usage: ouro-slots COMMAND [ARGUMENT]... [OPTION]...\n"
-    "Analyzes how load is distributed over hash slots and hash tags, and rebalances a cluster.\n"
-    "\n"
-    "Commands:\n"
-    "  analyze FILE|HOST:PORT    Find the heaviest hash tags and predict the balance on 3, 6 and 12 masters.\n"
-    "  plan FILE|HOST:PORT       Compute which slots to move. This changes nothing.\n"
-    "  run PLAN                  Move the slots of a plan. A run can be stopped and resumed.\n"
-    "  create HOST:PORT...       Create a cluster from empty nodes, or finish an interrupted creation.\n"
-    "\n"
-    "Run 'ouro-slots COMMAND --help' for the options of a command.\n"
-    "\n"
-    "Options:\n";
-
-#define INPUT_HELP                                                                                               \
-    "      --input FORMAT        auto (default), csv, or plain to take FILE literally: no header, quotes or CSV.\n" \
-    "      --decimal-mark CHAR   '.' or ',', for files in which numbers such as 1.200 are ambiguous.\n"
-
-static const char help_analyse[] =
-    "Usage: ouro-slots analyze FILE|HOST:PORT [OPTION]...\n"
-    "Finds the heaviest hash tags and predicts how evenly the load can be spread. 'analyse' is the same command.\n"
-    "\n"
-    "FILE has one key per line, optionally followed by its bytes and its operations, separated by tabs. It can also\n"
-    "be a CSV file or the output of redis-cli. Use - for standard input. HOST:PORT (or -h, -p, -u) names a server or\n"
-    "any node of a cluster. The keys of database 0 are read with SCAN, and a sample is measured with MEMORY USAGE.\n"
-    "\n"
-    "Keys with the same hash tag always stay on one master. For each heavy tag, the report shows the number of\n"
-    "masters beyond which adding masters no longer helps.\n"
-    "\n"
-    "Options:\n"
-    "      --by METRIC           keys, memory, cpu or ops (default: memory if it is known, otherwise keys).\n"
-    "      --masters LIST        Numbers of masters to evaluate (default: 3,6,12).\n"
-    "      --top N               Number of tags to show (default: 20).\n"
-    "      --slot N              Show only the tags and keys of this slot.\n"
-    "      --sample N            Number of keys to measure on a server (default: 20000).\n"
-    INPUT_HELP
-    "      --map                 Print a map of the 16384 slots.\n"
-    "      --svg FILE            Write the map as an image.\n"
-    "      --no-color            Do not use ANSI colors.\n";
-
-static const char help_plan[] =
-    "Usage: ouro-slots plan FILE|HOST:PORT [OPTION]...\n"
-    "Computes a balanced placement of slots that needs few moves, and shows the load before and after. It does not\n"
-    "change the cluster.\n"
-    "\n"
-    "HOST:PORT (or -h, -p, -u) names any node of the cluster. The load comes from CLUSTER SLOT-STATS; on nodes\n"
-    "without that command, keys are counted and memory is sampled. FILE is a table with one slot per line: slot,\n"
-    "owner, keys, bytes, CPU time in microseconds, and operations, separated by spaces or tabs, or as CSV.\n"
-    "\n"
-    "Options:\n"
-    "      --by METRIC           What to balance: memory (default), keys, cpu or ops.\n"
-    "      --over SECONDS        Measure cpu and ops over this period instead of using the totals since startup.\n"
-    "      --within PERCENT      Stop searching this close to the best possible balance (default: 2).\n"
-    "      --sample N            Keys to measure per slot on nodes that do not report memory (default: 5).\n"
-    "      --out PLAN            Write the moves to a file for 'ouro-slots run'.\n"
-    INPUT_HELP
-    "      --map                 Print maps of the slots before and after.\n"
-    "      --svg FILE            Write the maps as an image.\n"
-    "      --no-color            Do not use ANSI colors.\n";
-
-static const char help_run[] =
-    "Usage: ouro-slots run PLAN [OPTION]...\n"
-    "Moves the slots of a plan with the same commands as 'redis-cli --cluster reshard'. The cluster keeps serving\n"
-    "clients. Ctrl-C stops after the current batch. Progress is recorded in PLAN, so the same command resumes.\n"
-    "It connects to the nodes that PLAN lists, unless -h, -p or -u names another node of the cluster.\n"
-    "\n"
-    "Options:\n"
-    "      --keys-per-second N   Limit the rate of migration (default: no limit).\n"
-    "      --batch N             Keys per MIGRATE command (default: 100).\n"
-    "      --timeout MS          Timeout of a MIGRATE command in milliseconds (default: 60000).\n"
-    "      --dry-run             Only show how many slots are left to move.\n";
-
-static const char help_create[] =
-    "Usage: ouro-slots create HOST:PORT... [OPTION]...\n"
-    "Creates a cluster. The first nodes become masters with equal slot ranges, and the others become their replicas.\n"
-    "The command is safe to repeat: it skips completed steps and leaves a complete cluster unchanged. It refuses to\n"
-    "assign slots while any node holds keys. The nodes must be given as arguments, not with -h, -p or -u.\n"
-    "\n"
-    "Options:\n"
-    "      --replicas N          Replicas per master (default: 1).\n"
-    "      --wait SECONDS        Time limit for all nodes to be reachable and to agree (default: 60).\n";
-
-static const char help_shared[] =
-    "      --json                Print JSON, one object per line, instead of text.\n"
-    CLI_GENERAL_HELP
-    "\n"
-    CONNECTION_HELP
-    "\n"
-    "Exit status: 0 on success, 1 on failure, 2 for a usage error.\n";
-
 static bool parse_masters(void *to, const char *text)
 {
     struct options *o = to;
@@ -137,38 +47,74 @@ static bool parse_decimal_mark(void *to, const char *text)
     return strcmp(text, ".") == 0 || strcmp(text, ",") == 0;
 }
 
-/* Returns NULL if there is no such command. */
-static const char *help_of(const char *command)
+static bool parse_prefer(void *to, const char *text)
 {
-    static const char *const commands[][2] = {
-        { "analyse", help_analyse }, { "analyze", help_analyse }, { "plan", help_plan },
-        { "run", help_run },         { "create", help_create },
+    *(enum prefer *)to = strcmp(text, "owner") == 0 ? PREFER_OWNER : PREFER_STRAY;
+    return strcmp(text, "owner") == 0 || strcmp(text, "stray") == 0;
+}
+
+static enum command find_command(const char *name)
+{
+    static const char *const names[COMMANDS] = {
+        [COMMAND_DEMO] = "demo", [COMMAND_CREATE] = "create", [COMMAND_STATUS] = "status", [COMMAND_ADD] = "add",
+        [COMMAND_REMOVE] = "remove", [COMMAND_ROLL] = "roll", [COMMAND_FIX] = "fix", [COMMAND_ANALYZE] = "analyze",
+        [COMMAND_PLAN] = "plan", [COMMAND_RUN] = "run",
     };
-    for (size_t i = 0; command && i < sizeof(commands) / sizeof(*commands); i++)
-        if (strcmp(command, commands[i][0]) == 0)
-            return commands[i][1];
-    return NULL;
+    for (int i = 0; name && i < COMMANDS; i++)
+        if (strcmp(name, names[i]) == 0)
+            return (enum command)i;
+    return name && strcmp(name, "analyse") == 0 ? COMMAND_ANALYZE : COMMANDS;
+}
+
+static enum cli_result take_topology(struct options *o, const struct cli *cli)
+{
+    if (!o->what ||
+        (strcmp(o->what, "replicas") != 0 && strcmp(o->what, "sentinel") != 0 && strcmp(o->what, "cluster") != 0))
+        return cli_error(cli, "'demo' needs one of the topologies replicas, sentinel and cluster");
+    return strcmp(o->server.host, "127.0.0.1") == 0 ? CLI_RUN : cli_error(cli, "'demo' runs only on 127.0.0.1");
+}
+
+/* The first operand is a node of the cluster, unless an option has named one. */
+static enum cli_result take_cluster(struct options *o, const struct cli *cli)
+{
+    int first = o->server.address_given ? 1 : 2;
+    if (first == 2 && (cli->operands_n < 2 || !connection_set_address(&o->server, cli->operands[1])))
+        return cli_error(cli, "'%s' needs the HOST:PORT of a node of the cluster, or -h, -p or -u", o->command);
+    o->nodes_n = cli->operands_n - first;
+    memcpy(o->nodes, cli->operands + first, (size_t)o->nodes_n * sizeof(*o->nodes));
+    if (o->which != COMMAND_ADD && o->which != COMMAND_REMOVE && o->nodes_n)
+        return cli_error(cli, "unexpected argument '%s'", o->nodes[0]);
+    if ((o->which == COMMAND_ADD || o->which == COMMAND_REMOVE) && !o->nodes_n)
+        return cli_error(cli, "'%s' needs a node of the cluster, followed by the nodes to %s", o->command, o->command);
+    if (o->which == COMMAND_ROLL && !o->dry_run && (!o->exec || !o->exec[0]))
+        return cli_error(cli, "'roll' needs --exec with a command that restarts one node");
+    if (o->replica_of && o->replicas_given)
+        return cli_error(cli, "use either --replicas or --replica-of");
+    return CLI_RUN;
 }
 
 /* Decides what the command works on. An operand is an address if it looks like one and no such file exists. */
 static enum cli_result take_operands(struct options *o, const struct cli *cli)
 {
-    const char *help = help_of(o->command);
     int n = cli->operands_n - 1;
     bool given = o->server.address_given;
-    if (!help)
+    if (o->which == COMMANDS)
         return o->command ? cli_error(cli, "unknown command '%s'", o->command) : cli_error(cli, "no command was given");
     if (o->server.db)
         return cli_error(cli, "the URI must not select a database other than 0");
-    if (help == help_create) {
+    if (o->which == COMMAND_CREATE) {
         o->nodes_n = n;
         memcpy(o->nodes, cli->operands + 1, (size_t)n * sizeof(*o->nodes));
         return n && !given ? CLI_RUN : cli_error(cli, "'create' needs every node as a HOST:PORT argument");
     }
+    if (o->which != COMMAND_DEMO && o->which != COMMAND_ANALYZE && o->which != COMMAND_PLAN && o->which != COMMAND_RUN)
+        return take_cluster(o, cli);
     if (n > 1)
         return cli_error(cli, "unexpected argument '%s'", cli->operands[2]);
     o->what = cli->operands[1];
-    if (help == help_run)
+    if (o->which == COMMAND_DEMO)
+        return take_topology(o, cli);
+    if (o->which == COMMAND_RUN)
         return n ? CLI_RUN : cli_error(cli, "'run' needs a plan file");
     if (!n && !given)
         return cli_error(cli, "'%s' needs a file, HOST:PORT, or -h, -p or -u", o->command);
@@ -185,7 +131,8 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
 int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
 {
     *o = (struct options){ .by = BY_MEMORY, .top = 20, .batch = 100, .timeout_ms = 60000,
-                           .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = 1, .wait_s = 60, .slot = -1 };
+                           .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = -1, .wait_s = -1, .slot = -1,
+                           .settle_s = 2 };
     double within_percent = 2;
     const struct cli_option table[] = {
         { "by", 0, CLI_CUSTOM, o, .parse = parse_metric },
@@ -208,19 +155,33 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "map", 0, CLI_FLAG, &o->map },
         { "no-color", 0, CLI_FLAG, &o->no_color },
         { "dry-run", 0, CLI_FLAG, &o->dry_run },
+        { "replica-of", 0, CLI_TEXT, &o->replica_of },
+        { "shard", 0, CLI_FLAG, &o->shard },
+        { "key-by-key", 0, CLI_FLAG, &o->key_by_key },
+        { "exec", 0, CLI_TEXT, &o->exec },
+        { "since", 0, CLI_U64, &o->since, 1, 1e11 },
+        { "allow-downtime", 0, CLI_FLAG, &o->allow_downtime },
+        { "settle", 0, CLI_REAL, &o->settle_s, 0, 3600 },
+        { "prefer", 0, CLI_CUSTOM, &o->prefer, .parse = parse_prefer },
         { 0 },
     };
     const char *operands[1 + NODES_MAX] = { NULL };
     struct cli cli = { "ouro-slots", table, &o->server, operands, 1 + NODES_MAX };
     enum cli_result result = cli_parse(&cli, argc, argv);
     o->command = operands[0];
+    o->which = find_command(o->command);
+    o->replicas_given = o->replicas >= 0;
+    if (!o->replicas_given)
+        o->replicas = 1;
+    if (o->wait_s < 0)
+        o->wait_s = o->which == COMMAND_CREATE || o->which == COMMAND_DEMO ? 60 : 600;
     o->within = within_percent / 100;
     if (o->server.password && !*o->server.password)
         o->server.password = NULL;
     if (result == CLI_RUN)
         result = take_operands(o, &cli);
     if (result == CLI_HELP)
-        printf("%s%s", help_of(o->command) ? help_of(o->command) : help_all, help_shared);
+        help_print(o->which);
     *ret_exit = result == CLI_ERROR ? 2 : 0;
     return result == CLI_RUN ? 0 : -1;
 }

@@ -7,11 +7,20 @@
 
 #define NODES_MAX 1000
 
+enum command {
+    COMMAND_DEMO, COMMAND_CREATE, COMMAND_STATUS, COMMAND_ADD, COMMAND_REMOVE, COMMAND_ROLL, COMMAND_FIX,
+    COMMAND_ANALYZE, COMMAND_PLAN, COMMAND_RUN, COMMANDS
+};
+
+/* Which value `fix` keeps if a key exists both on the slot's owner and on another master. */
+enum prefer { PREFER_NONE, PREFER_OWNER, PREFER_STRAY };
+
 struct options {
-    const char *command; /* "analyse", "plan", "run", "create" */
-    const char *nodes[NODES_MAX]; /* of create: HOST:PORT */
+    const char *command; /* as typed */
+    enum command which;  /* COMMANDS if there is no such command */
+    const char *nodes[NODES_MAX]; /* of create, add and remove */
     int nodes_n, replicas, wait_s;
-    const char *what;    /* a file, or HOST:PORT */
+    const char *what;    /* a file, HOST:PORT, or the topology of demo */
     bool live;           /* it is HOST:PORT */
     struct connection_options server;
     char address[280]; /* holds `what` when options named the server */
@@ -23,7 +32,14 @@ struct options {
     int masters[16], masters_n;
     double within, over_s, keys_per_second;
     const char *svg, *out;
+    const char *replica_of, *exec;
+    bool replicas_given, shard, key_by_key, allow_downtime;
+    double settle_s;
+    uint64_t since; /* Unix time; 0 if not given */
+    enum prefer prefer;
 };
+
+void help_print(enum command); /* COMMANDS prints the overview. */
 
 /* 0: go on; else print nothing more and exit with what is in ret_exit. */
 int options_parse(int argc, char **argv, struct options *, int *ret_exit);

@@ -1,0 +1,81 @@
+"""Runs ouro-slots against the clusters of cluster.py. The tests of its commands and tools/bench/changes share this."""
+
+import json
+import os
+import select
+import subprocess
+import tempfile
+
+import harness
+from cluster import key_slot
+
+TOOL = os.environ.get("OURO_SLOTS") or os.path.join(os.path.dirname(harness.BINARY), "ouro-slots")
+
+
+def slots(*args, code=0, **options):
+    """Returns stdout followed by stderr."""
+    done = subprocess.run([TOOL, *map(str, args)], capture_output=True, text=True, timeout=180, check=False, **options)
+    assert done.returncode == code, (args, done.returncode, done.stdout[-3000:], done.stderr[-3000:])
+    return done.stdout + done.stderr
+
+
+def slots_json(*args, code=0):
+    """Returns the objects that --json prints. The last one is the result."""
+    return [json.loads(line) for line in slots(*args, "--json", code=code).splitlines()
+            if not line.startswith("ouro-slots: ")]
+
+
+def background(*args, **options):
+    return subprocess.Popen([TOOL, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                            **options)
+
+
+def form(cluster, replicas, *options):
+    slots("create", *[n.address for n in cluster.nodes], "--replicas", replicas, *options)
+    return cluster
+
+
+def fill(cluster, tags=60, keys=10, size=100):
+    """Writes the keys of each tag to one slot, and returns all keys with their values."""
+    data = {}
+    with cluster.client() as client:
+        for tag in range(tags):
+            part = {"{t%d}%d" % (tag, k): (b"%d:%d:" % (tag, k)).ljust(size, b"x") for k in range(keys)}
+            assert client.cmd("MSET", *[word for pair in part.items() for word in pair]) == b"OK"
+            data.update(part)
+    return data
+
+
+def check(cluster, data):
+    by_slot = {}
+    for key in data:
+        by_slot.setdefault(key_slot(key), []).append(key)
+    with cluster.client() as client:
+        for keys in by_slot.values():
+            assert client.cmd("MGET", *keys) == [data[key] for key in keys]
+
+
+def roll(cluster, *args, code=0, before_restart=None):
+    """Runs `roll` with a command that asks this process to restart the node with SIGTERM, as systemd would. Returns
+    the output, and for each restart the node and whether it was a master."""
+    restarts = []
+    with tempfile.TemporaryDirectory() as directory:
+        path = os.path.join(directory, "requests")
+        os.mkfifo(path)
+        command = 'echo "$OURO_HOST $OURO_PORT $OURO_ID" > ' + path
+        with open(path, "r+b", 0) as requests, background("roll", cluster.nodes[0].address, "--exec", command,
+                                                          "--wait", 60, *args) as tool:
+            while tool.poll() is None:
+                if not select.select([requests], [], [], 0.05)[0]:
+                    continue
+                words = requests.readline().decode().split()
+                node = cluster.by_port(int(words[1]))
+                assert words == ["127.0.0.1", str(node.port), node.id()]
+                restarts.append((node, node.is_master()))
+                if before_restart:
+                    before_restart(node)
+                node.stop()
+                node.start()
+            said = tool.stdout.read()
+    assert tool.returncode == code, said
+    return said, restarts

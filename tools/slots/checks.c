@@ -1,0 +1,163 @@
+/* Conditions that the commands wait for, and the lock that keeps two operators apart (see fleet.h). */
+#include <stdarg.h>
+
+#include "common/clock.h"
+#include "fleet.h"
+
+#define LOCK_PREFIX "ouro-slots-lock:"
+
+enum { PATIENCE_S = 10, LOCK_ATTEMPTS = 3 };
+
+bool fleet_pending(struct fleet *f, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(f->pending, sizeof(f->pending), format, args);
+    va_end(args);
+    return false;
+}
+
+bool fleet_continues(struct fleet *f)
+{
+    if (progress_interrupted() && !fleet_error(f)) {
+        f->interrupted = true;
+        return fleet_fail(f, "interrupted; run the command again to continue");
+    }
+    return !fleet_error(f);
+}
+
+bool fleet_wait(struct fleet *f, double seconds, fleet_condition *holds, void *context)
+{
+    double start = progress_now();
+    for (int round = 1; !fleet_error(f); round++) {
+        fleet_refresh(f);
+        if (holds(f, context))
+            return !fleet_error(f);
+        if (!fleet_continues(f))
+            break;
+        if (progress_now() - start >= seconds)
+            return fleet_fail(f, "gave up after %.0f s: %s", seconds, f->pending);
+        progress_waiting(f->pending);
+        progress_sleep(round < 20 ? 0.01 * round : 0.2);
+    }
+    return false;
+}
+
+double fleet_patience(const struct fleet *f)
+{
+    return f->o->wait_s < PATIENCE_S ? f->o->wait_s : PATIENCE_S;
+}
+
+bool fleet_agrees(struct fleet *f, void *context)
+{
+    (void)context;
+    const struct member *first = NULL;
+    EACH_MEMBER(f, m) {
+        if (!m->reachable || m->outside)
+            continue;
+        first = first ? first : m;
+        if (m->view != first->view)
+            return fleet_pending(f, "%s and %s disagree about the cluster's nodes or slots", first->address,
+                                 m->address);
+    }
+    return first || fleet_pending(f, "no node is reachable");
+}
+
+bool fleet_serves(struct fleet *f, void *context)
+{
+    if (!f->members[0]->peers && !f->members[0]->claimed)
+        return fleet_pending(f, "%s is not part of a cluster", f->members[0]->address);
+    for (int s = 0; s < SLOTS; s++)
+        if (!f->owner[s])
+            return fleet_pending(f, "slot %d has no owner; run 'ouro-slots fix'", s);
+    EACH_MEMBER(f, m)
+        if (m->slots && !m->reachable)
+            return fleet_pending(f, "a master is unreachable: %s", m->error);
+    EACH_MEMBER(f, m)
+        if (m->reachable && !m->outside && !m->state_ok)
+            return fleet_pending(f, "%s reports that the cluster is down", m->address);
+    return fleet_agrees(f, context);
+}
+
+bool migration_is_running(const redisReply *job)
+{
+    const char *state = reply_text(job, "state");
+    return strcmp(state, "success") != 0 && strcmp(state, "failed") != 0 && strncmp(state, "cancel", 6) != 0;
+}
+
+bool fleet_is_quiet(struct fleet *f, void *context)
+{
+    (void)context;
+    bool quiet = true;
+    EACH_MEMBER(f, m) {
+        redisReply *jobs = quiet && m->reachable && !m->replica ? member_ask(m, "CLUSTER GETSLOTMIGRATIONS") : NULL;
+        if (!jobs)
+            continue;
+        for (size_t i = 0; i < jobs->elements; i++)
+            if (migration_is_running(jobs->element[i]))
+                quiet = fleet_pending(f, "%s is migrating slots %.60s", m->address,
+                                      reply_text(jobs->element[i], "slot_ranges"));
+        freeReplyObject(jobs);
+    }
+    return quiet;
+}
+
+/* ---- The lock ----
+ *
+ * The holder names its connection to every node, and then looks for other connections with such a name. Of two
+ * processes that do this at the same time, at least one sees the other. */
+
+static bool set_names(struct fleet *f)
+{
+    bool all = true;
+    EACH_MEMBER(f, m)
+        if (m->reachable && !member_try(m, "CLIENT SETNAME %s", f->lock_name))
+            all = false;
+    return all;
+}
+
+/* Returns false and describes the rival in `pending` if there is one. */
+static bool is_alone(struct member *m, bool *ret_checked)
+{
+    struct fleet *f = m->fleet;
+    redisReply *r = member_ask(m, "CLIENT LIST TYPE normal");
+    *ret_checked &= r != NULL;
+    if (!r)
+        return true;
+    bool alone = true;
+    for (const char *at = r->str; alone && at && (at = strstr(at, " name=" LOCK_PREFIX)); at++) {
+        const char *name = at + strlen(" name="), *command = name + strlen(LOCK_PREFIX), *line = at;
+        if (strncmp(name, f->lock_name, strlen(f->lock_name)) == 0)
+            continue;
+        while (line > r->str && line[-1] != '\n')
+            line--;
+        char client[80] = "?";
+        (void)sscanf(line, "%*s addr=%79s", client);
+        alone = fleet_pending(f, "another 'ouro-slots %.*s' is changing this cluster (client %s of %s)",
+                              (int)strcspn(command, ": "), command, client, m->address);
+    }
+    freeReplyObject(r);
+    return alone;
+}
+
+bool fleet_lock(struct fleet *f)
+{
+    for (int attempt = 0; !f->o->dry_run; attempt++) {
+        uint32_t token;
+        clock_random(&token, sizeof(token));
+        (void)snprintf(f->lock_name, sizeof(f->lock_name), LOCK_PREFIX "%s:%08x", f->o->command, token);
+        bool checked = set_names(f), alone = true;
+        EACH_MEMBER(f, m)
+            alone = alone && (!m->reachable || is_alone(m, &checked));
+        if (alone && !checked)
+            progress_warn("cannot check for other operators, which requires CLIENT SETNAME and CLIENT LIST");
+        if (alone)
+            break;
+        f->lock_name[0] = '\0';
+        (void)set_names(f);
+        if (attempt + 1 == LOCK_ATTEMPTS)
+            return fleet_fail(f, "%s", f->pending);
+        progress_sleep(0.05 + (token % 256) / 1000.0);
+    }
+    return true;
+}

@@ -1,0 +1,19 @@
+/* Brings nodes into a cluster. `create` and `add` share these steps, each of which is safe to repeat. */
+#pragma once
+
+#include "fleet.h"
+#include "spread.h"
+
+/* Connects to the nodes that the command line lists and marks them as `named`. */
+bool join_dial(struct fleet *, double seconds, struct member *ret_nodes[]);
+
+/* One seat per member, at the same index. Named nodes that have no role yet are undecided. Other nodes that neither own
+ * slots nor follow a master are replicas of no master. The caller frees the result. */
+struct seat *join_seats(const struct fleet *);
+void join_describe(const struct fleet *, const struct seat *); /* prints the roles that named nodes will get */
+void join_warn_of_risk(const struct fleet *, const struct seat *);
+
+/* Introduces the named nodes to `via` and waits until all nodes know each other. */
+bool join_meet(struct fleet *, struct member *via);
+/* Attaches the new replicas to their masters and waits until all nodes know the roles. */
+bool join_replicate(struct fleet *, const struct seat *, int seats_n);

@@ -1,0 +1,104 @@
+/* Moves a batch of slots with CLUSTER MIGRATESLOTS (see mover.h). The source runs the job, so it ends by itself even
+ * if this process is killed. */
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/alloc.h"
+#include "mover.h"
+
+enum { ATTEMPTS = 5, POLL_MIN_US = 2000, POLL_MAX_US = 100000 };
+
+/* The replicas count too, because they receive the import in their replication stream. */
+bool atomic_is_supported(struct member *master)
+{
+    struct fleet *f = master->fleet;
+    for (int i = 0; i < f->marks_n; i++)
+        if (f->marks[i].at == master)
+            return false;
+    EACH_MEMBER(f, m)
+        if (member_shard(m) == master && m->reachable && !member_try(m, "CLUSTER GETSLOTMIGRATIONS"))
+            return false;
+    return true;
+}
+
+static int compare_slots(const void *a, const void *b)
+{
+    return *(const int *)a - *(const int *)b;
+}
+
+/* Writes the ranges as the command takes them, and as CLUSTER GETSLOTMIGRATIONS shows them. */
+static void write_ranges(const int *unsorted, int n, struct buf *command, struct buf *shown)
+{
+    int *slots = mem_dup(unsorted, (size_t)n * sizeof(*slots));
+    qsort(slots, (size_t)n, sizeof(*slots), compare_slots);
+    for (int i = 0; i < n; i++) {
+        int first = slots[i];
+        while (i + 1 < n && slots[i + 1] == slots[i] + 1)
+            i++;
+        (void)buf_printf(command, " %d %d", first, slots[i]);
+        (void)buf_printf(shown, "%s%d-%d", shown->n ? " " : "", first, slots[i]);
+    }
+    mem_free(slots);
+}
+
+/* Waits for the newest export of these ranges. If it does not succeed, the source's `error` says why. */
+static bool await_job(struct mover *v, struct member *from, const char *ranges)
+{
+    for (useconds_t pause = POLL_MIN_US;; pause += pause < POLL_MAX_US ? pause / 4 : 0) {
+        (void)usleep(pause);
+        mover_count_keys(v, 0);
+        redisReply *jobs = member_ask(from, "CLUSTER GETSLOTMIGRATIONS");
+        if (!jobs && strstr(from->error, "LOADING")) /* A master that has lost its last slot becomes a replica. */
+            continue;
+        if (!jobs)
+            return false;
+        const redisReply *job = NULL;
+        for (size_t i = 0; i < jobs->elements && !job; i++)
+            if (strcmp(reply_text(jobs->element[i], "slot_ranges"), ranges) == 0 &&
+                strcmp(reply_text(jobs->element[i], "operation"), "EXPORT") == 0)
+                job = jobs->element[i];
+        const char *state = job ? reply_text(job, "state") : "no longer listed";
+        bool running = job && migration_is_running(job), succeeded = strcmp(state, "success") == 0;
+        (void)snprintf(from->error, sizeof(from->error), "%.60s: the migration %s%.20s. %.200s", from->address,
+                       strcmp(state, "failed") == 0 ? "" : "was ", state, job ? reply_text(job, "message") : "");
+        freeReplyObject(jobs);
+        if (!running)
+            return succeeded;
+    }
+}
+
+static bool mentions_any(const char *text, const char *const *words)
+{
+    while (*words && !strstr(text, *words))
+        words++;
+    return *words;
+}
+
+enum atomic_result atomic_move(struct mover *v, struct member *from, struct member *to, const int *slots, int n)
+{
+    /* The source logs in to the target as masteruser, which may not have the permissions for an import. */
+    static const char *const denied[] = { "AUTH", "NOPERM", "WRONGPASS", NULL };
+    static const char *const temporary[] = { "does not agree", "does not know", "already", NULL };
+    struct buf command = BUF_INIT(BUF_UNLIMITED), ranges = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append_str(&command, "CLUSTER MIGRATESLOTS SLOTSRANGE");
+    write_ranges(slots, n, &command, &ranges);
+    (void)buf_append_str(&command, " NODE %s");
+    bool moved = false;
+    for (int attempt = 1; attempt <= ATTEMPTS && !progress_interrupted(); attempt++) {
+        moved = member_try(from, buf_cstr(&command), to->id) && await_job(v, from, buf_cstr(&ranges));
+        if (moved || !mentions_any(from->error, temporary))
+            break;
+        progress_sleep(0.2 * attempt);
+    }
+    buf_done(&command);
+    buf_done(&ranges);
+    if (moved)
+        return ATOMIC_MOVED;
+    if (mentions_any(from->error, denied)) {
+        progress_warn("moving key by key, because atomic migration is not permitted: %s", from->error);
+        return ATOMIC_UNAVAILABLE;
+    }
+    if (fleet_continues(v->fleet))
+        (void)member_failed(from);
+    return ATOMIC_FAILED;
+}

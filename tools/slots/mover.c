@@ -1,0 +1,160 @@
+/* Splits a list of moves into batches and verifies each one (see mover.h). */
+#include "mover.h"
+
+#include "common/alloc.h"
+
+/* A batch is what an interruption waits for, and what a failure has to repeat. */
+enum { ATOMIC_SLOTS_MAX = 1024, ATOMIC_KEYS_MAX = 200000, ATOMIC_BYTES_MAX = 256 << 20, KEYS_SLOTS_MAX = 32 };
+
+/* Plans fill a node to PLANNER_FILL. This leaves a margin for the data to grow while a plan runs. */
+static const double fill_max = 0.95;
+
+struct mover *mover_new(struct fleet *f)
+{
+    struct mover *v = mem_zalloc(sizeof(*v));
+    v->fleet = f;
+    v->key_by_key = f->o->key_by_key;
+    v->started = progress_now();
+    return v;
+}
+
+bool mover_has_room(struct member *to, double bytes)
+{
+    double limit = info_number(to->info, "maxmemory");
+    double used = info_number(to->info, "used_memory") - info_number(to->info, "mem_not_counted_for_evict");
+    if (limit <= 0 || bytes <= 0 || used + bytes <= fill_max * limit)
+        return true;
+    char texts[3][METRIC_TEXT_MAX];
+    return fleet_fail(to->fleet, "%s has no room for %s more: it uses %s, and its maxmemory is %s. Raise that limit",
+                      to->address, metric_format(texts[0], BY_MEMORY, bytes), metric_format(texts[1], BY_MEMORY, used),
+                      metric_format(texts[2], BY_MEMORY, limit));
+}
+
+bool mover_check_memory(struct mover *v, const struct transfer *list, int n)
+{
+    EACH_MEMBER(v->fleet, m) {
+        double bytes = 0;
+        for (int i = 0; i < n; i++)
+            bytes += v->loads[list[i].slot].of[BY_MEMORY] * ((list[i].to == m) - (list[i].from == m));
+        if (!mover_has_room(m, bytes))
+            return false;
+    }
+    return true;
+}
+
+void mover_count_keys(struct mover *v, double keys)
+{
+    v->keys += keys;
+    double seconds = progress_now() - v->started, rate = v->fleet->o->keys_per_second;
+    if (v->on_progress)
+        v->on_progress(v);
+    else
+        progress_bar(v->done, v->total, "%d of %d slots, %.0f keys, %.0f keys/s", v->done, v->total, v->keys,
+                     seconds > 0 ? v->keys / seconds : 0);
+    if (rate > 0 && keys > 0)
+        progress_sleep(v->keys / rate - seconds);
+}
+
+struct batch {
+    struct member *from, *to;
+    int slots[ATOMIC_SLOTS_MAX], n;
+    struct load load;
+    bool atomic;
+};
+
+/* Collects pending moves between the same two masters. */
+static void collect(const struct mover *v, const struct transfer *list, int n, const bool *moved, struct batch *b)
+{
+    double rate = v->fleet->o->keys_per_second;
+    double keys_max = rate > 0 && rate / 2 < ATOMIC_KEYS_MAX ? rate / 2 : ATOMIC_KEYS_MAX;
+    for (int i = 0; i < n && b->n < (b->atomic ? ATOMIC_SLOTS_MAX : KEYS_SLOTS_MAX); i++) {
+        if (moved[list[i].slot] || list[i].from != b->from || list[i].to != b->to)
+            continue;
+        const struct load *load = &v->loads[list[i].slot];
+        if (b->n && (b->load.of[BY_KEYS] + load->of[BY_KEYS] > keys_max ||
+                     b->load.of[BY_MEMORY] + load->of[BY_MEMORY] > ATOMIC_BYTES_MAX))
+            break;
+        b->slots[b->n++] = list[i].slot;
+        b->load.of[BY_KEYS] += load->of[BY_KEYS];
+        b->load.of[BY_MEMORY] += load->of[BY_MEMORY];
+    }
+}
+
+static bool target_kept_everything(struct member *to, double evicted_before)
+{
+    if (!member_update_info(to))
+        return false;
+    double evicted = info_number(to->info, "evicted_keys") - evicted_before;
+    if (evicted > 0)
+        return fleet_fail(to->fleet, "%s evicted %.0f keys during the migration; raise its maxmemory", to->address,
+                          evicted);
+    return info_is(to->info, "role", "master") ||
+           fleet_fail(to->fleet, "%s lost its role as a master during the migration", to->address);
+}
+
+static bool move_batch(struct mover *v, struct batch *b, bool *moved)
+{
+    for (int i = 0; i < b->n; i++)
+        if (v->fleet->owner[b->slots[i]] != b->from)
+            return fleet_fail(v->fleet, "slot %d has changed its owner in the meantime", b->slots[i]);
+    if (!member_update_info(b->to) || !mover_has_room(b->to, b->load.of[BY_MEMORY]))
+        return false;
+    double evicted = info_number(b->to->info, "evicted_keys");
+    int n = 0;
+    if (b->atomic) {
+        enum atomic_result result = atomic_move(v, b->from, b->to, b->slots, b->n);
+        v->key_by_key = result == ATOMIC_UNAVAILABLE;
+        n = result == ATOMIC_MOVED ? b->n : 0;
+    }
+    while (!b->atomic && n < b->n && !progress_interrupted() && keys_move_slot(v, b->slots[n], b->from, b->to))
+        n++;
+    if (!target_kept_everything(b->to, evicted))
+        return false;
+    for (int i = 0; i < n; i++) {
+        moved[b->slots[i]] = true;
+        v->done++;
+        if (v->on_moved)
+            v->on_moved(v, b->slots[i]);
+    }
+    mover_count_keys(v, b->atomic && n ? b->load.of[BY_KEYS] : 0);
+    return !fleet_error(v->fleet);
+}
+
+bool mover_run(struct mover *v, const struct transfer *list, int n)
+{
+    struct fleet *f = v->fleet;
+    bool *moved = mem_zalloc(SLOTS * sizeof(*moved));
+    v->started = progress_now();
+    v->keys = v->done = 0;
+    v->total = n;
+    /* Open slots come first, because a node that has one refuses atomic migrations. */
+    for (int i = 0; i < n && fleet_continues(f); i++) {
+        struct batch b = { list[i].from, list[i].to, { list[i].slot }, 1, v->loads[list[i].slot], false };
+        if (fleet_slot_is_open(f, list[i].slot))
+            (void)move_batch(v, &b, moved);
+    }
+    const struct transfer *pair = NULL;
+    bool atomic = false;
+    for (int i = 0; i < n && !fleet_error(f); i++) {
+        while (!moved[list[i].slot] && fleet_continues(f)) {
+            if (!pair || pair->from != list[i].from || pair->to != list[i].to) {
+                /* The next target must know the latest epochs, or its claim could lose to an older one. */
+                if (!fleet_wait(f, f->o->wait_s, fleet_agrees, NULL))
+                    break;
+                pair = &list[i];
+                atomic = pair->from && atomic_is_supported(pair->from) && atomic_is_supported(pair->to);
+            }
+            struct batch b = { .from = pair->from, .to = pair->to, .atomic = atomic && !v->key_by_key };
+            collect(v, list + i, n - i, moved, &b);
+            (void)move_batch(v, &b, moved);
+        }
+    }
+    mem_free(moved);
+    if (fleet_error(f) || (n && !fleet_wait(f, f->o->wait_s, fleet_agrees, NULL)))
+        return false;
+    for (int i = 0; i < n; i++)
+        if (f->owner[list[i].slot] != member_shard(list[i].to))
+            return fleet_fail(f, "slot %d was moved to %s, but that node no longer owns it; run 'ouro-slots status'",
+                              list[i].slot, list[i].to->address);
+    return true;
+}

@@ -1,0 +1,20 @@
+/* Chooses masters and assigns replicas so that one host or availability zone can fail. It does no I/O. */
+#pragma once
+
+#include <stdbool.h>
+
+enum seat_role { SEAT_UNDECIDED, SEAT_MASTER, SEAT_REPLICA };
+
+struct seat {
+    const char *host, *zone; /* The zone is empty if it is not configured. */
+    enum seat_role role;
+    int master;  /* the index of a replica's master, or -1 */
+    bool closed; /* This master gets no further replicas. */
+};
+
+/* Makes `new_masters` of the undecided seats masters and the others replicas. Ties are broken by position. Seats
+ * stay undecided only if there is no master to assign them to. */
+void spread_seats(struct seat *, int n, int new_masters);
+
+/* Returns true and describes the problem if the loss of one host or zone would stop the cluster. */
+bool spread_risk(const struct seat *, int n, char *ret_text, int size);

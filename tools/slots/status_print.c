@@ -1,0 +1,169 @@
+/* Prints the result of `ouro-slots status` (see status.h). */
+#include <ctype.h>
+#include <math.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "status.h"
+
+enum { BAR = 8 };
+
+static const char *const health_names[] = { "ok", "degraded", "down" };
+
+static void print_loud(const struct status *s, const char *color, const char *text, int width)
+{
+    bool colored = isatty(STDOUT_FILENO) && !s->fleet->o->no_color && !getenv("NO_COLOR");
+    if (colored)
+        printf("\033[%sm", color);
+    for (; *text; text++, width--)
+        (void)putchar(toupper((unsigned char)*text));
+    printf("%s%*s", colored ? "\033[0m" : "", width > 0 ? width : 0, "");
+}
+
+static void print_headline(const struct status *s)
+{
+    static const char *const colors[] = { "1;32", "1;30;43", "1;37;41" };
+    char text[32];
+    (void)snprintf(text, sizeof(text), "cluster %s", health_names[s->health]);
+    print_loud(s, colors[s->health], text, 0);
+    int unreachable = 0;
+    EACH_MEMBER(s->fleet, m)
+        unreachable += !m->reachable;
+    printf(": %d shards, %d nodes", s->shards, s->rows_n);
+    if (unreachable)
+        printf(", %d unreachable", unreachable);
+    if (s->unavailable_slots)
+        printf(", %d of %d slots unavailable", s->unavailable_slots, SLOTS);
+    printf("\n\n");
+}
+
+static void print_figures(const struct status_row *row, double memory_scale)
+{
+    const struct member *m = row->node;
+    char text[METRIC_TEXT_MAX];
+    printf(" %10.0f %8.0f  ", info_keys(m->info), info_number(m->info, "instantaneous_ops_per_sec"));
+    if (isnan(row->busy)) {
+        printf("%*s", BAR + 5, "-");
+    } else {
+        print_bar(row->busy, BAR, stdout);
+        printf(" %3.0f%%", 100 * row->busy);
+    }
+    double used = info_number(m->info, "used_memory"), limit = info_number(m->info, "maxmemory");
+    printf("  ");
+    print_bar(used / (limit > 0 ? limit : memory_scale), BAR, stdout);
+    printf(" %8s", metric_format(text, BY_MEMORY, used));
+    if (!isnan(row->lag_ms))
+        printf("  %.0f ms", row->lag_ms);
+    else if (!isnan(row->lag_bytes))
+        printf("  %s", metric_format(text, BY_MEMORY, row->lag_bytes));
+}
+
+static void print_table(const struct status *s)
+{
+    int width = 0;
+    double memory_scale = 1; /* A node without maxmemory is shown relative to the largest node. */
+    EACH_MEMBER(s->fleet, m) {
+        width = (int)strlen(m->address) > width ? (int)strlen(m->address) : width;
+        memory_scale = fmax(memory_scale, info_number(m->info, "used_memory"));
+    }
+    printf("%-*s %-8s %-7s %-12s %5s %10s %8s  %-13s  %-17s  %s\n", width + 2, "NODE", "ID", "ROLE", "STATE", "SLOTS",
+           "KEYS", "OPS/S", "CPU", "MEMORY", "LAG");
+    for (int i = 0; i < s->rows_n; i++) {
+        const struct status_row *row = &s->rows[i];
+        const struct member *m = row->node;
+        printf("%s%-*s %.8s %-7s ", m->replica ? "  " : "", width + 2 * !m->replica, m->address, m->id,
+               m->replica ? "replica" : "master");
+        if (strcmp(row->state, "ok") == 0)
+            printf("%-12s", row->state);
+        else
+            print_loud(s, "1;31", row->state, 12);
+        printf(m->replica ? " %5.0d" : " %5d", m->slots);
+        if (m->reachable)
+            print_figures(row, memory_scale);
+        printf("\n");
+    }
+}
+
+static void print_notes(const struct status *s, const char *kind, bool loud)
+{
+    for (int i = 0; i < s->notes_n; i++) {
+        const struct status_note *n = &s->notes[i];
+        if (strcmp(n->kind, kind) != 0)
+            continue;
+        if (loud)
+            print_loud(s, "1;31", kind, 10);
+        else
+            printf("%-10s", kind);
+        printf("%s%s%s", n->id, n->id[0] ? " on " : "", n->node);
+        if (n->nodes > 1)
+            printf(" and %d more", n->nodes - 1);
+        printf("%s%s\n", n->node[0] ? ": " : "", n->text);
+        if (n->fix[0])
+            printf("%10sFix: %s\n", "", n->fix);
+    }
+}
+
+void status_print_text(const struct status *s)
+{
+    static const char *const kinds[] = { "outage", "problem", "error", "migration", "warning", "note" };
+    print_headline(s);
+    print_table(s);
+    if (s->notes_n)
+        printf("\n");
+    for (size_t i = 0; i < sizeof(kinds) / sizeof(*kinds); i++)
+        print_notes(s, kinds[i], i < 3);
+}
+
+static void json_row(struct json *j, const struct status_row *row)
+{
+    static const char *const fields[][2] = {
+        { "used_memory", "used_memory" },
+        { "maxmemory", "maxmemory" },
+        { "ops_per_second", "instantaneous_ops_per_sec" },
+    };
+    const struct member *m = row->node;
+    json_object(j, NULL);
+    json_str(j, "id", m->id);
+    json_str(j, "address", m->address);
+    json_str(j, "zone", m->zone);
+    json_str(j, "role", m->replica ? "replica" : "master");
+    if (m->master)
+        json_str(j, "master", m->master->id);
+    json_str(j, "state", row->state);
+    json_int(j, "slots", m->slots);
+    json_number(j, "keys", m->reachable ? info_keys(m->info) : NAN);
+    for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++)
+        json_number(j, fields[i][0], m->reachable ? info_number(m->info, fields[i][1]) : NAN);
+    json_number(j, "busy", row->busy);
+    json_number(j, "lag_ms", row->lag_ms);
+    json_number(j, "lag_bytes", row->lag_bytes);
+    json_end_object(j);
+}
+
+void status_print_json(const struct status *s)
+{
+    struct json j = JSON_INIT;
+    json_object(&j, NULL);
+    json_str(&j, "result", health_names[s->health]);
+    json_int(&j, "shards", s->shards);
+    json_int(&j, "unavailable_slots", s->unavailable_slots);
+    json_array(&j, "nodes");
+    for (int i = 0; i < s->rows_n; i++)
+        json_row(&j, &s->rows[i]);
+    json_end_array(&j);
+    json_array(&j, "findings");
+    for (int i = 0; i < s->notes_n; i++) {
+        const struct status_note *n = &s->notes[i];
+        json_object(&j, NULL);
+        json_str(&j, "kind", n->kind);
+        json_str(&j, "check", n->id);
+        json_str(&j, "node", n->node);
+        json_int(&j, "nodes", n->nodes);
+        json_str(&j, "message", n->text);
+        json_str(&j, "fix", n->fix);
+        json_end_object(&j);
+    }
+    json_end_array(&j);
+    json_end_object(&j);
+    json_print(&j, stdout);
+}
