@@ -31,6 +31,7 @@ struct bin {
     double fixed; /* the part of `load` in pinned slots and in large slots that are already placed */
     double room;  /* bytes that it may still receive */
     double target;
+    double ceiling; /* the load at which an earlier attempt ran out of memory */
     int slots;
     bool full;      /* it was refused a slot for lack of memory */
     bool exhausted; /* it has no more small slots to give */
@@ -128,6 +129,7 @@ static void reset(struct packing *p)
     for (int i = 0; i < p->n; i++) {
         p->bins[i].weight = is_frozen(p, i) ? 0 : p->in->nodes[i].weight;
         p->bins[i].room = planner_room(&p->in->nodes[i]);
+        p->bins[i].ceiling = INFINITY;
     }
     for (int s = 0; s < SLOTS; s++) {
         struct bin *b = &p->bins[origin(p, s)];
@@ -277,7 +279,7 @@ static void place_large(struct packing *p, int from_scratch)
 
 static double target_at(const struct bin *b, double level)
 {
-    double target = fmax(level * b->weight, b->exhausted ? b->load : b->fixed);
+    double target = fmax(fmin(level * b->weight, b->ceiling), b->exhausted ? b->load : b->fixed);
     return b->full ? fmin(target, b->load) : target;
 }
 
@@ -554,26 +556,52 @@ static void keep_if_better(const struct packing *p, double margin, bool by_short
     mem_free(c);
 }
 
+/* A node that ran out of memory was filled by the first giver alone, which the others then had to refill. A second
+ * attempt knows the node's limit and takes evenly from all givers. */
+static void level_again_if_full(struct packing *p, int from_scratch)
+{
+    double *ceilings = mem_alloc((size_t)p->n * sizeof(*ceilings));
+    bool any = false;
+    for (int i = 0; i < p->n; i++) {
+        ceilings[i] = p->bins[i].full ? p->bins[i].load : INFINITY;
+        any |= p->bins[i].full;
+    }
+    if (any) {
+        reset(p);
+        place_large(p, from_scratch);
+        for (int i = 0; i < p->n; i++)
+            p->bins[i].ceiling = ceilings[i];
+        level_small(p);
+    }
+    mem_free(ceilings);
+}
+
 static void build(struct packing *p, int from_scratch)
 {
     reset(p);
     place_large(p, from_scratch);
     level_small(p);
+    level_again_if_full(p, from_scratch);
     place_rest(p, false);
     exchange(p);
 }
 
-/* Returns a node that is below its share and lacks the memory for some slot of the most loaded node, or -1. */
+/* Returns a node that is below its share and lacks the memory for the missing load, or for one slot, or -1. */
 static int find_full_node(const struct packing *p)
 {
     int from = most_loaded(p);
-    double needed = 0;
-    for (int s = 0; s < SLOTS; s++)
-        if (load_of(p, s) > 0 && (p->owner[s] == from || is_drained(p, p->owner[s])))
-            needed = fmax(needed, memory_of(p, s));
-    for (int i = 0; i < p->n; i++)
-        if (is_active(p, i) && p->bins[i].room < needed && level_of(&p->bins[i]) < p->mean)
+    double largest = 0, memory = 0;
+    for (int s = 0; s < SLOTS; s++) {
+        memory += memory_of(p, s);
+        if (p->owner[s] == from ? load_of(p, s) > 0 : is_drained(p, p->owner[s]))
+            largest = fmax(largest, memory_of(p, s));
+    }
+    for (int i = 0; i < p->n; i++) {
+        const struct bin *b = &p->bins[i];
+        double missing = p->level * b->weight - b->load;
+        if (is_active(p, i) && missing >= 0 && b->room < fmax(largest, p->total > 0 ? missing / p->total * memory : 0))
             return i;
+    }
     return -1;
 }
 

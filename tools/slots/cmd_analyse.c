@@ -1,4 +1,4 @@
-/* ouro-slots analyse: tags first, then how even it can be. */
+/* ouro-slots analyze: finds the largest or hottest hash tags and keys, and predicts how even the load can be. */
 #include <errno.h>
 #include <math.h>
 #include <unistd.h>
@@ -6,13 +6,15 @@
 #include "commands.h"
 #include "common/alloc.h"
 #include "common/json.h"
+#include "hot_keys.h"
 #include "keyfile.h"
 #include "live.h"
 #include "picture.h"
 #include "plan.h"
 #include "tags.h"
 
-enum { SAMPLE = 20000, SEED = 1 };
+enum { SAMPLE = 20000, SEED = 1, TOP_SLOTS = 10 };
+#define TOP_SLOT_SHARE 0.01 /* of the total; a slot with less is not examined closely */
 
 struct analysis {
     const struct options *o;
@@ -20,8 +22,10 @@ struct analysis {
     struct tags *tags;
     enum metric by;
     bool has[METRICS];
-    double share;       /* of the keys, whose memory was measured */
-    struct load *slots; /* by cpu or ops of a cluster: what it counts by slot; else NULL */
+    double shares[SLOTS]; /* the fraction of each slot's keys whose memory was measured */
+    struct load *slots;   /* the counters of a cluster, or NULL */
+    int top_slots[TOP_SLOTS], top_slots_n;
+    struct hot_keys *hot; /* only for cpu and ops of a cluster */
 };
 
 /* ---- input ---- */
@@ -40,40 +44,110 @@ static bool read_file(struct analysis *a)
     return ok;
 }
 
-static void take_key(void *ctx, struct bytes key, double memory)
+static void add_key(struct analysis *a, struct bytes key, struct load l, double share_of_requests)
 {
-    struct analysis *a = ctx;
-    struct load l = { .of = { [BY_KEYS] = 1, [BY_MEMORY] = memory } };
-    const struct load *slot = a->slots ? &a->slots[key_slot(key)] : NULL;
-    if (slot && slot->of[BY_KEYS] >= 1) { /* nobody counts by key: all of a slot's have the same part */
-        l.of[BY_CPU] = slot->of[BY_CPU] / slot->of[BY_KEYS];
-        l.of[BY_OPS] = slot->of[BY_OPS] / slot->of[BY_KEYS];
+    if (a->hot) {
+        l.of[BY_CPU] = a->slots[key_slot(key)].of[BY_CPU] * share_of_requests;
+        l.of[BY_OPS] = a->slots[key_slot(key)].of[BY_OPS] * share_of_requests;
     }
     tags_add(a->tags, key, &l, &a->map);
 }
 
-/* The masters' counters by slot, which tell the work of hash tags. */
-static bool read_slots(struct analysis *a, struct live *l)
+/* Without observed requests, a slot's load is divided evenly among its keys; see is_guess. */
+static void take_key(void *ctx, struct bytes key, double memory)
 {
-    bool wanted = a->o->by_given && (a->o->by == BY_CPU || a->o->by == BY_OPS);
-    if (!wanted || !live_is_cluster(l))
+    struct analysis *a = ctx;
+    unsigned slot = key_slot(key);
+    double share = 0;
+    if (a->hot)
+        share = hot_keys_cover(a->hot, slot) ? hot_keys_take(a->hot, key) : 1 / fmax(1, a->slots[slot].of[BY_KEYS]);
+    add_key(a, key, (struct load){ .of = { [BY_KEYS] = 1, [BY_MEMORY] = memory } }, share);
+}
+
+static void take_missing_key(void *ctx, struct bytes key, double share)
+{
+    add_key(ctx, key, (struct load){ 0 }, share);
+}
+
+static double slots_total(const struct analysis *a, enum metric by)
+{
+    double total = 0;
+    for (int s = 0; s < SLOTS; s++)
+        total += a->slots[s].of[by];
+    return total;
+}
+
+static void find_top_slots(struct analysis *a, enum metric by)
+{
+    double least = slots_total(a, by) * TOP_SLOT_SHARE;
+    for (int s = 0; s < SLOTS; s++) {
+        double load = a->slots[s].of[by];
+        if (a->o->slot >= 0 ? s != a->o->slot : load <= least)
+            continue;
+        if (a->top_slots_n == TOP_SLOTS && load <= a->slots[a->top_slots[TOP_SLOTS - 1]].of[by])
+            continue;
+        int at = a->top_slots_n < TOP_SLOTS ? a->top_slots_n++ : TOP_SLOTS - 1;
+        for (; at > 0 && a->slots[a->top_slots[at - 1]].of[by] < load; at--)
+            a->top_slots[at] = a->top_slots[at - 1];
+        a->top_slots[at] = s;
+    }
+}
+
+static bool has_slot_stats(struct live *l, const struct slot_map *map)
+{
+    for (int i = 0; i < map->masters_n; i++) {
+        redisContext *c = live_master(l, i);
+        redisReply *r = c ? live_words(l, c, "CLUSTER SLOT-STATS SLOTSRANGE 0 0") : NULL;
+        if (!r) {
+            live_forget_error(l);
+            return false;
+        }
+        freeReplyObject(r);
+    }
+    return true;
+}
+
+/* The masters' counters show which slots deserve a closer look. */
+static bool read_slots(struct analysis *a, struct live *l, int sample)
+{
+    enum metric by = a->o->by_given ? a->o->by : BY_MEMORY;
+    if (!live_is_cluster(l) || !has_slot_stats(l, &a->map))
         return true;
     if (!live_slot_loads(l, &a->map, 1, a->has))
         return false;
     a->slots = mem_alloc(sizeof(a->map.loads));
     memcpy(a->slots, a->map.loads, sizeof(a->map.loads));
     memset(a->map.loads, 0, sizeof(a->map.loads));
+    find_top_slots(a, by);
+
+    /* Each slot gets measurements in proportion to its memory, so a slot with one large key is measured completely. */
+    double memory = slots_total(a, BY_MEMORY);
+    for (int s = 0; s < SLOTS && by == BY_MEMORY; s++)
+        if (a->slots[s].of[BY_KEYS] > 0 && a->slots[s].of[BY_MEMORY] * SLOTS > 4 * memory)
+            a->shares[s] = fmin(1, sample * a->slots[s].of[BY_MEMORY] / memory / a->slots[s].of[BY_KEYS]);
+    if ((by == BY_CPU || by == BY_OPS) && a->has[by]) {
+        a->hot = hot_keys_new();
+        hot_keys_observe(a->hot, l, &a->map, a->top_slots, a->top_slots_n);
+    }
     return true;
 }
 
 static bool read_live(struct analysis *a)
 {
     struct live *l = live_open(a->o, &a->map);
-    bool ok = !live_error(l);
-    ok = ok && read_slots(a, l) && live_keys(l, &a->map, a->o->sample ? a->o->sample : SAMPLE, take_key, a, &a->share);
+    int sample = a->o->sample ? a->o->sample : SAMPLE;
+    memset(a->shares, 0, sizeof(a->shares));
+    bool ok = !live_error(l) && read_slots(a, l, sample);
+    if (a->o->slot >= 0)
+        a->shares[a->o->slot] = 1;
+    ok = ok && live_keys(l, &a->map, sample, take_key, a, a->shares);
     if (!ok)
         (void)complain("%s", live_error(l) ? live_error(l) : "unexpected reply from the server");
     live_close(l);
+    if (ok && a->hot) {
+        hot_keys_each(a->hot, take_missing_key, a);
+        memcpy(a->map.loads, a->slots, sizeof(a->map.loads)); /* a slot without keys can be hot too */
+    }
     a->has[BY_MEMORY] = true;
     return ok;
 }
@@ -144,10 +218,21 @@ static void print_text(struct bytes t)
 static double weight_of(const struct analysis *a, const struct tag *t)
 {
     double w = t->load.of[a->by];
-    return a->by == BY_MEMORY && t->load.of[BY_KEYS] <= 1 ? w * a->share : w;
+    return a->by == BY_MEMORY && t->load.of[BY_KEYS] <= 1 ? w * a->shares[t->slot] : w;
 }
 
-/* The heaviest by that, at most o->top. */
+/* Returns true if the tag's part of its slot's requests is unknown. Such a tag is not listed. */
+static bool is_guess(const struct analysis *a, const struct tag *t)
+{
+    return a->hot && !hot_keys_cover(a->hot, t->slot) && t->load.of[BY_KEYS] < 0.9 * a->slots[t->slot].of[BY_KEYS];
+}
+
+static double total_of(const struct analysis *a)
+{
+    return a->hot ? slots_total(a, a->by) : tags_total(a->tags, a->by);
+}
+
+/* Returns up to o->top tags and keys, in descending order. */
 static int find_heaviest(const struct analysis *a, const struct tag **ret_tags, int room)
 {
     int n = tags_heaviest(a->tags, a->by, ret_tags, room);
@@ -160,25 +245,21 @@ static int find_heaviest(const struct analysis *a, const struct tag **ret_tags, 
     }
     int kept = 0;
     for (int i = 0; i < n && kept < a->o->top; i++)
-        if (a->o->slot < 0 || ret_tags[i]->slot == a->o->slot)
+        if ((a->o->slot < 0 || ret_tags[i]->slot == a->o->slot) && !is_guess(a, ret_tags[i]))
             ret_tags[kept++] = ret_tags[i];
     return kept;
 }
 
 static void report_tags(const struct analysis *a, const struct tag **heaviest, int n)
 {
-    double total = tags_total(a->tags, a->by);
+    double total = total_of(a);
     printf("%llu keys, %llu hash tags; keys with a tag: %.1f%% of %s\n", (unsigned long long)tags_keys(a->tags),
            (unsigned long long)tags_count(a->tags), total > 0 ? tags_tagged(a->tags, a->by) * 100 / total : 0,
            metric_names[a->by]);
-    if (a->slots)
-        puts("The load of a slot is divided evenly among its keys.");
-    if (n == 0 && a->o->slot >= 0)
-        printf("\nSlot %d has no heavy tag or key.\n", a->o->slot);
     if (n == 0)
         return;
-    printf("\nHeaviest tags and keys (metric: %s), and the number of masters beyond which more do not help:\n",
-           metric_names[a->by]);
+    printf("\n%s hash tags and keys by %s, and the number of masters beyond which more do not help:\n",
+           a->by == BY_CPU || a->by == BY_OPS ? "Hottest" : "Largest", metric_names[a->by]);
     printf("  %14s %7s %8s %6s %8s\n", metric_names[a->by], "share", "keys", "slot", "masters");
     for (int i = 0; i < n; i++) {
         const struct tag *t = heaviest[i];
@@ -190,6 +271,38 @@ static void report_tags(const struct analysis *a, const struct tag **heaviest, i
         print_text(bytes_of(t->text, t->n));
         puts(t->is_key ? "" : "}");
     }
+}
+
+/* Returns what the list of tags and keys misses about this slot, or NULL. */
+static const char *slot_caveat(const struct analysis *a, int slot)
+{
+    if (a->hot && !hot_keys_cover(a->hot, (unsigned)slot) && a->slots[slot].of[BY_KEYS] != 1)
+        return "MONITOR showed too few requests to tell its keys apart; run this again under load";
+    if (a->by == BY_MEMORY && a->shares[slot] < 1 &&
+        a->map.loads[slot].of[BY_MEMORY] < a->slots[slot].of[BY_MEMORY] / 2)
+        return "the sample missed its largest keys; use --slot to measure all of them";
+    return NULL;
+}
+
+static void report_slots(const struct analysis *a)
+{
+    if (a->top_slots_n > 0) {
+        printf("\nTop slots by %s, from the counters of the masters:\n", metric_names[a->by]);
+        printf("  %14s %7s %8s %6s\n", metric_names[a->by], "share", "keys", "slot");
+    }
+    for (int i = 0; i < a->top_slots_n; i++) {
+        int slot = a->top_slots[i];
+        const struct load *l = &a->slots[slot];
+        const char *caveat = slot_caveat(a, slot);
+        char load[METRIC_TEXT_MAX];
+        printf("  %14s %6.2f%% %8.0f %6d%s%s\n", metric_format(load, a->by, l->of[a->by]),
+               l->of[a->by] * 100 / fmax(1, slots_total(a, a->by)), l->of[BY_KEYS], slot, caveat ? "  " : "",
+               caveat ? caveat : "");
+    }
+    if (a->by == BY_MEMORY && !a->slots && a->o->slot < 0 && a->shares[0] < 1)
+        printf("\nMemory was measured for %.1f%% of the keys, so a large key may be missing. To measure all, use "
+               "--sample %llu.\n",
+               a->shares[0] * 100, (unsigned long long)tags_keys(a->tags));
 }
 
 static void report_balance(const struct analysis *a)
@@ -207,10 +320,27 @@ static void report_balance(const struct analysis *a)
            "  best possible: a lower bound for any placement of whole slots\n");
 }
 
+static void json_top_slots(struct json *j, const struct analysis *a)
+{
+    json_array(j, "top_slots");
+    for (int i = 0; i < a->top_slots_n; i++) {
+        int slot = a->top_slots[i];
+        json_object(j, NULL);
+        json_number(j, "slot", slot);
+        json_number(j, "load", a->slots[slot].of[a->by]);
+        json_number(j, "share", a->slots[slot].of[a->by] / fmax(1, slots_total(a, a->by)));
+        json_number(j, "keys", a->slots[slot].of[BY_KEYS]);
+        if (slot_caveat(a, slot))
+            json_str(j, "note", slot_caveat(a, slot));
+        json_end_object(j);
+    }
+    json_end_array(j);
+}
+
 static void report_json(const struct analysis *a, const struct tag **heaviest, int n)
 {
     struct json j = JSON_INIT;
-    double total = tags_total(a->tags, a->by);
+    double total = total_of(a);
     json_object(&j, NULL);
     json_str(&j, "by", metric_names[a->by]);
     json_number(&j, "keys", (double)tags_keys(a->tags));
@@ -230,6 +360,7 @@ static void report_json(const struct analysis *a, const struct tag **heaviest, i
         json_end_object(&j);
     }
     json_end_array(&j);
+    json_top_slots(&j, a);
     json_array(&j, "balance");
     for (int i = 0; i < a->o->masters_n; i++) {
         struct balance b = balance_of(a, a->o->masters[i]);
@@ -266,7 +397,7 @@ static int draw(const struct analysis *a)
 
 static int report(struct analysis *a)
 {
-    int room = (a->o->slot < 0 ? a->o->top : (int)tags_count(a->tags)) + LONERS_KEPT;
+    int room = (a->o->slot < 0 && !a->hot ? a->o->top : (int)tags_count(a->tags)) + LONERS_KEPT;
     const struct tag **heaviest = mem_alloc((size_t)room * sizeof(*heaviest));
     int n = find_heaviest(a, heaviest, room);
     if (a->map.masters_n == 0)
@@ -275,6 +406,7 @@ static int report(struct analysis *a)
         report_json(a, heaviest, n);
     } else {
         report_tags(a, heaviest, n);
+        report_slots(a);
         if (a->o->slot < 0)
             report_balance(a);
         if (a->o->map) {
@@ -291,13 +423,15 @@ int cmd_analyse(const struct options *o)
     struct analysis *a = mem_zalloc(sizeof(*a));
     a->o = o;
     a->tags = tags_new();
-    a->share = 1;
+    for (int s = 0; s < SLOTS; s++)
+        a->shares[s] = 1;
     slot_map_init(&a->map);
     int code = 1;
     if ((o->live ? read_live(a) : read_file(a)) && choose_metric(a))
         code = report(a);
     slot_map_done(&a->map);
     tags_free(a->tags);
+    hot_keys_free(a->hot);
     mem_free(a->slots);
     mem_free(a);
     return code;

@@ -13,7 +13,7 @@
 #include "plan.h"
 #include "planfile.h"
 
-enum { SAMPLE = 5 };
+enum { SAMPLE = 5, LIMIT_TEXT_MAX = 400 };
 
 struct planning {
     const struct options *o;
@@ -86,20 +86,24 @@ static bool read_cluster(struct planning *p)
 
 /* ---- results ---- */
 
-/* Why no plan is even, if one slot has more than a master's share. */
-static void report_heaviest(const struct planning *p)
+/* Writes the reason why the result is not even; empty if it is. */
+static void describe_limit(const struct planning *p, char *text, size_t size)
 {
-    double all = 0;
-    int heaviest = 0;
-    for (int s = 0; s < SLOTS; s++) {
-        all += p->map.loads[s].of[p->o->by];
-        heaviest = p->map.loads[s].of[p->o->by] > p->map.loads[heaviest].of[p->o->by] ? s : heaviest;
-    }
-    double most = p->map.loads[heaviest].of[p->o->by];
-    if (most * p->map.masters_n > all)
-        printf("slot %d alone has %.0f%% of the total, and a slot cannot be split. To find its hash tag, run "
-               "`ouro-slots analyze --by %s`\n",
-               heaviest, 100 * most / all, metric_names[p->o->by]);
+    const struct plan *plan = &p->plan;
+    double total = 0;
+    for (int s = 0; s < SLOTS; s++)
+        total += p->map.loads[s].of[p->o->by];
+    text[0] = '\0';
+    if (plan->limit == PLANNER_LARGE_SLOT)
+        (void)snprintf(text, size,
+                       "slot %d alone has %.0f%% of the total, and a slot cannot be split. To find its key or hash "
+                       "tag, run `ouro-slots analyze --by %s`",
+                       plan->limit_slot, 100 * p->map.loads[plan->limit_slot].of[p->o->by] / total,
+                       metric_names[p->o->by]);
+    else if (plan->limit == PLANNER_NO_MEMORY)
+        (void)snprintf(text, size, "%s:%d cannot receive more slots without exceeding %.0f%% of its maxmemory",
+                       p->map.masters[plan->limit_master].host, p->map.masters[plan->limit_master].port,
+                       PLANNER_FILL * 100);
 }
 
 static void report_text(const struct planning *p)
@@ -119,7 +123,10 @@ static void report_text(const struct planning *p)
            metric_format(memory, BY_MEMORY, plan->moved_load.of[BY_MEMORY]));
     printf("the best possible balance is at least %.4f times the mean; this plan is %.1f%% above that\n", plan->bound,
            (plan->after / plan->bound - 1) * 100);
-    report_heaviest(p);
+    char limit[LIMIT_TEXT_MAX];
+    describe_limit(p, limit, sizeof(limit));
+    if (limit[0])
+        puts(limit);
     if (plan->moves_n && !p->o->out)
         printf("nothing was moved; --out FILE writes the plan for `ouro-slots run FILE`\n");
 }
@@ -156,6 +163,10 @@ static void report_json(const struct planning *p)
     json_number(&j, "above_bound", p->plan.after / p->plan.bound - 1);
     json_number(&j, "moved_keys", p->plan.moved_load.of[BY_KEYS]);
     json_number(&j, "moved_bytes", p->plan.moved_load.of[BY_MEMORY]);
+    char limit[LIMIT_TEXT_MAX];
+    describe_limit(p, limit, sizeof(limit));
+    if (limit[0])
+        json_str(&j, "limit", limit);
     json_masters(&j, p);
     json_array(&j, "moves");
     for (int i = 0; i < p->plan.moves_n; i++) {

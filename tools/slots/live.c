@@ -488,18 +488,23 @@ bool live_slot_loads(struct live *l, struct slot_map *map, int sample, bool ret_
 struct walk {
     struct live *l;
     redisContext *c;
-    double share; /* of the keys whose memory is measured */
+    const double *shares; /* by slot: the fraction of the keys whose memory is measured */
     double due;
     double sum, measured; /* bytes, keys */
     void (*key)(void *ctx, struct bytes, double memory);
     void *ctx;
 };
 
+static double share_of(const struct walk *w, const redisReply *key)
+{
+    return w->shares[key_slot(bytes_of(key->str, (size_t)key->len))];
+}
+
 static bool take_page(struct walk *w, const redisReply *keys)
 {
     bool *measured = mem_zalloc(keys->elements + 1);
     for (size_t i = 0; i < keys->elements; i++) {
-        w->due += w->share;
+        w->due += share_of(w, keys->element[i]);
         measured[i] = w->due >= 1;
         if (!measured[i])
             continue;
@@ -514,7 +519,7 @@ static bool take_page(struct walk *w, const redisReply *keys)
         } else if (measured[i]) {
             memory = w->measured > 0 ? w->sum / w->measured : 0;
         }
-        memory /= w->share;
+        memory /= share_of(w, keys->element[i]);
         w->key(w->ctx, bytes_of(keys->element[i]->str, (size_t)keys->element[i]->len), memory);
     }
     mem_free(measured);
@@ -541,7 +546,7 @@ static bool walk_node(struct walk *w)
 }
 
 bool live_keys(struct live *l, const struct slot_map *map, int sample,
-               void (*key)(void *ctx, struct bytes, double memory), void *ctx, double *ret_share)
+               void (*key)(void *ctx, struct bytes, double memory), void *ctx, double shares[SLOTS])
 {
     double all = 0;
     for (int i = 0; i < map->masters_n; i++) {
@@ -552,8 +557,10 @@ bool live_keys(struct live *l, const struct slot_map *map, int sample,
         all += (double)r->integer;
         freeReplyObject(r);
     }
-    struct walk w = { .l = l, .share = all > sample ? sample / all : 1, .key = key, .ctx = ctx };
-    *ret_share = w.share;
+    struct walk w = { .l = l, .shares = shares, .key = key, .ctx = ctx };
+    double share = all > sample ? sample / all : 1;
+    for (int s = 0; s < SLOTS; s++)
+        shares[s] = shares[s] > share ? shares[s] : share;
     for (int i = 0; i < map->masters_n; i++) {
         w.c = live_master(l, i);
         if (!w.c || !walk_node(&w))

@@ -40,7 +40,7 @@ int64_t live_slot_keys(struct live *, redisContext *, int slot);
 /* The next database from `db` on that has keys; -1: none, or an error. */
 int live_next_db(struct live *, redisContext *, int db);
 bool live_select(struct live *, redisContext *, int db);
-/* All keys of all masters, with the memory of about `sample` of them, scaled up. ret_share: of the keys, which were
- * measured. */
+/* All keys of all masters, with the memory of about `sample` of them, scaled up. `shares` has the fraction of each
+ * slot's keys to measure at least, and returns the fraction that was measured. */
 bool live_keys(struct live *, const struct slot_map *, int sample, void (*key)(void *ctx, struct bytes, double memory),
-               void *ctx, double *ret_share);
+               void *ctx, double shares[SLOTS]);

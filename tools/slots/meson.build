@@ -9,7 +9,7 @@ slots_lib = static_library('slots',
 slots_dep = declare_dependency(link_with: slots_lib, dependencies: [cli_dep, m_dep, cluster_dep])
 hiredis_dep = dependency('hiredis', required: false)
 slots_sources = files(
-  'main.c', 'limits.c', 'live.c', 'open.c', 'cmd_analyse.c', 'cmd_plan.c',
+  'main.c', 'hot_keys.c', 'limits.c', 'live.c', 'open.c', 'cmd_analyse.c', 'cmd_plan.c',
   'progress.c', 'member.c', 'fleet.c', 'checks.c', 'handover.c', 'join.c',
   'mover.c', 'move_atomic.c', 'move_keys.c', 'repair.c', 'rebalance.c',
   'cmd_run.c', 'cmd_create.c', 'cmd_add.c', 'cmd_remove.c', 'cmd_roll.c', 'cmd_fix.c',

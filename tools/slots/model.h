@@ -50,5 +50,5 @@ struct bytes hash_tag(struct bytes key, bool *ret_tagged);
 
 /* Sums by owner; `ret_loads` has masters_n places. Returns the sum of all slots that have an owner. */
 double loads_by_master(const struct slot_map *, const int16_t owner[SLOTS], enum metric, double *ret_loads);
-/* The heaviest over the mean; 1 when there is nothing. */
+/* The highest load over the mean; 1 when there is nothing. */
 double max_over_mean(const double *loads, int n);

@@ -135,7 +135,7 @@ void tags_add(struct tags *t, struct bytes key, const struct load *l, struct slo
     if (map)
         load_add(&map->loads[slot], l);
     load_add(&t->total, l);
-    t->keys++;
+    t->keys += l->of[BY_KEYS] > 0;
     if (tagged) {
         add_tagged(t, text, slot, l);
         return;

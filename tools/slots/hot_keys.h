@@ -1,0 +1,17 @@
+/* Finds out which keys get the requests of a hot slot. Servers count requests only per slot, so this watches the owner
+ * with MONITOR, for at most one second or 20,000 commands. */
+#pragma once
+
+#include "live.h"
+
+struct hot_keys;
+
+struct hot_keys *hot_keys_new(void);
+void hot_keys_free(struct hot_keys *);
+/* Watches the masters that own these slots. A master that refuses MONITOR leaves its slots unobserved. */
+void hot_keys_observe(struct hot_keys *, struct live *, const struct slot_map *, const int *slots, int slots_n);
+bool hot_keys_cover(const struct hot_keys *, unsigned slot); /* enough requests were seen to tell its keys apart */
+/* Returns the key's share of its slot's requests, from 0 to 1, and forgets the key. */
+double hot_keys_take(struct hot_keys *, struct bytes key);
+/* Visits the keys of covered slots that were not taken, which are requested but do not exist. */
+void hot_keys_each(const struct hot_keys *, void (*visit)(void *ctx, struct bytes key, double share), void *ctx);
