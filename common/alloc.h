@@ -14,6 +14,7 @@ void *mem_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 void mem_free(void *p); /* NULL is fine */
 void *mem_try_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
+void *mem_try_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 char *mem_strdup(const char *s);
 void *mem_dup(const void *p, size_t n);

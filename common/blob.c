@@ -101,6 +101,15 @@ struct blob *blob_try_new(size_t n, size_t cap)
     return b;
 }
 
+struct blob *blob_try_zeroed(size_t n)
+{
+    size_t bytes, room;
+    struct blob *b = plan(n, &bytes, &room) ? mem_try_zalloc(bytes) : NULL;
+    if (b)
+        *b = (struct blob){ .refs = 1, .n = n, .cap = room };
+    return b;
+}
+
 struct blob *blob_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);

@@ -21,6 +21,7 @@ struct blob {
 
 struct blob *blob_new(size_t n, size_t cap);     /* n <= cap; content undefined; one reference */
 struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to be had */
+struct blob *blob_try_zeroed(size_t n);          /* the same; large blobs are zeroed lazily by the kernel */
 struct blob *blob_ref(struct blob *);
 void blob_unref(struct blob *);                  /* NULL is fine */
 /* Takes `b` and gives a blob that only the caller has, with room for `cap` bytes; content kept. NULL (b kept)

@@ -20,6 +20,7 @@
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/sentinel.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/drivers/ending.h"
 #include "server/memory/eviction.h"
 #include "server/clients/guard.h"
@@ -91,6 +92,7 @@ static void on_flushed(void *ctx, int db, uint64_t keys)
     if (!(n->gates & GATE_LOADING)) /* else it is in the append-only file */
         events_note(n->events, EVENT_FLUSH, "%s by %s: %llu keys", db == KS_ALL ? "FLUSHALL" : "FLUSHDB",
                     client_who(dispatch_actor(n->dispatch), who), (unsigned long long)keys);
+    slot_jobs_flushed(n);
     if (db == KS_ALL)
         saving_flushed(n->saving);
 }
@@ -121,6 +123,8 @@ static void on_leaves(void *ctx, struct client *c, bool closed)
     multi_discard(c);
     if (closed && (c->flags & CLIENT_REPLICATION))
         replication_client_gone(n->replication, c);
+    if (c->flags & CLIENT_IMPORT)
+        slot_jobs_client_gone(c);
 }
 
 static const struct call *on_asked_for_call(void *ctx)
@@ -176,6 +180,8 @@ static void on_error_written(void *ctx, struct bytes text)
     stats_error(n->stats, text);
     if (c && __builtin_expect(c->client->flags & CLIENT_MASTER, 0))
         replication_answered_error(n->replication, c->cmd->full_name, text, true);
+    if (c && __builtin_expect(c->client->flags & CLIENT_IMPORT, 0))
+        slot_import_failed(c->client, text);
 }
 
 static void on_writer_moved(void *ctx, const struct writer *w, const struct conn *to)

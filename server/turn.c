@@ -160,7 +160,7 @@ usec_t turn_before_wait(void *ctx)
     if (now >= dispatch_deadline(n->dispatch))
         dispatch_end_pauses(n->dispatch, now / 1000);
     if (now >= waits_deadline(n->waits))
-        waits_time_out(n->waits, now, dispatch_paused(n->dispatch) != PAUSE_NONE);
+        waits_time_out(n->waits, now, dispatch_holds_writes(n->dispatch));
     migrations_turn(n->migrations, now);
     usec_t share_us = background_share_us(n, now);
     usec_t due = expire(n, now, share_us);

@@ -5,8 +5,7 @@
 
 static const char *const names[] = {
     /* Valkey 8 and 9 */
-    "client|import-source", "cluster|cancelslotmigrations", "cluster|flushslot", "cluster|getslotmigrations",
-    "cluster|migrateslots",
+    "client|import-source", "cluster|flushslot",
     /* Redis 8.0 to 8.6 */
     "cluster|migration", "hotkeys", "hotkeys|get", "hotkeys|help", "hotkeys|reset", "hotkeys|start", "hotkeys|stop",
     "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem",

@@ -45,7 +45,7 @@ bool client_is_closing(const struct client *c)
 /* ---- output ---- */
 
 static const unsigned mute =
-    CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_CLOSE_ASAP | CLIENT_REPLICA | CLIENT_MASTER;
+    CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_CLOSE_ASAP | CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT;
 
 static __attribute__((noinline)) struct writer *unusual_writer(struct client *c)
 {

@@ -51,6 +51,7 @@ enum client_flags {
     CLIENT_PUBSUB = 1 << 19,     /* has subscriptions */
     CLIENT_HELD = 1 << 20,       /* it waits (wait.h): its input stays in `query` */
     CLIENT_PROTECTED = 1 << 21,  /* executing right now; a close is deferred to the end of the command */
+    CLIENT_IMPORT = 1 << 22,     /* the link of a slot import (request/dispatch_import.c) */
     CLIENT_TRACKING_BROKEN = 1 << 23, /* its redirection target is gone */
     CLIENT_STASHING = 1 << 24,   /* this run stashed a request of it: those behind must follow (stash_mark) */
     CLIENT_REPLICATION = 1 << 25, /* the replication machine knows its id: hears when it goes */

@@ -23,7 +23,8 @@ uint64_t clients_memory_limit(struct clients *all)
 
 static bool may_go(const struct client *c)
 {
-    return !(c->flags & (CLIENT_NO_EVICT | CLIENT_REPLICA | CLIENT_MASTER | CLIENT_CLOSE_ASAP)) && c->conn;
+    return !(c->flags & (CLIENT_NO_EVICT | CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT | CLIENT_CLOSE_ASAP)) &&
+           c->conn;
 }
 
 static unsigned bucket_of(const struct client *c)

@@ -149,7 +149,7 @@ void client_flag_letters(const struct client *c, char ret_letters[static CLIENT_
         { CLIENT_TRACKING, 't' },    { CLIENT_TRACKING_BROKEN, 'R' },
         { 0, 'B' },                  { CLIENT_DIRTY_CAS, 'd' },  { CLIENT_CLOSE_AFTER, 'c' },
         { CLIENT_CLOSE_ASAP, 'A' },  { CLIENT_UNIX, 'U' },       { CLIENT_READONLY, 'r' },
-        { CLIENT_NO_EVICT, 'e' },    { CLIENT_NO_TOUCH, 'T' },
+        { CLIENT_NO_EVICT, 'e' },    { CLIENT_NO_TOUCH, 'T' },  { CLIENT_IMPORT, 'i' },
     };
     STATIC_ASSERT(sizeof(letters) / sizeof(*letters) + sizeof("O") <= CLIENT_LETTERS, "room for all of them");
     char *p = ret_letters;

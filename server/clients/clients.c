@@ -376,7 +376,7 @@ void clients_disconnect_stray(struct clients *all, struct client *c, const char 
 static bool timed_out(const struct client *c, msec_t now, int timeout_s)
 {
     unsigned exempt =
-        CLIENT_REPLICA | CLIENT_MASTER | CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_BLOCKED | CLIENT_HELD;
+        CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT | CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_BLOCKED | CLIENT_HELD;
     return timeout_s && !(c->flags & exempt) && now - c->last_active > (msec_t)timeout_s * 1000;
 }
 

@@ -9,6 +9,8 @@
 #include "server/clients/multi.h"
 
 struct guard {
+    bool active;
+    enum guard_holds holds;
     struct table names; /* of struct guarded */
 };
 
@@ -45,6 +47,22 @@ uint64_t guard_keys(const struct guard *g)
     return g->names.count;
 }
 
+void guard_set_holds(struct guard *g, enum guard_holds holds)
+{
+    g->holds = holds;
+    g->active = g->holds || g->names.count;
+}
+
+enum guard_holds guard_holds(const struct guard *g)
+{
+    return g->holds;
+}
+
+bool guard_is_active(const struct guard *g)
+{
+    return g->active;
+}
+
 static struct guarded *find(const struct guard *g, struct bytes key)
 {
     struct table_at at;
@@ -61,6 +79,7 @@ struct guarded *guard_add(struct guard *g, struct bytes key)
     if (key.n)
         memcpy(k->text, key.p, key.n);
     table_insert(&g->names, &kind, name_hash(key), k, TABLE_NOT_DUE);
+    g->active = true;
     return k;
 }
 
@@ -69,6 +88,7 @@ void guard_remove(struct guard *g, struct guarded *k)
     struct table_at at = table_locate(&g->names, name_hash(guarded_key(k)), k);
     table_remove(&g->names, &kind, &at);
     mem_free(k);
+    g->active = g->holds || g->names.count;
 }
 
 static bool names_guarded(const struct guard *g, const struct command_entry *cmd, int argc, const struct bytes *argv)

@@ -3,7 +3,9 @@
  * So a client sees what it would see if the server did nothing else meanwhile, as Redis does, but for these keys only.
  * Names are guarded whatever the database: a few requests wait for nothing, and none slips through by MOVE or COPY. A
  * change that comes another way (the time of a key, eviction, a blocked client that is served) is noticed and leaves
- * its mark. */
+ * its mark.
+ *
+ * While an atomic slot migration runs, requests may have to wait in the same way (enum guard_holds). */
 #pragma once
 
 #include "server/base/command.h"
@@ -28,6 +30,16 @@ static inline struct bytes guarded_key(const struct guarded *g)
 {
     return bytes_of(g->text, g->n);
 }
+/* What may have to wait because of a slot migration. Each level includes the previous ones. */
+enum guard_holds {
+    GUARD_HOLDS_NOTHING,
+    GUARD_HOLDS_SLOTS,   /* requests that the cluster routes to HOLD */
+    GUARD_HOLDS_FLUSH,   /* writes without keys */
+    GUARD_HOLDS_SCRIPTS, /* scripts without declared keys that may write */
+};
+void guard_set_holds(struct guard *, enum guard_holds);
+enum guard_holds guard_holds(const struct guard *);
+bool guard_is_active(const struct guard *); /* it has keys or holds */
 /* Whether this request has to wait. One that MULTI would queue does not; EXEC does for what is queued. */
 bool guard_stops(const struct guard *, const struct client *, const struct command_entry *, int argc,
                  const struct bytes *argv);

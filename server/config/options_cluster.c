@@ -80,5 +80,7 @@ const struct config_row cluster_rows[] = {
     BOOL("cluster-allow-replica-migration", allow_replica_migration, "yes", TELLS),
     INT("cluster-migration-barrier", migration_barrier, "1", 0, INT_MAX, TELLS),
     MEMORY("cluster-link-sendbuf-limit", link_sendbuf_limit, "0", 0, 0),
+    I64("cluster-slot-migration-log-max-len", migration_log_max, "1000", 0, INT64_MAX, TELLS),
+    I64("slot-migration-max-failover-repl-bytes", migration_failover_bytes, "0", -1, INT64_MAX),
     CONFIG_ROWS_END,
 };

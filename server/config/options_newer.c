@@ -93,12 +93,10 @@ const struct config_row newer_rows[] = {
     NUMBER("cluster-manual-failover-timeout", "5000", 1, INT_MAX),
     NUMBER("cluster-message-gossip-perc", "10", 0, 100),
     SIZE("cluster-slot-migration-handoff-max-lag-bytes", "1048576"),
-    NUMBER("cluster-slot-migration-log-max-len", "1000", 0, INT64_MAX),
     NUMBER("cluster-slot-migration-max-archived-tasks", "32", 0, INT_MAX),
     NUMBER("cluster-slot-migration-sync-buffer-drain-timeout", "60000", 0, INT64_MAX),
     NUMBER("cluster-slot-migration-write-pause-timeout", "10000", 0, INT64_MAX),
     NEXT("cluster-slot-stats-enabled", CONFIG_FLAGS, "no", 0, .values = slot_stats),
-    NUMBER("slot-migration-max-failover-repl-bytes", "0", -1, INT64_MAX),
     CONFIG_ROWS_END,
 };
 _Static_assert(sizeof(newer_rows) / sizeof(*newer_rows) <= ROWS_MAX, "each row needs a slot");

@@ -125,7 +125,7 @@ const struct config_row replication_rows[] = {
     /* the link */
     INT("repl-ping-replica-period", repl_ping_replica_period, "10", 1, INT_MAX, OLD_NAME("repl-ping-slave-period"),
         TELLS),
-    INT("repl-timeout", repl_timeout, "60", 1, INT_MAX, TELLS),
+    INT("repl-timeout", repl_timeout, "60", 1, INT_MAX, .apply = APPLY_REPLICATION | APPLY_CLUSTER),
     BOOL("repl-disable-tcp-nodelay", repl_disable_tcp_nodelay, "no"),
     /* history */
     MEMORY("repl-backlog-size", repl_backlog_size, "1mb", 1, INT64_MAX, .check = check_backlog, TELLS),

@@ -24,6 +24,7 @@
 #include "server/drivers/moves.h"
 #include "server/drivers/nodes_file.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/base/events.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -57,6 +58,8 @@ struct cluster_driver {
     bool load_watched;                 /* CLUSTER LOAD was called since the last measurement */
     struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
     bool slots_cached;
+    struct slot_jobs *slot_jobs;
+    bool had_jobs; /* a slot migration was running before the current step */
 };
 
 static msec_t now_ms(const struct cluster_driver *d)
@@ -95,6 +98,8 @@ static struct cluster_config machine_config(const struct cluster_driver *d)
         .node_timeout_ms = s->node_timeout,
         .ping_interval_ms = s->ping_interval,
         .repl_ping_period_ms = (msec_t)node_options(d->node)->replication.repl_ping_replica_period * 1000,
+        .repl_timeout_ms = (msec_t)node_options(d->node)->replication.repl_timeout * 1000,
+        .migration_log_max = (size_t)s->migration_log_max,
         .replica_validity_factor = s->replica_validity_factor,
         .migration_barrier = s->migration_barrier,
         .replica_no_failover = s->replica_no_failover,
@@ -148,6 +153,8 @@ static void do_save(struct cluster_driver *d, const struct cluster_action *a)
 /* ip NULL: nobody, the node is a master. */
 static void follow(struct cluster_driver *d, const char *ip, int port, bool ordered)
 {
+    if (ip)
+        slot_jobs_demoted(d->slot_jobs);
     replication_follow(node_replication(d->node), ip ? bytes_of_str(ip) : bytes_of(NULL, 0), port, ordered);
 }
 
@@ -168,6 +175,10 @@ static void do_drop_keys(struct cluster_driver *d, const struct cluster_action *
 {
     struct keyspace *ks = node_keyspace(d->node);
     uint64_t keys = 0;
+    if ((d->had_jobs || migration_running(d->machine)) && !replication_is_replica(node_replication(d->node))) {
+        slot_jobs_drop_keys(d->slot_jobs, a->drop.slots);
+        return;
+    }
     for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
         if (cluster_serves(a->drop.slots, slot))
             keys += ks_drop_slot(ks, slot);
@@ -219,7 +230,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
         break;
     case CLUSTER_TRACE: do_trace(a); break;
     case CLUSTER_NOTE: do_note(d, a); break;
-    case CLUSTER_MIGRATE: break;
+    case CLUSTER_MIGRATE: slot_jobs_perform(d->slot_jobs, a->migration); break;
     }
 }
 
@@ -233,13 +244,15 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     e->wall = io_now_wall(d->io) / 1000;
     e->repl = cluster_repl_update(&d->repl, d->machine, replication_machine(node_replication(d->node)),
                                   ks_keys(node_keyspace(d->node)), e->now);
-    e->repl.writes_pending = migrations_pending(node_migrations(d->node));
+    e->repl.writes_pending = migrations_pending(node_migrations(d->node)) || slot_jobs_drop_pending(d->slot_jobs);
+    d->had_jobs = migration_running(d->machine) > 0;
     e->repl.leaving = ending_waits(node_ending(d->node));
     d->slots_cached = false;
     cluster_actions_clear(&d->actions);
     cluster_step(d->machine, e, &d->actions);
     for (size_t i = 0; i < d->actions.n; i++)
         perform(d, &d->actions.v[i]);
+    slot_jobs_after_step(d->slot_jobs);
     dispatch_retarget(node_dispatch(d->node)); /* others may have been written to while a command runs */
     d->performing = false;
 }
@@ -363,14 +376,15 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
         struct cluster_event e = { .kind = CLUSTER_REPL };
         give(d, &e);
     }
+    usec_t jobs = slot_jobs_turn(d->slot_jobs);
     if (nodes_file_waits(d->nodes_conf)) {
         (void)save(d);
         look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
     }
-    if (nodes_file_waits(d->nodes_conf))
+    if (nodes_file_waits(d->nodes_conf) || slot_jobs_want_turn(d->slot_jobs))
         return 0; /* hearing of it had consequences: they are saved at the end of the next turn */
     msec_t next = cluster_deadline(d->machine);
-    return next >= INT64_MAX / 1000 ? INT64_MAX : next * 1000;
+    return next >= jobs / 1000 ? jobs : next * 1000;
 }
 
 void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
@@ -402,6 +416,22 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
         resp_error(c->w, text);
     else
         resp_simple(c->w, text);
+}
+
+bool cluster_driver_migration(struct cluster_driver *d, const struct migration_event *event, struct buf *ret_reply)
+{
+    struct cluster_event e = { .kind = CLUSTER_MIGRATION, .migration = event };
+    step(d, &e);
+    bool ok = !d->actions.reply.error;
+    if (ret_reply)
+        (void)buf_append(ret_reply, d->actions.reply.text);
+    settle(d);
+    return ok;
+}
+
+struct slot_jobs *cluster_driver_slot_jobs(struct cluster_driver *d)
+{
+    return d->slot_jobs;
 }
 
 struct slot_moves *cluster_driver_moves(struct cluster_driver *d)
@@ -525,6 +555,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     clock_random(seeds, sizeof(seeds));
     d->machine = cluster_new(&config, seeds[0]);
     cluster_set_secret(d->machine, seeds[1]);
+    d->slot_jobs = slot_jobs_new(node, d->machine);
     d->bus = bus_new(d->io, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, d });
     d->stepped_at = now_ms(d);
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);
@@ -545,6 +576,7 @@ void cluster_driver_free(struct cluster_driver *d)
     if (!d)
         return;
     bus_free(d->bus);
+    slot_jobs_free(d->slot_jobs);
     moves_done(&d->moves);
     for (int i = 0; i < 4; i++)
         writer_buf_done(&d->slots_replies[i / 2][i % 2]);

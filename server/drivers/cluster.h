@@ -45,6 +45,9 @@ struct writer_buf *cluster_driver_slots_reply(struct cluster_driver *, int resp,
 /* Gives it to the machine and writes its answer. */
 void cluster_driver_command(struct cluster_driver *, struct call *, struct cluster_command *);
 struct slot_moves *cluster_driver_moves(struct cluster_driver *); /* for moves.c */
+struct slot_jobs *cluster_driver_slot_jobs(struct cluster_driver *);
+/* Returns false if the machine answers with an error. The answer is appended to `ret_reply` unless it is NULL. */
+bool cluster_driver_migration(struct cluster_driver *, const struct migration_event *, struct buf *ret_reply);
 void cluster_driver_published(struct cluster_driver *, struct bytes channel, struct bytes message, bool sharded);
 void cluster_driver_nominate(struct cluster_driver *, const struct cluster_node *successor); /* see CLUSTER_NOMINATED */
 void cluster_driver_drop_packets(struct cluster_driver *, int message_type); /* DEBUG DROP-CLUSTER-PACKET-FILTER */

@@ -6,6 +6,7 @@
 #include "server/clients/wait.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/slot_classic.h"
 #include "server/request/propagate.h"
 
 static const struct cluster *machine_of(struct node *node)
@@ -74,17 +75,26 @@ bool moves_replicated(struct node *node, int64_t offset)
 
 /* ---- sending changes to the replicas ---- */
 
-/* Returns false if no replica would understand it. */
-static bool send_setslot(struct node *node, unsigned slot, const char *action, struct bytes name)
+int moves_replicas_online(struct node *node)
+{
+    return attached(node).online;
+}
+
+bool moves_replicate(struct node *node, int argc, const struct bytes *argv)
 {
     struct attached_replicas a = attached(node);
     if (!a.all_ouro || !a.online || replication_is_replica(node_replication(node)))
         return false;
+    propagate_to_replicas(node_propagate(node), 0, argc, argv);
+    return true;
+}
+
+static bool send_setslot(struct node *node, unsigned slot, const char *action, struct bytes name)
+{
     char number[24];
     struct bytes argv[5] = { BYTES("CLUSTER"), BYTES("SETSLOT"), bytes_of(number, num_format_i64(number, slot)),
                              bytes_of_str(action), name };
-    propagate_to_replicas(node_propagate(node), 0, name.n ? 5 : 4, argv);
-    return true;
+    return moves_replicate(node, name.n ? 5 : 4, argv);
 }
 
 static bool send_command(struct node *node, const struct cluster_command *cmd)
@@ -212,7 +222,13 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
     struct setslot_wait *k = wait_of(c->client, &for_replicas);
     if (changes && !(k && k->sent))
         (void)send_command(c->node, cmd); /* first, because giving away the last slot makes this node a replica */
+    unsigned slot = (unsigned)cmd->slot;
+    bool was_open = cluster_migrating_to(machine, slot) != NULL;
     cluster_driver_command(node_cluster(c->node), c, cmd);
+    if (!was_open && cluster_migrating_to(machine, slot))
+        slot_classic_opened(c, slot);
+    else if (cmd->kind == CLUSTER_SETSLOT_NODE)
+        slot_classic_finished(c, slot);
     if (k && changes)
         k->revokes = false;
 }

@@ -30,3 +30,6 @@ void moves_setslot(struct call *, struct cluster_command *, msec_t timeout_ms);
 int moves_successors(const struct cluster *, const struct cluster_node *master);
 int moves_replicas_needed(struct node *);             /* how many of our own replicas must acknowledge a step */
 bool moves_replicated(struct node *, int64_t offset); /* that many have acknowledged this offset */
+int moves_replicas_online(struct node *);
+/* Sends a CLUSTER command to the replicas. Returns false, and sends nothing, unless all of them run Ouro. */
+bool moves_replicate(struct node *, int argc, const struct bytes *argv);

@@ -108,6 +108,14 @@ void peer_link_close(struct peer_link *l)
     conn_close(l->conn);
 }
 
+void peer_link_end(struct peer_link *l)
+{
+    if (!l)
+        return;
+    l->events = NULL;
+    conn_close_after_output(l->conn);
+}
+
 void peer_link_free(struct peer_link *l)
 {
     if (!l)

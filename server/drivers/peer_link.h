@@ -25,6 +25,7 @@ int peer_link_new(struct io *, const char *addresses, int port, const char *sour
 struct writer *peer_link_writer(struct peer_link *); /* as conn_writer: ask again after writing elsewhere */
 size_t peer_link_unsent(struct peer_link *);         /* bytes that the kernel has not taken yet */
 void peer_link_close(struct peer_link *);            /* NULL is fine */
+void peer_link_end(struct peer_link *);              /* the same, but it first sends what is queued */
 
 void peer_link_free(struct peer_link *); /* the loop runs no more; NULL is fine */
 

@@ -243,7 +243,7 @@ static void write_database(struct scrape *s, int family, int i)
     if (family == 2)
         metrics_value(&s->text, (double)db_avg_ttl(db) / 1000);
     else
-        metrics_count(&s->text, family ? db_volatile(db) : db_size(db));
+        metrics_count(&s->text, family ? db_visible_volatile(db) : db_visible_size(db));
 }
 
 static bool databases(struct scrape *s)

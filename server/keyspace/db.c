@@ -166,7 +166,8 @@ struct entry *db_any(struct db *db)
     struct prng *r = &db->ks->prng;
     if (!db->slots)
         return table_random(&db->table, r);
-    return db->slots->count ? table_random(&slots_pick(db->slots, r)->table, r) : NULL;
+    struct slot *slot = db->slots->count ? db_pick_visible(db) : NULL;
+    return slot ? table_random(&slot->table, r) : NULL;
 }
 
 struct entry *db_random(struct db *db)
@@ -299,6 +300,11 @@ uint64_t db_scan_slot(struct db *db, unsigned slot, uint64_t cursor, void (*visi
 {
     struct visit v = { visit, ctx };
     return table_scan(&slots_at(db->slots, slot)->table, cursor, visit_item, &v);
+}
+
+uint64_t db_slot_position(const struct db *db, struct bytes key)
+{
+    return ks_hash(db, key) << (64 - SLOT_HASH_BITS) >> (64 - TABLE_CURSOR_BITS);
 }
 
 static void announce_gone(void *ctx, void *item)

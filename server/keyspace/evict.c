@@ -224,7 +224,7 @@ static bool choose_soonest(struct keyspace *ks, struct victim *ret_victim)
         if (!has_candidates(x, false))
             continue;
         struct entry *e =
-            x->slots ? slots_earliest(x->slots, &entry_kind) : table_earliest(&x->table, &entry_kind);
+            x->slots ? slots_earliest(x->slots, ks->hidden, &entry_kind) : table_earliest(&x->table, &entry_kind);
         if (e && expiry_has_fields(expiry_raw(e)))
             e = soonest_sampled(x);
         if (e && (!soonest || expiry_get(e) < expiry_get(soonest))) {
@@ -254,6 +254,15 @@ static bool choose(struct keyspace *ks, struct victim *ret_victim)
     default:
         return false;
     }
+}
+
+static bool choose_visible(struct keyspace *ks, struct victim *ret_victim)
+{
+    enum { TRIES = 256 };
+    for (int i = 0; i < TRIES && choose(ks, ret_victim); i++)
+        if (!ks->hidden || !ks_key_is_hidden(ks, key_of(ret_victim->entry)))
+            return true;
+    return false;
 }
 
 /* ---- the loop ---- */
@@ -302,7 +311,7 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
         if (blob_lazy_pending() >= BLOBS_PENDING_MAX)
             return EVICT_RUNNING;
         struct victim v;
-        if (!choose(ks, &v))
+        if (!choose_visible(ks, &v))
             return blob_lazy_pending() ? EVICT_RUNNING : EVICT_FAIL;
         db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
     }

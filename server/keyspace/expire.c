@@ -9,7 +9,7 @@ static msec_t db_next_due(const struct db *db, enum due_kind kind)
 {
     if (kind == DUE_OWN)
         return own_next_due(db);
-    return db->slots ? heap_top_key(&db->slots->due) : table_next_due(&db->table);
+    return db->slots ? slots_next_due(db->slots, db->ks->hidden) : table_next_due(&db->table);
 }
 
 /* For what is taken from the table. Hashes with times are taken whenever their bucket comes up: only the hash knows
@@ -30,7 +30,7 @@ static void expire_some(struct db *db)
     unsigned fields = 0, max = db->sums.timed_n ? BATCH_HASHES : BATCH;
     void *due[BATCH];
     const struct keyspace *ks = db->ks;
-    unsigned n = db->slots ? slots_take_due(db->slots, &taking_kind, ks->now, due, max)
+    unsigned n = db->slots ? slots_take_due(db->slots, ks->hidden, &taking_kind, ks->now, due, max)
                            : table_take_due(&db->table, &taking_kind, ks->now, due, max);
     for (unsigned i = 0; i < n && db->sums.timed_n; i++)
         fields_fetch(due[i]);

@@ -84,6 +84,7 @@ struct keyspace {
     bool is_measured;    /* no collection came or went since */
     int defrag_db; /* where defragmentation goes on */
     uint64_t defrag_cursor;
+    uint8_t *hidden; /* a bitmap of slots (hidden.c); NULL if there are none */
     struct db dbs[];
 };
 
@@ -240,6 +241,10 @@ static inline void db_count_expire(struct db *db, msec_t old, msec_t new)
 /* Sets a key: whatever was there is replaced. The heart of all ks_set_* and ks_replace_object. */
 struct entry *db_put(struct db *, struct bytes key, const struct entry_value *, unsigned flags,
                      msec_t expire);
+
+/* ---- hidden.c ---- */
+/* A random slot of a database that has keys; NULL if all of them are hidden. */
+struct slot *db_pick_visible(struct db *);
 
 /* ---- string.c ---- */
 struct entry_value entry_value_of(struct bytes, size_t key_n); /* as SET takes it: an integer if it is one */

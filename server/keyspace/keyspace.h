@@ -295,9 +295,20 @@ void ks_slot_reset_stats(struct keyspace *, unsigned slot);
 void ks_slots_reset_stats(struct keyspace *); /* what was counted, of all slots */
 /* As db_scan, of one slot. */
 uint64_t db_scan_slot(struct db *, unsigned slot, uint64_t cursor, void (*visit)(void *ctx, struct entry *), void *ctx);
+/* The position of a key in the walk of its slot: db_scan_slot has passed it once the cursor is greater. */
+uint64_t db_slot_position(const struct db *, struct bytes key);
 /* Removes all keys of a slot: hooks and "del" events for each, then the memory lazily. Returns how many. */
 uint64_t db_drop_slot(struct db *, unsigned slot);
 uint64_t ks_drop_slot(struct keyspace *, unsigned slot);
+
+/* ---- hidden slots: keys that are being imported, or deleted after a migration ----
+ * They do not expire, are not evicted, cause no notifications and are not returned by db_random. */
+void ks_hide_slots(struct keyspace *, const uint8_t *slots); /* a bitmap of all hidden slots; it is copied */
+bool ks_key_is_hidden(const struct keyspace *, struct bytes key);
+/* Like db_size, db_volatile and db_scan, without hidden slots. db_visible_volatile is an upper bound. */
+uint64_t db_visible_size(const struct db *);
+uint64_t db_visible_volatile(const struct db *);
+uint64_t db_scan_visible(struct db *, uint64_t cursor, void (*visit)(void *ctx, struct entry *), void *ctx);
 
 /* ---- background work, bounded by time ---- */
 /* When the first key of all databases may be removed, or should have been (ms); INT64_MAX none. */

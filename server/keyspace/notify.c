@@ -52,7 +52,7 @@ void notify_format(unsigned flags, char text[static 32])
 void ks_notify(struct db *db, struct bytes key, enum notify_class class, const char *event)
 {
     struct keyspace *ks = db->ks;
-    if (ks->config->notify_flags & class && ks->hooks.notify)
+    if (ks->config->notify_flags & class && ks->hooks.notify && !ks_key_is_hidden(ks, key))
         ks->hooks.notify(ks->hooks.ctx, db->id, class, event, key);
 }
 

@@ -5,8 +5,6 @@
 #include "common/assert.h"
 #include "common/prng.h"
 
-#define TABLE_CURSOR_BITS 48 /* of table_scan */
-
 /* Of all slots that never had a key. Lookups find empty tables in it; nothing writes to it after it
  * was set up. */
 static struct slot_page empty_page __attribute__((aligned(64)));
@@ -250,10 +248,18 @@ void slots_measure(struct slots *s, uint64_t *pos, unsigned buckets, uint64_t (*
     *pos = slot >= KEY_SLOTS ? 0 : (uint64_t)slot << TABLE_CURSOR_BITS | cursor;
 }
 
-unsigned slots_take_due(struct slots *s, const struct table_kind *kind, int64_t now, void **ret_items, unsigned max)
+int64_t slots_next_due(struct slots *s, const uint8_t *hidden)
+{
+    while (hidden && heap_top(&s->due) && slot_in(hidden, HEAP_ITEM(heap_top(&s->due), struct slot, due)->number))
+        (void)heap_pop(&s->due);
+    return heap_top_key(&s->due);
+}
+
+unsigned slots_take_due(struct slots *s, const uint8_t *hidden, const struct table_kind *kind, int64_t now,
+                        void **ret_items, unsigned max)
 {
     unsigned n = 0;
-    while (max - n >= TABLE_SLOTS && heap_top_key(&s->due) < now) {
+    while (max - n >= TABLE_SLOTS && slots_next_due(s, hidden) < now) {
         struct slot *slot = HEAP_ITEM(heap_top(&s->due), struct slot, due);
         n += table_take_due(&slot->table, kind, now, ret_items + n, max - n);
         renew_due(s, slot);
@@ -261,9 +267,9 @@ unsigned slots_take_due(struct slots *s, const struct table_kind *kind, int64_t 
     return n;
 }
 
-void *slots_earliest(struct slots *s, const struct table_kind *kind)
+void *slots_earliest(struct slots *s, const uint8_t *hidden, const struct table_kind *kind)
 {
-    while (heap_top(&s->due)) {
+    while (slots_next_due(s, hidden) != INT64_MAX) {
         struct slot *slot = HEAP_ITEM(heap_top(&s->due), struct slot, due);
         int64_t before = heap_top_key(&s->due);
         void *item = table_earliest(&slot->table, kind);

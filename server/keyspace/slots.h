@@ -24,6 +24,14 @@
 #define SLOT_GROUP     32u /* slots whose keys are counted together */
 #define SLOT_GROUPS    (KEY_SLOTS / SLOT_GROUP)
 
+#define TABLE_CURSOR_BITS 48 /* of table_scan */
+
+/* Tests a bitmap of slots, which may be NULL. */
+static inline bool slot_in(const uint8_t *slots, unsigned slot)
+{
+    return slots && slots[slot / 8] >> slot % 8 & 1;
+}
+
 struct slot {
     struct heap_node due;       /* in slots.due when a key may expire */
     uint64_t bytes;             /* of the entries and strings, exactly: see db_weigh */
@@ -101,8 +109,11 @@ uint64_t slots_scan(const struct slots *, uint64_t cursor, void (*visit)(void *c
 void slots_measure(struct slots *, uint64_t *pos, unsigned buckets, uint64_t (*weigh)(const void *item));
 /* Shrinks some tables; *pos counts through the slots, 0 at the end of a round. */
 void slots_tidy(struct slots *, uint64_t *pos, unsigned segments);
-unsigned slots_take_due(struct slots *, const struct table_kind *, int64_t now, void **ret_items, unsigned max);
-void *slots_earliest(struct slots *, const struct table_kind *);
+/* These three skip the `hidden` slots and drop them from the heap; slots_note_due brings one back. */
+int64_t slots_next_due(struct slots *, const uint8_t *hidden);
+unsigned slots_take_due(struct slots *, const uint8_t *hidden, const struct table_kind *, int64_t now, void **ret_items,
+                        unsigned max);
+void *slots_earliest(struct slots *, const uint8_t *hidden, const struct table_kind *);
 /* As table_sample and table_sample_due, from random slots. */
 unsigned slots_sample(const struct slots *, struct prng *, enum table_sample, unsigned buckets, void **ret_items,
                       unsigned max);

@@ -105,12 +105,11 @@ struct entry *ks_string_extend(struct db *db, struct bytes key, size_t n, char *
         memset(text + old.n, 0, n - old.n);
         v = entry_value_string(bytes_of(text, n), key.n, ENC_RAW);
     } else {
-        struct blob *b = blob_try_new(n, n);
+        struct blob *b = blob_try_zeroed(n);
         if (!b)
             return NULL;
         if (old.n)
             memcpy(b->data, old.p, old.n);
-        memset(b->data + old.n, 0, n - old.n);
         v = entry_value_blob(b);
     }
     e = db_put(db, key, &v, KS_KEEP_TTL, NO_EXPIRE);

@@ -7,6 +7,7 @@
 #include "server/base/stats.h"
 #include "server/clients/client_evict.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/io.h"
 #include "server/memory/memory.h"
 #include "server/request/dispatch.h"
@@ -81,6 +82,8 @@ enum evict_result node_evict(struct node *n)
         over = ks_over_limit(ks, apart);
     if (!over && node_stats(n)->over_memory_since)
         stats_over_memory(node_stats(n), false, clock_monotonic_us());
+    if (over && slot_jobs_defer_eviction(n))
+        over = false;
     if (over && !replication_leaves_eviction(node_replication(n)) && dispatch_paused(node_dispatch(n)) == PAUSE_NONE)
         return evict_slice(e, apart);
     e->running = false;

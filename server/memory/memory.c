@@ -7,6 +7,7 @@
 #include "server/clients/clients.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/request/functions.h"
 #include "server/loop/process.h"
 #include "server/base/parts.h"
@@ -25,7 +26,8 @@ struct memory_buffers memory_buffers(struct node *n)
 size_t memory_not_counted(struct node *n)
 {
     struct memory_buffers b = memory_buffers(n);
-    return b.replicas + b.aof + clients_stats(node_clients(n))->memory_closing + io_idle_output(node_io(n));
+    return b.replicas + b.aof + clients_stats(node_clients(n))->memory_closing + io_idle_output(node_io(n)) +
+           slot_jobs_figures(n).export_memory;
 }
 
 static struct memory_overheads overheads(struct node *n)

@@ -10,6 +10,7 @@
 #include "server/memory/defrag.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/cluster.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/ending.h"
 #include "server/request/functions.h"
@@ -175,6 +176,8 @@ void info_memory(struct node *n, struct buf *b)
     info_memory_ratios(&f, b);
     info_u64(b, "mem_not_counted_for_evict", memory_not_counted(n));
     info_memory_overheads(&f, b);
+    info_u64(b, "mem_cluster_slot_import", slot_jobs_figures(n).import_memory);
+    info_u64(b, "mem_cluster_slot_export", slot_jobs_figures(n).export_memory);
     info_line(b, "mem_allocator", "%s", mem_allocator_name());
     info_u64(b, "active_defrag_running", (uint64_t)defrag_figures(node_defrag(n), 0).cpu_percent);
     info_u64(b, "lazyfree_pending_objects", ks_lazyfree_pending(node_keyspace(n)));
@@ -220,6 +223,7 @@ void info_persistence(struct node *n, struct buf *b)
     info_u64(b, "rdb_last_load_keys_loaded", loaded->keys);
     info_u64(b, "rdb_last_load_keys_skipped", loaded->foreign);
     aof_info(node_aof(n), b);
+    info_u64(b, "slot_migration_fork_in_progress", slot_jobs_figures(n).forked);
     info_u64(b, "module_fork_in_progress", 0);
     info_u64(b, "module_fork_last_cow_size", 0);
     aof_info_files(node_aof(n), b);
@@ -254,9 +258,10 @@ void info_keyspace(struct node *n, struct buf *b)
     struct keyspace *ks = node_keyspace(n);
     for (int i = 0; i < ks_databases(ks); i++) {
         struct db *db = ks_db(ks, i);
-        if (db_size(db) == 0)
+        uint64_t keys = db_visible_size(db);
+        if (keys == 0)
             continue;
-        buf_printf(b, "db%d:keys=%llu,expires=%llu,avg_ttl=%lld\r\n", i, (unsigned long long)db_size(db),
-                   (unsigned long long)db_volatile(db), (long long)db_avg_ttl(db));
+        buf_printf(b, "db%d:keys=%llu,expires=%llu,avg_ttl=%lld\r\n", i, (unsigned long long)keys,
+                   (unsigned long long)db_visible_volatile(db), (long long)db_avg_ttl(db));
     }
 }

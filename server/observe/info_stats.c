@@ -6,6 +6,7 @@
 #include "server/clients/clients.h"
 #include "server/memory/defrag.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/observe/info.h"
 #include "server/base/latency.h"
 #include "server/drivers/migrate.h"
@@ -93,6 +94,8 @@ void info_stats(struct node *n, struct buf *b)
     repl_view(replication_machine(rep), replication_now(rep), &v);
     info_u64(b, "total_net_repl_input_bytes", v.input_bytes - s->base_repl.input);
     info_u64(b, "total_net_repl_output_bytes", v.output_bytes - s->base_repl.output);
+    info_u64(b, "total_net_cluster_slot_import_bytes", slot_jobs_figures(n).imported);
+    info_u64(b, "total_net_cluster_slot_export_bytes", slot_jobs_figures(n).exported);
     info_line(b, "instantaneous_input_kbps", "%.2f", (double)stats_per_second(s, RATE_BYTES_IN) / 1024);
     info_line(b, "instantaneous_output_kbps", "%.2f", (double)stats_per_second(s, RATE_BYTES_OUT) / 1024);
     info_line(b, "instantaneous_input_repl_kbps", "%.2f", (double)stats_per_second(s, RATE_REPL_IN) / 1024);

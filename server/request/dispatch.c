@@ -71,7 +71,7 @@ struct arena *dispatch_arena(struct dispatch *d)
 static __attribute__((noinline)) struct command_entry *resolve_unknown(const struct client *client,
                                                                        const struct resp_command *cmd)
 {
-    return client->flags & CLIENT_MASTER ? command_resolve_replicated(cmd->argv, cmd->argc) : NULL;
+    return client->flags & (CLIENT_MASTER | CLIENT_IMPORT) ? command_resolve_replicated(cmd->argv, cmd->argc) : NULL;
 }
 
 void dispatch_gather(struct dispatch *d, struct client *client, const struct resp_command *cmd)
@@ -104,11 +104,6 @@ bool dispatch_running(const struct dispatch *d)
 
 /* ---- running the queue ---- */
 
-static struct bytes frame_of(const struct request *r)
-{
-    return r->name_at ? bytes_of(r->argv[0].p - r->name_at, r->bytes) : bytes_of(NULL, 0);
-}
-
 /* ASKING is for the next command, or for the whole of a transaction. */
 static void spend_asking(struct client *client, const struct command_entry *cmd)
 {
@@ -120,7 +115,7 @@ static inline void call_request(struct dispatch *d, const struct request *r)
 {
     dispatch_know_key(d, r);
     struct call c =
-        dispatch_make_call(d, r->client, r->cmd, (int)r->argc, r->argv, r->blobs, 0, frame_of(r));
+        dispatch_make_call(d, r->client, r->cmd, (int)r->argc, r->argv, r->blobs, 0, dispatch_frame(r));
     dispatch_run_call(d, &c);
 }
 
@@ -333,10 +328,10 @@ static void step(struct dispatch *d, struct request *r)
         return;
     }
     const unsigned stop = CLIENT_HELD | CLIENT_STASHING;
-    if (__builtin_expect(client->flags & CLIENT_MASTER, 0)) {
+    if (__builtin_expect(client->flags & (CLIENT_MASTER | CLIENT_IMPORT), 0)) {
         bool paused = __builtin_expect(d->pause != PAUSE_NONE, 0) && dispatch_pause_applies(d, r);
         if (!paused && !dispatch_is_busy(d) && !(client->flags & stop)) {
-            dispatch_run_streamed(d, r);
+            (client->flags & CLIENT_MASTER ? dispatch_run_streamed : dispatch_run_imported)(d, r);
             return;
         }
         if (paused && !(client->flags & stop))
@@ -348,8 +343,8 @@ static void step(struct dispatch *d, struct request *r)
             if (!route_awaits_failover(client, r->cmd) && !may_wait(d, r))
                 return;
             wait_in_queue(client, &d->paused);
-        } else if (__builtin_expect(guard_keys(d->guard) > 0, 0) &&
-                   guard_stops(d->guard, client, r->cmd, (int)r->argc, r->argv)) {
+        } else if (__builtin_expect(guard_is_active(d->guard), 0) &&
+                   (guard_stops(d->guard, client, r->cmd, (int)r->argc, r->argv) || dispatch_migration_holds(d, r))) {
             client->last_cmd = r->cmd;
             wait_in_queue(client, &d->guarded);
         }

@@ -82,4 +82,5 @@ void dispatch_pause(struct dispatch *, enum pause_reason, enum pause_kind, msec_
 void dispatch_unpause(struct dispatch *, enum pause_reason);
 void dispatch_end_pauses(struct dispatch *, msec_t now); /* monotonic ms: those that are over */
 enum pause_kind dispatch_paused(const struct dispatch *);
+bool dispatch_holds_writes(const struct dispatch *); /* a pause, or the handover of migrating slots */
 usec_t dispatch_deadline(const struct dispatch *); /* monotonic us of the end of the pause, INT64_MAX none */

@@ -4,6 +4,7 @@
  *   prefetch.c         hashes the keys of a request, fetches ahead what they lead to
  *   dispatch_call.c    one call: the clock, the handler, its accounting
  *   dispatch_stream.c  requests of a master's stream
+ *   dispatch_import.c  requests on the link of a slot import
  *   dispatch_aside.c   requests on a stack of their own, which can rest
  *   dispatch_pause.c   CLIENT PAUSE, and who waits for it */
 #pragma once
@@ -147,8 +148,17 @@ void dispatch_run_streamed(struct dispatch *, struct request *);
 
 /* ---- dispatch_pause.c ---- */
 bool dispatch_pause_applies(const struct dispatch *, const struct request *);
+bool dispatch_migration_holds(struct dispatch *, const struct request *); /* it must wait for a slot migration */
+
+/* ---- dispatch_import.c ---- */
+void dispatch_run_imported(struct dispatch *, struct request *);
 
 /* ---- of requests ---- */
+static inline struct bytes dispatch_frame(const struct request *r)
+{
+    return r->name_at ? bytes_of(r->argv[0].p - r->name_at, r->bytes) : bytes_of(NULL, 0);
+}
+
 static inline unsigned dispatch_slot_use(const struct command_entry *cmd)
 {
     STATIC_ASSERT((unsigned)CMD_READ == KS_USE_READ && (unsigned)CMD_WRITE == KS_USE_WRITE, "the same bits");

@@ -1,6 +1,7 @@
 /* CLIENT PAUSE and the pauses that the node takes by itself: which is in force, and who waits for its end. */
 #include "server/request/dispatch_inner.h"
 #include "server/request/upcalls.h"
+#include "server/clients/guard.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
 #include "server/request/route.h"
@@ -28,6 +29,36 @@ bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
         return false;
     return may_write((void *)d, r->cmd, (int)r->argc, r->argv) || route_awaits_failover(r->client, r->cmd) ||
            (command_is_exec(r->cmd) && multi_any(r->client, may_write, (void *)d));
+}
+
+/* FLUSHALL affects every slot, and a script that declares no keys may use any. */
+static bool may_write_any_slot(void *ctx, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    struct dispatch *d = ctx;
+    if (command_is_flush(cmd))
+        return guard_holds(d->guard) >= GUARD_HOLDS_FLUSH;
+    return guard_holds(d->guard) >= GUARD_HOLDS_SCRIPTS && (cmd->row->flags & CMD_SCRIPT) && argc > 2 &&
+           bytes_eq(argv[2], BYTES("0")) && may_write(d, cmd, argc, argv);
+}
+
+bool dispatch_migration_holds(struct dispatch *d, const struct request *r)
+{
+    struct client *client = r->client;
+    const struct command_entry *cmd = r->cmd;
+    int argc = (int)r->argc;
+    if (!guard_holds(d->guard) || !cmd || !command_arity_ok(cmd->row, argc) || (client->flags & CLIENT_REPLICA))
+        return false;
+    bool exec = command_is_exec(cmd);
+    if (client->flags & CLIENT_MULTI ? command_is_queued(cmd) : exec)
+        return false;
+    if (exec ? multi_any(client, may_write_any_slot, d) : may_write_any_slot(d, cmd, argc, r->argv))
+        return true;
+    struct route route;
+    route_find(client, cmd, argc, r->argv, &(struct route_hashes){ r->keys_n, r->hash, r->hashes }, &route);
+    if (route.slot < 0 || cluster_serves(node_served(d->node), (unsigned)route.slot))
+        return false;
+    bool writes = exec ? multi_any(client, may_write, d) : may_write(d, cmd, argc, r->argv);
+    return route_holds(client, cmd, route.slot, writes);
 }
 
 /* The pause in force, from those that were asked for. Who was held by more than that goes on, and may be held again. */
@@ -76,6 +107,11 @@ void dispatch_end_pauses(struct dispatch *d, msec_t now)
 enum pause_kind dispatch_paused(const struct dispatch *d)
 {
     return d->pause;
+}
+
+bool dispatch_holds_writes(const struct dispatch *d)
+{
+    return d->pause != PAUSE_NONE || guard_holds(d->guard) >= GUARD_HOLDS_FLUSH;
 }
 
 usec_t dispatch_deadline(const struct dispatch *d)

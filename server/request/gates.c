@@ -9,6 +9,8 @@
 #include "server/clients/acl_log.h"
 #include "server/base/call.h"
 #include "server/request/debugging.h"
+#include "server/request/dispatch.h"
+#include "server/clients/guard.h"
 #include "server/clients/multi.h"
 #include "server/clients/watch.h"
 #include "server/base/options.h"
@@ -459,6 +461,8 @@ static const char *state_obstacle(struct node *node, const struct command_entry 
 static const char *slot_obstacle(struct client *inner, struct command_entry *cmd, int argc, const struct bytes *argv,
                                  const struct gate_script *s)
 {
+    if (guard_holds(dispatch_guard(node_dispatch(inner->node))) >= GUARD_HOLDS_FLUSH && command_is_flush(cmd))
+        return "TRYAGAIN Script attempted to flush while slots are changing their owner";
     if (cmd->row->keys.first == 0 && !(cmd->row->flags & CMD_MOVABLE_KEYS))
         return NULL;
     struct route r;

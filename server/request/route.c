@@ -171,6 +171,20 @@ enum cluster_route route_decide(struct client *client, const struct command_entr
     return cluster_route(machine, &q, ret);
 }
 
+bool route_holds(struct client *client, const struct command_entry *cmd, int slot, bool may_write)
+{
+    struct cluster_query q = {
+        .slot = slot,
+        .first_slot = slot,
+        .write = may_write,
+        .asking = (client->flags & CLIENT_ASKING) || (cmd->row->flags & CMD_ASKING),
+        .migrate = command_is(cmd, "migrate"),
+        .shard_pubsub = is_shard_pubsub(cmd),
+    };
+    struct cluster_redirect unused;
+    return cluster_route(machine_of(client), &q, &unused) == CLUSTER_ROUTE_HOLD;
+}
+
 /* ---- what the client is told ---- */
 
 /* The longest common beginning that ends in front of a separator: what the keys could share as a tag. */
@@ -313,6 +327,10 @@ bool route_pass(struct client *client, struct command_entry *cmd, int argc, cons
     }
     struct cluster_redirect redirect = { 0 };
     enum cluster_route answer = route_decide(client, cmd, argc, argv, &r, &redirect);
+    if (answer == CLUSTER_ROUTE_ASK)
+        slot_classic_redirected(client->node, (unsigned)r.slot);
+    if (answer == CLUSTER_ROUTE_HOLD) /* it is only queued or checked now; it waits before it runs (route_holds) */
+        return true;
     return answer == CLUSTER_ROUTE_SERVE || tell(client, cmd, answer, &r, &redirect);
 }
 

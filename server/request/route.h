@@ -34,6 +34,13 @@ enum cluster_route route_decide(struct client *, const struct command_entry *, i
 void route_write_error(struct client *, enum cluster_route, const struct route *, const struct cluster_redirect *,
                        struct buf *);
 
+/* Whether a request for this slot must wait for a slot migration. Dispatch asks before the gates. */
+bool route_holds(struct client *, const struct command_entry *, int slot, bool may_write);
+static inline bool command_is_flush(const struct command_entry *cmd)
+{
+    return command_is(cmd, "flushall") || command_is(cmd, "flushdb");
+}
+
 /* The gate: true, or the client was told. *ret_slot: of the keys, -1 when there are none. */
 bool route_pass(struct client *, struct command_entry *, int argc, const struct bytes *argv,
                 const struct route_hashes *, int *ret_slot);

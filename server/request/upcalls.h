@@ -48,6 +48,14 @@ bool replication_leaves_out(struct replication *, const struct command_entry *);
 void replication_unsaved(struct replication *); /* a write from the master is about to run although saving fails */
 void replication_stream_broken(struct replication *, struct client *, const char *why);
 
+/* ---- the link of a slot import ---- */
+/* Returns the job's slots if the next request may run, or NULL if the job has failed or has no memory left. */
+const uint8_t *slot_import_admit(struct client *);
+void slot_import_failed(struct client *, struct bytes why); /* a request was refused or returned an error */
+
+/* A client was sent to the target of an open slot, or a key moved there, so it is too late for an atomic migration. */
+void slot_classic_redirected(struct node *, unsigned slot);
+
 /* ---- replicas ---- */
 void replication_alive(struct replication *, struct client *); /* a replica sent an empty line as a keepalive */
 /* Announces that writes are paused until this monotonic time, so that replicas do not count the pause as lag. */

@@ -20,7 +20,7 @@ BACKEND_INDEPENDENT = """
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_databases cluster_load cluster_moves cluster_replicas
     cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands guards handover history_*
-    liburing lint migrate monitoring names newer_files overlapping_faults page power_loss renamed replicaof replication*
+    liburing lint migrate migration* monitoring names newer_files overlapping_faults page power_loss renamed replicaof replication*
     samples script_debug sentinel_mode shutdown_states sizes slots* staleness steady_memory suspend tls*""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.

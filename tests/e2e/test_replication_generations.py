@@ -234,7 +234,7 @@ def test_words_of_cluster_masters(start):
         for words, error in [((1, 5, 0), "start slot number 5 is greater than end slot number 0"), ((2, 0, 5), "invalid number of ranges"),
                              ((1, 0, 99999), "Invalid or out of range slot"), (("x", 0, 5), "value is not an integer")]:
             assert error in m.cmd("TRIMSLOTS", "RANGES", *words)
-        assert "only allowed for internal clients" in m.cmd("CLUSTER", "SYNCSLOTS", "ACK")
+        assert "only be used by slot migration clients" in m.cmd("CLUSTER", "SYNCSLOTS", "ACK")
         assert m.cmd("DEBUG", "REPLICATE", "TRIMSLOTS", "RANGES", 1, slot, slot) == b"OK"
         caught_up(*nodes)
         assert (m.cmd("DBSIZE"), r.cmd("DBSIZE")) == (101, 1)

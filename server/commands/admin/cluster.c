@@ -7,6 +7,8 @@
 #include "server/clients/client.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/moves.h"
+#include "server/drivers/slot_classic.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/base/parts.h"
 
 bool cluster_is_on(struct call *c)
@@ -161,6 +163,12 @@ static void cmd_keyslot(struct call *c)
         reply_int(c, key_slot(c->argv[2]));
 }
 
+/* Keys that are left over from a slot migration must not be taken for data. */
+static uint64_t keys_in_slot(struct call *c, unsigned slot)
+{
+    return slot_jobs_is_dropping(c->node, slot) ? 0 : db_slot_size(c->db, slot);
+}
+
 static void cmd_countkeysinslot(struct call *c)
 {
     int64_t slot;
@@ -169,7 +177,7 @@ static void cmd_countkeysinslot(struct call *c)
     if (slot < 0 || slot >= KEY_SLOTS)
         reply_error(c, "ERR Invalid slot");
     else
-        reply_int(c, (int64_t)db_slot_size(c->db, (unsigned)slot));
+        reply_int(c, (int64_t)keys_in_slot(c, (unsigned)slot));
 }
 
 struct gathered {
@@ -191,7 +199,7 @@ static bool forgets_databases(const struct call *c, unsigned slot)
     const struct cluster *machine = cluster_of(c);
     bool stays = cluster_owner(machine, slot) == cluster_myself(machine) && !cluster_migrating_to(machine, slot);
     return !c->client->knows_databases && !stays && !cluster_is_replica(machine) && db_slot_size(c->db, slot) == 0 &&
-           ks_slot_size(c->ks, slot) > 0;
+           ks_slot_size(c->ks, slot) > 0 && !slot_jobs_is_dropping(c->node, slot);
 }
 
 static void cmd_getkeysinslot(struct call *c)
@@ -210,7 +218,7 @@ static void cmd_getkeysinslot(struct call *c)
                     (int)slot, db_id(c->db));
         return;
     }
-    uint64_t there = db_slot_size(c->db, (unsigned)slot), cursor = 0;
+    uint64_t there = keys_in_slot(c, (unsigned)slot), cursor = 0;
     struct gathered g = { .max = (uint64_t)count < there ? (uint64_t)count : there };
     g.v = arena_array(c->arena, g.max + 1, sizeof(*g.v));
     while (g.n < g.max) {
@@ -218,6 +226,7 @@ static void cmd_getkeysinslot(struct call *c)
         if (!cursor)
             break;
     }
+    slot_classic_listed(c, (unsigned)slot, count, (int64_t)g.n);
     reply_array(c, (int64_t)g.n);
     for (uint64_t i = 0; i < g.n; i++)
         reply_bulk(c, entry_key(g.v[i]));
@@ -355,6 +364,8 @@ static void cmd_help(struct call *c)
         "    Assign slots which are between <start-slot> and <end-slot> to current node.",
         "BUMPEPOCH",
         "    Advance the cluster config epoch.",
+        "CANCELSLOTMIGRATIONS [NAME <name>]",
+        "    Cancel all slot migrations from this node, or one of them.",
         "COUNT-FAILURE-REPORTS <node-id>",
         "    Return number of failure reports for <node-id>.",
         "COUNTKEYSINSLOT <slot>",
@@ -371,6 +382,8 @@ static void cmd_help(struct call *c)
         "    Remove a node from the cluster.",
         "GETKEYSINSLOT <slot> <count>",
         "    Return key names stored by current node in a slot.",
+        "GETSLOTMIGRATIONS [PROGRESS]",
+        "    Return the running and recent slot migrations of this node.",
         "FLUSHSLOTS",
         "    Delete current node own slots information.",
         "INFO",
@@ -381,6 +394,8 @@ static void cmd_help(struct call *c)
         "    Return the load that each node last reported.",
         "MEET <ip> <port> [<bus-port>]",
         "    Connect nodes into a working cluster.",
+        "MIGRATESLOTS SLOTSRANGE <start slot> <end slot> [...] NODE <node-id> [MAXRATE <bytes>] [SLOTSRANGE ...]",
+        "    Move slots with their keys to another master atomically.",
         "MYID",
         "    Return the node id.",
         "MYSHARDID",
@@ -456,6 +471,7 @@ static const struct command cluster_subs[] = {
     { "addslots", cmd_addslots, -3, ADMIN, NO_KEYS, NULL },
     { "addslotsrange", cmd_addslotsrange, -4, ADMIN, NO_KEYS, NULL },
     { "bumpepoch", cmd_bumpepoch, 2, ADMIN, NO_KEYS, NULL },
+    { "cancelslotmigrations", cmd_cluster_cancelslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "count-failure-reports", cmd_count_failure_reports, 3, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
     { "countkeysinslot", cmd_countkeysinslot, 3, CMD_STALE, NO_KEYS, NULL },
     { "delslots", cmd_delslots, -3, ADMIN, NO_KEYS, NULL },
@@ -465,12 +481,14 @@ static const struct command cluster_subs[] = {
     { "flushslots", cmd_flushslots, 2, ADMIN, NO_KEYS, NULL },
     { "forget", cmd_forget, 3, ADMIN, NO_KEYS, NULL },
     { "getkeysinslot", cmd_getkeysinslot, 4, CMD_STALE, NO_KEYS, NULL },
+    { "getslotmigrations", cmd_cluster_getslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "help", cmd_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "info", cmd_cluster_info, 2, CMD_STALE, NO_KEYS, NULL },
     { "keyslot", cmd_keyslot, 3, CMD_STALE, NO_KEYS, NULL },
     { "links", cmd_cluster_links, 2, CMD_STALE, NO_KEYS, NULL },
     { "load", cmd_cluster_load, 2, CMD_STALE, NO_KEYS, NULL },
     { "meet", cmd_meet, -4, ADMIN, NO_KEYS, NULL },
+    { "migrateslots", cmd_cluster_migrateslots, -4, ADMIN, NO_KEYS, NULL },
     { "myid", cmd_myid, 2, CMD_STALE, NO_KEYS, NULL },
     { "myshardid", cmd_myshardid, 2, CMD_STALE, NO_KEYS, NULL },
     { "nodes", cmd_cluster_nodes, 2, CMD_STALE, NO_KEYS, NULL },

@@ -25,7 +25,10 @@ void cmd_cluster_slot_stats(struct call *);
 void cmd_cluster_slot_map(struct call *);
 void put_field(struct call *, const char *field, int64_t value); /* a pair of a map */
 void put_null(struct call *, const char *field);
-/* cluster_stream.c */
+/* cluster_migrate.c */
+void cmd_cluster_migrateslots(struct call *);
+void cmd_cluster_getslotmigrations(struct call *);
+void cmd_cluster_cancelslotmigrations(struct call *);
 void cmd_cluster_syncslots(struct call *);
 /* cluster_load.c */
 void cmd_cluster_load(struct call *);

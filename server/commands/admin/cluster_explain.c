@@ -83,6 +83,8 @@ void cmd_cluster_explain(struct call *c)
     if (r.slot != ROUTE_NO_KEYS)
         answer = route_decide(c->client, cmd, argc, argv, &r, &redirect);
     struct buf text = BUF_INIT(BUF_UNLIMITED);
+    if (answer == CLUSTER_ROUTE_HOLD) /* it would wait for the end of a slot migration */
+        answer = CLUSTER_ROUTE_SERVE;
     if (answer != CLUSTER_ROUTE_SERVE)
         route_write_error(c->client, answer, &r, &redirect, &text);
     resp_map(c->w, 4);

@@ -1,5 +1,4 @@
-/* Commands that newer masters replicate during slot migration: TRIMSLOTS (Redis 8.4) and CLUSTER SYNCSLOTS (Redis 8.4,
- * Valkey 9.0). The keys themselves are replicated as ordinary commands. */
+/* TRIMSLOTS, which Redis 8.4 replicates after a slot migration. */
 #include "common/keyslot.h"
 #include "server/commands/admin/cluster_cmd.h"
 #include "server/keyspace/keyspace.h"
@@ -59,16 +58,6 @@ static void cmd_trimslots(struct call *c)
             (void)ks_drop_slot(c->ks, slot);
     }
     reply_ok(c);
-}
-
-/* A master sends this to report the progress of a migration. It needs no action: the master cleans up with DEL or
- * TRIMSLOTS. */
-void cmd_cluster_syncslots(struct call *c)
-{
-    if (c->flags & CALL_FROM_MASTER)
-        reply_ok(c);
-    else if (cluster_is_on(c))
-        reply_error(c, "ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients");
 }
 
 const struct command cluster_stream_commands[] = {

@@ -3,6 +3,7 @@
  * It waits for another server: alone, or, inside of a transaction, with all of this one. */
 #include "common/arena.h"
 #include "server/drivers/migrate.h"
+#include "server/drivers/slot_classic.h"
 #include "server/base/parts.h"
 
 enum { TIMEOUT_DEFAULT_MS = 1000 };
@@ -94,14 +95,14 @@ static void cmd_migrate(struct call *c)
         resp_simple_str(c->w, "NOKEY");
         return;
     }
-    if (!call_could_have(c, memory))
-        return;
     char *host = arena_array(c->arena, c->argv[1].n + 1, 1);
     memcpy(host, c->argv[1].p, c->argv[1].n);
     host[c->argv[1].n] = '\0';
     q.host = host;
     q.port = parse_port(c->argv[2]);
     q.keys = here;
+    if (slot_classic_migrate(c, &q) || !call_could_have(c, memory))
+        return;
     if (call_may_block(c))
         migrate_begin(c, &q);
     else

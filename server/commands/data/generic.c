@@ -113,7 +113,7 @@ static void cmd_randomkey(struct call *c)
 
 static void cmd_dbsize(struct call *c)
 {
-    reply_int(c, (int64_t)db_size(c->db));
+    reply_int(c, (int64_t)db_visible_size(c->db));
 }
 
 /* ---- renaming, moving, copying ---- */

@@ -47,7 +47,7 @@ static void keys_visit(void *ctx, struct entry *e)
 static void keys_literal(struct call *c)
 {
     struct entry *e = ks_find(c->db, c->argv[1], KS_ASIDE);
-    bool shown = e && !ks_is_expired(c->ks, e);
+    bool shown = e && !ks_is_expired(c->ks, e) && !ks_key_is_hidden(c->ks, entry_key(e));
     reply_array(c, shown);
     if (shown)
         reply_bulk(c, entry_key(e));
@@ -64,7 +64,7 @@ static void cmd_keys(struct call *c)
     struct writer_mark mark = resp_later(c->w);
     uint64_t cursor = 0;
     do {
-        cursor = db_scan(c->db, cursor, keys_visit, &k);
+        cursor = db_scan_visible(c->db, cursor, keys_visit, &k);
     } while (cursor && !c->w->muted); /* muted: nobody hears the rest */
     resp_later_array(c->w, mark, k.n);
 }
@@ -195,7 +195,7 @@ static void cmd_scan(struct call *c)
     struct key_scan_walk s;
     key_scan_begin(&s, c, &o);
     do {
-        cursor = db_scan(c->db, cursor, key_scan_visit, &s);
+        cursor = db_scan_visible(c->db, cursor, key_scan_visit, &s);
     } while (cursor && key_scan_goes_on(&s));
     char text[NUM_I64_MAX];
     key_scan_reply(c, &s, bytes_of(text, num_format_u64(text, cursor)));

@@ -1,0 +1,151 @@
+/* redis-cli's resharding sequence as a job (see slot_classic.h). */
+#include "server/drivers/slot_classic.h"
+
+#include "common/keyslot.h"
+#include "server/base/parts.h"
+#include "server/clients/wait.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/slot_jobs_inner.h"
+
+enum {
+    CLI_PIPELINE = 10, /* the defaults of --cluster-pipeline and --cluster-timeout */
+    CLI_TIMEOUT_MS = 60000,
+    SMALL_SLOT = 256 * 1024, /* bytes of memory that a single MIGRATE moves faster than a job */
+};
+
+struct job_wait {
+    struct wait wait;
+    migration_id job;
+    bool moved;
+};
+
+/* After a failure, the MIGRATE is run like a new request, because the node may have changed meanwhile. */
+static void on_job_ended(struct wait *w, bool writes_paused)
+{
+    (void)writes_paused;
+    struct client *client = w->client;
+    if (((struct job_wait *)w)->moved) {
+        resp_ok(client_writer(client));
+        wait_finish(w, false);
+        return;
+    }
+    slot_jobs_of(client->node)->classic.failed_for = client->id;
+    client_stash(client, w->request);
+    w->request = NULL;
+    wait_end(client);
+}
+
+static const struct wait_kind for_job = { .size = sizeof(struct job_wait), .retries = true, .time_out = on_job_ended };
+
+static bool continues_sequence(const struct slot_classic *k, const struct call *c, unsigned slot)
+{
+    return k->client_id == c->client->id && k->commands + 1 == c->client->commands && k->slot == slot;
+}
+
+void slot_classic_opened(struct call *c, unsigned slot)
+{
+    struct slot_classic *k = &slot_jobs_of(c->node)->classic;
+    k->client_id = c->client->id;
+    k->commands = c->client->commands;
+    k->slot = slot;
+    k->asked = k->listed = 0;
+}
+
+void slot_classic_listed(struct call *c, unsigned slot, int64_t asked, int64_t listed)
+{
+    struct slot_classic *k = &slot_jobs_of(c->node)->classic;
+    if (!continues_sequence(k, c, slot) || k->asked)
+        return;
+    k->commands++;
+    k->asked = asked;
+    k->listed = listed;
+}
+
+void slot_classic_finished(struct call *c, unsigned slot)
+{
+    struct slot_classic *k = &slot_jobs_of(c->node)->classic;
+    if (k->slot == slot && k->asked)
+        k->moved_by = c->client->id;
+    k->client_id = 0;
+}
+
+void slot_classic_redirected(struct node *node, unsigned slot)
+{
+    struct slot_classic *k = &slot_jobs_of(node)->classic;
+    if (k->slot == slot)
+        k->client_id = 0;
+}
+
+/* A master that gives away its last slot becomes a replica, which redis-cli expects only after SETSLOT NODE. */
+static bool names_target(const struct cluster *machine, const struct migrate_request *q, unsigned slot)
+{
+    const struct cluster_node *to = cluster_migrating_to(machine, slot);
+    struct cluster_node_view target, me;
+    if (!to)
+        return false;
+    cluster_view(machine, to, &target);
+    cluster_view(machine, cluster_myself(machine), &me);
+    return me.slots > 1 && (q->port == target.port || q->port == target.tls_port) &&
+           (strcmp(q->host, target.ip) == 0 || (target.hostname && strcmp(q->host, target.hostname) == 0));
+}
+
+static bool is_resharding(struct call *c, const struct migrate_request *q, unsigned slot)
+{
+    const struct slot_jobs *j = slot_jobs_of(c->node);
+    const struct slot_classic *k = &j->classic;
+    bool like_cli = k->asked == CLI_PIPELINE && q->timeout == CLI_TIMEOUT_MS;
+    bool worthwhile = ks_slot_size(c->ks, slot) > (uint64_t)q->keys_n || ks_slot_memory(c->ks, slot) > SMALL_SLOT;
+    return continues_sequence(k, c, slot) && k->listed == q->keys_n && c->argv[3].n == 0 && !q->copy &&
+           q->db == db_id(c->db) && (like_cli || k->moved_by == c->client->id) && k->failed_for != c->client->id &&
+           worthwhile && call_may_block(c) && call_reads_all_keys(c) && !migrations_pending(node_migrations(c->node)) &&
+           names_target(j->machine, q, slot);
+}
+
+static void wait_for(struct call *c, migration_id job)
+{
+    struct job_wait *w = wait_in_call(c, &for_job);
+    w->job = job;
+    list_push_back(&slot_jobs_of(c->node)->classic.waiting, &w->wait.in_queue);
+}
+
+static migration_id start_job(struct call *c, const struct migrate_request *q, unsigned slot)
+{
+    struct slot_jobs *j = slot_jobs_of(c->node);
+    j->user = q->user;
+    j->password = q->password;
+    (void)cluster_driver_migration(node_cluster(c->node),
+                                   &(struct migration_event){ MIGRATION_START_CLASSIC, .slot = slot }, NULL);
+    j->user = j->password = bytes_of(NULL, 0);
+    return migration_of_slot(j->machine, slot);
+}
+
+bool slot_classic_migrate(struct call *c, const struct migrate_request *q)
+{
+    struct slot_jobs *j = slot_jobs_of(c->node);
+    if (!j)
+        return false;
+    unsigned slot = key_slot(q->keys[0]);
+    migration_id job = migration_of_slot(j->machine, slot);
+    if (job && !q->copy) {
+        reply_error(c, "TRYAGAIN The slot of the keys is being migrated");
+        return true;
+    }
+    job = !job && is_resharding(c, q, slot) ? start_job(c, q, slot) : 0;
+    slot_classic_redirected(c->node, slot);
+    if (job)
+        wait_for(c, job);
+    return job != 0;
+}
+
+void slot_classic_ended(struct slot_jobs *j, migration_id job)
+{
+    struct migration_view v;
+    bool moved = migration_find(j->machine, job, &v) && v.state == MIGRATION_STATE_SUCCESS;
+    LIST_EACH(&j->classic.waiting, at) {
+        struct job_wait *w = LIST_ITEM(at, struct job_wait, wait.in_queue);
+        if (w->job != job)
+            continue;
+        w->moved = moved;
+        wait_wake(&w->wait);
+    }
+}

@@ -1,0 +1,18 @@
+/* Runs the resharding sequence of redis-cli as an atomic migration, if both nodes run Ouro.
+ *
+ * For each slot, redis-cli sends the source CLUSTER SETSLOT MIGRATING, then GETKEYSINSLOT and MIGRATE until no keys are
+ * left, then SETSLOT NODE. The first MIGRATE starts a job for the whole slot and replies when it has ended. If the job
+ * fails, that MIGRATE moves its keys in the ordinary way.
+ *
+ * A job starts only if one client sent exactly these three commands in a row, with redis-cli's default arguments or
+ * right after finishing another slot, and if no client has been redirected to the target for this slot. */
+#pragma once
+
+#include "server/base/call.h"
+#include "server/drivers/migrate.h"
+
+void slot_classic_opened(struct call *, unsigned slot);   /* SETSLOT MIGRATING opened a slot that was not open */
+void slot_classic_finished(struct call *, unsigned slot); /* SETSLOT NODE */
+void slot_classic_listed(struct call *, unsigned slot, int64_t asked, int64_t listed); /* GETKEYSINSLOT */
+/* Returns true if MIGRATE has been answered or suspended. Otherwise it must move the keys itself. */
+bool slot_classic_migrate(struct call *, const struct migrate_request *);

@@ -1,0 +1,513 @@
+/* The source's side of a migration link.
+ *
+ * Copied keys, forwarded writes and the machine's messages go to one buffer in the order in which they happen, and to
+ * the connection at the end of the event loop iteration. The copy runs only while the connection keeps up, so only
+ * forwarded writes can pile up; client-output-buffer-limit for replicas bounds them.
+ *
+ * If writes keep the copy from finishing (slot_copy_is_starved), a forked process copies the remaining keys, and the
+ * buffer is kept back until it has ended. */
+#include "server/drivers/slot_jobs_inner.h"
+
+#include <errno.h>
+
+#include "common/alloc.h"
+#include "common/keyslot.h"
+#include "common/log.h"
+#include "common/num.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/drivers/migrate.h"
+#include "server/drivers/peer_link.h"
+#include "server/drivers/slot_copy.h"
+#include "server/loop/process.h"
+#include "server/request/dispatch.h"
+#include "server/request/propagate.h"
+
+enum {
+    WINDOW = 256 * 1024,       /* the copy waits while so many bytes are unsent */
+    DRAINED_SLACK = 64 * 1024, /* the writes of the last iteration may still be on their way to the kernel */
+    BUFFER_KEPT = 1024 * 1024,
+    BURST_US = 20000, /* a rate limit saves up at most this much time */
+    MESSAGE_ARGS = 16,
+    MESSAGE_BYTES = 64 * 1024,
+};
+
+/* The page that the forked process writes. */
+struct board {
+    uint64_t keys, memory, cow;
+};
+
+struct export
+{
+    struct slot_link link;
+    struct peer_link *peer; /* NULL once it is gone */
+    struct buf login;       /* the AUTH request, until it is sent */
+    enum { EXPECT_AUTH, EXPECT_ESTABLISH, EXPECT_MESSAGES } expects;
+    struct writer_buf out;
+
+    struct slot_copy *copy; /* from COPY on */
+    bool copied, draining;
+    usec_t paused_at; /* 0 before writes are held; nothing is forwarded from then on */
+    usec_t resume_at; /* of the copy, under a rate limit */
+    struct io_child *child;
+    struct board forked; /* what the last child has reported */
+
+    struct arena message; /* the one that is arriving */
+    struct bytes argv[MESSAGE_ARGS];
+    size_t argc, args_left;
+};
+
+static struct export *export_of(struct slot_link *l)
+{
+    return (struct export *)l;
+}
+
+static struct node *node_of(const struct export *x)
+{
+    return x->link.jobs->node;
+}
+
+static bool is_in_state(const struct export *x, enum migration_state state)
+{
+    struct migration_view v;
+    return migration_find(x->link.jobs->machine, x->link.id, &v) && v.state == state;
+}
+
+static size_t on_connection(struct export *x)
+{
+    return x->peer ? peer_link_unsent(x->peer) : 0;
+}
+
+static size_t unsent(struct export *x)
+{
+    return on_connection(x) + writer_buf_bytes(&x->out).n;
+}
+
+static void send_bytes(struct export *x, struct bytes b)
+{
+    if (!x->peer || b.n == 0)
+        return;
+    writer_append(peer_link_writer(x->peer), b);
+    x->link.jobs->exported += b.n;
+}
+
+void slot_export_flush(struct slot_link *l)
+{
+    struct export *x = export_of(l);
+    if (!x->child) {
+        send_bytes(x, writer_buf_bytes(&x->out));
+        if (x->out.n_cap > BUFFER_KEPT)
+            writer_buf_done(&x->out);
+        writer_buf_reset(&x->out);
+    }
+    l->progress.unsent = unsent(x);
+}
+
+/* ---- what the target sends ---- */
+
+static void on_up(void *owner)
+{
+    struct export *x = owner;
+    (void)writer_append(&x->out.w, buf_bytes(&x->login));
+    x->expects = x->login.n ? EXPECT_AUTH : EXPECT_ESTABLISH;
+    enum migration_event_kind kind = x->login.n ? MIGRATION_AUTHENTICATING : MIGRATION_CONNECTED;
+    buf_done(&x->login);
+    slot_link_report(&x->link, (struct migration_event){ .kind = kind });
+}
+
+static void on_line(struct export *x, const struct resp_token *t)
+{
+    if (x->expects == EXPECT_AUTH && t->kind == '+') {
+        x->expects = EXPECT_ESTABLISH;
+        slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_CONNECTED });
+    } else if (x->expects == EXPECT_ESTABLISH) {
+        x->expects = EXPECT_MESSAGES;
+        struct bytes line = arena_printf(&x->message, "%c%.*s", t->kind, (int)t->text.n, t->text.p);
+        slot_link_report(&x->link, (struct migration_event){ MIGRATION_REPLY, .text = line });
+    } else {
+        slot_link_fail(&x->link, "%s: %c%.*s",
+                       x->expects == EXPECT_AUTH ? "Failed to AUTH to target node"
+                                                 : "Unexpected reply from target node",
+                       t->kind, (int)t->text.n, t->text.p);
+    }
+}
+
+static bool take_argument(struct export *x, struct bytes text)
+{
+    x->argv[x->argc++] = arena_copy(&x->message, text);
+    if (--x->args_left)
+        return true;
+    if (x->argc < 3 || !bytes_is(x->argv[0], "cluster") || !bytes_is(x->argv[1], "syncslots"))
+        return false;
+    slot_link_report(&x->link, (struct migration_event){ MIGRATION_MESSAGE, .argv = x->argv + 2, .argc = x->argc - 2 });
+    return true;
+}
+
+static void on_token(void *owner, const struct resp_token *t)
+{
+    struct export *x = owner;
+    bool valid = true;
+    if (x->link.failed)
+        return;
+    if (x->args_left) {
+        valid = t->kind == '$' && !t->null && t->text.n <= MESSAGE_BYTES && take_argument(x, t->text);
+    } else if (t->kind == '+' || t->kind == '-') {
+        on_line(x, t);
+    } else {
+        valid = x->expects == EXPECT_MESSAGES && t->kind == '*' && t->n > 0 && t->n <= MESSAGE_ARGS;
+        arena_reset(&x->message);
+        x->argc = 0;
+        x->args_left = (size_t)t->n;
+    }
+    if (!valid)
+        slot_link_fail(&x->link, "Protocol error on the link from the target");
+}
+
+static void on_down(void *owner, int err, size_t unsent_bytes)
+{
+    (void)unsent_bytes;
+    struct export *x = owner;
+    x->peer = NULL;
+    if (is_in_state(x, MIGRATION_STATE_CONNECTING))
+        slot_link_fail(&x->link, "Unable to connect to target node: %s", strerror(err));
+    slot_link_lost(&x->link);
+}
+
+static void compose_login(struct export *x)
+{
+    const struct slot_jobs *j = x->link.jobs;
+    const struct replication_config *config = &node_options(j->node)->replication;
+    struct bytes user = j->password.p ? j->user : bytes_of_str(config->masteruser ? config->masteruser : "");
+    struct bytes password = j->password.p ? j->password : config->masterauth;
+    x->login = BUF_INIT(BUF_UNLIMITED);
+    if (password.n == 0 && !j->password.p)
+        return;
+    peer_request(&x->out.w, user.n ? 3 : 2, (struct bytes[]){ BYTES("AUTH"), user.n ? user : password, password });
+    (void)buf_append(&x->login, writer_buf_bytes(&x->out));
+    writer_buf_reset(&x->out);
+}
+
+void slot_export_begin(struct slot_jobs *j, const struct migration_action *a)
+{
+    static const struct peer_link_events events = { .up = on_up, .token = on_token, .down = on_down };
+    const struct options *o = node_options(j->node);
+    struct keyspace *ks = node_keyspace(j->node);
+    struct export *x = mem_zalloc(sizeof(*x));
+    struct slot_job_progress *p = &x->link.progress;
+    slot_link_init(&x->link, j, a->job);
+    writer_buf_init(&x->out, 2);
+    arena_init(&x->message);
+    compose_login(x);
+    if (j->rates_n) {
+        p->max_rate = *j->rates++;
+        j->rates_n--;
+    }
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (!cluster_serves(x->link.slots, slot))
+            continue;
+        p->keys_total += ks_slot_size(ks, slot);
+        p->bytes_total += ks_slot_memory(ks, slot);
+    }
+    int r = peer_link_new(node_io(j->node), a->ip, a->port, o->net.bind_source_addr, o->tls.replication, &events, x,
+                          &x->peer);
+    if (r < 0)
+        slot_link_fail(&x->link, "Unable to connect to target node: %s", strerror(-r));
+}
+
+/* ---- forwarding writes ---- */
+
+static bool forwards(const struct slot_link *l)
+{
+    const struct export *x = (const struct export *)l;
+    return l->exports && !l->closed && !l->failed && x->copy && !x->paused_at;
+}
+
+static void forward(struct slot_jobs *j, const struct copy_effect *fx)
+{
+    struct key_refs keys;
+    if (!(fx->cmd->row->flags & CMD_WRITE) || command_keys(fx->cmd, fx->argv, fx->argc, &keys) < 0)
+        return;
+    unsigned slot = keys.n ? key_slot(fx->argv[keys.refs[0].index]) : 0;
+    LIST_EACH(&j->links, at) {
+        struct slot_link *l = LIST_ITEM(at, struct slot_link, in_jobs);
+        if (keys.n && forwards(l) && cluster_serves(l->slots, slot))
+            slot_copy_effect(export_of(l)->copy, j->sink_db, fx, &keys);
+    }
+    key_refs_done(&keys);
+}
+
+/* Returns the bytes of the first command, or 0 if it cannot be read. */
+static size_t take_effect(struct slot_jobs *j, struct bytes resp)
+{
+    struct resp_parser parser = { 0 };
+    struct resp_command parsed;
+    int64_t db;
+    if (resp_parse(&parser, resp, &(struct resp_limits){ SIZE_MAX / 2, true }, &j->sink_arena, &parsed) !=
+        RESP_COMMAND) {
+        resp_parser_done(&parser);
+        return 0;
+    }
+    struct copy_effect fx = { command_resolve_replicated(parsed.argv, parsed.argc), parsed.argc, parsed.argv,
+                              bytes_of(resp.p, parsed.used) };
+    if (fx.cmd && (fx.cmd->row->flags & CMD_WRITE))
+        forward(j, &fx);
+    else if (fx.cmd && command_is(fx.cmd, "select") && num_parse_i64(fx.argv[1], &db))
+        j->sink_db = (int)db;
+    return parsed.used;
+}
+
+/* Receives what the replicas receive. */
+static int64_t on_effects(void *ctx, struct bytes resp)
+{
+    struct slot_jobs *j = ctx;
+    for (size_t n; resp.n && (n = take_effect(j, resp)); arena_reset(&j->sink_arena))
+        resp = bytes_of(resp.p + n, resp.n - n);
+    if (resp.n == 0)
+        return 0;
+    LIST_EACH(&j->links, at) {
+        if (forwards(LIST_ITEM(at, struct slot_link, in_jobs)))
+            slot_link_fail(LIST_ITEM(at, struct slot_link, in_jobs), "A write was too large to be forwarded");
+    }
+    return 0;
+}
+
+/* A copy does not advance before the sink is attached, so the writes that it misses are all ahead of it. */
+void slot_exports_listen(struct slot_jobs *j)
+{
+    struct propagate *p = node_propagate(j->node);
+    bool wanted = false;
+    if (dispatch_is_busy(node_dispatch(j->node)))
+        return;
+    LIST_EACH(&j->links, at) {
+        wanted |= forwards(LIST_ITEM(at, struct slot_link, in_jobs));
+    }
+    if (wanted && j->sink < 0) {
+        j->sink = propagate_attach(p, &(struct propagate_sink){ .ctx = j, .bytes = on_effects });
+        ASSERT(j->sink >= 0);
+    } else if (!wanted && j->sink >= 0) {
+        propagate_detach(p, j->sink);
+        j->sink = -1;
+    }
+}
+
+/* ---- pacing ---- */
+
+static void count_copied(struct export *x, size_t bytes)
+{
+    uint64_t rate = x->link.progress.max_rate;
+    usec_t earliest = io_now_monotonic(node_io(node_of(x))) - BURST_US;
+    if (rate)
+        x->resume_at = (x->resume_at > earliest ? x->resume_at : earliest) + (usec_t)(bytes * 1000000 / rate);
+}
+
+static bool is_over_rate(struct export *x)
+{
+    return x->link.progress.max_rate && x->resume_at > io_now_monotonic(node_io(node_of(x)));
+}
+
+static bool may_copy(struct export *x)
+{
+    return (x->child ? on_connection(x) : unsent(x)) < WINDOW && !is_over_rate(x);
+}
+
+static void end_copy(struct export *x)
+{
+    x->copied = true;
+    slot_copy_select(x->copy, 0);
+    slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_COPIED });
+}
+
+/* ---- the forked copy ---- */
+
+static int run_child(void *ctx, struct io_child *self)
+{
+    struct export *x = ctx;
+    struct board *board = io_child_page(self);
+    for (bool done = false; !done;) {
+        done = slot_copy_step(x->copy);
+        if (io_child_write(self, writer_buf_bytes(&x->out)) < 0)
+            return 1;
+        writer_buf_reset(&x->out);
+        board->keys = slot_copy_keys(x->copy);
+        board->memory = slot_copy_memory(x->copy);
+    }
+    board->cow = process_private_dirty();
+    return 0;
+}
+
+static void on_child_output(void *ctx, struct bytes b)
+{
+    struct export *x = ctx;
+    send_bytes(x, b);
+    count_copied(x, b.n);
+    io_child_pause(x->child, !may_copy(x));
+}
+
+static void on_child_ended(void *ctx, int status, int signo)
+{
+    struct export *x = ctx;
+    x->forked = *(const struct board *)io_child_page(x->child);
+    x->child = NULL;
+    if (status || signo)
+        slot_link_fail(&x->link, "Failed to perform snapshot");
+    io_wake(node_io(node_of(x)));
+}
+
+static void fork_copy(struct export *x)
+{
+    struct io_child_job job = { .run = run_child, .output = on_child_output, .ended = on_child_ended, .ctx = x };
+    slot_export_flush(&x->link);
+    int r = io_fork(node_io(node_of(x)), &job, &x->child);
+    if (r < 0) {
+        slot_link_fail(&x->link, "Failed to start snapshot: %s", strerror(-r));
+        return;
+    }
+    log_notice("Slot migration: clients keep changing keys that are being copied, so process %d copies the rest",
+               io_child_pid(x->child));
+    slot_copy_skip_rest(x->copy);
+}
+
+bool slot_export_is_forked(const struct slot_link *l)
+{
+    return ((const struct export *)l)->child != NULL;
+}
+
+/* ---- each event loop iteration ---- */
+
+static void copy_some(struct export *x)
+{
+    struct migration_view v;
+    usec_t end = clock_monotonic_us() + SLOT_SLICE_US;
+    slot_copy_set_ouro(x->copy, migration_find(x->link.jobs->machine, x->link.id, &v) && v.ouro);
+    while (may_copy(x) && !slot_copy_is_starved(x->copy)) {
+        size_t before = writer_buf_bytes(&x->out).n;
+        bool done = slot_copy_step(x->copy);
+        count_copied(x, writer_buf_bytes(&x->out).n - before);
+        if (done) {
+            end_copy(x);
+            return;
+        }
+        if (clock_monotonic_us() >= end)
+            return;
+    }
+    if (slot_copy_is_starved(x->copy))
+        fork_copy(x);
+}
+
+static void check_drained(struct export *x)
+{
+    int64_t limit = node_options(node_of(x))->cluster.migration_failover_bytes;
+    if (limit >= 0 && on_connection(x) > (uint64_t)limit + DRAINED_SLACK)
+        return;
+    if (migrations_pending(node_migrations(node_of(x)))) /* a MIGRATE may still delete keys of the slots */
+        return;
+    x->draining = false;
+    slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_DRAINED });
+    if (is_in_state(x, MIGRATION_STATE_PAUSED)) /* otherwise the machine asks again later */
+        x->paused_at = clock_monotonic_us();
+}
+
+static usec_t advance(struct export *x)
+{
+    enum { RECHECK_US = 1000 }; /* the loop does not report that a connection has room again */
+    usec_t now = io_now_monotonic(node_io(node_of(x)));
+    if (x->child)
+        io_child_pause(x->child, !may_copy(x));
+    else if (!x->copied)
+        copy_some(x);
+    else if (x->draining)
+        check_drained(x);
+    if (x->copied)
+        return x->draining ? now + RECHECK_US : INT64_MAX;
+    if (is_over_rate(x))
+        return x->resume_at;
+    return x->child || on_connection(x) >= WINDOW ? now + RECHECK_US : now;
+}
+
+usec_t slot_export_turn(struct slot_link *l)
+{
+    struct export *x = export_of(l);
+    struct node *node = node_of(x);
+    uint64_t limit = node_options(node)->client.output_limit[CLIENT_CLASS_REPLICA].hard;
+    if (l->closed && !x->child)
+        slot_export_free(l);
+    else if (limit && unsent(x) > limit + 2 * WINDOW)
+        slot_link_fail(l, "The target is too slow: unsent writes exceed client-output-buffer-limit for replicas");
+    else if (forwards(l) && l->jobs->sink >= 0 && !dispatch_is_busy(node_dispatch(node)))
+        return advance(x);
+    return INT64_MAX;
+}
+
+/* ---- actions ---- */
+
+/* Valkey ignores a CAPA that it does not know. */
+static void send_size(struct export *x)
+{
+    struct writer *w = &x->out.w;
+    resp_array(w, 6);
+    resp_bulk_str(w, "CLUSTER");
+    resp_bulk_str(w, "SYNCSLOTS");
+    resp_bulk_str(w, "CAPA");
+    resp_bulk_str(w, "ouro-size");
+    resp_bulk_i64(w, (int64_t)x->link.progress.keys_total);
+    resp_bulk_i64(w, (int64_t)x->link.progress.bytes_total);
+}
+
+static void close_export(struct export *x)
+{
+    if (x->child) {
+        io_child_kill(x->child);
+        peer_link_close(x->peer);
+    } else if (unsent(x) > WINDOW) {
+        peer_link_close(x->peer);
+    } else {
+        slot_export_flush(&x->link);
+        peer_link_end(x->peer);
+    }
+    x->peer = NULL;
+}
+
+void slot_export_perform(struct slot_link *l, const struct migration_action *a)
+{
+    struct export *x = export_of(l);
+    if (a->kind == MIGRATION_SEND) {
+        peer_request(&x->out.w, (int)a->argc, a->argv);
+    } else if (a->kind == MIGRATION_COPY) {
+        send_size(x);
+        x->copy = slot_copy_new(node_keyspace(node_of(x)), l->slots, &x->out);
+    } else if (a->kind == MIGRATION_DRAIN) {
+        x->draining = true;
+    } else {
+        close_export(x);
+    }
+}
+
+void slot_export_progress(struct slot_link *l)
+{
+    struct export *x = export_of(l);
+    struct slot_job_progress *p = &l->progress;
+    if (!x->copy)
+        return;
+    struct board b = x->child ? *(const struct board *)io_child_page(x->child) : x->forked;
+    uint64_t keys = b.keys ? b.keys : slot_copy_keys(x->copy), memory = b.keys ? b.memory : slot_copy_memory(x->copy);
+    p->keys_done = x->copied || keys > p->keys_total ? p->keys_total : keys;
+    p->bytes_done = x->copied || memory > p->bytes_total ? p->bytes_total : memory;
+    p->cow_bytes = b.cow;
+    p->pause_us = x->paused_at ? (uint64_t)(clock_monotonic_us() - x->paused_at) : 0;
+}
+
+void slot_export_free(struct slot_link *l)
+{
+    struct export *x = export_of(l);
+    if (x->child) {
+        io_child_kill(x->child);
+        io_child_wait(x->child);
+    }
+    peer_link_free(x->peer);
+    slot_copy_free(x->copy);
+    writer_buf_done(&x->out);
+    buf_done(&x->login);
+    arena_done(&x->message);
+    slot_link_done(l);
+    mem_free(x);
+}

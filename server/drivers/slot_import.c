@@ -1,0 +1,238 @@
+/* The target's side of a migration link: a client with CLIENT_IMPORT, whose requests request/dispatch_import.c runs.
+ *
+ * The link is not read while old keys of its slots are being deleted, or while replicas are far behind. That slows the
+ * source's copy down, and keeps the replicas within their output limit. */
+#include "server/drivers/slot_jobs_inner.h"
+
+#include "common/alloc.h"
+#include "common/num.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/client.h"
+#include "server/drivers/peer_link.h"
+#include "server/drivers/replication.h"
+#include "server/disk/aof.h"
+
+enum {
+    HEARD_EVERY_US = 200000,
+    RECHECK_US = 1000,
+    LINGER_US = 1000000,
+    REPLICAS_BEHIND = 8 * 1024 * 1024, /* bytes beyond the backlog */
+};
+
+struct import {
+    struct slot_link link;
+    struct client *client; /* NULL once it is gone */
+    bool paused;
+    bool awaits_trim;
+    uint64_t bytes_in; /* of the client, as far as they have been counted */
+    usec_t heard_at, close_at;
+};
+
+static struct import *import_of(struct slot_link *l)
+{
+    return (struct import *)l;
+}
+
+static struct import *import_of_client(struct client *c)
+{
+    struct slot_jobs *j = slot_jobs_of(c->node);
+    if (!j)
+        return NULL;
+    LIST_EACH(&j->links, at) {
+        struct slot_link *l = LIST_ITEM(at, struct slot_link, in_jobs);
+        if (!l->exports && import_of(l)->client == c)
+            return import_of(l);
+    }
+    return NULL;
+}
+
+/* ---- memory ---- */
+
+/* The bytes of the replication stream that only slow replicas still need. */
+static size_t replicas_behind(struct node *node)
+{
+    struct repl_view v;
+    repl_view(replication_machine(node_replication(node)), replication_now(node_replication(node)), &v);
+    size_t stream = v.backlog_memory + v.queued_memory;
+    return stream > v.backlog_size ? stream - v.backlog_size : 0;
+}
+
+/* Returns how many bytes can be added before this node would evict keys or refuse writes. */
+static uint64_t room_left(struct node *node)
+{
+    uint64_t limit = ks_config(node_keyspace(node))->maxmemory;
+    if (limit == 0)
+        return UINT64_MAX;
+    limit += replicas_behind(node) + aof_memory(node_aof(node));
+    return limit > mem_used() ? limit - mem_used() : 0;
+}
+
+static void check_memory(struct import *m)
+{
+    struct node *node = m->link.jobs->node;
+    if (ks_over_limit(node_keyspace(node), 0) && room_left(node) == 0)
+        slot_link_fail(&m->link, "Ran out of memory (OOM) during slot import: the target has reached maxmemory");
+}
+
+/* Refuses a job that will not fit next to the other imports. */
+static void take_size(struct import *m, struct bytes keys, struct bytes bytes)
+{
+    struct slot_job_progress *p = &m->link.progress;
+    int64_t keys_n, bytes_n;
+    if (!num_parse_i64(keys, &keys_n) || !num_parse_i64(bytes, &bytes_n) || keys_n < 0 || bytes_n < 0)
+        return;
+    uint64_t room = room_left(m->link.jobs->node);
+    LIST_EACH(&m->link.jobs->links, at) {
+        struct slot_link *l = LIST_ITEM(at, struct slot_link, in_jobs);
+        if (l->exports || l->closed)
+            continue;
+        slot_import_progress(l);
+        uint64_t promised = l->progress.bytes_total - l->progress.bytes_done;
+        room -= promised < room ? promised : room;
+    }
+    p->keys_total = (uint64_t)keys_n;
+    p->bytes_total = (uint64_t)bytes_n;
+    if (p->bytes_total > room)
+        slot_link_fail(&m->link, "The slots need about %llu bytes, but the target's maxmemory leaves room for %llu",
+                       (unsigned long long)p->bytes_total, (unsigned long long)room);
+}
+
+/* ---- requests ---- */
+
+const uint8_t *slot_import_admit(struct client *c)
+{
+    struct import *m = import_of_client(c);
+    if (!m || m->link.closed)
+        return NULL;
+    if (m->awaits_trim) { /* this was sent without waiting for our reply */
+        slot_trim_finish(m->link.jobs, m->link.slots);
+        m->awaits_trim = false;
+    }
+    check_memory(m);
+    return m->link.failed ? NULL : m->link.slots;
+}
+
+void slot_import_failed(struct client *c, struct bytes why)
+{
+    struct import *m = import_of_client(c);
+    if (m)
+        slot_link_fail(&m->link, "Failed to process command during slot migration: %.*s", (int)why.n, why.p);
+}
+
+void slot_import_message(struct call *c)
+{
+    struct import *m = import_of_client(c->client);
+    if (c->argc == 6 && arg_is(c, 2, "capa") && arg_is(c, 3, "ouro-size")) {
+        take_size(m, c->argv[4], c->argv[5]);
+        return;
+    }
+    if (arg_is(c, 2, "snapshot-eof")) /* Valkey continues in database 0 without saying so */
+        c->client->db = ks_db(c->ks, 0);
+    slot_link_report(&m->link,
+                     (struct migration_event){ MIGRATION_MESSAGE, .argv = c->argv + 2, .argc = (size_t)c->argc - 2 });
+}
+
+void slot_jobs_client_gone(struct client *c)
+{
+    struct import *m = import_of_client(c);
+    if (!m)
+        return;
+    m->link.jobs->imported += c->bytes_in - m->bytes_in;
+    m->client = NULL;
+    slot_link_lost(&m->link);
+}
+
+/* ---- actions ---- */
+
+void slot_import_begin(struct slot_jobs *j, const struct migration_action *a)
+{
+    struct import *m = mem_zalloc(sizeof(*m));
+    slot_link_init(&m->link, j, a->job);
+    m->client = j->requester;
+    m->client->db = ks_db(node_keyspace(j->node), 0);
+    m->awaits_trim = true;
+    j->requester = NULL;
+    conn_nodelay(m->client->conn, true);
+}
+
+static void pause_input(struct import *m, bool pause)
+{
+    if (m->paused != pause && !client_is_closing(m->client))
+        conn_pause_input(m->client->conn, pause);
+    m->paused = pause;
+}
+
+/* Closing a socket with unread data resets the connection, and the source would not learn why the job failed. So the
+ * link stays open, discarding its input, until an Ouro source has read the last message and closed it. */
+static void close_import(struct import *m)
+{
+    struct migration_view v;
+    bool lingers = migration_find(m->link.jobs->machine, m->link.id, &v) && v.ouro;
+    m->close_at = io_now_monotonic(node_io(m->link.jobs->node)) + (lingers ? LINGER_US : 0);
+    pause_input(m, false);
+}
+
+void slot_import_perform(struct slot_link *l, const struct migration_action *a)
+{
+    struct import *m = import_of(l);
+    if (m->client && a->kind == MIGRATION_SEND)
+        peer_request(conn_writer(m->client->conn, 2), (int)a->argc, a->argv);
+    else if (m->client && a->kind == MIGRATION_CLOSE)
+        close_import(m);
+}
+
+/* ---- each event loop iteration ---- */
+
+usec_t slot_import_turn(struct slot_link *l)
+{
+    struct import *m = import_of(l);
+    struct node *node = l->jobs->node;
+    usec_t now = io_now_monotonic(node_io(node));
+    if (l->closed && (!m->client || now >= m->close_at)) {
+        slot_import_free(l);
+        return INT64_MAX;
+    }
+    if (l->closed || !m->client)
+        return l->closed ? m->close_at : INT64_MAX;
+    uint64_t arrived = m->client->bytes_in - m->bytes_in;
+    m->bytes_in += arrived;
+    l->jobs->imported += arrived;
+    m->awaits_trim = m->awaits_trim && slot_trim_overlaps(l->jobs, l->slots);
+    check_memory(m);
+    pause_input(m, m->awaits_trim || (m->client->flags & CLIENT_HELD) || replicas_behind(node) > REPLICAS_BEHIND);
+    if (arrived && now - m->heard_at >= HEARD_EVERY_US) {
+        m->heard_at = now;
+        slot_link_report(l, (struct migration_event){ .kind = MIGRATION_HEARD });
+    }
+    return m->paused ? now + RECHECK_US : INT64_MAX;
+}
+
+void slot_import_progress(struct slot_link *l)
+{
+    struct keyspace *ks = node_keyspace(l->jobs->node);
+    struct slot_job_progress *p = &l->progress;
+    p->keys_done = p->bytes_done = 0;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS && !import_of(l)->awaits_trim; slot++) {
+        if (!cluster_serves(l->slots, slot))
+            continue;
+        p->keys_done += ks_slot_size(ks, slot);
+        p->bytes_done += ks_slot_memory(ks, slot);
+    }
+    p->bytes_done = p->bytes_done < p->bytes_total ? p->bytes_done : p->bytes_total;
+}
+
+size_t slot_import_memory(const struct slot_link *l)
+{
+    const struct import *m = (const struct import *)l;
+    return m->client ? client_memory(m->client) : 0;
+}
+
+void slot_import_free(struct slot_link *l)
+{
+    struct import *m = import_of(l);
+    if (m->client)
+        client_close_after_reply(m->client);
+    slot_link_done(l);
+    mem_free(m);
+}

@@ -1,0 +1,70 @@
+/* Atomic slot migration as the rest of the server sees it. The machine in cluster/migration.h makes the decisions; this
+ * driver performs its actions. Only in cluster mode. The files are listed in slot_jobs_inner.h. */
+#pragma once
+
+#include "cluster/migration.h"
+#include "server/base/call.h"
+
+struct slot_jobs;
+
+/* ---- starting and watching jobs; not from inside a step of the cluster machine ---- */
+
+struct slot_job_request {
+    const struct cluster_range *ranges;
+    size_t n_ranges;
+    struct bytes target; /* a node ID */
+    uint64_t max_rate;   /* bytes per second for the copy; 0 means no limit */
+};
+
+/* The totals are the keys and the memory of the slots at the start. A target knows them only from an Ouro source. */
+struct slot_job_progress {
+    uint64_t keys_done, keys_total, bytes_done, bytes_total;
+    uint64_t max_rate;
+    uint64_t unsent;    /* bytes that wait on the source */
+    uint64_t cow_bytes; /* copied by the kernel while a forked process ran */
+    uint64_t pause_us;  /* how long the source held writes */
+};
+
+bool slot_jobs_start(struct node *, const struct slot_job_request *, char ret_name[static CLUSTER_NAME + 1],
+                     struct buf *ret_error);
+bool slot_jobs_cancel(struct node *, const char *name); /* false: no running export has this name */
+void slot_jobs_set_rate(struct node *, const char *name, uint64_t max_rate);
+struct slot_job_progress slot_jobs_progress(struct node *, const char *name); /* zeros if it is unknown */
+struct slot_job_progress slot_jobs_progress_of(struct node *, migration_id);
+
+/* ---- commands; these reply ---- */
+
+/* CLUSTER MIGRATESLOTS in Valkey's syntax. `rates` has an element for each NODE argument. */
+void slot_jobs_migrate(struct call *, const struct bytes *argv, size_t argc, const uint64_t *rates, size_t n_rates);
+void slot_jobs_cancel_all(struct call *);
+void slot_jobs_syncslots(struct call *);
+/* The snapshot of a Valkey master lists an import that is under way. `argv` follows SYNCSLOTS. */
+void slot_jobs_from_master(struct node *, const struct bytes *argv, size_t argc);
+
+/* ---- the node ---- */
+
+struct slot_jobs *slot_jobs_new(struct node *, const struct cluster *);
+void slot_jobs_free(struct slot_jobs *);
+void slot_jobs_perform(struct slot_jobs *, const struct migration_action *);
+/* Deletes the keys of these slots over the next event loop iterations. They are hidden until then. */
+void slot_jobs_drop_keys(struct slot_jobs *, const uint8_t *slots);
+bool slot_jobs_drop_pending(const struct slot_jobs *);
+bool slot_jobs_is_dropping(struct node *, unsigned slot);
+void slot_jobs_after_step(struct slot_jobs *);
+void slot_jobs_demoted(struct slot_jobs *); /* call it before this node becomes a replica */
+/* At the end of an event loop iteration, after the append-only file was written. Returns the next deadline. */
+usec_t slot_jobs_turn(struct slot_jobs *);
+bool slot_jobs_want_turn(const struct slot_jobs *); /* the next iteration must begin at once */
+
+/* These also work outside cluster mode. */
+void slot_jobs_flushed(struct node *);
+void slot_jobs_client_gone(struct client *); /* one with CLIENT_IMPORT */
+/* True while an import or a deletion runs. If memory is short, the import fails instead of evicting keys. */
+bool slot_jobs_defer_eviction(struct node *);
+
+struct slot_jobs_figures {
+    uint64_t imported, exported;         /* bytes on the links since the start */
+    size_t import_memory, export_memory; /* of their buffers */
+    bool forked;
+};
+struct slot_jobs_figures slot_jobs_figures(struct node *);

@@ -1,0 +1,113 @@
+/* What the files of the slot migration driver share. Nobody else includes this.
+ *
+ *   slot_jobs.c     passes events to the machine and performs its actions
+ *   slot_export.c   the source's link: paces the copy (slot_copy.h) and forwards writes
+ *   slot_import.c   the target's link; request/dispatch_import.c runs its commands
+ *   slot_trim.c     deletes the keys of slots in steps
+ *   slot_classic.c  runs the SETSLOT and MIGRATE sequence of redis-cli as a job */
+#pragma once
+
+#include "common/list.h"
+#include "server/drivers/slot_jobs.h"
+
+#define SLOT_MAP_BYTES (CLUSTER_SLOTS / 8)
+#define SLOT_SLICE_US  200 /* of copying or deleting per event loop iteration; clients wait that long */
+
+/* The part of a job that has a link. It begins with CONNECT or ACCEPT and is freed some time after CLOSE. */
+struct slot_link {
+    struct list_node in_jobs;
+    struct slot_jobs *jobs;
+    migration_id id;
+    bool exports, closed;
+    bool failed;        /* `failure` is set */
+    bool reported;      /* the machine has been told */
+    struct buf failure; /* empty if the connection was lost */
+    struct slot_job_progress progress;
+    uint8_t slots[SLOT_MAP_BYTES];
+};
+
+struct slot_trim {
+    uint8_t slots[SLOT_MAP_BYTES];
+    unsigned slots_n;
+    unsigned slot; /* the position of the deletion */
+    uint64_t cursor;
+};
+
+/* A client that may be in the middle of redis-cli's sequence. */
+struct slot_classic {
+    uint64_t client_id; /* 0: none */
+    uint64_t commands;  /* its number of commands after the last step of the sequence */
+    unsigned slot;
+    int64_t asked, listed; /* keys that GETKEYSINSLOT asked for and returned; 0 before that */
+    uint64_t moved_by;     /* the last client that finished a slot with the sequence */
+    uint64_t failed_for;   /* the last client whose job failed */
+    struct list waiting;
+};
+
+enum { SLOT_JOBS_PAST = 256 };
+
+struct slot_jobs {
+    struct node *node;
+    const struct cluster *machine;
+    struct list links;
+    bool wants_turn;
+
+    /* For the links that the current step begins. */
+    const uint64_t *rates;
+    size_t rates_n;
+    struct bytes user, password; /* password.p is NULL for masteruser and masterauth */
+    struct client *requester;
+    migration_id begun;
+
+    struct buf syncs; /* of struct slot_sync */
+    int replicas_online;
+    bool holds_changed;
+
+    int sink, sink_db; /* of propagate.h, or -1; the database that it has selected */
+    struct arena sink_arena;
+    uint64_t imported, exported;
+    struct slot_trim trim;
+    struct slot_classic classic;
+    struct {
+        migration_id id;
+        struct slot_job_progress progress;
+    } past[SLOT_JOBS_PAST]; /* by ID modulo its size */
+};
+
+/* ---- slot_jobs.c ---- */
+struct slot_jobs *slot_jobs_of(struct node *); /* NULL outside cluster mode */
+void slot_link_init(struct slot_link *, struct slot_jobs *, migration_id);
+void slot_link_done(struct slot_link *);
+/* Records the first failure. This is safe anywhere; the machine is told before any other event of the job. */
+void slot_link_fail(struct slot_link *, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void slot_link_lost(struct slot_link *);
+void slot_link_report(struct slot_link *, struct migration_event); /* sets its `job` */
+void slot_jobs_hide(struct slot_jobs *);                           /* updates the keyspace's hidden slots */
+
+/* ---- slot_export.c ---- */
+void slot_export_begin(struct slot_jobs *, const struct migration_action *);
+void slot_export_perform(struct slot_link *, const struct migration_action *);
+usec_t slot_export_turn(struct slot_link *);   /* frees the link some time after CLOSE */
+void slot_export_flush(struct slot_link *);    /* queues on the connection what the iteration produced */
+void slot_export_free(struct slot_link *);     /* the loop runs no more */
+void slot_export_progress(struct slot_link *); /* updates `progress` */
+bool slot_export_is_forked(const struct slot_link *);
+void slot_exports_listen(struct slot_jobs *); /* attaches or detaches the sink */
+
+/* ---- slot_import.c ---- */
+void slot_import_begin(struct slot_jobs *, const struct migration_action *);
+void slot_import_perform(struct slot_link *, const struct migration_action *);
+void slot_import_message(struct call *);
+usec_t slot_import_turn(struct slot_link *); /* frees the link some time after CLOSE */
+void slot_import_free(struct slot_link *);
+void slot_import_progress(struct slot_link *);
+size_t slot_import_memory(const struct slot_link *);
+
+/* ---- slot_trim.c ---- */
+void slot_trim_turn(struct slot_jobs *);
+bool slot_trim_overlaps(const struct slot_jobs *, const uint8_t *slots);
+void slot_trim_finish(struct slot_jobs *, const uint8_t *slots); /* deletes what is left of these slots at once */
+void slot_trim_reclaimed(struct slot_jobs *);                    /* the same for slots that are in use again */
+
+/* ---- slot_classic.c ---- */
+void slot_classic_ended(struct slot_jobs *, migration_id);

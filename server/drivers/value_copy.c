@@ -1,0 +1,417 @@
+/* Large values in pieces (see value_copy.h).
+ *
+ * Hashes, sets, sorted sets and strings: a write whose result for an element depends only on that element is forwarded
+ * unchanged. It keeps the copied elements correct, and the others are overwritten when the walk reaches them.
+ * Lists: the target holds a prefix of the list, so pushes and pops are applied only as far as they affect the prefix.
+ * Streams: the target holds the entries up to an ID. Trimming and groups are applied after the last entry. */
+#include "server/drivers/value_copy.h"
+
+#include "common/alloc.h"
+#include "common/num.h"
+#include "server/drivers/peer_link.h"
+#include "server/types/hash.h"
+#include "server/types/list.h"
+#include "server/types/set.h"
+#include "server/types/stream.h"
+#include "server/types/zset.h"
+
+enum { PIECE_ARGS = 256, PIECE_BYTES = 16 * 1024, PIECE_SCANS = 256, PIECE_ENTRIES = 64, STRING_PIECE = 64 * 1024 };
+
+void value_copy_init(struct value_copy *v, struct writer *out)
+{
+    *v = (struct value_copy){ .out = out, .stream.groups = BUF_INIT(BUF_UNLIMITED) };
+    writer_buf_init(&v->args, 2);
+    writer_buf_init(&v->after, 2);
+}
+
+void value_copy_done(struct value_copy *v)
+{
+    writer_buf_done(&v->args);
+    writer_buf_done(&v->after);
+    buf_done(&v->stream.groups);
+}
+
+void value_copy_begin(struct value_copy *v, enum value_type type)
+{
+    v->type = type;
+    v->at = v->length = 0;
+    v->begun = v->stream.in_groups = false;
+    v->stream.next = STREAM_ID_MIN;
+    v->stream.group_at = 0;
+    buf_clear(&v->stream.groups);
+}
+
+/* ---- commands ---- */
+
+static void put_element(struct writer *w, const struct element *e)
+{
+    char scratch[ELEMENT_SCRATCH];
+    resp_bulk(w, element_text(e, scratch));
+}
+
+static void put_id(struct writer *w, struct stream_id id)
+{
+    char text[2 * NUM_I64_MAX + 1];
+    size_t n = num_format_u64(text, id.ms);
+    text[n++] = '-';
+    resp_bulk(w, bytes_of(text, n + num_format_u64(text + n, id.seq)));
+}
+
+/* Begins a command that has `more` arguments after the key. */
+static void put_head(struct writer *w, const char *name, struct bytes key, int64_t more)
+{
+    resp_array(w, 2 + more);
+    resp_bulk_str(w, name);
+    resp_bulk(w, key);
+}
+
+static void add_arg(struct value_copy *v, const struct element *e)
+{
+    put_element(&v->args.w, e);
+    v->args_n++;
+}
+
+static bool piece_is_full(struct value_copy *v)
+{
+    return v->args_n >= PIECE_ARGS || writer_buf_bytes(&v->args).n >= PIECE_BYTES;
+}
+
+static void send_piece(struct value_copy *v, const char *name, struct bytes key)
+{
+    if (v->args_n == 0)
+        return;
+    put_head(v->out, name, key, v->args_n);
+    writer_append(v->out, writer_buf_bytes(&v->args));
+    writer_append(v->out, writer_buf_bytes(&v->after));
+    writer_buf_reset(&v->args);
+    writer_buf_reset(&v->after);
+    v->args_n = 0;
+}
+
+/* ---- hashes, sets and sorted sets ---- */
+
+struct scan {
+    struct value_copy *v;
+    const struct entry *entry;
+};
+
+static void visit_field(void *ctx, const struct element *field, const struct element *value)
+{
+    const struct scan *s = ctx;
+    struct value_ref hash = entry_collection(s->entry);
+    char scratch[ELEMENT_SCRATCH];
+    msec_t at;
+    add_arg(s->v, field);
+    add_arg(s->v, value);
+    if (!hash_has_times(hash) || !hash_get_time(hash, element_text(field, scratch), &at) || at == HASH_NO_TIME)
+        return;
+    struct writer *w = &s->v->after.w;
+    put_head(w, "HPEXPIREAT", entry_key(s->entry), 4);
+    resp_bulk_i64(w, at);
+    resp_bulk_str(w, "FIELDS");
+    resp_bulk_i64(w, 1);
+    put_element(w, field);
+}
+
+static void visit_member(void *ctx, const struct element *member)
+{
+    add_arg(ctx, member);
+}
+
+static void visit_scored(void *ctx, const struct element *member, double score)
+{
+    char text[NUM_DOUBLE_MAX];
+    add_arg(ctx, &(struct element){ .s = bytes_of(text, num_format_double(text, score)) });
+    add_arg(ctx, member);
+}
+
+static bool table_piece(struct value_copy *v, const struct entry *e)
+{
+    struct value_ref ref = entry_collection(e);
+    int scans = 0;
+    do {
+        v->at = v->type == TYPE_HASH  ? hash_scan(ref, v->at, visit_field, &(struct scan){ v, e })
+                : v->type == TYPE_SET ? set_scan(ref, v->at, visit_member, v)
+                                      : zset_scan(ref, v->at, visit_scored, v);
+    } while (v->at && !piece_is_full(v) && ++scans < PIECE_SCANS);
+    send_piece(v, v->type == TYPE_HASH ? "HSET" : v->type == TYPE_SET ? "SADD" : "ZADD", entry_key(e));
+    return v->at == 0;
+}
+
+/* ---- strings ---- */
+
+static void put_range(struct value_copy *v, struct bytes key, struct bytes text, size_t from, size_t n)
+{
+    put_head(v->out, "SETRANGE", key, 2);
+    resp_bulk_i64(v->out, (int64_t)from);
+    resp_bulk(v->out, bytes_of(text.p + from, n));
+}
+
+/* The last byte goes first, so that the target allocates the string once. */
+static bool string_piece(struct value_copy *v, const struct entry *e)
+{
+    char scratch[24];
+    struct bytes text = entry_string(e, scratch);
+    size_t n = text.n - v->at < STRING_PIECE ? text.n - v->at : STRING_PIECE;
+    if (!v->begun)
+        put_range(v, entry_key(e), text, text.n - 1, 1);
+    v->begun = true;
+    put_range(v, entry_key(e), text, v->at, n);
+    v->at += n;
+    return v->at == text.n;
+}
+
+/* ---- lists ---- */
+
+static bool list_piece(struct value_copy *v, const struct entry *e)
+{
+    struct list_walk walk;
+    struct element element;
+    v->length = list_count(entry_collection(e));
+    if (v->at >= v->length)
+        return true;
+    list_walk_begin(&walk, entry_collection(e), v->at, false);
+    for (; !piece_is_full(v) && list_walk_next(&walk, &element); v->at++)
+        add_arg(v, &element);
+    send_piece(v, "RPUSH", entry_key(e));
+    return v->at == v->length;
+}
+
+static void list_popped(struct value_copy *v, struct bytes key, enum list_end end, uint64_t n)
+{
+    n = n < v->length ? n : v->length;
+    v->length -= n;
+    uint64_t copied = end == LIST_HEAD ? (n < v->at ? n : v->at) : v->at > v->length ? v->at - v->length : 0;
+    if (copied == 0)
+        return;
+    v->at -= copied;
+    put_head(v->out, end == LIST_HEAD ? "LPOP" : "RPOP", key, 1);
+    resp_bulk_i64(v->out, (int64_t)copied);
+}
+
+static bool list_trimmed(struct value_copy *v, const struct copy_effect *fx)
+{
+    int64_t start, stop, length = (int64_t)v->length;
+    if (!num_parse_i64(fx->argv[2], &start) || !num_parse_i64(fx->argv[3], &stop))
+        return false;
+    start += start < 0 ? length : 0;
+    stop += stop < 0 ? length : 0;
+    if (stop < length - 1)
+        list_popped(v, fx->argv[1], LIST_TAIL, stop < 0 ? v->length : (uint64_t)(length - 1 - stop));
+    if (start > 0)
+        list_popped(v, fx->argv[1], LIST_HEAD, (uint64_t)start);
+    return true;
+}
+
+/* The moved element is not part of the request, so it cannot be added to the prefix. */
+static bool list_moved(struct value_copy *v, const struct copy_effect *fx, int key_at)
+{
+    bool left = fx->argc == 5 ? bytes_is(fx->argv[2 + key_at], "left") : key_at == 2;
+    if (key_at == 1)
+        list_popped(v, fx->argv[1], left ? LIST_HEAD : LIST_TAIL, 1);
+    else
+        v->length++;
+    return key_at == 1 || !left;
+}
+
+static bool is_one_of(const struct copy_effect *fx, const char *const *names)
+{
+    while (*names && !command_is(fx->cmd, *names))
+        names++;
+    return *names != NULL;
+}
+
+#define IS_ONE_OF(fx, ...) is_one_of(fx, (const char *const[]){ __VA_ARGS__, NULL })
+
+static bool list_follow(struct value_copy *v, const struct copy_effect *fx, int key_at)
+{
+    int64_t n = 1;
+    if (IS_ONE_OF(fx, "lpush", "lpushx", "rpush", "rpushx")) {
+        v->length += (uint64_t)fx->argc - 2;
+        if (v->at && IS_ONE_OF(fx, "lpush", "lpushx")) {
+            v->at += (uint64_t)fx->argc - 2;
+            writer_append(v->out, fx->frame);
+        }
+        return true;
+    }
+    if (IS_ONE_OF(fx, "lpop", "rpop") && (fx->argc == 2 || num_parse_i64(fx->argv[2], &n))) {
+        list_popped(v, fx->argv[1], command_is(fx->cmd, "lpop") ? LIST_HEAD : LIST_TAIL, (uint64_t)n);
+        return true;
+    }
+    if (IS_ONE_OF(fx, "lmove", "rpoplpush"))
+        return list_moved(v, fx, key_at);
+    return command_is(fx->cmd, "ltrim") && list_trimmed(v, fx);
+}
+
+/* ---- streams ---- */
+
+/* Returns true after the last entry. */
+static bool put_entries(struct value_copy *v, struct bytes key, const struct stream *s)
+{
+    struct stream_walk walk;
+    size_t bytes = 0;
+    stream_walk_begin(&walk, s, v->stream.next, STREAM_ID_MAX, false);
+    for (int n = 0; n < PIECE_ENTRIES && bytes < PIECE_BYTES; n++) {
+        if (!stream_walk_next(&walk))
+            return true;
+        put_head(v->out, "XADD", key, 1 + 2 * (int64_t)walk.fields);
+        put_id(v->out, walk.id);
+        for (uint32_t i = 0; i < walk.fields; i++) {
+            struct element field, value;
+            stream_walk_field(&walk, &field, &value);
+            put_element(v->out, &field);
+            put_element(v->out, &value);
+            bytes += value.s.p ? value.s.n : 0;
+        }
+        v->begun = true;
+        v->stream.next = walk.id;
+        if (!stream_id_next(&v->stream.next))
+            return true;
+    }
+    return false;
+}
+
+static void put_stream_state(struct value_copy *v, struct bytes key, const struct stream *s)
+{
+    struct writer *w = v->out;
+    if (!v->begun) /* only XADD creates a stream without a group */
+        peer_request(w, 5, (struct bytes[]){ BYTES("XADD"), key, BYTES("0-1"), BYTES("x"), BYTES("x") });
+    put_head(w, "XTRIM", key, 2);
+    resp_bulk_str(w, s->length ? "MINID" : "MAXLEN");
+    if (s->length)
+        put_id(w, s->first);
+    else
+        resp_bulk_i64(w, 0);
+    put_head(w, "XSETID", key, 5);
+    put_id(w, s->last);
+    resp_bulk_str(w, "ENTRIESADDED");
+    resp_bulk_i64(w, (int64_t)s->entries_added);
+    resp_bulk_str(w, "MAXDELETEDID");
+    put_id(w, s->max_deleted);
+}
+
+static void put_group(struct value_copy *v, struct bytes key, const struct stream_group *g)
+{
+    struct writer *w = v->out;
+    struct bytes name = stream_name_bytes(g->name);
+    put_head(w, "XGROUP", BYTES("CREATE"), 5);
+    resp_bulk(w, key);
+    resp_bulk(w, name);
+    put_id(w, g->last);
+    resp_bulk_str(w, "ENTRIESREAD");
+    resp_bulk_i64(w, g->entries_read);
+    size_t n;
+    struct stream_consumer **consumers = stream_consumers_sorted(g, &n);
+    for (size_t i = 0; i < n; i++) {
+        struct bytes consumer = stream_name_bytes(consumers[i]->name);
+        peer_request(w, 5, (struct bytes[]){ BYTES("XGROUP"), BYTES("CREATECONSUMER"), key, name, consumer });
+    }
+    mem_free(consumers);
+    (void)buf_append(&v->stream.groups, bytes_of(&name.n, sizeof(name.n)));
+    (void)buf_append(&v->stream.groups, name);
+}
+
+/* Returns true after the group's last pending entry. */
+static bool put_pending(struct value_copy *v, struct bytes key, const struct stream_group *g)
+{
+    struct writer *w = v->out;
+    struct id_at at = id_tree_ge(&g->pending, v->stream.next);
+    for (int n = 0; at.leaf && n < PIECE_ENTRIES; n++, id_at_next(&at)) {
+        const struct stream_pending *p = id_at_value(at);
+        put_head(w, "XCLAIM", key, 10);
+        resp_bulk(w, stream_name_bytes(g->name));
+        resp_bulk(w, stream_name_bytes(p->consumer->name));
+        resp_bulk_i64(w, 0);
+        put_id(w, id_at_id(at));
+        resp_bulk_str(w, "TIME");
+        resp_bulk_i64(w, p->delivered);
+        resp_bulk_str(w, "RETRYCOUNT");
+        resp_bulk_i64(w, (int64_t)p->deliveries);
+        resp_bulk_str(w, "JUSTID");
+        resp_bulk_str(w, "FORCE");
+    }
+    v->stream.next = at.leaf ? id_at_id(at) : STREAM_ID_MIN;
+    return !at.leaf;
+}
+
+static bool stream_piece(struct value_copy *v, const struct entry *e)
+{
+    const struct stream *s = stream_of(entry_collection(e));
+    struct buf *names = &v->stream.groups;
+    size_t n;
+    if (v->stream.in_groups) {
+        memcpy(&n, names->p + v->stream.group_at, sizeof(n));
+        const struct stream_group *g = stream_group_find(s, bytes_of(names->p + v->stream.group_at + sizeof(n), n));
+        if (!g || put_pending(v, entry_key(e), g)) {
+            v->stream.group_at += sizeof(n) + n;
+            v->stream.next = STREAM_ID_MIN;
+        }
+    } else if (put_entries(v, entry_key(e), s)) {
+        put_stream_state(v, entry_key(e), s);
+        struct stream_group **groups = stream_groups_sorted(s, &n);
+        for (size_t i = 0; i < n; i++)
+            put_group(v, entry_key(e), groups[i]);
+        mem_free(groups);
+        v->stream.in_groups = true;
+        v->stream.next = STREAM_ID_MIN;
+    }
+    return v->stream.in_groups && v->stream.group_at == names->n;
+}
+
+/* ---- any type ---- */
+
+bool value_copy_piece(struct value_copy *v, const struct entry *e)
+{
+    bool last = v->type == TYPE_STRING   ? string_piece(v, e)
+                : v->type == TYPE_LIST   ? list_piece(v, e)
+                : v->type == TYPE_STREAM ? stream_piece(v, e)
+                                         : table_piece(v, e);
+    if (last && entry_expire(e) != NO_EXPIRE) {
+        put_head(v->out, "PEXPIREAT", entry_key(e), 1);
+        resp_bulk_i64(v->out, entry_expire(e));
+    }
+    return last;
+}
+
+static bool is_stream_write(const struct copy_effect *fx)
+{
+    return IS_ONE_OF(fx, "xadd", "xtrim", "xack", "xclaim") ||
+           (fx->cmd->parent && command_is(fx->cmd->parent, "xgroup"));
+}
+
+/* Later pieces include the result of these writes. */
+static bool comes_later(const struct value_copy *v, const struct copy_effect *fx)
+{
+    return IS_ONE_OF(fx, "pexpireat", "persist") || (v->type == TYPE_STRING && command_is(fx->cmd, "append")) ||
+           (v->type == TYPE_STREAM && !v->stream.in_groups && is_stream_write(fx));
+}
+
+static bool is_forwarded(const struct value_copy *v, const struct copy_effect *fx)
+{
+    switch (v->type) {
+    case TYPE_STRING:
+        return IS_ONE_OF(fx, "setrange", "setbit");
+    case TYPE_SET:
+        return IS_ONE_OF(fx, "sadd", "srem");
+    case TYPE_ZSET:
+        return IS_ONE_OF(fx, "zadd", "zincrby", "zrem");
+    case TYPE_HASH:
+        return IS_ONE_OF(fx, "hset", "hmset", "hsetnx", "hdel", "hincrby", "hsetex", "hpexpireat", "hpersist");
+    case TYPE_STREAM:
+        return command_is(fx->cmd, "xdel") || is_stream_write(fx);
+    default:
+        return false;
+    }
+}
+
+bool value_copy_follow(struct value_copy *v, const struct copy_effect *fx, int key_at)
+{
+    if (comes_later(v, fx))
+        return true;
+    if (v->type == TYPE_LIST)
+        return list_follow(v, fx, key_at);
+    if (!is_forwarded(v, fx))
+        return false;
+    writer_append(v->out, fx->frame);
+    return true;
+}

@@ -1,0 +1,79 @@
+/* Requests on the link of a slot import. They run like a master's stream: without replies, without routing and without
+ * expiring keys. Unlike a master, the source is an ordinary user, and it may only write keys of the job's slots. */
+#include "common/buf.h"
+#include "server/base/parts.h"
+#include "server/clients/acl_log.h"
+#include "server/request/dispatch_inner.h"
+#include "server/request/gates.h"
+#include "server/request/route.h"
+#include "server/request/upcalls.h"
+
+static void refuse(struct dispatch *d, const struct request *r, const char *why)
+{
+    const char *name = r->cmd ? r->cmd->full_name : "unknown";
+    slot_import_failed(r->client, arena_printf(&d->arena, "%s (command: %s)", why, name));
+}
+
+/* The imported keys are hidden, so transactions, cached cardinalities and messages have no meaning here. */
+static bool is_skipped(const struct command_entry *cmd)
+{
+    return command_is(cmd, "ping") || command_is(cmd, "multi") || command_is_exec(cmd) || command_is(cmd, "pfcount") ||
+           command_is(cmd, "spublish");
+}
+
+static bool is_control(const struct command_entry *cmd)
+{
+    return command_is(cmd, "select") || strcmp(cmd->full_name, "cluster|syncslots") == 0;
+}
+
+/* Returns NULL if the request is a write to keys of these slots. */
+static const char *write_obstacle(const struct request *r, const uint8_t *slots)
+{
+    if (!(r->cmd->row->flags & CMD_WRITE) || command_is(r->cmd, "migrate"))
+        return "The command is not allowed in a slot import";
+    struct route route;
+    route_find(r->client, r->cmd, (int)r->argc, r->argv, &(struct route_hashes){ r->keys_n, r->hash, r->hashes },
+               &route);
+    if (route.slot < 0 || !cluster_serves(slots, (unsigned)route.slot))
+        return "The keys are not in the slots of this import";
+    return NULL;
+}
+
+static void run(struct dispatch *d, const struct request *r, const uint8_t *slots)
+{
+    struct client *client = r->client;
+    if (!r->cmd || (r->cmd->row->flags & CMD_CONTAINER) || !command_arity_ok(r->cmd->row, (int)r->argc)) {
+        refuse(d, r, "Unknown command or wrong number of arguments");
+        return;
+    }
+    const char *obstacle = is_control(r->cmd) ? NULL : write_obstacle(r, slots);
+    if (!obstacle && (client->flags & CLIENT_RESTRICTED) &&
+        gate_forbids(client, client->db, r->cmd, (int)r->argc, r->argv, ACL_TOPLEVEL, NULL))
+        obstacle = "NOPERM The source's user has no permission for the command or its keys";
+    if (obstacle) {
+        if (!is_skipped(r->cmd))
+            refuse(d, r, obstacle);
+        return;
+    }
+    client->last_cmd = r->cmd;
+    dispatch_know_key(d, r);
+    struct call c = dispatch_make_call(d, client, r->cmd, (int)r->argc, r->argv, r->blobs,
+                                       CALL_FROM_MASTER | CALL_DENY_BLOCKING, dispatch_frame(r));
+    ks_set_expire_blind(d->ks, true);
+    dispatch_run_call(d, &c);
+    ks_set_expire_blind(d->ks, false);
+}
+
+void dispatch_run_imported(struct dispatch *d, struct request *r)
+{
+    struct client *client = r->client;
+    freeze_clock(d);
+    client->flags |= CLIENT_PROTECTED;
+    client->last_active = d->monotonic_ms;
+    client->commands++;
+    const uint8_t *slots = slot_import_admit(client);
+    if (slots)
+        run(d, r, slots);
+    drop_blobs(r);
+    client->flags &= ~(unsigned)CLIENT_PROTECTED;
+}

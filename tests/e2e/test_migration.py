@@ -1,0 +1,369 @@
+"""Atomic slot migration: the commands, what clients see meanwhile, bad input, and the classic redis-cli sequence."""
+
+import contextlib
+
+import pytest
+
+from cluster import REDIS_CLI, key_slot
+from harness import Error, encode, wait_until
+from migration_harness import (OTHER, SLOT, FakeSource, Tap, Writers, count, data, ended, fill_slot, jobs,
+                               make_cluster, move, run_all, start)
+from replication_harness import caught_up
+
+pytestmark = pytest.mark.ouro_only
+
+
+@pytest.fixture(scope="module")
+def shared_cluster():
+    with make_cluster([None] * 4, 2, ["--cluster-node-timeout", "15000"]) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    """The first master owns SLOT and OTHER, and no node has keys."""
+    source, target = shared_cluster.nodes[:2]
+    yield shared_cluster
+    source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS")
+    for node in source, target:
+        ended(node)
+        node.config_set("maxmemory", 0, "cluster-announce-port", 0)
+        assert node.cmd("FLUSHALL") == b"OK"
+    wait_until(lambda: all(n.nodes()[target.id()]["port"] == target.port for n in shared_cluster.nodes))
+    for slot in SLOT, OTHER:
+        if shared_cluster.owner(slot) is target:
+            move(target, source, slot)
+    caught_up(target, shared_cluster.nodes[3])
+
+
+@pytest.fixture
+def tap(cluster):
+    with Tap(cluster.nodes[1]) as proxy:
+        proxy.announce(cluster)
+        wait_until(cluster.nodes[3].in_sync)
+        yield proxy
+
+
+def stays_on_source(cluster, message, state="failed"):
+    source, target, _, target_replica = cluster.nodes
+    job = ended(source)
+    assert job["state"] == state and message in job["message"], job
+    assert ended(target)["state"] == "failed"
+    wait_until(lambda: count(target) == count(target_replica) == 0, what="the copy is deleted")
+    assert source.cmd("SET", "{b}after", 1) == b"OK"
+
+
+def test_invalid_requests_start_nothing(cluster):
+    source, target, replica, _ = cluster.nodes
+    to = ["NODE", target.id()]
+    before = jobs(source)
+    for args, error in [
+            ([0, 5, 3, 6, *to], "overlaps"), ([0, 9000, *to], "span multiple shards"), ([9000, 9000, *to], "not served"),
+            ([0, 0, "NODE", "a" * 40], "Unknown node"), ([0, 0, "NODE", source.id()], "this node"),
+            ([0, 0, *to, "SLOTSRANGE", 0, 0, *to], "overlap"), ([0, 0, *to, "MAXRATE", -1], "out of range"),
+            ([0, 0, *to, "MAXRATE"], "syntax error"), ([0, 16384, *to], "out of range")]:
+        assert error in source.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *args)
+    assert "primary" in replica.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 0, *to)
+    assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == "ERR No migrations ongoing"
+    assert "only be used by slot migration clients" in source.cmd("CLUSTER", "SYNCSLOTS", "ACK")
+    assert jobs(source) == before
+    start(source, replica)
+    assert "primary" in ended(source)["message"]
+
+
+def test_two_operators_and_cancellation(cluster):
+    source, target = cluster.nodes[:2]
+    fill_slot(source)
+    fill_slot(source, "bar")
+    assert source.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", OTHER, OTHER, "NODE", target.id(), "MAXRATE", 1000,
+                      "SLOTSRANGE", SLOT, SLOT, "NODE", target.id(), "MAXRATE", 2000) == b"OK"
+    second, first = jobs(source, "PROGRESS")[:2]
+    assert (first["max_rate"], second["max_rate"], second["slot_ranges"]) == (1000, 2000, f"{SLOT}-{SLOT}")
+    wait_until(lambda: count(target) and count(target, OTHER))
+    assert "already migrating" in source.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, SLOT, "NODE", target.id())
+    assert "in progress" in source.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id())
+    assert "in progress" in target.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", target.id())
+    assert source.cmd("MIGRATE", "127.0.0.1", target.port, "{b}s1", 0, 1000).startswith("TRYAGAIN")
+    assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS", "NAME", first["name"]) == b"OK"
+    assert [job["state"] for job in jobs(source)[:2]] == ["snapshotting", "cancelled"]
+    assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == b"OK"
+    stays_on_source(cluster, "", "cancelled")
+
+
+def test_imported_keys_are_hidden_and_do_not_expire(cluster):
+    source, target, _, replica = cluster.nodes
+    target.config_set("notify-keyspace-events", "KEA")
+    with FakeSource(source, target) as link, target.raw() as events:
+        events.cmd("PSUBSCRIBE", "__keyevent*")
+        link.write(["SET", "{b}x", 1], ["SET", "{b}old", 1, "PXAT", 1], ["MULTI"], ["INCR", "{b}old"], ["EXEC"], ["PING"])
+        wait_until(lambda: count(target) == count(replica) == 2)
+        assert target.cmd("SET", "own", 1) == b"OK" and events.read()[-1] == b"own"
+        caught_up(target, replica)
+        for node in target, replica:
+            assert (node.cmd("DBSIZE"), node.cmd("KEYS", "*"), node.cmd("KEYS", "{b}x")) == (1, [b"own"], [])
+            assert node.cmd("SCAN", 0, "COUNT", 100) == [b"0", [b"own"]]
+            assert {node.cmd("RANDOMKEY") for _ in range(20)} == {b"own"}
+            assert node.info("keyspace")["db0"].startswith("keys=1,")
+            assert node.cmd("GET", "{b}x").startswith("MOVED") and count(node) == 2
+        assert b"flags=i" in target.cmd("CLIENT", "LIST")
+    target.config_set("notify-keyspace-events", "")
+    assert ended(target)["state"] == "failed"
+    wait_until(lambda: count(target) == count(replica) == 0)
+
+
+@pytest.mark.parametrize("command, message", [
+    (["SET", "own", "stolen"], "not in the slots"), (["MSET", "{b}y", 1, "own", "stolen"], "not in the slots"),
+    (["FLUSHALL"], "not in the slots"), (["EVAL", "return redis.call('del', 'own')", 1, "{b}x"], "not allowed"),
+    (["CONFIG", "SET", "maxmemory", 1], "not allowed"), (["NOSUCH"], "Unknown command"), (["SELECT", 5], "SELECT"),
+    (["LPUSH", "{b}x", 1], "WRONGTYPE"), (["CLUSTER", "SYNCSLOTS", "PAUSED"], "Unexpected")])
+def test_a_bad_command_on_the_link_fails_the_import(cluster, command, message):
+    source, target = cluster.nodes[:2]
+    assert target.cmd("SET", "own", "safe") == b"OK"
+    with FakeSource(source, target) as link:
+        link.write(["SET", "{b}x", 1], command, ["SET", "{b}z", 1])
+        job = ended(target)
+        assert job["state"] == "failed" and message in job["message"], job
+        link.read_all()
+    assert (target.cmd("GET", "own"), count(target)) == (b"safe", 0)
+
+
+def test_the_link_has_the_permissions_of_its_user(cluster):
+    source, target = cluster.nodes[:2]
+    assert target.cmd("ACL", "SETUSER", "link", "on", ">pw", "+cluster|syncslots", "+select", "+@write", "~*}s*") == b"OK"
+    fill_slot(source, n=30)
+    source.config_set("masteruser", "link", "masterauth", "wrong")
+    try:
+        start(source, target)
+        assert "Failed to AUTH" in ended(source)["message"]
+        source.config_set("masterauth", "pw")
+        start(source, target)
+        stays_on_source(cluster, "NOPERM")
+        assert target.cmd("ACL", "SETUSER", "link", "~*") == b"OK"
+        move(source, target)
+    finally:
+        source.config_set("masteruser", "", "masterauth", "")
+
+
+def test_a_peer_that_stops_halfway_times_out(cluster):
+    source, target = cluster.nodes[:2]
+    target.config_set("repl-timeout", 1)
+    with FakeSource(source, target) as link:
+        link.write(["SET", "{b}x", 1])
+        link.send(b"*3\r\n$3\r\nSET\r\n$4\r\n{b}y\r\n$900000\r\nhalf")
+        assert "Timed out" in ended(target)["message"]
+    target.config_set("repl-timeout", 60)
+    assert count(target) == 0
+
+
+@pytest.mark.parametrize("side", [0, 1])
+def test_flushall_fails_the_job(cluster, side):
+    source, target = cluster.nodes[:2]
+    fill_slot(source)
+    start(source, target, rate=1000)
+    wait_until(lambda: count(target))
+    assert cluster.nodes[side].cmd("FLUSHALL") == b"OK"
+    stays_on_source(cluster, "Data was flushed")
+
+
+def test_a_full_target_refuses_the_job_and_evicts_nothing(cluster):
+    source, target = cluster.nodes[:2]
+    run_all(target, [["SET", f"{{own}}{i}", "x" * 100] for i in range(1000)])
+    run_all(source, [["SET", f"{{b}}{i}", "x" * 50_000] for i in range(200)])
+    target.config_set("maxmemory-policy", "allkeys-lru",
+                      "maxmemory", int(target.info("memory")["used_memory"]) + 2_000_000)
+    start(source, target)
+    stays_on_source(cluster, "maxmemory leaves room")
+    with FakeSource(source, target) as link:    # like Valkey, it does not announce its size
+        with contextlib.suppress(OSError):
+            for i in range(60):
+                link.write(["SET", f"{{b}}{i}", "x" * 50_000])
+                assert target.cmd("SET", "{own}0", "y") == b"OK"
+        ended(target)
+    assert "OOM" in ended(target)["message"]
+    assert (target.cmd("DBSIZE"), target.info("stats")["evicted_keys"]) == (1000, "0")
+
+
+def test_keys_that_expire_or_are_evicted_on_the_source_do_not_arrive(cluster, tap):
+    source, target = cluster.nodes[:2]
+    run_all(source, [["SET", "{b}short", 1], ["SET", "{b}kept", 1], ["SET", "{b}later", 1],
+                     ["SET", "{b}evicted", "x" * 8_000_000, "EX", 1000]])
+    tap.stop_at("REQUEST-PAUSE")
+    start(source, target)
+    tap.wait()
+    source.config_set("maxmemory-policy", "volatile-lru",
+                      "maxmemory", int(source.info("memory")["used_memory"]) - 4_000_000)
+    wait_until(lambda: count(source) == 3)
+    source.config_set("maxmemory", 0)
+    assert source.cmd("PEXPIRE", "{b}short", 1) == 1
+    wait_until(lambda: count(target) == 2)
+    assert source.cmd("PEXPIRE", "{b}later", 300) == 1
+    tap.release()
+    assert ended(source)["state"] == "success"
+    wait_until(lambda: count(target) == 1, what="the target expires imported keys")
+
+
+@pytest.mark.parametrize("succeeds", [True, False])
+def test_only_writes_to_the_moving_slot_wait(cluster, tap, succeeds):
+    source, target = cluster.nodes[:2]
+    incr = "return redis.call('incr', KEYS[1] or '{b}n')"
+    assert source.cmd("SET", "{b}n", 0) == b"OK"
+    with source.raw() as blocked, source.raw() as plain, source.raw() as multi, source.raw() as script, \
+            source.raw() as keyless:
+        blocked.send(encode(["BLPOP", "{b}list", 0]))
+        tap.stop_at("PAUSED")
+        start(source, target)
+        tap.wait()
+        plain.send(encode(["INCR", "{b}n"]))
+        assert multi.cmd("MULTI") == b"OK" and multi.cmd("INCR", "{b}n") == b"QUEUED"
+        multi.send(encode(["EXEC"]))
+        script.send(encode(["EVAL", incr, 1, "{b}n"]))
+        keyless.send(encode(["EVAL", incr, 0]))
+        wait_until(lambda: source.info("clients")["blocked_clients"] == "5")
+        assert (source.cmd("GET", "{b}n"), source.cmd("EVAL", incr, 1, "bar")) == (b"0", 1)
+        assert "non local key" in source.cmd("EVAL", "return redis.call('incr', '{b}n')", 1, "bar")
+        assert "TRYAGAIN" in source.cmd("EVAL", "return redis.call('flushall')", 1, "bar")
+        if succeeds:
+            tap.release()
+            assert {c.read() for c in (blocked, plain, multi, script)} == {f"MOVED {SLOT} 127.0.0.1:{tap.port}"}
+            assert "non local key" in keyless.read() and target.cmd("GET", "{b}n") == b"0"
+        else:
+            tap.cut()
+            assert sorted([plain.read(), multi.read()[0], script.read(), keyless.read()]) == [1, 2, 3, 4]
+            assert source.cmd("RPUSH", "{b}list", "x") == 1 and blocked.read() == [b"{b}list", b"x"]
+
+
+def test_flushall_waits_for_the_handover(cluster, tap):
+    source, target = cluster.nodes[:2]
+    assert source.cmd("SET", "{b}x", 1) == b"OK"
+    tap.stop_at("REQUEST-FAILOVER")
+    start(source, target)
+    tap.wait()
+    with source.raw() as c:
+        c.send(encode(["FLUSHALL"]))
+        c.quiet()
+        tap.release()
+        assert c.read() == b"OK"
+    assert ended(source)["state"] == "success" and target.cmd("GET", "{b}x") == b"1"
+
+
+def test_a_running_script_delays_the_pause(cluster, tap):
+    source, target = cluster.nodes[:2]
+    source.config_set("busy-reply-threshold", 10)
+    tap.stop_at("REQUEST-PAUSE")
+    start(source, target)
+    tap.wait()
+    with source.raw() as c:
+        c.send(encode(["EVAL", "for i = 1, 100000 do redis.call('incr', KEYS[1]) end return 1", 1, "{b}n"]))
+        wait_until(lambda: isinstance(source.cmd("PING"), Error) or count(source))
+        tap.release()
+        assert c.read(60) == 1
+    source.config_set("busy-reply-threshold", 5000)
+    assert ended(source)["state"] == "success" and target.cmd("GET", "{b}n") == b"100000"
+
+
+def test_a_slow_target_cannot_use_up_the_sources_memory(cluster, tap):
+    source, target = cluster.nodes[:2]
+    source.config_set("client-output-buffer-limit", "replica 4mb 0 0")
+    tap.stop_at("SNAPSHOT-EOF")
+    start(source, target)
+    tap.wait()
+    wait_until(lambda: source.cmd("SET", "{b}x", "x" * 500_000) and jobs(source)[0]["state"] == "failed", step=0)
+    source.config_set("client-output-buffer-limit", "replica 256mb 64mb 60")
+    tap.release()
+    stays_on_source(cluster, "client-output-buffer-limit")
+
+
+def test_slots_can_move_back_while_their_old_keys_are_being_deleted(cluster):
+    source, target = cluster.nodes[:2]
+    assert source.cmd("DEBUG", "POPULATE", 100_000, "{b}") == b"OK"
+    move(source, target)
+    assert target.cmd("DEL", "{b}:1", "{b}:99999") == 2
+    move(target, source)
+    assert (count(source), source.cmd("DBSIZE"), target.cmd("DBSIZE")) == (99_998, 99_998, 0)
+
+
+# ---- SETSLOT and MIGRATE ----
+
+def open_slot(source, target, c):
+    assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
+    assert c.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id()) == b"OK"
+
+
+def migrate_batch(c, target, port=None):
+    keys = c.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 10)
+    assert not keys or c.cmd("MIGRATE", "127.0.0.1", port or target.port, "", 0, 60000, "KEYS", *keys) == b"OK"
+    return keys
+
+
+def close_slot(cluster, c):
+    source, target = cluster.nodes[:2]
+    while migrate_batch(c, target):
+        pass
+    for node in target, source:
+        assert node.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", target.id()) == b"OK"
+    cluster.wait_ok()
+
+
+@pytest.mark.parametrize("doubt", [None, "ask", "key on the target", "other command"])
+def test_the_classic_sequence_becomes_a_job_unless_there_is_doubt(cluster, doubt):
+    source, target = cluster.nodes[:2]
+    fill_slot(source, n=300)
+    total = count(source)
+    with source.raw() as c, target.raw() as asking:
+        open_slot(source, target, c)
+        if doubt == "ask":
+            assert source.cmd("GET", "{b}missing").startswith("ASK")
+        elif doubt == "key on the target":
+            assert asking.cmd("ASKING") == asking.cmd("SET", "{b}new", 1) == b"OK"
+        elif doubt:
+            c.cmd("PING")
+        migrate_batch(c, target)
+        assert count(source) == (total - 10 if doubt else 0)
+        close_slot(cluster, c)
+    assert count(target) == total + (doubt == "key on the target")
+
+
+def test_the_classic_sequence_continues_key_by_key_after_a_failed_job(cluster, tap):
+    source, target = cluster.nodes[:2]
+    fill_slot(source, n=300)
+    before = data(source)
+    tap.stop_at("REQUEST-PAUSE")
+    with source.raw() as c:
+        open_slot(source, target, c)
+        keys = c.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 10)
+        c.send(encode(["MIGRATE", "127.0.0.1", tap.port, "", 0, 60000, "KEYS", *keys]))
+        tap.wait()
+        assert source.cmd("GET", "{b}missing") is None
+        tap.cut()
+        assert c.read() == b"OK" and (count(source), count(target)) == (len(before) - 10, 10)
+        target.config_set("cluster-announce-port", 0)
+        close_slot(cluster, c)
+    assert {k: v[:2] for k, v in data(target).items()} == {k: v[:2] for k, v in before.items()}     # MIGRATE rounds TTLs
+
+
+@pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
+def test_redis_cli_reshards_with_jobs():
+    with make_cluster([None] * 2, 2) as cluster:
+        source, target = cluster.nodes
+        tags = [next(tag for tag in map(str, range(10 ** 6)) if key_slot(tag) == slot) for slot in range(3)]
+        for tag in tags:
+            fill_slot(source, tag, 300)
+        before = data(source)
+        cluster.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
+                    "--cluster-slots", 4, "--cluster-yes")
+        assert [job["state"] for job in jobs(source)] == ["success"] * 3
+        assert data(target) == before and "All 16384 slots covered" in cluster.cli("check", source.address)
+
+
+def test_the_last_slots_make_the_source_a_replica():
+    with make_cluster([None] * 2, 2) as cluster:
+        source, target = cluster.nodes
+        fill_slot(source, n=300)
+        with Writers(cluster.nodes) as writers:
+            writers.progress()
+            move(source, target, 0, 8191)
+            writers.progress()
+        writers.check(target)
+        wait_until(source.in_sync)
+        caught_up(target, source)
+        assert data(source) == data(target)
