@@ -26,8 +26,9 @@ enum {
     /* Masters that are stopped together take turns, because elections in the same epoch split the votes. */
     TURN_MS = 40,
     TURNS = 8,
-    RESPONSE_MS = 1000, /* for a replica to acknowledge, and for the last candidate to respond */
-    ASK_MS = 400,       /* before the next candidate is asked */
+    RESPONSE_MS = 1000, /* for a replica to acknowledge */
+    ASK_MS = 400,       /* before the next candidate is asked, or the first one again */
+    REQUESTS = 5,       /* in all. A Sentinel may need a second to choose a replica. */
     /* Client libraries reload the topology when they are redirected, some only after ten times, but not when a
      * connection is refused. So the old master stays until it has not redirected anybody for QUIET_MS. */
     QUIET_MS = 1000,
@@ -50,10 +51,11 @@ struct handover {
     enum stage stage;
     msec_t began, timeout;
     msec_t next_at; /* of the next request, or of the end of LINGERING */
-    msec_t asked_at, replaced_at;
-    uint64_t errors;        /* number of error replies, which include the redirects */
-    bool followed;          /* the link to the new master has been up */
-    size_t asked;           /* number of candidates */
+    msec_t replaced_at;
+    uint64_t errors; /* number of error replies, which include the redirects */
+    bool followed;   /* the link to the new master has been up */
+    size_t candidate;
+    int requests;
     int64_t offset;         /* that a responsive replica acknowledges */
     struct peer_link *link; /* to a Redis or Valkey replica */
 };
@@ -245,10 +247,13 @@ static const char *ask_next(struct handover *h)
     msec_t now = now_ms(h);
     if (now < h->next_at)
         return NULL;
-    if (!h->method->ask(h, h->asked))
-        return now - h->asked_at >= RESPONSE_MS ? "the request was not answered" : NULL;
-    h->asked++;
-    h->asked_at = now;
+    if (h->requests++ == REQUESTS)
+        return "the request was not answered";
+    if (!h->method->ask(h, h->candidate)) {
+        h->candidate = 0;
+        (void)h->method->ask(h, 0);
+    }
+    h->candidate++;
     h->next_at = now + ASK_MS;
     return NULL;
 }

@@ -147,15 +147,22 @@ def test_a_second_signal_ends_the_handover():
         assert stopped_cleanly(master) and "Not waiting any longer" in master.log()
 
 
-def test_abort_keeps_the_master_and_a_late_replica_does_not_take_over():
-    with shard(args=["--shutdown-timeout", "60"]) as (master, replica):
+def test_abort_keeps_the_server_running_and_lets_the_failover_finish():
+    with stuck_in_the_election() as (master, replica):
+        assert master.cmd("SHUTDOWN", "ABORT") == b"OK"
+        assert master.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+        wait_until(master.in_sync, 30)
+        assert replica.cmd("INCR", "k") == 1 and "shutdown_in_milliseconds" not in master.info("server")
+
+
+def test_a_request_that_is_lost_is_repeated():
+    with shard() as (master, replica):
         failover_start = 8
         assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", failover_start) == b"OK"
-        master.send_signal(signal.SIGTERM)
-        master.wait_log("Asking replica")
-        assert master.cmd("SHUTDOWN", "ABORT") == b"OK"
-        assert master.cmd("INCR", "k") == 1 and master.is_master()
-        assert "shutdown_in_milliseconds" not in master.info("server")
+        terminate(master)
+        master.wait_log("(?s)Asking replica.*Asking replica")
+        assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+        assert stopped_cleanly(master) and HANDED_OVER in master.log()
 
 
 def test_safe_with_failover_keeps_running_if_no_replica_takes_over():
@@ -260,9 +267,10 @@ def test_stopping_all_nodes_loses_nothing_and_the_cluster_comes_back(six):
 
 @contextlib.contextmanager
 def monitored(start, programs):
-    conf = "port {port}\ndir {dir}\nbind 127.0.0.1\nsave 3600 1\nshutdown-on-sigterm failover\n"
-    master = start(FAST, conf=conf)
-    replicas = [start(FAST, conf=conf + "replicaof 127.0.0.1 %d\n" % master.port) for _ in range(2)]
+    conf = "port {port}\ndir {dir}\nbind 127.0.0.1\nshutdown-on-sigterm failover\n"
+    args = [*FAST, "--save", "3600 1"]
+    master = start(args, conf=conf)
+    replicas = [start(args, conf=conf + "replicaof 127.0.0.1 %d\n" % master.port) for _ in range(2)]
     for replica in replicas:
         linked(replica)
     with contextlib.ExitStack() as stack:
@@ -299,6 +307,39 @@ def test_a_sentinel_promotes_a_replica_before_the_master_exits(start, programs):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("delay", ["none", "until the replica is promoted"])
+def test_stopping_servers_and_sentinels_together_loses_nothing(start, delay):
+    with monitored(start, [harness.BINARY] * 2) as (master, replicas, sentinels):
+        servers = [master, *replicas]
+        assert master.redis().set("k", 1)
+        terminate(master)
+        if delay != "none":
+            wait_until(lambda: any("MASTER MODE" in r.log() for r in replicas), 30, 0.001)
+        terminate(*sentinels, *replicas)
+        assert stopped_cleanly(*servers, *sentinels) and "half of shutdown-timeout" not in master.log()
+        for process in servers + sentinels:
+            process.start()
+
+        def recovered():
+            new = named_master(sentinels[0], servers)
+            return new is named_master(sentinels[1], servers) and all(follows(s, new) for s in servers if s is not new) and new
+        assert wait_until(recovered, 90, 0.2).redis().get("k") == b"1"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [1, 3])
+def test_the_sentinels_pass_over_a_stalled_replica(start, count):
+    with monitored(start, [harness.BINARY] * count) as (master, (stalled, other), sentinels):
+        for sentinel in sentinels:
+            assert sentinel.redis().execute_command("SENTINEL", "SET", "cache", "down-after-milliseconds", 3000)
+        stalled.send_signal(signal.SIGSTOP)
+        terminate(master)
+        assert stopped_cleanly(master) and HANDED_OVER in master.log()
+        stalled.send_signal(signal.SIGCONT)
+        wait_until(lambda: all(named_master(s, [other]) for s in sentinels) and follows(stalled, other), 60, 0.1)
+
+
+@pytest.mark.slow
 def test_with_only_redis_sentinels_the_master_exits_as_usual(start):
     with monitored(start, [REDIS_SERVER]) as (master, _, _):
         terminate(master)
@@ -318,7 +359,7 @@ def test_a_stalled_sentinel_is_passed_over_and_a_forged_request_is_ignored(start
         assert not any("+try-failover" in s.log() for s in sentinels)
         stalled.send_signal(signal.SIGSTOP)
         terminate(master)
-        assert stopped_cleanly(master) and master.log().count("Asking the Sentinel") == 2
+        assert stopped_cleanly(master) and master.log().count("Asking the Sentinel") >= 2
         stalled.send_signal(signal.SIGCONT)
         new = wait_until(lambda: named_master(other, replicas), 30)
         wait_until(lambda: named_master(stalled, replicas) is new, 30)
