@@ -82,8 +82,6 @@ static inline bool match(struct bytes pattern, struct bytes text, bool nocase)
     const char *star = NULL, *star_t = NULL; /* behind the last star; where its rest was tried */
     int stars = 0;
 
-    if (t == t_end) /* not even a star matches the empty text: Redis' loop wants both to be there */
-        return p == p_end;
     while (t < t_end) {
         if (p < p_end && *p == '*') {
             while (p < p_end && *p == '*')
@@ -120,12 +118,12 @@ static inline bool match(struct bytes pattern, struct bytes text, bool nocase)
 
 bool glob_match(struct bytes pattern, struct bytes text)
 {
-    return match(pattern, text, false);
+    return text.n ? match(pattern, text, false) : pattern.n == 0; /* not even a star matches the empty text */
 }
 
 bool glob_match_nocase(struct bytes pattern, struct bytes text)
 {
-    return match(pattern, text, true);
+    return text.n ? match(pattern, text, true) : pattern.n == 0;
 }
 
 bool glob_is_literal(struct bytes pattern)
@@ -134,4 +132,41 @@ bool glob_is_literal(struct bytes pattern)
         if (is_special(pattern.p[i]))
             return false;
     return true;
+}
+
+struct glob glob_prepare(struct bytes pattern)
+{
+    struct glob g = { .pattern = pattern };
+    while (g.prefix < pattern.n && !is_special(pattern.p[g.prefix]))
+        g.prefix++;
+    if (g.prefix == pattern.n)
+        return g;
+    const char *p = pattern.p + g.prefix, *end = pattern.p + pattern.n;
+    while (p < end) {
+        bool ignored;
+        g.suffix = is_special(*p) ? 0 : g.suffix + 1;
+        if (*p == '[')
+            p = match_set(p + 1, end, 0, false, &ignored);
+        else
+            p += *p == '\\' && end - p >= 2 ? 2 : 1;
+    }
+    return g;
+}
+
+/* Compares from the end, where keys with a common namespace differ. */
+static inline bool same_bytes(const char *a, const char *b, size_t n)
+{
+    return n == 0 || (a[n - 1] == b[n - 1] && memcmp(a, b, n - 1) == 0);
+}
+
+bool glob_test(const struct glob *g, struct bytes text)
+{
+    struct bytes p = g->pattern;
+    if (text.n == 0 || p.n == 0)
+        return text.n == p.n;
+    if (text.n < g->prefix + g->suffix)
+        return false;
+    return same_bytes(p.p + p.n - g->suffix, text.p + text.n - g->suffix, g->suffix) &&
+           same_bytes(p.p, text.p, g->prefix) &&
+           match(bytes_of(p.p + g->prefix, p.n - g->prefix), bytes_of(text.p + g->prefix, text.n - g->prefix), false);
 }

@@ -16,3 +16,12 @@ bool glob_match_nocase(struct bytes pattern, struct bytes text); /* ASCII letter
 
 /* No byte of it is special, so that a lookup can replace the match. */
 bool glob_is_literal(struct bytes pattern);
+
+/* A pattern prepared for many texts. Every matching text starts with the first `prefix` bytes of the pattern and ends
+ * with its last `suffix` bytes, so most texts are rejected without running the matcher. */
+struct glob {
+    struct bytes pattern; /* borrowed */
+    size_t prefix, suffix;
+};
+struct glob glob_prepare(struct bytes pattern);
+bool glob_test(const struct glob *, struct bytes text); /* the same result as glob_match */

@@ -144,12 +144,12 @@ static int slot_of_pattern(const struct key_scan_filter *f)
 {
     if (!f->by_pattern)
         return -1;
-    struct bytes literal = bytes_of(f->pattern.p, 0);
-    while (literal.n < f->pattern.n && glob_is_literal(bytes_of(literal.p + literal.n, 1)))
+    struct bytes literal = bytes_of(f->glob.pattern.p, 0);
+    while (literal.n < f->glob.pattern.n && glob_is_literal(bytes_of(literal.p + literal.n, 1)))
         literal.n++;
     const char *open = memchr(literal.p, '{', literal.n);
     const char *close = open ? memchr(open, '}', (size_t)(literal.p + literal.n - open)) : NULL;
-    return literal.n == f->pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
+    return literal.n == f->glob.pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
 }
 
 /* Scans from the cursor if it is in the one slot of SLOT or MATCH, or if there is no such slot. Otherwise it only

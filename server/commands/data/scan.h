@@ -1,12 +1,13 @@
 /* Option parsing and key collection shared by SCAN and CLUSTERSCAN. */
 #pragma once
 
+#include "common/glob.h"
 #include "server/base/call.h"
 
 struct key_scan_filter {
     bool by_pattern, by_type;
     bool none; /* TYPE names an unknown type, so nothing matches */
-    struct bytes pattern;
+    struct glob glob;
     enum value_type type;
 };
 

@@ -12,7 +12,7 @@
 
 static void filter_pattern(struct key_scan_filter *f, struct bytes pattern)
 {
-    f->pattern = pattern;
+    f->glob = glob_prepare(pattern);
     f->by_pattern = !bytes_eq(pattern, BYTES("*")); /* a glob's star does not match the empty key */
 }
 
@@ -23,7 +23,7 @@ static bool is_of_type(const struct key_scan_filter *f, const struct entry *e)
 
 static bool has_pattern(const struct key_scan_filter *f, const struct entry *e)
 {
-    return !f->by_pattern || glob_match(f->pattern, entry_key(e));
+    return !f->by_pattern || glob_test(&f->glob, entry_key(e));
 }
 
 /* ---- KEYS ---- */

@@ -16,6 +16,7 @@ foreach name : [
     'durable',
     'fiber',
     'glob',
+    'glob_index',
     'hash',
     'histogram',
     'http',
