@@ -116,6 +116,9 @@ enum block_flags {
  * deadline. The keys are copied. Only when call_may_block. */
 void block_on_keys(struct call *, const struct bytes *keys, int n, enum value_type type, msec_t deadline,
                    unsigned flags);
+/* After block_on_keys: the client competes for the same data as all others that wait for a key in this group. Once one
+ * of them finds nothing and blocks again, the commands of the others are not run again for that key. */
+void block_in_group(struct call *, struct bytes group);
 /* After block_on_keys: the command is also run again at `time` (ms since 1970), which is to come. */
 void block_until(struct call *, msec_t time);
 /* Arguments were rewritten for block_on_keys: if the client waits, SLOWLOG shows those that the call has now. */

@@ -4,7 +4,7 @@
 #include <ctype.h>
 
 #include "common/alloc.h"
-#include "common/glob.h"
+#include "common/glob_index.h"
 #include "server/base/command_docs.h"
 #include "server/clients/acl_newer.h"
 
@@ -15,30 +15,51 @@ static const char unknown_command[] = "Unknown command or category name in ACL";
 
 static void patterns_clear(struct acl_patterns *p)
 {
+    glob_index_free(p->index);
     for (size_t i = 0; i < p->n; i++)
-        mem_free(p->v[i].text);
+        mem_free(p->v[i]);
     mem_free(p->v);
     *p = (struct acl_patterns){ 0 };
 }
 
+static void patterns_append(struct acl_patterns *p, struct bytes text, unsigned access)
+{
+    struct acl_pattern *one = mem_alloc(sizeof(*one) + text.n);
+    one->n = text.n;
+    one->access = access;
+    memcpy(one->text, text.p, text.n);
+    p->v = mem_realloc(p->v, (p->n + 1) * sizeof(struct acl_pattern *));
+    p->v[p->n++] = one;
+    if (!p->index)
+        p->index = glob_index_new();
+    (void)glob_index_add(p->index, bytes_of(one->text, one->n), one);
+}
+
 static void patterns_add(struct acl_patterns *p, struct bytes text, unsigned access)
 {
-    for (size_t i = 0; i < p->n; i++) {
-        if (!bytes_eq(bytes_of(p->v[i].text, p->v[i].n), text))
-            continue;
-        p->v[i].access |= access;
-        return;
-    }
-    p->v = mem_realloc(p->v, (p->n + 1) * sizeof(*p->v));
-    p->v[p->n++] = (struct acl_pattern){ mem_text(text.p, text.n), text.n, access };
+    struct acl_pattern *known = p->index ? glob_index_find(p->index, text) : NULL;
+    if (known)
+        known->access |= access;
+    else
+        patterns_append(p, text, access);
 }
 
 static void patterns_copy(struct acl_patterns *to, const struct acl_patterns *from)
 {
-    *to = *from;
-    to->v = from->n ? mem_dup(from->v, from->n * sizeof(*to->v)) : NULL;
+    *to = (struct acl_patterns){ .all = from->all };
     for (size_t i = 0; i < from->n; i++)
-        to->v[i].text = mem_text(from->v[i].text, from->v[i].n);
+        patterns_append(to, bytes_of(from->v[i]->text, from->v[i]->n), from->v[i]->access);
+}
+
+static bool grants(void *ctx, void *item)
+{
+    unsigned access = *(const unsigned *)ctx;
+    return (((const struct acl_pattern *)item)->access & access) == access;
+}
+
+static bool patterns_allow(const struct acl_patterns *p, struct bytes name, unsigned access)
+{
+    return p->all || (p->index && glob_index_search(p->index, name, grants, &access));
 }
 
 static bool has_blanks(struct bytes b)
@@ -344,26 +365,14 @@ static bool may_run(const struct acl_rights *r, const struct command_entry *cmd,
 /* access 0: that it is there, which anybody may know who may do anything with it. */
 bool acl_rights_key(const struct acl_rights *r, struct bytes key, unsigned access)
 {
-    if (r->keys.all)
-        return true;
-    for (size_t i = 0; i < r->keys.n; i++) {
-        const struct acl_pattern *p = &r->keys.v[i];
-        if ((p->access & access) == access && glob_match(bytes_of(p->text, p->n), key))
-            return true;
-    }
-    return false;
+    return patterns_allow(&r->keys, key, access);
 }
 
 bool acl_rights_channel(const struct acl_rights *r, struct bytes channel, bool is_pattern)
 {
-    if (r->channels.all)
-        return true;
-    for (size_t i = 0; i < r->channels.n; i++) {
-        struct bytes pattern = bytes_of(r->channels.v[i].text, r->channels.v[i].n);
-        if (is_pattern ? bytes_eq(pattern, channel) : glob_match(pattern, channel))
-            return true;
-    }
-    return false;
+    if (!is_pattern)
+        return patterns_allow(&r->channels, channel, 0);
+    return r->channels.all || (r->channels.index && glob_index_find(r->channels.index, channel));
 }
 
 static enum acl_verdict check_keys(const struct acl_rights *r, const struct command_entry *cmd, int argc,
@@ -441,8 +450,8 @@ void acl_rights_keys_text(const struct acl_rights *r, struct buf *b)
         (void)buf_append_str(b, "~*");
     for (size_t i = 0; i < r->keys.n; i++) {
         separate(b, begin);
-        (void)buf_append_str(b, marks[r->keys.v[i].access]);
-        (void)buf_append(b, bytes_of(r->keys.v[i].text, r->keys.v[i].n));
+        (void)buf_append_str(b, marks[r->keys.v[i]->access]);
+        (void)buf_append(b, bytes_of(r->keys.v[i]->text, r->keys.v[i]->n));
     }
 }
 
@@ -454,7 +463,7 @@ void acl_rights_channels_text(const struct acl_rights *r, struct buf *b)
     for (size_t i = 0; i < r->channels.n; i++) {
         separate(b, begin);
         (void)buf_append_char(b, '&');
-        (void)buf_append(b, bytes_of(r->channels.v[i].text, r->channels.v[i].n));
+        (void)buf_append(b, bytes_of(r->channels.v[i]->text, r->channels.v[i]->n));
     }
 }
 

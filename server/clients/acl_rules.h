@@ -10,13 +10,14 @@ enum acl_verdict { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_DATABASE, ACL_NO_KEY, ACL
 enum acl_access { ACL_READS = 1, ACL_WRITES = 2 };
 
 struct acl_pattern {
-    char *text;
     size_t n;
     unsigned access; /* enum acl_access; of a channel: 0 */
+    char text[];
 };
 struct acl_patterns {
-    struct acl_pattern *v;
+    struct acl_pattern **v;
     size_t n;
+    struct glob_index *index; /* of v; NULL while there is no pattern */
     bool all;
 };
 struct acl_first_arg { /* "+select|0": of the command's first argument only this */

@@ -3,11 +3,17 @@
  * Keys and clients are a relation (space: the database), so that a key's clients are in the order
  * of their arrival. A key that became ready is queued once; after the command its clients are
  * served one by one, as long as the key holds something of the type they wait for. Serving may make
- * other keys ready (BLMOVE): the queue is worked off until it is empty. */
+ * other keys ready (BLMOVE): the queue is worked off until it is empty.
+ *
+ * The members of a group (block_in_group) are adjacent in a key's list, behind the oldest one. When one of them finds
+ * nothing, the rest are skipped in one step, so the cost of a write does not depend on the number of idle workers. A
+ * client that blocks again keeps its position. */
 #include "server/clients/blocked.h"
 
 #include "common/alloc.h"
+#include "common/arena.h"
 #include "common/assert.h"
+#include "common/work.h"
 #include "server/base/kept.h"
 #include "server/base/parts.h"
 #include "server/base/relation.h"
@@ -15,23 +21,27 @@
 
 struct block {
     struct wait wait;
-    struct relation_side keys;
+    struct relation_side keys, groups;
     enum value_type type;
     unsigned flags;  /* enum block_flags */
     msec_t deadline; /* ms since 1970; 0: none */
     bool runs_again; /* the wait's deadline is that of block_until, which comes before `deadline` */
 };
 
-struct ready_key {
+/* Created when first needed, and freed with the name. */
+struct key_state {
     struct list_node in_ready;
     struct relation_name *name;
+    uint64_t wake_when_gone; /* clients with BLOCK_WAKE_WHEN_GONE */
     bool came; /* something to serve may have come; else it was only touched, and may be gone */
 };
 
 struct blocked {
     struct node *node;
     struct relation keys;
-    struct list ready; /* of struct ready_key */
+    struct relation groups; /* a name is the address of a key's name, followed by the name of the group */
+    struct list ready;      /* of struct key_state */
+    const struct block *blocked_again; /* by the command that was run last */
     uint64_t clients, keys_wake_when_gone;
     bool serving;
 };
@@ -41,6 +51,7 @@ struct blocked *blocked_new(struct node *node)
     struct blocked *b = mem_zalloc(sizeof(*b));
     b->node = node;
     relation_init(&b->keys);
+    relation_init(&b->groups);
     list_init(&b->ready);
     return b;
 }
@@ -50,6 +61,7 @@ void blocked_free(struct blocked *b)
     if (!b)
         return;
     relation_done(&b->keys);
+    relation_done(&b->groups);
     mem_free(b);
 }
 
@@ -70,31 +82,57 @@ uint64_t blocked_keys_on_nokey(const struct blocked *b)
 
 /* ---- linking ---- */
 
+static struct key_state *state_of(struct relation_name *name)
+{
+    struct key_state *s = name->user;
+    if (!s) {
+        name->user = s = mem_zalloc(sizeof(*s));
+        s->name = name;
+    }
+    return s;
+}
+
 static void unlink_one(struct blocked *b, struct relation_link *l)
 {
-    if (l->name->links_n == 1 && l->name->user) {
-        struct ready_key *r = l->name->user;
-        list_remove(&r->in_ready);
-        mem_free(r);
-    }
-    if (l->mark)
+    struct key_state *s = l->name->user;
+    if (l->mark) {
         b->keys_wake_when_gone--;
+        s->wake_when_gone--;
+    }
+    if (l->name->links_n == 1 && s) {
+        list_remove(&s->in_ready);
+        mem_free(s);
+    }
     relation_unlink(&b->keys, l);
 }
 
 static void unlink_keys(struct blocked *b, struct block *k)
 {
+    while (!list_empty(&k->groups.links))
+        relation_unlink(&b->groups, LIST_ITEM(list_first(&k->groups.links), struct relation_link, in_side));
     while (!list_empty(&k->keys.links))
         unlink_one(b, LIST_ITEM(list_first(&k->keys.links), struct relation_link, in_side));
 }
 
-/* ---- the kind of wait ---- */
-
-static void serve(struct block *k)
+/* The position in the key's list of the client that has this link to a group. */
+static struct list_node *position_of(struct blocked *b, struct relation_name *key, struct list_node *in_group)
 {
-    unlink_keys(node_blocked(k->wait.client->node), k);
-    wait_retry(&k->wait);
+    struct block *k = LIST_ITEM(in_group, struct relation_link, in_name)->owner;
+    return &relation_find_link(&b->keys, key, &k->keys)->in_name;
 }
+
+/* The first client of the key that is behind k and not in its group, or NULL. */
+static struct list_node *behind_group(struct blocked *b, struct relation_name *key, struct block *k)
+{
+    LIST_EACH(&k->groups.links, n) {
+        struct relation_name *group = LIST_ITEM(n, struct relation_link, in_side)->name;
+        if (group->user == key)
+            return list_next(&key->links, position_of(b, key, list_last(&group->links)));
+    }
+    PANIC("a blocked client is not in its group for one of its keys");
+}
+
+/* ---- the kind of wait ---- */
 
 static void reply_timed_out(struct wait *w)
 {
@@ -114,7 +152,7 @@ static void on_time_out(struct wait *w, bool writes_paused)
     } else if (writes_paused) {
         wait_set_deadline(w, io_now_monotonic(node_io(w->client->node)) + PAUSE_CHECK_US);
     } else {
-        serve(k);
+        wait_retry(w);
     }
 }
 
@@ -161,21 +199,46 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
     struct block *k = wait_in_call(c, &for_keys);
     if (!k->wait.retrying) {
         relation_side_init(&k->keys);
+        relation_side_init(&k->groups);
         k->type = type;
         k->flags = flags;
         k->deadline = deadline;
         b->clients++;
     }
-    for (int i = 0; i < n; i++) {
+    for (int i = 0; i < n && !k->wait.retrying; i++) {
         struct relation_link *l = relation_link(&b->keys, &k->keys, k, db_id(c->db), keys[i]);
-        if (!l)
-            continue; /* given twice */
-        l->mark = k->flags & BLOCK_WAKE_WHEN_GONE;
-        b->keys_wake_when_gone += l->mark;
+        if (!l || !(k->flags & BLOCK_WAKE_WHEN_GONE))
+            continue; /* given twice, or nothing to count */
+        l->mark = true;
+        b->keys_wake_when_gone++;
+        state_of(l->name)->wake_when_gone++;
     }
+    b->blocked_again = k;
     k->runs_again = false;
     if (k->deadline)
         wake_after(k, k->deadline);
+}
+
+void block_in_group(struct call *c, struct bytes group)
+{
+    struct blocked *b = node_blocked(c->node);
+    struct block *k = wait_of(c->client, &for_keys);
+    if (k->wait.retrying)
+        return;
+    char *text = arena_alloc(c->arena, sizeof(void *) + group.n);
+    memcpy(text + sizeof(void *), group.p, group.n);
+    LIST_EACH(&k->keys.links, n) {
+        struct relation_link *l = LIST_ITEM(n, struct relation_link, in_side);
+        memcpy(text, &l->name, sizeof(void *));
+        struct relation_link *member =
+            relation_link(&b->groups, &k->groups, k, 0, bytes_of(text, sizeof(void *) + group.n));
+        member->name->user = l->name;
+        if (member->name->links_n == 1)
+            continue;
+        struct list_node *previous = position_of(b, l->name, member->in_name.prev);
+        list_remove(&l->in_name);
+        list_insert_between(previous, &l->in_name, previous->next);
+    }
 }
 
 void block_show_request(struct call *c)
@@ -201,13 +264,12 @@ static void make_ready(struct blocked *b, struct relation_name *name, bool came)
 {
     if (!name)
         return;
-    struct ready_key *r = name->user;
-    if (!r) {
-        name->user = r = mem_zalloc(sizeof(*r));
-        r->name = name;
-        list_push_back(&b->ready, &r->in_ready);
-    }
-    r->came |= came;
+    struct key_state *s = state_of(name);
+    if (!came && s->wake_when_gone == 0)
+        return;
+    if (!list_linked(&s->in_ready))
+        list_push_back(&b->ready, &s->in_ready);
+    s->came |= came;
 }
 
 void key_ready(struct call *c, struct bytes key)
@@ -229,28 +291,33 @@ static bool for_this_one(const struct entry *e, const struct block *k, bool came
     return fits ? came : k->flags & BLOCK_WAKE_WHEN_GONE;
 }
 
-/* The clients of one key, oldest first; those that are there now, since who blocks again goes to
- * the end. */
-static void serve_key(struct blocked *b, int space, struct bytes key, bool came)
+/* Runs the client's command again. Returns true if the client still waits; otherwise k has been freed. */
+static bool blocks_again(struct blocked *b, struct block *k)
 {
-    struct relation_name *name = relation_find(&b->keys, space, key);
-    if (!name)
-        return;
-    struct db *db = ks_db(node_keyspace(b->node), space);
-    struct list_node *at = list_first(&name->links);
-    for (uint64_t left = name->links_n; at && left; left--) {
+    b->blocked_again = NULL;
+    wait_retry(&k->wait);
+    return b->blocked_again == k;
+}
+
+/* Serves the clients of one key, oldest first. Serving removes only the client's own link, and the name with the last
+ * link, so the name is valid as long as `at` is. */
+static void serve_key(struct blocked *b, struct relation_name *name, bool came)
+{
+    struct db *db = ks_db(node_keyspace(b->node), name->space);
+    const struct key_state *state = name->user;
+    for (struct list_node *at = list_first(&name->links); at;) {
         struct block *k = LIST_ITEM(at, struct relation_link, in_name)->owner;
-        /* Serving takes away the client's own link only, and the name with the last. */
         at = list_next(&name->links, at);
+        work_count(1);
         /* An expired key is removed by the command that looks it up, as a part of its effect. */
-        struct entry *e = ks_find(db, key, KS_ASIDE);
-        if (!e && b->keys_wake_when_gone == 0)
+        struct entry *e = ks_find(db, relation_text(name), KS_ASIDE);
+        if (!e && state->wake_when_gone == 0)
             return; /* nothing left for all the others */
-        if (client_is_closing(k->wait.client) || !for_this_one(e, k, came))
+        if (client_is_closing(k->wait.client))
             continue;
-        serve(k);
-        if (at)
-            name = LIST_ITEM(at, struct relation_link, in_name)->name;
+        bool waits = !for_this_one(e, k, came) || blocks_again(b, k);
+        if (waits && k->groups.links_n)
+            at = behind_group(b, name, k);
     }
 }
 
@@ -261,15 +328,10 @@ void blocked_serve_ready(struct node *node)
         return; /* from inside of a served command: the outer loop goes on with it */
     b->serving = true;
     while (!list_empty(&b->ready)) {
-        struct ready_key *r = LIST_ITEM(list_pop_front(&b->ready), struct ready_key, in_ready);
-        int space = r->name->space;
-        bool came = r->came;
-        struct buf key = BUF_INIT(BUF_UNLIMITED);
-        buf_append(&key, relation_text(r->name)); /* the name may go while its clients are served */
-        r->name->user = NULL;
-        mem_free(r);
-        serve_key(b, space, key.n ? buf_bytes(&key) : BYTES(""), came);
-        buf_done(&key);
+        struct key_state *s = LIST_ITEM(list_pop_front(&b->ready), struct key_state, in_ready);
+        bool came = s->came;
+        s->came = false;
+        serve_key(b, s->name, came);
     }
     b->serving = false;
 }

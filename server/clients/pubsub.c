@@ -1,13 +1,14 @@
 /* Publish/subscribe (see pubsub.h): a relation of names and clients, one space per kind.
  *
- * Patterns are tried one by one against a published channel: their number is known and small; each glob runs in bounded
- * time. A message to the client that runs right now is put behind its reply (client_push_writer). */
+ * An index finds the patterns that match a published channel, and their subscribers get the message oldest pattern
+ * first. A message to the client that runs right now is put behind its reply (client_push_writer). */
 #include "server/clients/pubsub.h"
 
 #include <stdio.h>
 
 #include "common/alloc.h"
-#include "common/glob.h"
+#include "common/glob_index.h"
+#include "common/sort.h"
 #include "server/base/relation.h"
 
 enum { KINDS = 3 };
@@ -21,14 +22,17 @@ struct pubsub {
     uint64_t names_n[KINDS];
     uint64_t clients;      /* that have subscriptions */
     uint64_t delivered;    /* messages, since the start */
-    struct list patterns;  /* of struct pattern: the distinct patterns, oldest first */
+    struct glob_index *patterns; /* of struct pattern */
+    uint64_t patterns_added;
+    struct sort_keyed *matches;  /* scratch space for one message, with room to sort */
+    size_t matches_n, matches_cap;
 };
 
 struct pubsub *pubsub_new(void)
 {
     struct pubsub *p = mem_zalloc(sizeof(*p));
     relation_init(&p->names);
-    list_init(&p->patterns);
+    p->patterns = glob_index_new();
     return p;
 }
 
@@ -37,6 +41,8 @@ void pubsub_free(struct pubsub *p)
     if (!p)
         return;
     relation_done(&p->names);
+    glob_index_free(p->patterns);
+    mem_free(p->matches);
     mem_free(p);
 }
 
@@ -68,9 +74,10 @@ static void update_client(struct pubsub *p, struct client *c)
     p->clients--;
 }
 
-/* A distinct pattern, so that publishing walks the patterns alone. */
+/* A distinct pattern. */
 struct pattern {
-    struct list_node in_patterns;
+    struct glob_entry *entry;
+    uint64_t number; /* ascending in the order of subscription */
     struct relation_name *name;
 };
 
@@ -89,7 +96,8 @@ bool pubsub_add(struct pubsub *p, struct client *c, enum pubsub_kind kind, struc
             struct pattern *pat = mem_zalloc(sizeof(*pat));
             pat->name = l->name;
             l->name->user = pat;
-            list_push_back(&p->patterns, &pat->in_patterns);
+            pat->number = p->patterns_added++;
+            pat->entry = glob_index_add(p->patterns, relation_text(l->name), pat);
         }
     }
     update_client(p, c);
@@ -103,7 +111,7 @@ static void unlink_one(struct pubsub *p, struct relation_link *l)
         p->names_n[name->space]--;
         if (name->user) {
             struct pattern *pat = name->user;
-            list_remove(&pat->in_patterns);
+            glob_index_remove(p->patterns, pat->entry);
             mem_free(pat);
         }
     }
@@ -158,19 +166,32 @@ static uint64_t send_all(struct relation_name *name, const char *kind, const str
     return name->links_n;
 }
 
+static bool note_match(void *ctx, void *item)
+{
+    struct pubsub *p = ctx;
+    const struct pattern *pat = item;
+    if (p->matches_n == p->matches_cap) {
+        p->matches_cap = 2 * p->matches_cap + 4;
+        p->matches = mem_realloc(p->matches, 2 * p->matches_cap * sizeof(*p->matches));
+    }
+    p->matches[p->matches_n++] = (struct sort_keyed){ pat->number, pat->name };
+    return false;
+}
+
 static uint64_t deliver(struct pubsub *p, struct bytes channel, struct bytes message, bool shard)
 {
     uint64_t receivers = 0;
     struct relation_name *name = relation_find(&p->names, shard ? PUBSUB_SHARD : PUBSUB_CHANNEL, channel);
     if (name)
         receivers += send_all(name, shard ? "smessage" : "message", NULL, channel, message);
-    if (shard)
+    if (shard || p->names_n[PUBSUB_PATTERN] == 0)
         return receivers;
-    LIST_EACH(&p->patterns, n) {
-        struct relation_name *pat = LIST_ITEM(n, struct pattern, in_patterns)->name;
-        struct bytes text = relation_text(pat);
-        if (glob_match(text, channel))
-            receivers += send_all(pat, "pmessage", &text, channel, message);
+    p->matches_n = 0;
+    (void)glob_index_search(p->patterns, channel, note_match, p);
+    const struct sort_keyed *sorted = p->matches_n > 1 ? sort_keyed(p->matches, p->matches_n, NULL, NULL) : p->matches;
+    for (size_t i = 0; i < p->matches_n; i++) {
+        struct bytes text = relation_text(sorted[i].item);
+        receivers += send_all(sorted[i].item, "pmessage", &text, channel, message);
     }
     return receivers;
 }

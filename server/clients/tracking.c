@@ -10,6 +10,7 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/prng.h"
+#include "common/work.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 
@@ -21,7 +22,7 @@ struct change { /* of a key under a prefix, this turn */
 };
 
 struct prefix { /* hangs off a name of `prefixes` */
-    struct list_node in_all;
+    struct list_node in_all, in_changed;
     struct relation_name *name;
     struct change *changes;
     uint64_t changes_n;
@@ -32,7 +33,7 @@ struct tracking {
     struct relation keys, prefixes;
     struct list all_prefixes; /* of struct prefix */
     uint64_t clients;
-    bool pending;             /* some prefix has changes */
+    struct list changed;      /* the prefixes that have changes */
     uint64_t turns_behind;    /* in which the table stayed above its limit: the effort grows with them */
     struct prng rng;
 };
@@ -44,6 +45,7 @@ struct tracking *tracking_new(struct node *node)
     relation_init(&t->keys);
     relation_init(&t->prefixes);
     list_init(&t->all_prefixes);
+    list_init(&t->changed);
     prng_init(&t->rng, (uint64_t)(uintptr_t)t);
     return t;
 }
@@ -182,6 +184,7 @@ static void drop_changes(struct prefix *p)
         mem_free(ch);
     }
     p->changes_n = 0;
+    list_remove(&p->in_changed);
 }
 
 static void unlink_prefix(struct tracking *t, struct relation_link *l)
@@ -246,8 +249,8 @@ static void note_change(struct tracking *t, struct prefix *p, struct bytes key, 
     *ch = (struct change){ p->changes, by, key.n };
     memcpy(ch->key, key.p, key.n);
     p->changes = ch;
-    p->changes_n++;
-    t->pending = true;
+    if (p->changes_n++ == 0)
+        list_push_back(&t->changed, &p->in_changed);
 }
 
 /* Either all prefixes are compared with the key, or all beginnings of the key are looked up: whichever is less work, so
@@ -379,12 +382,13 @@ static int by_text(const void *a, const void *b)
 static void send_pending(struct tracking *t)
 {
     size_t n = 0;
-    struct prefix **changed = mem_alloc(tracking_prefixes(t) * sizeof(struct prefix *));
-    LIST_EACH(&t->all_prefixes, k) {
-        struct prefix *p = LIST_ITEM(k, struct prefix, in_all);
-        if (p->changes)
-            changed[n++] = p;
-    }
+    LIST_EACH(&t->changed, k)
+        n++;
+    work_count(n);
+    struct prefix **changed = mem_alloc(n * sizeof(struct prefix *));
+    n = 0;
+    LIST_EACH(&t->changed, k)
+        changed[n++] = LIST_ITEM(k, struct prefix, in_changed);
     qsort(changed, n, sizeof(struct prefix *), by_text);
     for (size_t i = 0; i < n; i++) {
         sort_changes(changed[i]);
@@ -397,10 +401,8 @@ static void send_pending(struct tracking *t)
 
 void tracking_end_of_turn(struct tracking *t)
 {
-    if (t->pending) {
-        t->pending = false;
+    if (!list_empty(&t->changed))
         send_pending(t);
-    }
     uint64_t max = node_options(t->node)->client.tracking_table_max_keys;
     for (uint64_t effort = 100 * (1 + t->turns_behind); max && tracking_keys(t) > max && effort; effort--)
         invalidate(t, table_random(&t->keys.names, &t->rng), NULL);

@@ -404,6 +404,9 @@ static void wait_for_entries(struct call *c, const struct read_args *a, bool xre
 {
     block_on_keys(c, c->argv + a->keys_at, a->keys_n, TYPE_STREAM, a->deadline,
                   xreadgroup ? BLOCK_WAKE_WHEN_GONE : 0);
+    /* A reader with CLAIM must run again after each delivery, which changes when it can claim an entry. */
+    if (xreadgroup && a->min_idle < 0)
+        block_in_group(c, a->group);
     msec_t next = next_claim(c, a, sources);
     if (next != INT64_MAX)
         block_until(c, next);

@@ -41,6 +41,11 @@ void block_show_request(struct call *c)
 {
 }
 
+void block_in_group(struct call *c, struct bytes group)
+{
+    (void)c, (void)group;
+}
+
 void block_until(struct call *c, msec_t time)
 {
     again_in = time - c->now;
