@@ -9,6 +9,7 @@
 
 #include "common/arena.h"
 #include "server/commands/data/collection.h"
+#include "server/commands/data/name_index.h"
 #include "server/types/set.h"
 
 struct operands {
@@ -119,28 +120,54 @@ static uint64_t largest(const struct operands *o)
     return most;
 }
 
+/* Adds the members of a batch to `seen` and returns those that are new. */
+static uint32_t remember(struct call *c, struct name_index *seen, struct set_batch *b)
+{
+    uint32_t added = 0;
+    for (unsigned i = 0; i < b->n; i++) {
+        struct bytes name = element_text(&b->member[i], b->scratch[i]);
+        if (!name_index_add(seen, name))
+            continue;
+        if (!b->member[i].s.p) /* the text of an integer must outlive the batch */
+            seen->names[seen->n - 1] = arena_copy(c->arena, name);
+        added |= 1u << i;
+    }
+    return added;
+}
+
+/* Sets may overlap, so a large sum is not allocated in advance. */
+static size_t expected_in_union(const struct result *r, const struct operands *o)
+{
+    enum { SUM_MAX = 1 << 15 };
+    uint64_t sum = 0, most = largest(o);
+    for (size_t i = 0; i < o->n; i++)
+        sum += set_count(o->v[i]);
+    uint64_t n = sum < SUM_MAX ? sum : most > SUM_MAX ? most : SUM_MAX;
+    return r->limit && r->limit < n ? r->limit : n;
+}
+
 /* A union for a client. With few sets the earlier ones are asked whether they had a member; with
- * more of them, which would be quadratic, a set remembers. */
+ * more of them, which would be quadratic, an index remembers. */
 static void unite_for_reply(struct result *r, struct operands *o)
 {
     enum { ASK_MAX = 4 };
     bool ask = o->n <= ASK_MAX;
     qsort(o->v, o->n, sizeof(*o->v), larger_first);
-    struct value_ref seen = ask ? set_new() : set_new_large(largest(o), r->c->limits);
+    struct name_index seen = { 0 };
+    if (!ask)
+        name_index_init(&seen, expected_in_union(r, o));
     for (size_t i = 0; i < o->n && !is_enough(r); i++) {
         struct set_walk w;
         struct set_batch b;
         set_walk_begin(&w, o->v[i]);
         while (!is_enough(r) && set_walk_batch(&w, &b)) {
-            uint32_t which = SET_BATCH_ALL(&b);
+            uint32_t which = ask ? SET_BATCH_ALL(&b) : remember(r->c, &seen, &b);
             for (size_t k = 0; ask && k < i && which; k++)
                 which &= ~set_probe(o->v[k], &b, which);
-            if (!ask)
-                which = set_add_batch(&seen, &b, which, r->c->limits);
             put(r, &b, which);
         }
     }
-    set_free(seen);
+    name_index_done(&seen);
 }
 
 static void add_members(struct value_ref *set, struct value_ref those,

@@ -1,9 +1,14 @@
 /* Sorted sets: unions, intersections and differences of sorted sets and sets (whose members have
- * the score 1), replied, counted or stored. Results are collected in a table and sorted once. */
+ * the score 1), replied, counted or stored. Results are collected in a table and sorted once,
+ * except for the reply of ZDIFF, which already has the order of its first sorted set. */
 #include <math.h>
 
+#include "common/alloc.h"
 #include "common/arena.h"
 #include "common/num.h"
+#include "common/sort.h"
+#include "common/work.h"
+#include "server/commands/data/name_index.h"
 #include "server/commands/data/zset_cmd.h"
 #include "server/types/set.h"
 
@@ -62,6 +67,7 @@ static bool read_source(struct call *c, struct bytes key, struct source *s)
 
 static bool source_find(const struct source *s, struct bytes member, double *ret_score)
 {
+    work_count(1);
     if (!s->ref.object)
         return false;
     if (!s->plain)
@@ -106,15 +112,16 @@ static bool source_walk_next(struct source_walk *w, char scratch[ELEMENT_SCRATCH
 
 /* The smallest first, as Redis does it: the order in which scores are added shows in their last
  * digits. */
-static void sort_sources(struct algebra *a)
+static void sort_sources(struct call *c, struct algebra *a)
 {
-    for (int i = 1; i < a->n; i++) {
-        struct source s = a->sources[i];
-        int k = i;
-        for (; k > 0 && a->sources[k - 1].count > s.count; k--)
-            a->sources[k] = a->sources[k - 1];
-        a->sources[k] = s;
-    }
+    size_t n = (size_t)a->n;
+    struct sort_keyed *keyed = arena_array(c->arena, 2 * n, sizeof(*keyed));
+    for (size_t i = 0; i < n; i++)
+        keyed[i] = (struct sort_keyed){ a->sources[i].count, &a->sources[i] };
+    keyed = sort_keyed(keyed, n, NULL, NULL);
+    a->sources = arena_array(c->arena, n, sizeof(*a->sources));
+    for (size_t i = 0; i < n; i++)
+        a->sources[i] = *(const struct source *)keyed[i].item;
 }
 
 /* ---- arguments ---- */
@@ -245,49 +252,144 @@ static bool in_all(const struct algebra *a, struct bytes member, double *score)
     return true;
 }
 
-static bool in_any_other(const struct algebra *a, struct bytes member)
+/* Members of the first source that belong to the result. They are gathered before the result is built, so that its
+ * table has the final size from the start. */
+struct survivors {
+    struct scored {
+        struct bytes name; /* borrowed from the source, or in the arena; p is NULL once it is subtracted */
+        double score;
+    } *v;
+    size_t n, cap;
+};
+
+static void keep(struct call *c, struct survivors *k, struct bytes name, bool is_scratch, double score)
 {
-    double score;
-    for (int i = 1; i < a->n; i++) {
-        if (source_find(&a->sources[i], member, &score))
-            return true;
+    if (k->n == k->cap) {
+        k->cap = k->cap ? 2 * k->cap : 64;
+        k->v = mem_realloc(k->v, k->cap * sizeof(*k->v));
     }
-    return false;
+    k->v[k->n++] = (struct scored){ is_scratch ? arena_copy(c->arena, name) : name, score };
 }
 
-/* Intersections and differences keep members of the first source; b NULL: they are only counted, up
- * to the limit. */
-static uint64_t filter(const struct algebra *a, enum operation op, struct zset_build *b)
+/* Returns the size of the intersection. If k is NULL, the members are only counted, up to the limit. */
+static uint64_t intersect(struct call *c, struct algebra *a, struct survivors *k)
 {
     struct source_walk w;
     struct bytes member;
     double score;
     char scratch[ELEMENT_SCRATCH];
     uint64_t n = 0;
+    sort_sources(c, a);
     source_walk_begin(&w, &a->sources[0]);
     while (source_walk_next(&w, scratch, &member, &score)) {
-        if (op == OP_INTER ? !in_all(a, member, &score) : in_any_other(a, member))
+        if (!in_all(a, member, &score))
             continue;
         n++;
-        if (b)
-            zset_build_add(b, hash_bytes(member), member, score);
+        if (k)
+            keep(c, k, member, member.p == scratch, score);
         else if (n == a->limit)
             break;
     }
     return n;
 }
 
-static struct value_ref work_out(struct algebra *a, enum operation op,
+/* Whether looking up n members in the source costs no more than a small multiple of walking it. A lookup in a listpack
+ * is itself a walk. */
+static bool is_worth_asking(const struct source *s, uint64_t n)
+{
+    enum { FEW = 4 };
+    return s->count > 0 && (n <= FEW || (s->ref.enc != ENC_LISTPACK && s->count >= n / FEW));
+}
+
+/* Removes the members of the sources from k, in one walk of each source. */
+static void subtract_by_walking(struct survivors *k, const struct source *sources, int n)
+{
+    struct name_index index;
+    size_t left = k->n;
+    name_index_init(&index, k->n);
+    for (size_t i = 0; i < k->n; i++)
+        (void)name_index_add(&index, k->v[i].name);
+    for (int i = 0; i < n && left > 0; i++) {
+        struct source_walk w;
+        struct bytes member;
+        double score;
+        char scratch[ELEMENT_SCRATCH];
+        source_walk_begin(&w, &sources[i]);
+        while (source_walk_next(&w, scratch, &member, &score)) {
+            size_t at = name_index_find(&index, member);
+            if (at == NAME_INDEX_NONE || !k->v[at].name.p)
+                continue;
+            k->v[at].name.p = NULL;
+            left--;
+        }
+    }
+    name_index_done(&index);
+    left = 0;
+    for (size_t i = 0; i < k->n; i++) {
+        if (k->v[i].name.p)
+            k->v[left++] = k->v[i];
+    }
+    k->n = left;
+}
+
+static bool in_any(const struct source *sources, int n, struct bytes member)
+{
+    double score;
+    for (int i = 0; i < n; i++) {
+        if (source_find(&sources[i], member, &score))
+            return true;
+    }
+    return false;
+}
+
+/* Large sources are asked for each member of the first one, and small ones are walked. The total cost is linear in the
+ * size of the input. */
+static void subtract(struct call *c, struct algebra *a, struct survivors *k)
+{
+    struct source *others = a->sources + 1;
+    int asked = 0;
+    uint64_t walked = 0;
+    for (int i = 0; i < a->n - 1; i++) {
+        struct source s = others[i];
+        if (is_worth_asking(&s, a->sources[0].count)) {
+            others[i] = others[asked];
+            others[asked++] = s;
+        } else {
+            walked += s.count;
+        }
+    }
+    struct source_walk w;
+    struct bytes member;
+    double score;
+    char scratch[ELEMENT_SCRATCH];
+    source_walk_begin(&w, &a->sources[0]);
+    while (source_walk_next(&w, scratch, &member, &score)) {
+        if (!in_any(others, asked, member))
+            keep(c, k, member, member.p == scratch, score);
+    }
+    if (walked && k->n)
+        subtract_by_walking(k, others + asked, a->n - 1 - asked);
+}
+
+static struct value_ref work_out(struct call *c, struct algebra *a, enum operation op,
                                  const struct types_limits *limits)
 {
     struct zset_build b;
-    if (op != OP_DIFF)
-        sort_sources(a);
-    zset_build_begin(&b, op == OP_UNION ? a->sources[a->n - 1].count : 0);
-    if (op == OP_UNION)
+    if (op == OP_UNION) {
+        sort_sources(c, a);
+        zset_build_begin(&b, a->sources[a->n - 1].count);
         unite(a, &b);
+        return zset_build_end(&b, limits);
+    }
+    struct survivors k = { 0 };
+    if (op == OP_INTER)
+        (void)intersect(c, a, &k);
     else
-        filter(a, op, &b);
+        subtract(c, a, &k);
+    zset_build_begin(&b, k.n);
+    for (size_t i = 0; i < k.n; i++)
+        zset_build_add(&b, hash_bytes(k.v[i].name), k.v[i].name, k.v[i].score);
+    mem_free(k.v);
     return zset_build_end(&b, limits);
 }
 
@@ -307,12 +409,27 @@ static bool could_work_out(struct call *c, const struct algebra *a, enum operati
 
 /* ---- commands ---- */
 
+/* The first source is a sorted set, so the members are already in the order of the reply. */
+static void reply_difference(struct call *c, struct algebra *a)
+{
+    struct survivors k = { 0 };
+    subtract(c, a, &k);
+    reply_members_head(c, (int64_t)k.n, a->with_scores);
+    for (size_t i = 0; i < k.n; i++)
+        reply_member(c, &(struct element){ .s = k.v[i].name }, k.v[i].score, a->with_scores);
+    mem_free(k.v);
+}
+
 static void reply_algebra(struct call *c, enum operation op)
 {
     struct algebra a = { 0 };
     if (!parse_algebra(c, 1, op, false, &a) || !could_work_out(c, &a, op))
         return;
-    struct value_ref zset = work_out(&a, op, NULL);
+    if (op == OP_DIFF && !a.sources[0].plain) {
+        reply_difference(c, &a);
+        return;
+    }
+    struct value_ref zset = work_out(c, &a, op, NULL);
     uint64_t n = zset_count(zset);
     reply_members_head(c, (int64_t)n, a.with_scores);
     reply_members(c, zset, 0, n, false, a.with_scores);
@@ -323,7 +440,7 @@ static void store_algebra(struct call *c, enum operation op, const char *event)
 {
     struct algebra a = { 0 };
     if (parse_algebra(c, 2, op, true, &a) && could_work_out(c, &a, op))
-        store_zset(c, c->argv[1], work_out(&a, op, c->limits), event);
+        store_zset(c, c->argv[1], work_out(c, &a, op, c->limits), event);
 }
 
 static void cmd_zunion(struct call *c)
@@ -373,8 +490,7 @@ static void cmd_zintercard(struct call *c)
         }
         a.limit = (uint64_t)limit;
     }
-    sort_sources(&a);
-    reply_int(c, (int64_t)filter(&a, OP_INTER, NULL));
+    reply_int(c, (int64_t)intersect(c, &a, NULL));
 }
 
 #define READS  (CMD_READ | CMD_MOVABLE_KEYS)

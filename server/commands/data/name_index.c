@@ -1,0 +1,67 @@
+/* See name_index.h. The table uses linear probing and is at most half full. A position comes from the low bits of the
+ * hash, because stored tables are traversed in the order of the high bits. */
+#include "server/commands/data/name_index.h"
+
+#include "common/alloc.h"
+#include "common/hash.h"
+#include "common/work.h"
+
+#define NUMBER_MASK (((uint64_t)1 << 40) - 1)
+
+/* The slot that holds the name, or the empty slot where it belongs. */
+static inline uint64_t *slot_for(const struct name_index *x, uint64_t hash, struct bytes name)
+{
+    work_count(1);
+    for (size_t i = hash & x->mask;; i = (i + 1) & x->mask) {
+        uint64_t slot = x->slots[i];
+        if (!slot || ((slot ^ hash) <= NUMBER_MASK && bytes_eq(x->names[(slot & NUMBER_MASK) - 1], name)))
+            return &x->slots[i];
+    }
+}
+
+static void resize(struct name_index *x, size_t slots)
+{
+    mem_free(x->slots);
+    x->slots = mem_zalloc(slots * sizeof(*x->slots));
+    x->names = mem_realloc(x->names, slots / 2 * sizeof(*x->names));
+    x->mask = slots - 1;
+    for (size_t i = 0; i < x->n; i++) {
+        uint64_t hash = hash_bytes(x->names[i]);
+        *slot_for(x, hash, x->names[i]) = (hash & ~NUMBER_MASK) | (i + 1);
+    }
+}
+
+void name_index_init(struct name_index *x, size_t expected)
+{
+    size_t slots = 16;
+    while (slots / 2 < expected)
+        slots *= 2;
+    *x = (struct name_index){ 0 };
+    resize(x, slots);
+}
+
+void name_index_done(struct name_index *x)
+{
+    mem_free(x->slots);
+    mem_free(x->names);
+}
+
+bool name_index_add(struct name_index *x, struct bytes name)
+{
+    uint64_t hash = hash_bytes(name), *slot = slot_for(x, hash, name);
+    if (*slot)
+        return false;
+    if (x->n > x->mask / 2) {
+        resize(x, 2 * (x->mask + 1));
+        slot = slot_for(x, hash, name);
+    }
+    x->names[x->n++] = name;
+    *slot = (hash & ~NUMBER_MASK) | x->n;
+    return true;
+}
+
+size_t name_index_find(const struct name_index *x, struct bytes name)
+{
+    uint64_t slot = *slot_for(x, hash_bytes(name), name);
+    return slot ? (slot & NUMBER_MASK) - 1 : NAME_INDEX_NONE;
+}
