@@ -9,6 +9,7 @@
 #endif
 
 #include "common/assert.h"
+#include "common/work.h"
 
 enum {
     INDEX_BITS = 14,
@@ -212,6 +213,39 @@ bool hll_to_dense(struct buf *b)
     return true;
 }
 
+/* ---- eight bytes of a sparse value at a time ---- */
+
+#define EACH_BYTE  0x0101010101010101ull
+#define EVEN_BYTES 0x00ff00ff00ff00ffull
+
+struct word {
+    uint64_t long_heads; /* 0xff in the first byte of each two-byte run */
+    uint64_t seconds;    /* 0xff in the second byte of each such run, which may have started in the previous word */
+    uint64_t values;     /* 0xff in each run of nonzero registers */
+    uint64_t lengths;    /* each byte's share of the registers, except the high bits in long_heads */
+};
+
+/* A second byte can look like the head of a two-byte run. In a sequence of such bytes, every other one is a head,
+ * counting from the first. Adding 1 at the start of a sequence carries through all of it. */
+static inline struct word word_parse(uint64_t w, uint64_t previous_long_heads)
+{
+    uint64_t carried = previous_long_heads >> 56, alike = (~w >> 7 & w >> 6 & EACH_BYTE) * 0xff & ~carried;
+    uint64_t from_even = alike & ~(alike + (alike & ~(alike << 8) & EVEN_BYTES & EACH_BYTE));
+    struct word r = { .long_heads = alike & (from_even ^ ~EVEN_BYTES) };
+    r.seconds = r.long_heads << 8 | carried;
+    r.values = (w >> 7 & EACH_BYTE) * 0xff & ~r.seconds;
+    uint64_t length_bits = (0x3f * EACH_BYTE & ~r.long_heads & ~(r.values & 0x3c * EACH_BYTE)) | r.seconds;
+    r.lengths = (w & length_bits) + (~r.seconds & EACH_BYTE);
+    return r;
+}
+
+static inline uint32_t word_registers(uint64_t w, const struct word *r)
+{
+    uint64_t pairs = (r->lengths & EVEN_BYTES) + (r->lengths >> 8 & EVEN_BYTES);
+    uint64_t high = (w & r->long_heads & 0x3f * EACH_BYTE) * EACH_BYTE >> 56;
+    return (uint32_t)((pairs * (EVEN_BYTES & EACH_BYTE) >> 48) + (high << 8));
+}
+
 /* The run that has the register, and what is in front of it. */
 struct found {
     size_t at, before; /* offsets; before: of the run in front, or the same when it is the first */
@@ -219,19 +253,98 @@ struct found {
     struct run run;
 };
 
+static const struct found first_run = { .at = HLL_HEADER, .before = HLL_HEADER };
+
+#if defined(__x86_64__)
+#define WITH_AVX2 __attribute__((target("avx2,popcnt")))
+
+/* skip_words for 32 bytes at a time, with one bit per byte in the masks. The high bits of a two-byte run are counted
+ * together with its second byte. */
+WITH_AVX2 static void skip_vectors(struct bytes v, uint32_t index, struct found *f)
+{
+    const uint64_t even = 0x5555555555555555;
+    const __m256i zero = _mm256_setzero_si256(), bit = _mm256_set1_epi64x((long long)0x8040201008040201);
+    const __m256i byte_of_bit = _mm256_setr_epi64x(0, EACH_BYTE, 2 * EACH_BYTE, 3 * EACH_BYTE);
+    size_t at = f->at;
+    uint32_t first = f->first;
+    uint64_t last = 0; /* the second bytes of the previous vector; bit 32 is the first byte of this one */
+    for (; at + sizeof(__m256i) <= v.n; at += sizeof(__m256i)) {
+        __m256i w = _mm256_loadu_si256((const void *)(v.p + at)), low_six = _mm256_set1_epi8(0x3f);
+        __m256i like_head = _mm256_cmpgt_epi8(w, low_six);
+        uint64_t carried = last >> 32, alike = (uint32_t)_mm256_movemask_epi8(like_head) & ~carried;
+        uint64_t from_even = alike & ~(alike + (alike & ~(alike << 1) & even));
+        uint64_t seconds = (alike & (from_even ^ ~even)) << 1 | carried;
+        __m256i second = _mm256_shuffle_epi8(_mm256_set1_epi32((int)(uint32_t)seconds), byte_of_bit);
+        second = _mm256_cmpeq_epi8(_mm256_and_si256(second, bit), bit);
+        __m256i length_bits = _mm256_blendv_epi8(_mm256_andnot_si256(like_head, low_six), _mm256_set1_epi8(3), w);
+        __m256i low = _mm256_and_si256(w, _mm256_or_si256(length_bits, second));
+        __m256i high = _mm256_loadu_si256((const void *)(v.p + at - 1));
+        high = _mm256_sad_epu8(_mm256_and_si256(high, _mm256_and_si256(second, low_six)), zero);
+        __m256i four = _mm256_add_epi64(_mm256_sad_epu8(low, zero), _mm256_slli_epi64(high, 8));
+        __m128i two = _mm_add_epi64(_mm256_castsi256_si128(four), _mm256_extracti128_si256(four, 1));
+        uint32_t n = (uint32_t)(_mm_cvtsi128_si32(two) + _mm_extract_epi32(two, 2) +
+                                __builtin_popcount(~(uint32_t)seconds));
+        if (first + n > index)
+            break;
+        first += n;
+        last = seconds;
+    }
+    if (at == f->at)
+        return;
+    work_count((at - f->at) / sizeof(__m256i));
+    unsigned cut = last >> 32 & 1; /* the last run continues in the next vector */
+    *f = (struct found){ .at = at - cut, .before = at - cut - 1 - (last >> (31 - cut) & 1), .first = first - cut };
+}
+#endif
+
+/* Moves f over the whole words whose runs end at or before the register. */
+static void skip_words(struct bytes v, uint32_t index, struct found *f)
+{
+    struct word last = { 0 };
+    size_t at = f->at;
+    uint32_t first = f->first;
+    for (uint64_t w; at + sizeof w <= v.n; at += sizeof w) {
+        memcpy(&w, v.p + at, sizeof w);
+        struct word r = word_parse(w, last.long_heads);
+        uint32_t n = word_registers(w, &r);
+        if (first + n > index)
+            break;
+        first += n;
+        last = r;
+    }
+    if (at == f->at)
+        return;
+    work_count((at - f->at) / sizeof(uint64_t));
+    if (last.long_heads >> 56) { /* the last run continues in the next word */
+        first -= (((uint8_t)v.p[--at] & 63u) << 8) + 1;
+        last.seconds <<= 8;
+    }
+    *f = (struct found){ .at = at, .before = at - 1 - (last.seconds >> 63), .first = first };
+}
+
+/* Searches from the run at f->at, which starts with register f->first. */
 static bool sparse_find(struct bytes v, uint32_t index, struct found *f)
 {
-    const uint8_t *p = (const uint8_t *)v.p + HLL_HEADER, *end = end_of(v), *before = p;
-    uint32_t first = 0;
-    for (; run_read(p, end, &f->run); before = p, p += f->run.bytes, first += f->run.n) {
-        if (index >= first + f->run.n)
-            continue;
-        f->at = (size_t)(p - (const uint8_t *)v.p);
-        f->before = (size_t)(before - (const uint8_t *)v.p);
-        f->first = first;
-        return true;
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2"))
+        skip_vectors(v, index, f);
+#endif
+    skip_words(v, index, f);
+    while (run_read((const uint8_t *)v.p + f->at, end_of(v), &f->run)) {
+        work_count(1);
+        if (index < f->first + f->run.n)
+            return true;
+        f->before = f->at;
+        f->at += f->run.bytes;
+        f->first += f->run.n;
     }
     return false;
+}
+
+bool hll_sparse_has(struct bytes v, struct hll_place place)
+{
+    struct found f = first_run;
+    return sparse_find(v, place.index, &f) && f.run.value >= place.value;
 }
 
 /* Joins runs of the same value among the five from `at` on. */
@@ -261,14 +374,12 @@ static enum hll_set sparse_promote(struct buf *b, struct hll_place place)
     return hll_dense_raise(b->p, place);
 }
 
-static enum hll_set sparse_raise(struct buf *b, struct hll_place place, size_t sparse_max)
+/* f is the run that has the register. */
+static enum hll_set sparse_raise(struct buf *b, struct found f, struct hll_place place, size_t sparse_max)
 {
     enum { NEW_MAX = 8 };
-    struct found f;
     if (place.value > SPARSE_VALUE_MAX)
         return sparse_promote(b, place);
-    if (!sparse_find(buf_bytes(b), place.index, &f))
-        return HLL_CORRUPT;
     if (f.run.value >= place.value)
         return HLL_SAME;
     uint8_t made[NEW_MAX], *p = made;
@@ -293,7 +404,47 @@ enum hll_set hll_raise(struct buf *b, struct hll_place place, size_t sparse_max)
 {
     if (hll_encoding(buf_bytes(b)) == HLL_DENSE)
         return hll_dense_raise(b->p, place);
-    return sparse_raise(b, place, sparse_max);
+    struct found f = first_run;
+    return sparse_find(buf_bytes(b), place.index, &f) ? sparse_raise(b, f, place, sparse_max) : HLL_CORRUPT;
+}
+
+/* The first nonzero register from i on, or HLL_REGISTERS. */
+static uint32_t next_nonzero(const uint8_t *registers, uint32_t i)
+{
+    for (uint64_t w; i + sizeof w <= HLL_REGISTERS; i += sizeof w) {
+        memcpy(&w, registers + i, sizeof w);
+        if (w)
+            return i + (uint32_t)__builtin_ctzll(w) / 8;
+    }
+    while (i < HLL_REGISTERS && !registers[i])
+        i++;
+    return i;
+}
+
+/* Each search resumes at the run in front of the last change, whose offset and first register stay valid. */
+bool hll_raise_all(struct buf *b, const uint8_t max[static HLL_REGISTERS], size_t sparse_max)
+{
+    struct found resume = first_run;
+    uint32_t i = next_nonzero(max, 0);
+    for (; i < HLL_REGISTERS && hll_encoding(buf_bytes(b)) == HLL_SPARSE; i = next_nonzero(max, i + 1)) {
+        struct bytes v = buf_bytes(b);
+        struct found f = resume;
+        bool found = sparse_find(v, i, &f);
+        if (found && f.at == resume.at && f.run.value < max[i]) { /* the run in front of this one is unknown */
+            f = first_run;
+            found = sparse_find(v, i, &f);
+        }
+        struct run before;
+        if (!found || !run_read((const uint8_t *)v.p + f.before, end_of(v), &before))
+            return false;
+        uint32_t first = f.before == f.at ? f.first : f.first - before.n;
+        resume = (struct found){ .at = f.before, .before = f.before, .first = first };
+        if (sparse_raise(b, f, (struct hll_place){ i, max[i] }, sparse_max) == HLL_CORRUPT)
+            return false;
+    }
+    if (hll_encoding(buf_bytes(b)) == HLL_DENSE)
+        hll_dense_fill(b->p, max);
+    return true;
 }
 
 /* ---- counting ---- */
@@ -310,8 +461,6 @@ static void raise_run(void *ctx, uint32_t index, const struct run *r)
 /* ---- dense registers and bytes: four registers are three bytes ---- */
 
 #if defined(__x86_64__)
-#define WITH_AVX2 __attribute__((target("avx2")))
-
 enum { VECTOR = 32, VECTORS_END = HLL_REGISTERS - VECTOR }; /* registers; loads and stores go 4 bytes beyond theirs */
 
 /* Raises max[] to the registers before VECTORS_END. */
@@ -347,6 +496,36 @@ WITH_AVX2 static void fill_vectors(uint8_t *p, const uint8_t *registers)
         _mm_storeu_si128((void *)(p + 12), _mm256_extracti128_si256(all, 1));
     }
 }
+
+/* With AVX-512 VBMI, 64 registers take 48 bytes, and masks keep every access within the value. */
+#define WITH_VBMI  __attribute__((target("avx512f,avx512bw,avx512vbmi")))
+#define WIDE_BYTES 0xffffffffffffull
+
+WITH_VBMI static void merge_wide(const uint8_t *p, uint8_t *max)
+{
+    const __m512i six_apart = _mm512_add_epi64(
+        _mm512_set1_epi64(0x0706050403020100),
+        _mm512_mullox_epi64(_mm512_set_epi64(7, 6, 5, 4, 3, 2, 1, 0), _mm512_set1_epi64(6 * EACH_BYTE)));
+    const __m512i shifts = _mm512_set1_epi64(0x2a241e18120c0600), low = _mm512_set1_epi8(HLL_REGISTER_MAX);
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += 64, p += 48) {
+        __m512i w = i + 64 < HLL_REGISTERS ? _mm512_loadu_si512(p) : _mm512_maskz_loadu_epi8(WIDE_BYTES, p);
+        w = _mm512_and_si512(_mm512_multishift_epi64_epi8(shifts, _mm512_permutexvar_epi8(six_apart, w)), low);
+        _mm512_storeu_si512(max + i, _mm512_max_epu8(w, _mm512_loadu_si512(max + i)));
+    }
+}
+
+WITH_VBMI static void fill_wide(uint8_t *p, const uint8_t *registers)
+{
+    uint8_t three_of_four[64] = { 0 };
+    for (unsigned k = 0; k < 48; k++)
+        three_of_four[k] = (uint8_t)(k + k / 3);
+    const __m512i together = _mm512_loadu_si512(three_of_four);
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += 64, p += 48) {
+        __m512i pairs = _mm512_maddubs_epi16(_mm512_loadu_si512(registers + i), _mm512_set1_epi16(1 << 14 | 1));
+        __m512i fours = _mm512_madd_epi16(pairs, _mm512_set1_epi32(1 << 28 | 1));
+        _mm512_mask_storeu_epi8(p, WIDE_BYTES, _mm512_permutexvar_epi8(together, fours));
+    }
+}
 #endif
 
 void hll_dense_fill(char *v, const uint8_t registers[static HLL_REGISTERS])
@@ -354,6 +533,10 @@ void hll_dense_fill(char *v, const uint8_t registers[static HLL_REGISTERS])
     uint8_t *bytes = (uint8_t *)v + HLL_HEADER;
     uint32_t i = 0;
 #if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx512vbmi")) {
+        fill_wide(bytes, registers);
+        return;
+    }
     if (__builtin_cpu_supports("avx2")) {
         fill_vectors(bytes, registers);
         i = VECTORS_END;
@@ -371,6 +554,10 @@ static void merge_dense(const uint8_t *bytes, uint8_t *max)
 {
     uint32_t i = 0;
 #if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx512vbmi")) {
+        merge_wide(bytes, max);
+        return;
+    }
     if (__builtin_cpu_supports("avx2")) {
         merge_vectors(bytes, max);
         i = VECTORS_END;
@@ -457,10 +644,36 @@ uint64_t hll_count_registers(const uint8_t *registers)
     return estimate(histogram);
 }
 
-static void count_run(void *ctx, uint32_t index, const struct run *r)
+/* False unless the runs cover exactly all registers. The bytes of a word go to separate histograms, for the same reason
+ * as in hll_count_registers. */
+static bool sparse_histogram(struct bytes v, uint32_t *histogram)
 {
-    (void)index;
-    ((uint32_t *)ctx)[r->value] += r->n;
+    enum { APART = 4 };
+    uint32_t part[APART][SPARSE_VALUE_MAX] = { { 0 } }, total = 0;
+    struct word r = { 0 };
+    for (size_t at = HLL_HEADER; at < v.n && total <= HLL_REGISTERS; at += sizeof(uint64_t)) {
+        uint64_t w = 0, present = ~(uint64_t)0;
+        if (v.n - at >= sizeof w) {
+            memcpy(&w, v.p + at, sizeof w);
+        } else {
+            memcpy(&w, v.p + at, v.n - at);
+            present >>= 8 * (sizeof w - (v.n - at));
+        }
+        r = word_parse(w, r.long_heads);
+        r.lengths &= present;
+        total += word_registers(w, &r);
+        uint64_t lengths = r.lengths & r.values;
+#pragma GCC unroll 8
+        for (unsigned k = 0; k < sizeof w; k++)
+            part[k % APART][w >> (8 * k + 2) & 31] += lengths >> 8 * k & 0xff;
+    }
+    histogram[0] = HLL_REGISTERS;
+    for (unsigned value = 1; value <= SPARSE_VALUE_MAX; value++) {
+        for (unsigned k = 0; k < APART; k++)
+            histogram[value] += part[k][value - 1];
+        histogram[0] -= histogram[value];
+    }
+    return total == HLL_REGISTERS;
 }
 
 bool hll_count(struct bytes v, uint64_t *ret_count)
@@ -472,7 +685,7 @@ bool hll_count(struct bytes v, uint64_t *ret_count)
         return true;
     }
     uint32_t histogram[HLL_REGISTER_MAX + 1] = { 0 };
-    if (!sparse_walk(v, count_run, histogram))
+    if (!sparse_histogram(v, histogram))
         return false;
     *ret_count = estimate(histogram);
     return true;

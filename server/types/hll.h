@@ -48,6 +48,11 @@ enum hll_set {
  * the value, becomes dense. */
 enum hll_set hll_raise(struct buf *, struct hll_place, size_t sparse_max);
 enum hll_set hll_dense_raise(char *value, struct hll_place); /* the same in place */
+/* Whether hll_raise would return HLL_SAME for a sparse value. */
+bool hll_sparse_has(struct bytes value, struct hll_place);
+/* Produces the same bytes as hll_raise for each register in ascending order, in one pass. max[] must already include
+ * the registers of the value (hll_merge). False: corrupt. */
+bool hll_raise_all(struct buf *, const uint8_t max[static HLL_REGISTERS], size_t sparse_max);
 uint8_t hll_dense_get(const char *value, uint32_t index);
 void hll_dense_fill(char *value, const uint8_t registers[static HLL_REGISTERS]); /* sets all of them */
 bool hll_to_dense(struct buf *); /* false: corrupt, untouched. Nothing to do when dense */

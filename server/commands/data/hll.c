@@ -4,7 +4,6 @@
  * buffer that is put back. */
 #include "server/types/hll.h"
 
-#include "common/arena.h"
 #include "server/commands/data/collection.h"
 
 static const char err_corrupt[] = "INVALIDOBJ Corrupted HLL object detected";
@@ -73,6 +72,11 @@ static int64_t add_dense(struct call *c, const struct entry *e)
  * the damage was met stays, as in Redis. */
 static int64_t add_sparse(struct call *c, const struct entry *e, bool *ret_corrupt)
 {
+    int i = 2;
+    while (e && i < c->argc && hll_sparse_has(value_of(e), hll_place(c->argv[i])))
+        i++;
+    if (e && i == c->argc)
+        return 0; /* the value is not even copied */
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     int64_t changed = !e;
     enum hll_set r = HLL_SAME;
@@ -80,7 +84,7 @@ static int64_t add_sparse(struct call *c, const struct entry *e, bool *ret_corru
         buf_append(&b, value_of(e));
     else
         hll_new(&b);
-    for (int i = 2; i < c->argc && r != HLL_CORRUPT; i++) {
+    for (; i < c->argc && r != HLL_CORRUPT; i++) {
         r = hll_raise(&b, hll_place(c->argv[i]), sparse_max(c));
         changed += r == HLL_CHANGED;
     }
@@ -148,7 +152,7 @@ static void cmd_pfcount(struct call *c)
         count_one(c);
         return;
     }
-    uint8_t *max = arena_zalloc(c->arena, HLL_REGISTERS);
+    _Alignas(64) uint8_t max[HLL_REGISTERS] = { 0 };
     for (int i = 1; i < c->argc; i++) {
         struct entry *e;
         if (!read_hll(c, c->argv[i], &e))
@@ -163,12 +167,38 @@ static void cmd_pfcount(struct call *c)
 
 /* ---- PFMERGE destination source .. ---- */
 
+/* max[] includes the registers of the destination. Returns an error message, or NULL. */
+static const char *store_registers(struct call *c, const uint8_t *max, bool dense)
+{
+    const struct entry *e = ks_write(c->db, c->argv[1]);
+    char *p;
+    if (e && hll_encoding(value_of(e)) == HLL_DENSE) {
+        if (!ks_string_extend(c->db, c->argv[1], HLL_DENSE_BYTES, &p))
+            return err_no_memory;
+        hll_dense_fill(p, max);
+        hll_forget_cached(p);
+        return NULL;
+    }
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    if (e)
+        buf_append(&b, value_of(e));
+    else
+        hll_new(&b);
+    bool ok = (!dense || hll_to_dense(&b)) && hll_raise_all(&b, max, sparse_max(c));
+    if (ok) {
+        hll_forget_cached(b.p);
+        put_back(c, c->argv[1], &b);
+    }
+    buf_done(&b);
+    return ok ? NULL : err_corrupt;
+}
+
 static void cmd_pfmerge(struct call *c)
 {
-    uint8_t *max = arena_zalloc(c->arena, HLL_REGISTERS);
-    bool dense = false, ok = true;
-    struct entry *e;
+    _Alignas(64) uint8_t max[HLL_REGISTERS] = { 0 };
+    bool dense = false;
     for (int i = 1; i < c->argc; i++) {
+        struct entry *e;
         if (!read_hll(c, c->argv[i], &e))
             return;
         if (!e)
@@ -179,30 +209,13 @@ static void cmd_pfmerge(struct call *c)
             return;
         }
     }
-    struct buf b = BUF_INIT(BUF_UNLIMITED);
-    e = ks_write(c->db, c->argv[1]);
-    if (e)
-        buf_append(&b, value_of(e));
-    else
-        hll_new(&b);
-    if (dense) { /* max[] has the registers of the destination, too */
-        ok = hll_to_dense(&b);
-        if (ok)
-            hll_dense_fill(b.p, max);
+    const char *error = store_registers(c, max, dense);
+    if (error) {
+        reply_error(c, error);
+        return;
     }
-    for (uint32_t i = 0; ok && !dense && i < HLL_REGISTERS; i++) {
-        if (max[i])
-            ok = hll_raise(&b, (struct hll_place){ i, max[i] }, sparse_max(c)) != HLL_CORRUPT;
-    }
-    if (ok) {
-        hll_forget_cached(b.p);
-        put_back(c, c->argv[1], &b);
-        ks_changed(c->db, c->argv[1], NOTIFY_STRING, "pfadd");
-        reply_ok(c);
-    } else {
-        reply_error(c, err_corrupt);
-    }
-    buf_done(&b);
+    ks_changed(c->db, c->argv[1], NOTIFY_STRING, "pfadd");
+    reply_ok(c);
 }
 
 /* ---- PFDEBUG subcommand key ---- */

@@ -207,3 +207,46 @@ Test(hll, strings_that_are_none_are_told)
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++)
         cr_expect_eq(hll_is(cases[i].s), cases[i].is, "case %zu", i);
 }
+
+/* Registers close together, with few values, so that runs are split and joined. */
+static struct hll_place random_place(struct prng *r, uint32_t spread)
+{
+    return (struct hll_place){ (uint32_t)prng_below(r, spread), (uint8_t)(1 + prng_below(r, 3)) };
+}
+
+Test(hll, raising_all_registers_gives_the_bytes_of_raising_each)
+{
+    struct prng r;
+    prng_init(&r, 11);
+    for (int round = 0; round < 300; round++) {
+        uint32_t spread = HLL_REGISTERS >> prng_below(&r, 10);
+        size_t sparse_max = round % 3 ? 3000 : 300;
+        uint8_t max[HLL_REGISTERS] = { 0 };
+        struct buf each = BUF_INIT(BUF_UNLIMITED), all = BUF_INIT(BUF_UNLIMITED);
+        hll_new(&each);
+        for (uint64_t n = prng_below(&r, 200); n > 0; n--) {
+            struct hll_place p = random_place(&r, spread);
+            cr_assert_eq(hll_sparse_has(buf_bytes(&each), p), max[p.index] >= p.value);
+            hll_raise(&each, p, 3000);
+            max[p.index] = max[p.index] > p.value ? max[p.index] : p.value;
+        }
+        uint64_t count;
+        cr_assert(hll_count(buf_bytes(&each), &count));
+        cr_assert_eq(count, hll_count_registers(max));
+        buf_append(&all, buf_bytes(&each));
+        for (uint64_t n = prng_below(&r, 200); n > 0; n--) {
+            struct hll_place p = random_place(&r, spread);
+            max[p.index] = max[p.index] > p.value ? max[p.index] : p.value;
+        }
+        if (round % 50 == 0)
+            max[spread / 2] = 40; /* too large for the sparse encoding */
+        for (uint32_t i = 0; i < HLL_REGISTERS; i++) {
+            if (max[i])
+                hll_raise(&each, (struct hll_place){ i, max[i] }, sparse_max);
+        }
+        cr_assert(hll_raise_all(&all, max, sparse_max));
+        cr_assert(bytes_eq(buf_bytes(&all), buf_bytes(&each)), "round %d", round);
+        buf_done(&each);
+        buf_done(&all);
+    }
+}
