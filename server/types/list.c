@@ -7,6 +7,7 @@
 #include "common/assert.h"
 #include "common/sha.h"
 #include "common/slab.h"
+#include "common/work.h"
 #include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
 
@@ -71,26 +72,29 @@ void list_insert_chunk(struct list *l, uint32_t i, struct chunk c)
     *list_at(l, i) = c;
 }
 
-/* Takes chunk i out; what it holds is the caller's. */
-static void take_chunk(struct list *l, uint32_t i)
+void list_close_gap(struct list *l, uint32_t i, uint32_t n)
 {
-    l->chunks--;
+    if (n == 0)
+        return;
+    l->chunks -= n;
     if (i < l->chunks / 2) {
+        work_count(i);
         for (uint32_t k = i; k > 0; k--)
-            *list_at(l, k) = *list_at(l, k - 1);
-        l->head = (l->head + 1) & l->mask;
+            *list_at(l, k - 1 + n) = *list_at(l, k - 1);
+        l->head = (l->head + n) & l->mask;
     } else {
+        work_count(l->chunks - i);
         for (uint32_t k = i; k < l->chunks; k++)
-            *list_at(l, k) = *list_at(l, k + 1);
+            *list_at(l, k) = *list_at(l, k + n);
     }
-    if (l->mask >= 8 * RING_MIN && l->chunks < (l->mask + 1) / 8)
+    while (l->mask >= 8 * RING_MIN && l->chunks < (l->mask + 1) / 8)
         ring_resize(l, (l->mask + 1) / 2);
 }
 
 void list_drop_chunk(struct list *l, uint32_t i)
 {
     chunk_free(list_at(l, i));
-    take_chunk(l, i);
+    list_close_gap(l, i, 1);
 }
 
 /* ---- forms by place ---- */
@@ -125,6 +129,12 @@ void list_settle(struct list *l, uint32_t i)
         chunk_pack(c);
         learn_full(l, c);
     }
+}
+
+void list_settle_edited(struct list *l, uint32_t i)
+{
+    if (l->depth)
+        list_settle(l, i);
 }
 
 static void settle_from(struct list *l, enum list_end end, uint32_t inside)
@@ -474,22 +484,24 @@ void list_delete_within(struct list *l, uint32_t i, uint32_t within, uint32_t n)
 /* Whole chunks go, parts of the first and the last: at most two chunks are left that lost some. */
 static void delete_from_chunk(struct list *l, uint32_t i, uint32_t within, uint64_t n)
 {
-    uint32_t chunks = l->chunks, first = i;
+    uint32_t first = i, gap = i, dropped = 0;
     while (n > 0) {
         uint32_t there = list_at(l, i)->n - within, part = n < there ? (uint32_t)n : there;
         n -= part;
         if (part == list_at(l, i)->n && !l->fixed) {
             l->count -= part;
-            list_drop_chunk(l, i);
+            chunk_free(list_at(l, i));
+            gap = dropped++ ? gap : i;
         } else {
             list_delete_within(l, i, within, part);
-            i++;
         }
+        i++;
         within = 0;
     }
-    for (uint32_t k = first; k < i && k < l->chunks; k++)
-        list_settle(l, k);
-    if (l->chunks != chunks) {
+    list_close_gap(l, gap, dropped);
+    for (uint32_t k = first; k < i - dropped; k++)
+        list_settle_edited(l, k);
+    if (dropped) {
         list_settle_end(l, LIST_HEAD);
         list_settle_end(l, LIST_TAIL);
     }

@@ -1,7 +1,25 @@
 /* Lists changed inside: elements that are inserted, replaced, or removed by their value. */
 #include "common/assert.h"
+#include "common/work.h"
 #include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
+#include "server/types/listpack_form.h"
+
+/* The number of the chunk's first element that is equal to s, or c->n. */
+static uint32_t chunk_find(const struct chunk *c, struct bytes s)
+{
+    if (chunk_is_plain(c))
+        return chunk_bytes(c) == s.n && bytes_eq(chunk_text(c), s) ? 0 : 1;
+    if (c->form == CHUNK_PACKED)
+        return packed_find(c->data, s);
+    const uint8_t *p = lp_begin(chunk_view(c)), *found = lp_find(p, s, 0);
+    if (!found)
+        return c->n;
+    uint32_t within = 0;
+    for (size_t guess = LP_NO_GUESS; p < found; p = lp_skip_like(p, &guess))
+        within++;
+    return within;
+}
 
 /* ---- inserting ---- */
 
@@ -71,7 +89,10 @@ static void insert_at(struct list *l, uint32_t i, uint32_t within, struct bytes 
     struct chunk *c = list_at(l, i);
     if (l->fixed || fill_takes(f, c, s.n)) {
         insert_in_chunk(l, i, within, s);
-    } else if (within == c->n && i + 1 < l->chunks && fill_takes(f, list_at(l, i + 1), s.n)) {
+        list_settle_edited(l, i);
+        return;
+    }
+    if (within == c->n && i + 1 < l->chunks && fill_takes(f, list_at(l, i + 1), s.n)) {
         insert_in_chunk(l, i + 1, 0, s);
     } else if (within == 0 && i > 0 && fill_takes(f, list_at(l, i - 1), s.n)) {
         insert_in_chunk(l, i - 1, list_at(l, i - 1)->n, s);
@@ -93,17 +114,13 @@ bool list_insert(struct value_ref *list, struct bytes pivot, bool after, struct 
                  struct blob *shared, const struct types_limits *limits)
 {
     struct opened o;
-    const struct list_needle needle = list_needle_of(pivot);
-    struct list_walk w;
-    struct element e;
-    list_walk_begin(&w, *list, 0, false);
-    while (list_walk_next(&w, &e)) {
-        if (!list_matches(&e, &needle))
+    struct list *l = list_open(*list, limits, &o);
+    const struct fill f = list_fill(l->fill);
+    for (uint32_t i = 0; i < l->chunks; i++) {
+        uint32_t within = chunk_find(list_at(l, i), pivot);
+        if (within == list_at(l, i)->n)
             continue;
-        struct list *l = list_open(*list, limits, &o);
-        const struct fill f = list_fill(l->fill);
-        uint32_t within = list_at(l, w.chunk)->n - 1 - w.left;
-        insert_at(l, w.chunk, within + after, s, shared, &f);
+        insert_at(l, i, within + after, s, shared, &f);
         list_close(list, &o);
         return true;
     }
@@ -123,7 +140,10 @@ static void set_at(struct list *l, uint32_t i, uint32_t within, struct bytes s, 
             return;
         uint8_t **lp = chunk_lp(c);
         lp_replace(lp, lp_seek(*lp, within), s);
-    } else if (plain && i + 1 < l->chunks && fill_takes(&f, list_at(l, i + 1), s.n)) {
+        list_settle_edited(l, i);
+        return;
+    }
+    if (plain && i + 1 < l->chunks && fill_takes(&f, list_at(l, i + 1), s.n)) {
         list_drop_chunk(l, i); /* what was large is not any more, and goes to its neighbour */
         insert_in_chunk(l, i, 0, s);
     } else if (c->n == 1) {
@@ -154,87 +174,94 @@ bool list_set(struct value_ref *list, int64_t at, struct bytes s, struct blob *s
 
 /* ---- removing by value ---- */
 
-static bool chunk_has(const struct chunk *c, const struct list_needle *needle)
+/* Removes up to `max` entries that are equal to s, after skipping `skip` of them. The others move only once. */
+static uint32_t remove_entries(uint8_t **lp, struct bytes s, uint64_t skip, uint64_t max)
 {
-    struct element e;
-    if (chunk_is_plain(c))
-        return bytes_eq(chunk_text(c), needle->s);
-    if (c->form != CHUNK_PACKED)
-        return lp_find(lp_begin(chunk_view(c)), needle->s, 0) != NULL;
-    for (struct packed_at at = packed_seek(c->data, 0); at.i < c->n; packed_next(c->data, &at)) {
-        packed_get(c->data, at, &e);
-        if (list_matches(&e, needle))
-            return true;
-    }
-    return false;
-}
-
-static uint32_t remove_forwards(uint8_t **lp, struct bytes s, uint64_t max)
-{
+    uint8_t *from = lp_find(lp_begin(*lp), s, 0);
+    for (; skip > 0; skip--)
+        from = lp_find(lp_skip(from), s, 0);
+    uint8_t *to = from;
     uint32_t removed = 0;
-    uint8_t *p = lp_begin(*lp);
-    while (removed < max && (p = lp_find(p, s, 0))) {
-        p = lp_delete(lp, p, 1);
-        removed++;
+    for (;;) {
+        from = lp_skip(from);
+        uint8_t *next = ++removed < max ? lp_find(from, s, 0) : NULL;
+        if (!next)
+            break;
+        memmove(to, from, (size_t)(next - from));
+        to += next - from;
+        from = next;
     }
+    lp_cut(lp, to, (size_t)(from - to), removed);
     return removed;
 }
 
-static uint32_t remove_backwards(uint8_t **lp, const struct list_needle *needle, uint64_t max)
+static uint64_t count_entries(const uint8_t *lp, struct bytes s)
 {
-    uint32_t removed = 0;
-    uint8_t *p = lp_last(*lp);
-    while (p && removed < max) {
-        struct element e;
-        lp_get(p, &e);
-        if (list_matches(&e, needle)) {
-            p = lp_delete(lp, p, 1);
-            removed++;
-        }
-        p = lp_prev(*lp, p);
-    }
-    return removed;
+    uint64_t n = 0;
+    for (const uint8_t *p = lp_begin(lp); (p = lp_find(p, s, 0)); p = lp_skip(p))
+        n++;
+    return n;
 }
 
-static uint32_t remove_in_chunk(struct list *l, uint32_t i, const struct list_needle *needle,
-                                enum list_end end, uint64_t max)
+static bool chunk_has(const struct chunk *c, struct bytes s)
+{
+    if (chunk_is_plain(c) || c->form == CHUNK_PACKED)
+        return chunk_find(c, s) < c->n;
+    return lp_find(lp_begin(chunk_view(c)), s, 0) != NULL;
+}
+
+static uint32_t remove_in_chunk(struct list *l, uint32_t i, struct bytes s, enum list_end end, uint64_t max)
 {
     struct chunk *c = list_at(l, i);
     uint32_t n = 1;
-    if (!chunk_has(c, needle))
+    if (!chunk_has(c, s))
         return 0;
-    if (!chunk_is_plain(c) && end == LIST_HEAD)
-        n = remove_forwards(chunk_lp(c), needle->s, max);
-    else if (!chunk_is_plain(c))
-        n = remove_backwards(chunk_lp(c), needle, max);
+    if (!chunk_is_plain(c)) {
+        uint8_t **lp = chunk_lp(c);
+        uint64_t equal = end == LIST_TAIL && max < c->n ? count_entries(*lp, s) : 0;
+        n = remove_entries(lp, s, equal > max ? equal - max : 0, max);
+    }
     c->n -= n;
     l->count -= n;
     return n;
+}
+
+/* Drops the empty chunks among those from `from` up to `to`, moving the others only once. */
+static void drop_empty_chunks(struct list *l, uint32_t from, uint32_t to)
+{
+    uint32_t kept = from;
+    for (uint32_t i = from; i < to; i++) {
+        work_count(1);
+        if (list_at(l, i)->n)
+            *list_at(l, kept++) = *list_at(l, i);
+        else
+            chunk_free(list_at(l, i));
+    }
+    list_close_gap(l, kept, to - kept);
+    list_settle_end(l, LIST_HEAD);
+    list_settle_end(l, LIST_TAIL);
 }
 
 uint64_t list_remove(struct value_ref *list, struct bytes s, enum list_end end, uint64_t max)
 {
     struct opened o;
     struct list *l = list_open(*list, NULL, &o);
-    const struct list_needle needle = list_needle_of(s);
     uint64_t removed = 0;
-    uint32_t chunks = l->chunks, i = end == LIST_HEAD ? 0 : l->chunks - 1;
+    uint32_t seen = 0;
+    bool emptied = false;
     if (max == 0)
         max = UINT64_MAX;
-    for (uint32_t left = chunks; left > 0 && removed < max; left--) {
-        uint32_t n = remove_in_chunk(l, i, &needle, end, max - removed);
+    for (; seen < l->chunks && removed < max; seen++) {
+        uint32_t i = end == LIST_HEAD ? seen : l->chunks - 1 - seen;
+        uint32_t n = remove_in_chunk(l, i, s, end, max - removed);
         removed += n;
-        bool gone = !l->fixed && list_at(l, i)->n == 0;
-        if (gone)
-            list_drop_chunk(l, i);
+        if (list_at(l, i)->n == 0)
+            emptied = true;
         else if (n > 0)
-            list_settle(l, i);
-        i += end == LIST_HEAD ? !gone : -1u;
+            list_settle_edited(l, i);
     }
-    if (l->chunks != chunks) {
-        list_settle_end(l, LIST_HEAD);
-        list_settle_end(l, LIST_TAIL);
-    }
+    if (emptied && !l->fixed)
+        drop_empty_chunks(l, end == LIST_HEAD ? 0 : l->chunks - seen, end == LIST_HEAD ? seen : l->chunks);
     list_close(list, &o);
     return removed;
 }

@@ -2,8 +2,8 @@
  *
  * Chunks at the ends are listpacks, with room when they are not small (list_deque.h). Those farther
  * inside are packed (list_packed.h) if that saves memory; those beyond list-compress-depth are
- * compressed. The form follows from the place, but nothing relies on that: who needs a listpack
- * asks for one. */
+ * compressed. A chunk that is edited stays a listpack until chunks near it are split or merged.
+ * Nothing relies on the form: who needs a listpack asks for one. */
 #pragma once
 
 #include "server/types/list.h"
@@ -113,9 +113,13 @@ bool fill_takes(const struct fill *, const struct chunk *, size_t n);
 struct chunk chunk_new(const struct fill *, struct bytes, struct blob *shared);
 void list_insert_chunk(struct list *, uint32_t i, struct chunk); /* in front of chunk i */
 void list_drop_chunk(struct list *, uint32_t i);
+void list_close_gap(struct list *, uint32_t i, uint32_t n); /* chunks i to i + n - 1 are freed or moved already */
 /* Gives chunk i the form of its place. */
 void list_settle(struct list *, uint32_t i);
-/* The same for the chunks whose distance from an end may have changed. */
+/* After a change within chunk i. It is compressed again if its place requires that, but it is not packed again:
+ * packing costs more than the change, and more changes are likely. */
+void list_settle_edited(struct list *, uint32_t i);
+/* list_settle for the chunks whose distance from an end may have changed. */
 void list_settle_end(struct list *, enum list_end);
 uint32_t list_chunk_of(const struct list *, uint64_t index, uint32_t *ret_within);
 bool list_index_of(uint64_t count, int64_t index, uint64_t *ret_index);

@@ -259,6 +259,24 @@ void packed_prev(const struct packed *k, struct packed_at *at)
     at->p -= shape_size(shape_at(k, --at->i));
 }
 
+uint32_t packed_find(const struct packed *k, struct bytes s)
+{
+    struct element e = { .s = s };
+    if (num_parse_i64(s, &e.i))
+        e.s = bytes_of(NULL, 0);
+    unsigned sought = shape_of(&e), n = shape_size(sought);
+    if (sought == SHAPES_N)
+        return k->n;
+    const uint8_t *data = e.s.p ? (const void *)s.p : (const void *)&e.i, *p = data_of(k);
+    for (uint32_t i = 0; i < k->n; i++) {
+        unsigned shape = shape_at(k, i);
+        if (shape == sought && (n == 0 || (p[n - 1] == data[n - 1] && p[0] == data[0] && memcmp(p, data, n) == 0)))
+            return i;
+        p += shape_size(shape);
+    }
+    return k->n;
+}
+
 /* Integers of one shape may differ in the bytes they take in a listpack. */
 static uint32_t int_entry_bytes(int64_t v)
 {

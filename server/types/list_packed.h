@@ -41,5 +41,7 @@ struct packed_at packed_seek(const struct packed *, uint32_t i); /* i <= element
 void packed_get(const struct packed *, struct packed_at, struct element *ret);
 void packed_next(const struct packed *, struct packed_at *);
 void packed_prev(const struct packed *, struct packed_at *);
+/* The number of the first element that is equal to the text, or the number of elements. */
+uint32_t packed_find(const struct packed *, struct bytes);
 /* True when the element could be written over the one that is there: never in a shared one. */
 bool packed_set(struct packed *, struct packed_at, struct bytes);
