@@ -1,41 +1,44 @@
-/* LZF, see lzf.h. The compressor remembers, for a hash of three bytes, where they were last seen.
+/* LZF, see lzf.h. The compressor remembers, for a hash of four bytes, where they were last seen.
  * The table of places is sized by the input, since clearing it would otherwise be most of the work
- * for short strings. */
+ * for short strings.
+ *
+ * The format allows matches of three bytes. They save at most one byte and are not worth the time, except in listpacks
+ * and intsets of small elements, which have few other matches. compress_records handles those. */
 #include "common/lzf.h"
+
+#ifdef __SSE2__
+#include <emmintrin.h>
+#endif
 
 #define LITERALS_MAX   32
 #define DISTANCE_MAX   8192
-#define MATCH_MIN      3
+#define MATCH_MIN      4
 #define MATCH_MAX      (255 + 7 + 2)
 #define TABLE_BITS_MIN 6
-#define TABLE_BITS_MAX 14
-#define SKIP_SHIFT     5 /* after 32 bytes without a match every second is tried, and so on */
+#define TABLE_BITS_MAX 13
+#define SKIP_SHIFT     5 /* after 32 bytes without a match half of the places are tried, and so on */
+#define STRIDE         16 /* bytes copied at once where the buffers have room beyond the data */
 
-#define TEXT_SMALL 65535 /* bytes: places fit in 16 bits */
-
-/* Three bytes as a number; the fourth, which must be there, is not looked at. */
-static inline uint32_t three_bytes(const unsigned char *p)
+static inline uint32_t four_bytes(const unsigned char *p)
 {
     uint32_t v;
     memcpy(&v, p, sizeof v);
-#if __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
-    v = __builtin_bswap32(v);
-#endif
-    return v & 0xffffff;
-}
-
-static inline uint32_t table_index(uint32_t v, int bits)
-{
-    return v * 2654435761u >> (32 - bits);
+    return v;
 }
 
 struct output {
     unsigned char *p, *end;
 };
 
-/* Literals in runs of up to 32, each behind its control byte. */
-static bool put_literals(struct output *o, const unsigned char *p, size_t n)
+/* Literals in runs of up to 32, each behind its control byte. `readable` bytes may be read at p. */
+static inline bool put_literals(struct output *o, const unsigned char *p, size_t n, size_t readable)
 {
+    if (n <= LITERALS_MAX && readable >= LITERALS_MAX && o->end - o->p > LITERALS_MAX) {
+        *o->p = (unsigned char)(n - 1);
+        memcpy(o->p + 1, p, LITERALS_MAX);
+        o->p += n + (n > 0);
+        return true;
+    }
     while (n) {
         size_t run = n < LITERALS_MAX ? n : LITERALS_MAX;
         if ((size_t)(o->end - o->p) < run + 1)
@@ -49,91 +52,113 @@ static bool put_literals(struct output *o, const unsigned char *p, size_t n)
     return true;
 }
 
-static bool put_match(struct output *o, size_t distance, size_t n)
+static inline bool put_match(struct output *o, size_t distance, size_t n)
 {
-    size_t length = n - 2, back = distance - 1;
-    if (o->end - o->p < (length < 7 ? 2 : 3))
+    size_t length = n - 2, back = distance - 1, is_long = length >= 7;
+    if ((size_t)(o->end - o->p) < 2 + is_long)
         return false;
-    if (length < 7) {
-        *o->p++ = (unsigned char)(length << 5 | back >> 8);
-    } else {
-        *o->p++ = (unsigned char)(7 << 5 | back >> 8);
-        *o->p++ = (unsigned char)(length - 7);
-    }
-    *o->p++ = (unsigned char)back;
+    o->p[0] = (unsigned char)((is_long ? 7 : length) << 5 | back >> 8);
+    o->p[1] = (unsigned char)(length - 7);
+    o->p[1 + is_long] = (unsigned char)back;
+    o->p += 2 + is_long;
     return true;
 }
 
-static size_t match_length(const unsigned char *a, const unsigned char *b, size_t max)
+static inline size_t match_length(const unsigned char *a, const unsigned char *b, size_t max)
 {
     size_t n = MATCH_MIN;
+#ifdef __SSE2__
+    for (; n + 32 <= max; n += 32) {
+        const __m128i *x = (const void *)(a + n), *y = (const void *)(b + n);
+        uint32_t low = (uint32_t)_mm_movemask_epi8(_mm_cmpeq_epi8(_mm_loadu_si128(x), _mm_loadu_si128(y)));
+        uint32_t high = (uint32_t)_mm_movemask_epi8(_mm_cmpeq_epi8(_mm_loadu_si128(x + 1), _mm_loadu_si128(y + 1)));
+        uint32_t differ = ~(low | high << 16);
+        if (differ)
+            return n + (size_t)__builtin_ctz(differ);
+    }
+#endif
+    for (uint64_t x, y; n + sizeof x <= max; n += sizeof x) {
+        memcpy(&x, a + n, sizeof x);
+        memcpy(&y, b + n, sizeof y);
+        if (x != y)
+            return n + (size_t)__builtin_ctzll(x ^ y) / 8; /* little-endian */
+    }
     while (n < max && a[n] == b[n])
         n++;
     return n;
 }
 
-/* Places seen, by the hash of what is there: 16 or 32 bits each. The first place stands for "none"
- * too: it is looked at like any other, and mostly is none. */
+/* Places seen, by the hash of what is there. The low 16 bits of a place are enough, because a match
+ * is near and is always verified. The first place stands for "none" too. */
 struct places {
-    bool small;
-    int bits;
-    union {
-        uint16_t s[1 << TABLE_BITS_MAX];
-        uint32_t l[1 << TABLE_BITS_MAX];
-    };
+    int shift;
+    uint16_t seen[1 << TABLE_BITS_MAX];
 };
 
-static inline size_t places_swap(struct places *t, bool small, uint32_t v, size_t at)
+/* Records the place and returns the distance to the previous one with the same hash. One that is too far away gives
+ * some distance within reach, which fails the verification like any other collision. */
+static inline size_t places_swap(struct places *t, uint32_t v, size_t at)
 {
-    uint32_t i = table_index(v, t->bits);
-    size_t before = small ? t->s[i] : t->l[i];
-    if (small)
-        t->s[i] = (uint16_t)at;
-    else
-        t->l[i] = (uint32_t)at;
-    return before;
+    uint16_t *slot = &t->seen[v * 2654435761u >> t->shift];
+    size_t distance = (at - *slot - 1) % DISTANCE_MAX + 1;
+    *slot = (uint16_t)at;
+    return distance;
 }
 
-/* The next match from *at on, which is moved to it: its distance and length; 0: none. Where none
- * was found for long, fewer places are tried: what cannot be compressed shall not cost much. */
-static inline __attribute__((always_inline)) size_t next_match(struct places *t, bool small,
-                                                               const unsigned char *base, size_t n,
-                                                               size_t *at, size_t *ret_distance)
+/* The next match from *at on, which is moved to it: its distance and length; 0: none. Several places are tried for one
+ * branch, because mispredictions are most of the cost. Where none was found for long, fewer places are tried: what
+ * cannot be compressed shall not cost much. */
+static inline size_t next_match(struct places *t, const unsigned char *base, size_t n, size_t *at,
+                                size_t *ret_distance)
 {
-    size_t from = *at, i = from;
-    while (i + MATCH_MIN < n) {
-        uint32_t v = three_bytes(base + i);
-        size_t before = places_swap(t, small, v, i);
-        if (__builtin_expect(three_bytes(base + before) == v, 0) && i - before <= DISTANCE_MAX) {
-            size_t max = n - i < MATCH_MAX ? n - i : MATCH_MAX;
-            *at = i;
-            *ret_distance = i - before;
-            return match_length(base + i, base + before, max);
+    enum { TRIED = MATCH_MIN }; /* with more, places behind the end of a match could be recorded */
+    for (size_t from = *at, i = from; i + TRIED - 1 + MATCH_MIN <= n; i += TRIED * (1 + ((i - from) >> SKIP_SHIFT))) {
+        size_t distance[TRIED], first = 0; /* distance and offset of the first match */
+#pragma GCC unroll 4
+        for (size_t k = 0; k < TRIED; k++)
+            distance[k] = places_swap(t, four_bytes(base + i + k), i + k);
+#pragma GCC unroll 4
+        for (size_t k = TRIED; k-- > 0;) {
+            size_t found = distance[k] * TRIED + k;
+            __asm__("" : "+r"(found), "+r"(first)); /* keeps the compiler from using a branch */
+            first = four_bytes(base + i + k - distance[k]) == four_bytes(base + i + k) ? found : first;
         }
-        i += 1 + ((i - from) >> SKIP_SHIFT);
+        __asm__("" : "+r"(first));
+        if (!first)
+            continue;
+        *at = i += first % TRIED;
+        *ret_distance = first / TRIED;
+        return match_length(base + i, base + i - *ret_distance, n - i < MATCH_MAX ? n - i : MATCH_MAX);
     }
     *at = n;
     return 0;
 }
 
-static inline __attribute__((always_inline)) size_t
-compress(struct places *t, bool small, struct bytes src, char *dst, size_t dst_max)
+/* Compresses with matches of three bytes or more. Regular records make its branches predictable. It stops early if the
+ * matches are long, which means that the records hold text. Returns the bytes consumed, or SIZE_MAX if `o` is full. */
+static size_t compress_records(struct places *t, const unsigned char *base, size_t n, struct output *o)
 {
-    const unsigned char *base = (const unsigned char *)src.p;
-    struct output o = { (unsigned char *)dst, (unsigned char *)dst + dst_max };
-    size_t at = 1, written = 0, distance, n; /* no match begins at 0 */
-    while ((n = next_match(t, small, base, src.n, &at, &distance)) > 0) {
-        if (!put_literals(&o, base + written, at - written) || !put_match(&o, distance, n))
-            return 0;
-        at += n;
-        written = at;
-        /* Remember the last places of the match too: repetitions often go on from there. */
-        for (size_t i = at - (n > MATCH_MIN ? 2 : 1); i < at && i + MATCH_MIN < src.n; i++)
-            (void)places_swap(t, small, three_bytes(base + i), i);
+    enum { SHORT = 3, SAMPLE = 32, LONG = 8 };
+    size_t written = 0, matches = 0, matched = 0;
+    for (size_t i = 1; i + SHORT < n;) {
+        uint32_t v = four_bytes(base + i) << 8;
+        size_t distance = places_swap(t, v, i), length = SHORT, max = n - i < MATCH_MAX ? n - i : MATCH_MAX;
+        if (__builtin_expect(four_bytes(base + i - distance) << 8 != v, 1)) {
+            i += 1 + ((i - written) >> SKIP_SHIFT);
+            continue;
+        }
+        while (length < max && base[i + length] == base[i + length - distance])
+            length++;
+        if (!put_literals(o, base + written, i - written, n - written) || !put_match(o, distance, length))
+            return SIZE_MAX;
+        written = i += length;
+        matched += length;
+        if (++matches == SAMPLE && matched >= (size_t)SAMPLE * LONG)
+            return written;
+        for (size_t k = i - (length > SHORT ? 2 : 1); k < i && k + SHORT < n; k++)
+            (void)places_swap(t, four_bytes(base + k) << 8, k); /* repetitions often go on from here */
     }
-    if (!put_literals(&o, base + written, src.n - written))
-        return 0;
-    return (size_t)(o.p - (unsigned char *)dst);
+    return put_literals(o, base + written, n - written, n - written) ? n : SIZE_MAX;
 }
 
 size_t lzf_compress(struct bytes src, char *dst, size_t dst_max)
@@ -141,20 +166,39 @@ size_t lzf_compress(struct bytes src, char *dst, size_t dst_max)
     if (src.n == 0 || src.n > UINT32_MAX - 1)
         return 0;
     struct places t; /* large: only what is used is cleared */
-    t.small = src.n <= TEXT_SMALL;
-    t.bits = TABLE_BITS_MIN;
-    while (t.bits < TABLE_BITS_MAX && (size_t)1 << t.bits < src.n)
-        t.bits++;
-    if (t.small)
-        memset(t.s, 0, sizeof *t.s << t.bits);
-    else
-        memset(t.l, 0, sizeof *t.l << t.bits);
-    return t.small ? compress(&t, true, src, dst, dst_max) : compress(&t, false, src, dst, dst_max);
+    int bits = TABLE_BITS_MIN;
+    while (bits < TABLE_BITS_MAX && (size_t)1 << bits < src.n)
+        bits++;
+    t.shift = 32 - bits;
+    memset(t.seen, 0, sizeof *t.seen << bits);
+
+    const unsigned char *base = (const unsigned char *)src.p;
+    struct output o = { (unsigned char *)dst, (unsigned char *)dst + dst_max };
+    bool records = src.n > 4 && base[3] == 0; /* they start with a small number of 32 bits; text has no zero byte */
+    size_t written = records ? compress_records(&t, base, src.n, &o) : 0;
+    if (written == SIZE_MAX)
+        return 0;
+    size_t at = written ? written : 1, distance, n; /* no match begins at 0 */
+    while ((n = next_match(&t, base, src.n, &at, &distance)) > 0) {
+        if (!put_literals(&o, base + written, at - written, src.n - written) || !put_match(&o, distance, n))
+            return 0;
+        at += n;
+        written = at;
+    }
+    if (!put_literals(&o, base + written, src.n - written, src.n - written))
+        return 0;
+    return (size_t)(o.p - (unsigned char *)dst);
 }
 
-/* Forward byte by byte where the parts overlap: that is how a distance of 1 repeats a byte. */
-static void copy_match(unsigned char *dst, size_t distance, size_t n)
+/* Forward byte by byte where the parts overlap: that is how a distance of 1 repeats a byte. `room` bytes may be
+ * written. */
+static inline void copy_match(unsigned char *dst, size_t distance, size_t n, size_t room)
 {
+    if (distance >= STRIDE && room >= n + STRIDE) {
+        for (size_t i = 0; i < n; i += STRIDE)
+            memcpy(dst + i, dst + i - distance, STRIDE);
+        return;
+    }
     if (distance >= n) {
         memcpy(dst, dst - distance, n);
         return;
@@ -178,7 +222,10 @@ bool lzf_decompress(struct bytes src, char *dst, size_t n)
             size_t run = control + 1;
             if ((size_t)(end - p) < run || n - done < run)
                 return false;
-            memcpy(out + done, p, run);
+            if (end - p >= LITERALS_MAX && n - done >= LITERALS_MAX)
+                memcpy(out + done, p, LITERALS_MAX);
+            else
+                memcpy(out + done, p, run);
             p += run;
             done += run;
             continue;
@@ -195,7 +242,7 @@ bool lzf_decompress(struct bytes src, char *dst, size_t n)
         size_t distance = ((control & 31) << 8 | *p++) + 1;
         if (distance > done || n - done < length)
             return false;
-        copy_match(out + done, distance, length);
+        copy_match(out + done, distance, length, n - done);
         done += length;
     }
     return done == n;

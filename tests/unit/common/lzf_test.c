@@ -49,6 +49,8 @@ Test(lzf, everything_comes_back)
             }
         }
         check_round_trip(p, n);
+        p[3] = 0; /* looks like a listpack */
+        check_round_trip(p, n);
     }
     for (size_t n = 1; n < 300; n++) {
         memset(p, 'a', n);
