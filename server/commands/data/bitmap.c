@@ -257,6 +257,19 @@ static void effect_result(struct call *c, enum bits_op op, struct bytes dest, st
         effect_replace(c, 3, argv);
 }
 
+/* The destination's blob, if the result can overwrite it. That saves page faults and room in the CPU cache. */
+static struct blob *reusable_blob(struct call *c, const struct bytes *sources, int n, size_t length)
+{
+    const struct entry *e = ks_find(c->db, c->argv[2], KS_ASIDE);
+    struct blob *b = e && entry_type(e) == TYPE_STRING ? entry_blob(e) : NULL;
+    if (!b || b->refs > 1 || b->n != length)
+        return NULL;
+    for (int i = 0; i < n; i++)
+        if (sources[i].p == b->data)
+            return NULL;
+    return b;
+}
+
 static void cmd_bitop(struct call *c)
 {
     enum bits_op op;
@@ -273,12 +286,15 @@ static void cmd_bitop(struct call *c)
         reply_int(c, 0);
         return;
     }
-    struct blob *result = blob_try_new(longest, longest);
+    struct blob *reused = reusable_blob(c, sources, n, longest);
+    struct blob *result = reused ? reused : blob_try_new(longest, longest);
     if (!result) {
         reply_error(c, err_no_memory);
         return;
     }
     bits_combine(op, result->data, longest, sources, n);
+    if (reused)
+        (void)blob_ref(reused); /* storing the result releases the old value */
     if (op >= BITS_DIFF)
         effect_result(c, op, dest, blob_bytes(result));
     if (longest >= BLOB_MIN) {

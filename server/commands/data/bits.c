@@ -1,9 +1,9 @@
 /* Bit counting, searching and combining (see bits.h).
  *
  * Counting uses the instruction of the processor for it: for 64 bytes at a time where there is one, else popcnt, four
- * words at a time so that its latency is hidden. Searching skips 128 bytes at a time; combining works in vectors of 32
- * bytes, by pieces that stay in the first-level cache, so that each source is read once and the result written once.
- * Both are compiled a second time for AVX2, which halves their instructions. */
+ * words at a time so that its latency is hidden. Searching skips 128 bytes at a time; combining reads up to eight sources
+ * side by side and keeps the result in registers, by pieces that stay in the first-level cache. It is compiled for
+ * vectors of 16, 32 (AVX2) and 64 bytes (AVX-512). */
 #include "server/commands/data/bits.h"
 
 #if defined(__x86_64__)
@@ -14,6 +14,7 @@
 
 enum {
     PIECE = 8 * 1024,  /* bytes of the result that are finished before the next are begun */
+    LINE = 64,         /* bytes of a cache line */
     VECTORS_MIN = 256, /* bytes from which on wide vectors pay */
 };
 
@@ -176,83 +177,65 @@ int64_t bits_find(const void *data, uint64_t from, uint64_t to, bool bit)
 
 /* ---- combining ---- */
 
-typedef uint64_t vec __attribute__((vector_size(32), aligned(1), may_alias));
+enum { FUSED_MAX = 8 }; /* sources read side by side; the hardware prefetcher follows only so many streams */
 
-#define COMBINE(dst, a, b, n, OP)                                                                  \
-    do {                                                                                           \
-        size_t i_ = 0, n_ = (n);                                                                   \
-        for (; n_ - i_ >= 32; i_ += 32)                                                            \
-            *(vec *)((dst) + i_) = *(const vec *)((a) + i_) OP * (const vec *)((b) + i_);          \
-        for (; i_ < n_; i_++)                                                                      \
-            (dst)[i_] = (uint8_t)((a)[i_] OP(b)[i_]);                                              \
-    } while (0)
-
-#define COMPILED_TWICE static inline __attribute__((always_inline))
-
-COMPILED_TWICE void combine_body(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
-{
-    switch (op) {
-    case BITS_AND:
-        COMBINE(dst, a, b, n, &);
-        break;
-    case BITS_OR:
-        COMBINE(dst, a, b, n, |);
-        break;
-    case BITS_XOR:
-        COMBINE(dst, a, b, n, ^);
-        break;
-    case BITS_DIFF:
-        COMBINE(dst, a, b, n, &~);
-        break;
-    default: /* composed of these */
-        break;
+#define COMBINE(vec, OP)                                                                           \
+    for (; n - i >= 4 * sizeof(vec); i += 4 * sizeof(vec)) {                                       \
+        const vec *v = (const vec *)(sources[0] + i);                                              \
+        vec a = v[0], b = v[1], c = v[2], d = v[3], *to = (vec *)(dst + i);                        \
+        for (int k = 1; k < count; k++) {                                                          \
+            v = (const vec *)(sources[k] + i);                                                     \
+            a = a OP v[0], b = b OP v[1], c = c OP v[2], d = d OP v[3];                            \
+        }                                                                                          \
+        to[0] = a, to[1] = b, to[2] = c, to[3] = d;                                                \
     }
-}
 
-COMPILED_TWICE void invert_body(uint8_t *dst, const uint8_t *src, size_t n)
+/* Defines a function that combines the sources from byte i on, four vectors at a time, and returns where it stopped. */
+#define COMBINE_FUNCTION(name, width)                                                              \
+    static size_t name(enum bits_op op, uint8_t *dst, const uint8_t *const *sources, int count,    \
+                       size_t i, size_t n)                                                         \
+    {                                                                                              \
+        typedef uint8_t vec __attribute__((vector_size(width), aligned(1), may_alias));            \
+        if (op == BITS_AND)                                                                        \
+            COMBINE(vec, &)                                                                        \
+        else if (op == BITS_OR)                                                                    \
+            COMBINE(vec, |)                                                                        \
+        else if (op == BITS_XOR)                                                                   \
+            COMBINE(vec, ^)                                                                        \
+        else                                                                                       \
+            COMBINE(vec, &~)                                                                       \
+        return i;                                                                                  \
+    }
+
+COMBINE_FUNCTION(combine_16, 16)
+#if defined(__x86_64__)
+__attribute__((target("avx2"))) COMBINE_FUNCTION(combine_32, 32)
+__attribute__((target("avx512f,avx512bw"))) COMBINE_FUNCTION(combine_64, 64)
+#endif
+
+/* dst = sources[0] op sources[1] op ..., where op is AND, OR, XOR or DIFF; dst may be one of the sources. */
+static void combine_all(enum bits_op op, uint8_t *dst, const uint8_t *const *sources, int count, size_t n)
 {
     size_t i = 0;
-    for (; n - i >= 32; i += 32)
-        *(vec *)(dst + i) = ~*(const vec *)(src + i);
-    for (; i < n; i++)
-        dst[i] = (uint8_t)~src[i];
-}
-
 #if defined(__x86_64__)
-#define WITH_AVX2 __attribute__((target("avx2")))
-
-WITH_AVX2 static void combine_avx2(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
-{
-    combine_body(op, dst, a, b, n);
-}
-
-WITH_AVX2 static void invert_avx2(uint8_t *dst, const uint8_t *src, size_t n)
-{
-    invert_body(dst, src, n);
-}
+    if (__builtin_cpu_supports("avx512bw"))
+        i = combine_64(op, dst, sources, count, i, n);
+    else if (__builtin_cpu_supports("avx2"))
+        i = combine_32(op, dst, sources, count, i, n);
 #endif
+    for (i = combine_16(op, dst, sources, count, i, n); i < n; i++) {
+        unsigned a = sources[0][i];
+        for (int k = 1; k < count; k++) {
+            unsigned b = sources[k][i];
+            a = op == BITS_AND ? a & b : op == BITS_OR ? a | b : op == BITS_XOR ? a ^ b : a & ~b;
+        }
+        dst[i] = (uint8_t)a;
+    }
+}
 
-/* dst = a op b; dst may be a. */
 static void combine_two(enum bits_op op, uint8_t *dst, const uint8_t *a, const uint8_t *b, size_t n)
 {
-#if defined(__x86_64__)
-    if (__builtin_cpu_supports("avx2")) {
-        combine_avx2(op, dst, a, b, n);
-        return;
-    }
-#endif
-    combine_body(op, dst, a, b, n);
-}
-
-static void invert(uint8_t *dst, const uint8_t *src, size_t n)
-{
-#if defined(__x86_64__)
-    if (__builtin_cpu_supports("avx2")) {
-        invert_avx2(dst, src, n);
-        return;
-    }
-#endif
-    invert_body(dst, src, n);
+    combine_all(op, dst, (const uint8_t *const[]){ a, b }, 2, n);
 }
 
 /* A source within the piece [off, off + n) of the result. */
@@ -284,63 +267,69 @@ static void copy_part(uint8_t *dst, size_t n, struct part a)
     memset(dst + a.n, 0, n - a.n);
 }
 
+/* Sources that cover the whole piece are combined several at a time. */
+static void combine_piece(enum bits_op op, uint8_t *dst, size_t n, const struct bytes *sources, int sources_n,
+                          size_t off)
+{
+    struct part first = part_of(sources[0], off, n);
+    const uint8_t *fused[FUSED_MAX] = { first.n == n ? first.p : dst };
+    int count = 1;
+    if (first.n < n)
+        copy_part(dst, n, first);
+    for (int k = 1; k < sources_n; k++) {
+        struct part b = part_of(sources[k], off, n);
+        if (b.n < n)
+            continue;
+        fused[count++] = b.p;
+        if (count < FUSED_MAX)
+            continue;
+        combine_all(op, dst, fused, count, n);
+        fused[0] = dst;
+        count = 1;
+    }
+    if (count > 1 || fused[0] != dst)
+        combine_all(op, dst, fused, count, n);
+    for (int k = 1; k < sources_n; k++) {
+        struct part b = part_of(sources[k], off, n);
+        if (b.n < n)
+            combine_more(op, dst, n, b);
+    }
+}
+
 /* In which bits exactly one of the sources has a one: `more` collects those where two or more have. */
 static void combine_one(uint8_t *dst, size_t n, const struct bytes *sources, int sources_n, size_t off)
 {
-    uint8_t more[PIECE];
+    _Alignas(LINE) uint8_t more[PIECE], both[PIECE];
     copy_part(dst, n, part_of(sources[0], off, n));
     memset(more, 0, n);
     for (int k = 1; k < sources_n; k++) {
         struct part b = part_of(sources[k], off, n);
-        for (size_t i = 0; i < b.n; i++) {
-            more[i] |= dst[i] & b.p[i];
-            dst[i] |= b.p[i];
-        }
+        combine_two(BITS_AND, both, dst, b.p, b.n);
+        combine_two(BITS_OR, more, more, both, b.n);
+        combine_two(BITS_OR, dst, dst, b.p, b.n);
     }
     combine_two(BITS_DIFF, dst, dst, more, n);
-}
-
-/* The first source against all others together. */
-static void combine_first(enum bits_op op, uint8_t *dst, size_t n, const struct bytes *sources, int sources_n,
-                          size_t off)
-{
-    copy_part(dst, n, part_of(sources[1], off, n));
-    for (int k = 2; k < sources_n; k++)
-        combine_more(BITS_OR, dst, n, part_of(sources[k], off, n));
-    combine_more(op == BITS_ANDOR ? BITS_AND : BITS_DIFF, dst, n, part_of(sources[0], off, n));
 }
 
 void bits_combine(enum bits_op op, char *dst, size_t dst_n, const struct bytes *sources, int n)
 {
     ASSERT(n > 0 && (op != BITS_NOT || n == 1) && ((op != BITS_DIFF1 && op != BITS_ANDOR) || n > 1));
-    for (size_t off = 0; off < dst_n; off += PIECE) {
-        size_t piece = dst_n - off < PIECE ? dst_n - off : PIECE;
+    /* Large values have the same offset in a cache line, so a short first piece aligns all of them. */
+    size_t most = dst_n > PIECE && (uintptr_t)dst % LINE ? LINE - (uintptr_t)dst % LINE : PIECE;
+    for (size_t off = 0; off < dst_n; off += most, most = PIECE) {
+        size_t piece = dst_n - off < most ? dst_n - off : most;
         uint8_t *d = (uint8_t *)dst + off;
         if (op == BITS_ONE) {
             combine_one(d, piece, sources, n, off);
-            continue;
-        }
-        if (op == BITS_DIFF1 || op == BITS_ANDOR) {
-            combine_first(op, d, piece, sources, n, off);
-            continue;
-        }
-        struct part a = part_of(sources[0], off, piece);
-        int next = 1;
-        if (op == BITS_NOT && a.n == piece) {
-            invert(d, a.p, piece);
-            continue;
-        }
-        struct part b = n > 1 ? part_of(sources[1], off, piece) : (struct part){ .n = 0 };
-        if (a.n == piece && b.n == piece) {
-            combine_two(op, d, a.p, b.p, piece); /* saves the copy */
-            next = 2;
+        } else if (op == BITS_NOT) {
+            memset(d, 0xff, piece);
+            combine_more(BITS_XOR, d, piece, part_of(sources[0], off, piece));
+        } else if (op == BITS_DIFF1 || op == BITS_ANDOR) { /* the first source against all others together */
+            combine_piece(BITS_OR, d, piece, sources + 1, n - 1, off);
+            combine_more(op == BITS_ANDOR ? BITS_AND : BITS_DIFF, d, piece, part_of(sources[0], off, piece));
         } else {
-            copy_part(d, piece, a);
+            combine_piece(op, d, piece, sources, n, off);
         }
-        for (int k = next; k < n; k++)
-            combine_more(op, d, piece, part_of(sources[k], off, piece));
-        if (op == BITS_NOT)
-            invert(d, d, piece);
     }
 }
 

@@ -103,18 +103,21 @@ static uint8_t combined(enum bits_op op, const struct bytes *s, int n, size_t i)
 
 Test(bits, combining_agrees_with_plain_loops)
 {
-    enum { MAX = 20000 };
+    enum { MAX = 20000, SOURCES = 20 };
     struct prng rng;
     prng_init(&rng, 8);
-    uint8_t *data = mem_alloc(4 * MAX), *result = mem_alloc(MAX);
+    uint8_t *data = mem_alloc(SOURCES * MAX), *room = mem_alloc(MAX + 64);
     for (int round = 0; round < 120; round++) {
         enum bits_op op = (enum bits_op)prng_below(&rng, BITS_ONE + 1);
         int least = op == BITS_DIFF1 || op == BITS_ANDOR ? 2 : 1;
-        int n = op == BITS_NOT ? 1 : (int)prng_below(&rng, 5 - (uint64_t)least) + least;
-        struct bytes s[4];
+        int n = op == BITS_NOT ? 1 : (int)prng_below(&rng, round % 4 ? 3 : SOURCES - 1) + least;
+        uint8_t *result = room + round % 64;
+        struct bytes s[SOURCES];
         size_t longest = 1;
         for (int k = 0; k < n; k++) {
             s[k] = bytes_of(data + k * MAX, prng_below(&rng, prng_below(&rng, 2) ? 100 : MAX));
+            if (round % 8 == 0)
+                s[k].n = 9000;
             fill(&rng, data + k * MAX, s[k].n);
             longest = s[k].n > longest ? s[k].n : longest;
         }
@@ -124,7 +127,7 @@ Test(bits, combining_agrees_with_plain_loops)
                          longest);
     }
     mem_free(data);
-    mem_free(result);
+    mem_free(room);
 }
 
 Test(bits, fields_agree_with_plain_loops)
@@ -326,6 +329,16 @@ Test(bitmap, bitop_of_long_strings)
     cr_expect_str_eq(harness_run(&h, "BITCOUNT d"), ":8");
     cr_expect_str_eq(harness_run(&h, "BITOP AND d a b"), ":100000");
     cr_expect_str_eq(harness_run(&h, "BITPOS d 1"), ":-1");
+    harness_run(&h, "COPY d shared"); /* a result must not overwrite a value that another key or a source has */
+    harness_run(&h, "EXPIRE d 100");
+    harness_run(&h, "BITOP OR d a b");
+    harness_run(&h, "BITOP DIFF1 d d a b a");
+    cr_expect_str_eq(harness_run(&h, "BITCOUNT d"), ":0");
+    harness_run(&h, "EXPIRE d 100");
+    harness_run(&h, "BITOP XOR d a b");
+    cr_expect_str_eq(harness_run(&h, "BITCOUNT d"), ":8");
+    cr_expect_str_eq(harness_run(&h, "TTL d"), ":-1");
+    cr_expect_str_eq(harness_run(&h, "BITCOUNT shared"), ":0");
     cr_expect_str_eq(harness_run(&h, "BITOP NOT a a"), ":100000");
     cr_expect_str_eq(harness_run(&h, "BITCOUNT a"), ":799996");
     cr_expect_str_eq(harness_run(&h, "BITPOS a 0"), ":799993");
