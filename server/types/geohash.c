@@ -158,6 +158,41 @@ bool geo_within(const struct geo_shape *s, struct geo_point p, double *ret_dista
     return true;
 }
 
+struct geo_sieve geo_sieve_of(const struct geo_shape *s)
+{
+    const double margin = 1 + 1e-6, least = 1e-12; /* far more than any rounding error */
+    double across = (s->box ? s->width / 2 : s->radius) / earth_radius * margin + least;
+    double along = (s->box ? s->height / 2 : s->radius) / earth_radius * margin + least;
+    return (struct geo_sieve){
+        .latitude = radians(s->center.latitude),
+        .longitude = radians(s->center.longitude),
+        .cos_latitude = cos(radians(s->center.latitude)),
+        .latitude_reach = s->vertices ? (double)INFINITY : along,
+        .haversine_max = s->vertices ? (double)INFINITY : across * across / 4, /* sin x <= x */
+        .box = s->box,
+    };
+}
+
+static double not_negative(double x)
+{
+    return x > 0 ? x : 0;
+}
+
+/* A lower bound of sin x for 0 <= x <= pi. */
+static double sine_at_least(double x)
+{
+    return not_negative(x - x * x * x * (1.0 / 6));
+}
+
+/* Evaluates the formula of geo_distance with a lower bound for each factor. */
+bool geo_sieve_rejects(const struct geo_sieve *s, struct geo_point p)
+{
+    double north = fabs(radians(p.latitude) - s->latitude), east = fabs(radians(p.longitude) - s->longitude);
+    double u = sine_at_least(north / 2), v = sine_at_least(east / 2), cos_p = not_negative(s->cos_latitude - north);
+    double haversine = s->box ? cos_p * cos_p * v * v : u * u + s->cos_latitude * cos_p * v * v;
+    return (north > s->latitude_reach) | (haversine > s->haversine_max);
+}
+
 /* ---- covering ---- */
 
 /* The cell of the centre and its eight neighbours, at a step (bits of a coordinate) where they are

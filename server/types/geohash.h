@@ -47,6 +47,16 @@ struct geo_point geo_middle(const struct geo_point *, size_t n);
 /* Whether the point is in it, and how far it is from the centre. */
 bool geo_within(const struct geo_shape *, struct geo_point, double *ret_distance);
 
+/* Rejects most points outside a circle or a box without trigonometry. It never rejects a point that is inside. */
+struct geo_sieve {
+    double latitude, longitude, cos_latitude; /* of the center; radians */
+    double latitude_reach;                    /* radians */
+    double haversine_max;
+    bool box;
+};
+struct geo_sieve geo_sieve_of(const struct geo_shape *);
+bool geo_sieve_rejects(const struct geo_sieve *, struct geo_point);
+
 /* Ranges of scores [from, to) in which the points of the shape are, and others: the centre's, then
  * the neighbours' in the order of Redis, as COUNT ANY ends with the first that are found. None
  * overlap. */

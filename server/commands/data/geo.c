@@ -2,6 +2,7 @@
  * geo_search.c. */
 #include "server/commands/data/geo.h"
 
+#include <math.h>
 #include <stdio.h>
 
 #include "common/arena.h"
@@ -37,11 +38,43 @@ bool arg_geo_point(struct call *c, int i, struct geo_point *ret_point)
     return true;
 }
 
+/* Prints exactly what printf prints for "%.*f", several times faster. `scale` is 10 to the power of `decimals`, which
+ * is at most 17. Returns 0 for values below 2^-70 or from 2^52 on. */
+static inline size_t format_fixed(char *text, double v, unsigned decimals, uint64_t scale)
+{
+    uint64_t bits;
+    memcpy(&bits, &v, sizeof bits);
+    int shift = 1075 - (int)(bits >> 52 & 0x7ff); /* |v| is mantissa / 2^shift */
+    if (shift < 1 || shift > 122)
+        return 0;
+    unsigned __int128 one = (unsigned __int128)1 << shift, mantissa = (bits << 12 >> 12) | (uint64_t)1 << 52;
+    unsigned __int128 product = (mantissa & (one - 1)) * scale, rest = product & (one - 1);
+    uint64_t whole = (uint64_t)(mantissa >> shift), part = (uint64_t)(product >> shift);
+    part += rest + (part & 1) > one / 2; /* ties go to the even digit */
+    text[0] = '-';
+    size_t n = bits >> 63;
+    n += num_format_u64(text + n, whole + part / scale);
+    (void)num_format_u64(text + n, scale + part % scale); /* the point replaces the leading 1 */
+    text[n] = '.';
+    return n + 1 + decimals;
+}
+
 void reply_geo_distance(struct writer *w, double d)
 {
     char text[400]; /* of any double */
-    int n = snprintf(text, sizeof(text), "%.4f", d);
-    resp_bulk(w, bytes_of(text, (size_t)n));
+    size_t n = format_fixed(text, d, 4, 10000);
+    resp_bulk(w, bytes_of(text, n ? n : (size_t)snprintf(text, sizeof(text), "%.4f", d)));
+}
+
+/* 17 decimals without trailing zeros. */
+static size_t format_coordinate(char *text, double v)
+{
+    size_t n = fabs(v) < 1e-9 ? 0 : format_fixed(text, v, 17, 100000000000000000);
+    if (n == 0)
+        return num_format_long_double(text, (long double)v);
+    while (text[n - 1] == '0')
+        n--;
+    return n - (text[n - 1] == '.');
 }
 
 static void reply_coordinate(struct writer *w, double v)
@@ -50,7 +83,7 @@ static void reply_coordinate(struct writer *w, double v)
     size_t n = 0;
     if (w->resp > 2)
         text[n++] = ',';
-    n += num_format_long_double(text + n, (long double)v);
+    n += format_coordinate(text + n, v);
     if (w->resp > 2) {
         memcpy(text + n, "\r\n", 2);
         writer_append(w, bytes_of(text, n + 2));

@@ -2,11 +2,11 @@
  * within a circle, a box or a polygon.
  *
  * The area is covered by a few ranges of scores; what lies in them is looked at one by one. */
-#include <stdlib.h>
-
+#include "common/alloc.h"
 #include "common/arena.h"
 #include "common/buf.h"
 #include "common/num.h"
+#include "common/sort.h"
 #include "server/commands/data/geo.h"
 
 enum form {                     /* of the command */
@@ -267,6 +267,7 @@ static void search(const struct entry *e, const struct geo_args *a, struct hits 
 {
     struct geo_range ranges[GEO_RANGES_MAX];
     unsigned n = geo_cover(&a->shape, ranges);
+    const struct geo_sieve sieve = geo_sieve_of(&a->shape);
     for (unsigned i = 0; i < n; i++) {
         struct zset_score_range range = { (double)ranges[i].from, (double)ranges[i].to, false,
                                           true };
@@ -281,8 +282,10 @@ static void search(const struct entry *e, const struct geo_args *a, struct hits 
             char scratch[ELEMENT_SCRATCH];
             if (a->any && hits_n(h) == (uint64_t)a->count)
                 return;
-            if (!zset_walk_next(&w, &member, &hit.score) ||
-                !geo_within(&a->shape, geo_of_score(hit.score), &hit.distance))
+            if (!zset_walk_next(&w, &member, &hit.score))
+                break;
+            struct geo_point point = geo_of_score(hit.score);
+            if (geo_sieve_rejects(&sieve, point) || !geo_within(&a->shape, point, &hit.distance))
                 continue;
             struct bytes text = element_text(&member, scratch);
             hit.at = h->texts.n;
@@ -293,15 +296,23 @@ static void search(const struct entry *e, const struct geo_args *a, struct hits 
     }
 }
 
-static int by_distance(const void *pa, const void *pb)
+/* Keeps the first `wanted` hits by distance. Hits at the same distance stay in the order in which they were found. */
+static void sort_hits(struct hits *h, bool descending, size_t wanted)
 {
-    const struct hit *a = pa, *b = pb;
-    return (a->distance > b->distance) - (a->distance < b->distance);
-}
-
-static int by_distance_down(const void *pa, const void *pb)
-{
-    return by_distance(pb, pa);
+    size_t n = hits_n(h);
+    struct sort_keyed *keyed = mem_alloc(2 * n * sizeof(*keyed));
+    for (size_t i = 0; i < n; i++) {
+        uint64_t key = sort_key_double(hit_at(h, i)->distance);
+        keyed[i] = (struct sort_keyed){ descending ? ~key : key, hit_at(h, i) };
+    }
+    const struct sort_keyed *sorted = sort_keyed(keyed, n, NULL, NULL);
+    struct buf items = BUF_INIT(BUF_UNLIMITED);
+    buf_reserve(&items, wanted * sizeof(struct hit));
+    for (size_t i = 0; i < wanted; i++)
+        buf_append(&items, bytes_of(sorted[i].item, sizeof(struct hit)));
+    mem_free(keyed);
+    buf_done(&h->items);
+    h->items = items;
 }
 
 /* ---- results ---- */
@@ -372,11 +383,10 @@ static void run(struct call *c, unsigned form)
     if (e)
         search(e, &a, &h);
     size_t n = hits_n(&h);
-    if (n && a.order != UNSORTED)
-        qsort(h.items.p, n, sizeof(struct hit),
-              a.order == ASCENDING ? by_distance : by_distance_down);
     if (a.count && (uint64_t)a.count < n)
         n = (size_t)a.count;
+    if (n && a.order != UNSORTED)
+        sort_hits(&h, a.order == DESCENDING, n);
     if (a.store_at)
         store_hits(c, &a, &h, n, form & FORM_SEARCH ? "geosearchstore" : "georadiusstore");
     else

@@ -1,8 +1,12 @@
 /* Geo, HyperLogLog and SORT: events and effects as others must hear them; replies at their edges.
  */
 #include <criterion/criterion.h>
+#include <math.h>
+#include <stdio.h>
 
+#include "common/num.h"
 #include "harness.h"
+#include "server/commands/data/geo.h"
 
 extern const struct command geo_commands[], geo_search_commands[], hll_commands[], sort_commands[];
 extern const struct command string_commands[], list_commands[], zset_range_commands[],
@@ -171,4 +175,29 @@ Test(geo, within_a_polygon)
         { "GEOSEARCH g " SICILY " BYRADIUS 1 km", "-ERR syntax error", "", "" },
     };
     HARNESS_STEPS(&h, steps);
+}
+
+Test(geo, distances_and_coordinates_are_printed_like_printf)
+{
+    struct prng r;
+    prng_init(&r, 4);
+    for (int i = 0; i < 20000; i++) {
+        /* Short mantissas include the ties between two roundings. */
+        int bits = 1 + (int)prng_below(&r, 53);
+        double v = ldexp((double)(prng_u64(&r) >> (64 - bits)), 7 - bits - (int)prng_below(&r, i % 9 ? 12 : 90));
+        char number[64], other[64], expected[256];
+        struct writer_buf out;
+        writer_buf_init(&out, 2);
+        reply_geo_distance(&out.w, v * 1024);
+        reply_geo_point(&out.w, (struct geo_point){ -v, v });
+        int n = snprintf(number, sizeof(number), "%.4f", v * 1024);
+        int at = snprintf(expected, sizeof(expected), "$%d\r\n%s\r\n*2\r\n", n, number);
+        n = (int)num_format_long_double(number, (long double)-v);
+        int m = (int)num_format_long_double(other, (long double)v);
+        (void)snprintf(expected + at, sizeof(expected) - (size_t)at, "$%d\r\n%.*s\r\n$%d\r\n%.*s\r\n", n, n, number, m, m,
+                       other);
+        if (!bytes_eq(writer_buf_bytes(&out), bytes_of_str(expected)))
+            cr_assert_fail("%a", v);
+        writer_buf_done(&out);
+    }
 }

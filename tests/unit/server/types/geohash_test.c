@@ -162,3 +162,35 @@ Test(geohash, multiplication_and_subtraction_are_not_fused)
     volatile double a = 0.1, b = 0.7, product = a * b;
     cr_expect_eq(multiply_and_subtract(a, b, product), 0.0);
 }
+
+static double around(struct prng *r, double center, double reach, double max)
+{
+    return fmax(-max, fmin(max, center + reach * ((double)prng_below(r, 2000001) / 1e6 - 1)));
+}
+
+/* Each shape is made just large enough for the point, which is the hardest case. */
+Test(geohash, the_sieve_rejects_no_point_of_the_shape)
+{
+    struct prng r;
+    prng_init(&r, 21);
+    int rejected = 0;
+    for (int i = 0; i < 50000; i++) {
+        double reach = 400.0 / (double)((uint64_t)1 << prng_below(&r, 32)), distance;
+        struct geo_point c = { around(&r, 0, 190, GEO_LONGITUDE_MAX), around(&r, 0, 90, GEO_LATITUDE_MAX) };
+        struct geo_point p = { around(&r, i % 7 ? c.longitude : -c.longitude, reach, GEO_LONGITUDE_MAX),
+                               around(&r, c.latitude, reach, GEO_LATITUDE_MAX) };
+        struct geo_shape s = { .center = c,
+                               .box = i % 2,
+                               .radius = geo_distance(c, p),
+                               .width = 2 * geo_distance(p, (struct geo_point){ c.longitude, p.latitude }),
+                               .height = 2 * geo_distance(c, (struct geo_point){ c.longitude, p.latitude }) };
+        struct geo_sieve sieve = geo_sieve_of(&s);
+        if (!geo_within(&s, p, &distance) || geo_sieve_rejects(&sieve, p))
+            cr_assert_fail("case %d", i);
+        s.radius /= 2;
+        s.width /= 2;
+        sieve = geo_sieve_of(&s);
+        rejected += geo_sieve_rejects(&sieve, p);
+    }
+    cr_expect_gt(rejected, 30000);
+}
