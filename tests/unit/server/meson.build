@@ -33,6 +33,7 @@ server_tests = [
   ['drivers/cluster_clients', ['node_harness.c'], [server_dep, thread_dep]],
   ['drivers/bus', ['node_harness.c'], [server_dep, thread_dep]],
   ['listeners', ['node_harness.c'], [server_dep, thread_dep]],
+  ['scaling', ['node_harness.c'], [server_dep, thread_dep]],
   ['scrape', ['node_harness.c'], [server_dep, thread_dep]],
   ['request/no_memory', ['node_harness.c'], [server_dep, thread_dep]],
   ['clients/monitor', ['node_harness.c'], [server_dep, thread_dep]],

@@ -1,0 +1,229 @@
+/* Commands whose cost must not grow faster than their input. The tests count steps (common/work.h), not time. */
+#include <criterion/criterion.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "common/work.h"
+#include "server/clients/blocked.h"
+#include "tests/unit/server/node_harness.h"
+
+enum { WORKERS = 60, PATTERNS = 1000 };
+
+static struct node_harness h;
+static struct peer *writer, *reader, *workers[WORKERS];
+
+static void setup(void)
+{
+    node_start(&h, NULL);
+    writer = node_dial(&h);
+    reader = node_dial(&h);
+}
+
+static void teardown(void)
+{
+    for (int i = 0; i < WORKERS && workers[i]; i++)
+        peer_hang_up(workers[i]);
+    peer_hang_up(writer);
+    peer_hang_up(reader);
+    node_stop(&h);
+}
+
+TestSuite(scaling, .init = setup, .fini = teardown, .timeout = 100);
+
+struct counters {
+    uint64_t steps, blocked;
+};
+
+static void read_counters(struct call *c, void *ctx)
+{
+    *(struct counters *)ctx = (struct counters){ work_steps, blocked_clients(node_blocked(c->node)) };
+}
+
+static struct counters counters(void)
+{
+    struct counters now;
+    node_probe(&h, read_counters, &now);
+    return now;
+}
+
+/* Runs a command that must succeed. */
+__attribute__((format(printf, 2, 3))) static const char *run(struct peer *p, const char *format, ...)
+{
+    char line[256];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof(line), format, args);
+    va_end(args);
+    const char *reply = ask(p, line);
+    cr_assert_neq(reply[0], '-', "%s: %s", line, reply);
+    return reply;
+}
+
+/* Returns `head` followed by `count` copies of `each`, in which # stands for a number from `from` on. The result is
+ * valid until the next call. */
+static const char *repeated(const char *head, const char *each, int from, int count)
+{
+    static struct buf line = BUF_INIT(BUF_UNLIMITED);
+    buf_clear(&line);
+    buf_printf(&line, "%s ", head);
+    for (int i = from; i < from + count; i++) {
+        for (const char *p = each; *p; p++) {
+            if (*p == '#')
+                buf_printf(&line, "%d", i);
+            else
+                buf_append_char(&line, *p);
+        }
+        buf_append_char(&line, ' ');
+    }
+    return buf_cstr(&line);
+}
+
+static void expect_steps(struct peer *p, const char *line, const char *reply, uint64_t most)
+{
+    uint64_t before = counters().steps;
+    cr_expect_str_eq(ask(p, line), reply);
+    uint64_t steps = counters().steps - before;
+    cr_expect(steps > 0 && steps <= most, "%.40s: %lu steps, at most %lu expected", line, steps, most);
+}
+
+static void block(struct peer *p, const char *line)
+{
+    uint64_t before = counters().blocked;
+    peer_send(p, line);
+    while (counters().blocked == before)
+        nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
+}
+
+Test(scaling, zdiff_is_linear_in_its_sources)
+{
+    cr_assert_str_eq(ask(writer, repeated("ZADD all", "# #", 0, 1000)), ":1000");
+    for (int i = 0; i < 200; i++)
+        run(writer, "%s s%d %s %d", i % 2 ? "SADD" : "ZADD", i, i % 2 ? "" : "1", i);
+    cr_assert_str_eq(ask(writer, repeated("ZADD most", "1 #", 202, 797)), ":797");
+    expect_steps(writer, repeated("ZDIFFSTORE out 201 all", "s#", 0, 200), ":800", 2400);
+    expect_steps(writer, repeated("ZDIFF 203 all missing most", "s#", 0, 200), "['200' '201' '999']", 2400);
+}
+
+Test(scaling, sunion_is_linear_in_its_sources)
+{
+    for (int i = 0; i < 200; i++)
+        run(writer, "SADD s%d %d %d %s", i, i, i + 1, i % 2 ? "text" : "0");
+    expect_steps(writer, repeated("SUNIONCARD 200", "s#", 0, 200), ":202", 1200);
+}
+
+Test(scaling, pfmerge_of_sparse_values_takes_one_pass)
+{
+    cr_assert_str_eq(ask(writer, repeated("PFADD a", "a#", 0, 700)), ":1");
+    cr_assert_str_eq(ask(writer, repeated("PFADD b", "b#", 0, 700)), ":1");
+    expect_steps(writer, "PFMERGE new a b", "OK", 10000);
+    expect_steps(writer, "PFMERGE a b", "OK", 10000);
+    cr_expect_str_eq(run(writer, "PFDEBUG ENCODING new"), "sparse");
+}
+
+Test(scaling, xadd_skips_idle_workers_and_serves_them_in_order)
+{
+    char text[100];
+    run(writer, "XGROUP CREATE jobs g0 $ MKSTREAM");
+    run(writer, "XGROUP CREATE jobs g1 $");
+    run(writer, "XGROUP CREATE other g0 $ MKSTREAM");
+    run(writer, "XGROUP CREATE other g1 $");
+    for (int i = 0; i < WORKERS; i++) {
+        (void)snprintf(text, sizeof(text), "XREADGROUP GROUP g%d w%d BLOCK 0 STREAMS %s", i % 2, i,
+                       i % 3 ? "jobs >" : "other jobs > >");
+        block(workers[i] = node_dial(&h), text);
+    }
+    block(reader, "XREAD BLOCK 0 STREAMS jobs 2-0");
+    for (int i = 0; i < WORKERS / 2; i++) {
+        char id[16];
+        (void)snprintf(id, sizeof(id), "'%d-0'", i + 1);
+        (void)snprintf(text, sizeof(text), "XADD jobs %d-0 f v", i + 1);
+        expect_steps(writer, text, id, 12);
+        (void)snprintf(text, sizeof(text), "[['jobs' [[%s ['f' 'v']]]]]", id);
+        cr_assert_str_eq(peer_hear(workers[2 * i]), text);
+        cr_assert_str_eq(peer_hear(workers[2 * i + 1]), text);
+    }
+    cr_expect_str_eq(peer_hear(reader), "[['jobs' [['3-0' ['f' 'v']]]]]");
+}
+
+Test(scaling, all_workers_of_a_group_learn_that_it_is_gone)
+{
+    run(writer, "XGROUP CREATE jobs g $ MKSTREAM");
+    for (int i = 0; i < 5; i++)
+        block(workers[i] = node_dial(&h), "XREADGROUP GROUP g w BLOCK 0 STREAMS jobs >");
+    run(writer, "XADD jobs 1-0 f v");
+    run(writer, "XGROUP DESTROY jobs g");
+    for (int i = 1; i < 5; i++)
+        cr_expect_eq(strncmp(peer_hear(workers[i]), "-NOGROUP", strlen("-NOGROUP")), 0);
+}
+
+Test(scaling, a_push_skips_idle_workers_while_a_stream_reader_waits)
+{
+    run(writer, "XGROUP CREATE events g $ MKSTREAM");
+    block(reader, "XREADGROUP GROUP g w BLOCK 0 STREAMS events >");
+    for (int i = 0; i < WORKERS; i++)
+        block(workers[i] = node_dial(&h), "BRPOP jobs 0");
+    expect_steps(writer, "LPUSH jobs j", ":1", 3);
+    cr_expect_str_eq(peer_hear(workers[0]), "['jobs' 'j']");
+}
+
+static void subscribe_to_many(const char *pattern)
+{
+    peer_send(reader, repeated("PSUBSCRIBE", pattern, 0, PATTERNS));
+    for (int i = 0; i < PATTERNS; i++)
+        cr_assert_eq(peer_hear(reader)[0], '[');
+}
+
+Test(scaling, publish_tries_only_candidate_patterns_and_delivers_oldest_first)
+{
+    run(reader, "PSUBSCRIBE room:1?:in");
+    subscribe_to_many("room:#:*");
+    subscribe_to_many("*:to:#");
+    run(reader, "PSUBSCRIBE *");
+    expect_steps(writer, "PUBLISH room:17:in m", ":3", 20);
+    cr_expect_str_eq(peer_hear(reader), "['pmessage' 'room:1?:in' 'room:17:in' 'm']");
+    cr_expect_str_eq(peer_hear(reader), "['pmessage' 'room:17:*' 'room:17:in' 'm']");
+    cr_expect_str_eq(peer_hear(reader), "['pmessage' '*' 'room:17:in' 'm']");
+    expect_steps(writer, "PUBLISH mail:to:512 m", ":2", 20);
+}
+
+Test(scaling, keyspace_notifications_try_only_candidate_patterns)
+{
+    run(writer, "CONFIG SET notify-keyspace-events K$");
+    subscribe_to_many("__keyspace@*__:k#");
+    expect_steps(writer, "SET k7 v", "OK", 10);
+    cr_expect_str_eq(peer_hear(reader), "['pmessage' '__keyspace@*__:k7' '__keyspace@0__:k7' 'set']");
+}
+
+Test(scaling, acl_checks_try_only_candidate_patterns)
+{
+    expect_steps(writer, repeated("ACL SETUSER app on nopass +@all %R~t7:*", "%W~t#:* &c#:*", 0, PATTERNS), "OK", 100);
+    run(reader, "AUTH app any");
+    expect_steps(reader, "SET t999:k v", "OK", 10);
+    expect_steps(reader, "GET t7:k", "nil", 10);
+    expect_steps(reader, "GET t999:k", "-NOPERM No permissions to access a key", 10);
+    expect_steps(reader, "PUBLISH c999:x m", ":0", 10);
+    expect_steps(reader, "PUBLISH c1000:x m", "-NOPERM No permissions to access a channel", 10);
+}
+
+Test(scaling, invalidation_visits_only_the_prefixes_that_changed)
+{
+    run(reader, "HELLO 3");
+    cr_assert_str_eq(ask(reader, repeated("CLIENT TRACKING on BCAST", "PREFIX p#:", 0, 300)), "OK");
+    expect_steps(writer, "SET p7:k v", "OK", 4);
+    cr_expect_str_eq(peer_hear(reader), ">['invalidate' ['p7:k']]");
+}
+
+Test(scaling, removing_many_list_chunks_moves_the_others_once)
+{
+    run(writer, "CONFIG SET list-max-listpack-size 1");
+    cr_assert_str_eq(ask(writer, repeated("RPUSH l", "# x", 0, 1000)), ":2000");
+    run(writer, "RPUSH l last");
+    run(writer, "COPY l m");
+    expect_steps(writer, "LREM l -900 x", ":900", 4000);
+    cr_expect_str_eq(run(writer, "LRANGE l 198 201"), "['99' 'x' '100' '101']");
+    uint64_t before = counters().steps;
+    run(writer, "LTRIM m 500 1000");
+    cr_expect_leq(counters().steps - before, 2000);
+    cr_expect_str_eq(run(writer, "LRANGE m -2 -1"), "['x' '500']");
+}
