@@ -191,43 +191,55 @@ static inline bool is_before(const struct ztree_bound *b, double score, const vo
     return false;
 }
 
-/* How many of n ascending scores are below `score`, or (or_equal) not above it. Counts whole groups and then within one
- * group: unlike the steps of a binary search, these loads are independent and no branch depends on them. */
-static inline unsigned scores_before(const double *scores, unsigned n, double score, bool or_equal)
+/* How many of n ascending scores are below `score`, or (or_equal) not above it; n <= most. Counts whole groups and then
+ * within one group: unlike the steps of a binary search, these loads are independent. The last score stands in for
+ * those beyond n, so that no branch depends on the data. */
+static inline __attribute__((always_inline)) unsigned scores_before(const double *scores, unsigned n, unsigned most,
+                                                                    double score, bool or_equal)
 {
     enum { GROUP = 8 };
-    unsigned at = 0, more = 0;
-    for (unsigned i = GROUP - 1; i < n; i += GROUP)
-        at += GROUP * (unsigned)(or_equal ? scores[i] <= score : scores[i] < score);
-    unsigned end = at + GROUP - 1 < n ? at + GROUP - 1 : n;
-    for (unsigned i = at; i < end; i++)
-        more += or_equal ? scores[i] <= score : scores[i] < score;
-    return at + more;
+    unsigned groups = 0, more = 0;
+    if (n == 0)
+        return 0;
+#pragma GCC unroll 8
+    for (unsigned i = GROUP - 1; i < most; i += GROUP) {
+        double other = scores[i < n - 1 ? i : n - 1];
+        groups += or_equal ? other <= score : other < score;
+    }
+#pragma GCC unroll 8
+    for (unsigned k = 0; k < GROUP - 1; k++) {
+        unsigned i = groups * GROUP + k;
+        double other = scores[i < n - 1 ? i : n - 1];
+        more += or_equal ? other <= score : other < score;
+    }
+    more += groups * GROUP;
+    return more < n ? more : n;
 }
 
 /* Of n elements, the first *ret_low are before the bound. Returns how many more must be compared by name. */
-static inline unsigned narrow_by_score(const double *scores, unsigned n, const struct ztree_bound *b, unsigned *ret_low)
+static inline __attribute__((always_inline)) unsigned narrow_by_score(const double *scores, unsigned n, unsigned most,
+                                                                      const struct ztree_bound *b, unsigned *ret_low)
 {
     if (b->side == ZTREE_NAME_BELOW || b->side == ZTREE_NAME_UP_TO) {
         *ret_low = 0;
         return n;
     }
     if (b->side == ZTREE_SCORE_UP_TO) {
-        *ret_low = scores_before(scores, n, b->score, true);
+        *ret_low = scores_before(scores, n, most, b->score, true);
         return 0;
     }
-    unsigned low = *ret_low = scores_before(scores, n, b->score, false);
+    unsigned low = *ret_low = scores_before(scores, n, most, b->score, false);
     if (b->side == ZTREE_SCORE_BELOW || low == n || scores[low] != b->score)
         return 0;
     if (low + 1 == n || scores[low + 1] != b->score)
         return 1;
-    return scores_before(scores + low, n - low, b->score, true);
+    return scores_before(scores + low, n - low, most, b->score, true);
 }
 
 /* The last child whose least element is before the bound, else the first: the place is in there. */
 static inline unsigned inner_search(const struct zinner *x, const struct ztree_bound *b)
 {
-    unsigned low, n = narrow_by_score(x->score + 1, x->n - 1u, b, &low); /* among 1 .. n - 1, how many are before */
+    unsigned low, n = narrow_by_score(x->score + 1, x->n - 1u, ZINNER_MAX, b, &low); /* among 1 .. n - 1 */
     while (n > 0) {
         unsigned half = (n + 1) / 2, i = low + half;
         if (is_before(b, x->score[i], x->item[i])) {
@@ -242,7 +254,7 @@ static inline unsigned inner_search(const struct zinner *x, const struct ztree_b
 
 static inline unsigned leaf_search(const struct zleaf *l, const struct ztree_bound *b)
 {
-    unsigned low, n = narrow_by_score(l->score, l->n, b, &low);
+    unsigned low, n = narrow_by_score(l->score, l->n, ZLEAF_MAX, b, &low);
     while (n > 0) {
         unsigned half = n / 2, i = low + half;
         if (is_before(b, l->score[i], zleaf_item(l, i))) {
