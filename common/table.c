@@ -305,8 +305,9 @@ static void fetch_items(const struct table_bucket *b)
     }
 }
 
-/* Splits a segment by the next bit of the hash, which is the top bit of the fragments. */
-static void segment_split(struct table *t, const struct table_kind *kind, uint64_t hash)
+/* Splits a segment by the next bit of the hash, which is the top bit of the fragments. Each half gets room
+ * for `least` items at least. */
+static void segment_split(struct table *t, const struct table_kind *kind, uint64_t hash, uint32_t least)
 {
     enum { FETCH_AHEAD = 4 };
     struct table_place from = table_place(t, hash);
@@ -328,7 +329,7 @@ static void segment_split(struct table *t, const struct table_kind *kind, uint64
     uint8_t used[2][BUCKETS_MAX];
     uint64_t first = segment_first_hash(hash, from.depth), half = 1ull << (63 - from.depth);
     for (unsigned side = 0; side < 2; side++) {
-        uint32_t n = step_for(t, counts[side]);
+        uint32_t n = step_for(t, counts[side] > least ? counts[side] : least);
         s[side] = segment_new(t, segment_has_times(old), n, from.depth + 1, first + side * half,
                               &to[side]);
         s[side]->count = counts[side];
@@ -376,7 +377,7 @@ static bool table_grow(struct table *t, const struct table_kind *kind, uint64_t 
     }
     bool loaded = s->count * 2 >= p.n * TABLE_SLOTS;
     if (loaded && p.depth < DEPTH_MAX && t->count >> p.depth >= SPLIT_MEAN_MIN) {
-        segment_split(t, kind, hash);
+        segment_split(t, kind, hash, 0);
         return true;
     }
     if (s->count < step_max(p.n))
@@ -387,7 +388,7 @@ static bool table_grow(struct table *t, const struct table_kind *kind, uint64_t 
     }
     if (p.depth == DEPTH_MAX)
         PANIC("%u items of a table share %u bits of their hashes", s->count, DEPTH_MAX);
-    segment_split(t, kind, hash);
+    segment_split(t, kind, hash, 0);
     return true;
 }
 
@@ -628,9 +629,10 @@ void table_tidy(struct table *t, uint64_t *pos, unsigned segments)
     }
 }
 
+enum { PER_SEGMENT = BUCKETS_FULL * TABLE_SLOTS * 13 / 16 }; /* items in a presized segment */
+
 void table_reserve(struct table *t, uint64_t items)
 {
-    enum { PER_SEGMENT = BUCKETS_FULL * TABLE_SLOTS * 13 / 16 };
     if (!table_is_void(t))
         return;
     unsigned depth = 0;
@@ -648,6 +650,25 @@ void table_reserve(struct table *t, uint64_t items)
         dir_set(t, hash, p, s);
     }
     t->deepest = size;
+}
+
+void table_expect(struct table *t, const struct table_kind *kind, uint64_t more)
+{
+    if (more < t->count / 2 || table_is_void(t))
+        return;
+    for (uint64_t hash = 0, items = t->count + more;;) {
+        struct table_place p = table_place(t, hash);
+        uint64_t share = items >> p.depth;
+        if (share > PER_SEGMENT && p.depth < DEPTH_MAX) {
+            segment_split(t, kind, hash, share / 2 <= PER_SEGMENT ? (uint32_t)share / 2 : 0);
+            continue;
+        }
+        if (step_for(t, share) > p.n)
+            segment_resize(t, hash, step_for(t, share));
+        hash = segment_next_hash(hash, p.depth);
+        if (hash == 0)
+            return;
+    }
 }
 
 /* ---- figures ---- */

@@ -97,6 +97,9 @@ struct table_at table_locate(const struct table *, uint64_t hash, const void *it
 bool table_try_locate(const struct table *, uint64_t hash, const void *item,
                       struct table_at *ret_at);
 void table_reserve(struct table *, uint64_t items); /* presizes an empty table; else does nothing */
+/* Grows a table that has items once, for `more` that are about to be inserted. It does nothing unless they are at least
+ * half as many as the table has, so that its cost is in proportion to theirs. */
+void table_expect(struct table *, const struct table_kind *, uint64_t more);
 /* Fills a table that was just made with copies of all items of another, none of them volatile. */
 void table_copy(struct table *to, const struct table *from, void *(*copy)(void *ctx, void *item),
                 void *ctx);

@@ -162,6 +162,12 @@ void zset_expect(struct value_ref *zset, uint64_t n, size_t member_max,
         become_table(zset, n);
 }
 
+void zset_reserve(struct value_ref zset, uint64_t more)
+{
+    if (zset.enc == ENC_SKIPLIST)
+        table_expect(&((struct zset *)zset.object)->members->table, &member_kind, more);
+}
+
 /* ---- members of a listpack ---- */
 
 static uint8_t *listpack_find(const void *lp, struct bytes member)

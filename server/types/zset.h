@@ -34,6 +34,9 @@ static inline void zset_free(struct value_ref zset)
  * (so does Redis, and it shows). */
 void zset_expect(struct value_ref *, uint64_t n, size_t member_max, const struct types_limits *);
 
+/* Makes room for members that are likely to be new. The encoding does not change. */
+void zset_reserve(struct value_ref, uint64_t more);
+
 static inline uint64_t zset_count(struct value_ref zset)
 {
     return zset_value_ops.elements(zset.object, zset.enc);

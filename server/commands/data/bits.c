@@ -1,9 +1,9 @@
 /* Bit counting, searching and combining (see bits.h).
  *
  * Counting uses the instruction of the processor for it: for 64 bytes at a time where there is one, else popcnt, four
- * words at a time so that its latency is hidden. Searching skips 128 bytes at a time; combining reads up to eight sources
- * side by side and keeps the result in registers, by pieces that stay in the first-level cache. It is compiled for
- * vectors of 16, 32 (AVX2) and 64 bytes (AVX-512). */
+ * words at a time so that its latency is hidden. Searching skips 128 bytes at a time; combining reads up to eight
+ * sources side by side and keeps the result in registers, by pieces that stay in the first-level cache. It is compiled
+ * for vectors of 16, 32 (AVX2) and 64 bytes (AVX-512). */
 #include "server/commands/data/bits.h"
 
 #if defined(__x86_64__)

@@ -124,8 +124,11 @@ struct add_result {
 static struct add_result add_members(struct call *c, struct value_ref *zset,
                                      const struct add_args *a, const double *scores)
 {
+    enum { SAMPLE = 32 };
     struct add_result r = { 0 };
     for (int i = 0; i < a->pairs; i++) {
+        if (i == SAMPLE && r.added == SAMPLE) /* the rest is probably new too */
+            zset_reserve(*zset, (uint64_t)(a->pairs - i));
         switch (
             zset_add(zset, scores[i], c->argv[a->at + 2 * i + 1], a->flags, c->limits, &r.score)) {
         case ZSET_ADDED:

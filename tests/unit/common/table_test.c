@@ -395,6 +395,25 @@ Test(table, a_reserved_table_takes_its_items_without_growing_much)
     model_done(&m);
 }
 
+Test(table, a_table_that_expects_more_items_grows_once)
+{
+    for (uint64_t present = 1; present < 10000; present *= 7) {
+        struct model m;
+        model_init(&m, &good, 12000, present);
+        for (uint64_t id = 0; id < present; id++)
+            model_add(&m, id, id % 3 ? TABLE_NOT_DUE : 5);
+        table_expect(&m.t, &good, m.ids - present);
+        check_model(&m);
+        uint64_t slots = table_slots(&m.t);
+        for (uint64_t id = present; id < m.ids; id++)
+            model_add(&m, id, TABLE_NOT_DUE);
+        check_model(&m);
+        cr_assert_leq(table_slots(&m.t), slots * 11 / 10);
+        cr_assert_leq(slots, m.ids * 3 / 2);
+        model_done(&m);
+    }
+}
+
 Test(table, swapping_two_tables_swaps_their_contents)
 {
     struct model a, b;

@@ -194,8 +194,8 @@ Test(geo, distances_and_coordinates_are_printed_like_printf)
         int at = snprintf(expected, sizeof(expected), "$%d\r\n%s\r\n*2\r\n", n, number);
         n = (int)num_format_long_double(number, (long double)-v);
         int m = (int)num_format_long_double(other, (long double)v);
-        (void)snprintf(expected + at, sizeof(expected) - (size_t)at, "$%d\r\n%.*s\r\n$%d\r\n%.*s\r\n", n, n, number, m, m,
-                       other);
+        (void)snprintf(expected + at, sizeof(expected) - (size_t)at, "$%d\r\n%.*s\r\n$%d\r\n%.*s\r\n", n, n, number,
+                       m, m, other);
         if (!bytes_eq(writer_buf_bytes(&out), bytes_of_str(expected)))
             cr_assert_fail("%a", v);
         writer_buf_done(&out);
