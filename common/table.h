@@ -310,14 +310,7 @@ static inline __attribute__((always_inline)) void table_fetch(const void *p)
     __asm__ volatile("" : : "r"(p));
 }
 
-/* For batches: first the directory's word, then the bucket's line, last the lines of the item; each step needs the one
- * before to have arrived. */
-static inline __attribute__((always_inline)) void table_prefetch_place(const struct table *t,
-                                                                       uint64_t hash)
-{
-    table_fetch(&t->dir[hash >> 1 >> t->shift]);
-}
-
+/* For batches: first the bucket's line, then the lines of the item. The second step needs the first to have arrived. */
 static inline __attribute__((always_inline)) void table_prefetch_bucket(struct table_place p, uint64_t hash)
 {
     table_fetch(&p.buckets[table_home(table_fragment(hash, p.depth), p.n)]);
@@ -339,13 +332,4 @@ static inline __attribute__((always_inline)) void table_prefetch_item(struct tab
         table_fetch(item);
         table_fetch(item + 64); /* most items straddle two lines */
     }
-}
-
-/* What was fetched last: the item that is likely the one with this hash, or NULL. */
-static inline __attribute__((always_inline)) void *table_guess(struct table_place p, uint64_t hash)
-{
-    uint32_t fragment = table_fragment(hash, p.depth);
-    const struct table_bucket *b = &p.buckets[table_home(fragment, p.n)];
-    unsigned mask = table_match(b, fragment);
-    return mask ? table_slot_item(b, (unsigned)__builtin_ctz(mask)) : NULL;
 }

@@ -15,6 +15,7 @@
 #include "common/assert.h"
 #include "common/buf.h"
 #include "common/num.h"
+#include "common/resp/parse_short.h"
 #include "common/text.h"
 
 /* Where arguments go while a frame is parsed: the arena's argv, or the parser's spans after a cut. */
@@ -35,6 +36,10 @@ static enum resp_status fail(struct resp_parser *ps, const char *text)
  * input too, though its value is not looked at. */
 static inline int64_t find_line_end(struct bytes in, size_t pos)
 {
+    enum { NEAR = 8 }; /* most lines are so short that calling memchr costs more than looking */
+    for (size_t at = pos; at < pos + NEAR && at + 1 < in.n; at++)
+        if (in.p[at] == '\r')
+            return (int64_t)at;
     const char *cr = pos < in.n ? memchr(in.p + pos, '\r', in.n - pos) : NULL;
     if (!cr || (size_t)(cr - in.p) + 1 >= in.n)
         return -1;
@@ -308,51 +313,18 @@ static enum resp_status parse_inline(struct resp_parser *ps, struct bytes in, st
     return argc ? RESP_COMMAND : RESP_EMPTY;
 }
 
-/* "$<n>\r\n<n bytes>\r\n" with n of up to SHORT_DIGITS digits. Returns what is behind it, or NULL: not such a bulk, or
- * not all of it is here. */
-static inline const char *short_bulk(const char *p, const char *end, struct bytes *ret_bulk)
-{
-    enum { SHORT_DIGITS = 4, BULK_MIN = sizeof("$0\r\n\r\n") - 1 };
-    STATIC_ASSERT(SHORT_DIGITS + 2 <= BULK_MIN, "the digits and their CR may be read before the length is known");
-    STATIC_ASSERT(9999 <= RESP_PREAUTH_BULK, "allowed to everybody");
-    if (end - p < BULK_MIN || p[0] != '$')
-        return NULL;
-    unsigned n = (unsigned char)p[1] - '0';
-    if (n > 9)
-        return NULL;
-    p += 2;
-    for (int digits = 1; *p != '\r'; digits++, p++) {
-        unsigned digit = (unsigned char)*p - '0';
-        if (digit > 9 || n == 0 || digits == SHORT_DIGITS)
-            return NULL;
-        n = n * 10 + digit;
-    }
-    p += 2;
-    if (end - p < (ptrdiff_t)n + 2)
-        return NULL;
-    *ret_bulk = bytes_of(p, n);
-    return p + n + 2;
-}
-
-/* The short cut: up to nine short bulks, all in the input. False: the long way. */
+/* False: the frame takes the general path. */
 static inline bool parse_short(struct bytes in, const struct resp_limits *limits, struct arena *a,
                                struct resp_command *ret)
 {
-    STATIC_ASSERT(9 <= RESP_PREAUTH_ARGS, "allowed to everybody");
-    if (in.n < sizeof("*1\r\n") - 1 || in.p[0] != '*' || in.p[2] != '\r' || limits->bulk_max < 9999)
-        return false;
-    unsigned n = (unsigned char)in.p[1] - '0';
-    if (n - 1 > 8)
+    unsigned n = resp_short_count(in.p, in.p + in.n);
+    if (n == 0 || limits->bulk_max < RESP_SHORT_BULK)
         return false;
     struct bytes *argv = arena_alloc(a, n * sizeof(*argv));
-    const char *p = in.p + 4;
-    for (unsigned i = 0; i < n; i++) {
-        p = short_bulk(p, in.p + in.n, &argv[i]);
-        if (!p)
-            return false;
-    }
-    *ret = (struct resp_command){ argv, NULL, (int)n, (size_t)(p - in.p) };
-    return true;
+    const char *end = resp_short_bulks(in.p + RESP_SHORT_HEADER, in.p + in.n, argv, n);
+    if (end)
+        *ret = (struct resp_command){ argv, NULL, (int)n, (size_t)(end - in.p) };
+    return end != NULL;
 }
 
 enum resp_status resp_parse(struct resp_parser *ps, struct bytes input, const struct resp_limits *limits,

@@ -348,15 +348,6 @@ uint64_t ks_hash(const struct db *db, struct bytes key)
     return __builtin_expect(db->slots != NULL, 0) ? key_slot_hash(key) : hash_bytes(key);
 }
 
-void ks_prefetch_place(const struct db *db, uint64_t hash)
-{
-    if (__builtin_expect(db->slots != NULL, 0)) {
-        table_fetch(&db->slots->heads[ks_hash_slot(hash)]);
-        return;
-    }
-    table_prefetch_place(&db->table, hash);
-}
-
 void ks_prefetch_bucket(const struct db *db, uint64_t hash)
 {
     struct table_place p = db_place(db, &hash);
@@ -367,20 +358,6 @@ void ks_prefetch_entry(const struct db *db, uint64_t hash)
 {
     struct table_place p = db_place(db, &hash);
     table_prefetch_item(p, hash);
-}
-
-void ks_prefetch_object(const struct db *db, uint64_t hash)
-{
-    struct table_place p = db_place(db, &hash);
-    const struct entry *e = table_guess(p, hash);
-    if (!e || head_type(e) == TYPE_STRING)
-        return;
-    const char *object = pointer_at(value_at(e));
-    table_fetch(object);
-    if (head_form(e) != ENC_LISTPACK && head_form(e) != ENC_INTSET)
-        return;
-    for (int i = 1; i < 4; i++) /* of a flat one; what lies further on the processor sees coming */
-        table_fetch(object + 64 * i);
 }
 
 /* ---- setting and deleting ---- */

@@ -9,6 +9,7 @@
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/log.h"
+#include "common/resp/parse_short.h"
 #include "server/clients/clients.h"
 #include "server/clients/multi.h"
 #include "server/request/dispatch.h"
@@ -131,6 +132,12 @@ static size_t placed_bytes(const struct client *c, const struct resp_command *cm
     return n;
 }
 
+static bool takes_short_path(const struct client *c, const struct resp_limits *limits)
+{
+    return (c->flags & (CLIENT_AUTHENTICATED | CLIENT_MASTER)) == CLIENT_AUTHENTICATED && c->parser.args_left == 0 &&
+           limits->bulk_max >= RESP_SHORT_BULK;
+}
+
 /* Gathers requests from `in` until it is used up or the client must wait. Returns the bytes used. */
 static size_t parse(struct client *c, struct bytes in)
 {
@@ -138,6 +145,11 @@ static size_t parse(struct client *c, struct bytes in)
     struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true };
     size_t pos = 0;
     while (pos < in.n) {
+        if (takes_short_path(c, &limits)) {
+            pos += dispatch_gather_short(d, c, bytes_of(in.p + pos, in.n - pos));
+            if (pos == in.n)
+                break;
+        }
         limits.authenticated = c->flags & CLIENT_AUTHENTICATED;
         struct resp_command cmd;
         enum resp_status st =

@@ -1,12 +1,14 @@
 /* From gathered requests to handlers (see dispatch.h; the files: dispatch_inner.h).
  *
- * dispatch_gather resolves the command and hashes its keys; dispatch_run walks the queue, fetching ahead what the keys
- * of requests further on lead to. A request that may not run yet (its client is blocked or paused) is moved to the
+ * dispatch_gather resolves the command and hashes its keys; dispatch_run walks the queue, prefetching the keys of each
+ * batch first. A request that may not run yet (its client is blocked or paused) is moved to the
  * client's stash and comes back by dispatch_gather when the client is released. */
 #include "server/request/dispatch.h"
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/hash.h"
+#include "common/resp/parse_short.h"
 #include "server/clients/blocked.h"
 #include "server/clients/clients.h"
 #include "server/request/dispatch_inner.h"
@@ -14,6 +16,7 @@
 #include "server/clients/guard.h"
 #include "server/base/kept.h"
 #include "server/base/latency.h"
+#include "server/clients/monitor.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
 #include "server/request/prefetch.h"
@@ -92,6 +95,68 @@ void dispatch_gather(struct dispatch *d, struct client *client, const struct res
         prefetch_hash_keys(&d->arena, r);
 }
 
+/* The beginning of the previous frame, up to its first argument. A pipeline usually repeats it. */
+struct frame_head {
+    struct command_entry *cmd;
+    const char *bytes;
+    ptrdiff_t n; /* PTRDIFF_MAX: it cannot be reused */
+    unsigned argc, name_at, name_n;
+    unsigned key_at; /* position in argv of the only key, or 0 */
+};
+
+static inline bool head_repeats(const struct frame_head *head, const char *p, const char *end)
+{
+    return end - p >= head->n && hash_read8(p) == hash_read8(head->bytes) &&
+           hash_read8(p + head->n - 8) == hash_read8(head->bytes + head->n - 8);
+}
+
+/* False if the frame is not short, or if its command is unknown or has subcommands. */
+static inline bool read_head(struct frame_head *head, const char *p, const char *end)
+{
+    enum { COMPARED_MAX = 18 }; /* two words, and the CRLF that the parser does not look at */
+    struct bytes name;
+    head->argc = resp_short_count(p, end);
+    if (!head->argc || !resp_short_bulk(p + RESP_SHORT_HEADER, end, &name))
+        return false;
+    head->cmd = command_resolve(&name, 1);
+    if (!head->cmd || head->cmd->subs_n)
+        return false;
+    const struct command_keys_at *keys = &head->cmd->row->keys;
+    head->bytes = p;
+    head->name_at = (unsigned)(name.p - p);
+    head->name_n = (unsigned)name.n;
+    head->n = head->name_at + name.n + 2 <= COMPARED_MAX ? head->name_at + (ptrdiff_t)name.n : PTRDIFF_MAX;
+    head->key_at = keys->first == keys->last && (unsigned)keys->first < head->argc ? (unsigned)keys->first : 0;
+    return true;
+}
+
+size_t dispatch_gather_short(struct dispatch *d, struct client *client, struct bytes in)
+{
+    struct frame_head head = { .n = PTRDIFF_MAX };
+    struct request *const first = &d->queue[d->n], *r = first;
+    const char *p = in.p, *end = in.p + in.n;
+    for (; r < &d->queue[QUEUE_MAX - 1] && (head_repeats(&head, p, end) || read_head(&head, p, end)); r++) {
+        struct bytes *argv = arena_alloc(&d->arena, head.argc * sizeof(*argv));
+        argv[0] = bytes_of(p + head.name_at, head.name_n);
+        if (end - argv[0].p < (ptrdiff_t)argv[0].n + 2)
+            break;
+        const char *next = resp_short_bulks(argv[0].p + argv[0].n + 2, end, argv + 1, head.argc - 1);
+        if (!next)
+            break;
+        *r = (struct request){ .client = client, .cmd = head.cmd, .argv = argv, .blobs = NULL, .argc = head.argc,
+                               .keys_n = head.key_at != 0, .name_at = (uint16_t)head.name_at, .hashes = NULL,
+                               .hash = 0, .bytes = (size_t)(next - p) };
+        if (head.key_at)
+            r->hash = ks_hash(client->db, argv[head.key_at]);
+        else
+            prefetch_hash_keys(&d->arena, r);
+        p = next;
+    }
+    d->n += (uint32_t)(r - first);
+    client->gathered += (uint32_t)(r - first);
+    return (size_t)(p - in.p);
+}
+
 bool dispatch_full(const struct dispatch *d)
 {
     return d->n == QUEUE_MAX;
@@ -119,24 +184,33 @@ static inline void call_request(struct dispatch *d, const struct request *r)
     dispatch_run_call(d, &c);
 }
 
-/* A request about a slot: what it did and took is counted there. */
-static void call_in_slot(struct dispatch *d, const struct request *r, unsigned slot)
+/* Around a request about a slot, whose statistics count what it did and took. Returns the size of the output. */
+static inline size_t begin_in_slot(struct dispatch *d, const struct client *client, unsigned slot)
 {
-    struct client *client = r->client;
-    size_t out_before = conn_out_bytes(client->conn);
     d->slot = (int)slot;
-    call_request(d, r);
+    return conn_out_bytes(client->conn);
+}
+
+static inline void end_in_slot(struct dispatch *d, const struct request *r, unsigned slot, size_t out_before)
+{
     d->slot = -1;
-    if (!client->conn)
+    if (!r->client->conn)
         return;
-    size_t out = conn_out_bytes(client->conn);
+    size_t out = conn_out_bytes(r->client->conn);
     size_t reply = out > out_before ? out - out_before : 0;
     ks_slot_count(d->ks, slot, dispatch_slot_use(r->cmd), d->ns, r->bytes, reply);
 }
 
+static void call_in_slot(struct dispatch *d, const struct request *r, unsigned slot)
+{
+    size_t out_before = begin_in_slot(d, r->client, slot);
+    call_request(d, r);
+    end_in_slot(d, r, slot, out_before);
+}
+
 /* In a cluster: the slot of a request of one key, if it is served without questions, which is so
  * for nearly all. */
-static int plain_slot(const struct dispatch *d, const struct request *r)
+static inline int plain_slot(const struct dispatch *d, const struct request *r)
 {
     const uint8_t *served = node_served(d->node);
     if (!served || r->keys_n != 1 || r->hashes || (r->cmd->row->flags & CMD_MOVABLE_KEYS))
@@ -319,7 +393,7 @@ static void run_request(struct dispatch *d, struct request *r)
 }
 
 /* Takes the next request off the queue and decides: run it, keep it for later, or drop it. */
-static void step(struct dispatch *d, struct request *r)
+static __attribute__((noinline)) void step(struct dispatch *d, struct request *r)
 {
     struct client *client = r->client;
     client->gathered--;
@@ -359,6 +433,71 @@ static void step(struct dispatch *d, struct request *r)
     run_request(d, r);
 }
 
+/* ---- a series of data commands from one client ---- */
+
+/* A command that only works on keys. It cannot pause clients, guard keys or change the configuration. */
+static inline bool is_data_command(const struct request *r)
+{
+    const unsigned other = CMD_ADMIN | CMD_BLOCKING | CMD_MOVABLE_KEYS | CMD_SCRIPT | CMD_NOSCRIPT;
+    return r->keys_n && !r->blobs && !(r->cmd->row->flags & other);
+}
+
+/* Whether `step` and the end of a request have nothing to do but to run it. */
+static inline bool series_may_begin(const struct dispatch *d, const struct client *client)
+{
+    const unsigned harmless = CLIENT_UNIX | CLIENT_READONLY | CLIENT_NO_EVICT;
+    return (client->flags & ~harmless) == CLIENT_AUTHENTICATED && !client->tracking && d->pause == PAUSE_NONE &&
+           !guard_is_active(d->guard) && !monitors_any(d->monitors);
+}
+
+static inline bool fits_series(const struct dispatch *d, const struct request *r, int *ret_slot)
+{
+    *ret_slot = is_data_command(r) ? plain_slot(d, r) : -1;
+    return is_data_command(r) && gates_stand_open(d, r, *ret_slot);
+}
+
+/* Runs the requests from `first` on that need no special handling, and returns their number. The client is set up and
+ * checked once for all of them. Anything unusual that a command causes ends the series. */
+static inline unsigned run_series(struct dispatch *d, struct request *first, const struct request *end)
+{
+    enum { SERIES_MAX = 16 }; /* where client_request_ended checks the output limit */
+    struct client *client = first->client;
+    struct request *r = first;
+    int slot;
+    if (!fits_series(d, r, &slot) || !series_may_begin(d, client))
+        return 0;
+    begin_request(d, r);
+    const unsigned flags = client->flags;
+    const usec_t now = io_now_wall(d->io);
+    struct call c = dispatch_make_call(d, client, r->cmd, 0, NULL, NULL, 0, bytes_of(NULL, 0));
+    for (;;) {
+        client->gathered--;
+        client->last_cmd = r->cmd;
+        c.cmd = r->cmd;
+        c.argc = (int)r->argc;
+        c.argv = r->argv;
+        c.frame = dispatch_frame(r);
+        dispatch_know_key(d, r);
+        size_t out_before = slot >= 0 ? begin_in_slot(d, client, (unsigned)slot) : 0;
+        dispatch_run_plain_call(d, &c);
+        if (slot >= 0)
+            end_in_slot(d, r, (unsigned)slot, out_before);
+        bool usual = client->flags == flags && !client->pushes && !blocked_any_ready(d->node) && !c.redacted &&
+                     io_now_wall(d->io) == now && d->scratch.held <= ARENA_KEEP;
+        if (!usual || client->commands % SERIES_MAX == 0 || r + 1 == end || r[1].client != client ||
+            !fits_series(d, r + 1, &slot))
+            break;
+        r++;
+        client->running_bytes = r->bytes;
+        client->commands++;
+        c.w = client_writer(client);
+    }
+    if (__builtin_expect(blocked_any_ready(d->node), 0))
+        serve_others(d);
+    dispatch_end_request(d, r);
+    return (unsigned)(r - first) + 1;
+}
+
 static void reset_arenas(struct dispatch *d)
 {
     arena_reset(&d->arena);
@@ -375,13 +514,12 @@ void dispatch_run(struct dispatch *d)
     }
     d->running = true;
     d->ticks = d->clock_ticks = clock_ticks();
-    int n = (int)d->n;
-    for (int from = n > 1 ? -PREFETCH_DISTANCE : 0; from < n; from += PREFETCH_GROUP) {
-        if (n > 1)
-            prefetch_group(d->queue, n, from);
-        int to = from + PREFETCH_GROUP < n ? from + PREFETCH_GROUP : n;
-        for (int i = from < 0 ? 0 : from; i < to; i++) {
-            step(d, &d->queue[i]);
+    for (unsigned i = 0, n = d->n; i < n;) {
+        for (unsigned end = i + prefetch_batch(d->queue + i, n - i); i < end;) {
+            unsigned done = run_series(d, &d->queue[i], &d->queue[end]);
+            if (done == 0)
+                step(d, &d->queue[i]);
+            i += done ? done : 1;
             if (__builtin_expect(d->scratch.held > ARENA_KEEP, 0))
                 arena_reset(&d->scratch); /* else a pipeline of SORT would need the memory of all at once */
         }

@@ -17,6 +17,9 @@ void dispatch_free(struct dispatch *);
 struct arena *dispatch_arena(struct dispatch *); /* scratch of the turn: argv, keys, notes */
 
 void dispatch_gather(struct dispatch *, struct client *, const struct resp_command *take);
+/* Parses and gathers the short requests at the beginning of `in` (common/resp/parse_short.h), for an authenticated
+ * client that is not a replication link. It leaves one place in the queue free. Returns the bytes used. */
+size_t dispatch_gather_short(struct dispatch *, struct client *, struct bytes in);
 bool dispatch_full(const struct dispatch *);  /* time to dispatch_run */
 bool dispatch_running(const struct dispatch *);
 void dispatch_run(struct dispatch *);

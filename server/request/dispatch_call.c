@@ -5,6 +5,7 @@
  * one's time then. Whatever else happens in between, dispatch.c says so by d->ticks = 0. */
 #include <limits.h>
 
+#include "common/histogram.h"
 #include "common/log.h"
 #include "common/num.h"
 #include "server/request/dispatch_inner.h"
@@ -231,8 +232,12 @@ static inline __attribute__((always_inline)) void account(struct dispatch *d, co
     s->nsec += ns;
     s->failed += failed;
     d->stats->commands++;
-    if (d->options->monitor.latency_tracking)
-        latency_record(s, ns);
+    if (d->options->monitor.latency_tracking) {
+        if (__builtin_expect(s->latency != NULL, 1))
+            histogram_add(s->latency, ns);
+        else
+            latency_record(s, ns);
+    }
     if (__builtin_expect(ns >= d->slow_ns, 0))
         look_closely(d, c, ns, reply);
 }
@@ -292,10 +297,11 @@ static inline void keep_clock(struct dispatch *d, uint64_t now)
     }
 }
 
-static inline void run_handler(struct dispatch *d, struct call *c)
+/* `plain` is a constant: see dispatch_run_plain_call. */
+static inline __attribute__((always_inline)) void run_handler_as(struct dispatch *d, struct call *c, bool plain)
 {
-    struct blob **held = __builtin_expect(c->blobs != NULL, 0) ? hold_blobs(c) : NULL;
-    struct call *outer = d->current;
+    struct blob **held = !plain && __builtin_expect(c->blobs != NULL, 0) ? hold_blobs(c) : NULL;
+    struct call *outer = plain ? NULL : d->current;
     struct effects fx;
     c->fx = &fx;
     effects_begin(&fx, d->propagate, d->ks);
@@ -321,7 +327,7 @@ static inline void run_handler(struct dispatch *d, struct call *c)
         end_inner(d, c);
     else
         keep_clock(d, end);
-    if (__builtin_expect(monitors_any(d->monitors), 0))
+    if (!plain && __builtin_expect(monitors_any(d->monitors), 0))
         tell_watchers(d, c);
     if (__builtin_expect(fx.to != NULL, 0) && !effects_end(&fx, c))
         d->ticks = 0;
@@ -329,6 +335,16 @@ static inline void run_handler(struct dispatch *d, struct call *c)
         dispatch_retarget(d);
     if (__builtin_expect(held != NULL, 0))
         let_blobs_go(d, held, c->argc);
+}
+
+static void run_handler(struct dispatch *d, struct call *c)
+{
+    run_handler_as(d, c, false);
+}
+
+void dispatch_run_plain_call(struct dispatch *d, struct call *c)
+{
+    run_handler_as(d, c, true);
 }
 
 /* A script reads by its commands; the keys that it was given say nothing. */

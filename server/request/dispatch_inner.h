@@ -126,6 +126,8 @@ static inline struct call dispatch_make_call(struct dispatch *d, struct client *
     };
 }
 void dispatch_run_call(struct dispatch *, struct call *);
+/* The same for a call that is not nested, has no blobs, and is not monitored, tracked or exempt from touching keys. */
+void dispatch_run_plain_call(struct dispatch *, struct call *);
 
 /* ---- dispatch.c ---- */
 void dispatch_call_plain(struct dispatch *, const struct request *, int slot); /* past the gates; -1: no slot */

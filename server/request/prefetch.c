@@ -1,14 +1,11 @@
-/* Keys of gathered requests: hashed when they are gathered, fetched while others run (see prefetch.h).
- *
- * A lookup goes through four places, each of which says where the next one is: the directory's word (or the line of
- * the slot), the bucket's line, the entry, the object of a collection. A group of requests takes such a step while an
- * earlier group runs, so what a step reads has had the time of some requests to arrive, and the misses of a group
- * overlap. */
+/* Hashes the keys of requests when they are gathered, and prefetches them in batches before they run. */
 #include "server/request/prefetch.h"
 
+#include "server/keyspace/prefetch.h"
 #include "server/request/dispatch_inner.h"
 
 enum { KEYS_MAX = 16 }; /* of one request */
+STATIC_ASSERT((int)KEYS_MAX <= (int)KS_PREFETCH_MAX, "a batch takes at least one request");
 
 static __attribute__((noinline)) void hash_many(struct arena *a, struct request *r, int last)
 {
@@ -36,34 +33,20 @@ void prefetch_hash_keys(struct arena *a, struct request *r)
     r->hash = ks_hash(r->client->db, r->argv[at->first]);
 }
 
-typedef void fetch_fn(const struct db *, uint64_t hash);
-
-static inline __attribute__((always_inline)) void fetch_keys(const struct request *r, fetch_fn *fetch)
+unsigned prefetch_batch(const struct request *queue, unsigned n)
 {
-    const struct db *db = r->client->db;
-    if (__builtin_expect(!r->hashes, 1)) {
-        if (r->keys_n)
-            fetch(db, r->hash);
-        return;
+    struct ks_wanted keys[KS_PREFETCH_MAX];
+    unsigned keys_n = 0, taken = 0;
+    for (; taken < n && keys_n + queue[taken].keys_n <= KS_PREFETCH_MAX; taken++) {
+        const struct request *r = &queue[taken];
+        if (__builtin_expect(r->keys_n == 1, 1)) {
+            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hash, r->cmd->on_objects };
+            continue;
+        }
+        for (unsigned i = 0; i < r->keys_n; i++)
+            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hashes[i], r->cmd->on_objects };
     }
-    for (uint32_t i = 0; i < r->keys_n; i++)
-        fetch(db, r->hashes[i]);
-}
-
-/* One step for those of the group that there are. */
-static inline __attribute__((always_inline)) void fetch_group(const struct request *queue, int n, int from,
-                                                              fetch_fn *fetch, bool objects)
-{
-    int to = from + PREFETCH_GROUP < n ? from + PREFETCH_GROUP : n;
-    for (int i = from < 0 ? 0 : from; i < to; i++)
-        if (!objects || (queue[i].cmd && queue[i].cmd->on_objects))
-            fetch_keys(&queue[i], fetch);
-}
-
-void prefetch_group(const struct request *queue, int n, int from)
-{
-    fetch_group(queue, n, from + 3 * PREFETCH_GROUP, ks_prefetch_place, false);
-    fetch_group(queue, n, from + 2 * PREFETCH_GROUP, ks_prefetch_bucket, false);
-    fetch_group(queue, n, from + PREFETCH_GROUP, ks_prefetch_entry, false);
-    fetch_group(queue, n, from, ks_prefetch_object, true);
+    if (keys_n > 1)
+        ks_prefetch_batch(keys, keys_n);
+    return taken;
 }

@@ -1,4 +1,4 @@
-/* Fetching ahead for the queue of dispatch: with pipelines and many clients the cache misses of a turn overlap. */
+/* Prefetching for the request queue, so that the cache misses of pipelines and of many clients overlap. */
 #pragma once
 
 #include <stdint.h>
@@ -6,10 +6,8 @@
 struct arena;
 struct request;
 
-/* Hashes the keys of a request whose command is known. */
+/* Hashes the keys of a request whose command is known. dispatch_gather_short does it itself for a single key. */
 void prefetch_hash_keys(struct arena *, struct request *);
-/* The queue is run in groups. Call it for from = -PREFETCH_DISTANCE and on in steps of PREFETCH_GROUP, before the
- * requests [from, from + PREFETCH_GROUP) run, those that there are: begins the next steps for groups behind them. */
-#define PREFETCH_GROUP    6
-#define PREFETCH_DISTANCE (3 * PREFETCH_GROUP)
-void prefetch_group(const struct request *queue, int n, int from);
+/* Prefetches the keys of the first requests, as many as fit into one batch, and returns the number of these requests.
+ * They should run before the next call. `n` must be positive. */
+unsigned prefetch_batch(const struct request *queue, unsigned n);

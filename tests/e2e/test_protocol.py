@@ -1,6 +1,7 @@
 """RESP as bytes: cut frames, malformed frames with their exact answers, inline commands, sizes
 at the limits, RESP3."""
 
+import re
 import socket
 
 import pytest
@@ -451,3 +452,34 @@ class TestUnauthenticated:
         with locked.raw() as c:
             assert c.cmd("DEL", *"abcdefghi") == "NOAUTH Authentication required."
             assert c.cmd("QUIT") == b"OK"
+
+
+def test_a_pipeline_tells_similar_commands_apart(raw):
+    """A frame that begins like the previous one reuses its command."""
+    requests = [("SET", "a", "1"), ("SET", "b", "22", "NX"), ("GET", "a"), ("DEL", "a"), ("GET", "a"), ("GETDEL", "b"),
+                ("GETSET", "b", "x"), ("HINCRBY", "h", "f", "2"), ("HINCRBX", "h", "f", "2"), ("STRLEN", "b"),
+                ("STRLEX", "b"), ("GET",), ("GET",), ("GET", "b", "c"), ("OBJECT", "ENCODING", "b"),
+                ("OBJECT", "REFCOUNT", "b"), ("MGET", "a", "b"), ("MGET", "b", "a"), ("DEL", "b", "h")]
+    raw.cmd("DEL", "a", "b", "h")
+    one_by_one = [raw.cmd(*request) for request in requests]
+    raw.send(b"".join(encode(request) for request in requests) * 100)
+    assert [raw.read() for _ in requests * 100] == one_by_one * 100
+
+
+def test_a_pipeline_of_data_commands_is_counted_and_serves_waiters_in_between(server):
+    with server.raw() as c, server.raw() as waiter:
+        waiter.send(encode(["BLPOP", "list", 0]))
+        wait_until(lambda: b"blocked_clients:1" in c.cmd("INFO", "clients"))
+        c.cmd("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 1000)
+        c.cmd("CONFIG", "RESETSTAT")
+        incr = encode(["INCR", "n"])
+        push = encode(["RPUSH", "list", "x"])
+        c.send(incr * 5 + push + encode(["LLEN", "list"]) + encode(["LLEN", "n"]) + incr * 45)
+        replies = [c.read() for _ in range(53)]
+        assert replies[5:7] == [1, 0] and replies[7].startswith("WRONGTYPE") and replies[-1] == 50
+        assert waiter.read() == [b"list", b"x"]
+        stats = c.cmd("INFO", "commandstats").decode()
+        assert re.search(r"cmdstat_incr:calls=50,.*failed_calls=0", stats)
+        assert re.search(r"cmdstat_llen:calls=2,.*failed_calls=1", stats)
+        assert c.cmd("LATENCY", "HISTOGRAM", "incr")[1][1] == 50
+        assert [entry[3][0] for entry in c.cmd("SLOWLOG", "GET", 1000)].count(b"INCR") == 50

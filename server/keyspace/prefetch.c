@@ -1,0 +1,93 @@
+/* A lookup visits up to four places, each of which gives the address of the next: the table's directory, the bucket,
+ * the entry, and the object of a collection. A batch takes each step for all keys before the next step.
+ *
+ * In a large keyspace most of these addresses also miss the TLB, and a prefetch instruction does not retire until its
+ * address is translated. Only prefetches that are close together overlap, so each step first computes its addresses
+ * and then prefetches them in a loop that does nothing else. */
+#include "server/keyspace/prefetch.h"
+
+#include "server/keyspace/inner.h"
+
+struct probe {
+    struct table_place place;
+    uint32_t home, fragment;
+};
+
+static inline void fetch_all(const char *const *addresses, unsigned n, int lines)
+{
+    for (unsigned i = 0; i < n; i++)
+        for (int line = 0; line < lines; line++)
+            table_fetch(addresses[i] + 64 * line);
+}
+
+static inline struct probe probe_of(const struct ks_wanted *key)
+{
+    uint64_t hash = key->hash;
+    struct probe p = { .place = db_place(key->db, &hash) };
+    p.fragment = table_fragment(hash, p.place.depth);
+    p.home = table_home(p.fragment, p.place.n);
+    return p;
+}
+
+/* The first item with the right fragment, or NULL. It has no branch, since the outcome is not predictable. */
+static inline const char *candidate(const struct table_bucket *b, uint32_t fragment)
+{
+    unsigned mask = table_match(b, fragment);
+    uint64_t word = table_slot_word(b, (unsigned)__builtin_ctz(mask | 1u << (TABLE_SLOTS - 1)));
+    return (const char *)(uintptr_t)(word & TABLE_ITEM_MASK & -(uint64_t)(mask != 0));
+}
+
+/* For an item that did not fit into its home bucket. */
+static const char *displaced_candidate(const struct probe *p)
+{
+    const char *item = NULL;
+    uint32_t at = p->home;
+    for (unsigned left = table_displacement(&p->place.buckets[at]); left > 0 && !item; left--) {
+        at = at + 1 == p->place.n ? 0 : at + 1;
+        item = candidate(&p->place.buckets[at], p->fragment);
+    }
+    return item;
+}
+
+static void fetch_object(const struct entry *e)
+{
+    enum { FLAT_LINES = 4 }; /* the CPU prefetches the rest of a sequential read by itself */
+    if (head_type(e) == TYPE_STRING)
+        return;
+    const char *object = pointer_at(value_at(e));
+    fetch_all(&object, 1, head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET ? FLAT_LINES : 1);
+}
+
+void ks_prefetch_batch(const struct ks_wanted *keys, unsigned n)
+{
+    enum { CACHED_KEYS = 4096 }; /* so few stay in the cache, and prefetching would only add work */
+    if (db_count(keys[0].db) <= CACHED_KEYS && keys[n - 1].db == keys[0].db)
+        return;
+    struct probe probes[KS_PREFETCH_MAX];
+    const char *addresses[KS_PREFETCH_MAX], *entries[KS_PREFETCH_MAX];
+    uint8_t not_at_home[KS_PREFETCH_MAX];
+    unsigned found = 0, missing = 0;
+    bool objects = false;
+    for (unsigned i = 0; i < n; i++) {
+        probes[i] = probe_of(&keys[i]);
+        addresses[i] = (const char *)&probes[i].place.buckets[probes[i].home];
+        objects |= keys[i].object;
+    }
+    fetch_all(addresses, n, 2); /* the next bucket has most of the items that did not fit */
+    for (unsigned i = 0; i < n; i++) {
+        entries[i] = candidate((const struct table_bucket *)addresses[i], probes[i].fragment);
+        addresses[found] = entries[i];
+        not_at_home[missing] = (uint8_t)i;
+        found += entries[i] != NULL;
+        missing += entries[i] == NULL;
+    }
+    for (unsigned k = 0; k < missing; k++) {
+        unsigned i = not_at_home[k];
+        addresses[found] = entries[i] = displaced_candidate(&probes[i]);
+        found += entries[i] != NULL;
+    }
+    fetch_all(addresses, found, 2); /* most entries straddle two cache lines */
+    for (unsigned i = 0; objects && i < n; i++)
+        if (keys[i].object && entries[i])
+            fetch_object((const struct entry *)entries[i]);
+}
