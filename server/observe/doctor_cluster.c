@@ -10,8 +10,7 @@ static const char no_loads[] = "a master has not reported its load: it is not an
 
 static void suggest_cluster_fix(const struct doctor_facts *f, struct doctor_words *w)
 {
-    doctor_fix(w, "redis-cli%s --cluster fix %s", doctor_tool_options(f->options).s,
-               doctor_quote(f->myself, "HOST:PORT").s);
+    doctor_fix(w, "ouro-slots fix %s%s", doctor_quote(f->myself, "HOST:PORT").s, doctor_tool_options(f->options).s);
 }
 
 static enum doctor_state cluster_down(const struct doctor_facts *f, struct doctor_words *w)

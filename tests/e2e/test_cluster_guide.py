@@ -26,7 +26,7 @@ def shell(tmp_path):
 def test_the_page_is_true(shell):
     start, examples, stop = blocks("docs/cluster.md", "Quick start")
     created, said = shell.paste(start + examples).split("OK\n3\n12.50\n")
-    assert "[OK] All 16384 slots covered." in created
+    assert "created a cluster of 6 nodes with 3 masters" in created
     assert said.startswith("CROSSSLOT Keys in request don't hash to the same slot")
     assert "'cart:7:items' is in slot %d" % key_slot("cart:7:items") in said and "'{cart:7}:items'" in said
     assert "\nslot\n" in said
@@ -69,7 +69,11 @@ def test_adding_and_removing_a_shard_and_a_rolling_upgrade_keep_all_keys(shell):
     def run_ids():
         return {re.search(rb"run_id:(\w+)", ask(p, "INFO", "server")).group(1) for p in shell.ports}
     before = run_ids()
-    shell.paste("".join(blocks("docs/operations.md", "Rolling upgrade of a cluster")).replace("sleep 3", "sleep 0"))
+    roll, = blocks("docs/operations.md", "Rolling upgrade of a cluster")
+    # A daemon would outlive the test.
+    shell.paste(roll.replace("--daemonize yes", "--repl-diskless-sync-delay 0 &").replace("--exec", "--settle 0 --exec"))
+    assert "nothing to fix" in shell.paste(*blocks("docs/cluster.md", "Repairing a cluster"))
+    assert "3 shards, 6 nodes" in shell.paste(blocks("docs/cluster.md", "Cluster status")[0].strip() + " || [ $? = 3 ]\n")
     assert not before & run_ids()
     wait_until(lambda: all(b"cluster_state:ok" in ask(p, "CLUSTER", "INFO") for p in shell.ports), 20)
     with RedisCluster("127.0.0.1", shell.ports[0]) as client:

@@ -448,7 +448,7 @@ def test_a_cluster(start):
 
         assert alone.cmd("CLUSTER", "SETSLOT", 7, "IMPORTING", full.id()) == b"OK"
         finding = found(alone, "slot-stuck")
-        assert finding["do"] == "redis-cli --cluster fix " + alone.address
+        assert finding["do"] == "ouro-slots fix " + alone.address
         subprocess.run(finding["do"], shell=True, check=True, capture_output=True, stdin=subprocess.DEVNULL)
         gone(alone, finding)
 

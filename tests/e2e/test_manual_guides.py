@@ -91,4 +91,4 @@ def test_a_first_look(shell):
     shell(slow)
     assert "overcommit" in shell(system + " || true")
     assert "master" in shell(lag)
-    assert [line.split()[0] for line in of_cluster] == ["redis-cli", "ouro-slots", "ouro-slots"]
+    assert [line.split()[0] for line in of_cluster] == ["ouro-slots"] * 3

@@ -97,7 +97,7 @@ def test_cluster_clients_read_from_replicas_and_the_scaling_commands_work(shell_
 
     doctor, errors, explain, analyse, lag, load, plan = map(shell, page("docs/scaling.md", "Common mistakes"))
     assert "checks" in doctor and "errorstat_CROSSSLOT" in errors and "CROSSSLOT" in explain
-    assert "cart:7" in analyse and "online" in lag and load.count("heaviest-slot") == 6 and "cpu" in plan
+    assert "cart:7" in analyse and "online" in lag and "3 shards, 6 nodes" in load and "cpu" in plan
 
 
 @pytest.mark.slow

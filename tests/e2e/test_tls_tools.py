@@ -123,6 +123,10 @@ def test_slots(tmp_path):
         tool("slots", "plan", addresses[1], "--by", "keys", "--out", plan, "--no-color", *trust(), *own())
         tool("slots", "run", plan, *trust(), *own())
         assert sorted(n.cmd("DBSIZE") for n in nodes) == [0, 200, 200]
+        for command in (["remove", addresses[0], addresses[2], "--settle", 0], ["add", addresses[0], addresses[2]],
+                        ["fix", addresses[1]], ["status", addresses[2]]):
+            tool("slots", *command, *trust(), *own())
+        assert sum(n.cmd("DBSIZE") for n in nodes) == 400 and all(n.me()["slots"] for n in nodes)
         assert "certificate required" in tool("slots", "analyse", addresses[0], *trust(), code=1)
     finally:
         for node in nodes:

@@ -118,7 +118,7 @@ static bool prepare(struct fleet *f, struct mover *v)
     if (!fleet_open(f))
         return false;
     int members = f->n;
-    if (!join_dial(f, 0, nodes) || !newcomers_are_empty(f, members))
+    if (!join_dial(f, fleet_patience(f), nodes) || !newcomers_are_empty(f, members))
         return false;
     for (int i = members; i < f->n; i++)
         f->members[i]->outside = true;

@@ -58,7 +58,7 @@ static void warn_of_open_slots(const struct planning *p, struct live *l)
     for (int i = 0; i < open.n; i++)
         if (open.list[i].importing)
             (void)complain("warning: slot %d is migrating from %s to %s, and both have its keys. To finish the "
-                           "migration, rerun the plan that started it or run redis-cli --cluster fix",
+                           "migration, rerun the plan that started it or run ouro-slots fix",
                            open.list[i].slot, open.list[i].other, p->map.masters[open.list[i].master].id);
     open_slots_done(&open);
 }

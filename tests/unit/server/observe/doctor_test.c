@@ -355,7 +355,7 @@ static const struct {
     { "uneven", uneven, "2.0 times its share of the load", "ouro-slots plan 10.0.0.1:6379 --by cpu" },
     { "no-replica", no_replica, "If 10.0.0.2:6379 fails, 5461 slots", "CLUSTER REPLICATE" },
     { "same-host", same_host, "If 10.0.0.2 fails, 5461 slots", "CLUSTER REPLICATE" },
-    { "slot-stuck", slot_stuck, "slot 7 has been stuck for 12 min", "--cluster fix 10.0.0.1:6379" },
+    { "slot-stuck", slot_stuck, "slot 7 has been stuck for 12 min", "ouro-slots fix 10.0.0.1:6379" },
     { "bus-closed", bus_closed, "10.0.0.2:6379 is unreachable on cluster bus port 16379", "open port 16379" },
     { "announce", announce, "redirected to 127.0.0.1, which 10.0.0.9", "cluster-announce-ip" },
     { "crossslot", crossslot, "180,000 requests per hour", "CLUSTER EXPLAIN" },
@@ -646,7 +646,7 @@ Test(doctor, fixes_are_safe_to_paste)
         { "backlog-short", no_memory_for_a_backlog, "provide more memory" },
         { "announce", announced_by_name, "CONFIG SET cluster-announce-hostname 10.0.0.1" },
         { "slot-stuck", stuck_with_tls,
-          "redis-cli --tls --cacert '/my certs/ca.crt' --cert '/$(id).crt' --key PATH --cluster fix 10.0.0.1:6379" },
+          "ouro-slots fix 10.0.0.1:6379 --tls --cacert '/my certs/ca.crt' --cert '/$(id).crt' --key PATH" },
         { "certificate", newer_certificate, "CONFIG SET tls-cert-file '/my certs/server.crt'" },
         { "sentinels-few", master_with_an_odd_name, "SENTINEL SENTINELS 'a;b'" },
     };

@@ -37,6 +37,8 @@ Test(slots_options, what_is_refused)
         "analyse f --masters 0", "analyse f --masters 3,", "analyse f --masters 3,x", "run f --batch 0",
         "run f --batch 1.5",
         "run f --keys-per-second nan",
+        "demo", "demo ring", "demo cluster -h 10.0.0.1", "status", "status a", "status a:1 b:2", "add a:1",
+        "remove -p 1", "roll a:1", "fix a:1 --prefer both", "add a:1 b:2 --replicas 1 --replica-of auto",
     };
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         struct options o;
