@@ -17,6 +17,7 @@
 #include "server/clients/clients.h"
 #include "server/memory/defrag.h"
 #include "server/request/dispatch.h"
+#include "server/drivers/balance.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/sentinel.h"
@@ -311,6 +312,7 @@ int node_new(struct config *config, struct options *options, int argc, char **ar
     if (n->cluster) {
         n->served = cluster_served(cluster_driver_machine(n->cluster));
         n->heavy_slots = heavy_slots_new(n);
+        n->balancer = balancer_new(n);
     }
     if (r < 0) {
         node_free(n);
@@ -351,6 +353,7 @@ void node_free(struct node *n)
     aof_free(n->aof);         /* Closing clients and ending replication still use persistence. */
     saving_free(n->saving);
     heavy_slots_free(n->heavy_slots);
+    balancer_free(n->balancer);
     dispatch_free(n->dispatch);
     blocked_free(n->blocked);
     waits_free(n->waits);

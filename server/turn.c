@@ -19,6 +19,7 @@
 #include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
+#include "server/drivers/balance.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/migrate.h"
 #include "server/drivers/replication.h"
@@ -173,6 +174,8 @@ usec_t turn_before_wait(void *ctx)
     if (now >= s->next_defrag)
         s->next_defrag = defrag_turn(n->defrag, now);
     due = earlier(due, s->next_defrag);
+    if (n->balancer)
+        due = earlier(due, balancer_turn(n->balancer, now));
     if (blocked_any_ready(n)) /* a key that expired */
         blocked_serve_ready(n);
     clients_execute(n->clients); /* those that the above released */

@@ -177,6 +177,13 @@ struct cluster_settings {
     int64_t node_timeout, ping_interval;  /* ms */
     int64_t migration_log_max;            /* ended slot migrations that are kept */
     int64_t migration_failover_bytes;     /* unsent bytes at which writes are paused; -1: at once */
+    bool auto_balance;
+    int auto_balance_by;                  /* enum balance_metric */
+    int auto_balance_threshold;           /* percent */
+    int auto_balance_cooldown;            /* seconds */
+    int64_t auto_balance_interval;        /* ms */
+    char *auto_balance_window;            /* or NULL */
+    uint64_t balance_rate;                /* bytes per second, 0 = no limit */
     uint64_t link_sendbuf_limit;          /* bytes, 0 = none */
 };
 

@@ -13,6 +13,7 @@
 struct acl;
 struct acl_log;
 struct aof;
+struct balancer;
 struct blocked;
 struct certificates;
 struct clients;
@@ -96,6 +97,7 @@ struct node {
     struct cluster_driver *cluster;   /* NULL: not in cluster mode */
     const uint8_t *served;            /* its map */
     struct heavy_slots *heavy_slots;  /* NULL: not in cluster mode */
+    struct balancer *balancer;        /* NULL: not in cluster mode */
     struct sentinel_driver *sentinel; /* NULL: not in Sentinel mode */
     unsigned gates;                   /* enum node_gate */
     char run_id[41];
@@ -139,6 +141,7 @@ static inline struct defrag *node_defrag(struct node *n) { return n->defrag; }
 /* NULL: not in this mode. */
 static inline struct cluster_driver *node_cluster(struct node *n) { return n->cluster; }
 static inline struct heavy_slots *node_heavy_slots(struct node *n) { return n->heavy_slots; }
+static inline struct balancer *node_balancer(struct node *n) { return n->balancer; }
 static inline struct sentinel_driver *node_sentinel(struct node *n) { return n->sentinel; }
 static inline const uint8_t *node_served(const struct node *n) { return n->served; } /* cluster_served, or NULL */
 

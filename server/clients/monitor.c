@@ -8,7 +8,9 @@ enum { MONITORS_MAX_LINE = 64 * 1024 * 1024 };
 
 struct monitors {
     struct list clients; /* of struct monitor */
-    uint64_t n;
+    uint64_t n;          /* clients, plus one for the tap */
+    monitor_tap_fn *tap;
+    void *tap_ctx;
 };
 
 struct monitor {
@@ -35,7 +37,20 @@ bool monitors_any(const struct monitors *m)
 
 uint64_t monitors_count(const struct monitors *m)
 {
-    return m->n;
+    return m->n - (m->tap != NULL);
+}
+
+void monitors_tap(struct monitors *m, monitor_tap_fn *tap, void *ctx)
+{
+    m->n = monitors_count(m) + (tap != NULL);
+    m->tap = tap;
+    m->tap_ctx = ctx;
+}
+
+void monitors_feed_tap(struct monitors *m, const struct call *c, uint64_t ns)
+{
+    if (m->tap)
+        m->tap(m->tap_ctx, c, ns);
 }
 
 void monitors_add(struct monitors *m, struct client *c)
@@ -66,6 +81,8 @@ void monitors_forget(struct monitors *m, struct client *c)
 
 void monitors_feed(struct monitors *m, struct client *c, int argc, const struct bytes *argv, usec_t wall_us)
 {
+    if (list_empty(&m->clients))
+        return;
     struct buf line = BUF_INIT(MONITORS_MAX_LINE);
     buf_printf(&line, "%lld.%06lld [%d ", (long long)(wall_us / 1000000), (long long)(wall_us % 1000000),
                db_id(c->db));

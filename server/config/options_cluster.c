@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <limits.h>
 
+#include "cluster/balance.h"
 #include "cluster/cluster.h"
 #include "server/config/apply.h"
 #include "server/config/options_private.h"
@@ -48,6 +49,19 @@ static const char *check_ip(void *base)
     return has_none_of(CUT_A_LINE "@", s->announce_ip) ? NULL : "cluster-announce-ip contains invalid character";
 }
 
+static const char *check_window(void *base)
+{
+    const struct cluster_settings *s = base;
+    int from, to;
+    return balance_parse_window(s->auto_balance_window, &from, &to)
+               ? NULL
+               : "the window must be two different UTC times, as in 22:00-06:00, or empty";
+}
+
+static const struct config_word balance_words[] = {
+    { "memory", BALANCE_MEMORY }, { "cpu", BALANCE_CPU }, { "keys", BALANCE_KEYS }, { "ops", BALANCE_OPS }, { NULL },
+};
+
 static const struct config_word endpoint_words[] = {
     { "ip", CLUSTER_ENDPOINT_IP },
     { "hostname", CLUSTER_ENDPOINT_HOSTNAME },
@@ -70,6 +84,13 @@ const struct config_row cluster_rows[] = {
     INT("cluster-announce-bus-port", announce_bus_port, "0", 0, 65535, TELLS),
     INT("cluster-announce-tls-port", announce_tls_port, "0", 0, 65535, TELLS),
     ENUM("cluster-preferred-endpoint-type", preferred_endpoint_type, "ip", endpoint_words, TELLS),
+    BOOL("cluster-auto-balance", auto_balance, "no"),
+    ENUM("cluster-auto-balance-by", auto_balance_by, "memory", balance_words),
+    INT("cluster-auto-balance-threshold", auto_balance_threshold, "10", 1, 1000),
+    STRING_OR_NULL("cluster-auto-balance-window", auto_balance_window, .check = check_window),
+    I64("cluster-auto-balance-interval", auto_balance_interval, "10000", 100, 3600000),
+    INT("cluster-auto-balance-cooldown", auto_balance_cooldown, "3600", 0, INT_MAX),
+    MEMORY("cluster-balance-rate", balance_rate, "50mb", 0, 0),
     BOOL("cluster-require-full-coverage", require_full_coverage, "yes", TELLS),
     BOOL("cluster-replica-no-failover", replica_no_failover, "no",
          OLD_NAME("cluster-slave-no-failover"), TELLS),

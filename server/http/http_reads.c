@@ -87,12 +87,19 @@ static const char *check_docs(int argc, const struct bytes *argv)
     return argc == 3 ? NULL : "COMMAND DOCS requires exactly one command name.\n";
 }
 
+static const char *check_balance(int argc, const struct bytes *argv)
+{
+    bool reads_only = argc > 2 && (bytes_is(argv[2], "plan") || bytes_is(argv[2], "status"));
+    return reads_only ? NULL : "Only CLUSTER BALANCE PLAN and STATUS are available through /r.\n";
+}
+
 static const struct {
     const char *name;                                         /* as struct command_entry's full_name */
     const char *(*check)(int argc, const struct bytes *argv); /* NULL accepts any arguments */
 } reads[] = {
     { "acl|whoami", NULL },
     { "client|list", check_clients },
+    { "cluster|balance", check_balance },
     { "cluster|info", NULL },
     { "cluster|load", NULL },
     { "cluster|myid", NULL },

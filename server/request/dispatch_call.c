@@ -277,6 +277,7 @@ static void tell_watchers(struct dispatch *d, struct call *c)
 {
     if (monitors_any(d->monitors) && !(c->flags & CALL_REPROCESS)) /* seen when it blocked */
         feed_monitors(d, c);
+    monitors_feed_tap(d->monitors, c, d->ns);
     d->ticks = 0;
 }
 

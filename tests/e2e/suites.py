@@ -11,7 +11,7 @@ WITHOUT_SERVER = "gauges lint manual_log references".split()
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
-    bench cluster_databases cluster_file cluster_load cluster_scan command commandlog composite_lines config_values defrag
+    bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog composite_lines config_values defrag
     doctor eviction expired_keys hash_fields history* liburing manual_tables memory_figures monitoring newer_commands
     newer_files old_files page payloads renamed repair replication_generations replication_vectors restore samples sizes
     slots* traces data_edges generated_commands steady_memory cluster_moves""".split()

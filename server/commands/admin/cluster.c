@@ -362,6 +362,10 @@ static void cmd_help(struct call *c)
         "    Assign slots to current node.",
         "ADDSLOTSRANGE <start slot> <end slot> [<start slot> <end slot> ...]",
         "    Assign slots which are between <start-slot> and <end-slot> to current node.",
+        "BALANCE (PLAN|RUN) [BY (MEMORY|CPU|KEYS|OPS)]",
+        "    Show or make the slot moves that even out the load of the masters.",
+        "BALANCE (STATUS|CANCEL)",
+        "    Show or stop the current balancing run.",
         "BUMPEPOCH",
         "    Advance the cluster config epoch.",
         "CANCELSLOTMIGRATIONS [NAME <name>]",
@@ -470,6 +474,7 @@ static void cmd_asking(struct call *c)
 static const struct command cluster_subs[] = {
     { "addslots", cmd_addslots, -3, ADMIN, NO_KEYS, NULL },
     { "addslotsrange", cmd_addslotsrange, -4, ADMIN, NO_KEYS, NULL },
+    { "balance", cmd_cluster_balance, -3, ADMIN, NO_KEYS, NULL },
     { "bumpepoch", cmd_bumpepoch, 2, ADMIN, NO_KEYS, NULL },
     { "cancelslotmigrations", cmd_cluster_cancelslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "count-failure-reports", cmd_count_failure_reports, 3, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },

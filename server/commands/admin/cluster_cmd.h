@@ -10,6 +10,8 @@ bool arg_slot(struct call *, int i, int *ret_slot);    /* "ERR Invalid or out of
 /* A known node, or "ERR Unknown node x". */
 const struct cluster_node *arg_node(struct call *, int i);
 
+/* cluster_balance.c */
+void cmd_cluster_balance(struct call *);
 /* cluster_show.c */
 void cmd_cluster_slots(struct call *);
 void cmd_cluster_shards(struct call *);

@@ -1,5 +1,6 @@
 cluster_vectors = '-DVECTORS="' + meson.project_source_root() / 'tests/vectors/bus' + '"'
 foreach name : [
+    'balance',
     'commands',
     'failure',
     'keyslot',
@@ -7,6 +8,7 @@ foreach name : [
     'load_gossip',
     'nodes_conf',
     'optional',
+    'planner',
     'recv',
     'restart',
     'route',

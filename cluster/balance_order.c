@@ -1,0 +1,78 @@
+/* Cuts a plan into migrations and sets their rate. */
+#include <math.h>
+#include <string.h>
+
+#include "cluster/balance_session.h"
+
+enum {
+    ORDER_SECONDS = 2, /* of copying at the current rate, so that a canceled or failed migration wastes little */
+    THROTTLE_MS = 500,
+    THROTTLE_STEPS = 16,
+    UNLIMITED_RATE = 256 << 20, /* stands in for the limit if there is none */
+};
+
+static double current_rate(const struct balance_session *s)
+{
+    return fmax(1, (s->config.rate ? (double)s->config.rate : UNLIMITED_RATE) * s->throttle);
+}
+
+void order_throttle(struct balance_session *s, bool congested)
+{
+    if (s->now - s->throttled_at >= THROTTLE_MS) {
+        s->throttle = congested ? s->throttle / 2 : s->throttle + 1.0 / THROTTLE_STEPS;
+        s->throttle = fmin(1, fmax(s->throttle, 1.0 / THROTTLE_STEPS));
+        s->throttled_at = s->now;
+    }
+    s->status.rate = s->config.rate || s->throttle < 1 ? (uint64_t)current_rate(s) : 0;
+}
+
+static void add_slot(struct balance_session *s, int slot)
+{
+    struct balance_order *o = &s->order;
+    if (o->ranges_n > 0 && o->ranges[o->ranges_n - 1].last == slot - 1)
+        o->ranges[o->ranges_n - 1].last = slot;
+    else
+        o->ranges[o->ranges_n++] = (struct cluster_range){ slot, slot };
+    s->order_slots++;
+    s->order_bytes += (uint64_t)s->survey.slots[slot].memory;
+    s->survey.history[slot].shard = 0;
+    s->survey.history[slot].stays_until = s->now + s->config.cooldown_ms;
+}
+
+/* Consumes slots of the range. Returns false if the order is full. */
+static bool add_range(struct balance_session *s, struct planner_range *r, double room)
+{
+    if (s->order.ranges_n == BALANCE_RANGES)
+        return false;
+    for (; r->first <= r->last; r->first++) {
+        double bytes = (double)s->order_bytes + s->survey.slots[r->first].memory;
+        if (bytes > room || (s->order_slots > 0 && bytes > current_rate(s) * ORDER_SECONDS))
+            return false;
+        add_slot(s, r->first);
+    }
+    return true;
+}
+
+enum order_result order_next(struct balance_session *s)
+{
+    struct planner_range *r = s->plan.ranges, *end = r ? r + s->plan.ranges_n : NULL;
+    while (r != end && r->first > r->last)
+        r++;
+    if (r == end)
+        return ORDER_NONE_LEFT;
+    s->source = r->from;
+    s->target = r->to;
+    int target = survey_find(&s->survey, s->plan_nodes[r->to].id);
+    if (target < 0 || survey_find(&s->survey, s->plan_nodes[r->from].id) < 0)
+        return ORDER_NODE_GONE;
+
+    /* Memory use may have grown since the plan was made. */
+    double room = planner_room(&s->survey.limits[target]);
+    s->order = (struct balance_order){ .id = (s->id + ++s->orders) | (uint64_t)1 << 63 };
+    s->order_slots = s->order_bytes = 0;
+    memcpy(s->order.target, s->plan_nodes[r->to].id, sizeof(s->order.target));
+    for (; r != end; r++)
+        if (r->from == s->source && r->to == s->target && !add_range(s, r, room))
+            break;
+    return s->order_slots > 0 ? ORDER_READY : ORDER_NO_MEMORY;
+}
