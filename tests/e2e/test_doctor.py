@@ -19,6 +19,7 @@ from ports import free_port
 from replication_harness import FAST, Proxy, linked
 from tls_harness import at, start_tls
 
+from slots_tool import slots
 pytestmark = pytest.mark.ouro_only
 OPEN = ["127.0.0.1", "-192.0.2.1"]      # not only loopback, as the directive goes; no machine has the second address
 
@@ -449,7 +450,7 @@ def test_a_cluster(start):
         assert alone.cmd("CLUSTER", "SETSLOT", 7, "IMPORTING", full.id()) == b"OK"
         finding = found(alone, "slot-stuck")
         assert finding["do"] == "ouro-slots fix " + alone.address
-        subprocess.run(finding["do"], shell=True, check=True, capture_output=True, stdin=subprocess.DEVNULL)
+        slots(*finding["do"].split()[1:])
         gone(alone, finding)
 
         hurry(full, 100000)     # a day later

@@ -108,6 +108,23 @@ def test_an_older_node_is_drained_key_by_key_even_after_a_kill():
         check(c, data)
 
 
+@pytest.mark.slow
+def test_add_reports_a_crash_of_the_target_and_continues_with_its_replica():
+    with Cluster(3) as c:
+        seed = form(c, 0).nodes[0].address
+        data = fill(c)
+        master, replica = c.add(), c.add()
+        with background("add", seed, master.address, replica.address, "--keys-per-second", 20) as slow:
+            wait_until(lambda: master.me()["slots"], 60)
+            master.stop(signal.SIGKILL)
+            assert slow.wait(60) == 1
+        wait_until(replica.is_master, 30)
+        wait_until(master.start().in_sync, 30)
+        slots("add", seed, master.address, replica.address)
+        assert replica.cmd("DBSIZE") > 100
+        check(c, data)
+
+
 def test_replicas_are_added_and_a_removed_master_hands_over():
     with Cluster(3) as c:
         first, second, third = form(c, 0).nodes
@@ -120,8 +137,12 @@ def test_replicas_are_added_and_a_removed_master_hands_over():
         assert "already a replica" in slots("add", first.address, a.address, code=1)
 
         ranges = first.me()["slots"]
-        said = slots("remove", first.address, first.address, *NO_SETTLE)
+        with background("remove", first.address, first.address, "--settle", 60) as slow:
+            wait_until(lambda: first.port not in known(second), 30)
+            slow.kill()
+            said = slow.stdout.read()
         assert "Hand over from %s to %s" % (first.address, a.address) in said and "will have no replica" in said
+        assert "Remove and reset" in slots("remove", second.address, first.address, *NO_SETTLE)
         assert a.me()["slots"] == ranges and known(first) == {first.port} and first.cmd("DBSIZE") == 0
         c.nodes.append(c.nodes.pop(0))
 

@@ -35,6 +35,7 @@ static bool mark_nodes(struct fleet *f)
     for (int i = 0, members = f->n; i < f->o->nodes_n; i++)
         if (!mark_one(f, f->o->nodes[i], members))
             return false;
+    fleet_refresh(f);
     EACH_MEMBER(f, m)
         if (f->o->shard && m->named && m->master)
             m->master->named = true;
@@ -132,17 +133,25 @@ static bool forget(struct fleet *f, const struct member *gone)
     return true;
 }
 
-/* A node keeps redirecting clients until it is reset. The others forget it first, so that it leaves the slot map. */
+static bool settle(struct fleet *f, bool of_remaining_shards)
+{
+    EACH_MEMBER(f, m)
+        if (m->named && m->reachable && (member_shard(m)->slots > 0) == of_remaining_shards && !fleet_settle(m))
+            return false;
+    return true;
+}
+
+/* A node keeps redirecting clients until it is reset. A drained shard has left the slot map already, but the replica of
+ * a remaining shard leaves it only when the others forget it. */
 static bool dismiss(struct fleet *f)
 {
-    if (!fleet_wait(f, f->o->wait_s, may_leave, NULL))
+    if (!fleet_wait(f, f->o->wait_s, may_leave, NULL) || !settle(f, false))
         return false;
     EACH_MEMBER(f, m)
         if (m->named && !forget(f, m))
             return false;
-    EACH_MEMBER(f, m)
-        if (m->named && m->reachable && !fleet_settle(m))
-            return false;
+    if (!settle(f, true))
+        return false;
     for (int replicas = 1; replicas >= 0; replicas--)
         EACH_MEMBER(f, m)
             if (m->named && m->reachable && m->replica == replicas && !member_do(m, "CLUSTER RESET HARD"))

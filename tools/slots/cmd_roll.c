@@ -148,7 +148,7 @@ static bool restart(struct roll *r, int index)
 static bool hand_over(struct member *from, struct member *to)
 {
     progress_step("Hand over from %s to %s", from->address, to->address);
-    return from->fleet->o->dry_run || (fleet_promote(to) && fleet_settle(from));
+    return from->fleet->o->dry_run || fleet_promote(to);
 }
 
 static bool roll_shard(struct roll *r, int index)
@@ -163,7 +163,8 @@ static bool roll_shard(struct roll *r, int index)
     struct member *successor = master->slots ? fleet_successor(master) : NULL;
     if (!successor)
         return restart(r, index);
-    return hand_over(master, successor) && restart(r, index) && hand_over(successor, master);
+    return hand_over(master, successor) && (f->o->dry_run || fleet_settle(master)) && restart(r, index) &&
+           hand_over(successor, master);
 }
 
 static bool roll_all(struct roll *r)

@@ -76,7 +76,7 @@ static const char help_create[] =
 static const char help_status[] =
     "Usage: ouro-slots status CLUSTER [OPTION]...\n"
     "Asks every node and shows the shards, replicas, lag, load, running migrations and DOCTOR findings. The memory\n"
-    "bar is relative to maxmemory, or to the largest node if there is no limit.\n"
+    "bar is relative to maxmemory, or to the host's memory if there is no limit.\n"
     "\n"
     "The exit status is 0 if the cluster is healthy, and 1 if it is down or cannot be reached. It is 3 if the\n"
     "cluster is degraded: a node is unreachable, a replica is disconnected or more than 10 seconds behind, a slot\n"

@@ -339,16 +339,6 @@ static bool take_slot_stats(struct live *l, redisContext *c, struct slot_map *ma
 
 /* ---- databases ---- */
 
-bool live_select(struct live *l, redisContext *c, int db)
-{
-    char words[32];
-    (void)snprintf(words, sizeof(words), "SELECT %d", db);
-    redisReply *r = live_words(l, c, words);
-    if (r)
-        freeReplyObject(r);
-    return r;
-}
-
 int live_next_db(struct live *l, redisContext *c, int db)
 {
     redisReply *r = live_words(l, c, "INFO keyspace");

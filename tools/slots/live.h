@@ -39,7 +39,6 @@ bool live_slot_loads(struct live *, struct slot_map *, int sample, bool ret_has[
 int64_t live_slot_keys(struct live *, redisContext *, int slot);
 /* The next database from `db` on that has keys; -1: none, or an error. */
 int live_next_db(struct live *, redisContext *, int db);
-bool live_select(struct live *, redisContext *, int db);
 /* All keys of all masters, with the memory of about `sample` of them, scaled up. `shares` has the fraction of each
  * slot's keys to measure at least, and returns the fraction that was measured. */
 bool live_keys(struct live *, const struct slot_map *, int sample, void (*key)(void *ctx, struct bytes, double memory),

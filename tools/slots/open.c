@@ -56,16 +56,3 @@ void open_slots_done(struct open_slots *o)
     mem_free(o->list);
     *o = (struct open_slots){ NULL, 0 };
 }
-
-const struct open_slot *open_slots_conflict(const struct open_slots *o, const struct slot_map *map,
-                                            int slot, const char *from, const char *to)
-{
-    for (int i = 0; i < o->n; i++) {
-        const struct open_slot *s = &o->list[i];
-        const char *at = map->masters[s->master].id;
-        if (s->slot == slot && (strcmp(at, s->importing ? to : from) != 0 ||
-                                strcmp(s->other, s->importing ? from : to) != 0))
-            return s;
-    }
-    return NULL;
-}

@@ -18,6 +18,3 @@ struct open_slots {
 /* Asks all masters. False: live_error. open_slots_done either way. */
 bool open_slots_find(struct live *, const struct slot_map *, struct open_slots *ret_open);
 void open_slots_done(struct open_slots *);
-/* Whether the slot is on its way, but not from `from` to `to` (ids). */
-const struct open_slot *open_slots_conflict(const struct open_slots *, const struct slot_map *,
-                                            int slot, const char *from, const char *to);

@@ -37,7 +37,7 @@ static void print_headline(const struct status *s)
     printf("\n\n");
 }
 
-static void print_figures(const struct status_row *row, double memory_scale)
+static void print_figures(const struct status_row *row)
 {
     const struct member *m = row->node;
     char text[METRIC_TEXT_MAX];
@@ -50,7 +50,8 @@ static void print_figures(const struct status_row *row, double memory_scale)
     }
     double used = info_number(m->info, "used_memory"), limit = info_number(m->info, "maxmemory");
     printf("  ");
-    print_bar(used / (limit > 0 ? limit : memory_scale), BAR, stdout);
+    limit = limit > 0 ? limit : info_number(m->info, "total_system_memory");
+    print_bar(limit > 0 ? used / limit : 0, BAR, stdout);
     printf(" %8s", metric_format(text, BY_MEMORY, used));
     if (!isnan(row->lag_ms))
         printf("  %.0f ms", row->lag_ms);
@@ -61,11 +62,8 @@ static void print_figures(const struct status_row *row, double memory_scale)
 static void print_table(const struct status *s)
 {
     int width = 0;
-    double memory_scale = 1; /* A node without maxmemory is shown relative to the largest node. */
-    EACH_MEMBER(s->fleet, m) {
+    EACH_MEMBER(s->fleet, m)
         width = (int)strlen(m->address) > width ? (int)strlen(m->address) : width;
-        memory_scale = fmax(memory_scale, info_number(m->info, "used_memory"));
-    }
     printf("%-*s %-8s %-7s %-12s %5s %10s %8s  %-13s  %-17s  %s\n", width + 2, "NODE", "ID", "ROLE", "STATE", "SLOTS",
            "KEYS", "OPS/S", "CPU", "MEMORY", "LAG");
     for (int i = 0; i < s->rows_n; i++) {
@@ -79,7 +77,7 @@ static void print_table(const struct status *s)
             print_loud(s, "1;31", row->state, 12);
         printf(m->replica ? " %5.0d" : " %5d", m->slots);
         if (m->reachable)
-            print_figures(row, memory_scale);
+            print_figures(row);
         printf("\n");
     }
 }
