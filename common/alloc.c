@@ -37,6 +37,7 @@
 static size_t request_max = REQUEST_MAX; /* less only in tests */
 
 static _Atomic int64_t main_bytes, other_bytes;
+static _Atomic size_t mapped_bytes, mapped_ever; /* by mem_try_remap */
 static _Thread_local bool is_main;
 static _Atomic uint64_t fail_after;
 static _Atomic bool fail_all; /* once fail_after is reached */
@@ -72,9 +73,12 @@ static _Noreturn void out_of_memory(size_t n)
 
 #ifdef HAVE_JEMALLOC
 
+/* jemalloc starts a large block at a random offset in an extra page, which makes a block of 16 KiB occupy 20 KiB. An
+ * aligned block has the same size class and leaves that page untouched. */
 static void *raw_alloc(size_t n, bool zero)
 {
-    return mallocx(n, zero ? MALLOCX_ZERO : 0);
+    enum { SMALL_MAX = 14336, PAGE_LOG = 12 };
+    return mallocx(n, (zero ? MALLOCX_ZERO : 0) | (n > SMALL_MAX ? MALLOCX_LG_ALIGN(PAGE_LOG) : 0));
 }
 
 static size_t raw_request_size(const void *p, size_t n)
@@ -112,6 +116,25 @@ static size_t read_stat(const char *name)
 
 static _Thread_local usec_t stats_until; /* until then the figures of the last call are good enough */
 
+#define TEXT_OF(x) #x
+#define NAME_WITH(before, number, after) before TEXT_OF(number) after
+
+void mem_stats_read(struct mem_stats *ret_stats)
+{
+    uint64_t epoch = 1;
+    size_t n = sizeof epoch;
+    (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
+    size_t mapped = atomic_load(&mapped_bytes);
+    *ret_stats = (struct mem_stats){
+        .allocated = read_stat("stats.allocated") + mapped,
+        .active = read_stat("stats.active") + mapped,
+        .resident = read_stat("stats.resident") + mapped,
+        .retained = read_stat("stats.retained"),
+        .metadata = read_stat("stats.metadata"),
+        .dirty = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".pdirty")) * read_stat("arenas.page"),
+    };
+}
+
 void mem_stats_get(struct mem_stats *ret_stats)
 {
     enum { FRESH_US = 100000, CHANGE_MAX = 64 * 1024 }; /* gathering takes 10 us, and some ask INFO all the time */
@@ -119,33 +142,72 @@ void mem_stats_get(struct mem_stats *ret_stats)
     static _Thread_local size_t known_used;
     usec_t now = clock_monotonic_us();
     size_t used = mem_used(), change = used > known_used ? used - known_used : known_used - used;
-    if (now < stats_until && change <= CHANGE_MAX) {
-        *ret_stats = known;
-        return;
+    if (now >= stats_until || change > CHANGE_MAX) {
+        mem_stats_read(&known);
+        known_used = used;
+        stats_until = now + FRESH_US;
     }
-    uint64_t epoch = 1;
-    size_t n = sizeof epoch;
-    (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
-    known = (struct mem_stats){
-        .allocated = read_stat("stats.allocated"),
-        .active = read_stat("stats.active"),
-        .resident = read_stat("stats.resident"),
-        .retained = read_stat("stats.retained"),
-        .metadata = read_stat("stats.metadata"),
-    };
-    known_used = used;
-    stats_until = now + FRESH_US;
     *ret_stats = known;
 }
 
-#define TEXT_OF(x) #x
-#define PURGE_NAME(all) "arena." TEXT_OF(all) ".purge"
-
-void mem_purge(void)
+uint64_t mem_allocated_ever(void)
 {
-    (void)mallctl(PURGE_NAME(MALLCTL_ARENAS_ALL), NULL, NULL, NULL, 0);
+    static const uint64_t unknown;
+    static const uint64_t *counter;
+    if (__builtin_expect(!counter, 0)) {
+        size_t n = sizeof counter;
+        ASSERT(is_main);
+        if (mallctl("thread.allocatedp", (void *)&counter, &n, NULL, 0) != 0)
+            counter = &unknown;
+    }
+    return *counter + atomic_load_explicit(&mapped_ever, memory_order_relaxed);
+}
+
+/* jemalloc serves each size class (bin) from runs of pages with equal regions. It fills the current run and then the
+ * oldest one with room, so moving blocks out of the emptier runs packs them together. */
+bool mem_is_sparse(const void *p, size_t *ret_emptied)
+{
+    enum { BIN_FREE_SHARE_MIN = 32 };
+    static size_t mib[3];
+    static size_t mib_n;
+    struct {
+        const char *current;
+        size_t free, regions, bytes, bin_free, bin_regions;
+    } run;
+    size_t n = sizeof run;
+    if (mib_n == 0) {
+        size_t length = sizeof mib / sizeof *mib;
+        mib_n = mallctlnametomib("experimental.utilization.query", mib, &length) == 0 ? length : SIZE_MAX;
+    }
+    if (mib_n == SIZE_MAX || mallctlbymib(mib, mib_n, &run, &n, (void *)&p, sizeof p) != 0)
+        return false;
+    if (run.free == 0 || run.bin_free < 2 * run.regions || run.bin_free < run.bin_regions / BIN_FREE_SHARE_MIN)
+        return false;
+    if ((uintptr_t)p - (uintptr_t)run.current < run.bytes)
+        return false;
+    if (2 * run.free < run.regions && run.free * run.bin_regions < run.bin_free * run.regions)
+        return false; /* More than half full, and fuller than average. */
+    *ret_emptied = run.free + 1 == run.regions ? run.bytes : 0;
+    return true;
+}
+
+/* Bypasses the thread cache, which would hand the freed block out again. */
+void *mem_move(void *p)
+{
+    size_t n = raw_usable(p);
+    void *copy = mallocx(n, MALLOCX_TCACHE_NONE);
+    if (!copy)
+        return p;
+    memcpy(copy, p, n);
+    sdallocx(p, n, MALLOCX_TCACHE_NONE);
+    return copy;
+}
+
+void mem_purge_heap(void)
+{
+    (void)mallctl("thread.tcache.flush", NULL, NULL, NULL, 0);
+    (void)mallctl(NAME_WITH("arena.", MALLCTL_ARENAS_ALL, ".purge"), NULL, NULL, NULL, 0);
     stats_until = 0;
-    (void)slab_release_empty();
 }
 
 #define VERSION_NAME(a, b, c) "jemalloc-" TEXT_OF(a) "." TEXT_OF(b) "." TEXT_OF(c)
@@ -196,15 +258,38 @@ size_t mem_good_size(size_t n)
 #endif
 }
 
-void mem_stats_get(struct mem_stats *ret_stats)
+void mem_stats_read(struct mem_stats *ret_stats)
 {
     *ret_stats = (struct mem_stats){ 0 };
 }
 
-void mem_purge(void)
+void mem_stats_get(struct mem_stats *ret_stats)
+{
+    mem_stats_read(ret_stats);
+}
+
+uint64_t mem_allocated_ever(void)
+{
+    return 0;
+}
+
+bool mem_is_sparse(const void *p, size_t *ret_emptied)
+{
+    (void)p;
+    *ret_emptied = 0;
+    return false;
+}
+
+void *mem_move(void *p)
+{
+    void *copy = mem_dup(p, raw_usable(p));
+    mem_free(p);
+    return copy;
+}
+
+void mem_purge_heap(void)
 {
     (void)malloc_trim(0);
-    (void)slab_release_empty();
 }
 
 const char *mem_allocator_name(void)
@@ -213,6 +298,12 @@ const char *mem_allocator_name(void)
 }
 
 #endif
+
+void mem_purge(void)
+{
+    mem_purge_heap();
+    (void)slab_release_empty();
+}
 
 /* ---- accounting over either ---- */
 
@@ -274,6 +365,11 @@ void mem_free(void *p)
     raw_free(p, usable);
 }
 
+void mem_free_uncounted(void *p)
+{
+    raw_free(p, raw_usable(p));
+}
+
 /* Counts a try_ allocation down; true when this is the one that shall fail. */
 static bool injected_failure(void)
 {
@@ -320,6 +416,26 @@ void *mem_map(size_t n)
     if (p == MAP_FAILED)
         PANIC("Out of memory mapping %zu bytes", n);
     return p;
+}
+
+void *mem_try_remap(void *p, size_t from, size_t to)
+{
+    if (to > request_max || injected_failure())
+        return NULL;
+    void *q = p ? mremap(p, from, to, MREMAP_MAYMOVE)
+                : mmap(NULL, to, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (q == MAP_FAILED)
+        return NULL;
+    mem_account((int64_t)to - (int64_t)from);
+    atomic_fetch_add(&mapped_bytes, to - from);
+    atomic_fetch_add(&mapped_ever, to - from);
+    return q;
+}
+
+void mem_unmap_uncounted(void *p, size_t n)
+{
+    (void)munmap(p, n);
+    atomic_fetch_sub(&mapped_bytes, n);
 }
 
 void mem_unmap(void *p, size_t n)

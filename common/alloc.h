@@ -13,6 +13,7 @@ void *mem_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 void mem_free(void *p); /* NULL is fine */
+void mem_free_uncounted(void *p); /* for a block that the caller has already subtracted with mem_account */
 void *mem_try_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
@@ -36,6 +37,10 @@ void mem_populate(void *p, size_t n);
 /* Zeroed pages of the kernel's that no figure counts: for what is the same in every server, with or without data. */
 void *mem_map(size_t n);
 void mem_unmap(void *p, size_t n);
+/* Zeroed pages that count toward mem_used() and can grow without being copied. `p` is NULL for a new mapping. Returns
+ * NULL, and keeps `p`, if there is no memory. */
+void *mem_try_remap(void *p, size_t from, size_t to);
+void mem_unmap_uncounted(void *p, size_t n); /* frees them, like mem_free_uncounted */
 size_t mem_page_bytes(void); /* of the system's pages: not 4 KiB everywhere */
 
 /* Fails the n-th try_ allocation from now on (0 = never): fault injection for tests. */
@@ -47,8 +52,18 @@ void mem_fail_over(size_t n);
 /* What the allocator reports, for INFO memory and MEMORY STATS; all bytes; zeros without jemalloc. */
 struct mem_stats {
     size_t allocated, active, resident, retained, metadata;
+    size_t dirty; /* free pages that are still resident */
 };
-void mem_stats_get(struct mem_stats *ret_stats);
+void mem_stats_get(struct mem_stats *ret_stats); /* may be 100 ms old if mem_used() has hardly changed */
+void mem_stats_read(struct mem_stats *ret_stats); /* always current; takes about 10 us */
+/* The total of all bytes that the main thread has ever allocated, which limits how much the figures above can have
+ * grown. It is cheap, and always 0 without jemalloc. */
+uint64_t mem_allocated_ever(void);
+/* Returns true if moving the block would help to empty a sparse run of pages. *ret_emptied is then the size of the run
+ * if this is its last block, and otherwise 0. */
+bool mem_is_sparse(const void *p, size_t *ret_emptied);
+void *mem_move(void *p); /* frees the block and returns a copy; see relocate.h */
+void mem_purge_heap(void); /* mem_purge without the slabs; any thread may call it */
 void mem_purge(void);             /* gives free pages back to the kernel */
 /* Whether a thread of the allocator's gives them back as they age, or whoever allocates, some milliseconds for hundreds
  * of megabytes. After the last fork of a start (a forked child has no such thread). 0 or -errno; -ENOTSUP: libc's. */

@@ -4,7 +4,11 @@
  * Freeing a block of megabytes unmaps pages, which stalls the loop for milliseconds, so blocks from
  * BLOB_LAZY on are queued for a thread that does nothing else. It starts with the first of them. A
  * forked child does not have it and frees by itself; it must not touch the lock either, which the
- * thread may have held at the fork. */
+ * thread may have held at the fork. A queued blob no longer counts as used memory, or eviction would
+ * remove keys to make room that is about to come free.
+ *
+ * A huge blob is a mapping of its own. The kernel can enlarge that without copying it, while the
+ * general allocator would copy hundreds of megabytes for one APPEND. */
 #include "common/blob.h"
 
 #include <pthread.h>
@@ -13,17 +17,40 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/checked.h"
+#include "common/relocate.h"
+#include "common/sanitize.h"
+#include "common/slab.h"
 #include "common/thread.h"
 
 STATIC_ASSERT(BLOB_LAZY > BLOB_MIN, "small blobs are freed at once");
 
+STATIC_ASSERT(sizeof(struct blob) + BLOB_SLAB_MAX == (size_t)SLAB_LINES_MAX * SLAB_LINE, "the largest class");
+
+enum home { HOME_HEAP, HOME_SLAB, HOME_MAPPING };
+
+#define MAPPED_NEW_MIN     ((size_t)8 * 1024 * 1024) /* From here on, jemalloc does not reuse pages either. */
+#define MAPPED_GROWING_MIN ((size_t)2 * 1024 * 1024)
+#define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
+#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and only huge blobs are queued. */
+
+static _Atomic size_t mappings;
+
+static void free_uncounted(struct blob *b)
+{
+    if (b->home == HOME_MAPPING) {
+        mem_unmap_uncounted(b, blob_allocated(b));
+        atomic_fetch_sub(&mappings, 1);
+    } else {
+        mem_free_uncounted(b);
+    }
+}
+
 /* ---- the thread that frees ---- */
 
-/* A queued blob's first bytes: its content is gone. */
+/* Takes the place of a queued blob's content. */
 struct queued {
     struct queued *next;
 };
-STATIC_ASSERT(sizeof(struct queued) <= sizeof(struct blob), "the link fits into a header");
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t wanted = PTHREAD_COND_INITIALIZER;
@@ -42,7 +69,7 @@ static void free_queued(void)
         pthread_mutex_unlock(&lock);
         while (q) {
             struct queued *next = q->next;
-            mem_free(q);
+            free_uncounted((struct blob *)(void *)q - 1);
             atomic_fetch_sub(&pending, 1);
             atomic_fetch_add(&freed, 1);
             q = next;
@@ -54,7 +81,7 @@ static struct helper freer = { .name = "blob_free", .run = free_queued };
 
 static void free_lazily(struct blob *b)
 {
-    struct queued *q = (struct queued *)(void *)b;
+    struct queued *q = (struct queued *)(void *)b->data;
     atomic_fetch_add(&pending, 1);
     pthread_mutex_lock(&lock);
     q->next = queue;
@@ -91,20 +118,48 @@ static bool plan(size_t cap, size_t *ret_bytes, size_t *ret_cap)
     return true;
 }
 
-struct blob *blob_try_new(size_t n, size_t cap)
+static bool wants_mapping(size_t bytes, size_t least)
+{
+    return !WITH_ASAN && bytes >= least && atomic_load(&mappings) < MAPPINGS_MAX;
+}
+
+static struct blob *try_mapping(size_t n, size_t bytes)
+{
+    struct blob *b = mem_try_remap(NULL, 0, bytes);
+    if (!b)
+        return NULL;
+    atomic_fetch_add(&mappings, 1);
+    *b = (struct blob){ .refs = 1, .home = HOME_MAPPING, .n = n, .cap = bytes - sizeof *b };
+    return b;
+}
+
+static struct blob *try_new(size_t n, size_t cap, size_t mapped_min)
 {
     ASSERT(n <= cap);
     size_t bytes, room;
-    struct blob *b = plan(cap, &bytes, &room) ? mem_try_alloc(bytes) : NULL;
+    if (!plan(cap, &bytes, &room))
+        return NULL;
+    if (wants_mapping(bytes, mapped_min))
+        return try_mapping(n, bytes);
+    struct blob *b = mem_try_alloc(bytes);
     if (b)
         *b = (struct blob){ .refs = 1, .n = n, .cap = room };
     return b;
 }
 
+struct blob *blob_try_new(size_t n, size_t cap)
+{
+    return try_new(n, cap, MAPPED_NEW_MIN);
+}
+
 struct blob *blob_try_zeroed(size_t n)
 {
     size_t bytes, room;
-    struct blob *b = plan(n, &bytes, &room) ? mem_try_zalloc(bytes) : NULL;
+    if (!plan(n, &bytes, &room))
+        return NULL;
+    if (wants_mapping(bytes, MAPPED_NEW_MIN))
+        return try_mapping(n, bytes);
+    struct blob *b = mem_try_zalloc(bytes);
     if (b)
         *b = (struct blob){ .refs = 1, .n = n, .cap = room };
     return b;
@@ -116,9 +171,40 @@ struct blob *blob_new(size_t n, size_t cap)
     size_t bytes, room;
     if (!plan(cap, &bytes, &room))
         PANIC("a blob of %zu bytes", cap);
-    struct blob *b = mem_alloc(bytes);
+    struct blob *b = wants_mapping(bytes, MAPPED_NEW_MIN) ? try_mapping(n, bytes) : NULL;
+    if (b)
+        return b;
+    b = mem_alloc(bytes);
     *b = (struct blob){ .refs = 1, .n = n, .cap = room };
     return b;
+}
+
+/* Rounds up to the largest size with the same number of blocks per slab, so that fewer classes are in use. */
+static size_t lines_for(size_t n)
+{
+    size_t lines = (sizeof(struct blob) + n + SLAB_LINE - 1) / SLAB_LINE, all = SLAB_BYTES / SLAB_LINE;
+    return all / (all / lines);
+}
+
+struct blob *blob_copy_of(struct bytes s)
+{
+    struct blob *b;
+    if (s.n > BLOB_SLAB_MAX) {
+        b = blob_new(s.n, s.n);
+    } else {
+        size_t lines = lines_for(s.n);
+        b = slab_alloc_lines(lines);
+        *b = (struct blob){ .refs = 1, .home = HOME_SLAB, .n = s.n, .cap = (lines * SLAB_LINE) - sizeof *b };
+    }
+    memcpy(b->data, s.p, s.n);
+    return b;
+}
+
+struct blob *blob_relocate(struct blob *b)
+{
+    if (b->refs > 1 || b->home == HOME_MAPPING)
+        return b;
+    return b->home == HOME_SLAB ? relocate_lines(b, blob_allocated(b) / SLAB_LINE) : relocate_heap(b);
 }
 
 struct blob *blob_ref(struct blob *b)
@@ -136,28 +222,43 @@ void blob_unref(struct blob *b)
     ASSERT(b->refs > 0);
     if (--b->refs)
         return;
-    if (b->cap >= BLOB_LAZY && helper_start(&freer))
+    if (b->home == HOME_SLAB) {
+        slab_free_lines(b, blob_allocated(b) / SLAB_LINE);
+        return;
+    }
+    if (b->cap < BLOB_LAZY) {
+        mem_free(b);
+        return;
+    }
+    mem_account(-(int64_t)(b->home == HOME_MAPPING ? blob_allocated(b) : mem_usable(b)));
+    if ((blob_allocated(b) >= MAPPED_NEW_MIN || atomic_load(&pending) < QUEUED_MAX) && helper_start(&freer))
         free_lazily(b);
     else
-        mem_free(b);
+        free_uncounted(b);
 }
 
 struct blob *blob_writable(struct blob *b, size_t cap)
 {
+    size_t bytes, room;
     if (cap < b->n)
         cap = b->n;
-    if (b->refs == 1) {
-        if (cap <= b->cap)
-            return b;
-        size_t bytes, room;
-        struct blob *larger = plan(cap, &bytes, &room) ? mem_try_realloc(b, bytes) : NULL;
+    if (b->refs == 1 && cap <= b->cap)
+        return b;
+    if (!plan(cap, &bytes, &room))
+        return NULL;
+    bool keeps_home = b->home == HOME_MAPPING || (b->home == HOME_HEAP && !wants_mapping(bytes, MAPPED_GROWING_MIN));
+    if (b->refs == 1 && keeps_home) {
+        struct blob *larger =
+            b->home == HOME_HEAP ? mem_try_realloc(b, bytes) : mem_try_remap(b, blob_allocated(b), bytes);
         if (larger)
             larger->cap = room;
         return larger;
     }
-    struct blob *copy = blob_try_new(b->n, cap);
+    struct blob *copy = try_new(b->n, cap, cap > b->cap ? MAPPED_GROWING_MIN : MAPPED_NEW_MIN);
     if (!copy)
         return NULL;
+    if (copy->home == HOME_MAPPING)
+        mem_populate(copy->data, b->n);
     memcpy(copy->data, b->data, b->n);
     blob_unref(b);
     return copy;

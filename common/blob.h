@@ -9,11 +9,12 @@
 #include "common/bytes.h"
 
 #define BLOB_MIN 1024            /* bytes: strings below live in the entry of their key */
+#define BLOB_SLAB_MAX 4328       /* bytes */
 #define BLOB_LAZY (1024 * 1024)  /* bytes: freed off the loop from here on */
 
 struct blob {
     uint32_t refs;
-    uint32_t reserved;
+    uint32_t home; /* where its memory comes from; see blob.c */
     size_t n;   /* bytes in use */
     size_t cap; /* bytes in data[] */
     char data[];
@@ -22,6 +23,10 @@ struct blob {
 struct blob *blob_new(size_t n, size_t cap);     /* n <= cap; content undefined; one reference */
 struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to be had */
 struct blob *blob_try_zeroed(size_t n);          /* the same; large blobs are zeroed lazily by the kernel */
+/* A copy of a value that is to be stored. Up to BLOB_SLAB_MAX bytes it comes from the slabs, whose size classes are
+ * closer together than the general allocator's, so only the loop's thread may call this. */
+struct blob *blob_copy_of(struct bytes);
+struct blob *blob_relocate(struct blob *); /* see relocate.h; a blob with other references stays */
 struct blob *blob_ref(struct blob *);
 void blob_unref(struct blob *);                  /* NULL is fine */
 /* Takes `b` and gives a blob that only the caller has, with room for `cap` bytes; content kept. NULL (b kept)
@@ -31,6 +36,11 @@ struct blob *blob_writable(struct blob *b, size_t cap);
 size_t blob_lazy_pending(void);  /* blobs waiting for the freeing thread */
 uint64_t blob_lazy_freed(void);  /* blobs it has freed since start or blob_lazy_reset */
 void blob_lazy_reset(void);
+
+static inline size_t blob_allocated(const struct blob *b)
+{
+    return sizeof *b + b->cap;
+}
 
 static inline struct bytes blob_bytes(const struct blob *b)
 {

@@ -37,6 +37,12 @@ static inline bool heap_has(const struct heap_node *n)
     return n->place != 0;
 }
 
+/* Tells the heap the new address of a node that was copied. */
+static inline void heap_moved(struct heap *h, struct heap_node *n)
+{
+    h->slots[n->place - 1].node = n;
+}
+
 static inline struct heap_node *heap_top(const struct heap *h) /* NULL when empty */
 {
     return h->n ? h->slots[0].node : NULL;

@@ -23,20 +23,25 @@
  * few hundred frees, which would be a stall. What is kept by that goes when somebody has the time
  * (slab_release_some). Under ASan everything goes to malloc, so that it sees each block.
  *
- * Chunks but the first few ask for huge pages (from Linux 5.8 on): a lookup in a large keyspace is a miss of the TLB
+ * Full chunks use huge pages (from Linux 5.8 on): a lookup in a large keyspace is a miss of the TLB
  * too, and fork() copies 512 times fewer page table entries (0.5 GB: 0.4 ms instead of 15). What
  * huge pages were blamed for is no more: since Linux 5.8 a write after fork() splits the page and
  * copies 4 KiB of it, not all. Their first touch takes long, so a thread does it while the chunk
- * before is in use (slab_ready.h); a chunk that comes before it is ready begins with small ones. */
+ * before is in use (slab_ready.h). That keeps up to 4 MiB resident in advance, which only a large
+ * heap can afford. The chunks of a small heap, and those that are needed before they are ready, begin
+ * with small pages, and the thread collapses them once they are full. A chunk that releases a slab
+ * returns to small pages, because khugepaged would otherwise fill the gap again. */
 #include "common/slab.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/list.h"
 #include "common/sanitize.h"
 #include "common/slab_ready.h"
 
@@ -95,6 +100,21 @@ void slab_free_lines(void *p, size_t lines)
     free(p);
 }
 
+void *slab_alloc_medium(size_t n)
+{
+    void *p = malloc(slab_medium_size(n));
+    ASSERT(p != NULL);
+    count_used(slab_medium_size(n));
+    return p;
+}
+
+void slab_free_medium(void *p, size_t n)
+{
+    ASSERT(mem_usable(p) == slab_medium_size(n));
+    count_used(-slab_medium_size(n));
+    free(p);
+}
+
 void *slab_alloc_whole(void)
 {
     void *p = malloc(SLAB_BYTES);
@@ -114,9 +134,43 @@ void slab_stats_get(struct slab_stats *ret_stats)
     *ret_stats = (struct slab_stats){ .used_bytes = slab_used_bytes() };
 }
 
-bool slab_is_sparse(const void *p)
+void slab_plan_begin(void)
+{
+}
+
+bool slab_plan_step(size_t *ret_bytes)
+{
+    *ret_bytes = 0;
+    return true;
+}
+
+bool slab_is_draining(const void *p)
 {
     (void)p;
+    return false;
+}
+
+size_t slab_drained_bytes(void)
+{
+    return 0;
+}
+
+uint64_t slab_taken_ever(void)
+{
+    return 0;
+}
+
+void slab_set_shared(bool shared)
+{
+    (void)shared;
+}
+
+void slab_collapse_full(void)
+{
+}
+
+bool slab_trim(void)
+{
     return false;
 }
 
@@ -136,9 +190,13 @@ size_t slab_release_empty(void)
 #define SLABS_PER_CHUNK (CHUNK_BYTES / SLAB_BYTES)
 #define ALL_SLABS ((uint32_t)-1)
 #define SMALL_CLASSES (SLAB_MAX / 8) /* then those of whole lines */
-#define CLASSES (SMALL_CLASSES + SLAB_LINES_MAX)
+#define FIRST_MEDIUM (SMALL_CLASSES + SLAB_LINES_MAX)
+#define CLASSES (FIRST_MEDIUM + (SLAB_MEDIUM_MAX - SLAB_MAX) / SLAB_MEDIUM_STEP)
 #define QUARTERS 4
-#define SMALL_CHUNKS 4 /* a server with little data does not take more than it uses; classes used in passing fill two */
+#define DRAINING QUARTERS /* the list after those of the quarters */
+#define TINY_CHUNKS 4 /* Up to this size, many slabs are hardly touched, and huge pages would waste memory. */
+#define SMALL_CHUNKS 32 /* a heap below this size does not take more than it uses */
+#define DEMOTED_MAX 8192 /* chunks; each may add two mappings, and vm.max_map_count is 65530 by default */
 #define READY_BELOW 24 /* slabs left: the next chunk is made ready */
 #define CHILL_EACH (SLAB_BYTES / 2) /* freed bytes that pay for giving a slab's pages back */
 #define WARM_MIN 32 /* slabs that stay warm even when their chunk could be released: 2 MiB */
@@ -156,7 +214,11 @@ struct slab {
 
 struct chunk {
     uint32_t warm, cold; /* bit per slab not in use: its pages are there, or are not */
-    struct chunk *prev, *next; /* among the chunks with such slabs */
+    struct list_node available; /* in with_warm or only_cold, if it has such slabs */
+    struct list_node all;
+    bool huge;    /* has the advice for huge pages */
+    bool ready;   /* began as one huge page, so its cold slabs are resident, too */
+    bool demoted; /* had that advice, and lost it */
 } __attribute__((aligned(64)));
 
 STATIC_ASSERT(sizeof(struct slab) == 64, "a slab's header is one cache line");
@@ -168,17 +230,24 @@ STATIC_ASSERT(HEAD_BYTES % SLAB_LINE == 0, "blocks of lines are aligned in the f
 
 struct class {
     struct slab *current;
-    struct slab *partial[QUARTERS];
+    struct slab *partial[QUARTERS + 1];
 };
 
 static struct slab none; /* stands for "no current slab": nothing free, nothing left */
 static struct class classes[CLASSES] = { [0 ... CLASSES - 1] = { .current = &none } };
-static struct chunk *available; /* chunks with a slab to give, list */
-static size_t slabs_in_use, slabs_warm, chunks;
+static struct list with_warm = { { &with_warm.head, &with_warm.head } };
+static struct list only_cold = { { &only_cold.head, &only_cold.head } };
+static struct list all_chunks = { { &all_chunks.head, &all_chunks.head } };
+static struct list_node *plan_next; /* the chunk that the plan examines next, or the head of all_chunks */
+static size_t slabs_in_use, slabs_warm, slabs_drained, chunks, chunks_demoted;
+static uint64_t slabs_taken;
+static bool is_shared, has_chunks_to_collapse;
 static size_t chill_below; /* used bytes at which the next slab may give its pages back */
 
 static size_t class_size(size_t class)
 {
+    if (class >= FIRST_MEDIUM)
+        return SLAB_MAX + (class - FIRST_MEDIUM + 1) * SLAB_MEDIUM_STEP;
     return class < SMALL_CLASSES ? (class + 1) * 8 : (class - SMALL_CLASSES + 1) * SLAB_LINE;
 }
 
@@ -206,35 +275,45 @@ static size_t slab_index(const struct slab *s)
 
 /* ---- chunks ---- */
 
-static void chunk_link(struct chunk *c)
+static char *chunk_base(const struct chunk *c)
 {
-    c->prev = NULL;
-    c->next = available;
-    if (available)
-        available->prev = c;
-    available = c;
+    return (char *)((uintptr_t)c & ~(uintptr_t)(CHUNK_BYTES - 1));
 }
 
-static void chunk_unlink(struct chunk *c)
+static struct chunk *available_chunk(struct list_node *node)
 {
-    if (c->prev)
-        c->prev->next = c->next;
-    else
-        available = c->next;
-    if (c->next)
-        c->next->prev = c->prev;
+    return LIST_ITEM(node, struct chunk, available);
 }
 
-static void chunk_add(void)
+/* Puts the chunk at the front of the list that matches its free slabs. */
+static void chunk_relist(struct chunk *c)
+{
+    list_remove(&c->available);
+    if (c->warm | c->cold)
+        list_push_front(c->warm ? &with_warm : &only_cold, &c->available);
+}
+
+static void chunk_promote(struct chunk *c)
+{
+    if (!c->huge)
+        chunk_advise_huge(chunk_base(c));
+    chunks_demoted -= c->demoted;
+    c->huge = true;
+    c->demoted = false;
+}
+
+static struct chunk *chunk_add(void)
 {
     bool large = chunks >= SMALL_CHUNKS;
     char *ready = large ? chunk_take_ready() : NULL, *p = ready ? ready : chunk_map();
     chunks++;
     struct chunk *c = chunk_of(p);
-    c->cold = ALL_SLABS; /* the first touch: a small page, unless it was ready */
-    if (large && !ready)
-        chunk_advise_huge(p);
-    chunk_link(c);
+    /* The first touch: a small page, unless it was ready. */
+    *c = (struct chunk){ .cold = ALL_SLABS, .huge = ready != NULL, .ready = ready != NULL };
+    if (large)
+        chunk_promote(c);
+    list_push_front(&all_chunks, &c->all);
+    return c;
 }
 
 /* Where the blocks of slab i start, and the pages that hold nothing but blocks of it. */
@@ -250,54 +329,97 @@ static char *slab_end(struct chunk *c, size_t i)
     return (char *)((uintptr_t)c & ~(uintptr_t)(CHUNK_BYTES - 1)) + (i + 1) * SLAB_BYTES;
 }
 
-/* Gives the pages of a warm slab back; the slab stays with the chunk. */
-static void slab_chill(struct chunk *c, size_t i)
+static void release_pages(struct chunk *c, size_t i)
 {
     uintptr_t page = mem_page_bytes(); /* at most a slab, which begins and ends with one */
     uintptr_t from = ((uintptr_t)slab_start(c, i) + page - 1) & ~(page - 1);
     (void)madvise((void *)from, (uintptr_t)slab_end(c, i) - from, MADV_DONTNEED);
+}
+
+static void chunk_demote(struct chunk *c)
+{
+    if (c->huge && chunks_demoted < DEMOTED_MAX) {
+        chunk_advise_small(chunk_base(c));
+        chunks_demoted++;
+        c->huge = false;
+        c->demoted = true;
+    }
+    for (uint32_t cold = c->ready ? c->cold : 0; cold; cold &= cold - 1)
+        release_pages(c, (size_t)__builtin_ctz(cold));
+    c->ready = false;
+}
+
+/* Gives the pages of a warm slab back; the slab stays with the chunk. */
+static void slab_chill(struct chunk *c, size_t i)
+{
+    chunk_demote(c);
+    release_pages(c, i);
     c->warm &= ~(1u << i);
     c->cold |= 1u << i;
     slabs_warm--;
+    chunk_relist(c);
 }
 
 static void chunk_give_back(struct chunk *c, void (*release)(void *chunk))
 {
     slabs_warm -= (size_t)__builtin_popcount(c->warm);
     chunks--;
-    chunk_unlink(c);
-    release((void *)((uintptr_t)c & ~(uintptr_t)(CHUNK_BYTES - 1)));
+    if (c->demoted)
+        chunk_promote(c); /* joins its mapping with those of its neighbors again */
+    if (plan_next == &c->all)
+        plan_next = c->all.next;
+    list_remove(&c->available);
+    list_remove(&c->all);
+    release(chunk_base(c));
 }
 
-/* Takes a slab of the first chunk that has one among `wanted`; its index there. */
-static struct chunk *chunk_take(uint32_t wanted, size_t *ret_i)
+/* Returns a chunk with a warm slab among `wanted`, or else one with a cold slab among them. It gives up early, because
+ * many chunks may have nothing but the slab that is not wanted. */
+static struct chunk *chunk_find(uint32_t wanted)
 {
-    struct chunk *c = available;
-    while (c && !((c->warm | c->cold) & wanted))
-        c = c->next;
-    if (!c) {
-        chunk_add();
-        c = available;
+    enum { TRIES = 64 };
+    struct list *lists[] = { &with_warm, &only_cold };
+    for (size_t i = 0; i < 2; i++) {
+        for (int tries = 0; tries < TRIES && !list_empty(lists[i]); tries++) {
+            struct chunk *c = available_chunk(list_first(lists[i]));
+            if ((c->warm | c->cold) & wanted)
+                return c;
+            list_remove(&c->available);
+            list_push_back(lists[i], &c->available);
+        }
     }
-    uint32_t *from = c->warm & wanted ? &c->warm : &c->cold;
+    return chunk_add();
+}
+
+/* Takes a slab among `wanted`; *ret_i is its index in the chunk. `fills`: all of its pages will be needed soon. */
+static struct chunk *chunk_take(uint32_t wanted, bool fills, size_t *ret_i)
+{
+    struct chunk *c = chunk_find(wanted);
+    bool is_warm = c->warm & wanted;
+    uint32_t *from = is_warm ? &c->warm : &c->cold;
     size_t i = (size_t)__builtin_ctz(*from & wanted);
     *from &= ~(1u << i);
-    slabs_warm -= from == &c->warm;
-    uint32_t rest = c->warm | c->cold;
-    if (!rest)
-        chunk_unlink(c);
-    if (chunks >= SMALL_CHUNKS && (!available || !available->next) &&
-        __builtin_popcount(rest) <= READY_BELOW)
+    slabs_warm -= is_warm;
+    chunk_relist(c);
+    if (!is_warm && !c->ready && fills)
+        mem_populate(slab_start(c, i), (size_t)(slab_end(c, i) - slab_start(c, i)));
+    if (!is_warm && !c->ready && !c->cold && chunks > TINY_CHUNKS) {
+        chunk_promote(c);
+        has_chunks_to_collapse = true;
+    }
+    if (chunks >= SMALL_CHUNKS && list_empty(&with_warm) && __builtin_popcount(c->cold) <= READY_BELOW &&
+        (list_empty(&only_cold) || list_first(&only_cold) == list_last(&only_cold)))
         chunk_want_ready();
     slabs_in_use++;
+    slabs_taken++;
     *ret_i = i;
     return c;
 }
 
-static struct slab *slab_take(size_t class)
+static struct slab *slab_take(size_t class, bool fills)
 {
     size_t i;
-    struct chunk *c = chunk_take(ALL_SLABS, &i);
+    struct chunk *c = chunk_take(ALL_SLABS, fills, &i);
 
     size_t size = class_size(class);
     char *start = slab_start(c, i);
@@ -326,9 +448,8 @@ static void slab_give_back(struct slab *s)
     ASSERT(s->used == 0);
     struct chunk *c = chunk_of(s);
     size_t i = slab_index(s);
-    if (!(c->warm | c->cold))
-        chunk_link(c);
     c->warm |= 1u << i;
+    chunk_relist(c);
     slabs_warm++;
     slabs_in_use--;
     if (slabs_warm <= WARM_MIN)
@@ -362,19 +483,25 @@ static void partial_unlink(struct slab *s)
         s->next->prev = s->prev;
 }
 
+static void partial_file(struct slab *s)
+{
+    uint32_t quarter = s->used * QUARTERS / s->capacity;
+    uint32_t low = (quarter * s->capacity + QUARTERS - 1) / QUARTERS;
+    s->low = low ? low : 1;
+    partial_link(s, quarter);
+}
+
 /* Used blocks fell below `low`: to the list where it belongs now, or away when it is empty. */
 static __attribute__((noinline)) void slab_sink(struct slab *s)
 {
     if (s->low < s->capacity)
         partial_unlink(s);
     if (s->used == 0) {
+        slabs_drained += s->quarter == DRAINING;
         slab_give_back(s);
         return;
     }
-    uint32_t quarter = s->used * QUARTERS / s->capacity;
-    uint32_t low = (quarter * s->capacity + QUARTERS - 1) / QUARTERS;
-    s->low = low ? low : 1;
-    partial_link(s, quarter);
+    partial_file(s);
 }
 
 /* The current slab is exhausted: lets go of it and makes the fullest other one, or a new one,
@@ -382,19 +509,21 @@ static __attribute__((noinline)) void slab_sink(struct slab *s)
 static void class_advance(size_t class)
 {
     struct class *k = &classes[class];
-    if (k->current != &none)
+    bool has_filled_one = k->current != &none;
+    if (has_filled_one)
         k->current->low = k->current->capacity;
-    for (int q = QUARTERS - 1; q >= 0; q--) {
-        struct slab *s = k->partial[q];
+    for (int q = QUARTERS - 1; q >= -1; q--) {
+        struct slab *s = k->partial[q < 0 ? DRAINING : q];
         if (s) {
             partial_unlink(s);
+            s->quarter = 0;
             s->low = 0;
             k->current = s;
             return;
         }
     }
     k->current = &none; /* so that a panic in between finds no full slab here */
-    k->current = slab_take(class);
+    k->current = slab_take(class, has_filled_one);
 }
 
 /* ---- the paths that are hot ---- */
@@ -476,6 +605,29 @@ void slab_free_lines(void *p, size_t lines)
         slab_push(p, SMALL_CLASSES + lines - 1, lines * SLAB_LINE);
 }
 
+/* ---- medium blocks ---- */
+
+static size_t medium_class(size_t n)
+{
+    ASSERT(n > SLAB_MAX && n <= SLAB_MEDIUM_MAX);
+    return FIRST_MEDIUM + (n - SLAB_MAX - 1) / SLAB_MEDIUM_STEP;
+}
+
+void *slab_alloc_medium(size_t n)
+{
+    size_t class = medium_class(n);
+    void *p = slab_pop(classes[class].current, slab_medium_size(n));
+    if (p)
+        return p;
+    class_advance(class);
+    return slab_pop(classes[class].current, slab_medium_size(n));
+}
+
+void slab_free_medium(void *p, size_t n)
+{
+    slab_push(p, medium_class(n), slab_medium_size(n));
+}
+
 /* ---- whole slabs ---- */
 
 #define WHOLE_SLABS (ALL_SLABS & ~1u) /* the first of a chunk is short of the headers */
@@ -483,7 +635,7 @@ void slab_free_lines(void *p, size_t lines)
 void *slab_alloc_whole(void)
 {
     size_t i;
-    struct chunk *c = chunk_take(WHOLE_SLABS, &i);
+    struct chunk *c = chunk_take(WHOLE_SLABS, false, &i);
     *chunk_slab(c, i) = (struct slab){ .used = 1, .low = 1, .capacity = 1, .class = CLASSES };
     count_used(SLAB_BYTES);
     return slab_start(c, i);
@@ -500,13 +652,133 @@ void slab_free_whole(void *p)
     slab_give_back(s);
 }
 
-/* ---- statistics and release ---- */
+/* ---- compaction ----
+ * The plan passes over all chunks twice. It first counts the free blocks of each class and its slabs by fullness, and
+ * then marks as many of the emptiest slabs as the free blocks add up to. */
 
-bool slab_is_sparse(const void *p)
+#define GRADES 8 /* Grade 0 is below 9/16 full, and each further grade adds a sixteenth. The last one never drains. */
+
+static struct {
+    bool is_marking;
+    size_t chosen;
+    uint64_t free_blocks[CLASSES];
+    uint32_t slabs[CLASSES][GRADES]; /* that were found; while marking, that are still to be marked */
+} plan;
+
+/* Sparse slabs share one grade. They are then marked in the order of their chunks, which empties whole chunks. */
+static unsigned grade_of(const struct slab *s)
 {
-    const struct slab *s = slab_of(p);
-    return s->low && s->used * 4 < s->capacity * 3;
+    unsigned sixteenths = s->used * 2 * GRADES / s->capacity;
+    return sixteenths > GRADES ? sixteenths - GRADES : 0;
 }
+
+static void plan_count(const struct slab *s)
+{
+    plan.free_blocks[s->class] += s->capacity - s->used;
+    if (s->low)
+        plan.slabs[s->class][grade_of(s)]++;
+}
+
+static void plan_choose(void)
+{
+    for (size_t i = 0; i < CLASSES; i++) {
+        uint64_t surplus = plan.free_blocks[i] / (SLAB_BYTES / class_size(i));
+        plan.slabs[i][GRADES - 1] = 0;
+        for (size_t grade = 0; grade < GRADES; grade++) {
+            if (plan.slabs[i][grade] > surplus)
+                plan.slabs[i][grade] = (uint32_t)surplus;
+            surplus -= plan.slabs[i][grade];
+        }
+    }
+}
+
+static void plan_mark(struct slab *s)
+{
+    if (!s->low) /* the current one */
+        return;
+    uint32_t *quota = &plan.slabs[s->class][grade_of(s)];
+    if (*quota) {
+        --*quota;
+        plan.chosen++;
+        partial_unlink(s);
+        s->low = 1;
+        partial_link(s, DRAINING);
+    } else if (s->quarter == DRAINING) {
+        partial_unlink(s);
+        partial_file(s);
+    }
+}
+
+static void plan_chunk(struct chunk *c)
+{
+    for (uint32_t in_use = ~(c->warm | c->cold); in_use; in_use &= in_use - 1) {
+        struct slab *s = chunk_slab(c, (size_t)__builtin_ctz(in_use));
+        if (s->used == s->capacity)
+            continue;
+        if (plan.is_marking)
+            plan_mark(s);
+        else
+            plan_count(s);
+    }
+}
+
+void slab_plan_begin(void)
+{
+    memset(&plan, 0, sizeof plan);
+    plan_next = all_chunks.head.next;
+}
+
+bool slab_plan_step(size_t *ret_bytes)
+{
+    enum { STEP_CHUNKS = 8 };
+    for (int i = 0; i < STEP_CHUNKS && plan_next != &all_chunks.head; i++) {
+        plan_chunk(LIST_ITEM(plan_next, struct chunk, all));
+        plan_next = plan_next->next;
+    }
+    *ret_bytes = plan.chosen * SLAB_BYTES;
+    if (plan_next != &all_chunks.head)
+        return false;
+    if (plan.is_marking)
+        return true;
+    plan_choose();
+    plan.is_marking = true;
+    plan_next = all_chunks.head.next;
+    return false;
+}
+
+bool slab_is_draining(const void *p)
+{
+    return slab_of(p)->quarter == DRAINING;
+}
+
+size_t slab_drained_bytes(void)
+{
+    return slabs_drained * SLAB_BYTES;
+}
+
+uint64_t slab_taken_ever(void)
+{
+    return slabs_taken * SLAB_BYTES;
+}
+
+/* ---- huge pages ---- */
+
+void slab_set_shared(bool shared)
+{
+    is_shared = shared;
+    if (shared || chunks > TINY_CHUNKS)
+        chunks_collapse_later(!shared);
+}
+
+void slab_collapse_full(void)
+{
+    if (!has_chunks_to_collapse || is_shared)
+        return;
+    has_chunks_to_collapse = false;
+    chunks_collapse_later(true);
+}
+
+/* ---- statistics and release ---- */
 
 void slab_stats_get(struct slab_stats *ret_stats)
 {
@@ -516,7 +788,10 @@ void slab_stats_get(struct slab_stats *ret_stats)
         .slab_bytes = slabs * SLAB_BYTES,
         .active_bytes = slabs_in_use * SLAB_BYTES,
         .used_bytes = slab_used_bytes(),
+        .reserve_bytes = chunks >= SMALL_CHUNKS ? 2 * CHUNK_BYTES : 0,
     };
+    for (size_t i = 0; i < CLASSES; i++)
+        ret_stats->current_bytes += (classes[i].current->capacity - classes[i].current->used) * class_size(i);
 }
 
 static void release_current(void)
@@ -535,16 +810,23 @@ size_t slab_release_some(size_t bytes)
     if (slabs_warm == 0)
         release_current();
     size_t before = slabs_warm;
-    for (struct chunk *c = available, *next; c && (before - slabs_warm) * SLAB_BYTES < bytes; c = next) {
-        next = c->next;
-        if ((c->warm | c->cold) == ALL_SLABS) {
+    while (slabs_warm && (before - slabs_warm) * SLAB_BYTES < bytes) {
+        struct chunk *c = available_chunk(list_first(&with_warm));
+        if ((c->warm | c->cold) == ALL_SLABS)
             chunk_give_back(c, chunk_release);
-            continue;
-        }
-        while (c->warm && (before - slabs_warm) * SLAB_BYTES < bytes)
+        else
             slab_chill(c, (size_t)__builtin_ctz(c->warm));
     }
     return (before - slabs_warm) * SLAB_BYTES;
+}
+
+bool slab_trim(void)
+{
+    enum { KEPT_SHARE = 64 };
+    size_t kept = slabs_in_use / KEPT_SHARE;
+    if (slabs_warm <= kept)
+        release_current();
+    return slabs_warm > kept && slab_release_some(1);
 }
 
 size_t slab_release_empty(void)

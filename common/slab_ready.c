@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <time.h>
 
+#include "common/alloc.h"
 #include "common/assert.h"
 #include "common/thread.h"
 
@@ -19,6 +20,9 @@ enum { KEEP_S = 1 }; /* a chunk that nobody takes goes back */
 static sem_t wanted;
 static _Atomic(char *) ready;
 static atomic_bool under_way; /* one is to be made ready */
+
+static atomic_bool purge_wanted;
+static atomic_bool collapse_wanted, collapse_allowed;
 
 /* At the start of a chunk that is to be released. */
 struct gone {
@@ -79,6 +83,18 @@ static void release_gone(void)
     }
 }
 
+/* Returns true if a chunk was made ready. */
+static bool attend_requests(void)
+{
+    bool makes = atomic_load(&under_way);
+    if (makes)
+        make_ready();
+    release_gone();
+    if (atomic_exchange(&purge_wanted, false))
+        mem_purge_heap();
+    return makes;
+}
+
 static void attend_chunks(void)
 {
     for (time_t limit_s = 0;;) {
@@ -87,11 +103,12 @@ static void attend_chunks(void)
             limit_s = 0;
             continue;
         }
-        if (atomic_load(&under_way)) {
-            make_ready();
-            limit_s = KEEP_S;
-        }
-        release_gone();
+        bool collapses = atomic_exchange(&collapse_wanted, false);
+        size_t next = 0;
+        do { /* The event loop may need a chunk in the meantime. */
+            if (attend_requests())
+                limit_s = KEEP_S;
+        } while (collapses && atomic_load(&collapse_allowed) && chunk_collapse(next++));
     }
 }
 
@@ -128,5 +145,20 @@ void chunk_release_later(void *chunk)
         g->next = next;
     while (!atomic_compare_exchange_weak(&gone, &next, g)); /* from here on it may be released */
     if (!next) /* else the thread has not looked since the last one */
+        (void)sem_post(&wanted);
+}
+
+void chunks_collapse_later(bool on)
+{
+    atomic_store(&collapse_allowed, on);
+    if (on && start_maker() && !atomic_exchange(&collapse_wanted, true))
+        (void)sem_post(&wanted);
+}
+
+void heap_purge_later(void)
+{
+    if (!start_maker())
+        mem_purge_heap();
+    else if (!atomic_exchange(&purge_wanted, true))
         (void)sem_post(&wanted);
 }

@@ -19,3 +19,8 @@ void *chunk_take_ready(void);
 void chunk_want_ready(void);
 /* Gives what waits to be taken back to the system; bytes. */
 size_t chunk_drop_ready(void);
+
+/* Makes the thread call chunk_collapse for all chunks, or stop doing so. */
+void chunks_collapse_later(bool on);
+/* Makes the thread call mem_purge_heap, which takes milliseconds for hundreds of megabytes. */
+void heap_purge_later(void);

@@ -1,6 +1,7 @@
 /* See slab_space.h. */
 #include "common/slab_space.h"
 
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -9,14 +10,27 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/utsname.h>
+#include <unistd.h>
+
+#ifndef MADV_COLLAPSE
+#define MADV_COLLAPSE 25
+#endif
 
 #define RANGE_CHUNKS_MIN 8
 #define RANGE_CHUNKS_MAX 512 /* 1 GiB */
 #define GROWTH_DIVISOR   4   /* A new range adds a quarter to the address space. */
+#define RANGES_MAX       4096 /* Later ranges work too, but are not collapsed. */
+#define PAGE_MIN         4096
 #define UNUSED_ROOM_MIN  512 /* one page of pointers */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static size_t chunks_n; /* in all ranges */
+
+static struct {
+    char *start;
+    size_t first; /* the number of its first chunk */
+} ranges[RANGES_MAX];
+static size_t ranges_n, listed_chunks_n;
 
 /* The stack of chunks that are not in use. It has room for all chunks, so releasing one cannot fail. A link inside the
  * chunk would keep a page resident, and possibly a huge one. */
@@ -80,6 +94,11 @@ static bool add_range(size_t n)
     *(volatile char *)p = 0;
     for (size_t i = n; i > 0; i--)
         unused.chunks[unused.n++] = p + (i - 1) * CHUNK_BYTES;
+    if (ranges_n < RANGES_MAX) {
+        ranges[ranges_n].start = p;
+        ranges[ranges_n++].first = chunks_n;
+        listed_chunks_n += n;
+    }
     chunks_n += n;
     return true;
 }
@@ -124,6 +143,59 @@ void chunk_advise_huge(void *chunk)
 {
     if (forks_copy_small_pages())
         (void)madvise(chunk, CHUNK_BYTES, MADV_HUGEPAGE);
+}
+
+void chunk_advise_small(void *chunk)
+{
+    (void)madvise(chunk, CHUNK_BYTES, MADV_NOHUGEPAGE);
+}
+
+/* MADV_COLLAPSE ignores this setting, but the administrator means it. */
+static bool huge_pages_are_enabled(void)
+{
+    char text[64] = { 0 };
+    int fd = open("/sys/kernel/mm/transparent_hugepage/enabled", O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t n = read(fd, text, sizeof(text) - 1);
+    close(fd);
+    return n > 0 && !strstr(text, "[never]");
+}
+
+static char *chunk_by_number(size_t number)
+{
+    char *chunk = NULL;
+    take_lock();
+    if (number < listed_chunks_n) {
+        size_t i = ranges_n - 1;
+        while (ranges[i].first > number)
+            i--;
+        chunk = ranges[i].start + (number - ranges[i].first) * CHUNK_BYTES;
+    }
+    give_lock();
+    return chunk;
+}
+
+/* Allows for the pages that no block reaches, before the headers and at the ends of slabs. */
+static bool is_resident(char *chunk)
+{
+    unsigned char present[CHUNK_BYTES / PAGE_MIN];
+    size_t pages = CHUNK_BYTES / (size_t)sysconf(_SC_PAGESIZE), n = 0;
+    if (mincore(chunk, CHUNK_BYTES, present) != 0)
+        return false;
+    for (size_t i = 0; i < pages; i++)
+        n += present[i] & 1U;
+    return n >= pages - pages / 16;
+}
+
+bool chunk_collapse(size_t number)
+{
+    char *chunk = chunk_by_number(number);
+    if (!chunk || (number == 0 && !huge_pages_are_enabled()))
+        return false;
+    if (is_resident(chunk))
+        (void)madvise(chunk, CHUNK_BYTES, MADV_COLLAPSE);
+    return true;
 }
 
 void chunk_release(void *chunk)

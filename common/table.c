@@ -20,6 +20,7 @@
 #define LOAD_NEW   82 /* %: at most, when a segment gets a new size out of its turn */
 #define SPLIT_MEAN_MIN                                                                             \
     64 /* items per segment at this depth, on average, below which a split is no cure */
+#define PREPARE_DEPTH 12 /* From here on, the next directory is 128 KiB or more. */
 #define MERGE_CHECK 128 /* items: below, the sibling is looked at */
 #define MERGE_MAX   256 /* items of two segments that are put together */
 
@@ -277,9 +278,11 @@ static void dir_resize(struct table *t, unsigned depth, unsigned up, unsigned do
     uint64_t *old = t->dir;
     struct table_segment **old_segments = dir_segments(t);
     size_t bytes = n * (sizeof(*old) + sizeof(*old_segments));
-    uint64_t *dir = depth ? mem_alloc(bytes) : small_dir(t);
-    if (depth)
-        mem_populate(dir, bytes); /* in a table of 10M it is 4 MB, and somebody waits */
+    uint64_t *dir = pool_take_directory(t, bytes);
+    if (!dir) {
+        dir = depth ? mem_alloc(bytes) : small_dir(t);
+        mem_populate(dir, bytes);
+    }
     struct table_segment **segments = (struct table_segment **)(dir + n);
     for (size_t i = 0; i < n; i++) {
         dir[i] = old[i << up >> down];
@@ -372,6 +375,8 @@ static bool table_grow(struct table *t, const struct table_kind *kind, uint64_t 
         return true;
     }
     if (p.n < BUCKETS_FULL) {
+        if (p.depth >= PREPARE_DEPTH && p.depth == t->depth && p.n >= BUCKETS_FULL * 3 / 4 && t->pool)
+            pool_prepare_directory(t);
         segment_resize(t, hash, step_up(t, p.n));
         return true;
     }

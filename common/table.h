@@ -111,6 +111,15 @@ void table_tidy(struct table *, uint64_t *pos, unsigned segments);
 bool table_clear_some(struct table *, uint64_t *pos, void (*give)(void *ctx, void *item),
                       void *ctx);
 
+/* ---- relocating (relocate.h) ---- */
+#define TABLE_RELOCATE_MAX 32
+/* Replaces any of up to TABLE_RELOCATE_MAX items with its relocated copy. It must not modify the table. */
+typedef void table_mover(void *ctx, void **items, unsigned n);
+/* Relocates the next part of the table and passes its items to `move`, which may be NULL. *pos starts at 0, and the
+ * result is true at the end. The table may change between calls, but some items may then be skipped. */
+bool table_relocate(struct table *, uint64_t *pos, table_mover *move, void *ctx);
+void table_moved(struct table *); /* must be called after the struct itself was copied to another address */
+
 /* ---- walking ---- */
 /* Visits the items of one home bucket at least; gives the cursor of the next, 0 at the end; cursors
  * are below 2^48. An item that is there from the first call (cursor 0) to the last is visited,

@@ -127,6 +127,10 @@ void pool_open(struct table *);  /* makes one, unless there is one */
 void pool_close(struct table *); /* new arrays do not come from it any more; it goes with its last array */
 bool pool_is_closed(const struct table *);
 void pool_free(struct table *);  /* with all arrays in it; NULL is fine */
+/* Doubling a large directory would fault in megabytes at once. Each call brings in one page of the next directory, and
+ * pool_take_directory returns it, or NULL if there is none of that size. */
+void pool_prepare_directory(struct table *);
+void *pool_take_directory(struct table *, size_t bytes);
 size_t pool_bytes(const struct table *);
 size_t segment_bytes(const struct table_segment *, struct table_place); /* what of it is not in the pool */
 

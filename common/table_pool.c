@@ -25,6 +25,8 @@ struct table_pool {
     bool closed;                /* nothing new comes in */
     uint32_t arrays;            /* of all sizes */
     struct table_bucket *spare; /* a block */
+    char *next_dir;             /* see pool_prepare_directory */
+    size_t next_dir_bytes, next_dir_touched;
     struct size sizes[POOL_LINES + 1];
 };
 STATIC_ASSERT(DEPTH_MAX <= 32, "an owner's 32 bits name its segment");
@@ -63,6 +65,7 @@ void pool_free(struct table *t)
         mem_free(z->owner);
     }
     slab_free_whole(pool->spare);
+    mem_free(pool->next_dir);
     mem_free(pool);
     t->pool = NULL;
 }
@@ -77,6 +80,37 @@ void pool_close(struct table *t)
 bool pool_is_closed(const struct table *t)
 {
     return t->pool && t->pool->closed;
+}
+
+void pool_prepare_directory(struct table *t)
+{
+    enum { PAGE_MIN = 4096 };
+    struct table_pool *pool = t->pool;
+    if (!pool->next_dir) {
+        pool->next_dir_bytes = (sizeof(uint64_t) + sizeof(struct table_segment *)) << (t->depth + 1);
+        pool->next_dir = mem_alloc(pool->next_dir_bytes);
+        table_count_bytes(t, (ptrdiff_t)pool->next_dir_bytes);
+    }
+    if (pool->next_dir_touched < pool->next_dir_bytes) {
+        pool->next_dir[pool->next_dir_touched] = 0;
+        pool->next_dir_touched += PAGE_MIN;
+    }
+}
+
+void *pool_take_directory(struct table *t, size_t bytes)
+{
+    struct table_pool *pool = t->pool;
+    if (!pool || !pool->next_dir)
+        return NULL;
+    void *dir = pool->next_dir;
+    if (pool->next_dir_bytes != bytes) {
+        mem_free(dir);
+        dir = NULL;
+    }
+    table_count_bytes(t, -(ptrdiff_t)pool->next_dir_bytes);
+    pool->next_dir = NULL;
+    pool->next_dir_bytes = pool->next_dir_touched = 0;
+    return dir;
 }
 
 static void size_reserve(struct table *t, struct size *z, uint32_t lines)
@@ -173,7 +207,7 @@ size_t pool_bytes(const struct table *t)
 {
     if (!t->pool)
         return 0;
-    size_t bytes = sizeof *t->pool + (t->pool->spare ? BLOCK_BYTES : 0);
+    size_t bytes = sizeof *t->pool + (t->pool->spare ? BLOCK_BYTES : 0) + t->pool->next_dir_bytes;
     for (uint32_t lines = 1; lines <= POOL_LINES; lines++) {
         const struct size *z = &t->pool->sizes[lines];
         bytes += (size_t)((z->n + per_block(lines) - 1) / per_block(lines)) * BLOCK_BYTES;

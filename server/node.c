@@ -51,7 +51,7 @@ static void on_removed(void *ctx, struct db *db, struct bytes key, enum notify_c
 {
     struct node *n = ctx;
     const struct ks_config *cfg = ks_config(n->ks);
-    bool lazy = why == NOTIFY_EXPIRED ? cfg->lazyfree_lazy_expire : cfg->lazyfree_lazy_eviction;
+    bool lazy = (why == NOTIFY_EXPIRED ? cfg->lazyfree_lazy_expire : cfg->lazyfree_lazy_eviction) == KS_DEL_LAZY;
     propagate_removed(n->propagate, db_id(db), key, lazy);
 }
 

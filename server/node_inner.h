@@ -20,7 +20,6 @@ struct node_state {
     bool cron_paused;  /* DEBUG PAUSE-CRON */
     bool cron_ran;     /* in this turn */
     bool lazy_work;    /* lazy free has more to do */
-    usec_t next_defrag; /* monotonic us */
     struct turns turns;
     struct load_meter load; /* cluster mode */
     volatile int signalled;

@@ -46,6 +46,13 @@ static usec_t background_share_us(struct node *n, usec_t now)
     return share_us[others];
 }
 
+/* Freeing must keep up with the commands that build values, so a long iteration gives it more time. */
+static usec_t lazyfree_share_us(usec_t began, usec_t share_us)
+{
+    usec_t half = (clock_monotonic_us() - began) / 2;
+    return half > share_us ? half : share_us;
+}
+
 static void sample_rates(struct node *n, msec_t now)
 {
     const struct io_stats *io = io_stats(n->io);
@@ -91,7 +98,6 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
         io_reap_orphans();
     }
     note_peak_memory(n);
-    s->next_defrag = 0; /* it may have been switched on */
     clients_cron(n->clients, now / 1000, hz);
     ks_housekeep(n->ks, clock_monotonic_us, budget_us);
     saving_cron(n->saving);
@@ -170,10 +176,8 @@ usec_t turn_before_wait(void *ctx)
     if (eviction_is_due(n->eviction)) /* with or without commands: each of them does a slice, too */
         (void)node_evict(n);
     else if (ks_lazyfree_pending(n->ks))
-        s->lazy_work = ks_lazyfree_step(n->ks, clock_monotonic_us, share_us);
-    if (now >= s->next_defrag)
-        s->next_defrag = defrag_turn(n->defrag, now);
-    due = earlier(due, s->next_defrag);
+        s->lazy_work = ks_lazyfree_step(n->ks, clock_monotonic_us, lazyfree_share_us(now, share_us));
+    due = earlier(due, defrag_turn(n->defrag, now));
     if (n->balancer)
         due = earlier(due, balancer_turn(n->balancer, now));
     if (blocked_any_ready(n)) /* a key that expired */

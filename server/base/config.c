@@ -190,6 +190,14 @@ static void match_pattern(const struct config *c, struct bytes pattern, struct b
     }
 }
 
+static void shown_text(const struct config_entry *e, struct buf *b)
+{
+    if (e->row->special && e->row->special->show)
+        e->row->special->show(e->base, e->row, b);
+    else
+        config_entry_text(e, b);
+}
+
 static void get_one(const struct config *c, struct bytes name,
                     void (*emit)(void *ctx, struct bytes name, struct bytes value), void *ctx)
 {
@@ -197,7 +205,7 @@ static void get_one(const struct config *c, struct bytes name,
     if (!e)
         return;
     struct buf value = BUF_INIT(BUF_UNLIMITED);
-    config_entry_text(e, &value);
+    shown_text(e, &value);
     emit(ctx, name, buf_bytes(&value));
     buf_done(&value);
 }
@@ -217,7 +225,7 @@ void config_get(struct config *c, int n, const struct bytes *patterns,
         if (!names[i].p)
             continue;
         buf_clear(&value);
-        config_entry_text(&c->entries[i / 2], &value);
+        shown_text(&c->entries[i / 2], &value);
         emit(ctx, names[i], buf_bytes(&value));
     }
     buf_done(&value);

@@ -66,6 +66,8 @@ struct config_special {
     void (*get)(const void *base, const struct config_row *, struct buf *);
     /* States the lines of CONFIG REWRITE by config_rewrite_line. NULL: one line, as `get`. */
     void (*rewrite)(const void *base, const struct config_row *, struct config *);
+    /* Appends what CONFIG GET prints instead of `get`, where clients expect another form than the stored one. */
+    void (*show)(const void *base, const struct config_row *, struct buf *);
 };
 
 struct config_row {

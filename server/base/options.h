@@ -86,11 +86,11 @@ struct process_config {
     int hz; /* 1 .. 500 */
     bool dynamic_hz;
     bool jemalloc_bg_thread;
-    bool activedefrag;
+    bool auto_compaction, activedefrag;
     int defrag_cycle_min, defrag_cycle_max;             /* percent of CPU */
     int defrag_threshold_lower, defrag_threshold_upper; /* percent */
     uint64_t defrag_ignore_bytes;
-    int64_t defrag_max_scan_fields; /* without effect: fields are not moved */
+    int64_t defrag_max_scan_fields; /* without effect: collections are always visited in small steps */
     int watchdog_period; /* ms, 0 = off */
     unsigned shutdown_on_sigint, shutdown_on_sigterm; /* bits of enum shutdown_flags */
     int shutdown_timeout; /* s */

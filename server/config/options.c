@@ -251,6 +251,7 @@ static const struct config_row process_rows[] = {
     BOOL("dynamic-hz", dynamic_hz, "yes"),
     BOOL("disable-thp", disable_thp, "yes", IMMUTABLE),
     BOOL("jemalloc-bg-thread", jemalloc_bg_thread, "yes", .apply = APPLY_ALLOCATOR),
+    BOOL("auto-compaction", auto_compaction, "yes"),
     BOOL("activedefrag", activedefrag, "no"),
     INT("active-defrag-cycle-min", defrag_cycle_min, "1", 1, 99),
     INT("active-defrag-cycle-max", defrag_cycle_max, "25", 1, 99),
@@ -340,18 +341,19 @@ static const struct config_word policy_words[] = {
 };
 
 #define BASE ks_config
+#define LAZYFREE(n, m) ROW(n, CONFIG_SPECIAL, AT(m, enum ks_del), "auto", .special = &special_lazyfree)
 static const struct config_row keyspace_rows[] = {
-    MEMORY("maxmemory", maxmemory, "0", 0, 0, .apply = APPLY_MAXMEMORY),
+    SPECIAL("maxmemory", special_maxmemory, "0", .flags = CONFIG_APPLY_SAME, .apply = APPLY_MAXMEMORY),
     ENUM("maxmemory-policy", maxmemory_policy, "noeviction", policy_words),
     INT("maxmemory-samples", maxmemory_samples, "5", 1, INT_MAX),
     INT("maxmemory-eviction-tenacity", maxmemory_eviction_tenacity, "10", 0, 100),
     INT("lfu-log-factor", lfu_log_factor, "10", 0, INT_MAX),
     INT("lfu-decay-time", lfu_decay_time, "1", 0, INT_MAX),
-    BOOL("lazyfree-lazy-eviction", lazyfree_lazy_eviction, "no"),
-    BOOL("lazyfree-lazy-expire", lazyfree_lazy_expire, "no"),
-    BOOL("lazyfree-lazy-server-del", lazyfree_lazy_server_del, "no"),
-    BOOL("lazyfree-lazy-user-del", lazyfree_lazy_user_del, "no"),
-    BOOL("lazyfree-lazy-user-flush", lazyfree_lazy_user_flush, "no"),
+    LAZYFREE("lazyfree-lazy-eviction", lazyfree_lazy_eviction),
+    LAZYFREE("lazyfree-lazy-expire", lazyfree_lazy_expire),
+    LAZYFREE("lazyfree-lazy-server-del", lazyfree_lazy_server_del),
+    LAZYFREE("lazyfree-lazy-user-del", lazyfree_lazy_user_del),
+    LAZYFREE("lazyfree-lazy-user-flush", lazyfree_lazy_user_flush),
     INT("active-expire-effort", active_expire_effort, "1", 1, 10),
     SPECIAL("notify-keyspace-events", special_notify, ""),
     CONFIG_ROWS_END,

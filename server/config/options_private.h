@@ -41,6 +41,9 @@ extern const struct config_special special_oom_values;   /* process_config */
 extern const struct config_special special_dir;          /* none: the process's working directory */
 extern const struct config_special special_percentiles;  /* monitor_config */
 extern const struct config_special special_notify;       /* ks_config */
+extern const struct config_special special_maxmemory;    /* ks_config; options_memory.c */
+extern const struct config_special special_lazyfree;     /* enum ks_del; options_memory.c */
+void special_append_memory(uint64_t bytes, struct buf *); /* with the largest unit that fits exactly */
 void special_bind_done(struct net_config *);
 void special_names_done(struct net_config *);
 

@@ -17,7 +17,7 @@ static int fail(const char **ret_error, const char *text)
     return -EINVAL;
 }
 
-static void append_memory(uint64_t v, struct buf *b)
+void special_append_memory(uint64_t v, struct buf *b)
 {
     static const struct {
         int shift;
@@ -189,9 +189,9 @@ static void output_limit_rewrite(const void *base, const struct config_row *row,
         const struct output_limit *s = &standard.output_limit[i];
         struct buf b = BUF_INIT(BUF_UNLIMITED);
         (void)buf_printf(&b, "%s ", class_names[i]);
-        append_memory(l->hard, &b);
+        special_append_memory(l->hard, &b);
         (void)buf_append_char(&b, ' ');
-        append_memory(l->soft, &b);
+        special_append_memory(l->soft, &b);
         (void)buf_printf(&b, " %d", l->soft_s);
         bool differs = l->hard != s->hard || l->soft != s->soft || l->soft_s != s->soft_s;
         config_rewrite_line(c, row, buf_bytes(&b), differs);

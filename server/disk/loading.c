@@ -145,7 +145,7 @@ static void note_expired(void *ctx, int db, struct bytes key)
 
 void loading_propagate_expired(struct loading *l)
 {
-    bool lazy = node_options(l->node)->keyspace.lazyfree_lazy_expire;
+    bool lazy = node_options(l->node)->keyspace.lazyfree_lazy_expire == KS_DEL_LAZY;
     struct expired_key k;
     for (const char *p = l->expired.p, *end = p + l->expired.n; p < end; p += sizeof(k) + k.n) {
         memcpy(&k, p, sizeof(k));

@@ -11,7 +11,7 @@ struct entry *ks_make_string(const struct db *db, struct bytes key, struct bytes
 
 struct entry *ks_make_blob(const struct db *db, struct bytes key, struct blob *take, msec_t expire)
 {
-    if (take->n < BLOB_MIN) {
+    if (take->n <= BLOB_SLAB_MAX) {
         struct entry *e = ks_make_string(db, key, blob_bytes(take), expire);
         blob_unref(take);
         return e;

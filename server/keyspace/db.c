@@ -54,15 +54,22 @@ void db_reserve(struct db *db, uint64_t keys)
         table_reserve(&db->table, keys);
 }
 
+struct freeing {
+    struct keyspace *ks;
+    enum ks_del how;
+};
+
 static void free_entry_now(void *ctx, void *item)
 {
-    entry_free_all(ctx, item, KS_DEL_SYNC);
+    const struct freeing *f = ctx;
+    entry_free_all(f->ks, item, f->how);
 }
 
 /* Test suites flush an almost empty database before each test: new tables for all slots would take
  * milliseconds. */
 static void flush(struct db *db, enum ks_del how, struct bytes told)
 {
+    enum { TINY = 64 };
     enum { FEW = 2000 }; /* freed in less time than new tables take */
     struct keyspace *ks = db->ks;
     bool few = db_count(db) <= FEW;
@@ -70,10 +77,11 @@ static void flush(struct db *db, enum ks_del how, struct bytes told)
     ks->keys -= db_count(db);
     ks->sums.volatile_n -= db->sums.volatile_n;
     ks->sums.timed_n -= db->sums.timed_n;
-    if (how == KS_DEL_SYNC) {
+    if (how == KS_DEL_SYNC || (how == KS_DEL_AUTO && (db_count(db) <= TINY || lazyfree_affords(ks, db_count(db))))) {
+        struct freeing f = { ks, how };
         uint64_t pos = 0;
-        while (!(db->slots ? slots_clear_some(db->slots, &pos, free_entry_now, ks)
-                           : table_clear_some(&db->table, &pos, free_entry_now, ks)))
+        while (!(db->slots ? slots_clear_some(db->slots, &pos, free_entry_now, &f)
+                           : table_clear_some(&db->table, &pos, free_entry_now, &f)))
             ;
     }
     lazyfree_db(db, few);
@@ -428,6 +436,6 @@ void ks_housekeep(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_u
         measure_all(ks, clock_us, budget_us / 2);
     usec_t end = clock_us() + budget_us;
     tidy_all(ks, clock_us, end);
-    while (clock_us() < end && slab_release_some(1)) /* one at a time: the kernel may take long */
+    while (clock_us() < end && slab_trim()) /* one at a time: the kernel may take long */
         ;
 }

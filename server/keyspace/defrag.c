@@ -1,63 +1,111 @@
-/* Defragmentation: moves entries out of slabs that are mostly free, so that these become empty and their memory can go
- * back to the system.
+/* A round of compaction: visits every key and relocates what lies in sparse memory (common/relocate.h).
  *
  * An entry is one allocation that only its table points to, and whatever else remembers its address checks it with the
- * table (the eviction pool). So moving it is a copy and a table_replace, as for any change of its size. Elements of
- * collections and values beside the entry stay where they are. */
-#include "common/slab.h"
+ * table first. The round visits up to TABLE_RELOCATE_MAX keys at a time and does one step of each collection among
+ * them. The collections that need more steps are finished before the next keys. */
+#include "common/relocate.h"
 #include "server/keyspace/inner.h"
 
-enum { BATCH = 64 }; /* entries that are looked at together */
-
-struct batch {
-    struct entry *entries[BATCH];
-    unsigned n;
-    struct ks_stats *stats;
-};
-
-static void look(void *ctx, struct entry *e)
+static void relocate_value(struct db *db, struct entry *e)
 {
-    struct batch *b = ctx;
-    size_t n = entry_size(e);
-    if (b->n < BATCH && n <= ENTRY_SLAB_MAX && slab_is_sparse(e))
-        b->entries[b->n++] = e; /* what does not fit has its turn in the next round */
-    else
-        b->stats->defrag_misses++;
+    struct defrag_round *round = &db->ks->defrag;
+    if (head_form(e) == FORM_BLOB) {
+        struct blob *b = blob_relocate(entry_blob(e));
+        if (b != entry_blob(e))
+            memcpy(value_at(e), (const void *)&b, sizeof(struct blob *));
+        return;
+    }
+    struct value_ref value = entry_collection(e);
+    struct value_position at = { 0 };
+    bool done = value_ops(head_type(e))->relocate(&value, &at);
+    entry_set_collection(e, value);
+    if (!done)
+        round->large[round->large_n++] = (struct defrag_large){ entry_hash(db, e), e, head_type(e), at };
 }
 
-static void move(struct db *db, struct entry *e)
+static void move_entries(void *ctx, void **items, unsigned n)
 {
-    size_t n = entry_size(e);
-    struct entry *copy = entry_alloc(n);
-    memcpy(copy, e, n);
-    struct key_at at = db_locate(db, e);
-    db_replace(db, &at, copy, expiry_raw(copy));
-    entry_give_back(e, n);
-    db->ks->stats.defrag_hits++;
+    struct db *db = ctx;
+    for (unsigned i = 0; i < n; i++) {
+        if (entry_has_pointer(items[i]))
+            table_fetch(pointer_at(value_at(items[i])));
+    }
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t before = relocate_stats().moved;
+        struct entry *e = items[i] = entry_relocate(items[i]);
+        if (entry_has_pointer(e))
+            relocate_value(db, e);
+        bool moved = relocate_stats().moved != before;
+        db->ks->stats.defrag_key_hits += moved;
+        db->ks->stats.defrag_key_misses += !moved;
+    }
 }
 
-/* Moves what is near the cursor; the next one. */
-static uint64_t scan(struct db *db, uint64_t cursor)
+/* Returns true if the collection is finished, or no longer there. */
+static bool continue_large(struct db *db, struct defrag_large *large)
 {
-    struct batch b = { .stats = &db->ks->stats };
-    cursor = db_scan(db, cursor, look, &b);
-    for (unsigned i = 0; i < b.n; i++)
-        move(db, b.entries[i]);
-    return cursor;
+    uint64_t hash = large->hash;
+    const struct table *t = db_table(db, &hash);
+    struct table_at at;
+    if (!table_try_locate(t, hash, large->entry, &at) || head_type(large->entry) != large->type)
+        return true;
+    struct value_ref value = entry_collection(large->entry);
+    bool done = value_ops(large->type)->relocate(&value, &large->at);
+    entry_set_collection(large->entry, value);
+    return done;
+}
+
+/* Visits the next keys. Returns true after the last ones of the database. */
+static bool continue_db(struct db *db, struct defrag_round *round)
+{
+    if (!db->slots)
+        return table_relocate(&db->table, &round->position, move_entries, db);
+    unsigned slot = slots_next(db->slots, round->slot);
+    if (slot == KEY_SLOTS)
+        return true;
+    if (slot != round->slot)
+        round->position = 0;
+    round->slot = slot + table_relocate(&slots_at(db->slots, slot)->table, &round->position, move_entries, db);
+    return round->slot == KEY_SLOTS;
+}
+
+/* Returns true at the end of the round. */
+static bool continue_round(struct keyspace *ks)
+{
+    struct defrag_round *round = &ks->defrag;
+    struct db *db = &ks->dbs[round->db];
+    if (round->large_n) {
+        round->large_n -= continue_large(db, &round->large[round->large_n - 1]);
+        return false;
+    }
+    if (!round->db_is_done) {
+        round->db_is_done = continue_db(db, round);
+        return false;
+    }
+    round->db_is_done = false;
+    round->position = 0;
+    round->slot = 0;
+    do
+        round->db = (round->db + 1) % ks->databases;
+    while (round->db && db_count(&ks->dbs[round->db]) == 0);
+    return round->db == 0;
+}
+
+void ks_defrag_rewind(struct keyspace *ks)
+{
+    ks->defrag = (struct defrag_round){ 0 };
 }
 
 bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
-    enum { STEPS = 16 }; /* between two looks at the clock */
+    struct relocate_stats before = relocate_stats();
     usec_t end = clock_us() + budget_us;
-    for (unsigned i = 1; i % STEPS || clock_us() < end; i++) {
-        struct db *db = &ks->dbs[ks->defrag_db];
-        ks->defrag_cursor = db_count(db) ? scan(db, ks->defrag_cursor) : 0;
-        if (ks->defrag_cursor)
-            continue;
-        ks->defrag_db = (ks->defrag_db + 1) % ks->databases;
-        if (ks->defrag_db == 0)
-            return true;
-    }
-    return false;
+    bool over;
+    do
+        over = continue_round(ks);
+    while (!over && clock_us() < end);
+    struct relocate_stats after = relocate_stats();
+    ks->stats.defrag_hits += after.moved - before.moved;
+    ks->stats.defrag_misses += after.kept - before.kept;
+    return over;
 }

@@ -3,6 +3,7 @@
 
 #include "common/alloc.h"
 #include "common/num.h"
+#include "common/relocate.h"
 
 /* ---- values ---- */
 
@@ -29,9 +30,7 @@ struct entry_value entry_value_string(struct bytes s, size_t key_n, enum value_e
 {
     if (entry_string_is_short(s.n, key_n))
         return (struct entry_value){ .type = TYPE_STRING, .form = encoding, .s = s };
-    struct blob *b = blob_new(s.n, s.n);
-    memcpy(b->data, s.p, s.n);
-    return entry_value_blob(b);
+    return entry_value_blob(blob_copy_of(s));
 }
 
 static uint8_t *write_value(uint8_t *p, const struct entry_value *v)
@@ -60,35 +59,36 @@ static uint8_t *write_value(uint8_t *p, const struct entry_value *v)
 
 /* ---- entries ---- */
 
-static inline bool takes_lines(size_t n)
+static inline bool is_medium(size_t n)
 {
     return __builtin_expect(n > SLAB_MAX, 0) && n <= ENTRY_SLAB_MAX;
 }
 
-static inline size_t lines_of(size_t n)
-{
-    return (n + SLAB_LINE - 1) / SLAB_LINE;
-}
-
 static size_t class_of(size_t n)
 {
-    if (takes_lines(n))
-        return lines_of(n) * SLAB_LINE;
+    if (is_medium(n))
+        return slab_medium_size(n);
     return n <= SLAB_MAX ? slab_good_size(n) : mem_good_size(n);
 }
 
 /* Whole classes are asked for, since a value may grow in place within one. */
 struct entry *entry_alloc(size_t n)
 {
-    return takes_lines(n) ? slab_alloc_lines(lines_of(n)) : slab_alloc(class_of(n));
+    return is_medium(n) ? slab_alloc_medium(n) : slab_alloc(class_of(n));
 }
 
 void entry_give_back(struct entry *e, size_t n)
 {
-    if (takes_lines(n))
-        slab_free_lines(e, lines_of(n));
+    if (is_medium(n))
+        slab_free_medium(e, n);
     else
         slab_free(e, n);
+}
+
+struct entry *entry_relocate(struct entry *e)
+{
+    size_t n = entry_size(e);
+    return is_medium(n) ? relocate_medium(e, n) : relocate_block(e, n);
 }
 
 static uint8_t *write_expiry(struct entry *e, msec_t at)
@@ -312,7 +312,7 @@ void entry_set_encoding(struct entry *e, enum value_encoding encoding)
 size_t entry_own_bytes(const struct entry *e)
 {
     size_t n = class_of(entry_size(e));
-    return head_form(e) == FORM_BLOB ? n + mem_usable(entry_blob(e)) : n;
+    return head_form(e) == FORM_BLOB ? n + blob_allocated(entry_blob(e)) : n;
 }
 
 size_t entry_memory(const struct entry *e, uint64_t samples)
@@ -320,7 +320,7 @@ size_t entry_memory(const struct entry *e, uint64_t samples)
     enum { TABLE_SHARE = 10 }; /* 64 bytes for 8 slots at 80 % */
     size_t n = class_of(entry_size(e)) + TABLE_SHARE;
     if (head_form(e) == FORM_BLOB)
-        return n + mem_usable(entry_blob(e));
+        return n + blob_allocated(entry_blob(e));
     if (head_type(e) == TYPE_STRING)
         return n;
     return n + value_ops(head_type(e))->memory(entry_object(e), entry_encoding(e), samples);

@@ -241,11 +241,12 @@ static inline size_t entry_size(const struct entry *e)
 
 /* ---- memory (entry.c) ---- */
 
-/* Entries lie in slabs: in size classes of 8 bytes up to SLAB_MAX, then in whole cache lines, so that strings below
+/* Entries lie in slabs: in size classes of 8 bytes up to SLAB_MAX, then of 32 bytes, so that strings below
  * BLOB_MIN bytes need no allocation of their own. Those with longer keys come from mem_alloc. */
-#define ENTRY_SLAB_MAX (18 * SLAB_LINE)
+#define ENTRY_SLAB_MAX SLAB_MEDIUM_MAX
 struct entry *entry_alloc(size_t n);
 void entry_give_back(struct entry *, size_t n); /* n: its size */
+struct entry *entry_relocate(struct entry *);   /* without its value; see common/relocate.h */
 
 /* ---- making and changing (entry.c) ---- */
 

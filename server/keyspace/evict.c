@@ -13,8 +13,6 @@
 #define VOLATILE_BUCKETS                                                                           \
     32 /* looked through for volatile keys before asking the segments that have some */
 #define CLOCK_EVERY 16 /* evictions */
-#define BLOBS_PENDING_MAX                                                                          \
-    4 /* blobs of a megabyte or more that are being freed: wait before taking more keys */
 #define LAZYFREE_SLICE_US 200
 
 struct victim {
@@ -296,23 +294,32 @@ static bool has_more_to_free(const struct keyspace *ks, size_t not_counted, int6
     return ks_over_limit(ks, not_counted + (caused > 0 ? (size_t)caused : 0));
 }
 
+/* One large value can displace thousands of small keys, more than a slice removes, and a stream of such writes would
+ * outrun eviction. So while usage is well above the limit and still growing, a slice may take several times as long. */
+static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t elapsed, usec_t limit)
+{
+    enum { OVERSHOOT_SHARE = 32, OVERTIME_FACTOR = 6 };
+    if (elapsed <= limit)
+        return false;
+    return elapsed / OVERTIME_FACTOR >= limit || mem_used() <= ks->evicted_to || ks->evicted_to == 0 ||
+           !ks_over_limit(ks, not_counted + (ks->config->maxmemory / OVERSHOOT_SHARE));
+}
+
 /* Frees until below the limit, or the time is over. */
 static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, usec_t (*clock_us)(void), usec_t start)
 {
     usec_t limit = tenacity_us(ks->config->maxmemory_eviction_tenacity);
     int64_t before = ks->hook_bytes;
     for (unsigned n = 1; has_more_to_free(ks, not_counted, before); n++) {
-        if ((n % CLOCK_EVERY == 0 || ks->garbage) && clock_us() - start > limit)
+        if ((n % CLOCK_EVERY == 0 || ks->garbage) && is_time_up(ks, not_counted, clock_us() - start, limit))
             return EVICT_RUNNING;
         if (ks->garbage) { /* what was evicted lazily counts until it is freed */
             (void)ks_lazyfree_step(ks, clock_us, LAZYFREE_SLICE_US);
             continue;
         }
-        if (blob_lazy_pending() >= BLOBS_PENDING_MAX)
-            return EVICT_RUNNING;
         struct victim v;
         if (!choose_visible(ks, &v))
-            return blob_lazy_pending() ? EVICT_RUNNING : EVICT_FAIL;
+            return EVICT_FAIL;
         db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
     }
     return EVICT_OK;
@@ -329,5 +336,7 @@ enum evict_result ks_evict(struct keyspace *ks, size_t not_counted, usec_t (*clo
         return EVICT_OK;
     if (ks->config->maxmemory_policy == POLICY_NOEVICTION && !ks->garbage)
         return EVICT_FAIL;
-    return evict_until(ks, not_counted, clock_us, clock_us());
+    enum evict_result result = evict_until(ks, not_counted, clock_us, clock_us());
+    ks->evicted_to = result == EVICT_RUNNING ? mem_used() : 0;
+    return result;
 }

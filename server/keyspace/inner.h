@@ -48,6 +48,21 @@ struct evict_candidate {
     int db;
 };
 
+/* The position of a round of compaction (defrag.c). */
+struct defrag_round {
+    int db;
+    bool db_is_done;
+    unsigned slot;
+    uint64_t position; /* of table_relocate */
+    unsigned large_n;
+    struct defrag_large {
+        uint64_t hash;
+        struct entry *entry; /* may be stale, like those of the eviction pool */
+        enum value_type type;
+        struct value_position at;
+    } large[TABLE_RELOCATE_MAX]; /* collections that need more steps */
+};
+
 struct keyspace {
     const struct ks_config *config;
     msec_t now;
@@ -70,9 +85,13 @@ struct keyspace {
 
     struct garbage *garbage, **garbage_end; /* lazyfree.c: a queue */
     uint64_t garbage_pending;               /* objects (keys of a dropped database) in it */
+    size_t garbage_level;                   /* mem_used() when the queue began, or was last worked on */
+    msec_t freed_at;                        /* the millisecond in which KS_DEL_AUTO has freed `freed_blocks` at once */
+    uint64_t freed_blocks;
 
     struct evict_candidate pool[EVICT_POOL]; /* ascending score */
     unsigned pool_n;
+    size_t evicted_to; /* mem_used() after the last slice of eviction, if it did not finish; otherwise 0 */
     int64_t hook_bytes; /* memory that the hooks of removed keys took: messages to clients, the stream of replicas */
     struct {
         struct db *db; /* NULL: none */
@@ -82,8 +101,7 @@ struct keyspace {
     int measure_db;
     uint64_t measured;   /* stats.dirty when the last round of measuring began */
     bool is_measured;    /* no collection came or went since */
-    int defrag_db; /* where defragmentation goes on */
-    uint64_t defrag_cursor;
+    struct defrag_round defrag;
     uint8_t *hidden; /* a bitmap of slots (hidden.c); NULL if there are none */
     struct db dbs[];
 };
@@ -255,6 +273,7 @@ void entry_free_all(struct keyspace *, struct entry *, enum ks_del); /* and the 
 /* Takes the keys away, empties the database. Few: they are freed at once, and a database by slot keeps its tables. */
 void lazyfree_db(struct db *, bool few);
 void lazyfree_table(struct keyspace *, struct table *); /* takes the keys away, leaves it empty */
+bool lazyfree_affords(struct keyspace *, uint64_t blocks); /* KS_DEL_AUTO may free so many at once; counts them */
 void lazyfree_all(struct keyspace *); /* finishes everything now */
 void ks_end(struct keyspace *take);   /* its databases have gone */
 

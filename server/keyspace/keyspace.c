@@ -158,6 +158,7 @@ void ks_set_shared(struct keyspace *ks, bool on)
 {
     ks->shared = on;
     ks->touching = ks->touch_wanted && !on;
+    slab_set_shared(on);
 }
 
 /* ---- adding and removing ---- */
@@ -223,13 +224,13 @@ void db_replace(struct db *db, const struct key_at *at, struct entry *e, msec_t 
 static void free_dropped(struct keyspace *ks, struct entry *e, enum notify_class why)
 {
     const struct ks_config *cfg = ks->config;
-    bool lazy = why == NOTIFY_EXPIRED ? cfg->lazyfree_lazy_expire : cfg->lazyfree_lazy_eviction;
-    if (lazy || head_type(e) == TYPE_STRING || !ks->hooks.freed) {
-        entry_free_all(ks, e, lazy ? KS_DEL_LAZY : KS_DEL_SYNC);
+    enum ks_del how = why == NOTIFY_EXPIRED ? cfg->lazyfree_lazy_expire : cfg->lazyfree_lazy_eviction;
+    if (how == KS_DEL_LAZY || head_type(e) == TYPE_STRING || !ks->hooks.freed) {
+        entry_free_all(ks, e, how);
         return;
     }
     usec_t began = ks->hooks.clock_us();
-    entry_free_all(ks, e, KS_DEL_SYNC);
+    entry_free_all(ks, e, how);
     ks->hooks.freed(ks->hooks.ctx, why, ks->hooks.clock_us() - began);
 }
 
@@ -381,7 +382,7 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
         expire = expiry_of_key(old);
     int64_t due = expire == NO_EXPIRE ? TABLE_NOT_DUE : expire;
     uint32_t access = access_overwritten(ks, e, flags & KS_KEEP_TTL);
-    enum ks_del how = ks->config->lazyfree_lazy_server_del ? KS_DEL_LAZY : KS_DEL_SYNC;
+    enum ks_del how = ks->config->lazyfree_lazy_server_del;
     bool fits = entry_fits(e, expire, v),
          weighs_the_same = fits && !entry_has_pointer(e) && !v->pointer;
     if (!weighs_the_same)

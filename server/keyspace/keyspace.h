@@ -47,14 +47,21 @@ enum maxmemory_policy {
     POLICY_VOLATILE_LRU, POLICY_VOLATILE_LFU, POLICY_VOLATILE_RANDOM, POLICY_VOLATILE_TTL,
     POLICY_ALLKEYS_LRU, POLICY_ALLKEYS_LFU, POLICY_ALLKEYS_RANDOM, POLICY_NOEVICTION,
 };
+/* How a value is freed. */
+enum ks_del {
+    KS_DEL_SYNC, /* at once */
+    KS_DEL_LAZY, /* between commands, unless it is tiny */
+    KS_DEL_AUTO, /* at once as long as that takes only a fraction of a millisecond, and otherwise between commands */
+};
 struct ks_config {
     uint64_t maxmemory;      /* bytes, 0 = no limit */
+    int maxmemory_percent;   /* if not 0, maxmemory was derived from this share of the available memory */
     int maxmemory_policy;    /* enum maxmemory_policy */
     int maxmemory_samples;
     int maxmemory_eviction_tenacity;
     int lfu_log_factor, lfu_decay_time;
-    bool lazyfree_lazy_eviction, lazyfree_lazy_expire, lazyfree_lazy_server_del;
-    bool lazyfree_lazy_user_del, lazyfree_lazy_user_flush;
+    enum ks_del lazyfree_lazy_eviction, lazyfree_lazy_expire, lazyfree_lazy_server_del;
+    enum ks_del lazyfree_lazy_user_del, lazyfree_lazy_user_flush;
     int active_expire_effort; /* 1..10 */
     unsigned notify_flags;    /* enum notify_class */
 };
@@ -90,7 +97,8 @@ struct ks_stats {
     uint64_t expired_fields; /* of hashes */
     uint64_t evicted;
     uint64_t lazyfreed;
-    uint64_t defrag_hits, defrag_misses; /* entries moved, entries that stayed */
+    uint64_t defrag_hits, defrag_misses;         /* allocations that moved, and that stayed */
+    uint64_t defrag_key_hits, defrag_key_misses; /* the same for keys */
     uint64_t dirty; /* changes since start, for rdb_changes_since_last_save and effects */
 };
 
@@ -190,7 +198,6 @@ struct entry *ks_add_object(struct db *, struct bytes key, enum value_type, enum
 /* Replaces whatever is there (STORE forms); expiry is dropped unless KS_KEEP_TTL. */
 struct entry *ks_replace_object(struct db *, struct bytes key, enum value_type, enum value_encoding, void *take,
                                 unsigned flags);
-enum ks_del { KS_DEL_SYNC, KS_DEL_LAZY };
 bool ks_delete(struct db *, struct bytes key, enum ks_del); /* true when it was there (and not expired) */
 /* Also a key whose time has passed, without the event of its expiry. True when it was there. */
 bool ks_remove(struct db *, struct bytes key, enum ks_del);
@@ -320,11 +327,13 @@ enum evict_result { EVICT_OK, EVICT_RUNNING, EVICT_FAIL };
 enum evict_result ks_evict(struct keyspace *, size_t not_counted, usec_t (*clock_us)(void));
 bool ks_over_limit(const struct keyspace *, size_t not_counted);
 int64_t ks_hook_bytes(const struct keyspace *); /* memory that the hooks of all expired and evicted keys took */
-/* Moves entries out of sparse slabs for about budget_us; true when a round over all databases is over. Entry pointers
- * become invalid. */
+/* Moves keys and values out of sparse memory (common/relocate.h) for about budget_us. Returns true after a round
+ * over all databases. All pointers to entries and into values become invalid. */
 bool ks_defrag_step(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);
+void ks_defrag_rewind(struct keyspace *); /* the next step starts a new round */
 /* Lazy free: does about budget_us of freeing; true while there is more. */
 bool ks_lazyfree_step(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);
+bool ks_has_garbage(const struct keyspace *); /* ks_lazyfree_step has work */
 uint64_t ks_lazyfree_pending(const struct keyspace *);
 /* Incremental housekeeping (table shrinking, empty slabs): call from cron. */
 void ks_housekeep(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);

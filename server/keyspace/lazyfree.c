@@ -7,6 +7,8 @@
 #include "server/keyspace/inner.h"
 
 #define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */
+#define BLOCKS_PER_MS  4096 /* that KS_DEL_AUTO frees at once, in about 0.3 ms */
+#define GROWTH_MAX     ((size_t)1024 * 1024) /* see limit_backlog */
 #define SLICE_ELEMENTS 32 /* each may be on a page that was not touched for long */
 
 struct garbage {
@@ -20,8 +22,12 @@ struct garbage {
     uint64_t pos; /* table_clear_some */
 };
 
+static void queue_step(struct keyspace *);
+
 static void queue(struct keyspace *ks, struct garbage *g)
 {
+    if (!ks->garbage)
+        ks->garbage_level = mem_used();
     g->next = NULL;
     *ks->garbage_end = g;
     ks->garbage_end = &g->next;
@@ -40,13 +46,34 @@ static void queue_object(struct keyspace *ks, const struct entry *e, uint64_t co
     queue(ks, g);
 }
 
-static bool is_large(const struct entry *e)
+/* A script or a pipeline can build and discard values faster than the slices between iterations free them. So before
+ * another value is queued, the queue gives back what has been allocated since its last slice. Freeing is much cheaper
+ * than building, and deletions alone never wait. */
+static void limit_backlog(struct keyspace *ks)
+{
+    while (ks->garbage && mem_used() > ks->garbage_level + GROWTH_MAX)
+        queue_step(ks);
+}
+
+static uint64_t blocks_of(const struct entry *e)
 {
     enum value_encoding enc = entry_encoding(e);
     if (head_type(e) == TYPE_STRING || enc == ENC_LISTPACK || enc == ENC_LISTPACK_TIMES || enc == ENC_INTSET)
-        return false;
+        return 1;
     const struct value_ops *ops = value_ops(head_type(e));
-    return (ops->blocks ? ops->blocks(entry_object(e)) : ops->elements(entry_object(e), enc)) > LAZY_MIN;
+    return ops->blocks ? ops->blocks(entry_object(e)) : ops->elements(entry_object(e), enc);
+}
+
+bool lazyfree_affords(struct keyspace *ks, uint64_t blocks)
+{
+    if (ks->freed_at != ks->now) {
+        ks->freed_at = ks->now;
+        ks->freed_blocks = 0;
+    }
+    if (blocks > BLOCKS_PER_MS - ks->freed_blocks)
+        return false;
+    ks->freed_blocks += blocks;
+    return true;
 }
 
 static void free_now(struct entry *e)
@@ -59,10 +86,13 @@ static void free_now(struct entry *e)
 
 void value_free(struct keyspace *ks, struct entry *e, enum ks_del how)
 {
-    if (how == KS_DEL_LAZY && is_large(e))
-        queue_object(ks, e, 1);
-    else
+    uint64_t blocks = how == KS_DEL_SYNC || head_type(e) == TYPE_STRING ? 1 : blocks_of(e);
+    if (blocks <= LAZY_MIN || (how == KS_DEL_AUTO && lazyfree_affords(ks, blocks))) {
         free_now(e);
+        return;
+    }
+    limit_backlog(ks);
+    queue_object(ks, e, 1);
 }
 
 void entry_free_all(struct keyspace *ks, struct entry *e, enum ks_del how)
@@ -85,7 +115,7 @@ static void give_entry(void *ctx, void *item)
 {
     struct keyspace *ks = ctx;
     struct entry *e = item;
-    if (is_large(e))
+    if (head_type(e) != TYPE_STRING && blocks_of(e) > LAZY_MIN)
         queue_object(ks, e, 0); /* it was counted as a key of its database */
     else
         free_now(e);
@@ -125,6 +155,8 @@ static void slots_replace(struct db *db)
 void lazyfree_db(struct db *db, bool few)
 {
     own_clear(db);
+    if (db_count(db))
+        limit_backlog(db->ks);
     if (db->slots) {
         if (!few || !slots_clear(db))
             slots_replace(db);
@@ -188,6 +220,12 @@ bool ks_lazyfree_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budg
     do
         queue_step(ks);
     while (ks->garbage && clock_us() < end);
+    ks->garbage_level = mem_used();
+    return ks->garbage != NULL;
+}
+
+bool ks_has_garbage(const struct keyspace *ks)
+{
     return ks->garbage != NULL;
 }
 
@@ -207,6 +245,7 @@ void ks_dissolve(struct keyspace *take, struct keyspace *heir)
         *heir->garbage_end = take->garbage;
         heir->garbage_end = take->garbage_end;
         heir->garbage_pending += take->garbage_pending;
+        heir->garbage_level = mem_used();
     }
     ks_end(take);
 }

@@ -54,6 +54,8 @@ struct process_system {
  * milliseconds, and may be called in a thread. `snapshot`: the path of the RDB file. */
 void process_read_settings(const char *root, struct process_system *ret_system);
 void process_read_system(const char *root, const char *snapshot, struct process_system *ret_system);
+/* The lowest memory limit of the process's cgroup and its ancestors, or the physical memory if that is less. */
+uint64_t process_memory_available(const char *root);
 void process_time_clock(struct process_system *); /* clock_ns, clock_is_call: 1 ms */
 /* What changes from second to second, and takes 100 us: for a thread. */
 struct process_limits {

@@ -170,6 +170,16 @@ static void take_memory_limit(struct process_system *s, const char *text)
         s->memory_limit = limit;
 }
 
+static const struct group_file memory_limit_file = { "memory", "memory.limit_in_bytes", "memory.max" };
+
+uint64_t process_memory_available(const char *root)
+{
+    struct process_system s = { 0 };
+    int64_t physical = process_memory_total();
+    each_group(root, &memory_limit_file, take_memory_limit, &s);
+    return (uint64_t)(s.memory_limit > 0 && s.memory_limit < physical ? s.memory_limit : physical);
+}
+
 /* Keeps the values of the cgroup that was throttled most. */
 static void take_throttling(struct process_system *s, const char *text)
 {
@@ -237,11 +247,10 @@ static void read_disk(const char *snapshot, struct process_system *s)
 
 void process_read_system(const char *root, const char *snapshot, struct process_system *s)
 {
-    static const struct group_file limit = { "memory", "memory.limit_in_bytes", "memory.max" };
     static const struct group_file cpu = { "cpu", "cpu.stat", "cpu.stat" };
     process_read_settings(root, s);
     process_time_clock(s);
-    each_group(root, &limit, take_memory_limit, s);
+    each_group(root, &memory_limit_file, take_memory_limit, s);
     each_group(root, &cpu, take_throttling, s);
     s->listen_overflows = listen_overflows(root);
     read_memory(root, s);

@@ -1,27 +1,95 @@
-/* See defrag.h. Rounds over all keys begin when slabs have more free room than the active-defrag directives allow. A
- * round that wins nothing more is the last one until more has become free. */
+/* See defrag.h.
+ *
+ * A round first plans which slabs to empty (common/slab.h) and then visits all keys (keyspace/defrag.c). The blocks of
+ * a slab are spread over the whole keyspace, so nearly all memory comes free at the end of the round. A round must
+ * therefore start early and finish before the process reaches 1.25 times maxmemory.
+ *
+ * Pressure is the resident memory above maxmemory that cannot simply be released, in thousandths of maxmemory. From
+ * PRESSURE_START on, each newly allocated byte incurs a debt of compaction time, which commands pay before they run.
+ * The rate doubles with each PRESSURE_DOUBLING, so it finds the level that the data and the machine need. Without
+ * pressure, rounds run in the background with a share of the CPU. */
 #include "server/memory/defrag.h"
 
 #include "common/alloc.h"
+#include "common/relocate.h"
 #include "common/slab.h"
-#include "server/disk/loading.h"
+#include "common/slab_ready.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/disk/loading.h"
+#include "server/memory/footprint.h"
 
-enum { SLICE_US = 500, REST_US = 1000000 };
+enum {
+    SLICE_US = 500,       /* of background work */
+    PAYMENT_US = 2000,    /* the most that one command waits, and below PRESSURE_CRITICAL one loop iteration */
+    DEBT_MAX_US = 100000,
+    CHECK_US = 1000000,   /* between measurements without pressure */
+    PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
+    RETRY_US = 30000000,  /* after a round that gained little */
+    REST_FACTOR = 10,     /* Without pressure, a round is followed by a pause of this many times its CPU time. */
+};
+
+/* In thousandths of the scale (see look). */
+enum {
+    PRESSURE_START = 90,
+    PRESSURE_DOUBLING = 15,
+    PRESSURE_CRITICAL = 160,
+    URGENT_HOLES_MIN = 40,
+    IDLE_KEPT = 120,  /* Free pages are released down to this level, */
+    IDLE_MAX = 140,   /* once they take the process above this one. */
+    PURGE_MIN = 15,
+    CEILING = 200,    /* leaves room for what the allocators do not know about */
+    LOOK_EVERY_MIN = 8,
+    LOOK_EVERY_MAX = 60,
+};
+
+#define MIB              ((size_t)1024 * 1024)
+#define SCALE_MIN        (16 * MIB) /* Below it, fixed overheads would look like pressure. */
+#define HOLES_MIN        MIB        /* for a round without pressure, which also needs a fifth of the used memory */
+#define PURGE_INLINE_MAX (12 * MIB)
+#define DEBT_START_NS    4 /* per byte */
+
+enum stage { STAGE_NONE, STAGE_PLAN, STAGE_MOVE };
 
 struct defrag {
     struct node *node;
-    int cpu_percent;   /* 0: no round is under way */
-    usec_t next;       /* slice, or look at the figures */
-    usec_t began, total;
-    size_t left;       /* free room that the last round could not win back */
+    struct footprint empty; /* at the start */
+    enum stage stage;
+    int cpu_percent;     /* for the background slices of the current round */
+    usec_t next_slice;   /* or, between rounds, the next measurement */
+    usec_t next_collapse;
+    usec_t began, total; /* wall-clock time of the current round, and of all earlier ones */
+
+    usec_t spent;           /* on the current round */
+    size_t holes_at_start;
+    bool has_heap_holes;
+    uint64_t emptied_at_start;
+
+    usec_t not_before; /* for a round without pressure; 0 until holes are seen */
+    size_t stuck;      /* holes that the last round could not reclaim */
+    usec_t stuck_until;
+
+    uint64_t limit;                 /* maxmemory at the last measurement */
+    uint64_t next_look, charged_to; /* values of footprint_growth_bound */
+    size_t pressure;
+    usec_t debt, paid_in_turn;
 };
+
+static size_t excess(size_t a, size_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+static size_t part(size_t scale, size_t thousandths)
+{
+    return scale / 1000 * thousandths;
+}
 
 struct defrag *defrag_new(struct node *node)
 {
     struct defrag *d = mem_zalloc(sizeof(*d));
     d->node = node;
+    d->empty = footprint_read();
     return d;
 }
 
@@ -30,71 +98,287 @@ void defrag_free(struct defrag *d)
     mem_free(d);
 }
 
-static size_t free_room(size_t *ret_percent)
+static const struct process_config *options_of(const struct defrag *d)
 {
-    struct slab_stats s;
-    slab_stats_get(&s);
-    size_t room = s.active_bytes > s.used_bytes ? s.active_bytes - s.used_bytes : 0;
-    *ret_percent = s.used_bytes ? room * 100 / s.used_bytes : 0;
-    return room;
+    return &node_options(d->node)->process;
 }
 
-/* Between the two thresholds the effort grows from cycle-min to cycle-max. 0: it is not worth it. */
-static int effort(struct defrag *d)
+/* With a child, each page that changes would be copied. While loading, not all keys are in their tables. */
+static bool may_move(const struct defrag *d)
 {
-    const struct process_config *o = &node_options(d->node)->process;
-    size_t percent, room = free_room(&percent);
-    d->left = room < d->left ? room : d->left;
-    if (room < o->defrag_ignore_bytes || percent < (size_t)o->defrag_threshold_lower || room <= d->left + d->left / 8)
-        return 0;
-    int low = o->defrag_threshold_lower, range = o->defrag_threshold_upper - low, above = (int)percent - low;
-    int more = o->defrag_cycle_max - o->defrag_cycle_min;
-    if (range <= 0 || above >= range || more <= 0)
-        return o->defrag_cycle_max;
-    return o->defrag_cycle_min + more * above / range;
+    return loading_state(node_loading(d->node)) == LOADING_NONE && !ks_is_shared(node_keyspace(d->node));
 }
 
-static void end_round(struct defrag *d, usec_t now)
+/* Leaves out the overhead that the empty server had. */
+static struct footprint measure(const struct defrag *d)
 {
-    size_t percent;
-    d->left = free_room(&percent);
+    struct footprint f = footprint_read();
+    f.total = excess(f.total, excess(d->empty.total, d->empty.used + d->empty.slab_idle + d->empty.heap_idle));
+    f.heap_holes = excess(f.heap_holes, d->empty.heap_holes);
+    return f;
+}
+
+static size_t holes_of(const struct footprint *f)
+{
+    return f->slab_holes + f->heap_holes;
+}
+
+/* ---- rounds ---- */
+
+static size_t new_holes(struct defrag *d, const struct footprint *f, usec_t now)
+{
+    size_t holes = holes_of(f);
+    if (now >= d->stuck_until)
+        d->stuck = 0;
+    d->stuck = holes < d->stuck ? holes : d->stuck;
+    return holes - d->stuck;
+}
+
+static void begin_round(struct defrag *d, const struct footprint *f, int cpu_percent, usec_t now)
+{
+    d->stage = STAGE_PLAN;
+    d->cpu_percent = cpu_percent;
+    d->began = d->next_slice = now;
+    d->spent = 0;
+    d->holes_at_start = holes_of(f);
+    d->has_heap_holes = f->heap_holes > d->holes_at_start / 8;
+    d->emptied_at_start = relocate_stats().emptied_bytes;
+    slab_plan_begin();
+    ks_defrag_rewind(node_keyspace(d->node));
+}
+
+static void stop_round(struct defrag *d, usec_t now)
+{
     d->total += now - d->began;
+    d->stage = STAGE_NONE;
     d->cpu_percent = 0;
+    d->debt = 0;
+    d->next_look = 0;
+}
+
+static void purge_heap(const struct footprint *f)
+{
+    if (f->heap_idle <= PURGE_INLINE_MAX)
+        mem_purge_heap();
+    else
+        heap_purge_later();
+}
+
+static void finish_round(struct defrag *d, usec_t now)
+{
+    struct footprint f = measure(d);
+    bool gained_little = relocate_stats().emptied_bytes - d->emptied_at_start < d->holes_at_start / 8;
+    d->stuck = gained_little ? holes_of(&f) : 0;
+    d->stuck_until = now + RETRY_US + (d->spent * REST_FACTOR * REST_FACTOR);
+    d->not_before = now + PATIENCE_US + (d->spent * REST_FACTOR);
+    if (d->has_heap_holes && d->pressure < PRESSURE_START)
+        purge_heap(&f);
+    stop_round(d, now);
+}
+
+/* Returns true at the end of the round. */
+static bool continue_round(struct defrag *d, usec_t end)
+{
+    size_t planned = 0;
+    while (d->stage == STAGE_PLAN) {
+        if (slab_plan_step(&planned)) {
+            if (planned <= d->holes_at_start / 16 && !d->has_heap_holes)
+                return true;
+            d->stage = STAGE_MOVE;
+        }
+        if (clock_monotonic_us() >= end)
+            return false;
+    }
+    relocate_set_scope(d->has_heap_holes ? RELOCATE_HEAP_TOO : RELOCATE_SLABS);
+    return ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, end - clock_monotonic_us());
+}
+
+/* Returns the time that it took. */
+static usec_t work(struct defrag *d, usec_t budget_us)
+{
+    usec_t start = clock_monotonic_us();
+    bool over = continue_round(d, start + budget_us);
+    usec_t end = clock_monotonic_us();
+    d->spent += end - start;
+    if (over)
+        finish_round(d, end);
+    return end - start;
+}
+
+/* ---- under maxmemory ---- */
+
+static void release_idle(const struct footprint *f, size_t bytes, size_t scale)
+{
+    bool purges = f->heap_idle >= part(scale, PURGE_MIN) && (f->heap_idle > f->slab_idle || f->slab_idle < bytes);
+    if (purges)
+        purge_heap(f);
+    bytes = excess(bytes, purges ? f->heap_idle : 0);
+    usec_t end = clock_monotonic_us() + PAYMENT_US;
+    for (size_t released = 1; bytes && released && clock_monotonic_us() < end; bytes = excess(bytes, released))
+        released = slab_release_some(1);
+}
+
+/* Measures the pressure, and acts on it. The memory in use may exceed maxmemory, for example on a replica. */
+static void look(struct defrag *d, uint64_t growth)
+{
+    struct footprint f = measure(d);
+    usec_t now = clock_monotonic_us();
+    size_t base = f.used > d->limit ? f.used : d->limit;
+    size_t scale = base > SCALE_MIN ? base : SCALE_MIN;
+    size_t above = excess(f.total, base);
+    d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
+    if (above > part(scale, IDLE_MAX))
+        release_idle(&f, above - part(scale, IDLE_KEPT), scale);
+    bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
+    if (is_urgent && d->stage == STAGE_NONE && may_move(d) && !ks_has_garbage(node_keyspace(d->node)))
+        begin_round(d, &f, options_of(d)->defrag_cycle_max, now);
+
+    size_t distance = excess(base + part(scale, CEILING), f.total) / 3;
+    size_t least = part(scale, LOOK_EVERY_MIN), most = part(scale, LOOK_EVERY_MAX);
+    if (distance < least || (is_urgent && d->stage != STAGE_NONE))
+        distance = least;
+    d->next_look = growth + (distance < most ? distance : most);
+}
+
+static bool has_urgent_work(const struct defrag *d)
+{
+    return d->pressure >= PRESSURE_START && may_move(d) &&
+           (d->stage != STAGE_NONE || ks_has_garbage(node_keyspace(d->node)));
+}
+
+static void charge(struct defrag *d, uint64_t bytes)
+{
+    enum { DOUBLINGS_MAX = 8 };
+    size_t doublings = (d->pressure - PRESSURE_START) / PRESSURE_DOUBLING;
+    uint64_t ns = (uint64_t)DEBT_START_NS << (doublings < DOUBLINGS_MAX ? doublings : DOUBLINGS_MAX);
+    d->debt += (usec_t)(bytes * ns / 1000);
+    d->debt = d->debt < DEBT_MAX_US ? d->debt : DEBT_MAX_US;
+}
+
+/* Values that wait to be freed come first, because they pin memory that compaction cannot reach. */
+static void pay(struct defrag *d)
+{
+    struct keyspace *ks = node_keyspace(d->node);
+    usec_t budget = PAYMENT_US - (d->pressure < PRESSURE_CRITICAL ? d->paid_in_turn : 0);
+    budget = budget < d->debt ? budget : d->debt;
+    if (budget <= 0)
+        return;
+    usec_t start = clock_monotonic_us();
+    if (!ks_has_garbage(ks))
+        (void)work(d, budget);
+    else if (!ks_lazyfree_step(ks, clock_monotonic_us, budget))
+        d->next_look = 0;
+    usec_t took = clock_monotonic_us() - start;
+    d->paid_in_turn += took;
+    d->debt = d->debt > took ? d->debt - took : 0;
+}
+
+static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth)
+{
+    uint64_t limit = options_of(d)->auto_compaction ? ks_config(node_keyspace(d->node))->maxmemory : 0;
+    uint64_t grown = growth - d->charged_to;
+    bool is_new_limit = limit != d->limit;
+    d->limit = limit;
+    if (limit == 0)
+        d->pressure = 0;
+    else if (growth >= d->next_look || is_new_limit)
+        look(d, growth);
+    if (has_urgent_work(d)) {
+        charge(d, grown);
+        pay(d);
+    } else {
+        d->debt = 0;
+    }
+    d->charged_to = footprint_growth_bound(); /* Relocation allocates, too. */
+    if (d->next_look)
+        d->next_look += d->charged_to - growth;
+}
+
+void defrag_keep_up(struct defrag *d)
+{
+    enum { GROWTH_MIN = 32 * 1024 };
+    uint64_t growth = footprint_growth_bound();
+    if (growth - d->charged_to >= GROWTH_MIN || d->debt)
+        catch_up(d, growth);
+}
+
+/* ---- in the background ---- */
+
+/* For activedefrag. Between the two thresholds, the effort grows from cycle-min to cycle-max. */
+static int configured_effort(const struct process_config *o, size_t holes, size_t used)
+{
+    size_t percent = used ? holes * 100 / used : 0;
+    if (holes < o->defrag_ignore_bytes || percent < (size_t)o->defrag_threshold_lower)
+        return 0;
+    int low = o->defrag_threshold_lower, range = o->defrag_threshold_upper - low;
+    int more = o->defrag_cycle_max - o->defrag_cycle_min;
+    if (range <= 0 || percent >= (size_t)o->defrag_threshold_upper || more <= 0)
+        return o->defrag_cycle_max;
+    return o->defrag_cycle_min + (more * ((int)percent - low) / range);
+}
+
+static int automatic_effort(struct defrag *d, size_t holes, size_t used, usec_t now)
+{
+    if (holes < HOLES_MIN || holes < used / 5) {
+        d->not_before = now < d->not_before ? d->not_before : 0;
+        return 0;
+    }
+    if (d->not_before == 0)
+        d->not_before = now + PATIENCE_US;
+    return now >= d->not_before ? options_of(d)->defrag_cycle_max : 0;
+}
+
+static void consider_round(struct defrag *d, usec_t now)
+{
+    const struct process_config *o = options_of(d);
+    struct footprint f = measure(d);
+    size_t holes = new_holes(d, &f, now);
+    int automatic = o->auto_compaction ? automatic_effort(d, holes, f.used, now) : 0;
+    int configured = o->activedefrag && holes > d->stuck / 8 ? configured_effort(o, holes, f.used) : 0;
+    if (automatic || configured)
+        begin_round(d, &f, automatic > configured ? automatic : configured, now);
+}
+
+static void background_work(struct defrag *d, usec_t now)
+{
+    const struct process_config *o = options_of(d);
+    bool is_enabled = o->auto_compaction || o->activedefrag;
+    d->next_slice = now + CHECK_US;
+    d->next_look = d->stage == STAGE_NONE ? 0 : d->next_look; /* Deletions change the picture without any growth. */
+    if (!is_enabled && d->stage != STAGE_NONE)
+        stop_round(d, now);
+    if (!is_enabled || !may_move(d))
+        return;
+    if (d->stage == STAGE_NONE && !ks_has_garbage(node_keyspace(d->node)))
+        consider_round(d, now);
+    if (d->stage == STAGE_NONE)
+        return;
+    int percent = d->cpu_percent;
+    usec_t took = work(d, SLICE_US);
+    d->next_slice = clock_monotonic_us() + (took * (100 - percent) / percent);
 }
 
 usec_t defrag_turn(struct defrag *d, usec_t now)
 {
-    struct node *n = d->node;
-    if (!node_options(n)->process.activedefrag) {
-        if (d->cpu_percent)
-            end_round(d, now);
-        d->left = 0;
-        d->next = 0;
-        return INT64_MAX;
+    if (now >= d->next_collapse) {
+        d->next_collapse = now + CHECK_US + ((usec_t)(mem_used() / MIB) * 500); /* It examines all chunks. */
+        slab_collapse_full();
     }
-    if (now < d->next)
-        return d->next;
-    d->next = now + REST_US;
-    if (loading_state(node_loading(n)) != LOADING_NONE || ks_is_shared(node_keyspace(n)))
-        return d->next; /* a snapshot's child would have every page that changes copied */
-    if (d->cpu_percent == 0) {
-        d->cpu_percent = effort(d);
-        d->began = now;
+    if (now >= d->next_slice) {
+        if (d->paid_in_turn == 0)
+            background_work(d, now);
+        catch_up(d, footprint_growth_bound());
+    } else if (d->limit) {
+        defrag_keep_up(d);
     }
-    if (d->cpu_percent == 0)
-        return d->next;
-    usec_t start = clock_monotonic_us();
-    bool over = ks_defrag_step(node_keyspace(n), clock_monotonic_us, SLICE_US);
-    usec_t end = clock_monotonic_us();
-    if (over)
-        end_round(d, end);
-    else
-        d->next = end + (end - start) * (100 - d->cpu_percent) / d->cpu_percent;
-    return d->next;
+    d->paid_in_turn = 0;
+    if (d->debt)
+        return now;
+    return d->stage == STAGE_NONE ? INT64_MAX : d->next_slice;
 }
 
 struct defrag_figures defrag_figures(const struct defrag *d, usec_t now)
 {
-    usec_t current = d->cpu_percent ? now - d->began : 0;
+    usec_t current = d->cpu_percent && now > d->began ? now - d->began : 0;
     return (struct defrag_figures){ d->cpu_percent, (d->total + current) / 1000, current / 1000 };
 }

@@ -9,6 +9,7 @@
 #include "server/drivers/replication.h"
 #include "server/drivers/slot_jobs.h"
 #include "server/io.h"
+#include "server/memory/defrag.h"
 #include "server/memory/memory.h"
 #include "server/request/dispatch.h"
 #include "server/request/upcalls.h"
@@ -76,6 +77,7 @@ enum evict_result node_evict(struct node *n)
     struct keyspace *ks = node_keyspace(n);
     e->later = false;
     clients_evict(node_clients(n)); /* evict clients before keys */
+    defrag_keep_up(node_defrag(n));
     bool over = ks_over_limit(ks, 0);
     size_t apart = over ? memory_not_counted(n) + own_messages(e) : 0;
     if (over)

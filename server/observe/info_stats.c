@@ -35,8 +35,8 @@ static void info_defrag(struct node *n, struct buf *b)
     struct defrag_figures f = defrag_figures(node_defrag(n), io_now_monotonic(node_io(n)));
     info_u64(b, "active_defrag_hits", k->defrag_hits);
     info_u64(b, "active_defrag_misses", k->defrag_misses);
-    info_u64(b, "active_defrag_key_hits", k->defrag_hits);
-    info_u64(b, "active_defrag_key_misses", k->defrag_misses);
+    info_u64(b, "active_defrag_key_hits", k->defrag_key_hits);
+    info_u64(b, "active_defrag_key_misses", k->defrag_key_misses);
     info_u64(b, "total_active_defrag_time", (uint64_t)f.total_ms);
     info_u64(b, "current_active_defrag_time", (uint64_t)f.current_ms);
 }

@@ -7,6 +7,7 @@
 #include "common/sha.h"
 #include "server/types/block.h"
 #include "server/types/hash_item.h"
+#include "server/types/relocate.h"
 
 /* ---- items ---- */
 
@@ -26,7 +27,7 @@ static size_t item_outside(const void *item)
     if (*value != VALUE_BLOB)
         return 0;
     value = value_behind_time(value);
-    return *value == VALUE_BLOB ? mem_usable(blob_at(value)) : 0;
+    return *value == VALUE_BLOB ? blob_allocated(blob_at(value)) : 0;
 }
 
 static void item_copied(void *item)
@@ -192,6 +193,7 @@ const struct value_ops hash_value_ops = {
     .elements = object_elements,
     .memory = object_memory,
     .digest = object_digest,
+    .relocate = hash_relocate,
     .due = hash_due,
     .expire = hash_expire,
 };

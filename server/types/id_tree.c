@@ -5,6 +5,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/relocate.h"
 
 enum { CAP_FIRST = 4, HEIGHT_MAX = 16 };
 
@@ -97,6 +98,32 @@ void id_tree_done(struct id_tree *t)
 static bool slot_is(const struct id_node *node, uint32_t i, struct stream_id id)
 {
     return i < node->n && stream_id_cmp(node->slot[i].id, id) == 0;
+}
+
+static struct id_node *node_relocate(struct id_node *old)
+{
+    struct id_node *node = relocate_heap(old);
+    if (node != old && node->prev)
+        node->prev->next = node;
+    if (node != old && node->next)
+        node->next->prev = node;
+    return node;
+}
+
+struct id_at id_tree_relocate(struct id_tree *t, struct stream_id id)
+{
+    struct id_node *node = t->root = node_relocate(t->root);
+    for (unsigned h = 0; h < t->height; h++) {
+        struct id_slot *slot = &node->slot[below(node, id)];
+        node = slot->p = node_relocate(slot->p);
+    }
+    if (!node->prev)
+        t->first = node;
+    if (!node->next)
+        t->last = node;
+    struct id_at at = { node, below(node, id) };
+    ASSERT(slot_is(node, at.i, id));
+    return at;
 }
 
 void *id_tree_find(const struct id_tree *t, struct stream_id id)

@@ -10,6 +10,7 @@
 #include "common/work.h"
 #include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
+#include "server/types/relocate.h"
 
 enum { RING_MIN = 4, ESTIMATED_OVERHEAD = 8, PACK_FROM = 2 };
 
@@ -300,7 +301,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops list_value_ops = { VALUE_OPS_HERE, .blocks = object_blocks };
+const struct value_ops list_value_ops = { VALUE_OPS_HERE, .blocks = object_blocks, .relocate = list_relocate };
 
 void list_free(struct value_ref list)
 {

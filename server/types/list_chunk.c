@@ -2,6 +2,7 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/lzf.h"
+#include "common/relocate.h"
 #include "server/types/block.h"
 #include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
@@ -111,13 +112,28 @@ struct chunk chunk_copy(const struct chunk *c)
     return copy;
 }
 
+void chunk_relocate(struct chunk *c)
+{
+    bool is_viewed = view.of == c->data;
+    if (c->form == CHUNK_BLOCK)
+        c->data = deque_relocate(c->data);
+    else if (c->form == CHUNK_PLAIN)
+        c->data = blob_relocate(c->data);
+    else if (c->form == CHUNK_PACKED)
+        c->data = packed_relocate(c->data);
+    else
+        c->data = relocate_block(c->data, compressed_bytes(c->data));
+    if (is_viewed)
+        view.of = c->data;
+}
+
 size_t chunk_memory(const struct chunk *c)
 {
     switch ((enum chunk_form)c->form) {
     case CHUNK_BLOCK:
         return deque_memory(c->data);
     case CHUNK_PLAIN:
-        return mem_good_size(sizeof(struct blob) + ((const struct blob *)c->data)->cap);
+        return blob_allocated(c->data);
     case CHUNK_PACKED:
         return packed_memory(c->data);
     case CHUNK_LZF:

@@ -2,6 +2,7 @@
 #include "server/types/list_deque.h"
 
 #include "common/alloc.h"
+#include "common/relocate.h"
 #include "server/types/block.h"
 #include "server/types/listpack_form.h"
 
@@ -64,6 +65,11 @@ void deque_free(uint8_t *block)
         lp_free(block);
     else
         mem_free(block);
+}
+
+uint8_t *deque_relocate(uint8_t *block)
+{
+    return deque_is(block) ? relocate_heap(block) : relocate_block(block, lp_bytes(block));
 }
 
 size_t deque_memory(const uint8_t *block)

@@ -35,6 +35,7 @@ static inline uint8_t *deque_lp(const uint8_t *block)
 }
 
 void deque_free(uint8_t *block);
+uint8_t *deque_relocate(uint8_t *block); /* see common/relocate.h */
 size_t deque_memory(const uint8_t *block);
 uint8_t *deque_to_lp(uint8_t *block); /* takes the block, gives a bare listpack */
 

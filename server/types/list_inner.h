@@ -58,6 +58,7 @@ static inline bool chunk_is_compressed(const struct chunk *c)
 /* ---- chunks (list_chunk.c) ---- */
 void chunk_free(struct chunk *);
 struct chunk chunk_copy(const struct chunk *);
+void chunk_relocate(struct chunk *); /* see common/relocate.h */
 size_t chunk_memory(const struct chunk *);
 size_t chunk_bytes(const struct chunk *); /* of its listpack or large element, whatever the form */
 void chunk_compress(struct chunk *); /* compressed, or packed, or without room: what is smallest */

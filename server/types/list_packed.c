@@ -3,6 +3,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/relocate.h"
 #include "server/types/block.h"
 
 enum { INT = 64, SHAPES_N = INT + 9, CODED_MAX = 16, STRING_MAX = 63 };
@@ -166,6 +167,11 @@ void packed_free(struct packed *k)
 {
     if (k && --k->refs == 0)
         block_free(k, packed_bytes(k));
+}
+
+struct packed *packed_relocate(struct packed *k)
+{
+    return k->refs > 1 ? k : relocate_block(k, packed_bytes(k));
 }
 
 size_t packed_memory(const struct packed *k)

@@ -25,6 +25,7 @@ struct packed;
 struct packed *packed_new(const uint8_t *lp);
 struct packed *packed_ref(struct packed *); /* for one list more; gives it back */
 void packed_free(struct packed *);          /* for one list less */
+struct packed *packed_relocate(struct packed *); /* see common/relocate.h; a shared one stays */
 size_t packed_memory(const struct packed *);
 size_t packed_lp_bytes(const struct packed *);
 /* Bytes at which a listpack of such elements, of `most` at most, would fill a class of the allocator once it is packed:

@@ -11,6 +11,7 @@
 #include "common/sha.h"
 #include "common/slab.h"
 #include "server/types/intset.h"
+#include "server/types/relocate.h"
 
 /* ---- items of the table: names and nothing else ---- */
 
@@ -105,7 +106,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops set_value_ops = { VALUE_OPS_HERE };
+const struct value_ops set_value_ops = { VALUE_OPS_HERE, .relocate = set_relocate };
 
 /* ---- changing the encoding ---- */
 

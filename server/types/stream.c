@@ -6,6 +6,7 @@
 #include "common/num.h"
 #include "common/sha.h"
 #include "server/types/block.h"
+#include "server/types/relocate.h"
 
 enum { ENTRY_BYTES = 512 }; /* of an entry that is built on the stack */
 
@@ -116,7 +117,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops stream_value_ops = { VALUE_OPS_HERE, .blocks = object_blocks };
+const struct value_ops stream_value_ops = { VALUE_OPS_HERE, .blocks = object_blocks, .relocate = stream_relocate };
 
 /* ---- walking ---- */
 

@@ -3,6 +3,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/relocate.h"
 #include "server/types/block.h"
 
 #define NODE_SEALED 0x80000000u
@@ -63,6 +64,11 @@ uint8_t *stream_node_copy(const uint8_t *node)
     if (!is_sealed(node))
         return lp_copy(node);
     return memcpy(block_new(sealed_bytes(node)), node, sealed_bytes(node));
+}
+
+uint8_t *stream_node_relocate(uint8_t *node)
+{
+    return relocate_block(node, is_sealed(node) ? sealed_bytes(node) : lp_bytes(node));
 }
 
 size_t stream_node_memory(const uint8_t *node)

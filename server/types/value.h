@@ -87,6 +87,12 @@ static inline bool element_i64(const struct element *e, int64_t *ret_v)
 /* Elements that are about to be removed since their time has come: their names, borrowed for the call. */
 typedef void value_gone(void *ctx, const struct bytes *names, unsigned n);
 
+/* How far a collection has been relocated. It starts zeroed, and each type uses the members that it needs. */
+struct value_position {
+    uint64_t hash, index, cursor, id[2];
+    unsigned stage;
+};
+
 /* What the keyspace and the commands need to do with any collection, by type. Each type's file defines one. */
 struct value_ops {
     void (*free)(void *object, enum value_encoding);
@@ -100,6 +106,9 @@ struct value_ops {
     /* Adds the content to a digest as DEBUG DIGEST of Redis does (sha.h: digest_mix what has an order, digest_xor what
      * has none): equal exactly for equal contents, whatever the encoding. */
     void (*digest)(const void *object, enum value_encoding, unsigned char bits[20]);
+    /* Moves the next part out of sparse memory (common/relocate.h), and returns true after the last part. The
+     * collection may change between calls. */
+    bool (*relocate)(struct value_ref *, struct value_position *);
     /* Types whose elements may have a time at which they expire (hashes); else NULL. See hash_due, hash_expire. */
     int64_t (*due)(struct value_ref);
     unsigned (*expire)(struct value_ref *, int64_t now, unsigned max, value_gone *, void *ctx);

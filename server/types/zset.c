@@ -9,6 +9,7 @@
 #include "common/sha.h"
 #include "common/slab.h"
 #include "common/sort.h"
+#include "server/types/relocate.h"
 #include "server/types/zset_inner.h"
 
 /* ---- items ---- */
@@ -133,7 +134,7 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
     }
 }
 
-const struct value_ops zset_value_ops = { VALUE_OPS_HERE };
+const struct value_ops zset_value_ops = { VALUE_OPS_HERE, .relocate = zset_relocate };
 
 static void become_table(struct value_ref *zset, uint64_t expected)
 {

@@ -25,9 +25,8 @@ static void *item_copy(const void *item)
 static struct zleaf *copy_leaf(struct copying *c, const struct zleaf *from)
 {
     uint64_t hash[ZLEAF_MAX];
-    struct zleaf *to = mem_alloc(sizeof *to);
     fetch_leaf(from->next);
-    *to = *from;
+    struct zleaf *to = mem_dup(from, zleaf_bytes(from->cap));
     to->prev = c->last;
     to->next = NULL;
     if (c->last)

@@ -5,6 +5,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/relocate.h"
 
 struct step {
     struct zinner *node;
@@ -18,16 +19,17 @@ struct path {
     unsigned i;
 };
 
-STATIC_ASSERT(sizeof(struct zleaf) <= 1024 && sizeof(struct zinner) <= 1024,
+STATIC_ASSERT(sizeof(struct zleaf) + (ZLEAF_MAX * (sizeof(double) + 6)) <= 1024 && sizeof(struct zinner) <= 1024,
               "nodes fill a size class");
 
 /* ---- nodes ---- */
 
-static struct zleaf *leaf_new(struct ztree *t)
+#define LEAF_FIRST 4u /* elements */
+
+static struct zleaf *leaf_new(struct ztree *t, unsigned cap)
 {
-    struct zleaf *l = mem_alloc(sizeof *l);
-    l->prev = l->next = NULL;
-    l->n = 0;
+    struct zleaf *l = mem_alloc(zleaf_bytes(cap));
+    *l = (struct zleaf){ .cap = (uint16_t)cap };
     t->leaves++;
     return l;
 }
@@ -67,7 +69,7 @@ static void leaf_move(struct zleaf *to, unsigned i, const struct zleaf *from, un
                       unsigned n)
 {
     memmove(&to->score[i], &from->score[j], n * sizeof(from->score[0]));
-    memmove(to->item[i], from->item[j], (size_t)n * 6);
+    memmove(zleaf_item_bytes(to, i), zleaf_item_bytes(from, j), (size_t)n * 6);
 }
 
 static void inner_move(struct zinner *to, unsigned i, const struct zinner *from, unsigned j,
@@ -130,7 +132,7 @@ static void close_gap(struct zinner *x, unsigned i)
 void ztree_init(struct ztree *t)
 {
     *t = (struct ztree){ 0 };
-    t->root = leaf_new(t);
+    t->root = leaf_new(t, LEAF_FIRST);
 }
 
 /* Takes nodes off at the right end. */
@@ -165,7 +167,8 @@ void ztree_done(struct ztree *t)
 
 size_t ztree_memory(const struct ztree *t)
 {
-    return t->leaves * mem_good_size(sizeof(struct zleaf)) +
+    unsigned cap = t->height ? ZLEAF_MAX : ((const struct zleaf *)t->root)->cap;
+    return t->leaves * mem_good_size(zleaf_bytes(cap)) +
            t->inners * mem_good_size(sizeof(struct zinner));
 }
 
@@ -392,7 +395,7 @@ static unsigned split_point(unsigned n, bool at_begin, bool at_end)
 
 static struct zleaf *split_leaf(struct ztree *t, struct path *p)
 {
-    struct zleaf *l = p->leaf, *r = leaf_new(t);
+    struct zleaf *l = p->leaf, *r = leaf_new(t, ZLEAF_MAX);
     unsigned keep = split_point(l->n, p->i == 0 && !l->prev, p->i == l->n && !l->next);
     leaf_move(r, 0, l, keep, l->n - keep);
     r->n = (uint16_t)(l->n - keep);
@@ -416,9 +419,22 @@ static struct zinner *split_inner(struct ztree *t, struct path *p, unsigned leve
     return r;
 }
 
+static void resize_only_leaf(struct ztree *t, unsigned cap)
+{
+    struct zleaf *old = t->root, *l = leaf_new(t, cap);
+    leaf_move(l, 0, old, 0, old->n);
+    l->n = old->n;
+    leaf_free(t, old);
+    t->root = l;
+}
+
 /* The leaf is full: afterwards it, or a node on the way to it, has more room. */
 static void make_room(struct ztree *t, struct path *p)
 {
+    if (p->leaf->cap < ZLEAF_MAX) {
+        resize_only_leaf(t, 2u * p->leaf->cap < ZLEAF_MAX / 2 ? 2u * p->leaf->cap : ZLEAF_MAX);
+        return;
+    }
     unsigned level = t->height; /* of the node to split: its parent has room, or it has none */
     if (level > 0) {
         bool ends = (p->i == 0 && !p->leaf->prev) || (p->i == p->leaf->n && !p->leaf->next);
@@ -463,7 +479,7 @@ void ztree_insert(struct ztree *t, double score, void *item)
 {
     const struct ztree_bound b = { ZTREE_BEFORE, score, member_name(item) };
     struct path p;
-    for (go_down(t, &b, &p); p.leaf->n == ZLEAF_MAX; go_down(t, &b, &p))
+    for (go_down(t, &b, &p); p.leaf->n == p.leaf->cap; go_down(t, &b, &p))
         make_room(t, &p);
     put_in_leaf(t, &p, score, item);
 }
@@ -471,7 +487,7 @@ void ztree_insert(struct ztree *t, double score, void *item)
 void ztree_append(struct ztree *t, double score, void *item)
 {
     struct path p;
-    for (go_down_rank(t, t->count, &p); p.leaf->n == ZLEAF_MAX; go_down_rank(t, t->count, &p))
+    for (go_down_rank(t, t->count, &p); p.leaf->n == p.leaf->cap; go_down_rank(t, t->count, &p))
         make_room(t, &p);
     put_in_leaf(t, &p, score, item);
 }
@@ -631,6 +647,36 @@ void ztree_rescore(struct ztree *t, double from, double to, void *item)
     ztree_insert(t, to, item);
 }
 
+/* ---- relocating ---- */
+
+static struct zleaf *leaf_relocate(struct zleaf *old)
+{
+    struct zleaf *l = relocate_heap(old);
+    if (l != old && l->prev)
+        l->prev->next = l;
+    if (l != old && l->next)
+        l->next->prev = l;
+    return l;
+}
+
+uint64_t ztree_relocate(struct ztree *t, uint64_t rank, void *(*move)(void *ctx, void *item), void *ctx)
+{
+    struct path p;
+    go_down_rank(t, rank, &p);
+    void **link = &t->root;
+    for (unsigned level = 0; level < t->height; level++) {
+        *link = p.step[level].node = relocate_heap(p.step[level].node);
+        link = &p.step[level].node->child[p.step[level].i];
+    }
+    struct zleaf *l = *link = p.leaf = leaf_relocate(p.leaf);
+    for (unsigned i = 0; i < l->n; i++)
+        table_fetch(zleaf_item(l, i));
+    for (unsigned i = 0; i < l->n; i++)
+        zleaf_set_item(l, i, move(ctx, zleaf_item(l, i)));
+    leaf_least_changed(t, &p);
+    return rank - p.i + l->n;
+}
+
 /* ---- for tests ---- */
 
 struct check {
@@ -642,7 +688,7 @@ struct check {
 
 static bool check_leaf(struct check *c, const struct zleaf *l, bool root)
 {
-    if (l->prev != c->last || (c->last && c->last->next != l) || l->n > ZLEAF_MAX ||
+    if (l->prev != c->last || (c->last && c->last->next != l) || l->n > l->cap || (l->cap != ZLEAF_MAX && !root) ||
         (l->n == 0 && !root))
         return false;
     for (unsigned i = 0; i < l->n; i++) {

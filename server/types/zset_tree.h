@@ -3,7 +3,8 @@
  *   inner   up to 31 children: for each its count and its least element
  *   leaf    up to 71 elements: scores, then pointers of 6 bytes; leaves are linked both ways
  *
- * Nodes are about 1 KiB. The least element of every child is kept exact (never a copy that outlived
+ * Nodes are about 1 KiB, except that the only leaf of a small tree grows with its contents.
+ * The least element of every child is kept exact (never a copy that outlived
  * its element), so a node is searched by scores alone and looks at names only where scores are
  * equal. Counts make every question about a rank one way down: a range of scores, names or ranks is
  * first turned into two ranks. A full leaf gives to a neighbour before it splits, and growth at
@@ -20,10 +21,10 @@
 #define ZTREE_HEIGHT_MAX 16u /* far more than 2^48 elements need */
 
 struct zleaf {
-    double score[ZLEAF_MAX];
     struct zleaf *prev, *next;
-    uint8_t item[ZLEAF_MAX][6]; /* low end of the pointer */
     uint16_t n;
+    uint16_t cap;   /* ZLEAF_MAX, or less if it is the only leaf */
+    double score[]; /* `cap` scores, and then the low 6 bytes of as many item pointers */
 };
 
 struct zinner {
@@ -82,20 +83,33 @@ void ztree_rescore(struct ztree *, double from, double to, void *item);
  * end. */
 uint64_t ztree_find(const struct ztree *, const struct ztree_bound *, struct ztree_at *ret_at);
 struct ztree_at ztree_seek(const struct ztree *, uint64_t rank); /* rank <= count */
+/* Relocates the leaf with this rank, the nodes above it and, through `move`, its items (common/relocate.h). Returns the
+ * rank at which the next leaf starts. rank < count. */
+uint64_t ztree_relocate(struct ztree *, uint64_t rank, void *(*move)(void *ctx, void *item), void *ctx);
 /* Whether all invariants hold; for tests. O(n). */
 bool ztree_check(const struct ztree *);
+
+static inline size_t zleaf_bytes(unsigned cap)
+{
+    return sizeof(struct zleaf) + (cap * (sizeof(double) + 6));
+}
+
+static inline char *zleaf_item_bytes(const struct zleaf *l, unsigned i)
+{
+    return (char *)(l->score + l->cap) + ((size_t)6 * i);
+}
 
 static inline void *zleaf_item(const struct zleaf *l, unsigned i)
 {
     uint64_t w; /* the two bytes in front come along */
-    memcpy(&w, (const char *)l + offsetof(struct zleaf, item) - 2 + (size_t)6 * i, sizeof w);
+    memcpy(&w, zleaf_item_bytes(l, i) - 2, sizeof w);
     return (void *)(uintptr_t)(w >> 16);
 }
 
 static inline void zleaf_set_item(struct zleaf *l, unsigned i, const void *item)
 {
     uint64_t w = (uintptr_t)item;
-    memcpy(l->item[i], &w, 6);
+    memcpy(zleaf_item_bytes(l, i), &w, 6);
 }
 
 /* The place of an element, made to point at one: false at the end. */

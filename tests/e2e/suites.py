@@ -14,7 +14,7 @@ BACKEND_INDEPENDENT = """
     bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog composite_lines config_values defrag
     doctor eviction expired_keys hash_fields history* liburing manual_tables memory_figures monitoring newer_commands
     newer_files old_files page payloads renamed repair replication_generations replication_vectors restore samples sizes
-    slots* traces data_edges generated_commands steady_memory cluster_moves""".split()
+    lazyfree maxmemory_percent slots* traces data_edges generated_commands steady_memory cluster_moves""".split()
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """

@@ -19,6 +19,7 @@ void debug_mallctl(struct call *);
 void debug_sdslen(struct call *);
 void debug_leak(struct call *);
 void debug_client_eviction(struct call *);
+void debug_compact(struct call *);
 
 /* debug_process.c */
 void debug_segfault(struct call *);

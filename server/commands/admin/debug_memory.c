@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/alloc.h"
+#include "common/relocate.h"
 #include "common/blob.h"
 #include "server/clients/client_evict.h"
 #include "server/base/options.h"
@@ -43,12 +44,26 @@ void debug_sdslen(struct call *c)
         return;
     }
     const struct blob *b = entry_blob(e);
-    size_t value = b ? mem_usable(b) : 0;
+    size_t value = b ? blob_allocated(b) : 0;
     char text[256];
     snprintf(text, sizeof(text),
              "key_sds_len:%zu, key_sds_avail:0, key_zmalloc: %zu, val_sds_len:%zu, val_sds_avail:%zu, val_zmalloc: %zu",
              entry_key(e).n, entry_memory(e, 0) - value, entry_string_len(e), b ? b->cap - b->n : 0, value);
     resp_simple_str(c->w, text);
+}
+
+/* COMPACT steps: lets tests interleave commands with a round that moves everything. */
+void debug_compact(struct call *c)
+{
+    int64_t steps;
+    if (!arg_i64(c, 2, &steps))
+        return;
+    bool over = false;
+    relocate_set_scope(RELOCATE_EVERYTHING);
+    for (; steps > 0 && !over; steps--)
+        over = ks_defrag_step(c->ks, clock_monotonic_us, 0);
+    relocate_set_scope(RELOCATE_SLABS);
+    reply_int(c, over);
 }
 
 /* LEAK string: memory that nothing will free. It stays reachable, so that checkers of leaks see only those not asked

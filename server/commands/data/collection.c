@@ -19,7 +19,7 @@ void store_nothing(struct call *c, struct bytes key)
 
 enum ks_del deleted_by_server(const struct call *c)
 {
-    return ks_config(c->ks)->lazyfree_lazy_server_del ? KS_DEL_LAZY : KS_DEL_SYNC;
+    return ks_config(c->ks)->lazyfree_lazy_server_del;
 }
 
 struct prng *command_prng(void)

@@ -7,15 +7,10 @@
 static const char err_db_range[] = "ERR DB index is out of range";
 static const char err_same[] = "ERR source and destination objects are the same";
 
-static enum ks_del del_mode(bool lazy)
-{
-    return lazy ? KS_DEL_LAZY : KS_DEL_SYNC;
-}
-
 /* What a command overwrites or moves onto goes this way. */
 static enum ks_del del_by_server(const struct call *c)
 {
-    return del_mode(ks_config(c->ks)->lazyfree_lazy_server_del);
+    return ks_config(c->ks)->lazyfree_lazy_server_del;
 }
 
 /* Clients may wait for a value that came under this name without a command of its type. */
@@ -65,7 +60,7 @@ static void delete_keys(struct call *c, enum ks_del how)
 
 static void cmd_del(struct call *c)
 {
-    delete_keys(c, del_mode(ks_config(c->ks)->lazyfree_lazy_user_del));
+    delete_keys(c, ks_config(c->ks)->lazyfree_lazy_user_del);
 }
 
 static void cmd_unlink(struct call *c)
@@ -244,7 +239,7 @@ static void cmd_copy(struct call *c)
 static bool arg_flush(struct call *c, enum ks_del *ret_how)
 {
     if (c->argc == 1) {
-        *ret_how = del_mode(ks_config(c->ks)->lazyfree_lazy_user_flush);
+        *ret_how = ks_config(c->ks)->lazyfree_lazy_user_flush;
         return true;
     }
     bool async = arg_is(c, 1, "ASYNC");
@@ -252,7 +247,7 @@ static bool arg_flush(struct call *c, enum ks_del *ret_how)
         reply_syntax_error(c);
         return false;
     }
-    *ret_how = del_mode(async);
+    *ret_how = async ? KS_DEL_LAZY : KS_DEL_SYNC;
     return true;
 }
 

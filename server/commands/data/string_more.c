@@ -24,7 +24,7 @@ static void cmd_digest(struct call *c)
 
 static void delete_one(struct call *c, struct bytes key)
 {
-    ks_delete(c->db, key, ks_config(c->ks)->lazyfree_lazy_user_del ? KS_DEL_LAZY : KS_DEL_SYNC);
+    ks_delete(c->db, key, ks_config(c->ks)->lazyfree_lazy_user_del);
     ks_changed(c->db, key, NOTIFY_GENERIC, "del");
     struct bytes argv[2] = { BYTES("DEL"), key };
     effect_replace(c, 2, argv);

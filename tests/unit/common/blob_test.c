@@ -79,7 +79,7 @@ Test(blob, large_ones_are_freed_by_a_thread)
 {
     size_t before = mem_used();
     for (int i = 0; i < 20; i++)
-        blob_unref(blob_new(0, BLOB_LAZY + (size_t)i));
+        blob_unref(blob_new(0, (i < 4 ? 1 : 8) * BLOB_LAZY + (size_t)i));
     wait_until_freed(20);
     cr_assert_eq(blob_lazy_pending(), 0);
     cr_assert_eq(mem_used(), before);

@@ -28,6 +28,7 @@ foreach name : [
     'num',
     'num_double',
     'prng',
+    'relocate',
     'sha',
     'slab',
     'slab_ready',

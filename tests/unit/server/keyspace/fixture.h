@@ -165,7 +165,15 @@ static uint64_t crowd_memory(const void *object, enum value_encoding encoding, u
     return ((const struct crowd *)object)->elements * 10;
 }
 
+static bool crowd_relocate(struct value_ref *crowd, struct value_position *at)
+{
+    (void)crowd;
+    (void)at;
+    return true;
+}
+
 static const struct value_ops crowd_ops = {
+    .relocate = crowd_relocate,
     .free = crowd_free,
     .free_some = crowd_free_some,
     .copy = crowd_copy,

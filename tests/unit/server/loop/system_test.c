@@ -113,3 +113,20 @@ Test(system, no_limit_is_none)
     put("/sys/fs/cgroup/memory.max", "max\n");
     cr_expect_eq(look().memory_limit, 0);
 }
+
+Test(system, the_available_memory_is_the_lowest_limit_or_the_physical_memory)
+{
+    uint64_t physical = (uint64_t)process_memory_total();
+    cr_expect_eq(process_memory_available(root), physical);
+    put("/proc/self/cgroup", "0::/pod/container\n");
+    put("/sys/fs/cgroup/pod/container/memory.max", "max\n");
+    cr_expect_eq(process_memory_available(root), physical);
+    put("/sys/fs/cgroup/pod/container/memory.max", "1125899906842624\n");
+    cr_expect_eq(process_memory_available(root), physical);
+    put("/sys/fs/cgroup/pod/memory.max", "104857600\n");
+    cr_expect_eq(process_memory_available(root), 104857600);
+    put("/proc/self/cgroup", "4:memory:/a/b\n0::/\n");
+    put("/sys/fs/cgroup/memory/a/b/memory.limit_in_bytes", "52428800\n");
+    put("/sys/fs/cgroup/memory/a/memory.limit_in_bytes", "9223372036854771712\n");
+    cr_expect_eq(process_memory_available(root), 52428800);
+}

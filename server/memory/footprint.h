@@ -1,0 +1,18 @@
+/* How much resident memory the allocators hold, and why it is more than the memory in use. All in bytes. */
+#pragma once
+
+#include <stddef.h>
+#include <stdint.h>
+
+struct footprint {
+    size_t used;                   /* mem_used() */
+    size_t total;                  /* everything that the allocators hold, including the parts below */
+    size_t slab_holes, heap_holes; /* free space between blocks, which only compaction can reclaim */
+    size_t slab_idle, heap_idle;   /* free pages, which can be returned to the kernel */
+};
+
+/* Takes about 20 us. */
+struct footprint footprint_read(void);
+
+/* A counter that advances by at least as much as `total` grows. It is cheap enough to read for each command. */
+uint64_t footprint_growth_bound(void);
