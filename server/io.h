@@ -211,6 +211,8 @@ void io_dialogue_close(struct io_dialogue *); /* NULL is fine */
 
 /* Input flow. While paused no bytes are read (what is already in flight is still delivered). */
 void conn_pause_input(struct conn *, bool pause);
+/* From now on, one turn reads about 80 KB of it at most, so that a bulk transfer does not delay other clients. */
+void conn_pace_input(struct conn *);
 /* Large values: the next n bytes of the stream go to dst (input already delivered is not meant: the node copied that).
  * Until all n have come or the conn closes, `input` is not called; dst must live that long. */
 void conn_recv_into(struct conn *, char *dst, size_t n);

@@ -154,6 +154,7 @@ void slot_import_begin(struct slot_jobs *j, const struct migration_action *a)
     m->awaits_trim = true;
     j->requester = NULL;
     conn_nodelay(m->client->conn, true);
+    conn_pace_input(m->client->conn);
 }
 
 static void pause_input(struct import *m, bool pause)

@@ -571,6 +571,12 @@ void conn_pause_input(struct conn *c, bool pause)
     flag_set(c, CONN_PAUSED, pause);
 }
 
+void conn_pace_input(struct conn *c)
+{
+    c->paced = true;
+    conn_attend(c);
+}
+
 void conn_hold_output(struct conn *c, bool hold)
 {
     flag_set(c, CONN_HELD, hold);

@@ -112,6 +112,7 @@ struct conn {
     uint8_t recv_cancelled; /* uring: its cancel was submitted */
     uint8_t large;          /* uring: one-shot receives left before going back to multishot */
     uint8_t inflight;       /* uring: operations in the kernel; a step of its handshake */
+    bool paced;             /* uring: conn_pace_input; epoll paces every connection */
     uint32_t events;        /* epoll: what the kernel watches for */
     struct secure *secure;  /* secure.c; NULL: without TLS */
 

@@ -35,6 +35,8 @@
 #define URING_CQ       8192
 #define URING_IOVS     4096 /* scratch for the sendmsg calls of one submit */
 #define URING_MSGS     512
+#define PACED_BYTES    (4 * (size_t)LOOP_BUF_BYTES) /* that a paced connection may add to its one buffer */
+#define PACED_ROOM     (4 * PACED_BYTES)
 #define LARGE_SHOTS    16 /* one-shot receives after a large value, then multishot again */
 #define SEND_MAX       ((size_t)1 << 30)
 
@@ -54,6 +56,8 @@ struct uring {
     unsigned n_iovs, n_msgs;
     struct iovec iovs[URING_IOVS];
     struct msghdr msgs[URING_MSGS];
+    char *paced; /* PACED_ROOM bytes for receive_paced, in use until execute has returned; allocated on first use */
+    size_t paced_used;
 };
 
 static uint64_t tag_of(enum op op, uint32_t generation, uint32_t index)
@@ -123,7 +127,7 @@ static enum recv_kind recv_wanted(const struct conn *c)
         return RECV_NONE;
     if (c->into_n && !c->secure && !conn_drops_input(c))
         return RECV_INTO;
-    return c->large ? RECV_ONE : RECV_MULTI;
+    return c->large || c->paced ? RECV_ONE : RECV_MULTI;
 }
 
 static bool scratch_is_full(const struct uring *u)
@@ -195,7 +199,7 @@ static void attend_receive(struct conn *c)
             arm_receive(c, want);
         return;
     }
-    bool both_buffered = have != RECV_INTO && (want == RECV_MULTI || want == RECV_ONE);
+    bool both_buffered = have != RECV_INTO && (want == RECV_MULTI || (want == RECV_ONE && !c->paced));
     if (have == want || both_buffered || c->recv_cancelled)
         return;
     c->recv_cancelled = true;
@@ -231,6 +235,24 @@ static void receive_now(struct conn *c)
         conn_end(c, errno);
 }
 
+/* A paced connection has filled its buffer, and no other receive of it is in the kernel. */
+static void receive_paced(struct conn *c)
+{
+    struct uring *u = c->io->backend;
+    if (u->paced_used + PACED_BYTES > PACED_ROOM)
+        return;
+    u->paced = u->paced ? u->paced : mem_alloc(PACED_ROOM);
+    char *to = u->paced + u->paced_used;
+    ssize_t n = recv(c->fd, to, PACED_BYTES, MSG_DONTWAIT);
+    c->io->stats.syscalls++;
+    if (n > 0) {
+        u->paced_used += (size_t)n;
+        (void)conn_deliver(c, to, (size_t)n);
+    } else if (n < 0 && errno != EAGAIN && errno != EINTR) {
+        conn_end(c, errno);
+    }
+}
+
 static void on_receive(struct conn *c, int res, unsigned cqe_flags)
 {
     struct uring *u = c->io->backend;
@@ -244,6 +266,8 @@ static void on_receive(struct conn *c, int res, unsigned cqe_flags)
         (void)conn_deliver(c, p, (size_t)res);
         if (c->into_n && c->recv_kind == RECV_NONE && recv_wanted(c) == RECV_INTO)
             receive_now(c);
+        else if (res == LOOP_BUF_BYTES && c->paced && c->recv_kind == RECV_NONE && recv_wanted(c) == RECV_ONE)
+            receive_paced(c);
     } else if (res == 0) {
         if (conn_reads(c)) /* else it is told again, when that is read on */
             conn_eof(c);
@@ -486,6 +510,7 @@ static void uring_executed(struct io *io)
     }
     u->most_lent = u->n_lent > u->most_lent ? u->n_lent : u->most_lent;
     u->n_lent = 0;
+    u->paced_used = 0;
     fit_ring(u);
     buf_ring_publish(&u->bufs);
 }
@@ -555,6 +580,7 @@ static void uring_stop(struct io *io)
     uring_take_back(io);
     io_uring_queue_exit(&u->ring);
     buf_ring_done(&u->bufs);
+    mem_free(u->paced);
     mem_free(u->lent);
     mem_free(u->offered);
     mem_free(u);
