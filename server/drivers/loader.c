@@ -7,6 +7,7 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/disk/aof.h"
 #include "server/drivers/replication_inner.h"
 #include "server/disk/loading.h"
@@ -88,6 +89,7 @@ static void on_loaded(void *ctx, const struct rdb_load_report *report)
     bool lacks = report->foreign || repl_past_omits(bytes_of_str(report->repl_past));
     repl_heard(r, &(struct repl_event){ .kind = REPL_LOADED, .n = lacks });
     (void)aof_switch(aof, had_aof);
+    slot_jobs_loaded(r->node, report->slot_imports);
 }
 
 static void empty_keyspace(struct replication *r)

@@ -49,6 +49,8 @@ struct export
     bool copied, draining;
     usec_t paused_at; /* 0 before writes are held; nothing is forwarded from then on */
     usec_t resume_at; /* of the copy, under a rate limit */
+    uint64_t rate;    /* the limit that resume_at is based on */
+    usec_t sent_at;
     struct io_child *child;
     struct board forked; /* what the last child has reported */
 
@@ -89,6 +91,7 @@ static void send_bytes(struct export *x, struct bytes b)
         return;
     writer_append(peer_link_writer(x->peer), b);
     x->link.jobs->exported += b.n;
+    x->sent_at = io_now_monotonic(node_io(node_of(x)));
 }
 
 void slot_export_flush(struct slot_link *l)
@@ -407,10 +410,22 @@ static void check_drained(struct export *x)
         x->paused_at = clock_monotonic_us();
 }
 
+/* Under a low rate limit, the target would take the silence between two pieces for a dead source. */
+static usec_t wait_for_rate(struct export *x, usec_t now)
+{
+    enum { KEEPALIVE_US = 300000 };
+    if (!x->child && now - x->sent_at >= KEEPALIVE_US)
+        peer_request(&x->out.w, 3, (struct bytes[]){ BYTES("CLUSTER"), BYTES("SYNCSLOTS"), BYTES("ACK") });
+    return x->resume_at < now + KEEPALIVE_US ? x->resume_at : now + KEEPALIVE_US;
+}
+
 static usec_t advance(struct export *x)
 {
     enum { RECHECK_US = 1000 }; /* the loop does not report that a connection has room again */
     usec_t now = io_now_monotonic(node_io(node_of(x)));
+    if (x->rate != x->link.progress.max_rate)
+        x->resume_at = 0;
+    x->rate = x->link.progress.max_rate;
     if (x->child)
         io_child_pause(x->child, !may_copy(x));
     else if (!x->copied)
@@ -420,7 +435,7 @@ static usec_t advance(struct export *x)
     if (x->copied)
         return x->draining ? now + RECHECK_US : INT64_MAX;
     if (is_over_rate(x))
-        return x->resume_at;
+        return wait_for_rate(x, now);
     return x->child || on_connection(x) >= WINDOW ? now + RECHECK_US : now;
 }
 

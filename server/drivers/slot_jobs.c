@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "common/alloc.h"
+#include "common/num.h"
 #include "server/base/events.h"
 #include "server/base/parts.h"
 #include "server/clients/guard.h"
@@ -390,9 +391,41 @@ void slot_jobs_cancel_all(struct call *c)
     reply_to(c, (struct migration_event){ .kind = MIGRATION_CANCEL });
 }
 
-void slot_jobs_from_master(struct node *node, const struct bytes *argv, size_t argc)
+static void from_master(struct node *node, const struct bytes *argv, size_t argc)
 {
     (void)give(slot_jobs_of(node), (struct migration_event){ MIGRATION_FROM_MASTER, .argv = argv, .argc = argc }, NULL);
+}
+
+/* `argv` has five free elements and then the name and the ranges. A snapshot does not name the source, which is the
+ * present owner of the slots. */
+static void resume_import(struct node *node, struct bytes *argv, size_t argc)
+{
+    const struct cluster *machine = slot_jobs_of(node)->machine;
+    struct cluster_node_view source;
+    int64_t slot;
+    if (argc < 8 || !num_parse_i64(argv[6], &slot) || slot < 0 || slot >= CLUSTER_SLOTS ||
+        !cluster_owner(machine, (unsigned)slot))
+        return;
+    cluster_view(machine, cluster_owner(machine, (unsigned)slot), &source);
+    const struct bytes head[] = { BYTES("ESTABLISH"), BYTES("SOURCE"), bytes_of(source.name, CLUSTER_NAME),
+                                  BYTES("NAME"),      argv[5],         BYTES("SLOTSRANGE") };
+    memcpy(argv, head, sizeof(head));
+    from_master(node, argv, argc);
+}
+
+void slot_jobs_loaded(struct node *node, const char *imports)
+{
+    struct bytes *argv = mem_alloc((strlen(imports) + 6) * sizeof(*argv));
+    for (size_t argc = 5; node_cluster(node) && *imports;) {
+        size_t n = strcspn(imports, " \n");
+        argv[argc++] = bytes_of(imports, n);
+        if (imports[n] != ' ') {
+            resume_import(node, argv, argc);
+            argc = 5;
+        }
+        imports += n + (imports[n] != '\0');
+    }
+    mem_free(argv);
 }
 
 static void request_import(struct call *c)
@@ -415,7 +448,7 @@ void slot_jobs_syncslots(struct call *c)
     if (c->client->flags & CLIENT_IMPORT)
         slot_import_message(c);
     else if (c->client->flags & CLIENT_MASTER)
-        slot_jobs_from_master(c->node, c->argv + 2, (size_t)c->argc - 2);
+        from_master(c->node, c->argv + 2, (size_t)c->argc - 2);
     else if (call_may_block(c))
         request_import(c);
     else if (!(c->flags & CALL_FROM_MASTER)) /* the append-only files of Valkey contain it */

@@ -38,8 +38,6 @@ struct slot_job_progress slot_jobs_progress_of(struct node *, migration_id);
 void slot_jobs_migrate(struct call *, const struct bytes *argv, size_t argc, const uint64_t *rates, size_t n_rates);
 void slot_jobs_cancel_all(struct call *);
 void slot_jobs_syncslots(struct call *);
-/* The snapshot of a Valkey master lists an import that is under way. `argv` follows SYNCSLOTS. */
-void slot_jobs_from_master(struct node *, const struct bytes *argv, size_t argc);
 
 /* ---- the node ---- */
 
@@ -57,6 +55,7 @@ usec_t slot_jobs_turn(struct slot_jobs *);
 bool slot_jobs_want_turn(const struct slot_jobs *); /* the next iteration must begin at once */
 
 /* These also work outside cluster mode. */
+void slot_jobs_loaded(struct node *, const char *imports); /* slot_imports of the snapshot of a full sync */
 void slot_jobs_flushed(struct node *);
 void slot_jobs_client_gone(struct client *); /* one with CLIENT_IMPORT */
 /* True while an import or a deletion runs. If memory is short, the import fails instead of evicting keys. */

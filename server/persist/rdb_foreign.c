@@ -1,5 +1,6 @@
 /* Handles RDB content that Ouro does not support: module values, vector sets and arrays. The error names the type so
  * that the operator can act, and the content can be skipped so that the rest of the file loads. */
+#include "common/buf.h"
 #include "server/persist/rdb_inner.h"
 
 static const char name_letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -134,15 +135,21 @@ bool rdb_load_key_meta(struct rdb_reader *r, bool skip)
     return true;
 }
 
-/* Skips the import's name and slot ranges. Keys that were already imported are stored like any others. */
-bool rdb_skip_slot_import(struct rdb_reader *r)
+/* Reads the import's name and slot ranges. Keys that were already imported are stored like any others. */
+bool rdb_load_slot_import(struct rdb_reader *r, char *lines, size_t size)
 {
-    uint64_t n;
-    if (!rdb_skip_string(r) || !rdb_get_length(r, &n))
+    struct buf line = BUF_INIT(size - strlen(lines) - 1);
+    struct bytes name;
+    uint64_t n, first, last;
+    if (!rdb_get_string(r, RDB_SLOT_A, &name))
         return false;
-    for (uint64_t i = 0; i < n; i++) {
-        if (!skip_number(r) || !skip_number(r))
-            return false;
+    bool fits = buf_append(&line, name) == 0, ok = rdb_get_length(r, &n);
+    for (uint64_t i = 0; ok && i < n; i++) {
+        ok = rdb_get_length(r, &first) && rdb_get_length(r, &last);
+        fits = fits && ok && buf_printf(&line, " %llu %llu", (unsigned long long)first, (unsigned long long)last) == 0;
     }
-    return true;
+    if (ok && fits && buf_append_char(&line, '\n') == 0)
+        (void)strncat(lines, line.p, line.n);
+    buf_done(&line);
+    return ok;
 }

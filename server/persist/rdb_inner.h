@@ -30,4 +30,4 @@ bool rdb_skip_foreign(struct rdb_reader *, unsigned type);   /* false: damaged *
 bool rdb_load_module_aux(struct rdb_reader *, bool skip);
 /* RDB_OP_KEY_META. What may be left out is left out; the rest is refused, or skipped. */
 bool rdb_load_key_meta(struct rdb_reader *, bool skip);
-bool rdb_skip_slot_import(struct rdb_reader *);
+bool rdb_load_slot_import(struct rdb_reader *, char *lines, size_t size); /* appends to slot_imports of the report */

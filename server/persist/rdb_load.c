@@ -372,7 +372,7 @@ static bool load_end(struct load *l)
 static bool load_dialect_op(struct load *l, uint8_t op)
 {
     if (op == RDB_OP_SLOT_IMPORT && l->r->valkey)
-        return rdb_skip_slot_import(l->r);
+        return rdb_load_slot_import(l->r, l->report->slot_imports, sizeof(l->report->slot_imports));
     if (op == RDB_OP_KEY_META)
         return rdb_load_key_meta(l->r, l->o->skip_foreign);
     if (l->r->valkey)

@@ -118,6 +118,9 @@ struct rdb_load_report {
     char repl_id[41];
     int64_t repl_offset;
     char repl_past[2048];
+    /* Valkey's slot imports that were under way, as lines of "name first last [first last ...]". Those that do not fit
+     * are left out. */
+    char slot_imports[2048];
     /* after a failure */
     struct rdb_error error;
     char key[RDB_KEY_SHOWN]; /* in quotes; "" when it is not about a key */

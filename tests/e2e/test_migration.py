@@ -155,6 +155,16 @@ def test_a_peer_that_stops_halfway_times_out(cluster):
     assert count(target) == 0
 
 
+def test_a_low_rate_limit_is_not_taken_for_silence(cluster):
+    source, target = cluster.nodes[:2]
+    assert source.cmd("SET", "{b}x", "x" * 100_000) == b"OK"
+    target.config_set("repl-timeout", 2)
+    start(source, target, rate=22_000)      # the first piece takes three seconds
+    job = ended(source)
+    target.config_set("repl-timeout", 60)
+    assert job["state"] == "success", job
+
+
 @pytest.mark.parametrize("side", [0, 1])
 def test_flushall_fails_the_job(cluster, side):
     source, target = cluster.nodes[:2]

@@ -14,7 +14,8 @@ void cmd_cluster_migrateslots(struct call *c)
     uint64_t *rates = arena_array(c->arena, (size_t)c->argc, sizeof(*rates));
     size_t argc = 0, groups = 0;
     for (int i = 2; i < c->argc; i++) {
-        argv[argc++] = c->argv[i];
+        bool from_cli = bytes_eq(c->argv[i], BYTES("SLOTSRANGE\0")); /* valkey-cli 9.1 includes the NUL */
+        argv[argc++] = from_cli ? BYTES("SLOTSRANGE") : c->argv[i];
         if (!arg_is(c, i - 1, "node"))
             continue;
         int64_t rate = 0;

@@ -1,0 +1,148 @@
+"""Atomic slot migration loses and repeats no acknowledged write, whatever fails at whichever step of the protocol."""
+
+import signal
+
+import pytest
+
+from harness import wait_until
+from migration_harness import SLOT, Tap, Writers, count, data, ended, fill_slot, jobs, make_cluster, move, start
+from replication_harness import caught_up
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+
+STEPS = ["ESTABLISH", "MSET", "SNAPSHOT-EOF", "REQUEST-PAUSE", "PAUSED", "REQUEST-FAILOVER", "FAILOVER-GRANTED", "FINISH"]
+DURABLE = ["--appendonly", "yes", "--appendfsync", "always"]
+
+
+def kill(node):
+    node.may_die = True
+    node.stop(signal.SIGKILL)
+
+
+def serving(nodes):
+    return [n for n in nodes if n.alive() and n.cmd("EXISTS", "{b}") == 0]
+
+
+def settle(nodes, writers):
+    """Waits until all jobs have ended by themselves and only one master has the slot and its keys."""
+    live = [n for n in nodes if n.alive()]
+    for node in live:
+        ended(node, 60)
+    writers.progress()
+    (owner,) = wait_until(lambda: serving(live))
+    wait_until(lambda: all(count(n) == 0 for n in live if n is not owner and n.is_master()), what="one copy remains")
+    return owner
+
+
+def constant(node):
+    return {key: value for key, value in data(node).items() if b"log" not in key[1]}
+
+
+@pytest.fixture(scope="module")
+def durable():
+    with make_cluster([None] * 3, 3, DURABLE) as cluster, Tap(cluster.nodes[1]) as tap:
+        fill_slot(cluster.nodes[0], n=60)
+        cluster.nodes[1].args += ["--cluster-announce-port", str(tap.port)]
+        tap.announce(cluster)
+        yield cluster, tap, constant(cluster.nodes[0])
+
+
+@pytest.mark.parametrize("fault", ["cut", "kill source", "kill target"])
+@pytest.mark.parametrize("step", STEPS)
+def test_a_cut_or_a_restart_at_each_step(durable, step, fault):
+    cluster, tap, before = durable
+    source, target, _ = cluster.nodes
+    wait_until(lambda: all(n.cluster_info()["cluster_state"] == "ok" for n in cluster.nodes))
+    if serving([target]):
+        move(target, source)
+    source.cmd("DEL", *(f"{{b}}log{i}" for i in range(3)))
+    with Writers([source, target]) as writers:
+        writers.progress()
+        tap.stop_at(step)
+        start(source, target)
+        tap.wait()
+        victim = {"kill source": source, "kill target": target}.get(fault)
+        if victim:
+            kill(victim)
+        tap.cut()
+        if victim:
+            victim.start()
+        owner = settle(cluster.nodes, writers)
+    writers.check(owner)
+    assert constant(owner) == before
+    assert owner is (target if step == "FINISH" else source)
+
+
+@pytest.mark.parametrize("side", [0, 1], ids=["source", "target"])
+@pytest.mark.parametrize("step", ["SNAPSHOT-EOF", "FAILOVER-GRANTED", "FINISH"])
+def test_a_failover_without_persistence(step, side):
+    with make_cluster([None] * 5, 3) as cluster, Tap(cluster.nodes[1]) as tap:
+        source, target = cluster.nodes[:2]
+        tap.announce(cluster)
+        fill_slot(source, n=60)
+        before = constant(source)
+        for i in 0, 1:
+            assert cluster.nodes[i].cmd("PUBLISH", "sync", 1) == 0
+            wait_until(cluster.nodes[i + 3].in_sync)
+        with Writers(cluster.nodes, replicated=True) as writers:
+            writers.progress()
+            tap.stop_at(step)
+            start(source, target)
+            tap.wait()
+            kill(cluster.nodes[side])
+            tap.cut()
+            wait_until(cluster.nodes[side + 3].is_master, 30)
+            writers.replicated = False      # the new master has no replica
+            owner = settle(cluster.nodes, writers)
+        writers.check(owner)
+        assert constant(owner) == before
+
+
+@pytest.mark.parametrize("mode", ["snapshot", "rewritten log", "full sync"])
+def test_an_import_that_is_saved_halfway_stays_correct(mode):
+    """A snapshot contains the hidden keys. They are deleted if the import fails and complete if it succeeds."""
+    with make_cluster([None] * 4, 2, DURABLE if mode == "rewritten log" else []) as cluster, Tap(cluster.nodes[1]) as tap:
+        source, target, _, replica = cluster.nodes
+        target.args += ["--cluster-announce-port", str(tap.port)]
+        tap.announce(cluster)
+        fill_slot(source, n=60)
+        before = data(source)
+        for succeeds in [True] if mode == "full sync" else [False, True]:
+            wait_until(replica.in_sync)
+            wait_until(lambda: all(n.cluster_info()["cluster_state"] == "ok" for n in cluster.nodes))
+            tap.stop_at("REQUEST-PAUSE")
+            start(source, target)
+            tap.wait()
+            if mode == "full sync":
+                syncs = target.info("stats")["sync_full"]
+                target.cmd("DEBUG", "CHANGE-REPL-ID")
+                target.cmd("CLIENT", "KILL", "TYPE", "replica")
+                wait_until(lambda: target.info("stats")["sync_full"] != syncs and replica.in_sync())
+                wait_until(lambda: count(replica) == len(before) and replica.cmd("DBSIZE") == 0)
+            else:
+                target.cmd("SAVE" if mode == "snapshot" else "BGREWRITEAOF")
+                wait_until(lambda: target.info("persistence")["aof_rewrite_in_progress"] == "0")
+            if succeeds:
+                tap.release()
+                assert ended(source)["state"] == "success"
+            kill(target)
+            tap.cut()
+            target.start()
+            if not succeeds:
+                wait_until(lambda: count(target) == count(replica) == 0, what="the copy is deleted")
+                assert ended(source)["state"] == "failed" and data(source) == before
+        (owner,) = wait_until(lambda: serving(cluster.nodes), 30)
+        assert owner is not source and data(owner) == before
+
+
+def test_a_planned_failover_of_the_source_after_a_migration_leaves_no_keys():
+    with make_cluster([None] * 3, 2) as cluster:
+        source, target, replica = cluster.nodes
+        assert source.cmd("EVAL", "for i = 1, 50000 do redis.call('set', KEYS[1] .. i, i) end", 1, "{b}") is None
+        caught_up(source, replica)
+        start(source, target)
+        wait_until(lambda: jobs(source)[0]["state"] == "success", step=0)
+        assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+        wait_until(replica.is_master)
+        wait_until(lambda: count(replica) == count(source) == 0)
+        assert count(target) == 50000 and cluster.owner(SLOT) is target
