@@ -24,7 +24,7 @@ static bool differs(double a, double b, double fraction, double at_least)
 
 static bool is_significant(const struct cluster_figures *a, const struct cluster_figures *b)
 {
-    if (a->maxmemory != b->maxmemory || a->http_port != b->http_port ||
+    if (a->maxmemory != b->maxmemory || a->http_port != b->http_port || a->migrating != b->migrating ||
         (a->replica_lag_ms < 0) != (b->replica_lag_ms < 0))
         return true;
     if (a->heaviest_slot != b->heaviest_slot && fmax(a->heaviest_share, b->heaviest_share) > 0.1)
@@ -32,7 +32,7 @@ static bool is_significant(const struct cluster_figures *a, const struct cluster
     return differs(a->busy, b->busy, 0.1, 0.03) || differs(a->commands, b->commands, 0.2, 50) ||
            differs((double)a->memory, (double)b->memory, 0.05, 1 << 20) || differs(a->clients, b->clients, 0.2, 10) ||
            differs((double)a->replica_lag_ms, (double)b->replica_lag_ms, 0.5, 1000) ||
-           differs(a->heaviest_share, b->heaviest_share, 0, 0.1);
+           differs(a->own_lag_ms, b->own_lag_ms, 0.5, 1000) || differs(a->heaviest_share, b->heaviest_share, 0, 0.1);
 }
 
 const struct cluster_figures *load_gossip_for(struct cluster *c, struct cluster_node *to)

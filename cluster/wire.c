@@ -233,14 +233,15 @@ void wire_gossip_put(char *p, const struct gossip_entry *e)
 
 /* ---- extensions ---- */
 
-/* The figures of a node, 40 bytes:
+/* The figures of a node, 48 bytes:
  *
  *   0 version 1  2 busy  4 commands a second  8 memory  16 maxmemory  24 clients  28 replica's lag in ms
  *   32 heaviest slot  34 its share  36 http port  38 flags: 1 = on_change
+ *   40 own lag in ms  44 migrating slots  46 their progress (earlier releases send only the first 40 bytes)
  *
  * Shares are in 1/10000; all bits set: there is none. A later version may be longer; one that changes what is here has
  * another number. */
-enum { FIGURES_SIZE = 40, FIGURES_VERSION = 1, WHOLE = 10000 };
+enum { FIGURES_SIZE_MIN = 40, FIGURES_SIZE = 48, FIGURES_VERSION = 1, WHOLE = 10000 };
 
 static double get_share(const char *p)
 {
@@ -255,7 +256,7 @@ static void put_share(char *p, double share)
 
 static bool get_figures(struct bytes data, struct cluster_figures *f)
 {
-    if (data.n < FIGURES_SIZE || get16(data.p) != FIGURES_VERSION)
+    if (data.n < FIGURES_SIZE_MIN || get16(data.p) != FIGURES_VERSION)
         return false;
     uint32_t lag = get32(data.p + 28);
     uint16_t slot = get16(data.p + 32);
@@ -271,6 +272,11 @@ static bool get_figures(struct bytes data, struct cluster_figures *f)
         .http_port = get16(data.p + 36),
         .on_change = get16(data.p + 38) & 1,
     };
+    if (data.n >= FIGURES_SIZE) {
+        f->own_lag_ms = get32(data.p + 40);
+        f->migrating = get16(data.p + 44);
+        f->migrated = get_share(data.p + 46);
+    }
     return true;
 }
 
@@ -288,6 +294,9 @@ static void put_figures(char *p, const struct cluster_figures *f)
     put_share(p + 34, f->heaviest_share);
     put16(p + 36, f->http_port);
     put16(p + 38, f->on_change);
+    put32(p + 40, f->own_lag_ms);
+    put16(p + 44, f->migrating);
+    put_share(p + 46, f->migrated);
 }
 
 /* Reads the data of one extension. False: we cannot hold what it says. */

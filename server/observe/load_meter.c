@@ -8,6 +8,7 @@
 #include "server/clients/clients.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/slot_jobs.h"
 #include "server/observe/heavy_slots.h"
 
 #define EVERY_US ((usec_t)1000000)
@@ -31,6 +32,29 @@ static uint32_t in_32_bits(uint64_t n)
     return n < UINT32_MAX ? (uint32_t)n : UINT32_MAX;
 }
 
+static uint32_t own_lag(const struct repl *r, msec_t now)
+{
+    msec_t lag = repl_is_replica(r) ? repl_staleness(r, now) : -1;
+    return lag < 0 ? 0 : in_32_bits(lag > 0 ? (uint64_t)lag : 1);
+}
+
+static void measure_exports(struct node *n, struct cluster_figures *f)
+{
+    const struct cluster *cluster = cluster_driver_machine(node_cluster(n));
+    uint64_t done = 0, total = 0;
+    for (size_t i = 0; i < migration_count(cluster); i++) {
+        struct migration_view v;
+        migration_at(cluster, i, &v);
+        if (v.ended || !v.exports)
+            continue;
+        struct slot_job_progress p = slot_jobs_progress_of(n, v.id);
+        f->migrating += (uint16_t)v.n_slots;
+        done += p.bytes_done;
+        total += p.bytes_total;
+    }
+    f->migrated = total ? (double)done / (double)total : 0;
+}
+
 void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
 {
     if (now - m->at < EVERY_US)
@@ -45,8 +69,10 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
         .clients = in_32_bits(clients_count(node_clients(n))),
         .replica_lag_ms = oldest_replica(replication_machine(node_replication(n)), now / 1000),
         .http_port = (uint16_t)node_options(n)->net.http_port,
+        .own_lag_ms = own_lag(replication_machine(node_replication(n)), now / 1000),
     };
     f.heaviest_share = heavy_slots_share(node_heavy_slots(n), SLOT_CPU_NS, &f.heaviest_slot);
+    measure_exports(n, &f);
     bool first = m->at == 0;
     m->at = now;
     m->cpu = cpu;

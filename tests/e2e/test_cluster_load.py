@@ -9,7 +9,7 @@ from harness import wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
 FIGURES = ["age-ms", "busy", "memory-bytes", "maxmemory-bytes", "commands-per-second", "clients", "replica-lag-ms",
-           "heaviest-slot", "heaviest-share", "http-port"]
+           "heaviest-slot", "heaviest-share", "http-port", "lag-ms", "migrating-slots", "migration-progress"]
 
 
 @pytest.fixture(scope="module")

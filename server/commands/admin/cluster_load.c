@@ -36,13 +36,30 @@ static void put_figures(struct call *c, const struct cluster_figures *f, msec_t 
         put_share(c, "heaviest-share", f->heaviest_share);
     }
     put_field(c, "http-port", f->http_port);
+    if (f->own_lag_ms)
+        put_field(c, "lag-ms", f->own_lag_ms);
+    else
+        put_null(c, "lag-ms");
+    put_field(c, "migrating-slots", f->migrating);
+    put_share(c, "migration-progress", f->migrated);
 }
 
 static void put_unknown(struct call *c)
 {
     static const char *const fields[] = {
-        "age-ms",  "busy",           "memory-bytes",  "maxmemory-bytes", "commands-per-second",
-        "clients", "replica-lag-ms", "heaviest-slot", "heaviest-share",  "http-port",
+        "age-ms",
+        "busy",
+        "memory-bytes",
+        "maxmemory-bytes",
+        "commands-per-second",
+        "clients",
+        "replica-lag-ms",
+        "heaviest-slot",
+        "heaviest-share",
+        "http-port",
+        "lag-ms",
+        "migrating-slots",
+        "migration-progress",
     };
     for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++)
         put_null(c, fields[i]);
@@ -51,7 +68,7 @@ static void put_unknown(struct call *c)
 static void put_node(struct call *c, const struct cluster_node *node, const struct cluster_node_view *v)
 {
     const struct cluster *machine = cluster_of(c);
-    resp_map(c->w, 15);
+    resp_map(c->w, 18);
     resp_bulk_str(c->w, "id");
     resp_bulk(c->w, bytes_of(v->name, CLUSTER_NAME));
     resp_bulk_str(c->w, "ip");

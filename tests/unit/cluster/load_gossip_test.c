@@ -11,6 +11,9 @@ static const struct cluster_figures some = {
     .heaviest_slot = 12182,
     .heaviest_share = 0.0701,
     .http_port = 9121,
+    .own_lag_ms = 250,
+    .migrating = 100,
+    .migrated = 0.25,
 };
 
 static void expect_equal(const struct cluster_figures *a, const struct cluster_figures *b)
@@ -20,6 +23,8 @@ static void expect_equal(const struct cluster_figures *a, const struct cluster_f
     cr_expect(a->memory == b->memory && a->maxmemory == b->maxmemory && a->commands == b->commands);
     cr_expect(a->clients == b->clients && a->replica_lag_ms == b->replica_lag_ms);
     cr_expect(a->heaviest_slot == b->heaviest_slot && a->http_port == b->http_port);
+    cr_expect(a->own_lag_ms == b->own_lag_ms && a->migrating == b->migrating);
+    cr_expect_float_eq(a->migrated, b->migrated, 0.0001);
 }
 
 /* ---- the extension ---- */
@@ -50,8 +55,8 @@ Test(figures, come_back_as_they_were_sent)
     const struct cluster_figures *all[] = { &some, &none, &most };
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
         char p[64];
-        cr_assert_eq(encode(all[i], p), 48u);
-        cr_assert(decode(p, 48, &got));
+        cr_assert_eq(encode(all[i], p), 56u);
+        cr_assert(decode(p, 56, &got));
         expect_equal(all[i], &got);
     }
 }
@@ -79,7 +84,9 @@ Test(figures, of_a_later_version_may_be_longer_and_not_shorter)
     expect_equal(&some, &got);
     p[3] = 40;
     cr_expect_not(decode(p, 40, &got));
-    p[3] = 48;
+    p[3] = 48; /* from an earlier release */
+    cr_assert(decode(p, 48, &got));
+    cr_expect(got.http_port == some.http_port && got.own_lag_ms == 0 && got.migrating == 0);
     p[9] = 2; /* another meaning of the same bytes */
     cr_expect_not(decode(p, 48, &got));
 }
