@@ -217,6 +217,28 @@ def test_clients_see_no_error_while_every_node_is_restarted(six, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("stopped", [0, 1], ids=["source", "target"])
+def test_a_running_migration_loses_nothing(six, stopped):
+    source, target = six.nodes[:2]
+    with source.raw() as c:
+        for i in range(300):
+            assert c.cmd("SET", "{b}%d" % i, os.urandom(10000)) == b"OK"
+        assert c.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 3000, 3999, "NODE", target.id(), "MAXRATE", 100000) == b"OK"
+    terminate(six.nodes[stopped])
+    with six.client() as client:
+        for count in range(1, 100000):
+            assert client.cmd("INCR", "{b}counter") == count
+            if HANDED_OVER in six.nodes[stopped].log():
+                break
+    assert stopped_cleanly(six.nodes[stopped])
+    six.wait_ok()
+    masters = [node for node in six.alive() if node.is_master()]
+    wait_until(lambda: sum(node.cmd("DBSIZE") for node in masters) == 301, 30)
+    with six.client() as client:
+        assert client.cmd("INCR", "{b}counter") == count + 1
+
+
+@pytest.mark.slow
 def test_all_masters_hand_over_at_once_and_without_a_majority_none_does(six):
     terminate(*six.nodes[:3])
     assert stopped_cleanly(*six.nodes[:3]) and all(node.is_master() for node in six.nodes[3:])
