@@ -100,6 +100,7 @@ static const struct {
     { "acl|whoami", NULL },
     { "client|list", check_clients },
     { "cluster|balance", check_balance },
+    { "cluster|getslotmigrations", NULL },
     { "cluster|info", NULL },
     { "cluster|load", NULL },
     { "cluster|myid", NULL },
@@ -118,6 +119,9 @@ static const struct {
     { "latency|latest", NULL },
     { "replication|lag", NULL },
     { "role", NULL },
+    { "sentinel|masters", NULL },
+    { "sentinel|replicas", NULL },
+    { "sentinel|sentinels", NULL },
     { "slowlog|get", check_slowlog },
     { "slowlog|len", NULL },
 };

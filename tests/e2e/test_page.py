@@ -15,7 +15,7 @@ from harness import BINARY, free_port, pass_time, wait_until
 from replication_harness import REDIS, Redis, linked, of_master
 from test_doctor import hurry
 
-VIEWS = "load", "replicas", "slots", "plan", "history", "doctor"
+VIEWS = "overview", "load", "replicas", "slots", "plan", "history", "doctor"
 EVIL = "<img/src=x/onerror=window.hacked=1>"
 
 
@@ -80,8 +80,11 @@ def test_every_view_fits_and_can_be_used_by_keyboard(listen, tab):
         wait_until(lambda: b"cluster_state:ok" in c.cmd("CLUSTER", "INFO"), what="the cluster is up")
         c.cmd("CLIENT", "SETNAME", EVIL)
         c.cmd("SET", "<b>a</b>", "<script>window.hacked = 1</script>")
-        tab.open(server.page)
-        assert EVIL in tab.wait("document.body && document.body.innerText.includes('onerror') && document.body.innerText")
+        c.cmd("SET", "größe\n", b"\xff\x00")
+        c.cmd("CONFIG", "SET", "slowlog-log-slower-than", -1)
+        tab.open(server.page + "#load")
+        text = tab.wait("document.body && document.body.innerText.includes('onerror') && document.body.innerText")
+        assert EVIL in text and r"SET größe\x0a \xff\x00" in text
     for view in VIEWS:
         assert "This view is not available" not in show(tab, view)
         for width in 320, 1280:
@@ -134,6 +137,8 @@ def test_a_missing_right_is_said(listen, browser, tab):
     tab.call("Fetch.continueWithAuth", requestId=event["requestId"], authChallengeResponse={
         "response": "ProvideCredentials", "username": "page", "password": "long"})
     tab.call("Fetch.disable")
+    tab.wait("document.body.innerText.includes('ACL SETUSER page +cluster|')")
+    tab.run("location.hash = 'load'")
     tab.wait("document.body.innerText.includes(\"no permissions to run the 'slowlog|get' command\")")
     tab.run("location.hash = 'replicas'")
     tab.wait("document.body.innerText.includes('ACL SETUSER page +replication|lag')")
@@ -164,10 +169,12 @@ def test_a_hidden_page_asks_nothing_and_a_lonely_one_says_so(listen, tab):
     server.may_die = True
     tab.run(hide % "false")
     tab.wait("!notice.hidden && notice.textContent.startsWith('The server is not responding. Last updated at ')")
+    assert tab.run("document.querySelector('.answer').textContent") == "The current state is unknown."
+    assert tab.run("document.title").startswith("No connection")
     assert tab.run("frame.failures = 9, refresh().then(() => pause)") <= 5000, "it is soon back after a long time, too"
     server.start()
     tab.run("refresh()")
-    tab.wait("notice.hidden")
+    tab.wait("notice.hidden && !document.querySelector('.old') && !!document.querySelector('.status')")
 
 
 def test_pages_of_a_sentinel_and_of_a_server_that_loads(listen, tab):
@@ -175,13 +182,15 @@ def test_pages_of_a_sentinel_and_of_a_server_that_loads(listen, tab):
     sentinel = listen(["--sentinel"], conf="port {port}\ndir {dir}\nbind 127.0.0.1\n"
                       "sentinel monitor %s 127.0.0.1 %d 1\n" % ("my-master", master.port), plain_args=True)
     tab.open(sentinel.page)
-    assert "my-master" in tab.wait("document.querySelector('.answer') && document.body.innerText")
-    assert tab.run("document.title").startswith("Masters")
+    assert "my-master (quorum 1)" in tab.wait("document.querySelector('.status.note') && document.body.innerText")
+    with sentinel.raw() as c:
+        assert c.cmd("SENTINEL", "SET", "my-master", "down-after-milliseconds", 500) == b"OK"
     with master.raw() as c:
         c.cmd("DEBUG", "POPULATE", 1000)
         c.cmd("SAVE")
     master.send_signal(9)
     master.wait_exit()
+    tab.wait("document.querySelector('.status.bad')?.textContent.startsWith('The master my-master is down.')")
     master.args += ["--key-load-delay", "20000"]
     master.start()
     tab.open(master.page)
@@ -214,13 +223,76 @@ def test_the_command_that_fills_a_node_is_named(listen, tab):
     assert tab.run(say % (0.2, 0.01, keys)).startswith("Yes. ")
 
 
-def test_the_landing_view_reports_a_cluster_that_is_down(listen, tab):
+def serve_page(node):
+    port = free_port()
+    node.config_set("http-port", port)
+    return "http://127.0.0.1:%d/" % port
+
+
+def status_says(tab, mark, text):
+    """Waits for the overview's summary to have this severity and contain this text, and returns all of it."""
+    return tab.wait("(s => s?.textContent.includes(%s) && s.innerText)(document.querySelector('.status.%s'))"
+                    % (json.dumps(text), mark), 60)
+
+
+def test_unassigned_slots_are_an_outage_on_every_view(listen, tab):
     server = listen(["--cluster-enabled", "yes"])
     tab.open(server.page)
-    assert "The cluster is down" in tab.wait("document.querySelector('.answer.bad')?.textContent")
+    assert status_says(tab, "bad", "16,384 slots are not assigned").startswith("The cluster is down.")
+    for view in VIEWS[1:]:
+        show(tab, view)
+        assert tab.run("notice.textContent").startswith("The cluster is down.") and "Cluster down" in tab.run("document.title")
+    show(tab, "overview")
+    server.config_set("cluster-require-full-coverage", "no")
     with server.raw() as c:
-        c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    tab.wait("!document.querySelector('.answer').textContent.includes('The cluster is down')")
+        c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16382)
+        assert "1 slot is not assigned" in status_says(tab, "bad", "Part of the cluster is down.")
+        c.cmd("CLUSTER", "ADDSLOTS", 16383)
+    tab.wait("!document.querySelector('.status.bad')")
+
+
+@pytest.mark.slow
+def test_the_overview_follows_another_shard_from_lag_to_outage(tab):
+    with Cluster(4, args=["--cluster-node-timeout", "8000"]) as cluster:
+        master, _, other, replica = cluster.create_pairs(3).nodes
+        tab.open(serve_page(other))
+        status_says(tab, "note", "have no replica")
+        row_of = "[...document.querySelectorAll('tr')].find(row => row.textContent.includes('%s')).innerText"
+        tab.wait(row_of % replica.address + ".includes('replica, up to date')")
+        replica.send_signal(signal.SIGSTOP)
+        assert master.cmd("SET", "b", 1) == b"OK"
+        status_says(tab, "note", " behind.")
+        for node in replica, master:
+            node.may_die = True
+            node.send_signal(signal.SIGKILL)
+        said = status_says(tab, "bad", "It has no working replica.")
+        assert "the master %s " % master.address in said and "5,461 slots are unavailable" in said
+        status_says(tab, "bad", "The cluster is down.")
+        assert tab.run(row_of % master.address).split()[-2:] == ["master,", "failed"], "no stale load is shown"
+
+
+def test_the_overview_shows_the_progress_of_a_migration_on_every_node(tab):
+    with Cluster(3) as cluster:
+        source, target, other = cluster.create().nodes
+        with source.raw() as c:
+            for i in range(300):
+                assert c.cmd("SET", "{b}%d" % i, os.urandom(10000)) == b"OK"
+            assert c.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 3000, 3999, "NODE", target.id(), "MAXRATE", 30000) == b"OK"
+        for node, title in (source, r"from shard \d to shard \d"), (other, r"from shard \d"):
+            tab.open("about:blank")
+            tab.open(serve_page(node))
+            text = tab.wait("(bar => bar?.value > 0 && bar.value < 1 && bar.ariaLabel)(document.querySelector('progress'))", 60)
+            assert re.fullmatch("1,000 slots " + title, text)
+        assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == b"OK"
+        tab.wait("!document.querySelector('progress')", 60)
+
+
+def test_value_axes_end_at_round_numbers(listen, tab):
+    tab.open(listen().page)
+    tab.wait("!!frame.shown")
+    axis = "[...chart([%s], %s).querySelectorAll('.values span')].map(e => e.textContent.replace('\\u00a0', ' '))"
+    assert [tab.run(axis % case) for case in [(271, "number"), (0, "number"), ("3e6", "bytes"), (0.013, "duration")]] == [
+        ["400", "200", "0"], ["2", "1", "0"], ["4 MB", "2 MB", "0"], ["20 ms", "10 ms", "0"]]
 
 
 def test_the_heaviest_slot_comes_with_the_command_that_names_its_tag(listen, tab):
@@ -341,35 +413,18 @@ def test_a_full_cache_is_large_enough(listen, tab):
         "This node can handle about 80 times this load."]
 
 
-def test_old_figures_of_a_node_are_told(listen, tab):
-    tab.open(listen().page)
-    tab.wait("!!frame.shown")
-    assert tab.run("[900, 95000, null].map(age => nodesTable([{ role: 'master', port: 1, 'age-ms': age }], '')"
-                   ".querySelector('tbody').rows[0].cells[1].textContent)") == ["master", "master, no contact for 95\xa0s", "master"]
-
-
-def test_ouro_slots_carries_out_a_plan_of_the_page(tab, tmp_path):
+def test_ouro_slots_carries_out_the_plan_that_the_page_shows(tab, tmp_path):
     tags = [t for t in range(60) if key_slot(t) < 5461][:6]
     with Cluster(3) as cluster:
         first, *others = cluster.create().nodes
-        port = free_port()
-        with first.raw() as c:
-            assert c.cmd("CONFIG", "SET", "http-port", port) == b"OK"
-            tab.open("http://127.0.0.1:%d/#plan" % port)        # what there is yet is no reason to move anything
-            tab.wait("document.querySelector('.answer').textContent.startsWith('No rebalance is needed. The most loaded master holds ')")
-            for tag in tags:
-                assert c.cmd("SET", "{%d}" % tag, "x" * 500000) == b"OK"
-        said = tab.wait("""kept.clear(); refresh().then(() => {
-            const text = document.querySelector('.answer').textContent; return text.startsWith('Moving 4 ') && text })""")
-        assert " to 1.00 times the mean." in said
+        for tag in tags:
+            assert first.cmd("SET", "{%d}" % tag, "x" * 2000000) == b"OK"
+        tab.open(serve_page(others[0]) + "#plan")
+        said = tab.wait("(t => t.startsWith('Moving 4 ') && t)(document.querySelector('.answer').textContent)", 60)
+        assert " from 3.00 to 1.00 times the mean." in said
+        assert "CLUSTER BALANCE RUN BY memory" in tab.run("document.body.innerText")
         (tmp_path / "plan.txt").write_text(tab.run("""save = text => window.saved = text;
             [...document.querySelectorAll("button")].find(b => b.textContent === "Save plan.txt").click(); saved"""))
-        tool = os.path.join(os.path.dirname(BINARY), "ouro-slots")
-        note = tab.run("[...document.querySelectorAll('p')].find(p => p.textContent.includes('are estimated'))"
-                       ".querySelector('code').textContent").split()
-        assert note[:2] == ["ouro-slots", "plan"]
-        measured = subprocess.run([tool, *note[1:]], capture_output=True, text=True, check=True, cwd=tmp_path)
-        assert all("127.0.0.1:%d" % node.port in measured.stdout for node in cluster.nodes), measured.stdout
-        ran = subprocess.run([tool, "run", tmp_path / "plan.txt"], capture_output=True, text=True, check=True)
-        assert "4 slots moved, 0 left" in ran.stdout
+        subprocess.run([os.path.join(os.path.dirname(BINARY), "ouro-slots"), "run", tmp_path / "plan.txt"],
+                       capture_output=True, check=True)
         assert [n.cmd("DBSIZE") for n in (first, *others)] == [2, 2, 2]

@@ -12,9 +12,9 @@ const finding = f => el("li", { class: "finding " + (WORDS[f.severity] || "note"
     el("p", { class: "small" }, `${f.severity}, ${f.id}, since ${clock(f.since, false)}`));
 
 views.doctor = {
-    title: "Doctor", question: "What needs attention?", every: 60000,
+    title: "Doctor", question: "What needs attention?", every: 5000,
     async show() {
-        const findings = await ask(50000, ["DOCTOR", "LIST"]);
+        const findings = await ask(15000, ["DOCTOR", "LIST"]);
         if (findings.length === 0)
             return [answer("good", "No problems were found."),
                 el("p", {}, "To list the checks, run ", command("DOCTOR CHECKS"))];

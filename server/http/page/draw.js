@@ -15,8 +15,8 @@ const orUnknown = write => v => v === null || v === undefined ? "unknown" : writ
 
 /** Draws the values on a scale from 0 to `top`, with gaps for null. */
 function line(values, top) {
-    const height = 100, scale = (height - 12) / (top || 1), n = Math.max(values.length - 1, 1);
-    const at = (v, i) => i + " " + (height - 2 - Math.min(v, top || 1) * scale).toFixed(1);
+    const height = 100, scale = height / (top || 1), n = Math.max(values.length - 1, 1);
+    const at = (v, i) => i + " " + (height - Math.min(v, top || 1) * scale).toFixed(1);
     let path = "", area = "", from = -1;
     values.forEach((v, i) => {
         const first = v !== null && (i === 0 || values[i - 1] === null);
@@ -33,16 +33,42 @@ function line(values, top) {
             path += "h.01"; // a single point
     });
     return svg("svg", { viewBox: `0 0 ${n} ${height}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+        svg("path", { class: "grid", d: `M0 0H${n}M0 ${height / 2}H${n}M0 ${height}H${n}` }),
         svg("path", { class: "area", d: area }), svg("path", { class: "line", d: path }));
 }
 
-/** Draws a metric's current value and recent history. `bad` highlights it. */
-function tile({ title, now, most, values, top, bad }) {
-    const label = `${title}: ${now}, peak ${most}`;
-    return el("figure", { class: bad ? "tile bad" : "tile", role: "img", "aria-label": label },
-        el("figcaption", {}, title), el("strong", {}, now),
-        line((values || []).slice(firstKnown(values)), top), el("small", {}, "peak " + most));
+/** Returns the smallest round number that is at least `v` and whose half is round too. */
+function roundTop(v, write) {
+    const unit = write === bytes && v > 0 ? 1024 ** Math.floor(Math.log(v) / Math.log(1024)) : 1;
+    const least = write === duration ? 0.001 : 2, scaled = Math.max(v / unit, unit > 1 ? 1 : least);
+    const power = 10 ** Math.floor(Math.log10(scaled));
+    return [1, 2, 4, 6, 8, 10].find(m => m * power >= scaled * 0.999999) * power * unit;
 }
+
+/** Draws a value axis and the line next to it. Without `top`, the axis fits the values. */
+function chart(values, write, top, ...overlay) {
+    const end = top || roundTop(highest(values) ?? 0, write);
+    return el("div", { class: "chart" },
+        el("div", { class: "values", "aria-hidden": "true" },
+            [end, end / 2, 0].map(v => el("span", {}, v ? write(v) : 0))),
+        el("div", { class: "plot" }, line(values, end), overlay));
+}
+
+/** Draws a metric's current value and recent history, with `step` seconds between the values. `bad` highlights it,
+ * and `none` replaces a missing value. */
+function tile({ title, now, values, step, write, top, bad, none }) {
+    const shown = (values || []).slice(firstKnown(values)), text = now === null && none || orUnknown(write)(now);
+    const label = `${title}: ${text}, peak ${orUnknown(write)(highest(values))}`;
+    return el("figure", { class: bad ? "tile bad" : "tile", role: "img", "aria-label": label },
+        el("figcaption", {}, title), el("strong", {}, text), chart(shown, write, top),
+        el("small", { class: "times" }, shown.length > 1 && [el("span", {}, duration(shown.length * step) + " ago"),
+            el("span", {}, "now")]));
+}
+
+/** Draws a value with a bar that is filled to `share`. */
+const meter = (share, text, color) => el("span", { class: "meter" }, el("span", {}, text),
+    svg("svg", { "aria-hidden": "true" }, svg("rect", { class: "track", width: "100%", height: "100%", rx: 2 }),
+        svg("rect", { class: color, width: Math.min(share, 1) * 100 + "%", height: "100%", rx: 2 })));
 
 /* A logarithmic scale of ages, from 1 ms to an hour. */
 const AGES = [[0.001, "1 ms"], [0.01, ""], [0.1, "0.1 s"], [1, "1 s"], [10, ""], [60, "1 min"], [3600, "1 h"]];

@@ -2,10 +2,10 @@
 
 const LINES = [
     ["loop_busy", "CPU", percent, 1],
-    ["commands", "Commands", v => number(v) + " /s"],
+    ["commands", "Commands/s", number],
     ["turn_max", "Longest stall", duration],
     ["memory_rss", "Memory (RSS)", bytes],
-    ["errors", "Errors", v => number(v) + " /s"],
+    ["errors", "Errors/s", number],
     ["clients", "Clients", number],
     ["replica_lag_max", "Replica lag", duration],
 ];
@@ -94,7 +94,7 @@ function timeline(series, from, events, label) {
     return el("div", { class: "timeline", role: "group", "aria-label": label },
         shown.lines.map(({ title, write, top, values }) => el("div", { class: "row" },
             el("span", {}, title, " ", el("b", {}, orUnknown(write)(values[at]))),
-            el("div", { class: "plot" }, line(values, top || highest(values)), svg("svg", { "aria-hidden": "true" },
+            chart(values, write, top, svg("svg", { "aria-hidden": "true" },
                 events.filter(([, kind]) => kind !== "slow").map(event =>
                     mark(event[0] / 1000, shown, isGrave(event) ? "event grave" : "event")),
                 mark(shown.timeOf(at), shown, "moment"))))),
@@ -140,7 +140,7 @@ views.history = {
         };
         return [said, !frame.sentinel && found.some(isGrave) &&
                 el("p", {}, "For a report with the likely cause, run ",
-                    command(`redis-cli -h ${location.hostname.replace(/[[\]]/g, "")} -p ${frame.port} --raw HISTORY REPORT ${from} ${last}`)),
+                    command(`${redisCli()} --raw HISTORY REPORT ${from} ${last}`)),
             rangeControls(choose),
             series && orMissing("Metrics", series, () => timeline(series, from, found, said.textContent)),
             found.length > 0 && table("Events, newest first", [

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """join.py OUT.c INDEX.html STYLE.css SCRIPT.js...: embeds the page in a C string.
 
-The style and the scripts replace <style></style> and <script></script>. The scripts share one scope."""
+The style and the scripts replace <style></style> and <script></script>. The scripts share one scope. Indentation and
+comments that start a line are removed, so a template literal must not span lines."""
+import re
 import sys
 
 LINE = 100
@@ -10,6 +12,10 @@ LINE = 100
 def read(path: str) -> str:
     with open(path, encoding="utf-8") as f:
         return f.read()
+
+
+def compact(text: str) -> str:
+    return re.sub(r"(?ms)^ *(/\*.*?\*/\n)?", "", text)
 
 
 def quote(data: bytes) -> str:
@@ -21,7 +27,7 @@ def main(out: str, index: str, style: str, *scripts: str) -> None:
     page = read(index)
     for tag, text in ("style", read(style)), ("script", "".join(map(read, scripts))):
         assert "</" + tag not in text and page.count("<%s></%s>" % (tag, tag)) == 1
-        page = page.replace("<%s></%s>" % (tag, tag), "<%s>\n%s</%s>" % (tag, text, tag))
+        page = page.replace("<%s></%s>" % (tag, tag), "<%s>\n%s</%s>" % (tag, compact(text), tag))
     data = page.encode()
     with open(out, "w", encoding="ascii") as f:
         f.write('#include "server/http/http_page.h"\n\nconst char page_text[] =\n')

@@ -1,14 +1,16 @@
 /* The Load view: whether one node is enough. */
 
 const LOAD_SERIES = ["loop_busy", "loop_wait", "memory_used", "turn_max", "errors", "commands", "clients", "net_in",
-    "net_out"];
+    "net_out", "hits", "misses"];
+const askLoadSeries = () => tryAsk(5000, ["HISTORY", "GET", ...LOAD_SERIES, "FROM", "-10m", "POINTS", "120"]);
+const lastMinute = values => known(values).slice(-12);
 
 /** `lacks` is the memory pressure from 0 to 1. It is 0 for a cache, which is expected to fill up and evict. */
 function fullness(now) {
     const used = Number(now.used_memory), max = Number(now.maxmemory), machine = Number(now.total_system_memory);
     const limit = max || machine, share = limit ? used / limit : 0;
     const cache = max > 0 && now.maxmemory_policy.startsWith("allkeys");
-    return { used, limit, lacks: cache ? 0 : share, evicts: cache && share > 0.9 };
+    return { used, max, limit, lacks: cache ? 0 : share, evicts: cache && share > 0.9 };
 }
 
 function timesMore(busy, memory) {
@@ -76,8 +78,6 @@ function answerLoad(busy, wait, memory, heavy, slow) {
     return answer("good", "Yes. ", works, `. This node can handle ${timesMore(busy, memory.lacks)} this load.`);
 }
 
-const mastersOf = nodes => nodes.filter(n => n.role === "master" && n.busy !== null);
-
 /** Summarizes the total load of a cluster's masters, and says if one node could handle it. */
 function answerNodes(nodes) {
     const masters = mastersOf(nodes), busy = sum(masters.map(n => n.busy));
@@ -89,33 +89,6 @@ function answerNodes(nodes) {
     return el("p", {}, `The ${masters.length} masters use ${percent(busy)} of one CPU and ${bytes(used)} of memory `,
         enough ? "in total. One master with replicas could handle this load." : "in total.");
 }
-
-/** A node that has not met another one does not know its address, so the page's host name is used. */
-function addressOf(node) {
-    const ip = node.ip || location.hostname;
-    return ip.includes(":") && !ip.startsWith("[") ? `[${ip}]:${node.port}` : `${ip}:${node.port}`;
-}
-
-/** A link to the page of another node, if it serves one. */
-function nodeLink(node, hash) {
-    const name = addressOf(node), port = node["http-port"];
-    return port ? el("a", { href: `http://${name.slice(0, name.lastIndexOf(":"))}:${port}/${hash}` }, name) : name;
-}
-
-/** Returns the role, with a warning if the metrics are stale. Each of n nodes reports every max(1, n / 32) seconds. */
-function roleOf(node, n) {
-    const age = node["age-ms"] / 1000;
-    return age > 10 + n / 8 ? el("span", { class: "bad" }, `${node.role}, no contact for ${duration(age)}`) : node.role;
-}
-
-const nodesTable = (nodes, hash, more = []) => table("Cluster nodes", [
-    ["Node", n => nodeLink(n, hash)],
-    ["Role", n => roleOf(n, nodes.length)],
-    ["CPU", n => orUnknown(percent)(n.busy), "number"],
-    ["Memory", n => orUnknown(bytes)(n["memory-bytes"]), "number"],
-    ["Commands/s", n => orUnknown(number)(n["commands-per-second"]), "number"],
-    ...more,
-], nodes);
 
 function figures(now, series) {
     const rows = [
@@ -135,7 +108,6 @@ function figures(now, series) {
     reads > 0 && el("p", {}, `The hit rate since startup is ${percent(hits / reads)}.`)];
 }
 
-const cut = (text, n) => text.length > n ? text.slice(0, n) + "..." : text;
 const shortened = words => cut(words.map(word => cut(word, 30)).join(" "), 90);
 
 const slowTable = slow => slow.length === 0 ? el("p", {}, "The slow log is empty.") : table("Recent slow commands", [
@@ -145,31 +117,30 @@ const slowTable = slow => slow.length === 0 ? el("p", {}, "The slow log is empty
     ["Command", entry => el("code", {}, shortened(entry[3]))],
 ], slow);
 
-/** Draws four metrics with their last 10 minutes. `minute` returns the newest values of a series. */
-function tiles(series, minute, memory) {
-    const picture = (title, name, write, now, top, bad) => tile({ title, now: orUnknown(write)(now), bad,
-        most: orUnknown(write)(highest(series[name])), values: series[name], top: top || highest(series[name]) });
-    const busy = mean(minute("loop_busy")), turn = highest(minute("turn_max"));
-    return el("div", { class: "tiles" },
-        picture("CPU", "loop_busy", percent, busy, 1, busy > 0.8),
-        picture("Memory", "memory_used", bytes, memory.used, memory.limit, memory.lacks > 0.9),
-        picture("Longest stall", "turn_max", duration, turn, 0, turn > 0.1),
-        picture("Errors", "errors", v => number(v) + " /s", latest(series.errors)));
-}
-
-/** A cluster that is down has little load, so its state takes precedence over spare capacity. */
-function answerOutage(state) {
-    if (typeof state !== "string" || !state.includes("cluster_state:fail"))
-        return null;
-    return answer("bad", "The cluster is down (cluster_state:fail) and is rejecting commands. See ",
-        el("a", { href: "#doctor" }, "Doctor"), " for the cause.");
+/** Draws the named metrics with their last 10 minutes. */
+function tiles(series, memory, names) {
+    const busy = mean(lastMinute(series.loop_busy)), turn = highest(lastMinute(series.turn_max));
+    const hitRate = (series.hits || []).map((hits, i) => hits + series.misses[i] > 0 ?
+        hits / (hits + series.misses[i]) : null);
+    const all = {
+        commands: { title: "Commands/s", values: series.commands, write: number, now: latest(series.commands) },
+        hits: { title: "Hit rate", values: hitRate, write: percent, top: 1, now: latest(hitRate.slice(-3)),
+            none: known(series.hits).length > 0 && "no reads" },
+        cpu: { title: "CPU", values: series.loop_busy, write: percent, now: busy, top: 1, bad: busy > 0.8 },
+        memory: { title: "Memory", values: series.memory_used, write: bytes, now: memory.used, top: memory.max,
+            bad: memory.lacks > 0.9 },
+        stall: { title: "Longest stall", values: series.turn_max, write: duration, now: turn, bad: turn > 0.1 },
+        errors: { title: "Errors/s", values: series.errors, write: number, now: latest(series.errors) },
+    };
+    return el("div", { class: "tiles of" + names.length },
+        names.map(name => tile({ ...all[name], step: series.step })));
 }
 
 function showLoad(now, series, heavy, slow) {
-    const minute = name => known(series[name]).slice(-12), busy = mean(minute("loop_busy")), memory = fullness(now);
+    const busy = mean(lastMinute(series.loop_busy)), memory = fullness(now);
     if (busy !== null)
-        return [answerLoad(busy, mean(minute("loop_wait")), memory, heavy, slow), tiles(series, minute, memory),
-            figures(now, series)];
+        return [answerLoad(busy, mean(lastMinute(series.loop_wait)), memory, heavy, slow),
+            tiles(series, memory, ["cpu", "memory", "stall", "commands", "hits", "errors"]), figures(now, series)];
     const uses = `Memory usage is ${bytes(memory.used)} of ${bytes(memory.limit)}`;
     return [answer("note", uses, ". CPU utilization is not available."),
         orMissing("Load", series, () => el("p", {}, "The server has not collected enough samples yet."))];
@@ -178,17 +149,16 @@ function showLoad(now, series, heavy, slow) {
 views.load = {
     title: "Load", question: "Is one node enough?", every: 2000,
     async show() {
-        const now = await info(2000, "memory", "stats", "cluster");
-        const series = await tryAsk(5000, ["HISTORY", "GET", ...LOAD_SERIES, "FROM", "-10m", "POINTS", "120"]);
-        const nodes = now.cluster_enabled === "1" && await tryAsk(5000, ["CLUSTER", "LOAD"]);
-        const slow = await tryAsk(10000, ["SLOWLOG", "GET", "8"]);
+        const now = await info(2000, "memory", "stats"), series = await askLoadSeries();
+        const cluster = frame.clustered && await askCluster(5000).catch(asTrouble);
+        const slow = await tryAsk(10000, ["SLOWLOG", "GET", "8"], asReadable);
         const clients = ["Clients", n => orUnknown(number)(n.clients), "number"];
         const heavy = heavyCommand(await info(2000, "commandstats"));
-        const state = nodes && await tryAsk(2000, ["CLUSTER", "INFO"]);
-        const [said, ...details] = showLoad(now, series, heavy, slow), outage = answerOutage(state);
-        return [outage || said, state instanceof Trouble && missing("Cluster state", state), details,
-            nodes && orMissing("Other nodes", nodes, () =>
-                [!outage && answerNodes(nodes), nodesTable(nodes, "#load", [clients])]),
+        const [said, ...details] = showLoad(now, series, heavy, slow);
+        /* A cluster that is down has little load, which must not read as spare capacity. */
+        return [frame.isDown ? answer("bad", "Unknown, because the cluster is rejecting commands.") : said, details,
+            cluster && orMissing("Other nodes", cluster.trouble || cluster, () =>
+                [!frame.isDown && answerNodes(cluster.nodes), nodesTable(cluster.nodes, "#load", [clients])]),
             orMissing("Slow commands", slow, slowTable)];
     },
 };

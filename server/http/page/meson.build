@@ -1,7 +1,7 @@
 # The order of the scripts is that of their code in the page.
 page_c = custom_target('page',
-  input: ['index.html', 'style.css', 'resp.js', 'text.js', 'draw.js', 'load.js', 'replicas.js', 'slots.js', 'plan.js',
-    'history.js', 'doctor.js', 'sentinel.js', 'page.js'],
+  input: ['index.html', 'style.css', 'resp.js', 'text.js', 'draw.js', 'cluster.js', 'load.js', 'replicas.js',
+    'overview.js', 'migrations.js', 'shards.js', 'sentinel.js', 'slots.js', 'plan.js', 'history.js', 'doctor.js', 'page.js'],
   output: 'page.c',
   command: [python, files('join.py'), '@OUTPUT@', '@INPUT@'],
 )

@@ -2,21 +2,20 @@
 
 const $ = id => document.getElementById(id);
 const RETRY_MS = [2000, 5000]; // short, so that a restart shows quickly
-const frame = { view: null, shown: null, sentinel: false, port: 0, timer: 0, run: 0, failures: 0, asked: 0, ahead: 0, told: "" };
+const frame = { view: null, shown: null, sentinel: false, clustered: false, loading: false, isDown: false, port: 0,
+    timer: 0, run: 0, failures: 0, asked: 0, ahead: 0, told: "" };
 
-const VIEWS = ["load", "replicas", "slots", "plan", "history", "doctor"];
-const VIEWS_SENTINEL = ["masters", "history", "doctor"];
+const VIEWS = ["overview", "load", "replicas", "slots", "plan", "history", "doctor"];
+const VIEWS_SENTINEL = ["overview", "history", "doctor"];
 
 function showNav(names) {
     patch($("nav"), el("nav", { "aria-label": "Views", id: "nav" }, names.map(name =>
         el("a", { href: "#" + name, "aria-current": views[name] === frame.view ? "page" : null }, views[name].title))));
 }
 
-function showNotice(...text) {
-    const notice = $("notice");
-    notice.hidden = text.length === 0;
-    if (notice.textContent !== text.join(""))
-        notice.replaceChildren(...text);
+/** Shows a banner above the view, or hides it if there is no text. */
+function showNotice(kind, ...text) {
+    patch($("notice"), el("p", { id: "notice", role: "alert", class: kind, hidden: text.length === 0 }, text));
 }
 
 /** Shows the server's address, role and uptime above every view. */
@@ -24,12 +23,15 @@ function showServer(now) {
     const name = `${location.hostname}:${now.tcp_port}`, up = duration(Number(now.uptime_in_seconds));
     const role = frame.sentinel ? "Sentinel" : now.role === "slave" ? "replica" : now.role;
     patch($("server"), el("p", { id: "server" }, el("b", {}, "Ouro"), " ", name, el("span", {}, ` ${role}, up ${up}`)));
-    document.title = `${frame.view.title}, ${name} - Ouro`;
-    if (now.loading !== "1")
-        return;
+    document.title = `${frame.isDown ? "Cluster down: " : ""}${frame.view.title}, ${name} - Ouro`;
     const left = Number(now.loading_eta_seconds);
-    showNotice(`Loading the dataset: ${number(Number(now.loading_loaded_perc))}% complete`,
-        left > 0 ? `, about ${duration(left)} left.` : ".", " Clients receive LOADING errors until it finishes.");
+    if (frame.loading)
+        showNotice(null, `Loading the dataset: ${number(Number(now.loading_loaded_perc))}% complete`,
+            left > 0 ? `, about ${duration(left)} left.` : ".", " Clients receive LOADING errors until it finishes.");
+    else if (frame.isDown && frame.view !== views.overview)
+        showNotice("alarm", "The cluster is down. ", el("a", { href: "#overview" }, "See the Overview."));
+    else
+        showNotice();
 }
 
 function fill(parts) {
@@ -57,8 +59,11 @@ function showTrouble(trouble) {
         fill([answer("note", "Log in as an ACL user."), el("p", {}, trouble.message),
             el("p", {}, el("button", { type: "button", onclick: refresh }, "Log in"))]);
     } else if (trouble.kind === "away") {
-        showNotice(`${trouble.message} `, frame.asked ? `Last updated at ${clock(frame.asked)}.` : "");
+        showNotice("alarm", `${trouble.message} `, frame.asked ? `Last updated at ${clock(frame.asked)}. ` : "",
+            "Retrying.");
+        document.title = `No connection, ${location.host} - Ouro`;
         $("main").classList.add("old");
+        $("main").querySelector(".status, .answer")?.replaceWith(answer("note", "The current state is unknown."));
     } else {
         fill([answer("note", "This view is not available."), el("p", { class: "missing" }, trouble.message),
             el("p", {}, grantOf(trouble.message))]);
@@ -77,18 +82,23 @@ async function refresh() {
     const run = ++frame.run;
     clearTimeout(frame.timer);
     try {
-        const now = await info(frame.failures ? 0 : 5000, "server", "replication", "persistence");
+        const age = frame.failures || frame.loading ? 0 : 1900;
+        const now = await info(age, "server", "replication", "persistence"), mode = await info(age && 60000, "cluster");
         compareClocks(now.server_time_usec);
         frame.sentinel = now.redis_mode === "sentinel";
+        frame.clustered = mode.cluster_enabled === "1";
+        frame.loading = now.loading === "1";
+        frame.isDown = frame.clustered && isClusterDown(await askClusterState());
         frame.port = now.tcp_port;
         const names = frame.sentinel ? VIEWS_SENTINEL : VIEWS;
         frame.view = views[names.includes(location.hash.slice(1)) ? location.hash.slice(1) : names[0]];
+        if (run !== frame.run)
+            return;
         showNav(names);
+        showServer(now);
         const parts = await frame.view.show(refresh);
         if (run !== frame.run)
             return;
-        showNotice();
-        showServer(now);
         fill(parts);
         frame.asked = Date.now();
         frame.failures = 0;
@@ -99,7 +109,7 @@ async function refresh() {
             showTrouble(trouble);
         else
             reportError(trouble); // a bug in this page; the next refresh may succeed
-        frame.failures += trouble.kind === "away";
+        frame.failures = trouble.kind === "away" ? frame.failures + 1 : 0;
     }
     const wait = frame.failures ? RETRY_MS[Math.min(frame.failures, RETRY_MS.length) - 1] : frame.view.every;
     if (!document.hidden)
@@ -116,5 +126,5 @@ addEventListener("hashchange", () => {
 });
 document.addEventListener("visibilitychange", () => document.hidden ? clearTimeout(frame.timer) : refresh());
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", refresh);
-frame.view = views.load;
+frame.view = views.overview;
 refresh();

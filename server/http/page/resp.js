@@ -6,6 +6,18 @@ const utf8 = new TextDecoder();
 const asText = bytes => utf8.decode(bytes);
 const asBytes = bytes => Array.from(bytes, byte => String.fromCharCode(byte)).join("");
 
+const strictUtf8 = new TextDecoder("utf-8", { fatal: true });
+const escaped = c => "\\x" + c.charCodeAt(0).toString(16).padStart(2, "0");
+
+/** Decodes keys and values. Control characters and binary data are escaped as in redis-cli. */
+function asReadable(bytes) {
+    try {
+        return strictUtf8.decode(bytes).replace(/[\0-\x1f\x7f]/g, escaped);
+    } catch {
+        return asBytes(bytes).replace(/[^ -~]/g, escaped);
+    }
+}
+
 /** A failed request. `kind` is "right" (no permission), "login", "refused" (error reply) or "away" (unreachable). */
 class Trouble extends Error {
     constructor(kind, text) {
@@ -50,7 +62,7 @@ function parseReply(bytes, text = asText) {
 async function askNow(words, text) {
     let answer, body;
     try {
-        answer = await fetch("r?" + words.map(encodeURIComponent).join("&"), { signal: AbortSignal.timeout(10000) });
+        answer = await fetch("r?" + words.map(encodeURIComponent).join("&"), { signal: AbortSignal.timeout(5000) });
         body = new Uint8Array(await answer.arrayBuffer());
     } catch {
         throw new Trouble("away", "The server is not responding.");
@@ -74,25 +86,23 @@ function ask(age, words, text) {
     kept.forEach((entry, other) => now - entry.at > FORGET_MS && kept.delete(other));
     const entry = { at: now, reply: askNow(words, text) };
     entry.reply.catch(e => {
-        if (e.kind === "right" || e.kind === "refused" && !/^(LOADING|BUSY)/.test(e.message))
+        if (e.kind === "right" || /^(ERR unknown|This command is not available)/.test(e.message))
             entry.refused = true;
-        else
+        else if (e.kind !== "refused" || /^(LOADING|BUSY|TRYAGAIN)/.test(e.message))
             kept.delete(key);
     });
     kept.set(key, entry);
     return entry.reply;
 }
 
-/** Like ask, but returns errors that affect only this command, so that they can be shown in place of the reply. */
-async function tryAsk(age, words, text) {
-    try {
-        return await ask(age, words, text);
-    } catch (e) {
-        if (e.kind !== "right" && e.kind !== "refused")
-            throw e;
-        return e;
-    }
+/** Returns an error that affects only one command, so that it can be shown in place of the reply, and throws others. */
+function asTrouble(e) {
+    if (e.kind !== "right" && e.kind !== "refused")
+        throw e;
+    return e;
 }
+
+const tryAsk = (age, words, text) => ask(age, words, text).catch(asTrouble);
 
 /** Sections of INFO as an object. */
 async function info(age, ...sections) {
@@ -102,3 +112,6 @@ async function info(age, ...sections) {
         return [line.slice(0, colon), line.slice(colon + 1)];
     }));
 }
+
+/** Parses a composite INFO value, such as "keys=3,expires=0". */
+const fieldsOf = text => Object.fromEntries(text.split(",").map(field => field.split("=")));

@@ -1,6 +1,6 @@
 /* The Slots view: the load of each slot and node. */
 
-const SLOTS = 16384, SIDE = 128;
+const SIDE = 128;
 const MEASURES = {
     cpu: ["CPU time", v => duration(v / 1e6)],
     memory: ["memory", bytes],
@@ -10,18 +10,8 @@ const MEASURES = {
 };
 
 const measureChoice = (chosen, measures, onchange) => el("label", {}, "By ", el("select", { onchange },
-    measures.map(name => el("option", { value: name, selected: name === chosen }, MEASURES[name][0]))));
-
-/** Returns the masters and, for each slot, its owner's index or -1. */
-function ownersOf(shards) {
-    const owner = new Int16Array(SLOTS).fill(-1);
-    const masters = shards.filter(shard => shard.slots.length).map((shard, i) => {
-        for (let at = 0; at < shard.slots.length; at += 2)
-            owner.fill(i, shard.slots[at], shard.slots[at + 1] + 1);
-        return shard.nodes.find(node => node.role === "master") || shard.nodes[0];
-    });
-    return { owner, masters };
-}
+    Object.entries(measures).map(([name, [title]]) =>
+        el("option", { value: name, selected: name === chosen }, title))));
 
 /** Decodes a slot's byte of CLUSTER SLOT-MAP. */
 const weightOf = (map, slot) => {
@@ -37,45 +27,69 @@ function heaviestSlots(map, n) {
     return order.sort((a, b) => b.weight - a.weight || a.slot - b.slot).slice(0, n);
 }
 
-async function askCluster(by) {
-    const now = await info(60000, "cluster");
-    if (now.cluster_enabled !== "1")
-        return null;
-    const [shards, me] = [await ask(9000, ["CLUSTER", "SHARDS"]), await ask(60000, ["CLUSTER", "MYID"])];
-    const map = await ask(9000, ["CLUSTER", "SLOT-MAP", "BY", by], asBytes);
-    const nodes = await tryAsk(5000, ["CLUSTER", "LOAD"]);
-    const owners = ownersOf(shards);
-    return { ...owners, me, mine: owners.masters.findIndex(node => node.id === me), map, nodes };
+/** Adds this node's slot statistics to the cluster. */
+async function askSlots(by) {
+    const [cluster, map] = await Promise.all([askCluster(5000), ask(9000, ["CLUSTER", "SLOT-MAP", "BY", by], asBytes)]);
+    return { ...cluster, map, mine: cluster.shards.findIndex(shard => shard.slots > 0 &&
+        shard.master.id === cluster.me) };
 }
-
-const noCluster = () => [
-    answer("good", "Cluster mode is disabled, so there are no slots to balance."),
-    el("p", {}, "See ", el("a", { href: "#load" }, "Load"), " for this node's capacity.")];
 
 /* ---- the map ---- */
 
 const shown = { by: "cpu", cursor: null };
 
+/** Returns the slots to label, as [slot, text]. Only the CPU time is known for other masters. */
+function labelsOf(cluster) {
+    if (shown.by === "cpu")
+        return hotSlots(cluster).map(hot => [hot.slot, `${hot.slot}: ${percent(hot.share)}`]);
+    return heaviestSlots(cluster.map, 3).filter(s => cluster.mine >= 0 && s.weight > cluster.map.total * 0.03)
+        .map(s => [s.slot, `${s.slot}: ${MEASURES[shown.by][1](s.weight)}`]);
+}
+
+/** Circles a slot. Its label goes on the side that has room, and moves past the labels in `rows`. */
+function drawLabel(ctx, [slot, text], rows, color) {
+    const size = ctx.canvas.width, cell = size / SIDE, line = size / 18;
+    const x = (slot % SIDE + 0.5) * cell, y = (Math.floor(slot / SIDE) + 0.5) * cell, side = x < size / 2 ? 1 : -1;
+    let row = Math.min(Math.max(y, line / 2), size - line / 2);
+    while (rows.some(other => Math.abs(other - row) < line))
+        row += y < size / 2 ? line : -line;
+    rows.push(row);
+    Object.assign(ctx, { strokeStyle: color("ink"), lineWidth: cell / 2,
+        font: `600 ${line * 0.7}px system-ui, sans-serif`,
+        textAlign: side > 0 ? "left" : "right", textBaseline: "middle" });
+    ctx.beginPath();
+    ctx.arc(x, y, cell * 2, 0, 2 * Math.PI);
+    ctx.moveTo(x + side * cell * 2, y);
+    ctx.lineTo(x + side * cell * 5, row);
+    ctx.stroke();
+    Object.assign(ctx, { strokeStyle: color("ground"), fillStyle: color("ink"), lineWidth: cell, lineJoin: "round" });
+    ctx.strokeText(text, x + side * cell * 6, row);
+    ctx.fillText(text, x + side * cell * 6, row);
+}
+
 function drawMap(canvas, cluster) {
     const style = getComputedStyle(canvas), ctx = canvas.getContext("2d"), cell = canvas.width / SIDE;
-    const [accent, other, ink] = ["--accent", "--muted", "--ink"].map(name => style.getPropertyValue(name));
+    const color = name => style.getPropertyValue("--" + name), ink = color("ink"), rows = [];
+    const colors = cluster.shards.map(shard => color(isUp(shard.master) ? shard.color : "outage"));
     ctx.clearRect(0, 0, canvas.width, canvas.height);
     for (let slot = 0; slot < SLOTS; slot++) {
-        const owner = cluster.owner[slot], own = owner === cluster.mine, b = cluster.map.map.charCodeAt(slot);
-        ctx.fillStyle = own ? accent : other;
-        ctx.globalAlpha = owner < 0 ? 0 : own ? 0.1 + 0.9 * b / 255 : owner % 2 ? 0.16 : 0.24;
+        const owner = cluster.owner[slot], b = cluster.map.map.charCodeAt(slot);
+        ctx.fillStyle = colors[owner];
+        ctx.globalAlpha = owner < 0 ? 0 : owner === cluster.mine ? 0.15 + 0.85 * b / 255 : 0.3;
         ctx.fillRect(slot % SIDE * cell, Math.floor(slot / SIDE) * cell, cell, cell);
     }
+    ctx.globalAlpha = 1;
+    labelsOf(cluster).forEach(label => drawLabel(ctx, label, rows, color));
     if (shown.cursor === null)
         return;
-    ctx.globalAlpha = 1;
     ctx.strokeStyle = ink;
     ctx.lineWidth = 3;
     ctx.strokeRect(shown.cursor % SIDE * cell - 2, Math.floor(shown.cursor / SIDE) * cell - 2, cell + 4, cell + 4);
 }
 
 function describeSlot(cluster, slot) {
-    const owner = cluster.masters[cluster.owner[slot]], weight = weightOf(cluster.map, slot), total = cluster.map.total;
+    const owner = cluster.shards[cluster.owner[slot]]?.master;
+    const weight = weightOf(cluster.map, slot), total = cluster.map.total;
     if (!owner)
         return `Slot ${slot} is unassigned.`;
     const of = owner.id === cluster.me ? "this node" : addressOf(owner);
@@ -104,24 +118,17 @@ function mapPoint(event, cluster) {
     moveCursor(event.target, cluster, row * SIDE + column);
 }
 
-/** Returns the cluster's hottest slot, its node and its share of the load, or undefined if the cluster is nearly
- * idle. */
-function heaviestOfAll(masters) {
-    const busy = sum(masters.map(n => n.busy));
-    const [heavy] = masters.filter(n => n["heaviest-slot"] !== null)
-        .map(n => ({ slot: n["heaviest-slot"], node: n, share: n["heaviest-share"] * n.busy / busy }))
-        .sort((a, b) => b.share - a.share);
-    return heavy && busy >= 0.001 && heavy.share > 0 ? heavy : undefined;
-}
-
-const heavyIn = cluster => heaviestOfAll(cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes));
+const heavyIn = cluster => hottestSlots(mastersOf(cluster.nodes))[0];
 
 /** Summarizes the hottest slot, whose share limits how many masters are useful. */
 function answerSlots(cluster) {
-    const masters = cluster.nodes instanceof Trouble ? [] : mastersOf(cluster.nodes), heavy = heavyIn(cluster);
+    const masters = mastersOf(cluster.nodes), heavy = heavyIn(cluster);
+    if (cluster.trouble)
+        return answer("note", "Unknown, because the load of the masters is not available.");
     if (!heavy)
         return answer("good", "None. The cluster is almost idle.");
-    const useful = Math.max(1, Math.ceil(1 / heavy.share / 1.05)), share = `${percent(heavy.share)} of the cluster's load`;
+    const useful = Math.max(1, Math.ceil(1 / heavy.share / 1.05)),
+        share = `${percent(heavy.share)} of the cluster's load`;
     const slot = [`${heavy.slot} on `, heavy.node.id === cluster.me ? "this node" : nodeLink(heavy.node, "#slots")];
     if (useful < masters.length * 2)
         return answer(useful < masters.length ? "bad" : "note", "Slot ", ...slot, ` accounts for ${share}, so `,
@@ -130,10 +137,10 @@ function answerSlots(cluster) {
 }
 
 function mapOfSlots(cluster, what, said) {
-    const hint = "Each dot is a slot. This node's are colored by load; those of other masters are gray.";
+    const hint = "Each dot is a slot, in the color of its shard. This node's slots are shaded by load.";
     const label = `Map of the 16384 slots by ${what}. Use the arrow keys to move between slots. ${said.textContent}`;
     return el("figure", { class: "map" },
-        el("canvas", { width: 512, height: 512, tabindex: 0, role: "img", "aria-label": label,
+        el("canvas", { width: 768, height: 768, tabindex: 0, role: "img", "aria-label": label,
             onkeydown: event => mapKey(event, cluster), onclick: event => mapPoint(event, cluster) }),
         el("figcaption", { id: "slot", "aria-live": "polite" },
             shown.cursor === null ? hint : describeSlot(cluster, shown.cursor)));
@@ -142,7 +149,7 @@ function mapOfSlots(cluster, what, said) {
 /** Shows the command that lists the top slot's hash tags, because the page cannot read keys. */
 function tagsOfHeaviest(cluster, by) {
     const metric = by === "reads" || by === "writes" ? "ops" : by, heavy = by === "cpu" && heavyIn(cluster);
-    const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.masters[cluster.mine];
+    const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.shards[cluster.mine].master;
     return el("p", {}, `To list the hash tags in slot ${slot}, run `,
         command(`ouro-slots analyze ${addressOf(node)} --by ${metric} --slot ${slot}`));
 }
@@ -164,21 +171,21 @@ function heaviestTable(cluster, by) {
 const heaviestOf = n => n["heaviest-slot"] === null ? "none" : `${n["heaviest-slot"]}, ${percent(n["heaviest-share"])}`;
 
 views.slots = {
-    title: "Slots", question: "Which slots and nodes are hot?", every: 10000,
+    title: "Slots", question: "Which slots and nodes are hot?", every: 5000,
     async show(refresh) {
-        const by = shown.by, cluster = await askCluster(by);
-        this.cluster = cluster;
-        if (!cluster)
+        if (!frame.clustered)
             return noCluster();
+        const by = shown.by, cluster = await askSlots(by);
+        this.cluster = cluster;
         const said = answerSlots(cluster), choose = event => {
             shown.by = event.target.value;
             refresh();
         };
         return [said,
-            el("div", { class: "controls" }, measureChoice(by, Object.keys(MEASURES), choose)),
+            el("div", { class: "controls" }, measureChoice(by, MEASURES, choose)),
             el("div", { class: "beside" }, mapOfSlots(cluster, MEASURES[by][0], said), heaviestTable(cluster, by)),
-            orMissing("Other nodes", cluster.nodes, nodes => nodesTable(nodes, "#slots", [
-                ["Slots", n => number(n.slots), "number"], ["Hottest slot", heaviestOf, "number"]])),
+            orMissing("Other nodes", cluster.trouble || cluster.nodes, nodes => nodesTable(nodes, "#slots", [
+                ["Slots", n => orUnknown(number)(n.slots), "number"], ["Hottest slot", heaviestOf, "number"]])),
         ];
     },
     drawn(main) {

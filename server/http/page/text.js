@@ -36,6 +36,8 @@ function clock(ms, withSeconds = true) {
 
 const several = (n, one, many = one + "s") => number(n) + " " + (n === 1 ? one : many);
 
+const cut = (text, n) => text.length > n ? text.slice(0, n) + "..." : text;
+
 /* ---- elements ---- */
 
 const SVG = "http://www.w3.org/2000/svg";
@@ -96,11 +98,11 @@ const orMissing = (what, reply, show) => reply instanceof Trouble ? missing(what
 
 /** A column is [title, function of a row, optional "number"]. On narrow screens, rows are styled as blocks, which
  * removes their table semantics, so the ARIA roles are explicit. */
-function table(caption, columns, rows) {
+function table(caption, columns, rows, classOf = () => null) {
     return el("table", { role: "table" }, el("caption", {}, caption),
         el("thead", { role: "rowgroup" }, el("tr", { role: "row" },
             columns.map(([title, , kind]) => el("th", { role: "columnheader", scope: "col", class: kind }, title)))),
-        el("tbody", { role: "rowgroup" }, rows.map(row => el("tr", { role: "row" },
+        el("tbody", { role: "rowgroup" }, rows.map(row => el("tr", { role: "row", class: classOf(row) },
             columns.map(([title, of, kind]) =>
                 el("td", { role: "cell", "data-title": title, class: kind }, of(row)))))));
 }
@@ -125,3 +127,6 @@ function command(text) {
         el("button", { type: "button", "aria-label": "Copy " + text,
             onclick: event => copy(event.target, text, event.target.previousSibling) }, "Copy"));
 }
+
+/** The start of a command line for this server. */
+const redisCli = () => `redis-cli -h ${location.hostname.replace(/[[\]]/g, "")} -p ${frame.port}`;

@@ -1,0 +1,82 @@
+/* The Overview: its shared parts, and the version for a server without a cluster. */
+
+const PROBLEMS_SHOWN = 6;
+
+/** The verdict at the top of an overview, with its reasons. */
+const status = (mark, verdict, reasons) => el("div", { class: "status " + mark }, answer(mark, verdict),
+    el("ul", {}, reasons.slice(0, PROBLEMS_SHOWN).map(reason => el("li", {}, reason)),
+        reasons.length > PROBLEMS_SHOWN && el("li", {}, `And ${number(reasons.length - PROBLEMS_SHOWN)} more.`)));
+
+/** A row of figures: [title, value, whether it is a problem]. */
+const facts = rows => el("dl", { class: "facts" }, rows.map(([title, value, bad]) =>
+    el("div", { class: bad ? "bad" : null }, el("dt", {}, title), el("dd", {}, value))));
+
+const askClusterState = () => tryAsk(900, ["CLUSTER", "INFO"]);
+const isClusterDown = state => typeof state === "string" && state.includes("cluster_state:fail");
+const askFindings = () => tryAsk(15000, ["DOCTOR", "LIST"]);
+
+/* The overview reports these from fresher data. */
+const SHOWN_LIVE = ["cluster-down", "replica-gone", "master-lost", "sentinels-few"];
+
+const doctorErrors = findings => findings instanceof Trouble ? [] :
+    findings.filter(f => f.severity === "error" && !SHOWN_LIVE.includes(f.id)).map(f =>
+        [f.say, " ", el("a", { href: "#doctor" }, "See Doctor.")]);
+
+function replicationWarnings(now, lag) {
+    const replicas = lag instanceof Trouble ? [] : lag.replicas;
+    return [
+        now.role === "slave" && lag.lag_ms >= LATE * 1000 &&
+            `This replica is up to ${duration(lag.lag_ms / 1000)} behind.`,
+        ...replicas.filter(r => isSilent(r) || r.state !== "online" || ageOf(r) >= LATE).map(r =>
+            `The replica ${r.replica} ` +
+            (r.state !== "online" ? "is in a full sync." : isSilent(r) ? "is not responding." :
+                `is ${ageText(ageOf(r))} behind.`)),
+        goneText(goneIn(now.replicas_gone)),
+    ].filter(Boolean);
+}
+
+function serverStatus(now, lag, findings) {
+    const isReplica = now.role === "slave", replicas = Number(now.connected_slaves);
+    const warnings = [...doctorErrors(findings), ...replicationWarnings(now, lag)];
+    if (isReplica && now.master_link_status !== "up")
+        return status("bad", now.master_sync_in_progress === "1" ? "This replica is in a full sync." :
+            "This replica is not connected to its master.",
+        [`The master is ${now.master_host}:${now.master_port}.`, now.repl_halt || now.repl_guard,
+            ...warnings].filter(Boolean));
+    if (warnings.length > 0)
+        return status("note", "The server is up, but it needs attention.", warnings);
+    return status("good", "The server is up.",
+        [isReplica ? `It is a replica of ${now.master_host}:${now.master_port}.` :
+        replicas > 0 ? `It is a master with ${several(replicas, "replica")}.` : "It has no replicas."]);
+}
+
+function serverFacts(now, data) {
+    const keys = sum(Object.keys(data).filter(name => /^db\d+$/.test(name)).map(name =>
+        Number(fieldsOf(data[name]).keys)));
+    return facts([
+        ["Role", now.role === "slave" ? "replica" : now.role],
+        ["Replicas", number(Number(now.connected_slaves))],
+        ["Keys", number(keys)],
+        ["Clients", number(Number(data.connected_clients))],
+    ]);
+}
+
+async function serverOverview() {
+    const [now, data, series, lag, findings] = await Promise.all([info(900, "replication"),
+        info(1900, "memory", "clients", "keyspace"), askLoadSeries(), tryAsk(900, ["REPLICATION", "LAG"]),
+            askFindings()]);
+    return [serverStatus(now, lag, findings), serverFacts(now, data),
+        orMissing("Load", series, () => tiles(series, fullness(data), ["commands", "hits", "cpu", "memory"])),
+        orMissing("Replicas", lag, () => lag.replicas.length > 0 && replicasTable(lag.replicas))];
+}
+
+views.overview = {
+    title: "Overview", question: "Is everything running?", every: 1000,
+    async show() {
+        if (frame.sentinel)
+            return sentinelOverview();
+        if (frame.loading)
+            return status("bad", "The server is loading its dataset.", []);
+        return frame.clustered ? clusterOverview(this) : serverOverview();
+    },
+};
