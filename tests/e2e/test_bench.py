@@ -304,6 +304,33 @@ def test_compare_takes_a_relative_path(tmp_path):
     assert "| SET, pipeline 100 | ouro |" in out.stdout
 
 
+def compare_families(tmp_path, only, other_args=""):
+    server = os.path.abspath(program("OURO_SERVER", ROOT / "build/ouro-server"))
+    out = subprocess.run(
+        [ROOT / "tools/bench/compare", "--families", "--rounds", "1", "--no-redis", "--only", only, "--ouro", server,
+         "--server", f"other={server} {other_args}", "--port", str(free_ports(2)), "--json", tmp_path / "rows.json"],
+        capture_output=True, text=True, timeout=120, check=False)
+    return out, json.loads((tmp_path / "rows.json").read_text())["rows"]
+
+
+def test_compare_families_reports_the_distribution_and_the_worst_rows(tmp_path):
+    out, rows = compare_families(tmp_path, r"XADD to blocked workers \(20\)|to patterns \(50\)|scripts: lock")
+    assert out.returncode == 0, out.stderr
+    assert [row["size"] for row in rows] == [20, 50, 500, 5000]
+    assert all(row["ratio"] == row["cpu_us"]["other"] / row["cpu_us"]["ouro"] for row in rows)
+    lines = out.stdout.splitlines()
+    assert sum(int(n) for n in next(line for line in lines if line.startswith("| Rows |")).split("|")[2:-1]) == 4
+    worst = min(rows, key=lambda row: row["ratio"])
+    assert lines[-4].startswith(f"| {worst['family']}: {worst['name']} ({worst['size']}) |")
+
+
+def test_compare_families_gives_no_ratio_for_error_replies(tmp_path):
+    out, rows = compare_families(tmp_path, r"LPOS \(500\)", "--rename-command LPOS other-lpos")
+    assert out.returncode == 1
+    assert rows[0]["ratio"] is None and rows[0]["errors"] == {"other": "replied with ERR"}
+    assert "- lists: LPOS (500): other replied with ERR" in out.stdout
+
+
 def test_compare_sets_a_server_in_cluster_mode_beside_itself(tmp_path):
     rounds = tmp_path / "rounds.json"
     port = free_ports(2)

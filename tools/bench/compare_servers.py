@@ -66,7 +66,7 @@ class Server:
                 if time.monotonic() > limit:
                     self.stop()
                     raise RuntimeError(f"{self.name} does not answer on port {self.port}") from e
-                time.sleep(0.05)
+                time.sleep(0.01)
         # a wrapper may have forked: the process that answers is the one to measure
         self.pid = int(info.get("process_id", self.process.pid))
         self.is_ouro = "ouro_version" in info
