@@ -252,10 +252,16 @@ static void expire_fields(struct call *c, bool seconds, bool relative)
         return;
     }
     bool past = expiry_is_past(c, at);
+    /* The old time is not needed without a condition, provided that write_hash has deleted the expired fields. */
+    bool unconditional = !a.given && !past && ks_expires(c->ks);
     struct changed ch = changed_new(c, a.n);
     struct value_ref hash = ref_of(e);
     for (int i = 0; i < a.n; i++) {
-        int r = expire_field(&hash, a.fields[i], at, past, conditions(a.given));
+        int r = NO_FIELD;
+        if (!unconditional)
+            r = expire_field(&hash, a.fields[i], at, past, conditions(a.given));
+        else if (hash_set_time(&hash, a.fields[i], at))
+            r = DONE;
         reply_int(c, r);
         if (r > 0)
             changed_add(&ch, a.fields[i]);
