@@ -153,10 +153,9 @@ void mem_stats_get(struct mem_stats *ret_stats)
 uint64_t mem_allocated_ever(void)
 {
     static const uint64_t unknown;
-    static const uint64_t *counter;
+    static _Thread_local const uint64_t *counter;
     if (__builtin_expect(!counter, 0)) {
         size_t n = sizeof counter;
-        ASSERT(is_main);
         if (mallctl("thread.allocatedp", (void *)&counter, &n, NULL, 0) != 0)
             counter = &unknown;
     }
