@@ -101,7 +101,8 @@ static bool wanted(struct cluster *c)
     struct cluster_node *m = c->me->master;
     if (!m || c->repl.leaving)
         return false;
-    if (!m->n_slots && !cluster_jobs_importing(c)) /* the source of an import may be waiting for this shard's answer */
+    /* A master without slots is replaced if the source of an import may be waiting for it, or if it lost our data. */
+    if (!m->n_slots && !cluster_jobs_importing(c) && !c->repl.master_lost)
         return false;
     if (c->manual.can_start)
         return true;
@@ -435,7 +436,9 @@ static struct cluster_node *successor_of_master(const struct cluster *c)
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
             return c->nodes[i];
-    return m->master && m->master->n_slots ? m->master : NULL;
+    struct cluster_node *next = m->master;
+    bool leads = next && next != c->me && node_is(next, CLUSTER_NODE_MASTER) && same_shard(next, c->me);
+    return next && (next->n_slots || leads) ? next : NULL;
 }
 
 void follow_cron(struct cluster *c)

@@ -226,12 +226,6 @@ static size_t gossip_wanted(const struct cluster *c)
     return wanted < others ? wanted : others;
 }
 
-/* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none. */
-static bool tells_migrations(const struct cluster *c)
-{
-    return c->asker_is_ouro && c->migrations.n_running;
-}
-
 static size_t put_extensions(struct cluster *c, const struct cluster_figures *figures, char *p, uint16_t *ret_count)
 {
     size_t n = 0;
@@ -260,8 +254,8 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
-    if (tells_migrations(c)) {
-        struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = bytes_of(c->migrations.busy, WIRE_SLOTS) };
+    if (c->job_slots) {
+        struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = bytes_of(c->job_slots, WIRE_SLOTS) };
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
@@ -284,11 +278,14 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     struct frame f = frame_begin(c, type);
     if (to && type != WIRE_PONG)
         trust_stamp(c, to, &f);
+    if (to && type == WIRE_PING)
+        c->job_slots = cluster_jobs_question(c, to);
     add_gossip(c, &f, to, news);
     if (to && to->extensions)
         add_extensions(c, &f, news.shared ? NULL : load_gossip_for(c, to));
-    else if (tells_migrations(c))
+    else if (c->job_slots)
         add_extensions(c, &f, NULL);
+    c->job_slots = NULL;
     return frame_end(c, &f);
 }
 

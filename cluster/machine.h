@@ -105,6 +105,7 @@ struct cluster_node {
     msec_t vote_asked_at;
     char voted_for[8];       /* of a master: to which replica (the head of its name) our last vote went */
     bool vote_forced;
+    bool has_jobs;           /* its last answer named slots with a migration job */
 
     struct cluster_figures figures;
     msec_t figures_at;       /* when it told them; 0: unknown */
@@ -198,6 +199,7 @@ struct cluster_jobs {
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
     bool holds_changed;
+    bool stale_on_disk; /* an export has ended, and a power failure could bring it back */
 };
 
 struct forgotten {
@@ -264,7 +266,7 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
-    bool asker_is_ouro;            /* the PING that is being answered */
+    const uint8_t *job_slots;      /* the bitmap for WIRE_EXT_MIGRATIONS in the next PING or PONG, or NULL */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
@@ -498,6 +500,9 @@ void replica_migration_cron(struct cluster *);
 
 void cluster_jobs_event(struct cluster *, const struct migration_event *);
 void cluster_jobs_heard(struct cluster *, struct cluster_node *, const struct frame *); /* it answers a PING of ours */
+/* The bitmap that a PING to this node carries, and the one that answers a PING. NULL: none. */
+const uint8_t *cluster_jobs_question(const struct cluster *, const struct cluster_node *to);
+const uint8_t *cluster_jobs_answer(struct cluster *, const struct cluster_node *asker, const struct frame *ping);
 void cluster_jobs_saved(struct cluster *);
 void cluster_jobs_step(struct cluster *);
 void cluster_jobs_cron(struct cluster *);

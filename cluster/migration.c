@@ -46,6 +46,15 @@ const char *migration_state_name(enum migration_state state)
     return states[state].name;
 }
 
+/* Valkey has one name for several of our states. The log tells them apart. */
+static const char *log_name(enum migration_state state)
+{
+    return state == MIGRATION_STATE_COMMITTING  ? "committing"
+           : state == MIGRATION_STATE_CLAIMING  ? "claiming"
+           : state == MIGRATION_STATE_RESOLVING ? "resolving"
+                                                : states[state].name;
+}
+
 static bool may_give_up(const struct job *j)
 {
     return states[j->state].next & TO(CANCELLED);
@@ -243,7 +252,7 @@ struct migration_action *job_act(struct cluster *c, const struct job *j, enum mi
 void job_enter(struct cluster *c, struct job *j, enum migration_state state)
 {
     ASSERT(states[j->state].next & 1U << state);
-    trace(c, CLUSTER_TRACE_VERBOSE, "Slot migration %s: %s -> %s", j->name, states[j->state].name, states[state].name);
+    trace(c, CLUSTER_TRACE_VERBOSE, "Slot migration %s: %s -> %s", j->name, log_name(j->state), log_name(state));
     bool held = holds_writes(j), withheld = job_withholds(j);
     j->state = state;
     j->since = c->now;
@@ -262,6 +271,15 @@ void job_save(struct cluster *c, struct job *j)
 {
     j->saving = true;
     save_durable(c);
+}
+
+/* The end of an export is saved without fsync, which would lengthen the pause. If that export came back after the slots
+ * had begun to return, each side would wait for the other. */
+void job_save_exports(struct cluster *c, struct job *import)
+{
+    if (c->migrations.stale_on_disk)
+        job_save(c, import);
+    c->migrations.stale_on_disk = false;
 }
 
 void job_close(struct cluster *c, struct job *j)
@@ -304,6 +322,7 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
         save_durable(c); /* a restart must not delete the keys that MIGRATE may bring next */
     else if (j->recorded && (j->exports || (j->classic && !master)))
         save_later(c);
+    m->stale_on_disk |= j->exports && j->recorded;
     log_end(c, j);
     job_act(c, j, MIGRATION_ENDED);
 }
@@ -495,6 +514,8 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return "A manual failover is in progress";
     if (c->now - j->heard_at > timeout)
         return "Timed out after too long with no interaction";
+    if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? JOB_HANDOFF_MS : timeout))
+        return "Timed out waiting for the replicas to acknowledge";
     if (j->handoff_at && c->now - j->handoff_at > JOB_HANDOFF_MS)
         return j->exports ? "Unpaused before failover completed"
                           : "Timed out waiting for the source to grant the slots";
@@ -509,7 +530,7 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
 static void job_step(struct cluster *c, struct job *j)
 {
     const struct cluster_node *peer = node_find(c, j->peer);
-    if (peer && (!peer->master || !j->peer_shard[0]))
+    if (peer && ((j->linked && !peer->master) || !j->peer_shard[0]))
         memcpy(j->peer_shard, peer->shard, CLUSTER_NAME);
     const char *reason = may_give_up(j) ? reason_to_give_up(c, j, peer) : NULL;
     if (reason)

@@ -17,13 +17,15 @@ static bool decision_holds(const struct cluster *c, const struct job *j)
 
 /* ---- the replication stream ---- */
 
-/* The master has begun another job for some of these slots, so this one is over. */
-static void supersede(struct cluster *c, struct job *j)
+/* The job is over on the master. The new owner's claim may never arrive, because the slots can move on at once. */
+static void settle(struct cluster *c, struct job *j, bool success)
 {
-    if (!decision_holds(c, j))
+    if (!success)
         return job_end(c, j, MIGRATION_STATE_FAILED, "The master no longer has this job");
     job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     struct cluster_node *master = c->me->master, *to = j->exports ? job_peer_master(c, j) : master;
+    if (!node_is(master, CLUSTER_NODE_MASTER))
+        return; /* it relays the stream of another master, which this node is about to follow */
     JOB_EACH_SLOT(j, s)
     if (!j->exports || slot_owner(c, s) == master)
         slot_assign(c, s, to);
@@ -35,10 +37,12 @@ static void take_record(struct cluster *c, const struct parts *p, bool exports)
         return;
     EACH_JOB(c, old)
     if (bits_overlap(old->slots, p->ranges.slots))
-        supersede(c, old);
+        settle(c, old, decision_holds(c, old));
     struct job *j = job_new(c, MIGRATION_STATE_ON_MASTER, exports, p->name, p->node, &p->ranges);
     j->ouro = p->ouro;
     j->classic = p->classic;
+    if (!exports)
+        job_save_exports(c, j);
     if (exports || j->classic)
         save_now(c);
 }
@@ -85,12 +89,11 @@ void replica_heard(struct cluster *c, struct job *j, const uint8_t *claimed, con
     const struct cluster_node *master = c->me->master;
     if (!master->proves || master->proved_at <= j->since || (busy && bits_overlap(busy, j->slots)))
         return;
-    if (bits_overlap(claimed, j->slots) == j->exports) {
-        job_end(c, j, MIGRATION_STATE_FAILED, "The master no longer has this job");
-    } else if (!decision_holds(c, j)) {
-        j->decided = true;
-        j->history = c->repl.id;
-    }
+    bool has_slots = bits_overlap(claimed, j->slots);
+    if (has_slots && !j->exports)
+        job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    else
+        settle(c, j, j->exports && !has_slots);
 }
 
 /* ---- changes of role ---- */

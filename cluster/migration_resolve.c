@@ -112,7 +112,7 @@ static void source_heard(struct cluster *c, struct job *j, struct cluster_node *
     bool claims = claimed && !same_shard(n, c->me) && claims_our_slots(c, j, claimed) && !is_replaced(c, n);
     if (claims && (job_is_peer(j, n) || j->overdue))
         source_yield(c, j, n);
-    else if (claims || (busy && job_is_peer(j, n) && bits_overlap(busy, j->slots)))
+    else if (claims || (busy && job_is_peer(j, n) && !same_shard(n, c->me) && bits_overlap(busy, j->slots)))
         ask_again(c, j);
 }
 
@@ -139,10 +139,18 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
 
 /* ---- conclusions ---- */
 
+/* A target that has been replaced may have claimed the slots without being heard. That claim must lose if it returns.
+ */
+static void take_back(struct cluster *c, struct job *j, const char *message)
+{
+    (void)epoch_bump(c);
+    source_resume(c, j, message);
+}
+
 static void conclude(struct cluster *c, struct job *j)
 {
     if (j->exports)
-        source_resume(c, j, "The target did not claim the slots");
+        take_back(c, j, "The target did not claim the slots");
     else if (j->committed)
         target_claim(c, j);
     else
@@ -180,16 +188,14 @@ void resolve_by_operator(struct cluster *c, struct job *j, struct cluster_node *
 {
     static const char reason[] = "Ended by CLUSTER SETSLOT";
     ASSERT(j->state == MIGRATION_STATE_RESOLVING);
-    if (j->exports && owner == c->me) {
-        (void)epoch_bump(c);
-        source_resume(c, j, reason);
-    } else if (j->exports) {
+    if (j->exports && owner == c->me)
+        take_back(c, j, reason);
+    else if (j->exports)
         source_yield(c, j, owner);
-    } else if (owner == c->me) {
+    else if (owner == c->me)
         target_claim(c, j);
-    } else {
+    else
         job_end(c, j, MIGRATION_STATE_FAILED, reason);
-    }
 }
 
 /* ---- the cluster bus ---- */
@@ -228,9 +234,41 @@ static const uint8_t *busy_slots_of(const struct frame *f)
     return NULL;
 }
 
+const uint8_t *cluster_jobs_question(const struct cluster *c, const struct cluster_node *to)
+{
+    EACH_JOB(c, j)
+    if (j->exports && j->ouro && j->state == MIGRATION_STATE_RESOLVING && job_is_peer(j, to))
+        return c->migrations.withheld;
+    return NULL;
+}
+
+/* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none.
+ * A master adds those in question that have another owner by now: it may have passed them on to a node that is down. */
+const uint8_t *cluster_jobs_answer(struct cluster *c, const struct cluster_node *asker, const struct frame *ping)
+{
+    if (!ping->secret)
+        return NULL;
+    const uint8_t *question = asker && !c->me->master ? busy_slots_of(ping) : NULL;
+    if (!question)
+        return c->migrations.n_running ? c->migrations.busy : NULL;
+    uint8_t *answer = memcpy(arena_alloc(&c->out->arena, WIRE_SLOTS), c->migrations.busy, WIRE_SLOTS);
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        if (!question[s >> 3]) {
+            s |= 7;
+            continue;
+        }
+        const struct cluster_node *owner = bit_get(question, s) ? slot_owner(c, s) : NULL;
+        bool disowned = owner && bit_get(c->unclaimed, s) && !owner->has_jobs;
+        if (owner && !disowned && !same_shard(owner, asker) && !same_shard(owner, c->me))
+            bit_set(answer, s);
+    }
+    return answer;
+}
+
 void cluster_jobs_heard(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     const uint8_t *claimed = f->master ? NULL : f->slots, *busy = busy_slots_of(f);
+    n->has_jobs = busy != NULL;
     if (claimed && busy)
         inherit_withheld(c, n, claimed, busy);
     EACH_JOB(c, j)

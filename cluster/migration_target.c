@@ -6,6 +6,9 @@
 
 #include "common/assert.h"
 
+/* A replica that answers on the cluster bus but does not replicate must not keep the slots unavailable. It has
+ * acknowledged the data, and it learns about the claim on the bus. */
+#define SYNC_MS 1000
 /* A Valkey source resumes writes on its own, so the claim has to reach it in time. */
 #define VALKEY_SYNC_MS  (JOB_VALKEY_GRANT_MS / 4)
 #define VALKEY_CLAIM_MS (JOB_VALKEY_GRANT_MS * 3 / 4)
@@ -31,6 +34,8 @@ static const char *check_request(const struct cluster *c, const struct parts *p)
         return "ERR Target node does not know the source node";
     if (source == c->me)
         return "ERR Source node is target node itself";
+    if (same_shard(source, c->me))
+        return "ERR Source node is in the same shard as the target node";
     if (bits_overlap(p->ranges.slots, c->migrations.busy) || job_named(c, bytes_of_str(p->name)))
         return "ERR Slot is already being imported on the target by a different migration";
     if (p->ranges.owner != source)
@@ -51,8 +56,9 @@ void target_establish(struct cluster *c, struct words w, const uint8_t *slots_wi
         return reply_error(c, "%s", error);
     struct job *j = job_new(c, MIGRATION_STATE_WAITING_FOR_ACK, false, p.name, p.node, &p.ranges);
     j->classic = classic;
+    job_save_exports(c, j);
     if (classic)
-        save_durable(c);
+        job_save(c, j);
     else
         target_drop_keys(c, j); /* leftovers of an earlier ownership must not mix with the copy */
     job_record(c, j);
@@ -142,11 +148,11 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
 static void while_committing(struct cluster *c, struct job *j)
 {
     bool valkey = !j->ouro && j->handoff_at;
-    if (too_late_for_valkey(c, j) || (j->ticket && !(valkey && c->now - j->since >= VALKEY_SYNC_MS)))
+    if (too_late_for_valkey(c, j) || (j->ticket && c->now - j->since < (valkey ? VALKEY_SYNC_MS : SYNC_MS)))
         return;
     j->committed = true;
     /* After a long wait or without a majority, a replica may have been elected that is completing this job too. */
-    bool certain = c->ok && has_lease(c) && c->now - j->since < c->config.node_timeout_ms / 2;
+    bool certain = !j->ticket && c->ok && has_lease(c) && c->now - j->since < c->config.node_timeout_ms / 2;
     if (valkey || certain)
         target_claim(c, j);
     else
@@ -155,7 +161,7 @@ static void while_committing(struct cluster *c, struct job *j)
 
 void target_step(struct cluster *c, struct job *j)
 {
-    bool due = j->waiting && !j->ticket;
+    bool due = j->waiting && !j->ticket && !j->saving;
     if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && due) {
         j->waiting = false;
         job_send(c, j, "REQUEST-PAUSE");

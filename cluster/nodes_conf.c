@@ -58,10 +58,14 @@ struct ranges {
 
 static void find_ranges(const struct cluster *c, struct ranges *r)
 {
+    enum { RUN = 16 }; /* slots that are compared at once */
     r->n = 0;
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
         if (s == 0 || c->owner[s] != c->owner[s - 1])
             r->first[r->n++] = (uint16_t)s;
+        while (s + RUN < CLUSTER_SLOTS && memcmp(&c->owner[s], &c->owner[s + 1], RUN * sizeof *c->owner) == 0)
+            s += RUN;
+    }
     r->first[r->n] = CLUSTER_SLOTS;
 }
 

@@ -247,7 +247,7 @@ static void note_answer(struct cluster *c, struct cluster_node *n)
     }
 }
 
-/* A master without slots is replaced only while it imports some. No claim tells the rest of its shard about that. */
+/* When a master without slots is replaced, no claim tells the rest of its shard about it. */
 static void follow_empty_successor(struct cluster *c, struct cluster_node *n, const struct cluster_node *its_master)
 {
     const struct cluster_node *mine = c->me->master ? c->me->master : c->me;
@@ -332,9 +332,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         if (sender)
             failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
-        c->asker_is_ouro = f->secret != 0;
+        c->job_slots = cluster_jobs_answer(c, sender, f);
         send_pong(c, l);
-        c->asker_is_ouro = false;
         c->asker_offset = 0;
     }
     if (l->to && node_is(l->node, CLUSTER_NODE_HANDSHAKE)) {
@@ -405,6 +404,8 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
         return;
     if (node_is(n, CLUSTER_NODE_REPLICA))
         node_set_master(c, n, NULL);
+    if (f->update.epoch > n->config_epoch && !same_shard(n, c->me))
+        slots_note_unclaimed(c, n, f->update.slots); /* the new epoch does not cover slots that it has granted */
     epoch_seen(c, 0, n, f->update.epoch);
     slots_claim(c, n, f->update.epoch, f->update.slots);
 }

@@ -173,6 +173,8 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
     f.update.epoch = owner->config_epoch;
     f.update.name = owner->name;
     f.update.slots = slots_bitmap(c, owner, space);
+    for (size_t i = 0; i < WIRE_SLOTS; i++) /* it may have granted them to the very node that is told */
+        space[i] &= (uint8_t)~(c->unclaimed[i] | c->migrations.withheld[i]);
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
 
@@ -184,7 +186,7 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
         if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
             sender = c->nodes[i]; /* our successor has the other slots, and gave this one away */
     /* A failover of this shard: it holds nothing but what was ours; or more by now, but is of the same shard. */
-    bool successor = taken == sender->n_slots || same_shard(sender, c->me);
+    bool successor = (taken == sender->n_slots && !c->migrations.n_running) || same_shard(sender, c->me);
     if (cluster_jobs_importing(c) && !same_shard(sender, c->me))
         return; /* the shard is about to have other slots */
     if (loser->n_slots == 0 && (c->config.allow_replica_migration || successor)) {

@@ -40,7 +40,7 @@ enum wire_type {
 enum { WIRE_PAUSED = 1, WIRE_FORCEACK = 2, WIRE_EXT_DATA = 4 }; /* of mflags[0] */
 enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD };
 #define WIRE_EXT_FIGURES 0x4f75 /* of Ouro only, far from the numbers that others give */
-#define WIRE_EXT_MIGRATIONS 0x4f80 /* for Ouro nodes only: `text` is the bitmap of the slots that have a job */
+#define WIRE_EXT_MIGRATIONS 0x4f80 /* for Ouro nodes only: `text` is a bitmap of slots (migration_resolve.c) */
 
 /* Decoded: texts and bitmaps point into the frame; on encoding from anywhere. Names are 40 bytes without NUL. */
 struct frame {

@@ -36,26 +36,25 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
            repl_wants_failover(repl) != memory->state.master_lost;
 }
 
-/* The offsets on the cluster bus are up to a ping interval old, so a replica that has just come online is counted by
- * its connection. While the cluster is down, there may be no majority to turn a suspicion into FAIL. */
+/* While the cluster is down, there may be no majority to turn a suspicion into FAIL. */
 bool cluster_repl_shard_has(const struct cluster *cluster, const struct repl *repl, int64_t offset, msec_t now)
 {
+    enum { ACK_AGE_MS = 1500 }; /* replicas acknowledge at least once a second */
     unsigned dead = cluster_ok(cluster) ? CLUSTER_NODE_FAIL : CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL;
-    int alive = 0, with_data = 0, online = 0;
+    int alive = 0, failed = 0, acking = 0;
     const struct cluster_node *replica;
     for (size_t i = 0; (replica = cluster_replica(cluster, cluster_myself(cluster), i)); i++) {
         struct cluster_node_view v;
         cluster_view(cluster, replica, &v);
-        alive += !(v.flags & dead);
-        with_data += !(v.flags & dead) && v.offset > 0;
+        *(v.flags & dead ? &failed : &alive) += 1;
     }
+    /* A replica that is cut off only from the cluster bus still acknowledges, and must not stand in for another. */
     struct repl_view view;
     repl_view(repl, now, &view);
-    for (int i = 0; i < view.replicas; i++) {
+    for (int i = 0; failed && alive && i < view.replicas; i++) {
         struct repl_replica_view r;
         repl_replica_at(repl, i, now, &r);
-        online += r.state == REPL_REPLICA_ONLINE;
+        acking += r.state == REPL_REPLICA_ONLINE && r.ack_age_ms < ACK_AGE_MS;
     }
-    int needed = online > with_data ? online : with_data;
-    return repl_acked(repl, offset, false) >= (needed < alive ? needed : alive);
+    return repl_acked(repl, offset, false) >= (acking > alive ? acking : alive);
 }

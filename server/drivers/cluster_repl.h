@@ -19,5 +19,5 @@ bool cluster_repl_changed(const struct cluster_repl_memory *, const struct clust
 
 /* Whether this master's shard has everything up to `offset`: every replica that could be elected has acknowledged it.
  * Atomic slot migration relies on this one decision (MIGRATION_SYNC). A replica that is in the middle of a full sync
- * counts too, unless it has no data, because it could still be elected with the data that it had before. */
+ * is waited for too. Only one that the cluster has marked as failed is not. */
 bool cluster_repl_shard_has(const struct cluster *, const struct repl *, int64_t offset, msec_t now);
