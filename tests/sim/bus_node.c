@@ -7,34 +7,46 @@
 #include "common/assert.h"
 #include "server/drivers/cluster_repl.h"
 #include "tests/sim/cluster_checks.h"
+#include "tests/sim/migration_checks.h"
+#include "tests/sim/migration_node.h"
 
 enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 512, MEASURE_MS = 1000, SILENCE_MS = 50 };
-#define WALL_START  INT64_C(1700000000000)
+#define WALL_START INT64_C(1700000000000)
 
-enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE };
+enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED };
 
 struct link {
     uint64_t end; /* 0 = free */
     cluster_link_id id;
     bool up;
-    int peer;     /* the number of the node at the other end */
+    int peer; /* the number of the node at the other end */
     struct buf in;
+};
+
+struct held {
+    cluster_link_id id;
+    size_t size;
 };
 
 struct bus_node {
     struct crew *crew;
     struct world *w;
     int i, host;
-    char host_name[16];
+    char host_name[16], name[CLUSTER_NAME + 1];
+    struct migration_node *migrations; /* NULL in runs without atomic migrations */
+    bool stepping;
     struct node *data;
     struct cluster *machine; /* NULL while down */
     struct cluster_actions actions;
     struct buf disk;    /* nodes.conf */
     struct buf durable; /* the version of it that survives a power failure */
+    struct buf saving;  /* the version that is being written */
+    bool saving_durable;
+    struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct link links[LINKS_MAX];
-    int links_n;        /* entries from here on are free */
-    bool told_soon;     /* a timer will tell the machine how replication stands */
-    unsigned spins;     /* consecutive ticks after which the deadline was still due */
+    int links_n;    /* entries from here on are free */
+    bool told_soon; /* a timer will tell the machine how replication stands */
+    unsigned spins; /* consecutive ticks after which the deadline was still due */
     uint32_t accepted;
     msec_t armed, stepped_at;
     struct cluster_repl_memory repl;
@@ -177,21 +189,65 @@ static void follow(struct bus_node *b, const struct bus_node *master, bool order
 }
 
 /* The kernel writes some files back before anybody asks it to. */
-static void save(struct bus_node *b, const struct cluster_action *a)
+static void write_file(struct bus_node *b, struct bytes text, bool durable)
 {
     buf_clear(&b->disk);
-    buf_append(&b->disk, a->save.bytes);
-    if (!a->save.durable && !world_chance(b->w, 10))
+    buf_append(&b->disk, text);
+    if (!durable && !world_chance(b->w, 10))
         return;
     buf_clear(&b->durable);
-    buf_append(&b->durable, a->save.bytes);
+    buf_append(&b->durable, text);
+}
+
+/* On a master with jobs, a save takes time, so that a fault can strike between a decision and its save. */
+static void save(struct bus_node *b, const struct cluster_action *a)
+{
+    if (!b->saving.n && (!migration_running(b->machine) || cluster_is_replica(b->machine)))
+        return write_file(b, a->save.bytes, a->save.durable);
+    if (!b->saving.n)
+        world_timer(b->w, b->host, world_now(b->w) + (msec_t)world_between(b->w, 0, 4), TAG_SAVED);
+    buf_clear(&b->saving);
+    buf_append(&b->saving, a->save.bytes);
+    b->saving_durable |= a->save.durable;
+}
+
+static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes frame)
+{
+    struct link *l = link_by_id(b, id);
+    if (l && b->saving.n) {
+        struct held h = { id, frame.n };
+        buf_append(&b->unsent, bytes_of(&h, sizeof(h)));
+        buf_append(&b->unsent, frame);
+    } else if (l) {
+        cluster_checks_sent(b->crew->checks, b->i, l->peer, frame);
+        world_send(b->w, l->end, frame);
+    }
+}
+
+static void saved(struct bus_node *b)
+{
+    write_file(b, buf_bytes(&b->saving), b->saving_durable);
+    buf_clear(&b->saving);
+    b->saving_durable = false;
+    struct held h;
+    for (size_t at = 0; at < b->unsent.n; at += sizeof(h) + h.size) {
+        memcpy(&h, b->unsent.p + at, sizeof(h));
+        send_frame(b, h.id, bytes_of(b->unsent.p + at + sizeof(h), h.size));
+    }
+    buf_clear(&b->unsent);
+    step(b, &(struct cluster_event){ .kind = CLUSTER_SAVED, .saved.ok = true });
 }
 
 static void drop_keys(struct bus_node *b, const uint8_t *slots)
 {
-    for (int k = 0; k < b->crew->masters; k++)
-        if (cluster_serves(slots, bus_node_key_slot(b->crew, k)) && node_key(b->data, k))
+    for (int k = 0; k < b->crew->keys; k++) {
+        if (!cluster_serves(slots, bus_node_key_slot(b->crew, k)) || !node_key(b->data, k))
+            continue;
+        if (b->migrations)
+            node_apply(b->data, k, 0);
+        else
             (void)node_put(b->data, k, 0);
+    }
 }
 
 /* Node names are replaced by their numbers. */
@@ -228,21 +284,32 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
         }
         break;
     case CLUSTER_SEND:
-        if ((l = link_by_id(b, a->send.id))) {
-            cluster_checks_sent(b->crew->checks, b->i, l->peer, a->send.bytes);
-            world_send(b->w, l->end, a->send.bytes);
-        }
+        send_frame(b, a->send.id, a->send.bytes);
         break;
-    case CLUSTER_SAVE: save(b, a); break;
-    case CLUSTER_BECOME_MASTER: follow(b, NULL, false); break;
-    case CLUSTER_FOLLOW: follow(b, node_at(b->crew, a->follow.port), a->follow.ordered); break;
+    case CLUSTER_MIGRATE:
+        migration_node_act(b->migrations, a->migration);
+        break;
+    case CLUSTER_SAVE:
+        save(b, a);
+        break;
+    case CLUSTER_BECOME_MASTER:
+        follow(b, NULL, false);
+        break;
+    case CLUSTER_FOLLOW:
+        follow(b, node_at(b->crew, a->follow.port), a->follow.ordered);
+        break;
     case CLUSTER_PAUSE:
         b->pause = a->pause.what;
         b->pause_until = a->pause.until;
         break;
-    case CLUSTER_DROP_SLOT_KEYS: drop_keys(b, a->drop.slots); break;
-    case CLUSTER_TRACE: trace(b, a->trace.text); break;
-    default: break; /* no clients that wait */
+    case CLUSTER_DROP_SLOT_KEYS:
+        drop_keys(b, a->drop.slots);
+        break;
+    case CLUSTER_TRACE:
+        trace(b, a->trace.text);
+        break;
+    default:
+        break; /* no clients that wait */
     }
 }
 
@@ -268,14 +335,16 @@ static void arm(struct bus_node *b)
 static void tell_replication(struct bus_node *b)
 {
     node_in_cluster(b->data, (struct node_cluster_state){
-        .id = bytes_of(cluster_myid(b->machine), CLUSTER_NAME),
-        .paused_until = paused(b) ? b->pause_until - now_of(b) + world_now(b->w) : 0,
-        .holds_back = cluster_holds_back(b->machine),
-    });
+                                 .id = bytes_of(cluster_myid(b->machine), CLUSTER_NAME),
+                                 .paused_until = paused(b) ? b->pause_until - now_of(b) + world_now(b->w) : 0,
+                                 .holds_back = cluster_holds_back(b->machine),
+                             });
 }
 
 static void step(struct bus_node *b, struct cluster_event *e)
 {
+    ASSERT(!b->stepping);
+    b->stepping = true;
     e->now = b->stepped_at = now_of(b);
     e->wall = WALL_START + world_now(b->w);
     e->repl = cluster_repl_update(&b->repl, b->machine, node_repl(b->data), node_keys(b->data), e->now);
@@ -286,6 +355,18 @@ static void step(struct bus_node *b, struct cluster_event *e)
         act_on(b, &b->actions.v[i]);
     tell_replication(b); /* a pause may have begun or ended */
     arm(b);
+    b->stepping = false;
+    if (!b->migrations)
+        return;
+    migration_checks_step(b->crew->migration_checks, b->i);
+    if (!b->actions.reply.error) /* the caller has yet to read it */
+        migration_node_settle(b->migrations);
+}
+
+struct cluster_reply bus_node_step(struct bus_node *b, struct cluster_event *e)
+{
+    step(b, e);
+    return b->actions.reply;
 }
 
 static void tick(struct bus_node *b)
@@ -298,6 +379,8 @@ static void tick(struct bus_node *b)
 static void on_turn(void *self, struct node *data, enum node_news news)
 {
     struct bus_node *b = self;
+    if (b->machine && b->migrations && !b->stepping)
+        migration_node_settle(b->migrations);
     if (!b->machine || b->told_soon || !cluster_repl_changed(&b->repl, b->machine, node_repl(data)))
         return;
     b->told_soon = true;
@@ -337,23 +420,32 @@ static void on_timer(void *self, uint64_t tag)
         replication_changed(b);
     else if (tag == TAG_MEASURE)
         measure(b);
+    else if (tag == TAG_SAVED)
+        saved(b);
+    else if (tag >= MIGRATION_TIMER)
+        migration_node_timer(b->migrations, tag);
     else if (b->armed <= world_now(b->w)) /* else an earlier timer has replaced this one */
         deadline_due(b);
 }
 
 /* ---- life ---- */
 
+void bus_node_slots_with_keys(const struct bus_node *b, uint8_t *ret_bitmap)
+{
+    for (int k = 0; k < b->crew->keys; k++) {
+        unsigned slot = bus_node_key_slot(b->crew, k);
+        ret_bitmap[slot / 8] |= (uint8_t)((node_key(b->data, k) != 0) << slot % 8);
+    }
+}
+
 /* The cells of the dataset count as keys in the first slot of the node's shard. */
 static void tell_loaded(struct bus_node *b)
 {
     uint8_t with_keys[CLUSTER_SLOTS / 8] = { 0 };
     uint64_t cells = node_keys(b->data);
-    for (int k = 0; k < b->crew->masters; k++) {
-        unsigned slot = bus_node_key_slot(b->crew, k);
-        bool here = node_key(b->data, k) != 0;
-        cells -= here;
-        with_keys[slot / 8] |= (uint8_t)(here << slot % 8);
-    }
+    for (int k = 0; k < b->crew->keys; k++)
+        cells -= node_key(b->data, k) != 0;
+    bus_node_slots_with_keys(b, with_keys);
     int first = CLUSTER_SLOTS * (b->i % b->crew->masters) / b->crew->masters;
     with_keys[first / 8] |= (uint8_t)((cells > 0) << first % 8);
     step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded = { with_keys } });
@@ -371,7 +463,10 @@ static void on_booted(void *self)
         .repl_ping_period_ms = b->crew->repl_ping_period,
         .replica_validity_factor = 10,
         .migration_barrier = 1,
-        .require_full_coverage = true,
+        .require_full_coverage = !b->crew->partial_coverage,
+        .allow_replica_migration = b->crew->replicas_migrate,
+        .repl_timeout_ms = 6 * b->crew->repl_ping_period,
+        .migration_log_max = 4,
     };
     const char *error = NULL;
     b->machine = cluster_new(&config, prng_u64(world_prng(b->w)));
@@ -384,12 +479,22 @@ static void on_booted(void *self)
     tick(b); /* as in server/start.c, the first step says whom to follow, and replication starts before LOADED */
     node_start(b->data);
     tell_loaded(b);
-    world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
+    if (!b->migrations)
+        world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
 }
 
 static void on_crashed(void *self)
 {
     struct bus_node *b = self;
+    if (b->machine && b->migrations) {
+        migration_checks_crashed(b->crew->migration_checks, b->i);
+        migration_node_crashed(b->migrations);
+    }
+    if (b->saving.n)
+        cluster_checks_unsaved(b->crew->checks, b->i);
+    buf_clear(&b->saving);
+    buf_clear(&b->unsent);
+    b->saving_durable = false;
     cluster_free(b->machine);
     b->machine = NULL;
     for (int i = 0; i < b->links_n; i++)
@@ -419,7 +524,10 @@ static void write_disk(struct bus_node *b)
         (void)buf_printf(&b->disk, "%s 127.0.0.1:%d@%d,,tls-port=0,shard-id=%s %s%s %s 0 0 %d connected", name,
                          PORT + k, BUS_PORT + k, master, k == b->i ? "myself," : "", k < masters ? "master" : "slave",
                          k < masters ? "-" : master, k % masters + 1);
-        if (k < masters)
+        for (int key = 0; b->migrations && key < b->crew->keys; key++)
+            if (b->crew->first_owner[key] == k)
+                (void)buf_printf(&b->disk, " %d-%d", b->crew->key_slots[key].first, b->crew->key_slots[key].last);
+        if (k < masters && !b->migrations)
             (void)buf_printf(&b->disk, " %d-%d", CLUSTER_SLOTS * k / masters, CLUSTER_SLOTS * (k + 1) / masters - 1);
         (void)buf_append_char(&b->disk, '\n');
     }
@@ -435,7 +543,10 @@ struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
     b->i = i;
     b->data = data;
     snprintf(b->host_name, sizeof(b->host_name), "%d.bus", i);
-    b->disk = b->durable = BUF_INIT(BUF_UNLIMITED);
+    name_of(i, b->name);
+    b->disk = b->durable = b->saving = b->unsent = BUF_INIT(BUF_UNLIMITED);
+    if (crew->migration_checks)
+        b->migrations = migration_node_new(crew, i, b, data);
     node_observe_turns(data, (struct node_observer){ on_turn, b });
     cluster_actions_init(&b->actions);
     b->host = world_host(b->w, b->host_name, &ops, b);
@@ -450,6 +561,10 @@ void bus_node_free(struct bus_node *b)
     cluster_actions_done(&b->actions);
     buf_done(&b->disk);
     buf_done(&b->durable);
+    buf_done(&b->saving);
+    buf_done(&b->unsent);
+    if (b->migrations)
+        migration_node_free(b->migrations);
     node_free(b->data);
     mem_free(b);
 }
@@ -465,6 +580,23 @@ void bus_node_lose_power(struct bus_node *b)
 int bus_node_host(const struct bus_node *b)
 {
     return b->host;
+}
+
+const char *bus_node_name(const struct bus_node *b)
+{
+    return b->name;
+}
+
+struct migration_node *bus_node_migrations(const struct bus_node *b)
+{
+    return b->migrations;
+}
+
+bool bus_node_sees_master(const struct bus_node *b, const struct bus_node *other)
+{
+    struct cluster_node_view v;
+    cluster_view(b->machine, cluster_find(b->machine, bytes_of_str(other->name)), &v);
+    return v.flags & CLUSTER_NODE_MASTER;
 }
 
 struct node *bus_node_data(const struct bus_node *b)
@@ -563,7 +695,28 @@ bool bus_node_write(struct bus_node *b, unsigned count)
 
 unsigned bus_node_key_slot(const struct crew *crew, int key)
 {
-    return (unsigned)(CLUSTER_SLOTS * (key + 1) / crew->masters - 1);
+    return (unsigned)crew->key_slots[key].last;
+}
+
+/* As in the server, a slot in cluster_served needs no routing. */
+static bool routes_here(const struct bus_node *b, int key)
+{
+    unsigned slot = bus_node_key_slot(b->crew, key);
+    struct cluster_query q = {
+        .slot = (int)slot,
+        .write = true,
+        .counted = true,
+        .keys = 1,
+        .missing = node_key(b->data, key) == 0,
+    };
+    struct cluster_redirect to;
+    return cluster_serves(cluster_served(b->machine), slot) ||
+           cluster_route(b->machine, &q, &to) == CLUSTER_ROUTE_SERVE;
+}
+
+bool bus_node_accepts(struct bus_node *b, int key)
+{
+    return b->machine && routes_here(b, key) && attends(b) && routes_here(b, key);
 }
 
 static int number_of(const struct bus_node *b, const struct cluster_node *n)
@@ -624,19 +777,19 @@ bool bus_node_setslot(struct bus_node *b, enum cluster_command_kind kind, int ke
     if (other)
         name_of(other->i, name);
     return command(b, (struct cluster_command){
-        .kind = kind,
-        .slot = (int)bus_node_key_slot(b->crew, key),
-        .name = bytes_of_str(name),
-        .keys_in_slot = node_key(b->data, key) != 0,
-    });
+                          .kind = kind,
+                          .slot = (int)bus_node_key_slot(b->crew, key),
+                          .name = bytes_of_str(name),
+                          .keys_in_slot = node_key(b->data, key) != 0,
+                      });
 }
 
 void bus_node_replicate(struct bus_node *b, const struct bus_node *master)
 {
     char name[CLUSTER_NAME + 1];
     name_of(master->i, name);
-    (void)command(b, (struct cluster_command){
-        .kind = CLUSTER_REPLICATE, .name = bytes_of_str(name), .dataset_empty = true });
+    (void)command(
+        b, (struct cluster_command){ .kind = CLUSTER_REPLICATE, .name = bytes_of_str(name), .dataset_empty = true });
 }
 
 void bus_node_bump_epoch(struct bus_node *b)
@@ -661,8 +814,9 @@ bool bus_node_migrate(struct bus_node *b, struct bus_node *to, int key)
         return true;
     if (!attends(b) || !attends(to) || !world_reaches(b->w, b->host, to->host))
         return false;
-    struct cluster_query q = { .slot = (int)bus_node_key_slot(b->crew, key), .write = true, .asking = true,
-                               .counted = true, .keys = 1 };
+    struct cluster_query q = {
+        .slot = (int)bus_node_key_slot(b->crew, key), .write = true, .asking = true, .counted = true, .keys = 1
+    };
     struct cluster_redirect nowhere;
     if (cluster_route(to->machine, &q, &nowhere) != CLUSTER_ROUTE_SERVE) /* RESTORE-ASKING is refused */
         return false;

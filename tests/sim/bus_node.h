@@ -2,7 +2,7 @@
  * half that replicates (repl_node.h). Two hosts of the world that live, stall, crash and are cut off together. */
 #pragma once
 
-#include "cluster/cluster.h"
+#include "cluster/migration.h"
 #include "tests/sim/repl_node.h"
 
 enum { CREW_MAX = 10, BUS_NODE_PORT = 7000 /* of node 0 */ };
@@ -14,6 +14,17 @@ struct crew {
     int n, masters;
     msec_t node_timeout, repl_ping_period;
     struct cluster_checks *checks;
+    int keys;                                  /* that can move */
+    struct cluster_range key_slots[NODE_KEYS]; /* each key is in the last slot of its range */
+
+    /* Only with atomic migrations (resharding.c). The ranges of the keys are then the only slots that have owners. */
+    struct migration_checks *migration_checks;
+    int first_owner[NODE_KEYS];
+    bool partial_coverage, replicas_migrate;
+    bool like_valkey;           /* CAPA is ignored on migration links */
+    struct buf migration_links; /* a byte for each connection of the world: whether it is such a link */
+    void (*job_changed)(void *ctx, int node, int key, enum migration_state);
+    void *ctx;
 };
 
 /* Node i of a formed cluster, down: masters are the first, node k replicates k % masters. Takes `data`. */
@@ -21,6 +32,11 @@ struct bus_node *bus_node_new(struct crew *, int i, struct node *data);
 void bus_node_free(struct bus_node *);
 
 int bus_node_host(const struct bus_node *); /* it boots after the host of the data and crashes before it */
+const char *bus_node_name(const struct bus_node *);
+struct migration_node *bus_node_migrations(const struct bus_node *);
+struct cluster_reply bus_node_step(struct bus_node *, struct cluster_event *);
+void bus_node_slots_with_keys(const struct bus_node *, uint8_t *ret_bitmap); /* sets the bits of the keys that move */
+bool bus_node_sees_master(const struct bus_node *, const struct bus_node *other);
 struct node *bus_node_data(const struct bus_node *);
 const struct cluster *bus_node_machine(const struct bus_node *); /* NULL while down */
 bool bus_node_runs(const struct bus_node *);   /* up, and not stalled */
@@ -34,12 +50,13 @@ void bus_node_lose_power(struct bus_node *); /* nodes.conf goes back to its last
 void bus_node_bump_epoch(struct bus_node *);
 void bus_node_failover(struct bus_node *, enum cluster_failover);
 
-/* ---- one key in the last slot of each shard, which may move (travel.h) ---- */
+/* ---- the keys that can move (travel.h, resharding.c) ---- */
 
 unsigned bus_node_key_slot(const struct crew *, int key);
 enum bus_answer { BUS_DONE, BUS_MOVED, BUS_ASK, BUS_REFUSED };
 /* A client increments the key here. DONE: *ret_value is what it is now; MOVED, ASK: *ret_to is the node to go to. */
 enum bus_answer bus_node_count(struct bus_node *, int key, bool asking, uint64_t *ret_value, int *ret_to);
+bool bus_node_accepts(struct bus_node *, int key); /* it would execute a write of the key now */
 int bus_node_key_owner(const struct bus_node *, int key); /* as it sees it; -1: nobody */
 /* CLUSTER SETSLOT for the key's slot; `other` is the node that it names. False: an error, or nobody answers. */
 bool bus_node_setslot(struct bus_node *, enum cluster_command_kind, int key, const struct bus_node *other);

@@ -103,18 +103,24 @@ static void check_own_epoch(struct cluster_checks *k, int node, const struct clu
     k->own_epoch[node] = c->me->config_epoch;
 }
 
+void cluster_checks_unsaved(struct cluster_checks *k, int node)
+{
+    k->own_epoch[node] = 0;
+}
+
 void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, const struct cluster_event *e,
                          struct cluster_actions *out)
 {
     const struct cluster_node *master = c->me->master;
     bool manual = c->manual.can_start;
     unsigned voters = c->size;
-    struct ownership was[CREW_MAX];
-    int tracked = e->kind == CLUSTER_PACKET ? k->crew->masters : 0;
+    struct ownership was[NODE_KEYS];
+    int tracked = e->kind == CLUSTER_PACKET ? k->crew->keys : 0;
     for (int key = 0; key < tracked; key++) {
         unsigned slot = bus_node_key_slot(k->crew, key);
         const struct cluster_node *owner = slot_owner(c, slot);
         was[key] = (struct ownership){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
+        was[key].unclaimed |= bit_get(c->migrations.busy, slot);
     }
     cluster_step(c, e, out);
     for (int key = 0; key < tracked; key++)

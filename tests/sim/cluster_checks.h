@@ -17,4 +17,5 @@ void cluster_checks_free(struct cluster_checks *);
 /* Calls cluster_step for the machine of `node`, and compares its state before and after. */
 void cluster_checks_step(struct cluster_checks *, int node, struct cluster *, const struct cluster_event *,
                          struct cluster_actions *);
+void cluster_checks_unsaved(struct cluster_checks *, int node); /* it died before a save, and before announcing it */
 void cluster_checks_sent(struct cluster_checks *, int from, int to, struct bytes frame);

@@ -13,13 +13,14 @@
 #include "tests/sim/run.h"
 #include "tests/sim/world.h"
 
-enum { KIND_MAX = 96, KINDS_MAX = 64, EXAMPLES = 5, RUN_SECONDS_MAX = 60 };
+enum { KIND_MAX = 96, KINDS_MAX = 64, EXAMPLES = 5, RUN_SECONDS_MAX = 10 };
 
 static const char usage[] =
-    "usage: ouro-sim [--cluster | --sentinel] [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "usage: ouro-sim [--cluster | --migrations | --sentinel] [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --cluster     simulate clusters instead of standalone masters and replicas\n"
+    "  --migrations  simulate clusters with atomic slot migrations, as --cluster does for every third seed\n"
     "  --sentinel    simulate a master with replicas and Sentinels\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
@@ -60,6 +61,11 @@ static void on_panic(const struct panic *p)
     _exit(1);
 }
 
+static struct run_result run_cluster(uint64_t seed)
+{
+    return seed % 3 ? run_whole(seed) : run_resharding(seed);
+}
+
 static void run_remaining(const struct options *o)
 {
     for (; progress->seed - o->seed < o->runs; progress->seed++) {
@@ -68,6 +74,8 @@ static void run_remaining(const struct options *o)
         struct run_result one = o->run(progress->seed);
         progress->sum.writes += one.writes;
         progress->sum.states += one.states;
+        progress->sum.handoffs += one.handoffs;
+        progress->sum.excused += one.excused;
         progress->sum.full += one.full;
         progress->sum.partial += one.partial;
         progress->sum.virtual_ms += one.virtual_ms;
@@ -130,6 +138,9 @@ static int random_runs(const struct options *o)
     printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed: %" PRIu64 " states compared, %" PRIu64
            " full and %" PRIu64 " partial syncs, %" PRIu64 " minutes of simulated time\n", o->runs, o->seed, failures,
            sum->states, sum->full, sum->partial, sum->virtual_ms / 60000);
+    if (sum->handoffs)
+        printf("%" PRIu64 " handoffs of keys checked; %" PRIu64 " keys hit a documented limit\n", sum->handoffs,
+               sum->excused);
     return failures > 0;
 }
 
@@ -140,7 +151,9 @@ static int parse_option(struct options *o, char **argv)
     if (number)
         return argv[1] && num_parse_u64(bytes_of_str(argv[1]), number) ? 2 : 0;
     if (strcmp(*argv, "--cluster") == 0)
-        o->run = run_whole;
+        o->run = run_cluster;
+    else if (strcmp(*argv, "--migrations") == 0)
+        o->run = run_resharding;
     else if (strcmp(*argv, "--sentinel") == 0)
         o->run = run_group;
     else if (strcmp(*argv, "--keep-going") == 0)

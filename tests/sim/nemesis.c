@@ -72,8 +72,8 @@ static int aimed_member(struct nemesis *n, enum aim aim, unsigned shard_0_percen
 
 static int other_member(struct nemesis *n, int member, unsigned shard_0_percent)
 {
-    for (;;) {
-        int i = any_member(n, shard_0_percent);
+    for (int tries = 0;; tries++) {
+        int i = any_member(n, tries < 50 ? shard_0_percent : 0); /* shard 0 may have only one member */
         if (i != member)
             return i;
     }
@@ -316,7 +316,7 @@ static void choose_kinds(struct nemesis *n)
             n->total += n->weights[f];
             n->aims[f] = (enum aim)between(n, ANY_ROLE, REPLICAS);
         }
-    n->ambush_percent = world_chance(n->w, 30) ? 70 : 0;
+    n->ambush_percent = world_chance(n->w, n->p->topology->shards_change ? 70 : 30) ? 70 : 0;
     n->burst = world_chance(n->w, 35);
     n->loss_percent = world_chance(n->w, 50) ? 40 : 0;
 }

@@ -26,6 +26,7 @@ enum tag {
 struct data {
     uint64_t cell[CELLS];
     uint64_t key[NODE_KEYS]; /* keys that can move to another node; 0 means that the key is not here */
+    write_id put[NODE_KEYS]; /* the last write of each */
     uint32_t version;
     write_id head;
     uint64_t db;
@@ -86,6 +87,7 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct disk disk;
     int boot_master, first_master; /* at the next start, and at the last one */
     struct node_observer observer, cluster;
+    struct node_guest guest;
     struct node_facts facts;
 
     struct repl *repl;

@@ -31,6 +31,7 @@ void play_init(struct play *p, uint64_t seed, const struct topology *topology)
 {
     static const char *const modes[] = { "none", "snapshots", "appendfsync everysec", "appendfsync always" };
     *p = (struct play){ .w = world_new(seed), .topology = topology, .dead = NO_MEMBER };
+    p->master_hurt = topology->shards_change;
     p->checks = checks_new(p->w);
     p->ledger = checks_ledger(p->checks);
     p->config = random_config(p->w);
@@ -44,7 +45,8 @@ struct member *play_add_server(struct play *p, const char *name, int shard)
     ASSERT(p->n < MEMBERS_MAX);
     ASSERT(shard < SHARDS_MAX);
     struct node *data = node_new(p->w, p->checks, name, &p->config);
-    node_observe(data, (struct node_observer){ promises_observe, p });
+    if (!p->topology->shards_change)
+        node_observe(data, (struct node_observer){ promises_observe, p });
     if (shard == p->shards_n)
         p->shards[p->shards_n++] = (struct shard){ .writer = p->n, .death.member = NO_MEMBER };
     p->members[p->n] = (struct member){ .hosts = { node_host(data) }, .hosts_n = 1, .data = data, .shard = shard };
@@ -174,7 +176,7 @@ void play_resync(struct play *p, int member)
 {
     const struct member *m = &p->members[member];
     int master = p->shards[m->shard].writer;
-    if (master == member || !play_is_master(p, master))
+    if (!p->topology->shards_change && (master == member || !play_is_master(p, master)))
         return;
     world_trace(p->w, m->hosts[0], "is sent an order to copy %s", play_name(p, master));
     promises_give_up(p, m->shard, node_holds(p->members[master].data));
@@ -207,7 +209,7 @@ static void await_agreement(struct play *p, const char *kind)
         const char *problem = p->topology->disagreement(p, waited);
         if (problem == PLAY_LEFT_TO_OPERATOR)
             return;
-        for (int s = 0; s < p->shards_n && !problem; s++)
+        for (int s = 0; s < p->shards_n && !problem && !p->topology->shards_change; s++)
             problem = shard_problem(p, s, since);
         if (!problem)
             return;
@@ -241,7 +243,7 @@ static void warm_up(struct play *p)
     }
     play_for(p, (msec_t)world_between(p->w, 0, 1200));
     await_agreement(p, "no-start");
-    for (int s = 0; s < p->shards_n; s++) {
+    for (int s = 0; s < p->shards_n && !p->topology->shards_change; s++) {
         promises_advance(p, s);
         p->shards[s].baseline = p->shards[s].promised;
         ASSERT(p->shards[s].baseline);
@@ -263,6 +265,7 @@ void play_through(struct play *p)
     p->faults_from = world_now(p->w);
     nemesis_run(p);
     play_for(p, p->faults_until > world_now(p->w) ? p->faults_until - world_now(p->w) : 0);
+    p->faults_over = true;
     world_trace(p->w, -1, "the faults have ended");
     describe(p);
     for (int s = 0; s < p->shards_n && p->idle; s++)

@@ -54,6 +54,8 @@ struct topology {
     bool (*can_recover)(const struct play *, int dead);
     /* NULL if the live members agree on their roles, or else what is wrong. It may repair what is an operator's job. */
     const char *(*disagreement)(struct play *, msec_t waited);
+    /* Data and members move between shards, so the guarantees of promises.c do not apply. */
+    bool shards_change;
 };
 
 struct play {
@@ -80,6 +82,7 @@ struct play {
     msec_t faults_until;  /* when the last one ends */
     msec_t noise_until;   /* the same for those that do not only concern a replication link */
     msec_t ordered_at;    /* the last failover that an operator ordered, or 0 */
+    bool faults_over;     /* no further fault begins */
     bool master_hurt;     /* a fault has hit something other than a replica */
 };
 

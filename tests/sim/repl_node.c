@@ -50,7 +50,7 @@ static void add(struct node *n, struct data *d, uint64_t cell, uint64_t x)
 static void put_key(struct node *n, struct data *d, uint64_t key, uint64_t value)
 {
     d->key[key] = value;
-    d->head = ledger_apply(n->ledger, d->head, value << 8 | (CELLS + key));
+    d->put[key] = d->head = ledger_apply(n->ledger, d->head, value << 8 | (CELLS + key));
     d->version++;
 }
 
@@ -285,6 +285,8 @@ static bool execute(struct node *n, const struct resp_command *cmd)
         put_key(n, n->in_multi ? &n->multi_data : &n->data, a, b);
     } else if (bytes_is(v[0], "publish") && cmd->argc == 3) {
         clients_deliver(n, v[1], v[2]);
+    } else if (bytes_is(v[0], "cluster") && n->guest.self) {
+        n->guest.from_master(n->guest.self, cmd->argc, v);
     } else if (bytes_is(v[0], "select")) {
         return cmd->argc == 2 && num_parse_u64(v[1], &n->data.db);
     } else if (bytes_is(v[0], "multi")) {
@@ -619,14 +621,25 @@ static void perform(struct node *n)
 
 /* ---- what the world tells ---- */
 
+static bool of_guest(const struct node *n, uint64_t end)
+{
+    return n->guest.self && n->guest.owns(n->guest.self, end);
+}
+
 static void on_accepted(void *self, uint64_t end, int from)
 {
-    conn_accept(self, end);
+    struct node *n = self;
+    if (of_guest(n, end))
+        n->guest.ops->accepted(n->guest.self, end, from);
+    else
+        conn_accept(n, end);
 }
 
 static void on_up(void *self, uint64_t end)
 {
     struct node *n = self;
+    if (of_guest(n, end))
+        n->guest.ops->up(n->guest.self, end);
     if (end != n->link_end)
         return;
     struct repl_event e = { .kind = REPL_PEER_UP, .peer = n->link_peer };
@@ -650,6 +663,8 @@ static void on_bytes(void *self, uint64_t end, struct bytes b)
     struct node *n = self;
     if (end == n->link_end)
         link_bytes(n, b);
+    else if (of_guest(n, end))
+        n->guest.ops->bytes(n->guest.self, end, b);
     else
         clients_input(n, end, b);
 }
@@ -668,6 +683,8 @@ static void on_down(void *self, uint64_t end)
 {
     struct node *n = self;
     struct repl_event e = { .kind = REPL_PEER_DOWN, .peer = end, .text = BYTES("connection reset") };
+    if (of_guest(n, end))
+        return n->guest.ops->down(n->guest.self, end);
     if (end == n->link_end) {
         e.peer = n->link_peer;
         n->link_peer = n->link_end = 0;
@@ -917,17 +934,28 @@ uint64_t node_key(const struct node *n, int key)
     return n->data.key[key];
 }
 
+write_id node_last_put(const struct node *n, int key)
+{
+    return n->data.put[key];
+}
+
 bool node_put(struct node *n, int key, uint64_t value)
 {
     if (!writable(n))
         return false;
+    node_apply(n, key, value);
+    return true;
+}
+
+void node_apply(struct node *n, int key, uint64_t value)
+{
+    ASSERT(!repl_is_replica(n->repl));
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     put_key(n, &n->data, (uint64_t)key, value);
     put(&b, BYTES("PUT"), (uint64_t)key, value, 0);
     written(n, &b);
     buf_done(&b);
     turn(n);
-    return true;
 }
 
 void node_multi(struct node *n, unsigned count)
@@ -1012,6 +1040,19 @@ void node_follow(struct node *n, int host, bool ordered)
 void node_in_cluster(struct node *n, struct node_cluster_state state)
 {
     n->in_cluster = state;
+}
+
+void node_host_guest(struct node *n, struct node_guest guest)
+{
+    n->guest = guest;
+}
+
+/* As replication_request_acks in the server. */
+int64_t node_request_acks(struct node *n)
+{
+    int64_t offset = repl_offset(n->repl);
+    node_event(n, &(struct repl_event){ .kind = REPL_ASK_ACKS, .n = 1 });
+    return offset;
 }
 
 void node_observe(struct node *n, struct node_observer observer)

@@ -40,6 +40,8 @@ bool node_write(struct node *, unsigned count, size_t pad); /* false if it is a 
 void node_multi(struct node *, unsigned count);
 uint64_t node_key(const struct node *, int key);       /* a key that can move to another node; 0 if it is not here */
 bool node_put(struct node *, int key, uint64_t value); /* as node_write; 0 deletes the key */
+void node_apply(struct node *, int key, uint64_t value); /* as node_put on a master, but not for a client */
+write_id node_last_put(const struct node *, int key);   /* the write that gave the key its state; 0 if none did */
 void node_command(struct node *, int argc, const char *const *argv); /* REPLICAOF or FAILOVER, with hosts by name */
 enum node_wait_for { NODE_WAIT, NODE_WAITAOF, NODE_WAITAOF_LOCAL };
 void node_wait(struct node *, int replicas, msec_t ms, enum node_wait_for); /* for the node's last write */
@@ -68,6 +70,16 @@ struct node_cluster_state {
 void node_start(struct node *);
 void node_follow(struct node *, int host, bool ordered); /* -1: it becomes a master */
 void node_in_cluster(struct node *, struct node_cluster_state);
+
+/* The migration driver (migration_node.h) has connections on the node's host, and commands in its stream. */
+struct node_guest {
+    void *self;
+    const struct host_ops *ops;
+    bool (*owns)(void *self, uint64_t end);
+    void (*from_master)(void *self, int argc, const struct bytes *argv);
+};
+void node_host_guest(struct node *, struct node_guest);
+int64_t node_request_acks(struct node *); /* returns the offset that the replicas are asked to acknowledge */
 
 /* ---- for the checks ---- */
 

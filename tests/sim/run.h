@@ -6,10 +6,12 @@
 
 struct run_result {
     uint64_t states, full, partial, virtual_ms, writes;
+    uint64_t handoffs, excused; /* of keys in migrations: those that were checked, and those that hit a known limit */
 };
 
 struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
 struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */
+struct run_result run_resharding(uint64_t seed); /* a cluster with atomic migrations (resharding.c) */
 struct run_result run_group(uint64_t seed);  /* a master with replicas and Sentinels (group.c) */
 
 /* Compares the trace with the one in the file and prints the first difference. `write` stores the trace instead. */

@@ -275,6 +275,9 @@ static void build(struct cluster_play *c)
     crew->w = p->w;
     crew->masters = world_chance(p->w, 80) ? 3 : 2 * (int)world_between(p->w, 1, 2);
     crew->n = 2 * crew->masters + (int)world_between(p->w, 0, 1); /* shard 0 has one replica or two */
+    crew->keys = crew->masters;
+    for (int k = 0; k < crew->keys; k++)
+        crew->key_slots[k].first = crew->key_slots[k].last = CLUSTER_SLOTS * (k + 1) / crew->masters - 1;
     crew->node_timeout = p->timeout;
     crew->repl_ping_period = p->config.repl.ping_period_ms;
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, c });

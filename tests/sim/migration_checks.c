@@ -1,0 +1,275 @@
+/* See migration_checks.h. */
+#include "tests/sim/migration_checks.h"
+
+#include <inttypes.h>
+
+#include "cluster/migration_job.h"
+#include "common/alloc.h"
+
+struct key {
+    uint64_t value; /* what the next client must find */
+    int shard;      /* which received that value */
+    write_id head;  /* its dataset right afterward */
+    bool excused;
+    uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
+    uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
+};
+
+struct migration_checks {
+    struct crew *crew;
+    const struct ledger *ledger;
+    struct key keys[NODE_KEYS];
+    enum migration_state seen[CREW_MAX][NODE_KEYS]; /* of the node's job for the key; SUCCESS if it has none */
+    int shard[CREW_MAX];                            /* named by the node that was its first master */
+    int promoted[CREW_MAX];                         /* by shard: the last node that became its master */
+    msec_t began_at[CREW_MAX][NODE_KEYS];           /* that job */
+    msec_t uncounted_at[CREW_MAX][CREW_MAX];        /* when a master last did not have to wait for a member */
+    uint64_t handoffs;
+};
+
+struct migration_checks *migration_checks_new(struct crew *crew, const struct ledger *ledger)
+{
+    struct migration_checks *k = mem_zalloc(sizeof(*k));
+    k->crew = crew;
+    k->ledger = ledger;
+    for (int i = 0; i < crew->n; i++)
+        k->shard[i] = k->promoted[i] = i % crew->masters;
+    for (int key = 0; key < crew->keys; key++)
+        k->keys[key].shard = crew->first_owner[key];
+    for (int i = 0; i < crew->n; i++)
+        for (int key = 0; key < crew->keys; key++)
+            k->seen[i][key] = MIGRATION_STATE_SUCCESS;
+    return k;
+}
+
+void migration_checks_free(struct migration_checks *k)
+{
+    mem_free(k);
+}
+
+static const struct cluster *machine_of(const struct migration_checks *k, int node)
+{
+    return bus_node_machine(k->crew->nodes[node]);
+}
+
+static struct node *data_of(const struct migration_checks *k, int node)
+{
+    return bus_node_data(k->crew->nodes[node]);
+}
+
+static const struct job *job_of(const struct migration_checks *k, int node, int key)
+{
+    return machine_of(k, node) ? job_of_slot(machine_of(k, node), bus_node_key_slot(k->crew, key)) : NULL;
+}
+
+static bool is_replaced(const struct migration_checks *k, int node)
+{
+    return k->promoted[k->shard[node]] != node;
+}
+
+static void excuse(struct migration_checks *k, int key, int node, const char *why)
+{
+    if (!k->keys[key].excused)
+        world_trace(k->crew->w, -1, "key %d is no longer checked: node %d %s", key, node, why);
+    k->keys[key].excused = true;
+}
+
+/* ---- clients ---- */
+
+void migration_checks_serving(struct migration_checks *k, int key, uint32_t nodes)
+{
+    int first = -1;
+    for (int i = 0; i < k->crew->n; i++) {
+        if (!(nodes >> i & 1))
+            continue;
+        if (is_replaced(k, i) && k->shard[i] != k->keys[key].shard)
+            excuse(k, key, i, "serves it although it has been replaced");
+        if (first >= 0 && k->shard[first] != k->shard[i] && !k->keys[key].excused)
+            world_fail(k->crew->w, "two-owners", "nodes %d and %d both accept writes for key %d", first, i, key);
+        first = i;
+    }
+}
+
+void migration_checks_read(struct migration_checks *k, int key, int node)
+{
+    const struct key *x = &k->keys[key];
+    uint64_t value = node_key(data_of(k, node), key);
+    if (x->excused || is_replaced(k, node))
+        return;
+    if (k->shard[node] != x->shard)
+        world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which belongs to shard %d", node, key, x->shard);
+    if (value != x->value && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head))
+        world_fail(k->crew->w, "migration-loses-writes", "key %d is %" PRIu64 " on node %d instead of %" PRIu64, key,
+                   value, node, x->value);
+}
+
+/* What a master writes after it has been replaced is lost with or without a migration. */
+void migration_checks_written(struct migration_checks *k, int key, int node)
+{
+    struct key *x = &k->keys[key];
+    if (is_replaced(k, node))
+        return;
+    x->value = node_key(data_of(k, node), key);
+    x->head = node_holds(data_of(k, node));
+    x->shard = k->shard[node];
+}
+
+/* ---- handoffs ---- */
+
+/* Whether `master` has to wait for this member of its shard: it takes the member for a live replica. */
+static bool counts_for(const struct migration_checks *k, int master, int member)
+{
+    const struct cluster *c = machine_of(k, master);
+    const struct cluster_node *n = node_find(c, bus_node_name(k->crew->nodes[member]));
+    return n->master == c->me && !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL);
+}
+
+/* Acknowledgments are counted and not matched with nodes, so a failed replica that still sends some can stand in for a
+ * sibling whose replication link is down. */
+static void note_uncounted(struct migration_checks *k, int master, int member)
+{
+    const struct repl *repl = node_repl(data_of(k, member));
+    for (int i = 0; i < k->crew->n; i++)
+        if (i == member || (repl && repl_link_up(repl)))
+            k->uncounted_at[master][i] = world_now(k->crew->w);
+}
+
+enum knowledge { KNOWS_EXPORT, KNOWS_DATA, KNOWS_DECISION };
+
+static bool knows(const struct migration_checks *k, int key, int master, int member, enum knowledge what)
+{
+    const struct job *j = job_of(k, member, key);
+    if (what == KNOWS_DATA)
+        return ledger_contains(k->ledger, node_holds(data_of(k, member)), node_last_put(data_of(k, master), key));
+    return j && (what == KNOWS_EXPORT ? j->exports : !j->exports && j->decided);
+}
+
+/* Each member of the master's shard knows what it must know by now, unless it has not counted during the job. */
+static void check_members(struct migration_checks *k, int key, int master, enum knowledge what, bool required)
+{
+    static const char *const things[] = { "the job", "the data", "the decision" };
+    struct key *x = &k->keys[key];
+    for (int i = 0; i < k->crew->n; i++) {
+        if (k->shard[i] != k->shard[master])
+            continue;
+        x->parties |= 1U << i;
+        if (i == master || knows(k, key, master, i, what))
+            continue;
+        x->skipped |= 1U << i;
+        bool counted = k->uncounted_at[master][i] < k->began_at[master][key] && machine_of(k, i) &&
+                       node_master(data_of(k, i)) == node_host(data_of(k, master));
+        if (required && counted && !x->excused)
+            world_fail(k->crew->w, "replica-left-behind", "node %d hands over key %d before its replica %d has %s",
+                       master, key, i, things[what]);
+    }
+}
+
+static void paused(struct migration_checks *k, int key, int node)
+{
+    if (is_replaced(k, node))
+        excuse(k, key, node, "exports it although it has been replaced");
+    migration_checks_read(k, key, node);
+    migration_checks_written(k, key, node);
+}
+
+static void claimed(struct migration_checks *k, int key, int node)
+{
+    struct key *x = &k->keys[key];
+    uint64_t value = node_key(data_of(k, node), key);
+    if (is_replaced(k, node))
+        excuse(k, key, node, "claims it although it has been replaced");
+    if (k->shard[node] == x->shard) /* its predecessor has served the key already */
+        migration_checks_read(k, key, node);
+    else if (value != x->value && !x->excused)
+        world_fail(k->crew->w, "migration-loses-writes", "node %d claims key %d with %" PRIu64 " instead of %" PRIu64,
+                   node, key, value, x->value);
+}
+
+/* The claim is saved, so from now on only this shard may serve the key. */
+static void arrived(struct migration_checks *k, int key, int node)
+{
+    struct key *x = &k->keys[key];
+    if (x->shard == k->shard[node] || is_replaced(k, node))
+        return;
+    k->handoffs += !x->excused;
+    migration_checks_written(k, key, node);
+    x->head = node_last_put(data_of(k, node), key);
+}
+
+static void changed(struct migration_checks *k, int key, int node, enum migration_state state)
+{
+    enum migration_state before = k->seen[node][key];
+    k->seen[node][key] = state;
+    if (before == MIGRATION_STATE_SUCCESS)
+        k->began_at[node][key] = world_now(k->crew->w);
+    if (state == MIGRATION_STATE_COMMITTING && before == MIGRATION_STATE_REQUESTED)
+        check_members(k, key, node, KNOWS_DATA, true);
+    if (state == MIGRATION_STATE_CLAIMING) /* the wait for the decision has a time limit */
+        check_members(k, key, node, KNOWS_DECISION, before == MIGRATION_STATE_COMMITTING && !k->crew->like_valkey);
+    if (state == MIGRATION_STATE_PAUSED)
+        paused(k, key, node);
+    else if (state == MIGRATION_STATE_GRANTED)
+        check_members(k, key, node, KNOWS_EXPORT, true);
+    else if (state == MIGRATION_STATE_CLAIMING)
+        claimed(k, key, node);
+    else if (before == MIGRATION_STATE_CLAIMING && !cluster_is_replica(machine_of(k, node)))
+        arrived(k, key, node);
+    k->crew->job_changed(k->crew->ctx, node, key, state);
+}
+
+void migration_checks_step(struct migration_checks *k, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[k->shard[node]]), CLUSTER_NAME) != 0)
+        for (int s = 0; s < k->crew->masters; s++)
+            if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[s]), CLUSTER_NAME) == 0)
+                k->shard[node] = s;
+    for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++)
+        if (i != node && k->shard[i] == k->shard[node] && !counts_for(k, node, i))
+            note_uncounted(k, node, i);
+    for (int key = 0; key < k->crew->keys; key++) {
+        struct key *x = &k->keys[key];
+        const struct job *j = job_of(k, node, key);
+        enum migration_state state = j ? j->state : MIGRATION_STATE_SUCCESS;
+        if (state != k->seen[node][key])
+            changed(k, key, node, state);
+        if (!j && x->parties >> node & 1 && c->me->master && !x->excused) {
+            int owner = bus_node_key_owner(k->crew->nodes[node], key);
+            bool settled = owner >= 0 && k->shard[owner] == x->shard && !job_of(k, owner, key);
+            x->parties &= ~((uint32_t)settled << node);
+            x->skipped &= ~((uint32_t)settled << node);
+        }
+    }
+}
+
+void migration_checks_promoted(struct migration_checks *k, int node)
+{
+    k->promoted[k->shard[node]] = node;
+    for (int key = 0; key < k->crew->keys; key++)
+        if (k->keys[key].skipped >> node & 1)
+            excuse(k, key, node, "is promoted although it missed the handoff");
+}
+
+void migration_checks_crashed(struct migration_checks *k, int node)
+{
+    for (int i = 0; i < k->crew->n; i++)
+        k->uncounted_at[i][node] = world_now(k->crew->w);
+    for (int key = 0; key < k->crew->keys; key++) {
+        const struct job *j = job_of(k, node, key);
+        if (j && !j->exports && j->inherited && !machine_of(k, node)->me->master)
+            excuse(k, key, node, "fails too, before it has completed the import of its predecessor");
+        k->seen[node][key] = MIGRATION_STATE_SUCCESS;
+        if (cluster_is_replica(machine_of(k, node)))
+            k->keys[key].skipped |= k->keys[key].parties & 1U << node;
+    }
+}
+
+bool migration_checks_excused(const struct migration_checks *k, int key)
+{
+    return k->keys[key].excused;
+}
+
+uint64_t migration_checks_handoffs(const struct migration_checks *k)
+{
+    return k->handoffs;
+}

@@ -1,0 +1,397 @@
+/* ouro-sim --migrations: clusters whose slots move with atomic migrations while faults strike; see play.h.
+ *
+ * Each key has a range of slots to itself, and any range can move to any master. So there are clusters with one master,
+ * masters without slots or without replicas, sources that give away their last slot, and many jobs at a time. Each run
+ * picks one step of the protocol, and its ambushes (nemesis.c) and connection resets strike at that step. */
+#include "tests/sim/cluster_checks.h"
+#include "tests/sim/migration_checks.h"
+#include "tests/sim/migration_node.h"
+#include "tests/sim/play.h"
+
+enum { KEYS = 8, OPERATOR_MS = 30 * 1000 };
+
+struct resharding {
+    struct play play; /* first */
+    struct crew crew;
+    enum migration_state aim;
+    unsigned cut_percent, classic_percent;
+    uint64_t last_value;
+    uint32_t written;  /* a bit for each key that has accepted a write since the last look */
+    uint32_t opened;   /* a bit for each key whose slot SETSLOT has ever opened */
+    uint32_t promoted; /* a bit for each node that has been */
+    int host;          /* of the clients and the operator, for their timers */
+};
+
+static struct resharding *resharding_of(struct play *p)
+{
+    return (struct resharding *)p;
+}
+
+static int any_below(struct world *w, int n)
+{
+    return (int)world_between(w, 0, (uint64_t)n - 1);
+}
+
+static bool is_master(const struct bus_node *b)
+{
+    return bus_node_runs(b) && !cluster_is_replica(bus_node_machine(b));
+}
+
+/* ---- clients ---- */
+
+/* Clients may know any node, so the write is tried on all of them. Some writes delete the key. */
+static void write_key(struct resharding *r, int key)
+{
+    struct crew *crew = &r->crew;
+    uint32_t serving = 0;
+    for (int i = 0; i < crew->n; i++)
+        serving |= (uint32_t)bus_node_accepts(crew->nodes[i], key) << i;
+    migration_checks_serving(crew->migration_checks, key, serving);
+    for (; serving; serving &= serving - 1) {
+        int i = __builtin_ctz(serving);
+        migration_checks_read(crew->migration_checks, key, i);
+        uint64_t value = world_chance(crew->w, 15) ? 0 : ++r->last_value;
+        if (!node_put(bus_node_data(crew->nodes[i]), key, value))
+            continue;
+        migration_checks_written(crew->migration_checks, key, i);
+        migration_node_wrote(bus_node_migrations(crew->nodes[i]), key);
+        r->written |= 1U << key;
+        r->play.shards[r->play.members[i].shard].writer = i;
+        r->play.writes++;
+    }
+}
+
+/* ---- the operator ---- */
+
+/* The nemesis concentrates on shard 0, so most jobs involve it. */
+static struct bus_node *pick_master(struct resharding *r, const struct bus_node *other, bool in_shard_0)
+{
+    for (int tries = 0; tries < 12; tries++) {
+        int i = any_below(r->crew.w, r->crew.n);
+        struct bus_node *b = r->crew.nodes[i];
+        if (b != other && is_master(b) && (!in_shard_0 || r->play.members[i].shard == 0))
+            return b;
+    }
+    return NULL;
+}
+
+static bool is_open(const struct resharding *r, int key)
+{
+    unsigned slot = bus_node_key_slot(&r->crew, key);
+    for (int i = 0; i < r->crew.n && r->opened >> key & 1; i++)
+        if (!bus_node_machine(r->crew.nodes[i]) || cluster_next_move(bus_node_machine(r->crew.nodes[i]), slot) == slot)
+            return true;
+    return false;
+}
+
+static void start_classic(struct resharding *r, struct bus_node *source, struct bus_node *target, int key)
+{
+    if (is_open(r, key) || !bus_node_setslot(target, CLUSTER_SETSLOT_IMPORTING, key, source))
+        return;
+    r->opened |= 1U << key;
+    if (bus_node_setslot(source, CLUSTER_SETSLOT_MIGRATING, key, target))
+        (void)migration_node_start_classic(bus_node_migrations(source), key);
+}
+
+/* An operator who finds no job for an open slot closes it, without moving any key. */
+static void close_slots(struct resharding *r)
+{
+    for (uint32_t left = r->opened; left; left &= left - 1) {
+        int key = __builtin_ctz(left);
+        unsigned slot = bus_node_key_slot(&r->crew, key);
+        for (int i = 0; i < r->crew.n; i++) {
+            struct bus_node *b = r->crew.nodes[i];
+            const struct cluster *c = bus_node_machine(b);
+            if (is_master(b) && cluster_next_move(c, slot) == slot &&
+                (!migration_of_slot(c, slot) || world_chance(r->crew.w, 10)))
+                (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
+        }
+    }
+}
+
+static void start_job(struct resharding *r)
+{
+    struct world *w = r->crew.w;
+    int dice = any_below(w, 100);
+    struct bus_node *source = pick_master(r, NULL, dice < 40), *target = pick_master(r, source, dice >= 60);
+    if (!source || !target)
+        return;
+    uint32_t keys = 0;
+    unsigned percent = world_chance(w, 15) ? 100 : 40;
+    for (int key = 0; key < KEYS; key++) {
+        int owner = bus_node_key_owner(source, key);
+        keys |= (uint32_t)(owner >= 0 && r->crew.nodes[owner] == source && world_chance(w, percent)) << key;
+    }
+    if (!keys)
+        return;
+    int first = __builtin_ctz(keys);
+    if (r->crew.key_slots[first].first == r->crew.key_slots[first].last && world_chance(w, r->classic_percent))
+        start_classic(r, source, target, first);
+    else
+        (void)migration_node_start(bus_node_migrations(source), keys, world_chance(w, 70), target);
+}
+
+static void serve(struct play *p)
+{
+    struct resharding *r = resharding_of(p);
+    for (int key = 0; key < KEYS; key++)
+        if (p->agreeing || world_chance(p->w, 40))
+            write_key(r, key);
+    close_slots(r);
+    for (int i = p->faults_over || !p->faults_from ? 0 : any_below(p->w, 3); i > 0; i--)
+        start_job(r);
+}
+
+static void operate(struct play *p, int member)
+{
+    struct bus_node *b = resharding_of(p)->crew.nodes[member];
+    int dice = any_below(p->w, 100);
+    if (!bus_node_runs(b))
+        return;
+    if (!is_master(b))
+        bus_node_failover(b, dice < 55   ? CLUSTER_FAILOVER_DEFAULT
+                             : dice < 90 ? CLUSTER_FAILOVER_FORCE
+                                         : CLUSTER_FAILOVER_TAKEOVER);
+    else if (dice < 70)
+        bus_node_bump_epoch(b);
+    else
+        migration_node_cancel(bus_node_migrations(b));
+}
+
+/* ---- the steps of a job ---- */
+
+enum deed { DEED_WRITE, DEED_CUT, DEED_OPERATE, DEEDS };
+
+static void soon(struct resharding *r, enum deed deed, int argument)
+{
+    struct world *w = r->crew.w;
+    world_timer(w, r->host, world_now(w) + any_below(w, 3), (uint64_t)argument * DEEDS + deed);
+}
+
+static void on_timer(void *self, uint64_t tag)
+{
+    struct resharding *r = self;
+    int argument = (int)(tag / DEEDS);
+    if (tag % DEEDS == DEED_WRITE) {
+        write_key(r, argument);
+    } else if (tag % DEEDS == DEED_OPERATE) {
+        operate(&r->play, argument);
+    } else if (bus_node_runs(r->crew.nodes[argument])) {
+        world_trace(r->crew.w, -1, "FAULT: the migration links of %d are reset", argument);
+        migration_node_cut(bus_node_migrations(r->crew.nodes[argument]));
+    }
+}
+
+/* The node's job for this key has entered a state. The faults hit that node, or any other. */
+static void job_changed(void *ctx, int node, int key, enum migration_state state)
+{
+    struct resharding *r = ctx;
+    struct world *w = r->crew.w;
+    if (world_chance(w, 50))
+        soon(r, DEED_WRITE, key);
+    if (state != r->aim || r->play.faults_over)
+        return;
+    int other = any_below(w, r->crew.n);
+    if (world_chance(w, r->cut_percent))
+        soon(r, world_chance(w, 70) ? DEED_CUT : DEED_OPERATE, world_chance(w, 60) ? node : other);
+    bool self = world_chance(w, 60);
+    if (other != node)
+        world_moment(w, bus_node_host(r->crew.nodes[self ? node : other]),
+                     bus_node_host(r->crew.nodes[self ? other : node]));
+}
+
+static void promoted(void *ctx, int node, int master, enum promotion how)
+{
+    struct resharding *r = ctx;
+    r->promoted |= 1U << node;
+    migration_checks_promoted(r->crew.migration_checks, node);
+}
+
+/* ---- recovery ---- */
+
+static bool can_recover(const struct play *p, int dead)
+{
+    const struct crew *crew = &((const struct resharding *)p)->crew;
+    for (int i = 0; i < p->n; i++)
+        if (i != dead && bus_node_sees_master(crew->nodes[i], crew->nodes[dead]))
+            return play_has_successor(p, dead);
+    return true;
+}
+
+/* A majority of the masters with slots has to mark the dead node as failed. Jobs change who those masters are. */
+static bool lacks_majority(const struct resharding *r)
+{
+    for (int i = 0; i < r->crew.n && r->play.dead != NO_MEMBER; i++) {
+        uint32_t owners = 0;
+        for (int key = 0; key < KEYS && i != r->play.dead; key++) {
+            int owner = bus_node_key_owner(r->crew.nodes[i], key);
+            owners |= owner >= 0 ? 1U << owner : 0;
+        }
+        if (owners >> r->play.dead & 1 && __builtin_popcount(owners) < 3)
+            return true;
+    }
+    return false;
+}
+
+/* The promotion of a replica that missed a handoff can leave a slot without an owner, or with two jobs that wait for
+ * each other. */
+static bool is_beyond_limits(const struct resharding *r)
+{
+    for (int key = 0; key < KEYS; key++)
+        if (migration_checks_excused(r->crew.migration_checks, key))
+            return true;
+    return false;
+}
+
+static const char *node_problem(const struct resharding *r, int i)
+{
+    const struct crew *crew = &r->crew;
+    const struct bus_node *b = crew->nodes[i], *first = crew->nodes[r->play.dead == 0];
+    const struct node *data = bus_node_data(b);
+    /* A replica may not know which keys its master had yet to delete, and a master that restarts keeps them in an
+     * open slot. They are harmless, because an import deletes them first. */
+    bool tidy = is_master(b) && !(r->promoted >> i & 1) && !(r->classic_percent && r->play.members[i].hurt);
+    if (migration_running(bus_node_machine(b)))
+        return "a job has not ended";
+    for (int key = 0; key < KEYS; key++) {
+        int owner = bus_node_key_owner(b, key);
+        if (owner != bus_node_key_owner(first, key))
+            return "the nodes disagree about a slot";
+        if (tidy && owner != i && node_key(data, key) && !migration_checks_excused(crew->migration_checks, key))
+            return "a master keeps a key of a slot that it does not own";
+    }
+    for (int m = 0; m < crew->n; m++) {
+        const struct node *master = bus_node_data(crew->nodes[m]);
+        if (node_master(data) == node_host(master) && m != r->play.dead &&
+            (!repl_link_up(node_repl(data)) || node_digest(data) != node_digest(master)))
+            return "a replica lacks writes";
+    }
+    return NULL;
+}
+
+static const char *disagreement(struct play *p, msec_t waited)
+{
+    struct resharding *r = resharding_of(p);
+    const char *problem = NULL;
+    for (int i = 0; i < p->n && !problem; i++)
+        problem = i == p->dead ? NULL : node_problem(r, i);
+    if (!problem && r->written != (1U << KEYS) - 1)
+        problem = "a slot accepts no writes";
+    r->written = 0;
+    return problem && (lacks_majority(r) || (waited > OPERATOR_MS && is_beyond_limits(r))) ? PLAY_LEFT_TO_OPERATOR
+                                                                                           : problem;
+}
+
+static void resync(struct play *p, int member, int writer)
+{
+    struct crew *crew = &resharding_of(p)->crew;
+    for (int m = 0; m < crew->n; m++)
+        if (node_master(p->members[member].data) == p->members[m].hosts[0])
+            bus_node_replicate(crew->nodes[member], crew->nodes[m]);
+}
+
+static void describe(const struct play *p, int member)
+{
+    const struct crew *crew = &((const struct resharding *)p)->crew;
+    const struct bus_node *b = crew->nodes[member];
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    for (int key = 0; key < KEYS; key++) {
+        struct migration_view v;
+        buf_printf(&text, " %d/%llu", bus_node_key_owner(b, key), (unsigned long long)node_key(bus_node_data(b), key));
+        if (migration_find(bus_node_machine(b), migration_of_slot(bus_node_machine(b), bus_node_key_slot(crew, key)),
+                           &v))
+            buf_printf(&text, "(%s)", v.exports ? "export" : "import");
+    }
+    world_trace(p->w, bus_node_host(b), "is %s with epoch %llu; owner/value of each key:%s",
+                cluster_ok(bus_node_machine(b)) ? "ok" : "down", (unsigned long long)bus_node_epoch(b),
+                buf_cstr(&text));
+    buf_done(&text);
+}
+
+static void lose_power(struct play *p, int member)
+{
+    bus_node_lose_power(resharding_of(p)->crew.nodes[member]);
+}
+
+/* ---- a run ---- */
+
+static const struct topology topology = {
+    .serve = serve,
+    .operate = operate,
+    .lose_power = lose_power,
+    .describe = describe,
+    .resync = resync,
+    .can_recover = can_recover,
+    .disagreement = disagreement,
+    .shards_change = true,
+};
+
+static void do_nothing(void *self)
+{
+}
+
+static void choose_layout(struct crew *crew)
+{
+    struct world *w = crew->w;
+    crew->masters = world_chance(w, 70) ? (int)world_between(w, 3, 4) : 2;
+    crew->n = world_chance(w, 85) ? 2 * crew->masters + any_below(w, 2) : crew->masters + any_below(w, crew->masters);
+    crew->keys = KEYS;
+    crew->partial_coverage = world_chance(w, 70);
+    crew->replicas_migrate = world_chance(w, 30);
+    crew->like_valkey = world_chance(w, 10);
+    int with_slots = crew->masters - world_chance(w, 35), shift = any_below(w, crew->masters);
+    for (int key = 0, slot = 0; key < KEYS; key++) {
+        crew->key_slots[key] = (struct cluster_range){ slot, slot + key % 2 };
+        crew->first_owner[key] = (key % with_slots + shift) % crew->masters;
+        slot += 1 + key % 2;
+    }
+    if (!crew->partial_coverage)
+        crew->key_slots[KEYS - 1].last = CLUSTER_SLOTS - 1;
+}
+
+static void build(struct resharding *r)
+{
+    static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
+    static const struct host_ops ops = { .booted = do_nothing, .crashed = do_nothing, .timer = on_timer };
+    struct play *p = &r->play;
+    struct crew *crew = &r->crew;
+    *crew = (struct crew){ .w = p->w, .node_timeout = p->timeout, .job_changed = job_changed, .ctx = r };
+    crew->repl_ping_period = p->config.repl.ping_period_ms;
+    crew->migration_links = BUF_INIT(BUF_UNLIMITED);
+    choose_layout(crew);
+    crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, r });
+    crew->migration_checks = migration_checks_new(crew, p->ledger);
+    p->config.clustered = true;
+    for (int i = 0; i < crew->n; i++) {
+        struct member *m = play_add_server(p, names[i], i % crew->masters);
+        m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
+    }
+    r->host = world_host(p->w, "clients", &ops, r);
+    world_boot(p->w, r->host);
+    /* Half of the runs aim at the steps from the pause to the claim. */
+    static const enum migration_state late[] = { MIGRATION_STATE_PAUSED, MIGRATION_STATE_GRANTED,
+                                                 MIGRATION_STATE_COMMITTING, MIGRATION_STATE_CLAIMING };
+    r->aim = world_chance(p->w, 50) ? late[any_below(p->w, 4)]
+                                    : (enum migration_state)any_below(p->w, MIGRATION_STATE_SUCCESS + 1);
+    r->cut_percent = world_chance(p->w, 50) ? 30 : 0;
+    r->classic_percent = world_chance(p->w, 25) ? 50 : 0;
+}
+
+struct run_result run_resharding(uint64_t seed)
+{
+    struct resharding r = { 0 };
+    play_init(&r.play, seed, &topology);
+    build(&r);
+    play_through(&r.play);
+    struct run_result result = play_end(&r.play);
+    result.handoffs = migration_checks_handoffs(r.crew.migration_checks);
+    for (int key = 0; key < KEYS; key++)
+        result.excused += migration_checks_excused(r.crew.migration_checks, key);
+    for (int i = 0; i < r.crew.n; i++)
+        bus_node_free(r.crew.nodes[i]);
+    buf_done(&r.crew.migration_links);
+    migration_checks_free(r.crew.migration_checks);
+    cluster_checks_free(r.crew.checks);
+    checks_free(r.play.checks);
+    return result;
+}
