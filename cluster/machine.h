@@ -199,7 +199,6 @@ struct cluster_jobs {
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
     bool holds_changed;
-    bool stale_on_disk; /* an export has ended, and a power failure could bring it back */
 };
 
 struct forgotten {
@@ -421,6 +420,7 @@ void slots_drop_all(struct cluster *, struct cluster_node *);
 void slots_note_unclaimed(struct cluster *, const struct cluster_node *sender, const uint8_t *slots);
 /* `sender` says that it owns these; it is proved. */
 void slots_claim(struct cluster *, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots);
+void slots_claim_by_hearsay(struct cluster *, struct cluster_node *owner, uint64_t epoch, const uint8_t *slots);
 void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_node *owner); /* sends UPDATE */
 bool slots_claim_is_known(struct cluster *, struct cluster_node *, uint64_t epoch, const uint8_t *slots);
 bool slots_any_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots);

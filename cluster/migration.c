@@ -273,15 +273,6 @@ void job_save(struct cluster *c, struct job *j)
     save_durable(c);
 }
 
-/* The end of an export is saved without fsync, which would lengthen the pause. If that export came back after the slots
- * had begun to return, each side would wait for the other. */
-void job_save_exports(struct cluster *c, struct job *import)
-{
-    if (c->migrations.stale_on_disk)
-        job_save(c, import);
-    c->migrations.stale_on_disk = false;
-}
-
 void job_close(struct cluster *c, struct job *j)
 {
     if (j->linked)
@@ -322,7 +313,6 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
         save_durable(c); /* a restart must not delete the keys that MIGRATE may bring next */
     else if (j->recorded && (j->exports || (j->classic && !master)))
         save_later(c);
-    m->stale_on_disk |= j->exports && j->recorded;
     log_end(c, j);
     job_act(c, j, MIGRATION_ENDED);
 }
@@ -355,6 +345,8 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR Slots are being manually migrated";
     if (cluster_hands_over(c))
         return "ERR A manual failover is in progress";
+    if (c->repl.leaving)
+        return "ERR The node is shutting down";
     if (!c->loaded || cluster_holds_back(c))
         return "ERR The node has just started and is not serving yet";
     return NULL;

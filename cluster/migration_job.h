@@ -94,7 +94,6 @@ struct migration_action *job_act(struct cluster *, const struct job *, enum migr
 void job_sync(struct cluster *, struct job *);
 void job_start_acks(struct cluster *, struct job *);
 void job_save(struct cluster *, struct job *);
-void job_save_exports(struct cluster *, struct job *import);
 unsigned job_slots_of(const struct cluster *, const struct job *, const struct cluster_node *owner);
 bool job_is_peer(const struct job *, const struct cluster_node *); /* the peer, or a member of its shard */
 bool job_withholds(const struct job *); /* the source may have given the slots away, so it does not claim them */

@@ -41,10 +41,10 @@ static void take_record(struct cluster *c, const struct parts *p, bool exports)
     struct job *j = job_new(c, MIGRATION_STATE_ON_MASTER, exports, p->name, p->node, &p->ranges);
     j->ouro = p->ouro;
     j->classic = p->classic;
-    if (!exports)
-        job_save_exports(c, j);
-    if (exports || j->classic)
+    if (exports)
         save_now(c);
+    else
+        save_durable(c); /* for the same reasons as on the target */
 }
 
 static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
@@ -106,7 +106,7 @@ static void adopt(struct cluster *c, struct job *j, const char *reason)
         source_yield(c, j, job_peer_master(c, j));
     } else if (j->exports) {
         resolve_begin(c, j);
-    } else if (job_slots_of(c, j, c->me)) {
+    } else if (job_slots_of(c, j, c->me) == j->n_slots) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     } else if (decision_holds(c, j)) {
         resolve_begin(c, j);
@@ -135,7 +135,7 @@ void replica_step(struct cluster *c, struct job *j)
     if (node_is(c->me, CLUSTER_NODE_MASTER)) {
         if (c->loaded && !cluster_holds_back(c))
             adopt(c, j, "Process restarted");
-    } else if (master && j->decided && (job_slots_of(c, j, master) == 0) == j->exports) {
+    } else if (master && j->decided && job_slots_of(c, j, master) == (j->exports ? 0 : j->n_slots)) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     }
 }

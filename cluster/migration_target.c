@@ -56,10 +56,10 @@ void target_establish(struct cluster *c, struct words w, const uint8_t *slots_wi
         return reply_error(c, "%s", error);
     struct job *j = job_new(c, MIGRATION_STATE_WAITING_FOR_ACK, false, p.name, p.node, &p.ranges);
     j->classic = classic;
-    job_save_exports(c, j);
-    if (classic)
-        job_save(c, j);
-    else
+    /* After a power failure, this node must neither revive an earlier export of these slots nor name an earlier owner.
+     * Either would keep the source from learning the outcome. */
+    job_save(c, j);
+    if (!classic)
         target_drop_keys(c, j); /* leftovers of an earlier ownership must not mix with the copy */
     job_record(c, j);
     job_act(c, j, MIGRATION_ACCEPT);

@@ -407,7 +407,7 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
     if (f->update.epoch > n->config_epoch && !same_shard(n, c->me))
         slots_note_unclaimed(c, n, f->update.slots); /* the new epoch does not cover slots that it has granted */
     epoch_seen(c, 0, n, f->update.epoch);
-    slots_claim(c, n, f->update.epoch, f->update.slots);
+    slots_claim_by_hearsay(c, n, f->update.epoch, f->update.slots);
 }
 
 static void recv_fail(struct cluster *c, struct cluster_node *sender, const struct frame *f, bool counts)

@@ -349,3 +349,15 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
     if (taken && mine != sender)
         follow_the_slots(c, sender, mine, taken, slots);
 }
+
+/* A slot that its owner has granted and no longer claims goes to whoever claims it, but not to an earlier owner that
+ * some node with an outdated table reports. */
+void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
+{
+    uint8_t believed[WIRE_SLOTS];
+    memcpy(believed, slots, WIRE_SLOTS);
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
+        if (bit_get(c->unclaimed, s) && slot_owner(c, s)->config_epoch > epoch)
+            bit_clear(believed, s);
+    slots_claim(c, owner, epoch, believed);
+}

@@ -24,6 +24,7 @@ struct migration_checks {
     int promoted[CREW_MAX];                         /* by shard: the last node that became its master */
     msec_t began_at[CREW_MAX][NODE_KEYS];           /* that job */
     msec_t uncounted_at[CREW_MAX][CREW_MAX];        /* when a master last did not have to wait for a member */
+    struct buf late;                                /* the write_id of each write by a master that had been replaced */
     uint64_t handoffs;
 };
 
@@ -32,6 +33,7 @@ struct migration_checks *migration_checks_new(struct crew *crew, const struct le
     struct migration_checks *k = mem_zalloc(sizeof(*k));
     k->crew = crew;
     k->ledger = ledger;
+    k->late = BUF_INIT(BUF_UNLIMITED);
     for (int i = 0; i < crew->n; i++)
         k->shard[i] = k->promoted[i] = i % crew->masters;
     for (int key = 0; key < crew->keys; key++)
@@ -44,6 +46,7 @@ struct migration_checks *migration_checks_new(struct crew *crew, const struct le
 
 void migration_checks_free(struct migration_checks *k)
 {
+    buf_done(&k->late);
     mem_free(k);
 }
 
@@ -90,6 +93,14 @@ void migration_checks_serving(struct migration_checks *k, int key, uint32_t node
     }
 }
 
+static bool is_late(const struct migration_checks *k, write_id write)
+{
+    for (size_t at = 0; at < k->late.n; at += sizeof(write))
+        if (memcmp(k->late.p + at, &write, sizeof(write)) == 0)
+            return true;
+    return false;
+}
+
 void migration_checks_read(struct migration_checks *k, int key, int node)
 {
     const struct key *x = &k->keys[key];
@@ -98,17 +109,19 @@ void migration_checks_read(struct migration_checks *k, int key, int node)
         return;
     if (k->shard[node] != x->shard)
         world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which belongs to shard %d", node, key, x->shard);
-    if (value != x->value && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head))
+    if (value != x->value && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head) &&
+        !is_late(k, node_last_put(data_of(k, node), key)))
         world_fail(k->crew->w, "migration-loses-writes", "key %d is %" PRIu64 " on node %d instead of %" PRIu64, key,
                    value, node, x->value);
 }
 
-/* What a master writes after it has been replaced is lost with or without a migration. */
+/* What a master writes after it has been replaced may or may not survive, with or without a migration. */
 void migration_checks_written(struct migration_checks *k, int key, int node)
 {
     struct key *x = &k->keys[key];
+    write_id write = node_last_put(data_of(k, node), key);
     if (is_replaced(k, node))
-        return;
+        return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
     x->value = node_key(data_of(k, node), key);
     x->head = node_holds(data_of(k, node));
     x->shard = k->shard[node];
@@ -205,7 +218,7 @@ static void changed(struct migration_checks *k, int key, int node, enum migratio
     if (state == MIGRATION_STATE_COMMITTING && before == MIGRATION_STATE_REQUESTED)
         check_members(k, key, node, KNOWS_DATA, true);
     if (state == MIGRATION_STATE_CLAIMING) /* the wait for the decision has a time limit */
-        check_members(k, key, node, KNOWS_DECISION, before == MIGRATION_STATE_COMMITTING && !k->crew->like_valkey);
+        check_members(k, key, node, KNOWS_DECISION, before != MIGRATION_STATE_RESOLVING && !k->crew->like_valkey);
     if (state == MIGRATION_STATE_PAUSED)
         paused(k, key, node);
     else if (state == MIGRATION_STATE_GRANTED)
@@ -224,6 +237,9 @@ void migration_checks_step(struct migration_checks *k, int node)
         for (int s = 0; s < k->crew->masters; s++)
             if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[s]), CLUSTER_NAME) == 0)
                 k->shard[node] = s;
+    if (c->me->master && !is_replaced(k, node) && same_shard(c->me->master, c->me) &&
+        k->shard[c->me->master->port - BUS_NODE_PORT] == k->shard[node])
+        k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */
     for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++)
         if (i != node && k->shard[i] == k->shard[node] && !counts_for(k, node, i))
             note_uncounted(k, node, i);

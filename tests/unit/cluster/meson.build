@@ -6,6 +6,7 @@ foreach name : [
     'keyslot',
     'lease',
     'load_gossip',
+    'migration',
     'nodes_conf',
     'optional',
     'planner',
