@@ -96,13 +96,12 @@ static bool master_may_return(const struct cluster *c)
     return c->now - min_ms(max_ms(m->heard_at, m->dropped_at), m->fail_at) < c->config.node_timeout_ms;
 }
 
+/* A master without slots is replaced too. It may have received some that this replica has not heard of, and the source
+ * of a migration may be waiting for its shard to answer. */
 static bool wanted(struct cluster *c)
 {
     struct cluster_node *m = c->me->master;
     if (!m || c->repl.leaving)
-        return false;
-    /* A master without slots is replaced if the source of an import may be waiting for it, or if it lost our data. */
-    if (!m->n_slots && !cluster_jobs_importing(c) && !c->repl.master_lost)
         return false;
     if (c->manual.can_start)
         return true;

@@ -53,6 +53,7 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
     if (bytes_is(p->state, "SUCCESS")) {
         j->decided = true;
         j->history = c->repl.id;
+        j->since = c->now;
         if (p->epoch > c->current_epoch)
             c->current_epoch = p->epoch;
         if (j->exports)
@@ -129,13 +130,22 @@ void cluster_jobs_started(struct cluster *c)
         resolve_begin(c, j);
 }
 
+/* If slots return soon after they left, the table may show the master as their owner only because it is outdated. */
+static bool bus_shows_success(const struct cluster *c, const struct job *j, const struct cluster_node *master)
+{
+    unsigned owned = job_slots_of(c, j, master);
+    if (j->exports)
+        return owned == 0;
+    return owned == j->n_slots && master->proved_at >= j->since && !bits_overlap(j->slots, c->unclaimed);
+}
+
 void replica_step(struct cluster *c, struct job *j)
 {
     const struct cluster_node *master = c->me->master;
     if (node_is(c->me, CLUSTER_NODE_MASTER)) {
         if (c->loaded && !cluster_holds_back(c))
             adopt(c, j, "Process restarted");
-    } else if (master && j->decided && job_slots_of(c, j, master) == (j->exports ? 0 : j->n_slots)) {
+    } else if (master && j->decided && bus_shows_success(c, j, master)) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     }
 }
