@@ -41,20 +41,25 @@ bool cluster_repl_shard_has(const struct cluster *cluster, const struct repl *re
 {
     enum { ACK_AGE_MS = 1500 }; /* replicas acknowledge at least once a second */
     unsigned dead = cluster_ok(cluster) ? CLUSTER_NODE_FAIL : CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL;
-    int alive = 0, failed = 0, acking = 0;
+    int alive = 0, failed = 0, acking = 0, acked = 0;
     const struct cluster_node *replica;
     for (size_t i = 0; (replica = cluster_replica(cluster, cluster_myself(cluster), i)); i++) {
         struct cluster_node_view v;
         cluster_view(cluster, replica, &v);
         *(v.flags & dead ? &failed : &alive) += 1;
     }
-    /* A replica that is cut off only from the cluster bus still acknowledges, and must not stand in for another. */
+    if (!failed || !alive)
+        return repl_acked(repl, offset, false) >= alive;
+    /* Connections cannot be matched with nodes, and that of a failed replica must not stand in for another one. So
+     * silent connections do not count, and all others have to acknowledge. */
     struct repl_view view;
     repl_view(repl, now, &view);
-    for (int i = 0; failed && alive && i < view.replicas; i++) {
+    for (int i = 0; i < view.replicas; i++) {
         struct repl_replica_view r;
         repl_replica_at(repl, i, now, &r);
-        acking += r.state == REPL_REPLICA_ONLINE && r.ack_age_ms < ACK_AGE_MS;
+        bool active = r.state == REPL_REPLICA_ONLINE && r.ack_age_ms < ACK_AGE_MS;
+        acking += active;
+        acked += active && r.ack_offset >= offset;
     }
-    return repl_acked(repl, offset, false) >= (acking > alive ? acking : alive);
+    return acked == acking && acked >= alive;
 }

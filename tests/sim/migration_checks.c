@@ -137,14 +137,12 @@ static bool counts_for(const struct migration_checks *k, int master, int member)
     return n->master == c->me && !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL);
 }
 
-/* Acknowledgments are counted and not matched with nodes, so a failed replica that still sends some can stand in for a
+/* Acknowledgments are counted and not matched with nodes, so a failed replica that has just sent one can stand in for a
  * sibling whose replication link is down. */
-static void note_uncounted(struct migration_checks *k, int master, int member)
+static void note_uncounted(struct migration_checks *k, int master)
 {
-    const struct repl *repl = node_repl(data_of(k, member));
     for (int i = 0; i < k->crew->n; i++)
-        if (i == member || (repl && repl_link_up(repl)))
-            k->uncounted_at[master][i] = world_now(k->crew->w);
+        k->uncounted_at[master][i] = world_now(k->crew->w);
 }
 
 enum knowledge { KNOWS_EXPORT, KNOWS_DATA, KNOWS_DECISION };
@@ -202,8 +200,10 @@ static void claimed(struct migration_checks *k, int key, int node)
 static void arrived(struct migration_checks *k, int key, int node)
 {
     struct key *x = &k->keys[key];
-    if (x->shard == k->shard[node] || is_replaced(k, node))
+    if (x->shard == k->shard[node])
         return;
+    if (is_replaced(k, node))
+        return excuse(k, key, node, "completes its import although it has been replaced");
     k->handoffs += !x->excused;
     migration_checks_written(k, key, node);
     x->head = node_last_put(data_of(k, node), key);
@@ -242,7 +242,7 @@ void migration_checks_step(struct migration_checks *k, int node)
         k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */
     for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++)
         if (i != node && k->shard[i] == k->shard[node] && !counts_for(k, node, i))
-            note_uncounted(k, node, i);
+            note_uncounted(k, node);
     for (int key = 0; key < k->crew->keys; key++) {
         struct key *x = &k->keys[key];
         const struct job *j = job_of(k, node, key);
