@@ -39,14 +39,26 @@ static void add_slot(struct balance_session *s, int slot)
     s->survey.history[slot].stays_until = s->now + s->config.cooldown_ms;
 }
 
+/* Returns how many slots the master can give. One that gives away its last slot would become a replica. */
+static uint64_t spare_slots(const struct balance_session *s, int plan_node)
+{
+    int node = survey_find(&s->survey, s->plan_nodes[plan_node].id);
+    uint64_t owned = 0;
+    for (int slot = 0; slot < CLUSTER_SLOTS; slot++)
+        owned += s->survey.slots[slot].owner == node;
+    return owned > 0 ? owned - 1 : UINT64_MAX; /* a node that is gone is reported by the caller */
+}
+
 /* Consumes slots of the range. Returns false if the order is full. */
-static bool add_range(struct balance_session *s, struct planner_range *r, double room)
+static bool add_range(struct balance_session *s, struct planner_range *r, double room, uint64_t slots_max)
 {
     if (s->order.ranges_n == BALANCE_RANGES)
         return false;
     for (; r->first <= r->last; r->first++) {
         double bytes = (double)s->order_bytes + s->survey.slots[r->first].memory;
-        if (bytes > room || (s->order_slots > 0 && bytes > current_rate(s) * ORDER_SECONDS))
+        if (bytes > room || s->order_slots == slots_max)
+            return false;
+        if (s->order_slots > 0 && bytes > current_rate(s) * ORDER_SECONDS)
             return false;
         add_slot(s, r->first);
     }
@@ -56,7 +68,7 @@ static bool add_range(struct balance_session *s, struct planner_range *r, double
 enum order_result order_next(struct balance_session *s)
 {
     struct planner_range *r = s->plan.ranges, *end = r ? r + s->plan.ranges_n : NULL;
-    while (r != end && r->first > r->last)
+    while (r != end && (r->first > r->last || spare_slots(s, r->from) == 0))
         r++;
     if (r == end)
         return ORDER_NONE_LEFT;
@@ -68,11 +80,12 @@ enum order_result order_next(struct balance_session *s)
 
     /* Memory use may have grown since the plan was made. */
     double room = planner_room(&s->survey.limits[target]);
+    uint64_t slots_max = spare_slots(s, r->from);
     s->order = (struct balance_order){ .id = (s->id + ++s->orders) | (uint64_t)1 << 63 };
     s->order_slots = s->order_bytes = 0;
     memcpy(s->order.target, s->plan_nodes[r->to].id, sizeof(s->order.target));
     for (; r != end; r++)
-        if (r->from == s->source && r->to == s->target && !add_range(s, r, room))
+        if (r->from == s->source && r->to == s->target && !add_range(s, r, room, slots_max))
             break;
     return s->order_slots > 0 ? ORDER_READY : ORDER_NO_MEMORY;
 }

@@ -11,17 +11,19 @@ WITHOUT_SERVER = "gauges lint manual_log references".split()
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
-    bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog composite_lines config_values defrag
-    doctor eviction expired_keys hash_fields history* liburing manual_tables memory_figures monitoring newer_commands
-    newer_files old_files page payloads renamed repair replication_generations replication_vectors restore samples sizes
-    lazyfree maxmemory_percent slots* traces data_edges generated_commands steady_memory cluster_moves""".split()
+    bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog
+    composite_lines config_values defrag doctor eviction expired_keys hash_fields history* liburing
+    manual_tables memory_figures monitoring newer_commands newer_files old_files page payloads renamed repair
+    replication_generations replication_vectors restore samples sizes lazyfree maxmemory_percent slots* traces
+    data_edges generated_commands steady_memory cluster_moves""".split()
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
-    *_guide *_guides bad_input bench clients clocks cluster_databases cluster_load cluster_moves cluster_replicas
-    cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands guards handover history_*
-    liburing lint migrate migration* monitoring names newer_files overlapping_faults page power_loss renamed replicaof replication*
-    samples script_debug sentinel_mode shutdown_states sizes slots* staleness steady_memory suspend tls*""".split()
+    *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
+    cluster_replicas cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands
+    guards handover history_* liburing lint migrate migration* monitoring names newer_files overlapping_faults page
+    power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states sizes slots* staleness
+    steady_memory suspend tls*""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag allocator spill".split()

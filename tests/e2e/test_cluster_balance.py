@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import signal
 import threading
 
 import pytest
@@ -168,3 +169,23 @@ def test_a_redis_master_is_refused():
         c.create()
         for form in ("PLAN", "RUN"):
             assert "master %s is unknown" % c.nodes[2].address in c.nodes[0].cmd("CLUSTER", "BALANCE", form)
+
+
+@pytest.mark.slow
+def test_another_coordinator_finishes_after_the_source_is_killed():
+    args = ["--cluster-auto-balance-interval", "100", "--cluster-auto-balance-cooldown", "0", "--cluster-balance-rate", "1mb"]
+    with Cluster(4, args=args) as c:
+        first, second, _, replica = c.create_pairs(3).nodes
+        data = fill_first(first)
+        wait_until(lambda: replica.cmd("DBSIZE") == len(data), 30, what="the replica has the data")
+        first.config_set("cluster-auto-balance", "yes")
+        wait_for(second, b"running", b"Moving")
+        for node in c.nodes[1:]:
+            node.config_set("cluster-balance-rate", 0, "cluster-auto-balance", "yes")
+        first.may_die = True
+        first.send_signal(signal.SIGKILL)
+        first.process.wait()
+        wait_until(replica.is_master, 30, what="the replica takes over")
+        wait_until(lambda: status(second)["coordinator"].decode() in (n.id() for n in c.nodes[1:]), 60, 0.05)
+        wait_for(second, b"monitoring", b"within the threshold")
+        check(c, data)

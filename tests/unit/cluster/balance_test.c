@@ -13,16 +13,16 @@
 enum { N = 6, STEP_MS = 100, MINUTE = 60000, TENANTS = 300 };
 
 static struct node {
-    char id[CLUSTER_NAME + 1];
-    bool dead, other_migrations;
     const char *error; /* its reply to every request */
     double base_memory, maxmemory;
     struct balance_member member;
     struct balance_session *session;
-    enum balance_job job;
     struct balance_order order;
     double copied, rate;
     uint64_t delay_total;
+    enum balance_job job;
+    bool dead, other_migrations;
+    char id[CLUSTER_NAME + 1];
 } nodes[N];
 
 static struct {
@@ -119,6 +119,10 @@ static void copy(int source)
             slots[s].owner = target;
             slots[s].total = 0;
         }
+    bool owns_any = false;
+    for (int s = 0; s < CLUSTER_SLOTS; s++)
+        owns_any |= slots[s].owner == source;
+    cr_assert(owns_any, "the source would become a replica");
     bytes_moved += bytes;
     n->job = BALANCE_JOB_DONE;
     cr_assert(nodes[target].maxmemory == 0 || memory_of(target) <= nodes[target].maxmemory * PLANNER_FILL);
@@ -376,6 +380,21 @@ Test(balance, of_two_runs_only_one_proceeds)
     cr_expect_neq(balance_has_started(nodes[1].session), balance_has_started(nodes[4].session));
     cr_expect(status_at(0).state == BALANCE_DONE && status_at(0).slots_moved == (uint64_t)slots_moved);
     cr_expect_leq(over_best(), 1.03);
+}
+
+Test(balance, a_master_never_gives_away_its_last_slot)
+{
+    for (uint64_t seed = 1; seed <= 12; seed++) {
+        begin(seed);
+        config.automatic = false;
+        for (int s = 0; s < CLUSTER_SLOTS; s++)
+            slots[s].owner = s < N - 1 ? s : N - 1;
+        for (int s = 0; s < 2 * N; s++)
+            slots[s].rate = 100 + (double)prng_below(&rng, 1000);
+        start(0, BALANCE_MANUAL);
+        pass(15000);
+        cr_expect_eq(status_at(1).state, BALANCE_DONE);
+    }
 }
 
 Test(balance, a_run_yields_to_another_migration)
