@@ -700,3 +700,9 @@ class TestFunctions:
             running = other.cmd("FUNCTION", "STATS")[1]
             assert running[1] == b"f" and running[3] == [b"FCALL", b"f", b"0", b"x"] and running[5] >= 50
             assert other.cmd("FUNCTION", "KILL") == b"OK" and c.read().startswith("ERR Script killed")
+
+
+def test_long_keys_are_visited_in_the_same_order_as_in_redis(raw):
+    script = """local t, order = {}, {} for i = 1, 12 do t[('k'):rep(20 + i * 8) .. i] = i end
+                for k, v in pairs(t) do order[#order + 1] = v end return order"""
+    assert raw.cmd("EVAL", script, 0) == [3, 1, 12, 5, 6, 2, 11, 9, 10, 4, 8, 7]  # from Redis 8.6
