@@ -122,6 +122,7 @@ bool process_cgroup_in(const char *cgroups, char *ret_path, size_t size);
 struct process_thread {
     int64_t ran_us;
     int64_t rests; /* times that it gave the processor away, to wait for something */
+    int64_t major_faults;
 };
 void process_thread_get(struct process_thread *ret_thread);
 unsigned long long process_thread_faults(void); /* page faults of this thread */

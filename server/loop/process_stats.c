@@ -51,6 +51,7 @@ void process_thread_get(struct process_thread *ret_thread)
     ret_thread->ran_us =
         (int64_t)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) * 1000000 + u.ru_utime.tv_usec + u.ru_stime.tv_usec;
     ret_thread->rests = u.ru_nvcsw;
+    ret_thread->major_faults = u.ru_majflt;
 }
 
 void process_pulse_get(const struct process_files *f, struct process_pulse *ret_pulse)

@@ -25,21 +25,36 @@
 
 enum { SLOW_US = 10000 }; /* of events, whatever slowlog-log-slower-than says: they are few */
 
+static void read_thread_usage(struct dispatch *d)
+{
+    process_thread_get(&d->before);
+    d->before_is_current = true;
+}
+
+/* Reading the thread's usage is a system call, so most turns reuse the reading of the same millisecond. */
 void dispatch_set_clock(struct dispatch *d)
 {
     usec_t wall = io_now_wall(d->io);
+    msec_t previous_ms = d->monotonic_ms;
     d->wall_us = wall;
     d->monotonic_ms = io_now_monotonic(d->io) / 1000;
+    d->before_is_current = false;
     ks_set_now(d->ks, wall / 1000);
-    if (__builtin_expect(d->crowded, 0))
-        process_thread_get(&d->before);
+    if (__builtin_expect(d->crowded, 0) && d->monotonic_ms != previous_ms)
+        read_thread_usage(d);
 }
 
 void dispatch_set_crowded(struct dispatch *d, bool crowded)
 {
     if (crowded && !d->crowded)
-        process_thread_get(&d->before);
+        read_thread_usage(d);
     d->crowded = crowded;
+}
+
+/* A command that only works on keys in memory can wait for nothing but a page fault. */
+static bool may_sleep(const struct command_entry *cmd)
+{
+    return cmd->row->keys.first == 0 || (cmd->row->flags & (CMD_ADMIN | CMD_MOVABLE_KEYS));
 }
 
 /* How much of the `us` that a call took it had the processor; -1: not measured, as others did not want it a moment ago.
@@ -54,7 +69,8 @@ static int64_t own_time(const struct dispatch *d, const struct call *c, int64_t 
         return 0;
     process_thread_get(&now);
     int64_t ran = now.ran_us - d->before.ran_us;
-    return now.rests == d->before.rests && ran < us ? ran : us;
+    bool slept = may_sleep(c->cmd) ? now.rests != d->before.rests : now.major_faults != d->before.major_faults;
+    return !slept && ran < us ? ran : us;
 }
 
 void dispatch_freeze_time(struct dispatch *d)
@@ -370,6 +386,8 @@ static void run_unusual(struct dispatch *d, struct call *c)
 
 void dispatch_run_call(struct dispatch *d, struct call *c)
 {
+    if (__builtin_expect(d->crowded, 0) && !d->before_is_current && !d->current && may_sleep(c->cmd))
+        read_thread_usage(d);
     if (__builtin_expect(c->client->flags & (CLIENT_NO_TOUCH | CLIENT_TRACKING), 0)) {
         run_unusual(d, c);
         return;

@@ -88,7 +88,8 @@ struct dispatch {
     struct request queue[QUEUE_MAX];
     struct longest_call longest; /* in look_closely: slow_ns is never above it */
     bool crowded;                /* others have the processor at times; then */
-    struct process_thread before; /* is what the loop's thread had had in this turn, before the call that runs */
+    struct process_thread before; /* is what the loop's thread had used at most 1 ms before the running call */
+    bool before_is_current;       /* it was read in this turn, after the loop's last wait */
     struct writer lost; /* WITH_CHECKS: in place of the running call's writer when that goes to another client */
 };
 
