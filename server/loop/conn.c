@@ -351,12 +351,12 @@ static bool takes_reserve(struct io *io, int *fd)
     return true;
 }
 
-void conn_accepted(struct listener *l, int fd)
+struct conn *conn_accepted(struct listener *l, int fd)
 {
     struct io *io = l->io;
     if (io->stopping || takes_reserve(io, &fd)) {
         (void)close(fd);
-        return;
+        return NULL;
     }
     struct conn *c = conn_new(io, fd);
     io->stats.accepted++;
@@ -371,6 +371,7 @@ void conn_accepted(struct listener *l, int fd)
         secure_accepted(c, l);
     else
         conn_open(c, l);
+    return c;
 }
 
 void conn_open(struct conn *c, struct listener *l)

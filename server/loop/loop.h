@@ -221,7 +221,7 @@ void conn_vec_push(struct conn_vec *, struct conn *);
 void conn_end(struct conn *, int err); /* from the backend: broken; ends at the end of the turn */
 void conn_eof(struct conn *);          /* from the backend: the peer sends no more */
 void conn_connected(struct conn *, int err);
-void conn_accepted(struct listener *, int fd);
+struct conn *conn_accepted(struct listener *, int fd); /* NULL if it was closed at once */
 void conn_open(struct conn *, struct listener *); /* its owner hears `opened` */
 void conn_up(struct conn *);                      /* and here `connected` */
 void conn_limit_time(struct conn *);              /* ends it after LOOP_FINISH_US */

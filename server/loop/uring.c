@@ -38,6 +38,9 @@
 #define PACED_BYTES    (4 * (size_t)LOOP_BUF_BYTES) /* that a paced connection may add to its one buffer */
 #define PACED_ROOM     (4 * PACED_BYTES)
 #define LARGE_SHOTS    16 /* one-shot receives after a large value, then multishot again */
+#define LARGE_STREAK   (LARGE_SHOTS + 1) /* after two large values in a row; the extra receive is a short one */
+#define LARGE_HEADER   1024 /* bytes of that receive, so that the next value goes straight into place */
+#define LARGE_HEIRS    64 /* connections accepted after a large value that begin with one-shot receives */
 #define SEND_MAX       ((size_t)1 << 30)
 
 enum op { OP_NONE, OP_WAKE, OP_ACCEPT, OP_RECV, OP_SEND, OP_CONNECT, OP_IGNORED };
@@ -51,6 +54,7 @@ struct uring {
     bool *offered; /* by buffer: in the ring or lent */
     unsigned n_want, most_lent, calm_turns;
     bool ran_dry;
+    unsigned large_heirs; /* that are left */
     uint64_t wake_count;
     unsigned n_ops; /* in the kernel, cancels apart */
     unsigned n_iovs, n_msgs;
@@ -144,6 +148,15 @@ static struct msghdr *scratch_msg(struct uring *u, unsigned n_iovs)
     return m;
 }
 
+/* A multishot receive would copy a large value through the ring in many small pieces. Clients that have sent one tend
+ * to send more, on this connection or on a new one. */
+static void expect_large_values(struct conn *c)
+{
+    struct uring *u = c->io->backend;
+    c->large = c->large >= LARGE_SHOTS - 1 ? LARGE_STREAK : LARGE_SHOTS;
+    u->large_heirs = LARGE_HEIRS;
+}
+
 static void prepare_into(struct conn *c)
 {
     struct uring *u = c->io->backend;
@@ -161,18 +174,20 @@ static void prepare_into(struct conn *c)
     }
     set_tag(c->io, sqe, conn_tag(c, OP_RECV));
     c->flags |= CONN_INTO_BUSY;
-    c->large = LARGE_SHOTS;
+    if (c->large < LARGE_SHOTS)
+        c->large = LARGE_SHOTS;
 }
 
 static void prepare_buffered(struct conn *c, bool multishot)
 {
     struct io_uring_sqe *sqe = sqe_get(c->io);
-    io_uring_prep_recv(sqe, c->fd, NULL, 0, 0);
+    bool header_only = !multishot && c->large == LARGE_STREAK && !c->secure;
+    io_uring_prep_recv(sqe, c->fd, NULL, header_only ? LARGE_HEADER : 0, 0);
     sqe->flags |= IOSQE_BUFFER_SELECT;
     sqe->buf_group = URING_BUF_GROUP;
     if (multishot)
         sqe->ioprio |= IORING_RECV_MULTISHOT;
-    else
+    else if (c->large > 0) /* a paced connection has none */
         c->large--;
     set_tag(c->io, sqe, conn_tag(c, OP_RECV));
 }
@@ -214,27 +229,6 @@ static void receive_ended(struct conn *c)
     conn_attend(c);
 }
 
-/* The rest of a large value has mostly arrived by the time its beginning was looked at: taking it
- * at once saves a turn and the wake-ups of a receive that fills up piece by piece. Only when no
- * other receive is in the kernel, which might take bytes out of order. */
-static void receive_now(struct conn *c)
-{
-    struct iovec iov[2] = { { c->into, c->into_n < LOOP_INTO_MAX ? c->into_n : LOOP_INTO_MAX },
-                            { c->tail, 0 } };
-    if (iov[0].iov_len == c->into_n)
-        iov[1].iov_len = c->tail_n;
-    struct msghdr m = { .msg_iov = iov, .msg_iovlen = 2 };
-    ssize_t n = recvmsg(c->fd, &m, MSG_DONTWAIT);
-    c->io->stats.syscalls++;
-    c->large = LARGE_SHOTS;
-    if (n > 0)
-        (void)conn_placed(c, (size_t)n, c->tail);
-    else if (n == 0)
-        conn_eof(c);
-    else if (errno != EAGAIN && errno != EINTR)
-        conn_end(c, errno);
-}
-
 /* A paced connection has filled its buffer, and no other receive of it is in the kernel. */
 static void receive_paced(struct conn *c)
 {
@@ -263,9 +257,10 @@ static void on_receive(struct conn *c, int res, unsigned cqe_flags)
         (void)conn_placed(c, (size_t)res, c->tail);
     } else if (res > 0) {
         char *p = buf_ring_at(&u->bufs, cqe_flags >> IORING_CQE_BUFFER_SHIFT);
+        bool was_placing = c->into_n > 0;
         (void)conn_deliver(c, p, (size_t)res);
-        if (c->into_n && c->recv_kind == RECV_NONE && recv_wanted(c) == RECV_INTO)
-            receive_now(c);
+        if (c->into_n && !was_placing)
+            expect_large_values(c);
         else if (res == LOOP_BUF_BYTES && c->paced && c->recv_kind == RECV_NONE && recv_wanted(c) == RECV_ONE)
             receive_paced(c);
     } else if (res == 0) {
@@ -374,6 +369,16 @@ static void uring_unlisten(struct listener *l)
     l->armed = false;
 }
 
+static void accept_one(struct listener *l, int fd)
+{
+    struct uring *u = l->io->backend;
+    struct conn *c = conn_accepted(l, fd);
+    if (c && u->large_heirs > 0) {
+        u->large_heirs--;
+        c->large = LARGE_SHOTS;
+    }
+}
+
 static void on_accept(struct io *io, uint32_t index, uint32_t generation, int res,
                       unsigned cqe_flags)
 {
@@ -386,7 +391,7 @@ static void on_accept(struct io *io, uint32_t index, uint32_t generation, int re
     if (!(cqe_flags & IORING_CQE_F_MORE))
         l->armed = false;
     if (res >= 0)
-        conn_accepted(l, res);
+        accept_one(l, res);
     else if (res != -ECANCELED) /* that one rests */
         listener_failed(l, -res);
     l = io->listeners[index]; /* `opened` may have closed it */
