@@ -54,6 +54,7 @@ static inline bool job_ended(const struct job *j)
     return j->state >= MIGRATION_STATE_SUCCESS;
 }
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the second argument is declared */
 /* Iterates over the running jobs, oldest first. The body may end any job. */
 #define EACH_JOB(c, j)                                                                                                 \
     for (size_t job_ = 0; job_ < (c)->migrations.running.n; job_++)                                                    \
@@ -63,6 +64,8 @@ static inline bool job_ended(const struct job *j)
 #define JOB_EACH_SLOT(j, s)                                                                                            \
     for (size_t range_ = 0; range_ < (j)->n_ranges; range_++)                                                          \
         for (unsigned s = (unsigned)(j)->ranges[range_].first; (s) <= (unsigned)(j)->ranges[range_].last; (s)++)
+
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* The arguments of a command that have not been parsed yet. */
 struct words {

@@ -105,11 +105,9 @@ static void adopt(struct cluster *c, struct job *j, const char *reason)
     if (j->exports && j->decided) {
         j->decided = false; /* so that the replicas are told again */
         source_yield(c, j, job_peer_master(c, j));
-    } else if (j->exports) {
-        resolve_begin(c, j);
-    } else if (job_slots_of(c, j, c->me) == j->n_slots) {
+    } else if (!j->exports && job_slots_of(c, j, c->me) == j->n_slots) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
-    } else if (decision_holds(c, j)) {
+    } else if (j->exports || decision_holds(c, j)) {
         resolve_begin(c, j);
     } else {
         job_end(c, j, MIGRATION_STATE_FAILED, reason);
