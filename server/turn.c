@@ -46,13 +46,6 @@ static usec_t background_share_us(struct node *n, usec_t now)
     return share_us[others];
 }
 
-/* Freeing must keep up with the commands that build values, so a long iteration gives it more time. */
-static usec_t lazyfree_share_us(usec_t began, usec_t share_us)
-{
-    usec_t half = (clock_monotonic_us() - began) / 2;
-    return half > share_us ? half : share_us;
-}
-
 static void sample_rates(struct node *n, msec_t now)
 {
     const struct io_stats *io = io_stats(n->io);
@@ -176,7 +169,7 @@ usec_t turn_before_wait(void *ctx)
     if (eviction_is_due(n->eviction)) /* with or without commands: each of them does a slice, too */
         (void)node_evict(n);
     else if (ks_lazyfree_pending(n->ks))
-        s->lazy_work = ks_lazyfree_step(n->ks, clock_monotonic_us, lazyfree_share_us(now, share_us));
+        s->lazy_work = ks_lazyfree_step(n->ks, clock_monotonic_us, share_us);
     due = earlier(due, defrag_turn(n->defrag, now));
     if (n->balancer)
         due = earlier(due, balancer_turn(n->balancer, now));

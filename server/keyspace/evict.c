@@ -295,14 +295,19 @@ static bool has_more_to_free(const struct keyspace *ks, size_t not_counted, int6
 }
 
 /* One large value can displace thousands of small keys, more than a slice removes, and a stream of such writes would
- * outrun eviction. So while usage is well above the limit and still growing, a slice may take several times as long. */
+ * outrun eviction. So while usage is well above the limit, a slice may take longer to remove what has been added since
+ * the previous one. */
 static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t elapsed, usec_t limit)
 {
-    enum { OVERSHOOT_SHARE = 32, OVERTIME_FACTOR = 6 };
+    enum { WELL_ABOVE_FACTOR = 6, FAR_ABOVE_FACTOR = 100 };
     if (elapsed <= limit)
         return false;
-    return elapsed / OVERTIME_FACTOR >= limit || mem_used() <= ks->evicted_to || ks->evicted_to == 0 ||
-           !ks_over_limit(ks, not_counted + (ks->config->maxmemory / OVERSHOOT_SHARE));
+    if (ks->evicted_to == 0 || mem_used() <= ks->evicted_to)
+        return true;
+    uint64_t step = ks->config->maxmemory / 64;
+    if (ks_over_limit(ks, not_counted + (2 * step)))
+        return elapsed / FAR_ABOVE_FACTOR >= limit;
+    return elapsed / WELL_ABOVE_FACTOR >= limit || !ks_over_limit(ks, not_counted + step);
 }
 
 /* Frees until below the limit, or the time is over. */

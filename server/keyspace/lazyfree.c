@@ -9,6 +9,7 @@
 #define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */
 #define BLOCKS_PER_MS  4096 /* that KS_DEL_AUTO frees at once, in about 0.3 ms */
 #define GROWTH_MAX     ((size_t)1024 * 1024) /* see limit_backlog */
+#define OVERTIME_FACTOR 16 /* how much longer a slice may take while the queue is behind */
 #define SLICE_ELEMENTS 32 /* each may be on a page that was not touched for long */
 
 struct garbage {
@@ -46,12 +47,18 @@ static void queue_object(struct keyspace *ks, const struct entry *e, uint64_t co
     queue(ks, g);
 }
 
+/* More has been allocated since the last slice than has been freed. */
+static bool is_behind(const struct keyspace *ks)
+{
+    return mem_used() > ks->garbage_level + GROWTH_MAX;
+}
+
 /* A script or a pipeline can build and discard values faster than the slices between iterations free them. So before
  * another value is queued, the queue gives back what has been allocated since its last slice. Freeing is much cheaper
  * than building, and deletions alone never wait. */
 static void limit_backlog(struct keyspace *ks)
 {
-    while (ks->garbage && mem_used() > ks->garbage_level + GROWTH_MAX)
+    while (ks->garbage && is_behind(ks))
         queue_step(ks);
 }
 
@@ -219,7 +226,7 @@ bool ks_lazyfree_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budg
     usec_t end = clock_us() + budget_us;
     do
         queue_step(ks);
-    while (ks->garbage && clock_us() < end);
+    while (ks->garbage && clock_us() < end + (is_behind(ks) ? OVERTIME_FACTOR * budget_us : 0));
     ks->garbage_level = mem_used();
     return ks->garbage != NULL;
 }

@@ -18,10 +18,12 @@
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
 #include "server/memory/footprint.h"
+#include "server/memory/memory.h"
 
 enum {
     SLICE_US = 500,       /* of background work */
-    PAYMENT_US = 2000,    /* the most that one command waits, and below PRESSURE_CRITICAL one loop iteration */
+    PAYMENT_US = 2000,    /* per loop iteration, below PRESSURE_CRITICAL */
+    CRITICAL_PAYMENT_US = 20000, /* per command, from there on: a pause is better than an OOM kill */
     DEBT_MAX_US = 100000,
     CHECK_US = 1000000,   /* between measurements without pressure */
     PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
@@ -218,12 +220,20 @@ static void release_idle(const struct footprint *f, size_t bytes, size_t scale)
         released = slab_release_some(1);
 }
 
-/* Measures the pressure, and acts on it. The memory in use may exceed maxmemory, for example on a replica. */
+/* The size that the process should stay close to. Eviction may lag a little, but if the memory in use is far above
+ * maxmemory, as it can be on a replica, that is the best that compaction can reach. */
+static size_t base_of(const struct defrag *d, size_t used)
+{
+    size_t allowed = d->limit + memory_not_counted(d->node), lag = d->limit / 16;
+    return used > allowed + lag ? used - lag : allowed;
+}
+
+/* Measures the pressure, and acts on it. */
 static void look(struct defrag *d, uint64_t growth)
 {
     struct footprint f = measure(d);
     usec_t now = clock_monotonic_us();
-    size_t base = f.used > d->limit ? f.used : d->limit;
+    size_t base = base_of(d, f.used);
     size_t scale = base > SCALE_MIN ? base : SCALE_MIN;
     size_t above = excess(f.total, base);
     d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
@@ -259,7 +269,7 @@ static void charge(struct defrag *d, uint64_t bytes)
 static void pay(struct defrag *d)
 {
     struct keyspace *ks = node_keyspace(d->node);
-    usec_t budget = PAYMENT_US - (d->pressure < PRESSURE_CRITICAL ? d->paid_in_turn : 0);
+    usec_t budget = d->pressure < PRESSURE_CRITICAL ? PAYMENT_US - d->paid_in_turn : CRITICAL_PAYMENT_US;
     budget = budget < d->debt ? budget : d->debt;
     if (budget <= 0)
         return;
