@@ -111,7 +111,8 @@ void slot_export_flush(struct slot_link *l)
 static void on_up(void *owner)
 {
     struct export *x = owner;
-    (void)writer_append(&x->out.w, buf_bytes(&x->login));
+    if (x->login.n)
+        writer_append(&x->out.w, buf_bytes(&x->login));
     x->expects = x->login.n ? EXPECT_AUTH : EXPECT_ESTABLISH;
     enum migration_event_kind kind = x->login.n ? MIGRATION_AUTHENTICATING : MIGRATION_CONNECTED;
     buf_done(&x->login);

@@ -82,7 +82,8 @@ static void send_piece(struct value_copy *v, const char *name, struct bytes key)
         return;
     put_head(v->out, name, key, v->args_n);
     writer_append(v->out, writer_buf_bytes(&v->args));
-    writer_append(v->out, writer_buf_bytes(&v->after));
+    if (writer_buf_bytes(&v->after).n)
+        writer_append(v->out, writer_buf_bytes(&v->after));
     writer_buf_reset(&v->args);
     writer_buf_reset(&v->after);
     v->args_n = 0;

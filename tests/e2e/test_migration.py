@@ -294,7 +294,16 @@ def test_slots_can_move_back_while_their_old_keys_are_being_deleted(cluster):
 
 # ---- SETSLOT and MIGRATE ----
 
+def wait_recognized(source, target):
+    """A node sends its metrics only to nodes that it knows to run Ouro."""
+    def has_metrics():
+        rows = [dict(zip(row[::2], row[1::2])) for row in target.cmd("CLUSTER", "LOAD")]
+        return any(row[b"port"] == source.port and row[b"age-ms"] is not None for row in rows)
+    wait_until(has_metrics)
+
+
 def open_slot(source, target, c):
+    wait_recognized(source, target)
     assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
     assert c.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id()) == b"OK"
 
@@ -359,6 +368,7 @@ def test_redis_cli_reshards_with_jobs():
         for tag in tags:
             fill_slot(source, tag, 300)
         before = data(source)
+        wait_recognized(source, target)
         cluster.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
                     "--cluster-slots", 4, "--cluster-yes")
         assert [job["state"] for job in jobs(source)] == ["success"] * 3

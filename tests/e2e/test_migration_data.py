@@ -93,7 +93,7 @@ CASES = {
         lambda r: ["MOVE", small(r), 1], lambda r: ["BITOP", "OR", small(r), small(r), small(r)],
         lambda r: ["EVAL", "redis.call('append', KEYS[1], 2) redis.call('append', KEYS[2], 3)", 2, small(r), small(r)]],
         False),
-    "conflicts": ([["ZADD", K, *SCORED * 1], ["ZADD", K, *(x for i in range(N) for x in (i, f"{i:040}"))]],
+    "conflicts": ([["ZADD", K, *SCORED], ["ZADD", K, *(x for i in range(N) for x in (i, f"{i:040}"))]],
                   [lambda r: ["ZPOPMIN", K], lambda r: ["ZADD", K, r.randrange(N), member(r)]], True),
 }
 
@@ -122,5 +122,6 @@ def test_values_that_change_during_the_copy_arrive_exactly(pair, case):
         assert jobs(source)[0]["state"] == "success", jobs(source)[0]
         assert written and data(target, (0, 1)) == contents(reference, (0, 1))
         assert forks or "copies the rest" not in source.log()[log_at:]
+        print("forked:", "copies the rest" in source.log()[log_at:])    # a stalled client lets the copy finish without
     finally:
         reference.finish()

@@ -130,6 +130,7 @@ def test_an_import_that_is_saved_halfway_stays_correct(mode):
             target.start()
             if not succeeds:
                 wait_until(lambda: count(target) == count(replica) == 0, what="the copy is deleted")
+                wait_until(lambda: serving([source]))
                 assert ended(source)["state"] == "failed" and data(source) == before
         (owner,) = wait_until(lambda: serving(cluster.nodes), 30)
         assert owner is not source and data(owner) == before
