@@ -12,13 +12,15 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "common/clock.h"
+
 #ifndef MADV_COLLAPSE
 #define MADV_COLLAPSE 25
 #endif
 
 #define RANGE_CHUNKS_MIN 8
-#define RANGE_CHUNKS_MAX 512 /* 1 GiB */
-#define GROWTH_DIVISOR   4   /* A new range adds a quarter to the address space. */
+#define RANGE_CHUNKS_MAX 512  /* 1 GiB */
+#define GROWTH_DIVISOR   4    /* A new range adds a quarter to the address space. */
 #define RANGES_MAX       4096 /* Later ranges work too, but are not collapsed. */
 #define PAGE_MIN         4096
 #define UNUSED_ROOM_MIN  512 /* one page of pointers */
@@ -188,13 +190,24 @@ static bool is_resident(char *chunk)
     return n >= pages - pages / 16;
 }
 
+/* A collapse holds the process's memory map lock for milliseconds. Without a pause after it, the next one takes the
+ * lock again before a page fault of the event loop gets it. */
+static void collapse(char *chunk)
+{
+    enum { SLOW_US = 200, PAUSE_US = 2000 };
+    usec_t began = clock_monotonic_us();
+    (void)madvise(chunk, CHUNK_BYTES, MADV_COLLAPSE);
+    if (clock_monotonic_us() - began > SLOW_US)
+        (void)usleep(PAUSE_US);
+}
+
 bool chunk_collapse(size_t number)
 {
     char *chunk = chunk_by_number(number);
     if (!chunk || (number == 0 && !huge_pages_are_enabled()))
         return false;
     if (is_resident(chunk))
-        (void)madvise(chunk, CHUNK_BYTES, MADV_COLLAPSE);
+        collapse(chunk);
     return true;
 }
 
