@@ -19,7 +19,6 @@ struct node_state {
     uint64_t cron_runs;
     bool cron_paused;  /* DEBUG PAUSE-CRON */
     bool cron_ran;     /* in this turn */
-    bool lazy_work;    /* lazy free has more to do */
     struct turns turns;
     struct load_meter load; /* cluster mode */
     volatile int signalled;

@@ -42,7 +42,7 @@
 static usec_t background_share_us(struct node *n, usec_t now)
 {
     static const usec_t share_us[] = { 1000, 500, 333 };
-    unsigned others = (unsigned)(now >= state_of(n)->next_cron) + (ks_lazyfree_pending(n->ks) > 0);
+    unsigned others = (unsigned)(now >= state_of(n)->next_cron) + ks_has_garbage(n->ks);
     return share_us[others];
 }
 
@@ -168,8 +168,8 @@ usec_t turn_before_wait(void *ctx)
         cron(n, now, share_us);
     if (eviction_is_due(n->eviction)) /* with or without commands: each of them does a slice, too */
         (void)node_evict(n);
-    else if (ks_lazyfree_pending(n->ks))
-        s->lazy_work = ks_lazyfree_step(n->ks, clock_monotonic_us, share_us);
+    else
+        (void)ks_lazyfree_step(n->ks, clock_monotonic_us, share_us);
     due = earlier(due, defrag_turn(n->defrag, now));
     if (n->balancer)
         due = earlier(due, balancer_turn(n->balancer, now));
@@ -198,7 +198,7 @@ usec_t turn_before_wait(void *ctx)
     s->cron_ran = false;
     if (more_to_load)
         return now;
-    if (eviction_is_due(n->eviction) || (s->lazy_work && ks_lazyfree_pending(n->ks)))
+    if (eviction_is_due(n->eviction) || ks_has_garbage(n->ks))
         return now;
     due = earlier(earlier(earlier(due, bus), earlier(stream, ending_deadline(n->ending))),
                   earlier(s->next_cron, dispatch_deadline(n->dispatch)));

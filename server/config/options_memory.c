@@ -92,10 +92,11 @@ static void lazyfree_get(const void *base, const struct config_row *row, struct 
     (void)buf_append_str(b, lazyfree_words[lazyfree_value(base, row)]);
 }
 
-/* Clients expect a Boolean, and `auto` does free large values in the background. */
+/* Clients expect a Boolean. `auto` is reported as `no`, the default of Redis, because both send DEL to replicas. A
+ * client that saves the value and sets it again therefore does not switch them to UNLINK. */
 static void lazyfree_show(const void *base, const struct config_row *row, struct buf *b)
 {
-    (void)buf_append_str(b, lazyfree_value(base, row) == KS_DEL_SYNC ? "no" : "yes");
+    (void)buf_append_str(b, lazyfree_value(base, row) == KS_DEL_LAZY ? "yes" : "no");
 }
 
 const struct config_special special_lazyfree = { lazyfree_set, lazyfree_get, NULL, lazyfree_show };

@@ -257,7 +257,9 @@ void ks_dissolve(struct keyspace *take, struct keyspace *heir)
     ks_end(take);
 }
 
+/* The keys of a flushed database are counted as freed before their large collections are, so the count can reach zero
+ * while the queue still holds memory. */
 uint64_t ks_lazyfree_pending(const struct keyspace *ks)
 {
-    return ks->garbage_pending + blob_lazy_pending();
+    return (ks->garbage_pending ? ks->garbage_pending : ks_has_garbage(ks)) + blob_lazy_pending();
 }

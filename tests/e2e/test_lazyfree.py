@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import encode
+from harness import encode, wait_until
 
 pytestmark = pytest.mark.ouro_only
 
@@ -68,3 +68,25 @@ def test_memory_that_is_about_to_be_freed_causes_no_eviction_or_error(start, pol
         c.cmd(*fill)
         c.send(b"".join(map(encode, [["DEL", "k"], ["CONFIG", "SET", "maxmemory", limit], ["SET", "new", "v"], ["DBSIZE"]])))
         assert [c.read() for _ in range(4)] == [1, b"OK", b"OK", 1001]
+
+
+@pytest.mark.parametrize("flush", [["FLUSHALL"], ["FLUSHDB", "ASYNC"]])
+def test_a_flush_is_pending_until_its_large_collections_are_freed(start, flush):
+    with start().raw() as c:
+        empty = memory_after(c, "PING")["used_memory"]
+        c.cmd("EVAL", FILL, 1, "large", 200000)
+        c.cmd("DEBUG", "POPULATE", 5000)
+        size = memory_after(c, "PING")["used_memory"] - empty
+        c.cmd(*flush)
+        wait_until(lambda: memory_after(c, "PING")["lazyfree_pending_objects"] == 0)
+        assert memory_after(c, "PING")["used_memory"] - empty < size / 3
+
+
+def test_saving_and_restoring_a_default_does_not_change_what_replicas_receive(start, tmp_path):
+    with start(["--appendonly", "yes", "--appendfsync", "always", "--dir", str(tmp_path)]).raw() as c:
+        for name in DIRECTIVES:
+            assert c.cmd("CONFIG", "SET", *c.cmd("CONFIG", "GET", name)) == b"OK"
+        c.cmd("SET", "k", "v")
+        c.cmd("PEXPIREAT", "k", 1)
+        [log] = tmp_path.glob("appendonlydir/*.incr.aof")
+        assert log.read_bytes().endswith(encode(["DEL", "k"]))
