@@ -367,3 +367,15 @@ def test_scrapes_tells_turns_and_cpu_with_a_control():
     rounds = json.loads(out.stdout)["rounds"]
     for how in "without", "with":
         assert rounds[how][0]["slowest turn, ms"] > 0 and rounds[how][0]["server CPU a GET, us"] > 0, rounds
+
+
+@pytest.mark.slow
+def test_capacity_measures_every_node_of_each_topology():
+    out = subprocess.run([ROOT / "tools/bench/capacity", "--keys", "1000", "--rounds", "1", "--seconds", "0.1", "--json",
+                          "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    rows = json.loads(out.stdout)
+    assert [row["nodes"] for row in rows if row["pipeline"] == 1] == [1, 1, 3, 1, 3, 3]
+    assert all(row["per_node"] > 0 for row in rows), rows
