@@ -8,7 +8,7 @@ import time
 import pytest
 
 from cluster import REDIS_CLI, key_slot
-from guide import Shell, answers, ask, blocks
+from guide import Shell, answers, ask, blocks, page
 from harness import free_ports, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -78,3 +78,28 @@ def test_adding_and_removing_a_shard_and_a_rolling_upgrade_keep_all_keys(shell):
     wait_until(lambda: all(b"cluster_state:ok" in ask(p, "CLUSTER", "INFO") for p in shell.ports), 20)
     with RedisCluster("127.0.0.1", shell.ports[0]) as client:
         assert [client.get(key).decode() for key in keys] == keys
+
+
+def test_a_standalone_server_is_converted_inspected_and_rebalanced(shell):
+    def run(title):
+        return [shell(line) for line in page("docs/cluster.md", title)]
+    fix, add, copy = page("docs/cluster.md", "Converting a standalone server")
+    first, other = shell.ports[0], shell.ports[3]
+    start = "mkdir -p {0}; ouro-server --port {0} --bind 127.0.0.1 --dir {0} --logfile log {1} &"
+    shell(start.format(7001, "") + start.format(7004, ""))
+    wait_until(lambda: answers(first) and answers(other), 20)
+    assert ask(first, "MSET", *[word for i in range(300) for word in ("cart:%d" % i, "x")]) == b"OK"
+    assert ask(other, "SET", "imported", "x") == b"OK"
+    shell("redis-cli -p 7001 SHUTDOWN SAVE")
+    wait_until(lambda: not answers(first), 20)
+    shell("".join(start.format(port, "--cluster-enabled yes") for port in (7001, 7002, 7003)))
+    wait_until(lambda: all(map(answers, shell.ports[:3])), 20)
+    assert "CLUSTERDOWN" in ask(first, "GET", "cart:1")
+    shell(fix)
+    shell(add)
+    shell(copy.replace("6379", "7004"))
+    assert "key-count" in run("CLUSTER SLOT-STATS")[1]
+    assert all(re.match(r"0-\{", said) for said in run("CLUSTERSCAN"))
+    assert "301 keys" in run("Rebalancing with ouro-slots")[0] and (shell.folder / "plan.svg").exists()
+    sizes = [ask(port, "DBSIZE") for port in shell.ports[:3]]
+    assert sum(sizes) == 301 and min(sizes) > 50

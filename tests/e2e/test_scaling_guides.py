@@ -151,6 +151,7 @@ def test_the_production_cluster_survives_the_loss_of_a_host(shell_on, tmp_path):
     roles = {node: admin(node, "ROLE") for node in nodes}
     assert len({host for (host, _), role in roles.items() if role[0] == b"master"}) == 3
     assert all(role[1].decode() != host for (host, _), role in roles.items() if role[0] == b"slave")
+    assert admin(nodes[0], "CLUSTER", "BALANCE", "RUN") == b"OK", "the user copy has the permissions for balancing"
     assert shell.paste(*blocks(name, "5. Connect and test")) == "OK\n"
     with RedisCluster(*nodes[0], username="app", password="APP-PASSWORD") as client:
         assert client.get("greeting") == b"hello"
