@@ -35,6 +35,12 @@ static int no_such_global(lua_State *L)
                       lua_isstring(L, 2) ? lua_tostring(L, 2) : luaL_typename(L, 2));
 }
 
+static void push_globals(lua_State *L)
+{
+    lua_pushlightuserdata(L, (void *)&globals_key);
+    lua_rawget(L, LUA_REGISTRYINDEX);
+}
+
 /* Pushes the table behind a front; false and nothing: it is none. */
 static inline bool push_behind(lua_State *L, int index)
 {
@@ -163,14 +169,21 @@ static int safe_getmetatable(lua_State *L)
         lua_pushnil(L);
         return 1;
     }
-    lua_getfield(L, -1, "__metatable");
+    lua_pushliteral(L, "__metatable");
+    lua_rawget(L, -2);
     if (!lua_isnil(L, -1))
         return 1;
     lua_pop(L, 1);
-    if (shared) {
-        lua_newtable(L); /* without the way to the real table */
-        sandbox_protect(L);
+    if (!shared)
+        return 1;
+    lua_newtable(L); /* without the way to the real table */
+    if (lua_type(L, 1) == LUA_TSTRING) {
+        push_globals(L);
+        lua_getfield(L, -1, LUA_STRLIBNAME); /* its read-only proxy */
+        lua_setfield(L, -3, "__index");
+        lua_pop(L, 1);
     }
+    sandbox_protect(L);
     return 1;
 }
 
@@ -333,12 +346,6 @@ void sandbox_refuse_unknown(lua_State *L)
     lua_pushcfunction(L, no_such_global);
     lua_setfield(L, -2, "__index");
     lua_setmetatable(L, -2);
-}
-
-static void push_globals(lua_State *L)
-{
-    lua_pushlightuserdata(L, (void *)&globals_key);
-    lua_rawget(L, LUA_REGISTRYINDEX);
 }
 
 void sandbox_set_version(lua_State *L)

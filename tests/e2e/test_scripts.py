@@ -24,6 +24,8 @@ VALUES = [
     ("{big_number = '123'}", b"123"), ("{verbatim_string = {string = 'x', format = 'txt'}}", b"x"),
     ("{ok = 1}", []), ("redis.call", None), ("type(getmetatable(redis))", b"nil"), ("#redis.call('command') > 200", 1),
     ("#redis.call('mget', unpack(cjson.decode('[' .. ('1,'):rep(7998) .. '1]')))", 7999),
+    ("getmetatable('').__index == string", 1), ("getmetatable('').__index.upper('a')", b"A"),
+    ("type(getmetatable(setmetatable({}, setmetatable({}, {__index = function() return 1 end}))))", b"table"),
     ("redis.status_reply('a\\r\\nb')", b"a  b"),
     ("{KEYS[1], ARGV[1], #KEYS, #ARGV}", [b"k", b"v", 1, 2]),
 ]
@@ -128,7 +130,8 @@ def test_scripts_may_call_more_for_debugging(server):
 ESCAPES = ["string.len = 1", "rawset(_G, 'x', 1)", "rawset(redis, 'x', 1)", "setmetatable(_G, {})", "setmetatable(string, nil)",
            "getmetatable('').__index = 1", "getmetatable(_G).__index = 1", "getmetatable(_G).__newindex = nil", "KEYS = 1",
            "_G.x = 1", "redis.call = nil", "next(getmetatable(_G)).x = 1", "loadstring('x = 1')()",
-           "setmetatable(getmetatable(_G), {})", "table.insert(redis, 1)", "table.sort(_G)"]
+           "setmetatable(getmetatable(_G), {})", "table.insert(redis, 1)", "table.sort(_G)",
+           "getmetatable('').__index.upper = nil"]
 
 
 @pytest.mark.parametrize("script", ESCAPES)
