@@ -96,6 +96,8 @@ void ks_flush_all(struct keyspace *ks, enum ks_del how)
 {
     for (int i = 0; i < ks_databases(ks); i++)
         flush(ks_db(ks, i), how, i == 0 ? whole_db : KS_FLUSHED_TOO);
+    if (how == KS_DEL_SYNC)
+        lazyfree_all(ks);
 }
 
 void ks_flushed(struct keyspace *ks, int db, uint64_t keys)

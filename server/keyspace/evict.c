@@ -310,13 +310,21 @@ static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t ela
     return elapsed / WELL_ABOVE_FACTOR >= limit || !ks_over_limit(ks, not_counted + step);
 }
 
-/* Frees until below the limit, or the time is over. */
+static bool policy_can_make_room(const struct keyspace *ks)
+{
+    int policy = ks->config->maxmemory_policy;
+    return policy_is_allkeys(policy) || (policy != POLICY_NOEVICTION && ks->sums.volatile_n > 0);
+}
+
+/* Frees until below the limit, or the time is over. Writes are accepted while eviction is running, so there is no time
+ * limit if only pending memory can make room: the caller must know whether it is enough. */
 static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, usec_t (*clock_us)(void), usec_t start)
 {
     usec_t limit = tenacity_us(ks->config->maxmemory_eviction_tenacity);
     int64_t before = ks->hook_bytes;
     for (unsigned n = 1; has_more_to_free(ks, not_counted, before); n++) {
-        if ((n % CLOCK_EVERY == 0 || ks->garbage) && is_time_up(ks, not_counted, clock_us() - start, limit))
+        if ((n % CLOCK_EVERY == 0 || ks->garbage) && policy_can_make_room(ks) &&
+            is_time_up(ks, not_counted, clock_us() - start, limit))
             return EVICT_RUNNING;
         if (ks->garbage) { /* what was evicted lazily counts until it is freed */
             (void)ks_lazyfree_step(ks, clock_us, LAZYFREE_SLICE_US);

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import encode, wait_until
+from harness import Error, encode, wait_until
 
 pytestmark = pytest.mark.ouro_only
 
@@ -90,3 +90,20 @@ def test_saving_and_restoring_a_default_does_not_change_what_replicas_receive(st
         c.cmd("PEXPIREAT", "k", 1)
         [log] = tmp_path.glob("appendonlydir/*.incr.aof")
         assert log.read_bytes().endswith(encode(["DEL", "k"]))
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+def test_pending_memory_does_not_let_writes_pass_the_limit(start, policy):
+    with start(["--maxmemory-policy", policy]).raw() as c:
+        c.cmd("EVAL", FILL, 1, "k", 200000)
+        c.send(b"".join(map(encode, [["DEL", "k"], ["CONFIG", "SET", "maxmemory", 1], ["SET", "new", "v"], ["DBSIZE"]])))
+        replies = [c.read() for _ in range(4)]
+        assert isinstance(replies[2], Error)
+        assert replies[3] == 0
+
+
+def test_flushall_sync_also_frees_what_earlier_commands_left(start):
+    with start().raw() as c:
+        c.cmd("DEBUG", "POPULATE", 200000)
+        c.cmd("FLUSHALL")
+        assert memory_after(c, "FLUSHALL", "SYNC")["lazyfree_pending_objects"] == 0
