@@ -279,6 +279,7 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
     while (c->n_nodes > 1)
         node_remove(c, c->nodes[c->n_nodes - 1] == c->me ? c->nodes[c->n_nodes - 2] : c->nodes[c->n_nodes - 1]);
     slots_drop_all(c, c->me);
+    memset(c->unclaimed, 0, sizeof c->unclaimed);
     if (replica || cmd->hard)
         random_name(c, c->me->shard);
     if (cmd->hard) {

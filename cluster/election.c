@@ -96,8 +96,6 @@ static bool master_may_return(const struct cluster *c)
     return c->now - min_ms(max_ms(m->heard_at, m->dropped_at), m->fail_at) < c->config.node_timeout_ms;
 }
 
-/* A master without slots is replaced too. It may have received some that this replica has not heard of, and the source
- * of a migration may be waiting for its shard to answer. */
 static bool wanted(struct cluster *c)
 {
     struct cluster_node *m = c->me->master;
@@ -107,7 +105,8 @@ static bool wanted(struct cluster *c)
         return true;
     if (c->config.replica_no_failover)
         return false;
-    return node_is(m, CLUSTER_NODE_FAIL) || c->repl.master_lost;
+    /* As in Redis, a failed master without slots is not replaced, except that a migration needs its shard to answer. */
+    return (node_is(m, CLUSTER_NODE_FAIL) && (m->n_slots || cluster_jobs_need_master(c))) || c->repl.master_lost;
 }
 
 /* Why this replica must not stand for election now, or NULL. */
@@ -115,6 +114,8 @@ static const char *obstacle(struct cluster *c)
 {
     if (c->foreign_data && !c->manual.can_start)
         return "This replica has not received the data of its master yet.";
+    if (c->joined_at && !c->manual.can_start) /* it would serve only those slots that its outdated table shows */
+        return "This replica has not heard from its master on the cluster bus yet.";
     if (data_too_old(c))
         return "Disconnected from master for longer than allowed. Please check the "
                "'cluster-replica-validity-factor' configuration option.";
@@ -285,6 +286,8 @@ static void send_vote(struct cluster *c, struct cluster_node *n)
 
 void recv_vote_request(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
+    if (n->master == c->me)
+        c->arrived.n = 0; /* a successor may give these slots back, and then this node must not insist on them */
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !c->me->n_slots || f->current_epoch < c->current_epoch ||
         f->current_epoch < c->last_vote_epoch)
         return;
@@ -313,7 +316,7 @@ static struct cluster_node *newer_owner(const struct cluster *c, const struct fr
 {
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
         struct cluster_node *owner = bit_get(f->slots, s) ? slot_owner(c, s) : NULL;
-        if (owner && owner->config_epoch > f->config_epoch && !bit_get(c->unclaimed, s))
+        if (owner && slot_claim_is_outdated(c, s, f->config_epoch))
             return owner;
     }
     return NULL;
@@ -358,7 +361,7 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
     struct cluster_node *newer = newer_owner(c, f);
     if (newer || omits_slots(c, m, f))
-        slots_tell_owner(c, n, newer ? newer : m);
+        slots_tell_owner(c, n, newer ? newer : m, f->config_epoch, f->slots);
     if (newer)
         return refuse(c, n, "a slot that it claims has a newer config epoch");
     n->vote_epoch = 0;
@@ -379,16 +382,25 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
 
 /* ---- changing places ---- */
 
+/* The master has stopped claiming this slot, and no migration could bring it back. It has an owner that this node has
+ * not heard from, whose claim would lose against the epoch of the election. */
+static bool is_disowned(const struct cluster *c, unsigned slot)
+{
+    return bit_get(c->unclaimed, slot) && !bit_get(c->migrations.granted, slot) && !bit_get(c->migrations.busy, slot) &&
+           !move_get(&c->migrating, slot);
+}
+
 void take_over(struct cluster *c)
 {
     struct cluster_node *old = c->me->master;
     ASSERT(old);
     node_set_master(c, c->me, NULL);
     for (unsigned s = 0; old->n_slots && s < CLUSTER_SLOTS; s++)
-        if (slot_owner(c, s) == old)
+        if (slot_owner(c, s) == old && !is_disowned(c, s))
             slot_assign(c, s, c->me);
-    ASSERT(old->n_slots == 0);
+    slots_vacate(c, old);
     moves_take_over(c);
+    c->joined_at = 0;
     c->slots_version++;
     election_stop(c);
     manual_reset(c);
@@ -440,16 +452,22 @@ static struct cluster_node *successor_of_master(const struct cluster *c)
     return next && (next->n_slots || leads) ? next : NULL;
 }
 
+/* A master normally learns that it has been replaced by losing its last slot to its successor. That does not happen if
+ * it had no slots, or if they have gone to other shards. */
+static struct cluster_node *successor_of_me(const struct cluster *c)
+{
+    struct cluster_node *n = c->me->n_slots ? NULL : node_successor(c, c->me);
+    return n && n->succeeded_me ? n : NULL;
+}
+
 void follow_cron(struct cluster *c)
 {
-    if (!c->me->master)
-        return;
-    struct cluster_node *successor = successor_of_master(c);
+    struct cluster_node *successor = c->me->master ? successor_of_master(c) : successor_of_me(c);
     if (successor) {
         trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
               successor->name);
         become_replica_of(c, successor, false);
-    } else if (!c->repl.link_up && c->followed_port != port_to_follow(c)) {
+    } else if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c)) {
         follow_master(c, false); /* tls-replication has changed; a link that is up stays */
     }
 }
@@ -465,6 +483,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     if (!same_shard(master, c->me)) { /* else its moves are ours, should we take over */
         c->migrating.n = c->importing.n = 0;
         c->foreign_data = true;
+        c->joined_at = c->now;
     }
     node_set_master(c, c->me, master);
     c->slots_version++;

@@ -254,8 +254,8 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
-    if (c->job_slots) {
-        struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = bytes_of(c->job_slots, WIRE_SLOTS) };
+    if (c->job_slots.n) {
+        struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = c->job_slots };
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
@@ -283,9 +283,9 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     add_gossip(c, &f, to, news);
     if (to && to->extensions)
         add_extensions(c, &f, news.shared ? NULL : load_gossip_for(c, to));
-    else if (c->job_slots)
+    else if (c->job_slots.n)
         add_extensions(c, &f, NULL);
-    c->job_slots = NULL;
+    c->job_slots = (struct bytes){ 0 };
     return frame_end(c, &f);
 }
 

@@ -106,6 +106,8 @@ struct cluster_node {
     char voted_for[8];       /* of a master: to which replica (the head of its name) our last vote went */
     bool vote_forced;
     bool has_jobs;           /* its last answer named slots with a migration job */
+    bool succeeded_me;       /* it was a replica of this master, and has been promoted */
+    uint64_t granted_after;  /* its config epoch when it last withheld no slots */
 
     struct cluster_figures figures;
     msec_t figures_at;       /* when it told them; 0: unknown */
@@ -198,6 +200,8 @@ struct cluster_jobs {
     uint8_t busy[WIRE_SLOTS];     /* all slots that have a running job */
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
+    uint8_t granted[WIRE_SLOTS];  /* unclaimed slots that their owner, another node, withholds for a job */
+    msec_t asked_at;              /* when another shard last asked this node for the outcome of a job */
     bool holds_changed;
 };
 
@@ -265,9 +269,10 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
-    const uint8_t *job_slots;      /* the bitmap for WIRE_EXT_MIGRATIONS in the next PING or PONG, or NULL */
+    struct bytes job_slots;        /* the text of WIRE_EXT_MIGRATIONS in the next PING or PONG; empty for none */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
+    msec_t joined_at;              /* replica: when it changed shards; 0 once it has heard its master on the bus */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     uint16_t followed_port;        /* of our master: what replication was told last */
     enum cluster_pause pause;
@@ -352,6 +357,8 @@ static inline bool same_shard(const struct cluster_node *a, const struct cluster
 {
     return memcmp(a->shard, b->shard, CLUSTER_NAME) == 0;
 }
+/* The master of its shard with the highest config epoch, if that is another node than this master. Otherwise NULL. */
+struct cluster_node *node_successor(const struct cluster *, const struct cluster_node *);
 void nodes_blacklist(struct cluster *, const char *name, msec_t ms);
 bool nodes_blacklisted(struct cluster *, const char *name);
 
@@ -416,12 +423,18 @@ bool trusted(const struct cluster_link *, const struct cluster_node *);
 void slot_assign(struct cluster *, unsigned slot, struct cluster_node *); /* NULL: to nobody */
 struct cluster_node *slot_owner(const struct cluster *, unsigned slot);
 void slots_drop_all(struct cluster *, struct cluster_node *);
+/* The node has become a replica. Its slots are marked as unclaimed, because they probably have an unknown owner now. */
+void slots_vacate(struct cluster *, struct cluster_node *);
 /* A proved frame of a master that names these: which of its slots does it not name? */
 void slots_note_unclaimed(struct cluster *, const struct cluster_node *sender, const uint8_t *slots);
 /* `sender` says that it owns these; it is proved. */
 void slots_claim(struct cluster *, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots);
 void slots_claim_by_hearsay(struct cluster *, struct cluster_node *owner, uint64_t epoch, const uint8_t *slots);
-void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_node *owner); /* sends UPDATE */
+/* Whether a claim with this epoch is too old for a slot that has an owner, even though the owner may not claim it. */
+bool slot_claim_is_outdated(const struct cluster *, unsigned slot, uint64_t epoch);
+/* Sends an UPDATE. `epoch` and `claimed` are the claim of `to` that it corrects. */
+void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_node *owner, uint64_t epoch,
+                      const uint8_t *claimed);
 bool slots_claim_is_known(struct cluster *, struct cluster_node *, uint64_t epoch, const uint8_t *slots);
 bool slots_any_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots);
 const uint8_t *slots_bitmap(struct cluster *, struct cluster_node *, uint8_t *space);
@@ -500,9 +513,10 @@ void replica_migration_cron(struct cluster *);
 
 void cluster_jobs_event(struct cluster *, const struct migration_event *);
 void cluster_jobs_heard(struct cluster *, struct cluster_node *, const struct frame *); /* it answers a PING of ours */
-/* The bitmap that a PING to this node carries, and the one that answers a PING. NULL: none. */
-const uint8_t *cluster_jobs_question(const struct cluster *, const struct cluster_node *to);
-const uint8_t *cluster_jobs_answer(struct cluster *, const struct cluster_node *asker, const struct frame *ping);
+/* The text of WIRE_EXT_MIGRATIONS in a PING to this node, and in the answer to a PING. It is empty for none. */
+struct bytes cluster_jobs_question(const struct cluster *, const struct cluster_node *to);
+struct bytes cluster_jobs_answer(struct cluster *, const struct cluster_node *asker, const struct frame *ping);
+bool cluster_jobs_need_master(const struct cluster *); /* this shard has a job, or another shard waits for its answer */
 void cluster_jobs_saved(struct cluster *);
 void cluster_jobs_step(struct cluster *);
 void cluster_jobs_cron(struct cluster *);
@@ -517,6 +531,7 @@ bool cluster_jobs_refuse_setslot(const struct cluster *, const struct cluster_co
 enum cluster_route cluster_jobs_route(const struct cluster *, const struct cluster_query *, struct cluster_redirect *);
 void cluster_jobs_write(const struct cluster *, struct buf *);
 bool cluster_jobs_read(struct cluster *, struct bytes value); /* false: the value is malformed */
+bool cluster_unclaimed_read(struct cluster *, struct bytes value);
 void cluster_jobs_free(struct cluster *);
 
 /* ---- commands.c, slot_migration.c, nodes_conf.c ---- */

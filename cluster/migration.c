@@ -31,7 +31,7 @@ static const struct {
     [MIGRATION_STATE_RECEIVING] = { "receiving-snapshot", TO(WAITING_FOR_PAUSED) | GIVE_UP },
     [MIGRATION_STATE_WAITING_FOR_PAUSED] = { "waiting-for-paused", TO(REQUESTED) | GIVE_UP },
     [MIGRATION_STATE_REQUESTED] = { "failover-requested", TO(COMMITTING) | GIVE_UP },
-    [MIGRATION_STATE_COMMITTING] = { "failover-granted", TO(CLAIMING) | TO(RESOLVING) | TO(FAILED) },
+    [MIGRATION_STATE_COMMITTING] = { "failover-granted", TO(CLAIMING) | TO(RESOLVING) | TO(ON_MASTER) | TO(FAILED) },
     [MIGRATION_STATE_CLAIMING] = { "failover-granted", TO(SUCCESS) | TO(FAILED) },
     [MIGRATION_STATE_ON_MASTER] = { "occurring-on-primary", TO(RESOLVING) | TO(SUCCESS) | TO(FAILED) },
     [MIGRATION_STATE_RESOLVING] = { "failover-granted",
@@ -132,6 +132,7 @@ struct job *job_new(struct cluster *c, enum migration_state state, bool exports,
     j->slots = memcpy(mem_alloc(WIRE_SLOTS), ranges->slots, WIRE_SLOTS);
     for (size_t i = 0; i < ranges->n; i++)
         j->n_slots += (unsigned)(ranges->v[i].last - ranges->v[i].first + 1);
+    j->owner_epoch = c->me ? (c->me->master ? c->me->master : c->me)->config_epoch : EPOCH_MAX;
     j->since = j->heard_at = c->now;
     j->created_wall = j->updated_wall = j->acked_wall = c->wall;
     mark(j, m->busy, true);
@@ -502,6 +503,9 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return j->exports ? "The target node was forgotten" : "The source node was forgotten";
     if (node_is(peer, CLUSTER_NODE_FAIL) && peer->fail_at >= j->heard_at)
         return j->exports ? "The target node has failed" : "The source node has failed";
+    /* The outcome is found by asking the master of the target's shard, so this node has to know who that is. */
+    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && (peer->master || node_successor(c, peer)))
+        return "The target node is not known as the master of its shard";
     if (cluster_hands_over(c))
         return "A manual failover is in progress";
     if (c->now - j->heard_at > timeout)

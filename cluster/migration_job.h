@@ -34,6 +34,7 @@ struct job {
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when FINISH SUCCESS arrived */
     uint64_t source_epoch;
+    uint64_t owner_epoch;   /* source: its shard's config epoch when this node learned about the job */
     uint64_t slots_version; /* at which the ownership of its slots was last checked */
 
     msec_t since;      /* when it entered its state */

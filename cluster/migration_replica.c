@@ -60,6 +60,9 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
             save_later(c);
         return;
     }
+    JOB_EACH_SLOT(j, s)
+    if (j->exports && slot_owner(c, s) == c->me->master)
+        bit_clear(c->unclaimed, s); /* the master serves them again, and may fail before it says so on the bus */
     snprintf(message, sizeof message, "%.*s", (int)(p->message.n < sizeof message ? p->message.n : sizeof message),
              p->message.n ? p->message.p : "");
     job_end(c, j, MIGRATION_STATE_FAILED, message);
@@ -154,13 +157,15 @@ static bool went_to_peer(const struct cluster *c, const struct job *j)
     return j->exports && owner && job_is_peer(j, owner);
 }
 
-/* Within the shard, a grant stays on record, because this node could be elected again before it has synced. */
+/* Within the shard, a grant or a decision stays on record with its keys, because this node could be elected again
+ * before it has synced. */
 static void demote(struct cluster *c, struct job *j, bool stays_in_shard)
 {
+    bool decided = j->state == MIGRATION_STATE_COMMITTING || j->state == MIGRATION_STATE_RESOLVING;
     job_close(c, j); /* the new master decides now, so this node must not report an outcome */
     if (went_to_peer(c, j) && (job_withholds(j) || j->state == MIGRATION_STATE_ON_MASTER)) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
-    } else if (stays_in_shard && job_withholds(j)) {
+    } else if (stays_in_shard && (job_withholds(j) || decided)) {
         job_enter(c, j, MIGRATION_STATE_ON_MASTER);
     } else if (!stays_in_shard || j->state != MIGRATION_STATE_ON_MASTER) {
         job_end(c, j, MIGRATION_STATE_FAILED,

@@ -43,14 +43,6 @@ static bool is_master(const struct cluster_node *n)
     return node_is(n, CLUSTER_NODE_MASTER);
 }
 
-static bool is_replaced(const struct cluster *c, const struct cluster_node *n)
-{
-    for (size_t i = 0; i < c->n_nodes; i++)
-        if (is_master(c->nodes[i]) && c->nodes[i]->config_epoch > n->config_epoch && same_shard(c->nodes[i], n))
-            return true;
-    return false;
-}
-
 struct cluster_node *job_peer_master(const struct cluster *c, const struct job *j)
 {
     struct cluster_node *best = NULL;
@@ -62,13 +54,31 @@ struct cluster_node *job_peer_master(const struct cluster *c, const struct job *
     return best;
 }
 
+static bool has_answered(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    return n == c->me || n->proved_at >= j->asked_since;
+}
+
+/* A replica's answer says nothing about the claims of its master, whom this node may still know as a failed replica. */
+static bool leads_peers(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    LIST_EACH(&n->replicas, r) {
+        const struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
+        if (job_is_peer(j, replica) && !same_shard(replica, c->me) && has_answered(c, j, replica))
+            return true;
+    }
+    return false;
+}
+
 static bool must_answer(const struct cluster *c, const struct job *j, const struct cluster_node *n)
 {
     if (n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE))
         return false;
     bool failed = node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR);
+    if (leads_peers(c, j, n))
+        return true;
     if (job_is_peer(j, n))
-        return !failed || (is_master(n) && !is_replaced(c, n));
+        return !failed || (is_master(n) && !node_successor(c, n));
     if (same_shard(n, c->me))
         return !failed;
     return is_master(n) && !failed && !node_is(n, CLUSTER_NODE_PFAIL);
@@ -82,8 +92,10 @@ static bool all_have_answered(struct cluster *c, struct job *j)
         j->ask_at = c->now + CRON_MS;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        bool answered = n == c->me || n->proved_at >= j->asked_since;
+        bool answered = has_answered(c, j, n);
         voters += answered && n->n_slots && is_master(n);
+        if (asks && n->master && node_is(n->master, CLUSTER_NODE_FAIL) && job_is_peer(j, n) && answered)
+            probe(c, n); /* the question makes it stand for election even if its master has no slots */
         if (answered || !must_answer(c, j, n))
             continue;
         all = false;
@@ -104,37 +116,40 @@ static bool claims_our_slots(const struct cluster *c, const struct job *j, const
 }
 
 /* A claim with a higher epoch has already taken the slots. Our epoch may have risen since the grant, though, so the
- * claim of the target's shard counts whatever its epoch is. That of a third master may be outdated, and counts only if
- * the rest of the cluster has not corrected it after a long time. */
+ * claim of the target's shard counts whatever its epoch is, and so does any claim that is newer than the job. An older
+ * one may be outdated, and counts only if the rest of the cluster has not corrected it after a long time. */
 static void source_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
                          const uint8_t *busy)
 {
-    bool claims = claimed && !same_shard(n, c->me) && claims_our_slots(c, j, claimed) && !is_replaced(c, n);
-    if (claims && (job_is_peer(j, n) || j->overdue))
+    bool claims = claimed && !same_shard(n, c->me) && claims_our_slots(c, j, claimed) && !node_successor(c, n);
+    if (claims && (job_is_peer(j, n) || n->config_epoch > j->owner_epoch || j->overdue))
         source_yield(c, j, n);
-    else if (claims || (busy && job_is_peer(j, n) && !same_shard(n, c->me) && bits_overlap(busy, j->slots)))
+    else if (claims || (busy && job_is_peer(j, n) && !same_shard(n, c->me) && claims_our_slots(c, j, busy)))
         ask_again(c, j);
 }
 
-static void target_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed)
+/* A master that has granted the slots to a third shard does not claim them, although it has served them meanwhile. */
+static void target_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
+                         const uint8_t *elsewhere)
 {
-    if (!claimed || !bits_overlap(claimed, j->slots) || is_replaced(c, n))
+    if (!claimed || node_successor(c, n))
         return;
-    if (job_is_peer(j, n) || j->overdue)
+    bool claims = bits_overlap(claimed, j->slots);
+    if (claims && (job_is_peer(j, n) || j->overdue))
         job_end(c, j, MIGRATION_STATE_FAILED, "Another node serves the slots");
-    else
+    else if (claims || (elsewhere && bits_overlap(elsewhere, j->slots)))
         ask_again(c, j);
 }
 
 static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
-                          const uint8_t *busy)
+                          const uint8_t *busy, const uint8_t *elsewhere)
 {
     if (n->proved_at < j->asked_since)
         return;
     if (j->exports)
         source_heard(c, j, n, claimed, busy);
     else
-        target_heard(c, j, n, claimed);
+        target_heard(c, j, n, claimed, elsewhere);
 }
 
 /* ---- conclusions ---- */
@@ -215,6 +230,7 @@ static void inherit_withheld(struct cluster *c, struct cluster_node *n, const ui
         const struct cluster_node *owner = bit_get(busy, s) ? slot_owner(c, s) : NULL;
         if (owner && owner->config_epoch < n->config_epoch && same_shard(owner, n)) {
             bit_set(slots, s);
+            n->granted_after = owner->granted_after;
             any = true;
         }
     }
@@ -224,57 +240,103 @@ static void inherit_withheld(struct cluster *c, struct cluster_node *n, const ui
     slots_note_unclaimed(c, n, claimed);
 }
 
-static const uint8_t *busy_slots_of(const struct frame *f)
+/* Remembers which slots this master withholds, and an epoch that it had before it granted them. */
+static void note_granted(struct cluster *c, struct cluster_node *n, const uint8_t *claimed, const uint8_t *busy)
 {
-    size_t at = 0;
+    unsigned omitted = 0;
+    for (size_t i = 0; busy && i < WIRE_SLOTS; i++)
+        omitted |= busy[i] & ~claimed[i];
+    if (!omitted)
+        n->granted_after = n->config_epoch;
+    if ((!busy && !n->has_jobs) || !bits_overlap(c->unclaimed, c->unclaimed))
+        return;
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        if (!c->unclaimed[s >> 3])
+            s |= 7;
+        else if (slot_owner(c, s) == n && busy && bit_get(busy, s))
+            bit_set(c->migrations.granted, s);
+        else if (slot_owner(c, s) == n)
+            bit_clear(c->migrations.granted, s);
+    }
+}
+
+/* The bitmaps in WIRE_EXT_MIGRATIONS. Only a master's answer to a question has the second one. */
+enum bitmap { BITMAP_BUSY, BITMAP_ELSEWHERE, BITMAPS };
+
+static const uint8_t *bitmap_of(const struct frame *f, enum bitmap which)
+{
+    size_t at = 0, start = (size_t)which * WIRE_SLOTS;
     struct wire_ext x;
     while (wire_ext_next(f->ext, &at, &x))
-        if (x.type == WIRE_EXT_MIGRATIONS && x.text.n >= WIRE_SLOTS)
-            return (const uint8_t *)x.text.p;
+        if (x.type == WIRE_EXT_MIGRATIONS && x.text.n >= start + WIRE_SLOTS)
+            return (const uint8_t *)x.text.p + start;
     return NULL;
 }
 
-const uint8_t *cluster_jobs_question(const struct cluster *c, const struct cluster_node *to)
+struct bytes cluster_jobs_question(const struct cluster *c, const struct cluster_node *to)
 {
     EACH_JOB(c, j)
-    if (j->exports && j->ouro && j->state == MIGRATION_STATE_RESOLVING && job_is_peer(j, to))
-        return c->migrations.withheld;
-    return NULL;
+    {
+        bool asked = job_is_peer(j, to) ? j->ouro || to->proves : !j->exports && is_master(to) && to->proves;
+        if (j->state == MIGRATION_STATE_RESOLVING && asked)
+            return bytes_of(c->migrations.withheld, WIRE_SLOTS);
+    }
+    return (struct bytes){ 0 };
 }
 
-/* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none.
- * A master adds those in question that have another owner by now: it may have passed them on to a node that is down. */
-const uint8_t *cluster_jobs_answer(struct cluster *c, const struct cluster_node *asker, const struct frame *ping)
+/* Whether the asker must not take this slot back, although this master does not claim it. The slot may have moved on to
+ * a node that is down, or the asker may have been replaced without knowing it. */
+static bool has_other_owner(const struct cluster *c, unsigned slot, const struct cluster_node *asker, uint64_t epoch)
+{
+    const struct cluster_node *owner = slot_owner(c, slot);
+    if (!owner || owner == asker || same_shard(owner, c->me) || (bit_get(c->unclaimed, slot) && !owner->has_jobs))
+        return false;
+    return !same_shard(owner, asker) || owner->config_epoch > epoch;
+}
+
+/* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none. */
+struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *asker, const struct frame *ping)
 {
     if (!ping->secret)
-        return NULL;
-    const uint8_t *question = asker && !c->me->master ? busy_slots_of(ping) : NULL;
-    if (!question)
-        return c->migrations.n_running ? c->migrations.busy : NULL;
-    uint8_t *answer = memcpy(arena_alloc(&c->out->arena, WIRE_SLOTS), c->migrations.busy, WIRE_SLOTS);
+        return (struct bytes){ 0 };
+    const uint8_t *question = asker ? bitmap_of(ping, BITMAP_BUSY) : NULL;
+    if (question)
+        c->migrations.asked_at = c->now;
+    if (!question || c->me->master)
+        return bytes_of(c->migrations.busy, c->migrations.n_running ? WIRE_SLOTS : 0);
+    uint8_t *busy = arena_alloc(&c->out->arena, (size_t)BITMAPS * WIRE_SLOTS), *elsewhere = busy + WIRE_SLOTS;
+    memcpy(busy, c->migrations.busy, WIRE_SLOTS);
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!question[s >> 3]) {
+        if (!question[s >> 3])
             s |= 7;
-            continue;
-        }
-        const struct cluster_node *owner = bit_get(question, s) ? slot_owner(c, s) : NULL;
-        bool disowned = owner && bit_get(c->unclaimed, s) && !owner->has_jobs;
-        if (owner && !disowned && !same_shard(owner, asker) && !same_shard(owner, c->me))
-            bit_set(answer, s);
+        else if (bit_get(question, s) && has_other_owner(c, s, asker, ping->config_epoch))
+            bit_set(busy, s);
     }
-    return answer;
+    memset(elsewhere, 0, WIRE_SLOTS);
+    EACH_JOB(c, j)
+    for (size_t i = 0; job_withholds(j) && !job_is_peer(j, asker) && i < WIRE_SLOTS; i++)
+        elsewhere[i] |= j->slots[i];
+    return bytes_of(busy, (size_t)BITMAPS * WIRE_SLOTS);
+}
+
+bool cluster_jobs_need_master(const struct cluster *c)
+{
+    const struct cluster_jobs *m = &c->migrations;
+    return m->n_running || (m->asked_at && c->now - m->asked_at < c->config.node_timeout_ms);
 }
 
 void cluster_jobs_heard(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
-    const uint8_t *claimed = f->master ? NULL : f->slots, *busy = busy_slots_of(f);
-    n->has_jobs = busy != NULL;
+    const uint8_t *claimed = f->master ? NULL : f->slots, *busy = bitmap_of(f, BITMAP_BUSY);
     if (claimed && busy)
         inherit_withheld(c, n, claimed, busy);
+    if (claimed)
+        note_granted(c, n, claimed, busy);
+    n->has_jobs = busy != NULL;
     EACH_JOB(c, j)
     {
         if (j->state == MIGRATION_STATE_RESOLVING)
-            resolve_heard(c, j, n, claimed, busy);
+            resolve_heard(c, j, n, claimed, busy, bitmap_of(f, BITMAP_ELSEWHERE));
         else if (j->state == MIGRATION_STATE_ON_MASTER && n == c->me->master && claimed)
             replica_heard(c, j, claimed, busy);
     }

@@ -66,6 +66,8 @@ static struct cluster_node *take_group(struct cluster *c, struct words *w, const
         reply_error(c, "ERR Target node can not be this node.");
     else if (node_is(target, CLUSTER_NODE_MASTER) && same_shard(target, c->me))
         reply_error(c, "ERR Target node is in the same shard as this node");
+    else if (node_is(target, CLUSTER_NODE_MASTER) && node_successor(c, target))
+        reply_error(c, "ERR Target node has been replaced by another master of its shard");
     else
         return target;
     return NULL;
@@ -103,7 +105,8 @@ void source_start_classic(struct cluster *c, unsigned slot)
     const struct cluster_node *target = move_get(&c->migrating, slot);
     if (obstacle)
         return reply_error(c, "%s", obstacle);
-    if (!target || same_shard(target, c->me) || slot_owner(c, slot) != c->me || job_of_slot(c, slot))
+    if (!target || same_shard(target, c->me) || node_successor(c, target) || slot_owner(c, slot) != c->me ||
+        job_of_slot(c, slot))
         return reply_error(c, "ERR Slot %u is not open for a migration", slot);
     if (!target->proves)
         return reply_error(c, "ERR The target is not known to be an Ouro node");

@@ -36,6 +36,8 @@ static const char *check_request(const struct cluster *c, const struct parts *p)
         return "ERR Source node is target node itself";
     if (same_shard(source, c->me))
         return "ERR Source node is in the same shard as the target node";
+    if (node_successor(c, c->me))
+        return "ERR Target node has been replaced by another master of its shard";
     if (bits_overlap(p->ranges.slots, c->migrations.busy) || job_named(c, bytes_of_str(p->name)))
         return "ERR Slot is already being imported on the target by a different migration";
     if (p->ranges.owner != source)

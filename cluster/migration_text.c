@@ -241,6 +241,7 @@ void job_record(struct cluster *c, struct job *j)
 /* ---- nodes.conf ----
  *
  *   vars migration <flags>,<name>,<peer>,<peer's shard or nothing>,<first>-<last>[,<first>-<last>...]
+ *   vars unclaimed <first>-<last>[,<first>-<last>...]
  *
  * The flags are e (export) or i (import), o (the peer is an Ouro node), c (classic) and d (decided). Redis, Valkey and
  * earlier Ouro releases skip variables that they do not know. */
@@ -252,8 +253,26 @@ static bool survives_restart(const struct job *j)
     return j->exports ? j->recorded : j->classic;
 }
 
+static void write_unclaimed(const struct cluster *c, struct buf *b)
+{
+    if (!bits_overlap(c->unclaimed, c->unclaimed))
+        return;
+    const char *before = "vars unclaimed ";
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        unsigned first = s;
+        while (s < CLUSTER_SLOTS && bit_get(c->unclaimed, s))
+            s++;
+        if (s == first)
+            continue;
+        (void)buf_printf(b, "%s%u-%u", before, first, s - 1);
+        before = ",";
+    }
+    (void)buf_append_char(b, '\n');
+}
+
 void cluster_jobs_write(const struct cluster *c, struct buf *b)
 {
+    write_unclaimed(c, b);
     EACH_JOB(c, j)
     {
         if (!survives_restart(j))
@@ -276,6 +295,17 @@ static bool read_ranges(struct bytes text, struct range_list *list)
             return false;
     }
     return list->n > 0;
+}
+
+bool cluster_unclaimed_read(struct cluster *c, struct bytes value)
+{
+    struct range_list list = { .v = mem_alloc((value.n / 3 + 1) * sizeof *list.v) };
+    bool ok = read_ranges(value, &list);
+    for (unsigned s = 0; ok && s < CLUSTER_SLOTS; s++)
+        if (bit_get(list.slots, s) && slot_owner(c, s) != c->me)
+            bit_set(c->unclaimed, s);
+    mem_free(list.v);
+    return ok;
 }
 
 static bool has_flag(struct bytes flags, char flag)

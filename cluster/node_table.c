@@ -261,3 +261,15 @@ void nodes_blacklist(struct cluster *c, const char *name, msec_t ms)
     }
     c->forgotten[i].until = c->now + ms;
 }
+
+struct cluster_node *node_successor(const struct cluster *c, const struct cluster_node *old)
+{
+    struct cluster_node *best = NULL;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (node_is(n, CLUSTER_NODE_MASTER) && n->config_epoch > (best ? best : old)->config_epoch &&
+            same_shard(n, old))
+            best = n;
+    }
+    return best;
+}

@@ -346,6 +346,8 @@ static bool read_vars(struct reader *r)
             return broken(r, "invalid epoch", value);
         if (bytes_eq(name, BYTES("migration")) && !cluster_jobs_read(r->c, value))
             return broken(r, "invalid slot migration", value);
+        if (bytes_eq(name, BYTES("unclaimed")) && !cluster_unclaimed_read(r->c, value))
+            return broken(r, "invalid unclaimed slots", value);
     }
     return true;
 }

@@ -138,13 +138,14 @@ static void take_role(struct cluster *c, struct cluster_node *n, const struct fr
     struct cluster_node *master = f->master ? node_find(c, f->master) : NULL;
     if (!f->master) {
         if (!node_is(n, CLUSTER_NODE_MASTER)) {
+            n->succeeded_me = n->master == c->me;
             node_set_master(c, n, NULL);
             save_later(c);
         }
         return;
     }
     if (node_is(n, CLUSTER_NODE_MASTER)) {
-        slots_drop_all(c, n);
+        slots_vacate(c, n);
         n->flags = (uint16_t)((n->flags & ~(CLUSTER_NODE_MASTER | CLUSTER_NODE_MIGRATE_TO)) | CLUSTER_NODE_REPLICA);
         c->todo_state = true;
         save_later(c);
@@ -264,6 +265,8 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     n->data_received = c->now;
     if (f->type == WIRE_PONG)
         note_answer(c, n);
+    if (n == c->me->master && n->proved_at >= c->joined_at)
+        c->joined_at = 0;
     if (address_differs(c, n, f, l) && has_ports(f))
         address_take(c, n, f, l);
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
@@ -320,6 +323,21 @@ static void connect_anew(struct cluster *c, const struct cluster_link *from, str
     node_connect(c, n);
 }
 
+/* Tells the sender about changes in its own shard that no conflict between claims would bring to its attention. */
+static void tell_about_shard(struct cluster *c, struct cluster_node *n, const struct frame *f)
+{
+    struct cluster_node *owner = NULL;
+    if (!n->proves)
+        return;
+    if (!f->master && !n->master && (!n->n_slots || n->has_jobs))
+        owner = node_successor(c, n); /* a replaced master that may have nothing left to claim */
+    else if (f->master && n->master && node_is(n->master, CLUSTER_NODE_FAIL) && n->master->n_slots &&
+             !slots_any_of(c, n->master, f->slots))
+        owner = n->master; /* the replica does not know that its failed master had slots */
+    if (owner && owner->config_epoch >= f->config_epoch)
+        slots_tell_owner(c, n, owner, f->config_epoch, f->slots);
+}
+
 void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = sender && trusted(l, sender);
@@ -331,6 +349,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             stranger_meets(c, l, f);
         if (sender)
             failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
+        if (counts)
+            tell_about_shard(c, sender, f);
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
         c->job_slots = cluster_jobs_answer(c, sender, f);
         send_pong(c, l);
@@ -371,6 +391,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         manual_told_unpaused(c, l); /* also on a link that is not verified yet, because this is the safe side */
     if (l->to) {
         take_proved(c, l, sender, f);
+        tell_about_shard(c, sender, f);
     } else {
         maybe_moved(c, l, sender, f);
         connect_anew(c, l, sender);
@@ -390,6 +411,8 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
     struct cluster_node *n = node_find(c, f->update.name);
     if (!n || n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE) || f->update.epoch < n->config_epoch)
         return;
+    if (counts && n->master == c->me && f->update.epoch > c->me->config_epoch)
+        c->arrived.n = 0; /* as in recv_vote_request */
     if (counts && f->update.epoch == n->config_epoch)
         slots_insist(c, n, f->update.slots);
     /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
@@ -402,8 +425,10 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
     }
     if (!counts)
         return;
-    if (node_is(n, CLUSTER_NODE_REPLICA))
+    if (node_is(n, CLUSTER_NODE_REPLICA)) {
+        n->succeeded_me = n->master == c->me;
         node_set_master(c, n, NULL);
+    }
     if (f->update.epoch > n->config_epoch && !same_shard(n, c->me))
         slots_note_unclaimed(c, n, f->update.slots); /* the new epoch does not cover slots that it has granted */
     epoch_seen(c, 0, n, f->update.epoch);

@@ -192,7 +192,7 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
         struct cluster_node *owner = slot_owner(c, s);
         if (!bit_get(slots_with_keys, s) || owner == c->me || move_get(&c->importing, s))
             continue;
-        if (!owner) {
+        if (!owner && (foreign || !bit_get(c->unclaimed, s))) {
             trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
             slot_assign(c, s, c->me);
             save_durable(c);

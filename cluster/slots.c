@@ -41,6 +41,7 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
     c->slots_assigned += (n != NULL) - (old != NULL);
     c->owner[slot] = n ? (uint16_t)n->index : NOBODY;
     bit_clear(c->unclaimed, slot);
+    bit_clear(c->migrations.granted, slot);
     c->slots_version++;
     c->todo_state = c->todo_slots = true;
     save_later(c);
@@ -51,6 +52,16 @@ void slots_drop_all(struct cluster *c, struct cluster_node *n)
     for (unsigned s = 0; n->n_slots && s < CLUSTER_SLOTS; s++)
         if (slot_owner(c, s) == n)
             slot_assign(c, s, NULL);
+}
+
+void slots_vacate(struct cluster *c, struct cluster_node *n)
+{
+    for (unsigned s = 0; n->n_slots && s < CLUSTER_SLOTS; s++) {
+        if (slot_owner(c, s) != n)
+            continue;
+        slot_assign(c, s, NULL);
+        bit_set(c->unclaimed, s);
+    }
 }
 
 /* ---- slots on their way ---- */
@@ -166,15 +177,33 @@ bool slots_claim_is_known(struct cluster *c, struct cluster_node *n, uint64_t ep
     return n->claim_version == c->slots_version + 1 && n->claim_hash == claim_hash(epoch, slots);
 }
 
-void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster_node *owner)
+/* A slot that its owner no longer claims goes to a claim with any epoch, because the owner may have taken a new epoch
+ * since it gave the slot away. But the target of a job claims with a higher epoch than the source had before it. */
+bool slot_claim_is_outdated(const struct cluster *c, unsigned slot, uint64_t epoch)
+{
+    const struct cluster_node *owner = slot_owner(c, slot);
+    return owner->config_epoch > epoch &&
+           (!bit_get(c->unclaimed, slot) || (bit_get(c->migrations.granted, slot) && owner->granted_after >= epoch));
+}
+
+/* The owner may have granted the slots that it does not claim to the very node that is told. So they are named only to
+ * the master that it has replaced, and to a node whose claim for them is outdated. */
+void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster_node *owner, uint64_t epoch,
+                      const uint8_t *claimed)
 {
     uint8_t space[WIRE_SLOTS];
     struct frame f = frame_begin(c, WIRE_UPDATE);
     f.update.epoch = owner->config_epoch;
     f.update.name = owner->name;
     f.update.slots = slots_bitmap(c, owner, space);
-    for (size_t i = 0; i < WIRE_SLOTS; i++) /* it may have granted them to the very node that is told */
-        space[i] &= (uint8_t)~(c->unclaimed[i] | c->migrations.withheld[i]);
+    bool replaced = node_is(to, CLUSTER_NODE_MASTER) && same_shard(to, owner);
+    for (unsigned i = 0; i < WIRE_SLOTS; i++) {
+        uint8_t granted = c->migrations.withheld[i] | (c->migrations.granted[i] & c->unclaimed[i]);
+        if (owner == c->me->master)
+            granted |= c->migrations.busy[i] & (uint8_t)~c->migrations.hidden[i];
+        uint8_t named = replaced ? granted : owner->granted_after >= epoch ? granted & claimed[i] : 0;
+        space[i] &= (uint8_t)(named | ~(c->unclaimed[i] | granted));
+    }
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
 
@@ -204,9 +233,12 @@ void slots_note_unclaimed(struct cluster *c, const struct cluster_node *sender, 
         if (c->owner[s] != sender->index)
             continue;
         left--;
+        if (bit_get(slots, s) != bit_get(c->unclaimed, s))
+            continue;
+        save_later(c); /* after a restart, the sender's latest epoch must not seem to cover these slots */
         if (bit_get(slots, s)) {
             bit_clear(c->unclaimed, s);
-        } else if (!bit_get(c->unclaimed, s)) {
+        } else {
             bit_set(c->unclaimed, s);
             c->slots_version++; /* claims that were refused are looked at again */
         }
@@ -215,7 +247,8 @@ void slots_note_unclaimed(struct cluster *c, const struct cluster_node *sender, 
 
 static bool beats(const struct cluster *c, const struct cluster_node *owner, unsigned slot, uint64_t epoch)
 {
-    return !owner || owner->config_epoch < epoch || bit_get(c->unclaimed, slot);
+    return !owner || owner->config_epoch < epoch ||
+           (bit_get(c->unclaimed, slot) && !slot_claim_is_outdated(c, slot, epoch));
 }
 
 /* We import it from another one. It will be ours: the end of the move decides. A replica only remembers the move. */
@@ -244,11 +277,11 @@ static void rivals_yield(struct cluster *c, const struct cluster_node *sender, c
 }
 
 /* Two moves that end at once: the source of the one took a new epoch for the other before it heard that the slot had
- * left, and claims it with the rest. */
+ * left, and claims it with the rest. A source that has joined this shard since then claims it as our successor. */
 static bool was_given(const struct cluster *c, unsigned slot, const struct cluster_node *sender)
 {
     const struct cluster_node *from = move_get(&c->arrived, slot);
-    return from && same_shard(from, sender);
+    return from && same_shard(from, sender) && !same_shard(sender, c->me);
 }
 
 /* Returns whether it is as if we had never had the slot. When two moves of one slot have ended at once, each end has
@@ -276,7 +309,7 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
  * before such a node heard our claim, only a higher epoch can convince it. */
 void slots_insist(struct cluster *c, const struct cluster_node *owner, const uint8_t *slots)
 {
-    if (owner->config_epoch < c->me->config_epoch)
+    if (owner->config_epoch < c->me->config_epoch || same_shard(owner, c->me))
         return;
     for (size_t i = 0; i < c->arrived.n; i++) {
         if (!bit_get(slots, c->arrived.v[i].slot) || !same_shard(c->arrived.v[i].node, owner))
@@ -340,7 +373,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         broadcast_pong(c, NULL);
     moves_follow(&c->migrating, sender);
     if (newer)
-        slots_tell_owner(c, sender, newer);
+        slots_tell_owner(c, sender, newer, epoch, slots);
     sender->claim_version = c->slots_version + 1;
     sender->claim_hash = claim_hash(epoch, slots);
     if (newer)
@@ -357,7 +390,7 @@ void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint6
     uint8_t believed[WIRE_SLOTS];
     memcpy(believed, slots, WIRE_SLOTS);
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
-        if (bit_get(c->unclaimed, s) && slot_owner(c, s)->config_epoch > epoch)
+        if (bit_get(c->unclaimed, s) && slot_owner(c, s) && slot_owner(c, s)->config_epoch > epoch)
             bit_clear(believed, s);
     slots_claim(c, owner, epoch, believed);
 }

@@ -244,6 +244,7 @@ void lease_cron(struct cluster *c)
     } else if (c->size > 1) {
         hold(c);
     } else {
+        c->todo_state |= l->minority;
         l->suspect = l->minority = false;
     }
     if (!l->earning && !l->suspect && !l->minority)

@@ -11,6 +11,7 @@ struct key {
     int shard;      /* which received that value */
     write_id head;  /* its dataset right afterward */
     bool excused;
+    bool rolled_back; /* `value` was not written: the source had lost the last write, which a replica may still have */
     uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
     uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
 };
@@ -109,7 +110,7 @@ void migration_checks_read(struct migration_checks *k, int key, int node)
         return;
     if (k->shard[node] != x->shard)
         world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which belongs to shard %d", node, key, x->shard);
-    if (value != x->value && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head) &&
+    if (value != x->value && !x->rolled_back && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head) &&
         !is_late(k, node_last_put(data_of(k, node), key)))
         world_fail(k->crew->w, "migration-loses-writes", "key %d is %" PRIu64 " on node %d instead of %" PRIu64, key,
                    value, node, x->value);
@@ -125,6 +126,7 @@ void migration_checks_written(struct migration_checks *k, int key, int node)
     x->value = node_key(data_of(k, node), key);
     x->head = node_holds(data_of(k, node));
     x->shard = k->shard[node];
+    x->rolled_back = false;
 }
 
 /* ---- handoffs ---- */
@@ -180,7 +182,9 @@ static void paused(struct migration_checks *k, int key, int node)
     if (is_replaced(k, node))
         excuse(k, key, node, "exports it although it has been replaced");
     migration_checks_read(k, key, node);
+    bool rolled_back = k->keys[key].rolled_back || node_key(data_of(k, node), key) != k->keys[key].value;
     migration_checks_written(k, key, node);
+    k->keys[key].rolled_back = rolled_back;
 }
 
 static void claimed(struct migration_checks *k, int key, int node)
@@ -240,9 +244,11 @@ void migration_checks_step(struct migration_checks *k, int node)
     if (c->me->master && !is_replaced(k, node) && same_shard(c->me->master, c->me) &&
         k->shard[c->me->master->port - BUS_NODE_PORT] == k->shard[node])
         k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */
-    for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++)
-        if (i != node && k->shard[i] == k->shard[node] && !counts_for(k, node, i))
+    for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++) {
+        bool attached = machine_of(k, i) && node_master(data_of(k, i)) == node_host(data_of(k, node));
+        if (i != node && (attached || k->shard[i] == k->shard[node]) && !counts_for(k, node, i))
             note_uncounted(k, node);
+    }
     for (int key = 0; key < k->crew->keys; key++) {
         struct key *x = &k->keys[key];
         const struct job *j = job_of(k, node, key);

@@ -262,7 +262,10 @@ static const char *node_problem(const struct resharding *r, int i)
     }
     for (int m = 0; m < crew->n; m++) {
         const struct node *master = bus_node_data(crew->nodes[m]);
-        if (node_master(data) == node_host(master) && m != r->play.dead &&
+        /* A dead master without slots is not replaced, so the rest of its shard has nothing to replicate. */
+        bool headless = r->play.dead != NO_MEMBER && m != r->play.dead &&
+                        node_master(master) == node_host(bus_node_data(crew->nodes[r->play.dead]));
+        if (node_master(data) == node_host(master) && m != r->play.dead && !headless &&
             (!repl_link_up(node_repl(data)) || node_digest(data) != node_digest(master)))
             return "a replica lacks writes";
     }

@@ -14,6 +14,7 @@ foreach name : [
     'restart',
     'route',
     'scenario',
+    'succession',
     'trust',
     'wire',
 ]

@@ -1,0 +1,232 @@
+/* Failovers that coincide with slot migrations: replaced masters, outdated claims, and masters without slots. */
+#include "tests/unit/cluster/migration_harness.h"
+
+#define SHARD_A  "3333333333333333333333333333333333333333"
+#define IN(name) ",,shard-id=" name
+
+/* We are A, and D is our replica. */
+#define WITH_REPLICA(my_slots)                                                                                         \
+    A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,master - 0 0 1 connected" my_slots "\n" B                           \
+                                          " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n" C              \
+                                          " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n" D             \
+                                          " 127.0.0.1:7003@17003" IN(                                                  \
+                                              SHARD_A) " slave " A                                                     \
+                                                       " 0 0 1 connected\nvars currentEpoch 3 lastVoteEpoch 0\n"
+
+/* We are A, the replica of D, which has no slots. */
+#define EMPTY_SHARD                                                                                                    \
+    A " 127.0.0.1:7000@17000 myself,slave " D " 0 0 0 connected\n" B                                                   \
+      " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n" C                                                  \
+      " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n" D                                                 \
+      " 127.0.0.1:7003@17003 master,fail - 0 0 1 connected\nvars currentEpoch 3 lastVoteEpoch 0\n"
+
+TestSuite(succession, .fini = end);
+
+static void add_job_slots(struct frame *f, const uint8_t *bitmap, size_t size)
+{
+    static char space[2 * WIRE_SLOTS + 16];
+    struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = bytes_of(bitmap, size) };
+    f->ext = bytes_of(space, wire_ext_put(space, &x));
+    f->extensions = 1;
+    f->mflags[0] |= WIRE_EXT_DATA;
+}
+
+/* The PONG of a master with this epoch and these slots. */
+static struct frame claim_of(const char *name, uint64_t epoch, int first, int last)
+{
+    struct frame f = frame_of(name, WIRE_PONG);
+    f.master = NULL;
+    f.flags = CLUSTER_NODE_MASTER | CLUSTER_NODE_MYSELF;
+    f.current_epoch = f.config_epoch = epoch;
+    f.slots = slots(3, first, last);
+    return f;
+}
+
+static void hear(struct frame f)
+{
+    receive(link_to(f.sender), &f);
+}
+
+static void c_withholds_from(int first, uint64_t epoch)
+{
+    struct frame f = claim_of(C, epoch, 10922, first - 1);
+    add_job_slots(&f, slots(2, first, 16383), WIRE_SLOTS);
+    hear(f);
+}
+
+static void start_without_replica(const char *conf)
+{
+    begin(conf);
+    struct cluster_config config = test_config();
+    config.migration_log_max = 10;
+    config.require_full_coverage = false;
+    config.replica_validity_factor = 0;
+    step((struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
+    connect_to(B);
+    connect_to(C);
+}
+
+static void grant_and_lose_link(void)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    give(MIGRATION_FAILED, "");
+}
+
+Test(succession, a_withheld_slot_goes_only_to_a_claim_that_is_newer_than_the_job)
+{
+    serving(THREE_MASTERS);
+    c_withholds_from(16000, 9);
+    hear(claim_of(B, 2, 16000, 16383));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(C));
+    struct frame update;
+    cr_assert_neq(place_of_send(link_to(B), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert(cluster_serves(update.update.slots, 16000));
+    hear(claim_of(B, 4, 16000, 16383));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(B));
+}
+
+Test(succession, a_restart_does_not_extend_the_new_epoch_of_a_source_to_its_granted_slots)
+{
+    serving(THREE_MASTERS);
+    c_withholds_from(16000, 9);
+    const char *conf = memory_of().p;
+    end();
+    begin(conf);
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    hear(claim_of(B, 4, 16000, 16383));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(B));
+    cr_assert_eq(cluster_owner(m, 15999), node_of(C));
+}
+
+Test(succession, a_former_source_can_replace_the_target)
+{
+    serving(THREE_MASTERS);
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    give(MIGRATION_SYNCED, "");
+    saved(true);
+    struct frame replica = claim_of(C, 4, 0, 5460);
+    replica.master = A;
+    hear(replica);
+    hear(claim_of(C, 5, 0, 16001));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(C));
+    cr_assert(cluster_is_replica(m));
+}
+
+Test(succession, a_source_yields_to_a_third_master_whose_claim_is_newer_than_the_job)
+{
+    serving(THREE_MASTERS);
+    grant_and_lose_link();
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    tick_after(20);
+    hear(claim_of(B, 2, 5, 6));
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+}
+
+Test(succession, a_source_waits_for_the_master_of_a_target_that_has_become_a_replica)
+{
+    serving(THREE_MASTERS);
+    grant_and_lose_link();
+    struct frame failed = frame_of(B, WIRE_FAIL), follows = frame_of(C, WIRE_PONG);
+    failed.fail.name = D;
+    link_event(CLUSTER_LINK_DOWN, link_to(D), 0);
+    follows.master = D;
+    for (int i = 0; i < 200; i++) {
+        pass(20, "b");
+        hear(follows);
+        hear(failed);
+    }
+    cr_assert(flags_of(D) & CLUSTER_NODE_FAIL);
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+}
+
+Test(succession, a_replaced_master_is_no_target)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(D, 4, 5461, 10921));
+    cr_assert_str_eq(give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " B),
+                     "ERR Target node has been replaced by another master of its shard");
+}
+
+Test(succession, a_replaced_master_is_told_that_it_must_not_take_its_granted_slots_back)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(D, 4, 5461, 10921));
+    struct frame ping = claim_of(B, 2, 1, 0), pong;
+    ping.type = WIRE_PING;
+    ping.secret = 7;
+    add_job_slots(&ping, slots(1, 5461, 10921), WIRE_SLOTS);
+    cluster_link_id link = accepted();
+    receive(link, &ping);
+    cr_assert_neq(place_of_send(link, WIRE_PONG, &pong), SIZE_MAX);
+    size_t at = 0;
+    struct wire_ext x = { 0 };
+    while (x.type != WIRE_EXT_MIGRATIONS)
+        cr_assert(wire_ext_next(pong.ext, &at, &x));
+    cr_assert(cluster_serves((const uint8_t *)x.text.p, 5461));
+}
+
+Test(succession, a_master_without_slots_follows_a_successor_that_it_cannot_reach)
+{
+    start_without_replica(WITH_REPLICA(""));
+    struct frame update = frame_of(B, WIRE_UPDATE);
+    update.update.name = D;
+    update.update.epoch = 4;
+    update.update.slots = slots(3, 1, 0);
+    hear(update);
+    pass(200, "bc");
+    cr_assert(cluster_is_replica(m));
+}
+
+static bool asks_for_votes_within(msec_t ms, const struct frame *ping)
+{
+    cluster_link_id link = accepted();
+    for (msec_t until = now + ms; now < until;) {
+        tick_after(20);
+        if (sent(0, WIRE_AUTH_REQUEST))
+            return true;
+        hear(frame_of(B, WIRE_PONG));
+        hear(frame_of(C, WIRE_PONG));
+        receive(link, ping);
+    }
+    return false;
+}
+
+Test(succession, a_failed_master_without_slots_is_replaced_only_for_a_migration)
+{
+    start_without_replica(EMPTY_SHARD);
+    struct frame ping = frame_of(B, WIRE_PING);
+    ping.secret = 7;
+    cr_assert_not(asks_for_votes_within(6000, &ping));
+    add_job_slots(&ping, slots(0, 5461, 5461), WIRE_SLOTS);
+    cr_assert(asks_for_votes_within(6000, &ping));
+}
+
+Test(succession, outdated_keys_do_not_make_a_restarted_master_claim_the_slots_of_a_demoted_one)
+{
+    serving(THREE_MASTERS);
+    struct frame demoted = frame_of(B, WIRE_PONG);
+    demoted.master = D;
+    hear(demoted);
+    const char *conf = memory_of().p, *error;
+    struct cluster_config config = test_config();
+    cluster_free(m);
+    m = cluster_new(&config, 1);
+    cr_assert(cluster_load(m, bytes_of_str(conf), now, now, &error));
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 6000, 6000) });
+    cr_assert_null(cluster_owner(m, 6000));
+}
+
+Test(succession, a_promoted_replica_does_not_claim_slots_that_its_master_has_given_away)
+{
+    serving(A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n" B
+              " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n" C
+              " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n" D " 127.0.0.1:7003@17003 slave " B
+              " 0 0 2 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    hear(claim_of(B, 9, 6000, 10921));
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_eq(cluster_owner(m, 6000), cluster_myself(m));
+    cr_assert_null(cluster_owner(m, 5999));
+}
