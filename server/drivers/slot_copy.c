@@ -13,8 +13,8 @@
 #include "server/types/listpack.h"
 
 enum {
-    STEP_BYTES = 16 * 1024,
-    STEP_ROUNDS = 512,
+    STEP_BYTES = 4 * 1024,
+    STEP_ROUNDS = 128,
     BATCH_MAX = 64,             /* keys in one MSET */
     SMALL_STRING = 16 * 1024,   /* longer strings are sent in pieces */
     SMALL_STREAM = 256 * 1024,  /* bytes of memory; larger streams are sent in pieces */

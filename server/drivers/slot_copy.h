@@ -17,7 +17,7 @@ struct slot_copy *slot_copy_new(struct keyspace *, const uint8_t *slots, struct 
 void slot_copy_free(struct slot_copy *); /* NULL is fine */
 void slot_copy_set_ouro(struct slot_copy *, bool target_runs_ouro);
 
-/* Copies some 16 KB. Returns true when all keys are copied. Must not run inside a command or a suspended script. */
+/* Copies about 4 KB. Returns true when all keys are copied. Must not run inside a command or a suspended script. */
 bool slot_copy_step(struct slot_copy *);
 /* Reports a write to a key of the slots, after it ran in database `db`. */
 void slot_copy_effect(struct slot_copy *, int db, const struct copy_effect *, const struct key_refs *);

@@ -51,6 +51,7 @@ struct export
     usec_t resume_at; /* of the copy, under a rate limit */
     uint64_t rate;    /* the limit that resume_at is based on */
     usec_t sent_at;
+    usec_t rest_until, target_busy_until;
     struct io_child *child;
     struct board forked; /* what the last child has reported */
 
@@ -143,6 +144,10 @@ static bool take_argument(struct export *x, struct bytes text)
         return true;
     if (x->argc < 3 || !bytes_is(x->argv[0], "cluster") || !bytes_is(x->argv[1], "syncslots"))
         return false;
+    if (x->argc == 4 && bytes_is(x->argv[2], "capa") && bytes_is(x->argv[3], "ouro-busy")) {
+        x->target_busy_until = io_now_monotonic(node_io(node_of(x))) + 2 * SLOT_BUSY_EVERY_US;
+        return true;
+    }
     slot_link_report(&x->link, (struct migration_event){ MIGRATION_MESSAGE, .argv = x->argv + 2, .argc = x->argc - 2 });
     return true;
 }
@@ -378,10 +383,9 @@ bool slot_export_is_forked(const struct slot_link *l)
 
 /* ---- each event loop iteration ---- */
 
-static void copy_some(struct export *x)
+static void copy_until(struct export *x, usec_t end)
 {
     struct migration_view v;
-    usec_t end = clock_monotonic_us() + SLOT_SLICE_US;
     slot_copy_set_ouro(x->copy, migration_find(x->link.jobs->machine, x->link.id, &v) && v.ouro);
     while (may_copy(x) && !slot_copy_is_starved(x->copy)) {
         size_t before = writer_buf_bytes(&x->out).n;
@@ -396,6 +400,20 @@ static void copy_some(struct export *x)
     }
     if (slot_copy_is_starved(x->copy))
         fork_copy(x);
+}
+
+static bool yields(struct export *x)
+{
+    return x->link.jobs->pace.clients_active || io_now_monotonic(node_io(node_of(x))) < x->target_busy_until;
+}
+
+static void copy_some(struct export *x)
+{
+    struct slot_slice slice = slot_pace_begin(x->link.jobs, yields(x), x->rest_until);
+    if (!slice.end)
+        return;
+    copy_until(x, slice.end);
+    slot_pace_end(x->link.jobs, slice, &x->rest_until);
 }
 
 static void check_drained(struct export *x)
@@ -437,7 +455,9 @@ static usec_t advance(struct export *x)
         return x->draining ? now + RECHECK_US : INT64_MAX;
     if (is_over_rate(x))
         return wait_for_rate(x, now);
-    return x->child || on_connection(x) >= WINDOW ? now + RECHECK_US : now;
+    if (x->child || on_connection(x) >= WINDOW)
+        return now + RECHECK_US;
+    return yields(x) ? x->rest_until : now;
 }
 
 usec_t slot_export_turn(struct slot_link *l)

@@ -26,7 +26,8 @@ struct import {
     bool paused;
     bool awaits_trim;
     uint64_t bytes_in; /* of the client, as far as they have been counted */
-    usec_t heard_at, close_at;
+    bool source_paces; /* it runs Ouro and is still copying */
+    usec_t heard_at, busy_at, close_at;
 };
 
 static struct import *import_of(struct slot_link *l)
@@ -109,6 +110,7 @@ const uint8_t *slot_import_admit(struct client *c)
         slot_trim_finish(m->link.jobs, m->link.slots);
         m->awaits_trim = false;
     }
+    m->link.jobs->pace.imported_commands++;
     check_memory(m);
     return m->link.failed ? NULL : m->link.slots;
 }
@@ -125,10 +127,13 @@ void slot_import_message(struct call *c)
     struct import *m = import_of_client(c->client);
     if (c->argc == 6 && arg_is(c, 2, "capa") && arg_is(c, 3, "ouro-size")) {
         take_size(m, c->argv[4], c->argv[5]);
+        m->source_paces = true;
         return;
     }
-    if (arg_is(c, 2, "snapshot-eof")) /* Valkey continues in database 0 without saying so */
-        c->client->db = ks_db(c->ks, 0);
+    if (arg_is(c, 2, "snapshot-eof")) {
+        c->client->db = ks_db(c->ks, 0); /* Valkey continues in database 0 without saying so */
+        m->source_paces = false;
+    }
     slot_link_report(&m->link,
                      (struct migration_event){ MIGRATION_MESSAGE, .argv = c->argv + 2, .argc = (size_t)c->argc - 2 });
 }
@@ -185,6 +190,15 @@ void slot_import_perform(struct slot_link *l, const struct migration_action *a)
 
 /* ---- each event loop iteration ---- */
 
+static void ask_for_pacing(struct import *m, usec_t now)
+{
+    if (!m->source_paces || !m->link.jobs->pace.clients_active || now - m->busy_at < SLOT_BUSY_EVERY_US)
+        return;
+    m->busy_at = now;
+    peer_request(conn_writer(m->client->conn, 2), 4,
+                 (struct bytes[]){ BYTES("CLUSTER"), BYTES("SYNCSLOTS"), BYTES("CAPA"), BYTES("ouro-busy") });
+}
+
 usec_t slot_import_turn(struct slot_link *l)
 {
     struct import *m = import_of(l);
@@ -202,6 +216,8 @@ usec_t slot_import_turn(struct slot_link *l)
     m->awaits_trim = m->awaits_trim && slot_trim_overlaps(l->jobs, l->slots);
     check_memory(m);
     pause_input(m, m->awaits_trim || (m->client->flags & CLIENT_HELD) || replicas_behind(node) > REPLICAS_BEHIND);
+    if (arrived)
+        ask_for_pacing(m, now);
     if (arrived && now - m->heard_at >= HEARD_EVERY_US) {
         m->heard_at = now;
         slot_link_report(l, (struct migration_event){ .kind = MIGRATION_HEARD });

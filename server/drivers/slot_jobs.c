@@ -301,6 +301,7 @@ usec_t slot_jobs_turn(struct slot_jobs *j)
     {
         report_failure(LINK_AT(at));
     }
+    slot_pace_observe(j);
     watch_replicas(j);
     answer_syncs(j);
     slot_exports_listen(j);
@@ -314,8 +315,8 @@ usec_t slot_jobs_turn(struct slot_jobs *j)
         if (LINK_AT(at)->exports)
             slot_export_flush(LINK_AT(at));
     }
-    slot_trim_turn(j);
-    return next;
+    usec_t trim = slot_trim_turn(j);
+    return trim < next ? trim : next;
 }
 
 bool slot_jobs_want_turn(const struct slot_jobs *j)

@@ -4,6 +4,7 @@
  *   slot_export.c   the source's link: paces the copy (slot_copy.h) and forwards writes
  *   slot_import.c   the target's link; request/dispatch_import.c runs its commands
  *   slot_trim.c     deletes the keys of slots in steps
+ *   slot_pace.c     makes the copy and the deletion yield to clients
  *   slot_classic.c  runs the SETSLOT and MIGRATE sequence of redis-cli as a job */
 #pragma once
 
@@ -11,7 +12,8 @@
 #include "server/drivers/slot_jobs.h"
 
 #define SLOT_MAP_BYTES (CLUSTER_SLOTS / 8)
-#define SLOT_SLICE_US  200 /* of copying or deleting per event loop iteration; clients wait that long */
+/* A target with active clients sends CLUSTER SYNCSLOTS CAPA ouro-busy this often during the copy. */
+#define SLOT_BUSY_EVERY_US ((usec_t)100000)
 
 /* The part of a job that has a link. It begins with CONNECT or ACCEPT and is freed some time after CLOSE. */
 struct slot_link {
@@ -31,6 +33,19 @@ struct slot_trim {
     unsigned slots_n;
     unsigned slot; /* the position of the deletion */
     uint64_t cursor;
+    usec_t rest_until;
+};
+
+struct slot_pace {
+    bool clients_active;
+    usec_t window_at;
+    uint64_t commands;          /* that clients had sent at window_at */
+    uint64_t imported_commands; /* these do not count as client activity */
+};
+
+struct slot_slice {
+    usec_t began, end; /* 0 if the work must still rest */
+    bool yields;
 };
 
 /* A client that may be in the middle of redis-cli's sequence. */
@@ -67,6 +82,7 @@ struct slot_jobs {
     struct arena sink_arena;
     uint64_t imported, exported;
     struct slot_trim trim;
+    struct slot_pace pace;
     struct slot_classic classic;
     struct {
         migration_id id;
@@ -104,10 +120,16 @@ void slot_import_progress(struct slot_link *);
 size_t slot_import_memory(const struct slot_link *);
 
 /* ---- slot_trim.c ---- */
-void slot_trim_turn(struct slot_jobs *);
+usec_t slot_trim_turn(struct slot_jobs *);
 bool slot_trim_overlaps(const struct slot_jobs *, const uint8_t *slots);
 void slot_trim_finish(struct slot_jobs *, const uint8_t *slots); /* deletes what is left of these slots at once */
 void slot_trim_reclaimed(struct slot_jobs *);                    /* the same for slots that are in use again */
+
+/* ---- slot_pace.c ---- */
+void slot_pace_observe(struct slot_jobs *); /* updates clients_active */
+/* Each copy and the deletion keep their own `rest_until`, before which no slice begins that yields to clients. */
+struct slot_slice slot_pace_begin(struct slot_jobs *, bool yields, usec_t rest_until);
+void slot_pace_end(struct slot_jobs *, struct slot_slice, usec_t *rest_until);
 
 /* ---- slot_classic.c ---- */
 void slot_classic_ended(struct slot_jobs *, migration_id);

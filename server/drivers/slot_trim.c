@@ -7,7 +7,7 @@
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
 
-enum { BATCH_MAX = 256, BATCH_FULL = 128, SCANS_MAX = 64 };
+enum { BATCH_MAX = 256, BATCH_FULL = 64, SCANS_MAX = 64 };
 
 struct batch {
     struct bytes argv[1 + BATCH_MAX];
@@ -64,21 +64,34 @@ static void step(struct slot_jobs *j)
     remove_slot(t, t->slot);
 }
 
+/* Whether a failover, an import or a write that needs memory is waiting for the deletion. */
+static bool is_urgent(struct slot_jobs *j)
+{
+    LIST_EACH(&j->links, at) {
+        if (slot_trim_overlaps(j, LIST_ITEM(at, struct slot_link, in_jobs)->slots))
+            return true;
+    }
+    return cluster_hands_over(j->machine) || ks_over_limit(node_keyspace(j->node), 0);
+}
+
 /* A planned failover waits for the deletion (writes_pending), so it continues during that pause. */
-void slot_trim_turn(struct slot_jobs *j)
+usec_t slot_trim_turn(struct slot_jobs *j)
 {
     struct dispatch *dispatch = node_dispatch(j->node);
     unsigned before = j->trim.slots_n;
     if (!before || dispatch_is_busy(dispatch) ||
         (dispatch_paused(dispatch) != PAUSE_NONE && !cluster_hands_over(j->machine)))
-        return;
-    usec_t end = clock_monotonic_us() + SLOT_SLICE_US;
+        return INT64_MAX;
+    struct slot_slice slice = slot_pace_begin(j, j->pace.clients_active && !is_urgent(j), j->trim.rest_until);
+    if (!slice.end)
+        return j->trim.rest_until;
     do
         step(j);
-    while (j->trim.slots_n && clock_monotonic_us() < end);
+    while (j->trim.slots_n && clock_monotonic_us() < slice.end);
     if (j->trim.slots_n != before)
         slot_jobs_hide(j);
-    j->wants_turn = true;
+    slot_pace_end(j, slice, &j->trim.rest_until);
+    return slice.yields ? j->trim.rest_until : 0;
 }
 
 void slot_jobs_drop_keys(struct slot_jobs *j, const uint8_t *slots)
