@@ -448,3 +448,23 @@ def test_a_node_that_dies_in_the_middle_is_named():
         threading.Thread(target=_accept_all, args=(listener,), daemon=True).start()
         port = listener.getsockname()[1]
         assert "127.0.0.1:%d: lost the connection: " % port in tool("plan", "127.0.0.1:%d" % port, code=1)
+
+
+def test_run_gives_a_master_its_new_slot_before_taking_its_last(cluster, tmp_path):
+    ids = [c.cmd("CLUSTER", "MYID").decode() for c in cluster.connections]
+    ports, plan = [s.port for s in cluster.nodes], tmp_path / "plan"
+
+    def run(moves, code=0):
+        lines = [f"move {slot} {ids[source]} {ids[target]}\n" for slot, source, target in moves]
+        plan.write_text(f"ouro-slots plan 1\nseed 127.0.0.1 {ports[0]}\n" + "".join(lines))
+        return tool("run", plan, code=code)
+
+    for c in cluster.connections:
+        assert c.cmd("CLUSTER", "DELSLOTSRANGE", 1, 10921) == b"OK"
+    assert cluster.connections[1].cmd("CLUSTER", "ADDSLOTS", 1) == b"OK"
+    assert cluster.connections[2].cmd("CLUSTER", "ADDSLOTSRANGE", 2, 10921) == b"OK"
+    wait_until(cluster.agreed, 30)
+    assert "last slot" in run([(0, 0, 1), (1, 1, 0)], code=1)
+    run([(0, 0, 1), (1, 1, 2), (2, 2, 0)])
+    owners = wait_until(cluster.agreed)
+    assert [owners[slot] for slot in range(3)] == [ports[1], ports[2], ports[0]]

@@ -120,23 +120,20 @@ static bool move_batch(struct mover *v, struct batch *b, bool *moved)
     return !fleet_error(v->fleet);
 }
 
-bool mover_run(struct mover *v, const struct transfer *list, int n)
+/* Moves the slots that are not marked in `skip`, and marks them. */
+static void move_all(struct mover *v, const struct transfer *list, int n, bool *skip)
 {
     struct fleet *f = v->fleet;
-    bool *moved = mem_zalloc(SLOTS * sizeof(*moved));
-    v->started = progress_now();
-    v->keys = v->done = 0;
-    v->total = n;
     /* Open slots come first, because a node that has one refuses atomic migrations. */
     for (int i = 0; i < n && fleet_continues(f); i++) {
         struct batch b = { list[i].from, list[i].to, { list[i].slot }, 1, v->loads[list[i].slot], false };
-        if (fleet_slot_is_open(f, list[i].slot))
-            (void)move_batch(v, &b, moved);
+        if (!skip[list[i].slot] && fleet_slot_is_open(f, list[i].slot))
+            (void)move_batch(v, &b, skip);
     }
     const struct transfer *pair = NULL;
     bool atomic = false;
     for (int i = 0; i < n && !fleet_error(f); i++) {
-        while (!moved[list[i].slot] && fleet_continues(f)) {
+        while (!skip[list[i].slot] && fleet_continues(f)) {
             if (!pair || pair->from != list[i].from || pair->to != list[i].to) {
                 /* The next target must know the latest epochs, or its claim could lose to an older one. */
                 if (!fleet_wait(f, f->o->wait_s, fleet_agrees, NULL))
@@ -145,10 +142,59 @@ bool mover_run(struct mover *v, const struct transfer *list, int n)
                 atomic = pair->from && atomic_is_supported(pair->from) && atomic_is_supported(pair->to);
             }
             struct batch b = { .from = pair->from, .to = pair->to, .atomic = atomic && !v->key_by_key };
-            collect(v, list + i, n - i, moved, &b);
-            (void)move_batch(v, &b, moved);
+            collect(v, list + i, n - i, skip, &b);
+            (void)move_batch(v, &b, skip);
         }
     }
+}
+
+/* A master that gives away its last slot becomes a replica and can no longer receive any. Returns the slot that it must
+ * keep until another one has arrived, or -1. */
+static int slot_to_postpone(const struct member *m, const struct transfer *list, int n, const bool *moved)
+{
+    int leaving = 0, arriving = 0, last = -1;
+    for (int i = 0; i < n; i++) {
+        if (moved[list[i].slot])
+            continue;
+        arriving += list[i].to == m;
+        leaving += list[i].from == m;
+        last = list[i].from == m ? list[i].slot : last;
+    }
+    return arriving && leaving >= m->slots ? last : -1;
+}
+
+/* Returns true if it has postponed moves, which another round can make. */
+static bool move_round(struct mover *v, const struct transfer *list, int n, bool *moved)
+{
+    struct fleet *f = v->fleet;
+    int postponed[FLEET_MAX], postponed_n = 0, done = v->done;
+    EACH_MEMBER(f, m) {
+        int slot = slot_to_postpone(m, list, n, moved);
+        if (slot >= 0)
+            postponed[postponed_n++] = slot;
+    }
+    for (int i = 0; i < postponed_n; i++)
+        moved[postponed[i]] = true;
+    move_all(v, list, n, moved);
+    for (int i = 0; i < postponed_n; i++)
+        moved[postponed[i]] = false;
+    if (postponed_n == 0 || !fleet_continues(f))
+        return false;
+    if (v->done == done)
+        return fleet_fail(f, "slot %d is its master's last slot, and no other can arrive first; make a new plan",
+                          postponed[0]);
+    return fleet_wait(f, f->o->wait_s, fleet_agrees, NULL);
+}
+
+bool mover_run(struct mover *v, const struct transfer *list, int n)
+{
+    struct fleet *f = v->fleet;
+    bool *moved = mem_zalloc(SLOTS * sizeof(*moved));
+    v->started = progress_now();
+    v->keys = v->done = 0;
+    v->total = n;
+    for (bool more = true; more;)
+        more = move_round(v, list, n, moved);
     mem_free(moved);
     if (fleet_error(f) || (n && !fleet_wait(f, f->o->wait_s, fleet_agrees, NULL)))
         return false;

@@ -3,6 +3,35 @@
 
 #include "common/alloc.h"
 
+/* Returns the node's least loaded slot if the plan leaves the node without slots, and otherwise -1. */
+static int slot_to_keep(const struct planner_input *in, const struct planner_plan *plan, int node)
+{
+    int keep = -1;
+    for (int s = 0; s < SLOTS; s++) {
+        if (plan->owner[s] == node)
+            return -1;
+        if (in->slots[s].owner == node && (keep < 0 || in->slots[s].load < in->slots[keep].load))
+            keep = s;
+    }
+    return keep;
+}
+
+void plan_keeping_masters(const struct planner_input *in, struct planner_slot *slots, struct planner_plan *ret_plan)
+{
+    for (;;) {
+        bool pinned = false;
+        planner_make(in, ret_plan);
+        for (int node = 0; node < in->nodes_n; node++) {
+            int slot = in->nodes[node].weight > 0 ? slot_to_keep(in, ret_plan, node) : -1;
+            if (slot >= 0 && !slots[slot].pinned)
+                pinned = slots[slot].pinned = true;
+        }
+        if (!pinned)
+            return;
+        planner_done(ret_plan);
+    }
+}
+
 static void run_planner(const struct slot_map *map, enum metric by, double tolerance, struct planner_plan *ret)
 {
     struct planner_slot *slots = mem_alloc(SLOTS * sizeof(*slots));
@@ -17,7 +46,7 @@ static void run_planner(const struct slot_map *map, enum metric by, double toler
         nodes[i] = (struct planner_node){ m->weight, m->used_memory, m->maxmemory, m->frozen };
     }
     in.spread_empty = map->spread_empty;
-    planner_make(&in, ret);
+    plan_keeping_masters(&in, slots, ret);
     mem_free(nodes);
     mem_free(slots);
 }

@@ -24,6 +24,9 @@ struct plan {
     int stranded; /* slots of drained masters that fit nowhere */
 };
 
+/* Like planner_make, but a master that is not drained keeps a slot, because it would otherwise become a replica.
+ * `slots` is the input's array, in which this function may pin slots. */
+void plan_keeping_masters(const struct planner_input *, struct planner_slot *slots, struct planner_plan *ret_plan);
 /* Returns the lower bound of `after`. */
 double plan_bound(const struct slot_map *, enum metric);
 /* `tolerance` 0.02 accepts masters within 2% of their share. Unassigned slots get an owner. */

@@ -1,7 +1,7 @@
 /* Plans the moves of `add` and `remove` with the planner that the server also uses (see mover.h). */
-#include "cluster/planner.h"
 #include "common/alloc.h"
 #include "mover.h"
+#include "plan.h"
 
 static bool is_named(const struct member *master)
 {
@@ -87,7 +87,7 @@ struct transfer *rebalance_plan(struct mover *v, struct member *const *filled, s
     }
     struct planner_input input = { slots, nodes, n, f->o->within, .spread_empty = !drained };
     struct planner_plan *plan = mem_zalloc(sizeof(*plan));
-    planner_make(&input, plan);
+    plan_keeping_masters(&input, slots, plan);
     struct transfer *list = plan_is_usable(f, plan, masters, filled) ? mem_alloc(SLOTS * sizeof(*list)) : NULL;
     *ret_n = 0;
     for (int s = 0; list && s < SLOTS; s++)

@@ -172,3 +172,27 @@ Test(slots_plan, against_every_placement_of_few_heavy_slots)
         slot_map_done(&map);
     }
 }
+
+/* A master without slots would become a replica. */
+Test(slots_plan, only_a_drain_takes_all_slots_of_a_master)
+{
+    for (uint64_t seed = 1; seed <= 40; seed++) {
+        struct prng rng;
+        prng_init(&rng, seed);
+        slot_map_init(&map);
+        slot_map_even(&map, 4);
+        for (int s = 0; s < SLOTS; s++)
+            map.owner[s] = (int16_t)(s < 3 ? s + 1 : 0);
+        for (int s = 0; s < 5; s++)
+            map.loads[s].of[BY_MEMORY] = (double)prng_below(&rng, 3) * (double)prng_below(&rng, 1000);
+        for (int i = 0; i < 4; i++)
+            map.masters[i].weight = seed % 2 ? 1 : 1 + (double)prng_below(&rng, 4);
+        plan_make(&map, BY_MEMORY, 0.02, &plan);
+        int owned[4] = { 0 };
+        for (int s = 0; s < SLOTS; s++)
+            owned[plan.owner[s]]++;
+        cr_expect(owned[0] && owned[1] && owned[2] && owned[3], "seed %d", (int)seed);
+        plan_done(&plan);
+        slot_map_done(&map);
+    }
+}
