@@ -265,7 +265,7 @@ static size_t take_effect(struct slot_jobs *j, struct bytes resp)
     return parsed.used;
 }
 
-/* Receives what the replicas receive. */
+/* Receives every write, in the form in which replicas would get it. */
 static int64_t on_effects(void *ctx, struct bytes resp)
 {
     struct slot_jobs *j = ctx;
@@ -291,7 +291,7 @@ void slot_exports_listen(struct slot_jobs *j)
         wanted |= forwards(LIST_ITEM(at, struct slot_link, in_jobs));
     }
     if (wanted && j->sink < 0) {
-        j->sink = propagate_attach(p, &(struct propagate_sink){ .ctx = j, .bytes = on_effects });
+        j->sink = propagate_attach(p, &(struct propagate_sink){ .ctx = j, .bytes = on_effects, .unfiltered = true });
         ASSERT(j->sink >= 0);
     } else if (!wanted && j->sink >= 0) {
         propagate_detach(p, j->sink);

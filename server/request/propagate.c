@@ -19,7 +19,7 @@
 
 enum { SINKS_MAX = 4 };
 
-enum audience { FOR_LOG = 1, FOR_REPLICAS = 2, FOR_ALL = FOR_LOG | FOR_REPLICAS };
+enum audience { FOR_LOG = 1, FOR_REPLICAS = 2, FOR_ALL = FOR_LOG | FOR_REPLICAS, FOR_UNFILTERED = 4 };
 
 struct part { /* of `pending`, that is not for all */
     size_t from, to;
@@ -28,7 +28,8 @@ struct part { /* of `pending`, that is not for all */
 
 struct propagate {
     struct propagate_sink sinks[SINKS_MAX];
-    int sinks_n;
+    unsigned char hears[SINKS_MAX]; /* the audience of each sink; 0 if the position is free */
+    int sinks_n, unfiltered_n;
     int db;            /* selected in the stream, -1 unknown: SELECT goes first */
     int multi_depth;
     uint64_t commands; /* in `pending` */
@@ -66,7 +67,9 @@ int propagate_attach(struct propagate *p, const struct propagate_sink *sink)
         if (p->sinks[i].bytes)
             continue;
         p->sinks[i] = *sink;
+        p->hears[i] = sink->unfiltered ? FOR_UNFILTERED : sink->data_only ? FOR_LOG : FOR_REPLICAS;
         p->sinks_n++;
+        p->unfiltered_n += sink->unfiltered;
         p->db = -1; /* a new listener knows no database yet */
         return i;
     }
@@ -76,6 +79,8 @@ int propagate_attach(struct propagate *p, const struct propagate_sink *sink)
 void propagate_detach(struct propagate *p, int slot)
 {
     ASSERT(slot >= 0 && slot < SINKS_MAX && p->sinks[slot].bytes);
+    p->unfiltered_n -= p->sinks[slot].unfiltered;
+    p->hears[slot] = 0;
     p->sinks[slot] = (struct propagate_sink){ 0 };
     p->sinks_n--;
 }
@@ -83,7 +88,8 @@ void propagate_detach(struct propagate *p, int slot)
 void propagate_detach_all(struct propagate *p)
 {
     memset(p->sinks, 0, sizeof(p->sinks));
-    p->sinks_n = 0;
+    memset(p->hears, 0, sizeof(p->hears));
+    p->sinks_n = p->unfiltered_n = 0;
 }
 
 void propagate_forget_db(struct propagate *p)
@@ -152,7 +158,7 @@ static void select_db(struct propagate *p, int db)
 static void hand_out(struct propagate *p, struct bytes b, unsigned audience)
 {
     for (int i = 0; i < SINKS_MAX; i++) {
-        if (!p->sinks[i].bytes || !(audience & (p->sinks[i].data_only ? FOR_LOG : FOR_REPLICAS)))
+        if (!(audience & p->hears[i]))
             continue;
         int64_t offset = p->sinks[i].bytes(p->sinks[i].ctx, b);
         p->offset = offset ? offset : p->offset;
@@ -197,6 +203,8 @@ void propagate_settle(struct propagate *p)
 {
     if (p->pending.n == 0)
         return;
+    if (p->unfiltered_n)
+        hand_out(p, buf_bytes(&p->pending), FOR_UNFILTERED);
     if (p->parts.n == 0 || p->audience != FOR_ALL) {
         hand_out_block(p, buf_bytes(&p->pending), p->audience);
     } else {
@@ -328,10 +336,11 @@ static void emit(struct effects *fx, struct call *c, unsigned audience)
 {
     struct propagate *p = fx->to;
     if (is_plain(fx, c)) {
-        hand_out(p, c->frame, audience);
+        hand_out(p, c->frame, audience | FOR_UNFILTERED);
         return;
     }
-    p->audience |= p->db != db_id(c->db) ? FOR_ALL : audience; /* SELECT is for all */
+    /* SELECT is for all, and a part without an audience must be filtered out. */
+    p->audience |= p->db != db_id(c->db) || !audience ? FOR_ALL : audience;
     select_db(p, db_id(c->db));
     struct part part = { .from = p->pending.n, .audience = audience };
     if (fx->replaced) {
@@ -365,7 +374,7 @@ bool effects_end(struct effects *fx, struct call *c)
     bool may = fx->replaced || (c->cmd->row->flags & (CMD_WRITE | CMD_MAY_REPLICATE));
     if (!fx->none && (changed || fx->forced) && may) {
         unsigned audience = audience_of(fx, c);
-        if (audience)
+        if (audience || fx->to->unfiltered_n)
             emit(fx, c, audience);
     }
     buf_clear(&fx->to->replaced);

@@ -14,7 +14,8 @@ struct propagate_sink {
     void *ctx;
     /* One or more whole RESP commands, in order; borrowed. Returns the offset of a stream behind them, or 0. */
     int64_t (*bytes)(void *ctx, struct bytes resp);
-    bool data_only; /* no messages */
+    bool data_only;  /* no messages */
+    bool unfiltered; /* it also gets what scripts hide with redis.set_repl, and no MULTI or EXEC */
 };
 
 struct propagate *propagate_new(void);

@@ -44,7 +44,8 @@ def test_all_types_and_databases_reach_the_target_and_its_replica(nodes, pair):
     assert job["keys_done"] == job["keys_total"] == len(before) and job["bytes_done"] == job["bytes_total"] > 0
 
 
-K, N = "{b}big", 20000
+K, N, KEYS = "{b}big", 20000, 600
+HIDING = "for i = 1, 3 do redis.set_repl(redis['REPL_' .. ARGV[i]]) redis.call('append', KEYS[i], i) end"
 IDS = itertools.count(N + 1)
 
 
@@ -54,6 +55,10 @@ def member(r):
 
 def small(r):
     return f"{{b}}k{r.randrange(N)}"
+
+
+def key(r, kind):
+    return f"{{b}}{kind}{r.randrange(KEYS)}"
 
 
 def stream_id(r):
@@ -93,6 +98,22 @@ CASES = {
         lambda r: ["MOVE", small(r), 1], lambda r: ["BITOP", "OR", small(r), small(r), small(r)],
         lambda r: ["EVAL", "redis.call('append', KEYS[1], 2) redis.call('append', KEYS[2], 3)", 2, small(r), small(r)]],
         False),
+    "keys of all types": ([command for i in range(KEYS) for command in (
+        ["SADD", f"{{b}}t{i}", *range(i, i + 40)], ["RPUSH", f"{{b}}l{i}", *range(i, i + 40)],
+        ["ZADD", f"{{b}}z{i}", *SCORED[2 * i:2 * i + 80]], ["HSET", f"{{b}}h{i}", *SCORED[:80]])], [
+        lambda r: ["SMOVE", key(r, "t"), key(r, "t"), r.randrange(KEYS)],
+        lambda r: [r.choice(["SUNIONSTORE", "SDIFFSTORE", "SINTERSTORE"]), key(r, "t"), key(r, "t"), key(r, "t")],
+        lambda r: ["SORT", key(r, "t"), "LIMIT", 0, 9, "STORE", key(r, "l")],
+        lambda r: ["LMOVE", key(r, "l"), key(r, "l"), "LEFT", "LEFT"],
+        lambda r: ["LMPOP", 2, key(r, "l"), key(r, "l"), "RIGHT", "COUNT", 25],
+        lambda r: ["ZUNIONSTORE", key(r, "z"), 2, key(r, "z"), key(r, "t")],
+        lambda r: ["ZRANGESTORE", key(r, "z"), key(r, "z"), 0, 9], lambda r: ["HSET", key(r, "h"), 1, r.randrange(99)],
+        lambda r: ["RENAMENX", key(r, "h"), key(r, "h")], lambda r: ["PEXPIRE", key(r, r.choice("tlzh")), -1],
+        lambda r: ["COPY", key(r, "z"), key(r, "z"), "REPLACE"],
+        lambda r: ["HPEXPIREAT", key(r, "h"), 1, "FIELDS", 1, r.randrange(40)]], False),
+    "writes hidden from replicas": ([["MSET", *(x for i in range(0, N, 8) for x in (f"{{b}}k{i}", "1" * 200))]], [
+        lambda r: ["EVAL", HIDING, 3, small(r), small(r), small(r), *r.choices(["NONE", "AOF", "REPLICA", "ALL"], k=3)]],
+        False),
     "conflicts": ([["ZADD", K, *SCORED], ["ZADD", K, *(x for i in range(N) for x in (i, f"{i:040}"))]],
                   [lambda r: ["ZPOPMIN", K], lambda r: ["ZADD", K, r.randrange(N), member(r)]], True),
 }
@@ -100,7 +121,8 @@ CASES = {
 
 @pytest.mark.parametrize("case", CASES)
 def test_values_that_change_during_the_copy_arrive_exactly(pair, case):
-    """A standalone server gets the same commands and must end up with the same data."""
+    """A standalone server gets the same commands and must end up with the same data. Compaction moves the memory that
+    the copy is walking through."""
     source, target = pair
     setup, writes, forks = CASES[case]
     rng, log_at = random.Random(case), len(source.log())
@@ -112,6 +134,7 @@ def test_values_that_change_during_the_copy_arrive_exactly(pair, case):
         written = 0
         with source.raw() as c, reference.raw() as same:
             while jobs(source)[0]["state"] not in ENDED:
+                assert c.cmd("DEBUG", "COMPACT", rng.choice([1, 40])) in (0, 1)
                 batch = [rng.choice(writes)(rng) for _ in range(20)]
                 c.send(b"".join(map(encode, batch)))
                 for command in batch:
