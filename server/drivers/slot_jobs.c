@@ -10,9 +10,11 @@
 #include "common/alloc.h"
 #include "common/num.h"
 #include "server/base/events.h"
+#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/guard.h"
 #include "server/clients/wait.h"
+#include "server/disk/aof.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/cluster_repl.h"
 #include "server/drivers/moves.h"
@@ -130,6 +132,13 @@ void slot_jobs_hide(struct slot_jobs *j)
     ks_hide_slots(node_keyspace(j->node), hidden);
 }
 
+bool slot_jobs_conceals(struct node *node, unsigned slot)
+{
+    const struct slot_jobs *j = slot_jobs_of(node);
+    return cluster_serves(j->trim.slots, slot) ||
+           (cluster_importing_from(j->machine, slot) && cluster_serves(migration_hidden(j->machine), slot));
+}
+
 static enum guard_holds holds_of(enum migration_state state)
 {
     switch (state) {
@@ -189,10 +198,21 @@ static void ask_replicas(struct slot_jobs *j, struct slot_sync *s)
         s->offset = replication_request_acks(node_replication(j->node));
 }
 
+/* The source deletes keys that have long been on its disk, so appendfsync everysec is not enough for the copy. The
+ * target waits for an fsync before it asks for the pause. Later writes are as safe as any others. */
+static bool needs_fsync(struct slot_jobs *j, migration_id job)
+{
+    struct migration_view v;
+    return aof_is_on(node_aof(j->node)) && node_options(j->node)->persist.appendfsync == AOF_FSYNC_EVERY_SECOND &&
+           migration_find(j->machine, job, &v) && v.state == MIGRATION_STATE_WAITING_FOR_PAUSED;
+}
+
 static void begin_sync(struct slot_jobs *j, const struct migration_action *a)
 {
     struct slot_sync s = { a->job, a->ticket, -1 };
     ask_replicas(j, &s);
+    if (needs_fsync(j, s.job))
+        aof_hurry(node_aof(j->node));
     (void)buf_append(&j->syncs, bytes_of(&s, sizeof(s)));
     j->wants_turn = true;
 }
@@ -218,7 +238,8 @@ static void answer_syncs(struct slot_jobs *j)
         bool asked = s.offset >= 0;
         ask_replicas(j, &s);
         j->wants_turn |= !asked;
-        if (asked && shard_has(j, s.offset))
+        bool on_disk = !needs_fsync(j, s.job) || aof_has_synced(node_aof(j->node), s.offset);
+        if (asked && on_disk && shard_has(j, s.offset))
             (void)give(j, (struct migration_event){ MIGRATION_SYNCED, s.job, .ticket = s.ticket }, NULL);
         else
             (void)buf_append(&j->syncs, bytes_of(&s, sizeof(s)));

@@ -47,7 +47,9 @@ void slot_jobs_perform(struct slot_jobs *, const struct migration_action *);
 /* Deletes the keys of these slots over the next event loop iterations. They are hidden until then. */
 void slot_jobs_drop_keys(struct slot_jobs *, const uint8_t *slots);
 bool slot_jobs_drop_pending(const struct slot_jobs *);
-bool slot_jobs_is_dropping(struct node *, unsigned slot);
+/* Whether cluster tools must not see the keys that this node has in the slot: they are being deleted, or they belong to
+ * a MIGRATE that has not finished. `redis-cli --cluster fix` would make the node with more keys the owner. */
+bool slot_jobs_conceals(struct node *, unsigned slot);
 void slot_jobs_after_step(struct slot_jobs *);
 void slot_jobs_demoted(struct slot_jobs *); /* call it before this node becomes a replica */
 /* At the end of an event loop iteration, after the append-only file was written. Returns the next deadline. */

@@ -112,11 +112,6 @@ bool slot_jobs_drop_pending(const struct slot_jobs *j)
     return j->trim.slots_n > 0;
 }
 
-bool slot_jobs_is_dropping(struct node *node, unsigned slot)
-{
-    return cluster_serves(slot_jobs_of(node)->trim.slots, slot);
-}
-
 bool slot_trim_overlaps(const struct slot_jobs *j, const uint8_t *slots)
 {
     for (size_t i = 0; j->trim.slots_n && i < SLOT_MAP_BYTES; i++)

@@ -1,6 +1,8 @@
 """Atomic slot migration: the commands, what clients see meanwhile, bad input, and the classic redis-cli sequence."""
 
 import contextlib
+import select
+import subprocess
 
 import pytest
 
@@ -242,6 +244,52 @@ def test_only_writes_to_the_moving_slot_wait(cluster, tap, succeeds):
             assert source.cmd("RPUSH", "{b}list", "x") == 1 and blocked.read() == [b"{b}list", b"x"]
 
 
+def test_a_pipeline_stops_at_the_first_write_to_a_paused_slot(cluster, tap):
+    source, target = cluster.nodes[:2]
+    tap.stop_at("PAUSED")
+    start(source, target)
+    tap.wait()
+    with source.raw() as c, target.raw() as early:
+        c.send(encode(["INCR", "bar"]) * 20 + (encode(["INCR", "{b}n"]) + encode(["INCR", "bar"])) * 20)
+        assert [c.read() for _ in range(20)] == list(range(1, 21))
+        c.quiet()
+        early.send(encode(["INCR", "{b}n"]) * 20)
+        assert {early.read() for _ in range(20)} == {f"MOVED {SLOT} {source.address}"}
+        tap.release()
+        moved = f"MOVED {SLOT} 127.0.0.1:{tap.port}"
+        assert [c.read() for _ in range(40)] == [reply for i in range(21, 41) for reply in (moved, i)]
+    assert count(source) == count(target) == 0
+
+
+def test_blocked_clients_are_served_during_the_copy(cluster):
+    source, target = cluster.nodes[:2]
+    run_all(source, [["SET", f"{{b}}{i}", "x" * 500] for i in range(1000)])
+    start(source, target, rate=1_000_000)
+    served = 0
+    with source.raw() as c:
+        while True:
+            c.send(encode(["BLMOVE", f"{{b}}in{served}", f"{{b}}out{served}", "LEFT", "LEFT", 0]))
+            if isinstance(source.cmd("RPUSH", f"{{b}}in{served}", "taken", "left"), Error) | isinstance(c.read(), Error):
+                break
+            served += 1
+    assert ended(source)["state"] == ended(target)["state"] == "success"
+    for i in range(served):
+        assert [target.cmd("LRANGE", f"{{b}}{name}{i}", 0, -1) for name in ("in", "out")] == [[b"left"], [b"taken"]]
+
+
+def test_a_target_with_active_clients_asks_the_source_to_yield(cluster):
+    source, target = cluster.nodes[:2]
+    with FakeSource(source, target) as link, target.raw() as client:
+        link.write(["CLUSTER", "SYNCSLOTS", "CAPA", "ouro-size", 1, 1])
+
+        def asked():
+            client.send(encode(["PING"]) * 500)
+            assert [client.read() for _ in range(500)] == [b"PONG"] * 500
+            link.write(["SET", "{b}x", 1], ["CLUSTER", "SYNCSLOTS", "ACK"])
+            return select.select([link.socket], [], [], 0.01)[0] and link.read()[-1] == b"ouro-busy"
+        wait_until(asked)
+
+
 def test_flushall_waits_for_the_handover(cluster, tap):
     source, target = cluster.nodes[:2]
     assert source.cmd("SET", "{b}x", 1) == b"OK"
@@ -340,6 +388,33 @@ def test_the_classic_sequence_becomes_a_job_unless_there_is_doubt(cluster, doubt
         assert count(source) == (total - 10 if doubt else 0)
         close_slot(cluster, c)
     assert count(target) == total + (doubt == "key on the target")
+
+
+@pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
+@pytest.mark.parametrize("step", ["GETKEYSINSLOT", "REQUEST-PAUSE", "MIGRATE"])
+def test_redis_cli_fixes_a_classic_sequence_that_stopped_halfway(cluster, tap, step):
+    source, target = cluster.nodes[:2]
+    run_all(source, [["SET", f"{{b}}{i}", i] for i in range(40)])
+    before = data(source)
+    tap.stop_at(step if step == "REQUEST-PAUSE" else "nothing")
+    with source.raw() as c:
+        open_slot(source, target, c)
+        keys = c.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 10)
+        if step != "GETKEYSINSLOT":
+            c.send(encode(["MIGRATE", "127.0.0.1", tap.port, "", 0, 60000, "KEYS", *keys]))
+        if step == "REQUEST-PAUSE":
+            tap.wait()
+            assert (count(source), count(target), target.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 1)) == (40, 0, [])
+        elif step == "MIGRATE":
+            assert c.read() == b"OK"
+    fix = ["--cluster", "fix", target.address, "--cluster-yes"]
+    first = subprocess.run([REDIS_CLI, *fix], capture_output=True, timeout=60, check=False)
+    tap.release()
+    ended(source)
+    second = subprocess.run([REDIS_CLI, *fix], capture_output=True, timeout=60, check=False)
+    assert second.returncode == 0, (first.stdout, second.stdout)
+    wait_until(lambda: count(source) == 0)
+    assert data(target) == before and not any(b"[" in n.cmd("CLUSTER", "NODES") for n in cluster.nodes)
 
 
 def test_the_classic_sequence_continues_key_by_key_after_a_failed_job(cluster, tap):

@@ -1,11 +1,14 @@
 """Atomic slot migration loses and repeats no acknowledged write, whatever fails at whichever step of the protocol."""
 
+import random
 import signal
 
 import pytest
 
-from harness import wait_until
-from migration_harness import SLOT, Tap, Writers, count, data, ended, fill_slot, jobs, make_cluster, move, start
+from harness import Server, wait_until
+from lossy_disk import lossy, lossy_library, put   # noqa: F401 (fixtures)
+from migration_harness import (OTHER, SLOT, Tap, Writers, count, data, ended, fill_slot, jobs, make_cluster, move,
+                               start)
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -147,3 +150,56 @@ def test_a_planned_failover_of_the_source_after_a_migration_leaves_no_keys():
         wait_until(replica.is_master)
         wait_until(lambda: count(replica) == count(source) == 0)
         assert count(target) == 50000 and cluster.owner(SLOT) is target
+
+
+@pytest.mark.parametrize("mode", ["snapshot", "log"])
+def test_a_restart_during_the_deletion_leaves_no_keys(mode):
+    """The keys must not reappear when the slot returns and the node restarts again."""
+    with make_cluster([None] * 3, 3, DURABLE if mode == "log" else []) as cluster, Tap(cluster.nodes[1]) as tap:
+        source, target, _ = cluster.nodes
+        tap.announce(cluster)
+        fill_slot(source, n=60)
+        tap.stop_at("FAILOVER-GRANTED")
+        start(source, target)
+        tap.wait()
+        source.cmd("CLIENT", "PAUSE", 60000, "WRITE")       # this stops the deletion
+        tap.release()
+        assert ended(source)["state"] == "success" and source.cmd("SAVE") == b"OK"
+        kill(source)
+        source.start()
+        wait_until(lambda: all(n.cluster_info()["cluster_state"] == "ok" for n in cluster.nodes))
+        assert (source.cmd("DBSIZE"), source.cmd("KEYS", "*")) == (0, [])
+        assert target.cmd("FLUSHALL") == target.cmd("SET", "{b}s2", "new") == b"OK"
+        wait_until(lambda: target.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", source.id()) == b"OK"
+                   and ended(target)["state"] == "success")
+        assert source.cmd("KEYS", "*") == [b"{b}s2"]
+        if mode == "log":
+            kill(source)
+            source.start()
+            wait_until(lambda: source.cmd("KEYS", "*") == [b"{b}s2"])
+
+
+def test_the_copy_is_on_the_targets_disk_before_the_source_deletes_it(lossy):   # noqa: F811
+    """appendfsync everysec may lose the writes of the last second, but not old keys that have just been imported."""
+    with make_cluster([None] * 2, 2, ["--appendonly", "yes"]) as cluster:
+        source, target = cluster.nodes
+        move(source, target, OTHER)     # an empty slot has nothing to wait for
+        target.stop()
+        target.env.update(lossy.env)
+        target.start()
+        cluster.wait_ok()
+        fill_slot(source, n=60)
+        keys = count(source)
+        assert target.cmd("SET", "a", 1) == b"OK"       # the next regular fsync is now a second away
+        move(source, target)
+        moment = lossy.now()
+        kill(target)
+    survivor = Server(["--appendonly", "yes"])
+    try:
+        put(lossy.after(moment, random.Random(1)), survivor.dir)
+        survivor.start()
+        with survivor.raw() as c:
+            wait_until(lambda: isinstance(c.cmd("DBSIZE"), int))
+            assert len(c.cmd("KEYS", "{b}*")) == keys
+    finally:
+        survivor.finish()

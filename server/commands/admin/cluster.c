@@ -163,10 +163,9 @@ static void cmd_keyslot(struct call *c)
         reply_int(c, key_slot(c->argv[2]));
 }
 
-/* Keys that are left over from a slot migration must not be taken for data. */
 static uint64_t keys_in_slot(struct call *c, unsigned slot)
 {
-    return slot_jobs_is_dropping(c->node, slot) ? 0 : db_slot_size(c->db, slot);
+    return slot_jobs_conceals(c->node, slot) ? 0 : db_slot_size(c->db, slot);
 }
 
 static void cmd_countkeysinslot(struct call *c)
@@ -199,7 +198,7 @@ static bool forgets_databases(const struct call *c, unsigned slot)
     const struct cluster *machine = cluster_of(c);
     bool stays = cluster_owner(machine, slot) == cluster_myself(machine) && !cluster_migrating_to(machine, slot);
     return !c->client->knows_databases && !stays && !cluster_is_replica(machine) && db_slot_size(c->db, slot) == 0 &&
-           ks_slot_size(c->ks, slot) > 0 && !slot_jobs_is_dropping(c->node, slot);
+           ks_slot_size(c->ks, slot) > 0 && !slot_jobs_conceals(c->node, slot);
 }
 
 static void cmd_getkeysinslot(struct call *c)
