@@ -100,12 +100,23 @@ def test_the_keys_of_a_slot_that_is_lost_go_from_all_databases(three):
 
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
+def test_redis_cli_moves_all_databases_when_the_migration_is_atomic(three):
+    source = three.owner(0)     # it moves the lowest slot
+    target = next(n for n in three.nodes[:3] if n is not source)
+    fill(source, "06S", [0, 2], 5)
+    three.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
+              "--cluster-slots", 1, "--cluster-yes")
+    wait_until(lambda: (sizes(source), sizes(target)) == ([0] * DATABASES, [5, 0, 5, 0]))
+    three.wait_ok()
+
+
 def test_redis_cli_fails_before_it_loses_the_keys_of_other_databases(three):
+    """With a timeout other than the default, the server does not recognize redis-cli and moves the keys one by one."""
     source = three.owner(0)     # it moves the lowest slot
     target = next(n for n in three.nodes[:3] if n is not source)
     fill(source, "06S", [0, 2], 5)
     out = three.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
-                    "--cluster-slots", 1, "--cluster-yes", fails=True)
+                    "--cluster-slots", 1, "--cluster-yes", "--cluster-timeout", 30000, fails=True)
     assert "Hash slot 0 still has keys in databases other than" in out
     assert (sizes(source), sizes(target)) == ([0, 0, 5, 0], [5, 0, 0, 0])
     with source.raw() as c:     # as valkey-cli does it

@@ -39,7 +39,9 @@ def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_p
                "http-bind": "127.0.0.2", "dir": tmp_path, "cluster-announce-ip": "127.0.0.2",
                "tls-cert-file": at("server.crt"), "tls-key-file": at("server.key"), "tls-ca-cert-file": at("ca.crt"),
                "tls-ca-cert-dir": tmp_path, "tls-protocols": "TLSv1.3", "tls-ciphers": "HIGH",
-               "tls-ciphersuites": "TLS_AES_128_GCM_SHA256", "oom-score-adj": "absolute", "history-file": "other.ouro"}
+               "tls-ciphersuites": "TLS_AES_128_GCM_SHA256", "oom-score-adj": "absolute", "history-file": "other.ouro",
+               "cluster-auto-balance-by": "ops", "cluster-auto-balance-window": "01:00-05:00",
+               "cluster-auto-balance-threshold": 25, "cluster-auto-balance-interval": 120}
     proc = pathlib.Path("/proc/%d" % server.pid)
     with server.raw() as c, server.raw() as tracker, busy_port() as busy:
         tracker.cmd("HELLO", 3)

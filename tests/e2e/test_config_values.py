@@ -63,12 +63,15 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "http-port", "io-backend", "lua-memory-limit",
               "min-replicas-max-staleness-ms", "rdb-save-version", "rdb-skip-unsupported-keys",
               "repl-backlog-spill-reserve", "repl-backlog-spill-size", "replica-empty-master-guard", "replica-empty-master-guard-time",
-              "replica-max-staleness-ms", "tls-auth-clients-user", "tls-auto-reload-interval", "replica-on-unknown-command"}
+              "replica-max-staleness-ms", "tls-auth-clients-user", "tls-auto-reload-interval", "replica-on-unknown-command",
+              "cluster-auto-balance", "cluster-auto-balance-by", "cluster-auto-balance-cooldown", "cluster-auto-balance-interval",
+              "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",
              "commandlog-slow-execution-max-len", "primaryauth", "primaryuser", "hide-user-data-from-log",
-             "server-cpulist", "bio-cpulist", "aof-rewrite-cpulist", "bgsave-cpulist", "unixsocketgroup"}
+             "server-cpulist", "bio-cpulist", "aof-rewrite-cpulist", "bgsave-cpulist", "unixsocketgroup",
+             "cluster-slot-migration-log-max-len", "slot-migration-max-failover-repl-bytes"}
 THEIRS_ALONE = {"aof-disable-auto-gc"}      # Redis 7.0 with Valkey 8: without the latter, what 7.2 no longer has
 STARTED_WITH = {"port", "dir", "bind", "save", "logfile", "proto-max-bulk-len", "enable-debug-command", "pidfile"}
 

@@ -280,6 +280,8 @@ def test_a_former_master_with_the_data_replaces_a_successor_that_lost_it(shard, 
 def test_a_replica_that_missed_the_last_epoch_of_its_master_is_elected(shard):
     cluster, master, replica = shard
     cluster.nodes[1].cmd("CLUSTER", "BUMPEPOCH")       # so that the master's epoch is not the highest
+    other, taken = cluster.nodes[1].id(), cluster.nodes[1].me()["epoch"]
+    wait_until(lambda: master.nodes()[other]["epoch"] == taken)       # otherwise both take the same epoch
     assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 1) == b"OK"     # PONG
     wait_until(lambda: master.cmd("CLUSTER", "BUMPEPOCH").startswith(b"BUMPED"))
     name, epoch = master.id(), master.me()["epoch"]
