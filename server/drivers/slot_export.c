@@ -27,7 +27,8 @@ enum {
     WINDOW = 256 * 1024,       /* the copy waits while so many bytes are unsent */
     DRAINED_SLACK = 64 * 1024, /* the writes of the last iteration may still be on their way to the kernel */
     BUFFER_KEPT = 1024 * 1024,
-    BURST_US = 20000, /* a rate limit saves up at most this much time */
+    BURST_US = 20000,    /* a rate limit saves up at most this much time */
+    TARGET_KEY_NS = 400, /* the target needs about this long for a key, and a nanosecond for each byte */
     MESSAGE_ARGS = 16,
     MESSAGE_BYTES = 64 * 1024,
 };
@@ -383,19 +384,22 @@ bool slot_export_is_forked(const struct slot_link *l)
 
 /* ---- each event loop iteration ---- */
 
-static void copy_until(struct export *x, usec_t end)
+static void copy_slice(struct export *x, struct slot_slice *slice)
 {
     struct migration_view v;
     slot_copy_set_ouro(x->copy, migration_find(x->link.jobs->machine, x->link.id, &v) && v.ouro);
     while (may_copy(x) && !slot_copy_is_starved(x->copy)) {
         size_t before = writer_buf_bytes(&x->out).n;
+        uint64_t keys = slot_copy_keys(x->copy);
         bool done = slot_copy_step(x->copy);
-        count_copied(x, writer_buf_bytes(&x->out).n - before);
+        size_t bytes = writer_buf_bytes(&x->out).n - before;
+        count_copied(x, bytes);
+        slice->target_us += (usec_t)(((slot_copy_keys(x->copy) - keys) * TARGET_KEY_NS + bytes) / 1000);
         if (done) {
             end_copy(x);
             return;
         }
-        if (clock_monotonic_us() >= end)
+        if (slot_pace_is_used_up(*slice))
             return;
     }
     if (slot_copy_is_starved(x->copy))
@@ -412,7 +416,7 @@ static void copy_some(struct export *x)
     struct slot_slice slice = slot_pace_begin(x->link.jobs, yields(x), x->rest_until);
     if (!slice.end)
         return;
-    copy_until(x, slice.end);
+    copy_slice(x, &slice);
     slot_pace_end(x->link.jobs, slice, &x->rest_until);
 }
 

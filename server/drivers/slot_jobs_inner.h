@@ -45,6 +45,7 @@ struct slot_pace {
 
 struct slot_slice {
     usec_t began, end; /* 0 if the work must still rest */
+    usec_t target_us;  /* estimated work that a slice of a copy has caused on the target */
     bool yields;
 };
 
@@ -129,6 +130,7 @@ void slot_trim_reclaimed(struct slot_jobs *);                    /* the same for
 void slot_pace_observe(struct slot_jobs *); /* updates clients_active */
 /* Each copy and the deletion keep their own `rest_until`, before which no slice begins that yields to clients. */
 struct slot_slice slot_pace_begin(struct slot_jobs *, bool yields, usec_t rest_until);
+bool slot_pace_is_used_up(struct slot_slice);
 void slot_pace_end(struct slot_jobs *, struct slot_slice, usec_t *rest_until);
 
 /* ---- slot_classic.c ---- */

@@ -1,8 +1,8 @@
 /* Decides when the copy and the deletion of slots may run, and for how long.
  *
  * They run in slices between two polls for requests. While clients are active, the slices are short and take a fixed
- * share of the time. That leaves the CPUs to the clients and gives the target small pieces to apply. The target never
- * slows its link down, because forwarded writes would pile up. It asks the source to pace the copy instead. */
+ * share of the time. The target's work counts too, because storing a small key takes five times as long as sending it.
+ * The target never slows its link down, because forwarded writes would pile up. It asks the source to yield instead. */
 #include "server/drivers/slot_jobs_inner.h"
 
 #include "server/base/parts.h"
@@ -11,8 +11,8 @@
 
 enum {
     IDLE_SLICE_US = 200,
-    ACTIVE_SLICE_US = 40,
-    ACTIVE_SHARE = 5, /* a slice may run in one of so many equal periods */
+    ACTIVE_SLICE_US = 50,
+    ACTIVE_SHARE = 3, /* a slice may run in one of so many equal periods */
     CREDIT_US = 1000, /* epoll sleeps whole milliseconds, so slices may catch up this much */
     WINDOW_US = 20000,
     ACTIVE_COMMANDS = 10, /* per window; a tool that polls for progress sends fewer */
@@ -35,10 +35,15 @@ struct slot_slice slot_pace_begin(struct slot_jobs *j, bool yields, usec_t rest_
     usec_t now = clock_monotonic_us();
     if (yields && now < rest_until)
         return (struct slot_slice){ 0 };
-    /* A saturated node has few, long iterations. The slice grows with them so that it still gets its share. */
-    usec_t share = (now - io_now_monotonic(node_io(j->node))) / (ACTIVE_SHARE - 1);
+    /* A saturated node has few, long iterations. The slice grows with them so that the work still advances. */
+    usec_t share = (now - io_now_monotonic(node_io(j->node))) / 4;
     usec_t least = yields ? ACTIVE_SLICE_US : IDLE_SLICE_US;
     return (struct slot_slice){ .began = now, .end = now + (share > least ? share : least), .yields = yields };
+}
+
+bool slot_pace_is_used_up(struct slot_slice slice)
+{
+    return clock_monotonic_us() + (slice.yields ? slice.target_us : 0) >= slice.end;
 }
 
 /* Jobs that run at the same time split the share. */
@@ -54,5 +59,5 @@ void slot_pace_end(struct slot_jobs *j, struct slot_slice slice, usec_t *rest_un
     usec_t took = clock_monotonic_us() - slice.began;
     if (took > CREDIT_US) /* the process was probably preempted */
         took = CREDIT_US;
-    *rest_until = from + took * ACTIVE_SHARE * (exports ? exports : 1);
+    *rest_until = from + (took + slice.target_us) * ACTIVE_SHARE * (exports ? exports : 1);
 }

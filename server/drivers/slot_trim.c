@@ -87,7 +87,7 @@ usec_t slot_trim_turn(struct slot_jobs *j)
         return j->trim.rest_until;
     do
         step(j);
-    while (j->trim.slots_n && clock_monotonic_us() < slice.end);
+    while (j->trim.slots_n && !slot_pace_is_used_up(slice));
     if (j->trim.slots_n != before)
         slot_jobs_hide(j);
     slot_pace_end(j, slice, &j->trim.rest_until);
