@@ -134,7 +134,7 @@ void slot_jobs_hide(struct slot_jobs *j)
 
 bool slot_jobs_conceals(struct node *node, unsigned slot)
 {
-    const struct slot_jobs *j = slot_jobs_of(node);
+    const struct slot_jobs *j = cluster_driver_slot_jobs(node_cluster(node));
     return cluster_serves(j->trim.slots, slot) ||
            (cluster_importing_from(j->machine, slot) && cluster_serves(migration_hidden(j->machine), slot));
 }
