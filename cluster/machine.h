@@ -444,7 +444,7 @@ void move_set(struct moves *, unsigned slot, struct cluster_node *); /* NULL: no
 void moves_set_all(struct moves *, const uint8_t *slots, struct cluster_node *); /* move_set for a whole bitmap */
 void slots_give(struct cluster *, const uint8_t *slots, struct cluster_node *to); /* ours; their keys are deleted */
 /* A node reports that `owner` has these slots, under an epoch that we already know. */
-void slots_insist(struct cluster *, const struct cluster_node *owner, const uint8_t *slots);
+void slots_insist(struct cluster *, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots);
 
 /* ---- failure.c ---- */
 

@@ -413,8 +413,8 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
         return;
     if (counts && n->master == c->me && f->update.epoch > c->me->config_epoch)
         c->arrived.n = 0; /* as in recv_vote_request */
-    if (counts && f->update.epoch == n->config_epoch)
-        slots_insist(c, n, f->update.slots);
+    if (counts)
+        slots_insist(c, n, f->update.epoch, f->update.slots);
     /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
     if (f->update.epoch == n->config_epoch && n != c->me->master)
         return;

@@ -236,6 +236,7 @@ void slots_note_unclaimed(struct cluster *c, const struct cluster_node *sender, 
         if (bit_get(slots, s) != bit_get(c->unclaimed, s))
             continue;
         save_later(c); /* after a restart, the sender's latest epoch must not seem to cover these slots */
+        bit_clear(c->migrations.granted, s);
         if (bit_get(slots, s)) {
             bit_clear(c->unclaimed, s);
         } else {
@@ -306,14 +307,17 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
 }
 
 /* Redis 7.0 does not notice that a master has stopped claiming a slot. If the source of a migration took a new epoch
- * before such a node heard our claim, only a higher epoch can convince it. */
-void slots_insist(struct cluster *c, const struct cluster_node *owner, const uint8_t *slots)
+ * before such a node heard our claim, only a higher epoch can convince it. The same holds for any node if the source
+ * took its epoch just before the handoff, and has been silent since. */
+void slots_insist(struct cluster *c, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
 {
-    if (owner->config_epoch < c->me->config_epoch || same_shard(owner, c->me))
+    if (epoch < c->me->config_epoch || same_shard(owner, c->me))
         return;
     for (size_t i = 0; i < c->arrived.n; i++) {
         if (!bit_get(slots, c->arrived.v[i].slot) || !same_shard(c->arrived.v[i].node, owner))
             continue;
+        if (epoch > c->current_epoch)
+            c->current_epoch = epoch;
         if (epoch_bump(c))
             broadcast_pong(c, NULL);
         return;
@@ -384,13 +388,16 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
 }
 
 /* A slot that its owner has granted and no longer claims goes to whoever claims it, but not to an earlier owner that
- * some node with an outdated table reports. */
+ * some node with an outdated table reports. A failed master cannot confirm its claim to its replica, though. */
 void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
 {
     uint8_t believed[WIRE_SLOTS];
     memcpy(believed, slots, WIRE_SLOTS);
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
-        if (bit_get(c->unclaimed, s) && slot_owner(c, s) && slot_owner(c, s)->config_epoch > epoch)
+    bool failed_master = owner == c->me->master && node_is(owner, CLUSTER_NODE_FAIL);
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        const struct cluster_node *last = bit_get(c->unclaimed, s) ? slot_owner(c, s) : NULL;
+        if (last && last->config_epoch > epoch && (!failed_master || last->has_jobs))
             bit_clear(believed, s);
+    }
     slots_claim(c, owner, epoch, believed);
 }

@@ -11,7 +11,7 @@ struct key {
     int shard;      /* which received that value */
     write_id head;  /* its dataset right afterward */
     bool excused;
-    bool rolled_back; /* `value` was not written: the source had lost the last write, which a replica may still have */
+    bool rolled_back; /* the master had lost later writes, which a replica may still have */
     uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
     uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
 };
@@ -26,6 +26,7 @@ struct migration_checks {
     msec_t began_at[CREW_MAX][NODE_KEYS];           /* that job */
     msec_t uncounted_at[CREW_MAX][CREW_MAX];        /* when a master last did not have to wait for a member */
     struct buf late;                                /* the write_id of each write by a master that had been replaced */
+    write_id newest;                                /* of the clients' writes */
     uint64_t handoffs;
 };
 
@@ -117,7 +118,7 @@ void migration_checks_read(struct migration_checks *k, int key, int node)
 }
 
 /* What a master writes after it has been replaced may or may not survive, with or without a migration. */
-void migration_checks_written(struct migration_checks *k, int key, int node)
+static void expect(struct migration_checks *k, int key, int node)
 {
     struct key *x = &k->keys[key];
     write_id write = node_last_put(data_of(k, node), key);
@@ -127,6 +128,16 @@ void migration_checks_written(struct migration_checks *k, int key, int node)
     x->head = node_holds(data_of(k, node));
     x->shard = k->shard[node];
     x->rolled_back = false;
+}
+
+/* A master that has lost its last writes can repeat one of them exactly, and the ledger cannot tell the two apart. */
+void migration_checks_written(struct migration_checks *k, int key, int node)
+{
+    write_id write = node_last_put(data_of(k, node), key);
+    expect(k, key, node);
+    if (write <= k->newest && !is_replaced(k, node))
+        k->keys[key].rolled_back = true;
+    k->newest = write > k->newest ? write : k->newest;
 }
 
 /* ---- handoffs ---- */
@@ -183,7 +194,7 @@ static void paused(struct migration_checks *k, int key, int node)
         excuse(k, key, node, "exports it although it has been replaced");
     migration_checks_read(k, key, node);
     bool rolled_back = k->keys[key].rolled_back || node_key(data_of(k, node), key) != k->keys[key].value;
-    migration_checks_written(k, key, node);
+    expect(k, key, node);
     k->keys[key].rolled_back = rolled_back;
 }
 
@@ -209,7 +220,7 @@ static void arrived(struct migration_checks *k, int key, int node)
     if (is_replaced(k, node))
         return excuse(k, key, node, "completes its import although it has been replaced");
     k->handoffs += !x->excused;
-    migration_checks_written(k, key, node);
+    expect(k, key, node);
     x->head = node_last_put(data_of(k, node), key);
 }
 

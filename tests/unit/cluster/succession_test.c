@@ -230,3 +230,30 @@ Test(succession, a_promoted_replica_does_not_claim_slots_that_its_master_has_giv
     cr_assert_eq(cluster_owner(m, 6000), cluster_myself(m));
     cr_assert_null(cluster_owner(m, 5999));
 }
+
+Test(succession, a_target_outbids_an_epoch_of_the_source_that_it_learns_from_a_third_node)
+{
+    serving(THREE_MASTERS);
+    import_until_requested(false);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED");
+    give(MIGRATION_SYNCED, "");
+    saved(true);
+    struct frame update = frame_of(B, WIRE_UPDATE);
+    update.update.name = C;
+    update.update.epoch = 7;
+    update.update.slots = slots(3, 10922, 16383);
+    hear(update);
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_eq(me.config_epoch, 8);
+}
+
+Test(succession, a_grant_that_was_taken_back_does_not_block_a_later_claim)
+{
+    serving(THREE_MASTERS);
+    c_withholds_from(16000, 9);
+    hear(claim_of(C, 9, 10922, 16383));
+    hear(claim_of(C, 9, 10922, 15999));
+    hear(claim_of(B, 2, 16000, 16383));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(B));
+}
