@@ -47,6 +47,7 @@ struct job {
     /* Only answers to PINGs that were sent at asked_since or later count (migration_resolve.c). */
     msec_t asked_since, ask_at;
     unsigned rounds;
+    bool awaited; /* target: in its last answer, the source still withheld the slots for this shard */
     bool overdue; /* the outcome has been unknown for so long that clients get an error */
 };
 

@@ -107,6 +107,20 @@ static bool all_have_answered(struct cluster *c, struct job *j)
 
 /* ---- answers ---- */
 
+/* The bitmaps in WIRE_EXT_MIGRATIONS. A master's answer has all of them if it withholds slots or was asked a question.
+ * ELSEWHERE holds the withheld slots that it has granted to any other shard than the asker's. */
+enum bitmap { BITMAP_BUSY, BITMAP_WITHHELD, BITMAP_ELSEWHERE, BITMAPS };
+
+static const uint8_t *bitmap_of(const struct frame *f, enum bitmap which)
+{
+    size_t at = 0, start = (size_t)which * WIRE_SLOTS;
+    struct wire_ext x;
+    while (wire_ext_next(f->ext, &at, &x))
+        if (x.type == WIRE_EXT_MIGRATIONS && x.text.n >= start + WIRE_SLOTS)
+            return (const uint8_t *)x.text.p + start;
+    return NULL;
+}
+
 static bool claims_our_slots(const struct cluster *c, const struct job *j, const uint8_t *claimed)
 {
     JOB_EACH_SLOT(j, s)
@@ -128,28 +142,32 @@ static void source_heard(struct cluster *c, struct job *j, struct cluster_node *
         ask_again(c, j);
 }
 
-/* A master that has granted the slots to a third shard does not claim them, although it has served them meanwhile. */
+/* A master that has granted the slots to a third shard does not claim them, although it has served them meanwhile.
+ * While the source still waits for this shard, though, any other grant is an outdated record that waits for the source.
+ */
 static void target_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
-                         const uint8_t *elsewhere)
+                         const uint8_t *withheld, const uint8_t *elsewhere)
 {
     if (!claimed || node_successor(c, n))
         return;
-    bool claims = bits_overlap(claimed, j->slots);
+    bool claims = bits_overlap(claimed, j->slots), moved_on = elsewhere && bits_overlap(elsewhere, j->slots);
+    if (job_is_peer(j, n))
+        j->awaited = !moved_on && withheld && bits_overlap(withheld, j->slots);
     if (claims && (job_is_peer(j, n) || j->overdue))
         job_end(c, j, MIGRATION_STATE_FAILED, "Another node serves the slots");
-    else if (claims || (elsewhere && bits_overlap(elsewhere, j->slots)))
+    else if (claims || (moved_on && !j->awaited))
         ask_again(c, j);
 }
 
 static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
-                          const uint8_t *busy, const uint8_t *elsewhere)
+                          const struct frame *f)
 {
     if (n->proved_at < j->asked_since)
         return;
     if (j->exports)
-        source_heard(c, j, n, claimed, busy);
+        source_heard(c, j, n, claimed, bitmap_of(f, BITMAP_BUSY));
     else
-        target_heard(c, j, n, claimed, elsewhere);
+        target_heard(c, j, n, claimed, bitmap_of(f, BITMAP_WITHHELD), bitmap_of(f, BITMAP_ELSEWHERE));
 }
 
 /* ---- conclusions ---- */
@@ -241,36 +259,20 @@ static void inherit_withheld(struct cluster *c, struct cluster_node *n, const ui
 }
 
 /* Remembers which slots this master withholds, and an epoch that it had before it granted them. */
-static void note_granted(struct cluster *c, struct cluster_node *n, const uint8_t *claimed, const uint8_t *busy)
+static void note_granted(struct cluster *c, struct cluster_node *n, const uint8_t *withheld)
 {
-    unsigned omitted = 0;
-    for (size_t i = 0; busy && i < WIRE_SLOTS; i++)
-        omitted |= busy[i] & ~claimed[i];
-    if (!omitted)
+    if (!withheld || !bits_overlap(withheld, withheld))
         n->granted_after = n->config_epoch;
-    if ((!busy && !n->has_jobs) || !bits_overlap(c->unclaimed, c->unclaimed))
+    if ((!withheld && !n->has_jobs) || !bits_overlap(c->unclaimed, c->unclaimed))
         return;
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
         if (!c->unclaimed[s >> 3])
             s |= 7;
-        else if (slot_owner(c, s) == n && busy && bit_get(busy, s))
+        else if (slot_owner(c, s) == n && withheld && bit_get(withheld, s))
             bit_set(c->migrations.granted, s);
         else if (slot_owner(c, s) == n)
             bit_clear(c->migrations.granted, s);
     }
-}
-
-/* The bitmaps in WIRE_EXT_MIGRATIONS. Only a master's answer to a question has the second one. */
-enum bitmap { BITMAP_BUSY, BITMAP_ELSEWHERE, BITMAPS };
-
-static const uint8_t *bitmap_of(const struct frame *f, enum bitmap which)
-{
-    size_t at = 0, start = (size_t)which * WIRE_SLOTS;
-    struct wire_ext x;
-    while (wire_ext_next(f->ext, &at, &x))
-        if (x.type == WIRE_EXT_MIGRATIONS && x.text.n >= start + WIRE_SLOTS)
-            return (const uint8_t *)x.text.p + start;
-    return NULL;
 }
 
 struct bytes cluster_jobs_question(const struct cluster *c, const struct cluster_node *to)
@@ -302,11 +304,14 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
     const uint8_t *question = asker ? bitmap_of(ping, BITMAP_BUSY) : NULL;
     if (question)
         c->migrations.asked_at = c->now;
-    if (!question || c->me->master)
+    const uint8_t *withheld = c->migrations.withheld;
+    if (c->me->master || !(question || (c->migrations.n_running && bits_overlap(withheld, withheld))))
         return bytes_of(c->migrations.busy, c->migrations.n_running ? WIRE_SLOTS : 0);
-    uint8_t *busy = arena_alloc(&c->out->arena, (size_t)BITMAPS * WIRE_SLOTS), *elsewhere = busy + WIRE_SLOTS;
+    uint8_t *busy = arena_alloc(&c->out->arena, (size_t)BITMAPS * WIRE_SLOTS);
+    uint8_t *elsewhere = busy + (size_t)BITMAP_ELSEWHERE * WIRE_SLOTS;
     memcpy(busy, c->migrations.busy, WIRE_SLOTS);
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+    memcpy(busy + (size_t)BITMAP_WITHHELD * WIRE_SLOTS, withheld, WIRE_SLOTS);
+    for (unsigned s = 0; question && s < CLUSTER_SLOTS; s++) {
         if (!question[s >> 3])
             s |= 7;
         else if (bit_get(question, s) && has_other_owner(c, s, asker, ping->config_epoch))
@@ -314,7 +319,7 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
     }
     memset(elsewhere, 0, WIRE_SLOTS);
     EACH_JOB(c, j)
-    for (size_t i = 0; job_withholds(j) && !job_is_peer(j, asker) && i < WIRE_SLOTS; i++)
+    for (size_t i = 0; job_withholds(j) && !(asker && job_is_peer(j, asker)) && i < WIRE_SLOTS; i++)
         elsewhere[i] |= j->slots[i];
     return bytes_of(busy, (size_t)BITMAPS * WIRE_SLOTS);
 }
@@ -331,12 +336,12 @@ void cluster_jobs_heard(struct cluster *c, struct cluster_node *n, const struct 
     if (claimed && busy)
         inherit_withheld(c, n, claimed, busy);
     if (claimed)
-        note_granted(c, n, claimed, busy);
+        note_granted(c, n, bitmap_of(f, BITMAP_WITHHELD));
     n->has_jobs = busy != NULL;
     EACH_JOB(c, j)
     {
         if (j->state == MIGRATION_STATE_RESOLVING)
-            resolve_heard(c, j, n, claimed, busy, bitmap_of(f, BITMAP_ELSEWHERE));
+            resolve_heard(c, j, n, claimed, f);
         else if (j->state == MIGRATION_STATE_ON_MASTER && n == c->me->master && claimed)
             replica_heard(c, j, claimed, busy);
     }

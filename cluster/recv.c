@@ -117,7 +117,7 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
         return NULL;
     }
     node_rename(c, n, f->sender);
-    n->flags &= (uint16_t)~(CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_MEET);
+    n->flags &= (uint16_t) ~(CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_MEET);
     n->flags |= f->master ? CLUSTER_NODE_REPLICA : CLUSTER_NODE_MASTER;
     c->n_strangers -= n->stranger;
     n->stranger = false;
@@ -191,7 +191,7 @@ static void take_extensions(struct cluster *c, struct cluster_node *n, const str
  * counts for the whole shard: the old master has perhaps never told us one, and what we have is made up. */
 static void take_shard_of_successor(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
-    if (!n->master || f->master || !slots_any_of(c, n->master, f->slots))
+    if (!n->master || f->master || f->config_epoch < n->master->config_epoch || !slots_any_of(c, n->master, f->slots))
         return;
     size_t at = 0;
     struct wire_ext x;

@@ -103,13 +103,22 @@ static bool is_late(const struct migration_checks *k, write_id write)
     return false;
 }
 
+/* A master can stall after it has saved and sent its claim, but before its job has ended. */
+static bool predecessor_claims(const struct migration_checks *k, int key, int node)
+{
+    for (int i = 0; i < k->crew->n; i++)
+        if (i != node && k->shard[i] == k->shard[node] && k->seen[i][key] == MIGRATION_STATE_CLAIMING)
+            return true;
+    return false;
+}
+
 void migration_checks_read(struct migration_checks *k, int key, int node)
 {
     const struct key *x = &k->keys[key];
     uint64_t value = node_key(data_of(k, node), key);
     if (x->excused || is_replaced(k, node))
         return;
-    if (k->shard[node] != x->shard)
+    if (k->shard[node] != x->shard && !(predecessor_claims(k, key, node) && value == x->value))
         world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which belongs to shard %d", node, key, x->shard);
     if (value != x->value && !x->rolled_back && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head) &&
         !is_late(k, node_last_put(data_of(k, node), key)))
@@ -281,6 +290,13 @@ void migration_checks_promoted(struct migration_checks *k, int node)
     for (int key = 0; key < k->crew->keys; key++)
         if (k->keys[key].skipped >> node & 1)
             excuse(k, key, node, "is promoted although it missed the handoff");
+}
+
+void migration_checks_bumped(struct migration_checks *k, int node)
+{
+    for (int key = 0; key < k->crew->keys && is_replaced(k, node); key++)
+        if (k->keys[key].shard == k->shard[node])
+            excuse(k, key, node, "is given a higher epoch although it has been replaced");
 }
 
 void migration_checks_crashed(struct migration_checks *k, int node)

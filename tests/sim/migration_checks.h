@@ -12,6 +12,7 @@ void migration_checks_free(struct migration_checks *);
 
 void migration_checks_step(struct migration_checks *, int node); /* after each step of its machine */
 void migration_checks_promoted(struct migration_checks *, int node);
+void migration_checks_bumped(struct migration_checks *, int node); /* by CLUSTER BUMPEPOCH */
 void migration_checks_crashed(struct migration_checks *, int node);
 
 /* These nodes (a bit for each) accept writes for the key at this moment. */

@@ -148,6 +148,8 @@ static void operate(struct play *p, int member)
     int dice = any_below(p->w, 100);
     if (!bus_node_runs(b))
         return;
+    if (is_master(b) && dice < 70)
+        migration_checks_bumped(resharding_of(p)->crew.migration_checks, member);
     if (!is_master(b))
         bus_node_failover(b, dice < 55   ? CLUSTER_FAILOVER_DEFAULT
                              : dice < 90 ? CLUSTER_FAILOVER_FORCE

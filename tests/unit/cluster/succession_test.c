@@ -24,7 +24,7 @@ TestSuite(succession, .fini = end);
 
 static void add_job_slots(struct frame *f, const uint8_t *bitmap, size_t size)
 {
-    static char space[2 * WIRE_SLOTS + 16];
+    static char space[3 * WIRE_SLOTS + 16];
     struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = bytes_of(bitmap, size) };
     f->ext = bytes_of(space, wire_ext_put(space, &x));
     f->extensions = 1;
@@ -50,7 +50,10 @@ static void hear(struct frame f)
 static void c_withholds_from(int first, uint64_t epoch)
 {
     struct frame f = claim_of(C, epoch, 10922, first - 1);
-    add_job_slots(&f, slots(2, first, 16383), WIRE_SLOTS);
+    uint8_t bitmaps[3][WIRE_SLOTS];
+    for (int i = 0; i < 3; i++)
+        memcpy(bitmaps[i], slots(2, first, 16383), WIRE_SLOTS);
+    add_job_slots(&f, (const uint8_t *)bitmaps, sizeof bitmaps);
     hear(f);
 }
 
@@ -256,4 +259,30 @@ Test(succession, a_grant_that_was_taken_back_does_not_block_a_later_claim)
     hear(claim_of(C, 9, 10922, 15999));
     hear(claim_of(B, 2, 16000, 16383));
     cr_assert_eq(cluster_owner(m, 16000), node_of(B));
+}
+
+Test(succession, slots_that_their_former_owner_is_importing_again_do_not_count_as_granted)
+{
+    serving(THREE_MASTERS);
+    struct frame former = claim_of(C, 9, 10922, 15999);
+    hear(former);
+    add_job_slots(&former, slots(2, 16000, 16383), WIRE_SLOTS);
+    hear(former);
+    hear(claim_of(B, 8, 16000, 16383));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(B));
+}
+
+Test(succession, a_takeover_with_an_outdated_epoch_does_not_rename_the_shard)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    char space[64];
+    struct frame takeover = claim_of(D, 2, 0, 5460);
+    struct wire_ext shard = { .type = WIRE_EXT_SHARD, .text = BYTES(NOBODY_KNOWN) };
+    takeover.ext = bytes_of(space, wire_ext_put(space, &shard));
+    takeover.extensions = 1;
+    takeover.mflags[0] |= WIRE_EXT_DATA;
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(takeover);
+    cr_assert_not_null(strstr(memory_of().p, SHARD_A));
 }
