@@ -111,6 +111,16 @@ def test_an_unassigned_slot_goes_to_the_node_with_its_keys(c, everywhere):
     assert_closed(c, c.source)
 
 
+@pytest.mark.slow
+def test_status_ignores_a_finding_whose_condition_has_cleared():
+    with Cluster(1) as c:
+        node = c.nodes[0]
+        wait_until(lambda: any(b"cluster-down" in finding for finding in node.cmd("DOCTOR", "LIST")), 60)
+        assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        wait_until(lambda: any(b"cluster-down" in f and b"ended" in f for f in node.cmd("DOCTOR", "LIST")), 30)
+        assert slots("status", node.address).startswith("CLUSTER OK")
+
+
 def test_status_shows_health_a_dead_replica_and_an_outage():
     with Cluster(4, args=["--cluster-node-timeout", "15000"]) as c:
         first, second, replica, _ = form(c, 1).nodes

@@ -163,6 +163,8 @@ static void collect_findings(struct status *s, struct member *m)
     redisReply *r = member_ask(m, "DOCTOR LIST");
     for (size_t i = 0; r && i < r->elements; i++) {
         const redisReply *found = r->element[i];
+        if (strcmp(reply_text(found, "state"), "ended") == 0)
+            continue; /* DOCTOR keeps it for a minute, but it says nothing about the cluster now */
         int k = 0;
         while (k < s->notes_n && (!s->notes[k].id[0] || strcmp(s->notes[k].id, reply_text(found, "id")) != 0))
             k++;

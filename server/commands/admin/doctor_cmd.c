@@ -27,7 +27,7 @@ static void cmd_doctor_list(struct call *c)
     struct doctor_finding f;
     reply_array(c, doctor_findings(d));
     for (int i = 0; doctor_finding(d, i, &f); i++) {
-        resp_map(c->w, 6);
+        resp_map(c->w, 7);
         put(c, "id", f.id);
         put(c, "severity", doctor_severity_names[f.severity]);
         put(c, "group", f.group);
@@ -35,6 +35,7 @@ static void cmd_doctor_list(struct call *c)
         reply_int(c, f.since);
         put(c, "say", f.say);
         put(c, "do", f.fix);
+        put(c, "state", f.ended ? "ended" : "found");
     }
 }
 
@@ -73,7 +74,7 @@ static void cmd_doctor_help(struct call *c)
         "    Return the findings as text, each with its consequence and a suggested fix.",
         "LIST",
         "    Return the findings as an array of maps, the worst first: id, severity (note, warning, error), group,",
-        "    since (ms since 1970), say, do.",
+        "    since (ms since 1970), say, do, state (found, or ended if the condition has cleared).",
         "CHECKS",
         "    Return all checks: id, severity, group, when (the condition), state (fine, pending, found, not looked at,",
         "    ignored), why (it was not looked at).",
