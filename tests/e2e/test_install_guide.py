@@ -5,11 +5,12 @@ import os
 import re
 import shutil
 import signal
+import urllib.request
 
 import pytest
 
-from guide import Shell, answers, ask, page
-from harness import ROOT, free_port, wait_until
+from guide import Shell, answers, ask, page, section
+from harness import ROOT, free_port, free_ports, wait_until
 
 REDIS = shutil.which("redis-server")
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")]
@@ -33,9 +34,11 @@ def shell(tmp_path):
         os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
 
 
-@pytest.mark.skipif(not shutil.which("ninja"), reason="no ninja")
-def test_the_first_screen(shell):
-    """tools/run finds all packages installed and the server built."""
+@pytest.fixture
+def checkout(shell):
+    """A checkout in which tools/run finds all packages installed and the programs built."""
+    if not shutil.which("ninja"):
+        pytest.skip("no ninja")
     for name in ("run", "lib.sh"):
         (shell.folder / "tools").mkdir(exist_ok=True)
         text = open(os.path.join(ROOT, "tools", name), encoding="utf-8").read()
@@ -45,8 +48,56 @@ def test_the_first_screen(shell):
     (shell.folder / "bin" / "dpkg-query").chmod(0o755)
     (shell.folder / "build").mkdir()
     (shell.folder / "build" / "build.ninja").write_text("build all: phony\n")
-    (shell.folder / "build" / "ouro-server").symlink_to(os.path.realpath(shell.folder / "bin" / "ouro-server"))
+    for name in ("ouro-server", "ouro-slots"):
+        (shell.folder / "build" / name).symlink_to(os.path.realpath(shell.folder / "bin" / name))
 
+
+def serves_the_page(port):
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open("http://127.0.0.1:%d/" % port) as reply:
+            return b"<html" in reply.read()
+    except OSError:
+        return False
+
+
+@pytest.mark.slow
+def test_the_demo_cluster(shell, checkout):
+    first = free_ports(36)
+    start, write, status = [line.replace("7001", str(first)) for line in page("README.md", "Starting a cluster")[:3]]
+    shell("TMPDIR=. %s -p %d >demo.log &" % (start, first))
+    wait_until(lambda: "Ctrl-C" in shell("cat demo.log || true"), 60)
+    shell.port_of = ("$^", "")      # These lines name their own ports.
+    assert shell(write) == "OK\n"
+    assert shell(status).startswith("CLUSTER OK: 3 shards, 6 nodes")
+    assert "http://127.0.0.1:7021/" in section("README.md", "Starting a cluster") and serves_the_page(first + 20)
+
+
+def test_the_web_page(shell, checkout):
+    http = free_port()
+    line = re.search(r"`(\./tools/run .*?)`", section("README.md", "The web page")).group(1)
+    shell("%s --port 6379 &" % line.replace("9121", str(http)))
+    wait_until(lambda: serves_the_page(http), 20)
+
+
+@pytest.mark.slow
+def test_point_in_time_recovery(shell):
+    start = "ouro-server --port 6379 --bind 127.0.0.1 --appendonly yes --aof-timestamp-enabled yes --save '' &"
+    shell(start)
+    wait_until(lambda: answers(shell.port), 20)
+    assert ask(shell.port, "SET", "kept", "yes") == b"OK"
+    before = int(ask(shell.port, "TIME")[0])
+    wait_until(lambda: int(ask(shell.port, "TIME")[0]) > before + 1)
+    assert ask(shell.port, "FLUSHALL") == b"OK"
+    pid = int(re.search(rb"process_id:(\d+)", ask(shell.port, "INFO", "server")).group(1))
+    shell("redis-cli SHUTDOWN; timeout 20 tail --pid %d -s 0.05 -f /dev/null || true" % pid)
+    line, = page("docs/persistence.md", "Point-in-time recovery")
+    shell(re.sub(r"\d{10}", str(before), line))
+    shell(start)
+    wait_until(lambda: answers(shell.port), 20)
+    assert ask(shell.port, "GET", "kept") == b"yes"
+
+
+def test_the_first_screen(shell, checkout):
     lines = page("README.md", "Quick start")
     assert lines[0] == "./tools/run"
     shell(lines[0] + " &")
