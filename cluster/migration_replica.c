@@ -146,7 +146,8 @@ void replica_step(struct cluster *c, struct job *j)
     if (node_is(c->me, CLUSTER_NODE_MASTER)) {
         if (c->loaded && !cluster_holds_back(c))
             adopt(c, j, "Process restarted");
-    } else if (master && j->decided && bus_shows_success(c, j, master)) {
+    } else if (master && (j->decided || (j->exports && node_is(master, CLUSTER_NODE_FAIL))) &&
+               bus_shows_success(c, j, master)) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     }
 }

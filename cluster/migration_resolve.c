@@ -164,10 +164,13 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
 {
     if (n->proved_at < j->asked_since)
         return;
+    /* The grant of a replaced master is outdated, and it may be waiting for this node's answer in turn. */
+    const uint8_t *withheld = bitmap_of(f, BITMAP_WITHHELD);
+    bool outdated = withheld && bits_overlap(withheld, j->slots) && node_successor(c, n);
     if (j->exports)
-        source_heard(c, j, n, claimed, bitmap_of(f, BITMAP_BUSY));
+        source_heard(c, j, n, claimed, outdated ? NULL : bitmap_of(f, BITMAP_BUSY));
     else
-        target_heard(c, j, n, claimed, bitmap_of(f, BITMAP_WITHHELD), bitmap_of(f, BITMAP_ELSEWHERE));
+        target_heard(c, j, n, claimed, withheld, bitmap_of(f, BITMAP_ELSEWHERE));
 }
 
 /* ---- conclusions ---- */
