@@ -178,15 +178,22 @@ static char *chunk_by_number(size_t number)
     return chunk;
 }
 
-/* Allows for the pages that no block reaches, before the headers and at the ends of slabs. */
+/* Allows for the pages that no block reaches, before the headers and at the ends of slabs. This does not use
+ * mincore(), because the system call filter of Debian's redis-server.service kills a process that calls it. */
 static bool is_resident(char *chunk)
 {
-    unsigned char present[CHUNK_BYTES / PAGE_MIN];
-    size_t pages = CHUNK_BYTES / (size_t)sysconf(_SC_PAGESIZE), n = 0;
-    if (mincore(chunk, CHUNK_BYTES, present) != 0)
+    enum { PRESENT_BIT = 63 }; /* proc_pid_pagemap(5) */
+    uint64_t entries[CHUNK_BYTES / PAGE_MIN];
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), pages = CHUNK_BYTES / page, n = 0;
+    int fd = open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t got = pread(fd, entries, pages * sizeof(*entries), (off_t)((uintptr_t)chunk / page * sizeof(*entries)));
+    close(fd);
+    if (got != (ssize_t)(pages * sizeof(*entries)))
         return false;
     for (size_t i = 0; i < pages; i++)
-        n += present[i] & 1U;
+        n += entries[i] >> PRESENT_BIT;
     return n >= pages - pages / 16;
 }
 
