@@ -144,7 +144,8 @@ static struct acl_user *put_in(struct acl *a, struct acl_user *take)
         mem_free(take);
         return old;
     }
-    a->users = mem_realloc(a->users, (a->n + 1) * sizeof(*a->users));
+    if ((a->n & (a->n - 1)) == 0) /* The array has room up to the next power of two. */
+        a->users = mem_realloc(a->users, (a->n ? 2 * a->n : 1) * sizeof(*a->users));
     memmove(&a->users[at + 1], &a->users[at], (a->n - at) * sizeof(*a->users));
     a->users[at] = take;
     a->n++;
