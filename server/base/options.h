@@ -182,7 +182,7 @@ struct cluster_settings {
     int auto_balance_threshold;           /* percent */
     int auto_balance_cooldown;            /* seconds */
     int64_t auto_balance_interval;        /* ms */
-    char *auto_balance_window;            /* or NULL */
+    char *auto_balance_window;            /* empty: any time */
     uint64_t balance_rate;                /* bytes per second, 0 = no limit */
     uint64_t link_sendbuf_limit;          /* bytes, 0 = none */
 };

@@ -87,7 +87,7 @@ const struct config_row cluster_rows[] = {
     BOOL("cluster-auto-balance", auto_balance, "no"),
     ENUM("cluster-auto-balance-by", auto_balance_by, "memory", balance_words),
     INT("cluster-auto-balance-threshold", auto_balance_threshold, "10", 1, 1000),
-    STRING_OR_NULL("cluster-auto-balance-window", auto_balance_window, .check = check_window),
+    STRING("cluster-auto-balance-window", auto_balance_window, "", .check = check_window),
     I64("cluster-auto-balance-interval", auto_balance_interval, "10000", 100, 3600000),
     INT("cluster-auto-balance-cooldown", auto_balance_cooldown, "3600", 0, INT_MAX),
     MEMORY("cluster-balance-rate", balance_rate, "50mb", 0, 0),
