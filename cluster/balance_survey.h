@@ -22,7 +22,7 @@ struct balance_survey {
 enum survey_result {
     SURVEY_OK,
     SURVEY_INCONSISTENT, /* a slot has no owner or two; the survey is unchanged */
-    SURVEY_SLOTS_MOVED,  /* somebody else has moved a slot to another shard */
+    SURVEY_SLOTS_MOVED,  /* a slot has moved outside the balancer's plan */
 };
 
 struct survey_round {

@@ -30,7 +30,7 @@ enum {
     ASK_MS = 400,       /* before the next candidate is asked, or the first one again */
     REQUESTS = 5,       /* in all. A Sentinel may need a second to choose a replica. */
     /* Client libraries reload the topology when they are redirected, some only after ten times, but not when a
-     * connection is refused. So the old master stays until it has not redirected anybody for QUIET_MS. */
+     * connection is refused. So the old master stays until it has redirected no client for QUIET_MS. */
     QUIET_MS = 1000,
     LINGER_MAX_MS = 4000,
 };

@@ -12,6 +12,6 @@ struct handover;
 bool handover_is_supported(struct node *);
 /* Returns NULL if this node has no role to hand over. `timeout` is shutdown-timeout in ms. */
 struct handover *handover_begin(struct node *, msec_t timeout);
-/* Called in each turn. Returns false when the handover has succeeded or failed, which it logs. */
+/* Called in each loop iteration. Returns false when the handover has succeeded or failed, which it logs. */
 bool handover_continues(struct handover *);
 void handover_free(struct handover *); /* NULL is fine. A failover that has started is not canceled. */

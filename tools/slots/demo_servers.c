@@ -107,7 +107,7 @@ static bool write_config(struct demo *d, const struct demo_server *s, const char
     return fclose(f) == 0 || FAIL(d, "%s: %s", path, strerror(errno));
 }
 
-/* Runs the ouro-server that is installed beside this program, or else the one in PATH. */
+/* Runs the ouro-server that is installed next to this program, or else the one in PATH. */
 static void be_server(const struct demo_server *s, const char *directory, pid_t parent)
 {
     (void)setpgid(0, 0); /* Ctrl-C reaches only the demo, which then stops the servers. */
