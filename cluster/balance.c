@@ -86,7 +86,7 @@ static void end(struct balance_session *s)
     go(s, s->mode == BALANCE_PREVIEW ? PHASE_ENDED : PHASE_RELEASE, 0);
 }
 
-/* Abandons the plan after report_state has said why. An automatic session goes on measuring. */
+/* Abandons the plan after report_state has reported the reason. An automatic session continues to measure. */
 static void give_up(struct balance_session *s)
 {
     bool was_moving = s->phase == PHASE_MOVE;

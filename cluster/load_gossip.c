@@ -61,10 +61,10 @@ static void exchange(struct cluster *c, bool watched)
             send_report(c, n);
         if (!needs_update(c, n))
             continue;
-        const struct cluster_figures *figures = load_gossip_for(c, n);
+        const struct cluster_figures *metrics = load_gossip_for(c, n);
         if (!frame.n) {
             struct frame f = frame_begin(c, WIRE_PONG);
-            add_extensions(c, &f, figures);
+            add_extensions(c, &f, metrics);
             frame = frame_end(c, &f);
         }
         node_send(c, n, frame, WIRE_PONG);

@@ -508,7 +508,7 @@ static int count_stranded(const struct packing *p)
     return stranded;
 }
 
-/* When memory is tight, a drain may succeed only if the slots with the most data are placed first. */
+/* When memory is tight, a drain may succeed only if the largest slots are placed first. */
 static void drain_by_memory(struct packing *p)
 {
     struct ranked *by_memory = mem_alloc(SLOTS * sizeof(*by_memory));
