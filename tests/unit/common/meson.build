@@ -23,6 +23,7 @@ foreach name : [
     'json',
     'log',
     'lineage',
+    'witness',
     'lzf',
     'metrics',
     'num',
