@@ -14,6 +14,7 @@ foreach name : [
     'containers',
     'crc',
     'durable',
+    'fence',
     'fiber',
     'glob',
     'glob_index',
