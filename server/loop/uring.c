@@ -36,10 +36,11 @@
 #define URING_IOVS     4096 /* scratch for the sendmsg calls of one submit */
 #define URING_MSGS     512
 #define PACED_BYTES    (4 * (size_t)LOOP_BUF_BYTES) /* that a paced connection may add to its one buffer */
-#define PACED_ROOM     (4 * PACED_BYTES)
+#define DIRECT_ROOM    (4 * PACED_BYTES)
 #define LARGE_SHOTS    16 /* one-shot receives after a large value, then multishot again */
 #define LARGE_STREAK   (LARGE_SHOTS + 1) /* after two large values in a row; the extra receive is a short one */
 #define LARGE_HEADER   1024 /* bytes of that receive, so that the next value goes straight into place */
+#define LARGE_DIRECT   (256 * 1024) /* bytes of one connection after which receive_large lets the others go on */
 #define LARGE_HEIRS    64 /* connections accepted after a large value that begin with one-shot receives */
 #define SEND_MAX       ((size_t)1 << 30)
 
@@ -60,8 +61,8 @@ struct uring {
     unsigned n_iovs, n_msgs;
     struct iovec iovs[URING_IOVS];
     struct msghdr msgs[URING_MSGS];
-    char *paced; /* PACED_ROOM bytes for receive_paced, in use until execute has returned; allocated on first use */
-    size_t paced_used;
+    char *direct; /* DIRECT_ROOM bytes for receive_directly, in use until execute has returned; allocated on demand */
+    size_t direct_used;
 };
 
 static uint64_t tag_of(enum op op, uint32_t generation, uint32_t index)
@@ -229,21 +230,56 @@ static void receive_ended(struct conn *c)
     conn_attend(c);
 }
 
-/* A paced connection has filled its buffer, and no other receive of it is in the kernel. */
-static void receive_paced(struct conn *c)
+/* Receives without the ring: the rest of a large value into place, and up to `room` bytes behind it. No other receive
+ * of the connection may be in the kernel. Returns the bytes received if they filled the buffers, and otherwise 0. */
+static size_t receive_directly(struct conn *c, size_t room)
 {
     struct uring *u = c->io->backend;
-    if (u->paced_used + PACED_BYTES > PACED_ROOM)
-        return;
-    u->paced = u->paced ? u->paced : mem_alloc(PACED_ROOM);
-    char *to = u->paced + u->paced_used;
-    ssize_t n = recv(c->fd, to, PACED_BYTES, MSG_DONTWAIT);
+    if (u->direct_used + room > DIRECT_ROOM)
+        return 0;
+    u->direct = u->direct ? u->direct : mem_alloc(DIRECT_ROOM);
+    char *behind = u->direct + u->direct_used;
+    size_t placed = c->into_n < LOOP_INTO_MAX ? c->into_n : LOOP_INTO_MAX;
+    struct iovec iov[2] = { { c->into, placed }, { behind, placed == c->into_n ? room : 0 } };
+    ssize_t n = recvmsg(c->fd, &(struct msghdr){ .msg_iov = iov, .msg_iovlen = 2 }, MSG_DONTWAIT);
     c->io->stats.syscalls++;
-    if (n > 0) {
-        u->paced_used += (size_t)n;
-        (void)conn_deliver(c, to, (size_t)n);
-    } else if (n < 0 && errno != EAGAIN && errno != EINTR) {
+    if (n < 0 && errno != EAGAIN && errno != EINTR)
         conn_end(c, errno);
+    if (n <= 0) /* The next receive in the ring reports the end of the input. */
+        return 0;
+    u->direct_used += (size_t)n > placed ? (size_t)n - placed : 0;
+    (void)(placed ? conn_placed(c, (size_t)n, behind) : conn_deliver(c, behind, (size_t)n));
+    return (size_t)n == placed + iov[1].iov_len ? (size_t)n : 0;
+}
+
+/* The socket holds more of a large value, or what follows it. Reading that now saves a loop iteration for the value and
+ * another one for the arguments and requests behind it, whose replies then leave in the same send. */
+static void receive_large(struct conn *c)
+{
+    size_t total = 0, n;
+    do
+        total += n = receive_directly(c, LARGE_HEADER);
+    while (n && total < LARGE_DIRECT && recv_wanted(c) == RECV_INTO);
+}
+
+static void on_input(struct conn *c, size_t n, bool into, unsigned cqe_flags)
+{
+    struct uring *u = c->io->backend;
+    bool was_placing = c->into_n > 0;
+    if (into)
+        (void)conn_placed(c, n, c->tail);
+    else
+        (void)conn_deliver(c, buf_ring_at(&u->bufs, cqe_flags >> IORING_CQE_BUFFER_SHIFT), n);
+    if (c->into_n && !was_placing)
+        expect_large_values(c);
+    if (c->recv_kind != RECV_NONE)
+        return;
+    enum recv_kind next = recv_wanted(c);
+    if (c->paced) {
+        if (!into && n == LOOP_BUF_BYTES && next == RECV_ONE && !c->into_n)
+            (void)receive_directly(c, PACED_BYTES);
+    } else if ((cqe_flags & IORING_CQE_F_SOCK_NONEMPTY) && (next == RECV_INTO || (into && next == RECV_ONE))) {
+        receive_large(c);
     }
 }
 
@@ -253,16 +289,8 @@ static void on_receive(struct conn *c, int res, unsigned cqe_flags)
     bool into = c->recv_kind == RECV_INTO;
     if (!(cqe_flags & IORING_CQE_F_MORE))
         receive_ended(c);
-    if (res > 0 && into) {
-        (void)conn_placed(c, (size_t)res, c->tail);
-    } else if (res > 0) {
-        char *p = buf_ring_at(&u->bufs, cqe_flags >> IORING_CQE_BUFFER_SHIFT);
-        bool was_placing = c->into_n > 0;
-        (void)conn_deliver(c, p, (size_t)res);
-        if (c->into_n && !was_placing)
-            expect_large_values(c);
-        else if (res == LOOP_BUF_BYTES && c->paced && c->recv_kind == RECV_NONE && recv_wanted(c) == RECV_ONE)
-            receive_paced(c);
+    if (res > 0) {
+        on_input(c, (size_t)res, into, cqe_flags);
     } else if (res == 0) {
         if (conn_reads(c)) /* else it is told again, when that is read on */
             conn_eof(c);
@@ -504,6 +532,7 @@ static void fit_ring(struct uring *u)
 static void uring_executed(struct io *io)
 {
     struct uring *u = io->backend;
+    u->direct_used = 0;
     if (!u->n_lent && !u->ran_dry)
         return;
     for (unsigned i = u->n_lent; i > 0; i--) {
@@ -515,7 +544,6 @@ static void uring_executed(struct io *io)
     }
     u->most_lent = u->n_lent > u->most_lent ? u->n_lent : u->most_lent;
     u->n_lent = 0;
-    u->paced_used = 0;
     fit_ring(u);
     buf_ring_publish(&u->bufs);
 }
@@ -585,7 +613,7 @@ static void uring_stop(struct io *io)
     uring_take_back(io);
     io_uring_queue_exit(&u->ring);
     buf_ring_done(&u->bufs);
-    mem_free(u->paced);
+    mem_free(u->direct);
     mem_free(u->lent);
     mem_free(u->offered);
     mem_free(u);

@@ -2,6 +2,7 @@
 at the limits, RESP3."""
 
 import re
+import signal
 import socket
 
 import pytest
@@ -166,6 +167,22 @@ def test_a_million_arguments_announced_and_never_sent(shared):
     assert shared.rss() - before < 200 << 20
     for c in conns:
         c.close()
+
+
+@pytest.mark.ouro_only
+def test_a_large_value_and_the_requests_behind_it_get_their_replies_in_one_send(start):
+    s = start()
+    request = encode(["SET", "k", "v" * 40000]) + encode(["STRLEN", "k"])
+    with s.raw() as c, s.raw() as other:
+        def sends():
+            return int(re.search(rb"total_writes_processed:(\d+)", other.cmd("INFO", "stats"))[1])
+        assert c.cmd("SET", "k", "v" * 4000000) == b"OK"  # From now on, the server expects large values.
+        before = sends()
+        s.send_signal(signal.SIGSTOP)  # The whole request is then in the socket when the server reads.
+        c.send(request)
+        s.send_signal(signal.SIGCONT)
+        assert (c.read(), c.read()) == (b"OK", 40000)
+        assert sends() - before == 2  # The other one is the first INFO reply.
 
 
 def test_large_bulks_announced_and_never_sent(shared):
