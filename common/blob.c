@@ -133,7 +133,8 @@ static struct blob *try_mapping(size_t n, size_t bytes)
     return b;
 }
 
-static struct blob *try_new(size_t n, size_t cap, size_t mapped_min)
+/* A new mapping is always zeroed. */
+static struct blob *try_new(size_t n, size_t cap, size_t mapped_min, bool zeroed)
 {
     ASSERT(n <= cap);
     size_t bytes, room;
@@ -141,7 +142,7 @@ static struct blob *try_new(size_t n, size_t cap, size_t mapped_min)
         return NULL;
     if (wants_mapping(bytes, mapped_min))
         return try_mapping(n, bytes);
-    struct blob *b = mem_try_alloc(bytes);
+    struct blob *b = zeroed ? mem_try_zalloc(bytes) : mem_try_alloc(bytes);
     if (b)
         *b = (struct blob){ .refs = 1, .n = n, .cap = room };
     return b;
@@ -149,20 +150,12 @@ static struct blob *try_new(size_t n, size_t cap, size_t mapped_min)
 
 struct blob *blob_try_new(size_t n, size_t cap)
 {
-    return try_new(n, cap, MAPPED_NEW_MIN);
+    return try_new(n, cap, MAPPED_NEW_MIN, false);
 }
 
 struct blob *blob_try_zeroed(size_t n)
 {
-    size_t bytes, room;
-    if (!plan(n, &bytes, &room))
-        return NULL;
-    if (wants_mapping(bytes, MAPPED_NEW_MIN))
-        return try_mapping(n, bytes);
-    struct blob *b = mem_try_zalloc(bytes);
-    if (b)
-        *b = (struct blob){ .refs = 1, .n = n, .cap = room };
-    return b;
+    return try_new(n, n, MAPPED_NEW_MIN, true);
 }
 
 struct blob *blob_new(size_t n, size_t cap)
@@ -254,7 +247,7 @@ struct blob *blob_writable(struct blob *b, size_t cap)
             larger->cap = room;
         return larger;
     }
-    struct blob *copy = try_new(b->n, cap, cap > b->cap ? MAPPED_GROWING_MIN : MAPPED_NEW_MIN);
+    struct blob *copy = try_new(b->n, cap, cap > b->cap ? MAPPED_GROWING_MIN : MAPPED_NEW_MIN, false);
     if (!copy)
         return NULL;
     if (copy->home == HOME_MAPPING)
