@@ -20,6 +20,7 @@
 #include "server/request/dispatch.h"
 #include "server/base/kept.h"
 #include "server/disk/loading.h"
+#include "server/disk/upcalls.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
 #include "server/persist/aof_read.h"
@@ -265,6 +266,7 @@ static void execute(struct aof_load *l, int argc, struct bytes *argv)
     if (lacks_database(l, cmd, argc, argv) || is_move_of_slot(cmd))
         return;
     const unsigned flags = CALL_FROM_MASTER | CALL_DENY_BLOCKING | CALL_UNHEARD;
+    node_compact(l->node); /* The file repeats the history that fragmented the memory. */
     client_scripted_begin(client, 2);
     if ((client->flags & CLIENT_MULTI) && command_is_queued(cmd))
         transaction_queue(client, cmd, kept_new(argc, argv, NULL));

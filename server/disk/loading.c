@@ -79,6 +79,11 @@ enum loading_state loading_state(const struct loading *l)
     return l->req.beside && !l->req.hides_old ? LOADING_BESIDE : LOADING_BLOCKING;
 }
 
+bool loading_reads_snapshot(const struct loading *l)
+{
+    return l->load != NULL;
+}
+
 const struct rdb_load_report *loading_last_report(const struct loading *l)
 {
     return &l->last;

@@ -56,6 +56,7 @@ void loading_set_replaying(struct loading *, bool);
  * kill and restart a server whose data takes longer than TimeoutStartSec to load. */
 void loading_extend_timeout(struct loading *);
 enum loading_state loading_state(const struct loading *);
+bool loading_reads_snapshot(const struct loading *); /* false while commands are replayed */
 bool loading_step(struct loading *); /* before_wait: true when there is more to do now */
 
 /* Of the last file that was loaded whole: what it says of replication (has_replication, repl_id,

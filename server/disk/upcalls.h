@@ -1,10 +1,15 @@
-/* Replication functions that the append-only file calls. drivers/replication.c implements them. */
+/* Functions of higher layers that the append-only file calls. drivers/replication.c and memory/defrag.c implement
+ * them. */
 #pragma once
 
 #include <stdint.h>
 
+struct node;
 struct rdb_replication;
 struct replication;
+
+/* Compacts memory if the process is about to outgrow maxmemory. Call it only between commands. */
+void node_compact(struct node *);
 
 int64_t replication_pass(struct replication *); /* a write reached the append-only file; see repl_pass */
 void replication_synced(struct replication *, int64_t offset); /* the stream is on disk up to this offset */

@@ -17,6 +17,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
+#include "server/disk/upcalls.h"
 #include "server/memory/footprint.h"
 #include "server/memory/memory.h"
 
@@ -105,10 +106,10 @@ static const struct process_config *options_of(const struct defrag *d)
     return &node_options(d->node)->process;
 }
 
-/* With a child, each page that changes would be copied. While loading, not all keys are in their tables. */
+/* With a child, each page that changes would be copied. While a snapshot loads, not all keys are in their tables. */
 static bool may_move(const struct defrag *d)
 {
-    return loading_state(node_loading(d->node)) == LOADING_NONE && !ks_is_shared(node_keyspace(d->node));
+    return !loading_reads_snapshot(node_loading(d->node)) && !ks_is_shared(node_keyspace(d->node));
 }
 
 /* Leaves out the overhead that the empty server had. */
@@ -312,6 +313,12 @@ void defrag_keep_up(struct defrag *d)
         catch_up(d, growth);
 }
 
+void node_compact(struct node *n)
+{
+    if (ks_config(node_keyspace(n))->maxmemory)
+        defrag_keep_up(node_defrag(n));
+}
+
 /* ---- in the background ---- */
 
 /* For activedefrag. Between the two thresholds, the effort grows from cycle-min to cycle-max. */
@@ -357,7 +364,7 @@ static void background_work(struct defrag *d, usec_t now)
     d->next_look = d->stage == STAGE_NONE ? 0 : d->next_look; /* Deletions change the picture without any growth. */
     if (!is_enabled && d->stage != STAGE_NONE)
         stop_round(d, now);
-    if (!is_enabled || !may_move(d))
+    if (!is_enabled || !may_move(d) || loading_state(node_loading(d->node)) != LOADING_NONE)
         return;
     if (d->stage == STAGE_NONE && !ks_has_garbage(node_keyspace(d->node)))
         consider_round(d, now);

@@ -194,10 +194,20 @@ void rdb_loading_set_delay(struct rdb_loading *l, int us)
     l->o.key_delay_us = us;
 }
 
+/* Under maxmemory, a data set that was flushed lazily must be gone before the next one takes as much memory again. */
+static bool must_free_first(const struct rdb_loading *l)
+{
+    return !l->fresh && ks_config(l->ks)->maxmemory && ks_has_garbage(l->ks);
+}
+
 enum rdb_loading_state rdb_loading_step(struct rdb_loading *l)
 {
     ASSERT(l->file || l->state != RDB_LOADING_HUNGRY);
-    if (!finished(l))
+    if (finished(l))
+        return l->state;
+    if (must_free_first(l))
+        (void)ks_lazyfree_step(l->ks, clock_monotonic_us, SLICE_US);
+    else
         go_on(l);
     return l->state;
 }

@@ -6,8 +6,10 @@ import signal
 import pytest
 
 from harness import encode, pass_time, wait_until
+from replication_harness import FAST
 
 pytestmark = pytest.mark.ouro_only
+MB = 1024 * 1024
 LIMITS = ["--active-defrag-ignore-bytes", "1mb", "--active-defrag-cycle-min", 20, "--active-defrag-cycle-max", 50]
 
 
@@ -49,9 +51,13 @@ def test_it_is_accepted_at_the_start(start):
         assert s.info("memory")["active_defrag_running"] == "0"
 
 
-def resident(s):
+def resident(s, field="RssAnon"):
     with open("/proc/%d/status" % s.pid) as status:
-        return next(int(line.split()[1]) * 1024 for line in status if line.startswith("RssAnon:"))
+        return next(int(line.split()[1]) * 1024 for line in status if line.startswith(field + ":"))
+
+
+def peak_resident(s):
+    return resident(s, "VmHWM") - resident(s, "RssFile")
 
 
 def each(c, n, body, first=1):
@@ -91,16 +97,55 @@ def test_nothing_moves_without_fragmentation_or_beside_a_child(start):
         wait_until(lambda: s.info("stats")["active_defrag_hits"] != "0", what="it starts after the child")
 
 
-@pytest.mark.parametrize("sizes", [(200, 400, 900, 4000), (20000, 2000, 200)])
-def test_maxmemory_bounds_the_process_while_sizes_drift(start, sizes):
-    limit = 32 * 1024 * 1024
-    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-random"])
-    empty, peak = resident(s), 0
+def drift(s, limit, sizes):
+    """Writes `limit` bytes of each value size in turn. Returns the most resident memory seen."""
+    peak = 0
     with s.raw() as c:
         for size in sizes:
-            batch = 250000 // size
+            batch = limit // 128 // size
             for first in range(0, limit // size, batch):
                 body = "for i = 1, ARGV[1] do redis.call('SET', ARGV[2] .. i, ARGV[3]) end"
                 assert c.cmd("EVAL", body, 0, batch, "%d:%d:" % (size, first), "v" * size) is None
-                peak = max(peak, resident(s) - empty)
-    assert peak <= 1.25 * limit
+                peak = max(peak, resident(s))
+    return peak
+
+
+def cache_of(limit):
+    return ["--maxmemory", limit, "--maxmemory-policy", "allkeys-random"]
+
+
+@pytest.mark.parametrize("limit", [4 * MB, 32 * MB])
+@pytest.mark.parametrize("sizes", [(200, 400, 900, 4000), (20000, 2000, 200)])
+def test_maxmemory_bounds_the_process_while_sizes_drift(start, limit, sizes):
+    s = start(cache_of(limit))
+    empty = resident(s)
+    assert drift(s, limit, sizes) - empty <= max(1.25 * limit, limit + 4 * MB)
+
+
+def test_maxmemory_bounds_the_process_while_the_append_only_file_is_replayed(start):
+    limit = 20 * MB
+    s = start([*cache_of(limit), "--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", 0])
+    empty = resident(s)
+    drift(s, limit, (400, 900, 4000))
+    with s.raw() as c:
+        s.config_set("maxmemory", 0)  # Eviction must not change the data from here on.
+        digest = c.cmd("DEBUG", "DIGEST")
+    s.stop()
+    s.args += ["--maxmemory-policy", "noeviction"]
+    s.start()
+    wait_until(lambda: s.info("persistence")["loading"] == "0", what="the end of the replay")
+    assert peak_resident(s) - empty <= 1.25 * limit
+    with s.raw() as c:
+        assert c.cmd("DEBUG", "DIGEST") == digest
+
+
+def test_a_replica_with_maxmemory_frees_its_old_data_before_it_loads_the_new(start):
+    limit = 24 * MB
+    master, replica = start(FAST), start([*cache_of(limit), "--replica-lazy-flush", "yes"])
+    empty = resident(replica)
+    with master.raw() as c, replica.raw() as r:
+        c.cmd("DEBUG", "POPULATE", 22000, "new", 900)
+        r.cmd("DEBUG", "POPULATE", 350000, "old", 30)
+        r.cmd("REPLICAOF", "127.0.0.1", master.port)
+        wait_until(lambda: r.cmd("DBSIZE") == 22000, what="the full sync")
+    assert peak_resident(replica) - empty <= 1.25 * limit
