@@ -85,6 +85,8 @@ struct repl_config {
     msec_t guard_ms;                                 /* replica-empty-master-guard-time */
     bool append_fsync_known;                         /* an AOF is on: ACKs say FACK too */
     int abilities;                                   /* another number: the server knows other commands and formats */
+    bool strong;                                     /* strong; see strong.h */
+    msec_t strong_timeout_ms;                        /* strong-timeout; a shard keeps the value of its founder */
 };
 
 /* ---- events ---- */
@@ -131,7 +133,8 @@ enum repl_event_kind {
     REPL_APPLIED,          /* offset: our stream is executed up to here (only ends of commands outside of MULTI). Before
                             * any other event if something was executed, and before a MULTI is begun: what is in the
                             * data set and what the machine knows must not differ when it acts. n: of these bytes the
-                            * last n were PINGs and REPLCONFs */
+                            * last n were PINGs and REPLCONFs. text: the argument of the last command, if that was
+                            * `PING strong:...` (strong.h) */
     REPL_APPLY_FAILED,     /* text: the stream is no RESP. Ends the link; the history is not trusted any more */
     REPL_APPLY_REFUSED,    /* text, n: a command that the master executed is unknown or failed here. It does not count
                             * as applied yet. Ends the link, by `on_unknown`. n: of enum repl_refusal */
@@ -146,6 +149,21 @@ enum repl_event_kind {
     REPL_MASTER_POSITION,  /* peer (link), text (replid), offset: reported by the master itself, not by a replica, in
                             * reply to a request that was sent at the time n. See repl_poll_interval */
     REPL_NEW_ID,           /* the history gets a new id and forgets the one before: DEBUG CHANGE-REPL-ID */
+
+    /* Strong mode (strong.h). A "files ID" is a nonzero number that identifies the data files on this disk. It differs
+     * for a copy and for files that were deleted and created again. */
+    REPL_STRONG_SAVED,     /* text: the result of STRONG_SAVE. Empty on success, otherwise the cause of the failure */
+    REPL_STRONG_DURABLE,   /* n: the files ID, while a complete append-only file is synced before anything is sent
+                            * (appendfsync always); otherwise 0. Report every change, also while strong mode is off.
+                            * Report 0 before anything is sent that the file may lack */
+    REPL_STRONG_STOPPING,  /* a shutdown has been decided. Flush the link to the master after the resulting actions */
+    REPL_STRONG_STOPPED,   /* n: the files ID. The synced data files hold everything, and nothing more is executed or
+                            * sent. Perform the resulting STRONG_SAVE before the process exits */
+    REPL_STRONG_FORCE,     /* REPLICATION FORCE: become the master and only member, and accept any loss */
+    REPL_STRONG_RESET,     /* leave the shard and forget it, because the data is being discarded (CLUSTER RESET). The
+                            * next FOLLOW is obeyed at once */
+    REPL_WITNESS_HEARD,    /* witness (id, name, host, local): an eligible witness is alive. About once a second */
+    REPL_WITNESS_ANSWER,   /* witness (id, winner, loser) */
 };
 
 enum repl_refusal {
@@ -178,6 +196,14 @@ struct repl_wait {
     bool local;            /* so must we: REPL_FSYNCED tells */
 };
 
+struct repl_witness {
+    uint64_t id;            /* new each time the witness starts */
+    struct bytes name;      /* survives its restart: a cluster node ID, or a Sentinel's ID or address */
+    struct bytes host;      /* its IP address; witnesses on other hosts than the members are preferred */
+    bool local;             /* it runs on the host of this node */
+    uint64_t winner, loser; /* incarnation IDs */
+};
+
 struct repl_event {
     enum repl_event_kind kind;
     struct repl_env env;
@@ -190,10 +216,13 @@ struct repl_event {
     const struct repl_config *config;
     struct repl_command command;
     struct repl_wait wait;
+    struct repl_witness witness;
     struct {
         struct bytes host; /* n = 0: no master */
         int port;
         bool ordered;      /* by an operator: our data may be replaced, and a halt (halt.c) ends */
+        bool handover;     /* strong mode, no host: the old master has agreed, so the witnesses are not asked */
+        bool other_shard;  /* strong mode: the cluster moves this node to another shard, so it leaves its own */
     } follow;
     struct {
         struct bytes replid;     /* repl-id and repl-offset of the file that was loaded; n = 0: there were none */
@@ -202,6 +231,13 @@ struct repl_event {
         bool unknown;            /* the position of the data is not known; `past` is that of its first part */
         bool current;            /* the files hold all that the node had executed (AOF), unlike a snapshot */
         bool leftover;           /* persistence is off, and the file is the snapshot of an earlier full sync */
+        uint64_t files_id;       /* of the data files, if they were loaded completely; otherwise 0 */
+        struct {
+            bool exists;
+            bool copied;         /* it is not the file that was written here, but a copy that may be old */
+            struct bytes text;   /* after textfile_decode; lines that start with '#' are ignored */
+            struct bytes error;  /* why it cannot be read; n = 0: it was read */
+        } strong_file;           /* strong.conf */
     } started;
 };
 
@@ -251,6 +287,13 @@ enum repl_action_kind {
     REPL_SPILL_READ,       /* [from, to): bring it as SPILL_READ_DONE with from as its offset */
     REPL_SPILL_CLOSE,      /* nothing in it is needed: delete */
 
+    /* strong mode (strong.h) */
+    REPL_STRONG_SAVE,      /* bytes: replace strong.conf atomically and durably; n = 0 bytes: delete it. Answer:
+                            * STRONG_SAVED. One save runs at a time; whatever depends on it waits for the answer */
+    REPL_STRONG_CLOSE_HELD, /* text (why): close every connection whose output the fence holds, or would hold at the end
+                             * of this turn. Do so before looking at repl_strong_fence again */
+    REPL_WITNESS_ASK,      /* ask: send the question to that witness, or to all. It is repeated until it is answered */
+
     REPL_TRACE,            /* level, text: for the log */
     REPL_NOTE,             /* about, text: short, for people who ask later what happened */
 };
@@ -284,6 +327,9 @@ struct repl_action {
     enum repl_level level;
     enum repl_about about;
     bool stream, replica, on;
+    struct {
+        uint64_t witness, own, other; /* a witness ID and two incarnation IDs */
+    } ask;
 };
 
 struct repl_actions {
@@ -398,6 +444,8 @@ void repl_view(const struct repl *, msec_t now, struct repl_view *ret_view);
 /* wait_bgsave, send_bulk, online */
 enum repl_replica_state { REPL_REPLICA_WAITING, REPL_REPLICA_SENDING, REPL_REPLICA_ONLINE };
 
+enum repl_member { REPL_MEMBER_NO, REPL_MEMBER_JOINING, REPL_MEMBER_FULL }; /* of a shard in strong mode */
+
 struct repl_replica_view {
     uint64_t peer;
     const char *ip;                  /* announced, else as seen */
@@ -412,6 +460,7 @@ struct repl_replica_view {
     double drain;                    /* bytes per second it acknowledges, over the last seconds */
     bool rdb_only;
     bool ouro;                       /* it named itself so: capa ouro */
+    enum repl_member member;
 };
 /* i < view.replicas, in the order in which they came. */
 void repl_replica_at(const struct repl *, int i, msec_t now, struct repl_replica_view *ret_view);

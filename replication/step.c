@@ -291,6 +291,14 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_SPILL_FAILED: feed_spill_failed(r, e->text); break;
     case REPL_MASTER_POSITION: fresh_polled(r, e); break;
     case REPL_NEW_ID: history_new_id(r, false, LINEAGE_RENAMED); break;
+    case REPL_STRONG_SAVED:
+    case REPL_STRONG_DURABLE:
+    case REPL_STRONG_STOPPING:
+    case REPL_STRONG_STOPPED:
+    case REPL_STRONG_FORCE:
+    case REPL_STRONG_RESET:
+    case REPL_WITNESS_HEARD:
+    case REPL_WITNESS_ANSWER: break;
     }
 }
 

@@ -253,6 +253,9 @@ static void perform(struct replication *r, const struct repl_action *a)
     case REPL_SPILL_WRITE: spillfile_write(r, a); break;
     case REPL_SPILL_READ: spillfile_read(r, a); break;
     case REPL_SPILL_CLOSE: spillfile_close(r); break;
+    case REPL_STRONG_SAVE:
+    case REPL_STRONG_CLOSE_HELD:
+    case REPL_WITNESS_ASK: break; /* strong mode is never configured here */
     case REPL_TRACE: trace(a); break;
     case REPL_NOTE: note(r, a); break;
     }

@@ -607,6 +607,9 @@ static void act_on(struct node *n, const struct repl_action *a)
         mem_free(n->spill);
         n->spill = NULL;
         break;
+    case REPL_STRONG_SAVE:
+    case REPL_STRONG_CLOSE_HELD:
+    case REPL_WITNESS_ASK: break; /* strong mode is never configured here */
     case REPL_NOTE:
     case REPL_TRACE: world_trace(n->w, n->host, "%s", a->text.p); break;
     }

@@ -1,0 +1,98 @@
+/* Strong mode: no acknowledged write is lost in a failover, and no read is stale (docs/protocols/strong.md).
+ *
+ * It is part of the replication state machine. Its configuration, events and actions are in repl.h, and this header has
+ * the queries. They are cheap and change nothing. Unless a query takes the time, only repl_step changes its result.
+ *
+ * In addition to the rules in repl.h, a driver has these duties:
+ *
+ *  1. Stream. Right after a replica has executed `PING strong:...` from its master, report APPLIED with the argument in
+ *     `text`. Do so even if strong mode is off, and read the clock for this event.
+ *  2. State file. Pass the contents of strong.conf in STARTED, even if strong mode is off. Perform STRONG_SAVE.
+ *  3. Gate. Refuse commands that read or write data while repl_strong_refusal returns a text.
+ *  4. Fence. Hold client output as struct strong_fence describes, and perform STRONG_CLOSE_HELD.
+ *  5. Witnesses. Carry WITNESS_ASK, WITNESS_ANSWER and WITNESS_HEARD, whatever the role of this node is. A master's own
+ *     vote needs no driver.
+ *  6. Promotion. FOLLOW without a host, like REPLICAOF NO ONE, may take effect later or never. Only SET_ROLE or
+ *     repl_is_replica tells that the node has become a master, and any event can cause that. */
+#pragma once
+
+#include "replication/repl.h"
+
+#define STRONG_LINE_PREFIX "strong:"
+
+enum {
+    STRONG_MEMBERS_MAX = 16,
+    STRONG_WITNESSES_MAX = 5,
+    STRONG_FILE_MAX = 16 * 1024, /* a larger state file is damaged */
+    STRONG_TIMEOUT_MIN_MS = 100,
+    STRONG_TIMEOUT_MAX_MS = 600 * 1000,
+};
+
+enum strong_state {
+    STRONG_OFF,
+    /* as a master */
+    STRONG_FOUNDING,  /* it has no shard yet and waits for its first replica */
+    STRONG_MASTER,
+    STRONG_DEPOSED,   /* another member has won, or may have won, the right to continue without it */
+    STRONG_VOID,      /* it cannot prove that it has the shard's data */
+    /* as a replica */
+    STRONG_OUTSIDE,   /* not a member */
+    STRONG_JOINING,   /* writes wait for it, but it cannot serve reads or be promoted yet */
+    STRONG_MEMBER,
+    STRONG_CANDIDATE, /* it was told to become the master and is asking the witnesses; its link is closed */
+};
+
+enum strong_state repl_strong_state(const struct repl *);
+const char *strong_state_name(enum strong_state); /* the value of strong_state in INFO */
+
+/* ---- the gate and the fence ---- */
+
+/* Returns why data commands are refused and what to do about it, or NULL. The text has no error code and no line break,
+ * and is valid until the next step. The check for min-replicas-to-write remains repl_writes_allowed. */
+const char *repl_strong_refusal(const struct repl *);
+
+/* At the end of a turn, read the clock and repl_last_change, and attach both to the turn's output. That output may be
+ * sent once `commit` has reached the offset and `lease_until` is later than the time. The lease may have expired by
+ * then. The driver needs no timer, because STRONG_CLOSE_HELD ends every wait that is too long. */
+struct strong_fence {
+    bool on;              /* false: send all output, including what is still held */
+    bool serving;         /* false: the gate refuses, and a connection with output that needs the fence must be closed */
+    uint64_t incarnation; /* STRONG_CLOSE_HELD precedes every change from a nonzero value, unless `on` becomes false */
+    int64_t commit;       /* all members have the stream up to here; -1 = unknown */
+    msec_t lease_until;   /* monotonic; 0 = no lease; REPL_NEVER for a master that is the only member */
+};
+struct strong_fence repl_strong_fence(const struct repl *);
+
+/* Returns true if this node is a serving master and all members have its stream up to `offset`. */
+bool repl_strong_committed(const struct repl *, int64_t offset);
+
+/* ---- failover ---- */
+
+/* Returns false for a replica that must not stand for election and reports priority 0: in strong mode, one that is not
+ * a full member or has lost at the witnesses; otherwise, one whose master is in strong mode. The age of the data does
+ * not matter. A member that refuses to follow its master also reports repl_wants_failover, without a time limit. */
+bool repl_strong_may_promote(const struct repl *);
+/* Returns true for a master that cannot serve until it is replaced. Sentinel and the cluster treat it as failed. */
+bool repl_strong_needs_successor(const struct repl *);
+
+/* Each returns why the operation is refused, without an error code, or NULL. Ask before sending the event. */
+const char *repl_strong_force_refusal(const struct repl *, msec_t now); /* STRONG_FORCE */
+const char *repl_strong_disable_refusal(const struct repl *);           /* CONFIGURED with `strong` turned off */
+
+/* ---- INFO ---- */
+
+struct strong_view {
+    enum strong_state state;
+    uint64_t shard, incarnation; /* 0 = none */
+    uint64_t membership;         /* its number; 0 = none */
+    int members, joining;        /* full members, including the master; joining ones */
+    int witnesses, witnesses_heard; /* listed in the membership; those of them that were heard recently */
+    bool can_fail_over;          /* the witnesses that were heard are a majority without the master's own vote */
+    bool master_is_strong;       /* as a replica, even if strong mode is off here */
+    msec_t timeout_ms;           /* the shard's value, or the configured one */
+    int64_t commit;              /* -1 = unknown */
+    msec_t lease_ms;             /* time left, at most timeout_ms */
+    uint64_t drops;              /* members that this process has removed */
+    const char *reason;          /* repl_strong_refusal or a warning, or NULL; valid until the next step */
+};
+void repl_strong_view(const struct repl *, msec_t now, struct strong_view *ret_view);
