@@ -33,9 +33,11 @@ void fence_submit(struct fence *f, const struct fence_state *s, uint64_t conn, s
 {
     ASSERT(o->cleared + o->held <= unsent);
     size_t bytes = unsent - o->cleared - o->held;
+    bool exempt = bytes == o->exempt;
+    o->exempt = 0;
     if (bytes == 0)
         return;
-    if (o->held == 0 && fence_is_open(s)) {
+    if (o->held == 0 && (exempt || fence_is_open(s))) {
         o->cleared = unsent;
         return;
     }

@@ -46,6 +46,7 @@ struct fence_entry {
 /* The unsent output of one connection. It starts zeroed. */
 struct fence_output {
     size_t cleared, held; /* bytes */
+    size_t exempt;        /* the first bytes of the new output reveal no data */
     uint32_t entries;
 };
 
@@ -80,13 +81,14 @@ static inline void fence_clear(struct fence_output *o, const struct fence_entry 
     o->entries--;
 }
 
-/* The unsent bytes from `from` to `unsent` reveal no data, like the reply to PING. They are cleared, and the result is
- * true, unless fenced output precedes them. */
+/* The unsent bytes from `from` to `unsent` reveal no data, like the reply to PING. Returns false if fenced output
+ * precedes them. fence_submit clears them only if no fenced output follows either, so that the replies to a pipeline
+ * leave in one system call. */
 static inline bool fence_exempt(struct fence_output *o, size_t from, size_t unsent)
 {
-    if (o->held || o->cleared < from)
+    if (o->held || o->cleared + o->exempt < from)
         return false;
-    o->cleared = unsent;
+    o->exempt = unsent - o->cleared;
     return true;
 }
 

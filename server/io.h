@@ -17,6 +17,7 @@
 #include "common/buf.h"
 #include "common/bytes.h"
 #include "common/clock.h"
+#include "common/fence.h"
 #include "common/resp/write.h"
 #include "common/tls/tls.h"
 
@@ -195,8 +196,27 @@ void conn_out_peak_anew(struct conn *);
 /* Since the peer sent something or, where output waits, took some of it: in the midst of a long transfer nothing else
  * tells. A system call: for a connection that is about to be given up. */
 msec_t conn_silence(const struct conn *);
-void conn_hold_output(struct conn *, bool hold); /* the fence: nothing more is sent while held */
+void conn_hold_output(struct conn *, bool hold); /* nothing more is sent while held */
 void conn_send_first(struct conn *, bool first); /* replicas: handed to the kernel before the output of others */
+
+/* ---- the reply fence of strong mode (common/fence.h) ----
+ * While it is on, the output of clients waits for the commit and the lease, and a client with too much held output is
+ * not read. */
+void conn_set_client(struct conn *, bool is); /* only clients are fenced; one that ends with held output is closed */
+/* `state` is called once per turn, after all other handlers. It must read the clock, and must not write. */
+void io_fence_begin(struct io *, void (*state)(void *ctx, struct fence_state *ret), void *ctx);
+/* Later offsets and leases say nothing about the output so far. What `last` allows is sent, and the connections with
+ * other output are closed. Returns how many of them had output from earlier turns. */
+uint64_t io_fence_reset(struct io *, const struct fence_state *last);
+void io_fence_end(struct io *); /* closes the connections that have fenced output */
+/* The output written since conn_out_bytes was `from` reveals no data. Returns false if it has to wait nevertheless,
+ * behind earlier output. */
+bool conn_exempt_output(struct conn *, size_t from);
+struct io_fence_stats {
+    uint64_t conns, bytes; /* with held output, and its size */
+    uint64_t aborted;      /* connections that were closed with held output */
+};
+struct io_fence_stats io_fence_stats(const struct io *); /* visits all connections */
 
 /* A connection that is waited for: nothing else is served meanwhile. Only for what cannot be left and taken up again: a
  * MIGRATE inside of a transaction. */

@@ -22,6 +22,7 @@
 #include "server/drivers/replication.h"
 #include "server/drivers/sentinel.h"
 #include "server/drivers/slot_jobs.h"
+#include "server/drivers/strong.h"
 #include "server/drivers/ending.h"
 #include "server/memory/eviction.h"
 #include "server/clients/guard.h"
@@ -299,6 +300,8 @@ int node_new(struct config *config, struct options *options, int argc, char **ar
         make_parts(n);
         r = acl_start(n->acl);
     }
+    if (r == 0)
+        r = strong_driver_new(n, &n->strong);
     if (r == 0 && options->sentinel)
         r = sentinel_driver_new(n, &n->sentinel);
     if (r == 0)
@@ -347,6 +350,7 @@ void node_free(struct node *n)
     scripting_free(n->scripting);
     migrations_free(n->migrations);
     replication_free(n->replication);
+    strong_driver_free(n->strong);
     defrag_free(n->defrag);
     eviction_free(n->eviction);
     loading_free(n->loading); /* a load that is given up empties the keyspace, which tells the parts below */

@@ -11,12 +11,13 @@
 #include "server/disk/saving.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/ending.h"
+#include "server/drivers/strong.h"
 #include "server/io.h"
 #include "server/loop/process.h"
 #include "server/disk/snapshot.h"
 #include "server/request/dispatch.h"
 
-/* What the end of the process must not lose. */
+/* What the end of the process must not lose. Returns 1 if a snapshot was saved, otherwise 0 or -errno. */
 static int keep_data(struct node *n, unsigned flags)
 {
     if (n->sentinel)
@@ -81,6 +82,7 @@ int node_shutdown(struct node *n, unsigned flags)
     s->stopping = true;
     /* What came in the same turn is not executed: it would not be saved. */
     dispatch_pause(n->dispatch, PAUSE_FOR_SHUTDOWN, PAUSE_ALL, INT64_MAX);
+    strong_driver_shutdown(n->strong, r > 0);
     io_stop(n->io);
     return 0;
 }

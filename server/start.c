@@ -30,7 +30,7 @@ static void be_ready(struct node *n)
     if (n->cluster) /* its first step says whom to follow: replication goes on from there by what the file says */
         cluster_driver_after_wait(n->cluster);
     const struct rdb_load_report *file = s->aof_load ? &position : loading_last_report(n->loading);
-    replication_started(n->replication, file, known);
+    replication_started(n->replication, file, known, s->aof_load != NULL);
     if (aof_start(n->aof) < 0) { /* after replication has started, so that a first base records the origin */
         s->status = -EIO;
         s->stopping = true;

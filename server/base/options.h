@@ -121,6 +121,9 @@ struct replication_config {
     int propagation_error_behavior;                                  /* PROPAGATION_* */
     int replica_on_unknown_command;                                  /* ON_UNKNOWN_* */
     uint64_t repl_backlog_size, repl_backlog_spill_size, repl_backlog_spill_reserve; /* bytes; 0 = none */
+    bool strong;
+    char *strong_config_file;
+    int strong_timeout;                                              /* ms */
     int64_t repl_backlog_ttl;                                        /* s */
 };
 

@@ -43,6 +43,7 @@ struct scripting;
 struct sentinel_driver;
 struct slowlog;
 struct stats;
+struct strong_driver;
 struct tracking;
 struct waits;
 struct watch_table;
@@ -55,6 +56,7 @@ enum node_gate {
     GATE_REPLICATION = 1 << 3, /* a replica, or min-replicas-to-write */
     GATE_AOF_ERROR = 1 << 5, /* changes cannot be appended: no writes */
     GATE_BUSY = 1 << 4, /* a script takes long: nothing else may look at the data */
+    GATE_STRONG = 1 << 6, /* strong mode is on, and this node cannot serve data now */
 };
 
 /* By why a command is in it (clients/slowlog.h). */
@@ -91,6 +93,7 @@ struct node {
     struct ending *ending;
     struct eviction *eviction;
     struct replication *replication;
+    struct strong_driver *strong;
     struct saving *saving;
     struct loading *loading;
     struct defrag *defrag;
@@ -135,6 +138,7 @@ static inline struct scripting *node_scripting(struct node *n) { return n->scrip
 static inline struct ending *node_ending(struct node *n) { return n->ending; }
 static inline struct eviction *node_eviction(struct node *n) { return n->eviction; }
 static inline struct replication *node_replication(struct node *n) { return n->replication; }
+static inline struct strong_driver *node_strong(struct node *n) { return n->strong; }
 static inline struct saving *node_saving(struct node *n) { return n->saving; }
 static inline struct loading *node_loading(struct node *n) { return n->loading; }
 static inline struct defrag *node_defrag(struct node *n) { return n->defrag; }

@@ -7,6 +7,7 @@
 #include "common/log.h"
 #include "server/clients/clients.h"
 #include "server/clients/slowlog.h"
+#include "server/clients/wait.h"
 #include "server/base/latency.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -67,6 +68,8 @@ struct writer *client_push_writer(struct client *c)
 {
     if (!c->conn || client_is_closing(c)) /* nothing comes behind the last reply */
         return io_null_writer(node_io(c->node), c->resp);
+    if (c->wait)
+        c->wait->exempt = false;
     if (!(c->flags & CLIENT_PROTECTED))
         return conn_writer(c->conn, c->resp);
     if (!c->pushes) {
@@ -84,6 +87,23 @@ void client_flush_pushes(struct client *c)
     writer_buf_done(c->pushes);
     mem_free(c->pushes);
     c->pushes = NULL;
+}
+
+size_t client_output_mark(const struct client *c)
+{
+    return c->conn ? conn_out_bytes(c->conn) : 0;
+}
+
+bool client_exempt_output(struct client *c, size_t mark)
+{
+    return c->conn && conn_exempt_output(c->conn, mark);
+}
+
+void client_error_now(struct client *c, struct bytes text)
+{
+    size_t mark = client_output_mark(c);
+    resp_error(client_writer(c), text);
+    (void)client_exempt_output(c, mark);
 }
 
 int client_class(const struct client *c)

@@ -157,6 +157,12 @@ struct writer *client_writer(struct client *);
  * runs now it goes behind its reply. */
 struct writer *client_push_writer(struct client *);
 void client_flush_pushes(struct client *); /* what waits for its reply goes out now; only before the reply begins */
+/* In strong mode, all output waits for the commit and the lease (io.h). Output that reveals no data may be exempted:
+ * take client_output_mark, write, and pass the mark to client_exempt_output, which returns false if the output has to
+ * wait nevertheless. */
+size_t client_output_mark(const struct client *);
+bool client_exempt_output(struct client *, size_t mark);
+void client_error_now(struct client *, struct bytes text); /* an exempt error reply */
 void client_close(struct client *);             /* now, output dropped; safe for the client that runs */
 void client_close_after_reply(struct client *);
 void client_reset(struct client *);             /* RESET: back to the state of a new connection, still connected */

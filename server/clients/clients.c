@@ -219,6 +219,7 @@ void *clients_opened(struct clients *all, struct conn *conn, struct listener *li
         return NULL;
     }
     struct client *c = enroll(all, conn);
+    conn_set_client(conn, true);
     if (listener_is_unix(listener))
         c->flags |= CLIENT_UNIX;
     else
@@ -247,6 +248,7 @@ void clients_mark_replica(struct client *c)
     c->memory_counted = 0;
     all->count--;
     c->flags |= CLIENT_REPLICA;
+    conn_set_client(c->conn, false);
 }
 
 struct client *client_new_scripted(struct clients *all)

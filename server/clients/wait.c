@@ -113,6 +113,8 @@ static void end_request(struct wait *w)
 {
     struct client *c = w->client;
     struct command_entry *cmd = w->cmd;
+    if (w->exempt)
+        (void)client_exempt_output(c, 0);
     wait_end(c);
     tracking_end_of_request(c, cmd);
     client_end_of_request(c);

@@ -27,6 +27,7 @@ struct wait {
     struct list_node in_queue; /* the owner may link it into a list; the end of the wait unlinks it */
     struct heap_node by_deadline;
     bool retrying; /* the command is running again */
+    bool exempt;   /* the reply will reveal no data, and no other output has been fenced (client_exempt_output) */
 };
 
 /* All functions are optional. */

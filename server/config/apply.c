@@ -26,6 +26,7 @@
 #include "server/disk/saving.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
+#include "server/drivers/strong.h"
 #include "server/drivers/waiting.h"
 #include "server/loop/process.h"
 #include "server/memory/eviction.h"
@@ -89,6 +90,19 @@ static int prepare_oom_score(struct node *n, struct call *call, const char **ret
 static void set_oom_score(struct node *n)
 {
     (void)prepare_oom_score(n, NULL, NULL);
+}
+
+/* The lock on the state file needs no undo. */
+static int prepare_strong(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    *ret_error = strong_driver_check_config(node_strong(n));
+    return *ret_error ? -EPERM : 0;
+}
+
+static void commit_strong(struct node *n)
+{
+    strong_driver_configured(node_strong(n));
 }
 
 #define PREPARE_PORT(name, kind)                                                                                       \
@@ -227,6 +241,7 @@ static void commit_cluster(struct node *n)
 /* The harder an effect is to undo, the later it is prepared. */
 static const struct config_effect effects[] = {
     { APPLY_IO_BACKEND, NULL, refuse_io_backend, NULL },
+    { APPLY_STRONG, commit_strong, prepare_strong, NULL },
     { APPLY_CERTIFICATES, certificates_commit, certificates_prepare, certificates_abort },
     { APPLY_MAXCLIENTS, commit_maxclients, prepare_maxclients, NULL },
     { APPLY_VERSION, NULL, prepare_version, restore_version },

@@ -31,6 +31,7 @@ enum apply {
     APPLY_SAVING = 1 << 21,
     APPLY_REPLICATION = 1 << 22,
     APPLY_CLUSTER = 1 << 23,
+    APPLY_STRONG = 1 << 24,
 };
 
 void node_owner_init(struct options *, struct config *); /* before config_load: attaches the rows and the effects */

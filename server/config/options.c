@@ -226,7 +226,8 @@ static const struct config_row process_rows[] = {
     BOOL("daemonize", daemonize, "no", IMMUTABLE),
     ENUM("supervised", supervised, "no", supervised_words, IMMUTABLE),
     STRING("pidfile", pidfile, NULL, IMMUTABLE),
-    SPECIAL("dir", special_dir, NULL, .flags = CONFIG_PROTECTED | CONFIG_NOT_LOADING, .apply = APPLY_HISTORY),
+    SPECIAL("dir", special_dir, NULL, .flags = CONFIG_PROTECTED | CONFIG_NOT_LOADING,
+            .apply = APPLY_HISTORY | APPLY_STRONG),
     INT("databases", databases, "16", 1, INT_MAX, IMMUTABLE),
     ENUM("loglevel", loglevel, "notice", loglevel_words, .apply = APPLY_LOG),
     STRING("logfile", logfile, NULL, IMMUTABLE),
@@ -343,8 +344,8 @@ static const struct config_word policy_words[] = {
 #define BASE ks_config
 #define LAZYFREE(n, m) ROW(n, CONFIG_SPECIAL, AT(m, enum ks_del), "auto", .special = &special_lazyfree)
 static const struct config_row keyspace_rows[] = {
-    SPECIAL("maxmemory", special_maxmemory, "0", .flags = CONFIG_APPLY_SAME, .apply = APPLY_MAXMEMORY),
-    ENUM("maxmemory-policy", maxmemory_policy, "noeviction", policy_words),
+    SPECIAL("maxmemory", special_maxmemory, "0", .flags = CONFIG_APPLY_SAME, .apply = APPLY_MAXMEMORY | APPLY_STRONG),
+    ENUM("maxmemory-policy", maxmemory_policy, "noeviction", policy_words, .apply = APPLY_STRONG),
     INT("maxmemory-samples", maxmemory_samples, "5", 1, INT_MAX),
     INT("maxmemory-eviction-tenacity", maxmemory_eviction_tenacity, "10", 0, 100),
     INT("lfu-log-factor", lfu_log_factor, "10", 0, INT_MAX),

@@ -4,6 +4,7 @@
 
 #include "common/alloc.h"
 #include "common/num.h"
+#include "replication/strong.h"
 #include "server/config/apply.h"
 #include "server/config/options_private.h"
 
@@ -122,6 +123,10 @@ const struct config_row replication_rows[] = {
     INT("min-replicas-to-write", min_replicas_to_write, "0", 0, INT_MAX, OLD_NAME("min-slaves-to-write"), TELLS),
     INT("min-replicas-max-lag", min_replicas_max_lag, "10", 0, INT_MAX, OLD_NAME("min-slaves-max-lag"), TELLS),
     I64("min-replicas-max-staleness-ms", min_replicas_max_staleness_ms, "0", 0, INT64_MAX, TELLS),
+    /* strong mode */
+    BOOL("strong", strong, "no", .flags = CONFIG_NOT_LOADING, .apply = APPLY_STRONG | APPLY_REPLICATION),
+    INT("strong-timeout", strong_timeout, "1000", STRONG_TIMEOUT_MIN_MS, STRONG_TIMEOUT_MAX_MS, TELLS),
+    STRING("strong-config-file", strong_config_file, "strong.conf", .flags = CONFIG_IMMUTABLE),
     /* the link */
     INT("repl-ping-replica-period", repl_ping_replica_period, "10", 1, INT_MAX, OLD_NAME("repl-ping-slave-period"),
         TELLS),

@@ -39,6 +39,16 @@ void aof_stream_begins(struct aof *, int64_t offset);
 bool aof_has_synced(const struct aof *, int64_t offset);
 void aof_hurry(struct aof *); /* appendfsync everysec: somebody waits for the next */
 
+/* Which failures the append-only file survives with every change so far. */
+enum aof_safety {
+    AOF_INCOMPLETE, /* none: it is off, is being created, or lacks changes */
+    AOF_WRITTEN,    /* a crash of the process */
+    AOF_SYNCED,     /* also a crash of the machine, because of appendfsync always */
+};
+/* *ret_sequence changes whenever another file receives the changes. */
+enum aof_safety aof_safety(const struct aof *, int64_t *ret_sequence);
+const char *aof_boot_id(const struct aof *); /* of the machine; "" if it is unknown */
+
 /* BGREWRITEAOF: 0; -EALREADY: it is under way; -EBUSY: as soon as no other child runs and most of the file is synced;
  * or -errno (logged). */
 int aof_rewrite(struct aof *);

@@ -59,6 +59,11 @@ static void read_boot(struct aof_position *p)
     buf_done(&text);
 }
 
+const char *aof_boot_id(const struct aof *a)
+{
+    return a->position->boot;
+}
+
 struct aof_position *aof_position_new(void)
 {
     struct aof_position *p = mem_zalloc(sizeof(*p));

@@ -192,8 +192,8 @@ static bool postpone(struct aof *a, usec_t now)
 {
     bool busy;
     int error;
-    if (a->config->appendfsync != AOF_FSYNC_EVERY_SECOND)
-        return false;
+    if (a->config->appendfsync != AOF_FSYNC_EVERY_SECOND || node_options(a->node)->replication.strong)
+        return false; /* strong mode relies on AOF_WRITTEN */
     (void)io_tail_synced(a->tail, &busy, &error);
     if (!busy) {
         a->postponed_at = 0;
@@ -253,6 +253,16 @@ void aof_end_of_turn(struct aof *a)
     if (!a->error)
         sync_by_policy(a, now);
     aof_position_turn(a, now);
+}
+
+enum aof_safety aof_safety(const struct aof *a, int64_t *ret_sequence)
+{
+    *ret_sequence = 0;
+    if (a->state != AOF_ON || a->pending.n || a->error || a->recovery.needed || a->files.unsure)
+        return AOF_INCOMPLETE;
+    *ret_sequence = aof_files_last(&a->files)->seq;
+    bool synced = a->config->appendfsync == AOF_FSYNC_ALWAYS && a->always_synced == io_tail_size(a->tail);
+    return synced ? AOF_SYNCED : AOF_WRITTEN;
 }
 
 int aof_sync(struct aof *a)

@@ -353,7 +353,7 @@ int saving_at_shutdown(struct saving *s, unsigned flags)
     log_notice("Saving the final RDB snapshot before exiting.");
     int r = saving_now(s);
     if (r == 0)
-        return 0;
+        return 1;
     if (flags & SHUTDOWN_FORCE) {
         log_warning("Error trying to save the DB. Exit anyway.");
         return 0;

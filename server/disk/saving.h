@@ -38,7 +38,7 @@ void saving_set_identity(struct saving *, void (*identity)(void *ctx, struct rdb
 const char *saving_path(const struct saving *); /* dbfilename */
 bool saving_has_points(const struct saving *);
 /* Before the process ends: a child is killed; the data are saved if flags (enum shutdown_flags) or
- * save points say so. Negative: they could not be, and there was no SHUTDOWN_FORCE. */
+ * save points say so, and the result is then 1. Negative: they could not be, and there was no SHUTDOWN_FORCE. */
 int saving_at_shutdown(struct saving *, unsigned flags);
 /* A full sync by file is over, here or at the replica: the file goes if rdb-del-sync-files says so
  * and nothing else asks for it. */

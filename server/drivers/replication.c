@@ -24,6 +24,7 @@
 #include "server/disk/snapshot.h"
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
+#include "server/drivers/strong.h"
 #include "server/drivers/waiting.h"
 
 /* ---- configuration ---- */
@@ -81,6 +82,8 @@ static struct repl_config machine_config(struct replication *r)
         .abilities = command_count() * 1000 + RDB_VERSION_MAX,
         .min_replicas_max_lag_ms = (msec_t)from->min_replicas_max_lag * 1000,
         .min_replicas_max_staleness_ms = from->min_replicas_max_staleness_ms,
+        .strong = from->strong,
+        .strong_timeout_ms = from->strong_timeout,
     };
     fill_limits(o, &c);
     if (o->cluster.enabled && !c.empty_master_guard) { /* a cluster still gets the time to elect this replica */
@@ -255,7 +258,7 @@ static void perform(struct replication *r, const struct repl_action *a)
     case REPL_SPILL_CLOSE: spillfile_close(r); break;
     case REPL_STRONG_SAVE:
     case REPL_STRONG_CLOSE_HELD:
-    case REPL_WITNESS_ASK: break; /* strong mode is never configured here */
+    case REPL_WITNESS_ASK: strong_driver_perform(node_strong(r->node), a); break;
     case REPL_TRACE: trace(a); break;
     case REPL_NOTE: note(r, a); break;
     }
@@ -264,12 +267,14 @@ static void perform(struct replication *r, const struct repl_action *a)
 static void step(struct replication *r, struct repl_event *e)
 {
     e->env = environment(r);
+    strong_driver_before_step(node_strong(r->node), e);
     r->performing = true;
     repl_step(r->machine, e, &r->actions);
     r->stepped = true;
     for (size_t i = 0; i < r->actions.n; i++)
         perform(r, &r->actions.v[i]);
     r->performing = false;
+    strong_driver_after_step(node_strong(r->node));
 }
 
 struct later {
@@ -308,7 +313,9 @@ static void keep_directive(struct replication *r)
 
 static void refresh_gates(struct replication *r)
 {
-    ks_set_expire_own(node_keyspace(r->node), r->replica && !r->config->replica_read_only);
+    bool writable = r->replica && !replication_is_read_only(r);
+    r->was_writable |= writable;
+    ks_set_expire_own(node_keyspace(r->node), writable);
     node_set_gate(r->node, GATE_REPLICATION, r->replica || r->config->min_replicas_to_write > 0);
 }
 
@@ -323,6 +330,7 @@ void repl_heard(struct replication *r, struct repl_event *e)
     }
     if (e->kind != REPL_APPLIED)
         upstream_tell_applied(r);
+    bool was_replica = r->replica;
     step(r, e);
     for (size_t i = 0; i < r->later_n; i++) {
         struct later next = r->later[i];
@@ -333,7 +341,7 @@ void repl_heard(struct replication *r, struct repl_event *e)
     r->later_n = 0;
     upstream_settle(r);
     refresh_gates(r);
-    if (e->kind == REPL_COMMAND || e->kind == REPL_FOLLOW)
+    if (e->kind == REPL_COMMAND || e->kind == REPL_FOLLOW || r->replica != was_replica)
         keep_directive(r);
     /* Others were written to: a call that led to this (CONFIG SET, CLIENT PAUSE) would answer the last of them. */
     dispatch_retarget(node_dispatch(r->node));
@@ -346,6 +354,16 @@ static void settle(struct replication *r)
         return; /* it was before the step */
     propagate_settle(node_propagate(r->node));
     upstream_tell_applied(r);
+}
+
+void replication_tell(struct replication *r, struct repl_event *e)
+{
+    ASSERT(!r->performing);
+    if (!r->started)
+        return;
+    if (!dispatch_is_busy(node_dispatch(r->node)))
+        settle(r);
+    repl_heard(r, e);
 }
 
 void repl_heard_kind(struct replication *r, enum repl_event_kind kind)
@@ -530,6 +548,11 @@ int replication_acked(const struct replication *r, int64_t offset, bool fsynced)
 
 bool replication_is_replica(const struct replication *r) { return r->replica; }
 
+bool replication_is_read_only(const struct replication *r)
+{
+    return r->replica && (r->config->replica_read_only || r->config->strong);
+}
+
 bool replication_has_good_replicas(const struct replication *r)
 {
     return repl_writes_allowed(r->machine, replication_now(r));
@@ -549,7 +572,7 @@ bool replication_too_old(const struct replication *r)
 
 bool replication_leaves_eviction(const struct replication *r)
 {
-    return r->replica && r->config->replica_ignore_maxmemory;
+    return r->replica && (r->config->replica_ignore_maxmemory || r->config->strong);
 }
 
 /* ---- queries ---- */
@@ -704,7 +727,7 @@ static void configured_master(struct replication *r, struct repl_event *e)
     e->follow.port = port;
 }
 
-void replication_started(struct replication *r, const struct rdb_load_report *file, bool known)
+void replication_started(struct replication *r, const struct rdb_load_report *file, bool known, bool from_aof)
 {
     r->stream_db = file->repl_stream_db < 0 ? 0 : file->repl_stream_db;
     struct repl_event e = { .kind = REPL_STARTED };
@@ -717,6 +740,7 @@ void replication_started(struct replication *r, const struct rdb_load_report *fi
     bool persists = e.started.current || saving_has_points(node_saving(r->node));
     e.started.leftover = !persists && file->has_replication && e.started.past.n == 0; /* SAVE adds the history */
     configured_master(r, &e);
+    strong_driver_starting(node_strong(r->node), from_aof, &e);
     r->started = true;
     repl_heard(r, &e);
 }

@@ -17,7 +17,7 @@ void replication_end(struct replication *); /* the node ends: nothing more is he
 void replication_free(struct replication *);
 /* The data of our own file are loaded, and this is what it says. Once, before the first turn. `known`: the file tells
  * where its data end, or there was none. */
-void replication_started(struct replication *, const struct rdb_load_report *, bool known);
+void replication_started(struct replication *, const struct rdb_load_report *, bool known, bool from_aof);
 void replication_configured(struct replication *); /* directives changed */
 
 /* ---- the turn ---- */
@@ -31,6 +31,8 @@ void replication_command(struct replication *, struct call *);
 /* The cluster says whom to follow; host.n = 0: nobody, this is a master. `ordered`: our data may be replaced. Not from
  * inside of a step. */
 void replication_follow(struct replication *, struct bytes host, int port, bool ordered);
+/* Gives the machine an event of another driver, such as a witness's answer. Not from inside of a step. */
+void replication_tell(struct replication *, struct repl_event *);
 void replication_wait(struct replication *, struct client *, int replicas, msec_t timeout_ms, bool fsynced, bool local);
 /* Asks the replicas to acknowledge at once. Returns an offset that only a replica that is responsive now can reach. */
 int64_t replication_request_acks(struct replication *);

@@ -12,6 +12,7 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
+#include "replication/strong.h"
 #include "server/disk/aof.h"
 #include "server/request/client_input.h"
 #include "server/clients/clients.h"
@@ -287,13 +288,27 @@ size_t replication_take_extra(struct replication *r)
     return n;
 }
 
-void upstream_tell_applied(struct replication *r)
+static void tell_applied(struct replication *r, struct bytes text)
 {
-    if (r->applied == r->told_applied || r->performing)
-        return;
     r->told_applied = r->applied;
     uint64_t quiet = (uint64_t)(r->applied - r->quiet_from);
-    repl_heard(r, &(struct repl_event){ .kind = REPL_APPLIED, .offset = r->applied, .n = quiet });
+    repl_heard(r, &(struct repl_event){ .kind = REPL_APPLIED, .offset = r->applied, .n = quiet, .text = text });
+}
+
+void upstream_tell_applied(struct replication *r)
+{
+    if (r->applied != r->told_applied && !r->performing)
+        tell_applied(r, BYTES(""));
+}
+
+void replication_pinged(struct replication *r, struct bytes argument)
+{
+    const struct bytes prefix = BYTES(STRONG_LINE_PREFIX);
+    bool counted = r->unapplied == 0 && r->applied != r->told_applied;
+    if (!counted || argument.n < prefix.n || memcmp(argument.p, prefix.p, prefix.n) != 0)
+        return;
+    io_refresh_now(node_io(r->node)); /* leases count from the moment at which a heartbeat is applied */
+    tell_applied(r, argument);
 }
 
 /* "a,b,c": each name once, in whatever case; "..." at the end: there was no room for more. */
@@ -329,7 +344,7 @@ static void note_failed(struct replication *r, const char *command, struct bytes
     r->failed_peer = again ? r->failed_peer : upstream_peer(r);
     snprintf(r->failed_name, sizeof(r->failed_name), "%s", command);
     note_name(r, r->failed_name);
-    if (known && !r->config->replica_read_only)
+    if (known && !replication_is_read_only(r))
         return; /* its data may differ, because clients write here too */
     if (known)
         snprintf(r->failed_text, sizeof(r->failed_text), "command '%s' failed with '%.*s'", command,

@@ -78,6 +78,14 @@ static bool lacks_data(struct node *n)
     return ks_keys(node_keyspace(n)) == 0 || (v.sync_in_progress && v.down_ms < 0);
 }
 
+/* A master that cannot serve in strong mode still counts as ready, because its replicas must be able to reach it. */
+static bool refuses_reads(struct node *n)
+{
+    const struct replication *r = node_replication(n);
+    return replication_is_stale(r) || replication_too_old(r) ||
+           (replication_is_replica(r) && (node_gates(n) & GATE_STRONG));
+}
+
 static void health(struct http_conn *c, usec_t now)
 {
     struct node *n = c->http->node;
@@ -87,7 +95,7 @@ static void health(struct http_conn *c, usec_t now)
         http_say(c, 503, NULL, "loading\n", now);
     else if (lacks_data(n))
         http_say(c, 503, NULL, "syncing\n", now);
-    else if (replication_is_stale(node_replication(n)) || replication_too_old(node_replication(n)))
+    else if (refuses_reads(n))
         http_say(c, 503, NULL, "stale\n", now);
     else
         http_say(c, 200, NULL, "ok\n", now);

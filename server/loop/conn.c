@@ -210,6 +210,8 @@ void conn_sent(struct conn *c, size_t n)
 void conn_sent_plain(struct conn *c, size_t n)
 {
     c->io->stats.bytes_out += n;
+    if (c->flags & CONN_FENCED)
+        fence_sent(&c->fence, n);
     out_consume(c, n);
     if (conn_out_bytes(c))
         conn_attend(c);

@@ -92,6 +92,7 @@ void io_free(struct io *io)
     io->ops->stop(io); /* from here on the kernel has nothing of ours */
     secures_stop(io);
     conns_free(io);
+    fence_done(&io->fence.queue);
     close_delay_drop(io);
     secures_free(io);
     out_done(io);
@@ -177,6 +178,8 @@ static void attend_all(struct io *io, struct conn_vec *v)
 static bool carry_out(struct io *io)
 {
     out_release_window(io);
+    if (io->fence.state)
+        fence_end_turn(io);
     do {
         attend_all(io, &io->attention_first);
         attend_all(io, &io->attention);
@@ -251,7 +254,7 @@ static bool output_pending(const struct io *io)
     const uint32_t never = CONN_HELD | CONN_CLOSING | CONN_CONNECTING;
     for (uint32_t i = 0; i < io->n_slots; i++) {
         const struct conn *c = io->slots[i].conn;
-        if (c && !(c->flags & never) && (c->out.bytes || kernel_has_unsent(c)))
+        if (c && !(c->flags & never) && (conn_sendable(c) || kernel_has_unsent(c)))
             return true;
     }
     return false;

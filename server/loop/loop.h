@@ -97,6 +97,10 @@ enum conn_flag {
     CONN_LOOPBACK = 1 << 17,
     CONN_LOOPBACK_KNOWN = 1 << 18,
     CONN_CLOSE_DELAY = 1 << 19, /* refused: the peer has time to read why (close_delay.c) */
+    CONN_CLIENT = 1 << 20,      /* conn_set_client */
+    CONN_FENCED = 1 << 21,      /* a client while the fence is on: only `fence.cleared` bytes may be sent */
+    CONN_THROTTLED = 1 << 22,   /* too much of its output is held, so it is not read */
+    CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; it closes at the end of the turn */
 };
 
 struct conn {
@@ -116,6 +120,7 @@ struct conn {
     uint32_t events;        /* epoll: what the kernel watches for */
     struct secure *secure;  /* secure.c; NULL: without TLS */
 
+    struct fence_output fence;
     struct out_queue out;
 
     char *into; /* conn_recv_into: where the next bytes go */
@@ -179,6 +184,12 @@ struct io {
     struct conn_vec attention, attention_first, ending;
     struct conn *timed_head, *timed_tail; /* by deadline */
     struct close_delay close_delay;
+    struct {
+        void (*state)(void *ctx, struct fence_state *ret); /* NULL: the fence is off */
+        void *ctx;
+        struct fence queue;
+        uint64_t aborted;
+    } fence;
 
     struct listener **listeners; /* NULL entries are free */
     uint32_t n_listeners, listener_generation;
@@ -190,6 +201,9 @@ struct io {
 /* loop.c */
 void loop_read_clocks(struct io *);
 void loop_execute(struct io *); /* what was gathered; its input may be overwritten afterwards */
+
+/* fence.c */
+void fence_end_turn(struct io *); /* releases held output, and clears or holds the output of this turn */
 
 /* jobs.c */
 void jobs_complete(struct io *); /* calls `done` of the jobs that have finished */
@@ -204,7 +218,7 @@ void out_release_window(struct io *); /* and nobody has the window */
 void out_conn_init(struct conn *);
 void out_conn_done(struct conn *);         /* drops what is queued */
 void out_consume(struct conn *, size_t n); /* n bytes were accepted by the kernel */
-/* The first pieces as an iovec; returns how many, at most n_max. */
+/* The first pieces that may be sent, as an iovec; returns how many, at most n_max. */
 struct iovec;
 unsigned out_iovec(const struct conn *, struct iovec *ret_iov, unsigned n_max);
 
@@ -242,16 +256,20 @@ void conns_free(struct io *);
 static inline bool conn_reads(const struct conn *c) /* bytes are wanted from the kernel */
 {
     return !(c->flags & (CONN_CLOSING | CONN_EOF | CONN_CONNECTING)) &&
-           (!(c->flags & CONN_PAUSED) || (c->flags & (CONN_FINISHING | CONN_LINGERING)));
+           (!(c->flags & (CONN_PAUSED | CONN_THROTTLED)) || (c->flags & (CONN_FINISHING | CONN_LINGERING)));
 }
 static inline bool conn_drops_input(const struct conn *c)
 {
     return (c->flags & (CONN_CLOSING | CONN_FINISHING | CONN_LINGERING)) || c->io->stopping;
 }
+static inline size_t conn_sendable(const struct conn *c) /* queued bytes that the fence does not hold */
+{
+    return c->flags & CONN_FENCED ? c->fence.cleared : c->out.bytes;
+}
 bool secure_sends(struct conn *);
 static inline bool conn_sends(struct conn *c) /* there is output the kernel may have, which conn_iovec gives */
 {
-    return (c->out.bytes || c->secure) &&
+    return (conn_sendable(c) || c->secure) &&
            !(c->flags & (CONN_SENDING | CONN_HELD | CONN_CONNECTING | CONN_CLOSING)) &&
            (!c->secure || secure_sends(c));
 }

@@ -206,9 +206,12 @@ unsigned out_iovec(const struct conn *c, struct iovec *ret_iov, unsigned n_max)
 {
     const struct out_queue *q = &c->out;
     unsigned k = 0;
-    for (uint32_t i = q->head; i < q->n && k < n_max; i++) {
-        if (q->segs[i].n)
-            ret_iov[k++] = (struct iovec){ q->segs[i].p, q->segs[i].n };
+    size_t left = conn_sendable(c);
+    for (uint32_t i = q->head; left && i < q->n && k < n_max; i++) {
+        size_t n = q->segs[i].n < left ? q->segs[i].n : left;
+        if (n)
+            ret_iov[k++] = (struct iovec){ q->segs[i].p, n };
+        left -= n;
     }
     return k;
 }

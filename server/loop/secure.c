@@ -257,7 +257,7 @@ bool secure_sends(struct conn *c)
     struct secure *s = c->secure;
     if (s->sent < s->sending.n)
         return true;
-    if (s->up && c->out.bytes) {
+    if (s->up && conn_sendable(c)) {
         struct iovec v[OUT_IOV_MAX];
         unsigned n = out_iovec(c, v, OUT_IOV_MAX);
         s->plaintext = tls_seal(s->tls, v, n, c->flags & CONN_FIRST ? BLOCK_FIRST : BLOCK, &s->next);

@@ -85,6 +85,14 @@ static void info_guards(struct node *n, const struct repl *machine, const struct
     }
 }
 
+static void info_held(struct node *n, struct buf *b)
+{
+    struct io_fence_stats held = io_fence_stats(node_io(n));
+    info_u64(b, "strong_held_clients", held.conns);
+    info_u64(b, "strong_held_bytes", held.bytes);
+    info_u64(b, "strong_closed_clients", held.aborted);
+}
+
 static void info_gone(struct node *n, struct buf *b)
 {
     struct buf gone = BUF_INIT(BUF_UNLIMITED);
@@ -144,6 +152,8 @@ void info_replication(struct node *n, struct buf *b)
         info_line(b, "repl_omitted_reason", "%s", v.omit_text);
         info_line(b, "repl_omitted_copy_in_seconds", "%lld", (long long)(v.omit_left_ms + 999) / 1000);
     }
+    if (c->strong)
+        info_held(n, b);
     info_guards(n, machine, &v, b);
     if (v.spill_failure)
         info_line(b, "repl_spill_error", "%s", v.spill_failure);

@@ -67,7 +67,9 @@ static void refuse_tls(struct client *c)
                     conn_peer_name(c->conn), conn_local_name(c->conn));
         stats->tls_told_until = now + 1000 * 1000;
     }
+    size_t mark = client_output_mark(c);
     writer_append(client_writer(c), bytes_of(alert, sizeof(alert)));
+    (void)client_exempt_output(c, mark);
     client_close_after_reply(c);
 }
 
@@ -84,7 +86,7 @@ static void protocol_error(struct client *c, const char *text)
         return;
     }
     log_verbose("Protocol error (%s) from client %s", text, conn_peer_name(c->conn));
-    resp_error_str(client_writer(c), text);
+    client_error_now(c, bytes_of_str(text));
     client_close_after_reply(c);
 }
 

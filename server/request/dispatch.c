@@ -33,6 +33,7 @@ struct dispatch *dispatch_new(struct node *node)
     d->call_arena = &d->scratch;
     list_init(&d->paused);
     list_init(&d->guarded);
+    list_init(&d->unserved);
     d->guard = guard_new();
     d->io = node_io(node);
     d->ks = node_keyspace(node);
@@ -223,7 +224,10 @@ static void queue_request(struct dispatch *d, struct request *r, int slot)
 {
     struct client *client = r->client;
     transaction_queue(client, r->cmd, kept_new((int)r->argc, r->argv, r->blobs));
+    size_t mark = d->options->replication.strong ? client_output_mark(client) : 0;
     resp_simple_str(client_writer(client), "QUEUED");
+    if (d->options->replication.strong)
+        (void)client_exempt_output(client, mark);
     if (slot >= 0)
         ks_slot_count(d->ks, (unsigned)slot, 0, 0, r->bytes, sizeof("+QUEUED\r\n") - 1);
     d->ticks = 0;
@@ -370,6 +374,26 @@ static __attribute__((noinline)) bool may_wait(struct dispatch *d, struct reques
     return true;
 }
 
+/* In strong mode, the reply to a command that touches no data does not wait for the shard. This includes a reply that
+ * comes later. */
+static __attribute__((noinline)) void call_exempt(struct dispatch *d, const struct request *r, int slot)
+{
+    struct client *client = r->client;
+    size_t mark = client_output_mark(client);
+    call_plain(d, r, slot);
+    if (client_exempt_output(client, mark) && client->wait && !client->pushes)
+        client->wait->exempt = true;
+}
+
+/* CONFIG SET, or an EXEC that runs it, may turn strong mode on. */
+static inline bool is_exempt(const struct dispatch *d, const struct request *r)
+{
+    const unsigned flags = r->cmd->row->flags;
+    return !(flags & (CMD_READ | CMD_WRITE)) &&
+           (d->options->replication.strong || (flags & (CMD_ADMIN | CMD_SCRIPT))) &&
+           !gate_touches_data(r->client, r->cmd, (int)r->argc, r->argv);
+}
+
 /* A request that passed parsing, for a client that is alive: gates, queue of MULTI, call. */
 static void run_request(struct dispatch *d, struct request *r)
 {
@@ -383,6 +407,8 @@ static void run_request(struct dispatch *d, struct request *r)
         } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && dispatch_takes_long(r)) {
             dispatch_run_aside(d, r, slot);
             return;
+        } else if (__builtin_expect(is_exempt(d, r), 0)) {
+            call_exempt(d, r, slot);
         } else {
             call_plain(d, r, slot);
         }
@@ -390,6 +416,33 @@ static void run_request(struct dispatch *d, struct request *r)
         name_refused(r);
     }
     dispatch_end_request(d, r);
+}
+
+/* Whether the node has any reason to make requests wait. `step` and run_series both ask only this, so a reason that is
+ * missing here has no effect on either. */
+static inline bool requests_may_wait(const struct dispatch *d)
+{
+    return d->pause != PAUSE_NONE || guard_is_active(d->guard) || (node_gates(d->node) & GATE_STRONG);
+}
+
+/* Makes the client wait if one of those reasons applies. False: the request was refused instead, and has ended. */
+static __attribute__((noinline)) bool hold_if_needed(struct dispatch *d, struct request *r)
+{
+    struct client *client = r->client;
+    int argc = (int)r->argc;
+    if (dispatch_pause_applies(d, r)) {
+        if (!route_awaits_failover(client, r->cmd) && !may_wait(d, r))
+            return false;
+        wait_in_queue(client, &d->paused);
+    } else if (guard_is_active(d->guard) &&
+               (guard_stops(d->guard, client, r->cmd, argc, r->argv) || dispatch_migration_holds(d, r))) {
+        client->last_cmd = r->cmd;
+        wait_in_queue(client, &d->guarded);
+    } else if (gate_awaits_shard(client, r->cmd, argc, r->argv)) {
+        client->last_cmd = r->cmd;
+        wait_in_queue(client, &d->unserved);
+    }
+    return true;
 }
 
 /* Takes the next request off the queue and decides: run it, keep it for later, or drop it. */
@@ -412,17 +465,8 @@ static __attribute__((noinline)) void step(struct dispatch *d, struct request *r
             wait_in_queue(client, &d->paused);
         dispatch_hold_stream(d, r);
     }
-    if (!(client->flags & stop)) {
-        if (__builtin_expect(d->pause != PAUSE_NONE, 0) && dispatch_pause_applies(d, r)) {
-            if (!route_awaits_failover(client, r->cmd) && !may_wait(d, r))
-                return;
-            wait_in_queue(client, &d->paused);
-        } else if (__builtin_expect(guard_is_active(d->guard), 0) &&
-                   (guard_stops(d->guard, client, r->cmd, (int)r->argc, r->argv) || dispatch_migration_holds(d, r))) {
-            client->last_cmd = r->cmd;
-            wait_in_queue(client, &d->guarded);
-        }
-    }
+    if (__builtin_expect(requests_may_wait(d), 0) && !(client->flags & stop) && !hold_if_needed(d, r))
+        return;
     if (client->flags & stop) {
         d->ticks = 0;
         struct kept *k = kept_new((int)r->argc, r->argv, r->blobs);
@@ -446,8 +490,8 @@ static inline bool is_data_command(const struct request *r)
 static inline bool series_may_begin(const struct dispatch *d, const struct client *client)
 {
     const unsigned harmless = CLIENT_UNIX | CLIENT_READONLY | CLIENT_NO_EVICT;
-    return (client->flags & ~harmless) == CLIENT_AUTHENTICATED && !client->tracking && d->pause == PAUSE_NONE &&
-           !guard_is_active(d->guard) && !monitors_any(d->monitors);
+    return (client->flags & ~harmless) == CLIENT_AUTHENTICATED && !client->tracking && !requests_may_wait(d) &&
+           !monitors_any(d->monitors);
 }
 
 static inline bool fits_series(const struct dispatch *d, const struct request *r, int *ret_slot)
@@ -554,4 +598,9 @@ struct guard *dispatch_guard(struct dispatch *d)
 void dispatch_guard_released(struct dispatch *d)
 {
     wait_end_queue(&d->guarded);
+}
+
+void dispatch_shard_changed(struct dispatch *d)
+{
+    wait_end_queue(&d->unserved);
 }

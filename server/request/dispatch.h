@@ -78,6 +78,8 @@ void dispatch_thaw_time(struct dispatch *);
 struct guard *dispatch_guard(struct dispatch *);
 void dispatch_guard_released(struct dispatch *); /* some are no longer: who waits asks again */
 
+void dispatch_shard_changed(struct dispatch *); /* resumes the clients that wait because of strong_delays */
+
 /* ---- pauses: CLIENT PAUSE, and those that the node takes by itself. The strictest of all counts. ---- */
 enum pause_kind { PAUSE_NONE, PAUSE_WRITE, PAUSE_ALL };
 enum pause_reason { PAUSE_BY_COMMAND, PAUSE_FOR_FAILOVER, PAUSE_FOR_SHUTDOWN, PAUSE_FOR_DEBUGGER, PAUSE_REASONS };

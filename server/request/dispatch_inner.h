@@ -73,6 +73,7 @@ struct dispatch {
     struct list paused;  /* clients held by the pause */
     struct command_entry *ping, *replconf;
     struct list guarded; /* clients held by a key under way */
+    struct list unserved; /* clients that wait until this node can serve in strong mode */
     struct guard *guard;
     /* parts that every call needs, fetched once */
     struct io *io;

@@ -77,8 +77,10 @@ void dispatch_run_streamed(struct dispatch *d, struct request *r)
     ks_set_expire_blind(d->ks, false);
     if (__builtin_expect(blocked_any_ready(d->node), 0))
         blocked_serve_ready(d->node);
-    drop_blobs(r);
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
     bool quiet = r->cmd && (r->cmd == d->ping || r->cmd == d->replconf);
     replication_ran(node_replication(d->node), client, r->bytes, quiet);
+    if (quiet && r->cmd == d->ping && r->argc == 2)
+        replication_pinged(node_replication(d->node), r->argv[1]);
+    drop_blobs(r);
 }

@@ -35,18 +35,20 @@ static const char oom_text[] = "OOM command not allowed when used memory > 'maxm
 /* Refuses with `text`. The refusal of EXEC itself ends its transaction, unless a script asked for it. */
 static bool refuse(struct client *client, struct command_entry *cmd, const char *text)
 {
-    struct writer *w = client_writer(client);
     if (cmd)
         cmd->stats->rejected++;
     if (client->flags & CLIENT_MULTI)
         client->flags |= CLIENT_DIRTY_EXEC;
     if (!cmd || !command_is_exec(cmd) || (client->flags & CLIENT_SCRIPTED)) {
-        resp_error_str(w, text);
+        client_error_now(client, bytes_of_str(text));
         return false;
     }
     multi_discard(client);
     watch_drop_all(node_watches(client->node), client);
-    resp_errorf(w, "EXECABORT Transaction discarded because of: %s", strncmp(text, "ERR ", 4) == 0 ? text + 4 : text);
+    size_t mark = client_output_mark(client);
+    resp_errorf(client_writer(client), "EXECABORT Transaction discarded because of: %s",
+                strncmp(text, "ERR ", 4) == 0 ? text + 4 : text);
+    (void)client_exempt_output(client, mark);
     return false;
 }
 
@@ -79,7 +81,7 @@ static bool refuse_unknown(struct client *client, int argc, const struct bytes *
     buf_append(&b, bytes_of(args, n));
     if (client->flags & CLIENT_MULTI)
         client->flags |= CLIENT_DIRTY_EXEC;
-    resp_error(client_writer(client), buf_bytes(&b));
+    client_error_now(client, buf_bytes(&b));
     buf_done(&b);
     return false;
 }
@@ -221,7 +223,7 @@ static bool disk_passes(struct client *client, struct command_entry *cmd, unsign
 
 static const char *read_only_obstacle(struct node *node)
 {
-    bool is = replication_is_replica(node_replication(node)) && node_options(node)->replication.replica_read_only;
+    bool is = replication_is_read_only(node_replication(node));
     return is ? "READONLY You can't write against a read only replica." : NULL;
 }
 
@@ -290,6 +292,51 @@ static bool gives_answer(struct client *client, struct command_entry *cmd, int a
         return refuse(client, cmd, "ERR Replica can't interact with the keyspace");
     return true;
 }
+
+/* ---- strong mode ---- */
+
+static bool touches_data(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    (void)unused;
+    static const char *const unflagged[] = { "wait",          "waitaof",         "function|list",
+                                             "function|dump", "cluster|setslot", "cluster|getkeysinslot",
+                                             "cluster|countkeysinslot" };
+    if (cmd->row->flags & (CMD_READ | CMD_WRITE | CMD_MAY_REPLICATE | CMD_SCRIPT))
+        return !(argc > 1 && command_is(cmd, "publish") && bytes_eq(argv[1], BYTES("__sentinel__:hello")));
+    for (size_t i = 0; i < sizeof(unflagged) / sizeof(*unflagged); i++)
+        if (cmd->full_name[0] == unflagged[i][0] && strcmp(cmd->full_name, unflagged[i]) == 0)
+            return true;
+    return false;
+}
+
+bool gate_touches_data(const struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    if ((cmd->row->flags & CMD_SCRIPT) && command_is_exec(cmd))
+        return (client->flags & CLIENT_MULTI) && (client->watches || multi_any(client, touches_data, NULL));
+    return touches_data(NULL, cmd, argc, argv);
+}
+
+static bool strong_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv,
+                          unsigned gates)
+{
+    if (!(gates & GATE_STRONG) || !gate_touches_data(client, cmd, argc, argv))
+        return true;
+    struct buf why = BUF_INIT(BUF_UNLIMITED);
+    strong_write_error(node_strong(client->node), client, cmd, argc, argv, &why);
+    (void)refuse(client, cmd, buf_cstr(&why));
+    buf_done(&why);
+    return false;
+}
+
+bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return (node_gates(client->node) & (GATE_STRONG | GATE_LOADING)) == GATE_STRONG && cmd &&
+           (client->flags & (CLIENT_AUTHENTICATED | CLIENT_REPLICA)) == CLIENT_AUTHENTICATED &&
+           command_arity_ok(cmd->row, argc) && gate_touches_data(client, cmd, argc, argv) &&
+           strong_delays(node_strong(client->node), does(client, cmd, CMD_WRITE));
+}
+
+/* ---- all gates ---- */
 
 static bool loading_passes(struct client *client, struct command_entry *cmd, unsigned gates)
 {
@@ -370,14 +417,16 @@ bool gates_pass(struct node *node, struct client *client, struct command_entry *
     return memory_passes(client, cmd) && disk_passes(client, cmd, gates) && takes_write(client, cmd, gates) &&
            subscriber_passes(client, cmd) && gives_answer(client, cmd, argc, argv, gates) &&
            loading_passes(client, cmd, gates) && busy_passes(client, cmd, argc, argv, gates) &&
-           script_passes(client, cmd, argv);
+           strong_passes(client, cmd, argc, argv, gates) && script_passes(client, cmd, argv);
 }
 
 bool gates_pass_again(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     unsigned gates = node_gates(client->node);
     return user_passes(client, cmd, argc, argv) && memory_passes(client, cmd) && disk_passes(client, cmd, gates) &&
-           takes_write(client, cmd, gates) && age_passes(client, cmd, argc, argv);
+           takes_write(client, cmd, gates) && age_passes(client, cmd, argc, argv) &&
+           (gate_awaits_shard(client, cmd, argc, argv) || /* it has waited already, so its reply waits instead */
+            strong_passes(client, cmd, argc, argv, gates));
 }
 
 /* ---- scripts ---- */

@@ -15,6 +15,11 @@ bool gates_pass(struct node *, struct client *, struct command_entry *cmd, int a
                 const struct bytes *argv, const struct route_hashes *, int *slot);
 /* Of a command that waited: what may have changed since, the rights of its user and whether there is room for data. */
 bool gates_pass_again(struct client *, struct command_entry *cmd, int argc, const struct bytes *argv);
+/* Strong mode: whether the request may read or change data. Other requests are never refused, and their replies are
+ * exempt from the fence. */
+bool gate_touches_data(const struct client *, const struct command_entry *, int argc, const struct bytes *argv);
+/* Strong mode would refuse the request now, but probably not in a moment, so it should wait. `cmd` may be NULL. */
+bool gate_awaits_shard(struct client *, const struct command_entry *cmd, int argc, const struct bytes *argv);
 /* The command's flags. A script that declares flags, or a function, has those of a command that does the same. */
 unsigned gate_command_flags(struct node *, const struct command_entry *, int argc, const struct bytes *argv);
 /* Whether a script may run here and now, by what it says of itself (flags: enum script_flags of scripting.h): the error

@@ -262,7 +262,8 @@ void route_write_error(struct client *client, enum cluster_route answer, const s
     }
 }
 
-static void send_away(struct client *client, struct command_entry *cmd, struct bytes text)
+/* `by_keys`: the error tells which keys exist, so in strong mode it waits for the commit. */
+static void send_away(struct client *client, struct command_entry *cmd, struct bytes text, bool by_keys)
 {
     if (command_is_exec(cmd)) {
         multi_discard(client);
@@ -271,7 +272,10 @@ static void send_away(struct client *client, struct command_entry *cmd, struct b
         client->flags |= CLIENT_DIRTY_EXEC;
     }
     cmd->stats->rejected++;
-    resp_error(client_writer(client), text);
+    if (by_keys)
+        resp_error(client_writer(client), text);
+    else
+        client_error_now(client, text);
 }
 
 static bool tell(struct client *client, struct command_entry *cmd, enum cluster_route answer, const struct route *r,
@@ -279,7 +283,7 @@ static bool tell(struct client *client, struct command_entry *cmd, enum cluster_
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     route_write_error(client, answer, r, redirect, &text);
-    send_away(client, cmd, buf_bytes(&text));
+    send_away(client, cmd, buf_bytes(&text), r->counted);
     buf_done(&text);
     return false;
 }
@@ -304,7 +308,7 @@ bool route_stays(struct client *client, struct command_entry *cmd)
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     bool stays = !needs_master(client, cmd) || !replication_redirect(node_replication(client->node), &text);
     if (!stays)
-        send_away(client, cmd, buf_bytes(&text));
+        send_away(client, cmd, buf_bytes(&text), false);
     buf_done(&text);
     return stays;
 }

@@ -315,7 +315,9 @@ static bool may_call(void *ctx, int argc, const struct bytes *argv, bool *ret_kn
 
 static void set_repl(void *ctx, int flags)
 {
-    ((struct scripting *)ctx)->repl = flags;
+    struct scripting *s = ctx;
+    /* In strong mode, a write that skipped the replicas or the append-only file could be acknowledged and lost. */
+    s->repl = node_options(s->node)->replication.strong ? SCRIPT_REPL_ALL : flags;
 }
 
 static bool on_tick(void *ctx)

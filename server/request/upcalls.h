@@ -17,9 +17,11 @@ struct cluster_driver;
 struct command_entry;
 struct node;
 struct replication;
+struct strong_driver;
 
 /* ---- checks before each request; these must be cheap ---- */
 bool replication_is_replica(const struct replication *);
+bool replication_is_read_only(const struct replication *); /* a replica; in strong mode, every replica */
 bool replication_has_good_replicas(const struct replication *);
 bool replication_is_stale(const struct replication *);  /* the link is down, and stale data must not be served */
 bool replication_too_old(const struct replication *);   /* replica-max-staleness-ms */
@@ -31,9 +33,17 @@ const char *aof_obstacle(const struct aof *); /* the MISCONF error that blocks w
 /* Runs one slice of eviction if maxmemory requires it on this node. The rest continues in the background. */
 enum evict_result node_evict(struct node *);
 
+/* ---- strong mode, while GATE_STRONG is set ---- */
+/* Returns true if a request should wait until dispatch_shard_changed. The first call starts the time limit. */
+bool strong_delays(struct strong_driver *, bool writes);
+/* Appends the error for a request that touches data. */
+void strong_write_error(const struct strong_driver *, struct client *, const struct command_entry *, int argc,
+                        const struct bytes *argv, struct buf *);
+
 /* ---- the master's stream ---- */
 /* Reports an executed request of this size. `quiet` marks PING and REPLCONF, which do not change the data set. */
 void replication_ran(struct replication *, struct client *, size_t bytes, bool quiet);
+void replication_pinged(struct replication *, struct bytes argument); /* call after replication_ran for a PING */
 /* Counts stream bytes outside the request's frame: those before it, or parts of it received into another buffer. */
 void replication_add_extra(struct replication *, size_t n);
 size_t replication_take_extra(struct replication *);

@@ -65,7 +65,8 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "repl-backlog-spill-reserve", "repl-backlog-spill-size", "replica-empty-master-guard", "replica-empty-master-guard-time",
               "replica-max-staleness-ms", "tls-auth-clients-user", "tls-auto-reload-interval", "replica-on-unknown-command",
               "cluster-auto-balance", "cluster-auto-balance-by", "cluster-auto-balance-cooldown", "cluster-auto-balance-interval",
-              "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate"}
+              "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate",
+              "strong", "strong-timeout", "strong-config-file"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",

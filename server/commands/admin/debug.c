@@ -138,8 +138,19 @@ static void populate_one(struct call *c, struct bytes prefix, int64_t i, int64_t
     ks_touched(c->db, key);
 }
 
+/* For subcommands that change the data without telling the other members. */
+static bool refuse_in_strong_mode(struct call *c)
+{
+    bool strong = node_options(c->node)->replication.strong;
+    if (strong)
+        reply_error(c, "ERR This DEBUG subcommand is not allowed in strong mode, because it bypasses replication");
+    return strong;
+}
+
 static void debug_populate(struct call *c)
 {
+    if (refuse_in_strong_mode(c))
+        return;
     int64_t n, size = 0;
     static const char positive[] = "ERR value is out of range, must be positive";
     if (!num_parse_i64(c->argv[2], &n) || n < 0 ||
@@ -267,6 +278,8 @@ static void debug_reload(struct call *c)
             return;
         }
     }
+    if (refuse_in_strong_mode(c)) /* even after a save, a failed load would leave a member without its data */
+        return;
     if (loading_state(node_loading(c->node)) != LOADING_NONE) {
         reply_error(c, "ERR The dataset is already being loaded");
         return;
@@ -292,7 +305,7 @@ static void on_aof_reloaded(void *ctx, int error)
 /* Everything is written, forgotten, and read again. */
 static void debug_loadaof(struct call *c)
 {
-    if (refuse_in_script(c))
+    if (refuse_in_script(c) || refuse_in_strong_mode(c))
         return;
     struct aof *aof = node_aof(c->node);
     int r = aof_files_empty(aof_files(aof)) ? -ENOENT : aof_sync(aof);
@@ -314,6 +327,8 @@ static void debug_loadaof(struct call *c)
 /* What replicas shall hear, without being executed here. */
 static void debug_replicate(struct call *c)
 {
+    if (refuse_in_strong_mode(c))
+        return;
     effect_replace(c, c->argc - 2, c->argv + 2);
     effect_force(c);
     reply_ok(c);

@@ -65,7 +65,7 @@ static bool keep_everything(struct call *c)
     buf_done(&error);
     if (r < 0)
         log_warning("Configuration rewrite process failed: %s", strerror(-r));
-    return r == 0 && saving_at_shutdown(node_saving(c->node), SHUTDOWN_DEFAULT) == 0;
+    return r == 0 && saving_at_shutdown(node_saving(c->node), SHUTDOWN_DEFAULT) >= 0;
 }
 
 static void restart(struct call *c, bool gracefully)

@@ -1,5 +1,5 @@
-/* REPLICAOF SLAVEOF ROLE REPLCONF PSYNC SYNC WAIT WAITAOF FAILOVER, and REPLICATION LAG, which is ours. What these mean
- * is decided by the machine of replication/; it answers all but ROLE, WAIT and LAG. */
+/* REPLICAOF SLAVEOF ROLE REPLCONF PSYNC SYNC WAIT WAITAOF FAILOVER, and REPLICATION, which is ours. What these mean
+ * is decided by the machine of replication/; it answers all but ROLE, WAIT and REPLICATION. */
 #include <limits.h>
 #include <stdio.h>
 
@@ -10,6 +10,7 @@
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/sentinel.h"
+#include "server/drivers/strong.h"
 #include "server/base/parts.h"
 #include "server/drivers/waiting.h"
 
@@ -232,15 +233,28 @@ static void cmd_replication_lag(struct call *c)
     replication_ask_acks(rep); /* for the next look */
 }
 
+static void cmd_replication_force(struct call *c)
+{
+    const char *refusal = strong_driver_force(node_strong(c->node));
+    if (refusal)
+        resp_errorf(c->w, "ERR %s", refusal);
+    else
+        reply_ok(c);
+}
+
 static void cmd_replication_help(struct call *c)
 {
-    static const char *const lines[] = { "LAG",
+    static const char *const lines[] = { "FORCE",
+                                         "    In strong mode, make this node the master and only member of its shard.",
+                                         "    Acknowledged writes that it does not have are lost.",
+                                         "LAG",
                                          "    Return the replication lag of each replica in milliseconds and bytes.",
                                          NULL };
     reply_help(c, lines);
 }
 
 static const struct command replication_subs[] = {
+    { "force", cmd_replication_force, 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "lag", cmd_replication_lag, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "help", cmd_replication_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,

@@ -76,7 +76,9 @@ Test(fence, exempt_output_never_overtakes_fenced_output)
 {
     struct fence f = { 0 };
     struct fence_output o = { 0 };
-    cr_assert(fence_exempt(&o, 0, 7));
+    cr_assert(fence_exempt(&o, 0, 3));
+    cr_assert(fence_exempt(&o, 3, 7));
+    fence_submit(&f, &(struct fence_state){ 1, 0, 1000, 100 }, 0, &o, 7);
     cr_assert_not(fence_exempt(&o, 12, 19), "five new bytes precede it");
     fence_submit(&f, &(struct fence_state){ 1, 0, 1000, 100 }, 0, &o, 19);
     cr_assert_not(fence_exempt(&o, 19, 26), "held bytes precede it");

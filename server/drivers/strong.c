@@ -1,0 +1,297 @@
+/* See strong.h. */
+#include "server/drivers/strong.h"
+
+#include <errno.h>
+
+#include "common/alloc.h"
+#include "common/log.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/clients.h"
+#include "server/disk/aof.h"
+#include "server/drivers/replication_inner.h"
+#include "server/drivers/strong_file.h"
+#include "server/request/dispatch.h"
+#include "server/request/propagate.h"
+
+struct strong_driver {
+    struct node *node;
+    const struct replication_config *config;
+    struct strong_file *file;
+    bool enabled; /* `strong`, as last applied */
+    bool fenced;  /* the loop's fence is on */
+    bool warned_of_eviction;
+    enum strong_state state;
+    struct fence_state before_step; /* what held output may still rely on if the step ends the fence's validity */
+    msec_t delay_until;             /* requests wait until then instead of being refused; 0: none has asked yet */
+    bool delay_over;                /* that time has passed, and the state is still the same */
+    enum aof_safety safety;         /* of the append-only file, as last reported */
+    int64_t aof_sequence;
+};
+
+static struct replication *replication_of(const struct strong_driver *s)
+{
+    return node_replication(s->node);
+}
+
+static const struct repl *machine_of(const struct strong_driver *s)
+{
+    return replication_of(s)->machine;
+}
+
+/* ---- the fence ---- */
+
+/* Output may reveal changes that the machine has not heard of yet: those of a suspended script, or of the stream. */
+static int64_t last_change(const struct strong_driver *s)
+{
+    const struct replication *r = replication_of(s);
+    bool known = propagate_is_settled(node_propagate(s->node)) && r->applied == r->told_applied;
+    return known ? repl_last_change(r->machine) : FENCE_UNKNOWN;
+}
+
+static struct fence_state state_without_clock(const struct strong_driver *s)
+{
+    struct strong_fence f = repl_strong_fence(machine_of(s));
+    return (struct fence_state){ last_change(s), f.commit, f.serving ? f.lease_until : 0 };
+}
+
+static void on_fence_state(void *ctx, struct fence_state *ret)
+{
+    *ret = state_without_clock(ctx);
+    ret->now = clock_monotonic_us() / 1000;
+}
+
+static void close_held(struct strong_driver *s, struct fence_state last, const char *why)
+{
+    struct io *io = node_io(s->node);
+    last.now = clock_monotonic_us() / 1000;
+    uint64_t closed = io_fence_reset(io, &last);
+    if (closed)
+        log_warning("Strong mode: closed %llu connections whose replies were not committed (%s)",
+                    (unsigned long long)closed, why);
+}
+
+static void set_fenced(struct strong_driver *s, bool on)
+{
+    struct io *io = node_io(s->node);
+    s->fenced = on;
+    if (on) {
+        io_fence_begin(io, on_fence_state, s);
+        return;
+    }
+    (void)io_fence_reset(io, &(struct fence_state){ .commit = INT64_MAX, .lease_until = INT64_MAX });
+    io_fence_end(io);
+}
+
+/* ---- the gate ---- */
+
+/* Whether the node will probably serve soon. Cluster clients retry by themselves, and may need another node. */
+static bool is_transient(const struct strong_driver *s, bool writes)
+{
+    if (node_cluster(s->node))
+        return false;
+    switch (s->state) {
+    case STRONG_FOUNDING:
+    case STRONG_CANDIDATE: return true;
+    case STRONG_JOINING:
+    case STRONG_MEMBER: return !writes;
+    case STRONG_OUTSIDE: return !writes && repl_link_up(machine_of(s));
+    case STRONG_OFF:
+    case STRONG_MASTER:
+    case STRONG_DEPOSED:
+    case STRONG_VOID: break;
+    }
+    return false;
+}
+
+bool strong_delays(struct strong_driver *s, bool writes)
+{
+    enum { DELAY_MS = 2500 }; /* longer than founding takes, and shorter than the read timeout of go-redis */
+    if (s->delay_over || !is_transient(s, writes))
+        return false;
+    if (s->delay_until == 0)
+        s->delay_until = replication_now(replication_of(s)) + DELAY_MS;
+    return true;
+}
+
+void strong_write_error(const struct strong_driver *s, struct client *client, const struct command_entry *cmd, int argc,
+                        const struct bytes *argv, struct buf *b)
+{
+    (void)client, (void)cmd, (void)argc, (void)argv;
+    (void)buf_printf(b, "%s %s", node_cluster(s->node) ? "CLUSTERDOWN" : "MASTERDOWN",
+                     repl_strong_refusal(machine_of(s)));
+}
+
+static void refresh_gate(struct strong_driver *s)
+{
+    enum strong_state state = repl_strong_state(machine_of(s));
+    bool refuses = repl_strong_refusal(machine_of(s)) != NULL;
+    if (state == s->state && refuses == !!(node_gates(s->node) & GATE_STRONG))
+        return;
+    s->state = state;
+    node_set_gate(s->node, GATE_STRONG, refuses);
+    if (!refuses || s->delay_over)
+        s->delay_until = 0;
+    s->delay_over = false;
+    dispatch_shard_changed(node_dispatch(s->node));
+}
+
+/* ---- steps of the machine ---- */
+
+void strong_driver_starting(struct strong_driver *s, bool from_aof, struct repl_event *started)
+{
+    strong_file_load(s->file, from_aof, started);
+}
+
+void strong_driver_before_step(struct strong_driver *s, const struct repl_event *e)
+{
+    if (!s->fenced)
+        return;
+    s->before_step = state_without_clock(s);
+    if (e->kind == REPL_APPLIED)
+        s->before_step.offset = FENCE_UNKNOWN;
+}
+
+static void save(struct strong_driver *s, struct bytes text)
+{
+    const char *error = strong_file_save(s->file, text);
+    io_refresh_now(node_io(s->node));
+    repl_heard(replication_of(s),
+               &(struct repl_event){ .kind = REPL_STRONG_SAVED, .text = bytes_of_str(error ? error : "") });
+}
+
+void strong_driver_perform(struct strong_driver *s, const struct repl_action *a)
+{
+    if (a->kind == REPL_STRONG_SAVE)
+        save(s, a->bytes);
+    else if (a->kind == REPL_STRONG_CLOSE_HELD && s->fenced)
+        close_held(s, s->before_step, a->text.p);
+}
+
+void strong_driver_after_step(struct strong_driver *s)
+{
+    if (!s->enabled && s->state == STRONG_OFF)
+        return;
+    if (repl_strong_fence(machine_of(s)).on != s->fenced)
+        set_fenced(s, !s->fenced);
+    refresh_gate(s);
+}
+
+/* ---- the data files ---- */
+
+static void report_safety(struct strong_driver *s)
+{
+    int64_t sequence = 0;
+    enum aof_safety safety = s->enabled ? aof_safety(node_aof(s->node), &sequence) : AOF_INCOMPLETE;
+    if (safety == s->safety && sequence == s->aof_sequence)
+        return;
+    s->safety = safety;
+    s->aof_sequence = sequence;
+    uint64_t id = safety == AOF_INCOMPLETE ? 0 : strong_file_id_of_aof(s->file, safety == AOF_SYNCED);
+    repl_heard(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_DURABLE, .n = id });
+}
+
+void strong_driver_shutdown(struct strong_driver *s, bool snapshot)
+{
+    if (s->state == STRONG_OFF)
+        return;
+    struct aof *aof = node_aof(s->node);
+    int64_t sequence;
+    uint64_t id = 0;
+    replication_tell(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_STOPPING });
+    if (aof_is_on(aof) && aof_safety(aof, &sequence) != AOF_INCOMPLETE && aof_unsynced(aof) == 0)
+        id = strong_file_id_of_aof(s->file, true);
+    else if (!aof_is_on(aof) && snapshot)
+        id = strong_file_id_of_snapshot(s->file);
+    if (id)
+        replication_tell(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_STOPPED, .n = id });
+}
+
+/* ---- the turn ---- */
+
+void strong_driver_turn(struct strong_driver *s)
+{
+    if (s->delay_until == 0 || s->delay_over || replication_now(replication_of(s)) < s->delay_until)
+        return;
+    s->delay_over = true;
+    dispatch_shard_changed(node_dispatch(s->node));
+}
+
+usec_t strong_driver_before_wait(struct strong_driver *s)
+{
+    if (!s->enabled && s->safety == AOF_INCOMPLETE)
+        return INT64_MAX;
+    struct replication *r = replication_of(s);
+    if (r->started)
+        report_safety(s);
+    upstream_tell_applied(r);
+    if (s->fenced && !repl_strong_fence(r->machine).serving)
+        close_held(s, state_without_clock(s), "this node cannot serve data");
+    if (r->stepped || !list_empty(clients_later(node_clients(s->node))))
+        return 0; /* the machine's deadline may have changed, or a step has resumed clients */
+    return s->delay_until && !s->delay_over ? s->delay_until * 1000 : INT64_MAX;
+}
+
+/* ---- administration ---- */
+
+const char *strong_driver_check_config(struct strong_driver *s)
+{
+    if (s->enabled && strong_file_moved(s->file))
+        return "dir can't be changed in strong mode, because the state file has to stay with the data files";
+    if (s->config->strong == s->enabled)
+        return NULL;
+    return s->config->strong ? strong_file_lock(s->file) : repl_strong_disable_refusal(machine_of(s));
+}
+
+static void warn_of_eviction(struct strong_driver *s)
+{
+    const struct options *o = node_options(s->node);
+    bool evicts = s->enabled && o->keyspace.maxmemory && strcmp(maxmemory_policy_name(o), "noeviction") != 0;
+    if (evicts && !s->warned_of_eviction)
+        log_warning("Strong mode: with maxmemory-policy %s, eviction deletes acknowledged writes. Use noeviction.",
+                    maxmemory_policy_name(o));
+    s->warned_of_eviction = evicts;
+}
+
+void strong_driver_configured(struct strong_driver *s)
+{
+    struct replication *r = replication_of(s);
+    bool turned_on = s->config->strong && !s->enabled;
+    s->enabled = s->config->strong;
+    warn_of_eviction(s);
+    if (turned_on && r->replica && r->was_writable) {
+        log_notice("Strong mode: this replica has been writable, so it needs a full sync before it joins");
+        replication_change_id(r);
+    }
+}
+
+const char *strong_driver_force(struct strong_driver *s)
+{
+    struct replication *r = replication_of(s);
+    const char *refusal = repl_strong_force_refusal(r->machine, replication_now(r));
+    if (!refusal)
+        replication_tell(r, &(struct repl_event){ .kind = REPL_STRONG_FORCE });
+    return refusal;
+}
+
+int strong_driver_new(struct node *node, struct strong_driver **ret_driver)
+{
+    struct strong_driver *s = *ret_driver = mem_zalloc(sizeof(*s));
+    s->node = node;
+    s->config = &node_options(node)->replication;
+    s->file = strong_file_new(node);
+    s->enabled = s->config->strong;
+    warn_of_eviction(s);
+    const char *error = s->enabled ? strong_file_lock(s->file) : NULL;
+    if (error)
+        log_warning("Can't start in strong mode: %s", error);
+    return error ? -EINVAL : 0;
+}
+
+void strong_driver_free(struct strong_driver *s)
+{
+    if (!s)
+        return;
+    strong_file_free(s->file);
+    mem_free(s);
+}

@@ -1,0 +1,32 @@
+/* Strong mode in the server. The replication machine makes the decisions (replication/strong.h). This driver applies
+ * them to clients through the gate and the reply fence, saves the state file, and reports the state of the data files.
+ *
+ * Other drivers query the machine through replication_machine, and send it events with replication_tell. */
+#pragma once
+
+#include "replication/strong.h"
+#include "server/request/upcalls.h"
+
+int strong_driver_new(struct node *, struct strong_driver **ret_driver); /* 0, or -errno (logged) */
+void strong_driver_free(struct strong_driver *);
+
+/* ---- for drivers/replication.c ---- */
+void strong_driver_starting(struct strong_driver *, bool from_aof, struct repl_event *started);
+void strong_driver_before_step(struct strong_driver *, const struct repl_event *);
+void strong_driver_perform(struct strong_driver *, const struct repl_action *);
+void strong_driver_after_step(struct strong_driver *);
+
+/* ---- the turn ---- */
+/* Call before the turn's last clients_execute, because it may resume clients. */
+void strong_driver_turn(struct strong_driver *);
+/* Call after aof_end_of_turn. Returns the monotonic time at which the next turn is needed, or INT64_MAX. */
+usec_t strong_driver_before_wait(struct strong_driver *);
+
+/* ---- administration ---- */
+/* For CONFIG SET, with the new values in place. Returns NULL, or why they are refused. */
+const char *strong_driver_check_config(struct strong_driver *);
+void strong_driver_configured(struct strong_driver *); /* call before replication_configured */
+/* REPLICATION FORCE. Returns NULL, or why it is refused. */
+const char *strong_driver_force(struct strong_driver *);
+/* The server shuts down after this turn. `snapshot` is true if it has just saved one. */
+void strong_driver_shutdown(struct strong_driver *, bool snapshot);

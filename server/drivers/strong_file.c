@@ -1,0 +1,210 @@
+/* See strong_file.h. The first line is "# file <identity> <any-boot|this-boot>". The identity is a checksum of the
+ * file's own inode number and creation time, so a restored backup does not match it. */
+#include "server/drivers/strong_file.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "common/alloc.h"
+#include "common/crc64.h"
+#include "common/textfile.h"
+#include "replication/strong.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/disk/aof.h"
+#include "server/disk/aof_files.h"
+#include "server/disk/saving.h"
+#include "server/io.h"
+
+struct strong_file {
+    struct node *node;
+    const char *path;
+    char *temp_path, *lock_path;
+    struct io_lock *lock; /* NULL: not reserved yet */
+    struct buf directory; /* the working directory at the time of the reservation */
+    struct buf text;      /* as it was loaded */
+    bool this_boot;       /* the latest files ID is valid for this boot only */
+    char error[400];
+};
+
+static char *with_suffix(const char *path, const char *suffix)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&b, "%s%s", path, suffix);
+    char *text = mem_strdup(buf_cstr(&b));
+    buf_done(&b);
+    return text;
+}
+
+struct strong_file *strong_file_new(struct node *node)
+{
+    struct strong_file *f = mem_zalloc(sizeof(*f));
+    f->node = node;
+    f->path = node_options(node)->replication.strong_config_file;
+    f->temp_path = with_suffix(f->path, ".tmp");
+    f->lock_path = with_suffix(f->path, ".lock");
+    f->directory = f->text = BUF_INIT(BUF_UNLIMITED);
+    return f;
+}
+
+void strong_file_free(struct strong_file *f)
+{
+    io_lock_free(f->lock);
+    buf_done(&f->directory);
+    buf_done(&f->text);
+    mem_free(f->temp_path);
+    mem_free(f->lock_path);
+    mem_free(f);
+}
+
+/* ---- the lock ---- */
+
+bool strong_file_moved(const struct strong_file *f)
+{
+    struct buf now = BUF_INIT(BUF_UNLIMITED);
+    bool moved = f->lock && (io_getcwd(&now) < 0 || !bytes_eq(buf_bytes(&now), buf_bytes(&f->directory)));
+    buf_done(&now);
+    return moved;
+}
+
+const char *strong_file_lock(struct strong_file *f)
+{
+    if (f->lock && !strong_file_moved(f))
+        return NULL;
+    struct io_lock *lock;
+    int r = io_lock_file(f->lock_path, &lock);
+    if (r == -EAGAIN)
+        snprintf(f->error, sizeof(f->error),
+                 "another server uses %s; give each server its own dir or strong-config-file", f->path);
+    else if (r < 0)
+        snprintf(f->error, sizeof(f->error), "can't create %s: %s; strong mode needs a writable dir", f->lock_path,
+                 strerror(-r));
+    if (r < 0)
+        return f->error;
+    io_lock_free(f->lock);
+    f->lock = lock;
+    buf_clear(&f->directory);
+    (void)io_getcwd(&f->directory);
+    return NULL;
+}
+
+/* ---- identities ---- */
+
+/* 0 if the file does not exist. */
+static uint64_t identity(const char *path, bool with_size)
+{
+    struct io_birth birth;
+    if (io_file_birth(path, &birth) < 0)
+        return 0;
+    const uint64_t words[] = { birth.inode, birth.at_ns, with_size ? birth.size : 0 };
+    return crc64(1, bytes_of(words, sizeof(words))) | 1;
+}
+
+uint64_t strong_file_id_of_aof(struct strong_file *f, bool synced)
+{
+    struct aof *aof = node_aof(f->node);
+    const struct aof_file *last = aof_files_last(aof_files(aof));
+    uint64_t id = last ? identity(aof_files_path(aof_files(aof), last->name), false) : 0;
+    f->this_boot = !synced;
+    if (synced || id == 0)
+        return id;
+    const char *boot = aof_boot_id(aof);
+    return boot[0] ? crc64(id, bytes_of_str(boot)) | 1 : 0;
+}
+
+uint64_t strong_file_id_of_snapshot(struct strong_file *f)
+{
+    f->this_boot = false;
+    return identity(saving_path(node_saving(f->node)), true);
+}
+
+enum { HEADER_MAX = 64 };
+
+static struct bytes header(uint64_t id, bool this_boot, char text[static HEADER_MAX])
+{
+    int n = snprintf(text, HEADER_MAX, "# file %016" PRIx64 " %s\n", id, this_boot ? "this-boot" : "any-boot");
+    return bytes_of(text, (size_t)n);
+}
+
+/* ---- loading ---- */
+
+static bool has_header(const struct strong_file *f, bool this_boot)
+{
+    char text[HEADER_MAX];
+    struct bytes h = header(identity(f->path, false), this_boot, text);
+    return f->text.n >= h.n && memcmp(f->text.p, h.p, h.n) == 0;
+}
+
+/* Returns NULL, or why the file cannot be read. */
+static const char *read_text(struct strong_file *f)
+{
+    struct buf text;
+    int r = io_read_file(f->path, STRONG_FILE_MAX, &text);
+    if (r < 0)
+        return strerror(-r);
+    buf_done(&f->text);
+    f->text = text;
+    const char *cause = textfile_decode(&f->text);
+    if (cause)
+        snprintf(f->error, sizeof(f->error), "the file %s", cause);
+    return cause ? f->error : NULL;
+}
+
+void strong_file_load(struct strong_file *f, bool from_aof, struct repl_event *e)
+{
+    struct io_birth birth;
+    if (io_file_birth(f->path, &birth) == -ENOENT || strong_file_lock(f))
+        return; /* with strong mode off, it may belong to another server in the same directory */
+    const char *error = read_text(f);
+    bool this_boot = has_header(f, true);
+    e->started.strong_file.exists = true;
+    e->started.strong_file.copied = !this_boot && !has_header(f, false);
+    e->started.strong_file.text = buf_bytes(&f->text);
+    e->started.strong_file.error = bytes_of_str(error ? error : "");
+    e->started.files_id = from_aof ? strong_file_id_of_aof(f, !this_boot) : strong_file_id_of_snapshot(f);
+}
+
+/* ---- saving ---- */
+
+static int replace(const struct strong_file *f, struct bytes text)
+{
+    struct io_file *file;
+    char first[HEADER_MAX];
+    int r = io_file_create(f->temp_path, 0644, &file);
+    if (r < 0)
+        return r;
+    r = io_file_write(file, header(identity(f->temp_path, false), f->this_boot, first));
+    if (r == 0)
+        r = io_file_write(file, text);
+    int closed = io_file_close(file);
+    if (r == 0)
+        r = closed < 0 ? closed : io_rename(f->temp_path, f->path);
+    if (r < 0)
+        (void)io_unlink(f->temp_path);
+    return r > 0 ? -EIO : r; /* after a power loss, the old file could return */
+}
+
+/* The old file may claim that the data files are complete, which may no longer be true. Overwriting its identity needs
+ * no free space, and makes the next start treat it as a copy. */
+static void distrust(const struct strong_file *f)
+{
+    struct io_spot *spot;
+    if (io_file_kind(f->path) != IO_FILE_REGULAR || io_spot_open(f->path, &spot) < 0)
+        return;
+    if (io_spot_write(spot, BYTES("# stale")) == 0)
+        (void)io_spot_sync(spot);
+    io_spot_close(spot);
+}
+
+const char *strong_file_save(struct strong_file *f, struct bytes text)
+{
+    const char *unlocked = strong_file_lock(f);
+    if (unlocked)
+        return unlocked;
+    int r = text.n ? replace(f, text) : io_unlink(f->path);
+    if (r == 0 || (r == -ENOENT && text.n == 0))
+        return NULL;
+    distrust(f);
+    return strerror(-r);
+}

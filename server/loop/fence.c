@@ -1,0 +1,148 @@
+/* Applies the reply fence (common/fence.h) to connections.
+ *
+ * While the fence is on, a client's connection has CONN_FENCED and sends only the bytes that the fence has cleared.
+ * Output that nobody has submitted therefore never leaves, whichever code wrote it. */
+#include "server/loop/loop.h"
+
+#include <errno.h>
+
+static uint64_t id_of(const struct conn *c)
+{
+    return (uint64_t)c->generation << 32 | c->index;
+}
+
+/* NULL if the connection has gone, or is no longer fenced. */
+static struct conn *conn_of_entry(struct io *io, const struct fence_entry *e)
+{
+    struct conn *c = conn_of(io, (uint32_t)e->conn, (uint32_t)(e->conn >> 32));
+    return c && (c->flags & CONN_FENCED) ? c : NULL;
+}
+
+static void throttle(struct conn *c)
+{
+    c->flags = fence_is_full(&c->fence) ? c->flags | CONN_THROTTLED : c->flags & ~(uint32_t)CONN_THROTTLED;
+}
+
+static bool has_fenced_output(const struct conn *c)
+{
+    return (c->flags & (CONN_FENCED | CONN_CLOSING)) == CONN_FENCED &&
+           conn_out_bytes(c) > c->fence.cleared + c->fence.exempt;
+}
+
+static void abort_conn(struct conn *c)
+{
+    c->io->fence.aborted++;
+    conn_end(c, ECONNABORTED);
+}
+
+/* What a connection has queued before it is fenced may leave. */
+static void set_fenced(struct conn *c, bool on)
+{
+    if (!on && has_fenced_output(c))
+        abort_conn(c);
+    c->flags &= ~(uint32_t)(CONN_FENCED | CONN_THROTTLED | CONN_OUTDATED);
+    c->flags |= on ? CONN_FENCED : 0;
+    c->fence = (struct fence_output){ .cleared = conn_out_bytes(c) };
+}
+
+static void set_all_fenced(struct io *io, bool on)
+{
+    for (uint32_t i = 0; i < io->n_slots; i++)
+        if (io->slots[i].conn && (io->slots[i].conn->flags & CONN_CLIENT))
+            set_fenced(io->slots[i].conn, on);
+}
+
+void conn_set_client(struct conn *c, bool is)
+{
+    c->flags = is ? c->flags | CONN_CLIENT : c->flags & ~(uint32_t)CONN_CLIENT;
+    set_fenced(c, is && c->io->fence.state);
+}
+
+bool conn_exempt_output(struct conn *c, size_t from)
+{
+    if (!(c->flags & CONN_FENCED))
+        return true;
+    if (!fence_exempt(&c->fence, from, conn_out_bytes(c)))
+        return false;
+    c->flags &= ~(uint32_t)CONN_OUTDATED;
+    return true;
+}
+
+static void release(struct io *io, const struct fence_state *s)
+{
+    for (struct fence_entry e; fence_release(&io->fence.queue, s, &e);) {
+        struct conn *c = conn_of_entry(io, &e);
+        if (!c)
+            continue;
+        fence_clear(&c->fence, &e);
+        throttle(c);
+        conn_attend(c);
+    }
+}
+
+/* Every connection that was written to in this iteration is in io->attention. */
+void fence_end_turn(struct io *io)
+{
+    struct fence_state s;
+    io->fence.state(io->fence.ctx, &s);
+    release(io, &s);
+    for (size_t i = 0; i < io->attention.n; i++) {
+        struct conn *c = io->attention.v[i];
+        if ((c->flags & (CONN_FENCED | CONN_CLOSING)) != CONN_FENCED)
+            continue;
+        if (c->flags & CONN_OUTDATED) {
+            abort_conn(c);
+            continue;
+        }
+        fence_submit(&io->fence.queue, &s, id_of(c), &c->fence, c->out.bytes);
+        throttle(c);
+    }
+}
+
+uint64_t io_fence_reset(struct io *io, const struct fence_state *last)
+{
+    uint64_t before = io->fence.aborted;
+    release(io, last);
+    for (struct fence_entry e; fence_drop(&io->fence.queue, &e);) {
+        struct conn *c = conn_of_entry(io, &e);
+        if (c && has_fenced_output(c))
+            abort_conn(c);
+    }
+    for (size_t i = 0; i < io->attention.n; i++) {
+        struct conn *c = io->attention.v[i];
+        if (!has_fenced_output(c) || (c->flags & CONN_OUTDATED))
+            continue;
+        if (fence_is_open(last))
+            fence_submit(&io->fence.queue, last, id_of(c), &c->fence, conn_out_bytes(c));
+        else
+            c->flags |= CONN_OUTDATED; /* not closed yet: the running command may still exempt its reply */
+    }
+    return io->fence.aborted - before;
+}
+
+void io_fence_begin(struct io *io, void (*state)(void *ctx, struct fence_state *ret), void *ctx)
+{
+    io->fence.state = state;
+    io->fence.ctx = ctx;
+    set_all_fenced(io, true);
+}
+
+void io_fence_end(struct io *io)
+{
+    io->fence.state = NULL;
+    set_all_fenced(io, false);
+    fence_done(&io->fence.queue);
+}
+
+struct io_fence_stats io_fence_stats(const struct io *io)
+{
+    struct io_fence_stats stats = { .aborted = io->fence.aborted };
+    for (uint32_t i = 0; io->fence.queue.n && i < io->n_slots; i++) {
+        const struct conn *c = io->slots[i].conn;
+        if (c && c->fence.held && !(c->flags & CONN_CLOSING)) {
+            stats.conns++;
+            stats.bytes += c->fence.held;
+        }
+    }
+    return stats;
+}

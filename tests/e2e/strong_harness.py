@@ -1,0 +1,77 @@
+"""A shard in strong mode without Sentinel or a cluster, and ways to wait for its states."""
+
+import contextlib
+import signal
+from typing import Any, Callable, Iterator, Sequence
+
+from harness import Server, wait_until
+from replication_harness import FAST, of_master
+
+Start = Callable[..., Server]
+STRONG = ["--strong", "yes", *FAST]
+
+
+def state(server: Server) -> str:
+    return server.info("replication")["strong_state"]
+
+
+def wait_state(server: Server, *states: str, timeout: float = 30) -> None:
+    try:
+        wait_until(lambda: state(server) in states, timeout, what="strong_state is " + " or ".join(states))
+    except AssertionError as e:
+        raise AssertionError("%s\n%s\n%s" % (e, server.info("replication"), server.log()[-3000:])) from None
+
+
+def wait_serving(master: Server, *replicas: Server, timeout: float = 30) -> None:
+    """Waits until exactly these nodes are the full members, and each of them has a lease."""
+    wait_state(master, "master", timeout=timeout)
+    for replica in replicas:
+        wait_state(replica, "member", timeout=timeout)
+    nodes = (master, *replicas)
+
+    def serving() -> bool:
+        infos = [node.info("replication") for node in nodes]
+        return all(int(i["strong_members"]) == len(nodes) and int(i["strong_lease_ms"]) > 0 for i in infos)
+    wait_until(serving, timeout, what="all members have a lease")
+
+
+def force(server: Server) -> None:
+    """Makes a server the only member of its shard. This is also the quickest way to found one."""
+    with server.raw() as c:
+        wait_until(lambda: c.cmd("REPLICATION", "FORCE") == b"OK", what="REPLICATION FORCE is accepted")
+
+
+def start_shard(start: Start, replicas: int = 1, timeout_ms: int = 1000, args: Sequence[Any] = ()) -> list[Server]:
+    """Returns the master and its replicas, all serving. With a long timeout, a stopped replica stalls the shard for as
+    long as a test needs."""
+    common = [*STRONG, "--strong-timeout", timeout_ms, *args]
+    master = start(common)
+    force(master)
+    others = [start([*common, *of_master(master.port)]) for _ in range(replicas)]
+    wait_serving(master, *others)
+    return [master, *others]
+
+
+@contextlib.contextmanager
+def stopped(server: Server) -> Iterator[None]:
+    """Suspends the process for the duration of the block."""
+    def is_stopped() -> bool:
+        with open("/proc/%d/stat" % server.pid, encoding="ascii") as f:
+            return f.read().rsplit(")", 1)[1].split()[0] == "T"
+    server.send_signal(signal.SIGSTOP)
+    try:
+        wait_until(is_stopped, what="the process is stopped")
+        yield
+    finally:
+        if server.alive():
+            server.send_signal(signal.SIGCONT)
+
+
+def kill(server: Server) -> None:
+    server.send_signal(signal.SIGKILL)
+    server.wait_exit()
+
+
+def wait_held(server: Server, clients: int) -> None:
+    wait_until(lambda: int(server.info("replication")["strong_held_clients"]) == clients,
+               what="%d clients have held replies" % clients)
