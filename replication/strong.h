@@ -56,7 +56,7 @@ const char *repl_strong_refusal(const struct repl *);
  * then. The driver needs no timer, because STRONG_CLOSE_HELD ends every wait that is too long. */
 struct strong_fence {
     bool on;              /* false: send all output, including what is still held */
-    bool serving;         /* false: the gate refuses, and a connection with output that needs the fence must be closed */
+    bool serving;         /* false: the gate refuses, and connections with output that needs the fence must close */
     uint64_t incarnation; /* STRONG_CLOSE_HELD precedes every change from a nonzero value, unless `on` becomes false */
     int64_t commit;       /* all members have the stream up to here; -1 = unknown */
     msec_t lease_until;   /* monotonic; 0 = no lease; REPL_NEVER for a master that is the only member */
