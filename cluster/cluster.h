@@ -250,6 +250,7 @@ struct cluster_action {
         } send;
         struct {
             struct bytes bytes;
+            struct bytes migrations; /* see migration_file.h */
             bool durable;
         } save;
         struct {

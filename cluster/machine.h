@@ -529,7 +529,7 @@ bool cluster_jobs_setslot(struct cluster *, const struct cluster_command *); /* 
 bool cluster_jobs_refuse_setslot(const struct cluster *, const struct cluster_command *);
 /* For a slot that has a job and an owner. */
 enum cluster_route cluster_jobs_route(const struct cluster *, const struct cluster_query *, struct cluster_redirect *);
-void cluster_jobs_write(const struct cluster *, struct buf *);
+void cluster_jobs_write(const struct cluster *, struct buf *); /* the migration file */
 bool cluster_jobs_read(struct cluster *, struct bytes value); /* false: the value is malformed */
 bool cluster_unclaimed_read(struct cluster *, struct bytes value);
 void cluster_jobs_free(struct cluster *);

@@ -24,7 +24,7 @@ struct job {
 
     bool exports, classic;
     bool ouro;        /* the peer has sent CAPA ouro */
-    bool inherited;   /* known from this node's master or from nodes.conf */
+    bool inherited;   /* known from this node's master or from the migration file */
     bool linked;      /* the driver has a link for it */
     bool recorded;    /* the replicas have been told about it */
     bool decided;     /* FINISH SUCCESS is in the replication stream */
@@ -109,6 +109,8 @@ const char *jobs_obstacle(const struct cluster *, bool classic);
 
 /* ---- migration_text.c ---- */
 
+bool name_copy(struct bytes text, char ret[CLUSTER_NAME + 1]); /* false: the text is not 40 hex digits */
+bool ranges_add(struct range_list *, struct cluster_range);    /* false: it overlaps an earlier range */
 bool words_take(struct words *, const char *word); /* consumes the next word if it is this one, in any case */
 /* Parses pairs of slots up to the first word that is not a number. Returns false after replying with an error. */
 bool words_take_ranges(struct cluster *, struct words *, bool one_owner, struct range_list *ret);

@@ -1,4 +1,4 @@
-/* The texts of atomic slot migration: the arguments of commands, the messages, and the lines in nodes.conf. */
+/* The texts of atomic slot migration: the arguments of commands, and the messages. */
 #include "cluster/migration_job.h"
 
 #include "common/alloc.h"
@@ -20,7 +20,7 @@ bool words_take(struct words *w, const char *word)
     return true;
 }
 
-static bool copy_name(struct bytes text, char ret[CLUSTER_NAME + 1])
+bool name_copy(struct bytes text, char ret[CLUSTER_NAME + 1])
 {
     if (text.n != CLUSTER_NAME || !wire_name_ok(text.p))
         return false;
@@ -51,7 +51,7 @@ static bool check_owner(struct cluster *c, struct cluster_range r, struct range_
 }
 
 /* Returns false if the range overlaps an earlier one. */
-static bool add_range(struct range_list *list, struct cluster_range r)
+bool ranges_add(struct range_list *list, struct cluster_range r)
 {
     for (int s = r.first; s <= r.last; s++) {
         if (bit_get(list->slots, (unsigned)s))
@@ -97,7 +97,7 @@ bool words_take_ranges(struct cluster *c, struct words *w, bool one_owner, struc
         struct cluster_range r;
         if (!take_range(c, w, &r) || (one_owner && !check_owner(c, r, ret)))
             return false;
-        if (!add_range(ret, r))
+        if (!ranges_add(ret, r))
             return refuse_overlap(c, ret, r);
     }
     return ret->n || refuse(c, "ERR No slot ranges specified");
@@ -108,9 +108,9 @@ static bool take_part(struct words *w, struct parts *p)
     if (w->n < 2)
         return false;
     if (words_take(w, "NAME"))
-        return !p->name[0] && copy_name(take(w), p->name);
+        return !p->name[0] && name_copy(take(w), p->name);
     if (words_take(w, "SOURCE") || words_take(w, "TARGET"))
-        return !p->node[0] && copy_name(take(w), p->node);
+        return !p->node[0] && name_copy(take(w), p->node);
     if (words_take(w, "EPOCH"))
         return num_parse_u64(take(w), &p->epoch) && p->epoch <= EPOCH_MAX;
     if (words_take(w, "CAPA")) {
@@ -236,100 +236,4 @@ void job_record(struct cluster *c, struct job *j)
     if (j->classic)
         add_pair(&m, "CAPA", "classic");
     j->recorded = true;
-}
-
-/* ---- nodes.conf ----
- *
- *   vars migration <flags>,<name>,<peer>,<peer's shard or nothing>,<first>-<last>[,<first>-<last>...]
- *   vars unclaimed <first>-<last>[,<first>-<last>...]
- *
- * The flags are e (export) or i (import), o (the peer is an Ouro node), c (classic) and d (decided). Redis, Valkey and
- * earlier Ouro releases skip variables that they do not know. */
-
-/* Other imports need no record, because a master deletes its keys of foreign slots when it starts. It keeps them in a
- * slot that SETSLOT IMPORTING has opened. */
-static bool survives_restart(const struct job *j)
-{
-    return j->exports ? j->recorded : j->classic;
-}
-
-static void write_unclaimed(const struct cluster *c, struct buf *b)
-{
-    if (!bits_overlap(c->unclaimed, c->unclaimed))
-        return;
-    const char *before = "vars unclaimed ";
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        unsigned first = s;
-        while (s < CLUSTER_SLOTS && bit_get(c->unclaimed, s))
-            s++;
-        if (s == first)
-            continue;
-        (void)buf_printf(b, "%s%u-%u", before, first, s - 1);
-        before = ",";
-    }
-    (void)buf_append_char(b, '\n');
-}
-
-void cluster_jobs_write(const struct cluster *c, struct buf *b)
-{
-    write_unclaimed(c, b);
-    EACH_JOB(c, j)
-    {
-        if (!survives_restart(j))
-            continue;
-        (void)buf_printf(b, "vars migration %c%s%s%s,%s,%s,%s", j->exports ? 'e' : 'i', j->ouro ? "o" : "",
-                         j->classic ? "c" : "", j->exports && j->decided ? "d" : "", j->name, j->peer, j->peer_shard);
-        for (size_t i = 0; i < j->n_ranges; i++)
-            (void)buf_printf(b, ",%d-%d", j->ranges[i].first, j->ranges[i].last);
-        (void)buf_append_char(b, '\n');
-    }
-}
-
-static bool read_ranges(struct bytes text, struct range_list *list)
-{
-    while (text.n) {
-        struct bytes last = text_cut(&text, ','), first = text_cut(&last, '-');
-        uint64_t a, b;
-        if (!num_parse_u64(first, &a) || !num_parse_u64(last, &b) || a > b || b >= CLUSTER_SLOTS ||
-            !add_range(list, (struct cluster_range){ (int)a, (int)b }))
-            return false;
-    }
-    return list->n > 0;
-}
-
-bool cluster_unclaimed_read(struct cluster *c, struct bytes value)
-{
-    struct range_list list = { .v = mem_alloc((value.n / 3 + 1) * sizeof *list.v) };
-    bool ok = read_ranges(value, &list);
-    for (unsigned s = 0; ok && s < CLUSTER_SLOTS; s++)
-        if (bit_get(list.slots, s) && slot_owner(c, s) != c->me)
-            bit_set(c->unclaimed, s);
-    mem_free(list.v);
-    return ok;
-}
-
-static bool has_flag(struct bytes flags, char flag)
-{
-    return flags.n && memchr(flags.p, flag, flags.n);
-}
-
-bool cluster_jobs_read(struct cluster *c, struct bytes value)
-{
-    char name[CLUSTER_NAME + 1], peer[CLUSTER_NAME + 1];
-    struct bytes flags = text_cut(&value, ',');
-    if (has_flag(flags, 'e') == has_flag(flags, 'i') || !copy_name(text_cut(&value, ','), name) ||
-        !copy_name(text_cut(&value, ','), peer))
-        return false;
-    struct bytes shard = text_cut(&value, ',');
-    struct range_list list = { .v = mem_alloc((value.n / 3 + 1) * sizeof *list.v) };
-    bool ok = read_ranges(value, &list) && !bits_overlap(list.slots, c->migrations.busy);
-    if (ok) {
-        struct job *j = job_new(c, MIGRATION_STATE_ON_MASTER, has_flag(flags, 'e'), name, peer, &list);
-        (void)copy_name(shard, j->peer_shard);
-        j->ouro = has_flag(flags, 'o');
-        j->classic = has_flag(flags, 'c');
-        j->decided = j->exports && has_flag(flags, 'd');
-    }
-    mem_free(list.v);
-    return ok;
 }

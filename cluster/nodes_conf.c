@@ -150,7 +150,6 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
             write_node(c, c->nodes[i], &ranges, true, false, b);
             (void)buf_append_char(b, '\n');
         }
-    cluster_jobs_write(c, b);
     (void)buf_printf(b, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", c->current_epoch,
                      c->last_vote_epoch);
 }
@@ -334,6 +333,7 @@ static bool read_slots(struct reader *r, struct cluster_node *n, struct bytes wo
     return true;
 }
 
+/* An earlier release kept slot migrations here, and so does a node that cannot create the migration file. */
 static bool read_vars(struct reader *r)
 {
     r->vars = true;

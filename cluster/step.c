@@ -374,6 +374,9 @@ static void save_if_due(struct cluster *c)
     nodes_conf_write(c, &c->text);
     struct cluster_action save = { .kind = CLUSTER_SAVE };
     save.save.bytes = arena_copy(&c->out->arena, buf_bytes(&c->text));
+    buf_clear(&c->text);
+    cluster_jobs_write(c, &c->text);
+    save.save.migrations = arena_copy(&c->out->arena, buf_bytes(&c->text));
     save.save.durable = c->todo_durable || c->save_failed;
     act(c, CLUSTER_SAVE);
     memmove(c->out->v + 1, c->out->v, (c->out->n - 1) * sizeof *c->out->v);

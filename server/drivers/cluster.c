@@ -146,7 +146,7 @@ static void do_send(struct cluster_driver *d, const struct cluster_action *a)
 /* Written at the end of the turn; until then nothing is said that may rely on it. */
 static void do_save(struct cluster_driver *d, const struct cluster_action *a)
 {
-    nodes_file_put(d->nodes_conf, a->save.bytes, a->save.durable);
+    nodes_file_put(d->nodes_conf, a->save.bytes, a->save.migrations, a->save.durable);
     bus_hold(d->bus);
 }
 

@@ -5,7 +5,9 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cluster/migration_file.h"
 #include "common/alloc.h"
+#include "common/durable.h"
 #include "common/log.h"
 #include "common/textfile.h"
 
@@ -16,6 +18,12 @@ struct nodes_file {
     struct io_lock *lock;
     struct buf text; /* to be written */
     bool waits, durable;
+
+    struct buf migrations_path;
+    struct buf migrations; /* to be written */
+    struct buf on_disk;    /* the contents of the migration file */
+    bool unsure;           /* its last write failed, and may or may not have replaced it */
+    bool embeds;           /* it cannot be written, so its lines go into nodes.conf */
 };
 
 int nodes_file_open(const char *path, struct nodes_file **ret_file)
@@ -32,7 +40,8 @@ int nodes_file_open(const char *path, struct nodes_file **ret_file)
     struct nodes_file *f = mem_zalloc(sizeof(*f));
     f->path = path;
     f->lock = lock;
-    buf_init(&f->text, BUF_UNLIMITED);
+    f->text = f->migrations_path = f->migrations = f->on_disk = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&f->migrations_path, "%s" MIGRATION_FILE_SUFFIX, path);
     *ret_file = f;
     return 0;
 }
@@ -44,11 +53,38 @@ void nodes_file_close(struct nodes_file *f)
     if (f->waits)
         (void)nodes_file_write(f);
     buf_done(&f->text);
+    buf_done(&f->migrations_path);
+    buf_done(&f->migrations);
+    buf_done(&f->on_disk);
     io_lock_free(f->lock);
     mem_free(f);
 }
 
-int nodes_file_load(const struct nodes_file *f, struct cluster *machine, msec_t now, msec_t wall)
+/* The file does not exist until the node has had something to record. */
+static int load_migrations(struct nodes_file *f, struct cluster *machine)
+{
+    const char *path = buf_cstr(&f->migrations_path), *error = NULL;
+    struct buf text;
+    int r = io_read_file(path, NODES_CONF_MAX, &text);
+    if (r == -ENOENT)
+        return 0;
+    if (r < 0) {
+        log_warning("Could not read the slot migration file %s: %s", path, strerror(-r));
+        return r;
+    }
+    const char *cause = textfile_decode(&text);
+    bool ok = !cause && migration_file_load(machine, buf_bytes(&text), &error);
+    (void)buf_append(&f->on_disk, buf_bytes(&text));
+    buf_done(&text);
+    if (ok)
+        return 0;
+    log_warning("Unrecoverable error: corrupted slot migration file \"%s\": %s%s. If no other node has a running job "
+                "in CLUSTER GETSLOTMIGRATIONS, delete the file and start the server again.",
+                path, cause ? "the file " : "", cause ? cause : error);
+    return -EINVAL;
+}
+
+int nodes_file_load(struct nodes_file *f, struct cluster *machine, msec_t now, msec_t wall)
 {
     const char *error = NULL;
     struct buf text;
@@ -61,16 +97,18 @@ int nodes_file_load(const struct nodes_file *f, struct cluster *machine, msec_t 
     bool ok = !cause && cluster_load(machine, buf_bytes(&text), now, wall, &error);
     buf_done(&text);
     if (ok)
-        return 0;
+        return load_migrations(f, machine);
     log_warning("Unrecoverable error: corrupted cluster config file \"%s\": %s%s", f->path, cause ? "the file " : "",
                 cause ? cause : error);
     return -EINVAL;
 }
 
-void nodes_file_put(struct nodes_file *f, struct bytes text, bool durable)
+void nodes_file_put(struct nodes_file *f, struct bytes text, struct bytes migrations, bool durable)
 {
     buf_clear(&f->text);
     buf_append(&f->text, text);
+    buf_clear(&f->migrations);
+    buf_append(&f->migrations, migrations);
     f->durable |= durable;
     f->waits = true;
 }
@@ -80,11 +118,63 @@ bool nodes_file_waits(const struct nodes_file *f)
     return f->waits;
 }
 
-int nodes_file_write(struct nodes_file *f)
+static int write_nodes(struct nodes_file *f, bool durable)
 {
-    int r = io_lock_replace(f->lock, buf_bytes(&f->text), f->durable);
-    f->waits = f->durable = false;
+    if (f->embeds)
+        migration_file_embed(buf_bytes(&f->migrations), &f->text);
+    int r = io_lock_replace(f->lock, buf_bytes(&f->text), durable);
     if (r < 0)
         log_warning("Could not save the cluster config file %s: %s", f->path, strerror(-r));
+    return r;
+}
+
+static bool is_on_disk(const struct nodes_file *f, struct bytes migrations)
+{
+    return !f->unsure && bytes_eq(buf_bytes(&f->on_disk), migrations);
+}
+
+/* A node whose nodes.conf is the only writable file in its directory must keep working, and must not forget a job. */
+static int write_migrations(struct nodes_file *f, struct bytes text)
+{
+    const char *path = buf_cstr(&f->migrations_path);
+    if (f->embeds || is_on_disk(f, text))
+        return 0;
+    int r = io_replace_file(path, text, 0644);
+    f->unsure = r != 0;
+    f->embeds = r == -EACCES || r == -EPERM || r == -EROFS;
+    if (f->embeds) {
+        log_warning("Could not save the slot migration file %s: %s. Its contents are kept in %s instead. Give the "
+                    "server write permission on the directory.", path, strerror(-r), f->path);
+        return 0;
+    }
+    if (r != 0) {
+        r = r == DURABLE_UNSURE ? -EIO : r;
+        log_warning("Could not save the slot migration file %s: %s", path, strerror(-r));
+        return r;
+    }
+    buf_clear(&f->on_disk);
+    (void)buf_append(&f->on_disk, text);
+    return 0;
+}
+
+/* migration_file.h explains the order. */
+static int write_both(struct nodes_file *f)
+{
+    struct buf merged = BUF_INIT(BUF_UNLIMITED);
+    migration_file_merge(buf_bytes(&f->on_disk), buf_bytes(&f->migrations), &merged);
+    int r = write_migrations(f, buf_bytes(&merged));
+    buf_done(&merged);
+    if (r == 0)
+        r = write_nodes(f, true);
+    if (r < 0 || f->embeds)
+        return r;
+    r = write_migrations(f, buf_bytes(&f->migrations));
+    return f->embeds ? write_nodes(f, true) : r;
+}
+
+int nodes_file_write(struct nodes_file *f)
+{
+    int r = f->embeds || is_on_disk(f, buf_bytes(&f->migrations)) ? write_nodes(f, f->durable) : write_both(f);
+    f->waits = f->durable = false;
     return r;
 }

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cluster/migration_file.h"
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "server/drivers/cluster_repl.h"
@@ -42,6 +43,7 @@ struct bus_node {
     struct buf durable; /* the version of it that survives a power failure */
     struct buf saving;  /* the version that is being written */
     bool saving_durable;
+    struct buf jobs, saving_jobs; /* the migration file, whose writes are all synced, and its next version */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct link links[LINKS_MAX];
     int links_n;    /* entries from here on are free */
@@ -189,8 +191,11 @@ static void follow(struct bus_node *b, const struct bus_node *master, bool order
 }
 
 /* The kernel writes some files back before anybody asks it to. */
-static void write_file(struct bus_node *b, struct bytes text, bool durable)
+static void write_file(struct bus_node *b, struct bytes text, struct bytes jobs, bool durable)
 {
+    durable |= !bytes_eq(jobs, buf_bytes(&b->jobs));
+    buf_clear(&b->jobs);
+    buf_append(&b->jobs, jobs);
     buf_clear(&b->disk);
     buf_append(&b->disk, text);
     if (!durable && !world_chance(b->w, 10))
@@ -203,12 +208,30 @@ static void write_file(struct bus_node *b, struct bytes text, bool durable)
 static void save(struct bus_node *b, const struct cluster_action *a)
 {
     if (!b->saving.n && (!migration_running(b->machine) || cluster_is_replica(b->machine)))
-        return write_file(b, a->save.bytes, a->save.durable);
+        return write_file(b, a->save.bytes, a->save.migrations, a->save.durable);
     if (!b->saving.n)
         world_timer(b->w, b->host, world_now(b->w) + (msec_t)world_between(b->w, 0, 4), TAG_SAVED);
     buf_clear(&b->saving);
     buf_append(&b->saving, a->save.bytes);
+    buf_clear(&b->saving_jobs);
+    buf_append(&b->saving_jobs, a->save.migrations);
     b->saving_durable |= a->save.durable;
+}
+
+/* A save that changes the migration file has up to three writes, and a crash can fall between them. The checks count a
+ * handoff when its save completes, so a claim never reaches the disk this way. */
+static void save_partly(struct bus_node *b)
+{
+    static const uint8_t none[CLUSTER_SLOTS / 8];
+    if (bytes_eq(buf_bytes(&b->saving_jobs), buf_bytes(&b->jobs)) || world_chance(b->w, 30))
+        return;
+    struct buf merged = BUF_INIT(BUF_UNLIMITED);
+    migration_file_merge(buf_bytes(&b->jobs), buf_bytes(&b->saving_jobs), &merged);
+    bool imports = !bytes_eq(bytes_of(migration_hidden(b->machine), sizeof(none)), bytes_of(none, sizeof(none)));
+    if (!imports && world_chance(b->w, 50))
+        write_file(b, buf_bytes(&b->saving), buf_bytes(&merged), true);
+    buf_done(&b->jobs);
+    b->jobs = merged;
 }
 
 static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes frame)
@@ -226,7 +249,7 @@ static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes fram
 
 static void saved(struct bus_node *b)
 {
-    write_file(b, buf_bytes(&b->saving), b->saving_durable);
+    write_file(b, buf_bytes(&b->saving), buf_bytes(&b->saving_jobs), b->saving_durable);
     buf_clear(&b->saving);
     b->saving_durable = false;
     struct held h;
@@ -470,7 +493,8 @@ static void on_booted(void *self)
     };
     const char *error = NULL;
     b->machine = cluster_new(&config, prng_u64(world_prng(b->w)));
-    if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error))
+    if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error) ||
+        !migration_file_load(b->machine, buf_bytes(&b->jobs), &error))
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, error);
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
@@ -490,8 +514,10 @@ static void on_crashed(void *self)
         migration_checks_crashed(b->crew->migration_checks, b->i);
         migration_node_crashed(b->migrations);
     }
-    if (b->saving.n)
+    if (b->saving.n) {
+        save_partly(b);
         cluster_checks_unsaved(b->crew->checks, b->i);
+    }
     buf_clear(&b->saving);
     buf_clear(&b->unsent);
     b->saving_durable = false;
@@ -544,7 +570,7 @@ struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
     b->data = data;
     snprintf(b->host_name, sizeof(b->host_name), "%d.bus", i);
     name_of(i, b->name);
-    b->disk = b->durable = b->saving = b->unsent = BUF_INIT(BUF_UNLIMITED);
+    b->disk = b->durable = b->saving = b->jobs = b->saving_jobs = b->unsent = BUF_INIT(BUF_UNLIMITED);
     if (crew->migration_checks)
         b->migrations = migration_node_new(crew, i, b, data);
     node_observe_turns(data, (struct node_observer){ on_turn, b });
@@ -562,6 +588,8 @@ void bus_node_free(struct bus_node *b)
     buf_done(&b->disk);
     buf_done(&b->durable);
     buf_done(&b->saving);
+    buf_done(&b->jobs);
+    buf_done(&b->saving_jobs);
     buf_done(&b->unsent);
     if (b->migrations)
         migration_node_free(b->migrations);

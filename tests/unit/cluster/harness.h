@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/cluster.h"
+#include "cluster/migration_file.h"
 #include "cluster/wire.h"
 
 #define A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
@@ -45,8 +46,8 @@ __attribute__((unused)) static void tick_after(msec_t t)
     step((struct cluster_event){ .kind = CLUSTER_TICK });
 }
 
-/* A machine with this nodes.conf, loaded. */
-__attribute__((unused)) static void begin(const char *conf)
+/* A machine with this nodes.conf and this migration file, loaded. */
+__attribute__((unused)) static void begin_with_migrations(const char *conf, const char *migrations)
 {
     struct cluster_config config = test_config();
     now = 100000;
@@ -56,7 +57,13 @@ __attribute__((unused)) static void begin(const char *conf)
     cluster_actions_init(&acts);
     const char *error = NULL;
     cr_assert(cluster_load(m, bytes_of_str(conf), now, 1700000000000 + now, &error), "%s", error);
+    cr_assert(migration_file_load(m, bytes_of_str(migrations), &error), "%s", error);
     step((struct cluster_event){ .kind = CLUSTER_LOADED });
+}
+
+__attribute__((unused)) static void begin(const char *conf)
+{
+    begin_with_migrations(conf, "");
 }
 
 __attribute__((unused)) static void end(void)

@@ -7,6 +7,7 @@ foreach name : [
     'lease',
     'load_gossip',
     'migration',
+    'migration_file',
     'nodes_conf',
     'optional',
     'planner',

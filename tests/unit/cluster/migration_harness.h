@@ -63,6 +63,16 @@ static struct migration_view job(void)
     return v;
 }
 
+/* The migration file as it would be saved. The text is valid until the next call. */
+__attribute__((unused)) static const char *migration_file(void)
+{
+    static char text[1024];
+    (void)memory_of();
+    struct bytes saved_text = find_action(CLUSTER_SAVE)->save.migrations;
+    snprintf(text, sizeof text, "%.*s", (int)saved_text.n, saved_text.n ? saved_text.p : "");
+    return text;
+}
+
 __attribute__((unused)) static enum cluster_route route(int slot, bool write)
 {
     struct cluster_redirect to;
@@ -81,7 +91,7 @@ static void pass(msec_t ms, const char *answering)
     }
 }
 
-static void serving(const char *conf)
+__attribute__((unused)) static void serving(const char *conf)
 {
     begin(conf);
     struct cluster_config config = test_config();
@@ -93,7 +103,7 @@ static void serving(const char *conf)
     cr_assert(cluster_ok(m));
 }
 
-static void export_until_paused(bool ouro)
+__attribute__((unused)) static void export_until_paused(bool ouro)
 {
     cr_assert_str_eq(give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C), "OK");
     cr_assert_eq(action_of(MIGRATION_CONNECT)->port, 7002);
@@ -114,7 +124,7 @@ static void export_until_paused(bool ouro)
     cr_assert_str_eq(said(), "link: PAUSED;");
 }
 
-static void import_until_requested(bool ouro)
+__attribute__((unused)) static void import_until_requested(bool ouro)
 {
     cr_assert_str_eq(give(MIGRATION_REQUEST, "ESTABLISH NAME " JOB " SLOTSRANGE 16000 16001 SOURCE " C), "OK");
     cr_assert(cluster_serves(migration_hidden(m), 16000));

@@ -75,9 +75,10 @@ Test(migration, a_grant_survives_a_restart_until_an_operator_decides)
 {
     export_until_paused(true);
     give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
-    const char *conf = memory_of().p;
+    const char *conf = memory_of().p, *migrations = migration_file();
+    cr_assert_null(strstr(conf, "migration"));
     end();
-    begin(conf);
+    begin_with_migrations(conf, migrations);
     struct cluster_config config = test_config();
     config.require_full_coverage = false;
     step((struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
