@@ -191,6 +191,8 @@ static void check_members(struct migration_checks *k, int key, int master, enum 
         x->skipped |= 1U << i;
         bool counted = k->uncounted_at[master][i] < k->began_at[master][key] && machine_of(k, i) &&
                        node_master(data_of(k, i)) == node_host(data_of(k, master));
+        if (!counted && !is_replaced(k, i)) /* it was promoted after the pause began */
+            excuse(k, key, i, "is promoted although it missed the handoff");
         if (required && counted && !x->excused)
             world_fail(k->crew->w, "replica-left-behind", "node %d hands over key %d before its replica %d has %s",
                        master, key, i, things[what]);
