@@ -100,43 +100,28 @@ static void on_token(void *owner, const struct resp_token *t)
     *p->round->wake_at = 0;
 }
 
-static void on_up(void *owner)
-{
-    (void)owner; /* the request is already queued */
-}
-
 static void on_down(void *owner, int err, size_t unsent)
 {
     (void)unsent;
     struct peer *p = owner;
     p->link = NULL;
-    fail(p, bytes_of_str(err ? strerror(err) : "it closed the connection"));
+    fail(p, peer_link_error(err));
 }
 
 static bool dial(struct peer *p, const struct cluster_node_view *v)
 {
-    static const struct peer_link_events events = { .up = on_up, .token = on_token, .down = on_down };
-    const struct options *o = node_options(p->round->node);
-    bool tls = o->tls.replication;
+    static const struct peer_link_events events = { .token = on_token, .down = on_down };
+    bool tls = node_options(p->round->node)->tls.replication;
     int port = tls ? v->tls_port : v->port;
     if (!v->ip[0] || !port) {
         fail(p,
              tls ? BYTES("it has no known TLS address") : BYTES("it has no known plain address; see tls-replication"));
         return false;
     }
-    int e = peer_link_new(node_io(p->round->node), v->ip, port, o->net.bind_source_addr, tls, &events, p, &p->link);
-    if (e < 0) {
-        fail(p, bytes_of_str(strerror(-e)));
-        return false;
-    }
-    struct bytes argv[3] = { BYTES("AUTH") };
-    int argc = 1;
-    if (o->replication.masteruser && *o->replication.masteruser)
-        argv[argc++] = bytes_of_str(o->replication.masteruser);
-    argv[argc++] = o->replication.masterauth;
-    if (o->replication.masterauth.n)
-        peer_request(peer_link_writer(p->link), argc, argv);
-    return true;
+    int e = peer_link_login(p->round->node, v->ip, port, &events, p, &p->link);
+    if (e < 0)
+        fail(p, peer_link_error(-e));
+    return e == 0;
 }
 
 /* ---- rounds ---- */

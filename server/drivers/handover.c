@@ -79,11 +79,6 @@ static const struct cluster *cluster_of(const struct handover *h)
     return cluster_driver_machine(node_cluster(h->node));
 }
 
-static void on_up(void *owner)
-{
-    (void)owner; /* the requests are already queued */
-}
-
 static void on_token(void *owner, const struct resp_token *t)
 {
     (void)owner;
@@ -102,23 +97,12 @@ static void on_down(void *owner, int err, size_t unsent)
 /* Redis and Valkey ignore a nomination on the bus. They are sent CLUSTER FAILOVER with the replication credentials. */
 static void send_failover_command(struct handover *h, const struct cluster_node *replica, const char *ip)
 {
-    static const struct peer_link_events events = { .up = on_up, .token = on_token, .down = on_down };
-    const struct options *o = node_options(h->node);
-    const struct replication_config *c = &o->replication;
-    int port = cluster_client_port(cluster_of(h), replica, o->tls.replication);
+    static const struct peer_link_events events = { .token = on_token, .down = on_down };
+    int port = cluster_client_port(cluster_of(h), replica, node_options(h->node)->tls.replication);
     peer_link_close(h->link);
     h->link = NULL;
-    if (peer_link_new(node_io(h->node), ip, port, o->net.bind_source_addr, o->tls.replication, &events, h, &h->link) <
-        0)
-        return;
-    struct bytes auth[3] = { BYTES("AUTH") };
-    int n = 1;
-    if (c->masteruser && *c->masteruser)
-        auth[n++] = bytes_of_str(c->masteruser);
-    auth[n++] = c->masterauth;
-    if (c->masterauth.n)
-        peer_request(peer_link_writer(h->link), n, auth);
-    peer_request(peer_link_writer(h->link), 2, (struct bytes[]){ BYTES("CLUSTER"), BYTES("FAILOVER") });
+    if (peer_link_login(h->node, ip, port, &events, h, &h->link) == 0)
+        peer_request(peer_link_writer(h->link), 2, (struct bytes[]){ BYTES("CLUSTER"), BYTES("FAILOVER") });
 }
 
 static bool ask_replica(struct handover *h, size_t candidate)

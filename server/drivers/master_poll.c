@@ -7,7 +7,6 @@
 #include "common/log.h"
 #include "common/num.h"
 #include "server/base/options.h"
-#include "server/base/parts.h"
 #include "server/drivers/peer_link.h"
 #include "server/drivers/replication_inner.h"
 
@@ -89,47 +88,26 @@ static void on_token(void *owner, const struct resp_token *t)
         fail(p, t->kind == '-' ? t->text : BYTES("unexpected reply"));
 }
 
-static void on_up(void *owner)
-{
-    (void)owner; /* the requests are already queued */
-}
-
 static void on_down(void *owner, int err, size_t unsent)
 {
     (void)unsent;
     struct master_poll *p = owner;
     p->link = NULL;
-    fail(p, bytes_of_str(err ? strerror(err) : "the master closed the connection"));
-}
-
-static void authenticate(struct master_poll *p)
-{
-    const struct replication_config *c = p->r->config;
-    struct bytes argv[3] = { BYTES("AUTH") };
-    int n = 1;
-    if (c->masteruser && *c->masteruser)
-        argv[n++] = bytes_of_str(c->masteruser);
-    argv[n++] = c->masterauth;
-    if (c->masterauth.n)
-        peer_request(peer_link_writer(p->link), n, argv);
+    fail(p, peer_link_error(err));
 }
 
 /* Uses the address of the replication connection, since the master's name may resolve to several servers. */
 static void dial(struct master_poll *p, struct conn *master)
 {
-    static const struct peer_link_events events = { .up = on_up, .token = on_token, .down = on_down };
-    const struct options *o = node_options(p->r->node);
+    static const struct peer_link_events events = { .token = on_token, .down = on_down };
     struct bytes host = conn_name_host(conn_peer_name(master));
     char ip[IO_ADDRESSES_MAX];
     (void)snprintf(ip, sizeof(ip), "%.*s", (int)host.n, host.p);
     struct repl_view v;
     repl_view(p->r->machine, replication_now(p->r), &v);
-    int e = peer_link_new(node_io(p->r->node), ip, v.master_port, o->net.bind_source_addr, o->tls.replication, &events,
-                          p, &p->link);
+    int e = peer_link_login(p->r->node, ip, v.master_port, &events, p, &p->link);
     if (e < 0)
-        fail(p, bytes_of_str(strerror(-e)));
-    else
-        authenticate(p);
+        fail(p, peer_link_error(-e));
 }
 
 msec_t master_poll_turn(struct master_poll *p)

@@ -2,9 +2,12 @@
 #include "server/drivers/peer_link.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "common/alloc.h"
 #include "common/buf.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
 
 enum { REPLY_MAX = 512 * 1024 * 1024 }; /* bytes of a bulk */
 
@@ -19,7 +22,7 @@ struct peer_link {
 static void on_connected(void *owner, int err)
 {
     struct peer_link *l = owner;
-    if (err == 0 && l->events)
+    if (err == 0 && l->events && l->events->up)
         l->events->up(l->owner);
 }
 
@@ -90,6 +93,17 @@ int peer_link_new(struct io *io, const char *addresses, int port, const char *so
     return 0;
 }
 
+int peer_link_login(struct node *node, const char *addresses, int port, const struct peer_link_events *events,
+                    void *owner, struct peer_link **ret_link)
+{
+    const struct options *o = node_options(node);
+    int r = peer_link_new(node_io(node), addresses, port, o->net.bind_source_addr, o->tls.replication, events, owner,
+                          ret_link);
+    if (r == 0)
+        (void)peer_auth_as_replica(peer_link_writer(*ret_link), node);
+    return r;
+}
+
 struct writer *peer_link_writer(struct peer_link *l)
 {
     return conn_writer(l->conn, 2);
@@ -129,4 +143,22 @@ void peer_request(struct writer *w, int argc, const struct bytes *argv)
     resp_array(w, argc);
     for (int i = 0; i < argc; i++)
         resp_bulk(w, argv[i]);
+}
+
+void peer_auth(struct writer *w, struct bytes user, struct bytes password)
+{
+    peer_request(w, user.n ? 3 : 2, (struct bytes[]){ BYTES("AUTH"), user.n ? user : password, password });
+}
+
+bool peer_auth_as_replica(struct writer *w, struct node *node)
+{
+    const struct replication_config *c = &node_options(node)->replication;
+    if (c->masterauth.n)
+        peer_auth(w, bytes_of_str(c->masteruser ? c->masteruser : ""), c->masterauth);
+    return c->masterauth.n > 0;
+}
+
+struct bytes peer_link_error(int err)
+{
+    return bytes_of_str(err ? strerror(err) : "it closed the connection");
 }

@@ -186,13 +186,11 @@ static void on_down(void *owner, int err, size_t unsent_bytes)
 static void compose_login(struct export *x)
 {
     const struct slot_jobs *j = x->link.jobs;
-    const struct replication_config *config = &node_options(j->node)->replication;
-    struct bytes user = j->password.p ? j->user : bytes_of_str(config->masteruser ? config->masteruser : "");
-    struct bytes password = j->password.p ? j->password : config->masterauth;
     x->login = BUF_INIT(BUF_UNLIMITED);
-    if (password.n == 0 && !j->password.p)
+    if (j->password.p)
+        peer_auth(&x->out.w, j->user, j->password);
+    else if (!peer_auth_as_replica(&x->out.w, j->node))
         return;
-    peer_request(&x->out.w, user.n ? 3 : 2, (struct bytes[]){ BYTES("AUTH"), user.n ? user : password, password });
     (void)buf_append(&x->login, writer_buf_bytes(&x->out));
     writer_buf_reset(&x->out);
 }
