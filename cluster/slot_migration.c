@@ -217,7 +217,8 @@ static bool has_followed_departures(const struct cluster *c)
 
 /* Keys that remain in a departed slot are outdated copies. Deleting them keeps them from overwriting newer values
  * through `redis-cli --cluster fix`, and from reappearing if the slot returns. A master that has just started waits
- * until it is known that no replica has newer data, so that it writes nothing before. */
+ * until it is known that no replica has newer data, so that it writes nothing before. A slot that has no owner stays
+ * marked until it gets one (moves_end). */
 void moves_step(struct cluster *c)
 {
     bool master = node_is(c->me, CLUSTER_NODE_MASTER);
@@ -225,12 +226,15 @@ void moves_step(struct cluster *c)
         return;
     for (unsigned s = 0; master && s < CLUSTER_SLOTS; s++) {
         const struct cluster_node *owner = slot_owner(c, s);
-        if (bit_get(c->departed, s) && owner && owner != c->me && !move_get(&c->importing, s) &&
-            !bit_get(c->migrations.hidden, s)) {
+        if (!bit_get(c->departed, s) || !owner)
+            continue;
+        bit_clear(c->departed, s);
+        if (owner != c->me && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
             bit_set(c->lost, s);
             c->any_lost = true;
         }
     }
-    memset(c->departed, 0, sizeof c->departed);
+    if (!master)
+        memset(c->departed, 0, sizeof c->departed);
     c->any_departed = false;
 }

@@ -19,7 +19,7 @@ static void moves_end(struct cluster *c, unsigned slot, const struct cluster_nod
         move_set(&c->migrating, slot, NULL);
     if (old == c->me)
         move_set(&c->arrived, slot, NULL);
-    else if (old == mine && new && !same_shard(new, mine))
+    else if (old ? old == mine && new && !same_shard(new, mine) : bit_get(c->departed, slot))
         moves_note_departure(c, slot);
     if (new == mine) {
         move_set(&c->importing, slot, NULL);

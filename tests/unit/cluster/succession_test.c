@@ -93,9 +93,9 @@ Test(succession, a_restart_does_not_extend_the_new_epoch_of_a_source_to_its_gran
 {
     serving(THREE_MASTERS);
     c_withholds_from(16000, 9);
-    const char *conf = memory_of().p;
+    const char *conf = memory_of().p, *migrations = migration_file();
     end();
-    begin(conf);
+    begin_with_migrations(conf, migrations);
     link_event(CLUSTER_LINK_UP, link_to(B), 0);
     hear(claim_of(B, 4, 16000, 16383));
     cr_assert_eq(cluster_owner(m, 16000), node_of(B));
@@ -206,19 +206,38 @@ Test(succession, a_failed_master_without_slots_is_replaced_only_for_a_migration)
     cr_assert(asks_for_votes_within(6000, &ping));
 }
 
-Test(succession, outdated_keys_do_not_make_a_restarted_master_claim_the_slots_of_a_demoted_one)
+static void restart_with_keys_of_a_demoted_master(void)
 {
     serving(THREE_MASTERS);
     struct frame demoted = frame_of(B, WIRE_PONG);
     demoted.master = D;
     hear(demoted);
-    const char *conf = memory_of().p, *error;
+    const char *conf = memory_of().p, *migrations = migration_file(), *error;
     struct cluster_config config = test_config();
     cluster_free(m);
     m = cluster_new(&config, 1);
     cr_assert(cluster_load(m, bytes_of_str(conf), now, now, &error));
+    cr_assert(migration_file_load(m, bytes_of_str(migrations), &error));
     step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 6000, 6000) });
+}
+
+Test(succession, outdated_keys_do_not_make_a_restarted_master_claim_the_slots_of_a_demoted_one)
+{
+    restart_with_keys_of_a_demoted_master();
     cr_assert_null(cluster_owner(m, 6000));
+}
+
+Test(succession, outdated_keys_of_a_slot_without_an_owner_are_deleted_once_it_has_one)
+{
+    restart_with_keys_of_a_demoted_master();
+    connect_to(C);
+    pass(5000, "c");
+    cr_assert_not(cluster_holds_back(m));
+    cr_assert_null(cluster_owner(m, 6000));
+    hear(claim_of(C, 4, 5461, 16383));
+    cr_assert_eq(cluster_owner(m, 6000), node_of(C));
+    cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    cr_assert(cluster_serves(find_action(CLUSTER_DROP_SLOT_KEYS)->drop.slots, 6000));
 }
 
 Test(succession, a_promoted_replica_does_not_claim_slots_that_its_master_has_given_away)
