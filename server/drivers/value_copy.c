@@ -3,12 +3,15 @@
  * Hashes, sets, sorted sets and strings: a write whose result for an element depends only on that element is forwarded
  * unchanged. It keeps the copied elements correct, and the others are overwritten when the walk reaches them.
  * Lists: the target holds a prefix of the list, so pushes and pops are applied only as far as they affect the prefix.
- * Streams: the target holds the entries up to an ID. Trimming and groups are applied after the last entry. */
+ * Streams: the groups go first, as a RESTORE of a stream without entries, because no command can set a consumer's idle
+ * time or create the pending entry of a deleted message. The target then holds the entries up to an ID. Trimming, the
+ * groups' positions and claims of entries that the target did not have yet are applied after the last entry. */
 #include "server/drivers/value_copy.h"
 
 #include "common/alloc.h"
 #include "common/num.h"
 #include "server/drivers/peer_link.h"
+#include "server/persist/rdb_load.h"
 #include "server/types/hash.h"
 #include "server/types/list.h"
 #include "server/types/set.h"
@@ -16,6 +19,7 @@
 #include "server/types/zset.h"
 
 enum { PIECE_ARGS = 256, PIECE_BYTES = 16 * 1024, PIECE_SCANS = 256, PIECE_ENTRIES = 64, STRING_PIECE = 64 * 1024 };
+enum { RESTORED_PENDING = 10000 }; /* pending entries in the first piece of a stream */
 
 void value_copy_init(struct value_copy *v, struct writer *out)
 {
@@ -37,6 +41,7 @@ void value_copy_begin(struct value_copy *v, enum value_type type)
     v->at = v->length = 0;
     v->begun = v->stream.in_groups = false;
     v->stream.next = STREAM_ID_MIN;
+    v->stream.claims_from = STREAM_ID_MAX;
     v->stream.group_at = 0;
     buf_clear(&v->stream.groups);
 }
@@ -246,6 +251,61 @@ static bool list_follow(struct value_copy *v, const struct copy_effect *fx, int 
 
 /* ---- streams ---- */
 
+static void claim_later(struct value_copy *v, struct stream_id id)
+{
+    if (stream_id_cmp(id, v->stream.claims_from) < 0)
+        v->stream.claims_from = id;
+}
+
+/* A propagated XCLAIM names one entry, as "ms-seq". It has no effect on a target that does not have the entry yet. */
+static void note_claim(struct value_copy *v, struct bytes text)
+{
+    const char *dash = memchr(text.p, '-', text.n);
+    size_t n = dash ? (size_t)(dash - text.p) : 0;
+    struct stream_id id;
+    if (!dash || !num_parse_u64(bytes_of(text.p, n), &id.ms) ||
+        !num_parse_u64(bytes_of(dash + 1, text.n - n - 1), &id.seq))
+        id = v->stream.next;
+    if (stream_id_cmp(id, v->stream.next) >= 0)
+        claim_later(v, id);
+}
+
+/* Copies the consumers, and as many of the oldest pending entries as *room allows. */
+static void copy_group(struct value_copy *v, const struct stream_group *from, struct stream *to, size_t *room)
+{
+    struct stream_group *g = stream_group_add(to, stream_name_bytes(from->name), STREAM_ID_MIN, STREAM_READ_UNKNOWN);
+    size_t n;
+    struct stream_consumer **consumers = stream_consumers_sorted(from, &n);
+    for (size_t i = 0; i < n; i++)
+        stream_consumer_add(g, stream_name_bytes(consumers[i]->name), consumers[i]->seen)->active = consumers[i]->active;
+    mem_free(consumers);
+    struct id_at at = id_tree_first(&from->pending);
+    for (; at.leaf && *room; id_at_next(&at), --*room) {
+        const struct stream_pending *p = id_at_value(at);
+        struct stream_consumer *consumer = stream_consumer_find(g, stream_name_bytes(p->consumer->name));
+        struct stream_pending *copy = stream_pend(g, consumer, id_at_id(at));
+        stream_delivered(g, id_at_id(at), copy, p->delivered);
+        copy->deliveries = p->deliveries;
+    }
+    if (at.leaf)
+        claim_later(v, id_at_id(at));
+}
+
+static void put_groups(struct value_copy *v, struct bytes key, const struct stream *s)
+{
+    struct stream *empty = stream_new();
+    struct buf payload = BUF_INIT(BUF_UNLIMITED);
+    size_t n, room = RESTORED_PENDING;
+    struct stream_group **groups = stream_groups_sorted(s, &n);
+    for (size_t i = 0; i < n; i++)
+        copy_group(v, groups[i], empty, &room);
+    mem_free(groups);
+    (void)rdb_dump_stream(empty, &payload);
+    peer_request(v->out, 4, (struct bytes[]){ BYTES("RESTORE"), key, BYTES("0"), buf_bytes(&payload) });
+    buf_done(&payload);
+    stream_free(empty);
+}
+
 /* Returns true after the last entry. */
 static bool put_entries(struct value_copy *v, struct bytes key, const struct stream *s)
 {
@@ -264,7 +324,6 @@ static bool put_entries(struct value_copy *v, struct bytes key, const struct str
             put_element(v->out, &value);
             bytes += value.s.p ? value.s.n : 0;
         }
-        v->begun = true;
         v->stream.next = walk.id;
         if (!stream_id_next(&v->stream.next))
             return true;
@@ -275,8 +334,6 @@ static bool put_entries(struct value_copy *v, struct bytes key, const struct str
 static void put_stream_state(struct value_copy *v, struct bytes key, const struct stream *s)
 {
     struct writer *w = v->out;
-    if (!v->begun) /* only XADD creates a stream without a group */
-        peer_request(w, 5, (struct bytes[]){ BYTES("XADD"), key, BYTES("0-1"), BYTES("x"), BYTES("x") });
     put_head(w, "XTRIM", key, 2);
     resp_bulk_str(w, s->length ? "MINID" : "MAXLEN");
     if (s->length)
@@ -291,34 +348,29 @@ static void put_stream_state(struct value_copy *v, struct bytes key, const struc
     put_id(w, s->max_deleted);
 }
 
-static void put_group(struct value_copy *v, struct bytes key, const struct stream_group *g)
+static void put_position(struct value_copy *v, struct bytes key, const struct stream_group *g)
 {
     struct writer *w = v->out;
     struct bytes name = stream_name_bytes(g->name);
-    put_head(w, "XGROUP", BYTES("CREATE"), 5);
+    put_head(w, "XGROUP", BYTES("SETID"), 5);
     resp_bulk(w, key);
     resp_bulk(w, name);
     put_id(w, g->last);
     resp_bulk_str(w, "ENTRIESREAD");
     resp_bulk_i64(w, g->entries_read);
-    size_t n;
-    struct stream_consumer **consumers = stream_consumers_sorted(g, &n);
-    for (size_t i = 0; i < n; i++) {
-        struct bytes consumer = stream_name_bytes(consumers[i]->name);
-        peer_request(w, 5, (struct bytes[]){ BYTES("XGROUP"), BYTES("CREATECONSUMER"), key, name, consumer });
-    }
-    mem_free(consumers);
     (void)buf_append(&v->stream.groups, bytes_of(&name.n, sizeof(name.n)));
     (void)buf_append(&v->stream.groups, name);
 }
 
-/* Returns true after the group's last pending entry. */
-static bool put_pending(struct value_copy *v, struct bytes key, const struct stream_group *g)
+/* Returns true after the group's last pending entry. XCLAIM would remove the pending entry of a deleted message. */
+static bool put_pending(struct value_copy *v, struct bytes key, const struct stream *s, const struct stream_group *g)
 {
     struct writer *w = v->out;
     struct id_at at = id_tree_ge(&g->pending, v->stream.next);
     for (int n = 0; at.leaf && n < PIECE_ENTRIES; n++, id_at_next(&at)) {
         const struct stream_pending *p = id_at_value(at);
+        if (!stream_has(s, id_at_id(at)))
+            continue;
         put_head(w, "XCLAIM", key, 10);
         resp_bulk(w, stream_name_bytes(g->name));
         resp_bulk(w, stream_name_bytes(p->consumer->name));
@@ -340,21 +392,24 @@ static bool stream_piece(struct value_copy *v, const struct entry *e)
     const struct stream *s = stream_of(entry_collection(e));
     struct buf *names = &v->stream.groups;
     size_t n;
-    if (v->stream.in_groups) {
+    if (!v->begun) {
+        put_groups(v, entry_key(e), s);
+        v->begun = true;
+    } else if (v->stream.in_groups) {
         memcpy(&n, names->p + v->stream.group_at, sizeof(n));
         const struct stream_group *g = stream_group_find(s, bytes_of(names->p + v->stream.group_at + sizeof(n), n));
-        if (!g || put_pending(v, entry_key(e), g)) {
+        if (!g || put_pending(v, entry_key(e), s, g)) {
             v->stream.group_at += sizeof(n) + n;
-            v->stream.next = STREAM_ID_MIN;
+            v->stream.next = v->stream.claims_from;
         }
     } else if (put_entries(v, entry_key(e), s)) {
         put_stream_state(v, entry_key(e), s);
         struct stream_group **groups = stream_groups_sorted(s, &n);
         for (size_t i = 0; i < n; i++)
-            put_group(v, entry_key(e), groups[i]);
+            put_position(v, entry_key(e), groups[i]);
         mem_free(groups);
         v->stream.in_groups = true;
-        v->stream.next = STREAM_ID_MIN;
+        v->stream.next = v->stream.claims_from;
     }
     return v->stream.in_groups && v->stream.group_at == names->n;
 }
@@ -374,17 +429,11 @@ bool value_copy_piece(struct value_copy *v, const struct entry *e)
     return last;
 }
 
-static bool is_stream_write(const struct copy_effect *fx)
-{
-    return IS_ONE_OF(fx, "xadd", "xtrim", "xack", "xclaim") ||
-           (fx->cmd->parent && command_is(fx->cmd->parent, "xgroup"));
-}
-
 /* Later pieces include the result of these writes. */
 static bool comes_later(const struct value_copy *v, const struct copy_effect *fx)
 {
     return IS_ONE_OF(fx, "pexpireat", "persist") || (v->type == TYPE_STRING && command_is(fx->cmd, "append")) ||
-           (v->type == TYPE_STREAM && !v->stream.in_groups && is_stream_write(fx));
+           (v->type == TYPE_STREAM && !v->stream.in_groups && IS_ONE_OF(fx, "xadd", "xtrim"));
 }
 
 static bool is_forwarded(const struct value_copy *v, const struct copy_effect *fx)
@@ -399,7 +448,8 @@ static bool is_forwarded(const struct value_copy *v, const struct copy_effect *f
     case TYPE_HASH:
         return IS_ONE_OF(fx, "hset", "hmset", "hsetnx", "hdel", "hincrby", "hsetex", "hpexpireat", "hpersist");
     case TYPE_STREAM:
-        return command_is(fx->cmd, "xdel") || is_stream_write(fx);
+        return IS_ONE_OF(fx, "xadd", "xtrim", "xdel", "xack", "xclaim") ||
+               (fx->cmd->parent && command_is(fx->cmd->parent, "xgroup"));
     default:
         return false;
     }
@@ -413,6 +463,8 @@ bool value_copy_follow(struct value_copy *v, const struct copy_effect *fx, int k
         return list_follow(v, fx, key_at);
     if (!is_forwarded(v, fx))
         return false;
+    if (v->type == TYPE_STREAM && !v->stream.in_groups && command_is(fx->cmd, "xclaim"))
+        note_claim(v, fx->argv[5]);
     writer_append(v->out, fx->frame);
     return true;
 }

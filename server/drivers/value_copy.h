@@ -25,9 +25,10 @@ struct value_copy {
     uint64_t length; /* of a list on this node */
     bool begun;      /* the target has the key (strings and streams) */
     struct {
-        struct stream_id next; /* the next entry, or the next pending entry of the first of `groups` */
-        bool in_groups;        /* all entries, groups and consumers are sent; pending entries remain */
-        struct buf groups;     /* their names, each after its length as a size_t */
+        struct stream_id next;        /* the next entry, or the next pending entry of the first of `groups` */
+        struct stream_id claims_from; /* the target may lack the pending entries from this ID on */
+        bool in_groups;               /* all entries are sent; those pending entries remain */
+        struct buf groups;            /* their names, each after its length as a size_t */
         size_t group_at;
     } stream;
     struct writer_buf args, after; /* the arguments of the next piece, and the commands that follow it */

@@ -24,23 +24,42 @@ static bool prefers_valkey(void)
     return dump_version == RDB_VERSION_VALKEY;
 }
 
-/* mark 0: the oldest version that can read it. */
-static int dump(const struct entry *e, int version, int mark, bool without_times, bool compress, struct buf *to)
+static struct rdb_writer *begin_dump(const struct rdb_sink *sink, int version, bool compress)
 {
     struct rdb_writer *w = mem_alloc(sizeof *w);
-    const struct rdb_sink sink = { append, to };
-    rdb_writer_init(w, &sink, version, compress, true, RDB_WRITER_VALUE);
-    w->without_times = without_times;
-    if (!mark)
-        mark = rdb_value_type(w, e) <= RDB_TYPE_MAX_7_0 ? RDB_VERSION_7_0 : version;
+    rdb_writer_init(w, sink, version, compress, true, RDB_WRITER_VALUE);
+    return w;
+}
+
+static int end_dump(struct rdb_writer *w, int mark)
+{
     const uint16_t marked = (uint16_t)mark;
-    rdb_save_value(w, e);
     rdb_put(w, bytes_of(&marked, sizeof marked));
     rdb_put_u64le(w, rdb_writer_crc(w));
     int r = rdb_writer_flush(w);
     rdb_writer_done(w);
     mem_free(w);
     return r;
+}
+
+/* mark 0: the oldest version that can read it. */
+static int dump(const struct entry *e, int version, int mark, bool without_times, bool compress, struct buf *to)
+{
+    const struct rdb_sink sink = { append, to };
+    struct rdb_writer *w = begin_dump(&sink, version, compress);
+    w->without_times = without_times;
+    if (!mark)
+        mark = rdb_value_type(w, e) <= RDB_TYPE_MAX_7_0 ? RDB_VERSION_7_0 : version;
+    rdb_save_value(w, e);
+    return end_dump(w, mark);
+}
+
+int rdb_dump_stream(const struct stream *s, struct buf *to)
+{
+    const struct rdb_sink sink = { append, to };
+    struct rdb_writer *w = begin_dump(&sink, RDB_VERSION, false);
+    rdb_save_stream(w, s);
+    return end_dump(w, RDB_VERSION);
 }
 
 static bool has_times(const struct entry *e)

@@ -39,6 +39,8 @@ int rdb_dump(const struct entry *, bool compress, struct buf *);
 int rdb_dump_for(const struct entry *, int version, bool compress, struct buf *);
 /* The same without the times of fields, for streams of commands; rdb_field_times gives the commands that set them. */
 int rdb_dump_timeless(const struct entry *, int version, bool compress, struct buf *);
+struct stream;
+int rdb_dump_stream(const struct stream *, struct buf *); /* the payload of a stream that has no key */
 typedef void rdb_command(void *ctx, int argc, const struct bytes *argv);
 void rdb_field_times(const struct entry *, rdb_command *put, void *ctx);
 /* Applies rdb-save-version to rdb_dump, for the whole process. With RDB_VERSION_7_0, Redis 7.0 can read the payloads.

@@ -252,6 +252,12 @@ void rdb_save_value(struct rdb_writer *w, const struct entry *e)
     put_value(w, e, type);
 }
 
+void rdb_save_stream(struct rdb_writer *w, const struct stream *s)
+{
+    rdb_put_byte(w, w->version >= RDB_VERSION ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2);
+    put_stream(w, s);
+}
+
 /* ---- keys ---- */
 
 void rdb_save_key(struct rdb_writer *w, const struct keyspace *ks, const struct entry *e)

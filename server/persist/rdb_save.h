@@ -10,6 +10,8 @@
 /* A type of RDB_*, then the value (no key, no expiry): as in files and DUMP payloads. */
 unsigned rdb_value_type(const struct rdb_writer *, const struct entry *);
 void rdb_save_value(struct rdb_writer *, const struct entry *);
+struct stream;
+void rdb_save_stream(struct rdb_writer *, const struct stream *); /* the same for a stream that has no key */
 /* A key as in a file: expiry, access history if the policy keeps one, type, key, value. */
 void rdb_save_key(struct rdb_writer *, const struct keyspace *, const struct entry *);
 

@@ -115,6 +115,26 @@ def fill_slot(node, tag="b", n=3000, db=0):
     run_all(node, commands, db)
 
 
+def fill_stream(node, n=600):
+    """A stream that is sent in pieces. Most of its entries are pending, including deleted and trimmed ones."""
+    key = "{b}stream"
+    run_all(node, [*(["XADD", key, f"{i + 1}-1", "f", os.urandom(600_000 // n)] for i in range(n)),
+                   ["XGROUP", "CREATE", key, "g", 0], ["XGROUP", "CREATE", key, "h", n - 50],
+                   ["XGROUP", "CREATECONSUMER", key, "g", "unused"],
+                   ["XREADGROUP", "GROUP", "g", "c", "COUNT", 20, "STREAMS", key, ">"],
+                   ["XREADGROUP", "GROUP", "g", "d", "COUNT", n - 100, "STREAMS", key, ">"],
+                   ["XREADGROUP", "GROUP", "h", "c", "COUNT", 20, "STREAMS", key, ">"],
+                   ["XTRIM", key, "MINID", 10], ["XDEL", key, "30-1", "40-1"]])
+
+
+def stream_state(node):
+    """The groups of that stream with their consumers, times and pending entries."""
+    with node.raw() as c:
+        assert c.cmd("READONLY") == b"OK"
+        info = c.cmd("XINFO", "STREAM", "{b}stream", "FULL", "COUNT", 0)
+    return info[info.index(b"groups") + 1]
+
+
 def data(node, dbs=(0,)):
     return contents(node, dbs, of_cluster=True)
 

@@ -6,7 +6,8 @@ import random
 import pytest
 
 from harness import Error, Server, encode, wait_until
-from migration_harness import (ENDED, SLOT, count, data, fill_slot, jobs, make_cluster, move, run_all, start)
+from migration_harness import (ENDED, SLOT, count, data, fill_slot, fill_stream, jobs, make_cluster, move, run_all, start,
+                               stream_state)
 from replication_harness import caught_up, contents
 
 pytestmark = pytest.mark.ouro_only
@@ -42,6 +43,24 @@ def test_all_types_and_databases_reach_the_target_and_its_replica(nodes, pair):
     wait_until(lambda: nodes[nodes.index(source) + 2].cmd("DBSIZE") == 0, what="the source's replica deletes the keys")
     job = jobs(source, "PROGRESS")[0]
     assert job["keys_done"] == job["keys_total"] == len(before) and job["bytes_done"] == job["bytes_total"] > 0
+
+
+def test_a_large_stream_keeps_idle_times_and_the_pending_entries_of_deleted_messages(nodes, pair):
+    source, target = pair
+    fill_stream(source)
+    before, pending = stream_state(source), data(source)
+    move(source, target)
+    replica = nodes[nodes.index(target) + 2]
+    caught_up(target, replica)
+    assert stream_state(target) == before and data(replica) == pending
+
+
+def test_pending_entries_that_do_not_fit_in_the_first_piece_follow(pair):
+    source, target = pair
+    fill_stream(source, 10300)
+    before = [source.cmd("XPENDING", "{b}stream", group) for group in "gh"]
+    move(source, target)
+    assert [target.cmd("XPENDING", "{b}stream", group) for group in "gh"] == before
 
 
 K, N, KEYS = "{b}big", 20000, 600

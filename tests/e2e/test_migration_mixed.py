@@ -12,8 +12,8 @@ import pytest
 import tls_setups
 from cluster import REDIS_CLI, REDIS_SERVER, key_slot
 from harness import wait_until
-from migration_harness import (SLOT, VALKEY91, Tap, Writers, count, data, ended, fill_slot, jobs, make_cluster, move,
-                               needs_valkey9, start)
+from migration_harness import (SLOT, VALKEY91, Tap, Writers, count, data, ended, fill_slot, fill_stream, jobs,
+                               make_cluster, move, needs_valkey9, start, stream_state)
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -37,6 +37,8 @@ def test_slots_move_to_valkey_and_back_with_the_operators_user():
         assert ouro.cmd("HPEXPIREAT", "{b}h600", 4_000_000_000_123, "FIELDS", 1, "0.25") == [1]
         assert ouro.cmd("XADD", "{b}edge", "1-1", "f", "x" * 16378) == b"1-1"
         before = data(ouro, (0, 2))
+        fill_stream(ouro)
+        groups = stream_state(ouro)
         for source, target in (ouro, valkey), (valkey, ouro):
             with Writers([source, target]) as writers:
                 writers.progress()
@@ -47,6 +49,8 @@ def test_slots_move_to_valkey_and_back_with_the_operators_user():
                 writers.progress()
             writers.check(target)
             assert target.cmd("DEL", "{b}log0", "{b}log1", "{b}log2") == 3
+            if target is valkey:    # a Valkey source would not keep this state
+                assert stream_state(target) == groups and target.cmd("DEL", "{b}stream") == 1
             replica = cluster.nodes[cluster.nodes.index(target) + 2]
             caught_up(target, replica)
             cluster.wait_ok()
