@@ -15,6 +15,7 @@
 #include "server/clients/guard.h"
 #include "server/clients/wait.h"
 #include "server/disk/aof.h"
+#include "server/disk/saving.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/cluster_repl.h"
 #include "server/drivers/moves.h"
@@ -254,13 +255,38 @@ static void watch_replicas(struct slot_jobs *j)
         (void)give(j, (struct migration_event){ .kind = MIGRATION_REPLICA_ONLINE }, NULL);
 }
 
+/* ---- snapshots ---- */
+
+/* The source has deleted keys that were on its disk, and the next save point may be an hour away. A reshard is a series
+ * of jobs, so the snapshot waits until they pause. */
+static void plan_save(struct slot_jobs *j, const struct migration_view *ended)
+{
+    enum { SAVE_DELAY_US = 1000000 };
+    if (!ended->exports && ended->state == MIGRATION_STATE_SUCCESS)
+        j->save_at = io_now_monotonic(node_io(j->node)) + SAVE_DELAY_US;
+}
+
+/* Returns when to call it again. */
+static usec_t save_imports(struct slot_jobs *j)
+{
+    if (!j->save_at || io_now_monotonic(node_io(j->node)) < j->save_at)
+        return j->save_at ? j->save_at : INT64_MAX;
+    j->save_at = 0;
+    if (saving_has_points(node_saving(j->node)) && !aof_is_on(node_aof(j->node)))
+        saving_schedule(node_saving(j->node));
+    return INT64_MAX;
+}
+
 /* ---- actions ---- */
 
 static void end_job(struct slot_jobs *j, migration_id id)
 {
     struct migration_view v;
     slot_classic_ended(j, id);
-    if (!migration_find(j->machine, id, &v) || !v.source || v.classic)
+    if (!migration_find(j->machine, id, &v))
+        return;
+    plan_save(j, &v);
+    if (!v.source || v.classic)
         return;
     events_note(node_events(j->node), EVENT_SLOT_MOVE, "%s of %u slots %s %.8s: %s", v.exports ? "export" : "import",
                 v.n_slots, v.exports ? "to" : "from", v.exports ? v.target : v.source, migration_state_name(v.state));
@@ -314,7 +340,7 @@ void slot_jobs_perform(struct slot_jobs *j, const struct migration_action *a)
 
 usec_t slot_jobs_turn(struct slot_jobs *j)
 {
-    usec_t next = INT64_MAX;
+    usec_t next = save_imports(j);
     if (!j->wants_turn && list_empty(&j->links) && !j->trim.slots_n && !migration_running(j->machine))
         return next;
     j->wants_turn = false;

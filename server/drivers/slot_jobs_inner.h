@@ -78,6 +78,7 @@ struct slot_jobs {
     struct buf syncs; /* of struct slot_sync */
     int replicas_online;
     bool holds_changed;
+    usec_t save_at; /* of the snapshot that follows imports; 0 if none is due */
 
     int sink, sink_db; /* of propagate.h, or -1; the database that it has selected */
     struct arena sink_arena;

@@ -203,3 +203,16 @@ def test_the_copy_is_on_the_targets_disk_before_the_source_deletes_it(lossy):   
             assert len(c.cmd("KEYS", "{b}*")) == keys
     finally:
         survivor.finish()
+
+
+def test_a_target_with_save_points_saves_what_it_has_imported():
+    with make_cluster([None] * 2, 2, ["--save", "3600 1"]) as cluster:
+        source, target = cluster.nodes
+        fill_slot(source, n=60)
+        before = data(source)
+        move(source, target)
+        wait_until(lambda: int(target.info("persistence")["rdb_changes_since_last_save"]) == 0, what="the target saves")
+        kill(target)
+        target.start()
+        cluster.wait_ok()
+        assert data(target) == before
