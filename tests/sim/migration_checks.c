@@ -286,12 +286,22 @@ void migration_checks_step(struct migration_checks *k, int node)
     }
 }
 
+static bool completes_import(const struct migration_checks *k, int node, int key)
+{
+    const struct job *j = job_of(k, node, key);
+    return j && !j->exports && j->inherited && !machine_of(k, node)->me->master;
+}
+
 void migration_checks_promoted(struct migration_checks *k, int node)
 {
+    int before = k->promoted[k->shard[node]];
     k->promoted[k->shard[node]] = node;
-    for (int key = 0; key < k->crew->keys; key++)
+    for (int key = 0; key < k->crew->keys; key++) {
         if (k->keys[key].skipped >> node & 1)
             excuse(k, key, node, "is promoted although it missed the handoff");
+        if (before != node && completes_import(k, before, key) && !job_of(k, node, key))
+            excuse(k, key, before, "is replaced too, before it has completed the import of its predecessor");
+    }
 }
 
 void migration_checks_bumped(struct migration_checks *k, int node)
@@ -306,8 +316,7 @@ void migration_checks_crashed(struct migration_checks *k, int node)
     for (int i = 0; i < k->crew->n; i++)
         k->uncounted_at[i][node] = world_now(k->crew->w);
     for (int key = 0; key < k->crew->keys; key++) {
-        const struct job *j = job_of(k, node, key);
-        if (j && !j->exports && j->inherited && !machine_of(k, node)->me->master)
+        if (completes_import(k, node, key))
             excuse(k, key, node, "fails too, before it has completed the import of its predecessor");
         k->seen[node][key] = MIGRATION_STATE_SUCCESS;
         if (cluster_is_replica(machine_of(k, node)))
