@@ -2,13 +2,14 @@
 
 import random
 import signal
+from pathlib import Path
 
 import pytest
 
 from harness import Server, wait_until
 from lossy_disk import lossy, lossy_library, put   # noqa: F401 (fixtures)
-from migration_harness import (OTHER, SLOT, Tap, Writers, count, data, ended, fill_slot, jobs, make_cluster, move,
-                               start)
+from migration_harness import (OTHER, SLOT, Tap, Writers, count, data, ended, fill_slot, in_state, jobs,
+                               make_cluster, move, start)
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -216,3 +217,31 @@ def test_a_target_with_save_points_saves_what_it_has_imported():
         target.start()
         cluster.wait_ok()
         assert data(target) == before
+
+
+@pytest.mark.parametrize("written_by", ["this release", "an earlier release"])
+def test_a_source_that_restarts_after_its_grant_withholds_the_slot(written_by):
+    with make_cluster([None] * 3, 3, DURABLE) as cluster, Tap(cluster.nodes[1]) as tap:
+        source, target, _ = cluster.nodes
+        conf, migrations = (Path(source.dir, name) for name in ("nodes.conf", "nodes.conf.migrations"))
+        tap.announce(cluster)
+        tap.stop_at("FAILOVER-GRANTED")
+        start(source, target)
+        tap.wait()
+        target.process.send_signal(signal.SIGSTOP)
+        try:
+            kill(source)
+            _, kind, job, *_ = migrations.read_text().split()
+            assert kind == "migration" and job.endswith(f",{SLOT}-{SLOT}") and "migration" not in conf.read_text()
+            if written_by == "an earlier release":
+                conf.write_text(conf.read_text().replace("vars ", f"vars migration {job}\nvars "))
+                migrations.unlink()
+            source.start()
+            in_state(source, "failover-granted")
+            assert source.cmd("CLUSTER", "SAVECONFIG") == b"OK"
+            assert job in migrations.read_text() and "migration" not in conf.read_text()
+        finally:
+            target.process.send_signal(signal.SIGCONT)
+        tap.cut()
+        assert ended(source, 60)["state"] == "failed"
+        wait_until(lambda: migrations.read_text() == "")
