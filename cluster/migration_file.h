@@ -16,7 +16,7 @@
 
 #define MIGRATION_FILE_SUFFIX ".migrations"
 
-/* Reads the file, after cluster_load and before the first step. It skips the lines that nodes.conf shows to be outdated.
+/* Reads the file, after cluster_load and before the first step. It skips lines that nodes.conf shows to be outdated.
  * Returns false if the text is malformed; *ret_error, which the machine owns, then names the line. */
 bool migration_file_load(struct cluster *, struct bytes text, const char **ret_error);
 /* Appends `old`, followed by the lines of `current` that it lacks. */

@@ -276,8 +276,10 @@ static void copy_group(struct value_copy *v, const struct stream_group *from, st
     struct stream_group *g = stream_group_add(to, stream_name_bytes(from->name), STREAM_ID_MIN, STREAM_READ_UNKNOWN);
     size_t n;
     struct stream_consumer **consumers = stream_consumers_sorted(from, &n);
-    for (size_t i = 0; i < n; i++)
-        stream_consumer_add(g, stream_name_bytes(consumers[i]->name), consumers[i]->seen)->active = consumers[i]->active;
+    for (size_t i = 0; i < n; i++) {
+        const struct stream_consumer *c = consumers[i];
+        stream_consumer_add(g, stream_name_bytes(c->name), c->seen)->active = c->active;
+    }
     mem_free(consumers);
     struct id_at at = id_tree_first(&from->pending);
     for (; at.leaf && *room; id_at_next(&at), --*room) {

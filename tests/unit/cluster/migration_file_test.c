@@ -38,7 +38,8 @@ Test(migration_file, an_export_counts_until_the_save_that_replaces_it_completes)
 {
     struct buf merged = BUF_INIT(BUF_UNLIMITED);
     migration_file_merge(BYTES(EXPORT_LINE("eo", "1") A " unclaimed 16383-16383 owner " C "\n"),
-                         BYTES(A " unclaimed 16383-16383 owner " C "\n" A " migration ioc," JOB "," B ",,5-5 epoch 1\n"),
+                         BYTES(A " unclaimed 16383-16383 owner " C "\n"
+                               A " migration ioc," JOB "," B ",,5-5 epoch 1\n"),
                          &merged);
     cr_assert_str_eq(buf_cstr(&merged), EXPORT_LINE("eo", "1") A " unclaimed 16383-16383 owner " C "\n"
                                         A " migration ioc," JOB "," B ",,5-5 epoch 1\n");
