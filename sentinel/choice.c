@@ -28,7 +28,7 @@ static bool has_restarted(const struct replica *r)
 static bool lacks_data(const struct replica *r)
 {
     const struct instance *master = &r->i.master->i;
-    if (!has_restarted(r))
+    if (!has_restarted(r) || r->i.strong != STRONG_ROLE_OFF)
         return false;
     if (!master->info_at)
         return r->i.history.lists_keys && !r->i.history.has_keys;
@@ -52,9 +52,14 @@ static bool is_eligible(const struct sentinel *s, const struct replica *r)
     /* A master that has turned into a replica stopped serving long before it counts as down. */
     msec_t gone_since = m->i.role == REPLICA && m->i.role_since < m->i.down_since ? m->i.role_since : m->i.down_since;
     msec_t cut_max = m->down_after * DOWN_TIMES + (m->i.down ? now - gone_since : 0);
+    if (r->i.strong == STRONG_ROLE_UNFIT || r->i.strong == STRONG_ROLE_NEW)
+        return false;
+    /* A member has every acknowledged write, however long ago it lost its link. */
+    bool recent = r->link_down_ms <= cut_max || r->i.strong != STRONG_ROLE_OFF;
+    bool allowed = r->priority != 0 || r->i.strong == STRONG_ROLE_MASTER || r->i.strong == STRONG_ROLE_CANDIDATE;
     return !r->i.down && !r->stranger && link_ok(r->i.link) &&
            now - r->i.link->good_at <= s->periods.ping * SILENT_PERIODS && (r->i.role == REPLICA || m->i.down) &&
-           r->priority != 0 && now - r->i.info_at <= info_max && r->link_down_ms <= cut_max;
+           allowed && now - r->i.info_at <= info_max && recent;
 }
 
 static bool has_masters_id(const struct replica *r)
@@ -64,6 +69,8 @@ static bool has_masters_id(const struct replica *r)
 
 static bool is_better(const struct replica *a, const struct replica *b)
 {
+    if (a->i.membership != b->i.membership)
+        return a->i.membership > b->i.membership; /* the other one may have been removed from the shard */
     if (!a->guards_since != !b->guards_since)
         return a->guards_since; /* the other one may have copied a master that lost data */
     int by_data = order(&a->i, &b->i);

@@ -37,6 +37,8 @@ bool failover_may_start(struct sentinel *s, struct master *m)
         return false;
     if (choice_exists(s, m) && !choice_best(s, m, 0))
         return false; /* only replicas that lack data: an attempt would fail and delay the next one */
+    if (m->i.strong != STRONG_ROLE_OFF && m->i.role == MASTER && !choice_exists(s, m))
+        return false; /* likewise, while no member is available */
     msec_t wait = m->failover_timeout * 2;
     if (!m->failover_at || s->env.now - m->failover_at >= wait)
         return true;
@@ -243,10 +245,28 @@ void handover_refused(struct sentinel *s, struct master *m, struct bytes why)
         begin_selection(s, m);
 }
 
+/* In strong mode, REPLICAOF NO ONE only makes the replica a candidate. If the witnesses do not confirm it, the choice
+ * is made again at once. Two masters can never both serve, so the first candidate need not be stopped. */
+static void wait_for_witnesses(struct sentinel *s, struct master *m)
+{
+    struct instance *i = &m->promoted->i;
+    bool failed = i->info_at > m->state_since && i->strong != STRONG_ROLE_CANDIDATE;
+    if (s->env.now - m->failover_at > m->failover_timeout) {
+        give_up(s, m, "-failover-abort-slave-timeout");
+    } else if (failed || i->down) {
+        note(s, SENTINEL_WARNING, "Replica %s was not promoted. Selecting a replica again.", i->name);
+        begin_selection(s, m);
+    } else if (i->link->waiting_n == 0) {
+        ask_info(s, i);
+    }
+}
+
 static void wait_promotion(struct sentinel *s, struct master *m)
 {
     enum { SPARE_MS = 500 };
-    if (m->handover != HANDOVER_ASKED) {
+    if (m->handover != HANDOVER_ASKED && m->promoted->i.strong != STRONG_ROLE_OFF) {
+        wait_for_witnesses(s, m);
+    } else if (m->handover != HANDOVER_ASKED) {
         (void)too_slow(s, m);
     } else if (m->i.down || s->env.now - m->state_since > handover_max(m) + SPARE_MS) {
         /* Otherwise the master would stay the replica of a node that it cannot reach. */
@@ -279,7 +299,8 @@ void failover_promoted(struct sentinel *s, struct replica *r)
     hello_soon(s, m);
     m->demoted = m->handover == HANDOVER_ASKED;
     demote(s, m);
-    if (m->handovers) /* also one that succeeded after we had stopped waiting */
+    /* Its role has changed later than the command that caused it, perhaps even after we had stopped waiting. */
+    if (m->handovers || r->i.strong != STRONG_ROLE_OFF)
         (void)ask_instance(s, &r->i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL);
     if (m->handover == HANDOVER_ASKED)
         (void)send_new_role(s, &m->i);

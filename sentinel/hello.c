@@ -22,6 +22,7 @@ void send_hello(struct sentinel *s, struct instance *i)
                      shown_host(s, to), to->port, m->config_epoch);
     if (ask_instance(s, i, REPLY_IGNORED, "PUBLISH", SENTINEL_HELLO, text.p, NULL))
         i->published_at = s->env.now;
+    strong_announce(s, i);
 }
 
 static void soon(struct sentinel *s, const struct list *l)

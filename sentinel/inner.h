@@ -13,6 +13,7 @@
 #include "common/lineage.h"
 #include "common/list.h"
 #include "common/prng.h"
+#include "common/witness.h"
 #include "sentinel/sentinel.h"
 
 enum { HOST_MAX = 256, IP_MAX = 46, KNOWN_MAX = 64 };
@@ -76,6 +77,16 @@ enum handover { HANDOVER_NONE, HANDOVER_WANTED, HANDOVER_ASKED, HANDOVER_REFUSED
 
 enum reconf { RECONF_NONE, RECONF_SENT, RECONF_INPROG, RECONF_DONE };
 
+/* What strong_state in an instance's INFO means to Sentinel. */
+enum strong_role {
+    STRONG_ROLE_OFF,
+    STRONG_ROLE_NEW,       /* a master that is waiting for its first replica */
+    STRONG_ROLE_MASTER,
+    STRONG_ROLE_UNFIT,     /* it can neither serve as the master nor be promoted */
+    STRONG_ROLE_MEMBER,
+    STRONG_ROLE_CANDIDATE, /* it was told to become the master and is asking the witnesses */
+};
+
 struct instance {
     enum kind kind;
     uint32_t id;
@@ -97,6 +108,8 @@ struct instance {
     msec_t started_at; /* of its process */
     struct lineage_info history;
     bool has_aof, failing_over, is_ouro;
+    enum strong_role strong;
+    int64_t membership; /* strong mode: the number of the newest membership that it knows */
     struct buf info;
 };
 
@@ -202,6 +215,7 @@ struct sentinel {
     struct list masters;
     struct periods periods;
     struct scripts scripts;
+    struct witness witness;
     msec_t tilt_since; /* 0: none */
     unsigned failures; /* that are simulated: enum failure */
 
@@ -293,6 +307,11 @@ void on_hello(struct sentinel *, struct bytes payload);
 bool send_new_role(struct sentinel *, struct instance *);
 /* The sane way to another master, with the same. False: not sent. */
 bool send_replicaof(struct sentinel *, struct instance *, const struct address *master /* NULL: no one */);
+
+/* ---- strong.c ---- */
+enum strong_role strong_role_parse(struct bytes state);
+void strong_announce(struct sentinel *, struct instance *); /* the witness ID, if the instance is in strong mode */
+void strong_on_line(struct sentinel *, struct instance *, const struct witness_line *); /* from its hello channel */
 
 /* ---- judge.c: who is down, and who may lead ---- */
 void judge(struct sentinel *, struct instance *);

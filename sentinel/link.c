@@ -447,10 +447,14 @@ static void on_message(struct sentinel *s, struct link *l, const struct answer *
     l->hello.subscribed |= subscribed;
     if (a->n != 4 || !bytes_is(a->token[1].text, "message"))
         return;
+    struct bytes payload = a->token[3].text;
+    struct witness_line line;
     if (bytes_is(a->token[2].text, SENTINEL_SHUTDOWN))
-        on_shutdown(s, l, a->token[3].text);
+        on_shutdown(s, l, payload);
+    else if (witness_line_parse(payload, &line))
+        strong_on_line(s, instance_on_link(s, l), &line);
     else
-        on_hello(s, a->token[3].text);
+        on_hello(s, payload);
 }
 
 /* Bytes that are waited for: an INFO may be long, a hello is not. */

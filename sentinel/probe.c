@@ -16,8 +16,8 @@ static msec_t info_period(const struct sentinel *s, struct instance *i)
     enum { CLOSELY = 1000 };
     const struct master *m = i->master;
     bool restarted = connected_lately(s, i) || connected_lately(s, &m->i); /* perhaps, and without its data */
-    bool closely = restarted || (i->kind == REPLICA &&
-                                 (m->odown || m->state != FAILOVER_NONE || replica_of(i)->link_down_ms));
+    bool closely = restarted || i->strong != STRONG_ROLE_OFF ||
+                   (i->kind == REPLICA && (m->odown || m->state != FAILOVER_NONE || replica_of(i)->link_down_ms));
     return closely && s->periods.info > CLOSELY ? CLOSELY : s->periods.info;
 }
 
@@ -217,6 +217,10 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->about->is_ouro = true;
     else if (bytes_is(name, "shutdown_in_milliseconds"))
         r->leaving = true;
+    else if (bytes_is(name, "strong_state"))
+        r->about->strong = strong_role_parse(value);
+    else if (bytes_is(name, "strong_roster"))
+        r->about->membership = number(value);
     else if (bytes_is(name, "aof_enabled"))
         r->about->has_aof = number(value) != 0;
     else if (bytes_is(name, "master_failover_state"))
@@ -232,6 +236,8 @@ static struct report read_all(struct sentinel *s, struct instance *i, struct byt
     struct report r = { .about = i, .role = i->role };
     i->history = (struct lineage_info){ 0 };
     i->is_ouro = false;
+    i->strong = STRONG_ROLE_OFF;
+    i->membership = 0;
     if (i->kind == REPLICA)
         replica_of(i)->link_down_ms = 0;
     for (size_t at = 0; at < text.n;) {
@@ -324,7 +330,10 @@ static void put_right(struct sentinel *s, struct replica *r)
     msec_t patience = is_master ? s->periods.publish * 4 : m->failover_timeout;
     msec_t since = is_master ? r->i.role_since : r->master_since;
     bool waited = quiet_for(s, &r->i, patience) && s->env.now - since > patience;
-    if (r == m->promoted || r->stranger || follows_master(s, r) || !is_sane(s, m) || !(waited || is_deposed(r)))
+    /* In strong mode such a master serves nobody, and it may have to become a replica before it can be promoted. */
+    bool idle = is_master && r->i.strong == STRONG_ROLE_UNFIT;
+    bool due = is_sane(s, m) ? waited || is_deposed(r) || (idle && m->state == FAILOVER_NONE) : waited && idle;
+    if (r == m->promoted || r->stranger || follows_master(s, r) || !due)
         return;
     if (send_replicaof(s, &r->i, &m->i.at))
         tell(s, SENTINEL_NOTICE, is_master ? "+convert-to-slave" : "+fix-slave-config", &r->i, NULL);
@@ -362,7 +371,10 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     buf_clear(&i->info);
     (void)buf_append(&i->info, text);
     struct lineage_info before = i->history;
+    bool knows_witness = i->strong != STRONG_ROLE_OFF && i->info_at >= i->link->commands.since;
     struct report report = read_all(s, i, text);
+    if (!knows_witness)
+        strong_announce(s, i);
     role_changes(s, i, report.role);
     if (i->kind == REPLICA && i->role == MASTER && before.id[0] && strcmp(before.id, i->history.id) != 0)
         i->role_since = s->env.now; /* it may have been demoted and promoted again since its last INFO */
@@ -380,7 +392,7 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     struct replica *r = replica_of(i);
     const struct master *m = i->master;
     bool awaited = m->state == FAILOVER_WAIT_PROMOTION || m->state == FAILOVER_SELECT; /* a late handover counts too */
-    if (r->i.role == MASTER && r == m->promoted && awaited)
+    if (r->i.role == MASTER && r == m->promoted && awaited && i->strong != STRONG_ROLE_UNFIT)
         failover_promoted(s, r);
     else if (!report.loading)
         put_right(s, r);

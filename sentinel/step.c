@@ -27,6 +27,7 @@ struct sentinel *sentinel_new(const struct sentinel_config *config, const unsign
     uint64_t chance;
     memcpy(&chance, seed + SENTINEL_ID_LEN / 2, sizeof(chance));
     prng_init(&s->chance, chance);
+    witness_init(&s->witness, chance + 1);
     text_hex(s->id, seed, SENTINEL_ID_LEN / 2);
     s->config = *config;
     s->config.requirepass = config->requirepass ? mem_strdup(config->requirepass) : NULL;
@@ -46,6 +47,7 @@ void sentinel_free(struct sentinel *s)
     EACH_INSTANCE(&s->masters, i)
         instance_free(s, i);
     scripts_done(&s->scripts);
+    witness_done(&s->witness);
     arena_done(&s->arena);
     mem_free((char *)s->config.requirepass);
     mem_free(s->announce_ip);

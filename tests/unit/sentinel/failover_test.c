@@ -509,3 +509,63 @@ Test(sentinel, whatever_happens_they_agree_in_the_end)
         end(w);
     }
 }
+
+/* ---- strong mode ---- */
+
+static struct world *begin_strong(int sentinels, int nodes)
+{
+    struct world *w = begin(1, sentinels, nodes);
+    for (int i = 0; i < nodes; i++) {
+        cr_assert_eq(w->nodes[i].heard[0].witness, 0u, "other servers get no witness messages");
+        w->nodes[i].strong = i ? "member" : "master";
+    }
+    world_run(w, 11000);
+    return w;
+}
+
+static struct witness_line ask_witness(struct world *w, int node, uint64_t id, uint64_t own, uint64_t other)
+{
+    char text[WITNESS_LINE_MAX];
+    size_t n = witness_line_format(&(struct witness_line){ WITNESS_ASK, id, own, other }, text);
+    world_publish(w, node, bytes_of(text, n));
+    world_run(w, 200);
+    return w->nodes[node].heard[1];
+}
+
+Test(sentinel, a_witness_gives_both_members_the_same_answer)
+{
+    struct world *w = begin_strong(3, 2);
+    uint64_t id = w->nodes[0].heard[0].witness;
+    cr_assert_neq(id, 0u);
+    cr_assert_eq(ask_witness(w, 0, id + 1, 7, 8).witness, 0u);
+    cr_assert_eq(ask_witness(w, 1, id, 8, 7).first, 8u);
+    cr_assert_eq(ask_witness(w, 0, id, 7, 8).first, 8u);
+    end(w);
+}
+
+static bool node_1_is_master(const struct world *w)
+{
+    return all_agree(w) && w->nodes[1].master < 0;
+}
+
+Test(sentinel, a_void_master_is_replaced_and_a_losing_candidate_does_not_delay_that)
+{
+    struct world *w = begin_strong(3, 3);
+    w->nodes[2].loses = true; /* it has the higher offset, so it is selected first */
+    w->nodes[0].strong = "void";
+    (void)world_until(w, node_1_is_master, 8000, "the second choice is promoted within failover-timeout");
+    cr_assert_eq(w->nodes[2].told_no_one, 1);
+    end(w);
+}
+
+Test(sentinel, a_member_that_restarted_as_a_master_becomes_a_replica_and_is_then_promoted)
+{
+    struct world *w = begin_strong(3, 2);
+    w->nodes[0].strong = "void";
+    w->nodes[1].strong = "deposed";
+    w->nodes[1].master = -1;
+    world_run(w, 5000);
+    (void)world_until(w, node_1_is_master, 15000, "the member is promoted");
+    cr_assert_str_eq(w->nodes[1].strong, "master");
+    end(w);
+}

@@ -18,6 +18,8 @@ static void node_info(struct world *w, int n, struct buf *b)
     (void)buf_printf(b, "# Server\r\nrun_id:%040d\r\nuptime_in_seconds:%d\r\n# Replication\r\nrole:%s\r\n",
                      n + 1 + NODES_MAX * (int)node->started_at, (int)((w->now - node->started_at) / 1000),
                      node->master < 0 ? "master" : "slave");
+    if (node->strong)
+        (void)buf_printf(b, "strong_state:%s\r\n", node->strong);
     if (node->history)
         (void)buf_printf(b,
                          "master_replid:%040d\r\nmaster_replid2:%040d\r\nmaster_repl_offset:%lld\r\n"
@@ -54,12 +56,27 @@ static void to_subscribers(struct world *w, int port, struct bytes payload)
     }
 }
 
+void world_publish(struct world *w, int node, struct bytes payload)
+{
+    struct witness_line line;
+    if (witness_line_parse(payload, &line) && line.kind != WITNESS_ASK)
+        w->nodes[node].heard[line.kind == WITNESS_SAYS] = line;
+    else
+        to_subscribers(w, w->nodes[node].port, payload);
+}
+
 static void follow(struct world *w, int n, struct bytes h, struct bytes p)
 {
     int64_t port = 0;
     struct world_node *node = &w->nodes[n];
     node->follows_since = w->now;
     node->told_no_one += bytes_is(h, "no");
+    if (node->loses && bytes_is(h, "no")) {
+        node->priority = 0;
+        return;
+    }
+    if (node->strong)
+        node->strong = bytes_is(h, "no") ? "master" : "member";
     node->master = bytes_is(h, "no") ? -1 : num_parse_i64(p, &port) ? (int)port - FIRST_PORT : -1;
 }
 
@@ -87,7 +104,7 @@ static void node_answers(struct world *w, struct world_conn *c, int n, int argc,
         (void)buf_printf(&c->in, "*3\r\n$9\r\nsubscribe\r\n$%zu\r\n%.*s\r\n:1\r\n", argv[1].n, (int)argv[1].n,
                          argv[1].p);
     } else if (bytes_is(argv[0], "publish")) {
-        to_subscribers(w, w->nodes[n].port, argv[2]);
+        world_publish(w, n, argv[2]);
         (void)buf_append_str(&c->in, ":1\r\n");
     } else if (bytes_is(argv[0], "exec")) {
         (void)buf_append_str(&c->in, "*1\r\n+OK\r\n");

@@ -9,6 +9,7 @@
 #include "common/alloc.h"
 #include "common/buf.h"
 #include "common/prng.h"
+#include "common/witness.h"
 #include "sentinel/sentinel.h"
 
 enum { SENTINELS_MAX = 5, NODES_MAX = 4, CONNS_MAX = 4096, HELLOS_MAX = 64, FIRST_PORT = 7000, SENTINEL_PORT = 26379 };
@@ -28,6 +29,9 @@ struct world_node { /* a data node */
     bool has_keys, never_linked;
     int handovers, aborts;         /* FAILOVER TO, FAILOVER ABORT: how often */
     int told_no_one;               /* SLAVEOF NO ONE: how often */
+    const char *strong;            /* strong_state; NULL: it is not in strong mode */
+    bool loses;                    /* strong mode: SLAVEOF NO ONE only makes its priority 0 */
+    struct witness_line heard[2];  /* strong mode: the last HERE and the last SAYS that were published to it */
 };
 
 struct world_conn { /* from a Sentinel to anybody */
@@ -64,5 +68,6 @@ msec_t world_until(struct world *, bool (*is_so)(const struct world *), msec_t l
 int world_master_seen_by(struct world *, int sentinel); /* index of a node */
 /* A hello of Sentinel `from` with another current epoch. */
 void world_tell_epoch(struct world *, int sentinel, int from, int epoch);
+void world_publish(struct world *, int node, struct bytes payload); /* on its hello channel */
 bool world_had(const struct world *, int sentinel, const char *event);
 char *world_ask(struct world *, int sentinel, const char *line); /* SENTINEL ...: the reply as text; to be freed */
