@@ -24,10 +24,12 @@
 #include "common/buf.h"
 #include "common/bytes.h"
 #include "common/clock.h"
+#include "common/witness.h"
 
 #define CLUSTER_NAME 40 /* hex digits of a node's or a shard's name */
 #define CLUSTER_IP   46 /* bytes, NUL included */
 #define CLUSTER_HOST 256
+#define CLUSTER_WITNESSES 5 /* a node in strong mode selects at most this many */
 
 struct cluster;
 struct cluster_node;
@@ -84,6 +86,7 @@ enum cluster_event_kind {
     CLUSTER_NOMINATED,  /* successor: this master is shutting down and asks that replica to run CLUSTER FAILOVER */
     CLUSTER_PUBLISHED,  /* publish: a local client published; goes to the others */
     CLUSTER_MIGRATION,  /* migration: see migration.h */
+    CLUSTER_WITNESS_ASK, /* question: replication asks a witness (strong mode) */
 };
 
 enum cluster_down {
@@ -137,6 +140,16 @@ struct cluster_command {
 
 #define CLUSTER_NO_LINEAGE 1 /* a true one is greater */
 
+/* The state of strong mode in replication (replication/strong.h). */
+struct cluster_strong {
+    bool on;
+    bool replica;         /* the role in replication; a promotion changes it before the role in the cluster */
+    bool candidate;       /* PROMOTE has neither succeeded nor failed yet */
+    bool barred;          /* this replica must not be promoted; possible even if `on` is false */
+    bool refuses;         /* data commands are refused */
+    bool needs_successor; /* this master cannot serve until a replica replaces it */
+};
+
 /* How replication stands; with every event. */
 struct cluster_repl {
     int64_t offset;     /* written as a master, or processed as a replica */
@@ -153,6 +166,7 @@ struct cluster_repl {
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
+    struct cluster_strong strong;
 };
 
 /* What a node has to do, as it tells the others. */
@@ -187,6 +201,7 @@ struct cluster_event {
         const struct cluster_node *successor;
         const struct cluster_figures *figures;
         const struct migration_event *migration;
+        struct witness_line question;
         struct {
             cluster_link_id id;
             enum cluster_down reason; /* LINK_DOWN */
@@ -227,6 +242,13 @@ enum cluster_action_kind {
     CLUSTER_TRACE,         /* trace.level, .text: a line for the log, stable text */
     CLUSTER_NOTE,          /* note.about, .text: short, for people who ask later what happened */
     CLUSTER_MIGRATE,       /* migration: see migration.h */
+
+    /* Strong mode. cluster_repl_event (server/drivers/cluster_repl.h) turns each into an event for replication. */
+    CLUSTER_PROMOTE,        /* promote: try to become the master. BECOME_MASTER or FOLLOW ends the attempt */
+    CLUSTER_LEAVE_SHARD,    /* CLUSTER RESET: give up the membership */
+    CLUSTER_WITNESS_HEARD,  /* witness: this node is selected as a witness and is alive; once a second */
+    CLUSTER_WITNESS_GONE,   /* witness: it is no longer selected */
+    CLUSTER_WITNESS_ANSWER, /* witness.line */
 };
 
 enum cluster_pause { CLUSTER_PAUSE_NOTHING, CLUSTER_PAUSE_WRITES, CLUSTER_PAUSE_ALL };
@@ -258,7 +280,16 @@ struct cluster_action {
             const char *ip;
             uint16_t port;
             bool ordered; /* by an operator, or our data is of another shard: it may be replaced */
+            bool other_shard; /* this node has left its shard for that of the new master */
         } follow;
+        struct {
+            bool handover; /* the master has paused its writes for this replica */
+        } promote;
+        struct {
+            struct witness_line line;
+            struct bytes name, ip;
+            bool local; /* it has the same address as this node */
+        } witness;
         struct {
             enum cluster_pause what;
             msec_t until;
@@ -412,6 +443,7 @@ struct cluster_node_view {
     int64_t offset;                    /* replication offset, as it last said */
     uint64_t config_epoch;
     bool connected;
+    bool needs_successor;              /* a master in strong mode that is alive but cannot serve */
 };
 void cluster_view(const struct cluster *, const struct cluster_node *, struct cluster_node_view *ret);
 

@@ -241,6 +241,11 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR I'm a replica but my master is unknown to me");
         return;
     }
+    if (c->repl.strong.barred) {
+        reply_error(c, "ERR Strong mode: this replica is not a full member of its shard and may lack acknowledged "
+                       "writes. To promote it anyway, set 'strong yes' on it and run REPLICATION FORCE");
+        return;
+    }
     if (cmd->failover == CLUSTER_FAILOVER_DEFAULT && (node_is(m, CLUSTER_NODE_FAIL) || !m->to || !m->to->up)) {
         reply_error(c, "ERR Master is down or failed, please use CLUSTER FAILOVER FORCE");
         return;
@@ -250,8 +255,7 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     manual_begin_replica(c);
     if (cmd->failover == CLUSTER_FAILOVER_TAKEOVER) {
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");
-        epoch_bump(c);
-        take_over(c);
+        election_won(c, 0);
     } else if (cmd->failover == CLUSTER_FAILOVER_FORCE) {
         trace(c, CLUSTER_TRACE_NOTICE, "Forced failover user request accepted.");
         c->manual.can_start = true;
@@ -269,6 +273,8 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
         return;
     }
     cluster_jobs_demoted(c, false);
+    if (c->repl.strong.on || c->repl.strong.barred)
+        act(c, CLUSTER_LEAVE_SHARD);
     if (replica) {
         become_master(c);
         act(c, CLUSTER_FLUSH);

@@ -91,7 +91,7 @@ bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
 
 static bool has_more(const struct cluster *c, const struct cluster_node *n)
 {
-    if (!c->repl.lineage || !n->lineage)
+    if (!c->repl.lineage || !n->lineage || c->repl.strong.on) /* strong mode decides that itself */
         return false;
     if (node_is(n, CLUSTER_NODE_NOFAILOVER)) /* it will not take over, so waiting saves nothing */
         return false;
@@ -148,6 +148,8 @@ static bool waited_enough(const struct cluster *c)
 bool data_is_safe(struct cluster *c)
 {
     struct lease *l = &c->lease;
+    if (c->repl.strong.needs_successor)
+        return false;
     enum data_heard heard = data_heard(c);
     if (heard != DATA_HEARD_MORE)
         return heard == DATA_HEARD_ALL;

@@ -20,6 +20,8 @@
 #define ASK_AGAIN_MS  150
 #define OWN_VOTE_MS   500
 #define STARTUP_MS    3000 /* a restarted master waits up to 2 s for an election before it serves */
+#define PROMOTION_MS  2000 /* strong mode: for the witnesses to answer */
+#define RECONNECT_MS  500  /* strong mode: between two attempts, so that the old master can be heard again */
 
 static msec_t auth_timeout(const struct cluster *c)
 {
@@ -65,7 +67,7 @@ static void why_not(struct cluster *c, const char *text)
 
 static bool data_too_old(struct cluster *c)
 {
-    if (c->config.replica_validity_factor == 0 || c->manual.can_start || c->repl.master_lost)
+    if (c->config.replica_validity_factor == 0 || c->manual.can_start || c->repl.master_lost || c->repl.strong.on)
         return false;
     msec_t age = c->repl.heard ? c->now - c->repl.heard : c->now;
     age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
@@ -90,10 +92,18 @@ static bool master_may_return(const struct cluster *c)
     const struct cluster_node *m = c->me->master;
     if (c->manual.can_start || c->repl.master_lost || c->election.state != ELECTION_IDLE || was_in_sync(c))
         return false;
+    if (c->repl.strong.on)
+        return false; /* a full member has every acknowledged write */
     bool is_back = m->answered_at > m->fail_at && m->to && m->to->created > m->fail_at;
     if (is_back && c->now - m->to->created < STARTUP_MS)
         return true;
     return c->now - min_ms(max_ms(m->heard_at, m->dropped_at), m->fail_at) < c->config.node_timeout_ms;
+}
+
+/* The master is alive, but must be replaced. */
+static bool master_is_unfit(const struct cluster *c)
+{
+    return c->repl.master_lost || (c->repl.strong.on && c->me->master->needs_successor);
 }
 
 static bool wanted(struct cluster *c)
@@ -106,12 +116,14 @@ static bool wanted(struct cluster *c)
     if (c->config.replica_no_failover)
         return false;
     /* As in Redis, a failed master without slots is not replaced, except that a migration needs its shard to answer. */
-    return (node_is(m, CLUSTER_NODE_FAIL) && (m->n_slots || cluster_jobs_need_master(c))) || c->repl.master_lost;
+    return (node_is(m, CLUSTER_NODE_FAIL) && (m->n_slots || cluster_jobs_need_master(c))) || master_is_unfit(c);
 }
 
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
+    if (c->repl.strong.barred)
+        return "The shard is in strong mode, and this replica is not a full member.";
     if (c->foreign_data && !c->manual.can_start)
         return "This replica has not received the data of its master yet.";
     if (c->joined_at && !c->manual.can_start) /* it would serve only those slots that its outdated table shows */
@@ -203,15 +215,48 @@ static bool outdated(const struct cluster *c)
     return c->current_epoch > e->epoch && asked_for > (e->votes ? 4 : 1) * ASK_AGAIN_MS;
 }
 
+void election_won(struct cluster *c, uint64_t epoch)
+{
+    struct election *e = &c->election;
+    if (c->repl.strong.on) {
+        e->state = ELECTION_PROMOTING;
+        e->epoch = epoch;
+        e->step = c->steps;
+        e->deadline = c->now + PROMOTION_MS;
+        act(c, CLUSTER_PROMOTE)->promote.handover = c->manual.can_start && c->manual.master_offset >= 0;
+        return;
+    }
+    if (epoch)
+        c->me->config_epoch = epoch;
+    else
+        (void)epoch_bump(c);
+    take_over(c);
+}
+
+/* strong_step handles success. */
+static void while_promoting(struct cluster *c)
+{
+    struct election *e = &c->election;
+    if (e->step == c->steps || (c->repl.strong.candidate && c->now < e->deadline))
+        return;
+    const char *why = c->repl.strong.candidate ? "a majority of the witnesses did not answer"
+                                               : "the witnesses chose another member of the shard";
+    trace(c, CLUSTER_TRACE_WARNING, "Strong mode has not promoted this replica: %s.", why);
+    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "promotion failed: %s", why);
+    manual_reset(c);
+    election_stop(c);
+    e->again_at = c->now + RECONNECT_MS;
+}
+
 static void while_asking(struct cluster *c)
 {
     struct election *e = &c->election;
     ASSERT(e->epoch <= c->current_epoch);
     if (e->votes >= quorum(c)) {
-        trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: I'm the new master.");
+        trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: %s",
+              c->repl.strong.on ? "starting the promotion." : "I'm the new master.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)e->epoch);
-        c->me->config_epoch = e->epoch;
-        take_over(c);
+        election_won(c, e->epoch);
     } else if (c->now >= e->deadline || outdated(c) || lost_manual_election(c)) {
         why_not(c, c->now >= e->deadline ? "Failover attempt expired." : "A newer epoch has started.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu lost", (unsigned long long)e->epoch);
@@ -225,6 +270,14 @@ static void while_asking(struct cluster *c)
 void election_step(struct cluster *c)
 {
     struct election *e = &c->election;
+    if (e->state == ELECTION_PROMOTING)
+        while_promoting(c);
+    if (e->state == ELECTION_PROMOTING)
+        return;
+    if (c->repl.strong.candidate && c->me->master) { /* the attempt has ended here, but not yet in replication */
+        follow_master(c, false);
+        return;
+    }
     if (!wanted(c)) {
         if (e->state != ELECTION_IDLE || e->why_not)
             election_stop(c);
@@ -236,7 +289,7 @@ void election_step(struct cluster *c)
         e->state = ELECTION_IDLE;
         return;
     }
-    e->forced = c->manual.can_start || c->repl.master_lost;
+    e->forced = c->manual.can_start || master_is_unfit(c);
     if (e->state == ELECTION_IDLE && (c->now >= e->again_at || c->manual.can_start))
         start_waiting(c);
     if (e->state == ELECTION_WAITING)
@@ -253,6 +306,8 @@ msec_t election_deadline(const struct cluster *c)
         return c->election.start_at;
     case ELECTION_ASKING:
         return min_ms(c->election.again_at, c->election.deadline);
+    case ELECTION_PROMOTING:
+        return c->election.deadline;
     default:
         return INT64_MAX;
     }
@@ -336,6 +391,17 @@ static void refuse(struct cluster *c, struct cluster_node *n, const char *why)
     n->vote_epoch = 0;
 }
 
+/* A candidate that has lost at the witnesses cannot use its votes, so its siblings need not wait for them to expire. */
+static bool last_candidate_withdrew(const struct cluster_node *master)
+{
+    LIST_EACH(&master->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (memcmp(master->voted_for, n->name, sizeof master->voted_for) == 0)
+            return node_is(n, CLUSTER_NODE_NOFAILOVER) && !master->voted_for_nofailover;
+    }
+    return false;
+}
+
 /* `n` has shown itself that it is in the epoch for which it asks. */
 void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
@@ -355,7 +421,7 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
         return refuse(c, n, "already voted in this epoch");
     if ((!node_is(m, CLUSTER_NODE_FAIL) || failure_over(c, m)) && !n->vote_forced)
         return; /* its master is up, as far as we know: if we hear of its end soon, the answer is yes */
-    bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms;
+    bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms && !last_candidate_withdrew(m);
     if (lately && memcmp(m->voted_for, n->name, sizeof m->voted_for) != 0)
         return refuse(c, n, "this node recently voted for another replica of the same master");
     /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
@@ -368,6 +434,7 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     if (!lately) /* else two of its replicas with a part of the votes each would keep them for ever */
         m->voted_at = c->now;
     memcpy(m->voted_for, n->name, sizeof m->voted_for);
+    m->voted_for_nofailover = node_is(n, CLUSTER_NODE_NOFAILOVER);
     ASSERT(epoch == c->current_epoch); /* the candidate counts the vote for the epoch in its frame */
     c->last_vote_epoch = epoch;
     memcpy(c->last_vote_for, n->name, CLUSTER_NAME);
@@ -405,6 +472,7 @@ void take_over(struct cluster *c)
     election_stop(c);
     manual_reset(c);
     c->foreign_data = false;
+    strong_update_flags(c);
     act(c, CLUSTER_BECOME_MASTER);
     cluster_jobs_promoted(c);
     save_durable(c);
@@ -436,6 +504,7 @@ void follow_master(struct cluster *c, bool ordered)
     a->follow.ip = arena_copy(&c->out->arena, bytes_of(m->ip, CLUSTER_IP)).p;
     a->follow.port = c->followed_port = port_to_follow(c);
     a->follow.ordered = ordered || c->foreign_data;
+    a->follow.other_shard = c->foreign_data;
 }
 
 /* The node to follow instead of our master, if that has lost all its slots while we were not listening. */
@@ -491,7 +560,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     c->keep_lost_until = 0;
     c->any_lost = false; /* all of the data will be its master's */
     memset(c->lost, 0, sizeof c->lost);
-    master->synced = false;
+    master->synced = master->needs_successor = false;
     c->lease = (struct lease){ 0 };
     c->todo_state = c->todo_served = true;
     election_stop(c);

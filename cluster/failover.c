@@ -72,7 +72,7 @@ void manual_nominated(struct cluster *c, int64_t offset)
 static void accept_nomination(struct cluster *c)
 {
     struct manual *m = &c->manual;
-    if (c->now >= m->nominated_until || c->repl.leaving || c->config.replica_no_failover) {
+    if (c->now >= m->nominated_until || c->repl.leaving || node_is(c->me, CLUSTER_NODE_NOFAILOVER)) {
         m->nominated_until = 0;
     } else if (c->repl.link_up && c->repl.offset >= m->nominated_offset) {
         trace(c, CLUSTER_TRACE_NOTICE, "The master is shutting down and has asked this replica to take over.");

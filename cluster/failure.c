@@ -20,6 +20,7 @@ void failure_clear(struct cluster *c, struct cluster_node *n, unsigned flag)
     n->flags &= (uint16_t)~flag;
     if (flag & CLUSTER_NODE_PFAIL)
         list_remove(&n->in_suspects);
+    witnesses_reconsider(c);
     c->todo_state = true;
     save_later(c);
 }
@@ -92,6 +93,7 @@ void failure_set(struct cluster *c, struct cluster_node *n, bool tell)
     n->fail_at = c->now;
     n->fail_told_at = 0;
     c->todo_state = true;
+    witnesses_reconsider(c);
     save_later(c);
     trace(c, CLUSTER_TRACE_NOTICE, "Marking node %.40s as failing (%s).", n->name,
           tell ? "quorum reached" : "reported by another node");

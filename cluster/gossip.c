@@ -226,7 +226,8 @@ static size_t gossip_wanted(const struct cluster *c)
     return wanted < others ? wanted : others;
 }
 
-static size_t put_extensions(struct cluster *c, const struct cluster_figures *figures, char *p, uint16_t *ret_count)
+static size_t put_extensions(struct cluster *c, const struct cluster_figures *figures, const struct wire_ext *witness,
+                             char *p, uint16_t *ret_count)
 {
     size_t n = 0;
     uint16_t count = 0;
@@ -259,16 +260,21 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
+    if (witness) {
+        n += wire_ext_put(p ? p + n : NULL, witness);
+        count++;
+    }
     *ret_count = count;
     return n;
 }
 
 /* Only to those who know what it is: servers before 7.0 drop frames that have more than they understand. */
-void add_extensions(struct cluster *c, struct frame *f, const struct cluster_figures *figures)
+void add_extensions(struct cluster *c, struct frame *f, const struct cluster_figures *figures,
+                    const struct wire_ext *witness)
 {
-    size_t n = put_extensions(c, figures, NULL, &f->extensions);
+    size_t n = put_extensions(c, figures, witness, NULL, &f->extensions);
     char *p = arena_alloc(&c->out->arena, n);
-    put_extensions(c, figures, p, &f->extensions);
+    put_extensions(c, figures, witness, p, &f->extensions);
     f->ext = bytes_of(p, n);
     f->mflags[0] |= WIRE_EXT_DATA;
 }
@@ -281,10 +287,11 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     if (to && type == WIRE_PING)
         c->job_slots = cluster_jobs_question(c, to);
     add_gossip(c, &f, to, news);
-    if (to && to->extensions)
-        add_extensions(c, &f, news.shared ? NULL : load_gossip_for(c, to));
-    else if (c->job_slots.n)
-        add_extensions(c, &f, NULL);
+    struct wire_ext space;
+    if (to && to->extensions && !news.shared)
+        add_extensions(c, &f, load_gossip_for(c, to), witnesses_extension_for(c, to, &space));
+    else if ((to && to->extensions) || c->job_slots.n)
+        add_extensions(c, &f, NULL, NULL);
     c->job_slots = (struct bytes){ 0 };
     return frame_end(c, &f);
 }

@@ -64,7 +64,7 @@ static void exchange(struct cluster *c, bool watched)
         const struct cluster_figures *metrics = load_gossip_for(c, n);
         if (!frame.n) {
             struct frame f = frame_begin(c, WIRE_PONG);
-            add_extensions(c, &f, metrics);
+            add_extensions(c, &f, metrics, NULL);
             frame = frame_end(c, &f);
         }
         node_send(c, n, frame, WIRE_PONG);

@@ -104,6 +104,7 @@ struct cluster_node {
     uint64_t vote_epoch;     /* its request for our vote, until it is proved; 0 = none */
     msec_t vote_asked_at;
     char voted_for[8];       /* of a master: to which replica (the head of its name) our last vote went */
+    bool voted_for_nofailover; /* that replica had this flag already, so its failover was a manual one */
     bool vote_forced;
     bool has_jobs;           /* its last answer named slots with a migration job */
     bool succeeded_me;       /* it was a replica of this master, and has been promoted */
@@ -112,6 +113,11 @@ struct cluster_node {
     struct cluster_figures figures;
     msec_t figures_at;       /* when it told them; 0: unknown */
     uint64_t load_version;   /* of our own metrics, as last sent to it */
+
+    uint64_t witness_id;     /* 0 = unknown, or it is no witness */
+    bool is_strong;          /* it has said that it is in strong mode */
+    bool is_witness;         /* it has been reported to replication as a witness for this shard */
+    bool needs_successor;    /* a master in strong mode that has said that it cannot serve */
 
     struct report *reports;
     unsigned n_reports, cap_reports;
@@ -141,15 +147,18 @@ struct moves {
 };
 
 /*      idle ----> waiting ----> asking ----> idle (won: master; lost: again later)
- *        ^___________|_____________|                                            */
-enum election_state { ELECTION_IDLE, ELECTION_WAITING, ELECTION_ASKING };
+ *        ^___________|_____________|
+ *
+ * In strong mode, a won election continues with `promoting` (strong.c). */
+enum election_state { ELECTION_IDLE, ELECTION_WAITING, ELECTION_ASKING, ELECTION_PROMOTING };
 
 struct election {
     enum election_state state;
     msec_t start_at;   /* waiting: when to ask */
-    msec_t deadline;   /* asking: until when */
+    msec_t deadline;   /* asking, promoting: until when */
     msec_t again_at;   /* asking: when to ask again those who did not answer; idle: not before */
-    uint64_t epoch;
+    uint64_t epoch;    /* promoting: 0 if there was no vote */
+    uint64_t step;     /* promoting: the step in which that began */
     unsigned votes, rank;
     bool forced;       /* votes are asked for although the master is not FAIL */
     const char *why_not; /* last reason that was traced */
@@ -288,6 +297,12 @@ struct cluster {
         bool has_offset;
     } load;
 
+    struct {
+        struct witness own;
+        msec_t report_at;
+    } witnesses;
+    msec_t slots_unverified_at;    /* replica in strong mode: it serves reads once its master answers a later PING */
+
     uint64_t sent[WIRE_TYPES], received[WIRE_TYPES], limit_exceeded;
     int debug_drop;
     bool debug_close;              /* the link of a dropped packet is closed */
@@ -379,8 +394,8 @@ void node_send(struct cluster *, struct cluster_node *, struct bytes, enum wire_
 
 struct frame frame_begin(struct cluster *, enum wire_type);
 struct bytes frame_end(struct cluster *, const struct frame *);
-/* Only for nodes that understand them. Figures (NULL: none) are for Ouro nodes alone. */
-void add_extensions(struct cluster *, struct frame *, const struct cluster_figures *);
+/* Only for nodes that understand them. Figures and the witness extension (NULL: none) are for Ouro nodes alone. */
+void add_extensions(struct cluster *, struct frame *, const struct cluster_figures *, const struct wire_ext *witness);
 void send_ping(struct cluster *, struct cluster_node *, enum wire_type); /* PING or MEET, over our own link */
 void send_pong(struct cluster *, struct cluster_link *);
 void send_report(struct cluster *, struct cluster_node *); /* a PING that tells of suspects only */
@@ -402,6 +417,23 @@ void load_gossip_measured(struct cluster *, const struct cluster_figures *); /* 
 /* Returns the metrics that a frame to this node carries, or NULL. */
 const struct cluster_figures *load_gossip_for(struct cluster *, struct cluster_node *to);
 void load_gossip_take(struct cluster *, struct cluster_node *sender, const struct frame *);
+
+/* ---- strong.c, witnesses.c ---- */
+
+void strong_step(struct cluster *, const struct cluster_repl *before); /* before the event is handled */
+void strong_update_flags(struct cluster *);
+void strong_verify_slots(struct cluster *); /* this replica's view of its master's slots may be outdated */
+bool strong_replica_may_read(const struct cluster *, unsigned slot);
+
+/* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */
+const struct wire_ext *witnesses_extension_for(const struct cluster *, const struct cluster_node *to,
+                                               struct wire_ext *space);
+void witnesses_announce(struct cluster *, struct cluster_node *to); /* sends that extension now */
+void witnesses_ask(struct cluster *, const struct witness_line *question);
+void witnesses_take(struct cluster *, const struct cluster_link *, struct cluster_node *sender, const struct frame *);
+void witnesses_forget(struct cluster *, struct cluster_node *); /* before the node is removed */
+void witnesses_reconsider(struct cluster *);                    /* selects them again at the end of this step */
+void witnesses_step(struct cluster *);
 
 /* ---- recv.c ---- */
 
@@ -483,7 +515,8 @@ void election_step(struct cluster *);
 void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 void election_masters_reset(struct cluster *); /* a node goes: forget it as voter */
-void take_over(struct cluster *);              /* won, or TAKEOVER: we are the master now */
+void election_won(struct cluster *, uint64_t epoch); /* 0: TAKEOVER, without a vote */
+void take_over(struct cluster *);              /* we are the master now */
 void become_replica_of(struct cluster *, struct cluster_node *master, bool ordered);
 void follow_master(struct cluster *, bool ordered); /* tells replication whom to follow */
 void follow_cron(struct cluster *);

@@ -350,6 +350,8 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR The node is shutting down";
     if (!c->loaded || cluster_holds_back(c))
         return "ERR The node has just started and is not serving yet";
+    if (c->repl.strong.refuses)
+        return "ERR The node is in strong mode and is not serving; see strong_reason in INFO replication";
     return NULL;
 }
 

@@ -83,6 +83,7 @@ static void fill_gap(struct cluster *c, uint32_t gap)
 void node_remove(struct cluster *c, struct cluster_node *n)
 {
     ASSERT(n != c->me);
+    witnesses_forget(c, n);
     if (n->to)
         link_close(c, n->to);
     if (n->from)

@@ -74,6 +74,7 @@ void cluster_view(const struct cluster *c, const struct cluster_node *n, struct 
         .offset = me ? c->repl.offset : n->offset,
         .config_epoch = n->config_epoch,
         .connected = me || (n->to && n->to->up),
+        .needs_successor = me ? c->repl.strong.needs_successor : n->needs_successor && !n->master,
     };
 }
 

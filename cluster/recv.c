@@ -207,7 +207,7 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
         return true;
     if (has_ports(f) && ports_differ(c, n, f))
         return true;
-    if (!f->master != node_is(n, CLUSTER_NODE_MASTER))
+    if (!f->master != node_is(n, CLUSTER_NODE_MASTER) || (f->flags ^ n->flags) & CLUSTER_NODE_NOFAILOVER)
         return true;
     if (f->master && (!n->master || memcmp(f->master, n->master->name, CLUSTER_NAME) != 0))
         return true;
@@ -384,6 +384,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         sender->quiet = f->quiet;
         sender->serves = f->state == 0;
         load_gossip_take(c, sender, f);
+        witnesses_take(c, l, sender, f);
     }
     if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master)
         manual_told_offset(c, (int64_t)f->offset, f->lineage);

@@ -21,6 +21,9 @@ static const char *down(const struct cluster *c, const struct cluster_query *q, 
         return "CLUSTERDOWN Hash slot not served";
     if (c->ok)
         return NULL;
+    if (owner == c->me && c->repl.strong.needs_successor)
+        return "CLUSTERDOWN Strong mode: this master cannot prove that it has all acknowledged writes, and waits for a "
+               "replica to take over. If no member has kept its data, run REPLICATION FORCE on the best node";
     if (q->shard_pubsub)
         return c->config.allow_pubsubshard_when_down ? NULL : "CLUSTERDOWN The cluster is down";
     if (!c->config.allow_reads_when_down || cluster_holds_back(c))
@@ -44,6 +47,8 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
     const char *why = down(c, q, owner);
     if (why)
         return say(ret, CLUSTER_ROUTE_DOWN, why);
+    if (c->me->master == owner && !q->shard_pubsub && !strong_replica_may_read(c, slot))
+        return point(ret, CLUSTER_ROUTE_MOVED, owner);
     if (bit_get(c->migrations.busy, slot))
         return cluster_jobs_route(c, q, ret);
 

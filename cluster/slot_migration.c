@@ -100,6 +100,8 @@ static void told_by_master(struct cluster *c, const struct cluster_command *cmd,
         move_set(&c->importing, slot, cmd->kind == CLUSTER_SETSLOT_IMPORTING ? n : NULL);
         save_later(c);
     }
+    if (slot_owner(c, slot) == c->me->master && !move_get(&c->migrating, slot))
+        strong_verify_slots(c);
     bit_clear(c->imported, slot);
     if (cmd->kind == CLUSTER_SETSLOT_NODE && n && n == c->me->master && move_get(&c->importing, slot))
         bit_set(c->imported, slot);

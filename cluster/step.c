@@ -109,9 +109,7 @@ static void configure(struct cluster *c, const struct cluster_config *config)
     me->bus_port = config->bus_port;
     if (c->announce_ip[0])
         memcpy(me->ip, c->announce_ip, CLUSTER_IP);
-    me->flags &= (uint16_t)~CLUSTER_NODE_NOFAILOVER;
-    if (config->replica_no_failover)
-        me->flags |= CLUSTER_NODE_NOFAILOVER;
+    strong_update_flags(c);
     c->todo_state = c->todo_served = true;
 }
 
@@ -131,6 +129,7 @@ struct cluster *cluster_new(const struct cluster_config *config, uint64_t seed)
     struct cluster *c = mem_zalloc(sizeof *c);
     prng_init(&c->rng, seed);
     prng_init(&c->secrets, ~seed);
+    witness_init(&c->witnesses.own, seed + 1);
     list_init(&c->suspects);
     buf_init(&c->text, BUF_UNLIMITED);
     memset(c->owner, 0xff, sizeof c->owner);
@@ -175,6 +174,7 @@ void cluster_free(struct cluster *c)
     map_done(&c->by_name);
     map_done(&c->by_link);
     cluster_jobs_free(c);
+    witness_done(&c->witnesses.own);
     mem_free(c->forgotten);
     mem_free(c->migrating.v);
     mem_free(c->importing.v);
@@ -350,6 +350,9 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     case CLUSTER_MIGRATION:
         cluster_jobs_event(c, ev->migration);
         break;
+    case CLUSTER_WITNESS_ASK:
+        witnesses_ask(c, &ev->question);
+        break;
     }
 }
 
@@ -409,6 +412,7 @@ static void finish(struct cluster *c)
     election_step(c);
     cluster_jobs_step(c);
     moves_step(c);
+    witnesses_step(c);
     if (c->any_lost && c->now >= c->keep_lost_until)
         drop_lost_keys(c);
     if (c->todo_slots)
@@ -440,6 +444,7 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
     c->wall = ev->wall;
     if (c->repl.link_up && !ev->repl.link_up)
         c->unlinked_at = c->now;
+    struct cluster_repl repl_before = c->repl;
     c->repl = ev->repl;
     c->out = out;
     c->steps++;
@@ -452,6 +457,7 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
     if (!c->first_step_done)
         first_step(c);
     lease_step(c, before);
+    strong_step(c, &repl_before);
     take_event(c, ev);
     if (c->now >= c->next_cron)
         cron(c);

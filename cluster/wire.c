@@ -299,6 +299,29 @@ static void put_figures(char *p, const struct cluster_figures *f)
     put_share(p + 46, f->migrated);
 }
 
+/*   0 kind   1 flags   8 witness ID   16 first incarnation ID   24 second incarnation ID */
+enum { WITNESS_SIZE = 32, WITNESS_NEEDS_SUCCESSOR = 1, WITNESS_STRONG = 2 };
+
+static bool get_witness(struct bytes data, struct wire_ext *x)
+{
+    if (data.n < WITNESS_SIZE || (uint8_t)data.p[0] > WITNESS_SAYS)
+        return false;
+    struct witness_line l = { (enum witness_kind)data.p[0], get64(data.p + 8), get64(data.p + 16), get64(data.p + 24) };
+    x->witness.line = l;
+    x->witness.needs_successor = data.p[1] & WITNESS_NEEDS_SUCCESSOR;
+    x->witness.strong = data.p[1] & WITNESS_STRONG;
+    return l.witness && (l.kind == WITNESS_HERE || (l.first && l.second && l.first != l.second));
+}
+
+static void put_witness(char *p, const struct wire_ext *x)
+{
+    p[0] = (char)x->witness.line.kind;
+    p[1] = (char)(x->witness.needs_successor * WITNESS_NEEDS_SUCCESSOR | x->witness.strong * WITNESS_STRONG);
+    put64(p + 8, x->witness.line.witness);
+    put64(p + 16, x->witness.line.first);
+    put64(p + 24, x->witness.line.second);
+}
+
 /* Reads the data of one extension. False: we cannot hold what it says. */
 static bool read_extension(struct bytes data, struct wire_ext *x)
 {
@@ -318,6 +341,8 @@ static bool read_extension(struct bytes data, struct wire_ext *x)
         return data.n >= CLUSTER_NAME && wire_name_ok(data.p);
     case WIRE_EXT_FIGURES:
         return get_figures(data, &x->figures);
+    case WIRE_EXT_WITNESS:
+        return get_witness(data, x);
     default:
         x->text = data;
         return true;
@@ -349,6 +374,8 @@ static size_t extension_size(const struct wire_ext *x)
         return CLUSTER_NAME + 8;
     case WIRE_EXT_FIGURES:
         return FIGURES_SIZE;
+    case WIRE_EXT_WITNESS:
+        return WITNESS_SIZE;
     default:
         return x->text.n;
     }
@@ -368,6 +395,8 @@ size_t wire_ext_put(char *p, const struct wire_ext *x)
         put64(p + 48, x->ttl_s);
     } else if (x->type == WIRE_EXT_FIGURES) {
         put_figures(p + 8, &x->figures);
+    } else if (x->type == WIRE_EXT_WITNESS) {
+        put_witness(p + 8, x);
     } else if (x->text.n) {
         memcpy(p + 8, x->text.p, x->text.n);
     }

@@ -41,6 +41,7 @@ enum { WIRE_PAUSED = 1, WIRE_FORCEACK = 2, WIRE_EXT_DATA = 4 }; /* of mflags[0] 
 enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD };
 #define WIRE_EXT_FIGURES 0x4f75 /* of Ouro only, far from the numbers that others give */
 #define WIRE_EXT_MIGRATIONS 0x4f80 /* for Ouro nodes only: `text` is a bitmap of slots (migration_resolve.c) */
+#define WIRE_EXT_WITNESS 0x4f90    /* for Ouro nodes only: a message from or to a witness (witnesses.c) */
 
 /* Decoded: texts and bitmaps point into the frame; on encoding from anywhere. Names are 40 bytes without NUL. */
 struct frame {
@@ -89,6 +90,10 @@ struct wire_ext {
     const char *name;       /* forgotten node */
     uint64_t ttl_s;
     struct cluster_figures figures;
+    struct {
+        struct witness_line line;
+        bool needs_successor, strong; /* of the sender */
+    } witness;
 };
 
 /* False: the frame is to be dropped (wrong version, length, or a name that is none). */

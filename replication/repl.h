@@ -163,6 +163,7 @@ enum repl_event_kind {
     REPL_STRONG_RESET,     /* leave the shard and forget it, because the data is being discarded (CLUSTER RESET). The
                             * next FOLLOW is obeyed at once */
     REPL_WITNESS_HEARD,    /* witness (id, name, host, local): an eligible witness is alive. About once a second */
+    REPL_WITNESS_GONE,     /* witness (id, name): it has failed or is no longer eligible; replace it now */
     REPL_WITNESS_ANSWER,   /* witness (id, winner, loser) */
 };
 

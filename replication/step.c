@@ -298,6 +298,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_STRONG_FORCE:
     case REPL_STRONG_RESET:
     case REPL_WITNESS_HEARD:
+    case REPL_WITNESS_GONE:
     case REPL_WITNESS_ANSWER: break;
     }
 }

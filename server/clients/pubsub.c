@@ -159,9 +159,14 @@ static void send_message(struct client *c, const char *kind, const struct bytes 
 static uint64_t send_all(struct relation_name *name, const char *kind, const struct bytes *pattern,
                          struct bytes channel, struct bytes message)
 {
+    /* In strong mode, Sentinels must hear each other and this server even while nothing can be committed. */
+    bool exempt = bytes_eq(channel, BYTES("__sentinel__:hello"));
     LIST_EACH(&name->links, n) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
+        size_t mark = exempt ? client_output_mark(l->owner) : 0;
         send_message(l->owner, kind, pattern, channel, message);
+        if (exempt)
+            (void)client_exempt_output(l->owner, mark);
     }
     return name->links_n;
 }

@@ -32,10 +32,6 @@
 
 #define SILENCE_MS 50 /* between two steps, after which the machine is told of the time before anything is executed */
 
-struct heard { /* during a step: links that could not be begun */
-    cluster_link_id id;
-};
-
 struct cluster_driver {
     struct node *node;
     struct io *io;
@@ -48,7 +44,7 @@ struct cluster_driver {
     bool configured; /* directives have changed in this turn */
     bool secure;     /* the bus uses TLS */
     int bus_port;    /* where it listens */
-    struct heard *heard;
+    struct cluster_event *heard; /* arose during a step of this machine or of replication */
     size_t heard_n, heard_cap;
     msec_t stepped_at;  /* the last step */
     bool turn_begins;   /* all replies were given to the kernel: none is to be held */
@@ -113,7 +109,7 @@ static struct cluster_config machine_config(const struct cluster_driver *d)
 
 /* ---- actions ---- */
 
-static void hear(struct cluster_driver *d, struct heard h)
+static void hear(struct cluster_driver *d, struct cluster_event h)
 {
     if (d->heard_n == d->heard_cap) {
         d->heard_cap = d->heard_cap ? d->heard_cap * 2 : 8;
@@ -128,7 +124,7 @@ static void do_connect(struct cluster_driver *d, const struct cluster_action *a)
     int r = bus_connect(d->bus, a->connect.id, a->connect.ip, a->connect.port, source);
     if (r < 0) {
         log_debug("Unable to connect to Cluster Node [%s]:%d -> %s", a->connect.ip, a->connect.port, strerror(-r));
-        hear(d, (struct heard){ a->connect.id });
+        hear(d, (struct cluster_event){ .kind = CLUSTER_LINK_DOWN, .link = { a->connect.id, CLUSTER_DOWN_TIMEOUT } });
     }
 }
 
@@ -150,12 +146,17 @@ static void do_save(struct cluster_driver *d, const struct cluster_action *a)
     bus_hold(d->bus);
 }
 
-/* ip NULL: nobody, the node is a master. */
-static void follow(struct cluster_driver *d, const char *ip, int port, bool ordered)
+static void tell_replication(struct cluster_driver *d, const struct cluster_action *a)
 {
-    if (ip)
+    struct repl_event e;
+    if (!cluster_repl_event(a, &e))
+        return;
+    if (a->kind == CLUSTER_FOLLOW)
         slot_jobs_demoted(d->slot_jobs);
-    replication_follow(node_replication(d->node), ip ? bytes_of_str(ip) : bytes_of(NULL, 0), port, ordered);
+    if (e.kind == REPL_FOLLOW)
+        replication_follow(node_replication(d->node), &e);
+    else
+        replication_tell(node_replication(d->node), &e);
 }
 
 static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
@@ -214,10 +215,13 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_SEND: do_send(d, a); break;
     case CLUSTER_SAVE: do_save(d, a); break;
     case CLUSTER_SLOTS_CHANGED: cluster_clients_slots_changed(d->node); break;
-    case CLUSTER_BECOME_MASTER: follow(d, NULL, 0, false); break;
+    case CLUSTER_BECOME_MASTER:
     case CLUSTER_FOLLOW:
-        follow(d, a->follow.ip, a->follow.port, a->follow.ordered);
-        break;
+    case CLUSTER_PROMOTE:
+    case CLUSTER_LEAVE_SHARD:
+    case CLUSTER_WITNESS_HEARD:
+    case CLUSTER_WITNESS_GONE:
+    case CLUSTER_WITNESS_ANSWER: tell_replication(d, a); break;
     case CLUSTER_PAUSE: do_pause(d, a); break;
     case CLUSTER_DROP_SLOT_KEYS: do_drop_keys(d, a); break;
     case CLUSTER_FLUSH: ks_flush_all(node_keyspace(d->node), KS_DEL_LAZY); break;
@@ -261,10 +265,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
 static void settle(struct cluster_driver *d)
 {
     for (size_t i = 0; i < d->heard_n; i++) {
-        struct cluster_event e = {
-            .kind = CLUSTER_LINK_DOWN,
-            .link = { .id = d->heard[i].id, .reason = CLUSTER_DOWN_TIMEOUT },
-        };
+        struct cluster_event e = d->heard[i];
         step(d, &e);
     }
     d->heard_n = 0;
@@ -372,6 +373,7 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
         configure_bus(d);
     moves_turn(&d->moves, d->node);
     move_notes_tick(&d->move_notes, d->node, d->machine);
+    settle(d);
     if (cluster_repl_changed(&d->repl, d->machine, replication_machine(node_replication(d->node)))) {
         struct cluster_event e = { .kind = CLUSTER_REPL };
         give(d, &e);
@@ -381,7 +383,7 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
         (void)save(d);
         look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
     }
-    if (nodes_file_waits(d->nodes_conf) || slot_jobs_want_turn(d->slot_jobs))
+    if (nodes_file_waits(d->nodes_conf) || slot_jobs_want_turn(d->slot_jobs) || d->heard_n)
         return 0; /* hearing of it had consequences: they are saved at the end of the next turn */
     msec_t next = cluster_deadline(d->machine);
     return next >= jobs / 1000 ? jobs : next * 1000;
@@ -458,6 +460,11 @@ void cluster_driver_nominate(struct cluster_driver *d, const struct cluster_node
 {
     struct cluster_event e = { .kind = CLUSTER_NOMINATED, .successor = successor };
     give(d, &e);
+}
+
+void cluster_driver_ask_witness(struct cluster_driver *d, const struct repl_action *a)
+{
+    hear(d, cluster_repl_question(a));
 }
 
 void cluster_driver_watch_load(struct cluster_driver *d)

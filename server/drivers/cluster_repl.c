@@ -1,6 +1,22 @@
 /* See cluster_repl.h. */
 #include "server/drivers/cluster_repl.h"
 
+#include "replication/strong.h"
+
+static struct cluster_strong strong_state_of(const struct repl *repl)
+{
+    enum strong_state state = repl_strong_state(repl);
+    bool replica = repl_is_replica(repl);
+    return (struct cluster_strong){
+        .on = state != STRONG_OFF,
+        .replica = replica && state != STRONG_OFF,
+        .candidate = state == STRONG_CANDIDATE,
+        .barred = replica && state != STRONG_CANDIDATE && !repl_strong_may_promote(repl),
+        .refuses = repl_strong_refusal(repl) != NULL,
+        .needs_successor = repl_strong_needs_successor(repl),
+    };
+}
+
 /* While the link is down, `heard` keeps its last value. Other nodes send no clients to a replica whose offset is 0, and
  * prefer any other replica in an election. */
 struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
@@ -14,6 +30,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
     s->id = cluster_lineage(repl_replid(repl));
     s->master_lost = repl_wants_failover(repl);
+    s->strong = strong_state_of(repl);
     s->past = memory->past;
     s->past_n = 0;
     const char *id;
@@ -32,14 +49,73 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
                           const struct repl *repl)
 {
     bool moved = cluster_watches_offset(cluster) && repl_data_offset(repl) != memory->state.offset;
+    struct cluster_strong strong = strong_state_of(repl);
     return moved || repl_link_up(repl) != memory->state.link_up ||
-           repl_wants_failover(repl) != memory->state.master_lost;
+           repl_wants_failover(repl) != memory->state.master_lost ||
+           memcmp(&strong, &memory->state.strong, sizeof strong) != 0;
+}
+
+static struct repl_event witness_event(enum repl_event_kind kind, const struct cluster_action *a)
+{
+    const struct witness_line *line = &a->witness.line;
+    return (struct repl_event){
+        .kind = kind,
+        .witness = { .id = line->witness,
+                     .name = a->witness.name,
+                     .host = a->witness.ip,
+                     .local = a->witness.local,
+                     .winner = line->first,
+                     .loser = line->second },
+    };
+}
+
+bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
+{
+    switch (a->kind) {
+    case CLUSTER_FOLLOW:
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW,
+                                    .follow = { .host = bytes_of_str(a->follow.ip),
+                                                .port = a->follow.port,
+                                                .ordered = a->follow.ordered,
+                                                .other_shard = a->follow.other_shard } };
+        return true;
+    case CLUSTER_BECOME_MASTER:
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW };
+        return true;
+    case CLUSTER_PROMOTE:
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = a->promote.handover };
+        return true;
+    case CLUSTER_LEAVE_SHARD:
+        *ret = (struct repl_event){ .kind = REPL_STRONG_RESET };
+        return true;
+    case CLUSTER_WITNESS_HEARD:
+        *ret = witness_event(REPL_WITNESS_HEARD, a);
+        return true;
+    case CLUSTER_WITNESS_GONE:
+        *ret = witness_event(REPL_WITNESS_GONE, a);
+        return true;
+    case CLUSTER_WITNESS_ANSWER:
+        *ret = witness_event(REPL_WITNESS_ANSWER, a);
+        return true;
+    default:
+        return false;
+    }
+}
+
+struct cluster_event cluster_repl_question(const struct repl_action *a)
+{
+    return (struct cluster_event){
+        .kind = CLUSTER_WITNESS_ASK,
+        .question = { WITNESS_ASK, a->ask.witness, a->ask.own, a->ask.other },
+    };
 }
 
 /* While the cluster is down, there may be no majority to turn a suspicion into FAIL. */
 bool cluster_repl_shard_has(const struct cluster *cluster, const struct repl *repl, int64_t offset, msec_t now)
 {
     enum { ACK_AGE_MS = 1500 }; /* replicas acknowledge at least once a second */
+    if (repl_strong_state(repl) != STRONG_OFF)
+        return repl_strong_committed(repl, offset);
     unsigned dead = cluster_ok(cluster) ? CLUSTER_NODE_FAIL : CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL;
     int alive = 0, failed = 0, acking = 0, acked = 0;
     const struct cluster_node *replica;

@@ -125,7 +125,7 @@ static int target_replicas(const struct migration *m)
 static void ask_own_replicas(struct migration *m)
 {
     struct node *node = m->all->node;
-    m->offset = m->slot >= 0 && moves_replicas_needed(node) ? replication_request_acks(node_replication(node)) : 0;
+    m->offset = m->slot >= 0 && moves_must_wait(node) ? replication_request_acks(node_replication(node)) : 0;
 }
 
 static bool own_replicas_agree(const struct migration *m)

@@ -2,6 +2,7 @@
 #include "server/drivers/moves.h"
 
 #include "common/num.h"
+#include "replication/strong.h"
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/drivers/cluster.h"
@@ -15,6 +16,11 @@ static const struct cluster *machine_of(struct node *node)
 }
 
 /* ---- which replicas count ---- */
+
+static bool is_strong(struct node *node)
+{
+    return repl_strong_state(replication_machine(node_replication(node))) != STRONG_OFF;
+}
 
 struct attached_replicas {
     int online, syncing;
@@ -58,7 +64,7 @@ int moves_successors(const struct cluster *machine, const struct cluster_node *m
 
 /* The offsets on the cluster bus are up to a ping interval old, so the replication connections correct the count: a
  * replica that has just finished a full sync is needed, and one that has just begun one is not. */
-int moves_replicas_needed(struct node *node)
+static int replicas_needed(struct node *node)
 {
     const struct cluster *machine = machine_of(node);
     struct attached_replicas a = attached(node);
@@ -68,9 +74,16 @@ int moves_replicas_needed(struct node *node)
     return needed < most ? needed : most > 0 ? most : 0;
 }
 
+bool moves_must_wait(struct node *node)
+{
+    return is_strong(node) || replicas_needed(node) > 0;
+}
+
 bool moves_replicated(struct node *node, int64_t offset)
 {
-    return replication_acked(node_replication(node), offset, false) >= moves_replicas_needed(node);
+    if (is_strong(node))
+        return repl_strong_committed(replication_machine(node_replication(node)), offset);
+    return replication_acked(node_replication(node), offset, false) >= replicas_needed(node);
 }
 
 /* ---- sending changes to the replicas ---- */
@@ -83,7 +96,9 @@ int moves_replicas_online(struct node *node)
 bool moves_replicate(struct node *node, int argc, const struct bytes *argv)
 {
     struct attached_replicas a = attached(node);
-    if (!a.all_ouro || !a.online || replication_is_replica(node_replication(node)))
+    /* In strong mode, a member that is disconnected now may continue the stream later, and must not miss this. */
+    bool wanted = is_strong(node) || (a.all_ouro && a.online);
+    if (!wanted || replication_is_replica(node_replication(node)))
         return false;
     propagate_to_replicas(node_propagate(node), 0, argc, argv);
     return true;
@@ -217,7 +232,7 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
     const struct cluster *machine = machine_of(c->node);
     bool changes = cluster_setslot_changes_shard(machine, cmd);
     effect_none(c);
-    if (changes && call_may_block(c) && moves_replicas_needed(c->node) && !replicas_agree(c, cmd, timeout_ms))
+    if (changes && call_may_block(c) && moves_must_wait(c->node) && !replicas_agree(c, cmd, timeout_ms))
         return;
     struct setslot_wait *k = wait_of(c->client, &for_replicas);
     if (changes && !(k && k->sent))

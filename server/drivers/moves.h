@@ -28,8 +28,9 @@ void moves_setslot(struct call *, struct cluster_command *, msec_t timeout_ms);
 
 /* The replicas of this master that could replace it: they are not marked as failed and have reported data. */
 int moves_successors(const struct cluster *, const struct cluster_node *master);
-int moves_replicas_needed(struct node *);             /* how many of our own replicas must acknowledge a step */
-bool moves_replicated(struct node *, int64_t offset); /* that many have acknowledged this offset */
+bool moves_must_wait(struct node *);                  /* a step needs the acknowledgment of our own replicas */
+bool moves_replicated(struct node *, int64_t offset); /* they have given it; in strong mode, the offset is committed */
 int moves_replicas_online(struct node *);
-/* Sends a CLUSTER command to the replicas. Returns false, and sends nothing, unless all of them run Ouro. */
+/* Sends a CLUSTER command to the replicas. Returns false, and sends nothing, unless all of them run Ouro or
+ * this node is in strong mode. */
 bool moves_replicate(struct node *, int argc, const struct bytes *argv);

@@ -483,12 +483,13 @@ void replication_command(struct replication *r, struct call *c)
     hear_command(r, c->client, c->cmd, c->argc, c->argv);
 }
 
-void replication_follow(struct replication *r, struct bytes host, int port, bool ordered)
+void replication_follow(struct replication *r, struct repl_event *e)
 {
+    struct bytes host = e->follow.host;
     ASSERT(!r->performing);
     if (r->started) {
         settle(r);
-        repl_heard(r, &(struct repl_event){ .kind = REPL_FOLLOW, .follow = { host, port, ordered } });
+        repl_heard(r, e);
         return;
     }
     mem_free(r->first_host); /* our own data come first */
@@ -497,7 +498,7 @@ void replication_follow(struct replication *r, struct bytes host, int port, bool
         r->first_host = mem_zalloc(host.n + 1);
         memcpy(r->first_host, host.p, host.n);
     }
-    r->first_port = port;
+    r->first_port = e->follow.port;
 }
 
 void replication_client_gone(struct replication *r, struct client *client)

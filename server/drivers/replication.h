@@ -28,9 +28,8 @@ usec_t replication_before_wait(struct replication *); /* sends, ticks; monotonic
 void replication_client_gone(struct replication *, struct client *); /* one with CLIENT_REPLICATION */
 /* A command of replication: REPLCONF, PSYNC, SYNC, REPLICAOF, SLAVEOF, FAILOVER. The machine replies. */
 void replication_command(struct replication *, struct call *);
-/* The cluster says whom to follow; host.n = 0: nobody, this is a master. `ordered`: our data may be replaced. Not from
- * inside of a step. */
-void replication_follow(struct replication *, struct bytes host, int port, bool ordered);
+/* Gives the machine the cluster's REPL_FOLLOW, or keeps it for replication_started. Not from inside of a step. */
+void replication_follow(struct replication *, struct repl_event *);
 /* Gives the machine an event of another driver, such as a witness's answer. Not from inside of a step. */
 void replication_tell(struct replication *, struct repl_event *);
 void replication_wait(struct replication *, struct client *, int replicas, msec_t timeout_ms, bool fsynced, bool local);

@@ -9,6 +9,8 @@
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
 #include "server/disk/aof.h"
+#include "server/drivers/cluster.h"
+#include "server/drivers/hello_channel.h"
 #include "server/drivers/replication_inner.h"
 #include "server/drivers/strong_file.h"
 #include "server/request/dispatch.h"
@@ -166,6 +168,10 @@ void strong_driver_perform(struct strong_driver *s, const struct repl_action *a)
         save(s, a->bytes);
     else if (a->kind == REPL_STRONG_CLOSE_HELD && s->fenced)
         close_held(s, s->before_step, a->text.p);
+    else if (a->kind == REPL_WITNESS_ASK && node_cluster(s->node))
+        cluster_driver_ask_witness(node_cluster(s->node), a);
+    else if (a->kind == REPL_WITNESS_ASK)
+        hello_channel_ask(s->node, a);
 }
 
 void strong_driver_after_step(struct strong_driver *s)

@@ -4,6 +4,7 @@
 #include "common/glob.h"
 #include "server/base/call.h"
 #include "server/drivers/cluster.h"
+#include "server/drivers/hello_channel.h"
 #include "server/drivers/sentinel.h"
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
@@ -90,8 +91,11 @@ static void cmd_sunsubscribe(struct call *c) { unsubscribe(c, PUBSUB_SHARD); }
 
 static void publish(struct call *c, bool shard)
 {
-    uint64_t receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], shard);
-    if (node_cluster(c->node)) /* the bus reaches replicas, too: by the stream they would hear, and tell, it twice */
+    bool consumed = !shard && hello_channel_take(c);
+    uint64_t receivers = consumed ? 0 : pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], shard);
+    if (consumed)
+        effect_none(c);
+    else if (node_cluster(c->node)) /* the bus reaches the replicas, so the stream would deliver the message twice */
         cluster_driver_published(node_cluster(c->node), c->argv[1], c->argv[2], shard);
     else
         effect_on_replicas(c);

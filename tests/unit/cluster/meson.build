@@ -15,6 +15,7 @@ foreach name : [
     'restart',
     'route',
     'scenario',
+    'strong',
     'succession',
     'trust',
     'wire',

@@ -1,0 +1,63 @@
+/* What strong mode changes about failover and about reads on replicas. The protocol itself is in replication/.
+ *
+ * Votes and epochs decide which replica may try to become the master. Replication decides whether it does:
+ *
+ *     votes, or TAKEOVER --PROMOTE--> candidate --replication is a master--> take_over: the slots are claimed
+ *                                         `--it has lost, or takes too long--> FOLLOW the old master again
+ *
+ * No guarantee depends on this order. It keeps a replica that has been removed from the shard from taking slots that it
+ * could not serve. */
+#include "cluster/machine.h"
+
+void strong_update_flags(struct cluster *c)
+{
+    bool barred = c->config.replica_no_failover || (c->me->master && c->repl.strong.barred);
+    c->me->flags = (uint16_t)((c->me->flags & ~CLUSTER_NODE_NOFAILOVER) | (barred ? CLUSTER_NODE_NOFAILOVER : 0));
+}
+
+void strong_verify_slots(struct cluster *c)
+{
+    if (!c->repl.strong.on || !c->me->master)
+        return;
+    c->slots_unverified_at = c->now;
+    probe(c, c->me->master);
+}
+
+/* Another shard may already accept writes to a slot that is being handed over. The stream announces a migration to all
+ * members before it moves anything. A replica that was disconnected may have missed a whole migration, so it first
+ * waits for its master's slots on the bus. */
+bool strong_replica_may_read(const struct cluster *c, unsigned slot)
+{
+    if (!c->repl.strong.on)
+        return true;
+    return !c->repl.strong.refuses && c->me->master->proved_at >= c->slots_unverified_at &&
+           !bit_get(c->unclaimed, slot) && !bit_get(c->migrations.busy, slot) && !move_get(&c->migrating, slot);
+}
+
+/* Without an election, the promotion was ordered by TAKEOVER or REPLICATION FORCE. */
+static void promoted(struct cluster *c)
+{
+    const struct election *e = &c->election;
+    if (e->state == ELECTION_PROMOTING && e->epoch)
+        c->me->config_epoch = e->epoch;
+    else
+        (void)epoch_bump(c);
+    trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Taking over the slots.");
+    take_over(c);
+}
+
+void strong_step(struct cluster *c, const struct cluster_repl *before)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    if (c->me->master && s->on && before->strong.replica && !s->replica)
+        promoted(c);
+    if (c->repl.link_up && !before->link_up)
+        strong_verify_slots(c);
+    if (s->on != before->strong.on || s->needs_successor != before->strong.needs_successor)
+        for (size_t i = 0; i < c->n_nodes; i++)
+            witnesses_announce(c, c->nodes[i]);
+    uint16_t flags = c->me->flags;
+    strong_update_flags(c);
+    if (c->me->flags != flags)
+        broadcast_pong(c, NULL);
+}

@@ -1,0 +1,174 @@
+/* Carries the witness messages of strong mode (common/witness.h) over the cluster bus.
+ *
+ * Every Ouro node is a witness, whatever its own `strong` setting is. Two Ouro nodes name their witness IDs in their
+ * PINGs and PONGs if one of them is in strong mode. Questions and answers do not wait for the next PING; each is sent
+ * in a PONG of its own.
+ *
+ * A node in strong mode also selects the witnesses that its shard should use, and reports them to replication. */
+#include "cluster/machine.h"
+
+#include "common/crc64.h"
+
+enum { REPORT_MS = 1000 };
+
+static struct wire_ext extension(const struct cluster *c, struct witness_line line)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    return (struct wire_ext){ .type = WIRE_EXT_WITNESS, .witness = { line, s->needs_successor, s->on } };
+}
+
+const struct wire_ext *witnesses_extension_for(const struct cluster *c, const struct cluster_node *to,
+                                               struct wire_ext *space)
+{
+    if (!to->proves || !(c->repl.strong.on || to->is_strong))
+        return NULL;
+    *space = extension(c, witness_here(&c->witnesses.own));
+    return space;
+}
+
+static void witnesses_send(struct cluster *c, struct cluster_node *to, struct witness_line line)
+{
+    if (!to->proves)
+        return;
+    struct frame f = frame_begin(c, WIRE_PONG);
+    struct wire_ext x = extension(c, line);
+    add_extensions(c, &f, load_gossip_for(c, to), &x);
+    node_send(c, to, frame_end(c, &f), WIRE_PONG);
+}
+
+void witnesses_announce(struct cluster *c, struct cluster_node *to)
+{
+    witnesses_send(c, to, witness_here(&c->witnesses.own));
+}
+
+void witnesses_ask(struct cluster *c, const struct witness_line *question)
+{
+    struct witness_line answer;
+    bool is_own = question->witness == c->witnesses.own.id; /* this node was selected before it joined the shard */
+    if (is_own && witness_answer(&c->witnesses.own, question, &answer) && answer.kind == WITNESS_SAYS)
+        act(c, CLUSTER_WITNESS_ANSWER)->witness.line = answer;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (c->nodes[i]->witness_id == question->witness)
+            witnesses_send(c, c->nodes[i], *question);
+}
+
+static void take_line(struct cluster *c, struct cluster_node *sender, const struct witness_line *line)
+{
+    struct witness_line answer;
+    if (witness_answer(&c->witnesses.own, line, &answer)) {
+        witnesses_send(c, sender, answer);
+        return;
+    }
+    if (sender->witness_id != line->witness)
+        witnesses_reconsider(c);
+    sender->witness_id = line->witness;
+    if (line->kind == WITNESS_SAYS)
+        act(c, CLUSTER_WITNESS_ANSWER)->witness.line = *line;
+}
+
+void witnesses_take(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
+{
+    if (!l->to && !l->proved)
+        return;
+    size_t at = 0;
+    struct wire_ext x;
+    while (wire_ext_next(f->ext, &at, &x)) {
+        if (x.type != WIRE_EXT_WITNESS)
+            continue;
+        bool is_new = x.witness.strong && !sender->is_strong && x.witness.line.kind == WITNESS_HERE;
+        sender->is_strong = x.witness.strong;
+        sender->needs_successor = x.witness.needs_successor;
+        take_line(c, sender, &x.witness.line);
+        if (is_new)
+            witnesses_announce(c, sender);
+    }
+}
+
+/* ---- selecting the witnesses of this shard ---- */
+
+/* A node that is only suspected stays eligible. Otherwise a shard that is cut off would give up all its witnesses, and
+ * its replicas could not replace the master later. */
+static bool is_eligible(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->witness_id && !same_shard(n, c->me) && !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR);
+}
+
+static bool shares_host_with_shard(const struct cluster *c, const struct cluster_node *n)
+{
+    const struct cluster_node *master = c->me->master ? c->me->master : c->me;
+    LIST_EACH(&master->replicas, r)
+        if (strcmp(LIST_ITEM(r, struct cluster_node, in_master)->ip, n->ip) == 0)
+            return true;
+    return strcmp(master->ip, n->ip) == 0;
+}
+
+/* Lower is better. Masters come before replicas because a failover needs most of them anyway. The hash gives all
+ * members of a shard the same order, and spreads the witnesses of different shards over the cluster. */
+static uint64_t rank(const struct cluster *c, const struct cluster_node *n)
+{
+    uint64_t hash = crc64(crc64(0, bytes_of_str(c->me->shard)), bytes_of_str(n->name));
+    return (uint64_t)shares_host_with_shard(c, n) << 63 | (uint64_t)!n->n_slots << 62 | prng_split(&hash) >> 2;
+}
+
+static size_t select_best(const struct cluster *c, struct cluster_node *best[CLUSTER_WITNESSES])
+{
+    uint64_t ranks[CLUSTER_WITNESSES];
+    size_t count = 0;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        if (!is_eligible(c, c->nodes[i]))
+            continue;
+        uint64_t r = rank(c, c->nodes[i]);
+        if (count == CLUSTER_WITNESSES && r >= ranks[count - 1])
+            continue;
+        size_t at = count < CLUSTER_WITNESSES ? count++ : count - 1;
+        for (; at > 0 && ranks[at - 1] > r; at--) {
+            ranks[at] = ranks[at - 1];
+            best[at] = best[at - 1];
+        }
+        ranks[at] = r;
+        best[at] = c->nodes[i];
+    }
+    return count;
+}
+
+static void report(struct cluster *c, enum cluster_action_kind kind, const struct cluster_node *n)
+{
+    struct cluster_action *a = act(c, kind);
+    a->witness.line = (struct witness_line){ .kind = WITNESS_HERE, .witness = n->witness_id };
+    a->witness.name = arena_copy(&c->out->arena, bytes_of(n->name, CLUSTER_NAME));
+    a->witness.ip = arena_copy(&c->out->arena, bytes_of_str(n->ip));
+    a->witness.local = strcmp(n->ip, c->me->ip) == 0;
+}
+
+void witnesses_forget(struct cluster *c, struct cluster_node *n)
+{
+    if (n->is_witness)
+        report(c, CLUSTER_WITNESS_GONE, n);
+    n->is_witness = false;
+}
+
+void witnesses_reconsider(struct cluster *c)
+{
+    c->witnesses.report_at = 0;
+}
+
+void witnesses_step(struct cluster *c)
+{
+    if (!c->repl.strong.on || c->now < c->witnesses.report_at)
+        return;
+    c->witnesses.report_at = c->now + REPORT_MS;
+    struct cluster_node *best[CLUSTER_WITNESSES];
+    size_t count = select_best(c, best);
+    for (size_t i = 0; i < count; i++) {
+        best[i]->is_witness = true;
+        if (!node_is(best[i], CLUSTER_NODE_PFAIL))
+            report(c, CLUSTER_WITNESS_HEARD, best[i]);
+    }
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        bool selected = false;
+        for (size_t k = 0; k < count; k++)
+            selected |= best[k] == c->nodes[i];
+        if (!selected)
+            witnesses_forget(c, c->nodes[i]);
+    }
+}

@@ -1,0 +1,222 @@
+/* Strong mode in the cluster: witness messages on the bus, the promotion of a candidate, and reads on replicas. */
+#include "tests/unit/cluster/harness.h"
+
+/* This node is A, and both A and D are replicas of B. C and E are the other masters. */
+#define E NOBODY_KNOWN
+#define AS_REPLICA                                                     \
+    A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"     \
+    B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"    \
+    C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"   \
+    D " 127.0.0.1:7003@17003 slave " B " 0 0 2 connected\n"            \
+    E " 127.0.0.1:7004@17004 master - 0 0 1 connected 0-5460\n"        \
+    "vars currentEpoch 3 lastVoteEpoch 0\n"
+
+enum { SLOT = 6000 };
+
+/* Returns the node's inbound link, which is verified only if the node runs Ouro. */
+static cluster_link_id join(const char *name, bool is_ouro)
+{
+    struct frame ping, f = frame_of(name, WIRE_PONG);
+    cluster_link_id id = link_to(name);
+    link_event(CLUSTER_LINK_UP, id, 0);
+    cr_assert_neq(place_of_send(id, WIRE_PING, &ping), SIZE_MAX);
+    uint64_t secret = ping.secret;
+    f.flags |= CLUSTER_NODE_EXTENSIONS;
+    receive(id, &f);
+    f.type = WIRE_PING;
+    f.echo = is_ouro ? secret : 0;
+    id = accepted();
+    receive(id, &f);
+    return id;
+}
+
+static void hear(cluster_link_id id, const char *name, struct witness_line line, bool needs_successor)
+{
+    char ext[64];
+    struct wire_ext x = { .type = WIRE_EXT_WITNESS, .witness = { line, needs_successor, true } };
+    struct frame f = frame_of(name, WIRE_PONG);
+    f.flags |= CLUSTER_NODE_EXTENSIONS;
+    f.ext = bytes_of(ext, wire_ext_put(ext, &x));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    receive(id, &f);
+}
+
+/* The witness message that this step sent on the link. Its witness ID is 0 if there was none. */
+static struct witness_line told(cluster_link_id id)
+{
+    struct frame f;
+    struct wire_ext x;
+    size_t at = 0;
+    while (place_of_send(id, WIRE_PONG, &f) != SIZE_MAX && wire_ext_next(f.ext, &at, &x))
+        if (x.type == WIRE_EXT_WITNESS)
+            return x.witness.line;
+    return (struct witness_line){ 0 };
+}
+
+Test(witnesses, only_a_verified_ouro_node_sees_the_extension_and_gets_answers)
+{
+    begin(THREE_MASTERS);
+    cluster_link_id from_c = join(C, false);
+    cluster_link_id from_b = join(B, true);
+    cr_assert_eq(told(from_b).witness, 0u, "neither node is in strong mode");
+    hear(link_to(C), C, (struct witness_line){ WITNESS_HERE, 33 }, false);
+    cr_assert_eq(told(link_to(C)).witness, 0u);
+    hear(from_b, B, (struct witness_line){ WITNESS_HERE, 22 }, false);
+    uint64_t id = told(link_to(B)).witness;
+    cr_assert_neq(id, 0u);
+
+    hear(from_c, C, (struct witness_line){ WITNESS_ASK, id, 8, 7 }, false);
+    hear(accepted(), B, (struct witness_line){ WITNESS_ASK, id, 8, 7 }, false);
+    cr_assert_eq(told(link_to(B)).witness, 0u);
+    hear(from_b, B, (struct witness_line){ WITNESS_ASK, id, 7, 8 }, false);
+    struct witness_line answer = told(link_to(B));
+    cr_assert(answer.kind == WITNESS_SAYS && answer.first == 7 && answer.second == 8);
+    end();
+}
+
+Test(witnesses, nodes_of_other_shards_are_reported_and_asked_until_they_fail)
+{
+    begin(AS_REPLICA);
+    repl.strong.on = repl.strong.replica = true;
+    hear(join(D, true), D, (struct witness_line){ WITNESS_HERE, 44 }, false);
+    cr_assert_null(find_action(CLUSTER_WITNESS_HEARD));
+    cluster_link_id from_c = join(C, true);
+    hear(from_c, C, (struct witness_line){ WITNESS_HERE, 33 }, false);
+    cr_assert_eq(find_action(CLUSTER_WITNESS_HEARD)->witness.line.witness, 33u);
+
+    step((struct cluster_event){ .kind = CLUSTER_WITNESS_ASK, .question = { WITNESS_ASK, 33, 7, 8 } });
+    cr_assert_eq(told(link_to(C)).kind, WITNESS_ASK);
+    cr_assert_not(sent(link_to(D), WIRE_PONG));
+    hear(from_c, C, (struct witness_line){ WITNESS_SAYS, 33, 8, 7 }, false);
+    cr_assert_eq(find_action(CLUSTER_WITNESS_ANSWER)->witness.line.first, 8u);
+
+    link_event(CLUSTER_LINK_DOWN, link_to(C), CLUSTER_DOWN_RESET);
+    struct frame fail = frame_of(D, WIRE_FAIL);
+    fail.fail.name = C;
+    receive(link_to(D), &fail);
+    cr_assert(bytes_eq(find_action(CLUSTER_WITNESS_GONE)->witness.name, BYTES(C)));
+    end();
+}
+
+static void begin_as_member(void)
+{
+    begin(AS_REPLICA);
+    repl.strong.on = repl.strong.replica = true;
+    join(B, true);
+    join(C, true);
+}
+
+static void fail_over(enum cluster_failover how)
+{
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = { CLUSTER_FAILOVER, .failover = how } });
+}
+
+static bool owns_slot(void)
+{
+    return cluster_owner(m, SLOT) == cluster_myself(m);
+}
+
+Test(promotion, the_slots_are_taken_only_after_replication_has_become_the_master)
+{
+    begin_as_member();
+    fail_over(CLUSTER_FAILOVER_TAKEOVER);
+    cr_assert_not(find_action(CLUSTER_PROMOTE)->promote.handover);
+    repl.strong.candidate = true;
+    tick_after(100);
+    cr_assert(!owns_slot() && !find_action(CLUSTER_FOLLOW));
+    repl.strong.candidate = repl.strong.replica = false;
+    tick_after(1);
+    cr_assert(owns_slot() && sent(link_to(C), WIRE_PONG));
+    end();
+}
+
+Test(promotion, a_candidate_without_answers_follows_its_master_again)
+{
+    begin_as_member();
+    fail_over(CLUSTER_FAILOVER_TAKEOVER);
+    repl.strong.candidate = true;
+    for (int i = 0; i < 30 && !find_action(CLUSTER_FOLLOW); i++)
+        tick_after(100);
+    cr_assert(find_action(CLUSTER_FOLLOW) && !owns_slot());
+    end();
+}
+
+Test(promotion, a_replica_that_is_not_a_full_member_says_so_and_refuses_every_failover)
+{
+    begin_as_member();
+    repl.strong.barred = true;
+    tick_after(1);
+    struct frame f;
+    cr_assert_neq(place_of_send(link_to(C), WIRE_PONG, &f), SIZE_MAX);
+    cr_assert(f.flags & CLUSTER_NODE_NOFAILOVER);
+    for (enum cluster_failover how = CLUSTER_FAILOVER_DEFAULT; how <= CLUSTER_FAILOVER_TAKEOVER; how++) {
+        fail_over(how);
+        cr_assert(acts.reply.error && !find_action(CLUSTER_PROMOTE));
+    }
+    repl.strong.barred = false;
+    tick_after(1);
+    cr_assert_not(flags_of(A) & CLUSTER_NODE_NOFAILOVER);
+    end();
+}
+
+Test(promotion, a_master_that_needs_a_successor_is_replaced_however_old_the_data_of_the_member_is)
+{
+    begin_as_member();
+    hear(link_to(B), B, (struct witness_line){ WITNESS_HERE, 22 }, true);
+    tick_after(100);
+    struct frame request;
+    cr_assert_neq(place_of_send(link_to(C), WIRE_AUTH_REQUEST, &request), SIZE_MAX);
+    cr_assert(request.mflags[0] & WIRE_FORCEACK);
+    for (int i = 0; i < 2; i++) {
+        struct frame vote = frame_of(i ? B : C, WIRE_AUTH_ACK);
+        vote.current_epoch = 4;
+        receive(link_to(i ? B : C), &vote);
+    }
+    cr_assert(find_action(CLUSTER_PROMOTE) && !owns_slot());
+    repl.strong.replica = false;
+    tick_after(1);
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert(owns_slot() && me.config_epoch == 4);
+    end();
+}
+
+static enum cluster_route read_slot(void)
+{
+    struct cluster_redirect to;
+    return cluster_route(m, &(struct cluster_query){ .slot = SLOT, .readonly = true }, &to);
+}
+
+static void master_answers(void)
+{
+    struct frame f = frame_of(B, WIRE_PONG);
+    receive(link_to(B), &f);
+}
+
+static void setslot_from_master(enum cluster_command_kind kind)
+{
+    now += 20;
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { kind, .name = BYTES(C), .slot = SLOT, .from_master = true } });
+}
+
+Test(reads, a_replica_redirects_while_the_slot_may_be_served_by_another_shard)
+{
+    begin_as_member();
+    repl.link_up = true;
+    tick_after(20);
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED, "it may have missed a migration while it was disconnected");
+    master_answers();
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_SERVE);
+    setslot_from_master(CLUSTER_SETSLOT_MIGRATING);
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
+    setslot_from_master(CLUSTER_SETSLOT_STABLE);
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
+    master_answers();
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_SERVE);
+    repl.strong.refuses = true;
+    tick_after(1);
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
+    end();
+}
