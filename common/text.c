@@ -122,28 +122,30 @@ bool text_split(struct bytes line, struct arena *arena, struct bytes **ret_argv,
 
 /* ---- quoting ---- */
 
-int text_quote(struct buf *b, struct bytes s)
+static bool needs_escape(unsigned char c)
+{
+    return c < ' ' || c > '~' || c == '"' || c == '\\';
+}
+
+static int append_escaped(struct buf *b, unsigned char c)
 {
     static const char digits[] = "0123456789abcdef";
+    static const char letters[] = { ['\\'] = '\\', ['"'] = '"', ['\n'] = 'n', ['\r'] = 'r',
+                                    ['\t'] = 't',  ['\a'] = 'a', ['\b'] = 'b' };
+    if (c < sizeof letters && letters[c])
+        return buf_append(b, bytes_of((char[]){ '\\', letters[c] }, 2));
+    return buf_append(b, bytes_of((char[]){ '\\', 'x', digits[c >> 4], digits[c & 15] }, 4));
+}
+
+int text_quote(struct buf *b, struct bytes s)
+{
     int r = buf_append_char(b, '"');
-    for (size_t i = 0; i < s.n && r == 0; i++) {
-        unsigned char c = (unsigned char)s.p[i];
-        switch (c) {
-        case '\\': r = buf_append(b, BYTES("\\\\")); break;
-        case '"':  r = buf_append(b, BYTES("\\\"")); break;
-        case '\n': r = buf_append(b, BYTES("\\n")); break;
-        case '\r': r = buf_append(b, BYTES("\\r")); break;
-        case '\t': r = buf_append(b, BYTES("\\t")); break;
-        case '\a': r = buf_append(b, BYTES("\\a")); break;
-        case '\b': r = buf_append(b, BYTES("\\b")); break;
-        default:
-            if (c >= ' ' && c <= '~') {
-                r = buf_append_char(b, (char)c);
-            } else {
-                char hex[4] = { '\\', 'x', digits[c >> 4], digits[c & 15] };
-                r = buf_append(b, bytes_of(hex, sizeof hex));
-            }
-        }
+    for (size_t i = 0; i < s.n && r == 0;) {
+        size_t plain = 0;
+        while (i + plain < s.n && !needs_escape((unsigned char)s.p[i + plain]))
+            plain++;
+        r = plain ? buf_append(b, bytes_of(s.p + i, plain)) : append_escaped(b, (unsigned char)s.p[i]);
+        i += plain ? plain : 1;
     }
     return r < 0 ? r : buf_append_char(b, '"');
 }
