@@ -18,6 +18,7 @@ struct aof {
     struct aof_position *position;
     int sink;
     struct buf pending; /* not in the file yet */
+    usec_t filled_at;   /* when a write last used much of that buffer */
     int64_t told_offset; /* of the stream, that is on the disk */
     int64_t told_second; /* aof-timestamp-enabled: the last that was noted in it */
     int error;           /* of writing, or of the last sync: negative errno */

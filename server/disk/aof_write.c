@@ -213,7 +213,6 @@ static bool postpone(struct aof *a, usec_t now)
 /* 0, or the -errno that left some of it pending. */
 int aof_write_pending(struct aof *a)
 {
-    enum { KEPT = 1 << 20 };
     bool busy;
     int error;
     uint64_t before = io_tail_size(a->tail);
@@ -224,8 +223,8 @@ int aof_write_pending(struct aof *a)
     note_cost(a, "aof-write", busy ? "aof-write-pending-fsync" : child ? "aof-write-active-child" : "aof-write-alone",
               &node_stats(a->node)->worst.aof_write, began);
     if (n == (ssize_t)a->pending.n) {
-        if (a->pending.cap > KEPT)
-            buf_done(&a->pending);
+        if (a->pending.n > a->pending.cap / 4)
+            a->filled_at = began;
         buf_clear(&a->pending);
         if (a->error && !a->recovery.needed) /* here: while writes are refused nothing else may ever be written */
             aof_note_error(a, 0, "");
@@ -235,6 +234,14 @@ int aof_write_pending(struct aof *a)
     if (n > 0 && io_tail_cut(a->tail, before) < 0) /* half a command must not be followed by another */
         buf_consume(&a->pending, (size_t)n);
     return r;
+}
+
+/* Growing the buffer again for each write would cost more than the write, so it stays while large writes continue. */
+static void trim_pending(struct aof *a, usec_t now)
+{
+    enum { ALWAYS_KEPT = 1 << 20, MOST_KEPT = 16 << 20, KEEP_US = 100000 };
+    if (!a->pending.n && a->pending.cap > ALWAYS_KEPT && (a->pending.cap > MOST_KEPT || now - a->filled_at > KEEP_US))
+        buf_done(&a->pending);
 }
 
 void aof_end_of_turn(struct aof *a)
@@ -250,6 +257,7 @@ void aof_end_of_turn(struct aof *a)
             aof_note_error(a, r, "writing");
         a->retry_at = now + RETRY_EVERY_US;
     }
+    trim_pending(a, now);
     if (!a->error)
         sync_by_policy(a, now);
     aof_position_turn(a, now);

@@ -17,7 +17,11 @@
 #include "server/clients/client.h"
 #include "server/request/dispatch.h"
 
-enum { SINKS_MAX = 4 };
+enum {
+    SINKS_MAX = 4,
+    BUFFER_KEPT = 256 * 1024, /* A larger buffer is freed after use, because it counts toward maxmemory. */
+    HEADER_MAX = 24,          /* of an array or a bulk string, with the CRLF behind the string */
+};
 
 enum audience { FOR_LOG = 1, FOR_REPLICAS = 2, FOR_ALL = FOR_LOG | FOR_REPLICAS, FOR_UNFILTERED = 4 };
 
@@ -137,12 +141,23 @@ static void put_header(struct buf *b, char type, int64_t v)
 
 static void put_command(struct buf *b, int argc, const struct bytes *argv)
 {
+    size_t most = HEADER_MAX;
+    for (int i = 0; i < argc; i++)
+        most += HEADER_MAX + argv[i].n;
+    (void)buf_reserve(b, most); /* Growing behind a large argument would copy it again. */
     put_header(b, '*', argc);
     for (int i = 0; i < argc; i++) {
         put_header(b, '$', (int64_t)argv[i].n);
         buf_append(b, argv[i]);
         buf_append(b, BYTES("\r\n"));
     }
+}
+
+static void recycle(struct buf *b)
+{
+    if (__builtin_expect(b->cap > BUFFER_KEPT, 0))
+        buf_done(b);
+    buf_clear(b);
 }
 
 static void select_db(struct propagate *p, int db)
@@ -174,6 +189,7 @@ static void hand_out_block(struct propagate *p, struct bytes commands, unsigned 
     }
     struct buf all = BUF_INIT(BUF_UNLIMITED);
     struct bytes multi = BYTES("MULTI"), exec = BYTES("EXEC");
+    (void)buf_reserve(&all, commands.n + (size_t)4 * HEADER_MAX);
     put_command(&all, 1, &multi);
     buf_append(&all, commands);
     put_command(&all, 1, &exec);
@@ -211,8 +227,8 @@ void propagate_settle(struct propagate *p)
         hand_out_parts(p, FOR_REPLICAS);
         hand_out_parts(p, FOR_LOG);
     }
-    buf_clear(&p->pending);
-    buf_clear(&p->parts);
+    recycle(&p->pending);
+    recycle(&p->parts);
     p->audience = 0;
     p->commands = 0;
 }
@@ -377,7 +393,7 @@ bool effects_end(struct effects *fx, struct call *c)
         if (audience || fx->to->unfiltered_n)
             emit(fx, c, audience);
     }
-    buf_clear(&fx->to->replaced);
+    recycle(&fx->to->replaced);
     fx->to->replaced_commands = 0;
     bool brief = c->frame.n <= BRIEF && propagate_is_settled(fx->to); /* else a whole transaction may go out now */
     propagate_multi_end(fx->to);

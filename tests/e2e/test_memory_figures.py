@@ -110,3 +110,14 @@ def test_a_transaction_and_a_script_need_the_scratch_memory_of_one_command(serve
         c.cmd("INFO", "memory")
         assert used(c.cmd("EXEC")[-1]) - before < 6 * MB
         assert used(c.cmd("EVAL", script, 0)) - before < 6 * MB
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("options", [[], ["EX", 100]])
+def test_propagating_a_large_value_leaves_no_buffer_behind(start, options):
+    s = start(["--appendonly", "yes", "--appendfsync", "no"])
+    with s.raw() as c:
+        before = memory(s)["used_memory"]
+        assert c.cmd("SET", "k", "v" * (6 * MB), *options) == b"OK"
+        assert c.cmd("DEL", "k") == 1
+        wait_until(lambda: memory(s)["used_memory"] - before < MB, timeout=10, what="the buffers are freed")
