@@ -93,6 +93,9 @@ void io_child_close(struct io *, const struct conn *keep);
 usec_t io_now_wall(const struct io *);            /* us since 1970, read once a turn */
 usec_t io_now_monotonic(const struct io *);
 void io_refresh_now(struct io *);                 /* reads the clocks again (after something slow) */
+/* The next few iterations collect all input that has arrived, at the price of one more system call each. Call it after
+ * work that costs much per iteration and little per request, such as an fsync. */
+void io_prefer_large_batches(struct io *);
 
 struct io_stats {
     uint64_t turns, syscalls;          /* turns done; io_uring_enter or epoll_wait+recv+send calls */

@@ -184,6 +184,7 @@ static void sync_by_policy(struct aof *a, usec_t now)
         note_sync(a, now);
         a->always_synced = io_tail_size(a->tail);
         tell_synced(a, a->always_synced);
+        io_prefer_large_batches(node_io(a->node));
     }
 }
 

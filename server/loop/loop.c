@@ -152,6 +152,12 @@ void io_refresh_now(struct io *io)
 
 /* ---- the turn ---- */
 
+void io_prefer_large_batches(struct io *io)
+{
+    enum { TURNS = 8 }; /* The first ones may have nothing but completed sends. */
+    io->large_batches_until = io->stats.turns + TURNS;
+}
+
 void loop_execute(struct io *io)
 {
     io->gathered = 0;

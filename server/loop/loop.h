@@ -176,6 +176,7 @@ struct io {
     int wake_fd;
     int fd_end; /* accepted connections have lower descriptors than this; 0: not yet known */
     size_t gathered; /* bytes of input since `execute` */
+    uint64_t large_batches_until; /* stats.turns; see io_prefer_large_batches */
 
     struct out out;
 

@@ -429,6 +429,18 @@ static void on_accept(struct io *io, uint32_t index, uint32_t generation, int re
 
 /* ---- the turn ---- */
 
+/* In recent kernels, one system call completes at most 20 deferred operations, and only one if it had to sleep. */
+static void complete_all(struct io *io)
+{
+    enum { CALLS_MAX = 256 };
+    struct uring *u = io->backend;
+    unsigned known = 0;
+    for (int i = 0; i < CALLS_MAX && io_uring_cq_ready(&u->ring) > known; i++) {
+        known = io_uring_cq_ready(&u->ring);
+        enter(io, 0, NULL);
+    }
+}
+
 static void uring_wait(struct io *io, usec_t timeout)
 {
     struct uring *u = io->backend;
@@ -441,6 +453,8 @@ static void uring_wait(struct io *io, usec_t timeout)
                                         .tv_nsec = timeout % 1000000 * 1000 };
         enter(io, 1, &ts);
     }
+    if (io->stats.turns < io->large_batches_until)
+        complete_all(io);
 }
 
 static void on_conn(struct io *io, const struct io_uring_cqe *cqe)

@@ -1,5 +1,6 @@
 """The append-only file: nothing that was acknowledged is gone after a crash, and the files are Redis'."""
 
+import contextlib
 import os
 import shutil
 import signal
@@ -8,7 +9,7 @@ import time
 
 import pytest
 
-from harness import Error, encode, wait_until
+from harness import Error, encode, pass_time, wait_until
 from replication_harness import REDIS, Redis
 
 ON = ["--appendonly", "yes", "--save", ""]
@@ -555,3 +556,26 @@ def test_a_rewrite_waits_until_most_of_the_file_is_synced(start, is_ouro):
     again(s)
     with s.raw() as c:
         assert content(c) == before
+
+
+@pytest.mark.ouro_only
+def test_writes_that_have_arrived_share_one_fsync(start):
+    s = start([*ON, "--appendfsync", "always"])
+    with contextlib.ExitStack() as stack:
+        sleeper, *clients = [stack.enter_context(s.raw()) for _ in range(61)]
+        assert [c.cmd("PING") for c in clients] == [b"PONG"] * len(clients)
+
+        def batches():
+            """Each client's INFO shows how much was in the file when its write ran."""
+            sleeper.send(encode(["SET", "k", "v"]) + encode(["DEBUG", "SLEEP", 0.3]))
+            pass_time(0.1)
+            for c in clients:
+                c.send(encode(["SET", "k", "v"]) + encode(["INFO", "persistence"]))
+            assert (sleeper.read(), sleeper.read()) == (b"OK", b"OK")
+            written = set()
+            for c in clients:
+                assert c.read() == b"OK"
+                info = dict(line.split(b":") for line in c.read().split() if b":" in line)
+                written.add(int(info[b"aof_current_size"]) - int(info[b"aof_buffer_length"]))
+            return len(written)
+        wait_until(lambda: batches() == 1, what="all requests arrive during the sleep and run in one iteration")
