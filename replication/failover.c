@@ -129,6 +129,28 @@ static void hand_over(struct repl *r, const char *host, int port)
     r->link.psync_failover = true;
 }
 
+static bool is_member_target(const struct repl *r, const struct replica *p)
+{
+    return p->state == ONLINE && p->port > 0 && strong_member_of(r, p) == REPL_MEMBER_FULL;
+}
+
+static const struct replica *find_member(const struct repl *r, bool named, const char *host, size_t n, int64_t port)
+{
+    LIST_EACH(&r->replicas, node)
+    {
+        const struct replica *p = LIST_ITEM(node, struct replica, in_list);
+        if (is_member_target(r, p) && (!named || is_target(p, host, n, port)))
+            return p;
+    }
+    return NULL;
+}
+
+const struct replica *failover_target(const struct repl *r)
+{
+    const struct failover *f = &r->failover;
+    return f->state == REPL_FAILOVER_WAITING ? find_member(r, f->named, f->host, strlen(f->host), f->port) : NULL;
+}
+
 void failover_acked(struct repl *r)
 {
     struct failover *f = &r->failover;
@@ -140,6 +162,8 @@ void failover_acked(struct repl *r)
         if (p->state != ONLINE || !p->acked_once || p->acked < f->need || p->sync_only)
             continue;
         if (f->named && !is_target(p, f->host, strlen(f->host), f->port))
+            continue;
+        if (r->strong.id && (p != failover_target(r) || !term_ready_to_hand_over(r)))
             continue;
         const char *ip = p->ip[0] ? p->ip : p->ip_seen;
         if (p->port <= 0)
@@ -194,6 +218,7 @@ static void begin(struct repl *r, const struct request *q)
 /* The error, or NULL. */
 static const char *check(struct repl *r, const struct request *q)
 {
+    static const char no_member[] = "ERR FAILOVER in strong mode requires a target that is a full member.";
     if (r->failover.state != REPL_NO_FAILOVER)
         return "ERR FAILOVER already in progress.";
     if (r->replica)
@@ -203,13 +228,13 @@ static const char *check(struct repl *r, const struct request *q)
     if (q->force && (!q->timed || !q->to))
         return "ERR FAILOVER with force option requires both a timeout and target HOST and IP.";
     if (!q->to)
-        return NULL;
+        return r->strong.id && !find_member(r, false, NULL, 0, 0) ? no_member : NULL;
     struct replica *p = q->host.n <= REPL_ADDR_MAX ? find_target(r, q->host.p, q->host.n, q->port) : NULL;
     if (!p)
         return "ERR FAILOVER target HOST and PORT is not a replica.";
     if (p->state != ONLINE)
         return "ERR FAILOVER target replica is not online.";
-    return NULL;
+    return r->strong.id && !is_member_target(r, p) ? no_member : NULL;
 }
 
 void failover_command(struct repl *r, uint64_t client, const struct repl_command *c)

@@ -73,6 +73,7 @@ void follow_promote(struct repl *r)
     if (r->has_backlog)
         repl_act(r, REPL_RESELECT);
     repl_trace(r, REPL_NOTICE, "MASTER MODE enabled");
+    strong_promoted(r);
 }
 
 static void become_replica(struct repl *r, struct bytes host, int port, bool ordered)
@@ -90,6 +91,7 @@ static void become_replica(struct repl *r, struct bytes host, int port, bool ord
               "master: "
               "I may be able to synchronize with the new master with just a partial transfer.");
     }
+    strong_demoted(r);
     repl_link_close(r);
     set_master(r, host, port);
     l->told_down = false;
@@ -118,7 +120,10 @@ void follow(struct repl *r, struct bytes host, int port, bool ordered)
         repl_trace(r, REPL_NOTICE, "Deferring the role change until the dataset is loaded.");
         return;
     }
+    if (host.n == 0 && strong_defers_promotion(r))
+        return;
     failover_cancel(r);
+    strong_end_candidacy(r);
     if (host.n == 0)
         follow_promote(r);
     else if (!same_master(r, host, port) || (ordered && decides(r)))
@@ -164,8 +169,13 @@ void follow_command(struct repl *r, uint64_t client, const struct repl_command *
             return;
         }
     }
-    bool ordered = !c->by_sentinel;
-    if (!none && same_master(r, host, (int)port) && !(ordered && decides(r)) && !r->follow_deferred) {
+    const char *refusal = none ? strong_promotion_refusal(r) : NULL;
+    if (refusal) {
+        send_text(r, client, "-ERR %s\r\n", refusal);
+        return;
+    }
+    bool ordered = !c->by_sentinel, leaving = r->follow_deferred || r->strong.candidate;
+    if (!none && same_master(r, host, (int)port) && !(ordered && decides(r)) && !leaving) {
         repl_trace(r, REPL_NOTICE,
                    "REPLICAOF would result into synchronization with the master we are already connected "
               "with. "
@@ -207,4 +217,5 @@ void follow_started(struct repl *r, const struct repl_event *e)
     }
     r->started = true;
     r->started_at = r->env.now;
+    strong_started(r, e);
 }

@@ -88,6 +88,8 @@ const char *repl_lineage(const struct repl *r)
 /* A leftover snapshot can be months old, and nobody asked to keep it. Guarding it would bring deleted keys back. */
 static bool guard_watches(const struct repl *r)
 {
+    if (r->strong.link.trusted) /* strong mode has a stricter rule, which has agreed */
+        return false;
     return r->config.empty_master_guard && !r->link.guard_off && r->env.keys > 0 && !(r->leftover && r->alone);
 }
 
@@ -249,7 +251,9 @@ bool guard_refuses(struct repl *r)
 
 bool repl_wants_failover(const struct repl *r)
 {
-    return r->replica && r->link.guard_since >= 0 && r->link.guard_failover;
+    if (!r->replica || !repl_strong_may_promote(r))
+        return false;
+    return r->strong.refuses ? !r->strong.refuses_replica : r->link.guard_since >= 0 && r->link.guard_failover;
 }
 
 msec_t guard_left(const struct repl *r, msec_t now)

@@ -34,6 +34,23 @@ static void send_auth(struct repl *r)
  * masters don't know the word. */
 #define READS_LIKE "9.1.0"
 
+/* A master ignores the capabilities that it does not know. */
+static void send_capabilities(struct repl *r)
+{
+    enum { WORDS = 6 };
+    struct bytes words[WORDS] = { BYTES("eof"),     BYTES("psync2"),   BYTES("ouro"),
+                                  BYTES("lineage"), guard_position(r), member_handshake(r) };
+    struct bytes argv[1 + 2 * WORDS] = { BYTES("REPLCONF") };
+    int n = 1;
+    for (int i = 0; i < WORDS; i++) {
+        if (words[i].n == 0)
+            continue;
+        argv[n++] = BYTES("capa");
+        argv[n++] = words[i];
+    }
+    send_command(r, n, argv);
+}
+
 static void send_introduction(struct repl *r)
 {
     struct link *l = &r->link;
@@ -54,10 +71,7 @@ static void send_introduction(struct repl *r)
     }
     struct bytes version[] = { BYTES("REPLCONF"), BYTES("version"), BYTES(READS_LIKE) };
     send_command(r, 3, version);
-    struct bytes position = guard_position(r); /* capabilities that a master does not know are ignored */
-    struct bytes capa[] = { BYTES("REPLCONF"), BYTES("capa"), BYTES("eof"), BYTES("capa"), BYTES("psync2"),
-                            BYTES("capa"), BYTES("ouro"), BYTES("capa"), BYTES("lineage"), BYTES("capa"), position };
-    send_command(r, position.n ? 11 : 9, capa);
+    send_capabilities(r);
     l->clock_asked_at = r->env.now;
     l->expects = r->config.master_auth.n ? REPLY_AUTH : REPLY_PORT;
 }
@@ -67,7 +81,8 @@ static void send_psync(struct repl *r)
     struct link *l = &r->link;
     struct bytes argv[4] = { BYTES("PSYNC"), BYTES("?"), BYTES("-1"), BYTES("FAILOVER") };
     if (l->trusted && !halt_wants_full(r)) {
-        l->asked = l->synced || l->psync_failover ? history_offset(r) : history_common(r);
+        bool has_all = l->psync_failover && !r->strong.id; /* in strong mode, the target may lack heartbeats */
+        l->asked = l->synced || has_all ? history_offset(r) : history_common(r);
         if (l->master_has >= history_common(r) && l->master_has < l->asked)
             l->asked = l->master_has; /* it restarted, and its file does not count the last PINGs */
         argv[1] = bytes_of_str(r->id.hex);
@@ -102,7 +117,7 @@ static void on_ping(struct repl *r, struct bytes line)
         link_fail(r, "Error reply to PING from master: '%s'", shown(r, line).p);
         return;
     }
-    if (!halt_asks(r))
+    if (!halt_asks(r) && !r->strong.refuses)
         repl_trace(r, REPL_NOTICE, "Master replied to PING, replication can continue...");
     send_introduction(r);
 }
@@ -121,18 +136,21 @@ struct bytes take_word(struct bytes *rest)
     return word;
 }
 
-/* "+OK ouro <stamp> master|replica <ms since its start> [guard_answer]": an Ouro master. */
+/* "+OK ouro <stamp> master|replica <ms since its start> [term_answer] [guard_answer]": an Ouro master. */
 static void on_capa(struct repl *r, struct bytes line)
 {
     struct link *l = &r->link;
     int64_t stamp, age;
     say_not_critical(r, "capa", line);
-    if (!starts_with(line, "+OK ouro "))
+    if (!starts_with(line, "+OK ouro ")) {
+        member_heard_answer(r, BYTES(""));
         return;
+    }
     struct bytes rest = behind(line, 9);
     struct bytes number = take_word(&rest), role = take_word(&rest), since = take_word(&rest);
     if (num_parse_i64(since, &age) && age >= 0)
         l->master_age = age;
+    member_heard_answer(r, rest);
     guard_heard_answer(r, rest);
     if (!num_parse_i64(number, &stamp) || stamp < 0 || stamp > OFFSET_MAX)
         return;
@@ -143,7 +161,7 @@ static void on_capa(struct repl *r, struct bytes line)
 
 static void judge_and_sync(struct repl *r)
 {
-    if (!halt_refuses(r) && !guard_refuses(r))
+    if (!halt_refuses(r) && !member_refuses(r) && !guard_refuses(r))
         send_psync(r);
 }
 

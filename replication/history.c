@@ -287,7 +287,7 @@ static void ping(struct repl *r)
 
 static bool backlog_dies(const struct repl *r)
 {
-    return !r->replica && r->has_backlog && r->replicas_n == 0 && r->config.backlog_ttl_ms > 0;
+    return !r->replica && r->has_backlog && r->replicas_n == 0 && r->config.backlog_ttl_ms > 0 && !r->strong.id;
 }
 
 void history_tick(struct repl *r)

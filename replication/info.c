@@ -63,11 +63,11 @@ int repl_good_replicas(const struct repl *r, msec_t now)
 
 bool repl_writes_allowed(const struct repl *r, msec_t now)
 {
-    const struct repl_config *c = &r->config;
-    if (r->replica || c->min_replicas == 0 || (c->min_replicas_max_lag_ms == 0 &&
-          c->min_replicas_max_staleness_ms == 0))
-        return true;
-    return repl_good_replicas(r, now) >= c->min_replicas;
+    if (r->replica || strong_copies_required(r) == 0 || repl_strong_needs_successor(r))
+        return true; /* the last one is refused with a better reason */
+    if (r->strong.term.active && !r->strong.term.writable)
+        return false;
+    return repl_good_replicas(r, now) >= r->config.min_replicas;
 }
 
 bool repl_caught_up(const struct repl *r)
@@ -101,8 +101,8 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
         v->sync_last_io_ms = now - l->last_io;
     }
     v->staleness_ms = repl_staleness(r, now);
-    v->guard_text = l->guard_since >= 0 ? l->guard_text : NULL;
-    v->guard_left_ms = guard_left(r, now);
+    v->guard_text = r->strong.refuses ? r->strong.refuses : l->guard_since >= 0 ? l->guard_text : NULL;
+    v->guard_left_ms = r->strong.refuses ? -1 : guard_left(r, now);
     v->halt_text = l->halt.kind != HALT_NONE ? l->halt.text : NULL;
     v->halt_left_ms = halt_left(r, now);
     v->unequal = v->halt_text || r->whole_to >= 0;
@@ -197,5 +197,7 @@ void repl_replica_at(const struct repl *r, int i, msec_t now, struct repl_replic
         .drain = p->drain * 1000.0,
         .rdb_only = p->rdb_only,
         .ouro = p->capa & CAPA_OURO,
+        .strong = p->strong.enabled,
+        .member = strong_member_of(r, p),
     };
 }

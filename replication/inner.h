@@ -12,7 +12,8 @@
  *   follow.c    REPLICAOF: change of role
  *   failover.c  FAILOVER
  *   lag.c       the lag of our replicas; freshness.c  the age of our own data; marks.c  support for older replicas
- *   wait.c      WAIT;   info.c  views */
+ *   wait.c      WAIT;   info.c  views
+ *   strong*.c   strong mode; see strong_inner.h */
 #pragma once
 
 #include "common/arena.h"
@@ -27,6 +28,7 @@
 #include "replication/ids.h"
 #include "replication/psync.h"
 #include "replication/repl.h"
+#include "replication/strong_inner.h"
 
 /* ---- limits ---- */
 #define FEED_WINDOW       (1024 * 1024)       /* feed_window, when it is not set */
@@ -109,6 +111,8 @@ struct replica {
     int64_t acked, fsynced;
     msec_t ack_at, acked_all_at;
     double drain;                /* bytes per ms, smoothed */
+
+    struct strong_peer strong;
 };
 
 /* ---- images (snapshot.c) ---- */
@@ -372,6 +376,7 @@ struct repl {
     struct freshness fresh;
     struct waits waits;
     struct failover failover;
+    struct strong strong;
     struct {
         uint64_t full, partial_ok, partial_err, forced, input, output;
     } stats;
@@ -470,7 +475,7 @@ void link_fail(struct repl *, const char *format, ...) __attribute__((format(pri
 void repl_link_close(struct repl *);             /* without a retry; forgets what was under way */
 void link_connected(struct repl *);         /* in the stream */
 void link_stream(struct repl *, struct bytes);
-void link_applied(struct repl *, int64_t offset, uint64_t quiet);
+void link_applied(struct repl *, int64_t offset, uint64_t quiet, struct bytes strong_line);
 void link_apply_failed(struct repl *, struct bytes why);
 void link_command(struct repl *, const struct repl_command *);
 void link_ack(struct repl *);
@@ -540,6 +545,7 @@ void failover_acked(struct repl *);         /* somebody acknowledged: perhaps it
 void failover_linked(struct repl *);        /* +CONTINUE came from the target */
 void failover_refused(struct repl *, struct bytes answer);
 void failover_cancel(struct repl *);        /* the role changes otherwise */
+const struct replica *failover_target(const struct repl *); /* in strong mode: the member that it waits for, or NULL */
 void failover_tick(struct repl *);
 msec_t failover_deadline(const struct repl *);
 

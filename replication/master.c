@@ -163,7 +163,7 @@ static const char *set_filter(struct repl *r, struct replica *p, struct bytes wo
     return NULL;
 }
 
-static void set_capa(struct replica *p, struct bytes word)
+static void set_capa(struct repl *r, struct replica *p, struct bytes word)
 {
     if (bytes_is(word, "eof"))
         p->capa |= CAPA_EOF;
@@ -175,6 +175,8 @@ static void set_capa(struct replica *p, struct bytes word)
         p->capa |= CAPA_LINEAGE;
     else if (bytes_is(word, "rdb-channel-repl"))
         p->capa |= CAPA_RDB_CHANNEL;
+    else if (field_skip(&word, STRONG_LINE_PREFIX))
+        term_heard_handshake(r, p, word);
     else
         guard_note_position(p, word);
 }
@@ -210,7 +212,7 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
         memcpy(p->ip, text.p, text.n);
         p->ip[text.n] = 0;
     } else if (bytes_is(name, "capa")) {
-        set_capa(p, value);
+        set_capa(r, p, value);
     } else if (bytes_is(name, "version")) {
         set_version(p, value);
     } else if (bytes_is(name, "rdb-only")) {
@@ -229,7 +231,7 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
     return NULL;
 }
 
-/* REPLCONF ACK offset [FACK offset] [PROBE text] [MARKS ms]: only a probe is answered. */
+/* REPLCONF ACK offset [FACK offset] [PROBE text] [MARKS ms], and see term_heard_ack. Only a probe is answered. */
 static void replconf_ack(struct repl *r, struct replica *p, const struct repl_command *c)
 {
     int64_t offset, fsynced = -1, ms;
@@ -243,6 +245,7 @@ static void replconf_ack(struct repl *r, struct replica *p, const struct repl_co
         else if (bytes_is(c->argv[i], "marks") && parse_int(c->argv[i + 1], 0, INT32_MAX, &ms))
             p->marks_ms = ms && ms < 2 * MARK_MS ? 2 * MARK_MS : ms;
     }
+    term_heard_ack(r, p, offset, c);
     master_acked(r, p, offset, fsynced);
 }
 
@@ -280,9 +283,9 @@ static void replconf(struct repl *r, const struct repl_event *e)
     if (p)
         set_name(p);
     if (ouro) /* one of us: it learns our time, which is that of the master at the top of the chain, our role and age */
-        send_text(r, e->peer, "+OK ouro %lld %s %lld%s\r\n",
+        send_text(r, e->peer, "+OK ouro %lld %s %lld%s%s\r\n",
                   (long long)(r->env.stamp + (r->replica ? r->link.clock_ahead : 0)), r->replica ? "replica" : "master",
-                  (long long)(r->env.now - r->started_at), guard_answer(r, p).p);
+                  (long long)(r->env.now - r->started_at), term_answer(r, p).p, guard_answer(r, p).p);
     else
         send_bytes(r, e->peer, BYTES("+OK\r\n"));
 }
@@ -319,7 +322,7 @@ void master_acked(struct repl *r, struct replica *p, int64_t offset, int64_t fsy
 
 /* ---- PSYNC and SYNC ---- */
 
-static const char *refusal(struct repl *r, const struct repl_command *c, bool failover)
+static const char *refusal(struct repl *r, const struct replica *p, const struct repl_command *c, bool failover)
 {
     if (failover && !r->replica)
         return "ERR PSYNC FAILOVER can't be sent to a master.";
@@ -327,6 +330,10 @@ static const char *refusal(struct repl *r, const struct repl_command *c, bool fa
         return "ERR PSYNC FAILOVER replid must match my replid.";
     if (failover && !r->link.synced) /* its acknowledgment came from an earlier process, which may have had more */
         return "ERR PSYNC FAILOVER can't be sent to a replica that has not synced since it restarted.";
+    if (failover && (r->strong.on ? !strong_is_full(r) : r->strong.master_is_strong))
+        return "ERR PSYNC FAILOVER can't be sent to a replica that is not a full member of its strong shard.";
+    if (repl_strong_state(r) == STRONG_VOID && !(p && p->rdb_only))
+        return "NOMASTERLINK Can't SYNC from a master in strong mode that may have lost data";
     if (r->failover.state == REPL_FAILOVER_IN_PROGRESS)
         return "NOMASTERLINK Can't SYNC while failing over";
     if (!failover && r->replica && r->link.state != REPL_LINK_CONNECTED)
@@ -473,7 +480,7 @@ static void sync_command(struct repl *r, const struct repl_event *e, bool plain)
         reply_error(r, e->peer, "ERR syntax error");
         return;
     }
-    const char *error = refusal(r, c, failover);
+    const char *error = refusal(r, p, c, failover);
     if (error) {
         reply_error(r, e->peer, error);
         return;

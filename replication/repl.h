@@ -431,7 +431,7 @@ struct repl_view {
     msec_t sync_last_io_ms;
     msec_t staleness_ms;             /* repl_staleness */
     const char *guard_text;          /* why our data are kept against the master, or NULL */
-    msec_t guard_left_ms;            /* and for how long still */
+    msec_t guard_left_ms;            /* and for how long still; -1 = without a limit */
     const char *halt_text;           /* why no sync is tried, or the next one is full, or NULL (halt.c) */
     msec_t halt_left_ms;             /* until it is tried; REPL_NEVER: when the operator decides */
     bool unequal;                    /* the data lack a command of the master, and perhaps what came after it */
@@ -461,6 +461,7 @@ struct repl_replica_view {
     double drain;                    /* bytes per second it acknowledges, over the last seconds */
     bool rdb_only;
     bool ouro;                       /* it named itself so: capa ouro */
+    bool strong;                     /* strong mode is on there */
     enum repl_member member;
 };
 /* i < view.replicas, in the order in which they came. */

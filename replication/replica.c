@@ -60,6 +60,8 @@ void link_start(struct repl *r)
     l->report = (struct master_report){ 0 };
     l->master_has = -1;
     memset(&l->info, 0, sizeof(l->info));
+    strong_end_candidacy(r);
+    member_link_reset(r);
     struct repl_action *a = act_peer(r, REPL_CONNECT, l->peer);
     a->text = arena_printf(&r->arena, "%s", l->host); /* a promotion later in this step clears the host */
     a->port = l->port;
@@ -113,6 +115,8 @@ static void give_up(struct repl *r, struct bytes why)
     else if (l->state == REPL_LINK_CONNECTED && l->retry_ms > RETRY_MIN_MS)
         l->retry_ms = RETRY_MIN_MS; /* it worked: somebody cuts it again and again, and the stream goes on meanwhile */
     msec_t pause = l->retry_ms + (l->retry_ms ? (msec_t)prng_below(&r->prng, (uint64_t)l->retry_ms / 4 + 1) : 0);
+    if (r->strong.id) /* a master that has restarted waits only one timeout for its members */
+        pause = sooner(pause, strong_timeout(r) / 2);
     if (l->state == REPL_LINK_TRANSFER || l->state == REPL_LINK_LOADING)
         repl_note(r, REPL_ABOUT_FULL_SYNC, "from %s failed: %s", l->name, why.p);
     else if (!l->told_down)
@@ -239,6 +243,7 @@ void link_connected(struct repl *r)
     l->trusted = !l->plain_sync;
     halt_end(r);
     fresh_connected(r);
+    member_connected(r);
     l->acked = -1;
     if (l->paused)
         act_peer(r, REPL_LINK_RESUME, l->peer);
@@ -281,7 +286,7 @@ static void tell_progress(struct repl *r)
         link_ack(r);
 }
 
-void link_applied(struct repl *r, int64_t offset, uint64_t quiet)
+void link_applied(struct repl *r, int64_t offset, uint64_t quiet, struct bytes strong_line)
 {
     struct link *l = &r->link;
     if (l->state != REPL_LINK_CONNECTED)
@@ -293,6 +298,8 @@ void link_applied(struct repl *r, int64_t offset, uint64_t quiet)
     r->backlog.shown = offset;
     if (quiet)
         history_note_quiet(r);
+    if (strong_line.n)
+        member_applied(r, strong_line);
     fresh_applied(r);
     tell_progress(r);
 }
@@ -320,7 +327,7 @@ void link_ack(struct repl *r)
     if (l->plain_sync || l->state != REPL_LINK_CONNECTED)
         return;
     int64_t offset = history_offset(r);
-    struct bytes argv[7] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
+    struct bytes argv[11] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
     int n = 3;
     if (r->config.append_fsync_known) {
         argv[n++] = BYTES("FACK");
@@ -331,6 +338,7 @@ void link_ack(struct repl *r)
         argv[n++] = BYTES("PROBE");
         argv[n++] = probe;
     }
+    n += member_ack(r, argv + n);
     send_bytes(r, l->peer, encode(r, n, argv));
     l->ack_at = r->env.now;
     l->acked = offset;
@@ -350,6 +358,8 @@ static msec_t link_patience(const struct repl *r)
 static msec_t ack_due(const struct repl *r)
 {
     const struct link *l = &r->link;
+    if (!l->plain_sync && member_ack_due(r))
+        return r->env.now; /* at the end of this turn */
     bool quick = l->master_is_ouro && l->acked != history_offset(r);
     msec_t due = l->ack_at + (quick ? ACK_QUICK_MS : l->unheard ? ACK_AGAIN_MS : SECOND_MS);
     return l->plain_sync ? REPL_NEVER : sooner(due, fresh_deadline(r));

@@ -218,6 +218,8 @@ static msec_t due_at(const struct repl *r, struct replica **ret_oldest)
         return REPL_NEVER;
     if (r->replica && r->link.state != REPL_LINK_CONNECTED)
         return REPL_NEVER; /* our own data are about to be replaced, or not sure */
+    if (r->env.now < term_sync_at(r))
+        return term_sync_at(r);
     bool enough = r->config.diskless_max_replicas > 0 && n >= r->config.diskless_max_replicas;
     if (!class_of(r, p).stream || enough)
         return r->env.now;

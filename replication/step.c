@@ -204,6 +204,17 @@ static void on_configured(struct repl *r, const struct repl_config *c)
     config_set(r, c);
     if (decided)
         halt_configured(r);
+    strong_configured(r);
+}
+
+static void on_follow(struct repl *r, const struct repl_event *e)
+{
+    if (e->follow.other_shard)
+        strong_leave_shard(r, "was moved to another shard");
+    if (e->follow.handover && e->follow.host.n == 0 && strong_is_full(r))
+        follow_promote(r);
+    else
+        follow(r, e->follow.host, e->follow.port, e->follow.ordered);
 }
 
 static void on_command(struct repl *r, const struct repl_event *e)
@@ -263,7 +274,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_TICK: on_tick(r); break;
     case REPL_CONFIGURED: on_configured(r, e->config); break;
     case REPL_STARTED: follow_started(r, e); break;
-    case REPL_FOLLOW: follow(r, e->follow.host, e->follow.port, e->follow.ordered); break;
+    case REPL_FOLLOW: on_follow(r, e); break;
     case REPL_COMMAND: on_command(r, e); break;
     case REPL_PEER_UP:
     case REPL_PEER_DOWN:
@@ -277,7 +288,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_SNAPSHOT_SENT: snapshot_sent(r, e->peer); break;
     case REPL_LOADED: transfer_loaded(r, e->n); break;
     case REPL_LOAD_FAILED: transfer_failed(r, e->text, (unsigned)e->n); break;
-    case REPL_APPLIED: link_applied(r, e->offset, e->n); break;
+    case REPL_APPLIED: link_applied(r, e->offset, e->n, e->text); break;
     case REPL_APPLY_FAILED: link_apply_failed(r, e->text); break;
     case REPL_APPLY_REFUSED: halt_command(r, e->text, (unsigned)e->n); break;
     case REPL_WAIT: wait_add(r, &e->wait); break;
@@ -299,13 +310,14 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_STRONG_RESET:
     case REPL_WITNESS_HEARD:
     case REPL_WITNESS_GONE:
-    case REPL_WITNESS_ANSWER: break;
+    case REPL_WITNESS_ANSWER: strong_event(r, e); break;
     }
 }
 
 /* What follows from any event: bytes that were appended or applied go on to the replicas, an image may begin. */
 static void settle(struct repl *r)
 {
+    strong_settle(r);
     history_getack(r);
     lag_produced(r);
     feed(r);
@@ -336,5 +348,6 @@ msec_t repl_deadline(const struct repl *r)
     t = sooner(t, failover_deadline(r));
     t = sooner(t, history_deadline(r));
     t = sooner(t, marks_deadline(r));
+    t = sooner(t, strong_deadline(r));
     return sooner(t, lag_deadline(r));
 }

@@ -96,3 +96,6 @@ struct strong_view {
     const char *reason;          /* repl_strong_refusal or a warning, or NULL; valid until the next step */
 };
 void repl_strong_view(const struct repl *, msec_t now, struct strong_view *ret_view);
+
+struct membership; /* membership.h */
+const struct membership *repl_strong_membership(const struct repl *); /* the newest one that this node knows */

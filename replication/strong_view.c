@@ -1,55 +1,233 @@
-/* The queries of strong.h, for a node whose strong mode is off. */
+/* The state of strong mode as others see it: the gate, the fence and INFO (strong.h). */
+#include <stdio.h>
+
 #include "replication/inner.h"
-#include "replication/strong.h"
+
+#define STALL_TIMEOUTS 3 /* output is held at most this long after the last heartbeat */
 
 enum strong_state repl_strong_state(const struct repl *r)
 {
-    return STRONG_OFF;
+    const struct strong *s = &r->strong;
+    if (!s->on)
+        return STRONG_OFF;
+    if (r->replica && !s->id)
+        return STRONG_OUTSIDE;
+    if (r->replica)
+        return s->candidate ? STRONG_CANDIDATE : strong_is_full(r) ? STRONG_MEMBER : STRONG_JOINING;
+    if (s->id)
+        return term_is_deposed(r) ? STRONG_DEPOSED : STRONG_MASTER;
+    return s->membership.shard || s->shard_seen || s->store.damage[0] ? STRONG_VOID : STRONG_FOUNDING;
 }
 
 const char *strong_state_name(enum strong_state state)
 {
-    static const char *const names[] = { "off",     "founding", "master", "deposed",  "void",
-                                         "outside", "joining",  "member", "candidate" };
+    static const char *const names[] = {
+        [STRONG_OFF] = "off",         [STRONG_FOUNDING] = "founding", [STRONG_MASTER] = "master",
+        [STRONG_DEPOSED] = "deposed", [STRONG_VOID] = "void",         [STRONG_OUTSIDE] = "outside",
+        [STRONG_JOINING] = "joining", [STRONG_MEMBER] = "member",     [STRONG_CANDIDATE] = "candidate",
+    };
     return names[state];
+}
+
+/* ---- the gate ---- */
+
+static bool has_stalled(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    msec_t timeout = strong_timeout(r);
+    return !s->term.exclusive && r->env.now >= s->lease_until + (STALL_TIMEOUTS - 1) * timeout &&
+           r->env.now >= s->waiting_since + STALL_TIMEOUTS * timeout;
+}
+
+static const char *save_failure(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    (void)snprintf(s->text, sizeof(s->text), STRONG_SAYS "this node can't save strong.conf (%s). Check the free space "
+                   "and the permissions of its directory", s->store.failure);
+    return s->text;
+}
+
+static const char *void_reason(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    (void)snprintf(s->text, sizeof(s->text), STRONG_SAYS "this master may lack acknowledged writes, because it %s. "
+                   "Promote a member of the shard. If none is left, run REPLICATION FORCE on the node with the highest "
+                   "strong_roster and offset to accept a possible loss",
+                   s->why_retired ? s->why_retired : "has no strong.conf although its replicas belong to a shard");
+    return s->text;
+}
+
+static const char *master_refusal(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (s->store.failure[0] && (store_blocks(r) || !s->term.announced))
+        return save_failure(r);
+    if (term_is_blocked(r))
+        return STRONG_SAYS "a member does not answer, and min-replicas-to-write forbids continuing without it. Bring "
+                           "it back, add a replica, or lower min-replicas-to-write";
+    if (has_stalled(r))
+        return STRONG_SAYS "a member does not answer, and no majority of the witnesses has allowed this master to "
+                           "continue without it. Restore the network or restart the missing nodes. If they are gone "
+                           "for good, run REPLICATION FORCE";
+    return NULL;
+}
+
+static const char *member_refusal(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (s->store.failure[0] && store_blocks(r))
+        return save_failure(r);
+    if (s->refuses)
+        return s->refuses;
+    if (repl_link_up(r) ? has_stalled(r) : r->env.now >= s->lease_until)
+        return STRONG_SAYS "this replica has no lease from its master, so its data may be stale. Retry, or read from "
+                           "the master";
+    return NULL;
+}
+
+static const char *outside_reason(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (s->store.failure[0])
+        return save_failure(r);
+    if (r->whole_to >= 0 || r->link.omit.lacks)
+        return STRONG_SAYS "this replica can't be a member, because it lacks commands or keys of its master. See "
+                           "DOCTOR";
+    if (repl_link_up(r) && s->link.to_replica)
+        return STRONG_SAYS "a replica of a replica can't be a member. Point it at the master, or set `strong no`";
+    if (repl_link_up(r) && !s->master_is_strong)
+        return STRONG_SAYS "the master of this replica is not in strong mode. Set `strong yes` there, or `strong no` "
+                           "here";
+    return STRONG_SAYS "this replica is not a member of its shard, so its data may be stale. It joins when it has "
+                       "caught up with a serving master. If the shard has none and no member is left, see REPLICATION "
+                       "FORCE";
+}
+
+static const char *const founding_reason =
+    STRONG_SAYS "this master is waiting for its first replica with `strong yes`. Add one, or run REPLICATION FORCE to "
+                "start the shard with a single node";
+
+static const char *refusal(struct repl *r)
+{
+    switch (repl_strong_state(r)) {
+    case STRONG_OFF: return NULL;
+    case STRONG_FOUNDING: return r->strong.founding_open ? NULL : founding_reason;
+    case STRONG_MASTER: return master_refusal(r);
+    case STRONG_DEPOSED:
+        return STRONG_SAYS "another member has the right to continue without this master. Make this node a replica of "
+                           "that member. If it is gone for good, run REPLICATION FORCE to accept a possible loss";
+    case STRONG_VOID: return void_reason(r);
+    case STRONG_OUTSIDE: return outside_reason(r);
+    case STRONG_JOINING: return STRONG_SAYS "this replica is joining its shard. Retry, or read from the master";
+    case STRONG_MEMBER: return member_refusal(r);
+    case STRONG_CANDIDATE: return STRONG_SAYS "this replica is being promoted. Retry";
+    }
+    PANIC("no such state");
+}
+
+void strong_update_gate(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    const char *before = s->refusal;
+    s->refusal = refusal(r);
+    if (s->refusal && !before && s->id)
+        strong_close_held(r, s->refusal);
+    if (r->replica || s->refusal == before)
+        return;
+    if (s->refusal)
+        repl_trace(r, REPL_WARNING, "Refusing data commands. %s.", s->refusal);
+    else
+        repl_trace(r, REPL_NOTICE, STRONG_SAYS "serving data commands.");
 }
 
 const char *repl_strong_refusal(const struct repl *r)
 {
-    return NULL;
+    return r->strong.refusal;
 }
 
+/* ---- the fence ---- */
+
+/* An exclusive master is alone, or refuses writes and has none that the other member lacks. */
 struct strong_fence repl_strong_fence(const struct repl *r)
 {
-    return (struct strong_fence){ .serving = true, .commit = -1 };
+    const struct strong *s = &r->strong;
+    return (struct strong_fence){
+        .on = s->on && !s->founding_open,
+        .serving = !s->refusal,
+        .incarnation = s->id,
+        .commit = s->term.exclusive ? history_offset(r) : s->on ? s->commit : -1,
+        .lease_until = s->term.exclusive ? REPL_NEVER : strong_is_full(r) ? s->lease_until : 0,
+    };
 }
 
 bool repl_strong_committed(const struct repl *r, int64_t offset)
 {
-    return false;
+    const struct strong *s = &r->strong;
+    bool alone = s->term.exclusive && s->membership.n == 1;
+    return s->term.active && !s->refusal && offset <= (alone ? history_offset(r) : s->commit);
 }
 
-bool repl_strong_may_promote(const struct repl *r)
-{
-    return true;
-}
+/* ---- other queries ---- */
 
 bool repl_strong_needs_successor(const struct repl *r)
 {
-    return false;
-}
-
-const char *repl_strong_force_refusal(const struct repl *r, msec_t now)
-{
-    return "strong mode is off";
+    enum strong_state state = repl_strong_state(r);
+    return state == STRONG_VOID || state == STRONG_DEPOSED;
 }
 
 const char *repl_strong_disable_refusal(const struct repl *r)
 {
+    const struct strong_term *t = &r->strong.term;
+    if (t->followers_n == 0 && !(t->proposed && t->proposal.n > 1))
+        return NULL;
+    return STRONG_SAYS "this master's shard has other members. Set `strong no` on its replicas first";
+}
+
+enum repl_member strong_member_of(const struct repl *r, const struct replica *p)
+{
+    const struct member *m = r->strong.term.active ? membership_find(&r->strong.membership, p->strong.id) : NULL;
+    return !m ? REPL_MEMBER_NO : m->full ? REPL_MEMBER_FULL : REPL_MEMBER_JOINING;
+}
+
+static const char *warning(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (s->founding_open && s->on)
+        return founding_reason;
+    if (s->store.failure[0])
+        return STRONG_SAYS "this node can't save strong.conf, so its shard can't change. The log has the cause";
+    if (s->term.exclusive && s->membership.n > 1)
+        return STRONG_SAYS "a member does not answer. This master serves reads, but min-replicas-to-write forbids "
+                           "writes";
     return NULL;
 }
 
 void repl_strong_view(const struct repl *r, msec_t now, struct strong_view *ret_view)
 {
-    *ret_view = (struct strong_view){ .timeout_ms = r->config.strong_timeout_ms, .commit = -1 };
+    const struct strong *s = &r->strong;
+    const struct membership *m = &s->membership;
+    struct strong_fence fence = repl_strong_fence(r);
+    uint64_t master = !r->replica ? s->id : repl_link_up(r) ? s->link.id : 0;
+    *ret_view = (struct strong_view){
+        .state = repl_strong_state(r),
+        .shard = m->shard,
+        .incarnation = s->id,
+        .membership = m->number,
+        .members = membership_count_full(m),
+        .joining = m->n - membership_count_full(m),
+        .witnesses = m->witnesses_n,
+        .witnesses_heard = witnesses_usable(r, master, true, now),
+        .can_fail_over = 2 * witnesses_usable(r, 0, true, now) > m->witnesses_n,
+        .master_is_strong = r->replica && s->master_is_strong,
+        .timeout_ms = strong_timeout(r),
+        .commit = fence.commit,
+        .lease_ms = fence.lease_until > now ? sooner(fence.lease_until - now, strong_timeout(r)) : 0,
+        .drops = s->drops,
+        .reason = s->refusal ? s->refusal : warning(r),
+    };
+}
+
+const struct membership *repl_strong_membership(const struct repl *r)
+{
+    return &r->strong.membership;
 }

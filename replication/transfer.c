@@ -12,6 +12,13 @@ static bool bad_header(struct repl *r, const char *what, struct bytes line)
     return false;
 }
 
+/* The data that a member of a strong shard vouches for is about to be replaced. */
+static void retire_before_load(struct repl *r)
+{
+    strong_retire(r, "needed a full sync");
+    store_flush(r);
+}
+
 bool transfer_header(struct repl *r, struct bytes line)
 {
     struct link *l = &r->link;
@@ -36,6 +43,8 @@ bool transfer_header(struct repl *r, struct bytes line)
     bool doubts = halt_doubts(r), in_use = r->env.keys || doubts;
     l->load_mode = r->config.load_mode == REPL_LOAD_ON_EMPTY && in_use ? REPL_LOAD_FILE : r->config.load_mode;
     l->load_trial = doubts && l->load_mode == REPL_LOAD_FILE;
+    if (l->load_mode == REPL_LOAD_ON_EMPTY)
+        retire_before_load(r);
     struct repl_action *a = act_peer(r, REPL_LOAD_BEGIN, l->peer);
     a->load_mode = l->load_mode;
     a->trial = l->load_trial;
@@ -62,6 +71,7 @@ static void chunk(struct repl *r, struct bytes b)
 static void all_received(struct repl *r)
 {
     struct link *l = &r->link;
+    retire_before_load(r);
     l->load_ended = true;
     l->paused = true;
     l->newline_at = r->env.now;

@@ -8,6 +8,7 @@
 #include <limits.h>
 #include <string.h>
 
+#include "replication/strong.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
 #include "server/observe/info.h"
@@ -31,7 +32,8 @@ static void info_sync(const struct repl_view *v, struct buf *b)
     info_line(b, "master_sync_last_io_seconds_ago", "%lld", (long long)seconds_of(v->sync_last_io_ms));
 }
 
-static void info_replica(const struct repl_view *v, const struct replication_config *c, struct buf *b)
+static void info_replica(const struct repl *machine, const struct repl_view *v, const struct replication_config *c,
+                         struct buf *b)
 {
     bool up = v->link == REPL_LINK_CONNECTED;
     info_line(b, "master_host", "%s", v->master_host);
@@ -46,7 +48,8 @@ static void info_replica(const struct repl_view *v, const struct replication_con
     if (!up)
         info_line(b, "master_link_down_since_seconds", "%lld", (long long)seconds_of(v->down_ms));
     /* Sentinel chooses the smallest, and never 0: who lacks a command of the master is the last choice. */
-    info_line(b, "slave_priority", "%d", v->unequal && c->replica_priority ? INT_MAX : c->replica_priority);
+    int priority = repl_strong_may_promote(machine) ? c->replica_priority : 0;
+    info_line(b, "slave_priority", "%d", v->unequal && priority ? INT_MAX : priority);
     info_u64(b, "slave_read_only", c->replica_read_only);
     info_u64(b, "replica_announced", c->replica_announced);
 }
@@ -78,15 +81,30 @@ static void info_guards(struct node *n, const struct repl *machine, const struct
     const struct cluster *cluster = node_cluster(n) ? cluster_driver_machine(node_cluster(n)) : NULL;
     if (v->guard_text) {
         info_line(b, "repl_guard", "%s", v->guard_text);
-        info_line(b, "repl_guard_ends_in_seconds", "%lld", (long long)(v->guard_left_ms + 999) / 1000);
+        if (v->guard_left_ms >= 0)
+            info_line(b, "repl_guard_ends_in_seconds", "%lld", (long long)(v->guard_left_ms + 999) / 1000);
         info_line(b, "repl_guard_failover", "%s", repl_wants_failover(machine) ? "yes" : "no");
     } else if (cluster && cluster_awaits_data(cluster)) {
         info_line(b, "repl_guard", "this master has just started and is checking whether its replicas have newer data");
     }
 }
 
-static void info_held(struct node *n, struct buf *b)
+static void info_strong(struct node *n, const struct repl *machine, msec_t now, struct buf *b)
 {
+    struct strong_view v;
+    repl_strong_view(machine, now, &v);
+    info_line(b, "strong_state", "%s", strong_state_name(v.state));
+    if (v.state == STRONG_OFF)
+        return;
+    info_u64(b, "strong_serving", !repl_strong_refusal(machine));
+    info_u64(b, "strong_roster", v.membership);
+    info_line(b, "strong_members", "%d", v.members);
+    info_line(b, "strong_witnesses", "%d/%d", v.witnesses_heard, v.witnesses);
+    info_line(b, "strong_commit_offset", "%lld", (long long)v.commit);
+    info_line(b, "strong_lease_ms", "%lld", (long long)v.lease_ms);
+    info_u64(b, "strong_drops", v.drops);
+    if (v.reason)
+        info_line(b, "strong_reason", "%s", v.reason);
     struct io_fence_stats held = io_fence_stats(node_io(n));
     info_u64(b, "strong_held_clients", held.conns);
     info_u64(b, "strong_held_bytes", held.bytes);
@@ -113,7 +131,7 @@ void info_replication(struct node *n, struct buf *b)
     repl_view(machine, now, &v);
     info_line(b, "role", "%s", v.replica ? "slave" : "master");
     if (v.replica)
-        info_replica(&v, c, b);
+        info_replica(machine, &v, c, b);
     info_line(b, "connected_slaves", "%d", v.replicas);
     if (c->min_replicas_to_write)
         info_line(b, "min_slaves_good_slaves", "%d", repl_good_replicas(machine, now));
@@ -152,8 +170,7 @@ void info_replication(struct node *n, struct buf *b)
         info_line(b, "repl_omitted_reason", "%s", v.omit_text);
         info_line(b, "repl_omitted_copy_in_seconds", "%lld", (long long)(v.omit_left_ms + 999) / 1000);
     }
-    if (c->strong)
-        info_held(n, b);
+    info_strong(n, machine, now, b);
     info_guards(n, machine, &v, b);
     if (v.spill_failure)
         info_line(b, "repl_spill_error", "%s", v.spill_failure);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "common/num.h"
+#include "replication/strong.h"
 #include "server/disk/aof.h"
 #include "server/base/call.h"
 #include "server/clients/client.h"
@@ -194,7 +195,10 @@ static void lag_of_replica(struct call *c, const struct repl_replica_view *r)
 {
     char address[REPL_ADDR_MAX + 16];
     snprintf(address, sizeof(address), "%s:%d", r->ip, r->port);
-    resp_map(c->w, 9);
+    static const char *const members[] = { [REPL_MEMBER_NO] = "no", [REPL_MEMBER_JOINING] = "joining",
+                                           [REPL_MEMBER_FULL] = "full" };
+    bool strong = repl_strong_state(replication_machine(node_replication(c->node))) != STRONG_OFF;
+    resp_map(c->w, 9 + strong);
     put_text(c, "replica", address);
     put_text(c, "state", replica_state_name(r->state));
     put_number(c, "offset", r->ack_offset);
@@ -204,6 +208,8 @@ static void lag_of_replica(struct call *c, const struct repl_replica_view *r)
     put_number(c, "spilled", (int64_t)r->spilled);
     put_number(c, "drain", (int64_t)r->drain);
     put_number(c, "ack_age_ms", r->ack_age_ms);
+    if (strong)
+        put_text(c, "member", members[r->member]);
 }
 
 static void cmd_replication_lag(struct call *c)

@@ -1,0 +1,404 @@
+/* Strong mode: the life of an incarnation, and changes of mode and role. strong_inner.h has a map of the other files.
+ *
+ *              JOIN, with a new incarnation          told to be master            wins at the witnesses
+ *    OUTSIDE ------------> JOINING ------> MEMBER -------------------> CANDIDATE ----------------------> MASTER
+ *       ^                     |             | ^  ^--- loses, or gives up ---+                            |   ^
+ *       +-- the incarnation --+-------------+ +--------------------------- told to follow ---------------+   |
+ *       |       retires                       |                                                          v   |
+ *     VOID <-- a master restarts              +--------------------------- told to follow ------------- DEPOSED
+ *              without all of its data
+ *
+ * A new master starts in FOUNDING. REPLICATION FORCE leads from any state to MASTER. */
+#include "replication/inner.h"
+
+msec_t strong_timeout(const struct repl *r)
+{
+    if (r->strong.membership.shard)
+        return r->strong.membership.timeout_ms;
+    msec_t ms = r->config.strong_timeout_ms;
+    return ms < STRONG_TIMEOUT_MIN_MS ? STRONG_TIMEOUT_MIN_MS : sooner(ms, STRONG_TIMEOUT_MAX_MS);
+}
+
+int strong_copies_required(const struct repl *r)
+{
+    const struct repl_config *c = &r->config;
+    return c->min_replicas_max_lag_ms || c->min_replicas_max_staleness_ms ? c->min_replicas : 0;
+}
+
+void strong_heard_heartbeat(struct repl *r)
+{
+    msec_t timeout = strong_timeout(r);
+    r->strong.drop_after = r->env.now + timeout + timeout / 10 + 1; /* clocks may differ in speed by a tenth */
+}
+
+void strong_close_held(struct repl *r, const char *why)
+{
+    repl_act(r, REPL_STRONG_CLOSE_HELD)->text = arena_printf(&r->arena, "%s", why);
+}
+
+/* ---- incarnations ---- */
+
+uint64_t strong_new_id(struct repl *r)
+{
+    struct repl_id random;
+    uint64_t id = 0;
+    while (id == 0 || id == CONTESTED_SEVERAL) {
+        ids_next(&r->ids, &random);
+        (void)field_take_id(&(struct bytes){ random.hex, 16 }, &id);
+    }
+    return id;
+}
+
+bool strong_is_full(const struct repl *r)
+{
+    return membership_is_full(&r->strong.membership, r->strong.id);
+}
+
+bool strong_is_released(const struct repl *r, uint64_t id)
+{
+    const struct strong *s = &r->strong;
+    for (size_t i = 0; i < s->released_n && i < sizeof(s->released) / sizeof(*s->released); i++)
+        if (s->released[i] == id)
+            return true;
+    return false;
+}
+
+void strong_release(struct repl *r, uint64_t id)
+{
+    struct strong *s = &r->strong;
+    if (id && id != s->id && !strong_is_released(r, id))
+        s->released[s->released_n++ % (sizeof(s->released) / sizeof(*s->released))] = id;
+}
+
+static void forget_incarnation(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    term_end(r);
+    strong_end_candidacy(r);
+    s->id = s->contested = 0;
+    s->released_n = 0;
+    s->confirmed = s->lost = false;
+    s->refuses = NULL;
+    s->commit = -1;
+    s->lease_until = 0;
+    store_changed(r, true);
+}
+
+void strong_retire(struct repl *r, const char *why)
+{
+    struct strong *s = &r->strong;
+    if (!s->id)
+        return;
+    repl_trace(r, REPL_NOTICE, STRONG_SAYS "this node is no longer a member of its shard, because it %s.", why);
+    strong_close_held(r, "this node is no longer a member of its shard");
+    s->retired = retirement_of(s->id, &s->membership);
+    s->why_retired = why;
+    s->link.told_retired = false;
+    forget_incarnation(r);
+}
+
+void strong_leave_shard(struct repl *r, const char *why)
+{
+    struct strong *s = &r->strong;
+    if (!s->on)
+        return;
+    member_withdraw(r, why);
+    s->membership = (struct membership){ 0 };
+    s->shard_seen = s->number_seen = 0;
+    s->store.damage[0] = 0;
+    s->why_retired = NULL;
+    store_changed(r, true);
+}
+
+/* ---- turning the mode on and off ---- */
+
+static void turn_on(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    s->on = true;
+    s->commit = -1;
+    s->stepped_at = s->waiting_since = s->listening_since = r->env.now;
+}
+
+void strong_started(struct repl *r, const struct repl_event *e)
+{
+    struct strong *s = &r->strong;
+    if (r->config.strong)
+        turn_on(r);
+    store_restore(r, e);
+    if (!s->on)
+        return;
+    strong_heard_heartbeat(r);
+    if (r->replica || !s->id)
+        return;
+    if (!strong_is_full(r)) {
+        strong_retire(r, "started as a master before it had finished joining");
+        return;
+    }
+    term_begin(r);
+    s->term.waits_for_author = s->membership.members[0].id != s->id;
+}
+
+static void turn_off(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (s->term.active && s->term.announced && s->membership.n == 1) { /* its held output is committed */
+        struct bytes argv[] = { BYTES("PING"), BYTES(STRONG_LINE_PREFIX "off") };
+        history_append_command(r, 2, argv);
+        forget_incarnation(r);
+    }
+    strong_leave_shard(r, "had strong mode turned off");
+    s->on = false;
+    s->refusal = NULL;
+    r->no_replicas_since = r->env.now;
+}
+
+void strong_configured(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (!r->started || s->on == r->config.strong)
+        return;
+    repl_trace(r, REPL_NOTICE, "Strong mode is turned %s.", s->on ? "off" : "on");
+    if (s->on) {
+        turn_off(r);
+        return;
+    }
+    turn_on(r);
+    s->founding_open = !r->replica;
+    if (repl_link_up(r)) { /* the master learns of it in the handshake */
+        repl_link_close(r);
+        r->link.retry_at = r->env.now;
+    }
+}
+
+/* ---- promotion ---- */
+
+static uint64_t author(const struct repl *r)
+{
+    return r->strong.membership.members[0].id;
+}
+
+static bool needs_votes(const struct repl *r)
+{
+    return author(r) != r->strong.id && !strong_is_released(r, author(r));
+}
+
+bool repl_strong_may_promote(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (!r->replica)
+        return true;
+    if (!s->on)
+        return !s->master_is_strong;
+    return strong_is_full(r) && !(s->lost && needs_votes(r));
+}
+
+const char *strong_promotion_refusal(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (!s->on || !r->replica || s->was_reset)
+        return NULL;
+    if (!strong_is_full(r))
+        return STRONG_SAYS "this replica is not a full member of its shard and may lack acknowledged writes. Promote a "
+                           "member, or run REPLICATION FORCE to accept the loss";
+    if (!needs_votes(r))
+        return NULL;
+    if (s->lost)
+        return STRONG_SAYS "the witnesses have allowed the master to continue without this replica, so it may lack "
+                           "acknowledged writes. Promote another member, or run REPLICATION FORCE to accept the loss";
+    if (!witnesses_suffice(r, s->id))
+        return STRONG_SAYS "the shard has too few witnesses to replace its master. Run FAILOVER on the master. If the "
+                           "master is gone for good, run REPLICATION FORCE to accept a possible loss";
+    return NULL;
+}
+
+/* A replica that the master has dropped would win an election, take the clients and then serve nothing. So it first
+ * competes with that master at the witnesses. Safety does not depend on this step. */
+bool strong_defers_promotion(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (!r->replica) {
+        s->term.waits_for_author = false;
+        return false;
+    }
+    if (!s->on && s->master_is_strong)
+        repl_trace(r, REPL_WARNING, STRONG_SAYS "promoting a replica with `strong no`. It may lack acknowledged "
+                   "writes, and the members of the shard will not follow it.");
+    const char *refusal = strong_promotion_refusal(r);
+    if (refusal) {
+        repl_trace(r, REPL_WARNING, "Refusing the promotion. %s.", refusal);
+        return true;
+    }
+    if (!s->on || s->was_reset || !needs_votes(r))
+        return false;
+    if (!s->candidate) {
+        repl_trace(r, REPL_NOTICE, STRONG_SAYS "asking the witnesses for permission to replace the master.");
+        repl_link_close(r);
+        s->candidate = true;
+        s->votes = (struct votes){ 0 };
+    }
+    s->candidate_until = r->env.now + 3 * strong_timeout(r) + SECOND_MS;
+    return true;
+}
+
+void strong_end_candidacy(struct repl *r)
+{
+    if (!r->strong.candidate)
+        return;
+    r->strong.candidate = false;
+    r->link.retry_at = r->env.now;
+}
+
+static void settle_candidate(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    votes_request(r, author(r), &s->votes);
+    if (votes_are_majority(r, s->votes.won)) {
+        follow_promote(r);
+        return;
+    }
+    s->lost = votes_are_majority(r, s->votes.lost);
+    if (!s->lost && r->env.now < s->candidate_until)
+        return;
+    const char *why = s->lost ? "the witnesses have allowed the master to continue without this replica"
+                              : "no majority of the witnesses has answered";
+    repl_trace(r, REPL_WARNING, STRONG_SAYS "this replica was not promoted, because %s.", why);
+    repl_note(r, REPL_ABOUT_FAILOVER, "failed: %s", why);
+    strong_end_candidacy(r);
+}
+
+/* Output that waits only for the lease stays valid, because the lease belongs to the incarnation. */
+static void change_role(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (s->id && s->commit < r->quiet_from)
+        strong_close_held(r, "the role of this node has changed");
+    s->candidate = s->was_reset = s->founding_open = false;
+    s->refuses = NULL;
+    s->waiting_since = r->env.now;
+}
+
+void strong_promoted(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    bool won = s->candidate && votes_are_majority(r, s->votes.won);
+    change_role(r);
+    member_link_reset(r);
+    s->master_is_strong = s->lost = false;
+    if (!strong_is_full(r)) {
+        strong_retire(r, "was promoted before it had finished joining");
+        return;
+    }
+    term_begin(r);
+    if (won) { /* the old master is not given another timeout */
+        struct follower *f = term_follower(r, author(r));
+        f->votes = s->votes;
+        f->owed = history_offset(r) + 1;
+        f->owed_since = r->env.now - strong_timeout(r);
+    }
+}
+
+void strong_demoted(struct repl *r)
+{
+    term_end(r);
+    change_role(r);
+}
+
+/* ---- REPLICATION FORCE ---- */
+
+const char *repl_strong_force_refusal(const struct repl *r, msec_t now)
+{
+    if (!r->strong.on)
+        return "Strong mode is off";
+    if (repl_strong_fence(r).lease_until > now)
+        return STRONG_SAYS "this node holds a lease, so its shard is working and does not need REPLICATION FORCE";
+    if (r->link.state == REPL_LINK_LOADING || (r->link.load_begun && r->link.load_mode == REPL_LOAD_ON_EMPTY))
+        return STRONG_SAYS "this replica is loading the data of its master";
+    return NULL;
+}
+
+static void force(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (repl_strong_force_refusal(r, r->env.now))
+        return;
+    bool known = s->membership.shard;
+    uint64_t shard = known ? s->membership.shard : s->shard_seen ? s->shard_seen : r->replica ? s->link.shard : 0;
+    uint64_t number = known ? s->membership.number : s->number_seen;
+    strong_retire(r, "was forced to become the master");
+    s->retired = (struct retirement){ 0 }; /* no old member may use it to continue beside us */
+    follow_promote(r);
+    repl_trace(r, REPL_WARNING, STRONG_SAYS "REPLICATION FORCE made this node the master and only member of its shard. "
+               "Acknowledged writes that it does not have are lost.");
+    repl_note(r, REPL_ABOUT_FAILOVER, "forced by REPLICATION FORCE");
+    if (shard && number < MEMBERSHIP_NUMBER_MAX / 2)
+        term_found(r, shard, number + FORCE_GAP);
+    else
+        term_found(r, strong_new_id(r), 0);
+    s->term.forced = true;
+}
+
+/* ---- steps ---- */
+
+void strong_event(struct repl *r, const struct repl_event *e)
+{
+    switch (e->kind) {
+    case REPL_STRONG_SAVED: store_saved(r, e->text); break;
+    case REPL_STRONG_DURABLE: store_durable(r, e->n); break;
+    case REPL_STRONG_STOPPING: member_stopping(r); break;
+    case REPL_STRONG_STOPPED: store_stopped(r, e->n); break;
+    case REPL_STRONG_FORCE: force(r); break;
+    case REPL_STRONG_RESET:
+        strong_leave_shard(r, "was reset");
+        r->strong.was_reset = r->replica;
+        r->strong.founding_open = false;
+        break;
+    case REPL_WITNESS_HEARD: witnesses_heard(r, &e->witness); break;
+    case REPL_WITNESS_GONE: witnesses_gone(r, &e->witness); break;
+    case REPL_WITNESS_ANSWER: votes_record(r, &e->witness); break;
+    default: PANIC("not an event of strong mode: %d", (int)e->kind);
+    }
+}
+
+static void check_invariants(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    ASSERT(!s->id || membership_find(&s->membership, s->id));
+    ASSERT(!s->id || s->id != s->retired.id);
+    ASSERT(s->id || (s->lease_until == 0 && s->commit == -1));
+    ASSERT(s->commit <= history_offset(r));
+    ASSERT(s->term.active == (s->id && !r->replica));
+    ASSERT(!s->term.active || (strong_is_full(r) && r->has_backlog));
+    ASSERT(!s->candidate || (r->replica && strong_is_full(r) && r->link.peer == 0));
+}
+
+void strong_settle(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (s->on && !s->store.clean.files_id) {
+        if (s->candidate)
+            settle_candidate(r);
+        if (r->replica)
+            member_settle(r);
+        else
+            term_settle(r);
+        strong_update_gate(r);
+        check_invariants(r);
+        s->stepped_at = r->env.now;
+        if (r->env.now >= s->tick_at)
+            s->tick_at = r->env.now + sooner(strong_timeout(r) / 10, STRONG_ASK_MS);
+    }
+    store_flush(r);
+}
+
+/* A regular tick drives the waits that need no precision, and shows when the process was paused. */
+msec_t strong_deadline(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    msec_t t = s->store.dirty && !s->store.saving ? s->store.retry_at : REPL_NEVER;
+    if (!s->on || s->store.clean.files_id)
+        return t;
+    if (r->replica && !repl_link_up(r) && s->lease_until > r->env.now)
+        t = sooner(t, s->lease_until);
+    return sooner(sooner(t, s->tick_at), term_deadline(r));
+}

@@ -1,0 +1,22 @@
+/* The text format of strong.conf (docs/protocols/strong.md). Both functions are pure. */
+#pragma once
+
+#include "replication/membership.h"
+
+struct strong_file {
+    struct membership membership;
+    uint64_t incarnation; /* 0 = this node is not a member */
+    struct retirement retired;
+    uint64_t contested;   /* see struct strong */
+    /* The incarnation survives a restart only if the data files match one of these two records. */
+    uint64_t durable;     /* the files ID of an append-only file that receives every change before it is acknowledged */
+    struct clean_stop {
+        uint64_t files_id; /* 0 = the process has not shut down */
+        struct repl_id replid;
+        int64_t last_change, offset;
+    } clean;
+};
+
+struct bytes strong_file_format(const struct strong_file *, struct arena *);
+/* Returns NULL, or a constant that completes the sentence "The file ...". */
+const char *strong_file_parse(struct bytes, struct strong_file *ret);

@@ -1,0 +1,222 @@
+/* The private state of strong mode, and the functions that its files share. Only inner.h includes this header.
+ *
+ *   strong.c           turning the mode on and off, incarnations, role changes, the candidate, FORCE
+ *   strong_master.c    the commit offset, membership changes, heartbeats, founding a shard
+ *   strong_replica.c   the handshake, whom a member follows, joining, acknowledgments, the lease
+ *   strong_witness.c   choosing witnesses, asking them and counting their votes
+ *   strong_store.c     saving the state and restoring it at a start; strong_file.c has the format
+ *   strong_view.c      the state, the gate, the fence and the other queries of strong.h
+ *
+ * Rule numbers refer to docs/protocols/strong.md. */
+#pragma once
+
+#include "replication/strong_file.h"
+
+#define STRONG_SAYS       "Strong mode: "
+#define STRONG_ASK_MS     100        /* between two questions to a witness that has not answered */
+#define STRONG_HEARD_MAX  32
+#define CONTESTED_SEVERAL UINT64_MAX
+#define FORCE_GAP         (1ull << 32) /* FORCE skips this many membership numbers, so that all old members follow */
+
+struct replica;
+
+/* What the witnesses have said about us and one other member. Bit i stands for witness i of the membership. */
+struct votes {
+    unsigned won, lost;
+    bool asked;
+    msec_t ask_at;
+};
+
+/* Another member, as the master sees it. */
+struct follower {
+    uint64_t id;
+    int64_t acked;      /* to this master since its promotion; -1 = nothing */
+    int64_t owed;       /* the end of a heartbeat or membership that it has not acknowledged; 0 = none */
+    msec_t owed_since;
+    bool blocked;       /* it is late, but min-replicas-to-write forbids dropping it */
+    struct votes votes;
+};
+
+/* What a connection from a replica has told us; part of struct replica. */
+struct strong_peer {
+    bool enabled;       /* strong mode is on there */
+    bool has_shard;
+    bool acked;         /* as a member, on this connection */
+    uint64_t id;        /* its incarnation; 0 = none */
+    uint64_t join;      /* the incarnation with which it wants to join; 0 = none */
+};
+
+/* A master's term. It is zero unless this node is a master with a valid incarnation. */
+struct strong_term {
+    bool active;
+    bool forced;                /* by REPLICATION FORCE */
+    bool waits_for_author;      /* it started as a master with another master's membership, and has not replaced it */
+    bool announced;             /* the stream has the current membership, and nothing requires a new number */
+    bool proposed;              /* `proposal` is being saved */
+    struct membership proposal;
+    uint64_t number_seen;       /* the highest membership number that a replica has shown */
+    uint64_t number_committed;
+    int followers_n;
+    struct follower followers[STRONG_MEMBERS_MAX];
+    int64_t membership_end, heartbeat_end; /* offsets of the newest of each */
+    int64_t commit_told;
+    msec_t heartbeat_at;
+    int eager;                  /* heartbeats to send without the usual pause, because a member has no lease */
+    bool writable;              /* min-replicas-to-write is met */
+    bool writes_open;           /* a client's write may still reach the stream */
+    int64_t write_end;          /* changes after this offset are only expirations, messages and memberships */
+    bool exclusive;             /* no other member can take over, so the lease needs no heartbeats */
+    msec_t review_at;           /* the next review of the witnesses */
+};
+
+/* The current connection to our master; reset by every attempt. */
+struct strong_link {
+    uint64_t shard, id, number_committed; /* from the master's answer; 0 = none */
+    int64_t offset;             /* the master's offset at that moment */
+    bool to_replica;            /* that node is a replica itself */
+    bool trusted;               /* the answer proves that the master has every acknowledged write */
+    uint64_t join;              /* the incarnation that we have offered */
+    bool told_retired;
+    int64_t ack_needed;         /* the end of the last heartbeat */
+    int64_t acked;              /* as a member; -1 = nothing yet */
+    msec_t heartbeats[2];       /* when the last two were applied, the older first */
+    int heartbeats_n;
+};
+
+struct heard_witness {
+    uint64_t id, name, host;    /* the last two are hashes */
+    msec_t at;
+    bool local;
+    bool gone;                  /* it has failed or restarted */
+};
+
+struct strong_store {
+    bool dirty;                 /* the state has changed since the last save began */
+    bool saving;
+    bool required;              /* the changes in `dirty` must be saved before we acknowledge or commit anything */
+    bool saving_required, saving_proposal;
+    uint64_t durable;           /* REPL_STRONG_DURABLE */
+    struct clean_stop clean;
+    msec_t retry_at;
+    char failure[160];          /* of the last save; "" = none */
+    char damage[200];           /* why the file could not be used at the start; "" = it could */
+};
+
+struct strong {
+    bool on;
+    struct membership membership; /* the newest one that we have applied or announced */
+    uint64_t id;                /* our incarnation, which is in `membership`; 0 = none */
+    bool confirmed;             /* a master has counted our acknowledgments, so the data files were written */
+    struct retirement retired;  /* our previous incarnation */
+    const char *why_retired;
+    uint64_t abandoned;         /* an incarnation that we offered but never used; any master may drop it */
+    /* The witnesses were asked about us and this member, or CONTESTED_SEVERAL. Their votes on that pair are final and
+     * may be split, so the replica of the two replaces its incarnation. 0 = none. */
+    uint64_t contested;
+    uint64_t released[2 * STRONG_MEMBERS_MAX]; /* a ring of retired incarnations that we may drop */
+    unsigned released_n;
+
+    int64_t commit;             /* -1 = unknown */
+    msec_t lease_until;
+    msec_t drop_after;          /* by then, every lease that we have helped to grant has ended */
+    msec_t waiting_since;       /* for the first lease in this role or on this link */
+    msec_t stepped_at, tick_at;
+    const char *refusal;        /* repl_strong_refusal */
+    char text[512];             /* room for it */
+    uint64_t drops;
+
+    bool founding_open;         /* the mode was turned on at run time, so a founding master keeps serving */
+    uint64_t shard_seen, number_seen; /* a replica of this shard has contacted us while we had none */
+    bool was_reset;             /* REPL_STRONG_RESET, until the next role change */
+    struct strong_term term;
+
+    bool master_is_strong;
+    const char *refuses;        /* why we do not follow our master, or NULL */
+    bool refuses_replica;       /* that node is a replica itself */
+    struct strong_link link;
+    int times_dropped;          /* recently */
+    msec_t joined_at, join_after;
+    bool candidate, lost;
+    msec_t candidate_until;
+    struct votes votes;         /* as a candidate, against the author of the membership */
+
+    struct heard_witness heard[STRONG_HEARD_MAX];
+    int heard_n;
+    msec_t listening_since;
+    struct strong_store store;
+};
+
+/* ---- strong.c ---- */
+msec_t strong_timeout(const struct repl *);
+uint64_t strong_new_id(struct repl *);
+bool strong_is_full(const struct repl *);
+void strong_retire(struct repl *, const char *why); /* `why` is a constant that completes "This node ..." */
+void strong_release(struct repl *, uint64_t id);    /* that incarnation has retired, and we may drop it */
+bool strong_is_released(const struct repl *, uint64_t id);
+void strong_heard_heartbeat(struct repl *);         /* restarts the wait before a drop */
+void strong_close_held(struct repl *, const char *why);
+int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */
+void strong_started(struct repl *, const struct repl_event *);
+void strong_configured(struct repl *);
+void strong_event(struct repl *, const struct repl_event *); /* STRONG_* and WITNESS_* */
+void strong_leave_shard(struct repl *, const char *why);
+const char *strong_promotion_refusal(const struct repl *); /* NULL: it may be promoted, or may stand */
+bool strong_defers_promotion(struct repl *);        /* false: promote it now */
+void strong_end_candidacy(struct repl *);
+void strong_promoted(struct repl *);
+void strong_demoted(struct repl *);                 /* also when a replica gets another master */
+void strong_settle(struct repl *);                  /* after every event */
+msec_t strong_deadline(const struct repl *);
+
+/* ---- strong_master.c ---- */
+void term_begin(struct repl *);
+void term_end(struct repl *);
+void term_found(struct repl *, uint64_t shard, uint64_t number); /* as the only member, with a new incarnation */
+void term_saved(struct repl *, bool ok);            /* the proposal */
+void term_settle(struct repl *);
+msec_t term_deadline(const struct repl *);
+msec_t term_sync_at(const struct repl *);           /* no snapshot starts earlier */
+struct follower *term_follower(struct repl *, uint64_t id);
+bool term_is_deposed(const struct repl *);
+bool term_is_blocked(const struct repl *);
+bool term_ready_to_hand_over(const struct repl *);  /* to failover_target */
+void term_heard_handshake(struct repl *, struct replica *, struct bytes word);
+struct bytes term_answer(struct repl *, const struct replica *); /* " strong:...", or nothing */
+void term_heard_ack(struct repl *, struct replica *, int64_t offset, const struct repl_command *);
+
+/* ---- strong_replica.c ---- */
+void member_link_reset(struct repl *);
+struct bytes member_handshake(struct repl *);       /* a capability, or nothing */
+void member_heard_answer(struct repl *, struct bytes);
+bool member_refuses(struct repl *);                 /* before PSYNC; closes the link */
+void member_connected(struct repl *);
+void member_applied(struct repl *, struct bytes line);
+int member_ack(struct repl *, struct bytes argv[4]); /* returns the number of arguments that it adds to an ACK */
+bool member_ack_due(const struct repl *);
+void member_withdraw(struct repl *, const char *why); /* strong_retire, also of an incarnation on offer */
+void member_settle(struct repl *);
+void member_stopping(struct repl *);
+
+/* ---- strong_witness.c ---- */
+void witnesses_heard(struct repl *, const struct repl_witness *);
+void witnesses_gone(struct repl *, const struct repl_witness *);
+void votes_record(struct repl *, const struct repl_witness *);
+void votes_request(struct repl *, uint64_t other, struct votes *); /* sends what is due */
+bool votes_are_majority(const struct repl *, unsigned votes);
+/* Counts the listed witnesses that could vote for this incarnation; with `recent`, only those that were heard. */
+int witnesses_usable(const struct repl *, uint64_t id, bool recent, msec_t now);
+bool witnesses_suffice(const struct repl *, uint64_t id); /* that count is a majority */
+bool witnesses_review(const struct repl *, struct membership *); /* adds or removes one; false: the list is right */
+
+/* ---- strong_store.c ---- */
+void store_restore(struct repl *, const struct repl_event *started);
+void store_changed(struct repl *, bool required);
+bool store_blocks(const struct repl *);             /* the file may claim more than is true, or lacks a promise */
+void store_flush(struct repl *);
+void store_saved(struct repl *, struct bytes failure);
+void store_durable(struct repl *, uint64_t files_id);
+void store_stopped(struct repl *, uint64_t files_id);
+
+/* ---- strong_view.c ---- */
+void strong_update_gate(struct repl *);
+enum repl_member strong_member_of(const struct repl *, const struct replica *);

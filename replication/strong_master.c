@@ -1,0 +1,615 @@
+/* A master in strong mode: the commit offset (rule 1), joins (2), drops (3) and heartbeats (6).
+ *
+ * A new membership is first a proposal. It is saved, and only then takes effect and is appended to the stream. So no
+ * replica ever knows a membership that the master could forget, and a master whose disk is full keeps serving with the
+ * membership that it has. */
+#include <inttypes.h>
+
+#include "replication/inner.h"
+
+#define FOUNDING_MS     2000 /* long enough for every running replica to reconnect */
+#define LEASE_HEARTBEATS 3   /* a replica has a lease after this many */
+
+static void append_line(struct repl *r, struct bytes line)
+{
+    struct bytes argv[] = { BYTES("PING"), line };
+    history_append_command(r, 2, argv);
+}
+
+/* ---- followers ---- */
+
+struct follower *term_follower(struct repl *r, uint64_t id)
+{
+    struct strong_term *t = &r->strong.term;
+    for (int i = 0; i < t->followers_n; i++)
+        if (t->followers[i].id == id)
+            return &t->followers[i];
+    return NULL;
+}
+
+/* Makes the followers match the membership. What we know about the remaining ones is kept. */
+static void list_followers(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct follower next[STRONG_MEMBERS_MAX];
+    int n = 0;
+    for (int i = 0; i < s->membership.n; i++) {
+        uint64_t id = s->membership.members[i].id;
+        const struct follower *known = term_follower(r, id);
+        if (id != s->id)
+            next[n++] = known ? *known : (struct follower){ .id = id, .acked = -1 };
+    }
+    memcpy(s->term.followers, next, (size_t)n * sizeof(*next));
+    s->term.followers_n = n;
+}
+
+static const struct replica *connection_of(const struct repl *r, uint64_t id)
+{
+    LIST_EACH(&r->replicas, n)
+    {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        if (p->strong.id == id && p->state == ONLINE)
+            return p;
+    }
+    return NULL;
+}
+
+static bool is_late(const struct repl *r, const struct follower *f)
+{
+    return f->owed && r->env.now - f->owed_since >= strong_timeout(r);
+}
+
+static bool is_present(const struct repl *r, const struct follower *f)
+{
+    return !is_late(r, f) && !strong_is_released(r, f->id) && connection_of(r, f->id);
+}
+
+/* An incarnation joins only once: after that, `join` equals `id`. */
+static bool may_join(const struct repl *r, const struct replica *p)
+{
+    const struct strong_peer *x = &p->strong;
+    if (!x->join || x->join == x->id || p->state != ONLINE || strong_is_released(r, x->join))
+        return false;
+    msec_t lag = lag_of(r, p, r->env.now);
+    return lag >= 0 && lag <= strong_timeout(r) / 10;
+}
+
+bool term_is_deposed(const struct repl *r)
+{
+    const struct strong_term *t = &r->strong.term;
+    for (int i = 0; i < t->followers_n; i++) {
+        const struct follower *f = &t->followers[i];
+        if (is_late(r, f) && votes_are_majority(r, f->votes.lost) && !strong_is_released(r, f->id))
+            return true;
+    }
+    return t->waits_for_author;
+}
+
+bool term_is_blocked(const struct repl *r)
+{
+    const struct strong_term *t = &r->strong.term;
+    for (int i = 0; i < t->followers_n; i++)
+        if (t->followers[i].blocked)
+            return !t->exclusive;
+    return false;
+}
+
+/* ---- the term ---- */
+
+void term_begin(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (!r->has_backlog) { /* the old ID must not name writes that were never counted */
+        history_new_id(r, false, LINEAGE_RENAMED);
+        history_backlog_make(r, history_offset(r));
+    }
+    s->term = (struct strong_term){ .active = true, .write_end = r->quiet_from, .commit_told = -1 };
+    s->confirmed = true;
+    s->waiting_since = r->env.now;
+    list_followers(r);
+    for (int i = 0; i < s->term.followers_n; i++) {
+        struct follower *f = &s->term.followers[i];
+        f->votes.asked = s->contested == f->id || s->contested == CONTESTED_SEVERAL;
+    }
+}
+
+/* Whoever joins from now on waits longer than a timeout before it drops us. */
+static void set_exclusive(struct repl *r, bool exclusive)
+{
+    struct strong *s = &r->strong;
+    if (s->term.exclusive && !exclusive)
+        s->lease_until = r->env.now + strong_timeout(r);
+    s->term.exclusive = exclusive;
+}
+
+void term_end(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (!s->term.active)
+        return;
+    set_exclusive(r, false);
+    if (s->term.proposed)
+        store_changed(r, true);
+    s->store.saving_proposal = false;
+    s->term = (struct strong_term){ 0 };
+}
+
+void term_found(struct repl *r, uint64_t shard, uint64_t number)
+{
+    struct strong *s = &r->strong;
+    ASSERT(!s->id);
+    msec_t timeout = strong_timeout(r);
+    s->id = strong_new_id(r);
+    s->membership = (struct membership){ .shard = shard, .number = number, .timeout_ms = timeout, .n = 1,
+                                         .members = { { s->id, true } }, .witnesses_n = 1, .witnesses = { s->id } };
+    s->founding_open = false;
+    s->shard_seen = s->number_seen = 0;
+    s->store.damage[0] = 0;
+    term_begin(r);
+}
+
+static bool may_found(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    return s->on && !r->replica && !s->membership.shard && !s->shard_seen && !s->store.damage[0];
+}
+
+/* The first full sync waits too, so that a replica whose link is up has a master that serves. */
+msec_t term_sync_at(const struct repl *r)
+{
+    return may_found(r) && !r->strong.founding_open ? r->started_at + FOUNDING_MS : 0;
+}
+
+/* A master that has lost its directory looks like a new one. It never founds a shard alone, because the members of its
+ * old shard may only be unreachable. */
+static void found_if_ready(struct repl *r)
+{
+    if (!may_found(r) || r->env.now < term_sync_at(r))
+        return;
+    LIST_EACH(&r->replicas, n)
+    {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        if (!p->strong.has_shard && may_join(r, p)) {
+            repl_trace(r, REPL_NOTICE, STRONG_SAYS "founding a shard with replica %s.", p->name);
+            term_found(r, strong_new_id(r), 0);
+            return;
+        }
+    }
+}
+
+/* ---- rule 1: commit ---- */
+
+static bool is_settled(const struct repl *r)
+{
+    return r->strong.term.announced && r->strong.commit >= r->strong.term.membership_end;
+}
+
+static void advance_commit(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    int64_t lowest = history_offset(r);
+    for (int i = 0; i < t->followers_n; i++)
+        lowest = t->followers[i].acked < lowest ? t->followers[i].acked : lowest;
+    if (!t->announced || store_blocks(r) || lowest < t->membership_end || lowest <= s->commit)
+        return;
+    if (t->heartbeat_end > s->commit && t->heartbeat_end <= lowest) {
+        msec_t timeout = strong_timeout(r);
+        if (t->heartbeat_at + timeout > s->lease_until)
+            s->lease_until = t->heartbeat_at + timeout;
+        if (r->env.now - t->heartbeat_at > timeout / 2)
+            t->eager = LEASE_HEARTBEATS;
+    }
+    s->commit = lowest;
+    t->number_committed = s->membership.number;
+}
+
+/* In a membership of two, the replica knows that both members have whatever it applies. */
+static void tell_commit(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    if (s->membership.n < 3 || s->commit <= t->commit_told || t->commit_told >= r->quiet_from)
+        return;
+    t->commit_told = s->commit;
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "commit:%lld", (long long)s->commit));
+}
+
+/* ---- rule 6: heartbeats ---- */
+
+static msec_t heartbeat_due(const struct repl *r)
+{
+    const struct strong_term *t = &r->strong.term;
+    if (!t->followers_n || !is_settled(r) || r->strong.commit < t->heartbeat_end || t->proposed || store_blocks(r))
+        return REPL_NEVER;
+    return t->eager ? 0 : t->heartbeat_at + strong_timeout(r) / 10;
+}
+
+static void send_heartbeat(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    for (int i = 0; i < t->followers_n; i++)
+        if (t->followers[i].votes.asked)
+            append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "renew:%" PRIx64, t->followers[i].id));
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "heartbeat:%lld", (long long)s->commit));
+    t->heartbeat_end = history_offset(r);
+    t->heartbeat_at = r->env.now;
+    t->eager -= t->eager > 0;
+    strong_heard_heartbeat(r);
+}
+
+/* ---- rule 3: members that do not answer ---- */
+
+static void note_what_is_owed(struct repl *r)
+{
+    struct strong_term *t = &r->strong.term;
+    int64_t needed = t->heartbeat_end > t->membership_end ? t->heartbeat_end : t->membership_end;
+    for (int i = 0; i < t->followers_n; i++) {
+        struct follower *f = &t->followers[i];
+        if (f->acked >= f->owed)
+            f->owed = 0;
+        if (!f->owed && f->acked < needed) {
+            f->owed = needed;
+            f->owed_since = r->env.now;
+        }
+    }
+}
+
+/* If this process was paused, the acknowledgments may be waiting in its sockets. */
+static void excuse_own_pause(struct repl *r)
+{
+    struct strong_term *t = &r->strong.term;
+    if (r->env.now - r->strong.stepped_at <= strong_timeout(r) / 2)
+        return;
+    for (int i = 0; i < t->followers_n; i++) {
+        struct follower *f = &t->followers[i];
+        if (r->strong.stepped_at - f->owed_since < strong_timeout(r))
+            f->owed_since = r->env.now;
+    }
+}
+
+/* Counts the replicas that would hold a copy of the next write; with `full`, only the full members. */
+static int count_copies(const struct repl *r, bool full)
+{
+    const struct strong *s = &r->strong;
+    int count = 0;
+    for (int i = 0; i < s->term.followers_n; i++) {
+        const struct follower *f = &s->term.followers[i];
+        count += is_present(r, f) && (!full || membership_is_full(&s->membership, f->id));
+    }
+    LIST_EACH(&r->replicas, n)
+    {
+        count += !full && may_join(r, LIST_ITEM(n, struct replica, in_list));
+    }
+    return count;
+}
+
+/* A write may reach the stream some steps after it was allowed. */
+static void track_writes(struct repl *r)
+{
+    struct strong_term *t = &r->strong.term;
+    int required = strong_copies_required(r);
+    if (t->writes_open)
+        t->write_end = r->quiet_from;
+    t->writable = required == 0 || count_copies(r, true) >= required;
+    t->writes_open = t->writable || (t->writes_open && (r->env.child_busy || r->env.writes_pending));
+}
+
+/* A member that min-replicas-to-write needs is not dropped: writes are refused anyway, and as a member it can still
+ * take over if we lose our data. If it is the only other member and has every write, we can serve reads as soon as the
+ * witnesses rule out that it takes over while we are alive. */
+static void watch_followers(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    bool may_read = t->followers_n == 1 && !t->writes_open && s->commit >= t->write_end;
+    for (int i = 0; i < t->followers_n; i++) {
+        struct follower *f = &t->followers[i];
+        f->blocked = false;
+        if (!is_late(r, f) || strong_is_released(r, f->id))
+            continue;
+        f->blocked = membership_is_full(&s->membership, f->id) && count_copies(r, false) < strong_copies_required(r);
+        if (!f->blocked || may_read)
+            votes_request(r, f->id, &f->votes);
+    }
+    bool read_only = may_read && t->followers[0].blocked && votes_are_majority(r, t->followers[0].votes.won);
+    set_exclusive(r, t->announced && !store_blocks(r) && (t->followers_n == 0 || read_only));
+}
+
+static bool may_drop(const struct repl *r, const struct follower *f)
+{
+    if (strong_is_released(r, f->id))
+        return true;
+    return is_late(r, f) && !f->blocked && votes_are_majority(r, f->votes.won) && r->env.now >= r->strong.drop_after;
+}
+
+/* ---- proposals ---- */
+
+static bool propose_drops(const struct repl *r, struct membership *m)
+{
+    const struct strong_term *t = &r->strong.term;
+    int before = m->n;
+    for (int i = 0; i < t->followers_n; i++)
+        if (may_drop(r, &t->followers[i]))
+            membership_remove(m, t->followers[i].id);
+    return m->n < before;
+}
+
+/* A joining member becomes full once all other members know it. If we are the only one, that is at once. */
+static bool propose_joins(const struct repl *r, struct membership *m)
+{
+    int before = m->n;
+    LIST_EACH(&r->replicas, n)
+    {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        if (m->n < STRONG_MEMBERS_MAX && may_join(r, p) && !membership_find(m, p->strong.join)) {
+            m->members[m->n] = (struct member){ p->strong.join, m->n == 1 };
+            m->n++;
+        }
+    }
+    return m->n > before;
+}
+
+static bool propose_full(struct membership *m)
+{
+    bool changed = membership_count_full(m) < m->n;
+    for (int i = 0; i < m->n; i++)
+        m->members[i].full = true;
+    return changed;
+}
+
+/* A pause usually precedes a handover, in which one more change would cost this node a full sync. */
+static bool propose_witness(struct repl *r, struct membership *m)
+{
+    struct strong_term *t = &r->strong.term;
+    bool hands_over = r->failover.state == REPL_FAILOVER_WAITING;
+    if (!hands_over && (r->env.now < t->review_at || r->env.paused))
+        return false;
+    if (witnesses_review(r, m))
+        return true;
+    t->review_at = hands_over ? 0 : r->env.now + SECOND_MS;
+    return false;
+}
+
+static void put_first(struct membership *m, uint64_t id)
+{
+    membership_remove(m, id);
+    memmove(&m->members[1], &m->members[0], (size_t)m->n++ * sizeof(*m->members));
+    m->members[0] = (struct member){ id, true };
+}
+
+static void propose(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    struct membership *m = &t->proposal;
+    if (t->proposed || r->env.now < s->store.retry_at)
+        return;
+    *m = s->membership;
+    bool drops = propose_drops(r, m);
+    bool joins = !term_is_deposed(r) && propose_joins(r, m);
+    if (!drops && !joins && t->announced && !(is_settled(r) && (propose_full(m) || propose_witness(r, m))))
+        return;
+    put_first(m, s->id);
+    m->number = (t->number_seen > m->number ? t->number_seen : m->number) + 1;
+    t->proposed = true;
+    /* A save that fails may still reach the disk. No lease may be granted that a restart would then ignore. */
+    store_changed(r, drops);
+}
+
+static void report_drops(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    const struct membership *next = &s->term.proposal;
+    for (int i = 0; i < s->term.followers_n; i++) {
+        uint64_t id = s->term.followers[i].id;
+        if (membership_find(next, id))
+            continue;
+        const struct replica *p = connection_of(r, id);
+        const char *name = p ? p->name : arena_printf(&r->arena, "%" PRIx64, id).p;
+        bool left = strong_is_released(r, id);
+        const char *why = left ? "it has given up its membership" : "it did not acknowledge within strong-timeout";
+        repl_trace(r, left ? REPL_NOTICE : REPL_WARNING, STRONG_SAYS "continuing without member %s: %s.", name, why);
+        repl_note(r, REPL_ABOUT_REPLICA, "%s is no longer a member: %s", name, why);
+        s->drops++;
+        if (membership_count_full(next) - 1 < strong_copies_required(r) && s->commit < s->term.write_end)
+            strong_close_held(r, "fewer replicas than min-replicas-to-write remain");
+    }
+}
+
+static void report_joins(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    LIST_EACH(&r->replicas, n)
+    {
+        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        if (membership_find(&s->term.proposal, p->strong.join))
+            p->strong.id = p->strong.join;
+        if (membership_is_full(&s->term.proposal, p->strong.id) && !membership_is_full(&s->membership, p->strong.id))
+            repl_trace(r, REPL_NOTICE, STRONG_SAYS "replica %s is now a full member.", p->name);
+    }
+}
+
+/* Votes are counted by the position of the witness, and a witness repeats its vote when it is asked again. */
+static void forget_votes(struct repl *r)
+{
+    struct strong_term *t = &r->strong.term;
+    for (int i = 0; i < t->followers_n; i++)
+        t->followers[i].votes = (struct votes){ .asked = t->followers[i].votes.asked };
+}
+
+static void update_contested(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    uint64_t contested = 0;
+    for (int i = 0; i < s->term.followers_n; i++)
+        if (s->term.followers[i].votes.asked)
+            contested = contested ? CONTESTED_SEVERAL : s->term.followers[i].id;
+    s->contested = contested; /* the next save will do, because an old value only renews an incarnation */
+}
+
+void term_saved(struct repl *r, bool ok)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    ASSERT(t->proposed);
+    t->proposed = false;
+    if (!ok)
+        return;
+    track_writes(r);
+    report_drops(r);
+    report_joins(r);
+    if (t->proposal.witnesses_n != s->membership.witnesses_n)
+        forget_votes(r);
+    s->membership = t->proposal;
+    list_followers(r);
+    update_contested(r);
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s",
+                                membership_format(&s->membership, &r->arena).p));
+    r->quiet_from = t->membership_end = history_offset(r); /* no partial sync may skip or undo it */
+    t->announced = s->membership.number >= t->number_seen;
+}
+
+/* ---- what replicas say ---- */
+
+/* <abandoned incarnation>:<retirement> */
+static void hear_retired(struct repl *r, struct bytes text)
+{
+    uint64_t abandoned;
+    struct retirement retired;
+    if (!r->strong.term.active || !field_take_id(&text, &abandoned) || !retirement_parse(text, &retired))
+        return;
+    strong_release(r, abandoned);
+    if (retirement_tells(&retired, r->strong.id))
+        strong_release(r, retired.id);
+}
+
+static void refuse_to_found(struct repl *r, uint64_t shard, uint64_t number)
+{
+    struct strong *s = &r->strong;
+    if (!s->shard_seen)
+        repl_trace(r, REPL_WARNING, STRONG_SAYS "a replica belongs to a shard that this master has no record of.");
+    if (s->founding_open)
+        return;
+    s->number_seen = shard == s->shard_seen && s->number_seen > number ? s->number_seen : number;
+    s->shard_seen = shard;
+    replica_drop_all(r, "this master may lack the data of its shard");
+}
+
+/* <shard>:<incarnation>:<membership number>:<abandoned incarnation>:<retirement> */
+void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
+{
+    struct strong *s = &r->strong;
+    uint64_t shard, id;
+    int64_t number;
+    if (!field_take_id(&word, &shard) || !field_take_id(&word, &id) ||
+        !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX / 2, &number))
+        return;
+    p->strong = (struct strong_peer){ .enabled = true, .has_shard = shard != 0, .id = id };
+    if (s->on && !r->replica && shard && !s->membership.shard)
+        refuse_to_found(r, shard, (uint64_t)number);
+    hear_retired(r, word);
+    if (!s->term.active || shard != s->membership.shard)
+        return;
+    if (id == s->membership.members[0].id)
+        s->term.waits_for_author = false;
+    if ((uint64_t)number / FORCE_GAP > s->membership.number / FORCE_GAP && !s->term.forced)
+        return; /* an operator has replaced us, and the new members must not take us for their successor */
+    if ((uint64_t)number > s->term.number_seen)
+        s->term.number_seen = (uint64_t)number;
+    if ((uint64_t)number > s->membership.number) /* it would ignore our membership as an old one */
+        s->term.announced = false;
+}
+
+struct bytes term_answer(struct repl *r, const struct replica *p)
+{
+    const struct strong *s = &r->strong;
+    if (!s->on || !(p->capa & CAPA_LINEAGE))
+        return BYTES("");
+    bool tells = retirement_tells(&s->retired, p->strong.id) && !store_blocks(r);
+    return arena_printf(&r->arena, " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64,
+                        s->membership.shard, strong_is_full(r) ? s->id : 0, s->term.number_committed,
+                        (long long)history_offset(r), tells ? s->retired.id : 0);
+}
+
+static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t offset)
+{
+    struct follower *f = term_follower(r, id);
+    p->strong.id = id;
+    if (!f || p->state != ONLINE || offset > history_offset(r))
+        return;
+    if (!p->strong.acked)
+        r->strong.term.eager = LEASE_HEARTBEATS;
+    p->strong.acked = true;
+    f->acked = offset > f->acked ? offset : f->acked;
+    advance_commit(r);
+}
+
+/* REPLCONF ACK <offset> ... [RETIRED <text>] [MEMBER <incarnation> | JOIN <incarnation>] */
+void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const struct repl_command *c)
+{
+    if (!r->strong.on && !p->strong.enabled)
+        return;
+    p->strong.join = 0;
+    for (int i = 3; i + 1 < c->argc; i += 2) {
+        struct bytes value = c->argv[i + 1];
+        uint64_t id;
+        if (bytes_is(c->argv[i], "member") && field_take_id(&value, &id)) {
+            hear_member(r, p, id, offset);
+        } else if (bytes_is(c->argv[i], "join") && field_take_id(&value, &id)) {
+            p->strong.join = id;
+            p->strong.enabled = true;
+            p->strong.acked = false;
+        } else if (bytes_is(c->argv[i], "retired")) {
+            p->strong.enabled = false; /* unless JOIN follows */
+            hear_retired(r, value);
+        }
+    }
+}
+
+/* ---- steps ---- */
+
+bool term_ready_to_hand_over(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    const struct replica *target = failover_target(r);
+    return target && is_settled(r) && !s->term.proposed && s->commit >= r->quiet_from &&
+           witnesses_suffice(r, target->strong.id);
+}
+
+void term_settle(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    struct strong_term *t = &s->term;
+    if (!t->active)
+        found_if_ready(r);
+    if (t->waits_for_author && strong_is_released(r, s->membership.members[0].id))
+        t->waits_for_author = false;
+    if (!t->active || t->waits_for_author)
+        return;
+    excuse_own_pause(r);
+    advance_commit(r);
+    tell_commit(r);
+    note_what_is_owed(r);
+    track_writes(r);
+    watch_followers(r);
+    propose(r);
+    if (r->env.now >= heartbeat_due(r)) {
+        send_heartbeat(r);
+        note_what_is_owed(r);
+    }
+}
+
+msec_t term_deadline(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    msec_t t = heartbeat_due(r);
+    for (int i = 0; i < s->term.followers_n; i++) {
+        const struct follower *f = &s->term.followers[i];
+        msec_t at = is_late(r, f) ? s->drop_after : f->owed_since + strong_timeout(r);
+        if (f->owed && at > r->env.now)
+            t = sooner(t, at);
+    }
+    return t;
+}

@@ -1,0 +1,157 @@
+/* When strong.conf is saved, and what a start may conclude from it.
+ *
+ * One save runs at a time and writes the whole state. A change is "required" if other nodes would be misled by the old
+ * file after a crash: a new membership, a retired incarnation, or data files that are no longer complete. Until such a
+ * change is saved, this node neither acknowledges nor commits. Other changes only improve availability. */
+#include <stdio.h>
+
+#include "replication/inner.h"
+
+#define RETRY_MS 500
+
+/* ---- saving ---- */
+
+void store_changed(struct repl *r, bool required)
+{
+    r->strong.store.dirty = true;
+    r->strong.store.required |= required;
+}
+
+bool store_blocks(const struct repl *r)
+{
+    const struct strong_store *st = &r->strong.store;
+    return st->required || st->saving_required || st->clean.files_id;
+}
+
+static struct bytes contents(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    struct strong_file f = {
+        .membership = s->term.proposed ? s->term.proposal : s->membership,
+        .incarnation = s->id,
+        .retired = s->retired,
+        .contested = s->contested,
+        .durable = s->confirmed ? s->store.durable : 0,
+        .clean = s->store.clean,
+    };
+    return f.membership.shard ? strong_file_format(&f, &r->arena) : BYTES("");
+}
+
+void store_flush(struct repl *r)
+{
+    struct strong_store *st = &r->strong.store;
+    if (!st->dirty || st->saving || r->env.now < st->retry_at)
+        return;
+    st->saving = true;
+    st->saving_required = st->required;
+    st->saving_proposal = r->strong.term.proposed;
+    st->dirty = st->required = false;
+    struct bytes text = contents(r);
+    repl_act(r, REPL_STRONG_SAVE)->bytes = text;
+}
+
+void store_saved(struct repl *r, struct bytes failure)
+{
+    struct strong_store *st = &r->strong.store;
+    ASSERT(st->saving);
+    if (failure.n) {
+        if (!st->failure[0])
+            repl_trace(r, REPL_WARNING, STRONG_SAYS "can't save strong.conf: %s. Retrying until it succeeds.",
+                       shown(r, failure).p);
+        (void)snprintf(st->failure, sizeof(st->failure), "%s", shown(r, failure).p);
+        store_changed(r, st->saving_required);
+        st->retry_at = r->env.now + RETRY_MS;
+    } else if (st->failure[0]) {
+        repl_trace(r, REPL_NOTICE, STRONG_SAYS "strong.conf can be saved again.");
+        st->failure[0] = 0;
+    }
+    bool proposal = st->saving_proposal;
+    st->saving = st->saving_required = st->saving_proposal = false;
+    if (proposal)
+        term_saved(r, failure.n == 0);
+}
+
+void store_durable(struct repl *r, uint64_t files_id)
+{
+    struct strong *s = &r->strong;
+    if (s->confirmed && files_id != s->store.durable)
+        store_changed(r, s->store.durable != 0);
+    s->store.durable = files_id;
+}
+
+void store_stopped(struct repl *r, uint64_t files_id)
+{
+    struct strong *s = &r->strong;
+    if (!s->id || !files_id)
+        return;
+    s->term.proposed = s->store.saving_proposal = false;
+    s->store.clean = (struct clean_stop){ files_id, r->id, r->quiet_from, history_offset(r) };
+    s->store.retry_at = 0;
+    store_changed(r, true);
+}
+
+/* ---- the start ---- */
+
+/* Returns why the incarnation in the file has not survived, or NULL. */
+static const char *why_lost(const struct strong_file *f, const struct repl_event *e)
+{
+    const struct clean_stop *clean = &f->clean;
+    uint64_t files_id = e->started.files_id;
+    bool same_position = !e->started.unknown && bytes_is(e->started.replid, clean->replid.hex) &&
+                         e->started.offset >= clean->last_change && e->started.offset <= clean->offset;
+    if (files_id && (files_id == f->durable || (files_id == clean->files_id && same_position)))
+        return NULL;
+    if (f->durable || clean->files_id)
+        return "restarted with data files that are missing, replaced or possibly incomplete";
+    return "restarted without data files that are known to be complete";
+}
+
+static void restore(struct repl *r, const struct strong_file *f, const struct repl_event *e)
+{
+    struct strong *s = &r->strong;
+    s->membership = f->membership;
+    s->master_is_strong = r->replica;
+    store_changed(r, true); /* a clean shutdown vouches for one start only */
+    if (e->started.strong_file.copied) { /* its members may have been dropped since, so they are told nothing */
+        s->why_retired = "restarted with a copy of strong.conf, which may be out of date";
+    } else if (!f->incarnation) {
+        s->retired = f->retired;
+        s->why_retired = "was not a member when it restarted";
+    } else if ((s->why_retired = why_lost(f, e))) {
+        s->retired = retirement_of(f->incarnation, &f->membership);
+    } else {
+        s->id = f->incarnation;
+        s->retired = f->retired;
+        s->contested = f->contested;
+        s->confirmed = true;
+        repl_trace(r, REPL_NOTICE, STRONG_SAYS "the data files are complete, so this node is still a member.");
+        return;
+    }
+    repl_trace(r, r->replica ? REPL_NOTICE : REPL_WARNING, STRONG_SAYS "this node is not a member of its shard, "
+               "because it %s.", s->why_retired);
+}
+
+void store_restore(struct repl *r, const struct repl_event *e)
+{
+    struct strong *s = &r->strong;
+    struct strong_file f;
+    if (!e->started.strong_file.exists)
+        return;
+    if (!s->on) { /* the file would vouch for data that is about to change without it */
+        repl_trace(r, REPL_WARNING, "This node was in strong mode, but has started with `strong no`. It leaves its "
+                   "shard, whose members will not follow it. Deleting strong.conf.");
+        store_changed(r, true);
+        return;
+    }
+    struct bytes error = e->started.strong_file.error;
+    const char *damage = error.n ? arena_printf(&r->arena, "can't be read (%.120s)", shown(r, error).p).p
+                                 : strong_file_parse(e->started.strong_file.text, &f);
+    if (!damage) {
+        restore(r, &f, e);
+        return;
+    }
+    /* The file stays until this node has a shard again. Without it, the next start would found a new one. */
+    (void)snprintf(s->store.damage, sizeof(s->store.damage), "found that strong.conf %s", damage);
+    s->why_retired = s->store.damage;
+    repl_trace(r, REPL_WARNING, STRONG_SAYS "this node is not a member of its shard, because it %s.", s->why_retired);
+}
