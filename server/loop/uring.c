@@ -18,6 +18,7 @@
 #include "server/loop/uring.h"
 
 #include <errno.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -30,7 +31,7 @@
 
 #define URING_BUFS     1024 /* of LOOP_BUF_BYTES, at most */
 #define URING_BUFS_MIN 64
-#define URING_CALM     4096 /* turns of little need after which the ring gets fewer again */
+#define URING_CALM_US  1000000 /* of little need, after which the ring gets fewer again */
 #define URING_SQ       512
 #define URING_CQ       8192
 #define URING_IOVS     4096 /* scratch for the sendmsg calls of one submit */
@@ -53,7 +54,8 @@ struct uring {
     uint16_t *lent; /* buffers to give back after execute */
     unsigned n_lent;
     bool *offered; /* by buffer: in the ring or lent */
-    unsigned n_want, most_lent, calm_turns;
+    unsigned n_want, most_lent;
+    usec_t calm_since;
     bool ran_dry;
     unsigned large_heirs; /* that are left */
     uint64_t wake_count;
@@ -523,7 +525,7 @@ static void uring_collect(struct io *io)
 /* The kernel takes the buffers of a ring in order, so a large ring walks through as much memory as
  * it has, however little is in use. It begins small, doubles when it runs dry, and shrinks when
  * that was long ago. */
-static void fit_ring(struct uring *u)
+static void fit_ring(struct uring *u, usec_t now)
 {
     if (u->ran_dry && u->n_want < URING_BUFS) {
         u->n_want *= 2;
@@ -533,14 +535,23 @@ static void fit_ring(struct uring *u)
                 buf_ring_put(&u->bufs, id);
             }
         }
-        u->calm_turns = u->most_lent = 0;
+        u->calm_since = now;
     }
     u->ran_dry = false;
-    if (++u->calm_turns < URING_CALM)
+    if (now - u->calm_since < URING_CALM_US)
         return;
-    if (u->most_lent * 4 < u->n_want && u->n_want > URING_BUFS_MIN)
+    while (u->most_lent * 4 < u->n_want && u->n_want > URING_BUFS_MIN)
         u->n_want /= 2;
-    u->calm_turns = u->most_lent = 0;
+    u->calm_since = now;
+    u->most_lent = 0;
+}
+
+/* The kernel may write to a buffer for as long as it is in the ring, so its pages cannot be released any earlier. */
+static void retire_buffer(struct uring *u, unsigned id)
+{
+    u->offered[id] = false;
+    if (mem_page_bytes() <= LOOP_BUF_BYTES)
+        (void)madvise(buf_ring_at(&u->bufs, id), LOOP_BUF_BYTES, MADV_DONTNEED);
 }
 
 static void uring_executed(struct io *io)
@@ -554,11 +565,11 @@ static void uring_executed(struct io *io)
         if (id < u->n_want)
             buf_ring_put(&u->bufs, id);
         else
-            u->offered[id] = false;
+            retire_buffer(u, id);
     }
     u->most_lent = u->n_lent > u->most_lent ? u->n_lent : u->most_lent;
     u->n_lent = 0;
-    fit_ring(u);
+    fit_ring(u, io->now_monotonic);
     buf_ring_publish(&u->bufs);
 }
 

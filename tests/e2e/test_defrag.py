@@ -1,5 +1,6 @@
 """auto-compaction and activedefrag: memory of sparse data is won back while the server runs. Debian's redis-server is built without it."""
 
+import contextlib
 import os
 import signal
 
@@ -149,3 +150,23 @@ def test_a_replica_with_maxmemory_frees_its_old_data_before_it_loads_the_new(sta
         r.cmd("REPLICAOF", "127.0.0.1", master.port)
         wait_until(lambda: r.cmd("DBSIZE") == 22000, what="the full sync")
     assert peak_resident(replica) - empty <= 1.25 * limit
+
+
+def test_receive_buffers_are_released_after_a_burst(start):
+    s = start()
+    request = encode(["EXISTS", "k" * 10000])
+    with contextlib.ExitStack() as stack:
+        sleeper, *clients = [stack.enter_context(s.raw()) for _ in range(21)]
+        empty = resident(s)
+        for _ in range(8):  # The ring doubles each time that it runs out of buffers.
+            sleeper.send(encode(["DEBUG", "SLEEP", 0.05]))
+            for c in clients:
+                c.send(request * 100)
+            assert sleeper.read() == b"OK" and {c.read() for c in clients for _ in range(100)} == {0}
+        print("after the burst:", resident(s) - empty)
+
+    with s.raw() as c:
+        def has_shrunk():
+            assert {c.cmd("PING") for _ in range(200)} == {b"PONG"}
+            return resident(s) - empty < 4 * MB
+        wait_until(has_shrunk, timeout=30, what="the buffers are released")
