@@ -21,7 +21,7 @@
 #define OWN_VOTE_MS   500
 #define STARTUP_MS    3000 /* a restarted master waits up to 2 s for an election before it serves */
 #define PROMOTION_MS  2000 /* strong mode: for the witnesses to answer */
-#define RECONNECT_MS  500  /* strong mode: between two attempts, so that the old master can be heard again */
+#define RECONNECT_MS  500  /* strong mode: before the second attempt, so that the old master can be heard again */
 
 static msec_t auth_timeout(const struct cluster *c)
 {
@@ -240,12 +240,13 @@ static void while_promoting(struct cluster *c)
     if (e->step == c->steps || (c->repl.strong.candidate && c->now < e->deadline))
         return;
     const char *why = c->repl.strong.candidate ? "a majority of the witnesses did not answer"
-                                               : "the witnesses chose another member of the shard";
+                                               : "the witnesses have not confirmed it";
     trace(c, CLUSTER_TRACE_WARNING, "Strong mode has not promoted this replica: %s.", why);
     cluster_note(c, CLUSTER_ABOUT_FAILOVER, "promotion failed: %s", why);
     manual_reset(c);
     election_stop(c);
-    e->again_at = c->now + RECONNECT_MS;
+    e->again_at = c->now + ((msec_t)RECONNECT_MS << e->failed_promotions);
+    e->failed_promotions += e->failed_promotions < 3;
 }
 
 static void while_asking(struct cluster *c)
@@ -281,6 +282,7 @@ void election_step(struct cluster *c)
     if (!wanted(c)) {
         if (e->state != ELECTION_IDLE || e->why_not)
             election_stop(c);
+        e->failed_promotions = 0;
         return;
     }
     const char *reason = obstacle(c);

@@ -160,6 +160,7 @@ struct election {
     uint64_t epoch;    /* promoting: 0 if there was no vote */
     uint64_t step;     /* promoting: the step in which that began */
     unsigned votes, rank;
+    unsigned failed_promotions; /* each doubles the delay before the next election, up to a limit */
     bool forced;       /* votes are asked for although the master is not FAIL */
     const char *why_not; /* last reason that was traced */
     struct cluster_node **voters; /* who voted for us, `votes` of them */

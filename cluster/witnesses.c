@@ -128,7 +128,7 @@ static size_t select_best(const struct cluster *c, struct cluster_node *best[CLU
         ranks[at] = r;
         best[at] = c->nodes[i];
     }
-    return count;
+    return count == 4 ? 3 : count; /* four tolerate no more failures than three */
 }
 
 static void report(struct cluster *c, enum cluster_action_kind kind, const struct cluster_node *n)

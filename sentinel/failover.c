@@ -250,7 +250,9 @@ void handover_refused(struct sentinel *s, struct master *m, struct bytes why)
 static void wait_for_witnesses(struct sentinel *s, struct master *m)
 {
     struct instance *i = &m->promoted->i;
-    bool failed = i->info_at > m->state_since && i->strong != STRONG_ROLE_CANDIDATE;
+    bool ended = i->info_at > m->state_since && i->strong != STRONG_ROLE_CANDIDATE;
+    /* One that is still eligible will probably be chosen again, and each attempt closes its clients. */
+    bool failed = ended && (m->promoted->priority == 0 || s->env.now - m->state_since >= s->periods.ping);
     if (s->env.now - m->failover_at > m->failover_timeout) {
         give_up(s, m, "-failover-abort-slave-timeout");
     } else if (failed || i->down) {
