@@ -301,8 +301,7 @@ void failover_promoted(struct sentinel *s, struct replica *r)
     hello_soon(s, m);
     m->demoted = m->handover == HANDOVER_ASKED;
     demote(s, m);
-    /* Its role has changed later than the command that caused it, perhaps even after we had stopped waiting. */
-    if (m->handovers || r->i.strong != STRONG_ROLE_OFF)
+    if (m->handovers) /* also one that succeeded after we had stopped waiting */
         (void)ask_instance(s, &r->i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL);
     if (m->handover == HANDOVER_ASKED)
         (void)send_new_role(s, &m->i);

@@ -5,6 +5,7 @@
 
 #include "common/alloc.h"
 #include "common/log.h"
+#include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
@@ -23,6 +24,7 @@ struct strong_driver {
     bool enabled; /* `strong`, as last applied */
     bool fenced;  /* the loop's fence is on */
     bool warned_of_eviction;
+    bool rewrite_due; /* CONFIG REWRITE ran during the candidacy */
     enum strong_state state;
     struct fence_state before_step; /* what held output may still rely on if the step ends the fence's validity */
     msec_t delay_until;             /* requests wait until then instead of being refused; 0: none has asked yet */
@@ -213,6 +215,23 @@ void strong_driver_shutdown(struct strong_driver *s, bool snapshot)
         replication_tell(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_STOPPED, .n = id });
 }
 
+/* ---- the configuration file ---- */
+
+void strong_driver_config_rewritten(struct strong_driver *s)
+{
+    s->rewrite_due = s->state == STRONG_CANDIDATE;
+}
+
+/* Sentinel sends CONFIG REWRITE right after REPLICAOF NO ONE, when a candidate is still a replica. */
+static void repeat_rewrite(struct strong_driver *s)
+{
+    s->rewrite_due = false;
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    if (!replication_of(s)->replica && config_rewrite(node_config(s->node), false, &error) < 0)
+        log_warning("Can't record the promotion in the configuration file: %s", buf_cstr(&error));
+    buf_done(&error);
+}
+
 /* ---- the turn ---- */
 
 void strong_driver_turn(struct strong_driver *s)
@@ -230,6 +249,8 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
     struct replication *r = replication_of(s);
     if (r->started)
         report_safety(s);
+    if (s->rewrite_due && s->state != STRONG_CANDIDATE)
+        repeat_rewrite(s);
     upstream_tell_applied(r);
     if (s->fenced && !repl_strong_fence(r->machine).serving)
         close_held(s, state_without_clock(s), "this node cannot serve data");

@@ -5,6 +5,7 @@
 #include "server/base/call.h"
 #include "server/base/config.h"
 #include "server/clients/client.h"
+#include "server/drivers/strong.h"
 #include "server/request/gates.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
@@ -98,6 +99,7 @@ static void cmd_config_rewrite(struct call *c)
     int r = config_rewrite(config, false, &error);
     if (r == 0) {
         log_notice("CONFIG REWRITE executed with success.");
+        strong_driver_config_rewritten(node_strong(c->node));
         reply_ok(c);
     } else {
         if (config_file(config))
