@@ -1,0 +1,217 @@
+"""Strong mode in a cluster: failover, manual failover, slot migration, and nodes of other servers as neighbors.
+
+test_linearizability.py checks histories under partitions. These tests check what an operator sees.
+"""
+
+import contextlib
+import itertools
+import os
+import signal
+import threading
+import time
+
+import pytest
+
+import migration_harness
+from cluster import REDIS_SERVER, Cluster
+from harness import Closed, Error, pass_time, wait_until
+from migration_harness import SLOT, form
+from strong_harness import kill, state, stopped, wait_serving, wait_state
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+
+KEY = "{b}list"     # in SLOT, which the first master owns
+STRONG = ["--strong", "yes", "--save", "", "--shutdown-on-sigterm", "failover"]
+PREVIOUS = os.environ.get("OURO_PREVIOUS")
+
+
+def has_witnesses(node, count):
+    return node.info("replication")["strong_witnesses"] == "%d/%d" % (count, count)
+
+
+def wait_shard(master, *replicas, witnesses=3):
+    wait_serving(master, *replicas)
+    wait_until(lambda: all(has_witnesses(n, witnesses) for n in (master, *replicas)), 30, what="all witnesses are listed")
+
+
+@contextlib.contextmanager
+def cluster_of(nodes):
+    """Each node is a pair of program and arguments. Nodes 0 to 2 are masters, and the others are their replicas."""
+    with Cluster(0) as cluster:
+        try:
+            for program, args in nodes:
+                cluster.add(program, args)
+            yield form(cluster, 3)
+        finally:
+            for node in cluster.alive():    # A graceful shutdown would hand the slots over first.
+                kill(node)
+
+
+@pytest.fixture
+def cluster():
+    with cluster_of([(None, STRONG)] * 6) as c:
+        for i in range(3):
+            wait_shard(c.nodes[i], c.nodes[i + 3])
+        yield c
+
+
+def restart(node):
+    node.may_die = False
+    node.start()
+
+
+class Writer(threading.Thread):
+    """Appends numbers to KEY on whichever node accepts them, and checks afterward that no acknowledged one is lost."""
+
+    numbers = itertools.count()
+
+    def __init__(self, nodes):
+        super().__init__()
+        self.nodes, self.acked, self.times, self.done = nodes, [], [], False
+
+    def run(self):
+        while not self.done:
+            for node in self.nodes:
+                with contextlib.suppress(OSError, Closed), node.raw(timeout=5) as c:
+                    while not self.done:
+                        number = next(self.numbers)
+                        if isinstance(c.cmd("RPUSH", KEY, number), Error):
+                            break
+                        self.acked.append(number)
+                        self.times.append(time.monotonic())
+                        pass_time(0.002)
+            pass_time(0.01)
+
+    def wait_progress(self):
+        count = len(self.acked)
+        wait_until(lambda: len(self.acked) > count + 5, 30, what="writes are acknowledged")
+
+    def longest_gap(self):
+        return max(b - a for a, b in zip(self.times, self.times[1:]))
+
+    def __enter__(self):
+        self.start()
+        self.wait_progress()
+        return self
+
+    def __exit__(self, failure, *_):
+        try:
+            if not failure:
+                self.wait_progress()
+        finally:
+            self.done = True
+            self.join()
+        if not failure:
+            stored = wait_until(self.stored, 30, what="a master has the list")
+            assert set(self.acked) <= set(stored) and stored == sorted(set(stored))
+
+    def stored(self):
+        replies = (node.cmd("LRANGE", KEY, 0, -1) for node in self.nodes if node.alive())
+        return next(([int(x) for x in r] for r in replies if isinstance(r, list)), None)
+
+
+def read_on(replica, *command):
+    with replica.raw() as c:
+        assert c.cmd("READONLY") == b"OK"
+        return c.cmd(*command)
+
+
+def test_writes_resume_after_either_node_is_killed(cluster):
+    master, replica = cluster.nodes[0], cluster.nodes[3]
+    victim, survivor = master, replica
+    for name in "master", "replica":    # The same process is killed twice, because it returns as the replica.
+        with Writer([master, replica]) as writer:
+            kill(victim)
+        print("writes resumed %.3f s after kill -9 of the %s" % (writer.longest_gap(), name))
+        assert state(survivor) == "master"
+        restart(victim)
+        wait_shard(survivor, victim)
+        assert len(wait_until(lambda: read_on(victim, "LRANGE", KEY, 0, -1))) >= len(writer.acked)
+
+
+def test_a_master_that_restarts_at_once_without_its_data_is_replaced(cluster):
+    master, replica = cluster.nodes[0], cluster.nodes[3]
+    with Writer([master, replica]):
+        with stopped(replica):      # so that no election begins before the master is back
+            kill(master)
+            restart(master)
+            wait_state(master, "void")
+            reply = master.cmd("GET", KEY)
+            assert reply.startswith("CLUSTERDOWN") and "REPLICATION FORCE" in reply
+        wait_serving(replica, master)
+
+
+def test_every_kind_of_manual_failover_keeps_the_writes(cluster):
+    master, replica = cluster.nodes[0], cluster.nodes[3]
+    with Writer([master, replica]) as writer:
+        for option in [], ["FORCE"], ["TAKEOVER"]:
+            assert replica.cmd("CLUSTER", "FAILOVER", *option) == b"OK"
+            master, replica = replica, master
+            wait_shard(master, replica)
+            writer.wait_progress()
+            cluster.wait_ok()
+            wait_until(lambda: read_on(replica, "EXISTS", KEY) == 1, what="the replica serves reads")
+        master.may_die = True
+        master.send_signal(signal.SIGTERM)
+        master.wait_exit()
+        assert state(replica) == "master" and "A replica has taken over" in master.log()
+
+
+def test_a_replica_that_was_removed_takes_the_slots_only_by_force(cluster):
+    master, replica = cluster.nodes[0], cluster.nodes[3]
+    assert master.cmd("SET", KEY, "shared") == b"OK"
+    with stopped(replica):
+        wait_until(lambda: master.info("replication")["strong_members"] == "1", 30, what="the replica is removed")
+        assert master.cmd("SET", KEY, "only on the master") == b"OK"
+        kill(master)
+    wait_until(lambda: "nofailover" in replica.me()["flags"], 30, what="the replica knows that it cannot be promoted")
+    for option in "FORCE", "TAKEOVER":
+        assert "REPLICATION FORCE" in replica.cmd("CLUSTER", "FAILOVER", option)
+    assert not replica.is_master() and isinstance(read_on(replica, "GET", KEY), Error)
+
+    assert replica.cmd("REPLICATION", "FORCE") == b"OK"
+    wait_until(lambda: cluster.nodes[1].nodes()[replica.id()]["slots"], what="the other nodes know the new owner")
+    wait_until(lambda: replica.cmd("GET", KEY) in (b"shared", b"only on the master"), what="the new master serves")
+    restart(master)
+    wait_serving(replica, master)
+
+
+def test_slots_move_only_when_the_members_know_it(cluster):
+    source, target, replica = cluster.nodes[0], cluster.nodes[1], cluster.nodes[3]
+    with Writer([source, target]):
+        migration_harness.move(source, target)
+        assert read_on(replica, "LLEN", KEY).startswith("MOVED")
+    source, target, replica = target, source, cluster.nodes[4]
+    wait_until(lambda: isinstance(read_on(replica, "LLEN", KEY), int), what="the target's replica serves the slot")
+    length = source.cmd("LLEN", KEY)
+
+    assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
+    assert source.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id()) == b"OK"
+    assert read_on(replica, "LLEN", KEY) == Error("MOVED %d %s" % (SLOT, source.address))
+    assert source.cmd("MIGRATE", "127.0.0.1", target.port, KEY, 0, 10000) == b"OK"
+    assert read_on(replica, "LLEN", KEY).startswith("MOVED")
+    assert target.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", target.id()) == b"OK"
+    kill(target)
+    wait_until(lambda: cluster.nodes[3].cmd("LLEN", KEY) == length, 30, what="the target's replica has the slot")
+
+
+@pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
+def test_other_servers_vote_and_nodes_without_strong_mode_are_witnesses():
+    """Only the first shard is in strong mode. Its one witness is the third master, and its second replica is a copy."""
+    plain = ["--save", ""]
+    other = os.environ.get("VALKEY91") or REDIS_SERVER
+    with cluster_of([(None, STRONG), (REDIS_SERVER, plain), (None, plain), (None, STRONG), (other, plain),
+                     (PREVIOUS or other, plain)]) as c:
+        master, member, copy = c.nodes[0], c.nodes[3], c.add(None, plain)
+        assert copy.cmd("CLUSTER", "MEET", "127.0.0.1", master.port, master.bus_port) == b"OK"
+        c.wait_ok()
+        assert copy.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
+        wait_shard(master, member, witnesses=1)
+        wait_until(lambda: "nofailover" in copy.me()["flags"], what="the plain replica knows that it must not stand")
+        assert "Strong mode" in copy.cmd("CLUSTER", "FAILOVER", "TAKEOVER")
+        with Writer([master, member]):
+            kill(master)
+        assert state(member) == "master"
+        wait_until(lambda: copy.me()["master"] == member.id() and copy.in_sync(), 30, what="the copy follows")
+        for node in c.nodes[1], c.nodes[4]:
+            assert "unknown extension" not in node.log().lower()
