@@ -10,11 +10,12 @@
 #include "tests/sim/cluster_checks.h"
 #include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
+#include "tests/sim/node_strong.h"
 
 enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 512, MEASURE_MS = 1000, SILENCE_MS = 50 };
 #define WALL_START INT64_C(1700000000000)
 
-enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED };
+enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED, TAG_QUESTIONS };
 
 struct link {
     uint64_t end; /* 0 = free */
@@ -45,6 +46,7 @@ struct bus_node {
     bool saving_durable;
     struct buf jobs, saving_jobs; /* the migration file, whose writes are all synced, and its next version */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
+    struct buf questions; /* struct cluster_event: for the witnesses */
     struct link links[LINKS_MAX];
     int links_n;    /* entries from here on are free */
     bool told_soon; /* a timer will tell the machine how replication stands */
@@ -185,9 +187,35 @@ static void on_down(void *self, uint64_t end)
 
 /* ---- actions ---- */
 
-static void follow(struct bus_node *b, const struct bus_node *master, bool ordered)
+static void to_replication(struct bus_node *b, const struct cluster_action *a)
 {
-    node_follow(b->data, master ? node_host(master->data) : -1, ordered);
+    struct repl_event e;
+    if (!cluster_repl_event(a, &e))
+        return;
+    if (e.kind == REPL_FOLLOW)
+        node_follow(b->data, a->kind == CLUSTER_FOLLOW ? node_host(node_at(b->crew, a->follow.port)->data) : -1, &e);
+    else
+        node_tell_strong(b->data, &e);
+}
+
+/* Replication may be inside a step of this machine, so the question is given from a timer. */
+static void on_question(void *self, const struct repl_action *a)
+{
+    struct bus_node *b = self;
+    struct cluster_event e = cluster_repl_question(a);
+    if (!b->questions.n)
+        world_timer(b->w, b->host, world_now(b->w), TAG_QUESTIONS);
+    buf_append(&b->questions, bytes_of(&e, sizeof(e)));
+}
+
+static void ask_witnesses(struct bus_node *b)
+{
+    struct cluster_event e;
+    for (size_t at = 0; at < b->questions.n; at += sizeof(e)) {
+        memcpy(&e, b->questions.p + at, sizeof(e));
+        step(b, &e);
+    }
+    buf_clear(&b->questions);
 }
 
 /* The kernel writes some files back before anybody asks it to. */
@@ -315,12 +343,6 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
     case CLUSTER_SAVE:
         save(b, a);
         break;
-    case CLUSTER_BECOME_MASTER:
-        follow(b, NULL, false);
-        break;
-    case CLUSTER_FOLLOW:
-        follow(b, node_at(b->crew, a->follow.port), a->follow.ordered);
-        break;
     case CLUSTER_PAUSE:
         b->pause = a->pause.what;
         b->pause_until = a->pause.until;
@@ -332,7 +354,8 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
         trace(b, a->trace.text);
         break;
     default:
-        break; /* no clients that wait */
+        to_replication(b, a); /* the remaining actions are for clients, which do not wait here */
+        break;
     }
 }
 
@@ -348,7 +371,7 @@ static bool paused(const struct bus_node *b)
 
 static void arm(struct bus_node *b)
 {
-    msec_t at = cluster_deadline(b->machine) - now_of(b) + world_now(b->w);
+    msec_t at = node_world_time(b->data, cluster_deadline(b->machine));
     if (b->armed > world_now(b->w) && b->armed <= at)
         return;
     b->armed = at > world_now(b->w) ? at : world_now(b->w) + 1;
@@ -359,7 +382,7 @@ static void tell_replication(struct bus_node *b)
 {
     node_in_cluster(b->data, (struct node_cluster_state){
                                  .id = bytes_of(cluster_myid(b->machine), CLUSTER_NAME),
-                                 .paused_until = paused(b) ? b->pause_until - now_of(b) + world_now(b->w) : 0,
+                                 .paused_until = paused(b) ? node_world_time(b->data, b->pause_until) : 0,
                                  .holds_back = cluster_holds_back(b->machine),
                              });
 }
@@ -445,6 +468,8 @@ static void on_timer(void *self, uint64_t tag)
         measure(b);
     else if (tag == TAG_SAVED)
         saved(b);
+    else if (tag == TAG_QUESTIONS)
+        ask_witnesses(b);
     else if (tag >= MIGRATION_TIMER)
         migration_node_timer(b->migrations, tag);
     else if (b->armed <= world_now(b->w)) /* else an earlier timer has replaced this one */
@@ -469,7 +494,7 @@ static void tell_loaded(struct bus_node *b)
     for (int k = 0; k < b->crew->keys; k++)
         cells -= node_key(b->data, k) != 0;
     bus_node_slots_with_keys(b, with_keys);
-    int first = CLUSTER_SLOTS * (b->i % b->crew->masters) / b->crew->masters;
+    int first = CLUSTER_SLOTS * crew_first_master(b->crew, b->i) / b->crew->masters;
     with_keys[first / 8] |= (uint8_t)((cells > 0) << first % 8);
     step(b, &(struct cluster_event){ .kind = CLUSTER_LOADED, .loaded = { with_keys } });
 }
@@ -520,6 +545,7 @@ static void on_crashed(void *self)
     }
     buf_clear(&b->saving);
     buf_clear(&b->unsent);
+    buf_clear(&b->questions);
     b->saving_durable = false;
     cluster_free(b->machine);
     b->machine = NULL;
@@ -546,14 +572,16 @@ static void write_disk(struct bus_node *b)
     for (int k = 0; k < b->crew->n; k++) {
         char name[CLUSTER_NAME + 1], master[CLUSTER_NAME + 1];
         name_of(k, name);
-        name_of(k % masters, master);
+        name_of(crew_first_master(b->crew, k), master);
         (void)buf_printf(&b->disk, "%s 127.0.0.1:%d@%d,,tls-port=0,shard-id=%s %s%s %s 0 0 %d connected", name,
                          PORT + k, BUS_PORT + k, master, k == b->i ? "myself," : "", k < masters ? "master" : "slave",
-                         k < masters ? "-" : master, k % masters + 1);
+                         k < masters ? "-" : master, crew_first_master(b->crew, k) + 1);
         for (int key = 0; b->migrations && key < b->crew->keys; key++)
             if (b->crew->first_owner[key] == k)
                 (void)buf_printf(&b->disk, " %d-%d", b->crew->key_slots[key].first, b->crew->key_slots[key].last);
-        if (k < masters && !b->migrations)
+        if (k < masters && !b->migrations && b->crew->partial_coverage) /* few slots make a run much faster */
+            (void)buf_printf(&b->disk, " %d %d", CLUSTER_SLOTS * k / masters, CLUSTER_SLOTS * (k + 1) / masters - 1);
+        else if (k < masters && !b->migrations)
             (void)buf_printf(&b->disk, " %d-%d", CLUSTER_SLOTS * k / masters, CLUSTER_SLOTS * (k + 1) / masters - 1);
         (void)buf_append_char(&b->disk, '\n');
     }
@@ -574,6 +602,8 @@ struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
     if (crew->migration_checks)
         b->migrations = migration_node_new(crew, i, b, data);
     node_observe_turns(data, (struct node_observer){ on_turn, b });
+    b->questions = BUF_INIT(BUF_UNLIMITED);
+    node_reach_witnesses(data, (struct node_witnesses){ on_question, b });
     cluster_actions_init(&b->actions);
     b->host = world_host(b->w, b->host_name, &ops, b);
     crew->nodes[i] = b;
@@ -591,6 +621,7 @@ void bus_node_free(struct bus_node *b)
     buf_done(&b->jobs);
     buf_done(&b->saving_jobs);
     buf_done(&b->unsent);
+    buf_done(&b->questions);
     if (b->migrations)
         migration_node_free(b->migrations);
     node_free(b->data);
@@ -698,13 +729,18 @@ void bus_node_failover(struct bus_node *b, enum cluster_failover how)
     step(b, &e);
 }
 
+void bus_node_begin_turn(struct bus_node *b)
+{
+    if (now_of(b) - b->stepped_at >= SILENCE_MS)
+        tick(b);
+}
+
 /* A turn begins: false when nobody answers, or the clients wait. */
 static bool attends(struct bus_node *b)
 {
     if (!bus_node_runs(b))
         return false;
-    if (now_of(b) - b->stepped_at >= SILENCE_MS)
-        tick(b);
+    bus_node_begin_turn(b);
     return !paused(b);
 }
 
@@ -727,12 +763,13 @@ unsigned bus_node_key_slot(const struct crew *crew, int key)
 }
 
 /* As in the server, a slot in cluster_served needs no routing. */
-static bool routes_here(const struct bus_node *b, int key)
+bool bus_node_routes(const struct bus_node *b, int key, bool write)
 {
     unsigned slot = bus_node_key_slot(b->crew, key);
     struct cluster_query q = {
         .slot = (int)slot,
-        .write = true,
+        .write = write,
+        .readonly = true,
         .counted = true,
         .keys = 1,
         .missing = node_key(b->data, key) == 0,
@@ -744,7 +781,7 @@ static bool routes_here(const struct bus_node *b, int key)
 
 bool bus_node_accepts(struct bus_node *b, int key)
 {
-    return b->machine && routes_here(b, key) && attends(b) && routes_here(b, key);
+    return b->machine && bus_node_routes(b, key, true) && attends(b) && bus_node_routes(b, key, true);
 }
 
 static int number_of(const struct bus_node *b, const struct cluster_node *n)

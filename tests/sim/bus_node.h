@@ -12,6 +12,8 @@ struct crew {
     struct world *w;
     struct bus_node *nodes[CREW_MAX];
     int n, masters;
+    bool one_big_shard;    /* all replicas belong to node 0 */
+    bool partial_coverage; /* cluster-require-full-coverage is off, and most slots have no owner */
     msec_t node_timeout, repl_ping_period;
     struct cluster_checks *checks;
     int keys;                                  /* that can move */
@@ -20,14 +22,20 @@ struct crew {
     /* Only with atomic migrations (resharding.c). The ranges of the keys are then the only slots that have owners. */
     struct migration_checks *migration_checks;
     int first_owner[NODE_KEYS];
-    bool partial_coverage, replicas_migrate;
+    bool replicas_migrate;
     bool like_valkey;           /* CAPA is ignored on migration links */
     struct buf migration_links; /* a byte for each connection of the world: whether it is such a link */
     void (*job_changed)(void *ctx, int node, int key, enum migration_state);
     void *ctx;
 };
 
-/* Node i of a formed cluster, down: masters are the first, node k replicates k % masters. Takes `data`. */
+/* The first nodes start as masters. Returns the master of node `i` at the start, which is `i` for those nodes. */
+static inline int crew_first_master(const struct crew *crew, int i)
+{
+    return crew->one_big_shard && i >= crew->masters ? 0 : i % crew->masters;
+}
+
+/* Node i of a formed cluster, down. Takes `data`. */
 struct bus_node *bus_node_new(struct crew *, int i, struct node *data);
 void bus_node_free(struct bus_node *);
 
@@ -57,6 +65,8 @@ enum bus_answer { BUS_DONE, BUS_MOVED, BUS_ASK, BUS_REFUSED };
 /* A client increments the key here. DONE: *ret_value is what it is now; MOVED, ASK: *ret_to is the node to go to. */
 enum bus_answer bus_node_count(struct bus_node *, int key, bool asking, uint64_t *ret_value, int *ret_to);
 bool bus_node_accepts(struct bus_node *, int key); /* it would execute a write of the key now */
+void bus_node_begin_turn(struct bus_node *);
+bool bus_node_routes(const struct bus_node *, int key, bool write); /* for a client that has sent READONLY */
 int bus_node_key_owner(const struct bus_node *, int key); /* as it sees it; -1: nobody */
 /* CLUSTER SETSLOT for the key's slot; `other` is the node that it names. False: an error, or nobody answers. */
 bool bus_node_setslot(struct bus_node *, enum cluster_command_kind, int key, const struct bus_node *other);

@@ -103,6 +103,11 @@ static void check_own_epoch(struct cluster_checks *k, int node, const struct clu
     k->own_epoch[node] = c->me->config_epoch;
 }
 
+uint64_t cluster_checks_witness(const struct crew *crew, int node)
+{
+    return bus_node_machine(crew->nodes[node])->witnesses.own.id;
+}
+
 void cluster_checks_unsaved(struct cluster_checks *k, int node)
 {
     k->own_epoch[node] = 0;
@@ -113,6 +118,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
 {
     const struct cluster_node *master = c->me->master;
     bool manual = c->manual.can_start;
+    bool unelected = c->repl.strong.on && (c->election.state != ELECTION_PROMOTING || !c->election.epoch);
     unsigned voters = c->size;
     struct ownership was[NODE_KEYS];
     int tracked = e->kind == CLUSTER_PACKET ? k->crew->keys : 0;
@@ -131,7 +137,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         k->ordered[node] = e->command.failover;
     if (!master || c->me->master)
         return;
-    if (!order)
+    if (!order && !unelected) /* in strong mode, TAKEOVER and REPLICATION FORCE take effect in a later step */
         check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
     enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;
     k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT,

@@ -18,4 +18,5 @@ void cluster_checks_free(struct cluster_checks *);
 void cluster_checks_step(struct cluster_checks *, int node, struct cluster *, const struct cluster_event *,
                          struct cluster_actions *);
 void cluster_checks_unsaved(struct cluster_checks *, int node); /* it died before a save, and before announcing it */
+uint64_t cluster_checks_witness(const struct crew *, int node); /* its witness ID */
 void cluster_checks_sent(struct cluster_checks *, int from, int to, struct bytes frame);

@@ -1,10 +1,10 @@
-/* ouro-sim --sentinel: a master with one or two replicas, monitored by three Sentinels; see play.h. Servers are named
- * 10.0.0.x and Sentinels 10.0.1.x. */
+/* ouro-sim --sentinel: a master with one or two replicas, or up to three with --strong, monitored by three Sentinels;
+ * see play.h. Servers are named 10.0.0.x and Sentinels 10.0.1.x. */
 #include "common/assert.h"
-#include "tests/sim/play.h"
 #include "tests/sim/sentinel_node.h"
+#include "tests/sim/strong_play.h"
 
-enum { SENTINELS = 3, SERVERS_MAX = 3, PATIENCE_MS = 60 * 1000 /* of the operator */ };
+enum { SENTINELS = 3, SERVERS_MAX = 4, PATIENCE_MS = 60 * 1000 /* of the operator */ };
 
 /* The servers are the first members, and the number of a member is that of its host. */
 struct group {
@@ -30,6 +30,8 @@ static void serve(struct play *p)
 {
     const struct group *g = group_of(p);
     int writer = p->shards[0].writer;
+    if (p->strong)
+        return strong_play_serve(p);
     for (int server = 0; server < g->servers; server++) {
         struct node *data = p->members[server].data;
         bool has_clients = server == writer && node_facts(data)->acknowledged;
@@ -58,7 +60,7 @@ static void operate(struct play *p, int member)
 static bool can_recover(const struct play *p, int dead)
 {
     const struct group *g = group_of(p);
-    for (int i = 0; i < SENTINELS; i++) {
+    for (int i = 0; i < SENTINELS && !p->strong; i++) {
         int master = named_by(g, i);
         if (master != NO_MEMBER && !(master == dead ? play_has_successor(p, dead) : play_has_data(p, master)))
             return false;
@@ -108,15 +110,22 @@ static const char *disagreement(struct play *p, msec_t waited)
     return NULL;
 }
 
+static uint64_t witness(const struct play *p, int member)
+{
+    const struct group *g = group_of(p);
+    return member < g->servers ? 0 : sentinel_node_witness(g->sentinels[member - g->servers]);
+}
+
 static const struct topology topology = {
     .serve = serve,
     .operate = operate,
     .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
+    .witness = witness,
 };
 
-static const char *const server_names[SERVERS_MAX] = { "10.0.0.1", "10.0.0.2", "10.0.0.3" };
+static const char *const server_names[SERVERS_MAX] = { "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4" };
 static const char *const sentinel_names[SENTINELS] = { "10.0.1.1", "10.0.1.2", "10.0.1.3" };
 
 /* Discovery takes seconds, so most runs start from the file of a Sentinel that has run before. */
@@ -133,7 +142,7 @@ static void write_known(const struct group *g, int sentinel, struct buf *file)
 static void build(struct group *g)
 {
     struct play *p = &g->play;
-    int servers = g->servers = (int)world_between(p->w, 2, SERVERS_MAX);
+    int servers = g->servers = (int)world_between(p->w, 2, p->strong ? SERVERS_MAX : 3);
     ASSERT(servers <= SERVERS_MAX);
     p->config.read_only_config = world_chance(p->w, 10);
     for (int i = 0; i < servers; i++)
@@ -153,6 +162,8 @@ static void build(struct group *g)
             (struct member){ .hosts = { sentinel_node_host(g->sentinels[i]) }, .hosts_n = 1, .shard = NO_SHARD };
         buf_done(&file);
     }
+    if (p->strong)
+        strong_play_build(p, 1, 1);
 }
 
 struct run_result run_group(uint64_t seed)

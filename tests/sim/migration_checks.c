@@ -5,6 +5,7 @@
 
 #include "cluster/migration_job.h"
 #include "common/alloc.h"
+#include "tests/sim/strong_standing.h"
 
 struct key {
     uint64_t value; /* what the next client must find */
@@ -190,7 +191,8 @@ static void check_members(struct migration_checks *k, int key, int master, enum 
             continue;
         x->skipped |= 1U << i;
         bool counted = k->uncounted_at[master][i] < k->began_at[master][key] && machine_of(k, i) &&
-                       node_master(data_of(k, i)) == node_host(data_of(k, master));
+                       node_master(data_of(k, i)) == node_host(data_of(k, master)) &&
+                       standing_waits_for(node_repl(data_of(k, master)), node_repl(data_of(k, i)));
         if (!counted && !is_replaced(k, i)) /* it was promoted after the pause began */
             excuse(k, key, i, "is promoted although it missed the handoff");
         if (required && counted && !x->excused)

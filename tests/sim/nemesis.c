@@ -6,7 +6,7 @@
  *
  * Some windows last only a millisecond, such as the one between a vote and its arrival. An ambush waits for such a
  * moment (world_moment) and then hits the process or the link involved. */
-#include "tests/sim/play.h"
+#include "tests/sim/strong_play.h"
 
 enum fault { CRASH, CRASH_SHARD, STALL, ISOLATE, CUT_LINK, CUT_REPLICATION, DELAY, OPERATE, FAULTS };
 enum aim { ANY_ROLE, MASTERS, REPLICAS };
@@ -200,6 +200,27 @@ static void harm_link(struct nemesis *n, int a, int b, unsigned layers, enum har
         note_noise(p, p->faults_until);
 }
 
+void nemesis_cut(struct play *p, int a, int b, msec_t ms)
+{
+    struct nemesis n = { .p = p, .w = p->w };
+    msec_t until = world_now(p->w) + ms;
+    world_trace(p->w, -1, "FAULT: the link %s <-> %s drops packets for %lld ms", play_name(p, a), play_name(p, b),
+                (long long)ms);
+    note_fault(p, a, until);
+    note_noise(p, until);
+    harm_pair(&n, a, b, 3, true, DROP, until);
+}
+
+void nemesis_delay(struct play *p, int from, int to, msec_t delay, msec_t ms)
+{
+    struct path *path = world_path(p->w, p->members[from].hosts[0], p->members[to].hosts[0]);
+    world_trace(p->w, -1, "FAULT: the link %s -> %s delays packets by %lld ms for %lld ms", play_name(p, from),
+                play_name(p, to), (long long)delay, (long long)ms);
+    path->lag_ms = delay;
+    path->lagging_until = world_now(p->w) + ms;
+    note_fault(p, to, path->lagging_until + delay);
+}
+
 /* ---- processes ---- */
 
 static void crash(struct nemesis *n, int member, enum node_death how, enum files files, msec_t down)
@@ -265,17 +286,27 @@ static void crash_together(struct nemesis *n)
             crash_and_restart(n, i, how);
 }
 
+void nemesis_restart(struct play *p, int member)
+{
+    struct nemesis n = { .p = p, .w = p->w };
+    crash(&n, member, NODE_KILLED, FILES_KEPT, between(&n, 0, 300));
+}
+
+void nemesis_freeze(struct play *p, int member, msec_t ms)
+{
+    const struct member *m = &p->members[member];
+    if (!world_runs(p->w, m->hosts[0]))
+        return;
+    world_trace(p->w, -1, "FAULT: %s is frozen", play_name(p, member));
+    note_fault(p, member, world_now(p->w) + ms);
+    note_noise(p, world_now(p->w) + ms);
+    for (int i = 0; i < m->hosts_n; i++)
+        world_stall(p->w, m->hosts[i], ms);
+}
+
 static void stall(struct nemesis *n, int member)
 {
-    const struct member *m = &n->p->members[member];
-    msec_t ms = duration(n);
-    if (!world_runs(n->w, m->hosts[0]))
-        return;
-    world_trace(n->w, -1, "FAULT: %s is frozen", play_name(n->p, member));
-    note_fault(n->p, member, world_now(n->w) + ms);
-    note_noise(n->p, world_now(n->w) + ms);
-    for (int i = 0; i < m->hosts_n; i++)
-        world_stall(n->w, m->hosts[i], ms);
+    nemesis_freeze(n->p, member, duration(n));
 }
 
 /* ---- the sequence ---- */
@@ -401,6 +432,8 @@ void nemesis_run(struct play *p)
     choose_kinds(&n);
     bool one_stays_dead = world_chance(p->w, 35);
     int count = (int)between(&n, !one_stays_dead, world_chance(p->w, 80) ? 5 : 10);
+    if (p->strong)
+        count += 2;
     if (world_chance(p->w, 35)) {
         overlap(&n);
         count /= 3;
@@ -411,7 +444,10 @@ void nemesis_run(struct play *p)
         while (dice >= n.weights[fault])
             dice -= n.weights[fault++];
         before_fault(&n);
-        inject(&n, (enum fault)fault, n.aims[fault]);
+        if (p->strong && world_chance(p->w, 50))
+            strong_faults_inject(p, aimed_member(&n, ANY_ROLE, 90));
+        else
+            inject(&n, (enum fault)fault, n.aims[fault]);
         if (i + 1 < count || one_stays_dead || n.ambush_percent)
             pause_between_faults(&n);
     }

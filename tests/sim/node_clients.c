@@ -16,14 +16,14 @@ struct conn *conn_find(struct node *n, uint64_t end)
     return NULL;
 }
 
-void conn_accept(struct node *n, uint64_t end)
+void conn_accept(struct node *n, uint64_t end, int from)
 {
     struct conn *c = conn_find(n, 0);
     if (!c) {
         ASSERT(n->conns_n < CONNS_MAX);
         c = &n->conns[n->conns_n++];
     }
-    *c = (struct conn){ .end = end, .in = BUF_INIT(1 << 20), .queued = BUF_INIT(1 << 20) };
+    *c = (struct conn){ .end = end, .from = from, .in = BUF_INIT(1 << 20), .queued = BUF_INIT(1 << 20) };
 }
 
 void conn_forget(struct conn *c)
@@ -66,12 +66,12 @@ static long long seconds_of(msec_t ms)
     return ms < 0 ? -1 : ms / 1000;
 }
 
-static void info_replica(const struct repl_view *v, struct buf *b)
+static void info_replica(const struct repl_view *v, int priority, struct buf *b)
 {
     bool up = v->link == REPL_LINK_CONNECTED;
     buf_printf(b, "master_host:%s\r\nmaster_port:%d\r\nmaster_link_status:%s\r\nmaster_sync_in_progress:%d\r\n"
-               "slave_repl_offset:%lld\r\nslave_priority:100\r\n", v->master_host, v->master_port, up ? "up" : "down",
-               v->sync_in_progress, (long long)v->offset);
+               "slave_repl_offset:%lld\r\nslave_priority:%d\r\n", v->master_host, v->master_port, up ? "up" : "down",
+               v->sync_in_progress, (long long)v->offset, priority);
     if (!up)
         buf_printf(b, "master_link_down_since_seconds:%lld\r\n", seconds_of(v->down_ms));
 }
@@ -84,7 +84,7 @@ static void info(struct node *n, struct buf *b)
     buf_printf(b, "run_id:%s\r\nuptime_in_seconds:%lld\r\nrole:%s\r\n", n->run_id,
                seconds_of(world_now(n->w) - n->booted_at), v.replica ? "slave" : "master");
     if (v.replica)
-        info_replica(&v, b);
+        info_replica(&v, repl_strong_may_promote(n->repl) ? 100 : 0, b);
     for (int i = 0; i < v.replicas; i++) {
         struct repl_replica_view r;
         repl_replica_at(n->repl, i, node_now(n), &r);
@@ -98,6 +98,9 @@ static void info(struct node *n, struct buf *b)
     if (v.guard_text)
         buf_printf(b, "repl_guard:%s\r\nrepl_guard_failover:%s\r\n", v.guard_text,
                    repl_wants_failover(n->repl) ? "yes" : "no");
+    if (n->config.strong_run)
+        buf_printf(b, "strong_state:%s\r\nstrong_roster:%llu\r\n", strong_state_name(repl_strong_state(n->repl)),
+                   (unsigned long long)node_strong_view(n).membership);
     buf_append_str(b, "# Keyspace\r\n");
     if (node_keys(n))
         buf_printf(b, "db0:keys=%llu,expires=0,avg_ttl=0\r\n", (unsigned long long)node_keys(n));
@@ -127,8 +130,10 @@ void clients_deliver(struct node *n, struct bytes channel, struct bytes message)
 /* A master replicates messages, so its offset grows although its data does not change. */
 static void publish(struct node *n, uint64_t end, const struct resp_command *cmd)
 {
-    clients_deliver(n, cmd->argv[1], cmd->argv[2]);
-    node_propagate(n, array_of(n, 3, cmd->argv));
+    if (!strong_driver_take_message(n, conn_find(n, end)->from, cmd->argv[2])) {
+        clients_deliver(n, cmd->argv[1], cmd->argv[2]);
+        node_propagate(n, array_of(n, 3, cmd->argv));
+    }
     world_send(n->w, end, BYTES(":1\r\n"));
 }
 
@@ -156,7 +161,7 @@ static void kill_clients(struct node *n, uint64_t caller, bool subscribed)
     }
 }
 
-static void rewrite_config(struct node *n)
+void node_rewrite_config(struct node *n)
 {
     struct repl_view v;
     repl_view(n->repl, node_now(n), &v);
@@ -194,7 +199,7 @@ static void run(struct node *n, struct conn *c, const struct resp_command *cmd)
         if (cmd->argc == 4 && bytes_is(cmd->argv[1], "kill"))
             kill_clients(n, end, bytes_is(cmd->argv[3], "pubsub"));
         if (cmd->argc == 2 && bytes_is(cmd->argv[1], "rewrite"))
-            rewrite_config(n);
+            node_rewrite_config(n);
         world_send(n->w, end, BYTES("+OK\r\n"));
     } else {
         world_fail(n->w, "unknown-command", "%s was sent %.*s, which node_clients.c does not implement",

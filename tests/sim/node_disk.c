@@ -72,6 +72,7 @@ static void make_durable(struct node *n, const struct data *data)
 void disk_turn(struct node *n)
 {
     struct disk *d = &n->disk;
+    strong_driver_report_durable(n);
     if (!has_aof(n) || d->rewriting || d->fsync_due)
         return;
     bool dirty = d->synced.head != n->data.head || d->synced.db != n->data.db;
@@ -121,6 +122,7 @@ void disk_replacing(struct node *n)
     d->generation++;
     after(n, TAG_REWRITTEN, 1, 2 * n->config.work_max_ms);
     tell_offset(n, 0);
+    strong_driver_report_durable(n);
 }
 
 /* A snapshot that was received into a file becomes the node's own. */
@@ -165,6 +167,7 @@ bool node_save(struct node *n)
     if (!can_save(n))
         return false;
     capture(n, &n->disk.files);
+    n->disk.files_id += !has_aof(n);
     return true;
 }
 
@@ -176,11 +179,18 @@ void node_save_commands(struct node *n)
     n->disk.files.past_n = 0;
 }
 
+static void shut_down(struct node *n)
+{
+    strong_driver_stopping(n);
+    if (has_aof(n) ? can_save(n) && !n->disk.rewriting : n->config.persistence == NODE_SNAPSHOTS && node_save(n))
+        strong_driver_stopped(n);
+}
+
 void node_dying(struct node *n, enum node_death how)
 {
     struct disk *d = &n->disk;
-    if (how == NODE_STOPPED && n->config.persistence == NODE_SNAPSHOTS)
-        (void)node_save(n);
+    if (how == NODE_STOPPED)
+        shut_down(n);
     if (!has_aof(n) || !n->repl)
         return;
     if (!d->rewriting)
@@ -197,6 +207,8 @@ void node_wipe(struct node *n)
 {
     n->disk.files = (struct files){ 0 };
     n->disk.synced = (struct data){ 0 };
+    n->disk.files_id++;
+    strong_driver_files_replaced(n, false);
 }
 
 void node_back_up(struct node *n)
@@ -204,6 +216,7 @@ void node_back_up(struct node *n)
     if (!can_save(n) || n->config.persistence == NODE_NO_FILES)
         return;
     capture(n, &n->disk.backup);
+    strong_driver_back_up(n);
     if (has_aof(n)) /* the record of the position names the inode of the original file */
         forget_position(&n->disk.backup);
 }
@@ -212,6 +225,8 @@ void node_restore(struct node *n)
 {
     n->disk.files = n->disk.backup;
     make_durable(n, &n->disk.files.data);
+    n->disk.files_id++;
+    strong_driver_files_replaced(n, true);
 }
 
 write_id node_holds(const struct node *n)

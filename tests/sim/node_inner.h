@@ -1,12 +1,12 @@
-/* The state of a simulated node, shared by repl_node.c (the driver), node_disk.c (its files) and node_clients.c (the
- * commands that it answers). */
+/* The state of a simulated node, shared by repl_node.c (the driver), node_disk.c (its files), node_clients.c (the
+ * commands that it answers) and node_strong.c (strong mode). */
 #pragma once
 
 #include "common/arena.h"
 #include "common/buf.h"
 #include "common/resp/parse.h"
 #include "common/ring.h"
-#include "tests/sim/repl_node.h"
+#include "tests/sim/node_strong.h"
 
 enum { CELLS = 24, CONNS_MAX = 128, IMAGES_MAX = 16, WAITS_MAX = 16, OPERATOR = 1 /* the peer of node_command */ };
 
@@ -21,6 +21,7 @@ enum tag {
     TAG_FSYNC,
     TAG_FSYNCED,
     TAG_REWRITTEN,
+    TAG_STRONG_SAVED,
 };
 
 struct data {
@@ -42,6 +43,7 @@ struct image {
 
 struct conn {
     uint64_t end; /* 0 = free */
+    int from;     /* the host */
     bool is_replica, subscribed, in_multi;
     struct buf in;
     struct buf queued; /* the commands of an open MULTI */
@@ -66,6 +68,20 @@ struct disk {
     int64_t syncing_offset, told_offset;
     bool fsync_due, rewriting;
     uint32_t generation; /* timers from before the last rewrite are ignored */
+    uint64_t files_id;   /* changes when the files are deleted or replaced */
+};
+
+struct strong_disk {
+    struct buf file, backup; /* strong.conf; empty if there is none */
+    struct buf next;         /* what is being saved */
+    bool saving, copied;
+};
+
+struct strong_driver {
+    struct strong_disk disk;
+    bool faulty_disk, linked_as_member;
+    uint64_t durable_id; /* as last reported with REPL_STRONG_DURABLE */
+    struct node_witnesses witnesses;
 };
 
 struct client_wait {
@@ -84,7 +100,9 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct ledger *ledger;
     int host;
     struct node_config config;
+    struct sim_clock clock;
     struct disk disk;
+    struct strong_driver strong;
     int boot_master, first_master; /* at the next start, and at the last one */
     struct node_observer observer, cluster;
     struct node_guest guest;
@@ -131,6 +149,7 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
 
 /* repl_node.c */
 void node_event(struct node *, struct repl_event *);
+void node_tell(struct node *, enum node_news);
 void node_propagate(struct node *, struct bytes command); /* to the replicas, without changing data */
 
 /* node_disk.c */
@@ -142,11 +161,24 @@ void disk_replaced(struct node *);  /* it has succeeded */
 void disk_stream_begins(struct node *);
 void disk_check_ack(struct node *, struct bytes sent); /* to its master */
 
+/* node_strong.c */
+void strong_driver_act(struct node *, const struct repl_action *);
+void strong_driver_started(struct node *, struct repl_event *); /* fills in the fields for strong mode */
+void strong_driver_saved(struct node *);
+void strong_driver_connecting(struct node *);
+void strong_driver_report_durable(struct node *);
+bool strong_driver_take_message(struct node *, int from, struct bytes message); /* false if it is not a witness line */
+void strong_driver_stopping(struct node *);
+void strong_driver_stopped(struct node *); /* the data files hold everything */
+void strong_driver_crashed(struct node *);
+void strong_driver_back_up(struct node *);
+void strong_driver_files_replaced(struct node *, bool from_backup);
+
 /* node_clients.c */
 void append_header(struct buf *, char kind, uint64_t count); /* RESP */
 void append_bulk(struct buf *, struct bytes);
 struct conn *conn_find(struct node *, uint64_t end);
-void conn_accept(struct node *, uint64_t end);
+void conn_accept(struct node *, uint64_t end, int from);
 void conn_forget(struct conn *);
 void clients_input(struct node *, uint64_t end, struct bytes);
 void clients_resume(struct node *); /* after a pause */

@@ -2,8 +2,11 @@
 #include "tests/sim/play.h"
 
 #include "common/assert.h"
+#include "tests/sim/strong_play.h"
 
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
+
+enum play_mode play_mode;
 
 static struct node_config random_config(struct world *w)
 {
@@ -38,6 +41,8 @@ void play_init(struct play *p, uint64_t seed, const struct topology *topology)
     p->timeout = (msec_t)world_between(p->w, 1000, 3000);
     p->write_gap = world_chance(p->w, 20) ? 100 : 800;
     world_trace(p->w, -1, "timeout %lld ms, persistence: %s", (long long)p->timeout, modes[p->config.persistence]);
+    if (play_mode != PLAY_PLAIN)
+        strong_play_init(p);
 }
 
 struct member *play_add_server(struct play *p, const char *name, int shard)
@@ -167,6 +172,8 @@ static void describe(const struct play *p)
                     !node_repl(data) ? "down" : v.replica ? "a replica of " : "a master",
                     v.replica ? v.master_host : "", v.replid, (long long)v.offset,
                     ledger_count(p->ledger, node_holds(data)));
+        if (world_tracing && node_repl(data) && p->strong)
+            strong_recovery_describe(p, i);
         if (world_tracing && node_repl(data) && p->topology->describe)
             p->topology->describe(p, i);
     }
@@ -196,7 +203,7 @@ static void decide_old_losses(struct play *p)
     }
 }
 
-static void await_agreement(struct play *p, const char *kind)
+void play_await_agreement(struct play *p, const char *kind)
 {
     enum { DELIVERY_MS = 30 };
     msec_t began = world_now(p->w);
@@ -211,10 +218,14 @@ static void await_agreement(struct play *p, const char *kind)
             return;
         for (int s = 0; s < p->shards_n && !problem && !p->topology->shards_change; s++)
             problem = shard_problem(p, s, since);
+        if (!problem && p->strong)
+            problem = strong_play_problem(p, since);
         if (!problem)
             return;
         promises_check_service(p);
-        if (waited > RECOVERY_MS * 2 / 3)
+        if (play_mode == PLAY_STRONG && !strong_recovery_operate(p, waited))
+            return;
+        if (play_mode != PLAY_STRONG && waited > RECOVERY_MS * 2 / 3)
             decide_old_losses(p);
         if (waited > RECOVERY_MS) {
             describe(p);
@@ -232,7 +243,9 @@ static void warm_up(struct play *p)
     for (int i = 0; i < p->n; i++)
         play_boot(p, i);
     world_run(p->w, 300);
-    await_agreement(p, "no-start");
+    play_await_agreement(p, "no-start");
+    if (p->strong)
+        strong_play_start(p);
     if (world_chance(p->w, 60)) /* not before, so that the first sync is quick */
         p->config.repl.diskless_delay_ms = (msec_t)world_between(p->w, 1000, 5000);
     for (int i = 0; i < p->n; i++) {
@@ -242,7 +255,7 @@ static void warm_up(struct play *p)
         node_back_up(p->members[i].data);
     }
     play_for(p, (msec_t)world_between(p->w, 0, 1200));
-    await_agreement(p, "no-start");
+    play_await_agreement(p, "no-start");
     for (int s = 0; s < p->shards_n && !p->topology->shards_change; s++) {
         promises_advance(p, s);
         p->shards[s].baseline = p->shards[s].promised;
@@ -266,6 +279,8 @@ void play_through(struct play *p)
     nemesis_run(p);
     play_for(p, p->faults_until > world_now(p->w) ? p->faults_until - world_now(p->w) : 0);
     p->faults_over = true;
+    if (p->strong)
+        strong_play_heal(p);
     world_trace(p->w, -1, "the faults have ended");
     describe(p);
     for (int s = 0; s < p->shards_n && p->idle; s++)
@@ -273,8 +288,8 @@ void play_through(struct play *p)
     p->idle = false;
     if (p->dead != NO_MEMBER) {
         play_for(p, 500); /* the last words of the dead member arrive */
-        if (p->topology->can_recover(p, p->dead))
-            await_agreement(p, "no-recovery-with-dead-node");
+        if (p->topology->can_recover(p, p->dead) && (!p->strong || strong_recovery_is_due(p)))
+            play_await_agreement(p, "no-recovery-with-dead-node");
         else
             play_for(p, outage(p));
         int dead = p->dead;
@@ -282,7 +297,7 @@ void play_through(struct play *p)
         nemesis_reconnect(p, dead);
         play_boot(p, dead);
     }
-    await_agreement(p, "no-recovery");
+    play_await_agreement(p, "no-recovery");
 }
 
 struct run_result play_end(struct play *p)
@@ -299,5 +314,10 @@ struct run_result play_end(struct play *p)
         result.partial += v.sync_partial_ok;
     }
     world_free(p->w);
+    if (p->strong) {
+        result.replies = strong_checks_replies(p->strong->checks);
+        result.forced = strong_recovery_forced(p->strong->recovery);
+        strong_play_free(p);
+    }
     return result;
 }

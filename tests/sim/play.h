@@ -56,6 +56,14 @@ struct topology {
     const char *(*disagreement)(struct play *, msec_t waited);
     /* Data and members move between shards, so the guarantees of promises.c do not apply. */
     bool shards_change;
+
+    /* Only for strong mode runs (strong_play.h). A cluster sets these; otherwise they are NULL. */
+    void (*begin_turn)(struct play *, int member);                 /* before a client's request */
+    bool (*routes)(struct play *, int member, int key, bool write); /* the node would execute that request */
+    void (*write)(struct play *, int member, int key, uint64_t value);
+    void (*promote)(struct play *, int member);           /* an order that may be wrong */
+    void (*follow)(struct play *, int member, int other); /* likewise */
+    uint64_t (*witness)(const struct play *, int member); /* the witness ID of a live member, or 0; also for Sentinel */
 };
 
 struct play {
@@ -63,6 +71,7 @@ struct play {
     struct checks *checks;
     struct ledger *ledger;
     const struct topology *topology;
+    struct strong_play *strong; /* NULL without --strong */
     struct node_config config;
     msec_t timeout; /* cluster-node-timeout or down-after-milliseconds */
     struct member members[MEMBERS_MAX];
@@ -98,12 +107,18 @@ void play_wait(struct play *, int member); /* a client that has just written som
 bool play_has_data(const struct play *, int member); /* it runs, and has data from before the faults */
 bool play_has_successor(const struct play *, int dead); /* a live replica was in sync with it recently */
 void play_resync(struct play *, int member); /* the operator discards its data in favor of the last writer */
+void play_await_agreement(struct play *, const char *kind); /* fails with `kind` if it takes too long */
 void play_through(struct play *);
 struct run_result play_end(struct play *); /* frees the world; the caller frees its nodes, and then `checks` */
 
 /* nemesis.c */
 void nemesis_run(struct play *);
 void nemesis_reconnect(struct play *, int member); /* the machine of a dead member answers again */
+/* Single faults, for strong_faults.c. */
+void nemesis_cut(struct play *, int a, int b, msec_t ms);
+void nemesis_delay(struct play *, int from, int to, msec_t delay, msec_t ms); /* on the client port */
+void nemesis_freeze(struct play *, int member, msec_t ms);
+void nemesis_restart(struct play *, int member); /* it is killed and returns soon with its files */
 
 /* promises.c */
 void promises_observe(void *play, struct node *, enum node_news);

@@ -54,7 +54,7 @@ static void put_key(struct node *n, struct data *d, uint64_t key, uint64_t value
     d->version++;
 }
 
-static void tell(struct node *n, enum node_news news)
+void node_tell(struct node *n, enum node_news news)
 {
     if (n->observer.tell)
         n->observer.tell(n->observer.ctx, n, news);
@@ -112,7 +112,7 @@ static void arm(struct node *n)
     msec_t t = repl_deadline(n->repl);
     if (t == REPL_NEVER)
         return;
-    t -= n->config.clock_start;
+    t = node_world_time(n, t);
     if (n->armed >= 0 && n->armed <= t && n->armed > world_now(n->w))
         return;
     n->armed = t;
@@ -212,7 +212,7 @@ static void step(struct node *n, struct repl_event *e)
     if (was_replica && !repl_is_replica(n->repl)) {
         n->facts.acknowledged = 0;
         n->ages.n = 0;
-        tell(n, NODE_PROMOTED);
+        node_tell(n, NODE_PROMOTED);
         world_moment(n->w, n->host, n->link_host);
     }
 }
@@ -237,6 +237,8 @@ static void settle(struct node *n)
         return;
     arm(n);
     disk_turn(n);
+    if (n->config.strong_run)
+        node_tell(n, NODE_TURN_ENDS);
     if (n->cluster.tell)
         n->cluster.tell(n->cluster.ctx, n, NODE_TURN_ENDS);
 }
@@ -301,19 +303,32 @@ static bool execute(struct node *n, const struct resp_command *cmd)
     return true;
 }
 
-static void applied(struct node *n)
+/* `line` is the argument of the last command if that was `PING strong:...`, and empty otherwise. */
+static void applied_line(struct node *n, struct bytes line)
 {
-    struct repl_event e = { .kind = REPL_APPLIED, .offset = n->stream_at,
+    struct repl_event e = { .kind = REPL_APPLIED, .offset = n->stream_at, .text = line,
                             .n = (uint64_t)(n->stream_at - n->quiet_from) };
     if (n->in_multi || repl_offset(n->repl) == n->stream_at)
         return;
     step(n, &e);
 }
 
+static void applied(struct node *n)
+{
+    applied_line(n, BYTES(""));
+}
+
+static bool is_strong_line(const struct resp_command *cmd)
+{
+    static const char prefix[] = STRONG_LINE_PREFIX;
+    return cmd->argc == 2 && bytes_is(cmd->argv[0], "ping") && cmd->argv[1].n >= sizeof(prefix) &&
+           memcmp(cmd->argv[1].p, prefix, sizeof(prefix) - 1) == 0;
+}
+
 static void run_one(struct node *n, const struct resp_command *cmd)
 {
     bool getack = bytes_is(cmd->argv[0], "replconf");
-    bool mark = bytes_is(cmd->argv[0], "ping") && cmd->argc == 2;
+    bool mark = bytes_is(cmd->argv[0], "ping") && cmd->argc == 2 && !is_strong_line(cmd);
     if (bytes_is(cmd->argv[0], "multi"))
         applied(n); /* from here on there is nothing to report until EXEC */
     if (!execute(n, cmd))
@@ -347,7 +362,9 @@ static bool execute_next(struct node *n)
         n->stream_at += (int64_t)cmd.used;
         if (changes)
             n->quiet_from = n->stream_at;
-        if (repl_link_up(n->repl) && (n->stream.n == 0 || world_chance(n->w, 30)))
+        if (st == RESP_COMMAND && is_strong_line(&cmd))
+            applied_line(n, arena_copy(&n->stream_arena, cmd.argv[1]));
+        else if (repl_link_up(n->repl) && (n->stream.n == 0 || world_chance(n->w, 30)))
             applied(n);
     } else if (st == RESP_MORE) {
         if (repl_link_up(n->repl))
@@ -378,8 +395,9 @@ static void loaded(struct node *n, uint32_t number)
     buf_done(&n->load);
     if (ok || n->load_mode != REPL_LOAD_SWAP) {
         disk_replacing(n);
+        node_tell(n, NODE_REPLACING);
         n->data = ok ? d : (struct data){ 0 };
-        tell(n, NODE_REPLACED);
+        node_tell(n, NODE_REPLACED);
         world_moment(n->w, n->host, n->link_host);
     }
     n->loading = false;
@@ -512,6 +530,7 @@ static void do_connect(struct node *n, const struct repl_action *a)
 {
     int to = world_find(n->w, a->text);
     ASSERT(to >= 0);
+    strong_driver_connecting(n);
     n->link_peer = a->peer;
     n->link_host = to;
     n->facts.changed_master |= to != n->first_master;
@@ -609,7 +628,7 @@ static void act_on(struct node *n, const struct repl_action *a)
         break;
     case REPL_STRONG_SAVE:
     case REPL_STRONG_CLOSE_HELD:
-    case REPL_WITNESS_ASK: break; /* strong mode is never configured here */
+    case REPL_WITNESS_ASK: strong_driver_act(n, a); break;
     case REPL_NOTE:
     case REPL_TRACE: world_trace(n->w, n->host, "%s", a->text.p); break;
     }
@@ -635,7 +654,7 @@ static void on_accepted(void *self, uint64_t end, int from)
     if (of_guest(n, end))
         n->guest.ops->accepted(n->guest.self, end, from);
     else
-        conn_accept(n, end);
+        conn_accept(n, end, from);
 }
 
 static void on_up(void *self, uint64_t end)
@@ -717,6 +736,7 @@ static void on_timer(void *self, uint64_t tag)
     case TAG_FSYNC:
     case TAG_FSYNCED:
     case TAG_REWRITTEN: disk_timer(n, tag); break;
+    case TAG_STRONG_SAVED: strong_driver_saved(n); break;
     case TAG_HELD: {
         struct buf held = n->link_held;
         n->link_held = BUF_INIT(BUF_UNLIMITED);
@@ -758,6 +778,7 @@ void node_start(struct node *n)
     e.started.past = bytes_of(f->past, f->past_n);
     e.started.unknown = f->unknown;
     e.started.current = n->config.persistence >= NODE_AOF_EVERYSEC;
+    strong_driver_started(n, &e);
     n->started = true;
     n->first_master = n->boot_master;
     if (n->boot_master >= 0) {
@@ -772,6 +793,7 @@ static void on_crashed(void *self)
     struct node *n = self;
     if (!n->repl)
         return;
+    strong_driver_crashed(n);
     repl_free(n->repl);
     n->repl = NULL;
     while (ring_count(&n->events)) {
@@ -818,8 +840,11 @@ struct node *node_new(struct world *w, struct checks *checks, const char *name, 
     n->checks = checks;
     n->ledger = checks_ledger(checks);
     n->config = *config;
+    n->clock = (struct sim_clock){ .reading = config->clock_start, .speed = CLOCK_TRUE_SPEED };
     n->config.repl.append_fsync_known = config->persistence >= NODE_AOF_EVERYSEC;
     n->text = n->ages = BUF_INIT(BUF_UNLIMITED);
+    n->strong.disk.file = n->strong.disk.backup = n->strong.disk.next = BUF_INIT(BUF_UNLIMITED);
+    n->disk.files_id = 1;
     n->boot_master = -1;
     n->host = world_host(w, name, &ops, n);
     n->config.repl.announce_ip = name;
@@ -835,6 +860,9 @@ void node_free(struct node *n)
     arena_done(&n->client_arena);
     buf_done(&n->text);
     buf_done(&n->ages);
+    buf_done(&n->strong.disk.file);
+    buf_done(&n->strong.disk.backup);
+    buf_done(&n->strong.disk.next);
     mem_free(n);
 }
 
@@ -894,10 +922,10 @@ static void written(struct node *n, const struct buf *b)
     struct age age = { n->data.version, world_now(n->w) };
     buf_append(&n->ages, bytes_of(&age, sizeof(age)));
     n->facts.acknowledged = n->data.head;
-    tell(n, NODE_WROTE);
+    node_tell(n, NODE_WROTE);
 }
 
-static bool writable(const struct node *n)
+bool node_is_writable(const struct node *n)
 {
     return n->repl && !repl_is_replica(n->repl) && !is_paused(n) && !n->loading;
 }
@@ -918,7 +946,7 @@ void node_propagate(struct node *n, struct bytes command)
 
 bool node_write(struct node *n, unsigned count, size_t pad)
 {
-    if (!writable(n))
+    if (!node_is_writable(n))
         return false;
     for (unsigned i = 0; i < count; i++) {
         uint64_t cell = world_between(n->w, 0, CELLS - 1), x = world_between(n->w, 1, 1000000);
@@ -944,7 +972,7 @@ write_id node_last_put(const struct node *n, int key)
 
 bool node_put(struct node *n, int key, uint64_t value)
 {
-    if (!writable(n))
+    if (!node_is_writable(n))
         return false;
     node_apply(n, key, value);
     return true;
@@ -963,7 +991,7 @@ void node_apply(struct node *n, int key, uint64_t value)
 
 void node_multi(struct node *n, unsigned count)
 {
-    if (!writable(n))
+    if (!node_is_writable(n))
         return;
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     buf_append_str(&b, "*1\r\n$5\r\nMULTI\r\n");
@@ -1012,6 +1040,7 @@ void node_configure(struct node *n, const struct repl_config *c)
 {
     struct repl_config old = n->config.repl;
     n->config.repl = *c;
+    n->config.repl.strong = old.strong;
     n->config.repl.announce_ip = old.announce_ip;
     n->config.repl.listening_port = old.listening_port;
     n->config.repl.append_fsync_known = old.append_fsync_known;
@@ -1024,20 +1053,17 @@ void node_calm(struct node *n)
     n->config.fail_percent = 0;
 }
 
-void node_follow(struct node *n, int host, bool ordered)
+void node_follow(struct node *n, int host, struct repl_event *e)
 {
-    char text[16];
-    struct repl_event e = { .kind = REPL_FOLLOW, .follow.ordered = ordered };
     if (!n->started) {
         n->boot_master = host;
         return;
     }
     if (host >= 0) {
-        snprintf(text, sizeof(text), "%s", world_name(n->w, host));
-        e.follow.host = bytes_of_str(text);
-        e.follow.port = host + 1;
+        e->follow.host = bytes_of_str(world_name(n->w, host));
+        e->follow.port = host + 1;
     }
-    node_event(n, &e);
+    node_event(n, e);
 }
 
 void node_in_cluster(struct node *n, struct node_cluster_state state)
@@ -1080,7 +1106,17 @@ int node_master(const struct node *n)
 
 msec_t node_now(const struct node *n)
 {
-    return n->config.clock_start + world_now(n->w);
+    return sim_clock_read(&n->clock, world_now(n->w));
+}
+
+msec_t node_world_time(const struct node *n, msec_t reading)
+{
+    return sim_clock_when(&n->clock, reading);
+}
+
+struct sim_clock *node_clock(struct node *n)
+{
+    return &n->clock;
 }
 
 uint64_t node_keys(const struct node *n)

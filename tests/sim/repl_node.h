@@ -5,6 +5,7 @@
 #pragma once
 
 #include "replication/repl.h"
+#include "tests/sim/clock.h"
 #include "tests/sim/ledger.h"
 #include "tests/sim/world.h"
 
@@ -24,6 +25,7 @@ struct node_config {
     bool plain;            /* it hides `capa ouro`, so its master treats it as a Redis replica */
     bool clustered;        /* replication starts with node_start instead of the boot */
     bool read_only_config; /* CONFIG REWRITE has no effect */
+    bool strong_run;       /* the driver does its duties for strong mode, whether that is on or not */
     msec_t skew_ms;        /* of its stamps */
     msec_t clock_start;    /* what the monotonic clock shows when the world begins */
 };
@@ -36,6 +38,7 @@ void node_follow_at_boot(struct node *, int host); /* the directive replicaof; -
 
 /* ---- commands of a local client ---- */
 
+bool node_is_writable(const struct node *);
 bool node_write(struct node *, unsigned count, size_t pad); /* false if it is a replica, paused or loading */
 void node_multi(struct node *, unsigned count);
 uint64_t node_key(const struct node *, int key);       /* a key that can move to another node; 0 if it is not here */
@@ -45,8 +48,9 @@ write_id node_last_put(const struct node *, int key);   /* the write that gave t
 void node_command(struct node *, int argc, const char *const *argv); /* REPLICAOF or FAILOVER, with hosts by name */
 enum node_wait_for { NODE_WAIT, NODE_WAITAOF, NODE_WAITAOF_LOCAL };
 void node_wait(struct node *, int replicas, msec_t ms, enum node_wait_for); /* for the node's last write */
+void node_rewrite_config(struct node *);                                    /* saves whom it follows */
 void node_child(struct node *, bool runs);                                  /* a BGSAVE of its own */
-void node_configure(struct node *, const struct repl_config *);             /* names and ports stay */
+void node_configure(struct node *, const struct repl_config *);             /* names, ports and `strong` stay */
 void node_calm(struct node *);                                              /* sets fail_percent to 0 */
 
 /* ---- files ---- */
@@ -68,7 +72,7 @@ struct node_cluster_state {
     bool holds_back;     /* PSYNC is answered with LOADING */
 };
 void node_start(struct node *);
-void node_follow(struct node *, int host, bool ordered); /* -1: it becomes a master */
+void node_follow(struct node *, int host, struct repl_event *); /* REPL_FOLLOW for that host; -1 = none */
 void node_in_cluster(struct node *, struct node_cluster_state);
 
 /* The migration driver (migration_node.h) has connections on the node's host, and commands in its stream. */
@@ -87,7 +91,10 @@ enum node_news {
     NODE_WROTE,    /* it has acknowledged a write */
     NODE_REPLACED, /* a full sync has replaced its dataset */
     NODE_PROMOTED,
-    NODE_TURN_ENDS, /* only for the cluster half */
+    NODE_TURN_ENDS,      /* only for the cluster half, and in strong mode runs */
+    NODE_REPLACING,      /* a full sync is about to replace its dataset */
+    NODE_ASKS,           /* it asks a witness; see node_facts.question */
+    NODE_CLIENTS_CLOSED, /* replies that the fence holds are never sent */
 };
 struct node_observer {
     void (*tell)(void *ctx, struct node *, enum node_news);
@@ -106,12 +113,15 @@ struct node_facts {
     msec_t refused_at;     /* when it first did so */
     bool changed_master;   /* it was told to follow another master than at its start */
     bool force;            /* the last FAILOVER command had the option FORCE */
+    uint64_t question[2];  /* its own and the other incarnation ID in its last question to a witness */
 };
 const struct node_facts *node_facts(const struct node *);
 int node_master(const struct node *); /* the host that it follows, or -1 */
 
 write_id node_holds(const struct node *); /* its dataset, or that of its files while it is down */
 msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
+msec_t node_world_time(const struct node *, msec_t reading); /* when that clock reaches `reading` */
+struct sim_clock *node_clock(struct node *);
 uint64_t node_keys(const struct node *);
 uint64_t node_digest(const struct node *); /* its low 32 bits are the write_id of the dataset */
 uint64_t node_version(const struct node *);

@@ -6,7 +6,7 @@
 #include "tests/sim/cluster_checks.h"
 #include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
-#include "tests/sim/play.h"
+#include "tests/sim/strong_play.h"
 
 enum { KEYS = 8, OPERATOR_MS = 30 * 1000 };
 
@@ -39,11 +39,34 @@ static bool is_master(const struct bus_node *b)
 
 /* ---- clients ---- */
 
+static void put(struct play *p, int i, int key, uint64_t value)
+{
+    struct resharding *r = resharding_of(p);
+    struct crew *crew = &r->crew;
+    node_apply(bus_node_data(crew->nodes[i]), key, value);
+    migration_checks_written(crew->migration_checks, key, i);
+    migration_node_wrote(bus_node_migrations(crew->nodes[i]), key);
+    r->written |= 1U << key;
+    p->shards[p->members[i].shard].writer = i;
+}
+
+static void begin_turn(struct play *p, int member)
+{
+    bus_node_begin_turn(resharding_of(p)->crew.nodes[member]);
+}
+
+static bool routes(struct play *p, int member, int key, bool write)
+{
+    return bus_node_routes(resharding_of(p)->crew.nodes[member], key, write);
+}
+
 /* Clients may know any node, so the write is tried on all of them. Some writes delete the key. */
 static void write_key(struct resharding *r, int key)
 {
     struct crew *crew = &r->crew;
     uint32_t serving = 0;
+    if (r->play.strong)
+        return strong_clients_use(r->play.strong->clients, key);
     for (int i = 0; i < crew->n; i++)
         serving |= (uint32_t)bus_node_accepts(crew->nodes[i], key) << i;
     migration_checks_serving(crew->migration_checks, key, serving);
@@ -51,12 +74,9 @@ static void write_key(struct resharding *r, int key)
         int i = __builtin_ctz(serving);
         migration_checks_read(crew->migration_checks, key, i);
         uint64_t value = world_chance(crew->w, 15) ? 0 : ++r->last_value;
-        if (!node_put(bus_node_data(crew->nodes[i]), key, value))
+        if (!node_is_writable(bus_node_data(crew->nodes[i])))
             continue;
-        migration_checks_written(crew->migration_checks, key, i);
-        migration_node_wrote(bus_node_migrations(crew->nodes[i]), key);
-        r->written |= 1U << key;
-        r->play.shards[r->play.members[i].shard].writer = i;
+        put(&r->play, i, key, value);
         r->play.writes++;
     }
 }
@@ -313,6 +333,21 @@ static void describe(const struct play *p, int member)
     buf_done(&text);
 }
 
+static void promote(struct play *p, int member)
+{
+    bus_node_failover(resharding_of(p)->crew.nodes[member], CLUSTER_FAILOVER_TAKEOVER);
+}
+
+static void follow(struct play *p, int member, int other)
+{
+    bus_node_replicate(resharding_of(p)->crew.nodes[member], resharding_of(p)->crew.nodes[other]);
+}
+
+static uint64_t witness(const struct play *p, int member)
+{
+    return cluster_checks_witness(&((const struct resharding *)p)->crew, member);
+}
+
 static void lose_power(struct play *p, int member)
 {
     bus_node_lose_power(resharding_of(p)->crew.nodes[member]);
@@ -329,6 +364,12 @@ static const struct topology topology = {
     .can_recover = can_recover,
     .disagreement = disagreement,
     .shards_change = true,
+    .begin_turn = begin_turn,
+    .routes = routes,
+    .write = put,
+    .promote = promote,
+    .follow = follow,
+    .witness = witness,
 };
 
 static void do_nothing(void *self)
@@ -364,6 +405,10 @@ static void build(struct resharding *r)
     crew->repl_ping_period = p->config.repl.ping_period_ms;
     crew->migration_links = BUF_INIT(BUF_UNLIMITED);
     choose_layout(crew);
+    if (p->strong) { /* a shard is founded with a replica, and Valkey has no strong mode */
+        crew->n = crew->n < 2 * crew->masters ? 2 * crew->masters : crew->n;
+        crew->like_valkey = false;
+    }
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, r });
     crew->migration_checks = migration_checks_new(crew, p->ledger);
     p->config.clustered = true;
@@ -373,6 +418,8 @@ static void build(struct resharding *r)
     }
     r->host = world_host(p->w, "clients", &ops, r);
     world_boot(p->w, r->host);
+    if (p->strong)
+        strong_play_build(p, KEYS, UINT32_MAX);
     /* Half of the runs aim at the steps from the pause to the claim. */
     static const enum migration_state late[] = { MIGRATION_STATE_PAUSED, MIGRATION_STATE_GRANTED,
                                                  MIGRATION_STATE_COMMITTING, MIGRATION_STATE_CLAIMING };

@@ -7,12 +7,20 @@
 struct run_result {
     uint64_t states, full, partial, virtual_ms, writes;
     uint64_t handoffs, excused; /* of keys in migrations: those that were checked, and those that hit a known limit */
+    uint64_t replies, forced;   /* in strong mode: replies that were checked, and uses of REPLICATION FORCE */
 };
+
+/* PLAY_STRONG_OFF has the clients, faults and checks of PLAY_STRONG, but the servers run with `strong no`. */
+enum play_mode { PLAY_PLAIN, PLAY_STRONG, PLAY_STRONG_OFF };
+extern enum play_mode play_mode;
 
 struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
 struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */
 struct run_result run_resharding(uint64_t seed); /* a cluster with atomic migrations (resharding.c) */
 struct run_result run_group(uint64_t seed);  /* a master with replicas and Sentinels (group.c) */
+/* These two need a strong play_mode. run_resharding and run_group work in every mode. */
+struct run_result run_strong_standalone(uint64_t seed);
+struct run_result run_strong_cluster(uint64_t seed);
 
 /* Compares the trace with the one in the file and prints the first difference. `write` stores the trace instead. */
 bool run_scenario(const char *path, bool write);

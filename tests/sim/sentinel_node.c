@@ -408,6 +408,11 @@ bool sentinel_node_disowns(const struct sentinel_node *s, int host)
     return false;
 }
 
+uint64_t sentinel_node_witness(const struct sentinel_node *s)
+{
+    return s->machine->witness.id;
+}
+
 bool sentinel_node_is_idle(const struct sentinel_node *s)
 {
     return monitored(s)->state == FAILOVER_NONE;

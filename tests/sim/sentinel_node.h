@@ -29,5 +29,6 @@ int sentinel_node_host(const struct sentinel_node *);
 int sentinel_node_master(const struct sentinel_node *); /* the host that it tells clients */
 bool sentinel_node_knows(const struct sentinel_node *, int replicas, int sentinels);
 bool sentinel_node_disowns(const struct sentinel_node *, int host); /* it has reported +unrelated-slave for it */
+uint64_t sentinel_node_witness(const struct sentinel_node *); /* its witness ID */
 bool sentinel_node_is_idle(const struct sentinel_node *); /* no failover is in progress */
 void sentinel_node_failover(struct sentinel_node *, bool coordinated);

@@ -1,0 +1,31 @@
+/* The monotonic clock of a simulated machine. It can run at its own speed, stop and jump, but it never goes back. */
+#pragma once
+
+#include "common/clock.h"
+
+enum { CLOCK_TRUE_SPEED = 1000 };
+
+struct sim_clock {
+    msec_t since;   /* a world time; until then the clock stands still */
+    msec_t reading; /* at that time */
+    int speed;      /* its milliseconds per second of world time */
+};
+
+static inline msec_t sim_clock_read(const struct sim_clock *c, msec_t world)
+{
+    return c->reading + (world > c->since ? (world - c->since) * c->speed / CLOCK_TRUE_SPEED : 0);
+}
+
+/* The world time at which the clock reaches `reading`. */
+static inline msec_t sim_clock_when(const struct sim_clock *c, msec_t reading)
+{
+    msec_t ahead = reading - c->reading;
+    return c->since + (ahead * CLOCK_TRUE_SPEED + (ahead > 0 ? c->speed - 1 : 0)) / c->speed;
+}
+
+/* At the world time `world`, the clock jumps ahead by `jump_ms` and then stands still for `stop_ms`. */
+static inline void sim_clock_disturb(struct sim_clock *c, msec_t world, msec_t jump_ms, msec_t stop_ms)
+{
+    c->reading = sim_clock_read(c, world) + jump_ms;
+    c->since = world + stop_ms;
+}

@@ -1,0 +1,169 @@
+/* ouro-sim --strong --cluster: a cluster whose slots stay in their shards; see strong_play.h.
+ *
+ * In most runs only shard 0 uses strong mode and has replicas, and the other masters are its witnesses. In the others,
+ * every shard has a replica and uses strong mode. */
+#include "tests/sim/cluster_checks.h"
+#include "tests/sim/strong_play.h"
+
+struct strong_cluster {
+    struct play play; /* first */
+    struct crew crew;
+    uint32_t strayed; /* a bit for each node that the operator has moved to another shard by mistake */
+};
+
+static struct strong_cluster *cluster_of(struct play *p)
+{
+    return (struct strong_cluster *)p;
+}
+
+static struct bus_node *bus_of(struct play *p, int member)
+{
+    return cluster_of(p)->crew.nodes[member];
+}
+
+/* ---- clients ---- */
+
+static void begin_turn(struct play *p, int member)
+{
+    bus_node_begin_turn(bus_of(p, member));
+}
+
+static bool routes(struct play *p, int member, int key, bool write)
+{
+    return bus_node_routes(bus_of(p, member), key, write);
+}
+
+/* ---- the operator ---- */
+
+static void operate(struct play *p, int member)
+{
+    p->ordered_at = world_now(p->w);
+    bus_node_failover(bus_of(p, member), CLUSTER_FAILOVER_DEFAULT);
+}
+
+static void promote(struct play *p, int member)
+{
+    struct bus_node *b = bus_of(p, member);
+    if (!cluster_is_replica(bus_node_machine(b)))
+        bus_node_bump_epoch(b);
+    else
+        bus_node_failover(b, world_chance(p->w, 30) ? CLUSTER_FAILOVER_FORCE : CLUSTER_FAILOVER_TAKEOVER);
+}
+
+static void resync(struct play *p, int member, int master)
+{
+    world_trace(p->w, p->members[member].hosts[0], "is sent CLUSTER REPLICATE %d", master);
+    bus_node_replicate(bus_of(p, member), bus_of(p, master));
+}
+
+static void follow(struct play *p, int member, int other)
+{
+    uint32_t strays = (uint32_t)(p->members[member].shard != p->members[other].shard) << member;
+    cluster_of(p)->strayed |= strays;
+    p->strong->told_to_leave |= strays;
+    resync(p, member, other);
+}
+
+static uint64_t witness(const struct play *p, int member)
+{
+    return cluster_checks_witness(&((const struct strong_cluster *)p)->crew, member);
+}
+
+static void lose_power(struct play *p, int member)
+{
+    bus_node_lose_power(bus_of(p, member));
+}
+
+static void promoted(void *ctx, int node, int master, enum promotion how)
+{
+}
+
+/* ---- recovery ---- */
+
+static bool can_recover(const struct play *p, int dead)
+{
+    const struct strong_cluster *c = (const struct strong_cluster *)p;
+    if (c->strayed)
+        return false;
+    for (int i = 0; i < p->n; i++)
+        for (int shard = 0; shard < c->crew.masters && i != dead; shard++)
+            if (bus_node_shard_owner(c->crew.nodes[i], shard) == dead && !strong_play_uses(p, dead))
+                return false;
+    return true;
+}
+
+static const char *disagreement(struct play *p, msec_t waited)
+{
+    struct strong_cluster *c = cluster_of(p);
+    const struct bus_node *first = c->crew.nodes[p->dead == 0];
+    for (int i = 0; i < p->n && p->faults_over && c->strayed; i++) {
+        int shard = p->members[i].shard, owner = i == p->dead ? -1 : bus_node_shard_owner(c->crew.nodes[i], shard);
+        int master = node_master(p->members[i].data);
+        if (owner >= 0 && owner != i && master != p->members[owner].hosts[0])
+            resync(p, i, owner);
+    }
+    for (int i = 0; i < p->n; i++)
+        if (i != p->dead && !bus_node_agrees(c->crew.nodes[i], first))
+            return "the cluster is down or disagrees about slots";
+    return NULL;
+}
+
+static void describe(const struct play *p, int member)
+{
+    const struct bus_node *b = ((const struct strong_cluster *)p)->crew.nodes[member];
+    world_trace(p->w, bus_node_host(b), "is %s with epoch %llu; node %d has shard 0",
+                cluster_ok(bus_node_machine(b)) ? "ok" : "down", (unsigned long long)bus_node_epoch(b),
+                bus_node_shard_owner(b, 0));
+}
+
+/* ---- a run ---- */
+
+static const struct topology topology = {
+    .serve = strong_play_serve,
+    .operate = operate,
+    .lose_power = lose_power,
+    .describe = describe,
+    .resync = resync,
+    .can_recover = can_recover,
+    .disagreement = disagreement,
+    .begin_turn = begin_turn,
+    .routes = routes,
+    .promote = promote,
+    .follow = follow,
+    .witness = witness,
+};
+
+static void build(struct strong_cluster *c)
+{
+    static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
+    struct play *p = &c->play;
+    struct crew *crew = &c->crew;
+    *crew = (struct crew){ .w = p->w, .node_timeout = p->timeout, .repl_ping_period = p->config.repl.ping_period_ms };
+    crew->one_big_shard = world_chance(p->w, 85);
+    crew->masters = crew->keys = crew->one_big_shard && world_chance(p->w, 30) ? 4 : 3;
+    crew->n = crew->masters + (crew->one_big_shard ? (int)world_between(p->w, 1, 3) : crew->masters);
+    crew->partial_coverage = world_chance(p->w, 85);
+    for (int k = 0; k < crew->keys; k++)
+        crew->key_slots[k].first = crew->key_slots[k].last = CLUSTER_SLOTS * (k + 1) / crew->masters - 1;
+    crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, c });
+    p->config.clustered = true;
+    for (int i = 0; i < crew->n; i++) {
+        struct member *m = play_add_server(p, names[i], crew_first_master(crew, i));
+        m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
+    }
+    strong_play_build(p, crew->keys, crew->one_big_shard ? 1 : UINT32_MAX);
+}
+
+struct run_result run_strong_cluster(uint64_t seed)
+{
+    struct strong_cluster c = { 0 };
+    play_init(&c.play, seed, &topology);
+    build(&c);
+    play_through(&c.play);
+    struct run_result result = play_end(&c.play);
+    for (int i = 0; i < c.crew.n; i++)
+        bus_node_free(c.crew.nodes[i]);
+    cluster_checks_free(c.crew.checks);
+    checks_free(c.play.checks);
+    return result;
+}

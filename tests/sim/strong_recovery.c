@@ -1,0 +1,282 @@
+/* Decides whether a shard in strong mode must recover by itself after the faults. If not, it plays the operator.
+ *
+ * A shard must recover if a live node is a full member that nobody has dropped, and if it can continue with or without
+ * each other member: that one is alive, or a live node can tell that it has retired, or a majority of the witnesses is
+ * left and has not been asked by it. Once this has held after the faults, REPLICATION FORCE is ruled out. It is also
+ * ruled out for a shard whose servers never restarted and were never told to leave. */
+#include "common/alloc.h"
+#include "common/buf.h"
+#include "tests/sim/strong_play.h"
+#include "tests/sim/strong_standing.h"
+
+enum { PATIENCE_MS = 8 * 1000 /* of the operator */ };
+
+struct pair {
+    uint64_t first, second;
+};
+
+struct strong_recovery {
+    struct standing seen[MEMBERS_MAX]; /* after the last turn of each server */
+    struct buf dropped;                /* struct pair: an incarnation and 0 */
+    struct buf asked;                  /* struct pair: the incarnation that asked the witnesses, and the other one */
+    uint32_t forgot;                   /* a bit for each server that has lost its record of the shard */
+    uint32_t due;                      /* a bit for each shard that must recover */
+    uint64_t forced;
+};
+
+static bool has_pair(const struct buf *set, uint64_t first, uint64_t second)
+{
+    struct pair pair = { first, second };
+    for (size_t at = 0; at < set->n; at += sizeof(pair))
+        if (memcmp(set->p + at, &pair, sizeof(pair)) == 0)
+            return true;
+    return false;
+}
+
+static void add_pair(struct buf *set, uint64_t first, uint64_t second)
+{
+    struct pair pair = { first, second };
+    if (!has_pair(set, first, second))
+        buf_append(set, bytes_of(&pair, sizeof(pair)));
+}
+
+struct strong_recovery *strong_recovery_new(void)
+{
+    struct strong_recovery *r = mem_zalloc(sizeof(*r));
+    r->dropped = r->asked = BUF_INIT(BUF_UNLIMITED);
+    return r;
+}
+
+void strong_recovery_free(struct strong_recovery *r)
+{
+    buf_done(&r->dropped);
+    buf_done(&r->asked);
+    mem_free(r);
+}
+
+uint64_t strong_recovery_forced(const struct strong_recovery *r)
+{
+    return r->forced;
+}
+
+/* ---- what happens during a run ---- */
+
+/* A master and a replica that have both lost strong.conf cannot tell that their shard existed. */
+static void note_founding(struct play *p, int member)
+{
+    const struct strong_play *s = p->strong;
+    if (__builtin_popcount(s->recovery->forgot) < 2)
+        return;
+    for (int key = 0; key < s->keys; key++)
+        if (p->topology->shards_change || key == p->members[member].shard)
+            strong_checks_suspend(s->checks, key, "two nodes without strong.conf have founded a new shard");
+}
+
+void strong_recovery_observe(struct play *p, int member)
+{
+    struct strong_recovery *r = p->strong->recovery;
+    const struct repl *repl = node_repl(p->members[member].data);
+    struct standing before = r->seen[member], *now = &r->seen[member];
+    if (standing_is_current(repl, now))
+        return;
+    standing_read(repl, now);
+    for (int i = 0; i < before.members_n && now->shard == before.shard && now->number > before.number; i++)
+        if (!standing_lists(now, before.members[i]))
+            add_pair(&r->dropped, before.members[i], 0);
+    if (!p->faults_from)
+        return;
+    r->forgot |= (uint32_t)!now->shard << member;
+    if (!before.shard && now->id && now->number == 0)
+        note_founding(p, member);
+}
+
+void strong_recovery_asked(struct strong_recovery *r, uint64_t own, uint64_t other)
+{
+    add_pair(&r->asked, own, other);
+}
+
+/* ---- who can continue ---- */
+
+/* Where nodes move between shards, a shard is named by the master at the end of a node's chain of replication. */
+static int shard_of(const struct play *p, int member)
+{
+    if (!p->topology->shards_change)
+        return p->members[member].shard;
+    for (int hops = 0; hops < p->n; hops++)
+        for (int i = 0; i < p->n; i++)
+            if (node_master(p->members[member].data) == p->members[i].hosts[0])
+                member = i;
+    return member;
+}
+
+static bool is_live_server(const struct play *p, int member, int shard)
+{
+    return strong_play_uses(p, member) && play_is_up(p, member) && shard_of(p, member) == shard;
+}
+
+static bool has_witnesses(const struct play *p, const struct standing *s)
+{
+    int usable = 0;
+    for (int w = 0; w < s->witnesses_n; w++) {
+        bool alive = s->witnesses[w] == s->id;
+        for (int i = 0; i < p->n && p->topology->witness; i++)
+            alive |= play_is_up(p, i) && p->topology->witness(p, i) == s->witnesses[w];
+        usable += alive;
+    }
+    return 2 * usable > s->witnesses_n;
+}
+
+static bool can_settle_with(const struct play *p, int shard, const struct standing *s, uint64_t other)
+{
+    for (int i = 0; i < p->n; i++) {
+        if (!is_live_server(p, i, shard))
+            continue;
+        const struct repl *repl = node_repl(p->members[i].data);
+        if (repl_strong_fence(repl).incarnation == other || standing_releases(repl, other, s->id))
+            return true;
+    }
+    return has_witnesses(p, s) && !has_pair(&p->strong->recovery->asked, other, s->id);
+}
+
+static bool can_continue(const struct play *p, int member)
+{
+    struct standing s;
+    standing_read(node_repl(p->members[member].data), &s);
+    if (!s.full || has_pair(&p->strong->recovery->dropped, s.id, 0))
+        return false;
+    for (int i = 0; i < s.members_n; i++)
+        if (s.members[i] != s.id && !can_settle_with(p, shard_of(p, member), &s, s.members[i]))
+            return false;
+    return true;
+}
+
+static bool can_recover(const struct play *p, int shard)
+{
+    for (int i = 0; i < p->n; i++)
+        if (is_live_server(p, i, shard) && can_continue(p, i))
+            return true;
+    return false;
+}
+
+static bool is_unchecked(const struct play *p)
+{
+    const struct strong_play *s = p->strong;
+    for (int key = 0; key < s->keys; key++)
+        if ((p->topology->shards_change || s->shards >> key & 1) && strong_checks_suspended(s->checks, key))
+            return true;
+    return false;
+}
+
+bool strong_recovery_is_due(const struct play *p)
+{
+    if (play_mode != PLAY_STRONG || is_unchecked(p))
+        return false;
+    for (int i = 0; i < p->n; i++)
+        if (strong_play_uses(p, i) && !can_recover(p, shard_of(p, i)))
+            return false;
+    return true;
+}
+
+/* ---- the operator ---- */
+
+/* Without witnesses, only the last master can be promoted at once. */
+static uint64_t fitness(const struct play *p, int member)
+{
+    struct standing s;
+    standing_read(node_repl(p->members[member].data), &s);
+    return can_continue(p, member) ? 1 + (s.members[0] == s.id) : 0;
+}
+
+/* If no node can continue, the manual says: the highest membership number, and then the highest offset. */
+int strong_recovery_best(const struct play *p, int shard)
+{
+    int best = NO_MEMBER;
+    uint64_t best_rank[3] = { 0 };
+    for (int i = 0; i < p->n; i++) {
+        if (!is_live_server(p, i, shard))
+            continue;
+        const struct repl *repl = node_repl(p->members[i].data);
+        struct strong_view v = node_strong_view(p->members[i].data);
+        uint64_t rank[3] = { fitness(p, i), v.membership, (uint64_t)repl_offset(repl) * 2 + !repl_is_replica(repl) };
+        if (rank[0] && v.state == STRONG_MASTER && v.lease_ms)
+            return i;
+        int first = rank[0] != best_rank[0] ? 0 : rank[1] != best_rank[1] ? 1 : 2;
+        if (best != NO_MEMBER && rank[first] <= best_rank[first])
+            continue;
+        best = i;
+        memcpy(best_rank, rank, sizeof(rank));
+    }
+    return best;
+}
+
+static void check_needless_stop(struct play *p, int shard)
+{
+    for (int i = 0; i < p->n; i++)
+        if (p->members[i].shard == shard && (p->members[i].boot_at || p->strong->told_to_leave >> i & 1))
+            return;
+    world_fail(p->w, "needless-stop", "shard %d needs REPLICATION FORCE, although none of its servers has restarted",
+               shard);
+}
+
+static void force(struct play *p, int shard)
+{
+    struct strong_recovery *r = p->strong->recovery;
+    int best = strong_recovery_best(p, shard);
+    check_needless_stop(p, shard);
+    if (!node_force(p->members[best].data))
+        return;
+    strong_checks_resume(p->strong->checks, shard);
+    r->forced++;
+    r->due |= 1U << shard;
+}
+
+/* A replica without strong.conf cannot know that the master has accepted a loss, so the empty master guard keeps its
+ * data until the operator repeats the order to follow. */
+static void release_guards(struct play *p)
+{
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        if (strong_play_uses(p, i) && play_is_up(p, i) && node_facts(data)->refused && !node_strong_view(data).shard &&
+            p->strong->recovery->forced)
+            play_resync(p, i);
+    }
+}
+
+bool strong_recovery_operate(struct play *p, msec_t waited)
+{
+    struct strong_recovery *r = p->strong->recovery;
+    if (!p->faults_over)
+        return true;
+    if (is_unchecked(p))
+        return waited < PATIENCE_MS;
+    if (p->topology->shards_change)
+        return waited < PATIENCE_MS || strong_recovery_is_due(p);
+    for (int shard = 0; shard < p->shards_n; shard++) {
+        if (!(p->strong->shards >> shard & 1) || r->due >> shard & 1)
+            continue;
+        if (can_recover(p, shard))
+            r->due |= 1U << shard;
+        else if (waited > PATIENCE_MS)
+            force(p, shard);
+    }
+    release_guards(p);
+    return true;
+}
+
+void strong_recovery_describe(const struct play *p, int member)
+{
+    const struct node *data = p->members[member].data;
+    struct strong_view v = node_strong_view(data);
+    struct standing s;
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    standing_read(node_repl(data), &s);
+    for (int i = 0; i < s.members_n + s.witnesses_n; i++)
+        buf_printf(&text, "%s %04x", i == s.members_n ? ", witnesses" : "",
+                   (unsigned)((i < s.members_n ? s.members[i] : s.witnesses[i - s.members_n]) >> 48));
+    if (v.state != STRONG_OFF)
+        world_trace(p->w, node_host(data), "is %s as %04x%s; shard %04x, membership %llu:%s",
+                    strong_state_name(v.state), (unsigned)(s.id >> 48),
+                    can_continue(p, member) ? " and can continue" : "", (unsigned)(s.shard >> 48),
+                    (unsigned long long)s.number, buf_cstr(&text));
+    buf_done(&text);
+}
