@@ -144,7 +144,8 @@ static usec_t busy_turn(struct node *n, usec_t now)
         (void)cluster_driver_before_wait(n->cluster);
     dispatch_go_on(n->dispatch);
     aof_end_of_turn(n->aof);
-    (void)strong_driver_before_wait(n->strong);
+    if (n->options->replication.strong)
+        (void)strong_driver_before_wait(n->strong);
     (void)http_before_wait(n->http, now, true);
     turns_end(&s->turns);
     history_turn(n->history);
@@ -177,7 +178,8 @@ usec_t turn_before_wait(void *ctx)
         due = earlier(due, balancer_turn(n->balancer, now));
     if (blocked_any_ready(n)) /* a key that expired */
         blocked_serve_ready(n);
-    strong_driver_turn(n->strong);
+    if (n->options->replication.strong)
+        strong_driver_turn(n->strong);
     clients_execute(n->clients); /* those that the above released */
     usec_t stream = replication_before_wait(n->replication);
     unsigned shutdown_flags;
@@ -194,7 +196,8 @@ usec_t turn_before_wait(void *ctx)
     usec_t bus = n->cluster ? cluster_driver_before_wait(n->cluster) : INT64_MAX;
     if (n->sentinel)
         bus = sentinel_driver_deadline(n->sentinel);
-    due = earlier(due, strong_driver_before_wait(n->strong));
+    if (n->options->replication.strong)
+        due = earlier(due, strong_driver_before_wait(n->strong));
     usec_t http = http_before_wait(n->http, now, false);
     turns_end(&s->turns);
     if (s->cron_ran) /* behind the end: the figures of the turn are complete */

@@ -244,8 +244,6 @@ void strong_driver_turn(struct strong_driver *s)
 
 usec_t strong_driver_before_wait(struct strong_driver *s)
 {
-    if (!s->enabled && s->safety == AOF_INCOMPLETE)
-        return INT64_MAX;
     struct replication *r = replication_of(s);
     if (r->started)
         report_safety(s);
@@ -286,6 +284,8 @@ void strong_driver_configured(struct strong_driver *s)
     bool turned_on = s->config->strong && !s->enabled;
     s->enabled = s->config->strong;
     warn_of_eviction(s);
+    if (!s->enabled)
+        report_safety(s); /* nothing keeps it up to date from now on */
     if (turned_on && r->replica && r->was_writable) {
         log_notice("Strong mode: this replica has been writable, so it needs a full sync before it joins");
         replication_change_id(r);

@@ -16,7 +16,7 @@ void strong_driver_before_step(struct strong_driver *, const struct repl_event *
 void strong_driver_perform(struct strong_driver *, const struct repl_action *);
 void strong_driver_after_step(struct strong_driver *);
 
-/* ---- the turn ---- */
+/* ---- the turn, while `strong` is on ---- */
 /* Call before the turn's last clients_execute, because it may resume clients. */
 void strong_driver_turn(struct strong_driver *);
 /* Call after aof_end_of_turn. Returns the monotonic time at which the next turn is needed, or INT64_MAX. */

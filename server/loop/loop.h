@@ -265,7 +265,7 @@ static inline bool conn_drops_input(const struct conn *c)
 }
 static inline size_t conn_sendable(const struct conn *c) /* queued bytes that the fence does not hold */
 {
-    return c->flags & CONN_FENCED ? c->fence.cleared : c->out.bytes;
+    return __builtin_expect(c->flags & CONN_FENCED, 0) ? c->fence.cleared : c->out.bytes;
 }
 bool secure_sends(struct conn *);
 static inline bool conn_sends(struct conn *c) /* there is output the kernel may have, which conn_iovec gives */

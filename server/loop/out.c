@@ -202,18 +202,26 @@ void out_consume(struct conn *c, size_t n)
     queue_reset(io, q);
 }
 
+/* Limits the pieces to `bytes` in all, and returns how many remain. */
+static unsigned shorten(struct iovec *iov, unsigned n, size_t bytes)
+{
+    unsigned k = 0;
+    for (; k < n && bytes; k++) {
+        iov[k].iov_len = iov[k].iov_len < bytes ? iov[k].iov_len : bytes;
+        bytes -= iov[k].iov_len;
+    }
+    return k;
+}
+
 unsigned out_iovec(const struct conn *c, struct iovec *ret_iov, unsigned n_max)
 {
     const struct out_queue *q = &c->out;
     unsigned k = 0;
-    size_t left = conn_sendable(c);
-    for (uint32_t i = q->head; left && i < q->n && k < n_max; i++) {
-        size_t n = q->segs[i].n < left ? q->segs[i].n : left;
-        if (n)
-            ret_iov[k++] = (struct iovec){ q->segs[i].p, n };
-        left -= n;
+    for (uint32_t i = q->head; i < q->n && k < n_max; i++) {
+        if (q->segs[i].n)
+            ret_iov[k++] = (struct iovec){ q->segs[i].p, q->segs[i].n };
     }
-    return k;
+    return __builtin_expect(c->flags & CONN_FENCED, 0) ? shorten(ret_iov, k, c->fence.cleared) : k;
 }
 
 static void note_peak(struct out_queue *q)
