@@ -206,10 +206,10 @@ void conn_send_first(struct conn *, bool first); /* replicas: handed to the kern
  * While it is on, the output of clients waits for the commit and the lease, and a client with too much held output is
  * not read. */
 void conn_set_client(struct conn *, bool is); /* only clients are fenced; one that ends with held output is closed */
-/* `state` is called once per turn, after all other handlers. It must read the clock, and must not write. */
+/* `state` is called once per iteration, after all other handlers. It must read the clock, and must not write. */
 void io_fence_begin(struct io *, void (*state)(void *ctx, struct fence_state *ret), void *ctx);
 /* Later offsets and leases say nothing about the output so far. What `last` allows is sent, and the connections with
- * other output are closed. Returns how many of them had output from earlier turns. */
+ * other output are closed. Returns how many of them had output from earlier iterations. */
 uint64_t io_fence_reset(struct io *, const struct fence_state *last);
 void io_fence_end(struct io *); /* closes the connections that have fenced output */
 /* The output written since conn_out_bytes was `from` reveals no data. Returns false if it has to wait nevertheless,

@@ -380,7 +380,7 @@ void replication_after_run(struct replication *r)
 }
 
 /* The machine's deadline. Only a step changes it, and most turns have none. */
-static msec_t next_tick(struct replication *r)
+msec_t repl_next_tick(struct replication *r)
 {
     if (r->stepped) {
         r->stepped = false;
@@ -399,13 +399,13 @@ usec_t replication_before_wait(struct replication *r)
         r->appended = false;
         repl_heard_kind(r, REPL_APPENDED);
     }
-    while (next_tick(r) <= replication_now(r)) {
+    while (repl_next_tick(r) <= replication_now(r)) {
         repl_heard_kind(r, REPL_TICK);
-        if (next_tick(r) <= replication_now(r))
+        if (repl_next_tick(r) <= replication_now(r))
             break; /* it wants the next turn */
     }
     upstream_run(r);
-    msec_t next = next_tick(r);
+    msec_t next = repl_next_tick(r);
     (void)looking; /* the lookup wakes the loop */
     if (r->replica || r->polling) {
         msec_t poll = master_poll_turn(r->poll);

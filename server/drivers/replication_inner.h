@@ -28,7 +28,7 @@ struct replication {
     struct node *node;
     const struct replication_config *config;
     struct repl *machine;
-    msec_t deadline; /* of the machine; asked for again when it has stepped, see next_tick() */
+    msec_t deadline; /* of the machine; asked for again when it has stepped, see repl_next_tick() */
     bool stepped;
     struct repl_actions actions;
     bool performing;
@@ -87,6 +87,7 @@ struct replication {
 /* One step of the machine, and its actions. Heard in the middle of that, an event waits for its turn; bytes cannot
  * be in it then. */
 void repl_heard(struct replication *, struct repl_event *);
+msec_t repl_next_tick(struct replication *); /* the machine's deadline, cached */
 int repl_stream_db(const struct replication *); /* the database the stream is in at this point */
 void repl_heard_kind(struct replication *, enum repl_event_kind);
 

@@ -89,7 +89,7 @@ static void set_fenced(struct strong_driver *s, bool on)
 
 /* ---- the gate ---- */
 
-/* Whether the node will probably serve soon. Cluster clients retry by themselves, and may need another node. */
+/* Whether the node will probably serve soon. Cluster clients retry automatically, and may need another node. */
 static bool is_transient(const struct strong_driver *s, bool writes)
 {
     if (node_cluster(s->node))
@@ -232,7 +232,7 @@ static void repeat_rewrite(struct strong_driver *s)
     buf_done(&error);
 }
 
-/* ---- the turn ---- */
+/* ---- each event loop iteration ---- */
 
 void strong_driver_turn(struct strong_driver *s)
 {
@@ -252,9 +252,12 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
     upstream_tell_applied(r);
     if (s->fenced && !repl_strong_fence(r->machine).serving)
         close_held(s, state_without_clock(s), "this node cannot serve data");
-    if (r->stepped || !list_empty(clients_later(node_clients(s->node))))
-        return 0; /* the machine's deadline may have changed, or a step has resumed clients */
-    return s->delay_until && !s->delay_over ? s->delay_until * 1000 : INT64_MAX;
+    if (!list_empty(clients_later(node_clients(s->node))))
+        return 0; /* a step has resumed clients */
+    msec_t next = repl_next_tick(r); /* it may have changed since replication_before_wait */
+    if (s->delay_until && !s->delay_over && s->delay_until < next)
+        next = s->delay_until;
+    return next == REPL_NEVER ? INT64_MAX : next * 1000;
 }
 
 /* ---- administration ---- */

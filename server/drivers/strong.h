@@ -16,10 +16,10 @@ void strong_driver_before_step(struct strong_driver *, const struct repl_event *
 void strong_driver_perform(struct strong_driver *, const struct repl_action *);
 void strong_driver_after_step(struct strong_driver *);
 
-/* ---- the turn, while `strong` is on ---- */
-/* Call before the turn's last clients_execute, because it may resume clients. */
+/* ---- each event loop iteration, while `strong` is on ---- */
+/* Call before the iteration's last clients_execute, because it may resume clients. */
 void strong_driver_turn(struct strong_driver *);
-/* Call after aof_end_of_turn. Returns the monotonic time at which the next turn is needed, or INT64_MAX. */
+/* Call after aof_end_of_turn. Returns the monotonic time at which the next iteration is needed, or INT64_MAX. */
 usec_t strong_driver_before_wait(struct strong_driver *);
 
 /* ---- administration ---- */
@@ -29,5 +29,5 @@ void strong_driver_configured(struct strong_driver *); /* call before replicatio
 void strong_driver_config_rewritten(struct strong_driver *); /* a candidate repeats it when it is promoted */
 /* REPLICATION FORCE. Returns NULL, or why it is refused. */
 const char *strong_driver_force(struct strong_driver *);
-/* The server shuts down after this turn. `snapshot` is true if it has just saved one. */
+/* The server shuts down after this iteration. `snapshot` is true if it has just saved one. */
 void strong_driver_shutdown(struct strong_driver *, bool snapshot);

@@ -100,7 +100,7 @@ enum conn_flag {
     CONN_CLIENT = 1 << 20,      /* conn_set_client */
     CONN_FENCED = 1 << 21,      /* a client while the fence is on: only `fence.cleared` bytes may be sent */
     CONN_THROTTLED = 1 << 22,   /* too much of its output is held, so it is not read */
-    CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; it closes at the end of the turn */
+    CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; fence_end_turn closes it */
 };
 
 struct conn {
@@ -204,7 +204,7 @@ void loop_read_clocks(struct io *);
 void loop_execute(struct io *); /* what was gathered; its input may be overwritten afterwards */
 
 /* fence.c */
-void fence_end_turn(struct io *); /* releases held output, and clears or holds the output of this turn */
+void fence_end_turn(struct io *); /* releases held output, and clears or holds new output */
 
 /* jobs.c */
 void jobs_complete(struct io *); /* calls `done` of the jobs that have finished */

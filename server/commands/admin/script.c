@@ -5,6 +5,7 @@
 #include "server/clients/client.h"
 #include "server/request/debugging.h"
 
+#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/request/scripting.h"
 
@@ -119,6 +120,8 @@ static void cmd_debug(struct call *c)
     bool yes = arg_is(c, 2, "yes"), sync = arg_is(c, 2, "sync");
     if (c->flags & CALL_IN_EXEC) {
         reply_error(c, "ERR SCRIPT DEBUG must be called outside a pipeline");
+    } else if (sync && node_options(c->node)->replication.strong) {
+        reply_error(c, "ERR SCRIPT DEBUG SYNC is not allowed in strong mode, because it shows uncommitted changes");
     } else if (yes || sync || arg_is(c, 2, "no")) {
         c->client->flags = (c->client->flags & ~debugs) | (sync ? debugs : yes ? CLIENT_DEBUGS : 0);
         reply_ok(c);
