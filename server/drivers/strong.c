@@ -118,10 +118,8 @@ bool strong_delays(struct strong_driver *s, bool writes)
     return true;
 }
 
-void strong_write_error(const struct strong_driver *s, struct client *client, const struct command_entry *cmd, int argc,
-                        const struct bytes *argv, struct buf *b)
+void strong_write_error(const struct strong_driver *s, struct buf *b)
 {
-    (void)client, (void)cmd, (void)argc, (void)argv;
     (void)buf_printf(b, "%s %s", node_cluster(s->node) ? "CLUSTERDOWN" : "MASTERDOWN",
                      repl_strong_refusal(machine_of(s)));
 }
@@ -145,6 +143,11 @@ static void refresh_gate(struct strong_driver *s)
 void strong_driver_starting(struct strong_driver *s, bool from_aof, struct repl_event *started)
 {
     strong_file_load(s->file, from_aof, started);
+    if (!s->enabled || !from_aof)
+        return;
+    /* The file is as complete as it was, so a second crash right after the start must not cost the membership. */
+    s->aof_sequence = -1; /* report_safety corrects this before anything is sent */
+    repl_heard(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_DURABLE, .n = started->started.files_id });
 }
 
 void strong_driver_before_step(struct strong_driver *s, const struct repl_event *e)

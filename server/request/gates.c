@@ -322,7 +322,7 @@ static bool strong_passes(struct client *client, struct command_entry *cmd, int 
     if (!(gates & GATE_STRONG) || !gate_touches_data(client, cmd, argc, argv))
         return true;
     struct buf why = BUF_INIT(BUF_UNLIMITED);
-    strong_write_error(node_strong(client->node), client, cmd, argc, argv, &why);
+    strong_write_error(node_strong(client->node), &why);
     (void)refuse(client, cmd, buf_cstr(&why));
     buf_done(&why);
     return false;

@@ -36,9 +36,7 @@ enum evict_result node_evict(struct node *);
 /* ---- strong mode, while GATE_STRONG is set ---- */
 /* Returns true if a request should wait until dispatch_shard_changed. The first call starts the time limit. */
 bool strong_delays(struct strong_driver *, bool writes);
-/* Appends the error for a request that touches data. */
-void strong_write_error(const struct strong_driver *, struct client *, const struct command_entry *, int argc,
-                        const struct bytes *argv, struct buf *);
+void strong_write_error(const struct strong_driver *, struct buf *); /* for a request that touches data */
 
 /* ---- the master's stream ---- */
 /* Reports an executed request of this size. `quiet` marks PING and REPLCONF, which do not change the data set. */

@@ -1,0 +1,213 @@
+"""Strong mode across restarts: which files let a node keep its membership, and what damaged files lead to."""
+
+import glob
+import os
+import shutil
+from typing import Any, Callable
+
+import pytest
+
+from harness import Closed, Server, preload, wait_until
+from replication_harness import Counter, of_master
+from strong_harness import STRONG, Start, force, kill, start_shard, state, wait_serving, wait_state
+from test_disk_full import Disk
+
+pytestmark = pytest.mark.ouro_only
+
+SNAPSHOT = ["--save", "3600 1"]
+ALWAYS = ["--appendonly", "yes", "--appendfsync", "always"]
+EVERYSEC = ["--appendonly", "yes", "--appendfsync", "everysec"]
+
+
+def cmd(server: Server, *args: Any) -> Any:
+    with server.raw() as c:
+        return c.cmd(*args)
+
+
+def shut_down(server: Server) -> None:
+    server.stop()
+    assert server.wait_exit() == 0
+
+
+def wait_aof(*servers: Server) -> None:
+    """A full sync is followed by a rewrite, and the append-only file is incomplete until that has ended."""
+    for server in servers:
+        wait_until(lambda: {server.info("persistence")[field]
+                            for field in ("aof_rewrite_in_progress", "aof_rewrite_scheduled")} == {"0"})
+
+
+def assert_stopped(master: Server) -> None:
+    wait_state(master, "void", "founding")
+    reply = cmd(master, "GET", "k")
+    assert reply.startswith("MASTERDOWN") and "REPLICATION FORCE" in reply
+
+
+@pytest.mark.parametrize("args, end", [(SNAPSHOT, shut_down), (EVERYSEC, shut_down), (ALWAYS, shut_down),
+                                       (EVERYSEC, kill), (ALWAYS, kill)],
+                         ids=["snapshot", "everysec", "always", "everysec killed", "always killed"])
+def test_the_whole_shard_restarts(start: Start, args: list[str], end: Callable[[Server], None]) -> None:
+    master, replica = start_shard(start, args=args)
+    wait_aof(replica)
+    with Counter(master.port) as writers:
+        wait_until(lambda: min(writers.acked) > 10)
+        end(master)
+        end(replica)
+    replica.start()
+    master.start()
+    wait_serving(master, replica)
+    assert writers.lost(master) == writers.lost(replica) == 0
+
+
+@pytest.mark.parametrize("args", [[], SNAPSHOT], ids=["none", "snapshot"])
+def test_a_member_replaces_a_master_that_lost_its_data(start: Start, args: list[str]) -> None:
+    master, replica = start_shard(start, args=args)
+    assert cmd(master, "SAVE") == b"OK"
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    kill(master)
+    master.start()
+    assert_stopped(master)
+    wait_until(lambda: cmd(replica, "REPLICAOF", "NO", "ONE") == b"OK")
+    wait_state(replica, "master")
+    assert cmd(master, "REPLICAOF", "127.0.0.1", replica.port) == b"OK"
+    wait_serving(replica, master)
+    assert cmd(master, "GET", "k") == b"1"
+
+
+def test_a_replica_shuts_down_without_stalling_the_master(start: Start) -> None:
+    master, replica = start_shard(start, timeout_ms=600000, args=SNAPSHOT)
+    shut_down(replica)
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    replica.start()
+    wait_serving(master, replica)
+    assert cmd(replica, "GET", "k") == b"1"
+
+
+def test_a_clean_shutdown_is_trusted_only_once(start: Start) -> None:
+    master, = start_shard(start, replicas=0, args=SNAPSHOT)
+    shut_down(master)
+    master.start()
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    kill(master)
+    master.start()
+    assert_stopped(master)
+
+
+def test_shutdown_nosave_is_not_trusted(start: Start) -> None:
+    master, = start_shard(start, replicas=0, args=SNAPSHOT)
+    assert cmd(master, "SAVE") == b"OK"
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    with master.raw() as c:
+        c.send(b"SHUTDOWN NOSAVE\r\n")
+        master.wait_exit()
+    master.start()
+    assert_stopped(master)
+
+
+@pytest.mark.parametrize("change, trusted", [("BGREWRITEAOF", True), ("CONFIG SET appendfsync no", True),
+                                             ("CONFIG SET appendonly no", False)])
+def test_changes_to_the_append_only_file(start: Start, change: str, trusted: bool) -> None:
+    master, = start_shard(start, replicas=0, args=ALWAYS)
+    assert isinstance(cmd(master, *change.split()), bytes)
+    wait_aof(master)
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    kill(master)
+    master.start()
+    if trusted:
+        wait_serving(master)
+        assert cmd(master, "GET", "k") == b"1"
+    else:
+        assert_stopped(master)
+
+
+@pytest.mark.parametrize("restored", [["strong.conf", "appendonlydir"], ["strong.conf"], ["appendonlydir"]], ids=str)
+def test_files_from_a_backup_are_not_trusted(start: Start, tmp_path: Any, restored: list[str]) -> None:
+    master, = start_shard(start, replicas=0, args=ALWAYS)
+    assert cmd(master, "SET", "k", "old") == b"OK"
+    shutil.copytree(master.dir, tmp_path / "backup")
+    assert cmd(master, "SET", "k", "new") == b"OK"
+    kill(master)
+    for name in restored:
+        os.rename(os.path.join(master.dir, name), os.path.join(master.dir, name + ".replaced"))
+        shutil.move(tmp_path / "backup" / name, master.dir)
+    master.start()
+    assert_stopped(master)
+
+
+def truncate(path: str) -> None:
+    os.truncate(path, os.path.getsize(path) - 20)
+
+
+def overwrite(data: bytes) -> Callable[[str], None]:
+    def damage(path: str) -> None:
+        with open(path, "r+b") as f:
+            f.seek(-30, os.SEEK_END)
+            f.write(data)
+    return damage
+
+
+def delete_the_data(path: str) -> None:
+    for name in glob.glob(os.path.join(os.path.dirname(path), "appendonlydir", "*")):
+        os.unlink(name)
+
+
+@pytest.mark.parametrize("damage", [truncate, overwrite(b"\0\xff" * 8), overwrite(b"x" * 20000),
+                                    lambda path: os.truncate(path, 0), delete_the_data],
+                         ids=["truncated", "binary", "huge", "empty", "no data"])
+def test_a_master_with_damaged_files_waits_for_the_operator(start: Start, damage: Callable[[str], None]) -> None:
+    master, = start_shard(start, replicas=0, args=ALWAYS)
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    shut_down(master)
+    damage(os.path.join(master.dir, "strong.conf"))
+    master.start()
+    assert_stopped(master)
+    assert state(master) == "void"
+    force(master)
+    assert cmd(master, "SET", "k", 2) == b"OK"
+
+
+def test_an_empty_master_does_not_found_a_shard_over_its_members(start: Start) -> None:
+    master, replica = start_shard(start)
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    digest = cmd(replica, "DEBUG", "DIGEST")
+    kill(master)
+    os.unlink(os.path.join(master.dir, "strong.conf"))
+    master.start()
+    wait_state(master, "void")
+    assert_stopped(master)
+    assert cmd(replica, "DEBUG", "DIGEST") == digest
+
+
+@pytest.fixture
+def disk(tmp_path: Any) -> Disk:
+    return Disk(preload("full_disk", tmp_path)["LD_PRELOAD"], str(tmp_path))
+
+
+def test_a_replica_with_a_full_disk_joins_when_there_is_room(start: Start, disk: Disk) -> None:
+    master, = start_shard(start, replicas=0)
+    replica = start([*STRONG, "--repl-diskless-load", "swapdb"], env=disk.env)
+    disk.full_after(0)
+    assert cmd(replica, "REPLICAOF", "127.0.0.1", master.port) == b"OK"
+    wait_until(lambda: "No space left" in replica.info("replication").get("strong_reason", ""))
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    assert state(replica) != "member"
+    disk.free()
+    wait_serving(master, replica)
+
+
+def test_a_write_that_missed_the_full_disk_is_not_lost_silently(start: Start, disk: Disk) -> None:
+    master = start([*STRONG, *EVERYSEC], env=disk.env)
+    force(master)
+    replica = start([*STRONG, *of_master(master.port)])
+    wait_serving(master, replica)
+    disk.full_after(0)
+    with master.raw() as c:
+        c.send(b"SET k 1\r\n")
+        wait_until(lambda: master.info("persistence")["aof_last_write_status"] == "err")
+        try:
+            acknowledged = c.read(0.5) == b"OK"
+        except (Closed, TimeoutError):
+            acknowledged = False
+    kill(master)
+    disk.free()
+    master.start()
+    assert not acknowledged or state(master) == "void"
