@@ -174,7 +174,8 @@ void follow_command(struct repl *r, uint64_t client, const struct repl_command *
         send_text(r, client, "-ERR %s\r\n", refusal);
         return;
     }
-    bool ordered = !c->by_sentinel, leaving = r->follow_deferred || r->strong.candidate;
+    bool ordered = !c->by_sentinel;
+    bool leaving = r->follow_deferred || r->strong.candidate;
     if (!none && same_master(r, host, (int)port) && !(ordered && decides(r)) && !leaving) {
         repl_trace(r, REPL_NOTICE,
                    "REPLICAOF would result into synchronization with the master we are already connected "

@@ -1,4 +1,5 @@
-foreach name : ['backlog', 'failover', 'feed', 'freshness', 'guard', 'halt', 'lag', 'master', 'psync', 'replica']
+foreach name : ['backlog', 'failover', 'feed', 'freshness', 'guard', 'halt', 'lag', 'master', 'psync', 'replica',
+                'strong', 'strong_file']
     test('replication/' + name,
         executable('replication_' + name + '_test', name + '_test.c',
             include_directories: root_inc,

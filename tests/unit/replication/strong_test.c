@@ -1,0 +1,599 @@
+/* The protocol of strong mode, on whole shards (shard.h). tests/sim explores random schedules. */
+#include "tests/unit/replication/shard.h"
+
+TestSuite(founding, .init = shard_init, .fini = shard_done);
+TestSuite(commit, .init = shard_init, .fini = shard_done);
+TestSuite(failover, .init = shard_init, .fini = shard_done);
+TestSuite(copies, .init = shard_init, .fini = shard_done);
+TestSuite(restart, .init = shard_init, .fini = shard_done);
+TestSuite(witnesses, .init = shard_init, .fini = shard_done);
+TestSuite(operator, .init = shard_init, .fini = shard_done);
+
+/* ---- founding ---- */
+
+Test(founding, a_master_does_not_found_a_shard_alone)
+{
+    start(a, NULL);
+    run(10000);
+    is_in(a, "founding");
+    contains(repl_strong_refusal(a->r), "REPLICATION FORCE");
+    start(b, a);
+    run(0);
+    is_in(a, "master");
+    is_in(b, "member");
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(founding, a_master_without_its_directory_yields_to_a_member_even_if_a_new_replica_comes_first)
+{
+    found(2, 3);
+    crash(a);
+    buf_clear(&a->file);
+    start(a, NULL);
+    start(c, a);
+    run(20000); /* longer than the ordinary guard lasts */
+    is_in(a, "void");
+    cr_assert(repl_strong_needs_successor(a->r));
+    cr_assert(repl_wants_failover(b->r));
+    cr_assert_eq(b->value, 1);
+}
+
+Test(founding, the_mode_is_turned_on_and_off_at_run_time)
+{
+    a->config.strong = b->config.strong = false;
+    start(a, NULL);
+    start(b, a);
+    run(3000);
+    cr_assert_eq(a->saves + b->saves, 0);
+    a->config.strong = true;
+    reconfigure(a);
+    is_in(a, "founding");
+    write_to(a);
+    cr_assert(answers(a));
+    b->config.strong = true;
+    reconfigure(b);
+    run(0);
+    is_in(b, "member");
+    cr_assert_not_null(repl_strong_disable_refusal(a->r));
+
+    b->config.strong = false;
+    reconfigure(b);
+    run(0);
+    cr_assert_null(repl_strong_disable_refusal(a->r));
+    cr_assert_not(repl_strong_may_promote(b->r), "its master does not wait for it");
+    a->config.strong = false;
+    reconfigure(a);
+    run(0);
+    cr_assert(repl_strong_may_promote(b->r));
+    cr_assert_eq(a->closes, 0);
+    cr_assert_eq(a->file.n + b->file.n, 0);
+}
+
+/* ---- commits and leases ---- */
+
+Test(commit, nobody_shows_a_write_before_all_members_have_it)
+{
+    found(3, 0);
+    c->paused = true;
+    write_to(a);
+    run(100);
+    cr_assert_eq(b->value, 2);
+    cr_assert_not(answers(a) || answers(b));
+    c->paused = false;
+    run(0);
+    cr_assert(answers(a) && answers(b) && answers(c));
+    cr_assert_eq(a->closes + b->closes + c->closes, 0);
+}
+
+Test(commit, a_silent_member_is_dropped_only_after_its_lease_has_ended)
+{
+    found(2, 0);
+    b->cut = true;
+    write_to(a);
+    msec_t since = now;
+    while (!answers(a) && now - since < 2 * TIMEOUT)
+        run(1);
+    cr_assert_not(answers(b));
+    cr_assert_geq(now - since, TIMEOUT);
+    cr_assert_leq(now - since, TIMEOUT * 12 / 10 + 1);
+    cr_assert_eq(a->closes, 0);
+
+    uint64_t old = view(b).incarnation;
+    b->cut = false;
+    run(10);
+    cr_assert(answers(b) && b->value == 2);
+    cr_assert_neq(view(b).incarnation, old);
+}
+
+Test(commit, a_master_without_a_majority_of_witnesses_stops_and_recovers)
+{
+    found(2, 3);
+    a->cut = a->no_witnesses = true;
+    write_to(a);
+    run(3 * TIMEOUT + 100);
+    cr_assert_eq(a->closes, 1);
+    contains(repl_strong_refusal(a->r), "witnesses");
+    a->cut = a->no_witnesses = false;
+    run(200);
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(commit, a_master_that_was_paused_gives_its_members_a_new_timeout)
+{
+    found(2, 0);
+    b->paused = true;
+    run(200);
+    a->paused = true;
+    run(5000);
+    a->paused = false;
+    run(TIMEOUT / 2);
+    b->paused = false;
+    run(10);
+    cr_assert_eq(view(a).drops, 0);
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(commit, an_acknowledgment_beyond_the_stream_does_not_count)
+{
+    char line[128];
+    found(2, 0);
+    b->paused = true;
+    write_to(a);
+    snprintf(line, sizeof(line), "%llx", (unsigned long long)view(b).incarnation);
+    buf_printf(&b->up, "*5\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$7\r\n9999999\r\n$6\r\nMEMBER\r\n$%zu\r\n%s\r\n",
+               strlen(line), line);
+    run(10);
+    cr_assert_not(answers(a));
+}
+
+Test(commit, a_replica_that_fails_a_command_gives_up_its_membership)
+{
+    found(2, 0);
+    b->config.on_unknown = REPL_UNKNOWN_IGNORE;
+    reconfigure(b);
+    step(b, (struct repl_event){ .kind = REPL_APPLY_REFUSED, .text = BYTES("unknown command"), .n = REPL_WHOLE });
+    run(3000);
+    is_in(b, "outside");
+    cr_assert_eq(view(a).members, 1);
+}
+
+Test(commit, a_full_disk_on_the_master_stops_only_changes_of_the_membership)
+{
+    found(2, 0);
+    a->disk_full = true;
+    start(c, a);
+    run(5000);
+    is_in(c, "outside");
+    write_to(a);
+    run(0);
+    cr_assert(answers(a) && answers(b));
+    crash(b);
+    run(2000);
+    contains(repl_strong_refusal(a->r), "disk full");
+    a->disk_full = false;
+    run(1000);
+    cr_assert(answers(a) && answers(c));
+}
+
+Test(commit, a_replica_with_a_full_disk_does_not_acknowledge_a_membership)
+{
+    found(2, 0);
+    b->disk_full = true;
+    start(c, a);
+    run(500);
+    is_in(c, "joining");
+    run(3000);
+    is_in(b, "outside");
+    contains(repl_strong_refusal(b->r), "disk full");
+    cr_assert(answers(a) && answers(c));
+    cr_assert_eq(view(a).drops, 1);
+}
+
+/* ---- failover ---- */
+
+Test(failover, a_member_replaces_a_paused_master_which_then_acknowledges_nothing)
+{
+    found(2, 3);
+    a->paused = true;
+    cr_assert_str_eq(command(b, "REPLICAOF NO ONE"), "+OK\r\n");
+    is_in(b, "master");
+    run(TIMEOUT);
+    cr_assert_not(answers(b), "the old master may still have a lease");
+    run(TIMEOUT / 10 + 1);
+    cr_assert(answers(b));
+    a->paused = false;
+    write_to(a);
+    run(2 * TIMEOUT);
+    is_in(a, "deposed");
+    cr_assert_eq(a->closes, 1);
+    point(a, b);
+    run(100);
+    cr_assert(answers(a) && a->value == 1);
+}
+
+Test(failover, a_dropped_replica_loses_at_the_witnesses)
+{
+    found(2, 3);
+    b->cut = true;
+    run(2 * TIMEOUT);
+    write_to(a);
+    crash(a);
+    command(b, "REPLICAOF NO ONE");
+    is_in(b, "member");
+    cr_assert_not(repl_strong_may_promote(b->r));
+    start(a, NULL);
+    b->cut = false;
+    run(3000);
+    contains(command(b, "REPLICAOF NO ONE"), "REPLICATION FORCE");
+}
+
+Test(failover, a_candidate_without_answers_follows_again_and_renews_its_incarnation)
+{
+    found(2, 3);
+    uint64_t old = view(b).incarnation;
+    witnesses_up = 1;
+    command(b, "REPLICAOF NO ONE");
+    is_in(b, "candidate");
+    run(5 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+    cr_assert_neq(view(b).incarnation, old, "one witness has voted on the old one");
+}
+
+Test(failover, a_member_does_not_follow_a_master_that_was_dropped)
+{
+    found(3, 3);
+    c->cut = true;
+    run(2 * TIMEOUT);
+    write_to(a);
+    run(0);
+    step(c, (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = true });
+    c->cut = false;
+    point(b, c);
+    run(20000);
+    is_in(c, "deposed");
+    cr_assert_eq(b->value, 2);
+    contains(repl_strong_refusal(b->r), "out of date");
+}
+
+Test(failover, a_handover_needs_no_witness_and_closes_no_connection)
+{
+    found(2, 0);
+    uint64_t old = view(a).incarnation;
+    contains(command(b, "REPLICAOF NO ONE"), "REPLICATION FORCE");
+    cr_assert_str_eq(command(a, "FAILOVER"), "+OK\r\n");
+    run(0);
+    is_in(b, "master");
+    cr_assert(answers(a) && answers(b));
+    cr_assert_eq(view(a).incarnation, old);
+    cr_assert_eq(a->closes + b->closes, 0);
+}
+
+Test(failover, after_a_handover_the_new_master_can_drop_a_replica_that_was_not_moved)
+{
+    found(3, 0);
+    cr_assert_str_eq(command(a, "FAILOVER TO host 7001"), "+OK\r\n");
+    run(2 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+    contains(repl_strong_refusal(c->r), "replica of a replica");
+    point(c, b);
+    run(10);
+    cr_assert(answers(c));
+}
+
+Test(failover, a_replica_with_strong_no_is_not_a_target)
+{
+    found(2, 0);
+    c->config.strong = false;
+    start(c, a);
+    run(10);
+    contains(command(a, "FAILOVER TO host 7002"), "full member");
+    cr_assert_not(repl_strong_may_promote(c->r));
+}
+
+/* ---- min-replicas-to-write ---- */
+
+static void found_with_two_copies(void)
+{
+    a->config.min_replicas = b->config.min_replicas = c->config.min_replicas = 1;
+    found(2, 3);
+}
+
+Test(copies, the_survivor_serves_reads_and_refuses_writes)
+{
+    found_with_two_copies();
+    crash(a);
+    command(b, "REPLICAOF NO ONE");
+    run(10);
+    cr_assert(answers(b));
+    cr_assert_not(repl_writes_allowed(b->r, now));
+    start(c, b);
+    run(2 * TIMEOUT);
+    write_to(b);
+    run(0);
+    cr_assert(answers(b) && answers(c));
+}
+
+Test(copies, a_replica_that_was_cut_off_takes_over_when_the_master_loses_its_data)
+{
+    found_with_two_copies();
+    b->cut = true;
+    run(5 * TIMEOUT);
+    cr_assert(answers(a));
+    cr_assert_not(repl_writes_allowed(a->r, now));
+    crash(a);
+    start(a, NULL);
+    b->cut = false;
+    run(TIMEOUT);
+    command(b, "REPLICAOF NO ONE");
+    cr_assert(answers(b) && b->value == 1);
+}
+
+Test(copies, a_write_with_one_copy_is_neither_acknowledged_nor_shown)
+{
+    found_with_two_copies();
+    b->cut = true;
+    write_to(a);
+    run(5 * TIMEOUT);
+    cr_assert_eq(a->closes, 1);
+    contains(repl_strong_refusal(a->r), "min-replicas-to-write");
+    cr_assert_not(repl_writes_allowed(a->r, now));
+    a->config.min_replicas = 0;
+    reconfigure(a);
+    cr_assert(answers(a));
+}
+
+Test(copies, a_replica_that_lost_the_vote_can_replace_the_master_after_it_has_returned)
+{
+    found_with_two_copies();
+    b->cut = true;
+    run(2 * TIMEOUT);
+    b->cut = false;
+    run(TIMEOUT);
+    crash(a);
+    command(b, "REPLICAOF NO ONE");
+    is_in(b, "master");
+}
+
+/* ---- restarts ---- */
+
+static struct repl_event shut_down(struct node *n)
+{
+    static char replid[REPL_ID_LEN + 1];
+    event(n, REPL_STRONG_STOPPING, 0);
+    event(n, REPL_STRONG_STOPPED, FILES_ID);
+    run(0);
+    memcpy(replid, repl_replid(n->r), sizeof(replid));
+    struct repl_event files = {
+        .started = { .replid = bytes_of_str(replid), .offset = repl_offset(n->r), .files_id = FILES_ID }
+    };
+    crash(n);
+    return files;
+}
+
+Test(restart, an_empty_master_lets_a_member_take_over_without_witnesses)
+{
+    found(2, 0);
+    crash(a);
+    start(a, NULL);
+    run(TIMEOUT);
+    is_in(a, "void");
+    cr_assert(repl_wants_failover(b->r));
+    command(b, "REPLICAOF NO ONE");
+    cr_assert(answers(b));
+    point(a, b);
+    run(10);
+    cr_assert(answers(a) && a->value == 1);
+}
+
+Test(restart, a_clean_shutdown_vouches_for_one_start)
+{
+    found(2, 0);
+    struct repl_event files = shut_down(a);
+    start_with(a, NULL, files);
+    run(TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+    cr_assert_eq(view(a).drops, 0);
+    write_to(a);
+    crash(a);
+    start_with(a, NULL, files);
+    is_in(a, "void");
+}
+
+Test(restart, other_data_files_than_those_of_the_shutdown_do_not_count)
+{
+    found(2, 0);
+    struct repl_event files = shut_down(a), wrong[] = { files, files, files, files };
+    struct buf saved = BUF_INIT(BUF_UNLIMITED);
+    buf_append(&saved, buf_bytes(&a->file));
+    wrong[0].started.files_id++;
+    wrong[1].started.offset = 1;
+    wrong[2].started.replid = bytes_of_str("0123456789012345678901234567890123456789");
+    wrong[3].started.strong_file.copied = true;
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(*wrong); i++) {
+        start_with(a, NULL, wrong[i]);
+        cr_assert_eq(repl_strong_state(a->r), STRONG_VOID, "case %zu", i);
+        crash(a);
+        buf_clear(&a->file);
+        buf_append(&a->file, buf_bytes(&saved));
+    }
+    buf_done(&saved);
+}
+
+Test(restart, a_durable_file_survives_a_crash_until_it_stops_being_durable)
+{
+    struct repl_event files = { .started = { .unknown = true, .files_id = FILES_ID } };
+    found(2, 0);
+    event(a, REPL_STRONG_DURABLE, FILES_ID);
+    crash(a);
+    crash(b);
+    start_with(a, NULL, files);
+    start(b, a);
+    run(10);
+    cr_assert(answers(a) && answers(b) && b->value == 1);
+
+    event(a, REPL_STRONG_DURABLE, FILES_ID);
+    event(a, REPL_STRONG_DURABLE, 0);
+    crash(a);
+    start_with(a, NULL, files);
+    is_in(a, "void");
+}
+
+Test(restart, a_replica_that_shuts_down_leaves_at_once_unless_it_is_needed)
+{
+    found(3, 0);
+    b->config.min_replicas = c->config.min_replicas = 1;
+    reconfigure(b);
+    reconfigure(c);
+    shut_down(c);
+    cr_assert_eq(view(a).members, 2);
+    uint64_t old = view(b).incarnation;
+    start_with(b, a, shut_down(b));
+    run(10);
+    cr_assert(answers(b));
+    cr_assert_eq(view(b).incarnation, old);
+}
+
+Test(restart, a_replica_that_starts_as_a_master_does_not_compete_with_its_master)
+{
+    found(2, 3);
+    event(b, REPL_STRONG_DURABLE, FILES_ID);
+    crash(b);
+    a->paused = true;
+    start_with(b, NULL, (struct repl_event){ .started = { .unknown = true, .files_id = FILES_ID } });
+    run(5 * TIMEOUT);
+    is_in(b, "deposed");
+    a->paused = false;
+    point(a, b);
+    run(10);
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(restart, a_damaged_file_is_kept_so_that_no_start_founds_a_new_shard)
+{
+    found(2, 0);
+    for (int i = 0; i < 2; i++) {
+        crash(a);
+        a->file.n -= 20;
+        start(a, NULL);
+        run(3000);
+        is_in(a, "void");
+        contains(repl_strong_refusal(a->r), "strong.conf");
+    }
+}
+
+Test(restart, a_start_with_strong_no_deletes_the_file_and_members_keep_their_data)
+{
+    found(2, 3);
+    crash(a);
+    a->config.strong = false;
+    start(a, NULL);
+    run(20000);
+    cr_assert_eq(a->file.n, 0);
+    cr_assert_eq(b->value, 1);
+    contains(repl_strong_refusal(b->r), "outside its shard");
+}
+
+/* ---- witnesses ---- */
+
+static bool is_listed(uint64_t id)
+{
+    return membership_witness_index(repl_strong_membership(b->r), id) >= 0;
+}
+
+Test(witnesses, the_master_votes_only_to_make_their_number_odd)
+{
+    static const struct {
+        int listed;
+        bool own;
+    } expected[] = { { 1, true }, { 1, false }, { 3, true }, { 3, false } };
+    found(2, 0);
+    for (witnesses_up = 0; witnesses_up <= WITNESSES; witnesses_up++) {
+        run(500);
+        cr_assert_eq(view(a).witnesses, expected[witnesses_up].listed, "%d are up", witnesses_up);
+        cr_assert_eq(is_listed(view(a).incarnation), expected[witnesses_up].own, "%d are up", witnesses_up);
+        cr_assert_eq(view(a).can_fail_over, witnesses_up > 0);
+    }
+}
+
+Test(witnesses, one_that_restarts_is_replaced_at_once)
+{
+    found(2, 3);
+    uint64_t old = witnesses[0].id;
+    witness_done(&witnesses[0]);
+    witness_init(&witnesses[0], 99);
+    run(500);
+    cr_assert(is_listed(witnesses[0].id) && !is_listed(old));
+    cr_assert_eq(view(a).witnesses, 3);
+}
+
+Test(witnesses, silent_ones_stay_listed_for_a_minute)
+{
+    found(2, 3);
+    witnesses_up = 0;
+    run(50000);
+    cr_assert_eq(view(a).witnesses, 3);
+    cr_assert_eq(view(a).witnesses_heard, 0);
+    run(12000);
+    cr_assert_eq(view(a).witnesses, 1);
+    cr_assert(is_listed(view(a).incarnation));
+}
+
+/* ---- operators ---- */
+
+Test(operator, force_restarts_a_shard_without_members)
+{
+    found(2, 0);
+    cr_assert_not_null(repl_strong_force_refusal(b->r, now), "it has a lease");
+    crash(a);
+    crash(b);
+    start(a, NULL);
+    start(b, a);
+    run(5000);
+    cr_assert_not(answers(a) || repl_strong_may_promote(b->r));
+    event(a, REPL_STRONG_FORCE, 0);
+    run(2000);
+    cr_assert(answers(a) && answers(b));
+    cr_assert_gt(view(b).membership, 1ull << 32);
+}
+
+Test(operator, after_force_the_old_master_follows_but_is_not_followed)
+{
+    found(3, 0);
+    b->cut = c->cut = true;
+    run(2 * TIMEOUT);
+    event(b, REPL_STRONG_FORCE, 0);
+    b->cut = c->cut = false;
+    point(c, b);
+    run(10);
+    cr_assert(answers(c));
+    point(c, a);
+    run(3000);
+    contains(repl_strong_refusal(c->r), "out of date");
+    point(a, b);
+    run(10);
+    is_in(a, "member");
+}
+
+Test(operator, a_member_follows_another_shard_only_if_the_cluster_moves_it)
+{
+    found(2, 0);
+    start(c, NULL);
+    event(c, REPL_STRONG_FORCE, 0);
+    point(b, c);
+    run(20000);
+    cr_assert_eq(b->value, 1);
+    step(b, (struct repl_event){ .kind = REPL_FOLLOW,
+                                 .follow = { BYTES("host"), c->config.listening_port, true, .other_shard = true } });
+    run(10000);
+    cr_assert(answers(b));
+    cr_assert_eq(view(b).shard, view(c).shard);
+}
+
+Test(operator, a_reset_replica_becomes_a_new_master)
+{
+    found(2, 0);
+    event(b, REPL_STRONG_RESET, 0);
+    event(b, REPL_FOLLOW, 0);
+    is_in(b, "founding");
+    cr_assert_eq(b->file.n, 0);
+}
