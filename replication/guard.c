@@ -253,7 +253,7 @@ bool repl_wants_failover(const struct repl *r)
 {
     if (!r->replica || !repl_strong_may_promote(r))
         return false;
-    return r->strong.refuses ? !r->strong.refuses_replica : r->link.guard_since >= 0 && r->link.guard_failover;
+    return r->strong.refuses ? r->strong.wants_failover : r->link.guard_since >= 0 && r->link.guard_failover;
 }
 
 msec_t guard_left(const struct repl *r, msec_t now)

@@ -180,7 +180,7 @@ static uint64_t author(const struct repl *r)
 
 static bool needs_votes(const struct repl *r)
 {
-    return author(r) != r->strong.id && !strong_is_released(r, author(r));
+    return author(r) != r->strong.id && !strong_is_released(r, author(r)) && !r->strong.author_stalled;
 }
 
 bool repl_strong_may_promote(const struct repl *r)
@@ -284,7 +284,7 @@ void strong_promoted(struct repl *r)
     bool won = s->candidate && votes_are_majority(r, s->votes.won);
     change_role(r);
     member_link_reset(r);
-    s->master_is_strong = s->lost = false;
+    s->master_is_strong = s->lost = s->author_stalled = false;
     if (!strong_is_full(r)) {
         strong_retire(r, "was promoted before it had finished joining");
         return;

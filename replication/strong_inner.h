@@ -54,7 +54,7 @@ struct strong_term {
     bool announced;             /* the stream has the current membership, and nothing requires a new number */
     bool proposed;              /* `proposal` is being saved */
     struct membership proposal;
-    uint64_t number_seen;       /* the highest membership number that a replica has shown */
+    uint64_t number_needed;     /* the lowest membership number that all replicas accept */
     uint64_t number_committed;
     int followers_n;
     struct follower followers[STRONG_MEMBERS_MAX];
@@ -66,6 +66,7 @@ struct strong_term {
     bool writes_open;           /* a client's write may still reach the stream */
     int64_t write_end;          /* changes after this offset are only expirations, messages and memberships */
     bool exclusive;             /* no other member can take over, so the lease needs no heartbeats */
+    msec_t stalled_told_at;
     msec_t review_at;           /* the next review of the witnesses */
 };
 
@@ -132,7 +133,9 @@ struct strong {
 
     bool master_is_strong;
     const char *refuses;        /* why we do not follow our master, or NULL */
-    bool refuses_replica;       /* that node is a replica itself */
+    msec_t refuses_since;
+    bool wants_failover;        /* while it refuses */
+    bool author_stalled;        /* the author of the membership has said that it cannot serve */
     struct strong_link link;
     int times_dropped;          /* recently */
     msec_t joined_at, join_after;
@@ -218,5 +221,6 @@ void store_durable(struct repl *, uint64_t files_id);
 void store_stopped(struct repl *, uint64_t files_id);
 
 /* ---- strong_view.c ---- */
+bool strong_has_stalled(const struct repl *);       /* it has waited too long for a lease */
 void strong_update_gate(struct repl *);
 enum repl_member strong_member_of(const struct repl *, const struct replica *);

@@ -303,6 +303,7 @@ static void watch_followers(struct repl *r)
 {
     struct strong *s = &r->strong;
     struct strong_term *t = &s->term;
+    bool deposed = term_is_deposed(r); /* further wins would only disqualify its possible successors */
     bool may_read = t->followers_n == 1 && !t->writes_open && s->commit >= t->write_end;
     for (int i = 0; i < t->followers_n; i++) {
         struct follower *f = &t->followers[i];
@@ -310,18 +311,32 @@ static void watch_followers(struct repl *r)
         if (!is_late(r, f) || strong_is_released(r, f->id))
             continue;
         f->blocked = membership_is_full(&s->membership, f->id) && count_copies(r, false) < strong_copies_required(r);
-        if (!f->blocked || may_read)
+        if (!deposed && (!f->blocked || may_read))
             votes_request(r, f->id, &f->votes);
     }
     bool read_only = may_read && t->followers[0].blocked && votes_are_majority(r, t->followers[0].votes.won);
     set_exclusive(r, t->announced && !store_blocks(r) && (t->followers_n == 0 || read_only));
+    if (t->exclusive) /* it proves as much as a commit: no other node has a write that we lack */
+        t->number_committed = s->membership.number;
 }
 
 static bool may_drop(const struct repl *r, const struct follower *f)
 {
     if (strong_is_released(r, f->id))
         return true;
-    return is_late(r, f) && !f->blocked && votes_are_majority(r, f->votes.won) && r->env.now >= r->strong.drop_after;
+    return is_late(r, f) && !f->blocked && votes_are_majority(r, f->votes.won) &&
+           r->env.now >= r->strong.drop_after && !term_is_deposed(r);
+}
+
+/* Another member may be able to drop the one that we cannot, even if it has lost a vote against us. */
+static void tell_stalled(struct repl *r)
+{
+    struct strong_term *t = &r->strong.term;
+    bool stalled = term_is_deposed(r) || (strong_has_stalled(r) && !term_is_blocked(r));
+    if (!stalled || !t->announced || r->env.now - t->stalled_told_at < strong_timeout(r) || !count_copies(r, true))
+        return;
+    t->stalled_told_at = r->env.now;
+    append_line(r, BYTES(STRONG_LINE_PREFIX "stalled"));
 }
 
 /* ---- proposals ---- */
@@ -392,7 +407,7 @@ static void propose(struct repl *r)
     if (!drops && !joins && t->announced && !(is_settled(r) && (propose_full(m) || propose_witness(r, m))))
         return;
     put_first(m, s->id);
-    m->number = (t->number_seen > m->number ? t->number_seen : m->number) + 1;
+    m->number = (t->number_needed > m->number ? t->number_needed : m->number) + 1;
     t->proposed = true;
     /* A save that fails may still reach the disk. No lease may be granted that a restart would then ignore. */
     store_changed(r, drops);
@@ -468,7 +483,7 @@ void term_saved(struct repl *r, bool ok)
     append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s",
                                 membership_format(&s->membership, &r->arena).p));
     r->quiet_from = t->membership_end = history_offset(r); /* no partial sync may skip or undo it */
-    t->announced = s->membership.number >= t->number_seen;
+    t->announced = s->membership.number >= t->number_needed;
 }
 
 /* ---- what replicas say ---- */
@@ -516,9 +531,11 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
         s->term.waits_for_author = false;
     if ((uint64_t)number / FORCE_GAP > s->membership.number / FORCE_GAP && !s->term.forced)
         return; /* an operator has replaced us, and the new members must not take us for their successor */
-    if ((uint64_t)number > s->term.number_seen)
-        s->term.number_seen = (uint64_t)number;
-    if ((uint64_t)number > s->membership.number) /* it would ignore our membership as an old one */
+    /* A member ignores a lower number than its own, and one that we have dropped follows only a higher one. */
+    uint64_t needed = (uint64_t)number + (id && !membership_find(&s->membership, id));
+    if (needed > s->term.number_needed)
+        s->term.number_needed = needed;
+    if (needed > s->membership.number)
         s->term.announced = false;
 }
 
@@ -594,6 +611,7 @@ void term_settle(struct repl *r)
     note_what_is_owed(r);
     track_writes(r);
     watch_followers(r);
+    tell_stalled(r);
     propose(r);
     if (r->env.now >= heartbeat_due(r)) {
         send_heartbeat(r);

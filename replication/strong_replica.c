@@ -72,6 +72,10 @@ void member_heard_answer(struct repl *r, struct bytes rest)
         strong_release(r, retired);
 }
 
+static const char out_of_date[] =
+    STRONG_SAYS "this member keeps its data and does not follow a master whose membership is out of date. Promote a "
+                "member, for example with REPLICAOF NO ONE on this node";
+
 /* Rule 5. Returns why a member must not sync with the node that has answered, or NULL. */
 static const char *objection(const struct repl *r)
 {
@@ -84,8 +88,7 @@ static const char *objection(const struct repl *r)
         return STRONG_SAYS "this member keeps its data and does not follow a master that may have lost acknowledged "
                            "writes. Promote a member, for example with REPLICAOF NO ONE on this node";
     if (l->id == s->id || (!membership_find(&s->membership, l->id) && l->number_committed <= s->membership.number))
-        return STRONG_SAYS "this member keeps its data and does not follow a master whose membership is out of date. "
-                           "Promote a member, for example with REPLICAOF NO ONE on this node";
+        return out_of_date;
     return NULL;
 }
 
@@ -97,14 +100,18 @@ bool member_refuses(struct repl *r)
     if (s->id && s->link.shard != s->membership.shard && s->membership.n == 1 && r->env.keys == 0)
         strong_leave_shard(r, "has no data and follows a master of another shard");
     const char *why = s->id ? objection(r) : NULL;
-    if (why && why != s->refuses)
+    if (why && why != s->refuses) {
         repl_trace(r, REPL_WARNING, "Refusing to sync with master %s. %s.", l->name, why);
+        s->refuses_since = r->env.now;
+    }
     s->refuses = why;
     if (!why) {
         s->link.trusted = s->on && (s->id || (s->link.number_committed && s->link.shard == s->membership.shard));
         return false;
     }
-    s->refuses_replica = s->link.to_replica;
+    /* A rightful master may need some time to commit a higher number than the one that we have just shown it. */
+    bool patient = why == out_of_date && r->env.now - s->refuses_since < 2 * strong_timeout(r);
+    s->wants_failover = !s->link.to_replica && !patient;
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->retry_at = r->env.now + sooner(strong_timeout(r) / 4, SECOND_MS);
@@ -219,11 +226,15 @@ void member_applied(struct repl *r, struct bytes line)
     s->master_is_strong = !bytes_is(kind, "off");
     if (bytes_is(kind, "commit")) {
         apply_commit(r, line);
+    } else if (bytes_is(kind, "stalled")) {
+        s->author_stalled = true;
     } else if (bytes_is(kind, "heartbeat")) {
         apply_commit(r, line);
         apply_heartbeat(r);
+        s->author_stalled = false;
     } else if (bytes_is(kind, "members")) {
         apply_membership(r, line);
+        s->author_stalled = false;
     } else if (bytes_is(kind, "renew")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)
             s->contested = CONTESTED_SEVERAL;

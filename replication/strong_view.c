@@ -31,7 +31,7 @@ const char *strong_state_name(enum strong_state state)
 
 /* ---- the gate ---- */
 
-static bool has_stalled(const struct repl *r)
+bool strong_has_stalled(const struct repl *r)
 {
     const struct strong *s = &r->strong;
     msec_t timeout = strong_timeout(r);
@@ -65,7 +65,7 @@ static const char *master_refusal(struct repl *r)
     if (term_is_blocked(r))
         return STRONG_SAYS "a member does not answer, and min-replicas-to-write forbids continuing without it. Bring "
                            "it back, add a replica, or lower min-replicas-to-write";
-    if (has_stalled(r))
+    if (strong_has_stalled(r))
         return STRONG_SAYS "a member does not answer, and no majority of the witnesses has allowed this master to "
                            "continue without it. Restore the network or restart the missing nodes. If they are gone "
                            "for good, run REPLICATION FORCE";
@@ -79,7 +79,7 @@ static const char *member_refusal(struct repl *r)
         return save_failure(r);
     if (s->refuses)
         return s->refuses;
-    if (repl_link_up(r) ? has_stalled(r) : r->env.now >= s->lease_until)
+    if (repl_link_up(r) ? strong_has_stalled(r) : r->env.now >= s->lease_until)
         return STRONG_SAYS "this replica has no lease from its master, so its data may be stale. Retry, or read from "
                            "the master";
     return NULL;

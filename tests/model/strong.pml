@@ -289,7 +289,8 @@ inline check_exclusive(x) {
         if :: READ_ONLY && COUNT(MEMBERS(membership[x])) == 2 && HAS_BEATEN(x, i) -> seen = 1 :: else fi
     }
     assert(!(seen && (promised & ~has[x])));                                /* STALE */
-    lease[x] = lease[x] | (seen && HEARTBEATS > 0)
+    lease[x] = lease[x] | (seen && HEARTBEATS > 0);
+    committed[x] = (seen -> number[x] : committed[x])
 }
 
 inline check() {

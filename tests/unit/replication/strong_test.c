@@ -255,6 +255,25 @@ Test(failover, a_member_does_not_follow_a_master_that_was_dropped)
     contains(repl_strong_refusal(b->r), "out of date");
 }
 
+Test(failover, a_member_that_lost_to_a_deposed_master_may_replace_it)
+{
+    found(3, 3);
+    struct witness_line answer;
+    for (int i = 0; i < WITNESSES; i++) { /* c beats b just before it fails */
+        struct witness_line question = { WITNESS_ASK, witnesses[i].id, view(c).incarnation, view(b).incarnation };
+        cr_assert(witness_answer(&witnesses[i], &question, &answer));
+    }
+    crash(c);
+    command(b, "REPLICAOF NO ONE");
+    point(a, b);
+    run(2 * TIMEOUT);
+    is_in(b, "deposed");
+    command(a, "REPLICAOF NO ONE");
+    point(b, a);
+    run(2 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+}
+
 Test(failover, a_handover_needs_no_witness_and_closes_no_connection)
 {
     found(2, 0);
@@ -326,6 +345,24 @@ Test(copies, a_replica_that_was_cut_off_takes_over_when_the_master_loses_its_dat
     run(TIMEOUT);
     command(b, "REPLICAOF NO ONE");
     cr_assert(answers(b) && b->value == 1);
+}
+
+Test(copies, a_member_that_was_dropped_long_ago_provides_the_second_copy_after_a_failover)
+{
+    found_with_two_copies();
+    start(c, a);
+    run(10);
+    c->cut = true;
+    run(2 * TIMEOUT);
+    crash(b);
+    start(b, a); /* c does not know this incarnation */
+    run(TIMEOUT);
+    crash(a);
+    command(b, "REPLICAOF NO ONE");
+    c->cut = false;
+    point(c, b);
+    run(3 * TIMEOUT);
+    cr_assert(repl_writes_allowed(b->r, now) && answers(c));
 }
 
 Test(copies, a_write_with_one_copy_is_neither_acknowledged_nor_shown)
