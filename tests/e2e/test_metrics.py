@@ -4,7 +4,6 @@ tests/vectors/redis_exporter-metrics.txt has the names, types and labels."""
 
 import base64
 import contextlib
-import ctypes
 import email.utils
 import os
 import re
@@ -19,6 +18,7 @@ import urllib.request
 import pytest
 
 from harness import ROOT, Error, Raw, free_port, preload, wait_until
+from network import ip, private_network
 from tls_harness import at, tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -307,18 +307,9 @@ def test_who_guesses_a_password_keeps_out_nobody_else(listen):
 @pytest.fixture
 def outside():
     """An address that is not of 127.0.0.0/8. The test and its servers run in a network namespace with no way out."""
-    address, clone_newnet, libc = "192.0.2.1", 0x40000000, ctypes.CDLL(None)
-    free_port()     # the block of ports is claimed here, where other processes see the claim
-    with open("/proc/thread-self/ns/net", "rb") as home:
-        # setns first: who may leave may not always come back
-        if not shutil.which("ip") or libc.setns(home.fileno(), clone_newnet) or libc.unshare(clone_newnet):
-            pytest.skip("needs ip and the right to make a network namespace")
-        try:
-            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-            subprocess.run(["ip", "address", "add", address + "/32", "dev", "lo"], check=True)
-            yield address
-        finally:
-            assert libc.setns(home.fileno(), clone_newnet) == 0
+    with private_network():
+        ip("address add 192.0.2.1/32 dev lo")
+        yield "192.0.2.1"
 
 
 def test_protected_mode_refuses_other_machines_until_there_is_a_password(outside, listen):

@@ -2,7 +2,10 @@ module ouro/tests/goclient
 
 go 1.19
 
-require github.com/redis/go-redis/v9 v9.7.3
+require (
+	github.com/anishathalye/porcupine v1.3.1
+	github.com/redis/go-redis/v9 v9.7.3
+)
 
 require (
 	github.com/cespare/xxhash/v2 v2.2.0 // indirect

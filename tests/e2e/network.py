@@ -1,0 +1,51 @@
+"""A private network namespace for a test, in which links between loopback addresses can be cut."""
+
+import contextlib
+import ctypes
+import shutil
+import subprocess
+
+import pytest
+
+from harness import free_port
+
+CLONE_NEWNET = 0x40000000
+
+
+def ip(*lines):
+    subprocess.run(["ip", "-batch", "-"], input="\n".join(lines) + "\n", text=True, check=True)
+
+
+class Network:
+    """A cut is a routing rule. Open connections lose their packets silently, and new connections fail."""
+
+    def __init__(self):
+        self.cuts = set()
+        # The rules of a cut must come before the local table. A short retransmission timeout makes healing quick.
+        ip("link set lo up", "rule add pref 1000 lookup local", "rule del pref 0",
+           "route change table local local 127.0.0.0/8 dev lo src 127.0.0.1 rto_min 20ms")
+
+    def cut(self, pairs):
+        """Drops the packets from the first to the second address of each pair."""
+        rules = {"pref 1 from %s to %s unreachable" % pair for pair in pairs} - self.cuts
+        ip(*("rule add " + rule for rule in rules))
+        self.cuts |= rules
+
+    def heal(self):
+        ip(*("rule del " + rule for rule in self.cuts))
+        self.cuts = set()
+
+
+@contextlib.contextmanager
+def private_network():
+    """Moves this thread, and the processes that it starts, into a network namespace that has only a loopback device."""
+    libc = ctypes.CDLL(None)
+    free_port()     # The block of ports is claimed here, where other processes see the claim.
+    with open("/proc/thread-self/ns/net", "rb") as home:
+        # setns is tried first, because a process that may leave its namespace may not always return to it.
+        if not shutil.which("ip") or libc.setns(home.fileno(), CLONE_NEWNET) or libc.unshare(CLONE_NEWNET):
+            pytest.skip("needs ip and the permission to create a network namespace")
+        try:
+            yield Network()
+        finally:
+            assert libc.setns(home.fileno(), CLONE_NEWNET) == 0
