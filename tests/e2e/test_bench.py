@@ -18,6 +18,7 @@ import xml.dom.minidom
 import pytest
 
 from harness import free_port, free_ports, pass_time, wait_until
+from replication_harness import FAST, linked, of_master
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
@@ -379,3 +380,26 @@ def test_capacity_measures_every_node_of_each_topology():
     rows = json.loads(out.stdout)
     assert [row["nodes"] for row in rows if row["pipeline"] == 1] == [1, 1, 3, 1, 3, 3]
     assert all(row["per_node"] > 0 for row in rows), rows
+
+
+def test_wait_ends_every_pipeline(start):
+    master = start(FAST)
+    linked(start(of_master(master.port)))
+    out = subprocess.run([program("OURO_BENCH", ROOT / "build/ouro-bench"), "-p", str(master.port), "--mix", "set", "-P", "3",
+                          "--wait", "1", "-n", "400"], capture_output=True, text=True, timeout=60, check=False)
+    assert out.returncode == 0, out.stderr
+    calls = {name: text.split(",")[0] for name, text in master.info("commandstats").items()}
+    assert (calls["cmdstat_set"], calls["cmdstat_wait"]) == ("calls=300", "calls=100")
+
+
+@pytest.mark.slow
+@pytest.mark.ouro_only
+def test_strong_compares_both_modes():
+    out = subprocess.run([ROOT / "tools/bench/strong", "--only", "cpu,memory", "--rounds", "1", "--seconds", "0.1", "--json",
+                          "--valkey", "", "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    rows = json.loads(out.stdout)["rows"]
+    assert len(rows) == 8 and all(set(row["values"]) == {"strong yes", "strong no"} for row in rows), rows
+    assert all(min(row["values"].values()) > 0 for row in rows[:6]), rows

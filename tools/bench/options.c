@@ -32,6 +32,7 @@ static const char help_head[] =
     "                            zipf:EXPONENT.\n"
     "  -d, --value-size N|A-B    Size of a value in bytes, fixed or uniformly distributed (default: 8).\n"
     "      --ttl SECONDS         Send SET with this expiration time.\n"
+    "      --wait REPLICAS       Add WAIT REPLICAS 0 to the end of each pipeline. It counts as a request.\n"
     "      --rate N              Send N requests per second however fast the server replies (open loop).\n"
     "                            Latency is measured from the time at which a request was due.\n"
     "      --poisson             With --rate, use exponentially distributed intervals.\n"
@@ -152,6 +153,8 @@ static const char *complete(struct options *o)
     bool counted = o->requests || o->load;
     if (o->load && (o->idle || o->rate > 0))
         return "--load cannot be combined with --idle or --rate";
+    if (o->wait_replicas && (o->load || o->rate > 0))
+        return "--wait cannot be combined with --load or --rate";
     if (o->server.user && !o->server.password)
         return "--user needs a password";
     if (o->server.tls && o->socket)
@@ -160,6 +163,7 @@ static const char *complete(struct options *o)
         o->dist = DIST_SEQUENTIAL;
     if (!o->pipeline)
         o->pipeline = o->load ? DEFAULT_LOAD_PIPELINE : 1;
+    o->pipeline += o->wait_replicas > 0;
     if (!o->fields)
         o->fields = o->keyspace;
     if (o->duration < 0)
@@ -203,6 +207,7 @@ int options_parse(struct options *o, int argc, char **argv)
         { "load", 0, CLI_FLAG, &o->load },
         { "idle", 0, CLI_FLAG, &o->idle },
         { "ttl", 0, CLI_U64, &o->ttl_seconds, 1, 0x1p40 },
+        { "wait", 0, CLI_U32, &o->wait_replicas, 1, 1000 },
         { "rate", 0, CLI_REAL, &o->rate, 0.1, 1e8 },
         { "poisson", 0, CLI_FLAG, &o->poisson },
         { "spin", 0, CLI_FLAG, &o->spin },

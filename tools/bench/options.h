@@ -43,6 +43,7 @@ struct options {
     uint64_t ttl_seconds; /* 0 = none */
     double rate;          /* requests a second, 0 = as fast as the replies come */
     bool poisson, spin;
+    uint32_t wait_replicas; /* if not 0, the last request of each pipeline is a WAIT, which `pipeline` includes */
 
     /* how long */
     double duration, warmup; /* seconds */

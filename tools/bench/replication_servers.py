@@ -20,6 +20,8 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 TICKS = os.sysconf("SC_CLK_TCK")
 PAGE = os.sysconf("SC_PAGESIZE")
+# A hash tag for each master, and the range of slots that contains it.
+SHARDS = (("{b}", 0, 5460), ("{c}", 5461, 10922), ("{a}", 10923, 16383))
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended"))     # and with it, at exit, the servers
@@ -32,15 +34,19 @@ def free_port():
 
 
 class Server:
-    def __init__(self, program, args=()):
+    def __init__(self, program, args=(), launcher=()):
         self.port = free_port()
         self.dir = tempfile.mkdtemp(prefix="ouro-bench-repl-")
-        argv = [program, "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self.dir, "--save", "",
-                "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "1gb",
-                "--client-output-buffer-limit", "replica 0 0 0", *args]
+        self.argv = [*launcher, program, "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self.dir, "--save", "",
+                     "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "1gb",
+                     "--client-output-buffer-limit", "replica 0 0 0", *args]
         self.log = open(os.path.join(self.dir, "log"), "wb")
+        self.start()
+
+    def start(self):
+        """Starts the process, or restarts it with its files after it was killed."""
         self.began = time.monotonic()
-        self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log, cwd=self.dir)
+        self.process = subprocess.Popen(self.argv, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log, cwd=self.dir)
         atexit.register(self.stop)
         self.wait(lambda: self.ask("PING") == b"PONG", 200)     # it may have a file to load
         self.ask("CONFIG", "SET", "repl-timeout", "300")
@@ -96,6 +102,23 @@ def follow(replica, master):
 def load(master, bench, *args):
     out = subprocess.run([bench, "-p", str(master.port), "--json", *args], check=True, capture_output=True)
     return json.loads(out.stdout)
+
+
+def start_cluster(program: str, args: tuple[str, ...]) -> list[Server]:
+    """Returns the masters in the order of SHARDS, followed by their replicas."""
+    buses = [str(free_port()) for _ in range(2 * len(SHARDS))]
+    nodes = [Server(program, ("--cluster-enabled", "yes", "--cluster-port", bus, *args)) for bus in buses]
+    for node, (_, first, last) in zip(nodes, SHARDS):
+        node.ask("CLUSTER", "ADDSLOTSRANGE", str(first), str(last))
+    for node in nodes[1:]:
+        node.ask("CLUSTER", "MEET", "127.0.0.1", str(nodes[0].port), buses[0])
+    for master, replica in zip(nodes, nodes[len(SHARDS):]):
+        master_id = master.ask("CLUSTER", "MYID").decode()
+        replica.wait(lambda: replica.ask("CLUSTER", "REPLICATE", master_id) == b"OK")
+        replica.wait(replica.up)
+    for node in nodes:
+        node.wait(lambda: b"cluster_state:ok" in node.ask("CLUSTER", "INFO"))
+    return nodes
 
 
 class SlowLink:

@@ -110,7 +110,10 @@ static void fill(struct run *r, struct conn *c)
         c->out_n = 0;
         for (uint32_t i = 0; i < n; i++) {
             uint8_t kind;
-            c->out_n += workload_render(w, c->out + c->out_n, &kind);
+            if (r->options->wait_replicas && i == n - 1)
+                c->out_n += workload_render_wait(w, c->out + c->out_n, &kind);
+            else
+                c->out_n += workload_render(w, c->out + c->out_n, &kind);
             if (c->kinds)
                 c->kinds[i] = kind;
             count_sent(r, kind);

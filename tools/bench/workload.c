@@ -5,6 +5,8 @@
  * fixed noise. */
 #include "tools/bench/workload.h"
 
+#include <stdio.h>
+
 #include "common/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
@@ -284,6 +286,10 @@ bool workload_init(struct workload *w, const struct options *o, struct buf *ret_
             return false;
     if (w->commands_n == 0)
         return fail(&b, "--mix is empty", "");
+    char wait[32];
+    (void)snprintf(wait, sizeof wait, "WAIT %u 0", (unsigned)o->wait_replicas);
+    if (o->wait_replicas && !add_command(w, &b, bytes_of_str(wait), 0))
+        return false;
 
     for (uint32_t i = 0; i < w->commands_n; i++)
         for (uint32_t j = 0; j < w->commands[i].forms_n; j++)
@@ -352,6 +358,14 @@ size_t workload_render(struct workload *w, char *dst, uint8_t *ret_command)
     memcpy(dst, f->bytes, f->n);
     patch_form(w, f, dst);
     *ret_command = pick;
+    return f->n;
+}
+
+size_t workload_render_wait(const struct workload *w, char *dst, uint8_t *ret_command)
+{
+    const struct form *f = &w->commands[w->commands_n - 1].forms[0];
+    memcpy(dst, f->bytes, f->n);
+    *ret_command = (uint8_t)(w->commands_n - 1);
     return f->n;
 }
 

@@ -67,6 +67,9 @@ void workload_done(struct workload *);
  * is. */
 size_t workload_render(struct workload *, char *dst, uint8_t *ret_command);
 
+/* Writes the WAIT of --wait in the same way. */
+size_t workload_render_wait(const struct workload *, char *dst, uint8_t *ret_command);
+
 /* For fixed workloads: overwrites the digits of a request that is already at dst. */
 void workload_patch(struct workload *, char *dst);
 
