@@ -43,6 +43,21 @@ def test_a_demo_serves_load_and_leaves_nothing_behind(tmp_path, topology, roles,
     wait_until(lambda: not any(listens(s["port"]) for s in servers) and not os.listdir(tmp_path), 20)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("topology", ["replicas", "sentinel", "cluster"])
+def test_a_strong_demo_is_ready_when_all_nodes_are_members(tmp_path, topology):
+    with background("demo", topology, "--strong", "-p", free_ports(36), "--json",
+                    env=dict(os.environ, TMPDIR=str(tmp_path))) as demo:
+        try:
+            ready = next(e for e in map(json.loads, demo.stdout) if e.get("event") != "progress")
+            nodes = [s for s in ready["servers"] if s["role"] != "sentinel"]
+            for s in nodes:
+                assert b"strong_state:" + {"master": b"master", "replica": b"member"}[s["role"]] in ask(s["port"], "INFO")
+            wait_until(lambda: all(ask(s["port"], "DBSIZE") > 20 for s in nodes), 30)
+        finally:
+            demo.kill()
+
+
 def test_a_demo_refuses_a_busy_port_and_a_dry_run_starts_nothing(tmp_path):
     first, env = free_ports(36), dict(os.environ, TMPDIR=str(tmp_path))
     with socket.create_server(("127.0.0.1", first + 2)):

@@ -108,6 +108,19 @@ static bool named_are_reachable(struct fleet *f, void *context)
     return true;
 }
 
+/* In strong mode, a new shard serves clients only after a replica has joined it. */
+static bool await_strong_shards(struct fleet *f)
+{
+    char reason[STOP_REASON_SIZE];
+    EACH_MEMBER(f, m)
+        if (m->named && m->replica && member_is_stopped(m, reason) && !fleet_wait_for_replica(m))
+            return false;
+    EACH_MEMBER(f, m)
+        if (m->named && m->slots && member_is_stopped(m, reason))
+            progress_warn("%s rejects reads and writes. %s", m->address, reason);
+    return true;
+}
+
 static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_changed)
 {
     int masters = f->o->nodes_n / (1 + f->o->replicas), missing = masters, n = f->n;
@@ -133,7 +146,7 @@ static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_chan
         progress_bar(1, 3, "introducing the nodes");
         ok = join_meet(f, via);
         progress_bar(2, 3, "attaching the replicas");
-        ok = ok && join_replicate(f, seats, n);
+        ok = ok && join_replicate(f, seats, n) && await_strong_shards(f);
     }
     mem_free(seats);
     return ok;

@@ -89,6 +89,8 @@ static void print_text(const struct demo *d, bool started)
     printf("\nThe demo is ready, and a sample load is running. In another terminal, try:\n\n");
     printf("    redis-cli %s-p %d SET greeting hello\n", first->bus_port ? "-c " : "", first->port);
     printf("    %s 127.0.0.1:%d\n", first->bus_port ? "ouro-slots status" : "ouro-lag", first->port);
+    if (d->strong)
+        printf("    redis-cli -p %d INFO replication    # shows the members and witnesses\n", first->port);
     if (first->bus_port || last->sentinel)
         printf("    kill -9 %d    # crashes a master, so that a replica takes over\n", first->pid);
     if (last->sentinel)
@@ -117,10 +119,11 @@ static void run_load(struct demo *d)
 int cmd_demo(const struct options *o)
 {
     progress_start(o, true);
-    struct demo d = { 0 };
+    struct demo d = { .strong = o->strong };
     bool ok = lay_out(&d, o);
     if (ok && !o->dry_run)
-        ok = demo_start(&d, o->wait_s) && (!d.servers[0].bus_port || form_cluster(&d, o));
+        ok = demo_start(&d, o->wait_s) && (!d.servers[0].bus_port || form_cluster(&d, o)) &&
+             demo_await_strong(&d, o->wait_s);
     if (ok)
         print_servers(&d, o);
     if (ok && !o->dry_run)

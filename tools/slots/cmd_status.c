@@ -72,6 +72,7 @@ static void add_row(struct status *s, struct member *m)
             return;
     struct status_row *row = &s->rows[s->rows_n++];
     *row = (struct status_row){ m, NAN, NAN, NAN, "ok" };
+    char reason[STOP_REASON_SIZE];
     if (!m->reachable) {
         /* A master that only rejects our login may well be serving its clients. */
         bool down = m->slots && (!m->refuses || m->failing);
@@ -82,6 +83,11 @@ static void add_row(struct status *s, struct member *m)
              : m->slots ? "master"
                         : "node without slots",
              m->error);
+    } else if (member_is_stopped(m, reason)) {
+        bool joining = info_is(m->info, "strong_state", "outside") || info_is(m->info, "strong_state", "joining");
+        row->state = joining ? "nonmember" : "stopped";
+        s->unavailable_slots += m->slots;
+        note(s, m->slots ? "outage" : "problem", m, "%s", reason);
     } else if (!m->state_ok) {
         row->state = "clusterdown";
         note(s, m->slots ? "outage" : "problem", m, "The node reports that the cluster is down.");
@@ -112,6 +118,7 @@ static void collect_rows(struct status *s)
     }
     EACH_MEMBER(f, m) {
         s->shards += m->slots > 0;
+        s->strong_shards += m->slots && info_find(m->info, "strong_serving");
         add_shard(s, member_shard(m));
         if (m->slots && !member_replicas(m))
             note(s, "warning", m, "The master has no replica.");
@@ -165,6 +172,8 @@ static void collect_findings(struct status *s, struct member *m)
         const redisReply *found = r->element[i];
         if (strcmp(reply_text(found, "state"), "ended") == 0)
             continue; /* DOCTOR keeps it for a minute, but it says nothing about the cluster now */
+        if (strcmp(reply_text(found, "id"), "strong-stopped") == 0)
+            continue; /* add_row has reported it for each node. */
         int k = 0;
         while (k < s->notes_n && (!s->notes[k].id[0] || strcmp(s->notes[k].id, reply_text(found, "id")) != 0))
             k++;

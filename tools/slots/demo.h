@@ -19,6 +19,7 @@ struct demo_server {
 struct demo {
     struct demo_server servers[DEMO_SERVERS_MAX];
     int n;
+    bool strong;
     char directory[PATH_MAX], error[PATH_MAX + 512];
     pid_t janitor;
     int janitor_pipe;
@@ -29,6 +30,8 @@ struct demo {
 /* Starts the servers and waits until they answer. They end, and their files are removed, when demo_stop is called or
  * this process dies. On failure, see `error`. */
 bool demo_start(struct demo *, double seconds);
+/* In strong mode, waits until every replica is a member and every master has the witnesses for a failover. */
+bool demo_await_strong(struct demo *, double seconds);
 void demo_stop(struct demo *);
 struct demo_server *demo_reap(struct demo *); /* a server that has exited since the last call, or NULL */
 redisContext *demo_connect(int port);         /* NULL on failure */

@@ -100,6 +100,8 @@ static bool write_config(struct demo *d, const struct demo_server *s, const char
                       s->master_port);
     else
         (void)fprintf(f, "http-port %d\nsave \"\"\nmaxmemory 256mb\nrepl-diskless-sync-delay 0\n", s->http_port);
+    if (d->strong && !s->sentinel)
+        (void)fprintf(f, "strong yes\n");
     if (s->bus_port)
         (void)fprintf(f, "cluster-enabled yes\ncluster-port %d\ncluster-node-timeout 5000\n", s->bus_port);
     if (s->master_port && !s->sentinel)
@@ -141,16 +143,28 @@ static bool spawn(struct demo *d, struct demo_server *s)
     return child > 0 || FAIL(d, "cannot start a process: %s", strerror(errno));
 }
 
+typedef bool info_condition(const struct demo *, const struct demo_server *, const char *info);
+
+static bool has_started(const struct demo *d, const struct demo_server *s, const char *info)
+{
+    if (s->sentinel)
+        return strstr(info, "slaves=2,sentinels=3");
+    return !s->master_port || info_is(info, "master_link_status", "up");
+}
+
+static bool is_protected(const struct demo *d, const struct demo_server *s, const char *info)
+{
+    bool has_witnesses = s->bus_port || d->servers[d->n - 1].sentinel;
+    return s->sentinel || (info_is(info, "strong_serving", "1") && info_number(info, "strong_members") > 1 &&
+                           (!has_witnesses || info_number(info, "strong_witnesses") >= 3));
+}
+
 /* The PID shows that this is our server, and not one that has taken the port in the meantime. */
-static bool is_ready(const struct demo_server *s)
+static bool is_ready(const struct demo *d, const struct demo_server *s, info_condition *holds)
 {
     redisContext *c = demo_connect(s->port);
     redisReply *r = c ? redisCommand(c, "INFO") : NULL;
-    bool ready = r && info_number(r->str, "process_id") == s->pid;
-    if (ready && s->sentinel)
-        ready = strstr(r->str, "slaves=2,sentinels=3");
-    else if (ready && s->master_port)
-        ready = info_is(r->str, "master_link_status", "up");
+    bool ready = r && info_number(r->str, "process_id") == s->pid && holds(d, s, r->str);
     if (r)
         freeReplyObject(r);
     redisFree(c);
@@ -169,7 +183,7 @@ static bool report_exit(struct demo *d, const struct demo_server *s)
     return FAIL(d, "the server on port %d exited: %s", s->port, line);
 }
 
-static bool await_servers(struct demo *d, int from, int to, double end)
+static bool await_servers(struct demo *d, int from, int to, double end, info_condition *holds)
 {
     for (int i = from; i < to;) {
         const struct demo_server *exited = demo_reap(d);
@@ -178,7 +192,7 @@ static bool await_servers(struct demo *d, int from, int to, double end)
         if (progress_interrupted() || progress_now() > end)
             return FAIL(d, "stopped before the server on port %d was ready", d->servers[i].port);
         progress_bar(i, d->n, "waiting for the server on port %d", d->servers[i].port);
-        if (is_ready(&d->servers[i]))
+        if (is_ready(d, &d->servers[i], holds))
             i++;
         else
             progress_sleep(0.05);
@@ -201,11 +215,16 @@ bool demo_start(struct demo *d, double seconds)
             return false;
         if (next && next->master_port == s->master_port && next->sentinel == s->sentinel)
             continue;
-        if (!await_servers(d, first, i + 1, end))
+        if (!await_servers(d, first, i + 1, end, has_started))
             return false;
         first = i + 1;
     }
     return true;
+}
+
+bool demo_await_strong(struct demo *d, double seconds)
+{
+    return !d->strong || await_servers(d, 0, d->n, progress_now() + seconds, is_protected);
 }
 
 struct demo_server *demo_reap(struct demo *d)

@@ -8,7 +8,7 @@
 #include "nodeline.h"
 #include "progress.h"
 
-enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30 };
+enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, STOP_REASON_SIZE = 512 };
 
 struct member {
     struct fleet *fleet;
@@ -73,6 +73,8 @@ void member_set_timeout(struct member *, int seconds);
 bool member_knows(const struct member *, const struct member *other);
 struct member *member_shard(struct member *); /* its master, or the node itself */
 int member_replicas(const struct member *);
+/* Returns true if strong mode makes the node reject reads and writes, and copies the node's explanation. */
+bool member_is_stopped(const struct member *, char ret_reason[static STOP_REASON_SIZE]);
 
 /* The value of a field in a reply that is a flat list of names and values. */
 const redisReply *reply_field(const redisReply *, const char *name); /* NULL if it is missing */

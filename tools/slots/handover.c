@@ -27,6 +27,9 @@ static bool has_caught_up(struct fleet *f, void *context)
     info_copy(m->master->info, "master_replid", history, sizeof(history));
     if (!info_is(m->info, "master_link_status", "up") || !info_is(m->info, "master_replid", history))
         return fleet_pending(f, "%s has not synced with %s", m->address, m->master->address);
+    char reason[STOP_REASON_SIZE];
+    if (member_is_stopped(m, reason))
+        return fleet_pending(f, "%s is not a member of its shard yet: %s", m->address, reason);
     if (k->master != m->master)
         k->offset = info_number(m->master->info, "master_repl_offset");
     k->master = m->master;

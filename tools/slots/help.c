@@ -58,6 +58,7 @@ static const char help_demo[] =
     "Use -p to choose another first port. The demo uses ports up to that port + 35.\n"
     "\n"
     "Options:\n"
+    "      --strong              Use strong mode: no failover loses an acknowledged write, and no read is stale.\n"
     "      --wait SECONDS        Time limit for the servers to start (default: 60).\n"
     DRY_RUN_HELP;
 

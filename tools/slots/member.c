@@ -195,6 +195,15 @@ int member_replicas(const struct member *master)
     return n;
 }
 
+bool member_is_stopped(const struct member *m, char ret_reason[static STOP_REASON_SIZE])
+{
+    if (!m->reachable || !info_is(m->info, "strong_serving", "0"))
+        return false;
+    info_copy(m->info, "strong_reason", ret_reason, STOP_REASON_SIZE);
+    printable(ret_reason);
+    return true;
+}
+
 const redisReply *reply_field(const redisReply *r, const char *name)
 {
     for (size_t i = 0; i + 1 < r->elements; i += 2)

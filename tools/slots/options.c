@@ -100,6 +100,8 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
     bool given = o->server.address_given;
     if (o->which == COMMANDS)
         return o->command ? cli_error(cli, "unknown command '%s'", o->command) : cli_error(cli, "no command was given");
+    if (o->strong && o->which != COMMAND_DEMO)
+        return cli_error(cli, "--strong is an option of 'demo'; set the directive 'strong yes' on your nodes");
     if (o->server.db)
         return cli_error(cli, "the URI must not select a database other than 0");
     if (o->which == COMMAND_CREATE) {
@@ -155,6 +157,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "map", 0, CLI_FLAG, &o->map },
         { "no-color", 0, CLI_FLAG, &o->no_color },
         { "dry-run", 0, CLI_FLAG, &o->dry_run },
+        { "strong", 0, CLI_FLAG, &o->strong },
         { "replica-of", 0, CLI_TEXT, &o->replica_of },
         { "shard", 0, CLI_FLAG, &o->shard },
         { "key-by-key", 0, CLI_FLAG, &o->key_by_key },

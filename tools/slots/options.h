@@ -26,7 +26,7 @@ struct options {
     char address[280]; /* holds `what` when options named the server */
     struct sheet_options input; /* how to read `what` if it is a file */
     enum metric by;
-    bool by_given, json, map, no_color, dry_run;
+    bool by_given, json, map, no_color, dry_run, strong;
     int top, sample, batch, timeout_ms;
     int slot; /* of which alone the tags are wanted; -1: of all */
     int masters[16], masters_n;

@@ -23,7 +23,7 @@ struct status {
     struct fleet *fleet;
     enum health health;
     struct status_row rows[FLEET_MAX]; /* each master, in slot order, followed by its replicas */
-    int rows_n, shards, unavailable_slots;
+    int rows_n, shards, strong_shards, unavailable_slots;
     struct status_note *notes;
     int notes_n;
 };

@@ -29,7 +29,10 @@ static void print_headline(const struct status *s)
     int unreachable = 0;
     EACH_MEMBER(s->fleet, m)
         unreachable += !m->reachable;
-    printf(": %d shards, %d nodes", s->shards, s->rows_n);
+    printf(": %d shards", s->shards);
+    if (s->strong_shards)
+        printf(" (%d in strong mode)", s->strong_shards);
+    printf(", %d nodes", s->rows_n);
     if (unreachable)
         printf(", %d unreachable", unreachable);
     if (s->unavailable_slots)
@@ -128,6 +131,10 @@ static void json_row(struct json *j, const struct status_row *row)
     if (m->master)
         json_str(j, "master", m->master->id);
     json_str(j, "state", row->state);
+    char strong[16];
+    info_copy(m->info, "strong_state", strong, sizeof(strong));
+    if (strong[0])
+        json_str(j, "strong_state", strong);
     json_int(j, "slots", m->slots);
     json_number(j, "keys", m->reachable ? info_keys(m->info) : NAN);
     for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++)
