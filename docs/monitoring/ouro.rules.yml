@@ -71,6 +71,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no link to its master {{ $labels.master_host }}:{{ $labels.master_port }}"
 
+      - alert: OuroStrongStopped
+        expr: ouro_strong_serving == 0 unless on(instance) ouro_strong_state{state=~"outside|joining"}
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects reads and writes in strong mode; run redis-cli --raw DOCTOR for the reason"
+
+      - alert: OuroStrongSingleCopy
+        expr: ouro_strong_members == 1 and on(instance) ouro_strong_state{state="master"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is the only member of its shard, so no replica can take over"
+
       - alert: OuroClusterDown
         expr: redis_cluster_state == 0 or redis_cluster_slots_fail > 0
         for: 1m

@@ -385,7 +385,7 @@ static bool certificates(struct scrape *s)
 static scrape_step_fn *const steps[] = {
     server, clients, memory, persistence, stats, replication, cpu, cluster, sentinel, databases,
     errors, configuration, command_logs, limits, spikes, certificates, scrape_replicas,
-    scrape_libraries, scrape_turns, scrape_history, scrape_own, scrape_scan_slots,
+    scrape_libraries, scrape_turns, scrape_history, scrape_own, scrape_strong, scrape_scan_slots,
     scrape_heavy_slots, scrape_slots, scrape_sentinel, scrape_findings, scrape_requests,
     scrape_commands, scrape_percentiles, scrape_histograms,
 };

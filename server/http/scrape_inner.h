@@ -48,6 +48,7 @@ const struct scrape_row *scrape_row(struct bytes field); /* NULL if the field ha
 typedef bool scrape_step_fn(struct scrape *);
 scrape_step_fn scrape_commands, scrape_percentiles, scrape_histograms;
 scrape_step_fn scrape_sentinel; /* scrape_sentinel.c */
+scrape_step_fn scrape_strong;   /* scrape_strong.c */
 /* scrape_own.c: Ouro-specific metrics */
 scrape_step_fn scrape_own, scrape_replicas, scrape_libraries, scrape_requests, scrape_findings;
 scrape_step_fn scrape_turns, scrape_history; /* scrape_history.c */

@@ -19,6 +19,7 @@ static const struct {
     { "memory", doctor_memory_checks, MEMORY_CHECKS },
     { "persistence", doctor_persistence_checks, PERSISTENCE_CHECKS },
     { "replication", doctor_replication_checks, REPLICATION_CHECKS },
+    { "strong", doctor_strong_checks, STRONG_CHECKS },
     { "cluster", doctor_cluster_checks, CLUSTER_CHECKS },
     { "clients", doctor_client_checks, CLIENT_CHECKS },
     { "security", doctor_security_checks, SECURITY_CHECKS },
@@ -26,10 +27,10 @@ static const struct {
 };
 enum {
     GROUPS = sizeof(groups) / sizeof(*groups),
-    CHECKS = SYSTEM_CHECKS + MEMORY_CHECKS + PERSISTENCE_CHECKS + REPLICATION_CHECKS + CLUSTER_CHECKS + CLIENT_CHECKS +
-             SECURITY_CHECKS + SENTINEL_CHECKS
+    CHECKS = SYSTEM_CHECKS + MEMORY_CHECKS + PERSISTENCE_CHECKS + REPLICATION_CHECKS + STRONG_CHECKS + CLUSTER_CHECKS +
+             CLIENT_CHECKS + SECURITY_CHECKS + SENTINEL_CHECKS
 };
-_Static_assert(CHECKS == 46, "as docs/doctor.md says");
+_Static_assert(CHECKS == 53, "as docs/doctor.md says");
 
 const char *const doctor_severity_names[] = { "note", "warning", "error" };
 
@@ -179,7 +180,8 @@ void doctor_cron(struct doctor *d, usec_t now)
 {
     static collect_fn *const parts[] = {
         collect_node, collect_system, collect_history, collect_data, collect_moves, collect_clients,
-        collect_replicas, collect_security, collect_sentinels, collect_slow_log, collect_nodes, collect_loads,
+        collect_replicas, collect_strong, collect_security, collect_sentinels, collect_slow_log, collect_nodes,
+        collect_loads,
     };
     enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
     d->own += d->real ? (now - d->real) * d->pace : now;

@@ -20,7 +20,11 @@ static enum doctor_state cluster_down(const struct doctor_facts *f, struct docto
         return DOCTOR_FINE;
     const char *whose = f->refuses ? "Clients get CLUSTERDOWN" : "Commands on some keys fail";
     if (f->failed.slots) {
-        doctor_fix(w, "restart %s; if it is lost for good, CLUSTER FAILOVER TAKEOVER on its replica", f->failed.name);
+        if (f->strong.view.state == STRONG_OFF)
+            doctor_fix(w, "restart %s; if it is lost for good, CLUSTER FAILOVER TAKEOVER on its replica",
+                       f->failed.name);
+        else
+            doctor_fix(w, "restart %s if it is down, and run DOCTOR on the nodes of its shard", f->failed.name);
         return doctor_found(w, "%s: %u of %d slots belong to failed masters such as %s.", whose, f->failed.slots, SLOTS,
                             f->failed.name);
     }

@@ -9,6 +9,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/clients/clients.h"
+#include "server/clients/pubsub.h"
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
@@ -401,4 +402,35 @@ void collect_replicas(struct doctor_collector *l, struct doctor_facts *f, usec_t
         judge_replica(past, &r, f, now);
     }
     find_gone_replicas(&l->data, v.replica, f, now);
+}
+
+/* ---- strong mode ---- */
+
+static void classify_replica(const struct repl_replica_view *r, struct doctor_facts *f)
+{
+    if (r->port == 0 || r->rdb_only || r->member == REPL_MEMBER_FULL) /* Backup tools announce no port. */
+        return;
+    char *name = r->strong ? f->strong.not_member : r->ouro ? f->strong.plain : f->strong.foreign;
+    snprintf(name, DOCTOR_NAME, "%.60s:%d", r->ip, r->port);
+}
+
+void collect_strong(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
+{
+    const struct replication *rep = node_replication(l->node);
+    const struct repl *machine = replication_machine(rep);
+    const char *refusal = repl_strong_refusal(machine);
+    struct repl_view v;
+    (void)now;
+    repl_view(machine, replication_now(rep), &v);
+    memset(&f->strong, 0, sizeof(f->strong));
+    repl_strong_view(machine, replication_now(rep), &f->strong.view);
+    f->strong.view.reason = NULL;
+    snprintf(f->strong.refusal, sizeof(f->strong.refusal), "%s", refusal ? refusal : "");
+    f->strong.linked = v.replica && v.link == REPL_LINK_CONNECTED;
+    f->strong.monitored = pubsub_subscribers(node_pubsub(l->node), PUBSUB_CHANNEL, BYTES("__sentinel__:hello")) > 0;
+    for (int i = 0; f->strong.view.state != STRONG_OFF && !v.replica && i < v.replicas && i < TRACKED_REPLICAS; i++) {
+        struct repl_replica_view r;
+        repl_replica_at(machine, i, replication_now(rep), &r);
+        classify_replica(&r, f);
+    }
 }

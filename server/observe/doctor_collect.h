@@ -89,6 +89,7 @@ struct doctor_collector {
 
 typedef void collect_fn(struct doctor_collector *, struct doctor_facts *, usec_t now);
 collect_fn collect_node, collect_system, collect_history, collect_data, collect_replicas; /* doctor_collect.c */
+collect_fn collect_strong;                                                                /* doctor_collect.c */
 collect_fn collect_nodes, collect_moves, collect_loads;                                   /* doctor_collect_cluster.c */
 collect_fn collect_clients, collect_slow_log, collect_security, collect_sentinels;        /* doctor_collect_clients.c */
 void collect_done(struct doctor_collector *);

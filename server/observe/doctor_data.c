@@ -44,6 +44,8 @@ static enum doctor_state memory_only_master(const struct doctor_facts *f, struct
     if (f->replica || f->replicas == 0 || !f->supervised || f->options->persist.save_n > 0 ||
         f->options->persist.appendonly)
         return DOCTOR_FINE;
+    if (f->strong.view.members > 1) /* Members never follow a master that has come back empty. */
+        return DOCTOR_FINE;
     doctor_fix(w, "CONFIG SET appendonly yes");
     return doctor_found(w,
                         "This master saves nothing to disk and is restarted automatically. It would come back empty, "
@@ -187,7 +189,7 @@ static enum doctor_state backlog_short(const struct doctor_facts *f, struct doct
 
 static enum doctor_state stale_reads(const struct doctor_facts *f, struct doctor_words *w)
 {
-    if (!f->replica || f->options->replication.replica_max_staleness_ms > 0)
+    if (!f->replica || f->options->replication.replica_max_staleness_ms > 0 || f->strong.view.state != STRONG_OFF)
         return DOCTOR_FINE;
     if (!f->rows)
         return doctor_unknown(w, "the history has no samples yet");

@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 
+#include "replication/strong.h"
 #include "server/loop/process.h"
 #include "server/observe/doctor.h"
 
@@ -79,6 +80,18 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         char name[DOCTOR_NAME]; /* the master that this replica cannot reach, or "" */
         char why[128];
     } lost;
+
+    /* ---- strong mode ---- */
+    struct {
+        struct strong_view view; /* without its `reason` */
+        char refusal[512];       /* why data commands are rejected, or "" */
+        bool linked;             /* this replica is connected to its master */
+        bool monitored;          /* a Sentinel monitors this node */
+        /* On a master in strong mode, each of these names one such replica or is "". */
+        char not_member[DOCTOR_NAME]; /* It has `strong yes`, but it is not a full member. */
+        char plain[DOCTOR_NAME];      /* It runs Ouro without strong mode. */
+        char foreign[DOCTOR_NAME];    /* It runs another server. */
+    } strong;
 
     /* ---- the cluster ---- */
     int masters, cluster_nodes; /* counts only masters with slots */
@@ -167,7 +180,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 
 /* The text of a finding. */
 struct doctor_words {
-    char say[320]; /* the description, or the reason for DOCTOR_UNKNOWN */
+    char say[560]; /* the description, or the reason for DOCTOR_UNKNOWN */
     char fix[512]; /* the fix: a command or an instruction */
     bool urgent;   /* raises the severity to error */
 };
@@ -186,6 +199,7 @@ enum {
     MEMORY_CHECKS = 6,
     PERSISTENCE_CHECKS = 5,
     REPLICATION_CHECKS = 7,
+    STRONG_CHECKS = 7,
     CLUSTER_CHECKS = 10,
     CLIENT_CHECKS = 4,
     SECURITY_CHECKS = 3,
@@ -193,8 +207,8 @@ enum {
 };
 extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_memory_checks[MEMORY_CHECKS],
     doctor_persistence_checks[PERSISTENCE_CHECKS], doctor_replication_checks[REPLICATION_CHECKS],
-    doctor_cluster_checks[CLUSTER_CHECKS], doctor_client_checks[CLIENT_CHECKS], doctor_security_checks[SECURITY_CHECKS],
-    doctor_sentinel_checks[SENTINEL_CHECKS];
+    doctor_strong_checks[STRONG_CHECKS], doctor_cluster_checks[CLUSTER_CHECKS], doctor_client_checks[CLIENT_CHECKS],
+    doctor_security_checks[SECURITY_CHECKS], doctor_sentinel_checks[SENTINEL_CHECKS];
 
 const struct doctor_facts *doctor_facts(const struct doctor *); /* the most recently collected facts */
 bool doctor_is_ignored(const char *check, const char *ignored); /* by ignore-warnings (doctor_system.c) */

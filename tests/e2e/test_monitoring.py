@@ -15,6 +15,7 @@ import urllib.request
 import pytest
 
 from harness import ROOT, free_port, preload, wait_until
+from strong_harness import force
 from tls_harness import tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -91,7 +92,8 @@ def expressions():
 
 
 def test_dashboard_and_alerts_have_their_figures(start, prometheus):
-    ports = [free_port() for _ in range(3)]
+    ports = [free_port() for _ in range(4)]
+    force(start(["--http-port", ports[3], "--strong", "yes"]))
     master = start(["--http-port", ports[0], "--maxmemory", "100mb", "--appendonly", "yes", "--repl-diskless-sync-delay", 0,
                     *tls_args(free_port())])
     start(["--http-port", ports[1], "--replicaof", "127.0.0.1 %d" % master.port, "--maxmemory", "100mb"])
@@ -100,7 +102,7 @@ def test_dashboard_and_alerts_have_their_figures(start, prometheus):
         c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
     p = prometheus(ports)
-    wait_until(lambda: len(p.query("up == 1")) == 3, timeout=60, what="three scrapes")
+    wait_until(lambda: len(p.query("up == 1")) == 4, timeout=60, what="four scrapes")
 
     def empty_panels():
         for server in (master, node):
@@ -133,13 +135,15 @@ def test_alerts_fire(tools, tmp_path):
         ("ouro_replica_lag_seconds", "65", "OuroReplicaBehind", "Replica b:2 of a:1 is 1m 5s behind", None),
         ("redis_tls_server_cert_expires_in_seconds", "172800", "OuroCertificateEnds", "The certificate of a:1 expires in 2d 0h 0m 0s", None),
         ("redis_cluster_state", "0", "OuroClusterDown", "a:1 reports that the cluster is not serving all slots", None),
+        ("ouro_strong_serving", "0", "OuroStrongStopped",
+         "a:1 rejects reads and writes in strong mode; run redis-cli --raw DOCTOR for the reason", None),
     ]
     tests = []
     for name, value, alert, summary, other in series:
         labels = {"instance": "a:1", **({"replica": "b:2"} if "replica" in name else {})}
         inner = ",".join('%s="%s"' % kv for kv in sorted(labels.items()))
         given = [{"series": "%s{%s}" % (n, inner), "values": v + "+0x20"} for n, v in [(name, value), *([other] if other else [])]]
-        severity = "critical" if "Cluster" in alert else "warning"
+        severity = "critical" if alert in ("OuroClusterDown", "OuroStrongStopped") else "warning"
         tests.append({"interval": "1m", "input_series": given, "alert_rule_test": [{
             "eval_time": "15m", "alertname": alert,
             "exp_alerts": [{"exp_labels": {**labels, "severity": severity}, "exp_annotations": {"summary": summary}}]}]})

@@ -13,6 +13,7 @@ from browser import CHROMIUM, Browser
 from cluster import Cluster, key_slot
 from harness import BINARY, free_port, pass_time, wait_until
 from replication_harness import REDIS, Redis, linked, of_master
+from strong_harness import STRONG, force, stopped, wait_serving
 from test_doctor import hurry
 
 VIEWS = "overview", "load", "replicas", "slots", "plan", "history", "doctor"
@@ -428,3 +429,20 @@ def test_ouro_slots_carries_out_the_plan_that_the_page_shows(tab, tmp_path):
         subprocess.run([os.path.join(os.path.dirname(BINARY), "ouro-slots"), "run", tmp_path / "plan.txt"],
                        capture_output=True, check=True)
         assert [n.cmd("DBSIZE") for n in (first, *others)] == [2, 2, 2]
+
+
+def test_a_node_that_strong_mode_has_stopped_says_why_on_every_view(listen, tab):
+    master = listen([*STRONG, "--strong-timeout", 300])
+    force(master)
+    replica = listen([*STRONG, *of_master(master.port)])
+    wait_serving(master, replica)
+    tab.open(replica.page)
+    tab.wait("document.querySelector('.status.good') && /Strong mode\\s+member/i.test(document.body.innerText)")
+    with stopped(master):
+        text = tab.wait("document.title.startsWith('Stopped: ') && document.querySelector('.status.bad').innerText")
+        assert "rejects reads and writes" in text and "The safe fix" in text
+        assert replica.info("replication")["strong_reason"][len("Strong mode: ") + 1:] in text
+        show(tab, "load")
+        assert tab.run("document.querySelector('#notice.alarm').innerText").startswith("Stopped: ")
+    tab.wait("!document.title.startsWith('Stopped: ') && notice.hidden")
+    assert tab.complaints() == []

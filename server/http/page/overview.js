@@ -16,7 +16,7 @@ const isClusterDown = state => typeof state === "string" && state.includes("clus
 const askFindings = () => tryAsk(15000, ["DOCTOR", "LIST"]);
 
 /* The overview reports these from fresher data. */
-const SHOWN_LIVE = ["cluster-down", "replica-gone", "master-lost", "sentinels-few"];
+const SHOWN_LIVE = ["cluster-down", "replica-gone", "master-lost", "sentinels-few", "strong-stopped"];
 
 const doctorErrors = findings => findings instanceof Trouble ? [] :
     findings.filter(f => f.severity === "error" && !SHOWN_LIVE.includes(f.id)).map(f =>
@@ -37,7 +37,9 @@ function replicationWarnings(now, lag) {
 
 function serverStatus(now, lag, findings) {
     const isReplica = now.role === "slave", replicas = Number(now.connected_slaves);
-    const warnings = [...doctorErrors(findings), ...replicationWarnings(now, lag)];
+    if (isStopped(now))
+        return stoppedStatus(now);
+    const warnings = [...doctorErrors(findings), ...strongWarnings(now), ...replicationWarnings(now, lag)];
     if (isReplica && now.master_link_status !== "up")
         return status("bad", now.master_sync_in_progress === "1" ? "This replica is in a full sync." :
             "This replica is not connected to its master.",
@@ -65,7 +67,7 @@ async function serverOverview() {
     const [now, data, series, lag, findings] = await Promise.all([info(900, "replication"),
         info(1900, "memory", "clients", "keyspace"), askLoadSeries(), tryAsk(900, ["REPLICATION", "LAG"]),
             askFindings()]);
-    return [serverStatus(now, lag, findings), serverFacts(now, data),
+    return [serverStatus(now, lag, findings), serverFacts(now, data), strongFacts(now),
         orMissing("Load", series, () => tiles(series, fullness(data), ["commands", "hits", "cpu", "memory"])),
         orMissing("Replicas", lag, () => lag.replicas.length > 0 && replicasTable(lag.replicas))];
 }

@@ -23,11 +23,15 @@ function showServer(now) {
     const name = `${location.hostname}:${now.tcp_port}`, up = duration(Number(now.uptime_in_seconds));
     const role = frame.sentinel ? "Sentinel" : now.role === "slave" ? "replica" : now.role;
     patch($("server"), el("p", { id: "server" }, el("b", {}, "Ouro"), " ", name, el("span", {}, ` ${role}, up ${up}`)));
-    document.title = `${frame.isDown ? "Cluster down: " : ""}${frame.view.title}, ${name} - Ouro`;
+    const alarm = isStopped(now) ? "Stopped: " : frame.isDown ? "Cluster down: " : "";
+    document.title = `${alarm}${frame.view.title}, ${name} - Ouro`;
     const left = Number(now.loading_eta_seconds);
     if (frame.loading)
         showNotice(null, `Loading the dataset: ${number(Number(now.loading_loaded_perc))}% complete`,
             left > 0 ? `, about ${duration(left)} left.` : ".", " Clients receive LOADING errors until it finishes.");
+    else if (isStopped(now) && frame.view !== views.overview)
+        showNotice("alarm", "Stopped: this node rejects reads and writes. ",
+            el("a", { href: "#overview" }, "See the Overview."));
     else if (frame.isDown && frame.view !== views.overview)
         showNotice("alarm", "The cluster is down. ", el("a", { href: "#overview" }, "See the Overview."));
     else

@@ -57,9 +57,15 @@ function warningsOf(cluster) {
     ].filter(Boolean);
 }
 
-function clusterStatus(cluster, state, migrations, findings) {
+function clusterStatus(cluster, state, migrations, findings, now) {
     const isDown = isClusterDown(state), outages = outagesOf(cluster, isDown);
-    const warnings = [...warningsOf(cluster), migrations.failure, ...doctorErrors(findings)].filter(Boolean);
+    const warnings = [...warningsOf(cluster), ...strongWarnings(now), migrations.failure, ...doctorErrors(findings)]
+        .filter(Boolean);
+    if (isStopped(now))
+        return stoppedStatus(now, outages);
+    if (isStrong(now) && cluster.shards.some(shard => shard.slots > 0 && !isUp(shard.master)))
+        outages.push("In strong mode, a shard stops if no node can prove that it has all the data. " +
+            "The pages of that shard's nodes show the reason and the fix.");
     if (outages.length > 0)
         return status("bad", isDown ? "The cluster is down." : "Part of the cluster is down.",
             [...outages, ...warnings]);
@@ -157,10 +163,10 @@ function shardsTable(cluster) {
 
 async function clusterOverview(view) {
     const age = view.every - 100, cluster = await askCluster(age);
-    const [state, migrations, findings] = await Promise.all([askClusterState(), askMigrations(cluster, age),
-        askFindings()]);
+    const [state, migrations, findings, now] = await Promise.all([askClusterState(), askMigrations(cluster, age),
+        askFindings(), info(age, "replication")]);
     view.every = cluster.nodes.length > 32 ? 5000 : 1000;
-    return [clusterStatus(cluster, state, migrations, findings), totals(cluster),
+    return [clusterStatus(cluster, state, migrations, findings, now), totals(cluster), strongFacts(now),
         el("section", {}, el("h2", {}, "Slots"), slotStrip(cluster, migrations.ranges),
             el("small", {}, stripCaption(cluster, migrations.ranges))),
         el("section", { hidden: migrations.rows.length === 0 }, el("h2", {}, "Migrations"),

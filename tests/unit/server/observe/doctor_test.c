@@ -310,6 +310,40 @@ MAKE(sentinels_few)
     strcpy(f->watched.name, "mymaster"), strcpy(f->watched.host, "10.0.0.1");
     f->watched.sentinels = f->watched.alive = 2;
 }
+MAKE(strong_master)
+{
+    options.replication.strong_timeout = 1000;
+    f->strong.view = (struct strong_view){ .state = STRONG_MASTER, .members = 2, .witnesses = 3, .witnesses_heard = 3,
+                                           .can_fail_over = true, .timeout_ms = 1000 };
+}
+MAKE(strong_stopped)
+{
+    f->strong.view.state = STRONG_VOID, strcpy(f->strong.refusal, "Strong mode: the cause");
+}
+MAKE(strong_single_copy)
+{
+    strong_master(f), f->strong.view.members = 1;
+}
+MAKE(strong_witnesses)
+{
+    strong_master(f), f->strong.view.witnesses_heard = 1, f->strong.view.can_fail_over = false;
+}
+MAKE(strong_not_member)
+{
+    strong_master(f), strcpy(f->strong.not_member, "10.0.0.3:6379");
+}
+MAKE(strong_mixed)
+{
+    strong_master(f), strcpy(f->strong.plain, "10.0.0.3:6379");
+}
+MAKE(strong_foreign)
+{
+    strong_master(f), strcpy(f->strong.foreign, "10.0.0.3:6379");
+}
+MAKE(strong_eviction)
+{
+    strong_master(f), options.keyspace.maxmemory_policy = POLICY_VOLATILE_LFU;
+}
 
 static const struct {
     const char *id;
@@ -348,6 +382,13 @@ static const struct {
     { "full-sync-loop", full_sync_loop, "10.0.0.3:6379 needed 3 full syncs", "CONFIG SET repl-backlog-size 128mb" },
     { "backlog-short", backlog_short, "more than 12 s", "CONFIG SET repl-backlog-size 600mb" },
     { "stale-reads", stale_reads, "4.0 s old", "CONFIG SET replica-max-staleness-ms 1000" },
+    { "strong-stopped", strong_stopped, "rejects reads and writes. Strong mode: the cause", "loses nothing" },
+    { "strong-single-copy", strong_single_copy, "a single copy", "start a replica" },
+    { "strong-witnesses", strong_witnesses, "(1 of 3 respond)", "other shards" },
+    { "strong-not-member", strong_not_member, "Replica 10.0.0.3:6379 is not a member", "REPLICATION LAG" },
+    { "strong-mixed", strong_mixed, "Replica 10.0.0.3:6379 is not in strong mode", "set strong yes" },
+    { "strong-foreign", strong_foreign, "10.0.0.3:6379 does not run Ouro", "cluster-replica-no-failover yes" },
+    { "strong-eviction", strong_eviction, "volatile-lfu", "CONFIG SET maxmemory-policy noeviction" },
     { "cluster-down", cluster_down,
       "get CLUSTERDOWN: 5461 of 16384 slots belong to failed masters such as 10.0.0.2:6379", "restart 10.0.0.2:6379" },
     { "one-is-enough", one_is_enough, "costs you 6 processes", "CLUSTER LOAD" },
@@ -380,7 +421,8 @@ static const struct doctor_check *find(const char *id)
     } groups[] = { { doctor_system_checks, SYSTEM_CHECKS },           { doctor_memory_checks, MEMORY_CHECKS },
                    { doctor_persistence_checks, PERSISTENCE_CHECKS }, { doctor_replication_checks, REPLICATION_CHECKS },
                    { doctor_cluster_checks, CLUSTER_CHECKS },         { doctor_client_checks, CLIENT_CHECKS },
-                   { doctor_security_checks, SECURITY_CHECKS },       { doctor_sentinel_checks, SENTINEL_CHECKS } };
+                   { doctor_security_checks, SECURITY_CHECKS },       { doctor_sentinel_checks, SENTINEL_CHECKS },
+                   { doctor_strong_checks, STRONG_CHECKS } };
     for (size_t g = 0; g < sizeof(groups) / sizeof(*groups); g++)
         for (int i = 0; i < groups[g].n; i++)
             if (strcmp(groups[g].checks[i].id, id) == 0)
