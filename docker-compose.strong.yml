@@ -1,0 +1,12 @@
+# The cluster of docker-compose.yml in strong mode (docs/strong.md): no failover loses an acknowledged write, and reads
+# from replicas are never stale. It can be combined with docker-compose.tls.yml.
+#
+#   docker compose -f docker-compose.yml -f docker-compose.strong.yml up -d --build
+#   docker compose -f docker-compose.yml -f docker-compose.strong.yml down -v
+version: "3.8"
+
+# All nodes share one machine. With `appendfsync always`, the shards resume by themselves even after it has crashed.
+x-node: &node
+  environment: {VALKEY_EXTRA_FLAGS: --strong yes --appendonly yes --appendfsync always}
+
+services: {node1: *node, node2: *node, node3: *node, node4: *node, node5: *node, node6: *node}
