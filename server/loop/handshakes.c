@@ -143,11 +143,21 @@ static void go_on(struct secure *s)
         secure_fail(s, EOF_WHY);
 }
 
+/* A peer that must answer a new message gets the full time limit, however long it has waited in the queue. A step
+ * without output extends nothing, so a peer cannot keep its connection by sending single bytes. */
+static void restart_time_limit(struct conn *c)
+{
+    conn_unlimit_time(c);
+    conn_limit_time(c);
+}
+
 static void judge(struct secure *s, const struct step *step)
 {
     enum { HANDSHAKE_RECORD = 0x16 };
     bool was_begun = s->begun;
     s->begun = true;
+    if (step->state == TLS_MORE && step->out.n)
+        restart_time_limit(s->conn);
     if (step->state == TLS_FAILED && s->listener && !was_begun && step->in.p[0] != HANDSHAKE_RECORD)
         reject_non_tls(s);
     else if (step->state == TLS_FAILED || step->state == TLS_ENDED)

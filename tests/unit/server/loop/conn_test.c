@@ -49,8 +49,12 @@ static void script_many(struct world *w)
 {
     static int fds[MANY];
     char text[32], got[32];
-    for (int i = 0; i < MANY; i++)
-        fds[i] = dial(w);
+    for (int i = 1; i <= MANY; i++) {
+        fds[i - 1] = dial(w);
+        /* In one burst, the first TLS handshake may be served last, and a busy machine needs a minute for all. */
+        if (i % 30 == 0)
+            CHECK(w, wait_for(&w->opened, i));
+    }
     for (int round = 0; round < 5; round++) {
         for (int i = 0; i < MANY; i++) {
             int n = snprintf(text, sizeof text, "client %d of %d", i, round);

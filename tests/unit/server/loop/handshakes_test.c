@@ -129,6 +129,43 @@ BOTH(handshakes, who_stops_in_the_middle_is_dropped_in_time)
     cr_assert_eq(s.waiting, 0);
 }
 
+static usec_t deadline_before, deadline_after;
+
+/* At step 1, simulates a wait of a second in the queue. At step 3, reads the deadline again. */
+static void watch_the_deadline(struct world *w)
+{
+    struct conn *c = w->io->timed_head;
+    int step = atomic_load(&w->step);
+    if (!c || (step != 1 && step != 3))
+        return;
+    if (step == 1)
+        deadline_before = c->deadline -= 1000L * 1000;
+    else
+        deadline_after = c->deadline;
+    atomic_store(&w->step, step + 1);
+}
+
+static void script_await_the_reply(struct world *w)
+{
+    char got;
+    atomic_store(&w->step, 1);
+    int fd = dial_plain(w);
+    CHECK(w, wait_for(&w->step, 2));
+    say_hello(w, fd);
+    CHECK(w, recv_n(fd, &got, 1) == 1);
+    atomic_store(&w->step, 3);
+    io_wake(w->io);
+    CHECK(w, wait_for(&w->step, 4));
+    close(fd);
+}
+
+BOTH(handshakes, time_in_the_queue_does_not_count_against_the_peer)
+{
+    w->on_turn = watch_the_deadline;
+    world_run(w, script_await_the_reply);
+    cr_assert_geq(deadline_after, deadline_before + 1000L * 1000);
+}
+
 static void script_speak_plainly(struct world *w)
 {
     static const char answer[] = "-ERR TLS error: this port speaks TLS only\r\n";
