@@ -128,7 +128,6 @@ static inline struct watch_table *node_watches(struct node *n) { return n->watch
 static inline struct blocked *node_blocked(struct node *n) { return n->blocked; }
 static inline struct migrations *node_migrations(struct node *n) { return n->migrations; }
 static inline struct listeners *node_listeners(struct node *n) { return n->listeners; }
-static inline struct http *node_http(struct node *n) { return n->http; }
 static inline struct certificates *node_certificates(struct node *n) { return n->certificates; }
 static inline struct acl *node_acl(struct node *n) { return n->acl; }
 static inline struct acl_log *node_acl_log(struct node *n) { return n->acl_log; }

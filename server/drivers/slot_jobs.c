@@ -560,11 +560,6 @@ void slot_jobs_set_rate(struct node *node, const char *name, uint64_t max_rate)
         l->progress.max_rate = max_rate;
 }
 
-struct slot_job_progress slot_jobs_progress(struct node *node, const char *name)
-{
-    return slot_jobs_progress_of(node, id_of(slot_jobs_of(node), name));
-}
-
 /* ---- life ---- */
 
 struct slot_jobs *slot_jobs_new(struct node *node, const struct cluster *machine)

@@ -29,8 +29,7 @@ bool slot_jobs_start(struct node *, const struct slot_job_request *, char ret_na
                      struct buf *ret_error);
 bool slot_jobs_cancel(struct node *, const char *name); /* false: no running export has this name */
 void slot_jobs_set_rate(struct node *, const char *name, uint64_t max_rate);
-struct slot_job_progress slot_jobs_progress(struct node *, const char *name); /* zeros if it is unknown */
-struct slot_job_progress slot_jobs_progress_of(struct node *, migration_id);
+struct slot_job_progress slot_jobs_progress_of(struct node *, migration_id); /* zeros if the job is unknown */
 
 /* ---- commands; these reply ---- */
 

@@ -157,7 +157,6 @@ void luaC_barrierf(lua_State *, void *holder, struct vm_object *);
 void luaD_call(lua_State *, struct vm_value *function, int results);
 void luaD_callhook(lua_State *, int event, int line);
 void luaD_growstack(lua_State *, int n);
-int luaD_poscall(lua_State *, struct vm_value *first_result);
 int luaD_precall(lua_State *, struct vm_value *function, int results);
 void luaF_close(lua_State *, struct vm_value *level);
 struct vm_upvalue *luaF_findupval(lua_State *, struct vm_value *level);
