@@ -24,7 +24,7 @@
     X(FSYNC, "fsync", "persistence", "an fsync took more than a second")                                               \
     X(STOPPED_WRITES, "stopped_writes", "persistence", "writes are refused since data can not be saved: begins, ends") \
     X(SLOW, "slow", "load", "a slow command's name, time and client; no keys, no values")                              \
-    X(LONG_TURN, "long_turn", "load", "a turn above 100 ms, and what it was")                                          \
+    X(LONG_TURN, "long_turn", "load", "an event loop iteration above 100 ms, and its cause")                           \
     X(THROTTLED, "throttled", "load", "the CPU limit stopped the process for 10 % of a second")                        \
     X(CLIENTS_FULL, "clients_full", "clients", "maxclients reached")                                                   \
     X(CLIENT_KILLED, "client_killed", "clients", "closed for its buffers: name, library")                              \

@@ -1,5 +1,5 @@
 /* Hidden slots (see keyspace.h). Their keys stay in the ordinary tables, so snapshots and lookups by name include them;
- * only the operations that choose keys by themselves skip them. */
+ * only the operations that select their own keys skip them. */
 #include "common/alloc.h"
 #include "server/keyspace/inner.h"
 

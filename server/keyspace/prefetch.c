@@ -51,7 +51,7 @@ static const char *displaced_candidate(const struct probe *p)
 
 static void fetch_object(const struct entry *e)
 {
-    enum { FLAT_LINES = 4 }; /* the CPU prefetches the rest of a sequential read by itself */
+    enum { FLAT_LINES = 4 }; /* the CPU prefetches the rest of a sequential read automatically */
     if (head_type(e) == TYPE_STRING)
         return;
     const char *object = pointer_at(value_at(e));

@@ -28,7 +28,7 @@ def serving(nodes):
 
 
 def settle(nodes, writers):
-    """Waits until all jobs have ended by themselves and only one master has the slot and its keys."""
+    """Waits until all jobs have ended without intervention and only one master has the slot and its keys."""
     live = [n for n in nodes if n.alive()]
     for node in live:
         ended(node, 60)

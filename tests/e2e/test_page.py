@@ -209,7 +209,7 @@ def test_the_command_that_fills_a_node_is_named(listen, tab):
     with server.raw() as c:
         c.cmd("CLIENT", "SETNAME", "report")
         c.cmd("DEBUG", "SLEEP", 0.05)
-        assert tab.run("clearTimeout(frame.timer), info(0, 'commandstats').then(heavyCommand).then(h => h.name)") == "debug"
+        assert tab.run("clearTimeout(frame.timer), info(0, 'commandstats').then(costlyCommand).then(h => h.name)") == "debug"
     say = "answerLoad(%s, %s, { used: 1, limit: 9, lacks: .1 }, %s, [[1, 0, 9, ['KEYS', '*'], '', 'report']]).textContent"
     keys = "{ name: 'keys', share: .97, each: .02 }"
     for busy, wait in (0.97, 0.01), (0.55, 0.43):   # others may have the processor meanwhile

@@ -1,6 +1,6 @@
 /* Discovers the nodes of a cluster and merges their views (see fleet.h).
  *
- * A reachable node is the authority on its own role and slots. What is known about an unreachable node comes from the
+ * A reachable node's own report determines its role and slots. What is known about an unreachable node comes from the
  * others. If two nodes claim a slot, the higher configuration epoch wins, as it does in the cluster. */
 #include "fleet.h"
 

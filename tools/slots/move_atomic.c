@@ -1,4 +1,4 @@
-/* Moves a batch of slots with CLUSTER MIGRATESLOTS (see mover.h). The source runs the job, so it ends by itself even
+/* Moves a batch of slots with CLUSTER MIGRATESLOTS (see mover.h). The source runs the job, so it finishes even
  * if this process is killed. */
 #include <stdlib.h>
 #include <unistd.h>

@@ -22,10 +22,10 @@ function timesMore(busy, memory) {
 }
 
 const INSTEAD = { keys: "SCAN", smembers: "SSCAN", hgetall: "HSCAN", hkeys: "HSCAN", hvals: "HSCAN" };
-const spent = { of: {}, heavy: null }; // command totals at the last refresh: { name: [calls, us] }
+const spent = { of: {}, costly: null }; // command totals at the last refresh: { name: [calls, us] }
 
 /** Returns the command that dominated since the last refresh, if its calls are slow: { name, share, each (s) }. */
-function heavyCommand(stats) {
+function costlyCommand(stats) {
     const now = Object.entries(stats).map(([key, text]) =>
         [key.replace("cmdstat_", ""), text.match(/\d+/g).slice(0, 2).map(Number)]);
     const since = now.map(([name, [calls, us]]) => {
@@ -36,31 +36,31 @@ function heavyCommand(stats) {
     const each = worst.us / worst.calls / 1e6;
     spent.of = Object.fromEntries(now);
     if (all > 0)
-        spent.heavy = worst.us > all / 2 && each > 0.001 ? { name: worst.name, share: worst.us / all, each } : null;
-    return spent.heavy;
+        spent.costly = worst.us > all / 2 && each > 0.001 ? { name: worst.name, share: worst.us / all, each } : null;
+    return spent.costly;
 }
 
 /** "KEYS accounts for 97% of command time (20 ms per call, from report). Use SCAN instead." */
-function sayHeavy(heavy, slow) {
-    const entry = slow instanceof Trouble ? null : slow.find(e => e[3][0].toLowerCase() === heavy.name);
-    const name = heavy.name.replace("|", " ").toUpperCase(), instead = INSTEAD[heavy.name];
-    return [` ${name} accounts for ${percent(heavy.share)} of command time (${duration(heavy.each)} per call`,
+function sayCostly(costly, slow) {
+    const entry = slow instanceof Trouble ? null : slow.find(e => e[3][0].toLowerCase() === costly.name);
+    const name = costly.name.replace("|", " ").toUpperCase(), instead = INSTEAD[costly.name];
+    return [` ${name} accounts for ${percent(costly.share)} of command time (${duration(costly.each)} per call`,
         entry && `, from ${entry[5] || entry[4] || "a script"}`,
         instead ? `). Use ${instead} instead.` : "). Process fewer elements per call."];
 }
 
 /** Summarizes a saturated node whose capacity is hidden by CPU contention or by one slow command. */
-function answerBusy(busy, wait, heavy, slow) {
-    const works = `CPU utilization is ${percent(busy)}`, why = heavy && sayHeavy(heavy, slow);
-    if (wait > busy || (wait > 0.1 && !heavy && busy <= 0.8))
+function answerBusy(busy, wait, costly, slow) {
+    const works = `CPU utilization is ${percent(busy)}`, why = costly && sayCostly(costly, slow);
+    if (wait > busy || (wait > 0.1 && !costly && busy <= 0.8))
         return answer("bad", "Unknown. ", works, `, and this node waits for a CPU ${percent(wait)} of the time. `,
             "Reduce the load from other processes.", why);
-    return heavy && answer("bad", "Not with these commands. ", works, ".", why);
+    return costly && answer("bad", "Not with these commands. ", works, ".", why);
 }
 
 /** `busy` and `wait` are the fractions of time that the event loop ran and that it waited for a CPU. */
-function answerLoad(busy, wait, memory, heavy, slow) {
-    const full = busy + wait > 0.8 && answerBusy(busy, wait, heavy, slow);
+function answerLoad(busy, wait, memory, costly, slow) {
+    const full = busy + wait > 0.8 && answerBusy(busy, wait, costly, slow);
     if (full)
         return full;
     const uses = `memory usage is ${bytes(memory.used)} of ${bytes(memory.limit)}` +
@@ -90,7 +90,7 @@ function answerNodes(nodes) {
         enough ? "in total. One master with replicas could handle this load." : "in total.");
 }
 
-function figures(now, series) {
+function otherMetrics(now, series) {
     const rows = [
         ["Commands", "commands", v => number(v) + " /s"],
         ["Clients", "clients", v => number(Math.round(v))],
@@ -136,11 +136,11 @@ function tiles(series, memory, names) {
         names.map(name => tile({ ...all[name], step: series.step })));
 }
 
-function showLoad(now, series, heavy, slow) {
+function showLoad(now, series, costly, slow) {
     const busy = mean(lastMinute(series.loop_busy)), memory = fullness(now);
     if (busy !== null)
-        return [answerLoad(busy, mean(lastMinute(series.loop_wait)), memory, heavy, slow),
-            tiles(series, memory, ["cpu", "memory", "stall", "commands", "hits", "errors"]), figures(now, series)];
+        return [answerLoad(busy, mean(lastMinute(series.loop_wait)), memory, costly, slow),
+            tiles(series, memory, ["cpu", "memory", "stall", "commands", "hits", "errors"]), otherMetrics(now, series)];
     const uses = `Memory usage is ${bytes(memory.used)} of ${bytes(memory.limit)}`;
     return [answer("note", uses, ". CPU utilization is not available."),
         orMissing("Load", series, () => el("p", {}, "The server has not collected enough samples yet."))];
@@ -153,8 +153,8 @@ views.load = {
         const cluster = frame.clustered && await askCluster(5000).catch(asTrouble);
         const slow = await tryAsk(10000, ["SLOWLOG", "GET", "8"], asReadable);
         const clients = ["Clients", n => orUnknown(number)(n.clients), "number"];
-        const heavy = heavyCommand(await info(2000, "commandstats"));
-        const [said, ...details] = showLoad(now, series, heavy, slow);
+        const costly = costlyCommand(await info(2000, "commandstats"));
+        const [said, ...details] = showLoad(now, series, costly, slow);
         /* A cluster that is down has little load, which must not read as spare capacity. */
         return [frame.isDown ? answer("bad", "Unknown, because the cluster is rejecting commands.") : said, details,
             cluster && orMissing("Other nodes", cluster.trouble || cluster, () =>

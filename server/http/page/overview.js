@@ -7,7 +7,7 @@ const status = (mark, verdict, reasons) => el("div", { class: "status " + mark }
     el("ul", {}, reasons.slice(0, PROBLEMS_SHOWN).map(reason => el("li", {}, reason)),
         reasons.length > PROBLEMS_SHOWN && el("li", {}, `And ${number(reasons.length - PROBLEMS_SHOWN)} more.`)));
 
-/** A row of figures: [title, value, whether it is a problem]. */
+/** A row of metrics: [title, value, whether it is a problem]. */
 const facts = rows => el("dl", { class: "facts" }, rows.map(([title, value, bad]) =>
     el("div", { class: bad ? "bad" : null }, el("dt", {}, title), el("dd", {}, value))));
 

@@ -9,7 +9,7 @@ const asBytes = bytes => Array.from(bytes, byte => String.fromCharCode(byte)).jo
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true });
 const escaped = c => "\\x" + c.charCodeAt(0).toString(16).padStart(2, "0");
 
-/** Decodes keys and values. Control characters and binary data are escaped as in redis-cli. */
+/** Decodes keys and values. Control characters and binary bytes are escaped as in redis-cli. */
 function asReadable(bytes) {
     try {
         return strictUtf8.decode(bytes).replace(/[\0-\x1f\x7f]/g, escaped);

@@ -19,7 +19,7 @@ const weightOf = (map, slot) => {
     return b && (map.heaviest + 1) ** (b / 255) - 1;
 };
 
-function heaviestSlots(map, n) {
+function topSlots(map, n) {
     const order = [];
     for (let slot = 0; slot < SLOTS; slot++)
         if (map.map.charCodeAt(slot))
@@ -42,11 +42,11 @@ const shown = { by: "cpu", cursor: null };
 function labelsOf(cluster) {
     if (shown.by === "cpu")
         return hotSlots(cluster).map(hot => [hot.slot, `${hot.slot}: ${percent(hot.share)}`]);
-    return heaviestSlots(cluster.map, 3).filter(s => cluster.mine >= 0 && s.weight > cluster.map.total * 0.03)
+    return topSlots(cluster.map, 3).filter(s => cluster.mine >= 0 && s.weight > cluster.map.total * 0.03)
         .map(s => [s.slot, `${s.slot}: ${MEASURES[shown.by][1](s.weight)}`]);
 }
 
-/** Circles a slot. Its label goes on the side that has room, and moves past the labels in `rows`. */
+/** Circles a slot. Its label is placed on the side that has room, and moves past the labels in `rows`. */
 function drawLabel(ctx, [slot, text], rows, color) {
     const size = ctx.canvas.width, cell = size / SIDE, line = size / 18;
     const x = (slot % SIDE + 0.5) * cell, y = (Math.floor(slot / SIDE) + 0.5) * cell, side = x < size / 2 ? 1 : -1;
@@ -118,18 +118,18 @@ function mapPoint(event, cluster) {
     moveCursor(event.target, cluster, row * SIDE + column);
 }
 
-const heavyIn = cluster => hottestSlots(mastersOf(cluster.nodes))[0];
+const hottestIn = cluster => hottestSlots(mastersOf(cluster.nodes))[0];
 
 /** Summarizes the hottest slot, whose share limits how many masters are useful. */
 function answerSlots(cluster) {
-    const masters = mastersOf(cluster.nodes), heavy = heavyIn(cluster);
+    const masters = mastersOf(cluster.nodes), hottest = hottestIn(cluster);
     if (cluster.trouble)
         return answer("note", "Unknown, because the load of the masters is not available.");
-    if (!heavy)
+    if (!hottest)
         return answer("good", "None. The cluster is almost idle.");
-    const useful = Math.max(1, Math.ceil(1 / heavy.share / 1.05)),
-        share = `${percent(heavy.share)} of the cluster's load`;
-    const slot = [`${heavy.slot} on `, heavy.node.id === cluster.me ? "this node" : nodeLink(heavy.node, "#slots")];
+    const useful = Math.max(1, Math.ceil(1 / hottest.share / 1.05)),
+        share = `${percent(hottest.share)} of the cluster's load`;
+    const slot = [`${hottest.slot} on `, hottest.node.id === cluster.me ? "this node" : nodeLink(hottest.node, "#slots")];
     if (useful < masters.length * 2)
         return answer(useful < masters.length ? "bad" : "note", "Slot ", ...slot, ` accounts for ${share}, so `,
             `more than ${several(useful, "master")} would not help.`);
@@ -147,14 +147,14 @@ function mapOfSlots(cluster, what, said) {
 }
 
 /** Shows the command that lists the top slot's hash tags, because the page cannot read keys. */
-function tagsOfHeaviest(cluster, by) {
-    const metric = by === "reads" || by === "writes" ? "ops" : by, heavy = by === "cpu" && heavyIn(cluster);
-    const slot = heavy ? heavy.slot : cluster.map["heaviest-slot"], node = cluster.shards[cluster.mine].master;
+function tagsOfTopSlot(cluster, by) {
+    const metric = by === "reads" || by === "writes" ? "ops" : by, hottest = by === "cpu" && hottestIn(cluster);
+    const slot = hottest ? hottest.slot : cluster.map["heaviest-slot"], node = cluster.shards[cluster.mine].master;
     return el("p", {}, `To list the hash tags in slot ${slot}, run `,
         command(`ouro-slots analyze ${addressOf(node)} --by ${metric} --slot ${slot}`));
 }
 
-function heaviestTable(cluster, by) {
+function topSlotsTable(cluster, by) {
     const [what, write] = MEASURES[by], map = cluster.map, isNow = by === "memory" || by === "keys";
     if (cluster.mine < 0)
         return el("p", {}, "This node owns no slots. If it is a replica, open the page of its master.");
@@ -164,11 +164,11 @@ function heaviestTable(cluster, by) {
         ["Slot", s => s.slot],
         ["Share", s => percent(s.weight / map.total), "number"],
         [isNow ? "Estimate" : "Since startup", s => write(s.weight), "number"],
-    ], heaviestSlots(map, 10)),
-    tagsOfHeaviest(cluster, by));
+    ], topSlots(map, 10)),
+    tagsOfTopSlot(cluster, by));
 }
 
-const heaviestOf = n => n["heaviest-slot"] === null ? "none" : `${n["heaviest-slot"]}, ${percent(n["heaviest-share"])}`;
+const hottestOf = n => n["heaviest-slot"] === null ? "none" : `${n["heaviest-slot"]}, ${percent(n["heaviest-share"])}`;
 
 views.slots = {
     title: "Slots", question: "Which slots and nodes are hot?", every: 5000,
@@ -183,9 +183,9 @@ views.slots = {
         };
         return [said,
             el("div", { class: "controls" }, measureChoice(by, MEASURES, choose)),
-            el("div", { class: "beside" }, mapOfSlots(cluster, MEASURES[by][0], said), heaviestTable(cluster, by)),
+            el("div", { class: "two-columns" }, mapOfSlots(cluster, MEASURES[by][0], said), topSlotsTable(cluster, by)),
             orMissing("Other nodes", cluster.trouble || cluster.nodes, nodes => nodesTable(nodes, "#slots", [
-                ["Slots", n => orUnknown(number)(n.slots), "number"], ["Hottest slot", heaviestOf, "number"]])),
+                ["Slots", n => orUnknown(number)(n.slots), "number"], ["Hottest slot", hottestOf, "number"]])),
         ];
     },
     drawn(main) {

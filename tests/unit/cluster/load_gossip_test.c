@@ -46,7 +46,7 @@ static bool decode(const char *p, size_t n, struct cluster_figures *ret)
     return true;
 }
 
-Test(figures, come_back_as_they_were_sent)
+Test(metrics, come_back_as_they_were_sent)
 {
     struct cluster_figures none = { .replica_lag_ms = -1, .heaviest_slot = -1 }, got;
     struct cluster_figures most = {
@@ -61,7 +61,7 @@ Test(figures, come_back_as_they_were_sent)
     }
 }
 
-Test(figures, what_does_not_fit_is_cut_to_the_nearest)
+Test(metrics, what_does_not_fit_is_cut_to_the_nearest)
 {
     struct cluster_figures f = some, got;
     char p[64];
@@ -74,7 +74,7 @@ Test(figures, what_does_not_fit_is_cut_to_the_nearest)
     cr_expect_eq(got.replica_lag_ms, UINT32_MAX - 1);
 }
 
-Test(figures, of_a_later_version_may_be_longer_and_not_shorter)
+Test(metrics, of_a_later_version_may_be_longer_and_not_shorter)
 {
     struct cluster_figures got;
     char p[72] = { 0 };
@@ -121,17 +121,17 @@ static void measure(void)
 static void hear_as(cluster_link_id id, const char *name, bool on_change)
 {
     char ext[64];
-    struct cluster_figures figures = some;
-    figures.on_change = on_change;
+    struct cluster_figures metrics = some;
+    metrics.on_change = on_change;
     struct frame f = frame_of(name, WIRE_PONG);
     f.flags |= CLUSTER_NODE_EXTENSIONS;
-    f.ext = bytes_of(ext, encode(&figures, ext));
+    f.ext = bytes_of(ext, encode(&metrics, ext));
     f.extensions = 1;
     f.mflags[0] |= WIRE_EXT_DATA;
     receive(id, &f);
 }
 
-/* The figures that went to `name` in this step. */
+/* The metrics that went to `name` in this step. */
 static bool told(const char *name, struct cluster_figures *ret)
 {
     struct frame f;
@@ -148,7 +148,7 @@ static bool told(const char *name, struct cluster_figures *ret)
     return false;
 }
 
-Test(figures, go_to_nodes_that_have_shown_that_they_are_ouro)
+Test(metrics, go_to_nodes_that_have_shown_that_they_are_ouro)
 {
     struct cluster_figures got;
     begin(THREE_MASTERS);
@@ -162,7 +162,7 @@ Test(figures, go_to_nodes_that_have_shown_that_they_are_ouro)
     end();
 }
 
-Test(figures, need_a_frame_of_their_own_only_after_a_significant_change)
+Test(metrics, need_a_frame_of_their_own_only_after_a_significant_change)
 {
     struct cluster_figures got, changed = some;
     begin(THREE_MASTERS);
@@ -181,7 +181,7 @@ Test(figures, need_a_frame_of_their_own_only_after_a_significant_change)
     end();
 }
 
-Test(figures, go_to_an_earlier_release_every_second)
+Test(metrics, go_to_an_earlier_release_every_second)
 {
     struct cluster_figures got;
     begin(THREE_MASTERS);
@@ -194,7 +194,7 @@ Test(figures, go_to_an_earlier_release_every_second)
     end();
 }
 
-Test(figures, are_requested_while_a_client_watches)
+Test(metrics, are_requested_while_a_client_watches)
 {
     struct cluster_figures watched = some;
     begin(THREE_MASTERS);
@@ -215,7 +215,7 @@ Test(figures, are_requested_while_a_client_watches)
     end();
 }
 
-Test(figures, never_reach_other_servers)
+Test(metrics, never_reach_other_servers)
 {
     begin(THREE_MASTERS);
     join(C, false);
@@ -234,7 +234,7 @@ Test(figures, never_reach_other_servers)
     end();
 }
 
-Test(figures, stop_when_another_program_may_have_taken_the_place)
+Test(metrics, stop_when_another_program_may_have_taken_the_place)
 {
     begin(THREE_MASTERS);
     join(B, true);
@@ -245,7 +245,7 @@ Test(figures, stop_when_another_program_may_have_taken_the_place)
     end();
 }
 
-Test(figures, go_to_each_node_less_often_among_many)
+Test(metrics, go_to_each_node_less_often_among_many)
 {
     struct cluster_figures got;
     char conf[8192];
@@ -269,13 +269,13 @@ Test(figures, go_to_each_node_less_often_among_many)
 
 /* ---- what is kept ---- */
 
-Test(figures, are_kept_with_their_time_until_the_node_connects_anew)
+Test(metrics, are_kept_with_their_time_until_the_node_connects_anew)
 {
     struct cluster_figures got;
     begin(THREE_MASTERS);
     join(B, true);
     cr_expect_eq(cluster_figures(m, node_of(B), &got), 0);
-    hear_as(accepted(), B, true); /* anybody could say so */
+    hear_as(accepted(), B, true); /* any peer could claim this */
     cr_expect_eq(cluster_figures(m, node_of(B), &got), 0);
     hear_as(link_to(B), B, true);
     msec_t at = now;
@@ -290,7 +290,7 @@ Test(figures, are_kept_with_their_time_until_the_node_connects_anew)
     end();
 }
 
-Test(figures, of_ourselves_are_those_that_were_measured)
+Test(metrics, of_ourselves_are_those_that_were_measured)
 {
     struct cluster_figures got;
     begin(THREE_MASTERS);
