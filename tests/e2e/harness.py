@@ -26,6 +26,7 @@ from servers import die_with_parent  # noqa: E402
 BINARY = os.path.abspath(os.environ.get("OURO_SERVER") or os.path.join(ROOT, "build",
     "ouro-server"))
 BACKEND = os.environ.get("OURO_IO_BACKEND")
+SETPRIV = shutil.which("setpriv")
 BAD_OUTPUT = re.compile(rb"Sanitizer|runtime error|REDIS BUG REPORT START|VALKEY BUG REPORT START")
 
 
@@ -276,6 +277,11 @@ class Server:
             die_with_parent()
             if self.preexec:
                 self.preexec()
+
+        # preexec_fn makes Python fork itself, which costs more CPU time than a short test. setpriv avoids that, but it would
+        # load preloaded libraries too, and a caller that does not wait expects the process to be the server at once.
+        if SETPRIV and wait and not self.preexec and not self.launcher and "LD_PRELOAD" not in self.env:
+            argv, before_exec = [SETPRIV, "--pdeathsig", "KILL", *argv], None
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
             self.process = subprocess.Popen(argv, stdin=subprocess.PIPE if self.stdin is not None
                                             else subprocess.DEVNULL,
