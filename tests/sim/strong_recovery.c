@@ -76,9 +76,10 @@ void strong_recovery_observe(struct play *p, int member)
 {
     struct strong_recovery *r = p->strong->recovery;
     const struct repl *repl = node_repl(p->members[member].data);
-    struct standing before = r->seen[member], *now = &r->seen[member];
+    struct standing *now = &r->seen[member];
     if (standing_is_current(repl, now))
         return;
+    struct standing before = *now;
     standing_read(repl, now);
     for (int i = 0; i < before.members_n && now->shard == before.shard && now->number > before.number; i++)
         if (!standing_lists(now, before.members[i]))
