@@ -547,11 +547,13 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
 {
     if (c->me->master == master)
         return;
-    cluster_jobs_demoted(c, same_shard(master, c->me));
+    bool stays = same_shard(master, c->me) && !c->master_changed_shard;
+    c->master_changed_shard = false;
+    cluster_jobs_demoted(c, stays);
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         slots_drop_all(c, c->me);
     c->me->flags &= (uint16_t)~CLUSTER_NODE_MIGRATE_TO;
-    if (!same_shard(master, c->me)) { /* else its moves are ours, should we take over */
+    if (!stays) { /* else its moves are ours, should we take over */
         c->migrating.n = c->importing.n = 0;
         c->foreign_data = true;
         c->joined_at = c->now;

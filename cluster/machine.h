@@ -282,6 +282,7 @@ struct cluster {
     struct bytes job_slots;        /* the text of WIRE_EXT_MIGRATIONS in the next PING or PONG; empty for none */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
+    bool master_changed_shard;     /* replica: its master has become a replica in another shard */
     msec_t joined_at;              /* replica: when it changed shards; 0 once it has heard its master on the bus */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     uint16_t followed_port;        /* of our master: what replication was told last */

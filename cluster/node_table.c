@@ -187,6 +187,8 @@ void node_set_master(struct cluster *c, struct cluster_node *n, struct cluster_n
         return;
     join_master(n, master);
     master->flags |= CLUSTER_NODE_MIGRATE_TO;
+    if (c->me && n == c->me->master && !same_shard(n, master)) /* our shard ID changes with it, but not our data */
+        c->master_changed_shard = true;
     node_set_shard(c, n, master->shard);
 }
 

@@ -220,3 +220,17 @@ Test(reads, a_replica_redirects_while_the_slot_may_be_served_by_another_shard)
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
     end();
 }
+
+Test(promotion, a_replica_leaves_its_shard_when_it_follows_its_master_into_another_one)
+{
+    begin_as_member();
+    struct frame f = frame_of(B, WIRE_PONG);
+    f.master = C;
+    f.flags = CLUSTER_NODE_REPLICA | CLUSTER_NODE_MYSELF;
+    receive(link_to(B), &f);
+    for (int i = 0; i < 5 && !find_action(CLUSTER_FOLLOW); i++)
+        tick_after(100);
+    cr_assert(find_action(CLUSTER_FOLLOW));
+    cr_assert(find_action(CLUSTER_FOLLOW)->follow.other_shard);
+    end();
+}
