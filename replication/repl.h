@@ -153,9 +153,9 @@ enum repl_event_kind {
     /* Strong mode (strong.h). A "files ID" is a nonzero number that identifies the data files on this disk. It differs
      * for a copy and for files that were deleted and created again. */
     REPL_STRONG_SAVED,     /* text: the result of STRONG_SAVE. Empty on success, otherwise the cause of the failure */
-    REPL_STRONG_DURABLE,   /* n: the files ID, while a complete append-only file is synced before anything is sent
-                            * (appendfsync always); otherwise 0. Report every change, also while strong mode is off.
-                            * Report 0 before anything is sent that the file may lack */
+    REPL_STRONG_DURABLE,   /* n: the files ID, while a complete append-only file receives every change before
+                            * anything is sent; otherwise 0. If the file is not synced each time, the ID must differ
+                            * after a reboot. Report 0 before anything is sent that the file may lack */
     REPL_STRONG_STOPPING,  /* a shutdown has been decided. Flush the link to the master after the resulting actions */
     REPL_STRONG_STOPPED,   /* n: the files ID. The synced data files hold everything, and nothing more is executed or
                             * sent. Perform the resulting STRONG_SAVE before the process exits */

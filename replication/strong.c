@@ -77,7 +77,7 @@ static void forget_incarnation(struct repl *r)
     strong_end_candidacy(r);
     s->id = s->contested = 0;
     s->released_n = 0;
-    s->confirmed = s->lost = false;
+    s->confirmed = s->restarted = s->lost = false;
     s->refuses = NULL;
     s->commit = -1;
     s->lease_until = 0;
@@ -165,7 +165,7 @@ void strong_configured(struct repl *r)
     }
     turn_on(r);
     s->founding_open = !r->replica;
-    if (repl_link_up(r)) { /* the master learns of it in the handshake */
+    if (repl_link_up(r) || r->link.state == REPL_LINK_HANDSHAKE) { /* the master learns of it in the handshake */
         repl_link_close(r);
         r->link.retry_at = r->env.now;
     }

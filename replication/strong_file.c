@@ -89,7 +89,9 @@ const char *strong_file_parse(struct bytes text, struct strong_file *ret)
     }
     if (!field_take_id(&line, &stored) || stored != sum || take_line(&text).n)
         return "has a wrong checksum";
-    if (!valid || !f.membership.shard || (f.incarnation && !membership_find(&f.membership, f.incarnation)))
+    if (f.incarnation)
+        valid &= membership_find(&f.membership, f.incarnation) && f.incarnation != f.retired.id;
+    if (!valid || !f.membership.shard)
         return "has an invalid record";
     *ret = f;
     return NULL;

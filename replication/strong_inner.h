@@ -132,6 +132,7 @@ struct strong {
     struct strong_term term;
 
     bool master_is_strong;
+    bool restarted;             /* `membership` is from the file, and the data files may end after a newer one */
     const char *refuses;        /* why we do not follow our master, or NULL */
     msec_t refuses_since;
     bool wants_failover;        /* while it refuses */

@@ -484,6 +484,7 @@ void term_saved(struct repl *r, bool ok)
                                 membership_format(&s->membership, &r->arena).p));
     r->quiet_from = t->membership_end = history_offset(r); /* no partial sync may skip or undo it */
     t->announced = s->membership.number >= t->number_needed;
+    s->restarted = false;
 }
 
 /* ---- what replicas say ---- */
@@ -512,14 +513,14 @@ static void refuse_to_found(struct repl *r, uint64_t shard, uint64_t number)
     replica_drop_all(r, "this master may lack the data of its shard");
 }
 
-/* <shard>:<incarnation>:<membership number>:<abandoned incarnation>:<retirement> */
+/* <shard>:<incarnation>:<membership number>:<restarted>:<abandoned incarnation>:<retirement> */
 void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
 {
     struct strong *s = &r->strong;
     uint64_t shard, id;
-    int64_t number;
+    int64_t number, restarted;
     if (!field_take_id(&word, &shard) || !field_take_id(&word, &id) ||
-        !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX / 2, &number))
+        !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX / 2, &number) || !field_take_number(&word, 0, 1, &restarted))
         return;
     p->strong = (struct strong_peer){ .enabled = true, .has_shard = shard != 0, .id = id };
     if (s->on && !r->replica && shard && !s->membership.shard)
@@ -529,6 +530,8 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
         return;
     if (id == s->membership.members[0].id)
         s->term.waits_for_author = false;
+    if (restarted) /* it may resume after a membership that it had not saved */
+        s->term.announced = false;
     if ((uint64_t)number / FORCE_GAP > s->membership.number / FORCE_GAP && !s->term.forced)
         return; /* an operator has replaced us, and the new members must not take us for their successor */
     /* A member ignores a lower number than its own, and one that we have dropped follows only a higher one. */

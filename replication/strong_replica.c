@@ -46,8 +46,8 @@ struct bytes member_handshake(struct repl *r)
     const struct strong *s = &r->strong;
     if (!s->on)
         return BYTES("");
-    return arena_printf(&r->arena, STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%s", s->membership.shard,
-                        s->id, s->membership.number, retired_text(r).p);
+    return arena_printf(&r->arena, STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%d:%s",
+                        s->membership.shard, s->id, s->membership.number, s->restarted, retired_text(r).p);
 }
 
 /* strong:<shard>:<incarnation>:<committed membership number>:<offset>:<retired incarnation> */
@@ -172,6 +172,7 @@ static void apply_membership(struct repl *r, struct bytes text)
     if (s->id && m.shard == s->membership.shard && m.number < s->membership.number)
         return; /* after a restart, the stream may resume before the membership in strong.conf */
     s->membership = m;
+    s->restarted = false;
     s->store.damage[0] = 0;
     if (membership_find(&m, s->link.join))
         joined(r);

@@ -123,7 +123,7 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
         s->id = f->incarnation;
         s->retired = f->retired;
         s->contested = f->contested;
-        s->confirmed = true;
+        s->confirmed = s->restarted = true;
         repl_trace(r, REPL_NOTICE, STRONG_SAYS "the data files are complete, so this node is still a member.");
         return;
     }

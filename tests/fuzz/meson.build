@@ -15,6 +15,7 @@ fuzz_drivers = {
   'cluster_wire': cluster_dep,
   'nodes_conf': cluster_dep,
   'repl': replication_dep,
+  'strong': replication_dep,
   'sentinel': sentinel_dep,
   'script': script_dep,
 }

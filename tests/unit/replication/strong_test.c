@@ -490,6 +490,28 @@ Test(restart, a_replica_that_shuts_down_leaves_at_once_unless_it_is_needed)
     cr_assert_eq(view(b).incarnation, old);
 }
 
+Test(restart, a_replica_that_crashed_before_saving_its_drop_gets_no_lease)
+{
+    char replid[REPL_ID_LEN + 1];
+    found(3, 0);
+    event(b, REPL_STRONG_DURABLE, FILES_ID);
+    uint64_t old = view(b).incarnation;
+    b->disk_full = true;
+    crash(c);
+    start(c, a); /* a new membership, which b does not acknowledge */
+    run(3 * TIMEOUT);
+    memcpy(replid, repl_replid(b->r), sizeof(replid));
+    struct repl_event files = {
+        .started = { .replid = bytes_of_str(replid), .offset = repl_offset(b->r), .files_id = FILES_ID }
+    };
+    crash(b);
+    b->disk_full = false;
+    start_with(b, a, files);
+    run(TIMEOUT);
+    cr_assert_neq(view(b).incarnation, old);
+    cr_assert_eq(view(a).members, 3);
+}
+
 Test(restart, a_replica_that_starts_as_a_master_does_not_compete_with_its_master)
 {
     found(2, 3);
