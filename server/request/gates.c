@@ -328,6 +328,15 @@ static bool strong_passes(struct client *client, struct command_entry *cmd, int 
     return false;
 }
 
+bool gate_role_allows(struct client *client, const struct command_entry *cmd)
+{
+    bool asked = node_options(client->node)->replication.strong && (cmd->row->flags & CMD_WRITE) && client->conn;
+    const char *obstacle = asked ? read_only_obstacle(client->node) : NULL;
+    if (obstacle)
+        resp_error_str(client_writer(client), obstacle);
+    return !obstacle;
+}
+
 bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     return (node_gates(client->node) & (GATE_STRONG | GATE_LOADING)) == GATE_STRONG && cmd &&

@@ -53,7 +53,7 @@ static void run_queue(struct call *c)
         struct kept *k = multi_at(client, i, &cmd);
         if ((flags & CALL_FROM_MASTER) && replication_leaves_out(node_replication(c->node), cmd))
             continue;
-        if (!forbidden_since(client, cmd, k))
+        if (!forbidden_since(client, cmd, k) && ((flags & CALL_FROM_MASTER) || gate_role_allows(client, cmd)))
             dispatch_call(d, client, cmd, k->argc, k->argv, k->blobs, flags);
     }
     dispatch_thaw_time(d);

@@ -209,6 +209,14 @@ def test_nothing_changes_data_outside_the_stream(start: Start) -> None:
     assert cmd(replica, "GET", "k") == b"1"
 
 
+def test_a_transaction_cannot_write_after_it_has_demoted_the_master(start: Start) -> None:
+    master, _ = start_shard(start, timeout_ms=30000)
+    with master.raw() as c:
+        for command in (["MULTI"], ["REPLICAOF", "127.0.0.1", free_port()], ["SET", "k", 1]):
+            c.cmd(*command)
+        assert refused(c.cmd("EXEC")[1], "READONLY")
+
+
 def test_a_replica_that_was_writable_joins_with_a_full_sync(start: Start) -> None:
     master, = start_shard(start, replicas=0)
     assert cmd(master, "SET", "k", "shared") == b"OK"
