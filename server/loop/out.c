@@ -221,7 +221,7 @@ unsigned out_iovec(const struct conn *c, struct iovec *ret_iov, unsigned n_max)
         if (q->segs[i].n)
             ret_iov[k++] = (struct iovec){ q->segs[i].p, q->segs[i].n };
     }
-    return __builtin_expect(c->flags & CONN_FENCED, 0) ? shorten(ret_iov, k, c->fence.cleared) : k;
+    return conn_sendable(c) < q->bytes ? shorten(ret_iov, k, c->fence.cleared) : k;
 }
 
 static void note_peak(struct out_queue *q)
