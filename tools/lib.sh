@@ -14,7 +14,7 @@ packages_page="chromium" # the tests of the web page
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
 packages_package="debhelper dpkg-dev fakeroot"
 # debootstrap makes the base image when none can be pulled.
-packages_compose="debootstrap"
+packages_compose="debootstrap jq"
 docker compose version >/dev/null 2>&1 || packages_compose="$packages_compose docker-compose"
 
 as_root() {
@@ -62,5 +62,7 @@ build_dir() {
 }
 
 # The debug build has the unit tests and the assertions of WITH_CHECKS. Its options favor a short compilation.
+# It links over 200 programs, which gold does in half the time.
 debug_options=(-Dtests=enabled -Db_lto=false -Ddebug=true -Dc_args=-g1)
-build_debug() { build_dir "$root/build-debug" "${debug_options[@]}" -Doptimization=0 --werror; }
+fast_linker=$(! command -v ld.gold >/dev/null || echo -fuse-ld=gold)
+build_debug() { build_dir "$root/build-debug" "${debug_options[@]}" -Doptimization=0 "-Dc_link_args=$fast_linker" --werror; }

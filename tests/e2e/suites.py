@@ -7,15 +7,21 @@ import collections
 import fnmatch
 
 # These files check the source tree or the manual, so the server's build and backend make no difference to them.
-WITHOUT_SERVER = "gauges lint manual_log references".split()
+WITHOUT_SERVER = "gauges lint manual_examples manual_log references".split()
+
+# These files check the manual, the web page or the dashboards against a server. Other files test the same server code.
+RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page samples".split()
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
     bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog
     composite_lines config_values defrag doctor eviction expired_keys hash_fields history* liburing
-    manual_tables memory_figures monitoring newer_commands newer_files old_files page payloads renamed repair
-    replication_generations replication_vectors restore samples sizes lazyfree maxmemory_percent slots* traces
-    data_edges generated_commands steady_memory cluster_moves""".split()
+    memory_figures newer_commands newer_files old_files payloads renamed repair
+    replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
+    data_edges generated_commands steady_memory cluster_moves
+    acl cluster_routing data disk_full fixed_files guards migration_data newer_config observe power_loss relocation
+    replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
+    tool_options transactions""".split()
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
@@ -44,8 +50,8 @@ def needs_plain_build(item):
 SUITES = {
     "all": lambda item: True,
     "quick": lambda item: not is_slow(item) and not is_in(item, LONG),
-    "backend": lambda item: not is_slow(item) and not is_in(item, WITHOUT_SERVER + BACKEND_INDEPENDENT),
-    "sanitizer": lambda item: not is_slow(item) and not is_in(item, WITHOUT_SERVER) and not needs_plain_build(item),
+    "backend": lambda item: not is_slow(item) and not is_in(item, RUN_ONCE + BACKEND_INDEPENDENT),
+    "sanitizer": lambda item: not is_slow(item) and not is_in(item, RUN_ONCE) and not needs_plain_build(item),
 }
 
 
