@@ -103,3 +103,6 @@ def test_a_standalone_server_is_converted_inspected_and_rebalanced(shell):
     assert "301 keys" in run("Rebalancing with ouro-slots")[0] and (shell.folder / "plan.svg").exists()
     sizes = [ask(port, "DBSIZE") for port in shell.ports[:3]]
     assert sum(sizes) == 301 and min(sizes) > 50
+    status, *by_cpu = page("docs/operations.md", "First checks")[-3:]
+    assert "3 shards, 3 nodes" in shell(status + " || [ $? = 3 ]")
+    assert all(map(shell, by_cpu))

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from guide import Shell, answers, ask, blocks, own_ports, page
-from harness import BINARY, wait_until
+from harness import BINARY, ROOT, wait_until
 
 TOOLS = [os.path.join(os.path.dirname(BINARY), name) for name in ("ouro-lag", "ouro-check-rdb", "ouro-check-aof")]
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli"),
@@ -91,4 +91,13 @@ def test_a_first_look(shell):
     shell(slow)
     assert "overcommit" in shell(system + " || true")
     assert "master" in shell(lag)
-    assert [line.split()[0] for line in of_cluster] == ["ouro-slots"] * 3
+    assert [line.split()[0] for line in of_cluster] == ["ouro-slots"] * 3      # test_cluster_guide.py runs these
+
+    doctor, report = page("docs/troubleshooting.md", "Troubleshooting")
+    assert "checks" in shell(doctor) and ", master, " in shell(report)
+
+
+def test_a_directive_is_found_in_the_sample_file(shell):
+    (shell.folder / "redis.conf.sample").symlink_to(os.path.join(ROOT, "redis.conf.sample"))
+    said = shell(page("docs/configuration.md", "Configuration")[0])
+    assert "#" in said and said.endswith("maxmemory-policy noeviction\n")
