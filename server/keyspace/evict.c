@@ -294,6 +294,12 @@ static bool has_more_to_free(const struct keyspace *ks, size_t not_counted, int6
     return ks_over_limit(ks, not_counted + (caused > 0 ? (size_t)caused : 0));
 }
 
+/* Growth that is too small to matter, such as the buffer of a reply. It must not make a slice longer. */
+static size_t tolerated_growth(const struct keyspace *ks)
+{
+    return ks->config->maxmemory / 512;
+}
+
 /* One large value can displace thousands of small keys, more than a slice removes, and a stream of such writes would
  * outrun eviction. So while usage is well above the limit, a slice may take longer to remove what has been added since
  * the previous one. */
@@ -302,7 +308,7 @@ static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t ela
     enum { WELL_ABOVE_FACTOR = 6, FAR_ABOVE_FACTOR = 100 };
     if (elapsed <= limit)
         return false;
-    if (ks->evicted_to == 0 || mem_used() <= ks->evicted_to)
+    if (ks->evicted_to == 0 || mem_used() <= ks->evicted_to + tolerated_growth(ks))
         return true;
     uint64_t step = ks->config->maxmemory / 64;
     if (ks_over_limit(ks, not_counted + (2 * step)))
@@ -350,6 +356,12 @@ enum evict_result ks_evict(struct keyspace *ks, size_t not_counted, usec_t (*clo
     if (ks->config->maxmemory_policy == POLICY_NOEVICTION && !ks->garbage)
         return EVICT_FAIL;
     enum evict_result result = evict_until(ks, not_counted, clock_us, clock_us());
-    ks->evicted_to = result == EVICT_RUNNING ? mem_used() : 0;
+    size_t used = mem_used(); /* Tolerated growth keeps the old level, so that it cannot add up. */
+    if (result != EVICT_RUNNING)
+        ks->evicted_to = 0;
+    else if (ks->evicted_to == 0 || used < ks->evicted_to)
+        ks->evicted_to = used;
+    else if (used > ks->evicted_to + tolerated_growth(ks))
+        ks->evicted_to = used - tolerated_growth(ks);
     return result;
 }

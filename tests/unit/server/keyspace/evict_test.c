@@ -212,6 +212,30 @@ Test(evict, tenacity_limits_the_time)
     cr_expect_lt(db_size(fx.db), KEYS);
 }
 
+/* Returns the keys that one slice evicts after `bytes` more have been allocated. */
+static uint64_t evicted_after_growth(size_t bytes)
+{
+    void *grown = mem_alloc(bytes);
+    uint64_t before = db_size(fx.db);
+    cr_assert_eq(ks_evict(fx.ks, 0, slow_clock), EVICT_RUNNING);
+    mem_free(grown);
+    return before - db_size(fx.db);
+}
+
+Test(evict, only_substantial_growth_makes_a_slice_longer)
+{
+    enum { BALLAST = 64 << 20 };
+    fill();
+    void *ballast = mem_alloc(BALLAST);
+    fx.config.maxmemory_policy = POLICY_ALLKEYS_RANDOM;
+    fx.config.maxmemory = BALLAST - (BALLAST / 10);
+    fx.config.maxmemory_eviction_tenacity = 10;
+    uint64_t usual = evicted_after_growth(1);
+    cr_expect_eq(evicted_after_growth(64 << 10), usual);
+    cr_expect_gt(evicted_after_growth(512 << 10), 10 * usual);
+    mem_free(ballast);
+}
+
 Test(evict, lazily_freed_values_count_until_they_are_free)
 {
     fx.config.lazyfree_lazy_eviction = true;
