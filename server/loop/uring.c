@@ -41,7 +41,7 @@
 #define LARGE_SHOTS    16 /* one-shot receives after a large value, then multishot again */
 #define LARGE_STREAK   (LARGE_SHOTS + 1) /* after two large values in a row; the extra receive is a short one */
 #define LARGE_HEADER   1024 /* bytes of that receive, so that the next value goes straight into place */
-#define LARGE_DIRECT   (256 * 1024) /* bytes of one connection after which receive_large lets the others go on */
+#define LARGE_DIRECT   (256 * 1024) /* bytes of one connection after which receive_large stops, for fairness */
 #define LARGE_HEIRS    64 /* connections accepted after a large value that begin with one-shot receives */
 #define SEND_MAX       ((size_t)1 << 30)
 
