@@ -4,12 +4,14 @@
  * slices of a few microseconds. Blobs look after themselves (common/blob.h: large ones are
  * freed by a thread). */
 #include "common/alloc.h"
+#include "server/keyspace/by_address.h"
 #include "server/keyspace/inner.h"
 
 #define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */
 #define BLOCKS_PER_MS  4096 /* that KS_DEL_AUTO frees at once, in about 0.3 ms */
 #define GROWTH_MAX     ((size_t)1024 * 1024) /* see limit_backlog */
 #define OVERTIME_FACTOR 16 /* how much longer a slice may take while the queue is behind */
+#define SORTED_MIN     200000 /* keys: a database of this size is freed in the order of addresses */
 #define SLICE_ELEMENTS 32 /* each may be on a page that was not touched for long */
 
 struct garbage {
@@ -20,7 +22,9 @@ struct garbage {
     enum value_type type;
     enum value_encoding encoding;
     struct table table;
-    uint64_t pos; /* table_clear_some */
+    uint64_t pos;              /* table_clear_some */
+    bool tables_gone;          /* of a database; entries may still be in `sorted` */
+    struct by_address *sorted; /* entries that have left the tables but are not freed yet; may be NULL */
 };
 
 static void queue_step(struct keyspace *);
@@ -109,10 +113,16 @@ void entry_free_all(struct keyspace *ks, struct entry *e, enum ks_del how)
     entry_free(e);
 }
 
-void lazyfree_table(struct keyspace *ks, struct table *t)
+static struct garbage *garbage_of_keys(uint64_t keys)
 {
     struct garbage *g = mem_alloc(sizeof *g);
-    *g = (struct garbage){ .counted = t->count };
+    *g = (struct garbage){ .counted = keys, .sorted = keys >= SORTED_MIN ? by_address_new() : NULL };
+    return g;
+}
+
+void lazyfree_table(struct keyspace *ks, struct table *t)
+{
+    struct garbage *g = garbage_of_keys(t->count);
     table_init(&g->table);
     table_swap(&g->table, t);
     queue(ks, g);
@@ -154,8 +164,8 @@ static void slots_replace(struct db *db)
         slots_free(old);
         return;
     }
-    struct garbage *g = mem_alloc(sizeof *g);
-    *g = (struct garbage){ .counted = old->count, .slots = old };
+    struct garbage *g = garbage_of_keys(old->count);
+    g->slots = old;
     queue(db->ks, g);
 }
 
@@ -186,21 +196,41 @@ static void count_freed(struct keyspace *ks, struct garbage *g, uint64_t n)
     ks->stats.lazyfreed += n;
 }
 
+static void sort_entry(void *sorted, void *item)
+{
+    by_address_add(sorted, item);
+}
+
+/* Sorting takes no more memory than the tables give up, but it frees none. So it stops while memory is needed. */
+static void clear_tables_some(struct keyspace *ks, struct garbage *g)
+{
+    bool sorts = g->sorted && !is_behind(ks) && !ks_over_limit(ks, 0);
+    void (*give)(void *, void *) = sorts ? sort_entry : give_entry;
+    void *ctx = sorts ? (void *)g->sorted : ks;
+    g->tables_gone =
+        g->slots ? slots_clear_some(g->slots, &g->pos, give, ctx) : table_clear_some(&g->table, &g->pos, give, ctx);
+}
+
+static bool database_step(struct keyspace *ks, struct garbage *g)
+{
+    if (g->tables_gone)
+        by_address_take_some(g->sorted, give_entry, ks);
+    else
+        clear_tables_some(ks, g);
+    uint64_t left = (g->slots ? g->slots->count : g->table.count) + (g->sorted ? by_address_count(g->sorted) : 0);
+    count_freed(ks, g, g->counted - left);
+    if (left || !g->tables_gone)
+        return false;
+    slots_free(g->slots);
+    by_address_free(g->sorted);
+    return true;
+}
+
 /* Frees a slice of it; true when it is gone. */
 static bool garbage_step(struct keyspace *ks, struct garbage *g)
 {
-    if (g->slots) {
-        bool done = slots_clear_some(g->slots, &g->pos, give_entry, ks);
-        count_freed(ks, g, g->counted - g->slots->count);
-        if (done)
-            slots_free(g->slots);
-        return done;
-    }
-    if (!g->object) {
-        bool done = table_clear_some(&g->table, &g->pos, give_entry, ks);
-        count_freed(ks, g, g->counted - g->table.count);
-        return done;
-    }
+    if (!g->object)
+        return database_step(ks, g);
     if (!value_ops(g->type)->free_some(g->object, g->encoding, SLICE_ELEMENTS))
         return false;
     count_freed(ks, g, g->counted);

@@ -1,6 +1,7 @@
 keyspace_lib = static_library('keyspace',
     'access.c',
     'bulk.c',
+    'by_address.c',
     'db.c',
     'defrag.c',
     'entry.c',

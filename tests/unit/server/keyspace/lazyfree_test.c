@@ -72,6 +72,43 @@ Test(lazyfree, a_whole_database_goes_bit_by_bit)
     cr_expect_eq(mem_used(), before);
 }
 
+enum { MANY_KEYS = 250000 };
+
+static void flush_many_keys(void)
+{
+    char text[24], value[100] = { 0 };
+    for (uint64_t i = 0; i < MANY_KEYS; i++)
+        ks_set_string(fx.db, number_key(text, i), bytes_of(value, sizeof value), 0, NO_EXPIRE);
+    add_crowd("large", 10000);
+    ks_flush_db(fx.db, KS_DEL_LAZY);
+}
+
+/* In the order of hashes, no slab would become empty until nearly all keys are freed. */
+Test(lazyfree, a_large_database_is_freed_in_the_order_of_addresses)
+{
+    struct slab_stats full, half;
+    flush_many_keys();
+    slab_stats_get(&full);
+    while (ks_lazyfree_pending(fx.ks) > MANY_KEYS / 2)
+        cr_assert(ks_lazyfree_step(fx.ks, slow_clock, 100));
+    slab_stats_get(&half);
+    cr_expect_leq(half.active_bytes, full.active_bytes / 10 * 7);
+    while (ks_lazyfree_step(fx.ks, slow_clock, 100))
+        ;
+    cr_expect_eq(ks_stats(fx.ks)->lazyfreed, MANY_KEYS + 1);
+    cr_expect_eq(crowds, 0);
+}
+
+Test(lazyfree, a_large_database_gives_memory_back_at_once_above_maxmemory)
+{
+    flush_many_keys();
+    fx.config.maxmemory = mem_used() - 100000;
+    for (int steps = 0; ks_over_limit(fx.ks, 0); steps++) {
+        cr_assert_lt(steps, 100);
+        cr_assert(ks_lazyfree_step(fx.ks, slow_clock, 100));
+    }
+}
+
 Test(lazyfree, nothing_is_lost_when_the_keyspace_ends_first)
 {
     add_crowd("a", 10000);
