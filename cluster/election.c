@@ -100,10 +100,11 @@ static bool master_may_return(const struct cluster *c)
     return c->now - min_ms(max_ms(m->heard_at, m->dropped_at), m->fail_at) < c->config.node_timeout_ms;
 }
 
-/* The master is alive, but must be replaced. */
+/* The master is alive, but must be replaced. One that serves in strong mode has every acknowledged write. */
 static bool master_is_unfit(const struct cluster *c)
 {
-    return c->repl.master_lost || (c->repl.strong.on && c->me->master->needs_successor);
+    const struct cluster_node *m = c->me->master;
+    return (c->repl.master_lost && !m->serves_strongly) || (c->repl.strong.on && m->needs_successor);
 }
 
 static bool wanted(struct cluster *c)
@@ -524,9 +525,13 @@ static struct cluster_node *successor_of_master(const struct cluster *c)
 }
 
 /* A master normally learns that it has been replaced by losing its last slot to its successor. That does not happen if
- * it had no slots, or if they have gone to other shards. */
+ * it had no slots, or if they have gone to other shards. In strong mode, a master that was promoted at the same time as
+ * a sibling may be the only member left, and it can take the slots only as a replica of their owner. */
 static struct cluster_node *successor_of_me(const struct cluster *c)
 {
+    for (size_t i = 0; i < c->n_nodes && c->repl.strong.on && !c->me->n_slots && !c->migrations.n_running; i++)
+        if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
+            return c->nodes[i];
     struct cluster_node *n = c->me->n_slots ? NULL : node_successor(c, c->me);
     return n && n->succeeded_me ? n : NULL;
 }

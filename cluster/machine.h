@@ -117,6 +117,7 @@ struct cluster_node {
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
     bool is_strong;          /* it has said that it is in strong mode */
     bool is_witness;         /* it has been reported to replication as a witness for this shard */
+    bool serves_strongly;    /* a master in strong mode that has said that it serves */
     bool needs_successor;    /* a master in strong mode that has said that it cannot serve */
 
     struct report *reports;

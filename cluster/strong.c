@@ -53,8 +53,9 @@ void strong_step(struct cluster *c, const struct cluster_repl *before)
         promoted(c);
     if (c->repl.link_up && !before->link_up)
         strong_verify_slots(c);
-    if (s->on != before->strong.on || s->needs_successor != before->strong.needs_successor)
-        for (size_t i = 0; i < c->n_nodes; i++)
+    bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;
+    for (size_t i = 0; i < c->n_nodes && (concerns_all || s->serves != before->strong.serves); i++)
+        if (concerns_all || c->nodes[i]->master == c->me)
             witnesses_announce(c, c->nodes[i]);
     uint16_t flags = c->me->flags;
     strong_update_flags(c);

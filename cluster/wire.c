@@ -300,7 +300,7 @@ static void put_figures(char *p, const struct cluster_figures *f)
 }
 
 /*   0 kind   1 flags   8 witness ID   16 first incarnation ID   24 second incarnation ID */
-enum { WITNESS_SIZE = 32, WITNESS_NEEDS_SUCCESSOR = 1, WITNESS_STRONG = 2 };
+enum { WITNESS_SIZE = 32, WITNESS_NEEDS_SUCCESSOR = 1, WITNESS_STRONG = 2, WITNESS_SERVES = 4 };
 
 static bool get_witness(struct bytes data, struct wire_ext *x)
 {
@@ -310,13 +310,15 @@ static bool get_witness(struct bytes data, struct wire_ext *x)
     x->witness.line = l;
     x->witness.needs_successor = data.p[1] & WITNESS_NEEDS_SUCCESSOR;
     x->witness.strong = data.p[1] & WITNESS_STRONG;
+    x->witness.serves = data.p[1] & WITNESS_SERVES;
     return l.witness && (l.kind == WITNESS_HERE || (l.first && l.second && l.first != l.second));
 }
 
 static void put_witness(char *p, const struct wire_ext *x)
 {
     p[0] = (char)x->witness.line.kind;
-    p[1] = (char)(x->witness.needs_successor * WITNESS_NEEDS_SUCCESSOR | x->witness.strong * WITNESS_STRONG);
+    p[1] = (char)(x->witness.needs_successor * WITNESS_NEEDS_SUCCESSOR | x->witness.strong * WITNESS_STRONG |
+                  x->witness.serves * WITNESS_SERVES);
     put64(p + 8, x->witness.line.witness);
     put64(p + 16, x->witness.line.first);
     put64(p + 24, x->witness.line.second);

@@ -92,7 +92,7 @@ struct wire_ext {
     struct cluster_figures figures;
     struct {
         struct witness_line line;
-        bool needs_successor, strong; /* of the sender */
+        bool needs_successor, strong, serves; /* of the sender */
     } witness;
 };
 

@@ -14,7 +14,7 @@ enum { REPORT_MS = 1000 };
 static struct wire_ext extension(const struct cluster *c, struct witness_line line)
 {
     const struct cluster_strong *s = &c->repl.strong;
-    return (struct wire_ext){ .type = WIRE_EXT_WITNESS, .witness = { line, s->needs_successor, s->on } };
+    return (struct wire_ext){ .type = WIRE_EXT_WITNESS, .witness = { line, s->needs_successor, s->on, s->serves } };
 }
 
 const struct wire_ext *witnesses_extension_for(const struct cluster *c, const struct cluster_node *to,
@@ -78,6 +78,7 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
         bool is_new = x.witness.strong && !sender->is_strong && x.witness.line.kind == WITNESS_HERE;
         sender->is_strong = x.witness.strong;
         sender->needs_successor = x.witness.needs_successor;
+        sender->serves_strongly = x.witness.serves;
         take_line(c, sender, &x.witness.line);
         if (is_new)
             witnesses_announce(c, sender);

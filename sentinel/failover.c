@@ -157,12 +157,29 @@ static void reinstate(struct sentinel *s, struct master *m)
     ask_info(s, &m->i);
 }
 
+/* In strong mode, a master that has been made a replica may still be the only member that can be promoted. It takes
+ * turns with the replicas. If it wins, it is no longer down, and the configuration need not change. */
+static bool reinstate_member(struct sentinel *s, struct master *m, const struct replica *rival)
+{
+    if (m->i.strong != STRONG_ROLE_MEMBER || !m->i.down || (rival && rival->i.failed_at <= m->i.failed_at) ||
+        !send_replicaof(s, &m->i, NULL))
+        return false;
+    note(s, SENTINEL_WARNING, "Master '%s' is a replica, and no other member has taken over. Promoting it again.",
+         m->i.name);
+    m->i.failed_at = s->env.now;
+    return true;
+}
+
 static void select_replica(struct sentinel *s, struct master *m)
 {
     enum { HANDOVERS_MAX = 2 };
     if (awaits_answers(s, m))
         return;
     struct replica *r = choice_best(s, m, m->state_since);
+    if (reinstate_member(s, m, r)) {
+        give_up(s, m, "-failover-abort-no-good-slave");
+        return;
+    }
     if (!r) {
         if (choice_exists(s, m) && s->env.now - m->state_since <= m->failover_timeout)
             return;
@@ -253,7 +270,10 @@ static void wait_for_witnesses(struct sentinel *s, struct master *m)
     bool ended = i->info_at > m->state_since && i->strong != STRONG_ROLE_CANDIDATE;
     /* One that is still eligible will probably be chosen again, and each attempt closes its clients. */
     bool failed = ended && (m->promoted->priority == 0 || s->env.now - m->state_since >= s->periods.ping);
-    if (s->env.now - m->failover_at > m->failover_timeout) {
+    bool late = s->env.now - m->failover_at > m->failover_timeout;
+    if (late || failed)
+        i->failed_at = s->env.now;
+    if (late) {
         give_up(s, m, "-failover-abort-slave-timeout");
     } else if (failed || i->down) {
         note(s, SENTINEL_WARNING, "Replica %s was not promoted. Selecting a replica again.", i->name);

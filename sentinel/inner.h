@@ -110,6 +110,8 @@ struct instance {
     bool has_aof, failing_over, is_ouro;
     enum strong_role strong;
     int64_t membership; /* strong mode: the number of the newest membership that it knows */
+    bool serves;        /* strong mode: it accepts data commands */
+    msec_t failed_at;   /* strong mode: when we last tried to promote it in vain; 0: never */
     struct buf info;
 };
 

@@ -243,6 +243,7 @@ void master_reset(struct sentinel *s, struct master *m, bool keep_peers)
     m->i.runid[0] = m->leader[0] = '\0';
     m->i.role = MASTER;
     m->i.strong = STRONG_ROLE_OFF;
+    m->i.failed_at = 0;
     m->i.killed_script = m->forced = false;
     m->state = FAILOVER_NONE;
     m->state_since = m->failover_at = 0;

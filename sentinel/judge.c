@@ -9,6 +9,8 @@
 /* The master serves, but lost data that a replica still has, and that replica asks to replace it. */
 static bool lost_its_data(struct master *m)
 {
+    if (m->i.strong == STRONG_ROLE_MASTER && m->i.serves)
+        return false; /* it has every acknowledged write, so that replica is out of date */
     EACH_INSTANCE(&m->replicas, i) {
         const struct replica *r = replica_of(i);
         if (r->guards_since && r->wants_failover && r->priority && !i->down)

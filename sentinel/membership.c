@@ -76,7 +76,8 @@ static bool is_stranger(const struct sentinel *s, const struct replica *r)
 void membership_update(struct sentinel *s, struct instance *i, bool follows_master)
 {
     if (i->kind == MASTER) {
-        remember(i);
+        if (i->strong != STRONG_ROLE_NEW && i->strong != STRONG_ROLE_UNFIT) /* otherwise it may have lost its history */
+            remember(i);
         return;
     }
     struct replica *r = replica_of(i);

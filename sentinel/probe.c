@@ -219,6 +219,8 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->leaving = true;
     else if (bytes_is(name, "strong_state"))
         r->about->strong = strong_role_parse(value);
+    else if (bytes_is(name, "strong_serving"))
+        r->about->serves = number(value) != 0;
     else if (bytes_is(name, "strong_roster"))
         r->about->membership = number(value);
     else if (bytes_is(name, "aof_enabled"))

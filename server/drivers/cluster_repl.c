@@ -12,6 +12,7 @@ static struct cluster_strong strong_state_of(const struct repl *repl)
         .replica = replica && state != STRONG_OFF,
         .candidate = state == STRONG_CANDIDATE,
         .barred = replica && state != STRONG_CANDIDATE && !repl_strong_may_promote(repl),
+        .serves = state == STRONG_MASTER && !repl_strong_refusal(repl),
         .refuses = repl_strong_refusal(repl) != NULL,
         .needs_successor = repl_strong_needs_successor(repl),
     };
