@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -90,8 +91,8 @@ static struct run_result run_default(uint64_t seed)
 static void run_remaining(const struct options *o)
 {
     for (; progress->seed - o->seed < o->runs; progress->seed++) {
-        if (o->keep_going)
-            alarm(RUN_SECONDS_MAX);
+        if (o->keep_going) /* CPU time, because a run at low priority can wait for long */
+            (void)setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = RUN_SECONDS_MAX }, NULL);
         struct run_result one = o->run(progress->seed);
         progress->sum.writes += one.writes;
         progress->sum.states += one.states;
@@ -121,7 +122,7 @@ static bool run_in_child(const struct options *o)
         exit(2);
     }
     if (status && !progress->kind[0]) {
-        note_failure(WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM ? "hang" : "crash");
+        note_failure(WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF ? "hang" : "crash");
         printf("FAILED, seed %" PRIu64 ": %s\n", progress->seed, progress->kind);
     }
     return status == 0;
