@@ -165,6 +165,7 @@ struct cluster_repl {
     bool master_lost;   /* replica: the master lost data that we have, recently enough for us to replace it */
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
+    bool follows;       /* replication has the role of a replica, which a promotion ends only after a running load */
     bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
     struct cluster_strong strong;

@@ -348,6 +348,8 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR A manual failover is in progress";
     if (c->repl.leaving)
         return "ERR The node is shutting down";
+    if (c->repl.follows)
+        return "ERR The node has been promoted but is still loading its dataset";
     if (!c->loaded || cluster_holds_back(c))
         return "ERR The node has just started and is not serving yet";
     if (c->repl.strong.refuses)

@@ -30,6 +30,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     bool has_data = !repl_is_replica(repl) || keys > 0;
     s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
     s->id = cluster_lineage(repl_replid(repl));
+    s->follows = repl_is_replica(repl);
     s->master_lost = repl_wants_failover(repl);
     s->strong = strong_state_of(repl);
     s->past = memory->past;

@@ -154,6 +154,15 @@ Test(migration, an_update_that_names_the_source_makes_the_target_take_a_higher_e
     cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
 }
 
+Test(migration, a_promoted_node_takes_no_job_while_it_is_loading)
+{
+    repl.follows = true;
+    cr_assert_not_null(strstr(give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C), "still loading"));
+    cr_assert_not_null(
+        strstr(give(MIGRATION_REQUEST, "ESTABLISH SOURCE " C " NAME " JOB " SLOTSRANGE 16000 16000"), "still loading"));
+    cr_assert_eq(migration_count(m), 0);
+}
+
 Test(migration, a_malformed_record_keeps_the_node_from_starting)
 {
     static const char *const values[] = { "e", "e," JOB "," C ",,5-4", "x," JOB "," C ",,5-5",
