@@ -11,8 +11,8 @@
 
 enum {
     IDLE_SLICE_US = 200,
-    ACTIVE_SLICE_US = 50,
-    ACTIVE_SHARE = 3, /* a slice may run in one of so many equal periods */
+    ACTIVE_SLICE_US = 100, /* each slice costs a send and wakes the target, which is as much work as 30 keys */
+    ACTIVE_SHARE = 4, /* a slice may run in one of so many equal periods */
     CREDIT_US = 1000, /* epoll sleeps whole milliseconds, so slices may catch up this much */
     WINDOW_US = 20000,
     ACTIVE_COMMANDS = 10, /* per window; a tool that polls for progress sends fewer */
