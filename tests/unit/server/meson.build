@@ -32,6 +32,7 @@ server_tests = [
   ['request/route', ['node_harness.c'], [server_dep, thread_dep]],
   ['drivers/cluster_clients', ['node_harness.c'], [server_dep, thread_dep]],
   ['drivers/bus', ['node_harness.c'], [server_dep, thread_dep]],
+  ['drivers/nodes_file', [], [server_dep, thread_dep]],
   ['listeners', ['node_harness.c'], [server_dep, thread_dep]],
   ['scaling', ['node_harness.c'], [server_dep, thread_dep]],
   ['scrape', ['node_harness.c'], [server_dep, thread_dep]],
