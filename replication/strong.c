@@ -190,7 +190,12 @@ bool repl_strong_may_promote(const struct repl *r)
         return true;
     if (!s->on)
         return !s->master_is_strong;
-    return strong_is_full(r) && !(s->lost && needs_votes(r));
+    if (s->refuses && s->master_of_other_shard) /* an election would give us that shard's clients */
+        return false;
+    if (!strong_is_full(r) || !needs_votes(r))
+        return strong_is_full(r);
+    bool handover_possible = repl_link_up(r) && !s->link.to_replica;
+    return !s->lost && (handover_possible || witnesses_suffice(r, s->id));
 }
 
 const char *strong_promotion_refusal(const struct repl *r)
@@ -326,7 +331,7 @@ static void force(struct repl *r)
     uint64_t shard = known ? s->membership.shard : s->shard_seen ? s->shard_seen : r->replica ? s->link.shard : 0;
     uint64_t number = known ? s->membership.number : s->number_seen;
     strong_retire(r, "was forced to become the master");
-    s->retired = (struct retirement){ 0 }; /* no old member may use it to continue beside us */
+    s->retired = (struct retirement){ 0 }; /* no old member may use it to become a second master */
     follow_promote(r);
     repl_trace(r, REPL_WARNING, STRONG_SAYS "REPLICATION FORCE made this node the master and only member of its shard. "
                "Acknowledged writes that it does not have are lost.");

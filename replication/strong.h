@@ -51,9 +51,9 @@ const char *strong_state_name(enum strong_state); /* the value of strong_state i
  * and is valid until the next step. The check for min-replicas-to-write remains repl_writes_allowed. */
 const char *repl_strong_refusal(const struct repl *);
 
-/* At the end of a turn, read the clock and repl_last_change, and attach both to the turn's output. That output may be
- * sent once `commit` has reached the offset and `lease_until` is later than the time. The lease may have expired by
- * then. The driver needs no timer, because STRONG_CLOSE_HELD ends every wait that is too long. */
+/* At the end of an event loop iteration, read the clock and repl_last_change, and attach both to its output. That may
+ * be sent once `commit` has reached the offset and `lease_until` is later than the time, even if the lease has expired
+ * by then. The driver needs no timer, because STRONG_CLOSE_HELD ends every wait that is too long. */
 struct strong_fence {
     bool on;              /* false: send all output, including what is still held */
     bool serving;         /* false: the gate refuses, and connections with output that needs the fence must close */
@@ -69,7 +69,7 @@ bool repl_strong_committed(const struct repl *, int64_t offset);
 /* ---- failover ---- */
 
 /* Returns false for a replica that must not stand for election and reports priority 0: in strong mode, one that is not
- * a full member or has lost at the witnesses; otherwise, one whose master is in strong mode. The age of the data does
+ * a full member or cannot win at the witnesses; otherwise, one whose master is in strong mode. The age of the data does
  * not matter. A member that refuses to follow its master also reports repl_wants_failover, without a time limit. */
 bool repl_strong_may_promote(const struct repl *);
 /* Returns true for a master that cannot serve until it is replaced. Sentinel and the cluster treat it as failed. */

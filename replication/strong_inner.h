@@ -33,6 +33,7 @@ struct follower {
     int64_t acked;      /* to this master since its promotion; -1 = nothing */
     int64_t owed;       /* the end of a heartbeat or membership that it has not acknowledged; 0 = none */
     msec_t owed_since;
+    bool disowned_us;   /* it has retired, but we were not in its last membership */
     bool blocked;       /* it is late, but min-replicas-to-write forbids dropping it */
     struct votes votes;
 };
@@ -136,6 +137,7 @@ struct strong {
     const char *refuses;        /* why we do not follow our master, or NULL */
     msec_t refuses_since;
     bool wants_failover;        /* while it refuses */
+    bool master_of_other_shard; /* while it refuses: that node serves another shard */
     bool author_stalled;        /* the author of the membership has said that it cannot serve */
     struct strong_link link;
     int times_dropped;          /* recently */

@@ -79,7 +79,9 @@ bool term_is_deposed(const struct repl *r)
     const struct strong_term *t = &r->strong.term;
     for (int i = 0; i < t->followers_n; i++) {
         const struct follower *f = &t->followers[i];
-        if (is_late(r, f) && votes_are_majority(r, f->votes.lost) && !strong_is_released(r, f->id))
+        if (!is_late(r, f) || strong_is_released(r, f->id))
+            continue;
+        if (votes_are_majority(r, f->votes.lost) || (f->disowned_us && strong_has_stalled(r)))
             return true;
     }
     return t->waits_for_author;
@@ -113,7 +115,7 @@ void term_begin(struct repl *r)
     }
 }
 
-/* Whoever joins from now on waits longer than a timeout before it drops us. */
+/* A replica that joins from now on waits longer than a timeout before it drops us. */
 static void set_exclusive(struct repl *r, bool exclusive)
 {
     struct strong *s = &r->strong;
@@ -497,8 +499,11 @@ static void hear_retired(struct repl *r, struct bytes text)
     if (!r->strong.term.active || !field_take_id(&text, &abandoned) || !retirement_parse(text, &retired))
         return;
     strong_release(r, abandoned);
+    struct follower *f = term_follower(r, retired.id);
     if (retirement_tells(&retired, r->strong.id))
         strong_release(r, retired.id);
+    else if (f) /* another member may be able to drop it */
+        f->disowned_us = true;
 }
 
 static void refuse_to_found(struct repl *r, uint64_t shard, uint64_t number)

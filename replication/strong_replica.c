@@ -112,6 +112,7 @@ bool member_refuses(struct repl *r)
     /* A rightful master may need some time to commit a higher number than the one that we have just shown it. */
     bool patient = why == out_of_date && r->env.now - s->refuses_since < 2 * strong_timeout(r);
     s->wants_failover = !s->link.to_replica && !patient;
+    s->master_of_other_shard = s->link.shard != s->membership.shard && s->link.number_committed;
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->retry_at = r->env.now + sooner(strong_timeout(r) / 4, SECOND_MS);
@@ -192,8 +193,8 @@ static void apply_commit(struct repl *r, struct bytes text)
 }
 
 /* The third heartbeat proves that all members have acknowledged the second, which was appended after we applied the
- * first. Whoever drops us has seen the second, and waits longer than the lease lasts. Heartbeats from before the
- * handshake prove nothing, because we may have acknowledged them on an earlier connection. */
+ * first. A node that drops us has seen the second, and waits longer than the lease lasts. Heartbeats from before
+ * the handshake prove nothing, because we may have acknowledged them on an earlier connection. */
 static void apply_heartbeat(struct repl *r)
 {
     struct strong *s = &r->strong;

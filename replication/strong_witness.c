@@ -194,7 +194,7 @@ static bool is_local(const struct repl *r, uint64_t id)
     return w && w->local;
 }
 
-/* During FAILOVER the tie-breaker moves to the target, which would otherwise be unable to drop anybody. */
+/* During FAILOVER the tie-breaker moves to the target, which would otherwise be unable to drop a member. */
 static uint64_t tie_breaker(const struct repl *r)
 {
     const struct replica *target = failover_target(r);

@@ -411,6 +411,8 @@ Test(restart, an_empty_master_lets_a_member_take_over_without_witnesses)
 {
     found(2, 0);
     crash(a);
+    run(0);
+    cr_assert_not(repl_strong_may_promote(b->r));
     start(a, NULL);
     run(TIMEOUT);
     is_in(a, "void");
@@ -641,6 +643,7 @@ Test(operator, a_member_follows_another_shard_only_if_the_cluster_moves_it)
     point(b, c);
     run(20000);
     cr_assert_eq(b->value, 1);
+    cr_assert_not(repl_strong_may_promote(b->r) || repl_wants_failover(b->r));
     step(b, (struct repl_event){ .kind = REPL_FOLLOW,
                                  .follow = { BYTES("host"), c->config.listening_port, true, .other_shard = true } });
     run(10000);
