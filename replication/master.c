@@ -332,6 +332,8 @@ static const char *refusal(struct repl *r, const struct replica *p, const struct
         return "ERR PSYNC FAILOVER can't be sent to a replica that has not synced since it restarted.";
     if (failover && (r->strong.on ? !strong_is_full(r) : r->strong.master_is_strong))
         return "ERR PSYNC FAILOVER can't be sent to a replica that is not a full member of its strong shard.";
+    if (p && p->strong.misinformed)
+        return "NOMASTERLINK Can't SYNC because my role has changed during the handshake";
     if (repl_strong_state(r) == STRONG_VOID && !(p && p->rdb_only))
         return "NOMASTERLINK Can't SYNC from a master in strong mode that may have lost data";
     if (r->failover.state == REPL_FAILOVER_IN_PROGRESS)

@@ -281,6 +281,11 @@ static void change_role(struct repl *r)
     s->candidate = s->was_reset = s->founding_open = false;
     s->refuses = NULL;
     s->waiting_since = r->env.now;
+    LIST_EACH(&r->known, n)
+    {
+        struct strong_peer *peer = &LIST_ITEM(n, struct replica, in_list)->strong;
+        peer->misinformed = peer->enabled;
+    }
 }
 
 void strong_promoted(struct repl *r)

@@ -42,6 +42,7 @@ struct follower {
 struct strong_peer {
     bool enabled;       /* strong mode is on there */
     bool has_shard;
+    bool misinformed;   /* our role has changed since we answered its handshake */
     bool acked;         /* as a member, on this connection */
     uint64_t id;        /* its incarnation; 0 = none */
     uint64_t join;      /* the incarnation with which it wants to join; 0 = none */
@@ -138,7 +139,7 @@ struct strong {
     msec_t refuses_since;
     bool wants_failover;        /* while it refuses */
     bool master_of_other_shard; /* while it refuses: that node serves another shard */
-    bool author_stalled;        /* the author of the membership has said that it cannot serve */
+    bool author_stalled;        /* the author of the membership is a replica, or has said that it cannot serve */
     struct strong_link link;
     int times_dropped;          /* recently */
     msec_t joined_at, join_after;

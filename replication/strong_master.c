@@ -496,7 +496,7 @@ static void hear_retired(struct repl *r, struct bytes text)
 {
     uint64_t abandoned;
     struct retirement retired;
-    if (!r->strong.term.active || !field_take_id(&text, &abandoned) || !retirement_parse(text, &retired))
+    if (!r->strong.id || !field_take_id(&text, &abandoned) || !retirement_parse(text, &retired))
         return;
     strong_release(r, abandoned);
     struct follower *f = term_follower(r, retired.id);

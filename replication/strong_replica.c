@@ -99,6 +99,8 @@ bool member_refuses(struct repl *r)
     s->link.to_replica = l->master_is_replica && !l->psync_failover;
     if (s->id && s->link.shard != s->membership.shard && s->membership.n == 1 && r->env.keys == 0)
         strong_leave_shard(r, "has no data and follows a master of another shard");
+    if (s->id && s->link.to_replica && s->link.id == s->membership.members[0].id)
+        s->author_stalled = true;
     const char *why = s->id ? objection(r) : NULL;
     if (why && why != s->refuses) {
         repl_trace(r, REPL_WARNING, "Refusing to sync with master %s. %s.", l->name, why);

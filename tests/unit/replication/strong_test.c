@@ -274,6 +274,28 @@ Test(failover, a_member_that_lost_to_a_deposed_master_may_replace_it)
     cr_assert(answers(a) && answers(b));
 }
 
+Test(failover, a_replica_joins_a_node_that_is_promoted_during_the_handshake)
+{
+    found(2, 3);
+    start(c, b);
+    while (!strstr(buf_cstr(&c->up), "PSYNC"))
+        cr_assert(progress(c));
+    command(b, "REPLICAOF NO ONE");
+    point(a, b);
+    run(TIMEOUT);
+    cr_assert(answers(c));
+}
+
+Test(failover, a_member_learns_of_a_retirement_from_a_node_that_follows_it)
+{
+    found(2, 0);
+    crash(a);
+    start(a, b);
+    run(10);
+    cr_assert_str_eq(command(b, "REPLICAOF NO ONE"), "+OK\r\n");
+    cr_assert(answers(b));
+}
+
 Test(failover, a_handover_needs_no_witness_and_closes_no_connection)
 {
     found(2, 0);
