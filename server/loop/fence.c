@@ -18,9 +18,13 @@ static struct conn *conn_of_entry(struct io *io, const struct fence_entry *e)
     return c && (c->flags & CONN_FENCED) ? c : NULL;
 }
 
-static void throttle(struct conn *c)
+/* Requests can be much larger than their replies, so the size of the uncommitted stream counts as well. */
+static void throttle(struct conn *c, const struct fence_state *s)
 {
-    c->flags = fence_is_full(&c->fence) ? c->flags | CONN_THROTTLED : c->flags & ~(uint32_t)CONN_THROTTLED;
+    enum { UNCOMMITTED_MAX = 4 * 1024 * 1024 };
+    bool behind = s->offset != FENCE_UNKNOWN && s->offset - UNCOMMITTED_MAX > s->commit;
+    bool full = c->fence.held && (behind || fence_is_full(&c->fence));
+    c->flags = full ? c->flags | CONN_THROTTLED : c->flags & ~(uint32_t)CONN_THROTTLED;
 }
 
 static bool has_fenced_output(const struct conn *c)
@@ -75,7 +79,7 @@ static void release(struct io *io, const struct fence_state *s)
         if (!c)
             continue;
         fence_clear(&c->fence, &e);
-        throttle(c);
+        throttle(c, s);
         conn_attend(c);
     }
 }
@@ -95,7 +99,7 @@ void fence_end_turn(struct io *io)
             continue;
         }
         fence_submit(&io->fence.queue, &s, id_of(c), &c->fence, c->out.bytes);
-        throttle(c);
+        throttle(c, &s);
     }
 }
 

@@ -193,6 +193,21 @@ def test_a_stall_causes_backpressure(shard: list[Server]) -> None:
         c.exactly(b"+OK\r\n" * (sent // len(request)), timeout=30)
 
 
+def test_a_large_uncommitted_stream_stops_every_client_that_waits(shard: list[Server]) -> None:
+    master, replica = shard
+    with master.raw() as big, master.raw() as c:
+        with stopped(replica):
+            big.send(encode(["SET", "big", "v" * 5000000]))
+            wait_held(master, 1)
+            send(c, "INCR k")
+            wait_held(master, 2)
+            offset = master.info("replication")["master_repl_offset"]
+            c.send(encode(["SET", "second", "v" * 10000]))
+            c.quiet(0.2)
+            assert int(master.info("replication")["master_repl_offset"]) < int(offset) + 10000
+        assert [c.read(), c.read()] == [1, b"OK"]
+
+
 def test_messages_of_a_busy_script_wait_for_its_commit(shard: list[Server]) -> None:
     master, replica = shard
     script = "redis.call('set', 'k', 1); local began = os.clock(); while os.clock() < began + 0.2 do end"
