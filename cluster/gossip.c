@@ -226,7 +226,7 @@ static size_t gossip_wanted(const struct cluster *c)
     return wanted < others ? wanted : others;
 }
 
-static size_t put_extensions(struct cluster *c, const struct cluster_figures *figures, const struct wire_ext *witness,
+static size_t put_extensions(struct cluster *c, const struct cluster_figures *metrics, const struct wire_ext *witness,
                              char *p, uint16_t *ret_count)
 {
     size_t n = 0;
@@ -250,8 +250,8 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
     struct wire_ext shard = { .type = WIRE_EXT_SHARD, .text = bytes_of(c->me->shard, CLUSTER_NAME) };
     n += wire_ext_put(p ? p + n : NULL, &shard);
     count++;
-    if (figures) {
-        struct wire_ext x = { .type = WIRE_EXT_FIGURES, .figures = *figures };
+    if (metrics) {
+        struct wire_ext x = { .type = WIRE_EXT_FIGURES, .figures = *metrics };
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
@@ -269,12 +269,12 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
 }
 
 /* Only to those who know what it is: servers before 7.0 drop frames that have more than they understand. */
-void add_extensions(struct cluster *c, struct frame *f, const struct cluster_figures *figures,
+void add_extensions(struct cluster *c, struct frame *f, const struct cluster_figures *metrics,
                     const struct wire_ext *witness)
 {
-    size_t n = put_extensions(c, figures, witness, NULL, &f->extensions);
+    size_t n = put_extensions(c, metrics, witness, NULL, &f->extensions);
     char *p = arena_alloc(&c->out->arena, n);
-    put_extensions(c, figures, witness, p, &f->extensions);
+    put_extensions(c, metrics, witness, p, &f->extensions);
     f->ext = bytes_of(p, n);
     f->mflags[0] |= WIRE_EXT_DATA;
 }

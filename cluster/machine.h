@@ -397,7 +397,7 @@ void node_send(struct cluster *, struct cluster_node *, struct bytes, enum wire_
 
 struct frame frame_begin(struct cluster *, enum wire_type);
 struct bytes frame_end(struct cluster *, const struct frame *);
-/* Only for nodes that understand them. Figures and the witness extension (NULL: none) are for Ouro nodes alone. */
+/* Only for nodes that understand them. The load metrics and `witness` (NULL: none) are for Ouro nodes alone. */
 void add_extensions(struct cluster *, struct frame *, const struct cluster_figures *, const struct wire_ext *witness);
 void send_ping(struct cluster *, struct cluster_node *, enum wire_type); /* PING or MEET, over our own link */
 void send_pong(struct cluster *, struct cluster_link *);

@@ -70,7 +70,7 @@ static bool has_masters_id(const struct replica *r)
 static bool is_better(const struct replica *a, const struct replica *b)
 {
     if (a->i.failed_at != b->i.failed_at)
-        return a->i.failed_at < b->i.failed_at; /* only the witnesses know which member can win, so all get a turn */
+        return a->i.failed_at < b->i.failed_at; /* only the witnesses know which member can win, so each is tried */
     if (a->i.membership != b->i.membership)
         return a->i.membership > b->i.membership; /* the other one may have been removed from the shard */
     if (!a->guards_since != !b->guards_since)

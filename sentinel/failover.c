@@ -344,7 +344,8 @@ static bool needs_reconf(const struct replica *r)
            i->info_at >= i->link->commands.since;
 }
 
-/* At most parallel-syncs at a time: those that copy the new master's data do not serve. */
+/* At most parallel-syncs at a time: those that copy the new master's data do not serve. In strong mode, a replica
+ * that waits serves nothing either, and it stalls the new master until it is removed from the shard. */
 static void reconfigure_next(struct sentinel *s, struct master *m)
 {
     int under_way = 0;
@@ -358,7 +359,7 @@ static void reconfigure_next(struct sentinel *s, struct master *m)
     }
     EACH_INSTANCE(&m->replicas, i) {
         struct replica *r = replica_of(i);
-        if (!needs_reconf(r) || under_way >= m->parallel_syncs)
+        if (!needs_reconf(r) || (under_way >= m->parallel_syncs && i->strong == STRONG_ROLE_OFF))
             continue;
         tell_to_follow(s, r, "+slave-reconf-sent");
         under_way++;

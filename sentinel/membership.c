@@ -81,7 +81,8 @@ void membership_update(struct sentinel *s, struct instance *i, bool follows_mast
         return;
     }
     struct replica *r = replica_of(i);
-    if (follows_master && r->link_ok) {
+    /* In strong mode, a replica cannot sync with a void master, and it may be the one to replace it. */
+    if (follows_master && (r->link_ok || (i->strong != STRONG_ROLE_OFF && i->master->i.strong != STRONG_ROLE_OFF))) {
         remember(i);
         r->unidentified = false;
     }

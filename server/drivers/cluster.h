@@ -37,7 +37,7 @@ void cluster_driver_link(const struct cluster_driver *, cluster_link_id, size_t 
 void cluster_driver_kill_link(struct cluster_driver *, cluster_link_id); /* DEBUG CLUSTERLINK KILL */
 
 void cluster_driver_measured(struct cluster_driver *, const struct cluster_figures *); /* of this node; it tells them */
-void cluster_driver_ask_witness(struct cluster_driver *, const struct repl_action *); /* sent by the end of the turn */
+void cluster_driver_ask_witness(struct cluster_driver *, const struct repl_action *); /* queues the question */
 void cluster_driver_watch_load(struct cluster_driver *); /* asks the other nodes for fresh metrics within a second */
 /* Returns the cached reply of CLUSTER SLOTS, which the caller fills if it is empty. The machine changes only during a
  * step, and every step empties the cache, so the reply cannot be out of date. */

@@ -569,3 +569,18 @@ Test(sentinel, a_member_that_restarted_as_a_master_becomes_a_replica_and_is_then
     cr_assert_str_eq(w->nodes[1].strong, "master");
     end(w);
 }
+
+static bool node_3_is_master(const struct world *w)
+{
+    return w->nodes[3].master < 0 && (w->nodes[1].master == 3 || w->nodes[2].master == 3);
+}
+
+Test(sentinel, all_members_are_pointed_to_the_new_master_at_once)
+{
+    struct world *w = begin_strong(3, 4);
+    w->nodes[0].gone = true;
+    (void)world_until(w, node_3_is_master, 60000, "the first replica follows the new master");
+    world_run(w, 50);
+    cr_assert(w->nodes[1].master == 3 && w->nodes[2].master == 3);
+    end(w);
+}
