@@ -84,8 +84,8 @@ static struct run_result run_standalone(uint64_t seed)
 /* Strong mode uses the cheaper topologies more often. */
 static struct run_result run_default(uint64_t seed)
 {
-    uint64_t tenth = play_mode == PLAY_PLAIN ? 0 : seed % 10;
-    return (tenth < 3 ? run_standalone : tenth < 6 ? run_group : tenth < 9 ? run_cluster : run_resharding)(seed);
+    uint64_t share = play_mode == PLAY_PLAIN ? 0 : seed % 25;
+    return (share < 10 ? run_standalone : share < 17 ? run_group : share < 24 ? run_cluster : run_resharding)(seed);
 }
 
 static void run_remaining(const struct options *o)

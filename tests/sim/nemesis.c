@@ -286,10 +286,10 @@ static void crash_together(struct nemesis *n)
             crash_and_restart(n, i, how);
 }
 
-void nemesis_restart(struct play *p, int member)
+void nemesis_restart(struct play *p, int member, enum node_death how)
 {
     struct nemesis n = { .p = p, .w = p->w };
-    crash(&n, member, NODE_KILLED, FILES_KEPT, between(&n, 0, 300));
+    crash(&n, member, how, FILES_KEPT, between(&n, 0, 300));
 }
 
 void nemesis_freeze(struct play *p, int member, msec_t ms)

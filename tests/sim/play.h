@@ -118,7 +118,7 @@ void nemesis_reconnect(struct play *, int member); /* the machine of a dead memb
 void nemesis_cut(struct play *, int a, int b, msec_t ms);
 void nemesis_delay(struct play *, int from, int to, msec_t delay, msec_t ms); /* on the client port */
 void nemesis_freeze(struct play *, int member, msec_t ms);
-void nemesis_restart(struct play *, int member); /* it is killed and returns soon with its files */
+void nemesis_restart(struct play *, int member, enum node_death); /* it returns soon, with its files */
 
 /* promises.c */
 void promises_observe(void *play, struct node *, enum node_news);

@@ -15,6 +15,7 @@ struct observation {
     bool wrote;     /* the reply acknowledges a write */
     write_id value; /* that the request has read or written */
     write_id floor; /* the newest value that any client had seen when the request began */
+    write_id dataset; /* of the node, right after a write */
 };
 
 /* Stale reads are reported only if `clocks_hold`, which means that all clocks run within 10% of each other. */

@@ -7,7 +7,7 @@
 
 #include "common/alloc.h"
 #include "common/fence.h"
-#include "tests/sim/node_strong.h"
+#include "tests/sim/strong_play.h"
 
 enum { CLIENTS = 3, REPLIES_MAX = 64, NO_KEY = -1 };
 enum request { READ, WRITE, BLOCK, PING };
@@ -60,9 +60,11 @@ static void deliver(struct strong_clients *s, int member, struct observation o)
     s->servers[member].read_at = world_now(p->w);
     if (!o.wrote)
         return;
+    if (node_is_strong(m->data) && !strong_checks_suspended(s->checks, o.key))
+        strong_invariants_acknowledged(p, member, o.dataset);
     struct shard *shard = &p->shards[m->shard];
     shard->writer = member;
-    shard->acknowledged = node_holds(m->data);
+    shard->acknowledged = o.dataset;
     shard->written_at = s->written_at[o.key] = world_now(p->w);
     p->writes++;
 }
@@ -148,6 +150,7 @@ static void write_key(struct strong_clients *s, int member, struct observation *
         p->topology->write(p, member, o->key, o->value);
     else
         node_apply(data, o->key, o->value);
+    o->dataset = node_holds(data);
 }
 
 /* A frozen node stands for one that is paused in the middle of a turn. It has read its clock before the pause, and it

@@ -2,7 +2,7 @@
  * witnesses, leases, strong.conf, and the rule that no order of an operator can lose a write. */
 #include "tests/sim/strong_play.h"
 
-enum fault { SPLIT, PROMOTE, FOLLOW, WITNESSES, SLOW_LINK, CLOCK, TOGGLE, BACK_UP, BAD_DISK, HAND_OVER, FAULTS };
+enum fault { SPLIT, PROMOTE, FOLLOW, RESTART, WITNESSES, SLOW_LINK, CLOCK, TOGGLE, BACK_UP, BAD_DISK, HAND_OVER, FAULTS };
 
 static msec_t timeouts(struct play *p, unsigned min_percent, unsigned max_percent)
 {
@@ -97,12 +97,22 @@ static void slow_link(struct play *p, int member)
 
 /* ---- processes ---- */
 
+/* A clean shutdown keeps the incarnation, but only for one start. */
+static void restart(struct play *p, int member)
+{
+    nemesis_restart(p, member, NODE_STOPPED);
+    if (!world_chance(p->w, 50))
+        return;
+    play_for(p, timeouts(p, 50, 200));
+    nemesis_restart(p, member, NODE_KILLED);
+}
+
 static void restart_witnesses(struct play *p, int member)
 {
     unsigned percent = world_chance(p->w, 50) ? 40 : 100;
     for (int i = 0; i < p->n; i++)
         if (p->members[i].shard != p->members[member].shard && world_chance(p->w, percent))
-            nemesis_restart(p, i);
+            nemesis_restart(p, i, NODE_KILLED);
 }
 
 /* A hypervisor stops the clock together with the machine. */
@@ -154,6 +164,7 @@ void strong_faults_inject(struct play *p, int member)
     case SPLIT: split(p, member); break;
     case PROMOTE: promote(p, member); break;
     case FOLLOW: follow(p, member); break;
+    case RESTART: restart(p, member); break;
     case WITNESSES: restart_witnesses(p, member); break;
     case SLOW_LINK: slow_link(p, member); break;
     case CLOCK: disturb_clock(p, member); break;

@@ -34,9 +34,11 @@ static void check_sync(struct play *p, int member)
 static void end_turn(struct play *p, int member)
 {
     const struct node *data = p->members[member].data;
+    struct strong_fence fence = repl_strong_fence(node_repl(data));
     strong_clients_end_turn(p->strong->clients, member);
+    strong_invariants_lease(p, member, fence.lease_until);
     if (!node_is_saving(data))
-        strong_checks_incarnation(p->strong->checks, node_host(data), repl_strong_fence(node_repl(data)).incarnation);
+        strong_checks_incarnation(p->strong->checks, node_host(data), fence.incarnation);
     strong_recovery_observe(p, member);
 }
 

@@ -17,6 +17,7 @@ struct strong_play {
     bool wild_clocks; /* they may stop or jump, so reads may be stale */
     uint32_t faults;  /* a bit for each kind of strong_faults.c that this run uses */
     uint32_t told_to_leave; /* a bit for each server that had `strong no` or was sent to another shard */
+    msec_t leases[MEMBERS_MAX]; /* after the last turn, on each server's clock */
     write_id before_sync[NODE_KEYS];
 };
 
@@ -31,6 +32,10 @@ void strong_play_start(struct play *); /* after the members have agreed for the 
 void strong_play_heal(struct play *);  /* the faults have ended */
 /* NULL if every key has accepted a write after `since`, and every live replica is a member that serves reads. */
 const char *strong_play_problem(const struct play *, msec_t since);
+
+/* strong_invariants.c */
+void strong_invariants_acknowledged(const struct play *, int master, write_id dataset); /* a write that led to it */
+void strong_invariants_lease(struct play *, int member, msec_t until);                  /* after each turn */
 
 /* strong_faults.c */
 void strong_faults_choose(struct play *);

@@ -17,7 +17,7 @@ struct pair {
 
 struct strong_recovery {
     struct standing seen[MEMBERS_MAX]; /* after the last turn of each server */
-    struct buf dropped;                /* struct pair: an incarnation and 0 */
+    struct buf dropped;                /* struct pair: an incarnation, and 0 or the one that dropped it */
     struct buf asked;                  /* struct pair: the incarnation that asked the witnesses, and the other one */
     uint32_t forgot;                   /* a bit for each server that has lost its record of the shard */
     uint32_t due;                      /* a bit for each shard that must recover */
@@ -72,6 +72,18 @@ static void note_founding(struct play *p, int member)
             strong_checks_suspend(s->checks, key, "two nodes without strong.conf have founded a new shard");
 }
 
+static void note_drop(struct play *p, int member, uint64_t dropped)
+{
+    struct strong_recovery *r = p->strong->recovery;
+    const struct standing *s = &r->seen[member];
+    add_pair(&r->dropped, dropped, 0);
+    if (!s->id || s->members[0] != s->id)
+        return;
+    add_pair(&r->dropped, dropped, s->id);
+    if (has_pair(&r->dropped, s->id, dropped))
+        world_fail(p->w, "mutual-drop", "%s drops a member that has dropped it", play_name(p, member));
+}
+
 void strong_recovery_observe(struct play *p, int member)
 {
     struct strong_recovery *r = p->strong->recovery;
@@ -83,7 +95,7 @@ void strong_recovery_observe(struct play *p, int member)
     standing_read(repl, now);
     for (int i = 0; i < before.members_n && now->shard == before.shard && now->number > before.number; i++)
         if (!standing_lists(now, before.members[i]))
-            add_pair(&r->dropped, before.members[i], 0);
+            note_drop(p, member, before.members[i]);
     if (!p->faults_from)
         return;
     r->forgot |= (uint32_t)!now->shard << member;

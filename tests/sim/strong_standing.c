@@ -18,6 +18,16 @@ bool standing_is_current(const struct repl *r, const struct standing *s)
     return s->shard == m->shard && s->number == m->number && s->members[0] == (m->n ? m->members[0].id : 0);
 }
 
+uint64_t standing_id(const struct repl *r)
+{
+    return r->strong.id;
+}
+
+msec_t standing_drop_after(const struct repl *r)
+{
+    return r->strong.drop_after;
+}
+
 bool standing_lists(const struct standing *s, uint64_t member)
 {
     for (int i = 0; i < s->members_n; i++)

@@ -13,6 +13,8 @@ struct standing {
 
 void standing_read(const struct repl *, struct standing *ret);
 bool standing_is_current(const struct repl *, const struct standing *); /* the membership is still the same */
+uint64_t standing_id(const struct repl *);
+msec_t standing_drop_after(const struct repl *); /* on its clock; before that, it drops only retired members */
 bool standing_lists(const struct standing *, uint64_t member);
 /* False if `master` is in strong mode and `replica` is not a member of its shard. */
 bool standing_waits_for(const struct repl *master, const struct repl *replica);
