@@ -9,6 +9,7 @@ struct strong_cluster {
     struct play play; /* first */
     struct crew crew;
     uint32_t strayed; /* a bit for each node that the operator has moved to another shard by mistake */
+    uint32_t bumped;  /* a bit for each node that may have taken an epoch without an election */
 };
 
 static struct strong_cluster *cluster_of(struct play *p)
@@ -44,6 +45,7 @@ static void operate(struct play *p, int member)
 static void promote(struct play *p, int member)
 {
     struct bus_node *b = bus_of(p, member);
+    cluster_of(p)->bumped |= 1U << member;
     if (!cluster_is_replica(bus_node_machine(b)))
         bus_node_bump_epoch(b);
     else
@@ -80,10 +82,11 @@ static void promoted(void *ctx, int node, int master, enum promotion how)
 
 /* ---- recovery ---- */
 
+/* Two nodes that have taken the same epoch must both be alive to resolve the collision. */
 static bool can_recover(const struct play *p, int dead)
 {
     const struct strong_cluster *c = (const struct strong_cluster *)p;
-    if (c->strayed)
+    if (c->strayed || (c->bumped >> dead & 1 && c->bumped != 1U << dead))
         return false;
     for (int i = 0; i < p->n; i++)
         for (int shard = 0; shard < c->crew.masters && i != dead; shard++)
