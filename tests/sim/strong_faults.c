@@ -2,7 +2,9 @@
  * witnesses, leases, strong.conf, and the rule that no order of an operator can lose a write. */
 #include "tests/sim/strong_play.h"
 
-enum fault { SPLIT, PROMOTE, FOLLOW, RESTART, WITNESSES, SLOW_LINK, CLOCK, TOGGLE, BACK_UP, BAD_DISK, HAND_OVER, FAULTS };
+enum fault {
+    SPLIT, PROMOTE, FOLLOW, RESTART, WITNESSES, SLOW_LINK, CLOCK, TOGGLE, BACK_UP, BAD_DISK, HAND_OVER, FAULTS
+};
 
 static msec_t timeouts(struct play *p, unsigned min_percent, unsigned max_percent)
 {
@@ -71,14 +73,19 @@ static void split(struct play *p, int member)
     enum { LEFT = 1, RIGHT = 2, BOTH = LEFT | RIGHT };
     unsigned sides[MEMBERS_MAX];
     int other = sibling(p, member);
-    bool witnesses_split = world_chance(p->w, 50);
+    unsigned both_percent = world_chance(p->w, 40) ? 100 : world_chance(p->w, 50) ? 30 : 0;
     msec_t ms = timeouts(p, 100, 500);
     for (int i = 0; i < p->n; i++) {
         bool in_shard = p->members[i].shard == p->members[member].shard;
-        sides[i] = in_shard || witnesses_split ? (unsigned)world_between(p->w, LEFT, in_shard ? RIGHT : BOTH) : BOTH;
+        sides[i] = !in_shard && world_chance(p->w, both_percent) ? BOTH : (unsigned)world_between(p->w, LEFT, RIGHT);
     }
     sides[member] = LEFT;
     sides[other] = RIGHT;
+    int first = any_member(p);
+    if (sides[first] == RIGHT && world_chance(p->w, 50)) { /* so that the list of witnesses changes during the split */
+        nemesis_cut(p, member, first, ms + p->timeout);
+        play_for(p, (msec_t)world_between(p->w, (uint64_t)p->timeout / 2, (uint64_t)p->timeout));
+    }
     for (int a = 0; a < p->n; a++)
         for (int b = 0; b < a; b++)
             if (!(sides[a] & sides[b]))
@@ -159,12 +166,13 @@ void strong_faults_inject(struct play *p, int member)
     while (!strong_play_uses(p, member))
         member = any_member(p);
     struct node *data = p->members[member].data;
+    int master = p->shards[p->members[member].shard].writer;
     p->master_hurt = true;
     switch (fault) {
-    case SPLIT: split(p, member); break;
+    case SPLIT: split(p, world_chance(p->w, 60) ? master : member); break;
     case PROMOTE: promote(p, member); break;
     case FOLLOW: follow(p, member); break;
-    case RESTART: restart(p, member); break;
+    case RESTART: restart(p, world_chance(p->w, 60) ? master : member); break;
     case WITNESSES: restart_witnesses(p, member); break;
     case SLOW_LINK: slow_link(p, member); break;
     case CLOCK: disturb_clock(p, member); break;
