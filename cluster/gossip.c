@@ -226,8 +226,7 @@ static size_t gossip_wanted(const struct cluster *c)
     return wanted < others ? wanted : others;
 }
 
-static size_t put_extensions(struct cluster *c, const struct cluster_figures *metrics, const struct wire_ext *witness,
-                             char *p, uint16_t *ret_count)
+static size_t put_extensions(struct cluster *c, const struct cluster_figures *figures, char *p, uint16_t *ret_count)
 {
     size_t n = 0;
     uint16_t count = 0;
@@ -250,18 +249,14 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *me
     struct wire_ext shard = { .type = WIRE_EXT_SHARD, .text = bytes_of(c->me->shard, CLUSTER_NAME) };
     n += wire_ext_put(p ? p + n : NULL, &shard);
     count++;
-    if (metrics) {
-        struct wire_ext x = { .type = WIRE_EXT_FIGURES, .figures = *metrics };
+    if (figures) {
+        struct wire_ext x = { .type = WIRE_EXT_FIGURES, .figures = *figures };
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
     if (c->job_slots.n) {
         struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = c->job_slots };
         n += wire_ext_put(p ? p + n : NULL, &x);
-        count++;
-    }
-    if (witness) {
-        n += wire_ext_put(p ? p + n : NULL, witness);
         count++;
     }
     *ret_count = count;
@@ -272,9 +267,13 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *me
 void add_extensions(struct cluster *c, struct frame *f, const struct cluster_figures *metrics,
                     const struct wire_ext *witness)
 {
-    size_t n = put_extensions(c, metrics, witness, NULL, &f->extensions);
-    char *p = arena_alloc(&c->out->arena, n);
-    put_extensions(c, metrics, witness, p, &f->extensions);
+    size_t n = put_extensions(c, metrics, NULL, &f->extensions);
+    char *p = arena_alloc(&c->out->arena, n + (witness ? wire_ext_put(NULL, witness) : 0));
+    put_extensions(c, metrics, p, &f->extensions);
+    if (witness) {
+        n += wire_ext_put(p + n, witness);
+        f->extensions++;
+    }
     f->ext = bytes_of(p, n);
     f->mflags[0] |= WIRE_EXT_DATA;
 }

@@ -375,7 +375,7 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     struct lineage_info before = i->history;
     bool knows_witness = i->strong != STRONG_ROLE_OFF && i->info_at >= i->link->commands.since;
     struct report report = read_all(s, i, text);
-    if (!knows_witness)
+    if (!knows_witness && !i->failing_over) /* see probe_instance */
         strong_announce(s, i);
     role_changes(s, i, report.role);
     if (i->kind == REPLICA && i->role == MASTER && before.id[0] && strcmp(before.id, i->history.id) != 0)
