@@ -240,6 +240,7 @@ static struct report read_all(struct sentinel *s, struct instance *i, struct byt
     i->is_ouro = false;
     i->strong = STRONG_ROLE_OFF;
     i->membership = 0;
+    i->serves = false;
     if (i->kind == REPLICA)
         replica_of(i)->link_down_ms = 0;
     for (size_t at = 0; at < text.n;) {
@@ -334,7 +335,10 @@ static void put_right(struct sentinel *s, struct replica *r)
     bool waited = quiet_for(s, &r->i, patience) && s->env.now - since > patience;
     /* In strong mode such a master serves nobody, and it may have to become a replica before it can be promoted. */
     bool idle = is_master && r->i.strong == STRONG_ROLE_UNFIT;
-    bool due = is_sane(s, m) ? waited || is_deposed(r) || (idle && m->state == FAILOVER_NONE) : waited && idle;
+    /* A promotion that we have not heard of would have given it the newer membership. */
+    bool outdated = is_master && r->i.strong == STRONG_ROLE_MASTER && m->i.serves && r->i.membership < m->i.membership;
+    bool at_once = is_deposed(r) || ((idle || outdated) && m->state == FAILOVER_NONE);
+    bool due = is_sane(s, m) ? waited || at_once : waited && idle;
     if (r == m->promoted || r->stranger || follows_master(s, r) || !due)
         return;
     if (send_replicaof(s, &r->i, &m->i.at))
