@@ -227,9 +227,8 @@ void election_won(struct cluster *c, uint64_t epoch)
         act(c, CLUSTER_PROMOTE)->promote.handover = c->manual.can_start && c->manual.master_offset >= 0;
         return;
     }
-    if (epoch)
-        c->me->config_epoch = epoch;
-    else
+    c->me->config_epoch = epoch; /* after a restart it was the master's, which epoch_bump could keep */
+    if (!epoch)
         (void)epoch_bump(c);
     take_over(c);
 }
@@ -422,6 +421,11 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
         return refuse(c, n, "its epoch is outdated");
     if (epoch <= c->last_vote_epoch)
         return refuse(c, n, "already voted in this epoch");
+    /* It would win no slots, and its epoch would make the shard's real master look replaced. */
+    if (m->master && m->master->n_slots && m->master->config_epoch >= f->config_epoch) {
+        slots_tell_owner(c, n, m->master, f->config_epoch, f->slots);
+        return refuse(c, n, "its master has already been replaced");
+    }
     if ((!node_is(m, CLUSTER_NODE_FAIL) || failure_over(c, m)) && !n->vote_forced)
         return; /* its master is up, as far as we know: if we hear of its end soon, the answer is yes */
     bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms && !last_candidate_withdrew(m);

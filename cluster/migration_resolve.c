@@ -278,11 +278,13 @@ static void note_granted(struct cluster *c, struct cluster_node *n, const uint8_
     }
 }
 
+/* A source that has been replaced also asks its successor, which may have moved the slots to a node that is down. */
 struct bytes cluster_jobs_question(const struct cluster *c, const struct cluster_node *to)
 {
     EACH_JOB(c, j)
     {
         bool asked = job_is_peer(j, to) ? j->ouro || to->proves : !j->exports && is_master(to) && to->proves;
+        asked |= j->exports && to->proves && same_shard(to, c->me) && to == node_successor(c, c->me);
         if (j->state == MIGRATION_STATE_RESOLVING && asked)
             return bytes_of(c->migrations.withheld, WIRE_SLOTS);
     }

@@ -271,7 +271,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
         address_take(c, n, f, l);
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
     /* We may have taken the epoch of our replica's election without being heard. The majority's choice wins the tie. */
-    bool wins_tie = n->master == c->me && f->config_epoch == c->me->config_epoch;
+    bool wins_tie = !c->me->master && n->master == c->me && f->config_epoch == c->me->config_epoch;
     const struct cluster_node *its_master = n->master;
     take_shard_of_successor(c, n, f);
     take_role(c, n, f);

@@ -38,9 +38,8 @@ bool strong_replica_may_read(const struct cluster *c, unsigned slot)
 static void promoted(struct cluster *c)
 {
     const struct election *e = &c->election;
-    if (e->state == ELECTION_PROMOTING && e->epoch)
-        c->me->config_epoch = e->epoch;
-    else
+    c->me->config_epoch = e->state == ELECTION_PROMOTING ? e->epoch : 0;
+    if (!c->me->config_epoch)
         (void)epoch_bump(c);
     trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Taking over the slots.");
     take_over(c);

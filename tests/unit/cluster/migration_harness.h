@@ -128,6 +128,7 @@ __attribute__((unused)) static void import_until_requested(bool ouro)
 {
     cr_assert_str_eq(give(MIGRATION_REQUEST, "ESTABLISH NAME " JOB " SLOTSRANGE 16000 16001 SOURCE " C), "OK");
     cr_assert(cluster_serves(migration_hidden(m), 16000));
+    cr_assert(find_action(CLUSTER_SAVE)->save.durable);
     saved(true);
     give(MIGRATION_MESSAGE, ouro ? "CAPA ouro" : "CAPA other");
     give(MIGRATION_MESSAGE, "ACK");

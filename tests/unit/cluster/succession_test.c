@@ -305,3 +305,62 @@ Test(succession, a_takeover_with_an_outdated_epoch_does_not_rename_the_shard)
     hear(takeover);
     cr_assert_not_null(strstr(memory_of().p, SHARD_A));
 }
+
+Test(succession, a_takeover_right_after_a_restart_takes_a_new_epoch)
+{
+    begin(A " 127.0.0.1:7000@17000 myself,slave " C " 0 0 3 connected\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 0-16383\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_not(cluster_is_replica(m));
+    cr_assert_eq(me.config_epoch, 4);
+}
+
+Test(succession, the_replica_of_a_replaced_master_is_told_about_the_successor_and_gets_no_vote)
+{
+    serving(THREE_MASTERS);
+    struct frame demoted = frame_of(B, WIRE_PONG), request = frame_of(D, WIRE_AUTH_REQUEST), update;
+    demoted.master = C;
+    hear(demoted);
+    request.current_epoch = 4;
+    request.slots = slots(3, 1, 0);
+    request.mflags[0] |= WIRE_FORCEACK;
+    hear(request);
+    request.type = WIRE_PONG;
+    hear(request);
+    cr_assert_not(sent(0, WIRE_AUTH_ACK));
+    cr_assert_neq(place_of_send(link_to(D), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert_eq(memcmp(update.update.name, C, CLUSTER_NAME), 0);
+}
+
+Test(succession, a_replaced_source_asks_its_successor_about_the_granted_slots)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame successor = claim_of(D, 4, 7, 5460), ping;
+    cr_assert_neq(place_of_send(link_to(D), WIRE_PING, &ping), SIZE_MAX);
+    struct frame replica = successor;
+    replica.master = A;
+    replica.config_epoch = 1;
+    hear(replica);
+    replica.type = WIRE_PING; /* this shows that D runs Ouro */
+    replica.secret = 7;
+    replica.echo = ping.secret;
+    receive(accepted(), &replica);
+    pass(200, "bc");
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    successor.slots = slots(3, 7, 5460);
+    for (int i = 0; i < 3; i++) /* one answer for each PING that is under way */
+        hear(successor);
+    give(MIGRATION_FAILED, "");
+    tick_after(20);
+    cr_assert_neq(place_of_send(link_to(D), WIRE_PING, &ping), SIZE_MAX);
+    size_t at = 0;
+    struct wire_ext x = { 0 };
+    while (x.type != WIRE_EXT_MIGRATIONS)
+        cr_assert(wire_ext_next(ping.ext, &at, &x));
+    cr_assert(cluster_serves((const uint8_t *)x.text.p, 5));
+}
