@@ -37,9 +37,9 @@ static void send_auth(struct repl *r)
 /* A master ignores the capabilities that it does not know. */
 static void send_capabilities(struct repl *r)
 {
-    enum { WORDS = 6 };
-    struct bytes words[WORDS] = { BYTES("eof"),     BYTES("psync2"),   BYTES("ouro"),
-                                  BYTES("lineage"), guard_position(r), member_handshake(r) };
+    enum { WORDS = 7 };
+    struct bytes words[WORDS] = { BYTES("eof"), BYTES("psync2"), BYTES("ouro"), BYTES("lineage"), guard_position(r),
+                                  strong_committed_word(r), member_handshake(r) };
     struct bytes argv[1 + 2 * WORDS] = { BYTES("REPLCONF") };
     int n = 1;
     for (int i = 0; i < WORDS; i++) {

@@ -177,7 +177,7 @@ static void set_capa(struct repl *r, struct replica *p, struct bytes word)
         p->capa |= CAPA_RDB_CHANNEL;
     else if (field_skip(&word, STRONG_LINE_PREFIX))
         term_heard_handshake(r, p, word);
-    else
+    else if (!strong_heard_committed(r, word))
         guard_note_position(p, word);
 }
 

@@ -80,7 +80,7 @@ static void forget_incarnation(struct repl *r)
     s->confirmed = s->restarted = s->lost = false;
     s->refuses = NULL;
     s->commit = -1;
-    s->lease_until = 0;
+    s->membership_end = s->lease_until = 0;
     store_changed(r, true);
 }
 
@@ -108,6 +108,49 @@ void strong_leave_shard(struct repl *r, const char *why)
     s->store.damage[0] = 0;
     s->why_retired = NULL;
     store_changed(r, true);
+}
+
+/* ---- learning of a drop ---- */
+
+#define COMMITTED_PREFIX "committed:"
+
+static void note_committed(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (!s->membership_end || s->commit < s->membership_end)
+        return;
+    bool same = s->committed.n == s->membership.n;
+    for (int i = 0; i < s->membership.n; i++)
+        same &= membership_find(&s->committed, s->membership.members[i].id) != NULL;
+    s->committed = s->membership;
+    s->membership_end = 0;
+    if (!same)
+        store_changed(r, false);
+}
+
+struct bytes strong_committed_word(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (!s->on || !s->committed.shard || s->committed.shard != s->membership.shard)
+        return BYTES("");
+    return arena_printf(&r->arena, COMMITTED_PREFIX "%s", membership_format(&s->committed, &r->arena).p);
+}
+
+/* Numbers grow along the one committed history, so a later membership without us proves that we were dropped. A member
+ * that did not learn this would keep competing with the rightful ones in elections. */
+bool strong_heard_committed(struct repl *r, struct bytes word)
+{
+    struct strong *s = &r->strong;
+    struct membership m;
+    if (!field_skip(&word, COMMITTED_PREFIX))
+        return false;
+    if (!s->id || s->term.forced || !membership_parse(word, &m) || m.shard != s->membership.shard ||
+        m.number <= s->joined || membership_find(&m, s->id))
+        return true;
+    strong_retire(r, "was dropped while it was unreachable");
+    if (!r->replica)
+        replica_drop_all(r, "this master is no longer a member of its shard");
+    return true;
 }
 
 /* ---- turning the mode on and off ---- */
@@ -392,6 +435,7 @@ void strong_settle(struct repl *r)
             member_settle(r);
         else
             term_settle(r);
+        note_committed(r);
         strong_update_gate(r);
         check_invariants(r);
         s->stepped_at = r->env.now;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "common/crc64.h"
+#include "common/num.h"
 #include "replication/ids.h"
 
 #define MAGIC   "ouro-strong "
@@ -19,7 +20,11 @@ struct bytes strong_file_format(const struct strong_file *f, struct arena *arena
     const struct clean_stop *clean = &f->clean;
     struct bytes text =
         arena_printf(arena, MAGIC VERSION "\nmembership %s\n", membership_format(&f->membership, arena).p);
+    if (f->committed.shard)
+        text = arena_printf(arena, "%scommitted %s\n", text.p, membership_format(&f->committed, arena).p);
     text = add_id(text, "incarnation", f->incarnation, arena);
+    if (f->joined)
+        text = arena_printf(arena, "%sjoined %" PRIu64 "\n", text.p, f->joined);
     if (f->retired.id)
         text = arena_printf(arena, "%sretired %s\n", text.p, retirement_format(&f->retired, arena).p);
     text = add_id(text, "contested", f->contested, arena);
@@ -44,6 +49,10 @@ static bool parse_record(struct bytes line, struct strong_file *f)
         return membership_parse(line, &f->membership);
     if (field_skip(&line, "incarnation "))
         return field_take_id(&line, &f->incarnation);
+    if (field_skip(&line, "committed "))
+        return membership_parse(line, &f->committed);
+    if (field_skip(&line, "joined "))
+        return num_parse_u64(line, &f->joined);
     if (field_skip(&line, "retired "))
         return retirement_parse(line, &f->retired);
     if (field_skip(&line, "contested "))

@@ -3,11 +3,14 @@
 
 #include "replication/membership.h"
 
+/* struct strong explains the fields. */
 struct strong_file {
     struct membership membership;
+    struct membership committed;
     uint64_t incarnation; /* 0 = this node is not a member */
+    uint64_t joined;
     struct retirement retired;
-    uint64_t contested;   /* see struct strong */
+    uint64_t contested;
     /* The incarnation survives a restart only if the data files match one of these two records. */
     uint64_t durable;     /* the files ID of an append-only file that receives every change before it is acknowledged */
     struct clean_stop {

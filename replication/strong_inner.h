@@ -108,7 +108,10 @@ struct strong_store {
 struct strong {
     bool on;
     struct membership membership; /* the newest one that we have applied or announced */
+    int64_t membership_end;     /* its offset in the stream; 0 = unknown, or it is committed */
+    struct membership committed; /* the newest one that we know to be committed; shard 0 = none */
     uint64_t id;                /* our incarnation, which is in `membership`; 0 = none */
+    uint64_t joined;            /* the number of the first membership that had it */
     bool confirmed;             /* a master has counted our acknowledgments, so the data files were written */
     struct retirement retired;  /* our previous incarnation */
     const char *why_retired;
@@ -160,6 +163,8 @@ bool strong_is_full(const struct repl *);
 void strong_retire(struct repl *, const char *why); /* `why` is a constant that completes "This node ..." */
 void strong_release(struct repl *, uint64_t id);    /* that incarnation has retired, and we may drop it */
 bool strong_is_released(const struct repl *, uint64_t id);
+struct bytes strong_committed_word(struct repl *);  /* for the handshake, in both directions; may be empty */
+bool strong_heard_committed(struct repl *, struct bytes word); /* false: it is another word */
 void strong_heard_heartbeat(struct repl *);         /* restarts the wait before a drop */
 void strong_close_held(struct repl *, const char *why);
 int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */

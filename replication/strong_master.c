@@ -74,6 +74,18 @@ static bool may_join(const struct repl *r, const struct replica *p)
     return lag >= 0 && lag <= strong_timeout(r) / 10;
 }
 
+/* We will probably never drop this late member, but another member that is present may be able to. */
+static bool should_make_way(const struct repl *r, const struct follower *f)
+{
+    const struct strong_term *t = &r->strong.term;
+    if (!strong_has_stalled(r) || votes_are_majority(r, f->votes.won))
+        return false;
+    for (int i = 0; i < t->followers_n && f->votes.lost; i++)
+        if (is_present(r, &t->followers[i]) && membership_is_full(&r->strong.membership, t->followers[i].id))
+            return true;
+    return f->disowned_us;
+}
+
 bool term_is_deposed(const struct repl *r)
 {
     const struct strong_term *t = &r->strong.term;
@@ -81,7 +93,7 @@ bool term_is_deposed(const struct repl *r)
         const struct follower *f = &t->followers[i];
         if (!is_late(r, f) || strong_is_released(r, f->id))
             continue;
-        if (votes_are_majority(r, f->votes.lost) || (f->disowned_us && strong_has_stalled(r)))
+        if (votes_are_majority(r, f->votes.lost) || should_make_way(r, f))
             return true;
     }
     return t->waits_for_author;
@@ -142,6 +154,7 @@ void term_found(struct repl *r, uint64_t shard, uint64_t number)
     ASSERT(!s->id);
     msec_t timeout = strong_timeout(r);
     s->id = strong_new_id(r);
+    s->joined = number + 1;
     s->membership = (struct membership){ .shard = shard, .number = number, .timeout_ms = timeout, .n = 1,
                                          .members = { { s->id, true } }, .witnesses_n = 1, .witnesses = { s->id } };
     s->founding_open = false;
@@ -484,7 +497,8 @@ void term_saved(struct repl *r, bool ok)
     update_contested(r);
     append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s",
                                 membership_format(&s->membership, &r->arena).p));
-    r->quiet_from = t->membership_end = history_offset(r); /* no partial sync may skip or undo it */
+    s->membership_end = t->membership_end = history_offset(r);
+    r->quiet_from = t->membership_end; /* no partial sync may skip or undo it */
     t->announced = s->membership.number >= t->number_needed;
     s->restarted = false;
 }
@@ -553,9 +567,10 @@ struct bytes term_answer(struct repl *r, const struct replica *p)
     if (!s->on || !(p->capa & CAPA_LINEAGE))
         return BYTES("");
     bool tells = retirement_tells(&s->retired, p->strong.id) && !store_blocks(r);
-    return arena_printf(&r->arena, " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64,
+    struct bytes committed = p->strong.id ? strong_committed_word(r) : BYTES("");
+    return arena_printf(&r->arena, " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64 "%s%s",
                         s->membership.shard, strong_is_full(r) ? s->id : 0, s->term.number_committed,
-                        (long long)history_offset(r), tells ? s->retired.id : 0);
+                        (long long)history_offset(r), tells ? s->retired.id : 0, committed.n ? " " : "", committed.p);
 }
 
 static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t offset)

@@ -50,7 +50,7 @@ struct bytes member_handshake(struct repl *r)
                         s->membership.shard, s->id, s->membership.number, s->restarted, retired_text(r).p);
 }
 
-/* strong:<shard>:<incarnation>:<committed membership number>:<offset>:<retired incarnation> */
+/* strong:<shard>:<incarnation>:<committed membership number>:<offset>:<retired incarnation> [committed:...] */
 void member_heard_answer(struct repl *r, struct bytes rest)
 {
     struct strong *s = &r->strong;
@@ -70,6 +70,7 @@ void member_heard_answer(struct repl *r, struct bytes rest)
     s->master_is_strong |= shard != 0;
     if (s->id)
         strong_release(r, retired);
+    (void)strong_heard_committed(r, take_word(&rest));
 }
 
 static const char out_of_date[] =
@@ -141,6 +142,7 @@ static void joined(struct repl *r)
 {
     struct strong *s = &r->strong;
     s->id = s->link.join;
+    s->joined = s->membership.number;
     s->link.join = 0;
     s->link.id = s->membership.members[0].id; /* a founding master had none in the handshake */
     s->link.heartbeats_n = 0;
@@ -175,6 +177,7 @@ static void apply_membership(struct repl *r, struct bytes text)
     if (s->id && m.shard == s->membership.shard && m.number < s->membership.number)
         return; /* after a restart, the stream may resume before the membership in strong.conf */
     s->membership = m;
+    s->membership_end = history_offset(r);
     s->restarted = false;
     s->store.damage[0] = 0;
     if (membership_find(&m, s->link.join))

@@ -28,7 +28,9 @@ static struct bytes contents(struct repl *r)
     const struct strong *s = &r->strong;
     struct strong_file f = {
         .membership = s->term.proposed ? s->term.proposal : s->membership,
+        .committed = s->committed,
         .incarnation = s->id,
+        .joined = s->id ? s->joined : 0,
         .retired = s->retired,
         .contested = s->contested,
         .durable = s->confirmed ? s->store.durable : 0,
@@ -110,6 +112,7 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
 {
     struct strong *s = &r->strong;
     s->membership = f->membership;
+    s->committed = f->committed;
     s->master_is_strong = r->replica;
     store_changed(r, true); /* a clean shutdown vouches for one start only */
     if (e->started.strong_file.copied) { /* its members may have been dropped since, so they are told nothing */
@@ -121,6 +124,7 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
         s->retired = retirement_of(f->incarnation, &f->membership);
     } else {
         s->id = f->incarnation;
+        s->joined = f->joined ? f->joined : f->membership.number;
         s->retired = f->retired;
         s->contested = f->contested;
         s->confirmed = s->restarted = true;

@@ -7,12 +7,14 @@
 static const char version_1[] = "# Ouro writes this file. Do not edit it or restore it from a backup.\n"
                                 "ouro-strong 1\n"
                                 "membership 5a:7:1000:a1,b2,+c3:e1,e2,a1\n"
+                                "committed 5a:6:1000:a1,b2:e1,e2,a1\n"
                                 "incarnation b2\n"
+                                "joined 3\n"
                                 "retired b1:a1,c2\n"
                                 "contested a1\n"
                                 "durable f00d\n"
                                 "clean f00e:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa:90:120\n"
-                                "checksum 2ab7430d258aff42\n";
+                                "checksum 450556232c1e7d8e\n";
 
 Test(strong_file, version_1_is_read_and_written)
 {
@@ -21,6 +23,7 @@ Test(strong_file, version_1_is_read_and_written)
     cr_assert_null(strong_file_parse(bytes_of_str(version_1), &f));
     cr_assert(f.membership.shard == 0x5a && f.membership.number == 7 && f.membership.timeout_ms == 1000);
     cr_assert(membership_is_full(&f.membership, 0xb2) && !membership_is_full(&f.membership, 0xc3));
+    cr_assert(f.committed.number == 6 && f.committed.n == 2 && f.joined == 3);
     cr_assert(f.incarnation == 0xb2 && f.contested == 0xa1 && f.durable == 0xf00d);
     cr_assert(retirement_tells(&f.retired, 0xc2) && !retirement_tells(&f.retired, 0xc3));
     cr_assert(f.clean.files_id == 0xf00e && f.clean.last_change == 90 && f.clean.offset == 120);

@@ -250,9 +250,9 @@ Test(failover, a_member_does_not_follow_a_master_that_was_dropped)
     c->cut = false;
     point(b, c);
     run(20000);
-    is_in(c, "deposed");
+    is_in(c, "void"); /* b has told it of the drop */
     cr_assert_eq(b->value, 2);
-    contains(repl_strong_refusal(b->r), "out of date");
+    cr_assert(repl_wants_failover(b->r));
 }
 
 Test(failover, a_member_that_lost_to_a_deposed_master_may_replace_it)
@@ -294,6 +294,21 @@ Test(failover, a_member_learns_of_a_retirement_from_a_node_that_follows_it)
     run(10);
     cr_assert_str_eq(command(b, "REPLICAOF NO ONE"), "+OK\r\n");
     cr_assert(answers(b));
+}
+
+Test(failover, a_master_with_a_split_vote_makes_way_for_another_member)
+{
+    found(3, 3);
+    struct witness_line answer, question = { WITNESS_ASK, witnesses[0].id, view(c).incarnation, view(a).incarnation };
+    cr_assert(witness_answer(&witnesses[0], &question, &answer));
+    witnesses_up = 2;
+    crash(c);
+    run(4 * TIMEOUT);
+    cr_assert(repl_strong_needs_successor(a->r));
+    command(b, "REPLICAOF NO ONE");
+    point(a, b);
+    run(2 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
 }
 
 Test(failover, a_handover_needs_no_witness_and_closes_no_connection)
@@ -385,6 +400,37 @@ Test(copies, a_member_that_was_dropped_long_ago_provides_the_second_copy_after_a
     point(c, b);
     run(3 * TIMEOUT);
     cr_assert(repl_writes_allowed(b->r, now) && answers(c));
+}
+
+Test(copies, a_dropped_master_with_a_high_number_follows_a_master_that_waits_for_a_second_copy)
+{
+    found_with_two_copies();
+    a->paused = true;
+    command(b, "REPLICAOF NO ONE");
+    start(c, b);
+    run(3 * TIMEOUT);
+    write_to(b);
+    run(0);
+    a->paused = false;
+    a->cut = true;
+    for (int i = 0; i < 10; i++) { /* each futile promotion raises its number */
+        point(a, c);
+        command(a, "REPLICAOF NO ONE");
+    }
+    cr_assert_gt(view(a).membership, view(c).membership);
+    crash(b);
+    witnesses_up = 0;
+    step(c, (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = true });
+    run(2 * TIMEOUT);
+    witnesses_up = 3;
+    c->no_witnesses = true;
+    a->cut = false;
+    point(a, c);
+    run(TIMEOUT);
+    cr_assert(repl_link_up(a->r));
+    c->no_witnesses = false;
+    run(TIMEOUT);
+    cr_assert(repl_writes_allowed(c->r, now) && answers(a) && a->value == 2);
 }
 
 Test(copies, a_write_with_one_copy_is_neither_acknowledged_nor_shown)
@@ -651,7 +697,8 @@ Test(operator, after_force_the_old_master_follows_but_is_not_followed)
     cr_assert(answers(c));
     point(c, a);
     run(3000);
-    contains(repl_strong_refusal(c->r), "out of date");
+    is_in(a, "void");
+    cr_assert_not(repl_link_up(c->r));
     point(a, b);
     run(10);
     is_in(a, "member");
