@@ -48,6 +48,8 @@ enum aof_safety {
 /* *ret_sequence changes whenever another file receives the changes. */
 enum aof_safety aof_safety(const struct aof *, int64_t *ret_sequence);
 const char *aof_boot_id(const struct aof *); /* of the machine; "" if it is unknown */
+/* At the start: the last file is shorter than the previous process left it, so it was truncated or overwritten. */
+bool aof_has_shrunk(struct aof *);
 
 /* BGREWRITEAOF: 0; -EALREADY: it is under way; -EBUSY: as soon as no other child runs and most of the file is synced;
  * or -errno (logged). */

@@ -203,20 +203,43 @@ static bool split(struct bytes text, struct bytes line[FIELDS])
     return take_line(&rest, &sum) && bytes_eq(sum, bytes_of_str(expected));
 }
 
-/* Is the file that grows exactly what was recorded? */
-static bool fits(struct aof *a, const struct bytes line[FIELDS])
+/* Returns false unless the record is about the file that grows. `ret_growth` is the change of its size since then. */
+static bool names_last_file(struct aof *a, const struct bytes line[FIELDS], int64_t *ret_growth)
 {
     const struct aof_file *last = aof_files_last(&a->files);
     struct io_birth birth;
     char identity[48];
-    uint64_t size;
+    int64_t size;
     if (!last || !bytes_eq(line[0], bytes_of_str(last->name)) ||
         io_file_birth(aof_files_path(&a->files, last->name), &birth) < 0)
         return false;
     snprintf(identity, sizeof(identity), "%" PRIu64 " %" PRIu64, birth.inode, birth.at_ns);
+    if (!bytes_eq(line[1], bytes_of_str(identity)) || !num_parse_i64(line[2], &size) || size < 0)
+        return false;
+    *ret_growth = (int64_t)birth.size - size;
+    return true;
+}
+
+/* Is the file that grows exactly what was recorded? */
+static bool fits(struct aof *a, const struct bytes line[FIELDS])
+{
+    int64_t growth;
     bool same_boot = a->position->boot[0] && bytes_eq(line[3], bytes_of_str(a->position->boot));
-    return bytes_eq(line[1], bytes_of_str(identity)) && num_parse_u64(line[2], &size) && size == birth.size &&
-           (same_boot || bytes_eq(line[3], BYTES("any")));
+    return names_last_file(a, line, &growth) && growth == 0 && (same_boot || bytes_eq(line[3], BYTES("any")));
+}
+
+bool aof_has_shrunk(struct aof *a)
+{
+    struct buf text;
+    struct bytes line[FIELDS];
+    int64_t growth;
+    if (io_read_file(path_of(a), TEXT_MAX, &text) < 0)
+        return false;
+    if (text.n)
+        text.p[0] = MAGIC[0]; /* the size in a void record is still true */
+    bool shrunk = split(buf_bytes(&text), line) && names_last_file(a, line, &growth) && growth < 0;
+    buf_done(&text);
+    return shrunk;
 }
 
 static void copy(char *to, size_t room, struct bytes from)

@@ -163,6 +163,8 @@ void strong_file_load(struct strong_file *f, bool from_aof, struct repl_event *e
     e->started.strong_file.text = buf_bytes(&f->text);
     e->started.strong_file.error = bytes_of_str(error ? error : "");
     e->started.files_id = from_aof ? strong_file_id_of_aof(f, !this_boot) : strong_file_id_of_snapshot(f);
+    if (from_aof && aof_has_shrunk(node_aof(f->node))) /* cp and truncate keep the identity of a file */
+        e->started.files_id = 0;
 }
 
 /* ---- saving ---- */

@@ -2,6 +2,7 @@
 
 import glob
 import os
+import pathlib
 import shutil
 from typing import Any, Callable
 
@@ -129,6 +130,23 @@ def test_files_from_a_backup_are_not_trusted(start: Start, tmp_path: Any, restor
     for name in restored:
         os.rename(os.path.join(master.dir, name), os.path.join(master.dir, name + ".replaced"))
         shutil.move(tmp_path / "backup" / name, master.dir)
+    master.start()
+    assert_stopped(master)
+
+
+@pytest.mark.parametrize("end", [shut_down, kill])
+def test_a_backup_that_overwrites_the_append_only_file_is_not_trusted(start: Start, tmp_path: Any,
+                                                                      end: Callable[[Server], None]) -> None:
+    master, = start_shard(start, replicas=0, args=ALWAYS)
+    directory = os.path.join(master.dir, "appendonlydir")
+    assert cmd(master, "SET", "k", "old") == b"OK"
+    shutil.copytree(directory, tmp_path / "backup")
+    assert cmd(master, "SET", "k", "new") == b"OK"
+    size = os.path.getsize(max(glob.glob(os.path.join(directory, "*.incr.aof"))))
+    position = pathlib.Path(master.dir, "appendonly.aof.position")
+    wait_until(lambda: b"\n%d\n" % size in position.read_bytes(), what="the size is recorded")
+    end(master)
+    shutil.copytree(tmp_path / "backup", directory, dirs_exist_ok=True)     # Like cp, this keeps the inodes.
     master.start()
     assert_stopped(master)
 
