@@ -99,6 +99,7 @@ void effect_replace(struct call *, int argc, const struct bytes *argv); /* inste
 int effect_payload_version(const struct call *);
 void effect_none(struct call *);  /* changed nothing that others must hear */
 void effect_untold(struct call *); /* counts a change that is not propagated */
+bool effects_must_be_complete(const struct call *); /* in strong mode, even for changes that Redis does not propagate */
 /* Keys that expire in this call may be of any slot: their removals are no transaction, unless it is a part of one. */
 void effect_apart(struct call *);
 void effect_force(struct call *); /* propagate the request even if nothing was counted (PUBLISH, ...) */

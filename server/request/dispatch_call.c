@@ -456,6 +456,11 @@ size_t call_bulk_max(const struct call *c)
     return node_options(c->node)->client.proto_max_bulk_len;
 }
 
+bool effects_must_be_complete(const struct call *c)
+{
+    return node_options(c->node)->replication.strong;
+}
+
 /* Replicas of replicas, and those that continue from the backlog later, are unknown here: the stream is written for the
  * oldest version that may follow. An append-only file is read by whoever reads its base file. */
 int effect_payload_version(const struct call *c)

@@ -209,6 +209,18 @@ def test_nothing_changes_data_outside_the_stream(start: Start) -> None:
     assert cmd(replica, "GET", "k") == b"1"
 
 
+def test_members_agree_on_consumers_and_delivery_counts(start: Start) -> None:
+    def group(server: Server) -> Any:
+        return cmd(server, "XINFO", "GROUPS", "s"), [p[3] for p in cmd(server, "XPENDING", "s", "g", "-", "+", 9)]
+    master, replica = start_shard(start, timeout_ms=30000)
+    assert cmd(master, "XGROUP", "CREATE", "s", "g", 0, "MKSTREAM") == b"OK"
+    for command in ("XADD s 1-1 f v", "XREADGROUP GROUP g a STREAMS s >", "XREADGROUP GROUP g a STREAMS s 0",
+                    "XREADGROUP GROUP g b STREAMS s >", "XREADGROUP GROUP g c BLOCK 1 STREAMS s >",
+                    "XCLAIM s g d 3600000 1-1", "XAUTOCLAIM s g e 3600000 0"):
+        assert not isinstance(cmd(master, *command.split()), Error)
+        assert group(replica) == group(master), command
+
+
 def test_a_transaction_cannot_write_after_it_has_demoted_the_master(start: Start) -> None:
     master, _ = start_shard(start, timeout_ms=30000)
     with master.raw() as c:

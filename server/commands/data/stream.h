@@ -69,9 +69,10 @@ void trim_with_refs_end(struct call *, struct bytes key, struct stream *, const 
 /* ---- groups ---- */
 void reply_no_group(struct call *, struct bytes key,
                     struct bytes group); /* as XPENDING, XCLAIM say it */
-/* The consumer of this name, made if need be (which is announced). Notes that it was seen. */
+/* Returns the consumer of this name and notes that it was seen. A missing one is created, which is an effect only with
+ * `propagate` or in strong mode. */
 struct stream_consumer *take_consumer(struct call *, struct bytes key, struct stream_group *,
-                                      struct bytes name, bool *ret_made);
+                                      struct bytes name, bool propagate);
 /* The effect of giving an entry to a consumer: an XCLAIM that makes it so; counted as a change. */
 void effect_claim(struct call *, struct bytes key, const struct stream_group *,
                   const struct stream_consumer *, struct stream_id, const struct stream_pending *);

@@ -123,7 +123,6 @@ static void cmd_xclaim(struct call *c)
     struct bytes key = c->argv[1];
     struct claim_args a = { .deliveries = -1, .delivered = c->now };
     struct entry *e;
-    bool made;
     if (!read_typed(c, key, TYPE_STREAM, &e))
         return;
     struct stream *s = stream_at(e);
@@ -144,7 +143,7 @@ static void cmd_xclaim(struct call *c)
         stream_group_advance(s, g, a.last_id);
     else if (moves)
         g->last = a.last_id;
-    struct stream_consumer *consumer = take_consumer(c, key, g, c->argv[3], &made);
+    struct stream_consumer *consumer = take_consumer(c, key, g, c->argv[3], false);
     struct writer_mark mark = resp_later(c->w);
     int64_t n = 0;
     for (int i = 0; i < a.ids_n; i++) {
@@ -264,7 +263,6 @@ static void cmd_xautoclaim(struct call *c)
     struct claim_args a = { .deliveries = -1, .delivered = c->now };
     struct stream_id start;
     int64_t count = 100;
-    bool made;
     struct entry *e = ks_read(c->db, key); /* a miss is one even when the options are wrong */
     if (!parse_autoclaim(c, &a, &start, &count))
         return;
@@ -278,7 +276,7 @@ static void cmd_xautoclaim(struct call *c)
         reply_no_group(c, key, c->argv[2]);
         return;
     }
-    struct stream_consumer *consumer = take_consumer(c, key, g, c->argv[3], &made);
+    struct stream_consumer *consumer = take_consumer(c, key, g, c->argv[3], false);
     struct buf claimed = BUF_INIT(BUF_UNLIMITED), deleted = BUF_INIT(BUF_UNLIMITED);
     struct id_at at = id_tree_ge(&g->pending, start);
     autoclaim(c, s, g, consumer, &a, &at, count, &claimed, &deleted);

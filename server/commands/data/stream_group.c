@@ -14,14 +14,18 @@ void reply_no_group(struct call *c, struct bytes key, struct bytes group)
 }
 
 struct stream_consumer *take_consumer(struct call *c, struct bytes key, struct stream_group *g,
-                                      struct bytes name, bool *ret_made)
+                                      struct bytes name, bool propagate)
 {
     struct stream_consumer *consumer = stream_consumer_find(g, name);
-    *ret_made = !consumer;
     if (!consumer) {
         consumer = stream_consumer_add(g, name, c->now);
         effect_untold(c);
         ks_notify(c->db, key, NOTIFY_STREAM, "xgroup-createconsumer");
+        if (propagate || effects_must_be_complete(c)) {
+            struct bytes argv[] = { BYTES("XGROUP"), BYTES("CREATECONSUMER"), key, stream_name_bytes(g->name), name };
+            effect_replace(c, sizeof(argv) / sizeof(*argv), argv);
+            effect_force(c);
+        }
     }
     consumer->seen = c->now;
     return consumer;

@@ -299,7 +299,7 @@ static void reply_fresh(struct call *c, struct bytes key, const struct stream *s
 }
 
 /* What the consumer has been given and did not acknowledge; once more. */
-static void reply_history(struct call *c, const struct stream *s, const struct source *src,
+static void reply_history(struct call *c, struct bytes key, const struct stream *s, const struct source *src,
                           struct stream_consumer *consumer, uint64_t count)
 {
     struct writer_mark mark = resp_later(c->w);
@@ -316,6 +316,8 @@ static void reply_history(struct call *c, const struct stream *s, const struct s
             reply_stream_entry(c->w, &w);
             stream_delivered(src->group, id, p, c->now);
             p->deliveries++;
+            if (effects_must_be_complete(c))
+                effect_claim(c, key, src->group, consumer, id, p);
         } else { /* deleted meanwhile */
             reply_array(c, 2);
             reply_stream_id(c->w, id);
@@ -359,17 +361,10 @@ static bool read_stream(struct call *c, struct read_args *a, int i, struct sourc
     struct stream *s = stream_at(e);
     struct stream_consumer *consumer = NULL;
     if (src->group) {
-        bool made;
-        consumer = take_consumer(c, key, src->group, a->consumer, &made);
-        if (made && a->no_ack) {
-            struct bytes argv[] = { BYTES("XGROUP"), BYTES("CREATECONSUMER"), key, a->group,
-                                    a->consumer };
-            effect_replace(c, 5, argv);
-            effect_force(c);
-        }
+        consumer = take_consumer(c, key, src->group, a->consumer, a->no_ack);
         if (!src->fresh) {
             begin_stream(c, answer, key);
-            reply_history(c, s, src, consumer, a->count);
+            reply_history(c, key, s, src, consumer, a->count);
             effect_untold(c); /* entries were delivered once more */
             a->min_idle = -1; /* as in Redis 8.6, CLAIM ends with the first stream whose history is read */
             return true;

@@ -27,6 +27,12 @@ int effect_payload_version(const struct call *c)
     return RDB_VERSION;
 }
 
+bool effects_must_be_complete(const struct call *c)
+{
+    (void)c;
+    return false;
+}
+
 bool call_reads_all_keys(const struct call *c)
 {
     (void)c;
