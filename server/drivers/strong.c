@@ -9,6 +9,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
+#include "server/clients/tracking.h"
 #include "server/disk/aof.h"
 #include "server/drivers/cluster.h"
 #include "server/drivers/hello_channel.h"
@@ -130,6 +131,9 @@ static void refresh_gate(struct strong_driver *s)
     bool refuses = repl_strong_refusal(machine_of(s)) != NULL;
     if (state == s->state && refuses == !!(node_gates(s->node) & GATE_STRONG))
         return;
+    /* Invalidations may stop now. The fence closes these connections, which makes their clients drop their caches. */
+    if (refuses && !(node_gates(s->node) & GATE_STRONG) && tracking_active(node_tracking(s->node)))
+        tracking_touched(node_tracking(s->node), NULL, bytes_of(NULL, 0), NULL, false);
     s->state = state;
     node_set_gate(s->node, GATE_STRONG, refuses);
     if (!refuses || s->delay_over)

@@ -75,6 +75,25 @@ def test_a_replica_without_a_master_refuses_every_kind_of_read(start: Start) -> 
         replica.redis().get("k")
 
 
+@pytest.mark.parametrize("mode", [[], ["BCAST"]], ids=["default", "bcast"])
+def test_a_replica_that_stops_serving_disconnects_clients_that_cache(start: Start, mode: list[str]) -> None:
+    master, replica = start_shard(start)
+    with replica.raw() as c:
+        c.cmd("HELLO", 3)
+        assert c.cmd("CLIENT", "TRACKING", "ON", *mode) == b"OK"
+        assert c.cmd("GET", "k") is None
+        kill(master)
+        assert c.read_all(20) == b""
+
+
+def test_a_slow_command_gets_its_reply(start: Start) -> None:
+    master, _ = start_shard(start)
+    with master.raw() as c:
+        for command in (["MULTI"], ["INCR", "k"], ["DEBUG", "SLEEP", 3.1]):
+            c.cmd(*command)
+        assert c.cmd("EXEC") == [1, b"OK"]
+
+
 def test_health_fails_on_a_replica_that_cannot_serve(start: Start) -> None:
     def health() -> int:
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=10)) as c:
