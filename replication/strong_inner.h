@@ -14,6 +14,7 @@
 
 #define STRONG_SAYS       "Strong mode: "
 #define STRONG_ASK_MS     100        /* between two questions to a witness that has not answered */
+#define STALL_TIMEOUTS    3          /* output is held at most this long after the last heartbeat */
 #define STRONG_HEARD_MAX  32
 #define CONTESTED_SEVERAL UINT64_MAX
 #define FORCE_GAP         (1ull << 32) /* FORCE skips this many membership numbers, so that all old members follow */

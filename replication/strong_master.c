@@ -271,12 +271,16 @@ static void note_what_is_owed(struct repl *r)
     }
 }
 
-/* If this process was paused, the acknowledgments may be waiting in its sockets. */
+/* If this process was paused, the acknowledgments may be waiting in its sockets. It also gets one timeout to renew its
+ * lease before it counts as stalled, so that the reply to a slow command is not discarded. */
 static void excuse_own_pause(struct repl *r)
 {
     struct strong_term *t = &r->strong.term;
     if (r->env.now - r->strong.stepped_at <= strong_timeout(r) / 2)
         return;
+    msec_t since = r->env.now - (STALL_TIMEOUTS - 1) * strong_timeout(r);
+    if (!r->strong.refusal && r->strong.waiting_since < since)
+        r->strong.waiting_since = since;
     for (int i = 0; i < t->followers_n; i++) {
         struct follower *f = &t->followers[i];
         if (r->strong.stepped_at - f->owed_since < strong_timeout(r))

@@ -3,8 +3,6 @@
 
 #include "replication/inner.h"
 
-#define STALL_TIMEOUTS 3 /* output is held at most this long after the last heartbeat */
-
 enum strong_state repl_strong_state(const struct repl *r)
 {
     const struct strong *s = &r->strong;
