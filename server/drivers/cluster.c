@@ -25,6 +25,7 @@
 #include "server/drivers/nodes_file.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/slot_jobs.h"
+#include "server/drivers/strong.h"
 #include "server/base/events.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -366,9 +367,16 @@ static void configure_bus(struct cluster_driver *d)
     configure_machine(d);
 }
 
+static void send_message(void *ctx, struct bytes channel, struct bytes message, bool sharded)
+{
+    struct cluster_event e = { .kind = CLUSTER_PUBLISHED, .publish = { channel, message, sharded } };
+    give(ctx, &e);
+}
+
 usec_t cluster_driver_before_wait(struct cluster_driver *d)
 {
     look_for_hole(d);
+    strong_driver_send_messages(node_strong(d->node), send_message, d);
     if (d->configured)
         configure_bus(d);
     moves_turn(&d->moves, d->node);
@@ -443,8 +451,8 @@ struct slot_moves *cluster_driver_moves(struct cluster_driver *d)
 
 void cluster_driver_published(struct cluster_driver *d, struct bytes channel, struct bytes message, bool sharded)
 {
-    struct cluster_event e = { .kind = CLUSTER_PUBLISHED, .publish = { channel, message, sharded } };
-    give(d, &e);
+    if (!strong_driver_hold_message(node_strong(d->node), channel, message, sharded))
+        send_message(d, channel, message, sharded);
 }
 
 void cluster_driver_measured(struct cluster_driver *d, const struct cluster_figures *f)

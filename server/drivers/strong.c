@@ -32,6 +32,7 @@ struct strong_driver {
     bool delay_over;                /* that time has passed, and the state is still the same */
     enum aof_safety safety;         /* of the append-only file, as last reported */
     int64_t aof_sequence;
+    struct held_messages messages;
 };
 
 static struct replication *replication_of(const struct strong_driver *s)
@@ -70,6 +71,7 @@ static void close_held(struct strong_driver *s, struct fence_state last, const c
 {
     struct io *io = node_io(s->node);
     last.now = clock_monotonic_us() / 1000;
+    held_messages_reset(&s->messages, &last);
     uint64_t closed = io_fence_reset(io, &last);
     if (closed)
         log_warning("Strong mode: closed %llu connections whose replies were not committed (%s)",
@@ -84,8 +86,28 @@ static void set_fenced(struct strong_driver *s, bool on)
         io_fence_begin(io, on_fence_state, s);
         return;
     }
-    (void)io_fence_reset(io, &(struct fence_state){ .commit = INT64_MAX, .lease_until = INT64_MAX });
+    const struct fence_state open = { .commit = INT64_MAX, .lease_until = INT64_MAX };
+    held_messages_reset(&s->messages, &open);
+    (void)io_fence_reset(io, &open);
     io_fence_end(io);
+}
+
+bool strong_driver_hold_message(struct strong_driver *s, struct bytes channel, struct bytes message, bool sharded)
+{
+    if (!s->fenced && s->messages.bytes.n == 0)
+        return false;
+    held_messages_add(&s->messages, channel, message, sharded);
+    return true;
+}
+
+void strong_driver_send_messages(struct strong_driver *s, held_messages_sender *send, void *ctx)
+{
+    if (s->messages.bytes.n == 0)
+        return;
+    struct fence_state state = { .commit = INT64_MAX, .lease_until = INT64_MAX };
+    if (s->fenced)
+        on_fence_state(s, &state);
+    held_messages_send(&s->messages, &state, send, ctx);
 }
 
 /* ---- the gate ---- */
@@ -317,6 +339,7 @@ int strong_driver_new(struct node *node, struct strong_driver **ret_driver)
     s->node = node;
     s->config = &node_options(node)->replication;
     s->file = strong_file_new(node);
+    held_messages_init(&s->messages);
     s->enabled = s->config->strong;
     warn_of_eviction(s);
     const char *error = s->enabled ? strong_file_lock(s->file) : NULL;
@@ -330,5 +353,6 @@ void strong_driver_free(struct strong_driver *s)
     if (!s)
         return;
     strong_file_free(s->file);
+    held_messages_done(&s->messages);
     mem_free(s);
 }

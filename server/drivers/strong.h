@@ -5,6 +5,7 @@
 #pragma once
 
 #include "replication/strong.h"
+#include "server/drivers/held_messages.h"
 #include "server/request/upcalls.h"
 
 int strong_driver_new(struct node *, struct strong_driver **ret_driver); /* 0, or -errno (logged) */
@@ -15,6 +16,11 @@ void strong_driver_starting(struct strong_driver *, bool from_aof, struct repl_e
 void strong_driver_before_step(struct strong_driver *, const struct repl_event *);
 void strong_driver_perform(struct strong_driver *, const struct repl_action *);
 void strong_driver_after_step(struct strong_driver *);
+
+/* ---- for drivers/cluster.c: Pub/Sub messages for other nodes ---- */
+/* Returns false if the message need not wait, and the caller should send it now. */
+bool strong_driver_hold_message(struct strong_driver *, struct bytes channel, struct bytes message, bool sharded);
+void strong_driver_send_messages(struct strong_driver *, held_messages_sender *, void *ctx); /* in each iteration */
 
 /* ---- each event loop iteration, while `strong` is on ---- */
 /* Call before the iteration's last clients_execute, because it may resume clients. */

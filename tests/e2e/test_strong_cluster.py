@@ -16,7 +16,7 @@ import migration_harness
 from cluster import REDIS_SERVER, Cluster
 from harness import Closed, Error, pass_time, wait_until
 from migration_harness import SLOT, form
-from strong_harness import kill, state, stopped, wait_serving, wait_state
+from strong_harness import kill, state, stopped, wait_held, wait_serving, wait_state
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -193,6 +193,25 @@ def test_slots_move_only_when_the_members_know_it(cluster):
     assert target.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", target.id()) == b"OK"
     kill(target)
     wait_until(lambda: cluster.nodes[3].cmd("LLEN", KEY) == length, 30, what="the target's replica has the slot")
+
+
+def test_messages_reach_other_nodes_only_after_the_commit():
+    plain, strong = ["--save", ""], [*STRONG, "--strong-timeout", 30000, "--cluster-node-timeout", 30000]
+    with cluster_of([(None, strong), (None, plain), (None, plain), (None, strong)]) as c:
+        master, other, replica = c.nodes[0], c.nodes[1], c.nodes[3]
+        wait_serving(master, replica)
+        with master.raw() as writer, other.raw() as subscriber:
+            subscriber.cmd("SUBSCRIBE", "news")
+            with stopped(replica):
+                writer.send(b"RPUSH %s 1\r\nPUBLISH news first\r\nPUBLISH news second\r\n" % KEY.encode())
+                wait_held(master, 1)
+                subscriber.quiet(0.2)
+            assert [subscriber.read()[2], subscriber.read()[2]] == [b"first", b"second"]
+            assert [writer.read(), writer.read(), writer.read()] == [1, 0, 0]
+        with replica.raw() as subscriber:
+            subscriber.cmd("SSUBSCRIBE", KEY)
+            master.cmd("SPUBLISH", KEY, "sharded")
+            assert subscriber.read() == [b"smessage", KEY.encode(), b"sharded"]
 
 
 @pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
