@@ -118,7 +118,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
 {
     const struct cluster_node *master = c->me->master;
     bool manual = c->manual.can_start;
-    bool unelected = c->repl.strong.on && (c->election.state != ELECTION_PROMOTING || !c->election.epoch);
+    bool was_asking = c->election.state == ELECTION_ASKING;
     unsigned voters = c->size;
     struct ownership was[NODE_KEYS];
     int tracked = e->kind == CLUSTER_PACKET ? k->crew->keys : 0;
@@ -135,9 +135,11 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     bool order = e->kind == CLUSTER_COMMAND && e->command.kind == CLUSTER_FAILOVER && !out->reply.error;
     if (order)
         k->ordered[node] = e->command.failover;
+    if (was_asking && c->election.state == ELECTION_PROMOTING && c->election.epoch)
+        check_majority(k, node, c->election.epoch, voters < c->size ? voters : c->size);
     if (!master || c->me->master)
         return;
-    if (!order && !unelected) /* in strong mode, TAKEOVER and REPLICATION FORCE take effect in a later step */
+    if (!order && !c->repl.strong.on) /* in strong mode, the votes were counted in an earlier step */
         check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
     enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;
     k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT,

@@ -143,7 +143,7 @@ static void build(struct strong_cluster *c)
     struct crew *crew = &c->crew;
     *crew = (struct crew){ .w = p->w, .node_timeout = p->timeout, .repl_ping_period = p->config.repl.ping_period_ms };
     crew->one_big_shard = world_chance(p->w, 85);
-    crew->masters = crew->keys = crew->one_big_shard && world_chance(p->w, 50) ? 4 : 3;
+    crew->masters = crew->keys = crew->one_big_shard && world_chance(p->w, 30) ? 4 : 3;
     crew->n = crew->masters + (crew->one_big_shard ? (int)world_between(p->w, 1, 3) : crew->masters);
     crew->partial_coverage = world_chance(p->w, 85);
     for (int k = 0; k < crew->keys; k++)

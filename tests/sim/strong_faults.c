@@ -73,7 +73,7 @@ static void split(struct play *p, int member)
     enum { LEFT = 1, RIGHT = 2, BOTH = LEFT | RIGHT };
     unsigned sides[MEMBERS_MAX];
     int other = sibling(p, member);
-    unsigned both_percent = world_chance(p->w, 40) ? 100 : world_chance(p->w, 50) ? 30 : 0;
+    unsigned both_percent = world_chance(p->w, 40) ? 100 : world_chance(p->w, 70) ? 33 : 0;
     msec_t ms = timeouts(p, 100, 500);
     for (int i = 0; i < p->n; i++) {
         bool in_shard = p->members[i].shard == p->members[member].shard;
@@ -81,17 +81,18 @@ static void split(struct play *p, int member)
     }
     sides[member] = LEFT;
     sides[other] = RIGHT;
-    int first = any_member(p);
-    if (sides[first] == RIGHT && world_chance(p->w, 50)) { /* so that the list of witnesses changes during the split */
-        nemesis_cut(p, member, first, ms + p->timeout);
-        play_for(p, (msec_t)world_between(p->w, (uint64_t)p->timeout / 2, (uint64_t)p->timeout));
-    }
     for (int a = 0; a < p->n; a++)
         for (int b = 0; b < a; b++)
             if (!(sides[a] & sides[b]))
                 nemesis_cut(p, a, b, ms);
     play_for(p, world_chance(p->w, 50) ? timeouts(p, 0, 20) : timeouts(p, 20, 200));
     promote(p, play_is_master(p, member) ? other : member);
+    if (both_percent == 100 || !world_chance(p->w, 50))
+        return;
+    play_for(p, timeouts(p, 0, 150));
+    for (int i = 0; i < p->n; i++) /* those that may have decided the race forget their votes */
+        if (sides[i] == BOTH)
+            nemesis_restart(p, i, NODE_KILLED);
 }
 
 /* The delay is too short for the member to be removed, so the members see each heartbeat at different times. */
