@@ -138,7 +138,7 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
 void store_restore(struct repl *r, const struct repl_event *e)
 {
     struct strong *s = &r->strong;
-    struct strong_file f;
+    struct strong_file f = { 0 };
     if (!e->started.strong_file.exists)
         return;
     if (!s->on) { /* the file would vouch for data that is about to change without it */

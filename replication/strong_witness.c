@@ -206,11 +206,11 @@ static struct choice choose(const struct repl *r)
     struct choice c = { 0 };
     choose_alive(r, &c);
     choose_silent(r, &c);
-    if (c.n > ENOUGH && c.n % 2 == 0)
+    if (c.n % 2)
+        return c;
+    if (c.n > ENOUGH || (c.n == 2 && is_local(r, c.ids[1]) && !is_local(r, c.ids[0])))
         c.n--;
-    else if (c.n == 2 && is_local(r, c.ids[1]) && !is_local(r, c.ids[0]))
-        c.n--;
-    else if (c.n % 2 == 0)
+    else
         c.ids[c.n++] = tie_breaker(r);
     return c;
 }
