@@ -75,6 +75,14 @@ static bool has_line(struct bytes text, struct bytes line)
     return false;
 }
 
+bool migration_file_covers(struct bytes old, struct bytes current)
+{
+    while (current.n)
+        if (!has_line(old, text_cut(&current, '\n')))
+            return false;
+    return true;
+}
+
 void migration_file_merge(struct bytes old, struct bytes current, struct buf *ret)
 {
     (void)buf_append(ret, old);

@@ -390,6 +390,8 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     if (nodes_file_waits(d->nodes_conf)) {
         (void)save(d);
         look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
+    } else if (nodes_file_tidy(d->nodes_conf, now_ms(d))) {
+        look_for_hole(d);
     }
     if (nodes_file_waits(d->nodes_conf) || slot_jobs_want_turn(d->slot_jobs) || d->heard_n)
         return 0; /* hearing of it had consequences: they are saved at the end of the next turn */

@@ -22,9 +22,13 @@ struct nodes_file {
     struct buf migrations_path;
     struct buf migrations; /* to be written */
     struct buf on_disk;    /* the contents of the migration file */
-    bool unsure;           /* its last write failed, and may or may not have replaced it */
+    bool unsure;           /* a save may have been interrupted, so the next one writes both files */
+    bool has_old_lines;    /* besides the current ones; see nodes_file_tidy */
+    msec_t tidy_at;        /* 0 until nodes_file_tidy has seen them */
     bool embeds;           /* it cannot be written, so its lines go into nodes.conf */
 };
+
+static int write_both(struct nodes_file *);
 
 int nodes_file_open(const char *path, struct nodes_file **ret_file)
 {
@@ -52,6 +56,8 @@ void nodes_file_close(struct nodes_file *f)
         return;
     if (f->waits)
         (void)nodes_file_write(f);
+    if (f->has_old_lines)
+        (void)write_both(f);
     buf_done(&f->text);
     buf_done(&f->migrations_path);
     buf_done(&f->migrations);
@@ -75,6 +81,7 @@ static int load_migrations(struct nodes_file *f, struct cluster *machine)
     const char *cause = textfile_decode(&text);
     bool ok = !cause && migration_file_load(machine, buf_bytes(&text), &error);
     (void)buf_append(&f->on_disk, buf_bytes(&text));
+    f->unsure = text.n > 0;
     buf_done(&text);
     if (ok)
         return 0;
@@ -118,11 +125,13 @@ bool nodes_file_waits(const struct nodes_file *f)
     return f->waits;
 }
 
-static int write_nodes(struct nodes_file *f, bool durable)
+static int write_nodes(struct nodes_file *f, bool durable, bool with_migrations)
 {
-    if (f->embeds)
+    size_t own_bytes = f->text.n;
+    if (with_migrations)
         migration_file_embed(buf_bytes(&f->migrations), &f->text);
     int r = io_lock_replace(f->lock, buf_bytes(&f->text), durable);
+    f->text.n = own_bytes;
     if (r < 0)
         log_warning("Could not save the cluster config file %s: %s", f->path, strerror(-r));
     return r;
@@ -165,16 +174,50 @@ static int write_both(struct nodes_file *f)
     int r = write_migrations(f, buf_bytes(&merged));
     buf_done(&merged);
     if (r == 0)
-        r = write_nodes(f, true);
-    if (r < 0 || f->embeds)
+        r = write_nodes(f, true, f->embeds);
+    if (r == 0 && !f->embeds) {
+        r = write_migrations(f, buf_bytes(&f->migrations));
+        r = f->embeds ? write_nodes(f, true, true) : r;
+    }
+    f->unsure |= r < 0;
+    f->has_old_lines = false;
+    f->tidy_at = 0;
+    return r;
+}
+
+static int write_files(struct nodes_file *f)
+{
+    struct bytes current = buf_bytes(&f->migrations);
+    f->has_old_lines = false;
+    if (f->embeds || is_on_disk(f, current))
+        return write_nodes(f, f->durable, f->embeds);
+    if (!f->durable && !f->unsure && migration_file_covers(buf_bytes(&f->on_disk), current)) {
+        int r = write_nodes(f, false, false);
+        f->has_old_lines = r == 0;
         return r;
-    r = write_migrations(f, buf_bytes(&f->migrations));
-    return f->embeds ? write_nodes(f, true) : r;
+    }
+    int r = write_both(f);
+    /* A node that cannot save is silent on the bus. On a full disk, nodes.conf can still be overwritten in place. */
+    return r < 0 && !f->durable ? write_nodes(f, false, true) : r;
 }
 
 int nodes_file_write(struct nodes_file *f)
 {
-    int r = f->embeds || is_on_disk(f, buf_bytes(&f->migrations)) ? write_nodes(f, f->durable) : write_both(f);
+    int r = write_files(f);
     f->waits = f->durable = false;
+    f->tidy_at = f->has_old_lines ? f->tidy_at : 0;
     return r;
+}
+
+bool nodes_file_tidy(struct nodes_file *f, msec_t now)
+{
+    enum { DELAY_MS = 1000 };
+    if (!f->has_old_lines || f->waits)
+        return false;
+    if (!f->tidy_at)
+        f->tidy_at = now + DELAY_MS;
+    if (now < f->tidy_at)
+        return false;
+    (void)write_both(f); /* After a failure, the next save tries again. */
+    return true;
 }

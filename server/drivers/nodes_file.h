@@ -14,3 +14,5 @@ int nodes_file_load(struct nodes_file *, struct cluster *, msec_t now, msec_t wa
 void nodes_file_put(struct nodes_file *, struct bytes text, struct bytes migrations, bool durable);
 bool nodes_file_waits(const struct nodes_file *);                    /* something was put */
 int nodes_file_write(struct nodes_file *);                           /* 0, or -errno, logged */
+/* Removes old lines from the migration file a second after a write has left them. Returns true if it used the disk. */
+bool nodes_file_tidy(struct nodes_file *, msec_t now);

@@ -44,6 +44,7 @@ struct bus_node {
     struct buf durable; /* the version of it that survives a power failure */
     struct buf saving;  /* the version that is being written */
     bool saving_durable;
+    bool jobs_unsure; /* the first save after a start rewrites the migration file */
     struct buf jobs, saving_jobs; /* the migration file, whose writes are all synced, and its next version */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct buf questions; /* struct cluster_event: for the witnesses */
@@ -218,12 +219,17 @@ static void ask_witnesses(struct bus_node *b)
     buf_clear(&b->questions);
 }
 
-/* The kernel writes some files back before anybody asks it to. */
+/* The kernel writes some files back without a sync. Old lines stay in the migration file for longer than they do in
+ * the server. */
 static void write_file(struct bus_node *b, struct bytes text, struct bytes jobs, bool durable)
 {
-    durable |= !bytes_eq(jobs, buf_bytes(&b->jobs));
-    buf_clear(&b->jobs);
-    buf_append(&b->jobs, jobs);
+    bool postpones = !durable && !b->jobs_unsure && migration_file_covers(buf_bytes(&b->jobs), jobs);
+    if (!bytes_eq(jobs, buf_bytes(&b->jobs)) && (!postpones || world_chance(b->w, 20))) {
+        durable = true;
+        buf_clear(&b->jobs);
+        buf_append(&b->jobs, jobs);
+    }
+    b->jobs_unsure = false;
     buf_clear(&b->disk);
     buf_append(&b->disk, text);
     if (!durable && !world_chance(b->w, 10))
@@ -521,6 +527,7 @@ static void on_booted(void *self)
     if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error) ||
         !migration_file_load(b->machine, buf_bytes(&b->jobs), &error))
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, error);
+    b->jobs_unsure = b->jobs.n > 0;
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
     b->repl = (struct cluster_repl_memory){ 0 };

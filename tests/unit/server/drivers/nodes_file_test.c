@@ -43,6 +43,12 @@ static int save(const char *lines)
     return nodes_file_write(file);
 }
 
+static int save_without_sync(const char *lines)
+{
+    nodes_file_put(file, BYTES(CONF), bytes_of_str(lines), false);
+    return nodes_file_write(file);
+}
+
 static const char *contents(const char *path)
 {
     static char text[8192];
@@ -73,6 +79,42 @@ Test(nodes_file, old_lines_stay_until_nodes_conf_has_been_written)
     cr_assert_str_eq(contents(migrations), FIRST SECOND);
     cr_assert_eq(save(SECOND), 0);
     cr_assert_str_eq(contents(migrations), SECOND);
+}
+
+Test(nodes_file, a_save_without_sync_leaves_old_lines_for_later)
+{
+    cr_assert_eq(save(FIRST), 0);
+    cr_assert_eq(save_without_sync(""), 0);
+    cr_assert_not(nodes_file_tidy(file, 1000));
+    cr_assert_str_eq(contents(migrations), FIRST);
+    cr_assert(nodes_file_tidy(file, 3000));
+    cr_assert_str_eq(contents(migrations), "");
+    cr_assert_not(nodes_file_tidy(file, 9000));
+}
+
+Test(nodes_file, a_save_with_a_new_line_removes_the_old_ones_at_once)
+{
+    cr_assert_eq(save(FIRST), 0);
+    cr_assert_eq(save_without_sync(""), 0);
+    cr_assert_eq(save_without_sync(SECOND), 0);
+    cr_assert_str_eq(contents(migrations), SECOND);
+}
+
+/* As on a full disk, no file can be created, but nodes.conf can be overwritten. */
+Test(nodes_file, a_save_without_sync_needs_no_new_file)
+{
+    struct rlimit old;
+    cr_assert_eq(save(""), 0);
+    cr_assert_eq(getrlimit(RLIMIT_NOFILE, &old), 0);
+    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 0, old.rlim_max }), 0);
+    int synced = save(FIRST), unsynced = save_without_sync(FIRST);
+    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &old), 0);
+    cr_assert_eq(synced, -EMFILE);
+    cr_assert_eq(unsynced, 0);
+    cr_assert_not_null(strstr(contents(conf), CONF "vars unclaimed 1-1 owner -"));
+    cr_assert_eq(save_without_sync(FIRST), 0);
+    cr_assert_str_eq(contents(migrations), FIRST);
+    cr_assert_null(strstr(contents(conf), "unclaimed"));
 }
 
 Test(nodes_file, without_permission_on_the_directory_the_lines_go_into_nodes_conf)
