@@ -9,7 +9,7 @@ say() { printf '==> %s\n' "$*"; }
 packages_build="gcc libc6-dev meson ninja-build pkg-config python3 liburing-dev libjemalloc-dev libssl-dev libhiredis-dev
                 liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev"
 packages_test="libcriterion-dev clang libclang-rt-14-dev clang-format redis-server redis-tools python3-redis python3-pytest
-               python3-pytest-xdist golang-go libseccomp-dev openssl iproute2 procps ca-certificates"
+               python3-pytest-xdist golang-go libseccomp-dev openssl iproute2 procps ca-certificates curl"
 packages_page="chromium" # the tests of the web page
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
 packages_package="debhelper dpkg-dev fakeroot"
