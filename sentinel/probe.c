@@ -338,7 +338,9 @@ static void put_right(struct sentinel *s, struct replica *r)
     /* A promotion that we have not heard of would have given it the newer membership. */
     bool outdated = is_master && r->i.strong == STRONG_ROLE_MASTER && m->i.serves && r->i.membership < m->i.membership;
     bool at_once = is_deposed(r) || ((idle || outdated) && m->state == FAILOVER_NONE);
-    bool due = is_sane(s, m) ? waited || at_once : waited && idle;
+    /* A deposed master serves again when the member that won against it reports that it has lost its data. */
+    bool awaited = r->i.strong == STRONG_ROLE_UNFIT && m->i.role == MASTER && m->i.strong == STRONG_ROLE_UNFIT;
+    bool due = is_sane(s, m) ? waited || at_once : waited && (idle || awaited);
     if (r == m->promoted || r->stranger || follows_master(s, r) || !due)
         return;
     if (send_replicaof(s, &r->i, &m->i.at))
