@@ -80,8 +80,3 @@ bool fence_release(struct fence *f, const struct fence_state *s, struct fence_en
     const struct fence_state then = { e->offset, s->commit, s->lease_until, e->at };
     return fence_is_open(&then) && fence_drop(f, ret_entry);
 }
-
-msec_t fence_waits_since(const struct fence *f)
-{
-    return f->n && entry_at(f, 0)->offset != FENCE_UNKNOWN ? entry_at(f, 0)->at : INT64_MAX;
-}

@@ -70,8 +70,6 @@ void fence_submit(struct fence *, const struct fence_state *, uint64_t conn, str
 bool fence_release(struct fence *, const struct fence_state *, struct fence_entry *ret_entry);
 /* Removes the oldest entry, whose connection must be closed. Returns false if there is none. */
 bool fence_drop(struct fence *, struct fence_entry *ret_entry);
-/* Since when the oldest entry has waited for the shard; INT64_MAX if none does. */
-msec_t fence_waits_since(const struct fence *);
 
 /* Clears the output of an entry that fence_release returned. */
 static inline void fence_clear(struct fence_output *o, const struct fence_entry *e)

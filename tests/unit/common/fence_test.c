@@ -41,10 +41,8 @@ Test(fence, a_client_that_keeps_writing_gets_its_earlier_replies)
         fence_submit(&f, &(struct fence_state){ i, 0, 1000000, i }, 0, &o, (size_t)i * 5);
     cr_assert(fence_is_full(&o));
     cr_assert_eq(release(&f, &o, (struct fence_state){ 10000, 3, 1000000, 20000 }), 15);
-    cr_assert_eq(fence_waits_since(&f), 4);
     cr_assert_eq(release(&f, &o, (struct fence_state){ 10000, 10000, 1000000, 20000 }), 49985);
     cr_assert_not(fence_is_full(&o));
-    cr_assert_eq(fence_waits_since(&f), INT64_MAX);
     cr_assert_eq(o.cleared, 50000);
     fence_done(&f);
 }
@@ -64,10 +62,8 @@ Test(fence, output_during_a_script_waits_for_the_commit_of_the_script)
     struct fence f = { 0 };
     struct fence_output o = { 0 };
     fence_submit(&f, &(struct fence_state){ FENCE_UNKNOWN, 10, 1000, 100 }, 0, &o, 5);
-    cr_assert_eq(fence_waits_since(&f), INT64_MAX);
     cr_assert_eq(release(&f, &o, (struct fence_state){ FENCE_UNKNOWN, 20, 1000, 200 }), 0);
     cr_assert_eq(release(&f, &o, (struct fence_state){ 30, 20, 1000, 300 }), 0);
-    cr_assert_eq(fence_waits_since(&f), 300);
     cr_assert_eq(release(&f, &o, (struct fence_state){ 40, 30, 1000, 400 }), 5);
     fence_done(&f);
 }
