@@ -5,7 +5,7 @@
 #   docker compose -f docker-compose.yml -f docker-compose.strong.yml down -v
 version: "3.8"
 
-# All nodes share one machine. With `appendfsync always`, the shards resume by themselves even after it has crashed.
+# All nodes share one machine. With `appendfsync always`, the shards resume automatically even after it has crashed.
 x-node: &node
   environment: {VALKEY_EXTRA_FLAGS: --strong yes --appendonly yes --appendfsync always}
 

@@ -4,13 +4,18 @@ Every process has its own loopback address and connects from it, so that network
 127.0.0.1 and therefore reach every node. Faults target the shard that owns SLOT.
 """
 
+import contextlib
+import os
+
 from cluster import key_slot
 from harness import Closed, Error, Server, free_port, wait_until
 from tls_harness import tls_args
 
 TAG = "b"
 SLOT = key_slot(TAG)
-TIMEOUT_MS = 500    # strong-timeout, cluster-node-timeout and down-after-milliseconds
+TIMEOUT_MS = 500    # strong-timeout and down-after-milliseconds; cluster-node-timeout is twice as long
+# Nodes sync their state files in the event loop. On a busy disk, that alone would exceed these timeouts.
+MEMORY_DIRECTORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 
 
 class Host(Server):
@@ -21,7 +26,7 @@ class Host(Server):
         tls_port = free_port() if tls else None
         if tls:
             args = [*args, *tls_args(tls_port), "--tls-replication", "yes", "--tls-cluster", "yes"]
-        super().__init__(args, plain_args=True, conf="\n".join([
+        super().__init__(args, plain_args=True, parent_dir=MEMORY_DIRECTORY, conf="\n".join([
             "port {port}", "dir {dir}", "bind 127.0.0.1 " + self.ip, "bind-source-addr " + self.ip, "protected-mode no",
             *lines, ""]))
         self.peer_port = tls_port or self.port
@@ -132,6 +137,15 @@ class Deployment:
         assert not errors, "\n".join(errors)
 
 
+def repeat_until(condition, host, *command):
+    """Sends a command that starts something, and repeats it every few seconds, because that can time out."""
+    for _ in range(10):
+        reply = host.ask(*command)
+        with contextlib.suppress(AssertionError):
+            return wait_until(condition, 6)
+    raise AssertionError("%s has no effect; the last reply was %r" % (command, reply))
+
+
 def kill(host):
     host.process.kill()
     host.wait_exit()
@@ -166,8 +180,7 @@ class Plain(Deployment):
             self.leader = replica
 
     def hand_over(self, master, replica):
-        master.ok("FAILOVER", "TO", replica.ip, replica.peer_port)
-        wait_until(replica.is_master, 30, what="the handover")
+        repeat_until(replica.is_master, master, "FAILOVER", "TO", replica.ip, replica.peer_port)
         self.leader = replica
         wait_until(lambda: master.state().get("master_failover_state") == "no-failover", 30, what="the end of FAILOVER")
 
@@ -203,8 +216,7 @@ class Sentinels(Plain):
         return all(wanted.items() <= dict(zip(reply[::2], reply[1::2])).items() for reply in replies)
 
     def hand_over(self, master, replica):
-        wait_until(lambda: self.sentinels()[0].ask("SENTINEL", "FAILOVER", "cache") == b"OK", 30, 0.1, "SENTINEL FAILOVER")
-        wait_until(lambda: not master.is_master(), 60, what="the handover")
+        repeat_until(lambda: not master.is_master(), self.sentinels()[0], "SENTINEL", "FAILOVER", "cache")
 
     has_witnesses = Deployment.has_witnesses
     fail_over = Deployment.fail_over
@@ -217,7 +229,7 @@ class Shards(Deployment):
     tags = [TAG, TAG, "f"]      # The first shard also owns "f", which never moves.
 
     def __init__(self, strong, lines=(), replicas=1, tls=False, masters=3):
-        super().__init__(strong, [*lines, "cluster-enabled yes", "cluster-node-timeout %d" % TIMEOUT_MS,
+        super().__init__(strong, [*lines, "cluster-enabled yes", "cluster-node-timeout %d" % (2 * TIMEOUT_MS),
                                   "cluster-allow-replica-migration no", "cluster-replica-validity-factor 0"], tls)
         self.replica_count, self.master_count = replicas, masters
 
@@ -230,7 +242,8 @@ class Shards(Deployment):
                 node.ok("CLUSTER", "SET-CONFIG-EPOCH", i + 1)
                 node.ok("CLUSTER", "ADDSLOTSRANGE", 16384 * i // count, 16384 * (i + 1) // count - 1)
             for other, bus_port in zip(self.nodes[:i], bus_ports):
-                node.ok("CLUSTER", "MEET", other.ip, other.peer_port, bus_port)
+                repeat_until(lambda: other.ask("CLUSTER", "MYID") in node.ask("CLUSTER", "NODES"),
+                             node, "CLUSTER", "MEET", other.ip, other.peer_port, bus_port)
         for master, *replicas in self.shards():
             for node in replicas:
                 wait_until(lambda: node.ask("CLUSTER", "REPLICATE", master.ask("CLUSTER", "MYID")) == b"OK", 30, 0.05,
@@ -255,8 +268,7 @@ class Shards(Deployment):
                 super().is_healthy())
 
     def hand_over(self, master, replica):
-        replica.ok("CLUSTER", "FAILOVER")
-        wait_until(replica.is_master, 30, what="the handover")
+        repeat_until(replica.is_master, replica, "CLUSTER", "FAILOVER")
 
     def find_shard(self):
         """Sets `shard` to the owner of SLOT."""

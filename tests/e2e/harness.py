@@ -236,7 +236,7 @@ class Server:
     """
 
     def __init__(self, args=(), conf=None, plain_args=False, env=None, launcher=(), stdin=None,
-                 preexec=None, conf_dir=None):
+                 preexec=None, conf_dir=None, parent_dir=None):
         self.args = [str(a) for a in args]
         self.conf = conf
         self.plain_args = plain_args
@@ -245,7 +245,7 @@ class Server:
         self.launcher = list(launcher)
         self.stdin = stdin
         self.preexec = preexec
-        self.dir = tempfile.mkdtemp(prefix="ouro-e2e-")
+        self.dir = tempfile.mkdtemp(prefix="ouro-e2e-", dir=parent_dir)
         self.port = free_port()
         self.process = None
         self.may_die = False         # the test ends the server itself

@@ -8,7 +8,7 @@ from harness import free_port, wait_until
 from replication_harness import REDIS, Redis, linked, of_master
 from slots_tool import fill, form, slots, slots_json
 from strong_harness import STRONG, force, start_shard, stopped, wait_serving
-from test_doctor import findings, found, gone, hurry, maps, mend
+from test_doctor import findings, found, gone, hurry, maps
 from test_metrics import get
 
 pytestmark = pytest.mark.ouro_only
@@ -18,6 +18,13 @@ DEBUG = ["enable-debug-command yes"]
 def states(server):
     with server.raw() as c:
         return {m["state"] for m in maps(c.cmd("DOCTOR", "CHECKS")) if m["group"] in ("strong", "replication", "cluster")}
+
+
+def apply_fix(server, check):
+    """Runs the CONFIG SET that DOCTOR suggests, and waits until the finding ends."""
+    finding = found(server, check)
+    server.config_set(*finding["do"].removeprefix("CONFIG SET ").split())
+    gone(server, finding)
 
 
 def metrics(port):
@@ -61,13 +68,13 @@ def test_mixed_settings_and_eviction_are_found_and_fixed(start):
     replica.config_set("strong", "no")
     on_master = found(master, "strong-mixed")
     assert ":%d is not in strong mode" % replica.port in on_master["say"]
-    mend(replica, found(replica, "strong-mixed"))
+    apply_fix(replica, "strong-mixed")
     gone(master, on_master)
     wait_serving(master, replica)
     replica.config_set("strong-timeout", 2000)
-    mend(replica, found(replica, "strong-mixed"))
+    apply_fix(replica, "strong-mixed")
     master.config_set("maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
-    mend(master, found(master, "strong-eviction"))
+    apply_fix(master, "strong-eviction")
 
 
 def test_a_strong_replica_of_an_ordinary_master_is_found(start):
