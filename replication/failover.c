@@ -212,6 +212,8 @@ static void begin(struct repl *r, const struct request *q)
     f->need = history_offset(r);
     struct bytes argv[] = { BYTES("REPLCONF"), BYTES("GETACK"), BYTES("*") };
     history_append_command(r, 3, argv);
+    if (r->strong.term.active && !r->strong.term.eager) /* a heartbeat shows at once that all members answer */
+        r->strong.term.eager = 1;
     failover_acked(r);
 }
 

@@ -194,11 +194,12 @@ static bool is_local(const struct repl *r, uint64_t id)
     return w && w->local;
 }
 
-/* During FAILOVER the tie-breaker moves to the target, which would otherwise be unable to drop a member. */
+/* During FAILOVER the tie-breaker moves to the target, which would otherwise be unable to drop a member. From then
+ * on we cannot drop one either, so all members must first have answered since the FAILOVER began. */
 static uint64_t tie_breaker(const struct repl *r)
 {
     const struct replica *target = failover_target(r);
-    return target ? target->strong.id : r->strong.id;
+    return target && r->strong.commit > r->failover.need ? target->strong.id : r->strong.id;
 }
 
 static struct choice choose(const struct repl *r)

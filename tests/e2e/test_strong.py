@@ -121,6 +121,14 @@ def test_failover_loses_nothing_and_keeps_both_members(start: Start) -> None:
     assert replica.info("stats")["sync_full"] == "0"
 
 
+def test_a_failover_to_a_silent_replica_does_not_stop_the_shard(start: Start) -> None:
+    master, replica = start_shard(start)
+    with stopped(replica):
+        cmd(master, "FAILOVER", "TIMEOUT", 100)     # On a slow machine, the replica may have been dropped already.
+        wait_serving(master)
+        assert cmd(master, "SET", "k", 1) == b"OK"
+
+
 def test_only_force_promotes_a_replica_without_witnesses(start: Start) -> None:
     master, replica = start_shard(start, timeout_ms=300)
     assert refused(cmd(replica, "REPLICATION", "FORCE"), "ERR"), "it has a lease"
