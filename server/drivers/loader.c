@@ -80,7 +80,7 @@ static void on_loaded(void *ctx, const struct rdb_load_report *report)
         return;
     }
     r->stream_db = report->repl_stream_db < 0 ? 0 : report->repl_stream_db;
-    r->was_writable = false;
+    r->may_differ = false;
     r->failed = 0;
     r->failed_names[0] = 0;
     /* The old append-only files stay until new ones are complete. The new base must record the new history. */

@@ -314,7 +314,7 @@ static void keep_directive(struct replication *r)
 static void refresh_gates(struct replication *r)
 {
     bool writable = r->replica && !replication_is_read_only(r);
-    r->was_writable |= writable;
+    r->may_differ |= writable || (r->replica && !replication_leaves_eviction(r));
     ks_set_expire_own(node_keyspace(r->node), writable);
     node_set_gate(r->node, GATE_REPLICATION, r->replica || r->config->min_replicas_to_write > 0);
 }

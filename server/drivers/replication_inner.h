@@ -22,7 +22,7 @@ struct replication {
     bool replica, started, ended;
     bool role_by_sentinel; /* who asked last for another role was a Sentinel */
     bool demotes_waits;    /* waiting clients have not been told of the new master yet */
-    bool was_writable;     /* as a replica since its last full sync, so its data may differ from the master's */
+    bool may_differ;       /* since its last full sync, this replica has been allowed to write or to evict keys */
     char *first_host; /* whom the cluster named before the data were loaded, or NULL */
     int first_port;
     struct node *node;

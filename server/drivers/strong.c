@@ -318,8 +318,8 @@ void strong_driver_configured(struct strong_driver *s)
     warn_of_eviction(s);
     if (!s->enabled)
         report_safety(s); /* nothing keeps it up to date from now on */
-    if (turned_on && r->replica && r->was_writable) {
-        log_notice("Strong mode: this replica has been writable, so it needs a full sync before it joins");
+    if (turned_on && r->replica && r->may_differ) {
+        log_notice("Strong mode: this replica could write or evict keys, so it needs a full sync before it joins");
         replication_change_id(r);
     }
 }

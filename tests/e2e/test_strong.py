@@ -268,6 +268,18 @@ def test_a_replica_that_was_writable_joins_with_a_full_sync(start: Start) -> Non
     assert cmd(replica, "GET", "k") == b"shared"
 
 
+def test_a_replica_that_has_evicted_keys_joins_with_a_full_sync(start: Start) -> None:
+    master, = start_shard(start, replicas=0)
+    assert cmd(master, "SET", "k", "shared") == b"OK"
+    replica = start([*of_master(master.port), "--replica-ignore-maxmemory", "no"])
+    linked(replica)
+    replica.config_set("maxmemory-policy", "allkeys-random", "maxmemory", 1)
+    wait_until(lambda: cmd(replica, "GET", "k") is None)
+    replica.config_set("strong", "yes")
+    wait_serving(master, replica)
+    assert cmd(replica, "GET", "k") == b"shared"
+
+
 def test_a_member_that_cannot_execute_a_command_stops_serving_old_data(start: Start) -> None:
     master, = start_shard(start, replicas=0)
     replica = start([*STRONG, *of_master(master.port), "--databases", 1, "--replica-on-unknown-command", "ignore"])
