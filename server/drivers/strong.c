@@ -141,6 +141,16 @@ bool strong_delays(struct strong_driver *s, bool writes)
     return true;
 }
 
+bool strong_is_new_cluster_node(const struct strong_driver *s)
+{
+    if (s->state != STRONG_FOUNDING || !node_cluster(s->node))
+        return false;
+    const struct cluster *cluster = cluster_driver_machine(node_cluster(s->node));
+    struct cluster_node_view me;
+    cluster_view(cluster, cluster_myself(cluster), &me);
+    return me.slots == 0;
+}
+
 void strong_write_error(const struct strong_driver *s, struct buf *b)
 {
     (void)buf_printf(b, "%s %s", node_cluster(s->node) ? "CLUSTERDOWN" : "MASTERDOWN",

@@ -385,11 +385,11 @@ static __attribute__((noinline)) void call_exempt(struct dispatch *d, const stru
         client->wait->exempt = true;
 }
 
-/* CONFIG SET, or an EXEC that runs it, may turn strong mode on. */
+/* CONFIG SET, or an EXEC that runs it, may turn strong mode on. FUNCTION has writes that can be exempt. */
 static inline bool is_exempt(const struct dispatch *d, const struct request *r)
 {
     const unsigned flags = r->cmd->row->flags;
-    return !(flags & (CMD_READ | CMD_WRITE)) &&
+    return (!(flags & (CMD_READ | CMD_WRITE)) || r->cmd->parent) &&
            (d->options->replication.strong || (flags & (CMD_ADMIN | CMD_SCRIPT))) &&
            !gate_touches_data(r->client, r->cmd, (int)r->argc, r->argv);
 }

@@ -313,6 +313,9 @@ bool gate_touches_data(const struct client *client, const struct command_entry *
 {
     if ((cmd->row->flags & CMD_SCRIPT) && command_is_exec(cmd))
         return (client->flags & CLIENT_MULTI) && (client->watches || multi_any(client, touches_data, NULL));
+    /* `redis-cli --cluster add-node` copies the functions to a new master before that node can have a replica. */
+    if (cmd->parent && command_is(cmd->parent, "function") && strong_is_new_cluster_node(node_strong(client->node)))
+        return false;
     return touches_data(NULL, cmd, argc, argv);
 }
 

@@ -36,6 +36,7 @@ enum evict_result node_evict(struct node *);
 /* ---- strong mode, while GATE_STRONG is set ---- */
 /* Returns true if a request should wait until dispatch_shard_changed. The first call starts the time limit. */
 bool strong_delays(struct strong_driver *, bool writes);
+bool strong_is_new_cluster_node(const struct strong_driver *); /* a master that has neither a shard nor slots yet */
 void strong_write_error(const struct strong_driver *, struct buf *); /* for a request that touches data */
 
 /* ---- the master's stream ---- */

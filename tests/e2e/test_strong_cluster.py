@@ -195,6 +195,18 @@ def test_slots_move_only_when_the_members_know_it(cluster):
     wait_until(lambda: cluster.nodes[3].cmd("LLEN", KEY) == length, 30, what="the target's replica has the slot")
 
 
+def test_a_new_master_accepts_functions_until_it_has_slots():
+    """These are the commands that `redis-cli --cluster add-node` sends before CLUSTER MEET."""
+    with Cluster(0) as c:
+        old, new = c.add(None, ["--save", ""]), c.add(None, ["--strong", "yes", "--save", ""])
+        assert old.cmd("FUNCTION", "LOAD", "#!lua name=a\nredis.register_function('f', function() end)") == b"a"
+        assert new.cmd("FUNCTION", "LIST") == []
+        assert new.cmd("FUNCTION", "RESTORE", old.cmd("FUNCTION", "DUMP")) == b"OK"
+        assert new.cmd("FUNCTION", "LIST") == old.cmd("FUNCTION", "LIST")
+        assert new.cmd("CLUSTER", "ADDSLOTS", 0) == b"OK"
+        assert new.cmd("FUNCTION", "FLUSH").startswith("CLUSTERDOWN Strong mode")
+
+
 def test_messages_reach_other_nodes_only_after_the_commit():
     plain, strong = ["--save", ""], [*STRONG, "--strong-timeout", 30000, "--cluster-node-timeout", 30000]
     with cluster_of([(None, strong), (None, plain), (None, plain), (None, strong)]) as c:
