@@ -116,6 +116,7 @@ struct strong {
     bool confirmed;             /* a master has counted our acknowledgments, so the data files were written */
     struct retirement retired;  /* our previous incarnation */
     const char *why_retired;
+    struct retirement relayed;  /* the last one that a replica has reported, for members that contact only us */
     uint64_t abandoned;         /* an incarnation that we offered but never used; any master may drop it */
     /* The witnesses were asked about us and this member, or CONTESTED_SEVERAL. Their votes on that pair are final and
      * may be split, so the replica of the two replaces its incarnation. 0 = none. */

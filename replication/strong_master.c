@@ -514,7 +514,11 @@ static void hear_retired(struct repl *r, struct bytes text)
 {
     uint64_t abandoned;
     struct retirement retired;
-    if (!r->strong.id || !field_take_id(&text, &abandoned) || !retirement_parse(text, &retired))
+    if (!field_take_id(&text, &abandoned) || !retirement_parse(text, &retired))
+        return;
+    if (retired.id)
+        r->strong.relayed = retired;
+    if (!r->strong.id)
         return;
     strong_release(r, abandoned);
     struct follower *f = term_follower(r, retired.id);
@@ -572,9 +576,12 @@ struct bytes term_answer(struct repl *r, const struct replica *p)
         return BYTES("");
     bool tells = retirement_tells(&s->retired, p->strong.id) && !store_blocks(r);
     struct bytes committed = p->strong.id ? strong_committed_word(r) : BYTES("");
-    return arena_printf(&r->arena, " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64 "%s%s",
+    uint64_t relayed = retirement_tells(&s->relayed, p->strong.id) ? s->relayed.id : 0;
+    return arena_printf(&r->arena,
+                        " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64 ":%" PRIx64 "%s%s",
                         s->membership.shard, strong_is_full(r) ? s->id : 0, s->term.number_committed,
-                        (long long)history_offset(r), tells ? s->retired.id : 0, committed.n ? " " : "", committed.p);
+                        (long long)history_offset(r), tells ? s->retired.id : 0, relayed,
+                        committed.n ? " " : "", committed.p);
 }
 
 static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t offset)

@@ -50,7 +50,7 @@ struct bytes member_handshake(struct repl *r)
                         s->membership.shard, s->id, s->membership.number, s->restarted, retired_text(r).p);
 }
 
-/* strong:<shard>:<incarnation>:<committed membership number>:<offset>:<retired incarnation> [committed:...] */
+/* strong:<shard>:<incarnation>:<committed number>:<offset>:<retired incarnation>:<another> [committed:...] */
 void member_heard_answer(struct repl *r, struct bytes rest)
 {
     struct strong *s = &r->strong;
@@ -69,6 +69,8 @@ void member_heard_answer(struct repl *r, struct bytes rest)
     s->link.offset = offset;
     s->master_is_strong |= shard != 0;
     if (s->id)
+        strong_release(r, retired);
+    if (s->id && field_take_id(&word, &retired))
         strong_release(r, retired);
     (void)strong_heard_committed(r, take_word(&rest));
 }

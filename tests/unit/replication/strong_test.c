@@ -311,6 +311,19 @@ Test(failover, a_master_with_a_split_vote_makes_way_for_another_member)
     cr_assert(answers(a) && answers(b));
 }
 
+Test(failover, a_retirement_reaches_a_member_through_a_node_that_cannot_serve)
+{
+    found(3, 0);
+    crash(a);
+    crash(c);
+    start(c, NULL);
+    start(a, c);
+    point(b, c);
+    run(TIMEOUT);
+    cr_assert_str_eq(command(b, "REPLICAOF NO ONE"), "+OK\r\n");
+    cr_assert(answers(b));
+}
+
 Test(failover, a_handover_needs_no_witness_and_closes_no_connection)
 {
     found(2, 0);
