@@ -25,6 +25,16 @@ static bool is_classic(const struct cluster *c, const struct range_list *ranges,
     return !bits_overlap(ranges->slots, slots_with_keys);
 }
 
+/* After a restart or a failover, the slots of that export may have left long ago. An import would give this node the
+ * highest epoch, and the cluster could then no longer correct its slot table. */
+static bool has_unresolved_export(const struct cluster *c)
+{
+    EACH_JOB(c, j)
+    if (j->exports && j->inherited && j->state == MIGRATION_STATE_RESOLVING)
+        return true;
+    return false;
+}
+
 static const char *check_request(const struct cluster *c, const struct parts *p)
 {
     if (!p->name[0] || !p->node[0] || !p->ranges.n)
@@ -40,6 +50,8 @@ static const char *check_request(const struct cluster *c, const struct parts *p)
         return "ERR Target node has been replaced by another master of its shard";
     if (bits_overlap(p->ranges.slots, c->migrations.busy) || job_named(c, bytes_of_str(p->name)))
         return "ERR Slot is already being imported on the target by a different migration";
+    if (has_unresolved_export(c))
+        return "ERR Target node does not know the outcome of an earlier export yet";
     if (p->ranges.owner != source)
         return "ERR Target node does not agree about current slot ownership";
     return NULL;

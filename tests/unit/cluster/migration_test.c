@@ -154,6 +154,17 @@ Test(migration, an_update_that_names_the_source_makes_the_target_take_a_higher_e
     cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
 }
 
+Test(migration, a_restarted_source_imports_nothing_until_it_knows_the_outcome)
+{
+    end();
+    begin_with_migrations(THREE_MASTERS, A " migration eo," NOBODY_KNOWN "," C ",,5-6 epoch 1\n");
+    connect_to(B);
+    connect_to(D);
+    pass(10000, "bd");
+    cr_assert_str_eq(give(MIGRATION_REQUEST, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000"),
+                     "ERR Target node does not know the outcome of an earlier export yet");
+}
+
 Test(migration, a_promoted_node_takes_no_job_while_it_is_loading)
 {
     repl.follows = true;
