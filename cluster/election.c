@@ -180,6 +180,7 @@ static void start_asking(struct cluster *c)
     c->current_epoch += moves_master_may_have_new_epoch(c); /* skips the epoch that it took without being heard */
     e->epoch = ++c->current_epoch;
     e->deadline = c->now + auth_timeout(c);
+    e->needed = quorum(c);
     e->votes = 0;
     save_durable(c);
     trace(c, CLUSTER_TRACE_NOTICE, "Starting a failover election for epoch %llu.", (unsigned long long)e->epoch);
@@ -253,7 +254,7 @@ static void while_asking(struct cluster *c)
 {
     struct election *e = &c->election;
     ASSERT(e->epoch <= c->current_epoch);
-    if (e->votes >= quorum(c)) {
+    if (e->votes >= quorum(c) && e->votes >= e->needed) {
         trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: %s",
               c->repl.strong.on ? "starting the promotion." : "I'm the new master.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)e->epoch);

@@ -166,6 +166,7 @@ struct election {
     const char *why_not; /* last reason that was traced */
     struct cluster_node **voters; /* who voted for us, `votes` of them */
     size_t cap_voters;
+    unsigned needed; /* the quorum when it asked, because a failover elsewhere can briefly hide a voting master */
 };
 
 struct manual {

@@ -364,3 +364,20 @@ Test(succession, a_replaced_source_asks_its_successor_about_the_granted_slots)
         cr_assert(wire_ext_next(ping.ext, &at, &x));
     cr_assert(cluster_serves((const uint8_t *)x.text.p, 5));
 }
+
+Test(succession, the_quorum_does_not_shrink_during_an_election)
+{
+    start_without_replica(A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"
+                          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          D " 127.0.0.1:7003@17003 slave " C " 0 0 3 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    struct cluster_command force = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_FORCE };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = force });
+    cr_assert(sent(0, WIRE_AUTH_REQUEST));
+    struct frame vote = frame_of(B, WIRE_AUTH_ACK), demoted = frame_of(C, WIRE_PONG);
+    vote.current_epoch = 4;
+    hear(vote);
+    demoted.master = D;
+    hear(demoted);
+    cr_assert(cluster_is_replica(m));
+}
