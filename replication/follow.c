@@ -184,6 +184,8 @@ void follow_command(struct repl *r, uint64_t client, const struct repl_command *
         send_bytes(r, client, BYTES("+OK Already connected to specified master\r\n"));
         return;
     }
+    if (!none && ordered && r->strong.term.active) /* the next handshake tells them that they may be promoted */
+        replica_drop_all(r, "this master is becoming a replica");
     follow(r, none ? BYTES("") : host, (int)port, ordered);
     send_bytes(r, client, BYTES("+OK\r\n"));
 }

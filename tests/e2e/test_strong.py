@@ -129,6 +129,15 @@ def test_a_failover_to_a_silent_replica_does_not_stop_the_shard(start: Start) ->
         assert cmd(master, "SET", "k", 1) == b"OK"
 
 
+def test_a_member_can_be_promoted_after_its_master_was_demoted(start: Start) -> None:
+    master, replica = start_shard(start, timeout_ms=30000)
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    assert cmd(master, "REPLICAOF", "127.0.0.1", replica.port) == b"OK"
+    wait_until(lambda: cmd(replica, "REPLICAOF", "NO", "ONE") == b"OK")
+    wait_serving(replica, master)
+    assert cmd(replica, "INCR", "k") == 2
+
+
 def test_only_force_promotes_a_replica_without_witnesses(start: Start) -> None:
     master, replica = start_shard(start, timeout_ms=300)
     assert refused(cmd(replica, "REPLICATION", "FORCE"), "ERR"), "it has a lease"
