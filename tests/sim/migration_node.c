@@ -287,7 +287,10 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
         world_send(m->w, m->requester->end, BYTES("+OK\r\n"));
         break;
     case MIGRATION_REPLICATE:
-        ASSERT(!repl_is_replica(node_repl(m->data)));
+        if (repl_is_replica(node_repl(m->data))) { /* promoted, but still loading; moves_replicate drops it too */
+            ASSERT(!cluster_is_replica(machine_of(m)));
+            break;
+        }
         buf_clear(&m->text);
         encode(&m->text, a->argc, a->argv);
         node_propagate(m->data, buf_bytes(&m->text));
