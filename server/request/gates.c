@@ -309,12 +309,19 @@ static bool touches_data(void *unused, const struct command_entry *cmd, int argc
     return false;
 }
 
+/* `redis-cli --cluster` copies the functions to a new master before that node can have a replica, and it tells every
+ * master the new owner of a slot. It gives up if either fails. */
+static bool is_for_new_masters(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return command_is(cmd->parent, "function") ||
+           (argc > 3 && strcmp(cmd->full_name, "cluster|setslot") == 0 && bytes_is(argv[3], "node"));
+}
+
 bool gate_touches_data(const struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if ((cmd->row->flags & CMD_SCRIPT) && command_is_exec(cmd))
         return (client->flags & CLIENT_MULTI) && (client->watches || multi_any(client, touches_data, NULL));
-    /* `redis-cli --cluster add-node` copies the functions to a new master before that node can have a replica. */
-    if (cmd->parent && command_is(cmd->parent, "function") && strong_is_new_cluster_node(node_strong(client->node)))
+    if (cmd->parent && is_for_new_masters(cmd, argc, argv) && strong_is_new_cluster_node(node_strong(client->node)))
         return false;
     return touches_data(NULL, cmd, argc, argv);
 }

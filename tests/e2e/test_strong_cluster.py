@@ -207,6 +207,16 @@ def test_a_new_master_accepts_functions_until_it_has_slots():
         assert new.cmd("FUNCTION", "FLUSH").startswith("CLUSTERDOWN Strong mode")
 
 
+def test_a_new_master_without_a_replica_does_not_block_resharding():
+    plain = ["--save", ""]
+    with cluster_of([(None, plain)] * 3) as c:
+        source, target, new = c.nodes[0], c.nodes[1], c.add(None, ["--strong", "yes", *plain])
+        assert new.cmd("CLUSTER", "MEET", "127.0.0.1", source.port, source.bus_port) == b"OK"
+        c.wait_ok()
+        assert "first replica" in new.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id())
+        assert new.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", target.id()) == b"OK"
+
+
 def test_messages_reach_other_nodes_only_after_the_commit():
     plain, strong = ["--save", ""], [*STRONG, "--strong-timeout", 30000, "--cluster-node-timeout", 30000]
     with cluster_of([(None, strong), (None, plain), (None, plain), (None, strong)]) as c:
