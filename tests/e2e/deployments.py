@@ -48,6 +48,9 @@ class Host(Server):
         text = self.ask("INFO", "replication")
         return {} if isinstance(text, Error) else dict(x.split(":", 1) for x in text.decode().split("\r\n") if ":" in x)
 
+    def knows(self, other):
+        return other.ask("CLUSTER", "MYID") in self.ask("CLUSTER", "NODES")
+
     def is_master(self):
         return self.state().get("role") == "master"
 
@@ -242,7 +245,7 @@ class Shards(Deployment):
                 node.ok("CLUSTER", "SET-CONFIG-EPOCH", i + 1)
                 node.ok("CLUSTER", "ADDSLOTSRANGE", 16384 * i // count, 16384 * (i + 1) // count - 1)
             for other, bus_port in zip(self.nodes[:i], bus_ports):
-                repeat_until(lambda: other.ask("CLUSTER", "MYID") in node.ask("CLUSTER", "NODES"),
+                repeat_until(lambda: node.knows(other) and other.knows(node),
                              node, "CLUSTER", "MEET", other.ip, other.peer_port, bus_port)
         for master, *replicas in self.shards():
             for node in replicas:
@@ -266,6 +269,10 @@ class Shards(Deployment):
         return (len(views) == 1 and {port for row in views.pop() for port in row[2:]} == {n.port for n in self.nodes} and
                 all(b"cluster_state:ok" in bytes(node.ask("CLUSTER", "INFO") or b"") for node in self.nodes) and
                 super().is_healthy())
+
+    def report(self):
+        views = [node.ask("CLUSTER", "NODES") for node in self.nodes]
+        return "\n".join([super().report(), *(view.decode() for view in views if not isinstance(view, Error))])
 
     def hand_over(self, master, replica):
         repeat_until(replica.is_master, replica, "CLUSTER", "FAILOVER")
