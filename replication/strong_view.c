@@ -49,8 +49,8 @@ static const char *void_reason(struct repl *r)
 {
     struct strong *s = &r->strong;
     (void)snprintf(s->text, sizeof(s->text), STRONG_SAYS "this master may lack acknowledged writes, because it %s. "
-                   "Promote a member of the shard. If none is left, run REPLICATION FORCE on the node with the highest "
-                   "strong_roster and offset to accept a possible loss",
+                   "Promote a member of the shard. If none is left, back up each node and run REPLICATION FORCE on "
+                   "the one with the newest data to accept a possible loss",
                    s->why_retired ? s->why_retired : "has no strong.conf although its replicas belong to a shard");
     return s->text;
 }
