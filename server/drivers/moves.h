@@ -31,6 +31,6 @@ int moves_successors(const struct cluster *, const struct cluster_node *master);
 bool moves_must_wait(struct node *);                  /* a step needs the acknowledgment of our own replicas */
 bool moves_replicated(struct node *, int64_t offset); /* they have given it; in strong mode, the offset is committed */
 int moves_replicas_online(struct node *);
-/* Sends a CLUSTER command to the replicas. Returns false, and sends nothing, unless all of them run Ouro or
- * this node is in strong mode. */
+/* Sends a CLUSTER command to the replicas. In strong mode, it is wrapped so that other servers ignore it. Otherwise,
+ * unless all replicas run Ouro, this sends nothing and returns false. */
 bool moves_replicate(struct node *, int argc, const struct bytes *argv);

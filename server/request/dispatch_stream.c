@@ -5,6 +5,7 @@
 #include "server/base/kept.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
+#include "server/request/propagate.h"
 #include "server/request/route.h"
 #include "server/base/stats.h"
 #include "server/request/transaction.h"
@@ -55,9 +56,23 @@ static void call_streamed(struct dispatch *d, const struct request *r)
         ks_slot_count(d->ks, (unsigned)found.slot, dispatch_slot_use(r->cmd), d->ns, r->bytes, 0);
 }
 
-/* Of a master's stream: obeyed as it comes; what cannot be obeyed is told in the log, not to the master. */
-void dispatch_run_streamed(struct dispatch *d, struct request *r)
+/* Replaces a PING that wraps a command (see propagate_wrapped) with that command, whose arguments point into it. */
+static struct request *unwrapped(struct dispatch *d, struct request *r)
 {
+    struct bytes *argv;
+    int argc = r->cmd == d->ping && r->argc == 2 ? propagate_unwrap(r->argv[1], &d->arena, &argv) : 0;
+    if (argc == 0)
+        return r;
+    struct request *inner = arena_alloc(&d->arena, sizeof(*inner));
+    *inner = (struct request){ .client = r->client, .cmd = command_resolve_replicated(argv, argc), .argv = argv,
+                               .argc = (uint32_t)argc, .bytes = r->bytes };
+    return inner;
+}
+
+/* Of a master's stream: obeyed as it comes; what cannot be obeyed is told in the log, not to the master. */
+void dispatch_run_streamed(struct dispatch *d, struct request *received)
+{
+    struct request *r = unwrapped(d, received);
     struct client *client = r->client;
     freeze_clock(d);
     client->flags |= CLIENT_PROTECTED;
@@ -82,5 +97,5 @@ void dispatch_run_streamed(struct dispatch *d, struct request *r)
     replication_ran(node_replication(d->node), client, r->bytes, quiet);
     if (quiet && r->cmd == d->ping && r->argc == 2)
         replication_pinged(node_replication(d->node), r->argv[1]);
-    drop_blobs(r);
+    drop_blobs(received);
 }

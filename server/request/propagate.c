@@ -14,6 +14,8 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
+#include "replication/membership.h"
+#include "replication/strong.h"
 #include "server/clients/client.h"
 #include "server/request/dispatch.h"
 
@@ -257,6 +259,36 @@ void propagate_command(struct propagate *p, int db, int argc, const struct bytes
 void propagate_to_replicas(struct propagate *p, int db, int argc, const struct bytes *argv)
 {
     put_for(p, FOR_REPLICAS, db, argc, argv);
+}
+
+#define WRAPPED_PREFIX STRONG_LINE_PREFIX "command:"
+
+void propagate_wrapped(struct propagate *p, int argc, const struct bytes *argv)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&text, WRAPPED_PREFIX "%d:", argc);
+    for (int i = 0; i < argc; i++) {
+        (void)buf_printf(&text, "%zu:", argv[i].n);
+        (void)buf_append(&text, argv[i]);
+    }
+    propagate_to_replicas(p, 0, 2, (struct bytes[]){ BYTES("PING"), buf_bytes(&text) });
+    buf_done(&text);
+}
+
+int propagate_unwrap(struct bytes text, struct arena *arena, struct bytes **ret_argv)
+{
+    int64_t argc, n;
+    if (!field_skip(&text, WRAPPED_PREFIX) || !field_take_number(&text, 1, (int64_t)text.n / 2, &argc))
+        return 0;
+    struct bytes *argv = arena_array(arena, (size_t)argc, sizeof(*argv));
+    for (int64_t i = 0; i < argc; i++) {
+        if (!field_take_number(&text, 0, INT64_MAX, &n) || (size_t)n > text.n)
+            return 0;
+        argv[i] = bytes_of(text.p, (size_t)n);
+        text = bytes_of(text.p + n, text.n - (size_t)n);
+    }
+    *ret_argv = argv;
+    return (int)argc;
 }
 
 void propagate_removed(struct propagate *p, int db, struct bytes key, bool lazy)

@@ -5,6 +5,7 @@
  * replication driver and the AOF (none so far: then nothing is encoded and a write costs one test). */
 #pragma once
 
+#include "common/arena.h"
 #include "common/buf.h"
 #include "server/base/call.h"
 
@@ -54,3 +55,7 @@ bool error_is_propagated(struct bytes error);
 /* Any command from inside the server (PUBLISH of a notification is not propagated; FLUSHALL of a failover is). */
 void propagate_command(struct propagate *, int db, int argc, const struct bytes *argv);
 void propagate_to_replicas(struct propagate *, int db, int argc, const struct bytes *argv); /* not to the file */
+/* Sends the command to the replicas as the argument of a PING, so that only Ouro replicas run it. */
+void propagate_wrapped(struct propagate *, int argc, const struct bytes *argv);
+/* Returns the argument count of the command that a PING's argument wraps, or 0 if it wraps none. */
+int propagate_unwrap(struct bytes argument, struct arena *, struct bytes **ret_argv);

@@ -14,9 +14,11 @@ import pytest
 
 import migration_harness
 from cluster import REDIS_SERVER, Cluster
-from harness import Closed, Error, pass_time, wait_until
+from harness import Closed, Error, free_port, pass_time, wait_until
 from migration_harness import SLOT, form
-from strong_harness import kill, state, stopped, wait_held, wait_serving, wait_state
+from slots_tool import roll, slots
+from strong_harness import force, kill, state, stopped, wait_held, wait_serving, wait_state
+from tls_harness import tls_args
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -256,3 +258,60 @@ def test_other_servers_vote_and_nodes_without_strong_mode_are_witnesses():
         wait_until(lambda: copy.me()["master"] == member.id() and copy.in_sync(), 30, what="the copy follows")
         for node in c.nodes[1], c.nodes[4]:
             assert "unknown extension" not in node.log().lower()
+
+
+def test_witnesses_answer_over_tls():
+    with Cluster(0) as c:
+        ports = [free_port() for _ in range(4)]
+        for port in ports:
+            c.add(None, [*STRONG[:4], *map(str, tls_args(port, cluster="yes", replication="yes"))])
+        master, member = form(c, 3).nodes[0], c.nodes[3]
+        wait_shard(master, member, witnesses=3)
+        assert member.info("replication")["master_port"] == str(ports[0])
+        with Writer([master, member]):
+            kill(master)
+        assert state(member) == "master"
+
+
+def test_ouro_slots_restarts_adds_and_removes_nodes_under_load():
+    with Cluster(2, None, STRONG[:4]) as c:
+        old = form(c, 1).nodes[:]
+        wait_serving(*old)
+        with Writer(c.nodes):
+            assert len(roll(c, "--settle", 0)[1]) == 2
+            new = [c.add(None, STRONG[:4]) for _ in range(2)]
+            slots("add", old[0].address, *[node.address for node in new])
+            slots("remove", new[0].address, old[0].address, "--shard", "--settle", 0)
+        assert c.nodes[2].is_master() and len(c.nodes[2].nodes()) == 2
+        wait_serving(*new)
+
+
+@pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
+def test_replicas_of_other_servers_follow_slot_migrations():
+    """Each shard has a replica that exits if a command of the stream fails."""
+    strict = ["--save", "", "--cluster-replica-no-failover", "yes", "--propagation-error-behavior", "panic"]
+    programs = [REDIS_SERVER, migration_harness.VALKEY91 or REDIS_SERVER]
+    with cluster_of([(None, STRONG)] * 2 + [(None, ["--save", ""])] + [(program, strict) for program in programs]) as c:
+        source, target = c.nodes[:2]
+        for master in source, target:
+            force(master)
+        wait_until(lambda: all(node.in_sync() for node in c.nodes[3:]), 30, what="the replicas are in sync")
+        migration_harness.fill_slot(source, n=100)
+
+        def wait_equal():
+            wait_until(lambda: all(replica.cmd("DBSIZE") == master.cmd("DBSIZE")
+                                   and migration_harness.data(replica) == migration_harness.data(master)
+                                   for master, replica in zip(c.nodes, c.nodes[3:])), what="the replicas have the same data")
+        with Writer([source, target]):
+            migration_harness.move(source, target)
+        c.wait_ok()
+        wait_equal()
+
+        assert source.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", target.id()) == b"OK"
+        assert target.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", source.id()) == b"OK"
+        keys = target.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 1000)
+        assert target.cmd("MIGRATE", "127.0.0.1", source.port, "", 0, 10000, "KEYS", *keys) == b"OK"
+        for node in source, target:
+            assert node.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", source.id()) == b"OK"
+        c.wait_ok()
+        wait_equal()
