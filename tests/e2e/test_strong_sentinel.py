@@ -1,20 +1,28 @@
 """Strong mode with Sentinel: the witnesses, the choice of a replica, and groups that include other Sentinels."""
 
 import contextlib
+import os
 import signal
 
 import pytest
 
 import harness
-from harness import Closed, wait_until
+import tls_setups
+from harness import Closed, free_port, wait_until
 from replication_harness import REDIS
 from strong_harness import STRONG, kill, stopped
 from test_sentinel import VALKEY, Sentinel
+from tls_harness import tls_args
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
 CONF = "port {port}\ndir {dir}\nbind 127.0.0.1\nsave ''\nshutdown-on-sigterm failover\n"
 OURS = (harness.BINARY,) * 3
+CREDENTIALS = """requirepass password
+sentinel auth-user cache sentinel
+sentinel auth-pass cache secret
+sentinel failover-timeout cache 4000
+"""
 
 
 def retry(ask, what):
@@ -39,11 +47,12 @@ def wait_shard(master, replicas, witnesses=3):
     common = dict(strong_members=str(1 + len(replicas)), strong_witnesses="%d/%d" % (witnesses, witnesses))
     wait_fields(master, strong_state="master", **common)
     for replica in replicas:
-        wait_fields(replica, strong_state="member", master_port=str(master.port), **common)
+        wait_fields(replica, strong_state="member", master_port=str(getattr(master, "tls_port", master.port)), **common)
 
 
 def wait_named(sentinels, master, replicas):
-    wanted = {"port": str(master.port), "flags": "master", "num-slaves": str(replicas), "num-other-sentinels": "2"}
+    port = getattr(master, "tls_port", master.port)
+    wanted = {"port": str(port), "flags": "master", "num-slaves": str(replicas), "num-other-sentinels": "2"}
     retry(lambda: all(wanted.items() <= s.state().items() for s in sentinels), "all Sentinels name the master")
 
 
@@ -132,3 +141,39 @@ def test_a_restarted_sentinel_is_replaced_as_a_witness(start):
         kill(master)
         wait_fields(replica, strong_state="master")
         wait_value(replica, b"acknowledged")
+
+
+def with_password(server):
+    """Makes the harness authenticate each of its connections to the server."""
+    connect = server.raw
+
+    def raw(**options):
+        c = connect(**options)
+        assert c.cmd("AUTH", "password") == b"OK"
+        return c
+    server.raw = raw
+    return server
+
+
+def test_failover_with_tls_passwords_and_the_documented_user():
+    with open(os.path.join(harness.ROOT, "docs", "sentinel.md"), encoding="utf-8") as f:
+        user = next(line for line in f if line.startswith("user sentinel on >secret "))
+    conf = CONF + user + "requirepass password\nmasterauth password\n"
+    with contextlib.ExitStack() as stack:
+        def node(more=""):
+            port = free_port()
+            server = harness.Server([*STRONG, *tls_args(port, replication="yes")], conf=conf + more)
+            with_password(tls_setups.begun(stack, server, port))
+            stack.callback(lambda: server.alive() and kill(server))
+            return server
+        master = node()
+        replica = node("replicaof 127.0.0.1 %d\n" % master.tls_port)
+        wait_fields(master, connected_slaves="1")
+        sentinels = [with_password(tls_setups.sentinel(stack, master, conf=CREDENTIALS)) for _ in range(3)]
+        wait_named(sentinels, master, 1)
+        wait_shard(master, [replica])
+        assert command(master, "SET", "key", "acknowledged") == b"OK"
+        kill(master)
+        wait_value(replica, b"acknowledged")
+        wait_fields(replica, strong_state="master", strong_members="1")
+        assert retry(lambda: [command(replica, "ACL", "LOG")], "the replica answers") == [[]]

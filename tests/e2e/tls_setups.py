@@ -59,12 +59,12 @@ def cluster(stack, **more):
     return Place(nodes, [n.tls_port for n in nodes])
 
 
-def sentinel(stack, master, program=None, watched=NAME, **more):
+def sentinel(stack, master, program=None, watched=NAME, conf="", **more):
     """One that watches a master with TLS; program: another than the server under test."""
     port = free_port()
     made = Sentinel(master, program or BINARY, watched)
     words = [str(w) for w in tls_args(port, replication="yes", **more)]
-    made.conf = made.conf.replace(str(master.port), str(master.tls_port)) + "".join(
+    made.conf = made.conf.replace(str(master.port), str(master.tls_port)) + conf + "".join(
         "%s %s\n" % (a[2:], b) for a, b in zip(words[::2], words[1::2]))
     return begun(stack, made, port)
 
