@@ -6,7 +6,7 @@
 enum { CLOCK_TRUE_SPEED = 1000 };
 
 struct sim_clock {
-    msec_t since;   /* a world time; until then the clock stands still */
+    msec_t since;   /* a world time; until then the clock is stopped */
     msec_t reading; /* at that time */
     int speed;      /* its milliseconds per second of world time */
 };
@@ -23,7 +23,7 @@ static inline msec_t sim_clock_when(const struct sim_clock *c, msec_t reading)
     return c->since + (ahead * CLOCK_TRUE_SPEED + (ahead > 0 ? c->speed - 1 : 0)) / c->speed;
 }
 
-/* At the world time `world`, the clock jumps ahead by `jump_ms` and then stands still for `stop_ms`. */
+/* At the world time `world`, the clock jumps ahead by `jump_ms` and then stops for `stop_ms`. */
 static inline void sim_clock_disturb(struct sim_clock *c, msec_t world, msec_t jump_ms, msec_t stop_ms)
 {
     c->reading = sim_clock_read(c, world) + jump_ms;

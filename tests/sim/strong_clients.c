@@ -153,8 +153,8 @@ static void write_key(struct strong_clients *s, int member, struct observation *
     o->dataset = node_holds(data);
 }
 
-/* A frozen node stands for one that is paused in the middle of a turn. It has read its clock before the pause, and it
- * reads the request after the pause, before it has heard of anything else. */
+/* A frozen node stands for one that is paused within an event loop iteration. It has read its clock before the pause,
+ * and it reads the request after the pause, before any other input. */
 static void request(struct strong_clients *s, int member, enum request kind, int key)
 {
     struct play *p = s->p;

@@ -1,7 +1,7 @@
 /* What --strong adds to a run (play.h): clients and checks, more faults, and its own conditions for recovery.
  *
  *     strong mode is on from the start or is turned on -> sometimes it is turned off and on again -> faults
- *         -> the shard recovers by itself if it can; otherwise the operator runs REPLICATION FORCE */
+ *         -> the shard recovers automatically if it can; otherwise the operator runs REPLICATION FORCE */
 #pragma once
 
 #include "tests/sim/node_strong.h"
@@ -35,7 +35,7 @@ const char *strong_play_problem(const struct play *, msec_t since);
 
 /* strong_invariants.c */
 void strong_invariants_acknowledged(const struct play *, int master, write_id dataset); /* a write that led to it */
-void strong_invariants_lease(struct play *, int member, msec_t until);                  /* after each turn */
+void strong_invariants_lease(struct play *, int member, msec_t until);                  /* after each step */
 
 /* strong_faults.c */
 void strong_faults_choose(struct play *);
@@ -44,7 +44,7 @@ void strong_faults_inject(struct play *, int member);
 /* strong_recovery.c */
 struct strong_recovery *strong_recovery_new(void);
 void strong_recovery_free(struct strong_recovery *);
-void strong_recovery_observe(struct play *, int member); /* after each turn of a server */
+void strong_recovery_observe(struct play *, int member); /* after each step of a server */
 void strong_recovery_asked(struct strong_recovery *, uint64_t own, uint64_t other);
 void strong_recovery_describe(const struct play *, int member);
 bool strong_recovery_is_due(const struct play *);        /* every shard must recover without REPLICATION FORCE */

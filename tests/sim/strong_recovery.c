@@ -1,4 +1,4 @@
-/* Decides whether a shard in strong mode must recover by itself after the faults. If not, it plays the operator.
+/* Decides whether a shard in strong mode must recover automatically after the faults. If not, it plays the operator.
  *
  * A shard must recover if a live node is a full member that nobody has dropped, and if it can continue with or without
  * each other member: that one is alive, or a live node can tell that it has retired, or a majority of the witnesses is
