@@ -584,3 +584,75 @@ Test(sentinel, all_members_are_pointed_to_the_new_master_at_once)
     cr_assert(w->nodes[1].master == 3 && w->nodes[2].master == 3);
     end(w);
 }
+
+static bool node_1_follows_node_0(const struct world *w)
+{
+    return w->nodes[1].master == 0;
+}
+
+Test(sentinel, only_a_master_with_an_older_membership_is_demoted_at_once)
+{
+    for (int roster = 4; roster <= 6; roster++) {
+        struct world *w = begin_strong(3, 2);
+        w->nodes[0].roster = 5;
+        world_run(w, 11000);
+        w->nodes[1].gone = true;
+        world_run(w, 3000);
+        w->nodes[1].gone = false;
+        w->nodes[1].master = -1;
+        w->nodes[1].strong = "master";
+        w->nodes[1].roster = roster;
+        world_run(w, 3000);
+        cr_expect_eq(node_1_follows_node_0(w), roster < 5, "strong_roster %d", roster);
+        (void)world_until(w, node_1_follows_node_0, 30000, "it is demoted");
+        end(w);
+    }
+}
+
+Test(sentinel, a_witness_is_not_announced_during_a_handover)
+{
+    struct world *w = begin(1, 3, 2);
+    w->nodes[0].strong = "master";
+    w->nodes[0].failing_over = true;
+    world_run(w, 11000);
+    cr_assert_eq(w->nodes[0].heard[0].witness, 0u);
+    w->nodes[0].failing_over = false;
+    world_run(w, 13000);
+    cr_assert_neq(w->nodes[0].heard[0].witness, 0u);
+    end(w);
+}
+
+Test(sentinel, a_replica_that_could_not_sync_with_a_void_master_is_not_a_stranger)
+{
+    struct world *w = begin_with_data(20);
+    w->nodes[0].strong = "void";
+    for (int i = 1; i < w->nodes_n; i++) {
+        w->nodes[i].strong = "outside";
+        w->nodes[i].priority = 0;
+    }
+    w->nodes[2].history = 77;
+    w->nodes[2].link_down = true;
+    restart(w, 2);
+    world_run(w, 11000);
+    w->nodes[2].master = -1; /* REPLICATION FORCE */
+    w->nodes[2].strong = "master";
+    w->nodes[2].previous = 77;
+    w->nodes[2].history = 78;
+    world_run(w, 11000);
+    cr_assert_not(world_had(w, 0, "+unrelated-slave"));
+    end(w);
+}
+
+Test(sentinel, only_a_replica_that_is_not_a_member_is_pointed_to_a_deposed_master)
+{
+    struct world *w = begin_strong(3, 4);
+    w->nodes[0].strong = "deposed";
+    w->nodes[1].strong = "outside";
+    w->nodes[1].master = w->nodes[2].master = 3;
+    for (int i = 1; i < w->nodes_n; i++)
+        w->nodes[i].priority = 0;
+    (void)world_until(w, node_1_follows_node_0, 40000, "the replica follows the deposed master");
+    world_run(w, 11000);
+    cr_assert_eq(w->nodes[2].master, 3);
+    end(w);
+}

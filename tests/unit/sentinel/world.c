@@ -19,7 +19,9 @@ static void node_info(struct world *w, int n, struct buf *b)
                      n + 1 + NODES_MAX * (int)node->started_at, (int)((w->now - node->started_at) / 1000),
                      node->master < 0 ? "master" : "slave");
     if (node->strong)
-        (void)buf_printf(b, "strong_state:%s\r\n", node->strong);
+        (void)buf_printf(b, "strong_state:%s\r\nstrong_serving:%d\r\nstrong_roster:%d\r\n", node->strong,
+                         strcmp(node->strong, "master") == 0 || strcmp(node->strong, "member") == 0, node->roster);
+    (void)buf_printf(b, "master_failover_state:%s\r\n", node->failing_over ? "waiting-for-sync" : "no-failover");
     if (node->history)
         (void)buf_printf(b,
                          "master_replid:%040d\r\nmaster_replid2:%040d\r\nmaster_repl_offset:%lld\r\n"
@@ -27,7 +29,8 @@ static void node_info(struct world *w, int n, struct buf *b)
                          node->history, node->previous, (long long)node->offset,
                          node->has_keys ? "db0:keys=1\r\n" : "");
     if (node->master >= 0) {
-        bool up = w->now - node->follows_since > 100 && !w->nodes[node->master].gone && !w->nodes[node->master].frozen;
+        bool up = w->now - node->follows_since > 100 && !node->link_down && !w->nodes[node->master].gone &&
+                  !w->nodes[node->master].frozen;
         const char *down = node->never_linked ? "master_link_down_since_seconds:-1\r\n"
                                               : "master_link_down_since_seconds:1\r\n";
         (void)buf_printf(b,

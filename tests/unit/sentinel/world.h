@@ -26,10 +26,12 @@ struct world_node { /* a data node */
     msec_t started_at, follows_since;
     enum handover_answer failover; /* what it makes of FAILOVER */
     int history, previous;         /* numbers of its replication IDs; 0: it reports none */
-    bool has_keys, never_linked;
+    bool has_keys, never_linked, link_down;
     int handovers, aborts;         /* FAILOVER TO, FAILOVER ABORT: how often */
     int told_no_one;               /* SLAVEOF NO ONE: how often */
     const char *strong;            /* strong_state; NULL: it is not in strong mode */
+    int roster;                    /* strong_roster */
+    bool failing_over;             /* it reports a handover in progress */
     bool loses;                    /* strong mode: SLAVEOF NO ONE only makes its priority 0 */
     struct witness_line heard[2];  /* strong mode: the last HERE and the last SAYS that were published to it */
 };
