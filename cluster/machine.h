@@ -559,6 +559,7 @@ void cluster_jobs_step(struct cluster *);
 void cluster_jobs_cron(struct cluster *);
 msec_t cluster_jobs_deadline(const struct cluster *);
 void cluster_jobs_started(struct cluster *); /* in the first step */
+void cluster_jobs_history_renamed(struct cluster *, uint64_t old_id); /* repl.id continues that history */
 void cluster_jobs_promoted(struct cluster *);
 void cluster_jobs_demoted(struct cluster *, bool stays_in_shard); /* before it follows another master, or is reset */
 bool cluster_jobs_importing(const struct cluster *);

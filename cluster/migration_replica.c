@@ -117,6 +117,13 @@ static void adopt(struct cluster *c, struct job *j, const char *reason)
     }
 }
 
+void cluster_jobs_history_renamed(struct cluster *c, uint64_t old_id)
+{
+    EACH_JOB(c, j)
+    if (j->history == old_id)
+        j->history = c->repl.id;
+}
+
 void cluster_jobs_promoted(struct cluster *c)
 {
     EACH_JOB(c, j)

@@ -35,13 +35,14 @@ bool strong_replica_may_read(const struct cluster *c, unsigned slot)
 }
 
 /* Without an election, the promotion was ordered by TAKEOVER or REPLICATION FORCE. */
-static void promoted(struct cluster *c)
+static void promoted(struct cluster *c, const struct cluster_repl *before)
 {
     const struct election *e = &c->election;
     c->me->config_epoch = e->state == ELECTION_PROMOTING ? e->epoch : 0;
     if (!c->me->config_epoch)
         (void)epoch_bump(c);
     trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Taking over the slots.");
+    cluster_jobs_history_renamed(c, before->id); /* replication was promoted first and already has a new ID */
     take_over(c);
 }
 
@@ -49,7 +50,7 @@ void strong_step(struct cluster *c, const struct cluster_repl *before)
 {
     const struct cluster_strong *s = &c->repl.strong;
     if (c->me->master && s->on && before->strong.replica && !s->replica)
-        promoted(c);
+        promoted(c, before);
     if (c->repl.link_up && !before->link_up)
         strong_verify_slots(c);
     bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;

@@ -1,4 +1,5 @@
 /* Strong mode in the cluster: witness messages on the bus, the promotion of a candidate, and reads on replicas. */
+#include "cluster/migration.h"
 #include "tests/unit/cluster/harness.h"
 
 /* This node is A, and both A and D are replicas of B. C and E are the other masters. */
@@ -232,5 +233,28 @@ Test(promotion, a_replica_leaves_its_shard_when_it_follows_its_master_into_anoth
         tick_after(100);
     cr_assert(find_action(CLUSTER_FOLLOW));
     cr_assert(find_action(CLUSTER_FOLLOW)->follow.other_shard);
+    end();
+}
+
+static void migration_from_master(size_t argc, const struct bytes *argv)
+{
+    struct migration_event e = { MIGRATION_FROM_MASTER, 0, argv, argc };
+    step((struct cluster_event){ .kind = CLUSTER_MIGRATION, .migration = &e });
+}
+
+Test(promotion, a_decided_import_survives_the_new_replication_id_of_the_promotion)
+{
+    struct bytes job = BYTES("1234567890123456789012345678901234567890");
+    begin_as_member();
+    repl.id = 5;
+    migration_from_master(8, (struct bytes[]){ BYTES("ESTABLISH"), BYTES("SOURCE"), BYTES(C), BYTES("NAME"), job,
+                                               BYTES("SLOTSRANGE"), BYTES("16000"), BYTES("16000") });
+    migration_from_master(5, (struct bytes[]){ BYTES("FINISH"), BYTES("STATE"), BYTES("SUCCESS"), BYTES("NAME"), job });
+    fail_over(CLUSTER_FAILOVER_TAKEOVER);
+    repl.strong.replica = false;
+    repl.id = 6;
+    tick_after(1);
+    cr_assert(owns_slot());
+    cr_assert(migration_running(m));
     end();
 }
