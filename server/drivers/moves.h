@@ -28,7 +28,7 @@ void moves_setslot(struct call *, struct cluster_command *, msec_t timeout_ms);
 
 /* The replicas of this master that could replace it: they are not marked as failed and have reported data. */
 int moves_successors(const struct cluster *, const struct cluster_node *master);
-bool moves_must_wait(struct node *);                  /* a step needs the acknowledgment of our own replicas */
+bool moves_must_wait(struct node *);                  /* a step must wait for the replicas of this node */
 bool moves_replicated(struct node *, int64_t offset); /* they have given it; in strong mode, the offset is committed */
 int moves_replicas_online(struct node *);
 /* Sends a CLUSTER command to the replicas. In strong mode, it is wrapped so that other servers ignore it. Otherwise,
