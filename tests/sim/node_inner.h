@@ -75,6 +75,7 @@ struct strong_disk {
     struct buf file, backup; /* strong.conf; empty if there is none */
     struct buf next;         /* what is being saved */
     bool saving, copied;
+    bool failed; /* the last save of this process */
 };
 
 struct strong_driver {

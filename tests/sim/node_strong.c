@@ -38,6 +38,7 @@ void strong_driver_saved(struct node *n)
     else
         write_file(&n->strong.disk);
     n->strong.disk.saving = false;
+    n->strong.disk.failed = e.text.n > 0;
     node_event(n, &e);
 }
 
@@ -84,7 +85,7 @@ void strong_driver_crashed(struct node *n)
 {
     if (n->strong.disk.saving && world_chance(n->w, 50))
         write_file(&n->strong.disk);
-    n->strong.disk.saving = false;
+    n->strong.disk.saving = n->strong.disk.failed = false;
     if (n->config.strong_run)
         node_tell(n, NODE_CLIENTS_CLOSED);
 }
@@ -107,7 +108,7 @@ void strong_driver_files_replaced(struct node *n, bool from_backup)
 
 bool node_is_saving(const struct node *n)
 {
-    return n->strong.disk.saving;
+    return n->strong.disk.saving || n->strong.disk.failed;
 }
 
 /* ---- witnesses ---- */

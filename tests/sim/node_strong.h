@@ -16,7 +16,7 @@ struct strong_view node_strong_view(const struct node *);
 bool node_is_strong(const struct node *); /* its replies are fenced */
 bool node_admits(const struct node *, bool write);
 struct fence_state node_fence_state(const struct node *);
-bool node_is_saving(const struct node *);      /* strong.conf is being written */
+bool node_is_saving(const struct node *);      /* strong.conf is being written, or the write must be repeated */
 bool node_linked_as_member(const struct node *); /* when it last connected to a master */
 
 void node_set_faulty_disk(struct node *, bool); /* some saves of strong.conf fail or take seconds */
