@@ -256,3 +256,27 @@ def test_roll_stops_when_the_next_step_is_unsafe_and_resumes():
         restarted = [node for node, _ in roll(c, "--since", since, *NO_SETTLE)[1]]
         assert master in restarted and crashed not in restarted and master.is_master()
         check(c, data)
+
+
+def library(name, value):
+    return "#!lua name=%s\nredis.register_function('%s', function() return %d end)" % (name, name, value)
+
+
+@pytest.mark.parametrize("strong", ["no", "yes"])
+def test_add_copies_the_functions_that_a_new_shard_lacks(strong):
+    args = ["--strong", strong, "--save", ""]
+    with Cluster(2, args=args) as c:
+        old = next(n for n in form(c, 1).nodes if n.is_master())
+        assert old.cmd("FUNCTION", "LOAD", library("first", 1)) == b"first"
+        master, replica = c.add(None, args), c.add(None, args)
+        add = ("add", old.address, master.address, replica.address)
+        slots(*add, "--dry-run")
+        assert master.cmd("FUNCTION", "LIST") == []
+        slots(*add)
+        assert master.me()["slots"] and master.cmd("FCALL", "first", 0) == 1
+        wait_until(lambda: replica.cmd("FUNCTION", "LIST") == master.cmd("FUNCTION", "LIST"), 30)
+
+        assert master.cmd("FUNCTION", "LOAD", "REPLACE", library("first", 3)) == b"first"
+        assert old.cmd("FUNCTION", "LOAD", library("second", 2)) == b"second"
+        assert "another version of the function library first" in slots(*add)
+        assert [master.cmd("FCALL", name, 0) for name in ("first", "second")] == [3, 2]

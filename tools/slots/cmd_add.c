@@ -89,6 +89,10 @@ static bool join_and_sync(struct fleet *f, const struct seat *seats)
     EACH_MEMBER(f, m)
         if (m->named && m->replica && !fleet_wait_for_replica(m))
             return false;
+    for (int i = 0; i < n; i++)
+        if (f->members[i]->named && seats[i].role == SEAT_MASTER &&
+            !join_copy_libraries(f, member_shard(f->members[i])))
+            return false;
     return true;
 }
 

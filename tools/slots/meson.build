@@ -10,7 +10,7 @@ slots_dep = declare_dependency(link_with: slots_lib, dependencies: [cli_dep, m_d
 hiredis_dep = dependency('hiredis', required: false)
 slots_sources = files(
   'main.c', 'hot_keys.c', 'limits.c', 'live.c', 'open.c', 'cmd_analyse.c', 'cmd_plan.c',
-  'progress.c', 'member.c', 'fleet.c', 'checks.c', 'handover.c', 'join.c',
+  'progress.c', 'member.c', 'fleet.c', 'checks.c', 'handover.c', 'join.c', 'libraries.c',
   'mover.c', 'move_atomic.c', 'move_keys.c', 'repair.c', 'rebalance.c',
   'cmd_run.c', 'cmd_create.c', 'cmd_add.c', 'cmd_remove.c', 'cmd_roll.c', 'cmd_fix.c',
   'cmd_status.c', 'status_print.c', 'cmd_demo.c', 'demo_servers.c', 'demo_load.c',
