@@ -19,6 +19,7 @@ struct nodes_file {
     struct buf text; /* to be written */
     bool waits, durable;
 
+    struct buf directory; /* the working directory at the last save */
     struct buf migrations_path;
     struct buf migrations; /* to be written */
     struct buf on_disk;    /* the contents of the migration file */
@@ -44,8 +45,9 @@ int nodes_file_open(const char *path, struct nodes_file **ret_file)
     struct nodes_file *f = mem_zalloc(sizeof(*f));
     f->path = path;
     f->lock = lock;
-    f->text = f->migrations_path = f->migrations = f->on_disk = BUF_INIT(BUF_UNLIMITED);
+    f->text = f->directory = f->migrations_path = f->migrations = f->on_disk = BUF_INIT(BUF_UNLIMITED);
     (void)buf_printf(&f->migrations_path, "%s" MIGRATION_FILE_SUFFIX, path);
+    (void)io_getcwd(&f->directory);
     *ret_file = f;
     return 0;
 }
@@ -59,6 +61,7 @@ void nodes_file_close(struct nodes_file *f)
     if (f->has_old_lines)
         (void)write_both(f);
     buf_done(&f->text);
+    buf_done(&f->directory);
     buf_done(&f->migrations_path);
     buf_done(&f->migrations);
     buf_done(&f->on_disk);
@@ -166,9 +169,23 @@ static int write_migrations(struct nodes_file *f, struct bytes text)
     return 0;
 }
 
+/* After CONFIG SET dir, a relative path names another migration file, which is missing or outdated. */
+static void follow_directory(struct nodes_file *f)
+{
+    struct buf now = BUF_INIT(BUF_UNLIMITED);
+    if (f->path[0] != '/' && io_getcwd(&now) == 0 && !bytes_eq(buf_bytes(&now), buf_bytes(&f->directory))) {
+        buf_clear(&f->directory);
+        (void)buf_append(&f->directory, buf_bytes(&now));
+        f->unsure = f->on_disk.n || io_file_kind(buf_cstr(&f->migrations_path)) == IO_FILE_REGULAR;
+        f->embeds = false;
+    }
+    buf_done(&now);
+}
+
 /* migration_file.h explains the order. */
 static int write_both(struct nodes_file *f)
 {
+    follow_directory(f);
     struct buf merged = BUF_INIT(BUF_UNLIMITED);
     migration_file_merge(buf_bytes(&f->on_disk), buf_bytes(&f->migrations), &merged);
     int r = write_migrations(f, buf_bytes(&merged));
@@ -188,6 +205,7 @@ static int write_both(struct nodes_file *f)
 static int write_files(struct nodes_file *f)
 {
     struct bytes current = buf_bytes(&f->migrations);
+    follow_directory(f);
     f->has_old_lines = false;
     if (f->embeds || is_on_disk(f, current))
         return write_nodes(f, f->durable, f->embeds);

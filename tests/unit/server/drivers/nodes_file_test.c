@@ -100,6 +100,21 @@ Test(nodes_file, a_save_with_a_new_line_removes_the_old_ones_at_once)
     cr_assert_str_eq(contents(migrations), SECOND);
 }
 
+Test(nodes_file, both_files_follow_the_working_directory)
+{
+    nodes_file_close(file);
+    cr_assert_eq(chdir(directory), 0);
+    cr_assert_eq(mkdir("old", 0700), 0);
+    cr_assert_eq(chdir("old"), 0);
+    cr_assert_eq(nodes_file_open("nodes.conf", &file), 0);
+    cr_assert_eq(save(FIRST), 0);
+    cr_assert_eq(chdir(directory), 0);
+    cr_assert_eq(unlink("old/nodes.conf") + unlink("old/nodes.conf.migrations") + rmdir("old"), 0);
+    cr_assert_eq(save_without_sync(FIRST), 0);
+    cr_assert_str_eq(contents(migrations), FIRST);
+    cr_assert_not_null(strstr(contents(conf), ME));
+}
+
 /* As on a full disk, no file can be created, but nodes.conf can be overwritten. */
 Test(nodes_file, a_save_without_sync_needs_no_new_file)
 {
