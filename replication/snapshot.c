@@ -208,13 +208,10 @@ static struct replica *oldest_waiting(const struct repl *r, int *ret_n)
     return oldest;
 }
 
-/* REPL_NEVER: nobody waits, or another child runs (its end is an event). */
-static msec_t due_at(const struct repl *r, struct replica **ret_oldest)
+/* `p` has waited longest of the `n` replicas that need a snapshot. REPL_NEVER means that an event must come first. */
+static msec_t due_at(const struct repl *r, const struct replica *p, int n)
 {
-    int n;
-    struct replica *p = oldest_waiting(r, &n);
-    *ret_oldest = p;
-    if (!p || r->env.child_busy || running(r))
+    if (r->env.child_busy || running(r))
         return REPL_NEVER;
     if (r->replica && r->link.state != REPL_LINK_CONNECTED)
         return REPL_NEVER; /* our own data are about to be replaced, or not sure */
@@ -260,13 +257,15 @@ static void begin(struct repl *r, struct replica *oldest)
 
 void snapshot_tick(struct repl *r)
 {
-    struct replica *oldest;
-    if (due_at(r, &oldest) <= r->env.now)
+    int n;
+    struct replica *oldest = oldest_waiting(r, &n);
+    if (oldest && due_at(r, oldest, n) <= r->env.now)
         begin(r, oldest);
 }
 
 msec_t snapshot_deadline(const struct repl *r)
 {
-    struct replica *oldest;
-    return due_at(r, &oldest);
+    int n;
+    const struct replica *oldest = oldest_waiting(r, &n);
+    return oldest ? due_at(r, oldest, n) : REPL_NEVER;
 }

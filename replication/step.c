@@ -317,7 +317,8 @@ static void on_event(struct repl *r, const struct repl_event *e)
 /* What follows from any event: bytes that were appended or applied go on to the replicas, an image may begin. */
 static void settle(struct repl *r)
 {
-    strong_settle(r);
+    if (strong_has_work(&r->strong))
+        strong_settle(r);
     history_getack(r);
     lag_produced(r);
     feed(r);
@@ -348,6 +349,7 @@ msec_t repl_deadline(const struct repl *r)
     t = sooner(t, failover_deadline(r));
     t = sooner(t, history_deadline(r));
     t = sooner(t, marks_deadline(r));
-    t = sooner(t, strong_deadline(r));
+    if (strong_has_work(&r->strong))
+        t = sooner(t, strong_deadline(r));
     return sooner(t, lag_deadline(r));
 }

@@ -158,6 +158,12 @@ struct strong {
     struct strong_store store;
 };
 
+/* If this is false, strong_settle and strong_deadline can be skipped. */
+static inline bool strong_has_work(const struct strong *s)
+{
+    return s->on || s->store.dirty;
+}
+
 /* ---- strong.c ---- */
 msec_t strong_timeout(const struct repl *);
 uint64_t strong_new_id(struct repl *);

@@ -267,14 +267,16 @@ static void perform(struct replication *r, const struct repl_action *a)
 static void step(struct replication *r, struct repl_event *e)
 {
     e->env = environment(r);
-    strong_driver_before_step(node_strong(r->node), e);
+    if (r->strong_active)
+        strong_driver_before_step(node_strong(r->node), e);
     r->performing = true;
     repl_step(r->machine, e, &r->actions);
     r->stepped = true;
     for (size_t i = 0; i < r->actions.n; i++)
         perform(r, &r->actions.v[i]);
     r->performing = false;
-    strong_driver_after_step(node_strong(r->node));
+    if (r->strong_active || r->config->strong)
+        r->strong_active = strong_driver_after_step(node_strong(r->node));
 }
 
 struct later {

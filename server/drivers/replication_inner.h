@@ -30,6 +30,7 @@ struct replication {
     struct repl *machine;
     msec_t deadline; /* of the machine; asked for again when it has stepped, see repl_next_tick() */
     bool stepped;
+    bool strong_active; /* the strong mode driver must see each step */
     struct repl_actions actions;
     bool performing;
     struct later *later; /* heard while actions were performed */

@@ -215,13 +215,12 @@ void strong_driver_perform(struct strong_driver *s, const struct repl_action *a)
         hello_channel_ask(s->node, a);
 }
 
-void strong_driver_after_step(struct strong_driver *s)
+bool strong_driver_after_step(struct strong_driver *s)
 {
-    if (!s->enabled && s->state == STRONG_OFF)
-        return;
     if (repl_strong_fence(machine_of(s)).on != s->fenced)
         set_fenced(s, !s->fenced);
     refresh_gate(s);
+    return s->enabled || s->fenced || s->state != STRONG_OFF;
 }
 
 /* ---- the data files ---- */

@@ -15,7 +15,8 @@ void strong_driver_free(struct strong_driver *);
 void strong_driver_starting(struct strong_driver *, bool from_aof, struct repl_event *started);
 void strong_driver_before_step(struct strong_driver *, const struct repl_event *);
 void strong_driver_perform(struct strong_driver *, const struct repl_action *);
-void strong_driver_after_step(struct strong_driver *);
+/* Returns false if the mode is off. The driver then needs neither call until `strong` is set again. */
+bool strong_driver_after_step(struct strong_driver *);
 
 /* ---- for drivers/cluster.c: Pub/Sub messages for other nodes ---- */
 /* Returns false if the message need not wait, and the caller should send it now. */
