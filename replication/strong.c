@@ -77,6 +77,7 @@ static void forget_incarnation(struct repl *r)
     strong_end_candidacy(r);
     s->id = s->contested = 0;
     s->released_n = 0;
+    s->master_of_other_shard = false;
     s->confirmed = s->restarted = s->lost = false;
     s->refuses = NULL;
     s->commit = -1;
@@ -233,7 +234,7 @@ bool repl_strong_may_promote(const struct repl *r)
         return true;
     if (!s->on)
         return !s->master_is_strong;
-    if (s->refuses && s->master_of_other_shard) /* an election would give us that shard's clients */
+    if (s->master_of_other_shard) /* an election would give us that shard's clients */
         return false;
     if (!strong_is_full(r) || !needs_votes(r))
         return strong_is_full(r);
@@ -337,7 +338,7 @@ void strong_promoted(struct repl *r)
     bool won = s->candidate && votes_are_majority(r, s->votes.won);
     change_role(r);
     member_link_reset(r);
-    s->master_is_strong = s->lost = s->author_stalled = false;
+    s->master_is_strong = s->lost = s->author_stalled = s->master_of_other_shard = false;
     if (!strong_is_full(r)) {
         strong_retire(r, "was promoted before it had finished joining");
         return;

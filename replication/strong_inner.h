@@ -143,7 +143,7 @@ struct strong {
     const char *refuses;        /* why we do not follow our master, or NULL */
     msec_t refuses_since;
     bool wants_failover;        /* while it refuses */
-    bool master_of_other_shard; /* while it refuses: that node serves another shard */
+    bool master_of_other_shard; /* the last master with a shard that we contacted was a member of another one */
     bool author_stalled;        /* the author of the membership is a replica, or has said that it cannot serve */
     struct strong_link link;
     int times_dropped;          /* recently */

@@ -110,6 +110,10 @@ bool member_refuses(struct repl *r)
         s->refuses_since = r->env.now;
     }
     s->refuses = why;
+    if (s->link.shard == s->membership.shard)
+        s->master_of_other_shard = false;
+    else if (s->id && s->link.id) /* this outlasts a failover in that shard */
+        s->master_of_other_shard = true;
     if (!why) {
         s->link.trusted = s->on && (s->id || (s->link.number_committed && s->link.shard == s->membership.shard));
         return false;
@@ -117,7 +121,6 @@ bool member_refuses(struct repl *r)
     /* A rightful master may need some time to commit a higher number than the one that we have just shown it. */
     bool patient = why == out_of_date && r->env.now - s->refuses_since < 2 * strong_timeout(r);
     s->wants_failover = !s->link.to_replica && !patient;
-    s->master_of_other_shard = s->link.shard != s->membership.shard && s->link.number_committed;
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->retry_at = r->env.now + sooner(strong_timeout(r) / 4, SECOND_MS);
