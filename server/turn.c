@@ -162,6 +162,8 @@ usec_t turn_before_wait(void *ctx)
     shutdown_check_signal(n);
     if (now >= dispatch_deadline(n->dispatch))
         dispatch_end_pauses(n->dispatch, now / 1000);
+    if (blocked_any_paused(n->blocked) && !dispatch_holds_writes(n->dispatch))
+        blocked_resume(n->blocked);
     if (now >= waits_deadline(n->waits))
         waits_time_out(n->waits, now, dispatch_holds_writes(n->dispatch));
     migrations_turn(n->migrations, now);

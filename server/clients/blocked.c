@@ -41,6 +41,7 @@ struct blocked {
     struct relation keys;
     struct relation groups; /* a name is the address of a key's name, followed by the name of the group */
     struct list ready;      /* of struct key_state */
+    struct list paused;     /* of struct wait: their time to run again came while writes were paused */
     const struct block *blocked_again; /* by the command that was run last */
     uint64_t clients, keys_wake_when_gone;
     bool serving;
@@ -53,6 +54,7 @@ struct blocked *blocked_new(struct node *node)
     relation_init(&b->keys);
     relation_init(&b->groups);
     list_init(&b->ready);
+    list_init(&b->paused);
     return b;
 }
 
@@ -144,15 +146,27 @@ static void reply_timed_out(struct wait *w)
 
 static void on_time_out(struct wait *w, bool writes_paused)
 {
-    enum { PAUSE_CHECK_US = 100 * 1000 };
     struct block *k = (struct block *)w;
     if (!k->runs_again) {
         reply_timed_out(w);
         wait_finish(w, false);
     } else if (writes_paused) {
-        wait_set_deadline(w, io_now_monotonic(node_io(w->client->node)) + PAUSE_CHECK_US);
+        list_push_back(&node_blocked(w->client->node)->paused, &w->in_queue);
     } else {
         wait_retry(w);
+    }
+}
+
+bool blocked_any_paused(const struct blocked *b)
+{
+    return !list_empty(&b->paused);
+}
+
+void blocked_resume(struct blocked *b)
+{
+    for (struct list_node *n; (n = list_first(&b->paused));) {
+        list_remove(n);
+        wait_wake(LIST_ITEM(n, struct wait, in_queue));
     }
 }
 
@@ -215,6 +229,7 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
     }
     b->blocked_again = k;
     k->runs_again = false;
+    list_remove(&k->wait.in_queue);
     if (k->deadline)
         wake_after(k, k->deadline);
 }

@@ -10,6 +10,9 @@ struct blocked *blocked_new(struct node *);
 void blocked_free(struct blocked *);
 bool blocked_any_ready(struct node *);      /* some key became ready and somebody waits for it */
 void blocked_serve_ready(struct node *);    /* runs the commands of those who can go on, oldest first */
+/* A command whose block_until time comes while writes are paused waits for blocked_resume. */
+bool blocked_any_paused(const struct blocked *);
+void blocked_resume(struct blocked *);
 /* The keyspace's `touched` hook, called only while somebody is blocked: a key was changed or deleted, or (key.p NULL) a
  * database flushed or swapped. Wakes those who asked to be woken when their key goes. */
 void blocked_key_touched(struct blocked *, struct db *, struct bytes key);
