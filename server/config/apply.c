@@ -37,11 +37,11 @@
 
 /* ---- effects that can fail ---- */
 
-/* io-backend is not immutable, because tools write back everything that CONFIG GET * returned. */
-static int refuse_io_backend(struct node *n, struct call *call, const char **ret_error)
+/* Ouro's own directives are never immutable, because tools write back everything that CONFIG GET * returned. */
+static int refuse_change(struct node *n, struct call *call, const char **ret_error)
 {
     (void)n, (void)call;
-    *ret_error = "the I/O backend can only be set at startup";
+    *ret_error = "this directive can only be set at startup";
     return -EPERM;
 }
 
@@ -92,12 +92,16 @@ static void set_oom_score(struct node *n)
     (void)prepare_oom_score(n, NULL, NULL);
 }
 
-/* The lock on the state file needs no undo. */
 static int prepare_strong(struct node *n, struct call *call, const char **ret_error)
 {
     (void)call;
     *ret_error = strong_driver_check_config(node_strong(n));
     return *ret_error ? -EPERM : 0;
+}
+
+static void abort_strong(struct node *n)
+{
+    strong_driver_config_rejected(node_strong(n));
 }
 
 static void commit_strong(struct node *n)
@@ -240,8 +244,8 @@ static void commit_cluster(struct node *n)
 
 /* The harder an effect is to undo, the later it is prepared. */
 static const struct config_effect effects[] = {
-    { APPLY_IO_BACKEND, NULL, refuse_io_backend, NULL },
-    { APPLY_STRONG, commit_strong, prepare_strong, NULL },
+    { APPLY_STARTUP_ONLY, NULL, refuse_change, NULL },
+    { APPLY_STRONG, commit_strong, prepare_strong, abort_strong },
     { APPLY_CERTIFICATES, certificates_commit, certificates_prepare, certificates_abort },
     { APPLY_MAXCLIENTS, commit_maxclients, prepare_maxclients, NULL },
     { APPLY_VERSION, NULL, prepare_version, restore_version },

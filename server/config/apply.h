@@ -7,7 +7,7 @@ struct node;
 struct options;
 
 enum apply {
-    APPLY_IO_BACKEND = 1 << 0,
+    APPLY_STARTUP_ONLY = 1 << 0,
     APPLY_CERTIFICATES = 1 << 1,
     APPLY_MAXCLIENTS = 1 << 2,
     APPLY_VERSION = 1 << 3,

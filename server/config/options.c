@@ -63,7 +63,7 @@ static const struct config_row net_rows[] = {
     BOOL("protected-mode", protected_mode, PROTECTED_MODE),
     I64("maxclients", maxclients, "10000", 1, UINT32_MAX, .apply = APPLY_MAXCLIENTS),
     INT("timeout", timeout, "0", 0, INT_MAX),
-    ENUM("io-backend", io_backend, "auto", io_backend_words, .apply = APPLY_IO_BACKEND),
+    ENUM("io-backend", io_backend, "auto", io_backend_words, .apply = APPLY_STARTUP_ONLY),
     INT("io-threads", io_threads, "1", 1, 128, IMMUTABLE),
     BOOL("io-threads-do-reads", io_threads_do_reads, "no", IMMUTABLE),
     I64("socket-mark-id", socket_mark_id, "0", 0, UINT32_MAX, IMMUTABLE),

@@ -126,7 +126,7 @@ const struct config_row replication_rows[] = {
     /* strong mode */
     BOOL("strong", strong, "no", .flags = CONFIG_NOT_LOADING, .apply = APPLY_STRONG | APPLY_REPLICATION),
     INT("strong-timeout", strong_timeout, "1000", STRONG_TIMEOUT_MIN_MS, STRONG_TIMEOUT_MAX_MS, TELLS),
-    STRING("strong-config-file", strong_config_file, "strong.conf", .flags = CONFIG_IMMUTABLE),
+    STRING("strong-config-file", strong_config_file, "strong.conf", .apply = APPLY_STARTUP_ONLY),
     /* the link */
     INT("repl-ping-replica-period", repl_ping_replica_period, "10", 1, INT_MAX, OLD_NAME("repl-ping-slave-period"),
         TELLS),

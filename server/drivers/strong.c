@@ -24,6 +24,7 @@ struct strong_driver {
     struct strong_file *file;
     bool enabled; /* `strong`, as last applied */
     bool fenced;  /* the loop's fence is on */
+    bool newly_locked; /* by the CONFIG SET that is being prepared */
     bool warned_of_eviction;
     bool rewrite_due; /* CONFIG REWRITE ran during the candidacy */
     enum strong_state state;
@@ -302,11 +303,19 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
 
 const char *strong_driver_check_config(struct strong_driver *s)
 {
+    s->newly_locked = s->config->strong && !strong_file_is_locked(s->file);
     if (s->enabled && strong_file_moved(s->file))
         return "dir can't be changed in strong mode, because the state file has to stay with the data files";
     if (s->config->strong == s->enabled)
         return NULL;
     return s->config->strong ? strong_file_lock(s->file) : repl_strong_disable_refusal(machine_of(s));
+}
+
+void strong_driver_config_rejected(struct strong_driver *s)
+{
+    if (s->newly_locked)
+        strong_file_unlock(s->file);
+    s->newly_locked = false;
 }
 
 static void warn_of_eviction(struct strong_driver *s)
@@ -323,6 +332,7 @@ void strong_driver_configured(struct strong_driver *s)
 {
     struct replication *r = replication_of(s);
     bool turned_on = s->config->strong && !s->enabled;
+    s->newly_locked = false;
     s->enabled = s->config->strong;
     warn_of_eviction(s);
     if (!s->enabled)

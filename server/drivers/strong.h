@@ -32,6 +32,7 @@ usec_t strong_driver_before_wait(struct strong_driver *);
 /* ---- administration ---- */
 /* For CONFIG SET, with the new values in place. Returns NULL, or why they are refused. */
 const char *strong_driver_check_config(struct strong_driver *);
+void strong_driver_config_rejected(struct strong_driver *); /* undoes that check */
 void strong_driver_configured(struct strong_driver *); /* call before replication_configured */
 void strong_driver_config_rewritten(struct strong_driver *); /* a candidate repeats it when it is promoted */
 /* REPLICATION FORCE. Returns NULL, or why it is refused. */

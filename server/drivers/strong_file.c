@@ -19,8 +19,7 @@
 
 struct strong_file {
     struct node *node;
-    const char *path;
-    char *temp_path, *lock_path;
+    char *path, *temp_path, *lock_path;
     struct io_lock *lock; /* NULL: not reserved yet */
     struct buf directory; /* the working directory at the time of the reservation */
     struct buf text;      /* as it was loaded */
@@ -41,7 +40,7 @@ struct strong_file *strong_file_new(struct node *node)
 {
     struct strong_file *f = mem_zalloc(sizeof(*f));
     f->node = node;
-    f->path = node_options(node)->replication.strong_config_file;
+    f->path = mem_strdup(node_options(node)->replication.strong_config_file);
     f->temp_path = with_suffix(f->path, ".tmp");
     f->lock_path = with_suffix(f->path, ".lock");
     f->directory = f->text = BUF_INIT(BUF_UNLIMITED);
@@ -53,6 +52,7 @@ void strong_file_free(struct strong_file *f)
     io_lock_free(f->lock);
     buf_done(&f->directory);
     buf_done(&f->text);
+    mem_free(f->path);
     mem_free(f->temp_path);
     mem_free(f->lock_path);
     mem_free(f);
@@ -87,6 +87,19 @@ const char *strong_file_lock(struct strong_file *f)
     buf_clear(&f->directory);
     (void)io_getcwd(&f->directory);
     return NULL;
+}
+
+bool strong_file_is_locked(const struct strong_file *f)
+{
+    return f->lock != NULL;
+}
+
+void strong_file_unlock(struct strong_file *f)
+{
+    if (f->lock && !strong_file_moved(f))
+        (void)io_unlink(f->lock_path);
+    io_lock_free(f->lock);
+    f->lock = NULL;
 }
 
 /* ---- identities ---- */

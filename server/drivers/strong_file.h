@@ -13,6 +13,8 @@ void strong_file_free(struct strong_file *);
 
 /* Reserves the file for this process, if it has not done so yet. Returns NULL, or why that is impossible. */
 const char *strong_file_lock(struct strong_file *);
+bool strong_file_is_locked(const struct strong_file *);
+void strong_file_unlock(struct strong_file *); /* also deletes the lock file */
 bool strong_file_moved(const struct strong_file *); /* `dir` has changed since the file was reserved */
 
 /* Fills in the `strong_file` and `files_id` of REPL_STARTED; the text stays valid until the next call. `from_aof` says
