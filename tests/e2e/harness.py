@@ -340,8 +340,10 @@ class Server:
 
     def wait_log(self, pattern, timeout=10):
         """Waits for a line of the log; returns the match."""
-        return wait_until(lambda: re.search(pattern, self.log()), timeout,
-                          what="log line %r in:\n%s" % (pattern, self.log()))
+        try:
+            return wait_until(lambda: re.search(pattern, self.log()), timeout, what="log line %r" % pattern)
+        except AssertionError as e:
+            raise AssertionError("%s in:\n%s" % (e, self.log())) from None
 
     def raw(self, **kw):
         return Raw(("127.0.0.1", self.port), **kw)

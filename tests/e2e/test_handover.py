@@ -157,6 +157,10 @@ def test_abort_keeps_the_server_running_and_lets_the_failover_finish():
 
 def test_a_request_that_is_lost_is_repeated():
     with shard() as (master, replica):
+        # Until a PING after the handshake shows that the replica runs Ouro, it is asked by command, not on the bus.
+        pings = "cluster_stats_messages_ping_received"
+        before = master.cluster_info().get(pings)
+        wait_until(lambda: master.cluster_info().get(pings) != before)
         failover_start = 8
         assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", failover_start) == b"OK"
         terminate(master)
