@@ -34,7 +34,7 @@ static inline bool bytes_eq(struct bytes a, struct bytes b)
 /* Equal without regard to the case of ASCII letters. `lit` is a NUL-terminated literal. */
 static inline bool bytes_is(struct bytes a, const char *lit)
 {
-    return a.n == strlen(lit) && strncasecmp(a.p, lit, a.n) == 0;
+    return a.n == strlen(lit) && (a.n == 0 || strncasecmp(a.p, lit, a.n) == 0);
 }
 
 /* memcmp order, the shorter first when one is a prefix of the other: < 0, 0, > 0. */
