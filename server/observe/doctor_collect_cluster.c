@@ -113,16 +113,22 @@ static void end_round(const struct cluster *c, struct doctor_facts *f, struct do
     memset(found, 0, sizeof(*found));
 }
 
+/* CLUSTER MEET names one client port. Only the handshake shows whether that is the node's TLS port. */
+static bool is_tracked(const struct cluster_tracking *l, const struct cluster_node_view *v)
+{
+    return l->met.last && strcmp(l->met.ip, v->ip) == 0 && (l->met.port == v->port || l->met.port == v->tls_port);
+}
+
 /* Tracks a node that was introduced by MEET or gossip and has not completed its handshake. */
 static void note_handshake(struct cluster_tracking *l, const struct cluster_node_view *v, usec_t now)
 {
-    bool same = l->met.last && strcmp(l->met.ip, v->ip) == 0 && l->met.port == v->port;
+    bool same = is_tracked(l, v);
     if (!same && l->met.last && now - l->met.last < 5 * SECOND)
         return; /* track one node at a time */
     if (!same)
         l->met.first = now;
     l->met.last = now;
-    l->met.port = v->port;
+    l->met.port = v->port ? v->port : v->tls_port;
     l->met.bus_port = v->bus_port;
     snprintf(l->met.ip, sizeof(l->met.ip), "%s", v->ip);
 }
@@ -140,7 +146,7 @@ static void judge_bus(struct doctor_collector *l, struct doctor_facts *f, usec_t
         if (v.flags & CLUSTER_NODE_HANDSHAKE)
             note_handshake(past, &v, now);
         else
-            joined |= past->met.last && strcmp(past->met.ip, v.ip) == 0 && past->met.port == v.port;
+            joined |= is_tracked(past, &v);
     }
     if (joined || now - past->met.last >= SHOWN_S * SECOND)
         past->met.last = 0;

@@ -17,7 +17,7 @@ from cluster import Cluster
 from harness import ROOT, pass_time, wait_until
 from ports import free_port
 from replication_harness import FAST, Proxy, linked
-from tls_harness import at, start_tls
+from tls_harness import at, start_tls, tls_args
 
 from slots_tool import slots
 pytestmark = pytest.mark.ouro_only
@@ -463,6 +463,26 @@ def test_a_cluster(start):
 
         assert full.cmd("CLUSTER", "DELSLOTS", 7) == b"OK"
         assert found(full, "cluster-down")["say"] == "Clients get CLUSTERDOWN: 1 of 16384 slots belong to no node."
+
+
+@pytest.mark.slow
+def test_a_slow_handshake_over_tls_is_not_reported_once_the_node_has_joined():
+    with Cluster(0) as c:
+        ports = free_port(), free_port()
+        first, second = (c.add(None, [*map(str, tls_args(port, cluster="yes")), "--cluster-node-timeout", "60000"])
+                         for port in ports)
+
+        def is_suspected():
+            return any(m["id"] == "bus-closed" and m["state"] in ("pending", "found")
+                       for m in maps(first.cmd("DOCTOR", "CHECKS")))
+
+        second.send_signal(signal.SIGSTOP)
+        try:
+            assert first.cmd("CLUSTER", "MEET", "127.0.0.1", ports[1], second.bus_port) == b"OK"
+            wait_until(is_suspected, step=0.1)
+        finally:
+            second.send_signal(signal.SIGCONT)
+        wait_until(lambda: not is_suspected(), step=0.1)
 
 
 @pytest.mark.slow
