@@ -226,11 +226,13 @@ static inline void deliver_down(struct node *n)
 static inline bool progress(struct node *n)
 {
     bool open = n->master && !n->cut && !n->master->cut;
-    if (open && n->up.n && !n->master->paused && !n->master->later_n)
+    if (open && n->up.n && !n->master->paused && !n->master->later_n) {
         deliver_up(n);
-    else if (!n->r || n->paused)
+        return true;
+    }
+    if (!n->r || n->paused)
         return false;
-    else if (n->later_n)
+    if (n->later_n)
         drain(n);
     else if (open && n->down.n)
         deliver_down(n);
