@@ -35,7 +35,8 @@ def test_invalidations_of_evicted_keys_evict_no_more_keys(server):
 
 
 def test_subscribers_that_do_not_read_are_closed_before_keys_are_evicted(start):
-    s = start(["--maxmemory", "11mb", "--maxmemory-clients", "3mb", "--maxmemory-policy", "allkeys-lru"])
+    # There must be room for 6.5 MB at the start, 3 MB for clients, and the 2 MB that one more PUBLISH queues.
+    s = start(["--maxmemory", "13mb", "--maxmemory-clients", "3mb", "--maxmemory-policy", "allkeys-lru"])
     subscribers = [s.raw(rcvbuf=4096) for _ in range(20)]
     with s.raw() as c:
         c.cmd("CLIENT", "NO-EVICT", "on")
