@@ -47,6 +47,7 @@ struct strong_peer {
     bool acked;         /* as a member, on this connection */
     uint64_t id;        /* its incarnation; 0 = none */
     uint64_t join;      /* the incarnation with which it wants to join; 0 = none */
+    uint64_t relayed;   /* a retired incarnation to name in the answer to its handshake; 0 = none */
 };
 
 /* A master's term. It is zero unless this node is a master with a valid incarnation. */

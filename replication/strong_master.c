@@ -80,9 +80,13 @@ static bool should_make_way(const struct repl *r, const struct follower *f)
     const struct strong_term *t = &r->strong.term;
     if (!strong_has_stalled(r) || votes_are_majority(r, f->votes.won))
         return false;
-    for (int i = 0; i < t->followers_n && f->votes.lost; i++)
-        if (is_present(r, &t->followers[i]) && membership_is_full(&r->strong.membership, t->followers[i].id))
+    bool lacks_witnesses = !witnesses_suffice(r, r->strong.id); /* the tie-breaker belongs to an earlier master */
+    for (int i = 0; i < t->followers_n; i++) {
+        uint64_t id = t->followers[i].id;
+        bool may_win = f->votes.lost || (lacks_witnesses && witnesses_suffice(r, id));
+        if (may_win && is_present(r, &t->followers[i]) && membership_is_full(&r->strong.membership, id))
             return true;
+    }
     return f->disowned_us;
 }
 
@@ -550,6 +554,8 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
         !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX / 2, &number) || !field_take_number(&word, 0, 1, &restarted))
         return;
     p->strong = (struct strong_peer){ .enabled = true, .has_shard = shard != 0, .id = id };
+    if (retirement_tells(&s->relayed, id)) /* before its own retirement, however old, replaces that one */
+        p->strong.relayed = s->relayed.id;
     if (s->on && !r->replica && shard && !s->membership.shard)
         refuse_to_found(r, shard, (uint64_t)number);
     hear_retired(r, word);
@@ -576,11 +582,10 @@ struct bytes term_answer(struct repl *r, const struct replica *p)
         return BYTES("");
     bool tells = retirement_tells(&s->retired, p->strong.id) && !store_blocks(r);
     struct bytes committed = p->strong.id ? strong_committed_word(r) : BYTES("");
-    uint64_t relayed = retirement_tells(&s->relayed, p->strong.id) ? s->relayed.id : 0;
     return arena_printf(&r->arena,
                         " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64 ":%" PRIx64 "%s%s",
                         s->membership.shard, strong_is_full(r) ? s->id : 0, s->term.number_committed,
-                        (long long)history_offset(r), tells ? s->retired.id : 0, relayed,
+                        (long long)history_offset(r), tells ? s->retired.id : 0, p->strong.relayed,
                         committed.n ? " " : "", committed.p);
 }
 

@@ -324,6 +324,37 @@ Test(failover, a_retirement_reaches_a_member_through_a_node_that_cannot_serve)
     cr_assert(answers(b));
 }
 
+Test(failover, a_members_own_old_retirement_does_not_hide_the_one_that_is_relayed_to_it)
+{
+    found(3, 0);
+    crash(b);
+    start(b, a);
+    run(TIMEOUT);
+    cr_assert(answers(b));
+    crash(a);
+    crash(c);
+    start(c, NULL);
+    start(a, c);
+    point(b, c);
+    run(3 * TIMEOUT);
+    cr_assert_str_eq(command(b, "REPLICAOF NO ONE"), "+OK\r\n");
+    cr_assert(answers(b));
+}
+
+Test(failover, a_master_that_can_never_win_a_vote_makes_way_for_a_member_that_can)
+{
+    found(3, 0);
+    crash(c);
+    step(b, (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = true });
+    point(a, b);
+    run(4 * TIMEOUT);
+    cr_assert(repl_strong_needs_successor(b->r));
+    command(a, "REPLICAOF NO ONE");
+    point(b, a);
+    run(3 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+}
+
 Test(failover, a_handover_needs_no_witness_and_closes_no_connection)
 {
     found(2, 0);
@@ -731,6 +762,22 @@ Test(operator, a_member_follows_another_shard_only_if_the_cluster_moves_it)
     run(10000);
     cr_assert(answers(b));
     cr_assert_eq(view(b).shard, view(c).shard);
+}
+
+Test(operator, a_member_that_has_met_another_shard_is_barred_until_it_meets_its_own)
+{
+    found(2, 3);
+    start(c, NULL);
+    event(c, REPL_STRONG_FORCE, 0);
+    point(b, c);
+    run(10);
+    crash(a);
+    point(b, a); /* as after a failover in that shard, before the new master answers */
+    run(TIMEOUT);
+    cr_assert_not(repl_strong_may_promote(b->r));
+    start(a, NULL);
+    run(2 * TIMEOUT);
+    cr_assert(repl_strong_may_promote(b->r));
 }
 
 Test(operator, a_reset_replica_becomes_a_new_master)
