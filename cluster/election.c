@@ -531,10 +531,12 @@ static struct cluster_node *successor_of_master(const struct cluster *c)
 
 /* A master normally learns that it has been replaced by losing its last slot to its successor. That does not happen if
  * it had no slots, or if they have gone to other shards. In strong mode, a master that was promoted at the same time as
- * a sibling may be the only member left, and it can take the slots only as a replica of their owner. */
+ * a sibling may be the only member left, and it can take the slots only as a replica of their owner. It first completes
+ * its migrations, unless it cannot commit. */
 static struct cluster_node *successor_of_me(const struct cluster *c)
 {
-    for (size_t i = 0; i < c->n_nodes && c->repl.strong.on && !c->me->n_slots && !c->migrations.n_running; i++)
+    bool migrates = c->migrations.n_running && !c->repl.strong.needs_successor;
+    for (size_t i = 0; i < c->n_nodes && c->repl.strong.on && !c->me->n_slots && !migrates; i++)
         if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
             return c->nodes[i];
     struct cluster_node *n = c->me->n_slots ? NULL : node_successor(c, c->me);

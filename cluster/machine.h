@@ -428,6 +428,7 @@ void strong_step(struct cluster *, const struct cluster_repl *before); /* before
 void strong_update_flags(struct cluster *);
 void strong_verify_slots(struct cluster *); /* this replica's view of its master's slots may be outdated */
 bool strong_replica_may_read(const struct cluster *, unsigned slot);
+bool strong_is_sibling(const struct cluster *, const struct cluster_node *); /* false without strong mode */
 
 /* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */
 const struct wire_ext *witnesses_extension_for(const struct cluster *, const struct cluster_node *to,

@@ -170,8 +170,9 @@ static bool went_to_peer(const struct cluster *c, const struct job *j)
 static void demote(struct cluster *c, struct job *j, bool stays_in_shard)
 {
     bool decided = j->state == MIGRATION_STATE_COMMITTING || j->state == MIGRATION_STATE_RESOLVING;
+    bool claimed = c->repl.strong.on && stays_in_shard && j->state == MIGRATION_STATE_CLAIMING;
     job_close(c, j); /* the new master decides now, so this node must not report an outcome */
-    if (went_to_peer(c, j) && (job_withholds(j) || j->state == MIGRATION_STATE_ON_MASTER)) {
+    if (claimed || (went_to_peer(c, j) && (job_withholds(j) || j->state == MIGRATION_STATE_ON_MASTER))) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     } else if (stays_in_shard && (job_withholds(j) || decided)) {
         job_enter(c, j, MIGRATION_STATE_ON_MASTER);

@@ -153,10 +153,9 @@ static void target_heard(struct cluster *c, struct job *j, struct cluster_node *
     bool claims = bits_overlap(claimed, j->slots), moved_on = elsewhere && bits_overlap(elsewhere, j->slots);
     if (job_is_peer(j, n))
         j->awaited = !moved_on && withheld && bits_overlap(withheld, j->slots);
-    /* In strong mode, a claim from our own shard proves the handoff, and we may be the only member with the keys. */
-    if (claims && j->overdue && c->repl.strong.on && same_shard(n, c->me) && !job_is_peer(j, n))
-        target_claim(c, j);
-    else if (claims && (job_is_peer(j, n) || j->overdue))
+    else if (j->overdue && strong_is_sibling(c, n))
+        claims = false; /* this node may have the only valid copy, and its commit will show that */
+    if (claims && (job_is_peer(j, n) || j->overdue))
         job_end(c, j, MIGRATION_STATE_FAILED, "Another node serves the slots");
     else if (claims || (moved_on && !j->awaited))
         ask_again(c, j);

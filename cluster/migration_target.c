@@ -162,7 +162,10 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
 static void while_committing(struct cluster *c, struct job *j)
 {
     bool valkey = !j->ouro && j->handoff_at;
-    if (too_late_for_valkey(c, j) || (j->ticket && c->now - j->since < (valkey ? VALKEY_SYNC_MS : SYNC_MS)))
+    /* The source deletes its keys when it hears the claim, and a member that takes over without the decision deletes
+     * its copy. Strong mode therefore waits for the commit, which a silent member delays only until it is dropped. */
+    bool waits = c->repl.strong.on || c->now - j->since < (valkey ? VALKEY_SYNC_MS : SYNC_MS);
+    if (too_late_for_valkey(c, j) || (j->ticket && waits))
         return;
     j->committed = true;
     /* After a long wait or without a majority, a replica may have been elected that is completing this job too. */

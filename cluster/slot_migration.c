@@ -231,7 +231,8 @@ void moves_step(struct cluster *c)
         if (!bit_get(c->departed, s) || !owner)
             continue;
         bit_clear(c->departed, s);
-        if (owner != c->me && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
+        bool stays = owner == c->me || strong_is_sibling(c, owner);
+        if (!stays && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
             bit_set(c->lost, s);
             c->any_lost = true;
         }

@@ -297,8 +297,7 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
         move_set(&c->importing, slot, sender);
         return false;
     }
-    /* In strong mode the sibling may be a dropped member that can never serve these slots, so they will come back. */
-    if (c->repl.strong.on && same_shard(sender, c->me))
+    if (strong_is_sibling(c, sender))
         return true;
     /* We have been replaced, and are about to hear that the remaining slots moved on. As a replica we may then have the
      * only copy of these keys. */

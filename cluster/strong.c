@@ -15,6 +15,13 @@ void strong_update_flags(struct cluster *c)
     c->me->flags = (uint16_t)((c->me->flags & ~CLUSTER_NODE_NOFAILOVER) | (barred ? CLUSTER_NODE_NOFAILOVER : 0));
 }
 
+/* Only one master of a shard can serve, and it need not be the one with the highest epoch. Slots that a sibling claims
+ * may therefore come back, so that claim must not make this node delete their keys. */
+bool strong_is_sibling(const struct cluster *c, const struct cluster_node *n)
+{
+    return c->repl.strong.on && same_shard(n, c->me);
+}
+
 void strong_verify_slots(struct cluster *c)
 {
     if (!c->repl.strong.on || !c->me->master)

@@ -16,6 +16,7 @@ foreach name : [
     'route',
     'scenario',
     'strong',
+    'strong_slots',
     'succession',
     'trust',
     'wire',

@@ -56,7 +56,7 @@ static void saved(bool ok)
     step((struct cluster_event){ .kind = CLUSTER_SAVED, .saved.ok = ok });
 }
 
-static struct migration_view job(void)
+__attribute__((unused)) static struct migration_view job(void)
 {
     struct migration_view v;
     cr_assert(migration_find(m, 1, &v));
