@@ -168,6 +168,7 @@ struct cluster_repl {
     bool follows;       /* replication has the role of a replica, which a promotion ends only after a running load */
     bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
+    uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */
     struct cluster_strong strong;
 };
 

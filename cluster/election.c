@@ -568,6 +568,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     if (!stays) { /* else its moves are ours, should we take over */
         c->migrating.n = c->importing.n = 0;
         c->foreign_data = true;
+        c->left_incarnation = c->repl.incarnation ? c->repl.incarnation : c->left_incarnation;
         c->joined_at = c->now;
     }
     node_set_master(c, c->me, master);

@@ -108,6 +108,7 @@ struct cluster_node {
     bool vote_forced;
     bool has_jobs;           /* its last answer named slots with a migration job */
     bool succeeded_me;       /* it was a replica of this master, and has been promoted */
+    bool told_shard;         /* `shard` is not made up: it has sent one as a master */
     uint64_t granted_after;  /* its config epoch when it last withheld no slots */
 
     struct cluster_figures figures;
@@ -284,8 +285,9 @@ struct cluster {
     struct bytes job_slots;        /* the text of WIRE_EXT_MIGRATIONS in the next PING or PONG; empty for none */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
-    bool master_changed_shard;     /* replica: its master has become a replica in another shard */
+    bool master_changed_shard;     /* replica: its master has moved to another shard */
     msec_t joined_at;              /* replica: when it changed shards; 0 once it has heard its master on the bus */
+    uint64_t left_incarnation;     /* strong mode: the one in its previous shard, until the first sync; 0 = none */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     uint16_t followed_port;        /* of our master: what replication was told last */
     enum cluster_pause pause;

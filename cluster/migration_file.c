@@ -2,6 +2,7 @@
  *
  *   <ID> migration <flags>,<name>,<peer>,<peer's shard or nothing>,<ranges> epoch <the shard's config epoch>
  *   <ID> unclaimed <ranges> owner <ID, or - for none>
+ *   <ID> left <the strong mode incarnation that it had in its previous shard, in decimal>
  *
  * The flags are e (export) or i (import), o (the peer is an Ouro node), c (classic) and d (decided). */
 #include "cluster/migration_file.h"
@@ -55,6 +56,8 @@ static void write_unclaimed(const struct cluster *c, struct buf *b)
 void cluster_jobs_write(const struct cluster *c, struct buf *b)
 {
     write_unclaimed(c, b);
+    if (c->left_incarnation) /* a crash may come after the save of nodes.conf, but before that of strong.conf */
+        (void)buf_printf(b, "%s left %" PRIu64 "\n", c->me->name, c->left_incarnation);
     EACH_JOB(c, j)
     {
         if (!survives_restart(j))
@@ -189,6 +192,8 @@ static bool read_line(struct cluster *c, struct bytes line)
         return bytes_eq(label, BYTES("epoch")) && num_parse_u64(detail, &epoch) && read_job(c, value, epoch);
     if (bytes_eq(kind, BYTES("unclaimed")))
         return bytes_eq(label, BYTES("owner")) && detail.n && read_unclaimed(c, value, &detail);
+    if (bytes_eq(kind, BYTES("left")))
+        return num_parse_u64(value, &c->left_incarnation);
     return kind.n > 0;
 }
 

@@ -166,6 +166,12 @@ static void forget_by_word(struct cluster *c, const struct wire_ext *x)
     save_later(c);
 }
 
+static void take_shard(struct cluster *c, struct cluster_node *n, const char *shard)
+{
+    node_set_shard(c, n, n->master ? n->master->shard : shard);
+    n->told_shard |= !n->master;
+}
+
 static void take_extensions(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     struct bytes hostname = { 0 }, human = { 0 };
@@ -179,7 +185,7 @@ static void take_extensions(struct cluster *c, struct cluster_node *n, const str
         else if (x.type == WIRE_EXT_NODENAME)
             human = x.text;
         else if (x.type == WIRE_EXT_SHARD)
-            node_set_shard(c, n, n->master ? n->master->shard : x.text.p);
+            take_shard(c, n, x.text.p);
         else if (x.type == WIRE_EXT_FORGOTTEN && memcmp(x.name, name, CLUSTER_NAME) != 0)
             forget_by_word(c, &x);
     }

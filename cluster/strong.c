@@ -53,11 +53,32 @@ static void promoted(struct cluster *c, const struct cluster_repl *before)
     take_over(c);
 }
 
+/* A member of one shard must not be elected for the slots of another one. */
+static void watch_shard(struct cluster *c, const struct cluster_repl *before)
+{
+    if (!c->repl.strong.on)
+        return;
+    bool has_left = c->repl.incarnation && (c->foreign_data || c->repl.incarnation == c->left_incarnation);
+    if (!c->me->master) {
+        c->master_changed_shard = false;
+        c->left_incarnation = 0;
+    } else if (!before->strong.on && has_left) {
+        c->foreign_data = true; /* a start has restored the membership that this node was told to leave */
+        c->left_incarnation = c->repl.incarnation;
+        follow_master(c, false);
+    } else if (c->repl.link_up && !before->link_up && !c->me->master->master) { /* replication accepts this master */
+        c->master_changed_shard = false;
+        c->left_incarnation = 0;
+    }
+    c->repl.strong.barred |= c->master_changed_shard;
+}
+
 void strong_step(struct cluster *c, const struct cluster_repl *before)
 {
     const struct cluster_strong *s = &c->repl.strong;
     if (c->me->master && s->on && before->strong.replica && !s->replica)
         promoted(c, before);
+    watch_shard(c, before);
     if (c->repl.link_up && !before->link_up)
         strong_verify_slots(c);
     bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;

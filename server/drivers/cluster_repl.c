@@ -33,6 +33,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     s->follows = repl_is_replica(repl);
     s->master_lost = repl_wants_failover(repl);
     s->strong = strong_state_of(repl);
+    s->incarnation = repl_strong_fence(repl).incarnation;
     s->past = memory->past;
     s->past_n = 0;
     const char *id;

@@ -236,6 +236,66 @@ Test(promotion, a_replica_leaves_its_shard_when_it_follows_its_master_into_anoth
     end();
 }
 
+static void master_tells_shard(const char *shard)
+{
+    char ext[64];
+    struct wire_ext x = { .type = WIRE_EXT_SHARD, .text = bytes_of_str(shard) };
+    struct frame f = frame_of(B, WIRE_PONG);
+    f.flags |= CLUSTER_NODE_EXTENSIONS;
+    f.ext = bytes_of(ext, wire_ext_put(ext, &x));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    receive(link_to(B), &f);
+    tick_after(1);
+}
+
+Test(promotion, a_member_is_barred_when_its_master_turns_up_as_the_master_of_another_shard)
+{
+    begin_as_member();
+    repl.link_up = true;
+    master_tells_shard(B);
+    cr_assert_not(flags_of(A) & CLUSTER_NODE_NOFAILOVER);
+    master_tells_shard(C);
+    repl.link_up = false;
+    fail_over(CLUSTER_FAILOVER_TAKEOVER);
+    cr_assert(acts.reply.error && !find_action(CLUSTER_PROMOTE));
+    repl.link_up = true;
+    tick_after(1);
+    cr_assert_not(flags_of(A) & CLUSTER_NODE_NOFAILOVER);
+    end();
+}
+
+/* Replication starts with this incarnation. Also frees the machine. */
+static bool leaves_shard_after_start(uint64_t incarnation)
+{
+    repl.strong.on = repl.strong.replica = true;
+    repl.incarnation = incarnation;
+    tick_after(1);
+    bool leaves = find_action(CLUSTER_FOLLOW) && find_action(CLUSTER_FOLLOW)->follow.other_shard;
+    end();
+    return leaves;
+}
+
+Test(promotion, a_replica_that_changes_its_shard_during_the_start_leaves_the_restored_membership)
+{
+    begin(AS_REPLICA);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = { CLUSTER_REPLICATE, .name = BYTES(C) } });
+    cr_assert(leaves_shard_after_start(7));
+}
+
+Test(promotion, a_restart_does_not_revive_the_membership_in_the_previous_shard)
+{
+    begin_as_member();
+    repl.incarnation = 7;
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = { CLUSTER_REPLICATE, .name = BYTES(C) } });
+    cr_assert(bytes_eq(find_action(CLUSTER_SAVE)->save.migrations, BYTES(A " left 7\n")));
+    end();
+    begin_with_migrations(AS_REPLICA, A " left 7\n");
+    cr_assert(leaves_shard_after_start(7));
+    begin_with_migrations(AS_REPLICA, A " left 7\n");
+    cr_assert_not(leaves_shard_after_start(8), "it has joined the new shard since");
+}
+
 static void migration_from_master(size_t argc, const struct bytes *argv)
 {
     struct migration_event e = { MIGRATION_FROM_MASTER, 0, argv, argc };
