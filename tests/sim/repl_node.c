@@ -724,7 +724,9 @@ static void on_timer(void *self, uint64_t tag)
     struct node *n = self;
     switch ((enum tag)(tag & 0xff)) {
     case TAG_DEADLINE: {
-        n->armed = -1;
+        /* Strong mode moves its deadline so often that timers would pile up if each outdated one set a new one. */
+        if (n->armed <= world_now(n->w) || repl_strong_state(n->repl) == STRONG_OFF)
+            n->armed = -1;
         struct repl_event e = { .kind = REPL_TICK };
         node_event(n, &e);
         break;
