@@ -59,15 +59,12 @@ static void watch_shard(struct cluster *c, const struct cluster_repl *before)
     if (!c->repl.strong.on)
         return;
     bool has_left = c->repl.incarnation && (c->foreign_data || c->repl.incarnation == c->left_incarnation);
-    if (!c->me->master) {
-        c->master_changed_shard = false;
-        c->left_incarnation = 0;
-    } else if (!before->strong.on && has_left) {
+    if (c->me->master && !before->strong.on && has_left) {
         c->foreign_data = true; /* a start has restored the membership that this node was told to leave */
         c->left_incarnation = c->repl.incarnation;
         follow_master(c, false);
-    } else if (c->repl.link_up && !before->link_up && !c->me->master->master) { /* replication accepts this master */
-        c->master_changed_shard = false;
+    } else if (!c->me->master || (c->repl.link_up && !before->link_up && !c->me->master->master)) {
+        c->master_changed_shard = false; /* it is a master, or replication has accepted its master */
         c->left_incarnation = 0;
     }
     c->repl.strong.barred |= c->master_changed_shard;
