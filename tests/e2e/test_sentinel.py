@@ -49,6 +49,11 @@ def watched(request, start):
     for r in replicas:
         linked(r)
     sentinels = [Sentinel(master, program).start() for program in request.param]
+    # After a switch, a Redis Sentinel can need a second to connect to the new master. With a timeout of a second, it then
+    # marks that master as down and fails over again.
+    for s in sentinels:
+        with s.raw() as c:
+            assert c.cmd("SENTINEL", "SET", "cache", "down-after-milliseconds", 3000) == b"OK"
 
     def all_known():
         return all((s.state()["num-slaves"], s.state()["num-other-sentinels"]) == ("2", "2") for s in sentinels)
