@@ -215,6 +215,7 @@ static int sync_for_the_last_time(struct aof *a)
         aof_position_finish(a);
     if (!a->recovery.needed)
         return r;
+    aof_leave_spoilt_file(a); /* the new manifest does not list it, and the event loop may still run */
     r = save_base_now(a, "server shutdown");
     if (r < 0)
         log_warning("Fail to fsync the AOF file: %s. Exit anyway.", strerror(-r));

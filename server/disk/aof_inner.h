@@ -59,6 +59,8 @@ void aof_close_tail(struct aof *); /* nothing is appended any more */
 /* ---- aof_rewrite.c ---- */
 struct snapshot_request;
 void aof_fill_base_request(struct aof *, struct snapshot_request *ret); /* rewrite.seq and .as_commands are set */
+/* If a sync has failed, abandons that file and continues as if the append-only file had just been enabled. */
+void aof_leave_spoilt_file(struct aof *);
 int aof_rewrite_now(struct aof *); /* 0, or -EBUSY: it is scheduled, or -errno */
 
 /* ---- aof_write.c ---- */

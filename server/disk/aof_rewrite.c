@@ -123,9 +123,10 @@ static int begin_base(struct aof *a, int64_t first_incr)
     return 0;
 }
 
-/* Abandons the damaged file and continues as if the append-only file had just been enabled. */
-static void leave_spoilt_file(struct aof *a)
+void aof_leave_spoilt_file(struct aof *a)
 {
+    if (!a->recovery.needed || a->state != AOF_ON)
+        return;
     (void)aof_write_pending(a); /* in case the process is killed before the new files exist */
     aof_close_tail(a);
     a->state = AOF_BEGINS;
@@ -140,8 +141,7 @@ int aof_rewrite_now(struct aof *a)
         a->rewrite.scheduled = true;
         return -EBUSY;
     }
-    if (a->recovery.needed && a->state == AOF_ON)
-        leave_spoilt_file(a);
+    aof_leave_spoilt_file(a);
     int64_t seq = aof_files_next(&a->files, AOF_INCR);
     int r = aof_files_prepare(&a->files);
     if (r == 0 && a->state != AOF_OFF)

@@ -8,7 +8,7 @@ import signal
 import pytest
 
 import harness
-from harness import free_port, wait_until
+from harness import free_port, pass_time, wait_until
 from lossy_disk import lossy, lossy_library, put   # noqa: F401 (fixtures)
 from test_persist import persistence
 
@@ -249,4 +249,25 @@ def test_the_end_with_a_file_that_cannot_be_synced(start, lossy):
         lossy.fail(once=True)
     s.send_signal(signal.SIGTERM)
     assert s.wait_exit() == 0
+    assert counter_after(lossy.after(lossy.now(), random.Random(SEED)), args) == 1
+
+
+@pytest.mark.parametrize("ends", [True, False], ids=["shutdown", "failed-shutdown"])
+def test_the_replaced_file_is_not_used_after_a_failed_sync_at_shutdown(start, lossy, ends):
+    """The write shares an iteration with SHUTDOWN, so the position of the replaced file is still due afterward."""
+    args = ["--appendonly", "yes"]
+    s = start(args, env=lossy.env)
+    if not ends:
+        os.mkdir(os.path.join(s.dir, "dump.rdb"))
+    pass_time(0.02)     # The position is recorded at most every 10 ms.
+    lossy.fail(once=True)
+    with s.raw() as c:
+        c.send(b"MSET n 1 k:1 1\r\nSHUTDOWN SAVE\r\n")
+        if ends:
+            assert s.wait_exit() == 0
+        else:
+            assert c.read() == b"OK" and c.read().startswith("ERR Errors trying to SHUTDOWN")
+            wait_until(lambda: c.cmd("SET", "other", 1) == b"OK")
+            os.rmdir(os.path.join(s.dir, "dump.rdb"))
+    assert "on server shutdown" in s.log()
     assert counter_after(lossy.after(lossy.now(), random.Random(SEED)), args) == 1
