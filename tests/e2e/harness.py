@@ -402,11 +402,11 @@ class Server:
             if lived:
                 self.stop()
             output = self.output()
-            assert lived or self.may_die or self.process is None, "the server died (%r):\n%s" % (
-                code, output[-4000:])
-            if not self.may_report:
-                found = BAD_OUTPUT.search(output.encode())
-                assert not found, "the server complained:\n" + output[-6000:]
+            found = BAD_OUTPUT.search(output.encode())
+            # A crash report is long, and its cause and stack trace come first.
+            excerpt = output[max(0, found.start() - 1500):found.start() + 4500] if found else output[-4000:]
+            assert lived or self.may_die or self.process is None, "the server died (%r):\n%s" % (code, excerpt)
+            assert self.may_report or not found, "the server complained:\n" + excerpt
         finally:
             if self.alive():
                 self.process.kill()
