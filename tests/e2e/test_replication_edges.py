@@ -246,9 +246,9 @@ def test_a_changed_id_is_another_history(start):
         assert after["master_replid"] != before and after["master_replid2"] == "0" * 40
         assert after["connected_slaves"] == "1"
         m.cmd("CLIENT", "KILL", "TYPE", "replica")
+    wait_until(lambda: replication(replica)["master_replid"] == after["master_replid"], what="the new history")
     caught_up(master, replica)
     assert master.info("stats")["sync_full"] == "2"
-    wait_until(lambda: replication(replica)["master_replid"] == after["master_replid"], what="the new history")
 
 
 def test_a_backlog_that_nobody_wants_ends_with_its_history(start):
