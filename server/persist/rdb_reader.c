@@ -314,7 +314,7 @@ static bool get_lzf_shape(struct rdb_reader *r, struct shape *s)
 static bool get_shape(struct rdb_reader *r, struct shape *ret)
 {
     uint8_t first;
-    uint64_t n;
+    uint64_t n = 0;
     *ret = (struct shape){ 0 };
     if (!rdb_get_byte(r, &first))
         return false;
