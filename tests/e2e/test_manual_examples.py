@@ -1,4 +1,5 @@
-"""Every block of shell commands in the manual is run by a test, or is listed here with the reason why it is not.
+"""Every block of shell commands in the manual is run by a test. Benchmarks need an idle machine, so only
+`tools/test benchmarks` runs them.
 
 A block counts as run if one test file names both its page and its section, or a section that contains it. The check cannot
 see whether that test runs every block of the section.
@@ -24,11 +25,6 @@ PAGES = [str(path.relative_to(TOP)) for pattern in ("README.md", "docs/**/*.md",
 COMMAND = re.compile(r"([A-Z_]+=\S+ +)*((\./)?(tools|tests|build)/|ouro-[\w-]+ |(redis|valkey)-(cli|server|benchmark) |"
                      r"(sudo|docker|docker-compose|kubectl|ssh|curl|jq|grep|cd|for|meson|systemctl|openssl|prometheus) )")
 BENCHMARK = re.compile(r"tools/bench/\S+")
-NOT_RUN = {
-    ("docs/install.md", "Requirements"): "tools/test installs these packages; a test below compares the lists",
-    ("docs/install.md", "Building from source"): "tools/test makes the same build, which takes minutes",
-    ("docs/metrics.md", "Prometheus and Grafana"): "it listens on port 9090; test_monitoring.py uses its file on another port",
-}
 
 
 def read(name: str) -> str:
@@ -54,9 +50,8 @@ def test_every_command_block_has_a_test() -> None:
     paths = [*TOP.glob("tests/e2e/test_*.py"), *TOP.glob("tests/compose/*"), *TOP.glob("tests/package/*")]
     tests = [path.read_text("utf-8") for path in paths if path.is_file() and not path.samefile(__file__)]
     untested = {(page, block.headings[-1]) for page in PAGES for block in commands(read(page))
-                if not is_benchmark(block) and not is_named(page, block, tests)}
-    assert not untested - set(NOT_RUN), "no test runs the commands of these sections (see guide.py and tests/examples.py)"
-    assert not set(NOT_RUN) - untested, "these entries of NOT_RUN are obsolete"
+                if not (page == "docs/performance.md" and is_benchmark(block)) and not is_named(page, block, tests)}
+    assert not untested, "no test runs the commands of these sections (see guide.py and tests/examples.py)"
 
 
 def test_a_new_block_is_noticed() -> None:
@@ -75,7 +70,6 @@ def test_the_requirements_are_the_packages_that_the_tests_install() -> None:
 
 @pytest.mark.slow
 def test_the_benchmark_commands_use_existing_options() -> None:
-    """The benchmarks take minutes and need an idle machine, so they are not run."""
     options: dict[str, set[str]] = {}
     for page in PAGES:
         for block in filter(is_benchmark, commands(read(page))):

@@ -6,6 +6,7 @@ PROMETHEUS names the directory of prometheus and promtool. By default, get-prome
 import json
 import os
 import re
+import shutil
 import struct
 import subprocess
 import urllib.error
@@ -14,6 +15,7 @@ import urllib.request
 
 import pytest
 
+from guide import Shell, answers, blocks, own_ports
 from harness import ROOT, free_port, preload, wait_until
 from strong_harness import force
 from tls_harness import tls_args
@@ -126,6 +128,21 @@ def test_dashboard_and_alerts_have_their_figures(start, prometheus):
         for name in re.findall(r"\b(?:redis|ouro)_\w+", rule["query"]):
             only_when_sick = name in ("redis_errors_total", "ouro_doctor_finding")
             assert only_when_sick or p.query(name), (rule["name"], name)
+
+
+@pytest.mark.slow
+def test_the_example_of_the_manual(tools, tmp_path):
+    (port, _, http), exchange = own_ports(7411, 7412, 9121)
+    copy = shutil.copytree(FILES, tmp_path / "docs" / "monitoring") / "prometheus.yml"
+    copy.write_text(copy.read_text().replace("9121", str(http)).replace("15s", "1s"))
+    shell = Shell(tmp_path, exchange)
+    shell.env["PATH"] += ":" + tools
+    try:
+        output = shell.paste(*blocks("docs/metrics.md", "Prometheus and Grafana"))
+        assert json.loads(output)["data"]["result"][0]["metric"]["instance"] == "127.0.0.1:%d" % http
+        wait_until(lambda: not answers(port))
+    finally:
+        shell.finish()
 
 
 def test_alerts_fire(tools, tmp_path):
