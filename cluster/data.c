@@ -27,7 +27,7 @@ uint64_t cluster_lineage(const char *replid)
         return CLUSTER_NO_LINEAGE;
     uint64_t x = 0;
     for (int i = 0; i < 16 && replid[i]; i++)
-        x = x << 4 | (unsigned)(replid[i] <= '9' ? replid[i] - '0' : replid[i] - 'a' + 10);
+        x = x << 4 | (unsigned)(replid[i] - '0' - (replid[i] > '9') * ('a' - '0' - 10));
     return (x & ~(uint64_t)3) | 2; /* neither 0 nor CLUSTER_NO_LINEAGE, and room for IN_SYNC */
 }
 

@@ -372,8 +372,9 @@ void votes_retry(struct cluster *c, struct cluster_node *master)
 /* A node that serves one of the slots that the candidate claims for its master under a newer epoch, or NULL. */
 static struct cluster_node *newer_owner(const struct cluster *c, const struct frame *f)
 {
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        struct cluster_node *owner = bit_get(f->slots, s) ? slot_owner(c, s) : NULL;
+    EACH_BIT(f->slots, s)
+    {
+        struct cluster_node *owner = slot_owner(c, s);
         if (owner && slot_claim_is_outdated(c, s, f->config_epoch))
             return owner;
     }
@@ -382,8 +383,8 @@ static struct cluster_node *newer_owner(const struct cluster *c, const struct fr
 
 static bool omits_slots(const struct cluster *c, const struct cluster_node *master, const struct frame *f)
 {
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
-        if (slot_owner(c, s) == master && !bit_get(f->slots, s) && !bit_get(c->unclaimed, s))
+    for (unsigned w = 0; w < SLOT_WORDS; w++)
+        if (slots_word(c, master, w) & ~bits_word(f->slots, w) & ~bits_word(c->unclaimed, w))
             return true;
     return false;
 }

@@ -199,6 +199,9 @@ static void add_gossip(struct cluster *c, struct frame *f, struct cluster_node *
     c->frames++;
     if (news.about)
         gossip_add(c, f, room, news.about);
+    struct prng ahead = c->rng;
+    for (size_t i = 0; c->n_nodes > SMALL_CLUSTER && i < wanted; i++)
+        node_prefetch(c->nodes[prng_below(&ahead, c->n_nodes)]);
     for (size_t tries = wanted * 3; tries > 0 && f->count < wanted; tries--) {
         struct cluster_node *n = c->nodes[prng_below(&c->rng, c->n_nodes)];
         if (!worth_telling(c, n, to))

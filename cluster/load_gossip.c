@@ -90,9 +90,7 @@ void load_gossip_take(struct cluster *c, struct cluster_node *sender, const stru
 {
     size_t at = 0;
     struct wire_ext x;
-    while (wire_ext_next(f->ext, &at, &x)) {
-        if (x.type != WIRE_EXT_FIGURES)
-            continue;
+    while (wire_ext_find(f->ext, WIRE_EXT_FIGURES, &at, &x)) {
         sender->figures = x.figures;
         sender->figures_at = c->now;
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cluster/cluster.h"
+#include "cluster/slot_bits.h"
 #include "cluster/wire.h"
 #include "common/list.h"
 #include "common/prng.h"
@@ -34,6 +35,11 @@ void map_put(struct map *, uint64_t hash, void *item);
 void map_remove(struct map *, uint64_t hash, const void *item);
 /* The first item with that hash for which `is` says yes. */
 void *map_find(const struct map *, uint64_t hash, bool (*is)(const void *item, const void *key), const void *key);
+/* Returns the entry at which a search for that hash begins. The map must not be empty. */
+static inline const struct map_slot *map_home(const struct map *m, uint64_t hash)
+{
+    return &m->v[hash & (m->cap - 1)];
+}
 
 /* ---- nodes ---- */
 
@@ -58,6 +64,7 @@ struct cluster_node {
     bool probe_again;        /* what it tells must be asked for once more */
     uint8_t n_probes;
     unsigned n_slots;
+    uint16_t first_word, last_word; /* while it has slots, they all lie in these words of a bitmap */
     uint16_t port, tls_port, bus_port;
     struct cluster_link *to, *from;
     uint64_t picked;         /* number of the frame it was put in as gossip */
@@ -342,22 +349,11 @@ static inline msec_t min_ms(msec_t a, msec_t b)
 {
     return a < b ? a : b;
 }
-static inline bool bit_get(const uint8_t *bits, unsigned i)
-{
-    return bits[i >> 3] >> (i & 7) & 1;
-}
-static inline void bit_set(uint8_t *bits, unsigned i)
-{
-    bits[i >> 3] |= (uint8_t)(1 << (i & 7));
-}
-static inline void bit_clear(uint8_t *bits, unsigned i)
-{
-    bits[i >> 3] &= (uint8_t)~(1 << (i & 7));
-}
 
 /* ---- node_table.c ---- */
 
 struct cluster_node *node_find(const struct cluster *, const char *name); /* 40 bytes */
+void nodes_prefetch(const struct cluster *, struct bytes gossip); /* loads the records that it names into the cache */
 struct cluster_node *node_add(struct cluster *, const char *name, unsigned flags); /* NULL name: a random one */
 void node_remove(struct cluster *, struct cluster_node *);
 void node_rename(struct cluster *, struct cluster_node *, const char *name);
@@ -373,6 +369,14 @@ unsigned node_reports(const struct cluster *, const struct cluster_node *); /* t
 static inline bool node_is(const struct cluster_node *n, unsigned flags)
 {
     return n->flags & flags;
+}
+static inline void node_prefetch(const struct cluster_node *n)
+{
+    __builtin_prefetch(&n->flags);
+    __builtin_prefetch(&n->answered_at);
+    __builtin_prefetch(n->name);
+    __builtin_prefetch(n->ip);
+    __builtin_prefetch(&n->n_reports);
 }
 static inline bool same_shard(const struct cluster_node *a, const struct cluster_node *b)
 {
@@ -460,7 +464,11 @@ bool trusted(const struct cluster_link *, const struct cluster_node *);
 /* ---- slots.c ---- */
 
 void slot_assign(struct cluster *, unsigned slot, struct cluster_node *); /* NULL: to nobody */
-struct cluster_node *slot_owner(const struct cluster *, unsigned slot);
+static inline struct cluster_node *slot_owner(const struct cluster *c, unsigned slot)
+{
+    return c->owner[slot] == NOBODY ? NULL : c->nodes[c->owner[slot]];
+}
+uint64_t slots_word(const struct cluster *, const struct cluster_node *, unsigned w); /* its slots, like bits_word */
 void slots_drop_all(struct cluster *, struct cluster_node *);
 /* The node has become a replica. Its slots are marked as unclaimed, because they probably have an unknown owner now. */
 void slots_vacate(struct cluster *, struct cluster_node *);

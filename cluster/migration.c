@@ -72,14 +72,6 @@ static bool holds_writes(const struct job *j)
 
 /* ---- bitmaps ---- */
 
-bool bits_overlap(const uint8_t *a, const uint8_t *b)
-{
-    unsigned any = 0;
-    for (size_t i = 0; i < WIRE_SLOTS; i++)
-        any |= a[i] & b[i];
-    return any;
-}
-
 /* A job is the only one for each of its slots, so its state decides their bits. */
 static void mark(const struct job *j, uint8_t *bits, bool on)
 {

@@ -28,15 +28,14 @@ static void write_unclaimed_of(const struct cluster *c, unsigned from, uint8_t *
     const struct cluster_node *owner = slot_owner(c, from);
     char separator = ' ';
     (void)buf_printf(b, "%s unclaimed", c->me->name);
-    for (unsigned s = from; s < CLUSTER_SLOTS; s++) {
+    EACH_BIT(left, s)
+    {
         unsigned first = s;
         for (; s < CLUSTER_SLOTS && bit_get(left, s) && c->owner[s] == c->owner[from]; s++)
             bit_clear(left, s);
         if (s > first) {
             (void)buf_printf(b, "%c%u-%u", separator, first, s - 1);
             separator = ',';
-        } else if (!left[s >> 3]) {
-            s |= 7;
         }
     }
     (void)buf_printf(b, " owner %s\n", owner ? owner->name : "-");
@@ -45,12 +44,9 @@ static void write_unclaimed_of(const struct cluster *c, unsigned from, uint8_t *
 static void write_unclaimed(const struct cluster *c, struct buf *b)
 {
     uint8_t left[WIRE_SLOTS];
-    if (!bits_overlap(c->unclaimed, c->unclaimed))
-        return;
     memcpy(left, c->unclaimed, WIRE_SLOTS);
-    for (unsigned i = 0; i < WIRE_SLOTS; i++)
-        while (left[i])
-            write_unclaimed_of(c, i * 8 + (unsigned)__builtin_ctz(left[i]), left, b);
+    EACH_BIT(left, s)
+    write_unclaimed_of(c, s, left, b);
 }
 
 void cluster_jobs_write(const struct cluster *c, struct buf *b)

@@ -115,8 +115,8 @@ static const uint8_t *bitmap_of(const struct frame *f, enum bitmap which)
 {
     size_t at = 0, start = (size_t)which * WIRE_SLOTS;
     struct wire_ext x;
-    while (wire_ext_next(f->ext, &at, &x))
-        if (x.type == WIRE_EXT_MIGRATIONS && x.text.n >= start + WIRE_SLOTS)
+    while (wire_ext_find(f->ext, WIRE_EXT_MIGRATIONS, &at, &x))
+        if (x.text.n >= start + WIRE_SLOTS)
             return (const uint8_t *)x.text.p + start;
     return NULL;
 }
@@ -245,12 +245,9 @@ static void inherit_withheld(struct cluster *c, struct cluster_node *n, const ui
     uint8_t slots[WIRE_SLOTS];
     bool any = false;
     memcpy(slots, claimed, WIRE_SLOTS);
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!busy[s >> 3]) {
-            s |= 7;
-            continue;
-        }
-        const struct cluster_node *owner = bit_get(busy, s) ? slot_owner(c, s) : NULL;
+    EACH_BIT(busy, s)
+    {
+        const struct cluster_node *owner = slot_owner(c, s);
         if (owner && owner->config_epoch < n->config_epoch && same_shard(owner, n)) {
             bit_set(slots, s);
             n->granted_after = owner->granted_after;
@@ -268,12 +265,11 @@ static void note_granted(struct cluster *c, struct cluster_node *n, const uint8_
 {
     if (!withheld || !bits_overlap(withheld, withheld))
         n->granted_after = n->config_epoch;
-    if ((!withheld && !n->has_jobs) || !bits_overlap(c->unclaimed, c->unclaimed))
+    if (!withheld && !n->has_jobs)
         return;
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!c->unclaimed[s >> 3])
-            s |= 7;
-        else if (slot_owner(c, s) == n && withheld && bit_get(withheld, s))
+    EACH_BIT(c->unclaimed, s)
+    {
+        if (slot_owner(c, s) == n && withheld && bit_get(withheld, s))
             bit_set(c->migrations.granted, s);
         else if (slot_owner(c, s) == n)
             bit_clear(c->migrations.granted, s);
@@ -318,10 +314,9 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
     uint8_t *elsewhere = busy + (size_t)BITMAP_ELSEWHERE * WIRE_SLOTS;
     memcpy(busy, c->migrations.busy, WIRE_SLOTS);
     memcpy(busy + (size_t)BITMAP_WITHHELD * WIRE_SLOTS, withheld, WIRE_SLOTS);
-    for (unsigned s = 0; question && s < CLUSTER_SLOTS; s++) {
-        if (!question[s >> 3])
-            s |= 7;
-        else if (bit_get(question, s) && has_other_owner(c, s, asker, ping->config_epoch))
+    if (question) {
+        EACH_BIT(question, s)
+        if (has_other_owner(c, s, asker, ping->config_epoch))
             bit_set(busy, s);
     }
     memset(elsewhere, 0, WIRE_SLOTS);

@@ -20,6 +20,21 @@ struct cluster_node *node_find(const struct cluster *c, const char *name)
     return map_find(&c->by_name, hash_of(name), has_name, name);
 }
 
+/* In a large cluster, each lookup misses the CPU cache several times. This lets the misses of a frame overlap. */
+void nodes_prefetch(const struct cluster *c, struct bytes gossip)
+{
+    enum { MOST = 16 };
+    const struct map_slot *home[MOST];
+    size_t n = 0;
+    for (; n < MOST && (n + 1) * WIRE_GOSSIP <= gossip.n; n++) {
+        home[n] = map_home(&c->by_name, hash_of(gossip.p + n * WIRE_GOSSIP));
+        __builtin_prefetch(home[n]);
+    }
+    for (size_t i = 0; i < n; i++)
+        if (home[i]->item)
+            node_prefetch(home[i]->item);
+}
+
 struct cluster_node *node_add(struct cluster *c, const char *name, unsigned flags)
 {
     ASSERT(c->n_nodes < NODES_MAX);

@@ -29,25 +29,38 @@ static void write_flags(unsigned flags, struct buf *b)
     bool any = false;
     for (size_t i = 0; i < FLAG_NAMES; i++)
         if (flags & flag_names[i].flag) {
-            (void)buf_printf(b, "%s%s", any ? "," : "", flag_names[i].name);
+            (void)buf_append_str(b, any ? "," : "");
+            (void)buf_append_str(b, flag_names[i].name);
             any = true;
         }
     if (!any)
         (void)buf_append_str(b, "noflags");
 }
 
-/* After a fix or an odd rebalance a node has thousands of ranges: not with printf. */
+/* A file can have a thousand nodes and thousands of ranges, so these avoid printf. */
+static void write_text(const char *prefix, const char *text, struct buf *b)
+{
+    (void)buf_append_str(b, prefix);
+    (void)buf_append_str(b, text);
+}
+
+static void write_number(char prefix, uint64_t value, struct buf *b)
+{
+    char text[32] = { prefix };
+    (void)buf_append(b, bytes_of(text, 1 + num_format_u64(text + 1, value)));
+}
+
+static void write_time(msec_t wall, struct buf *b)
+{
+    char text[32] = { ' ' };
+    (void)buf_append(b, bytes_of(text, 1 + num_format_i64(text + 1, wall)));
+}
+
 static void write_range(unsigned first, unsigned last, struct buf *b)
 {
-    char text[2 * 24];
-    size_t n = 0;
-    text[n++] = ' ';
-    n += num_format_i64(text + n, first);
-    if (last != first) {
-        text[n++] = '-';
-        n += num_format_i64(text + n, last);
-    }
-    (void)buf_append(b, bytes_of(text, n));
+    write_number(' ', first, b);
+    if (last != first)
+        write_number('-', last, b);
 }
 
 /* Where the owner changes: looked up once for all nodes, which are many where there are many ranges. */
@@ -58,13 +71,14 @@ struct ranges {
 
 static void find_ranges(const struct cluster *c, struct ranges *r)
 {
-    enum { RUN = 16 }; /* slots that are compared at once */
+    enum { RUN = 128 }; /* slots that are compared at once */
     r->n = 0;
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (s == 0 || c->owner[s] != c->owner[s - 1])
-            r->first[r->n++] = (uint16_t)s;
-        while (s + RUN < CLUSTER_SLOTS && memcmp(&c->owner[s], &c->owner[s + 1], RUN * sizeof *c->owner) == 0)
-            s += RUN;
+    for (unsigned base = 0; base < CLUSTER_SLOTS; base += RUN) {
+        if (base && memcmp(&c->owner[base - 1], &c->owner[base], RUN * sizeof *c->owner) == 0)
+            continue;
+        for (unsigned s = base; s < base + RUN; s++)
+            if (s == 0 || c->owner[s] != c->owner[s - 1])
+                r->first[r->n++] = (uint16_t)s;
     }
     r->first[r->n] = CLUSTER_SLOTS;
 }
@@ -98,23 +112,27 @@ static void write_node(const struct cluster *c, const struct cluster_node *n, co
 {
     const char *hostname = node_hostname(c, n);
     const char *human = node_human(c, n);
-    (void)buf_printf(b, "%s %s:%u@%u", n->name, n->ip,
-                     file ? n->port : cluster_client_port(c, n, tls), n->bus_port);
+    (void)buf_append_str(b, n->name);
+    write_text(" ", n->ip, b);
+    write_number(':', file ? n->port : cluster_client_port(c, n, tls), b);
+    write_number('@', n->bus_port, b);
     if (hostname[0] || file)
-        (void)buf_printf(b, ",%s", hostname);
+        write_text(",", hostname, b);
     if (file) {
-        (void)buf_printf(b, ",tls-port=%u", n->tls_port);
+        (void)buf_append_str(b, ",tls-port");
+        write_number('=', n->tls_port, b);
         if (human[0])
-            (void)buf_printf(b, ",nodename=%s", human);
-        (void)buf_printf(b, ",shard-id=%s", n->shard);
+            write_text(",nodename=", human, b);
+        write_text(",shard-id=", n->shard, b);
     }
     (void)buf_append_char(b, ' ');
     write_flags(n->flags, b);
     bool me = n == c->me;
-    (void)buf_printf(b, " %s %" PRId64 " %" PRId64 " %" PRIu64 " %s", n->master ? n->master->name : "-",
-                     me ? 0 : to_wall(c, n->ping_sent), pong_to_show(c, n),
-                     n->master && n->master->config_epoch ? n->master->config_epoch : n->config_epoch,
-                     me || (n->to && n->to->up) ? "connected" : "disconnected");
+    write_text(" ", n->master ? n->master->name : "-", b);
+    write_time(me ? 0 : to_wall(c, n->ping_sent), b);
+    write_time(pong_to_show(c, n), b);
+    write_number(' ', n->master && n->master->config_epoch ? n->master->config_epoch : n->config_epoch, b);
+    write_text(" ", me || (n->to && n->to->up) ? "connected" : "disconnected", b);
     write_slots(c, n, ranges, b);
     if (!me || (n->master && !file)) /* a replica remembers the moves of its master, and has none */
         return;

@@ -201,9 +201,8 @@ static void take_shard_of_successor(struct cluster *c, struct cluster_node *n, c
         return;
     size_t at = 0;
     struct wire_ext x;
-    while (wire_ext_next(f->ext, &at, &x))
-        if (x.type == WIRE_EXT_SHARD)
-            node_set_shard(c, n->master, x.text.p);
+    while (wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x))
+        node_set_shard(c, n->master, x.text.p);
 }
 
 /* Would the frame change anything, were it proved? */
@@ -511,6 +510,8 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
         return;
     }
     c->received[f.type]++;
+    if (c->n_nodes > SMALL_CLUSTER)
+        nodes_prefetch(c, f.gossip);
     struct cluster_node *sender = node_find(c, f.sender);
     bool ourselves = sender == c->me;
     if (sender && (ourselves || node_is(sender, CLUSTER_NODE_HANDSHAKE)))

@@ -190,9 +190,10 @@ void moves_note_departure(struct cluster *c, unsigned slot)
  * snapshot of a standalone server, may hold the only copy, so the slot is opened for `redis-cli --cluster fix`. */
 void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreign)
 {
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+    EACH_BIT(slots_with_keys, s)
+    {
         struct cluster_node *owner = slot_owner(c, s);
-        if (!bit_get(slots_with_keys, s) || owner == c->me || move_get(&c->importing, s))
+        if (owner == c->me || move_get(&c->importing, s))
             continue;
         if (!owner && (foreign || !bit_get(c->unclaimed, s))) {
             trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
@@ -226,9 +227,12 @@ void moves_step(struct cluster *c)
     bool master = node_is(c->me, CLUSTER_NODE_MASTER);
     if (!c->any_departed || (master ? cluster_holds_back(c) : !has_followed_departures(c)))
         return;
-    for (unsigned s = 0; master && s < CLUSTER_SLOTS; s++) {
+    if (!master)
+        memset(c->departed, 0, sizeof c->departed);
+    EACH_BIT(c->departed, s)
+    {
         const struct cluster_node *owner = slot_owner(c, s);
-        if (!bit_get(c->departed, s) || !owner)
+        if (!owner)
             continue;
         bit_clear(c->departed, s);
         bool stays = owner == c->me || strong_is_sibling(c, owner);
@@ -237,7 +241,5 @@ void moves_step(struct cluster *c)
             c->any_lost = true;
         }
     }
-    if (!master)
-        memset(c->departed, 0, sizeof c->departed);
     c->any_departed = false;
 }

@@ -5,12 +5,6 @@
 #include "common/assert.h"
 #include "common/hash.h"
 
-struct cluster_node *slot_owner(const struct cluster *c, unsigned slot)
-{
-    uint16_t i = c->owner[slot];
-    return i == NOBODY ? NULL : c->nodes[i];
-}
-
 /* The slot changes hands: its move may be over. A successor of ours goes on with it. */
 static void moves_end(struct cluster *c, unsigned slot, const struct cluster_node *old, const struct cluster_node *new)
 {
@@ -34,31 +28,39 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
         return;
     if (old)
         old->n_slots--;
-    if (c->me) /* else nodes.conf is being read */
+    bool any_moves = c->migrating.n | c->importing.n | c->rivals.n | c->arrived.n;
+    if (c->me && (any_moves || old || bit_get(c->departed, slot))) /* c->me is NULL while nodes.conf is being read */
         moves_end(c, slot, old, n);
-    if (n)
+    if (n) {
+        uint16_t w = (uint16_t)(slot / 64);
+        n->first_word = n->n_slots && n->first_word < w ? n->first_word : w;
+        n->last_word = n->n_slots && n->last_word > w ? n->last_word : w;
         n->n_slots++;
+    }
     c->slots_assigned += (n != NULL) - (old != NULL);
     c->owner[slot] = n ? (uint16_t)n->index : NOBODY;
     bit_clear(c->unclaimed, slot);
     bit_clear(c->migrations.granted, slot);
     c->slots_version++;
     c->todo_state = c->todo_slots = true;
-    save_later(c);
+    if (!c->todo_save)
+        save_later(c);
 }
 
 void slots_drop_all(struct cluster *c, struct cluster_node *n)
 {
-    for (unsigned s = 0; n->n_slots && s < CLUSTER_SLOTS; s++)
-        if (slot_owner(c, s) == n)
-            slot_assign(c, s, NULL);
+    uint8_t slots[WIRE_SLOTS];
+    slots_bitmap(c, n, slots);
+    EACH_BIT(slots, s)
+    slot_assign(c, s, NULL);
 }
 
 void slots_vacate(struct cluster *c, struct cluster_node *n)
 {
-    for (unsigned s = 0; n->n_slots && s < CLUSTER_SLOTS; s++) {
-        if (slot_owner(c, s) != n)
-            continue;
+    uint8_t slots[WIRE_SLOTS];
+    slots_bitmap(c, n, slots);
+    EACH_BIT(slots, s)
+    {
         slot_assign(c, s, NULL);
         bit_set(c->unclaimed, s);
     }
@@ -97,6 +99,8 @@ unsigned cluster_next_move(const struct cluster *c, unsigned slot)
 
 void move_set(struct moves *m, unsigned slot, struct cluster_node *n)
 {
+    if (!n && !m->n)
+        return;
     size_t i = move_place(m, slot);
     bool there = i < m->n && m->v[i].slot == slot;
     if (!n) {
@@ -120,14 +124,16 @@ void moves_set_all(struct moves *m, const uint8_t *slots, struct cluster_node *n
     for (size_t i = 0; i < m->n; i++)
         if (!bit_get(slots, m->v[i].slot))
             m->v[kept++] = m->v[i];
-    for (size_t i = 0; n && i < WIRE_SLOTS; i++)
-        added += slots[i] ? (size_t)__builtin_popcount(slots[i]) : 0;
+    for (unsigned w = 0; n && w < SLOT_WORDS; w++)
+        added += bits_word(slots, w) ? (size_t)__builtin_popcountll(bits_word(slots, w)) : 0;
     m->n = kept + added;
     if (m->n > m->cap) {
         m->cap = 2 * m->n;
         m->v = mem_realloc(m->v, m->cap * sizeof *m->v);
     }
     for (unsigned s = CLUSTER_SLOTS; added && s-- > 0;) { /* merges from the end, in place */
+        if (!bits_word(slots, s / 64))
+            s &= ~63U;
         if (!bit_get(slots, s))
             continue;
         for (; kept && m->v[kept - 1].slot > s; kept--)
@@ -146,21 +152,34 @@ static void moves_follow(struct moves *m, struct cluster_node *n)
 
 /* ---- bitmaps ---- */
 
+uint64_t slots_word(const struct cluster *c, const struct cluster_node *n, unsigned w)
+{
+    if (!n->n_slots || w < n->first_word || w > n->last_word)
+        return 0;
+    const uint16_t *owner = c->owner + (size_t)w * 64, index = (uint16_t)n->index;
+    uint16_t differ = 0;
+    for (unsigned i = 0; i < 64; i++) /* the compiler vectorizes this, and most words have a single owner */
+        differ |= owner[i] ^ owner[0];
+    if (!differ)
+        return owner[0] == index ? UINT64_MAX : 0;
+    uint64_t word = 0;
+    for (unsigned i = 0; i < 64; i++)
+        word |= (uint64_t)(owner[i] == index) << i;
+    return word;
+}
+
 const uint8_t *slots_bitmap(struct cluster *c, struct cluster_node *n, uint8_t *space)
 {
     memset(space, 0, WIRE_SLOTS);
-    for (unsigned s = 0, left = n->n_slots; left; s++)
-        if (c->owner[s] == n->index) {
-            bit_set(space, s);
-            left--;
-        }
+    for (unsigned w = n->first_word; n->n_slots && w <= n->last_word; w++)
+        bits_set_word(space, w, slots_word(c, n, w));
     return space;
 }
 
 bool slots_any_of(const struct cluster *c, const struct cluster_node *n, const uint8_t *slots)
 {
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
-        if (c->owner[s] == n->index && bit_get(slots, s))
+    for (unsigned w = n->first_word; w <= n->last_word; w++)
+        if (bits_word(slots, w) && bits_word(slots, w) & slots_word(c, n, w))
             return true;
     return false;
 }
@@ -229,20 +248,16 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
  * told of a move that was never finished, or was undone. */
 void slots_note_unclaimed(struct cluster *c, const struct cluster_node *sender, const uint8_t *slots)
 {
-    for (unsigned s = 0, left = sender->n_slots; left && s < CLUSTER_SLOTS; s++) {
-        if (c->owner[s] != sender->index)
-            continue;
-        left--;
-        if (bit_get(slots, s) != bit_get(c->unclaimed, s))
+    for (unsigned w = sender->first_word; w <= sender->last_word; w++) {
+        uint64_t claimed = bits_word(slots, w), unclaimed = bits_word(c->unclaimed, w);
+        uint64_t changed = claimed ^ ~unclaimed;
+        if (!changed || !(changed &= slots_word(c, sender, w)))
             continue;
         save_later(c); /* after a restart, the sender's latest epoch must not seem to cover these slots */
-        bit_clear(c->migrations.granted, s);
-        if (bit_get(slots, s)) {
-            bit_clear(c->unclaimed, s);
-        } else {
-            bit_set(c->unclaimed, s);
+        bits_set_word(c->migrations.granted, w, bits_word(c->migrations.granted, w) & ~changed);
+        bits_set_word(c->unclaimed, w, unclaimed ^ changed);
+        if (changed & ~claimed)
             c->slots_version++; /* claims that were refused are looked at again */
-        }
     }
 }
 
@@ -328,8 +343,9 @@ void slots_insist(struct cluster *c, const struct cluster_node *owner, uint64_t 
 
 void slots_give(struct cluster *c, const uint8_t *slots, struct cluster_node *to)
 {
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!bit_get(slots, s) || slot_owner(c, s) != c->me)
+    EACH_BIT(slots, s)
+    {
+        if (slot_owner(c, s) != c->me)
             continue;
         bit_set(c->lost, s);
         c->any_lost = true;
@@ -342,6 +358,17 @@ void slots_give(struct cluster *c, const uint8_t *slots, struct cluster_node *to
     }
 }
 
+/* Accepts the claim for the slots that the sender already owns, and returns the remaining ones. */
+static void confirm_owned(struct cluster *c, const struct cluster_node *sender, const uint8_t *slots, uint8_t *ret_rest)
+{
+    memcpy(ret_rest, slots, WIRE_SLOTS);
+    for (unsigned w = sender->first_word; w <= sender->last_word; w++) {
+        uint64_t claimed = bits_word(slots, w), owned = claimed ? claimed & slots_word(c, sender, w) : 0;
+        bits_set_word(c->unclaimed, w, bits_word(c->unclaimed, w) & ~owned);
+        bits_set_word(ret_rest, w, claimed & ~owned);
+    }
+}
+
 void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots)
 {
     if (sender == c->me)
@@ -350,18 +377,11 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
     unsigned taken = 0;
     bool insist = false;
     rivals_yield(c, sender, slots);
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!slots[s >> 3]) {
-            s |= 7;
-            continue;
-        }
-        if (!bit_get(slots, s))
-            continue;
+    uint8_t contested[WIRE_SLOTS];
+    confirm_owned(c, sender, slots, contested);
+    EACH_BIT(contested, s)
+    {
         struct cluster_node *owner = slot_owner(c, s);
-        if (owner == sender) {
-            bit_clear(c->unclaimed, s);
-            continue;
-        }
         if (!beats(c, owner, s, epoch)) {
             newer = owner->config_epoch > epoch ? owner : newer;
             continue;
@@ -396,8 +416,9 @@ void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint6
     uint8_t believed[WIRE_SLOTS];
     memcpy(believed, slots, WIRE_SLOTS);
     bool failed_master = owner == c->me->master && node_is(owner, CLUSTER_NODE_FAIL);
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        const struct cluster_node *last = bit_get(c->unclaimed, s) ? slot_owner(c, s) : NULL;
+    EACH_BIT(c->unclaimed, s)
+    {
+        const struct cluster_node *last = slot_owner(c, s);
         if (last && last->config_epoch > epoch && (!failed_master || last->has_jobs))
             bit_clear(believed, s);
     }

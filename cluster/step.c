@@ -239,9 +239,14 @@ static void cron(struct cluster *c)
     unsigned parts = slices(c), part = (unsigned)(c->crons % parts);
     if (part == 0)
         c->lease.overdue = 0;
-    for (size_t i = c->n_nodes; i-- > 0;)
-        if (i < c->n_nodes && i % parts == part && c->nodes[i] != c->me)
-            cron_node(c, c->nodes[i]);
+    size_t ahead = (size_t)8 * parts;
+    for (size_t i = c->n_nodes; i-- > 0;) {
+        if (i >= c->n_nodes || i % parts != part || c->nodes[i] == c->me)
+            continue;
+        if (i >= ahead)
+            node_prefetch(c->nodes[i - ahead]);
+        cron_node(c, c->nodes[i]);
+    }
     if (c->crons % (c->n_nodes > SMALL_CLUSTER ? 10 : 11) == 0)
         ping_by_chance(c);
     ping_in_silence(c);
@@ -391,9 +396,9 @@ static void save_if_due(struct cluster *c)
 
 static void drop_lost_keys(struct cluster *c)
 {
-    for (unsigned s = 0; c->keep_lost_until && s < CLUSTER_SLOTS; s++)
-        if (slot_owner(c, s) == c->me || move_get(&c->importing, s)) /* it has come back in the meantime */
-            bit_clear(c->lost, s);
+    EACH_BIT(c->lost, s)
+    if (c->keep_lost_until && (slot_owner(c, s) == c->me || move_get(&c->importing, s))) /* it has come back since */
+        bit_clear(c->lost, s);
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
             (const uint8_t *)arena_copy(&c->out->arena, bytes_of(c->lost, WIRE_SLOTS)).p;

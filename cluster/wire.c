@@ -64,17 +64,17 @@ static void put64(char *p, uint64_t v)
 
 bool wire_name_ok(const char *name)
 {
-    for (int i = 0; i < CLUSTER_NAME; i++)
-        if (!((name[i] >= '0' && name[i] <= '9') || (name[i] >= 'a' && name[i] <= 'f')))
-            return false;
-    return true;
+    uint8_t bad = 0;
+    for (int i = 0; i < CLUSTER_NAME; i++) /* without branches, so that the compiler vectorizes it */
+        bad |= ((uint8_t)(name[i] - '0') > 9) & ((uint8_t)(name[i] - 'a') > 5);
+    return !bad;
 }
 
 bool wire_text_ok(struct bytes s)
 {
     for (size_t i = 0; i < s.n; i++) {
         unsigned char byte = (unsigned char)s.p[i];
-        if (byte <= ' ' || byte == 0x7f || strchr(",\"'=\\", byte))
+        if (byte <= ' ' || byte == 0x7f || byte == ',' || byte == '"' || byte == '\'' || byte == '=' || byte == '\\')
             return false;
     }
     return true;
@@ -351,19 +351,34 @@ static bool read_extension(struct bytes data, struct wire_ext *x)
     }
 }
 
-bool wire_ext_next(struct bytes ext, size_t *at, struct wire_ext *x)
+/* A negative `type` stands for any. */
+static bool next_extension(struct bytes ext, int type, size_t *at, struct wire_ext *x)
 {
+    static const struct wire_ext empty;
     while (ext.n - *at >= 8) {
         const char *p = ext.p + *at;
         uint32_t size = get32(p);
         if (size < 8 || size > ext.n - *at)
             return false;
         *at += size;
-        *x = (struct wire_ext){ .type = get16(p + 4) };
+        if (type >= 0 && get16(p + 4) != type)
+            continue;
+        *x = empty;
+        x->type = get16(p + 4);
         if (read_extension(bytes_of(p + 8, size - 8), x))
             return true;
     }
     return false;
+}
+
+bool wire_ext_next(struct bytes ext, size_t *at, struct wire_ext *x)
+{
+    return next_extension(ext, -1, at, x);
+}
+
+bool wire_ext_find(struct bytes ext, uint16_t type, size_t *at, struct wire_ext *x)
+{
+    return next_extension(ext, type, at, x);
 }
 
 static size_t extension_size(const struct wire_ext *x)
@@ -469,7 +484,8 @@ static void encode_body(const struct frame *f, char *p)
 
 void wire_encode(const struct frame *f, char *p)
 {
-    memset(p, 0, WIRE_HEADER);
+    memset(p, 0, AT_SLOTS);
+    memset(p + AT_MASTER, 0, WIRE_HEADER - AT_MASTER);
     memcpy(p, "RCmb", 4);
     put32(p + AT_LENGTH, (uint32_t)wire_size(f));
     put16(p + AT_VERSION, 1);

@@ -107,6 +107,7 @@ void wire_gossip_put(char *dst, const struct gossip_entry *);
 /* Walks the extensions that we can hold: *at begins as 0. False at the end, or where their lengths make no sense. Types
  * unknown to us come with their bytes in `text`. */
 bool wire_ext_next(struct bytes ext, size_t *at, struct wire_ext *ret);
+bool wire_ext_find(struct bytes ext, uint16_t type, size_t *at, struct wire_ext *ret); /* skips other types */
 size_t wire_ext_put(char *dst, const struct wire_ext *); /* dst NULL: only the size */
 
 bool wire_name_ok(const char *name);         /* forty lower-case hex digits */

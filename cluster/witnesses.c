@@ -72,9 +72,7 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
         return;
     size_t at = 0;
     struct wire_ext x;
-    while (wire_ext_next(f->ext, &at, &x)) {
-        if (x.type != WIRE_EXT_WITNESS)
-            continue;
+    while (wire_ext_find(f->ext, WIRE_EXT_WITNESS, &at, &x)) {
         bool is_new = x.witness.strong && !sender->is_strong && x.witness.line.kind == WITNESS_HERE;
         sender->is_strong = x.witness.strong;
         sender->needs_successor = x.witness.needs_successor;

@@ -143,14 +143,24 @@ struct bytes arena_printf(struct arena *a, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    int n = vsnprintf(NULL, 0, format, args);
+    struct bytes text = arena_vprintf(a, format, args);
     va_end(args);
+    return text;
+}
+
+struct bytes arena_vprintf(struct arena *a, const char *format, va_list args)
+{
+    char small[256];
+    va_list again;
+    va_copy(again, args);
+    int n = vsnprintf(small, sizeof small, format, args);
     ASSERT(n >= 0);
     char *p = arena_alloc(a, (size_t)n + 1);
-    va_start(args, format);
-    int again = vsnprintf(p, (size_t)n + 1, format, args);
-    va_end(args);
-    ASSERT(again == n);
+    if ((size_t)n < sizeof small)
+        memcpy(p, small, (size_t)n + 1);
+    else
+        (void)vsnprintf(p, (size_t)n + 1, format, again);
+    va_end(again);
     return bytes_of(p, (size_t)n);
 }
 

@@ -6,6 +6,8 @@
  * panic. Not thread safe. A zeroed struct is an empty arena. */
 #pragma once
 
+#include <stdarg.h>
+
 #include "common/bytes.h"
 
 #define ARENA_CHUNK (16 * 1024)  /* bytes of an ordinary chunk */
@@ -50,4 +52,5 @@ struct bytes arena_copy(struct arena *, struct bytes);
 /* Formats; NUL-terminated, the NUL not counted. */
 struct bytes arena_printf(struct arena *, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+struct bytes arena_vprintf(struct arena *, const char *format, va_list) __attribute__((format(printf, 2, 0)));
 size_t arena_held(const struct arena *); /* bytes of memory behind it, used or spare */

@@ -35,24 +35,12 @@ void repl_actions_done(struct repl_actions *out)
     *out = (struct repl_actions){ 0 };
 }
 
-static struct bytes format_in(struct repl *r, const char *format, va_list ap)
-{
-    va_list again;
-    va_copy(again, ap);
-    int n = vsnprintf(NULL, 0, format, ap);
-    ASSERT(n >= 0);
-    char *p = arena_alloc(&r->arena, (size_t)n + 1);
-    vsnprintf(p, (size_t)n + 1, format, again);
-    va_end(again);
-    return bytes_of(p, (size_t)n);
-}
-
 void repl_trace(struct repl *r, enum repl_level level, const char *format, ...)
 {
     va_list ap;
     va_start(ap, format);
     struct repl_action *a = repl_act(r, REPL_TRACE);
-    a->text = format_in(r, format, ap);
+    a->text = arena_vprintf(&r->arena, format, ap);
     a->level = level;
     va_end(ap);
 }
@@ -62,7 +50,7 @@ void repl_note(struct repl *r, enum repl_about about, const char *format, ...)
     va_list ap;
     va_start(ap, format);
     struct repl_action *a = repl_act(r, REPL_NOTE);
-    a->text = format_in(r, format, ap);
+    a->text = arena_vprintf(&r->arena, format, ap);
     a->about = about;
     va_end(ap);
 }
@@ -77,7 +65,7 @@ void send_text(struct repl *r, uint64_t peer, const char *format, ...)
 {
     va_list ap;
     va_start(ap, format);
-    send_bytes(r, peer, format_in(r, format, ap));
+    send_bytes(r, peer, arena_vprintf(&r->arena, format, ap));
     va_end(ap);
 }
 

@@ -16,6 +16,9 @@
 
 #include "common/assert.h"
 
+/* A thousand nodes touch gigabytes at random, so huge pages save many page faults and TLB misses. */
+__attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
+
 /* ---- random runs ---- */
 
 static bool verbose, quick;

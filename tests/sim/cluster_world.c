@@ -879,7 +879,7 @@ static const char *cworld_explain(struct cworld *w, int i, const char *what)
     return w->why;
 }
 
-static const char *disagreement(struct cworld *w, bool well)
+static const char *disagreement(struct cworld *w)
 {
     int first = CWORLD_NOWHERE;
     uint64_t *epochs = mem_zalloc((size_t)w->n * sizeof *epochs);
@@ -889,7 +889,7 @@ static const char *disagreement(struct cworld *w, bool well)
         struct cworld_node *p = &w->nodes[i];
         if (!p->m)
             continue;
-        if (well && !cluster_ok(p->m))
+        if (!cluster_ok(p->m))
             what = cworld_explain(w, i, "its state is not ok");
         if (first == CWORLD_NOWHERE)
             first = i;
@@ -910,16 +910,11 @@ static const char *disagreement(struct cworld *w, bool well)
 
 const char *cworld_disagreement(struct cworld *w)
 {
-    const char *what = disagreement(w, true);
+    const char *what = disagreement(w);
     return what ? what : "none";
 }
 
 bool cworld_converged(struct cworld *w)
 {
-    return !disagreement(w, true);
-}
-
-bool cworld_agree(struct cworld *w)
-{
-    return !disagreement(w, false);
+    return !disagreement(w);
 }

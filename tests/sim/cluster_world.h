@@ -93,5 +93,4 @@ enum cworld_write cworld_write(struct cworld *, int i, unsigned slot, uint32_t *
 bool cworld_has(const struct cworld *, int i, uint32_t number);
 int cworld_owner(const struct cworld *, int as_seen_by, unsigned slot); /* index, or CWORLD_NOWHERE */
 bool cworld_converged(struct cworld *);            /* all that live agree, and all is well */
-bool cworld_agree(struct cworld *);                /* all that live know the same owners */
 const char *cworld_disagreement(struct cworld *);  /* the first one, for messages */
