@@ -192,7 +192,7 @@ struct conn_output {
     size_t bytes, blocks; /* as above */
     size_t buffer;        /* size of the block that only this connection writes to; 0: it writes to the common one */
     size_t peak;          /* most bytes at once, since conn_out_peak_anew */
-    size_t memory;        /* of the bytes, what is free of its block, and the list of pieces */
+    size_t memory;        /* the bytes, the rest of the blocks that only they keep allocated, and the list of pieces */
 };
 struct conn_output conn_output(const struct conn *);
 void conn_out_peak_anew(struct conn *);

@@ -203,7 +203,6 @@ static void on_after_wait(void *ctx)
     struct node *n = ctx;
     turns_begin(&state_of(n)->turns, io_now_monotonic(n->io), latency_enabled(n->latency));
     ks_set_now(n->ks, io_now_wall(n->io) / 1000);
-    clients_stats(n->clients)->memory_closing = 0;
     if (n->cluster)
         cluster_driver_after_wait(n->cluster);
     if (n->sentinel)

@@ -19,13 +19,8 @@ void client_close(struct client *c)
 {
     if (!c->conn || (c->flags & CLIENT_CLOSE_ASAP))
         return;
-    if (client_class(c) != CLIENT_CLASS_REPLICA) {
-        struct clients_stats *stats = clients_stats(node_clients(c->node));
-        stats->memory_normal -= c->memory_counted;
-        stats->memory_closing += c->memory_counted;
-        c->memory_counted = 0;
-    }
     c->flags |= CLIENT_CLOSE_ASAP;
+    client_count_memory(c);
     conn_close(c->conn);
 }
 

@@ -90,7 +90,8 @@ struct client {
     struct client_tracking *tracking;
     uint64_t soft_limit_since; /* monotonic ms; 0: below the soft output limit */
     size_t running_bytes;      /* bytes of the request that runs now (qbuf of CLIENT LIST) */
-    uint64_t memory_counted;   /* what this client adds to clients_memory */
+    uint64_t memory_counted : 62; /* what this client adds to one of the sums in clients_stats */
+    uint64_t memory_sum : 2;      /* which one; see client_count_memory */
     uint64_t commands, bytes_in;
     int64_t write_offset;      /* of the replication stream after its last write, for WAIT */
     uint32_t gathered;         /* its requests in dispatch's queue */
@@ -115,7 +116,7 @@ struct clients_stats {
     uint64_t total, rejected, evicted, output_limit_closed, query_limit_closed;
     usec_t tls_told_until; /* monotonic: the log has a line about TLS clients on the plain port */
     size_t memory_normal, memory_replicas; /* bytes */
-    size_t memory_closing; /* of clients closed in this turn: freed at its end */
+    size_t memory_closing; /* of closed clients, until they are freed; a pending receive delays that by a turn */
     size_t memory_kept;    /* memory_normal when nobody else could be evicted; 0: it was below the limit */
     struct {
         msec_t second;
@@ -188,6 +189,7 @@ size_t client_memory(const struct client *);    /* tot-mem */
 size_t client_query_bytes(const struct client *);
 void client_check_output_limit(struct client *); /* after output was added outside of its own command */
 void client_count_memory(struct client *);       /* brings clients_stats' memory up to date for this client */
+void client_uncount_memory(struct client *);     /* removes this client from those sums */
 void client_note_buffers(struct client *, msec_t now); /* for clients_recent_max */
 void client_memory_changed(struct client *);     /* the same, if maxmemory-clients needs it at once */
 /* RESP2 with channels or patterns: only those may be changed, and PING answers like a message. */

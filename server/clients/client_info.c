@@ -92,17 +92,34 @@ size_t client_memory(const struct client *c)
     return n;
 }
 
+enum memory_sum { SUM_NORMAL, SUM_REPLICAS, SUM_CLOSING };
+
+static size_t *sum_of(const struct client *c)
+{
+    struct clients_stats *stats = clients_stats(node_clients(c->node));
+    if (c->memory_sum == SUM_NORMAL)
+        return &stats->memory_normal;
+    return c->memory_sum == SUM_REPLICAS ? &stats->memory_replicas : &stats->memory_closing;
+}
+
+void client_uncount_memory(struct client *c)
+{
+    *sum_of(c) -= c->memory_counted;
+    c->memory_counted = 0;
+}
+
 void client_count_memory(struct client *c)
 {
-    if (c->flags & CLIENT_CLOSE_ASAP)
-        return;
-    struct clients_stats *stats = clients_stats(node_clients(c->node));
-    size_t *sum = client_class(c) == CLIENT_CLASS_REPLICA ? &stats->memory_replicas : &stats->memory_normal;
-    size_t now = client_memory(c);
-    if (sum == &stats->memory_replicas && c->conn) /* their output lies in the backlog, which has its own sum */
-        now -= conn_out_bytes(c->conn);
-    *sum = *sum - c->memory_counted + now;
-    c->memory_counted = now;
+    client_uncount_memory(c);
+    c->memory_counted = client_memory(c);
+    if (client_class(c) == CLIENT_CLASS_REPLICA) {
+        c->memory_sum = SUM_REPLICAS;
+        if (c->conn) /* Their output lies in the backlog, which has its own sum. */
+            c->memory_counted -= conn_out_bytes(c->conn);
+    } else {
+        c->memory_sum = c->flags & CLIENT_CLOSE_ASAP ? SUM_CLOSING : SUM_NORMAL;
+    }
+    *sum_of(c) += c->memory_counted;
 }
 
 void client_note_buffers(struct client *c, msec_t now)

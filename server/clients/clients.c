@@ -244,8 +244,7 @@ void clients_mark_replica(struct client *c)
 {
     ASSERT(!(c->flags & (CLIENT_REPLICA | CLIENT_MASTER)));
     struct clients *all = node_clients(c->node);
-    all->stats.memory_normal -= c->memory_counted;
-    c->memory_counted = 0;
+    client_uncount_memory(c);
     all->count--;
     c->flags |= CLIENT_REPLICA;
     conn_set_client(c->conn, false);
@@ -311,10 +310,7 @@ void client_closed(struct client *c, int err)
     if (table_find(&all->by_id, &by_id_kind, id_hash(key), key, &at))
         table_remove(&all->by_id, &by_id_kind, &at);
     all->count -= !(c->flags & CLIENT_REPLICA);
-    if (client_class(c) == CLIENT_CLASS_REPLICA)
-        all->stats.memory_replicas -= c->memory_counted;
-    else
-        all->stats.memory_normal -= c->memory_counted;
+    client_uncount_memory(c);
     if (c->pushes)
         writer_buf_done(c->pushes);
     mem_free(c->pushes);

@@ -36,6 +36,7 @@ struct out_block {
     uint32_t refs;
     bool pooled;            /* of OUT_BLOCK_BYTES: goes back to the pool */
     size_t cap;             /* bytes in data[] */
+    size_t padding;         /* of a block that is one segment: what the allocator added to its size */
     struct out_block *next; /* in the pool */
     char data[];
 };
@@ -52,6 +53,7 @@ struct out_queue {
     uint32_t head, n, cap; /* segs[head .. n) are queued */
     uint32_t base; /* number of segs[0] since the connection began (marks survive compaction) */
     size_t bytes;
+    size_t padding;        /* the sum over the blocks of the segments */
     struct out_block *own; /* what a slow connection writes to instead of the shared block */
     uint32_t own_used;
     uint32_t peak; /* most bytes at once since conn_out_peak_anew */

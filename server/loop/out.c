@@ -47,6 +47,7 @@ static struct out_block *block_alloc(struct io *io, size_t cap, bool pooled)
     b->refs = 1;
     b->pooled = pooled;
     b->cap = cap;
+    b->padding = 0;
     b->next = NULL;
     io->stats.buffer_bytes += sizeof *b + cap;
     return b;
@@ -102,12 +103,15 @@ void out_trim(struct io *io)
     o->trim_at = io->now_monotonic + OUT_TRIM_US;
 }
 
-static void owner_unref(struct io *io, uintptr_t owner)
+static void owner_unref(struct conn *c, uintptr_t owner)
 {
-    if (owner & OUT_OWNER_BLOB)
+    if (owner & OUT_OWNER_BLOB) {
         blob_unref((struct blob *)(owner - OUT_OWNER_BLOB));
-    else
-        block_unref(io, (struct out_block *)owner);
+        return;
+    }
+    struct out_block *b = (struct out_block *)owner;
+    c->out.padding -= b->padding;
+    block_unref(c->io, b);
 }
 
 /* ---- segments ---- */
@@ -173,7 +177,7 @@ void out_conn_done(struct conn *c)
     if (io->out.conn == c)
         out_release_window(io);
     for (uint32_t i = q->head; i < q->n; i++)
-        owner_unref(io, q->segs[i].owner);
+        owner_unref(c, q->segs[i].owner);
     io->stats.out_bytes -= q->bytes;
     q->bytes = 0;
     queue_reset(io, q);
@@ -196,7 +200,7 @@ void out_consume(struct conn *c, size_t n)
             return;
         }
         n -= s->n;
-        owner_unref(io, s->owner);
+        owner_unref(c, s->owner);
         q->head++;
     }
     queue_reset(io, q);
@@ -417,6 +421,8 @@ static void window_copy(struct writer *w, struct bytes b)
             return;
         }
         memcpy(own->data, b.p, b.n);
+        own->padding = mem_usable(own) - sizeof *own - b.n;
+        o->conn->out.padding += own->padding;
         queue_push(o->conn, own->data, b.n, (uintptr_t)own);
         tell_growth(o);
         return;
@@ -574,6 +580,20 @@ static size_t own_room(const struct conn *c)
     return q->own->cap - (o->conn == c && o->block == q->own ? (size_t)(o->w.cur - q->own->data) : q->own_used);
 }
 
+/* The part of the first segment's block or blob that has been sent, if nothing else keeps it allocated. */
+static size_t sent_but_held(const struct out_queue *q)
+{
+    if (q->head == q->n)
+        return 0;
+    const struct out_seg *s = &q->segs[q->head];
+    if (s->owner & OUT_OWNER_BLOB) {
+        const struct blob *b = (const struct blob *)(s->owner - OUT_OWNER_BLOB);
+        return b->refs == 1 ? (size_t)(s->p - b->data) : 0;
+    }
+    const struct out_block *b = (const struct out_block *)s->owner;
+    return b->refs == 1 || b == q->own ? (size_t)(s->p - b->data) : 0;
+}
+
 struct conn_output conn_output(const struct conn *c)
 {
     const struct out_queue *q = &c->out;
@@ -583,7 +603,8 @@ struct conn_output conn_output(const struct conn *c)
         .blocks = conn_out_blocks(c),
         .buffer = q->own ? q->own->cap : 0,
         .peak = q->peak > bytes ? q->peak : bytes,
-        .memory = bytes + own_room(c) + (q->segs != q->few ? q->cap * sizeof(*q->segs) : 0),
+        .memory = bytes + q->padding + sent_but_held(q) + own_room(c) +
+                  (q->segs != q->few ? q->cap * sizeof(*q->segs) : 0),
     };
 }
 

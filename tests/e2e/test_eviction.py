@@ -3,6 +3,8 @@ maxmemory-clients closes first, the stream that a stalled replica has not read."
 
 import signal
 
+import pytest
+
 from harness import encode, wait_until
 
 
@@ -34,19 +36,55 @@ def test_invalidations_of_evicted_keys_evict_no_more_keys(server):
         assert n < 200, n
 
 
-def test_subscribers_that_do_not_read_are_closed_before_keys_are_evicted(start):
-    # There must be room for 6.5 MB at the start, 3 MB for clients, and the 2 MB that one more PUBLISH queues.
-    s = start(["--maxmemory", "13mb", "--maxmemory-clients", "3mb", "--maxmemory-policy", "allkeys-lru"])
-    subscribers = [s.raw(rcvbuf=4096) for _ in range(20)]
+def used(server):
+    return int(server.info("memory")["used_memory"])
+
+
+# The allocator adds almost a quarter to 66,000 bytes. Of the largest message, the socket takes only a part.
+@pytest.mark.parametrize("readers, size", [(20, 100000), (20, 66000), (4, 900000)])
+def test_subscribers_that_do_not_read_are_closed_before_keys_are_evicted(start, readers, size):
+    s = start(["--maxmemory-clients", "3mb", "--maxmemory-policy", "allkeys-lru"])
+    subscribers = [s.raw(rcvbuf=4096) for _ in range(readers)]
     with s.raw() as c:
         c.cmd("CLIENT", "NO-EVICT", "on")
         fill(c, range(50), 100000)
         for r in subscribers:
             r.cmd("SUBSCRIBE", "news")
-        for _ in range(200):
-            c.cmd("PUBLISH", "news", "x" * 100000)
+        # Besides the subscribers, there is room for one request and for the buffers that all clients share.
+        s.config_set("maxmemory", used(s) + 3 * 2**20 + size * 5 // 4 + 450000)
+        for _ in range(20000000 // size):
+            c.cmd("PUBLISH", "news", "x" * size)
         assert c.cmd("DBSIZE") == 50
         assert int(s.info("stats")["evicted_clients"]) > 0
+
+
+@pytest.mark.parametrize("request_words", [("GETDEL", "k"), ("GETRANGE", "k", 0, -1)])
+def test_a_partly_sent_reply_counts_for_its_client_in_full(server, request_words):
+    size = 20000000
+    with server.raw() as c, server.raw(rcvbuf=4096) as slow:
+        c.cmd("SETRANGE", "k", size - 1, "x")
+        number = slow.cmd("CLIENT", "ID")
+        before = int(server.info("stats")["total_net_output_bytes"])
+        slow.send(encode(request_words))
+        wait_until(lambda: int(server.info("stats")["total_net_output_bytes"]) > before + 100000, what="a part is sent")
+        c.cmd("DEL", "k")
+        fields = dict(word.split(b"=") for word in c.cmd("CLIENT", "LIST", "ID", number).split())
+        assert int(fields[b"tot-mem"]) > size
+
+
+def test_a_client_that_is_closed_while_it_sends_a_large_value_evicts_no_keys(start):
+    s = start(["--maxmemory-policy", "allkeys-lru"])
+    with s.raw() as c, s.raw() as sender:
+        fill(c, range(50), 100000)
+        limit = used(s) + 1000000
+        sender.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$3000000\r\n" + b"x" * 2000000)
+        wait_until(lambda: int(s.info("stats")["total_net_input_bytes"]) > 6000000, what="the value is arriving")
+        # The kernel gives the buffer back in the next iteration, which must not evict for it either.
+        c.send(encode(["CONFIG", "SET", "maxmemory", limit, "maxmemory-clients", "500kb"]) + encode(["PING"]) * 5000)
+        for _ in range(5001):
+            c.read()
+        assert sender.is_closed()
+        assert c.cmd("DBSIZE") == 50
 
 
 def test_a_pipeline_whose_replies_nobody_reads_ends_at_the_limit(start):
