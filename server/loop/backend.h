@@ -46,5 +46,6 @@ extern const struct backend_ops uring_backend, epoll_backend;
  * needed once. On failure -errno and the reason in `ret_reason`. */
 struct uring_probe {
     unsigned setup_flags;
+    bool quiet_sends;     /* uring_make_quiet works */
 };
 int probe_uring(struct uring_probe *ret_probe, char *ret_reason, size_t n);

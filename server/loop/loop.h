@@ -103,6 +103,7 @@ enum conn_flag {
     CONN_FENCED = 1 << 21,      /* a client while the fence is on: only `fence.cleared` bytes may be sent */
     CONN_THROTTLED = 1 << 22,   /* too much of its output is held, so it is not read */
     CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; fence_end_turn closes it */
+    CONN_SOCKET_FULL = 1 << 24, /* uring: a quiet send failed, so the next send must wait for room */
 };
 
 struct conn {
@@ -119,7 +120,10 @@ struct conn {
     uint8_t large;          /* uring: one-shot receives left before going back to multishot */
     uint8_t inflight;       /* uring: operations in the kernel; a step of its handshake */
     bool paced;             /* uring: conn_pace_input; epoll paces every connection */
-    uint32_t events;        /* epoll: what the kernel watches for */
+    union {
+        uint32_t events;      /* epoll: what the kernel watches for */
+        uint32_t quiet_bytes; /* uring: the length of its quiet send, or 0 */
+    };
     struct secure *secure;  /* secure.c; NULL: without TLS */
 
     struct fence_output fence;

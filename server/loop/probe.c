@@ -7,6 +7,7 @@
 #include "server/loop/backend.h"
 
 #include <errno.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -167,6 +168,41 @@ static int check_multishot_receive(struct trial *t)
     return 0;
 }
 
+/* Returns the result of a quiet send that does not fit into the socket, or 0 if the kernel did not report it at once. */
+static int overfill(struct trial *t, int fd, bool as_message)
+{
+    struct iovec iov = { t->bufs.bufs, t->bufs.n * t->bufs.bytes };
+    struct msghdr message = { .msg_iov = &iov, .msg_iovlen = 1 };
+    struct io_uring_sqe *sqe = io_uring_get_sqe(&t->ring);
+    if (as_message)
+        io_uring_prep_sendmsg(sqe, fd, &message, MSG_NOSIGNAL);
+    else
+        io_uring_prep_send(sqe, fd, iov.iov_base, iov.iov_len, MSG_NOSIGNAL);
+    uring_make_quiet(sqe);
+    struct io_uring_cqe *cqe;
+    if (io_uring_submit(&t->ring) != 1 || !io_uring_cq_ready(&t->ring) || io_uring_peek_cqe(&t->ring, &cqe) < 0)
+        return 0;
+    int res = cqe->res;
+    io_uring_cqe_seen(&t->ring, cqe);
+    return res;
+}
+
+/* The backend takes a missing completion for success, so a short send and a failed one must both be reported before the
+ * system call returns, and the short one with its exact length. */
+static bool reports_quiet_failures(struct trial *t, bool as_message)
+{
+    int pair[2], queued = 0;
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0)
+        return false;
+    (void)setsockopt(pair[0], SOL_SOCKET, SO_SNDBUF, &(int){ 1 }, sizeof(int)); /* the smallest possible */
+    int sent = overfill(t, pair[0], as_message);
+    bool reports = sent > 0 && ioctl(pair[1], FIONREAD, &queued) == 0 && queued == sent &&
+                   overfill(t, pair[0], as_message) == -EAGAIN;
+    (void)close(pair[0]);
+    (void)close(pair[1]);
+    return reports;
+}
+
 static int run_trial(struct trial *t, struct uring_probe *ret_probe)
 {
     t->step = "io_uring_setup";
@@ -179,6 +215,7 @@ static int run_trial(struct trial *t, struct uring_probe *ret_probe)
     r = (t->ring.features & need) == need ? check_operations(t) : -EOPNOTSUPP;
     if (r == 0)
         r = check_multishot_receive(t);
+    ret_probe->quiet_sends = r == 0 && reports_quiet_failures(t, false) && reports_quiet_failures(t, true);
     if (t->pair[0] >= 0) {
         (void)close(t->pair[0]);
         (void)close(t->pair[1]);

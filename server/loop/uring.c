@@ -13,6 +13,9 @@
  *     RECV_INTO    straight into the owner's memory (conn_recv_into), until all of it came
  *     a send       one piece as SEND, several as SENDMSG; short ones are continued
  *
+ * The completion of a send would end the wait at once and cost another iteration. So a reply that needs no further
+ * action is a quiet send: it never waits, and it has a completion only if the socket did not take all of it.
+ *
  * The tag of an operation is {op: 8 | generation: 24 | index: 32}. A connection is not freed before
  * all its operations came back; the generation recognises a tag that should not be any more. */
 #include "server/loop/uring.h"
@@ -43,9 +46,10 @@
 #define LARGE_HEADER   1024 /* bytes of that receive, so that the next value goes straight into place */
 #define LARGE_DIRECT   (256 * 1024) /* bytes of one connection after which receive_large stops, for fairness */
 #define LARGE_HEIRS    64 /* connections accepted after a large value that begin with one-shot receives */
+#define QUIET_MAX      64 /* sends of one iteration; with more clients, the next input is already waiting */
 #define SEND_MAX       ((size_t)1 << 30)
 
-enum op { OP_NONE, OP_WAKE, OP_ACCEPT, OP_RECV, OP_SEND, OP_CONNECT, OP_IGNORED };
+enum op { OP_NONE, OP_WAKE, OP_ACCEPT, OP_RECV, OP_SEND, OP_QUIET_SEND, OP_CONNECT, OP_IGNORED };
 enum recv_kind { RECV_NONE, RECV_MULTI, RECV_ONE, RECV_INTO };
 
 struct uring {
@@ -59,12 +63,15 @@ struct uring {
     bool ran_dry;
     unsigned large_heirs; /* that are left */
     uint64_t wake_count;
-    unsigned n_ops; /* in the kernel, cancels apart */
+    unsigned n_ops; /* in the kernel, except cancels and quiet sends */
     unsigned n_iovs, n_msgs;
     struct iovec iovs[URING_IOVS];
     struct msghdr msgs[URING_MSGS];
     char *direct; /* DIRECT_ROOM bytes for receive_directly, in use until execute has returned; allocated on demand */
     size_t direct_used;
+    bool may_send_quietly, has_unsettled;
+    unsigned n_quiet;
+    uint64_t quiet[QUIET_MAX]; /* tags of the quiet sends since the last settle_quiet_sends */
 };
 
 static uint64_t tag_of(enum op op, uint32_t generation, uint32_t index)
@@ -75,6 +82,16 @@ static uint64_t tag_of(enum op op, uint32_t generation, uint32_t index)
 static uint64_t conn_tag(const struct conn *c, enum op op)
 {
     return tag_of(op, c->generation, c->index);
+}
+
+static enum op op_of(uint64_t tag)
+{
+    return (enum op)(tag >> 56);
+}
+
+static struct conn *conn_of_tag(struct io *io, uint64_t tag)
+{
+    return conn_of(io, (uint32_t)tag, (uint32_t)(tag >> 32) & 0xffffffu);
 }
 
 /* ---- submitting ---- */
@@ -305,6 +322,19 @@ static void on_receive(struct conn *c, int res, unsigned cqe_flags)
 
 /* ---- sending ---- */
 
+/* Only for clients: the owners of other connections write more when their output has left. */
+static bool may_send_quietly(const struct conn *c, const struct iovec *iov, unsigned n)
+{
+    const struct uring *u = c->io->backend;
+    if ((c->flags & (CONN_CLIENT | CONN_FINISHING | CONN_SOCKET_FULL)) != CONN_CLIENT || c->secure ||
+        !u->may_send_quietly || u->n_quiet == QUIET_MAX)
+        return false;
+    size_t bytes = 0;
+    for (unsigned i = 0; i < n; i++)
+        bytes += iov[i].iov_len;
+    return bytes == c->out.bytes && bytes < SEND_MAX;
+}
+
 static void attend_send(struct conn *c)
 {
     struct uring *u = c->io->backend;
@@ -321,14 +351,20 @@ static void attend_send(struct conn *c)
     } else {
         io_uring_prep_sendmsg(sqe, c->fd, scratch_msg(u, n), MSG_NOSIGNAL);
     }
-    set_tag(c->io, sqe, conn_tag(c, OP_SEND));
+    if (may_send_quietly(c, iov, n)) {
+        uring_make_quiet(sqe);
+        sqe->user_data = u->quiet[u->n_quiet++] = conn_tag(c, OP_QUIET_SEND);
+        c->quiet_bytes = (uint32_t)c->out.bytes;
+    } else {
+        set_tag(c->io, sqe, conn_tag(c, OP_SEND));
+    }
     c->flags |= CONN_SENDING;
     c->inflight++;
 }
 
 static void on_send(struct conn *c, int res)
 {
-    c->flags &= ~(uint32_t)CONN_SENDING;
+    c->flags &= ~(uint32_t)(CONN_SENDING | CONN_SOCKET_FULL);
     c->inflight--;
     if (res > 0) {
         c->io->stats.write_events++;
@@ -338,6 +374,37 @@ static void on_send(struct conn *c, int res)
     } else {
         conn_end(c, res == 0 ? EPIPE : -res);
     }
+}
+
+/* `failure` is NULL if all was sent. Does nothing if the send has been ended before. */
+static void end_quiet_send(struct io *io, uint64_t tag, const struct io_uring_cqe *failure)
+{
+    struct conn *c = conn_of_tag(io, tag);
+    if (!c || !c->quiet_bytes)
+        return;
+    int res = failure ? failure->res : (int)c->quiet_bytes;
+    c->quiet_bytes = 0;
+    on_send(c, res);
+    if (failure)
+        c->flags |= CONN_SOCKET_FULL;
+}
+
+/* A quiet send without a completion has succeeded, provided that it was submitted and that all completions are in the
+ * ring. Otherwise the next wait returns at once and tries again. */
+static void settle_quiet_sends(struct io *io)
+{
+    struct uring *u = io->backend;
+    if (u->n_quiet == 0 || io_uring_sq_ready(&u->ring) || io_uring_cq_has_overflow(&u->ring))
+        return;
+    unsigned head;
+    const struct io_uring_cqe *cqe;
+    io_uring_for_each_cqe(&u->ring, head, cqe) {
+        if (op_of(cqe->user_data) == OP_QUIET_SEND)
+            end_quiet_send(io, cqe->user_data, cqe);
+    }
+    for (unsigned i = 0; i < u->n_quiet; i++)
+        end_quiet_send(io, u->quiet[i], NULL);
+    u->n_quiet = 0;
 }
 
 static void uring_attend(struct conn *c)
@@ -446,7 +513,7 @@ static void complete_all(struct io *io)
 static void uring_wait(struct io *io, usec_t timeout)
 {
     struct uring *u = io->backend;
-    if (timeout == 0 || io_uring_cq_ready(&u->ring)) {
+    if (timeout == 0 || io_uring_cq_ready(&u->ring) || u->has_unsettled) {
         enter(io, 0, NULL);
     } else if (timeout == INT64_MAX) {
         enter(io, 1, NULL);
@@ -457,13 +524,14 @@ static void uring_wait(struct io *io, usec_t timeout)
     }
     if (io->stats.turns < io->large_batches_until)
         complete_all(io);
+    settle_quiet_sends(io);
+    u->has_unsettled = u->n_quiet > 0;
 }
 
 static void on_conn(struct io *io, const struct io_uring_cqe *cqe)
 {
-    uint32_t generation = (uint32_t)(cqe->user_data >> 32) & 0xffffffu;
-    struct conn *c = conn_of(io, (uint32_t)cqe->user_data, generation);
-    enum op op = (enum op)(cqe->user_data >> 56);
+    struct conn *c = conn_of_tag(io, cqe->user_data);
+    enum op op = op_of(cqe->user_data);
     if (!c)
         return;
     if (op == OP_RECV) {
@@ -478,7 +546,8 @@ static void on_conn(struct io *io, const struct io_uring_cqe *cqe)
 
 static void count_end(struct uring *u, const struct io_uring_cqe *cqe)
 {
-    if (!(cqe->flags & IORING_CQE_F_MORE) && cqe->user_data >> 56 != OP_IGNORED)
+    enum op op = op_of(cqe->user_data);
+    if (!(cqe->flags & IORING_CQE_F_MORE) && op != OP_IGNORED && op != OP_QUIET_SEND)
         u->n_ops--;
 }
 
@@ -488,11 +557,14 @@ static void on_completion(struct io *io, const struct io_uring_cqe *cqe)
     count_end(u, cqe);
     if (cqe->flags & IORING_CQE_F_BUFFER)
         u->lent[u->n_lent++] = (uint16_t)(cqe->flags >> IORING_CQE_BUFFER_SHIFT);
-    switch ((enum op)(cqe->user_data >> 56)) {
+    switch (op_of(cqe->user_data)) {
     case OP_RECV:
     case OP_SEND:
     case OP_CONNECT:
         on_conn(io, cqe);
+        break;
+    case OP_QUIET_SEND:
+        end_quiet_send(io, cqe->user_data, cqe);
         break;
     case OP_ACCEPT:
         on_accept(io, (uint32_t)cqe->user_data, (uint32_t)(cqe->user_data >> 32) & 0xffffffu,
@@ -600,6 +672,7 @@ static int uring_start(struct io *io)
     u->offered = mem_zalloc(URING_BUFS * sizeof *u->offered);
     memset(u->offered, true, URING_BUFS_MIN);
     u->n_want = URING_BUFS_MIN;
+    u->may_send_quietly = probe.quiet_sends;
     io->stats.buffer_bytes += URING_BUFS * LOOP_BUF_BYTES;
     io->backend = u;
     arm_wake(io);
@@ -625,7 +698,7 @@ static void uring_take_back(struct io *io)
         struct io_uring_cqe *cqe;
         while (io_uring_peek_cqe(&u->ring, &cqe) == 0) {
             count_end(u, cqe);
-            if (cqe->user_data >> 56 == OP_ACCEPT && cqe->res >= 0)
+            if (op_of(cqe->user_data) == OP_ACCEPT && cqe->res >= 0)
                 (void)close(cqe->res);
             io_uring_cqe_seen(&u->ring, cqe);
         }

@@ -41,6 +41,13 @@ static inline void buf_ring_publish(struct buf_ring *b)
     __atomic_store_n(&b->ring->tail, b->tail, __ATOMIC_RELEASE);
 }
 
+/* Makes a send finish during its submission, with a completion only if it failed or was short. */
+static inline void uring_make_quiet(struct io_uring_sqe *send)
+{
+    send->msg_flags |= MSG_DONTWAIT | MSG_WAITALL;
+    send->flags |= IOSQE_CQE_SKIP_SUCCESS;
+}
+
 /* Sets up a ring with the best task-run flags this kernel takes. 0 or -errno. */
 int uring_setup(struct io_uring *ret_ring, unsigned n_sq, unsigned n_cq, unsigned *ret_setup_flags);
 /* Why io_uring is unavailable: the step that failed and its -errno, as text for the log and INFO. */

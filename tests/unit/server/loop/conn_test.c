@@ -5,6 +5,7 @@
 
 #include "common/alloc.h"
 #include "common/blob.h"
+#include "server/loop/backend.h"
 #include "server/loop/loop.h"
 
 #define MB ((size_t)1024 * 1024)
@@ -104,6 +105,73 @@ BOTH(conn, a_long_stream_comes_back_in_order)
     signal(SIGCHLD, SIG_IGN);
     world_run(w, script_stream);
     cr_assert_eq(io_stats(w->io)->bytes_in, 48 * MB);
+}
+
+/* ---- clients, whose replies are quiet sends with io_uring ---- */
+
+static void make_client(struct peer *p)
+{
+    conn_set_client(p->conn, true);
+}
+
+enum { EXCHANGES = 200 };
+
+static void script_exchanges(struct world *w)
+{
+    int fd = dial(w);
+    char got[4];
+    for (int i = 0; i < EXCHANGES; i++) {
+        send_all(w, fd, "ping", 4);
+        CHECK(w, recv_n(fd, got, 4) == 4 && memcmp(got, "ping", 4) == 0);
+    }
+    close(fd);
+    CHECK(w, wait_for(&w->closed, 1));
+}
+
+static bool sends_quietly(void)
+{
+    struct uring_probe probe;
+    char reason[160];
+    return !SECURED && probe_uring(&probe, reason, sizeof reason) == 0 && probe.quiet_sends;
+}
+
+BOTH(conn, a_request_and_its_reply_take_one_turn)
+{
+    w->on_opened = make_client;
+    world_run(w, script_exchanges);
+    cr_assert_eq(io_stats(w->io)->bytes_out, (uint64_t)4 * EXCHANGES);
+    if (sends_quietly())
+        cr_assert_lt(io_stats(w->io)->turns, EXCHANGES + 20);
+}
+
+BOTH(conn, a_client_gets_a_long_stream_in_order_despite_short_sends)
+{
+    (void)signal(SIGCHLD, SIG_IGN);
+    w->on_opened = make_client;
+    world_run(w, script_stream);
+    cr_assert_eq(io_stats(w->io)->bytes_out, 48 * MB);
+}
+
+static void script_late_reader(struct world *w)
+{
+    enum { PIECE = 4000, PIECES = 300 }; /* several times what a Unix socket holds */
+    char piece[PIECE];
+    int fd = dial_unix(w);
+    for (unsigned i = 0; i < PIECES; i++) {
+        int before = atomic_load(&w->executes);
+        fill_pattern(piece, PIECE, i);
+        send_all(w, fd, piece, PIECE);
+        CHECK(w, wait_for(&w->executes, before + 1));
+    }
+    for (unsigned i = 0; i < PIECES; i++)
+        CHECK(w, recv_n(fd, piece, PIECE) == PIECE && is_pattern(piece, PIECE, i));
+    close(fd);
+}
+
+BOTH(conn, replies_that_do_not_fit_into_the_socket_arrive_later)
+{
+    w->on_opened = make_client;
+    world_run(w, script_late_reader);
 }
 
 /* ---- large output ---- */
