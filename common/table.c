@@ -71,6 +71,21 @@ static size_t dir_span(const struct table *t, uint32_t depth)
     return (size_t)1 << (t->depth - depth);
 }
 
+static size_t segments_bytes(const struct table *t)
+{
+    if (t->pool)
+        return pool_segments_bytes(t);
+    size_t bytes = 0;
+    for (size_t i = 0; i < (size_t)1 << t->depth;) {
+        struct table_place p = table_place_of_word(t->dir[i]);
+        const struct table_segment *s = dir_segments(t)[i];
+        if (s)
+            bytes += segment_bytes(s, p);
+        i += dir_span(t, p.depth);
+    }
+    return bytes;
+}
+
 void dir_set(struct table *t, uint64_t hash, struct table_place p, struct table_segment *s)
 {
     size_t n = dir_span(t, p.depth), first = dir_index(t, hash) & ~(n - 1);
@@ -319,7 +334,7 @@ static void segment_split(struct table *t, const struct table_kind *kind, uint64
         dir_resize(t, t->depth + 1u, 0, 1);
         t->deepest = 0;
         if (t->depth >= POOL_DEPTH)
-            pool_open(t);
+            pool_open(t, segments_bytes(t));
     }
 
     uint32_t counts[2] = { 0, 0 };
@@ -646,7 +661,7 @@ void table_reserve(struct table *t, uint64_t items)
     if (depth)
         dir_resize(t, depth, 0, depth);
     if (depth >= POOL_DEPTH)
-        pool_open(t);
+        pool_open(t, 0);
     uint32_t n = step_for(t, items >> depth), size = (uint32_t)1 << depth;
     for (uint32_t i = 0; i < size; i++) {
         uint64_t hash = depth ? (uint64_t)i << (64 - depth) : 0;
@@ -697,13 +712,5 @@ size_t segment_bytes(const struct table_segment *s, struct table_place p)
 
 size_t table_bytes(const struct table *t)
 {
-    size_t bytes = t->depth ? mem_usable(t->dir) : 0;
-    for (size_t i = 0; i < (size_t)1 << t->depth;) {
-        struct table_place p = table_place_of_word(t->dir[i]);
-        const struct table_segment *s = dir_segments(t)[i];
-        if (s)
-            bytes += segment_bytes(s, p);
-        i += dir_span(t, p.depth);
-    }
-    return bytes + pool_bytes(t);
+    return (t->depth ? mem_usable(t->dir) : 0) + segments_bytes(t) + pool_bytes(t);
 }

@@ -154,7 +154,7 @@ void *table_earliest(struct table *, const struct table_kind *);
 
 /* ---- figures ---- */
 uint64_t table_slots(const struct table *); /* O(segments) */
-size_t table_bytes(const struct table *);   /* without the items; O(segments) */
+size_t table_bytes(const struct table *);   /* without the items; visits at most about 1,000 segments */
 
 /* ==== what lookups are made of ==== */
 

@@ -22,7 +22,7 @@ static void copy_directory(struct table *to, const struct table *from)
     if (from->depth)
         to->dir = mem_alloc(n * (sizeof *to->dir + sizeof(struct table_segment *)));
     if (from->pool && !pool_is_closed(from))
-        pool_open(to);
+        pool_open(to, 0);
 }
 
 static void copy_slots(struct table_place to, struct table_place from,

@@ -12,6 +12,15 @@
 #define HEADROOM                                                                                   \
     ((int64_t)1 << 31) /* ticks the base is set before the earliest time: half the range */
 
+static void count_segment(struct table *t, const struct table_segment *s, struct table_place p, ptrdiff_t sign)
+{
+    if (!t->pool && !table_is_counted(t))
+        return;
+    ptrdiff_t bytes = sign * (ptrdiff_t)segment_bytes(s, p);
+    table_count_bytes(t, bytes);
+    pool_count_segment(t, bytes);
+}
+
 struct table_segment *segment_new(struct table *t, bool timed, uint32_t n, uint32_t depth,
                                   uint64_t hash, struct table_place *ret_place)
 {
@@ -23,15 +32,13 @@ struct table_segment *segment_new(struct table *t, bool timed, uint32_t n, uint3
     if (!timed) {
         struct table_segment *s = mem_alloc(sizeof *s);
         *s = head;
-        if (table_is_counted(t))
-            table_count_bytes(t, (ptrdiff_t)segment_bytes(s, *ret_place));
+        count_segment(t, s, *ret_place, 1);
         return s;
     }
     struct timed_segment *s = mem_alloc(sizeof *s);
     *s = (struct timed_segment){ .head = head, .hash = first, .min = TABLE_NOT_DUE };
     memset(place_times(*ret_place), 0xFF, n * sizeof(uint32_t)); /* DUE_NONE */
-    if (table_is_counted(t))
-        table_count_bytes(t, (ptrdiff_t)segment_bytes(&s->head, *ret_place));
+    count_segment(t, &s->head, *ret_place, 1);
     return &s->head;
 }
 
@@ -41,8 +48,7 @@ void segment_free(struct table *t, struct table_segment *s, struct table_place p
         return;
     if (s->timed && t->due)
         heap_remove(t->due, &segment_times(s)->node);
-    if (table_is_counted(t))
-        table_count_bytes(t, -(ptrdiff_t)segment_bytes(s, p));
+    count_segment(t, s, p, -1);
     array_free(t, p.buckets, array_lines(p.n, s->timed), s->place);
     mem_free(s);
 }

@@ -123,7 +123,7 @@ struct table_bucket *array_new(struct table *, uint32_t lines, uint64_t hash,
 void array_free(struct table *, struct table_bucket *, uint32_t lines,
                 uint32_t place);                               /* may move other arrays */
 size_t own_bytes(const struct table_bucket *, uint32_t lines); /* of an array at PLACE_OWN */
-void pool_open(struct table *);  /* makes one, unless there is one */
+void pool_open(struct table *, size_t segments_bytes); /* makes one, unless there is one; see pool_count_segment */
 void pool_close(struct table *); /* new arrays do not come from it any more; it goes with its last array */
 bool pool_is_closed(const struct table *);
 void pool_free(struct table *);  /* with all arrays in it; NULL is fine */
@@ -132,6 +132,9 @@ void pool_free(struct table *);  /* with all arrays in it; NULL is fine */
 void pool_prepare_directory(struct table *);
 void *pool_take_directory(struct table *, size_t bytes);
 size_t pool_bytes(const struct table *);
+/* The pool also keeps the sum of segment_bytes, so that INFO need not visit the segments of a large table. */
+void pool_count_segment(struct table *, ptrdiff_t bytes);
+size_t pool_segments_bytes(const struct table *);
 size_t segment_bytes(const struct table_segment *, struct table_place); /* what of it is not in the pool */
 
 /* table_due.c */

@@ -27,6 +27,7 @@ struct table_pool {
     struct table_bucket *spare; /* a block */
     char *next_dir;             /* see pool_prepare_directory */
     size_t next_dir_bytes, next_dir_touched;
+    size_t segments_bytes;
     struct size sizes[POOL_LINES + 1];
 };
 STATIC_ASSERT(DEPTH_MAX <= 32, "an owner's 32 bits name its segment");
@@ -41,10 +42,11 @@ static struct table_bucket *array_at(const struct size *z, uint32_t lines, uint3
     return z->blocks[place / per_block(lines)] + (size_t)(place % per_block(lines)) * lines;
 }
 
-void pool_open(struct table *t)
+void pool_open(struct table *t, size_t segments_bytes)
 {
     if (!t->pool) {
         t->pool = mem_zalloc(sizeof *t->pool);
+        t->pool->segments_bytes = segments_bytes;
         table_count_bytes(t, sizeof *t->pool);
     }
     t->pool->closed = false;
@@ -201,6 +203,17 @@ void array_free(struct table *t, struct table_bucket *array, uint32_t lines, uin
         block_free(t, z->blocks[last / per_block(lines)]);
     if (--t->pool->arrays == 0 && t->pool->closed)
         pool_free(t);
+}
+
+void pool_count_segment(struct table *t, ptrdiff_t bytes)
+{
+    if (t->pool)
+        t->pool->segments_bytes += (size_t)bytes;
+}
+
+size_t pool_segments_bytes(const struct table *t)
+{
+    return t->pool->segments_bytes;
 }
 
 size_t pool_bytes(const struct table *t)

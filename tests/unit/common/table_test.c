@@ -158,6 +158,7 @@ static uint64_t check_segment(struct table *t, const struct table_kind *kind, ui
 static void check_table(struct table *t, const struct table_kind *kind)
 {
     uint64_t items = 0, deepest = 0;
+    size_t bytes = (t->depth ? mem_usable(t->dir) : 0) + pool_bytes(t);
     if (t->outside)
         cr_assert_eq(*(uint64_t *)(uintptr_t)t->one[0], t->depth ? 0 : t->dir[0], "the owner's word says where");
     for (size_t i = 0; i < (size_t)1 << t->depth;) {
@@ -173,9 +174,11 @@ static void check_table(struct table *t, const struct table_kind *kind)
         if (dir_segments(t)[i])
             items += check_segment(t, kind, hash);
         deepest += p.depth == t->depth;
+        bytes += dir_segments(t)[i] ? segment_bytes(dir_segments(t)[i], p) : 0;
         i += span;
     }
     cr_assert_eq(items, t->count);
+    cr_assert_eq(bytes, table_bytes(t));
     cr_assert_eq(deepest, t->deepest);
     cr_assert_eq(t->shift, 63 - t->depth);
     cr_assert(t->depth == 0 || t->deepest > 0);
@@ -338,12 +341,15 @@ Test(table, no_removal_moves_more_than_a_few_segments)
     for (uint64_t id = 0; id < m.ids; id++)
         model_add(&m, id, (int64_t)id);
     cr_assert(m.t.pool);
+    check_table(&m.t, &good);
     arrays_moved(&m.t, was, PLACES);
     unsigned most = 0;
     for (uint64_t id = 0; id < m.ids; id++) {
         model_remove(&m, id);
         unsigned moved = arrays_moved(&m.t, was, PLACES);
         most = moved > most ? moved : most;
+        if (id == m.ids - m.ids / 8) /* after merges */
+            check_table(&m.t, &good);
     }
     cr_assert_leq(most, FEW, "%u", most);
     cr_assert(!m.t.pool);
