@@ -20,6 +20,8 @@ struct eviction {
     bool later;         /* scheduled for the end of this event loop iteration */
     uint64_t turn;      /* the iteration in which it last ran */
     int64_t hook_bytes; /* ks_hook_bytes when it began */
+    uint64_t level_turn; /* the last iteration with a slice */
+    size_t level;        /* mem_used after the first slice of that iteration */
 };
 
 struct eviction *eviction_new(struct node *node)
@@ -68,13 +70,26 @@ static enum evict_result evict_slice(struct eviction *e, size_t apart)
     stats_over_memory(stats, true, began);
     stats_over_memory(stats, result != EVICT_OK, now);
     e->running = result == EVICT_RUNNING;
+    if (e->level_turn != e->turn || e->level == 0) {
+        e->level_turn = e->turn;
+        e->level = mem_used();
+    }
     return result;
+}
+
+/* One slice per iteration works toward the limit. More are needed only for what commands have added since, or else a
+ * pipeline would wait for one slice per command. */
+static bool has_had_its_share(const struct eviction *e)
+{
+    return e->running && e->level_turn == e->turn && mem_used() <= e->level;
 }
 
 enum evict_result node_evict(struct node *n)
 {
     struct eviction *e = node_eviction(n);
     struct keyspace *ks = node_keyspace(n);
+    if (e->later) /* The settings have changed. */
+        e->level = 0;
     e->later = false;
     clients_evict(node_clients(n)); /* evict clients before keys */
     defrag_keep_up(node_defrag(n));
@@ -87,7 +102,7 @@ enum evict_result node_evict(struct node *n)
     if (over && slot_jobs_defer_eviction(n))
         over = false;
     if (over && !replication_leaves_eviction(node_replication(n)) && dispatch_paused(node_dispatch(n)) == PAUSE_NONE)
-        return evict_slice(e, apart);
+        return has_had_its_share(e) ? EVICT_RUNNING : evict_slice(e, apart);
     e->running = false;
     return EVICT_OK;
 }

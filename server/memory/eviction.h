@@ -1,5 +1,5 @@
-/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. One slice runs before a command (node_evict in
- * request/upcalls.h). The rest, and eviction that no command waits for, runs at the end of the event loop iteration. */
+/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. A slice runs before a command (node_evict in
+ * request/upcalls.h), or at the end of an event loop iteration in which no command has run one. */
 #pragma once
 
 #include <stdbool.h>

@@ -87,6 +87,19 @@ def test_a_client_that_is_closed_while_it_sends_a_large_value_evicts_no_keys(sta
         assert c.cmd("DBSIZE") == 50
 
 
+def test_a_pipeline_of_reads_does_not_wait_for_one_eviction_slice_per_command(start):
+    s = start(["--maxmemory-policy", "allkeys-lru", "--maxmemory-eviction-tenacity", 0])  # 16 keys per slice
+    with s.raw() as c:
+        fill(c, range(20000), 1000)
+        c.send(encode(["CONFIG", "SET", "maxmemory", used(s) // 2]) + encode(["INFO", "stats"]) +
+               encode(["EXISTS", "k"]) * 300 + encode(["INFO", "stats"]))
+        replies = [c.read() for _ in range(303)]
+        before, after = (dict(line.split(b":", 1) for line in replies[i].split() if b":" in line) for i in (1, -1))
+        keys, iterations = (int(after[name]) - int(before[name]) for name in (b"evicted_keys", b"eventloop_cycles"))
+        assert keys < 500 + 100 * iterations
+        wait_until(lambda: evicted(s) > 9000, what="eviction reaches the limit")
+
+
 def test_a_pipeline_whose_replies_nobody_reads_ends_at_the_limit(start):
     """Long before all of it has been executed."""
     s = start(["--maxmemory-clients", "3mb"])
