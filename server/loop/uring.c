@@ -524,6 +524,8 @@ static void uring_wait(struct io *io, usec_t timeout)
     }
     if (io->stats.turns < io->large_batches_until)
         complete_all(io);
+    else if (timeout != 0 && u->n_quiet > 1 && io_uring_cq_ready(&u->ring) == 1)
+        enter(io, 0, NULL); /* It has probably slept, and the other clients that got replies may have sent more, too. */
     settle_quiet_sends(io);
     u->has_unsettled = u->n_quiet > 0;
 }
