@@ -20,14 +20,12 @@ struct entry_value entry_value_of(struct bytes value, size_t key_n)
 struct entry *ks_set_string(struct db *db, struct bytes key, struct bytes value, unsigned flags,
                             msec_t expire)
 {
-    struct entry_value v;
     int64_t i;
-    if (!(flags & (KS_RAW | KS_NO_INT)) && may_be_i64(value) && num_parse_i64(value, &i)) {
-        v = entry_value_i64(i);
-    } else {
-        bool raw = flags & KS_RAW || value.n > ENC_EMBSTR_MAX;
-        v = entry_value_string(value, key.n, raw ? ENC_RAW : ENC_EMBSTR);
-    }
+    if (!(flags & (KS_RAW | KS_NO_INT)) && may_be_i64(value) && num_parse_i64(value, &i))
+        return ks_set_i64(db, key, i, flags, expire);
+    bool raw = flags & KS_RAW || value.n > ENC_EMBSTR_MAX;
+    /* An initialization builds the struct in place. An assignment would copy it, which stalls on the recent stores. */
+    const struct entry_value v = entry_value_string(value, key.n, raw ? ENC_RAW : ENC_EMBSTR);
     return db_put(db, key, &v, flags, expire);
 }
 
