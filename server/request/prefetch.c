@@ -4,7 +4,8 @@
 #include "server/keyspace/prefetch.h"
 #include "server/request/dispatch_inner.h"
 
-enum { KEYS_MAX = 16 }; /* of one request */
+enum { KEYS_MAX = 16 };        /* of one request */
+enum { SCRIPT_FIRST_KEY = 3 }; /* position in EVAL and FCALL, after the number of keys */
 STATIC_ASSERT((int)KEYS_MAX <= (int)KS_PREFETCH_MAX, "a batch takes at least one request");
 
 static __attribute__((noinline)) void hash_many(struct arena *a, struct request *r, int last)
@@ -33,6 +34,13 @@ void prefetch_hash_keys(struct arena *a, struct request *r)
     r->hash = ks_hash(r->client->db, r->argv[at->first]);
 }
 
+/* A script's keys are not hashed in advance. The first one usually names the object that differs between calls. */
+static bool has_script_key(const struct request *r)
+{
+    return r->cmd && (r->cmd->row->flags & CMD_SCRIPT) && r->argc > SCRIPT_FIRST_KEY &&
+           !bytes_eq(r->argv[SCRIPT_FIRST_KEY - 1], BYTES("0"));
+}
+
 unsigned prefetch_batch(const struct request *queue, unsigned n)
 {
     struct ks_wanted keys[KS_PREFETCH_MAX];
@@ -42,6 +50,10 @@ unsigned prefetch_batch(const struct request *queue, unsigned n)
         if (__builtin_expect(r->keys_n == 1, 1)) {
             keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hash, r->cmd->on_objects };
             continue;
+        }
+        if (r->keys_n == 0 && keys_n < KS_PREFETCH_MAX && has_script_key(r)) {
+            struct db *db = r->client->db;
+            keys[keys_n++] = (struct ks_wanted){ db, ks_hash(db, r->argv[SCRIPT_FIRST_KEY]), true };
         }
         for (unsigned i = 0; i < r->keys_n; i++)
             keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hashes[i], r->cmd->on_objects };
