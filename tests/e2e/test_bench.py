@@ -359,6 +359,19 @@ def test_expiry_tells_the_slowest_turn():
 
 
 @pytest.mark.slow
+def test_stalls_reports_every_operation():
+    server = program("OURO_SERVER", ROOT / "build/ouro-server")
+    out = subprocess.run([ROOT / "tools/bench/stalls", "--server", server, "--keys", "100000", "--elements", "1000",
+                          "--megabytes", "3", "--rounds", "1", "--json",
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    rows = json.loads(out.stdout)
+    assert {"Table growth", "Second fork", "Eviction", "FLUSHALL", "Expiration of a hash", "APPEND"} < set(rows)
+    assert all(len(values) == 1 and values[0] >= 0 for values in rows.values()) and rows["APPEND"][0] > 0, rows
+
+
+@pytest.mark.slow
 def test_scrapes_tells_turns_and_cpu_with_a_control():
     out = subprocess.run([ROOT / "tools/bench/scrapes", "--clients", "20", "--pairs", "1", "--seconds", "1", "--json",
                           "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
