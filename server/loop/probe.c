@@ -168,7 +168,7 @@ static int check_multishot_receive(struct trial *t)
     return 0;
 }
 
-/* Returns the result of a quiet send that does not fit into the socket, or 0 if the kernel did not report it at once. */
+/* Returns the result of a quiet send that does not fit into the socket, or 0 if it was not reported at once. */
 static int overfill(struct trial *t, int fd, bool as_message)
 {
     struct iovec iov = { t->bufs.bufs, t->bufs.n * t->bufs.bytes };
