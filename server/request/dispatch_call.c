@@ -51,10 +51,11 @@ void dispatch_set_crowded(struct dispatch *d, bool crowded)
     d->crowded = crowded;
 }
 
-/* A command that only works on keys in memory can wait for nothing but a page fault. */
+/* A fast command, or one that only works on keys in memory, can wait for nothing but a page fault. */
 static bool may_sleep(const struct command_entry *cmd)
 {
-    return cmd->row->keys.first == 0 || (cmd->row->flags & (CMD_ADMIN | CMD_MOVABLE_KEYS));
+    unsigned flags = cmd->row->flags;
+    return (cmd->row->keys.first == 0 && !(flags & CMD_FAST)) || (flags & (CMD_ADMIN | CMD_MOVABLE_KEYS));
 }
 
 /* How much of the `us` that a call took it had the processor; -1: not measured, as others did not want it a moment ago.
