@@ -494,6 +494,13 @@ char *mem_strdup(const char *s)
     return mem_text(s, strlen(s));
 }
 
+char *mem_concat(const char *first, const char *second)
+{
+    char *text = mem_alloc(strlen(first) + strlen(second) + 1);
+    (void)stpcpy(stpcpy(text, first), second);
+    return text;
+}
+
 size_t mem_usable(const void *p)
 {
     return p ? raw_usable(p) : 0;

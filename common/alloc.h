@@ -18,6 +18,7 @@ void *mem_try_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 char *mem_strdup(const char *s);
+char *mem_concat(const char *first, const char *second);
 void *mem_dup(const void *p, size_t n);
 char *mem_text(const void *p, size_t n); /* a copy with a NUL behind */
 

@@ -27,22 +27,13 @@ struct strong_file {
     char error[400];
 };
 
-static char *with_suffix(const char *path, const char *suffix)
-{
-    struct buf b = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_printf(&b, "%s%s", path, suffix);
-    char *text = mem_strdup(buf_cstr(&b));
-    buf_done(&b);
-    return text;
-}
-
 struct strong_file *strong_file_new(struct node *node)
 {
     struct strong_file *f = mem_zalloc(sizeof(*f));
     f->node = node;
     f->path = mem_strdup(node_options(node)->replication.strong_config_file);
-    f->temp_path = with_suffix(f->path, ".tmp");
-    f->lock_path = with_suffix(f->path, ".lock");
+    f->temp_path = mem_concat(f->path, ".tmp");
+    f->lock_path = mem_concat(f->path, ".lock");
     f->directory = f->text = BUF_INIT(BUF_UNLIMITED);
     return f;
 }
