@@ -30,9 +30,10 @@ bool hello_channel_take(struct call *c)
     struct witness_line line;
     if (node_cluster(c->node) || !bytes_eq(c->argv[1], BYTES(SENTINEL_HELLO)) || !witness_line_parse(c->argv[2], &line))
         return false;
-    bool strong = repl_strong_state(replication_machine(node_replication(c->node))) != STRONG_OFF;
+    if (repl_strong_state(replication_machine(node_replication(c->node))) == STRONG_OFF)
+        return false;
     /* A step of the machine may append to the stream, which must not happen inside a transaction or a script. */
-    if (strong && line.kind != WITNESS_ASK && c->client->conn && call_may_block(c))
+    if (line.kind != WITNESS_ASK && c->client->conn && call_may_block(c))
         report(c->client, &line);
     return true;
 }
