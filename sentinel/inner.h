@@ -302,6 +302,7 @@ void on_ping(struct sentinel *, struct instance *, struct bytes answer, bool is_
 void on_info(struct sentinel *, struct instance *, struct bytes text);
 /* The replica of ours that the master itself follows without a connection, according to its last INFO, or NULL. */
 struct instance *followed_by_master(struct master *);
+bool follows_a_replica(const struct replica *); /* another one of the same master, according to its last INFO */
 void send_hello(struct sentinel *, struct instance *);
 void hello_soon(struct sentinel *, struct master *); /* everybody is to know now */
 void on_hello(struct sentinel *, struct bytes payload);

@@ -60,11 +60,17 @@ static bool served_the_group(const struct sentinel *s, const struct replica *r)
     return r->i.started_at < r->master_until + SLACK_MS || (origin > LINEAGE_ORIGIN_FOREIGN && began_then);
 }
 
+/* REPLICATION FORCE adds 2^32 to the membership number. The node that the operator has chosen may have lost its data. */
+static bool was_forced(const struct instance *i)
+{
+    return i->strong == STRONG_ROLE_MASTER && i->membership >> 32 > i->master->i.membership >> 32;
+}
+
 static bool is_stranger(const struct sentinel *s, const struct replica *r)
 {
     const struct instance *i = &r->i;
     if (!i->history.has_keys || !i->history.id[0] || !i->master->known_n || may_have_lost_its_ids(i) ||
-        r->unidentified || served_the_group(s, r))
+        r->unidentified || served_the_group(s, r) || was_forced(i))
         return false;
     uint64_t marks[MARKS];
     for (int k = marks_of(i, marks); k-- > 0;)
@@ -81,8 +87,10 @@ void membership_update(struct sentinel *s, struct instance *i, bool follows_mast
         return;
     }
     struct replica *r = replica_of(i);
-    /* In strong mode, a replica cannot sync with a void master, and it may be the one to replace it. */
-    if (follows_master && (r->link_ok || (i->strong != STRONG_ROLE_OFF && i->master->i.strong != STRONG_ROLE_OFF))) {
+    /* In strong mode, a replica cannot sync with a void master, and it may be the one to replace it. The last
+     * member may also still follow an earlier master. */
+    bool strong = i->strong != STRONG_ROLE_OFF && i->master->i.strong != STRONG_ROLE_OFF;
+    if (follows_master ? r->link_ok || strong : strong && i->strong == STRONG_ROLE_MEMBER && follows_a_replica(r)) {
         remember(i);
         r->unidentified = false;
     }

@@ -271,6 +271,13 @@ struct instance *followed_by_master(struct master *m)
     return instance_at(&m->replicas, &a);
 }
 
+bool follows_a_replica(const struct replica *r)
+{
+    struct address a;
+    return r->i.role == REPLICA && address_set(&a, bytes_of_str(r->master_host), r->master_port) &&
+           instance_at(&r->i.master->replicas, &a);
+}
+
 /* ---- what follows from it ---- */
 
 static void role_changes(struct sentinel *s, struct instance *i, enum kind role)
@@ -338,8 +345,10 @@ static void put_right(struct sentinel *s, struct replica *r)
     /* A promotion that we have not heard of would have given it the newer membership. */
     bool outdated = is_master && r->i.strong == STRONG_ROLE_MASTER && m->i.serves && r->i.membership < m->i.membership;
     bool at_once = is_deposed(r) || ((idle || outdated) && m->state == FAILOVER_NONE);
-    /* A deposed master serves again when the member that won against it reports that it has lost its data. */
-    bool awaited = r->i.strong == STRONG_ROLE_UNFIT && m->i.role == MASTER && m->i.strong == STRONG_ROLE_UNFIT;
+    /* A deposed master serves again when the member that won against it reports that it has lost its data. A member
+     * can replace a void master without witnesses once it has contacted that master. */
+    bool awaited = r->i.strong == STRONG_ROLE_UNFIT || (r->i.strong == STRONG_ROLE_MEMBER && !r->i.serves);
+    awaited &= m->i.role == MASTER && m->i.strong == STRONG_ROLE_UNFIT;
     bool due = is_sane(s, m) ? waited || at_once : waited && (idle || awaited);
     if (r == m->promoted || r->stranger || follows_master(s, r) || !due)
         return;
