@@ -149,6 +149,7 @@ struct cluster_strong {
     bool serves;          /* this is the shard's master, and it accepts data commands */
     bool refuses;         /* data commands are refused */
     bool needs_successor; /* this master cannot serve until a replica replaces it */
+    bool committed, has_committed, foreign_master, starting; /* as in struct strong_record */
 };
 
 /* How replication stands; with every event. */
@@ -169,6 +170,9 @@ struct cluster_repl {
     bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
     uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */
+    bool leased;          /* strong mode: no other member can have replaced this node yet */
+    struct bytes record;  /* strong mode: the newest slot record that this member knows; valid during the step */
+    uint64_t record_version;
     struct cluster_strong strong;
 };
 
@@ -249,6 +253,7 @@ enum cluster_action_kind {
     /* Strong mode. cluster_repl_event (server/drivers/cluster_repl.h) turns each into an event for replication. */
     CLUSTER_PROMOTE,        /* promote: try to become the master. BECOME_MASTER or FOLLOW ends the attempt */
     CLUSTER_LEAVE_SHARD,    /* CLUSTER RESET: give up the membership */
+    CLUSTER_RECORD_SLOTS,   /* record: the shard has to commit this slot record */
     CLUSTER_WITNESS_HEARD,  /* witness: this node is selected as a witness and is alive; once a second */
     CLUSTER_WITNESS_GONE,   /* witness: it is no longer selected */
     CLUSTER_WITNESS_ANSWER, /* witness.line */
@@ -288,6 +293,7 @@ struct cluster_action {
         struct {
             bool handover; /* the master has paused its writes for this replica */
         } promote;
+        struct bytes record;
         struct {
             struct witness_line line;
             struct bytes name, ip;

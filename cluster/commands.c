@@ -241,7 +241,7 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR I'm a replica but my master is unknown to me");
         return;
     }
-    if (c->repl.strong.barred) {
+    if (strong_bars_election(c)) {
         reply_error(c, "ERR Strong mode: this replica is not a full member of its shard and may lack acknowledged "
                        "writes. To promote it anyway, set 'strong yes' on it and run REPLICATION FORCE");
         return;

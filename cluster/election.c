@@ -117,13 +117,14 @@ static bool wanted(struct cluster *c)
     if (c->config.replica_no_failover)
         return false;
     /* As in Redis, a failed master without slots is not replaced, except that a migration needs its shard to answer. */
-    return (node_is(m, CLUSTER_NODE_FAIL) && (m->n_slots || cluster_jobs_need_master(c))) || master_is_unfit(c);
+    bool needed = m->n_slots || record_has_slots(c) || cluster_jobs_need_master(c);
+    return (node_is(m, CLUSTER_NODE_FAIL) && needed) || master_is_unfit(c);
 }
 
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
-    if (c->repl.strong.barred)
+    if (strong_bars_election(c))
         return "The shard is in strong mode, and this replica is not a full member.";
     if (c->foreign_data && !c->manual.can_start)
         return "This replica has not received the data of its master yet.";
@@ -483,7 +484,8 @@ void take_over(struct cluster *c)
     c->foreign_data = false;
     strong_update_flags(c);
     act(c, CLUSTER_BECOME_MASTER);
-    cluster_jobs_promoted(c);
+    if (!record_adopt(c))
+        cluster_jobs_promoted(c);
     save_durable(c);
     broadcast_pong(c, NULL);
 }
@@ -548,9 +550,7 @@ void follow_cron(struct cluster *c)
 {
     struct cluster_node *successor = c->me->master ? successor_of_master(c) : successor_of_me(c);
     if (successor) {
-        trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
-              successor->name);
-        become_replica_of(c, successor, false);
+        follow_last_slots(c, successor);
     } else if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c)) {
         follow_master(c, false); /* tls-replication has changed; a link that is up stays */
     }
@@ -560,7 +560,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
 {
     if (c->me->master == master)
         return;
-    bool stays = same_shard(master, c->me) && !c->master_changed_shard;
+    bool stays = same_shard(master, c->me) && (!c->master_changed_shard || record_names_shard(c));
     c->master_changed_shard = false;
     cluster_jobs_demoted(c, stays);
     if (node_is(c->me, CLUSTER_NODE_MASTER))
@@ -575,6 +575,8 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     node_set_master(c, c->me, master);
     c->slots_version++;
     c->todo_slots = true; /* clients that wait for slots of the old one must go */
+    c->record.adopted_by = 0;
+    c->record.heir[0] = '\0';
     c->keep_lost_until = 0;
     c->any_lost = false; /* all of the data will be its master's */
     memset(c->lost, 0, sizeof c->lost);

@@ -139,7 +139,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
     };
     memcpy(f.ip, c->announce_ip, CLUSTER_IP);
     if (node_is(c->me, CLUSTER_NODE_MASTER) && cluster_hands_over(c) && !c->repl.writes_pending &&
-        !c->migrations.n_running)
+        !c->migrations.n_running && !record_is_pending(c))
         f.mflags[0] |= WIRE_PAUSED;
     return f;
 }
@@ -262,6 +262,12 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
+    if (c->standing_to_tell != STANDING_PLAIN) {
+        char flags[8] = { c->standing_to_tell == STANDING_SETTLED ? WIRE_SETTLED : 0 };
+        struct wire_ext x = { .type = WIRE_EXT_STANDING, .text = bytes_of(flags, sizeof flags) };
+        n += wire_ext_put(p ? p + n : NULL, &x);
+        count++;
+    }
     *ret_count = count;
     return n;
 }
@@ -292,9 +298,10 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     struct wire_ext space;
     if (to && to->extensions && !news.shared)
         add_extensions(c, &f, load_gossip_for(c, to), witnesses_extension_for(c, to, &space));
-    else if ((to && to->extensions) || c->job_slots.n)
+    else if ((to && to->extensions) || c->job_slots.n || c->standing_to_tell != STANDING_PLAIN)
         add_extensions(c, &f, NULL, NULL);
     c->job_slots = (struct bytes){ 0 };
+    c->standing_to_tell = STANDING_PLAIN;
     return frame_end(c, &f);
 }
 

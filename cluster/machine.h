@@ -53,6 +53,9 @@ struct probe {
     uint64_t step;  /* in which it was sent */
 };
 
+/* What a node's claims prove (strong_slots.c). A replica in strong mode is never settled. */
+enum node_standing { STANDING_PLAIN, STANDING_UNSETTLED, STANDING_SETTLED };
+
 struct cluster_node {
     /* What is looked at ten times a second, and when a node is picked for gossip: two cache lines. */
     uint16_t flags;
@@ -123,6 +126,7 @@ struct cluster_node {
     uint64_t load_version;   /* of our own metrics, as last sent to it */
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
+    enum node_standing standing;  /* in its last answer to a PING */
     bool is_strong;          /* it has said that it is in strong mode */
     bool is_witness;         /* it has been reported to replication as a witness for this shard */
     bool serves_strongly;    /* a master in strong mode that has said that it serves */
@@ -225,6 +229,21 @@ struct cluster_jobs {
     bool holds_changed;
 };
 
+/* Strong mode (strong_record.c). */
+struct slot_record {
+    uint8_t owned[WIRE_SLOTS], moving[WIRE_SLOTS]; /* according to repl.record */
+    char shard[CLUSTER_NAME + 1];                  /* the same */
+    bool has_slots;              /* false also once other shards have proved that they own all of them */
+    msec_t read_at;
+    uint64_t adopted_by;         /* master: the incarnation whose record its slot table has taken over; 0 = none */
+    struct buf published;        /* master: the newest text */
+    uint64_t slots_version;      /* of that text */
+    bool jobs_changed;           /* since that text */
+    msec_t gained_at;            /* when this node last got a slot */
+    bool hearsay;                /* the claim that is being examined comes from a third node */
+    char heir[CLUSTER_NAME + 1]; /* master: it follows this node once the loss of its last slots is committed */
+};
+
 struct forgotten {
     char name[CLUSTER_NAME + 1];
     msec_t until;
@@ -314,7 +333,9 @@ struct cluster {
         struct witness own;
         msec_t report_at;
     } witnesses;
-    msec_t slots_unverified_at;    /* replica in strong mode: it serves reads once its master answers a later PING */
+    struct slot_record record;
+    msec_t take_over_at;           /* member in strong mode without a master: when it stops waiting; 0 = it has one */
+    enum node_standing standing_to_tell; /* in the next PONG */
 
     uint64_t sent[WIRE_TYPES], received[WIRE_TYPES], limit_exceeded;
     int debug_drop;
@@ -428,13 +449,35 @@ void load_gossip_measured(struct cluster *, const struct cluster_figures *); /* 
 const struct cluster_figures *load_gossip_for(struct cluster *, struct cluster_node *to);
 void load_gossip_take(struct cluster *, struct cluster_node *sender, const struct frame *);
 
-/* ---- strong.c, witnesses.c ---- */
+/* ---- strong.c, strong_record.c, strong_slots.c, witnesses.c ---- */
 
 void strong_step(struct cluster *, const struct cluster_repl *before); /* before the event is handled */
 void strong_update_flags(struct cluster *);
-void strong_verify_slots(struct cluster *); /* this replica's view of its master's slots may be outdated */
+bool strong_bars_election(const struct cluster *);
+void strong_cron(struct cluster *);
+
+void record_step(struct cluster *, const struct cluster_repl *before);
+bool record_adopt(struct cluster *);             /* by a new master; false: the shard has no slot record yet */
+void record_publish(struct cluster *);           /* if it has changed */
+bool record_is_adopted(const struct cluster *);
+bool record_is_outdated(const struct cluster *); /* the slots or jobs may have changed in this step */
+bool record_is_pending(const struct cluster *);  /* the replication stream does not have the newest one yet */
+bool record_has_slots(const struct cluster *);
+bool record_names_shard(const struct cluster *); /* this replica keeps its shard ID, whatever its master does */
+void record_check_superseded(struct cluster *);
+
+/* CONFLICTS: both shards own the slot, which takes an operator. The epoch decides, but the loser keeps its keys. */
+enum claim_verdict { CLAIM_BY_EPOCH, CLAIM_ACCEPTED, CLAIM_REFUSED, CLAIM_CONFLICTS };
+enum claim_verdict strong_judge_claim(const struct cluster *, unsigned own_slot, const struct cluster_node *sender);
+void strong_defend(struct cluster *, const struct cluster_node *rival, uint64_t epoch, const uint8_t *slots);
+enum node_standing strong_standing(const struct cluster *);
+enum node_standing strong_standing_in(const struct frame *);
+bool strong_is_unsettled(const struct cluster *);
+bool strong_may_delete(const struct cluster *);     /* no other member can know a slot that this master does not */
+bool strong_binds_to_shard(const struct cluster *); /* only an operator may move this node to another shard */
 bool strong_replica_may_read(const struct cluster *, unsigned slot);
-bool strong_is_sibling(const struct cluster *, const struct cluster_node *); /* false without strong mode */
+void strong_heard(struct cluster *, struct cluster_node *); /* it has answered a PING */
+void strong_slots_step(struct cluster *);                   /* at the end of a step */
 
 /* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */
 const struct wire_ext *witnesses_extension_for(const struct cluster *, const struct cluster_node *to,
@@ -484,11 +527,12 @@ void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_
                       const uint8_t *claimed);
 bool slots_claim_is_known(struct cluster *, struct cluster_node *, uint64_t epoch, const uint8_t *slots);
 bool slots_any_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots);
-const uint8_t *slots_bitmap(struct cluster *, struct cluster_node *, uint8_t *space);
+const uint8_t *slots_bitmap(const struct cluster *, const struct cluster_node *, uint8_t *space);
 struct cluster_node *move_get(const struct moves *, unsigned slot);
 void move_set(struct moves *, unsigned slot, struct cluster_node *); /* NULL: not any more */
 
 void moves_set_all(struct moves *, const uint8_t *slots, struct cluster_node *); /* move_set for a whole bitmap */
+void follow_last_slots(struct cluster *, struct cluster_node *heir); /* that has the last slots of this shard now */
 void slots_give(struct cluster *, const uint8_t *slots, struct cluster_node *to); /* ours; their keys are deleted */
 /* A node reports that `owner` has these slots, under an epoch that we already know. */
 void slots_insist(struct cluster *, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots);

@@ -249,6 +249,7 @@ void job_enter(struct cluster *c, struct job *j, enum migration_state state)
     bool held = holds_writes(j), withheld = job_withholds(j);
     j->state = state;
     j->since = c->now;
+    c->record.jobs_changed = true;
     j->updated_wall = c->wall;
     j->waiting = j->overdue = false;
     mark_slots(c, j, held, withheld);
@@ -344,7 +345,7 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR The node has been promoted but is still loading its dataset";
     if (!c->loaded || cluster_holds_back(c))
         return "ERR The node has just started and is not serving yet";
-    if (c->repl.strong.refuses)
+    if (c->repl.strong.refuses || !strong_may_delete(c))
         return "ERR The node is in strong mode and is not serving; see strong_reason in INFO replication";
     return NULL;
 }

@@ -17,7 +17,7 @@
 
 /* Other imports need no record, because a master deletes its keys of foreign slots when it starts. It keeps them in a
  * slot that SETSLOT IMPORTING has opened. */
-static bool survives_restart(const struct job *j)
+bool job_survives_restart(const struct job *j)
 {
     return j->exports ? j->recorded : j->classic;
 }
@@ -49,6 +49,14 @@ static void write_unclaimed(const struct cluster *c, struct buf *b)
     write_unclaimed_of(c, s, left, b);
 }
 
+void job_write(const struct job *j, struct buf *b)
+{
+    (void)buf_printf(b, "%c%s%s%s,%s,%s,%s", j->exports ? 'e' : 'i', j->ouro ? "o" : "", j->classic ? "c" : "",
+                     j->exports && j->decided ? "d" : "", j->name, j->peer, j->peer_shard);
+    for (size_t i = 0; i < j->n_ranges; i++)
+        (void)buf_printf(b, ",%d-%d", j->ranges[i].first, j->ranges[i].last);
+}
+
 void cluster_jobs_write(const struct cluster *c, struct buf *b)
 {
     write_unclaimed(c, b);
@@ -56,12 +64,10 @@ void cluster_jobs_write(const struct cluster *c, struct buf *b)
         (void)buf_printf(b, "%s left %" PRIu64 "\n", c->me->name, c->left_incarnation);
     EACH_JOB(c, j)
     {
-        if (!survives_restart(j))
+        if (!job_survives_restart(j))
             continue;
-        (void)buf_printf(b, "%s migration %c%s%s%s,%s,%s,%s", c->me->name, j->exports ? 'e' : 'i', j->ouro ? "o" : "",
-                         j->classic ? "c" : "", j->exports && j->decided ? "d" : "", j->name, j->peer, j->peer_shard);
-        for (size_t i = 0; i < j->n_ranges; i++)
-            (void)buf_printf(b, ",%d-%d", j->ranges[i].first, j->ranges[i].last);
+        (void)buf_printf(b, "%s migration ", c->me->name);
+        job_write(j, b);
         (void)buf_printf(b, " epoch %" PRIu64 "\n", j->owner_epoch);
     }
 }
@@ -106,8 +112,7 @@ void migration_file_embed(struct bytes text, struct buf *nodes_conf)
 
 /* ---- reading ---- */
 
-/* The caller frees list->v, also after a failure. */
-static bool read_ranges(struct bytes text, struct range_list *list)
+bool ranges_read(struct bytes text, struct range_list *list)
 {
     *list = (struct range_list){ .v = mem_alloc((text.n / 3 + 1) * sizeof *list->v) };
     while (text.n) {
@@ -124,7 +129,7 @@ static bool read_ranges(struct bytes text, struct range_list *list)
 static bool read_unclaimed(struct cluster *c, struct bytes value, const struct bytes *owner)
 {
     struct range_list list;
-    bool ok = read_ranges(value, &list);
+    bool ok = ranges_read(value, &list);
     for (unsigned s = 0; ok && s < CLUSTER_SLOTS; s++) {
         const struct cluster_node *n = slot_owner(c, s);
         if (bit_get(list.slots, s) && n != c->me &&
@@ -151,7 +156,7 @@ static bool read_job(struct cluster *c, struct bytes value, uint64_t epoch)
         return false;
     struct bytes shard = text_cut(&value, ',');
     struct range_list list;
-    bool ok = read_ranges(value, &list);
+    bool ok = ranges_read(value, &list);
     if (ok && !bits_overlap(list.slots, c->migrations.busy)) {
         struct job *j = job_new(c, MIGRATION_STATE_ON_MASTER, has_flag(flags, 'e'), name, peer, &list);
         (void)name_copy(shard, j->peer_shard);

@@ -132,6 +132,12 @@ void job_send_grant(struct cluster *, struct job *);
 void job_tell_finish(struct cluster *, struct job *, enum migration_action_kind kind, bool success);
 void job_record(struct cluster *, struct job *); /* tells the replicas about the job */
 
+/* ---- migration_file.c ---- */
+
+bool job_survives_restart(const struct job *);
+void job_write(const struct job *, struct buf *);        /* cluster_jobs_read reads this text */
+bool ranges_read(struct bytes, struct range_list *ret); /* the caller frees ret->v, also after a failure */
+
 /* ---- migration_source.c, migration_target.c ---- */
 
 void source_start(struct cluster *, struct words);

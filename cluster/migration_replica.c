@@ -151,7 +151,7 @@ void replica_step(struct cluster *c, struct job *j)
 {
     const struct cluster_node *master = c->me->master;
     if (node_is(c->me, CLUSTER_NODE_MASTER)) {
-        if (c->loaded && !cluster_holds_back(c))
+        if (c->loaded && !cluster_holds_back(c) && strong_may_delete(c))
             adopt(c, j, "Process restarted");
     } else if (master && (j->decided || (j->exports && node_is(master, CLUSTER_NODE_FAIL))) &&
                bus_shows_success(c, j, master)) {

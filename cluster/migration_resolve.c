@@ -84,6 +84,26 @@ static bool must_answer(const struct cluster *c, const struct job *j, const stru
     return is_master(n) && !failed && !node_is(n, CLUSTER_NODE_PFAIL);
 }
 
+/* In strong mode, only a settled master speaks for its shard. */
+static bool peers_have_decided(const struct cluster *c, const struct job *j)
+{
+    bool strong = false;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (memcmp(n->shard, j->peer_shard, CLUSTER_NAME) != 0 || n == c->me || !has_answered(c, j, n))
+            continue;
+        if (n->standing == STANDING_SETTLED)
+            return true;
+        strong |= n->standing == STANDING_UNSETTLED;
+    }
+    return !strong;
+}
+
+static bool is_replaced(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->standing != STANDING_SETTLED && node_successor(c, n);
+}
+
 static bool all_have_answered(struct cluster *c, struct job *j)
 {
     bool asks = c->now >= j->ask_at, all = true;
@@ -135,8 +155,9 @@ static bool claims_our_slots(const struct cluster *c, const struct job *j, const
 static void source_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
                          const uint8_t *busy)
 {
-    bool claims = claimed && !same_shard(n, c->me) && claims_our_slots(c, j, claimed) && !node_successor(c, n);
-    if (claims && (job_is_peer(j, n) || n->config_epoch > j->owner_epoch || j->overdue))
+    bool claims = claimed && !same_shard(n, c->me) && claims_our_slots(c, j, claimed) && !is_replaced(c, n);
+    bool counts = job_is_peer(j, n) || n->config_epoch > j->owner_epoch || j->overdue;
+    if (claims && (n->standing == STANDING_PLAIN ? counts : n->standing == STANDING_SETTLED))
         source_yield(c, j, n);
     else if (claims || (busy && job_is_peer(j, n) && !same_shard(n, c->me) && claims_our_slots(c, j, busy)))
         ask_again(c, j);
@@ -153,8 +174,6 @@ static void target_heard(struct cluster *c, struct job *j, struct cluster_node *
     bool claims = bits_overlap(claimed, j->slots), moved_on = elsewhere && bits_overlap(elsewhere, j->slots);
     if (job_is_peer(j, n))
         j->awaited = !moved_on && withheld && bits_overlap(withheld, j->slots);
-    else if (j->overdue && strong_is_sibling(c, n))
-        claims = false; /* this node may have the only valid copy, and its commit will show that */
     if (claims && (job_is_peer(j, n) || j->overdue))
         job_end(c, j, MIGRATION_STATE_FAILED, "Another node serves the slots");
     else if (claims || (moved_on && !j->awaited))
@@ -168,7 +187,7 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
         return;
     /* The grant of a replaced master is outdated, and it may be waiting for this node's answer in turn. */
     const uint8_t *withheld = bitmap_of(f, BITMAP_WITHHELD);
-    bool outdated = withheld && bits_overlap(withheld, j->slots) && node_successor(c, n);
+    bool outdated = withheld && bits_overlap(withheld, j->slots) && is_replaced(c, n);
     if (j->exports)
         source_heard(c, j, n, claimed, outdated ? NULL : bitmap_of(f, BITMAP_BUSY));
     else
@@ -214,7 +233,8 @@ void resolve_step(struct cluster *c, struct job *j)
     if (!all_have_answered(c, j) || !has_lease(c))
         return;
     /* A Valkey target does not tell whether it has a job, so it gets time to read the grant. */
-    if (j->exports && !j->ouro && j->asked_since - j->since < JOB_VALKEY_GRANT_MS)
+    bool too_early = j->exports && !j->ouro && j->asked_since - j->since < JOB_VALKEY_GRANT_MS;
+    if (too_early || strong_is_unsettled(c) || !peers_have_decided(c, j))
         ask_again(c, j);
     else if (++j->rounds < ROUNDS)
         ask_from(j, c->now + 1);

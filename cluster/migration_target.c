@@ -162,10 +162,14 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
 static void while_committing(struct cluster *c, struct job *j)
 {
     bool valkey = !j->ouro && j->handoff_at;
-    /* The source deletes its keys when it hears the claim, and a member that takes over without the decision deletes
-     * its copy. Strong mode therefore waits for the commit, which a silent member delays only until it is dropped. */
-    bool waits = c->repl.strong.on || c->now - j->since < (valkey ? VALKEY_SYNC_MS : SYNC_MS);
-    if (too_late_for_valkey(c, j) || (j->ticket && waits))
+    if (too_late_for_valkey(c, j))
+        return;
+    if (record_is_adopted(c)) { /* the slot record has the decision, and every successor will own the slots */
+        if (!strong_is_unsettled(c))
+            target_claim(c, j);
+        return;
+    }
+    if (j->ticket && c->now - j->since < (valkey ? VALKEY_SYNC_MS : SYNC_MS))
         return;
     j->committed = true;
     /* After a long wait or without a majority, a replica may have been elected that is completing this job too. */

@@ -165,6 +165,8 @@ bool node_set_text_if_new(char **field, struct bytes value)
 
 void node_set_shard(struct cluster *c, struct cluster_node *n, const char *shard)
 {
+    if (n == c->me && record_names_shard(c))
+        shard = c->record.shard;
     if (memcmp(n->shard, shard, CLUSTER_NAME) == 0)
         return;
     /* Our master may have joined another shard and been promoted there while we were not listening. If the link is up,

@@ -268,8 +268,10 @@ static void follow_empty_successor(struct cluster *c, struct cluster_node *n, co
 static void take_proved(struct cluster *c, struct cluster_link *l, struct cluster_node *n, const struct frame *f)
 {
     n->data_received = c->now;
-    if (f->type == WIRE_PONG)
+    if (f->type == WIRE_PONG) {
         note_answer(c, n);
+        n->standing = strong_standing_in(f);
+    }
     if (n == c->me->master && n->proved_at >= c->joined_at)
         c->joined_at = 0;
     if (address_differs(c, n, f, l) && has_ports(f))
@@ -291,6 +293,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     if (f->type == WIRE_PONG)
         cluster_jobs_heard(c, n, f);
     follow_empty_successor(c, n, its_master);
+    strong_heard(c, n);
     if (n->vote_epoch)
         vote_proved(c, n, f);
     lease_heard(c);
@@ -358,6 +361,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             tell_about_shard(c, sender, f);
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
         c->job_slots = cluster_jobs_answer(c, sender, f);
+        c->standing_to_tell = f->secret ? strong_standing(c) : STANDING_PLAIN;
         send_pong(c, l);
         c->asker_offset = 0;
     }

@@ -83,11 +83,8 @@ static void finish(struct cluster *c, const struct cluster_command *cmd, struct 
         c->arrived_at = c->now;
         broadcast_pong(c, NULL);
     }
-    if (owner == c->me && n != c->me && c->me->n_slots == 0 && c->config.allow_replica_migration) {
-        trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
-              n->name);
-        become_replica_of(c, n, false);
-    }
+    if (owner == c->me && n != c->me && c->me->n_slots == 0 && c->config.allow_replica_migration)
+        follow_last_slots(c, n);
 }
 
 /* Our master's moves become ours if we replace it. The new owner of a slot is learned from the cluster bus, so until
@@ -100,8 +97,6 @@ static void told_by_master(struct cluster *c, const struct cluster_command *cmd,
         move_set(&c->importing, slot, cmd->kind == CLUSTER_SETSLOT_IMPORTING ? n : NULL);
         save_later(c);
     }
-    if (slot_owner(c, slot) == c->me->master && !move_get(&c->migrating, slot))
-        strong_verify_slots(c);
     bit_clear(c->imported, slot);
     if (cmd->kind == CLUSTER_SETSLOT_NODE && n && n == c->me->master && move_get(&c->importing, slot))
         bit_set(c->imported, slot);
@@ -195,7 +190,7 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
         struct cluster_node *owner = slot_owner(c, s);
         if (owner == c->me || move_get(&c->importing, s))
             continue;
-        if (!owner && (foreign || !bit_get(c->unclaimed, s))) {
+        if (!owner && !c->repl.record.n && (foreign || !bit_get(c->unclaimed, s))) {
             trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
             slot_assign(c, s, c->me);
             save_durable(c);
@@ -235,8 +230,7 @@ void moves_step(struct cluster *c)
         if (!owner)
             continue;
         bit_clear(c->departed, s);
-        bool stays = owner == c->me || strong_is_sibling(c, owner);
-        if (!stays && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
+        if (owner != c->me && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
             bit_set(c->lost, s);
             c->any_lost = true;
         }

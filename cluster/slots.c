@@ -37,6 +37,8 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
         n->last_word = n->n_slots && n->last_word > w ? n->last_word : w;
         n->n_slots++;
     }
+    if (n == c->me)
+        c->record.gained_at = c->now;
     c->slots_assigned += (n != NULL) - (old != NULL);
     c->owner[slot] = n ? (uint16_t)n->index : NOBODY;
     bit_clear(c->unclaimed, slot);
@@ -168,7 +170,7 @@ uint64_t slots_word(const struct cluster *c, const struct cluster_node *n, unsig
     return word;
 }
 
-const uint8_t *slots_bitmap(struct cluster *c, struct cluster_node *n, uint8_t *space)
+const uint8_t *slots_bitmap(const struct cluster *c, const struct cluster_node *n, uint8_t *space)
 {
     memset(space, 0, WIRE_SLOTS);
     for (unsigned w = n->first_word; n->n_slots && w <= n->last_word; w++)
@@ -226,6 +228,18 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
 
+void follow_last_slots(struct cluster *c, struct cluster_node *heir)
+{
+    if (!same_shard(heir, c->me) && strong_binds_to_shard(c)) {
+        if (!c->me->master) /* a replica will follow its master */
+            memcpy(c->record.heir, heir->name, sizeof c->record.heir);
+        return;
+    }
+    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+          heir->name);
+    become_replica_of(c, heir, false);
+}
+
 /* The slots of ours (or of our master) that were the last ones went to `sender`: we serve it from now on. */
 static void follow_the_slots(struct cluster *c, struct cluster_node *sender, struct cluster_node *loser,
                              unsigned taken, const uint8_t *slots)
@@ -237,11 +251,10 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
     bool successor = (taken == sender->n_slots && !c->migrations.n_running) || same_shard(sender, c->me);
     if (cluster_jobs_importing(c) && !same_shard(sender, c->me))
         return; /* the shard is about to have other slots */
-    if (loser->n_slots == 0 && (c->config.allow_replica_migration || successor)) {
-        trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
-              sender->name);
-        become_replica_of(c, sender, false);
-    }
+    /* In strong mode, the slot record keeps the remaining slots for the member that turns out to be the master. */
+    bool all_lost = loser->n_slots == 0 || (loser == c->me && c->repl.strong.on && same_shard(sender, c->me));
+    if (all_lost && (c->config.allow_replica_migration || successor))
+        follow_last_slots(c, sender);
 }
 
 /* What we hold for its own and it does not name. It stays the owner until another one claims the slot: we may have been
@@ -302,9 +315,9 @@ static bool was_given(const struct cluster *c, unsigned slot, const struct clust
 
 /* Returns whether it is as if we had never had the slot. When two moves of one slot have ended at once, each end has
  * some of the keys: the loser keeps its own, for `redis-cli --cluster fix` to take them to the owner. */
-static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sender)
+static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sender, bool conflicts)
 {
-    if (move_get(&c->arrived, slot) && !same_shard(sender, c->me)) {
+    if ((conflicts || move_get(&c->arrived, slot)) && !same_shard(sender, c->me)) {
         trace(c, CLUSTER_TRACE_WARNING,
               "Slot %u was assigned to this node and to %.40s at the same time. Its keys remain here until "
               "`redis-cli --cluster fix` moves them.",
@@ -312,8 +325,6 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
         move_set(&c->importing, slot, sender);
         return false;
     }
-    if (strong_is_sibling(c, sender))
-        return true;
     /* We have been replaced, and are about to hear that the remaining slots moved on. As a replica we may then have the
      * only copy of these keys. */
     if (same_shard(sender, c->me))
@@ -328,6 +339,7 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
  * took its epoch just before the handoff, and has been silent since. */
 void slots_insist(struct cluster *c, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
 {
+    strong_defend(c, owner, epoch, slots);
     if (epoch < c->me->config_epoch || same_shard(owner, c->me))
         return;
     for (size_t i = 0; i < c->arrived.n; i++) {
@@ -351,11 +363,8 @@ void slots_give(struct cluster *c, const uint8_t *slots, struct cluster_node *to
         c->any_lost = true;
         slot_assign(c, s, to);
     }
-    if (to && !c->me->n_slots && c->config.allow_replica_migration && !cluster_jobs_importing(c)) {
-        trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
-              to->name);
-        become_replica_of(c, to, false);
-    }
+    if (to && !c->me->n_slots && c->config.allow_replica_migration && !cluster_jobs_importing(c))
+        follow_last_slots(c, to);
 }
 
 /* Accepts the claim for the slots that the sender already owns, and returns the remaining ones. */
@@ -375,15 +384,18 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         return;
     struct cluster_node *mine = c->me->master ? c->me->master : c->me, *newer = NULL;
     unsigned taken = 0;
-    bool insist = false;
+    bool insist = false, refused = false;
     rivals_yield(c, sender, slots);
     uint8_t contested[WIRE_SLOTS];
     confirm_owned(c, sender, slots, contested);
     EACH_BIT(contested, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
-        if (!beats(c, owner, s, epoch)) {
-            newer = owner->config_epoch > epoch ? owner : newer;
+        enum claim_verdict verdict = owner == c->me ? strong_judge_claim(c, s, sender) : CLAIM_BY_EPOCH;
+        refused |= verdict == CLAIM_REFUSED;
+        if (verdict == CLAIM_REFUSED || (verdict != CLAIM_ACCEPTED && !beats(c, owner, s, epoch))) {
+            bool tells_tie = sender->standing == STANDING_SETTLED && node_is(owner, CLUSTER_NODE_FAIL);
+            newer = owner->config_epoch + tells_tie > epoch ? owner : newer;
             continue;
         }
         if (held_back(c, s, sender))
@@ -392,17 +404,19 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
             insist = true;
             continue;
         }
-        taken += owner == c->me ? give_up(c, s, sender) : owner == mine;
+        taken += owner == c->me ? give_up(c, s, sender, verdict == CLAIM_CONFLICTS) : owner == mine;
         slot_assign(c, s, sender);
     }
     if (insist && epoch_bump(c))
         broadcast_pong(c, NULL);
+    if (refused && sender->standing == STANDING_UNSETTLED)
+        strong_defend(c, sender, epoch, slots);
     moves_follow(&c->migrating, sender);
     if (newer)
         slots_tell_owner(c, sender, newer, epoch, slots);
     sender->claim_version = c->slots_version + 1;
     sender->claim_hash = claim_hash(epoch, slots);
-    if (newer)
+    if (newer || refused)
         sender->claim_version = 0; /* it is to be told again until it knows */
     /* This comes last: a claim that our own import held back has to be examined again once we are a replica. */
     if (taken && mine != sender)
@@ -422,5 +436,7 @@ void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint6
         if (last && last->config_epoch > epoch && (!failed_master || last->has_jobs))
             bit_clear(believed, s);
     }
+    c->record.hearsay = true;
     slots_claim(c, owner, epoch, believed);
+    c->record.hearsay = false;
 }

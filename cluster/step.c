@@ -132,6 +132,7 @@ struct cluster *cluster_new(const struct cluster_config *config, uint64_t seed)
     witness_init(&c->witnesses.own, seed + 1);
     list_init(&c->suspects);
     buf_init(&c->text, BUF_UNLIMITED);
+    buf_init(&c->record.published, BUF_UNLIMITED);
     memset(c->owner, 0xff, sizeof c->owner);
     c->debug_drop = -1;
     c->next_link = 1;
@@ -182,6 +183,7 @@ void cluster_free(struct cluster *c)
     mem_free(c->arrived.v);
     mem_free(c->election.voters);
     buf_done(&c->text);
+    buf_done(&c->record.published);
     mem_free(c);
 }
 
@@ -253,6 +255,7 @@ static void cron(struct cluster *c)
     lease_cron(c);
     replica_migration_cron(c);
     follow_cron(c);
+    strong_cron(c);
     cluster_jobs_cron(c);
     if (c->now - c->arrived_at > 2 * c->config.node_timeout_ms + ARRIVAL_MS)
         c->arrived.n = 0;
@@ -269,7 +272,7 @@ static void check_replica_keys(struct cluster *c, const uint8_t *slots)
 {
     static const uint8_t none[WIRE_SLOTS];
     const struct cluster_node *m = c->me->master;
-    if (!m || !m->n_slots || memcmp(slots, none, WIRE_SLOTS) == 0 || slots_any_of(c, m, slots))
+    if (!m || !m->n_slots || record_has_slots(c) || memcmp(slots, none, WIRE_SLOTS) == 0 || slots_any_of(c, m, slots))
         return;
     c->foreign_data = true;
     follow_master(c, true);
@@ -396,8 +399,9 @@ static void save_if_due(struct cluster *c)
 
 static void drop_lost_keys(struct cluster *c)
 {
+    bool deferred = c->keep_lost_until || c->repl.strong.on;
     EACH_BIT(c->lost, s)
-    if (c->keep_lost_until && (slot_owner(c, s) == c->me || move_get(&c->importing, s))) /* it has come back since */
+    if (deferred && (slot_owner(c, s) == c->me || move_get(&c->importing, s))) /* it has come back since */
         bit_clear(c->lost, s);
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
@@ -418,7 +422,8 @@ static void finish(struct cluster *c)
     cluster_jobs_step(c);
     moves_step(c);
     witnesses_step(c);
-    if (c->any_lost && c->now >= c->keep_lost_until)
+    strong_slots_step(c);
+    if (c->any_lost && c->now >= c->keep_lost_until && strong_may_delete(c))
         drop_lost_keys(c);
     if (c->todo_slots)
         act(c, CLUSTER_SLOTS_CHANGED);

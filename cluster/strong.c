@@ -1,4 +1,4 @@
-/* What strong mode changes about failover and about reads on replicas. The protocol itself is in replication/.
+/* What strong mode changes about failover. The protocol itself is in replication/.
  *
  * Votes and epochs decide which replica may try to become the master. Replication decides whether it does:
  *
@@ -9,36 +9,20 @@
  * could not serve. */
 #include "cluster/machine.h"
 
+static bool has_foreign_master(const struct cluster *c)
+{
+    return c->repl.strong.on && (c->master_changed_shard || c->repl.strong.foreign_master);
+}
+
+bool strong_bars_election(const struct cluster *c)
+{
+    return c->repl.strong.barred || has_foreign_master(c);
+}
+
 void strong_update_flags(struct cluster *c)
 {
-    bool barred = c->config.replica_no_failover || (c->me->master && c->repl.strong.barred);
+    bool barred = c->config.replica_no_failover || (c->me->master && strong_bars_election(c));
     c->me->flags = (uint16_t)((c->me->flags & ~CLUSTER_NODE_NOFAILOVER) | (barred ? CLUSTER_NODE_NOFAILOVER : 0));
-}
-
-/* Only one master of a shard can serve, and it need not be the one with the highest epoch. Slots that a sibling claims
- * may therefore come back, so that claim must not make this node delete their keys. */
-bool strong_is_sibling(const struct cluster *c, const struct cluster_node *n)
-{
-    return c->repl.strong.on && same_shard(n, c->me);
-}
-
-void strong_verify_slots(struct cluster *c)
-{
-    if (!c->repl.strong.on || !c->me->master)
-        return;
-    c->slots_unverified_at = c->now;
-    probe(c, c->me->master);
-}
-
-/* Another shard may already accept writes to a slot that is being handed over. The stream announces a migration to all
- * members before it moves anything. A replica that was disconnected may have missed a whole migration, so it first
- * waits for its master's slots on the bus. */
-bool strong_replica_may_read(const struct cluster *c, unsigned slot)
-{
-    if (!c->repl.strong.on)
-        return true;
-    return !c->repl.strong.refuses && c->me->master->proved_at >= c->slots_unverified_at &&
-           !bit_get(c->unclaimed, slot) && !bit_get(c->migrations.busy, slot) && !move_get(&c->migrating, slot);
 }
 
 /* Without an election, the promotion was ordered by TAKEOVER or REPLICATION FORCE. */
@@ -67,17 +51,71 @@ static void watch_shard(struct cluster *c, const struct cluster_repl *before)
         c->master_changed_shard = false; /* it is a master, or replication has accepted its master */
         c->left_incarnation = 0;
     }
-    c->repl.strong.barred |= c->master_changed_shard;
+}
+
+static bool has_serving_master(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n->standing == STANDING_SETTLED && same_shard(n, c->me) &&
+            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            return true;
+    }
+    return false;
+}
+
+/* An election needs a master to replace, and a slot table that the voters agree with. After several faults, the last
+ * member may have neither. It then takes over without votes, which the witnesses and the slot record make safe. */
+static void take_over_if_abandoned(struct cluster *c)
+{
+    enum { PATIENCE_MS = 5000 };
+    const struct cluster_strong *s = &c->repl.strong;
+    bool able = c->me->master && c->repl.record.n && !s->barred && !c->config.replica_no_failover &&
+                !c->repl.leaving && !c->foreign_data && (!has_foreign_master(c) || record_names_shard(c));
+    bool has_master = c->repl.link_up && !s->refuses;
+    if (!able || has_master || (c->repl.link_up && !c->me->master->master) || has_serving_master(c)) {
+        c->take_over_at = 0;
+        return;
+    }
+    if (c->take_over_at && (c->now < c->take_over_at || c->election.state == ELECTION_PROMOTING))
+        return;
+    if (c->take_over_at && state_count(c) >= quorum(c)) {
+        trace(c, CLUSTER_TRACE_WARNING, "The shard has no master, and no election has succeeded. Taking over.");
+        election_won(c, 0);
+    }
+    c->take_over_at = c->now + 2 * c->config.node_timeout_ms + PATIENCE_MS + (msec_t)prng_below(&c->rng, PATIENCE_MS);
+}
+
+/* This member has missed that its master moved to another shard, and its own shard has no slots left. */
+static void join_shard_of_master(struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    if (!m || !has_foreign_master(c) || c->repl.link_up || !c->repl.record.n || c->foreign_data)
+        return;
+    record_check_superseded(c);
+    if (record_has_slots(c) || m->standing != STANDING_SETTLED)
+        return;
+    cluster_jobs_demoted(c, false);
+    c->migrating.n = c->importing.n = 0;
+    c->foreign_data = true;
+    c->left_incarnation = c->repl.incarnation;
+    save_durable(c);
+    follow_master(c, false);
+}
+
+void strong_cron(struct cluster *c)
+{
+    join_shard_of_master(c);
+    take_over_if_abandoned(c);
 }
 
 void strong_step(struct cluster *c, const struct cluster_repl *before)
 {
     const struct cluster_strong *s = &c->repl.strong;
+    record_step(c, before);
     if (c->me->master && s->on && before->strong.replica && !s->replica)
         promoted(c, before);
     watch_shard(c, before);
-    if (c->repl.link_up && !before->link_up)
-        strong_verify_slots(c);
     bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;
     for (size_t i = 0; i < c->n_nodes && (concerns_all || s->serves != before->strong.serves); i++)
         if (concerns_all || c->nodes[i]->master == c->me)

@@ -42,6 +42,8 @@ enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD 
 #define WIRE_EXT_FIGURES 0x4f75 /* of Ouro only, far from the numbers that others give */
 #define WIRE_EXT_MIGRATIONS 0x4f80 /* for Ouro nodes only: `text` is a bitmap of slots (migration_resolve.c) */
 #define WIRE_EXT_WITNESS 0x4f90    /* for Ouro nodes only: a message from or to a witness (witnesses.c) */
+#define WIRE_EXT_STANDING 0x4fa0   /* for Ouro nodes only: strong mode is on; the first byte of `text` has flags */
+enum { WIRE_SETTLED = 1 };
 
 /* Decoded: texts and bitmaps point into the frame; on encoding from anywhere. Names are 40 bytes without NUL. */
 struct frame {

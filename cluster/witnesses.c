@@ -4,7 +4,8 @@
  * PINGs and PONGs if one of them is in strong mode. Questions and answers do not wait for the next PING; each is sent
  * in a PONG of its own.
  *
- * A node in strong mode also selects the witnesses that its shard should use, and reports them to replication. */
+ * A node in strong mode also reports up to five candidates to replication, which decides how many of them the shard
+ * lists, and which ones (replication/strong_witness.c). */
 #include "cluster/machine.h"
 
 #include "common/crc64.h"
@@ -83,7 +84,7 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
     }
 }
 
-/* ---- selecting the witnesses of this shard ---- */
+/* ---- the candidates for this shard ---- */
 
 /* A node that is only suspected stays eligible. Otherwise a shard that is cut off would give up all its witnesses, and
  * its replicas could not replace the master later. */
@@ -127,7 +128,7 @@ static size_t select_best(const struct cluster *c, struct cluster_node *best[CLU
         ranks[at] = r;
         best[at] = c->nodes[i];
     }
-    return count == 4 ? 3 : count; /* four tolerate no more failures than three */
+    return count;
 }
 
 static void report(struct cluster *c, enum cluster_action_kind kind, const struct cluster_node *n)

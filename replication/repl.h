@@ -162,6 +162,8 @@ enum repl_event_kind {
     REPL_STRONG_FORCE,     /* REPLICATION FORCE: become the master and only member, and accept any loss */
     REPL_STRONG_RESET,     /* leave the shard and forget it, because the data is being discarded (CLUSTER RESET). The
                             * next FOLLOW is obeyed at once */
+    REPL_STRONG_RECORD,    /* text: the master's new record (strong.h), without colons or line breaks. It counts as
+                            * a change, and nothing is committed before it */
     REPL_WITNESS_HEARD,    /* witness (id, name, host, local): an eligible witness is alive. About once a second */
     REPL_WITNESS_GONE,     /* witness (id, name): it has failed or is no longer eligible; replace it now */
     REPL_WITNESS_ANSWER,   /* witness (id, winner, loser) */

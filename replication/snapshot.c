@@ -218,7 +218,8 @@ static msec_t due_at(const struct repl *r, const struct replica *p, int n)
     if (r->env.now < term_sync_at(r))
         return term_sync_at(r);
     bool enough = r->config.diskless_max_replicas > 0 && n >= r->config.diskless_max_replicas;
-    if (!class_of(r, p).stream || enough)
+    bool stalls_shard = strong_member_of(r, p) != REPL_MEMBER_NO; /* until the sync makes it retire */
+    if (!class_of(r, p).stream || enough || stalls_shard)
         return r->env.now;
     return p->since + r->config.diskless_delay_ms;
 }

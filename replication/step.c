@@ -173,6 +173,7 @@ void repl_free(struct repl *r)
     ring_done(&r->leaving);
     master_done(r);
     wait_done(r);
+    strong_done(r);
     backlog_done(&r->backlog);
     ring_done(&r->spill.pieces);
     buf_done(&r->link.pending);
@@ -296,6 +297,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_STRONG_STOPPED:
     case REPL_STRONG_FORCE:
     case REPL_STRONG_RESET:
+    case REPL_STRONG_RECORD:
     case REPL_WITNESS_HEARD:
     case REPL_WITNESS_GONE:
     case REPL_WITNESS_ANSWER: strong_event(r, e); break;

@@ -36,6 +36,22 @@ void strong_close_held(struct repl *r, const char *why)
     repl_act(r, REPL_STRONG_CLOSE_HELD)->text = arena_printf(&r->arena, "%s", why);
 }
 
+void strong_set_record(struct repl *r, struct bytes text)
+{
+    struct strong *s = &r->strong;
+    if (bytes_eq(text, buf_bytes(&s->record)))
+        return;
+    record_copy(&s->record, text);
+    s->record_version++;
+}
+
+void strong_done(struct repl *r)
+{
+    buf_done(&r->strong.record);
+    buf_done(&r->strong.record_wanted);
+    buf_done(&r->strong.record_proposed);
+}
+
 /* ---- incarnations ---- */
 
 uint64_t strong_new_id(struct repl *r)
@@ -75,6 +91,7 @@ static void forget_incarnation(struct repl *r)
     struct strong *s = &r->strong;
     term_end(r);
     strong_end_candidacy(r);
+    strong_set_record(r, BYTES(""));
     s->id = s->contested = 0;
     s->released_n = 0;
     s->master_of_other_shard = false;
@@ -234,7 +251,7 @@ bool repl_strong_may_promote(const struct repl *r)
         return true;
     if (!s->on)
         return !s->master_is_strong;
-    if (s->master_of_other_shard) /* an election would give us that shard's clients */
+    if (s->master_of_other_shard && !s->record.n) /* an election would give us that shard's slots */
         return false;
     if (!strong_is_full(r) || !needs_votes(r))
         return strong_is_full(r);
@@ -407,6 +424,7 @@ void strong_event(struct repl *r, const struct repl_event *e)
         r->strong.was_reset = r->replica;
         r->strong.founding_open = false;
         break;
+    case REPL_STRONG_RECORD: term_record(r, e->text); break;
     case REPL_WITNESS_HEARD: witnesses_heard(r, &e->witness); break;
     case REPL_WITNESS_GONE: witnesses_gone(r, &e->witness); break;
     case REPL_WITNESS_ANSWER: votes_record(r, &e->witness); break;

@@ -23,7 +23,7 @@
 enum {
     STRONG_MEMBERS_MAX = 16,
     STRONG_WITNESSES_MAX = 5,
-    STRONG_FILE_MAX = 16 * 1024, /* a larger state file is damaged */
+    STRONG_FILE_MAX = 8 << 20, /* a larger state file is damaged; the record may list a job for every slot */
     STRONG_TIMEOUT_MIN_MS = 100,
     STRONG_TIMEOUT_MAX_MS = 600 * 1000,
 };
@@ -66,6 +66,20 @@ struct strong_fence repl_strong_fence(const struct repl *);
 /* Returns true if this node is a serving master and all members have its stream up to `offset`. */
 bool repl_strong_committed(const struct repl *, int64_t offset);
 
+/* ---- the record ---- */
+
+/* A text that the master commits as a part of the membership (STRONG_RECORD), so that every member has it durably. The
+ * cluster keeps the shard's slots there. */
+struct strong_record {
+    struct bytes text;  /* of the newest membership that this node knows; valid until the next step */
+    uint64_t version;   /* changes with the text */
+    bool committed;     /* this node is a serving master, and all members have its newest membership */
+    bool has_committed; /* it is a master, and has committed a membership since it started or was promoted */
+    bool foreign_master; /* this member refuses its master, which belongs to another shard */
+    bool starting;      /* strong mode is configured, but strong.conf has not been read yet */
+};
+struct strong_record repl_strong_record(const struct repl *);
+
 /* ---- failover ---- */
 
 /* Returns false for a replica that must not stand for election and reports priority 0: in strong mode, one that is not
@@ -89,6 +103,7 @@ struct strong_view {
     int witnesses, witnesses_heard; /* listed in the membership; those of them that were heard recently */
     bool can_fail_over;          /* the witnesses that were heard are a majority without the master's own vote */
     bool master_is_strong;       /* as a replica, even if strong mode is off here */
+    bool refused_by_member;      /* strong mode is off on this master, so a member keeps its data instead of syncing */
     msec_t timeout_ms;           /* the shard's value, or the configured one */
     int64_t commit;              /* -1 = unknown */
     msec_t lease_ms;             /* time left, at most timeout_ms */
@@ -96,6 +111,3 @@ struct strong_view {
     const char *reason;          /* repl_strong_refusal or a warning, or NULL; valid until the next step */
 };
 void repl_strong_view(const struct repl *, msec_t now, struct strong_view *ret_view);
-
-struct membership; /* membership.h */
-const struct membership *repl_strong_membership(const struct repl *); /* the newest one that this node knows */

@@ -35,6 +35,7 @@ struct follower {
     int64_t owed;       /* the end of a heartbeat or membership that it has not acknowledged; 0 = none */
     msec_t owed_since;
     bool disowned_us;   /* it has retired, but we were not in its last membership */
+    bool admitted;      /* we have added it as a joining member in this term, and have not made it full */
     bool blocked;       /* it is late, but min-replicas-to-write forbids dropping it */
     struct votes votes;
 };
@@ -44,6 +45,7 @@ struct strong_peer {
     bool enabled;       /* strong mode is on there */
     bool has_shard;
     bool misinformed;   /* our role has changed since we answered its handshake */
+    bool told_stalled;  /* that answer said that we cannot serve */
     bool acked;         /* as a member, on this connection */
     uint64_t id;        /* its incarnation; 0 = none */
     uint64_t join;      /* the incarnation with which it wants to join; 0 = none */
@@ -60,6 +62,7 @@ struct strong_term {
     struct membership proposal;
     uint64_t number_needed;     /* the lowest membership number that all replicas accept */
     uint64_t number_committed;
+    bool has_committed;
     int followers_n;
     struct follower followers[STRONG_MEMBERS_MAX];
     int64_t membership_end, heartbeat_end; /* offsets of the newest of each */
@@ -112,6 +115,9 @@ struct strong {
     struct membership membership; /* the newest one that we have applied or announced */
     int64_t membership_end;     /* its offset in the stream; 0 = unknown, or it is committed */
     struct membership committed; /* the newest one that we know to be committed; shard 0 = none */
+    struct buf record;          /* it belongs to `membership` */
+    uint64_t record_version;
+    struct buf record_wanted, record_proposed; /* as a master: the newest one, and that of `term.proposal` */
     uint64_t id;                /* our incarnation, which is in `membership`; 0 = none */
     uint64_t joined;            /* the number of the first membership that had it */
     bool confirmed;             /* a master has counted our acknowledgments, so the data files were written */
@@ -136,6 +142,7 @@ struct strong {
 
     bool founding_open;         /* the mode was turned on at run time, so a founding master keeps serving */
     uint64_t shard_seen, number_seen; /* a replica of this shard has contacted us while we had none */
+    msec_t refused_at;          /* a member last contacted us while strong mode was off here; 0 = never */
     bool was_reset;             /* REPL_STRONG_RESET, until the next role change */
     struct strong_term term;
 
@@ -165,6 +172,13 @@ static inline bool strong_has_work(const struct strong *s)
     return s->on || s->store.dirty;
 }
 
+static inline void record_copy(struct buf *to, struct bytes text)
+{
+    to->max = BUF_UNLIMITED;
+    buf_clear(to);
+    (void)buf_append(to, text);
+}
+
 /* ---- strong.c ---- */
 msec_t strong_timeout(const struct repl *);
 uint64_t strong_new_id(struct repl *);
@@ -177,6 +191,8 @@ bool strong_heard_committed(struct repl *, struct bytes word); /* false: it is a
 void strong_heard_heartbeat(struct repl *);         /* restarts the wait before a drop */
 void strong_close_held(struct repl *, const char *why);
 int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */
+void strong_set_record(struct repl *, struct bytes);
+void strong_done(struct repl *);
 void strong_started(struct repl *, const struct repl_event *);
 void strong_configured(struct repl *);
 void strong_event(struct repl *, const struct repl_event *); /* STRONG_* and WITNESS_* */
@@ -194,6 +210,7 @@ void term_begin(struct repl *);
 void term_end(struct repl *);
 void term_found(struct repl *, uint64_t shard, uint64_t number); /* as the only member, with a new incarnation */
 void term_saved(struct repl *, bool ok);            /* the proposal */
+void term_record(struct repl *, struct bytes);      /* STRONG_RECORD */
 void term_settle(struct repl *);
 msec_t term_deadline(const struct repl *);
 msec_t term_sync_at(const struct repl *);           /* no snapshot starts earlier */
@@ -202,7 +219,7 @@ bool term_is_deposed(const struct repl *);
 bool term_is_blocked(const struct repl *);
 bool term_ready_to_hand_over(const struct repl *);  /* to failover_target */
 void term_heard_handshake(struct repl *, struct replica *, struct bytes word);
-struct bytes term_answer(struct repl *, const struct replica *); /* " strong:...", or nothing */
+struct bytes term_answer(struct repl *, struct replica *); /* " strong:...", or nothing */
 void term_heard_ack(struct repl *, struct replica *, int64_t offset, const struct repl_command *);
 
 /* ---- strong_replica.c ---- */

@@ -8,6 +8,7 @@
 #include "replication/inner.h"
 
 #define FOUNDING_MS     2000 /* long enough for every running replica to reconnect */
+#define HOPELESS        10   /* timeouts. Another member may know of a retirement that we have missed */
 #define LEASE_HEARTBEATS 3   /* a replica has a lease after this many */
 
 static void append_line(struct repl *r, struct bytes line)
@@ -28,7 +29,7 @@ struct follower *term_follower(struct repl *r, uint64_t id)
 }
 
 /* Makes the followers match the membership. What we know about the remaining ones is kept. */
-static void list_followers(struct repl *r)
+static void list_followers(struct repl *r, bool admits)
 {
     struct strong *s = &r->strong;
     struct follower next[STRONG_MEMBERS_MAX];
@@ -36,8 +37,10 @@ static void list_followers(struct repl *r)
     for (int i = 0; i < s->membership.n; i++) {
         uint64_t id = s->membership.members[i].id;
         const struct follower *known = term_follower(r, id);
-        if (id != s->id)
-            next[n++] = known ? *known : (struct follower){ .id = id, .acked = -1 };
+        if (id == s->id)
+            continue;
+        next[n] = known ? *known : (struct follower){ .id = id, .acked = -1, .admitted = admits };
+        next[n++].admitted &= !s->membership.members[i].full;
     }
     memcpy(s->term.followers, next, (size_t)n * sizeof(*next));
     s->term.followers_n = n;
@@ -49,6 +52,18 @@ static const struct replica *connection_of(const struct repl *r, uint64_t id)
     {
         const struct replica *p = LIST_ITEM(n, struct replica, in_list);
         if (p->strong.id == id && p->state == ONLINE)
+            return p;
+    }
+    return NULL;
+}
+
+/* Returns the member's connection if it needs a full sync, which will retire it. */
+static struct replica *syncing(const struct repl *r, uint64_t id)
+{
+    LIST_EACH(&r->replicas, n)
+    {
+        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        if (p->strong.id == id && p->state != ONLINE)
             return p;
     }
     return NULL;
@@ -74,17 +89,56 @@ static bool may_join(const struct repl *r, const struct replica *p)
     return lag >= 0 && lag <= strong_timeout(r) / 10;
 }
 
+/* Only a master that has replaced us could have made a member full that we have admitted, and we can't commit without
+ * that master anyway. */
+static bool has_beaten(const struct repl *r, const struct follower *f)
+{
+    return f->admitted || votes_are_majority(r, f->votes.won);
+}
+
+static bool holds_up_commit(const struct repl *r, const struct follower *f)
+{
+    return !strong_is_released(r, f->id) && (is_late(r, f) ? !has_beaten(r, f) : f->acked < 0);
+}
+
+/* A full sync retires a member. Unless we can commit afterward, that member may have newer data than we do, or may be
+ * the only one that can continue. */
+static bool sync_is_premature(const struct repl *r)
+{
+    const struct strong_term *t = &r->strong.term;
+    bool retires = false, stuck = false;
+    LIST_EACH(&r->replicas, n)
+    {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        retires |= p->state == WAIT_START && p->strong.id;
+    }
+    for (int i = 0; retires && i < t->followers_n; i++) {
+        const struct follower *f = &t->followers[i];
+        stuck |= holds_up_commit(r, f) && !f->blocked && !syncing(r, f->id);
+    }
+    return stuck;
+}
+
+static bool is_kept_waiting(const struct repl *r, const struct follower *f)
+{
+    const struct replica *p = syncing(r, f->id);
+    return p && p->state == WAIT_START && sync_is_premature(r);
+}
+
 /* We will probably never drop this late member, but another member that is present may be able to. */
 static bool should_make_way(const struct repl *r, const struct follower *f)
 {
     const struct strong_term *t = &r->strong.term;
-    if (!strong_has_stalled(r) || votes_are_majority(r, f->votes.won))
+    if (!strong_has_stalled(r) || has_beaten(r, f))
         return false;
     bool lacks_witnesses = !witnesses_suffice(r, r->strong.id); /* the tie-breaker belongs to an earlier master */
+    msec_t since = r->strong.lease_until > r->strong.waiting_since ? r->strong.lease_until : r->strong.waiting_since;
+    bool tried_long = !f->blocked && r->env.now - since > HOPELESS * strong_timeout(r);
     for (int i = 0; i < t->followers_n; i++) {
         uint64_t id = t->followers[i].id;
-        bool may_win = f->votes.lost || (lacks_witnesses && witnesses_suffice(r, id));
-        if (may_win && is_present(r, &t->followers[i]) && membership_is_full(&r->strong.membership, id))
+        bool may_win = f->votes.lost || tried_long || (lacks_witnesses && witnesses_suffice(r, id));
+        bool connected = is_present(r, &t->followers[i]) || (id != f->id && syncing(r, id));
+        if (may_win && connected && membership_is_full(&r->strong.membership, id))
             return true;
     }
     return f->disowned_us;
@@ -96,6 +150,9 @@ bool term_is_deposed(const struct repl *r)
     for (int i = 0; i < t->followers_n; i++) {
         const struct follower *f = &t->followers[i];
         if (!is_late(r, f) || strong_is_released(r, f->id))
+            continue;
+        const struct replica *p = syncing(r, f->id);
+        if (p && p->state != WAIT_START)
             continue;
         if (votes_are_majority(r, f->votes.lost) || should_make_way(r, f))
             return true;
@@ -122,9 +179,10 @@ void term_begin(struct repl *r)
         history_backlog_make(r, history_offset(r));
     }
     s->term = (struct strong_term){ .active = true, .write_end = r->quiet_from, .commit_told = -1 };
+    record_copy(&s->record_wanted, buf_bytes(&s->record));
     s->confirmed = true;
     s->waiting_since = r->env.now;
-    list_followers(r);
+    list_followers(r, false);
     for (int i = 0; i < s->term.followers_n; i++) {
         struct follower *f = &s->term.followers[i];
         f->votes.asked = s->contested == f->id || s->contested == CONTESTED_SEVERAL;
@@ -173,12 +231,6 @@ static bool may_found(const struct repl *r)
     return s->on && !r->replica && !s->membership.shard && !s->shard_seen && !s->store.damage[0];
 }
 
-/* The first full sync waits too, so that a replica whose link is up has a master that serves. */
-msec_t term_sync_at(const struct repl *r)
-{
-    return may_found(r) && !r->strong.founding_open ? r->started_at + FOUNDING_MS : 0;
-}
-
 /* A master that has lost its directory looks like a new one. It never founds a shard alone, because the members of its
  * old shard may only be unreachable. */
 static void found_if_ready(struct repl *r)
@@ -220,6 +272,7 @@ static void advance_commit(struct repl *r)
             t->eager = LEASE_HEARTBEATS;
     }
     s->commit = lowest;
+    t->has_committed = true;
     t->number_committed = s->membership.number;
 }
 
@@ -334,7 +387,7 @@ static void watch_followers(struct repl *r)
         if (!is_late(r, f) || strong_is_released(r, f->id))
             continue;
         f->blocked = membership_is_full(&s->membership, f->id) && count_copies(r, false) < strong_copies_required(r);
-        if (!deposed && (!f->blocked || may_read))
+        if (!deposed && !f->admitted && (!f->blocked || may_read) && !is_kept_waiting(r, f))
             votes_request(r, f->id, &f->votes);
     }
     bool read_only = may_read && t->followers[0].blocked && votes_are_majority(r, t->followers[0].votes.won);
@@ -345,17 +398,45 @@ static void watch_followers(struct repl *r)
 
 static bool may_drop(const struct repl *r, const struct follower *f)
 {
-    if (strong_is_released(r, f->id))
-        return true;
-    return is_late(r, f) && !f->blocked && votes_are_majority(r, f->votes.won) &&
-           r->env.now >= r->strong.drop_after && !term_is_deposed(r);
+    return is_late(r, f) && !f->blocked && has_beaten(r, f) && r->env.now >= r->strong.drop_after &&
+           !term_is_deposed(r);
 }
 
-/* Another member may be able to drop the one that we cannot, even if it has lost a vote against us. */
+/* We never follow a member again that we have dropped. If we can't commit the drop, members that have dropped each
+ * other in a circle would therefore block the shard. */
+static bool drops_can_commit(const struct repl *r)
+{
+    const struct strong_term *t = &r->strong.term;
+    for (int i = 0; i < t->followers_n; i++)
+        if (holds_up_commit(r, &t->followers[i]) || t->followers[i].blocked)
+            return false;
+    return true;
+}
+
+/* The first full sync waits for the founding, so that a replica whose link is up has a master that serves. */
+msec_t term_sync_at(const struct repl *r)
+{
+    if (sync_is_premature(r))
+        return REPL_NEVER;
+    return may_found(r) && !r->strong.founding_open ? r->started_at + FOUNDING_MS : 0;
+}
+
+static bool is_stuck(const struct repl *r)
+{
+    return r->strong.term.active && (term_is_deposed(r) || (strong_has_stalled(r) && !term_is_blocked(r)));
+}
+
+/* Another member may be able to drop the one that we cannot, even if it has lost a vote against us. One that waits for
+ * a full sync hears of that only in a handshake. */
 static void tell_stalled(struct repl *r)
 {
     struct strong_term *t = &r->strong.term;
-    bool stalled = term_is_deposed(r) || (strong_has_stalled(r) && !term_is_blocked(r));
+    bool stalled = is_stuck(r);
+    for (int i = 0; stalled && i < t->followers_n; i++) {
+        const struct follower *f = &t->followers[i];
+        if (is_kept_waiting(r, f) && !syncing(r, f->id)->strong.told_stalled)
+            replica_drop(r, syncing(r, f->id), true);
+    }
     if (!stalled || !t->announced || r->env.now - t->stalled_told_at < strong_timeout(r) || !count_copies(r, true))
         return;
     t->stalled_told_at = r->env.now;
@@ -368,9 +449,11 @@ static bool propose_drops(const struct repl *r, struct membership *m)
 {
     const struct strong_term *t = &r->strong.term;
     int before = m->n;
-    for (int i = 0; i < t->followers_n; i++)
-        if (may_drop(r, &t->followers[i]))
-            membership_remove(m, t->followers[i].id);
+    for (int i = 0; i < t->followers_n; i++) {
+        const struct follower *f = &t->followers[i];
+        if (strong_is_released(r, f->id) || (may_drop(r, f) && drops_can_commit(r)))
+            membership_remove(m, f->id);
+    }
     return m->n < before;
 }
 
@@ -432,8 +515,23 @@ static void propose(struct repl *r)
     put_first(m, s->id);
     m->number = (t->number_needed > m->number ? t->number_needed : m->number) + 1;
     t->proposed = true;
+    record_copy(&s->record_proposed, buf_bytes(&s->record_wanted));
     /* A save that fails may still reach the disk. No lease may be granted that a restart would then ignore. */
     store_changed(r, drops);
+}
+
+/* The line in the stream makes the output of this event loop iteration wait for the membership with the record. */
+void term_record(struct repl *r, struct bytes text)
+{
+    struct strong *s = &r->strong;
+    if (!s->term.active)
+        return;
+    record_copy(&s->record_wanted, text);
+    if (s->term.announced) {
+        append_line(r, BYTES(STRONG_LINE_PREFIX "recording"));
+        r->quiet_from = history_offset(r);
+    }
+    s->term.announced = false;
 }
 
 static void report_drops(struct repl *r)
@@ -501,13 +599,16 @@ void term_saved(struct repl *r, bool ok)
     if (t->proposal.witnesses_n != s->membership.witnesses_n)
         forget_votes(r);
     s->membership = t->proposal;
-    list_followers(r);
+    list_followers(r, true);
     update_contested(r);
-    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s",
-                                membership_format(&s->membership, &r->arena).p));
+    strong_set_record(r, buf_bytes(&s->record_proposed));
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s%s%s",
+                                membership_format(&s->membership, &r->arena).p, s->record.n ? ":" : "",
+                                s->record.n ? buf_cstr(&s->record) : ""));
     s->membership_end = t->membership_end = history_offset(r);
     r->quiet_from = t->membership_end; /* no partial sync may skip or undo it */
-    t->announced = s->membership.number >= t->number_needed;
+    t->announced = s->membership.number >= t->number_needed &&
+                   bytes_eq(buf_bytes(&s->record), buf_bytes(&s->record_wanted));
     s->restarted = false;
 }
 
@@ -556,6 +657,8 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
     p->strong = (struct strong_peer){ .enabled = true, .has_shard = shard != 0, .id = id };
     if (retirement_tells(&s->relayed, id)) /* before its own retirement, however old, replaces that one */
         p->strong.relayed = s->relayed.id;
+    if (!s->on && id)
+        s->refused_at = r->env.now;
     if (s->on && !r->replica && shard && !s->membership.shard)
         refuse_to_found(r, shard, (uint64_t)number);
     hear_retired(r, word);
@@ -575,18 +678,20 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
         s->term.announced = false;
 }
 
-struct bytes term_answer(struct repl *r, const struct replica *p)
+struct bytes term_answer(struct repl *r, struct replica *p)
 {
     const struct strong *s = &r->strong;
     if (!s->on || !(p->capa & CAPA_LINEAGE))
         return BYTES("");
     bool tells = retirement_tells(&s->retired, p->strong.id) && !store_blocks(r);
     struct bytes committed = p->strong.id ? strong_committed_word(r) : BYTES("");
+    p->strong.told_stalled = is_stuck(r);
     return arena_printf(&r->arena,
-                        " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64 ":%" PRIx64 "%s%s",
+                        " " STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%lld:%" PRIx64 ":%" PRIx64
+                        ":%d%s%s",
                         s->membership.shard, strong_is_full(r) ? s->id : 0, s->term.number_committed,
                         (long long)history_offset(r), tells ? s->retired.id : 0, p->strong.relayed,
-                        committed.n ? " " : "", committed.p);
+                        p->strong.told_stalled, committed.n ? " " : "", committed.p);
 }
 
 static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t offset)

@@ -50,13 +50,13 @@ struct bytes member_handshake(struct repl *r)
                         s->membership.shard, s->id, s->membership.number, s->restarted, retired_text(r).p);
 }
 
-/* strong:<shard>:<incarnation>:<committed number>:<offset>:<retired incarnation>:<another> [committed:...] */
+/* strong:<shard>:<incarnation>:<committed number>:<offset>:<retired incarnation>:<another>:<stalled> [committed:...] */
 void member_heard_answer(struct repl *r, struct bytes rest)
 {
     struct strong *s = &r->strong;
     struct bytes word = take_word(&rest);
     uint64_t shard, id, retired;
-    int64_t number, offset;
+    int64_t number, offset, stalled;
     if (!field_skip(&word, STRONG_LINE_PREFIX) || !field_take_id(&word, &shard) || !field_take_id(&word, &id) ||
         !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX, &number) ||
         !field_take_number(&word, 0, OFFSET_MAX, &offset) || !field_take_id(&word, &retired)) {
@@ -72,6 +72,8 @@ void member_heard_answer(struct repl *r, struct bytes rest)
         strong_release(r, retired);
     if (s->id && field_take_id(&word, &retired))
         strong_release(r, retired);
+    if (s->id && membership_find(&s->membership, id) && field_take_number(&word, 0, 1, &stalled))
+        s->author_stalled = stalled;
     (void)strong_heard_committed(r, take_word(&rest));
 }
 
@@ -189,6 +191,8 @@ static void apply_membership(struct repl *r, struct bytes text)
         joined(r);
     else if (s->id && !membership_find(&m, s->id))
         dropped(r);
+    if (s->id)
+        strong_set_record(r, membership_record(text));
     if (s->contested != CONTESTED_SEVERAL && !membership_find(&m, s->contested))
         s->contested = 0;
     store_changed(r, s->id != 0);
@@ -247,6 +251,8 @@ void member_applied(struct repl *r, struct bytes line)
     } else if (bytes_is(kind, "members")) {
         apply_membership(r, line);
         s->author_stalled = false;
+    } else if (bytes_is(kind, "recording")) {
+        r->quiet_from = history_offset(r);
     } else if (bytes_is(kind, "renew")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)
             s->contested = CONTESTED_SEVERAL;
@@ -273,7 +279,7 @@ static bool wants_to_join(const struct repl *r)
 static bool must_tell_retired(const struct repl *r)
 {
     const struct strong *s = &r->strong;
-    return (s->retired.id || s->abandoned) && !s->link.told_retired && !store_blocks(r) && follows_master(r);
+    return (s->retired.id || s->abandoned) && !s->link.told_retired && !store_blocks(r) && r->link.master_is_ouro;
 }
 
 static bool may_acknowledge(const struct repl *r)

@@ -3,6 +3,8 @@
 
 #include "replication/inner.h"
 
+#define REFUSED_MS 3000 /* a member that refuses its master tries again at least once a second */
+
 enum strong_state repl_strong_state(const struct repl *r)
 {
     const struct strong *s = &r->strong;
@@ -112,6 +114,9 @@ static const char *refusal(struct repl *r)
     case STRONG_FOUNDING: return r->strong.founding_open ? NULL : founding_reason;
     case STRONG_MASTER: return master_refusal(r);
     case STRONG_DEPOSED:
+        if (r->strong.term.waits_for_author)
+            return STRONG_SAYS "this member has started as a master, but another node was its shard's last master. "
+                               "Make it a replica of that node. If that node has lost its data, run REPLICAOF NO ONE";
         return STRONG_SAYS "another member has the right to continue without this master. Make this node a replica of "
                            "that member. If it is gone for good, run REPLICATION FORCE to accept a possible loss";
     case STRONG_VOID: return void_reason(r);
@@ -167,6 +172,19 @@ bool repl_strong_committed(const struct repl *r, int64_t offset)
 
 /* ---- other queries ---- */
 
+struct strong_record repl_strong_record(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    return (struct strong_record){
+        .text = buf_bytes(&s->record),
+        .version = s->record_version,
+        .committed = s->term.announced && !s->refusal && s->commit >= s->term.membership_end,
+        .has_committed = s->term.has_committed,
+        .foreign_master = s->master_of_other_shard,
+        .starting = r->config.strong && !r->started,
+    };
+}
+
 bool repl_strong_needs_successor(const struct repl *r)
 {
     enum strong_state state = repl_strong_state(r);
@@ -217,15 +235,11 @@ void repl_strong_view(const struct repl *r, msec_t now, struct strong_view *ret_
         .witnesses_heard = witnesses_usable(r, master, true, now),
         .can_fail_over = 2 * witnesses_usable(r, 0, true, now) > m->witnesses_n,
         .master_is_strong = r->replica && s->master_is_strong,
+        .refused_by_member = !s->on && !r->replica && s->refused_at && now - s->refused_at < REFUSED_MS,
         .timeout_ms = strong_timeout(r),
         .commit = fence.commit,
         .lease_ms = fence.lease_until > now ? sooner(fence.lease_until - now, strong_timeout(r)) : 0,
         .drops = s->drops,
         .reason = s->refusal ? s->refusal : warning(r),
     };
-}
-
-const struct membership *repl_strong_membership(const struct repl *r)
-{
-    return &r->strong.membership;
 }

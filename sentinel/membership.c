@@ -60,7 +60,7 @@ static bool served_the_group(const struct sentinel *s, const struct replica *r)
     return r->i.started_at < r->master_until + SLACK_MS || (origin > LINEAGE_ORIGIN_FOREIGN && began_then);
 }
 
-/* REPLICATION FORCE adds 2^32 to the membership number. The node that the operator has chosen may have lost its data. */
+/* REPLICATION FORCE adds 2^32 to the membership number. The chosen node may have lost its history. */
 static bool was_forced(const struct instance *i)
 {
     return i->strong == STRONG_ROLE_MASTER && i->membership >> 32 > i->master->i.membership >> 32;

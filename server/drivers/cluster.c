@@ -220,6 +220,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_FOLLOW:
     case CLUSTER_PROMOTE:
     case CLUSTER_LEAVE_SHARD:
+    case CLUSTER_RECORD_SLOTS:
     case CLUSTER_WITNESS_HEARD:
     case CLUSTER_WITNESS_GONE:
     case CLUSTER_WITNESS_ANSWER: tell_replication(d, a); break;

@@ -6,6 +6,7 @@
 static struct cluster_strong strong_state_of(const struct repl *repl)
 {
     enum strong_state state = repl_strong_state(repl);
+    struct strong_record record = repl_strong_record(repl);
     bool replica = repl_is_replica(repl);
     return (struct cluster_strong){
         .on = state != STRONG_OFF,
@@ -15,6 +16,10 @@ static struct cluster_strong strong_state_of(const struct repl *repl)
         .serves = state == STRONG_MASTER && !repl_strong_refusal(repl),
         .refuses = repl_strong_refusal(repl) != NULL,
         .needs_successor = repl_strong_needs_successor(repl),
+        .foreign_master = record.foreign_master,
+        .starting = record.starting,
+        .committed = record.committed,
+        .has_committed = record.has_committed,
     };
 }
 
@@ -33,7 +38,12 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     s->follows = repl_is_replica(repl);
     s->master_lost = repl_wants_failover(repl);
     s->strong = strong_state_of(repl);
-    s->incarnation = repl_strong_fence(repl).incarnation;
+    struct strong_fence fence = repl_strong_fence(repl);
+    struct strong_record record = repl_strong_record(repl);
+    s->incarnation = fence.incarnation;
+    s->leased = fence.lease_until > now;
+    s->record = record.text;
+    s->record_version = record.version;
     s->past = memory->past;
     s->past_n = 0;
     const char *id;
@@ -55,6 +65,7 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
     struct cluster_strong strong = strong_state_of(repl);
     return moved || repl_link_up(repl) != memory->state.link_up ||
            repl_wants_failover(repl) != memory->state.master_lost ||
+           repl_strong_record(repl).version != memory->state.record_version ||
            memcmp(&strong, &memory->state.strong, sizeof strong) != 0;
 }
 
@@ -90,6 +101,9 @@ bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
         return true;
     case CLUSTER_LEAVE_SHARD:
         *ret = (struct repl_event){ .kind = REPL_STRONG_RESET };
+        return true;
+    case CLUSTER_RECORD_SLOTS:
+        *ret = (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = a->record };
         return true;
     case CLUSTER_WITNESS_HEARD:
         *ret = witness_event(REPL_WITNESS_HEARD, a);

@@ -76,6 +76,12 @@ static enum doctor_state mixed(const struct doctor_facts *f, struct doctor_words
         return doctor_found(w, "The master is in strong mode, but this replica is not. Its reads can be stale, and "
                                "it cannot take over.");
     }
+    if (v->refused_by_member) {
+        doctor_fix(w, "stop writing here, promote that replica, and make this node its replica with strong yes");
+        return doctor_found(w, "This master is not in strong mode, but one of its replicas is a member of a shard in "
+                               "strong mode. That replica keeps its data and refuses to sync, because this master may "
+                               "lack acknowledged writes.");
+    }
     if (v->state == STRONG_OUTSIDE && f->strong.linked && !v->master_is_strong) {
         doctor_fix(w, "set strong yes on the master, or strong no on this replica");
         return doctor_found(w, "This replica is in strong mode, but its master is not, so it rejects all reads.");

@@ -83,6 +83,22 @@ def test_a_strong_replica_of_an_ordinary_master_is_found(start):
     assert not [name for name in findings(hurry(master)) if name.startswith("strong")]
 
 
+def test_a_master_with_strong_no_is_told_why_a_member_refuses_it(start):
+    master, replica = start_shard(start)
+    plain = hurry(start([]))
+    kill(master)
+    with replica.raw() as c:
+        assert c.cmd("REPLICAOF", "127.0.0.1", plain.port) == b"OK"
+    assert "refuses to sync" in found(plain, "strong-mixed")["say"]
+
+
+def test_witness_messages_are_ordinary_messages_without_strong_mode(start):
+    server = start([])
+    with server.raw() as subscriber, server.raw() as c:
+        subscriber.cmd("SUBSCRIBE", "__sentinel__:hello")
+        assert c.cmd("PUBLISH", "__sentinel__:hello", "strong:here:00000000000000ff") == 1
+
+
 def test_a_replica_that_waits_for_its_full_sync_is_not_a_member(start):
     master = hurry(start([*STRONG, "--repl-diskless-sync-delay", 1000]))
     force(master)

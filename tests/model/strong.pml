@@ -96,6 +96,7 @@ bit  master[N];
 byte acks[N * T];       /* for each master, how far each incarnation has acknowledged */
 byte commit[N];
 byte committed[N];      /* the number of the newest membership that a master has committed */
+byte admitted[N];       /* the joining members that a master has added since its promotion */
 byte told[T + 1];       /* the members that may be told that an incarnation has retired */
 byte won[T * T];        /* the witnesses that have decided the pair (a, b) for a */
 
@@ -155,6 +156,7 @@ inline disconnect(x) {
         if :: link[i] == x -> link[i] = NOBODY :: else fi
     }
     for (i : 1 .. T) { ACK(x, i) = 0 }
+    admitted[x] = 0;
     master[x] = 0; link[x] = NOBODY; commit[x] = 0; committed[x] = 0; heartbeat1[x] = 0; heartbeat2[x] = 0; old[x] = 0
 }
 
@@ -263,10 +265,11 @@ inline join() {
     e = ITEM(MEMBERSHIP, n, MEMBERS(membership[n]) | BIT(id[m]),
              FULL(membership[n]) | (ALONE(n) || JOINER_FULL_AT_ONCE -> BIT(id[m]) : 0),
              WITNESSES(membership[n]));
-    append(n)
+    append(n); admitted[n] = (admitted[n] | BIT(id[m])) & ~FULL(e)
 }
 
-/* Rule 3: a member is dropped if it has retired, or by a majority of witnesses once its lease has expired. */
+/* Rule 3: a member is dropped if it has retired, or by a majority of witnesses once its lease has expired. The master
+ * that has added a joining member needs no witnesses to drop it. */
 #define IS_OTHER(x) (x <= T && IN(MEMBERS(membership[n]), x) && x != id[n])
 #define MAY_DROP(x) (IS_OTHER(x) && (IN(told[x], id[n]) || !recent[n] || DROP_WITHOUT_WAITING))
 #define MAJORITY(s) (((s) & ~WITNESSES(membership[n])) == 0 && COUNT(s) == COUNT(WITNESSES(membership[n])) / 2 + 1 && \
@@ -274,7 +277,7 @@ inline join() {
 
 inline drop() {
     printf("node %d drops incarnation %d, witnesses %d\n", n, t, q);
-    WON(id[n], t) = WON(id[n], t) | q; ACK(n, t) = 0;
+    WON(id[n], t) = WON(id[n], t) | q; ACK(n, t) = 0; admitted[n] = admitted[n] & ~BIT(t);
     e = ITEM(MEMBERSHIP, n, MEMBERS(membership[n]) & ~BIT(t), FULL(membership[n]) & ~BIT(t),
              WITNESSES(membership[n])); append(n)
 }
@@ -345,7 +348,7 @@ active proctype shard()
         :: APPENDS(n) && SETTLED(n) && FULL(membership[n]) != MEMBERS(membership[n]) ->
             d_step { printf("node %d makes the joiners full members\n", n);
                      e = ITEM(MEMBERSHIP, n, MEMBERS(membership[n]), MEMBERS(membership[n]), WITNESSES(membership[n]));
-                     append(n) }
+                     append(n); admitted[n] = 0 }
         :: if
            :: APPENDS(n) && MAY_DROP(1) -> t = 1
            :: APPENDS(n) && MAY_DROP(2) -> t = 2
@@ -354,7 +357,7 @@ active proctype shard()
            :: APPENDS(n) && MAY_DROP(5) -> t = 5
            fi;
             if
-            :: IN(told[t], id[n]) || DROP_WITHOUT_WITNESSES -> d_step { drop() }
+            :: IN(told[t], id[n]) || IN(admitted[n], t) || DROP_WITHOUT_WITNESSES -> d_step { drop() }
             :: else ->
                 select (q : 1 .. LAST_SET);
                 if :: MAJORITY(q) -> d_step { drop() } :: else fi

@@ -21,7 +21,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --sentinel] [--strong | --strong-off]\n"
-    "                [--seed N] [--runs N] [--keep-going [--max-stuck N]] [--trace]\n"
+    "                [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -33,13 +33,12 @@ static const char usage[] =
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
     "  --keep-going  continue after a violation, and count the violations by kind\n"
-    "  --max-stuck N with --keep-going: succeed if the only violations are at most N runs that did not recover\n"
     "  --trace       print the faults and the log of every process\n"
     "  --write       store the new trace in each scenario file instead of comparing it\n";
 
 struct options {
     struct run_result (*run)(uint64_t seed);
-    uint64_t seed, runs, max_stuck;
+    uint64_t seed, runs;
     bool keep_going, write;
 };
 
@@ -129,8 +128,7 @@ static bool run_in_child(const struct options *o)
     return status == 0;
 }
 
-/* *ret_stuck is the number of those that are only a failure to recover. */
-static uint64_t count_violations(const struct options *o, uint64_t *ret_stuck)
+static uint64_t count_violations(const struct options *o)
 {
     struct tally kinds[KINDS_MAX] = { 0 };
     uint64_t failures = 0;
@@ -142,7 +140,6 @@ static uint64_t count_violations(const struct options *o, uint64_t *ret_stuck)
         if (t->count < EXAMPLES)
             t->seeds[t->count] = progress->seed;
         t->count++;
-        *ret_stuck += strncmp(t->kind, "no-recovery", strlen("no-recovery")) == 0;
     }
     for (const struct tally *t = kinds; t < kinds + KINDS_MAX && t->count; t++) {
         printf("%8" PRIu64 "  %-40s seeds", t->count, t->kind);
@@ -155,10 +152,10 @@ static uint64_t count_violations(const struct options *o, uint64_t *ret_stuck)
 
 static int random_runs(const struct options *o)
 {
-    uint64_t failures = 0, stuck = 0;
+    uint64_t failures = 0;
     progress->seed = o->seed;
     if (o->keep_going)
-        failures = count_violations(o, &stuck);
+        failures = count_violations(o);
     else
         run_remaining(o);
     const struct run_result *sum = &progress->sum;
@@ -171,15 +168,13 @@ static int random_runs(const struct options *o)
     if (sum->replies)
         printf("%" PRIu64 " replies checked; REPLICATION FORCE was needed %" PRIu64 " times\n", sum->replies,
                sum->forced);
-    return failures > stuck || stuck > o->max_stuck;
+    return failures > 0;
 }
 
 /* Returns how many arguments the option at `argv` takes up, or 0 if it is invalid. */
 static int parse_option(struct options *o, char **argv)
 {
     uint64_t *number = strcmp(*argv, "--seed") == 0 ? &o->seed : strcmp(*argv, "--runs") == 0 ? &o->runs : NULL;
-    if (strcmp(*argv, "--max-stuck") == 0)
-        number = &o->max_stuck;
     if (number)
         return argv[1] && num_parse_u64(bytes_of_str(argv[1]), number) ? 2 : 0;
     if (strcmp(*argv, "--standalone") == 0)

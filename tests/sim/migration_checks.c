@@ -5,6 +5,7 @@
 
 #include "cluster/migration_job.h"
 #include "common/alloc.h"
+#include "tests/sim/node_strong.h"
 #include "tests/sim/strong_standing.h"
 
 struct key {
@@ -68,8 +69,12 @@ static const struct job *job_of(const struct migration_checks *k, int node, int 
     return machine_of(k, node) ? job_of_slot(machine_of(k, node), bus_node_key_slot(k->crew, key)) : NULL;
 }
 
+/* In strong mode, the last node to be promoted may be one that can never commit. */
 static bool is_replaced(const struct migration_checks *k, int node)
 {
+    const struct node *data = data_of(k, node);
+    if (node_repl(data) && repl_strong_state(node_repl(data)) != STRONG_OFF && !node_strong_view(data).lease_ms)
+        return true;
     return k->promoted[k->shard[node]] != node;
 }
 

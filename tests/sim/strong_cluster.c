@@ -9,7 +9,6 @@ struct strong_cluster {
     struct play play; /* first */
     struct crew crew;
     uint32_t strayed; /* a bit for each node that the operator has moved to another shard by mistake */
-    uint32_t bumped;  /* a bit for each node that may have taken an epoch without an election */
 };
 
 static struct strong_cluster *cluster_of(struct play *p)
@@ -45,7 +44,6 @@ static void operate(struct play *p, int member)
 static void promote(struct play *p, int member)
 {
     struct bus_node *b = bus_of(p, member);
-    cluster_of(p)->bumped |= 1U << member;
     if (!cluster_is_replica(bus_node_machine(b)))
         bus_node_bump_epoch(b);
     else
@@ -82,11 +80,10 @@ static void promoted(void *ctx, int node, int master, enum promotion how)
 
 /* ---- recovery ---- */
 
-/* Two nodes that have taken the same epoch must both be alive to resolve the collision. */
 static bool can_recover(const struct play *p, int dead)
 {
     const struct strong_cluster *c = (const struct strong_cluster *)p;
-    if (c->strayed || (c->bumped >> dead & 1 && c->bumped != 1U << dead))
+    if (c->strayed)
         return false;
     for (int i = 0; i < p->n; i++)
         for (int shard = 0; shard < c->crew.masters && i != dead; shard++)
@@ -102,8 +99,12 @@ static const char *disagreement(struct play *p, msec_t waited)
     for (int i = 0; i < p->n && p->faults_over && c->strayed; i++) {
         int shard = p->members[i].shard, owner = i == p->dead ? -1 : bus_node_shard_owner(c->crew.nodes[i], shard);
         int master = node_master(p->members[i].data);
-        if (owner >= 0 && owner != i && master != p->members[owner].hosts[0])
+        if (owner < 0 || owner == i)
+            continue;
+        if (master != p->members[owner].hosts[0])
             resync(p, i, owner);
+        else if (p->members[owner].shard != shard) /* a master with slots can't be moved back */
+            operate(p, i);
     }
     for (int i = 0; i < p->n; i++)
         if (i != p->dead && !bus_node_agrees(c->crew.nodes[i], first))

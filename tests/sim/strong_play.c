@@ -188,9 +188,6 @@ const char *strong_play_problem(const struct play *p, msec_t since)
     for (int i = 0; i < p->n; i++) {
         if (!strong_play_uses(p, i) || !play_is_up(p, i))
             continue;
-        if (p->topology->shards_change && p->dead != NO_MEMBER &&
-            node_master(p->members[i].data) == p->members[p->dead].hosts[0])
-            continue; /* a dead master without slots is not replaced */
         struct strong_view v = node_strong_view(p->members[i].data);
         if (v.state != (!s->on ? STRONG_OFF : play_is_master(p, i) ? STRONG_MASTER : STRONG_MEMBER))
             return "a node is not a member";

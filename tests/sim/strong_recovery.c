@@ -22,6 +22,7 @@ struct strong_recovery {
     uint32_t forgot;                   /* a bit for each server that has lost its record of the shard */
     uint32_t due;                      /* a bit for each shard that must recover */
     uint64_t forced;
+    msec_t ordered_at;                 /* the last REPLICATION FORCE, or the orders that follow it */
 };
 
 static bool has_pair(const struct buf *set, uint64_t first, uint64_t second)
@@ -180,9 +181,18 @@ static bool is_unchecked(const struct play *p)
     return false;
 }
 
+/* A membership that was proposed during the faults takes effect only when it has been saved. */
+static bool is_saving(const struct play *p)
+{
+    for (int i = 0; i < p->n; i++)
+        if (strong_play_uses(p, i) && play_is_master(p, i) && node_is_saving(p->members[i].data))
+            return true;
+    return false;
+}
+
 bool strong_recovery_is_due(const struct play *p)
 {
-    if (play_mode != PLAY_STRONG || is_unchecked(p))
+    if (play_mode != PLAY_STRONG || is_unchecked(p) || (p->dead != NO_MEMBER && is_saving(p)))
         return false;
     for (int i = 0; i < p->n; i++)
         if (strong_play_uses(p, i) && !can_recover(p, shard_of(p, i)))
@@ -240,19 +250,31 @@ static void force(struct play *p, int shard)
         return;
     strong_checks_resume(p->strong->checks, shard);
     r->forced++;
+    r->ordered_at = world_now(p->w);
     r->due |= 1U << shard;
 }
 
-/* A replica without strong.conf cannot know that the master has accepted a loss, so the empty master guard keeps its
- * data until the operator repeats the order to follow. */
-static void release_guards(struct play *p)
+/* The last step of the manual. A replica without strong.conf cannot know that the master has accepted a loss, so the
+ * empty master guard keeps its data, and Sentinel ignores a master whose data it has never seen. */
+static void point_to_forced_master(struct play *p)
 {
-    for (int i = 0; i < p->n; i++) {
-        const struct node *data = p->members[i].data;
-        if (strong_play_uses(p, i) && play_is_up(p, i) && node_facts(data)->refused && !node_strong_view(data).shard &&
-            p->strong->recovery->forced)
+    struct strong_recovery *r = p->strong->recovery;
+    if (!r->forced || world_now(p->w) - r->ordered_at < 4 * PATIENCE_MS)
+        return;
+    r->ordered_at = world_now(p->w);
+    for (int i = 0; i < p->n; i++)
+        if (strong_play_uses(p, i) && play_is_up(p, i) && !node_strong_view(p->members[i].data).lease_ms)
             play_resync(p, i);
-    }
+}
+
+/* A node that the operator has moved to another shard by mistake says nothing about its own. */
+static bool has_strays(const struct play *p)
+{
+    for (int i = 0; i < p->n; i++)
+        for (int m = 0; m < p->n && strong_play_uses(p, i); m++)
+            if (node_master(p->members[i].data) == p->members[m].hosts[0] && p->members[i].shard != p->members[m].shard)
+                return true;
+    return false;
 }
 
 bool strong_recovery_operate(struct play *p, msec_t waited)
@@ -268,11 +290,11 @@ bool strong_recovery_operate(struct play *p, msec_t waited)
         if (!(p->strong->shards >> shard & 1) || r->due >> shard & 1)
             continue;
         if (can_recover(p, shard))
-            r->due |= 1U << shard;
+            r->due |= (uint32_t)(!has_strays(p) && !is_saving(p)) << shard;
         else if (waited > PATIENCE_MS)
             force(p, shard);
     }
-    release_guards(p);
+    point_to_forced_master(p);
     return true;
 }
 

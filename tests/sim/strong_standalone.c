@@ -53,7 +53,8 @@ static const char *disagreement(struct play *p, msec_t waited)
         if (!play_is_up(p, i) || node_loading(p->members[i].data))
             continue;
         node_command(p->members[i].data, 2, (const char *[]){ "FAILOVER", "ABORT" });
-        if (node_master(p->members[i].data) != (i == master ? -1 : master))
+        bool deposed = node_strong_view(p->members[i].data).state == STRONG_DEPOSED;
+        if (deposed || node_master(p->members[i].data) != (i == master ? -1 : master))
             resync(p, i, master);
     }
     return NULL;

@@ -191,13 +191,6 @@ Test(migration, a_malformed_record_keeps_the_node_from_starting)
 
 /* ---- strong mode ---- */
 
-static void strong_import_until_granted(bool ouro)
-{
-    repl.strong.on = repl.strong.serves = true;
-    import_until_requested(ouro);
-    give(MIGRATION_MESSAGE, ouro ? "FAILOVER-GRANTED EPOCH 3" : "FAILOVER-GRANTED");
-}
-
 /* Time passes, B and D answer as usual, and C answers that it has granted slots 16000 and above. */
 static void pass_with_grant(msec_t ms)
 {
@@ -207,24 +200,6 @@ static void pass_with_grant(msec_t ms)
         f.slots = slots(2, 10922, 15999);
         receive(link_to(C), &f);
     }
-}
-
-Test(migration, a_strong_target_claims_nothing_until_its_decision_is_committed)
-{
-    strong_import_until_granted(true);
-    pass_with_grant(10000);
-    cr_assert_eq(cluster_owner(m, 16000), node_of(C));
-    give(MIGRATION_SYNCED, "");
-    pass_with_grant(500);
-    cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
-}
-
-Test(migration, a_strong_target_gives_up_if_a_valkey_source_would_resume_before_the_commit)
-{
-    strong_import_until_granted(false);
-    pass_with_grant(1600);
-    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
-    cr_assert_eq(cluster_owner(m, 16000), node_of(C));
 }
 
 Test(migration, without_strong_mode_a_target_does_not_wait_for_a_silent_replica)

@@ -1,149 +1,214 @@
-/* Strong mode while two members of a shard are masters in the cluster. Only one of them can serve, and the cluster does
- * not know which one, so neither may delete keys because of the other's claim. */
+/* The slots of a shard in strong mode: its committed record decides what it owns, and epochs do not. */
 #include "tests/unit/cluster/migration_harness.h"
 
 #define IN_SHARD ",,shard-id=" A
-#define OTHER_SHARDS                                                 \
-    B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"  \
-    C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n" \
+#define OTHER_SHARDS                                                                 \
+    B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"                  \
+    C " 127.0.0.1:7002@17002,,shard-id=" C " master - 0 0 3 connected 10922-16383\n" \
     "vars currentEpoch 3 lastVoteEpoch 0\n"
-#define AS_MASTER                                                                   \
-    A " 127.0.0.1:7000@17000" IN_SHARD " myself,master - 0 0 1 connected 0-5460\n"  \
+#define AS_MASTER                                                                  \
+    A " 127.0.0.1:7000@17000" IN_SHARD " myself,master - 0 0 1 connected 0-5460\n" \
     D " 127.0.0.1:7003@17003" IN_SHARD " slave " A " 0 0 1 connected\n" OTHER_SHARDS
-#define AS_REPLICA                                                                  \
-    A " 127.0.0.1:7000@17000" IN_SHARD " myself,slave " D " 0 0 1 connected\n"      \
-    D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 1 connected\n" OTHER_SHARDS
-#define SHARING_SLOTS                                                                 \
-    A " 127.0.0.1:7000@17000" IN_SHARD " myself,master - 0 0 1 connected 100-5460\n"  \
-    D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 0 connected 0-99\n" OTHER_SHARDS
+#define AS_REPLICA                                                             \
+    A " 127.0.0.1:7000@17000" IN_SHARD " myself,slave " D " 0 0 1 connected\n" \
+    D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 1 connected 0-5460\n" OTHER_SHARDS
+#define SLOTS "shard," A ";slots,"
+
+enum { UNSETTLED = 0, SETTLED = WIRE_SETTLED };
 
 static uint8_t dropped[WIRE_SLOTS];
+static char proposed[512], recorded[512];
 
-TestSuite(siblings, .fini = end);
+TestSuite(record, .fini = end);
 
-static void note_drops(void)
+static void note_actions(void)
 {
-    for (size_t i = 0; i < acts.n; i++)
-        for (size_t k = 0; acts.v[i].kind == CLUSTER_DROP_SLOT_KEYS && k < WIRE_SLOTS; k++)
-            dropped[k] |= acts.v[i].drop.slots[k];
-}
-
-static void answer(struct frame f)
-{
-    if (!link_to(f.sender))
-        return;
-    receive(link_to(f.sender), &f);
-    note_drops();
-}
-
-/* B and C answer every PING, but C has granted slots 16000 and above. D answers as a master with these slots. */
-static void sibling_claims(int first, int last, uint64_t epoch, msec_t ms)
-{
-    for (msec_t until = now + ms; now < until;) {
-        tick_after(20);
-        note_drops();
-        answer(frame_of(B, WIRE_PONG));
-        struct frame f = frame_of(C, WIRE_PONG);
-        f.slots = slots(2, 10922, 15999);
-        answer(f);
-        f = frame_of(D, WIRE_PONG);
-        f.master = NULL;
-        f.flags = CLUSTER_NODE_MASTER | CLUSTER_NODE_MYSELF;
-        f.slots = slots(3, first, last);
-        f.current_epoch = f.config_epoch = epoch;
-        answer(f);
+    for (size_t i = 0; i < acts.n; i++) {
+        const struct cluster_action *a = &acts.v[i];
+        for (size_t k = 0; a->kind == CLUSTER_DROP_SLOT_KEYS && k < WIRE_SLOTS; k++)
+            dropped[k] |= a->drop.slots[k];
+        if (a->kind == CLUSTER_RECORD_SLOTS)
+            snprintf(proposed, sizeof proposed, "%.*s", (int)a->record.n, a->record.p);
     }
 }
 
-static void links_up(bool strong)
+static void has_record(const char *text)
 {
-    repl.strong.on = strong;
+    snprintf(recorded, sizeof recorded, "%s", text);
+    repl.record = bytes_of_str(recorded);
+    repl.record_version++;
     tick_after(1);
+    note_actions();
+}
+
+static void commit(void)
+{
+    note_actions();
+    repl.strong.committed = repl.strong.has_committed = repl.leased = true;
+    has_record(proposed[0] ? proposed : SLOTS "0-5460");
+}
+
+static void answer(struct frame f, char standing)
+{
+    char ext[16], flags[8] = { standing };
+    f.ext = bytes_of(ext, wire_ext_put(ext, &(struct wire_ext){ WIRE_EXT_STANDING, bytes_of(flags, sizeof flags) }));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    if (link_to(f.sender))
+        receive(link_to(f.sender), &f);
+    note_actions();
+}
+
+/* All nodes answer for two seconds. C claims these slots instead of its own. */
+static void c_claims(int first, int last, uint64_t epoch, char standing)
+{
+    for (msec_t until = now + 2000; now < until;) {
+        tick_after(20);
+        note_actions();
+        answer(frame_of(B, WIRE_PONG), SETTLED);
+        struct frame f = frame_of(C, WIRE_PONG);
+        f.slots = slots(2, first, last);
+        f.current_epoch = f.config_epoch = epoch;
+        answer(f, standing);
+        f = frame_of(D, WIRE_PONG);
+        f.master = A;
+        f.config_epoch = 1;
+        answer(f, UNSETTLED);
+    }
+}
+
+static void begin_as(const char *conf)
+{
+    begin(conf);
+    repl.strong.on = true;
+    repl.strong.replica = repl.follows = cluster_is_replica(m);
+    repl.incarnation = 7;
+    has_record(SLOTS "0-5460");
     connect_to(B);
     connect_to(C);
     link_event(CLUSTER_LINK_UP, link_to(D), 0);
 }
 
-static bool deletes_keys_that_a_sibling_claims(bool strong)
+static void begin_as_master(void)
 {
-    begin(AS_MASTER);
-    links_up(strong);
-    sibling_claims(0, 99, 9, 6000);
-    cr_assert_eq(cluster_owner(m, 5), node_of(D));
-    cr_assert_not(cluster_is_replica(m));
-    return cluster_serves(dropped, 5);
+    begin_as(AS_MASTER);
+    commit();
+    c_claims(10922, 16383, 3, SETTLED);
 }
 
-Test(siblings, a_master_keeps_the_keys_of_slots_that_a_sibling_claims)
+static void promote_with(const char *record)
 {
-    cr_assert_not(deletes_keys_that_a_sibling_claims(true));
+    begin_as(AS_REPLICA);
+    has_record(record);
+    snprintf(proposed, sizeof proposed, "%s", record);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
+    repl.strong.replica = repl.follows = false;
+    tick_after(1);
+    note_actions();
 }
 
-Test(siblings, without_strong_mode_it_deletes_them)
+static bool owns(unsigned slot)
 {
-    cr_assert(deletes_keys_that_a_sibling_claims(false));
+    return cluster_owner(m, slot) == cluster_myself(m);
 }
 
-Test(siblings, a_restarted_master_deletes_only_the_keys_of_other_shards)
+static uint64_t own_epoch(void)
 {
-    begin(SHARING_SLOTS);
-    links_up(true);
-    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 0, 6000) });
-    note_drops();
-    sibling_claims(0, 99, 0, 3000);
-    cr_assert(cluster_serves(dropped, 6000));
+    struct cluster_node_view v;
+    cluster_view(m, cluster_myself(m), &v);
+    return v.config_epoch;
+}
+
+Test(record, the_owner_outbids_the_claim_of_a_master_that_has_not_committed_it)
+{
+    begin_as_master();
+    c_claims(0, 99, 9, UNSETTLED);
+    cr_assert(owns(5));
+    cr_assert_gt(own_epoch(), 9);
     cr_assert_not(cluster_serves(dropped, 5));
 }
 
-Test(siblings, a_target_that_is_replaced_while_it_saves_its_claim_keeps_the_keys)
+Test(record, if_two_shards_have_committed_a_slot_the_loser_keeps_its_keys)
 {
-    begin(AS_MASTER);
-    links_up(true);
-    sibling_claims(1, 0, 0, 200);
+    begin_as_master();
+    c_claims(0, 99, 9, SETTLED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+    commit();
+    c_claims(0, 99, 9, SETTLED);
+    cr_assert_not(cluster_serves(dropped, 5));
+}
+
+Test(record, a_master_follows_a_sibling_that_takes_any_slot_and_keeps_all_keys)
+{
+    begin_as_master();
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = NULL;
+    f.flags = CLUSTER_NODE_MASTER | CLUSTER_NODE_MYSELF;
+    f.slots = slots(3, 0, 99);
+    f.current_epoch = f.config_epoch = 9;
+    answer(f, UNSETTLED);
+    cr_assert(cluster_is_replica(m));
+    cr_assert_not(cluster_serves(dropped, 5));
+    cr_assert_str_empty(proposed);
+}
+
+Test(record, a_target_claims_slots_only_after_its_shard_has_committed_them)
+{
+    begin_as_master();
     import_until_requested(true);
     give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    note_actions();
+    cr_assert_str_eq(proposed, SLOTS "0-5460,16000-16001");
     give(MIGRATION_SYNCED, "");
-    cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
-    sibling_claims(0, 16001, 9, 20);
-    cr_assert(cluster_is_replica(m));
+    c_claims(10922, 15999, 3, SETTLED);
+    cr_assert_not(owns(16000));
+    commit();
+    cr_assert(owns(16000));
+}
+
+Test(record, a_target_gives_up_if_a_valkey_source_would_resume_before_the_commit)
+{
+    begin_as_master();
+    import_until_requested(false);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED");
+    c_claims(10922, 16383, 3, UNSETTLED);
+    cr_assert_not(migration_running(m) || owns(16000));
+    cr_assert_str_eq(proposed, SLOTS "0-5460");
+}
+
+Test(record, a_successor_takes_the_slots_of_the_record_and_deletes_nothing_before_it_has_committed)
+{
+    promote_with(SLOTS "100-5460,16000-16001");
+    cr_assert(owns(100) && owns(16000));
+    cr_assert_not(owns(5));
+    c_claims(0, 99, 3, SETTLED);
+    cr_assert_not(cluster_serves(dropped, 5));
+    commit();
+    cr_assert(cluster_serves(dropped, 5));
     cr_assert_not(cluster_serves(dropped, 16000));
 }
 
-/* This node replaces D, which has decided an import and then claims its slots with a higher epoch. */
-static void inherit_claimed_import(bool strong)
+#define EXPORTING SLOTS "0-5460;job,eo," JOB "," C "," C ",5-6"
+
+Test(record, a_successor_resumes_an_export_only_on_the_word_of_a_settled_target)
 {
-    begin(AS_REPLICA);
-    repl.strong.replica = strong;
-    links_up(strong);
-    give(MIGRATION_FROM_MASTER, "ESTABLISH NAME " JOB " SLOTSRANGE 16000 16001 SOURCE " C);
-    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
-    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
-                                 .command = { CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
-    repl.strong.replica = false;
-    sibling_claims(16000, 16001, 9, 6000);
+    promote_with(EXPORTING);
+    commit();
+    c_claims(10922, 16383, 3, UNSETTLED);
+    cr_assert_eq(route(5, false), CLUSTER_ROUTE_HOLD);
+    c_claims(10922, 16383, 3, SETTLED);
+    cr_assert_eq(route(5, false), CLUSTER_ROUTE_SERVE);
+    cr_assert_str_eq(proposed, SLOTS "0-5460");
 }
 
-Test(siblings, a_successor_claims_an_import_of_the_replaced_master_once_it_has_committed)
+Test(record, a_successor_completes_an_export_only_on_the_word_of_a_settled_target)
 {
-    inherit_claimed_import(true);
-    cr_assert_eq(cluster_owner(m, 16000), node_of(D), "this node may be the one that was dropped");
-    give(MIGRATION_SYNCED, "");
-    sibling_claims(16000, 16001, 9, 6000);
-    cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
-    cr_assert_not(cluster_serves(dropped, 16000));
-}
-
-Test(siblings, a_successor_that_is_deposed_follows_the_sibling_with_its_copy)
-{
-    inherit_claimed_import(true);
-    repl.strong.needs_successor = true;
-    sibling_claims(16000, 16001, 9, 200);
-    cr_assert(cluster_is_replica(m));
-    cr_assert_not(cluster_serves(dropped, 16000));
-}
-
-Test(siblings, without_strong_mode_the_successor_gives_up_the_import)
-{
-    inherit_claimed_import(false);
-    cr_assert(cluster_serves(dropped, 16000));
+    promote_with(EXPORTING);
+    commit();
+    c_claims(5, 6, 9, UNSETTLED);
+    cr_assert(owns(5));
+    c_claims(5, 6, 9, SETTLED);
+    cr_assert(cluster_serves(dropped, 5));
+    cr_assert_str_eq(proposed, SLOTS "0-4,7-5460");
 }

@@ -189,10 +189,11 @@ static enum cluster_route read_slot(void)
     return cluster_route(m, &(struct cluster_query){ .slot = SLOT, .readonly = true }, &to);
 }
 
-static void master_answers(void)
+static void record(const char *text)
 {
-    struct frame f = frame_of(B, WIRE_PONG);
-    receive(link_to(B), &f);
+    repl.record = bytes_of_str(text);
+    repl.record_version++;
+    tick_after(1);
 }
 
 static void setslot_from_master(enum cluster_command_kind kind)
@@ -206,15 +207,18 @@ Test(reads, a_replica_redirects_while_the_slot_may_be_served_by_another_shard)
 {
     begin_as_member();
     repl.link_up = true;
-    tick_after(20);
-    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED, "it may have missed a migration while it was disconnected");
-    master_answers();
+    repl.incarnation = 7;
+    record("slots,5461-5999");
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED, "its slot table is outdated");
+    record("slots,5461-10921;job,eo," E "," C "," C ",6000-6001");
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
+    record("slots,5461-10921;migrating," C ",6000-6000");
+    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
+    record("slots,5461-10921");
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_SERVE);
     setslot_from_master(CLUSTER_SETSLOT_MIGRATING);
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
     setslot_from_master(CLUSTER_SETSLOT_STABLE);
-    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
-    master_answers();
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_SERVE);
     repl.strong.refuses = true;
     tick_after(1);
@@ -262,6 +266,39 @@ Test(promotion, a_member_is_barred_when_its_master_turns_up_as_the_master_of_ano
     repl.link_up = true;
     tick_after(1);
     cr_assert_not(flags_of(A) & CLUSTER_NODE_NOFAILOVER);
+    end();
+}
+
+/* Returns whether this node asks to be promoted within a minute, while C and E answer. */
+static bool takes_over_unasked(void)
+{
+    for (int i = 0; i < 600 && !find_action(CLUSTER_PROMOTE); i++) {
+        for (int k = 0; k < 3; k++) {
+            struct frame f = frame_of((const char *[]){ B, C, E }[k], WIRE_PONG);
+            f.slots = k == 2 ? slots(0, 0, 5460) : f.slots;
+            receive(link_to(f.sender), &f);
+        }
+        tick_after(100);
+    }
+    return find_action(CLUSTER_PROMOTE);
+}
+
+Test(promotion, a_member_whose_master_has_moved_to_another_shard_takes_over_its_own)
+{
+    begin_as_member();
+    repl.incarnation = 7;
+    repl.link_up = true;
+    master_tells_shard(B);
+    record("shard," B ";slots,100-199");
+    cr_assert_not(takes_over_unasked());
+    repl.link_up = false;
+    repl.strong.refuses = true;
+    master_tells_shard(C);
+    cr_assert(takes_over_unasked());
+    repl.strong.replica = false;
+    tick_after(1);
+    cr_assert_eq(cluster_owner(m, 100), cluster_myself(m));
+    cr_assert_not(owns_slot(), "that slot belongs to the other shard");
     end();
 }
 

@@ -1,4 +1,5 @@
 /* The protocol of strong mode, on whole shards (shard.h). tests/sim explores random schedules. */
+#include "replication/inner.h"
 #include "tests/unit/replication/shard.h"
 
 TestSuite(founding, .init = shard_init, .fini = shard_done);
@@ -83,6 +84,31 @@ Test(commit, nobody_shows_a_write_before_all_members_have_it)
     run(0);
     cr_assert(answers(a) && answers(b) && answers(c));
     cr_assert_eq(a->closes + b->closes + c->closes, 0);
+}
+
+Test(commit, a_master_drops_a_joining_member_that_it_has_added_without_witnesses)
+{
+    found(2, 3);
+    a->no_witnesses = c->disk_full = true;
+    start(c, a);
+    run(TIMEOUT / 2);
+    cr_assert_eq(view(a).joining, 1);
+    crash(c);
+    write_to(a);
+    run(2 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(commit, a_master_drops_nobody_while_it_could_not_commit_the_drop)
+{
+    found(3, 3);
+    struct witness_line answer, question = { WITNESS_ASK, witnesses[0].id, view(c).incarnation, view(a).incarnation };
+    cr_assert(witness_answer(&witnesses[0], &question, &answer));
+    witnesses_up = 2; /* the vote on c is split */
+    crash(b);
+    crash(c);
+    run(4 * TIMEOUT);
+    cr_assert_eq(view(a).drops, 0);
 }
 
 Test(commit, a_silent_member_is_dropped_only_after_its_lease_has_ended)
@@ -309,6 +335,17 @@ Test(failover, a_master_with_a_split_vote_makes_way_for_another_member)
     point(a, b);
     run(2 * TIMEOUT);
     cr_assert(answers(a) && answers(b));
+}
+
+Test(failover, a_master_that_stays_stalled_makes_way_for_a_member_that_may_know_more)
+{
+    found(3, 3);
+    a->no_witnesses = true;
+    crash(c);
+    run(5 * TIMEOUT);
+    cr_assert_not(repl_strong_needs_successor(a->r));
+    run(10 * TIMEOUT);
+    cr_assert(repl_strong_needs_successor(a->r));
 }
 
 Test(failover, a_retirement_reaches_a_member_through_a_node_that_cannot_serve)
@@ -550,6 +587,34 @@ Test(restart, a_clean_shutdown_vouches_for_one_start)
     is_in(a, "void");
 }
 
+static bool has_record(const struct node *n, const char *text)
+{
+    return bytes_is(repl_strong_record(n->r).text, text);
+}
+
+Test(restart, a_record_is_saved_by_all_members_before_anything_else_is_committed)
+{
+    found(2, 0);
+    b->disk_full = true;
+    step(a, (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = BYTES("slots,1-2") });
+    cr_assert_not(answers(a));
+    run(100);
+    cr_assert_not(answers(a) || repl_strong_record(a->r).committed);
+    b->disk_full = false;
+    run(600);
+    cr_assert(answers(a) && repl_strong_record(a->r).committed);
+    start(c, a);
+    run(TIMEOUT);
+    cr_assert(has_record(b, "slots,1-2") && has_record(c, "slots,1-2"));
+    a->paused = true;
+    run(2 * TIMEOUT);
+    start_with(b, a, shut_down(b));
+    cr_assert(has_record(b, "slots,1-2"));
+    crash(c);
+    start(c, a);
+    cr_assert(has_record(c, ""), "it is no longer a member");
+}
+
 Test(restart, other_data_files_than_those_of_the_shutdown_do_not_count)
 {
     found(2, 0);
@@ -670,7 +735,7 @@ Test(restart, a_start_with_strong_no_deletes_the_file_and_members_keep_their_dat
 
 static bool is_listed(uint64_t id)
 {
-    return membership_witness_index(repl_strong_membership(b->r), id) >= 0;
+    return membership_witness_index(&b->r->strong.membership, id) >= 0;
 }
 
 Test(witnesses, the_master_votes_only_to_make_their_number_odd)

@@ -1,0 +1,133 @@
+/* Who may change the slots of a shard in strong mode.
+ *
+ * A replaced master can have the highest config epoch, so an epoch proves nothing. A master is *settled* while it holds
+ * a lease and its shard has committed its slot record (strong_record.c). Only a settled master grants slots, completes
+ * an import or leaves its shard, and only the answers of a settled master take slots from another shard. */
+#include "cluster/machine.h"
+
+/* Strong mode guarantees nothing until the shard has been founded, and the master may be serving meanwhile. */
+static bool applies(const struct cluster *c)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    return s->starting || (s->on && (s->refuses || c->repl.incarnation));
+}
+
+enum node_standing strong_standing(const struct cluster *c)
+{
+    if (!applies(c))
+        return STANDING_PLAIN;
+    bool settled = record_is_adopted(c) && c->repl.strong.committed && c->repl.leased && !record_is_pending(c);
+    return settled ? STANDING_SETTLED : STANDING_UNSETTLED;
+}
+
+bool strong_is_unsettled(const struct cluster *c)
+{
+    return strong_standing(c) == STANDING_UNSETTLED;
+}
+
+bool strong_may_delete(const struct cluster *c)
+{
+    return !applies(c) || (record_is_adopted(c) && c->repl.strong.has_committed);
+}
+
+/* The master can't settle without its members, so they leave after it. */
+bool strong_binds_to_shard(const struct cluster *c)
+{
+    const struct cluster_node *master = c->me->master;
+    if (!master)
+        return strong_is_unsettled(c);
+    bool master_stays = c->repl.record.n && !master->master && !node_is(master, CLUSTER_NODE_FAIL);
+    return c->repl.strong.starting || record_has_slots(c) || master_stays;
+}
+
+/* ---- claims of other shards ---- */
+
+static bool is_leaving(const struct cluster *c, unsigned slot)
+{
+    return bit_get(c->migrations.withheld, slot) || move_get(&c->migrating, slot);
+}
+
+/* An answer to an older PING may be from before the slot came here. */
+static bool is_credible(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->standing != STANDING_UNSETTLED && n->proved_at >= c->record.gained_at && !c->record.hearsay;
+}
+
+enum claim_verdict strong_judge_claim(const struct cluster *c, unsigned slot, const struct cluster_node *sender)
+{
+    if (!record_is_adopted(c) || same_shard(sender, c->me))
+        return CLAIM_BY_EPOCH;
+    if (!is_credible(c, sender))
+        return CLAIM_REFUSED;
+    if (!is_leaving(c, slot))
+        return c->repl.strong.committed && c->repl.leased ? CLAIM_CONFLICTS : CLAIM_REFUSED;
+    return sender->standing == STANDING_SETTLED ? CLAIM_ACCEPTED : CLAIM_BY_EPOCH;
+}
+
+/* Other nodes follow the highest epoch, so the owner has to outbid a claim that it refuses. It also outbids a
+ * sibling that has failed, which can neither serve the slots nor resolve a collision of epochs. */
+void strong_defend(struct cluster *c, const struct cluster_node *rival, uint64_t epoch, const uint8_t *slots)
+{
+    bool may_succeed_us = same_shard(rival, c->me) && !node_is(rival, CLUSTER_NODE_FAIL);
+    if (epoch < c->me->config_epoch || may_succeed_us || strong_standing(c) != STANDING_SETTLED)
+        return;
+    EACH_BIT(slots, s)
+    {
+        if (slot_owner(c, s) != c->me || is_leaving(c, s))
+            continue;
+        if (epoch >= c->current_epoch)
+            c->current_epoch = epoch + 1; /* so that the bump also breaks a tie */
+        (void)epoch_bump(c);
+        broadcast_pong(c, NULL);
+        return;
+    }
+}
+
+/* ---- answers to PINGs ---- */
+
+enum node_standing strong_standing_in(const struct frame *f)
+{
+    size_t at = 0;
+    struct wire_ext x;
+    while (wire_ext_next(f->ext, &at, &x))
+        if (x.type == WIRE_EXT_STANDING && x.text.n)
+            return x.text.p[0] & WIRE_SETTLED ? STANDING_SETTLED : STANDING_UNSETTLED;
+    return STANDING_PLAIN;
+}
+
+/* No conflict between claims shows a node its shard's master if all of its own slots have moved on. */
+void strong_heard(struct cluster *c, struct cluster_node *n)
+{
+    const struct cluster_node *master = c->me->master;
+    if (n->standing != STANDING_SETTLED || !c->repl.strong.refuses || c->repl.strong.candidate || !same_shard(n, c->me))
+        return;
+    if (n == master || (master && !master->master && same_shard(master, n) && n->config_epoch < master->config_epoch))
+        return;
+    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+          n->name);
+    become_replica_of(c, n, false);
+}
+
+/* ---- each step ---- */
+
+void strong_slots_step(struct cluster *c)
+{
+    struct slot_record *r = &c->record;
+    record_publish(c);
+    if (!r->heir[0] || strong_is_unsettled(c))
+        return;
+    struct cluster_node *heir = node_find(c, r->heir);
+    r->heir[0] = '\0';
+    if (heir && !heir->master && !c->me->master && !c->me->n_slots && !c->migrations.n_running && !c->importing.n)
+        follow_last_slots(c, heir);
+}
+
+/* Another shard may already accept writes to a slot that is being handed over. The stream announces a key-by-key
+ * migration before the record does. */
+bool strong_replica_may_read(const struct cluster *c, unsigned slot)
+{
+    if (!c->repl.strong.on)
+        return true;
+    return !c->repl.strong.refuses && bit_get(c->record.owned, slot) && !bit_get(c->record.moving, slot) &&
+           !move_get(&c->migrating, slot);
+}
