@@ -71,6 +71,7 @@ struct play {
     struct checks *checks;
     struct ledger *ledger;
     const struct topology *topology;
+    struct crew *crew;          /* NULL without a cluster */
     struct strong_play *strong; /* NULL without --strong */
     struct node_config config;
     msec_t timeout; /* cluster-node-timeout or down-after-milliseconds */

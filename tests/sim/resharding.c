@@ -3,7 +3,7 @@
  * Each key has a range of slots to itself, and any range can move to any master. So there are clusters with one master,
  * masters without slots or without replicas, sources that give away their last slot, and many jobs at a time. Each run
  * picks one step of the protocol, and its ambushes (nemesis.c) and connection resets strike at that step. */
-#include "tests/sim/cluster_checks.h"
+#include "tests/sim/crew_play.h"
 #include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/strong_play.h"
@@ -48,16 +48,6 @@ static void put(struct play *p, int i, int key, uint64_t value)
     migration_node_wrote(bus_node_migrations(crew->nodes[i]), key);
     r->written |= 1U << key;
     p->shards[p->members[i].shard].writer = i;
-}
-
-static void begin_turn(struct play *p, int member)
-{
-    bus_node_begin_turn(resharding_of(p)->crew.nodes[member]);
-}
-
-static bool routes(struct play *p, int member, int key, bool write)
-{
-    return bus_node_routes(resharding_of(p)->crew.nodes[member], key, write);
 }
 
 /* Clients may know any node, so the write is tried on all of them. Some writes delete the key. */
@@ -343,33 +333,23 @@ static void follow(struct play *p, int member, int other)
     bus_node_replicate(resharding_of(p)->crew.nodes[member], resharding_of(p)->crew.nodes[other]);
 }
 
-static uint64_t witness(const struct play *p, int member)
-{
-    return cluster_checks_witness(&((const struct resharding *)p)->crew, member);
-}
-
-static void lose_power(struct play *p, int member)
-{
-    bus_node_lose_power(resharding_of(p)->crew.nodes[member]);
-}
-
 /* ---- a run ---- */
 
 static const struct topology topology = {
     .serve = serve,
     .operate = operate,
-    .lose_power = lose_power,
+    .lose_power = crew_play_lose_power,
     .describe = describe,
     .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
     .shards_change = true,
-    .begin_turn = begin_turn,
-    .routes = routes,
+    .begin_turn = crew_play_begin_turn,
+    .routes = crew_play_routes,
     .write = put,
     .promote = promote,
     .follow = follow,
-    .witness = witness,
+    .witness = crew_play_witness,
 };
 
 static void do_nothing(void *self)
@@ -397,7 +377,6 @@ static void choose_layout(struct crew *crew)
 
 static void build(struct resharding *r)
 {
-    static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
     static const struct host_ops ops = { .booted = do_nothing, .crashed = do_nothing, .timer = on_timer };
     struct play *p = &r->play;
     struct crew *crew = &r->crew;
@@ -411,11 +390,7 @@ static void build(struct resharding *r)
     }
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, r });
     crew->migration_checks = migration_checks_new(crew, p->ledger);
-    p->config.clustered = true;
-    for (int i = 0; i < crew->n; i++) {
-        struct member *m = play_add_server(p, names[i], i % crew->masters);
-        m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
-    }
+    crew_play_build(p, crew);
     r->host = world_host(p->w, "clients", &ops, r);
     world_boot(p->w, r->host);
     if (p->strong)
@@ -435,15 +410,11 @@ struct run_result run_resharding(uint64_t seed)
     play_init(&r.play, seed, &topology);
     build(&r);
     play_through(&r.play);
-    struct run_result result = play_end(&r.play);
+    struct run_result result = crew_play_end(&r.play);
     result.handoffs = migration_checks_handoffs(r.crew.migration_checks);
     for (int key = 0; key < KEYS; key++)
         result.excused += migration_checks_excused(r.crew.migration_checks, key);
-    for (int i = 0; i < r.crew.n; i++)
-        bus_node_free(r.crew.nodes[i]);
     buf_done(&r.crew.migration_links);
     migration_checks_free(r.crew.migration_checks);
-    cluster_checks_free(r.crew.checks);
-    checks_free(r.play.checks);
     return result;
 }

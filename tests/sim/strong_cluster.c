@@ -2,7 +2,7 @@
  *
  * In most runs only shard 0 uses strong mode and has replicas, and the other masters are its witnesses. In the others,
  * every shard has a replica and uses strong mode. */
-#include "tests/sim/cluster_checks.h"
+#include "tests/sim/crew_play.h"
 #include "tests/sim/strong_play.h"
 
 struct strong_cluster {
@@ -19,18 +19,6 @@ static struct strong_cluster *cluster_of(struct play *p)
 static struct bus_node *bus_of(struct play *p, int member)
 {
     return cluster_of(p)->crew.nodes[member];
-}
-
-/* ---- clients ---- */
-
-static void begin_turn(struct play *p, int member)
-{
-    bus_node_begin_turn(bus_of(p, member));
-}
-
-static bool routes(struct play *p, int member, int key, bool write)
-{
-    return bus_node_routes(bus_of(p, member), key, write);
 }
 
 /* ---- the operator ---- */
@@ -62,16 +50,6 @@ static void follow(struct play *p, int member, int other)
     cluster_of(p)->strayed |= strays;
     p->strong->told_to_leave |= strays;
     resync(p, member, other);
-}
-
-static uint64_t witness(const struct play *p, int member)
-{
-    return cluster_checks_witness(&((const struct strong_cluster *)p)->crew, member);
-}
-
-static void lose_power(struct play *p, int member)
-{
-    bus_node_lose_power(bus_of(p, member));
 }
 
 static void promoted(void *ctx, int node, int master, enum promotion how)
@@ -125,21 +103,20 @@ static void describe(const struct play *p, int member)
 static const struct topology topology = {
     .serve = strong_play_serve,
     .operate = operate,
-    .lose_power = lose_power,
+    .lose_power = crew_play_lose_power,
     .describe = describe,
     .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
-    .begin_turn = begin_turn,
-    .routes = routes,
+    .begin_turn = crew_play_begin_turn,
+    .routes = crew_play_routes,
     .promote = promote,
     .follow = follow,
-    .witness = witness,
+    .witness = crew_play_witness,
 };
 
 static void build(struct strong_cluster *c)
 {
-    static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
     struct play *p = &c->play;
     struct crew *crew = &c->crew;
     *crew = (struct crew){ .w = p->w, .node_timeout = p->timeout, .repl_ping_period = p->config.repl.ping_period_ms };
@@ -150,11 +127,7 @@ static void build(struct strong_cluster *c)
     for (int k = 0; k < crew->keys; k++)
         crew->key_slots[k].first = crew->key_slots[k].last = CLUSTER_SLOTS * (k + 1) / crew->masters - 1;
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, c });
-    p->config.clustered = true;
-    for (int i = 0; i < crew->n; i++) {
-        struct member *m = play_add_server(p, names[i], crew_first_master(crew, i));
-        m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
-    }
+    crew_play_build(p, crew);
     strong_play_build(p, crew->keys, crew->one_big_shard ? 1 : UINT32_MAX);
 }
 
@@ -164,10 +137,5 @@ struct run_result run_strong_cluster(uint64_t seed)
     play_init(&c.play, seed, &topology);
     build(&c);
     play_through(&c.play);
-    struct run_result result = play_end(&c.play);
-    for (int i = 0; i < c.crew.n; i++)
-        bus_node_free(c.crew.nodes[i]);
-    cluster_checks_free(c.crew.checks);
-    checks_free(c.play.checks);
-    return result;
+    return crew_play_end(&c.play);
 }

@@ -7,7 +7,7 @@
  *  - A key whose slot moves is in one place, with all acknowledged writes (travel.h). */
 #include <inttypes.h>
 
-#include "tests/sim/cluster_checks.h"
+#include "tests/sim/crew_play.h"
 #include "tests/sim/play.h"
 #include "tests/sim/travel.h"
 
@@ -162,11 +162,6 @@ static void operate(struct play *p, int member)
                                                                           : CLUSTER_FAILOVER_TAKEOVER);
 }
 
-static void lose_power(struct play *p, int member)
-{
-    bus_node_lose_power(cluster_of(p)->crew.nodes[member]);
-}
-
 /* ---- recovery ---- */
 
 static bool can_recover(const struct play *p, int dead)
@@ -259,7 +254,7 @@ static void describe(const struct play *p, int member)
 static const struct topology topology = {
     .serve = serve,
     .operate = operate,
-    .lose_power = lose_power,
+    .lose_power = crew_play_lose_power,
     .hurt = hurt,
     .describe = describe,
     .resync = resync,
@@ -269,7 +264,6 @@ static const struct topology topology = {
 
 static void build(struct cluster_play *c)
 {
-    static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
     struct play *p = &c->play;
     struct crew *crew = &c->crew;
     crew->w = p->w;
@@ -281,11 +275,7 @@ static void build(struct cluster_play *c)
     crew->node_timeout = p->timeout;
     crew->repl_ping_period = p->config.repl.ping_period_ms;
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, c });
-    p->config.clustered = true;
-    for (int i = 0; i < crew->n; i++) {
-        struct member *m = play_add_server(p, names[i], i % crew->masters);
-        m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
-    }
+    crew_play_build(p, crew);
     c->moves = world_chance(p->w, 15);
     c->travel.crew = crew;
     for (int k = 0; k < crew->masters; k++)
@@ -298,10 +288,5 @@ struct run_result run_whole(uint64_t seed)
     play_init(&c.play, seed, &topology);
     build(&c);
     play_through(&c.play);
-    struct run_result result = play_end(&c.play);
-    for (int i = 0; i < c.crew.n; i++)
-        bus_node_free(c.crew.nodes[i]);
-    cluster_checks_free(c.crew.checks);
-    checks_free(c.play.checks);
-    return result;
+    return crew_play_end(&c.play);
 }

@@ -189,7 +189,7 @@ Test(migration, a_malformed_record_keeps_the_node_from_starting)
     }
 }
 
-/* ---- strong mode ---- */
+/* ---- a silent replica ---- */
 
 /* Time passes, B and D answer as usual, and C answers that it has granted slots 16000 and above. */
 static void pass_with_grant(msec_t ms)

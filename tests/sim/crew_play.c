@@ -1,0 +1,43 @@
+/* See crew_play.h. */
+#include "tests/sim/crew_play.h"
+
+void crew_play_build(struct play *p, struct crew *crew)
+{
+    static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
+    p->crew = crew;
+    p->config.clustered = true;
+    for (int i = 0; i < crew->n; i++) {
+        struct member *m = play_add_server(p, names[i], crew_first_master(crew, i));
+        m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
+    }
+}
+
+struct run_result crew_play_end(struct play *p)
+{
+    struct run_result result = play_end(p);
+    for (int i = 0; i < p->crew->n; i++)
+        bus_node_free(p->crew->nodes[i]);
+    cluster_checks_free(p->crew->checks);
+    checks_free(p->checks);
+    return result;
+}
+
+void crew_play_begin_turn(struct play *p, int member)
+{
+    bus_node_begin_turn(p->crew->nodes[member]);
+}
+
+bool crew_play_routes(struct play *p, int member, int key, bool write)
+{
+    return bus_node_routes(p->crew->nodes[member], key, write);
+}
+
+void crew_play_lose_power(struct play *p, int member)
+{
+    bus_node_lose_power(p->crew->nodes[member]);
+}
+
+uint64_t crew_play_witness(const struct play *p, int member)
+{
+    return cluster_checks_witness(p->crew, member);
+}
