@@ -11,6 +11,7 @@
 struct key {
     uint64_t value; /* what the next client must find */
     int shard;      /* which received that value */
+    uint32_t decided; /* a bit for each shard that has decided to import it since its last pause */
     write_id head;  /* its dataset right afterward */
     bool excused;
     bool rolled_back; /* the master had lost later writes, which a replica may still have */
@@ -214,6 +215,7 @@ static void paused(struct migration_checks *k, int key, int node)
     bool rolled_back = k->keys[key].rolled_back || node_key(data_of(k, node), key) != k->keys[key].value;
     expect(k, key, node);
     k->keys[key].rolled_back = rolled_back;
+    k->keys[key].decided = 0;
 }
 
 static void claimed(struct migration_checks *k, int key, int node)
@@ -242,6 +244,19 @@ static void arrived(struct migration_checks *k, int key, int node)
     x->head = node_last_put(data_of(k, node), key);
 }
 
+/* In strong mode, the slot record completes an import whose job has not survived. */
+static void note_record(struct migration_checks *k, int key, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    struct key *x = &k->keys[key];
+    if (!(x->decided >> k->shard[node] & 1) || x->shard == k->shard[node] || job_of(k, node, key) ||
+        strong_standing(c) != STANDING_SETTLED || !bit_get(c->record.owned, bus_node_key_slot(k->crew, key)))
+        return;
+    if (!is_late(k, node_last_put(data_of(k, node), key))) /* it executes writes before it has a lease */
+        claimed(k, key, node);
+    arrived(k, key, node);
+}
+
 static void changed(struct migration_checks *k, int key, int node, enum migration_state state)
 {
     enum migration_state before = k->seen[node][key];
@@ -252,6 +267,8 @@ static void changed(struct migration_checks *k, int key, int node, enum migratio
         check_members(k, key, node, KNOWS_DATA, true);
     if (state == MIGRATION_STATE_CLAIMING) /* the wait for the decision has a time limit */
         check_members(k, key, node, KNOWS_DECISION, before != MIGRATION_STATE_RESOLVING && !k->crew->like_valkey);
+    if (state == MIGRATION_STATE_COMMITTING)
+        k->keys[key].decided |= 1U << k->shard[node];
     if (state == MIGRATION_STATE_PAUSED)
         paused(k, key, node);
     else if (state == MIGRATION_STATE_GRANTED)
@@ -284,6 +301,7 @@ void migration_checks_step(struct migration_checks *k, int node)
         enum migration_state state = j ? j->state : MIGRATION_STATE_SUCCESS;
         if (state != k->seen[node][key])
             changed(k, key, node, state);
+        note_record(k, key, node);
         if (!j && x->parties >> node & 1 && c->me->master && !x->excused) {
             int owner = bus_node_key_owner(k->crew->nodes[node], key);
             bool settled = owner >= 0 && k->shard[owner] == x->shard && !job_of(k, owner, key);

@@ -254,8 +254,18 @@ static void force(struct play *p, int shard)
     r->due |= 1U << shard;
 }
 
-/* The last step of the manual. A replica without strong.conf cannot know that the master has accepted a loss, so the
- * empty master guard keeps its data, and Sentinel ignores a master whose data it has never seen. */
+/* A replica that belongs to no shard cannot tell that its master has every acknowledged write, so the empty master
+ * guard may keep its data until the operator repeats the order to follow, as its log says. */
+static void release_guards(struct play *p)
+{
+    for (int i = 0; i < p->n; i++) {
+        const struct node *data = p->members[i].data;
+        if (strong_play_uses(p, i) && play_is_up(p, i) && node_facts(data)->refused && !node_strong_view(data).shard)
+            play_resync(p, i);
+    }
+}
+
+/* The last step of the manual. Sentinel ignores a master that has started a new shard with data that it never saw. */
 static void point_to_forced_master(struct play *p)
 {
     struct strong_recovery *r = p->strong->recovery;
@@ -284,6 +294,8 @@ bool strong_recovery_operate(struct play *p, msec_t waited)
         return true;
     if (is_unchecked(p))
         return waited < PATIENCE_MS;
+    if (waited > 4 * PATIENCE_MS)
+        release_guards(p);
     if (p->topology->shards_change)
         return waited < PATIENCE_MS || strong_recovery_is_due(p);
     for (int shard = 0; shard < p->shards_n; shard++) {
