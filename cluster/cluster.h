@@ -167,6 +167,7 @@ struct cluster_repl {
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool follows;       /* replication has the role of a replica, which a promotion ends only after a running load */
+    bool loading;       /* such a load is running, so no key can be deleted yet */
     bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
     uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */

@@ -91,10 +91,10 @@ void target_drop_keys(struct cluster *c, const struct job *j)
         bit_set(slots, s);
         bit_clear(c->lost, s); /* a later deletion could hit the next copy */
         bit_clear(c->departed, s);
-        if (c->me->master)
-            moves_note_departure(c, s); /* the master may fail before it has deleted them */
+        if (c->me->master || c->repl.loading)
+            moves_note_departure(c, s); /* the master may fail before it has deleted them, or is still loading them */
     }
-    if (node_is(c->me, CLUSTER_NODE_MASTER))
+    if (node_is(c->me, CLUSTER_NODE_MASTER) && !c->repl.loading)
         act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots = slots;
 }
 

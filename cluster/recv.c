@@ -413,6 +413,20 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
 
 /* ---- the other kinds, from known senders ---- */
 
+/* This replica has missed that its failed master lost slots to `n`, and is refused votes as long as it claims them. It
+ * cannot learn that from the frames of `n` while `n` withholds them for a job, which may be waiting for this shard. */
+static void correct_failed_master(struct cluster *c, struct cluster_node *n, const struct frame *f)
+{
+    const struct cluster_node *master = c->me->master;
+    if (!master || !node_is(master, CLUSTER_NODE_FAIL) || !node_is(n, CLUSTER_NODE_MASTER) || !n->has_jobs ||
+        same_shard(n, c->me) || n->config_epoch <= master->config_epoch || !slots_any_of(c, master, f->update.slots))
+        return;
+    uint8_t slots[WIRE_SLOTS];
+    for (unsigned w = 0; w < SLOT_WORDS; w++)
+        bits_set_word(slots, w, slots_word(c, master, w) & bits_word(f->update.slots, w));
+    slots_claim(c, n, n->config_epoch, slots);
+}
+
 /* Somebody tells that a node has newer slots. If that node can be asked, it is; else the word is taken, as it must be
  * when an old master wakes up and the new one has just died. Perhaps so lately that its silence is not noticed yet: who
  * is in doubt about itself believes. */
@@ -426,8 +440,11 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
     if (counts)
         slots_insist(c, n, f->update.epoch, f->update.slots);
     /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
-    if (f->update.epoch == n->config_epoch && n != c->me->master)
+    if (f->update.epoch == n->config_epoch && n != c->me->master) {
+        if (counts)
+            correct_failed_master(c, n, f);
         return;
+    }
     bool answers = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
     if (answers && !(counts && c->lease.earning)) {
         probe(c, n);

@@ -423,7 +423,9 @@ static void finish(struct cluster *c)
     moves_step(c);
     witnesses_step(c);
     strong_slots_step(c);
-    if (c->any_lost && c->now >= c->keep_lost_until && strong_may_delete(c))
+    if (c->any_lost && c->repl.loading && !c->me->master) /* the rest of the snapshot would bring the keys back */
+        c->keep_lost_until = max_ms(c->keep_lost_until, c->now);
+    else if (c->any_lost && c->now >= c->keep_lost_until && strong_may_delete(c))
         drop_lost_keys(c);
     if (c->todo_slots)
         act(c, CLUSTER_SLOTS_CHANGED);

@@ -16,7 +16,7 @@ static bool decides(const struct repl *r)
 }
 
 /* Our data set is being replaced right now: a change of role must wait for the end of it, which is near. */
-static bool data_in_pieces(const struct repl *r)
+bool repl_defers_role_change(const struct repl *r)
 {
     const struct link *l = &r->link;
     return l->state == REPL_LINK_LOADING && l->load_mode != REPL_LOAD_SWAP;
@@ -111,7 +111,7 @@ static void become_replica(struct repl *r, struct bytes host, int port, bool ord
 
 void follow(struct repl *r, struct bytes host, int port, bool ordered)
 {
-    if (data_in_pieces(r)) {
+    if (repl_defers_role_change(r)) {
         r->follow_deferred = true;
         memcpy(r->deferred_host, host.p, host.n);
         r->deferred_host[host.n] = 0;

@@ -36,6 +36,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
     s->id = cluster_lineage(repl_replid(repl));
     s->follows = repl_is_replica(repl);
+    s->loading = repl_defers_role_change(repl);
     s->master_lost = repl_wants_failover(repl);
     s->strong = strong_state_of(repl);
     struct strong_fence fence = repl_strong_fence(repl);
@@ -63,7 +64,8 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
 {
     bool moved = cluster_watches_offset(cluster) && repl_data_offset(repl) != memory->state.offset;
     struct cluster_strong strong = strong_state_of(repl);
-    return moved || repl_link_up(repl) != memory->state.link_up ||
+    bool loaded = memory->state.loading && !cluster_is_replica(cluster) && !repl_defers_role_change(repl);
+    return moved || loaded || repl_link_up(repl) != memory->state.link_up ||
            repl_wants_failover(repl) != memory->state.master_lost ||
            repl_strong_record(repl).version != memory->state.record_version ||
            memcmp(&strong, &memory->state.strong, sizeof strong) != 0;

@@ -381,3 +381,46 @@ Test(succession, the_quorum_does_not_shrink_during_an_election)
     hear(demoted);
     cr_assert(cluster_is_replica(m));
 }
+
+/* We are A, the replica of D, which has failed. */
+#define FAILED_MASTER                                                                                                  \
+    A " 127.0.0.1:7000@17000 myself,slave " D " 0 0 1 connected\n" B                                                   \
+      " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n" C                                                  \
+      " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-15999\n" D                                                 \
+      " 127.0.0.1:7003@17003 master,fail - 0 0 1 connected 0-5460 16000-16383\nvars currentEpoch 3 lastVoteEpoch 0\n"
+
+static void start_with_failed_master(void)
+{
+    begin(FAILED_MASTER);
+    connect_to(B);
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+}
+
+Test(succession, a_replica_learns_that_its_failed_master_had_lost_slots_that_are_now_withheld)
+{
+    start_with_failed_master();
+    c_withholds_from(16000, 3);
+    cr_assert_eq(cluster_owner(m, 16000), node_of(D));
+    struct frame update = frame_of(B, WIRE_UPDATE);
+    update.update.name = C;
+    update.update.epoch = 3;
+    update.update.slots = slots(2, 10922, 16383);
+    hear(update);
+    cr_assert_eq(cluster_owner(m, 16000), node_of(C));
+    cr_assert_eq(cluster_owner(m, 0), node_of(D));
+}
+
+Test(succession, a_replica_that_is_promoted_during_a_load_deletes_a_partial_import_after_the_load)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    repl.follows = repl.loading = true;
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_not(cluster_is_replica(m));
+    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    repl.follows = repl.loading = false;
+    step((struct cluster_event){ .kind = CLUSTER_REPL });
+    cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    cr_assert(cluster_serves(find_action(CLUSTER_DROP_SLOT_KEYS)->drop.slots, 6000));
+}
