@@ -152,6 +152,8 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
     } else if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && words_take(&w, "PAUSED")) {
         job_enter(c, j, MIGRATION_STATE_REQUESTED);
         job_sync(c, j);
+        if (!j->ouro && node_find(c, j->peer))
+            probe(c, node_find(c, j->peer)); /* see knows_source_epoch */
     } else {
         return j->state == MIGRATION_STATE_REQUESTED && !j->waiting && words_take(&w, "FAILOVER-GRANTED") &&
                take_grant(c, j, w);
@@ -180,13 +182,20 @@ static void while_committing(struct cluster *c, struct job *j)
         resolve_begin(c, j);
 }
 
+/* The claim has to exceed the source's config epoch. Valkey's grant does not name it, so the cluster bus must. */
+static bool knows_source_epoch(const struct cluster *c, const struct job *j)
+{
+    const struct cluster_node *source = node_find(c, j->peer);
+    return j->ouro || (source && source->proved_at >= j->since);
+}
+
 void target_step(struct cluster *c, struct job *j)
 {
     bool due = j->waiting && !j->ticket && !j->saving;
     if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && due) {
         j->waiting = false;
         job_send(c, j, "REQUEST-PAUSE");
-    } else if (j->state == MIGRATION_STATE_REQUESTED && due) {
+    } else if (j->state == MIGRATION_STATE_REQUESTED && due && knows_source_epoch(c, j)) {
         j->waiting = false;
         j->handoff_at = c->now;
         job_send(c, j, "REQUEST-FAILOVER");

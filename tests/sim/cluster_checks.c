@@ -103,6 +103,20 @@ static void check_own_epoch(struct cluster_checks *k, int node, const struct clu
     k->own_epoch[node] = c->me->config_epoch;
 }
 
+static void trace_owners(const struct cluster_checks *k, int node, const struct cluster *c, struct bytes packet,
+                         const struct ownership *was)
+{
+    struct frame f;
+    for (int key = 0; key < k->crew->keys; key++) {
+        const struct cluster_node *owner = slot_owner(c, bus_node_key_slot(k->crew, key));
+        if (owner != was[key].owner && wire_decode(packet, &f))
+            world_trace(k->crew->w, bus_node_host(k->crew->nodes[node]),
+                        "gives key %d to %d (epoch %" PRIu64 ") after a %s from %d", key,
+                        owner ? owner->port - BUS_NODE_PORT : -1, owner ? owner->config_epoch : 0,
+                        wire_type_name(f.type), f.port - BUS_NODE_PORT);
+    }
+}
+
 uint64_t cluster_checks_witness(const struct crew *crew, int node)
 {
     return bus_node_machine(crew->nodes[node])->witnesses.own.id;
@@ -129,6 +143,8 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         was[key].unclaimed |= bit_get(c->migrations.busy, slot);
     }
     cluster_step(c, e, out);
+    if (world_tracing && tracked)
+        trace_owners(k, node, c, e->packet.frame, was);
     for (int key = 0; key < tracked; key++)
         check_ownership(k, node, c, bus_node_key_slot(k->crew, key), was[key]);
     check_own_epoch(k, node, c);

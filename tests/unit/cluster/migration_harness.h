@@ -138,5 +138,10 @@ __attribute__((unused)) static void import_until_requested(bool ouro)
     give(MIGRATION_MESSAGE, "PAUSED");
     cr_assert_str_eq(said(), "");
     give(MIGRATION_SYNCED, "");
+    struct frame pong = frame_of(C, WIRE_PONG);
+    if (!ouro) /* a Valkey source first has to show its epoch on the cluster bus */
+        cr_assert_str_eq(said(), "");
+    for (int i = 0; i < 4 && !said()[0] && !ouro; i++)
+        receive(link_to(C), &pong);
     cr_assert_str_eq(said(), "link: REQUEST-FAILOVER;");
 }
