@@ -431,6 +431,13 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
         resp_simple(c->w, text);
 }
 
+void cluster_driver_close_slot(struct cluster_driver *d, unsigned slot)
+{
+    struct cluster_command stable = { .kind = CLUSTER_SETSLOT_STABLE, .slot = (int)slot };
+    hear(d, (struct cluster_event){ .kind = CLUSTER_COMMAND, .command = stable });
+    moves_revoke(cluster_driver_moves(d), slot);
+}
+
 bool cluster_driver_migration(struct cluster_driver *d, const struct migration_event *event, struct buf *ret_reply)
 {
     struct cluster_event e = { .kind = CLUSTER_MIGRATION, .migration = event };

@@ -46,6 +46,8 @@ struct writer_buf *cluster_driver_slots_reply(struct cluster_driver *, int resp,
 /* ---- commands ---- */
 /* Gives it to the machine and writes its answer. */
 void cluster_driver_command(struct cluster_driver *, struct call *, struct cluster_command *);
+/* Runs CLUSTER SETSLOT STABLE right after the current step of the machine, and then tells the replicas. */
+void cluster_driver_close_slot(struct cluster_driver *, unsigned slot);
 struct slot_moves *cluster_driver_moves(struct cluster_driver *); /* for moves.c */
 struct slot_jobs *cluster_driver_slot_jobs(struct cluster_driver *);
 /* Returns false if the machine answers with an error. The answer is appended to `ret_reply` unless it is NULL. */

@@ -156,6 +156,12 @@ static bool send_open_slots(struct slot_moves *m, struct node *node)
     return true;
 }
 
+void moves_revoke(struct slot_moves *m, unsigned slot)
+{
+    m->revoked[slot / 8] |= (uint8_t)(1U << slot % 8);
+    m->any_revoked = true;
+}
+
 static bool send_revoked(struct slot_moves *m, struct node *node)
 {
     if (!m->any_revoked)
@@ -185,10 +191,8 @@ struct setslot_wait {
 static void on_release(struct wait *w)
 {
     struct setslot_wait *k = (struct setslot_wait *)w;
-    if (!k->revokes)
-        return;
-    k->all->revoked[k->slot / 8] |= (uint8_t)(1U << k->slot % 8);
-    k->all->any_revoked = true;
+    if (k->revokes)
+        moves_revoke(k->all, k->slot);
 }
 
 static const struct wait_kind for_replicas = {

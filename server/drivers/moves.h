@@ -21,6 +21,7 @@ struct slot_moves {
 void moves_init(struct slot_moves *);
 void moves_done(struct slot_moves *);
 void moves_turn(struct slot_moves *, struct node *);
+void moves_revoke(struct slot_moves *, unsigned slot); /* the next turn sends its actual state to the replicas */
 
 /* Runs CLUSTER SETSLOT and replies, or suspends the call until the replicas have acknowledged the change. It fails with
  * NOREPLICAS after timeout_ms; 0 means no limit. */

@@ -10,22 +10,31 @@
 enum {
     CLI_PIPELINE = 10, /* the defaults of --cluster-pipeline and --cluster-timeout */
     CLI_TIMEOUT_MS = 60000,
+    CLI_FIRST_COMMANDS = 4, /* redis-cli sends at most AUTH, INFO and CLUSTER NODES before it opens the first slot */
+    HOLD_US = 100000,
     SMALL_SLOT = 256 * 1024, /* bytes of memory that a single MIGRATE moves faster than a job */
 };
 
 struct job_wait {
     struct wait wait;
     migration_id job;
-    bool moved;
+    bool moved, closed;
 };
 
-/* After a failure, the MIGRATE is run like a new request, because the node may have changed meanwhile. */
+/* If the job could not begin, the MIGRATE is run like a new request, because the node may have changed meanwhile. */
 static void on_job_ended(struct wait *w, bool writes_paused)
 {
     (void)writes_paused;
     struct client *client = w->client;
-    if (((struct job_wait *)w)->moved) {
-        resp_ok(client_writer(client));
+    const struct job_wait *k = (struct job_wait *)w;
+    struct migration_view v;
+    if (k->moved || k->closed) {
+        bool known = migration_find(slot_jobs_of(client->node)->machine, k->job, &v) && v.message[0];
+        if (k->moved)
+            resp_ok(client_writer(client));
+        else
+            resp_errorf(client_writer(client), "ERR The slot was not migrated and keeps all its keys here: %s",
+                        known ? v.message : "The migration was canceled");
         wait_finish(w, false);
         return;
     }
@@ -42,13 +51,49 @@ static bool continues_sequence(const struct slot_classic *k, const struct call *
     return k->client_id == c->client->id && k->commands + 1 == c->client->commands && k->slot == slot;
 }
 
-void slot_classic_opened(struct call *c, unsigned slot)
+static void hold_until(struct slot_jobs *j, usec_t until)
+{
+    if (until == j->classic.holds_until)
+        return;
+    j->classic.holds_until = until;
+    j->holds_changed = true;
+    slot_jobs_after_step(j);
+}
+
+bool slot_classic_holds(struct client *client, int slot)
+{
+    const struct slot_classic *k = &slot_jobs_of(client->node)->classic;
+    return k->holds_until && (int)k->slot == slot && k->client_id != client->id;
+}
+
+usec_t slot_classic_turn(struct slot_jobs *j)
+{
+    if (j->classic.holds_until && io_now_monotonic(node_io(j->node)) >= j->classic.holds_until)
+        hold_until(j, 0);
+    return j->classic.holds_until ? j->classic.holds_until : INT64_MAX;
+}
+
+void slot_classic_surveyed(struct call *c)
 {
     struct slot_classic *k = &slot_jobs_of(c->node)->classic;
+    if (c->client->commands > CLI_FIRST_COMMANDS)
+        return;
+    k->surveyor = c->client->id;
+    k->surveyed = c->client->commands;
+}
+
+void slot_classic_opened(struct call *c, unsigned slot)
+{
+    struct slot_jobs *j = slot_jobs_of(c->node);
+    struct slot_classic *k = &j->classic;
     k->client_id = c->client->id;
     k->commands = c->client->commands;
     k->slot = slot;
     k->asked = k->listed = 0;
+    if (k->surveyor == c->client->id && k->surveyed + 1 == c->client->commands)
+        k->mover = c->client->id;
+    bool expects_job = k->mover == c->client->id && k->failed_for != c->client->id && ks_slot_size(c->ks, slot);
+    hold_until(j, expects_job ? io_now_monotonic(node_io(c->node)) + HOLD_US : 0);
 }
 
 void slot_classic_listed(struct call *c, unsigned slot, int64_t asked, int64_t listed)
@@ -65,7 +110,7 @@ void slot_classic_finished(struct call *c, unsigned slot)
 {
     struct slot_classic *k = &slot_jobs_of(c->node)->classic;
     if (k->slot == slot && k->asked)
-        k->moved_by = c->client->id;
+        k->mover = c->client->id;
     k->client_id = 0;
 }
 
@@ -96,7 +141,7 @@ static bool is_resharding(struct call *c, const struct migrate_request *q, unsig
     bool like_cli = k->asked == CLI_PIPELINE && q->timeout == CLI_TIMEOUT_MS;
     bool worthwhile = ks_slot_size(c->ks, slot) > (uint64_t)q->keys_n || ks_slot_memory(c->ks, slot) > SMALL_SLOT;
     return continues_sequence(k, c, slot) && k->listed == q->keys_n && c->argv[3].n == 0 && !q->copy &&
-           q->db == db_id(c->db) && (like_cli || k->moved_by == c->client->id) && k->failed_for != c->client->id &&
+           q->db == db_id(c->db) && (like_cli || k->mover == c->client->id) && k->failed_for != c->client->id &&
            worthwhile && call_may_block(c) && call_reads_all_keys(c) && !migrations_pending(node_migrations(c->node)) &&
            names_target(j->machine, q, slot);
 }
@@ -132,20 +177,33 @@ bool slot_classic_migrate(struct call *c, const struct migrate_request *q)
     }
     job = !job && is_resharding(c, q, slot) ? start_job(c, q, slot) : 0;
     slot_classic_redirected(c->node, slot);
+    if (j->classic.slot == slot)
+        hold_until(j, 0);
     if (job)
         wait_for(c, job);
     return job != 0;
 }
 
+/* The target had no key of the slot when it accepted the job, and no client has been sent there since. */
+static bool can_close(const struct slot_jobs *j, const struct migration_view *v)
+{
+    return v->classic && v->exports && v->source && v->ouro && !cluster_is_replica(j->machine) &&
+           cluster_migrating_to(j->machine, (unsigned)v->ranges[0].first);
+}
+
 void slot_classic_ended(struct slot_jobs *j, migration_id job)
 {
     struct migration_view v;
-    bool moved = migration_find(j->machine, job, &v) && v.state == MIGRATION_STATE_SUCCESS;
+    bool known = migration_find(j->machine, job, &v);
+    bool moved = known && v.state == MIGRATION_STATE_SUCCESS, closed = known && !moved && can_close(j, &v);
+    if (closed)
+        cluster_driver_close_slot(node_cluster(j->node), (unsigned)v.ranges[0].first);
     LIST_EACH(&j->classic.waiting, at) {
         struct job_wait *w = LIST_ITEM(at, struct job_wait, wait.in_queue);
         if (w->job != job)
             continue;
         w->moved = moved;
+        w->closed = closed;
         wait_wake(&w->wait);
     }
 }

@@ -2,15 +2,19 @@
  *
  * For each slot, redis-cli sends the source CLUSTER SETSLOT MIGRATING, then GETKEYSINSLOT and MIGRATE until no keys are
  * left, then SETSLOT NODE. The first MIGRATE starts a job for the whole slot and replies when it has ended. If the job
- * fails, that MIGRATE moves its keys in the ordinary way.
+ * cannot begin, that MIGRATE moves its keys in the ordinary way. If it fails later, the source closes the slot and
+ * MIGRATE fails, because a key-by-key migration would meet the same fault with fewer safeguards.
  *
- * A job starts only if one client sent exactly these three commands in a row, with redis-cli's default arguments or
- * right after finishing another slot, and if no client has been redirected to the target for this slot. */
+ * A job starts only if one client sent exactly these three commands in a row, and if no client has been redirected to
+ * the target for this slot. The client must also use redis-cli's default arguments, or be known to move whole slots:
+ * it has finished another slot, or its connection began like that of redis-cli. For such a client, other requests for
+ * the slot wait until its MIGRATE, so that none is redirected. */
 #pragma once
 
 #include "server/base/call.h"
 #include "server/drivers/migrate.h"
 
+void slot_classic_surveyed(struct call *);                /* CLUSTER NODES */
 void slot_classic_opened(struct call *, unsigned slot);   /* SETSLOT MIGRATING opened a slot that was not open */
 void slot_classic_finished(struct call *, unsigned slot); /* SETSLOT NODE */
 void slot_classic_listed(struct call *, unsigned slot, int64_t asked, int64_t listed); /* GETKEYSINSLOT */

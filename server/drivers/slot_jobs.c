@@ -160,7 +160,7 @@ static enum guard_holds holds_of(enum migration_state state)
 static void update_holds(struct slot_jobs *j)
 {
     struct dispatch *dispatch = node_dispatch(j->node);
-    enum guard_holds holds = GUARD_HOLDS_NOTHING;
+    enum guard_holds holds = j->classic.holds_until ? GUARD_HOLDS_SLOTS : GUARD_HOLDS_NOTHING;
     for (size_t i = 0, left = migration_running(j->machine); left && i < migration_count(j->machine); i++) {
         struct migration_view v;
         migration_at(j->machine, i, &v);
@@ -340,7 +340,8 @@ void slot_jobs_perform(struct slot_jobs *j, const struct migration_action *a)
 
 usec_t slot_jobs_turn(struct slot_jobs *j)
 {
-    usec_t next = save_imports(j);
+    usec_t next = save_imports(j), release = slot_classic_turn(j);
+    next = release < next ? release : next;
     if (!j->wants_turn && list_empty(&j->links) && !j->trim.slots_n && !migration_running(j->machine))
         return next;
     j->wants_turn = false;

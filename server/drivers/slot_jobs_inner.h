@@ -55,8 +55,11 @@ struct slot_classic {
     uint64_t commands;  /* its number of commands after the last step of the sequence */
     unsigned slot;
     int64_t asked, listed; /* keys that GETKEYSINSLOT asked for and returned; 0 before that */
-    uint64_t moved_by;     /* the last client that finished a slot with the sequence */
-    uint64_t failed_for;   /* the last client whose job failed */
+    uint64_t mover;        /* the last client that has begun like redis-cli, or has finished a slot with the sequence */
+    uint64_t failed_for;   /* the last client whose job could not begin */
+    uint64_t surveyor;     /* the last client that sent CLUSTER NODES as one of its first commands */
+    uint64_t surveyed;     /* its number of commands after that */
+    usec_t holds_until;    /* requests for the slot wait until then for the job to start; 0: they do not */
     struct list waiting;
 };
 
@@ -135,4 +138,5 @@ bool slot_pace_is_used_up(struct slot_slice);
 void slot_pace_end(struct slot_jobs *, struct slot_slice, usec_t *rest_until);
 
 /* ---- slot_classic.c ---- */
+usec_t slot_classic_turn(struct slot_jobs *); /* returns when to call it again */
 void slot_classic_ended(struct slot_jobs *, migration_id);

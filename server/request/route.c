@@ -182,7 +182,8 @@ bool route_holds(struct client *client, const struct command_entry *cmd, int slo
         .shard_pubsub = is_shard_pubsub(cmd),
     };
     struct cluster_redirect unused;
-    return cluster_route(machine_of(client), &q, &unused) == CLUSTER_ROUTE_HOLD;
+    enum cluster_route answer = cluster_route(machine_of(client), &q, &unused);
+    return answer == CLUSTER_ROUTE_HOLD || (answer == CLUSTER_ROUTE_COUNT_KEYS && slot_classic_holds(client, slot));
 }
 
 /* ---- what the client is told ---- */

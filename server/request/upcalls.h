@@ -64,6 +64,7 @@ void slot_import_failed(struct client *, struct bytes why); /* a request was ref
 
 /* A client was sent to the target of an open slot, or a key moved there, so it is too late for an atomic migration. */
 void slot_classic_redirected(struct node *, unsigned slot);
+bool slot_classic_holds(struct client *, int slot); /* its request for this open slot has to wait */
 
 /* ---- replicas ---- */
 void replication_alive(struct replication *, struct client *); /* a replica sent an empty line as a keepalive */

@@ -111,12 +111,13 @@ def test_redis_cli_moves_all_databases_when_the_migration_is_atomic(three):
 
 
 def test_redis_cli_fails_before_it_loses_the_keys_of_other_databases(three):
-    """With a timeout other than the default, the server does not recognize redis-cli and moves the keys one by one."""
+    """The source cannot log in to the target for an atomic migration, so the keys move one by one."""
     source = three.owner(0)     # it moves the lowest slot
+    source.config_set("masterauth", "wrong")
     target = next(n for n in three.nodes[:3] if n is not source)
     fill(source, "06S", [0, 2], 5)
     out = three.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
-                    "--cluster-slots", 1, "--cluster-yes", "--cluster-timeout", 30000, fails=True)
+                    "--cluster-slots", 1, "--cluster-yes", fails=True)
     assert "Hash slot 0 still has keys in databases other than" in out
     assert (sizes(source), sizes(target)) == ([0, 0, 5, 0], [5, 0, 0, 0])
     with source.raw() as c:     # as valkey-cli does it

@@ -3,6 +3,7 @@
 import contextlib
 import select
 import subprocess
+import time
 
 import pytest
 
@@ -417,7 +418,7 @@ def test_redis_cli_fixes_a_classic_sequence_that_stopped_halfway(cluster, tap, s
     assert data(target) == before and not any(b"[" in n.cmd("CLUSTER", "NODES") for n in cluster.nodes)
 
 
-def test_the_classic_sequence_continues_key_by_key_after_a_failed_job(cluster, tap):
+def test_the_classic_sequence_fails_and_closes_the_slot_after_a_failed_job(cluster, tap):
     source, target = cluster.nodes[:2]
     fill_slot(source, n=300)
     before = data(source)
@@ -429,23 +430,52 @@ def test_the_classic_sequence_continues_key_by_key_after_a_failed_job(cluster, t
         tap.wait()
         assert source.cmd("GET", "{b}missing") is None
         tap.cut()
-        assert c.read() == b"OK" and (count(source), count(target)) == (len(before) - 10, 10)
-        target.config_set("cluster-announce-port", 0)
+        assert c.read().startswith("ERR The slot was not migrated")
+    assert source.cmd("GET", "{b}missing") is None and b"[" not in source.cmd("CLUSTER", "NODES")
+    assert data(source) == before and count(target) == 0
+    target.config_set("cluster-announce-port", 0)
+    ended(target)
+    assert target.cmd("CLUSTER", "SETSLOT", SLOT, "STABLE") == b"OK"
+
+
+def test_no_client_is_redirected_while_a_known_mover_is_about_to_start_a_job(cluster):
+    source, target = cluster.nodes[:2]
+    fill_slot(source, n=300)
+    wait_recognized(source, target)
+    assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
+    with source.raw() as c, source.raw() as other:
+        c.cmd("CLUSTER", "NODES")
+        began = time.monotonic()
+        assert c.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id()) == b"OK"
+        other.send(encode(["GET", "{b}missing"]))
+        migrate_batch(c, target)
+        in_time = time.monotonic() - began < 0.1    # on a slow machine the request is rightly redirected
+        assert not in_time or (count(source) == 0 and not str(other.read()).startswith("ASK"))
         close_slot(cluster, c)
-    assert {k: v[:2] for k, v in data(target).items()} == {k: v[:2] for k, v in before.items()}     # MIGRATE rounds TTLs
+
+
+def test_requests_wait_only_briefly_for_a_mover_that_stops(cluster):
+    source, target = cluster.nodes[:2]
+    fill_slot(source, n=30)
+    with source.raw() as c:
+        c.cmd("CLUSTER", "NODES")
+        open_slot(source, target, c)
+        assert source.cmd("GET", "{b}missing").startswith("ASK")
+        close_slot(cluster, c)
 
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
-def test_redis_cli_reshards_with_jobs():
-    with make_cluster([None] * 2, 2) as cluster:
-        source, target = cluster.nodes
+@pytest.mark.parametrize("nodes, keys, options", [(2, 300, []), (4, 5, ["--cluster-pipeline", 1, "--cluster-timeout", 3000])])
+def test_redis_cli_reshards_with_jobs(nodes, keys, options):
+    with make_cluster([None] * nodes, 2) as cluster:
+        source, target = cluster.nodes[:2]
         tags = [next(tag for tag in map(str, range(10 ** 6)) if key_slot(tag) == slot) for slot in range(3)]
         for tag in tags:
-            fill_slot(source, tag, 300)
+            run_all(source, [["SET", f"{{{tag}}}{i}", i] for i in range(keys)])
         before = data(source)
         wait_recognized(source, target)
         cluster.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
-                    "--cluster-slots", 4, "--cluster-yes")
+                    "--cluster-slots", 4, "--cluster-yes", *options)
         assert [job["state"] for job in jobs(source)] == ["success"] * 3
         assert data(target) == before and "All 16384 slots covered" in cluster.cli("check", source.address)
 

@@ -8,6 +8,13 @@
 
 enum { ATTEMPTS = 5, POLL_MIN_US = 2000, POLL_MAX_US = 100000 };
 
+/* A node that is down, loading or busy may well have the command. Its trouble is no reason to move keys less safely. */
+static bool lacks_support(struct member *m)
+{
+    return m->reachable && !member_try(m, "CLUSTER GETSLOTMIGRATIONS") && m->c && !strstr(m->error, "LOADING") &&
+           !strstr(m->error, "BUSY");
+}
+
 /* The replicas count too, because they receive the import in their replication stream. */
 bool atomic_is_supported(struct member *master)
 {
@@ -16,7 +23,7 @@ bool atomic_is_supported(struct member *master)
         if (f->marks[i].at == master)
             return false;
     EACH_MEMBER(f, m)
-        if (member_shard(m) == master && m->reachable && !member_try(m, "CLUSTER GETSLOTMIGRATIONS"))
+        if (member_shard(m) == master && lacks_support(m))
             return false;
     return true;
 }

@@ -5,6 +5,7 @@
 #include "server/drivers/cluster.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/drivers/slot_classic.h"
 #include "server/request/dispatch.h"
 
 static void reply_text(struct call *c, struct buf *text)
@@ -18,6 +19,7 @@ void cmd_cluster_nodes(struct call *c)
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     if (!cluster_is_on(c))
         return;
+    slot_classic_surveyed(c);
     cluster_write_nodes(cluster_of(c), dispatch_is_secure(c), &b);
     reply_text(c, &b);
 }
