@@ -165,6 +165,7 @@ struct cluster_repl {
     uint64_t id;        /* cluster_lineage of the current replication ID */
     bool master_lost;   /* replica: the master lost data that we have, recently enough for us to replace it */
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
+    bool synced;        /* replica: it has completed a sync with that master, even if the link ended during the load */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool follows;       /* replication has the role of a replica, which a promotion ends only after a running load */
     bool loading;       /* such a load is running, so no key can be deleted yet */

@@ -123,6 +123,13 @@ static bool is_predecessor(const struct cluster *c, const struct cluster_node *n
     return n != c->me && !n->master && !n->n_slots && same_shard(n, c->me);
 }
 
+/* It can show that it has more than our files only as a replica, which it becomes as soon as it hears our claim. */
+static bool awaits_predecessors(const struct cluster *c)
+{
+    bool just_started = c->lease.starting && c->now - c->lease.since < min_ms(c->config.node_timeout_ms, WAIT_GONE_MS);
+    return started_empty(c) || (just_started && c->repl.lineage && !c->repl.strong.on);
+}
+
 enum data_heard data_heard(const struct cluster *c)
 {
     enum data_heard heard = DATA_HEARD_ALL;
@@ -134,7 +141,7 @@ enum data_heard data_heard(const struct cluster *c)
         if (!answered && !is_gone(c, n))
             heard = DATA_HEARD_SOME;
     }
-    for (size_t i = 0; i < c->n_nodes && started_empty(c); i++)
+    for (size_t i = 0; i < c->n_nodes && awaits_predecessors(c); i++)
         if (is_predecessor(c, c->nodes[i]) && !is_gone(c, c->nodes[i]))
             heard = DATA_HEARD_SOME;
     return heard;

@@ -371,12 +371,13 @@ void votes_retry(struct cluster *c, struct cluster_node *master)
 }
 
 /* A node that serves one of the slots that the candidate claims for its master under a newer epoch, or NULL. */
-static struct cluster_node *newer_owner(const struct cluster *c, const struct frame *f)
+static struct cluster_node *newer_owner(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
 {
     EACH_BIT(f->slots, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
-        if (owner && slot_claim_is_outdated(c, s, f->config_epoch))
+        if (owner && slot_claim_is_outdated(c, s, f->config_epoch) &&
+            !cluster_jobs_granted_to(c, s, n, f->config_epoch))
             return owner;
     }
     return NULL;
@@ -435,7 +436,7 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     if (lately && memcmp(m->voted_for, n->name, sizeof m->voted_for) != 0)
         return refuse(c, n, "this node recently voted for another replica of the same master");
     /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
-    struct cluster_node *newer = newer_owner(c, f);
+    struct cluster_node *newer = newer_owner(c, n, f);
     if (newer || omits_slots(c, m, f))
         slots_tell_owner(c, n, newer ? newer : m, f->config_epoch, f->slots);
     if (newer)

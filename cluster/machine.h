@@ -209,6 +209,7 @@ struct lease {
     msec_t window_end;
     bool minority;      /* ... for most of the node timeout: cluster_state is fail */
     bool starting;      /* earning after a start: the replicas must be heard, too */
+    msec_t majority_at; /* after a start: when a majority had first answered; 0 = not yet */
     msec_t richer_at;   /* first heard of a replica that has more than we; 0 = none */
 };
 
@@ -225,6 +226,7 @@ struct cluster_jobs {
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
     uint8_t granted[WIRE_SLOTS];  /* unclaimed slots that their owner, another node, withholds for a job */
+    uint8_t inferred[WIRE_SLOTS]; /* replica: slots that only the replication stream has shown to be the master's */
     msec_t asked_at;              /* when another shard last asked this node for the outcome of a job */
     bool holds_changed;
 };
@@ -608,6 +610,8 @@ void cluster_jobs_heard(struct cluster *, struct cluster_node *, const struct fr
 /* The text of WIRE_EXT_MIGRATIONS in a PING to this node, and in the answer to a PING. It is empty for none. */
 struct bytes cluster_jobs_question(const struct cluster *, const struct cluster_node *to);
 struct bytes cluster_jobs_answer(struct cluster *, const struct cluster_node *asker, const struct frame *ping);
+/* This node has granted the slot to the shard of that node, and a claim with this epoch is newer than the job. */
+bool cluster_jobs_granted_to(const struct cluster *, unsigned slot, const struct cluster_node *, uint64_t epoch);
 bool cluster_jobs_need_master(const struct cluster *); /* this shard has a job, or another shard waits for its answer */
 void cluster_jobs_saved(struct cluster *);
 void cluster_jobs_step(struct cluster *);

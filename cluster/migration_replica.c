@@ -17,7 +17,8 @@ static bool decision_holds(const struct cluster *c, const struct job *j)
 
 /* ---- the replication stream ---- */
 
-/* The job is over on the master. The new owner's claim may never arrive, because the slots can move on at once. */
+/* The job is over on the master. The new owner's claim may never arrive, because the slots can move on at once.
+ * A replica that has restarted from old files replays jobs that ended long ago, so it does not report their result. */
 static void settle(struct cluster *c, struct job *j, bool success)
 {
     if (!success)
@@ -27,8 +28,13 @@ static void settle(struct cluster *c, struct job *j, bool success)
     if (!node_is(master, CLUSTER_NODE_MASTER))
         return; /* it relays the stream of another master, which this node is about to follow */
     JOB_EACH_SLOT(j, s)
-    if (!j->exports || slot_owner(c, s) == master)
+    {
+        if (j->exports != (slot_owner(c, s) == master))
+            continue;
         slot_assign(c, s, to);
+        if (!j->exports)
+            bit_set(c->migrations.inferred, s);
+    }
 }
 
 static void take_record(struct cluster *c, const struct parts *p, bool exports)

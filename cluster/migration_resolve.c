@@ -180,6 +180,15 @@ static void target_heard(struct cluster *c, struct job *j, struct cluster_node *
         ask_again(c, j);
 }
 
+/* The target had no job for these slots when it accepted this one, so it can withhold them only if it has owned them
+ * since. That export may be waiting for this one, if its own target has joined this shard. */
+static bool has_moved_on(const struct cluster *c, const struct job *j, const struct cluster_node *n,
+                         const uint8_t *withheld)
+{
+    return j->overdue && withheld && claims_our_slots(c, j, withheld) && memcmp(n->name, j->peer, CLUSTER_NAME) == 0 &&
+           !same_shard(n, c->me) && n->config_epoch > j->owner_epoch;
+}
+
 static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
                           const struct frame *f)
 {
@@ -188,7 +197,9 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
     /* The grant of a replaced master is outdated, and it may be waiting for this node's answer in turn. */
     const uint8_t *withheld = bitmap_of(f, BITMAP_WITHHELD);
     bool outdated = withheld && bits_overlap(withheld, j->slots) && is_replaced(c, n);
-    if (j->exports)
+    if (j->exports && !outdated && has_moved_on(c, j, n, withheld))
+        source_yield(c, j, n);
+    else if (j->exports)
         source_heard(c, j, n, claimed, outdated ? NULL : bitmap_of(f, BITMAP_BUSY));
     else
         target_heard(c, j, n, claimed, withheld, bitmap_of(f, BITMAP_ELSEWHERE));
@@ -197,10 +208,11 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
 /* ---- conclusions ---- */
 
 /* A target that has been replaced may have claimed the slots without being heard. That claim must lose if it returns.
- */
+ * A source that has been replaced takes no epoch, because that would make its successor look replaced in turn. */
 static void take_back(struct cluster *c, struct job *j, const char *message)
 {
-    (void)epoch_bump(c);
+    if (!is_replaced(c, c->me))
+        (void)epoch_bump(c);
     source_resume(c, j, message);
 }
 
@@ -344,6 +356,12 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
     for (size_t i = 0; job_withholds(j) && !(asker && job_is_peer(j, asker)) && i < WIRE_SLOTS; i++)
         elsewhere[i] |= j->slots[i];
     return bytes_of(busy, (size_t)BITMAPS * WIRE_SLOTS);
+}
+
+bool cluster_jobs_granted_to(const struct cluster *c, unsigned slot, const struct cluster_node *n, uint64_t epoch)
+{
+    const struct job *j = job_of_slot(c, slot);
+    return j && job_withholds(j) && job_is_peer(j, n) && epoch > j->owner_epoch;
 }
 
 bool cluster_jobs_need_master(const struct cluster *c)

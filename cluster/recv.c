@@ -265,6 +265,19 @@ static void follow_empty_successor(struct cluster *c, struct cluster_node *n, co
     become_replica_of(c, n, false);
 }
 
+/* Two masters of a shard can take the same epoch without hearing of each other. If the one that this node believed has
+ * failed, no epoch collision will decide between them. */
+static bool ties_with_failed_master(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
+{
+    for (size_t i = 0; c->slots_fail && !n->n_slots && !f->master && i < c->n_nodes; i++) {
+        const struct cluster_node *other = c->nodes[i];
+        if (node_is(other, CLUSTER_NODE_FAIL) && other->config_epoch == f->config_epoch && same_shard(other, n) &&
+            slots_any_of(c, other, f->slots))
+            return true;
+    }
+    return false;
+}
+
 static void take_proved(struct cluster *c, struct cluster_link *l, struct cluster_node *n, const struct frame *f)
 {
     n->data_received = c->now;
@@ -284,9 +297,10 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     take_role(c, n, f);
     take_extensions(c, n, f);
     if (node_is(n, CLUSTER_NODE_MASTER)) {
-        if (!slots_claim_is_known(c, n, f->config_epoch, f->slots)) {
+        bool outlives = ties_with_failed_master(c, n, f);
+        if (outlives || !slots_claim_is_known(c, n, f->config_epoch, f->slots)) {
             slots_note_unclaimed(c, n, f->slots);
-            slots_claim(c, n, f->config_epoch + wins_tie, f->slots);
+            slots_claim(c, n, f->config_epoch + (wins_tie || outlives), f->slots);
         }
         epoch_collision(c, n);
     }

@@ -43,6 +43,7 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
     c->owner[slot] = n ? (uint16_t)n->index : NOBODY;
     bit_clear(c->unclaimed, slot);
     bit_clear(c->migrations.granted, slot);
+    bit_clear(c->migrations.inferred, slot);
     c->slots_version++;
     c->todo_state = c->todo_slots = true;
     if (!c->todo_save)
@@ -223,7 +224,7 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
         if (owner == c->me->master)
             granted |= c->migrations.busy[i] & (uint8_t)~c->migrations.hidden[i];
         uint8_t named = replaced ? granted : owner->granted_after >= epoch ? granted & claimed[i] : 0;
-        space[i] &= (uint8_t)(named | ~(c->unclaimed[i] | granted));
+        space[i] &= (uint8_t)((named | ~(c->unclaimed[i] | granted)) & ~c->migrations.inferred[i]);
     }
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
@@ -374,6 +375,7 @@ static void confirm_owned(struct cluster *c, const struct cluster_node *sender, 
     for (unsigned w = sender->first_word; w <= sender->last_word; w++) {
         uint64_t claimed = bits_word(slots, w), owned = claimed ? claimed & slots_word(c, sender, w) : 0;
         bits_set_word(c->unclaimed, w, bits_word(c->unclaimed, w) & ~owned);
+        bits_set_word(c->migrations.inferred, w, bits_word(c->migrations.inferred, w) & ~owned);
         bits_set_word(ret_rest, w, claimed & ~owned);
     }
 }

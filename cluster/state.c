@@ -76,13 +76,25 @@ static bool may_be_replaced(const struct cluster *c)
     return given_up && c->now - c->lease.since < min_ms(c->config.node_timeout_ms, 2000);
 }
 
+/* A node that was cut off when it started has already given up on its replicas. If there has been an election since,
+ * they and the other masters need a moment to say whose it was. */
+static bool has_just_rejoined(const struct cluster *c)
+{
+    const struct lease *l = &c->lease;
+    msec_t enough = min_ms(c->config.node_timeout_ms, 2000);
+    return c->current_epoch != l->epoch && l->majority_at - l->since >= enough && c->now - l->majority_at < enough;
+}
+
 static bool earned(struct cluster *c)
 {
     struct lease *l = &c->lease;
-    if (!c->loaded || (c->size > 1 && !majority_since(c, l->since)))
+    if (c->size > 1 && !majority_since(c, l->since))
+        return false;
+    l->majority_at = l->majority_at < l->since ? c->now : l->majority_at;
+    if (!c->loaded)
         return false;
     if (l->starting)
-        return data_is_safe(c) && !may_be_replaced(c);
+        return data_is_safe(c) && !may_be_replaced(c) && !has_just_rejoined(c);
     if (c->current_epoch == l->epoch)
         return true;
     msec_t enough = min_ms(c->config.node_timeout_ms, 2000);

@@ -460,10 +460,10 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
     c->repl = ev->repl;
     c->out = out;
     c->steps++;
-    if (c->me->master && c->repl.link_up) {
+    if (c->me->master && c->repl.link_up)
         c->me->master->synced = true;
+    if (c->me->master && (c->repl.link_up || c->repl.synced))
         c->foreign_data = false;
-    }
     if (c->foreign_data)
         c->repl.offset = 0;
     if (!c->first_step_done)

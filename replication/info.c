@@ -6,6 +6,11 @@ bool repl_is_replica(const struct repl *r)
     return r->replica;
 }
 
+bool repl_has_synced(const struct repl *r)
+{
+    return r->replica && r->link.synced && !r->follow_deferred;
+}
+
 bool repl_link_up(const struct repl *r)
 {
     return r->replica && r->link.state == REPL_LINK_CONNECTED;

@@ -361,6 +361,7 @@ int64_t repl_pass(struct repl *);
 
 bool repl_is_replica(const struct repl *);
 bool repl_defers_role_change(const struct repl *); /* a snapshot is being loaded in place of the dataset */
+bool repl_has_synced(const struct repl *);    /* with the master that was named last, at some time since */
 bool repl_link_up(const struct repl *);       /* connected to our master, in its stream */
 bool repl_streams(const struct repl *);       /* appended bytes are kept (REPL_STREAM on) */
 int64_t repl_offset(const struct repl *);     /* of the stream: produced as master, applied as replica */

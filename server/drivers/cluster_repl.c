@@ -50,6 +50,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     const char *id;
     while (cluster_holds_back(cluster) && (id = repl_past_id(repl, s->past_n)))
         memory->past[s->past_n++] = cluster_lineage(id);
+    s->synced = repl_has_synced(repl);
     s->link_up = repl_link_up(repl);
     if (s->link_up) {
         struct repl_view v;

@@ -85,7 +85,8 @@ static void check_ownership(const struct cluster_checks *k, int node, const stru
     const struct cluster_node *owner = slot_owner(c, slot);
     if (!was.owner || was.unclaimed || !owner || owner == was.owner || owner == c->me)
         return;
-    bool wins_tie = was.owner == c->me && same_shard(owner, c->me); /* an elected replica against its master */
+    /* An elected replica wins against its master, and a live master against a failed one of its shard. */
+    bool wins_tie = (was.owner == c->me || node_is(was.owner, CLUSTER_NODE_FAIL)) && same_shard(owner, was.owner);
     if (owner->config_epoch + wins_tie <= was.epoch)
         world_fail(k->crew->w, "stale-claim-wins", "node %d gives slot %u to a claim of epoch %" PRIu64
                    ", although its owner has epoch %" PRIu64, node, slot, owner->config_epoch, was.epoch);

@@ -280,13 +280,21 @@ static void changed(struct migration_checks *k, int key, int node, enum migratio
     k->crew->job_changed(k->crew->ctx, node, key, state);
 }
 
+/* The jobs that its new shard has already begun could not wait for it. */
+static void changed_shard(struct migration_checks *k, int node)
+{
+    for (int s = 0; s < k->crew->masters; s++)
+        if (memcmp(machine_of(k, node)->me->shard, bus_node_name(k->crew->nodes[s]), CLUSTER_NAME) == 0)
+            k->shard[node] = s;
+    for (int i = 0; i < k->crew->n; i++)
+        k->uncounted_at[i][node] = world_now(k->crew->w);
+}
+
 void migration_checks_step(struct migration_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
     if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[k->shard[node]]), CLUSTER_NAME) != 0)
-        for (int s = 0; s < k->crew->masters; s++)
-            if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[s]), CLUSTER_NAME) == 0)
-                k->shard[node] = s;
+        changed_shard(k, node);
     if (c->me->master && !is_replaced(k, node) && same_shard(c->me->master, c->me) &&
         k->shard[c->me->master->port - BUS_NODE_PORT] == k->shard[node])
         k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */

@@ -17,6 +17,7 @@ struct member {
     int shard;
     msec_t boot_at;        /* while it is down */
     bool hurt;             /* it was the victim of a fault */
+    bool position_lost;   /* its data is from an append-only file of unknown position */
     bool promoted_behind;  /* this process was promoted without the shard's replicated data */
 };
 

@@ -47,11 +47,12 @@ void promises_give_up(struct play *p, int shard, write_id kept)
  * from before a total loss take precedence over the data that was written since. */
 void promises_after_crash(struct play *p, int member)
 {
-    const struct member *m = &p->members[member];
+    struct member *m = &p->members[member];
     struct shard *s = &p->shards[m->shard];
     write_id files = node_holds(m->data);
     s->promised = surviving(p, m->shard);
-    s->position_lost |= node_position_unknown(m->data);
+    m->position_lost = node_position_unknown(m->data);
+    s->position_lost |= m->position_lost;
     bool older_origin = files < s->promised && !ledger_common(p->ledger, files, s->promised);
     if (files && (node_position_unknown(m->data) || older_origin))
         promises_give_up(p, m->shard, files);
@@ -70,11 +71,13 @@ static bool share_an_id(const struct repl *a, const struct repl *b)
 }
 
 /* A start from an append-only file of unknown position forgets the earlier IDs. Two datasets of the same origin may
- * then have no ID in common, and nothing proves which of them is newer. */
+ * then have no ID in common, and nothing proves which of them is newer. That
+ * node does not know its origin either, so it also copies an unrelated master, unless that is empty. */
 static bool is_unprovable(const struct play *p, int member, int master, write_id kept)
 {
     const struct repl *theirs = node_repl(p->members[master].data);
-    return kept && p->shards[p->members[member].shard].position_lost &&
+    bool unknown_origin = p->members[member].position_lost && node_keys(p->members[member].data);
+    return (kept || unknown_origin) && p->shards[p->members[member].shard].position_lost &&
            (!theirs || !share_an_id(node_repl(p->members[member].data), theirs));
 }
 
@@ -144,6 +147,7 @@ void promises_observe(void *play, struct node *data, enum node_news news)
         replaced(p, member);
     else if (news == NODE_PROMOTED)
         promoted(p, member);
+    p->members[member].position_lost &= news != NODE_REPLACED;
 }
 
 /* Faults of replicas stop no writes. An ordered failover pauses them for 10 s at most, also when it fails. */

@@ -424,3 +424,140 @@ Test(succession, a_replica_that_is_promoted_during_a_load_deletes_a_partial_impo
     cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
     cr_assert(cluster_serves(find_action(CLUSTER_DROP_SLOT_KEYS)->drop.slots, 6000));
 }
+
+/* We are A. The flags of B and the line of D vary. */
+#define WITH_NODES(b_flags, d_line)                                                                                    \
+    A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,master - 0 0 1 connected 0-5460\n" B                                \
+      " 127.0.0.1:7001@17001 " b_flags " - 0 0 2 connected 5461-10921\n" C                                             \
+      " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n" D " 127.0.0.1:7003@17003" d_line                  \
+      " connected\nvars currentEpoch 3 lastVoteEpoch 0\n"
+
+/* Time passes, while these nodes answer as usual and another one answers with this frame. */
+static void pass_hearing(msec_t ms, const char *answering, struct frame f)
+{
+    uint8_t claimed[WIRE_SLOTS];
+    f.slots = memcpy(claimed, f.slots, WIRE_SLOTS);
+    for (msec_t until = now + ms; now < until;) {
+        pass(20, answering);
+        hear(f);
+    }
+}
+
+Test(succession, a_live_master_wins_a_tie_against_a_failed_master_of_its_shard)
+{
+    begin(WITH_NODES("master,fail", " slave " B " 0 0 2"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 2, 5461, 10921));
+    cr_assert_eq(cluster_owner(m, 5461), node_of(D));
+}
+
+Test(succession, a_master_that_restarts_with_files_gives_its_predecessor_time_to_become_its_replica)
+{
+    begin(WITH_NODES("master", IN(SHARD_A) " master - 0 0 0"));
+    repl.lineage = 6;
+    connect_to(B);
+    connect_to(C);
+    pass(500, "bc");
+    cr_assert(cluster_holds_back(m));
+    pass(2000, "bc");
+    cr_assert_not(cluster_holds_back(m));
+}
+
+Test(succession, a_master_that_started_while_cut_off_does_not_serve_at_once_if_there_has_been_an_election)
+{
+    begin(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    pass(5000, "");
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    struct frame pong = frame_of(B, WIRE_PONG);
+    pong.current_epoch = 5;
+    pass_hearing(500, "", pong);
+    cr_assert(cluster_holds_back(m));
+    pass_hearing(2500, "", pong);
+    cr_assert_not(cluster_holds_back(m));
+}
+
+Test(succession, a_replaced_source_resumes_without_overtaking_the_epoch_of_its_successor)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    grant_and_lose_link();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass_hearing(1000, "bc", claim_of(D, 4, 7, 5460));
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_eq(me.config_epoch, 1);
+}
+
+static bool source_votes_for_a_replica_of_the_target(uint64_t claim_epoch)
+{
+    start_without_replica(WITH_NODES("master", " slave " C " 0 0 3"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass(200, "bc");
+    grant_and_lose_link();
+    hear(claim_of(B, 6, 5461, 10921));
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    struct frame request = frame_of(D, WIRE_AUTH_REQUEST);
+    request.master = C;
+    request.current_epoch = 8;
+    request.config_epoch = claim_epoch;
+    request.slots = slots(3, 5, 6);
+    request.mflags[0] |= WIRE_FORCEACK;
+    hear(request);
+    request.type = WIRE_PONG;
+    hear(request);
+    return sent(0, WIRE_AUTH_ACK);
+}
+
+Test(succession, a_source_with_a_new_epoch_votes_for_a_replica_that_claims_its_granted_slots)
+{
+    cr_assert(source_votes_for_a_replica_of_the_target(4));
+    end();
+    cr_assert_not(source_votes_for_a_replica_of_the_target(1));
+}
+
+Test(succession, a_source_yields_to_a_target_that_has_granted_the_slots_in_turn)
+{
+    serving(THREE_MASTERS);
+    grant_and_lose_link();
+    struct frame pong = claim_of(C, 4, 10922, 16383);
+    uint8_t bitmaps[3][WIRE_SLOTS];
+    for (int i = 0; i < 3; i++)
+        memcpy(bitmaps[i], slots(2, 5, 6), WIRE_SLOTS);
+    add_job_slots(&pong, (const uint8_t *)bitmaps, sizeof bitmaps);
+    pass_hearing(5000, "bd", pong);
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+}
+
+Test(succession, a_replica_that_replays_old_jobs_does_not_report_their_slots_as_those_of_its_master)
+{
+    start_with_failed_master();
+    connect_to(B);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 9, 0, 5460));
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " SHARD_A " SLOTSRANGE 6000 6000");
+    hear(frame_of(B, WIRE_PONG));
+    struct frame update;
+    cr_assert_neq(place_of_send(link_to(B), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert_not(cluster_serves(update.update.slots, 6000));
+}
+
+Test(succession, a_replica_that_joins_a_shard_has_its_data_even_if_the_link_ends_during_the_load)
+{
+    start_with_failed_master();
+    struct cluster_command replicate = { .kind = CLUSTER_REPLICATE, .name = BYTES(B), .dataset_empty = true };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = replicate });
+    repl.offset = 100;
+    struct frame ping = frame_of(C, WIRE_PING), pong;
+    cluster_link_id link = accepted();
+    for (int synced = 0; synced <= 1; synced++) {
+        repl.synced = synced;
+        receive(link, &ping);
+        cr_assert_neq(place_of_send(link, WIRE_PONG, &pong), SIZE_MAX);
+        cr_assert_eq(pong.offset, synced ? 100 : 0);
+    }
+}
