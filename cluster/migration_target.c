@@ -86,7 +86,7 @@ void target_drop_keys(struct cluster *c, const struct job *j)
     uint8_t *slots = memset(arena_alloc(&c->out->arena, WIRE_SLOTS), 0, WIRE_SLOTS);
     JOB_EACH_SLOT(j, s)
     {
-        if (slot_owner(c, s) == c->me)
+        if (c->owner[s] == c->me->index)
             continue;
         bit_set(slots, s);
         bit_clear(c->lost, s); /* a later deletion could hit the next copy */
