@@ -396,7 +396,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         enum claim_verdict verdict = owner == c->me ? strong_judge_claim(c, s, sender) : CLAIM_BY_EPOCH;
         refused |= verdict == CLAIM_REFUSED;
         if (verdict == CLAIM_REFUSED || (verdict != CLAIM_ACCEPTED && !beats(c, owner, s, epoch))) {
-            bool tells_tie = sender->standing == STANDING_SETTLED && node_is(owner, CLUSTER_NODE_FAIL);
+            bool tells_tie = sender->standing == STANDING_SETTLED; /* the owner may never resolve the collision */
             newer = owner->config_epoch + tells_tie > epoch ? owner : newer;
             continue;
         }

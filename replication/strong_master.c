@@ -114,7 +114,8 @@ static bool sync_is_premature(const struct repl *r)
     }
     for (int i = 0; retires && i < t->followers_n; i++) {
         const struct follower *f = &t->followers[i];
-        stuck |= holds_up_commit(r, f) && !f->blocked && !syncing(r, f->id);
+        bool needs_copy = f->blocked && witnesses_suffice(r, r->strong.id); /* the sync will let us drop it */
+        stuck |= holds_up_commit(r, f) && !needs_copy && !syncing(r, f->id);
     }
     return stuck;
 }
@@ -126,14 +127,14 @@ static bool is_kept_waiting(const struct repl *r, const struct follower *f)
 }
 
 /* We will probably never drop this late member, but another member that is present may be able to. */
-static bool should_make_way(const struct repl *r, const struct follower *f)
+static bool should_make_way(const struct repl *r, const struct follower *f, bool patient)
 {
     const struct strong_term *t = &r->strong.term;
     if (!strong_has_stalled(r) || has_beaten(r, f))
         return false;
     bool lacks_witnesses = !witnesses_suffice(r, r->strong.id); /* the tie-breaker belongs to an earlier master */
     msec_t since = r->strong.lease_until > r->strong.waiting_since ? r->strong.lease_until : r->strong.waiting_since;
-    bool tried_long = !f->blocked && r->env.now - since > HOPELESS * strong_timeout(r);
+    bool tried_long = !patient && !f->blocked && r->env.now - since > HOPELESS * strong_timeout(r);
     for (int i = 0; i < t->followers_n; i++) {
         uint64_t id = t->followers[i].id;
         bool may_win = f->votes.lost || tried_long || (lacks_witnesses && witnesses_suffice(r, id));
@@ -144,7 +145,8 @@ static bool should_make_way(const struct repl *r, const struct follower *f)
     return f->disowned_us;
 }
 
-bool term_is_deposed(const struct repl *r)
+/* With `patient`, a long stall alone does not count. */
+static bool is_deposed(const struct repl *r, bool patient)
 {
     const struct strong_term *t = &r->strong.term;
     for (int i = 0; i < t->followers_n; i++) {
@@ -154,10 +156,15 @@ bool term_is_deposed(const struct repl *r)
         const struct replica *p = syncing(r, f->id);
         if (p && p->state != WAIT_START)
             continue;
-        if (votes_are_majority(r, f->votes.lost) || should_make_way(r, f))
+        if (votes_are_majority(r, f->votes.lost) || should_make_way(r, f, patient))
             return true;
     }
     return t->waits_for_author;
+}
+
+bool term_is_deposed(const struct repl *r)
+{
+    return is_deposed(r, false);
 }
 
 bool term_is_blocked(const struct repl *r)
@@ -379,7 +386,7 @@ static void watch_followers(struct repl *r)
 {
     struct strong *s = &r->strong;
     struct strong_term *t = &s->term;
-    bool deposed = term_is_deposed(r); /* further wins would only disqualify its possible successors */
+    bool deposed = is_deposed(r, true); /* further wins would only disqualify its possible successors */
     bool may_read = t->followers_n == 1 && !t->writes_open && s->commit >= t->write_end;
     for (int i = 0; i < t->followers_n; i++) {
         struct follower *f = &t->followers[i];

@@ -109,6 +109,7 @@ struct instance {
     struct lineage_info history;
     bool has_aof, failing_over, is_ouro;
     enum strong_role strong;
+    bool deposed;       /* strong mode: it is a master that has its data, but cannot commit */
     int64_t membership; /* strong mode: the number of the newest membership that it knows */
     bool serves;        /* strong mode: it accepts data commands */
     msec_t failed_at;   /* strong mode: when we last tried to promote it in vain; 0: never */
@@ -177,6 +178,7 @@ struct master {
     msec_t state_since;
     msec_t failover_at;     /* it began, or another's did */
     msec_t delay_told;      /* the failover_at for which the log says how long we wait */
+    msec_t introduced_at; /* strong_introduce_members */
     struct replica *promoted;
     bool demoted;           /* it was told to follow the promoted one */
 };
@@ -312,7 +314,8 @@ bool send_new_role(struct sentinel *, struct instance *);
 bool send_replicaof(struct sentinel *, struct instance *, const struct address *master /* NULL: no one */);
 
 /* ---- strong.c ---- */
-enum strong_role strong_role_parse(struct bytes state);
+void strong_take_state(struct instance *, struct bytes strong_state); /* from INFO */
+void strong_introduce_members(struct sentinel *, struct master *);    /* if no replica can be promoted */
 void strong_announce(struct sentinel *, struct instance *); /* the witness ID, if the instance is in strong mode */
 void strong_on_line(struct sentinel *, struct instance *, const struct witness_line *); /* from its hello channel */
 

@@ -218,7 +218,7 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
     else if (bytes_is(name, "shutdown_in_milliseconds"))
         r->leaving = true;
     else if (bytes_is(name, "strong_state"))
-        r->about->strong = strong_role_parse(value);
+        strong_take_state(r->about, value);
     else if (bytes_is(name, "strong_serving"))
         r->about->serves = number(value) != 0;
     else if (bytes_is(name, "strong_roster"))

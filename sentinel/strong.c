@@ -4,7 +4,7 @@
  * Sentinel publishes to it, and gives its questions to its own subscribers, which are all of the Sentinels. */
 #include "sentinel/inner.h"
 
-enum strong_role strong_role_parse(struct bytes state)
+static enum strong_role role_of(struct bytes state)
 {
     static const struct {
         const char *state;
@@ -17,6 +17,34 @@ enum strong_role strong_role_parse(struct bytes state)
         if (bytes_is(state, roles[i].state))
             return roles[i].role;
     return STRONG_ROLE_UNFIT;
+}
+
+void strong_take_state(struct instance *i, struct bytes state)
+{
+    i->strong = role_of(state);
+    i->deposed = bytes_is(state, "deposed");
+}
+
+/* A member that has lost a vote can take over once it hears that the winner has retired. Only the winner can say so,
+ * and it does when it contacts that member. */
+void strong_introduce_members(struct sentinel *s, struct master *m)
+{
+    msec_t due = (m->introduced_at > m->i.down_since ? m->introduced_at : m->i.down_since) + m->failover_timeout;
+    if (!m->odown || m->state != FAILOVER_NONE || s->env.now < due || link_ok(m->i.link) || choice_exists(s, m))
+        return;
+    m->introduced_at = s->env.now;
+    struct instance *member = NULL;
+    EACH_INSTANCE(&m->replicas, i)
+        if (i->strong == STRONG_ROLE_MEMBER && !i->down && !i->serves && (!member || i->failed_at < member->failed_at))
+            member = i;
+    if (!member)
+        return;
+    member->failed_at = s->env.now;
+    EACH_INSTANCE(&m->replicas, i)
+        if (i->strong == STRONG_ROLE_UNFIT && i->role == REPLICA && !i->down && !replica_of(i)->stranger &&
+            !replica_of(i)->link_ok && send_replicaof(s, i, &member->at))
+            note(s, SENTINEL_NOTICE, "No member of '%s' can take over. Pointing %s to the member %s.", m->i.name,
+                 i->name, member->name);
 }
 
 static void publish(struct sentinel *s, struct instance *i, struct witness_line line)

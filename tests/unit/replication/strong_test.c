@@ -346,6 +346,9 @@ Test(failover, a_master_that_stays_stalled_makes_way_for_a_member_that_may_know_
     cr_assert_not(repl_strong_needs_successor(a->r));
     run(10 * TIMEOUT);
     cr_assert(repl_strong_needs_successor(a->r));
+    a->no_witnesses = false;
+    run(TIMEOUT);
+    cr_assert(answers(a) && answers(b));
 }
 
 Test(failover, a_retirement_reaches_a_member_through_a_node_that_cannot_serve)
