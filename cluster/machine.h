@@ -336,6 +336,8 @@ struct cluster {
         msec_t report_at;
     } witnesses;
     struct slot_record record;
+    msec_t visit_at;               /* non-member whose master has failed: when it next changes whom it contacts */
+    bool visiting;                 /* it is contacting a sibling instead of that master */
     msec_t take_over_at;           /* member in strong mode without a master: when it stops waiting; 0 = it has one */
     enum node_standing standing_to_tell; /* in the next PONG */
 

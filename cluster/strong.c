@@ -9,6 +9,8 @@
  * could not serve. */
 #include "cluster/machine.h"
 
+#define PATIENCE_MS 5000 /* for an ordinary failover, in addition to two node timeouts */
+
 static bool has_foreign_master(const struct cluster *c)
 {
     return c->repl.strong.on && (c->master_changed_shard || c->repl.strong.foreign_master);
@@ -68,7 +70,6 @@ static bool has_serving_master(const struct cluster *c)
  * member may have neither. It then takes over without votes, which the witnesses and the slot record make safe. */
 static void take_over_if_abandoned(struct cluster *c)
 {
-    enum { PATIENCE_MS = 5000 };
     const struct cluster_strong *s = &c->repl.strong;
     bool able = c->me->master && c->repl.record.n && !s->barred && !c->config.replica_no_failover &&
                 !c->repl.leaving && !c->foreign_data && (!has_foreign_master(c) || record_names_shard(c));
@@ -103,10 +104,50 @@ static void join_shard_of_master(struct cluster *c)
     follow_master(c, false);
 }
 
+static void follow_sibling(struct cluster *c, const struct cluster_node *n)
+{
+    struct cluster_action *a = act(c, CLUSTER_FOLLOW);
+    a->follow.name = n->name;
+    a->follow.ip = arena_copy(&c->out->arena, bytes_of(n->ip, CLUSTER_IP)).p;
+    a->follow.port = cluster_client_port(c, n, c->config.tls_replication);
+}
+
+static const struct cluster_node *any_sibling(struct cluster *c)
+{
+    const struct cluster_node *pick = NULL;
+    uint64_t seen = 0;
+    LIST_EACH(&c->me->master->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (n != c->me && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && prng_below(&c->rng, ++seen) == 0)
+            pick = n;
+    }
+    return pick;
+}
+
+/* A member may be unable to take over until it hears that this node has retired. Retirements are reported only in the
+ * replication handshake, so while the master stays down, this node contacts a sibling now and then. */
+static void visit_siblings(struct cluster *c)
+{
+    enum { VISIT_MS = 1000 };
+    const struct cluster_node *m = c->me->master;
+    bool stranded = m && c->repl.strong.on && !c->repl.incarnation && !c->foreign_data &&
+                    node_is(m, CLUSTER_NODE_FAIL);
+    if (stranded && c->now < c->visit_at)
+        return;
+    const struct cluster_node *n = stranded && c->visit_at && !c->visiting && !c->repl.link_up ? any_sibling(c) : NULL;
+    if (n)
+        follow_sibling(c, n);
+    else if (c->visiting && m)
+        follow_master(c, false);
+    c->visiting = n != NULL;
+    c->visit_at = !stranded ? 0 : c->now + (n ? VISIT_MS : 2 * c->config.node_timeout_ms + PATIENCE_MS);
+}
+
 void strong_cron(struct cluster *c)
 {
     join_shard_of_master(c);
     take_over_if_abandoned(c);
+    visit_siblings(c);
 }
 
 void strong_step(struct cluster *c, const struct cluster_repl *before)
