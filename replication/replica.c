@@ -365,6 +365,26 @@ static msec_t ack_due(const struct repl *r)
     return l->plain_sync ? REPL_NEVER : sooner(due, fresh_deadline(r));
 }
 
+/* While loading, a newline tells the master that we are alive. Before that, it tests a silent link: if the master has
+ * closed it during a partition, only a write makes the kernel find out. */
+static msec_t newline_due(const struct repl *r)
+{
+    enum { SILENCE_MS = 3 * SECOND_MS };
+    const struct link *l = &r->link;
+    msec_t test_at = l->last_io + SILENCE_MS;
+    if (!l->peer)
+        return REPL_NEVER;
+    return l->state == REPL_LINK_LOADING || l->newline_at > test_at ? l->newline_at : test_at;
+}
+
+static void send_newline_if_due(struct repl *r)
+{
+    if (r->env.now < newline_due(r))
+        return;
+    send_bytes(r, r->link.peer, BYTES("\n"));
+    r->link.newline_at = r->env.now + SECOND_MS;
+}
+
 void link_tick(struct repl *r)
 {
     struct link *l = &r->link;
@@ -387,13 +407,10 @@ void link_tick(struct repl *r)
                       l->state == REPL_LINK_HANDSHAKE ? "in the handshake with the MASTER"
                                                       : "receiving bulk data from MASTER",
                       (long long)(r->config.timeout_ms / SECOND_MS));
+        else
+            send_newline_if_due(r);
         break;
-    case REPL_LINK_LOADING:
-        if (l->peer && now >= l->newline_at) {
-            send_bytes(r, l->peer, BYTES("\n")); /* it shall not take us for dead */
-            l->newline_at = now + SECOND_MS;
-        }
-        break;
+    case REPL_LINK_LOADING: send_newline_if_due(r); break;
     case REPL_LINK_CONNECTED:
         if (now >= l->last_io + r->config.timeout_ms)
             link_fail(r, "MASTER timeout: no data nor PING received");
@@ -413,10 +430,10 @@ msec_t link_deadline(const struct repl *r)
     switch (l->state) {
     case REPL_LINK_GUARDED:
     case REPL_LINK_WAITING: return l->retry_at;
-    case REPL_LINK_CONNECTING:
+    case REPL_LINK_CONNECTING: return silent;
     case REPL_LINK_HANDSHAKE:
-    case REPL_LINK_TRANSFER: return silent;
-    case REPL_LINK_LOADING: return l->peer ? l->newline_at : REPL_NEVER;
+    case REPL_LINK_TRANSFER: return sooner(silent, newline_due(r));
+    case REPL_LINK_LOADING: return newline_due(r);
     case REPL_LINK_CONNECTED: return sooner(omit_deadline(r), sooner(silent, ack_due(r)));
     case REPL_LINK_NONE: break;
     }

@@ -35,6 +35,20 @@ Test(replica, the_handshake_waits_for_nothing_but_answers)
     bench_done(&b);
 }
 
+Test(replica, tests_a_silent_link_before_the_stream_begins)
+{
+    struct bench b = bench_new();
+    asked(&b);
+    does(at(&b, 2999), "");
+    does(at(&b, 1), "SEND L1 \"\\n\"");
+    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$10\r\n0123");
+    does(at(&b, 2999), "");
+    does(at(&b, 1), "SEND L1 \"\\n\"");
+    does(at(&b, 999), "");
+    does(at(&b, 1), "SEND L1 \"\\n\"");
+    bench_done(&b);
+}
+
 Test(replica, names_its_node_in_a_cluster)
 {
     struct bench b = bench_new();
@@ -321,7 +335,7 @@ Test(replica, silence_ends_every_state)
     does(at(&b, 1), "CLOSE L1"); /* the name may have another address by now */
     does(at(&b, 0), "CONNECT L2 m:6379");
     simple(&b, REPL_PEER_UP, LINK(2));
-    does(at(&b, 59999), "");
+    does(at(&b, 59999), "SEND L2 \"\\n\"");
     does(at(&b, 1), "CLOSE L2");
     at(&b, 0);
     simple(&b, REPL_PEER_UP, LINK(3));
