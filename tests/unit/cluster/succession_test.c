@@ -443,6 +443,30 @@ static void pass_hearing(msec_t ms, const char *answering, struct frame f)
     }
 }
 
+/* The slot stays open for importing, so nothing else would delete the copy, and redis-cli's fix could restore it. */
+Test(succession, a_replica_that_is_cut_off_from_the_stream_deletes_a_failed_import_of_redis_cli_when_promoted)
+{
+    struct frame ping, pong = claim_of(D, 1, 0, 5460);
+    start_with_failed_master();
+    step((struct cluster_event){
+        .kind = CLUSTER_COMMAND,
+        .command = { .kind = CLUSTER_SETSLOT_IMPORTING, .slot = 6000, .name = BYTES(B), .from_master = true } });
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000 CAPA classic");
+    tick_after(20);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0); /* The master has restarted without the job. */
+    cr_assert_neq(place_of_send(link_to(D), WIRE_PING, &ping), SIZE_MAX);
+    struct frame proof = pong;
+    proof.type = WIRE_PING;
+    proof.echo = ping.secret;
+    receive(accepted(), &proof);
+    hear(pong);
+    cr_assert_not_null(cluster_importing_from(m, 6000));
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    cr_assert(cluster_serves(find_action(CLUSTER_DROP_SLOT_KEYS)->drop.slots, 6000));
+}
+
 Test(succession, a_live_master_wins_a_tie_against_a_failed_master_of_its_shard)
 {
     begin(WITH_NODES("master,fail", " slave " B " 0 0 2"));
