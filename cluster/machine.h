@@ -571,6 +571,7 @@ void lease_heard(struct cluster *);   /* an answer came while earning */
 void pause_update(struct cluster *);
 void lease_refused(struct cluster *); /* a peer whose link was reset has refused a connection */
 bool lease_applies(const struct cluster *);
+bool has_lease(const struct cluster *); /* false while this master may have been replaced without knowing it */
 
 /* ---- election.c, failover.c, epoch.c, replica_migration.c ---- */
 

@@ -324,11 +324,6 @@ void job_fail(struct cluster *c, struct job *j, const char *message)
 
 /* ---- events ---- */
 
-bool has_lease(const struct cluster *c)
-{
-    return !c->lease.earning && !c->lease.suspect && !c->lease.minority;
-}
-
 const char *jobs_obstacle(const struct cluster *c, bool classic)
 {
     if (!node_is(c->me, CLUSTER_NODE_MASTER))

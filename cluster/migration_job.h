@@ -102,7 +102,6 @@ void job_save(struct cluster *, struct job *);
 unsigned job_slots_of(const struct cluster *, const struct job *, const struct cluster_node *owner);
 bool job_is_peer(const struct job *, const struct cluster_node *); /* the peer, or a member of its shard */
 bool job_withholds(const struct job *); /* the source may have given the slots away, so it does not claim them */
-bool has_lease(const struct cluster *);
 /* The error for a node that cannot take part in a new job now, or NULL. */
 const char *jobs_obstacle(const struct cluster *, bool classic);
 

@@ -337,11 +337,12 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
 
 /* Redis 7.0 does not notice that a master has stopped claiming a slot. If the source of a migration took a new epoch
  * before such a node heard our claim, only a higher epoch can convince it. The same holds for any node if the source
- * took its epoch just before the handoff, and has been silent since. */
+ * took its epoch just before the handoff, and has been silent since. A node without a lease does not insist, because it
+ * may have been replaced, and its successor may have returned the slot. */
 void slots_insist(struct cluster *c, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
 {
     strong_defend(c, owner, epoch, slots);
-    if (epoch < c->me->config_epoch || same_shard(owner, c->me))
+    if (epoch < c->me->config_epoch || same_shard(owner, c->me) || !has_lease(c))
         return;
     for (size_t i = 0; i < c->arrived.n; i++) {
         if (!bit_get(slots, c->arrived.v[i].slot) || !same_shard(c->arrived.v[i].node, owner))
@@ -409,7 +410,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         taken += owner == c->me ? give_up(c, s, sender, verdict == CLAIM_CONFLICTS) : owner == mine;
         slot_assign(c, s, sender);
     }
-    if (insist && epoch_bump(c))
+    if (insist && has_lease(c) && epoch_bump(c))
         broadcast_pong(c, NULL);
     if (refused && sender->standing == STANDING_UNSETTLED)
         strong_defend(c, sender, epoch, slots);
@@ -418,7 +419,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         slots_tell_owner(c, sender, newer, epoch, slots);
     sender->claim_version = c->slots_version + 1;
     sender->claim_hash = claim_hash(epoch, slots);
-    if (newer || refused)
+    if (newer || refused || (insist && !has_lease(c)))
         sender->claim_version = 0; /* it is to be told again until it knows */
     /* This comes last: a claim that our own import held back has to be examined again once we are a replica. */
     if (taken && mine != sender)

@@ -17,6 +17,11 @@
 #define HOLE_MS_MAX 500
 #define QUIET_MS_MIN 2000 /* with a shorter timeout, clients still wait so long before they hear CLUSTERDOWN */
 
+bool has_lease(const struct cluster *c)
+{
+    return !c->lease.earning && !c->lease.suspect && !c->lease.minority;
+}
+
 bool lease_applies(const struct cluster *c)
 {
     return node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0 && c->size > 1;

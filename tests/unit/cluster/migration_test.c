@@ -154,6 +154,28 @@ Test(migration, an_update_that_names_the_source_makes_the_target_take_a_higher_e
     cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
 }
 
+/* Its replica may have replaced it meanwhile, and may have returned the slots to the source. */
+Test(migration, a_target_that_may_be_cut_off_takes_no_higher_epoch)
+{
+    struct cluster_node_view before, after;
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    give(MIGRATION_SYNCED, "");
+    saved(true);
+    cluster_view(m, cluster_myself(m), &before);
+    for (int i = 0; i < 2; i++) {
+        link_event(CLUSTER_LINK_DOWN, link_to(i ? C : B), CLUSTER_DOWN_RESET);
+        link_event(CLUSTER_LINK_DOWN, link_to(i ? C : B), CLUSTER_DOWN_REFUSED);
+    }
+    struct frame update = frame_of(B, WIRE_UPDATE);
+    update.update.name = C;
+    update.update.epoch = 7;
+    update.update.slots = slots(3, 10922, 16383);
+    receive(accepted(), &update);
+    cluster_view(m, cluster_myself(m), &after);
+    cr_assert_eq(after.config_epoch, before.config_epoch);
+}
+
 Test(migration, a_restarted_source_imports_nothing_until_it_knows_the_outcome)
 {
     end();
