@@ -178,7 +178,7 @@ struct master {
     msec_t state_since;
     msec_t failover_at;     /* it began, or another's did */
     msec_t delay_told;      /* the failover_at for which the log says how long we wait */
-    msec_t introduced_at; /* strong_introduce_members */
+    msec_t revived_at;      /* see strong_revive_shard */
     struct replica *promoted;
     bool demoted;           /* it was told to follow the promoted one */
 };
@@ -315,7 +315,7 @@ bool send_replicaof(struct sentinel *, struct instance *, const struct address *
 
 /* ---- strong.c ---- */
 void strong_take_state(struct instance *, struct bytes strong_state); /* from INFO */
-void strong_introduce_members(struct sentinel *, struct master *);    /* if no replica can be promoted */
+void strong_revive_shard(struct sentinel *, struct master *);         /* if no replica can be promoted */
 void strong_announce(struct sentinel *, struct instance *); /* the witness ID, if the instance is in strong mode */
 void strong_on_line(struct sentinel *, struct instance *, const struct witness_line *); /* from its hello channel */
 

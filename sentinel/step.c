@@ -112,7 +112,7 @@ static void watch(struct sentinel *s, struct instance *i)
 static void decide(struct sentinel *s, struct master *m)
 {
     judge_together(s, m);
-    strong_introduce_members(s, m);
+    strong_revive_shard(s, m);
     if (failover_may_start(s, m)) {
         failover_start(s, m);
         ask_peers(s, m, true);

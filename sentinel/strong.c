@@ -27,12 +27,8 @@ void strong_take_state(struct instance *i, struct bytes state)
 
 /* A member that has lost a vote can take over once it hears that the winner has retired. Only the winner can say so,
  * and it does when it contacts that member. */
-void strong_introduce_members(struct sentinel *s, struct master *m)
+static void introduce_members(struct sentinel *s, struct master *m)
 {
-    msec_t due = (m->introduced_at > m->i.down_since ? m->introduced_at : m->i.down_since) + m->failover_timeout;
-    if (!m->odown || m->state != FAILOVER_NONE || s->env.now < due || link_ok(m->i.link) || choice_exists(s, m))
-        return;
-    m->introduced_at = s->env.now;
     struct instance *member = NULL;
     EACH_INSTANCE(&m->replicas, i)
         if (i->strong == STRONG_ROLE_MEMBER && !i->down && !i->serves && (!member || i->failed_at < member->failed_at))
@@ -45,6 +41,28 @@ void strong_introduce_members(struct sentinel *s, struct master *m)
             !replica_of(i)->link_ok && send_replicaof(s, i, &member->at))
             note(s, SENTINEL_NOTICE, "No member of '%s' can take over. Pointing %s to the member %s.", m->i.name,
                  i->name, member->name);
+}
+
+/* A master that restarted before it had saved its promotion waits to be promoted again. The witnesses still decide. */
+static void repeat_promotion(struct sentinel *s, struct master *m)
+{
+    EACH_INSTANCE(&m->replicas, i)
+        if (!i->down && i->strong != STRONG_ROLE_UNFIT && i->strong != STRONG_ROLE_OFF)
+            return;
+    if (m->i.deposed && send_replicaof(s, &m->i, NULL))
+        note(s, SENTINEL_NOTICE, "No other member of '%s' is left. Promoting its master again.", m->i.name);
+}
+
+void strong_revive_shard(struct sentinel *s, struct master *m)
+{
+    msec_t due = (m->revived_at > m->i.down_since ? m->revived_at : m->i.down_since) + m->failover_timeout;
+    if (!m->odown || m->state != FAILOVER_NONE || s->env.now < due || choice_exists(s, m))
+        return;
+    m->revived_at = s->env.now;
+    if (link_ok(m->i.link))
+        repeat_promotion(s, m);
+    else
+        introduce_members(s, m);
 }
 
 static void publish(struct sentinel *s, struct instance *i, struct witness_line line)

@@ -392,6 +392,21 @@ Test(sentinel, a_deposed_master_that_is_reachable_again_is_converted_at_once)
     end(w);
 }
 
+static bool is_promoted_again(const struct world *w)
+{
+    return w->nodes[0].told_no_one > 0;
+}
+
+Test(sentinel, a_deposed_master_without_another_member_is_promoted_again)
+{
+    struct world *w = begin_with_data(22);
+    w->nodes[0].strong = "deposed";
+    w->nodes[1].strong = w->nodes[2].strong = "outside";
+    (void)world_until(w, is_promoted_again, 240000, "SLAVEOF NO ONE");
+    cr_expect(world_master_seen_by(w, 0) == 0 && !w->nodes[1].told_no_one && !w->nodes[2].told_no_one);
+    end(w);
+}
+
 static int replicas_of(struct world *w, int sentinel)
 {
     char *reply = world_ask(w, sentinel, "SENTINEL replicas m");
