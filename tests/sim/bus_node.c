@@ -870,6 +870,12 @@ void bus_node_bump_epoch(struct bus_node *b)
     (void)command(b, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH });
 }
 
+void bus_node_add_slots(struct bus_node *b, struct cluster_range r)
+{
+    world_trace(b->crew->w, bus_node_host(b), "is sent CLUSTER ADDSLOTSRANGE %d %d", r.first, r.last);
+    (void)command(b, (struct cluster_command){ .kind = CLUSTER_ADDSLOTS, .ranges = &r, .n_ranges = 1 });
+}
+
 void bus_node_take_slot(struct bus_node *b, int key)
 {
     int slot = (int)bus_node_key_slot(b->crew, key);

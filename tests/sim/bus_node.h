@@ -56,6 +56,7 @@ int bus_node_shard_owner(const struct bus_node *, int shard); /* in its view; -1
 
 void bus_node_lose_power(struct bus_node *); /* nodes.conf goes back to its last durable version */
 void bus_node_bump_epoch(struct bus_node *);
+void bus_node_add_slots(struct bus_node *, struct cluster_range);
 void bus_node_failover(struct bus_node *, enum cluster_failover);
 
 /* ---- the keys that can move (travel.h, resharding.c) ---- */

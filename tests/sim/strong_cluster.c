@@ -70,6 +70,20 @@ static bool can_recover(const struct play *p, int dead)
     return true;
 }
 
+/* As the manual says for nodes that were replicas of each other before REPLICATION FORCE. */
+static void assign_orphaned_slots(struct play *p, int member)
+{
+    int shard = p->members[member].shard, masters = cluster_of(p)->crew.masters;
+    if (!strong_recovery_forced(p->strong->recovery) || !strong_play_uses(p, member) || !play_is_master(p, member) ||
+        !node_strong_view(p->members[member].data).lease_ms)
+        return;
+    for (int i = 0; i < p->n; i++)
+        if (i != p->dead && bus_node_shard_owner(bus_of(p, i), shard) >= 0)
+            return;
+    bus_node_add_slots(bus_of(p, member), (struct cluster_range){ CLUSTER_SLOTS * shard / masters,
+                                                                  CLUSTER_SLOTS * (shard + 1) / masters - 1 });
+}
+
 static const char *disagreement(struct play *p, msec_t waited)
 {
     struct strong_cluster *c = cluster_of(p);
@@ -84,6 +98,8 @@ static const char *disagreement(struct play *p, msec_t waited)
         else if (p->members[owner].shard != shard) /* a master with slots can't be moved back */
             operate(p, i);
     }
+    for (int i = 0; i < p->n && p->faults_over; i++)
+        assign_orphaned_slots(p, i);
     for (int i = 0; i < p->n; i++)
         if (i != p->dead && !bus_node_agrees(c->crew.nodes[i], first))
             return "the cluster is down or disagrees about slots";
