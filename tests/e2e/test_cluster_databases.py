@@ -110,10 +110,11 @@ def test_redis_cli_moves_all_databases_when_the_migration_is_atomic(three):
     three.wait_ok()
 
 
-def test_redis_cli_fails_before_it_loses_the_keys_of_other_databases(three):
+def test_redis_cli_fails_before_it_loses_the_keys_of_other_databases(three, request):
     """The source cannot log in to the target for an atomic migration, so the keys move one by one."""
     source = three.owner(0)     # it moves the lowest slot
     source.config_set("masterauth", "wrong")
+    request.addfinalizer(lambda: source.config_set("masterauth", ""))
     target = next(n for n in three.nodes[:3] if n is not source)
     fill(source, "06S", [0, 2], 5)
     out = three.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
