@@ -477,7 +477,6 @@ void take_over(struct cluster *c)
         if (slot_owner(c, s) == old && !is_disowned(c, s))
             slot_assign(c, s, c->me);
     slots_vacate(c, old);
-    moves_take_over(c);
     c->joined_at = 0;
     c->slots_version++;
     election_stop(c);
@@ -485,7 +484,9 @@ void take_over(struct cluster *c)
     c->foreign_data = false;
     strong_update_flags(c);
     act(c, CLUSTER_BECOME_MASTER);
-    if (!record_adopt(c))
+    bool has_record = record_adopt(c);
+    moves_take_over(c); /* The record may still list these slots as importing. */
+    if (!has_record)
         cluster_jobs_promoted(c);
     save_durable(c);
     broadcast_pong(c, NULL);

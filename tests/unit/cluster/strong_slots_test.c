@@ -96,16 +96,21 @@ static void begin_as_master(void)
     c_claims(10922, 16383, 3, SETTLED);
 }
 
-static void promote_with(const char *record)
+static void promote(void)
 {
-    begin_as(AS_REPLICA);
-    has_record(record);
-    snprintf(proposed, sizeof proposed, "%s", record);
     step((struct cluster_event){ .kind = CLUSTER_COMMAND,
                                  .command = { CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
     repl.strong.replica = repl.follows = false;
     tick_after(1);
     note_actions();
+}
+
+static void promote_with(const char *record)
+{
+    begin_as(AS_REPLICA);
+    has_record(record);
+    snprintf(proposed, sizeof proposed, "%s", record);
+    promote();
 }
 
 static bool owns(unsigned slot)
@@ -187,6 +192,22 @@ Test(record, a_successor_takes_the_slots_of_the_record_and_deletes_nothing_befor
     commit();
     cr_assert(cluster_serves(dropped, 5));
     cr_assert_not(cluster_serves(dropped, 16000));
+}
+
+/* The old master may have claimed the slot, and other shards would keep it assigned to that dead node. */
+Test(record, a_successor_completes_a_setslot_node_whose_record_has_not_arrived)
+{
+    struct cluster_command setslot = { CLUSTER_SETSLOT_IMPORTING, .slot = 16000, .name = BYTES(C),
+                                       .from_master = true };
+    begin_as(AS_REPLICA);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = setslot });
+    has_record(SLOTS "0-5460;importing," C ",16000-16000");
+    setslot.kind = CLUSTER_SETSLOT_NODE;
+    setslot.name = BYTES(D);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = setslot });
+    promote();
+    cr_assert(owns(16000));
+    cr_assert_null(cluster_importing_from(m, 16000));
 }
 
 #define EXPORTING SLOTS "0-5460;job,eo," JOB "," C "," C ",5-6"
