@@ -504,18 +504,24 @@ void become_master(struct cluster *c)
     save_durable(c);
 }
 
-static int port_to_follow(const struct cluster *c)
+static int port_to_follow(const struct cluster *c, const struct cluster_node *n)
 {
-    return cluster_client_port(c, c->me->master, c->config.tls_replication);
+    return cluster_client_port(c, n, c->config.tls_replication);
+}
+
+struct cluster_action *follow_node(struct cluster *c, const struct cluster_node *n)
+{
+    struct cluster_action *a = act(c, CLUSTER_FOLLOW);
+    a->follow.name = n->name;
+    a->follow.ip = arena_copy(&c->out->arena, bytes_of(n->ip, CLUSTER_IP)).p;
+    a->follow.port = port_to_follow(c, n);
+    return a;
 }
 
 void follow_master(struct cluster *c, bool ordered)
 {
-    const struct cluster_node *m = c->me->master;
-    struct cluster_action *a = act(c, CLUSTER_FOLLOW);
-    a->follow.name = m->name;
-    a->follow.ip = arena_copy(&c->out->arena, bytes_of(m->ip, CLUSTER_IP)).p;
-    a->follow.port = c->followed_port = port_to_follow(c);
+    struct cluster_action *a = follow_node(c, c->me->master);
+    c->followed_port = a->follow.port;
     a->follow.ordered = ordered || c->foreign_data;
     a->follow.other_shard = c->foreign_data;
 }
@@ -553,7 +559,7 @@ void follow_cron(struct cluster *c)
     struct cluster_node *successor = c->me->master ? successor_of_master(c) : successor_of_me(c);
     if (successor) {
         follow_last_slots(c, successor);
-    } else if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c)) {
+    } else if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c, c->me->master)) {
         follow_master(c, false); /* tls-replication has changed; a link that is up stays */
     }
 }

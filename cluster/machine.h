@@ -582,6 +582,7 @@ void election_masters_reset(struct cluster *); /* a node goes: forget it as vote
 void election_won(struct cluster *, uint64_t epoch); /* 0: TAKEOVER, without a vote */
 void take_over(struct cluster *);              /* we are the master now */
 void become_replica_of(struct cluster *, struct cluster_node *master, bool ordered);
+struct cluster_action *follow_node(struct cluster *, const struct cluster_node *); /* the roles do not change */
 void follow_master(struct cluster *, bool ordered); /* tells replication whom to follow */
 void follow_cron(struct cluster *);
 void become_master(struct cluster *);

@@ -104,14 +104,6 @@ static void join_shard_of_master(struct cluster *c)
     follow_master(c, false);
 }
 
-static void follow_sibling(struct cluster *c, const struct cluster_node *n)
-{
-    struct cluster_action *a = act(c, CLUSTER_FOLLOW);
-    a->follow.name = n->name;
-    a->follow.ip = arena_copy(&c->out->arena, bytes_of(n->ip, CLUSTER_IP)).p;
-    a->follow.port = cluster_client_port(c, n, c->config.tls_replication);
-}
-
 static const struct cluster_node *any_sibling(struct cluster *c)
 {
     const struct cluster_node *pick = NULL;
@@ -136,7 +128,7 @@ static void visit_siblings(struct cluster *c)
         return;
     const struct cluster_node *n = stranded && c->visit_at && !c->visiting && !c->repl.link_up ? any_sibling(c) : NULL;
     if (n)
-        follow_sibling(c, n);
+        (void)follow_node(c, n);
     else if (c->visiting && m)
         follow_master(c, false);
     c->visiting = n != NULL;

@@ -89,8 +89,8 @@ enum node_standing strong_standing_in(const struct frame *f)
 {
     size_t at = 0;
     struct wire_ext x;
-    while (wire_ext_next(f->ext, &at, &x))
-        if (x.type == WIRE_EXT_STANDING && x.text.n)
+    while (wire_ext_find(f->ext, WIRE_EXT_STANDING, &at, &x))
+        if (x.text.n)
             return x.text.p[0] & WIRE_SETTLED ? STANDING_SETTLED : STANDING_UNSETTLED;
     return STANDING_PLAIN;
 }
