@@ -116,7 +116,7 @@ struct clients_stats {
     uint64_t total, rejected, evicted, output_limit_closed, query_limit_closed;
     usec_t tls_told_until; /* monotonic: the log has a line about TLS clients on the plain port */
     size_t memory_normal, memory_replicas; /* bytes */
-    size_t memory_closing; /* of closed clients, until they are freed; a pending receive delays that by a turn */
+    size_t memory_closing; /* of closed clients, until they are freed, which waits for a pending receive */
     size_t memory_kept;    /* memory_normal when nobody else could be evicted; 0: it was below the limit */
     struct {
         msec_t second;
