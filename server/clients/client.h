@@ -98,7 +98,10 @@ struct client {
     bool unparsed;             /* `query` holds bytes that wait for a run, or for the release of the client */
     bool query_pinned;         /* gathered requests point into `query` */
     bool in_later;             /* on clients_later, by `later` */
-    bool knows_databases;      /* it has selected one, or asked how many a cluster has */
+    bool knows_databases : 1;  /* it has selected one, or asked how many a cluster has */
+    bool cluster_cli : 1;      /* it began like redis-cli --cluster (slot_classic.h) */
+    bool job_refused : 1;      /* a migration job that its MIGRATE started could not begin */
+    uint8_t surveyed_at : 3;   /* `commands` at its last CLUSTER NODES, if that was one of its first; otherwise 0 */
     size_t query_used;         /* bytes of `query` that go when the pin goes */
     struct list_node later;
     size_t stash_memory;       /* bytes */

@@ -252,8 +252,6 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
     cluster_driver_command(node_cluster(c->node), c, cmd);
     if (!was_open && cluster_migrating_to(machine, slot))
         slot_classic_opened(c, slot);
-    else if (cmd->kind == CLUSTER_SETSLOT_NODE)
-        slot_classic_finished(c, slot);
     if (k && changes)
         k->revokes = false;
 }

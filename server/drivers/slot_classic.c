@@ -10,7 +10,7 @@
 enum {
     CLI_PIPELINE = 10, /* the defaults of --cluster-pipeline and --cluster-timeout */
     CLI_TIMEOUT_MS = 60000,
-    CLI_FIRST_COMMANDS = 4, /* redis-cli sends at most AUTH, INFO and CLUSTER NODES before it opens the first slot */
+    CLI_FIRST_COMMANDS = 4, /* redis-cli sends AUTH and INFO if needed, and then CLUSTER NODES twice */
     HOLD_US = 100000,
     SMALL_SLOT = 256 * 1024, /* bytes of memory that a single MIGRATE moves faster than a job */
 };
@@ -38,7 +38,7 @@ static void on_job_ended(struct wait *w, bool writes_paused)
         wait_finish(w, false);
         return;
     }
-    slot_jobs_of(client->node)->classic.failed_for = client->id;
+    client->job_refused = true;
     client_stash(client, w->request);
     w->request = NULL;
     wait_end(client);
@@ -46,9 +46,14 @@ static void on_job_ended(struct wait *w, bool writes_paused)
 
 static const struct wait_kind for_job = { .size = sizeof(struct job_wait), .retries = true, .time_out = on_job_ended };
 
+static bool has_opened(const struct slot_classic *k, const struct call *c, unsigned slot)
+{
+    return k->client_id == c->client->id && k->slot == slot;
+}
+
 static bool continues_sequence(const struct slot_classic *k, const struct call *c, unsigned slot)
 {
-    return k->client_id == c->client->id && k->commands + 1 == c->client->commands && k->slot == slot;
+    return has_opened(k, c, slot) && k->commands + 1 == c->client->commands;
 }
 
 static void hold_until(struct slot_jobs *j, usec_t until)
@@ -75,11 +80,11 @@ usec_t slot_classic_turn(struct slot_jobs *j)
 
 void slot_classic_surveyed(struct call *c)
 {
-    struct slot_classic *k = &slot_jobs_of(c->node)->classic;
-    if (c->client->commands > CLI_FIRST_COMMANDS)
+    struct client *client = c->client;
+    if (client->commands > CLI_FIRST_COMMANDS)
         return;
-    k->surveyor = c->client->id;
-    k->surveyed = c->client->commands;
+    client->cluster_cli |= client->surveyed_at && client->surveyed_at == client->commands - 1;
+    client->surveyed_at = (uint8_t)client->commands;
 }
 
 void slot_classic_opened(struct call *c, unsigned slot)
@@ -90,28 +95,19 @@ void slot_classic_opened(struct call *c, unsigned slot)
     k->commands = c->client->commands;
     k->slot = slot;
     k->asked = k->listed = 0;
-    if (k->surveyor == c->client->id && k->surveyed + 1 == c->client->commands)
-        k->mover = c->client->id;
-    bool expects_job = k->mover == c->client->id && k->failed_for != c->client->id && ks_slot_size(c->ks, slot);
+    bool expects_job = c->client->cluster_cli && !c->client->job_refused && ks_slot_size(c->ks, slot);
     hold_until(j, expects_job ? io_now_monotonic(node_io(c->node)) + HOLD_US : 0);
 }
 
+/* valkey-cli first asks for the number of databases, and then selects and lists each in turn. */
 void slot_classic_listed(struct call *c, unsigned slot, int64_t asked, int64_t listed)
 {
     struct slot_classic *k = &slot_jobs_of(c->node)->classic;
-    if (!continues_sequence(k, c, slot) || k->asked)
+    if (c->client->cluster_cli ? !has_opened(k, c, slot) : !continues_sequence(k, c, slot) || k->asked)
         return;
-    k->commands++;
+    k->commands = c->client->commands;
     k->asked = asked;
     k->listed = listed;
-}
-
-void slot_classic_finished(struct call *c, unsigned slot)
-{
-    struct slot_classic *k = &slot_jobs_of(c->node)->classic;
-    if (k->slot == slot && k->asked)
-        k->mover = c->client->id;
-    k->client_id = 0;
 }
 
 void slot_classic_redirected(struct node *node, unsigned slot)
@@ -134,16 +130,21 @@ static bool names_target(const struct cluster *machine, const struct migrate_req
            (strcmp(q->host, target.ip) == 0 || (target.hostname && strcmp(q->host, target.hostname) == 0));
 }
 
+/* This counts the arguments, because a key may have expired since it was listed. */
+static bool names_listed_keys(struct call *c, int64_t listed)
+{
+    return c->argv[3].n == 0 && listed > 0 && listed < c->argc && arg_is(c, c->argc - 1 - (int)listed, "keys");
+}
+
 static bool is_resharding(struct call *c, const struct migrate_request *q, unsigned slot)
 {
     const struct slot_jobs *j = slot_jobs_of(c->node);
     const struct slot_classic *k = &j->classic;
-    bool like_cli = k->asked == CLI_PIPELINE && q->timeout == CLI_TIMEOUT_MS;
+    bool like_cli = c->client->cluster_cli || (k->asked == CLI_PIPELINE && q->timeout == CLI_TIMEOUT_MS);
     bool worthwhile = ks_slot_size(c->ks, slot) > (uint64_t)q->keys_n || ks_slot_memory(c->ks, slot) > SMALL_SLOT;
-    return continues_sequence(k, c, slot) && k->listed == q->keys_n && c->argv[3].n == 0 && !q->copy &&
-           q->db == db_id(c->db) && (like_cli || k->mover == c->client->id) && k->failed_for != c->client->id &&
-           worthwhile && call_may_block(c) && call_reads_all_keys(c) && !migrations_pending(node_migrations(c->node)) &&
-           names_target(j->machine, q, slot);
+    return continues_sequence(k, c, slot) && names_listed_keys(c, k->listed) && !q->copy && q->db == db_id(c->db) &&
+           like_cli && !c->client->job_refused && worthwhile && call_may_block(c) && call_reads_all_keys(c) &&
+           !migrations_pending(node_migrations(c->node)) && names_target(j->machine, q, slot);
 }
 
 static void wait_for(struct call *c, migration_id job)

@@ -5,18 +5,20 @@
  * cannot begin, that MIGRATE moves its keys in the ordinary way. If it fails later, the source closes the slot and
  * MIGRATE fails, because a key-by-key migration would meet the same fault with fewer safeguards.
  *
- * A job starts only if one client sent exactly these three commands in a row, and if no client has been redirected to
- * the target for this slot. The client must also use redis-cli's default arguments, or be known to move whole slots:
- * it has finished another slot, or its connection began like that of redis-cli. For such a client, other requests for
- * the slot wait until its MIGRATE, so that none is redirected. */
+ * A MIGRATE starts a job only if it names the keys that its client has just listed, that client opened the slot, and no
+ * client has been redirected to the target for this slot. The client must also be known to move whole slots, in one of
+ * two ways:
+ *
+ * - Its connection began with CLUSTER NODES twice in a row, as every connection of redis-cli --cluster and valkey-cli
+ *   --cluster does. Other requests for the slot then wait until its MIGRATE, so that none is redirected.
+ * - It sent exactly these three commands in a row, with redis-cli's default batch size and timeout. */
 #pragma once
 
 #include "server/base/call.h"
 #include "server/drivers/migrate.h"
 
-void slot_classic_surveyed(struct call *);                /* CLUSTER NODES */
-void slot_classic_opened(struct call *, unsigned slot);   /* SETSLOT MIGRATING opened a slot that was not open */
-void slot_classic_finished(struct call *, unsigned slot); /* SETSLOT NODE */
+void slot_classic_surveyed(struct call *);              /* CLUSTER NODES */
+void slot_classic_opened(struct call *, unsigned slot); /* SETSLOT MIGRATING opened a slot that was not open */
 void slot_classic_listed(struct call *, unsigned slot, int64_t asked, int64_t listed); /* GETKEYSINSLOT */
 /* Returns true if MIGRATE has been answered or suspended. Otherwise it must move the keys itself. */
 bool slot_classic_migrate(struct call *, const struct migrate_request *);

@@ -55,10 +55,6 @@ struct slot_classic {
     uint64_t commands;  /* its number of commands after the last step of the sequence */
     unsigned slot;
     int64_t asked, listed; /* keys that GETKEYSINSLOT asked for and returned; 0 before that */
-    uint64_t mover;        /* the last client that has begun like redis-cli, or has finished a slot with the sequence */
-    uint64_t failed_for;   /* the last client whose job could not begin */
-    uint64_t surveyor;     /* the last client that sent CLUSTER NODES as one of its first commands */
-    uint64_t surveyed;     /* its number of commands after that */
     usec_t holds_until;    /* requests for the slot wait until then for the job to start; 0: they do not */
     struct list waiting;
 };

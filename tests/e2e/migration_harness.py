@@ -11,6 +11,7 @@ from harness import Closed, Error, Raw, encode, pass_time, wait_until
 from replication_harness import Threads, contents
 
 VALKEY91 = os.environ.get("VALKEY91")
+VALKEY_CLI = VALKEY91 and os.environ.get("VALKEY91_CLI")
 needs_valkey9 = pytest.mark.skipif(not VALKEY91, reason="no VALKEY91")
 ENDED = ("success", "failed", "cancelled")
 SLOT = key_slot("b")        # 3300

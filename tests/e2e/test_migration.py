@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from cluster import REDIS_CLI, key_slot
+from cluster import REDIS_CLI
 from harness import Error, encode, wait_until
-from migration_harness import (OTHER, SLOT, FakeSource, Tap, Writers, count, data, ended, fill_slot, jobs,
+from migration_harness import (OTHER, SLOT, VALKEY_CLI, FakeSource, Tap, Writers, count, data, ended, fill_slot, jobs,
                                make_cluster, move, run_all, start)
 from replication_harness import caught_up
 
@@ -351,6 +351,11 @@ def wait_recognized(source, target):
     wait_until(has_metrics)
 
 
+def begin_like_redis_cli(c):
+    for _ in range(2):
+        c.cmd("CLUSTER", "NODES")
+
+
 def open_slot(source, target, c):
     wait_recognized(source, target)
     assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
@@ -444,7 +449,7 @@ def test_no_client_is_redirected_while_a_known_mover_is_about_to_start_a_job(clu
     wait_recognized(source, target)
     assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
     with source.raw() as c, source.raw() as other:
-        c.cmd("CLUSTER", "NODES")
+        begin_like_redis_cli(c)
         began = time.monotonic()
         assert c.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id()) == b"OK"
         other.send(encode(["GET", "{b}missing"]))
@@ -458,26 +463,72 @@ def test_requests_wait_only_briefly_for_a_mover_that_stops(cluster):
     source, target = cluster.nodes[:2]
     fill_slot(source, n=30)
     with source.raw() as c:
-        c.cmd("CLUSTER", "NODES")
+        begin_like_redis_cli(c)
         open_slot(source, target, c)
         assert source.cmd("GET", "{b}missing").startswith("ASK")
         close_slot(cluster, c)
 
 
-@pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
-@pytest.mark.parametrize("nodes, keys, options", [(2, 300, []), (4, 5, ["--cluster-pipeline", 1, "--cluster-timeout", 3000])])
-def test_redis_cli_reshards_with_jobs(nodes, keys, options):
-    with make_cluster([None] * nodes, 2) as cluster:
-        source, target = cluster.nodes[:2]
-        tags = [next(tag for tag in map(str, range(10 ** 6)) if key_slot(tag) == slot) for slot in range(3)]
-        for tag in tags:
-            run_all(source, [["SET", f"{{{tag}}}{i}", i] for i in range(keys)])
-        before = data(source)
-        wait_recognized(source, target)
-        cluster.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
-                    "--cluster-slots", 4, "--cluster-yes", *options)
-        assert [job["state"] for job in jobs(source)] == ["success"] * 3
-        assert data(target) == before and "All 16384 slots covered" in cluster.cli("check", source.address)
+def test_redis_cli_is_recognized_whatever_other_clients_do(cluster):
+    source, target = cluster.nodes[:2]
+    fill_slot(source, n=300)
+    with source.raw() as c, source.raw() as other:
+        for link in c, other:
+            begin_like_redis_cli(link)
+        open_slot(source, target, c)
+        assert other.cmd("CLUSTER", "SETSLOT", 16383, "NODE", target.id()) == b"OK"
+        keys = c.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 3)
+        assert source.cmd("DEL", keys[0]) == 1
+        assert c.cmd("MIGRATE", "127.0.0.1", target.port, "", 0, 5000, "KEYS", *keys) == b"OK"
+        left = count(source)
+        close_slot(cluster, c)
+    assert left == 0
+
+
+@pytest.mark.parametrize("surveys, listed", [(0, 3), (1, 3), (2, 0), (2, 5)])
+def test_a_hand_typed_migrate_moves_only_its_keys(cluster, surveys, listed):
+    source, target = cluster.nodes[:2]
+    run_all(source, [["SET", f"{{b}}{i}", i] for i in range(20)])
+    keys = source.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, 3)
+    with source.raw() as c:
+        for _ in range(surveys):
+            c.cmd("CLUSTER", "NODES")
+        open_slot(source, target, c)
+        assert not listed or c.cmd("CLUSTER", "GETKEYSINSLOT", SLOT, listed)[:3] == keys
+        assert c.cmd("MIGRATE", "127.0.0.1", target.port, "", 0, 5000, "KEYS", *keys) == b"OK"
+        counts = count(source), count(target)
+        close_slot(cluster, c)
+    assert counts == (17, 3)
+
+
+@pytest.mark.parametrize("cli, db", [
+    pytest.param(REDIS_CLI, 0, id="redis-cli", marks=pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")),
+    pytest.param(VALKEY_CLI, 2, id="valkey-cli", marks=pytest.mark.skipif(not VALKEY_CLI, reason="no VALKEY91_CLI"))])
+def test_every_source_of_a_reshard_and_a_rebalance_uses_jobs(cli, db):
+    def run(command, *args):
+        subprocess.run([cli, "--user", "u", "-a", "pw", "--cluster", command, first.address, "--cluster-yes",
+                        *map(str, args)], check=True, capture_output=True, timeout=60)
+        cluster.wait_ok()
+
+    def exports(node):
+        return [job["state"] for job in jobs(node) if job["operation"] == "EXPORT"]
+
+    with make_cluster([None] * 4, 3, ["--cluster-databases", "3"]) as cluster:
+        first, second, third = masters = cluster.nodes[:3]
+        for node in masters:
+            assert node.cmd("ACL", "SETUSER", "u", "on", ">pw", "~*", "+@all") == b"OK"
+        for source, tags in (first, ["3560", "22179"]), (second, ["18403", "450"]):     # their first two slots
+            run_all(source, [["SET", f"{{{tag}}}{i}", i] for tag in tags for i in range(30)], db)
+            wait_recognized(source, third)
+            wait_recognized(third, source)
+        before = data(first, [db]) | data(second, [db])
+
+        run("reshard", "--cluster-from", "all", "--cluster-to", third.id(), "--cluster-slots", 6,
+            "--cluster-pipeline", 1, "--cluster-timeout", 3000)
+        assert exports(first) == exports(second) == ["success"] * 2 and data(third, [db]) == before
+        run("rebalance", "--cluster-threshold", 0.001, "--cluster-pipeline", 20)
+        assert exports(third) == ["success"] * 4 and data(first, [db]) | data(second, [db]) == before
+        assert not any("cmdstat_restore-asking" in node.info("commandstats") for node in masters)
 
 
 def test_the_last_slots_make_the_source_a_replica():

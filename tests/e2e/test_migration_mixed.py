@@ -12,8 +12,8 @@ import pytest
 import tls_setups
 from cluster import REDIS_CLI, REDIS_SERVER, key_slot
 from harness import wait_until
-from migration_harness import (SLOT, VALKEY91, Tap, Writers, count, data, ended, fill_slot, fill_stream, jobs,
-                               make_cluster, move, needs_valkey9, start, stream_state)
+from migration_harness import (SLOT, VALKEY91, VALKEY_CLI, Tap, Writers, count, data, ended, fill_slot, fill_stream,
+                               jobs, make_cluster, move, needs_valkey9, start, stream_state)
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -21,7 +21,6 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 PREVIOUS = os.environ.get("OURO_PREVIOUS")
 OLDER = [pytest.param(REDIS_SERVER, id="redis70", marks=pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")),
          pytest.param(PREVIOUS, id="previous", marks=pytest.mark.skipif(not PREVIOUS, reason="no OURO_PREVIOUS"))]
-VALKEY_CLI = VALKEY91 and os.environ.get("VALKEY91_CLI")
 
 
 @needs_valkey9
