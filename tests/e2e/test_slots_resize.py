@@ -10,6 +10,7 @@ import pytest
 from cluster import REDIS_SERVER, Cluster
 from harness import free_port, wait_until
 from loads import GoLoad, PyLoad, go_build
+from migration_harness import SLOT, Tap, make_cluster, shut
 from slots_tool import TOOL, background, check, fill, form, roll, slots, slots_json
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
@@ -84,6 +85,9 @@ def test_add_and_remove_are_atomic_and_continue_after_an_interruption(program):
         assert all(170 <= n.cmd("DBSIZE") <= 230 for n in c.nodes)
         assert "0 slots with 0 keys" in slots("add", seed, new.address)
 
+        before = views(c)
+        assert "Remove and reset " + new.address in slots("remove", seed, new.address, "--dry-run")
+        assert views(c) == before
         slots("remove", seed, new.id()[:8], *NO_SETTLE)
         assert "removed already" in slots("remove", seed, new.address)
         assert known(c.nodes[0]) == known(c.nodes[1]) == {n.port for n in c.nodes[:2]}
@@ -106,6 +110,45 @@ def test_an_older_node_is_drained_key_by_key_even_after_a_kill():
         assert "Finish the migration of slot" in slots("remove", ours.address, old.address, *NO_SETTLE)
         assert known(ours) == {ours.port} and ours.cmd("DBSIZE") == len(data)
         check(c, data)
+
+
+class Refuser(Tap):
+    """A proxy that answers the requests that contain `request` with `error`, or disconnects if there is no error."""
+
+    request, error, refused = None, None, False
+
+    def pump(self, source, sink):
+        with contextlib.suppress(OSError):
+            while chunk := source.recv(1 << 16):
+                if not self.request or self.request not in chunk:
+                    sink.sendall(chunk)
+                    continue
+                self.refused = True
+                if not self.error:
+                    break
+                source.sendall(b"-%s\r\n" % self.error)
+        shut([source, sink])
+        source.close()
+
+
+def test_only_a_replica_without_atomic_migration_makes_slots_move_key_by_key(tmp_path):
+    with make_cluster([None] * 3, 2, ["--cluster-node-timeout", "15000"]) as c, Refuser(c.nodes[2]) as proxy:
+        source, target = c.nodes[:2]
+        proxy.announce(c)
+        assert source.cmd("SET", "{b}x", 1) == b"OK"
+        for request, error, atomic in [(b"GETSLOTMIGRATIONS", b"LOADING Redis is loading the dataset in memory", True),
+                                       (b"GETSLOTMIGRATIONS", b"BUSY Redis is busy running a script.", True),
+                                       (b"GETSLOTMIGRATIONS", None, True),
+                                       (b"CLUSTER", b"ERR max number of clients reached", True),
+                                       (b"GETSLOTMIGRATIONS", b"ERR unknown subcommand 'GETSLOTMIGRATIONS'", False)]:
+            proxy.request, proxy.error, proxy.refused = request, error, False
+            plan = tmp_path / "plan"
+            plan.write_text("ouro-slots plan 1\nseed 127.0.0.1 %d\nmove %d %s %s\n" % (
+                source.port, SLOT, source.id(), target.id()))
+            slots("run", plan)
+            assert proxy.refused and target.cmd("GET", "{b}x") == b"1"
+            assert ("cmdstat_migrate" not in source.info("commandstats")) == atomic, error
+            source, target = target, source
 
 
 @pytest.mark.slow
