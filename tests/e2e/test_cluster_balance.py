@@ -73,6 +73,8 @@ def test_plan_run_and_the_key_that_prevents_balance(three):
     assert float(preview["before"]) == 3 and float(preview["after"]) <= 1.02 and preview["limit"] is None
     assert {pairs(m)["from"].decode() for m in preview["moves"]} == {first.id()}
     assert sum(pairs(n)["slots-after"] for n in preview["nodes"]) == 16384
+    by_keys = plan(replica, "BY", "keys")
+    assert [float(pairs(n)["after"]) for n in by_keys["nodes"]] == [len(data) / 3] * 3
     assert status(first)["state"] == b"idle" and first.cmd("DBSIZE") == len(data)
 
     assert three.nodes[1].cmd("CLUSTER", "BALANCE", "RUN") == b"OK"
@@ -98,6 +100,7 @@ def test_plan_run_and_the_key_that_prevents_balance(three):
     reader.start()
     try:
         wait_until(lambda: plan(first, "BY", "ops")["limit-key"] == b"{big}:small", 30, what="the hot key is named")
+        wait_until(lambda: plan(first, "BY", "cpu")["limit-slot"] == key_slot("big"), 30, what="the hot slot is named")
     finally:
         stop.set()
         reader.join()

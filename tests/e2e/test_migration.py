@@ -12,6 +12,7 @@ from harness import Error, encode, wait_until
 from migration_harness import (OTHER, SLOT, VALKEY_CLI, FakeSource, Tap, Writers, count, data, ended, fill_slot, jobs,
                                make_cluster, move, run_all, start)
 from replication_harness import caught_up
+from strong_harness import stopped
 
 pytestmark = pytest.mark.ouro_only
 
@@ -156,6 +157,18 @@ def test_a_peer_that_stops_halfway_times_out(cluster):
         assert "Timed out" in ended(target)["message"]
     target.config_set("repl-timeout", 60)
     assert count(target) == 0
+
+
+def test_a_target_that_stops_halfway_times_out(cluster):
+    source, target = cluster.nodes[:2]
+    fill_slot(source)
+    start(source, target, rate=1000)
+    wait_until(lambda: count(target))
+    with stopped(target):
+        source.config_set("repl-timeout", 1)
+        ended(source)
+        source.config_set("repl-timeout", 60)
+    stays_on_source(cluster, "Timed out")
 
 
 def test_a_low_rate_limit_is_not_taken_for_silence(cluster):

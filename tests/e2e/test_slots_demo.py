@@ -91,3 +91,13 @@ def test_create_uses_zones_warns_of_one_host_and_accepts_more_nodes():
         master, replica = c.add(), c.add()
         form(c, 1)
         assert c.master_of(replica) is master and not master.me()["slots"]
+
+
+def test_create_continues_after_a_kill():
+    with Cluster(4) as c:
+        with background("create", *[n.address for n in c.nodes]) as first:
+            wait_until(lambda: c.nodes[0].me()["slots"], step=0)
+            first.kill()
+        form(c, 1)
+        assert [n.me()["slots"] for n in c.nodes] == [["0-8191"], ["8192-16383"], [], []]
+        assert [c.master_of(n) for n in c.nodes[2:]] == c.nodes[:2]

@@ -1,13 +1,17 @@
 """ouro-slots fix and status, on clusters that are broken in various ways."""
 
 import os
+import pty
+import re
 import signal
+import subprocess
 import threading
 
 import pytest
 
 from cluster import REDIS_SERVER, Cluster, key_slot
 from harness import wait_until
+from migration_harness import start
 from slots_tool import TOOL, check, fill, form, slots, slots_json
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
@@ -78,8 +82,23 @@ def test_a_migration_is_finished_while_clients_write(c):
 
 def test_a_migration_that_moved_nothing_is_rolled_back(c):
     open_slot(c, [])
-    assert "Roll back" in slots("fix", c.seed)
+    step, *_, result = slots_json("fix", c.seed)
+    assert "Roll back" in step["message"] and result["result"] == "done"
     assert_closed(c, c.source)
+
+
+def test_fix_shows_a_progress_bar_on_a_terminal_and_continues_after_a_kill(c):
+    open_slot(c, list(c.data)[:10])
+    terminal, output = pty.openpty()
+    with open(terminal, "rb", 0) as screen, subprocess.Popen(
+            [TOOL, "fix", c.seed, "--batch", "1", "--keys-per-second", "5"], stdout=output) as slow:
+        os.close(output)
+        shown = b""
+        while not re.search(r"\r[█░]{20} +\d+% .* keys/s", shown.decode(errors="ignore")):
+            shown += screen.read(1000)
+        slow.kill()
+    slots("fix", c.seed)
+    assert_closed(c, c.target)
 
 
 def test_a_target_that_forgot_the_import_keeps_its_keys(c):
@@ -116,6 +135,7 @@ def test_status_ignores_a_finding_whose_condition_has_cleared():
     with Cluster(1) as c:
         node = c.nodes[0]
         wait_until(lambda: any(b"cluster-down" in finding for finding in node.cmd("DOCTOR", "LIST")), 60)
+        assert "cluster-down" in [f["check"] for f in slots_json("status", node.address, code=1)[0]["findings"]]
         assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
         wait_until(lambda: any(b"cluster-down" in f and b"ended" in f for f in node.cmd("DOCTOR", "LIST")), 30)
         assert slots("status", node.address).startswith("CLUSTER OK")
@@ -132,6 +152,12 @@ def test_status_shows_health_a_dead_replica_and_an_outage():
         assert [(x["address"], x["role"], x["slots"]) for x in status["nodes"][:2]] == [
             (first.address, "master", 8192), (replica.address, "replica", 0)]
         assert status["nodes"][0]["keys"] == first.cmd("DBSIZE") and status["nodes"][1]["lag_ms"] >= 0
+
+        first.config_set("maxmemory", 2 * int(first.info("memory")["used_memory"]))
+        start(first, second, 0, 8000, rate=100)
+        text = slots("status", second.address)
+        assert "Slots 0-8000 are moving to " + second.address in text and re.search(r"master .* █{3,5}░{3,5} ", text)
+        assert first.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == b"OK"
 
         for node in (replica, first):
             node.may_die = True

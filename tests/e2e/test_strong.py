@@ -141,6 +141,7 @@ def test_a_member_can_be_promoted_after_its_master_was_demoted(start: Start) -> 
 def test_only_force_promotes_a_replica_without_witnesses(start: Start) -> None:
     master, replica = start_shard(start, timeout_ms=300)
     assert refused(cmd(replica, "REPLICATION", "FORCE"), "ERR"), "it has a lease"
+    assert "too few witnesses" in cmd(replica, "REPLICAOF", "NO", "ONE")
     with Counter(master.port) as writers:
         wait_until(lambda: min(writers.acked) > 20)
         kill(master)

@@ -1,5 +1,6 @@
 """Strong mode across restarts: which files let a node keep its membership, and what damaged files lead to."""
 
+import contextlib
 import glob
 import os
 import pathlib
@@ -10,7 +11,7 @@ import pytest
 
 from harness import Closed, Server, preload, wait_until
 from replication_harness import Counter, of_master
-from strong_harness import STRONG, Start, force, kill, start_shard, state, wait_serving, wait_state
+from strong_harness import STRONG, Start, force, kill, start_shard, state, stopped, wait_serving, wait_state
 from test_disk_full import Disk
 
 pytestmark = pytest.mark.ouro_only
@@ -183,6 +184,23 @@ def test_a_master_with_damaged_files_waits_for_the_operator(start: Start, damage
     assert cmd(master, "SET", "k", 2) == b"OK"
 
 
+@pytest.mark.parametrize("file", ["old", "damaged"])
+def test_a_replica_with_a_bad_state_file_serves_nothing_until_it_has_joined_again(start: Start, file: str) -> None:
+    master, replica = start_shard(start, args=ALWAYS)
+    wait_aof(replica)
+    path = pathlib.Path(replica.dir, "strong.conf")
+    old = path.read_bytes()
+    shut_down(replica)
+    assert cmd(master, "SET", "k", 1) == b"OK"
+    path.write_bytes(old if file == "old" else old[:-20])
+    with stopped(master):
+        replica.start()
+        assert cmd(replica, "GET", "k").startswith("MASTERDOWN")
+        assert "REPLICATION FORCE" in cmd(replica, "REPLICAOF", "NO", "ONE")
+    wait_serving(master, replica)
+    assert cmd(replica, "GET", "k") == b"1"
+
+
 def test_an_empty_master_does_not_found_a_shard_over_its_members(start: Start) -> None:
     master, replica = start_shard(start)
     assert cmd(master, "SET", "k", 1) == b"OK"
@@ -210,6 +228,31 @@ def test_a_replica_with_a_full_disk_joins_when_there_is_room(start: Start, disk:
     assert state(replica) != "member"
     disk.free()
     wait_serving(master, replica)
+
+
+def test_a_master_with_a_full_disk_cannot_drop_a_member_and_says_so(start: Start, disk: Disk) -> None:
+    args = [*STRONG, "--strong-timeout", 300]
+    master = start(args, env=disk.env)
+    force(master)
+    replica = start([*args, *of_master(master.port)])
+    wait_serving(master, replica)
+    disk.full_after(0)
+    kill(replica)
+    with contextlib.suppress(Closed):
+        assert cmd(master, "SET", "k", 1) != b"OK"
+    wait_until(lambda: "No space left" in master.info("replication").get("strong_reason", ""))
+    assert "No space left" in cmd(master, "SET", "k", 2)
+    disk.free()
+    wait_serving(master)
+    assert cmd(master, "SET", "k", 3) == b"OK"
+
+
+def test_strong_mode_cannot_be_turned_on_with_a_full_disk(start: Start, disk: Disk) -> None:
+    server = start([], env=disk.env)
+    disk.full_after(0)
+    assert "No space left" in cmd(server, "CONFIG", "SET", "strong", "yes")
+    assert state(server) == "off" and cmd(server, "SET", "k", 1) == b"OK"
+    disk.free()
 
 
 def test_a_write_that_missed_the_full_disk_is_not_lost_silently(start: Start, disk: Disk) -> None:
