@@ -343,10 +343,28 @@ static void send_vote(struct cluster *c, struct cluster_node *n)
     node_send(c, n, frame_end(c, &ack), WIRE_AUTH_ACK);
 }
 
+static bool omits_slots(const struct cluster *c, const struct cluster_node *master, const struct frame *f)
+{
+    for (unsigned w = 0; w < SLOT_WORDS; w++)
+        if (slots_word(c, master, w) & ~bits_word(f->slots, w) & ~bits_word(c->unclaimed, w))
+            return true;
+    return false;
+}
+
+/* A source that has given its last slots to the failed master may be the only node that knows it. Until the candidate
+ * does too, it counts the source as a voter, and may not find a majority. */
+static void correct_candidate(struct cluster *c, struct cluster_node *n, const struct frame *f)
+{
+    if (n->proves && n->master && node_is(n->master, CLUSTER_NODE_FAIL) && omits_slots(c, n->master, f))
+        slots_tell_owner(c, n, n->master, f->config_epoch, f->slots);
+}
+
 void recv_vote_request(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     if (n->master == c->me)
         c->arrived.n = 0; /* a successor may give these slots back, and then this node must not insist on them */
+    if (node_is(c->me, CLUSTER_NODE_MASTER) && !c->me->n_slots)
+        correct_candidate(c, n, f);
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !c->me->n_slots || f->current_epoch < c->current_epoch ||
         f->current_epoch < c->last_vote_epoch)
         return;
@@ -383,12 +401,14 @@ static struct cluster_node *newer_owner(const struct cluster *c, const struct cl
     return NULL;
 }
 
-static bool omits_slots(const struct cluster *c, const struct cluster_node *master, const struct frame *f)
+/* The master joined another shard and was promoted there while this replica was cut off from it. Only the shard IDs of
+ * Ouro replicas are compared, because those of other servers may differ from their master's. */
+static bool is_left_behind(const struct cluster_node *n, const struct frame *f)
 {
-    for (unsigned w = 0; w < SLOT_WORDS; w++)
-        if (slots_word(c, master, w) & ~bits_word(f->slots, w) & ~bits_word(c->unclaimed, w))
-            return true;
-    return false;
+    size_t at = 0;
+    struct wire_ext x;
+    return n->proves && n->master->told_shard && wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) &&
+           memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
 }
 
 static void refuse(struct cluster *c, struct cluster_node *n, const char *why)
@@ -430,6 +450,8 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
         slots_tell_owner(c, n, m->master, f->config_epoch, f->slots);
         return refuse(c, n, "its master has already been replaced");
     }
+    if (!n->is_strong && is_left_behind(n, f)) /* in strong mode, the membership decides */
+        return refuse(c, n, "its master has moved to another shard");
     if ((!node_is(m, CLUSTER_NODE_FAIL) || failure_over(c, m)) && !n->vote_forced)
         return; /* its master is up, as far as we know: if we hear of its end soon, the answer is yes */
     bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms && !last_candidate_withdrew(m);

@@ -31,6 +31,7 @@ struct job {
     bool waiting;     /* the next message of this state is due once `ticket` and `saving` are clear */
     bool saving;      /* a durable save has not completed yet */
     bool committed;   /* target: the replicas have acknowledged FINISH SUCCESS */
+    bool master_owned; /* replica: its slot table has shown its master as the owner during this export */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when FINISH SUCCESS arrived */
     uint64_t source_epoch;

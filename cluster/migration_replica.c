@@ -32,8 +32,11 @@ static void settle(struct cluster *c, struct job *j, bool success)
         if (j->exports != (slot_owner(c, s) == master))
             continue;
         slot_assign(c, s, to);
-        if (!j->exports)
-            bit_set(c->migrations.inferred, s);
+        if (j->exports)
+            continue;
+        bit_set(c->migrations.inferred, s);
+        if (c->election.state == ELECTION_ASKING)
+            election_stop(c); /* the voters have not checked this slot, which may have moved on long ago */
     }
 }
 
@@ -155,14 +158,37 @@ static bool bus_shows_success(const struct cluster *c, const struct job *j, cons
     return owned == j->n_slots && master->proved_at >= j->since && !bits_overlap(j->slots, c->unclaimed);
 }
 
+/* Whether a master of another shard has claimed the slots of this export since the replica learned about it. */
+static bool has_new_owner(const struct cluster *c, const struct job *j)
+{
+    JOB_EACH_SLOT(j, s)
+    {
+        const struct cluster_node *owner = slot_owner(c, s);
+        if (!owner || same_shard(owner, c->me) || bit_get(c->unclaimed, s) || owner->proved_at <= j->since ||
+            owner->config_epoch <= j->owner_epoch)
+            return false;
+    }
+    return true;
+}
+
+/* A master that has failed or was demoted may never report the end of an export. That the table does not show it as
+ * the owner proves nothing if the table never did during the job, or if its slots were cleared when it was demoted. */
+static bool has_succeeded(const struct cluster *c, const struct job *j, const struct cluster_node *master)
+{
+    bool demoted = !node_is(master, CLUSTER_NODE_MASTER), failed = node_is(master, CLUSTER_NODE_FAIL);
+    if (j->decided || (j->exports && failed && j->master_owned))
+        return bus_shows_success(c, j, master);
+    return j->exports && (failed || demoted) && has_new_owner(c, j);
+}
+
 void replica_step(struct cluster *c, struct job *j)
 {
     const struct cluster_node *master = c->me->master;
+    j->master_owned = j->master_owned || (j->exports && job_slots_of(c, j, master ? master : c->me));
     if (node_is(c->me, CLUSTER_NODE_MASTER)) {
         if (c->loaded && !cluster_holds_back(c) && strong_may_delete(c))
             adopt(c, j, "Process restarted");
-    } else if (master && (j->decided || (j->exports && node_is(master, CLUSTER_NODE_FAIL))) &&
-               bus_shows_success(c, j, master)) {
+    } else if (master && has_succeeded(c, j, master)) {
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     }
 }
@@ -184,6 +210,7 @@ static void demote(struct cluster *c, struct job *j, bool stays_in_shard)
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     } else if (stays_in_shard && (job_withholds(j) || decided)) {
         job_enter(c, j, MIGRATION_STATE_ON_MASTER);
+        j->master_owned = true;
     } else if (!stays_in_shard || j->state != MIGRATION_STATE_ON_MASTER) {
         job_end(c, j, MIGRATION_STATE_FAILED,
                 j->exports ? "Slots are no longer owned by myself" : "A failover occurred during slot import");

@@ -59,15 +59,21 @@ static bool has_answered(const struct cluster *c, const struct job *j, const str
     return n == c->me || n->proved_at >= j->asked_since;
 }
 
-/* A replica's answer says nothing about the claims of its master, whom this node may still know as a failed replica. */
-static bool leads_peers(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+/* Whether a peer that has answered since `since` is a replica of `n`, which may be a master of another shard. */
+static bool leads_peers(const struct cluster *c, const struct job *j, const struct cluster_node *n, msec_t since)
 {
     LIST_EACH(&n->replicas, r) {
         const struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
-        if (job_is_peer(j, replica) && !same_shard(replica, c->me) && has_answered(c, j, replica))
+        if (job_is_peer(j, replica) && !same_shard(replica, c->me) && replica->proved_at >= since)
             return true;
     }
     return false;
+}
+
+/* A target that has given away all of its slots joins another shard, whose master then answers in its place. */
+static bool speaks_for_peers(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    return job_is_peer(j, n) || leads_peers(c, j, n, j->since);
 }
 
 static bool must_answer(const struct cluster *c, const struct job *j, const struct cluster_node *n)
@@ -75,7 +81,8 @@ static bool must_answer(const struct cluster *c, const struct job *j, const stru
     if (n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE))
         return false;
     bool failed = node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR);
-    if (leads_peers(c, j, n))
+    /* A replica's answer says nothing about its master, whom this node may still know as a failed replica. */
+    if (leads_peers(c, j, n, j->asked_since))
         return true;
     if (job_is_peer(j, n))
         return !failed || (is_master(n) && !node_successor(c, n));
@@ -159,7 +166,7 @@ static void source_heard(struct cluster *c, struct job *j, struct cluster_node *
     bool counts = job_is_peer(j, n) || n->config_epoch > j->owner_epoch || j->overdue;
     if (claims && (n->standing == STANDING_PLAIN ? counts : n->standing == STANDING_SETTLED))
         source_yield(c, j, n);
-    else if (claims || (busy && job_is_peer(j, n) && !same_shard(n, c->me) && claims_our_slots(c, j, busy)))
+    else if (claims || (busy && speaks_for_peers(c, j, n) && !same_shard(n, c->me) && claims_our_slots(c, j, busy)))
         ask_again(c, j);
 }
 
@@ -314,7 +321,8 @@ struct bytes cluster_jobs_question(const struct cluster *c, const struct cluster
     EACH_JOB(c, j)
     {
         bool asked = job_is_peer(j, to) ? j->ouro || to->proves : !j->exports && is_master(to) && to->proves;
-        asked |= j->exports && to->proves && same_shard(to, c->me) && to == node_successor(c, c->me);
+        if (j->exports && to->proves)
+            asked |= same_shard(to, c->me) ? to == node_successor(c, c->me) : speaks_for_peers(c, j, to);
         if (j->state == MIGRATION_STATE_RESOLVING && asked)
             return bytes_of(c->migrations.withheld, WIRE_SLOTS);
     }

@@ -250,8 +250,9 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
             sender = c->nodes[i]; /* our successor has the other slots, and gave this one away */
     /* A failover of this shard: it holds nothing but what was ours; or more by now, but is of the same shard. */
     bool successor = (taken == sender->n_slots && !c->migrations.n_running) || same_shard(sender, c->me);
-    if (cluster_jobs_importing(c) && !same_shard(sender, c->me))
-        return; /* the shard is about to have other slots */
+    /* The shard is about to have other slots. A predecessor that has claimed them will give them to this master. */
+    if (cluster_jobs_importing(c) && (!same_shard(sender, c->me) || sender->config_epoch < loser->config_epoch))
+        return;
     /* In strong mode, the slot record keeps the remaining slots for the member that turns out to be the master. */
     bool all_lost = loser->n_slots == 0 || (loser == c->me && c->repl.strong.on && same_shard(sender, c->me));
     if (all_lost && (c->config.allow_replica_migration || successor))

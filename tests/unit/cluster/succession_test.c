@@ -585,3 +585,163 @@ Test(succession, a_replica_that_joins_a_shard_has_its_data_even_if_the_link_ends
         cr_assert_eq(pong.offset, synced ? 100 : 0);
     }
 }
+
+/* Connects to this node, which answers with `pong` and then shows that it runs Ouro. */
+static void connect_to_ouro(struct frame pong)
+{
+    struct frame ping;
+    link_event(CLUSTER_LINK_UP, link_to(pong.sender), 0);
+    cr_assert_neq(place_of_send(link_to(pong.sender), WIRE_PING, &ping), SIZE_MAX);
+    hear(pong);
+    pong.type = WIRE_PING;
+    pong.secret = 7;
+    pong.echo = ping.secret;
+    receive(accepted(), &pong);
+}
+
+static bool asks_about_slot(const char *name, int slot)
+{
+    struct frame ping;
+    struct wire_ext x;
+    size_t at = 0;
+    return place_of_send(link_to(name), WIRE_PING, &ping) != SIZE_MAX &&
+           wire_ext_find(ping.ext, WIRE_EXT_MIGRATIONS, &at, &x) && cluster_serves((const uint8_t *)x.text.p, slot);
+}
+
+/* The slots have moved on to a node that is down, so only the new master of the target can object. */
+Test(succession, a_source_asks_the_master_of_the_shard_that_its_target_has_joined)
+{
+    begin(THREE_MASTERS);
+    connect_to_ouro(frame_of(B, WIRE_PONG));
+    connect_to(C);
+    connect_to(D);
+    pass(200, "bcd");
+    grant_and_lose_link();
+    bool asked = false;
+    for (int i = 0; i < 50; i++) {
+        struct frame follows = frame_of(C, WIRE_PONG), objects = frame_of(B, WIRE_PONG);
+        follows.master = B;
+        add_job_slots(&objects, slots(0, 5, 6), WIRE_SLOTS);
+        tick_after(20);
+        asked |= asks_about_slot(B, 5);
+        hear(follows);
+        hear(objects);
+        hear(frame_of(D, WIRE_PONG));
+    }
+    cr_assert_eq(migration_running(m), 1);
+    cr_assert(asked);
+}
+
+Test(succession, a_replica_with_an_outdated_slot_table_keeps_the_export_of_a_master_that_is_marked_as_failed)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    tick_after(20);
+    cr_assert_eq(migration_running(m), 1);
+}
+
+Test(succession, a_replica_of_a_demoted_master_ends_an_export_once_another_shard_claims_the_slots)
+{
+    begin(A " 127.0.0.1:7000@17000 myself,slave " C " 0 0 3 connected\n"
+          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+          D " 127.0.0.1:7003@17003 slave " C " 0 0 3 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    connect_to(B);
+    connect_to(C);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " JOB " SLOTSRANGE 10922 10922");
+    struct frame demoted = frame_of(C, WIRE_PONG);
+    demoted.master = D;
+    hear(demoted);
+    pass(1500, "b");
+    cr_assert_eq(migration_running(m), 1);
+    pass_hearing(1500, "", claim_of(B, 5, 5461, 10922));
+    cr_assert_eq(migration_running(m), 0);
+}
+
+/* The predecessor is about to follow this node, and each would be the replica of the other. */
+Test(succession, a_promoted_replica_with_an_import_does_not_follow_its_predecessor)
+{
+    start_with_failed_master();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    hear(claim_of(D, 3, 6000, 6000));
+    cr_assert_eq(cluster_owner(m, 6000), node_of(D));
+    struct frame all_others = claim_of(C, 9, 0, 16383);
+    slots_space[3][6000 / 8] = 0;
+    hear(all_others);
+    cr_assert_eq(cluster_owner(m, 0), node_of(C));
+    cr_assert_not(cluster_is_replica(m));
+}
+
+static void add_shard(struct frame *f, const char *shard)
+{
+    static char space[64];
+    struct wire_ext x = { .type = WIRE_EXT_SHARD, .text = bytes_of_str(shard) };
+    f->ext = bytes_of(space, wire_ext_put(space, &x));
+    f->extensions = 1;
+    f->mflags[0] |= WIRE_EXT_DATA;
+}
+
+static bool votes_for_a_replica_in(const char *shard)
+{
+    begin(THREE_MASTERS);
+    connect_to(B);
+    connect_to(C);
+    connect_to_ouro(frame_of(D, WIRE_PONG));
+    struct frame master = frame_of(B, WIRE_PONG), request = frame_of(D, WIRE_AUTH_REQUEST);
+    add_shard(&master, SHARD_A);
+    hear(master);
+    request.current_epoch = 4;
+    request.mflags[0] |= WIRE_FORCEACK;
+    hear(request);
+    request.type = WIRE_PONG;
+    add_shard(&request, shard);
+    hear(request);
+    return sent(0, WIRE_AUTH_ACK);
+}
+
+Test(succession, a_replica_gets_no_vote_if_its_master_has_moved_to_another_shard_without_it)
+{
+    cr_assert(votes_for_a_replica_in(SHARD_A));
+    end();
+    cr_assert_not(votes_for_a_replica_in(NOBODY_KNOWN));
+}
+
+Test(succession, votes_do_not_cover_slots_that_the_replication_stream_adds_during_the_election)
+{
+    start_with_failed_master();
+    connect_to(C);
+    struct cluster_command force = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_FORCE };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = force });
+    cr_assert(sent(0, WIRE_AUTH_REQUEST));
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " SHARD_A " SLOTSRANGE 6000 6000");
+    for (uint64_t epoch = 4; epoch <= 5; epoch++) {
+        cr_assert(cluster_is_replica(m));
+        for (int i = 0; i < 2; i++) {
+            struct frame vote = frame_of(i ? B : C, WIRE_AUTH_ACK);
+            vote.current_epoch = epoch;
+            hear(vote);
+        }
+    }
+    cr_assert_not(cluster_is_replica(m));
+}
+
+Test(succession, a_master_without_slots_tells_a_candidate_about_slots_of_its_failed_master)
+{
+    begin(A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected\n"
+          B " 127.0.0.1:7001@17001 master,fail - 0 0 2 connected 0-10921\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+          D " 127.0.0.1:7003@17003 slave " B " 0 0 2 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    connect_to_ouro(frame_of(D, WIRE_PONG));
+    struct frame request = frame_of(D, WIRE_AUTH_REQUEST), update;
+    request.current_epoch = 4;
+    hear(request);
+    cr_assert_neq(place_of_send(link_to(D), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert(cluster_serves(update.update.slots, 0));
+    cr_assert_not(sent(0, WIRE_AUTH_ACK));
+}
