@@ -17,6 +17,7 @@ struct key {
     bool rolled_back; /* the master had lost later writes, which a replica may still have */
     uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
     uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
+    uint32_t detached; /* those of them that knew the decision, but not from the master that went on to claim the key */
 };
 
 struct migration_checks {
@@ -30,6 +31,7 @@ struct migration_checks {
     msec_t uncounted_at[CREW_MAX][CREW_MAX];        /* when a master last did not have to wait for a member */
     struct buf late;                                /* the write_id of each write by a master that had been replaced */
     write_id newest;                                /* of the clients' writes */
+    uint32_t restarted;                             /* a bit for each node that has taken no step since it crashed */
     uint64_t handoffs;
 };
 
@@ -193,6 +195,8 @@ static void check_members(struct migration_checks *k, int key, int master, enum 
         if (k->shard[i] != k->shard[master])
             continue;
         x->parties |= 1U << i;
+        if (i != master && what == KNOWS_DECISION && node_master(data_of(k, i)) != node_host(data_of(k, master)))
+            x->detached |= 1U << i;
         if (i == master || knows(k, key, master, i, what))
             continue;
         x->skipped |= 1U << i;
@@ -215,7 +219,7 @@ static void paused(struct migration_checks *k, int key, int node)
     bool rolled_back = k->keys[key].rolled_back || node_key(data_of(k, node), key) != k->keys[key].value;
     expect(k, key, node);
     k->keys[key].rolled_back = rolled_back;
-    k->keys[key].decided = 0;
+    k->keys[key].decided = k->keys[key].detached = 0;
 }
 
 static void claimed(struct migration_checks *k, int key, int node)
@@ -290,11 +294,27 @@ static void changed_shard(struct migration_checks *k, int node)
         k->uncounted_at[i][node] = world_now(k->crew->w);
 }
 
+/* A replica that restarts before it has saved the outcome of a handoff has to learn it again. */
+static void note_forgotten(struct migration_checks *k, int node)
+{
+    for (int key = 0; key < k->crew->keys && cluster_is_replica(machine_of(k, node)); key++) {
+        struct key *x = &k->keys[key];
+        int owner = bus_node_key_owner(k->crew->nodes[node], key);
+        if (owner < 0 || job_of(k, node, key) || (k->shard[owner] == k->shard[node]) == (x->shard == k->shard[node]))
+            continue;
+        x->parties |= 1U << node;
+        x->skipped |= 1U << node;
+    }
+}
+
 void migration_checks_step(struct migration_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
     if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[k->shard[node]]), CLUSTER_NAME) != 0)
         changed_shard(k, node);
+    if (k->restarted >> node & 1)
+        note_forgotten(k, node);
+    k->restarted &= ~(1U << node);
     if (c->me->master && !is_replaced(k, node) && same_shard(c->me->master, c->me) &&
         k->shard[c->me->master->port - BUS_NODE_PORT] == k->shard[node])
         k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */
@@ -310,6 +330,8 @@ void migration_checks_step(struct migration_checks *k, int node)
         if (state != k->seen[node][key])
             changed(k, key, node, state);
         note_record(k, key, node);
+        if (j && x->detached >> node & 1 && c->me->master && j->history != c->repl.id)
+            x->skipped |= x->parties & 1U << node; /* the decision does not count under its replication ID */
         if (!j && x->parties >> node & 1 && c->me->master && !x->excused) {
             int owner = bus_node_key_owner(k->crew->nodes[node], key);
             bool settled = owner >= 0 && k->shard[owner] == x->shard && !job_of(k, owner, key);
@@ -346,6 +368,7 @@ void migration_checks_bumped(struct migration_checks *k, int node)
 
 void migration_checks_crashed(struct migration_checks *k, int node)
 {
+    k->restarted |= 1U << node;
     for (int i = 0; i < k->crew->n; i++)
         k->uncounted_at[i][node] = world_now(k->crew->w);
     for (int key = 0; key < k->crew->keys; key++) {

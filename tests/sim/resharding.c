@@ -255,6 +255,30 @@ static bool is_beyond_limits(const struct resharding *r)
     return false;
 }
 
+/* Whether the node replicates from the dead one, directly or through other replicas. */
+static bool follows_dead_node(const struct resharding *r, int i)
+{
+    int host = node_host(bus_node_data(r->crew.nodes[i]));
+    for (int hops = 0; hops < r->crew.n && r->play.dead != NO_MEMBER; hops++)
+        for (int m = 0; m < r->crew.n; m++)
+            if (m != r->play.dead && node_host(bus_node_data(r->crew.nodes[m])) == host)
+                host = node_master(bus_node_data(r->crew.nodes[m]));
+    return r->play.dead != NO_MEMBER && host == node_host(bus_node_data(r->crew.nodes[r->play.dead]));
+}
+
+/* A replica of a dead master keeps the record of an import, because it has to delete the copy if it is promoted. */
+static bool has_overdue_job(const struct resharding *r, int i)
+{
+    const struct cluster *c = bus_node_machine(r->crew.nodes[i]);
+    for (int key = 0; key < KEYS && migration_running(c); key++) {
+        struct migration_view v;
+        if (migration_find(c, migration_of_slot(c, bus_node_key_slot(&r->crew, key)), &v) &&
+            (v.exports || !follows_dead_node(r, i)))
+            return true;
+    }
+    return false;
+}
+
 static const char *node_problem(const struct resharding *r, int i)
 {
     const struct crew *crew = &r->crew;
@@ -263,7 +287,7 @@ static const char *node_problem(const struct resharding *r, int i)
     /* A replica may not know which keys its master had yet to delete, and a master that restarts keeps them in an
      * open slot. They are harmless, because an import deletes them first. */
     bool tidy = is_master(b) && !(r->promoted >> i & 1) && !(r->classic_percent && r->play.members[i].hurt);
-    if (migration_running(bus_node_machine(b)))
+    if (has_overdue_job(r, i))
         return "a job has not ended";
     for (int key = 0; key < KEYS; key++) {
         int owner = bus_node_key_owner(b, key);
