@@ -69,7 +69,7 @@ static bool data_too_old(struct cluster *c)
 {
     if (c->config.replica_validity_factor == 0 || c->manual.can_start || c->repl.master_lost || c->repl.strong.on)
         return false;
-    msec_t age = c->repl.heard ? c->now - c->repl.heard : c->now;
+    msec_t age = c->now - max_ms(c->repl.heard, c->synced_at);
     age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
     return age > c->config.repl_ping_period_ms + c->config.node_timeout_ms * c->config.replica_validity_factor;
 }

@@ -226,7 +226,7 @@ struct cluster_jobs {
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
     uint8_t granted[WIRE_SLOTS];  /* unclaimed slots that their owner, another node, withholds for a job */
-    uint8_t inferred[WIRE_SLOTS]; /* replica: slots that only the replication stream has shown to be the master's */
+    uint8_t inferred[WIRE_SLOTS]; /* replica: slots whose owner only the replication stream has shown */
     msec_t asked_at;              /* when another shard last asked this node for the outcome of a job */
     bool holds_changed;
 };
@@ -313,6 +313,7 @@ struct cluster {
     struct bytes job_slots;        /* the text of WIRE_EXT_MIGRATIONS in the next PING or PONG; empty for none */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
+    msec_t synced_at;              /* replica: when its first sync ended, if the link was down again by the next step */
     bool master_changed_shard;     /* replica: its master has moved to another shard */
     msec_t joined_at;              /* replica: when it changed shards; 0 once it has heard its master on the bus */
     uint64_t left_incarnation;     /* strong mode: the one in its previous shard, until the first sync; 0 = none */

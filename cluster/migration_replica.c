@@ -32,10 +32,8 @@ static void settle(struct cluster *c, struct job *j, bool success)
         if (j->exports != (slot_owner(c, s) == master))
             continue;
         slot_assign(c, s, to);
-        if (j->exports)
-            continue;
         bit_set(c->migrations.inferred, s);
-        if (c->election.state == ELECTION_ASKING)
+        if (!j->exports && c->election.state == ELECTION_ASKING)
             election_stop(c); /* the voters have not checked this slot, which may have moved on long ago */
     }
 }

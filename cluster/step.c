@@ -456,6 +456,8 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
     c->wall = ev->wall;
     if (c->repl.link_up && !ev->repl.link_up)
         c->unlinked_at = c->now;
+    if (!c->repl.synced && ev->repl.synced && !ev->repl.link_up)
+        c->synced_at = c->now;
     struct cluster_repl repl_before = c->repl;
     c->repl = ev->repl;
     c->out = out;

@@ -745,3 +745,32 @@ Test(succession, a_master_without_slots_tells_a_candidate_about_slots_of_its_fai
     cr_assert(cluster_serves(update.update.slots, 0));
     cr_assert_not(sent(0, WIRE_AUTH_ACK));
 }
+
+/* The master would delete the keys of a slot that has long since returned to it. */
+Test(succession, a_replica_that_replays_an_old_export_does_not_report_the_target_as_the_owner)
+{
+    start_with_failed_master();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " JOB " SLOTSRANGE 5 5");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " SHARD_A " SLOTSRANGE 5 5");
+    hear(claim_of(D, 1, 0, 5460));
+    struct frame update;
+    cr_assert_neq(place_of_send(link_to(D), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert_not(cluster_serves(update.update.slots, 5));
+}
+
+Test(succession, a_replica_whose_link_ends_together_with_its_first_sync_stands_for_election)
+{
+    start_with_failed_master();
+    bool asks = false;
+    for (int synced = 0; synced <= 1; synced++) {
+        repl.synced = synced;
+        for (int i = 0; i < 150; i++) {
+            tick_after(20);
+            asks |= sent(0, WIRE_AUTH_REQUEST);
+            hear(frame_of(B, WIRE_PONG));
+        }
+        cr_assert_eq(asks, synced);
+    }
+}
