@@ -17,6 +17,7 @@ struct key {
     bool rolled_back; /* the master had lost later writes, which a replica may still have */
     uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
     uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
+    uint32_t missed;  /* the nodes that were skipped in that handoff, and whose slot table has been right since */
     uint32_t detached; /* those of them that knew the decision, but not from the master that went on to claim the key */
 };
 
@@ -195,6 +196,7 @@ static void check_members(struct migration_checks *k, int key, int master, enum 
         if (k->shard[i] != k->shard[master])
             continue;
         x->parties |= 1U << i;
+        x->missed &= ~(1U << i);
         if (i != master && what == KNOWS_DECISION && node_master(data_of(k, i)) != node_host(data_of(k, master)))
             x->detached |= 1U << i;
         if (i == master || knows(k, key, master, i, what))
@@ -294,17 +296,32 @@ static void changed_shard(struct migration_checks *k, int node)
         k->uncounted_at[i][node] = world_now(k->crew->w);
 }
 
-/* A replica that restarts before it has saved the outcome of a handoff has to learn it again. */
-static void note_forgotten(struct migration_checks *k, int node)
+/* Whether the node's slot table is wrong about whether the key belongs to the node's own shard. */
+static bool is_mistaken(const struct migration_checks *k, int key, int node)
 {
-    for (int key = 0; key < k->crew->keys && cluster_is_replica(machine_of(k, node)); key++) {
-        struct key *x = &k->keys[key];
-        int owner = bus_node_key_owner(k->crew->nodes[node], key);
-        if (owner < 0 || job_of(k, node, key) || (k->shard[owner] == k->shard[node]) == (x->shard == k->shard[node]))
-            continue;
-        x->parties |= 1U << node;
-        x->skipped |= 1U << node;
+    const struct cluster *c = machine_of(k, node);
+    const struct cluster_node *owner = slot_owner(c, bus_node_key_slot(k->crew, key));
+    return owner && same_shard(owner, c->me) != (k->keys[key].shard == k->shard[node]);
+}
+
+/* A replica without a job for the key knows the outcome only from its slot table. If it has missed handoffs, the table
+ * may be right by chance, and wrong again after it has caught up with only some of them. */
+static void note_outcome(struct migration_checks *k, int key, int node)
+{
+    struct key *x = &k->keys[key];
+    uint32_t bit = 1U << node;
+    if ((x->missed | k->restarted) & bit && is_mistaken(k, key, node)) {
+        x->parties |= bit;
+        x->skipped |= bit;
     }
+    if (!(x->parties & bit))
+        return;
+    int owner = bus_node_key_owner(k->crew->nodes[node], key);
+    if (owner < 0 || k->shard[owner] != x->shard || job_of(k, owner, key) || is_mistaken(k, key, node))
+        return;
+    x->missed |= x->skipped & bit;
+    x->parties &= ~bit;
+    x->skipped &= ~bit;
 }
 
 void migration_checks_step(struct migration_checks *k, int node)
@@ -312,9 +329,6 @@ void migration_checks_step(struct migration_checks *k, int node)
     const struct cluster *c = machine_of(k, node);
     if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[k->shard[node]]), CLUSTER_NAME) != 0)
         changed_shard(k, node);
-    if (k->restarted >> node & 1)
-        note_forgotten(k, node);
-    k->restarted &= ~(1U << node);
     if (c->me->master && !is_replaced(k, node) && same_shard(c->me->master, c->me) &&
         k->shard[c->me->master->port - BUS_NODE_PORT] == k->shard[node])
         k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */
@@ -332,13 +346,14 @@ void migration_checks_step(struct migration_checks *k, int node)
         note_record(k, key, node);
         if (j && x->detached >> node & 1 && c->me->master && j->history != c->repl.id)
             x->skipped |= x->parties & 1U << node; /* the decision does not count under its replication ID */
-        if (!j && x->parties >> node & 1 && c->me->master && !x->excused) {
-            int owner = bus_node_key_owner(k->crew->nodes[node], key);
-            bool settled = owner >= 0 && k->shard[owner] == x->shard && !job_of(k, owner, key);
-            x->parties &= ~((uint32_t)settled << node);
-            x->skipped &= ~((uint32_t)settled << node);
+        if (j && j->exports && j->decided && x->missed >> node & 1 && x->shard == k->shard[node]) {
+            x->parties |= 1U << node; /* it has replayed an old export, but not the import that followed */
+            x->skipped |= 1U << node;
         }
+        if (!j && c->me->master && !x->excused)
+            note_outcome(k, key, node);
     }
+    k->restarted &= ~(1U << node);
 }
 
 static bool completes_import(const struct migration_checks *k, int node, int key)
