@@ -192,8 +192,8 @@ static void target_heard(struct cluster *c, struct job *j, struct cluster_node *
 static bool has_moved_on(const struct cluster *c, const struct job *j, const struct cluster_node *n,
                          const uint8_t *withheld)
 {
-    return j->overdue && withheld && claims_our_slots(c, j, withheld) && memcmp(n->name, j->peer, CLUSTER_NAME) == 0 &&
-           !same_shard(n, c->me) && n->config_epoch > j->owner_epoch;
+    return j->overdue && withheld && memcmp(n->name, j->peer, CLUSTER_NAME) == 0 && !same_shard(n, c->me) &&
+           n->config_epoch > j->owner_epoch && claims_our_slots(c, j, withheld);
 }
 
 static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
