@@ -105,30 +105,23 @@ static inline size_t places_swap(struct places *t, uint32_t v, size_t at)
     return distance;
 }
 
-/* The next match from *at on, which is moved to it: its distance and length; 0: none. Several places are tried for one
- * branch, because mispredictions are most of the cost. Where none was found for long, fewer places are tried: what
- * cannot be compressed shall not cost much. */
+/* Finds the next match from *at on, moves *at to it, and returns its length, or 0 if there is none. The step grows while
+ * nothing is found, so that incompressible data costs little. It grows in an outer loop to keep the inner one short. */
 static inline size_t next_match(struct places *t, const unsigned char *base, size_t n, size_t *at,
                                 size_t *ret_distance)
 {
-    enum { TRIED = MATCH_MIN }; /* with more, places behind the end of a match could be recorded */
-    for (size_t from = *at, i = from; i + TRIED - 1 + MATCH_MIN <= n; i += TRIED * (1 + ((i - from) >> SKIP_SHIFT))) {
-        size_t distance[TRIED], first = 0; /* distance and offset of the first match */
-#pragma GCC unroll 4
-        for (size_t k = 0; k < TRIED; k++)
-            distance[k] = places_swap(t, four_bytes(base + i + k), i + k);
-#pragma GCC unroll 4
-        for (size_t k = TRIED; k-- > 0;) {
-            size_t found = distance[k] * TRIED + k;
-            __asm__("" : "+r"(found), "+r"(first)); /* keeps the compiler from using a branch */
-            first = four_bytes(base + i + k - distance[k]) == four_bytes(base + i + k) ? found : first;
+    size_t i = *at, end = n < MATCH_MIN ? 0 : n - MATCH_MIN + 1;
+    for (size_t step = 1; i < end; step++) {
+        size_t next_step_at = i + (step << SKIP_SHIFT);
+        for (size_t limit = next_step_at < end ? next_step_at : end; i < limit; i += step) {
+            uint32_t v = four_bytes(base + i);
+            size_t distance = places_swap(t, v, i);
+            if (__builtin_expect(four_bytes(base + i - distance) != v, 1))
+                continue;
+            *at = i;
+            *ret_distance = distance;
+            return match_length(base + i, base + i - distance, n - i < MATCH_MAX ? n - i : MATCH_MAX);
         }
-        __asm__("" : "+r"(first));
-        if (!first)
-            continue;
-        *at = i += first % TRIED;
-        *ret_distance = first / TRIED;
-        return match_length(base + i, base + i - *ret_distance, n - i < MATCH_MAX ? n - i : MATCH_MAX);
     }
     *at = n;
     return 0;
