@@ -12,6 +12,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/num.h"
 
 #define MIN_CAP 64
 
@@ -89,13 +90,64 @@ int buf_append_char(struct buf *b, char c)
     return 0;
 }
 
+static bool skip_prefix(const char **text, const char *prefix)
+{
+    size_t n = strlen(prefix);
+    bool found = strncmp(*text, prefix, n) == 0;
+    *text += found ? n : 0;
+    return found;
+}
+
+/* Converts the argument of the conversion at *format, which follows a percent sign. Returns no data if it is unusual. */
+static struct bytes convert(const char **format, va_list *args, char digits[NUM_I64_MAX])
+{
+    if (skip_prefix(format, "s")) {
+        const char *text = va_arg(*args, const char *);
+        return bytes_of(text, text ? strlen(text) : 0);
+    }
+    if (skip_prefix(format, "d"))
+        return bytes_of(digits, num_format_i64(digits, va_arg(*args, int)));
+    if (skip_prefix(format, "zu"))
+        return bytes_of(digits, num_format_u64(digits, va_arg(*args, size_t)));
+    if (skip_prefix(format, "lld"))
+        return bytes_of(digits, num_format_i64(digits, va_arg(*args, long long)));
+    if (skip_prefix(format, "llu"))
+        return bytes_of(digits, num_format_u64(digits, va_arg(*args, unsigned long long)));
+    return bytes_of(NULL, 0);
+}
+
+/* Formats plain strings and integers several times as fast as vsnprintf. Returns the length, or -1 for any other
+ * conversion and for a result that does not fit. */
+static int print_simple(char *to, size_t room, const char *format, va_list *args)
+{
+    size_t n = 0;
+    while (*format && n < room) {
+        char c = *format++, digits[NUM_I64_MAX];
+        if (c != '%') {
+            to[n++] = c;
+            continue;
+        }
+        struct bytes text = convert(&format, args, digits);
+        if (!text.p || text.n >= room - n)
+            return -1;
+        memcpy(to + n, text.p, text.n);
+        n += text.n;
+    }
+    return n < room ? (int)n : -1;
+}
+
 int buf_printf(struct buf *b, const char *format, ...)
 {
     char small[256];
     va_list args;
     va_start(args, format);
-    int n = vsnprintf(small, sizeof small, format, args);
+    int n = print_simple(small, sizeof small, format, &args);
     va_end(args);
+    if (n < 0) {
+        va_start(args, format);
+        n = vsnprintf(small, sizeof small, format, args);
+        va_end(args);
+    }
     ASSERT(n >= 0);
     if ((size_t)n < sizeof small)
         return buf_append(b, bytes_of(small, (size_t)n));

@@ -3,6 +3,7 @@
 
 #include <criterion/criterion.h>
 #include <errno.h>
+#include <stdio.h>
 
 #include "common/alloc.h"
 
@@ -38,6 +39,29 @@ Test(buf, the_maximum_is_exact_and_a_refused_append_changes_nothing)
     cr_assert(bytes_eq(buf_bytes(&b), BYTES("0123456789")));
     cr_assert_leq(b.cap, 10);
     buf_done(&b);
+}
+
+#define ASSERT_PRINTS_LIKE_LIBC(...)                                                                                   \
+    do {                                                                                                               \
+        char expected[512];                                                                                            \
+        struct buf b = BUF_INIT(BUF_UNLIMITED);                                                                        \
+        (void)snprintf(expected, sizeof expected, __VA_ARGS__);                                                        \
+        cr_assert_eq(buf_printf(&b, __VA_ARGS__), 0);                                                                  \
+        cr_assert(bytes_eq(buf_bytes(&b), bytes_of_str(expected)), "%s", expected);                                    \
+        buf_done(&b);                                                                                                  \
+    } while (0)
+
+Test(buf, printf_agrees_with_libc)
+{
+    ASSERT_PRINTS_LIKE_LIBC("a=%d b=%lld c=%llu d=%zu e=%s|%s", INT32_MIN, (long long)INT64_MIN, ~0ull, SIZE_MAX, "",
+                            "%d");
+    ASSERT_PRINTS_LIKE_LIBC("%d %5d %s %.1f %u%% %llx", -1, 2, "three", 4.0, 5u, 0xabull);
+    char text[300] = "";
+    for (size_t n = 0; n + 1 < sizeof text; n++) { /* across the size of the buffer on the stack */
+        text[n] = 'x';
+        ASSERT_PRINTS_LIKE_LIBC("%s", text);
+        ASSERT_PRINTS_LIKE_LIBC("%s=%d;", text, -12345);
+    }
 }
 
 Test(buf, long_printf_is_whole)
