@@ -72,6 +72,8 @@ bool hash_put(struct value_ref *, struct bytes field, struct bytes value, struct
               const struct types_limits *);
 /* Gives a field another time, or HASH_NO_TIME. False: it is not there. */
 bool hash_set_time(struct value_ref *, struct bytes field, msec_t at);
+/* hash_get and hash_set_time in one search. Returns false, and changes nothing, if hash_get would. */
+bool hash_get_and_set_time(struct value_ref *, struct bytes field, msec_t at, struct element *ret_value);
 /* False: it is not there, or hidden. */
 bool hash_get_time(struct value_ref, struct bytes field, msec_t *ret_at);
 bool hash_is_hidden(struct value_ref, struct bytes field); /* it is there, and its time has come */

@@ -370,6 +370,21 @@ bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
     return true;
 }
 
+bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at, struct element *ret_value)
+{
+    if (hash->enc != ENC_LISTPACK_TIMES)
+        return hash_get(*hash, field, ret_value) && hash_set_time(hash, field, at) && hash_get(*hash, field, ret_value);
+    struct triple t;
+    uint8_t *lp = hash->object;
+    if (!triple_find(lp, field, &t) || hash_time_hides(triple_time(&t)))
+        return false;
+    size_t offset = (size_t)(t.value - lp);
+    lp_replace_i64(&lp, t.time, triples_time(stored_time(at)));
+    hash->object = lp;
+    lp_get(lp + offset, ret_value);
+    return true;
+}
+
 /* Also finds expired fields. */
 static bool find_time(struct value_ref hash, struct bytes field, msec_t *ret_at)
 {

@@ -389,15 +389,14 @@ static void cmd_hgetdel(struct call *c)
         fields_deleted(c, e, hash, &ch);
 }
 
-/* Applies the option of HGETEX to an existing field. Returns true if the field changed. */
-static bool touch_field(struct value_ref *hash, struct bytes field, unsigned given, msec_t at, bool past)
+/* Applies PERSIST, or a time in the past, to an existing field. Returns true if the field changed. */
+static bool touch_field(struct value_ref *hash, struct bytes field, unsigned given, bool past)
 {
     msec_t old;
     if (past)
         return hash_delete(hash, field);
-    if (given & OPT_PERSIST && hash_get_time(*hash, field, &old) && old == HASH_NO_TIME)
-        return false;
-    return given && hash_set_time(hash, field, at);
+    return given & OPT_PERSIST && hash_get_time(*hash, field, &old) && old != HASH_NO_TIME &&
+           hash_set_time(hash, field, HASH_NO_TIME);
 }
 
 static void cmd_hgetex(struct call *c)
@@ -413,8 +412,12 @@ static void cmd_hgetex(struct call *c)
     struct changed ch = changed_new(c, a.n);
     struct value_ref hash = e ? ref_of(e) : (struct value_ref){ 0 };
     for (int i = 0; i < a.n; i++) {
-        if (reply_value(c, e, hash, a.fields[i]) && touch_field(&hash, a.fields[i], a.given, at, past))
-            changed_add(&ch, a.fields[i]);
+        struct element value;
+        if (e && a.given & OPT_TIME && !past && hash_get_and_set_time(&hash, a.fields[i], at, &value))
+            reply_element(c->w, &value);
+        else if (!reply_value(c, e, hash, a.fields[i]) || !touch_field(&hash, a.fields[i], a.given, past))
+            continue;
+        changed_add(&ch, a.fields[i]);
     }
     if (!e || !a.given)
         return;
