@@ -79,6 +79,8 @@ static __attribute__((noinline)) void *resize(struct block_cache *cache, void *p
 {
     if (old > SMALL_MAX && n > SMALL_MAX)
         return mem_try_realloc(p, n);
+    if (class_of(old) == class_of(n) && !WITH_ASAN)
+        return p;
     void *q = take(cache, n);
     if (q) {
         memcpy(q, p, old < n ? old : n);
