@@ -23,8 +23,8 @@
 
 enum {
     SLICE_US = 500,       /* of background work */
-    PAYMENT_US = 2000,    /* per loop iteration, below PRESSURE_CRITICAL */
-    CRITICAL_PAYMENT_US = 20000, /* per command, from there on: a pause is better than an OOM kill */
+    PAYMENT_US = 2000,    /* per loop iteration */
+    CRITICAL_PAYMENT_US = 20000, /* per command while is_critical: a pause is better than an OOM kill */
     DEBT_MAX_US = 100000,
     CHECK_US = 1000000,   /* between measurements without pressure */
     PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
@@ -37,6 +37,7 @@ enum {
     PRESSURE_START = 90,
     PRESSURE_DOUBLING = 15,
     PRESSURE_CRITICAL = 160,
+    CRITICAL_GROWTH = 20,
     URGENT_HOLES_MIN = 40,
     IDLE_KEPT = 120,  /* Free pages are released down to this level, */
     IDLE_MAX = 140,   /* once they take the process above this one. */
@@ -74,7 +75,9 @@ struct defrag {
 
     uint64_t limit;                 /* maxmemory at the last measurement */
     uint64_t next_look, charged_to; /* values of footprint_growth_bound */
+    size_t smallest;                /* footprint since that limit was set */
     size_t pressure;
+    bool is_critical;
     usec_t debt, paid_in_turn;
 };
 
@@ -238,6 +241,9 @@ static void look(struct defrag *d, uint64_t growth)
     size_t scale = base > SCALE_MIN ? base : SCALE_MIN;
     size_t above = excess(f.total, base);
     d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
+    /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
+    d->smallest = f.total < d->smallest ? f.total : d->smallest;
+    d->is_critical = d->pressure >= PRESSURE_CRITICAL && f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
     if (above > part(scale, IDLE_MAX))
         release_idle(&f, above - part(scale, IDLE_KEPT), scale);
     bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
@@ -270,7 +276,7 @@ static void charge(struct defrag *d, uint64_t bytes)
 static void pay(struct defrag *d)
 {
     struct keyspace *ks = node_keyspace(d->node);
-    usec_t budget = d->pressure < PRESSURE_CRITICAL ? PAYMENT_US - d->paid_in_turn : CRITICAL_PAYMENT_US;
+    usec_t budget = d->is_critical ? CRITICAL_PAYMENT_US : PAYMENT_US - d->paid_in_turn;
     budget = budget < d->debt ? budget : d->debt;
     if (budget <= 0)
         return;
@@ -290,6 +296,8 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
     uint64_t grown = growth - d->charged_to;
     bool is_new_limit = limit != d->limit;
     d->limit = limit;
+    if (is_new_limit)
+        d->smallest = SIZE_MAX;
     if (limit == 0)
         d->pressure = 0;
     else if (growth >= d->next_look || is_new_limit)
