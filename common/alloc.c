@@ -431,9 +431,12 @@ void *mem_try_remap(void *p, size_t from, size_t to)
     return q;
 }
 
+/* Unmaps in pieces, because the kernel makes other threads wait with their own mappings and forks during each call. */
 void mem_unmap_uncounted(void *p, size_t n)
 {
-    (void)munmap(p, n);
+    enum { PIECE = 4 * 1024 * 1024 };
+    for (size_t at = 0; at < n; at += PIECE)
+        (void)munmap((char *)p + at, n - at < PIECE ? n - at : PIECE);
     atomic_fetch_sub(&mapped_bytes, n);
 }
 
