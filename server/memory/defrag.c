@@ -22,14 +22,14 @@
 #include "server/memory/memory.h"
 
 enum {
-    SLICE_US = 500,       /* of background work */
-    PAYMENT_US = 2000,    /* per loop iteration */
+    SLICE_US = 500,              /* of background work */
+    PAYMENT_US = 2000,           /* per loop iteration */
     CRITICAL_PAYMENT_US = 20000, /* per command while is_critical: a pause is better than an OOM kill */
     DEBT_MAX_US = 100000,
-    CHECK_US = 1000000,   /* between measurements without pressure */
+    CHECK_US = 1000000,    /* between measurements without pressure */
     PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
-    RETRY_US = 30000000,  /* after a round that gained little */
-    REST_FACTOR = 10,     /* Without pressure, a round is followed by a pause of this many times its CPU time. */
+    RETRY_US = 30000000,   /* after a round that gained little */
+    REST_FACTOR = 10,      /* Without pressure, a round is followed by a pause of this many times its CPU time. */
 };
 
 /* In thousandths of the scale (see look). */
@@ -39,10 +39,10 @@ enum {
     PRESSURE_CRITICAL = 160,
     CRITICAL_GROWTH = 20,
     URGENT_HOLES_MIN = 40,
-    IDLE_KEPT = 120,  /* Free pages are released down to this level, */
-    IDLE_MAX = 140,   /* once they take the process above this one. */
+    IDLE_KEPT = 120, /* Free pages are released down to this level, */
+    IDLE_MAX = 140,  /* once they take the process above this one. */
     PURGE_MIN = 15,
-    CEILING = 200,    /* leaves room for what the allocators do not know about */
+    CEILING = 200, /* leaves room for what the allocators do not know about */
     LOOK_EVERY_MIN = 8,
     LOOK_EVERY_MAX = 60,
 };
@@ -59,12 +59,12 @@ struct defrag {
     struct node *node;
     struct footprint empty; /* at the start */
     enum stage stage;
-    int cpu_percent;     /* for the background slices of the current round */
-    usec_t next_slice;   /* or, between rounds, the next measurement */
+    int cpu_percent;   /* for the background slices of the current round */
+    usec_t next_slice; /* or, between rounds, the next measurement */
     usec_t next_collapse;
     usec_t began, total; /* wall-clock time of the current round, and of all earlier ones */
 
-    usec_t spent;           /* on the current round */
+    usec_t spent; /* on the current round */
     size_t holes_at_start;
     bool has_heap_holes;
     uint64_t emptied_at_start;
@@ -75,7 +75,7 @@ struct defrag {
 
     uint64_t limit;                 /* maxmemory at the last measurement */
     uint64_t next_look, charged_to; /* values of footprint_growth_bound */
-    size_t smallest;                /* footprint since that limit was set */
+    size_t smallest;                /* footprint since the limit last changed under low pressure */
     size_t pressure;
     bool is_critical;
     usec_t debt, paid_in_turn;
@@ -296,7 +296,8 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
     uint64_t grown = growth - d->charged_to;
     bool is_new_limit = limit != d->limit;
     d->limit = limit;
-    if (is_new_limit)
+    /* Close to the bound, earlier growth still counts. Otherwise a limit that keeps changing would hide all of it. */
+    if (is_new_limit && d->pressure < PRESSURE_CRITICAL - CRITICAL_GROWTH)
         d->smallest = SIZE_MAX;
     if (limit == 0)
         d->pressure = 0;

@@ -12,6 +12,7 @@ from replication_harness import FAST
 pytestmark = pytest.mark.ouro_only
 MB = 1024 * 1024
 LIMITS = ["--active-defrag-ignore-bytes", "1mb", "--active-defrag-cycle-min", 20, "--active-defrag-cycle-max", 50]
+WRITE_BATCH = "for i = 1, ARGV[1] do redis.call('SET', ARGV[2] .. i, ARGV[3]) end"
 
 
 def waste(s):
@@ -105,8 +106,7 @@ def drift(s, limit, sizes):
         for size in sizes:
             batch = limit // 128 // size
             for first in range(0, limit // size, batch):
-                body = "for i = 1, ARGV[1] do redis.call('SET', ARGV[2] .. i, ARGV[3]) end"
-                assert c.cmd("EVAL", body, 0, batch, "%d:%d:" % (size, first), "v" * size) is None
+                assert c.cmd("EVAL", WRITE_BATCH, 0, batch, "%d:%d:" % (size, first), "v" * size) is None
                 peak = max(peak, resident(s))
     return peak
 
@@ -121,6 +121,20 @@ def test_maxmemory_bounds_the_process_while_sizes_drift(start, limit, sizes):
     s = start(cache_of(limit))
     empty = resident(s)
     assert drift(s, limit, sizes) - empty <= max(1.25 * limit, limit + 4 * MB)
+
+
+def test_the_bound_holds_while_maxmemory_keeps_changing(start):
+    limit = 32 * MB
+    s = start(cache_of(limit))
+    empty = resident(s)
+    with s.raw() as c:
+        for size in 200, 400, 900, 4000:
+            batch = limit // 64 // size
+            for i in range(64):
+                c.send(encode(["CONFIG", "SET", "maxmemory", limit - i]) +
+                       encode(["EVAL", WRITE_BATCH, 0, batch, "%d:%d:" % (size, i), "v" * size]))
+                assert [c.read(), c.read()] == [b"OK", None]
+                assert resident(s) - empty <= 1.25 * limit
 
 
 def test_maxmemory_bounds_the_process_while_the_append_only_file_is_replayed(start):
