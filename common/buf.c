@@ -98,7 +98,7 @@ static bool skip_prefix(const char **text, const char *prefix)
     return found;
 }
 
-/* Converts the argument of the conversion at *format, which follows a percent sign. Returns no data if it is unusual. */
+/* Converts the argument of the conversion at *format, which follows a percent sign. Returns no data if unusual. */
 static struct bytes convert(const char **format, va_list *args, char digits[NUM_I64_MAX])
 {
     if (skip_prefix(format, "s")) {

@@ -105,8 +105,8 @@ static inline size_t places_swap(struct places *t, uint32_t v, size_t at)
     return distance;
 }
 
-/* Finds the next match from *at on, moves *at to it, and returns its length, or 0 if there is none. The step grows while
- * nothing is found, so that incompressible data costs little. It grows in an outer loop to keep the inner one short. */
+/* Finds the next match from *at on, moves *at to it, and returns its length, or 0 if there is none. The step grows
+ * while nothing is found, so that incompressible data costs little. An outer loop keeps the inner one short. */
 static inline size_t next_match(struct places *t, const unsigned char *base, size_t n, size_t *at,
                                 size_t *ret_distance)
 {
