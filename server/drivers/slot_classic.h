@@ -5,7 +5,7 @@
  * cannot begin, that MIGRATE moves its keys in the ordinary way. If it fails later, the source closes the slot and
  * MIGRATE fails, because a key-by-key migration would meet the same fault with fewer safeguards.
  *
- * A MIGRATE starts a job only if it names the keys that its client has just listed, that client opened the slot, and no
+ * A MIGRATE starts a job only if it has as many keys as its client has just listed, that client opened the slot, and no
  * client has been redirected to the target for this slot. The client must also be known to move whole slots, in one of
  * two ways:
  *
