@@ -70,6 +70,12 @@ bool strong_is_full(const struct repl *r)
     return membership_is_full(&r->strong.membership, r->strong.id);
 }
 
+bool repl_strong_is_indispensable(const struct repl *r)
+{
+    int required = strong_copies_required(r);
+    return r->strong.on && required > 0 && r->strong.membership.n - 1 <= required;
+}
+
 bool strong_is_released(const struct repl *r, uint64_t id)
 {
     const struct strong *s = &r->strong;

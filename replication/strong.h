@@ -88,6 +88,8 @@ struct strong_record repl_strong_record(const struct repl *);
 bool repl_strong_may_promote(const struct repl *);
 /* Returns true for a master that cannot serve until it is replaced. Sentinel and the cluster treat it as failed. */
 bool repl_strong_needs_successor(const struct repl *);
+/* Returns true if min-replicas-to-write would stop the shard's writes without this replica. */
+bool repl_strong_is_indispensable(const struct repl *);
 
 /* Each returns why the operation is refused, without an error code, or NULL. Ask before sending the event. */
 const char *repl_strong_force_refusal(const struct repl *, msec_t now); /* STRONG_FORCE */

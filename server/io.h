@@ -176,6 +176,8 @@ static inline struct bytes conn_name_host(const char *name)
 bool conn_is_unix(const struct conn *);
 bool conn_is_loopback(const struct conn *);  /* peer is 127.0.0.0/8, ::1 or unix: protected mode lets it in */
 void conn_keepalive(struct conn *, int seconds); /* 0 = off */
+/* Makes the connection fail if the peer's kernel does not acknowledge sent data for this long; 0 = off. */
+void conn_ack_timeout(struct conn *, int ms);
 void conn_nodelay(struct conn *, bool);
 
 /* Output. The writer is valid until the next conn_writer call for another connection or the end of the turn; writing

@@ -30,6 +30,7 @@ struct master_link {
     struct conn *conn;
     struct client *client; /* of its stream; NULL: it has not begun */
     bool closing;          /* the machine knows */
+    bool impatient;        /* see set_patience */
 };
 
 static struct master_link *link_of_peer(struct replication *r, uint64_t peer)
@@ -44,6 +45,20 @@ static void keep_db(struct replication *r, const struct client *client)
         r->stream_db = db_id(client->db);
 }
 
+/* TCP doubles the pause between retransmissions, so a link can stay silent after a partition for as long as the
+ * partition lasted. If the shard cannot write without this replica, it reconnects instead. The stream does not grow
+ * meanwhile, so a partial sync is enough. A full sync that is under way is never interrupted for this. */
+static void set_patience(struct master_link *l, bool may_reconnect)
+{
+    enum { LEAST_MS = 2000 };
+    bool impatient = may_reconnect && repl_strong_is_indispensable(l->r->machine);
+    if (impatient == l->impatient)
+        return;
+    int ms = l->r->config->strong_timeout > LEAST_MS ? l->r->config->strong_timeout : LEAST_MS;
+    l->impatient = impatient;
+    conn_ack_timeout(l->conn, impatient ? ms : 0);
+}
+
 /* ---- what the loop tells ---- */
 
 static void on_connected(void *owner, int err)
@@ -54,6 +69,7 @@ static void on_connected(void *owner, int err)
     struct node *n = l->r->node;
     conn_nodelay(l->conn, !l->r->config->repl_disable_tcp_nodelay);
     conn_keepalive(l->conn, node_options(n)->net.tcp_keepalive);
+    set_patience(l, false);
     repl_heard(l->r, &(struct repl_event){ .kind = REPL_PEER_UP, .peer = l->peer });
 }
 
@@ -63,6 +79,7 @@ static void on_input(void *owner, struct bytes in)
     struct replication *r = l->r;
     if (l->closing)
         return;
+    set_patience(l, l->client != NULL);
     r->input = in;
     repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_BYTES, .peer = l->peer, .bytes = in });
     r->input = bytes_of(NULL, 0);
@@ -114,6 +131,7 @@ static void open_link(struct replication *r, uint64_t peer, const char *ip, int 
         return;
     }
     conn_set_handler(l->conn, &handler);
+    set_patience(l, true);
     r->link = l;
 }
 

@@ -680,6 +680,11 @@ void conn_keepalive(struct conn *c, int seconds)
     set_tcp(c->fd, TCP_KEEPCNT, 3);
 }
 
+void conn_ack_timeout(struct conn *c, int ms)
+{
+    set_tcp(c->fd, TCP_USER_TIMEOUT, ms);
+}
+
 msec_t conn_silence(const struct conn *c)
 {
     bool waits = conn_out_bytes(c) > 0;

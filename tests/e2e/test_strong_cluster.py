@@ -14,8 +14,10 @@ import pytest
 
 import migration_harness
 from cluster import REDIS_SERVER, Cluster
+from deployments import Shards
 from harness import Closed, Error, free_port, pass_time, wait_until
 from migration_harness import SLOT, form
+from network import private_network
 from slots_tool import roll, slots
 from strong_harness import force, kill, state, stopped, wait_held, wait_serving, wait_state
 from tls_harness import tls_args
@@ -315,3 +317,18 @@ def test_replicas_of_other_servers_follow_slot_migrations():
             assert node.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", source.id()) == b"OK"
         c.wait_ok()
         wait_equal()
+
+
+def test_a_replica_that_its_shard_needs_reconnects_instead_of_waiting_for_a_retransmission():
+    with private_network() as network, Shards(True, replicas=1, masters=1) as shard:
+        master, (replica,) = shard.master(), shard.replicas()
+        for node in shard.nodes:
+            node.ok("CONFIG", "SET", "cluster-node-timeout", 600000, "repl-timeout", 600, "min-replicas-to-write", 1)
+        master.ok("SET", "k", "before")
+        full_syncs = master.info("stats")["sync_full"]
+        network.cut([(master.ip, replica.ip), (replica.ip, master.ip)])
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "down", 30, what="the link is closed")
+        network.heal()
+        wait_until(lambda: all(node.state()["strong_serving"] == "1" for node in shard.nodes), 30, what="the shard serves")
+        master.ok("SET", "k", "after")
+        assert master.info("stats")["sync_full"] == full_syncs
