@@ -94,6 +94,7 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
     note_peak_memory(n);
     clients_cron(n->clients, now / 1000, hz);
     ks_housekeep(n->ks, clock_monotonic_us, budget_us);
+    migrations_cron(n->migrations, now);
     saving_cron(n->saving);
     aof_cron(n->aof);
     certificates_cron(n->certificates);

@@ -619,6 +619,8 @@ static void poll_lookups(struct migrations *all)
 
 void migrations_turn(struct migrations *all, usec_t now)
 {
+    if (list_empty(&all->running) && list_empty(&all->done))
+        return;
     poll_lookups(all);
     while (heap_top_key(&all->deadlines) <= now / 1000)
         time_out(HEAP_ITEM(heap_top(&all->deadlines), struct migration, by_deadline), now / 1000);
@@ -634,6 +636,10 @@ void migrations_turn(struct migrations *all, usec_t now)
             advance(m);
         }
     }
+}
+
+void migrations_cron(struct migrations *all, usec_t now)
+{
     migrate_links_expire(all->links, now / 1000);
 }
 

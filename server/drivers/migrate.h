@@ -27,6 +27,7 @@ void migrate_begin(struct call *, const struct migrate_request *);
 void migrate_now(struct call *, const struct migrate_request *);
 /* Ends what is done or took too long; once a turn. Time: monotonic us. */
 void migrations_turn(struct migrations *, usec_t now);
+void migrations_cron(struct migrations *, usec_t now); /* closes idle connections */
 usec_t migrations_deadline(const struct migrations *); /* INT64_MAX none */
 /* A MIGRATE without COPY is running. Planned failovers and SHUTDOWN wait for it. Accepts NULL. */
 bool migrations_pending(const struct migrations *);

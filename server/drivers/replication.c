@@ -342,7 +342,8 @@ void repl_heard(struct replication *r, struct repl_event *e)
     }
     r->later_n = 0;
     upstream_settle(r);
-    refresh_gates(r);
+    if (r->replica != was_replica || (e->kind != REPL_APPENDED && e->kind != REPL_PEER_SENT)) /* two for each write */
+        refresh_gates(r);
     if (e->kind == REPL_COMMAND || e->kind == REPL_FOLLOW || r->replica != was_replica)
         keep_directive(r);
     /* Others were written to: a call that led to this (CONFIG SET, CLIENT PAUSE) would answer the last of them. */
@@ -406,7 +407,8 @@ usec_t replication_before_wait(struct replication *r)
         if (repl_next_tick(r) <= replication_now(r))
             break; /* it wants the next turn */
     }
-    upstream_run(r);
+    if (r->apply.n || r->held.n) /* saves the call in nearly every iteration */
+        upstream_run(r);
     msec_t next = repl_next_tick(r);
     (void)looking; /* the lookup wakes the loop */
     if (r->replica || r->polling) {
