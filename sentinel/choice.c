@@ -71,8 +71,11 @@ static bool is_better(const struct replica *a, const struct replica *b)
 {
     if (a->i.failed_at != b->i.failed_at)
         return a->i.failed_at < b->i.failed_at; /* only the witnesses know which member can win, so each is tried */
-    if (a->i.membership != b->i.membership && a->i.master->i.deposed && link_ok(a->i.master->i.link))
-        return a->i.membership < b->i.membership; /* each promotion raises the number, so the members take turns */
+    bool take_turns = a->i.master->i.deposed && link_ok(a->i.master->i.link);
+    if (take_turns && a->i.membership != b->i.membership)
+        return a->i.membership < b->i.membership; /* each promotion raises the number */
+    if (take_turns && a->master_until != b->master_until)
+        return a->master_until < b->master_until; /* a member that followed the previous master has the same number */
     if (a->i.membership != b->i.membership)
         return a->i.membership > b->i.membership; /* the other one may have been removed from the shard */
     if (!a->guards_since != !b->guards_since)

@@ -59,7 +59,8 @@ void strong_revive_shard(struct sentinel *s, struct master *m)
     if (!m->odown || m->state != FAILOVER_NONE || s->env.now < due || choice_exists(s, m))
         return;
     m->revived_at = s->env.now;
-    if (link_ok(m->i.link))
+    /* A host that is switched off does not refuse connections, so there is always one that is being opened. */
+    if (link_ok(m->i.link) && s->env.now - m->i.link->answered_at < m->failover_timeout)
         repeat_promotion(s, m);
     else
         introduce_members(s, m);

@@ -671,3 +671,38 @@ Test(sentinel, only_a_replica_that_is_not_a_member_is_pointed_to_a_deposed_maste
     cr_assert_eq(w->nodes[2].master, 3);
     end(w);
 }
+
+static bool node_0_follows_node_2(const struct world *w)
+{
+    return all_agree(w) && w->nodes[0].master == 2;
+}
+
+Test(sentinel, a_member_that_has_not_been_the_master_is_tried_before_one_that_was_deposed)
+{
+    struct world *w = begin_strong(3, 3);
+    w->nodes[0].strong = "deposed";
+    (void)world_until(w, node_0_follows_node_2, 30000, "the replica with the higher offset is promoted");
+    w->nodes[0].offset = w->nodes[2].offset + 1000;
+    world_run(w, 11000);
+    w->nodes[2].strong = "deposed";
+    (void)world_until(w, node_1_is_master, 60000, "the remaining member is promoted");
+    end(w);
+}
+
+static bool node_2_follows_node_1(const struct world *w)
+{
+    return w->nodes[2].master == 1;
+}
+
+Test(sentinel, replicas_are_pointed_to_a_member_if_the_master_is_silent_and_none_can_be_promoted)
+{
+    struct world *w = begin_strong(3, 3);
+    w->nodes[0].frozen = true;
+    w->nodes[2].strong = "outside";
+    for (int i = 1; i < w->nodes_n; i++) {
+        w->nodes[i].priority = 0;
+        w->nodes[i].refuses = w->nodes[i].link_down = true;
+    }
+    (void)world_until(w, node_2_follows_node_1, 60000, "the replica contacts the member");
+    end(w);
+}

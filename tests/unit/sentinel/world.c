@@ -18,9 +18,10 @@ static void node_info(struct world *w, int n, struct buf *b)
     (void)buf_printf(b, "# Server\r\nrun_id:%040d\r\nuptime_in_seconds:%d\r\n# Replication\r\nrole:%s\r\n",
                      n + 1 + NODES_MAX * (int)node->started_at, (int)((w->now - node->started_at) / 1000),
                      node->master < 0 ? "master" : "slave");
+    bool fit = node->strong && (strcmp(node->strong, "master") == 0 || strcmp(node->strong, "member") == 0);
     if (node->strong)
         (void)buf_printf(b, "strong_state:%s\r\nstrong_serving:%d\r\nstrong_roster:%d\r\n", node->strong,
-                         strcmp(node->strong, "master") == 0 || strcmp(node->strong, "member") == 0, node->roster);
+                         fit && !node->refuses, node->roster);
     (void)buf_printf(b, "master_failover_state:%s\r\n", node->failing_over ? "waiting-for-sync" : "no-failover");
     if (node->history)
         (void)buf_printf(b,

@@ -32,6 +32,7 @@ struct world_node { /* a data node */
     const char *strong;            /* strong_state; NULL: it is not in strong mode */
     int roster;                    /* strong_roster */
     bool failing_over;             /* it reports a handover in progress */
+    bool refuses;                  /* strong mode: it does not serve, whatever its state is */
     bool loses;                    /* strong mode: SLAVEOF NO ONE only makes its priority 0 */
     struct witness_line heard[2];  /* strong mode: the last HERE and the last SAYS that were published to it */
 };
