@@ -12,6 +12,7 @@
 #include "cluster/machine.h"
 
 #define IN_SYNC       1    /* bit of a replica's lineage: it has followed its master since its process began */
+#define LOADING       4    /* in place of the lineage of a replica that has not read its files yet */
 #define WAIT_GONE_MS  2000 /* for an unreachable replica: as long as a Redis master waits after its start */
 
 static msec_t wait_for_successor(const struct cluster *c)
@@ -36,10 +37,15 @@ static uint64_t lineage_of(const struct cluster_node *n)
     return n->lineage & ~(uint64_t)IN_SYNC;
 }
 
+bool data_is_loading(const struct cluster_node *n)
+{
+    return n->lineage == LOADING;
+}
+
 /* Its history is not among those that our files continue, so they may be older than its data. */
 static bool has_later_history(const struct cluster *c, const struct cluster_node *n)
 {
-    if (c->repl.lineage <= CLUSTER_NO_LINEAGE || !n->lineage)
+    if (c->repl.lineage <= CLUSTER_NO_LINEAGE || !n->lineage || data_is_loading(n))
         return false;
     for (int i = 0; i < c->repl.past_n; i++)
         if (c->repl.past[i] == lineage_of(n))
@@ -73,6 +79,8 @@ uint64_t data_lineage(const struct cluster *c)
                 return CLUSTER_NO_LINEAGE; /* of what it has we have nothing */
         return c->repl.lineage;
     }
+    if (!c->loaded)
+        return LOADING;
     return c->repl.lineage ? (c->repl.lineage & ~(uint64_t)IN_SYNC) | m->synced : 0;
 }
 
@@ -89,11 +97,21 @@ bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
 
 /* ---- as master ---- */
 
-static bool has_more(const struct cluster *c, const struct cluster_node *n)
+static bool is_worth_comparing(const struct cluster *c, const struct cluster_node *n)
 {
     if (!c->repl.lineage || !n->lineage || c->repl.strong.on) /* strong mode decides that itself */
         return false;
-    if (node_is(n, CLUSTER_NODE_NOFAILOVER)) /* it will not take over, so waiting saves nothing */
+    return !node_is(n, CLUSTER_NODE_NOFAILOVER); /* it will not take over, so waiting saves nothing */
+}
+
+static bool may_turn_out_to_have_more(const struct cluster *c, const struct cluster_node *n)
+{
+    return c->lease.starting && data_is_loading(n) && is_worth_comparing(c, n);
+}
+
+static bool has_more(const struct cluster *c, const struct cluster_node *n)
+{
+    if (!is_worth_comparing(c, n) || data_is_loading(n))
         return false;
     if (c->repl.lineage == CLUSTER_NO_LINEAGE)
         return true;
@@ -105,15 +123,17 @@ static bool started_empty(const struct cluster *c)
     return c->lease.starting && c->repl.lineage == CLUSTER_NO_LINEAGE;
 }
 
-/* A master without data has nothing to serve in the meantime, so it waits longer, and also for a failed node. */
+/* A master without data has nothing to serve in the meantime, so it waits longer, and also for a failed node. It waits
+ * for as long as a replica is loading. Other masters treat that replica as unreachable. */
 static bool is_gone(const struct cluster *c, const struct cluster_node *n)
 {
     msec_t waited = c->now - c->lease.since;
     if (node_is(n, CLUSTER_NODE_NOADDR))
         return true;
-    if (started_empty(c))
-        return waited >= wait_for_successor(c);
     bool reached = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL);
+    if (started_empty(c))
+        return waited >= wait_for_successor(c) && !(reached && data_is_loading(n) && !node_is(n, CLUSTER_NODE_FAIL));
+    reached = reached && !data_is_loading(n);
     return node_is(n, CLUSTER_NODE_FAIL) || (!reached && waited >= min_ms(c->config.node_timeout_ms, WAIT_GONE_MS));
 }
 
@@ -135,7 +155,7 @@ enum data_heard data_heard(const struct cluster *c)
     enum data_heard heard = DATA_HEARD_ALL;
     LIST_EACH(&c->me->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        bool answered = n->proved_at && n->proved_at >= c->lease.since;
+        bool answered = n->proved_at && n->proved_at >= c->lease.since && !may_turn_out_to_have_more(c, n);
         if (answered && has_more(c, n))
             return DATA_HEARD_MORE;
         if (!answered && !is_gone(c, n))

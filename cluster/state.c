@@ -46,7 +46,8 @@ static void ask_around(struct cluster *c, msec_t since)
     c->lease.asked_at = c->now;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        if ((is_voter(c, n) || n->master == c->me) && n->proved_at < since && n->to && n->to->up)
+        bool owes_answer = n->proved_at < since || (c->lease.starting && data_is_loading(n));
+        if ((is_voter(c, n) || n->master == c->me) && owes_answer && n->to && n->to->up)
             probe(c, n);
     }
 }

@@ -185,3 +185,24 @@ def test_a_master_that_came_back_empty_does_not_say_that_its_slots_are_empty(six
     replica.process.send_signal(signal.SIGCONT)
     wait_until(replica.is_master, 30, what="its replica takes over")
     wait_until(lambda: master.in_sync() and master.cmd("CLUSTER", "COUNTKEYSINSLOT", FOO) == 1, 30, what="it has the key")
+
+
+def test_an_empty_master_waits_for_a_replica_that_is_loading_its_files(six):
+    master = six.owner(FOO)
+    replica = replica_of(six, master)
+    assert master.cmd("MSET", "foo", "1", *(word for i in range(100) for word in ("{foo}%d" % i, i))) == b"OK"
+    wait_until(lambda: replica.cmd("DBSIZE") == 101, what="the replica has the keys")
+    assert replica.cmd("SAVE") == b"OK"
+    for node in replica, master:
+        node.process.kill()
+        node.process.wait()
+    master.start()
+    replica.args += ["--key-load-delay", "10000"]
+    replica.start(wait=False)
+
+    def redirects():
+        reply = master.cmd("GET", "foo")
+        assert isinstance(reply, Error), "the empty master serves"
+        return reply.startswith("MOVED")
+    wait_until(redirects, 30, what="the master has been replaced")
+    wait_until(lambda: replica.cmd("GET", "foo") == b"1", 30, what="the replica has taken over")
