@@ -319,6 +319,8 @@ static void note_outcome(struct migration_checks *k, int key, int node)
     int owner = bus_node_key_owner(k->crew->nodes[node], key);
     if (owner < 0 || k->shard[owner] != x->shard || job_of(k, owner, key) || is_mistaken(k, key, node))
         return;
+    if (x->shard == k->shard[node] && machine_of(k, node)->me->master->port != BUS_NODE_PORT + owner)
+        return; /* the shard has two masters, and this replica would replace the one that lacks the key */
     x->missed |= x->skipped & bit;
     x->parties &= ~bit;
     x->skipped &= ~bit;
