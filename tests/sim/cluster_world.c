@@ -532,7 +532,7 @@ bool cworld_run_until(struct cworld *w, bool (*done)(struct cworld *), msec_t mo
 
 /* ---- data ---- */
 
-#define LINEAGE 4 /* shards do not share data, and nobody forks them: one is enough */
+#define LINEAGE 6 /* like those of cluster_lineage; nobody forks the data, so one is enough */
 
 static void data_add(struct cworld_node *p, uint32_t number)
 {
