@@ -70,7 +70,7 @@ Test(lease, what_was_asked_before_a_second_hole_does_not_count)
     C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"         \
     D " 127.0.0.1:7003@17003 slave " B " 0 0 2 connected\n"                  \
     "vars currentEpoch 3 lastVoteEpoch 0\n"
-enum { OURS = 4, OTHERS = 8, IN_SYNC = 1 };
+enum { OURS = 6, OTHERS = 10, IN_SYNC = 1, LOADING = 4 };
 
 static void replica_says(uint64_t lineage, uint64_t offset)
 {
@@ -180,6 +180,8 @@ Test(lease, only_offsets_of_one_history_are_compared)
         { CLUSTER_NO_LINEAGE, OURS | IN_SYNC, true },
         { CLUSTER_NO_LINEAGE, OURS, true },          /* it has just started as well */
         { CLUSTER_NO_LINEAGE, 0, false },
+        { CLUSTER_NO_LINEAGE, LOADING, true },
+        { OURS, LOADING, true },
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         begin(WITH_REPLICA);
