@@ -57,6 +57,8 @@ static void give_back(struct arena *a, struct arena_chunk *c, const struct arena
 
 void arena_reset(struct arena *a)
 {
+    if (!a->chunks)
+        return;
     give_back(a, a->chunks, NULL);
     a->chunks = NULL;
     a->cur = a->end = NULL;

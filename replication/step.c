@@ -160,7 +160,8 @@ struct repl *repl_new(const struct repl_config *c, const unsigned char seed[REPL
 static void forget_last(struct repl *r)
 {
     arena_reset(&r->arena);
-    buf_done(&r->link.played);
+    if (r->link.played.p)
+        buf_done(&r->link.played);
     for (; ring_count(&r->leaving); ring_pop(&r->leaving))
         blob_unref(*(struct blob **)ring_front(&r->leaving));
 }
