@@ -7,6 +7,7 @@
  * as much as it saw: with hundreds of gigabytes a restart must not wait for the last of them. */
 #include <dirent.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -180,6 +181,14 @@ static void test_page(uintptr_t page, struct tested *t)
     }
 }
 
+/* The C library keeps the thread's rseq area next to its descriptor. The kernel reads that area whenever it preempts
+ * the thread, and kills the process if it finds a test pattern there. */
+static bool is_read_by_kernel(uintptr_t page, const struct tested *t)
+{
+    uintptr_t self = (uintptr_t)pthread_self();
+    return page < self + BLOCK && page + t->page > self - BLOCK;
+}
+
 static void test_region(const struct region *r, struct tested *t)
 {
     enum { BATCH = 256 };
@@ -193,7 +202,7 @@ static void test_region(const struct region *r, struct tested *t)
         }
         ssize_t got = pread(t->pagemap, pages, n * sizeof(*pages), (off_t)(at / t->page * sizeof(*pages)));
         for (size_t i = 0; got > 0 && i < (size_t)got / sizeof(*pages); i++)
-            if (pages[i] & present) /* a write to another one would allocate it */
+            if (pages[i] & present && !is_read_by_kernel(at + i * t->page, t)) /* a write would allocate others */
                 test_page(at + i * t->page, t);
     }
 }

@@ -91,6 +91,22 @@ def test_a_crash_leaves_a_report(start, how):
 
 
 @pytest.mark.crashes
+def test_the_memory_test_of_a_crash_report_survives_preemption(start):
+    s = start()
+    s.may_report = True
+    cpus = os.sched_getaffinity(0)
+    try:
+        for pid in s.pid, 0:
+            os.sched_setaffinity(pid, {min(cpus)})
+        os.setpriority(os.PRIO_PROCESS, s.pid, 5)
+        s.send_signal(signal.SIGSEGV)
+        wait_until(lambda: s.process.poll() is not None, 60, 0.00001, "the server exits")   # Each wakeup preempts it.
+    finally:
+        os.sched_setaffinity(0, cpus)
+    assert s.wait_exit() != 0 and "BUG REPORT END" in s.output()
+
+
+@pytest.mark.crashes
 def test_a_crash_without_a_memory_test_or_a_report(start):
     for directive, expected in (("crash-memcheck-enabled", True), ("crash-log-enabled", False)):
         s = start(["--" + directive, "no"])
