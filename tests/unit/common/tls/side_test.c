@@ -120,6 +120,7 @@ Test(side, dates_are_known)
     struct tls_side *side = side_of(&rules, TLS_ACCEPTS);
     cr_expect_eq(tls_side_certificate(side).expires, 1609459200); /* 2021-01-01 */
     cr_expect_gt(tls_side_authority(side).expires, 1609459200);
-    cr_expect_eq(strlen(tls_side_certificate(side).serial), 40);
+    size_t digits = strlen(tls_side_certificate(side).serial); /* 20 random bytes, without leading zeros */
+    cr_expect(digits >= 32 && digits <= 40);
     tls_side_free(side);
 }
