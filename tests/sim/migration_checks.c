@@ -18,7 +18,7 @@ struct key {
     uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
     uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
     uint32_t missed;  /* the nodes that were skipped in that handoff, and whose slot table has been right since */
-    uint32_t detached; /* those of them that knew the decision, but not from the master that went on to claim the key */
+    uint32_t detached; /* those of them that knew the decision, but not from the master that later claimed the key */
 };
 
 struct migration_checks {
