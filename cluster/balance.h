@@ -63,6 +63,7 @@ enum balance_action {
 /* `id` is a nonzero random number, and `myself` is this node's ID. */
 struct balance_session *balance_session_new(enum balance_mode, enum balance_metric, const char *myself, uint64_t id);
 void balance_session_free(struct balance_session *);
+/* Handles one event and returns what the driver must do next. */
 enum balance_action balance_step(struct balance_session *, const struct balance_event *);
 msec_t balance_deadline(const struct balance_session *); /* INT64_MAX during a round or a plan, and after the end */
 
@@ -72,7 +73,8 @@ void balance_request_for(const struct balance_session *, const char *node, msec_
 struct planner_input balance_planner_input(const struct balance_session *); /* valid until the next step */
 
 enum balance_mode balance_session_mode(const struct balance_session *);
-bool balance_has_started(const struct balance_session *); /* every master has reported, and nothing is in the way */
+/* Returns true once a round has produced consistent reports from all masters and found no conflicting migration. */
+bool balance_has_started(const struct balance_session *);
 bool balance_has_ended(const struct balance_session *);
 const struct balance_status *balance_session_status(const struct balance_session *);
 

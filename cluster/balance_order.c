@@ -1,4 +1,4 @@
-/* Cuts a plan into migrations and sets their rate. */
+/* Splits a balancing plan into single migrations ("orders") and sets their rate. */
 #include <math.h>
 #include <string.h>
 

@@ -91,15 +91,23 @@ struct job *job_new(struct cluster *, enum migration_state state, bool exports, 
                     const struct range_list *);
 struct job *job_named(const struct cluster *, struct bytes name); /* a running one, or NULL */
 struct job *job_of_slot(const struct cluster *, unsigned slot);
+/* Changes the state. The transition must be allowed by the table in migration.c. */
 void job_enter(struct cluster *, struct job *, enum migration_state);
+/* Enters a final state, tells the replicas, closes the link, and deletes the keys of an import that did not succeed. */
 void job_end(struct cluster *, struct job *, enum migration_state, const char *message);
 /* Gives up the job if that is still possible. Otherwise it only loses its link. */
 void job_fail(struct cluster *, struct job *, const char *message);
+/* Emits CLOSE if the job has a link. */
 void job_close(struct cluster *, struct job *);
+/* Appends an action to the current step and returns it, so that the caller can fill in its arguments. */
 struct migration_action *job_act(struct cluster *, const struct job *, enum migration_action_kind);
+/* Emits SYNC. The job waits until the driver answers that the shard has everything that was propagated. */
 void job_sync(struct cluster *, struct job *);
+/* Starts sending periodic ACK messages on the link. */
 void job_start_acks(struct cluster *, struct job *);
+/* Requests a durable save, and sets `saving` until it has completed. */
 void job_save(struct cluster *, struct job *);
+/* Returns how many of the job's slots belong to `owner`. */
 unsigned job_slots_of(const struct cluster *, const struct job *, const struct cluster_node *owner);
 bool job_is_peer(const struct job *, const struct cluster_node *); /* the peer, or a member of its shard */
 bool job_withholds(const struct job *); /* the source may have given the slots away, so it does not claim them */
@@ -134,6 +142,7 @@ void job_record(struct cluster *, struct job *); /* tells the replicas about the
 
 /* ---- migration_file.c ---- */
 
+/* Returns true if the job must be recorded in the migration file. */
 bool job_survives_restart(const struct job *);
 void job_write(const struct job *, struct buf *);        /* cluster_jobs_read reads this text */
 bool ranges_read(struct bytes, struct range_list *ret); /* the caller frees ret->v, also after a failure */
@@ -146,21 +155,29 @@ void source_cancel(struct cluster *, migration_id);
 void source_event(struct cluster *, struct job *, const struct migration_event *);
 bool source_message(struct cluster *, struct job *, struct words); /* false: not valid in this state */
 void source_step(struct cluster *, struct job *);
+/* Ends the export as a success and assigns its slots to `to`. */
 void source_yield(struct cluster *, struct job *, struct cluster_node *to);
+/* Ends the export as a failure, and announces that this node still owns the slots. */
 void source_resume(struct cluster *, struct job *, const char *message);
 
 void target_establish(struct cluster *, struct words, const uint8_t *slots_with_keys);
 bool target_message(struct cluster *, struct job *, struct words);
 void target_step(struct cluster *, struct job *);
+/* Decides to take the slots, and waits for the replicas to acknowledge that decision. */
 void target_commit(struct cluster *, struct job *);
+/* Assigns the slots to this node under an epoch above the source's, saves that and announces it. */
 void target_claim(struct cluster *, struct job *);
+/* Deletes the keys of those slots of the job that this node does not own. A replica only notes the slots. */
 void target_drop_keys(struct cluster *, const struct job *);
 
 /* ---- migration_resolve.c, migration_replica.c ---- */
 
+/* Starts asking the other nodes for the outcome of a job that has lost its link. */
 void resolve_begin(struct cluster *, struct job *);
 void resolve_step(struct cluster *, struct job *);
+/* Settles an unknown outcome in favor of the `owner` that CLUSTER SETSLOT has named. */
 void resolve_by_operator(struct cluster *, struct job *, struct cluster_node *owner);
+/* Returns the master with the highest config epoch in the peer's shard, or NULL. */
 struct cluster_node *job_peer_master(const struct cluster *, const struct job *);
 
 void replica_message(struct cluster *, struct words);

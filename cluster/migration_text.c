@@ -1,4 +1,4 @@
-/* The texts of atomic slot migration: the arguments of commands, and the messages. */
+/* Parses the command arguments of atomic slot migration, and parses and composes its CLUSTER SYNCSLOTS messages. */
 #include "cluster/migration_job.h"
 
 #include "common/alloc.h"

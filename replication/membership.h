@@ -30,6 +30,7 @@ struct retirement {
 };
 
 const struct member *membership_find(const struct membership *, uint64_t id); /* NULL: it is not a member */
+/* Returns true if this incarnation is a full member, as opposed to a joining one or no member. */
 bool membership_is_full(const struct membership *, uint64_t id);
 int membership_count_full(const struct membership *);
 int membership_witness_index(const struct membership *, uint64_t witness);    /* -1: it is not listed */
@@ -39,7 +40,9 @@ struct bytes membership_format(const struct membership *, struct arena *);
 bool membership_parse(struct bytes, struct membership *ret);
 struct bytes membership_record(struct bytes); /* the field that follows the witnesses in the stream; may be empty */
 
+/* Returns the record that retires `id`. Its audience is the other members of this membership. */
 struct retirement retirement_of(uint64_t id, const struct membership *);
+/* Returns true if `listener` is in the audience, and may therefore rely on the retirement. */
 bool retirement_tells(const struct retirement *, uint64_t listener);
 /* <ID>:<member>,... */
 struct bytes retirement_format(const struct retirement *, struct arena *);

@@ -180,8 +180,10 @@ static inline void record_copy(struct buf *to, struct bytes text)
 }
 
 /* ---- strong.c ---- */
+/* Returns the shard's timeout, or the configured one if this node has no membership. */
 msec_t strong_timeout(const struct repl *);
 uint64_t strong_new_id(struct repl *);
+/* Returns true if this node is a full member. */
 bool strong_is_full(const struct repl *);
 void strong_retire(struct repl *, const char *why); /* `why` is a constant that completes "This node ..." */
 void strong_release(struct repl *, uint64_t id);    /* that incarnation has retired, and we may drop it */
@@ -189,6 +191,7 @@ bool strong_is_released(const struct repl *, uint64_t id);
 struct bytes strong_committed_word(struct repl *);  /* for the handshake, in both directions; may be empty */
 bool strong_heard_committed(struct repl *, struct bytes word); /* false: it is another word */
 void strong_heard_heartbeat(struct repl *);         /* restarts the wait before a drop */
+/* Emits STRONG_CLOSE_HELD, which closes the connections whose output the fence holds. */
 void strong_close_held(struct repl *, const char *why);
 int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */
 void strong_set_record(struct repl *, struct bytes);
@@ -216,6 +219,7 @@ msec_t term_deadline(const struct repl *);
 msec_t term_sync_at(const struct repl *);           /* no snapshot starts earlier */
 struct follower *term_follower(struct repl *, uint64_t id);
 bool term_is_deposed(const struct repl *);
+/* Returns true if min-replicas-to-write forbids dropping a late member, and this master is not `exclusive`. */
 bool term_is_blocked(const struct repl *);
 bool term_ready_to_hand_over(const struct repl *);  /* to failover_target */
 void term_heard_handshake(struct repl *, struct replica *, struct bytes word);
@@ -248,11 +252,16 @@ bool witnesses_review(const struct repl *, struct membership *); /* adds or remo
 
 /* ---- strong_store.c ---- */
 void store_restore(struct repl *, const struct repl_event *started);
+/* Marks the state as unsaved. With `required`, nothing is acknowledged or committed until it has been saved. */
 void store_changed(struct repl *, bool required);
-bool store_blocks(const struct repl *);             /* the file may claim more than is true, or lacks a promise */
+/* Returns true if nothing may be acknowledged or committed: a required change is unsaved, or the node has stopped. */
+bool store_blocks(const struct repl *);
+/* Emits STRONG_SAVE if the state has changed, no save is running, and any retry delay has passed. */
 void store_flush(struct repl *);
 void store_saved(struct repl *, struct bytes failure);
+/* Records which append-only file receives every change before it is acknowledged; 0 means none. */
 void store_durable(struct repl *, uint64_t files_id);
+/* Records a clean shutdown, so that the incarnation survives a restart from these data files. */
 void store_stopped(struct repl *, uint64_t files_id);
 
 /* ---- strong_view.c ---- */

@@ -1,4 +1,5 @@
-/* A master in strong mode: the commit offset (rule 1), joins (2), drops (3) and heartbeats (6).
+/* A master in strong mode: the commit offset (rule 1), adding members (2), removing them (3) and heartbeats (6). The
+ * rules are those of docs/protocols/strong.md.
  *
  * A new membership is first a proposal. It is saved, and only then takes effect and is appended to the stream. So no
  * replica ever knows a membership that the master could forget, and a master whose disk is full keeps serving with the

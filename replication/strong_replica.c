@@ -1,4 +1,5 @@
-/* A replica in strong mode: whom it follows (rule 5), how it joins (2), what it acknowledges (1), and its lease (6). */
+/* A replica in strong mode: whom it follows (rule 5), how it joins (2), what it acknowledges (1), and its lease (6).
+ * The rules are those of docs/protocols/strong.md. */
 #include <inttypes.h>
 
 #include "replication/inner.h"

@@ -1,4 +1,4 @@
-/* When strong.conf is saved, and what a start may conclude from it.
+/* Decides when strong.conf is saved, and restores the state from it at startup.
  *
  * One save runs at a time and writes the whole state. A change is "required" if other nodes would be misled by the old
  * file after a crash: a new membership, a retired incarnation, or data files that are no longer complete. Until such a

@@ -1,7 +1,8 @@
 /* Witnesses, as the members of a shard see them: which ones to list (rule 4), and what they have voted (rule 3).
+ * The rules are those of docs/protocols/strong.md.
  *
  * A master that needs a tie-breaker lists its own incarnation ID. That witness is never asked, because it always votes
- * for that incarnation and for nobody else. */
+ * only for that incarnation. */
 #include "common/crc64.h"
 #include "replication/inner.h"
 

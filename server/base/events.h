@@ -5,36 +5,36 @@
 
 #include "common/clock.h"
 
-/* X(id, name, group, text) */
+/* X(id, name, group, text). The text documents the kind and is not shown to users. */
 #define EVENT_ROWS(X)                                                                                                  \
-    X(START, "start", "restart", "version, and how the run before ended")                                              \
+    X(START, "start", "restart", "the version, and how the previous run ended")                                        \
     X(CLOCK, "clock", "clock", "the wall clock jumped by more than a second")                                          \
-    X(CONFIG, "config", "config", "name, old and new value; secrets are left out")                                     \
+    X(CONFIG, "config", "config", "a directive changed; secret values are omitted")                                    \
     X(ACL, "acl", "config", "a user was changed, and by whom")                                                         \
-    X(ROLE, "role", "replication", "master to replica and back, of whom")                                              \
-    X(FAILOVER, "failover", "replication", "won, lost, ordered; the epoch")                                            \
-    X(FULL_SYNC, "full_sync", "replication", "begin and end, to whom, bytes, why it was not partial")                  \
-    X(REPLICA_GONE, "replica_gone", "replication", "address and reason; when it is back")                              \
-    X(LAG, "lag", "replication", "a replica passes 1, 10 or 60 s, or has caught up")                                   \
-    X(SPILL, "spill", "replication", "the backlog goes to the disk, comes back, or can not")                           \
-    X(EVICTION, "eviction", "memory", "begins; ends after 10 s without")                                               \
-    X(OOM, "oom", "memory", "writes are refused: begins, ends")                                                        \
-    X(MEMORY_LIMIT, "memory_limit", "memory", "90 % of the container's memory")                                        \
-    X(SAVE, "save", "persistence", "begin, end or failure; seconds, bytes")                                            \
+    X(ROLE, "role", "replication", "the node became a master or a replica")                                            \
+    X(FAILOVER, "failover", "replication", "a failover was requested, won or lost")                                    \
+    X(FULL_SYNC, "full_sync", "replication", "a full sync began or ended")                                             \
+    X(REPLICA_GONE, "replica_gone", "replication", "a replica disconnected or reconnected")                            \
+    X(LAG, "lag", "replication", "a replica's lag exceeded 1, 10 or 60 s, or it caught up")                            \
+    X(SPILL, "spill", "replication", "the backlog began or stopped using the disk, or failed to")                      \
+    X(EVICTION, "eviction", "memory", "eviction began, or has not occurred for 10 s")                                  \
+    X(OOM, "oom", "memory", "maxmemory began or stopped rejecting writes")                                             \
+    X(MEMORY_LIMIT, "memory_limit", "memory", "memory usage reached 90% of the container's limit")                     \
+    X(SAVE, "save", "persistence", "a save began, ended or failed")                                                    \
     X(FSYNC, "fsync", "persistence", "an fsync took more than a second")                                               \
-    X(STOPPED_WRITES, "stopped_writes", "persistence", "writes are refused since data can not be saved: begins, ends") \
+    X(STOPPED_WRITES, "stopped_writes", "persistence", "a disk error began or stopped blocking writes")                \
     X(SLOW, "slow", "load", "a slow command's name, time and client; no keys, no values")                              \
     X(LONG_TURN, "long_turn", "load", "an event loop iteration above 100 ms, and its cause")                           \
-    X(THROTTLED, "throttled", "load", "the CPU limit stopped the process for 10 % of a second")                        \
+    X(THROTTLED, "throttled", "load", "the CPU limit throttled the process for 10% of a second")                       \
     X(CLIENTS_FULL, "clients_full", "clients", "maxclients reached")                                                   \
-    X(CLIENT_KILLED, "client_killed", "clients", "closed for its buffers: name, library")                              \
-    X(FLUSH, "flush", "data", "FLUSHALL, FLUSHDB: the client's name, keys gone")                                       \
-    X(SLOT_MOVE, "slot_move", "cluster", "begin, end, given up; slots, peer")                                          \
-    X(CLUSTER_STATE, "cluster_state", "cluster", "ok, or fail and why")                                                \
-    X(NODE, "node", "cluster", "a peer fails, is back, is forgotten")                                                  \
+    X(CLIENT_KILLED, "client_killed", "clients", "a client was closed because of its buffer size")                     \
+    X(FLUSH, "flush", "data", "a client ran FLUSHALL or FLUSHDB")                                                      \
+    X(SLOT_MOVE, "slot_move", "cluster", "a slot migration began, ended or was abandoned")                             \
+    X(CLUSTER_STATE, "cluster_state", "cluster", "the cluster state changed to ok or fail")                            \
+    X(NODE, "node", "cluster", "a cluster node failed, recovered or was forgotten")                                    \
     X(SENTINEL, "sentinel", "sentinel", "+odown, +switch-master, tilt")                                                \
-    X(FINDING, "finding", "doctor", "a check of DOCTOR began or ceased to hold")                                       \
-    X(LINK, "link", "replication", "a replica's link to its master: down and why, up")
+    X(FINDING, "finding", "doctor", "a DOCTOR finding appeared or was resolved")                                       \
+    X(LINK, "link", "replication", "this replica's link to its master went down or came up")
 
 #define EVENT_ID(id, name, group, text) EVENT_##id,
 enum event_kind { EVENT_ROWS(EVENT_ID) EVENT_KINDS };

@@ -84,6 +84,7 @@ typedef void wait_retry_fn(struct client *, struct command_entry *, struct kept 
 struct waits *waits_new(wait_retry_fn *);
 void waits_free(struct waits *);
 usec_t waits_deadline(const struct waits *); /* the earliest, in monotonic us; INT64_MAX if there is none */
+/* Handles every wait whose deadline has passed: calls its kind's `time_out`, or retries its command. */
 void waits_time_out(struct waits *, usec_t now, bool writes_paused);
 /* The node became a replica. `error` is the reply for clients that must be disconnected, and `redirect` the reply for
  * clients with CLIENT CAPA REDIRECT. Either may be NULL. */

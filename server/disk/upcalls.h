@@ -11,7 +11,9 @@ struct replication;
 /* Compacts memory if the process is about to outgrow maxmemory. Call it only between commands. */
 void node_compact(struct node *);
 
-int64_t replication_pass(struct replication *); /* a write reached the append-only file; see repl_pass */
+/* Call when a write reaches the append-only file. On a master without a backlog, this advances the offset by one and
+ * returns it, so that the write can be told from earlier ones. Otherwise it returns 0. */
+int64_t replication_pass(struct replication *);
 void replication_synced(struct replication *, int64_t offset); /* the stream is on disk up to this offset */
 int64_t replication_offset(struct replication *);
 /* Returns the data set's replication position: the ID, the offset after its last change, and the earlier IDs. The

@@ -25,6 +25,7 @@ uint64_t balancer_run(struct balancer *, enum balance_metric);
 /* Returns false while it is not known whether the run can start. Then sets *ret_error, to NULL if it has started. */
 bool balancer_run_outcome(const struct balancer *, uint64_t run, const char **ret_error);
 
+/* CLUSTER BALANCE CANCEL: cancels the current session, and pauses automatic balancing for the cooldown. */
 void balancer_cancel(struct balancer *);
 struct balance_status balancer_status(struct balancer *);
 /* Handles the request of another node's session. Returns false if it is malformed. */

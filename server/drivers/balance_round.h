@@ -12,6 +12,7 @@ struct node;
 
 /* Sets *wake_at to 0 when a reply arrives, so that the owner calls balance_round_poll. */
 struct balance_round *balance_round_new(struct node *, struct balance_local *, msec_t *wake_at);
+/* `loop_runs` is false if the event loop has already stopped. NULL is fine. */
 void balance_round_free(struct balance_round *, bool loop_runs);
 void balance_round_begin(struct balance_round *, const struct balance_session *, msec_t now);
 /* Returns true when the round is over, and sets the replies of the event. They are valid until the next round. */

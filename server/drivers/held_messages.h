@@ -1,4 +1,4 @@
-/* In strong mode, a published message may tell of a write that is not committed yet. The loop's fence holds it for the
+/* In strong mode, a published message may reveal a write that is not committed yet. The loop's fence holds it for the
  * clients of this node, and this queue holds it in the same way before it goes to other nodes on the cluster bus. */
 #pragma once
 

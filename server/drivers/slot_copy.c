@@ -1,4 +1,4 @@
-/* The walk through the slots of an export (see slot_copy.h). */
+/* Iterates over the keys of exported slots and copies them (see slot_copy.h). */
 #include "server/drivers/slot_copy.h"
 
 #include "cluster/cluster.h"

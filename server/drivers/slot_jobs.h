@@ -25,6 +25,7 @@ struct slot_job_progress {
     uint64_t pause_us;  /* how long the source held writes */
 };
 
+/* Starts an export and copies its name to `ret_name`. On failure it returns false and appends to `ret_error`. */
 bool slot_jobs_start(struct node *, const struct slot_job_request *, char ret_name[static CLUSTER_NAME + 1],
                      struct buf *ret_error);
 bool slot_jobs_cancel(struct node *, const char *name); /* false: no running export has this name */
@@ -49,14 +50,18 @@ bool slot_jobs_drop_pending(const struct slot_jobs *);
 /* Whether cluster tools must not see the keys that this node has in the slot: they are being deleted, or they belong to
  * a MIGRATE that has not finished. `redis-cli --cluster fix` would make the node with more keys the owner. */
 bool slot_jobs_conceals(struct node *, unsigned slot);
+/* Call after each step of the cluster machine. Updates which slots are held, and finishes a deletion at once for
+ * slots that are in use again. */
 void slot_jobs_after_step(struct slot_jobs *);
 void slot_jobs_demoted(struct slot_jobs *); /* call it before this node becomes a replica */
 /* At the end of an event loop iteration, after the append-only file was written. Returns the next deadline. */
 usec_t slot_jobs_turn(struct slot_jobs *);
 bool slot_jobs_want_turn(const struct slot_jobs *); /* the next iteration must begin at once */
 
-/* These also work outside cluster mode. */
-void slot_jobs_loaded(struct node *, const char *imports); /* slot_imports of the snapshot of a full sync */
+/* ---- hooks that also work outside cluster mode ---- */
+/* Resumes the imports that the snapshot of a full sync lists in its slot_imports field. */
+void slot_jobs_loaded(struct node *, const char *imports);
+/* Fails all jobs that have a link, because the data was flushed. */
 void slot_jobs_flushed(struct node *);
 void slot_jobs_client_gone(struct client *); /* one with CLIENT_IMPORT */
 /* True while an import or a deletion runs. If memory is short, the import fails instead of evicting keys. */

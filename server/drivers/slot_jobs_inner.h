@@ -1,4 +1,4 @@
-/* What the files of the slot migration driver share. Nobody else includes this.
+/* Declarations shared by the files of the slot migration driver, and private to them.
  *
  *   slot_jobs.c     passes events to the machine and performs its actions
  *   slot_export.c   the source's link: paces the copy (slot_copy.h) and forwards writes
@@ -106,10 +106,12 @@ void slot_export_begin(struct slot_jobs *, const struct migration_action *);
 void slot_export_perform(struct slot_link *, const struct migration_action *);
 usec_t slot_export_turn(struct slot_link *);   /* frees the link some time after CLOSE */
 void slot_export_flush(struct slot_link *);    /* queues on the connection what the iteration produced */
-void slot_export_free(struct slot_link *);     /* the loop runs no more */
+/* Frees the link immediately. Other files call it only after the event loop has stopped. */
+void slot_export_free(struct slot_link *);
 void slot_export_progress(struct slot_link *); /* updates `progress` */
 bool slot_export_is_forked(const struct slot_link *);
-void slot_exports_listen(struct slot_jobs *); /* attaches or detaches the sink */
+/* Subscribes to propagated writes (propagate.h) while any export forwards them, and unsubscribes afterward. */
+void slot_exports_listen(struct slot_jobs *);
 
 /* ---- slot_import.c ---- */
 void slot_import_begin(struct slot_jobs *, const struct migration_action *);

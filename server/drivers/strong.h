@@ -12,10 +12,13 @@ int strong_driver_new(struct node *, struct strong_driver **ret_driver); /* 0, o
 void strong_driver_free(struct strong_driver *);
 
 /* ---- for drivers/replication.c ---- */
+/* Adds the contents of the state file to the REPL_STARTED event. `from_aof` says which data files were loaded. */
 void strong_driver_starting(struct strong_driver *, bool from_aof, struct repl_event *started);
+/* Remembers the state of the fence, in case the step closes the connections with held output. */
 void strong_driver_before_step(struct strong_driver *, const struct repl_event *);
 void strong_driver_perform(struct strong_driver *, const struct repl_action *);
-/* Returns false if the mode is off. The driver then needs neither call until `strong` is set again. */
+/* Updates the gate and the fence. Returns false if the mode is off; this function and strong_driver_before_step then
+ * need not be called until `strong` is set again. */
 bool strong_driver_after_step(struct strong_driver *);
 
 /* ---- for drivers/cluster.c: Pub/Sub messages for other nodes ---- */
@@ -32,9 +35,10 @@ usec_t strong_driver_before_wait(struct strong_driver *);
 /* ---- administration ---- */
 /* For CONFIG SET, with the new values in place. Returns NULL, or why they are refused. */
 const char *strong_driver_check_config(struct strong_driver *);
-void strong_driver_config_rejected(struct strong_driver *); /* undoes that check */
+void strong_driver_config_rejected(struct strong_driver *); /* releases a file lock that the check took */
 void strong_driver_configured(struct strong_driver *); /* call before replication_configured */
-void strong_driver_config_rewritten(struct strong_driver *); /* a candidate repeats it when it is promoted */
+/* Call after CONFIG REWRITE. If this node is a candidate, the rewrite is repeated when the candidacy ends. */
+void strong_driver_config_rewritten(struct strong_driver *);
 /* REPLICATION FORCE. Returns NULL, or why it is refused. */
 const char *strong_driver_force(struct strong_driver *);
 /* The server shuts down after this iteration. `snapshot` is true if it has just saved one. */

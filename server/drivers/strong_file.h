@@ -20,7 +20,8 @@ bool strong_file_moved(const struct strong_file *); /* `dir` has changed since t
 /* Fills in the `strong_file` and `files_id` of REPL_STARTED; the text stays valid until the next call. `from_aof` says
  * which files were loaded. */
 void strong_file_load(struct strong_file *, bool from_aof, struct repl_event *);
-/* Replaces the file durably, or deletes it if the text is empty. Returns NULL, or the cause of the failure. */
+/* Replaces the file durably, or deletes it if the text is empty. It blocks until the disk has finished. Returns NULL,
+ * or the cause of the failure. */
 const char *strong_file_save(struct strong_file *, struct bytes text);
 
 /* Each returns a files ID (repl.h), or 0 if the files do not exist. Data that was written but not synced survives only

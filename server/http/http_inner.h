@@ -45,6 +45,7 @@ struct http_body {
 
 /* ---- http.c ---- */
 void http_send(struct http_conn *, int status, const struct http_body *, usec_t now);
+/* Sends a text/plain response. `fields` holds extra header lines, or is NULL. */
 void http_say(struct http_conn *, int status, const char *fields, const char *text, usec_t now);
 
 /* ---- http_users.c ---- */

@@ -17,7 +17,9 @@ struct http_logins {
     } slot[64];
 };
 
+/* Returns the hash that identifies this pair of address and user name. */
 uint64_t http_logins_who(struct bytes ip, struct bytes user);
 /* Returns true if the pair failed too often in this second. The caller must then not check the password. */
 bool http_logins_waits(const struct http_logins *, uint64_t who, usec_t now);
+/* Counts a failed login. */
 void http_logins_wrong(struct http_logins *, uint64_t who, usec_t now);

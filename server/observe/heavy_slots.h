@@ -34,8 +34,8 @@ void heavy_slots_free(struct heavy_slots *);
 void heavy_slots_cron(struct heavy_slots *); /* call ten times per second */
 
 /* Returns the top slot's share of this node's total, from 0 to 1, and the slot in *ret_slot. SLOT_CPU_NS covers only
- * the last 5 to 10 minutes, so that splitting a hash tag shows. Without load, or if `h` is NULL (no cluster mode),
- * returns 0 and sets *ret_slot to -1. */
+ * the last 5 to 10 minutes, so that the result improves soon after a hot hash tag is split. Without load, or if `h` is
+ * NULL (no cluster mode), returns 0 and sets *ret_slot to -1. */
 double heavy_slots_share(const struct heavy_slots *h, enum slot_measure, int *ret_slot);
 const struct slot_ranking *heavy_slots_ranking(const struct heavy_slots *, enum slot_measure);
 

@@ -9,5 +9,5 @@ struct load_meter {
     usec_t at, cpu; /* time of the last measurement, and this thread's CPU time then */
 };
 
-/* call ten times per second; `now` is monotonic */
+/* Call ten times per second. `now` is monotonic. */
 void load_meter_cron(struct load_meter *, struct node *, usec_t now);

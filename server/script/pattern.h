@@ -20,6 +20,6 @@ struct matcher {
 
 /* Raises an error if matching the pattern could overflow the C stack. */
 void pattern_check(lua_State *, struct bytes pattern);
-/* Matches at exactly `at`; a leading '^' is the caller's business. Returns the end of the match, or NULL. Raises an
+/* Matches at exactly `at`; the caller must handle a leading '^'. Returns the end of the match, or NULL. Raises an
  * error for a malformed pattern, and when the script is stopped. */
 const char *pattern_match(struct matcher *, const char *at, const char *pattern);

@@ -89,6 +89,7 @@ static inline bool elements_of(const void *item, struct element *ret_field, stru
     return value_get(value_at(item), ret_value);
 }
 
+/* Encodes the value in the value_size(value.n) bytes at `at`. A large value reuses the blob `shared` if possible. */
 void hash_write_value(uint8_t *at, struct bytes value, struct blob *shared);
 
 /* ---- thresholds ---- */
@@ -103,7 +104,7 @@ static inline bool listpack_takes(const struct types_limits *limits, size_t n)
     return limit_takes(limits->hash_max_listpack_value, n);
 }
 
-/* ---- hash_times.c: hashes with field expiry ---- */
+/* ---- hash_times.c: hashes with field expiry; "triples" is their listpack of field, value and expiry ---- */
 
 bool triples_get(const uint8_t *lp, struct bytes field, struct element *ret_value);
 bool hash_delete_timed(struct value_ref *, struct bytes field);
@@ -111,4 +112,5 @@ void triples_walk_begin(struct hash_walk *);
 bool triples_walk_next(struct hash_walk *, struct element *ret_field, struct element *ret_value);
 struct members *hash_copy_table(const struct members *);
 size_t hash_due_memory(const struct members *); /* memory of the expiry index */
+/* Picks a random field that has not expired. Returns false if there is none. */
 bool hash_random_visible(struct value_ref, struct prng *, struct element *ret_field, struct element *ret_value);

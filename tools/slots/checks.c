@@ -1,4 +1,4 @@
-/* Conditions that the commands wait for, and the lock that keeps two operators apart (see fleet.h). */
+/* Conditions that the commands wait for, and the lock against concurrent commands (see fleet.h). */
 #include <stdarg.h>
 
 #include "common/clock.h"

@@ -102,7 +102,7 @@ bool fleet_loads(struct fleet *, struct load ret_loads[SLOTS]);
 
 /* ---- checks.c ---- */
 
-/* A condition returns true, or the result of fleet_pending, which records why it does not hold yet. */
+/* A condition that does not hold yet calls fleet_pending, which records the reason and returns false. */
 typedef bool fleet_condition(struct fleet *, void *context);
 bool fleet_pending(struct fleet *, const char *format, ...) PRINTF_LIKE(2);
 /* Refreshes until the condition holds. It fails after `seconds`, on an error, or when interrupted. */

@@ -13,5 +13,5 @@ void hot_keys_observe(struct hot_keys *, struct live *, const struct slot_map *,
 bool hot_keys_cover(const struct hot_keys *, unsigned slot); /* enough requests were seen to tell its keys apart */
 /* Returns the key's share of its slot's requests, from 0 to 1, and forgets the key. */
 double hot_keys_take(struct hot_keys *, struct bytes key);
-/* Visits the keys of covered slots that were not taken, which are requested but do not exist. */
+/* Visits the keys of covered slots that hot_keys_take has not removed: those that are requested but do not exist. */
 void hot_keys_each(const struct hot_keys *, void (*visit)(void *ctx, struct bytes key, double share), void *ctx);

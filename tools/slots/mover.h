@@ -26,8 +26,10 @@ struct mover {
 
 /* ---- mover.c ---- */
 
-struct mover *mover_new(struct fleet *); /* mem_free */
+struct mover *mover_new(struct fleet *); /* Free it with mem_free. */
+/* Fails if any node lacks the memory for the net amount that these transfers would add to it. */
 bool mover_check_memory(struct mover *, const struct transfer *, int n);
+/* Performs the transfers, waits until all nodes agree, and verifies the new owner of every slot. */
 bool mover_run(struct mover *, const struct transfer *, int n);
 void mover_count_keys(struct mover *, double keys); /* reports progress and applies --keys-per-second */
 /* Fails if the node cannot take so many more bytes. It uses the node's last INFO. */
@@ -37,6 +39,8 @@ bool mover_has_room(struct member *to, double bytes);
 
 enum atomic_result { ATOMIC_MOVED, ATOMIC_FAILED, ATOMIC_UNAVAILABLE };
 bool atomic_is_supported(struct member *master);
+/* Moves the slots as one job. ATOMIC_UNAVAILABLE means that the source may not import into the target, so the caller
+ * should move them key by key. */
 enum atomic_result atomic_move(struct mover *, struct member *from, struct member *to, const int *slots, int n);
 
 /* ---- move_keys.c ---- */
@@ -63,4 +67,5 @@ bool rebalance_prepare(struct mover *);
  * frees the result, which is NULL on failure. */
 struct transfer *rebalance_plan(struct mover *, struct member *const *filled, struct member *const *drained,
                                 int *ret_n);
+/* Prints one line for each pair of source and target. */
 void rebalance_describe(const struct mover *, const struct transfer *, int n);

@@ -73,6 +73,7 @@ struct sheet {
 bool sheet_open(struct sheet *, FILE *, const struct sheet_schema *, const struct sheet_options *,
                 struct sheet_report *);
 bool sheet_close(struct sheet *); /* returns whether there was no error */
+/* Infers the separator, the header row and the decimal mark from the first rows. */
 void sheet_find_layout(struct sheet *);
 bool sheet_next_row(struct sheet *, struct sheet_row *ret_row); /* after sheet_find_layout */
 
