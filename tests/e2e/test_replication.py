@@ -116,11 +116,13 @@ def test_a_cut_link_goes_on_where_it_was(start):
     master = start(FAST + ["--repl-backlog-size", "64mb"])
     replica = start(of_master(master.port))
     linked(replica)
-    with Load(master, threads=1):
-        for kill, server in (("replica", master), ("master", replica)) * 3:
+    with Load(master, threads=1) as load:
+        for cuts, (kill, server) in enumerate((("replica", master), ("master", replica)) * 3, 1):
+            sent = load.commands
+            wait_until(lambda: load.commands > sent + 100, what="writes are flowing")
             with server.raw() as c:
                 assert c.cmd("CLIENT", "KILL", "TYPE", kill) == 1
-            pass_time(0.1)
+            wait_until(lambda: int(master.info("stats")["sync_partial_ok"]) >= cuts, what="the replica resumes")
             linked(replica)
     pass_time(0.5)              # what expires does so
     caught_up(master, replica)

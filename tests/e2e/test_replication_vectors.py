@@ -7,7 +7,7 @@ import re
 import pytest
 
 import harness
-from harness import pass_time, wait_until
+from harness import wait_until
 from replication_harness import FAST, REDIS, FakeMaster, RawReplica, Redis, contents, handshake, of_master
 
 VECTORS = os.path.join(os.path.dirname(__file__), "..", "vectors", "repl")
@@ -45,11 +45,12 @@ def play(server, c, case):
             c.cmd("RPUSH", "bl", "e")
             waiting.read()
         return
+    expired = server.info("stats")["expired_keys"]
     for words in BY_TIME.get(case["label"]) or case["client"]:
         words = [c.cmd("DUMP", "l2") if w == "@dump" else str(w).encode("latin-1") for w in words]
         c.cmd(*words)
     if case["label"] == "expire-active":
-        pass_time(0.2)
+        wait_until(lambda: server.info("stats")["expired_keys"] != expired, what="the key is deleted")
 
 
 def joined(words):
