@@ -182,7 +182,7 @@ static void set_resumption(SSL_CTX *ctx, const struct tls_rules *r, enum tls_rol
 static void set_verifying(SSL_CTX *ctx, const struct tls_rules *r, enum tls_role role)
 {
     int mode = SSL_VERIFY_NONE;
-    if (role == TLS_DIALS ? !r->checks_nobody : r->asks == TLS_ASK_YES)
+    if (role == TLS_DIALS ? !r->skips_verification : r->asks == TLS_ASK_YES)
         mode = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
     else if (role == TLS_ACCEPTS && r->asks == TLS_ASK_OPTIONAL)
         mode = SSL_VERIFY_PEER;
@@ -237,7 +237,7 @@ static void describe_trust(struct tls_side *side)
         good = good && X509_digest(sk_X509_value(all, i), EVP_sha256(), one, &n) && EVP_DigestUpdate(sum, one, n);
     }
     side->authority = first;
-    side->trusts_folder |= !good || !EVP_DigestFinal_ex(sum, side->trust, NULL);
+    side->uses_ca_dir |= !good || !EVP_DigestFinal_ex(sum, side->trust, NULL);
     EVP_MD_CTX_free(sum);
     sk_X509_pop_free(all, X509_free);
 }
@@ -258,7 +258,7 @@ int tls_side_new(const struct tls_rules *rules, enum tls_role role, struct tls_s
     atomic_init(&side->refs, 1);
     side->ctx = ctx;
     side->own = describe(SSL_CTX_get0_certificate(ctx));
-    side->trusts_folder = is_set(rules->ca_dir);
+    side->uses_ca_dir = is_set(rules->ca_dir);
     describe_trust(side);
     ERR_clear_error();
     *ret_side = side;
@@ -282,7 +282,7 @@ void tls_side_free(struct tls_side *side)
 void tls_side_inherit(struct tls_side *side, const struct tls_side *old)
 {
     unsigned char keys[TICKET_KEYS];
-    if (side->trusts_folder || old->trusts_folder || memcmp(side->trust, old->trust, sizeof(side->trust)) != 0 ||
+    if (side->uses_ca_dir || old->uses_ca_dir || memcmp(side->trust, old->trust, sizeof(side->trust)) != 0 ||
         SSL_CTX_get_verify_mode(side->ctx) != SSL_CTX_get_verify_mode(old->ctx))
         return;
     if (SSL_CTX_get_tlsext_ticket_keys(old->ctx, keys, sizeof(keys)) == 1)

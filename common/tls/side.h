@@ -11,7 +11,7 @@ struct tls_side {
     SSL_CTX *ctx;
     struct tls_certificate own, authority;
     unsigned char trust[EVP_MAX_MD_SIZE]; /* digest of all CA certificates */
-    bool trusts_folder;                   /* a CA directory is in use, so the digest is incomplete */
+    bool uses_ca_dir;                     /* a CA directory is in use, so the digest is incomplete */
 };
 
 void tls_make_transport(void); /* call once, before the first connection */

@@ -25,7 +25,7 @@ struct tls_rules {
     int resume_s;      /* lifetime of a session ticket */
     enum tls_ask asks; /* for TLS_ACCEPTS; outgoing connections always verify the peer */
     /* For the outgoing connections of tools: a certificate is optional, and the system's CAs are the default. */
-    bool is_tool, checks_nobody;
+    bool is_tool, skips_verification;
 };
 
 bool tls_built(void);

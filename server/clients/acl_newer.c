@@ -22,7 +22,7 @@ static const char *const names[] = {
 static const char *const module_prefixes[] = { "bf.", "cf.", "cms.", "ft.", "json.", "tdigest.", "topk.", "ts." };
 
 /* The name becomes a word of the ACL file, so it must not be able to end that word or its selector. */
-static bool is_plain_word(struct bytes name)
+static bool is_safe_word(struct bytes name)
 {
     for (size_t i = 0; i < name.n; i++)
         if (!isalnum((unsigned char)name.p[i]) && name.p[i] != '_' && name.p[i] != '|')
@@ -38,7 +38,7 @@ bool acl_is_newer_name(struct bytes name)
     for (size_t i = 0; i < sizeof(module_prefixes) / sizeof(*module_prefixes); i++) {
         size_t n = strlen(module_prefixes[i]);
         if (name.n > n && bytes_is(bytes_of(name.p, n), module_prefixes[i]))
-            return is_plain_word(bytes_of(name.p + n, name.n - n));
+            return is_safe_word(bytes_of(name.p + n, name.n - n));
     }
     return false;
 }

@@ -410,7 +410,7 @@ static void classify_replica(const struct repl_replica_view *r, struct doctor_fa
 {
     if (r->port == 0 || r->rdb_only || r->member == REPL_MEMBER_FULL) /* Backup tools announce no port. */
         return;
-    char *name = r->strong ? f->strong.not_member : r->ouro ? f->strong.plain : f->strong.foreign;
+    char *name = r->strong ? f->strong.not_member : r->ouro ? f->strong.not_strong : f->strong.foreign;
     snprintf(name, DOCTOR_NAME, "%.60s:%d", r->ip, r->port);
 }
 

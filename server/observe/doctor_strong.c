@@ -86,12 +86,12 @@ static enum doctor_state mixed(const struct doctor_facts *f, struct doctor_words
         doctor_fix(w, "set strong yes on the master, or strong no on this replica");
         return doctor_found(w, "This replica is in strong mode, but its master is not, so it rejects all reads.");
     }
-    if (f->strong.plain[0]) {
+    if (f->strong.not_strong[0]) {
         doctor_fix(w, "set strong yes on that replica; upgrade it first if it runs an older release");
         return doctor_found(w,
                             "Replica %s is not in strong mode. Its reads can be stale, and promoting it can lose "
                             "acknowledged writes.",
-                            f->strong.plain);
+                            f->strong.not_strong);
     }
     if (v->state == STRONG_OFF || v->timeout_ms == f->options->replication.strong_timeout)
         return DOCTOR_FINE;

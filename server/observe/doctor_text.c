@@ -38,12 +38,12 @@ struct doctor_argument doctor_quote(const char *text, const char *placeholder)
 {
     enum { LONGEST = 120 }; /* three paths fit into one doctor_argument */
     struct doctor_argument a;
-    bool plain = text[0], quotable = strlen(text) <= LONGEST;
+    bool needs_quotes = !text[0], quotable = strlen(text) <= LONGEST;
     for (const unsigned char *p = (const unsigned char *)text; *p; p++) {
-        plain = plain && (((*p | 0x20) >= 'a' && (*p | 0x20) <= 'z') || strchr("0123456789_-./:@+", *p));
+        needs_quotes |= !(((*p | 0x20) >= 'a' && (*p | 0x20) <= 'z') || strchr("0123456789_-./:@+", *p));
         quotable = quotable && *p >= ' ' && *p != 0x7f && *p != '\'' && *p != '\\';
     }
-    snprintf(a.s, sizeof(a.s), plain || !quotable ? "%s" : "'%s'", quotable ? text : placeholder);
+    snprintf(a.s, sizeof(a.s), needs_quotes && quotable ? "'%s'" : "%s", quotable ? text : placeholder);
     return a;
 }
 

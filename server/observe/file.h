@@ -34,6 +34,7 @@ void history_file_free(struct history_file *); /* NULL is fine */
 bool history_file_take(struct history_file *, struct history_image *image);
 /* Writes the new rows; call once per second. `changed_event` is the first event that changed since the last call. */
 void history_file_turn(struct history_file *, struct history_image *, uint64_t changed_event, usec_t now);
-void history_file_grow_up(struct history_file *);           /* skips the minimum uptime for creating the file */
+/* Lets the file be created without waiting for the minimum uptime. */
+void history_file_create_early(struct history_file *);
 /* Writes the remaining rows synchronously and closes the file. The next history_file_turn opens the configured one. */
 void history_file_end(struct history_file *, struct history_image *, uint64_t changed_event);

@@ -344,7 +344,7 @@ static bool wait_for_thread(struct history_file *f)
     return !f->busy || !f->update->job || job_wait(f->update->job, PATIENCE_MS);
 }
 
-void history_file_grow_up(struct history_file *f)
+void history_file_create_early(struct history_file *f)
 {
     f->born = true;
     f->retry = 0;

@@ -214,6 +214,6 @@ void history_configured(struct history *h)
 
 void history_make_file(struct history *h)
 {
-    history_file_grow_up(h->file);
+    history_file_create_early(h->file);
     h->next = 0;
 }

@@ -154,7 +154,7 @@ int connection_load_tls(const struct connection_options *c, struct tls_side **re
         .ciphers = c->ciphers,
         .ciphersuites = c->ciphersuites,
         .is_tool = true,
-        .checks_nobody = c->insecure,
+        .skips_verification = c->insecure,
     };
     return tls_side_new(&rules, TLS_DIALS, ret_side, ret_why);
 }

@@ -24,27 +24,27 @@ static size_t separator_bytes(struct bytes text, char mark)
 
 static bool read_with_mark(struct bytes text, char mark, double *ret_number)
 {
-    char plain[TEXT_MAX], *end;
+    char normalized[TEXT_MAX], *end;
     if (text.n == 0 || text.n >= TEXT_MAX)
         return false;
     size_t n = count_digits(text, 0), i = n;
-    memcpy(plain, text.p, n);
+    memcpy(normalized, text.p, n);
     for (bool may_group = n >= 1 && n <= GROUP && text.p[0] != '0'; may_group;) {
         size_t gap = separator_bytes(bytes_of(text.p + i, text.n - i), mark);
         if (!gap || count_digits(text, i + gap) != GROUP)
             break;
-        memcpy(plain + n, text.p + i + gap, GROUP);
+        memcpy(normalized + n, text.p + i + gap, GROUP);
         n += GROUP;
         i += gap + GROUP;
     }
     for (; i < text.n; i++) {
         if (text.p[i] == '.' && mark != '.')
             return false;
-        plain[n++] = text.p[i] == mark ? '.' : text.p[i];
+        normalized[n++] = text.p[i] == mark ? '.' : text.p[i];
     }
-    plain[n] = '\0';
-    *ret_number = strtod(plain, &end);
-    return end == plain + n && *ret_number >= 0 && *ret_number < 1e18;
+    normalized[n] = '\0';
+    *ret_number = strtod(normalized, &end);
+    return end == normalized + n && *ret_number >= 0 && *ret_number < 1e18;
 }
 
 enum number_status sheet_number(struct bytes text, char mark, double *ret_number)

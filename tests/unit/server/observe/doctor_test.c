@@ -334,7 +334,7 @@ MAKE(strong_not_member)
 }
 MAKE(strong_mixed)
 {
-    strong_master(f), strcpy(f->strong.plain, "10.0.0.3:6379");
+    strong_master(f), strcpy(f->strong.not_strong, "10.0.0.3:6379");
 }
 MAKE(strong_foreign)
 {
