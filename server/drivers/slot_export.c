@@ -356,6 +356,7 @@ static void on_child_ended(void *ctx, int status, int signo)
     struct export *x = ctx;
     x->forked = *(const struct board *)io_child_page(x->child);
     x->child = NULL;
+    ks_set_shared(node_keyspace(node_of(x)), false);
     if (status || signo)
         slot_link_fail(&x->link, "Failed to perform snapshot");
     io_wake(node_io(node_of(x)));
@@ -370,6 +371,7 @@ static void fork_copy(struct export *x)
         slot_link_fail(&x->link, "Failed to start snapshot: %s", strerror(-r));
         return;
     }
+    ks_set_shared(node_keyspace(node_of(x)), true);
     log_notice("Slot migration: clients keep changing keys that are being copied, so process %d copies the rest",
                io_child_pid(x->child));
     slot_copy_skip_rest(x->copy);

@@ -70,6 +70,7 @@ struct keyspace {
     uint16_t lfu_now; /* minutes */
     bool touching;    /* lookups write access bits: touch_wanted and not shared */
     bool touch_wanted, shared;
+    int16_t children; /* forked processes that share our pages */
     bool expire_passive; /* replica || paused */
     bool replica, paused, expire_blind, expire_own, active_expire;
     int databases;

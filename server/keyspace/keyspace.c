@@ -156,9 +156,11 @@ bool ks_is_shared(const struct keyspace *ks)
 
 void ks_set_shared(struct keyspace *ks, bool on)
 {
-    ks->shared = on;
-    ks->touching = ks->touch_wanted && !on;
-    slab_set_shared(on);
+    ks->children += on ? 1 : -1;
+    ASSERT(ks->children >= 0);
+    ks->shared = ks->children > 0;
+    ks->touching = ks->touch_wanted && !ks->shared;
+    slab_set_shared(ks->shared);
 }
 
 /* ---- adding and removing ---- */

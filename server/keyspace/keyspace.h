@@ -133,7 +133,8 @@ void ks_set_active_expire(struct keyspace *, bool); /* DEBUG SET-ACTIVE-EXPIRE *
 
 /* Whether lookups note when and how often a key was used: off for CLIENT NO-TOUCH. Default on. */
 void ks_set_touch(struct keyspace *, bool);
-/* While a child shares our pages, every page that is written to is copied: no access is noted, nothing is tidied. */
+/* While a child shares our pages, every page that is written to is copied: no access is noted, nothing is tidied.
+ * Calls are counted: pass true when a child starts and false when it has ended. */
 void ks_set_shared(struct keyspace *, bool);
 bool ks_is_shared(const struct keyspace *);
 

@@ -1,13 +1,16 @@
 """Atomic slot migration copies every type exactly, also while clients change the values that are being copied."""
 
 import itertools
+import os
 import random
+import re
+import signal
 
 import pytest
 
 from harness import Error, Server, encode, wait_until
-from migration_harness import (ENDED, SLOT, count, data, fill_slot, fill_stream, jobs, make_cluster, move, run_all, start,
-                               stream_state)
+from migration_harness import (ENDED, SLOT, count, data, ended, fill_slot, fill_stream, jobs, make_cluster, move, run_all,
+                               start, stream_state)
 from replication_harness import caught_up, contents
 
 pytestmark = pytest.mark.ouro_only
@@ -167,3 +170,31 @@ def test_values_that_change_during_the_copy_arrive_exactly(pair, case):
         print("forked:", "copies the rest" in source.log()[log_at:])    # a stalled client lets the copy finish without
     finally:
         reference.finish()
+
+
+def test_the_source_avoids_needless_page_copies_while_a_forked_copy_runs():
+    """One switch pauses compaction, table maintenance and access tracking. The last is the easiest to observe."""
+    with make_cluster([None] * 2, 2, ["--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0",
+                                      "--lfu-decay-time", "0"]) as cluster:
+        source, target = cluster.nodes if cluster.nodes[0].cmd("EXISTS", K) == 0 else cluster.nodes[::-1]
+        run_all(source, [*CASES["conflicts"][0], ["SET", "{b}probe", 1]])
+
+        def tracks_access():
+            before = source.cmd("OBJECT", "FREQ", "{b}probe")
+            assert source.cmd("GET", "{b}probe") == b"1"
+            return source.cmd("OBJECT", "FREQ", "{b}probe") > before
+
+        def provoke_fork():
+            source.cmd("ZPOPMIN", K)
+            return re.search(r"process (\d+) copies the rest", source.log())
+
+        start(source, target, rate=1_500_000)
+        child = int(wait_until(provoke_fork, 60, what="the source forks")[1])
+        os.kill(child, signal.SIGSTOP)
+        assert not tracks_access()
+        assert source.cmd("BGSAVE") == b"Background saving started"
+        wait_until(lambda: source.info("persistence")["rdb_bgsave_in_progress"] == "0", what="the snapshot is saved")
+        assert not tracks_access(), "one child is still running"
+        assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == b"OK"
+        assert ended(source)["state"] == "cancelled"
+        wait_until(tracks_access, what="the child has exited")
