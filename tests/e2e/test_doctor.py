@@ -192,6 +192,8 @@ def test_a_slow_replica(start):
     link = Proxy(master.port)
     replica = hurry(start(["--replicaof", "127.0.0.1 %d" % link.port]))
     linked(replica)
+    # The lag stays unknown if the answer to the first probe has to wait behind the writes.
+    wait_until(lambda: replica.info("replication")["slave_lag_ms"] != "-1", what="the replica knows its lag")
     link.rate = 10000
 
     def slow():
