@@ -34,6 +34,8 @@
 #else
 #define REQUEST_MAX ((size_t)PTRDIFF_MAX)
 #endif
+#define POPULATE_MIN ((size_t)16 * 1024) /* Below it, the system call costs more than it saves. */
+
 static size_t request_max = REQUEST_MAX; /* less only in tests */
 
 static _Atomic int64_t main_bytes, other_bytes;
@@ -72,6 +74,20 @@ static _Noreturn void out_of_memory(size_t n)
 /* ---- the two allocators: raw_* account nothing and want n > 0 ---- */
 
 #ifdef HAVE_JEMALLOC
+
+#define TEXT_OF(x) #x
+#define NAME_WITH(before, number, after) before TEXT_OF(number) after
+
+/* With the default of 8 MiB, overwriting a value of 10 MB would spend nine tenths of its time in page faults. */
+__attribute__((weak, visibility("default"))) const char *malloc_conf =
+    NAME_WITH("oversize_threshold:", MEM_REUSED_MAX, "");
+
+/* jemalloc 5.3.0 creates the main thread's arena before it applies that option. */
+__attribute__((constructor)) static void configure_first_arena(void)
+{
+    size_t threshold = MEM_REUSED_MAX;
+    (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &threshold, sizeof threshold);
+}
 
 /* jemalloc starts a large block at a random offset in an extra page, which makes a block of 16 KiB occupy 20 KiB. An
  * aligned block has the same size class and leaves that page untouched. */
@@ -115,9 +131,6 @@ static size_t read_stat(const char *name)
 }
 
 static _Thread_local usec_t stats_until; /* until then the figures of the last call are good enough */
-
-#define TEXT_OF(x) #x
-#define NAME_WITH(before, number, after) before TEXT_OF(number) after
 
 void mem_stats_read(struct mem_stats *ret_stats)
 {
@@ -417,6 +430,13 @@ void *mem_map(size_t n)
     return p;
 }
 
+static void count_mapped(size_t n)
+{
+    mem_account((int64_t)n);
+    atomic_fetch_add(&mapped_bytes, n);
+    atomic_fetch_add(&mapped_ever, n);
+}
+
 void *mem_try_remap(void *p, size_t from, size_t to)
 {
     if (to > request_max || injected_failure())
@@ -425,9 +445,27 @@ void *mem_try_remap(void *p, size_t from, size_t to)
                 : mmap(NULL, to, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (q == MAP_FAILED)
         return NULL;
-    mem_account((int64_t)to - (int64_t)from);
-    atomic_fetch_add(&mapped_bytes, to - from);
-    atomic_fetch_add(&mapped_ever, to - from);
+    count_mapped(to - from);
+    return q;
+}
+
+/* The first call leaves the allocator's range mapped, but empty. It cannot change the size, so a second one follows. */
+void *mem_try_move_to_mapping(void *p, size_t to)
+{
+    size_t from = raw_usable(p);
+    if (((uintptr_t)p | from) % mem_page_bytes() || from > to || to > request_max || injected_failure())
+        return NULL;
+    void *moved = mremap(p, from, from, MREMAP_MAYMOVE | MREMAP_DONTUNMAP, NULL);
+    if (moved == MAP_FAILED)
+        return NULL;
+    void *q = mremap(moved, from, to, MREMAP_MAYMOVE);
+    if (q == MAP_FAILED) {
+        memcpy(p, moved, from);
+        (void)munmap(moved, from);
+        return NULL;
+    }
+    mem_free(p);
+    count_mapped(to);
     return q;
 }
 
@@ -452,12 +490,26 @@ size_t mem_page_bytes(void)
 
 void mem_populate(void *p, size_t n)
 {
-    enum { PAGES_MIN = 16 };
     uintptr_t page = mem_page_bytes();
     uintptr_t first = ((uintptr_t)p + page - 1) & ~(page - 1);
     uintptr_t end = ((uintptr_t)p + n) & ~(page - 1);
-    if (end > first && end - first >= PAGES_MIN * page)
+    if (end > first && end - first >= POPULATE_MIN)
         (void)madvise((void *)first, end - first, MADV_POPULATE_WRITE); /* an older kernel refuses, and faults */
+}
+
+/* New pages are zero, and a block that was used rarely starts with zeros. A wrong guess costs only time. */
+void mem_populate_if_unused(void *p, size_t n)
+{
+    enum { SAMPLE = 32 };
+    if (n < POPULATE_MIN)
+        return;
+    volatile char *bytes = p;
+    bytes[0] = 0; /* Reading first would cost a second page fault. */
+    for (int i = 1; i < SAMPLE; i++) {
+        if (bytes[i])
+            return;
+    }
+    mem_populate(p, n);
 }
 
 void *mem_try_alloc(size_t n)

@@ -35,12 +35,19 @@ bool mem_could_have(size_t n);
 /* Brings the pages of a new block in together: a tenth of the time, or less, of a fault at the first touch of each. For
  * large blocks that are filled at once; does nothing to small ones. */
 void mem_populate(void *p, size_t n);
+/* mem_populate for bytes that were just allocated and hold nothing yet, unless they seem to be resident already. */
+void mem_populate_if_unused(void *p, size_t n);
 /* Zeroed pages of the kernel's that no figure counts: for what is the same in every server, with or without data. */
 void *mem_map(size_t n);
 void mem_unmap(void *p, size_t n);
+/* The allocator reuses the pages of freed blocks below this size. Larger blocks go back to the kernel at once. */
+#define MEM_REUSED_MAX 67108864
 /* Zeroed pages that count toward mem_used() and can grow without being copied. `p` is NULL for a new mapping. Returns
  * NULL, and keeps `p`, if there is no memory. */
 void *mem_try_remap(void *p, size_t from, size_t to);
+/* Frees the heap block `p` and returns such a mapping of `to` bytes with its pages, which are moved and not copied.
+ * Returns NULL, and keeps `p`, if the kernel cannot do that. */
+void *mem_try_move_to_mapping(void *p, size_t to);
 void mem_unmap_uncounted(void *p, size_t n); /* frees them, like mem_free_uncounted */
 size_t mem_page_bytes(void); /* of the system's pages: not 4 KiB everywhere */
 

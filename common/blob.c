@@ -7,8 +7,8 @@
  * thread may have held at the fork. A queued blob no longer counts as used memory, or eviction would
  * remove keys to make room that is about to come free.
  *
- * A huge blob is a mapping of its own. The kernel can enlarge that without copying it, while the
- * general allocator would copy hundreds of megabytes for one APPEND. */
+ * A blob that is huge, or large and growing, is a mapping of its own. The kernel can enlarge that without copying it,
+ * while the general allocator would copy hundreds of megabytes for one APPEND. */
 #include "common/blob.h"
 
 #include <pthread.h>
@@ -28,8 +28,10 @@ STATIC_ASSERT(sizeof(struct blob) + BLOB_SLAB_MAX == (size_t)SLAB_LINES_MAX * SL
 
 enum home { HOME_HEAP, HOME_SLAB, HOME_MAPPING };
 
-#define MAPPED_NEW_MIN     ((size_t)8 * 1024 * 1024) /* From here on, jemalloc does not reuse pages either. */
+#define MAPPED_NEW_MIN     ((size_t)MEM_REUSED_MAX)
 #define MAPPED_GROWING_MIN ((size_t)2 * 1024 * 1024)
+#define HUGE_MIN           ((size_t)8 * 1024 * 1024)
+#define AT_ONCE_MAX        ((size_t)2 * 1024 * 1024) /* Touching more new pages than this would stall the loop. */
 #define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
 #define QUEUED_MAX         4    /* Beyond it, the thread is behind, and only huge blobs are queued. */
 
@@ -123,9 +125,9 @@ static bool wants_mapping(size_t bytes, size_t least)
     return !WITH_ASAN && bytes >= least && atomic_load(&mappings) < MAPPINGS_MAX;
 }
 
-static struct blob *try_mapping(size_t n, size_t bytes)
+/* `b` is a new mapping, or NULL. */
+static struct blob *in_mapping(struct blob *b, size_t n, size_t bytes)
 {
-    struct blob *b = mem_try_remap(NULL, 0, bytes);
     if (!b)
         return NULL;
     atomic_fetch_add(&mappings, 1);
@@ -133,7 +135,18 @@ static struct blob *try_mapping(size_t n, size_t bytes)
     return b;
 }
 
-/* A new mapping is always zeroed. */
+/* `b` is a new heap block, or NULL. The caller is about to fill its `n` bytes. */
+static struct blob *in_heap(struct blob *b, size_t n, size_t bytes)
+{
+    if (!b)
+        return NULL;
+    if (n <= AT_ONCE_MAX)
+        mem_populate_if_unused(b, sizeof *b + n);
+    *b = (struct blob){ .refs = 1, .n = n, .cap = bytes - sizeof *b };
+    return b;
+}
+
+/* A new mapping is always zeroed. jemalloc zeroes a used block by releasing its pages, which is slower than memset. */
 static struct blob *try_new(size_t n, size_t cap, size_t mapped_min, bool zeroed)
 {
     ASSERT(n <= cap);
@@ -141,10 +154,12 @@ static struct blob *try_new(size_t n, size_t cap, size_t mapped_min, bool zeroed
     if (!plan(cap, &bytes, &room))
         return NULL;
     if (wants_mapping(bytes, mapped_min))
-        return try_mapping(n, bytes);
-    struct blob *b = zeroed ? mem_try_zalloc(bytes) : mem_try_alloc(bytes);
-    if (b)
-        *b = (struct blob){ .refs = 1, .n = n, .cap = room };
+        return in_mapping(mem_try_remap(NULL, 0, bytes), n, bytes);
+    if (zeroed && n > AT_ONCE_MAX)
+        return in_heap(mem_try_zalloc(bytes), n, bytes);
+    struct blob *b = in_heap(mem_try_alloc(bytes), n, bytes);
+    if (b && zeroed)
+        memset(b->data, 0, n);
     return b;
 }
 
@@ -164,12 +179,8 @@ struct blob *blob_new(size_t n, size_t cap)
     size_t bytes, room;
     if (!plan(cap, &bytes, &room))
         PANIC("a blob of %zu bytes", cap);
-    struct blob *b = wants_mapping(bytes, MAPPED_NEW_MIN) ? try_mapping(n, bytes) : NULL;
-    if (b)
-        return b;
-    b = mem_alloc(bytes);
-    *b = (struct blob){ .refs = 1, .n = n, .cap = room };
-    return b;
+    struct blob *b = wants_mapping(bytes, MAPPED_NEW_MIN) ? mem_try_remap(NULL, 0, bytes) : NULL;
+    return b ? in_mapping(b, n, bytes) : in_heap(mem_alloc(bytes), n, bytes);
 }
 
 /* Rounds up to the largest size with the same number of blocks per slab, so that fewer classes are in use. */
@@ -224,7 +235,7 @@ void blob_unref(struct blob *b)
         return;
     }
     mem_account(-(int64_t)(b->home == HOME_MAPPING ? blob_allocated(b) : mem_usable(b)));
-    if ((blob_allocated(b) >= MAPPED_NEW_MIN || atomic_load(&pending) < QUEUED_MAX) && helper_start(&freer))
+    if ((blob_allocated(b) >= HUGE_MIN || atomic_load(&pending) < QUEUED_MAX) && helper_start(&freer))
         free_lazily(b);
     else
         free_uncounted(b);
@@ -246,6 +257,12 @@ struct blob *blob_writable(struct blob *b, size_t cap)
         if (larger)
             larger->cap = room;
         return larger;
+    }
+    if (b->refs == 1 && b->home == HOME_HEAP && b->n >= BLOB_LAZY) {
+        size_t n = b->n;
+        struct blob *moved = in_mapping(mem_try_move_to_mapping(b, bytes), n, bytes);
+        if (moved)
+            return moved;
     }
     struct blob *copy = try_new(b->n, cap, cap > b->cap ? MAPPED_GROWING_MIN : MAPPED_NEW_MIN, false);
     if (!copy)

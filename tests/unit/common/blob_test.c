@@ -2,11 +2,13 @@
 #include "common/blob.h"
 
 #include <criterion/criterion.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/alloc.h"
+#include "common/sanitize.h"
 
 Test(blob, the_last_reference_frees)
 {
@@ -105,4 +107,72 @@ Test(blob, a_forked_child_frees_by_itself)
     cr_assert_eq(status, 0);
     blob_unref(b);
     wait_until_freed(2);
+}
+
+enum { MIB = 1024 * 1024, FEW_FAULTS = 20 };
+
+static long page_faults(void)
+{
+    struct rusage usage;
+    cr_assert_eq(getrusage(RUSAGE_THREAD, &usage), 0);
+    return usage.ru_minflt;
+}
+
+static bool holds_only(const struct blob *b, char c)
+{
+    return b->data[0] == c && memcmp(b->data, b->data + 1, b->n - 1) == 0;
+}
+
+static struct blob *filled(size_t n)
+{
+    struct blob *b = blob_new(n, n);
+    memset(b->data, 'x', n);
+    return b;
+}
+
+Test(blob, the_pages_of_a_large_value_are_reused)
+{
+    blob_unref(filled((size_t)10 * MIB));
+    wait_until_freed(1);
+    long before = page_faults();
+    struct blob *b = filled((size_t)10 * MIB);
+    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
+    blob_unref(b);
+    wait_until_freed(2);
+}
+
+Test(blob, zeroing_keeps_the_pages_of_a_used_block)
+{
+    blob_unref(filled(MIB / 2));
+    long before = page_faults();
+    struct blob *b = blob_try_zeroed(MIB / 2);
+    cr_expect(holds_only(b, 0));
+    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
+    blob_unref(b);
+}
+
+Test(blob, a_large_value_grows_without_a_copy)
+{
+    size_t used = mem_used();
+    struct blob *b = filled((size_t)20 * MIB);
+    long before = page_faults();
+    b = blob_writable(b, (size_t)30 * MIB);
+    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
+    cr_assert(b->n == (size_t)20 * MIB && b->cap >= (size_t)30 * MIB && holds_only(b, 'x'));
+    cr_expect_eq(mem_used() - used, blob_allocated(b));
+    struct blob *successor = blob_try_zeroed(b->n); /* It may get the addresses that `b` had. */
+    cr_expect(holds_only(successor, 0));
+    memset(successor->data, 'y', successor->n);
+    cr_expect(holds_only(b, 'x'));
+    blob_unref(successor);
+    blob_unref(b);
+    cr_expect_eq(mem_used(), used);
+}
+
+Test(blob, a_large_value_that_cannot_grow_stays_intact)
+{
+    struct blob *b = filled((size_t)4 * MIB);
+    cr_expect_null(blob_writable(b, (size_t)1 << 60));
+    cr_expect(holds_only(b, 'x'));
+    blob_unref(b);
 }
