@@ -33,7 +33,7 @@
 #include "server/loop/secure.h"
 
 #define URING_BUFS     1024 /* of LOOP_BUF_BYTES, at most */
-#define URING_BUFS_MIN 64
+#define URING_BUFS_MIN 16
 #define URING_CALM_US  1000000 /* of little need, after which the ring gets fewer again */
 #define URING_SQ       512
 #define URING_CQ       8192
