@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "common/alloc.h"
+#include "common/blob.h"
 #include "common/glob_index.h"
 #include "common/sort.h"
 #include "server/base/relation.h"
@@ -144,7 +145,7 @@ void pubsub_forget(struct pubsub *p, struct client *c)
 /* ---- publishing ---- */
 
 static void send_message(struct client *c, const char *kind, const struct bytes *pattern, struct bytes channel,
-                         struct bytes message)
+                         struct bytes message, struct blob *shared)
 {
     struct writer *w = client_push_writer(c);
     resp_push(w, pattern ? 4 : 3);
@@ -152,8 +153,20 @@ static void send_message(struct client *c, const char *kind, const struct bytes 
     if (pattern)
         resp_bulk(w, *pattern);
     resp_bulk(w, channel);
-    resp_bulk(w, message);
+    if (shared)
+        resp_bulk_blob(w, shared);
+    else
+        resp_bulk(w, message);
     client_check_output_limit(c);
+}
+
+/* Returns one copy of a large message for all subscribers, or NULL if each gets its own. */
+static struct blob *share(struct bytes message, uint64_t subscribers)
+{
+    struct blob *b = message.n >= WRITER_REF_MIN && subscribers > 1 ? blob_try_new(message.n, message.n) : NULL;
+    if (b)
+        memcpy(b->data, message.p, message.n);
+    return b;
 }
 
 static uint64_t send_all(struct relation_name *name, const char *kind, const struct bytes *pattern,
@@ -161,13 +174,15 @@ static uint64_t send_all(struct relation_name *name, const char *kind, const str
 {
     /* In strong mode, Sentinels must hear each other and this server even while nothing can be committed. */
     bool exempt = bytes_eq(channel, BYTES("__sentinel__:hello"));
+    struct blob *shared = share(message, name->links_n);
     LIST_EACH(&name->links, n) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
         size_t mark = exempt ? client_output_mark(l->owner) : 0;
-        send_message(l->owner, kind, pattern, channel, message);
+        send_message(l->owner, kind, pattern, channel, message, shared);
         if (exempt)
             (void)client_exempt_output(l->owner, mark);
     }
+    blob_unref(shared);
     return name->links_n;
 }
 

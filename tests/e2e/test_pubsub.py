@@ -1,5 +1,7 @@
 """Channels, patterns, shard channels, in RESP2 and as pushes of RESP3."""
 
+import contextlib
+
 import pytest
 
 from harness import Push, encode, wait_until
@@ -124,9 +126,27 @@ def test_a_large_message_to_many(shared):
         s.cmd("SUBSCRIBE", "ch")
     with shared.raw() as c:
         assert c.cmd("PUBLISH", "ch", "z" * 2000000) == 20
+        assert c.cmd("PUBLISH", "ch", "y" * 20000) == 20
     for s in subs:
         assert s.read(20)[2] == b"z" * 2000000
+        assert s.read(20)[2] == b"y" * 20000
         s.close()
+
+
+@pytest.mark.ouro_only
+def test_subscribers_that_do_not_read_share_a_large_message(start):
+    server = start()
+    size = 16 * 1024 * 1024
+    with contextlib.ExitStack() as stack:
+        c, *subscribers = [stack.enter_context(server.raw()) for _ in range(11)]
+        for s in subscribers:
+            s.cmd("SUBSCRIBE", "ch")
+        assert c.cmd("PUBLISH", "ch", "z" * size) == 10
+        memory = server.info("memory")
+        assert int(memory["used_memory"]) < 3 * size
+        assert 0 <= int(memory["used_memory_dataset"]) <= int(memory["used_memory"])
+        subscribers[0].close()
+        assert subscribers[1].read(20)[2] == b"z" * size
 
 
 @pytest.mark.parametrize("verb, many", [("SUBSCRIBE", 20000), ("PSUBSCRIBE", 5000)])
