@@ -69,12 +69,14 @@ __attribute__((target("popcnt"))) static uint64_t count_popcnt(const uint8_t *p,
 
 COUNTS_VECTORS static uint64_t count_vectors(const uint8_t *p, size_t n)
 {
+    size_t head = -(uintptr_t)p % LINE; /* An unaligned load would read two cache lines. */
+    uint64_t before = count_popcnt(p, head);
     __m512i a = _mm512_setzero_si512(), b = a;
-    for (; n >= 128; n -= 128, p += 128) {
-        a = _mm512_add_epi64(a, _mm512_popcnt_epi64(_mm512_loadu_si512(p)));
-        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_loadu_si512(p + 64)));
+    for (n -= head, p += head; n >= 128; n -= 128, p += 128) {
+        a = _mm512_add_epi64(a, _mm512_popcnt_epi64(_mm512_load_si512(p)));
+        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_load_si512(p + 64)));
     }
-    return (uint64_t)_mm512_reduce_add_epi64(_mm512_add_epi64(a, b)) + count_popcnt(p, n);
+    return before + (uint64_t)_mm512_reduce_add_epi64(_mm512_add_epi64(a, b)) + count_popcnt(p, n);
 }
 #endif
 
