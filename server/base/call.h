@@ -82,6 +82,11 @@ bool arg_i64(struct call *, int i, int64_t *ret_v);                       /* err
 bool arg_i64_range(struct call *, int i, int64_t min, int64_t max, int64_t *ret_v); /* "ERR value is out of range..." */
 bool arg_double(struct call *, int i, double *ret_v);                     /* err_not_float */
 bool arg_is(const struct call *, int i, const char *word);                /* case-insensitive; i may be out of range */
+/* Returns the blob that a large argument was received into, or NULL. Keeping a reference to it saves a copy. */
+static inline struct blob *arg_blob(const struct call *c, int i)
+{
+    return c->blobs ? c->blobs[i] : NULL;
+}
 /* MONITOR and SLOWLOG show "(redacted)" for argument i (< 64). */
 static inline void call_redact(struct call *c, int i)
 {

@@ -6,6 +6,7 @@
  *
  * Writing a field with an expiry always allocates a new item, which is simpler than updating in place and is rare. */
 #include "common/heap.h"
+#include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/hash_item.h"
 
@@ -158,6 +159,7 @@ static struct triple triple_at(uint8_t *p)
 
 static bool triple_find(const uint8_t *lp, struct bytes field, struct triple *ret)
 {
+    work_count(1);
     uint8_t *p = lp_find(lp_begin(lp), field, 2);
     if (p)
         *ret = triple_at(p);
@@ -348,7 +350,7 @@ bool hash_put(struct value_ref *hash, struct bytes field, struct bytes value, st
     return table_put(hash->object, field, value, shared, at);
 }
 
-bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
+bool hash_set_next_time(struct value_ref *hash, struct bytes field, msec_t at, size_t *next)
 {
     struct element value;
     if (!hash_has_times(*hash)) {
@@ -363,11 +365,20 @@ bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
         return table_set_time(hash->object, field, at);
     struct triple t;
     uint8_t *lp = hash->object;
-    if (!triple_find(lp, field, &t))
+    if (*next && !lp_is_end(lp + *next) && lp_equals(lp + *next, field))
+        t = triple_at(lp + *next);
+    else if (!triple_find(lp, field, &t))
         return false;
+    size_t offset = (size_t)(t.time - lp);
     lp_replace_i64(&lp, t.time, triples_time(at));
+    *next = (size_t)(lp_skip(lp + offset) - lp);
     hash->object = lp;
     return true;
+}
+
+bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
+{
+    return hash_set_next_time(hash, field, at, &(size_t){ 0 });
 }
 
 bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at, struct element *ret_value)

@@ -1,6 +1,7 @@
 /* See listpack.h for the layout. An element is encoded apart (struct lp_form), then a hole of its
  * size is opened and filled: all changes are one `splice` that moves the rest of the block and
  * keeps the header true. */
+#include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/listpack_form.h"
 
@@ -162,6 +163,7 @@ uint8_t *lp_seek(const uint8_t *lp, int64_t index)
         else if (index < 0 && index < -(int64_t)n / 2)
             index += n;
     }
+    work_count(index < 0 ? -(uint64_t)index : (uint64_t)index);
     if (index >= 0) {
         uint8_t *p = lp_begin(lp);
         for (; index > 0 && !lp_is_end(p); index--)
@@ -467,6 +469,19 @@ void lp_append_entries(uint8_t **lp, const uint8_t *entries, size_t n, uint32_t 
 {
     if (n)
         memcpy(splice(lp, lp_end(*lp), 0, n), entries, n);
+    add_count(*lp, count);
+}
+
+uint8_t *lp_append_begin(uint8_t **lp, size_t most)
+{
+    uint8_t *room = splice(lp, lp_end(*lp), 0, most);
+    mem_populate_if_unused(room + 1, most - 1); /* The first byte is the former end marker. */
+    return room;
+}
+
+void lp_append_end(uint8_t **lp, const uint8_t *end, uint32_t count)
+{
+    (void)splice(lp, end, (size_t)(lp_end(*lp) - end), 0);
     add_count(*lp, count);
 }
 

@@ -218,6 +218,10 @@ static inline uint8_t *lp_prepend(uint8_t **lp, struct bytes s)
 
 /* Elements that are entries of another listpack, n bytes of them, `count` elements. */
 void lp_append_entries(uint8_t **lp, const uint8_t *entries, size_t n, uint32_t count);
+/* Appends entries without copying them. lp_append_begin returns room for at most `most` bytes. The caller encodes
+ * `count` entries there and passes their end to lp_append_end. The listpack is invalid between the two calls. */
+uint8_t *lp_append_begin(uint8_t **lp, size_t most);
+void lp_append_end(uint8_t **lp, const uint8_t *end, uint32_t count);
 /* Cuts the entries from `at` on off into a listpack of their own. */
 uint8_t *lp_split(uint8_t **lp, uint8_t *at);
 size_t lp_entry_bytes(struct bytes); /* that the element would take */

@@ -375,14 +375,15 @@ static size_t entry_write(uint8_t *to, struct stream_id after, const struct byte
 static void entry_append(uint8_t **lp, struct stream_id after, const struct bytes *fields, int n,
                          bool same, size_t size)
 {
-    uint8_t few[ENTRY_BYTES], *entry = few;
+    uint8_t few[ENTRY_BYTES];
     size_t most = size + ((size_t)n + 5) * LP_OVERHEAD_MAX;
-    if (most > sizeof few)
-        entry = mem_alloc(most);
-    lp_append_entries(lp, entry, entry_write(entry, after, fields, n, same),
-                      (uint32_t)(same ? n / 2 + 4 : n + 5));
-    if (entry != few)
-        mem_free(entry);
+    uint32_t count = (uint32_t)(same ? n / 2 + 4 : n + 5);
+    if (most <= sizeof few) {
+        lp_append_entries(lp, few, entry_write(few, after, fields, n, same), count);
+        return;
+    }
+    uint8_t *room = lp_append_begin(lp, most);
+    lp_append_end(lp, room + entry_write(room, after, fields, n, same), count);
 }
 
 void stream_add_node(struct stream *s, struct stream_id master, uint8_t *lp)

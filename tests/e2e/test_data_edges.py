@@ -201,3 +201,30 @@ def test_debug_listpack_prints_a_hash_with_expiring_fields(raw):
     raw.cmd("HSETEX", "h", "EX", 1000, "FIELDS", 1, "f", "v")
     assert raw.cmd("OBJECT", "ENCODING", "h") == b"listpackex"
     assert raw.cmd("DEBUG", "LISTPACK", "h") == b"Listpack structure printed on stdout"
+
+
+@pytest.mark.parametrize("count", [7, 2000])
+def test_draws_from_a_small_collection_reach_all_elements_and_keep_pairs_together(raw, count):
+    names = [b"a", b"17", b"-3", b"x" * 60]
+    scores = {name: b"%d" % i for i, name in enumerate(names)}
+    for name, score in scores.items():
+        assert [raw.cmd("SADD", "s", name), raw.cmd("HSET", "h", name, score), raw.cmd("ZADD", "z", score, name)] == [1, 1, 1]
+    drawn = [raw.cmd("SRANDMEMBER", "s", -count)]
+    for reply in raw.cmd("HRANDFIELD", "h", -count, "WITHVALUES"), raw.cmd("ZRANDMEMBER", "z", -count, "WITHSCORES"):
+        assert reply[1::2] == [scores[name] for name in reply[::2]]
+        drawn.append(reply[::2])
+    for members in drawn:
+        assert len(members) == count and (set(members) == set(names) if count > 1000 else set(members) <= set(names))
+
+
+@pytest.mark.parametrize("size", [400, 600, 4000, 16384, 100000, 3000000])
+def test_large_arguments_come_back_unchanged(raw, size):
+    value = (bytes(range(251)) * (size // 251 + 1))[:size]
+    assert raw.cmd("ECHO", value) == raw.cmd("PING", value) == value
+    entries = [[b"1-1", [b"f", value]], [b"1-2", [b"f", b"7"]], [b"1-3", [b"g", value[1:], b"12", value[:100]]]]
+    for entry_id, fields in entries:
+        assert raw.cmd("XADD", "x", entry_id, *fields) == entry_id
+    assert raw.cmd("RESTORE", "y", 0, raw.cmd("DUMP", "x")) == b"OK"
+    assert raw.cmd("XRANGE", "x", "-", "+") == raw.cmd("XREVRANGE", "y", "+", "-")[::-1] == entries
+    assert raw.cmd("SET", "k", value) == b"OK" and raw.cmd("APPEND", "k", value) == 2 * size
+    assert raw.cmd("GET", "k") == value * 2

@@ -1,5 +1,6 @@
 /* CLIENT KILL and CLIENT LIST. Their options: client_filter.h. */
 #include "common/num.h"
+#include "common/work.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/client.h"
@@ -17,6 +18,44 @@ static bool is_closed(const struct client *client)
     return client->flags & CLIENT_CLOSE_ASAP;
 }
 
+struct choice {
+    struct call *c;
+    const struct client_filter *filter;
+    size_t ids_seen;
+    struct list_node *last;
+};
+
+/* If the filter names IDs, only those clients are examined. */
+static struct client *next_candidate(struct choice *ch)
+{
+    struct clients *all = node_clients(ch->c->node);
+    const struct client_ids *ids = &ch->filter->ids[0];
+    if (!ids->set) {
+        struct list_node *head = &clients_list(all)->head;
+        ch->last = (ch->last ? ch->last : head)->next;
+        return ch->last == head ? NULL : LIST_ITEM(ch->last, struct client, all);
+    }
+    while (ch->ids_seen < ids->n) {
+        size_t i = ch->ids_seen++;
+        struct client *client = i && ids->v[i] == ids->v[i - 1] ? NULL : client_by_id(all, ids->v[i]);
+        if (client)
+            return client;
+    }
+    return NULL;
+}
+
+/* Returns NULL after the last client that matches the filter. */
+static struct client *next_chosen(struct choice *ch)
+{
+    for (struct client *client; (client = next_candidate(ch));) {
+        work_count(1);
+        if (!is_closed(client) && !(client == ch->c->client && ch->filter->skip_me) &&
+            client_filter_chooses(ch->filter, client, now_ms(ch->c)))
+            return client;
+    }
+    return NULL;
+}
+
 void cmd_client_kill(struct call *c)
 {
     struct client_filter f = { .skip_me = true };
@@ -29,11 +68,8 @@ void cmd_client_kill(struct call *c)
     }
     int64_t killed = 0;
     bool me = false;
-    LIST_EACH(clients_list(node_clients(c->node)), n) {
-        struct client *client = LIST_ITEM(n, struct client, all);
-        if (is_closed(client) || (client == c->client && f.skip_me) ||
-            !client_filter_chooses(&f, client, now_ms(c)))
-            continue;
+    struct choice choice = { .c = c, .filter = &f };
+    for (struct client *client; (client = next_chosen(&choice));) {
         if (client == c->client)
             me = true;
         else
@@ -74,12 +110,9 @@ static bool list_chosen(struct call *c, struct buf *out)
     struct client_filter f = { 0 };
     if (!client_filter_parse(c, 2, &f))
         return false;
-    LIST_EACH(clients_list(node_clients(c->node)), n) {
-        struct client *client = LIST_ITEM(n, struct client, all);
-        if (!is_closed(client) && !(client == c->client && f.skip_me) &&
-            client_filter_chooses(&f, client, now_ms(c)))
-            list_line(client, out);
-    }
+    struct choice choice = { .c = c, .filter = &f };
+    for (struct client *client; (client = next_chosen(&choice));)
+        list_line(client, out);
     return true;
 }
 

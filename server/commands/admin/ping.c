@@ -2,6 +2,14 @@
 #include "server/base/call.h"
 #include "server/clients/client.h"
 
+static void cmd_echo(struct call *c)
+{
+    if (arg_blob(c, 1))
+        resp_bulk_blob(c->w, arg_blob(c, 1));
+    else
+        reply_bulk(c, c->argv[1]);
+}
+
 static void cmd_ping(struct call *c)
 {
     if (c->argc > 2) {
@@ -13,14 +21,9 @@ static void cmd_ping(struct call *c)
         resp_bulk_str(c->w, "pong");
         reply_bulk(c, c->argc == 2 ? c->argv[1] : BYTES(""));
     } else if (c->argc == 2)
-        reply_bulk(c, c->argv[1]);
+        cmd_echo(c);
     else
         resp_simple_str(c->w, "PONG");
-}
-
-static void cmd_echo(struct call *c)
-{
-    reply_bulk(c, c->argv[1]);
 }
 
 const struct command ping_commands[] = {

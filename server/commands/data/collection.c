@@ -1,6 +1,7 @@
 /* See collection.h. */
 #include "server/commands/data/collection.h"
 
+#include "common/arena.h"
 #include "common/glob.h"
 #include "common/num.h"
 #include "server/commands/data/cursor.h"
@@ -63,6 +64,17 @@ static void reply_drawn(struct writer *w, const struct drawn *d, enum draw_with 
         reply_element(w, &d->value);
     else if (with == DRAW_WITH_SCORE)
         resp_double(w, d->score);
+}
+
+struct draw_list draw_list_new(struct call *c, uint64_t capacity)
+{
+    return (struct draw_list){ arena_array(c->arena, capacity, sizeof(struct drawn)), 0 };
+}
+
+void draw_listed(const void *from, struct prng *r, struct drawn *ret)
+{
+    const struct draw_list *list = from;
+    *ret = list->all[prng_below(r, list->n)];
 }
 
 /* The reply is measured before any of it is written. The first draws are kept, which covers the usual counts. The

@@ -61,6 +61,18 @@ struct drawn {
 };
 /* Picks one element. The choice must depend only on `from` and on the generator. */
 typedef void draw_one(const void *from, struct prng *, struct drawn *ret);
+/* The elements that can be drawn, as an array. Start with draw_list_new, fill it, and pass it with draw_listed. */
+struct draw_list {
+    struct drawn *all;
+    uint64_t n;
+};
+struct draw_list draw_list_new(struct call *, uint64_t capacity);
+draw_one draw_listed;
+/* Each draw from a listpack walks half of it, so a list is cheaper for more than a few draws. */
+static inline bool draw_list_pays(struct value_ref from, uint64_t draws)
+{
+    return draws >= 8 && (from.enc == ENC_LISTPACK || from.enc == ENC_LISTPACK_TIMES);
+}
 /* Replies with n independent draws. The size of the collection does not bound such a reply, so one that would exceed
  * 512 MiB (or proto-max-bulk-len, if that is larger) is replaced by an error. */
 void reply_draws(struct call *, uint64_t n, enum draw_with, draw_one *, const void *from);

@@ -7,10 +7,12 @@
 /* Removes those of the given fields whose time has come. NULL: the key went with the last one. */
 static struct entry *drop_expired(struct call *c, struct bytes key, struct entry *e, struct named_fields named)
 {
-    enum { AT_ONCE = 64 };
+    enum { AT_ONCE = 64, MANY = 4 };
     const struct bytes *fields = named.first;
     struct bytes gone[AT_ONCE];
     struct value_ref hash = ref_of(e);
+    if (named.n >= MANY * named.step && !hash_time_hides(hash_due(hash))) /* one walk instead of a search per field */
+        return e;
     for (int i = 0; i < named.n;) {
         unsigned gone_n = 0;
         for (; i < named.n && gone_n < AT_ONCE; i += named.step) {
@@ -75,7 +77,7 @@ static bool set_fields(struct call *c, int64_t *ret_new)
     if (c->argc > 4)
         hash_expect(&hash, c->argv + 2, (size_t)c->argc - 2, c->limits);
     for (int i = 2; i < c->argc; i += 2)
-        new_n += hash_set(&hash, c->argv[i], c->argv[i + 1], blob_of(c, i + 1), c->limits);
+        new_n += hash_set(&hash, c->argv[i], c->argv[i + 1], arg_blob(c, i + 1), c->limits);
     hash_give(c, e, hash);
     changed_elements(c, c->argv[1], NOTIFY_HASH, "hset", (uint64_t)c->argc / 2 - 1);
     *ret_new = new_n;
@@ -108,7 +110,7 @@ static void cmd_hsetnx(struct call *c)
         return;
     }
     hash = e ? ref_of(e) : hash_new();
-    hash_set(&hash, c->argv[2], c->argv[3], blob_of(c, 3), c->limits);
+    hash_set(&hash, c->argv[2], c->argv[3], arg_blob(c, 3), c->limits);
     hash_give(c, e, hash);
     ks_changed(c->db, c->argv[1], NOTIFY_HASH, "hset");
     reply_int(c, 1);

@@ -20,11 +20,6 @@ static inline struct named_fields fields_from(const struct call *c, int at, int 
  * them. Returns false after a WRONGTYPE reply. */
 bool write_hash(struct call *, struct named_fields, struct entry **ret_entry);
 
-static inline struct blob *blob_of(const struct call *c, int i)
-{
-    return c->blobs ? c->blobs[i] : NULL;
-}
-
 /* Stores the hash in `e`, or under a new key if `e` is NULL. */
 static inline struct entry *hash_give(struct call *c, struct entry *e, struct value_ref hash)
 {

@@ -256,11 +256,12 @@ static void expire_fields(struct call *c, bool seconds, bool relative)
     bool unconditional = !a.given && !past && ks_expires(c->ks);
     struct changed ch = changed_new(c, a.n);
     struct value_ref hash = ref_of(e);
+    size_t next = 0;
     for (int i = 0; i < a.n; i++) {
         int r = NO_FIELD;
         if (!unconditional)
             r = expire_field(&hash, a.fields[i], at, past, conditions(a.given));
-        else if (hash_set_time(&hash, a.fields[i], at))
+        else if (hash_set_next_time(&hash, a.fields[i], at, &next))
             r = DONE;
         reply_int(c, r);
         if (r > 0)
@@ -510,7 +511,7 @@ static void cmd_hsetex(struct call *c)
         hash_expect(&hash, a.fields, (size_t)a.n * 2, c->limits);
     at = a.given & OPT_KEEPTTL ? HASH_KEEP_TIME : at;
     for (int i = 0; i < a.n; i++)
-        hash_put(&hash, a.fields[2 * i], a.fields[2 * i + 1], blob_of(c, a.first + 2 * i + 1), at, c->limits);
+        hash_put(&hash, a.fields[2 * i], a.fields[2 * i + 1], arg_blob(c, a.first + 2 * i + 1), at, c->limits);
     e = hash_give(c, e, hash);
     if (at >= 0)
         ks_fields_timed(c->db, e, at);

@@ -123,17 +123,6 @@ static void draw_field(const void *hash, struct prng *r, struct drawn *ret)
     hash_random(*(const struct value_ref *)hash, r, &ret->name, &ret->value);
 }
 
-struct visible_fields {
-    struct drawn *all;
-    uint64_t n;
-};
-
-static void draw_visible(const void *from, struct prng *r, struct drawn *ret)
-{
-    const struct visible_fields *v = from;
-    *ret = v->all[prng_below(r, v->n)];
-}
-
 /* Replies with n draws that may repeat a field. Most fields can be expired and hidden for a long time, for example on a
  * replica that has lost its master. The others are then collected once instead of being searched for each draw. */
 static void random_draws(const struct random_reply *r, struct value_ref hash, uint64_t visible, uint64_t n)
@@ -141,16 +130,16 @@ static void random_draws(const struct random_reply *r, struct value_ref hash, ui
     enum { FIELDS_PER_VISIBLE_MAX = 4 };
     struct call *c = r->c;
     enum draw_with with = r->with_values ? DRAW_WITH_VALUE : DRAW_NAME_ONLY;
-    if (hash_count(hash) <= visible * FIELDS_PER_VISIBLE_MAX) {
+    if (hash_count(hash) <= visible * FIELDS_PER_VISIBLE_MAX && !draw_list_pays(hash, n)) {
         reply_draws(c, n, with, draw_field, &hash);
         return;
     }
-    struct visible_fields v = { arena_array(c->arena, visible, sizeof(*v.all)), 0 };
+    struct draw_list v = draw_list_new(c, visible);
     struct hash_walk w;
     hash_walk_begin(&w, hash);
     while (v.n < visible && hash_walk_next(&w, &v.all[v.n].name, &v.all[v.n].value))
         v.n++;
-    reply_draws(c, n, with, draw_visible, &v);
+    reply_draws(c, n, with, draw_listed, &v);
 }
 
 static void random_count(struct call *c, int64_t count, bool with_values)

@@ -214,7 +214,7 @@ static void cmd_lset(struct call *c)
         return;
     struct value_ref list = ref_of(e);
     list_expect(&list, &c->argv[3], 1, c->limits);
-    bool set = list_set(&list, index, c->argv[3], c->blobs ? c->blobs[3] : NULL, c->limits);
+    bool set = list_set(&list, index, c->argv[3], arg_blob(c, 3), c->limits);
     if (set)
         list_relax(&list, c->limits);
     ref_store(e, list);

@@ -24,7 +24,7 @@ static void cmd_linsert(struct call *c)
     struct value_ref list = ref_of(e);
     list_expect(&list, &c->argv[4], 1, c->limits);
     bool inserted =
-        list_insert(&list, c->argv[3], after, c->argv[4], c->blobs ? c->blobs[4] : NULL, c->limits);
+        list_insert(&list, c->argv[3], after, c->argv[4], arg_blob(c, 4), c->limits);
     ref_store(e, list);
     if (!inserted) {
         reply_int(c, -1);

@@ -340,6 +340,23 @@ static void draw_member(const void *set, struct prng *r, struct drawn *ret)
     set_random(*(const struct value_ref *)set, r, &ret->name);
 }
 
+static void list_member(void *ctx, const struct element *member)
+{
+    struct draw_list *list = ctx;
+    list->all[list->n++].name = *member;
+}
+
+static void random_draws(struct call *c, struct value_ref set, uint64_t n)
+{
+    if (!draw_list_pays(set, n)) {
+        reply_draws(c, n, DRAW_NAME_ONLY, draw_member, &set);
+        return;
+    }
+    struct draw_list list = draw_list_new(c, set_count(set));
+    (void)set_scan(set, 0, list_member, &list);
+    reply_draws(c, n, DRAW_NAME_ONLY, draw_listed, &list);
+}
+
 static void cmd_srandmember(struct call *c)
 {
     struct entry *e;
@@ -361,7 +378,7 @@ static void cmd_srandmember(struct call *c)
     }
     struct value_ref set = ref_of(e);
     if (count < 0) {
-        reply_draws(c, (uint64_t)-count, DRAW_NAME_ONLY, draw_member, &set);
+        random_draws(c, set, (uint64_t)-count);
         return;
     }
     uint64_t n = set_count(set), k = (uint64_t)count < n ? (uint64_t)count : n;

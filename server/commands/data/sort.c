@@ -407,13 +407,16 @@ static void sort(struct call *c, bool read_only)
         leave_listpack(e);
     uint64_t n = elements_of(e), from, to;
     limit(&a, n, &from, &to);
+    bool is_range = a.unsorted && e && entry_type(e) != TYPE_SET; /* has an order of its own, both ways */
+    if (is_range)
+        n = to - from;
     if (!call_could_have(c, n * SORT_ROOM))
         return;
     struct sort_item *items = arena_array(c->arena, n ? n : 1, sizeof(*items));
-    if (a.unsorted && e && entry_type(e) != TYPE_SET) { /* has an order of its own, both ways */
-        if (from < to)
-            gather(c, e, from, to - from, a.descending, items);
-        to -= from;
+    if (is_range) {
+        if (n)
+            gather(c, e, from, n, a.descending, items);
+        to = n;
         from = 0;
     } else if (e) {
         gather(c, e, 0, n, false, items);

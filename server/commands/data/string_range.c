@@ -23,8 +23,8 @@ static void append_to_nothing(struct call *c)
 {
     if (!length_ok(c, c->argv[2].n))
         return;
-    if (c->blobs && c->blobs[2])
-        ks_set_blob(c->db, c->argv[1], blob_ref(c->blobs[2]), 0, NO_EXPIRE);
+    if (arg_blob(c, 2))
+        ks_set_blob(c->db, c->argv[1], blob_ref(arg_blob(c, 2)), 0, NO_EXPIRE);
     else
         ks_set_string(c->db, c->argv[1], c->argv[2], 0, NO_EXPIRE);
     ks_changed(c->db, c->argv[1], NOTIFY_STRING, "append");

@@ -318,6 +318,23 @@ static void draw_member(const void *zset, struct prng *r, struct drawn *ret)
     zset_random(*(const struct value_ref *)zset, r, &ret->name, &ret->score);
 }
 
+static void list_member(void *ctx, const struct element *member, double score)
+{
+    struct draw_list *list = ctx;
+    list->all[list->n++] = (struct drawn){ .name = *member, .score = score };
+}
+
+static void random_draws(struct call *c, struct value_ref zset, uint64_t n, enum draw_with with)
+{
+    if (!draw_list_pays(zset, n)) {
+        reply_draws(c, n, with, draw_member, &zset);
+        return;
+    }
+    struct draw_list list = draw_list_new(c, zset_count(zset));
+    (void)zset_scan(zset, 0, list_member, &list);
+    reply_draws(c, n, with, draw_listed, &list);
+}
+
 /* A negative count may name a member several times, and is answered in full. */
 static void random_members(struct call *c, struct value_ref zset, int64_t count, bool with_scores)
 {
@@ -331,7 +348,7 @@ static void random_members(struct call *c, struct value_ref zset, int64_t count,
             zset_pick(zset, n, command_prng(), reply_random, &r);
         return;
     }
-    reply_draws(c, (uint64_t)-count, with_scores ? DRAW_WITH_SCORE : DRAW_NAME_ONLY, draw_member, &zset);
+    random_draws(c, zset, (uint64_t)-count, with_scores ? DRAW_WITH_SCORE : DRAW_NAME_ONLY);
 }
 
 static void cmd_zrandmember(struct call *c)

@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
 #include "common/work.h"
@@ -226,4 +227,41 @@ Test(scaling, removing_many_list_chunks_moves_the_others_once)
     run(writer, "LTRIM m 500 1000");
     cr_expect_leq(counters().steps - before, 2000);
     cr_expect_str_eq(run(writer, "LRANGE m -2 -1"), "['x' '500']");
+}
+
+static uint64_t steps_of(const char *line)
+{
+    uint64_t before = counters().steps;
+    cr_assert_eq(ask(writer, line)[0], '[', "%.40s", line);
+    return counters().steps - before;
+}
+
+Test(scaling, many_draws_walk_a_listpack_once)
+{
+    cr_assert_str_eq(ask(writer, repeated("SADD s", "m#", 0, 100)), ":100");
+    cr_assert_str_eq(ask(writer, repeated("HSET h", "f# #", 0, 100)), ":100");
+    cr_assert_str_eq(ask(writer, repeated("ZADD z", "# m#", 0, 100)), ":100");
+    cr_expect_leq(steps_of("SRANDMEMBER s -200"), 200);
+    cr_expect_leq(steps_of("HRANDFIELD h -200 WITHVALUES"), 200);
+    cr_expect_leq(steps_of("ZRANDMEMBER z -200 WITHSCORES"), 200);
+}
+
+Test(scaling, hexpire_does_not_search_for_fields_that_come_in_their_order)
+{
+    cr_assert_str_eq(ask(writer, repeated("HSET h", "f# #", 0, 100)), ":100");
+    cr_expect_leq(steps_of(repeated("HEXPIRE h 1000 FIELDS 100", "f#", 0, 100)), 2);
+    cr_expect_leq(steps_of(repeated("HEXPIRE h 2000 FIELDS 100", "f#", 0, 100)), 2);
+    cr_expect_str_eq(run(writer, "HPEXPIREAT h 9000000000000 FIELDS 7 f98 f99 f0 none f1 f1 f3"), "[:1 :1 :1 :-2 :1 :1 :1]");
+    cr_expect_str_eq(run(writer, "HEXPIRETIME h FIELDS 3 f0 f3 f99"), "[:9000000000 :9000000000 :9000000000]");
+    cr_expect_str_neq(run(writer, "HEXPIRETIME h FIELDS 1 f2"), "[:9000000000]");
+}
+
+Test(scaling, client_kill_by_id_examines_only_the_named_clients)
+{
+    char line[100];
+    for (int i = 0; i < WORKERS; i++)
+        run(workers[i] = node_dial(&h), "PING");
+    long id = strtol(run(workers[7], "CLIENT ID") + 1, NULL, 10);
+    (void)snprintf(line, sizeof(line), "CLIENT KILL ID %ld 999999 %ld", id, id);
+    expect_steps(writer, line, ":1", 1);
 }
