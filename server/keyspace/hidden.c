@@ -71,6 +71,16 @@ uint64_t db_scan_visible(struct db *db, uint64_t cursor, void (*visit)(void *ctx
     return db_scan(db, cursor, visit, ctx);
 }
 
+uint64_t db_scan_visible_slot(struct db *db, unsigned slot, uint64_t cursor, void (*visit)(void *ctx, struct entry *),
+                              void *ctx)
+{
+    uint64_t from = cursor >> TABLE_CURSOR_BITS, start = (uint64_t)slot << TABLE_CURSOR_BITS;
+    if (from > slot || db_slot_size(db, slot) == 0 || (db->ks->hidden && slot_in(db->ks->hidden, slot)))
+        return 0;
+    uint64_t next = db_scan_slot(db, slot, from == slot ? cursor - start : 0, visit, ctx);
+    return next ? start + next : 0;
+}
+
 struct slot *db_pick_visible(struct db *db)
 {
     struct slot *picked = slots_pick(db->slots, &db->ks->prng);

@@ -315,6 +315,9 @@ bool ks_key_is_hidden(const struct keyspace *, struct bytes key);
 uint64_t db_visible_size(const struct db *);
 uint64_t db_visible_volatile(const struct db *);
 uint64_t db_scan_visible(struct db *, uint64_t cursor, void (*visit)(void *ctx, struct entry *), void *ctx);
+/* db_scan_visible, with the same cursors, as if all other slots were empty. Requires ks_by_slot. */
+uint64_t db_scan_visible_slot(struct db *, unsigned slot, uint64_t cursor, void (*visit)(void *ctx, struct entry *),
+                              void *ctx);
 
 /* ---- background work, bounded by time ---- */
 /* When the first key of all databases may be removed, or should have been (ms); INT64_MAX none. */

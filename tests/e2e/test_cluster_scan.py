@@ -44,6 +44,31 @@ def test_slot_keeps_the_walk_in_one_slot(three):
     assert sorted(found) == sorted(k for k in KEYS if k[:5] == b"{tag}") and calls > 3
 
 
+def test_scan_and_keys_with_a_hash_tag_visit_only_that_slot(three):
+    node = three.owner(key_slot("tag"))
+    everything = node.cmd("KEYS", "*")
+    tagged = sorted(k for k in everything if k.startswith(b"{tag}"))
+    assert len(everything) > len(tagged) + 100
+
+    def walk(pattern, cursor=0):
+        found, calls = [], 0
+        while calls == 0 or cursor != b"0":
+            cursor, keys = node.cmd("SCAN", cursor, "MATCH", pattern, "COUNT", 1)
+            found, calls = found + keys, calls + 1
+        return sorted(found), calls
+
+    found, calls = walk("{tag}*")
+    assert found == tagged == sorted(node.cmd("KEYS", "{tag}*")) and calls < len(tagged)
+    assert walk("{empty}*") == ([], 1) and node.cmd("KEYS", "{empty}*") == []
+    for pattern in "{ta*", "?tag}*", "\\{tag}*", "{t[a]g}*":
+        assert walk(pattern)[0] == tagged == sorted(node.cmd("KEYS", pattern))
+    cursor, seen = node.cmd("SCAN", 0, "COUNT", 30)
+    while cursor != b"0":       # The pattern may change during a walk.
+        assert set(walk("{tag}*", cursor)[0]) == set(tagged) - set(seen)
+        cursor, keys = node.cmd("SCAN", cursor, "COUNT", 30)
+        seen += keys
+
+
 def test_a_pattern_with_a_hash_tag_scans_only_that_slot(three):
     def first_slot(pattern):
         with three.client() as client:

@@ -106,6 +106,7 @@ def test_imported_keys_are_hidden_and_do_not_expire(cluster):
         for node in target, replica:
             assert (node.cmd("DBSIZE"), node.cmd("KEYS", "*"), node.cmd("KEYS", "{b}x")) == (1, [b"own"], [])
             assert node.cmd("SCAN", 0, "COUNT", 100) == [b"0", [b"own"]]
+            assert (node.cmd("SCAN", 0, "MATCH", "{b}*"), node.cmd("KEYS", "{b}*")) == ([b"0", []], [])
             assert {node.cmd("RANDOMKEY") for _ in range(20)} == {b"own"}
             assert node.info("keyspace")["db0"].startswith("keys=1,")
             assert node.cmd("GET", "{b}x").startswith("MOVED") and count(node) == 2

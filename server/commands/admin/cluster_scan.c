@@ -8,7 +8,6 @@
 
 #include "common/arena.h"
 #include "common/crc16.h"
-#include "common/glob.h"
 #include "common/keyslot.h"
 #include "common/num.h"
 #include "server/base/parts.h"
@@ -133,23 +132,9 @@ static struct place walk(struct call *c, const struct scan_args *a, struct key_s
             if (p.slot == KEY_SLOTS || !ours || cluster_owner(machine, p.slot) != owner)
                 return p;
         }
-        if (has_keys && !key_scan_goes_on(s))
+        if (has_keys && !key_scan_may_continue(s))
             return p;
     }
-}
-
-/* Returns the slot of all keys that can match, or -1. It is known if the pattern has no wildcard, or none before the
- * end of a hash tag. */
-static int slot_of_pattern(const struct key_scan_filter *f)
-{
-    if (!f->by_pattern)
-        return -1;
-    struct bytes literal = bytes_of(f->glob.pattern.p, 0);
-    while (literal.n < f->glob.pattern.n && glob_is_literal(bytes_of(literal.p + literal.n, 1)))
-        literal.n++;
-    const char *open = memchr(literal.p, '{', literal.n);
-    const char *close = open ? memchr(open, '}', (size_t)(literal.p + literal.n - open)) : NULL;
-    return literal.n == f->glob.pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
 }
 
 /* Scans from the cursor if it is in the one slot of SLOT or MATCH, or if there is no such slot. Otherwise it only
@@ -157,7 +142,7 @@ static int slot_of_pattern(const struct key_scan_filter *f)
 static struct place advance(struct call *c, struct scan_args *a, struct key_scan_walk *s)
 {
     const struct place end = { .slot = KEY_SLOTS };
-    int matching = slot_of_pattern(&a->options.filter);
+    int matching = key_scan_slot(&a->options.filter);
     if (matching >= 0 && a->only_slot >= 0 && matching != a->only_slot)
         return end;
     if (matching >= 0)

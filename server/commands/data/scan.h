@@ -21,6 +21,10 @@ enum { SCAN_COUNT_DEFAULT = 10, SCAN_SMALL = 64 };
 /* Parses COUNT, MATCH or TYPE and its value at argv[i]. Returns false after an error reply. */
 bool key_scan_option(struct call *, int i, struct key_scan_options *);
 
+/* Returns the slot of all keys that can match, or -1. It is known if the pattern has no wildcard, or none before the
+ * end of a hash tag. */
+int key_scan_slot(const struct key_scan_filter *);
+
 struct key_scan_walk {
     const struct keyspace *ks;
     const struct key_scan_options *options;
@@ -33,6 +37,6 @@ struct key_scan_walk {
 
 void key_scan_begin(struct key_scan_walk *, const struct call *, const struct key_scan_options *);
 void key_scan_visit(void *walk, struct entry *); /* for db_scan and db_scan_slot */
-bool key_scan_goes_on(struct key_scan_walk *);       /* whether COUNT allows another step */
+bool key_scan_may_continue(struct key_scan_walk *); /* whether COUNT allows another step */
 /* Replies with the cursor and the keys, deletes the expired keys that were found, and frees the walk's memory. */
 void key_scan_reply(struct call *, struct key_scan_walk *, struct bytes cursor);

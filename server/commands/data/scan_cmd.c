@@ -6,6 +6,7 @@
 #include "common/alloc.h"
 #include "common/arena.h"
 #include "common/glob.h"
+#include "common/keyslot.h"
 #include "common/num.h"
 #include "server/commands/data/cursor.h"
 #include "server/commands/data/scan.h"
@@ -24,6 +25,27 @@ static bool is_of_type(const struct key_scan_filter *f, const struct entry *e)
 static bool has_pattern(const struct key_scan_filter *f, const struct entry *e)
 {
     return !f->by_pattern || glob_test(&f->glob, entry_key(e));
+}
+
+int key_scan_slot(const struct key_scan_filter *f)
+{
+    if (!f->by_pattern)
+        return -1;
+    struct bytes literal = bytes_of(f->glob.pattern.p, 0);
+    while (literal.n < f->glob.pattern.n && glob_is_literal(bytes_of(literal.p + literal.n, 1)))
+        literal.n++;
+    const char *open = memchr(literal.p, '{', literal.n);
+    const char *close = open ? memchr(open, '}', (size_t)(literal.p + literal.n - open)) : NULL;
+    return literal.n == f->glob.pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
+}
+
+/* One step of a walk. In a cluster, it skips all slots but `slot`, unless that is -1. */
+static uint64_t scan_step(const struct call *c, int slot, uint64_t cursor, void (*visit)(void *ctx, struct entry *),
+                          void *ctx)
+{
+    if (slot >= 0 && ks_by_slot(c->ks))
+        return db_scan_visible_slot(c->db, (unsigned)slot, cursor, visit, ctx);
+    return db_scan_visible(c->db, cursor, visit, ctx);
 }
 
 /* ---- KEYS ---- */
@@ -62,9 +84,10 @@ static void cmd_keys(struct call *c)
     struct keys_walk k = { .c = c };
     filter_pattern(&k.filter, c->argv[1]);
     struct writer_mark mark = resp_later(c->w);
+    int slot = key_scan_slot(&k.filter);
     uint64_t cursor = 0;
     do {
-        cursor = db_scan_visible(c->db, cursor, keys_visit, &k);
+        cursor = scan_step(c, slot, cursor, keys_visit, &k);
     } while (cursor && !c->w->muted); /* muted: nobody hears the rest */
     resp_later_array(c->w, mark, k.n);
 }
@@ -139,7 +162,7 @@ void key_scan_visit(void *walk, struct entry *e)
         scan_note(s, e);
 }
 
-bool key_scan_goes_on(struct key_scan_walk *s)
+bool key_scan_may_continue(struct key_scan_walk *s)
 {
     return s->seen < s->options->count && ++s->steps < s->steps_max;
 }
@@ -194,9 +217,10 @@ static void cmd_scan(struct call *c)
             return;
     struct key_scan_walk s;
     key_scan_begin(&s, c, &o);
+    int slot = key_scan_slot(&o.filter);
     do {
-        cursor = db_scan_visible(c->db, cursor, key_scan_visit, &s);
-    } while (cursor && key_scan_goes_on(&s));
+        cursor = scan_step(c, slot, cursor, key_scan_visit, &s);
+    } while (cursor && key_scan_may_continue(&s));
     char text[NUM_I64_MAX];
     key_scan_reply(c, &s, bytes_of(text, num_format_u64(text, cursor)));
 }
