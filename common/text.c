@@ -124,7 +124,7 @@ bool text_split(struct bytes line, struct arena *arena, struct bytes **ret_argv,
 
 static bool needs_escape(unsigned char c)
 {
-    return c < ' ' || c > '~' || c == '"' || c == '\\';
+    return (c < ' ') | (c > '~') | (c == '"') | (c == '\\');
 }
 
 static int append_escaped(struct buf *b, unsigned char c)
@@ -137,13 +137,28 @@ static int append_escaped(struct buf *b, unsigned char c)
     return buf_append(b, bytes_of((char[]){ '\\', 'x', digits[c >> 4], digits[c & 15] }, 4));
 }
 
+/* Returns how many bytes at the start need no escape. The compiler vectorizes the test of a block. */
+static size_t unescaped_length(struct bytes s)
+{
+    enum { BLOCK = 32 };
+    size_t n = 0;
+    for (; s.n - n >= BLOCK && !needs_escape((unsigned char)s.p[n]); n += BLOCK) {
+        unsigned char any = 0;
+        for (size_t i = 0; i < BLOCK; i++)
+            any |= needs_escape((unsigned char)s.p[n + i]);
+        if (any)
+            break;
+    }
+    while (n < s.n && !needs_escape((unsigned char)s.p[n]))
+        n++;
+    return n;
+}
+
 int text_quote(struct buf *b, struct bytes s)
 {
     int r = buf_append_char(b, '"');
     for (size_t i = 0; i < s.n && r == 0;) {
-        size_t plain = 0;
-        while (i + plain < s.n && !needs_escape((unsigned char)s.p[i + plain]))
-            plain++;
+        size_t plain = unescaped_length(bytes_of(s.p + i, s.n - i));
         r = plain ? buf_append(b, bytes_of(s.p + i, plain)) : append_escaped(b, (unsigned char)s.p[i]);
         i += plain ? plain : 1;
     }

@@ -1,11 +1,10 @@
 /* Consumer groups of streams (see stream.h): members by name, pending entries, and how far a group
  * has read. */
-#include <stdlib.h>
-
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 #include "common/slab.h"
+#include "common/sort.h"
 #include "server/types/stream.h"
 
 /* ---- names ---- */
@@ -56,9 +55,9 @@ static void gather_item(void *ctx, void *item)
     g->items[g->n++] = item;
 }
 
-static int by_name(const void *a, const void *b)
+static int by_name(const void *a, const void *b, void *ctx)
 {
-    return bytes_cmp(item_name(*(void *const *)a), item_name(*(void *const *)b));
+    return bytes_cmp(item_name(a), item_name(b));
 }
 
 static void **items_of(const struct table *t, size_t *ret_n)
@@ -74,7 +73,16 @@ static void **items_of(const struct table *t, size_t *ret_n)
 static void **items_sorted(const struct table *t, size_t *ret_n)
 {
     void **items = items_of(t, ret_n);
-    qsort(items, *ret_n, sizeof(*items), by_name);
+    size_t n = *ret_n;
+    if (n < 2)
+        return items;
+    struct sort_keyed *keyed = mem_alloc(2 * n * sizeof(*keyed));
+    for (size_t i = 0; i < n; i++)
+        keyed[i] = (struct sort_keyed){ sort_key_bytes(item_name(items[i])), items[i] };
+    const struct sort_keyed *sorted = sort_keyed(keyed, n, by_name, NULL);
+    for (size_t i = 0; i < n; i++)
+        items[i] = sorted[i].item;
+    mem_free(keyed);
     return items;
 }
 

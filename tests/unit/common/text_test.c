@@ -84,6 +84,21 @@ Test(text, quoting_shows_what_monitor_shows)
     buf_done(&small);
 }
 
+Test(text, quoting_finds_an_escape_at_any_position)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    char raw[100];
+    for (size_t at = 0; at < sizeof raw; at++) {
+        memset(raw, 'x', sizeof raw);
+        raw[at] = "\n\"\\\x80"[at % 4];
+        buf_clear(&b);
+        cr_assert_eq(text_quote(&b, bytes_of(raw, sizeof raw)), 0);
+        cr_assert_eq(b.p[1 + at], '\\');
+        cr_assert_eq(b.n, sizeof raw + (at % 4 == 3 ? 5 : 3));
+    }
+    buf_done(&b);
+}
+
 Test(text, what_is_quoted_splits_back_to_itself)
 {
     struct prng r;
