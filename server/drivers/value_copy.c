@@ -109,7 +109,7 @@ static void visit_field(void *ctx, const struct element *field, const struct ele
     msec_t at;
     add_arg(s->v, field);
     add_arg(s->v, value);
-    if (!hash_has_times(hash) || !hash_get_time(hash, element_text(field, scratch), &at) || at == HASH_NO_TIME)
+    if (!hash_has_times(hash) || !hash_get_time(&hash, element_text(field, scratch), &at) || at == HASH_NO_TIME)
         return;
     struct writer *w = &s->v->after.w;
     put_head(w, "HPEXPIREAT", entry_key(s->entry), 4);

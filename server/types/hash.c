@@ -247,7 +247,7 @@ bool hash_get(struct value_ref hash, struct bytes field, struct element *ret_val
         return p != NULL;
     }
     if (__builtin_expect(hash.enc == ENC_LISTPACK_TIMES, 0))
-        return triples_get(hash.object, field, ret_value);
+        return triples_get(hash, field, ret_value);
     const void *item = members_find(hash.object, hash_bytes(field), field, NULL);
     return item && value_get(value_at(item), ret_value);
 }

@@ -72,13 +72,10 @@ bool hash_put(struct value_ref *, struct bytes field, struct bytes value, struct
               const struct types_limits *);
 /* Gives a field another time, or HASH_NO_TIME. False: it is not there. */
 bool hash_set_time(struct value_ref *, struct bytes field, msec_t at);
-/* The same for a series of fields, with no other change in between. *next starts at 0. Fields that come in the order in
- * which they are stored need no search. */
-bool hash_set_next_time(struct value_ref *, struct bytes field, msec_t at, size_t *next);
 /* hash_get and hash_set_time in one search. Returns false, and changes nothing, if hash_get would. */
 bool hash_get_and_set_time(struct value_ref *, struct bytes field, msec_t at, struct element *ret_value);
 /* False: it is not there, or hidden. */
-bool hash_get_time(struct value_ref, struct bytes field, msec_t *ret_at);
+bool hash_get_time(struct value_ref *, struct bytes field, msec_t *ret_at);
 bool hash_is_hidden(struct value_ref, struct bytes field); /* it is there, and its time has come */
 uint64_t hash_visible_walk(struct value_ref);
 static inline uint64_t hash_visible(struct value_ref hash) /* fields that are not hidden */

@@ -106,7 +106,7 @@ static inline bool listpack_takes(const struct types_limits *limits, size_t n)
 
 /* ---- hash_times.c: hashes with field expiry; "triples" is their listpack of field, value and expiry ---- */
 
-bool triples_get(const uint8_t *lp, struct bytes field, struct element *ret_value);
+bool triples_get(struct value_ref, struct bytes field, struct element *ret_value);
 bool hash_delete_timed(struct value_ref *, struct bytes field);
 void triples_walk_begin(struct hash_walk *);
 bool triples_walk_next(struct hash_walk *, struct element *ret_field, struct element *ret_value);

@@ -157,13 +157,30 @@ static struct triple triple_at(uint8_t *p)
     return (struct triple){ p, value, lp_skip(value) };
 }
 
-static bool triple_find(const uint8_t *lp, struct bytes field, struct triple *ret)
+/* Returns the field if it is the one at `p` or the next one. */
+static uint8_t *field_near(uint8_t *p, struct bytes field)
 {
-    work_count(1);
-    uint8_t *p = lp_find(lp_begin(lp), field, 2);
-    if (p)
-        *ret = triple_at(p);
-    return p != NULL;
+    for (int i = 0; i < 2 && !lp_is_end(p); i++, p = lp_skip(triple_at(p).time)) {
+        if (lp_equals(p, field))
+            return p;
+    }
+    return NULL;
+}
+
+/* Commands often name many fields in the order in which they were added, so this first looks where the previous search
+ * ended. That offset stays at the start of a triple, because changes affect only the triple found and what follows. */
+static bool triple_find(struct value_ref *hash, struct bytes field, struct triple *ret)
+{
+    uint8_t *lp = hash->object, *p = hash->last_found ? field_near(lp + hash->last_found, field) : NULL;
+    if (!p) {
+        work_count(1);
+        p = lp_find(lp_begin(lp), field, 2);
+    }
+    if (!p)
+        return false;
+    hash->last_found = (uint32_t)(p - lp);
+    *ret = triple_at(p);
+    return true;
 }
 
 static msec_t triple_time(const struct triple *t)
@@ -179,10 +196,10 @@ static int64_t triples_time(msec_t at) /* 0 means no expiry, so time 0 is stored
     return at == HASH_NO_TIME ? 0 : at == 0 ? 1 : at;
 }
 
-bool triples_get(const uint8_t *lp, struct bytes field, struct element *ret_value)
+bool triples_get(struct value_ref hash, struct bytes field, struct element *ret_value)
 {
     struct triple t;
-    if (!triple_find(lp, field, &t) || hash_time_hides(triple_time(&t)))
+    if (!triple_find(&hash, field, &t) || hash_time_hides(triple_time(&t)))
         return false;
     lp_get(t.value, ret_value);
     return true;
@@ -192,7 +209,7 @@ static bool triples_delete(struct value_ref *hash, struct bytes field)
 {
     struct triple t;
     uint8_t *lp = hash->object;
-    if (!triple_find(lp, field, &t))
+    if (!triple_find(hash, field, &t))
         return false;
     lp_delete(&lp, t.field, 3);
     hash->object = lp;
@@ -241,7 +258,7 @@ static bool triples_put(struct value_ref *hash, struct bytes field, struct bytes
 {
     uint8_t *lp = hash->object;
     struct triple t;
-    if (!triple_find(lp, field, &t)) {
+    if (!triple_find(hash, field, &t)) {
         triples_append(&lp, field, value, at == HASH_KEEP_TIME ? HASH_NO_TIME : at);
         hash->object = lp;
         if (lp_count(lp) / 3 > listpack_limit(limits))
@@ -304,7 +321,7 @@ static unsigned triples_expire(struct value_ref *hash, int64_t now, unsigned max
     uint32_t rest = lp_count(hash->object) - lp_count(lp) - 3 * n;
     lp_append_entries(&lp, run, (size_t)(lp_end(hash->object) - run), rest);
     lp_free(hash->object);
-    hash->object = lp;
+    *hash = (struct value_ref){ lp, ENC_LISTPACK_TIMES };
     return n;
 }
 
@@ -350,7 +367,7 @@ bool hash_put(struct value_ref *hash, struct bytes field, struct bytes value, st
     return table_put(hash->object, field, value, shared, at);
 }
 
-bool hash_set_next_time(struct value_ref *hash, struct bytes field, msec_t at, size_t *next)
+bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
 {
     struct element value;
     if (!hash_has_times(*hash)) {
@@ -365,20 +382,11 @@ bool hash_set_next_time(struct value_ref *hash, struct bytes field, msec_t at, s
         return table_set_time(hash->object, field, at);
     struct triple t;
     uint8_t *lp = hash->object;
-    if (*next && !lp_is_end(lp + *next) && lp_equals(lp + *next, field))
-        t = triple_at(lp + *next);
-    else if (!triple_find(lp, field, &t))
+    if (!triple_find(hash, field, &t))
         return false;
-    size_t offset = (size_t)(t.time - lp);
     lp_replace_i64(&lp, t.time, triples_time(at));
-    *next = (size_t)(lp_skip(lp + offset) - lp);
     hash->object = lp;
     return true;
-}
-
-bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
-{
-    return hash_set_next_time(hash, field, at, &(size_t){ 0 });
 }
 
 bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at, struct element *ret_value)
@@ -387,7 +395,7 @@ bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at
         return hash_get(*hash, field, ret_value) && hash_set_time(hash, field, at) && hash_get(*hash, field, ret_value);
     struct triple t;
     uint8_t *lp = hash->object;
-    if (!triple_find(lp, field, &t) || hash_time_hides(triple_time(&t)))
+    if (!triple_find(hash, field, &t) || hash_time_hides(triple_time(&t)))
         return false;
     size_t offset = (size_t)(t.value - lp);
     lp_replace_i64(&lp, t.time, triples_time(stored_time(at)));
@@ -397,26 +405,26 @@ bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at
 }
 
 /* Also finds expired fields. */
-static bool find_time(struct value_ref hash, struct bytes field, msec_t *ret_at)
+static bool find_time(struct value_ref *hash, struct bytes field, msec_t *ret_at)
 {
-    if (hash.enc == ENC_LISTPACK_TIMES) {
+    if (hash->enc == ENC_LISTPACK_TIMES) {
         struct triple t;
-        if (!triple_find(hash.object, field, &t))
+        if (!triple_find(hash, field, &t))
             return false;
         *ret_at = triple_time(&t);
         return true;
     }
-    const void *item = members_find(hash.object, hash_bytes(field), field, NULL);
+    const void *item = members_find(hash->object, hash_bytes(field), field, NULL);
     if (item)
         *ret_at = rest_time(value_at(item));
     return item != NULL;
 }
 
-bool hash_get_time(struct value_ref hash, struct bytes field, msec_t *ret_at)
+bool hash_get_time(struct value_ref *hash, struct bytes field, msec_t *ret_at)
 {
     struct element value;
     msec_t at = HASH_NO_TIME;
-    if (!(hash_has_times(hash) ? find_time(hash, field, &at) : hash_get(hash, field, &value)) || hash_time_hides(at))
+    if (!(hash_has_times(*hash) ? find_time(hash, field, &at) : hash_get(*hash, field, &value)) || hash_time_hides(at))
         return false;
     *ret_at = at;
     return true;
@@ -425,7 +433,7 @@ bool hash_get_time(struct value_ref hash, struct bytes field, msec_t *ret_at)
 bool hash_is_hidden(struct value_ref hash, struct bytes field)
 {
     msec_t at;
-    return hash_has_times(hash) && find_time(hash, field, &at) && hash_time_hides(at);
+    return hash_has_times(hash) && find_time(&hash, field, &at) && hash_time_hides(at);
 }
 
 bool hash_delete_timed(struct value_ref *hash, struct bytes field)
@@ -524,10 +532,17 @@ bool hash_walk_next_time(struct hash_walk *w, struct element *ret_field, struct 
 /* If most fields are hidden, each call walks the whole hash. Callers that draw many times must allow for that. */
 bool hash_random_visible(struct value_ref hash, struct prng *r, struct element *ret_field, struct element *ret_value)
 {
-    enum { DRAWS = 100 };
+    enum { DRAWS = 100, LISTPACK_DRAWS = 3 };
     const struct members *m = hash.object;
     for (int i = 0; hash.enc == ENC_HASHTABLE_TIMES && i < DRAWS; i++) {
         if (elements_of(table_random(&m->table, r), ret_field, ret_value))
+            return true;
+    }
+    for (int i = 0; hash.enc == ENC_LISTPACK_TIMES && i < LISTPACK_DRAWS; i++) {
+        struct triple t = triple_at(lp_seek(hash.object, (int64_t)(3 * prng_below(r, hash_count(hash)))));
+        lp_get(t.field, ret_field);
+        lp_get(t.value, ret_value);
+        if (!hash_time_hides(triple_time(&t)))
             return true;
     }
     uint64_t n = hash_visible(hash);

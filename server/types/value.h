@@ -59,6 +59,7 @@ const char *value_encoding_name(enum value_encoding); /* "int", "embstr", "raw",
 struct value_ref {
     void *object;
     enum value_encoding enc;
+    uint32_t last_found; /* speeds up consecutive field searches through this copy (hash_times.c); starts at 0 */
 };
 
 /* An element on its way out of a collection: bytes, borrowed until the collection changes, or (s.p NULL) an integer. */

@@ -225,7 +225,7 @@ static unsigned conditions(unsigned given)
 static int expire_field(struct value_ref *hash, struct bytes field, msec_t at, bool past, unsigned when)
 {
     msec_t old;
-    if (!hash_get_time(*hash, field, &old))
+    if (!hash_get_time(hash, field, &old))
         return NO_FIELD;
     if (!expiry_allowed(when, old, at))
         return NOT_MET;
@@ -256,12 +256,11 @@ static void expire_fields(struct call *c, bool seconds, bool relative)
     bool unconditional = !a.given && !past && ks_expires(c->ks);
     struct changed ch = changed_new(c, a.n);
     struct value_ref hash = ref_of(e);
-    size_t next = 0;
     for (int i = 0; i < a.n; i++) {
         int r = NO_FIELD;
         if (!unconditional)
             r = expire_field(&hash, a.fields[i], at, past, conditions(a.given));
-        else if (hash_set_next_time(&hash, a.fields[i], at, &next))
+        else if (hash_set_time(&hash, a.fields[i], at))
             r = DONE;
         reply_int(c, r);
         if (r > 0)
@@ -304,7 +303,7 @@ static void cmd_hpersist(struct call *c)
     struct value_ref hash = e ? ref_of(e) : (struct value_ref){ 0 };
     for (int i = 0; i < a.n; i++) {
         msec_t at;
-        bool there = e && hash_get_time(hash, a.fields[i], &at);
+        bool there = e && hash_get_time(&hash, a.fields[i], &at);
         reply_int(c, !there ? NO_FIELD : at == HASH_NO_TIME ? NO_TIME : DONE);
         if (!there || at == HASH_NO_TIME)
             continue;
@@ -324,9 +323,10 @@ static void reply_times(struct call *c, bool seconds, bool relative)
     if (!parse_fields(c, 2, 0, 1, &a) || !read_typed(c, c->argv[1], TYPE_HASH, &e))
         return;
     reply_array(c, a.n);
+    struct value_ref hash = e ? ref_of(e) : (struct value_ref){ 0 };
     for (int i = 0; i < a.n; i++) {
         msec_t at;
-        if (!e || !hash_get_time(ref_of(e), a.fields[i], &at)) {
+        if (!e || !hash_get_time(&hash, a.fields[i], &at)) {
             reply_int(c, NO_FIELD);
             continue;
         }
@@ -396,7 +396,7 @@ static bool touch_field(struct value_ref *hash, struct bytes field, unsigned giv
     msec_t old;
     if (past)
         return hash_delete(hash, field);
-    return given & OPT_PERSIST && hash_get_time(*hash, field, &old) && old != HASH_NO_TIME &&
+    return given & OPT_PERSIST && hash_get_time(hash, field, &old) && old != HASH_NO_TIME &&
            hash_set_time(hash, field, HASH_NO_TIME);
 }
 

@@ -246,11 +246,14 @@ Test(scaling, many_draws_walk_a_listpack_once)
     cr_expect_leq(steps_of("ZRANDMEMBER z -200 WITHSCORES"), 200);
 }
 
-Test(scaling, hexpire_does_not_search_for_fields_that_come_in_their_order)
+Test(scaling, field_expiry_does_not_search_for_fields_that_come_in_their_order)
 {
     cr_assert_str_eq(ask(writer, repeated("HSET h", "f# #", 0, 100)), ":100");
     cr_expect_leq(steps_of(repeated("HEXPIRE h 1000 FIELDS 100", "f#", 0, 100)), 2);
-    cr_expect_leq(steps_of(repeated("HEXPIRE h 2000 FIELDS 100", "f#", 0, 100)), 2);
+    cr_expect_leq(steps_of(repeated("HEXPIRE h 2000 GT FIELDS 100", "f#", 0, 100)), 2);
+    cr_expect_leq(steps_of(repeated("HTTL h FIELDS 100", "f#", 0, 100)), 2);
+    cr_expect_leq(steps_of(repeated("HGETEX h EX 3000 FIELDS 100", "f#", 0, 100)), 2);
+    cr_expect_leq(steps_of(repeated("HPERSIST h FIELDS 100", "f#", 0, 100)), 2);
     cr_expect_str_eq(run(writer, "HPEXPIREAT h 9000000000000 FIELDS 7 f98 f99 f0 none f1 f1 f3"),
                      "[:1 :1 :1 :-2 :1 :1 :1]");
     cr_expect_str_eq(run(writer, "HEXPIRETIME h FIELDS 3 f0 f3 f99"), "[:9000000000 :9000000000 :9000000000]");

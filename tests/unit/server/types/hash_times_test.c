@@ -161,7 +161,7 @@ static void check_fields(struct model *m)
         msec_t at;
         cr_assert_eq(hash_get(m->hash, text_bytes(f->name), &value), !hidden(m, f));
         cr_assert_eq(hash_is_hidden(m->hash, text_bytes(f->name)), hidden(m, f));
-        cr_assert_eq(hash_get_time(m->hash, text_bytes(f->name), &at), !hidden(m, f));
+        cr_assert_eq(hash_get_time(&m->hash, text_bytes(f->name), &at), !hidden(m, f));
         if (hidden(m, f))
             continue;
         cr_assert_eq(at, f->at);
@@ -250,7 +250,7 @@ Test(hash_times, a_time_beyond_the_limit_is_the_limit)
     msec_t at;
     for (int large = 0; large < 2; large++) {
         hash_put(&h, BYTES("f"), BYTES("v"), NULL, INT64_MAX, large ? &none : &small);
-        cr_assert(hash_get_time(h, BYTES("f"), &at));
+        cr_assert(hash_get_time(&h, BYTES("f"), &at));
         cr_assert_eq(at, HASH_TIME_MAX);
     }
     hash_free(h);
