@@ -12,6 +12,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "common/alloc.h"
 #include "common/assert.h"
 #include "server/loop/uring.h"
 
@@ -42,6 +43,7 @@ int buf_ring_init(struct buf_ring *b, struct io_uring *ring, unsigned n, size_t 
         buf_ring_done(b);
         return r;
     }
+    mem_populate(bufs, n_offered * bytes); /* The first requests would otherwise wait for page faults. */
     for (unsigned i = 0; i < n_offered; i++)
         buf_ring_put(b, i);
     buf_ring_publish(b);
