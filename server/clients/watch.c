@@ -121,6 +121,8 @@ void watch_touched(struct watch_table *t, struct db *db, struct bytes key)
             mark(name, there(db, key));
         return;
     }
+    if (db_size(db) == 0)
+        return;
     struct whole whole = { .db = db, .came = key.n == KS_SWAPPED.n };
     uint64_t cursor = 0;
     do {

@@ -213,7 +213,8 @@ static bool parse_condition(struct call *c, int i, struct client_filter *f)
     char name[16];
     snprintf(name, sizeof(name), "%s%s", negated ? "NOT-" : "", options[by].name);
     struct client_condition *condition = &f->by[by][negated];
-    *condition = (struct client_condition){ .set = true };
+    *condition = (struct client_condition){ 0 };
+    f->given[negated] |= 1u << by;
     return options[by].take(&(struct option_value){ c, i + 1, name, negated }, condition);
 }
 
@@ -271,9 +272,9 @@ bool client_filter_chooses(const struct client_filter *f, struct client *client,
         bool named = ids->n && bsearch(&client->id, ids->v, ids->n, sizeof(*ids->v), compare_ids);
         if (ids->set && named == negated)
             return false;
-        for (int by = 0; by < FILTERS_N; by++) {
-            const struct client_condition *o = &f->by[by][negated];
-            if (o->set && holds((enum client_filter_by)by, o, client, now) == negated)
+        for (unsigned given = f->given[negated]; given; given &= given - 1) {
+            enum client_filter_by by = (enum client_filter_by)__builtin_ctz(given);
+            if (holds(by, &f->by[by][negated], client, now) == negated)
                 return false;
         }
     }

@@ -10,7 +10,6 @@ enum client_filter_by {
 
 struct acl_user;
 struct client_condition {
-    bool set;
     struct bytes text;
     int64_t number;
     const struct acl_user *user;
@@ -26,6 +25,7 @@ struct client_ids {
  * accumulate. */
 struct client_filter {
     struct client_condition by[FILTERS_N][2];
+    unsigned given[2]; /* Bit i tells whether by[i] applies. */
     struct client_ids ids[2];
     bool skip_me;
 };

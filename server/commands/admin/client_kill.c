@@ -61,7 +61,8 @@ void cmd_client_kill(struct call *c)
     struct client_filter f = { .skip_me = true };
     bool old_form = c->argc == 3;
     if (old_form) {
-        f.by[FILTER_ADDR][false] = (struct client_condition){ .set = true, .text = c->argv[2] };
+        f.by[FILTER_ADDR][false].text = c->argv[2];
+        f.given[false] = 1u << FILTER_ADDR;
         f.skip_me = false;
     } else if (!client_filter_parse(c, 2, &f)) {
         return;
