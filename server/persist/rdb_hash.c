@@ -1,5 +1,5 @@
-/* Loads hashes that are stored field by field, with expiry times, or with separate field names. All of these encodings
- * end in add_field. rdb_value.c loads compact hashes without expiry times. */
+/* Loads hashes that are stored field by field, with expiry times, or with separate field names. rdb_value.c loads
+ * compact hashes without expiry times. */
 #include <stdlib.h>
 
 #include "common/alloc.h"
@@ -70,6 +70,7 @@ static bool load_fields(struct loading *l, unsigned type, msec_t lowest)
     uint64_t n;
     if (!rdb_get_length(l->r, &n))
         return false;
+    hash_reserve(l->hash, rdb_reader_trust(l->r, n), l->limits);
     for (uint64_t i = 0; i < n; i++) {
         if (!load_field(l, type, lowest))
             return false;
@@ -80,14 +81,13 @@ static bool load_fields(struct loading *l, unsigned type, msec_t lowest)
 /* ---- listpacks ---- */
 
 /* Returns NULL after recording the error in the reader. */
-static uint8_t *get_listpack(struct rdb_reader *r)
+static uint8_t *get_listpack(struct rdb_reader *r, struct lp_facts *ret_facts)
 {
     struct bytes b;
-    struct lp_facts facts;
     if (!rdb_get_string(r, RDB_SLOT_A, &b))
         return NULL;
-    if (lp_validate(b, &facts))
-        return lp_from_bytes(b, &facts);
+    if (lp_validate(b, ret_facts))
+        return lp_from_bytes(b, ret_facts);
     (void)rdb_corrupt(r, "Hash listpack integrity check failed.");
     return NULL;
 }
@@ -114,9 +114,15 @@ static bool load_triples(struct loading *l, const uint8_t *lp)
 
 static bool load_listpack_times(struct loading *l)
 {
-    uint8_t *lp = get_listpack(l->r);
+    struct lp_facts facts;
+    uint8_t *lp = get_listpack(l->r, &facts);
     if (!lp)
         return false;
+    if (hash_triples_are_usable(lp, facts.text_max, l->limits)) {
+        hash_free(*l->hash);
+        *l->hash = (struct value_ref){ lp, ENC_LISTPACK_TIMES };
+        return true;
+    }
     bool ok = lp_count(lp) % 3 == 0 ? load_triples(l, lp) : rdb_corrupt(l->r, "Hash listpack integrity check failed.");
     lp_free(lp);
     return ok;
@@ -175,7 +181,7 @@ static bool get_names(struct rdb_reader *r, struct arena *a, struct names *s)
 
 static bool get_packed_names(struct rdb_reader *r, struct arena *a, struct names *s)
 {
-    uint8_t *lp = get_listpack(r);
+    uint8_t *lp = get_listpack(r, &(struct lp_facts){ 0 });
     if (!lp)
         return false;
     for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p)) {
@@ -257,7 +263,7 @@ static bool load_values(struct loading *l, const struct names *s)
 static bool load_packed_values(struct loading *l, const struct names *s)
 {
     int64_t id = 0;
-    uint8_t *lp = get_listpack(l->r);
+    uint8_t *lp = get_listpack(l->r, &(struct lp_facts){ 0 });
     if (!lp)
         return false;
     bool ok = !lp_is_empty(lp) && lp_get_i64(lp_begin(lp), &id);

@@ -216,6 +216,12 @@ static void become_table(struct value_ref *hash, uint64_t expected)
     *hash = (struct value_ref){ m, ENC_HASHTABLE };
 }
 
+void hash_reserve(struct value_ref *hash, uint64_t n, const struct types_limits *limits)
+{
+    if (n > listpack_limit(limits))
+        become_table(hash, n);
+}
+
 void hash_expect(struct value_ref *hash, const struct bytes *args, size_t n,
                  const struct types_limits *limits)
 {

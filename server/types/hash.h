@@ -18,6 +18,8 @@
 extern const struct value_ops hash_value_ops;
 
 struct value_ref hash_new(void); /* empty, a listpack */
+/* Before n different fields are added to an empty hash: it becomes a table of that size if they are too many. */
+void hash_reserve(struct value_ref *, uint64_t n, const struct types_limits *);
 
 static inline void hash_free(struct value_ref hash)
 {
@@ -123,3 +125,6 @@ void hash_pick(struct value_ref, uint64_t k, struct prng *, hash_visit *, void *
 /* From outside (DUMP payloads): checked whole, then brought to the encoding that the limits ask
  * for. */
 bool hash_load_listpack(struct bytes, const struct types_limits *, struct value_ref *ret_hash);
+/* Returns true if a validated listpack of (field, value, expiry) triples is what adding them one by one would build,
+ * so that it can be used as a hash with ENC_LISTPACK_TIMES. `text_max` is the length of its longest element. */
+bool hash_triples_are_usable(const uint8_t *lp, size_t text_max, const struct types_limits *);

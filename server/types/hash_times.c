@@ -338,6 +338,22 @@ static int64_t triples_due(const uint8_t *lp)
     return due;
 }
 
+bool hash_triples_are_usable(const uint8_t *lp, size_t text_max, const struct types_limits *limits)
+{
+    if (lp_count(lp) % 3 || lp_count(lp) / 3 > listpack_limit(limits) || !listpack_takes(limits, text_max))
+        return false;
+    bool any_timed = false;
+    for (uint8_t *p = lp_begin(lp); !lp_is_end(p);) {
+        struct triple t = triple_at(p);
+        int64_t at;
+        if (!lp_get_i64(t.time, &at) || at < 0 || at > HASH_TIME_MAX)
+            return false;
+        any_timed |= at != 0;
+        p = lp_skip(t.time);
+    }
+    return any_timed && lp_fits(lp, 0) && !lp_has_duplicates(lp, 3);
+}
+
 /* ---- both encodings ---- */
 
 /* Converts the hash to an encoding that supports field expiry. */

@@ -243,7 +243,7 @@ bool lp_validate(struct bytes, struct lp_facts *ret_facts);
 /* A listpack of our own with the elements of valid bytes, brought to their smallest forms if they
  * are not. */
 uint8_t *lp_from_bytes(struct bytes valid, const struct lp_facts *);
-/* Whether two of every (step)-th elements are equal: duplicate members or fields. O(n log n). */
+/* Whether two of every (step)-th elements are equal: duplicate members or fields. */
 bool lp_has_duplicates(const uint8_t *lp, unsigned step);
 
 /* ---- for outside ---- */

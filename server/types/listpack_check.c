@@ -1,10 +1,7 @@
 /* Listpacks from outside (DUMP payloads, RDB files): nothing in them is believed. They are checked
  * whole before any verb of listpack.h may walk them. */
-#include <stdlib.h>
-
 #include "common/alloc.h"
 #include "common/assert.h"
-#include "common/checked.h"
 #include "common/hash.h"
 #include "common/num.h"
 #include "server/types/block.h"
@@ -72,14 +69,15 @@ static size_t checked_back(const uint8_t *p, size_t left, size_t size)
 static void note(struct lp_facts *f, const uint8_t *p, size_t entry)
 {
     struct element e;
-    char text[ELEMENT_SCRATCH];
+    uint8_t encoded[LP_OVERHEAD_MAX];
     lp_get(p, &e);
     f->count++;
     f->integers &= !e.s.p;
-    struct bytes s = element_text(&e, text);
-    if (s.n > f->text_max)
-        f->text_max = s.n;
-    if (lp_entry_bytes(s) != entry) /* as strings are never smaller than integers, equal is the same */
+    size_t length = e.s.p ? e.s.n : num_len_i64(e.i);
+    if (length > f->text_max)
+        f->text_max = length;
+    size_t shortest = e.s.p ? lp_entry_bytes(e.s) : lp_encode_i64(encoded, e.i);
+    if (shortest != entry) /* as strings are never smaller than integers, equal is the same */
         f->canonical = false;
 }
 
@@ -162,40 +160,31 @@ struct bytes lp_with_short_edges(const uint8_t *lp)
 
 /* ---- duplicates ---- */
 
-struct mark {
-    uint64_t hash;
-    const uint8_t *p;
-};
-
-static int by_hash(const void *a, const void *b)
-{
-    uint64_t x = ((const struct mark *)a)->hash, y = ((const struct mark *)b)->hash;
-    return (x > y) - (x < y);
-}
-
 static struct bytes entry_bytes(const uint8_t *p)
 {
     return bytes_of(p, lp_size(p));
 }
 
+/* Collects the offsets of the elements in a hash table with linear probing. The hash function has a secret seed. */
 bool lp_has_duplicates(const uint8_t *lp, unsigned step)
 {
     ASSERT(step > 0);
-    size_t n = 0, bytes;
-    uint32_t count = lp_count(lp);
-    if (!checked_mul(count / step + 1, sizeof(struct mark), &bytes))
-        return true;
-    struct mark *marks = mem_alloc(bytes);
-    unsigned i = 0;
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p), i++) {
-        if (i % step == 0)
-            marks[n++] = (struct mark){ hash_bytes(entry_bytes(p)), p };
-    }
-    qsort(marks, n, sizeof *marks, by_hash);
+    size_t slots = 16;
+    while (slots < 3 * (size_t)(lp_count(lp) / step + 1))
+        slots *= 2;
+    uint32_t *offsets = mem_zalloc(slots * sizeof(*offsets));
     bool found = false;
-    for (size_t k = 1; k < n && !found; k++)
-        found = marks[k].hash == marks[k - 1].hash &&
-                bytes_eq(entry_bytes(marks[k].p), entry_bytes(marks[k - 1].p));
-    mem_free(marks);
+    unsigned i = 0;
+    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p) && !found; p = lp_skip(p), i++) {
+        if (i % step)
+            continue;
+        struct bytes entry = entry_bytes(p);
+        size_t at = hash_bytes(entry) & (slots - 1);
+        while (offsets[at] && !bytes_eq(entry_bytes(lp + offsets[at]), entry))
+            at = (at + 1) & (slots - 1);
+        found = offsets[at] != 0;
+        offsets[at] = (uint32_t)(p - lp);
+    }
+    mem_free(offsets);
     return found;
 }

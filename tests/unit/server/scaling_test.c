@@ -260,6 +260,14 @@ Test(scaling, field_expiry_does_not_search_for_fields_that_come_in_their_order)
     cr_expect_str_neq(run(writer, "HEXPIRETIME h FIELDS 1 f2"), "[:9000000000]");
 }
 
+Test(scaling, restore_does_not_search_for_each_field_with_an_expiry)
+{
+    cr_assert_str_eq(ask(writer, repeated("HSET h", "f# #", 0, 100)), ":100");
+    run(writer, "HPEXPIREAT h 9000000000000 FIELDS 2 f0 f50");
+    cr_expect_leq(steps_of("EVAL \"return{redis.call('RESTORE','r',0,redis.call('DUMP','h'))}\" 0"), 2);
+    cr_expect_str_eq(run(writer, "HEXPIRETIME r FIELDS 3 f0 f1 f50"), "[:9000000000 :-1 :9000000000]");
+}
+
 Test(scaling, client_kill_by_id_examines_only_the_named_clients)
 {
     char line[100];
