@@ -30,12 +30,15 @@ enum { SHA_DIGITS = 2 * SHA1_BYTES };
 
 struct script {
     char sha[SHA_DIGITS + 1];
-    int compiled; /* the engine's number */
+    int compiled; /* the engine's number; negative while the script has only its text */
+    size_t code_bytes;
+    uint64_t runs;
     unsigned flags; /* enum script_flags */
     struct bytes text;
 };
 
 enum { RECENT = 64 }; /* scripts that EVAL finds without their SHA-1, which takes as long as a short script */
+enum { NEWCOMERS = 256 }; /* scripts that stay compiled although they have run only once */
 
 struct scripting {
     struct node *node;
@@ -44,6 +47,8 @@ struct scripting {
     struct functions *functions;
     struct table scripts;
     struct script *recent[RECENT]; /* by the hash of their text, or NULL */
+    struct script *newcomers[NEWCOMERS]; /* a ring of the scripts that last had their first run, or NULL */
+    unsigned newcomers_next;
     size_t text_bytes, engine_start;
     size_t code_bytes; /* that compiled scripts take in the engine; lua-memory-limit does not count them */
     struct cpu_timer *timer;         /* interrupts `watched`; created for the first script */
@@ -117,8 +122,8 @@ static void drop(void *ctx, void *item)
 {
     struct scripting *s = ctx;
     struct script *script = item;
-    memset(s->recent, 0, sizeof(s->recent));
-    engine_drop(s->engine, script->compiled);
+    if (script->compiled >= 0)
+        engine_drop(s->engine, script->compiled);
     mem_free((char *)script->text.p);
     mem_free(script);
 }
@@ -129,6 +134,8 @@ void scripting_flush(struct scripting *s)
     while (!table_clear_some(&s->scripts, &pos, drop, s))
         ;
     table_init(&s->scripts);
+    memset(s->recent, 0, sizeof(s->recent));
+    memset(s->newcomers, 0, sizeof(s->newcomers));
     s->text_bytes = s->code_bytes = 0;
 }
 
@@ -196,6 +203,39 @@ static bool read_first_line(struct bytes *text, unsigned *flags, struct buf *ret
     return fine;
 }
 
+static bool compile(struct scripting *s, struct script *script, struct buf *ret_error)
+{
+    struct bytes source = script->text;
+    if (!read_first_line(&source, &script->flags, ret_error))
+        return false;
+    struct buf why = BUF_INIT(BUF_UNLIMITED);
+    size_t before = engine_memory(s->engine);
+    script->compiled = engine_compile(s->engine, source, &why);
+    if (script->compiled < 0)
+        (void)buf_printf(ret_error, "ERR Error compiling script (new function): %s", buf_cstr(&why));
+    buf_done(&why);
+    if (script->compiled < 0)
+        return false;
+    /* At least the size of the text: its strings may be shared with a script that is dropped later. */
+    size_t after = engine_memory(s->engine);
+    script->code_bytes = after > before + source.n ? after - before : source.n;
+    s->code_bytes += script->code_bytes;
+    return true;
+}
+
+/* Some applications put their arguments into the text, so that no script runs twice. The compiled form is several times
+ * as large as the text, so it is dropped for those scripts. A script that does run again is compiled for good. */
+static void note_first_run(struct scripting *s, struct script *script)
+{
+    struct script **slot = &s->newcomers[s->newcomers_next++ % NEWCOMERS], *oldest = *slot;
+    *slot = script;
+    if (!oldest || oldest->runs > 1)
+        return;
+    engine_drop(s->engine, oldest->compiled);
+    oldest->compiled = -1;
+    s->code_bytes -= oldest->code_bytes;
+}
+
 struct script *scripting_add(struct scripting *s, struct bytes text, struct buf *ret_error)
 {
     struct script **recent = &s->recent[hash_bytes(text) % RECENT];
@@ -206,25 +246,14 @@ struct script *scripting_add(struct scripting *s, struct bytes text, struct buf 
     struct script *known = find(s, sha);
     if (known)
         return *recent = known;
-    unsigned flags;
-    struct bytes source = text;
-    if (!read_first_line(&source, &flags, ret_error))
+    struct script made = { .text = text };
+    if (!compile(s, &made, ret_error))
         return NULL;
-    struct buf why = BUF_INIT(BUF_UNLIMITED);
-    size_t before = engine_memory(s->engine);
-    int compiled = engine_compile(s->engine, source, &why);
-    if (compiled < 0)
-        (void)buf_printf(ret_error, "ERR Error compiling script (new function): %s", buf_cstr(&why));
-    buf_done(&why);
-    if (compiled < 0)
-        return NULL;
-    struct script *script = mem_alloc(sizeof(*script));
-    *script = (struct script){ .compiled = compiled, .flags = flags };
+    struct script *script = mem_dup(&made, sizeof(made));
     script->text = bytes_of(mem_dup(text.p, text.n), text.n);
     memcpy(script->sha, sha, sizeof(sha));
     table_insert(&s->scripts, &scripts_kind, sha_hash(script_key(script)), script, TABLE_NOT_DUE);
     s->text_bytes += text.n + sizeof(*script);
-    s->code_bytes += engine_memory(s->engine) > before ? engine_memory(s->engine) - before : 0;
     return *recent = script;
 }
 
@@ -518,10 +547,18 @@ static void run(struct call *c, const struct program *p, int keys_n)
     engine_reply(p->engine, c->w);
 }
 
-void scripting_run(struct call *c, const struct script *script, int keys_n, bool read_only)
+void scripting_run(struct call *c, struct script *script, int keys_n, bool read_only)
 {
-    struct program p = { node_scripting(c->node)->engine, script->compiled, script->flags, SCRIPTING_SCRIPT,
-                         script->sha, read_only };
+    struct scripting *s = node_scripting(c->node);
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    if (script->compiled < 0 && !compile(s, script, &error)) {
+        resp_error(c->w, buf_bytes(&error));
+        buf_done(&error);
+        return;
+    }
+    if (script->runs++ == 0)
+        note_first_run(s, script);
+    struct program p = { s->engine, script->compiled, script->flags, SCRIPTING_SCRIPT, script->sha, read_only };
     run(c, &p, keys_n);
 }
 

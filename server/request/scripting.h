@@ -33,7 +33,7 @@ unsigned scripting_flags(struct scripting *, const struct command_entry *, const
 /* To MONITOR: first of all, so that its commands come behind it. */
 void scripting_show(const struct call *);
 /* Run for the client of the call, whose keys begin at argv[3], and reply. */
-void scripting_run(struct call *, const struct script *, int keys_n, bool read_only);
+void scripting_run(struct call *, struct script *, int keys_n, bool read_only);
 void scripting_run_function(struct call *, const struct function *, int keys_n, bool read_only);
 
 /* Whether scripts may call commands with CMD_NOSCRIPT that do not need a connection: for DEBUG. */

@@ -298,6 +298,21 @@ def test_in_a_transaction(raw):
     assert (first, second) == (1, 2) and third.startswith("ERR user_script:1: x")
 
 
+def test_scripts_that_ran_once_keep_only_their_text(server):
+    scripts = ["#!lua flags=no-writes\nlocal t = {%s} return %d" % ("{}," * 100, i) for i in range(4000)]
+    with server.raw() as c:
+        before = int(server.info("memory")["used_memory_vm_eval"])
+        for i, script in enumerate(scripts):
+            assert c.cmd("EVAL", script, 0) == i
+        once = int(server.info("memory")["used_memory_vm_eval"]) - before
+        for i, script in enumerate(scripts):
+            assert (c.cmd("EVALSHA_RO", sha(script), 0) if i % 2 else c.cmd("EVAL", script, 0)) == i
+        assert int(server.info("memory")["used_memory_vm_eval"]) - before > 2 * once
+        for _ in range(2):
+            assert c.cmd("SCRIPT", "FLUSH") == b"OK"
+            assert [c.cmd("EVAL", script, 0) for script in scripts[:600]] == list(range(600))
+
+
 def test_time_stands_still(raw):
     raw.cmd("SET", "k", "v", "PX", 20)
     script = "for i = 1, 3000000 do local x = i * i end return redis.call('exists', 'k')"
