@@ -1,12 +1,11 @@
 /* See pattern.h. An "item" is a pattern for one character: a literal, '.', a class such as %d, or a set in brackets. */
 #include "server/script/pattern.h"
 
-#include <ctype.h>
 #include <string.h>
 
 /* ---- items ---- */
 
-static const char *set_end(struct matcher *m, const char *set)
+static inline const char *set_end(struct matcher *m, const char *set)
 {
     const char *p = set + (set[1] == '^' ? 2 : 1);
     do { /* the first character of a set may be ']' */
@@ -28,71 +27,124 @@ static inline const char *item_end(struct matcher *m, const char *item)
     return item + 2;
 }
 
-/* `letter` follows a '%'. In upper case it stands for the complement of the class. */
-static inline bool in_class(unsigned char c, unsigned char letter)
+/* The classes of the C locale, by the letter that follows the '%'. In upper case, it stands for the complement. */
+#define RANGE(first, last) ((~0ULL << (first) % 64) & (~0ULL >> (63 - (last) % 64))) /* within one word */
+#define DIGITS             RANGE('0', '9')
+#define LETTERS            (RANGE('A', 'Z') | RANGE('a', 'z'))
+#define CLASS(letter, low, high)                                                                                       \
+    [letter] = { { low, high } }, [(letter) - 'a' + 'A'] = { { ~(low), ~(high), ~0ULL, ~0ULL } }
+static const struct byte_set classes['z' + 1] = {
+    CLASS('a', 0ULL, LETTERS),
+    CLASS('c', RANGE(0, 31), RANGE(127, 127)),
+    CLASS('d', DIGITS, 0ULL),
+    CLASS('l', 0ULL, RANGE('a', 'z')),
+    CLASS('p', RANGE('!', '?') & ~DIGITS, RANGE('@', '~') & ~LETTERS),
+    CLASS('s', RANGE('\t', '\r') | RANGE(' ', ' '), 0ULL),
+    CLASS('u', 0ULL, RANGE('A', 'Z')),
+    CLASS('w', DIGITS, LETTERS),
+    CLASS('x', DIGITS, RANGE('A', 'F') | RANGE('a', 'f')),
+    CLASS('z', RANGE(0, 0), 0ULL),
+};
+
+/* NULL if the character after the '%' stands for itself. */
+static inline const struct byte_set *class_of(unsigned char letter)
 {
-    enum { LOWER_CASE = 0x20 };
-    bool is;
-    switch (letter | LOWER_CASE) {
-    case 'a': is = isalpha(c); break;
-    case 'c': is = iscntrl(c); break;
-    case 'd': is = isdigit(c); break;
-    case 'l': is = islower(c); break;
-    case 'p': is = ispunct(c); break;
-    case 's': is = isspace(c); break;
-    case 'u': is = isupper(c); break;
-    case 'w': is = isalnum(c); break;
-    case 'x': is = isxdigit(c); break;
-    case 'z': is = c == 0; break;
-    default: return c == letter;
-    }
-    return letter & LOWER_CASE ? is : !is;
+    return letter <= 'z' && (classes[letter].words[0] | classes[letter].words[1]) ? &classes[letter] : NULL;
 }
 
-static bool in_set(struct matcher *m, unsigned char c, const char *set, const char *end)
+static inline bool set_has(const struct byte_set *set, char c)
 {
-    bool wanted = set[1] != '^';
-    const unsigned char *p = (const unsigned char *)set + (wanted ? 1 : 2), *close = (const unsigned char *)end - 1;
-    engine_work(m->engine, m->L, (size_t)(end - set));
+    return set->words[(unsigned char)c / 64] >> (unsigned char)c % 64 & 1;
+}
+
+static inline void add_range(struct byte_set *set, unsigned first, unsigned last)
+{
+    for (; first <= last; first = (first | 63) + 1)
+        set->words[first / 64] |= RANGE(first, last / 64 == first / 64 ? last : 63);
+}
+
+static void read_set(struct matcher *m, const char *item, const char *end, struct byte_set *ret)
+{
+    enum { WORDS = sizeof(ret->words) / sizeof(*ret->words) };
+    bool negated = item[1] == '^';
+    const unsigned char *p = (const unsigned char *)item + 1 + negated, *close = (const unsigned char *)end - 1;
+    engine_work(m->engine, m->L, (size_t)(end - item));
+    *ret = (struct byte_set){ 0 };
     while (p < close) {
-        if (*p == '%') {
-            if (in_class(c, p[1]))
-                return wanted;
+        const struct byte_set *class = *p == '%' ? class_of(p[1]) : NULL;
+        if (class) {
+            for (int i = 0; i < WORDS; i++)
+                ret->words[i] |= class->words[i];
             p += 2;
-        } else if (p[1] == '-' && p + 2 < close) {
-            if (p[0] <= c && c <= p[2])
-                return wanted;
+        } else if (*p != '%' && p[1] == '-' && p + 2 < close) {
+            add_range(ret, p[0], p[2]);
             p += 3;
-        } else if (*p++ == c) {
-            return wanted;
+        } else {
+            p += *p == '%';
+            ret->words[*p / 64] |= 1ULL << *p % 64;
+            p++;
         }
     }
-    return !wanted;
+    for (int i = 0; negated && i < WORDS; i++)
+        ret->words[i] = ~ret->words[i];
 }
 
-static inline bool item_matches(struct matcher *m, const char *s, const char *item, const char *end)
+/* The characters of a class or a set, valid until the next call. NULL for '.' and for a literal, which is end[-1]. */
+VM_INLINE const struct byte_set *members(struct matcher *m, const char *item, const char *end)
+{
+    if (*item != '[')
+        return *item == '%' ? class_of((unsigned char)item[1]) : NULL;
+    size_t slot = (uintptr_t)item % MATCHER_SETS;
+    if (m->set_items[slot] != item) {
+        read_set(m, item, end, &m->sets[slot]);
+        m->set_items[slot] = item;
+    }
+    return &m->sets[slot];
+}
+
+VM_INLINE bool item_matches(struct matcher *m, const char *s, const char *item, const char *end)
 {
     if (s == m->end)
         return false;
-    switch (*item) {
-    case '.': return true;
-    case '%': return in_class((unsigned char)*s, (unsigned char)item[1]);
-    case '[': return in_set(m, (unsigned char)*s, item, end);
-    default: return *item == *s;
+    const struct byte_set *set = members(m, item, end);
+    return set ? set_has(set, *s) : *item == '.' || end[-1] == *s;
+}
+
+/* Skips the characters that match the item, or those that do not. */
+VM_INLINE const char *skip_while(struct matcher *m, const char *s, const char *item, const char *end, bool matching)
+{
+    const struct byte_set *set = members(m, item, end);
+    const char *to = s;
+    if (set) {
+        while (to < m->end && set_has(set, *to) == matching)
+            to++;
+    } else if (*item == '.') {
+        to = matching ? m->end : s;
+    } else {
+        while (to < m->end && (*to == end[-1]) == matching)
+            to++;
     }
+    engine_work(m->engine, m->L, (size_t)(to - s));
+    return to;
 }
 
 /* ---- backtracking: each function matches the whole rest of the pattern ---- */
 
 static const char *match(struct matcher *, const char *s, const char *p);
 
+/* Tries one of several alternatives. Only failures can add up to more steps than the pattern has items. */
+VM_INLINE const char *attempt(struct matcher *m, const char *s, const char *p)
+{
+    const char *found = *p ? match(m, s, p) : s;
+    if (!found)
+        engine_work(m->engine, m->L, 1);
+    return found;
+}
+
 static const char *match_longest(struct matcher *m, const char *s, const char *item, const char *end)
 {
-    const char *to = s;
-    while (item_matches(m, to, item, end))
-        to++;
-    for (;; to--) {
-        const char *found = match(m, to, end + 1);
+    for (const char *to = skip_while(m, s, item, end, true);; to--) {
+        const char *found = attempt(m, to, end + 1);
         if (found || to == s)
             return found;
     }
@@ -101,7 +153,7 @@ static const char *match_longest(struct matcher *m, const char *s, const char *i
 static const char *match_shortest(struct matcher *m, const char *s, const char *item, const char *end)
 {
     for (;; s++) {
-        const char *found = match(m, s, end + 1);
+        const char *found = attempt(m, s, end + 1);
         if (found || !item_matches(m, s, item, end))
             return found;
     }
@@ -127,7 +179,7 @@ static const char *close_capture(struct matcher *m, const char *s, const char *p
         if (m->captures[i].n != CAPTURE_OPEN)
             continue;
         m->captures[i].n = s - m->captures[i].at;
-        const char *found = match(m, s, p);
+        const char *found = *p ? match(m, s, p) : s;
         if (!found)
             m->captures[i].n = CAPTURE_OPEN;
         return found;
@@ -180,9 +232,9 @@ static const char *skip_special(struct matcher *m, const char *s, const char **p
     }
     if (*p != '[')
         luaL_error(m->L, "missing '[' after '%%f' in pattern");
-    const char *end = *pattern = set_end(m, p);
-    unsigned char before = s == m->begin ? 0 : (unsigned char)s[-1];
-    return !in_set(m, before, p, end) && in_set(m, (unsigned char)*s, p, end) ? s : NULL;
+    *pattern = set_end(m, p);
+    const struct byte_set *set = members(m, p, *pattern);
+    return !set_has(set, s == m->begin ? '\0' : s[-1]) && set_has(set, *s) ? s : NULL;
 }
 
 static inline bool is_special(const char *p)
@@ -192,7 +244,6 @@ static inline bool is_special(const char *p)
 
 static const char *match(struct matcher *m, const char *s, const char *p)
 {
-    engine_work(m->engine, m->L, 1);
     for (;;) {
         if (*p == '\0')
             return s;
@@ -217,7 +268,7 @@ static const char *match(struct matcher *m, const char *s, const char *p)
             return match_shortest(m, s, p, end);
         bool matches = item_matches(m, s, p, end);
         if (*end == '?') {
-            const char *found = matches ? match(m, s + 1, end + 1) : NULL;
+            const char *found = matches ? attempt(m, s + 1, end + 1) : NULL;
             if (found)
                 return found;
             p = end + 1;
@@ -232,10 +283,30 @@ static const char *match(struct matcher *m, const char *s, const char *p)
     }
 }
 
-const char *pattern_match(struct matcher *m, const char *at, const char *pattern)
+/* The item that every match must start with, or NULL. */
+static const char *first_item(struct matcher *m, const char *pattern, const char **ret_end)
 {
-    m->captures_n = 0;
-    return match(m, at, pattern);
+    const char *item = pattern + (*pattern == '(');
+    if (*item == '\0' || *item == '(' || *item == ')' || *item == '$' || is_special(item))
+        return NULL;
+    const char *end = *ret_end = item_end(m, item);
+    return *end == '*' || *end == '-' || *end == '?' ? NULL : item;
+}
+
+const char *pattern_search(struct matcher *m, const char **from, const char *pattern, bool anchored)
+{
+    const char *first_end, *first = anchored ? NULL : first_item(m, pattern, &first_end);
+    for (const char *s = *from;; s++) {
+        if (first)
+            s = skip_while(m, s, first, first_end, false);
+        m->captures_n = 0;
+        engine_work(m->engine, m->L, 1);
+        const char *to = match(m, s, pattern);
+        if (to)
+            *from = s;
+        if (to || anchored || s == m->end)
+            return to;
+    }
 }
 
 /* Every item that can match in several ways is one call deeper. */

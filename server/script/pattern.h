@@ -7,10 +7,19 @@
 
 enum { CAPTURE_OPEN = -1, CAPTURE_POSITION = -2 };
 
+enum { MATCHER_SETS = 3 };
+
+struct byte_set {
+    uint64_t words[4]; /* a bit for each value of a byte */
+};
+
+/* Serves one pattern. */
 struct matcher {
     lua_State *L;
     struct engine *engine;
-    const char *begin, *end; /* of the subject, which is a Lua string: *end is a zero byte */
+    const char *begin, *end;             /* of the subject, which is a Lua string: *end is a zero byte */
+    const char *set_items[MATCHER_SETS]; /* where the pattern has each of the cached sets; NULL at first */
+    struct byte_set sets[MATCHER_SETS];
     int captures_n;
     struct {
         const char *at;
@@ -20,6 +29,7 @@ struct matcher {
 
 /* Raises an error if matching the pattern could overflow the C stack. */
 void pattern_check(lua_State *, struct bytes pattern);
-/* Matches at exactly `at`; the caller must handle a leading '^'. Returns the end of the match, or NULL. Raises an
- * error for a malformed pattern, and when the script is stopped. */
-const char *pattern_match(struct matcher *, const char *at, const char *pattern);
+/* Finds the first match that starts at or after *from, or exactly there if it is anchored. The caller removes a leading
+ * '^'. Returns the end of the match and moves *from to its start, or returns NULL. Raises an error for a malformed
+ * pattern, and when the script is stopped. */
+const char *pattern_search(struct matcher *, const char **from, const char *pattern, bool anchored);

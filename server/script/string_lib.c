@@ -18,10 +18,11 @@ static void matcher_init(struct matcher *m, lua_State *L, struct bytes subject)
     m->engine = engine_of(L);
     m->begin = subject.p;
     m->end = subject.p + subject.n;
+    memset(m->set_items, 0, sizeof(m->set_items));
 }
 
 /* In a pattern without captures, the first capture is the whole match: [from, to). */
-static void push_capture(const struct matcher *m, int i, const char *from, const char *to)
+VM_INLINE void push_capture(const struct matcher *m, int i, const char *from, const char *to)
 {
     if (i >= m->captures_n && i > 0)
         luaL_error(m->L, "invalid capture index");
@@ -35,7 +36,7 @@ static void push_capture(const struct matcher *m, int i, const char *from, const
         lua_pushlstring(m->L, m->captures[i].at, (size_t)m->captures[i].n);
 }
 
-static int push_captures(const struct matcher *m, int at_least, const char *from, const char *to)
+VM_INLINE int push_captures(const struct matcher *m, int at_least, const char *from, const char *to)
 {
     int n = m->captures_n > at_least ? m->captures_n : at_least;
     luaL_checkstack(m->L, n, "too many captures");
@@ -58,13 +59,7 @@ static const char *search(struct matcher *m, const char **from, struct bytes pat
 {
     bool anchored = pattern.p[0] == '^';
     pattern_check(m->L, pattern);
-    for (const char *s = *from;; s++) {
-        const char *to = pattern_match(m, s, pattern.p + anchored);
-        if (to || anchored || s == m->end) {
-            *from = s;
-            return to;
-        }
-    }
+    return pattern_search(m, from, pattern.p + anchored, anchored);
 }
 
 static int push_nil(lua_State *L)
@@ -112,17 +107,15 @@ static int next_match(lua_State *L)
     struct bytes subject;
     subject.p = lua_tolstring(L, lua_upvalueindex(SUBJECT), &subject.n);
     const char *pattern = lua_tostring(L, lua_upvalueindex(PATTERN));
+    struct vm_value *offset = vm_at(L, lua_upvalueindex(OFFSET));
+    const char *from = subject.p + (ptrdiff_t)offset->number;
     struct matcher m;
     matcher_init(&m, L, subject);
-    for (const char *from = subject.p + lua_tointeger(L, lua_upvalueindex(OFFSET)); from <= m.end; from++) {
-        const char *to = pattern_match(&m, from, pattern);
-        if (!to)
-            continue;
-        lua_pushinteger(L, to - subject.p + (to == from));
-        lua_replace(L, lua_upvalueindex(OFFSET));
-        return push_captures(&m, 1, from, to);
-    }
-    return 0;
+    const char *to = from <= m.end ? pattern_search(&m, &from, pattern, false) : NULL;
+    if (!to)
+        return 0;
+    offset->number = (double)(to - subject.p + (to == from));
+    return push_captures(&m, 1, from, to);
 }
 
 static int string_gmatch(lua_State *L)
@@ -191,20 +184,18 @@ static int string_gsub(lua_State *L)
     luaL_Buffer out;
     matcher_init(&m, L, subject);
     luaL_buffinit(L, &out);
-    const char *s = subject.p;
-    while (count < max) {
-        const char *to = pattern_match(&m, s, pattern.p + anchored);
-        count += to != NULL;
-        if (to && is_text)
-            add_template(&m, &out, s, to);
-        else if (to)
-            add_looked_up(&m, &out, type, s, to);
-        if (to && to > s)
-            s = to;
-        else if (s < m.end)
-            luaL_addchar(&out, *s++);
-        else
+    const char *s = subject.p; /* the text before this is done */
+    for (const char *from = s, *to; count < max && from <= m.end; from = to + (to == from)) {
+        to = pattern_search(&m, &from, pattern.p + anchored, anchored);
+        if (!to)
             break;
+        count++;
+        luaL_addlstring(&out, s, (size_t)(from - s));
+        if (is_text)
+            add_template(&m, &out, from, to);
+        else
+            add_looked_up(&m, &out, type, from, to);
+        s = to;
         if (anchored)
             break;
     }
