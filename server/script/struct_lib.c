@@ -1,6 +1,7 @@
 /* The library `struct` of scripts: Lua values as the bytes of C types and back. The format string is described in
  * https://redis.io/docs/latest/develop/interact/programmability/lua-api (struct library). */
 #include <ctype.h>
+#include <endian.h>
 #include <string.h>
 
 #include "server/script/inner.h"
@@ -14,7 +15,7 @@ struct format {
     size_t align; /* at most; 1: none */
 };
 
-static size_t read_number(struct format *f, size_t otherwise)
+VM_INLINE size_t read_number(struct format *f, size_t otherwise)
 {
     if (!isdigit((unsigned char)*f->at))
         return otherwise;
@@ -28,7 +29,7 @@ static size_t read_number(struct format *f, size_t otherwise)
     return n;
 }
 
-static size_t int_bytes(struct format *f, size_t otherwise)
+VM_INLINE size_t int_bytes(struct format *f, size_t otherwise)
 {
     size_t n = read_number(f, otherwise);
     if (n > INT_BYTES_MAX)
@@ -37,7 +38,7 @@ static size_t int_bytes(struct format *f, size_t otherwise)
 }
 
 /* Bytes of one option, whose letter has been read. */
-static size_t option_bytes(struct format *f, char option)
+VM_INLINE size_t option_bytes(struct format *f, char option)
 {
     switch (option) {
     case 'B': case 'b': return 1;
@@ -54,7 +55,7 @@ static size_t option_bytes(struct format *f, char option)
 }
 
 /* Options that say how to read on. False: it is none of these. */
-static bool control(struct format *f, char option)
+VM_INLINE bool control(struct format *f, char option)
 {
     switch (option) {
     case ' ': return true;
@@ -79,7 +80,10 @@ static size_t padding(const struct format *f, char option, size_t bytes, size_t 
 
 static bool is_integer(char option)
 {
-    return option && strchr("bBhHlLTiI", option);
+    switch (option) {
+    case 'b': case 'B': case 'h': case 'H': case 'l': case 'L': case 'T': case 'i': case 'I': return true;
+    default: return false;
+    }
 }
 
 static void refuse_option(struct format *f, char option)
@@ -90,23 +94,17 @@ static void refuse_option(struct format *f, char option)
 
 /* ---- packing ---- */
 
-static void put_integer(struct format *f, luaL_Buffer *b, double v, size_t bytes)
+/* The low `bytes` bytes. Those beyond the eighth are zero even for a negative number, as in Redis. */
+static void put_bits(struct format *f, luaL_Buffer *b, uint64_t bits, size_t bytes)
 {
-    char raw[INT_BYTES_MAX];
-    uint64_t bits = v < 0 ? (uint64_t)(int64_t)v : (uint64_t)v;
-    for (size_t i = 0; i < bytes; i++) {
-        char byte = i < sizeof(bits) ? (char)(bits >> (8 * i)) : 0; /* without the sign, as Redis has it */
-        raw[f->big ? bytes - 1 - i : i] = byte;
-    }
-    luaL_addlstring(b, raw, bytes);
-}
-
-static void put_raw(struct format *f, luaL_Buffer *b, const void *p, size_t bytes)
-{
-    char raw[sizeof(double)];
-    for (size_t i = 0; i < bytes; i++)
-        raw[f->big ? bytes - 1 - i : i] = ((const char *)p)[i];
-    luaL_addlstring(b, raw, bytes);
+    if ((size_t)(b->buffer + sizeof(b->buffer) - b->p) < INT_BYTES_MAX)
+        (void)luaL_prepbuffer(b);
+    size_t zeros = bytes > sizeof(bits) ? bytes - sizeof(bits) : 0, n = bytes - zeros;
+    uint64_t ordered = f->big && n ? htobe64(bits << (64 - 8 * n)) : htole64(bits);
+    if (zeros)
+        memset(b->p, 0, bytes);
+    memcpy(b->p + (f->big ? zeros : 0), &ordered, sizeof(ordered));
+    b->p += bytes;
 }
 
 /* Returns how many bytes it made of argument `arg`. */
@@ -126,13 +124,15 @@ static size_t put_text(struct format *f, luaL_Buffer *b, int arg, char option, s
 static size_t put_option(struct format *f, luaL_Buffer *b, int *arg, char option, size_t bytes)
 {
     if (is_integer(option)) {
-        put_integer(f, b, luaL_checknumber(f->L, (*arg)++), bytes);
+        double v = luaL_checknumber(f->L, (*arg)++);
+        put_bits(f, b, v < 0 ? (uint64_t)(int64_t)v : (uint64_t)v, bytes);
     } else if (option == 'f') {
         float v = (float)luaL_checknumber(f->L, (*arg)++);
-        put_raw(f, b, &v, bytes);
+        uint32_t bits;
+        memcpy(&bits, &v, sizeof(bits));
+        put_bits(f, b, bits, bytes);
     } else if (option == 'd') {
-        double v = luaL_checknumber(f->L, (*arg)++);
-        put_raw(f, b, &v, bytes);
+        put_bits(f, b, VM_VALUE(LUA_TNUMBER, number, luaL_checknumber(f->L, (*arg)++)).bits, bytes);
     } else if (option == 'x') {
         luaL_addchar(b, '\0');
     } else if (option == 's' || option == 'c') {
