@@ -1,59 +1,159 @@
-/* Shortcuts for the standard functions that scripts call most often. Each handles the usual arguments, and leaves
- * anything else, including all errors, to the original function, which is its upvalue. */
+/* Shortcuts for the standard functions that scripts call most often (see struct vm_shortcut). Each handles the usual
+ * arguments, and leaves anything else, including all errors, to the original function. */
 #include <math.h>
 
+#include "common/assert.h"
 #include "common/num.h"
 #include "server/script/inner.h"
 
-static int call_original(lua_State *L)
+VM_INLINE bool has_one(const struct vm_value *v, int n, int type)
 {
-    return vm_at(L, lua_upvalueindex(1))->closure->function(L);
+    return n == 1 && v[1].type == type;
 }
 
-VM_INLINE bool has_one(lua_State *L, int type)
+VM_INLINE bool has_two_numbers(const struct vm_value *v, int n)
 {
-    return lua_gettop(L) == 1 && L->base->type == type;
+    return n == 2 && v[1].type == LUA_TNUMBER && v[2].type == LUA_TNUMBER;
 }
 
-VM_INLINE int give_number(lua_State *L, double v)
+/* Drops the fraction, as Lua does for an integer argument. */
+VM_INLINE bool to_int(const struct vm_value *v, int *ret)
 {
-    lua_pushnumber(L, v);
+    if (v->type != LUA_TNUMBER || !(fabs(v->number) < INT32_MAX))
+        return false;
+    *ret = (int)v->number;
+    return true;
+}
+
+VM_INLINE int give_number(struct vm_value *v, double number)
+{
+    vm_set_number(v, number);
     return 1;
 }
 
-static int to_number(lua_State *L)
+VM_INLINE int give_text(lua_State *L, struct vm_value *v, const char *p, size_t n)
 {
-    double v;
-    if (has_one(L, LUA_TSTRING) && vm_parse_number(L->base->string->text, &v))
-        return give_number(L, v);
-    return has_one(L, LUA_TNUMBER) ? 1 : call_original(L);
+    vm_set_object(v, LUA_TSTRING, vm_intern(L, p, n));
+    return 1;
 }
 
-static int math_floor(lua_State *L)
+VM_INLINE int give_arguments(struct vm_value *v, int first, int last)
 {
-    return has_one(L, LUA_TNUMBER) ? give_number(L, floor(L->base->number)) : call_original(L);
+    for (int i = first; i <= last; i++)
+        vm_copy(&v[i - first], &v[i]);
+    return last - first + 1;
 }
 
-static int math_ceil(lua_State *L)
+/* ---- basic functions ---- */
+
+static int base_assert(lua_State *L, struct vm_value *v, int n)
 {
-    return has_one(L, LUA_TNUMBER) ? give_number(L, ceil(L->base->number)) : call_original(L);
+    return n > 0 && !vm_is_false(&v[1]) ? give_arguments(v, 1, n) : VM_DECLINED;
 }
 
-VM_INLINE bool has_two_numbers(lua_State *L)
+static int base_select(lua_State *L, struct vm_value *v, int n)
 {
-    return lua_gettop(L) == 2 && L->base[0].type == LUA_TNUMBER && L->base[1].type == LUA_TNUMBER;
+    int at;
+    if (n > 0 && v[1].type == LUA_TSTRING && v[1].string->text[0] == '#')
+        return give_number(v, n - 1);
+    return n > 0 && to_int(&v[1], &at) && at >= 1 && at < n ? give_arguments(v, at + 1, n) : VM_DECLINED;
 }
 
-static int math_min(lua_State *L)
+static int base_setmetatable(lua_State *L, struct vm_value *v, int n)
 {
-    const struct vm_value *v = L->base;
-    return has_two_numbers(L) ? give_number(L, v[v[1].number < v[0].number].number) : call_original(L);
+    if (n != 2 || v[1].type != LUA_TTABLE || v[2].type != LUA_TTABLE || v[1].table->metatable ||
+        (v[1].table->marked & VM_BLACK))
+        return VM_DECLINED;
+    v[1].table->metatable = v[2].table;
+    return give_arguments(v, 1, 1);
 }
 
-static int math_max(lua_State *L)
+static int base_tonumber(lua_State *L, struct vm_value *v, int n)
 {
-    const struct vm_value *v = L->base;
-    return has_two_numbers(L) ? give_number(L, v[v[1].number > v[0].number].number) : call_original(L);
+    double number;
+    if (has_one(v, n, LUA_TSTRING) && vm_parse_number(v[1].string->text, &number))
+        return give_number(v, number);
+    return has_one(v, n, LUA_TNUMBER) ? give_arguments(v, 1, 1) : VM_DECLINED;
+}
+
+/* Scripts cannot give numbers or strings a __tostring. */
+static int base_tostring(lua_State *L, struct vm_value *v, int n)
+{
+    char text[VM_NUMBER_MAX];
+    if (has_one(v, n, LUA_TNUMBER))
+        return give_text(L, v, text, vm_format_number(text, v[1].number));
+    return has_one(v, n, LUA_TSTRING) ? give_arguments(v, 1, 1) : VM_DECLINED;
+}
+
+static int base_type(lua_State *L, struct vm_value *v, int n)
+{
+    if (n == 0)
+        return VM_DECLINED;
+    vm_set_object(v, LUA_TSTRING, engine_of(L)->type_names[v[1].type]);
+    return 1;
+}
+
+/* The iterator is the upvalue of `pairs` and `ipairs`. */
+VM_INLINE int give_iterator(struct vm_value *v, int n, struct vm_value start)
+{
+    if (!has_one(v, n, LUA_TTABLE))
+        return VM_DECLINED;
+    vm_copy(&v[0], (const struct vm_value *)(v->closure + 1));
+    vm_copy(&v[2], &start);
+    return 3;
+}
+
+static int base_pairs(lua_State *L, struct vm_value *v, int n)
+{
+    return give_iterator(v, n, VM_VALUE(LUA_TNIL, bits, 0));
+}
+
+static int base_ipairs(lua_State *L, struct vm_value *v, int n)
+{
+    return give_iterator(v, n, VM_VALUE(LUA_TNUMBER, number, 0));
+}
+
+/* Only appends, and only to an array that is too small to overflow. */
+static int table_insert(lua_State *L, struct vm_value *v, int n)
+{
+    if (n != 2 || v[1].type != LUA_TTABLE || (v[1].table->marked & VM_PROXY) || v[1].table->nodes_log2 > 0 ||
+        v[1].table->array_n > 1 << 20)
+        return VM_DECLINED;
+    vm_set_element(L, v[1].table, luaH_getn(v[1].table) + 1, &v[2]);
+    return 0;
+}
+
+/* ---- math and bit ---- */
+
+#define MATH_SHORTCUT(name, function)                                                                                  \
+    static int name(lua_State *L, struct vm_value *v, int n)                                                           \
+    {                                                                                                                  \
+        return has_one(v, n, LUA_TNUMBER) ? give_number(v, function(v[1].number)) : VM_DECLINED;                       \
+    }
+
+MATH_SHORTCUT(math_abs, fabs)
+MATH_SHORTCUT(math_ceil, ceil)
+MATH_SHORTCUT(math_floor, vm_floor)
+MATH_SHORTCUT(math_sqrt, sqrt)
+
+static int math_fmod(lua_State *L, struct vm_value *v, int n)
+{
+    return has_two_numbers(v, n) ? give_number(v, fmod(v[1].number, v[2].number)) : VM_DECLINED;
+}
+
+static int math_pow(lua_State *L, struct vm_value *v, int n)
+{
+    return has_two_numbers(v, n) ? give_number(v, pow(v[1].number, v[2].number)) : VM_DECLINED;
+}
+
+static int math_min(lua_State *L, struct vm_value *v, int n)
+{
+    return has_two_numbers(v, n) ? give_number(v, v[2].number < v[1].number ? v[2].number : v[1].number) : VM_DECLINED;
+}
+
+static int math_max(lua_State *L, struct vm_value *v, int n)
+{
+    return has_two_numbers(v, n) ? give_number(v, v[2].number > v[1].number ? v[2].number : v[1].number) : VM_DECLINED;
 }
 
 /* As the bit library converts a number: after this addition, the low bits of the double are those of the integer. */
@@ -63,12 +163,12 @@ VM_INLINE uint32_t to_bits(const struct vm_value *v)
 }
 
 #define BIT_SHORTCUT(name, expression)                                                                                 \
-    static int name(lua_State *L)                                                                                      \
+    static int name(lua_State *L, struct vm_value *v, int n)                                                           \
     {                                                                                                                  \
-        if (!has_two_numbers(L))                                                                                       \
-            return call_original(L);                                                                                   \
-        uint32_t a = to_bits(L->base), b = to_bits(L->base + 1);                                                       \
-        return give_number(L, (int32_t)(expression));                                                                  \
+        if (!has_two_numbers(v, n))                                                                                    \
+            return VM_DECLINED;                                                                                        \
+        uint32_t a = to_bits(&v[1]), b = to_bits(&v[2]);                                                               \
+        return give_number(v, (int32_t)(expression));                                                                  \
     }
 
 BIT_SHORTCUT(bit_and, (a & b))
@@ -77,32 +177,81 @@ BIT_SHORTCUT(bit_xor, (a ^ b))
 BIT_SHORTCUT(bit_left, (a << (b & 31)))
 BIT_SHORTCUT(bit_right, (a >> (b & 31)))
 
-/* ---- ipairs, whose upvalue is the iterator ---- */
+/* ---- string ---- */
 
-static int next_element(lua_State *L)
+enum { TEXT_MAX = 1024 }; /* bytes of a result that is built on the C stack */
+
+/* A negative position counts from the end. */
+VM_INLINE int64_t from_start(int at, const struct vm_string *s)
 {
-    const struct vm_value *args = L->base;
-    if (lua_gettop(L) != 2 || args[0].type != LUA_TTABLE || args[1].type != LUA_TNUMBER ||
-        !(args[1].number >= 0 && args[1].number < INT32_MAX))
-        return call_original(L);
-    int at = (int)args[1].number + 1;
-    lua_pushnumber(L, at);
-    lua_rawgeti(L, 1, at);
-    return lua_isnil(L, -1) ? 0 : 2;
+    return at < 0 ? at + (int64_t)s->n + 1 : at;
 }
 
-static int ipairs(lua_State *L)
+static int string_len(lua_State *L, struct vm_value *v, int n)
 {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_pushvalue(L, 1);
-    lua_pushnumber(L, 0);
-    return 3;
+    return has_one(v, n, LUA_TSTRING) ? give_number(v, (double)v[1].string->n) : VM_DECLINED;
+}
+
+static int string_sub(lua_State *L, struct vm_value *v, int n)
+{
+    int i, j = -1;
+    if (n < 2 || v[1].type != LUA_TSTRING || !to_int(&v[2], &i) || (n > 2 && !to_int(&v[3], &j)))
+        return VM_DECLINED;
+    const struct vm_string *s = v[1].string;
+    int64_t first = from_start(i, s), last = from_start(j, s);
+    first = first < 1 ? 1 : first;
+    last = last > (int64_t)s->n ? (int64_t)s->n : last;
+    return first > last ? give_text(L, v, "", 0) : give_text(L, v, s->text + first - 1, (size_t)(last - first + 1));
+}
+
+static int string_byte(lua_State *L, struct vm_value *v, int n)
+{
+    int i = 1;
+    if (n < 1 || n > 2 || v[1].type != LUA_TSTRING || (n == 2 && !to_int(&v[2], &i)))
+        return VM_DECLINED;
+    const struct vm_string *s = v[1].string;
+    int64_t at = from_start(i, s);
+    return at < 1 || at > (int64_t)s->n ? 0 : give_number(v, (unsigned char)s->text[at - 1]);
+}
+
+static int string_char(lua_State *L, struct vm_value *v, int n)
+{
+    char text[TEXT_MAX];
+    if (n == 0 || n > TEXT_MAX)
+        return VM_DECLINED;
+    for (int i = 0, c; i < n; i++) {
+        if (!to_int(&v[1 + i], &c) || c < 0 || c > UINT8_MAX)
+            return VM_DECLINED;
+        text[i] = (char)c;
+    }
+    return give_text(L, v, text, (size_t)n);
+}
+
+/* Changes the case of the 26 letters from `first` on. The process always has the C locale's character classes. */
+VM_INLINE int change_case(lua_State *L, struct vm_value *v, int n, char first)
+{
+    char text[TEXT_MAX];
+    if (!has_one(v, n, LUA_TSTRING) || v[1].string->n == 0 || v[1].string->n > TEXT_MAX)
+        return VM_DECLINED;
+    const struct vm_string *s = v[1].string;
+    for (size_t i = 0; i < s->n; i++)
+        text[i] = s->text[i] ^ ((unsigned char)(s->text[i] - first) < 26 ? 'a' ^ 'A' : 0);
+    return give_text(L, v, text, s->n);
+}
+
+static int string_lower(lua_State *L, struct vm_value *v, int n)
+{
+    return change_case(L, v, n, 'A');
+}
+
+static int string_upper(lua_State *L, struct vm_value *v, int n)
+{
+    return change_case(L, v, n, 'a');
 }
 
 /* ---- string.format with %s, %d and %f ---- */
 
-enum { FORMATTED_MAX = 1024, WIDTH_MAX = 99 };
+enum { WIDTH_MAX = 99 };
 
 struct conversion {
     int width, precision; /* -1: no precision */
@@ -150,60 +299,90 @@ static struct bytes convert(const struct conversion *c, const struct vm_value *v
     return bytes_of(n ? room : NULL, n);
 }
 
-static int string_format(lua_State *L)
+static int string_format(lua_State *L, struct vm_value *v, int args)
 {
-    char out[FORMATTED_MAX + WIDTH_MAX], room[VM_NUMBER_MAX];
-    if (lua_type(L, 1) != LUA_TSTRING || L->base->string->n > FORMATTED_MAX)
-        return call_original(L);
-    const struct vm_value *argument = L->base + 1;
+    char out[TEXT_MAX + WIDTH_MAX], room[VM_NUMBER_MAX];
+    if (args == 0 || v[1].type != LUA_TSTRING || v[1].string->n > TEXT_MAX)
+        return VM_DECLINED;
+    int argument = 2;
     size_t n = 0;
-    for (const char *p = L->base->string->text, *end = p + L->base->string->n; p < end; p++) {
+    for (const char *p = v[1].string->text, *end = p + v[1].string->n; p < end; p++) {
         if (*p != '%' || *++p == '%') {
             out[n++] = *p;
             continue;
         }
         struct conversion c;
         p = read_conversion(p, &c);
-        struct bytes text = argument < L->top ? convert(&c, argument++, room) : bytes_of(NULL, 0);
-        if (!text.p || n + text.n + (size_t)(end - p) > FORMATTED_MAX)
-            return call_original(L);
+        struct bytes text = argument <= args ? convert(&c, &v[argument++], room) : bytes_of(NULL, 0);
+        if (!text.p || n + text.n + (size_t)(end - p) > TEXT_MAX)
+            return VM_DECLINED;
         for (size_t width = text.n; width < (size_t)c.width; width++)
             out[n++] = c.zeros ? '0' : ' ';
         memcpy(out + n, text.p, text.n);
         n += text.n;
     }
-    lua_pushlstring(L, out, n);
-    return 1;
+    return give_text(L, v, out, n);
 }
 
 /* ---- installation ---- */
 
-static void add_shortcut(lua_State *L, const char *library, const char *name, lua_CFunction shortcut)
+const struct vm_shortcut vm_shortcuts[] = {
+    { "_G", "assert", base_assert },
+    { "_G", "ipairs", base_ipairs },
+    { "_G", "pairs", base_pairs },
+    { "_G", "select", base_select },
+    { "_G", "setmetatable", base_setmetatable },
+    { "_G", "tonumber", base_tonumber },
+    { "_G", "tostring", base_tostring },
+    { "_G", "type", base_type },
+    { "bit", "band", bit_and },
+    { "bit", "bor", bit_or },
+    { "bit", "bxor", bit_xor },
+    { "bit", "lshift", bit_left },
+    { "bit", "rshift", bit_right },
+    { "math", "abs", math_abs },
+    { "math", "ceil", math_ceil },
+    { "math", "floor", math_floor },
+    { "math", "fmod", math_fmod },
+    { "math", "max", math_max },
+    { "math", "min", math_min },
+    { "math", "pow", math_pow },
+    { "math", "sqrt", math_sqrt },
+    { "string", "byte", string_byte },
+    { "string", "char", string_char },
+    { "string", "format", string_format },
+    { "string", "len", string_len },
+    { "string", "lower", string_lower },
+    { "string", "sub", string_sub },
+    { "string", "upper", string_upper },
+    { "table", "insert", table_insert },
+};
+
+/* Marks the function on top, and pops it with the value below it. */
+static void set_kind(lua_State *L, unsigned kind)
 {
-    lua_getglobal(L, library);
-    lua_getfield(L, -1, name);
-    lua_pushcclosure(L, shortcut, 1);
-    lua_setfield(L, -2, name);
-    lua_pop(L, 1);
+    ASSERT(lua_iscfunction(L, -1));
+    vm_at(L, -1)->closure->kind = (uint8_t)kind;
+    lua_pop(L, 2);
+}
+
+static void mark_iterator(lua_State *L, const char *owner, enum vm_kind kind)
+{
+    lua_getglobal(L, owner);
+    (void)lua_getupvalue(L, -1, 1);
+    set_kind(L, kind);
 }
 
 void base_lib_install(lua_State *L)
 {
-    add_shortcut(L, "_G", "tonumber", to_number);
-    add_shortcut(L, "math", "floor", math_floor);
-    add_shortcut(L, "math", "ceil", math_ceil);
-    add_shortcut(L, "math", "min", math_min);
-    add_shortcut(L, "math", "max", math_max);
-    add_shortcut(L, "bit", "band", bit_and);
-    add_shortcut(L, "bit", "bor", bit_or);
-    add_shortcut(L, "bit", "bxor", bit_xor);
-    add_shortcut(L, "bit", "lshift", bit_left);
-    add_shortcut(L, "bit", "rshift", bit_right);
-    add_shortcut(L, "string", "format", string_format);
-    lua_getglobal(L, "ipairs");
-    (void)lua_getupvalue(L, -1, 1); /* the original iterator */
-    lua_pushcclosure(L, next_element, 1);
-    lua_pushcclosure(L, ipairs, 1);
-    lua_setglobal(L, "ipairs");
-    lua_pop(L, 1);
+    for (unsigned i = 0; i < sizeof(vm_shortcuts) / sizeof(*vm_shortcuts); i++) {
+        lua_getglobal(L, vm_shortcuts[i].library);
+        lua_getfield(L, -1, vm_shortcuts[i].name);
+        set_kind(L, VM_FIRST_SHORTCUT + i);
+    }
+    mark_iterator(L, "pairs", VM_PAIRS_ITERATOR);
+    mark_iterator(L, "ipairs", VM_IPAIRS_ITERATOR);
+    lua_pushnil(L); /* `for k, v in next, t` is a common idiom */
+    lua_getglobal(L, "next");
+    set_kind(L, VM_PAIRS_ITERATOR);
 }

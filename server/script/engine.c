@@ -92,6 +92,8 @@ static void make_constants(lua_State *L)
     e->args_name = make_name(L, CONSTANT_ARGV, "ARGV");
     for (int i = 0; i < SCRIPT_FIELDS; i++)
         e->fields[i] = make_name(L, CONSTANT_FIELDS + i, script_field_names[i]);
+    for (int i = 0; i <= LUA_TTHREAD; i++)
+        e->type_names[i] = make_name(L, CONSTANT_TYPES + i, lua_typename(L, i));
     lua_pushinteger(L, 0);
     lua_rawseti(L, LUA_REGISTRYINDEX, 0); /* luaL_unref writes here, and must not need memory */
 }

@@ -32,7 +32,7 @@ struct engine {
     struct script_host host;
     size_t bytes; /* that Lua has */
     uint64_t runs;
-    unsigned short random[3]; /* state of nrand48 */
+    uint64_t random; /* state of math.random */
     struct registering *registering; /* while a library is loaded */
     struct debugger *debugger; /* of the script that runs; NULL: none */
     int resp;     /* of replies to the script that runs: redis.setresp */
@@ -41,7 +41,7 @@ struct engine {
     int collections_owed; /* to free what a large script or a dropped one has left */
     /* The registry keeps these alive. */
     struct vm_table *globals; /* the real ones */
-    struct vm_string *keys_name, *args_name, *fields[SCRIPT_FIELDS];
+    struct vm_string *keys_name, *args_name, *fields[SCRIPT_FIELDS], *type_names[LUA_TTHREAD + 1];
     struct block_cache blocks;
     /* Memory, in bytes (watch.c) */
     size_t limit;      /* or ENGINE_NO_LIMIT */
@@ -74,6 +74,7 @@ enum engine_constant { /* by number in the registry, from 1 on without a gap */
     CONSTANT_KEYS,      /* "KEYS" */
     CONSTANT_ARGV,      /* "ARGV" */
     CONSTANT_FIELDS,    /* names, as in enum script_field (values.h) */
+    CONSTANT_TYPES = CONSTANT_FIELDS + SCRIPT_FIELDS, /* the results of `type` */
 };
 static inline void engine_push_constant(lua_State *L, enum engine_constant which)
 {

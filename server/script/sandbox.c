@@ -5,8 +5,6 @@
  * replaced by ones that look through such a front. The global table is a front itself, behind which a name that is not
  * there is an error. */
 #include <lualib.h>
-#include <math.h>
-#include <stdlib.h>
 #include <lua5.1/lua-bitop.h>
 #include <lua5.1/lua-cjson.h>
 
@@ -208,7 +206,10 @@ static int safe_pcall(lua_State *L)
 
 static int math_random(lua_State *L)
 {
-    double r = (double)(nrand48(engine_of(L)->random) % INT32_MAX) / INT32_MAX;
+    uint64_t *state = &engine_of(L)->random;
+    *state = *state * 0x5deece66d + 0xb; /* POSIX, nrand48: the result is the top 31 of the low 48 bits */
+    int32_t drawn = (int32_t)(*state >> 17 & INT32_MAX);
+    double r = (double)(drawn == INT32_MAX ? 0 : drawn) / INT32_MAX;
     int n = lua_gettop(L);
     if (n == 0) {
         lua_pushnumber(L, r);
@@ -216,7 +217,7 @@ static int math_random(lua_State *L)
     }
     int low = n == 1 ? 1 : luaL_checkint(L, 1), high = luaL_checkint(L, n == 1 ? 1 : 2);
     luaL_argcheck(L, low <= high, n == 1 ? 1 : 2, "interval is empty");
-    lua_pushnumber(L, floor(r * ((double)high - low + 1)) + low);
+    lua_pushnumber(L, vm_floor(r * ((double)high - low + 1)) + low);
     return 1;
 }
 
@@ -224,10 +225,7 @@ static int math_randomseed(lua_State *L)
 {
     enum { LOW_BITS = 0x330e }; /* POSIX, srand48 */
     unsigned seed = (unsigned)luaL_checkint(L, 1);
-    unsigned short *state = engine_of(L)->random;
-    state[0] = LOW_BITS;
-    state[1] = (unsigned short)seed;
-    state[2] = (unsigned short)(seed >> 16);
+    engine_of(L)->random = (uint64_t)seed << 16 | LOW_BITS;
     return 0;
 }
 
@@ -239,7 +237,7 @@ static void replace_chance(lua_State *L)
     lua_getglobal(L, "math");
     luaL_register(L, NULL, functions);
     lua_pop(L, 1);
-    clock_random(engine_of(L)->random, sizeof(engine_of(L)->random));
+    clock_random(&engine_of(L)->random, sizeof(engine_of(L)->random));
 }
 
 static const luaL_Reg replaced[] = {
@@ -316,13 +314,13 @@ static void open_libraries(lua_State *L)
     lua_pushcclosure(L, safe_pairs, 1);
     lua_setfield(L, -2, "pairs");
     lua_pop(L, 1);
-    base_lib_install(L);
     coroutine_lib_install(L);
     string_lib_install(L);
     table_lib_install(L);
     guard_changes(L);
     replace_chance(L);
     guards_install(L);
+    base_lib_install(L); /* last, because it marks the functions that scripts will see */
 }
 
 /* Every table among the globals goes behind a front. */

@@ -58,6 +58,8 @@ struct vm_node {
     struct vm_node *next;
 };
 
+enum { VM_NO_NEWINDEX = 2 }; /* a bit of `absent` */
+
 struct vm_table {
     VM_OBJECT_HEADER;
     uint8_t absent; /* a bit for each metamethod that the table is known not to have */
@@ -75,21 +77,26 @@ struct vm_upvalue {
     struct vm_value closed;
 };
 
+enum { VM_NEEDS_ARG_TABLE = 4 }; /* a bit of `is_vararg`: the function has a local variable `arg`, as in Lua 5.0 */
+
 struct vm_prototype {
     VM_OBJECT_HEADER;
     struct vm_value *constants;
     const uint32_t *code;
     struct vm_prototype **nested;
     void *debug_info[4];
-    int sizes[8];
+    int upvalue_names_n, constants_n, code_n, other_sizes[5];
     struct vm_object *gray;
     uint8_t upvalues_n, parameters_n, is_vararg, registers_n;
 };
 
+/* To Lua, every kind but the first is a C function. The others mark standard functions that can run without a frame. */
+enum vm_kind { VM_LUA_FUNCTION, VM_C_FUNCTION, VM_PAIRS_ITERATOR, VM_IPAIRS_ITERATOR, VM_FIRST_SHORTCUT };
+
 /* The upvalues follow: values for a C function, and pointers to struct vm_upvalue for a Lua function. */
 struct vm_closure {
     VM_OBJECT_HEADER;
-    uint8_t is_c, upvalues_n;
+    uint8_t kind, upvalues_n;
     struct vm_object *gray;
     struct vm_table *globals;
     union {
@@ -140,11 +147,10 @@ struct lua_State {
     int stack_n, frames_n;
     uint16_t c_calls, base_c_calls;
     uint8_t hook_mask, hook_allowed;
-    int hook_period;
-    unsigned hook_count;
+    int hook_period, hook_count;
     lua_Hook hook;
     struct vm_value globals, environment;
-    struct vm_object *open_upvalues;
+    struct vm_upvalue *open_upvalues;
 };
 
 /* ---- internal functions of the library ---- */
@@ -154,9 +160,9 @@ enum vm_called { VM_CALLED_LUA, VM_CALLED_C, VM_CALLED_YIELD };
 extern const struct vm_value luaO_nilobject_;
 void luaC_barrierback(lua_State *, struct vm_table *);
 void luaC_barrierf(lua_State *, void *holder, struct vm_object *);
-void luaD_call(lua_State *, struct vm_value *function, int results);
 void luaD_callhook(lua_State *, int event, int line);
 void luaD_growstack(lua_State *, int n);
+int luaD_pcall(lua_State *, void (*run)(lua_State *, void *), void *ctx, ptrdiff_t top_at, ptrdiff_t handler_at);
 int luaD_precall(lua_State *, struct vm_value *function, int results);
 void luaF_close(lua_State *, struct vm_value *level);
 struct vm_upvalue *luaF_findupval(lua_State *, struct vm_value *level);
@@ -171,7 +177,6 @@ struct vm_value *luaH_set(lua_State *, struct vm_table *, const struct vm_value 
 struct vm_value *luaH_setnum(lua_State *, struct vm_table *, int key);
 struct vm_value *luaH_setstr(lua_State *, struct vm_table *, struct vm_string *key);
 void *luaM_realloc_(lua_State *, void *p, size_t old, size_t n);
-void luaV_concat(lua_State *, int count, int last_register);
 int luaV_equalval(lua_State *, const struct vm_value *, const struct vm_value *);
 void luaV_gettable(lua_State *, const struct vm_value *from, const struct vm_value *key, struct vm_value *ret);
 int luaV_lessthan(lua_State *, const struct vm_value *, const struct vm_value *);
@@ -179,8 +184,12 @@ void luaV_settable(lua_State *, const struct vm_value *to, const struct vm_value
 
 /* ---- replacements ---- */
 
+void vm_call(lua_State *, struct vm_value *function, int results) VM_REPLACES(luaD_call); /* arguments end at the top */
+void stock_call(lua_State *, struct vm_value *function, int results) VM_ORIGINAL(luaD_call);
 void vm_execute(lua_State *, int depth) VM_REPLACES(luaV_execute);
 void stock_execute(lua_State *, int depth) VM_ORIGINAL(luaV_execute);
+void vm_concat(lua_State *, int count, int last_register) VM_REPLACES(luaV_concat);
+void stock_concat(lua_State *, int count, int last_register) VM_ORIGINAL(luaV_concat);
 struct vm_string *vm_intern(lua_State *, const char *, size_t n) VM_REPLACES(luaS_newlstr);
 struct vm_string *stock_intern(lua_State *, const char *, size_t n) VM_ORIGINAL(luaS_newlstr);
 void vm_resize_strings(lua_State *, int buckets_n) VM_REPLACES(luaS_resize);
@@ -216,10 +225,10 @@ VM_INLINE void vm_set_number(struct vm_value *to, double v)
     to->type = LUA_TNUMBER;
 }
 
+/* All 8 bytes at once, for the same reason as in vm_copy. */
 VM_INLINE void vm_set_boolean(struct vm_value *to, bool v)
 {
-    to->bits = 0;
-    to->boolean = v;
+    to->bits = __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__ ? v : (uint64_t)v << 32;
     to->type = LUA_TBOOLEAN;
 }
 
@@ -232,6 +241,13 @@ VM_INLINE void vm_set_object(struct vm_value *to, int type, void *object)
 VM_INLINE bool vm_is_false(const struct vm_value *v)
 {
     return v->type == LUA_TNIL || (v->type == LUA_TBOOLEAN && !v->boolean);
+}
+
+/* Without SSE 4.1, the compiler's own sequence takes twice as long for the usual positive numbers. */
+VM_INLINE double vm_floor(double v)
+{
+    bool truncates = VM_VALUE(LUA_TNUMBER, number, v).bits < VM_VALUE(LUA_TNUMBER, number, 0x1p52).bits;
+    return VM_LIKELY(truncates) ? (double)(int64_t)v : __builtin_floor(v);
 }
 
 VM_INLINE struct bytes vm_text(const struct vm_string *s)
@@ -268,6 +284,10 @@ struct vm_value *vm_add_field(lua_State *, struct vm_table *, struct vm_string *
 struct vm_value *vm_add_element(lua_State *, struct vm_table *, int key);             /* outside the array part */
 bool vm_next(lua_State *, struct vm_table *, struct vm_value pair[2]); /* replaces pair[0], a key, with the next pair */
 
+/* Finds the pair after `key`. It is unknown if the key was removed and collected, or was never there. */
+enum vm_step { VM_STEP_PAIR, VM_STEP_END, VM_STEP_UNKNOWN };
+enum vm_step vm_step(struct vm_table *, const struct vm_value *key, struct vm_value ret[2]);
+
 VM_INLINE size_t vm_nodes_n(const struct vm_table *t)
 {
     return (size_t)1 << t->nodes_log2;
@@ -298,7 +318,9 @@ VM_INLINE const struct vm_value *vm_get_field(const struct vm_table *t, const st
 
 VM_INLINE const struct vm_value *vm_get_element(struct vm_table *t, int key)
 {
-    return VM_LIKELY((unsigned)key - 1 < (unsigned)t->array_n) ? &t->array[key - 1] : luaH_getnum(t, key);
+    if (VM_LIKELY((unsigned)key - 1 < (unsigned)t->array_n))
+        return &t->array[key - 1];
+    return t->nodes_log2 == 0 && t->nodes->key.type != LUA_TNUMBER ? &luaO_nilobject_ : luaH_getnum(t, key);
 }
 
 /* Whether the number is an integer that can be a position in an array. */
@@ -344,9 +366,18 @@ VM_INLINE void vm_set(lua_State *L, struct vm_table *t, const struct vm_value *k
         vm_store(L, t, luaH_set(L, t, key), v);
 }
 
-/* ---- calls (vm_execute.c) ---- */
+/* ---- shortcuts (base_lib.c) ---- */
 
-void vm_call(lua_State *, struct vm_value *function, int results); /* the arguments end at L->top */
+enum { VM_DECLINED = -1 };
+
+/* Computes the results of a standard function without a call frame. v[0] is the function, and v[1] to v[n] are its
+ * arguments. The results replace them from v[0] on, and their number is returned. For VM_DECLINED, nothing has changed.
+ * A shortcut may allocate, but must not collect garbage or raise any other error than "not enough memory". */
+struct vm_shortcut {
+    const char *library, *name;
+    int (*run)(lua_State *, struct vm_value *v, int n);
+};
+extern const struct vm_shortcut vm_shortcuts[]; /* by the closure's kind, from VM_FIRST_SHORTCUT on */
 
 /* ---- numbers as text (vm_string.c) ---- */
 

@@ -99,6 +99,69 @@ VM_INLINE const char *api_tolstring(lua_State *L, int index, size_t *ret_n)
     return v->string->text;
 }
 
+VM_INLINE double api_checknumber(lua_State *L, int index)
+{
+    const struct vm_value *v = vm_at(L, index);
+    return VM_LIKELY(v->type == LUA_TNUMBER) ? v->number : (luaL_checknumber)(L, index);
+}
+
+VM_INLINE lua_Integer api_checkinteger(lua_State *L, int index)
+{
+    const struct vm_value *v = vm_at(L, index);
+    bool fits = v->type == LUA_TNUMBER && __builtin_fabs(v->number) < 0x1p63;
+    return VM_LIKELY(fits) ? (lua_Integer)v->number : (luaL_checkinteger)(L, index);
+}
+
+VM_INLINE lua_Integer api_optinteger(lua_State *L, int index, lua_Integer otherwise)
+{
+    return vm_at(L, index)->type == LUA_TNIL ? otherwise : api_checkinteger(L, index);
+}
+
+VM_INLINE const char *api_checklstring(lua_State *L, int index, size_t *ret_n)
+{
+    bool is_string = vm_at(L, index)->type == LUA_TSTRING;
+    return VM_LIKELY(is_string) ? api_tolstring(L, index, ret_n) : (luaL_checklstring)(L, index, ret_n);
+}
+
+VM_INLINE lua_State *api_tothread(lua_State *L, int index)
+{
+    const struct vm_value *v = vm_at(L, index);
+    return v->type == LUA_TTHREAD ? v->pointer : NULL;
+}
+
+VM_INLINE void api_checkany(lua_State *L, int index)
+{
+    if (VM_UNLIKELY(api_type(L, index) == LUA_TNONE))
+        (luaL_checkany)(L, index);
+}
+
+VM_INLINE void api_insert(lua_State *L, int index)
+{
+    struct vm_value *to = vm_at(L, index);
+    for (struct vm_value *v = L->top; v > to; v--)
+        vm_copy(v, v - 1);
+    vm_copy(to, L->top);
+}
+
+VM_INLINE void api_xmove(lua_State *from, lua_State *to, int n)
+{
+    from->top -= n;
+    for (int i = 0; i < n; i++)
+        vm_copy(to->top + i, from->top + i);
+    to->top += n;
+}
+
+/* The library copies one byte at a time. */
+VM_INLINE void api_addlstring(luaL_Buffer *b, const char *p, size_t n)
+{
+    for (size_t room; VM_UNLIKELY(n > (room = (size_t)(b->buffer + sizeof(b->buffer) - b->p))); n -= room, p += room) {
+        b->p = mempcpy(b->p, p, room);
+        (void)luaL_prepbuffer(b);
+    }
+    if (n)
+        b->p = mempcpy(b->p, p, n);
+}
+
 VM_INLINE void api_rawget(lua_State *L, int index)
 {
     vm_copy(L->top - 1, vm_get(vm_at(L, index)->table, L->top - 1));
@@ -131,12 +194,37 @@ VM_INLINE void api_call(lua_State *L, int args, int results)
         vm_call(L, L->top - args - 1, results);
 }
 
+struct api_protected_call {
+    struct vm_value *function;
+    int results;
+};
+
+static inline void api_run_protected(lua_State *L, void *ctx)
+{
+    const struct api_protected_call *call = ctx;
+    vm_call(L, call->function, call->results);
+}
+
+VM_INLINE int api_pcall(lua_State *L, int args, int results, int handler)
+{
+    struct api_protected_call call = { L->top - args - 1, results };
+    const char *stack = (const char *)L->stack;
+    int failed = luaD_pcall(L, api_run_protected, &call, (const char *)call.function - stack,
+                            handler ? (const char *)vm_at(L, handler) - stack : 0);
+    if (results == LUA_MULTRET && L->top > L->frame->top)
+        L->frame->top = L->top;
+    return failed;
+}
+
 #define lua_call(L, args, results)           api_call(L, args, results)
 #define lua_checkstack(L, n)                 api_checkstack(L, n)
 #define lua_createtable(L, array_n, nodes_n) api_createtable(L, array_n, nodes_n)
 #define lua_gettop(L)                        ((int)((L)->top - (L)->base))
+#define lua_insert(L, index)                 api_insert(L, index)
 #define lua_next(L, index)                   api_next(L, index)
+#define lua_pcall(L, args, results, handler) api_pcall(L, args, results, handler)
 #define lua_pushboolean(L, v)                api_pushboolean(L, v)
+#define lua_pushinteger(L, v)                api_pushnumber(L, (double)(lua_Integer)(v))
 #define lua_pushlstring(L, p, n)             api_pushlstring(L, p, n)
 #define lua_pushnil(L)                       vm_push(L, &(struct vm_value){ .type = LUA_TNIL })
 #define lua_pushnumber(L, v)                 api_pushnumber(L, v)
@@ -145,10 +233,20 @@ VM_INLINE void api_call(lua_State *L, int args, int results)
 #define lua_rawgeti(L, index, key)           vm_push(L, vm_get_element(vm_at(L, index)->table, key))
 #define lua_rawset(L, index)                 api_rawset(L, index)
 #define lua_rawseti(L, index, key)           api_rawseti(L, index, key)
+#define lua_setlevel(from, to)               ((to)->c_calls = (from)->c_calls)
 #define lua_settop(L, index)                 api_settop(L, index)
+#define lua_status(L)                        ((L)->status)
 #define lua_toboolean(L, index)              (!vm_is_false(vm_at(L, index)))
 #define lua_tolstring(L, index, ret_n)       api_tolstring(L, index, ret_n)
 #define lua_tonumber(L, index)               api_tonumber(L, index)
+#define lua_tothread(L, index)               api_tothread(L, index)
 #define lua_type(L, index)                   api_type(L, index)
+#define lua_xmove(from, to, n)               api_xmove(from, to, n)
+#define luaL_addlstring(b, p, n)             api_addlstring(b, p, n)
+#define luaL_checkany(L, index)              api_checkany(L, index)
+#define luaL_checkinteger(L, index)          api_checkinteger(L, index)
+#define luaL_checklstring(L, index, ret_n)   api_checklstring(L, index, ret_n)
+#define luaL_checknumber(L, index)           api_checknumber(L, index)
 #define luaL_checkstack(L, n, what)          api_require_stack(L, n, what)
 #define luaL_checktype(L, index, type)       api_checktype(L, index, type)
+#define luaL_optinteger(L, index, otherwise) api_optinteger(L, index, otherwise)

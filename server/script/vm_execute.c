@@ -1,59 +1,32 @@
 /* The interpreter loop for Lua 5.1 bytecode. It is faster than the library's because table lookups, including those
- * through the sandbox's proxy tables, and function calls are inline.
+ * through the sandbox's proxy tables, function calls and the steps of `pairs` and `ipairs` are inline.
  *
  * Both loops keep their state in the same frames. For anything unusual, such as arithmetic metamethods, most errors
  * and the debugger's hooks, this loop hands the current instruction and the rest of the call to the library's. */
 #include <math.h>
 
+#include "common/assert.h"
 #include "server/script/inner.h"
 
-enum opcode {
-    OP_MOVE,
-    OP_LOADK,
-    OP_LOADBOOL,
-    OP_LOADNIL,
-    OP_GETUPVAL,
-    OP_GETGLOBAL,
-    OP_GETTABLE,
-    OP_SETGLOBAL,
-    OP_SETUPVAL,
-    OP_SETTABLE,
-    OP_NEWTABLE,
-    OP_SELF,
-    OP_ADD,
-    OP_SUB,
-    OP_MUL,
-    OP_DIV,
-    OP_MOD,
-    OP_POW,
-    OP_UNM,
-    OP_NOT,
-    OP_LEN,
-    OP_CONCAT,
-    OP_JMP,
-    OP_EQ,
-    OP_LT,
-    OP_LE,
-    OP_TEST,
-    OP_TESTSET,
-    OP_CALL,
-    OP_TAILCALL,
-    OP_RETURN,
-    OP_FORLOOP,
-    OP_FORPREP,
-    OP_TFORLOOP,
-    OP_SETLIST,
-    OP_CLOSE,
-    OP_CLOSURE,
-    OP_VARARG,
-};
+/* clang-format off */
+#define OPCODES(X)                                                                                                     \
+    X(OP_MOVE) X(OP_LOADK) X(OP_LOADBOOL) X(OP_LOADNIL) X(OP_GETUPVAL) X(OP_GETGLOBAL) X(OP_GETTABLE) X(OP_SETGLOBAL)  \
+    X(OP_SETUPVAL) X(OP_SETTABLE) X(OP_NEWTABLE) X(OP_SELF) X(OP_ADD) X(OP_SUB) X(OP_MUL) X(OP_DIV) X(OP_MOD)          \
+    X(OP_POW) X(OP_UNM) X(OP_NOT) X(OP_LEN) X(OP_CONCAT) X(OP_JMP) X(OP_EQ) X(OP_LT) X(OP_LE) X(OP_TEST) X(OP_TESTSET) \
+    X(OP_CALL) X(OP_TAILCALL) X(OP_RETURN) X(OP_FORLOOP) X(OP_FORPREP) X(OP_TFORLOOP) X(OP_SETLIST) X(OP_CLOSE)        \
+    X(OP_CLOSURE) X(OP_VARARG)
+/* clang-format on */
+
+#define ENUMERATOR(op) op,
+enum opcode { OPCODES(ENUMERATOR) };
 
 /* An instruction has an opcode and the operands A, B and C. B and C together form the wide operand Bx. */
+enum { A_SHIFT = 6, C_SHIFT = 14, B_SHIFT = 23 };
 #define OPCODE(i) ((enum opcode)((i)&0x3f))
-#define A(i)      ((i) >> 6 & 0xff)
-#define B(i)      ((i) >> 23)
-#define C(i)      ((i) >> 14 & 0x1ff)
-#define BX(i)     ((i) >> 14)
+#define A(i)      ((i) >> A_SHIFT & 0xff)
+#define B(i)      ((i) >> B_SHIFT)
+#define C(i)      ((i) >> C_SHIFT & 0x1ff)
+#define BX(i)     ((i) >> C_SHIFT)
 #define JUMP(i)   ((int)BX(i) - 0x1ffff)
 
 /* The functions that take this are all inlined, so it stays in CPU registers. */
@@ -64,11 +37,24 @@ struct machine {
     const struct vm_value *constants;
     const struct vm_closure *closure;
     int depth; /* Lua frames that this invocation runs */
+    /* The result of the previous instruction if that was arithmetic. Reading it back from the stack would take longer
+     * than the calculation, and an expression usually needs it next. */
+    const struct vm_value *result_at;
+    double result;
 };
 
 enum outcome { CONTINUE, LEAVE, HAND_OVER };
 
-VM_INLINE void enter_frame(struct machine *m)
+/* Instructions are not counted one by one. A call counts as all of its function's instructions, and a backward jump as
+ * those that it repeats. A period of 1, which engine_interrupt sets as well, runs the hook before the next one. */
+VM_INLINE void count_instructions(lua_State *L, int n)
+{
+    L->hook_count -= n;
+    if (VM_UNLIKELY(L->hook_count <= 0))
+        L->hook_count = L->hook_period = 1;
+}
+
+VM_INLINE void load_frame(struct machine *m)
 {
     m->pc = m->L->pc;
     m->base = m->L->base;
@@ -76,15 +62,34 @@ VM_INLINE void enter_frame(struct machine *m)
     m->constants = m->closure->prototype->constants;
 }
 
+VM_INLINE void enter_frame(struct machine *m)
+{
+    load_frame(m);
+    count_instructions(m->L, m->closure->prototype->code_n);
+}
+
 VM_INLINE struct vm_upvalue **upvalues_of(const struct vm_closure *closure)
 {
     return (struct vm_upvalue **)(closure + 1);
 }
 
-/* A register or a constant. */
-VM_INLINE const struct vm_value *operand(const struct machine *m, uint32_t field)
+/* The value whose index is the 8 bits at `shift` in the instruction. One shift and one mask give its byte offset. */
+VM_INLINE struct vm_value *value_at(const struct vm_value *values, uint32_t i, int shift)
 {
-    return (field & 0x100 ? m->constants : m->base) + (field & 0xff);
+    STATIC_ASSERT(sizeof(*values) == 1 << 4, "the offset is the index shifted by 4");
+    return (struct vm_value *)((const char *)values + (i >> (shift - 4) & 0xff0));
+}
+
+/* A register, or a constant if the ninth bit is set. */
+VM_INLINE const struct vm_value *operand(const struct machine *m, uint32_t i, int shift)
+{
+    return value_at(i & 0x100u << shift ? m->constants : m->base, i, shift);
+}
+
+VM_INLINE void forget_result(struct machine *m)
+{
+    m->result_at = NULL;
+    m->result = 0; /* so that it is not saved around calls */
 }
 
 VM_INLINE void collect_if_due(struct machine *m)
@@ -93,25 +98,60 @@ VM_INLINE void collect_if_due(struct machine *m)
     m->base = m->L->base;
 }
 
+VM_INLINE void jump(struct machine *m, int distance)
+{
+    m->pc += distance;
+    if (distance < 0)
+        count_instructions(m->L, -distance);
+}
+
 /* A test is followed by the jump that it controls. */
 VM_INLINE void jump_if(struct machine *m, bool condition)
 {
     if (condition)
-        m->pc += JUMP(*m->pc);
+        jump(m, JUMP(*m->pc));
     m->pc++;
 }
 
 /* ---- tables ---- */
 
-/* Follows one __index table, which covers simple classes. NULL: Lua has to look it up. */
-VM_INLINE const struct vm_value *inherited(const lua_State *L, const struct vm_table *metatable,
-                                           const struct vm_value *key)
+static void call_index_function(lua_State *L, const struct vm_value *function, const struct vm_value *from,
+                                const struct vm_value *key, struct vm_value *ret)
 {
-    const struct vm_value *index = vm_find_field(metatable, L->global->index_name);
-    if (!index || index->type != LUA_TTABLE || key->type != LUA_TSTRING)
-        return NULL;
-    const struct vm_value *v = vm_find_field(index->table, key->string);
-    return v && v->type != LUA_TNIL ? v : NULL;
+    ptrdiff_t ret_at = ret - L->stack;
+    vm_copy(L->top, function); /* the stack has spare slots above its last one */
+    vm_copy(L->top + 1, from);
+    vm_copy(L->top + 2, key);
+    if (L->stack_last - L->top <= 3)
+        luaD_growstack(L, 3);
+    L->top += 3;
+    vm_call(L, L->top - 3, 1);
+    vm_copy(L->stack + ret_at, --L->top);
+}
+
+/* Follows __index for a key that `from` does not have itself. Errors and long chains are left to Lua. */
+static void get_inherited(lua_State *L, const struct vm_value *from, const struct vm_value *key, struct vm_value *ret)
+{
+    enum { CHAIN_MAX = 8 };
+    const struct vm_global *g = L->global;
+    const struct vm_value *heir = from;
+    for (int i = 0; i < CHAIN_MAX && (heir->type == LUA_TTABLE || heir->type == LUA_TSTRING); i++) {
+        const struct vm_table *meta = heir->type == LUA_TTABLE ? heir->table->metatable : g->metatables[LUA_TSTRING];
+        const struct vm_value *index = meta ? vm_get_field(meta, g->index_name) : &luaO_nilobject_;
+        if (index->type == LUA_TFUNCTION) {
+            call_index_function(L, index, heir, key, ret);
+            return;
+        }
+        if (index->type != LUA_TTABLE)
+            break;
+        const struct vm_value *v = vm_get(index->table, key);
+        if (v->type != LUA_TNIL || !index->table->metatable) {
+            vm_copy(ret, v);
+            return;
+        }
+        heir = index;
+    }
+    luaV_gettable(L, from, key, ret);
 }
 
 VM_INLINE struct vm_table *behind(const struct vm_table *proxy)
@@ -121,18 +161,15 @@ VM_INLINE struct vm_table *behind(const struct vm_table *proxy)
 
 VM_INLINE void get(struct machine *m, const struct vm_value *from, const struct vm_value *key, struct vm_value *ret)
 {
-    const struct vm_value *v = NULL;
     if (VM_LIKELY(from->type == LUA_TTABLE)) {
         struct vm_table *t = from->table->marked & VM_PROXY ? behind(from->table) : from->table;
-        v = vm_get(t, key);
-        if (v->type == LUA_TNIL && t->metatable)
-            v = inherited(m->L, t->metatable, key);
+        const struct vm_value *v = vm_get(t, key);
+        if (VM_LIKELY(v->type != LUA_TNIL || !t->metatable)) {
+            vm_copy(ret, v);
+            return;
+        }
     }
-    if (VM_LIKELY(v)) {
-        vm_copy(ret, v);
-        return;
-    }
-    luaV_gettable(m->L, from, key, ret);
+    get_inherited(m->L, from, key, ret);
     m->base = m->L->base;
 }
 
@@ -150,7 +187,8 @@ VM_INLINE void get_global(struct machine *m, const struct vm_value *name, struct
 
 VM_INLINE void set(struct machine *m, const struct vm_value *to, const struct vm_value *key, const struct vm_value *v)
 {
-    if (VM_LIKELY(to->type == LUA_TTABLE && !to->table->metatable)) {
+    const struct vm_table *meta = to->type == LUA_TTABLE ? to->table->metatable : NULL;
+    if (VM_LIKELY(to->type == LUA_TTABLE && (!meta || (meta->absent & VM_NO_NEWINDEX)))) {
         vm_set(m->L, to->table, key, v);
         return;
     }
@@ -206,7 +244,7 @@ VM_INLINE double calculate(enum opcode op, double b, double c)
     case OP_DIV:
         return b / c;
     case OP_MOD:
-        return b - floor(b / c) * c;
+        return b - vm_floor(b / c) * c;
     case OP_POW:
         return pow(b, c);
     default:
@@ -214,12 +252,22 @@ VM_INLINE double calculate(enum opcode op, double b, double c)
     }
 }
 
-VM_INLINE enum outcome arithmetic(const struct machine *m, enum opcode op, uint32_t i, struct vm_value *ra)
+VM_INLINE bool read_operand(const struct machine *m, const struct vm_value *v, double *ret)
+{
+    if (v != m->result_at)
+        return to_number(v, ret);
+    *ret = m->result;
+    return true;
+}
+
+VM_INLINE enum outcome arithmetic(struct machine *m, enum opcode op, uint32_t i, struct vm_value *ra)
 {
     double b, c = 0;
-    if (!to_number(operand(m, B(i)), &b) || (op != OP_UNM && !to_number(operand(m, C(i)), &c)))
+    if (!read_operand(m, operand(m, i, B_SHIFT), &b) || (op != OP_UNM && !read_operand(m, operand(m, i, C_SHIFT), &c)))
         return HAND_OVER;
-    vm_set_number(ra, calculate(op, b, c));
+    m->result_at = ra;
+    m->result = calculate(op, b, c);
+    vm_set_number(ra, m->result);
     return CONTINUE;
 }
 
@@ -251,10 +299,15 @@ static bool join_short(lua_State *L, struct vm_value *first, const struct vm_val
     return true;
 }
 
+void vm_concat(lua_State *L, int count, int last)
+{
+    if (vm_is_stock(L) || !join_short(L, L->base + last - count + 1, L->base + last))
+        stock_concat(L, count, last);
+}
+
 VM_INLINE void concatenate(struct machine *m, uint32_t i)
 {
-    if (!join_short(m->L, m->base + B(i), m->base + C(i)))
-        luaV_concat(m->L, (int)(C(i) - B(i) + 1), (int)C(i));
+    vm_concat(m->L, (int)(C(i) - B(i) + 1), (int)C(i));
     collect_if_due(m);
     vm_copy(m->base + A(i), m->base + B(i));
 }
@@ -267,6 +320,8 @@ VM_INLINE bool equal(struct machine *m, const struct vm_value *b, const struct v
         return b->number == c->number;
     if (b->type == LUA_TSTRING)
         return b->string == c->string;
+    if (b->type <= LUA_TBOOLEAN)
+        return b->type == LUA_TNIL || b->boolean == c->boolean;
     bool is = luaV_equalval(m->L, b, c);
     m->base = m->L->base;
     return is;
@@ -274,7 +329,7 @@ VM_INLINE bool equal(struct machine *m, const struct vm_value *b, const struct v
 
 VM_INLINE enum outcome compare(struct machine *m, enum opcode op, uint32_t i)
 {
-    const struct vm_value *b = operand(m, B(i)), *c = operand(m, C(i));
+    const struct vm_value *b = operand(m, i, B_SHIFT), *c = operand(m, i, C_SHIFT);
     bool is;
     if (VM_LIKELY(b->type == LUA_TNUMBER && c->type == LUA_TNUMBER))
         is = op == OP_LT ? b->number < c->number : b->number <= c->number;
@@ -306,6 +361,11 @@ VM_INLINE bool end_call(lua_State *L, const struct vm_value *first)
     int missing = frame->results;
     L->base = frame[-1].base;
     L->pc = frame[-1].pc;
+    if (VM_LIKELY(missing == 1 && first < top)) {
+        vm_copy(to, first);
+        L->top = to + 1;
+        return true;
+    }
     for (; missing != 0 && first < top; missing--)
         vm_copy(to++, first++);
     for (; missing > 0; missing--)
@@ -325,6 +385,39 @@ VM_INLINE struct vm_frame *push_frame(lua_State *L, struct vm_value *function, s
     return frame;
 }
 
+/* Returns false if the function has to run after all. */
+VM_INLINE bool try_shortcut(lua_State *L, struct vm_value *function, int results)
+{
+    int n = vm_shortcuts[function->closure->kind - VM_FIRST_SHORTCUT].run(L, function, (int)(L->top - function) - 1);
+    if (VM_UNLIKELY(n == VM_DECLINED))
+        return false;
+    for (; VM_UNLIKELY(n < results); n++)
+        function[n].type = LUA_TNIL;
+    L->top = function + (results == LUA_MULTRET ? n : results);
+    vm_collect_if_due(L);
+    return true;
+}
+
+/* The fixed parameters move above the variable arguments, and the frame starts with them. */
+static void begin_vararg_call(lua_State *L, struct vm_value *function, int results)
+{
+    const struct vm_prototype *p = function->closure->prototype;
+    for (; L->top <= function + p->parameters_n; L->top++)
+        L->top->type = LUA_TNIL;
+    struct vm_value *base = L->top;
+    struct vm_frame *frame = push_frame(L, function, base + p->registers_n, results);
+    frame->base = L->base = base;
+    frame->tail_calls = 0;
+    for (int i = 0; i < p->parameters_n; i++) {
+        vm_copy(&base[i], &function[1 + i]);
+        function[1 + i].type = LUA_TNIL;
+    }
+    for (int i = p->parameters_n; i < p->registers_n; i++)
+        base[i].type = LUA_TNIL;
+    L->top = frame->top;
+    L->pc = p->code;
+}
+
 /* Runs a C function, or sets up the frame of a Lua function. */
 VM_INLINE enum vm_called begin_call(lua_State *L, struct vm_value *function, int results)
 {
@@ -332,7 +425,11 @@ VM_INLINE enum vm_called begin_call(lua_State *L, struct vm_value *function, int
         return luaD_precall(L, function, results);
     const struct vm_closure *closure = function->closure;
     ptrdiff_t room = L->stack_last - L->top;
-    if (closure->is_c && VM_LIKELY(room > LUA_MINSTACK)) {
+    if (closure->kind != VM_LUA_FUNCTION) {
+        if (VM_UNLIKELY(room <= LUA_MINSTACK))
+            return luaD_precall(L, function, results);
+        if (closure->kind >= VM_FIRST_SHORTCUT && try_shortcut(L, function, results))
+            return VM_CALLED_C;
         (void)push_frame(L, function, L->top + LUA_MINSTACK, results);
         int n = closure->function(L);
         if (VM_UNLIKELY(n < 0))
@@ -341,8 +438,12 @@ VM_INLINE enum vm_called begin_call(lua_State *L, struct vm_value *function, int
         return VM_CALLED_C;
     }
     const struct vm_prototype *p = closure->prototype;
-    if (closure->is_c || p->is_vararg || room <= p->registers_n)
-        return luaD_precall(L, function, results);
+    if (VM_UNLIKELY(p->is_vararg || room <= p->registers_n)) {
+        if ((p->is_vararg & VM_NEEDS_ARG_TABLE) || room <= p->registers_n + p->parameters_n)
+            return luaD_precall(L, function, results);
+        begin_vararg_call(L, function, results);
+        return VM_CALLED_LUA;
+    }
     struct vm_value *unset = function + 1 + p->parameters_n, *top = function + 1 + p->registers_n;
     push_frame(L, function, top, results)->tail_calls = 0;
     for (unset = L->top < unset ? L->top : unset; unset < top; unset++)
@@ -354,8 +455,8 @@ VM_INLINE enum vm_called begin_call(lua_State *L, struct vm_value *function, int
 
 void vm_call(lua_State *L, struct vm_value *function, int results)
 {
-    if (VM_UNLIKELY(L->c_calls + 1 >= LUAI_MAXCCALLS)) {
-        luaD_call(L, function, results);
+    if (vm_is_stock(L) || VM_UNLIKELY(L->c_calls + 1 >= LUAI_MAXCCALLS)) {
+        stock_call(L, function, results);
         return;
     }
     L->c_calls++;
@@ -365,14 +466,20 @@ void vm_call(lua_State *L, struct vm_value *function, int results)
     vm_collect_if_due(L);
 }
 
+/* The list starts with the open upvalue that is highest on the stack. */
+VM_INLINE void close_upvalues(lua_State *L, struct vm_value *level)
+{
+    if (L->open_upvalues && L->open_upvalues->value >= level)
+        luaF_close(L, level);
+}
+
 /* The new frame takes the place of its caller's. */
 static void replace_caller(lua_State *L)
 {
     struct vm_frame *frame = L->frame - 1;
     struct vm_value *to = frame->function;
     const struct vm_value *from = L->frame->function;
-    if (L->open_upvalues)
-        luaF_close(L, frame->base);
+    close_upvalues(L, frame->base);
     frame->base = L->base = to + (L->frame->base - from);
     while (from < L->top)
         vm_copy(to++, from++);
@@ -410,14 +517,13 @@ VM_INLINE enum outcome return_values(struct machine *m, uint32_t i, struct vm_va
     lua_State *L = m->L;
     if (B(i))
         L->top = ra + B(i) - 1;
-    if (L->open_upvalues)
-        luaF_close(L, m->base);
+    close_upvalues(L, m->base);
     bool fixed = end_call(L, ra);
     if (--m->depth == 0)
         return LEAVE;
     if (fixed)
         L->top = L->frame->top;
-    enter_frame(m);
+    load_frame(m);
     return CONTINUE;
 }
 
@@ -479,14 +585,38 @@ VM_INLINE void repeat_loop(struct machine *m, uint32_t i, struct vm_value *ra)
     if (step > 0 ? index <= ra[1].number : ra[1].number <= index) {
         ra[0].number = index;
         vm_set_number(&ra[3], index);
-        m->pc += JUMP(i);
+        jump(m, JUMP(i));
     }
 }
 
-/* A generic loop has its iterator, state and control value in three registers, followed by its variables. */
+/* One step of `pairs` or `ipairs` without a call. */
+VM_INLINE enum vm_step step_table(const struct vm_value *ra, struct vm_value ret[2])
+{
+    int at;
+    if (ra[0].type != LUA_TFUNCTION || ra[1].type != LUA_TTABLE)
+        return VM_STEP_UNKNOWN;
+    if (ra->closure->kind == VM_PAIRS_ITERATOR && !(ra[1].table->marked & VM_PROXY))
+        return vm_step(ra[1].table, &ra[2], ret);
+    if (ra->closure->kind != VM_IPAIRS_ITERATOR || ra[2].type != LUA_TNUMBER ||
+        !vm_is_position(ra[2].number + 1, &at) || ra[2].number != at - 1)
+        return VM_STEP_UNKNOWN;
+    vm_set_number(&ret[0], ra[2].number + 1);
+    vm_copy(&ret[1], vm_get_element(ra[1].table, at));
+    return ret[1].type == LUA_TNIL ? VM_STEP_END : VM_STEP_PAIR;
+}
+
+/* A generic loop has its iterator, state and control value in three registers. Its variables follow, and there is room
+ * for at least three. */
 VM_INLINE void iterate(struct machine *m, uint32_t i, struct vm_value *ra)
 {
     lua_State *L = m->L;
+    enum vm_step step = C(i) <= 2 ? step_table(ra, ra + 3) : VM_STEP_UNKNOWN;
+    if (step == VM_STEP_PAIR)
+        vm_copy(&ra[2], &ra[3]);
+    if (step != VM_STEP_UNKNOWN) {
+        jump_if(m, step == VM_STEP_PAIR);
+        return;
+    }
     for (int k = 0; k < 3; k++)
         vm_copy(&ra[3 + k], &ra[k]);
     L->top = ra + 6;
@@ -522,15 +652,17 @@ VM_INLINE void new_table(struct machine *m, uint32_t i, struct vm_value *ra)
 VM_INLINE void get_method(struct machine *m, uint32_t i, struct vm_value *ra)
 {
     vm_copy(ra + 1, m->base + B(i));
-    get(m, m->base + B(i), operand(m, C(i)), ra);
+    get(m, m->base + B(i), operand(m, i, C_SHIFT), ra);
 }
 
-VM_INLINE enum outcome run_instruction(struct machine *m, uint32_t i)
+VM_INLINE enum outcome run_instruction(struct machine *m, enum opcode op, uint32_t i)
 {
-    struct vm_value *ra = m->base + A(i);
-    switch (OPCODE(i)) {
+    struct vm_value *ra = value_at(m->base, i, A_SHIFT), *rb = value_at(m->base, i, B_SHIFT);
+    if (op < OP_ADD || op > OP_UNM)
+        forget_result(m);
+    switch (op) {
     case OP_MOVE:
-        vm_copy(ra, m->base + B(i));
+        vm_copy(ra, rb);
         break;
     case OP_LOADK:
         vm_copy(ra, m->constants + BX(i));
@@ -539,7 +671,7 @@ VM_INLINE enum outcome run_instruction(struct machine *m, uint32_t i)
         load_boolean(m, i, ra);
         break;
     case OP_LOADNIL:
-        load_nil(ra, m->base + B(i));
+        load_nil(ra, rb);
         break;
     case OP_GETUPVAL:
         vm_copy(ra, upvalues_of(m->closure)[B(i)]->value);
@@ -548,7 +680,7 @@ VM_INLINE enum outcome run_instruction(struct machine *m, uint32_t i)
         get_global(m, m->constants + BX(i), ra);
         break;
     case OP_GETTABLE:
-        get(m, m->base + B(i), operand(m, C(i)), ra);
+        get(m, rb, operand(m, i, C_SHIFT), ra);
         break;
     case OP_SETGLOBAL:
         return HAND_OVER; /* always an error in the sandbox */
@@ -556,7 +688,7 @@ VM_INLINE enum outcome run_instruction(struct machine *m, uint32_t i)
         set_upvalue(m->L, upvalues_of(m->closure)[B(i)], ra);
         break;
     case OP_SETTABLE:
-        set(m, ra, operand(m, B(i)), operand(m, C(i)));
+        set(m, ra, operand(m, i, B_SHIFT), operand(m, i, C_SHIFT));
         break;
     case OP_NEWTABLE:
         new_table(m, i, ra);
@@ -579,18 +711,18 @@ VM_INLINE enum outcome run_instruction(struct machine *m, uint32_t i)
     case OP_UNM:
         return arithmetic(m, OP_UNM, i, ra);
     case OP_NOT:
-        vm_set_boolean(ra, vm_is_false(m->base + B(i)));
+        vm_set_boolean(ra, vm_is_false(rb));
         break;
     case OP_LEN:
-        return length(m->base + B(i), ra);
+        return length(rb, ra);
     case OP_CONCAT:
         concatenate(m, i);
         break;
     case OP_JMP:
-        m->pc += JUMP(i);
+        jump(m, JUMP(i));
         break;
     case OP_EQ:
-        jump_if(m, equal(m, operand(m, B(i)), operand(m, C(i))) == A(i));
+        jump_if(m, equal(m, operand(m, i, B_SHIFT), operand(m, i, C_SHIFT)) == A(i));
         break;
     case OP_LT:
         return compare(m, OP_LT, i);
@@ -628,32 +760,49 @@ VM_INLINE enum outcome run_instruction(struct machine *m, uint32_t i)
     case OP_VARARG:
         copy_varargs(m, i);
         break;
-    default:
-        __builtin_unreachable(); /* scripts cannot load bytecode */
     }
     return CONTINUE;
 }
 
+/* Each handler ends with its own jump to the next one, which saves the jumps of a loop around a switch. The empty
+ * assembler statement keeps the compiler from merging these copies. Opcodes are valid, because scripts cannot load
+ * bytecode. */
+#define DISPATCH(copy)                                                                                                 \
+    i = *m.pc++;                                                                                                       \
+    L->pc = m.pc;                                                                                                      \
+    if (VM_UNLIKELY(*period == 1))                                                                                     \
+        goto hook;                                                                                                     \
+    handler = handlers[OPCODE(i)];                                                                                     \
+    __asm__ volatile("" : "+r"(handler) : "i"(copy));                                                                  \
+    goto *handler;
+#define HANDLER(op)                                                                                                    \
+    run_##op : outcome = run_instruction(&m, op, i);                                                                   \
+    if (VM_UNLIKELY(outcome != CONTINUE))                                                                              \
+        goto stop;                                                                                                     \
+    DISPATCH(op)
+#define HANDLER_ADDRESS(op) &&run_##op,
+
 void vm_execute(lua_State *L, int depth)
 {
+    static const void *const handlers[] = { OPCODES(HANDLER_ADDRESS) };
     if (vm_is_stock(L) || VM_UNLIKELY(engine_of(L)->debugger)) {
         stock_execute(L, depth);
         return;
     }
     struct machine m = { .L = L, .depth = depth };
-    volatile unsigned *countdown = &L->hook_count; /* engine_interrupt sets it in a signal handler */
+    const volatile int *period = &L->hook_period; /* engine_interrupt sets it in a signal handler */
+    const void *handler;
     enum outcome outcome;
+    uint32_t i;
     enter_frame(&m);
-    do {
-        uint32_t i = *m.pc++;
-        L->pc = m.pc;
-        if (VM_UNLIKELY(--*countdown == 0) && (L->hook_mask & LUA_MASKCOUNT)) {
-            *countdown = (unsigned)L->hook_period;
-            luaD_callhook(L, LUA_HOOKCOUNT, -1);
-            m.base = L->base;
-        }
-        outcome = run_instruction(&m, i);
-    } while (VM_LIKELY(outcome == CONTINUE));
+    DISPATCH(-1)
+    OPCODES(HANDLER)
+hook:
+    forget_result(&m);
+    luaD_callhook(L, LUA_HOOKCOUNT, -1);
+    m.base = L->base;
+    goto *handlers[OPCODE(i)];
+stop:
     if (outcome == HAND_OVER) {
         L->pc--;
         stock_execute(L, m.depth);

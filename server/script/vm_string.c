@@ -30,7 +30,7 @@ void vm_resize_strings(lua_State *L, int buckets_n)
         stock_resize_strings(L, buckets_n);
 }
 
-static struct vm_string *add_string(lua_State *L, const char *p, size_t n, uint32_t hash)
+static __attribute__((noinline)) struct vm_string *add_string(lua_State *L, const char *p, size_t n, uint32_t hash)
 {
     struct vm_global *g = L->global;
     struct vm_string *s = luaM_realloc_(L, NULL, 0, sizeof(*s) + n + 1);
@@ -46,6 +46,18 @@ static struct vm_string *add_string(lua_State *L, const char *p, size_t n, uint3
     return s;
 }
 
+/* Most strings are so short that a call of memcmp takes longer than the comparison. */
+VM_INLINE bool same_bytes(const char *a, const char *b, size_t n)
+{
+    if (n > 16)
+        return memcmp(a, b, n) == 0;
+    if (n >= 8)
+        return memcmp(a, b, 8) == 0 && memcmp(a + n - 8, b + n - 8, 8) == 0;
+    if (n >= 4)
+        return memcmp(a, b, 4) == 0 && memcmp(a + n - 4, b + n - 4, 4) == 0;
+    return n == 0 || (a[0] == b[0] && a[n / 2] == b[n / 2] && a[n - 1] == b[n - 1]);
+}
+
 struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)
 {
     if (vm_is_stock(L))
@@ -54,7 +66,7 @@ struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)
     uint32_t hash = hash_string(p, n);
     for (struct vm_object *o = g->strings[hash & (uint32_t)(g->buckets_n - 1)]; o; o = o->next) {
         struct vm_string *s = (struct vm_string *)o;
-        if (s->hash != hash || !bytes_eq(vm_text(s), bytes_of(p, n)))
+        if (s->hash != hash || s->n != n || !same_bytes(s->text, p, n))
             continue;
         if (s->marked & ~g->white & VM_WHITE) /* it was garbage, but has not been freed yet */
             s->marked ^= VM_WHITE;

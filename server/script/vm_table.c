@@ -167,27 +167,37 @@ struct vm_value *vm_add_element(lua_State *L, struct vm_table *t, int key)
 
 /* ---- traversal ---- */
 
-bool vm_next(lua_State *L, struct vm_table *t, struct vm_value pair[2])
+enum vm_step vm_step(struct vm_table *t, const struct vm_value *key, struct vm_value ret[2])
 {
-    const struct vm_value *slot = pair->type == LUA_TSTRING ? vm_find_field(t, pair->string) : NULL;
-    const struct vm_node *node = slot ? (const struct vm_node *)slot + 1 : t->nodes;
-    int at = slot ? t->array_n : 0;
-    bool in_array = pair->type == LUA_TNUMBER && vm_is_position(pair->number, &at) && at <= t->array_n;
-    if (!slot && !in_array && pair->type != LUA_TNIL)
-        return luaH_next(L, t, pair);
-    for (; at < t->array_n; at++) {
+    const struct vm_node *node = t->nodes;
+    size_t at = 0;
+    if (key->type != LUA_TNIL) {
+        const struct vm_value *slot = vm_get(t, key);
+        if (slot == &luaO_nilobject_)
+            return VM_STEP_UNKNOWN;
+        at = ((uintptr_t)slot - (uintptr_t)t->array) / sizeof(*slot);
+        if (at++ >= (size_t)t->array_n)
+            node = (const struct vm_node *)slot + 1;
+    }
+    for (; at < (size_t)t->array_n; at++) {
         if (t->array[at].type != LUA_TNIL) {
-            vm_set_number(&pair[0], at + 1);
-            vm_copy(&pair[1], &t->array[at]);
-            return true;
+            vm_set_number(&ret[0], (int)at + 1);
+            vm_copy(&ret[1], &t->array[at]);
+            return VM_STEP_PAIR;
         }
     }
     for (const struct vm_node *end = t->nodes + vm_nodes_n(t); node < end; node++) {
         if (node->value.type != LUA_TNIL) {
-            vm_copy(&pair[0], &node->key);
-            vm_copy(&pair[1], &node->value);
-            return true;
+            vm_copy(&ret[0], &node->key);
+            vm_copy(&ret[1], &node->value);
+            return VM_STEP_PAIR;
         }
     }
-    return false;
+    return VM_STEP_END;
+}
+
+bool vm_next(lua_State *L, struct vm_table *t, struct vm_value pair[2])
+{
+    enum vm_step step = vm_step(t, pair, pair);
+    return step == VM_STEP_UNKNOWN ? luaH_next(L, t, pair) : step == VM_STEP_PAIR;
 }

@@ -2,7 +2,7 @@
  *
  * The host is asked whether the script may continue on three occasions:
  *
- *   - after every WORK_PER_CHECK instructions of a coroutine (Lua's count hook);
+ *   - after about WORK_PER_CHECK instructions of a coroutine (Lua's count hook; see count_instructions);
  *   - after as many steps of a library function that can run for long (engine_work);
  *   - at the next instruction or call after engine_interrupt. The host calls it from a timer, because counting is not
  *     enough: one instruction can copy a large string, and each new coroutine starts with a new count.
