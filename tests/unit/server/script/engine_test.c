@@ -4,6 +4,7 @@
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "common/alloc.h"
 #include "common/resp/read.h"
@@ -118,6 +119,72 @@ Test(engine, nothing_holds_up_the_end)
     engine_free(s->engine);
 }
 
+/* Each script runs between 2 and 4 million instructions. */
+Test(engine, every_kind_of_loop_counts_its_instructions)
+{
+    static const char *const scripts[] = {
+        "for i = 1, 2e6 do end",
+        "local i = 0 while i < 1e6 do i = i + 1 end",
+        "local i = 0 repeat i = i + 1 until i == 1e6",
+        "local t = {('x'):rep(2000):byte(1, -1)} for i = 1, 1e3 do for _ in pairs(t) do end end",
+        "local t = {('x'):rep(2000):byte(1, -1)} for i = 1, 1e3 do for _ in ipairs(t) do end end",
+        "local function f(n) if n > 0 then return f(n - 1) end end f(5e5)",
+        "local function f(n) if n > 0 then f(n - 1) f(n - 1) end end f(18)",
+        "loadstring('local a for i = 1, 1e3 do ' .. ('a = i '):rep(2000) .. 'end')()",
+    };
+    struct server *s = open_server();
+    for (size_t i = 0; i < sizeof(scripts) / sizeof(*scripts); i++) {
+        s->pauses = 0;
+        expect_reply(s, scripts[i], "$-1\r\n");
+        cr_expect(s->pauses >= 19 && s->pauses <= 80, "%s: %d", scripts[i], s->pauses);
+    }
+    engine_free(s->engine);
+}
+
+Test(engine, shortcuts_respect_the_sandbox)
+{
+    static const char refused[] = "$34\r\nAttempt to modify a readonly table\r\n";
+    struct server *s = open_server();
+    expect_reply(s, "return select(2, pcall(table.insert, redis, 1))", refused);
+    expect_reply(s, "return select(2, pcall(setmetatable, _G, {}))", refused);
+    expect_reply(s, "for k in pairs(os) do return k end", "$5\r\nclock\r\n");
+    expect_reply(s, "for k in next, os do return k end", "$5\r\nclock\r\n");
+    engine_free(s->engine);
+}
+
+Test(engine, random_numbers_are_those_of_lrand48)
+{
+    static const int seeds[] = { 0, 1, -1, 123456789, INT32_MAX };
+    struct server *s = open_server();
+    for (size_t i = 0; i < sizeof(seeds) / sizeof(*seeds); i++) {
+        char script[200], reply[32];
+        long sum = 0;
+        srand48(seeds[i]);
+        for (int k = 0; k < 1000; k++)
+            sum += (long)((double)(lrand48() % INT32_MAX) / INT32_MAX * 1e9) + 1;
+        snprintf(script, sizeof(script),
+                 "math.randomseed(%d) local n = 0 for i = 1, 1000 do n = n + math.random(1e9) end return n", seeds[i]);
+        snprintf(reply, sizeof(reply), ":%ld\r\n", sum);
+        expect_reply(s, script, reply);
+    }
+    engine_free(s->engine);
+}
+
+Test(engine, struct_packs_numbers_of_every_size)
+{
+    struct server *s = open_server();
+    expect_reply(s,
+                 "for n = 0, 32 do "
+                 "  local little = ('\\254' .. ('\\255'):rep(7) .. ('\\0'):rep(24)):sub(1, n) "
+                 "  assert(struct.pack(('<i' .. n):rep(1000), unpack(cjson.decode('[' .. ('-2,'):rep(1000) .. '0]'))) "
+                 "    == little:rep(1000)) "
+                 "  assert(struct.pack('>i' .. n .. 'b', -2, 1) == little:reverse() .. '\\1') "
+                 "end "
+                 "assert(struct.pack('>fd<f', 1.5, -2, 1.5) == '\\63\\192\\0\\0\\192' .. ('\\0'):rep(9) .. '\\192?')",
+                 "$-1\r\n");
+    engine_free(s->engine);
+}
+
 Test(engine, long_library_calls_and_error_handlers_are_stopped, .timeout = 60)
 {
     static const char *const scripts[] = {
@@ -127,6 +194,7 @@ Test(engine, long_library_calls_and_error_handlers_are_stopped, .timeout = 60)
         "string.rep('a', 300):match('a*a*a*a*a*a*b')",
         "for w in string.rep('a', 60):gmatch(string.rep('a?', 60) .. 'b') do end",
         "string.rep('(', 1e5):gsub('%b()', '')",
+        "string.rep('aaaaaaaaaa', 9e4):gsub('', ''):gsub('', '')",
         "table.insert({1}, -2^31 + 1, 1)",
         "local t = {} for i = 1, 2e4 do t[i] = i end for i = 1, 2e4 do table.remove(t, 1) end",
         "local t = {} for i = 1, 1e5 do t[i] = -i end table.sort(t, rawequal)",
@@ -215,6 +283,9 @@ Test(engine, objects_stored_in_old_ones_survive_incremental_collection, .timeout
                  "local function keep(v) local old = last last = v return old end "
                  "for i = 1, 1e5 do fields['k' .. i] = true list[i] = {{'v' .. i}} local old = keep({i}) "
                  "  assert(i == 1 or old[1] == i - 1) end "
+                 "for i = 1, 2e4 do setmetatable(ballast[i], {__index = {'m' .. i}}) end "
+                 "for i = 1, 2e4 do table.insert(ballast[i], {ballast[i][1]}) end collectgarbage() "
+                 "for i = 1, 2e4 do assert(ballast[i][1][1] == getmetatable(ballast[i]).__index[1]) end "
                  "for i = 1, 1e5 do assert(fields['k' .. i] and list[i][1][1] == 'v' .. i) end return 1",
                  ":1\r\n");
     engine_free(s->engine);

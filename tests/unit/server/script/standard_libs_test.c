@@ -92,6 +92,88 @@ Test(standard_libs, patterns_match_as_in_lua, .timeout = 120)
             "log(pcall(function() ('a'):match({}) end)) log(#string.rep('abc', 10000))");
 }
 
+Test(standard_libs, classes_and_sets_have_the_same_members_as_in_lua, .timeout = 120)
+{
+    compare("local all = '' for c = 0, 255 do all = all .. string.char(c) end "
+            "local function members(item) log(item, pcall(string.gsub, all, item, '')) "
+            "  log(pcall(string.gsub, all, '(' .. item .. '+)', '<%1>')) end "
+            "local function char() return string.char(random(255)) end "
+            "for c = 1, 255 do local escaped = '%' .. string.char(c) "
+            "  members(escaped) members('[' .. escaped .. ']') members('[^' .. escaped .. '_]') end "
+            "for i = 1, 2000 do "
+            "  members('[' .. word({'^', '%d', '%S', '-', char(), char() .. '-' .. char()}, 4) .. ']') end "
+            "for i = 1, 2000 do "
+            "  local sets = word({'[ab]', '[^a]*', '[b-d]-', '[%d]?', '([a1]+)', '%f[c]'}, 7) "
+            "  log(sets, word({'a', 'b', 'c', '1'}, 12):gsub(sets, '<%0>')) end "
+            "local long = ('x'):rep(9000) .. ',' .. ('y'):rep(20000) .. ',,' "
+            "log(long:gsub(',', '%0%0')) log(long:gsub('y+', '%0%0')) log(long:gsub('', '-', 3)) ");
+}
+
+Test(standard_libs, shortcuts_give_the_same_results_as_the_functions, .timeout = 120)
+{
+    compare("local functions = {assert, ipairs, pairs, select, tonumber, tostring, type, math.abs, math.ceil, "
+            "  math.floor, math.fmod, math.max, math.min, math.pow, math.sqrt, string.byte, string.char, "
+            "  string.format, string.len, string.lower, string.sub, string.upper, bit.band, bit.bor, bit.bxor, "
+            "  bit.lshift, bit.rshift} "
+            "local object = setmetatable({}, {__tostring = function() return 'object' end}) "
+            "local values = {0, 1 / -math.huge, 1, 1, 2, 2, 3, -1, -2, -7, 0.5, -0.5, 2.9, 65, 255, 256, 2^31, -2^31, "
+            "  2^52 + 1, math.huge, '', '2', '#', 'aZ@[`{\\0\\200z', 'Hello', 'Hello', ('aB'):rep(512), "
+            "  ('aB'):rep(513), true, false, object, nil} "
+            "local function note(...) local t = {...} for i = 1, select('#', ...) do "
+            "  if t[i] ~= t[i] then t[i] = 'nan' elseif type(t[i]) == 'function' then t[i] = 'function' end end "
+            "  log(unpack(t, 1, select('#', ...))) end "
+            "local ways = {function(f, ...) return f(...) end, function(f, ...) return (f(...)) end, "
+            "  function(f, ...) f(...) end, function(f, ...) local a, b, c, d = f(...) return a, b, c, d end, pcall} "
+            "for i = 1, 60000 do "
+            "  local args = {values[random(32)], values[random(32)], values[random(32)]} "
+            "  note(i, pcall(pick(ways), pick(functions), unpack(args, 1, random(4) - 1))) "
+            "end "
+            "log(type(nil), type(type), type(cjson.null), type(coroutine.create(log))) "
+            "log(pcall(setmetatable, setmetatable({}, {__metatable = 1}), {})) log(pcall(setmetatable, {}, 1)) "
+            "log(getmetatable(setmetatable(setmetatable({}, {}), nil)), setmetatable({}, {__index = {x = 1}}).x) "
+            "for i = 1, 500 do local t = pick{{}, {1, nil, 3}, {x = 1}, {[2] = 1}, {x = 1, y = 2}} "
+            "  for k = 1, random(9) do log(table.insert(t, random(5) > 1 and k or nil)) end "
+            "  for k, v in pairs(t) do log(#t, k, v) end end ");
+}
+
+Test(standard_libs, inherited_fields_and_variable_arguments_are_as_in_lua, .timeout = 120)
+{
+    compare("local function grow(n) if n > 0 then return 1 + grow(n - 1) end return 0 end "
+            "local ends = {false, 5, 'text', {a = 'last'}, string, rawget, function(t, k) return t.depth, k end, "
+            "  function(t, k) collectgarbage() return grow(300) end, function() error('no', 2) end, coroutine.yield} "
+            "local function read(t, k) local before, v = k, t[k] return before, type(v) == 'function' or v end "
+            "for i = 1, 3000 do "
+            "  local t = pick(ends) or nil "
+            "  for depth = 1, pick{1, 2, 3, 8, 9, 101} do "
+            "    t = setmetatable({depth = depth, b = random(9) == 1 and depth or nil}, {__index = t}) end "
+            "  log(coroutine.resume(coroutine.create(read), pick{t, t, t, 'text', 1}, pick{'a', 'b', 'len', 1, 2.5})) "
+            "end "
+            "local function loop(n) return setmetatable({}, {__index = function() return loop(n + 1).x end}) end "
+            "log(pcall(read, loop(1), 'x')) "
+            "local meta = {} local t = setmetatable({}, meta) t.a = 1 t.b = 2 t[1] = 3 "
+            "log(pcall(function() t[nil] = 1 end)) "
+            "meta.__newindex = log t.a = 4 t.c = 5 t[2] = 6 meta.__newindex = nil t.d = 7 "
+            "for k, v in pairs(t) do log(k, v) end "
+            "local variadic = {function(...) return ... end, function(a, b, ...) local c return a, b, c, ... end, "
+            "  function(a, ...) return a, arg.n, arg[1] end, function(a, ...) return arg, select('#', ...) end} "
+            "for n = 0, 60 do for _, f in ipairs(variadic) do "
+            "  log(coroutine.wrap(function() return f(('x'):rep(n):byte(1, -1)) end)()) end end ");
+}
+
+Test(standard_libs, loops_over_tables_run_as_in_lua, .timeout = 120)
+{
+    compare("local loops = {function(...) for k in ... do log(k) end end, "
+            "  function(...) for k, v in ... do log(k, v) k = 1 end end, "
+            "  function(...) for k, v, x, y in ... do log(k, v, x, y) x, y = 1, 2 end end} "
+            "local starts = {0, 1, -1, 2, 0.5, 1 - 2^-53, 9, 2^31, '1', 'a', 'none', true, false} "
+            "for i = 1, 3000 do "
+            "  local t = pick{{}, {1, false, 3}, {1, nil, 3, a = 1}, {[0] = 0, [1] = 1, [0.5] = 3, [true] = 4}, 7} "
+            "  log(pcall(pick(loops), pick{next, pairs({}), (ipairs({}))}, t, pick(starts) or nil)) "
+            "end "
+            "local t = {1, 2, 3} for i = 1, 40 do t['k' .. i] = i t[i * 7] = i end "
+            "for k, v in pairs(t) do t[k] = nil collectgarbage() log(k, v) end ");
+}
+
 Test(standard_libs, tables_change_as_in_lua, .timeout = 120)
 {
     compare("local function dump(t) local all = {} for i = -5, 35 do all[i + 6] = t[i] or '' end "
@@ -200,6 +282,7 @@ Test(standard_libs, numbers_and_text_convert_as_in_lua, .timeout = 120)
         "    random(2^30) / random(2^30) * 10^(random(24) - 8), pick(edges) * (1 + (random(9) - 5) * 2^-52)} "
         "  x = random(2) == 1 and x or -x "
         "  log(x, 'n' .. x, math.floor(x), math.ceil(x), math.min(x, pick(edges)), math.max(x, pick(edges))) "
+        "  local y = x * 3 y = y - 1 y = y % 7 log(y ~= y or y) "
         "  log(bit[pick{'band', 'bor', 'bxor', 'lshift', 'rshift'}](x, pick{random(70) - 9, -x * 3, '5'})) "
         "  log(pcall(string.format, word(formats, 4), x, pick{x, 'text', 'a\\0b', '12', ('y'):rep(1010), {}})) "
         "  local text = word({'0', '1', '9', '37', '9007199254740', '.', '.', '-', 'e', ' ', 'x', '\\0'}, 6) "
