@@ -65,18 +65,21 @@ static uint64_t count_any(const uint8_t *p, size_t n)
 __attribute__((target("popcnt"))) static uint64_t count_popcnt(const uint8_t *p,
                                                                size_t n){ COUNT_BODY }
 
-#define COUNTS_VECTORS __attribute__((target("avx512f,avx512vpopcntdq,popcnt")))
-
-COUNTS_VECTORS static uint64_t count_vectors(const uint8_t *p, size_t n)
+/* Counts pairs of cache lines. With a call in here, GCC would omit the vzeroupper that keeps later SSE code fast. */
+__attribute__((target("avx512f,avx512vpopcntdq"))) static uint64_t count_lines(const uint8_t *p, size_t n)
 {
-    size_t head = -(uintptr_t)p % LINE; /* An unaligned load would read two cache lines. */
-    uint64_t before = count_popcnt(p, head);
     __m512i a = _mm512_setzero_si512(), b = a;
-    for (n -= head, p += head; n >= 128; n -= 128, p += 128) {
+    for (; n; n -= 2 * LINE, p += 2 * LINE) {
         a = _mm512_add_epi64(a, _mm512_popcnt_epi64(_mm512_load_si512(p)));
-        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_load_si512(p + 64)));
+        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_load_si512(p + LINE)));
     }
-    return before + (uint64_t)_mm512_reduce_add_epi64(_mm512_add_epi64(a, b)) + count_popcnt(p, n);
+    return (uint64_t)_mm512_reduce_add_epi64(_mm512_add_epi64(a, b));
+}
+
+static uint64_t count_vectors(const uint8_t *p, size_t n)
+{
+    size_t head = -(uintptr_t)p % LINE, tail = (n - head) % (2 * LINE);
+    return count_popcnt(p, head) + count_lines(p + head, n - head - tail) + count_popcnt(p + n - tail, tail);
 }
 #endif
 
