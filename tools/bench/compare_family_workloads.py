@@ -64,6 +64,18 @@ SCRIPTS = {
         for i = 1, tonumber(ARGV[1]) do labels[#labels + 1] = string.format('shard-%04d', i * 613 % 997) end
         table.sort(labels)
         return redis.sha1hex(table.concat(labels, ' '))""",
+    "split": """
+        local n = 0
+        for field in string.gmatch(string.rep('field:123,', ARGV[1]), '([^,]+)') do
+            n = n + #field:sub(1, 5):upper() + tonumber(field:match('%d+'))
+        end
+        return n""",
+    "objects": """
+        local defaults = setmetatable({}, {__index = function(_, name) return #name end})
+        local function weigh(item) return item.count * defaults.weight end
+        local n = 0
+        for i = 1, ARGV[1] do n = n + select(2, pcall(weigh, {count = i})) end
+        return n""",
 }
 
 
@@ -217,6 +229,8 @@ WORKLOADS = (
     W("scripts", "pairs", 40, "EVALSHA {@total} 1 cart", each="HSET cart item:{i} {key}"),
     W("scripts", "arithmetic", 200, "EVALSHA {@checksum} 0 {n}"),
     W("scripts", "strings and sorting", 40, "EVALSHA {@labels} 0 {n}"),
+    W("scripts", "patterns", 40, "EVALSHA {@split} 0 {n}"),
+    W("scripts", "metatables and pcall", 100, "EVALSHA {@objects} 0 {n}"),
 )
 
 REPEAT = re.compile(r"\[(?:(\d+) )?([^\]]*)\]")
