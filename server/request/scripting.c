@@ -503,12 +503,9 @@ static void begin(struct scripting *s, struct call *c, const struct program *p)
 }
 
 /* A script of the master or of the append-only file has already succeeded once, so it must succeed here too. */
-static size_t memory_limit(const struct scripting *s, const struct call *c, const struct program *p)
+static size_t memory_limit(const struct scripting *s, const struct call *c)
 {
-    size_t limit = node_options(s->node)->process.lua_memory_limit;
-    if (limit == 0 || (c->flags & CALL_FROM_MASTER))
-        return 0;
-    return limit + (p->kind == SCRIPTING_SCRIPT ? s->code_bytes : 0);
+    return c->flags & CALL_FROM_MASTER ? 0 : node_options(s->node)->process.lua_memory_limit;
 }
 
 static void run(struct call *c, const struct program *p, int keys_n)
@@ -531,7 +528,8 @@ static void run(struct call *c, const struct program *p, int keys_n)
         .args = c->argv + 3 + keys_n,
         .args_n = c->argc - 3 - keys_n,
         .as_arguments = p->kind == SCRIPTING_FUNCTION,
-        .memory_limit = memory_limit(s, c, p),
+        .memory_limit = memory_limit(s, c),
+        .code_bytes = p->kind == SCRIPTING_SCRIPT ? s->code_bytes : 0,
     };
     debugger_attach(p->engine, s->debugger);
     dispatch_freeze_time(d);

@@ -344,6 +344,7 @@ void engine_run(struct engine *e, int script, const struct script_input *in)
     ASSERT(lua_gettop(e->L) == 0);
     e->resp = 2;
     e->over_limit = false;
+    engine_set_code_bytes(e, in->code_bytes);
     engine_limit_memory(e, in->memory_limit);
     e->result_max = e->limit;
     engine_watch(e, true);

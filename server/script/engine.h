@@ -60,6 +60,7 @@ struct script_input {
     int keys_n, args_n;
     bool as_arguments; /* a function's: two tables, and no globals */
     size_t memory_limit; /* bytes that the whole engine may use, and the size of the result; 0: no limit */
+    size_t code_bytes;   /* the size of all compiled scripts, which is added to the limit */
 };
 /* Runs it to its end. The result, which may be an error, is kept until engine_reply writes it. */
 void engine_run(struct engine *, int script, const struct script_input *);

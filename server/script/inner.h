@@ -44,8 +44,9 @@ struct engine {
     struct vm_string *keys_name, *args_name, *fields[SCRIPT_FIELDS], *type_names[LUA_TTHREAD + 1];
     struct block_cache blocks;
     /* Memory, in bytes (watch.c) */
-    size_t limit;      /* or ENGINE_NO_LIMIT */
-    size_t live;       /* left by the last full collection */
+    size_t limit;      /* including `code_bytes`, or ENGINE_NO_LIMIT */
+    size_t code_bytes; /* of compiled scripts, as of the last run */
+    size_t live;       /* left by the last full collection, adjusted for scripts compiled or dropped since */
     size_t collect_at; /* above this, a full collection is due */
     size_t check_at;   /* the lower of `collect_at` and `limit` */
     size_t result_max; /* the limit of the last script, which also applies to its reply */
@@ -91,6 +92,7 @@ const char *engine_asks(struct engine *); /* library.c: why the loading of a lib
 /* ---- watch.c ---- */
 #define ENGINE_NO_LIMIT (SIZE_MAX / 4)
 bool engine_may_grow(struct engine *, size_t more); /* for an allocation that passes `check_at` */
+void engine_set_code_bytes(struct engine *, size_t bytes); /* takes effect with the next engine_limit_memory */
 void engine_limit_memory(struct engine *, size_t limit); /* 0: no limit */
 size_t engine_room(const struct engine *); /* bytes left below the limit */
 void engine_collect(lua_State *);          /* runs a full garbage collection */

@@ -20,14 +20,21 @@ static void on_hook(lua_State *, lua_Debug *);
 /* The minimum distance keeps a script that is close to the limit from spending all its time in the collector. */
 static void plan_collection(struct engine *e)
 {
-    size_t half = e->live < e->limit ? (e->limit - e->live) / 2 : 0, least = e->limit / 16;
+    size_t half = e->live < e->limit ? (e->limit - e->live) / 2 : 0, least = (e->limit - e->code_bytes) / 16;
     e->collect_at = e->live + (half > least ? half : least);
     e->check_at = e->collect_at < e->limit ? e->collect_at : e->limit;
 }
 
+/* A dropped script is garbage. If it still counted as live, the next collection could come too late. */
+void engine_set_code_bytes(struct engine *e, size_t bytes)
+{
+    e->live = e->live + bytes > e->code_bytes ? e->live + bytes - e->code_bytes : 0;
+    e->code_bytes = bytes;
+}
+
 void engine_limit_memory(struct engine *e, size_t limit)
 {
-    e->limit = limit && limit < ENGINE_NO_LIMIT ? limit : ENGINE_NO_LIMIT;
+    e->limit = limit && limit < ENGINE_NO_LIMIT - e->code_bytes ? limit + e->code_bytes : ENGINE_NO_LIMIT;
     e->live = e->live < e->bytes ? e->live : e->bytes;
     plan_collection(e);
 }

@@ -480,6 +480,21 @@ class TestMemoryLimit:
         assert isinstance(c.cmd("CONFIG", "SET", "lua-memory-limit", 1000), Error)
         assert c.cmd("CONFIG", "SET", "lua-memory-limit", 0) == b"OK" and c.cmd("EVAL", large, 0) == 20000000
 
+    @pytest.mark.parametrize("flush", [False, True], ids=["ran-once", "flushed"])
+    def test_a_freed_script_does_not_count(self, c, flush):
+        script = "local s = '%s' for i = 1, 1e5 do local garbage = {} end collectgarbage() return 1"
+        assert c.cmd("EVAL", script % ("x" * 3700000), 0) == 1
+        assert [c.cmd("EVAL", "return %d" % i, 0) for i in range(255)] == list(range(255))
+        if flush:
+            assert c.cmd("SCRIPT", "FLUSH") == b"OK"
+        assert c.cmd("EVAL", "return #ARGV[1]", 0, "y" * 1000000) == 1000000
+
+    def test_garbage_is_collected_when_the_cache_is_much_larger_than_the_limit(self, server, c):
+        server.config_set("lua-memory-limit", "1mb")
+        for i in range(30):
+            assert c.cmd("SCRIPT", "LOAD", "return '%d%s'" % (i, "x" * 1000000))
+        assert c.cmd("EVAL", "collectgarbage() for i = 1, 2e5 do local garbage = {} end return 1", 0) == 1
+
     @pytest.mark.parametrize("script", [
         "local t = {} t[1] = t t[2] = t return t", "local t = {} t.map = {[t] = t} return t",
         "local t = {} for i = 1, 100 do t = {t, t} end return t",
