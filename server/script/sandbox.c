@@ -215,6 +215,8 @@ static int math_random(lua_State *L)
         lua_pushnumber(L, r);
         return 1;
     }
+    if (n > 2)
+        return luaL_error(L, "wrong number of arguments");
     int low = n == 1 ? 1 : luaL_checkint(L, 1), high = luaL_checkint(L, n == 1 ? 1 : 2);
     luaL_argcheck(L, low <= high, n == 1 ? 1 : 2, "interval is empty");
     lua_pushnumber(L, vm_floor(r * ((double)high - low + 1)) + low);

@@ -170,6 +170,13 @@ Test(engine, random_numbers_are_those_of_lrand48)
     engine_free(s->engine);
 }
 
+Test(engine, math_random_takes_at_most_two_arguments)
+{
+    struct server *s = open_server();
+    expect_reply(s, "return select(2, pcall(math.random, 1, 2, 3))", "$25\r\nwrong number of arguments\r\n");
+    engine_free(s->engine);
+}
+
 Test(engine, struct_packs_numbers_of_every_size)
 {
     struct server *s = open_server();
