@@ -284,18 +284,19 @@ static const char *read_conversion(const char *p, struct conversion *ret)
 static struct bytes convert(const struct conversion *c, const struct vm_value *v, char room[VM_NUMBER_MAX])
 {
     enum { DEFAULT_DECIMALS = 6 };
-    bool is_plain = c->precision < 0;
-    if (c->letter == 's' && is_plain && !c->zeros && v->type == LUA_TSTRING && strlen(v->string->text) == v->string->n)
+    bool has_precision = c->precision >= 0;
+    if (c->letter == 's' && !has_precision && !c->zeros && v->type == LUA_TSTRING &&
+        strlen(v->string->text) == v->string->n)
         return vm_text(v->string);
     size_t n = 0;
     if (v->type != LUA_TNUMBER || (c->zeros && signbit(v->number)))
         return bytes_of(NULL, 0);
-    if (c->letter == 's' && is_plain && !c->zeros)
+    if (c->letter == 's' && !has_precision && !c->zeros)
         n = vm_format_number(room, v->number);
-    else if (c->letter == 'd' && is_plain && fabs(v->number) < 0x1p63)
+    else if (c->letter == 'd' && !has_precision && fabs(v->number) < 0x1p63)
         n = num_format_i64(room, (int64_t)v->number);
     else if (c->letter == 'f')
-        n = vm_format_fixed(room, v->number, is_plain ? DEFAULT_DECIMALS : c->precision);
+        n = vm_format_fixed(room, v->number, has_precision ? c->precision : DEFAULT_DECIMALS);
     return bytes_of(n ? room : NULL, n);
 }
 

@@ -238,7 +238,8 @@ static const char *read_escape(const char *p, struct buf *out)
     return p + 2;
 }
 
-VM_INLINE const char *skip_plain(const char *p)
+/* Returns the end of the text if it has neither. */
+VM_INLINE const char *find_quote_or_escape(const char *p)
 {
     enum { SHORT = 16 };
     for (int i = 0; i < SHORT; i++, p++)
@@ -252,7 +253,7 @@ static const char *unescape(const char *p, struct buf *out)
 {
     buf_clear(out);
     while (p) {
-        const char *end = skip_plain(p);
+        const char *end = find_quote_or_escape(p);
         if (!*end || !put(out, bytes_of(p, (size_t)(end - p))))
             return NULL;
         if (*end == '"')
@@ -265,7 +266,7 @@ static const char *unescape(const char *p, struct buf *out)
 /* `p` is just after the opening quote. */
 static const char *read_string(lua_State *L, const char *p, struct vm_value *ret)
 {
-    const char *end = skip_plain(p);
+    const char *end = find_quote_or_escape(p);
     struct bytes text = bytes_of(p, (size_t)(end - p));
     if (VM_UNLIKELY(*end != '"')) {
         struct buf *out = &engine_of(L)->scratch;
