@@ -253,14 +253,16 @@ static void push_texts(lua_State *L, const struct bytes *texts, int n)
 struct run {
     int script;
     const struct script_input *in;
+    size_t live_before; /* the engine's `live` without any data of this run */
 };
 
 static int run_script(lua_State *L, void *ctx)
 {
-    const struct run *r = ctx;
+    struct run *r = ctx;
     struct engine *e = engine_of(L);
     if (e->bytes > e->check_at) /* earlier scripts may have left garbage */
         engine_collect(L);
+    r->live_before = e->live;
     lua_rawgeti(L, LUA_REGISTRYINDEX, r->script);
     push_texts(L, r->in->keys, r->in->keys_n);
     push_texts(L, r->in->args, r->in->args_n);
@@ -349,9 +351,11 @@ void engine_run(struct engine *e, int script, const struct script_input *in)
     e->result_max = e->limit;
     engine_watch(e, true);
     enum { LARGE = 64 * 1024 };
-    struct run r = { script, in };
+    struct run r = { script, in, e->live };
     size_t before = e->bytes;
     int failed = engine_protect(e, run_script, &r, 0);
+    if (e->live > r.live_before) /* what the script was using is garbage now */
+        e->live = r.live_before;
     if (e->bytes > before + LARGE)
         e->collections_owed = COLLECTIONS_TO_FREE;
     if (failed)

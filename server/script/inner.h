@@ -46,7 +46,7 @@ struct engine {
     /* Memory, in bytes (watch.c) */
     size_t limit;      /* including `code_bytes`, or ENGINE_NO_LIMIT */
     size_t code_bytes; /* of compiled scripts, as of the last run */
-    size_t live;       /* left by the last full collection, adjusted for scripts compiled or dropped since */
+    size_t live;       /* left by the last full collection, adjusted when scripts end, are compiled or are dropped */
     size_t collect_at; /* above this, a full collection is due */
     size_t check_at;   /* the lower of `collect_at` and `limit` */
     size_t result_max; /* the limit of the last script, which also applies to its reply */

@@ -489,6 +489,12 @@ class TestMemoryLimit:
             assert c.cmd("SCRIPT", "FLUSH") == b"OK"
         assert c.cmd("EVAL", "return #ARGV[1]", 0, "y" * 1000000) == 1000000
 
+    def test_the_data_of_the_previous_script_does_not_count(self, c):
+        script = """local t = {} for i = 1, 350 do t[i] = string.rep('x', 8000) .. i end
+                    for i = 1, 3e4 do local garbage = {} end collectgarbage() return #t"""
+        assert c.cmd("EVAL", script, 0) == 350
+        assert c.cmd("EVAL", "return #ARGV[1]", 0, "y" * 1500000) == 1500000
+
     def test_garbage_is_collected_when_the_cache_is_much_larger_than_the_limit(self, server, c):
         server.config_set("lua-memory-limit", "1mb")
         for i in range(30):
