@@ -30,7 +30,14 @@ int mem_purge_aside(bool on)
     size_t one = 1; /* it has little to do: not one for each processor. Fails where there are some already */
     if (on)
         (void)mallctl("max_background_threads", NULL, NULL, &one, sizeof(one));
-    return -mallctl("background_thread", NULL, NULL, &on, sizeof(on));
+    int r = mallctl("background_thread", NULL, NULL, &on, sizeof(on));
+    if (r != 0)
+        return -r;
+    /* When adjacent free blocks add up to this size, the call that frees the last one releases all their pages, which
+     * takes milliseconds. The background thread can do that instead. */
+    size_t threshold = on ? SIZE_MAX : MEM_REUSED_MAX;
+    (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &threshold, sizeof(threshold));
+    return 0;
 }
 
 int mem_ctl_string(const char *name, const char *value, struct buf *ret_text)

@@ -199,3 +199,21 @@ Test(alloc, a_thread_of_its_own_can_be_had_and_left)
         }
     }
 }
+
+Test(alloc, adjacent_free_blocks_are_left_to_the_background_thread)
+{
+    enum { BLOCK = 1024 * 1024, BLOCKS = 16 * (MEM_REUSED_MAX / BLOCK) };
+    if (mem_purge_aside(true) == -ENOTSUP)
+        return;
+    int64_t ignored;
+    cr_assert_eq(mem_ctl_number("arena.0.dirty_decay_ms", "3600000", &ignored), 0); /* The thread must wait. */
+    cr_assert_eq(mem_ctl_number("thread.arena", "0", &ignored), 0);
+    void *blocks[BLOCKS];
+    for (size_t i = 0; i < BLOCKS; i++)
+        blocks[i] = mem_alloc(BLOCK);
+    for (size_t i = 0; i < BLOCKS; i++)
+        mem_free(blocks[i]);
+    struct mem_stats stats;
+    mem_stats_read(&stats);
+    cr_expect_geq(stats.dirty, (size_t)BLOCKS * BLOCK);
+}
