@@ -573,10 +573,19 @@ void *slab_alloc(size_t n)
     return __builtin_expect(p != NULL, 1) ? p : alloc_slow(n);
 }
 
+/* The allocator releases the pages of a huge block at once, which would stall the event loop for milliseconds. */
+static __attribute__((noinline)) void free_large(void *p, size_t n)
+{
+    if (p && n > MEM_REUSED_MAX / 2 && mem_usable(p) >= MEM_REUSED_MAX)
+        heap_free_later(p);
+    else
+        mem_free(p);
+}
+
 void slab_free(void *p, size_t n)
 {
     if (__builtin_expect(n > SLAB_MAX, 0)) {
-        mem_free(p);
+        free_large(p, n);
         return;
     }
     if (__builtin_expect(!p, 0))

@@ -28,7 +28,7 @@ static atomic_bool collapse_wanted, collapse_allowed;
 struct gone {
     struct gone *next;
 };
-static _Atomic(struct gone *) gone;
+static _Atomic(struct gone *) gone, gone_blocks; /* chunks, and blocks of the heap */
 
 void *chunk_map(void)
 {
@@ -80,6 +80,10 @@ static void release_gone(void)
     for (struct gone *g = atomic_exchange(&gone, NULL), *next; g; g = next) {
         next = g->next;
         chunk_release(g);
+    }
+    for (struct gone *g = atomic_exchange(&gone_blocks, NULL), *next; g; g = next) {
+        next = g->next;
+        mem_free_uncounted(g);
     }
 }
 
@@ -134,18 +138,31 @@ void chunk_want_ready(void)
     (void)sem_post(&wanted);
 }
 
-void chunk_release_later(void *chunk)
+static void hand_over(_Atomic(struct gone *) *stack, struct gone *g)
 {
-    if (!start_maker()) {
-        chunk_release(chunk);
-        return;
-    }
-    struct gone *g = chunk, *next = atomic_load(&gone);
+    struct gone *next = atomic_load(stack);
     do
         g->next = next;
-    while (!atomic_compare_exchange_weak(&gone, &next, g)); /* from here on it may be released */
+    while (!atomic_compare_exchange_weak(stack, &next, g)); /* from here on it may be released */
     if (!next) /* else the thread has not looked since the last one */
         (void)sem_post(&wanted);
+}
+
+void chunk_release_later(void *chunk)
+{
+    if (start_maker())
+        hand_over(&gone, chunk);
+    else
+        chunk_release(chunk);
+}
+
+void heap_free_later(void *block)
+{
+    mem_account(-(int64_t)mem_usable(block));
+    if (start_maker())
+        hand_over(&gone_blocks, block);
+    else
+        mem_free_uncounted(block);
 }
 
 void chunks_collapse_later(bool on)

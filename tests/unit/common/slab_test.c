@@ -2,6 +2,8 @@
 #include "common/slab.h"
 
 #include <criterion/criterion.h>
+#include <errno.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -338,3 +340,18 @@ Test(slab, empty_chunks_go_back_by_the_thread, .timeout = 60)
         slab_free(blocks[i], SLAB_MAX);
 }
 #endif
+
+Test(slab, another_thread_frees_a_huge_block)
+{
+    int64_t before, after;
+    if (mem_ctl_number("thread.deallocated", NULL, &before) == -ENOTSUP)
+        return;
+    struct mem_stats heap;
+    size_t used = mem_used();
+    slab_free(slab_alloc(MEM_REUSED_MAX), MEM_REUSED_MAX);
+    cr_expect_eq(mem_used(), used);
+    cr_assert_eq(mem_ctl_number("thread.deallocated", NULL, &after), 0);
+    cr_expect_lt(after - before, MEM_REUSED_MAX);
+    for (mem_stats_read(&heap); heap.allocated >= MEM_REUSED_MAX; mem_stats_read(&heap))
+        (void)sched_yield();
+}
