@@ -77,7 +77,7 @@ static void flush(struct db *db, enum ks_del how, struct bytes told)
     ks->keys -= db_count(db);
     ks->sums.volatile_n -= db->sums.volatile_n;
     ks->sums.timed_n -= db->sums.timed_n;
-    if (how == KS_DEL_SYNC || (how == KS_DEL_AUTO && (db_count(db) <= TINY || lazyfree_affords(ks, db_count(db))))) {
+    if (how == KS_DEL_SYNC || (how == KS_DEL_AUTO && (db_count(db) <= TINY || lazyfree_affords_db(db)))) {
         struct freeing f = { ks, how };
         uint64_t pos = 0;
         while (!(db->slots ? slots_clear_some(db->slots, &pos, free_entry_now, &f)

@@ -274,7 +274,8 @@ void entry_free_all(struct keyspace *, struct entry *, enum ks_del); /* and the 
 /* Takes the keys away, empties the database. Few: they are freed at once, and a database by slot keeps its tables. */
 void lazyfree_db(struct db *, bool few);
 void lazyfree_table(struct keyspace *, struct table *); /* takes the keys away, leaves it empty */
-bool lazyfree_affords(struct keyspace *, uint64_t blocks); /* KS_DEL_AUTO may free so many at once; counts them */
+/* Returns whether KS_DEL_AUTO may free all keys at once, and counts that work if so. */
+bool lazyfree_affords_db(struct db *);
 void lazyfree_all(struct keyspace *); /* finishes everything now */
 void ks_end(struct keyspace *take);   /* its databases have gone */
 

@@ -9,6 +9,8 @@
 
 #define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */
 #define BLOCKS_PER_MS  4096 /* that KS_DEL_AUTO frees at once, in about 0.3 ms */
+#define LARGE_BLOCK    ((size_t)16 * 1024) /* From this size on, the allocator has no fast path for freeing. */
+#define LARGE_COST     4 /* of a large block, in small ones */
 #define GROWTH_MAX     ((size_t)1024 * 1024) /* see limit_backlog */
 #define OVERTIME_FACTOR 16 /* how much longer a slice may take while the queue is behind */
 #define SORTED_MIN     200000 /* keys: a database of this size is freed in the order of addresses */
@@ -75,7 +77,18 @@ static uint64_t blocks_of(const struct entry *e)
     return ops->blocks ? ops->blocks(entry_object(e)) : ops->elements(entry_object(e), enc);
 }
 
-bool lazyfree_affords(struct keyspace *ks, uint64_t blocks)
+/* Estimates the work of freeing a collection of so many blocks, in small blocks. */
+static uint64_t collection_cost(const struct entry *e, uint64_t blocks)
+{
+    enum { SAMPLES = 5 };
+    if (blocks == 1 || blocks > BLOCKS_PER_MS)
+        return blocks;
+    uint64_t large = value_ops(head_type(e))->memory(entry_object(e), entry_encoding(e), SAMPLES) / LARGE_BLOCK;
+    return blocks + ((LARGE_COST - 1) * (large < blocks ? large : blocks));
+}
+
+/* Returns whether KS_DEL_AUTO may free so many blocks at once, and counts them if so. */
+static bool affords(struct keyspace *ks, uint64_t blocks)
 {
     if (ks->freed_at != ks->now) {
         ks->freed_at = ks->now;
@@ -85,6 +98,27 @@ bool lazyfree_affords(struct keyspace *ks, uint64_t blocks)
         return false;
     ks->freed_blocks += blocks;
     return true;
+}
+
+/* A collection above LAZY_MIN counts as one block, because value_free decides about it separately. */
+static void add_cost(void *ctx, struct entry *e)
+{
+    uint64_t *cost = ctx, blocks = blocks_of(e);
+    if (head_form(e) == FORM_BLOB)
+        *cost += blob_allocated(entry_blob(e)) >= LARGE_BLOCK ? LARGE_COST : 1;
+    else
+        *cost += blocks > LAZY_MIN || blocks == 0 ? 1 : collection_cost(e, blocks);
+}
+
+bool lazyfree_affords_db(struct db *db)
+{
+    if (db_count(db) > BLOCKS_PER_MS)
+        return false;
+    uint64_t cost = 0, cursor = 0;
+    do
+        cursor = db_scan(db, cursor, add_cost, &cost);
+    while (cursor && cost <= BLOCKS_PER_MS);
+    return affords(db->ks, cost);
 }
 
 static void free_now(struct entry *e)
@@ -98,7 +132,7 @@ static void free_now(struct entry *e)
 void value_free(struct keyspace *ks, struct entry *e, enum ks_del how)
 {
     uint64_t blocks = how == KS_DEL_SYNC || head_type(e) == TYPE_STRING ? 1 : blocks_of(e);
-    if (blocks <= LAZY_MIN || (how == KS_DEL_AUTO && lazyfree_affords(ks, blocks))) {
+    if (blocks <= LAZY_MIN || (how == KS_DEL_AUTO && affords(ks, collection_cost(e, blocks)))) {
         free_now(e);
         return;
     }

@@ -116,14 +116,14 @@ static inline void expect_string(const struct entry *e, struct bytes want)
 /* ---- a collection that is nothing but a number of elements ---- */
 
 struct crowd {
-    uint64_t elements;
+    uint64_t elements, element_bytes;
 };
 static uint64_t crowds; /* alive */
 
 static inline struct crowd *crowd_new(uint64_t elements)
 {
     struct crowd *c = mem_alloc(sizeof *c);
-    c->elements = elements;
+    *c = (struct crowd){ elements, 10 };
     crowds++;
     return c;
 }
@@ -162,7 +162,8 @@ static uint64_t crowd_memory(const void *object, enum value_encoding encoding, u
 {
     (void)encoding;
     (void)samples;
-    return ((const struct crowd *)object)->elements * 10;
+    const struct crowd *c = object;
+    return c->elements * c->element_bytes;
 }
 
 static bool crowd_relocate(struct value_ref *crowd, struct value_position *at)

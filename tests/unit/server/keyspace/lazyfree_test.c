@@ -42,6 +42,45 @@ Test(lazyfree, overwriting_is_lazy_when_configured)
     cr_expect_eq(crowds, 0);
 }
 
+Test(lazyfree, auto_defers_a_collection_of_large_elements)
+{
+    ((struct crowd *)entry_object(add_crowd("large", 2000)))->element_bytes = 100000;
+    ks_delete(fx.db, BYTES("large"), KS_DEL_AUTO);
+    cr_expect_eq(ks_lazyfree_pending(fx.ks), 1);
+    add_crowd("small", 2000);
+    ks_delete(fx.db, BYTES("small"), KS_DEL_AUTO);
+    cr_expect_eq(ks_lazyfree_pending(fx.ks), 1);
+}
+
+static uint64_t pending_after_flushing(uint64_t keys, uint64_t elements, size_t string_bytes)
+{
+    static char value[20000];
+    char text[24];
+    for (uint64_t i = 0; i < keys; i++) {
+        if (elements)
+            ks_add_object(fx.db, number_key(text, i), TYPE_SET, ENC_HASHTABLE, crowd_new(elements));
+        else
+            ks_set_string(fx.db, number_key(text, i), bytes_of(value, string_bytes), 0, NO_EXPIRE);
+    }
+    ks_flush_db(fx.db, KS_DEL_AUTO);
+    return ks_lazyfree_pending(fx.ks);
+}
+
+Test(lazyfree, auto_flushes_a_few_small_values_at_once)
+{
+    cr_expect_eq(pending_after_flushing(4000, 0, 2000), 0);
+}
+
+Test(lazyfree, auto_defers_a_flush_of_a_few_large_strings)
+{
+    cr_expect_eq(pending_after_flushing(3000, 0, 20000), 3000);
+}
+
+Test(lazyfree, auto_defers_a_flush_of_a_few_small_collections)
+{
+    cr_expect_eq(pending_after_flushing(3000, 60, 0), 3000);
+}
+
 Test(lazyfree, a_whole_database_goes_bit_by_bit)
 {
     set("k", "for what the database keeps when few keys are flushed");
