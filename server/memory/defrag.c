@@ -51,6 +51,7 @@ enum {
 #define SCALE_MIN        (16 * MIB) /* Below it, fixed overheads would look like pressure. */
 #define HOLES_MIN        MIB        /* for a round without pressure, which also needs a fifth of the used memory */
 #define PURGE_INLINE_MAX (12 * MIB)
+#define CRITICAL_RELEASE (16 * MIB) /* per measurement, however little CPU time the process gets */
 #define DEBT_START_NS    4 /* per byte */
 
 enum stage { STAGE_NONE, STAGE_PLAN, STAGE_MOVE };
@@ -213,15 +214,17 @@ static usec_t work(struct defrag *d, usec_t budget_us)
 
 /* ---- under maxmemory ---- */
 
-static void release_idle(const struct footprint *f, size_t bytes, size_t scale)
+/* Releases up to `bytes`. The time limit applies only after the first `untimed` bytes. */
+static void release_idle(const struct footprint *f, size_t bytes, size_t scale, size_t untimed)
 {
     bool purges = f->heap_idle >= part(scale, PURGE_MIN) && (f->heap_idle > f->slab_idle || f->slab_idle < bytes);
     if (purges)
         purge_heap(f);
     bytes = excess(bytes, purges ? f->heap_idle : 0);
     usec_t end = clock_monotonic_us() + PAYMENT_US;
-    for (size_t released = 1; bytes && released && clock_monotonic_us() < end; bytes = excess(bytes, released))
-        released = slab_release_some(1);
+    for (size_t done = 0, step = 1; step && done < bytes && (done < untimed || clock_monotonic_us() < end);
+         done += step)
+        step = slab_release_some(1);
 }
 
 /* The size that the process should stay close to. Eviction may lag a little, but if the memory in use is far above
@@ -243,9 +246,12 @@ static void look(struct defrag *d, uint64_t growth)
     d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
     /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
     d->smallest = f.total < d->smallest ? f.total : d->smallest;
-    d->is_critical = d->pressure >= PRESSURE_CRITICAL && f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
+    bool has_grown = f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
+    d->is_critical = d->pressure >= PRESSURE_CRITICAL && has_grown;
+    /* Large values cannot use empty slabs, and one such value can displace more slabs than a short step releases. */
+    bool is_behind = above >= part(scale, PRESSURE_CRITICAL) && has_grown;
     if (above > part(scale, IDLE_MAX))
-        release_idle(&f, above - part(scale, IDLE_KEPT), scale);
+        release_idle(&f, above - part(scale, IDLE_KEPT), scale, is_behind ? CRITICAL_RELEASE : 0);
     bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
     if (is_urgent && d->stage == STAGE_NONE && may_move(d) && !ks_has_garbage(node_keyspace(d->node)))
         begin_round(d, &f, options_of(d)->defrag_cycle_max, now);
