@@ -52,6 +52,7 @@ struct stream_group {
     struct table consumers; /* struct stream_consumer */
     struct stream_ages *ages; /* pending entries by time (stream_ages.c); NULL: nobody has asked */
     struct stream_group *next_dying;
+    uint64_t consumers_freed; /* the position of table_clear_some while the group is freed in parts */
 };
 
 struct stream_consumer {

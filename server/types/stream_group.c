@@ -7,6 +7,8 @@
 #include "common/sort.h"
 #include "server/types/stream.h"
 
+enum { CONSUMER_BLOCKS = 2 }; /* the consumer and its name */
+
 /* ---- names ---- */
 
 static struct stream_name *name_new(struct bytes b)
@@ -195,6 +197,13 @@ static void let_die(void *ctx, void *item)
     s->dying = g;
 }
 
+static void free_consumer(void *ctx, void *item)
+{
+    unsigned *done = ctx;
+    *done += CONSUMER_BLOCKS;
+    consumer_free(item);
+}
+
 /* Pending entries of a group one by one, without their consumers hearing of it: nobody reads any more. */
 bool stream_groups_free_some(struct stream *s, unsigned effort)
 {
@@ -207,6 +216,8 @@ bool stream_groups_free_some(struct stream *s, unsigned effort)
         } else if (g->pending.count) {
             struct id_at first = id_tree_first(&g->pending);
             slab_free(id_tree_remove(&g->pending, id_at_id(first)), sizeof(struct stream_pending));
+        } else if (g->consumers.count) {
+            table_clear_some(&g->consumers, &g->consumers_freed, free_consumer, &done);
         } else {
             s->dying = g->next_dying;
             group_free(g);
@@ -296,12 +307,12 @@ static size_t group_memory(const struct stream_group *g)
 static void add_blocks(void *ctx, void *item)
 {
     const struct stream_group *g = item;
-    *(uint64_t *)ctx += 1 + g->pending.count;
+    *(uint64_t *)ctx += 1 + g->pending.count + CONSUMER_BLOCKS * (uint64_t)g->consumers.count;
 }
 
 uint64_t stream_groups_blocks(const struct stream *s)
 {
-    enum { MANY = 64 };
+    enum { MANY = 4096 }; /* So many groups are too many to free at once, whatever they hold. */
     uint64_t blocks = 0, cursor = 0;
     if (s->groups.count > MANY)
         return s->groups.count;

@@ -346,6 +346,27 @@ Test(stream, it_is_freed_in_parts_and_leaves_nothing)
     cr_expect_eq(mem_used(), before);
 }
 
+Test(stream, consumers_count_as_blocks_and_are_freed_in_parts)
+{
+    enum { GROUPS = 100, CONSUMERS = 20000 };
+    size_t before = mem_used();
+    struct stream *s = stream_new();
+    struct stream_group *g = NULL;
+    char name[16];
+    for (int i = 0; i < GROUPS; i++)
+        g = stream_group_add(s, bytes_of(name, (size_t)snprintf(name, sizeof(name), "g%d", i)), sid(0, 0), 0);
+    for (int i = 0; i < CONSUMERS; i++)
+        stream_consumer_add(g, bytes_of(name, (size_t)snprintf(name, sizeof(name), "c%d", i)), 0);
+    cr_expect_geq(stream_value_ops.blocks(s), CONSUMERS);
+    size_t size = mem_used() - before;
+    for (bool is_freed = false; !is_freed;) {
+        size_t used = mem_used();
+        is_freed = stream_value_ops.free_some(s, ENC_STREAM, 64);
+        cr_assert_lt(used - mem_used(), size / 10);
+    }
+    cr_expect_eq(mem_used(), before);
+}
+
 /* As Redis does: a deleted entry of the same node keeps those before it. */
 Test(stream, approximate_trimming_by_id_looks_at_deleted_entries_too)
 {
