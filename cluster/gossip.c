@@ -414,7 +414,7 @@ static void take_address(struct cluster *c, struct cluster_node *n, const struct
     bool failing = node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
     /* It does not answer us, but does answer the sender, and at another address: it has moved. */
     uint16_t port = c->config.tls_cluster ? e->other_port : e->port;
-    if (failing && e->ip[0] && e->bus_port &&
+    if ((failing || n->placeholder) && e->ip[0] && e->bus_port &&
         (strcmp(e->ip, n->ip) != 0 || e->bus_port != n->bus_port || port != n->port)) {
         if (n->to)
             link_close(c, n->to);

@@ -60,6 +60,7 @@ struct cluster_node {
     /* What is looked at ten times a second, and when a node is picked for gossip: two cache lines. */
     uint16_t flags;
     bool hearsay;            /* known from gossip only: has never answered us itself */
+    bool placeholder;        /* known only by name, from our master's SETSLOT; gossip will provide its address */
     bool stranger;           /* a handshake that another one began */
     bool extensions;         /* understands ping extensions */
     bool synced;             /* we were in sync with it as our master */
@@ -649,6 +650,7 @@ void moves_take_over(struct cluster *);                       /* completes the i
 void moves_note_departure(struct cluster *, unsigned slot);
 void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign);
 void moves_step(struct cluster *);
+bool moves_involve(const struct cluster *, const struct cluster_node *); /* a slot is open to or from this node */
 struct cluster_node *command_node(struct cluster *, struct bytes name); /* NULL: unknown */
 bool address_ok(struct bytes ip);
 struct bytes text_cut(struct bytes *rest, char at); /* takes the text before `at`, and the separator */

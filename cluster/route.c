@@ -59,6 +59,8 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
         return CLUSTER_ROUTE_SERVE;
     if ((to || imports) && !q->shard_pubsub && !q->counted)
         return CLUSTER_ROUTE_COUNT_KEYS;
+    if (to && q->missing && node_is(to, CLUSTER_NODE_NOADDR))
+        return say(ret, CLUSTER_ROUTE_TRYAGAIN, "TRYAGAIN The address of the slot's target node is not known yet");
     if (to && q->missing)
         return q->missing < q->keys ? say(ret, CLUSTER_ROUTE_TRYAGAIN, try_again) : point(ret, CLUSTER_ROUTE_ASK, to);
     if (imports)

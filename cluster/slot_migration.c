@@ -87,6 +87,34 @@ static void finish(struct cluster *c, const struct cluster_command *cmd, struct 
         follow_last_slots(c, n);
 }
 
+/* The replication stream can name a node before gossip has introduced it. The open slot must be recorded anyway: after
+ * a failover, this node would otherwise report the keys that have moved as missing. */
+static struct cluster_node *peer_named_by_master(struct cluster *c, const struct cluster_command *cmd)
+{
+    struct cluster_node *n = command_node(c, cmd->name);
+    bool opens = cmd->kind == CLUSTER_SETSLOT_MIGRATING || cmd->kind == CLUSTER_SETSLOT_IMPORTING;
+    if (n || !opens || cmd->name.n != CLUSTER_NAME || !wire_name_ok(cmd->name.p) || c->n_nodes >= NODES_MAX ||
+        nodes_blacklisted(c, cmd->name.p))
+        return n;
+    n = node_add(c, cmd->name.p, CLUSTER_NODE_MASTER | CLUSTER_NODE_NOADDR);
+    n->placeholder = true;
+    n->pong_received = n->answered_at = c->now;
+    return n;
+}
+
+static bool any_move_names(const struct moves *m, const struct cluster_node *n)
+{
+    for (size_t i = 0; i < m->n; i++)
+        if (m->v[i].node == n)
+            return true;
+    return false;
+}
+
+bool moves_involve(const struct cluster *c, const struct cluster_node *n)
+{
+    return any_move_names(&c->migrating, n) || any_move_names(&c->importing, n);
+}
+
 /* Our master's moves become ours if we replace it. The new owner of a slot is learned from the cluster bus, so until
  * then the slot stays open here; otherwise its keys could not be reached if the master failed now. */
 static void told_by_master(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
@@ -137,7 +165,7 @@ void command_setslot(struct cluster *c, const struct cluster_command *cmd)
     if (!replica && !is_valid(c, cmd, error))
         return reply_error(c, "%s", error);
     if (replica)
-        told_by_master(c, cmd, command_node(c, cmd->name));
+        told_by_master(c, cmd, peer_named_by_master(c, cmd));
     else
         apply(c, cmd, command_node(c, cmd->name));
     /* Resharding runs thousands of these commands, so most do not fsync. An import must survive a power failure,

@@ -288,7 +288,7 @@ static bool held_back(struct cluster *c, unsigned slot, struct cluster_node *sen
     const struct cluster_node *from = move_get(&c->importing, slot);
     if (!from || sender == c->me->master)
         return false;
-    bool goes_on = same_shard(from, sender);
+    bool goes_on = same_shard(from, sender) || from->placeholder; /* its shard is unknown, so the slot stays open */
     if (goes_on || c->me->master) {
         move_set(&c->importing, slot, goes_on ? sender : NULL);
         return false;

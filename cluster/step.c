@@ -196,6 +196,12 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
         node_remove(c, n);
         return;
     }
+    n->placeholder &= node_is(n, CLUSTER_NODE_NOADDR);
+    if (n->placeholder && !n->n_slots && !moves_involve(c, n)) {
+        node_remove(c, n);
+        save_later(c);
+        return;
+    }
     if (!n->to && !node_is(n, CLUSTER_NODE_NOADDR) && n->bus_port && c->now >= n->connect_at)
         node_connect(c, n);
     if (n->to && n->to->up && (n->ping_sent ? n->n_probes == 0 : ping_due(c, n)))

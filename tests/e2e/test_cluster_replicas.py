@@ -120,6 +120,43 @@ def test_a_slot_on_its_way_survives_failovers_of_both_sides():
         assert cluster.owner(slot) is early
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("ending", ["failover", "stable"])
+def test_a_replica_records_a_migration_to_a_node_that_it_has_not_heard_of(ending):
+    """The replication stream can be faster than gossip, for example when a reshard follows add-node."""
+    slot, pong = key_slot("{m}"), 1
+    with Cluster(3, args=["--cluster-node-timeout", "60000"]) as cluster:
+        source, replica, target = cluster.nodes
+        assert source.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        assert replica.cmd("CLUSTER", "MEET", "127.0.0.1", source.port, source.bus_port) == b"OK"
+        wait_until(lambda: all(n.cmd("CLUSTER", "INFO").startswith(b"cluster_state:ok") for n in (source, replica)))
+        assert replica.cmd("CLUSTER", "REPLICATE", source.id()) == b"OK"
+        wait_until(replica.in_sync, 30, what="the replica is in sync")
+        assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", pong) == b"OK"
+        assert source.cmd("CLUSTER", "MEET", "127.0.0.1", target.port, target.bus_port) == b"OK"
+        wait_until(lambda: target.id() in source.nodes(), what="the source knows the target")
+        assert target.id() not in replica.nodes()
+        assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id()) == b"OK"
+        file = pathlib.Path(replica.dir, "nodes.conf")
+        wait_until(lambda: "[%d->-%s]" % (slot, target.id()) in file.read_text(), what="the slot is recorded as open")
+        if ending == "stable":
+            target.may_die = True
+            target.stop()
+            assert source.cmd("CLUSTER", "SETSLOT", slot, "STABLE") == b"OK"
+            wait_until(lambda: "[%d-" % slot not in file.read_text(), what="the slot is recorded as stable")
+            wait_until(lambda: "noaddr" not in file.read_text(), what="no node without an address remains")
+            return
+        assert replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+
+        def is_redirected():
+            reply = replica.cmd("GET", "{m}moved")
+            assert reply is not None and " :0" not in reply
+            return reply == "ASK %d 127.0.0.1:%d" % (slot, target.port)
+
+        wait_until(is_redirected, 30)
+
+
 @pytest.mark.ouro_only      # a genuine one says the same, but hardly serves the bus while it loads, and orders by chance
 def test_a_replica_that_loads_is_no_place_for_reads():
     """CLUSTER SLOTS leaves it out, and CLUSTER SHARDS says so, on all nodes."""
