@@ -382,6 +382,9 @@ void io_lock_free(struct io_lock *);
 
 /* ---- folders (configuration; implemented in server/loop/paths.c) ---- */
 int io_chdir(const char *path);     /* 0 or -errno */
+/* A handle for the working directory, which stays valid if the directory is renamed or removed, or -errno. */
+int io_cwd_hold(void);
+void io_cwd_release(int handle, bool go_back); /* ignores a negative handle */
 int io_make_folder(const char *path); /* 0, also when it is there, or -errno */
 int io_getcwd(struct buf *b);       /* appends the working directory; 0 or -errno */
 int io_may_write(const char *path); /* to an existing file: 0 or -errno */

@@ -156,6 +156,11 @@ static void commit_log(struct node *n)
     configure_log(&node_options(n)->process);
 }
 
+static void commit_locale(struct node *n)
+{
+    (void)setlocale(LC_COLLATE, node_options(n)->process.locale_collate);
+}
+
 static void commit_requirepass(struct node *n)
 {
     acl_set_password(node_acl(n), node_options(n)->client.requirepass);
@@ -256,6 +261,7 @@ static const struct config_effect effects[] = {
     { APPLY_BUS_PORT, listeners_commit, prepare_bus_port, listeners_abort },
     { APPLY_APPENDONLY, commit_appendonly, prepare_appendonly, NULL },
     { APPLY_LOG, .commit = commit_log },
+    { APPLY_LOCALE, .commit = commit_locale },
     { APPLY_REQUIREPASS, .commit = commit_requirepass },
     { APPLY_MAXMEMORY, .commit = commit_maxmemory },
     { APPLY_CLIENT_MEMORY, .commit = commit_client_memory },

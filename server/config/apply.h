@@ -32,6 +32,7 @@ enum apply {
     APPLY_REPLICATION = 1 << 22,
     APPLY_CLUSTER = 1 << 23,
     APPLY_STRONG = 1 << 24,
+    APPLY_LOCALE = 1 << 25,
 };
 
 void node_owner_init(struct options *, struct config *); /* before config_load: attaches the rows and the effects */

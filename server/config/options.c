@@ -169,7 +169,11 @@ static const char *check_shutdown(void *base)
 static const char *check_locale(void *base)
 {
     const struct process_config *p = base;
-    return setlocale(LC_COLLATE, p->locale_collate) ? NULL : "Invalid locale name";
+    locale_t locale = newlocale(LC_COLLATE_MASK, p->locale_collate, (locale_t)0);
+    if (!locale)
+        return "Invalid locale name";
+    freelocale(locale);
+    return NULL;
 }
 
 /* A variable of the title's template at `p` ("{port}"): its length, 0 = unknown. *ret_shows: it is
@@ -245,7 +249,7 @@ static const struct config_row process_rows[] = {
     BOOL("set-proc-title", set_proc_title, "yes", IMMUTABLE),
     STRING("proc-title-template", proc_title_template, "{title} {listen-addr} {server-mode}",
            .check = check_title, .apply = APPLY_TITLE),
-    STRING("locale-collate", locale_collate, NULL, .check = check_locale),
+    STRING("locale-collate", locale_collate, NULL, .check = check_locale, .apply = APPLY_LOCALE),
     I64("busy-reply-threshold", busy_reply_threshold, "5000", 0, INT64_MAX, OLD_NAME("lua-time-limit")),
     MEMORY("lua-memory-limit", lua_memory_limit, "1gb", 0, INT64_MAX, .check = check_lua_memory),
     INT("hz", hz, "10", 0, INT_MAX, .check = check_hz),

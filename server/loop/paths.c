@@ -1,5 +1,6 @@
 /* Folders and names of files, for the configuration: `dir`, `include`, CONFIG REWRITE. */
 #include <errno.h>
+#include <fcntl.h>
 #include <glob.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -12,6 +13,21 @@ enum { PATH_BYTES_MAX = 64 * 1024 };
 int io_chdir(const char *path)
 {
     return chdir(path) < 0 ? -errno : 0;
+}
+
+int io_cwd_hold(void)
+{
+    int fd = open(".", O_PATH | O_DIRECTORY | O_CLOEXEC);
+    return fd < 0 ? -errno : fd;
+}
+
+void io_cwd_release(int handle, bool go_back)
+{
+    if (handle < 0)
+        return;
+    if (go_back)
+        (void)!fchdir(handle);
+    (void)close(handle);
 }
 
 int io_getcwd(struct buf *b)

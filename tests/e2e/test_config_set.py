@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pathlib
+import shutil
 import socket
 import ssl
 
@@ -92,6 +93,31 @@ def test_a_rejected_change_keeps_the_append_only_file_and_its_waiting_clients(st
         assert blames(c.cmd("CONFIG", "SET", "appendonly", "no", "port", busy.getsockname()[1]), "port")
         assert server.info("clients")["blocked_clients"] == "1"
         assert server.info("persistence")["aof_rewrites"] == "0"
+
+
+def test_a_rejected_change_keeps_a_working_directory_that_was_removed(start, tmp_path):
+    server = start(["--enable-protected-configs", "yes"])
+    removed = tmp_path / "removed"
+    removed.mkdir()
+    with server.raw() as c, busy_port() as busy:
+        assert c.cmd("CONFIG", "SET", "dir", removed) == b"OK"
+        shutil.rmtree(removed)
+        for name, value in (("hz", "often"), ("port", busy.getsockname()[1])):
+            assert blames(c.cmd("CONFIG", "SET", "dir", tmp_path, name, value), name)
+            assert c.cmd("CONFIG", "GET", "dir") == [b"dir", b""]
+        assert c.cmd("CONFIG", "SET", "dir", tmp_path) == b"OK"
+        assert c.cmd("CONFIG", "GET", "dir") == [b"dir", bytes(tmp_path)]
+
+
+def test_a_rejected_change_keeps_the_locale(start):
+    """The locales that every system has sort alike, so this checks which one is loaded."""
+    server = start(["--locale-collate", "C"])
+    maps = pathlib.Path("/proc/%d/maps" % server.process.pid)
+    with server.raw() as c:
+        assert blames(c.cmd("CONFIG", "SET", "locale-collate", "C.utf8", "hz", "often"), "hz")
+        assert "LC_COLLATE" not in maps.read_text()
+        assert c.cmd("CONFIG", "SET", "locale-collate", "C.utf8") == b"OK"
+        assert "LC_COLLATE" in maps.read_text()
 
 
 def test_a_tls_change_does_not_wait_for_the_end_of_a_pause(start):

@@ -6,6 +6,7 @@
 #include "server/base/config.h"
 #include "server/clients/client.h"
 #include "server/drivers/strong.h"
+#include "server/io.h"
 #include "server/request/gates.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
@@ -61,13 +62,12 @@ static bool must_wait_for_load(struct call *c, bool may_set_protected)
     return waits;
 }
 
-/* With `dir` the command cannot wait: a job would resolve relative paths in the old directory. */
-static bool may_wait(const struct call *c)
+static bool sets_dir(const struct call *c)
 {
     for (int i = 2; i < c->argc; i += 2)
         if (arg_is(c, i, "dir"))
-            return false;
-    return call_may_block(c) && !conn_is_closing(c->client->conn);
+            return true;
+    return false;
 }
 
 static void cmd_config_set(struct call *c)
@@ -84,7 +84,12 @@ static void cmd_config_set(struct call *c)
         return;
     }
     struct buf error = BUF_INIT(ERROR_MAX_BYTES);
-    int r = config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, may_wait(c) ? c : NULL, &error);
+    /* With `dir`, the command cannot wait, because a job would resolve relative paths in the old directory. That
+     * directory may also have lost its name, so restoring the old value is not enough to return to it. */
+    bool may_wait = !sets_dir(c) && call_may_block(c) && !conn_is_closing(c->client->conn);
+    int old_dir = sets_dir(c) ? io_cwd_hold() : -1;
+    int r = config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, may_wait ? c : NULL, &error);
+    io_cwd_release(old_dir, r < 0);
     if (r == 0)
         reply_ok(c);
     else if (r != -EINPROGRESS)
