@@ -105,7 +105,14 @@ Test(listpack, more_than_65534_elements_are_counted_by_walking)
 {
     uint8_t *lp = lp_new();
     uint16_t count;
-    for (int i = 0; i < 65536; i++)
+    for (int first = 0; first < 65000; first += 1000) { /* in pieces, because ASan copies the block for each append */
+        uint8_t *piece = lp_new();
+        for (int i = first; i < first + 1000; i++)
+            lp_append_i64(&piece, i);
+        lp_append_entries(&lp, lp_begin(piece), (size_t)(lp_end(piece) - lp_begin(piece)), 1000);
+        lp_free(piece);
+    }
+    for (int i = 65000; i < 65536; i++)
         lp_append_i64(&lp, i);
     memcpy(&count, lp + 4, sizeof(count));
     cr_assert_eq(count, UINT16_MAX);
