@@ -70,7 +70,7 @@ static void free_entry_now(void *ctx, void *item)
 static void flush(struct db *db, enum ks_del how, struct bytes told)
 {
     enum { TINY = 64 };
-    enum { FEW = 2000 }; /* freed in less time than new tables take */
+    enum { FEW = 4096 }; /* taken out in less time than new tables take */
     struct keyspace *ks = db->ks;
     bool few = db_count(db) <= FEW;
     ks_touched(db, told);

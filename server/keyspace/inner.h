@@ -271,7 +271,7 @@ struct entry_value entry_value_of(struct bytes, size_t key_n); /* as SET takes i
 /* ---- lazyfree.c ---- */
 void value_free(struct keyspace *, struct entry *, enum ks_del);     /* what the entry points to */
 void entry_free_all(struct keyspace *, struct entry *, enum ks_del); /* and the entry */
-/* Takes the keys away, empties the database. Few: they are freed at once, and a database by slot keeps its tables. */
+/* Takes the keys away, empties the database. Few: a database by slot keeps its tables. */
 void lazyfree_db(struct db *, bool few);
 void lazyfree_table(struct keyspace *, struct table *); /* takes the keys away, leaves it empty */
 /* Returns whether KS_DEL_AUTO may free all keys at once, and counts that work if so. */

@@ -202,6 +202,8 @@ struct entry *ks_replace_object(struct db *, struct bytes key, enum value_type, 
 bool ks_delete(struct db *, struct bytes key, enum ks_del); /* true when it was there (and not expired) */
 /* Also a key whose time has passed, without the event of its expiry. True when it was there. */
 bool ks_remove(struct db *, struct bytes key, enum ks_del);
+/* Frees a collection that belongs to no key, in the same way as the value of a deleted key. */
+void ks_discard(struct keyspace *, enum value_type, struct value_ref take, enum ks_del);
 /* Renames within a db or moves to another; the destination must not exist (delete it first). Keeps expiry and LRU. */
 struct entry *ks_move(struct db *from, struct bytes key, struct db *to, struct bytes to_key);
 struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct bytes to_key);

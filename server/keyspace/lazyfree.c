@@ -41,15 +41,10 @@ static void queue(struct keyspace *ks, struct garbage *g)
     ks->garbage_pending += g->counted;
 }
 
-static void queue_object(struct keyspace *ks, const struct entry *e, uint64_t counted)
+static void queue_object(struct keyspace *ks, enum value_type type, struct value_ref v, uint64_t counted)
 {
     struct garbage *g = mem_alloc(sizeof *g);
-    *g = (struct garbage){
-        .counted = counted,
-        .object = entry_object(e),
-        .type = head_type(e),
-        .encoding = entry_encoding(e),
-    };
+    *g = (struct garbage){ .counted = counted, .object = v.object, .type = type, .encoding = v.enc };
     queue(ks, g);
 }
 
@@ -68,22 +63,26 @@ static void limit_backlog(struct keyspace *ks)
         queue_step(ks);
 }
 
+static uint64_t collection_blocks(enum value_type type, struct value_ref v)
+{
+    if (v.enc == ENC_LISTPACK || v.enc == ENC_LISTPACK_TIMES || v.enc == ENC_INTSET)
+        return 1;
+    const struct value_ops *ops = value_ops(type);
+    return ops->blocks ? ops->blocks(v.object) : ops->elements(v.object, v.enc);
+}
+
 static uint64_t blocks_of(const struct entry *e)
 {
-    enum value_encoding enc = entry_encoding(e);
-    if (head_type(e) == TYPE_STRING || enc == ENC_LISTPACK || enc == ENC_LISTPACK_TIMES || enc == ENC_INTSET)
-        return 1;
-    const struct value_ops *ops = value_ops(head_type(e));
-    return ops->blocks ? ops->blocks(entry_object(e)) : ops->elements(entry_object(e), enc);
+    return head_type(e) == TYPE_STRING ? 1 : collection_blocks(head_type(e), entry_collection(e));
 }
 
 /* Estimates the work of freeing a collection of so many blocks, in small blocks. */
-static uint64_t collection_cost(const struct entry *e, uint64_t blocks)
+static uint64_t collection_cost(enum value_type type, struct value_ref v, uint64_t blocks)
 {
     enum { SAMPLES = 5 };
     if (blocks == 1 || blocks > BLOCKS_PER_MS)
         return blocks;
-    uint64_t large = value_ops(head_type(e))->memory(entry_object(e), entry_encoding(e), SAMPLES) / LARGE_BLOCK;
+    uint64_t large = value_ops(type)->memory(v.object, v.enc, SAMPLES) / LARGE_BLOCK;
     return blocks + ((LARGE_COST - 1) * (large < blocks ? large : blocks));
 }
 
@@ -100,25 +99,38 @@ static bool affords(struct keyspace *ks, uint64_t blocks)
     return true;
 }
 
+struct db_cost {
+    uint64_t keys, blocks;
+};
+
 /* A collection above LAZY_MIN counts as one block, because value_free decides about it separately. */
 static void add_cost(void *ctx, struct entry *e)
 {
-    uint64_t *cost = ctx, blocks = blocks_of(e);
+    struct db_cost *cost = ctx;
+    uint64_t blocks = blocks_of(e);
+    cost->keys++;
     if (head_form(e) == FORM_BLOB)
-        *cost += blob_allocated(entry_blob(e)) >= LARGE_BLOCK ? LARGE_COST : 1;
+        cost->blocks += blob_allocated(entry_blob(e)) >= LARGE_BLOCK ? LARGE_COST : 1;
+    else if (blocks > LAZY_MIN || blocks <= 1)
+        cost->blocks++;
     else
-        *cost += blocks > LAZY_MIN || blocks == 0 ? 1 : collection_cost(e, blocks);
+        cost->blocks += collection_cost(head_type(e), entry_collection(e), blocks);
 }
 
+/* Looking at a value costs a cache miss, so the walk ends as soon as the average so far predicts too much work. */
 bool lazyfree_affords_db(struct db *db)
 {
+    enum { SAMPLE_MIN = 64 };
     if (db_count(db) > BLOCKS_PER_MS)
         return false;
-    uint64_t cost = 0, cursor = 0;
-    do
+    struct db_cost cost = { 0 };
+    uint64_t cursor = 0;
+    do {
         cursor = db_scan(db, cursor, add_cost, &cost);
-    while (cursor && cost <= BLOCKS_PER_MS);
-    return affords(db->ks, cost);
+        if (cost.keys >= SAMPLE_MIN && cost.blocks * db_count(db) > BLOCKS_PER_MS * cost.keys)
+            return false;
+    } while (cursor);
+    return affords(db->ks, cost.blocks);
 }
 
 static void free_now(struct entry *e)
@@ -129,15 +141,23 @@ static void free_now(struct entry *e)
         value_ops(head_type(e))->free(entry_object(e), entry_encoding(e));
 }
 
-void value_free(struct keyspace *ks, struct entry *e, enum ks_del how)
+void ks_discard(struct keyspace *ks, enum value_type type, struct value_ref take, enum ks_del how)
 {
-    uint64_t blocks = how == KS_DEL_SYNC || head_type(e) == TYPE_STRING ? 1 : blocks_of(e);
-    if (blocks <= LAZY_MIN || (how == KS_DEL_AUTO && affords(ks, collection_cost(e, blocks)))) {
-        free_now(e);
+    uint64_t blocks = how == KS_DEL_SYNC ? 1 : collection_blocks(type, take);
+    if (blocks <= LAZY_MIN || (how == KS_DEL_AUTO && affords(ks, collection_cost(type, take, blocks)))) {
+        value_ops(type)->free(take.object, take.enc);
         return;
     }
     limit_backlog(ks);
-    queue_object(ks, e, 1);
+    queue_object(ks, type, take, 1);
+}
+
+void value_free(struct keyspace *ks, struct entry *e, enum ks_del how)
+{
+    if (head_type(e) == TYPE_STRING)
+        free_now(e);
+    else
+        ks_discard(ks, head_type(e), entry_collection(e), how);
 }
 
 void entry_free_all(struct keyspace *ks, struct entry *e, enum ks_del how)
@@ -162,12 +182,14 @@ void lazyfree_table(struct keyspace *ks, struct table *t)
     queue(ks, g);
 }
 
+/* A slice passes up to about 60 entries here, so all but the smallest collections get slices of their own. */
 static void give_entry(void *ctx, void *item)
 {
+    enum { BLOCKS_MAX = 8 };
     struct keyspace *ks = ctx;
     struct entry *e = item;
-    if (head_type(e) != TYPE_STRING && blocks_of(e) > LAZY_MIN)
-        queue_object(ks, e, 0); /* it was counted as a key of its database */
+    if (head_type(e) != TYPE_STRING && blocks_of(e) > BLOCKS_MAX)
+        queue_object(ks, head_type(e), entry_collection(e), 0); /* it was counted as a key of its database */
     else
         free_now(e);
     entry_free(e);
@@ -175,16 +197,24 @@ static void give_entry(void *ctx, void *item)
 
 /* ---- whole databases ---- */
 
-/* False: other tables are needed. */
+static void sort_entry(void *sorted, void *item)
+{
+    by_address_add(sorted, item);
+}
+
+/* Moves the entries to the queue and keeps the tables. False: other tables are needed. */
 static bool slots_clear(struct db *db)
 {
     struct slots *s = db->slots;
-    uint64_t n = s->count, pos = 0;
     if (db->id != 0 && !slots_untouched(s)) /* only database 0 may keep what its directories take */
         return false;
-    while (!slots_clear_some(s, &pos, give_entry, db->ks))
-        ;
-    db->ks->stats.lazyfreed += n;
+    if (s->count) {
+        struct garbage *g = mem_alloc(sizeof *g);
+        *g = (struct garbage){ .counted = s->count, .tables_gone = true, .sorted = by_address_new() };
+        while (!slots_clear_some(s, &g->pos, sort_entry, g->sorted))
+            ;
+        queue(db->ks, g);
+    }
     return slots_as_new(s);
 }
 
@@ -228,11 +258,6 @@ static void count_freed(struct keyspace *ks, struct garbage *g, uint64_t n)
     g->counted -= n;
     ks->garbage_pending -= n;
     ks->stats.lazyfreed += n;
-}
-
-static void sort_entry(void *sorted, void *item)
-{
-    by_address_add(sorted, item);
 }
 
 /* Sorting takes no more memory than the tables give up, but it frees none. So it stops while memory is needed. */

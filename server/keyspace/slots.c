@@ -105,6 +105,7 @@ void slots_add_stats(struct slots *s, unsigned slot, struct ks_slot_stats more)
     const struct ks_slot_stats sum = slots_stats(s, slot);
     add(&more, &sum);
     at->past = more;
+    s->pages_with_past |= 1u << slot / SLOT_PAGE;
     s->heads[slot].use = (struct slot_use){ 0 };
 }
 
@@ -119,9 +120,12 @@ void slots_reset_stats(struct slots *s, unsigned slot)
 void slots_copy_stats(struct slots *to, const struct slots *from)
 {
     slots_own_heads(to);
+    to->pages_with_past |= from->pages_with_past;
     for (unsigned i = 0; i < KEY_SLOTS; i++) {
-        struct ks_slot_stats past = slots_at(from, i)->past;
         to->heads[i].use = from->heads[i].use;
+        if (!(from->pages_with_past >> i / SLOT_PAGE & 1))
+            continue;
+        struct ks_slot_stats past = slots_at(from, i)->past;
         if (past.reads + past.writes + past.bytes_in)
             slots_make(to, i)->past = past;
     }

@@ -65,7 +65,9 @@ struct slots {
     struct slot_page *pages[SLOT_PAGES]; /* without keys ever: all the same empty one */
     uint64_t group_count[SLOT_GROUPS];   /* keys */
     struct slot_head *heads;             /* KEY_SLOTS */
+    uint32_t pages_with_past;            /* a bit for each page in which slot.past may be in use */
 };
+STATIC_ASSERT(SLOT_PAGES <= 32, "pages_with_past");
 
 struct slots *slots_new(void);
 void slots_own_heads(struct slots *); /* before requests are counted; else they come with the first key */

@@ -200,6 +200,29 @@ Test(slots, a_flush_of_few_keys_keeps_the_tables_and_nothing_else)
     }
 }
 
+Test(slots, a_flush_of_few_costly_keys_frees_them_in_slices)
+{
+    enum { KEYS = 2000, ELEMENTS = 60 };
+    char key[24];
+    for (int i = 0; i < KEYS; i++) {
+        (void)sprintf(key, "key:%d", i);
+        add_crowd(key, ELEMENTS);
+    }
+    const struct slots *tables = fx.db->slots;
+    ks_flush_db(fx.db, KS_DEL_AUTO);
+    cr_expect_eq(fx.db->slots, tables);
+    cr_expect_eq(db_size(fx.db), 0);
+    cr_expect_eq(crowds, KEYS);
+    cr_expect_eq(ks_lazyfree_pending(fx.ks), KEYS);
+    for (bool more = true; more;) {
+        int before = crowds;
+        more = ks_lazyfree_step(fx.ks, clock_monotonic_us, 0);
+        cr_assert_leq(before - crowds, 1);
+    }
+    cr_expect_eq(crowds, 0);
+    cr_expect_eq(ks_stats(fx.ks)->lazyfreed, KEYS);
+}
+
 Test(slots, counters_of_commands_go_on_beyond_32_bits)
 {
     fill("foo", 1, NO_EXPIRE);
@@ -213,8 +236,11 @@ Test(slots, counters_of_commands_go_on_beyond_32_bits)
     cr_expect_eq(stats.cpu_ns, 5);
     cr_expect_eq(stats.bytes_in, 6);
     cr_expect_eq(stats.bytes_out, 7 + ((uint64_t)3 << 40));
-    ks_flush_db(fx.db, KS_DEL_LAZY);
-    cr_expect_eq(ks_slot_stats(fx.ks, SLOT_FOO).writes, ((uint64_t)1 << 32) + 2);
+    for (int keys = 0; keys <= 10000; keys += 5000) { /* a flush of many keys replaces the tables */
+        fill("foo", keys, NO_EXPIRE);
+        ks_flush_db(fx.db, KS_DEL_LAZY);
+        cr_expect_eq(ks_slot_stats(fx.ks, SLOT_FOO).writes, ((uint64_t)1 << 32) + 2);
+    }
 }
 
 Test(slots, the_memory_of_a_slot_follows_its_strings_exactly_and_its_collections_soon)
