@@ -212,7 +212,8 @@ static void on_sent(struct conn *c, ssize_t n, size_t given)
         conn_end(c, n == 0 ? EPIPE : (int)-n);
         return;
     }
-    if ((size_t)n != given)
+    /* After a send of the maximum size, the rest waits for EPOLLOUT too, so that other clients are served first. */
+    if ((size_t)n != given || (given == OUT_CLIENT_MAX && (c->flags & CONN_CLIENT) && c->out.bytes))
         c->flags |= CONN_SENDING;
     watch_wanted(c);
 }

@@ -225,7 +225,11 @@ unsigned out_iovec(const struct conn *c, struct iovec *ret_iov, unsigned n_max)
         if (q->segs[i].n)
             ret_iov[k++] = (struct iovec){ q->segs[i].p, q->segs[i].n };
     }
-    return conn_sendable(c) < q->bytes ? shorten(ret_iov, k, c->fence.cleared) : k;
+    /* The kernel keeps copying for as long as the peer makes room, so the socket buffer does not bound one send. */
+    size_t most = conn_sendable(c);
+    if (most > OUT_CLIENT_MAX && (c->flags & CONN_CLIENT))
+        most = OUT_CLIENT_MAX;
+    return most < q->bytes ? shorten(ret_iov, k, most) : k;
 }
 
 static void note_peak(struct out_queue *q)

@@ -173,6 +173,19 @@ Test(out, a_blob_is_sent_from_where_it_lies)
     blob_unref(b);
 }
 
+Test(out, one_send_to_a_client_is_bounded)
+{
+    struct blob *b = blob_try_zeroed(3 * OUT_CLIENT_MAX);
+    conn_set_client(conns[0], true);
+    for (int i = 0; i < 2; i++) {
+        size_t n;
+        resp_bulk_blob(conn_writer(conns[i], 2), b);
+        free(queued(conns[i], &n));
+        cr_expect_eq(n, i == 0 ? OUT_CLIENT_MAX : conn_out_bytes(conns[i]));
+    }
+    blob_unref(b);
+}
+
 Test(out, a_drained_queue_owns_nothing)
 {
     resp_ok(conn_writer(conns[0], 2)); /* the loop's own lists are there from now on */
