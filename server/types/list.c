@@ -482,8 +482,9 @@ void list_delete_within(struct list *l, uint32_t i, uint32_t within, uint32_t n)
     }
 }
 
-/* Whole chunks go, parts of the first and the last: at most two chunks are left that lost some. */
-static void delete_from_chunk(struct list *l, uint32_t i, uint32_t within, uint64_t n)
+/* Whole chunks go, parts of the first and the last: at most two chunks are left that lost some. Whole chunks move
+ * to `cut`, unless that is NULL. */
+static void delete_from_chunk(struct list *l, uint32_t i, uint32_t within, uint64_t n, struct list *cut)
 {
     uint32_t first = i, gap = i, dropped = 0;
     while (n > 0) {
@@ -491,7 +492,12 @@ static void delete_from_chunk(struct list *l, uint32_t i, uint32_t within, uint6
         n -= part;
         if (part == list_at(l, i)->n && !l->fixed) {
             l->count -= part;
-            chunk_free(list_at(l, i));
+            if (cut) {
+                list_insert_chunk(cut, cut->chunks, *list_at(l, i));
+                cut->count += part;
+            } else {
+                chunk_free(list_at(l, i));
+            }
             gap = dropped++ ? gap : i;
         } else {
             list_delete_within(l, i, within, part);
@@ -516,8 +522,23 @@ void list_delete(struct value_ref *list, uint64_t from, uint64_t n)
     if (n == 0)
         return;
     uint32_t within, i = list_chunk_of(l, from, &within);
-    delete_from_chunk(l, i, within, n);
+    delete_from_chunk(l, i, within, n, NULL);
     list_close(list, &o);
+}
+
+struct value_ref list_cut(struct value_ref *list, uint64_t from, uint64_t n)
+{
+    if (list->enc == ENC_LISTPACK || n < CUT_MIN) {
+        list_delete(list, from, n);
+        return CUT_NOTHING;
+    }
+    struct list *l = list->object;
+    ASSERT(from <= l->count && n <= l->count - from);
+    uint32_t within, within_last, first = list_chunk_of(l, from, &within);
+    uint32_t chunks = list_chunk_of(l, from + n - 1, &within_last) - first + 1;
+    struct list *cut = chunks >= CUT_MIN ? chunks_new(chunks) : NULL;
+    delete_from_chunk(l, first, within, n, cut);
+    return (struct value_ref){ cut, ENC_QUICKLIST };
 }
 
 void list_drop(struct value_ref *list, enum list_end end)

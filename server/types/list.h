@@ -54,6 +54,8 @@ bool list_set(struct value_ref *, int64_t index, struct bytes, struct blob *shar
 bool list_insert(struct value_ref *, struct bytes pivot, bool after, struct bytes,
                  struct blob *shared, const struct types_limits *);
 void list_delete(struct value_ref *, uint64_t from, uint64_t n); /* from + n <= count */
+/* The same, but many whole chunks are returned instead of being freed (see CUT_NOTHING). */
+struct value_ref list_cut(struct value_ref *, uint64_t from, uint64_t n);
 /* Deletes elements that are equal, at most `max` (0: all), beginning at an end; gives how many. */
 uint64_t list_remove(struct value_ref *, struct bytes, enum list_end, uint64_t max);
 

@@ -569,6 +569,69 @@ static uint64_t trim_chosen(struct stream *s, const struct stream_trim *t)
     return removed;
 }
 
+/* Counts the nodes at the end that hold the newest `entries` entries. */
+static uint64_t nodes_of_newest(const struct stream *s, uint64_t entries)
+{
+    uint64_t nodes = 0, found = 0;
+    for (struct id_at at = id_tree_last(&s->nodes); at.leaf && found < entries; id_at_prev(&at), nodes++) {
+        struct stream_master m;
+        stream_node_read(id_at_value(at), &m);
+        found += (uint64_t)m.count;
+    }
+    return nodes;
+}
+
+/* Counts the nodes before the one in which the ID would be. */
+static uint64_t nodes_before(const struct stream *s, struct stream_id id)
+{
+    struct id_at at = id_tree_le(&s->nodes, id);
+    uint64_t nodes = at.i;
+    for (const struct id_node *leaf = at.leaf; leaf && leaf->prev; leaf = leaf->prev)
+        nodes += leaf->prev->n;
+    return nodes;
+}
+
+/* Returns a lower bound of the nodes that the trim removes whole. XADD asks this each time, so the answer for a small
+ * trim is 0 and takes constant time. */
+static uint64_t nodes_trimmed(const struct stream *s, const struct stream_trim *t)
+{
+    if (t->by == STREAM_TRIM_NONE || s->nodes.count < CUT_MIN || t->may_go || (t->limit && t->limit < s->length))
+        return 0;
+    if (t->by == STREAM_TRIM_MAXLEN)
+        return t->maxlen <= s->length / 2 ? s->nodes.count - nodes_of_newest(s, t->maxlen) : 0;
+    const struct id_node *leaf = s->nodes.first;
+    return stream_id_cmp(leaf->slot[leaf->n - 1].id, t->minid) < 0 ? nodes_before(s, t->minid) : 0;
+}
+
+/* The whole tree is cut off, and the nodes that stay are moved back. */
+struct value_ref stream_cut_front(struct stream *s, const struct stream_trim *t)
+{
+    uint64_t trimmed = nodes_trimmed(s, t), kept = s->nodes.count - trimmed;
+    if (trimmed < CUT_MIN || trimmed < kept)
+        return CUT_NOTHING;
+    struct stream *cut = stream_new();
+    cut->nodes = s->nodes;
+    cut->node_bytes = s->node_bytes;
+    s->nodes = (struct id_tree){ 0 };
+    s->node_bytes = 0;
+    s->length = 0;
+    struct id_at at = id_tree_last(&cut->nodes);
+    for (uint64_t i = 1; i < kept; i++)
+        id_at_prev(&at);
+    for (uint64_t i = 0; i < kept; i++, id_at_next(&at)) { /* in ascending order, which fills the leaves */
+        struct stream_master m;
+        stream_node_read(id_at_value(at), &m);
+        id_tree_insert(&s->nodes, id_at_id(at), id_at_value(at));
+        s->node_bytes += stream_node_memory(id_at_value(at));
+        s->length += (uint64_t)m.count;
+    }
+    while (cut->nodes.count > trimmed)
+        id_tree_remove(&cut->nodes, id_at_id(id_tree_last(&cut->nodes)));
+    cut->node_bytes -= s->node_bytes;
+    find_first(s);
+    return (struct value_ref){ cut, ENC_STREAM };
+}
+
 uint64_t stream_trim(struct stream *s, const struct stream_trim *t)
 {
     uint64_t removed = 0;

@@ -105,6 +105,9 @@ struct stream_trim {
     struct stream_id last; /* with may_go: entries behind this one stay */
 };
 uint64_t stream_trim(struct stream *, const struct stream_trim *); /* entries removed */
+/* If stream_trim would remove most nodes, this removes them in time proportional to the rest (see CUT_NOTHING).
+ * Otherwise it does nothing. stream_trim must follow in both cases. */
+struct value_ref stream_cut_front(struct stream *, const struct stream_trim *);
 /* IDs that are there; false when there is none. */
 bool stream_last_valid(const struct stream *, struct stream_id *ret_id);
 
@@ -139,7 +142,8 @@ struct stream_group *stream_group_find(const struct stream *,
 /* NULL: there is one of this name. */
 struct stream_group *stream_group_add(struct stream *, struct bytes name, struct stream_id last,
                                       int64_t entries_read);
-void stream_group_remove(struct stream *, struct stream_group *);
+/* Removes the group, and always returns a stream that holds it (see CUT_NOTHING). */
+struct value_ref stream_cut_group(struct stream *, struct stream_group *);
 void stream_groups_done(struct stream *);
 /* True when no group is left. Between calls only this may be done to the stream. */
 bool stream_groups_free_some(struct stream *, unsigned effort);
@@ -154,6 +158,8 @@ struct stream_consumer *stream_consumer_add(struct stream_group *, struct bytes 
                                             msec_t now); /* NULL: there is one */
 uint64_t stream_consumer_remove(struct stream_group *,
                                 struct stream_consumer *); /* with its pending entries: how many */
+/* The same, but if few pending entries remain, it takes time only for those (see CUT_NOTHING). */
+struct value_ref stream_cut_consumer(struct stream_group *, struct stream_consumer *);
 struct stream_consumer **stream_consumers_sorted(const struct stream_group *, size_t *ret_n);
 
 /* Makes the entry pending, of this consumer alone from now on, whoever had it. One that was not pending counts as

@@ -173,10 +173,44 @@ static void group_free(struct stream_group *g)
     mem_free(g);
 }
 
-void stream_group_remove(struct stream *s, struct stream_group *g)
+struct value_ref stream_cut_group(struct stream *s, struct stream_group *g)
 {
+    struct stream *cut = stream_new();
     named_remove(&s->groups, g);
-    group_free(g);
+    named_insert(&cut->groups, g);
+    return (struct value_ref){ cut, ENC_STREAM };
+}
+
+static void index_pending(void *group, void *consumer)
+{
+    struct stream_group *g = group;
+    const struct stream_consumer *c = consumer;
+    for (struct id_at at = id_tree_first(&c->pending); at.leaf; id_at_next(&at))
+        id_tree_insert(&g->pending, id_at_id(at), id_at_value(at));
+}
+
+/* The group's tree is rebuilt from the other consumers. A group owns the entries in its tree and a consumer does not,
+ * so the two old trees change places: the cut frees both trees, but only the entries of this consumer. */
+struct value_ref stream_cut_consumer(struct stream_group *g, struct stream_consumer *c)
+{
+    enum { REMOVED_PER_KEPT_MIN = 4 };
+    uint64_t removed = c->pending.count, kept = g->pending.count - removed + g->consumers.count;
+    if (removed < CUT_MIN || kept * REMOVED_PER_KEPT_MIN > removed) {
+        stream_consumer_remove(g, c);
+        return CUT_NOTHING;
+    }
+    struct stream *cut = stream_new();
+    struct stream_group *holder = stream_group_add(cut, BYTES(""), STREAM_ID_MIN, 0);
+    named_remove(&g->consumers, c);
+    named_insert(&holder->consumers, c);
+    holder->pending = c->pending;
+    c->pending = g->pending;
+    g->pending = (struct id_tree){ 0 };
+    uint64_t cursor = 0;
+    do {
+        cursor = table_scan(&g->consumers, cursor, index_pending, g);
+    } while (cursor);
+    return (struct value_ref){ cut, ENC_STREAM };
 }
 
 void stream_groups_done(struct stream *s)
@@ -204,7 +238,7 @@ static void free_consumer(void *ctx, void *item)
     consumer_free(item);
 }
 
-/* Pending entries of a group one by one, without their consumers hearing of it: nobody reads any more. */
+/* Pending entries are acknowledged one by one, so that the trees of their consumers are freed in steps too. */
 bool stream_groups_free_some(struct stream *s, unsigned effort)
 {
     for (unsigned done = 0; done < effort; done++) {
@@ -214,8 +248,7 @@ bool stream_groups_free_some(struct stream *s, unsigned effort)
                 return true;
             table_clear_some(&s->groups, &s->groups_freed, let_die, s);
         } else if (g->pending.count) {
-            struct id_at first = id_tree_first(&g->pending);
-            slab_free(id_tree_remove(&g->pending, id_at_id(first)), sizeof(struct stream_pending));
+            stream_acknowledge(g, id_at_id(id_tree_last(&g->pending)));
         } else if (g->consumers.count) {
             table_clear_some(&g->consumers, &g->consumers_freed, free_consumer, &done);
         } else {

@@ -62,6 +62,12 @@ struct value_ref {
     uint32_t last_found; /* speeds up consecutive field searches through this copy (hash_times.c); starts at 0 */
 };
 
+/* Functions with `cut` in their name remove many elements at once. They may return the memory of those elements as a
+ * second collection of the same type, so that the caller can free it in steps. That collection may only be measured
+ * and freed. Its object is NULL if the function has freed the elements itself. */
+#define CUT_NOTHING ((struct value_ref){ 0 })
+#define CUT_MIN     128 /* blocks of memory; fewer are not worth a second collection */
+
 /* An element on its way out of a collection: bytes, borrowed until the collection changes, or (s.p NULL) an integer. */
 struct blob;
 struct element {

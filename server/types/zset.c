@@ -136,23 +136,47 @@ static void object_digest(const void *object, enum value_encoding enc, unsigned 
 
 const struct value_ops zset_value_ops = { VALUE_OPS_HERE, .relocate = zset_relocate };
 
-static void become_table(struct value_ref *zset, uint64_t expected)
+/* Copies members that sort after all members of `z`. */
+static void append_span(struct zset *z, struct value_ref from, struct zset_span s)
 {
-    uint64_t n = zset_count(*zset);
-    struct zset *z = table_new(members_new(n > expected ? n : expected));
     struct zset_walk w;
     struct element member;
     double score;
-    zset_walk_begin(&w, *zset, 0, false);
-    while (zset_walk_next(&w, &member, &score)) {
+    zset_walk_begin(&w, from, s.from, false);
+    for (uint64_t i = s.from; i < s.to && zset_walk_next(&w, &member, &score); i++) {
         char scratch[ELEMENT_SCRATCH];
         struct bytes name = element_text(&member, scratch);
         void *item = item_new(name, score);
         members_insert(z->members, &zset_item_ops, hash_bytes(name), item);
         ztree_append(&z->tree, score, item);
     }
+}
+
+static void become_table(struct value_ref *zset, uint64_t expected)
+{
+    uint64_t n = zset_count(*zset);
+    struct zset *z = table_new(members_new(n > expected ? n : expected));
+    append_span(z, *zset, (struct zset_span){ 0, n });
     zset_free(*zset);
     *zset = (struct value_ref){ z, ENC_SKIPLIST };
+}
+
+/* The copy needs memory until the original is freed, so it is made only if it is much smaller. */
+struct value_ref zset_cut_span(struct value_ref *zset, struct zset_span s)
+{
+    enum { REMOVED_PER_KEPT_MIN = 4 };
+    const struct value_ref old = *zset;
+    uint64_t removed = s.to - s.from;
+    if (old.enc == ENC_LISTPACK || removed < CUT_MIN || (zset_count(old) - removed) * REMOVED_PER_KEPT_MIN > removed) {
+        zset_remove_span(zset, s);
+        return CUT_NOTHING;
+    }
+    uint64_t n = zset_count(old);
+    struct zset *z = table_new(members_new(n - removed));
+    append_span(z, old, (struct zset_span){ 0, s.from });
+    append_span(z, old, (struct zset_span){ s.to, n });
+    zset->object = z;
+    return old;
 }
 
 void zset_expect(struct value_ref *zset, uint64_t n, size_t member_max,

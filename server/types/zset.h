@@ -88,6 +88,8 @@ struct zset_span
 zset_span_by_lex(struct value_ref,
                  const struct zset_lex_range *); /* scores are equal, or any answer */
 void zset_remove_span(struct value_ref *, struct zset_span);
+/* The same, but if few members remain, it takes time only for those (see CUT_NOTHING). */
+struct value_ref zset_cut_span(struct value_ref *, struct zset_span);
 
 /* ---- walking: in order from a rank, or backwards; it may not change meanwhile ---- */
 struct zset_walk {

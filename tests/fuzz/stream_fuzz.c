@@ -214,7 +214,7 @@ static void change_groups(struct stream *s, struct input *in)
         ASSERT((stream_group_add(s, name, pick_id(s, in), STREAM_READ_UNKNOWN) != NULL) == is_new);
     } else if (how & 2) {
         if (g)
-            stream_group_remove(s, g);
+            stream_free(stream_of(stream_cut_group(s, g)));
     } else if (g) {
         (void)stream_consumer_add(g, name, NOW);
     }

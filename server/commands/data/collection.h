@@ -49,6 +49,12 @@ void delete_empty(struct call *c, struct bytes key);
 /* A STORE command has no result: removes what its key held. */
 void store_nothing(struct call *c, struct bytes key);
 enum ks_del deleted_by_server(const struct call *);
+/* Frees what a *_cut function has returned (value.h), in the background if it is large. */
+static inline void discard_cut(struct call *c, enum value_type type, struct value_ref take)
+{
+    if (take.object)
+        ks_discard(c->ks, type, take, deleted_by_server(c));
+}
 
 /* For HRANDFIELD, SPOP, ...: seeded from the system at first use. */
 struct prng *command_prng(void);

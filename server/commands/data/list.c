@@ -94,7 +94,7 @@ static void pop_many(struct call *c, struct value_ref *list, enum list_end end, 
     list_walk_begin(&w, *list, end == LIST_HEAD ? 0 : count - 1, end == LIST_TAIL);
     for (uint64_t i = 0; i < n && list_walk_next(&w, &element); i++)
         reply_element(c->w, &element);
-    list_delete(list, end == LIST_HEAD ? 0 : count - n, n);
+    discard_cut(c, TYPE_LIST, list_cut(list, end == LIST_HEAD ? 0 : count - n, n));
 }
 
 void list_pop(struct call *c, struct bytes key, struct entry *e, enum list_end end, uint64_t n)

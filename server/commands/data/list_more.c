@@ -88,8 +88,8 @@ static void cmd_ltrim(struct call *c)
         from = count;
         to = count - 1;
     }
-    list_delete(&list, (uint64_t)to + 1, (uint64_t)(count - to - 1));
-    list_delete(&list, 0, (uint64_t)from);
+    discard_cut(c, TYPE_LIST, list_cut(&list, (uint64_t)to + 1, (uint64_t)(count - to - 1)));
+    discard_cut(c, TYPE_LIST, list_cut(&list, 0, (uint64_t)from));
     removed(c, key, e, list, "ltrim", (uint64_t)(count - to - 1 + from));
     reply_ok(c);
 }

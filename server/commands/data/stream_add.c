@@ -215,6 +215,17 @@ static bool next_id(struct call *c, const struct stream *s, struct trim_args *a)
     return false;
 }
 
+/* Returns the number of entries that were removed. */
+static uint64_t trim_oldest(struct call *c, struct stream *s, const struct stream_trim *t)
+{
+    if (t->by == STREAM_TRIM_NONE)
+        return 0;
+    uint64_t before = s->length;
+    discard_cut(c, TYPE_STREAM, stream_cut_front(s, t));
+    stream_trim(s, t);
+    return before - s->length;
+}
+
 static void cmd_xadd(struct call *c)
 {
     struct trim_args a;
@@ -257,7 +268,7 @@ static void cmd_xadd(struct call *c)
     reply_stream_id(c->w, a.id);
     ks_changed(c->db, key, NOTIFY_STREAM, "xadd");
     struct buf ids;
-    if (a.refs ? trim_with_refs(s, &a, &ids) : stream_trim(s, &a.trim))
+    if (a.refs ? trim_with_refs(s, &a, &ids) : trim_oldest(c, s, &a.trim))
         ks_notify(c->db, key, NOTIFY_STREAM, "xtrim");
     if (a.auto_seq || a.trim.approximate || a.refs_at || a.producer_at)
         effect_exact(c, &a, s, a.id);
@@ -280,7 +291,7 @@ static void cmd_xtrim(struct call *c)
     }
     struct stream *s = stream_at(e);
     struct buf ids;
-    uint64_t removed = a.refs ? trim_with_refs(s, &a, &ids) : stream_trim(s, &a.trim);
+    uint64_t removed = a.refs ? trim_with_refs(s, &a, &ids) : trim_oldest(c, s, &a.trim);
     if (removed) {
         changed_elements(c, c->argv[1], NOTIFY_STREAM, "xtrim", removed);
         if (a.refs != REFS_ACKED && (a.trim.approximate || a.refs_at))

@@ -192,7 +192,7 @@ static void cmd_xgroup_destroy(struct call *c)
         return;
     struct stream_group *g = stream_group_find(s, c->argv[3]);
     if (g) {
-        stream_group_remove(s, g);
+        discard_cut(c, TYPE_STREAM, stream_cut_group(s, g));
         stream_aside_changed(c, c->argv[2], "xgroup-destroy");
         key_ready(c, c->argv[2]); /* those who wait to read from the group hear that it is gone */
     }
@@ -220,7 +220,8 @@ static void cmd_xgroup_delconsumer(struct call *c)
         return;
     struct stream_consumer *consumer = stream_consumer_find(g, c->argv[4]);
     if (consumer) {
-        pending = stream_consumer_remove(g, consumer);
+        pending = consumer->pending.count;
+        discard_cut(c, TYPE_STREAM, stream_cut_consumer(g, consumer));
         stream_aside_changed(c, c->argv[2], "xgroup-delconsumer");
     }
     reply_int(c, (int64_t)pending);

@@ -24,8 +24,8 @@ void zset_pop(struct call *c, struct bytes key, struct entry *e, bool max, uint6
         reply_element(c->w, &member);
         resp_double(c->w, score);
     }
-    zset_remove_span(&zset,
-                     max ? (struct zset_span){ count - n, count } : (struct zset_span){ 0, n });
+    struct zset_span popped = max ? (struct zset_span){ count - n, count } : (struct zset_span){ 0, n };
+    discard_cut(c, TYPE_ZSET, zset_cut_span(&zset, popped));
     zset_removed(c, key, e, zset, max ? "zpopmax" : "zpopmin", n);
 }
 

@@ -328,7 +328,7 @@ static void remove_range(struct call *c, enum range_by by, const char *event)
         struct value_ref zset = ref_of(e);
         if (is_ambiguous(zset, &r))
             effect_by_rank(c, BYTES("ZREMRANGEBYRANK"), 1, s);
-        zset_remove_span(&zset, s);
+        discard_cut(c, TYPE_ZSET, zset_cut_span(&zset, s));
         zset_removed(c, key, e, zset, event, s.to - s.from);
     }
     reply_int(c, (int64_t)(s.to - s.from));

@@ -44,7 +44,7 @@ static void toggle_group(struct model *m, int g, struct prng *r)
     cr_assert_null(stream_group_add(m->s, name_of('g', g, text), STREAM_ID_MIN, 0));
     if (prng_below(r, 8))
         return;
-    stream_group_remove(m->s, group_of(m, g));
+    stream_free(stream_of(stream_cut_group(m->s, group_of(m, g))));
     m->group[g] = false;
     for (int i = 0; i < IDS; i++)
         m->owner[g][i] = NOBODY;
