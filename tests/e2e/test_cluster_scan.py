@@ -69,6 +69,26 @@ def test_scan_and_keys_with_a_hash_tag_visit_only_that_slot(three):
         seen += keys
 
 
+@pytest.mark.parametrize("caller", ["transaction", "script"])
+@pytest.mark.parametrize("own_key", ["{tag}*", "key:*"])
+def test_scan_and_keys_visit_the_slot_of_the_pattern_and_not_that_of_the_caller(three, caller, own_key):
+    node = three.owner(key_slot("tag"))
+    key = min(node.cmd("KEYS", own_key))
+    assert (key_slot(key) == key_slot("tag")) == (own_key == "{tag}*")
+    with node.raw() as c:
+        def call(*words):
+            if caller == "script":
+                return c.cmd("EVAL", "redis.call('GET', KEYS[1]) return redis.call(unpack(ARGV))", 1, key, *words)
+            return [c.cmd(*request) for request in (["MULTI"], ["GET", key], words, ["EXEC"])][-1][1]
+
+        tagged = sorted(k for k in KEYS if k.startswith(b"{tag}"))
+        assert sorted(call("KEYS", "{tag}*")) == tagged
+        cursor, keys = call("SCAN", 0, "MATCH", "{tag}*", "COUNT", len(tagged) + 1)
+        assert (cursor, sorted(keys)) == (b"0", tagged)
+        assert call("SCAN", 0, "MATCH", "{empty}*", "COUNT", 1) == [b"0", []]
+        assert sorted(call("KEYS", "*")) == sorted(node.cmd("KEYS", "*"))
+
+
 def test_a_pattern_with_a_hash_tag_scans_only_that_slot(three):
     def first_slot(pattern):
         with three.client() as client:

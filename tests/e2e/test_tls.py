@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import random
 import re
 import shutil
 import socket
@@ -46,6 +47,32 @@ def test_values_of_all_sizes(secure, version):
             assert c.cmd("GET", "k") == value
         c.send(encode(["PING"]) * 10000)
         c.exactly(b"+PONG\r\n" * 10000)
+
+
+def test_pipelined_large_values_survive_changes_of_their_key(secure):
+    first, second = (random.Random(seed).randbytes(3000001) for seed in (1, 2))
+    with TlsRaw(secure.tls_port) as c:
+        requests = [["SET", "large", first], ["GET", "large"], ["SET", "large", second, "GET"], ["GET", "large"],
+                    ["SETRANGE", "large", 0, "x"], ["GETDEL", "large"], ["PING"]]
+        c.send(b"".join(map(encode, requests)))
+        for i, expected in enumerate([b"OK", first, first, second, len(second), b"x" + second[1:], b"PONG"]):
+            is_expected = c.read() == expected  # A failure would otherwise print megabytes.
+            assert is_expected, i
+
+
+@pytest.mark.parametrize("publisher", ["tls", "plain"])
+def test_large_messages_reach_subscribers_with_and_without_tls(secure, publisher):
+    messages = [random.Random(n).randbytes(n) for n in (3000001, 5, 2000003)]
+    with TlsRaw(secure.tls_port) as channel, TlsRaw(secure.tls_port) as pattern, secure.raw() as plain:
+        name = f"large-{publisher}"
+        channel.cmd("SUBSCRIBE", name)
+        pattern.cmd("PSUBSCRIBE", name + "*")
+        plain.cmd("SUBSCRIBE", name)
+        with TlsRaw(secure.tls_port) if publisher == "tls" else secure.raw() as c:
+            c.send(b"".join(encode(["PUBLISH", name, message]) for message in messages))
+            assert [c.read() for _ in messages] == [3] * len(messages)
+        for subscriber in channel, pattern, plain:
+            assert [subscriber.read()[-1] == message for message in messages] == [True] * len(messages)
 
 
 def test_a_request_before_the_end_is_answered(secure):
