@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "common/num.h"
+#include "common/same_bytes.h"
 #include "common/xxh3.h"
 #include "server/script/vm.h"
 
@@ -44,18 +45,6 @@ static __attribute__((noinline)) struct vm_string *add_string(lua_State *L, cons
     if (++g->strings_n > (uint32_t)g->buckets_n && g->buckets_n < INT32_MAX / 2)
         stock_resize_strings(L, g->buckets_n * 2);
     return s;
-}
-
-/* Most strings are so short that a call of memcmp takes longer than the comparison. */
-VM_INLINE bool same_bytes(const char *a, const char *b, size_t n)
-{
-    if (n > 16)
-        return memcmp(a, b, n) == 0;
-    if (n >= 8)
-        return memcmp(a, b, 8) == 0 && memcmp(a + n - 8, b + n - 8, 8) == 0;
-    if (n >= 4)
-        return memcmp(a, b, 4) == 0 && memcmp(a + n - 4, b + n - 4, 4) == 0;
-    return n == 0 || (a[0] == b[0] && a[n / 2] == b[n / 2] && a[n - 1] == b[n - 1]);
 }
 
 struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)

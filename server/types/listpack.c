@@ -1,6 +1,7 @@
 /* See listpack.h for the layout. An element is encoded apart (struct lp_form), then a hole of its
  * size is opened and filled: all changes are one `splice` that moves the rest of the block and
  * keeps the header true. */
+#include "common/same_bytes.h"
 #include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/listpack_form.h"
@@ -216,23 +217,6 @@ bool lp_get_i64(const uint8_t *p, int64_t *ret_v)
     return true;
 }
 
-/* Short data is most of what is compared: words, no call. */
-static inline bool same(const uint8_t *a, const char *b, size_t n)
-{
-    if (n < 8 || n > 64)
-        return memcmp(a, b, n) == 0;
-    uint64_t x, y;
-    for (size_t i = 0; i + 8 < n; i += 8) {
-        memcpy(&x, a + i, 8);
-        memcpy(&y, b + i, 8);
-        if (x != y)
-            return false;
-    }
-    memcpy(&x, a + n - 8, 8);
-    memcpy(&y, b + n - 8, 8);
-    return x == y;
-}
-
 /* The head is compared byte by byte up to the first difference, which keeps the comparison inside
  * the entry. */
 static inline bool form_is_at(const struct lp_form *f, const uint8_t *p)
@@ -241,7 +225,7 @@ static inline bool form_is_at(const struct lp_form *f, const uint8_t *p)
         if (p[i] != f->head[i])
             return false;
     }
-    return f->data.n == 0 || same(p + f->head_n, f->data.p, f->data.n);
+    return f->data.n == 0 || same_bytes((const char *)p + f->head_n, f->data.p, f->data.n);
 }
 
 bool lp_equals(const uint8_t *p, struct bytes s)
