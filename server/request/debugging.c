@@ -271,6 +271,9 @@ static void on_ended(void *ctx, int status, int signo)
     free_session(s);
 }
 
+/* Unlike a snapshot, this fork does not call ks_set_shared. A session can stay open indefinitely, and all that time the
+ * server would neither record accesses for eviction nor compact memory. The price is that more pages are copied,
+ * and that the huge pages split by those copies are not restored when the session ends. */
 static void run_forked(struct session *s)
 {
     struct call *c = s->call;
