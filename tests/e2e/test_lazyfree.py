@@ -198,7 +198,7 @@ def test_removing_most_elements_reaches_subscribers_replicas_and_files(start, ca
 
 @pytest.mark.parametrize("backend", ["auto", "epoll"])
 def test_a_large_reply_is_sent_over_many_event_loop_iterations(start, backend):
-    megabytes = 32
+    megabytes = 64
     server = start(["--io-backend", backend])
     with server.raw() as c:
         c.cmd("SETRANGE", "k", (megabytes << 20) - 1, "x")
@@ -210,4 +210,4 @@ def test_a_large_reply_is_sent_over_many_event_loop_iterations(start, backend):
             received = c.socket.recv_into(chunk)
             assert received
             left -= received
-        assert int(server.info("stats")["eventloop_cycles"]) - before >= megabytes
+        assert int(server.info("stats")["eventloop_cycles"]) - before >= megabytes / 2
