@@ -27,7 +27,7 @@
 #define OUT_TRIM_US     (100 * 1000)
 #define OUT_SEGS_INLINE 3
 #define OUT_IOV_MAX     256 /* pieces handed to the kernel in one send */
-#define OUT_CLIENT_MAX  ((size_t)2 * 1024 * 1024) /* bytes in one send to a client */
+#define OUT_CLIENT_MAX  ((size_t)4 * 1024 * 1024) /* bytes in one send to a client */
 
 /* ---- output (out.c) ---- */
 

@@ -210,4 +210,4 @@ def test_a_large_reply_is_sent_over_many_event_loop_iterations(start, backend):
             received = c.socket.recv_into(chunk)
             assert received
             left -= received
-        assert int(server.info("stats")["eventloop_cycles"]) - before >= megabytes / 2
+        assert int(server.info("stats")["eventloop_cycles"]) - before >= megabytes / 4
