@@ -197,12 +197,12 @@ def test_removing_most_elements_reaches_subscribers_replicas_and_files(start, ca
 
 
 @pytest.mark.parametrize("backend", ["auto", "epoll"])
-def test_a_large_reply_is_sent_over_many_event_loop_iterations(start, backend):
+def test_a_reply_that_needs_many_sends_reaches_a_fast_reader(start, backend):
+    """A send that stops at the limit leaves the socket writable, so no event announces the next one."""
     megabytes = 64
     server = start(["--io-backend", backend])
     with server.raw() as c:
         c.cmd("SETRANGE", "k", (megabytes << 20) - 1, "x")
-        before = int(server.info("stats")["eventloop_cycles"])
         c.send(encode(["GETDEL", "k"]))
         left, chunk = len(b"$%d\r\n\r\n" % (megabytes << 20)) + (megabytes << 20), bytearray(4 << 20)
         c.socket.settimeout(20)
@@ -210,4 +210,4 @@ def test_a_large_reply_is_sent_over_many_event_loop_iterations(start, backend):
             received = c.socket.recv_into(chunk)
             assert received
             left -= received
-        assert int(server.info("stats")["eventloop_cycles"]) - before >= megabytes / 4
+        assert c.cmd("EXISTS", "k") == 0
