@@ -10,6 +10,7 @@
  * told the size. */
 #include "common/alloc.h"
 
+#include <errno.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -82,11 +83,28 @@ static _Noreturn void out_of_memory(size_t n)
 __attribute__((weak, visibility("default"))) const char *malloc_conf =
     NAME_WITH("oversize_threshold:", MEM_REUSED_MAX, "");
 
-/* jemalloc 5.3.0 creates the main thread's arena before it applies that option. */
+/* When adjacent free blocks add up to `bytes`, the call that frees the last one releases all their pages. */
+static void set_release_threshold(size_t bytes)
+{
+    (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &bytes, sizeof bytes);
+}
+
+/* jemalloc 5.3.0 creates the main thread's arena before it applies malloc_conf. */
 __attribute__((constructor)) static void configure_first_arena(void)
 {
-    size_t threshold = MEM_REUSED_MAX;
-    (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &threshold, sizeof threshold);
+    set_release_threshold(MEM_REUSED_MAX);
+}
+
+int mem_purge_aside(bool on)
+{
+    size_t one = 1; /* One thread is enough. The call fails if the threads already run. */
+    if (on)
+        (void)mallctl("max_background_threads", NULL, NULL, &one, sizeof one);
+    int r = mallctl("background_thread", NULL, NULL, &on, sizeof on);
+    if (r != 0)
+        return -r;
+    set_release_threshold(on ? SIZE_MAX : MEM_REUSED_MAX); /* A release takes milliseconds, so the thread does it. */
+    return 0;
 }
 
 /* jemalloc starts a large block at a random offset in an extra page, which makes a block of 16 KiB occupy 20 KiB. An
@@ -302,6 +320,12 @@ void *mem_move(void *p)
 void mem_purge_heap(void)
 {
     (void)malloc_trim(0);
+}
+
+int mem_purge_aside(bool on)
+{
+    (void)on;
+    return -ENOTSUP;
 }
 
 const char *mem_allocator_name(void)

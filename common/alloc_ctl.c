@@ -1,4 +1,4 @@
-/* Settings of the allocator (see alloc.h): by name, for DEBUG MALLCTL, and the one of its own thread. */
+/* Settings of the allocator (see alloc.h): by name, for DEBUG MALLCTL. */
 #include "common/alloc.h"
 
 #include <errno.h>
@@ -25,21 +25,6 @@ int mem_ctl_number(const char *name, const char *value, int64_t *ret_v)
     return -r;
 }
 
-int mem_purge_aside(bool on)
-{
-    size_t one = 1; /* it has little to do: not one for each processor. Fails where there are some already */
-    if (on)
-        (void)mallctl("max_background_threads", NULL, NULL, &one, sizeof(one));
-    int r = mallctl("background_thread", NULL, NULL, &on, sizeof(on));
-    if (r != 0)
-        return -r;
-    /* When adjacent free blocks add up to this size, the call that frees the last one releases all their pages, which
-     * takes milliseconds. The background thread can do that instead. */
-    size_t threshold = on ? SIZE_MAX : MEM_REUSED_MAX;
-    (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &threshold, sizeof(threshold));
-    return 0;
-}
-
 int mem_ctl_string(const char *name, const char *value, struct buf *ret_text)
 {
     const char *old = NULL;
@@ -50,12 +35,6 @@ int mem_ctl_string(const char *name, const char *value, struct buf *ret_text)
     return -r;
 }
 #else
-int mem_purge_aside(bool on)
-{
-    (void)on;
-    return -ENOTSUP;
-}
-
 int mem_ctl_number(const char *name, const char *value, int64_t *ret_v)
 {
     (void)name;
