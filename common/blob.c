@@ -1,26 +1,21 @@
 /* Blobs, see blob.h: counted by plain integers, since only the loop's thread takes and drops
  * references.
  *
- * Freeing a block of megabytes unmaps pages, which stalls the loop for milliseconds, so blocks from
- * BLOB_LAZY on are queued for a thread that does nothing else. It starts with the first of them. A
- * forked child does not have it and frees by itself; it must not touch the lock either, which the
- * thread may have held at the fork. A queued blob no longer counts as used memory, or eviction would
- * remove keys to make room that is about to come free.
+ * Blobs of BLOB_LAZY bytes or more are freed by a background thread (free_later.h).
  *
  * A blob that is huge, or large and growing, is a mapping of its own. The kernel can enlarge that without copying it,
  * while the general allocator would copy hundreds of megabytes for one APPEND. */
 #include "common/blob.h"
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/checked.h"
+#include "common/free_later.h"
 #include "common/relocate.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
-#include "common/thread.h"
 
 STATIC_ASSERT(BLOB_LAZY > BLOB_MIN, "small blobs are freed at once");
 
@@ -33,81 +28,9 @@ enum home { HOME_HEAP, HOME_SLAB, HOME_MAPPING };
 #define HUGE_MIN           ((size_t)8 * 1024 * 1024)
 #define AT_ONCE_MAX        ((size_t)2 * 1024 * 1024) /* Touching more new pages than this would stall the loop. */
 #define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
-#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and only huge blobs are queued. */
+#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and small heap blobs are freed at once. */
 
 static _Atomic size_t mappings;
-
-static void free_uncounted(struct blob *b)
-{
-    if (b->home == HOME_MAPPING) {
-        mem_unmap_uncounted(b, blob_allocated(b));
-        atomic_fetch_sub(&mappings, 1);
-    } else {
-        mem_free_uncounted(b);
-    }
-}
-
-/* ---- the thread that frees ---- */
-
-/* Takes the place of a queued blob's content. */
-struct queued {
-    struct queued *next;
-};
-
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t wanted = PTHREAD_COND_INITIALIZER;
-static struct queued *queue; /* under the lock */
-static _Atomic size_t pending;
-static _Atomic uint64_t freed;
-
-static void free_queued(void)
-{
-    for (;;) {
-        pthread_mutex_lock(&lock);
-        while (!queue)
-            pthread_cond_wait(&wanted, &lock);
-        struct queued *q = queue;
-        queue = NULL;
-        pthread_mutex_unlock(&lock);
-        while (q) {
-            struct queued *next = q->next;
-            free_uncounted((struct blob *)(void *)q - 1);
-            atomic_fetch_sub(&pending, 1);
-            atomic_fetch_add(&freed, 1);
-            q = next;
-        }
-    }
-}
-
-static struct helper freer = { .name = "blob_free", .run = free_queued };
-
-static void free_lazily(struct blob *b)
-{
-    struct queued *q = (struct queued *)(void *)b->data;
-    atomic_fetch_add(&pending, 1);
-    pthread_mutex_lock(&lock);
-    q->next = queue;
-    queue = q;
-    pthread_cond_signal(&wanted);
-    pthread_mutex_unlock(&lock);
-}
-
-size_t blob_lazy_pending(void)
-{
-    return helper_runs(&freer) ? atomic_load(&pending) : 0; /* a child has nobody who frees */
-}
-
-uint64_t blob_lazy_freed(void)
-{
-    return atomic_load(&freed);
-}
-
-void blob_lazy_reset(void)
-{
-    atomic_store(&freed, 0);
-}
-
-/* ---- blobs ---- */
 
 /* Bytes to ask for; false when the size cannot be. *ret_cap is what then fits into data[]. */
 static bool plan(size_t cap, size_t *ret_bytes, size_t *ret_cap)
@@ -226,19 +149,17 @@ void blob_unref(struct blob *b)
     ASSERT(b->refs > 0);
     if (--b->refs)
         return;
+    size_t bytes = blob_allocated(b);
     if (b->home == HOME_SLAB) {
-        slab_free_lines(b, blob_allocated(b) / SLAB_LINE);
-        return;
-    }
-    if (b->cap < BLOB_LAZY) {
+        slab_free_lines(b, bytes / SLAB_LINE);
+    } else if (b->home == HOME_MAPPING) {
+        atomic_fetch_sub(&mappings, 1);
+        free_later_mapping(b, bytes);
+    } else if (b->cap >= BLOB_LAZY && (bytes >= HUGE_MIN || free_later_pending() < QUEUED_MAX)) {
+        free_later_block(b);
+    } else {
         mem_free(b);
-        return;
     }
-    mem_account(-(int64_t)(b->home == HOME_MAPPING ? blob_allocated(b) : mem_usable(b)));
-    if ((blob_allocated(b) >= HUGE_MIN || atomic_load(&pending) < QUEUED_MAX) && helper_start(&freer))
-        free_lazily(b);
-    else
-        free_uncounted(b);
 }
 
 struct blob *blob_writable(struct blob *b, size_t cap)

@@ -33,10 +33,6 @@ void blob_unref(struct blob *);                  /* NULL is fine */
  * when memory is not to be had. */
 struct blob *blob_writable(struct blob *b, size_t cap);
 
-size_t blob_lazy_pending(void);  /* blobs waiting for the freeing thread */
-uint64_t blob_lazy_freed(void);  /* blobs it has freed since start or blob_lazy_reset */
-void blob_lazy_reset(void);
-
 static inline size_t blob_allocated(const struct blob *b)
 {
     return sizeof *b + b->cap;

@@ -41,6 +41,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/free_later.h"
 #include "common/list.h"
 #include "common/sanitize.h"
 #include "common/slab_ready.h"
@@ -577,7 +578,7 @@ void *slab_alloc(size_t n)
 static __attribute__((noinline)) void free_large(void *p, size_t n)
 {
     if (p && n > MEM_REUSED_MAX / 2 && mem_usable(p) >= MEM_REUSED_MAX)
-        heap_free_later(p);
+        free_later_block(p);
     else
         mem_free(p);
 }

@@ -28,7 +28,7 @@ static atomic_bool collapse_wanted, collapse_allowed;
 struct gone {
     struct gone *next;
 };
-static _Atomic(struct gone *) gone, gone_blocks; /* chunks, and blocks of the heap */
+static _Atomic(struct gone *) gone;
 
 void *chunk_map(void)
 {
@@ -80,10 +80,6 @@ static void release_gone(void)
     for (struct gone *g = atomic_exchange(&gone, NULL), *next; g; g = next) {
         next = g->next;
         chunk_release(g);
-    }
-    for (struct gone *g = atomic_exchange(&gone_blocks, NULL), *next; g; g = next) {
-        next = g->next;
-        mem_free_uncounted(g);
     }
 }
 
@@ -138,12 +134,12 @@ void chunk_want_ready(void)
     (void)sem_post(&wanted);
 }
 
-static void hand_over(_Atomic(struct gone *) *stack, struct gone *g)
+static void hand_over(struct gone *g)
 {
-    struct gone *next = atomic_load(stack);
+    struct gone *next = atomic_load(&gone);
     do
         g->next = next;
-    while (!atomic_compare_exchange_weak(stack, &next, g)); /* from here on it may be released */
+    while (!atomic_compare_exchange_weak(&gone, &next, g)); /* from here on it may be released */
     if (!next) /* else the thread has not looked since the last one */
         (void)sem_post(&wanted);
 }
@@ -151,18 +147,9 @@ static void hand_over(_Atomic(struct gone *) *stack, struct gone *g)
 void chunk_release_later(void *chunk)
 {
     if (start_maker())
-        hand_over(&gone, chunk);
+        hand_over(chunk);
     else
         chunk_release(chunk);
-}
-
-void heap_free_later(void *block)
-{
-    mem_account(-(int64_t)mem_usable(block));
-    if (start_maker())
-        hand_over(&gone_blocks, block);
-    else
-        mem_free_uncounted(block);
 }
 
 void chunks_collapse_later(bool on)

@@ -24,5 +24,3 @@ size_t chunk_drop_ready(void);
 void chunks_collapse_later(bool on);
 /* Makes the thread call mem_purge_heap, which takes milliseconds for hundreds of megabytes. */
 void heap_purge_later(void);
-/* Makes the thread free a heap block. The block stops counting toward mem_used() at once. */
-void heap_free_later(void *block);

@@ -4,6 +4,7 @@
  * slices of a few microseconds. Blobs look after themselves (common/blob.h: large ones are
  * freed by a thread). */
 #include "common/alloc.h"
+#include "common/free_later.h"
 #include "server/keyspace/by_address.h"
 #include "server/keyspace/inner.h"
 
@@ -350,5 +351,5 @@ void ks_dissolve(struct keyspace *take, struct keyspace *heir)
  * while the queue still holds memory. */
 uint64_t ks_lazyfree_pending(const struct keyspace *ks)
 {
-    return (ks->garbage_pending ? ks->garbage_pending : ks_has_garbage(ks)) + blob_lazy_pending();
+    return (ks->garbage_pending ? ks->garbage_pending : ks_has_garbage(ks)) + free_later_pending();
 }

@@ -1,7 +1,6 @@
 /* INFO sections of counters: stats, commandstats, errorstats, latencystats; and CONFIG RESETSTAT. */
 #include <stdio.h>
 
-#include "common/blob.h"
 #include "common/histogram.h"
 #include "server/clients/clients.h"
 #include "server/memory/defrag.h"
@@ -216,7 +215,6 @@ void stats_reset_all(struct node *n)
                                   .memory_closing = cs->memory_closing };
     if (ks_by_slot(node_keyspace(n)))
         ks_slots_reset_stats(node_keyspace(n));
-    blob_lazy_reset();
     rdb_reset_checks();
     latency_reset_commands();
     for (int i = 0; i < command_ids(); i++) {

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/alloc.h"
+#include "common/free_later.h"
 #include "common/sanitize.h"
 
 Test(blob, the_last_reference_frees)
@@ -72,9 +73,9 @@ Test(blob, without_memory_everything_stays_as_it_was)
 
 static void wait_until_freed(uint64_t n)
 {
-    for (int i = 0; i < 5000 && blob_lazy_freed() < n; i++)
+    for (int i = 0; i < 5000 && free_later_total() < n; i++)
         nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
-    cr_assert_eq(blob_lazy_freed(), n);
+    cr_assert_eq(free_later_total(), n);
 }
 
 Test(blob, large_ones_are_freed_by_a_thread)
@@ -83,12 +84,25 @@ Test(blob, large_ones_are_freed_by_a_thread)
     for (int i = 0; i < 20; i++)
         blob_unref(blob_new(0, (i < 4 ? 1 : 8) * BLOB_LAZY + (size_t)i));
     wait_until_freed(20);
-    cr_assert_eq(blob_lazy_pending(), 0);
+    cr_assert_eq(free_later_pending(), 0);
     cr_assert_eq(mem_used(), before);
-    blob_lazy_reset();
-    cr_assert_eq(blob_lazy_freed(), 0);
     blob_unref(blob_new(0, BLOB_MIN));
-    cr_assert_eq(blob_lazy_pending(), 0, "small ones at once");
+    cr_assert_eq(free_later_pending(), 0, "small ones at once");
+}
+
+Test(blob, the_caller_can_free_what_the_thread_has_not_reached)
+{
+    enum { BLOBS = 20 };
+    struct blob *blobs[BLOBS];
+    size_t before = mem_used();
+    for (int i = 0; i < BLOBS; i++)
+        blobs[i] = blob_new(0, (size_t)8 * BLOB_LAZY);
+    for (int i = 0; i < BLOBS; i++)
+        blob_unref(blobs[i]);
+    free_later_help(SIZE_MAX);
+    cr_assert_leq(free_later_pending(), 1, "the thread may be freeing one");
+    wait_until_freed(BLOBS);
+    cr_assert_eq(mem_used(), before);
 }
 
 Test(blob, a_forked_child_frees_by_itself)
@@ -100,7 +114,7 @@ Test(blob, a_forked_child_frees_by_itself)
     if (child == 0) {
         size_t before = mem_used();
         blob_unref(b);
-        _exit(mem_used() < before && blob_lazy_pending() == 0 ? 0 : 1);
+        _exit(mem_used() < before && free_later_pending() == 0 ? 0 : 1);
     }
     int status;
     cr_assert_eq(waitpid(child, &status, 0), child);
