@@ -287,11 +287,17 @@ static usec_t tenacity_us(int tenacity)
     return (usec_t)us;
 }
 
-/* Above the limit, without the memory that telling others of evicted keys took since hook_bytes was `before`. */
-static bool has_more_to_free(const struct keyspace *ks, size_t not_counted, int64_t before)
+/* Adds to `not_counted` the memory that telling others of evicted keys took since hook_bytes was `before`. */
+static size_t with_messages(const struct keyspace *ks, size_t not_counted, int64_t before)
 {
     int64_t caused = ks->hook_bytes - before;
-    return ks_over_limit(ks, not_counted + (caused > 0 ? (size_t)caused : 0));
+    return not_counted + (caused > 0 ? (size_t)caused : 0);
+}
+
+static size_t counted_memory(size_t not_counted)
+{
+    size_t used = mem_used();
+    return used > not_counted ? used - not_counted : 0;
 }
 
 /* Growth that is too small to matter, such as the buffer of a reply. It must not make a slice longer. */
@@ -302,17 +308,18 @@ static size_t tolerated_growth(const struct keyspace *ks)
 
 /* One large value can displace thousands of small keys, more than a slice removes, and a stream of such writes would
  * outrun eviction. So while usage is well above the limit, a slice may take longer to remove what has been added since
- * the previous one. */
+ * the previous one. Far above the limit, it removes all of that. A time limit would make the result depend on how much
+ * CPU the process gets. */
 static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t elapsed, usec_t limit)
 {
-    enum { WELL_ABOVE_FACTOR = 6, FAR_ABOVE_FACTOR = 100 };
+    enum { WELL_ABOVE_FACTOR = 6 };
     if (elapsed <= limit)
         return false;
-    if (ks->evicted_to == 0 || mem_used() <= ks->evicted_to + tolerated_growth(ks))
+    if (ks->evicted_to == 0 || counted_memory(not_counted) <= ks->evicted_to + tolerated_growth(ks))
         return true;
     uint64_t step = ks->config->maxmemory / 64;
     if (ks_over_limit(ks, not_counted + (2 * step)))
-        return elapsed / FAR_ABOVE_FACTOR >= limit;
+        return false;
     return elapsed / WELL_ABOVE_FACTOR >= limit || !ks_over_limit(ks, not_counted + step);
 }
 
@@ -328,9 +335,9 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
 {
     usec_t limit = tenacity_us(ks->config->maxmemory_eviction_tenacity);
     int64_t before = ks->hook_bytes;
-    for (unsigned n = 1; has_more_to_free(ks, not_counted, before); n++) {
+    for (unsigned n = 1; ks_over_limit(ks, with_messages(ks, not_counted, before)); n++) {
         if ((n % CLOCK_EVERY == 0 || ks->garbage) && policy_can_make_room(ks) &&
-            is_time_up(ks, not_counted, clock_us() - start, limit))
+            is_time_up(ks, with_messages(ks, not_counted, before), clock_us() - start, limit))
             return EVICT_RUNNING;
         if (ks->garbage) { /* what was evicted lazily counts until it is freed */
             (void)ks_lazyfree_step(ks, clock_us, LAZYFREE_SLICE_US);
@@ -349,14 +356,21 @@ int64_t ks_hook_bytes(const struct keyspace *ks)
     return ks->hook_bytes;
 }
 
+void ks_evict_stop(struct keyspace *ks)
+{
+    ks->evicted_to = 0;
+}
+
 enum evict_result ks_evict(struct keyspace *ks, size_t not_counted, usec_t (*clock_us)(void))
 {
+    int64_t before = ks->hook_bytes;
+    enum evict_result result = EVICT_FAIL;
     if (!ks_over_limit(ks, not_counted))
-        return EVICT_OK;
-    if (ks->config->maxmemory_policy == POLICY_NOEVICTION && !ks->garbage)
-        return EVICT_FAIL;
-    enum evict_result result = evict_until(ks, not_counted, clock_us, clock_us());
-    size_t used = mem_used(); /* Tolerated growth keeps the old level, so that it cannot add up. */
+        result = EVICT_OK;
+    else if (ks->config->maxmemory_policy != POLICY_NOEVICTION || ks->garbage)
+        result = evict_until(ks, not_counted, clock_us, clock_us());
+    /* Tolerated growth keeps the old level, so that it cannot add up. */
+    size_t used = counted_memory(with_messages(ks, not_counted, before));
     if (result != EVICT_RUNNING)
         ks->evicted_to = 0;
     else if (ks->evicted_to == 0 || used < ks->evicted_to)

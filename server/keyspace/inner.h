@@ -92,7 +92,7 @@ struct keyspace {
 
     struct evict_candidate pool[EVICT_POOL]; /* ascending score */
     unsigned pool_n;
-    size_t evicted_to; /* the level of mem_used() that an unfinished eviction has reached; otherwise 0 */
+    size_t evicted_to; /* the counted memory that an unfinished eviction has reached; otherwise 0 */
     int64_t hook_bytes; /* memory that the hooks of removed keys took: messages to clients, the stream of replicas */
     struct {
         struct db *db; /* NULL: none */

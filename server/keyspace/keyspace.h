@@ -331,6 +331,9 @@ msec_t ks_expire_cycle(struct keyspace *, usec_t (*clock_us)(void), usec_t budge
  * does not count: the amount to free does not grow by evicting. */
 enum evict_result { EVICT_OK, EVICT_RUNNING, EVICT_FAIL };
 enum evict_result ks_evict(struct keyspace *, size_t not_counted, usec_t (*clock_us)(void));
+/* Call it when an eviction that returned EVICT_RUNNING is not continued. Otherwise the next one would remove all growth
+ * since then in a single slice. */
+void ks_evict_stop(struct keyspace *);
 bool ks_over_limit(const struct keyspace *, size_t not_counted);
 int64_t ks_hook_bytes(const struct keyspace *); /* memory that the hooks of all expired and evicted keys took */
 /* Moves keys and values out of sparse memory (common/relocate.h) for about budget_us. Returns true after a round

@@ -84,15 +84,13 @@ static bool has_had_its_share(const struct eviction *e)
     return e->running && e->level_turn == e->turn && mem_used() <= e->level;
 }
 
-enum evict_result node_evict(struct node *n)
+static enum evict_result evict_keys(struct node *n)
 {
     struct eviction *e = node_eviction(n);
     struct keyspace *ks = node_keyspace(n);
     if (e->later) /* The settings have changed. */
         e->level = 0;
     e->later = false;
-    clients_evict(node_clients(n)); /* evict clients before keys */
-    defrag_keep_up(node_defrag(n));
     bool over = ks_over_limit(ks, 0);
     size_t apart = over ? memory_not_counted(n) + own_messages(e) : 0;
     if (over)
@@ -103,6 +101,16 @@ enum evict_result node_evict(struct node *n)
         over = false;
     if (over && !replication_leaves_eviction(node_replication(n)) && dispatch_paused(node_dispatch(n)) == PAUSE_NONE)
         return has_had_its_share(e) ? EVICT_RUNNING : evict_slice(e, apart);
+    if (e->running)
+        ks_evict_stop(ks);
     e->running = false;
     return EVICT_OK;
+}
+
+enum evict_result node_evict(struct node *n)
+{
+    clients_evict(node_clients(n)); /* evict clients before keys */
+    enum evict_result result = evict_keys(n);
+    defrag_keep_up(node_defrag(n)); /* It can now reclaim the space of the evicted keys. */
+    return result;
 }

@@ -236,6 +236,22 @@ Test(evict, only_substantial_growth_makes_a_slice_longer)
     mem_free(ballast);
 }
 
+Test(evict, far_above_the_limit_a_slice_removes_all_growth_however_long_it_takes)
+{
+    enum { BALLAST = 64 << 20, GROWTH = 2 << 20, KEY_BYTES_MAX = 160 };
+    fill();
+    void *ballast = mem_alloc(BALLAST);
+    fx.config.maxmemory_policy = POLICY_ALLKEYS_RANDOM;
+    fx.config.maxmemory = BALLAST - (BALLAST / 10);
+    fx.config.maxmemory_eviction_tenacity = 10;
+    uint64_t usual = evicted_after_growth(1);
+    ks_evict_stop(fx.ks);
+    cr_expect_eq(evicted_after_growth(GROWTH), usual, "growth between two evictions is not urgent");
+    (void)evicted_after_growth(1);
+    cr_expect_gt(evicted_after_growth(GROWTH), GROWTH / KEY_BYTES_MAX);
+    mem_free(ballast);
+}
+
 Test(evict, lazily_freed_values_count_until_they_are_free)
 {
     fx.config.lazyfree_lazy_eviction = true;
