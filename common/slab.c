@@ -145,6 +145,11 @@ bool slab_plan_step(size_t *ret_bytes)
     return true;
 }
 
+size_t slab_plan_blocks(void)
+{
+    return 0;
+}
+
 bool slab_is_draining(const void *p)
 {
     (void)p;
@@ -670,7 +675,7 @@ void slab_free_whole(void *p)
 
 static struct {
     bool is_marking;
-    size_t chosen;
+    size_t chosen, blocks;
     uint64_t free_blocks[CLASSES];
     uint32_t slabs[CLASSES][GRADES]; /* that were found; while marking, that are still to be marked */
 } plan;
@@ -723,6 +728,7 @@ static void plan_chunk(struct chunk *c)
 {
     for (uint32_t in_use = ~(c->warm | c->cold); in_use; in_use &= in_use - 1) {
         struct slab *s = chunk_slab(c, (size_t)__builtin_ctz(in_use));
+        plan.blocks += plan.is_marking ? 0 : s->used;
         if (s->used == s->capacity)
             continue;
         if (plan.is_marking)
@@ -754,6 +760,11 @@ bool slab_plan_step(size_t *ret_bytes)
     plan.is_marking = true;
     plan_next = all_chunks.head.next;
     return false;
+}
+
+size_t slab_plan_blocks(void)
+{
+    return plan.blocks;
 }
 
 bool slab_is_draining(const void *p)

@@ -50,6 +50,7 @@ static inline size_t slab_good_size(size_t n) /* bytes really used for a request
 void slab_plan_begin(void);
 /* Examines a few hundred slabs. Returns true when the plan is complete; *ret_bytes is then the size of those chosen. */
 bool slab_plan_step(size_t *ret_bytes);
+size_t slab_plan_blocks(void);        /* the blocks in use that the last complete plan has found */
 bool slab_is_draining(const void *p); /* only for blocks that lie in slabs */
 size_t slab_drained_bytes(void);      /* of all draining slabs that have become empty, since the start */
 uint64_t slab_taken_ever(void);       /* bytes of all slabs that have been put to use, since the start; cheap */

@@ -7,10 +7,15 @@
  * Pressure is the resident memory above maxmemory that cannot simply be released, in thousandths of maxmemory. From
  * PRESSURE_START on, each newly allocated byte incurs a debt of compaction time, which commands pay before they run.
  * The rate doubles with each PRESSURE_DOUBLING, so it finds the level that the data and the machine need. Without
- * pressure, rounds run in the background with a share of the CPU. */
+ * pressure, rounds run in the background with a share of the CPU.
+ *
+ * Time slices achieve little when the process lacks CPU or a command writes megabytes. From PRESSURE_CRITICAL on, work
+ * is therefore counted instead of timed: a command that makes the process grow visits its share of all blocks, so that
+ * the round ends within ROUND_GROWTH. */
 #include "server/memory/defrag.h"
 
 #include "common/alloc.h"
+#include "common/free_later.h"
 #include "common/relocate.h"
 #include "common/slab.h"
 #include "common/slab_ready.h"
@@ -22,9 +27,8 @@
 #include "server/memory/memory.h"
 
 enum {
-    SLICE_US = 500,              /* of background work */
-    PAYMENT_US = 2000,           /* per loop iteration */
-    CRITICAL_PAYMENT_US = 20000, /* per command while is_critical: a pause is better than an OOM kill */
+    SLICE_US = 500,    /* of background work */
+    PAYMENT_US = 2000, /* per loop iteration */
     DEBT_MAX_US = 100000,
     CHECK_US = 1000000,    /* between measurements without pressure */
     PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
@@ -37,12 +41,15 @@ enum {
     PRESSURE_START = 90,
     PRESSURE_DOUBLING = 15,
     PRESSURE_CRITICAL = 160,
+    NEXT_WRITE_MAX = 180, /* A lower pressure is critical, too, if another write like the last would reach this. */
     CRITICAL_GROWTH = 20,
+    ROUND_GROWTH = 40,
     URGENT_HOLES_MIN = 40,
     IDLE_KEPT = 120, /* Free pages are released down to this level, */
     IDLE_MAX = 140,  /* once they take the process above this one. */
     PURGE_MIN = 15,
-    CEILING = 200, /* leaves room for what the allocators do not know about */
+    BUFFERS_MAX = 50, /* see base_of */
+    CEILING = 200,    /* leaves room for what the allocators do not know about */
     LOOK_EVERY_MIN = 8,
     LOOK_EVERY_MAX = 60,
 };
@@ -51,7 +58,7 @@ enum {
 #define SCALE_MIN        (16 * MIB) /* Below it, fixed overheads would look like pressure. */
 #define HOLES_MIN        MIB        /* for a round without pressure, which also needs a fifth of the used memory */
 #define PURGE_INLINE_MAX (12 * MIB)
-#define CRITICAL_RELEASE (16 * MIB) /* per measurement, however little CPU time the process gets */
+#define RELEASE_FACTOR   2 /* bytes that are released per allocated byte, if the process is close to the bound */
 #define DEBT_START_NS    4 /* per byte */
 
 enum stage { STAGE_NONE, STAGE_PLAN, STAGE_MOVE };
@@ -78,7 +85,9 @@ struct defrag {
     uint64_t next_look, charged_to; /* values of footprint_growth_bound */
     size_t smallest;                /* footprint since the limit last changed under low pressure */
     size_t pressure;
-    bool is_critical;
+    size_t pinned;  /* footprint without free pages, at the last measurement */
+    size_t overrun; /* its growth under critical pressure, less what has been paid for with work */
+    size_t surplus; /* bytes that are to be released regardless of time */
     usec_t debt, paid_in_turn;
 };
 
@@ -175,7 +184,8 @@ static void finish_round(struct defrag *d, usec_t now)
 {
     struct footprint f = measure(d);
     bool gained_little = relocate_stats().emptied_bytes - d->emptied_at_start < d->holes_at_start / 8;
-    d->stuck = gained_little ? holes_of(&f) : 0;
+    size_t tried = holes_of(&f) < d->holes_at_start ? holes_of(&f) : d->holes_at_start; /* The plan knew no others. */
+    d->stuck = gained_little ? tried : 0;
     d->stuck_until = now + RETRY_US + (d->spent * REST_FACTOR * REST_FACTOR);
     d->not_before = now + PATIENCE_US + (d->spent * REST_FACTOR);
     if (d->has_heap_holes && d->pressure < PRESSURE_START)
@@ -214,29 +224,39 @@ static usec_t work(struct defrag *d, usec_t budget_us)
 
 /* ---- under maxmemory ---- */
 
-/* Releases up to `bytes`. The time limit applies only after the first `untimed` bytes. */
-static void release_idle(const struct footprint *f, size_t bytes, size_t scale, size_t untimed)
+/* Releases up to `bytes` in one time slice. Returns the bytes that remain. */
+static size_t release_idle(const struct footprint *f, size_t bytes, size_t scale)
 {
     bool purges = f->heap_idle >= part(scale, PURGE_MIN) && (f->heap_idle > f->slab_idle || f->slab_idle < bytes);
     if (purges)
         purge_heap(f);
     bytes = excess(bytes, purges ? f->heap_idle : 0);
     usec_t end = clock_monotonic_us() + PAYMENT_US;
-    for (size_t done = 0, step = 1; step && done < bytes && (done < untimed || clock_monotonic_us() < end);
-         done += step)
-        step = slab_release_some(1);
+    for (size_t released = 1; bytes && released && clock_monotonic_us() < end; bytes = excess(bytes, released))
+        released = slab_release_some(1);
+    return bytes;
 }
 
 /* The size that the process should stay close to. Eviction may lag a little, but if the memory in use is far above
- * maxmemory, as it can be on a replica, that is the best that compaction can reach. */
+ * maxmemory, as it can be on a replica, that is the best that compaction can reach.
+ *
+ * Buffers for replicas and the append-only file do not count toward maxmemory, but they are part of the process. Up to
+ * BUFFERS_MAX, they take their room from the margin for holes and free pages. A larger share would make compaction
+ * chase holes that are too small to reclaim. */
 static size_t base_of(const struct defrag *d, size_t used)
 {
-    size_t allowed = d->limit + memory_not_counted(d->node), lag = d->limit / 16;
-    return used > allowed + lag ? used - lag : allowed;
+    size_t buffers = memory_not_counted(d->node), lag = d->limit / 16;
+    size_t counted = excess(used, buffers);
+    return (counted > d->limit + lag ? counted - lag : d->limit) + excess(buffers, part(d->limit, BUFFERS_MAX));
 }
 
-/* Measures the pressure, and acts on it. */
-static void look(struct defrag *d, uint64_t growth)
+static bool is_critical(size_t above, uint64_t grown, size_t scale)
+{
+    return above >= part(scale, PRESSURE_CRITICAL) || above + grown >= part(scale, NEXT_WRITE_MAX);
+}
+
+/* Measures the pressure, and acts on it. `grown` is the number of bytes that the last commands allocated. */
+static void look(struct defrag *d, uint64_t growth, uint64_t grown)
 {
     struct footprint f = measure(d);
     usec_t now = clock_monotonic_us();
@@ -247,11 +267,13 @@ static void look(struct defrag *d, uint64_t growth)
     /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
     d->smallest = f.total < d->smallest ? f.total : d->smallest;
     bool has_grown = f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
-    d->is_critical = d->pressure >= PRESSURE_CRITICAL && has_grown;
-    /* Large values cannot use empty slabs, and one such value can displace more slabs than a short step releases. */
-    bool is_behind = above >= part(scale, PRESSURE_CRITICAL) && has_grown;
-    if (above > part(scale, IDLE_MAX))
-        release_idle(&f, above - part(scale, IDLE_KEPT), scale, is_behind ? CRITICAL_RELEASE : 0);
+    size_t pinned = excess(f.total, f.slab_idle + f.heap_idle);
+    bool must_compact = has_grown && is_critical(excess(pinned, base), grown, scale);
+    d->overrun = must_compact ? d->overrun + excess(pinned, d->pinned) : 0;
+    d->pinned = pinned;
+    size_t left = above > part(scale, IDLE_MAX) ? release_idle(&f, above - part(scale, IDLE_KEPT), scale) : 0;
+    /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
+    d->surplus = has_grown && is_critical(above, grown, scale) ? left : 0;
     bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
     if (is_urgent && d->stage == STAGE_NONE && may_move(d) && !ks_has_garbage(node_keyspace(d->node)))
         begin_round(d, &f, options_of(d)->defrag_cycle_max, now);
@@ -282,7 +304,7 @@ static void charge(struct defrag *d, uint64_t bytes)
 static void pay(struct defrag *d)
 {
     struct keyspace *ks = node_keyspace(d->node);
-    usec_t budget = d->is_critical ? CRITICAL_PAYMENT_US : PAYMENT_US - d->paid_in_turn;
+    usec_t budget = PAYMENT_US - d->paid_in_turn;
     budget = budget < d->debt ? budget : d->debt;
     if (budget <= 0)
         return;
@@ -294,6 +316,53 @@ static void pay(struct defrag *d)
     usec_t took = clock_monotonic_us() - start;
     d->paid_in_turn += took;
     d->debt = d->debt > took ? d->debt - took : 0;
+}
+
+/* Returns the growth that visiting one block pays for. Only the blocks in slabs are counted, so this assumes that each
+ * of them points to another block. Small heap blocks can outnumber them, and pressure then reaches CEILING. */
+static size_t bytes_per_block(const struct defrag *d)
+{
+    enum { HEAP_BLOCK_BYTES = 1024 };
+    size_t blocks = (2 * slab_plan_blocks()) + (excess(mem_used(), slab_used_bytes()) / HEAP_BLOCK_BYTES) + 1;
+    size_t bytes = part(d->limit, ROUND_GROWTH) / blocks;
+    return bytes && d->pressure < CEILING ? bytes : 1;
+}
+
+/* Does the smallest possible step of the urgent work, and returns the growth that it pays for, in bytes. */
+static size_t step(struct defrag *d)
+{
+    enum { FREEING_STEP = 32, PLANNING_STEP = 256 }; /* about the number of blocks or slabs that a step touches */
+    struct keyspace *ks = node_keyspace(d->node);
+    if (ks_has_garbage(ks)) {
+        if (!ks_lazyfree_step(ks, clock_monotonic_us, 0))
+            d->next_look = 0;
+        return FREEING_STEP;
+    }
+    bool plans = d->stage == STAGE_PLAN;
+    struct relocate_stats before = relocate_stats();
+    (void)work(d, 0);
+    struct relocate_stats after = relocate_stats();
+    return plans ? PLANNING_STEP : (1 + (after.moved - before.moved) + (after.kept - before.kept)) * bytes_per_block(d);
+}
+
+/* Has no time limit. The work is in proportion to `grown`, the bytes that were allocated since the last call. */
+static void make_room(struct defrag *d, uint64_t growth, uint64_t grown)
+{
+    for (size_t paid = 0;;) {
+        if (d->next_look == 0) /* The round or the freeing has ended. */
+            look(d, growth, grown);
+        if (paid >= grown || d->overrun == 0 || !has_urgent_work(d))
+            break;
+        size_t bytes = step(d);
+        paid += bytes;
+        d->overrun = excess(d->overrun, bytes);
+    }
+    if (d->surplus) {
+        size_t most = RELEASE_FACTOR * grown;
+        size_t released = slab_release_some(d->surplus < most ? d->surplus : most);
+        d->surplus = excess(d->surplus, released);
+        free_later_help(excess(most, released));
+    }
 }
 
 static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth)
@@ -308,13 +377,15 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
     if (limit == 0)
         d->pressure = 0;
     else if (growth >= d->next_look || is_new_limit)
-        look(d, growth);
+        look(d, growth, grown);
     if (has_urgent_work(d)) {
         charge(d, grown);
         pay(d);
     } else {
         d->debt = 0;
     }
+    if (limit && (d->overrun || d->surplus))
+        make_room(d, growth, grown);
     d->charged_to = footprint_growth_bound(); /* Relocation allocates, too. */
     if (d->next_look)
         d->next_look += d->charged_to - growth;

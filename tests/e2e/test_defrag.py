@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from harness import encode, pass_time, wait_until
+from harness import encode, pass_time, preload, wait_until
 from replication_harness import FAST
 
 pytestmark = pytest.mark.ouro_only
@@ -135,6 +135,75 @@ def test_the_bound_holds_while_maxmemory_keeps_changing(start):
                        encode(["EVAL", WRITE_BATCH, 0, batch, "%d:%d:" % (size, i), "v" * size]))
                 assert [c.read(), c.read()] == [b"OK", None]
                 assert resident(s) - empty <= 1.25 * limit
+
+
+@pytest.fixture(scope="module")
+def preempted(tmp_path_factory):
+    """The environment of a server in which every time slice ends at once."""
+    return preload("preempted", tmp_path_factory.mktemp("preempted"))
+
+
+def zeros(key, size):
+    """A short request that stores a large value, so that a pipeline of them leaves no time for background work."""
+    return ["SETRANGE", key, size - 1, "x"]
+
+
+def run_all(c, *requests):
+    c.send(b"".join(encode(request) for request in requests))
+    return [c.read() for _ in requests]
+
+
+@pytest.mark.parametrize(("small", "large"), [(100, 2000000), (400, 100000)])
+def test_the_bound_holds_without_cpu_time_while_large_values_displace_small_keys(start, preempted, small, large):
+    limit = 48 * MB
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"], env=preempted)
+    empty = resident(s)
+    with s.raw() as c:
+        c.cmd("DEBUG", "POPULATE", limit // (small + 40), "key", small)
+        assert set(run_all(c, *(zeros(i, large) for i in range(limit // large)))) == {large}
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
+def counters(info):
+    return dict(line.split(":", 1) for line in info.decode().split() if ":" in line)
+
+
+def test_lowering_maxmemory_causes_no_work_without_a_time_limit(start, preempted):
+    """The new limit is exceeded by data, holes and empty slabs. One write then adds 1% of it."""
+    keys, limit, size = 300000, 12 * MB, 160000
+    s = start(["--maxmemory-policy", "allkeys-lru"], env=preempted)
+    with s.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 10000, "old", 100)
+        run_all(c, ["CONFIG", "SET", "maxmemory", MB], ["PING"], ["CONFIG", "SET", "maxmemory", 0])  # abandons an eviction
+        c.cmd("DEBUG", "POPULATE", keys, "key", 100)
+        delete = "for i = 0, %d do if i %% 2 == 0 or i %% 4000 < 1000 then redis.call('DEL', 'key:' .. i) end end" % keys
+        replies = run_all(c, ["EVAL", delete, 0], ["INFO"], ["CONFIG", "SET", "maxmemory", limit], ["PING"],
+                          zeros("new", size), ["PING"], ["INFO"])
+    before, after = counters(replies[1]), counters(replies[-1])
+    change = {name: int(after[name]) - int(before[name]) for name in (
+        "evicted_keys", "active_defrag_key_hits", "active_defrag_key_misses", "allocator_resident")}
+    assert int(after["used_memory"]) > 1.1 * limit
+    assert change["evicted_keys"] < 2 * size / 100
+    assert change["active_defrag_key_hits"] + change["active_defrag_key_misses"] < 2000
+    assert change["allocator_resident"] > -3 * MB  # The heap releases about half of that.
+
+
+def test_buffers_of_a_replica_leave_less_room_for_holes(start):
+    master, replica = start(["--maxmemory-policy", "allkeys-random", *FAST]), start()
+    with master.raw() as c, replica.raw() as r:
+        r.cmd("REPLICAOF", "127.0.0.1", master.port)
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up", what="the replica is in sync")
+        replica.send_signal(signal.SIGSTOP)
+        try:
+            while int(master.info("memory")["mem_not_counted_for_evict"]) < 5 * MB:
+                c.cmd("SET", "filler", "x" * 100000)
+            c.cmd("DEBUG", "POPULATE", 100000, "key", 400)
+            each(c, 6000, "redis.call('DEL', 'key:' .. i * 2)")  # Holes of 6% alone do not start a round.
+            memory = master.info("memory")
+            master.config_set("maxmemory", int(memory["used_memory"]) - int(memory["mem_not_counted_for_evict"]))
+            wait_until(lambda: master.info("stats")["active_defrag_hits"] != "0", what="compaction starts")
+        finally:
+            replica.send_signal(signal.SIGCONT)
 
 
 def test_maxmemory_bounds_the_process_while_the_append_only_file_is_replayed(start):
