@@ -420,6 +420,8 @@ static bool check_whole(struct reader *r)
             c->current_epoch = n->config_epoch;
         if (n->master) /* whose line may have come later */
             memcpy(n->shard, n->master->shard, CLUSTER_NAME);
+        /* The file has no flag for a placeholder, so that Redis and Valkey can read it. */
+        n->placeholder = node_is(n, CLUSTER_NODE_NOADDR) && !n->config_epoch && !n->n_slots && moves_involve(c, n);
     }
     return true;
 }

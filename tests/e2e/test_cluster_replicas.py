@@ -121,7 +121,7 @@ def test_a_slot_on_its_way_survives_failovers_of_both_sides():
 
 
 @pytest.mark.ouro_only
-@pytest.mark.parametrize("ending", ["failover", "stable"])
+@pytest.mark.parametrize("ending", ["failover", "stable", "stable after a restart"])
 def test_a_replica_records_a_migration_to_a_node_that_it_has_not_heard_of(ending):
     """The replication stream can be faster than gossip, for example when a reshard follows add-node."""
     slot, pong = key_slot("{m}"), 1
@@ -135,13 +135,20 @@ def test_a_replica_records_a_migration_to_a_node_that_it_has_not_heard_of(ending
         assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", pong) == b"OK"
         assert source.cmd("CLUSTER", "MEET", "127.0.0.1", target.port, target.bus_port) == b"OK"
         wait_until(lambda: target.id() in source.nodes(), what="the source knows the target")
-        assert target.id() not in replica.nodes()
-        assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id()) == b"OK"
-        file = pathlib.Path(replica.dir, "nodes.conf")
-        wait_until(lambda: "[%d->-%s]" % (slot, target.id()) in file.read_text(), what="the slot is recorded as open")
-        if ending == "stable":
+        target_id = target.id()
+        assert target_id not in replica.nodes()
+        if ending != "failover":  # A running target would introduce itself to the replica.
             target.may_die = True
             target.stop()
+        assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target_id) == b"OK"
+        file = pathlib.Path(replica.dir, "nodes.conf")
+        wait_until(lambda: "[%d->-%s]" % (slot, target_id) in file.read_text(), what="the slot is recorded as open")
+        if ending != "failover":
+            assert "noaddr" in file.read_text()
+            if ending == "stable after a restart":
+                replica.stop()
+                replica.start()
+                wait_until(replica.in_sync, 30, what="the replica is in sync again")
             assert source.cmd("CLUSTER", "SETSLOT", slot, "STABLE") == b"OK"
             wait_until(lambda: "[%d-" % slot not in file.read_text(), what="the slot is recorded as stable")
             wait_until(lambda: "noaddr" not in file.read_text(), what="no node without an address remains")
