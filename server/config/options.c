@@ -169,7 +169,9 @@ static const char *check_shutdown(void *base)
 static const char *check_locale(void *base)
 {
     const struct process_config *p = base;
-    locale_t locale = newlocale(LC_COLLATE_MASK, p->locale_collate, (locale_t)0);
+    /* newlocale accepts a list such as "LC_COLLATE=C;LC_CTYPE=C", but setlocale does not for a single category. */
+    bool is_list = strchr(p->locale_collate, ';') != NULL;
+    locale_t locale = is_list ? (locale_t)0 : newlocale(LC_COLLATE_MASK, p->locale_collate, (locale_t)0);
     if (!locale)
         return "Invalid locale name";
     freelocale(locale);

@@ -120,6 +120,11 @@ def test_a_rejected_change_keeps_the_locale(start):
         assert "LC_COLLATE" in maps.read_text()
 
 
+def test_a_list_of_locales_is_rejected(start):
+    with start().raw() as c:
+        assert blames(c.cmd("CONFIG", "SET", "locale-collate", "LC_COLLATE=C;LC_CTYPE=C"), "locale-collate")
+
+
 def test_a_tls_change_does_not_wait_for_the_end_of_a_pause(start):
     server = start_tls(start)
     with server.raw() as c:
