@@ -26,8 +26,9 @@ def slots_json(*args, code=0):
 
 
 def background(*args, **options):
-    return subprocess.Popen([TOOL, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                            **options)
+    """The tool gets the default signal handling, even if the tests run under nohup or as a background job."""
+    return subprocess.Popen(["env", "--default-signal=HUP,INT", TOOL, *map(str, args)], stdout=subprocess.PIPE,
+                            stderr=subprocess.STDOUT, text=True, **options)
 
 
 def form(cluster, replicas, *options):
