@@ -222,14 +222,20 @@ static uint64_t evicted_after_growth(size_t bytes)
     return before - db_size(fx.db);
 }
 
-Test(evict, only_substantial_growth_makes_a_slice_longer)
+/* Returns an allocation that keeps memory usage more than 10% above the limit, however many keys are evicted. */
+static void *fill_far_above_the_limit(void)
 {
     enum { BALLAST = 64 << 20 };
     fill();
-    void *ballast = mem_alloc(BALLAST);
     fx.config.maxmemory_policy = POLICY_ALLKEYS_RANDOM;
     fx.config.maxmemory = BALLAST - (BALLAST / 10);
     fx.config.maxmemory_eviction_tenacity = 10;
+    return mem_alloc(BALLAST);
+}
+
+Test(evict, only_substantial_growth_makes_a_slice_longer)
+{
+    void *ballast = fill_far_above_the_limit();
     uint64_t usual = evicted_after_growth(1);
     cr_expect_eq(evicted_after_growth(64 << 10), usual);
     cr_expect_gt(evicted_after_growth(512 << 10), 10 * usual);
@@ -238,17 +244,15 @@ Test(evict, only_substantial_growth_makes_a_slice_longer)
 
 Test(evict, far_above_the_limit_a_slice_removes_all_growth_however_long_it_takes)
 {
-    enum { BALLAST = 64 << 20, GROWTH = 2 << 20, KEY_BYTES_MAX = 160 };
-    fill();
-    void *ballast = mem_alloc(BALLAST);
-    fx.config.maxmemory_policy = POLICY_ALLKEYS_RANDOM;
-    fx.config.maxmemory = BALLAST - (BALLAST / 10);
-    fx.config.maxmemory_eviction_tenacity = 10;
+    enum { GROWTH = 2 << 20, TOLERATED = GROWTH / 8 };
+    void *ballast = fill_far_above_the_limit();
     uint64_t usual = evicted_after_growth(1);
     ks_evict_stop(fx.ks);
     cr_expect_eq(evicted_after_growth(GROWTH), usual, "growth between two evictions is not urgent");
     (void)evicted_after_growth(1);
-    cr_expect_gt(evicted_after_growth(GROWTH), GROWTH / KEY_BYTES_MAX);
+    size_t before = mem_used();
+    (void)evicted_after_growth(GROWTH);
+    cr_expect_geq(before - mem_used(), GROWTH - TOLERATED);
     mem_free(ballast);
 }
 
