@@ -7,6 +7,20 @@
 typedef int64_t msec_t; /* milliseconds: since 1970 for wall time, since boot for monotonic time */
 typedef int64_t usec_t; /* microseconds, likewise */
 
+/* Limits a duration from a command or a directive to about 139 years. The result can be multiplied by a small number,
+ * added to a time and converted to microseconds without overflow. */
+static inline msec_t clock_duration_ms(int64_t ms)
+{
+    const msec_t longest = (msec_t)1 << 42;
+    return ms < longest ? ms : longest;
+}
+
+/* Converts a deadline. One that is too late for microseconds becomes INT64_MAX, which means never. */
+static inline usec_t clock_deadline_us(msec_t at)
+{
+    return at > INT64_MAX / 1000 ? INT64_MAX : at * 1000;
+}
+
 usec_t clock_wall_us(void);
 usec_t clock_monotonic_us(void);  /* goes on while the machine is suspended, as the rest of the world does */
 usec_t clock_thread_cpu_us(void); /* processor time of this thread: a system call */

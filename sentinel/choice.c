@@ -39,7 +39,7 @@ static bool lacks_data(const struct replica *r)
 static bool may_lose_data(const struct sentinel *s, const struct master *m)
 {
     enum { WAIT_MIN_MS = 10000 };
-    msec_t wait = 2 * m->down_after > WAIT_MIN_MS ? 2 * m->down_after : WAIT_MIN_MS;
+    msec_t wait = m->down_after > WAIT_MIN_MS / 2 ? 2 * clock_duration_ms(m->down_after) : WAIT_MIN_MS;
     return m->i.down && s->env.now - m->i.down_since >= wait;
 }
 
@@ -51,7 +51,7 @@ static bool is_eligible(const struct sentinel *s, const struct replica *r)
     msec_t info_max = m->i.down ? s->periods.ping * SILENT_PERIODS : s->periods.info * INFO_PERIODS;
     /* A master that has turned into a replica stopped serving long before it counts as down. */
     msec_t gone_since = m->i.role == REPLICA && m->i.role_since < m->i.down_since ? m->i.role_since : m->i.down_since;
-    msec_t cut_max = m->down_after * DOWN_TIMES + (m->i.down ? now - gone_since : 0);
+    msec_t cut_max = (clock_duration_ms(m->down_after) * DOWN_TIMES) + (m->i.down ? now - gone_since : 0);
     if (r->i.strong == STRONG_ROLE_UNFIT || r->i.strong == STRONG_ROLE_NEW)
         return false;
     /* A member has every acknowledged write, however long ago it lost its link. */

@@ -39,7 +39,7 @@ bool failover_may_start(struct sentinel *s, struct master *m)
         return false; /* only replicas that lack data: an attempt would fail and delay the next one */
     if (m->i.strong != STRONG_ROLE_OFF && m->i.role == MASTER && !choice_exists(s, m))
         return false; /* likewise, while no member is available */
-    msec_t wait = m->failover_timeout * 2;
+    msec_t wait = clock_duration_ms(m->failover_timeout) * 2;
     if (!m->failover_at || s->env.now - m->failover_at >= wait)
         return true;
     if (m->delay_told != m->failover_at) {

@@ -36,7 +36,7 @@ static bool looks_down(const struct sentinel *s, struct instance *i)
         return true;
     /* The delay lets the result of another Sentinel's failover arrive. In strong mode, haste cannot lose data. */
     msec_t delay = 2 * (i->strong == STRONG_ROLE_OFF ? s->periods.info : s->periods.publish);
-    return (i->role == REPLICA && now - i->role_since > m->down_after + delay) ||
+    return (i->role == REPLICA && now - i->role_since - delay > m->down_after) ||
            (m->reboot_since && now - m->reboot_since > m->reboot_down_after) || lost_its_data(m);
 }
 

@@ -55,7 +55,8 @@ static void repeat_promotion(struct sentinel *s, struct master *m)
 
 void strong_revive_shard(struct sentinel *s, struct master *m)
 {
-    msec_t due = (m->revived_at > m->i.down_since ? m->revived_at : m->i.down_since) + m->failover_timeout;
+    msec_t since = m->revived_at > m->i.down_since ? m->revived_at : m->i.down_since;
+    msec_t due = since + clock_duration_ms(m->failover_timeout);
     if (!m->odown || m->state != FAILOVER_NONE || s->env.now < due || choice_exists(s, m))
         return;
     m->revived_at = s->env.now;

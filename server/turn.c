@@ -118,7 +118,7 @@ static usec_t expire(struct node *n, usec_t now, usec_t budget_us)
         latency_event(n->latency, "expire-cycle", (clock_monotonic_us() - began) / 1000, wall);
     if (next == INT64_MAX)
         return INT64_MAX;
-    return next <= wall ? now : now + (next - wall) * 1000;
+    return next <= wall ? now : now + (clock_duration_ms(next - wall) * 1000);
 }
 
 static usec_t earlier(usec_t a, usec_t b)

@@ -278,7 +278,7 @@ static void begin_scheduled(void *ctx)
 
 static bool point_is_due(const struct saving *s, const struct save_point *p)
 {
-    return total_dirty(s) - s->saved_dirty >= (uint64_t)p->changes && now_ms() - s->last_save > p->seconds * 1000;
+    return total_dirty(s) - s->saved_dirty >= (uint64_t)p->changes && (now_ms() - s->last_save) / 1000 >= p->seconds;
 }
 
 void saving_cron(struct saving *s)

@@ -648,7 +648,7 @@ usec_t migrations_deadline(const struct migrations *all)
     msec_t first = heap_top_key(&all->deadlines);
     if (!list_empty(&all->done) && now_ms(all) + RECHECK_MS < first)
         first = now_ms(all) + RECHECK_MS;
-    return first == INT64_MAX ? INT64_MAX : first * 1000;
+    return clock_deadline_us(first);
 }
 
 /* ---- the beginning ---- */

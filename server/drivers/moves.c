@@ -208,7 +208,7 @@ static struct setslot_wait *begin_wait(struct call *c, const struct cluster_comm
     usec_t now = io_now_monotonic(node_io(c->node));
     k->all = cluster_driver_moves(node_cluster(c->node));
     k->slot = (unsigned)cmd->slot;
-    k->until = timeout_ms == 0 || timeout_ms > (INT64_MAX - now) / 1000 ? INT64_MAX : now + timeout_ms * 1000;
+    k->until = timeout_ms == 0 ? INT64_MAX : now + (clock_duration_ms(timeout_ms) * 1000);
     list_push_back(&k->all->waiting, &k->wait.in_queue);
     return k;
 }

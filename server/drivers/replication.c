@@ -416,7 +416,7 @@ usec_t replication_before_wait(struct replication *r)
         r->polling = poll != REPL_NEVER;
         next = poll < next ? poll : next;
     }
-    return next == REPL_NEVER ? INT64_MAX : next * 1000;
+    return clock_deadline_us(next);
 }
 
 /* ---- clients ---- */

@@ -491,7 +491,7 @@ void sentinel_driver_after_wait(struct sentinel_driver *d)
 
 usec_t sentinel_driver_deadline(const struct sentinel_driver *d)
 {
-    return sentinel_deadline(d->machine) * 1000;
+    return clock_deadline_us(sentinel_deadline(d->machine));
 }
 
 /* ---- for clients ---- */

@@ -296,7 +296,7 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
     msec_t next = repl_next_tick(r); /* it may have changed since replication_before_wait */
     if (s->delay_until && !s->delay_over && s->delay_until < next)
         next = s->delay_until;
-    return next == REPL_NEVER ? INT64_MAX : next * 1000;
+    return clock_deadline_us(next);
 }
 
 /* ---- administration ---- */

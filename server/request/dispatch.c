@@ -580,8 +580,9 @@ void dispatch_config_changed(struct dispatch *d)
     enum { SURELY_GROWS = 64 * 1024 }; /* bytes: dispatch_output_grown may miss smaller replies */
     const struct monitor_config *cfg = &d->options->monitor;
     uint64_t us = cfg->slowlog_log_slower_than >= 0 ? (uint64_t)cfg->slowlog_log_slower_than : UINT64_MAX / 2000;
-    if (latency_enabled(d->latency) && us > (uint64_t)latency_threshold(d->latency) * 1000)
-        us = (uint64_t)latency_threshold(d->latency) * 1000;
+    uint64_t latency_us = (uint64_t)clock_duration_ms(latency_threshold(d->latency)) * 1000;
+    if (latency_enabled(d->latency) && us > latency_us)
+        us = latency_us;
     bool all = cfg->reply_larger_than >= 0 && cfg->reply_larger_than < SURELY_GROWS;
     d->slow_ns = d->slow_ns_set = all ? 0 : us * 1000;
     d->large_request = GATES_ASK_MEMORY;

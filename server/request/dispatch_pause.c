@@ -120,8 +120,7 @@ usec_t dispatch_deadline(const struct dispatch *d)
     if (d->pause == PAUSE_NONE)
         return first;
     for (int i = 0; i < PAUSE_REASONS; i++)
-        if (d->pauses[i].kind != PAUSE_NONE && d->pauses[i].until < INT64_MAX / 1000 &&
-            d->pauses[i].until * 1000 < first)
-            first = d->pauses[i].until * 1000;
+        if (d->pauses[i].kind != PAUSE_NONE && clock_deadline_us(d->pauses[i].until) < first)
+            first = clock_deadline_us(d->pauses[i].until);
     return first;
 }

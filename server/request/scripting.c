@@ -376,8 +376,7 @@ static void watch_engine(void *ctx, struct engine *e)
 
 usec_t scripting_busy_threshold(const struct scripting *s)
 {
-    int64_t ms = node_options(s->node)->process.busy_reply_threshold;
-    return ms > INT64_MAX / 1000 ? INT64_MAX : ms * 1000;
+    return clock_duration_ms(node_options(s->node)->process.busy_reply_threshold) * 1000;
 }
 
 static const char *pause_script(void *ctx)

@@ -61,7 +61,7 @@ static bool parse_numbers(struct call *c, struct migrate_request *q)
     int64_t timeout, db;
     if (!arg_i64(c, 5, &timeout) || !arg_i64(c, 4, &db))
         return false;
-    q->timeout = timeout > 0 ? timeout : TIMEOUT_DEFAULT_MS;
+    q->timeout = timeout > 0 ? clock_duration_ms(timeout) : TIMEOUT_DEFAULT_MS;
     q->db = db < 0 || db > INT32_MAX ? INT32_MAX : (int)db; /* the other side knows how many it has */
     return true;
 }
