@@ -6,6 +6,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/clients/client_evict.h"
+#include "server/disk/loading.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/slot_jobs.h"
 #include "server/io.h"
@@ -17,6 +18,7 @@
 struct eviction {
     struct node *node;
     bool running;       /* more keys must be evicted */
+    bool has_failed;    /* the last attempt could not make room */
     bool later;         /* scheduled for the end of this event loop iteration */
     uint64_t turn;      /* the iteration in which it last ran */
     int64_t hook_bytes; /* ks_hook_bytes when it began */
@@ -84,6 +86,13 @@ static bool has_had_its_share(const struct eviction *e)
     return e->running && e->level_turn == e->turn && mem_used() <= e->level;
 }
 
+/* While the append-only file is replayed, later commands would recreate an evicted key with a part of its value. */
+static bool may_evict(struct node *n)
+{
+    return !slot_jobs_defer_eviction(n) && !replication_leaves_eviction(node_replication(n)) &&
+           dispatch_paused(node_dispatch(n)) == PAUSE_NONE && loading_state(node_loading(n)) == LOADING_NONE;
+}
+
 static enum evict_result evict_keys(struct node *n)
 {
     struct eviction *e = node_eviction(n);
@@ -97,9 +106,7 @@ static enum evict_result evict_keys(struct node *n)
         over = ks_over_limit(ks, apart);
     if (!over && node_stats(n)->over_memory_since)
         stats_over_memory(node_stats(n), false, clock_monotonic_us());
-    if (over && slot_jobs_defer_eviction(n))
-        over = false;
-    if (over && !replication_leaves_eviction(node_replication(n)) && dispatch_paused(node_dispatch(n)) == PAUSE_NONE)
+    if (over && may_evict(n))
         return has_had_its_share(e) ? EVICT_RUNNING : evict_slice(e, apart);
     if (e->running)
         ks_evict_stop(ks);
@@ -107,10 +114,24 @@ static enum evict_result evict_keys(struct node *n)
     return EVICT_OK;
 }
 
+/* Transactions and scripts are atomic, so no key may disappear before they end. This includes the time in which a slow
+ * script lets other clients be answered. */
+static bool is_inside_request(struct node *n)
+{
+    return dispatch_current(node_dispatch(n)) || dispatch_is_busy(node_dispatch(n));
+}
+
 enum evict_result node_evict(struct node *n)
 {
+    struct eviction *e = node_eviction(n);
     clients_evict(node_clients(n)); /* evict clients before keys */
-    enum evict_result result = evict_keys(n);
+    enum evict_result result;
+    if (is_inside_request(n)) {
+        result = e->has_failed && ks_over_limit(node_keyspace(n), 0) ? EVICT_FAIL : EVICT_OK;
+    } else {
+        result = evict_keys(n);
+        e->has_failed = result == EVICT_FAIL;
+    }
     defrag_keep_up(node_defrag(n)); /* It can now reclaim the space of the evicted keys. */
     return result;
 }

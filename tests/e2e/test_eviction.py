@@ -1,5 +1,5 @@
 """What eviction must not take for use of the data set: invalidations it causes itself, the output of clients that
-maxmemory-clients closes first, the stream that a stalled replica has not read."""
+maxmemory-clients closes first, the stream that a stalled replica has not read. Also when eviction must wait."""
 
 import signal
 
@@ -129,3 +129,45 @@ def test_the_stream_of_a_stalled_replica_evicts_no_keys(start):
             assert evicted(master) < 5, master.info("memory")
         finally:
             replica.send_signal(signal.SIGCONT)
+
+
+def test_a_script_in_a_transaction_evicts_no_keys(start):
+    s = start(["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-random"])
+    with s.raw() as c:
+        for request in ["MULTI"], ["SETRANGE", "k", 10000000, "x"], ["EVAL", "return 1", 0], ["EXISTS", "k"]:
+            c.cmd(*request)
+        assert c.cmd("EXEC") == [10000001, 1, 1]
+        wait_until(lambda: c.cmd("EXISTS", "k") == 0, what="the key is evicted afterward")
+
+
+@pytest.mark.parametrize("script", ["return redis.call('incr', 'n')", "#!lua\nreturn redis.call('incr', 'n')"])
+def test_a_script_may_write_if_its_transaction_began_below_the_limit(start, script):
+    s = start(["--maxmemory", "8mb"])
+    with s.raw() as c:
+        for request in ["MULTI"], ["SETRANGE", "k", 10000000, "x"], ["EVAL", script, 0]:
+            c.cmd(*request)
+        assert c.cmd("EXEC") == [10000001, 1]
+        assert c.cmd("EVAL", script, 0).startswith("OOM")
+
+
+def test_other_clients_evict_no_keys_while_a_script_is_busy(start):
+    s = start(["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-random", "--busy-reply-threshold", 1])
+    with s.raw() as c, s.raw() as other:
+        for request in ["MULTI"], ["SETRANGE", "k", 10000000, "x"], ["EVAL", "while true do end", 0], ["EXISTS", "k"]:
+            c.cmd(*request)
+        c.send(encode(["EXEC"]))
+        wait_until(lambda: other.cmd("PING") != b"PONG", what="the script is busy")
+        assert other.cmd("SCRIPT", "KILL") == b"OK"
+        assert c.read()[2] == 1
+        wait_until(lambda: c.cmd("EXISTS", "k") == 0, what="the key is evicted afterward")
+
+
+def test_no_keys_are_evicted_while_the_append_only_file_is_replayed(start, tmp_path):
+    """The second APPEND would recreate an evicted key with only the end of its value."""
+    commands = [["APPEND", "k", "a" * 3000000], *[["DEBUG", "SLEEP", 0.001]] * 300, ["APPEND", "k", "b"]]
+    (tmp_path / "appendonly.aof").write_bytes(b"".join(map(encode, commands)))
+    s = start(["--dir", tmp_path, "--appendonly", "yes", "--maxmemory", "2mb", "--maxmemory-policy", "allkeys-random"])
+    wait_until(lambda: s.info("persistence")["loading"] == "0", 60, what="the end of the replay")
+    with s.raw() as c:
+        assert c.cmd("STRLEN", "k") in (0, 3000001)
+    wait_until(lambda: evicted(s) == 1, what="the key is evicted afterward")
