@@ -47,6 +47,8 @@ void slot_jobs_perform(struct slot_jobs *, const struct migration_action *);
 /* Deletes the keys of these slots over the next event loop iterations. They are hidden until then. */
 void slot_jobs_drop_keys(struct slot_jobs *, const uint8_t *slots);
 bool slot_jobs_drop_pending(const struct slot_jobs *);
+/* Continues that deletion at once, without a time limit. Call it between commands, and not while writes are paused. */
+void slot_jobs_drop_while(struct node *, bool (*is_needed)(struct node *));
 /* Whether cluster tools must not see the keys that this node has in the slot: they are being deleted, or they belong to
  * a MIGRATE that has not finished. `redis-cli --cluster fix` would make the node with more keys the owner. */
 bool slot_jobs_conceals(struct node *, unsigned slot);

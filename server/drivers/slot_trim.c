@@ -94,6 +94,18 @@ usec_t slot_trim_turn(struct slot_jobs *j)
     return slice.yields ? j->trim.rest_until : 0;
 }
 
+void slot_jobs_drop_while(struct node *node, bool (*is_needed)(struct node *))
+{
+    struct slot_jobs *j = slot_jobs_of(node);
+    unsigned before = j->trim.slots_n;
+    while (j->trim.slots_n && is_needed(node)) {
+        if (!ks_lazyfree_step(node_keyspace(node), clock_monotonic_us, 0))
+            step(j);
+    }
+    if (j->trim.slots_n != before)
+        slot_jobs_hide(j);
+}
+
 void slot_jobs_drop_keys(struct slot_jobs *j, const uint8_t *slots)
 {
     struct slot_trim *t = &j->trim;

@@ -24,6 +24,7 @@ struct eviction {
     int64_t hook_bytes; /* ks_hook_bytes when it began */
     uint64_t level_turn; /* the last iteration with a slice */
     size_t level;        /* mem_used after the first slice of that iteration */
+    size_t deferred_at;  /* the counted memory at the last attempt, if slot jobs deferred it; otherwise 0 */
 };
 
 struct eviction *eviction_new(struct node *node)
@@ -89,8 +90,27 @@ static bool has_had_its_share(const struct eviction *e)
 /* While the append-only file is replayed, later commands would recreate an evicted key with a part of its value. */
 static bool may_evict(struct node *n)
 {
-    return !slot_jobs_defer_eviction(n) && !replication_leaves_eviction(node_replication(n)) &&
-           dispatch_paused(node_dispatch(n)) == PAUSE_NONE && loading_state(node_loading(n)) == LOADING_NONE;
+    return !replication_leaves_eviction(node_replication(n)) && dispatch_paused(node_dispatch(n)) == PAUSE_NONE &&
+           loading_state(node_loading(n)) == LOADING_NONE;
+}
+
+static size_t counted_memory(struct node *n)
+{
+    size_t used = mem_used(), apart = memory_not_counted(n);
+    return used > apart ? used - apart : 0;
+}
+
+static bool has_grown_while_deferred(struct node *n)
+{
+    return counted_memory(n) > node_eviction(n)->deferred_at;
+}
+
+/* The keys of migrated slots make room before any key is evicted. Writes could outrun the time slices of their
+ * deletion, so it has to catch up with the growth since the last command. */
+static void keep_up_deletion(struct eviction *e)
+{
+    if (e->deferred_at && may_evict(e->node))
+        slot_jobs_drop_while(e->node, has_grown_while_deferred);
 }
 
 static enum evict_result evict_keys(struct node *n)
@@ -100,13 +120,16 @@ static enum evict_result evict_keys(struct node *n)
     if (e->later) /* The settings have changed. */
         e->level = 0;
     e->later = false;
+    keep_up_deletion(e);
     bool over = ks_over_limit(ks, 0);
     size_t apart = over ? memory_not_counted(n) + own_messages(e) : 0;
     if (over)
         over = ks_over_limit(ks, apart);
     if (!over && node_stats(n)->over_memory_since)
         stats_over_memory(node_stats(n), false, clock_monotonic_us());
-    if (over && may_evict(n))
+    bool defers = over && slot_jobs_defer_eviction(n);
+    e->deferred_at = defers ? counted_memory(n) : 0;
+    if (over && !defers && may_evict(n))
         return has_had_its_share(e) ? EVICT_RUNNING : evict_slice(e, apart);
     if (e->running)
         ks_evict_stop(ks);

@@ -210,6 +210,23 @@ def test_a_full_target_refuses_the_job_and_evicts_nothing(cluster):
     assert (target.cmd("DBSIZE"), target.info("stats")["evicted_keys"]) == (1000, "0")
 
 
+def test_writes_do_not_outrun_the_deletion_of_migrated_keys():
+    limit, size = 24_000_000, 500_000
+    with make_cluster([None] * 2, 2) as cluster:
+        source, target = cluster.nodes
+        assert source.cmd("DEBUG", "POPULATE", 150_000, "{b}", 100) == b"OK"
+        source.config_set("maxmemory-policy", "allkeys-lru", "maxmemory", limit)
+        writes = [["SETRANGE", f"{{bar}}{i}", size - 1, "x"] for i in range(30)]
+        with source.raw() as c:
+            start(source, target)
+            wait_until(lambda: c.cmd("EXISTS", "b") != 0, 60, 0, "the slot has moved")
+            c.send(b"".join(map(encode, [*writes, ["INFO"]])))
+            assert [c.read() for _ in writes] == [size] * len(writes)
+            info = dict(line.split(":", 1) for line in c.read().decode().split() if ":" in line)
+        assert int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) < 1.1 * limit
+        assert info["evicted_keys"] == "0"
+
+
 def test_keys_that_expire_or_are_evicted_on_the_source_do_not_arrive(cluster, tap):
     source, target = cluster.nodes[:2]
     run_all(source, [["SET", "{b}short", 1], ["SET", "{b}kept", 1], ["SET", "{b}later", 1],
