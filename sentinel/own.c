@@ -222,7 +222,7 @@ static bool set_period(struct request *r, int at)
                         r->argv[at + 1].p, (int)r->argv[at].n, r->argv[at].p);
             return false;
         }
-        *period(r->s, i) = v;
+        *period(r->s, i) = clock_duration_ms(v);
         return true;
     }
     resp_errorf(r->w, "ERR Unknown option or number of arguments for SENTINEL DEBUG '%.*s'", (int)r->argv[at].n,

@@ -64,7 +64,7 @@ static struct repl_config machine_config(struct replication *r)
         .timeout_ms = (msec_t)from->repl_timeout * 1000,
         .ping_period_ms = (msec_t)from->repl_ping_replica_period * 1000,
         .backlog_size = from->repl_backlog_size,
-        .backlog_ttl_ms = from->repl_backlog_ttl > INT64_MAX / 1000 ? 0 : from->repl_backlog_ttl * 1000,
+        .backlog_ttl_ms = (from->repl_backlog_ttl < INT32_MAX ? from->repl_backlog_ttl : INT32_MAX) * 1000,
         .spill_size = from->repl_backlog_spill_size,
         .diskless_sync = from->repl_diskless_sync,
         .diskless_delay_ms = (msec_t)from->repl_diskless_sync_delay * 1000,

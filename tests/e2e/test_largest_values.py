@@ -110,6 +110,18 @@ def test_replication_and_persistence_work_with_the_largest_settings(start):
         assert c.cmd("GET", "n") == b"1"
 
 
+@pytest.mark.parametrize("seconds", LARGEST[:2])
+def test_the_backlog_outlives_its_replicas_with_a_huge_ttl(start, seconds):
+    master = start(FAST + ["--repl-backlog-ttl", seconds])
+    replica = start(of_master(master.port))
+    linked(replica)
+    with replica.raw() as c:
+        assert c.cmd("REPLICAOF", "NO", "ONE") == b"OK"
+    wait_until(lambda: master.info("replication")["connected_slaves"] == "0", what="the replica is gone")
+    assert_idle(master)
+    assert master.info("replication")["repl_backlog_active"] == "1"
+
+
 def test_a_cluster_works_with_the_largest_settings():
     with Cluster(3) as cluster:
         cluster.create()
@@ -134,6 +146,24 @@ def test_a_sentinel_works_with_huge_timeouts(start, ms):
         with sentinel.raw() as c:
             assert c.cmd("SENTINEL", "SET", "cache", "down-after-milliseconds", ms, "failover-timeout", ms,
                          "master-reboot-down-after-period", ms) == b"OK"
+            wait_until(lambda: c.cmd("SENTINEL", "FAILOVER", "cache") == b"OK", what="the failover starts")
+        wait_until(lambda: sentinel.state()["port"] == str(replica.port), 30, what="the replica is the master")
+    finally:
+        sentinel.finish()
+
+
+def test_a_sentinel_fails_over_with_huge_debug_periods(start):
+    master = start(FAST)
+    replica = start(of_master(master.port))
+    linked(replica)
+    sentinel = Sentinel(master, BINARY)
+    try:
+        sentinel.start()
+        wait_until(lambda: sentinel.state()["num-slaves"] == "1", what="the sentinel knows the replica")
+        with sentinel.raw() as c:
+            wait_until(lambda: b"ok" in c.cmd("SENTINEL", "REPLICAS", "cache")[0], what="the replica has answered INFO")
+            for period in "INFO-PERIOD", "PING-PERIOD", "ASK-PERIOD", "PUBLISH-PERIOD":
+                assert c.cmd("SENTINEL", "DEBUG", period, INT64_MAX) == b"OK"
             wait_until(lambda: c.cmd("SENTINEL", "FAILOVER", "cache") == b"OK", what="the failover starts")
         wait_until(lambda: sentinel.state()["port"] == str(replica.port), 30, what="the replica is the master")
     finally:
