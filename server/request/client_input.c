@@ -48,6 +48,9 @@ static void keep(struct client *c, struct bytes in)
 {
     if (in.n == 0 || client_is_closing(c))
         return;
+    /* More of a long request will follow. Enlarging a block of this size is slow, and it often takes new pages. */
+    if (c->query.n == 0 && in.n >= RESP_BIG_MIN / 4)
+        (void)buf_reserve(&c->query, RESP_BIG_MIN);
     if (buf_append(&c->query, in) < 0) {
         close_for(c, "Closing client: out of memory for its query buffer");
         return;
