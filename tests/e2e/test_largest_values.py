@@ -134,25 +134,12 @@ def test_a_cluster_works_with_the_largest_settings():
             assert node.cluster_info()["cluster_state"] == "ok"
 
 
-@pytest.mark.parametrize("ms", LARGEST[:2])
-def test_a_sentinel_works_with_huge_timeouts(start, ms):
-    master = start(FAST)
-    replica = start(of_master(master.port))
-    linked(replica)
-    sentinel = Sentinel(master, BINARY)
-    try:
-        sentinel.start()
-        wait_until(lambda: sentinel.state()["num-slaves"] == "1", what="the sentinel knows the replica")
-        with sentinel.raw() as c:
-            assert c.cmd("SENTINEL", "SET", "cache", "down-after-milliseconds", ms, "failover-timeout", ms,
-                         "master-reboot-down-after-period", ms) == b"OK"
-            wait_until(lambda: c.cmd("SENTINEL", "FAILOVER", "cache") == b"OK", what="the failover starts")
-        wait_until(lambda: sentinel.state()["port"] == str(replica.port), 30, what="the replica is the master")
-    finally:
-        sentinel.finish()
-
-
-def test_a_sentinel_fails_over_with_huge_debug_periods(start):
+@pytest.mark.parametrize("command", [
+    *[["SET", "cache", "down-after-milliseconds", ms, "failover-timeout", ms, "master-reboot-down-after-period", ms]
+      for ms in LARGEST[:2]],
+    ["DEBUG", "INFO-PERIOD", INT64_MAX, "PING-PERIOD", INT64_MAX, "ASK-PERIOD", INT64_MAX, "PUBLISH-PERIOD", INT64_MAX],
+], ids=["largest", "large", "debug"])
+def test_a_sentinel_fails_over_with_huge_periods(start, command):
     master = start(FAST)
     replica = start(of_master(master.port))
     linked(replica)
@@ -162,8 +149,7 @@ def test_a_sentinel_fails_over_with_huge_debug_periods(start):
         wait_until(lambda: sentinel.state()["num-slaves"] == "1", what="the sentinel knows the replica")
         with sentinel.raw() as c:
             wait_until(lambda: b"ok" in c.cmd("SENTINEL", "REPLICAS", "cache")[0], what="the replica has answered INFO")
-            for period in "INFO-PERIOD", "PING-PERIOD", "ASK-PERIOD", "PUBLISH-PERIOD":
-                assert c.cmd("SENTINEL", "DEBUG", period, INT64_MAX) == b"OK"
+            assert c.cmd("SENTINEL", *command) == b"OK"
             wait_until(lambda: c.cmd("SENTINEL", "FAILOVER", "cache") == b"OK", what="the failover starts")
         wait_until(lambda: sentinel.state()["port"] == str(replica.port), 30, what="the replica is the master")
     finally:
