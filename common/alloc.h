@@ -27,6 +27,12 @@ size_t mem_good_size(size_t n);   /* bytes that would be set aside for a request
 size_t mem_used(void);            /* bytes handed out: this allocator and the slabs */
 void mem_account(int64_t delta);  /* for allocators built on top (slabs, mappings) */
 
+static inline size_t mem_used_without(size_t part)
+{
+    size_t used = mem_used();
+    return used > part ? used - part : 0;
+}
+
 /* Whether so much could be had now, in one piece or in many: asked before work whose size a client chose and that
  * has no way back from its middle. Costs two system calls above MEM_ASK_MIN, nothing below. */
 #define MEM_ASK_MIN ((size_t)1024 * 1024)

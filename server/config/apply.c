@@ -169,7 +169,7 @@ static void commit_requirepass(struct node *n)
 static void commit_maxmemory(struct node *n)
 {
     uint64_t limit = node_options(n)->keyspace.maxmemory;
-    size_t used = mem_used() - memory_not_counted(n);
+    size_t used = memory_counted(n);
     if (limit && limit < used)
         log_warning(
             "WARNING: the new maxmemory value set via CONFIG SET (%llu) is smaller than the current memory usage "

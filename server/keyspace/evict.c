@@ -267,10 +267,7 @@ static bool choose_visible(struct keyspace *ks, struct victim *ret_victim)
 
 bool ks_over_limit(const struct keyspace *ks, size_t not_counted)
 {
-    if (!ks->config->maxmemory)
-        return false;
-    size_t used = mem_used();
-    return used > not_counted && used - not_counted > ks->config->maxmemory;
+    return ks->config->maxmemory && mem_used_without(not_counted) > ks->config->maxmemory;
 }
 
 /* maxmemory-eviction-tenacity as time: 0 to 0.5 ms in the first tenth, then 15 % more per step;
@@ -294,12 +291,6 @@ static size_t with_messages(const struct keyspace *ks, size_t not_counted, int64
     return not_counted + (caused > 0 ? (size_t)caused : 0);
 }
 
-static size_t counted_memory(size_t not_counted)
-{
-    size_t used = mem_used();
-    return used > not_counted ? used - not_counted : 0;
-}
-
 /* Growth that is too small to matter, such as the buffer of a reply. It must not make a slice longer. */
 static size_t tolerated_growth(const struct keyspace *ks)
 {
@@ -315,7 +306,7 @@ static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t ela
     enum { WELL_ABOVE_FACTOR = 6 };
     if (elapsed <= limit)
         return false;
-    if (ks->evicted_to == 0 || counted_memory(not_counted) <= ks->evicted_to + tolerated_growth(ks))
+    if (ks->evicted_to == 0 || mem_used_without(not_counted) <= ks->evicted_to + tolerated_growth(ks))
         return true;
     uint64_t step = ks->config->maxmemory / 64;
     if (ks_over_limit(ks, not_counted + (2 * step)))
@@ -370,7 +361,7 @@ enum evict_result ks_evict(struct keyspace *ks, size_t not_counted, usec_t (*clo
     else if (ks->config->maxmemory_policy != POLICY_NOEVICTION || ks->garbage)
         result = evict_until(ks, not_counted, clock_us, clock_us());
     /* Tolerated growth keeps the old level, so that it cannot add up. */
-    size_t used = counted_memory(with_messages(ks, not_counted, before));
+    size_t used = mem_used_without(with_messages(ks, not_counted, before));
     if (result != EVICT_RUNNING)
         ks->evicted_to = 0;
     else if (ks->evicted_to == 0 || used < ks->evicted_to)

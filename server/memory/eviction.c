@@ -94,15 +94,9 @@ static bool may_evict(struct node *n)
            loading_state(node_loading(n)) == LOADING_NONE;
 }
 
-static size_t counted_memory(struct node *n)
-{
-    size_t used = mem_used(), apart = memory_not_counted(n);
-    return used > apart ? used - apart : 0;
-}
-
 static bool has_grown_while_deferred(struct node *n)
 {
-    return counted_memory(n) > node_eviction(n)->deferred_at;
+    return memory_counted(n) > node_eviction(n)->deferred_at;
 }
 
 /* The keys of migrated slots make room before any key is evicted. Writes could outrun the time slices of their
@@ -128,7 +122,7 @@ static enum evict_result evict_keys(struct node *n)
     if (!over && node_stats(n)->over_memory_since)
         stats_over_memory(node_stats(n), false, clock_monotonic_us());
     bool defers = over && slot_jobs_defer_eviction(n);
-    e->deferred_at = defers ? counted_memory(n) : 0;
+    e->deferred_at = defers ? memory_counted(n) : 0;
     if (over && !defers && may_evict(n))
         return has_had_its_share(e) ? EVICT_RUNNING : evict_slice(e, apart);
     if (e->running)

@@ -30,6 +30,11 @@ size_t memory_not_counted(struct node *n)
            slot_jobs_figures(n).export_memory;
 }
 
+size_t memory_counted(struct node *n)
+{
+    return mem_used_without(memory_not_counted(n));
+}
+
 static struct memory_overheads overheads(struct node *n)
 {
     struct keyspace *ks = node_keyspace(n);

@@ -14,6 +14,7 @@ struct memory_buffers {
 struct memory_buffers memory_buffers(struct node *);
 /* mem_not_counted_for_evict: buffers that evicting keys would only let grow, and what is about to be freed. */
 size_t memory_not_counted(struct node *);
+size_t memory_counted(struct node *); /* the rest of used_memory, which maxmemory limits */
 
 /* What is not data. */
 struct memory_overheads {

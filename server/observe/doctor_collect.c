@@ -206,7 +206,7 @@ void collect_data(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     struct saving_figures saved;
     uint64_t oom = 0;
     f->used = mem_used();
-    f->counted = f->used - memory_not_counted(n);
+    f->counted = memory_counted(n);
     f->resident = process_rss();
     f->keys = f->rows ? (uint64_t)f->last[SERIES_KEYS] : 0; /* summing all databases here could be slow */
     f->keys_expiring = f->rows ? (uint64_t)f->last[SERIES_KEYS_EXPIRING] : 0;
