@@ -69,11 +69,13 @@ static uint64_t room_left(struct node *node)
     return limit > mem_used() ? limit - mem_used() : 0;
 }
 
-static void check_memory(struct import *m)
+void slot_import_check_memory(struct slot_link *l)
 {
-    struct node *node = m->link.jobs->node;
-    if (ks_over_limit(node_keyspace(node), 0) && room_left(node) == 0)
-        slot_link_fail(&m->link, "Ran out of memory (OOM) during slot import: the target has reached maxmemory");
+    struct node *node = l->jobs->node;
+    if (!ks_over_limit(node_keyspace(node), 0) || room_left(node) > 0)
+        return;
+    l->lacks_memory = true;
+    slot_link_fail(l, "Ran out of memory (OOM) during slot import: the target has reached maxmemory");
 }
 
 /* Refuses a job that will not fit next to the other imports. */
@@ -111,7 +113,7 @@ const uint8_t *slot_import_admit(struct client *c)
         m->awaits_trim = false;
     }
     m->link.jobs->pace.imported_commands++;
-    check_memory(m);
+    slot_import_check_memory(&m->link);
     return m->link.failed ? NULL : m->link.slots;
 }
 
@@ -214,7 +216,7 @@ usec_t slot_import_turn(struct slot_link *l)
     m->bytes_in += arrived;
     l->jobs->imported += arrived;
     m->awaits_trim = m->awaits_trim && slot_trim_overlaps(l->jobs, l->slots);
-    check_memory(m);
+    slot_import_check_memory(l);
     pause_input(m, m->awaits_trim || (m->client->flags & CLIENT_HELD) || replicas_behind(node) > REPLICAS_BEHIND);
     if (arrived)
         ask_for_pacing(m, now);

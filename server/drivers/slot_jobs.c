@@ -22,6 +22,7 @@
 #include "server/drivers/replication.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
+#include "server/request/upcalls.h"
 
 /* A MIGRATION_SYNC that has not been answered. */
 struct slot_sync {
@@ -154,6 +155,17 @@ static enum guard_holds holds_of(enum migration_state state)
     default:
         return GUARD_HOLDS_SLOTS;
     }
+}
+
+bool slot_import_holds_writes(struct node *node)
+{
+    struct slot_jobs *j = slot_jobs_of(node);
+    EACH_LINK(j, at)
+    {
+        if (LINK_AT(at)->lacks_memory && !LINK_AT(at)->closed)
+            return true;
+    }
+    return false;
 }
 
 /* Waiting requests are released after every change, and those that must still wait are held again. */
@@ -298,6 +310,7 @@ static void close_link(struct slot_link *l)
     j->past[l->id % SLOT_JOBS_PAST].progress = slot_jobs_progress_of(j->node, l->id);
     j->past[l->id % SLOT_JOBS_PAST].progress.unsent = 0;
     j->past[l->id % SLOT_JOBS_PAST].id = l->id;
+    j->holds_changed |= l->lacks_memory;
     l->closed = true;
 }
 
@@ -388,12 +401,15 @@ bool slot_jobs_defer_eviction(struct node *node)
     struct slot_jobs *j = slot_jobs_of(node);
     if (!j)
         return false;
+    bool imports = false;
     EACH_LINK(j, at)
     {
-        if (!LINK_AT(at)->exports && !LINK_AT(at)->closed)
-            return true;
+        if (!LINK_AT(at)->exports && !LINK_AT(at)->closed) {
+            slot_import_check_memory(LINK_AT(at));
+            imports = true;
+        }
     }
-    return j->trim.slots_n > 0;
+    return imports || j->trim.slots_n > 0;
 }
 
 struct slot_jobs_figures slot_jobs_figures(struct node *node)

@@ -66,7 +66,8 @@ void slot_jobs_loaded(struct node *, const char *imports);
 /* Fails all jobs that have a link, because the data was flushed. */
 void slot_jobs_flushed(struct node *);
 void slot_jobs_client_gone(struct client *); /* one with CLIENT_IMPORT */
-/* True while an import or a deletion runs. If memory is short, the import fails instead of evicting keys. */
+/* Call it when the node is above maxmemory. Returns true if an import or a deletion runs, which must make room before
+ * any key is evicted. An import then fails, and later writes wait until its copy can be deleted. */
 bool slot_jobs_defer_eviction(struct node *);
 
 struct slot_jobs_figures {

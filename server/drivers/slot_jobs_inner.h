@@ -22,6 +22,7 @@ struct slot_link {
     migration_id id;
     bool exports, closed;
     bool failed;        /* `failure` is set */
+    bool lacks_memory;  /* an import has found the node at maxmemory */
     bool reported;      /* the machine has been told */
     struct buf failure; /* empty if the connection was lost */
     struct slot_job_progress progress;
@@ -119,6 +120,7 @@ void slot_import_perform(struct slot_link *, const struct migration_action *);
 void slot_import_message(struct call *);
 usec_t slot_import_turn(struct slot_link *); /* frees the link some time after CLOSE */
 void slot_import_free(struct slot_link *);
+void slot_import_check_memory(struct slot_link *); /* fails the link if the node is above maxmemory */
 void slot_import_progress(struct slot_link *);
 size_t slot_import_memory(const struct slot_link *);
 

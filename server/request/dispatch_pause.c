@@ -17,6 +17,12 @@ static bool may_write(void *ctx, const struct command_entry *cmd, int argc, cons
     return flags & (CMD_WRITE | CMD_MAY_REPLICATE);
 }
 
+static bool request_may_write(const struct dispatch *d, const struct request *r)
+{
+    return command_is_exec(r->cmd) ? multi_any(r->client, may_write, (void *)d)
+                                   : may_write((void *)d, r->cmd, (int)r->argc, r->argv);
+}
+
 bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
 {
     if (d->pause == PAUSE_NONE || (r->client->flags & CLIENT_REPLICA))
@@ -25,10 +31,7 @@ bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
     enum pause_kind kind = r->client->flags & CLIENT_MASTER ? d->pauses[PAUSE_BY_COMMAND].kind : d->pause;
     if (kind != PAUSE_WRITE)
         return kind == PAUSE_ALL;
-    if (!r->cmd)
-        return false;
-    return may_write((void *)d, r->cmd, (int)r->argc, r->argv) || route_awaits_failover(r->client, r->cmd) ||
-           (command_is_exec(r->cmd) && multi_any(r->client, may_write, (void *)d));
+    return r->cmd && (request_may_write(d, r) || route_awaits_failover(r->client, r->cmd));
 }
 
 /* FLUSHALL affects every slot, and a script that declares no keys may use any. */
@@ -53,12 +56,13 @@ bool dispatch_migration_holds(struct dispatch *d, const struct request *r)
         return false;
     if (exec ? multi_any(client, may_write_any_slot, d) : may_write_any_slot(d, cmd, argc, r->argv))
         return true;
+    if (slot_import_holds_writes(d->node) && request_may_write(d, r))
+        return true;
     struct route route;
     route_find(client, cmd, argc, r->argv, &(struct route_hashes){ r->keys_n, r->hash, r->hashes }, &route);
     if (route.slot < 0 || cluster_serves(node_served(d->node), (unsigned)route.slot))
         return false;
-    bool writes = exec ? multi_any(client, may_write, d) : may_write(d, cmd, argc, r->argv);
-    return route_holds(client, cmd, route.slot, writes);
+    return route_holds(client, cmd, route.slot, request_may_write(d, r));
 }
 
 /* The pause in force, from those that were asked for. Who was held by more than that goes on, and may be held again. */

@@ -210,21 +210,53 @@ def test_a_full_target_refuses_the_job_and_evicts_nothing(cluster):
     assert (target.cmd("DBSIZE"), target.info("stats")["evicted_keys"]) == (1000, "0")
 
 
-def test_writes_do_not_outrun_the_deletion_of_migrated_keys():
-    limit, size = 24_000_000, 500_000
+def large_write(form, key):
+    """Short requests that store 500 kB, so that a whole pipeline of them runs in one event loop iteration."""
+    write = ["SETRANGE", key, 499_999, "x"]
+    return {"plain": [write], "transaction": [["MULTI"], write, ["EXEC"]],
+            "script": [["EVAL", "return redis.call('SETRANGE', KEYS[1], 499999, 'x')", 1, key]]}[form]
+
+
+def assert_writes_fit(c, form, tag, limit):
+    """Writes 15 MB in one pipeline. No write may fail, evict a key or leave the node far above its limit."""
+    requests = [r for i in range(30) for r in [*large_write(form, f"{tag}{i}"), ["INFO", "memory", "stats"]]]
+    c.send(b"".join(map(encode, requests)))
+    for request, reply in [(request, c.read()) for request in requests]:
+        if request[0] != "INFO":
+            assert reply in (500_000, [500_000], b"OK", b"QUEUED")
+            continue
+        info = dict(line.split(":", 1) for line in reply.decode().split() if ":" in line)
+        assert int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) < 1.1 * limit
+        assert info["evicted_keys"] == "0"
+
+
+@pytest.mark.parametrize(("form", "policy"), [("plain", "allkeys-lru"), ("plain", "noeviction"),
+                                              ("script", "allkeys-lru"), ("transaction", "noeviction")])
+def test_an_import_makes_room_for_a_pipeline_of_writes(cluster, form, policy):
+    source, target, _, replica = cluster.nodes
+    limit = 28_000_000
+    target.config_set("maxmemory-policy", policy, "maxmemory", limit)
+    with FakeSource(source, target) as link, target.raw() as c:
+        link.write(*(["SETRANGE", f"{{b}}{i}", 99_999, "x"] for i in range(160)))
+        wait_until(lambda: count(target) == 160)
+        assert_writes_fit(c, form, "{own}", limit)
+        assert "OOM" in ended(target)["message"]
+    wait_until(lambda: count(target) == count(replica) == 0, what="the copy is deleted")
+    caught_up(target, replica)
+    assert target.cmd("DBSIZE") == replica.cmd("DBSIZE") == 30
+
+
+@pytest.mark.parametrize("form", ["plain", "script"])
+def test_writes_do_not_outrun_the_deletion_of_migrated_keys(form):
+    limit = 24_000_000
     with make_cluster([None] * 2, 2) as cluster:
         source, target = cluster.nodes
         assert source.cmd("DEBUG", "POPULATE", 150_000, "{b}", 100) == b"OK"
         source.config_set("maxmemory-policy", "allkeys-lru", "maxmemory", limit)
-        writes = [["SETRANGE", f"{{bar}}{i}", size - 1, "x"] for i in range(30)]
         with source.raw() as c:
             start(source, target)
             wait_until(lambda: c.cmd("EXISTS", "b") != 0, 60, 0, "the slot has moved")
-            c.send(b"".join(map(encode, [*writes, ["INFO"]])))
-            assert [c.read() for _ in writes] == [size] * len(writes)
-            info = dict(line.split(":", 1) for line in c.read().decode().split() if ":" in line)
-        assert int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) < 1.1 * limit
-        assert info["evicted_keys"] == "0"
+            assert_writes_fit(c, form, "{bar}", limit)
 
 
 def test_keys_that_expire_or_are_evicted_on_the_source_do_not_arrive(cluster, tap):
