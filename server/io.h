@@ -96,6 +96,8 @@ void io_refresh_now(struct io *);                 /* reads the clocks again (aft
 /* The next few iterations collect all input that has arrived, at the price of one more system call each. Call it after
  * work that costs much per iteration and little per request, such as an fsync. */
 void io_prefer_large_batches(struct io *);
+/* Keeps the receive buffers that all connections share from growing beyond this size. 0 restores the default. */
+void io_limit_receive_buffers(struct io *, size_t bytes);
 
 struct io_stats {
     uint64_t turns, syscalls;          /* turns done; io_uring_enter or epoll_wait+recv+send calls */

@@ -158,6 +158,11 @@ void io_prefer_large_batches(struct io *io)
     io->large_batches_until = io->stats.turns + TURNS;
 }
 
+void io_limit_receive_buffers(struct io *io, size_t bytes)
+{
+    io->receive_limit = bytes;
+}
+
 void loop_execute(struct io *io)
 {
     io->gathered = 0;

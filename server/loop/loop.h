@@ -184,6 +184,7 @@ struct io {
     int fd_end; /* accepted connections have lower descriptors than this; 0: not yet known */
     size_t gathered; /* bytes of input since `execute` */
     uint64_t large_batches_until; /* stats.turns; see io_prefer_large_batches */
+    size_t receive_limit;         /* see io_limit_receive_buffers */
 
     struct out out;
 

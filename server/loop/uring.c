@@ -599,9 +599,10 @@ static void uring_collect(struct io *io)
 /* The kernel takes the buffers of a ring in order, so a large ring walks through as much memory as
  * it has, however little is in use. It begins small, doubles when it runs dry, and shrinks when
  * that was long ago. */
-static void fit_ring(struct uring *u, usec_t now)
+static void fit_ring(struct uring *u, size_t limit, usec_t now)
 {
-    if (u->ran_dry && u->n_want < URING_BUFS) {
+    size_t most = limit && limit / LOOP_BUF_BYTES < URING_BUFS ? limit / LOOP_BUF_BYTES : URING_BUFS;
+    if (u->ran_dry && 2 * (size_t)u->n_want <= most) {
         u->n_want *= 2;
         for (unsigned id = 0; id < u->n_want; id++) {
             if (!u->offered[id]) {
@@ -614,7 +615,7 @@ static void fit_ring(struct uring *u, usec_t now)
     u->ran_dry = false;
     if (now - u->calm_since < URING_CALM_US)
         return;
-    while (u->most_lent * 4 < u->n_want && u->n_want > URING_BUFS_MIN)
+    while ((u->most_lent * 4 < u->n_want || u->n_want > most) && u->n_want > URING_BUFS_MIN)
         u->n_want /= 2;
     u->calm_since = now;
     u->most_lent = 0;
@@ -643,7 +644,7 @@ static void uring_executed(struct io *io)
     }
     u->most_lent = u->n_lent > u->most_lent ? u->n_lent : u->most_lent;
     u->n_lent = 0;
-    fit_ring(u, io->now_monotonic);
+    fit_ring(u, io->receive_limit, io->now_monotonic);
     buf_ring_publish(&u->bufs);
 }
 

@@ -235,8 +235,8 @@ def test_a_replica_with_maxmemory_frees_its_old_data_before_it_loads_the_new(sta
     assert peak_resident(replica) - empty <= 1.25 * limit
 
 
-def test_receive_buffers_are_released_after_a_burst(start):
-    s = start()
+def burst(s):
+    """Sends deep pipelines on many connections at once. Returns the resident memory before them."""
     request = encode(["EXISTS", "k" * 10000])
     with contextlib.ExitStack() as stack:
         sleeper, *clients = [stack.enter_context(s.raw()) for _ in range(21)]
@@ -246,8 +246,18 @@ def test_receive_buffers_are_released_after_a_burst(start):
             for c in clients:
                 c.send(request * 100)
             assert sleeper.read() == b"OK" and {c.read() for c in clients for _ in range(100)} == {0}
-        print("after the burst:", resident(s) - empty)
+    return empty
 
+
+def test_receive_buffers_take_a_small_share_of_maxmemory(start):
+    s = start(cache_of(32 * MB))
+    empty = burst(s)
+    assert resident(s) - empty < 4 * MB
+
+
+def test_receive_buffers_are_released_after_a_burst(start):
+    s = start()
+    empty = burst(s)
     with s.raw() as c:
         def has_shrunk():
             assert {c.cmd("PING") for _ in range(200)} == {b"PONG"}
