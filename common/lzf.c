@@ -6,10 +6,6 @@
  * and intsets of small elements, which have few other matches. compress_records handles those. */
 #include "common/lzf.h"
 
-#ifdef __SSE2__
-#include <emmintrin.h>
-#endif
-
 #define LITERALS_MAX   32
 #define DISTANCE_MAX   8192
 #define MATCH_MIN      4
@@ -64,19 +60,11 @@ static inline bool put_match(struct output *o, size_t distance, size_t n)
     return true;
 }
 
+/* Compares words instead of vectors, because the next search waits for this result and vectors deliver it later. */
 static inline size_t match_length(const unsigned char *a, const unsigned char *b, size_t max)
 {
     size_t n = MATCH_MIN;
-#ifdef __SSE2__
-    for (; n + 32 <= max; n += 32) {
-        const __m128i *x = (const void *)(a + n), *y = (const void *)(b + n);
-        uint32_t low = (uint32_t)_mm_movemask_epi8(_mm_cmpeq_epi8(_mm_loadu_si128(x), _mm_loadu_si128(y)));
-        uint32_t high = (uint32_t)_mm_movemask_epi8(_mm_cmpeq_epi8(_mm_loadu_si128(x + 1), _mm_loadu_si128(y + 1)));
-        uint32_t differ = ~(low | high << 16);
-        if (differ)
-            return n + (size_t)__builtin_ctz(differ);
-    }
-#endif
+#pragma GCC unroll 4
     for (uint64_t x, y; n + sizeof x <= max; n += sizeof x) {
         memcpy(&x, a + n, sizeof x);
         memcpy(&y, b + n, sizeof y);
@@ -190,6 +178,12 @@ static inline void copy_match(unsigned char *dst, size_t distance, size_t n, siz
     if (distance >= STRIDE && room >= n + STRIDE) {
         for (size_t i = 0; i < n; i += STRIDE)
             memcpy(dst + i, dst + i - distance, STRIDE);
+        return;
+    }
+    if (n <= 8 && room >= 8) { /* A wide load of bytes that were just written in several pieces would stall. */
+#pragma GCC unroll 8
+        for (size_t i = 0; i < 8; i++)
+            dst[i] = dst[i - distance];
         return;
     }
     if (distance >= n) {

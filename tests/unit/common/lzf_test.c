@@ -69,6 +69,23 @@ Test(lzf, text_gets_smaller)
     cr_assert_lt(lzf_compress(bytes_of(text, sizeof text), packed, sizeof packed), 70);
 }
 
+Test(lzf, short_matches_decompress_at_every_distance_from_the_end)
+{
+    enum { START = 20 };
+    for (size_t i = 0; i < START * 6 * 10; i++) {
+        size_t distance = 1 + i % START, length = 3 + i / START % 6, rest = i / START / 6, n = START + length + rest;
+        char packed[64] = "\023abcdefghijklmnopqrst", expected[64] = "abcdefghijklmnopqrst", *out = malloc(n);
+        packed[1 + START] = (char)((length - 2) << 5);
+        packed[2 + START] = (char)(distance - 1);
+        packed[3 + START] = (char)(rest - 1); /* followed by zero bytes */
+        for (size_t k = START; k < START + length; k++)
+            expected[k] = expected[k - distance];
+        cr_assert(lzf_decompress(bytes_of(packed, 3 + START + (rest ? 1 + rest : 0)), out, n));
+        cr_assert_arr_eq(out, expected, n);
+        free(out);
+    }
+}
+
 Test(lzf, noise_is_given_up)
 {
     char noise[1000], packed[1000];
