@@ -9,6 +9,7 @@
 #include "common/log.h"
 #include "common/slab.h"
 #include "server/persist/rdb_inner.h"
+#include "server/types/listpack_form.h"
 #include "server/types/stream.h"
 
 enum { ENTRY_DELETED = 1, ENTRY_SAME_FIELDS = 2 };
@@ -33,22 +34,18 @@ struct steps {
 static int64_t next_number(struct steps *s)
 {
     int64_t v = 0;
-    if (!s->ok || lp_is_end(s->p) || !lp_get_i64(s->p, &v)) {
+    if (!lp_is_end(s->p) && lp_is_int(s->p))
+        s->p += lp_read_int(s->p, &v);
+    else
         s->ok = false;
-        return 0;
-    }
-    s->p = lp_skip(s->p);
     return v;
 }
 
 static void pass(struct steps *s, uint64_t n)
 {
-    for (; s->ok && n > 0; n--) {
-        if (lp_is_end(s->p))
-            s->ok = false;
-        else
-            s->p = lp_skip(s->p);
-    }
+    for (; n > 0 && !lp_is_end(s->p); n--)
+        s->p = lp_skip(s->p);
+    s->ok &= n == 0;
 }
 
 static bool check_entry(struct stream_loading *l, struct steps *s, struct stream_id master,
@@ -75,7 +72,7 @@ static bool check_entry(struct stream_loading *l, struct steps *s, struct stream
     return true;
 }
 
-static bool check_node(struct stream_loading *l, const uint8_t *lp, struct stream_id master)
+static __attribute__((flatten)) bool check_node(struct stream_loading *l, const uint8_t *lp, struct stream_id master)
 {
     struct steps s = { lp_begin(lp), true };
     int64_t count = next_number(&s), deleted = next_number(&s), fields = next_number(&s);

@@ -179,30 +179,12 @@ uint8_t *lp_seek(const uint8_t *lp, int64_t index)
 
 /* ---- reading ---- */
 
-static bool is_string(const uint8_t *p)
-{
-    return *p >= 0x80 && *p <= LP_STRING_32 && (*p & 0xE0) != LP_INT_13;
-}
-
-static int64_t int_at(const uint8_t *p)
-{
-    int64_t v = 0;
-    if (*p < 0x80)
-        return *p;
-    if ((*p & 0xE0) == LP_INT_13)
-        return (int64_t)((uint64_t)(*p & 31) << 59 | (uint64_t)p[1] << 51) >> 51;
-    unsigned n = *p == LP_INT_64 ? 8 : *p - LP_INT_16 + 2u;
-    memcpy(&v, p + 1, n);
-    unsigned spare = 64 - 8 * n;
-    return (int64_t)((uint64_t)v << spare) >> spare;
-}
-
 void lp_get_rare(const uint8_t *p, struct element *ret)
 {
     ret->blob = NULL;
-    if (!is_string(p)) {
+    if (lp_is_int(p)) {
         ret->s = bytes_of(NULL, 0);
-        ret->i = int_at(p);
+        (void)lp_read_int(p, &ret->i);
         return;
     }
     size_t head = *p < LP_INT_13 ? 1 : *p < LP_STRING_32 ? 2 : 5;
@@ -211,9 +193,9 @@ void lp_get_rare(const uint8_t *p, struct element *ret)
 
 bool lp_get_i64(const uint8_t *p, int64_t *ret_v)
 {
-    if (is_string(p))
+    if (!lp_is_int(p))
         return false;
-    *ret_v = int_at(p);
+    (void)lp_read_int(p, ret_v);
     return true;
 }
 

@@ -5,7 +5,8 @@
 #include "common/hash.h"
 #include "common/num.h"
 #include "server/types/block.h"
-#include "server/types/listpack.h"
+#include "server/types/listpack_form.h"
+#include "server/types/listpack_seen.h"
 
 /* ---- validation ---- */
 
@@ -65,20 +66,79 @@ static size_t checked_back(const uint8_t *p, size_t left, size_t size)
     return n;
 }
 
-/* Notes what an entry (valid by itself) tells about the whole. */
-static void note(struct lp_facts *f, const uint8_t *p, size_t entry)
+static void note_text(struct lp_facts *f, size_t n)
 {
+    f->text_max = n > f->text_max ? n : f->text_max;
+}
+
+/* Checks an entry whose head does not give its size. Returns its bytes, or 0 if it is invalid. */
+static __attribute__((noinline)) size_t checked_long(const uint8_t *p, size_t left, struct lp_facts *f)
+{
+    size_t n = checked_entry(p, left), back = n ? checked_back(p + n, left - n, n) : 0;
+    if (back == 0)
+        return 0;
     struct element e;
-    uint8_t encoded[LP_OVERHEAD_MAX];
     lp_get(p, &e);
-    f->count++;
-    f->integers &= !e.s.p;
-    size_t length = e.s.p ? e.s.n : num_len_i64(e.i);
-    if (length > f->text_max)
-        f->text_max = length;
-    size_t shortest = e.s.p ? lp_entry_bytes(e.s) : lp_encode_i64(encoded, e.i);
-    if (shortest != entry) /* as strings are never smaller than integers, equal is the same */
-        f->canonical = false;
+    note_text(f, e.s.n);
+    f->canonical &= lp_entry_bytes(e.s) == n + back; /* Integers are never larger than their text. */
+    f->integers = false;
+    return n + back;
+}
+
+/* Returns true if an integer in an entry of n > 2 bytes would also fit the next smaller form. */
+static inline bool int_fits_smaller(int64_t v, size_t n)
+{
+    static const uint8_t bits[] = { [4] = 12, [5] = 15, [6] = 23, [10] = 31 };
+    return n == 3 ? v >= 0 && v <= LP_INT_7_MAX : (v < 0 ? ~v : v) >> bits[n] == 0;
+}
+
+/* Validates the entries from p to `end`. Short strings and integers are handled inline, with their facts in local
+ * variables. */
+static bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts *f)
+{
+    uint32_t count = 0;
+    uint8_t string_head_max = 0;
+    int64_t low = INT64_MAX, high = INT64_MIN, v;
+    for (size_t n; p < end; p += n, count++) {
+        uint8_t head = *p;
+        size_t left = (size_t)(end - p);
+        if (head <= LP_INT_7_MAX) {
+            n = 2;
+            if (p[1] != 1) /* p[1] is at most the end marker, which fails the test. */
+                return false;
+            v = head;
+        } else if (head < LP_INT_13) {
+            n = (size_t)head - LP_STRING_6 + 2;
+            if (n > left || p[n - 1] != n - 1)
+                return false;
+            string_head_max = head > string_head_max ? head : string_head_max;
+            if (lp_text_i64(bytes_of(p + 1, n - 2), &(int64_t){ 0 }))
+                f->canonical = false;
+            continue;
+        } else if (lp_entry_size[head]) {
+            if (lp_entry_size[head] > left)
+                return false;
+            n = lp_read_int(p, &v);
+            if (p[n - 1] != n - 1)
+                return false;
+            if (int_fits_smaller(v, n))
+                f->canonical = false;
+        } else {
+            if ((n = checked_long(p, left, f)) == 0)
+                return false;
+            continue;
+        }
+        low = v < low ? v : low;
+        high = v > high ? v : high;
+    }
+    f->count = count;
+    f->integers &= string_head_max == 0;
+    note_text(f, string_head_max & 63u);
+    if (low <= high) {
+        note_text(f, num_len_i64(low));
+        note_text(f, num_len_i64(high));
+    }
+    return true;
 }
 
 bool lp_validate(struct bytes b, struct lp_facts *ret_facts)
@@ -87,17 +147,8 @@ bool lp_validate(struct bytes b, struct lp_facts *ret_facts)
     if (b.n < LP_EMPTY || b.n > UINT32_MAX || lp_bytes(lp) != b.n)
         return false;
     struct lp_facts f = { .canonical = true, .integers = true };
-    const uint8_t *p = lp + LP_HEADER, *end = lp + b.n - 1;
-    if (*end != LP_END)
+    if (!lp_is_end(lp_end(lp)) || !check_entries(lp_begin(lp), lp_end(lp), &f))
         return false;
-    while (p < end) {
-        size_t left = (size_t)(end - p), n = checked_entry(p, left);
-        size_t back = n ? checked_back(p + n, left - n, n) : 0;
-        if (back == 0)
-            return false;
-        note(&f, p, n + back);
-        p += n + back;
-    }
     uint16_t count;
     memcpy(&count, lp + 4, sizeof count);
     if (count != UINT16_MAX && count != f.count)
@@ -160,31 +211,15 @@ struct bytes lp_with_short_edges(const uint8_t *lp)
 
 /* ---- duplicates ---- */
 
-static struct bytes entry_bytes(const uint8_t *p)
-{
-    return bytes_of(p, lp_size(p));
-}
-
-/* Collects the offsets of the elements in a hash table with linear probing. The hash function has a secret seed. */
-bool lp_has_duplicates(const uint8_t *lp, unsigned step)
+__attribute__((flatten)) bool lp_has_duplicates(const uint8_t *lp, unsigned step)
 {
     ASSERT(step > 0);
-    size_t slots = 16;
-    while (slots < 3 * (size_t)(lp_count(lp) / step + 1))
-        slots *= 2;
-    uint32_t *offsets = mem_zalloc(slots * sizeof(*offsets));
-    bool found = false;
-    unsigned i = 0;
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p) && !found; p = lp_skip(p), i++) {
-        if (i % step)
-            continue;
-        struct bytes entry = entry_bytes(p);
-        size_t at = hash_bytes(entry) & (slots - 1);
-        while (offsets[at] && !bytes_eq(entry_bytes(lp + offsets[at]), entry))
-            at = (at + 1) & (slots - 1);
-        found = offsets[at] != 0;
-        offsets[at] = (uint32_t)(p - lp);
+    struct lp_seen seen = lp_seen_begin(lp, lp_count(lp) / step + 1);
+    const uint8_t *p = lp_begin(lp);
+    while (!lp_is_end(p) && lp_seen_add(&seen, p, hash_bytes(bytes_of(p, lp_size(p))))) {
+        for (unsigned i = 0; i < step && !lp_is_end(p); i++)
+            p = lp_skip(p);
     }
-    mem_free(offsets);
-    return found;
+    lp_seen_end(&seen);
+    return !lp_is_end(p);
 }

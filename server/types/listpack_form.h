@@ -48,6 +48,44 @@ static inline void lp_form_int(struct lp_form *f, int64_t v)
     f->head_n = (uint8_t)(1 + n);
 }
 
+static inline bool lp_is_int(const uint8_t *p)
+{
+    return *p <= LP_INT_7_MAX || *p > LP_STRING_32 || (*p & 0xE0) == LP_INT_13;
+}
+
+/* Decodes an integer entry and returns its bytes, including the back length. Each width has its own branch with a
+ * constant size, so the processor can go on to the next entry before this one is loaded. */
+static inline __attribute__((always_inline)) size_t lp_read_int(const uint8_t *p, int64_t *ret_v)
+{
+    int32_t v32;
+    int16_t v16;
+    if (*p <= LP_INT_7_MAX) {
+        *ret_v = *p;
+        return 2;
+    }
+    if (*p == LP_INT_64) {
+        memcpy(ret_v, p + 1, sizeof *ret_v);
+        return 10;
+    }
+    if (*p == LP_INT_32) {
+        memcpy(&v32, p + 1, sizeof v32);
+        *ret_v = v32;
+        return 6;
+    }
+    if (*p == LP_INT_24) {
+        memcpy(&v32, p, sizeof v32);
+        *ret_v = v32 >> 8; /* removes the head */
+        return 5;
+    }
+    if (*p == LP_INT_16) {
+        memcpy(&v16, p + 1, sizeof v16);
+        *ret_v = v16;
+        return 4;
+    }
+    *ret_v = (int64_t)((uint64_t)(*p & 31) << 59 | (uint64_t)p[1] << 51) >> 51;
+    return 3;
+}
+
 /* True when the text is kept as a number. Most are told by their first byte. */
 static inline bool lp_text_i64(struct bytes s, int64_t *ret_v)
 {

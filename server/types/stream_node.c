@@ -150,7 +150,7 @@ static inline void strip(struct copying *c)
     else
         memcpy(c->to, c->from, n);
     c->to += n;
-    c->from = lp_skip(c->from);
+    c->from += n + lp_back_size(n);
 }
 
 static void strip_many(struct copying *c, int64_t n)
@@ -168,7 +168,7 @@ static void seal_entry(struct copying *c, int64_t master_fields)
     c->from = lp_skip(c->from); /* the number of elements */
 }
 
-uint8_t *stream_node_seal(uint8_t *node)
+__attribute__((flatten)) uint8_t *stream_node_seal(uint8_t *node)
 {
     struct stream_master m;
     if (is_sealed(node) || lp_bytes(node) > SEALED_MAX)

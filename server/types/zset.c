@@ -9,6 +9,8 @@
 #include "common/sha.h"
 #include "common/slab.h"
 #include "common/sort.h"
+#include "server/types/listpack_form.h"
+#include "server/types/listpack_seen.h"
 #include "server/types/relocate.h"
 #include "server/types/zset_inner.h"
 
@@ -458,42 +460,48 @@ struct value_ref zset_build_end(struct zset_build *b, const struct types_limits 
 
 /* ---- from outside ---- */
 
-static bool scores_are_numbers(const uint8_t *lp)
+static __attribute__((noinline)) bool member_is_before(const uint8_t *a, const uint8_t *b)
 {
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p)) {
-        struct element value;
-        double score;
-        p = lp_skip(p);
-        lp_get(p, &value);
-        if (value.s.p && !num_parse_double(value.s, &score))
-            return false;
-    }
-    return true;
+    struct element x, y;
+    char x_text[ELEMENT_SCRATCH], y_text[ELEMENT_SCRATCH];
+    lp_get(a, &x);
+    lp_get(b, &y);
+    return bytes_cmp(element_text(&x, x_text), element_text(&y, y_text)) < 0;
 }
 
-/* Whether scores ascend, and the members of equal scores too. */
-static bool listpack_in_order(const uint8_t *lp)
+/* Returns what follows the score at p, or NULL if it is not a number. */
+static inline const uint8_t *take_score(const uint8_t *p, double *ret)
 {
-    struct element last = { .i = 0 };
-    char text[ELEMENT_SCRATCH], last_text[ELEMENT_SCRATCH];
-    double last_score = -INFINITY;
-    bool first = true;
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p);) {
-        struct element member;
-        lp_get(p, &member);
-        p = lp_skip(p);
-        double score = zset_lp_score(p);
-        p = lp_skip(p);
-        if (score < last_score)
-            return false;
-        if (!first && score == last_score &&
-            bytes_cmp(element_text(&last, last_text), element_text(&member, text)) >= 0)
-            return false;
+    struct element e;
+    if (lp_is_int(p)) {
+        p += lp_read_int(p, &e.i);
+        *ret = (double)e.i;
+        return p;
+    }
+    lp_get(p, &e);
+    return num_parse_double(e.s, ret) ? lp_skip(p) : NULL;
+}
+
+/* Returns false if a member is repeated or a score is not a number. The order is by score, and then by member. */
+static __attribute__((flatten)) bool check_pairs(const uint8_t *lp, bool *ret_in_order)
+{
+    struct lp_seen seen = lp_seen_begin(lp, lp_count(lp) / 2);
+    const uint8_t *member = lp_begin(lp), *last = NULL;
+    double score, last_score = -INFINITY;
+    bool in_order = true;
+    while (!lp_is_end(member)) {
+        const uint8_t *next = take_score(lp_skip(member), &score);
+        if (!next || !lp_seen_add(&seen, member, hash_bytes(bytes_of(member, lp_size(member)))))
+            break;
+        if (last && score <= last_score && (score < last_score || !member_is_before(last, member)))
+            in_order = false;
         last_score = score;
         last = member;
-        first = false;
+        member = next;
     }
-    return true;
+    lp_seen_end(&seen);
+    *ret_in_order = in_order;
+    return lp_is_end(member);
 }
 
 static struct value_ref rebuild(const uint8_t *lp, const struct types_limits *limits)
@@ -519,12 +527,12 @@ bool zset_load_listpack(struct bytes b, const struct types_limits *limits,
     if (!lp_validate(b, &facts) || facts.count % 2 != 0)
         return false;
     uint8_t *lp = lp_from_bytes(b, &facts);
-    if (lp_has_duplicates(lp, 2) || !scores_are_numbers(lp)) {
+    bool in_order;
+    if (!check_pairs(lp, &in_order)) {
         lp_free(lp);
         return false;
     }
-    if (facts.count / 2 <= listpack_limit(limits) && listpack_takes(limits, facts.text_max) &&
-        listpack_in_order(lp)) {
+    if (facts.count / 2 <= listpack_limit(limits) && listpack_takes(limits, facts.text_max) && in_order) {
         *ret_zset = (struct value_ref){ lp, ENC_LISTPACK };
         return true;
     }

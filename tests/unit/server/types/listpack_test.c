@@ -471,6 +471,45 @@ Test(listpack, elements_in_larger_forms_are_brought_to_the_smallest)
     lp_free(lp);
 }
 
+/* Checks a listpack whose only entry is v in the form with `bytes` bytes after the head; 1 is the 13-bit form. */
+static void check_integer_form(int64_t v, unsigned bytes)
+{
+    uint8_t smallest[LP_OVERHEAD_MAX];
+    uint32_t total = LP_EMPTY + bytes + 2;
+    uint8_t *lp = calloc(total, 1), *p = lp_begin(lp);
+    memcpy(lp, &total, sizeof total);
+    lp[4] = 1;
+    p[0] = (uint8_t)(bytes == 1 ? 0xC0 | (v >> 8 & 31) : bytes == 8 ? 0xF4 : 0xF1 + bytes - 2);
+    memcpy(p + 1, &v, bytes);
+    p[bytes + 1] = (uint8_t)(bytes + 1);
+    p[bytes + 2] = LP_END;
+    struct lp_facts facts;
+    int64_t read;
+    cr_assert(lp_validate(bytes_of(lp, total), &facts));
+    cr_assert(lp_get_i64(p, &read) && read == v);
+    cr_assert_eq(facts.canonical, lp_encode_i64(smallest, v) == bytes + 2, "%lld in %u bytes", (long long)v, bytes);
+    cr_assert_eq(facts.text_max, num_len_i64(v));
+    p[bytes + 1]++;
+    cr_assert_not(lp_validate(bytes_of(lp, total), &facts), "wrong back length");
+    free(lp);
+}
+
+Test(listpack, integers_at_the_limits_of_each_form_are_read_and_checked)
+{
+    static const unsigned forms[][2] = { { 1, 13 }, { 2, 16 }, { 3, 24 }, { 4, 32 }, { 8, 64 } }; /* bytes, bits */
+    for (size_t f = 0; f < sizeof(forms) / sizeof(*forms); f++) {
+        for (unsigned bit = 0; bit < forms[f][1]; bit++) {
+            int64_t below = (int64_t)(((uint64_t)1 << bit) - 1);
+            check_integer_form(below, forms[f][0]);
+            check_integer_form(~below, forms[f][0]);
+            if (bit + 1 < forms[f][1]) {
+                check_integer_form(below + 1, forms[f][0]);
+                check_integer_form(~below - 1, forms[f][0]);
+            }
+        }
+    }
+}
+
 Test(listpack, facts_are_those_of_the_elements)
 {
     struct lp_facts facts;

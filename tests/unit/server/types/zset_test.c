@@ -468,6 +468,10 @@ Test(zset, takes_only_listpacks_that_are_sorted_sets)
         { { "a", "nan" }, 2, false },         { { "a", "-inf", "b", "1.5", "c", "inf" }, 6, true },
         { { "b", "2", "a", "1" }, 4, true }, /* sorted anew */
         { { "b", "1", "a", "1" }, 4, true },
+        { { "a", "1", "a", "1" }, 4, false },
+        { { "b", "2", "a", "1", "c", "x" }, 6, false }, /* damage after the first pair that is out of order */
+        { { "7", "2", "a", "1", "7", "3" }, 6, false },
+        { { "a", "70000", "b", "-70000", "c", "5000000000" }, 6, true },
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         struct value_ref zset;
