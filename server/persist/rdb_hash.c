@@ -118,12 +118,14 @@ static bool load_listpack_times(struct loading *l)
     uint8_t *lp = get_listpack(l->r, &facts);
     if (!lp)
         return false;
-    if (hash_triples_are_usable(lp, facts.text_max, l->limits)) {
+    struct value_ref whole;
+    bool ok = true;
+    if (hash_load_triples(lp, &facts, l->limits, &whole)) {
         hash_free(*l->hash);
-        *l->hash = (struct value_ref){ lp, ENC_LISTPACK_TIMES };
-        return true;
+        *l->hash = whole;
+    } else {
+        ok = facts.count % 3 == 0 ? load_triples(l, lp) : rdb_corrupt(l->r, "Hash listpack integrity check failed.");
     }
-    bool ok = lp_count(lp) % 3 == 0 ? load_triples(l, lp) : rdb_corrupt(l->r, "Hash listpack integrity check failed.");
     lp_free(lp);
     return ok;
 }

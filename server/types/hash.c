@@ -8,6 +8,7 @@
 #include "server/types/block.h"
 #include "server/types/hash_item.h"
 #include "server/types/relocate.h"
+#include "server/types/triples.h"
 
 /* ---- items ---- */
 
@@ -157,7 +158,7 @@ static uint64_t object_elements(const void *object, enum value_encoding enc)
 {
     if (enc == ENC_LISTPACK)
         return lp_count(object) / 2;
-    return enc == ENC_LISTPACK_TIMES ? lp_count(object) / 3 : ((const struct members *)object)->table.count;
+    return enc == ENC_LISTPACK_TIMES ? triples_count(object) : ((const struct members *)object)->table.count;
 }
 
 static uint64_t object_memory(const void *object, enum value_encoding enc, uint64_t samples)
@@ -214,6 +215,11 @@ static void become_table(struct value_ref *hash, uint64_t expected)
     }
     hash_free(*hash);
     *hash = (struct value_ref){ m, ENC_HASHTABLE };
+}
+
+void hash_become_table(struct value_ref *hash)
+{
+    become_table(hash, 0);
 }
 
 void hash_reserve(struct value_ref *hash, uint64_t n, const struct types_limits *limits)

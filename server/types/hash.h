@@ -1,6 +1,6 @@
 /* Hashes: a listpack of fields and values in turn while small, else a table (members.h). It becomes
- * a table as Redis 7.2's does, at the limits given, and never goes back. With fields that expire the
- * listpack has fields, values and times in turn.
+ * a table as Redis 7.2's does, at the limits given, and never goes back. With fields that expire, the
+ * compact form is that of triples.h.
  *
  * Verbs take the hash as a value_ref (see value.h); those that only read, by value. */
 #pragma once
@@ -99,7 +99,7 @@ struct hash_walk {
         const uint8_t *p;
         struct members_walk members;
     };
-    const uint8_t *packed; /* in a listpack with times */
+    uint32_t next_triple; /* with ENC_LISTPACK_TIMES */
 };
 void hash_walk_begin(struct hash_walk *, struct value_ref);
 /* False: done. */
@@ -125,6 +125,7 @@ void hash_pick(struct value_ref, uint64_t k, struct prng *, hash_visit *, void *
 /* From outside (DUMP payloads): checked whole, then brought to the encoding that the limits ask
  * for. */
 bool hash_load_listpack(struct bytes, const struct types_limits *, struct value_ref *ret_hash);
-/* Returns true if a validated listpack of (field, value, expiry) triples is what adding them one by one would build,
- * so that it can be used as a hash with ENC_LISTPACK_TIMES. `text_max` is the length of its longest element. */
-bool hash_triples_are_usable(const uint8_t *lp, size_t text_max, const struct types_limits *);
+/* Builds a hash with ENC_LISTPACK_TIMES from a validated, canonical listpack of (field, value, expiry) triples. Returns
+ * false if adding the fields one by one would fail or would build another encoding. */
+bool hash_load_triples(const uint8_t *lp, const struct lp_facts *, const struct types_limits *,
+                       struct value_ref *ret_hash);

@@ -92,6 +92,8 @@ static inline bool elements_of(const void *item, struct element *ret_field, stru
 /* Encodes the value in the value_size(value.n) bytes at `at`. A large value reuses the blob `shared` if possible. */
 void hash_write_value(uint8_t *at, struct bytes value, struct blob *shared);
 
+void hash_become_table(struct value_ref *); /* from ENC_LISTPACK */
+
 /* ---- thresholds ---- */
 
 static inline uint64_t listpack_limit(const struct types_limits *limits)
@@ -104,7 +106,7 @@ static inline bool listpack_takes(const struct types_limits *limits, size_t n)
     return limit_takes(limits->hash_max_listpack_value, n);
 }
 
-/* ---- hash_times.c: hashes with field expiry; "triples" is their listpack of field, value and expiry ---- */
+/* ---- hash_times.c: hashes with field expiry; "triples" is their compact form (triples.h) ---- */
 
 bool triples_get(struct value_ref, struct bytes field, struct element *ret_value);
 bool hash_delete_timed(struct value_ref *, struct bytes field);

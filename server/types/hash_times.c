@@ -1,14 +1,13 @@
 /* Hashes with field expiry (see hash.h).
  *
- * A small hash is a listpack of (field, value, expiry) triples, searched linearly. The expiry takes 10 bytes, or 2 for
- * the 0 that means none. A large hash is the table of hash.c, whose items hold the expiry (hash_item.h) and which finds
- * due items as the keyspace does.
+ * A small hash is a block of indexed triples (triples.h). A large hash is the table of hash.c, whose items hold the
+ * expiry (hash_item.h) and which finds due items as the keyspace does.
  *
  * Writing a field with an expiry always allocates a new item, which is simpler than updating in place and is rare. */
 #include "common/heap.h"
-#include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/hash_item.h"
+#include "server/types/triples.h"
 
 msec_t hash_hidden_before;
 
@@ -145,213 +144,100 @@ static bool table_delete(struct members *m, struct bytes field)
     return true;
 }
 
-/* ---- the listpack ---- */
+/* ---- triples ---- */
 
-struct triple {
-    uint8_t *field, *value, *time;
-};
-
-static struct triple triple_at(uint8_t *p)
+/* Returns the start of the field's triple, or NULL. */
+static const uint8_t *triple_of(const uint8_t *t, struct bytes field)
 {
-    uint8_t *value = lp_skip(p);
-    return (struct triple){ p, value, lp_skip(value) };
-}
-
-/* Returns the field if it is the one at `p` or the next one. */
-static uint8_t *field_near(uint8_t *p, struct bytes field)
-{
-    for (int i = 0; i < 2 && !lp_is_end(p); i++, p = lp_skip(triple_at(p).time)) {
-        if (lp_equals(p, field))
-            return p;
-    }
-    return NULL;
-}
-
-/* Commands often name many fields in the order in which they were added, so this first looks where the previous search
- * ended. That offset stays at the start of a triple, because changes affect only the triple found and what follows. */
-static bool triple_find(struct value_ref *hash, struct bytes field, struct triple *ret)
-{
-    uint8_t *lp = hash->object, *p = hash->last_found ? field_near(lp + hash->last_found, field) : NULL;
-    if (!p) {
-        work_count(1);
-        p = lp_find(lp_begin(lp), field, 2);
-    }
-    if (!p)
-        return false;
-    hash->last_found = (uint32_t)(p - lp);
-    *ret = triple_at(p);
-    return true;
-}
-
-static msec_t triple_time(const struct triple *t)
-{
-    int64_t at;
-    bool is_time = lp_get_i64(t->time, &at);
-    ASSERT(is_time);
-    return at == 0 ? HASH_NO_TIME : at;
-}
-
-static int64_t triples_time(msec_t at) /* 0 means no expiry, so time 0 is stored as 1 */
-{
-    return at == HASH_NO_TIME ? 0 : at == 0 ? 1 : at;
+    uint32_t i;
+    return triples_find(t, field, &i) ? triples_at(t, i) : NULL;
 }
 
 bool triples_get(struct value_ref hash, struct bytes field, struct element *ret_value)
 {
-    struct triple t;
-    if (!triple_find(&hash, field, &t) || hash_time_hides(triple_time(&t)))
+    const uint8_t *p = triple_of(hash.object, field);
+    if (!p || hash_time_hides(triple_time(p)))
         return false;
-    lp_get(t.value, ret_value);
+    lp_get(triple_value(p), ret_value);
     return true;
 }
 
-static bool triples_delete(struct value_ref *hash, struct bytes field)
+/* Returns the expiry. */
+static inline msec_t triple_read(const uint8_t *p, struct element *ret_field, struct element *ret_value)
 {
-    struct triple t;
-    uint8_t *lp = hash->object;
-    if (!triple_find(hash, field, &t))
-        return false;
-    lp_delete(&lp, t.field, 3);
-    hash->object = lp;
-    return true;
-}
-
-static void triples_append(uint8_t **lp, struct bytes field, struct bytes value, msec_t at)
-{
-    lp_append_pair(lp, field, value);
-    lp_append_i64(lp, triples_time(at));
-}
-
-/* Converts a listpack of pairs to triples. */
-static void become_triples(struct value_ref *hash)
-{
-    uint8_t *lp = lp_new();
-    for (const uint8_t *p = lp_begin(hash->object); !lp_is_end(p);) {
-        const uint8_t *next = lp_skip(lp_skip(p));
-        lp_append_entries(&lp, p, (size_t)(next - p), 2);
-        lp_append_i64(&lp, 0);
-        p = next;
-    }
-    lp_free(hash->object);
-    *hash = (struct value_ref){ lp, ENC_LISTPACK_TIMES };
+    lp_get(triple_field(p), ret_field);
+    lp_get(triple_value(p), ret_value);
+    return triple_time(p);
 }
 
 static void triples_become_table(struct value_ref *hash)
 {
-    struct members *m = members_new(hash_count(*hash));
-    for (uint8_t *p = lp_begin(hash->object); !lp_is_end(p);) {
+    uint8_t *t = hash->object;
+    struct members *m = members_new(triples_count(t));
+    for (uint32_t i = 0; i < triples_count(t); i++) {
         char field_scratch[ELEMENT_SCRATCH], value_scratch[ELEMENT_SCRATCH];
-        struct triple t = triple_at(p);
         struct element field, value;
-        lp_get(t.field, &field);
-        lp_get(t.value, &value);
-        table_put(m, element_text(&field, field_scratch), element_text(&value, value_scratch), NULL,
-                  triple_time(&t));
-        p = lp_skip(t.time);
+        msec_t at = triple_read(triples_at(t, i), &field, &value);
+        table_put(m, element_text(&field, field_scratch), element_text(&value, value_scratch), NULL, at);
     }
-    lp_free(hash->object);
+    lp_free(t);
     *hash = (struct value_ref){ m, ENC_HASHTABLE_TIMES };
 }
 
 static bool triples_put(struct value_ref *hash, struct bytes field, struct bytes value, msec_t at,
-                       const struct types_limits *limits)
+                        const struct types_limits *limits)
 {
-    uint8_t *lp = hash->object;
-    struct triple t;
-    if (!triple_find(hash, field, &t)) {
-        triples_append(&lp, field, value, at == HASH_KEEP_TIME ? HASH_NO_TIME : at);
-        hash->object = lp;
-        if (lp_count(lp) / 3 > listpack_limit(limits))
+    uint8_t *t = hash->object;
+    uint32_t i;
+    if (!triples_find(t, field, &i)) {
+        triples_append(&t, field, value, at == HASH_KEEP_TIME ? HASH_NO_TIME : at);
+        hash->object = t;
+        if (triples_count(t) > listpack_limit(limits))
             triples_become_table(hash);
         return true;
     }
-    if (at != HASH_KEEP_TIME) {
-        size_t offset = (size_t)(t.value - lp);
-        lp_replace_i64(&lp, t.time, triples_time(at));
-        t.value = lp + offset;
-    }
-    lp_replace(&lp, t.value, value);
-    hash->object = lp;
+    if (at != HASH_KEEP_TIME)
+        triples_set_time(&t, i, at);
+    triples_set_value(&t, i, value);
+    hash->object = t;
     return false;
 }
 
-/* Names of the fields that are due, at most `max`. */
-static unsigned triples_due_names(const uint8_t *lp, int64_t now, unsigned max, struct bytes *ret_names,
-                                 char (*scratch)[ELEMENT_SCRATCH])
-{
-    unsigned n = 0;
-    for (uint8_t *p = lp_begin(lp); !lp_is_end(p) && n < max;) {
-        struct triple t = triple_at(p);
-        msec_t at = triple_time(&t);
-        if (at != HASH_NO_TIME && at < now) {
-            struct element field;
-            lp_get(t.field, &field);
-            ret_names[n] = element_text(&field, scratch[n]);
-            n++;
-        }
-        p = lp_skip(t.time);
-    }
-    return n;
-}
-
-/* Copies the remaining fields to a new listpack, in contiguous runs. */
 static unsigned triples_expire(struct value_ref *hash, int64_t now, unsigned max, value_gone *gone, void *ctx)
 {
     struct bytes names[HASH_EXPIRE_MAX];
     char scratch[HASH_EXPIRE_MAX][ELEMENT_SCRATCH];
-    unsigned n = triples_due_names(hash->object, now, max, names, scratch), left = n;
+    uint8_t *t = hash->object;
+    unsigned n = 0;
+    for (uint32_t i = 0; i < triples_count(t) && n < max; i++) {
+        const uint8_t *p = triples_at(t, i);
+        if (triple_is_due(p, now)) {
+            struct element field;
+            lp_get(triple_field(p), &field);
+            names[n] = element_text(&field, scratch[n]);
+            n++;
+        }
+    }
     if (n == 0)
         return 0;
     gone(ctx, names, n);
-    uint8_t *lp = lp_new(), *run = lp_begin(hash->object), *p = run;
-    uint32_t in_run = 0;
-    while (left > 0) {
-        struct triple t = triple_at(p);
-        msec_t at = triple_time(&t);
-        p = lp_skip(t.time);
-        if (at == HASH_NO_TIME || at >= now) {
-            in_run += 3;
-            continue;
-        }
-        lp_append_entries(&lp, run, (size_t)(t.field - run), in_run);
-        run = p;
-        in_run = 0;
-        left--;
-    }
-    uint32_t rest = lp_count(hash->object) - lp_count(lp) - 3 * n;
-    lp_append_entries(&lp, run, (size_t)(lp_end(hash->object) - run), rest);
-    lp_free(hash->object);
-    *hash = (struct value_ref){ lp, ENC_LISTPACK_TIMES };
+    triples_delete_due(&t, now, n);
+    hash->object = t;
     return n;
 }
 
-static int64_t triples_due(const uint8_t *lp)
+bool hash_load_triples(const uint8_t *lp, const struct lp_facts *facts, const struct types_limits *limits,
+                       struct value_ref *ret_hash)
 {
-    int64_t due = TABLE_NOT_DUE;
-    for (uint8_t *p = lp_begin(lp); !lp_is_end(p);) {
-        struct triple t = triple_at(p);
-        msec_t at = triple_time(&t);
-        if (at != HASH_NO_TIME && at < due)
-            due = at;
-        p = lp_skip(t.time);
-    }
-    return due;
-}
-
-bool hash_triples_are_usable(const uint8_t *lp, size_t text_max, const struct types_limits *limits)
-{
-    if (lp_count(lp) % 3 || lp_count(lp) / 3 > listpack_limit(limits) || !listpack_takes(limits, text_max))
+    if (facts->count % 3 || facts->count / 3 > listpack_limit(limits) || !listpack_takes(limits, facts->text_max))
         return false;
-    bool any_timed = false;
-    for (uint8_t *p = lp_begin(lp); !lp_is_end(p);) {
-        struct triple t = triple_at(p);
-        int64_t at;
-        if (!lp_get_i64(t.time, &at) || at < 0 || at > HASH_TIME_MAX)
-            return false;
-        any_timed |= at != 0;
-        p = lp_skip(t.time);
+    struct value_ref hash = { triples_from_listpack(lp, true), ENC_LISTPACK_TIMES };
+    if (!hash.object || !hash_any_field_timed(hash)) {
+        lp_free(hash.object);
+        return false;
     }
-    return any_timed && lp_fits(lp, 0) && !lp_has_duplicates(lp, 3);
+    *ret_hash = hash;
+    return true;
 }
 
 /* ---- both encodings ---- */
@@ -359,10 +245,16 @@ bool hash_triples_are_usable(const uint8_t *lp, size_t text_max, const struct ty
 /* Converts the hash to an encoding that supports field expiry. */
 static void take_times(struct value_ref *hash)
 {
-    if (hash->enc == ENC_LISTPACK)
-        become_triples(hash);
-    else if (hash->enc == ENC_HASHTABLE)
-        hash->enc = ENC_HASHTABLE_TIMES;
+    if (hash->enc == ENC_LISTPACK) {
+        uint8_t *t = triples_from_listpack(hash->object, false);
+        if (t) {
+            lp_free(hash->object);
+            *hash = (struct value_ref){ t, ENC_LISTPACK_TIMES };
+            return;
+        }
+        hash_become_table(hash);
+    }
+    hash->enc = ENC_HASHTABLE_TIMES;
 }
 
 bool hash_put(struct value_ref *hash, struct bytes field, struct bytes value, struct blob *shared, msec_t at,
@@ -376,7 +268,7 @@ bool hash_put(struct value_ref *hash, struct bytes field, struct bytes value, st
     at = stored_time(at);
     if (hash->enc == ENC_LISTPACK_TIMES) {
         if (listpack_takes(limits, field.n) && listpack_takes(limits, value.n) &&
-            lp_fits(hash->object, field.n + value.n + 3 * LP_OVERHEAD_MAX))
+            triples_fit(hash->object, field.n + value.n))
             return triples_put(hash, field, value, at, limits);
         triples_become_table(hash);
     }
@@ -396,12 +288,12 @@ bool hash_set_time(struct value_ref *hash, struct bytes field, msec_t at)
     at = stored_time(at);
     if (hash->enc == ENC_HASHTABLE_TIMES)
         return table_set_time(hash->object, field, at);
-    struct triple t;
-    uint8_t *lp = hash->object;
-    if (!triple_find(hash, field, &t))
+    uint8_t *t = hash->object;
+    uint32_t i;
+    if (!triples_find(t, field, &i))
         return false;
-    lp_replace_i64(&lp, t.time, triples_time(at));
-    hash->object = lp;
+    triples_set_time(&t, i, at);
+    hash->object = t;
     return true;
 }
 
@@ -409,14 +301,13 @@ bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at
 {
     if (hash->enc != ENC_LISTPACK_TIMES)
         return hash_get(*hash, field, ret_value) && hash_set_time(hash, field, at) && hash_get(*hash, field, ret_value);
-    struct triple t;
-    uint8_t *lp = hash->object;
-    if (!triple_find(hash, field, &t) || hash_time_hides(triple_time(&t)))
+    uint8_t *t = hash->object;
+    uint32_t i;
+    if (!triples_find(t, field, &i) || hash_time_hides(triple_time(triples_at(t, i))))
         return false;
-    size_t offset = (size_t)(t.value - lp);
-    lp_replace_i64(&lp, t.time, triples_time(stored_time(at)));
-    hash->object = lp;
-    lp_get(lp + offset, ret_value);
+    triples_set_time(&t, i, stored_time(at));
+    hash->object = t;
+    lp_get(triple_value(triples_at(t, i)), ret_value);
     return true;
 }
 
@@ -424,11 +315,10 @@ bool hash_get_and_set_time(struct value_ref *hash, struct bytes field, msec_t at
 static bool find_time(struct value_ref *hash, struct bytes field, msec_t *ret_at)
 {
     if (hash->enc == ENC_LISTPACK_TIMES) {
-        struct triple t;
-        if (!triple_find(hash, field, &t))
-            return false;
-        *ret_at = triple_time(&t);
-        return true;
+        const uint8_t *p = triple_of(hash->object, field);
+        if (p)
+            *ret_at = triple_time(p);
+        return p != NULL;
     }
     const void *item = members_find(hash->object, hash_bytes(field), field, NULL);
     if (item)
@@ -454,7 +344,15 @@ bool hash_is_hidden(struct value_ref hash, struct bytes field)
 
 bool hash_delete_timed(struct value_ref *hash, struct bytes field)
 {
-    return hash->enc == ENC_LISTPACK_TIMES ? triples_delete(hash, field) : table_delete(hash->object, field);
+    if (hash->enc != ENC_LISTPACK_TIMES)
+        return table_delete(hash->object, field);
+    uint8_t *t = hash->object;
+    uint32_t i;
+    if (!triples_find(t, field, &i))
+        return false;
+    triples_delete(&t, i);
+    hash->object = t;
+    return true;
 }
 
 int64_t hash_due(struct value_ref hash)
@@ -469,11 +367,9 @@ bool hash_any_field_timed(struct value_ref hash)
 {
     if (hash.enc != ENC_LISTPACK_TIMES)
         return hash_due(hash) != TABLE_NOT_DUE;
-    for (uint8_t *p = lp_begin(hash.object); !lp_is_end(p);) {
-        struct triple t = triple_at(p);
-        if (triple_time(&t) != HASH_NO_TIME)
+    for (uint32_t i = 0; i < triples_count(hash.object); i++) {
+        if (triple_time(triples_at(hash.object, i)) != HASH_NO_TIME)
             return true;
-        p = lp_skip(t.time);
     }
     return false;
 }
@@ -504,19 +400,15 @@ uint64_t hash_visible_walk(struct value_ref hash)
 void triples_walk_begin(struct hash_walk *w)
 {
     w->members = (struct members_walk){ .done = true };
-    w->packed = lp_begin(w->hash.object);
+    w->next_triple = 0;
 }
 
 static bool triples_walk_next_time(struct hash_walk *w, struct element *ret_field, struct element *ret_value,
                                   msec_t *ret_at)
 {
-    if (lp_is_end(w->packed))
+    if (w->next_triple == triples_count(w->hash.object))
         return false;
-    struct triple t = triple_at((uint8_t *)w->packed);
-    lp_get(t.field, ret_field);
-    lp_get(t.value, ret_value);
-    *ret_at = triple_time(&t);
-    w->packed = lp_skip(t.time);
+    *ret_at = triple_read(triples_at(w->hash.object, w->next_triple++), ret_field, ret_value);
     return true;
 }
 
@@ -555,10 +447,8 @@ bool hash_random_visible(struct value_ref hash, struct prng *r, struct element *
             return true;
     }
     for (int i = 0; hash.enc == ENC_LISTPACK_TIMES && i < LISTPACK_DRAWS; i++) {
-        struct triple t = triple_at(lp_seek(hash.object, (int64_t)(3 * prng_below(r, hash_count(hash)))));
-        lp_get(t.field, ret_field);
-        lp_get(t.value, ret_value);
-        if (!hash_time_hides(triple_time(&t)))
+        const uint8_t *p = triples_at(hash.object, (uint32_t)prng_below(r, triples_count(hash.object)));
+        if (!hash_time_hides(triple_read(p, ret_field, ret_value)))
             return true;
     }
     uint64_t n = hash_visible(hash);

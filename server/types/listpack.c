@@ -316,8 +316,6 @@ uint8_t *lp_find(const uint8_t *p, struct bytes s, unsigned skip)
         return find_long(p, &f, skip);
     if (skip == 1)
         return find(p, &f, 1);
-    if (skip == 2)
-        return find(p, &f, 2);
     return skip == 0 ? find(p, &f, 0) : find(p, &f, skip);
 }
 
@@ -338,6 +336,11 @@ static uint8_t *splice(uint8_t **lp, const uint8_t *at, size_t cut, size_t add)
     set32(p, (uint32_t)(n - cut + add));
     *lp = p;
     return p + offset;
+}
+
+uint8_t *lp_splice(uint8_t **lp, const uint8_t *at, size_t cut, size_t add)
+{
+    return splice(lp, at, cut, add);
 }
 
 uint8_t *lp_insert_form(uint8_t **lp, uint8_t *at, const struct lp_form *f)

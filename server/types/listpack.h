@@ -251,5 +251,6 @@ bool lp_has_duplicates(const uint8_t *lp, unsigned step);
  * newer servers write a byte shorter: 7F FF, not 00 FF FF. Each side takes the other's listpack for damaged. Both forms
  * are read here. */
 #define LP_EDGE 16383u
+bool lp_is_edge(size_t size); /* size as lp_size returns it */
 bool lp_has_edge(const uint8_t *lp); /* there is such an entry. Quick where none fits */
 struct bytes lp_with_short_edges(const uint8_t *lp); /* as those servers write it: memory of mem_alloc */

@@ -33,14 +33,14 @@ static size_t checked_entry(const uint8_t *p, size_t left)
 
 /* Sizes that fill their groups of 7 bits: here servers do not agree. We, and most of them, spend a byte more on them;
  * Valkey 9.1 and Redis 8.8 do not, so that 16383 is 7F FF where we have 00 FF FF. */
-static bool is_edge(size_t size)
+bool lp_is_edge(size_t size)
 {
     return __builtin_expect(size >= LP_EDGE, 0) && (size == LP_EDGE || size == 2097151 || size == 268435455);
 }
 
 static bool back_is_short(const uint8_t *p, size_t size)
 {
-    return is_edge(size) && *p == 0x7F;
+    return lp_is_edge(size) && *p == 0x7F;
 }
 
 /* Bytes of the back length at p, whoever wrote it. */
@@ -185,7 +185,7 @@ bool lp_has_edge(const uint8_t *lp)
     if (lp_bytes(lp) < LP_EMPTY + LP_EDGE)
         return false;
     for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p)) {
-        if (is_edge(lp_size(p)))
+        if (lp_is_edge(lp_size(p)))
             return true;
     }
     return false;
@@ -199,9 +199,9 @@ struct bytes lp_with_short_edges(const uint8_t *lp)
         size_t n = lp_size(p);
         next = lp_skip(p);
         memcpy(to, p, (size_t)(next - p));
-        if (is_edge(n))
+        if (lp_is_edge(n))
             to[n] = 0x7F; /* of 00 FF FF: what follows is one byte less, and all ones */
-        to += (size_t)(next - p) - is_edge(n);
+        to += (size_t)(next - p) - lp_is_edge(n);
     }
     *to++ = LP_END;
     uint32_t total = (uint32_t)(to - copy);

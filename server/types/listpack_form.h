@@ -152,6 +152,8 @@ static inline uint8_t *lp_form_write(uint8_t *p, const struct lp_form *f)
     return p + f->back_n;
 }
 
+/* Replaces `cut` bytes at `at` with a gap of `add` bytes and returns the gap. The element count is not updated. */
+uint8_t *lp_splice(uint8_t **lp, const uint8_t *at, size_t cut, size_t add);
 /* As lp_insert. */
 uint8_t *lp_insert_form(uint8_t **lp, uint8_t *at, const struct lp_form *);
 /* Removes the entries in `n` bytes from `at` on, which are `count`. */

@@ -59,7 +59,6 @@ const char *value_encoding_name(enum value_encoding); /* "int", "embstr", "raw",
 struct value_ref {
     void *object;
     enum value_encoding enc;
-    uint32_t last_found; /* speeds up consecutive field searches through this copy (hash_times.c); starts at 0 */
 };
 
 /* Functions with `cut` in their name remove many elements at once. They may return the memory of those elements as a

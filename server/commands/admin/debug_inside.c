@@ -12,6 +12,7 @@
 #include "server/commands/admin/debug_digest.h"
 #include "server/persist/rdb_load.h"
 #include "server/types/list.h"
+#include "server/types/triples.h"
 
 static struct entry *find_quietly(struct call *c, struct bytes key)
 {
@@ -166,9 +167,12 @@ void debug_listpack(struct call *c)
     }
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     bool plain;
-    print_listpack(entry_type(e) == TYPE_LIST ? (const uint8_t *)list_chunk(ref_of(e), 0, &plain).p
-                                              : entry_object(e),
-                   &b);
+    uint8_t *converted = entry_encoding(e) == ENC_LISTPACK_TIMES ? triples_to_listpack(entry_object(e)) : NULL;
+    if (entry_type(e) == TYPE_LIST)
+        print_listpack((const uint8_t *)list_chunk(ref_of(e), 0, &plain).p, &b);
+    else
+        print_listpack(converted ? converted : entry_object(e), &b);
+    lp_free(converted);
     log_raw(buf_cstr(&b));
     buf_done(&b);
     resp_simple_str(c->w, "Listpack structure printed on stdout");

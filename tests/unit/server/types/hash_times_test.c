@@ -2,11 +2,12 @@
 #include "common/alloc.h"
 #include "common/table.h"
 #include "model.h"
-#include "server/types/hash.h"
+#include "server/types/triples.h"
 
 #define NOW ((msec_t)1700000000000)
 
 static const struct types_limits small = { .hash_max_listpack_entries = 8, .hash_max_listpack_value = 64 };
+static const struct types_limits roomy = { .hash_max_listpack_entries = 1000, .hash_max_listpack_value = 1 << 30 };
 static const struct types_limits none = { .hash_max_listpack_entries = 0, .hash_max_listpack_value = 64 };
 
 struct field {
@@ -137,6 +138,26 @@ static void do_copy(struct model *m, struct prng *r)
     m->hash = copy;
 }
 
+/* Replaces compact triples with what saving and loading them builds. */
+static void do_reload(struct model *m, struct prng *r)
+{
+    if (m->hash.enc != ENC_LISTPACK_TIMES || !hash_any_field_timed(m->hash))
+        return;
+    struct lp_facts facts;
+    struct value_ref loaded;
+    uint8_t *lp = triples_to_listpack(m->hash.object);
+    cr_assert(lp_validate(bytes_of(lp, lp_bytes(lp)), &facts) && facts.canonical);
+    cr_assert_leq(lp_bytes(m->hash.object), lp_bytes(lp), "the index costs no memory");
+    cr_assert(hash_load_triples(lp, &facts, m->limits, &loaded));
+    for (uint32_t i = 1; i < m->n; i++) {
+        uint64_t before = (uint64_t)triple_time(triples_at(loaded.object, i - 1));
+        cr_assert_leq(before, (uint64_t)triple_time(triples_at(loaded.object, i)), "saved in order of expiry");
+    }
+    lp_free(lp);
+    hash_free(m->hash);
+    m->hash = loaded;
+}
+
 struct seen {
     struct model *m;
     uint64_t n;
@@ -205,7 +226,7 @@ static void check_walks(struct model *m, struct prng *r)
 static void run(const struct types_limits *limits, unsigned seed, int rounds)
 {
     static void (*const steps[])(struct model *, struct prng *) = {
-        do_put, do_put, do_put, do_put, do_set_time, do_set_time, do_delete, do_wait, do_copy,
+        do_put, do_put, do_put, do_put, do_set_time, do_set_time, do_delete, do_wait, do_copy, do_reload,
     };
     struct prng r;
     struct model m = { .hash = hash_new(), .limits = limits, .now = NOW };
@@ -227,6 +248,7 @@ Test(hash_times, random_changes_do_what_a_plain_list_does)
     for (unsigned seed = 1; seed <= 25; seed++) {
         run(&small, seed, 150);
         run(&none, seed, 300);
+        run(&roomy, seed, 200);
     }
     cr_assert_eq(mem_used(), used);
 }
@@ -268,4 +290,86 @@ Test(hash_times, memory_is_exact)
             cr_assert_eq(hash_value_ops.memory(h.object, h.enc, 0), mem_used() - used, "%d", i);
     }
     hash_free(h);
+}
+
+static struct bytes numbered(char text[static 16], int i)
+{
+    return bytes_of(text, (size_t)snprintf(text, 16, i % 2 ? "%d" : "field%d", i));
+}
+
+static void ignore_gone(void *ctx, const struct bytes *names, unsigned n)
+{
+}
+
+/* There are more fields than tags, and each value is the name of another field. */
+Test(hash_times, fields_with_equal_tags_stay_distinct_while_others_expire)
+{
+    enum { N = 1000 };
+    char name[16], text[16];
+    struct value_ref h = hash_new();
+    hash_hidden_before = 0;
+    for (int i = 0; i < N; i++)
+        hash_put(&h, numbered(name, i), numbered(text, i + 1), NULL, i % 3 ? NOW + i % 3 : HASH_NO_TIME, &roomy);
+    cr_assert_eq(hash_expire(&h, NOW + 2, 10, ignore_gone, NULL), 10);
+    cr_assert_eq(hash_count(h), N - 10);
+    while (hash_expire(&h, NOW + 2, HASH_EXPIRE_MAX, ignore_gone, NULL))
+        ;
+    cr_assert_eq(h.enc, ENC_LISTPACK_TIMES);
+    for (int i = 0; i < N + 100; i++) {
+        struct element value;
+        bool exists = i < N && i % 3 != 1;
+        cr_assert_eq(hash_get(h, numbered(name, i), &value), exists, "%d", i);
+        cr_assert(!exists || element_is(&value, numbered(text, i + 1)), "%d", i);
+    }
+    hash_free(h);
+}
+
+Test(hash_times, a_hash_too_large_for_the_offsets_becomes_a_table)
+{
+    enum { HALF = 1 << (TRIPLE_OFFSET_BITS - 1) };
+    char *half = calloc(HALF, 1);
+    for (int timed_first = 0; timed_first < 2; timed_first++) {
+        struct value_ref h = hash_new();
+        struct element value;
+        hash_put(&h, BYTES("a"), bytes_of(half, HALF), NULL, timed_first ? NOW : HASH_NO_TIME, &roomy);
+        cr_assert_eq(h.enc, timed_first ? ENC_LISTPACK_TIMES : ENC_LISTPACK);
+        hash_set(&h, BYTES("b"), bytes_of(half, HALF), NULL, &roomy);
+        cr_assert(hash_set_time(&h, BYTES("b"), HASH_TIME_MAX));
+        cr_assert_eq(h.enc, ENC_HASHTABLE_TIMES);
+        cr_assert_eq(hash_count(h), 2);
+        cr_assert(hash_get(h, BYTES("b"), &value) && value.s.n == HALF);
+        hash_free(h);
+    }
+    free(half);
+}
+
+Test(hash_times, only_valid_triples_are_loaded_whole)
+{
+    static const struct {
+        const char *texts[7];
+        bool ok;
+    } cases[] = {
+        { { "a", "1", "5", "b", "a", "0" }, true },
+        { { "a", "1", "5", "a", "2", "5" }, false }, /* repeated field */
+        { { "7", "1", "5", "7", "2", "5" }, false },
+        { { "a", "1", "5", "b" }, false },
+        { { "a", "1", "soon" }, false },
+        { { "a", "1", "-1" }, false },
+        { { "a", "1", "140737488355327" }, true },
+        { { "a", "1", "140737488355328" }, false }, /* after HASH_TIME_MAX */
+        { { "a", "1", "0" }, false },               /* no expiry at all */
+    };
+    size_t used = mem_used();
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lp_facts facts;
+        struct value_ref h = { NULL, ENC_LISTPACK };
+        uint8_t *lp = lp_new();
+        for (const char *const *text = cases[i].texts; *text; text++)
+            lp_append(&lp, bytes_of_str(*text));
+        cr_assert(lp_validate(bytes_of(lp, lp_bytes(lp)), &facts));
+        cr_expect_eq(hash_load_triples(lp, &facts, &small, &h), cases[i].ok, "case %zu", i);
+        hash_free(h);
+        lp_free(lp);
+    }
+    cr_assert_eq(mem_used(), used);
 }
