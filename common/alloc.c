@@ -536,6 +536,11 @@ void mem_populate_if_unused(void *p, size_t n)
     mem_populate(p, n);
 }
 
+void mem_mark_used(void *p)
+{
+    ((volatile char *)p)[1] = 1;
+}
+
 void *mem_try_alloc(size_t n)
 {
     return injected_failure() ? NULL : alloc_counted(n, false);

@@ -43,6 +43,8 @@ bool mem_could_have(size_t n);
 void mem_populate(void *p, size_t n);
 /* mem_populate for bytes that were just allocated and hold nothing yet, unless they seem to be resident already. */
 void mem_populate_if_unused(void *p, size_t n);
+/* Call it before freeing a block that may begin with zeros, so that its next owner can tell that it is resident. */
+void mem_mark_used(void *p);
 /* Zeroed pages of the kernel's that no figure counts: for what is the same in every server, with or without data. */
 void *mem_map(size_t n);
 void mem_unmap(void *p, size_t n);

@@ -1,7 +1,10 @@
 /* Blobs, see blob.h: counted by plain integers, since only the loop's thread takes and drops
  * references.
  *
- * Blobs of BLOB_LAZY bytes or more are freed by a background thread (free_later.h).
+ * From APART_MIN bytes on, the header and the data are separate blocks. Values often have a size such as 16 KiB or
+ * 1 MiB, and a header in front would push them into the allocator's next size class, which is 25% larger.
+ *
+ * Blobs above BLOB_LAZY bytes are freed by a background thread (free_later.h).
  *
  * A blob that is huge, or large and growing, is a mapping of its own. The kernel can enlarge that without copying it,
  * while the general allocator would copy hundreds of megabytes for one APPEND. */
@@ -11,7 +14,6 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
-#include "common/checked.h"
 #include "common/free_later.h"
 #include "common/relocate.h"
 #include "common/sanitize.h"
@@ -21,8 +23,9 @@ STATIC_ASSERT(BLOB_LAZY > BLOB_MIN, "small blobs are freed at once");
 
 STATIC_ASSERT(sizeof(struct blob) + BLOB_SLAB_MAX == (size_t)SLAB_LINES_MAX * SLAB_LINE, "the largest class");
 
-enum home { HOME_HEAP, HOME_SLAB, HOME_MAPPING };
+enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the data */
 
+#define APART_MIN          ((size_t)8000)
 #define MAPPED_NEW_MIN     ((size_t)MEM_REUSED_MAX)
 #define MAPPED_GROWING_MIN ((size_t)2 * 1024 * 1024)
 #define HUGE_MIN           ((size_t)8 * 1024 * 1024)
@@ -32,55 +35,65 @@ enum home { HOME_HEAP, HOME_SLAB, HOME_MAPPING };
 
 static _Atomic size_t mappings;
 
-/* Bytes to ask for; false when the size cannot be. *ret_cap is what then fits into data[]. */
-static bool plan(size_t cap, size_t *ret_bytes, size_t *ret_cap)
+static bool wants_mapping(size_t cap, size_t least)
 {
-    size_t bytes;
-    if (!checked_add(sizeof(struct blob), cap, &bytes))
-        return false;
-    *ret_bytes = mem_good_size(bytes);
-    *ret_cap = *ret_bytes - sizeof(struct blob);
-    return true;
+    return !WITH_ASAN && mem_good_size(cap) >= least && atomic_load(&mappings) < MAPPINGS_MAX;
 }
 
-static bool wants_mapping(size_t bytes, size_t least)
+static bool is_apart(const struct blob *b)
 {
-    return !WITH_ASAN && bytes >= least && atomic_load(&mappings) < MAPPINGS_MAX;
+    return b->home == HOME_HEAP_APART || b->home == HOME_MAPPING;
 }
 
-/* `b` is a new mapping, or NULL. */
-static struct blob *in_mapping(struct blob *b, size_t n, size_t bytes)
+/* `b` is a new block of `bytes` for both the header and the data, or NULL. */
+static struct blob *in_one_block(struct blob *b, enum home home, size_t n, size_t bytes)
 {
-    if (!b)
-        return NULL;
-    atomic_fetch_add(&mappings, 1);
-    *b = (struct blob){ .refs = 1, .home = HOME_MAPPING, .n = n, .cap = bytes - sizeof *b };
+    if (b)
+        *b = (struct blob){ .refs = 1, .home = home, .n = n, .cap = bytes - sizeof *b, .data = (char *)(b + 1) };
     return b;
 }
 
-/* `b` is a new heap block, or NULL. The caller is about to fill its `n` bytes. */
-static struct blob *in_heap(struct blob *b, size_t n, size_t bytes)
+/* `data` is a new block of `cap` bytes, or NULL. */
+static struct blob *with_header(char *data, enum home home, size_t n, size_t cap)
 {
-    if (!b)
+    if (!data)
         return NULL;
-    if (n <= AT_ONCE_MAX)
-        mem_populate_if_unused(b, sizeof *b + n);
-    *b = (struct blob){ .refs = 1, .n = n, .cap = bytes - sizeof *b };
+    if (home == HOME_MAPPING)
+        atomic_fetch_add(&mappings, 1);
+    struct blob *b = mem_alloc(sizeof *b);
+    *b = (struct blob){ .refs = 1, .home = home, .n = n, .cap = cap, .data = data };
     return b;
+}
+
+/* The caller is about to fill the first `n` bytes. */
+static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
+{
+    if (cap < APART_MIN) {
+        size_t bytes = mem_good_size(sizeof(struct blob) + cap);
+        return in_one_block(alloc(bytes), HOME_HEAP, n, bytes);
+    }
+    size_t bytes = mem_good_size(cap);
+    struct blob *b = with_header(alloc(bytes), HOME_HEAP_APART, n, bytes);
+    if (b && n <= AT_ONCE_MAX)
+        mem_populate_if_unused(b->data, n);
+    return b;
+}
+
+static struct blob *in_mapping(size_t n, size_t cap)
+{
+    size_t bytes = mem_good_size(cap);
+    return with_header(mem_try_remap(NULL, 0, bytes), HOME_MAPPING, n, bytes);
 }
 
 /* A new mapping is always zeroed. jemalloc zeroes a used block by releasing its pages, which is slower than memset. */
 static struct blob *try_new(size_t n, size_t cap, size_t mapped_min, bool zeroed)
 {
     ASSERT(n <= cap);
-    size_t bytes, room;
-    if (!plan(cap, &bytes, &room))
-        return NULL;
-    if (wants_mapping(bytes, mapped_min))
-        return in_mapping(mem_try_remap(NULL, 0, bytes), n, bytes);
+    if (wants_mapping(cap, mapped_min))
+        return in_mapping(n, cap);
     if (zeroed && n > AT_ONCE_MAX)
-        return in_heap(mem_try_zalloc(bytes), n, bytes);
-    struct blob *b = in_heap(mem_try_alloc(bytes), n, bytes);
+        return in_heap(mem_try_zalloc, n, cap);
+    struct blob *b = in_heap(mem_try_alloc, n, cap);
     if (b && zeroed)
         memset(b->data, 0, n);
     return b;
@@ -99,11 +112,8 @@ struct blob *blob_try_zeroed(size_t n)
 struct blob *blob_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
-    size_t bytes, room;
-    if (!plan(cap, &bytes, &room))
-        PANIC("a blob of %zu bytes", cap);
-    struct blob *b = wants_mapping(bytes, MAPPED_NEW_MIN) ? mem_try_remap(NULL, 0, bytes) : NULL;
-    return b ? in_mapping(b, n, bytes) : in_heap(mem_alloc(bytes), n, bytes);
+    struct blob *b = wants_mapping(cap, MAPPED_NEW_MIN) ? in_mapping(n, cap) : NULL;
+    return b ? b : in_heap(mem_alloc, n, cap);
 }
 
 /* Rounds up to the largest size with the same number of blocks per slab, so that fewer classes are in use. */
@@ -120,8 +130,7 @@ struct blob *blob_copy_of(struct bytes s)
         b = blob_new(s.n, s.n);
     } else {
         size_t lines = lines_for(s.n);
-        b = slab_alloc_lines(lines);
-        *b = (struct blob){ .refs = 1, .home = HOME_SLAB, .n = s.n, .cap = (lines * SLAB_LINE) - sizeof *b };
+        b = in_one_block(slab_alloc_lines(lines), HOME_SLAB, s.n, lines * SLAB_LINE);
     }
     memcpy(b->data, s.p, s.n);
     return b;
@@ -129,9 +138,14 @@ struct blob *blob_copy_of(struct bytes s)
 
 struct blob *blob_relocate(struct blob *b)
 {
-    if (b->refs > 1 || b->home == HOME_MAPPING)
+    if (b->refs > 1)
         return b;
-    return b->home == HOME_SLAB ? relocate_lines(b, blob_allocated(b) / SLAB_LINE) : relocate_heap(b);
+    b = b->home == HOME_SLAB ? relocate_lines(b, blob_allocated(b) / SLAB_LINE) : relocate_heap(b);
+    if (!is_apart(b))
+        b->data = (char *)(b + 1);
+    else if (b->home == HOME_HEAP_APART)
+        b->data = relocate_heap(b->data);
+    return b;
 }
 
 struct blob *blob_ref(struct blob *b)
@@ -142,6 +156,21 @@ struct blob *blob_ref(struct blob *b)
     return b;
 }
 
+static void free_data(const struct blob *b)
+{
+    if (b->home == HOME_MAPPING) {
+        atomic_fetch_sub(&mappings, 1);
+        free_later_mapping(b->data, b->cap);
+        return;
+    }
+    if (b->cap <= AT_ONCE_MAX)
+        mem_mark_used(b->data);
+    if (b->cap > BLOB_LAZY && (b->cap >= HUGE_MIN || free_later_pending() < QUEUED_MAX))
+        free_later_block(b->data);
+    else
+        mem_free(b->data);
+}
+
 void blob_unref(struct blob *b)
 {
     if (!b)
@@ -149,41 +178,43 @@ void blob_unref(struct blob *b)
     ASSERT(b->refs > 0);
     if (--b->refs)
         return;
-    size_t bytes = blob_allocated(b);
-    if (b->home == HOME_SLAB) {
-        slab_free_lines(b, bytes / SLAB_LINE);
-    } else if (b->home == HOME_MAPPING) {
-        atomic_fetch_sub(&mappings, 1);
-        free_later_mapping(b, bytes);
-    } else if (b->cap >= BLOB_LAZY && (bytes >= HUGE_MIN || free_later_pending() < QUEUED_MAX)) {
-        free_later_block(b);
-    } else {
+    if (is_apart(b))
+        free_data(b);
+    if (b->home == HOME_SLAB)
+        slab_free_lines(b, blob_allocated(b) / SLAB_LINE);
+    else
         mem_free(b);
+}
+
+/* Enlarges the separate block of a blob without copying it, if possible. Returns NULL otherwise. */
+static char *enlarged_data(struct blob *b, size_t bytes)
+{
+    if (b->home == HOME_MAPPING)
+        return mem_try_remap(b->data, b->cap, bytes);
+    if (!wants_mapping(bytes, MAPPED_GROWING_MIN))
+        return mem_try_realloc(b->data, bytes);
+    char *moved = b->n >= BLOB_LAZY ? mem_try_move_to_mapping(b->data, bytes) : NULL;
+    if (moved) {
+        atomic_fetch_add(&mappings, 1);
+        b->home = HOME_MAPPING;
     }
+    return moved;
 }
 
 struct blob *blob_writable(struct blob *b, size_t cap)
 {
-    size_t bytes, room;
     if (cap < b->n)
         cap = b->n;
     if (b->refs == 1 && cap <= b->cap)
         return b;
-    if (!plan(cap, &bytes, &room))
-        return NULL;
-    bool keeps_home = b->home == HOME_MAPPING || (b->home == HOME_HEAP && !wants_mapping(bytes, MAPPED_GROWING_MIN));
-    if (b->refs == 1 && keeps_home) {
-        struct blob *larger =
-            b->home == HOME_HEAP ? mem_try_realloc(b, bytes) : mem_try_remap(b, blob_allocated(b), bytes);
-        if (larger)
-            larger->cap = room;
-        return larger;
-    }
-    if (b->refs == 1 && b->home == HOME_HEAP && b->n >= BLOB_LAZY) {
-        size_t n = b->n;
-        struct blob *moved = in_mapping(mem_try_move_to_mapping(b, bytes), n, bytes);
-        if (moved)
-            return moved;
+    if (b->refs == 1 && is_apart(b)) {
+        size_t bytes = mem_good_size(cap);
+        char *data = enlarged_data(b, bytes);
+        if (data) {
+            b->data = data;
+            b->cap = bytes;
+            return b;
+        }
     }
     struct blob *copy = try_new(b->n, cap, cap > b->cap ? MAPPED_GROWING_MIN : MAPPED_NEW_MIN, false);
     if (!copy)

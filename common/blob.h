@@ -9,15 +9,15 @@
 #include "common/bytes.h"
 
 #define BLOB_MIN 1024            /* bytes: strings below live in the entry of their key */
-#define BLOB_SLAB_MAX 4328       /* bytes */
-#define BLOB_LAZY (1024 * 1024)  /* bytes: freed off the loop from here on */
+#define BLOB_SLAB_MAX 4320       /* bytes */
+#define BLOB_LAZY (1024 * 1024)  /* bytes: larger blobs are freed by a thread */
 
 struct blob {
     uint32_t refs;
     uint32_t home; /* where its memory comes from; see blob.c */
     size_t n;   /* bytes in use */
-    size_t cap; /* bytes in data[] */
-    char data[];
+    size_t cap; /* bytes at `data` */
+    char *data;
 };
 
 struct blob *blob_new(size_t n, size_t cap);     /* n <= cap; content undefined; one reference */

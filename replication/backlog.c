@@ -8,12 +8,10 @@
 #define BLOCK_MIN (16 * 1024)
 #define BLOCK_MAX (256 * 1024)
 
-/* The bytes of a block and its head are one allocation that should fill pages well. */
 static size_t block_bytes_for(size_t size)
 {
     size_t n = size / 16;
-    n = n < BLOCK_MIN ? BLOCK_MIN : n > BLOCK_MAX ? BLOCK_MAX : n;
-    return n - sizeof(struct blob);
+    return n < BLOCK_MIN ? BLOCK_MIN : n > BLOCK_MAX ? BLOCK_MAX : n;
 }
 
 void backlog_init(struct backlog *b, int64_t position, size_t size)
@@ -62,7 +60,7 @@ static struct backlog_block *block_open(struct backlog *b)
     blob_unref(b->tail);
     b->tail = blob_new(0, b->block_bytes);
     mem_populate(b->tail->data, b->tail->cap);
-    return block_push(b, b->tail, 0, sizeof(struct blob) + b->tail->cap);
+    return block_push(b, b->tail, 0, blob_allocated(b->tail));
 }
 
 /* The lines of the next writes were used long ago: they come while something else runs. */

@@ -23,7 +23,7 @@ struct kept *kept_new(int argc, const struct bytes *argv, struct blob **take_blo
             k->blobs[i] = take_blobs[i];
             take_blobs[i] = NULL;
             if (k->blobs[i]) {
-                k->memory += sizeof(struct blob) + k->blobs[i]->cap;
+                k->memory += blob_allocated(k->blobs[i]);
                 continue;
             }
         }

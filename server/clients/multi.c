@@ -46,7 +46,7 @@ static size_t blob_memory(const struct kept *k)
 {
     size_t n = 0;
     for (int i = 0; k->blobs && i < k->argc; i++)
-        n += k->blobs[i] ? sizeof(struct blob) + k->blobs[i]->cap : 0;
+        n += k->blobs[i] ? blob_allocated(k->blobs[i]) : 0;
     return n;
 }
 

@@ -25,6 +25,16 @@ Test(blob, the_last_reference_frees)
     cr_assert_eq(mem_used(), before);
 }
 
+Test(blob, a_value_of_a_power_of_two_wastes_no_size_class)
+{
+    for (size_t n = 8192; n <= (size_t)4 << 20; n *= 2) {
+        size_t before = mem_used();
+        struct blob *b = blob_new(n, n);
+        cr_expect_lt(mem_used() - before, n + 100, "%zu bytes", n);
+        blob_unref(b);
+    }
+}
+
 Test(blob, who_has_it_alone_may_write_in_place)
 {
     struct blob *b = blob_new(3, 2000);
@@ -82,7 +92,7 @@ Test(blob, large_ones_are_freed_by_a_thread)
 {
     size_t before = mem_used();
     for (int i = 0; i < 20; i++)
-        blob_unref(blob_new(0, (i < 4 ? 1 : 8) * BLOB_LAZY + (size_t)i));
+        blob_unref(blob_new(0, (i < 4 ? 2 : 8) * BLOB_LAZY + (size_t)i));
     wait_until_freed(20);
     cr_assert_eq(free_later_pending(), 0);
     cr_assert_eq(mem_used(), before);
@@ -107,9 +117,9 @@ Test(blob, the_caller_can_free_what_the_thread_has_not_reached)
 
 Test(blob, a_forked_child_frees_by_itself)
 {
-    blob_unref(blob_new(0, BLOB_LAZY));
+    blob_unref(blob_new(0, BLOB_LAZY + 1));
     wait_until_freed(1);
-    struct blob *b = blob_new(0, BLOB_LAZY);
+    struct blob *b = blob_new(0, BLOB_LAZY + 1);
     pid_t child = fork();
     if (child == 0) {
         size_t before = mem_used();

@@ -105,7 +105,7 @@ Test(relocate, a_huge_blob_grows_without_being_copied)
     for (int i = 2; i < 6; i++)
         b = blob_writable(b, n << i);
     cr_expect_eq(b->data[n - 1], 'x');
-    cr_assert_eq(mincore((char *)b + (n / 2), 1, &present), 0);
+    cr_assert_eq(mincore(b->data + (n / 2), 1, &present), 0);
     cr_expect_eq(present & 1, 0);
     blob_unref(b);
     cr_expect_eq(mem_used(), 0, "it stops counting before the thread has freed it");
