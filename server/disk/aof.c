@@ -18,15 +18,28 @@
 
 /* ---- the file that grows ---- */
 
-static int64_t on_effects(void *ctx, struct bytes resp)
+static void put_timestamp(struct aof *a)
 {
-    struct aof *a = ctx;
     int64_t second = io_now_wall(node_io(a->node)) / 1000000;
     if (a->config->aof_timestamp_enabled && second != a->told_second) {
         (void)buf_printf(&a->pending, "#TS:%" PRId64 "\r\n", second);
         a->told_second = second;
     }
+}
+
+static int64_t on_effects(void *ctx, struct bytes resp)
+{
+    struct aof *a = ctx;
+    put_timestamp(a);
     (void)buf_append(&a->pending, resp);
+    return replication_pass(node_replication(a->node));
+}
+
+static int64_t on_command(void *ctx, int argc, const struct bytes *argv)
+{
+    struct aof *a = ctx;
+    put_timestamp(a);
+    propagate_encode(&a->pending, argc, argv);
     return replication_pass(node_replication(a->node));
 }
 
@@ -34,7 +47,7 @@ static void listen_to_effects(struct aof *a, bool on)
 {
     struct propagate *p = node_propagate(a->node);
     if (on && a->sink < 0)
-        a->sink = propagate_attach(p, &(struct propagate_sink){ a, on_effects, true });
+        a->sink = propagate_attach(p, &(struct propagate_sink){ a, on_effects, true, .command = on_command });
     else if (!on && a->sink >= 0)
         propagate_detach(p, a->sink);
     if (!on)

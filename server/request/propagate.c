@@ -2,7 +2,8 @@
  *
  * Nothing is encoded while no sink is attached. Otherwise a command's effect is encoded once, into `pending`, and
  * handed to all sinks at its end. What a call (and with it EXEC or a script) leads to is collected, and wrapped in
- * MULTI/EXEC if there are two or more commands. SELECT goes before the first command of another database.
+ * MULTI/EXEC if there are two or more commands. SELECT goes before the first command of another database. A single
+ * command that needs neither goes to the sinks directly.
  *
  * Nearly all is for everybody. What is for replicas or for the append-only file alone is left out of the other's
  * copy. */
@@ -141,7 +142,7 @@ static void put_header(struct buf *b, char type, int64_t v)
     buf_append(b, BYTES("\r\n"));
 }
 
-static void put_command(struct buf *b, int argc, const struct bytes *argv)
+void propagate_encode(struct buf *b, int argc, const struct bytes *argv)
 {
     size_t most = HEADER_MAX;
     for (int i = 0; i < argc; i++)
@@ -168,7 +169,7 @@ static void select_db(struct propagate *p, int db)
         return;
     char text[24];
     struct bytes argv[2] = { BYTES("SELECT"), bytes_of(text, num_format_i64(text, db)) };
-    put_command(&p->pending, 2, argv);
+    propagate_encode(&p->pending, 2, argv);
     p->db = db;
 }
 
@@ -192,9 +193,9 @@ static void hand_out_block(struct propagate *p, struct bytes commands, unsigned 
     struct buf all = BUF_INIT(BUF_UNLIMITED);
     struct bytes multi = BYTES("MULTI"), exec = BYTES("EXEC");
     (void)buf_reserve(&all, commands.n + (size_t)4 * HEADER_MAX);
-    put_command(&all, 1, &multi);
+    propagate_encode(&all, 1, &multi);
     buf_append(&all, commands);
-    put_command(&all, 1, &exec);
+    propagate_encode(&all, 1, &exec);
     hand_out(p, buf_bytes(&all), audience);
     buf_done(&all);
 }
@@ -242,7 +243,7 @@ static void put_for(struct propagate *p, unsigned audience, int db, int argc, co
     p->audience |= p->db != db ? FOR_ALL : audience; /* SELECT is for all */
     select_db(p, db);
     struct part part = { .from = p->pending.n, .audience = audience };
-    put_command(&p->pending, argc, argv);
+    propagate_encode(&p->pending, argc, argv);
     part.to = p->pending.n;
     if (audience != FOR_ALL)
         buf_append(&p->parts, bytes_of(&part, sizeof(part)));
@@ -342,7 +343,7 @@ void effect_replace(struct call *c, int argc, const struct bytes *argv)
     fx->replaced = true;
     if (!fx->to)
         return;
-    put_command(&fx->to->replaced, argc, argv);
+    propagate_encode(&fx->to->replaced, argc, argv);
     fx->to->replaced_commands++;
 }
 
@@ -373,20 +374,37 @@ void effect_on_replicas(struct call *c)
     c->fx->forced = c->fx->message = true;
 }
 
-/* Most writes: the request as it came is all there is to say. */
-static bool is_plain(const struct effects *fx, const struct call *c)
+/* Returns false, and does nothing, unless there is only one sink and it encodes commands itself. */
+static bool hand_out_unencoded(struct propagate *p, const struct call *c, unsigned audience)
 {
-    const struct propagate *p = fx->to;
-    return !fx->replaced && c->frame.n && p->multi_depth == 1 && p->pending.n == 0 && p->db == db_id(c->db);
+    for (int i = 0; i < SINKS_MAX && p->sinks_n == 1; i++) {
+        if (!p->sinks[i].command || !(audience & p->hears[i]))
+            continue;
+        int64_t offset = p->sinks[i].command(p->sinks[i].ctx, c->argc, c->argv);
+        p->offset = offset ? offset : p->offset;
+        return true;
+    }
+    return false;
+}
+
+/* Most writes are a single command that needs no SELECT or MULTI, so they bypass `pending`. Returns false otherwise. */
+static bool hand_out_directly(const struct effects *fx, const struct call *c, unsigned audience)
+{
+    struct propagate *p = fx->to;
+    if (p->multi_depth != 1 || p->pending.n || p->db != db_id(c->db) || (fx->replaced && p->replaced_commands != 1))
+        return false;
+    struct bytes encoded = fx->replaced ? buf_bytes(&p->replaced) : c->frame;
+    if (encoded.n == 0)
+        return hand_out_unencoded(p, c, audience);
+    hand_out(p, encoded, audience);
+    return true;
 }
 
 static void emit(struct effects *fx, struct call *c, unsigned audience)
 {
     struct propagate *p = fx->to;
-    if (is_plain(fx, c)) {
-        hand_out(p, c->frame, audience | FOR_UNFILTERED);
+    if (hand_out_directly(fx, c, audience | FOR_UNFILTERED))
         return;
-    }
     /* SELECT is for all, and a part without an audience must be filtered out. */
     p->audience |= p->db != db_id(c->db) || !audience ? FOR_ALL : audience;
     select_db(p, db_id(c->db));
@@ -398,7 +416,7 @@ static void emit(struct effects *fx, struct call *c, unsigned audience)
         if (c->frame.n)
             buf_append(&p->pending, c->frame);
         else
-            put_command(&p->pending, c->argc, c->argv);
+            propagate_encode(&p->pending, c->argc, c->argv);
         p->commands++;
     }
     part.to = p->pending.n;
@@ -425,9 +443,10 @@ bool effects_end(struct effects *fx, struct call *c)
         if (audience || fx->to->unfiltered_n)
             emit(fx, c, audience);
     }
+    size_t copied = fx->replaced ? fx->to->replaced.n : c->frame.n; /* 0 is unknown */
     recycle(&fx->to->replaced);
     fx->to->replaced_commands = 0;
-    bool brief = c->frame.n <= BRIEF && propagate_is_settled(fx->to); /* else a whole transaction may go out now */
+    bool brief = copied && copied <= BRIEF && propagate_is_settled(fx->to); /* else a transaction may go out now */
     propagate_multi_end(fx->to);
     if (fx->to->offset != fx->offset_before)
         c->client->write_offset = fx->to->offset;

@@ -17,7 +17,11 @@ struct propagate_sink {
     int64_t (*bytes)(void *ctx, struct bytes resp);
     bool data_only;  /* no messages */
     bool unfiltered; /* it also gets what scripts hide with redis.set_repl, and no MULTI or EXEC */
+    /* Optional. May be called instead of `bytes` for a command that is not encoded yet, which saves a copy. */
+    int64_t (*command)(void *ctx, int argc, const struct bytes *argv);
 };
+
+void propagate_encode(struct buf *, int argc, const struct bytes *argv); /* Appends the command in RESP. */
 
 struct propagate *propagate_new(void);
 void propagate_free(struct propagate *);

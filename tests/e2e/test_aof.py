@@ -1,7 +1,9 @@
 """The append-only file: nothing that was acknowledged is gone after a crash, and the files are Redis'."""
 
 import contextlib
+import hashlib
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -417,6 +419,31 @@ def test_a_killed_replica_confirms_only_what_it_has_synced(start):
         assert m.cmd("WAITAOF", 0, 1, 1200) == [0, 0], "written by a process that was killed, and never synced"
         replica.config_set("appendfsync", "everysec")
         assert m.cmd("WAITAOF", 0, 1, 20000) == [0, 1]
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("with_replica", [False, True])
+def test_large_values_are_appended_in_order(start, with_replica):
+    """Their path depends on whether they need SELECT or MULTI, are rewritten, or also go to a replica."""
+    s = start(ON + ["--appendfsync", "always", "--repl-diskless-sync-delay", "0"])
+    if with_replica:
+        replica = start(["--replicaof", "127.0.0.1", str(s.port)])
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
+    big = random.Random(1).randbytes(300000)
+    unchanged = [["SELECT", 3], ["SET", "a", big], ["SET", "b", big[1:]], ["INCR", "n"], ["APPEND", "b", big],
+                 ["MULTI"], ["SET", "c", big], ["INCR", "n"], ["EXEC"], ["MSET", "d", big, "e", big[2:]]]
+    omitted = [["SETNX", "a", big], ["PUBLISH", "news", big]]
+    with s.raw() as c:
+        for command in unchanged + omitted + [["SET", "f", big, "EXAT", 4102444800]]:
+            c.cmd(*command)
+        assert c.cmd("WAITAOF", 1, 0, 0)[0] == 1
+        before = content(c)
+    expected = b"".join(map(encode, unchanged + [["SET", "f", big, "PXAT", 4102444800000]]))
+    with open(os.path.join(folder(s), "appendonly.aof.1.incr.aof"), "rb") as f:
+        assert hashlib.sha1(f.read()).digest() == hashlib.sha1(expected).digest()
+    if with_replica:
+        with replica.raw() as c:
+            wait_until(lambda: content(c) == before)
 
 
 def test_functions_and_large_values(start):
