@@ -83,6 +83,7 @@ struct client {
     char *name;        /* CLIENT SETNAME or NULL */
     char *lib_name, *lib_ver; /* CLIENT SETINFO or NULL */
     struct list_node all;    /* in clients, oldest first */
+    struct acl_user *user;   /* who it is logged in as (acl.h) */
     struct transaction *multi;
     struct watches *watches;
     struct subscriptions *subs;
@@ -108,7 +109,6 @@ struct client {
     struct writer_buf *pushes; /* for client_push_writer while it runs; NULL: none. CLIENT_SCRIPTED: its replies */
     struct kept *stash_first; /* requests that came while it was held */
     struct kept *stash_mark;  /* the last that this run stashed: they go before what is in the stash */
-    struct acl_user *user;     /* who it is logged in as (acl.h) */
     uint32_t peak_period;      /* in which its output's peak began anew last: see clients_set_peak_period */
     uint32_t blocked_ns;       /* what its command took until it waited */
 };

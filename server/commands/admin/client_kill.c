@@ -47,10 +47,11 @@ static struct client *next_candidate(struct choice *ch)
 /* Returns NULL after the last client that matches the filter. */
 static struct client *next_chosen(struct choice *ch)
 {
+    msec_t now = now_ms(ch->c);
     for (struct client *client; (client = next_candidate(ch));) {
         work_count(1);
         if (!is_closed(client) && !(client == ch->c->client && ch->filter->skip_me) &&
-            client_filter_chooses(ch->filter, client, now_ms(ch->c)))
+            client_filter_chooses(ch->filter, client, now))
             return client;
     }
     return NULL;
