@@ -15,6 +15,7 @@
 #include "server/clients/client_evict.h"
 #include "server/request/client_input.h"
 #include "server/clients/clients.h"
+#include "server/loop/process.h"
 #include "server/memory/defrag.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/balance.h"
@@ -289,6 +290,7 @@ int node_new(struct config *config, struct options *options, int argc, char **ar
     struct node *n = &((struct node_state *)mem_zalloc(sizeof(struct node_state)))->node;
     n->config = config;
     n->options = options;
+    n->pid = process_id();
     n->start_ms = clock_wall_us() / 1000;
     n->argv = mem_zalloc((size_t)(argc + 1) * sizeof(*n->argv));
     for (int i = 0; i < argc; i++)

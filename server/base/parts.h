@@ -103,6 +103,7 @@ struct node {
     struct balancer *balancer;        /* NULL: not in cluster mode */
     struct sentinel_driver *sentinel; /* NULL: not in Sentinel mode */
     unsigned gates;                   /* enum node_gate */
+    int pid;
     char run_id[41];
     msec_t start_ms;
     char **argv;
@@ -154,6 +155,7 @@ static inline void node_set_gate(struct node *n, enum node_gate gate, bool on)
     n->gates = on ? n->gates | gate : n->gates & ~(unsigned)gate;
 }
 
+static inline int node_pid(const struct node *n) { return n->pid; } /* without the system call of process_id */
 static inline const char *node_run_id(const struct node *n) { return n->run_id; } /* 40 hex digits */
 static inline const char *node_mode(const struct node *n)
 {

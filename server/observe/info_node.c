@@ -58,7 +58,7 @@ void info_server(struct node *n, struct buf *b)
     info_line(b, "multiplexing_api", "%s", io_backend_name(io));
     info_line(b, "atomicvar_api", "c11-builtin");
     info_line(b, "gcc_version", "%d.%d.%d", __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__);
-    info_line(b, "process_id", "%d", process_id());
+    info_line(b, "process_id", "%d", node_pid(n));
     info_line(b, "process_supervised", "%s", supervised_name(&o->process));
     info_line(b, "run_id", "%s", node_run_id(n));
     info_line(b, "tcp_port", "%d", o->net.port ? o->net.port : o->tls.port);

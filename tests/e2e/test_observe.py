@@ -59,6 +59,9 @@ class TestInfo:
         missing = [f for f in INFO[section].split() if f not in info]
         assert not missing
 
+    def test_process_id(self, shared):
+        assert shared.info("server")["process_id"] == str(shared.pid)
+
     @pytest.mark.ouro_only
     def test_load_of_the_event_loop(self, shared):
         """Its processor time: with what the kernel does for it, without the time of others."""
