@@ -49,6 +49,7 @@ size_t db_slot_bytes(const struct db *db)
 
 void db_reserve(struct db *db, uint64_t keys)
 {
+    db_note_used(db);
     db_note_room(db); /* if not so many come, it goes again */
     if (!db->slots) /* small tables grow in small steps */
         table_reserve(&db->table, keys);
@@ -220,6 +221,7 @@ void ks_keep_by_slot(struct keyspace *ks)
     for (int i = 0; i < ks->databases; i++) {
         ASSERT(ks->dbs[i].table.count == 0 && !ks->dbs[i].slots);
         ks->dbs[i].slots = slots_new();
+        db_note_used(&ks->dbs[i]);
     }
     slots_own_heads(ks->dbs[0].slots);
 }

@@ -79,6 +79,7 @@ struct keyspace {
     struct heap due[DUE_KINDS]; /* databases: nothing of one is due before its time here, which may be too early */
     struct list filled;         /* all databases with keys; others leave it when they are met (evict.c) */
     struct list untidy;         /* databases whose tables may have too much room */
+    uint64_t *used;             /* a bitmap of the databases that have ever held keys or memory */
     struct ks_known known;
     struct ks_stats stats;
     struct ks_hooks hooks;
@@ -217,11 +218,18 @@ static inline void db_note_due(struct db *db, enum due_kind kind, msec_t at)
 
 #define DUE_UNKNOWN INT64_MIN /* the table is asked when */
 
+static inline void db_note_used(struct db *db)
+{
+    db->ks->used[db->id / 64] |= (uint64_t)1 << (db->id % 64);
+}
+
 /* The database has keys, or may have. */
 static inline void db_note_filled(struct db *db)
 {
-    if (__builtin_expect(!list_linked(&db->filled), 0))
+    if (__builtin_expect(!list_linked(&db->filled), 0)) {
         list_push_back(&db->ks->filled, &db->filled);
+        db_note_used(db);
+    }
 }
 
 /* The database's tables may have room that can be given back. */

@@ -35,6 +35,7 @@ struct keyspace *ks_new(int databases, const struct ks_config *borrowed,
     }
     list_init(&ks->filled);
     list_init(&ks->untidy);
+    ks->used = mem_zalloc(((size_t)databases / 64 + 1) * sizeof(*ks->used));
     return ks;
 }
 
@@ -65,6 +66,7 @@ void ks_end(struct keyspace *ks)
         heap_done(&ks->due[kind]);
     mem_free(ks->written.key);
     mem_free(ks->hidden);
+    mem_free(ks->used);
     mem_free(ks);
 }
 
@@ -78,6 +80,16 @@ struct db *ks_db(struct keyspace *ks, int id)
 int ks_databases(const struct keyspace *ks)
 {
     return ks->databases;
+}
+
+struct db *ks_next_used(struct keyspace *ks, const struct db *previous)
+{
+    for (int64_t id = previous ? previous->id + 1 : 0; id < ks->databases; id += 64 - (id % 64)) {
+        uint64_t bits = ks->used[id / 64] >> (id % 64);
+        if (bits)
+            return &ks->dbs[id + __builtin_ctzll(bits)];
+    }
+    return NULL;
 }
 
 struct ks_known *ks_known(struct keyspace *ks)

@@ -112,6 +112,9 @@ bool ks_by_slot(const struct keyspace *);
 bool ks_is_single(const struct keyspace *); /* by slot and without a second database: a cluster as Redis has it */
 struct db *ks_db(struct keyspace *, int id);  /* 0 <= id < databases, asserted */
 int ks_databases(const struct keyspace *);
+/* Returns the next database after `previous` (NULL to start) that may hold keys or memory, or NULL at the end. It skips
+ * databases that have never been used, 64 at a time. */
+struct db *ks_next_used(struct keyspace *, const struct db *previous);
 struct ks_stats *ks_stats(struct keyspace *);
 struct ks_config const *ks_config(const struct keyspace *);
 struct keyspace *db_keyspace(struct db *);

@@ -256,12 +256,11 @@ void info_cluster(struct node *n, struct buf *b)
 void info_keyspace(struct node *n, struct buf *b)
 {
     struct keyspace *ks = node_keyspace(n);
-    for (int i = 0; i < ks_databases(ks); i++) {
-        struct db *db = ks_db(ks, i);
+    for (struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db)) {
         uint64_t keys = db_visible_size(db);
         if (keys == 0)
             continue;
-        buf_printf(b, "db%d:keys=%llu,expires=%llu,avg_ttl=%lld\r\n", i, (unsigned long long)keys,
+        buf_printf(b, "db%d:keys=%llu,expires=%llu,avg_ttl=%lld\r\n", db_id(db), (unsigned long long)keys,
                    (unsigned long long)db_visible_volatile(db), (long long)db_avg_ttl(db));
     }
 }

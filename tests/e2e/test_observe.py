@@ -62,6 +62,14 @@ class TestInfo:
     def test_process_id(self, shared):
         assert shared.info("server")["process_id"] == str(shared.pid)
 
+    def test_keyspace_lists_databases_with_keys_in_order(self, start):
+        s = start(["--databases", "10000"])
+        with s.raw() as c:
+            for db in (9999, 64, 5, 63, 700):
+                c.cmd("SELECT", db), c.cmd("SET", "k", "v")
+            c.cmd("MOVE", "k", 128), c.cmd("SWAPDB", 5, 5000)
+        assert list(s.info("keyspace")) == ["db63", "db64", "db128", "db5000", "db9999"]
+
     @pytest.mark.ouro_only
     def test_load_of_the_event_loop(self, shared):
         """Its processor time: with what the kernel does for it, without the time of others."""

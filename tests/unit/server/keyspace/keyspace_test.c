@@ -289,6 +289,51 @@ Test(keyspace, swapping_exchanges_contents_and_keeps_numbers)
     expect_log("removed:expired:1:a touched:1:a ");
 }
 
+static void expect_only_idle_databases_skipped(struct keyspace *ks)
+{
+    struct db *next = ks_next_used(ks, NULL);
+    for (int i = 0; i < ks_databases(ks); i++) {
+        struct db *db = ks_db(ks, i);
+        if (db == next)
+            next = ks_next_used(ks, db);
+        else
+            cr_assert_eq(db_size(db) + db_table_bytes(db) + db_slot_bytes(db), 0, "database %d", i);
+    }
+    cr_assert_null(next);
+}
+
+Test(keyspace, used_databases_are_found_in_order)
+{
+    enum { DATABASES = 256 };
+    struct keyspace *ks = ks_new(DATABASES, &fx.config, NULL);
+    if (ks_by_slot(fx.ks))
+        ks_keep_by_slot(ks);
+    else
+        cr_expect_null(ks_next_used(ks, NULL));
+
+    struct keyspace *loaded = ks_new_beside(ks);
+    static const int edges[] = { DATABASES - 1, 64, 63, 0 };
+    for (size_t i = 0; i < sizeof(edges) / sizeof(*edges); i++)
+        ks_set_string(ks_db(loaded, edges[i]), BYTES("k"), BYTES("v"), 0, NO_EXPIRE);
+    ks_replace_all(ks, loaded);
+    ks_free(loaded);
+    expect_only_idle_databases_skipped(ks);
+
+    struct prng rng;
+    prng_init(&rng, 1);
+    for (int step = 0; step < 200; step++) {
+        struct db *db = ks_db(ks, (int)prng_below(&rng, DATABASES));
+        switch (step % 4) {
+        case 0: ks_set_string(db, BYTES("k"), BYTES("v"), 0, NO_EXPIRE); break;
+        case 1: ks_swap(ks, db_id(ks_next_used(ks, NULL)), db_id(db)); break;
+        case 2: db_reserve(db, 1000); break;
+        default: ks_flush_db(db, KS_DEL_SYNC); break;
+        }
+        expect_only_idle_databases_skipped(ks);
+    }
+    ks_free(ks);
+}
+
 Test(keyspace, flushing_empties_one_database)
 {
     char text[24];
