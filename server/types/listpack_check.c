@@ -98,6 +98,7 @@ static bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts 
 {
     uint32_t count = 0;
     uint8_t string_head_max = 0;
+    size_t guess = LP_NO_GUESS, last = LP_NO_GUESS; /* Names and values alternate, so sizes repeat in pairs. */
     int64_t low = INT64_MAX, high = INT64_MIN, v;
     for (size_t n; p < end; p += n, count++) {
         uint8_t head = *p;
@@ -108,7 +109,9 @@ static bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts 
                 return false;
             v = head;
         } else if (head < LP_INT_13) {
-            n = (size_t)head - LP_STRING_6 + 2;
+            n = (size_t)(lp_skip_like(p, &guess) - p);
+            guess = last;
+            last = n;
             if (n > left || p[n - 1] != n - 1)
                 return false;
             string_head_max = head > string_head_max ? head : string_head_max;
