@@ -131,7 +131,7 @@ void ks_set_expire_blind(struct keyspace *, bool);
 /* Clients write here all the same: keys that they give an expiry do expire (own.c). Default off. */
 void ks_set_expire_own(struct keyspace *, bool);
 void ks_forget_own(struct keyspace *);              /* those keys are like all others from now on */
-uint64_t ks_own_keys(const struct keyspace *);
+uint64_t ks_own_keys(struct keyspace *);
 void ks_set_active_expire(struct keyspace *, bool); /* DEBUG SET-ACTIVE-EXPIRE */
 
 /* Whether lookups note when and how often a key was used: off for CLIENT NO-TOUCH. Default on. */

@@ -104,10 +104,10 @@ void ks_forget_own(struct keyspace *ks)
         own_clear(&ks->dbs[i]);
 }
 
-uint64_t ks_own_keys(const struct keyspace *ks)
+uint64_t ks_own_keys(struct keyspace *ks)
 {
     uint64_t n = 0;
-    for (int i = 0; i < ks->databases; i++)
-        n += ks->dbs[i].own.count;
+    for (struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db))
+        n += db->own.count;
     return n;
 }
