@@ -52,8 +52,8 @@ static struct memory_overheads overheads(struct node *n)
         .idle_output = io_idle_output(node_io(n)),
     };
     o.replicas += o.buffers.replicas;
-    for (int i = 0; i < ks_databases(ks); i++)
-        o.tables += db_table_bytes(ks_db(ks, i)) + db_slot_bytes(ks_db(ks, i));
+    for (struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db))
+        o.tables += db_table_bytes(db) + db_slot_bytes(db);
     o.total = o.startup + o.buffers.backlog + o.buffers.aof + o.clients + o.replicas + o.cluster_links + o.scripts +
               o.functions + o.tables + o.idle_output;
     return o;
