@@ -25,7 +25,7 @@ static struct wait *begin(struct client *c, const struct wait_kind *kind)
     c->flags |= CLIENT_HELD;
     node_waits(c->node)->blocked += kind->counted;
     if (kind->survives_eof)
-        conn_pause_input(c->conn, true); /* EOF is reported only when input resumes */
+        wait_pause_input(w);
     return w;
 }
 
@@ -73,6 +73,12 @@ void wait_wake(struct wait *w)
     wait_set_deadline(w, 0);
 }
 
+void wait_pause_input(struct wait *w)
+{
+    w->unread = true;
+    conn_pause_input(w->client->conn, true);
+}
+
 const struct kept *wait_shown_request(const struct wait *w)
 {
     return w->shown ? w->shown : w->request;
@@ -91,7 +97,7 @@ void wait_end(struct client *c)
     all->blocked -= w->kind->counted;
     heap_remove(&all->deadlines, &w->by_deadline);
     list_remove(&w->in_queue);
-    if (w->kind->survives_eof && !client_is_closing(c))
+    if (w->unread && !client_is_closing(c))
         conn_pause_input(c->conn, false);
     if (w->kind->release)
         w->kind->release(w);

@@ -12,6 +12,7 @@
 #include "common/resp/parse_short.h"
 #include "server/clients/clients.h"
 #include "server/clients/multi.h"
+#include "server/clients/wait.h"
 #include "server/request/dispatch.h"
 #include "server/request/upcalls.h"
 #include "server/base/options.h"
@@ -230,6 +231,16 @@ static void parse_query(struct client *c)
         unpin(c);
 }
 
+/* Query buffers count toward maxmemory, so a pipeline that piles up during a pause would evict keys afterward. A
+ * blocked command must notice a disconnect, and the links of replication and imports control their own input. */
+static void limit_held_input(struct client *c)
+{
+    enum { HELD_INPUT_MAX = 64 * 1024 };
+    if (c->query.n >= HELD_INPUT_MAX && c->conn && !(c->flags & (CLIENT_BLOCKED | CLIENT_MASTER | CLIENT_IMPORT)) &&
+        c->wait && node_options(c->node)->keyspace.maxmemory)
+        wait_pause_input(c->wait);
+}
+
 void client_input(struct client *c, struct bytes in)
 {
     if (client_is_closing(c))
@@ -244,7 +255,9 @@ void client_input(struct client *c, struct bytes in)
     if (must_wait(c)) {
         keep(c, in);
         c->unparsed = true;
-        if (!(c->flags & CLIENT_HELD))
+        if (c->flags & CLIENT_HELD)
+            limit_held_input(c);
+        else
             client_look_later(c);
         return;
     }

@@ -2,10 +2,11 @@
 maxmemory-clients closes first, the stream that a stalled replica has not read. Also when eviction must wait."""
 
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import encode, wait_until
+from harness import encode, pass_time, wait_until
 
 
 def evicted(server):
@@ -85,6 +86,22 @@ def test_a_client_that_is_closed_while_it_sends_a_large_value_evicts_no_keys(sta
             c.read()
         assert sender.is_closed()
         assert c.cmd("DBSIZE") == 50
+
+
+@pytest.mark.parametrize("size", [1000, 100000])
+def test_a_pipeline_that_arrives_during_a_pause_evicts_no_keys(start, size):
+    s = start(["--maxmemory", "12mb", "--maxmemory-policy", "allkeys-lru"])
+    n = 20000000 // size
+    with s.raw() as c, s.raw() as sender, ThreadPoolExecutor() as pool:
+        fill(c, range(50), 100000)
+        assert c.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"
+        sent = pool.submit(sender.send, encode(["SET", 0, "x" * size]) * n)
+        wait_until(lambda: s.info("clients")["blocked_clients"] == "1", what="the sender waits")
+        pass_time(0.5)
+        assert c.cmd("CLIENT", "UNPAUSE") == b"OK"
+        assert {sender.read() for _ in range(n)} == {b"OK"}
+        sent.result()
+    assert evicted(s) == 0
 
 
 def test_a_pipeline_of_reads_does_not_wait_for_one_eviction_slice_per_command(start):
