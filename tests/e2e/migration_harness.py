@@ -86,6 +86,26 @@ def count(node, slot=SLOT):
     return node.cmd("CLUSTER", "COUNTKEYSINSLOT", slot)
 
 
+def large_write(form, key):
+    """Short requests that store 500 kB, so that a whole pipeline of them runs in one event loop iteration."""
+    write = ["SETRANGE", key, 499_999, "x"]
+    return {"plain": [write], "transaction": [["MULTI"], write, ["EXEC"]],
+            "script": [["EVAL", "return redis.call('SETRANGE', KEYS[1], 499999, 'x')", 1, key]]}[form]
+
+
+def assert_writes_fit(c, form, tag, limit):
+    """Writes 15 MB in one pipeline. No write may fail, evict a key or leave the node far above its limit."""
+    requests = [r for i in range(30) for r in [*large_write(form, f"{tag}{i}"), ["INFO", "memory", "stats"]]]
+    c.send(b"".join(map(encode, requests)))
+    for request, reply in [(request, c.read()) for request in requests]:
+        if request[0] != "INFO":
+            assert reply in (500_000, [500_000], b"OK", b"QUEUED")
+            continue
+        info = dict(line.split(":", 1) for line in reply.decode().split() if ":" in line)
+        assert int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) < 1.1 * limit
+        assert info["evicted_keys"] == "0"
+
+
 def run_all(node, commands, db=0):
     """Pipelines the commands, none of which may fail."""
     with node.raw() as c:

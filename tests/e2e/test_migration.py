@@ -9,8 +9,8 @@ import pytest
 
 from cluster import REDIS_CLI
 from harness import Error, encode, wait_until
-from migration_harness import (OTHER, SLOT, VALKEY_CLI, FakeSource, Tap, Writers, count, data, ended, fill_slot, jobs,
-                               make_cluster, move, run_all, start)
+from migration_harness import (OTHER, SLOT, VALKEY_CLI, FakeSource, Tap, Writers, assert_writes_fit, count, data, ended,
+                               fill_slot, jobs, make_cluster, move, run_all, start)
 from replication_harness import caught_up
 from strong_harness import stopped
 
@@ -208,26 +208,6 @@ def test_a_full_target_refuses_the_job_and_evicts_nothing(cluster):
         ended(target)
     assert "OOM" in ended(target)["message"]
     assert (target.cmd("DBSIZE"), target.info("stats")["evicted_keys"]) == (1000, "0")
-
-
-def large_write(form, key):
-    """Short requests that store 500 kB, so that a whole pipeline of them runs in one event loop iteration."""
-    write = ["SETRANGE", key, 499_999, "x"]
-    return {"plain": [write], "transaction": [["MULTI"], write, ["EXEC"]],
-            "script": [["EVAL", "return redis.call('SETRANGE', KEYS[1], 499999, 'x')", 1, key]]}[form]
-
-
-def assert_writes_fit(c, form, tag, limit):
-    """Writes 15 MB in one pipeline. No write may fail, evict a key or leave the node far above its limit."""
-    requests = [r for i in range(30) for r in [*large_write(form, f"{tag}{i}"), ["INFO", "memory", "stats"]]]
-    c.send(b"".join(map(encode, requests)))
-    for request, reply in [(request, c.read()) for request in requests]:
-        if request[0] != "INFO":
-            assert reply in (500_000, [500_000], b"OK", b"QUEUED")
-            continue
-        info = dict(line.split(":", 1) for line in reply.decode().split() if ":" in line)
-        assert int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) < 1.1 * limit
-        assert info["evicted_keys"] == "0"
 
 
 @pytest.mark.parametrize(("form", "policy"), [("plain", "allkeys-lru"), ("plain", "noeviction"),

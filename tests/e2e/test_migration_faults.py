@@ -1,15 +1,17 @@
 """Atomic slot migration loses and repeats no acknowledged write, whatever fails at whichever step of the protocol."""
 
+import contextlib
 import random
 import signal
 from pathlib import Path
 
 import pytest
 
+from cluster import key_slot
 from harness import Server, wait_until
 from lossy_disk import lossy, lossy_library, put   # noqa: F401 (fixtures)
-from migration_harness import (OTHER, SLOT, Tap, Writers, count, data, ended, fill_slot, in_state, jobs,
-                               make_cluster, move, start)
+from migration_harness import (OTHER, SLOT, FakeSource, Tap, Writers, assert_writes_fit, count, data, ended, fill_slot,
+                               in_state, jobs, make_cluster, move, run_all, start)
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -151,6 +153,40 @@ def test_a_planned_failover_of_the_source_after_a_migration_leaves_no_keys():
         wait_until(replica.is_master)
         wait_until(lambda: count(replica) == count(source) == 0)
         assert count(target) == 50000 and cluster.owner(SLOT) is target
+
+
+@pytest.mark.parametrize("successor", ["replica", "restart"])
+@pytest.mark.parametrize("side", [0, 1], ids=["source", "target"])
+def test_a_master_dies_while_writes_displace_the_keys_of_a_migration(side, successor):
+    """These are the keys that the source has exported, or the copy of an import that no longer fits."""
+    limit, keys = 30_000_000, 150_000
+    args = ["--cluster-node-timeout", "8000", *(DURABLE if successor == "restart" else [])]
+    with make_cluster([None] * 5, 3, args) as cluster:
+        source, target = cluster.nodes[:2]
+        master, replica = cluster.nodes[side], cluster.nodes[side + 3]
+        tag = next(f"{{{i}}}" for i in range(100) if cluster.owner(key_slot(str(i))) is master)
+        fill = [["MSET", *(x for i in range(n, n + 1000) for x in (f"{{b}}{i}", "v" * 100))] for n in range(0, keys, 1000)]
+        master.config_set("maxmemory-policy", "allkeys-lru", "maxmemory", limit, "repl-backlog-size", "1mb")
+        with contextlib.ExitStack() as stack:
+            c = stack.enter_context(master.raw())
+            if master is source:
+                run_all(source, fill)
+                start(source, target)
+                wait_until(lambda: c.cmd("EXISTS", "b") != 0, 60, 0, "the slot has moved")
+            else:
+                stack.enter_context(FakeSource(source, target)).write(*fill)
+                wait_until(lambda: count(target) == keys)
+            assert_writes_fit(c, "script", tag, limit)
+            assert c.cmd("WAIT", 1, 30000) == 1
+            kill(master)
+        if successor == "restart":
+            kill(replica)
+            master.start()
+        heir = master if successor == "restart" else replica
+        wait_until(lambda: heir.cmd("STRLEN", f"{tag}29") == 500_000, 30, what="the shard serves again")
+        wait_until(lambda: count(heir) == 0, 30, what="the rest is deleted")
+        assert heir.cmd("DBSIZE") == 30
+        assert master is target or count(target) == keys
 
 
 @pytest.mark.parametrize("mode", ["snapshot", "log"])
