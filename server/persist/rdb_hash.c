@@ -124,6 +124,7 @@ static bool load_listpack_times(struct loading *l)
         hash_free(*l->hash);
         *l->hash = whole;
     } else {
+        hash_expect_triples(l->hash, lp, &facts);
         ok = facts.count % 3 == 0 ? load_triples(l, lp) : rdb_corrupt(l->r, "Hash listpack integrity check failed.");
     }
     lp_free(lp);

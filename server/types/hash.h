@@ -126,6 +126,9 @@ void hash_pick(struct value_ref, uint64_t k, struct prng *, hash_visit *, void *
  * for. */
 bool hash_load_listpack(struct bytes, const struct types_limits *, struct value_ref *ret_hash);
 /* Builds a hash with ENC_LISTPACK_TIMES from a validated, canonical listpack of (field, value, expiry) triples. Returns
- * false if adding the fields one by one would fail or would build another encoding. */
+ * false if the listpack is too large, or if adding its fields one by one would fail or build another encoding. */
 bool hash_load_triples(const uint8_t *lp, const struct lp_facts *, const struct types_limits *,
                        struct value_ref *ret_hash);
+/* Prepares a new hash for the fields of a listpack that hash_load_triples has refused. If the listpack is too large,
+ * the hash becomes a table at once, because filling the compact form field by field takes quadratic time. */
+void hash_expect_triples(struct value_ref *, const uint8_t *lp, const struct lp_facts *);

@@ -209,3 +209,24 @@ def test_a_dump_has_no_listpack_with_an_entry_that_servers_read_in_two_ways(star
             assert c.cmd("RESTORE", "l", 0, payload, "REPLACE") == b"OK"
             assert c.cmd("HSTRLEN", "l", "f") == size
             assert c.cmd("HPEXPIRETIME", "l", "FIELDS", 2, "f", "g") == [-1, FAR]
+
+
+@pytest.mark.ouro_only
+def test_a_listpack_too_large_for_the_compact_form_loads_in_linear_time(start):
+    """Earlier releases saved such hashes. The same fields cost about as much with limits that ask for a table."""
+    n, at = 250_000, FAR.to_bytes(8, "little")
+    rest = b"\xb0" + b"v" * 48 + b"\x31\xf4" + at + b"\x09"
+    entries = b"".join(b"\x87f%06d\x08" % i + rest for i in range(n))
+    listpack = (len(entries) + 7).to_bytes(4, "little") + b"\xff\xff" + entries + b"\xff"
+    payload = b"\x19" + at + b"\x80" + len(listpack).to_bytes(4, "big") + listpack + b"\x0c\x00" + bytes(8)
+    s, cost = start(), {}
+    with s.raw(timeout=60) as c:
+        assert c.cmd("DEBUG", "SET-SKIP-CHECKSUM-VALIDATION", 1) == b"OK"
+        for limit in 128, n:
+            s.config_set("hash-max-listpack-entries", limit)
+            before = s.cpu_s()
+            assert c.cmd("RESTORE", limit, 0, payload) == b"OK"
+            cost[limit] = s.cpu_s() - before
+            assert c.cmd("HLEN", limit) == n
+            assert c.cmd("HPEXPIRETIME", limit, "FIELDS", 2, "f000000", "f249999") == [FAR, FAR]
+    assert cost[n] < 4 * cost[128] + 0.5
