@@ -247,9 +247,12 @@ static void trim_pending(struct aof *a, usec_t now)
 
 void aof_end_of_turn(struct aof *a)
 {
+    enum { LARGE_WRITE = 16 * 1024 }; /* Merging two such writes saves more than collecting all input costs. */
     if (__builtin_expect(!a->tail, 1))
         return;
     usec_t now = io_now_monotonic(node_io(a->node));
+    if (a->pending.n >= LARGE_WRITE)
+        io_prefer_large_batches(node_io(a->node));
     if (a->pending.n && !(a->error && now < a->retry_at) && !postpone(a, now)) {
         int r = aof_write_pending(a);
         if (r < 0 && a->config->appendfsync == AOF_FSYNC_ALWAYS)
