@@ -384,6 +384,11 @@ void *mem_zalloc(size_t n)
     return p;
 }
 
+void *mem_zalloc_dense(size_t n)
+{
+    return memset(mem_alloc(n), 0, n);
+}
+
 void *mem_realloc(void *p, size_t n)
 {
     void *q = realloc_counted(p, n);

@@ -11,6 +11,9 @@
 
 void *mem_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
+/* mem_zalloc for a block whose pages will all be used at once. jemalloc zeroes a reused block of 16 KiB or more by
+ * releasing its pages, and getting them back takes far longer than memset. */
+void *mem_zalloc_dense(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 void mem_free(void *p); /* NULL is fine */
 void mem_free_uncounted(void *p); /* for a block that the caller has already subtracted with mem_account */

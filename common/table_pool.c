@@ -131,7 +131,7 @@ static void size_reserve(struct table *t, struct size *z, uint32_t lines)
 static struct table_bucket *own_new(uint32_t lines)
 {
     if (lines > SLAB_LINES_MAX)
-        return mem_zalloc(lines * LINE_BYTES);
+        return mem_zalloc_dense(lines * LINE_BYTES);
     struct table_bucket *array = slab_alloc_lines(lines);
     memset(array, 0, lines * LINE_BYTES);
     return array;

@@ -251,7 +251,7 @@ static void pick_few(const struct members *m, uint64_t k, struct prng *r,
     struct seen seen = { .bits = 4 };
     while ((uint64_t)1 << seen.bits < 2 * k)
         seen.bits++;
-    seen.v = mem_zalloc(sizeof(*seen.v) << seen.bits);
+    seen.v = mem_zalloc_dense(sizeof(*seen.v) << seen.bits);
     while (k > 0) {
         void *item = table_random(&m->table, r);
         if (!seen_add(&seen, item))

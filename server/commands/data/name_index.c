@@ -22,7 +22,7 @@ static inline uint64_t *slot_for(const struct name_index *x, uint64_t hash, stru
 static void resize(struct name_index *x, size_t slots)
 {
     mem_free(x->slots);
-    x->slots = mem_zalloc(slots * sizeof(*x->slots));
+    x->slots = mem_zalloc_dense(slots * sizeof(*x->slots));
     x->names = mem_realloc(x->names, slots / 2 * sizeof(*x->names));
     x->mask = slots - 1;
     for (size_t i = 0; i < x->n; i++) {

@@ -7,7 +7,9 @@
 #include <pthread.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/resource.h>
 
+#include "common/sanitize.h"
 #include "common/slab.h"
 
 Test(alloc, accounting_counts_what_is_set_aside_and_returns_to_zero)
@@ -72,6 +74,19 @@ Test(alloc, zalloc_and_the_duplicates)
 
 /* volatile: else the compiler knows that such sizes cannot be had */
 static volatile size_t all_there_is = SIZE_MAX;
+
+Test(alloc, a_dense_block_is_zeroed_without_losing_its_pages)
+{
+    enum { BYTES = 512 * 1024, FEW_FAULTS = 20 };
+    struct rusage before, after;
+    mem_free(memset(mem_zalloc_dense(BYTES), 'x', BYTES));
+    cr_assert_eq(getrusage(RUSAGE_THREAD, &before), 0);
+    char *p = mem_zalloc_dense(BYTES);
+    cr_expect(p[0] == 0 && memcmp(p, p + 1, BYTES - 1) == 0);
+    cr_assert_eq(getrusage(RUSAGE_THREAD, &after), 0);
+    cr_expect(WITH_ASAN || after.ru_minflt - before.ru_minflt < FEW_FAULTS);
+    mem_free(p);
+}
 
 Test(alloc, a_size_beyond_reason_is_refused_by_the_try_forms)
 {
