@@ -75,16 +75,34 @@ Test(alloc, zalloc_and_the_duplicates)
 /* volatile: else the compiler knows that such sizes cannot be had */
 static volatile size_t all_there_is = SIZE_MAX;
 
+static long page_faults(void)
+{
+    struct rusage usage;
+    cr_assert_eq(getrusage(RUSAGE_THREAD, &usage), 0);
+    return usage.ru_minflt;
+}
+
+Test(alloc, a_large_free_range_serves_small_blocks)
+{
+    enum { BLOCKS = 256, BYTES = 64 * 1024, PAGES = BLOCKS * BYTES / 4096 };
+    void *blocks[BLOCKS];
+    mem_free(memset(mem_alloc((size_t)2 * BLOCKS * BYTES), 'x', (size_t)2 * BLOCKS * BYTES));
+    long before = page_faults();
+    for (int i = 0; i < BLOCKS; i++)
+        blocks[i] = memset(mem_alloc(BYTES), 'y', BYTES);
+    cr_expect(WITH_ASAN || page_faults() - before < PAGES / 4);
+    for (int i = 0; i < BLOCKS; i++)
+        mem_free(blocks[i]);
+}
+
 Test(alloc, a_dense_block_is_zeroed_without_losing_its_pages)
 {
     enum { BYTES = 512 * 1024, FEW_FAULTS = 20 };
-    struct rusage before, after;
     mem_free(memset(mem_zalloc_dense(BYTES), 'x', BYTES));
-    cr_assert_eq(getrusage(RUSAGE_THREAD, &before), 0);
+    long before = page_faults();
     char *p = mem_zalloc_dense(BYTES);
     cr_expect(p[0] == 0 && memcmp(p, p + 1, BYTES - 1) == 0);
-    cr_assert_eq(getrusage(RUSAGE_THREAD, &after), 0);
-    cr_expect(WITH_ASAN || after.ru_minflt - before.ru_minflt < FEW_FAULTS);
+    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
     mem_free(p);
 }
 
