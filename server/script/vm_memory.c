@@ -8,15 +8,21 @@
 
 enum {
     GARBAGE_MIN = 256 * 1024, /* bytes that scripts may allocate between two collections, however little is in use */
+    STEP_BYTES = 1024,        /* fixed in Lua 5.1 */
     CACHED_MAX = WITH_ASAN ? 0 : GARBAGE_MIN * 3 / 2,
     SMALL_MAX = BLOCK_CLASSES * BLOCK_STEP,
 };
 
-/* Lua starts a collection when its memory has doubled. With few scripts, it would mostly revisit the libraries. */
+/* One step of Lua's collector pays for STEP_BYTES of allocation, however much is owed. A function that builds a large
+ * value at once, such as cjson.decode, would outrun it, so this pays the whole debt.
+ *
+ * Lua starts a collection when its memory has doubled. With few scripts, it would mostly revisit the libraries. */
 void vm_collect_step(lua_State *L)
 {
     struct vm_global *g = L->global;
-    stock_collect_step(L);
+    do
+        stock_collect_step(L);
+    while (g->gc_state != VM_GC_PAUSED && g->gc_debt >= STEP_BYTES && !vm_is_stock(L));
     if (g->gc_state == VM_GC_PAUSED && g->gc_threshold < g->gc_estimate + GARBAGE_MIN && !vm_is_stock(L))
         g->gc_threshold = g->gc_estimate + GARBAGE_MIN;
 }

@@ -426,6 +426,14 @@ def test_in_a_cluster(start):
             "ERR Script attempted to access keys that do not hash to the same slot")
 
 
+def test_garbage_does_not_pile_up_when_a_large_value_is_built_at_once(raw):
+    assert raw.cmd("SET", "k", "[%s]" % ",".join('{"id":%d,"tags":["a"]}' % i for i in range(3000))) == b"OK"
+    live_kb = raw.cmd("EVAL", "collectgarbage() return collectgarbage('count')", 0)
+    for _ in range(100):
+        assert raw.cmd("EVAL", "return #cjson.decode(redis.call('GET', KEYS[1]))", 1, "k") == 3000
+    assert raw.cmd("EVAL", "return collectgarbage('count')", 0) < 2 * live_kb + 8000
+
+
 class TestMemoryLimit:
     EXCEEDED = "ERR not enough memory: lua-memory-limit exceeded."
 
