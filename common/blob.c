@@ -1,7 +1,7 @@
 /* Blobs, see blob.h: counted by plain integers, since only the loop's thread takes and drops
  * references.
  *
- * From APART_MIN bytes on, the header and the data are separate blocks. Values often have a size such as 16 KiB or
+ * From APART_MIN bytes on, the data has a block apart from the header. Values often have a size such as 16 KiB or
  * 1 MiB, and a header in front would push them into the allocator's next size class, which is 25% larger.
  *
  * Blobs above BLOB_LAZY bytes are freed by a background thread (free_later.h).

@@ -54,7 +54,7 @@ static inline bool lp_is_int(const uint8_t *p)
 }
 
 /* Decodes an integer entry and returns its bytes, including the back length. Each width has its own branch with a
- * constant size, so the processor can go on to the next entry before this one is loaded. */
+ * constant size, so the CPU can continue to the next entry before this one is loaded. */
 static inline __attribute__((always_inline)) size_t lp_read_int(const uint8_t *p, int64_t *ret_v)
 {
     int32_t v32;
