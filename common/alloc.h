@@ -51,7 +51,7 @@ void mem_mark_used(void *p);
 /* Zeroed pages of the kernel's that no figure counts: for what is the same in every server, with or without data. */
 void *mem_map(size_t n);
 void mem_unmap(void *p, size_t n);
-/* The allocator reuses the pages of freed blocks below this size. Larger blocks go back to the kernel at once. */
+/* Without the thread of mem_purge_aside, the call that frees a block of this size releases its pages. */
 #define MEM_REUSED_MAX 67108864
 /* Zeroed pages that count toward mem_used() and can grow without being copied. `p` is NULL for a new mapping. Returns
  * NULL, and keeps `p`, if there is no memory. */

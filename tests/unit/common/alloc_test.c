@@ -233,6 +233,19 @@ Test(alloc, a_thread_of_its_own_can_be_had_and_left)
     }
 }
 
+Test(alloc, the_pages_of_a_huge_buffer_are_reused)
+{
+    if (mem_purge_aside(true) == -ENOTSUP)
+        return;
+    int64_t ignored;
+    cr_assert_eq(mem_ctl_number("arena.0.dirty_decay_ms", "3600000", &ignored), 0); /* The thread must wait. */
+    cr_assert_eq(mem_ctl_number("thread.arena", "0", &ignored), 0);
+    mem_free(memset(mem_alloc(MEM_REUSED_MAX), 'x', MEM_REUSED_MAX));
+    long before = page_faults();
+    mem_free(memset(mem_alloc(MEM_REUSED_MAX), 'y', MEM_REUSED_MAX));
+    cr_expect_lt(page_faults() - before, 16); /* fewer than its huge pages */
+}
+
 Test(alloc, adjacent_free_blocks_are_left_to_the_background_thread)
 {
     enum { BLOCK = 1024 * 1024, BLOCKS = 16 * (MEM_REUSED_MAX / BLOCK) };
