@@ -16,12 +16,10 @@
  * others can be chosen, which lets the emptier ones drain.
  *
  * An empty slab is kept warm, for any class to take. A chunk with nothing in use is released whole,
- * but for the last few, by a thread (slab_ready.h); single slabs give their pages back only when a
- * sixteenth of all are warm, because during a mass deletion their neighbours are about to follow, and
- * one release is much cheaper than 32 small ones (which split huge pages, too). And no faster than
- * blocks are freed: what is freed in random order becomes empty all at once, hundreds of slabs in a
- * few hundred frees, which would be a stall. What is kept by that goes when somebody has the time
- * (slab_release_some). Under ASan everything goes to malloc, so that it sees each block.
+ * but for the last few, by a thread (slab_ready.h). Releasing a single slab splits a huge page, which
+ * can take milliseconds, and its neighbors often follow. So a free never does that; the owner of the
+ * event loop calls slab_trim when it has time. Under ASan everything goes to malloc, so that it sees
+ * each block.
  *
  * Full chunks use huge pages (from Linux 5.8 on): a lookup in a large keyspace is a miss of the TLB
  * too, and fork() copies 512 times fewer page table entries (0.5 GB: 0.4 ms instead of 15). What
@@ -180,6 +178,11 @@ bool slab_trim(void)
     return false;
 }
 
+bool slab_has_surplus(void)
+{
+    return false;
+}
+
 size_t slab_release_some(size_t bytes)
 {
     (void)bytes;
@@ -204,7 +207,6 @@ size_t slab_release_empty(void)
 #define SMALL_CHUNKS 32 /* a heap below this size does not take more than it uses */
 #define DEMOTED_MAX 8192 /* chunks; each may add two mappings, and vm.max_map_count is 65530 by default */
 #define READY_BELOW 24 /* slabs left: the next chunk is made ready */
-#define CHILL_EACH (SLAB_BYTES / 2) /* freed bytes that pay for giving a slab's pages back */
 #define WARM_MIN 32 /* slabs that stay warm even when their chunk could be released: 2 MiB */
 
 struct slab {
@@ -248,7 +250,6 @@ static struct list_node *plan_next; /* the chunk that the plan examines next, or
 static size_t slabs_in_use, slabs_warm, slabs_drained, chunks, chunks_demoted;
 static uint64_t slabs_taken;
 static bool is_shared, has_chunks_to_collapse;
-static size_t chill_below; /* used bytes at which the next slab may give its pages back */
 
 static size_t class_size(size_t class)
 {
@@ -440,30 +441,16 @@ static struct slab *slab_take(size_t class, bool fills)
     return s;
 }
 
-static bool chill_is_paid(void)
-{
-    size_t used = slab_used_bytes();
-    bool paid = used <= chill_below;
-    if (paid || used > chill_below + CHILL_EACH) /* it has grown in between */
-        chill_below = used > CHILL_EACH ? used - CHILL_EACH : 0;
-    return paid;
-}
-
 static void slab_give_back(struct slab *s)
 {
     ASSERT(s->used == 0);
     struct chunk *c = chunk_of(s);
-    size_t i = slab_index(s);
-    c->warm |= 1u << i;
+    c->warm |= 1u << slab_index(s);
     chunk_relist(c);
     slabs_warm++;
     slabs_in_use--;
-    if (slabs_warm <= WARM_MIN)
-        return;
-    if ((c->warm | c->cold) == ALL_SLABS)
+    if (slabs_warm > WARM_MIN && (c->warm | c->cold) == ALL_SLABS)
         chunk_give_back(c, chunk_release_later);
-    else if (slabs_warm > 2 * WARM_MIN + slabs_in_use / 16 && chill_is_paid())
-        slab_chill(c, i);
 }
 
 /* ---- lists of a class ---- */
@@ -579,7 +566,7 @@ void *slab_alloc(size_t n)
     return __builtin_expect(p != NULL, 1) ? p : alloc_slow(n);
 }
 
-/* The allocator releases the pages of a huge block at once, which would stall the event loop for milliseconds. */
+/* The allocator may release the pages of a huge block at once, which would stall the event loop for milliseconds. */
 static __attribute__((noinline)) void free_large(void *p, size_t n)
 {
     if (p && n > MEM_REUSED_MAX / 2 && mem_usable(p) >= MEM_REUSED_MAX)
@@ -826,18 +813,23 @@ static void release_current(void)
     }
 }
 
+/* Releases a warm slab, or its whole chunk if that is unused. */
+static void release_warm(void (*release)(void *chunk))
+{
+    struct chunk *c = available_chunk(list_first(&with_warm));
+    if ((c->warm | c->cold) == ALL_SLABS)
+        chunk_give_back(c, release);
+    else
+        slab_chill(c, (size_t)__builtin_ctz(c->warm));
+}
+
 size_t slab_release_some(size_t bytes)
 {
     if (slabs_warm == 0)
         release_current();
     size_t before = slabs_warm;
-    while (slabs_warm && (before - slabs_warm) * SLAB_BYTES < bytes) {
-        struct chunk *c = available_chunk(list_first(&with_warm));
-        if ((c->warm | c->cold) == ALL_SLABS)
-            chunk_give_back(c, chunk_release);
-        else
-            slab_chill(c, (size_t)__builtin_ctz(c->warm));
-    }
+    while (slabs_warm && (before - slabs_warm) * SLAB_BYTES < bytes)
+        release_warm(chunk_release);
     return (before - slabs_warm) * SLAB_BYTES;
 }
 
@@ -847,7 +839,16 @@ bool slab_trim(void)
     size_t kept = slabs_in_use / KEPT_SHARE;
     if (slabs_warm <= kept)
         release_current();
-    return slabs_warm > kept && slab_release_some(1);
+    if (slabs_warm <= kept)
+        return false;
+    release_warm(chunk_release_later);
+    return true;
+}
+
+bool slab_has_surplus(void)
+{
+    enum { SURPLUS_SHARE = 16 };
+    return slabs_warm > 2 * WARM_MIN + slabs_in_use / SURPLUS_SHARE;
 }
 
 size_t slab_release_empty(void)

@@ -76,5 +76,6 @@ size_t slab_release_some(size_t bytes);
 /* Releases one slab or chunk, unless few are empty: those will probably be reused, and releasing one splits a huge
  * page. Returns false if there was nothing to do. */
 bool slab_trim(void);
+bool slab_has_surplus(void); /* So many slabs are empty that slab_trim should be called soon. */
 size_t slab_release_empty(void); /* all of them, which takes milliseconds after a mass deletion */
 size_t slab_used_bytes(void);    /* used_bytes alone, cheap; may be read from any thread */

@@ -440,6 +440,8 @@ void ks_housekeep(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_u
         measure_all(ks, clock_us, budget_us / 2);
     usec_t end = clock_us() + budget_us;
     tidy_all(ks, clock_us, end);
-    while (clock_us() < end && slab_trim()) /* one at a time: the kernel may take long */
+    /* The kernel may take long, so one slab is released at a time. While values are being freed, the neighbors of an
+     * empty slab probably follow, and a background thread then releases the whole chunk. */
+    while (!ks_has_garbage(ks) && clock_us() < end && slab_trim())
         ;
 }

@@ -471,6 +471,17 @@ static void background_work(struct defrag *d, usec_t now)
     d->next_slice = clock_monotonic_us() + (took * (100 - percent) / percent);
 }
 
+/* Returns the memory of a mass deletion faster than ks_housekeep would. The result is true if there is more to do. */
+static bool release_empty_slabs(const struct defrag *d)
+{
+    if (!slab_has_surplus() || ks_has_garbage(node_keyspace(d->node)))
+        return false;
+    usec_t end = clock_monotonic_us() + SLICE_US;
+    while (slab_trim() && clock_monotonic_us() < end)
+        ;
+    return slab_has_surplus();
+}
+
 usec_t defrag_turn(struct defrag *d, usec_t now)
 {
     if (now >= d->next_collapse) {
@@ -485,7 +496,7 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
         defrag_keep_up(d);
     }
     d->paid_in_turn = 0;
-    if (d->debt)
+    if (release_empty_slabs(d) || d->debt)
         return now;
     return d->stage == STAGE_NONE ? INT64_MAX : d->next_slice;
 }

@@ -86,6 +86,19 @@ def test_memory_returns_after_mass_deletion_by_default(start, n, add, remove):
         assert c.cmd("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.parametrize("how", ["ASYNC", "SYNC"])
+def test_empty_slabs_between_those_of_another_database_are_released(start, how):
+    s = start(["--auto-compaction", "no"])
+    empty = resident(s)
+    with s.raw() as c:
+        assert c.cmd("DEBUG", "PAUSE-CRON", 1) == b"OK"  # The periodic task would release them too, but slowly.
+        each(c, 100000, "redis.call('SELECT', i % 5 == 0 and 1 or 0)"
+                        " redis.call('SET', i, string.rep('v', i % 5 == 0 and 300 or 400))")
+        full = resident(s) - empty
+        assert c.cmd("FLUSHDB", how) == b"OK"
+        wait_until(lambda: resident(s) - empty < full / 2, timeout=60, what="the memory is returned")
+
+
 def test_nothing_moves_without_fragmentation_or_beside_a_child(start):
     s = start(["--activedefrag", "yes", *LIMITS, "--rdb-key-save-delay", 1000000])
     with s.raw() as c:

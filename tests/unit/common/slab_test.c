@@ -281,7 +281,7 @@ static size_t slabs_held(void)
 }
 
 /* One block stays in every slab but those of one slab a chunk, whose block stays to the end: no chunk empties. */
-Test(slab, slabs_that_empty_all_at_once_give_their_pages_back_at_the_pace_of_frees)
+Test(slab, a_free_leaves_the_release_of_single_slabs_to_slab_trim)
 {
     static void *blocks[BURST_SLABS * BURST_N];
     for (size_t i = 0; i < BURST_SLABS * BURST_N; i++)
@@ -296,16 +296,16 @@ Test(slab, slabs_that_empty_all_at_once_give_their_pages_back_at_the_pace_of_fre
             slab_free(blocks[i], SLAB_MAX);
     }
     cr_assert_geq(n, BURST_SLABS);
-    size_t before = slabs_held(), freed = 0;
-    for (size_t i = 0; i < n; i++) {
-        if ((uintptr_t)last[i] / SLAB_BYTES % 32 == 5)
-            continue;
-        slab_free(last[i], SLAB_MAX);
-        freed += SLAB_MAX;
-    }
-    size_t given = before - slabs_held();
-    cr_assert_leq(given, freed / (SLAB_BYTES / 2) + 1, "%zu slabs for %zu bytes", given, freed);
-    cr_assert_gt(slab_release_some(SIZE_MAX), (BURST_SLABS / 2) * SLAB_BYTES, "the rest is there for who has the time");
+    size_t before = slabs_held();
+    for (size_t i = 0; i < n; i++)
+        if ((uintptr_t)last[i] / SLAB_BYTES % 32 != 5)
+            slab_free(last[i], SLAB_MAX);
+    cr_expect_eq(slabs_held(), before);
+    cr_expect(slab_has_surplus());
+    while (slab_trim())
+        ;
+    cr_expect_not(slab_has_surplus());
+    cr_expect_lt(slabs_held(), BURST_SLABS / 16);
     for (size_t i = 0; i < n; i++)
         if ((uintptr_t)last[i] / SLAB_BYTES % 32 == 5)
             slab_free(last[i], SLAB_MAX);

@@ -190,6 +190,18 @@ Test(lazyfree, housekeeping_gives_memory_back_each_time)
     cr_expect_eq(stats.slab_bytes, stats.active_bytes);
 }
 
+Test(lazyfree, housekeeping_keeps_empty_slabs_while_values_are_being_freed)
+{
+    struct slab_stats before, after;
+    add_crowd("large", 10000);
+    ks_delete(fx.db, BYTES("large"), KS_DEL_LAZY);
+    slab_free_whole(slab_alloc_whole());
+    slab_stats_get(&before);
+    (void)steps_of_housekeeping();
+    slab_stats_get(&after);
+    cr_expect_eq(after.slab_bytes, before.slab_bytes);
+}
+
 #ifndef BY_SLOT /* by slot nothing is reserved */
 Test(lazyfree, housekeeping_walks_a_table_only_after_removals)
 {
