@@ -190,6 +190,7 @@ static const struct wait_kind for_keys = {
     .size = sizeof(struct block),
     .counted = true,
     .retries = true,
+    .consumes = true,
     .time_out = on_time_out,
     .unblock = reply_timed_out,
     .demoted = on_demoted,

@@ -79,6 +79,11 @@ void wait_pause_input(struct wait *w)
     conn_pause_input(w->client->conn, true);
 }
 
+bool wait_may_pause_input(const struct wait *w)
+{
+    return !w->cmd || (!w->kind->consumes && heap_has(&w->by_deadline));
+}
+
 const struct kept *wait_shown_request(const struct wait *w)
 {
     return w->shown ? w->shown : w->request;

@@ -36,6 +36,7 @@ struct wait_kind {
     size_t size;       /* of the record, which begins with a struct wait */
     bool counted;      /* in blocked_clients of INFO */
     bool retries;      /* the request is kept, for wait_retry and SLOWLOG */
+    bool consumes;     /* a retry may remove data for the reply, so it must not run for a client that has gone */
     bool survives_eof; /* a client that closes its sending side still gets the reply; the wait must be short */
     /* The deadline has passed. Ends the wait or sets a new deadline. If NULL, the command is retried. */
     void (*time_out)(struct wait *, bool writes_paused);
@@ -66,6 +67,8 @@ void wait_set_deadline(struct wait *, usec_t monotonic_us);
 void wait_wake(struct wait *);
 /* Stops reading from the client until the wait ends. The server cannot notice a disconnect before then. */
 void wait_pause_input(struct wait *);
+/* False if a disconnect must be noticed, because the command consumes data or could wait forever. */
+bool wait_may_pause_input(const struct wait *);
 const struct kept *wait_shown_request(const struct wait *); /* for SLOWLOG; NULL if the request was not kept */
 
 /* ---- ending; these free the record ---- */

@@ -231,13 +231,13 @@ static void parse_query(struct client *c)
         unpin(c);
 }
 
-/* Query buffers count toward maxmemory, so a pipeline that piles up during a pause would evict keys afterward. A
- * blocked command must notice a disconnect, and the links of replication and imports control their own input. */
+/* Query buffers count toward maxmemory, so a pipeline that piles up during a wait would evict keys afterward. The
+ * links of replication and imports control their own input. */
 static void limit_held_input(struct client *c)
 {
     enum { HELD_INPUT_MAX = 64 * 1024 };
-    if (c->query.n >= HELD_INPUT_MAX && c->conn && !(c->flags & (CLIENT_BLOCKED | CLIENT_MASTER | CLIENT_IMPORT)) &&
-        c->wait && node_options(c->node)->keyspace.maxmemory)
+    if (c->query.n >= HELD_INPUT_MAX && c->conn && !(c->flags & (CLIENT_MASTER | CLIENT_IMPORT)) && c->wait &&
+        wait_may_pause_input(c->wait) && node_options(c->node)->keyspace.maxmemory)
         wait_pause_input(c->wait);
 }
 

@@ -88,6 +88,7 @@ def test_a_client_that_is_closed_while_it_sends_a_large_value_evicts_no_keys(sta
         assert c.cmd("DBSIZE") == 50
 
 
+@pytest.mark.ouro_only
 @pytest.mark.parametrize("size", [1000, 100000])
 def test_a_pipeline_that_arrives_during_a_pause_evicts_no_keys(start, size):
     s = start(["--maxmemory", "12mb", "--maxmemory-policy", "allkeys-lru"])
@@ -102,6 +103,36 @@ def test_a_pipeline_that_arrives_during_a_pause_evicts_no_keys(start, size):
         assert {sender.read() for _ in range(n)} == {b"OK"}
         sent.result()
     assert evicted(s) == 0
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("wait", [["WAIT", 1, 60000], ["WAITAOF", 0, 1, 60000]])
+def test_a_pipeline_behind_a_wait_with_a_timeout_evicts_no_keys(start, wait):
+    s = start(["--maxmemory", "12mb", "--maxmemory-policy", "allkeys-lru"])
+    n = 20000
+    with s.raw() as c, s.raw() as sender, ThreadPoolExecutor() as pool:
+        fill(c, range(50), 100000)
+        sender_id = sender.cmd("CLIENT", "ID")
+        sent = pool.submit(sender.send, encode(wait) + encode(["SET", 0, "x" * 1000]) * n)
+        wait_until(lambda: s.info("clients")["blocked_clients"] == "1", what="the sender waits")
+        pass_time(0.5)
+        assert c.cmd("CLIENT", "UNBLOCK", sender_id) == 1
+        assert sender.read() in (0, [0, 0])
+        assert {sender.read() for _ in range(n)} == {b"OK"}
+        sent.result()
+    assert evicted(s) == 0
+
+
+@pytest.mark.parametrize("wait", [["BLPOP", "queue", 600], ["WAIT", 1, 0]])
+def test_a_disconnect_behind_a_long_pipeline_ends_a_pop_or_a_wait_without_a_timeout(start, wait):
+    s = start(["--maxmemory", "12mb"])
+    with s.raw() as sender:
+        sender.send(encode(wait) + encode(["SET", "late", "x" * 1000]) * 1000)
+        wait_until(lambda: s.info("clients")["blocked_clients"] == "1", what="the sender waits")
+    wait_until(lambda: s.info("clients")["blocked_clients"] == "0", what="the disconnect is noticed")
+    with s.raw() as c:
+        assert c.cmd("RPUSH", "queue", "job") == 1
+        assert (c.cmd("LLEN", "queue"), c.cmd("EXISTS", "late")) == (1, 0)
 
 
 def test_a_pipeline_of_reads_does_not_wait_for_one_eviction_slice_per_command(start):
