@@ -33,7 +33,8 @@ static bool get_time(struct rdb_reader *r, msec_t *ret)
     return true;
 }
 
-/* Reads the expiry that precedes a field: 0 for none, otherwise 1 plus its offset from `lowest`. */
+/* Reads the expiry that precedes a field: 0 for none, otherwise 1 plus its offset from `lowest`. The offset may be
+ * negative, because earlier versions could save a `lowest` that is later than the time of an overdue field. */
 static bool get_distance(struct rdb_reader *r, msec_t lowest, msec_t *ret_at)
 {
     uint64_t v;
@@ -42,9 +43,10 @@ static bool get_distance(struct rdb_reader *r, msec_t lowest, msec_t *ret_at)
         return false;
     if (v == 0)
         return true;
-    if (lowest < 0 || v - 1 > (uint64_t)(INT64_MAX - lowest))
+    uint64_t at = (uint64_t)lowest + (v - 1);
+    if (lowest < 0 || at > INT64_MAX)
         return rdb_corrupt(r, "invalid expiration time for a hash field");
-    *ret_at = lowest + (msec_t)(v - 1);
+    *ret_at = (msec_t)at;
     return true;
 }
 

@@ -47,11 +47,27 @@ static void put_fields(struct rdb_writer *w, struct value_ref hash, unsigned typ
     }
 }
 
+/* hash_due is exact only for the compact form. A table may report a later time once fields are overdue by weeks. */
+static msec_t lowest_time(struct value_ref hash)
+{
+    if (hash.enc == ENC_LISTPACK_TIMES)
+        return hash_due(hash);
+    struct hash_walk walk;
+    struct element field, value;
+    msec_t at, lowest = TABLE_NOT_DUE;
+    hash_walk_begin(&walk, hash);
+    while (hash_walk_next_time(&walk, &field, &value, &at))
+        lowest = at != HASH_NO_TIME && at < lowest ? at : lowest;
+    return lowest;
+}
+
 void rdb_put_hash(struct rdb_writer *w, struct value_ref hash, unsigned type)
 {
-    msec_t lowest = hash_due(hash);
-    if (type == RDB_HASH_TIMES || type == RDB_HASH_LISTPACK_TIMES)
+    msec_t lowest = 0;
+    if (type == RDB_HASH_TIMES || type == RDB_HASH_LISTPACK_TIMES) {
+        lowest = lowest_time(hash);
         rdb_put_u64le(w, (uint64_t)lowest);
+    }
     if (type == RDB_HASH_LISTPACK)
         rdb_put_string(w, bytes_of(hash.object, lp_bytes(hash.object)));
     else if (type == RDB_HASH_LISTPACK_TIMES)

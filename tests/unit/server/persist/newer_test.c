@@ -53,6 +53,8 @@ static const struct {
     { "fields with times, Redis 7.4-rc", "REDIS0012", BYTES("\x16\1h\2\5\1f\1v\0\1g\1w"), "0 h - - {f=v@5 g=w}" },
     { "fields with times, packed, Redis 7.4-rc", "REDIS0012",
       BYTES("\x17\1h\x0F\x0F\0\0\0\3\0\x81" "f\2\x81" "v\2\x9\1\xFF"), "0 h - - {f=v@9}" },
+    { "a field whose time precedes the one in the header", "REDIS0012",
+      BYTES("\x18\1h\x9\0\0\0\0\0\0\0\1\x81\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFD\1f\1v"), "0 h - - {f=v@5}" },
     { "fields without times, Valkey", "VALKEY080",
       BYTES("\x16\1h\1\1f\1v\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFF"), "0 h - - {f=v}" },
     { "names that several hashes share", "REDIS0015",
@@ -268,6 +270,42 @@ Test(newer, payloads_hold_what_their_servers_said)
     check_payloads("redis-8.0.6", 30);
     check_payloads("redis-8.6.3", 30);
     check_payloads("valkey-9.1.2", 30);
+}
+
+static void ignore_names(void *ctx, const struct bytes *names, unsigned n)
+{
+    (void)ctx, (void)names, (void)n;
+}
+
+/* This is the state of a hash shortly after an old backup was loaded. Its table only estimates the earliest time. */
+Test(newer, a_hash_is_saved_exactly_while_long_overdue_fields_expire)
+{
+    const msec_t now = 1800000000000, long_ago = now - (msec_t)60 * 24 * 3600 * 1000;
+    struct value_ref hash = hash_new();
+    (void)hash_set(&hash, BYTES("long"), bytes_of((char[1000]){ 0 }, 1000), NULL, &limits);
+    for (int i = 0; i < 200; i++) {
+        char field[16];
+        (void)snprintf(field, sizeof field, "f%d", i);
+        (void)hash_put(&hash, bytes_of_str(field), BYTES("v"), NULL, long_ago + i, &limits);
+    }
+    cr_assert_eq(hash.enc, ENC_HASHTABLE_TIMES);
+    while (hash_due(hash) < long_ago + 200)
+        (void)hash_expire(&hash, now, 8, ignore_names, NULL);
+    cr_assert_gt(hash_count(hash), 100);
+
+    struct keyspace *ks = new_keyspace();
+    struct rdb_value v = { .type = TYPE_HASH, .ref = hash };
+    struct buf payload = BUF_INIT(1 << 20);
+    cr_assert_eq(rdb_dump(rdb_value_store(&v, ks_db(ks, 0), BYTES("k"), NO_EXPIRE), false, &payload), 0);
+    char *saved = describe(ks, 11, false), *loaded = describe_payload(buf_bytes(&payload), false);
+    cr_expect_str_eq(loaded, saved);
+    msec_t header; /* Other servers rely on it being no later than any field's time. */
+    memcpy(&header, payload.p + 1, sizeof header);
+    cr_expect(header >= long_ago && header < long_ago + 200);
+    mem_free(saved);
+    mem_free(loaded);
+    buf_done(&payload);
+    ks_free(ks);
 }
 
 Test(newer, names_may_come_with_a_payload)
