@@ -18,7 +18,7 @@ static inline struct lp_seen lp_seen_begin(const uint8_t *lp, size_t n)
     size_t slots = 16;
     while (slots < 3 * n)
         slots *= 2;
-    return (struct lp_seen){ lp, mem_zalloc(slots * sizeof(uint32_t)), slots - 1 };
+    return (struct lp_seen){ lp, mem_zalloc_dense(slots * sizeof(uint32_t)), slots - 1 };
 }
 
 /* Adds the entry at p and returns false if an equal one was added before. `hash` must come from a function with a
