@@ -7,10 +7,10 @@
 #include <pthread.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/resource.h>
 
 #include "common/sanitize.h"
 #include "common/slab.h"
+#include "page_faults.h"
 
 Test(alloc, accounting_counts_what_is_set_aside_and_returns_to_zero)
 {
@@ -74,13 +74,6 @@ Test(alloc, zalloc_and_the_duplicates)
 
 /* volatile: else the compiler knows that such sizes cannot be had */
 static volatile size_t all_there_is = SIZE_MAX;
-
-static long page_faults(void)
-{
-    struct rusage usage;
-    cr_assert_eq(getrusage(RUSAGE_THREAD, &usage), 0);
-    return usage.ru_minflt;
-}
 
 Test(alloc, a_large_free_range_serves_small_blocks)
 {

@@ -2,7 +2,6 @@
 #include "common/blob.h"
 
 #include <criterion/criterion.h>
-#include <sys/resource.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -10,6 +9,7 @@
 #include "common/alloc.h"
 #include "common/free_later.h"
 #include "common/sanitize.h"
+#include "page_faults.h"
 
 Test(blob, the_last_reference_frees)
 {
@@ -134,13 +134,6 @@ Test(blob, a_forked_child_frees_by_itself)
 }
 
 enum { MIB = 1024 * 1024, FEW_FAULTS = 20 };
-
-static long page_faults(void)
-{
-    struct rusage usage;
-    cr_assert_eq(getrusage(RUSAGE_THREAD, &usage), 0);
-    return usage.ru_minflt;
-}
 
 static bool holds_only(const struct blob *b, char c)
 {
