@@ -28,6 +28,7 @@
 #include "server/drivers/replication.h"
 #include "server/drivers/strong.h"
 #include "server/drivers/waiting.h"
+#include "server/io.h"
 #include "server/loop/process.h"
 #include "server/memory/eviction.h"
 #include "server/memory/memory.h"
@@ -166,6 +167,15 @@ static void commit_requirepass(struct node *n)
     acl_set_password(node_acl(n), node_options(n)->client.requirepass);
 }
 
+/* The receive buffers do not count toward maxmemory, so they must fit in the margin that the process has above it. */
+static void limit_receive_buffers(struct node *n)
+{
+    enum { SHARE = 64, BYTES_MIN = 1024 * 1024 };
+    uint64_t limit = node_options(n)->keyspace.maxmemory;
+    size_t share = limit / SHARE;
+    io_limit_receive_buffers(node_io(n), limit && share < BYTES_MIN ? BYTES_MIN : share);
+}
+
 static void commit_maxmemory(struct node *n)
 {
     uint64_t limit = node_options(n)->keyspace.maxmemory;
@@ -176,6 +186,7 @@ static void commit_maxmemory(struct node *n)
             "(%zu). This will result in key eviction and/or the inability to accept new write commands depending "
             "on the maxmemory-policy.",
             (unsigned long long)limit, used);
+    limit_receive_buffers(n);
     eviction_later(node_eviction(n)); /* a transaction that sets it keeps its keys */
 }
 
@@ -316,5 +327,6 @@ void apply_to_process(struct node *n)
         newer_log_if_ignored(node_config(n), config_row_at(node_config(n), i));
     set_oom_score(n);
     commit_allocator(n);
+    limit_receive_buffers(n);
     commit_title(n);
 }

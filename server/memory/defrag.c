@@ -23,7 +23,6 @@
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
 #include "server/disk/upcalls.h"
-#include "server/io.h"
 #include "server/memory/footprint.h"
 #include "server/memory/memory.h"
 
@@ -60,7 +59,6 @@ enum {
 #define HOLES_MIN        MIB        /* for a round without pressure, which also needs a fifth of the used memory */
 #define PURGE_INLINE_MAX (12 * MIB)
 #define RELEASE_FACTOR   2 /* bytes that are released per allocated byte, if the process is close to the bound */
-#define RECEIVE_SHARE    64
 #define DEBT_START_NS    4 /* per byte */
 
 enum stage { STAGE_NONE, STAGE_PLAN, STAGE_MOVE };
@@ -367,20 +365,12 @@ static void make_room(struct defrag *d, uint64_t growth, uint64_t grown)
     }
 }
 
-/* The allocators do not know about the receive buffers, so these must fit between CEILING and the bound. */
-static void set_limit(struct defrag *d, uint64_t limit)
-{
-    size_t share = limit / RECEIVE_SHARE;
-    d->limit = limit;
-    io_limit_receive_buffers(node_io(d->node), limit && share < MIB ? MIB : share);
-}
-
 static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth)
 {
     uint64_t limit = options_of(d)->auto_compaction ? ks_config(node_keyspace(d->node))->maxmemory : 0;
     uint64_t grown = growth - d->charged_to;
     bool is_new_limit = limit != d->limit;
-    set_limit(d, limit);
+    d->limit = limit;
     /* Close to the bound, earlier growth still counts. Otherwise a limit that keeps changing would hide all of it. */
     if (is_new_limit && d->pressure < PRESSURE_CRITICAL - CRITICAL_GROWTH)
         d->smallest = SIZE_MAX;

@@ -262,8 +262,12 @@ def burst(s):
     return empty
 
 
-def test_receive_buffers_take_a_small_share_of_maxmemory(start):
-    s = start(cache_of(32 * MB))
+@pytest.mark.parametrize("compaction", ["yes", "no"])
+@pytest.mark.parametrize("when", ["at startup", "at run time"])
+def test_receive_buffers_take_a_small_share_of_maxmemory(start, compaction, when):
+    s = start([*cache_of(32 * MB if when == "at startup" else 0), "--auto-compaction", compaction])
+    if when == "at run time":
+        s.config_set("maxmemory", 32 * MB)
     empty = burst(s)
     assert resident(s) - empty < 4 * MB
 
