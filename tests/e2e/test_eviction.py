@@ -7,6 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import encode, pass_time, wait_until
+from migration_harness import SLOT, make_cluster
+from replication_harness import caught_up
 
 
 def evicted(server):
@@ -133,6 +135,41 @@ def test_a_disconnect_behind_a_long_pipeline_ends_a_pop_or_a_wait_without_a_time
     with s.raw() as c:
         assert c.cmd("RPUSH", "queue", "job") == 1
         assert (c.cmd("LLEN", "queue"), c.cmd("EXISTS", "late")) == (1, 0)
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("form", ["script", "transaction"])
+def test_a_failover_during_a_pause_answers_each_request_of_a_pipeline_once(form):
+    """The pipeline is larger than maxmemory. Each write is followed by an ECHO of its number."""
+    n, value = 2000, "x" * 10000
+    with make_cluster([None] * 3, 2, ["--cluster-node-timeout", "15000", "--repl-backlog-size", "1mb"]) as cluster:
+        master, _, replica = cluster.nodes
+        moved = f"MOVED {SLOT} {replica.address}"
+        if form == "script":
+            write, replies = [["EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", 1, "{b}new", value]], [moved]
+        else:
+            write = [["MULTI"], ["SET", "{b}new", value], ["EXEC"]]
+            replies = [b"OK", moved, "EXECABORT Transaction discarded because of previous errors."]
+        pipeline = b"".join(encode(request) for i in range(n) for request in [*write, ["ECHO", i]])
+        master.config_set("maxmemory-policy", "allkeys-lru", "maxmemory", "12mb")
+        with master.raw() as c, master.raw() as sender, ThreadPoolExecutor() as pool:
+            fill(c, [f"{{b}}{i}" for i in range(50)], 100000)
+            caught_up(master, replica)
+            assert c.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"
+            sent = pool.submit(sender.send, pipeline)
+            wait_until(lambda: master.info("clients")["blocked_clients"] == "1", what="the sender waits")
+            pass_time(0.3)
+            assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+            wait_until(master.in_sync, what="the failover")
+            # Only a node that is above its limit would evict keys, and a replica does that only with this setting.
+            master.config_set("replica-ignore-maxmemory", "no")
+            assert c.cmd("CLIENT", "UNPAUSE") == b"OK"
+            for i in range(n):
+                assert [sender.read() for _ in range(len(write) + 1)] == [*replies, b"%d" % i]
+            sent.result()
+            assert sender.cmd("PING") == b"PONG"
+        assert evicted(master) == 0
+        assert master.cmd("DBSIZE") == replica.cmd("DBSIZE") == 50
 
 
 def test_a_pipeline_of_reads_does_not_wait_for_one_eviction_slice_per_command(start):
