@@ -10,7 +10,7 @@ import pytest
 from cluster import REDIS_CLI
 from harness import Error, encode, wait_until
 from migration_harness import (OTHER, SLOT, VALKEY_CLI, FakeSource, Tap, Writers, assert_writes_fit, count, data, ended,
-                               fill_slot, jobs, make_cluster, move, run_all, start)
+                               fill_slot, in_state, jobs, make_cluster, move, run_all, start)
 from replication_harness import caught_up
 from strong_harness import stopped
 
@@ -224,6 +224,33 @@ def test_an_import_makes_room_for_a_pipeline_of_writes(cluster, form, policy):
     wait_until(lambda: count(target) == count(replica) == 0, what="the copy is deleted")
     caught_up(target, replica)
     assert target.cmd("DBSIZE") == replica.cmd("DBSIZE") == 30
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-random"])
+def test_a_target_that_runs_out_of_memory_after_the_grant_keeps_the_copy(cluster, tap, policy):
+    """The stopped replica keeps the target from claiming the slot, and it is too late to give up the import."""
+    source, target, _, replica = cluster.nodes
+    limit, writes = 40_000_000, 60
+    run_all(source, [["SETRANGE", f"{{b}}{i}", 99_999, "x"] for i in range(160)])
+    target.config_set("maxmemory-policy", policy, "maxmemory", limit)
+    tap.stop_at("FAILOVER-GRANTED")
+    start(source, target)
+    tap.wait()
+    with stopped(replica), target.raw() as c:
+        tap.release()
+        in_state(target, "failover-granted")
+        c.send(b"".join(encode(["SETRANGE", f"{{own}}{i}", 499_999, "x"]) for i in range(writes)))
+        replies = [c.read() for _ in range(writes)]
+        rejected = [reply for reply in replies if reply != 500_000]
+        assert bool(rejected) == (policy == "noeviction") and all(reply.startswith("OOM") for reply in rejected)
+        memory = target.info("memory")
+        assert int(memory["used_memory"]) - int(memory["mem_not_counted_for_evict"]) < 1.1 * limit
+        assert count(target) == 160
+        target.config_set("maxmemory", 0)  # After the claim, the keys of the slot could be evicted like any others.
+    assert ended(target)["state"] == ended(source)["state"] == "success"
+    caught_up(target, replica)
+    assert count(target) == count(replica) == 160 and target.cmd("DBSIZE") == replica.cmd("DBSIZE")
+    wait_until(lambda: count(source) == 0, what="the source deletes its keys")
 
 
 @pytest.mark.parametrize("form", ["plain", "script"])
