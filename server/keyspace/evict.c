@@ -58,6 +58,21 @@ static unsigned sample_any(struct db *db, bool allkeys, void **items, unsigned m
     return n ? n : table_sample_due(&db->table, prng_u64(r), items, max);
 }
 
+/* Keys of hidden slots must not be evicted. They are often the oldest, so they would crowd all others out of the pool,
+ * and they can be nearly all keys. Returns the new number of items, which is 0 only if there is no candidate. */
+static unsigned without_hidden(struct db *db, bool allkeys, void **items, unsigned n)
+{
+    unsigned kept = 0;
+    for (unsigned i = 0; i < n; i++) {
+        if (!ks_key_is_hidden(db->ks, key_of(items[i])))
+            items[kept++] = items[i];
+    }
+    if (kept)
+        return kept;
+    items[0] = allkeys ? db_any(db) : slots_earliest(db->slots, db->ks->hidden, &entry_kind);
+    return items[0] != NULL;
+}
+
 static void find_expiring(void *ctx, struct entry *e)
 {
     struct entry **found = ctx;
@@ -71,6 +86,8 @@ static void find_expiring(void *ctx, struct entry *e)
 static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
 {
     unsigned all = sample_any(db, allkeys, items, max), n = 0;
+    if (db->ks->hidden)
+        all = without_hidden(db, allkeys, items, all);
     if (allkeys || !db->sums.timed_n)
         return all;
     for (unsigned i = 0; i < all; i++) {

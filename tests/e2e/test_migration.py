@@ -226,7 +226,7 @@ def test_an_import_makes_room_for_a_pipeline_of_writes(cluster, form, policy):
     assert target.cmd("DBSIZE") == replica.cmd("DBSIZE") == 30
 
 
-@pytest.mark.parametrize("policy", ["noeviction", "allkeys-random"])
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-random", "allkeys-lru"])
 def test_a_target_that_runs_out_of_memory_after_the_grant_keeps_the_copy(cluster, tap, policy):
     """The stopped replica keeps the target from claiming the slot, and it is too late to give up the import."""
     source, target, _, replica = cluster.nodes

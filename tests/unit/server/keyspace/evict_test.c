@@ -1,6 +1,7 @@
 #include "tests/unit/server/keyspace/fixture.h"
 
 #include "common/clock.h"
+#include "common/keyslot.h"
 
 TestSuite(evict, .init = setup, .fini = teardown);
 
@@ -295,3 +296,32 @@ Test(evict, candidates_that_have_gone_meanwhile_do_no_harm)
     }
     cr_expect_gt(ks_stats(fx.ks)->evicted, 200);
 }
+
+#ifdef BY_SLOT
+Test(evict, every_policy_finds_the_few_keys_outside_a_hidden_slot)
+{
+    static const int policies[] = {
+        POLICY_ALLKEYS_LRU,  POLICY_ALLKEYS_LFU,     POLICY_ALLKEYS_RANDOM, POLICY_VOLATILE_LRU,
+        POLICY_VOLATILE_LFU, POLICY_VOLATILE_RANDOM, POLICY_VOLATILE_TTL,
+    };
+    enum { VISIBLE = 5 };
+    char key[32];
+    uint8_t hidden[KEY_SLOTS / 8] = { 0 };
+    unsigned slot = key_slot(BYTES("{b}"));
+    hidden[slot / 8] = (uint8_t)(1 << slot % 8);
+    for (int i = 0; i < KEYS; i++)
+        ks_set_string(fx.db, bytes_of(key, (size_t)sprintf(key, "{b}%d", i)), BYTES("v"), 0, START + 1000000000);
+    ks_hide_slots(fx.ks, hidden);
+    ks_set_now(fx.ks, START + 1000000);
+    fx.config.maxmemory = 1;
+    fx.config.maxmemory_eviction_tenacity = 100;
+    for (size_t p = 0; p < sizeof policies / sizeof *policies; p++) {
+        fx.config.maxmemory_policy = policies[p];
+        for (int i = 0; i < VISIBLE; i++)
+            ks_set_string(fx.db, bytes_of(key, (size_t)sprintf(key, "{a}%d", i)), BYTES("v"), 0, START + 2000000000);
+        cr_expect_eq(ks_evict(fx.ks, 0, clock_monotonic_us), EVICT_FAIL);
+        cr_expect_eq(db_visible_size(fx.db), 0, "policy %d", policies[p]);
+        cr_expect_eq(db_slot_size(fx.db, slot), KEYS, "policy %d", policies[p]);
+    }
+}
+#endif
