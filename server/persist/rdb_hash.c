@@ -10,6 +10,7 @@
 struct loading {
     struct rdb_reader *r;
     const struct types_limits *limits;
+    struct types_limits per_field;
     struct value_ref *hash;
 };
 
@@ -17,8 +18,8 @@ struct loading {
  * too: the keyspace deletes them later and propagates that to replicas and the append-only file. */
 static inline bool add_field(struct loading *l, struct bytes field, struct bytes value, struct blob *blob, msec_t at)
 {
-    bool is_new = __builtin_expect(at == HASH_NO_TIME, 1) ? hash_set(l->hash, field, value, blob, l->limits)
-                                                          : hash_put(l->hash, field, value, blob, at, l->limits);
+    bool is_new = __builtin_expect(at == HASH_NO_TIME, 1) ? hash_set(l->hash, field, value, blob, &l->per_field)
+                                                          : hash_put(l->hash, field, value, blob, at, &l->per_field);
     return is_new || rdb_corrupt(l->r, "duplicate hash field");
 }
 
@@ -72,7 +73,7 @@ static bool load_fields(struct loading *l, unsigned type, msec_t lowest)
     uint64_t n;
     if (!rdb_get_length(l->r, &n))
         return false;
-    hash_reserve(l->hash, rdb_reader_trust(l->r, n), l->limits);
+    hash_reserve(l->hash, rdb_reader_trust(l->r, n), &l->per_field);
     for (uint64_t i = 0; i < n; i++) {
         if (!load_field(l, type, lowest))
             return false;
@@ -126,7 +127,6 @@ static bool load_listpack_times(struct loading *l)
         hash_free(*l->hash);
         *l->hash = whole;
     } else {
-        hash_expect_triples(l->hash, lp, &facts);
         ok = facts.count % 3 == 0 ? load_triples(l, lp) : rdb_corrupt(l->r, "Hash listpack integrity check failed.");
     }
     lp_free(lp);
@@ -313,7 +313,7 @@ static bool load_shared(struct loading *l)
 
 bool rdb_load_hash(struct rdb_reader *r, unsigned type, const struct types_limits *limits, struct value_ref *ret)
 {
-    struct loading l = { r, limits, ret };
+    struct loading l = { r, limits, limits_for_rebuilding(*limits), ret };
     msec_t lowest = 0;
     *ret = hash_new();
     switch (type) {

@@ -100,12 +100,13 @@ static bool load_set(struct loading *l, struct value_ref *ret)
     uint64_t n;
     if (!rdb_get_length(l->r, &n))
         return false;
-    *ret = set_new_large(rdb_reader_trust(l->r, n), l->limits);
+    struct types_limits limits = limits_for_rebuilding(*l->limits);
+    *ret = set_new_large(rdb_reader_trust(l->r, n), &limits);
     for (uint64_t i = 0; i < n; i++) {
         struct bytes member;
         if (!rdb_get_string(l->r, RDB_SLOT_A, &member))
             return false;
-        if (!set_add(ret, member, l->limits))
+        if (!set_add(ret, member, &limits))
             return rdb_corrupt(l->r, "duplicate set member");
     }
     return true;

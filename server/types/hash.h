@@ -84,7 +84,8 @@ static inline uint64_t hash_visible(struct value_ref hash) /* fields that are no
 {
     return __builtin_expect(hash_has_times(hash), 0) ? hash_visible_walk(hash) : hash_count(hash);
 }
-/* No field is due before this; it may be too early. TABLE_NOT_DUE: no field has a time. */
+/* No field is due before this; it may be too early. TABLE_NOT_DUE: no field has a time. A table may report fields that
+ * are overdue by more than 24 days as overdue by 24 days (see table_take_due). */
 int64_t hash_due(struct value_ref);
 bool hash_any_field_timed(struct value_ref); /* hash_due() != TABLE_NOT_DUE, but stops at the first such field */
 /* Removes fields whose time is before `now`, up to `max` (>= 8) and HASH_EXPIRE_MAX, after telling their names. 0 does
@@ -129,6 +130,3 @@ bool hash_load_listpack(struct bytes, const struct types_limits *, struct value_
  * false if the listpack is too large, or if adding its fields one by one would fail or build another encoding. */
 bool hash_load_triples(const uint8_t *lp, const struct lp_facts *, const struct types_limits *,
                        struct value_ref *ret_hash);
-/* Prepares a new hash for the fields of a listpack that hash_load_triples has refused. If the listpack is too large,
- * the hash becomes a table at once, because filling the compact form field by field takes quadratic time. */
-void hash_expect_triples(struct value_ref *, const uint8_t *lp, const struct lp_facts *);

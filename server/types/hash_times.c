@@ -240,12 +240,6 @@ bool hash_load_triples(const uint8_t *lp, const struct lp_facts *facts, const st
     return true;
 }
 
-void hash_expect_triples(struct value_ref *hash, const uint8_t *lp, const struct lp_facts *facts)
-{
-    if (!triples_can_convert(lp, facts->count / 3))
-        hash_become_table(hash);
-}
-
 /* ---- both encodings ---- */
 
 /* Converts the hash to an encoding that supports field expiry. */

@@ -26,3 +26,14 @@ static inline bool limit_takes(int64_t max, size_t n)
 {
     return max >= 0 && n <= (uint64_t)max;
 }
+
+/* The thresholds for loading a stored collection element by element. Each addition searches the compact encoding, so
+ * very high thresholds would make that quadratic. */
+static inline struct types_limits limits_for_rebuilding(struct types_limits l)
+{
+    enum { ENTRIES_MAX = 4096 };
+    int64_t *counts[] = { &l.hash_max_listpack_entries, &l.set_max_listpack_entries, &l.set_max_intset_entries };
+    for (size_t i = 0; i < sizeof counts / sizeof *counts; i++)
+        *counts[i] = *counts[i] < ENTRIES_MAX ? *counts[i] : ENTRIES_MAX;
+    return l;
+}

@@ -232,20 +232,11 @@ static __attribute__((flatten)) uint8_t *copy_triples(uint8_t *t, uint8_t *index
     return to;
 }
 
-static size_t converted_bytes_max(const uint8_t *lp, size_t fields)
-{
-    return TRIPLES_HEADER + lp_bytes(lp) + fields * (TRIPLE_TIME_SIZE + SLOT);
-}
-
-bool triples_can_convert(const uint8_t *lp, size_t fields)
-{
-    return converted_bytes_max(lp, fields) < BYTES_MAX;
-}
-
 uint8_t *triples_from_listpack(const uint8_t *lp, bool with_times)
 {
-    size_t n = lp_count(lp) / (with_times ? 3 : 2), index_bytes = SLOT * n, most = converted_bytes_max(lp, n);
-    if (!triples_can_convert(lp, n))
+    size_t n = lp_count(lp) / (with_times ? 3 : 2), index_bytes = SLOT * n;
+    size_t most = TRIPLES_HEADER + lp_bytes(lp) + n * TRIPLE_TIME_SIZE + index_bytes;
+    if (most >= BYTES_MAX)
         return NULL;
     uint8_t *draft = block_new(most), *index = draft + most - index_bytes, *t = NULL;
     struct lp_seen fields = lp_seen_begin(lp, n);

@@ -83,7 +83,6 @@ void triples_delete_due(uint8_t **t, int64_t now, uint32_t n); /* the first n wh
 
 /* ---- listpacks ---- */
 
-bool triples_can_convert(const uint8_t *lp, size_t fields); /* false if it is too large for the offsets */
 /* Converts a listpack of (field, value) pairs, or of triples in which an expiry of 0 means none. Returns NULL if the
  * result would not fit, a field is repeated or an expiry is invalid. */
 uint8_t *triples_from_listpack(const uint8_t *lp, bool with_times);

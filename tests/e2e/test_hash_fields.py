@@ -212,21 +212,33 @@ def test_a_dump_has_no_listpack_with_an_entry_that_servers_read_in_two_ways(star
 
 
 @pytest.mark.ouro_only
-def test_a_listpack_too_large_for_the_compact_form_loads_in_linear_time(start):
-    """Earlier releases saved such hashes. The same fields cost about as much with limits that ask for a table."""
-    n, at = 250_000, FAR.to_bytes(8, "little")
-    rest = b"\xb0" + b"v" * 48 + b"\x31\xf4" + at + b"\x09"
+@pytest.mark.parametrize(("n", "expiry", "encoding"), [
+    (250_000, FAR, b"hashtable"),  # too large for the compact form, but earlier releases saved such hashes
+    (5000, FAR, b"listpackex"),
+    (5000, 0, b"hashtable"),
+    (4096, 0, b"listpack"),
+])
+def test_a_long_listpack_is_not_rebuilt_field_by_field(start, n, expiry, encoding):
+    """That would take quadratic time, so the hash becomes a table unless the listpack can be converted as a whole."""
+    rest = b"\xb0" + b"v" * 48 + b"\x31\xf4" + expiry.to_bytes(8, "little") + b"\x09"
     entries = b"".join(b"\x87f%06d\x08" % i + rest for i in range(n))
     listpack = (len(entries) + 7).to_bytes(4, "little") + b"\xff\xff" + entries + b"\xff"
-    payload = b"\x19" + at + b"\x80" + len(listpack).to_bytes(4, "big") + listpack + b"\x0c\x00" + bytes(8)
-    s, cost = start(), {}
-    with s.raw(timeout=60) as c:
+    header = b"\x19" + FAR.to_bytes(8, "little") + b"\x80" + len(listpack).to_bytes(4, "big")
+    with start(["--hash-max-listpack-entries", 1_000_000]).raw(timeout=60) as c:
         assert c.cmd("DEBUG", "SET-SKIP-CHECKSUM-VALIDATION", 1) == b"OK"
-        for limit in 128, n:
-            s.config_set("hash-max-listpack-entries", limit)
-            before = s.cpu_s()
-            assert c.cmd("RESTORE", limit, 0, payload) == b"OK"
-            cost[limit] = s.cpu_s() - before
-            assert c.cmd("HLEN", limit) == n
-            assert c.cmd("HPEXPIRETIME", limit, "FIELDS", 2, "f000000", "f249999") == [FAR, FAR]
-    assert cost[n] < 4 * cost[128] + 0.5
+        assert c.cmd("RESTORE", "h", 0, header + listpack + b"\x0c\x00" + bytes(8)) == b"OK"
+        assert (c.cmd("HLEN", "h"), c.cmd("OBJECT", "ENCODING", "h")) == (n, encoding)
+        assert c.cmd("HPEXPIRETIME", "h", "FIELDS", 2, "f000000", "f%06d" % (n - 1)) == [expiry or -1] * 2
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize(("command", "element"), [("HSET", ["f%d", "%d"]), ("SADD", ["m%d"]), ("SADD", ["%d"])])
+def test_a_large_table_stays_a_table_when_it_is_loaded_with_very_high_limits(start, command, element):
+    s = start()
+    with s.raw() as c:
+        assert c.cmd(command, "k", *(word % i for i in range(5000) for word in element)) == 5000
+        digest = c.cmd("DEBUG", "DIGEST")
+        for name in "hash-max-listpack-entries", "set-max-listpack-entries", "set-max-intset-entries":
+            s.config_set(name, 1_000_000)
+        assert c.cmd("DEBUG", "RELOAD") == b"OK"
+        assert (c.cmd("OBJECT", "ENCODING", "k"), c.cmd("DEBUG", "DIGEST")) == (b"hashtable", digest)
