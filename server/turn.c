@@ -206,7 +206,7 @@ usec_t turn_before_wait(void *ctx)
     if (s->cron_ran) /* behind the end: the figures of the turn are complete */
         history_turn(n->history);
     s->cron_ran = false;
-    if (more_to_load)
+    if (more_to_load || !list_empty(clients_later(n->clients))) /* A wait may have ended since clients_execute. */
         return now;
     if (eviction_is_due(n->eviction) || ks_has_garbage(n->ks))
         return now;

@@ -291,8 +291,6 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
     upstream_tell_applied(r);
     if (s->fenced && !repl_strong_fence(r->machine).serving)
         close_held(s, state_without_clock(s), "this node cannot serve data");
-    if (!list_empty(clients_later(node_clients(s->node))))
-        return 0; /* a step has resumed clients */
     msec_t next = repl_next_tick(r); /* it may have changed since replication_before_wait */
     if (s->delay_until && !s->delay_over && s->delay_until < next)
         next = s->delay_until;

@@ -290,6 +290,18 @@ def test_history_stays_while_it_may_not_be_collected(start):
         assert len(files(s)) == 3
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize(("wait", "reply"), [(["WAITAOF", 1, 0, 0], [1, 0]), (["WAIT", 1, 1], 0)])
+def test_a_pipeline_continues_after_a_wait_without_another_event(start, wait, reply):
+    """If only the periodic task woke the server, each wait would take a second."""
+    s = start(["--appendonly", "yes", "--appendfsync", "always", "--hz", 1])
+    with s.raw() as c:
+        c.send((encode(["INCR", "n"]) + encode(wait)) * 100)
+        deadline = time.monotonic() + 50
+        for i in range(100):
+            assert [c.read(), c.read()] == [i + 1, reply] and time.monotonic() < deadline, "the pipeline is stuck"
+
+
 def test_waitaof_waits_for_our_own_disk(start):
     s = start(ON + ["--appendfsync", "no"])
     with s.raw() as c, s.raw() as other:
