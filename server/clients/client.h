@@ -100,6 +100,7 @@ struct client {
     bool query_pinned;         /* gathered requests point into `query` */
     bool in_later;             /* on clients_later, by `later` */
     bool knows_databases : 1;  /* it has selected one, or asked how many a cluster has */
+    bool input_paused : 1;     /* see client_pause_input */
     bool cluster_cli : 1;      /* it began like redis-cli --cluster (slot_classic.h) */
     bool job_refused : 1;      /* a migration job that its MIGRATE started could not begin */
     uint8_t surveyed_at : 3;   /* `commands` at its last CLUSTER NODES, if that was one of its first; otherwise 0 */

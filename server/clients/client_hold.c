@@ -13,6 +13,14 @@ void client_look_later(struct client *c)
     list_push_back(later, &c->later);
 }
 
+void client_pause_input(struct client *c, bool pause)
+{
+    if (pause == c->input_paused || !c->conn)
+        return;
+    c->input_paused = pause;
+    conn_pause_input(c->conn, pause);
+}
+
 void client_stash(struct client *c, struct kept *k)
 {
     struct kept **at = c->flags & CLIENT_STASHING ? &c->stash_mark->next : &c->stash_first;

@@ -21,6 +21,8 @@ void clients_free(struct clients *);
 struct node *clients_node(struct clients *);
 struct list *clients_later(struct clients *); /* clients that need a look after the next run, by `later` */
 void client_look_later(struct client *);      /* puts it on that list */
+/* Stops or resumes reading. While it is stopped, the server cannot notice a disconnect. */
+void client_pause_input(struct client *, bool pause);
 struct kept *client_unstash(struct client *); /* the oldest request that client_stash kept; NULL: none */
 void client_drop_input(struct client *);      /* the client goes: stash, query, parser */
 

@@ -25,7 +25,7 @@ static struct wait *begin(struct client *c, const struct wait_kind *kind)
     c->flags |= CLIENT_HELD;
     node_waits(c->node)->blocked += kind->counted;
     if (kind->survives_eof)
-        wait_pause_input(w);
+        client_pause_input(c, true);
     return w;
 }
 
@@ -73,12 +73,6 @@ void wait_wake(struct wait *w)
     wait_set_deadline(w, 0);
 }
 
-void wait_pause_input(struct wait *w)
-{
-    w->unread = true;
-    conn_pause_input(w->client->conn, true);
-}
-
 bool wait_may_pause_input(const struct wait *w)
 {
     return !w->cmd || (!w->kind->consumes && heap_has(&w->by_deadline));
@@ -102,15 +96,13 @@ void wait_end(struct client *c)
     all->blocked -= w->kind->counted;
     heap_remove(&all->deadlines, &w->by_deadline);
     list_remove(&w->in_queue);
-    if (w->unread && !client_is_closing(c))
-        conn_pause_input(c->conn, false);
     if (w->kind->release)
         w->kind->release(w);
     kept_free(w->request);
     kept_free(w->shown);
     mem_free(w);
     c->last_active = io_now_monotonic(node_io(c->node)) / 1000; /* waiting is not idle time */
-    if (c->stash_first || c->unparsed)
+    if (c->stash_first || c->unparsed || c->input_paused)
         client_look_later(c);
 }
 

@@ -27,7 +27,6 @@ struct wait {
     struct list_node in_queue; /* the owner may link it into a list; the end of the wait unlinks it */
     struct heap_node by_deadline;
     bool retrying; /* the command is running again */
-    bool unread;   /* see wait_pause_input */
     bool exempt;   /* the reply will reveal no data, and no other output has been fenced (client_exempt_output) */
 };
 
@@ -65,9 +64,7 @@ static inline void *wait_of(const struct client *c, const struct wait_kind *kind
 void wait_set_deadline(struct wait *, usec_t monotonic_us);
 /* Makes the deadline due. Unlike wait_retry, this is safe anywhere, for example in the `done` function of a job. */
 void wait_wake(struct wait *);
-/* Stops reading from the client until the wait ends. The server cannot notice a disconnect before then. */
-void wait_pause_input(struct wait *);
-/* False if a disconnect must be noticed, because the command consumes data or could wait forever. */
+/* Whether client_pause_input is allowed. It is not if the command consumes data or could wait forever. */
 bool wait_may_pause_input(const struct wait *);
 const struct kept *wait_shown_request(const struct wait *); /* for SLOWLOG; NULL if the request was not kept */
 

@@ -233,12 +233,17 @@ static void parse_query(struct client *c)
 
 /* Query buffers count toward maxmemory, so a pipeline that piles up during a wait would evict keys afterward. The
  * links of replication and imports control their own input. */
-static void limit_held_input(struct client *c)
+static bool has_enough_input(const struct client *c)
 {
     enum { HELD_INPUT_MAX = 64 * 1024 };
-    if (c->query.n >= HELD_INPUT_MAX && c->conn && !(c->flags & (CLIENT_MASTER | CLIENT_IMPORT)) && c->wait &&
-        wait_may_pause_input(c->wait) && node_options(c->node)->keyspace.maxmemory)
-        wait_pause_input(c->wait);
+    return c->query.n >= HELD_INPUT_MAX && must_wait(c) && !(c->flags & (CLIENT_MASTER | CLIENT_IMPORT)) &&
+           (!c->wait || wait_may_pause_input(c->wait)) && node_options(c->node)->keyspace.maxmemory;
+}
+
+/* Reading resumes only after the held requests have run. Otherwise each of many short waits would admit more. */
+static void limit_input(struct client *c)
+{
+    client_pause_input(c, has_enough_input(c) || (c->wait && c->wait->kind->survives_eof));
 }
 
 void client_input(struct client *c, struct bytes in)
@@ -256,7 +261,7 @@ void client_input(struct client *c, struct bytes in)
         keep(c, in);
         c->unparsed = true;
         if (c->flags & CLIENT_HELD)
-            limit_held_input(c);
+            limit_input(c);
         else
             client_look_later(c);
         return;
@@ -327,14 +332,20 @@ static void go_on(struct client *c)
 {
     if (c->query_pinned)
         unpin(c);
-    if ((c->flags & CLIENT_HELD) || client_is_closing(c))
+    if (client_is_closing(c))
         return;
+    if (c->flags & CLIENT_HELD) {
+        limit_input(c);
+        return;
+    }
     if (c->stash_first) {
         gather_stash(c);
         client_look_later(c);
     } else if (c->unparsed) {
         parse_query(c);
     }
+    if (c->input_paused)
+        limit_input(c);
 }
 
 void clients_execute(struct clients *all)

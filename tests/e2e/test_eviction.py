@@ -125,6 +125,30 @@ def test_a_pipeline_behind_a_wait_with_a_timeout_evicts_no_keys(start, wait):
     assert evicted(s) == 0
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("form", ["wait", "pause"])
+def test_a_pipeline_does_not_pile_up_over_many_short_waits(start, form):
+    s = start(["--maxmemory", "12mb", "--maxmemory-policy", "allkeys-lru"])
+    n, write = 2000, encode(["SET", 0, "x" * 10000])
+    with s.raw() as c, s.raw() as sender, ThreadPoolExecutor() as pool:
+        fill(c, range(50), 100000)
+        if form == "wait":
+            sent = pool.submit(sender.send, (encode(["WAIT", 1, 1]) + write * 10) * (n // 10))
+            assert [sender.read() for _ in range(n + n // 10)] == ([0] + [b"OK"] * 10) * (n // 10)
+        else:
+            pause = ["CLIENT", "PAUSE", 60000, "WRITE"]
+            assert c.cmd(*pause) == b"OK"
+            sent = pool.submit(sender.send, write * n)
+            for _ in range(50):
+                pass_time(0.005)
+                c.send(encode(["CLIENT", "UNPAUSE"]) + encode(pause))
+                assert [c.read(), c.read()] == [b"OK", b"OK"]
+            assert c.cmd("CLIENT", "UNPAUSE") == b"OK"
+            assert {sender.read() for _ in range(n)} == {b"OK"}
+        sent.result()
+    assert evicted(s) == 0
+
+
 @pytest.mark.parametrize("wait", [["BLPOP", "queue", 600], ["WAIT", 1, 0]])
 def test_a_disconnect_behind_a_long_pipeline_ends_a_pop_or_a_wait_without_a_timeout(start, wait):
     s = start(["--maxmemory", "12mb"])
