@@ -254,6 +254,7 @@ struct link {
     int64_t acked;
     msec_t acked_age;            /* of our data then */
     int64_t fsynced;
+    int64_t getack_offset;       /* our offset at the master's last GETACK */
     msec_t newline_at;
     msec_t retry_at;
     msec_t retry_ms;             /* next pause */
@@ -479,6 +480,7 @@ void link_applied(struct repl *, int64_t offset, uint64_t quiet, struct bytes st
 void link_apply_failed(struct repl *, struct bytes why);
 void link_command(struct repl *, const struct repl_command *);
 void link_ack(struct repl *);
+void link_fsynced(struct repl *, int64_t offset);
 void link_tick(struct repl *);
 msec_t link_deadline(const struct repl *);
 struct bytes take_word(struct bytes *rest);

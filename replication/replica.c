@@ -317,7 +317,18 @@ void link_command(struct repl *r, const struct repl_command *c)
 {
     if (r->link.state != REPL_LINK_CONNECTED)
         return;
-    if (bytes_is(c->argv[0], "replconf") && c->argc >= 2 && bytes_is(c->argv[1], "getack"))
+    if (bytes_is(c->argv[0], "replconf") && c->argc >= 2 && bytes_is(c->argv[1], "getack")) {
+        r->link.getack_offset = history_offset(r);
+        link_ack(r);
+    }
+}
+
+/* The reply to a GETACK precedes the fsync, so a WAITAOF on the master needs another acknowledgment. */
+void link_fsynced(struct repl *r, int64_t offset)
+{
+    bool is_awaited = r->link.fsynced < r->link.getack_offset;
+    r->link.fsynced = offset;
+    if (is_awaited)
         link_ack(r);
 }
 

@@ -285,7 +285,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_UNWAIT: wait_remove(r, e->wait.id); break;
     case REPL_ASK_ACKS: r->getack_wanted = e->n || r->env.now - r->getack_at >= ACKS_ASKED_MS; break;
     case REPL_FSYNCED:
-        r->link.fsynced = e->offset;
+        link_fsynced(r, e->offset);
         wait_fsynced(r);
         break;
     case REPL_SPILL_READ_DONE: feed_spill_read(r, e->offset, e->blob); break;

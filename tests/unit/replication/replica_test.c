@@ -255,6 +255,22 @@ Test(replica, getack_tells_the_offset_before_itself)
     bench_done(&b);
 }
 
+Test(replica, an_fsync_is_acknowledged_at_once_if_the_master_has_asked_for_it)
+{
+    struct repl_config c = bench_config();
+    c.append_fsync_known = true;
+    struct bench b = bench_with(&c);
+    linked(&b);
+    hears(&b, LINK(1), "SET.....SET.....GETACK....");
+    applied(&b, 116);
+    does(bench_step(&b, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = 108 }), "");
+    does_have(says(&b, LINK(1), "REPLCONF GETACK *"), "FACK\\r\\n$3\\r\\n108");
+    applied(&b, 126);
+    does_have(bench_step(&b, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = 116 }), "FACK\\r\\n$3\\r\\n116");
+    does(bench_step(&b, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = 126 }), "");
+    bench_done(&b);
+}
+
 Test(replica, continue_with_another_id_makes_ours_the_second)
 {
     struct bench b = bench_new();
