@@ -82,7 +82,8 @@ static _Noreturn void out_of_memory(size_t n)
 /* Both settings avoid page faults. By default, the pages of a block of 8 MiB or more are released when it is freed,
  * and faults take nine tenths of the time to overwrite a value of 10 MB. A free range also serves no request below 1/64
  * of its size, so the merged blocks of one large reply would be of no use to the next. */
-__attribute__((weak, visibility("default"))) const char *malloc_conf = "oversize_threshold:0,lg_extent_max_active_fit:40";
+__attribute__((weak, visibility("default"))) const char *malloc_conf =
+    "oversize_threshold:0,lg_extent_max_active_fit:40";
 
 /* When adjacent free blocks add up to `bytes`, the call that frees the last one releases all their pages. */
 static void set_release_threshold(size_t bytes)
