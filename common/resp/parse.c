@@ -76,16 +76,25 @@ static enum resp_status fail_for_memory(struct resp_parser *ps)
 }
 
 /* False: there is no memory for it. So with all that add arguments. */
+static bool reserve_spans(struct resp_parser *ps, size_t more)
+{
+    if (ps->spans_n + more <= ps->spans_cap)
+        return true;
+    size_t cap = ps->spans_cap ? ps->spans_cap : 16;
+    while (cap < ps->spans_n + more)
+        cap *= 2;
+    struct resp_span *larger = mem_try_realloc(ps->spans, cap * sizeof(*ps->spans));
+    if (!larger)
+        return false;
+    ps->spans = larger;
+    ps->spans_cap = (uint32_t)cap;
+    return true;
+}
+
 static bool add_span(struct resp_parser *ps, struct resp_span span)
 {
-    if (ps->spans_n == ps->spans_cap) {
-        uint32_t cap = ps->spans_cap ? ps->spans_cap * 2 : 16;
-        struct resp_span *larger = mem_try_realloc(ps->spans, cap * sizeof(*ps->spans));
-        if (!larger)
-            return false;
-        ps->spans = larger;
-        ps->spans_cap = cap;
-    }
+    if (!reserve_spans(ps, 1))
+        return false;
     ps->spans[ps->spans_n++] = span;
     return true;
 }
@@ -101,9 +110,10 @@ static inline bool add_arg(struct resp_parser *ps, struct frame *f, size_t off, 
 /* Turns the arguments parsed so far into spans, for the next call to go on with. */
 static bool save_frame(struct resp_parser *ps, struct frame *f)
 {
+    if (f->argv && !reserve_spans(ps, f->argc))
+        return false;
     for (uint32_t i = 0; f->argv && i < f->argc; i++)
-        if (!add_span(ps, (struct resp_span){ (size_t)(f->argv[i].p - f->in.p), f->argv[i].n, NULL }))
-            return false;
+        ps->spans[ps->spans_n++] = (struct resp_span){ (size_t)(f->argv[i].p - f->in.p), f->argv[i].n, NULL };
     f->argv = NULL;
     ps->pos = f->pos;
     return true;
@@ -117,7 +127,7 @@ static void *array_of_args(struct arena *a, size_t n, size_t size)
 
 static void forget_frame(struct resp_parser *ps)
 {
-    for (uint32_t i = 0; i < ps->spans_n; i++)
+    for (uint32_t i = 0; ps->held && i < ps->spans_n; i++)
         blob_unref(ps->spans[i].blob);
     mem_free(ps->spans);
     blob_unref(ps->big);
@@ -254,6 +264,28 @@ static enum resp_status parse_bulk_body(struct resp_parser *ps, struct frame *f)
     return RESP_COMMAND;
 }
 
+/* Takes the short bulks that follow, as far as they are complete and there is room for them. */
+static void parse_short_bulks(struct resp_parser *ps, struct frame *f)
+{
+    const char *p = f->in.p + f->pos, *end = f->in.p + f->in.n;
+    uint32_t room = f->argv ? f->argv_cap - f->argc : ps->spans_cap - ps->spans_n, n = 0;
+    uint32_t most = room < (uint32_t)ps->args_left ? room : (uint32_t)ps->args_left;
+    struct bytes bulk;
+    if (f->argv) {
+        struct bytes *to = f->argv + f->argc;
+        for (const char *next; n < most && (next = resp_short_bulk(p, end, &to[n])); p = next)
+            n++;
+        f->argc += n;
+    } else if (most) {
+        struct resp_span *to = ps->spans + ps->spans_n;
+        for (const char *next; n < most && (next = resp_short_bulk(p, end, &bulk)); p = next)
+            to[n++] = (struct resp_span){ (size_t)(bulk.p - f->in.p), bulk.n, NULL };
+        ps->spans_n += n;
+    }
+    ps->args_left -= (int32_t)n;
+    f->pos = (size_t)(p - f->in.p);
+}
+
 static enum resp_status parse_multibulk(struct resp_parser *ps, struct frame *f, const struct resp_limits *limits,
                                         struct arena *a, struct resp_command *ret)
 {
@@ -264,6 +296,10 @@ static enum resp_status parse_multibulk(struct resp_parser *ps, struct frame *f,
             return st;
     }
     while (ps->args_left > 0) {
+        if (ps->bulk_len < 0 && limits->bulk_max >= RESP_SHORT_BULK)
+            parse_short_bulks(ps, f);
+        if (ps->args_left == 0)
+            break;
         if (f->argv && f->argc == f->argv_cap && !save_frame(ps, f)) /* more arguments than slices: a cut frame */
             return fail_for_memory(ps);
         if (ps->bulk_len < 0)

@@ -86,8 +86,8 @@ Test(resp_parse, bytes_one_by_one_in_memory_that_moves)
     done(&r);
 }
 
-/* What the short cut takes and what it leaves must not differ from what the long way makes of it: a frame that is cut
- * behind its first byte goes the long way. */
+/* What the short cut takes and what it leaves must not differ from what the long way makes of it: a frame that
+ * arrives byte by byte goes the long way. */
 Test(resp_parse, whole_frames_mean_what_cut_ones_mean)
 {
     static const char *const frames[] = {
@@ -103,10 +103,9 @@ Test(resp_parse, whole_frames_mean_what_cut_ones_mean)
         struct bytes in = bytes_of_str(frames[i]);
         struct run whole = { 0 }, cut = { 0 };
         enum resp_status st = parse(&whole, in, &open_limits);
-        cr_assert_eq(parse(&cut, bytes_of(in.p, 1), &open_limits), RESP_MORE);
-        size_t first_bulk = (size_t)(strchr(in.p, '$') ? strchr(in.p, '$') - in.p : 1);
-        enum resp_status begun = parse(&cut, bytes_of(in.p, first_bulk), &open_limits);
-        enum resp_status st_cut = begun == RESP_MORE ? parse(&cut, in, &open_limits) : begun;
+        enum resp_status st_cut = RESP_MORE;
+        for (size_t n = 1; n <= in.n && st_cut == RESP_MORE; n++)
+            st_cut = parse(&cut, bytes_of(in.p, n), &open_limits);
         cr_assert_eq(st, st_cut, "frame %zu: %d and %d", i, st, st_cut);
         if (st == RESP_ERROR)
             cr_assert_str_eq(whole.parser.error, cut.parser.error);
@@ -119,6 +118,35 @@ Test(resp_parse, whole_frames_mean_what_cut_ones_mean)
         done(&whole);
         done(&cut);
     }
+}
+
+Test(resp_parse, a_frame_of_many_arguments_is_the_same_in_pieces_of_any_size)
+{
+    enum { ARGS = 300 };
+    static const size_t lengths[] = { 0, 1, 9, 10, 99, 100, 7, 9999, 3, 10000, 12 };
+    enum { LENGTHS = sizeof(lengths) / sizeof(*lengths) };
+    struct buf in = BUF_INIT(BUF_UNLIMITED);
+    size_t starts[ARGS];
+    buf_printf(&in, "*%d\r\n", ARGS);
+    for (size_t i = 0; i < ARGS; i++) {
+        buf_printf(&in, "$%zu\r\n", lengths[i % LENGTHS]);
+        starts[i] = in.n;
+        buf_printf(&in, "%*s\r\n", (int)lengths[i % LENGTHS], "");
+    }
+    size_t frame = in.n;
+    buf_append_str(&in, "$1\r\nx\r\n"); /* not a part of it */
+    for (size_t piece = 1; piece < 3 * frame; piece += 1 + piece / 2) {
+        struct run r = { 0 };
+        enum resp_status st = RESP_MORE;
+        for (size_t n = piece; st == RESP_MORE; n += piece)
+            st = parse(&r, bytes_of(in.p, n < in.n ? n : in.n), &open_limits);
+        cr_assert_eq(st, RESP_COMMAND, "pieces of %zu", piece);
+        cr_assert(r.cmd.argc == ARGS && r.cmd.used == frame, "pieces of %zu", piece);
+        for (size_t i = 0; i < ARGS; i++)
+            cr_assert(r.cmd.argv[i].p == in.p + starts[i] && r.cmd.argv[i].n == lengths[i % LENGTHS]);
+        done(&r);
+    }
+    buf_done(&in);
 }
 
 Test(resp_parse, lengths_of_every_number_of_digits)
