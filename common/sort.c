@@ -6,7 +6,7 @@
 
 #include "common/assert.h"
 
-enum { DIGIT_BITS = 11, DIGITS = 1 << DIGIT_BITS, RADIX_FROM = 512 };
+enum { BUCKET_BITS_MAX = 11, FEW = 24 };
 
 struct tie {
     sort_tie *compare;
@@ -20,76 +20,167 @@ static int by_tie(const void *a, const void *b, void *ctx)
     return t->compare(x->item, y->item, t->ctx);
 }
 
-/* Merges from[0..half) and from[half..n) into `to`, without a branch on the keys. */
-static void merge(const struct sort_keyed *from, struct sort_keyed *to, size_t half, size_t n)
+static void insertion_sort(const struct sort_keyed *from, struct sort_keyed *to, size_t n)
 {
-    size_t a = 0, b = half;
-    while (a < half && b < n) {
-        size_t right = from[b].key < from[a].key;
-        *to++ = from[a + ((b - a) & -right)];
-        b += right;
-        a += 1 - right;
-    }
-    while (a < half)
-        *to++ = from[a++];
-    while (b < n)
-        *to++ = from[b++];
-}
-
-/* Merges neighboring sorted runs of `width` items. */
-static void merge_runs(const struct sort_keyed *from, struct sort_keyed *to, size_t n, size_t width)
-{
-    for (size_t i = 0; i < n; i += 2 * width) {
-        size_t left = n - i;
-        merge(from + i, to + i, left < width ? left : width, left < 2 * width ? left : 2 * width);
+    for (size_t i = 0; i < n; i++) {
+        struct sort_keyed next = from[i];
+        size_t at = i;
+        for (; at > 0 && to[at - 1].key > next.key; at--)
+            to[at] = to[at - 1];
+        to[at] = next;
     }
 }
 
-/* One pass. False: all have the same digit, nothing was moved. */
-static bool sort_by_digit(const struct sort_keyed *from, struct sort_keyed *to, size_t n,
-                          unsigned shift)
+/* Copies the items to `to`, ordered by (key - min) >> shift, which must be below `buckets`. Returns the size of the
+ * largest bucket. It is not inlined, so that the counters are on the stack only once. */
+static __attribute__((noinline)) size_t distribute(const struct sort_keyed *from, struct sort_keyed *to, size_t n,
+                                                   uint64_t min, unsigned shift, size_t buckets)
 {
-    uint32_t at[DIGITS] = { 0 };
+    uint32_t at[1 << BUCKET_BITS_MAX], sum = 0, largest = 0;
+    memset(at, 0, buckets * sizeof *at);
     for (size_t i = 0; i < n; i++)
-        at[from[i].key >> shift & (DIGITS - 1)]++;
-    if (at[from[0].key >> shift & (DIGITS - 1)] == n)
-        return false;
-    uint32_t sum = 0;
-    for (unsigned d = 0; d < DIGITS; d++) {
-        uint32_t count = at[d];
-        at[d] = sum;
+        at[(from[i].key - min) >> shift]++;
+    for (size_t b = 0; b < buckets; b++) {
+        uint32_t count = at[b];
+        largest = count > largest ? count : largest;
+        at[b] = sum;
         sum += count;
     }
     for (size_t i = 0; i < n; i++)
-        to[at[from[i].key >> shift & (DIGITS - 1)]++] = from[i];
-    return true;
+        to[at[(from[i].key - min) >> shift]++] = from[i];
+    return largest;
+}
+
+static unsigned bit_length(uint64_t v)
+{
+    return 64 - (unsigned)__builtin_clzll(v);
+}
+
+/* A stable sort. It divides the range of the keys into about n buckets, sorts the crowded ones in the same way, and
+ * leaves the rest to one insertion sort. Each level shortens the range by at least 6 bits. */
+static void sort_by_key(struct sort_keyed *all, struct sort_keyed *spare, size_t n)
+{
+    if (n <= FEW) {
+        insertion_sort(all, all, n);
+        return;
+    }
+    uint64_t min = all[0].key, max = min;
+    bool in_order = true;
+    for (size_t i = 1; i < n; i++) {
+        in_order &= all[i].key >= max;
+        min = all[i].key < min ? all[i].key : min;
+        max = all[i].key > max ? all[i].key : max;
+    }
+    if (in_order)
+        return;
+    unsigned bits = bit_length(n) < BUCKET_BITS_MAX ? bit_length(n) + 1 : BUCKET_BITS_MAX;
+    unsigned shift = bit_length(max - min) > bits ? bit_length(max - min) - bits : 0;
+    bool crowded = distribute(all, spare, n, min, shift, ((max - min) >> shift) + 1) > FEW && shift > 0;
+    for (size_t i = 0, end; crowded && i < n; i = end) {
+        for (end = i + 1; end < n && (spare[end].key - min) >> shift == (spare[i].key - min) >> shift; end++)
+            ;
+        if (end - i > FEW / 4)
+            sort_by_key(spare + i, all + i, end - i);
+    }
+    insertion_sort(spare, all, n);
+}
+
+/* Returns the end of the run of equal keys that starts at i. */
+static size_t run_end(const struct sort_keyed *all, size_t i, size_t n)
+{
+    size_t end = i + 1;
+    while (end < n && all[end].key == all[i].key)
+        end++;
+    return end;
 }
 
 struct sort_keyed *sort_keyed(struct sort_keyed *all, size_t n, sort_tie *compare, void *ctx)
 {
-    struct sort_keyed *from = all, *to = all + n;
     struct tie tie = { compare, ctx };
     ASSERT(n < UINT32_MAX);
-    for (size_t width = 1; n < RADIX_FROM && width < n; width *= 2) {
-        merge_runs(from, to, n, width);
-        struct sort_keyed *t = from;
-        from = to;
-        to = t;
-    }
-    for (unsigned shift = 0; n >= RADIX_FROM && shift < 64; shift += DIGIT_BITS) {
-        if (!sort_by_digit(from, to, n, shift))
-            continue;
-        struct sort_keyed *t = from;
-        from = to;
-        to = t;
-    }
+    sort_by_key(all, all + n, n);
     for (size_t i = 0, end; compare && i < n; i = end) {
-        for (end = i + 1; end < n && from[end].key == from[i].key; end++)
-            ;
+        end = run_end(all, i, n);
         if (end - i > 1)
-            qsort_r(from + i, end - i, sizeof *from, by_tie, &tie);
+            qsort_r(all + i, end - i, sizeof *all, by_tie, &tie);
     }
-    return from;
+    return all;
+}
+
+/* Collects candidates at the front. Whenever there are enough, it sorts them and keeps the best, and the last of those
+ * is the bar that later items must beat. */
+struct sort_keyed *sort_keyed_first(struct sort_keyed *all, size_t n, size_t wanted, sort_tie *compare, void *ctx)
+{
+    if (wanted == 0 || wanted > n / 16)
+        return wanted ? sort_keyed(all, n, compare, ctx) : all;
+    struct sort_keyed *best = all + n;
+    size_t found = 0;
+    const struct sort_keyed *bar = NULL;
+    for (size_t i = 0; i < n; i++) {
+        if (bar && all[i].key >= bar->key &&
+            (all[i].key > bar->key || !compare || compare(all[i].item, bar->item, ctx) >= 0))
+            continue;
+        best[found++] = all[i];
+        if (found == 2 * wanted) {
+            bar = sort_keyed(best, found, compare, ctx) + wanted - 1;
+            found = wanted;
+        }
+    }
+    return sort_keyed(best, found, compare, ctx);
+}
+
+static int by_name(const void *a, const void *b, void *ctx)
+{
+    sort_name *const *name = ctx;
+    return bytes_cmp((*name)(((const struct sort_keyed *)a)->item), (*name)(((const struct sort_keyed *)b)->item));
+}
+
+/* Replaces the keys by the first bytes in which the names differ. Returns false if all names are equal. */
+static bool key_by_name(struct sort_keyed *all, size_t n, sort_name *name)
+{
+    struct bytes common = name(all[0].item);
+    for (size_t i = 1; i < n && common.n; i++)
+        common.n = sort_common_prefix(common, name(all[i].item));
+    bool differ = false;
+    for (size_t i = 0; i < n; i++) {
+        struct bytes text = name(all[i].item);
+        differ |= text.n > common.n;
+        all[i].key = sort_key_bytes(bytes_of(text.p + common.n, text.n - common.n));
+    }
+    return differ;
+}
+
+/* `rounds` bounds the recursion, because a round may separate only one name from the others. */
+static void sort_by_key_and_name(struct sort_keyed *all, struct sort_keyed *spare, size_t n, sort_name *name,
+                                 unsigned rounds)
+{
+    sort_by_key(all, spare, n);
+    for (size_t i = 0, end; i < n; i = end) {
+        end = run_end(all, i, n);
+        if (end - i > 2 && rounds > 0) {
+            if (key_by_name(all + i, end - i, name))
+                sort_by_key_and_name(all + i, spare, end - i, name, rounds - 1);
+        } else if (end - i > 1) {
+            qsort_r(all + i, end - i, sizeof *all, by_name, &name);
+        }
+    }
+}
+
+void sort_named(struct sort_keyed *all, size_t n, sort_name *name)
+{
+    enum { ROUNDS = 4 };
+    ASSERT(n < UINT32_MAX);
+    sort_by_key_and_name(all, all + n, n, name, ROUNDS);
+}
+
+size_t sort_common_prefix(struct bytes a, struct bytes b)
+{
+    size_t most = a.n < b.n ? a.n : b.n, n = 0;
+    if (most == 0 || memcmp(a.p, b.p, most) == 0)
+        return most;
+    while (a.p[n] == b.p[n])
+        n++;
+    return n;
 }
 
 uint64_t sort_key_double(double v)

@@ -419,12 +419,6 @@ uint64_t zset_build_count(const struct zset_build *b)
     return b->members->table.count;
 }
 
-static int by_name(const void *a, const void *b, void *ctx)
-{
-    (void)ctx;
-    return bytes_cmp(member_name(a), member_name(b));
-}
-
 struct value_ref zset_build_end(struct zset_build *b, const struct types_limits *limits)
 {
     size_t n = zset_build_count(b), i = 0;
@@ -434,7 +428,7 @@ struct value_ref zset_build_end(struct zset_build *b, const struct types_limits 
     for (void *item; (item = members_walk_next(&w)); i++)
         all[i] = (struct sort_keyed){ sort_key_double(zset_item_score(item)), item };
     ASSERT(i == n);
-    const struct sort_keyed *sorted = sort_keyed(all, n, by_name, NULL);
+    sort_named(all, n, member_name);
 
     struct value_ref zset;
     if (limits && n <= listpack_limit(limits) && listpack_takes(limits, b->name_max) &&
@@ -442,15 +436,15 @@ struct value_ref zset_build_end(struct zset_build *b, const struct types_limits 
         uint8_t *lp = lp_new();
         for (i = 0; i < n; i++) {
             char text[NUM_DOUBLE_MAX];
-            double score = zset_item_score(sorted[i].item);
-            lp_append_pair(&lp, member_name(sorted[i].item), score_text(score, text));
+            double score = zset_item_score(all[i].item);
+            lp_append_pair(&lp, member_name(all[i].item), score_text(score, text));
         }
         members_free(b->members, &zset_item_ops);
         zset = (struct value_ref){ lp, ENC_LISTPACK };
     } else {
         struct zset *z = table_new(b->members);
         for (i = 0; i < n; i++)
-            ztree_append(&z->tree, zset_item_score(sorted[i].item), sorted[i].item);
+            ztree_append(&z->tree, zset_item_score(all[i].item), all[i].item);
         zset = (struct value_ref){ z, ENC_SKIPLIST };
     }
     mem_free(all);

@@ -305,7 +305,7 @@ static void sort_hits(struct hits *h, bool descending, size_t wanted)
         uint64_t key = sort_key_double(hit_at(h, i)->distance);
         keyed[i] = (struct sort_keyed){ descending ? ~key : key, hit_at(h, i) };
     }
-    const struct sort_keyed *sorted = sort_keyed(keyed, n, NULL, NULL);
+    const struct sort_keyed *sorted = sort_keyed_first(keyed, n, wanted, NULL, NULL);
     struct buf items = BUF_INIT(BUF_UNLIMITED);
     buf_reserve(&items, wanted * sizeof(struct hit));
     for (size_t i = 0; i < wanted; i++)

@@ -48,7 +48,7 @@ static void expect_sorted(size_t n, uint64_t kinds, uint64_t spread, uint64_t *r
 
 Test(sort, keys_ascend_and_equal_ones_are_in_the_order_of_the_function)
 {
-    static const size_t sizes[] = { 0, 1, 2, 3, 100, 511, 512, 513, 5000, 70000 };
+    static const size_t sizes[] = { 0, 1, 2, 3, 24, 25, 100, 1023, 1024, 5000, 70000 };
     static const uint64_t kinds[] = { 1, 2, 50, 100000, UINT64_MAX };
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
         for (size_t k = 0; k < sizeof kinds / sizeof *kinds; k++) {
@@ -64,6 +64,80 @@ Test(sort, different_keys_ask_nobody)
     uint64_t asked;
     expect_sorted(1000, UINT64_MAX, 1, &asked);
     cr_expect_eq(asked, 0);
+}
+
+/* Keys of very different magnitudes crowd the lowest bucket at each level. An item is its original position. */
+Test(sort, skewed_keys_are_sorted_stably_and_the_first_ones_are_the_same)
+{
+    enum { N = 3000 };
+    static struct sort_keyed all[2 * N], some[2 * N];
+    static char positions[N];
+    struct prng r;
+    prng_init(&r, 1);
+    for (int round = 0; round < 400; round++) {
+        size_t n = prng_below(&r, N), wanted = prng_below(&r, n / 10 + 1);
+        for (size_t i = 0; i < n; i++) {
+            uint64_t key = round % 4 == 3 ? (n - i) / 3 : prng_below(&r, UINT64_MAX) >> prng_below(&r, 64);
+            some[i] = all[i] = (struct sort_keyed){ round % 4 == 2 ? ~key : key, &positions[i] };
+        }
+        const struct sort_keyed *s = sort_keyed(all, n, NULL, NULL);
+        const struct sort_keyed *first = sort_keyed_first(some, n, wanted, NULL, NULL);
+        for (size_t i = 1; i < n; i++)
+            cr_assert(s[i - 1].key < s[i].key || (s[i - 1].key == s[i].key && s[i - 1].item < s[i].item));
+        cr_assert_arr_eq(first, s, wanted * sizeof *s);
+    }
+}
+
+static uint64_t names_read;
+
+static struct bytes name_of(const void *item)
+{
+    names_read++;
+    return *(const struct bytes *)item;
+}
+
+/* Names are `prefix` zero bytes and up to `most` more, of which few are not zero. */
+static void expect_sorted_by_name(size_t n, size_t prefix, size_t most, unsigned one_in)
+{
+    enum { N = 2000, NAME = 200 };
+    static char text[N][NAME];
+    static struct bytes names[N];
+    static struct sort_keyed all[2 * N];
+    struct prng r;
+    prng_init(&r, n + prefix);
+    for (size_t i = 0; i < n; i++) {
+        names[i] = bytes_of(text[i], prefix + prng_below(&r, most + 1));
+        for (size_t k = 0; k < names[i].n; k++)
+            text[i][k] = k >= prefix && prng_below(&r, one_in) == 0 ? (char)prng_below(&r, 256) : 0;
+        all[i] = (struct sort_keyed){ i % 2, &names[i] };
+    }
+    names_read = 0;
+    sort_named(all, n, name_of);
+    bool seen[N] = { false };
+    for (size_t i = 0; i < n; i++) {
+        const struct bytes *name = all[i].item;
+        cr_assert(!seen[name - names] && (size_t)(name - names) % 2 == (i >= (n + 1) / 2));
+        seen[name - names] = true;
+        if (i > 0 && i != (n + 1) / 2)
+            cr_assert_leq(bytes_cmp(*(struct bytes *)all[i - 1].item, *name), 0);
+    }
+}
+
+Test(sort, equal_keys_are_in_the_order_of_their_names)
+{
+    static const size_t sizes[] = { 0, 1, 4, 7, 60, 2000 }, lengths[] = { 0, 1, 9, 100 };
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        for (size_t k = 0; k < sizeof lengths / sizeof *lengths; k++) {
+            expect_sorted_by_name(sizes[i], 0, lengths[k], 50);
+            expect_sorted_by_name(sizes[i], 21, lengths[k], 2);
+        }
+    }
+}
+
+Test(sort, names_with_a_long_common_prefix_are_read_only_a_few_times)
+{
+    expect_sorted_by_name(2000, 100, 100, 1);
+    cr_expect_leq(names_read, 3 * 2000);
 }
 
 Test(sort, keys_of_doubles_order_as_they_do)
