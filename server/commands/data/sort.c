@@ -10,6 +10,7 @@
 #include "common/arena.h"
 #include "common/num.h"
 #include "common/sort.h"
+#include "common/work.h"
 #include "server/commands/data/collection.h"
 #include "server/types/hash.h"
 #include "server/types/list.h"
@@ -250,6 +251,7 @@ static int compare_items(const void *pa, const void *pb, void *ctx)
     const struct sort_item *a = pa, *b = pb;
     const struct order *o = ctx;
     int r;
+    work_count(1);
     if (!o->weights) {
         r = bytes_cmp(a->text, b->text);
     } else if (!a->weight.p || !b->weight.p) {
@@ -286,23 +288,41 @@ static bool weigh(struct call *c, const struct sort_args *a, struct sort_item *i
     return numbers;
 }
 
-/* A number by which most items are in order: the score, or the first bytes of what is compared. */
-static uint64_t key_of(const struct sort_item *item, const struct order *o)
+/* What is compared of an item that has a weight, if that is compared byte by byte. */
+static struct bytes plain_weight(const struct sort_item *item, const struct order *o)
+{
+    return o->collate ? bytes_of(item->weight.p, strnlen(item->weight.p, item->weight.n)) : item->weight;
+}
+
+/* The number of bytes at the start of the weights that say nothing about their order. */
+static size_t common_prefix(const struct sort_item *items, uint64_t n, const struct order *o)
+{
+    struct bytes common = { NULL, 0 };
+    for (uint64_t i = 0; i < n && (!common.p || common.n); i++) {
+        if (items[i].weight.p && !common.p)
+            common = plain_weight(&items[i], o);
+        else if (items[i].weight.p)
+            common.n = sort_common_prefix(common, items[i].weight);
+    }
+    return common.n;
+}
+
+/* A number by which most items are in order: the score, or the first bytes of what is compared after `skip`. */
+static uint64_t key_of(const struct sort_item *item, const struct order *o, size_t skip)
 {
     uint64_t key = 0;
-    struct bytes w = item->weight;
-    if (!o->weights)
+    if (!o->weights) {
         key = sort_key_double(item->score);
-    else if (w.p && !o->collate)
-        key = sort_key_bytes(w);
-    else if (w.p && o->locale_c)
-        key = sort_key_bytes(bytes_of(w.p, strnlen(w.p, w.n)));
+    } else if (item->weight.p && (!o->collate || o->locale_c)) {
+        struct bytes w = plain_weight(item, o);
+        key = sort_key_bytes(bytes_of(w.p + skip, w.n - skip));
+    }
     return o->sign < 0 ? ~key : key;
 }
 
-/* Gives the items in order; NULL: an error was replied. */
+/* Returns the first `wanted` items in order, or NULL after an error reply. */
 static struct sort_item *sort_items(struct call *c, const struct sort_args *a,
-                                    struct sort_item *items, uint64_t n)
+                                    struct sort_item *items, uint64_t n, uint64_t wanted)
 {
     const char *locale = setlocale(LC_COLLATE, NULL);
     struct order o = {
@@ -314,12 +334,13 @@ static struct sort_item *sort_items(struct call *c, const struct sort_args *a,
     };
     if (!weigh(c, a, items, n, &o))
         return NULL;
+    size_t skip = o.weights && (!o.collate || o.locale_c) ? common_prefix(items, n, &o) : 0;
     struct sort_keyed *keyed = arena_array(c->arena, 2 * n + 1, sizeof(*keyed));
     for (uint64_t i = 0; i < n; i++)
-        keyed[i] = (struct sort_keyed){ key_of(&items[i], &o), &items[i] };
-    keyed = sort_keyed(keyed, n, compare_items, &o);
-    struct sort_item *sorted = arena_array(c->arena, n + 1, sizeof(*sorted));
-    for (uint64_t i = 0; i < n; i++)
+        keyed[i] = (struct sort_keyed){ key_of(&items[i], &o, skip), &items[i] };
+    keyed = sort_keyed_first(keyed, n, wanted, compare_items, &o);
+    struct sort_item *sorted = arena_array(c->arena, wanted + 1, sizeof(*sorted));
+    for (uint64_t i = 0; i < wanted; i++)
         sorted[i] = *(struct sort_item *)keyed[i].item;
     return sorted;
 }
@@ -420,7 +441,7 @@ static void sort(struct call *c, bool read_only)
         from = 0;
     } else if (e) {
         gather(c, e, 0, n, false, items);
-        if (!a.unsorted && !(items = sort_items(c, &a, items, n)))
+        if (!a.unsorted && !(items = sort_items(c, &a, items, n, to)))
             return;
     }
     if (a.stores)

@@ -277,3 +277,21 @@ Test(scaling, client_kill_by_id_examines_only_the_named_clients)
     (void)snprintf(line, sizeof(line), "CLIENT KILL ID %ld 999999 %ld", id, id);
     expect_steps(writer, line, ":1", 1);
 }
+
+Test(scaling, sort_with_a_limit_does_not_order_the_rest)
+{
+    for (int i = 0; i < 1000; i++)
+        run(writer, "RPUSH l %03d-a-long-prefix-%03d", i % 2, i * 7 % 1000);
+    expect_steps(writer, "SORT l ALPHA LIMIT 1 2", "['000-a-long-prefix-002' '000-a-long-prefix-004']", 1200);
+    expect_steps(writer, "SORT l ALPHA DESC LIMIT 0 1", "['001-a-long-prefix-999']", 1200);
+}
+
+Test(scaling, sort_skips_the_prefix_that_all_weights_share)
+{
+    cr_assert_str_eq(ask(writer, repeated("RPUSH l", "#", 0, 500)), ":500");
+    cr_assert_str_eq(ask(writer, repeated("MSET w0 a-long-prefix-", "w# a-long-prefix-#", 2, 498)), "OK");
+    uint64_t before = counters().steps;
+    cr_expect_str_eq(run(writer, "SORT l BY w* ALPHA STORE out"), ":500");
+    cr_expect_leq(counters().steps - before, 10);
+    cr_expect_str_eq(run(writer, "LRANGE out 0 3"), "['1' '0' '10' '100']");
+}
