@@ -1,37 +1,60 @@
 /* The order of sorted sets (see zset.h): ranks, ranges, walking, choosing. */
 #include "common/assert.h"
+#include "common/work.h"
 #include "server/types/zset_inner.h"
 
 /* ---- bounds ---- */
 
-/* How many pairs of a listpack lie before the bound. */
-static uint64_t listpack_before(const uint8_t *lp, const struct ztree_bound *b)
+static bool score_is_before(const uint8_t *value, const struct ztree_bound *b)
+{
+    double score = zset_lp_score(value);
+    work_count(1);
+    return b->side == ZTREE_SCORE_BELOW ? score < b->score : score <= b->score;
+}
+
+/* Returns how many pairs of a listpack lie before a bound on scores. The search starts at pair `at`, which is at *p,
+ * and moves *p to the first pair that is not before the bound, if there is one. Scores are text, and parsing one costs
+ * more than skipping several, so the search advances in strides. */
+static uint64_t listpack_before_score(const uint8_t *lp, const struct ztree_bound *b, const uint8_t **p, uint64_t at)
+{
+    enum { STRIDE = 8 };
+    uint64_t count = lp_count(lp) / 2;
+    if (at == count || !score_is_before(lp_skip(*p), b))
+        return at;
+    if (score_is_before(lp_last(lp), b))
+        return count;
+    size_t guess = LP_NO_GUESS;
+    for (; count - at > STRIDE; at += STRIDE) {
+        const uint8_t *ahead = *p;
+        for (int i = 0; i < STRIDE; i++)
+            ahead = lp_skip(lp_skip_like(ahead, &guess));
+        if (!score_is_before(lp_skip(ahead), b))
+            break;
+        *p = ahead;
+    }
+    do {
+        *p = lp_skip(lp_skip(*p));
+        at++;
+    } while (score_is_before(lp_skip(*p), b));
+    return at;
+}
+
+static uint64_t listpack_before_name(const uint8_t *lp, const struct ztree_bound *b)
 {
     uint64_t n = 0;
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); n++) {
-        const uint8_t *value = lp_skip(p);
-        bool before;
-        if (b->side == ZTREE_SCORE_BELOW || b->side == ZTREE_SCORE_UP_TO) {
-            double score = zset_lp_score(value);
-            before = b->side == ZTREE_SCORE_BELOW ? score < b->score : score <= b->score;
-        } else {
-            struct element e;
-            char scratch[ELEMENT_SCRATCH];
-            lp_get(p, &e);
-            int order = bytes_cmp(element_text(&e, scratch), b->name);
-            before = b->side == ZTREE_NAME_BELOW ? order < 0 : order <= 0;
-        }
-        if (!before)
+    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(lp_skip(p)), n++) {
+        struct element e;
+        char scratch[ELEMENT_SCRATCH];
+        lp_get(p, &e);
+        int order = bytes_cmp(element_text(&e, scratch), b->name);
+        if (b->side == ZTREE_NAME_BELOW ? order >= 0 : order > 0)
             break;
-        p = lp_skip(value);
     }
     return n;
 }
 
-static uint64_t before(struct value_ref zset, const struct ztree_bound *b)
+static uint64_t tree_before(struct value_ref zset, const struct ztree_bound *b)
 {
-    if (zset.enc == ENC_LISTPACK)
-        return listpack_before(zset.object, b);
     return ztree_find(&((const struct zset *)zset.object)->tree, b, NULL);
 }
 
@@ -50,7 +73,11 @@ struct zset_span zset_span_by_score(struct value_ref zset, const struct zset_sco
     struct ztree_bound max = { r->max_open ? ZTREE_SCORE_BELOW : ZTREE_SCORE_UP_TO,
                                r->max,
                                { NULL, 0 } };
-    return span(before(zset, &min), before(zset, &max));
+    if (zset.enc != ENC_LISTPACK)
+        return span(tree_before(zset, &min), tree_before(zset, &max));
+    const uint8_t *p = lp_begin(zset.object);
+    uint64_t from = listpack_before_score(zset.object, &min, &p, 0);
+    return span(from, listpack_before_score(zset.object, &max, &p, from));
 }
 
 static uint64_t before_name(struct value_ref zset, const struct zset_lex_bound *b, bool max)
@@ -58,7 +85,7 @@ static uint64_t before_name(struct value_ref zset, const struct zset_lex_bound *
     if (b->infinite)
         return b->infinite < 0 ? 0 : zset_count(zset);
     struct ztree_bound bound = { b->open == max ? ZTREE_NAME_BELOW : ZTREE_NAME_UP_TO, 0, b->name };
-    return before(zset, &bound);
+    return zset.enc == ENC_LISTPACK ? listpack_before_name(zset.object, &bound) : tree_before(zset, &bound);
 }
 
 struct zset_span zset_span_by_lex(struct value_ref zset, const struct zset_lex_range *r)

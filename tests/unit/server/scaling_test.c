@@ -295,3 +295,11 @@ Test(scaling, sort_skips_the_prefix_that_all_weights_share)
     cr_expect_leq(counters().steps - before, 10);
     cr_expect_str_eq(run(writer, "LRANGE out 0 3"), "['1' '0' '10' '100']");
 }
+
+Test(scaling, a_range_of_a_compact_sorted_set_parses_few_scores)
+{
+    cr_assert_str_eq(ask(writer, repeated("ZADD z", "#.5 m#", 0, 128)), ":128");
+    expect_steps(writer, "ZCOUNT z 200 300", ":0", 2);
+    expect_steps(writer, "ZRANGE z +inf -inf BYSCORE REV LIMIT 0 1", "['m127']", 6);
+    expect_steps(writer, "ZCOUNT z 100 (120.5", ":20", 35);
+}
