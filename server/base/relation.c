@@ -1,4 +1,5 @@
-/* Names and clients (see relation.h). Two tables: names by (space, text), links by (name, side). */
+/* Names and clients (see relation.h). Two tables: names by (space, text), links by (name, side). Most names
+ * never get a second link, so the first is found through its name instead. */
 #include "server/base/relation.h"
 
 #include "common/alloc.h"
@@ -32,11 +33,12 @@ void relation_init(struct relation *r)
 {
     table_init(&r->names);
     table_init(&r->links);
+    r->links_n = 0;
 }
 
 void relation_done(struct relation *r)
 {
-    ASSERT(r->names.count == 0 && r->links.count == 0);
+    ASSERT(r->names.count == 0 && r->links_n == 0);
     table_done(&r->names);
     table_done(&r->links);
 }
@@ -82,6 +84,10 @@ struct relation_name *relation_find(const struct relation *r, int space, struct 
 struct relation_link *relation_find_link(const struct relation *r, const struct relation_name *name,
                                          const struct relation_side *side)
 {
+    if (name->founder && name->founder->side == side)
+        return name->founder;
+    if (name->links_n == (name->founder != NULL))
+        return NULL;
     const void *pair[2] = { name, side };
     struct bytes key = bytes_of(pair, sizeof(pair));
     struct table_at at;
@@ -102,17 +108,26 @@ struct relation_link *relation_link(struct relation *r, struct relation_side *si
     *l = (struct relation_link){ .name = name, .side = side, .owner = owner };
     list_push_back(&name->links, &l->in_name);
     list_push_back(&side->links, &l->in_side);
-    name->links_n++;
     side->links_n++;
-    table_insert(&r->links, &link_kind, hash_bytes(link_key(l)), l, TABLE_NOT_DUE);
+    r->links_n++;
+    if (name->links_n++ == 0)
+        name->founder = l;
+    else
+        table_insert(&r->links, &link_kind, hash_bytes(link_key(l)), l, TABLE_NOT_DUE);
     return l;
 }
 
 void relation_unlink(struct relation *r, struct relation_link *l)
 {
     struct relation_name *name = l->name;
-    struct table_at at = table_locate(&r->links, hash_bytes(link_key(l)), l);
-    table_remove(&r->links, &link_kind, &at);
+    struct table_at at;
+    if (name->founder == l) {
+        name->founder = NULL;
+    } else {
+        at = table_locate(&r->links, hash_bytes(link_key(l)), l);
+        table_remove(&r->links, &link_kind, &at);
+    }
+    r->links_n--;
     list_remove(&l->in_name);
     list_remove(&l->in_side);
     l->side->links_n--;

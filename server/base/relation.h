@@ -11,12 +11,14 @@
 #include "common/table.h"
 
 struct relation {
-    struct table names, links;
+    struct table names, links; /* `links` lacks the founders */
+    uint64_t links_n;
 };
 
 struct relation_name {
     struct list links;  /* of struct relation_link, by in_name; oldest first */
     uint64_t links_n;
+    struct relation_link *founder; /* the link that created the name, while it exists */
     void *user;         /* the user's, NULL at first */
     int32_t space;
     uint32_t n;         /* bytes of text */
@@ -33,7 +35,7 @@ struct relation_link {
     struct relation_name *name;   /* these two are the link's key */
     struct relation_side *side;
     void *owner;                  /* whose side it is: the client */
-    bool mark;                    /* the user's */
+    uint8_t mark;                 /* the user's */
 };
 
 void relation_init(struct relation *);

@@ -76,7 +76,7 @@ uint64_t tracking_keys(const struct tracking *t)
 
 uint64_t tracking_items(const struct tracking *t)
 {
-    return t->keys.links.count;
+    return t->keys.links_n;
 }
 
 uint64_t tracking_prefixes(const struct tracking *t)
