@@ -2,6 +2,7 @@
 #include "server/clients/watch.h"
 
 #include "common/alloc.h"
+#include "common/work.h"
 #include "server/base/relation.h"
 #include "server/clients/client.h"
 
@@ -10,7 +11,10 @@ static bool there(struct db *db, struct bytes key)
     return ks_find(db, key, KS_ASIDE) != NULL;
 }
 
-struct watches { /* per client; a link's mark means that the key had already expired at WATCH */
+/* The mark of a link. The triggered links of a key come first in its list, so that further writes can skip them. */
+enum { WATCH_ARMED, WATCH_EXPIRED /* the key had already expired at WATCH */, WATCH_TRIGGERED };
+
+struct watches { /* per client */
     struct relation_side side;
 };
 
@@ -60,7 +64,7 @@ void watch_add(struct watch_table *t, struct client *c, struct db *db, struct by
     if (!l)
         return;
     struct entry *e = ks_find(db, key, KS_ASIDE);
-    l->mark = e && ks_is_expired(db_keyspace(db), e);
+    l->mark = e && ks_is_expired(db_keyspace(db), e) ? WATCH_EXPIRED : WATCH_ARMED;
 }
 
 void watch_drop_all(struct watch_table *t, struct client *c)
@@ -76,14 +80,28 @@ void watch_drop_all(struct watch_table *t, struct client *c)
     t->clients--;
 }
 
-static void mark(struct relation_name *key, bool exists)
+/* An expired key counts as missing. Removing it does not affect clients that watched it after it expired, and swapping
+ * it in affects no client. */
+enum change { KEY_WRITTEN, KEY_REMOVED, EXPIRED_KEY_FLUSHED, EXPIRED_KEY_CAME };
+
+static void key_changed(struct relation_name *key, enum change change)
 {
-    LIST_EACH(&key->links, n) {
+    for (struct list_node *n = key->links.head.prev, *previous; n != &key->links.head; n = previous) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
-        if (l->mark && !exists)
-            l->mark = false; /* the key had already expired for this client */
-        else
+        previous = n->prev;
+        work_count(1);
+        if (l->mark == WATCH_TRIGGERED)
+            return;
+        if (change == EXPIRED_KEY_CAME) {
+            l->mark = WATCH_EXPIRED;
+        } else if (l->mark == WATCH_EXPIRED && change != KEY_WRITTEN) {
+            l->mark = change == KEY_REMOVED ? WATCH_ARMED : WATCH_EXPIRED;
+        } else {
             ((struct client *)l->owner)->flags |= CLIENT_DIRTY_CAS;
+            l->mark = WATCH_TRIGGERED;
+            list_remove(n);
+            list_push_front(&key->links, n);
+        }
     }
 }
 
@@ -92,8 +110,6 @@ struct whole { /* a database that is about to be emptied, or was just swapped in
     bool came;
 };
 
-/* An expired key counts as missing. Removing it does not affect clients that watched it after it expired, and swapping
- * it in affects no client. */
 static void mark_if_there(void *ctx, void *item)
 {
     const struct whole *whole = ctx;
@@ -101,14 +117,10 @@ static void mark_if_there(void *ctx, void *item)
     struct entry *e = key->space == db_id(whole->db) ? ks_find(whole->db, relation_text(key), KS_ASIDE) : NULL;
     if (!e)
         return;
-    bool expired = ks_is_expired(db_keyspace(whole->db), e);
-    LIST_EACH(&key->links, n) {
-        struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
-        if (expired && whole->came)
-            l->mark = true;
-        else if (!expired || !l->mark)
-            ((struct client *)l->owner)->flags |= CLIENT_DIRTY_CAS;
-    }
+    if (!ks_is_expired(db_keyspace(whole->db), e))
+        key_changed(key, KEY_WRITTEN);
+    else
+        key_changed(key, whole->came ? EXPIRED_KEY_CAME : EXPIRED_KEY_FLUSHED);
 }
 
 void watch_touched(struct watch_table *t, struct db *db, struct bytes key)
@@ -118,7 +130,7 @@ void watch_touched(struct watch_table *t, struct db *db, struct bytes key)
     if (key.p) {
         struct relation_name *name = relation_find(&t->keys, db_id(db), key);
         if (name)
-            mark(name, there(db, key));
+            key_changed(name, there(db, key) ? KEY_WRITTEN : KEY_REMOVED);
         return;
     }
     if (db_size(db) == 0)
@@ -137,7 +149,7 @@ bool watch_is_stale(const struct client *c)
     struct keyspace *ks = db_keyspace(c->db);
     LIST_EACH(&c->watches->side.links, n) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_side);
-        if (l->mark)
+        if (l->mark == WATCH_EXPIRED)
             continue;
         struct entry *e = ks_find(ks_db(ks, l->name->space), relation_text(l->name), KS_ASIDE);
         if (e && ks_is_expired(ks, e))

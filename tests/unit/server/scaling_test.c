@@ -303,3 +303,20 @@ Test(scaling, a_range_of_a_compact_sorted_set_parses_few_scores)
     expect_steps(writer, "ZRANGE z +inf -inf BYSCORE REV LIMIT 0 1", "['m127']", 6);
     expect_steps(writer, "ZCOUNT z 100 (120.5", ":20", 35);
 }
+
+Test(scaling, only_the_first_write_visits_a_watcher)
+{
+    for (int i = 0; i < WORKERS; i++)
+        run(workers[i] = node_dial(&h), "WATCH hot");
+    run(writer, "INCR hot");
+    run(reader, "WATCH hot");
+    expect_steps(writer, "INCR hot", ":2", 2);
+    run(workers[0], "UNWATCH");
+    run(workers[0], "WATCH hot");
+    struct peer *watchers[] = { reader, workers[1], workers[WORKERS - 1], workers[0] };
+    for (int i = 0; i < 4; i++) {
+        run(watchers[i], "MULTI");
+        run(watchers[i], "PING");
+        cr_expect_eq(strcmp(run(watchers[i], "EXEC"), "[PONG]") == 0, watchers[i] == workers[0], "watcher %d", i);
+    }
+}
