@@ -33,6 +33,7 @@ struct key_state {
     struct list_node in_ready;
     struct relation_name *name;
     uint64_t wake_when_gone; /* clients with BLOCK_WAKE_WHEN_GONE */
+    bool mixed;              /* clients have waited for different types */
     bool came; /* something to serve may have come; else it was only touched, and may be gone */
 };
 
@@ -222,8 +223,13 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
     }
     for (int i = 0; i < n && !k->wait.retrying; i++) {
         struct relation_link *l = relation_link(&b->keys, &k->keys, k, db_id(c->db), keys[i]);
-        if (!l || !(k->flags & BLOCK_WAKE_WHEN_GONE))
-            continue; /* given twice, or nothing to count */
+        if (!l)
+            continue; /* given twice */
+        const struct block *oldest = LIST_ITEM(list_first(&l->name->links), struct relation_link, in_name)->owner;
+        if (oldest->type != type)
+            state_of(l->name)->mixed = true;
+        if (!(k->flags & BLOCK_WAKE_WHEN_GONE))
+            continue;
         l->mark = true;
         b->keys_wake_when_gone++;
         state_of(l->name)->wake_when_gone++;
@@ -327,7 +333,7 @@ static void serve_key(struct blocked *b, struct relation_name *name, bool came)
         work_count(1);
         /* An expired key is removed by the command that looks it up, as a part of its effect. */
         struct entry *e = ks_find(db, relation_text(name), KS_ASIDE);
-        if (!e && state->wake_when_gone == 0)
+        if ((!e || (!state->mixed && entry_type(e) != k->type)) && state->wake_when_gone == 0)
             return; /* nothing left for all the others */
         if (client_is_closing(k->wait.client))
             continue;

@@ -320,3 +320,10 @@ Test(scaling, only_the_first_write_visits_a_watcher)
         cr_expect_eq(strcmp(run(watchers[i], "EXEC"), "[PONG]") == 0, watchers[i] == workers[0], "watcher %d", i);
     }
 }
+
+Test(scaling, a_value_of_another_type_skips_the_blocked_clients)
+{
+    for (int i = 0; i < WORKERS; i++)
+        block(workers[i] = node_dial(&h), "BRPOP jobs 0");
+    expect_steps(writer, "ZADD jobs 1 a", ":1", 3);
+}
