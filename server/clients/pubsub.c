@@ -1,4 +1,4 @@
-/* Publish/subscribe (see pubsub.h): a relation of names and clients, one space per kind.
+/* Publish/subscribe (see pubsub.h): a relation of names and clients for each kind.
  *
  * An index finds the patterns that match a published channel, and their subscribers get the message oldest pattern
  * first. A message to the client that runs right now is put behind its reply (client_push_writer). */
@@ -10,6 +10,7 @@
 #include "common/blob.h"
 #include "common/glob_index.h"
 #include "common/sort.h"
+#include "common/work.h"
 #include "server/base/relation.h"
 
 enum { KINDS = 3 };
@@ -19,8 +20,7 @@ struct subscriptions { /* of a client */
 };
 
 struct pubsub {
-    struct relation names; /* space: enum pubsub_kind */
-    uint64_t names_n[KINDS];
+    struct relation names[KINDS]; /* the space is the kind */
     uint64_t clients;      /* that have subscriptions */
     uint64_t delivered;    /* messages, since the start */
     struct glob_index *patterns; /* of struct pattern */
@@ -29,10 +29,16 @@ struct pubsub {
     size_t matches_n, matches_cap;
 };
 
+static struct relation_name *find_name(const struct pubsub *p, enum pubsub_kind kind, struct bytes text)
+{
+    return relation_find(&p->names[kind], (int)kind, text);
+}
+
 struct pubsub *pubsub_new(void)
 {
     struct pubsub *p = mem_zalloc(sizeof(*p));
-    relation_init(&p->names);
+    for (int i = 0; i < KINDS; i++)
+        relation_init(&p->names[i]);
     p->patterns = glob_index_new();
     return p;
 }
@@ -41,7 +47,8 @@ void pubsub_free(struct pubsub *p)
 {
     if (!p)
         return;
-    relation_done(&p->names);
+    for (int i = 0; i < KINDS; i++)
+        relation_done(&p->names[i]);
     glob_index_free(p->patterns);
     mem_free(p->matches);
     mem_free(p);
@@ -90,16 +97,13 @@ bool pubsub_add(struct pubsub *p, struct client *c, enum pubsub_kind kind, struc
         for (int i = 0; i < KINDS; i++)
             relation_side_init(&c->subs->side[i]);
     }
-    struct relation_link *l = relation_link(&p->names, &c->subs->side[kind], c, (int)kind, name);
-    if (l && l->name->links_n == 1) {
-        p->names_n[kind]++;
-        if (kind == PUBSUB_PATTERN) {
-            struct pattern *pat = mem_zalloc(sizeof(*pat));
-            pat->name = l->name;
-            l->name->user = pat;
-            pat->number = p->patterns_added++;
-            pat->entry = glob_index_add(p->patterns, relation_text(l->name), pat);
-        }
+    struct relation_link *l = relation_link(&p->names[kind], &c->subs->side[kind], c, (int)kind, name);
+    if (l && l->name->links_n == 1 && kind == PUBSUB_PATTERN) {
+        struct pattern *pat = mem_zalloc(sizeof(*pat));
+        pat->name = l->name;
+        l->name->user = pat;
+        pat->number = p->patterns_added++;
+        pat->entry = glob_index_add(p->patterns, relation_text(l->name), pat);
     }
     update_client(p, c);
     return l != NULL;
@@ -108,23 +112,20 @@ bool pubsub_add(struct pubsub *p, struct client *c, enum pubsub_kind kind, struc
 static void unlink_one(struct pubsub *p, struct relation_link *l)
 {
     struct relation_name *name = l->name;
-    if (name->links_n == 1) {
-        p->names_n[name->space]--;
-        if (name->user) {
-            struct pattern *pat = name->user;
-            glob_index_remove(p->patterns, pat->entry);
-            mem_free(pat);
-        }
+    struct pattern *pat = name->user;
+    if (name->links_n == 1 && pat) {
+        glob_index_remove(p->patterns, pat->entry);
+        mem_free(pat);
     }
-    relation_unlink(&p->names, l);
+    relation_unlink(&p->names[name->space], l);
 }
 
 bool pubsub_remove(struct pubsub *p, struct client *c, enum pubsub_kind kind, struct bytes text)
 {
     if (!c->subs)
         return false;
-    struct relation_name *name = relation_find(&p->names, (int)kind, text);
-    struct relation_link *l = name ? relation_find_link(&p->names, name, &c->subs->side[kind]) : NULL;
+    struct relation_name *name = find_name(p, kind, text);
+    struct relation_link *l = name ? relation_find_link(&p->names[kind], name, &c->subs->side[kind]) : NULL;
     if (!l)
         return false;
     unlink_one(p, l);
@@ -201,10 +202,10 @@ static bool note_match(void *ctx, void *item)
 static uint64_t deliver(struct pubsub *p, struct bytes channel, struct bytes message, bool shard)
 {
     uint64_t receivers = 0;
-    struct relation_name *name = relation_find(&p->names, shard ? PUBSUB_SHARD : PUBSUB_CHANNEL, channel);
+    struct relation_name *name = find_name(p, shard ? PUBSUB_SHARD : PUBSUB_CHANNEL, channel);
     if (name)
         receivers += send_all(name, shard ? "smessage" : "message", NULL, channel, message);
-    if (shard || p->names_n[PUBSUB_PATTERN] == 0)
+    if (shard || pubsub_count(p, PUBSUB_PATTERN) == 0)
         return receivers;
     p->matches_n = 0;
     (void)glob_index_search(p->patterns, channel, note_match, p);
@@ -237,7 +238,7 @@ static void publish_event(struct pubsub *p, const char *kind, int db, struct byt
 
 void pubsub_keyspace_event(struct pubsub *p, unsigned notify_flags, int db, const char *event, struct bytes key)
 {
-    if (p->names_n[PUBSUB_CHANNEL] + p->names_n[PUBSUB_PATTERN] == 0)
+    if (pubsub_count(p, PUBSUB_CHANNEL) + pubsub_count(p, PUBSUB_PATTERN) == 0)
         return;
     struct bytes name = bytes_of_str(event);
     if (notify_flags & NOTIFY_KEYSPACE)
@@ -250,7 +251,7 @@ void pubsub_end_channel(struct pubsub *p, enum pubsub_kind kind, struct bytes te
 {
     static const char *const verbs[] = { "unsubscribe", "punsubscribe", "sunsubscribe" };
     struct relation_name *name;
-    while ((name = relation_find(&p->names, (int)kind, text))) {
+    while ((name = find_name(p, kind, text))) {
         struct client *c = LIST_ITEM(list_first(&name->links), struct relation_link, in_name)->owner;
         pubsub_remove(p, c, kind, text);
         struct writer *w = client_push_writer(c);
@@ -270,17 +271,16 @@ uint64_t pubsub_delivered(const struct pubsub *p)
 
 uint64_t pubsub_count(const struct pubsub *p, enum pubsub_kind kind)
 {
-    return p->names_n[kind];
+    return p->names[kind].names.count;
 }
 
 uint64_t pubsub_subscribers(const struct pubsub *p, enum pubsub_kind kind, struct bytes text)
 {
-    struct relation_name *name = relation_find(&p->names, (int)kind, text);
+    struct relation_name *name = find_name(p, kind, text);
     return name ? name->links_n : 0;
 }
 
 struct visit {
-    enum pubsub_kind kind;
     void (*visit)(void *ctx, struct bytes name);
     void *ctx;
 };
@@ -288,9 +288,8 @@ struct visit {
 static void visit_name(void *ctx, void *item)
 {
     const struct visit *v = ctx;
-    const struct relation_name *name = item;
-    if (name->space == (int)v->kind)
-        v->visit(v->ctx, relation_text(name));
+    work_count(1);
+    v->visit(v->ctx, relation_text(item));
 }
 
 void pubsub_each(struct pubsub *p, struct client *c, enum pubsub_kind kind, void (*visit)(void *ctx, struct bytes name),
@@ -303,10 +302,10 @@ void pubsub_each(struct pubsub *p, struct client *c, enum pubsub_kind kind, void
             visit(ctx, relation_text(LIST_ITEM(n, struct relation_link, in_side)->name));
         return;
     }
-    struct visit v = { kind, visit, ctx };
+    struct visit v = { visit, ctx };
     uint64_t cursor = 0;
     do {
-        cursor = table_scan(&p->names.names, cursor, visit_name, &v);
+        cursor = table_scan(&p->names[kind].names, cursor, visit_name, &v);
     } while (cursor);
 }
 

@@ -327,3 +327,10 @@ Test(scaling, a_value_of_another_type_skips_the_blocked_clients)
         block(workers[i] = node_dial(&h), "BRPOP jobs 0");
     expect_steps(writer, "ZADD jobs 1 a", ":1", 3);
 }
+
+Test(scaling, listing_channels_visits_only_their_kind)
+{
+    subscribe_to_many("room:#:*");
+    run(reader, "SUBSCRIBE news");
+    expect_steps(writer, "PUBSUB CHANNELS", "['news']", 1);
+}
