@@ -10,6 +10,7 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/prng.h"
+#include "common/sort.h"
 #include "common/work.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -316,42 +317,42 @@ void tracking_touched(struct tracking *t, struct db *db, struct bytes key, struc
         invalidate(t, name, by);
 }
 
-static int by_key(const void *a, const void *b)
+static struct bytes change_key(const void *item)
 {
-    const struct change *x = *(struct change *const *)a, *y = *(struct change *const *)b;
-    int order = bytes_cmp(bytes_of(x->key, x->n), bytes_of(y->key, y->n));
-    return order ? order : (x->by > y->by) - (x->by < y->by);
+    const struct change *ch = item;
+    return bytes_of(ch->key, ch->n);
 }
 
-/* By key, as Redis names them, and each change once. */
+/* By key, as Redis names them, and each key once. If several clients changed a key, all are told. */
 static void sort_changes(struct prefix *p)
 {
     if (p->changes_n < 2)
         return;
-    struct change **all = mem_alloc(p->changes_n * sizeof(struct change *));
+    struct sort_keyed *all = mem_alloc(2 * p->changes_n * sizeof(*all));
     size_t n = 0;
     for (struct change *ch = p->changes; ch; ch = ch->next)
-        all[n++] = ch;
-    qsort(all, n, sizeof(struct change *), by_key);
+        all[n++] = (struct sort_keyed){ 0, ch };
+    sort_named(all, n, change_key);
     p->changes = NULL;
     while (n--) {
-        if (p->changes && by_key(&all[n], &p->changes) == 0) {
-            mem_free(all[n]);
+        struct change *ch = all[n].item;
+        if (p->changes && bytes_eq(change_key(ch), change_key(p->changes))) {
+            if (ch->by != p->changes->by)
+                p->changes->by = 0;
+            mem_free(ch);
             p->changes_n--;
             continue;
         }
-        all[n]->next = p->changes;
-        p->changes = all[n];
+        ch->next = p->changes;
+        p->changes = ch;
     }
     mem_free(all);
 }
 
-/* The next of the sorted changes that the client is told of, from ch on: another's, or its own unless it asked for
- * NOLOOP, and each key once. `told` is the one before. */
-static const struct change *next_change(const struct change *ch, const struct change *told, const struct client *c)
+/* The next change that the client is told of, from ch on: another's, or its own unless it asked for NOLOOP. */
+static const struct change *next_change(const struct change *ch, const struct client *c)
 {
-    while (ch && ((c->tracking->o.noloop && ch->by == c->id) ||
-                  (told && bytes_eq(bytes_of(told->key, told->n), bytes_of(ch->key, ch->n)))))
+    while (ch && c->tracking->o.noloop && ch->by == c->id)
         ch = ch->next;
     return ch;
 }
@@ -360,14 +361,14 @@ static const struct change *next_change(const struct change *ch, const struct ch
 static void send_changes(struct tracking *t, const struct prefix *p, struct client *c)
 {
     int64_t n = 0;
-    for (const struct change *ch = next_change(p->changes, NULL, c); ch; ch = next_change(ch->next, ch, c))
+    for (const struct change *ch = next_change(p->changes, c); ch; ch = next_change(ch->next, c))
         n++;
     struct client *to;
     struct writer *w = n ? begin_message(t, c, &to) : NULL;
     if (!w)
         return;
     resp_array(w, n);
-    for (const struct change *ch = next_change(p->changes, NULL, c); ch; ch = next_change(ch->next, ch, c))
+    for (const struct change *ch = next_change(p->changes, c); ch; ch = next_change(ch->next, c))
         resp_bulk(w, bytes_of(ch->key, ch->n));
     client_check_output_limit(to);
 }

@@ -90,6 +90,17 @@ Test(tracking, ones_own_change_comes_behind_the_reply_or_not_at_all)
     cr_expect_str_eq(ask(t, "PING"), "PONG");
 }
 
+Test(tracking, a_key_that_several_clients_changed_is_broadcast_once_despite_noloop)
+{
+    ask(t, "CLIENT TRACKING on BCAST NOLOOP");
+    ask(t, "MULTI");
+    ask(t, "MSET b 1 a 1 own 1 b 2");
+    ask(t, "EVAL \"redis.call('MSET','b',3,'a',3)\" 0"); /* counts as another client */
+    ask(t, "MSET b 4 own 4");
+    ask(t, "EXEC");
+    cr_expect_str_eq(peer_hear(t), ">['invalidate' ['a' 'b']]");
+}
+
 Test(tracking, opting_in_is_good_for_the_next_command)
 {
     static const struct {
