@@ -92,8 +92,7 @@ static uint64_t object_memory(const void *object, enum value_encoding enc, uint6
 {
     const struct stream *s = object;
     (void)enc;
-    (void)samples; /* exact figures are kept */
-    return mem_good_size(sizeof(*s)) + s->nodes.bytes + s->node_bytes + stream_groups_memory(s);
+    return mem_good_size(sizeof(*s)) + s->nodes.bytes + s->node_bytes + stream_groups_memory(s, samples);
 }
 
 static void object_digest(const void *object, enum value_encoding enc, unsigned char bits[SHA1_BYTES])

@@ -148,10 +148,14 @@ void stream_groups_done(struct stream *);
 /* True when no group is left. Between calls only this may be done to the stream. */
 bool stream_groups_free_some(struct stream *, unsigned effort);
 void stream_groups_copy(struct stream *to, const struct stream *from);
-size_t stream_groups_memory(const struct stream *);
+size_t stream_groups_memory(const struct stream *, uint64_t samples); /* as in value_ops */
 uint64_t stream_groups_blocks(const struct stream *); /* of memory; of many groups at least their number */
 /* All of them in the order of their names; the array is of mem_alloc, the caller's. */
 struct stream_group **stream_groups_sorted(const struct stream *, size_t *ret_n);
+/* The same for the groups that a filter accepts, and for all groups in any order. */
+typedef bool stream_filter(void *ctx, const void *item);
+struct stream_group **stream_groups_sorted_where(const struct stream *, stream_filter *, void *ctx, size_t *ret_n);
+struct stream_group **stream_groups_unsorted(const struct stream *, size_t *ret_n);
 
 struct stream_consumer *stream_consumer_find(const struct stream_group *, struct bytes name);
 struct stream_consumer *stream_consumer_add(struct stream_group *, struct bytes name,
@@ -161,6 +165,8 @@ uint64_t stream_consumer_remove(struct stream_group *,
 /* The same, but if few pending entries remain, it takes time only for those (see CUT_NOTHING). */
 struct value_ref stream_cut_consumer(struct stream_group *, struct stream_consumer *);
 struct stream_consumer **stream_consumers_sorted(const struct stream_group *, size_t *ret_n);
+/* Only those that have pending entries. */
+struct stream_consumer **stream_busy_consumers_sorted(const struct stream_group *, size_t *ret_n);
 
 /* Makes the entry pending, of this consumer alone from now on, whoever had it. One that was not pending counts as
  * delivered once. */

@@ -5,6 +5,7 @@
 #include "common/hash.h"
 #include "common/slab.h"
 #include "common/sort.h"
+#include "common/work.h"
 #include "server/types/stream.h"
 
 enum { CONSUMER_BLOCKS = 2 }; /* the consumer and its name */
@@ -49,22 +50,20 @@ static void named_remove(struct table *t, void *item)
 struct gather {
     void **items;
     size_t n;
+    stream_filter *filter; /* or NULL */
+    void *ctx;
 };
 
 static void gather_item(void *ctx, void *item)
 {
     struct gather *g = ctx;
-    g->items[g->n++] = item;
+    if (!g->filter || g->filter(g->ctx, item))
+        g->items[g->n++] = item;
 }
 
-static int by_name(const void *a, const void *b, void *ctx)
+static void **items_where(const struct table *t, stream_filter *filter, void *ctx, size_t *ret_n)
 {
-    return bytes_cmp(item_name(a), item_name(b));
-}
-
-static void **items_of(const struct table *t, size_t *ret_n)
-{
-    struct gather g = { mem_alloc((t->count ? t->count : 1) * sizeof(void *)), 0 };
+    struct gather g = { mem_alloc((t->count ? t->count : 1) * sizeof(void *)), 0, filter, ctx };
     uint64_t cursor = 0;
     while (t->count && (cursor = table_scan(t, cursor, gather_item, &g)) != 0)
         ;
@@ -72,30 +71,57 @@ static void **items_of(const struct table *t, size_t *ret_n)
     return g.items;
 }
 
-static void **items_sorted(const struct table *t, size_t *ret_n)
+static void **items_of(const struct table *t, size_t *ret_n)
 {
-    void **items = items_of(t, ret_n);
+    return items_where(t, NULL, NULL, ret_n);
+}
+
+static void **items_sorted(const struct table *t, stream_filter *filter, void *ctx, size_t *ret_n)
+{
+    void **items = items_where(t, filter, ctx, ret_n);
     size_t n = *ret_n;
+    work_count(n);
     if (n < 2)
         return items;
     struct sort_keyed *keyed = mem_alloc(2 * n * sizeof(*keyed));
     for (size_t i = 0; i < n; i++)
-        keyed[i] = (struct sort_keyed){ sort_key_bytes(item_name(items[i])), items[i] };
-    const struct sort_keyed *sorted = sort_keyed(keyed, n, by_name, NULL);
+        keyed[i] = (struct sort_keyed){ 0, items[i] };
+    sort_named(keyed, n, item_name);
     for (size_t i = 0; i < n; i++)
-        items[i] = sorted[i].item;
+        items[i] = keyed[i].item;
     mem_free(keyed);
     return items;
 }
 
+struct stream_group **stream_groups_unsorted(const struct stream *s, size_t *ret_n)
+{
+    return (struct stream_group **)items_of(&s->groups, ret_n);
+}
+
 struct stream_group **stream_groups_sorted(const struct stream *s, size_t *ret_n)
 {
-    return (struct stream_group **)items_sorted(&s->groups, ret_n);
+    return (struct stream_group **)items_sorted(&s->groups, NULL, NULL, ret_n);
+}
+
+struct stream_group **stream_groups_sorted_where(const struct stream *s, stream_filter *filter, void *ctx,
+                                                 size_t *ret_n)
+{
+    return (struct stream_group **)items_sorted(&s->groups, filter, ctx, ret_n);
 }
 
 struct stream_consumer **stream_consumers_sorted(const struct stream_group *g, size_t *ret_n)
 {
-    return (struct stream_consumer **)items_sorted(&g->consumers, ret_n);
+    return (struct stream_consumer **)items_sorted(&g->consumers, NULL, NULL, ret_n);
+}
+
+static bool has_pending(void *ctx, const void *consumer)
+{
+    return ((const struct stream_consumer *)consumer)->pending.count > 0;
+}
+
+struct stream_consumer **stream_busy_consumers_sorted(const struct stream_group *g, size_t *ret_n)
+{
+    return (struct stream_consumer **)items_sorted(&g->consumers, has_pending, NULL, ret_n);
 }
 
 /* ---- consumers ---- */
@@ -323,18 +349,41 @@ void stream_groups_copy(struct stream *to, const struct stream *from)
     mem_free(groups);
 }
 
-static size_t group_memory(const struct stream_group *g)
+struct sample {
+    uint64_t wanted; /* 0: all */
+    uint64_t seen, bytes, tree_bytes;
+};
+
+/* Visits at least s->wanted items, and extrapolates s->bytes to the whole table. */
+static uint64_t sample_table(const struct table *t, void (*add)(void *sample, void *item), struct sample *s)
 {
-    size_t n, sum = mem_good_size(sizeof(*g)) + mem_usable(g->name) + table_bytes(&g->consumers) +
-                    g->pending.bytes + stream_ages_memory(g->ages) +
-                    g->pending.count * slab_good_size(sizeof(struct stream_pending));
-    void **consumers = items_of(&g->consumers, &n);
-    for (size_t i = 0; i < n; i++) {
-        const struct stream_consumer *c = consumers[i];
-        sum += mem_good_size(sizeof(*c)) + mem_usable(c->name) + c->pending.bytes;
-    }
-    mem_free(consumers);
-    return sum;
+    uint64_t cursor = 0;
+    while (t->count && (cursor = table_scan(t, cursor, add, s)) != 0 && (s->wanted == 0 || s->seen < s->wanted))
+        ;
+    work_count(s->seen);
+    return s->seen == t->count ? s->bytes : s->bytes / s->seen * t->count;
+}
+
+static void add_consumer(void *sample, void *item)
+{
+    struct sample *s = sample;
+    const struct stream_consumer *c = item;
+    s->seen++;
+    s->bytes += mem_good_size(sizeof(*c)) + mem_usable(c->name);
+    s->tree_bytes += c->pending.bytes;
+}
+
+/* Pending entries are often concentrated in one consumer, so the trees of the consumers are not extrapolated. Together
+ * they index the same entries as the group's tree. */
+static void add_group(void *sample, void *item)
+{
+    struct sample *s = sample, consumers = { .wanted = s->wanted };
+    const struct stream_group *g = item;
+    s->seen++;
+    s->bytes += mem_good_size(sizeof(*g)) + mem_usable(g->name) + table_bytes(&g->consumers) + g->pending.bytes +
+                stream_ages_memory(g->ages) + g->pending.count * slab_good_size(sizeof(struct stream_pending));
+    s->bytes += sample_table(&g->consumers, add_consumer, &consumers);
+    s->bytes += consumers.seen == g->consumers.count ? consumers.tree_bytes : g->pending.bytes;
 }
 
 static void add_blocks(void *ctx, void *item)
@@ -355,14 +404,11 @@ uint64_t stream_groups_blocks(const struct stream *s)
     return blocks;
 }
 
-size_t stream_groups_memory(const struct stream *s)
+size_t stream_groups_memory(const struct stream *s, uint64_t samples)
 {
-    size_t n, sum = table_bytes(&s->groups);
-    void **groups = items_of(&s->groups, &n);
-    for (size_t i = 0; i < n; i++)
-        sum += group_memory(groups[i]);
-    mem_free(groups);
-    return sum;
+    enum { SAMPLES_MIN = 8 }; /* Groups differ widely, and most streams have fewer. */
+    struct sample groups = { .wanted = samples && samples < SAMPLES_MIN ? SAMPLES_MIN : samples };
+    return table_bytes(&s->groups) + sample_table(&s->groups, add_group, &groups);
 }
 
 /* ---- how far a group has read ----

@@ -327,18 +327,13 @@ static void reply_pending_summary(struct call *c, const struct stream_group *g)
     reply_stream_id(c->w, id_at_id(id_tree_first(&g->pending)));
     reply_stream_id(c->w, id_at_id(id_tree_last(&g->pending)));
     size_t n;
-    int64_t shown = 0;
-    struct stream_consumer **consumers = stream_consumers_sorted(g, &n);
-    struct writer_mark mark = resp_later(c->w);
+    struct stream_consumer **consumers = stream_busy_consumers_sorted(g, &n);
+    reply_array(c, (int64_t)n);
     for (size_t i = 0; i < n; i++) {
-        if (consumers[i]->pending.count == 0)
-            continue;
         reply_array(c, 2);
         reply_bulk(c, stream_name_bytes(consumers[i]->name));
         resp_bulk_i64(c->w, (int64_t)consumers[i]->pending.count);
-        shown++;
     }
-    resp_later_array(c->w, mark, shown);
     mem_free(consumers);
 }
 

@@ -23,14 +23,16 @@ bool arg_refs(const struct call *c, int i, enum stream_refs *ret_refs)
 /* ---- references ---- */
 
 struct all_groups {
-    struct stream_group **groups; /* sorted by name, so that propagation is deterministic */
+    struct stream_group **groups;
     size_t n;
 };
 
-static struct all_groups groups_of(const struct stream *s)
+/* The groups whose references keep an entry. */
+static struct all_groups groups_to_check(const struct stream *s, enum stream_refs refs)
 {
-    struct all_groups all;
-    all.groups = stream_groups_sorted(s, &all.n);
+    struct all_groups all = { 0 };
+    if (refs == REFS_ACKED)
+        all.groups = stream_groups_unsorted(s, &all.n);
     return all;
 }
 
@@ -59,35 +61,50 @@ static void effect_ids(struct call *c, const char *command, struct bytes key, co
     effect_replace(c, argc, argv);
 }
 
-/* Removes the entries from the pending lists of all groups. */
-static void drop_references(struct call *c, struct bytes key, const struct all_groups *all, const struct stream_id *ids,
-                            size_t n)
+struct ids {
+    const struct stream_id *id;
+    size_t n;
+};
+
+static bool any_is_pending(void *ctx, const void *group)
 {
-    struct stream_id *dropped = arena_array(c->arena, n, sizeof(*dropped));
-    for (size_t i = 0; i < all->n; i++) {
-        struct stream_group *g = all->groups[i];
-        struct bytes name = stream_name_bytes(g->name);
+    const struct ids *ids = ctx;
+    const struct stream_group *g = group;
+    for (size_t k = 0; k < ids->n && g->pending.count; k++)
+        if (id_tree_find(&g->pending, ids->id[k]))
+            return true;
+    return false;
+}
+
+/* Removes the entries from the pending lists of all groups, by name so that propagation is deterministic. */
+static void drop_references(struct call *c, struct bytes key, const struct stream *s, struct ids ids)
+{
+    struct stream_id *dropped = arena_array(c->arena, ids.n, sizeof(*dropped));
+    size_t n;
+    struct stream_group **groups = stream_groups_sorted_where(s, any_is_pending, &ids, &n);
+    for (size_t i = 0; i < n; i++) {
+        struct bytes name = stream_name_bytes(groups[i]->name);
         size_t dropped_n = 0;
-        for (size_t k = 0; k < n && g->pending.count; k++)
-            if (stream_acknowledge(g, ids[k]))
-                dropped[dropped_n++] = ids[k];
+        for (size_t k = 0; k < ids.n && groups[i]->pending.count; k++)
+            if (stream_acknowledge(groups[i], ids.id[k]))
+                dropped[dropped_n++] = ids.id[k];
         ks_stats(c->ks)->dirty += dropped_n;
         effect_ids(c, "XACK", key, &name, dropped, dropped_n);
     }
+    mem_free(groups);
 }
 
 /* ---- trimming ---- */
 
 struct choice {
     struct all_groups all;
-    bool acked;
     struct buf *ids;
 };
 
 static bool may_go(void *ctx, struct stream_id id)
 {
     struct choice *choice = ctx;
-    if (choice->acked && is_referenced(&choice->all, id))
+    if (is_referenced(&choice->all, id))
         return false;
     buf_append(choice->ids, bytes_of(&id, sizeof id));
     return true;
@@ -95,13 +112,13 @@ static bool may_go(void *ctx, struct stream_id id)
 
 uint64_t trim_with_refs(struct stream *s, const struct trim_args *a, struct buf *ret_ids)
 {
-    struct choice choice = { groups_of(s), a->refs == REFS_ACKED, ret_ids };
+    struct choice choice = { groups_to_check(s, a->refs), ret_ids };
     struct stream_trim trim = a->trim;
     *ret_ids = BUF_INIT(BUF_UNLIMITED);
     trim.may_go = may_go;
     trim.ctx = &choice;
     trim.last = STREAM_ID_MAX;
-    for (size_t i = 0; choice.acked && i < choice.all.n; i++) /* a group references all entries after its last ID */
+    for (size_t i = 0; i < choice.all.n; i++) /* a group references all entries after its last ID */
         if (stream_id_cmp(choice.all.groups[i]->last, trim.last) < 0)
             trim.last = choice.all.groups[i]->last;
     uint64_t removed = stream_trim(s, &trim);
@@ -119,9 +136,7 @@ void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, cons
             s->max_deleted = went[n - 1];
         effect_ids(c, "XDEL", key, NULL, went, n);
     } else if (n) {
-        struct all_groups all = groups_of(s);
-        drop_references(c, key, &all, went, n);
-        mem_free(all.groups);
+        drop_references(c, key, s, (struct ids){ went, n });
     }
     buf_done(ids);
 }
@@ -189,7 +204,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
                            const struct stream_id *ids)
 {
     struct bytes key = c->argv[1], name = g ? stream_name_bytes(g->name) : BYTES("");
-    struct all_groups all = a->refs == REFS_KEEP ? (struct all_groups){ 0 } : groups_of(s);
+    struct all_groups all = groups_to_check(s, a->refs);
     size_t n = (size_t)a->ids_n, acked_n = 0, deleted_n = 0;
     struct stream_id *acked = arena_array(c->arena, n, sizeof(*acked));
     struct stream_id *deleted = arena_array(c->arena, n, sizeof(*deleted));
@@ -201,7 +216,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
             continue;
         }
         acked[acked_n++] = ids[i]; /* without a group, collects the IDs for drop_references */
-        if (a->refs == REFS_ACKED && is_referenced(&all, ids[i])) { /* even if the entry is gone, as in Redis */
+        if (is_referenced(&all, ids[i])) { /* even if the entry is gone, as in Redis */
             outcome = STILL_REFERENCED;
         } else if (stream_delete(s, ids[i])) {
             outcome = DELETED;
@@ -217,7 +232,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
         changed_elements(c, key, NOTIFY_STREAM, "xdel", deleted_n);
     effect_ids(c, "XDEL", key, NULL, deleted, deleted_n);
     if (a->refs == REFS_DROP)
-        drop_references(c, key, &all, acked, acked_n);
+        drop_references(c, key, s, (struct ids){ acked, acked_n });
     mem_free(all.groups);
 }
 

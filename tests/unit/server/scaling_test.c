@@ -334,3 +334,38 @@ Test(scaling, listing_channels_visits_only_their_kind)
     run(reader, "SUBSCRIBE news");
     expect_steps(writer, "PUBSUB CHANNELS", "['news']", 1);
 }
+
+static long memory_usage(const char *options)
+{
+    return strtol(run(writer, "MEMORY USAGE %s", options) + 1, NULL, 10);
+}
+
+Test(scaling, memory_usage_samples_groups_and_consumers)
+{
+    for (int i = 0; i < 2000; i++)
+        run(writer, "XADD one * f v");
+    run(writer, "COPY one many");
+    run(writer, "XGROUP CREATE one g 0");
+    run(writer, "XREADGROUP GROUP g busy STREAMS one >");
+    for (int i = 0; i < 500; i++) {
+        run(writer, "XGROUP CREATECONSUMER one g idle%d", i);
+        run(writer, "XGROUP CREATE many g%d 0", i);
+    }
+    long exact = memory_usage("one SAMPLES 0") + memory_usage("many SAMPLES 0");
+    uint64_t before = counters().steps;
+    long estimate = memory_usage("one") + memory_usage("many");
+    cr_expect_leq(counters().steps - before, 60);
+    cr_expect_leq(labs(estimate - exact), exact / 50);
+}
+
+Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
+{
+    run(writer, "XADD x 1 f v");
+    for (int i = 0; i < 200; i++) {
+        run(writer, "XGROUP CREATE x g%d 0", i);
+        run(writer, "XGROUP CREATECONSUMER x g0 idle%d", i);
+    }
+    run(writer, "XREADGROUP GROUP g0 busy STREAMS x >");
+    expect_steps(writer, "XPENDING x g0", "[:1 '1-0' '1-0' [['busy' '1']]]", 1);
+    expect_steps(writer, "XDELEX x DELREF IDS 1 1", "[:1]", 1);
+}
