@@ -169,12 +169,10 @@ struct vm_upvalue *luaF_findupval(lua_State *, struct vm_value *level);
 struct vm_closure *luaF_newLclosure(lua_State *, int upvalues_n, struct vm_table *globals);
 const struct vm_value *luaH_get(struct vm_table *, const struct vm_value *key);
 int luaH_getn(struct vm_table *);
-const struct vm_value *luaH_getnum(struct vm_table *, int key);
 struct vm_table *luaH_new(lua_State *, int array_n, int nodes_n);
 int luaH_next(lua_State *, struct vm_table *, struct vm_value *key);
 void luaH_resizearray(lua_State *, struct vm_table *, int array_n);
 struct vm_value *luaH_set(lua_State *, struct vm_table *, const struct vm_value *key);
-struct vm_value *luaH_setnum(lua_State *, struct vm_table *, int key);
 struct vm_value *luaH_setstr(lua_State *, struct vm_table *, struct vm_string *key);
 void *luaM_realloc_(lua_State *, void *p, size_t old, size_t n);
 int luaV_equalval(lua_State *, const struct vm_value *, const struct vm_value *);
@@ -316,11 +314,22 @@ VM_INLINE const struct vm_value *vm_get_field(const struct vm_table *t, const st
     return v ? v : &luaO_nilobject_;
 }
 
+/* Lua 5.1 adds the two halves of the double, and treats both zeros alike. */
+VM_INLINE struct vm_node *vm_number_node(const struct vm_table *t, double key)
+{
+    uint64_t bits = key == 0 ? 0 : VM_VALUE(LUA_TNUMBER, number, key).bits;
+    return &t->nodes[(uint32_t)(bits + (bits >> 32)) % ((uint32_t)(vm_nodes_n(t) - 1) | 1)];
+}
+
+/* Looks only in the hash part. */
+const struct vm_value *vm_get_number(const struct vm_table *, double key);
+struct vm_value *vm_add_number(lua_State *, struct vm_table *, double key); /* or returns the existing slot */
+
 VM_INLINE const struct vm_value *vm_get_element(struct vm_table *t, int key)
 {
     if (VM_LIKELY((unsigned)key - 1 < (unsigned)t->array_n))
         return &t->array[key - 1];
-    return t->nodes_log2 == 0 && t->nodes->key.type != LUA_TNUMBER ? &luaO_nilobject_ : luaH_getnum(t, key);
+    return t->nodes_log2 == 0 && t->nodes->key.type != LUA_TNUMBER ? &luaO_nilobject_ : vm_get_number(t, key);
 }
 
 /* Whether the number is an integer that can be a position in an array. */
@@ -339,7 +348,7 @@ VM_INLINE const struct vm_value *vm_get(struct vm_table *t, const struct vm_valu
         return vm_get_field(t, key->string);
     if (key->type == LUA_TNUMBER && vm_is_position(key->number, &at))
         return vm_get_element(t, at);
-    return luaH_get(t, key);
+    return key->type == LUA_TNUMBER ? vm_get_number(t, key->number) : luaH_get(t, key);
 }
 
 VM_INLINE void vm_set_field(lua_State *L, struct vm_table *t, struct vm_string *key, const struct vm_value *v)
@@ -363,7 +372,7 @@ VM_INLINE void vm_set(lua_State *L, struct vm_table *t, const struct vm_value *k
     else if (key->type == LUA_TNUMBER && vm_is_position(key->number, &at))
         vm_set_element(L, t, at, v);
     else
-        vm_store(L, t, luaH_set(L, t, key), v);
+        vm_store(L, t, key->type == LUA_TNUMBER ? vm_add_number(L, t, key->number) : luaH_set(L, t, key), v);
 }
 
 /* ---- shortcuts (base_lib.c) ---- */

@@ -1,7 +1,9 @@
-/* Creating, growing and traversing tables, for the common cases of string keys and appended elements.
+/* Creating, growing and traversing tables, for the common cases of string keys, number keys and appended elements.
  *
  * Scripts can observe the size of each part of a table and the node that each key occupies, through `next` and `#`.
  * These functions therefore make the same choices as Lua does, and call Lua for all other cases. */
+#include <math.h>
+
 #include "common/assert.h"
 #include "server/script/vm.h"
 
@@ -71,7 +73,7 @@ struct vm_table *vm_table_new(lua_State *L, int array_n, int nodes_n)
     return t;
 }
 
-/* ---- string keys ---- */
+/* ---- keys in the hash part ---- */
 
 VM_INLINE struct vm_node *take_free_node(struct vm_table *t)
 {
@@ -85,7 +87,8 @@ VM_INLINE struct vm_node *take_free_node(struct vm_table *t)
  * main position. */
 VM_INLINE struct vm_node *resolve_collision(const struct vm_table *t, struct vm_node *taken, struct vm_node *spare)
 {
-    struct vm_node *previous = vm_main_node(t, taken->key.string);
+    struct vm_node *previous =
+        taken->key.type == LUA_TSTRING ? vm_main_node(t, taken->key.string) : vm_number_node(t, taken->key.number);
     if (previous == taken) {
         spare->next = taken->next;
         taken->next = spare;
@@ -100,19 +103,21 @@ VM_INLINE struct vm_node *resolve_collision(const struct vm_table *t, struct vm_
     return taken;
 }
 
-/* NULL if the table has to grow, or if the key collides with one that is not a string. */
+/* Returns the node for a new key whose main position is `node`, or NULL if the table has to grow or the key collides
+ * with one that is neither a string nor a number. */
+VM_INLINE struct vm_node *claim_node(struct vm_table *t, struct vm_node *node)
+{
+    if (node->value.type == LUA_TNIL)
+        return node == no_nodes ? NULL : node;
+    struct vm_node *spare = node->key.type == LUA_TSTRING || node->key.type == LUA_TNUMBER ? take_free_node(t) : NULL;
+    return spare ? resolve_collision(t, node, spare) : NULL;
+}
+
 VM_INLINE struct vm_node *place_key(struct vm_table *t, struct vm_string *key)
 {
-    struct vm_node *node = vm_main_node(t, key);
-    if (node == no_nodes)
-        return NULL;
-    if (node->value.type != LUA_TNIL) {
-        struct vm_node *spare = node->key.type == LUA_TSTRING ? take_free_node(t) : NULL;
-        if (!spare)
-            return NULL;
-        node = resolve_collision(t, node, spare);
-    }
-    vm_set_object(&node->key, LUA_TSTRING, key);
+    struct vm_node *node = claim_node(t, vm_main_node(t, key));
+    if (node)
+        vm_set_object(&node->key, LUA_TSTRING, key);
     return node;
 }
 
@@ -146,6 +151,31 @@ struct vm_value *vm_add_field(lua_State *L, struct vm_table *t, struct vm_string
     return &node->value;
 }
 
+VM_INLINE struct vm_node *find_number(struct vm_node *node, double key)
+{
+    while (node && (node->key.type != LUA_TNUMBER || node->key.number != key))
+        node = node->next;
+    return node;
+}
+
+const struct vm_value *vm_get_number(const struct vm_table *t, double key)
+{
+    const struct vm_node *node = find_number(vm_number_node(t, key), key);
+    return node ? &node->value : &luaO_nilobject_;
+}
+
+struct vm_value *vm_add_number(lua_State *L, struct vm_table *t, double key)
+{
+    struct vm_node *home = vm_number_node(t, key), *node = find_number(home, key);
+    if (node)
+        return &node->value;
+    node = isnan(key) ? NULL : claim_node(t, home); /* Lua raises the error for NaN. */
+    if (!node)
+        return luaH_set(L, t, &VM_VALUE(LUA_TNUMBER, number, key));
+    vm_set_number(&node->key, key);
+    return &node->value;
+}
+
 /* ---- elements ---- */
 
 static bool array_is_full(const struct vm_table *t)
@@ -160,7 +190,7 @@ struct vm_value *vm_add_element(lua_State *L, struct vm_table *t, int key)
 {
     int n = t->array_n;
     if (key != n + 1 || t->nodes != no_nodes || n >= PART_MAX || !array_is_full(t))
-        return luaH_setnum(L, t, key);
+        return vm_add_number(L, t, key);
     grow_array(L, t, n == 0 ? 1 : 1 << (32 - __builtin_clz((unsigned)n))); /* the next power of two */
     return &t->array[n];
 }

@@ -269,6 +269,19 @@ Test(standard_libs, tables_have_the_same_order_and_length_as_in_lua, .timeout = 
         "  table.sort(t) log(unpack(t)) end ");
 }
 
+Test(standard_libs, number_keys_have_the_same_order_as_in_lua, .timeout = 120)
+{
+    compare("collectgarbage('stop') "
+            "for i = 1, 3000 do "
+            "  local t = {} "
+            "  local function key() return pick{random(30), -random(9), 0, 1 / -math.huge, random(50) / 4, "
+            "    1.7e12 + random(40) * 1000, 2^31 + random(3) - 2, math.huge, 'k' .. random(9), i % 9 > 0 and 1} end "
+            "  for k = 1, random(90) do t[key()] = random(5) > 1 and k or nil log(t[key()], t[0 / 0]) end "
+            "  for k, v in pairs(t) do log(k, v) end "
+            "  log(#t, pcall(function() t[0 / 0] = 1 end)) "
+            "end ");
+}
+
 Test(standard_libs, numbers_and_text_convert_as_in_lua, .timeout = 120)
 {
     compare(
