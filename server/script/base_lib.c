@@ -1,6 +1,7 @@
 /* Shortcuts for the standard functions that scripts call most often (see struct vm_shortcut). Each handles the usual
  * arguments, and leaves anything else, including all errors, to the original function. */
 #include <math.h>
+#include <stdio.h>
 
 #include "common/assert.h"
 #include "common/num.h"
@@ -121,6 +122,20 @@ static int table_insert(lua_State *L, struct vm_value *v, int n)
         return VM_DECLINED;
     vm_set_element(L, v[1].table, luaH_getn(v[1].table) + 1, &v[2]);
     return 0;
+}
+
+/* Only pops the last element of the array part. */
+static int table_remove(lua_State *L, struct vm_value *v, int n)
+{
+    if (!has_one(v, n, LUA_TTABLE) || (v[1].table->marked & VM_PROXY) || v[1].table->nodes_log2 > 0)
+        return VM_DECLINED;
+    struct vm_table *t = v[1].table;
+    int last = luaH_getn(t);
+    if (last < 1 || last > t->array_n)
+        return VM_DECLINED;
+    vm_copy(v, &t->array[last - 1]);
+    t->array[last - 1].type = LUA_TNIL;
+    return 1;
 }
 
 /* ---- math and bit ---- */
@@ -249,13 +264,13 @@ static int string_upper(lua_State *L, struct vm_value *v, int n)
     return change_case(L, v, n, 'a');
 }
 
-/* ---- string.format with %s, %d and %f ---- */
+/* ---- string.format with the usual conversions and flags ---- */
 
 enum { WIDTH_MAX = 99 };
 
 struct conversion {
     int width, precision; /* -1: no precision */
-    bool zeros;
+    bool zeros, left;
     char letter;
 };
 
@@ -272,37 +287,88 @@ static const char *read_digits(const char *p, int *ret)
 static const char *read_conversion(const char *p, struct conversion *ret)
 {
     ret->zeros = *p == '0';
+    ret->left = *p == '-' && p[1] != '0';
     ret->precision = -1;
-    p = read_digits(p + ret->zeros, &ret->width);
+    p = read_digits(p + (ret->zeros || ret->left), &ret->width);
     if (*p == '.')
         p = read_digits(p + 1, &ret->precision);
     ret->letter = *p;
     return p;
 }
 
-/* The text of the value before padding, possibly in `room`. Its pointer is NULL if the original has to format it. */
-static struct bytes convert(const struct conversion *c, const struct vm_value *v, char room[VM_NUMBER_MAX])
+static size_t format_hex(char *to, uint64_t v, const char *digits)
 {
-    enum { DEFAULT_DECIMALS = 6 };
-    bool has_precision = c->precision >= 0;
-    if (c->letter == 's' && !has_precision && !c->zeros && v->type == LUA_TSTRING &&
-        strlen(v->string->text) == v->string->n)
-        return vm_text(v->string);
-    size_t n = 0;
-    if (v->type != LUA_TNUMBER || (c->zeros && signbit(v->number)))
-        return bytes_of(NULL, 0);
-    if (c->letter == 's' && !has_precision && !c->zeros)
-        n = vm_format_number(room, v->number);
-    else if (c->letter == 'd' && !has_precision && fabs(v->number) < 0x1p63)
-        n = num_format_i64(room, (int64_t)v->number);
-    else if (c->letter == 'f')
-        n = vm_format_fixed(room, v->number, has_precision ? c->precision : DEFAULT_DECIMALS);
+    size_t n = (size_t)(67 - __builtin_clzll(v | 1)) / 4;
+    for (size_t i = n; i-- > 0; v >>= 4)
+        to[i] = digits[v & 15];
+    return n;
+}
+
+/* As %q does. `to` has room for four times the text and the quotes. */
+static size_t quote(char *to, struct bytes text)
+{
+    char *p = to;
+    *p++ = '"';
+    for (size_t i = 0; i < text.n; i++) {
+        char c = text.p[i];
+        if (c == '"' || c == '\\' || c == '\n' || c == '\r' || c == '\0')
+            *p++ = '\\';
+        if (c == '\0')
+            p = mempcpy(p, "000", 3);
+        else
+            *p++ = c == '\r' ? 'r' : c;
+    }
+    *p++ = '"';
+    return (size_t)(p - to);
+}
+
+/* Returns 0 if the original has to format it. */
+static size_t convert_real(const struct conversion *c, double v, char room[TEXT_MAX])
+{
+    enum { DEFAULT_PRECISION = 6 };
+    int precision = c->precision >= 0 ? c->precision : DEFAULT_PRECISION;
+    size_t n = c->letter == 'f'   ? vm_format_fixed(room, v, precision)
+               : c->letter == 'g' ? vm_format_general(room, v, precision)
+                                  : 0;
+    if (n || !isfinite(v))
+        return n;
+    return (size_t)snprintf(room, TEXT_MAX, (char[]){ '%', '.', '*', c->letter, '\0' }, precision, v);
+}
+
+static size_t convert_number(const struct conversion *c, double v, char room[TEXT_MAX])
+{
+    if (c->zeros && signbit(v))
+        return 0;
+    if (c->letter == 'f' || c->letter == 'g' || c->letter == 'e')
+        return convert_real(c, v, room);
+    if (c->precision >= 0)
+        return 0;
+    if (c->letter == 's' && !c->zeros)
+        return vm_format_number(room, v);
+    if ((c->letter == 'd' || c->letter == 'i') && fabs(v) < 0x1p63)
+        return num_format_i64(room, (int64_t)v);
+    if ((c->letter == 'x' || c->letter == 'X') && v >= 0 && v < 0x1p63)
+        return format_hex(room, (uint64_t)v, c->letter == 'x' ? "0123456789abcdef" : "0123456789ABCDEF");
+    return 0;
+}
+
+/* The text of the value before padding, possibly in `room`. Its pointer is NULL if the original has to format it. */
+static struct bytes convert(const struct conversion *c, const struct vm_value *v, char room[TEXT_MAX])
+{
+    size_t n = v->type == LUA_TNUMBER ? convert_number(c, v->number, room) : 0;
+    if (v->type == LUA_TSTRING) {
+        struct bytes text = vm_text(v->string);
+        if (c->letter == 's' && !c->zeros && strlen(text.p) == text.n)
+            return bytes_of(text.p, c->precision >= 0 && (size_t)c->precision < text.n ? (size_t)c->precision : text.n);
+        if (c->letter == 'q' && c->width == 0 && text.n < TEXT_MAX / 4)
+            n = quote(room, text);
+    }
     return bytes_of(n ? room : NULL, n);
 }
 
 static int string_format(lua_State *L, struct vm_value *v, int args)
 {
-    char out[TEXT_MAX + WIDTH_MAX], room[VM_NUMBER_MAX];
+    char out[TEXT_MAX + WIDTH_MAX], room[TEXT_MAX];
     if (args == 0 || v[1].type != LUA_TSTRING || v[1].string->n > TEXT_MAX)
         return VM_DECLINED;
     int argument = 2;
@@ -317,10 +383,11 @@ static int string_format(lua_State *L, struct vm_value *v, int args)
         struct bytes text = argument <= args ? convert(&c, &v[argument++], room) : bytes_of(NULL, 0);
         if (!text.p || n + text.n + (size_t)(end - p) > TEXT_MAX)
             return VM_DECLINED;
-        for (size_t width = text.n; width < (size_t)c.width; width++)
-            out[n++] = c.zeros ? '0' : ' ';
-        memcpy(out + n, text.p, text.n);
-        n += text.n;
+        size_t padding = text.n < (size_t)c.width ? (size_t)c.width - text.n : 0;
+        if (padding)
+            memset(out + n + (c.left ? text.n : 0), c.zeros ? '0' : ' ', padding);
+        memcpy(out + n + (c.left ? 0 : padding), text.p, text.n);
+        n += text.n + padding;
     }
     return give_text(L, v, out, n);
 }
@@ -357,6 +424,7 @@ const struct vm_shortcut vm_shortcuts[] = {
     { "string", "sub", string_sub },
     { "string", "upper", string_upper },
     { "table", "insert", table_insert },
+    { "table", "remove", table_remove },
 };
 
 /* Marks the function on top, and pops it with the value below it. */

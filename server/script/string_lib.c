@@ -207,6 +207,16 @@ static int string_gsub(lua_State *L)
 
 /* ---- rep ---- */
 
+/* Fills the block with copies of the text, by doubling. */
+static struct bytes repeat_in(char *block, struct bytes text, size_t times)
+{
+    size_t total = text.n * times;
+    memcpy(block, text.p, text.n);
+    for (size_t n = text.n; n < total; n *= 2)
+        memcpy(block + n, block, n < total - n ? n : total - n);
+    return bytes_of(block, total);
+}
+
 static int string_rep(lua_State *L)
 {
     struct bytes text = check_text(L, 1);
@@ -214,11 +224,16 @@ static int string_rep(lua_State *L)
     struct engine *e = engine_of(L);
     if (times > 0 && text.n > e->limit / (size_t)times)
         return engine_exceed_limit(L);
+    char block[1024];
+    size_t left = times > 0 ? text.n * (size_t)times : 0;
+    if (left && text.n <= sizeof(block) / 2)
+        text = repeat_in(block, text, left < sizeof(block) ? (size_t)times : sizeof(block) / text.n);
     luaL_Buffer out;
     luaL_buffinit(L, &out);
-    for (; times > 0 && text.n > 0; times--) {
-        engine_work(e, L, text.n);
-        luaL_addlstring(&out, text.p, text.n);
+    for (size_t n; left > 0; left -= n) {
+        n = left < text.n ? left : text.n;
+        engine_work(e, L, n);
+        luaL_addlstring(&out, text.p, n);
     }
     luaL_pushresult(&out);
     return 1;

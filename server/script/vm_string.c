@@ -118,18 +118,29 @@ size_t vm_format_fixed(char to[VM_NUMBER_MAX], double v, int decimals)
     return n + 1 + (size_t)decimals;
 }
 
-size_t vm_format_number(char to[VM_NUMBER_MAX], double v)
+/* Handles only numbers that need no exponent even if they are rounded up. */
+size_t vm_format_general(char to[VM_NUMBER_MAX], double v, int digits)
 {
     double size = fabs(v);
-    if (size < 1e14 && (double)(int64_t)v == v && (v != 0 || !signbit(v)))
+    if (digits < 1 || digits > DECIMALS_MAX || !(size < (double)powers[digits]))
+        return 0;
+    if ((double)(int64_t)v == v && (v != 0 || !signbit(v)))
         return num_format_i64(to, (int64_t)v);
-    if (!(size >= 1e-3 && size < 1e13))
-        return (size_t)snprintf(to, VM_NUMBER_MAX, LUA_NUMBER_FMT, v);
+    if (size < 1e-3 || size >= (double)powers[digits - 1])
+        return 0;
     int whole_digits = size >= 1 ? (int)num_digits10((uint64_t)size) : -(size < 0.1) - (size < 0.01);
-    size_t n = vm_format_fixed(to, v, DIGITS - whole_digits);
+    size_t n = vm_format_fixed(to, v, digits - whole_digits);
+    if (n == 0)
+        return 0;
     while (to[n - 1] == '0')
         n--;
     return n - (to[n - 1] == '.');
+}
+
+size_t vm_format_number(char to[VM_NUMBER_MAX], double v)
+{
+    size_t n = vm_format_general(to, v, DIGITS);
+    return n ? n : (size_t)snprintf(to, VM_NUMBER_MAX, LUA_NUMBER_FMT, v);
 }
 
 int vm_to_string(lua_State *L, struct vm_value *v)

@@ -133,6 +133,7 @@ Test(standard_libs, shortcuts_give_the_same_results_as_the_functions, .timeout =
             "log(getmetatable(setmetatable(setmetatable({}, {}), nil)), setmetatable({}, {__index = {x = 1}}).x) "
             "for i = 1, 500 do local t = pick{{}, {1, nil, 3}, {x = 1}, {[2] = 1}, {x = 1, y = 2}} "
             "  for k = 1, random(9) do log(table.insert(t, random(5) > 1 and k or nil)) end "
+            "  for k = 2, random(6) do log(table.remove(t)) end "
             "  for k, v in pairs(t) do log(#t, k, v) end end ");
 }
 
@@ -280,6 +281,22 @@ Test(standard_libs, number_keys_have_the_same_order_as_in_lua, .timeout = 120)
             "  for k, v in pairs(t) do log(k, v) end "
             "  log(#t, pcall(function() t[0 / 0] = 1 end)) "
             "end ");
+}
+
+Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
+{
+    compare("for i = 1, 60000 do "
+            "  local x = pick{random(2^20) - 1, random(2^30) * random(2^30) * 8, 10^(random(22) - 5), 0, 0 / 0, "
+            "    10^(random(22) - 5) * (1 - 10^-random(16) * 5), random(2^30) / random(2^30) * 10^(random(22) - 6)} "
+            "  local format = '<%' .. pick{'', '', '', '-', '0', '-0', '0-', '#'} .. pick{'', '', '3', '25'} .. "
+            "    pick{'', '', '.', '.' .. random(20)} .. pick{'g', 'g', 'g', 'x', 'X', 'i', 's', 'f', 'e', 'q'} "
+            "  log(pcall(string.format, format, "
+            "    word({'a', 'text', '\"', '\\\\', '\\n', '\\r', '\\0', ('y'):rep(99)}, 5))) "
+            "  log(format, pcall(string.format, format .. '>', random(4) > 1 and x or -x)) "
+            "end "
+            "for _, n in ipairs{1, 2, 3, 511, 512, 513, 1024} do for _, times in ipairs{1, 2, 3, 341, 342, 1025} do "
+            "  local text = '' for i = 1, n do text = text .. string.char(96 + random(26)) end "
+            "  log(text:rep(times)) end end ");
 }
 
 Test(standard_libs, numbers_and_text_convert_as_in_lua, .timeout = 120)
