@@ -7,9 +7,10 @@
  * has the same habit, so that replies agree byte for byte; the layout rules (where the exponent
  * starts) are those its replies show.
  *
- * Reading takes a short cut where it is exact (Clinger): at most 2^53 times or by a power of ten up
- * to 10^22, both of which doubles hold exactly, is one correctly rounded operation. Everything else
- * goes to strtod. */
+ * Reading takes a short cut where it is exact (Clinger): at most 2^53 divided by a power of ten up
+ * to 10^22, both of which doubles hold exactly, is one correctly rounded operation. Up to 19
+ * digits multiplied or divided by a power of ten up to 10^27 are computed with 128-bit integers.
+ * Everything else goes to strtod. */
 #include "common/num.h"
 
 #include <ctype.h>
@@ -322,32 +323,77 @@ static const double exact_pow10[] = { 1e0,  1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  
                                       1e8,  1e9,  1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
                                       1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
 
-/* [-]ddd[.ddd] of at most 18 digits whose value is one exact operation away. */
+enum { READ_DIGITS_MAX = 19, READ_POWER_MAX = 27 }; /* 10^19 and 5^27 fit in 64 bits */
+
+static double power_of_two(int exponent)
+{
+    uint64_t bits = (uint64_t)(1023 + exponent) << 52;
+    double v;
+    memcpy(&v, &bits, sizeof v);
+    return v;
+}
+
+/* Returns v * 10^exponent, correctly rounded, for v > 0. The conversion to double is the only rounding: a quotient has
+ * at least 63 bits, and its lowest bit records whether there was a remainder. */
+static double scale_exactly(uint64_t v, int exponent)
+{
+    uint64_t fives = 1, square = 5;
+    for (int left = abs(exponent); left; left >>= 1, square *= square)
+        fives *= left & 1 ? square : 1;
+    if (exponent >= 0)
+        return (double)((unsigned __int128)v * fives) * power_of_two(exponent);
+    int v_shift = __builtin_clzll(v), fives_shift = __builtin_clzll(fives);
+    unsigned __int128 dividend = (unsigned __int128)(v << v_shift) << 63;
+    uint64_t divisor = fives << fives_shift, quotient = (uint64_t)(dividend / divisor);
+    quotient |= (unsigned __int128)quotient * divisor != dividend;
+    return (double)quotient * power_of_two(exponent - 63 - v_shift + fives_shift);
+}
+
+static const char *read_digits(const char *p, const char *end, uint64_t *v)
+{
+    for (; p < end && (unsigned char)(*p - '0') <= 9; p++)
+        *v = *v * 10 + (uint64_t)(*p - '0');
+    return p;
+}
+
+/* e[+-]d[d], which must be all of the text. */
+static bool parse_exponent(const char *p, const char *end, int *ret)
+{
+    if ((*p++ | 0x20) != 'e' || p == end)
+        return false;
+    bool negative = *p == '-';
+    p += negative || *p == '+';
+    uint64_t v = 0;
+    if (p == end || end - p > 2 || read_digits(p, end, &v) != end)
+        return false;
+    *ret = negative ? -(int)v : (int)v;
+    return true;
+}
+
+/* [-]ddd[.ddd][e[+-]dd] within the limits above. */
 static bool parse_simple(struct bytes s, double *ret)
 {
-    if (s.n > 20)
+    enum { TEXT_MAX = 32 };
+    if (s.n > TEXT_MAX)
         return false;
-    const char *p = s.p, *end = s.p + s.n;
-    bool negative = p < end && *p == '-';
-    p += negative;
+    bool negative = s.p[0] == '-';
     uint64_t v = 0;
-    int digits = 0, decimals = 0;
-    bool point = false;
-    for (; p < end; p++) {
-        unsigned d = (unsigned char)*p - (unsigned)'0';
-        if (d <= 9) {
-            v = v * 10 + d;
-            digits++;
-            decimals += point;
-        } else if (*p == '.' && !point) {
-            point = true;
-        } else {
-            return false;
-        }
-    }
-    if (digits == 0 || digits > 18 || v > (uint64_t)1 << 53)
+    const char *first = s.p + negative, *end = s.p + s.n, *point = read_digits(first, end, &v);
+    bool has_point = point < end && *point == '.';
+    const char *rest = has_point ? read_digits(point + 1, end, &v) : point;
+    int digits = (int)(rest - first) - has_point, exponent = 0;
+    if (digits == 0 || (rest < end && !parse_exponent(rest, end, &exponent)))
         return false;
-    double value = (double)v / exact_pow10[decimals];
+    for (; digits > READ_DIGITS_MAX && (*first == '0' || *first == '.'); first++)
+        digits -= *first == '0';
+    exponent -= (int)(rest - point) - has_point;
+    if (digits > READ_DIGITS_MAX || abs(exponent) > READ_POWER_MAX)
+        return false;
+    double value;
+    if (v <= (uint64_t)1 << 53 && exponent <= 0 && -exponent < (int)(sizeof exact_pow10 / sizeof *exact_pow10))
+        value = (double)(int64_t)v / exact_pow10[-exponent];
+    else
+        value = v ? scale_exactly(v, exponent) : 0;
     *ret = negative ? -value : value;
     return true;
 }

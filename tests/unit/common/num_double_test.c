@@ -209,6 +209,39 @@ Test(num_double, the_short_cut_gives_what_strtod_gives)
     }
 }
 
+static void expect_as_strtod(const char *text)
+{
+    char *end;
+    double got = 77, want = strtod(text, &end);
+    bool ok = num_parse_double(bytes_of_str(text), &got);
+    if (ok != (*text && !*end) || (ok && memcmp(&got, &want, sizeof got) != 0))
+        cr_assert_fail("\"%s\": %a, expected %a", text, got, want);
+}
+
+Test(num_double, many_digits_and_exponents_are_rounded_as_by_strtod)
+{
+    struct prng r;
+    prng_init(&r, 4);
+    for (int i = 0; i < 500000; i++) {
+        char text[64];
+        unsigned long long v = prng_u64(&r) >> prng_below(&r, 14);
+        (void)snprintf(text, sizeof text, "%llue%d", v, (int)prng_below(&r, 61) - 30);
+        expect_as_strtod(text);
+        (void)snprintf(text, sizeof text, "-0.%0*llu", (int)prng_below(&r, 30), v);
+        expect_as_strtod(text);
+        /* Halfway between two doubles, and one unit of the last digit to each side. */
+        unsigned long long odd = (prng_u64(&r) >> 11 | 1ull << 52) * 2 + 1;
+        (void)snprintf(text, sizeof text, "%llue-3", odd * 125 + prng_below(&r, 3) - 1);
+        expect_as_strtod(text);
+        size_t n = prng_below(&r, 7);
+        for (size_t k = 0; k < n; k++)
+            text[k] = "0019..eE-+"[prng_below(&r, 10)];
+        text[n] = '\0';
+        if (n < 5 || !strpbrk(text, "eE")) /* longer exponents may be out of range */
+            expect_as_strtod(text);
+    }
+}
+
 Test(num_double, long_texts_are_read_whole)
 {
     size_t n = 100000;
