@@ -101,7 +101,7 @@ struct zset_walk {
 void zset_walk_begin(struct zset_walk *, struct value_ref, uint64_t rank,
                      bool backwards); /* from `rank` on */
 bool zset_walk_next(struct zset_walk *, struct element *ret_member,
-                    double *ret_score); /* false: done */
+                    double *ret_score); /* false: done. A NULL ret_score saves parsing the score. */
 
 typedef void zset_visit(void *ctx, const struct element *member, double score);
 

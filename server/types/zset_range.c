@@ -177,7 +177,8 @@ static bool listpack_next(struct zset_walk *w, struct element *ret_member, doubl
         return false;
     lp_get(w->p, ret_member);
     const uint8_t *value = lp_skip(w->p);
-    *ret_score = zset_lp_score(value);
+    if (ret_score)
+        *ret_score = zset_lp_score(value);
     if (w->backwards) {
         const uint8_t *last = lp_prev(w->zset.object, w->p);
         w->p = last ? lp_prev(w->zset.object, last) : NULL;
@@ -211,7 +212,8 @@ bool zset_walk_next(struct zset_walk *w, struct element *ret_member, double *ret
     unsigned i = w->at.i;
     fetch(l, i, w->backwards);
     *ret_member = (struct element){ .s = member_name(zleaf_item(l, i)) };
-    *ret_score = l->score[i];
+    if (ret_score)
+        *ret_score = l->score[i];
     if (!w->backwards) {
         w->at = i + 1 < l->n ? (struct ztree_at){ l, i + 1 } : (struct ztree_at){ l->next, 0 };
     } else if (i > 0) {

@@ -160,7 +160,6 @@ static void gather(struct call *c, const struct entry *e, uint64_t skip, uint64_
     struct list_walk list;
     struct set_walk set;
     struct zset_walk zset;
-    double score;
     bool more = true;
     if (entry_type(e) == TYPE_LIST)
         list_walk_begin(&list, ref, backwards ? list_count(ref) - 1 - skip : skip, backwards);
@@ -174,7 +173,7 @@ static void gather(struct call *c, const struct entry *e, uint64_t skip, uint64_
         else if (entry_type(e) == TYPE_SET)
             more = set_walk_next(&set, &element);
         else
-            more = zset_walk_next(&zset, &element, &score);
+            more = zset_walk_next(&zset, &element, NULL);
         ASSERT(more);
         items[i].text = keep_text(c, &element);
         if (entry_type(e) == TYPE_LIST && list.fleeting)

@@ -30,11 +30,11 @@ void reply_members(struct call *c, struct value_ref zset, uint64_t rank, uint64_
 {
     struct zset_walk w;
     struct element member;
-    double score;
+    double score = 0;
     if (n == 0)
         return;
     zset_walk_begin(&w, zset, rank, backwards);
-    for (uint64_t i = 0; i < n && zset_walk_next(&w, &member, &score); i++)
+    for (uint64_t i = 0; i < n && zset_walk_next(&w, &member, with_scores ? &score : NULL); i++)
         reply_member(c, &member, score, with_scores);
 }
 
