@@ -329,7 +329,8 @@ static struct sort_item *sort_items(struct call *c, const struct sort_args *a,
         .weights = a->alpha,
         .collate = a->alpha && !a->stores,
         .breaks_ties = a->breaks_ties,
-        .locale_c = !locale || strcmp(locale, "C") == 0 || strcmp(locale, "POSIX") == 0,
+        .locale_c = !locale || strcmp(locale, "C") == 0 || strcmp(locale, "POSIX") == 0 ||
+                    strncmp(locale, "C.", 2) == 0, /* C.UTF-8 also orders by bytes */
     };
     if (!weigh(c, a, items, n, &o))
         return NULL;
