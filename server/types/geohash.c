@@ -141,8 +141,10 @@ static bool in_polygon(const struct geo_shape *s, struct geo_point p)
 bool geo_within(const struct geo_shape *s, struct geo_point p, double *ret_distance)
 {
     if (s->vertices) {
+        if (!in_polygon(s, p))
+            return false;
         *ret_distance = geo_distance(s->center, p);
-        return in_polygon(s, p);
+        return true;
     }
     if (!s->box) {
         double d = geo_distance(s->center, p);
