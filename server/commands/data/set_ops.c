@@ -97,12 +97,16 @@ static void intersect(struct result *r, struct operands *o)
     qsort(o->v, o->n, sizeof(*o->v), smaller_first);
     if (r->store && o->v[0].enc != ENC_INTSET) /* as Redis begins, see set_settle */
         begin_with(r, (struct value_ref){ lp_new(), ENC_LISTPACK });
+    size_t n = 1;
+    for (size_t i = 1; i < o->n; i++) /* A key that is repeated changes nothing. */
+        if (o->v[i].object != o->v[n - 1].object)
+            o->v[n++] = o->v[i];
     struct set_walk w;
     struct set_batch b;
     set_walk_begin(&w, o->v[0]);
     while (!is_enough(r) && set_walk_batch(&w, &b)) {
         uint32_t which = SET_BATCH_ALL(&b);
-        for (size_t i = 1; i < o->n && which; i++)
+        for (size_t i = 1; i < n && which; i++)
             which = set_probe(o->v[i], &b, which);
         put(r, &b, which);
     }
