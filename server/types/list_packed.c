@@ -249,10 +249,12 @@ void packed_get(const struct packed *k, struct packed_at at, struct element *ret
         ret->s = bytes_of(at.p, shape);
         return;
     }
-    uint64_t v = 0;
-    unsigned n = shape - INT, spare = 64 - 8 * n;
-    memcpy(&v, at.p, n);
-    ret->i = (int64_t)(v << spare) >> spare;
+    /* Reads the word that ends with the integer. The header guarantees that it is inside the block. */
+    STATIC_ASSERT(sizeof *k >= sizeof(int64_t), "room in front of the first element");
+    int64_t v;
+    unsigned n = shape - INT;
+    memcpy(&v, at.p + n - sizeof v, sizeof v);
+    ret->i = v >> (64 - 8 * n);
 }
 
 void packed_next(const struct packed *k, struct packed_at *at)
