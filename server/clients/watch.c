@@ -18,9 +18,12 @@ struct watches { /* per client */
     struct relation_side side;
 };
 
+enum { DB_CLASSES = 64 };
+
 struct watch_table {
     struct relation keys; /* the space is the database */
     uint64_t clients;
+    uint64_t links_by_db[DB_CLASSES]; /* by database number modulo DB_CLASSES, so that most flushes need no scan */
 };
 
 struct watch_table *watch_table_new(void)
@@ -63,6 +66,7 @@ void watch_add(struct watch_table *t, struct client *c, struct db *db, struct by
     struct relation_link *l = relation_link(&t->keys, &c->watches->side, c, db_id(db), key);
     if (!l)
         return;
+    t->links_by_db[db_id(db) % DB_CLASSES]++;
     struct entry *e = ks_find(db, key, KS_ASIDE);
     l->mark = e && ks_is_expired(db_keyspace(db), e) ? WATCH_EXPIRED : WATCH_ARMED;
 }
@@ -73,8 +77,11 @@ void watch_drop_all(struct watch_table *t, struct client *c)
     if (!c->watches)
         return;
     struct list *links = &c->watches->side.links;
-    while (!list_empty(links))
-        relation_unlink(&t->keys, LIST_ITEM(list_first(links), struct relation_link, in_side));
+    while (!list_empty(links)) {
+        struct relation_link *l = LIST_ITEM(list_first(links), struct relation_link, in_side);
+        t->links_by_db[l->name->space % DB_CLASSES]--;
+        relation_unlink(&t->keys, l);
+    }
     mem_free(c->watches);
     c->watches = NULL;
     t->clients--;
@@ -114,6 +121,7 @@ static void mark_if_there(void *ctx, void *item)
 {
     const struct whole *whole = ctx;
     struct relation_name *key = item;
+    work_count(1);
     struct entry *e = key->space == db_id(whole->db) ? ks_find(whole->db, relation_text(key), KS_ASIDE) : NULL;
     if (!e)
         return;
@@ -133,7 +141,7 @@ void watch_touched(struct watch_table *t, struct db *db, struct bytes key)
             key_changed(name, there(db, key) ? KEY_WRITTEN : KEY_REMOVED);
         return;
     }
-    if (db_size(db) == 0)
+    if (db_size(db) == 0 || t->links_by_db[db_id(db) % DB_CLASSES] == 0)
         return;
     struct whole whole = { .db = db, .came = key.n == KS_SWAPPED.n };
     uint64_t cursor = 0;

@@ -377,3 +377,13 @@ Test(scaling, a_reference_check_stops_at_the_first_group_that_has_one)
         run(writer, "XGROUP CREATE x g%d 0", i);
     expect_steps(writer, "XDELEX x ACKED IDS 1 1", "[:2]", 20);
 }
+
+Test(scaling, a_flush_ignores_the_watched_keys_of_other_databases)
+{
+    run(reader, "SELECT 1");
+    cr_assert_str_eq(ask(reader, repeated("WATCH", "k#", 0, 500)), "OK");
+    run(writer, "SET k1 v");
+    uint64_t before = counters().steps;
+    run(writer, "FLUSHDB");
+    cr_expect_leq(counters().steps - before, 10);
+}
