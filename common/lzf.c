@@ -115,11 +115,19 @@ static inline size_t next_match(struct places *t, const unsigned char *base, siz
     return 0;
 }
 
+/* Whether `matches` that cover `matched` of the first `n` bytes are long, or fairly long and far apart. Matches of
+ * three bytes gain almost nothing in such data. */
+static bool looks_like_text(size_t matches, size_t matched, size_t n)
+{
+    enum { LONG = 8, FAIRLY_LONG = 5, FAR_APART = 16 };
+    return matched >= matches * LONG || (matched >= matches * FAIRLY_LONG && n >= matches * FAR_APART);
+}
+
 /* Compresses with matches of three bytes or more. Regular records make its branches predictable. It stops early if the
- * matches are long, which means that the records hold text. Returns the bytes consumed, or SIZE_MAX if `o` is full. */
+ * records hold text. Returns the bytes consumed, or SIZE_MAX if `o` is full. */
 static size_t compress_records(struct places *t, const unsigned char *base, size_t n, struct output *o)
 {
-    enum { SHORT = 3, SAMPLE = 32, LONG = 8 };
+    enum { SHORT = 3, SAMPLE = 32 };
     size_t written = 0, matches = 0, matched = 0;
     for (size_t i = 1; i + SHORT < n;) {
         uint32_t v = four_bytes(base + i) << 8;
@@ -134,7 +142,7 @@ static size_t compress_records(struct places *t, const unsigned char *base, size
             return SIZE_MAX;
         written = i += length;
         matched += length;
-        if (++matches == SAMPLE && matched >= (size_t)SAMPLE * LONG)
+        if (++matches == SAMPLE && looks_like_text(matches, matched, written))
             return written;
         for (size_t k = i - (length > SHORT ? 2 : 1); k < i && k + SHORT < n; k++)
             (void)places_swap(t, four_bytes(base + k) << 8, k); /* repetitions often go on from here */
