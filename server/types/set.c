@@ -375,6 +375,22 @@ void set_random(struct value_ref set, struct prng *r, struct element *ret_member
         element_item(ret_member, table_random(&((struct members *)set.object)->table, r));
 }
 
+enum { FEW_INTEGERS = 32 };
+
+/* Floyd's algorithm draws once for each member that it picks. */
+static void pick_few_integers(const struct intset *s, uint32_t k, struct prng *r,
+                              void (*visit)(void *ctx, const struct element *member), void *ctx)
+{
+    uint32_t picked[FEW_INTEGERS];
+    for (uint32_t n = 0, last = intset_count(s) - k; n < k; n++, last++) {
+        uint32_t at = (uint32_t)prng_below(r, last + 1);
+        for (uint32_t i = 0; i < n; i++)
+            at = picked[i] == at ? last : at;
+        picked[n] = at;
+        visit(ctx, &(struct element){ .i = intset_at(s, at) });
+    }
+}
+
 void set_pick(struct value_ref set, uint64_t k, struct prng *r,
               void (*visit)(void *ctx, const struct element *member), void *ctx)
 {
@@ -385,6 +401,10 @@ void set_pick(struct value_ref set, uint64_t k, struct prng *r,
     }
     struct choice c = { k, set_count(set) };
     ASSERT(k <= c.left);
+    if (set.enc == ENC_INTSET && k <= FEW_INTEGERS && k < c.left / 4) {
+        pick_few_integers(set.object, (uint32_t)k, r, visit, ctx);
+        return;
+    }
     struct set_walk w;
     struct element e;
     set_walk_begin(&w, set);
