@@ -5,6 +5,7 @@
 #include "common/assert.h"
 #include "common/relocate.h"
 #include "server/types/block.h"
+#include "server/types/listpack_form.h"
 
 enum { INT = 64, SHAPES_N = INT + 9, CODED_MAX = 16, STRING_MAX = 63 };
 
@@ -78,6 +79,17 @@ static unsigned shape_of(const struct element *e)
     return INT + int_size(e->i);
 }
 
+/* Returns the next entry. An integer's width is tested only once. */
+static inline const uint8_t *take_element(const uint8_t *p, struct element *ret)
+{
+    if (!lp_is_int(p)) {
+        lp_get(p, ret);
+        return lp_skip(p);
+    }
+    *ret = (struct element){ 0 };
+    return p + lp_read_int(p, &ret->i);
+}
+
 /* What the elements of a listpack are like. */
 struct survey {
     uint32_t n;
@@ -91,9 +103,9 @@ struct survey {
 static bool survey(const uint8_t *lp, struct survey *s)
 {
     *s = (struct survey){ 0 };
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p)) {
+    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p);) {
         struct element e;
-        lp_get(p, &e);
+        p = take_element(p, &e);
         unsigned shape = shape_of(&e);
         if (shape == SHAPES_N)
             return false;
@@ -145,9 +157,9 @@ struct packed *packed_new(const uint8_t *lp)
     uint8_t *codes = (uint8_t *)codes_of(k), *to = (uint8_t *)data_of(k);
     memset(codes, 0, codes_bytes(k->n, k->bits));
     uint32_t i = 0;
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p), i++) {
+    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); i++) {
         struct element e;
-        lp_get(p, &e);
+        p = take_element(p, &e);
         unsigned shape = shape_of(&e), bit = i * k->bits;
         to = put_data(to, &e, shape);
         if (k->bits)
