@@ -107,6 +107,9 @@ typedef void zset_visit(void *ctx, const struct element *member, double score);
 
 /* Cursor walk with the promises of table_scan. Small ones are visited whole. */
 uint64_t zset_scan(struct value_ref, uint64_t cursor, zset_visit *, void *ctx);
+/* Visits all members of a listpack, with their scores as they are stored. */
+typedef void zset_visit_text(void *ctx, const struct element *member, const struct element *score);
+void zset_scan_listpack(struct value_ref, zset_visit_text *, void *ctx);
 
 /* ---- choosing ---- */
 void zset_random(struct value_ref, struct prng *, struct element *ret_member,

@@ -251,6 +251,18 @@ uint64_t zset_scan(struct value_ref zset, uint64_t cursor, zset_visit *visit, vo
     return 0;
 }
 
+void zset_scan_listpack(struct value_ref zset, zset_visit_text *visit, void *ctx)
+{
+    ASSERT(zset.enc == ENC_LISTPACK);
+    for (const uint8_t *p = lp_begin(zset.object); !lp_is_end(p); p = lp_skip(p)) {
+        struct element member, score;
+        lp_get(p, &member);
+        p = lp_skip(p);
+        lp_get(p, &score);
+        visit(ctx, &member, &score);
+    }
+}
+
 /* ---- choosing ---- */
 
 void zset_random(struct value_ref zset, struct prng *r, struct element *ret_member,
@@ -280,10 +292,12 @@ void zset_pick(struct value_ref zset, uint64_t k, struct prng *r, zset_visit *vi
     ASSERT(k <= c.left);
     struct zset_walk w;
     struct element member;
-    double score;
+    double score = 0;
     zset_walk_begin(&w, zset, 0, false);
-    while (c.wanted && zset_walk_next(&w, &member, &score)) {
-        if (choice_next(&c, r))
+    while (c.wanted) {
+        bool chosen = choice_next(&c, r);
+        (void)zset_walk_next(&w, &member, chosen ? &score : NULL);
+        if (chosen)
             visit(ctx, &member, score);
     }
 }

@@ -318,12 +318,6 @@ static void draw_member(const void *zset, struct prng *r, struct drawn *ret)
     zset_random(*(const struct value_ref *)zset, r, &ret->name, &ret->score);
 }
 
-static void list_member(void *ctx, const struct element *member, double score)
-{
-    struct draw_list *list = ctx;
-    list->all[list->n++] = (struct drawn){ .name = *member, .score = score };
-}
-
 static void random_draws(struct call *c, struct value_ref zset, uint64_t n, enum draw_with with)
 {
     if (!draw_list_pays(zset, n)) {
@@ -331,7 +325,13 @@ static void random_draws(struct call *c, struct value_ref zset, uint64_t n, enum
         return;
     }
     struct draw_list list = draw_list_new(c, zset_count(zset));
-    (void)zset_scan(zset, 0, list_member, &list);
+    struct zset_walk w;
+    zset_walk_begin(&w, zset, 0, false);
+    for (uint64_t left = zset_count(zset); left > 0; left--) {
+        struct drawn *d = &list.all[list.n++];
+        *d = (struct drawn){ 0 };
+        (void)zset_walk_next(&w, &d->name, with == DRAW_WITH_SCORE ? &d->score : NULL);
+    }
     reply_draws(c, n, with, draw_listed, &list);
 }
 
@@ -387,43 +387,48 @@ static void cmd_zrandmember(struct call *c)
         random_members(c, ref_of(e), count, with_scores);
 }
 
-struct scanned {
-    struct scan_state s;
-    enum value_encoding enc;
-};
+static void reply_scanned(struct scan_state *s, const struct element *member, const struct element *score)
+{
+    reply_element(s->c->w, member);
+    if (!s->names_only)
+        reply_element(s->c->w, score);
+    s->replied += s->names_only ? 1 : 2;
+}
+
+static void visit_scanned_text(void *ctx, const struct element *member, const struct element *score)
+{
+    if (scan_wants(ctx, member))
+        reply_scanned(ctx, member, score);
+}
 
 /* Scores are bulks in RESP3 too. Those of a large set come with 17 digits: of all replies Redis
  * prints only this one so. */
 static void visit_scanned(void *ctx, const struct element *member, double score)
 {
-    struct scanned *z = ctx;
-    if (!scan_wants(&z->s, member))
+    struct scan_state *s = ctx;
+    if (!scan_wants(s, member))
         return;
-    if (z->s.names_only) {
-        reply_element(z->s.c->w, member);
-        z->s.replied++;
-        return;
-    }
     char text[NUM_DOUBLE_MAX];
-    size_t n = z->enc == ENC_LISTPACK ? num_format_double(text, score)
-                                      : (size_t)snprintf(text, sizeof(text), "%.17g", score);
-    reply_element(z->s.c->w, member);
-    reply_bulk(z->s.c, bytes_of(text, n));
-    z->s.replied += 2;
+    size_t n = s->names_only ? 0 : (size_t)snprintf(text, sizeof(text), "%.17g", score);
+    reply_scanned(s, member, &(struct element){ .s = bytes_of(text, n) });
 }
 
 static void cmd_zscan(struct call *c)
 {
-    struct scanned z;
+    struct scan_state s;
     struct entry *e;
     uint64_t cursor, steps = 0;
-    if (!scan_begin(c, TYPE_ZSET, &z.s, &cursor, &e))
+    if (!scan_begin(c, TYPE_ZSET, &s, &cursor, &e))
         return;
-    z.enc = entry_encoding(e);
+    if (entry_encoding(e) == ENC_LISTPACK) {
+        zset_scan_listpack(ref_of(e), visit_scanned_text, &s);
+        scan_end(&s, 0);
+        return;
+    }
     do {
-        cursor = zset_scan(ref_of(e), cursor, visit_scanned, &z);
-    } while (scan_goes_on(&z.s, cursor, &steps));
-    scan_end(&z.s, cursor);
+        cursor = zset_scan(ref_of(e), cursor, visit_scanned, &s);
+    } while (scan_goes_on(&s, cursor, &steps));
+    scan_end(&s, cursor);
 }
 
 #define ADDS  (CMD_WRITE | CMD_DENY_OOM | CMD_FAST)
