@@ -7,13 +7,15 @@
  * Blobs above BLOB_LAZY bytes are freed by a background thread (free_later.h).
  *
  * A blob that is huge, or large and growing, is a mapping of its own. The kernel can enlarge that without copying it,
- * while the general allocator would copy hundreds of megabytes for one APPEND. */
+ * while the general allocator would copy hundreds of megabytes for one APPEND. But a mapping always starts with new
+ * pages, so values of a few megabytes grow in the heap while others of that size are being freed. */
 #include "common/blob.h"
 
 #include <stdatomic.h>
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/free_later.h"
 #include "common/relocate.h"
 #include "common/sanitize.h"
@@ -32,8 +34,16 @@ enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the dat
 #define AT_ONCE_MAX        ((size_t)2 * 1024 * 1024) /* Touching more new pages than this would stall the loop. */
 #define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
 #define QUEUED_MAX         4    /* Beyond it, the thread is behind, and small heap blobs are freed at once. */
+#define REUSE_US           5000000 /* for which the allocator probably keeps the pages of a freed block */
 
 static _Atomic size_t mappings;
+static usec_t reuse_until;
+
+/* The size from which a growing blob becomes a mapping. */
+static size_t mapped_growing_min(void)
+{
+    return clock_monotonic_us() < reuse_until ? HUGE_MIN : MAPPED_GROWING_MIN;
+}
 
 static bool wants_mapping(size_t cap, size_t least)
 {
@@ -158,6 +168,8 @@ struct blob *blob_ref(struct blob *b)
 
 static void free_data(const struct blob *b)
 {
+    if (b->cap >= MAPPED_GROWING_MIN && b->cap < HUGE_MIN)
+        reuse_until = clock_monotonic_us() + REUSE_US;
     if (b->home == HOME_MAPPING) {
         atomic_fetch_sub(&mappings, 1);
         free_later_mapping(b->data, b->cap);
@@ -191,7 +203,7 @@ static char *enlarged_data(struct blob *b, size_t bytes)
 {
     if (b->home == HOME_MAPPING)
         return mem_try_remap(b->data, b->cap, bytes);
-    if (!wants_mapping(bytes, MAPPED_GROWING_MIN))
+    if (!wants_mapping(bytes, mapped_growing_min()))
         return mem_try_realloc(b->data, bytes);
     char *moved = b->n >= BLOB_LAZY ? mem_try_move_to_mapping(b->data, bytes) : NULL;
     if (moved) {
@@ -216,7 +228,7 @@ struct blob *blob_writable(struct blob *b, size_t cap)
             return b;
         }
     }
-    struct blob *copy = try_new(b->n, cap, cap > b->cap ? MAPPED_GROWING_MIN : MAPPED_NEW_MIN, false);
+    struct blob *copy = try_new(b->n, cap, cap > b->cap ? mapped_growing_min() : MAPPED_NEW_MIN, false);
     if (!copy)
         return NULL;
     if (copy->home == HOME_MAPPING)

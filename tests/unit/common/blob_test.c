@@ -2,6 +2,7 @@
 #include "common/blob.h"
 
 #include <criterion/criterion.h>
+#include <sched.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -184,6 +185,21 @@ Test(blob, a_large_value_grows_without_a_copy)
     blob_unref(successor);
     blob_unref(b);
     cr_expect_eq(mem_used(), used);
+}
+
+Test(blob, a_value_that_is_rebuilt_again_and_again_reuses_its_pages)
+{
+    enum { WARM_UP = 5, ROUNDS = 20, BYTES = 4 * MIB, PAGES = BYTES / 4096 };
+    long before = 0;
+    for (int i = -WARM_UP; i < ROUNDS; i++) {
+        before = i == 0 ? page_faults() : before;
+        struct blob *b = blob_writable(filled(MIB), BYTES);
+        memset(b->data, 'y', BYTES);
+        blob_unref(b);
+        while (free_later_pending())
+            (void)sched_yield();
+    }
+    cr_expect(WITH_ASAN || page_faults() - before < ROUNDS * PAGES / 4);
 }
 
 Test(blob, a_large_value_that_cannot_grow_stays_intact)
