@@ -95,8 +95,9 @@ void ks_flush_db(struct db *db, enum ks_del how)
 
 void ks_flush_all(struct keyspace *ks, enum ks_del how)
 {
-    for (int i = 0; i < ks_databases(ks); i++)
-        flush(ks_db(ks, i), how, i == 0 ? whole_db : KS_FLUSHED_TOO);
+    /* Observers hear of the flush through database 0, even if it was never used. */
+    for (struct db *db = ks_db(ks, 0); db; db = ks_next_used(ks, db))
+        flush(db, how, db->id == 0 ? whole_db : KS_FLUSHED_TOO);
     if (how == KS_DEL_SYNC)
         lazyfree_all(ks);
 }

@@ -270,9 +270,7 @@ static void cmd_flushall(struct call *c)
     enum ks_del how;
     if (!arg_flush(c, &how))
         return;
-    uint64_t keys = 0;
-    for (int i = 0; i < ks_databases(c->ks); i++)
-        keys += db_size(ks_db(c->ks, i));
+    uint64_t keys = ks_keys(c->ks);
     ks_stats(c->ks)->dirty += keys;
     ks_flush_all(c->ks, how);
     ks_flushed(c->ks, KS_ALL, keys);

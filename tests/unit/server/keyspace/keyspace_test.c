@@ -498,3 +498,13 @@ Test(keyspace, a_known_hash_is_of_those_very_bytes)
     *ks_known(fx.ks) = KS_KNOWN_NONE;
     cr_expect_not_null(ks_read(fx.db, a));
 }
+
+#ifndef BY_SLOT /* Every database has slot tables then. */
+Test(keyspace, a_flush_skips_databases_that_were_never_used)
+{
+    ks_set_string(ks_db(fx.ks, 2), BYTES("k"), BYTES("v"), 0, NO_EXPIRE);
+    ks_flush_all(fx.ks, KS_DEL_SYNC);
+    cr_expect_eq(ks_keys(fx.ks), 0);
+    expect_log("touched:0:NULL touched:2:NULL ");
+}
+#endif
