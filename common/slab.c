@@ -18,8 +18,8 @@
  * An empty slab is kept warm, for any class to take. A chunk with nothing in use is released whole,
  * but for the last few, by a thread (slab_ready.h). Releasing a single slab splits a huge page, which
  * can take milliseconds, and its neighbors often follow. So a free never does that; the owner of the
- * event loop calls slab_trim when it has time. Under ASan everything goes to malloc, so that it sees
- * each block.
+ * event loop calls slab_trim when it has time, and slab_yield_to_heap between commands. Under ASan
+ * everything goes to malloc, so that it sees each block.
  *
  * Full chunks use huge pages (from Linux 5.8 on): a lookup in a large keyspace is a miss of the TLB
  * too, and fork() copies 512 times fewer page table entries (0.5 GB: 0.4 ms instead of 15). What
@@ -181,6 +181,10 @@ bool slab_trim(void)
 bool slab_has_surplus(void)
 {
     return false;
+}
+
+void slab_yield_to_heap(void)
+{
 }
 
 size_t slab_release_some(size_t bytes)
@@ -849,6 +853,15 @@ bool slab_has_surplus(void)
 {
     enum { SURPLUS_SHARE = 16 };
     return slabs_warm > 2 * WARM_MIN + slabs_in_use / SURPLUS_SHARE;
+}
+
+void slab_yield_to_heap(void)
+{
+    static size_t level = SIZE_MAX; /* the heap's size, without the growth that no slab has been released for */
+    size_t heap = slab_has_surplus() ? mem_used() - slab_used_bytes() : SIZE_MAX;
+    level = heap < level || heap == SIZE_MAX ? heap : level;
+    for (; heap - level >= SLAB_BYTES && slab_has_surplus(); level += SLAB_BYTES)
+        release_warm(chunk_release_later);
 }
 
 size_t slab_release_empty(void)

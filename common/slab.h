@@ -77,5 +77,8 @@ size_t slab_release_some(size_t bytes);
  * page. Returns false if there was nothing to do. */
 bool slab_trim(void);
 bool slab_has_surplus(void); /* So many slabs are empty that slab_trim should be called soon. */
+/* Releases as many surplus slabs as the heap has grown since the last call, because large blocks cannot reuse them. It
+ * is cheap enough to call before each command. */
+void slab_yield_to_heap(void);
 size_t slab_release_empty(void); /* all of them, which takes milliseconds after a mass deletion */
 size_t slab_used_bytes(void);    /* used_bytes alone, cheap; may be read from any thread */

@@ -394,6 +394,7 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
 void defrag_keep_up(struct defrag *d)
 {
     enum { GROWTH_MIN = 32 * 1024 };
+    slab_yield_to_heap();
     uint64_t growth = footprint_growth_bound();
     if (growth - d->charged_to >= GROWTH_MIN || d->debt)
         catch_up(d, growth);

@@ -8,6 +8,7 @@
 #include "common/histogram.h"
 #include "common/log.h"
 #include "common/num.h"
+#include "common/slab.h"
 #include "server/request/dispatch_inner.h"
 #include "server/clients/acl.h"
 #include "server/request/gates.h"
@@ -398,9 +399,17 @@ void dispatch_run_call(struct dispatch *d, struct call *c)
         tracking_remember(d->tracking, c); /* it asked for it just now */
 }
 
+/* A transaction or script may replace many small values with large ones before the event loop can release a slab. */
+static void limit_growth(const struct dispatch *d)
+{
+    if (d->ks_config->maxmemory)
+        slab_yield_to_heap();
+}
+
 void dispatch_call(struct dispatch *d, struct client *client, struct command_entry *cmd, int argc, struct bytes *argv,
                    struct blob **blobs, unsigned flags)
 {
+    limit_growth(d);
     freeze_clock(d);
     d->ticks = 0;
     d->known->counted = NULL;
@@ -421,6 +430,7 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
 {
     bool no_touch = caller->flags & CLIENT_NO_TOUCH;
     uint64_t errors = d->inner_errors; /* the script may catch those of its commands */
+    limit_growth(d);
     freeze_clock(d);
     d->ticks = 0;
     *d->known = KS_KNOWN_NONE;

@@ -136,6 +136,28 @@ def test_maxmemory_bounds_the_process_while_sizes_drift(start, limit, sizes):
     assert drift(s, limit, sizes) - empty <= max(1.25 * limit, limit + 4 * MB)
 
 
+@pytest.mark.parametrize("form", ["script", "transaction", "pipeline without compaction"])
+def test_large_values_take_the_place_of_small_ones_that_were_just_deleted(start, form):
+    limit, small, large = 40 * MB, 140000, 320
+    s = start([*cache_of(limit), "--auto-compaction", "no" if "without" in form else "yes"])
+    empty = resident(s)
+    # Some keys stay, so that no chunk of slabs becomes empty as a whole.
+    delete = "for i = 1, %d do if i %% 4000 > 0 then redis.call('DEL', i) end end " % small
+    copies = [["COPY", "large", "large%d" % i] for i in range(large)]
+    requests = {
+        "script": [["EVAL", delete + "for i = 1, %d do redis.call('COPY', 'large', 'large' .. i) end" % large, 0]],
+        "transaction": [["MULTI"], ["EVAL", delete, 0], *copies, ["EXEC"]],
+    }.get(form, [["EVAL", delete, 0], *copies])
+    with s.raw() as c:
+        assert c.cmd("RPUSH", "large", *[os.urandom(1000) for _ in range(100)]) == 100
+        each(c, small, "redis.call('SET', i, string.rep('v', 200))")
+        c.send(b"".join(encode(request) for request in requests))
+        for _ in requests:
+            c.read()
+        assert c.cmd("DBSIZE") == 1 + small // 4000 + large
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
 def test_the_bound_holds_while_maxmemory_keeps_changing(start):
     limit = 32 * MB
     s = start(cache_of(limit))
