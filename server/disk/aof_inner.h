@@ -66,7 +66,6 @@ int aof_rewrite_now(struct aof *); /* 0, or -EBUSY: it is scheduled, or -errno *
 /* ---- aof_write.c ---- */
 int aof_write_pending(struct aof *); /* 0, or the -errno that left some of it pending */
 void aof_tell_offset(struct aof *, int64_t offset);
-void aof_tell_idle(struct aof *);
 void aof_note_error(struct aof *, int r, const char *doing); /* r: -errno, or 0: it is over */
 _Noreturn void aof_give_up(struct aof *, int r, const char *doing); /* ends the process */
 void aof_spoil(struct aof *, int r); /* a sync has failed */

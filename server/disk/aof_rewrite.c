@@ -217,7 +217,6 @@ static bool may_rewrite(const struct aof *a)
 
 void aof_cron(struct aof *a)
 {
-    aof_tell_idle(a);
     if (snapshot_running(saving_snapshots(node_saving(a->node))) ||
         loading_state(node_loading(a->node)) != LOADING_NONE)
         return;

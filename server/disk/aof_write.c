@@ -60,8 +60,8 @@ static void tell_synced(struct aof *a, uint64_t synced)
         aof_tell_offset(a, a->sync.offset);
 }
 
-/* The stream also has what is not written: it grows, and there is nothing to sync. */
-void aof_tell_idle(struct aof *a)
+/* Messages such as PUBLISH advance the stream but not the file, so no fsync follows that would report their offset. */
+static void tell_idle(struct aof *a)
 {
     bool busy;
     int error;
@@ -264,6 +264,7 @@ void aof_end_of_turn(struct aof *a)
     trim_pending(a, now);
     if (!a->error)
         sync_by_policy(a, now);
+    tell_idle(a);
     aof_position_turn(a, now);
 }
 

@@ -12,7 +12,7 @@ import time
 import pytest
 
 from harness import Error, encode, pass_time, wait_until
-from replication_harness import REDIS, Redis
+from replication_harness import FAST, REDIS, Redis, linked, of_master
 
 ON = ["--appendonly", "yes", "--save", ""]
 CHECKER = shutil.which("redis-check-aof")
@@ -300,6 +300,19 @@ def test_a_pipeline_continues_after_a_wait_without_another_event(start, wait, re
         deadline = time.monotonic() + 50
         for i in range(100):
             assert [c.read(), c.read()] == [i + 1, reply] and time.monotonic() < deadline, "the pipeline is stuck"
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("policy", ["always", "everysec"])
+def test_waitaof_after_a_message_does_not_wait_for_the_periodic_task(start, policy):
+    """A message advances the replication offset, but it is not written to the file."""
+    master = start([*ON, *FAST, "--appendfsync", policy])
+    replica = start([*ON, *of_master(master.port), "--appendfsync", policy])
+    linked(replica)
+    with master.raw() as c, replica.raw() as r:
+        assert [c.cmd("SET", "k", 1), c.cmd("WAITAOF", 1, 1, 0)] == [b"OK", [1, 1]]
+        assert c.cmd("DEBUG", "PAUSE-CRON", 1) == r.cmd("DEBUG", "PAUSE-CRON", 1) == b"OK"
+        assert [c.cmd("PUBLISH", "channel", "m"), c.cmd("WAITAOF", 1, 1, 10000)] == [0, [1, 1]]
 
 
 def test_waitaof_waits_for_our_own_disk(start):
