@@ -245,6 +245,8 @@ void link_connected(struct repl *r)
     fresh_connected(r);
     member_connected(r);
     l->acked = -1;
+    if (l->getack_offset > l->received_to) /* It belongs to another history. */
+        l->getack_offset = 0;
     if (l->paused)
         act_peer(r, REPL_LINK_RESUME, l->peer);
     l->paused = false;

@@ -271,6 +271,28 @@ Test(replica, an_fsync_is_acknowledged_at_once_if_the_master_has_asked_for_it)
     bench_done(&b);
 }
 
+Test(replica, a_getack_is_forgotten_after_a_full_sync_to_a_lower_offset)
+{
+    struct repl_config c = bench_config();
+    c.append_fsync_known = true;
+    struct bench b = bench_with(&c);
+    linked(&b);
+    says(&b, LINK(1), "REPLCONF GETACK *");
+    simple(&b, REPL_PEER_DOWN, LINK(1));
+    at(&b, 0);
+    simple(&b, REPL_PEER_UP, LINK(2));
+    hears(&b, LINK(2), "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
+    hears(&b, LINK(2), "+FULLRESYNC " ID_B " 10\r\n");
+    hears(&b, LINK(2), "$3\r\nrdb");
+    simple(&b, REPL_LOADED, 0);
+    cr_assert(repl_link_up(b.r));
+    hears(&b, LINK(2), "SET.....");
+    applied(&b, 18);
+    bench_step(&b, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = 10 });
+    does(bench_step(&b, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = 18 }), "");
+    bench_done(&b);
+}
+
 Test(replica, continue_with_another_id_makes_ours_the_second)
 {
     struct bench b = bench_new();
