@@ -80,9 +80,20 @@ static void find_expiring(void *ctx, struct entry *e)
         *found = e;
 }
 
+/* Continues a scan of the database until it finds a key with an expiry. All such keys may be in hidden slots, so the
+ * scan is short while there are any. Otherwise each command could scan the whole database in vain. */
+static struct entry *next_expiring(struct db *db)
+{
+    enum { STEPS_WITH_HIDDEN = 256 };
+    uint64_t steps = db->ks->hidden ? STEPS_WITH_HIDDEN : UINT64_MAX;
+    struct entry *found = NULL;
+    for (int rounds = 0; !found && rounds < 2 && steps--; rounds += db->evict_cursor == 0)
+        db->evict_cursor = db_scan_visible(db, db->evict_cursor, find_expiring, &found);
+    return found;
+}
+
 /* Among volatile items may be hashes that are there for their fields' times only: these are no candidates where keys
- * need an expiry. When a sample has nothing else, a walk through the database, from where the last one ended, finds a
- * key that has one. */
+ * need an expiry. When a sample has nothing else, next_expiring looks for a key that has one. */
 static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
 {
     unsigned all = sample_any(db, allkeys, items, max), n = 0;
@@ -94,12 +105,10 @@ static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
         if (expiry_get(items[i]) != NO_EXPIRE)
             items[n++] = items[i];
     }
-    struct entry *found = NULL;
-    for (int rounds = 0; n == 0 && !found && rounds < 2; rounds += db->evict_cursor == 0)
-        db->evict_cursor = db_scan(db, db->evict_cursor, find_expiring, &found);
-    if (found)
-        items[n++] = found;
-    return n;
+    if (n)
+        return n;
+    items[0] = next_expiring(db);
+    return items[0] != NULL;
 }
 
 /* ---- LRU and LFU ---- */

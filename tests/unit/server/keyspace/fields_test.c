@@ -4,6 +4,7 @@
 
 #include "common/alloc.h"
 #include "common/clock.h"
+#include "common/keyslot.h"
 #include "server/keyspace/inner.h"
 #include "server/types/hash.h"
 
@@ -289,3 +290,28 @@ Test(fields, a_time_makes_no_key_a_candidate_for_eviction_by_expiry)
         cr_expect_eq(db_volatile(db), 0);
     }
 }
+
+#ifdef BY_SLOT
+Test(fields, eviction_by_expiry_finds_a_key_among_timed_hashes_and_hidden_keys)
+{
+    static const int policies[] = { POLICY_VOLATILE_LRU, POLICY_VOLATILE_RANDOM, POLICY_VOLATILE_TTL };
+    enum { HASHES = 50, HIDDEN = 20000, VOLATILE = 5 };
+    char name[16];
+    uint8_t hidden[KEY_SLOTS / 8] = { 0 };
+    unsigned slot = key_slot(BYTES("{b}"));
+    hidden[slot / 8] = (uint8_t)(1 << slot % 8);
+    for (int i = 0; i < HASHES; i++)
+        put(db, bytes_of(name, (size_t)sprintf(name, "{a}h%d", i)), "f", START + 1000);
+    for (int i = 0; i < HIDDEN; i++)
+        ks_set_string(db, bytes_of(name, (size_t)sprintf(name, "{b}%d", i)), BYTES("v"), 0, START + 5000);
+    ks_hide_slots(ks, hidden);
+    config.maxmemory = 1;
+    for (size_t p = 0; p < sizeof policies / sizeof *policies; p++) {
+        for (int i = 0; i < VOLATILE; i++)
+            ks_set_string(db, bytes_of(name, (size_t)sprintf(name, "{a}%d", i)), BYTES("v"), 0, START + 5000);
+        config.maxmemory_policy = policies[p];
+        cr_expect_eq(ks_evict(ks, 0, clock_monotonic_us), EVICT_FAIL);
+        cr_expect_eq(db_visible_size(db), HASHES, "policy %d", policies[p]);
+    }
+}
+#endif
