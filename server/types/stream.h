@@ -148,7 +148,7 @@ void stream_groups_done(struct stream *);
 /* True when no group is left. Between calls only this may be done to the stream. */
 bool stream_groups_free_some(struct stream *, unsigned effort);
 void stream_groups_copy(struct stream *to, const struct stream *from);
-size_t stream_groups_memory(const struct stream *, uint64_t samples); /* as in value_ops */
+size_t stream_groups_memory(const struct stream *, uint64_t samples); /* samples only consumers; 0: all */
 uint64_t stream_groups_blocks(const struct stream *); /* of memory; of many groups at least their number */
 /* All of them in the order of their names; the array is of mem_alloc, the caller's. */
 struct stream_group **stream_groups_sorted(const struct stream *, size_t *ret_n);

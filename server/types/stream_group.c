@@ -366,41 +366,40 @@ void stream_groups_copy(struct stream *to, const struct stream *from)
     mem_free(groups);
 }
 
-struct sample {
-    uint64_t wanted; /* 0: all */
+struct measure {
+    uint64_t samples; /* of the consumers of each group; 0: all */
     uint64_t seen, bytes, tree_bytes;
 };
 
-/* Visits at least s->wanted items, and extrapolates s->bytes to the whole table. */
-static uint64_t sample_table(const struct table *t, void (*add)(void *sample, void *item), struct sample *s)
+static void add_consumer(void *ctx, void *item)
 {
-    uint64_t cursor = 0;
-    while (t->count && (cursor = table_scan(t, cursor, add, s)) != 0 && (s->wanted == 0 || s->seen < s->wanted))
-        ;
-    work_count(s->seen);
-    return s->seen == t->count ? s->bytes : s->bytes / s->seen * t->count;
-}
-
-static void add_consumer(void *sample, void *item)
-{
-    struct sample *s = sample;
+    struct measure *m = ctx;
     const struct stream_consumer *c = item;
-    s->seen++;
-    s->bytes += mem_good_size(sizeof(*c)) + mem_usable(c->name);
-    s->tree_bytes += c->pending.bytes;
+    m->seen++;
+    m->bytes += mem_good_size(sizeof(*c)) + mem_usable(c->name);
+    m->tree_bytes += c->pending.bytes;
 }
 
 /* Pending entries are often concentrated in one consumer, so the trees of the consumers are not extrapolated. Together
  * they index the same entries as the group's tree. */
-static void add_group(void *sample, void *item)
+static uint64_t consumers_memory(const struct stream_group *g, uint64_t samples)
 {
-    struct sample *s = sample, consumers = { .wanted = s->wanted };
+    const struct table *t = &g->consumers;
+    struct measure m = { 0 };
+    uint64_t cursor = 0;
+    while (t->count && (cursor = table_scan(t, cursor, add_consumer, &m)) != 0 && (samples == 0 || m.seen < samples))
+        ;
+    work_count(m.seen);
+    return m.seen == t->count ? m.bytes + m.tree_bytes : m.bytes / m.seen * t->count + g->pending.bytes;
+}
+
+static void add_group(void *ctx, void *item)
+{
+    struct measure *m = ctx;
     const struct stream_group *g = item;
-    s->seen++;
-    s->bytes += mem_good_size(sizeof(*g)) + mem_usable(g->name) + table_bytes(&g->consumers) + g->pending.bytes +
-                stream_ages_memory(g->ages) + g->pending.count * slab_good_size(sizeof(struct stream_pending));
-    s->bytes += sample_table(&g->consumers, add_consumer, &consumers);
-    s->bytes += consumers.seen == g->consumers.count ? consumers.tree_bytes : g->pending.bytes;
+    m->bytes += mem_good_size(sizeof(*g)) + mem_usable(g->name) + table_bytes(&g->consumers) + g->pending.bytes +
+                stream_ages_memory(g->ages) + g->pending.count * slab_good_size(sizeof(struct stream_pending)) +
+                consumers_memory(g, m->samples);
 }
 
 static void add_blocks(void *ctx, void *item)
@@ -421,11 +420,15 @@ uint64_t stream_groups_blocks(const struct stream *s)
     return blocks;
 }
 
+/* Groups are not sampled, because the pending entries of one stalled group can be most of the stream's memory. */
 size_t stream_groups_memory(const struct stream *s, uint64_t samples)
 {
-    enum { SAMPLES_MIN = 8 }; /* Groups differ widely, and most streams have fewer. */
-    struct sample groups = { .wanted = samples && samples < SAMPLES_MIN ? SAMPLES_MIN : samples };
-    return table_bytes(&s->groups) + sample_table(&s->groups, add_group, &groups);
+    enum { SAMPLES_MIN = 8 }; /* Most groups have fewer consumers, and their size is then exact. */
+    struct measure m = { .samples = samples && samples < SAMPLES_MIN ? SAMPLES_MIN : samples };
+    uint64_t cursor = 0;
+    while (s->groups.count && (cursor = table_scan(&s->groups, cursor, add_group, &m)) != 0)
+        ;
+    return table_bytes(&s->groups) + m.bytes;
 }
 
 /* ---- how far a group has read ----

@@ -340,22 +340,29 @@ static long memory_usage(const char *options)
     return strtol(run(writer, "MEMORY USAGE %s", options) + 1, NULL, 10);
 }
 
-Test(scaling, memory_usage_samples_groups_and_consumers)
+Test(scaling, memory_usage_samples_consumers)
 {
     for (int i = 0; i < 2000; i++)
-        run(writer, "XADD one * f v");
-    run(writer, "COPY one many");
-    run(writer, "XGROUP CREATE one g 0");
-    run(writer, "XREADGROUP GROUP g busy STREAMS one >");
-    for (int i = 0; i < 500; i++) {
-        run(writer, "XGROUP CREATECONSUMER one g idle%d", i);
-        run(writer, "XGROUP CREATE many g%d 0", i);
-    }
-    long exact = memory_usage("one SAMPLES 0") + memory_usage("many SAMPLES 0");
+        run(writer, "XADD x * f v");
+    run(writer, "XGROUP CREATE x g 0");
+    run(writer, "XREADGROUP GROUP g busy STREAMS x >");
+    for (int i = 0; i < 500; i++)
+        run(writer, "XGROUP CREATECONSUMER x g idle%d", i);
+    long exact = memory_usage("x SAMPLES 0");
     uint64_t before = counters().steps;
-    long estimate = memory_usage("one") + memory_usage("many");
-    cr_expect_leq(counters().steps - before, 60);
+    long estimate = memory_usage("x");
+    cr_expect_leq(counters().steps - before, 30);
     cr_expect_leq(labs(estimate - exact), exact / 50);
+}
+
+Test(scaling, memory_usage_counts_the_pending_entries_of_one_group_among_many)
+{
+    for (int i = 0; i < 2000; i++)
+        run(writer, "XADD x * f v");
+    for (int i = 0; i < 100; i++)
+        run(writer, "XGROUP CREATE x g%d 0", i);
+    run(writer, "XREADGROUP GROUP g0 stuck STREAMS x >");
+    cr_expect_eq(memory_usage("x"), memory_usage("x SAMPLES 0"));
 }
 
 Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
