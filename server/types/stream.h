@@ -152,10 +152,10 @@ size_t stream_groups_memory(const struct stream *, uint64_t samples); /* samples
 uint64_t stream_groups_blocks(const struct stream *); /* of memory; of many groups at least their number */
 /* All of them in the order of their names; the array is of mem_alloc, the caller's. */
 struct stream_group **stream_groups_sorted(const struct stream *, size_t *ret_n);
-/* The same for the groups that a filter accepts. */
+/* The same for the groups that a filter accepts, and for all groups in any order. */
 typedef bool stream_filter(void *ctx, const void *item);
 struct stream_group **stream_groups_sorted_where(const struct stream *, stream_filter *, void *ctx, size_t *ret_n);
-bool stream_any_group(const struct stream *, stream_filter *, void *ctx); /* asks until the filter accepts one */
+struct stream_group **stream_groups_unsorted(const struct stream *, size_t *ret_n);
 
 struct stream_consumer *stream_consumer_find(const struct stream_group *, struct bytes name);
 struct stream_consumer *stream_consumer_add(struct stream_group *, struct bytes name,

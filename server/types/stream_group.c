@@ -93,26 +93,9 @@ static void **items_sorted(const struct table *t, stream_filter *filter, void *c
     return items;
 }
 
-struct search {
-    stream_filter *filter;
-    void *ctx;
-    bool found;
-};
-
-static void search_item(void *ctx, void *item)
+struct stream_group **stream_groups_unsorted(const struct stream *s, size_t *ret_n)
 {
-    struct search *s = ctx;
-    work_count(1);
-    s->found = s->found || s->filter(s->ctx, item);
-}
-
-bool stream_any_group(const struct stream *s, stream_filter *filter, void *ctx)
-{
-    struct search search = { filter, ctx, false };
-    uint64_t cursor = 0;
-    while (s->groups.count && (cursor = table_scan(&s->groups, cursor, search_item, &search)) != 0 && !search.found)
-        ;
-    return search.found;
+    return (struct stream_group **)items_of(&s->groups, ret_n);
 }
 
 struct stream_group **stream_groups_sorted(const struct stream *s, size_t *ret_n)

@@ -22,16 +22,26 @@ bool arg_refs(const struct call *c, int i, enum stream_refs *ret_refs)
 
 /* ---- references ---- */
 
-static bool references(void *ctx, const void *group)
+struct all_groups {
+    struct stream_group **groups;
+    size_t n;
+};
+
+/* The groups whose references keep an entry. */
+static struct all_groups groups_to_check(const struct stream *s, enum stream_refs refs)
 {
-    const struct stream_id *id = ctx;
-    const struct stream_group *g = group;
-    return stream_id_cmp(g->last, *id) < 0 || id_tree_find(&g->pending, *id);
+    struct all_groups all = { 0 };
+    if (refs == REFS_ACKED)
+        all.groups = stream_groups_unsorted(s, &all.n);
+    return all;
 }
 
-static bool is_referenced(const struct stream *s, struct stream_id id)
+static bool is_referenced(const struct all_groups *all, struct stream_id id)
 {
-    return stream_any_group(s, references, &id);
+    for (size_t i = 0; i < all->n; i++)
+        if (stream_id_cmp(all->groups[i]->last, id) < 0 || id_tree_find(&all->groups[i]->pending, id))
+            return true;
+    return false;
 }
 
 /* Propagates "command key [group] id ...", unless there are no IDs. */
@@ -87,41 +97,33 @@ static void drop_references(struct call *c, struct bytes key, const struct strea
 /* ---- trimming ---- */
 
 struct choice {
-    const struct stream *stream;
-    bool acked;
+    struct all_groups all;
     struct buf *ids;
 };
 
 static bool may_go(void *ctx, struct stream_id id)
 {
     struct choice *choice = ctx;
-    if (choice->acked && is_referenced(choice->stream, id))
+    if (is_referenced(&choice->all, id))
         return false;
     buf_append(choice->ids, bytes_of(&id, sizeof id));
     return true;
 }
 
-/* A group references all entries after its last ID. Accepts the group if nothing before that is left. */
-static bool limit_to_delivered(void *ctx, const void *group)
-{
-    struct stream_id *last = ctx;
-    const struct stream_group *g = group;
-    if (stream_id_cmp(g->last, *last) < 0)
-        *last = g->last;
-    return stream_id_is_zero(*last);
-}
-
 uint64_t trim_with_refs(struct stream *s, const struct trim_args *a, struct buf *ret_ids)
 {
-    struct choice choice = { s, a->refs == REFS_ACKED, ret_ids };
+    struct choice choice = { groups_to_check(s, a->refs), ret_ids };
     struct stream_trim trim = a->trim;
     *ret_ids = BUF_INIT(BUF_UNLIMITED);
     trim.may_go = may_go;
     trim.ctx = &choice;
     trim.last = STREAM_ID_MAX;
-    if (choice.acked)
-        (void)stream_any_group(s, limit_to_delivered, &trim.last);
-    return stream_trim(s, &trim);
+    for (size_t i = 0; i < choice.all.n; i++) /* a group references all entries after its last ID */
+        if (stream_id_cmp(choice.all.groups[i]->last, trim.last) < 0)
+            trim.last = choice.all.groups[i]->last;
+    uint64_t removed = stream_trim(s, &trim);
+    mem_free(choice.all.groups);
+    return removed;
 }
 
 void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, const struct trim_args *a, struct buf *ids)
@@ -202,6 +204,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
                            const struct stream_id *ids)
 {
     struct bytes key = c->argv[1], name = g ? stream_name_bytes(g->name) : BYTES("");
+    struct all_groups all = groups_to_check(s, a->refs);
     size_t n = (size_t)a->ids_n, acked_n = 0, deleted_n = 0;
     struct stream_id *acked = arena_array(c->arena, n, sizeof(*acked));
     struct stream_id *deleted = arena_array(c->arena, n, sizeof(*deleted));
@@ -213,7 +216,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
             continue;
         }
         acked[acked_n++] = ids[i]; /* without a group, collects the IDs for drop_references */
-        if (a->refs == REFS_ACKED && is_referenced(s, ids[i])) { /* even if the entry is gone, as in Redis */
+        if (is_referenced(&all, ids[i])) { /* even if the entry is gone, as in Redis */
             outcome = STILL_REFERENCED;
         } else if (stream_delete(s, ids[i])) {
             outcome = DELETED;
@@ -230,6 +233,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
     effect_ids(c, "XDEL", key, NULL, deleted, deleted_n);
     if (a->refs == REFS_DROP)
         drop_references(c, key, s, (struct ids){ acked, acked_n });
+    mem_free(all.groups);
 }
 
 static void cmd_xdelex(struct call *c)

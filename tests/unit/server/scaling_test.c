@@ -377,14 +377,6 @@ Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
     expect_steps(writer, "XDELEX x DELREF IDS 1 1", "[:1]", 1);
 }
 
-Test(scaling, a_reference_check_stops_at_the_first_group_that_has_one)
-{
-    run(writer, "XADD x 1 f v");
-    for (int i = 0; i < 200; i++)
-        run(writer, "XGROUP CREATE x g%d 0", i);
-    expect_steps(writer, "XDELEX x ACKED IDS 1 1", "[:2]", 20);
-}
-
 Test(scaling, a_flush_ignores_the_watched_keys_of_other_databases)
 {
     run(reader, "SELECT 1");
