@@ -16,7 +16,7 @@ struct relation {
 };
 
 struct relation_name {
-    struct list links;  /* of struct relation_link, by in_name; oldest first */
+    struct list links;  /* of struct relation_link, by in_name; oldest first, unless the user reorders them */
     uint64_t links_n;
     struct relation_link *founder; /* the link that created the name, while it exists */
     void *user;         /* the user's, NULL at first */

@@ -17,7 +17,7 @@
 
 struct change { /* of a key under a prefix, this turn */
     struct change *next;
-    uint64_t by; /* client id, for NOLOOP */
+    uint64_t by; /* client ID, for NOLOOP; 0 if no single client made the change */
     size_t n;
     char key[];
 };

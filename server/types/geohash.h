@@ -44,7 +44,7 @@ struct geo_shape {
 };
 /* The middle of some points, on the globe. */
 struct geo_point geo_middle(const struct geo_point *, size_t n);
-/* Whether the point is in it, and how far it is from the centre. */
+/* Returns whether the point is in the shape. If it is, *ret_distance is its distance from the center. */
 bool geo_within(const struct geo_shape *, struct geo_point, double *ret_distance);
 
 /* Rejects most points outside a circle or a box without trigonometry. It never rejects a point that is inside. */
