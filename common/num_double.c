@@ -10,7 +10,8 @@
  * Reading takes a short cut where it is exact (Clinger): at most 2^53 divided by a power of ten up
  * to 10^22, both of which doubles hold exactly, is one correctly rounded operation. Up to 19
  * digits multiplied or divided by a power of ten up to 10^27 are computed with 128-bit integers.
- * Everything else goes to strtod. */
+ * Other powers use the cached powers of ten, unless their error could change the result. Everything
+ * else goes to strtod. */
 #include "common/num.h"
 
 #include <ctype.h>
@@ -349,6 +350,24 @@ static double scale_exactly(uint64_t v, int exponent)
     return (double)quotient * power_of_two(exponent - 63 - v_shift + fives_shift);
 }
 
+/* Computes v * 10^exponent for v > 0 with the cached powers. The power and the two products are rounded, which makes
+ * the 64 bits wrong by about five units at most. Returns false if that could change how they round to 53 bits, or if
+ * the result could be outside the range of normal doubles. */
+static bool scale_by_cached_power(uint64_t v, int exponent, double *ret)
+{
+    enum { POWER_MAX = 280, ERROR_MAX = 8, HALF = 1 << (64 - 53 - 1) };
+    if (abs(exponent) > POWER_MAX)
+        return false;
+    int i = (exponent - POW10_FIRST) / POW10_STEP, rest = (exponent - POW10_FIRST) % POW10_STEP;
+    struct scaled digits = { v, 0 }, small_power = { (uint64_t)exact_pow10[rest], 0 };
+    struct scaled x = normalize(multiply(normalize(digits), normalize(small_power)));
+    x = normalize(multiply(x, cached_pow10[i]));
+    if (abs((int)(x.f % (2 * HALF)) - HALF) <= ERROR_MAX)
+        return false;
+    *ret = (double)(int64_t)((x.f / HALF + 1) / 2) * power_of_two(x.e + 64 - 53);
+    return true;
+}
+
 static const char *read_digits(const char *p, const char *end, uint64_t *v)
 {
     for (; p < end && (unsigned char)(*p - '0') <= 9; p++)
@@ -356,7 +375,7 @@ static const char *read_digits(const char *p, const char *end, uint64_t *v)
     return p;
 }
 
-/* e[+-]d[d], which must be all of the text. */
+/* e[+-]d[d[d]], which must be all of the text. */
 static bool parse_exponent(const char *p, const char *end, int *ret)
 {
     if ((*p++ | 0x20) != 'e' || p == end)
@@ -364,13 +383,13 @@ static bool parse_exponent(const char *p, const char *end, int *ret)
     bool negative = *p == '-';
     p += negative || *p == '+';
     uint64_t v = 0;
-    if (p == end || end - p > 2 || read_digits(p, end, &v) != end)
+    if (p == end || end - p > 3 || read_digits(p, end, &v) != end)
         return false;
     *ret = negative ? -(int)v : (int)v;
     return true;
 }
 
-/* [-]ddd[.ddd][e[+-]dd] within the limits above. */
+/* [-]ddd[.ddd][e[+-]ddd] within the limits above. */
 static bool parse_simple(struct bytes s, double *ret)
 {
     enum { TEXT_MAX = 32 };
@@ -387,13 +406,17 @@ static bool parse_simple(struct bytes s, double *ret)
     for (; digits > READ_DIGITS_MAX && (*first == '0' || *first == '.'); first++)
         digits -= *first == '0';
     exponent -= (int)(rest - point) - has_point;
-    if (digits > READ_DIGITS_MAX || abs(exponent) > READ_POWER_MAX)
+    if (digits > READ_DIGITS_MAX)
         return false;
     double value;
     if (v <= (uint64_t)1 << 53 && exponent <= 0 && -exponent < (int)(sizeof exact_pow10 / sizeof *exact_pow10))
         value = (double)(int64_t)v / exact_pow10[-exponent];
-    else
-        value = v ? scale_exactly(v, exponent) : 0;
+    else if (v == 0)
+        value = 0;
+    else if (abs(exponent) <= READ_POWER_MAX)
+        value = scale_exactly(v, exponent);
+    else if (!scale_by_cached_power(v, exponent, &value))
+        return false;
     *ret = negative ? -value : value;
     return true;
 }

@@ -242,6 +242,23 @@ Test(num_double, many_digits_and_exponents_are_rounded_as_by_strtod)
     }
 }
 
+Test(num_double, large_exponents_are_rounded_as_by_strtod)
+{
+    struct prng r;
+    prng_init(&r, 5);
+    for (int i = 0; i < 200000; i++) {
+        char text[64];
+        unsigned long long v = prng_u64(&r) >> prng_below(&r, 64);
+        (void)snprintf(text, sizeof text, "%llue%d", v, (int)prng_below(&r, 608) - 320);
+        expect_as_strtod(text);
+        /* With 19 digits, the midpoint of two doubles is within the error of the cached powers. */
+        double low = ldexp(1 + prng_double(&r), (int)prng_below(&r, 2040) - 1020);
+        long double middle = ((long double)low + nextafter(low, INFINITY)) / 2;
+        (void)snprintf(text, sizeof text, "%.*Le", 16 + (int)prng_below(&r, 3), middle);
+        expect_as_strtod(text);
+    }
+}
+
 Test(num_double, long_texts_are_read_whole)
 {
     size_t n = 100000;
