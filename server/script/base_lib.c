@@ -266,11 +266,11 @@ static int string_upper(lua_State *L, struct vm_value *v, int n)
 
 /* ---- string.format with the usual conversions and flags ---- */
 
-enum { WIDTH_MAX = 99 };
+enum { WIDTH_MAX = 99, CONVERTED_MAX = TEXT_MAX - 1 }; /* A plus sign may precede a converted number. */
 
 struct conversion {
     int width, precision; /* -1: no precision */
-    bool zeros, left;
+    bool plus, zeros, left;
     char letter;
 };
 
@@ -286,6 +286,8 @@ static const char *read_digits(const char *p, int *ret)
 /* `p` is just after the percent sign. Returns the position of the letter. */
 static const char *read_conversion(const char *p, struct conversion *ret)
 {
+    ret->plus = *p == '+';
+    p += ret->plus;
     ret->zeros = *p == '0';
     ret->left = *p == '-' && p[1] != '0';
     ret->precision = -1;
@@ -323,7 +325,7 @@ static size_t quote(char *to, struct bytes text)
 }
 
 /* Returns 0 if the original has to format it. */
-static size_t convert_real(const struct conversion *c, double v, char room[TEXT_MAX])
+static size_t convert_real(const struct conversion *c, double v, char room[CONVERTED_MAX])
 {
     enum { DEFAULT_PRECISION = 6 };
     int precision = c->precision >= 0 ? c->precision : DEFAULT_PRECISION;
@@ -332,10 +334,10 @@ static size_t convert_real(const struct conversion *c, double v, char room[TEXT_
                                   : 0;
     if (n || !isfinite(v))
         return n;
-    return (size_t)snprintf(room, TEXT_MAX, (char[]){ '%', '.', '*', c->letter, '\0' }, precision, v);
+    return (size_t)snprintf(room, CONVERTED_MAX, (char[]){ '%', '.', '*', c->letter, '\0' }, precision, v);
 }
 
-static size_t convert_number(const struct conversion *c, double v, char room[TEXT_MAX])
+static size_t convert_number(const struct conversion *c, double v, char room[CONVERTED_MAX])
 {
     if (c->zeros && signbit(v))
         return 0;
@@ -349,13 +351,29 @@ static size_t convert_number(const struct conversion *c, double v, char room[TEX
         return num_format_i64(room, (int64_t)v);
     if ((c->letter == 'x' || c->letter == 'X') && v >= 0 && v < 0x1p63)
         return format_hex(room, (uint64_t)v, c->letter == 'x' ? "0123456789abcdef" : "0123456789ABCDEF");
+    if (c->letter == 'c' && !c->zeros && v >= 1 && v < 256) {
+        room[0] = (char)(int)v;
+        return 1;
+    }
     return 0;
+}
+
+static size_t convert_with_sign(const struct conversion *c, double v, char room[TEXT_MAX])
+{
+    if (!c->plus)
+        return convert_number(c, v, room);
+    if (c->zeros || !strchr("defgi", c->letter))
+        return 0;
+    bool is_integer = c->letter == 'd' || c->letter == 'i', negative = is_integer ? v <= -1 : signbit(v) != 0;
+    room[0] = '+';
+    size_t n = convert_number(c, v, room + !negative);
+    return n ? n + !negative : 0;
 }
 
 /* The text of the value before padding, possibly in `room`. Its pointer is NULL if the original has to format it. */
 static struct bytes convert(const struct conversion *c, const struct vm_value *v, char room[TEXT_MAX])
 {
-    size_t n = v->type == LUA_TNUMBER ? convert_number(c, v->number, room) : 0;
+    size_t n = v->type == LUA_TNUMBER ? convert_with_sign(c, v->number, room) : 0;
     if (v->type == LUA_TSTRING) {
         struct bytes text = vm_text(v->string);
         if (c->letter == 's' && !c->zeros && strlen(text.p) == text.n)

@@ -286,10 +286,12 @@ Test(standard_libs, number_keys_have_the_same_order_as_in_lua, .timeout = 120)
 Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 60000 do "
-            "  local x = pick{random(2^20) - 1, random(2^30) * random(2^30) * 8, 10^(random(22) - 5), 0, 0 / 0, "
+            "  local flags = pick{'', '', '', '+', '+', '-', '0', '-0', '0-', '#', '+-', '-+', '+0', '++'} "
+            "  local x = pick{random(600) / 2 - 0.5, random(2^20) - 1, random(2^30) * random(2^30) * 8, "
+            "    10^(random(22) - 5), 0, 0 / 0, "
             "    10^(random(22) - 5) * (1 - 10^-random(16) * 5), random(2^30) / random(2^30) * 10^(random(22) - 6)} "
-            "  local format = '<%' .. pick{'', '', '', '-', '0', '-0', '0-', '#'} .. pick{'', '', '3', '25'} .. "
-            "    pick{'', '', '.', '.' .. random(20)} .. pick{'g', 'g', 'g', 'x', 'X', 'i', 's', 'f', 'e', 'q'} "
+            "  local format = '<%' .. flags .. pick{'', '', '3', '25'} .. "
+            "    pick{'', '', '.', '.' .. random(20)} .. pick{'g', 'g', 'g', 'x', 'X', 'i', 's', 'f', 'e', 'q', 'c'} "
             "  log(pcall(string.format, format, "
             "    word({'a', 'text', '\"', '\\\\', '\\n', '\\r', '\\0', ('y'):rep(99)}, 5))) "
             "  log(format, pcall(string.format, format .. '>', random(4) > 1 and x or -x)) "
