@@ -144,8 +144,11 @@ static size_t compress_records(struct places *t, const unsigned char *base, size
         matched += length;
         if (++matches == SAMPLE && looks_like_text(matches, matched, written))
             return written;
-        for (size_t k = i - (length > SHORT ? 2 : 1); k < i && k + SHORT < n; k++)
-            (void)places_swap(t, four_bytes(base + k) << 8, k); /* repetitions often go on from here */
+        if (i + SHORT >= n)
+            break;
+        if (length > SHORT) /* Repetitions often start in the last bytes of a match. */
+            (void)places_swap(t, four_bytes(base + i - 2) << 8, i - 2);
+        (void)places_swap(t, four_bytes(base + i - 1) << 8, i - 1);
     }
     return put_literals(o, base + written, n - written, n - written) ? n : SIZE_MAX;
 }
