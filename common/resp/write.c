@@ -8,6 +8,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/copy.h"
 #include "common/num.h"
 
 enum { HEADER_MAX = 24 }; /* type byte, 20 digits, CRLF, rounded up */
@@ -28,38 +29,6 @@ static inline char *put_header(char *p, char type, int64_t v)
     }
     memcpy(p, "\r\n", 2);
     return p + 2;
-}
-
-/* Most bulks are short, and for those a call of memcpy costs more than the copy: two moves that may
- * overlap do for every length up to twice theirs. */
-static inline void copy_bytes(char *to, const char *from, size_t n)
-{
-    enum { CALL_FROM = 64 };
-    if (n >= 16) {
-        if (n > CALL_FROM) {
-            memcpy(to, from, n);
-            return;
-        }
-        for (size_t i = 0; i + 16 < n; i += 16)
-            memcpy(to + i, from + i, 16);
-        memcpy(to + n - 16, from + n - 16, 16);
-    } else if (n >= 8) {
-        uint64_t first, last;
-        memcpy(&first, from, 8);
-        memcpy(&last, from + n - 8, 8);
-        memcpy(to, &first, 8);
-        memcpy(to + n - 8, &last, 8);
-    } else if (n >= 4) {
-        uint32_t first, last;
-        memcpy(&first, from, 4);
-        memcpy(&last, from + n - 4, 4);
-        memcpy(to, &first, 4);
-        memcpy(to + n - 4, &last, 4);
-    } else if (n > 0) {
-        to[0] = from[0];
-        to[n / 2] = from[n / 2];
-        to[n - 1] = from[n - 1];
-    }
 }
 
 static inline void put_number(struct writer *w, char type, int64_t v)

@@ -3,6 +3,7 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/copy.h"
 #include "common/relocate.h"
 #include "server/types/block.h"
 #include "server/types/listpack_form.h"
@@ -127,13 +128,14 @@ static unsigned bits_for(unsigned shapes)
 
 /* ---- packing ---- */
 
-static uint8_t *put_data(uint8_t *to, const struct element *e, unsigned shape)
+static inline uint8_t *put_data(uint8_t *to, const struct element *e, unsigned shape)
 {
+    int64_t v = e->i;
     unsigned n = shape_size(shape);
     if (e->s.p)
-        memcpy(to, e->s.p, n);
+        copy_bytes((char *)to, e->s.p, n);
     else
-        memcpy(to, &e->i, n);
+        copy_bytes((char *)to, (const char *)&v, n < sizeof v ? n : sizeof v);
     return to + n;
 }
 
@@ -160,10 +162,10 @@ struct packed *packed_new(const uint8_t *lp)
     for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); i++) {
         struct element e;
         p = take_element(p, &e);
-        unsigned shape = shape_of(&e), bit = i * k->bits;
+        unsigned shape = shape_of(&e), bit = i * head.bits;
         to = put_data(to, &e, shape);
-        if (k->bits)
-            codes[bit / 8] |= (uint8_t)((k->bits == 8 ? shape : s.code[shape]) << (bit & 7));
+        if (head.bits)
+            codes[bit / 8] |= (uint8_t)((head.bits == 8 ? shape : s.code[shape]) << (bit & 7));
     }
     return k;
 }
@@ -211,7 +213,20 @@ size_t packed_lp_bytes(const struct packed *k)
     return k->lp_bytes;
 }
 
-void packed_write_lp(const struct packed *k, uint8_t *lp)
+/* Writes an integer that is stored in `n` bytes, and returns the end of its entry. Beyond 13 bits, a listpack uses the
+ * same width. That case does not branch on the width, which is often unpredictable. */
+static inline uint8_t *write_int_entry(uint8_t *to, const uint8_t *end, int64_t v, unsigned n)
+{
+    static const uint8_t heads[] = { [2] = LP_INT_16, [3] = LP_INT_24, [4] = LP_INT_32, [8] = LP_INT_64 };
+    if ((v >= -4096 && v <= 4095) || end - to < LP_HEAD_MAX)
+        return to + lp_write_int(to, v);
+    to[0] = heads[n];
+    memcpy(to + 1, &v, sizeof v);
+    to[1 + n] = (uint8_t)(1 + n);
+    return to + n + 2;
+}
+
+void packed_write_lp(const struct packed *restrict k, uint8_t *restrict lp)
 {
     uint8_t *to = lp + LP_HEADER;
     uint16_t n = k->n;
@@ -223,11 +238,11 @@ void packed_write_lp(const struct packed *k, uint8_t *lp)
         packed_get(k, at, &e);
         if (e.s.p) {
             *to++ = (uint8_t)(0x80 | e.s.n); /* the head of a short string: see listpack.h */
-            memcpy(to, e.s.p, e.s.n);
+            copy_bytes((char *)to, e.s.p, e.s.n);
             to += e.s.n;
             *to++ = (uint8_t)(e.s.n + 1);
         } else {
-            to += lp_encode_i64(to, e.i);
+            to = write_int_entry(to, lp + k->lp_bytes, e.i, shape_size(shape_at(k, i)));
         }
     }
     *to = LP_END;

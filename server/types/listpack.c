@@ -56,9 +56,7 @@ size_t lp_encode(uint8_t *p, struct bytes s)
 
 size_t lp_encode_i64(uint8_t *p, int64_t v)
 {
-    struct lp_form f;
-    lp_form_int(&f, v);
-    return (size_t)(lp_form_write(p, &f) - p);
+    return lp_write_int(p, v);
 }
 
 /* ---- the whole ---- */

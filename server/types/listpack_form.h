@@ -86,6 +86,29 @@ static inline __attribute__((always_inline)) size_t lp_read_int(const uint8_t *p
     return 3;
 }
 
+/* Writes the head, the low `n` bytes of the value, and the back length. */
+static inline size_t lp_put_int(uint8_t *p, unsigned head, int64_t v, size_t n)
+{
+    p[0] = (uint8_t)head;
+    memcpy(p + 1, &v, n);
+    p[1 + n] = (uint8_t)(1 + n);
+    return n + 2;
+}
+
+/* The inverse of lp_read_int, also with one branch for each width. */
+static inline __attribute__((always_inline)) size_t lp_write_int(uint8_t *p, int64_t v)
+{
+    if (v >= 0 && v <= LP_INT_7_MAX)
+        return lp_put_int(p, (unsigned)v, v, 0);
+    if (v >= -4096 && v <= 4095)
+        return lp_put_int(p, (unsigned)(LP_INT_13 | ((uint64_t)v >> 8 & 31)), v, 1);
+    if (v == (int16_t)v)
+        return lp_put_int(p, LP_INT_16, v, 2);
+    if (v >= -(1 << 23) && v < 1 << 23)
+        return lp_put_int(p, LP_INT_24, v, 3);
+    return v == (int32_t)v ? lp_put_int(p, LP_INT_32, v, 4) : lp_put_int(p, LP_INT_64, v, 8);
+}
+
 /* True when the text is kept as a number. Most are told by their first byte. */
 static inline bool lp_text_i64(struct bytes s, int64_t *ret_v)
 {

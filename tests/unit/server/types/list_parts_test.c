@@ -213,6 +213,28 @@ Test(list_packed, holds_what_the_listpack_held)
     cr_expect_gt(packed, 100, "%u", packed);
 }
 
+Test(list_packed, restores_integers_at_the_limits_of_each_width_and_strings_of_each_length)
+{
+    static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
+    uint8_t *lp = lp_new();
+    for (unsigned bit = 0; bit < 64; bit++) {
+        int64_t below = (int64_t)(((uint64_t)1 << bit) - 1), above = bit < 63 ? below + 1 : 0;
+        const int64_t values[] = { below, ~below, above, ~above };
+        for (size_t i = 0; i < 4; i++) {
+            char text[NUM_I64_MAX];
+            lp_append(&lp, bytes_of(text, num_format_i64(text, values[i])));
+        }
+        lp_append(&lp, bytes_of(letters, bit));
+    }
+    for (int i = 0; i < 2000; i++) /* These make the packed form smaller than the listpack. */
+        lp_append(&lp, BYTES("x"));
+    struct packed *k = packed_new(lp);
+    cr_assert_not_null(k);
+    check_packed(k, lp);
+    packed_free(k);
+    lp_free(lp);
+}
+
 Test(list_packed, refuses_long_elements_and_what_would_not_gain)
 {
     char text[64] = { 0 };
