@@ -196,9 +196,13 @@ bool acl_user_has_password(const struct acl_user *u, struct bytes text)
     bool same = u->nopass;
     hash_password(text, hash);
     for (size_t i = 0; i < u->passwords_n; i++) {
-        unsigned diff = 0;
-        for (size_t k = 0; k < HASH_DIGITS; k++)
-            diff |= (unsigned)(hash[k] ^ u->passwords[i].hash[k]);
+        uint64_t diff = 0; /* The time must not depend on where the hashes differ. */
+        for (size_t k = 0; k < HASH_DIGITS; k += sizeof diff) {
+            uint64_t given, known;
+            memcpy(&given, hash + k, sizeof given);
+            memcpy(&known, u->passwords[i].hash + k, sizeof known);
+            diff |= given ^ known;
+        }
         same |= diff == 0;
     }
     return same;
