@@ -62,10 +62,8 @@ static struct relation_name *new_name(int space, struct bytes text)
     return n;
 }
 
-struct relation_name *relation_find(const struct relation *r, int space, struct bytes text)
+static struct relation_name *find_name(const struct relation *r, int space, struct bytes text, uint64_t *ret_hash)
 {
-    if (r->names.count == 0)
-        return NULL;
     char small[512] __attribute__((aligned(8)));
     size_t size = sizeof(struct relation_name) + text.n;
     struct relation_name *probe = size <= sizeof(small) ? (struct relation_name *)small : mem_alloc(size);
@@ -75,10 +73,17 @@ struct relation_name *relation_find(const struct relation *r, int space, struct 
         memcpy(probe->text, text.p, text.n);
     struct bytes key = name_key(probe);
     struct table_at at;
-    struct relation_name *n = table_find(&r->names, &name_kind, hash_bytes(key), key, &at);
+    *ret_hash = hash_bytes(key);
+    struct relation_name *n = table_find(&r->names, &name_kind, *ret_hash, key, &at);
     if (probe != (struct relation_name *)small)
         mem_free(probe);
     return n;
+}
+
+struct relation_name *relation_find(const struct relation *r, int space, struct bytes text)
+{
+    uint64_t hash;
+    return r->names.count ? find_name(r, space, text, &hash) : NULL;
 }
 
 struct relation_link *relation_find_link(const struct relation *r, const struct relation_name *name,
@@ -97,12 +102,13 @@ struct relation_link *relation_find_link(const struct relation *r, const struct 
 struct relation_link *relation_link(struct relation *r, struct relation_side *side, void *owner, int space,
                                     struct bytes text)
 {
-    struct relation_name *name = relation_find(r, space, text);
+    uint64_t hash;
+    struct relation_name *name = find_name(r, space, text, &hash);
     if (name && relation_find_link(r, name, side))
         return NULL;
     if (!name) {
         name = new_name(space, text);
-        table_insert(&r->names, &name_kind, hash_bytes(name_key(name)), name, TABLE_NOT_DUE);
+        table_insert(&r->names, &name_kind, hash, name, TABLE_NOT_DUE);
     }
     struct relation_link *l = mem_alloc(sizeof(*l));
     *l = (struct relation_link){ .name = name, .side = side, .owner = owner };
