@@ -253,6 +253,9 @@ class Tap:
                     self.links += [source, sink]
                 word, released = self.word, self.released
                 if word and word in chunk and source in self.links:
+                    message_at = max(chunk.rfind(b"*", 0, chunk.index(word)), 0)
+                    sink.sendall(chunk[:message_at])  # Earlier messages may have arrived in the same read.
+                    chunk = chunk[message_at:]
                     self.reached.set()
                     released.wait(60)
                 sink.sendall(chunk)
