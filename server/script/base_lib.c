@@ -120,7 +120,7 @@ static int table_insert(lua_State *L, struct vm_value *v, int n)
     if (n != 2 || v[1].type != LUA_TTABLE || (v[1].table->marked & VM_PROXY) || v[1].table->nodes_log2 > 0 ||
         v[1].table->array_n > 1 << 20)
         return VM_DECLINED;
-    vm_set_element(L, v[1].table, luaH_getn(v[1].table) + 1, &v[2]);
+    vm_set_element(L, v[1].table, vm_length(v[1].table) + 1, &v[2]);
     return 0;
 }
 
@@ -130,7 +130,7 @@ static int table_remove(lua_State *L, struct vm_value *v, int n)
     if (!has_one(v, n, LUA_TTABLE) || (v[1].table->marked & VM_PROXY) || v[1].table->nodes_log2 > 0)
         return VM_DECLINED;
     struct vm_table *t = v[1].table;
-    int last = luaH_getn(t);
+    int last = vm_length(t);
     if (last < 1 || last > t->array_n)
         return VM_DECLINED;
     vm_copy(v, &t->array[last - 1]);

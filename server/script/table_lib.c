@@ -1,4 +1,4 @@
-/* table.insert, table.remove and table.sort, which can be interrupted (see watch.c). A single call can take minutes:
+/* The loops of the table library, which can be interrupted here (see watch.c). A single call can take minutes:
  * the length of a sparse table or a negative position can be in the billions, and quicksort has quadratic inputs.
  *
  * The sort is not stable and comparison functions can have side effects, so it makes the same comparisons in the same
@@ -8,12 +8,12 @@
 
 #include "server/script/inner.h"
 
-enum { TABLE = 1, ORDER = 2 }; /* stack positions of the arguments */
+enum { TABLE = 1, FUNCTION = 2 }; /* stack positions of the arguments */
 
 static int checked_length(lua_State *L)
 {
     luaL_checktype(L, TABLE, LUA_TTABLE);
-    return luaH_getn(vm_at(L, TABLE)->table);
+    return vm_length(vm_at(L, TABLE)->table);
 }
 
 static void copy_element(struct engine *e, lua_State *L, int from, int to)
@@ -51,6 +51,63 @@ static int table_remove(lua_State *L)
     return 1;
 }
 
+/* ---- traversal ---- */
+
+/* Calls the function with the key and value on top, which stay. If it has a result, pushes it and returns true. */
+static bool visit(struct engine *e, lua_State *L)
+{
+    engine_work(e, L, 1);
+    lua_pushvalue(L, FUNCTION);
+    lua_pushvalue(L, -3);
+    lua_pushvalue(L, -3);
+    lua_call(L, 2, 1);
+    if (!lua_isnil(L, -1))
+        return true;
+    lua_pop(L, 1);
+    return false;
+}
+
+static int table_foreach(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    luaL_checktype(L, TABLE, LUA_TTABLE);
+    luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
+    for (lua_pushnil(L); lua_next(L, TABLE); lua_pop(L, 1))
+        if (visit(e, L))
+            return 1;
+    return 0;
+}
+
+static int table_foreachi(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    int n = checked_length(L);
+    luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
+    for (int i = 0; i < n; i++) {
+        lua_pushnumber(L, i + 1);
+        lua_rawgeti(L, TABLE, i + 1);
+        if (visit(e, L))
+            return 1;
+        lua_pop(L, 2);
+    }
+    return 0;
+}
+
+static int table_maxn(lua_State *L)
+{
+    luaL_checktype(L, TABLE, LUA_TTABLE);
+    const struct vm_table *t = vm_at(L, TABLE)->table;
+    int last = t->array_n;
+    while (last > 0 && t->array[last - 1].type == LUA_TNIL)
+        last--;
+    double max = last;
+    for (const struct vm_node *node = t->nodes, *end = node + vm_nodes_n(t); node < end; node++)
+        if (node->value.type != LUA_TNIL && node->key.type == LUA_TNUMBER && node->key.number > max)
+            max = node->key.number;
+    lua_pushnumber(L, max);
+    return 1;
+}
+
 /* ---- sorting ---- */
 
 struct sort {
@@ -76,7 +133,7 @@ VM_INLINE bool less(const struct sort *s, int a, int b)
     engine_work(s->engine, L, 1);
     if (!s->has_order)
         return is_less(s, vm_at(L, a), vm_at(L, b));
-    lua_pushvalue(L, ORDER);
+    lua_pushvalue(L, FUNCTION);
     lua_pushvalue(L, a - 1);
     lua_pushvalue(L, b - 2);
     lua_call(L, 2, 1);
@@ -176,11 +233,11 @@ static int table_sort(lua_State *L)
     int n = checked_length(L);
     const char *locale = setlocale(LC_COLLATE, NULL);
     bool bytewise = strcmp(locale, "C") == 0 || strncmp(locale, "C.", 2) == 0;
-    struct sort s = { L, engine_of(L), !lua_isnoneornil(L, ORDER), bytewise };
+    struct sort s = { L, engine_of(L), !lua_isnoneornil(L, FUNCTION), bytewise };
     luaL_argcheck(L, n <= INT32_MAX - OVERRUN, TABLE, "array too big");
     if (s.has_order)
-        luaL_checktype(L, ORDER, LUA_TFUNCTION);
-    lua_settop(L, ORDER);
+        luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
+    lua_settop(L, FUNCTION);
     sort_range(&s, 1, n);
     return 0;
 }
@@ -188,7 +245,9 @@ static int table_sort(lua_State *L)
 void table_lib_install(lua_State *L)
 {
     static const luaL_Reg functions[] = {
-        { "insert", table_insert }, { "remove", table_remove }, { "sort", table_sort }, { NULL, NULL }
+        { "foreach", table_foreach }, { "foreachi", table_foreachi }, { "insert", table_insert },
+        { "maxn", table_maxn },       { "remove", table_remove },     { "sort", table_sort },
+        { NULL, NULL },
     };
     lua_getglobal(L, LUA_TABLIBNAME);
     luaL_register(L, NULL, functions);

@@ -280,6 +280,7 @@ void vm_check_layout(lua_State *); /* panics unless the library matches this fil
 struct vm_table *vm_table_new(lua_State *, int array_n, int nodes_n);
 struct vm_value *vm_add_field(lua_State *, struct vm_table *, struct vm_string *key); /* the key must be absent */
 struct vm_value *vm_add_element(lua_State *, struct vm_table *, int key);             /* outside the array part */
+int vm_long_length(struct vm_table *);
 bool vm_next(lua_State *, struct vm_table *, struct vm_value pair[2]); /* replaces pair[0], a key, with the next pair */
 
 /* Finds the pair after `key`. It is unknown if the key was removed and collected, or was never there. */
@@ -356,6 +357,13 @@ VM_INLINE void vm_set_field(lua_State *L, struct vm_table *t, struct vm_string *
     struct vm_value *slot = vm_find_field(t, key);
     t->absent = 0;
     vm_store(L, t, slot ? slot : vm_add_field(L, t, key), v);
+}
+
+/* The `#` operator. */
+VM_INLINE int vm_length(struct vm_table *t)
+{
+    enum { LONG_ARRAY = 64 };
+    return t->array_n < LONG_ARRAY ? luaH_getn(t) : vm_long_length(t);
 }
 
 VM_INLINE void vm_set_element(lua_State *L, struct vm_table *t, int key, const struct vm_value *v)

@@ -275,7 +275,7 @@ VM_INLINE enum outcome length(const struct vm_value *v, struct vm_value *ret)
 {
     if (v->type != LUA_TTABLE && v->type != LUA_TSTRING)
         return HAND_OVER;
-    vm_set_number(ret, v->type == LUA_TTABLE ? (double)luaH_getn(v->table) : (double)v->string->n);
+    vm_set_number(ret, v->type == LUA_TTABLE ? (double)vm_length(v->table) : (double)v->string->n);
     return CONTINUE;
 }
 

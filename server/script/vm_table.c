@@ -195,6 +195,39 @@ struct vm_value *vm_add_element(lua_State *L, struct vm_table *t, int key)
     return &t->array[n];
 }
 
+/* ---- length ---- */
+
+/* Returns whether Lua's binary search ends at `length`, in an array whose size is a power of two. A table with holes
+ * has several valid lengths, so every probe of that search is checked. Unlike there, no probe waits for another. */
+VM_INLINE bool search_ends_at(const struct vm_value *array, unsigned size, unsigned length)
+{
+    for (size_t bit = size / 2; bit; bit /= 2) {
+        size_t probe = (length & -bit) | bit;
+        if (VM_UNLIKELY((array[probe - 1].type != LUA_TNIL) != (probe <= length)))
+            return false;
+    }
+    return true;
+}
+
+/* Scripts that use a table as a list or stack ask for its length after every change, so the previous answer is nearly
+ * right. Tables may share a guess, because it is always verified. */
+int vm_long_length(struct vm_table *t)
+{
+    enum { GUESSES = 64, TABLE_SIZE_LOG2 = 6 };
+    static unsigned guesses[GUESSES];
+    unsigned size = (unsigned)t->array_n;
+    if ((size & (size - 1)) || t->array[size - 1].type != LUA_TNIL)
+        return luaH_getn(t);
+    unsigned *guess = &guesses[((uintptr_t)t >> TABLE_SIZE_LOG2) % GUESSES], length = *guess & (size - 1);
+    if (t->array[length].type != LUA_TNIL)
+        length++;
+    else if (length > 0 && t->array[length - 1].type == LUA_TNIL)
+        length--;
+    bool is_plausible = t->array[length].type == LUA_TNIL && length > 0 && t->array[length - 1].type != LUA_TNIL;
+    *guess = is_plausible && search_ends_at(t->array, size, length) ? length : (unsigned)luaH_getn(t);
+    return (int)*guess;
+}
+
 /* ---- traversal ---- */
 
 enum vm_step vm_step(struct vm_table *t, const struct vm_value *key, struct vm_value ret[2])

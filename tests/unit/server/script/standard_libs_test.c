@@ -137,6 +137,21 @@ Test(standard_libs, shortcuts_give_the_same_results_as_the_functions, .timeout =
             "  for k, v in pairs(t) do log(#t, k, v) end end ");
 }
 
+Test(standard_libs, lengths_and_traversals_of_tables_with_holes_are_as_in_lua, .timeout = 120)
+{
+    compare("for i = 1, 1500 do "
+            "  local t = pick{{}, {1, 2, 3}, {1, 2, 3, 4, 5, 6, 7, nil, nil, 10, nil}, {x = 1, [-1] = 1, [90.5] = 1}} "
+            "  for k = 1, random(80) do t[#t + 1] = k end for k = 2, random(9) do log(table.remove(t)) end "
+            "  for k = 2, random(30) do t[random(80)] = random(4) == 1 and k or nil log(#t, table.maxn(t)) end "
+            "  local stop = random(100) "
+            "  local function visit(k, v) log(k, v) if v == stop then return false, 1 end "
+            "    if v == stop + 1 then error('stop') end if random(4) == 1 then t[k] = nil end end "
+            "  log(pcall(pick{table.foreach, table.foreachi}, t, visit, 'extra')) "
+            "end "
+            "for _, f in ipairs{table.foreach, table.foreachi, table.maxn} do "
+            "  log(pcall(f)) log(pcall(f, {})) log(pcall(f, 1, log)) log(pcall(f, {1}, 1)) end ");
+}
+
 Test(standard_libs, inherited_fields_and_variable_arguments_are_as_in_lua, .timeout = 120)
 {
     compare("local function grow(n) if n > 0 then return 1 + grow(n - 1) end return 0 end "
