@@ -287,6 +287,7 @@ static bool load_group(struct stream_loading *l)
     }
     if (l->type == RDB_STREAM_LISTPACKS_5 && !load_given_back(r, g, &owned))
         return false;
+    stream_group_recount(g);
     return owned == g->pending.count || rdb_corrupt(r, "Stream CG PEL entry without consumer");
 }
 

@@ -171,7 +171,9 @@ static void move_groups(void *ctx, void **items, unsigned n)
 {
     (void)ctx;
     for (unsigned i = 0; i < n; i++) {
-        struct stream_group *g = items[i] = relocate_heap(items[i]);
+        struct stream_group *g = relocate_heap(items[i]);
+        stream_group_moved(g, items[i]);
+        items[i] = g;
         g->name = relocate_heap(g->name);
         table_moved(&g->consumers);
     }
@@ -205,10 +207,29 @@ static bool relocate_pending(struct stream *s, struct value_position *at)
     return false;
 }
 
+static void set_stream(void *stream, void *group)
+{
+    ((struct stream_group *)group)->stream = stream;
+}
+
+/* A stream with many groups stays, because each of them points to it. */
+static struct stream *move_stream(struct stream *old)
+{
+    enum { GROUPS_MAX = 64 };
+    struct stream *s = old->groups.count > GROUPS_MAX ? old : relocate_heap(old);
+    if (s == old)
+        return s;
+    table_moved(&s->groups);
+    uint64_t cursor = 0;
+    do {
+        cursor = table_scan(&s->groups, cursor, set_stream, s);
+    } while (cursor);
+    return s;
+}
+
 bool stream_relocate(struct value_ref *r, struct value_position *at)
 {
-    struct stream *s = r->object = relocate_heap(r->object);
-    table_moved(&s->groups);
+    struct stream *s = r->object = move_stream(r->object);
     if (at->stage == STAGE_NODES) {
         at->stage += relocate_leaf(&s->nodes, at, move_node);
         return at->stage != STAGE_NODES && s->groups.count == 0;

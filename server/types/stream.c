@@ -92,7 +92,8 @@ static uint64_t object_memory(const void *object, enum value_encoding enc, uint6
 {
     const struct stream *s = object;
     (void)enc;
-    return mem_good_size(sizeof(*s)) + s->nodes.bytes + s->node_bytes + stream_groups_memory(s, samples);
+    (void)samples;
+    return mem_good_size(sizeof(*s)) + s->nodes.bytes + s->node_bytes + stream_groups_memory(s);
 }
 
 static void object_digest(const void *object, enum value_encoding enc, unsigned char bits[SHA1_BYTES])
@@ -530,7 +531,7 @@ static uint64_t trim_within(struct stream *s, const struct stream_trim *t, struc
         if (t->by == STREAM_TRIM_MAXLEN ? s->length - (uint64_t)removed <= t->maxlen
                                         : stream_id_cmp(w.id, t->minid) >= 0)
             break;
-        if (t->may_go && stream_id_cmp(w.id, t->last) > 0)
+        if (t->may_go && stream_id_cmp(w.id, *t->last) > 0)
             break;
         if (!(flags & STREAM_ENTRY_DELETED) && (!t->may_go || t->may_go(t->ctx, w.id))) {
             mark_deleted(entry);
@@ -546,13 +547,11 @@ static uint64_t trim_within(struct stream *s, const struct stream_trim *t, struc
 static uint64_t trim_chosen(struct stream *s, const struct stream_trim *t)
 {
     uint64_t removed = 0;
-    struct stream_id last = t->last, next = STREAM_ID_MIN;
-    if (t->by == STREAM_TRIM_MINID && stream_id_cmp(t->minid, last) < 0)
-        last = t->minid;
+    struct stream_id limit = t->by == STREAM_TRIM_MINID ? t->minid : STREAM_ID_MAX, next = STREAM_ID_MIN;
     while (t->by == STREAM_TRIM_MINID || s->length > t->maxlen) {
         struct id_at at = id_tree_ge(&s->nodes, next);
         struct stream_master m;
-        if (!at.leaf || stream_id_cmp(id_at_id(at), last) > 0)
+        if (!at.leaf || stream_id_cmp(id_at_id(at), limit) > 0 || stream_id_cmp(id_at_id(at), *t->last) > 0)
             break;
         stream_node_read(id_at_value(at), &m);
         if (t->limit && removed + (uint64_t)m.count > t->limit)

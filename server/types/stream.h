@@ -37,6 +37,11 @@ struct stream {
     size_t node_bytes;          /* memory of the nodes' blocks */
     uint64_t groups_freed;      /* of a stream that is freed in parts: where in `groups` it is */
     struct stream_group *dying; /* and the groups taken out of there */
+    /* The summary of the groups (stream_summary.c) */
+    size_t group_bytes;
+    struct stream_group *busy;        /* a list of the groups that have pending entries */
+    struct stream_id referenced_from; /* No group references an entry below this ID. */
+    uint64_t search_cursor;           /* the position in `groups` where a reference was last found */
 };
 
 struct stream_name {
@@ -46,13 +51,18 @@ struct stream_name {
 
 struct stream_group {
     struct stream_name *name;
-    struct stream_id last;  /* delivered */
+    struct stream *stream;
+    struct stream_id last;  /* delivered; call stream_group_changed after lowering it */
     int64_t entries_read;   /* or STREAM_READ_UNKNOWN */
     struct id_tree pending; /* struct stream_pending */
     struct table consumers; /* struct stream_consumer */
     struct stream_ages *ages; /* pending entries by time (stream_ages.c); NULL: nobody has asked */
     struct stream_group *next_dying;
     uint64_t consumers_freed; /* the position of table_clear_some while the group is freed in parts */
+    struct stream_group *prev_busy, *next_busy;
+    size_t own_bytes;         /* the group, its name and its table of consumers */
+    size_t consumer_bytes;    /* the sum of stream_consumer_memory */
+    size_t counted_bytes;     /* the group's share of stream->group_bytes */
 };
 
 struct stream_consumer {
@@ -102,7 +112,7 @@ struct stream_trim {
     /* If not NULL: asked about each entry that is to go, in order; false keeps it. Nothing is approximate then. */
     bool (*may_go)(void *ctx, struct stream_id);
     void *ctx;
-    struct stream_id last; /* with may_go: entries behind this one stay */
+    const struct stream_id *last; /* With may_go, entries after this ID stay. may_go can lower it. */
 };
 uint64_t stream_trim(struct stream *, const struct stream_trim *); /* entries removed */
 /* If stream_trim would remove most nodes, this removes them in time proportional to the rest (see CUT_NOTHING).
@@ -148,14 +158,12 @@ void stream_groups_done(struct stream *);
 /* True when no group is left. Between calls only this may be done to the stream. */
 bool stream_groups_free_some(struct stream *, unsigned effort);
 void stream_groups_copy(struct stream *to, const struct stream *from);
-size_t stream_groups_memory(const struct stream *, uint64_t samples); /* samples only consumers; 0: all */
 uint64_t stream_groups_blocks(const struct stream *); /* of memory; of many groups at least their number */
 /* All of them in the order of their names; the array is of mem_alloc, the caller's. */
 struct stream_group **stream_groups_sorted(const struct stream *, size_t *ret_n);
-/* The same for the groups that a filter accepts, and for all groups in any order. */
+/* The same for the groups that have pending entries and that a filter accepts. */
 typedef bool stream_filter(void *ctx, const void *item);
-struct stream_group **stream_groups_sorted_where(const struct stream *, stream_filter *, void *ctx, size_t *ret_n);
-struct stream_group **stream_groups_unsorted(const struct stream *, size_t *ret_n);
+struct stream_group **stream_busy_groups_sorted(const struct stream *, stream_filter *, void *ctx, size_t *ret_n);
 
 struct stream_consumer *stream_consumer_find(const struct stream_group *, struct bytes name);
 struct stream_consumer *stream_consumer_add(struct stream_group *, struct bytes name,
@@ -189,3 +197,24 @@ bool stream_has_tombstones(const struct stream *, struct stream_id start);
 void stream_group_advance(const struct stream *, struct stream_group *, struct stream_id id);
 bool stream_group_lag(const struct stream *, const struct stream_group *,
                       int64_t *ret_lag); /* false: not known */
+
+/* ---- all groups together (stream_summary.c) ---- */
+
+size_t stream_groups_memory(const struct stream *);
+size_t stream_consumer_memory(const struct stream_consumer *);
+
+/* The functions above keep the summary current. Code that changes a group directly must call one of these. */
+void stream_group_changed(struct stream_group *);     /* after a change to `last`, `pending` or `ages` */
+void stream_consumers_changed(struct stream_group *); /* after a change to `consumers` and `consumer_bytes` */
+void stream_group_recount(struct stream_group *);     /* after any change; visits every consumer */
+void stream_group_leave(struct stream_group *);       /* before it is removed from its stream */
+void stream_group_moved(struct stream_group *, const struct stream_group *old);
+
+enum stream_reference {
+    STREAM_UNREFERENCED,
+    STREAM_PENDING, /* A group has not acknowledged the entry. */
+    STREAM_UNREAD,  /* A group has not received the entry, or any later one. */
+};
+/* If both kinds of reference exist, either may be returned. */
+enum stream_reference stream_reference_to(struct stream *, struct stream_id);
+struct stream_id stream_received_by_all(const struct stream *); /* the lowest `last` of the groups */

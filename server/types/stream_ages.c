@@ -38,14 +38,17 @@ static void push(struct stream_ages *a, struct delivery d)
     a->heap[i] = d;
 }
 
-static void resize(struct stream_ages *a, size_t cap)
+static void resize(struct stream_group *g, size_t cap)
 {
+    struct stream_ages *a = g->ages;
     a->cap = cap < CAP_MIN ? CAP_MIN : cap;
     a->heap = mem_realloc(a->heap, a->cap * sizeof(*a->heap));
+    stream_group_changed(g);
 }
 
-static void pop(struct stream_ages *a)
+static void pop(struct stream_group *g)
 {
+    struct stream_ages *a = g->ages;
     ASSERT(a->n > 0);
     const struct delivery last = a->heap[--a->n];
     size_t i = 0;
@@ -57,7 +60,7 @@ static void pop(struct stream_ages *a)
     }
     a->heap[i] = last;
     if (a->cap > CAP_MIN && a->n < a->cap / 4)
-        resize(a, a->cap / 2);
+        resize(g, a->cap / 2);
 }
 
 /* ---- deliveries ---- */
@@ -87,7 +90,7 @@ static void compact(struct stream_group *g, struct stream_ages *a)
         struct stream_pending *p = id_tree_find(&g->pending, a->heap[i].id);
         p->delivered = a->heap[i].when;
     }
-    resize(a, 2 * a->n);
+    resize(g, 2 * a->n);
 }
 
 void stream_delivered(struct stream_group *g, struct stream_id id, struct stream_pending *p, msec_t when)
@@ -116,9 +119,11 @@ static struct stream_ages *ages_new(const struct stream_group *g)
 /* Returns the oldest delivery of an entry that is still in the stream, or NULL. */
 static const struct delivery *oldest(const struct stream *s, struct stream_group *g)
 {
-    if (!g->ages)
+    if (!g->ages) {
         g->ages = ages_new(g);
-    for (struct stream_ages *a = g->ages; a->n > 0; pop(a)) {
+        stream_group_changed(g);
+    }
+    for (struct stream_ages *a = g->ages; a->n > 0; pop(g)) {
         if (pending_of(g, a->heap) && stream_has(s, a->heap->id))
             return a->heap;
     }
@@ -137,7 +142,7 @@ struct stream_pending *stream_take_oldest(const struct stream *s, struct stream_
     if (!d)
         return NULL;
     *ret_id = d->id;
-    pop(g->ages);
+    pop(g);
     struct stream_pending *p = id_tree_find(&g->pending, *ret_id);
     p->delivered = STREAM_NOT_DELIVERED;
     return p;

@@ -76,10 +76,8 @@ static void **items_of(const struct table *t, size_t *ret_n)
     return items_where(t, NULL, NULL, ret_n);
 }
 
-static void **items_sorted(const struct table *t, stream_filter *filter, void *ctx, size_t *ret_n)
+static void **sort_items(void **items, size_t n)
 {
-    void **items = items_where(t, filter, ctx, ret_n);
-    size_t n = *ret_n;
     work_count(n);
     if (n < 2)
         return items;
@@ -93,9 +91,10 @@ static void **items_sorted(const struct table *t, stream_filter *filter, void *c
     return items;
 }
 
-struct stream_group **stream_groups_unsorted(const struct stream *s, size_t *ret_n)
+static void **items_sorted(const struct table *t, stream_filter *filter, void *ctx, size_t *ret_n)
 {
-    return (struct stream_group **)items_of(&s->groups, ret_n);
+    void **items = items_where(t, filter, ctx, ret_n);
+    return sort_items(items, *ret_n);
 }
 
 struct stream_group **stream_groups_sorted(const struct stream *s, size_t *ret_n)
@@ -103,10 +102,16 @@ struct stream_group **stream_groups_sorted(const struct stream *s, size_t *ret_n
     return (struct stream_group **)items_sorted(&s->groups, NULL, NULL, ret_n);
 }
 
-struct stream_group **stream_groups_sorted_where(const struct stream *s, stream_filter *filter, void *ctx,
-                                                 size_t *ret_n)
+struct stream_group **stream_busy_groups_sorted(const struct stream *s, stream_filter *filter, void *ctx,
+                                                size_t *ret_n)
 {
-    return (struct stream_group **)items_sorted(&s->groups, filter, ctx, ret_n);
+    struct gather g = { mem_alloc((s->groups.count + 1) * sizeof(void *)), 0, filter, ctx };
+    for (struct stream_group *busy = s->busy; busy; busy = busy->next_busy) {
+        work_count(1);
+        gather_item(&g, busy);
+    }
+    *ret_n = g.n;
+    return (struct stream_group **)sort_items(g.items, g.n);
 }
 
 struct stream_consumer **stream_consumers_sorted(const struct stream_group *g, size_t *ret_n)
@@ -140,6 +145,8 @@ struct stream_consumer *stream_consumer_add(struct stream_group *g, struct bytes
     c->seen = now;
     c->active = -1;
     named_insert(&g->consumers, c);
+    g->consumer_bytes += stream_consumer_memory(c);
+    stream_consumers_changed(g);
     return c;
 }
 
@@ -158,6 +165,8 @@ uint64_t stream_consumer_remove(struct stream_group *g, struct stream_consumer *
         slab_free(id_at_value(at), sizeof(struct stream_pending));
     }
     named_remove(&g->consumers, c);
+    g->consumer_bytes -= stream_consumer_memory(c);
+    stream_consumers_changed(g);
     consumer_free(c);
     return n;
 }
@@ -176,10 +185,12 @@ struct stream_group *stream_group_add(struct stream *s, struct bytes name, struc
         return NULL;
     struct stream_group *g = mem_zalloc(sizeof(*g));
     g->name = name_new(name);
+    g->stream = s;
     g->last = last;
     g->entries_read = entries_read;
     table_init(&g->consumers);
     named_insert(&s->groups, g);
+    stream_consumers_changed(g);
     return g;
 }
 
@@ -194,6 +205,7 @@ static void group_free(struct stream_group *g)
         slab_free(id_at_value(at), sizeof(struct stream_pending));
     id_tree_done(&g->pending);
     table_done(&g->consumers);
+    stream_group_leave(g);
     stream_ages_free(g->ages);
     mem_free(g->name);
     mem_free(g);
@@ -204,6 +216,9 @@ struct value_ref stream_cut_group(struct stream *s, struct stream_group *g)
     struct stream *cut = stream_new();
     named_remove(&s->groups, g);
     named_insert(&cut->groups, g);
+    stream_group_leave(g);
+    g->stream = cut;
+    stream_group_changed(g);
     return (struct value_ref){ cut, ENC_STREAM };
 }
 
@@ -236,6 +251,8 @@ struct value_ref stream_cut_consumer(struct stream_group *g, struct stream_consu
     do {
         cursor = table_scan(&g->consumers, cursor, index_pending, g);
     } while (cursor);
+    stream_group_recount(g);
+    stream_group_recount(holder);
     return (struct value_ref){ cut, ENC_STREAM };
 }
 
@@ -287,12 +304,27 @@ bool stream_groups_free_some(struct stream *s, unsigned effort)
 
 /* ---- pending entries ---- */
 
+static void consumer_take(struct stream_group *g, struct stream_consumer *c, struct stream_id id,
+                          struct stream_pending *p)
+{
+    size_t before = c->pending.bytes;
+    p->consumer = c;
+    id_tree_insert(&c->pending, id, p);
+    g->consumer_bytes += c->pending.bytes - before;
+}
+
+static void consumer_drop(struct stream_group *g, struct stream_consumer *c, struct stream_id id)
+{
+    size_t before = c->pending.bytes;
+    id_tree_remove(&c->pending, id);
+    g->consumer_bytes -= before - c->pending.bytes;
+}
+
 static void pending_insert(struct stream_group *g, struct stream_consumer *c, struct stream_id id,
                            struct stream_pending *p)
 {
-    p->consumer = c;
     id_tree_insert(&g->pending, id, p);
-    id_tree_insert(&c->pending, id, p);
+    consumer_take(g, c, id, p);
 }
 
 struct stream_pending *stream_pend(struct stream_group *g, struct stream_consumer *c,
@@ -304,10 +336,10 @@ struct stream_pending *stream_pend(struct stream_group *g, struct stream_consume
         *p = (struct stream_pending){ .deliveries = 1, .delivered = STREAM_NOT_DELIVERED };
         pending_insert(g, c, id, p);
     } else if (p->consumer != c) {
-        id_tree_remove(&p->consumer->pending, id);
-        id_tree_insert(&c->pending, id, p);
-        p->consumer = c;
+        consumer_drop(g, p->consumer, id);
+        consumer_take(g, c, id, p);
     }
+    stream_group_changed(g);
     return p;
 }
 
@@ -316,8 +348,9 @@ bool stream_acknowledge(struct stream_group *g, struct stream_id id)
     struct stream_pending *p = id_tree_remove(&g->pending, id);
     if (!p)
         return false;
-    id_tree_remove(&p->consumer->pending, id);
+    consumer_drop(g, p->consumer, id);
     slab_free(p, sizeof(*p));
+    stream_group_changed(g);
     return true;
 }
 
@@ -338,6 +371,7 @@ static void group_copy(struct stream *to, const struct stream_group *from)
         }
     }
     mem_free(consumers);
+    stream_group_changed(g);
 }
 
 void stream_groups_copy(struct stream *to, const struct stream *from)
@@ -347,42 +381,6 @@ void stream_groups_copy(struct stream *to, const struct stream *from)
     for (size_t i = 0; i < n; i++)
         group_copy(to, groups[i]);
     mem_free(groups);
-}
-
-struct measure {
-    uint64_t samples; /* of the consumers of each group; 0: all */
-    uint64_t seen, bytes, tree_bytes;
-};
-
-static void add_consumer(void *ctx, void *item)
-{
-    struct measure *m = ctx;
-    const struct stream_consumer *c = item;
-    m->seen++;
-    m->bytes += mem_good_size(sizeof(*c)) + mem_usable(c->name);
-    m->tree_bytes += c->pending.bytes;
-}
-
-/* Pending entries are often concentrated in one consumer, so the trees of the consumers are not extrapolated. Together
- * they index the same entries as the group's tree. */
-static uint64_t consumers_memory(const struct stream_group *g, uint64_t samples)
-{
-    const struct table *t = &g->consumers;
-    struct measure m = { 0 };
-    uint64_t cursor = 0;
-    while (t->count && (cursor = table_scan(t, cursor, add_consumer, &m)) != 0 && (samples == 0 || m.seen < samples))
-        ;
-    work_count(m.seen);
-    return m.seen == t->count ? m.bytes + m.tree_bytes : m.bytes / m.seen * t->count + g->pending.bytes;
-}
-
-static void add_group(void *ctx, void *item)
-{
-    struct measure *m = ctx;
-    const struct stream_group *g = item;
-    m->bytes += mem_good_size(sizeof(*g)) + mem_usable(g->name) + table_bytes(&g->consumers) + g->pending.bytes +
-                stream_ages_memory(g->ages) + g->pending.count * slab_good_size(sizeof(struct stream_pending)) +
-                consumers_memory(g, m->samples);
 }
 
 static void add_blocks(void *ctx, void *item)
@@ -401,17 +399,6 @@ uint64_t stream_groups_blocks(const struct stream *s)
         cursor = table_scan(&s->groups, cursor, add_blocks, &blocks);
     } while (cursor);
     return blocks;
-}
-
-/* Groups are not sampled, because the pending entries of one stalled group can be most of the stream's memory. */
-size_t stream_groups_memory(const struct stream *s, uint64_t samples)
-{
-    enum { SAMPLES_MIN = 8 }; /* Most groups have fewer consumers, and their size is then exact. */
-    struct measure m = { .samples = samples && samples < SAMPLES_MIN ? SAMPLES_MIN : samples };
-    uint64_t cursor = 0;
-    while (s->groups.count && (cursor = table_scan(&s->groups, cursor, add_group, &m)) != 0)
-        ;
-    return table_bytes(&s->groups) + m.bytes;
 }
 
 /* ---- how far a group has read ----

@@ -181,6 +181,7 @@ static void cmd_xgroup_setid(struct call *c)
         return;
     g->last = id;
     g->entries_read = a.entries_read;
+    stream_group_changed(g);
     reply_ok(c);
     stream_aside_changed(c, c->argv[2], "xgroup-setid");
 }

@@ -22,28 +22,6 @@ bool arg_refs(const struct call *c, int i, enum stream_refs *ret_refs)
 
 /* ---- references ---- */
 
-struct all_groups {
-    struct stream_group **groups;
-    size_t n;
-};
-
-/* The groups whose references keep an entry. */
-static struct all_groups groups_to_check(const struct stream *s, enum stream_refs refs)
-{
-    struct all_groups all = { 0 };
-    if (refs == REFS_ACKED)
-        all.groups = stream_groups_unsorted(s, &all.n);
-    return all;
-}
-
-static bool is_referenced(const struct all_groups *all, struct stream_id id)
-{
-    for (size_t i = 0; i < all->n; i++)
-        if (stream_id_cmp(all->groups[i]->last, id) < 0 || id_tree_find(&all->groups[i]->pending, id))
-            return true;
-    return false;
-}
-
 /* Propagates "command key [group] id ...", unless there are no IDs. */
 static void effect_ids(struct call *c, const char *command, struct bytes key, const struct bytes *group,
                        const struct stream_id *ids, size_t n)
@@ -70,7 +48,7 @@ static bool any_is_pending(void *ctx, const void *group)
 {
     const struct ids *ids = ctx;
     const struct stream_group *g = group;
-    for (size_t k = 0; k < ids->n && g->pending.count; k++)
+    for (size_t k = 0; k < ids->n; k++)
         if (id_tree_find(&g->pending, ids->id[k]))
             return true;
     return false;
@@ -81,7 +59,7 @@ static void drop_references(struct call *c, struct bytes key, const struct strea
 {
     struct stream_id *dropped = arena_array(c->arena, ids.n, sizeof(*dropped));
     size_t n;
-    struct stream_group **groups = stream_groups_sorted_where(s, any_is_pending, &ids, &n);
+    struct stream_group **groups = stream_busy_groups_sorted(s, any_is_pending, &ids, &n);
     for (size_t i = 0; i < n; i++) {
         struct bytes name = stream_name_bytes(groups[i]->name);
         size_t dropped_n = 0;
@@ -97,33 +75,40 @@ static void drop_references(struct call *c, struct bytes key, const struct strea
 /* ---- trimming ---- */
 
 struct choice {
-    struct all_groups all;
+    struct stream *stream;
+    enum stream_refs refs;
+    struct stream_id last; /* Entries after this ID are referenced. */
+    bool is_last_exact;
     struct buf *ids;
 };
 
 static bool may_go(void *ctx, struct stream_id id)
 {
     struct choice *choice = ctx;
-    if (is_referenced(&choice->all, id))
-        return false;
-    buf_append(choice->ids, bytes_of(&id, sizeof id));
-    return true;
+    enum stream_reference found =
+        choice->refs == REFS_ACKED ? stream_reference_to(choice->stream, id) : STREAM_UNREFERENCED;
+    if (found == STREAM_UNREFERENCED) {
+        buf_append(choice->ids, bytes_of(&id, sizeof id));
+        return true;
+    }
+    if (found == STREAM_UNREAD) {
+        choice->last = id;
+    } else if (!choice->is_last_exact) { /* This avoids walking pending entries that another group has not read. */
+        choice->last = stream_received_by_all(choice->stream);
+        choice->is_last_exact = true;
+    }
+    return false;
 }
 
 uint64_t trim_with_refs(struct stream *s, const struct trim_args *a, struct buf *ret_ids)
 {
-    struct choice choice = { groups_to_check(s, a->refs), ret_ids };
+    struct choice choice = { .stream = s, .refs = a->refs, .last = STREAM_ID_MAX, .ids = ret_ids };
     struct stream_trim trim = a->trim;
     *ret_ids = BUF_INIT(BUF_UNLIMITED);
     trim.may_go = may_go;
     trim.ctx = &choice;
-    trim.last = STREAM_ID_MAX;
-    for (size_t i = 0; i < choice.all.n; i++) /* a group references all entries after its last ID */
-        if (stream_id_cmp(choice.all.groups[i]->last, trim.last) < 0)
-            trim.last = choice.all.groups[i]->last;
-    uint64_t removed = stream_trim(s, &trim);
-    mem_free(choice.all.groups);
-    return removed;
+    trim.last = &choice.last;
+    return stream_trim(s, &trim);
 }
 
 void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, const struct trim_args *a, struct buf *ids)
@@ -204,7 +189,6 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
                            const struct stream_id *ids)
 {
     struct bytes key = c->argv[1], name = g ? stream_name_bytes(g->name) : BYTES("");
-    struct all_groups all = groups_to_check(s, a->refs);
     size_t n = (size_t)a->ids_n, acked_n = 0, deleted_n = 0;
     struct stream_id *acked = arena_array(c->arena, n, sizeof(*acked));
     struct stream_id *deleted = arena_array(c->arena, n, sizeof(*deleted));
@@ -216,8 +200,8 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
             continue;
         }
         acked[acked_n++] = ids[i]; /* without a group, collects the IDs for drop_references */
-        if (is_referenced(&all, ids[i])) { /* even if the entry is gone, as in Redis */
-            outcome = STILL_REFERENCED;
+        if (a->refs == REFS_ACKED && stream_reference_to(s, ids[i]) != STREAM_UNREFERENCED) {
+            outcome = STILL_REFERENCED; /* even if the entry is gone, as in Redis */
         } else if (stream_delete(s, ids[i])) {
             outcome = DELETED;
             deleted[deleted_n++] = ids[i];
@@ -233,7 +217,6 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
     effect_ids(c, "XDEL", key, NULL, deleted, deleted_n);
     if (a->refs == REFS_DROP)
         drop_references(c, key, s, (struct ids){ acked, acked_n });
-    mem_free(all.groups);
 }
 
 static void cmd_xdelex(struct call *c)

@@ -340,29 +340,45 @@ static long memory_usage(const char *options)
     return strtol(run(writer, "MEMORY USAGE %s", options) + 1, NULL, 10);
 }
 
-Test(scaling, memory_usage_samples_consumers)
+Test(scaling, memory_usage_counts_the_pending_entries_of_one_group_without_visiting_the_others)
 {
     for (int i = 0; i < 2000; i++)
         run(writer, "XADD x * f v");
-    run(writer, "XGROUP CREATE x g 0");
-    run(writer, "XREADGROUP GROUP g busy STREAMS x >");
-    for (int i = 0; i < 500; i++)
-        run(writer, "XGROUP CREATECONSUMER x g idle%d", i);
-    long exact = memory_usage("x SAMPLES 0");
+    for (int i = 0; i < 100; i++) {
+        run(writer, "XGROUP CREATE x g%d 0", i);
+        run(writer, "XGROUP CREATECONSUMER x g%d idle", i);
+    }
+    long idle = memory_usage("x");
+    run(writer, "XREADGROUP GROUP g0 stuck STREAMS x >");
     uint64_t before = counters().steps;
-    long estimate = memory_usage("x");
-    cr_expect_leq(counters().steps - before, 30);
-    cr_expect_leq(labs(estimate - exact), exact / 50);
+    long busy = memory_usage("x");
+    cr_expect_leq(counters().steps - before, 10);
+    cr_expect_gt(busy - idle, 2000L * 64);
+    run(writer, "EVAL \"redis.call('RESTORE', 'x', 0, redis.call('DUMP', 'x'), 'REPLACE')\" 0");
+    cr_expect_leq(labs(memory_usage("x") - busy), busy / 20);
 }
 
-Test(scaling, memory_usage_counts_the_pending_entries_of_one_group_among_many)
+Test(scaling, deleting_acknowledged_entries_does_not_visit_every_group_each_time)
 {
-    for (int i = 0; i < 2000; i++)
-        run(writer, "XADD x * f v");
-    for (int i = 0; i < 100; i++)
-        run(writer, "XGROUP CREATE x g%d 0", i);
-    run(writer, "XREADGROUP GROUP g0 stuck STREAMS x >");
-    cr_expect_eq(memory_usage("x"), memory_usage("x SAMPLES 0"));
+    enum { GROUPS = 200, ENTRIES = 20 };
+    for (int i = 1; i <= 2 * ENTRIES; i++)
+        run(writer, "XADD x %d f v", i);
+    for (int g = 0; g < GROUPS; g++) {
+        run(writer, "XGROUP CREATE x g%d %d", g, ENTRIES);
+        run(writer, "XREADGROUP GROUP g%d c COUNT 1 STREAMS x >", g);
+    }
+    uint64_t before = counters().steps;
+    for (int i = 1; i <= ENTRIES / 2; i++) {
+        cr_expect_str_eq(run(writer, "XDELEX x ACKED IDS 1 %d", 2 * i), "[:1]");
+        cr_expect_str_eq(run(writer, "XTRIM x MINID %d ACKED", 2 * i), ":1");
+    }
+    cr_expect_leq(counters().steps - before, 2L * GROUPS);
+    before = counters().steps;
+    for (int g = 0; g < GROUPS; g++)
+        cr_expect_str_eq(run(writer, "XACKDEL x g%d ACKED IDS 1 %d", g, ENTRIES + 1), g < GROUPS - 1 ? "[:2]" : "[:1]");
+    cr_expect_leq(counters().steps - before, 20L * GROUPS);
+    run(writer, "XGROUP SETID x g7 0");
+    cr_expect_str_eq(run(writer, "XDELEX x ACKED IDS 1 1"), "[:2]");
 }
 
 Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
@@ -374,7 +390,7 @@ Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
     }
     run(writer, "XREADGROUP GROUP g0 busy STREAMS x >");
     expect_steps(writer, "XPENDING x g0", "[:1 '1-0' '1-0' [['busy' '1']]]", 1);
-    expect_steps(writer, "XDELEX x DELREF IDS 1 1", "[:1]", 1);
+    expect_steps(writer, "XDELEX x DELREF IDS 1 1", "[:1]", 2);
 }
 
 Test(scaling, a_flush_ignores_the_watched_keys_of_other_databases)
