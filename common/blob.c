@@ -38,11 +38,17 @@ enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the dat
 
 static _Atomic size_t mappings;
 static usec_t reuse_until;
+static bool is_memory_limited;
+
+void blob_set_memory_limited(bool limited)
+{
+    is_memory_limited = limited;
+}
 
 /* The size from which a growing blob becomes a mapping. */
 static size_t mapped_growing_min(void)
 {
-    return clock_monotonic_us() < reuse_until ? HUGE_MIN : MAPPED_GROWING_MIN;
+    return !is_memory_limited && clock_monotonic_us() < reuse_until ? HUGE_MIN : MAPPED_GROWING_MIN;
 }
 
 static bool wants_mapping(size_t cap, size_t least)

@@ -158,6 +158,22 @@ def test_large_values_take_the_place_of_small_ones_that_were_just_deleted(start,
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
+@pytest.mark.parametrize("configured", ["at startup", "at run time"])
+def test_the_bound_holds_while_strings_grow_to_megabytes_after_one_was_deleted(start, configured):
+    limit, piece = 16 * MB, b"x" * 65536
+    s = start(["--maxmemory", limit if configured == "at startup" else 0])
+    empty = resident(s)
+    with s.raw() as c:
+        if configured == "at run time":
+            s.config_set("maxmemory", limit)
+        for _ in range(2 * MB // len(piece) + 1):
+            c.cmd("APPEND", "deleted", piece)
+        assert c.cmd("DEL", "deleted") == 1
+        replies = [c.cmd("APPEND", key, piece) for _ in range(limit // len(piece)) for key in "ab"]
+        assert replies[-1].startswith("OOM")
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
 def test_the_bound_holds_while_maxmemory_keeps_changing(start):
     limit = 32 * MB
     s = start(cache_of(limit))
