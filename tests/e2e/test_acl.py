@@ -1,5 +1,6 @@
 """Users: who may log in, what each may do, and where that is written down."""
 
+import hashlib
 import signal
 
 import pytest
@@ -79,6 +80,16 @@ def test_logging_in(start):
             assert late.cmd("AUTH", "u", "p") == WRONG and late.cmd("AUTH", "p").startswith("ERR AUTH <password> called without any")
         assert c.cmd("ACL", "SETUSER", "default", "on", "nopass") == b"OK"
         assert int(s.info("stats")["acl_access_denied_auth"]) == 5
+
+
+def test_every_digit_of_every_password_hash_is_compared(start):
+    right = hashlib.sha256(b"p").hexdigest()
+    wrong = ["#" + right[:i] + ("1" if digit == "0" else "0") + right[i + 1:] for i, digit in enumerate(right)]
+    with start().raw() as c:
+        assert c.cmd("ACL", "SETUSER", "u", "on", *wrong) == b"OK"
+        assert c.cmd("AUTH", "u", "p") == WRONG
+        assert c.cmd("ACL", "SETUSER", "u", "resetpass", *wrong[:32], "#" + right, *wrong[32:]) == b"OK"
+        assert c.cmd("AUTH", "u", "p") == b"OK"
 
 
 def test_requirepass_is_the_password_of_default(start):
