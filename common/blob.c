@@ -38,17 +38,24 @@ enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the dat
 
 static _Atomic size_t mappings;
 static usec_t reuse_until;
-static bool is_memory_limited;
+static size_t memory_limit;
 
-void blob_set_memory_limited(bool limited)
+void blob_set_memory_limit(size_t limit)
 {
-    is_memory_limited = limited;
+    memory_limit = limit;
+}
+
+/* Growth in the heap leaves old blocks resident, which can take more memory than the values themselves. */
+static bool has_room_for_old_blocks(void)
+{
+    enum { LIMIT_PER_USED = 8 };
+    return memory_limit == 0 || mem_used() + HUGE_MIN < memory_limit / LIMIT_PER_USED;
 }
 
 /* The size from which a growing blob becomes a mapping. */
 static size_t mapped_growing_min(void)
 {
-    return !is_memory_limited && clock_monotonic_us() < reuse_until ? HUGE_MIN : MAPPED_GROWING_MIN;
+    return clock_monotonic_us() < reuse_until && has_room_for_old_blocks() ? HUGE_MIN : MAPPED_GROWING_MIN;
 }
 
 static bool wants_mapping(size_t cap, size_t least)

@@ -32,9 +32,8 @@ void blob_unref(struct blob *);                  /* NULL is fine */
 /* Takes `b` and gives a blob that only the caller has, with room for `cap` bytes; content kept. NULL (b kept)
  * when memory is not to be had. */
 struct blob *blob_writable(struct blob *b, size_t cap);
-/* Under a memory limit, large growing blobs always become mappings. Growth in the heap would leave the old blocks
- * resident. */
-void blob_set_memory_limited(bool limited);
+/* Sets `maxmemory`, or 0 for no limit. Unless memory use is far below it, large growing blobs become mappings. */
+void blob_set_memory_limit(size_t limit);
 
 static inline size_t blob_allocated(const struct blob *b)
 {

@@ -174,6 +174,22 @@ def test_the_bound_holds_while_strings_grow_to_megabytes_after_one_was_deleted(s
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
+def test_the_bound_holds_while_a_script_grows_strings_after_one_was_deleted(start):
+    limit = 256 * MB
+    s = start(["--maxmemory", limit])
+    empty = resident(s)
+    script = """local piece = ('x'):rep(65536)
+        for _ = 1, 40 do redis.call('APPEND', 'deleted', piece) end
+        redis.call('DEL', 'deleted')
+        for first = 1, 32, 4 do
+            for _ = 1, 112 do for key = first, first + 3 do redis.call('APPEND', key, piece) end end
+        end
+        return redis.call('STRLEN', 32)"""
+    with s.raw() as c:
+        assert c.cmd("EVAL", script, 0) == 7 * MB
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
 def test_the_bound_holds_while_maxmemory_keeps_changing(start):
     limit = 32 * MB
     s = start(cache_of(limit))
