@@ -250,3 +250,16 @@ struct blob *blob_writable(struct blob *b, size_t cap)
     blob_unref(b);
     return copy;
 }
+
+/* The part that was just added to a mapping is zero already. If it is large, it is left untouched, because a bitmap
+ * may never use it. */
+void blob_pad(struct blob *b, size_t n, size_t old_cap)
+{
+    enum { POPULATE_MIN = 2 * 1024 * 1024 }; /* The pages of smaller blobs are usually resident already. */
+    ASSERT(b->refs == 1 && b->n <= old_cap && b->n <= n && n <= b->cap);
+    size_t end = b->home == HOME_MAPPING && n > old_cap + AT_ONCE_MAX ? old_cap : n;
+    if (blob_allocated(b) >= POPULATE_MIN)
+        mem_populate(b->data + b->n, end - b->n);
+    memset(b->data + b->n, 0, end - b->n);
+    b->n = n;
+}

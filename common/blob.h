@@ -32,6 +32,8 @@ void blob_unref(struct blob *);                  /* NULL is fine */
 /* Takes `b` and gives a blob that only the caller has, with room for `cap` bytes; content kept. NULL (b kept)
  * when memory is not to be had. */
 struct blob *blob_writable(struct blob *b, size_t cap);
+/* Lengthens a writable blob to `n` bytes with zeros. `old_cap` is its capacity before blob_writable. */
+void blob_pad(struct blob *, size_t n, size_t old_cap);
 /* Sets `maxmemory`, or 0 for no limit. Unless memory use is far below it, large growing blobs become mappings. */
 void blob_set_memory_limit(size_t limit);
 

@@ -58,17 +58,12 @@ static size_t grown(size_t n)
 /* A blob that has the string and is `n` bytes long; takes `b` on success. */
 static struct blob *blob_grown(struct blob *b, size_t n)
 {
-    enum { POPULATE_MIN = 2 * 1024 * 1024 }; /* The pages of smaller blobs are usually resident already. */
-    size_t old = b->n;
+    size_t old_cap = b->cap;
     struct blob *w = blob_writable(b, n <= b->cap ? n : grown(n));
     if (!w)
         w = blob_writable(b, n); /* without the room */
-    if (!w)
-        return NULL;
-    if (blob_allocated(w) >= POPULATE_MIN)
-        mem_populate(w->data + old, n - old);
-    memset(w->data + old, 0, n - old);
-    w->n = n;
+    if (w)
+        blob_pad(w, n, old_cap);
     return w;
 }
 

@@ -190,6 +190,20 @@ def test_the_bound_holds_while_a_script_grows_strings_after_one_was_deleted(star
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
+@pytest.mark.parametrize("size", [20000, 700000, 3 * MB, 9 * MB])
+def test_a_distant_bit_in_an_existing_string_leaves_the_gap_zero_and_untouched(start, size):
+    s = start([])
+    with s.raw() as c:
+        c.cmd("SET", "reused", b"\xff" * (size + size // 8))
+        c.cmd("DEL", "reused")
+        c.cmd("SET", "bits", b"\xff" * size)
+        for length in (100 * MB, 400 * MB):
+            before = resident(s)
+            assert c.cmd("SETBIT", "bits", 8 * length - 1, 1) == 0
+            assert resident(s) - before < 40 * MB
+        assert c.cmd("BITCOUNT", "bits") == 8 * size + 2
+
+
 def test_the_bound_holds_while_maxmemory_keeps_changing(start):
     limit = 32 * MB
     s = start(cache_of(limit))
