@@ -39,9 +39,10 @@ struct stream {
     struct stream_group *dying; /* and the groups taken out of there */
     /* The summary of the groups (stream_summary.c) */
     size_t group_bytes;
-    struct stream_group *busy;        /* a list of the groups that have pending entries */
-    struct stream_id referenced_from; /* No group references an entry below this ID. */
-    uint64_t search_cursor;           /* the position in `groups` where a reference was last found */
+    struct stream_group *busy;        /* a ring of the groups that have pending entries, or NULL */
+    struct stream_id pending_from;    /* No entry below this ID is pending. */
+    struct stream_id received_by_all; /* No group's `last` is below this ID. */
+    uint64_t search_cursor;           /* the position in `groups` where a group was last found to be behind */
 };
 
 struct stream_name {
@@ -210,11 +211,15 @@ void stream_group_recount(struct stream_group *);     /* after any change; visit
 void stream_group_leave(struct stream_group *);       /* before it is removed from its stream */
 void stream_group_moved(struct stream_group *, const struct stream_group *old);
 
+/* Returns NULL at the end of the ring. */
+static inline struct stream_group *stream_next_busy(const struct stream_group *g)
+{
+    return g->next_busy == g->stream->busy ? NULL : g->next_busy;
+}
+
 enum stream_reference {
     STREAM_UNREFERENCED,
-    STREAM_PENDING, /* A group has not acknowledged the entry. */
+    STREAM_PENDING, /* Every group has received the entry, but one has not acknowledged it. */
     STREAM_UNREAD,  /* A group has not received the entry, or any later one. */
 };
-/* If both kinds of reference exist, either may be returned. */
 enum stream_reference stream_reference_to(struct stream *, struct stream_id);
-struct stream_id stream_received_by_all(const struct stream *); /* the lowest `last` of the groups */

@@ -106,7 +106,7 @@ struct stream_group **stream_busy_groups_sorted(const struct stream *s, stream_f
                                                 size_t *ret_n)
 {
     struct gather g = { mem_alloc((s->groups.count + 1) * sizeof(void *)), 0, filter, ctx };
-    for (struct stream_group *busy = s->busy; busy; busy = busy->next_busy) {
+    for (struct stream_group *busy = s->busy; busy; busy = stream_next_busy(busy)) {
         work_count(1);
         gather_item(&g, busy);
     }

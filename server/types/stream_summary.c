@@ -30,54 +30,42 @@ size_t stream_groups_memory(const struct stream *s)
     return table_bytes(&s->groups) + s->group_bytes;
 }
 
-/* ---- the list of busy groups ---- */
-
-static bool is_listed(const struct stream_group *g)
-{
-    return g->prev_busy || g->stream->busy == g;
-}
-
-static void link_neighbors(struct stream_group *g, struct stream_group *after_prev, struct stream_group *before_next)
-{
-    *(g->prev_busy ? &g->prev_busy->next_busy : &g->stream->busy) = after_prev;
-    if (g->next_busy)
-        g->next_busy->prev_busy = before_next;
-}
+/* ---- the ring of busy groups ---- */
 
 static void enlist(struct stream_group *g)
 {
-    if (is_listed(g))
+    if (g->next_busy)
         return;
-    g->next_busy = g->stream->busy;
-    link_neighbors(g, g, g);
+    struct stream *s = g->stream;
+    if (!s->busy)
+        s->busy = g->prev_busy = g;
+    g->prev_busy = s->busy->prev_busy;
+    g->next_busy = s->busy;
+    g->prev_busy->next_busy = g->next_busy->prev_busy = g;
 }
 
 static void unlist(struct stream_group *g)
 {
-    if (!is_listed(g))
+    if (!g->next_busy)
         return;
-    link_neighbors(g, g->next_busy, g->prev_busy);
+    if (g->stream->busy == g)
+        g->stream->busy = stream_next_busy(g);
+    g->prev_busy->next_busy = g->next_busy;
+    g->next_busy->prev_busy = g->prev_busy;
     g->prev_busy = g->next_busy = NULL;
 }
 
 void stream_group_moved(struct stream_group *g, const struct stream_group *old)
 {
-    if (g->prev_busy || g->stream->busy == old)
-        link_neighbors(g, g, g);
+    if (g->stream->busy == old)
+        g->stream->busy = g;
+    if (g->next_busy == old)
+        g->prev_busy = g->next_busy = g;
+    else if (g->next_busy)
+        g->prev_busy->next_busy = g->next_busy->prev_busy = g;
 }
 
 /* ---- keeping the summary current ---- */
-
-/* Returns an ID below which the group references nothing. */
-static struct stream_id first_reference(const struct stream_group *g)
-{
-    struct stream_id unread = g->last;
-    stream_id_next(&unread);
-    if (g->pending.count == 0)
-        return unread;
-    struct stream_id pending = id_at_id(id_tree_first(&g->pending));
-    return stream_id_cmp(pending, unread) < 0 ? pending : unread;
-}
 
 static void lower_to(struct stream_id *bound, struct stream_id id)
 {
@@ -91,11 +79,13 @@ void stream_group_changed(struct stream_group *g)
     size_t bytes = group_memory(g);
     s->group_bytes += bytes - g->counted_bytes;
     g->counted_bytes = bytes;
-    lower_to(&s->referenced_from, first_reference(g));
-    if (g->pending.count == 0)
+    lower_to(&s->received_by_all, g->last);
+    if (g->pending.count == 0) {
         unlist(g);
-    else
-        enlist(g);
+        return;
+    }
+    lower_to(&s->pending_from, id_at_id(id_tree_first(&g->pending)));
+    enlist(g);
 }
 
 void stream_group_leave(struct stream_group *g)
@@ -126,62 +116,56 @@ void stream_group_recount(struct stream_group *g)
     stream_consumers_changed(g);
 }
 
-/* ---- references ---- */
+/* ---- references ----
+ * Each search starts where the last one succeeded, because a slow group usually references the next entry too. A search
+ * that fails has seen every group, so it can raise the bound that makes later searches unnecessary. */
 
-struct search {
-    struct stream_id id, referenced_from;
-    enum stream_reference found;
-};
-
-static void check_group(void *ctx, void *item)
+static void lower_to_last(void *bound, void *group)
 {
-    struct search *search = ctx;
-    const struct stream_group *g = item;
     work_count(1);
-    if (stream_id_cmp(g->last, search->id) < 0)
-        search->found = STREAM_UNREAD;
-    else if (search->found == STREAM_UNREFERENCED && id_tree_find(&g->pending, search->id))
-        search->found = STREAM_PENDING;
-    lower_to(&search->referenced_from, first_reference(g));
+    lower_to(bound, ((const struct stream_group *)group)->last);
 }
 
-/* The search starts where the last one succeeded, because a slow group usually references the next entry too. A search
- * that fails has seen every group, so it can raise the bound below which no search is needed. */
-enum stream_reference stream_reference_to(struct stream *s, struct stream_id id)
+static bool is_unread(struct stream *s, struct stream_id id)
 {
-    if (s->groups.count == 0 || stream_id_cmp(id, s->referenced_from) < 0)
-        return STREAM_UNREFERENCED;
-    struct search search = { id, STREAM_ID_MAX, STREAM_UNREFERENCED };
-    const uint64_t start = s->search_cursor;
-    uint64_t cursor = start;
+    if (stream_id_cmp(id, s->received_by_all) <= 0)
+        return false;
+    struct stream_id lowest = STREAM_ID_MAX;
+    uint64_t cursor = s->search_cursor;
     bool has_wrapped = false;
     do {
-        uint64_t next = table_scan(&s->groups, cursor, check_group, &search);
-        if (search.found != STREAM_UNREFERENCED) {
+        uint64_t next = table_scan(&s->groups, cursor, lower_to_last, &lowest);
+        if (stream_id_cmp(lowest, id) < 0) {
             s->search_cursor = cursor;
-            return search.found;
+            return true;
         }
         if (next == 0 && has_wrapped)
             break;
         has_wrapped |= next == 0;
         cursor = next;
-    } while (!has_wrapped || cursor < start);
-    s->referenced_from = search.referenced_from;
-    return STREAM_UNREFERENCED;
+    } while (!has_wrapped || cursor < s->search_cursor);
+    s->received_by_all = lowest;
+    return false;
 }
 
-static void lower_to_last(void *bound, void *group)
+static bool is_pending(struct stream *s, struct stream_id id)
 {
-    lower_to(bound, ((const struct stream_group *)group)->last);
+    if (stream_id_cmp(id, s->pending_from) < 0)
+        return false;
+    struct stream_id lowest = STREAM_ID_MAX;
+    for (struct stream_group *g = s->busy; g; g = stream_next_busy(g)) {
+        work_count(1);
+        if (id_tree_find(&g->pending, id)) {
+            s->busy = g;
+            return true;
+        }
+        lower_to(&lowest, id_at_id(id_tree_first(&g->pending)));
+    }
+    s->pending_from = lowest;
+    return false;
 }
 
-struct stream_id stream_received_by_all(const struct stream *s)
+enum stream_reference stream_reference_to(struct stream *s, struct stream_id id)
 {
-    struct stream_id last = STREAM_ID_MAX;
-    uint64_t cursor = 0;
-    do {
-        cursor = table_scan(&s->groups, cursor, lower_to_last, &last);
-    } while (cursor);
-    work_count(s->groups.count);
-    return last;
+    return is_unread(s, id) ? STREAM_UNREAD : is_pending(s, id) ? STREAM_PENDING : STREAM_UNREFERENCED;
 }

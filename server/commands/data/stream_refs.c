@@ -78,7 +78,6 @@ struct choice {
     struct stream *stream;
     enum stream_refs refs;
     struct stream_id last; /* Entries after this ID are referenced. */
-    bool is_last_exact;
     struct buf *ids;
 };
 
@@ -91,12 +90,8 @@ static bool may_go(void *ctx, struct stream_id id)
         buf_append(choice->ids, bytes_of(&id, sizeof id));
         return true;
     }
-    if (found == STREAM_UNREAD) {
+    if (found == STREAM_UNREAD)
         choice->last = id;
-    } else if (!choice->is_last_exact) { /* This avoids walking pending entries that another group has not read. */
-        choice->last = stream_received_by_all(choice->stream);
-        choice->is_last_exact = true;
-    }
     return false;
 }
 

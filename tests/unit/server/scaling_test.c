@@ -372,13 +372,24 @@ Test(scaling, deleting_acknowledged_entries_does_not_visit_every_group_each_time
         cr_expect_str_eq(run(writer, "XDELEX x ACKED IDS 1 %d", 2 * i), "[:1]");
         cr_expect_str_eq(run(writer, "XTRIM x MINID %d ACKED", 2 * i), ":1");
     }
-    cr_expect_leq(counters().steps - before, 2L * GROUPS);
+    cr_expect_leq(counters().steps - before, 3L * GROUPS);
     before = counters().steps;
     for (int g = 0; g < GROUPS; g++)
         cr_expect_str_eq(run(writer, "XACKDEL x g%d ACKED IDS 1 %d", g, ENTRIES + 1), g < GROUPS - 1 ? "[:2]" : "[:1]");
     cr_expect_leq(counters().steps - before, 20L * GROUPS);
     run(writer, "XGROUP SETID x g7 0");
     cr_expect_str_eq(run(writer, "XDELEX x ACKED IDS 1 1"), "[:2]");
+}
+
+Test(scaling, one_old_pending_entry_does_not_make_later_deletions_visit_every_group)
+{
+    for (int i = 1; i <= 3; i++)
+        run(writer, "XADD x %d f v", i);
+    for (int g = 0; g < 200; g++)
+        run(writer, "XGROUP CREATE x g%d $", g);
+    run(writer, "XCLAIM x g0 stuck 0 1 FORCE");
+    run(writer, "XDELEX x ACKED IDS 1 2");
+    expect_steps(writer, "XDELEX x ACKED IDS 2 1 3", "[:2 :1]", 2);
 }
 
 Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)

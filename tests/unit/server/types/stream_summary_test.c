@@ -101,7 +101,7 @@ static void check_reference(struct model *m, struct stream_id id)
         is_pending |= g && id_tree_find(&g->pending, id);
     }
     enum stream_reference found = stream_reference_to(m->s, id);
-    cr_assert(found == STREAM_UNREAD ? is_unread : found == STREAM_PENDING ? is_pending : !is_unread && !is_pending);
+    cr_assert_eq(found, is_unread ? STREAM_UNREAD : is_pending ? STREAM_PENDING : STREAM_UNREFERENCED);
 }
 
 static void check_busy_groups(const struct model *m)
