@@ -138,6 +138,7 @@ void sandbox_set_version(lua_State *); /* in the `redis` that scripts have */
 void sandbox_refuse_unknown(lua_State *); /* a name that is not in the table on top is an error */
 /* The value on top, a table, is replaced by one that shows the same and takes nothing. */
 void sandbox_protect(lua_State *);
+void sandbox_see_through(lua_State *, int index); /* Replaces a proxy with its table, which scripts must not get. */
 
 /* ---- guards.c ---- */
 void guards_install(lua_State *); /* once the libraries are open and nothing is protected yet */

@@ -76,7 +76,7 @@ void sandbox_protect(lua_State *L)
 
 /* ---- functions that look past metatables ---- */
 
-static void see_through(lua_State *L, int index)
+void sandbox_see_through(lua_State *L, int index)
 {
     if (push_behind(L, index))
         lua_replace(L, index);
@@ -86,7 +86,7 @@ static int safe_next(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 2);
-    see_through(L, 1);
+    sandbox_see_through(L, 1);
     if (lua_next(L, 1))
         return 2;
     lua_pushnil(L);
@@ -107,7 +107,7 @@ static int safe_rawget(lua_State *L)
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checkany(L, 2);
     lua_settop(L, 2);
-    see_through(L, 1);
+    sandbox_see_through(L, 1);
     lua_rawget(L, 1);
     return 1;
 }

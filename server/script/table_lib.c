@@ -72,6 +72,7 @@ static int table_foreach(lua_State *L)
     struct engine *e = engine_of(L);
     luaL_checktype(L, TABLE, LUA_TTABLE);
     luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
+    sandbox_see_through(L, TABLE);
     for (lua_pushnil(L); lua_next(L, TABLE); lua_pop(L, 1))
         if (visit(e, L))
             return 1;

@@ -101,6 +101,12 @@ def test_errors(raw):
     assert raw.cmd("EVAL", "return 1", 2, "a") == "ERR Number of keys can't be greater than number of args"
 
 
+def test_foreach_visits_a_library_without_making_it_writable(raw):
+    assert raw.cmd("EVAL", "return table.foreach(math, function(name) if name == 'pi' then return name end end)", 0) == b"pi"
+    change = "table.foreach(_G, function(name, t) if name == 'math' then t.pi = 3 end end)"
+    assert "Attempt to modify a readonly table" in raw.cmd("EVAL", change, 0)
+
+
 def test_scripts_measure_their_own_time(raw):
     run = "local at = os.clock() for i = 1, 1e7 do if os.clock() > at then return 1 end end return 0"
     assert raw.cmd("EVAL", run, 0) == 1
