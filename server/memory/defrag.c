@@ -28,7 +28,7 @@
 
 enum {
     SLICE_US = 500,    /* of background work */
-    PAYMENT_US = 2000, /* per loop iteration */
+    PAYMENT_US = 2000, /* per loop iteration, for releasing pages and compacting together */
     DEBT_MAX_US = 100000,
     CHECK_US = 1000000,    /* between measurements without pressure */
     PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
@@ -224,16 +224,19 @@ static usec_t work(struct defrag *d, usec_t budget_us)
 
 /* ---- under maxmemory ---- */
 
-/* Releases up to `bytes` in one time slice. Returns the bytes that remain. */
-static size_t release_idle(const struct footprint *f, size_t bytes, size_t scale)
+/* Releases up to `bytes` and returns the bytes that remain. It gets a short slice even if the iteration's time is used
+ * up, because releasing reclaims memory faster than compaction. */
+static size_t release_idle(struct defrag *d, const struct footprint *f, size_t bytes, size_t scale)
 {
+    usec_t start = clock_monotonic_us(), budget = PAYMENT_US - d->paid_in_turn;
     bool purges = f->heap_idle >= part(scale, PURGE_MIN) && (f->heap_idle > f->slab_idle || f->slab_idle < bytes);
     if (purges)
         purge_heap(f);
     bytes = excess(bytes, purges ? f->heap_idle : 0);
-    usec_t end = clock_monotonic_us() + PAYMENT_US;
+    usec_t end = clock_monotonic_us() + (budget > SLICE_US ? budget : SLICE_US);
     for (size_t released = 1; bytes && released && clock_monotonic_us() < end; bytes = excess(bytes, released))
         released = slab_release_some(1);
+    d->paid_in_turn += clock_monotonic_us() - start;
     return bytes;
 }
 
@@ -271,7 +274,7 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     bool must_compact = has_grown && is_critical(excess(pinned, base), grown, scale);
     d->overrun = must_compact ? d->overrun + excess(pinned, d->pinned) : 0;
     d->pinned = pinned;
-    size_t left = above > part(scale, IDLE_MAX) ? release_idle(&f, above - part(scale, IDLE_KEPT), scale) : 0;
+    size_t left = above > part(scale, IDLE_MAX) ? release_idle(d, &f, above - part(scale, IDLE_KEPT), scale) : 0;
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
     d->surplus = has_grown && is_critical(above, grown, scale) ? left : 0;
     bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
