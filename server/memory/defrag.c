@@ -462,6 +462,7 @@ static void background_work(struct defrag *d, usec_t now)
         return;
     int percent = d->cpu_percent;
     usec_t took = work(d, SLICE_US);
+    d->paid_in_turn += took;
     d->next_slice = clock_monotonic_us() + (took * (100 - percent) / percent);
 }
 
@@ -470,7 +471,8 @@ static bool release_empty_slabs(const struct defrag *d)
 {
     if (!slab_has_surplus() || ks_has_garbage(node_keyspace(d->node)))
         return false;
-    usec_t end = clock_monotonic_us() + SLICE_US;
+    usec_t budget = PAYMENT_US - d->paid_in_turn;
+    usec_t end = clock_monotonic_us() + (budget < SLICE_US ? budget : SLICE_US);
     while (slab_trim() && clock_monotonic_us() < end)
         ;
     return slab_has_surplus();
@@ -489,8 +491,9 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
     } else if (d->limit) {
         defrag_keep_up(d);
     }
+    bool has_empty_slabs = release_empty_slabs(d);
     d->paid_in_turn = 0;
-    if (release_empty_slabs(d) || d->debt)
+    if (has_empty_slabs || d->debt)
         return now;
     return d->stage == STAGE_NONE ? INT64_MAX : d->next_slice;
 }
