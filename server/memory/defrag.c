@@ -172,6 +172,8 @@ static void stop_round(struct defrag *d, usec_t now)
     d->next_look = 0;
 }
 
+/* A purge cannot be interrupted. It still runs inline unless it is large, because a small maxmemory leaves no room to
+ * wait for a thread that may lack CPU. */
 static void purge_heap(const struct footprint *f)
 {
     if (f->heap_idle <= PURGE_INLINE_MAX)
@@ -228,12 +230,13 @@ static usec_t work(struct defrag *d, usec_t budget_us)
  * up, because releasing reclaims memory faster than compaction. */
 static size_t release_idle(struct defrag *d, const struct footprint *f, size_t bytes, size_t scale)
 {
-    usec_t start = clock_monotonic_us(), budget = PAYMENT_US - d->paid_in_turn;
+    usec_t start = clock_monotonic_us(), end = start + PAYMENT_US - d->paid_in_turn;
     bool purges = f->heap_idle >= part(scale, PURGE_MIN) && (f->heap_idle > f->slab_idle || f->slab_idle < bytes);
     if (purges)
         purge_heap(f);
     bytes = excess(bytes, purges ? f->heap_idle : 0);
-    usec_t end = clock_monotonic_us() + (budget > SLICE_US ? budget : SLICE_US);
+    usec_t earliest_end = clock_monotonic_us() + SLICE_US;
+    end = end > earliest_end ? end : earliest_end;
     for (size_t released = 1; bytes && released && clock_monotonic_us() < end; bytes = excess(bytes, released))
         released = slab_release_some(1);
     d->paid_in_turn += clock_monotonic_us() - start;
