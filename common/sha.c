@@ -124,6 +124,13 @@ __attribute__((target("sha,sse4.1"))) static void sha1_block_x86(uint32_t *h, co
 
 #endif
 
+void sha_use_portable_code(void)
+{
+#if defined(__x86_64__)
+    has_sha_instructions = false;
+#endif
+}
+
 static void sha1_block(uint32_t *h, const unsigned char *p)
 {
 #if defined(__x86_64__)
@@ -146,7 +153,7 @@ static const uint32_t sha256_k[64] = {
     0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
 };
 
-static void sha256_block(uint32_t *h, const unsigned char *p)
+static void sha256_block_portable(uint32_t *h, const unsigned char *p)
 {
     uint32_t w[64];
     for (int t = 0; t < 16; t++)
@@ -159,6 +166,7 @@ static void sha256_block(uint32_t *h, const unsigned char *p)
 
     uint32_t v[8]; /* a .. h of the standard */
     memcpy(v, h, sizeof v);
+#pragma GCC unroll 8
     for (int t = 0; t < 64; t++) {
         uint32_t a = v[0], e = v[4];
         uint32_t s1 = rotr(e, 6) ^ rotr(e, 11) ^ rotr(e, 25);
@@ -166,12 +174,52 @@ static void sha256_block(uint32_t *h, const unsigned char *p)
         uint32_t t1 = v[7] + s1 + choose + sha256_k[t] + w[t];
         uint32_t s0 = rotr(a, 2) ^ rotr(a, 13) ^ rotr(a, 22);
         uint32_t majority = (a & v[1]) ^ (a & v[2]) ^ (v[1] & v[2]);
-        memmove(v + 1, v, 7 * sizeof *v);
-        v[4] += t1;
-        v[0] = t1 + s0 + majority;
+        v[7] = v[6], v[6] = v[5], v[5] = e, v[4] = v[3] + t1; /* Unlike memmove, this keeps v in registers. */
+        v[3] = v[2], v[2] = v[1], v[1] = a, v[0] = t1 + s0 + majority;
     }
     for (int i = 0; i < 8; i++)
         h[i] += v[i];
+}
+
+#if defined(__x86_64__)
+
+/* Each pass of the loop does four steps, and w holds the last 16 words of the message schedule. */
+__attribute__((target("sha,sse4.1"))) static void sha256_block_x86(uint32_t *h, const unsigned char *p)
+{
+    const __m128i swap = _mm_set_epi64x(0x0c0d0e0f08090a0b, 0x0405060700010203);
+    const __m128i badc = _mm_shuffle_epi32(_mm_loadu_si128((const __m128i *)h), 0xb1);
+    const __m128i fehg = _mm_shuffle_epi32(_mm_loadu_si128((const __m128i *)h + 1), 0xb1);
+    const __m128i first_feba = _mm_unpacklo_epi64(fehg, badc), first_hgdc = _mm_unpackhi_epi64(fehg, badc);
+    __m128i feba = first_feba, hgdc = first_hgdc, w[4];
+#pragma GCC unroll 16
+    for (int i = 0; i < 16; i++) {
+        if (i < 4) {
+            w[i] = _mm_shuffle_epi8(_mm_loadu_si128((const __m128i *)p + i), swap);
+        } else {
+            __m128i older = _mm_sha256msg1_epu32(w[i % 4], w[(i + 1) % 4]), last = w[(i + 3) % 4];
+            w[i % 4] = _mm_sha256msg2_epu32(_mm_add_epi32(older, _mm_alignr_epi8(last, w[(i + 2) % 4], 4)), last);
+        }
+        __m128i input = _mm_add_epi32(w[i % 4], _mm_loadu_si128((const __m128i *)sha256_k + i));
+        hgdc = _mm_sha256rnds2_epu32(hgdc, feba, input);
+        feba = _mm_sha256rnds2_epu32(feba, hgdc, _mm_unpackhi_epi64(input, input));
+    }
+    feba = _mm_add_epi32(feba, first_feba);
+    hgdc = _mm_add_epi32(hgdc, first_hgdc);
+    _mm_storeu_si128((__m128i *)h, _mm_shuffle_epi32(_mm_unpackhi_epi64(feba, hgdc), 0xb1));
+    _mm_storeu_si128((__m128i *)h + 1, _mm_shuffle_epi32(_mm_unpacklo_epi64(feba, hgdc), 0xb1));
+}
+
+#endif
+
+static void sha256_block(uint32_t *h, const unsigned char *p)
+{
+#if defined(__x86_64__)
+    if (has_sha_instructions) {
+        sha256_block_x86(h, p);
+        return;
+    }
+#endif
+    sha256_block_portable(h, p);
 }
 
 /* ---- feeding blocks ---- */

@@ -33,3 +33,6 @@ void sha256_done(struct sha256 *, unsigned char ret_digest[SHA256_BYTES]);
 /* In one go, as lower-case hex without a NUL. */
 void sha1_hex(char ret_hex[2 * SHA1_BYTES], struct bytes);
 void sha256_hex(char ret_hex[2 * SHA256_BYTES], struct bytes);
+
+/* For tests: stops using the CPU's SHA instructions. */
+void sha_use_portable_code(void);

@@ -42,6 +42,22 @@ Test(sha, a_million_times_a)
     free(text);
 }
 
+Test(sha, the_portable_code_agrees_with_the_cpu_instructions)
+{
+    enum { LENGTHS = 300 };
+    static char text[LENGTHS], digests[2][LENGTHS][2 * SHA1_BYTES + 2 * SHA256_BYTES];
+    for (size_t i = 0; i < LENGTHS; i++)
+        text[i] = (char)(i * 37);
+    for (int pass = 0; pass < 2; pass++) {
+        for (size_t n = 0; n < LENGTHS; n++) {
+            sha1_hex(digests[pass][n], bytes_of(text, n));
+            sha256_hex(digests[pass][n] + (size_t)2 * SHA1_BYTES, bytes_of(text, n));
+        }
+        sha_use_portable_code();
+    }
+    cr_assert_arr_eq(digests[0], digests[1], sizeof digests[0]);
+}
+
 Test(sha, pieces_give_what_the_whole_gives_at_every_length)
 {
     char text[200];
