@@ -41,6 +41,7 @@ struct stream {
     size_t group_bytes;
     struct stream_group *busy;        /* a ring of the groups that have pending entries, or NULL */
     struct stream_id pending_from;    /* No entry below this ID is pending. */
+    struct stream_id pending_to;      /* No entry above this ID is pending. */
     struct stream_id received_by_all; /* No group's `last` is below this ID. */
     uint64_t search_cursor;           /* the position in `groups` where a group was last found to be behind */
 };
@@ -216,6 +217,10 @@ static inline struct stream_group *stream_next_busy(const struct stream_group *g
 {
     return g->next_busy == g->stream->busy ? NULL : g->next_busy;
 }
+
+/* Whether at least one of `n` entries is pending in a group that has pending entries, or in any group. */
+bool stream_group_has_any_pending(const struct stream_group *, const struct stream_id *ids, size_t n);
+bool stream_has_any_pending(struct stream *, const struct stream_id *ids, size_t n);
 
 enum stream_reference {
     STREAM_UNREFERENCED,

@@ -85,6 +85,9 @@ void stream_group_changed(struct stream_group *g)
         return;
     }
     lower_to(&s->pending_from, id_at_id(id_tree_first(&g->pending)));
+    struct stream_id highest = id_at_id(id_tree_last(&g->pending));
+    if (stream_id_cmp(highest, s->pending_to) > 0)
+        s->pending_to = highest;
     enlist(g);
 }
 
@@ -148,14 +151,30 @@ static bool is_unread(struct stream *s, struct stream_id id)
     return false;
 }
 
-static bool is_pending(struct stream *s, struct stream_id id)
+static bool may_be_pending(const struct stream *s, struct stream_id id)
 {
-    if (stream_id_cmp(id, s->pending_from) < 0)
+    return stream_id_cmp(id, s->pending_from) >= 0 && stream_id_cmp(id, s->pending_to) <= 0;
+}
+
+bool stream_group_has_any_pending(const struct stream_group *g, const struct stream_id *ids, size_t n)
+{
+    struct stream_id first = id_at_id(id_tree_first(&g->pending));
+    for (size_t i = 0; i < n; i++)
+        if (stream_id_cmp(ids[i], first) >= 0 && id_tree_find(&g->pending, ids[i]))
+            return true;
+    return false;
+}
+
+bool stream_has_any_pending(struct stream *s, const struct stream_id *ids, size_t n)
+{
+    while (n && !may_be_pending(s, *ids))
+        ids++, n--;
+    if (n == 0)
         return false;
     struct stream_id lowest = STREAM_ID_MAX;
     for (struct stream_group *g = s->busy; g; g = stream_next_busy(g)) {
         work_count(1);
-        if (id_tree_find(&g->pending, id)) {
+        if (stream_group_has_any_pending(g, ids, n)) {
             s->busy = g;
             return true;
         }
@@ -167,5 +186,5 @@ static bool is_pending(struct stream *s, struct stream_id id)
 
 enum stream_reference stream_reference_to(struct stream *s, struct stream_id id)
 {
-    return is_unread(s, id) ? STREAM_UNREAD : is_pending(s, id) ? STREAM_PENDING : STREAM_UNREFERENCED;
+    return is_unread(s, id) ? STREAM_UNREAD : stream_has_any_pending(s, &id, 1) ? STREAM_PENDING : STREAM_UNREFERENCED;
 }

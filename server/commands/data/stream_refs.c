@@ -47,16 +47,14 @@ struct ids {
 static bool any_is_pending(void *ctx, const void *group)
 {
     const struct ids *ids = ctx;
-    const struct stream_group *g = group;
-    for (size_t k = 0; k < ids->n; k++)
-        if (id_tree_find(&g->pending, ids->id[k]))
-            return true;
-    return false;
+    return stream_group_has_any_pending(group, ids->id, ids->n);
 }
 
 /* Removes the entries from the pending lists of all groups, by name so that propagation is deterministic. */
-static void drop_references(struct call *c, struct bytes key, const struct stream *s, struct ids ids)
+static void drop_references(struct call *c, struct bytes key, struct stream *s, struct ids ids)
 {
+    if (!stream_has_any_pending(s, ids.id, ids.n))
+        return;
     struct stream_id *dropped = arena_array(c->arena, ids.n, sizeof(*dropped));
     size_t n;
     struct stream_group **groups = stream_busy_groups_sorted(s, any_is_pending, &ids, &n);

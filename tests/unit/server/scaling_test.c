@@ -392,6 +392,22 @@ Test(scaling, one_old_pending_entry_does_not_make_later_deletions_visit_every_gr
     expect_steps(writer, "XDELEX x ACKED IDS 2 1 3", "[:2 :1]", 2);
 }
 
+Test(scaling, deleting_an_entry_before_or_after_all_pending_ones_visits_no_group)
+{
+    for (int i = 1; i <= 5; i++)
+        run(writer, "XADD x %d f v", i);
+    for (int g = 0; g < 200; g++) {
+        run(writer, "XGROUP CREATE x g%d 2", g);
+        run(writer, "XREADGROUP GROUP g%d c COUNT 1 STREAMS x >", g);
+    }
+    run(writer, "XDELEX x DELREF IDS 1 1"); /* The first search raises the lower bound. */
+    uint64_t before = counters().steps;
+    cr_expect_str_eq(run(writer, "XDELEX x DELREF IDS 2 2 5"), "[:1 :1]");
+    cr_expect_eq(counters().steps, before);
+    cr_expect_str_eq(run(writer, "XDELEX x DELREF IDS 2 4 3"), "[:1 :1]");
+    cr_expect_str_eq(run(writer, "XACK x g199 3"), ":0");
+}
+
 Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
 {
     run(writer, "XADD x 1 f v");
@@ -401,7 +417,7 @@ Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)
     }
     run(writer, "XREADGROUP GROUP g0 busy STREAMS x >");
     expect_steps(writer, "XPENDING x g0", "[:1 '1-0' '1-0' [['busy' '1']]]", 1);
-    expect_steps(writer, "XDELEX x DELREF IDS 1 1", "[:1]", 2);
+    expect_steps(writer, "XDELEX x DELREF IDS 1 1", "[:1]", 3);
 }
 
 Test(scaling, a_flush_ignores_the_watched_keys_of_other_databases)
