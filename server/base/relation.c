@@ -1,5 +1,5 @@
 /* Names and clients (see relation.h). Two tables: names by (space, text), links by (name, side). Most names
- * never get a second link, so the first is found through its name instead. */
+ * never get a second link, so the first is part of its name and needs no allocation or table entry. */
 #include "server/base/relation.h"
 
 #include "common/alloc.h"
@@ -54,6 +54,7 @@ static struct relation_name *new_name(int space, struct bytes text)
     struct relation_name *n = mem_alloc(sizeof(*n) + text.n);
     list_init(&n->links);
     n->links_n = 0;
+    n->founder.side = NULL;
     n->user = NULL;
     n->space = space;
     n->n = (uint32_t)text.n;
@@ -89,9 +90,9 @@ struct relation_name *relation_find(const struct relation *r, int space, struct 
 struct relation_link *relation_find_link(const struct relation *r, const struct relation_name *name,
                                          const struct relation_side *side)
 {
-    if (name->founder && name->founder->side == side)
-        return name->founder;
-    if (name->links_n == (name->founder != NULL))
+    if (name->founder.side == side)
+        return (struct relation_link *)&name->founder;
+    if (name->links_n == (name->founder.side != NULL))
         return NULL;
     const void *pair[2] = { name, side };
     struct bytes key = bytes_of(pair, sizeof(pair));
@@ -110,15 +111,14 @@ struct relation_link *relation_link(struct relation *r, struct relation_side *si
         name = new_name(space, text);
         table_insert(&r->names, &name_kind, hash, name, TABLE_NOT_DUE);
     }
-    struct relation_link *l = mem_alloc(sizeof(*l));
+    struct relation_link *l = name->founder.side ? mem_alloc(sizeof(*l)) : &name->founder;
     *l = (struct relation_link){ .name = name, .side = side, .owner = owner };
     list_push_back(&name->links, &l->in_name);
     list_push_back(&side->links, &l->in_side);
     side->links_n++;
     r->links_n++;
-    if (name->links_n++ == 0)
-        name->founder = l;
-    else
+    name->links_n++;
+    if (l != &name->founder)
         table_insert(&r->links, &link_kind, hash_bytes(link_key(l)), l, TABLE_NOT_DUE);
     return l;
 }
@@ -127,17 +127,17 @@ void relation_unlink(struct relation *r, struct relation_link *l)
 {
     struct relation_name *name = l->name;
     struct table_at at;
-    if (name->founder == l) {
-        name->founder = NULL;
-    } else {
-        at = table_locate(&r->links, hash_bytes(link_key(l)), l);
-        table_remove(&r->links, &link_kind, &at);
-    }
     r->links_n--;
     list_remove(&l->in_name);
     list_remove(&l->in_side);
     l->side->links_n--;
-    mem_free(l);
+    if (l == &name->founder) {
+        l->side = NULL;
+    } else {
+        at = table_locate(&r->links, hash_bytes(link_key(l)), l);
+        table_remove(&r->links, &link_kind, &at);
+        mem_free(l);
+    }
     if (--name->links_n)
         return;
     at = table_locate(&r->names, hash_bytes(name_key(name)), name);

@@ -15,16 +15,6 @@ struct relation {
     uint64_t links_n;
 };
 
-struct relation_name {
-    struct list links;  /* of struct relation_link, by in_name; oldest first, unless the user reorders them */
-    uint64_t links_n;
-    struct relation_link *founder; /* the link that created the name, while it exists */
-    void *user;         /* the user's, NULL at first */
-    int32_t space;
-    uint32_t n;         /* bytes of text */
-    char text[];
-};
-
 struct relation_side { /* a client's links; embedded where the client's interest is kept */
     struct list links;  /* of struct relation_link, by in_side; oldest first */
     uint64_t links_n;
@@ -36,6 +26,17 @@ struct relation_link {
     struct relation_side *side;
     void *owner;                  /* whose side it is: the client */
     uint8_t mark;                 /* the user's */
+};
+
+struct relation_name {
+    struct list links; /* of struct relation_link, by in_name; oldest first, unless the user reorders them */
+    uint64_t links_n;
+    /* Room for one link, usually the first. It is unused while its `side` is NULL. */
+    struct relation_link founder;
+    void *user;                   /* the user's, NULL at first */
+    int32_t space;
+    uint32_t n; /* bytes of text */
+    char text[];
 };
 
 void relation_init(struct relation *);

@@ -52,6 +52,21 @@ Test(relation, a_name_lives_as_long_as_it_has_links)
     cr_expect_eq(r.names.count + r.links.count, 0);
 }
 
+Test(relation, a_new_link_takes_the_room_that_the_first_one_left)
+{
+    struct relation_link *first = relation_link(&r, &a, NULL, 0, BYTES("n"));
+    struct relation_link *second = relation_link(&r, &b, NULL, 0, BYTES("n"));
+    struct relation_name *name = first->name;
+    relation_unlink(&r, first);
+    cr_expect_null(relation_find_link(&r, name, &a));
+    size_t before = mem_used();
+    struct relation_link *third = relation_link(&r, &a, NULL, 0, BYTES("n"));
+    cr_expect_eq(mem_used(), before);
+    cr_expect_eq(relation_find_link(&r, name, &a), third);
+    cr_expect_eq(relation_find_link(&r, name, &b), second);
+    cr_expect_eq(list_first(&name->links), &second->in_name);
+}
+
 Test(relation, a_side_is_linked_to_a_name_once)
 {
     cr_expect_not_null(relation_link(&r, &a, NULL, 0, BYTES("n")));
