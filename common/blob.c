@@ -4,7 +4,8 @@
  * From APART_MIN bytes on, the data has a block apart from the header. Values often have a size such as 16 KiB or
  * 1 MiB, and a header in front would push them into the allocator's next size class, which is 25% larger.
  *
- * Blobs above BLOB_LAZY bytes are freed by a background thread (free_later.h).
+ * Mappings and blobs of BLOB_LAZY bytes or more are freed by a background thread (free_later.h). For smaller blocks,
+ * waking the thread costs more than freeing them, and the next value could not reuse a block that is still queued.
  *
  * A blob that is huge, or large and growing, is a mapping of its own. The kernel can enlarge that without copying it,
  * while the general allocator would copy hundreds of megabytes for one APPEND. But a mapping always starts with new
@@ -20,6 +21,8 @@
 #include "common/relocate.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
+#include "common/thread.h"
+#include "common/work.h"
 
 STATIC_ASSERT(BLOB_LAZY > BLOB_MIN, "small blobs are freed at once");
 
@@ -30,10 +33,10 @@ enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the dat
 #define APART_MIN          ((size_t)8000)
 #define MAPPED_NEW_MIN     ((size_t)MEM_REUSED_MAX)
 #define MAPPED_GROWING_MIN ((size_t)2 * 1024 * 1024)
-#define HUGE_MIN           ((size_t)8 * 1024 * 1024)
+#define MOVED_MIN          ((size_t)1024 * 1024) /* Smaller values are copied into a new mapping. */
+#define HUGE_MIN           ((size_t)BLOB_LAZY)
 #define AT_ONCE_MAX        ((size_t)2 * 1024 * 1024) /* Touching more new pages than this would stall the loop. */
 #define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
-#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and small heap blobs are freed at once. */
 #define REUSE_US           5000000 /* for which the allocator probably keeps the pages of a freed block */
 
 static _Atomic size_t mappings;
@@ -190,7 +193,7 @@ static void free_data(const struct blob *b)
     }
     if (b->cap <= AT_ONCE_MAX)
         mem_mark_used(b->data);
-    if (b->cap > BLOB_LAZY && (b->cap >= HUGE_MIN || free_later_pending() < QUEUED_MAX))
+    if (b->cap >= BLOB_LAZY)
         free_later_block(b->data);
     else
         mem_free(b->data);
@@ -218,7 +221,7 @@ static char *enlarged_data(struct blob *b, size_t bytes)
         return mem_try_remap(b->data, b->cap, bytes);
     if (!wants_mapping(bytes, mapped_growing_min()))
         return mem_try_realloc(b->data, bytes);
-    char *moved = b->n >= BLOB_LAZY ? mem_try_move_to_mapping(b->data, bytes) : NULL;
+    char *moved = b->n >= MOVED_MIN ? mem_try_move_to_mapping(b->data, bytes) : NULL;
     if (moved) {
         atomic_fetch_add(&mappings, 1);
         b->home = HOME_MAPPING;
@@ -251,6 +254,18 @@ struct blob *blob_writable(struct blob *b, size_t cap)
     return copy;
 }
 
+/* Guesses from one page whether a range that is about to be zeroed is resident. Populating resident pages takes as long
+ * as zeroing them. */
+static bool seems_resident(char *p, size_t n)
+{
+    enum { PROBED_MIN = 256 * 1024 }; /* Below it, the system calls cost more than they can save. */
+    if (n < PROBED_MIN)
+        return false;
+    uint64_t before = thread_page_faults();
+    ((volatile char *)p)[n / 2] = 0;
+    return thread_page_faults() == before;
+}
+
 /* The part that was just added to a mapping is zero already. If it is large, it is left untouched, because a bitmap
  * may never use it. */
 void blob_pad(struct blob *b, size_t n, size_t old_cap)
@@ -258,8 +273,10 @@ void blob_pad(struct blob *b, size_t n, size_t old_cap)
     enum { POPULATE_MIN = 2 * 1024 * 1024 }; /* The pages of smaller blobs are usually resident already. */
     ASSERT(b->refs == 1 && b->n <= old_cap && b->n <= n && n <= b->cap);
     size_t end = b->home == HOME_MAPPING && n > old_cap + AT_ONCE_MAX ? old_cap : n;
-    if (blob_allocated(b) >= POPULATE_MIN)
+    if (blob_allocated(b) >= POPULATE_MIN && !seems_resident(b->data + b->n, end - b->n)) {
+        work_count((end - b->n) / POPULATE_MIN);
         mem_populate(b->data + b->n, end - b->n);
+    }
     memset(b->data + b->n, 0, end - b->n);
     b->n = n;
 }

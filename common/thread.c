@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 
 enum { STACK_BYTES = 512 * 1024 };
 
@@ -111,4 +112,11 @@ bool helper_start(struct helper *h)
     h->next = helpers;
     helpers = h;
     return true;
+}
+
+uint64_t thread_page_faults(void)
+{
+    struct rusage usage = { 0 };
+    (void)getrusage(RUSAGE_THREAD, &usage);
+    return (uint64_t)(usage.ru_minflt + usage.ru_majflt);
 }

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #define THREAD_FREEZE SIGUSR2 /* (<signal.h>) all but this one: a crash report stops them by it */
 
@@ -19,6 +20,8 @@ void thread_allow_forks(void);
 
 /* What every thread runs first from now on: the system's business, which is not ours. */
 void thread_at_begin(void (*run)(void));
+
+uint64_t thread_page_faults(void); /* of the calling thread, since it started */
 
 /* A thread that starts with the first work for it and then stays. Static, with `name` and `run`, which never returns;
  * the rest is thread.c's. One thread (the loop's) asks for it. */

@@ -519,7 +519,7 @@ def test_the_loop_and_its_threads_stay_on_their_cpus(start):
                            (["--server_cpulist", first], all_of_them)):
         s = start(args)
         with s.raw() as c:
-            c.cmd("SET", "big", "x" * 5000000)
+            c.cmd("SET", "big", "x" * 10000000)
             c.cmd("UNLINK", "big")
         wait_until(lambda s=s: "blob_free" in _cpus_of_threads(s), 5, what="the thread that frees")
         cpus = _cpus_of_threads(s)

@@ -10,6 +10,7 @@
 #include "common/alloc.h"
 #include "common/free_later.h"
 #include "common/sanitize.h"
+#include "common/work.h"
 #include "page_faults.h"
 
 Test(blob, the_last_reference_frees)
@@ -93,7 +94,7 @@ Test(blob, large_ones_are_freed_by_a_thread)
 {
     size_t before = mem_used();
     for (int i = 0; i < 20; i++)
-        blob_unref(blob_new(0, (i < 4 ? 2 : 8) * BLOB_LAZY + (size_t)i));
+        blob_unref(blob_new(0, (size_t)BLOB_LAZY + (size_t)i));
     wait_until_freed(20);
     cr_assert_eq(free_later_pending(), 0);
     cr_assert_eq(mem_used(), before);
@@ -107,7 +108,7 @@ Test(blob, the_caller_can_free_what_the_thread_has_not_reached)
     struct blob *blobs[BLOBS];
     size_t before = mem_used();
     for (int i = 0; i < BLOBS; i++)
-        blobs[i] = blob_new(0, (size_t)8 * BLOB_LAZY);
+        blobs[i] = blob_new(0, (size_t)BLOB_LAZY);
     for (int i = 0; i < BLOBS; i++)
         blob_unref(blobs[i]);
     free_later_help(SIZE_MAX);
@@ -200,6 +201,28 @@ Test(blob, a_value_that_is_rebuilt_again_and_again_reuses_its_pages)
             (void)sched_yield();
     }
     cr_expect(WITH_ASAN || page_faults() - before < ROUNDS * PAGES / 4);
+}
+
+Test(blob, a_value_of_a_few_megabytes_is_freed_without_the_thread)
+{
+    blob_unref(filled((size_t)4 * MIB));
+    cr_expect_eq(free_later_pending(), 0);
+    cr_expect_eq(free_later_total(), 0);
+}
+
+Test(blob, padding_populates_only_pages_that_are_not_resident)
+{
+    enum { BYTES = 4 * MIB };
+    struct blob *b = blob_new(0, BYTES);
+    for (int is_resident = 0; is_resident < 2; is_resident++) {
+        uint64_t before = work_steps;
+        b->n = 0;
+        blob_pad(b, BYTES, b->cap);
+        cr_expect(holds_only(b, 0));
+        cr_expect(WITH_ASAN || (work_steps == before) == is_resident);
+        memset(b->data, 'x', BYTES);
+    }
+    blob_unref(b);
 }
 
 Test(blob, a_large_value_that_cannot_grow_stays_intact)

@@ -33,9 +33,10 @@ Test(keyspace, strings_get_the_encoding_that_redis_would_choose)
 
 Test(keyspace, any_length_of_string_comes_back)
 {
-    char *text = mem_alloc(3 * BLOB_LAZY);
-    memset(text, 'x', 3 * BLOB_LAZY);
-    for (size_t n = 0; n < 3 * BLOB_LAZY; n = n < 1100 ? n + 1 : n * 3) {
+    enum { LONGEST = 3 * 1024 * 1024 };
+    char *text = mem_alloc(LONGEST);
+    memset(text, 'x', LONGEST);
+    for (size_t n = 0; n < LONGEST; n = n < 1100 ? n + 1 : n * 3) {
         ks_set_string(fx.db, BYTES("k"), bytes_of(text, n), 0, NO_EXPIRE);
         expect_string(get("k"), bytes_of(text, n));
         cr_expect_eq(entry_blob(get("k")) != NULL, n >= BLOB_MIN || !entry_string_is_short(n, 1));
