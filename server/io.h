@@ -347,8 +347,9 @@ void io_scratch_close(struct io_scratch *);                                 /* N
 struct io_tail;
 int io_tail_open(const char *path, struct io_tail **ret_tail); /* made when it is not there; 0 or -errno */
 uint64_t io_tail_size(const struct io_tail *);                 /* bytes */
-/* Bytes written, fewer than there are when the disk is full; or -errno. */
-ssize_t io_tail_write(struct io_tail *, struct bytes);
+/* Writes the parts in order. Returns the bytes written, which are fewer if the disk is full, or -errno. */
+enum { IO_TAIL_PARTS = 3 };
+ssize_t io_tail_write(struct io_tail *, const struct bytes parts[IO_TAIL_PARTS]);
 int io_tail_cut(struct io_tail *, uint64_t size); /* what is behind goes; 0 or -errno */
 /* All that is written is on the disk: 0, or -errno. Once it has failed the file is spoilt: every later call fails. */
 int io_tail_sync(struct io_tail *);

@@ -31,15 +31,24 @@ static int64_t on_effects(void *ctx, struct bytes resp)
 {
     struct aof *a = ctx;
     put_timestamp(a);
-    (void)buf_append(&a->pending, resp);
+    if (aof_may_write_at_once(a, resp.n))
+        (void)aof_write_with(a, a->pending.n, resp);
+    else
+        (void)buf_append(&a->pending, resp);
     return replication_pass(node_replication(a->node));
 }
 
 static int64_t on_command(void *ctx, int argc, const struct bytes *argv)
 {
     struct aof *a = ctx;
+    int longest = 0;
+    for (int i = 1; i < argc; i++)
+        longest = argv[i].n > argv[longest].n ? i : longest;
     put_timestamp(a);
-    propagate_encode(&a->pending, argc, argv);
+    if (aof_may_write_at_once(a, argv[longest].n))
+        (void)aof_write_with(a, propagate_encode_without(&a->pending, argc, argv, longest), argv[longest]);
+    else
+        propagate_encode(&a->pending, argc, argv);
     return replication_pass(node_replication(a->node));
 }
 

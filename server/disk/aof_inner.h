@@ -65,6 +65,10 @@ int aof_rewrite_now(struct aof *); /* 0, or -EBUSY: it is scheduled, or -errno *
 
 /* ---- aof_write.c ---- */
 int aof_write_pending(struct aof *); /* 0, or the -errno that left some of it pending */
+/* The same with more bytes that belong at position `at` of the buffer. They are copied only if the write fails, and
+ * the end of the iteration then tries again and reports the error. */
+int aof_write_with(struct aof *, size_t at, struct bytes more);
+bool aof_may_write_at_once(struct aof *, size_t n); /* whether `n` new bytes should go to aof_write_with */
 void aof_tell_offset(struct aof *, int64_t offset);
 void aof_note_error(struct aof *, int r, const char *doing); /* r: -errno, or 0: it is over */
 _Noreturn void aof_give_up(struct aof *, int r, const char *doing); /* ends the process */

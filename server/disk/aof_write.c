@@ -211,19 +211,37 @@ static bool postpone(struct aof *a, usec_t now)
     return false;
 }
 
-/* 0, or the -errno that left some of it pending. */
-int aof_write_pending(struct aof *a)
+/* A large buffer means that a write has just failed or was postponed, or that it is too late to save much. */
+bool aof_may_write_at_once(struct aof *a, size_t n)
+{
+    enum { AT_ONCE_MIN = 128 * 1024 }; /* Copying fewer bytes costs less than another system call. */
+    return n >= AT_ONCE_MIN && a->pending.n < AT_ONCE_MIN && !a->error &&
+           !postpone(a, io_now_monotonic(node_io(a->node)));
+}
+
+static void insert(struct buf *b, size_t at, struct bytes more)
+{
+    size_t behind = b->n - at;
+    if (more.n == 0 || buf_append(b, more) < 0)
+        return;
+    memmove(b->p + at + more.n, b->p + at, behind);
+    memcpy(b->p + at, more.p, more.n);
+}
+
+int aof_write_with(struct aof *a, size_t at, struct bytes more)
 {
     bool busy;
     int error;
     uint64_t before = io_tail_size(a->tail);
     usec_t began = clock_monotonic_us();
-    ssize_t n = io_tail_write(a->tail, buf_bytes(&a->pending));
+    const char *p = a->pending.n ? a->pending.p : "";
+    struct bytes parts[IO_TAIL_PARTS] = { bytes_of(p, at), more, bytes_of(p + at, a->pending.n - at) };
+    ssize_t n = io_tail_write(a->tail, parts);
     (void)io_tail_synced(a->tail, &busy, &error);
     bool child = snapshot_running(saving_snapshots(node_saving(a->node)));
     note_cost(a, "aof-write", busy ? "aof-write-pending-fsync" : child ? "aof-write-active-child" : "aof-write-alone",
               &node_stats(a->node)->worst.aof_write, began);
-    if (n == (ssize_t)a->pending.n) {
+    if (n == (ssize_t)(a->pending.n + more.n)) {
         if (a->pending.n > a->pending.cap / 4)
             a->filled_at = began;
         buf_clear(&a->pending);
@@ -232,9 +250,15 @@ int aof_write_pending(struct aof *a)
         return 0;
     }
     int r = n < 0 ? (int)n : -ENOSPC;
+    insert(&a->pending, at, more);
     if (n > 0 && io_tail_cut(a->tail, before) < 0) /* half a command must not be followed by another */
         buf_consume(&a->pending, (size_t)n);
     return r;
+}
+
+int aof_write_pending(struct aof *a)
+{
+    return aof_write_with(a, 0, BYTES(""));
 }
 
 /* Growing the buffer again for each write would cost more than the write, so it stays while large writes continue. */

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdint.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "common/alloc.h"
@@ -65,11 +66,25 @@ uint64_t io_tail_size(const struct io_tail *t)
     return t->size;
 }
 
-ssize_t io_tail_write(struct io_tail *t, struct bytes b)
+/* Describes what follows the first `done` bytes of the parts. Returns the number of vectors. */
+static int remaining(const struct bytes parts[IO_TAIL_PARTS], size_t done, struct iovec ret_iov[IO_TAIL_PARTS])
+{
+    int n = 0;
+    for (int i = 0; i < IO_TAIL_PARTS; i++) {
+        size_t skipped = done < parts[i].n ? done : parts[i].n;
+        if (skipped < parts[i].n)
+            ret_iov[n++] = (struct iovec){ (char *)parts[i].p + skipped, parts[i].n - skipped };
+        done -= skipped;
+    }
+    return n;
+}
+
+ssize_t io_tail_write(struct io_tail *t, const struct bytes parts[IO_TAIL_PARTS])
 {
     size_t done = 0;
-    while (done < b.n) {
-        ssize_t k = write(t->fd, b.p + done, b.n - done);
+    struct iovec iov[IO_TAIL_PARTS];
+    for (int n; (n = remaining(parts, done, iov)) > 0;) {
+        ssize_t k = n == 1 ? write(t->fd, iov->iov_base, iov->iov_len) : writev(t->fd, iov, n);
         if (k < 0 && errno == EINTR)
             continue;
         if (k < 0 && done == 0)

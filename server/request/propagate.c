@@ -142,18 +142,27 @@ static void put_header(struct buf *b, char type, int64_t v)
     buf_append(b, BYTES("\r\n"));
 }
 
-void propagate_encode(struct buf *b, int argc, const struct bytes *argv)
+size_t propagate_encode_without(struct buf *b, int argc, const struct bytes *argv, int omitted)
 {
-    size_t most = HEADER_MAX;
+    size_t most = HEADER_MAX, gap = 0;
     for (int i = 0; i < argc; i++)
-        most += HEADER_MAX + argv[i].n;
+        most += HEADER_MAX + (i == omitted ? 0 : argv[i].n);
     (void)buf_reserve(b, most); /* Growing behind a large argument would copy it again. */
     put_header(b, '*', argc);
     for (int i = 0; i < argc; i++) {
         put_header(b, '$', (int64_t)argv[i].n);
-        buf_append(b, argv[i]);
+        if (i == omitted)
+            gap = b->n;
+        else
+            buf_append(b, argv[i]);
         buf_append(b, BYTES("\r\n"));
     }
+    return gap;
+}
+
+void propagate_encode(struct buf *b, int argc, const struct bytes *argv)
+{
+    (void)propagate_encode_without(b, argc, argv, -1);
 }
 
 static void recycle(struct buf *b)

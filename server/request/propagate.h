@@ -22,6 +22,8 @@ struct propagate_sink {
 };
 
 void propagate_encode(struct buf *, int argc, const struct bytes *argv); /* Appends the command in RESP. */
+/* The same without the content of one argument. Returns the position in the buffer where that content belongs. */
+size_t propagate_encode_without(struct buf *, int argc, const struct bytes *argv, int omitted);
 
 struct propagate *propagate_new(void);
 void propagate_free(struct propagate *);

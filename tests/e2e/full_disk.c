@@ -9,12 +9,14 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 struct board {
@@ -74,6 +76,22 @@ ssize_t write(int fd, const void *p, size_t n)
 {
     size_t k = fits(fd, n);
     return k || !n ? REAL(write)(fd, p, k) : full();
+}
+
+ssize_t writev(int fd, const struct iovec *iov, int count)
+{
+    struct iovec taken[IOV_MAX];
+    size_t n = 0;
+    for (int i = 0; i < count; i++)
+        n += iov[i].iov_len;
+    size_t left = fits(fd, n);
+    if (n && !left)
+        return full();
+    for (int i = 0; i < count; i++) {
+        taken[i] = (struct iovec){ iov[i].iov_base, iov[i].iov_len < left ? iov[i].iov_len : left };
+        left -= taken[i].iov_len;
+    }
+    return REAL(writev)(fd, taken, count);
 }
 
 static ssize_t write_at(__typeof__(&pwrite64) real, int fd, const void *p, size_t n, off64_t at)

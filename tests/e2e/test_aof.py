@@ -471,6 +471,16 @@ def test_large_values_are_appended_in_order(start, with_replica):
             wait_until(lambda: content(c) == before)
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("options", [[], ["EX", 1000]])
+def test_a_large_value_is_not_copied_into_the_buffer(start, options):
+    s = start(ON + ["--appendfsync", "no"])
+    with s.raw() as c:
+        c.cmd("SET", "big", b"x" * 500000, *options)
+    assert int(s.info("persistence")["aof_current_size"]) > 500000
+    assert int(s.info("memory")["mem_aof_buffer"]) < 100000
+
+
 def test_functions_and_large_values(start):
     s = start(ON)
     with s.raw() as c:

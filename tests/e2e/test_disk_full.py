@@ -4,6 +4,7 @@ goes well again when there is room. `full_disk.c` is the disk."""
 import contextlib
 import mmap
 import os
+import random
 import shutil
 import signal
 import struct
@@ -12,7 +13,7 @@ import subprocess
 import pytest
 
 from fixtures import FACTS
-from harness import Error, wait_until
+from harness import Error, encode, wait_until
 from replication_harness import FAST, Proxy, caught_up, linked, of_master, write_much
 from test_persist import content, fill, persistence, wait_saved
 
@@ -227,6 +228,28 @@ def test_a_rewrite_writes_what_had_found_no_room(start, disk):
     s.start()
     with s.raw() as c:
         wait_until(lambda: c.cmd("DBSIZE") == n + 1, 5, what="all keys to be loaded")
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_a_large_value_that_finds_no_room_is_appended_later(start, disk, in_transaction):
+    s = start(["--appendonly", "yes", "--appendfsync", "no"], env=disk.env)
+    path = os.path.join(s.dir, "appendonlydir", "appendonly.aof.1.incr.aof")
+    commands = [["MSET", "a", 1, "big", random.Random(1).randbytes(300000), "b", 2]]
+    if in_transaction:
+        commands = [["MULTI"], *commands, ["INCR", "b"], ["EXEC"]]
+    with s.raw() as c:
+        c.cmd("SET", "first", 1)
+        with open(path, "rb") as f:
+            before = f.read()
+        disk.full_after(0)
+        for command in commands:
+            c.cmd(*command)
+        assert isinstance(c.cmd("SET", "rejected", 1), Error)
+        assert os.path.getsize(path) == len(before)
+        assert disk.free()
+        wait_until(lambda: s.info("persistence")["aof_buffer_length"] == "0")
+    with open(path, "rb") as f:
+        assert f.read() == before + b"".join(map(encode, commands))
 
 
 def test_a_first_append_only_file_that_finds_no_room(start, disk):
