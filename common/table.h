@@ -134,8 +134,9 @@ void *table_random(const struct table *, struct prng *);
 enum table_sample { TABLE_SAMPLE_ALL, TABLE_SAMPLE_VOLATILE };
 unsigned table_sample(const struct table *, uint64_t hash, enum table_sample, unsigned buckets,
                       void **ret_items, unsigned max);
-/* The same from a segment that has volatile items, chosen by `pick` (any number). */
-unsigned table_sample_due(const struct table *, uint64_t pick, void **ret_items, unsigned max);
+/* The same from a segment that has volatile items, chosen by `pick` (any number). `max` must not be 0. The result is
+ * 0 only if the table has no volatile item. It can make table_next_due later. */
+unsigned table_sample_due(struct table *, uint64_t pick, void **ret_items, unsigned max);
 
 /* ---- items that are due ---- */
 /* No volatile item is due before this time. TABLE_NOT_DUE: there is none. It may be too early,

@@ -7,6 +7,7 @@
  * their old bucket's time with them, which is again early enough. */
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/prng.h"
 #include "common/table_inner.h"
 
 #define HEADROOM                                                                                   \
@@ -301,15 +302,9 @@ void *table_earliest(struct table *t, const struct table_kind *kind)
     return NULL;
 }
 
-unsigned table_sample_due(const struct table *t, uint64_t pick, void **ret_items, unsigned max)
+static unsigned sample_segment(struct table_place p, uint32_t first, void **ret_items, unsigned max)
 {
-    if (!t->due || t->due->n == 0)
-        return 0;
-    struct heap_node *node = t->due->slots[pick % t->due->n].node;
-    const struct timed_segment *s = HEAP_ITEM(node, struct timed_segment, node);
-    struct table_place p = table_place(t, s->hash);
     unsigned items = 0;
-    uint32_t first = (uint32_t)(pick >> 32) % p.n;
     for (uint32_t i = 0; i < p.n && items < max; i++) {
         uint32_t j = (first + i) % p.n;
         for (unsigned slot = 0; slot < TABLE_SLOTS && place_times(p)[j] != DUE_NONE && items < max;
@@ -319,4 +314,20 @@ unsigned table_sample_due(const struct table *t, uint64_t pick, void **ret_items
         }
     }
     return items;
+}
+
+/* A segment stays in the heap after its last volatile item is removed. It leaves when a sample finds it empty. */
+unsigned table_sample_due(struct table *t, uint64_t pick, void **ret_items, unsigned max)
+{
+    for (uint64_t state = pick; t->due && t->due->n > 0; pick = prng_split(&state)) {
+        struct timed_segment *s = HEAP_ITEM(t->due->slots[pick % t->due->n].node, struct timed_segment, node);
+        struct table_place p = table_place(t, s->hash);
+        unsigned items = sample_segment(p, (uint32_t)(pick >> 32) % p.n, ret_items, max);
+        if (items)
+            return items;
+        for (uint32_t i = 0; i < p.n; i++)
+            place_times(p)[i] = DUE_NONE;
+        segment_set_min(t, s, TABLE_NOT_DUE);
+    }
+    return 0;
 }

@@ -297,12 +297,15 @@ unsigned slots_sample(const struct slots *s, struct prng *r, enum table_sample w
     return n;
 }
 
-unsigned slots_sample_due(const struct slots *s, struct prng *r, void **ret_items, unsigned max)
+unsigned slots_sample_due(struct slots *s, struct prng *r, void **ret_items, unsigned max)
 {
-    if (s->due.n == 0)
-        return 0;
-    const struct slot *slot = HEAP_ITEM(s->due.slots[prng_below(r, s->due.n)].node, struct slot, due);
-    return table_sample_due(&slot->table, prng_u64(r), ret_items, max);
+    unsigned n = 0;
+    while (n == 0 && s->due.n > 0) {
+        struct slot *slot = HEAP_ITEM(s->due.slots[prng_below(r, s->due.n)].node, struct slot, due);
+        n = table_sample_due(&slot->table, prng_u64(r), ret_items, max);
+        renew_due(s, slot);
+    }
+    return n;
 }
 
 uint64_t slots_table_slots(const struct slots *s)

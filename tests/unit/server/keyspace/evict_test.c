@@ -196,6 +196,27 @@ Test(evict, few_volatile_keys_among_many_are_found)
     cr_expect_eq(db_size(fx.db), KEYS - 4);
 }
 
+/* The table still lists the places where keys had an expiry, and most of them no longer have such a key. */
+Test(evict, the_last_volatile_keys_are_found_after_many_others_lost_their_expiry)
+{
+    static const int policies[] = { POLICY_VOLATILE_RANDOM, POLICY_VOLATILE_LRU, POLICY_VOLATILE_LFU };
+    enum { MANY = 200000, FEW = 4 };
+    char text[24];
+    fx.config.maxmemory = 1;
+    fx.config.maxmemory_eviction_tenacity = 100;
+    for (size_t p = 0; p < sizeof policies / sizeof *policies; p++) {
+        for (uint64_t i = 0; i < MANY; i++)
+            ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, START + 1000);
+        for (uint64_t i = FEW; i < MANY; i++)
+            ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, NO_EXPIRE);
+        cr_assert_eq(db_volatile(fx.db), FEW);
+        fx.config.maxmemory_policy = policies[p];
+        cr_expect_eq(ks_evict(fx.ks, 0, clock_monotonic_us), EVICT_FAIL);
+        cr_expect_eq(db_volatile(fx.db), 0, "policy %d", policies[p]);
+        cr_expect_eq(db_size(fx.db), MANY - FEW, "policy %d", policies[p]);
+    }
+}
+
 static usec_t slow_us;
 static usec_t slow_clock(void)
 {
