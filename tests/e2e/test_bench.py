@@ -359,17 +359,19 @@ def test_expiry_tells_the_slowest_turn():
 
 
 @pytest.mark.slow
-def test_stalls_reports_every_operation():
+@pytest.mark.parametrize("mode", [[], ["--cluster"]])
+def test_stalls_reports_every_operation(mode):
     server = program("OURO_SERVER", ROOT / "build/ouro-server")
     out = subprocess.run([ROOT / "tools/bench/stalls", "--server", server, "--keys", "100000", "--elements", "1000",
-                          "--megabytes", "3", "--rounds", "1", "--json",
+                          "--megabytes", "3", "--maxmemory", "8", "--rounds", "1", "--json", *mode,
                           "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
                          capture_output=True, text=True, timeout=120, check=False)
     assert out.returncode == 0, out.stderr
     rows = json.loads(out.stdout)
     assert {"Table growth", "Second fork", "Eviction", "FLUSHALL", "Expiration of a hash", "APPEND"} < set(rows)
     assert {"XTRIM to 1,000 elements", "XGROUP DELCONSUMER", "GETDEL of a string", "Control: reading memory"} < set(rows)
-    assert "Eviction while keys expire" in rows
+    assert {"Eviction while keys expire", "Small values displace large ones"} < set(rows)
+    assert all((row["max_without_damon_ms"] or 0) <= row["max_ms"] for row in rows.values()), rows
     assert all(0 <= row["p90_ms"] <= row["max_ms"] for row in rows.values()) and rows["APPEND"]["max_ms"] > 0, rows
 
 
