@@ -150,6 +150,17 @@ static size_t read_stat(const char *name)
     return mallctl(name, &value, &n, NULL, 0) == 0 ? value : 0;
 }
 
+/* See raw_alloc. jemalloc 5.3.0 cannot be configured to omit these pages. */
+static size_t padding_pages(void)
+{
+    bool is_padded = false;
+    size_t n = sizeof is_padded;
+    if (mallctl("opt.cache_oblivious", &is_padded, &n, NULL, 0) != 0 || !is_padded)
+        return 0;
+    size_t freed = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".large.ndalloc"));
+    return read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".large.nmalloc")) - freed;
+}
+
 static _Thread_local usec_t stats_until; /* until then the figures of the last call are good enough */
 
 void mem_stats_read(struct mem_stats *ret_stats)
@@ -157,14 +168,15 @@ void mem_stats_read(struct mem_stats *ret_stats)
     uint64_t epoch = 1;
     size_t n = sizeof epoch;
     (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
-    size_t mapped = atomic_load(&mapped_bytes);
+    size_t mapped = atomic_load(&mapped_bytes), page = read_stat("arenas.page");
     *ret_stats = (struct mem_stats){
         .allocated = read_stat("stats.allocated") + mapped,
         .active = read_stat("stats.active") + mapped,
         .resident = read_stat("stats.resident") + mapped,
         .retained = read_stat("stats.retained"),
         .metadata = read_stat("stats.metadata"),
-        .dirty = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".pdirty")) * read_stat("arenas.page"),
+        .dirty = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".pdirty")) * page,
+        .padding = padding_pages() * page,
     };
 }
 
@@ -235,9 +247,14 @@ void *mem_move(void *p)
     return copy;
 }
 
-void mem_purge_heap(void)
+void mem_flush_thread_cache(void)
 {
     (void)mallctl("thread.tcache.flush", NULL, NULL, NULL, 0);
+}
+
+void mem_purge_heap(void)
+{
+    mem_flush_thread_cache();
     (void)mallctl(NAME_WITH("arena.", MALLCTL_ARENAS_ALL, ".purge"), NULL, NULL, NULL, 0);
     stats_until = 0;
 }
@@ -317,6 +334,10 @@ void *mem_move(void *p)
     void *copy = mem_dup(p, raw_usable(p));
     mem_free(p);
     return copy;
+}
+
+void mem_flush_thread_cache(void)
+{
 }
 
 void mem_purge_heap(void)

@@ -71,7 +71,8 @@ void mem_fail_over(size_t n);
 /* What the allocator reports, for INFO memory and MEMORY STATS; all bytes; zeros without jemalloc. */
 struct mem_stats {
     size_t allocated, active, resident, retained, metadata;
-    size_t dirty; /* free pages that are still resident */
+    size_t dirty;   /* free pages that are still resident */
+    size_t padding; /* the part of `active` that is the extra page of each large block */
 };
 void mem_stats_get(struct mem_stats *ret_stats); /* may be 100 ms old if mem_used() has hardly changed */
 void mem_stats_read(struct mem_stats *ret_stats); /* always current; takes about 10 us */
@@ -82,6 +83,7 @@ uint64_t mem_allocated_ever(void);
  * if this is its last block, and otherwise 0. */
 bool mem_is_sparse(const void *p, size_t *ret_emptied);
 void *mem_move(void *p); /* frees the block and returns a copy; see relocate.h */
+void mem_flush_thread_cache(void); /* makes the cached blocks of the calling thread available for a purge */
 void mem_purge_heap(void); /* mem_purge without the slabs; any thread may call it */
 void mem_purge(void);             /* gives free pages back to the kernel */
 /* Whether a thread of the allocator's gives them back as they age, or whoever allocates, some milliseconds for hundreds

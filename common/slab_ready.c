@@ -11,7 +11,6 @@
 #include <stdbool.h>
 #include <time.h>
 
-#include "common/alloc.h"
 #include "common/assert.h"
 #include "common/thread.h"
 
@@ -21,7 +20,6 @@ static sem_t wanted;
 static _Atomic(char *) ready;
 static atomic_bool under_way; /* one is to be made ready */
 
-static atomic_bool purge_wanted;
 static atomic_bool collapse_wanted, collapse_allowed;
 
 /* At the start of a chunk that is to be released. */
@@ -90,8 +88,6 @@ static bool attend_requests(void)
     if (makes)
         make_ready();
     release_gone();
-    if (atomic_exchange(&purge_wanted, false))
-        mem_purge_heap();
     return makes;
 }
 
@@ -156,13 +152,5 @@ void chunks_collapse_later(bool on)
 {
     atomic_store(&collapse_allowed, on);
     if (on && start_maker() && !atomic_exchange(&collapse_wanted, true))
-        (void)sem_post(&wanted);
-}
-
-void heap_purge_later(void)
-{
-    if (!start_maker())
-        mem_purge_heap();
-    else if (!atomic_exchange(&purge_wanted, true))
         (void)sem_post(&wanted);
 }

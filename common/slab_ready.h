@@ -22,5 +22,3 @@ size_t chunk_drop_ready(void);
 
 /* Makes the thread call chunk_collapse for all chunks, or stop doing so. */
 void chunks_collapse_later(bool on);
-/* Makes the thread call mem_purge_heap, which takes milliseconds for hundreds of megabytes. */
-void heap_purge_later(void);

@@ -371,13 +371,24 @@ unsigned long long process_thread_faults(void)
     return (unsigned long long)u.ru_minflt + (unsigned long long)u.ru_majflt;
 }
 
-unsigned long long process_rss(void)
+static unsigned long long read_rss(bool with_files)
 {
     char text[256];
-    unsigned long long size, resident;
-    if (read_small("/proc/self/statm", text, sizeof(text)) < 0 || sscanf(text, "%llu %llu", &size, &resident) != 2)
+    unsigned long long size, resident, files;
+    if (read_small("/proc/self/statm", text, sizeof(text)) < 0 ||
+        sscanf(text, "%llu %llu %llu", &size, &resident, &files) != 3)
         return 0;
-    return resident * (unsigned long long)sysconf(_SC_PAGESIZE);
+    return (with_files ? resident : resident - files) * (unsigned long long)sysconf(_SC_PAGESIZE);
+}
+
+unsigned long long process_rss(void)
+{
+    return read_rss(true);
+}
+
+unsigned long long process_anonymous_rss(void)
+{
+    return read_rss(false);
 }
 
 unsigned long long process_private_dirty(void)

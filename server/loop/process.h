@@ -127,6 +127,7 @@ struct process_thread {
 void process_thread_get(struct process_thread *ret_thread);
 unsigned long long process_thread_faults(void); /* page faults of this thread */
 unsigned long long process_rss(void);          /* bytes resident */
+unsigned long long process_anonymous_rss(void); /* the same without mapped files; 0 if unknown */
 /* Bytes of memory that are this process's own copy: in a child, what was copied since the fork. Takes the longer the
  * more memory there is. */
 unsigned long long process_private_dirty(void);

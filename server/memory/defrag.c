@@ -7,7 +7,7 @@
  * Pressure is the resident memory above maxmemory that cannot simply be released, in thousandths of maxmemory. From
  * PRESSURE_START on, each newly allocated byte incurs a debt of compaction time, which commands pay before they run.
  * The rate doubles with each PRESSURE_DOUBLING, so it finds the level that the data and the machine need. Without
- * pressure, rounds run in the background with a share of the CPU.
+ * pressure, or if it comes from lowering maxmemory, rounds run in the background with a share of the CPU.
  *
  * Time slices achieve little when the process lacks CPU or a command writes megabytes. From PRESSURE_CRITICAL on, work
  * is therefore counted instead of timed: a command that makes the process grow visits its share of all blocks, so that
@@ -16,9 +16,9 @@
 
 #include "common/alloc.h"
 #include "common/free_later.h"
+#include "common/heap_purge.h"
 #include "common/relocate.h"
 #include "common/slab.h"
-#include "common/slab_ready.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
@@ -54,18 +54,17 @@ enum {
     LOOK_EVERY_MAX = 60,
 };
 
-#define MIB              ((size_t)1024 * 1024)
-#define SCALE_MIN        (16 * MIB) /* Below it, fixed overheads would look like pressure. */
-#define HOLES_MIN        MIB        /* for a round without pressure, which also needs a fifth of the used memory */
-#define PURGE_INLINE_MAX (12 * MIB)
-#define RELEASE_FACTOR   2 /* bytes that are released per allocated byte, if the process is close to the bound */
-#define DEBT_START_NS    4 /* per byte */
+#define MIB            ((size_t)1024 * 1024)
+#define SCALE_MIN      (16 * MIB) /* Below it, fixed overheads would look like pressure. */
+#define HOLES_MIN      MIB        /* for a round without pressure, which also needs a fifth of the used memory */
+#define RELEASE_FACTOR 2 /* bytes that are released per allocated byte, if the process is close to the bound */
+#define DEBT_START_NS  4 /* per byte */
 
 enum stage { STAGE_NONE, STAGE_PLAN, STAGE_MOVE };
 
 struct defrag {
     struct node *node;
-    struct footprint empty; /* at the start */
+    struct footprint_baseline empty;
     enum stage stage;
     int cpu_percent;   /* for the background slices of the current round */
     usec_t next_slice; /* or, between rounds, the next measurement */
@@ -84,9 +83,11 @@ struct defrag {
     uint64_t limit;                 /* maxmemory at the last measurement */
     uint64_t next_look, charged_to; /* values of footprint_growth_bound */
     size_t smallest;                /* footprint since the limit last changed under low pressure */
+    bool has_grown;                 /* since it was that small */
     size_t pressure;
     size_t pinned;  /* footprint without free pages, at the last measurement */
     size_t overrun; /* its growth under critical pressure, less what has been paid for with work */
+    bool is_close;  /* to the bound, including free pages */
     size_t surplus; /* bytes that are to be released regardless of time */
     usec_t debt, paid_in_turn;
 };
@@ -105,7 +106,7 @@ struct defrag *defrag_new(struct node *node)
 {
     struct defrag *d = mem_zalloc(sizeof(*d));
     d->node = node;
-    d->empty = footprint_read();
+    d->empty = footprint_baseline();
     return d;
 }
 
@@ -125,18 +126,26 @@ static bool may_move(const struct defrag *d)
     return !loading_reads_snapshot(node_loading(d->node)) && !ks_is_shared(node_keyspace(d->node));
 }
 
-/* Leaves out the overhead that the empty server had. */
-static struct footprint measure(const struct defrag *d)
-{
-    struct footprint f = footprint_read();
-    f.total = excess(f.total, excess(d->empty.total, d->empty.used + d->empty.slab_idle + d->empty.heap_idle));
-    f.heap_holes = excess(f.heap_holes, d->empty.heap_holes);
-    return f;
-}
-
 static size_t holes_of(const struct footprint *f)
 {
     return f->slab_holes + f->heap_holes;
+}
+
+/* ---- the budget of an iteration ---- */
+
+/* Returns the time that the next slice gets: `most`, or less if the budget is nearly used up. It can be negative. */
+static usec_t slice_length(const struct defrag *d, usec_t most)
+{
+    usec_t left = PAYMENT_US - d->paid_in_turn;
+    return left < most ? left : most;
+}
+
+/* Charges the slice that began at `start`, and returns its length. */
+static usec_t end_slice(struct defrag *d, usec_t start)
+{
+    usec_t took = clock_monotonic_us() - start;
+    d->paid_in_turn += took;
+    return took;
 }
 
 /* ---- rounds ---- */
@@ -172,26 +181,16 @@ static void stop_round(struct defrag *d, usec_t now)
     d->next_look = 0;
 }
 
-/* A purge cannot be interrupted. It still runs inline unless it is large, because a small maxmemory leaves no room to
- * wait for a thread that may lack CPU. */
-static void purge_heap(const struct footprint *f)
-{
-    if (f->heap_idle <= PURGE_INLINE_MAX)
-        mem_purge_heap();
-    else
-        heap_purge_later();
-}
-
 static void finish_round(struct defrag *d, usec_t now)
 {
-    struct footprint f = measure(d);
+    struct footprint f = footprint_read(&d->empty);
     bool gained_little = relocate_stats().emptied_bytes - d->emptied_at_start < d->holes_at_start / 8;
     size_t tried = holes_of(&f) < d->holes_at_start ? holes_of(&f) : d->holes_at_start; /* The plan knew no others. */
     d->stuck = gained_little ? tried : 0;
     d->stuck_until = now + RETRY_US + (d->spent * REST_FACTOR * REST_FACTOR);
     d->not_before = now + PATIENCE_US + (d->spent * REST_FACTOR);
     if (d->has_heap_holes && d->pressure < PRESSURE_START)
-        purge_heap(&f);
+        heap_purge_later();
     stop_round(d, now);
 }
 
@@ -212,8 +211,7 @@ static bool continue_round(struct defrag *d, usec_t end)
     return ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, end - clock_monotonic_us());
 }
 
-/* Returns the time that it took. */
-static usec_t work(struct defrag *d, usec_t budget_us)
+static void work(struct defrag *d, usec_t budget_us)
 {
     usec_t start = clock_monotonic_us();
     bool over = continue_round(d, start + budget_us);
@@ -221,25 +219,28 @@ static usec_t work(struct defrag *d, usec_t budget_us)
     d->spent += end - start;
     if (over)
         finish_round(d, end);
-    return end - start;
 }
 
 /* ---- under maxmemory ---- */
 
-/* Releases up to `bytes` and returns the bytes that remain. It gets a short slice even if the iteration's time is used
- * up, because releasing reclaims memory faster than compaction. */
-static size_t release_idle(struct defrag *d, const struct footprint *f, size_t bytes, size_t scale)
+/* Starts a purge of the heap if that helps to release `bytes`, and returns the bytes that remain. */
+static size_t purge_heap(const struct footprint *f, size_t bytes, size_t scale)
 {
-    usec_t start = clock_monotonic_us(), end = start + PAYMENT_US - d->paid_in_turn;
-    bool purges = f->heap_idle >= part(scale, PURGE_MIN) && (f->heap_idle > f->slab_idle || f->slab_idle < bytes);
-    if (purges)
-        purge_heap(f);
-    bytes = excess(bytes, purges ? f->heap_idle : 0);
-    usec_t earliest_end = clock_monotonic_us() + SLICE_US;
-    end = end > earliest_end ? end : earliest_end;
+    if (f->heap_idle < part(scale, PURGE_MIN) || (f->heap_idle <= f->slab_idle && f->slab_idle >= bytes))
+        return bytes;
+    heap_purge_later();
+    return excess(bytes, f->heap_idle);
+}
+
+/* Releases up to `bytes` of empty slabs and returns the bytes that remain. It gets a short slice even if the
+ * iteration's time is used up, because releasing reclaims memory faster than compaction. */
+static size_t release_slabs(struct defrag *d, size_t bytes)
+{
+    usec_t start = clock_monotonic_us(), length = slice_length(d, PAYMENT_US);
+    usec_t end = start + (length > SLICE_US ? length : SLICE_US);
     for (size_t released = 1; bytes && released && clock_monotonic_us() < end; bytes = excess(bytes, released))
         released = slab_release_some(1);
-    d->paid_in_turn += clock_monotonic_us() - start;
+    (void)end_slice(d, start);
     return bytes;
 }
 
@@ -264,7 +265,7 @@ static bool is_critical(size_t above, uint64_t grown, size_t scale)
 /* Measures the pressure, and acts on it. `grown` is the number of bytes that the last commands allocated. */
 static void look(struct defrag *d, uint64_t growth, uint64_t grown)
 {
-    struct footprint f = measure(d);
+    struct footprint f = footprint_read(&d->empty);
     usec_t now = clock_monotonic_us();
     size_t base = base_of(d, f.used);
     size_t scale = base > SCALE_MIN ? base : SCALE_MIN;
@@ -272,14 +273,17 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
     /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
     d->smallest = f.total < d->smallest ? f.total : d->smallest;
-    bool has_grown = f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
+    d->has_grown = f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
     size_t pinned = excess(f.total, f.slab_idle + f.heap_idle);
-    bool must_compact = has_grown && is_critical(excess(pinned, base), grown, scale);
+    bool must_compact = d->has_grown && is_critical(excess(pinned, base), grown, scale);
     d->overrun = must_compact ? d->overrun + excess(pinned, d->pinned) : 0;
     d->pinned = pinned;
-    size_t left = above > part(scale, IDLE_MAX) ? release_idle(d, &f, above - part(scale, IDLE_KEPT), scale) : 0;
+    size_t left = 0;
+    if (above > part(scale, IDLE_MAX))
+        left = release_slabs(d, purge_heap(&f, above - part(scale, IDLE_KEPT), scale));
+    d->is_close = d->has_grown && is_critical(above, grown, scale);
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
-    d->surplus = has_grown && is_critical(above, grown, scale) ? left : 0;
+    d->surplus = d->is_close ? left : 0;
     bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
     if (is_urgent && d->stage == STAGE_NONE && may_move(d) && !ks_has_garbage(node_keyspace(d->node)))
         begin_round(d, &f, options_of(d)->defrag_cycle_max, now);
@@ -310,17 +314,15 @@ static void charge(struct defrag *d, uint64_t bytes)
 static void pay(struct defrag *d)
 {
     struct keyspace *ks = node_keyspace(d->node);
-    usec_t budget = PAYMENT_US - d->paid_in_turn;
-    budget = budget < d->debt ? budget : d->debt;
+    usec_t budget = slice_length(d, d->debt);
     if (budget <= 0)
         return;
     usec_t start = clock_monotonic_us();
     if (!ks_has_garbage(ks))
-        (void)work(d, budget);
+        work(d, budget);
     else if (!ks_lazyfree_step(ks, clock_monotonic_us, budget))
         d->next_look = 0;
-    usec_t took = clock_monotonic_us() - start;
-    d->paid_in_turn += took;
+    usec_t took = end_slice(d, start);
     d->debt = d->debt > took ? d->debt - took : 0;
 }
 
@@ -346,7 +348,7 @@ static size_t step(struct defrag *d)
     }
     bool plans = d->stage == STAGE_PLAN;
     struct relocate_stats before = relocate_stats();
-    (void)work(d, 0);
+    work(d, 0);
     struct relocate_stats after = relocate_stats();
     return plans ? PLANNING_STEP : (1 + (after.moved - before.moved) + (after.kept - before.kept)) * bytes_per_block(d);
 }
@@ -369,6 +371,8 @@ static void make_room(struct defrag *d, uint64_t growth, uint64_t grown)
         d->surplus = excess(d->surplus, released);
         free_later_help(excess(most, released));
     }
+    if (d->is_close)
+        footprint_await_purge(grown);
 }
 
 static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth)
@@ -384,13 +388,13 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
         d->pressure = 0;
     else if (growth >= d->next_look || is_new_limit)
         look(d, growth, grown);
-    if (has_urgent_work(d)) {
+    if (d->has_grown && has_urgent_work(d)) {
         charge(d, grown);
         pay(d);
     } else {
         d->debt = 0;
     }
-    if (limit && (d->overrun || d->surplus))
+    if (limit && (d->overrun || d->is_close))
         make_room(d, growth, grown);
     d->charged_to = footprint_growth_bound(); /* Relocation allocates, too. */
     if (d->next_look)
@@ -441,7 +445,7 @@ static int automatic_effort(struct defrag *d, size_t holes, size_t used, usec_t 
 static void consider_round(struct defrag *d, usec_t now)
 {
     const struct process_config *o = options_of(d);
-    struct footprint f = measure(d);
+    struct footprint f = footprint_read(&d->empty);
     size_t holes = new_holes(d, &f, now);
     int automatic = o->auto_compaction ? automatic_effort(d, holes, f.used, now) : 0;
     int configured = o->activedefrag && holes > d->stuck / 8 ? configured_effort(o, holes, f.used) : 0;
@@ -464,9 +468,9 @@ static void background_work(struct defrag *d, usec_t now)
     if (d->stage == STAGE_NONE)
         return;
     int percent = d->cpu_percent;
-    usec_t took = work(d, SLICE_US);
-    d->paid_in_turn += took;
-    d->next_slice = clock_monotonic_us() + (took * (100 - percent) / percent);
+    usec_t start = clock_monotonic_us();
+    work(d, SLICE_US);
+    d->next_slice = start + (end_slice(d, start) * 100 / percent);
 }
 
 /* Returns the memory of a mass deletion faster than ks_housekeep would. The result is true if there is more to do. */
@@ -474,8 +478,7 @@ static bool release_empty_slabs(const struct defrag *d)
 {
     if (!slab_has_surplus() || ks_has_garbage(node_keyspace(d->node)))
         return false;
-    usec_t budget = PAYMENT_US - d->paid_in_turn;
-    usec_t end = clock_monotonic_us() + (budget < SLICE_US ? budget : SLICE_US);
+    usec_t end = clock_monotonic_us() + slice_length(d, SLICE_US);
     while (slab_trim() && clock_monotonic_us() < end)
         ;
     return slab_has_surplus();

@@ -2,30 +2,74 @@
 #include "server/memory/footprint.h"
 
 #include "common/alloc.h"
+#include "common/heap_purge.h"
 #include "common/slab.h"
+#include "server/loop/process.h"
 
 static size_t excess(size_t a, size_t b)
 {
     return a > b ? a - b : 0;
 }
 
-struct footprint footprint_read(void)
+static struct footprint estimate(size_t *ret_padding)
 {
     struct mem_stats heap;
     struct slab_stats slabs;
     mem_stats_read(&heap);
     slab_stats_get(&slabs);
+    size_t heap_idle = heap.dirty + heap_purge_pending();
     struct footprint f = {
         .used = mem_used(),
-        .total = slabs.slab_bytes + slabs.reserve_bytes + heap.active + heap.dirty + heap.metadata,
+        .total = slabs.slab_bytes + slabs.reserve_bytes + heap.active + heap_idle + heap.metadata,
         .slab_holes = excess(slabs.active_bytes, slabs.used_bytes + slabs.current_bytes),
-        .heap_holes = excess(heap.active, heap.allocated),
+        .heap_holes = excess(heap.active, heap.allocated + heap.padding),
         .slab_idle = slabs.slab_bytes - slabs.active_bytes,
-        .heap_idle = heap.dirty,
+        .heap_idle = heap_idle,
     };
     if (f.total < f.used) /* The allocator of the C library reports nothing. */
         f.total = f.used;
+    *ret_padding = heap.padding;
     return f;
+}
+
+struct footprint_baseline footprint_baseline(void)
+{
+    size_t padding;
+    struct footprint f = estimate(&padding);
+    size_t counted = f.used + f.slab_idle + f.heap_idle;
+    return (struct footprint_baseline){ .estimated = excess(f.total, counted),
+                                        .resident = excess(process_anonymous_rss(), counted),
+                                        .heap_holes = f.heap_holes };
+}
+
+/* The padding of large blocks is up to a quarter of their size. It is resident only where an earlier block has used the
+ * same page, so the kernel has to tell how much of it counts. */
+static size_t untouched_padding(const struct footprint_baseline *empty, size_t total, size_t padding)
+{
+    enum { NEGLIGIBLE_SHARE = 128 };
+    size_t resident = padding > total / NEGLIGIBLE_SHARE ? process_anonymous_rss() : 0;
+    size_t untouched = resident ? excess(total, excess(resident, empty->resident)) : 0;
+    return untouched < padding ? untouched : padding;
+}
+
+struct footprint footprint_read(const struct footprint_baseline *empty)
+{
+    size_t padding;
+    struct footprint f = estimate(&padding);
+    f.total = excess(f.total, empty->estimated);
+    f.total -= untouched_padding(empty, f.total, padding);
+    f.heap_holes = excess(f.heap_holes, empty->heap_holes);
+    return f;
+}
+
+void footprint_await_purge(size_t bytes)
+{
+    const double poll_s = 20e-6;
+    if (!heap_purge_is_busy())
+        return;
+    size_t before = process_anonymous_rss();
+    while (heap_purge_is_busy() && excess(before, process_anonymous_rss()) < bytes)
+        process_sleep(poll_s);
 }
 
 uint64_t footprint_growth_bound(void)

@@ -11,8 +11,19 @@ struct footprint {
     size_t slab_idle, heap_idle;   /* free pages, which can be returned to the kernel */
 };
 
-/* Takes about 20 us. */
-struct footprint footprint_read(void);
+/* The overhead of the empty server. */
+struct footprint_baseline {
+    size_t estimated; /* according to the allocators */
+    size_t resident;  /* according to the kernel */
+    size_t heap_holes;
+};
+
+struct footprint_baseline footprint_baseline(void);
+/* Leaves out the baseline. Takes about 20 us. */
+struct footprint footprint_read(const struct footprint_baseline *);
+
+/* Sleeps while the heap is being purged (common/heap_purge.h), but only until the process has shrunk by `bytes`. */
+void footprint_await_purge(size_t bytes);
 
 /* A counter that advances by at least as much as `total` grows. It is cheap enough to read for each command. */
 uint64_t footprint_growth_bound(void);

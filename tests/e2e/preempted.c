@@ -1,10 +1,8 @@
 /* Preload: the monotonic clock jumps by 5 ms each time the main thread reads it, as if the process had been preempted
- * in between. Work with a time limit then makes the least possible progress, whatever the load on the machine.
- * PREEMPTED_NS sets a smaller jump, which turns a time limit into an upper limit on the number of steps. */
+ * in between. Work with a time limit then makes the least possible progress, whatever the load on the machine. */
 #include <dlfcn.h>
 #include <stdatomic.h>
 #include <stdint.h>
-#include <stdlib.h>
 #include <time.h>
 
 enum { JUMP_NS = 5000000, SECOND_NS = 1000000000 };
@@ -16,8 +14,7 @@ static _Atomic int64_t ahead_ns;
 __attribute__((constructor)) static void begin(void)
 {
     real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
-    const char *jump = getenv("PREEMPTED_NS");
-    jump_ns = jump ? strtoll(jump, NULL, 10) : JUMP_NS;
+    jump_ns = JUMP_NS;
 }
 
 int clock_gettime(clockid_t id, struct timespec *t)

@@ -15,7 +15,7 @@ RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page samp
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
     bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog
-    composite_lines config_values defrag doctor eviction expired_keys hash_fields history* liburing
+    composite_lines config_values defrag* doctor eviction expired_keys hash_fields history* liburing
     memory_figures newer_commands newer_files old_files payloads renamed repair
     replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
     data_edges generated_commands largest_values steady_memory cluster_moves
@@ -26,7 +26,7 @@ BACKEND_INDEPENDENT = """
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
-    cluster_replicas cluster_scan config_values data_edges defrag disk_full doctor failover gauges generated_commands
+    cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
     guards handover history_* liburing lint migrate migration* monitoring names newer_files overlapping_faults page
     power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states sizes slots* staleness
     steady_memory strong* suspend tls*""".split()

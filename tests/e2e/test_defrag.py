@@ -269,21 +269,6 @@ def test_lowering_maxmemory_causes_no_work_without_a_time_limit(start, preempted
     assert change["allocator_resident"] > -3 * MB  # The heap releases about half of that.
 
 
-def test_releasing_pages_and_compacting_share_the_time_of_an_iteration(start, preempted):
-    """Each step takes at least 0.1 ms, so the empty slabs use up the iteration and no key is visited."""
-    keys, limit = 300000, 20 * MB
-    s = start([], env=preempted | {"PREEMPTED_NS": "100000"})
-    with s.raw() as c:
-        c.cmd("DEBUG", "POPULATE", keys, "key", 100)
-        delete = "for i = 0, %d do if i %% 2 == 0 or i %% 4000 < 2000 then redis.call('DEL', 'key:' .. i) end end" % keys
-        replies = run_all(c, ["EVAL", delete, 0], ["INFO"], ["CONFIG", "SET", "maxmemory", limit], ["PING"],
-                          zeros("new", 100000), ["PING"], ["INFO"])
-    before, after = counters(replies[1]), counters(replies[-1])
-    assert int(after["active_defrag_running"]) > 0
-    for name in "active_defrag_key_hits", "active_defrag_key_misses":
-        assert after[name] == before[name]
-
-
 def test_buffers_of_a_replica_leave_less_room_for_holes(start):
     master, replica = start(["--maxmemory-policy", "allkeys-random", *FAST]), start()
     with master.raw() as c, replica.raw() as r:

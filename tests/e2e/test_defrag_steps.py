@@ -1,0 +1,140 @@
+"""Limits on the work that one event loop iteration does to reclaim memory.
+
+The servers run with stepped.c, so each duration below is a count of steps, multiplied by STEP_US.
+"""
+
+import pytest
+
+from harness import preload
+from test_defrag import MB, counters, each, peak_resident, resident, run_all, zeros
+
+pytestmark = pytest.mark.ouro_only
+STEP_US = 10
+BUDGET_US, SLICE_US = 2000, 500
+OVERHEAD_US = 35 * STEP_US  # the clock reads of the loop and of a few commands
+
+
+@pytest.fixture(scope="module")
+def stepped(tmp_path_factory):
+    """jemalloc would also release pages as they age in real time, so that is turned off."""
+    settings = {"STEP_NS": str(STEP_US * 1000), "MALLOC_CONF": "dirty_decay_ms:-1"}
+    return preload("stepped", tmp_path_factory.mktemp("stepped")) | settings
+
+
+def start_quiet(start, env, *args):
+    """Starts a server that does no background work until a test enables compaction."""
+    s = start(["--auto-compaction", "no", "--latency-tracking", "no", *args], env=env)
+    with s.raw() as c:
+        assert c.cmd("DEBUG", "PAUSE-CRON", 1) == b"OK"
+    return s
+
+
+def number(c, name):
+    return int(counters(c.cmd("INFO", "memory", "stats", "debug"))[name])
+
+
+def visits(c):
+    return number(c, "active_defrag_key_hits") + number(c, "active_defrag_key_misses")
+
+
+def delete(c, keys, condition):
+    each(c, keys, "if %s then redis.call('DEL', 'key:' .. i) end" % condition, first=0)
+
+
+def set_limit(limit):
+    """Returns requests. Compaction notices a new limit after the next allocations, and measures growth from there."""
+    return [["CONFIG", "SET", "auto-compaction", "yes", "maxmemory", int(limit)], zeros("scratch", 40000), ["DEL", "scratch"]]
+
+
+def longest_iteration(c, *requests):
+    """Sends the requests together, and then lets the loop run for a while."""
+    c.cmd("CONFIG", "RESETSTAT")
+    run_all(c, *requests)
+    for _ in range(200):
+        c.cmd("PING")
+    return number(c, "eventloop_duration_max")
+
+
+def test_lowering_maxmemory_leaves_compaction_to_short_background_slices(start, stepped):
+    s = start_quiet(start, stepped)
+    with s.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 600000, "key", 100)
+        delete(c, 600000, "i % 2 == 0")
+        limit = 1.5 * number(c, "used_memory")
+        # The value is small enough that the process does not count as growing.
+        longest = longest_iteration(c, *set_limit(limit), zeros("new", int(limit / 100)), ["PING"])
+        assert visits(c) > 0
+    assert longest < BUDGET_US
+
+
+def test_background_slices_and_paced_compaction_share_one_budget(start, stepped):
+    s = start_quiet(start, stepped)
+    with s.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 600000, "key", 100)
+        delete(c, 600000, "i % 2 == 0")
+        c.cmd("MEMORY", "PURGE")
+        limit = number(c, "allocator_active")
+        while number(c, "active_defrag_running") == 0:  # finds the lowest pressure that starts a round
+            limit *= 0.995
+            run_all(c, *set_limit(limit))
+        longest = longest_iteration(c, zeros("new", int(limit / 40)), ["PING"])
+    assert BUDGET_US <= longest <= BUDGET_US + OVERHEAD_US
+
+
+def test_empty_slabs_are_released_within_the_budget(start, stepped):
+    """The measurement after the new limit uses up the budget, and leaves empty slabs for the end of the iteration."""
+    s = start_quiet(start, stepped)
+    with s.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 600000, "key", 100)
+        before = resident(s)
+        script = "for i = 0, 599999 do if i % 8000 < 7000 then redis.call('DEL', 'key:' .. i) end end"
+        control = longest_iteration(c, ["EVAL", script.replace("DEL", "EXISTS"), 0], *[["PING"]] * 3)
+        longest = longest_iteration(c, ["EVAL", script, 0], *set_limit(20 * MB))
+        assert resident(s) < before / 2
+    assert BUDGET_US <= longest - control <= BUDGET_US + OVERHEAD_US
+
+
+def fill_with_large_values(c, limit):
+    """Only these values can be evicted."""
+    for first in range(0, limit // 20000, 50):
+        each(c, 50, "redis.call('SET', 'large' .. i, string.rep('v', 20000), 'EX', 100000)", first)
+
+
+def write_small_values(c, first, n):
+    each(c, n, "redis.call('SET', i, string.rep('v', 900))", first)
+
+
+def test_the_pages_of_evicted_large_values_are_released_outside_the_event_loop(start, stepped):
+    limit, batch = 64 * MB, 200
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "volatile-random"], env=stepped)
+    empty = resident(s)
+    with s.raw() as c:
+        fill_with_large_values(c, limit)
+        c.cmd("CONFIG", "RESETSTAT")
+        for first in range(0, limit // 3 // 900, batch):
+            write_small_values(c, first, batch)
+        assert number(c, "eventloop_duration_max") <= SLICE_US + OVERHEAD_US
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
+@pytest.mark.parametrize(("thread", "decay_ms"), [("heap_purge", -1), ("jemalloc_bg_thd", 100)])
+def test_the_bound_holds_while_a_purging_thread_is_slow(start, stepped, thread, decay_ms):
+    limit, batch = 48 * MB, 200
+    env = stepped | {"SLOW_THREAD": thread, "MALLOC_CONF": "dirty_decay_ms:%d" % decay_ms}
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "volatile-random"], env=env)
+    empty = resident(s)
+    with s.raw() as c:
+        fill_with_large_values(c, limit)
+        for first in range(0, limit * 2 // 3 // 900, batch):
+            write_small_values(c, first, batch)
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
+def test_the_padding_of_large_values_is_not_taken_for_fragmentation(start, stepped):
+    """The allocator reserves five pages for each of these values, and only four of them become resident."""
+    s = start(["--maxmemory", 64 * MB, "--maxmemory-policy", "allkeys-random"], env=stepped)
+    with s.raw() as c:
+        for first in range(0, 5000, 20):
+            each(c, 20, "redis.call('SET', i, string.rep('v', 16000))", first)
+        assert number(c, "evicted_keys") > 0
+        assert visits(c) == 0
