@@ -21,6 +21,10 @@ struct stream *stream_new(void)
 
 static void drop_node(struct stream *s, struct stream_id master, uint8_t *lp)
 {
+    if (s->purged.ever && lp == id_at_value(id_tree_last(&s->nodes))) {
+        /* The previous node was full once. It may have shrunk since, but it must not take new entries for that. */
+        s->purged.bytes = LP_MAX;
+    }
     s->node_bytes -= stream_node_memory(lp);
     id_tree_remove(&s->nodes, master);
     stream_node_free(lp);
@@ -69,6 +73,7 @@ static void *object_copy(const void *object, enum value_encoding enc)
     s->max_deleted = from->max_deleted;
     s->entries_added = from->entries_added;
     s->node_bytes = from->node_bytes;
+    s->purged = from->purged;
     for (struct id_at at = id_tree_first(&from->nodes); at.leaf; id_at_next(&at))
         id_tree_insert(&s->nodes, id_at_id(at), stream_node_copy(id_at_value(at)));
     stream_groups_copy(s, from);
@@ -330,17 +335,17 @@ static bool total_bytes(const struct bytes *fields, int n, size_t *ret_n)
     return true;
 }
 
-/* Whether an entry of `more` bytes goes to this node. */
-static bool node_takes(const uint8_t *lp, const struct stream_master *m, size_t more,
+/* Whether an entry of `more` bytes goes to the last node. */
+static bool node_takes(const struct stream *s, const uint8_t *lp, const struct stream_master *m, size_t more,
                        const struct types_limits *limits)
 {
     size_t max = LP_MAX;
     if (limits->stream_node_max_bytes > 0 && (uint64_t)limits->stream_node_max_bytes < LP_MAX)
         max = (size_t)limits->stream_node_max_bytes;
-    if (stream_node_lp_bytes(lp) + more >= max)
+    if (stream_node_lp_bytes(lp) + s->purged.bytes + more >= max)
         return false;
     return limits->stream_node_max_entries <= 0 ||
-           m->count + m->deleted < limits->stream_node_max_entries;
+           m->count + m->deleted + s->purged.entries < limits->stream_node_max_entries;
 }
 
 static uint8_t *master_new(const struct bytes *fields, int n)
@@ -398,6 +403,7 @@ void stream_add_node(struct stream *s, struct stream_id master, uint8_t *lp)
     }
     bool added = id_tree_insert(&s->nodes, master, lp);
     ASSERT(added);
+    s->purged.entries = s->purged.bytes = 0;
     s->node_bytes += lp_memory(lp);
 }
 
@@ -411,7 +417,7 @@ static struct id_at node_for(struct stream *s, struct stream_id id, const struct
     if (at.leaf) {
         uint8_t *node = id_at_value(at);
         stream_node_read(node, m);
-        if (node_takes(node, m, more, limits)) {
+        if (node_takes(s, node, m, more, limits)) {
             if (!m->sealed)
                 return at;
             s->node_bytes -= stream_node_memory(node);
@@ -467,8 +473,32 @@ static void find_first(struct stream *s)
     s->first = stream_walk_next(&w) ? w.id : STREAM_ID_MIN;
 }
 
-/* `n` entries of the node are marked as deleted. */
-static void node_lost(struct stream *s, struct id_at at, int64_t n)
+/* Deleted entries are removed when they take about a fifth of a node, so each deletion pays for copying four others.
+ * `just_deleted` is the size of the latest ones. The size of earlier ones is estimated from their number. */
+static bool is_worth_purging(const uint8_t *node, int64_t entries, int64_t deleted, size_t just_deleted)
+{
+    enum { SHARE = 5, GAIN_MIN = 256 };
+    size_t bytes = stream_node_lp_bytes(node);
+    size_t least = bytes / SHARE > GAIN_MIN ? bytes / SHARE : GAIN_MIN;
+    return just_deleted >= least || bytes * (size_t)deleted >= least * (size_t)entries;
+}
+
+static uint8_t *purge(struct stream *s, uint8_t *node, int64_t deleted, bool is_last)
+{
+    size_t bytes = stream_node_lp_bytes(node);
+    node = stream_node_purge(node);
+    s->purged.ever = true;
+    if (is_last) {
+        struct stream_master m;
+        stream_node_read(node, &m);
+        s->purged.entries += (uint32_t)(deleted - m.deleted);
+        s->purged.bytes += (uint32_t)(bytes - stream_node_lp_bytes(node));
+    }
+    return node;
+}
+
+/* `n` entries of the node, with a size of `bytes`, have been marked as deleted. */
+static void node_lost(struct stream *s, struct id_at at, int64_t n, size_t bytes)
 {
     struct stream_master m;
     uint8_t *node = id_at_value(at);
@@ -478,6 +508,8 @@ static void node_lost(struct stream *s, struct id_at at, int64_t n)
     } else {
         s->node_bytes -= stream_node_memory(node);
         node = stream_node_set_counts(node, m.count - n, m.deleted + n);
+        if (is_worth_purging(node, m.count + m.deleted, m.deleted + n, bytes))
+            node = purge(s, node, m.deleted + n, !at.leaf->next && at.i + 1 == at.leaf->n);
         s->node_bytes += stream_node_memory(node);
         id_at_set(at, node);
     }
@@ -491,7 +523,7 @@ bool stream_delete(struct stream *s, struct stream_id id)
     if (!stream_walk_next(&w))
         return false;
     mark_deleted((uint8_t *)w.p);
-    node_lost(s, w.at, 1);
+    node_lost(s, w.at, 1, (size_t)(behind_entry(&w) - w.p));
     if (stream_id_cmp(id, s->max_deleted) > 0)
         s->max_deleted = id;
     if (stream_id_cmp(id, s->first) == 0)
@@ -523,6 +555,7 @@ static uint64_t trim_within(struct stream *s, const struct stream_trim *t, struc
 {
     struct stream_walk w = { .at = at, .end = STREAM_ID_MAX };
     int64_t removed = 0;
+    size_t bytes = 0;
     walk_enter(&w);
     for (const uint8_t *p = w.p; p != w.m.end;) {
         uint8_t *entry = (uint8_t *)p;
@@ -536,10 +569,11 @@ static uint64_t trim_within(struct stream *s, const struct stream_trim *t, struc
         if (!(flags & STREAM_ENTRY_DELETED) && (!t->may_go || t->may_go(t->ctx, w.id))) {
             mark_deleted(entry);
             removed++;
+            bytes += (size_t)(p - entry);
         }
     }
     if (removed)
-        node_lost(s, at, removed);
+        node_lost(s, at, removed, bytes);
     return (uint64_t)removed;
 }
 

@@ -11,7 +11,8 @@
  * fields, so that only values follow
  *
  * When a node is full, and what approximate trimming removes, is as in Redis 7.2:
- * stream-node-max-bytes and -entries.
+ * stream-node-max-bytes and -entries. Unlike Redis, a node gives up its deleted entries when they take about a fifth
+ * of it. They still count toward those limits (`purged`), so that the boundaries between nodes stay the same.
  *
  * Groups and consumers are items of tables by name. A pending entry (delivered, not acknowledged)
  * is one allocation that the group's tree and its consumer's tree both point to. */
@@ -35,6 +36,10 @@ struct stream {
     uint64_t entries_added; /* XSETID may set it to anything; wraps around, as Redis' does */
     struct table groups;        /* struct stream_group */
     size_t node_bytes;          /* memory of the nodes' blocks */
+    struct {
+        uint32_t entries : 31, ever : 1; /* `ever` is set if any node has been purged. */
+        uint32_t bytes;
+    } purged;                   /* what stream_node_purge has removed from the last node */
     uint64_t groups_freed;      /* of a stream that is freed in parts: where in `groups` it is */
     struct stream_group *dying; /* and the groups taken out of there */
     /* The summary of the groups (stream_summary.c) */

@@ -262,3 +262,110 @@ uint8_t *stream_node_open(uint8_t *node)
     stream_node_free(node);
     return lp;
 }
+
+/* ---- removing deleted entries ---- */
+
+/* Returns the number of elements in the entry at p, without the one that ends it in a listpack. */
+static int64_t entry_elements(const struct stream_master *m, const uint8_t *p)
+{
+    if (*p & STREAM_ENTRY_SAME_FIELDS)
+        return 3 + m->fields;
+    for (int i = 0; i < 3; i++)
+        p = stream_node_skip(m, p);
+    return 4 + (2 * stream_node_number(p));
+}
+
+/* Returns the end of entry i, which begins at p. */
+static const uint8_t *entry_end(const struct stream_master *m, uint32_t i, const uint8_t *p)
+{
+    if (m->sealed)
+        return i + 1 < stream_node_entries(m) ? stream_node_entry(m, i + 1) : m->end;
+    for (int64_t n = entry_elements(m, p) + 1; n > 0; n--)
+        p = lp_skip(p);
+    return p;
+}
+
+/* Returns the size that the entry at p has in a listpack. */
+static size_t entry_lp_bytes(const struct stream_master *m, const uint8_t *p)
+{
+    int64_t elements = entry_elements(m, p);
+    size_t bytes = number_bytes(elements);
+    for (; elements > 0; elements--, p = stream_node_skip(m, p))
+        bytes += lp_size(p) + lp_back_size(lp_size(p));
+    return bytes;
+}
+
+/* Moves the entry at p down to `to`, with empty strings as its fields and values. Returns its new end. */
+static uint8_t *move_emptied(const struct stream_master *m, uint8_t *to, const uint8_t *p)
+{
+    int64_t elements = entry_elements(m, p), numbers = *p & STREAM_ENTRY_SAME_FIELDS ? 3 : 4;
+    const uint8_t *text = p;
+    for (int64_t i = 0; i < numbers; i++)
+        text = stream_node_skip(m, text);
+    memmove(to, p, (size_t)(text - p));
+    to += text - p;
+    uint8_t empty[LP_OVERHEAD_MAX];
+    size_t n = lp_encode(empty, BYTES(""));
+    n = m->sealed ? lp_size(empty) : n;
+    for (int64_t i = numbers; i < elements; i++, to += n)
+        memcpy(to, empty, n);
+    return m->sealed ? to : to + lp_encode_i64(to, elements);
+}
+
+struct purged {
+    uint8_t *end;    /* of the entries that remain */
+    uint32_t kept;   /* entries */
+    size_t lp_bytes; /* that were removed */
+    size_t elements; /* that were removed from the listpack */
+};
+
+/* Moves the entries that remain to the front, and rewrites the offsets of a sealed node. The header does not change. */
+static struct purged close_gaps(const struct stream_master *m)
+{
+    struct purged done = { .end = (uint8_t *)m->entries };
+    const uint8_t *p = m->entries;
+    for (uint32_t i = 0; p != m->end; i++) {
+        const uint8_t *next = entry_end(m, i, p);
+        uint8_t *to = done.end;
+        if (!(*p & STREAM_ENTRY_DELETED)) {
+            done.end = (uint8_t *)memmove(to, p, (size_t)(next - p)) + (next - p);
+        } else if (next == m->end) {
+            done.lp_bytes += entry_lp_bytes(m, p);
+            done.end = move_emptied(m, to, p);
+            done.lp_bytes -= entry_lp_bytes(m, to);
+        } else {
+            done.lp_bytes += m->sealed ? entry_lp_bytes(m, p) : (size_t)(next - p);
+            done.elements += (size_t)entry_elements(m, p) + 1;
+        }
+        uint16_t at = (uint16_t)(to - m->entries);
+        if (m->sealed && done.end != to)
+            memcpy((uint8_t *)m->offsets + (sizeof at * done.kept), &at, sizeof at);
+        done.kept += done.end != to;
+        p = next;
+    }
+    return done;
+}
+
+uint8_t *stream_node_purge(uint8_t *node)
+{
+    struct stream_master m;
+    stream_node_read(node, &m);
+    size_t had = (size_t)(m.end + 1 - node);
+    struct purged done = close_gaps(&m);
+    *done.end++ = LP_END;
+    size_t bytes = (size_t)(done.end - node);
+    set32(node, get32(node) - (uint32_t)done.lp_bytes);
+    if (m.sealed) {
+        size_t unused = sizeof(uint16_t) * (stream_node_entries(&m) - done.kept);
+        memmove((uint8_t *)m.field - unused, m.field, (size_t)(done.end - m.field));
+        bytes -= unused;
+        set32(node + 4, (uint32_t)bytes);
+    } else {
+        uint16_t count;
+        memcpy(&count, node + 4, sizeof count);
+        size_t left = count == UINT16_MAX ? lp_count_walk(node) : count - done.elements;
+        count = left < UINT16_MAX ? (uint16_t)left : UINT16_MAX;
+        memcpy(node + 4, &count, sizeof count);
+    }
+    return stream_node_set_counts(block_resize(node, had, bytes), m.count, done.kept - m.count);
+}

@@ -12,7 +12,7 @@
  *
  * Elements are as in a listpack, without back lengths; entries are without the number of elements
  * before it. A listpack begins with its size, which has no such mark. Sealed nodes do not grow, but
- * their entries may be marked as deleted. */
+ * their entries may be marked as deleted and then removed. */
 #pragma once
 
 #include "server/types/listpack.h"
@@ -43,6 +43,9 @@ struct stream_master {
 void stream_node_read(const uint8_t *node, struct stream_master *);
 /* Writes the counters of entries; gives the node, which may have moved. */
 uint8_t *stream_node_set_counts(uint8_t *node, int64_t count, int64_t deleted);
+/* Removes the entries that are marked as deleted, and returns the node, which may have moved. A deleted entry at the
+ * end only loses its fields and values, because approximate trimming by MINID depends on its ID. */
+uint8_t *stream_node_purge(uint8_t *node);
 
 int64_t stream_node_number(const uint8_t *p);
 

@@ -297,6 +297,112 @@ Test(stream, a_node_whose_last_entry_is_deleted_stays_as_long_as_that_would)
     stream_free(s);
 }
 
+/* ---- removing deleted entries ---- */
+
+static size_t text_size(uint64_t ms, size_t most)
+{
+    return ms * 7919 % most;
+}
+
+/* Every third entry has other fields than its neighbors. */
+static void append_text(struct stream *s, uint64_t ms, size_t most, const struct types_limits *limits)
+{
+    char text[2000];
+    memset(text, 'a' + (int)(ms % 26), sizeof text);
+    struct bytes fields[4] = { BYTES("text"), bytes_of(text, text_size(ms, most)), BYTES("more"), BYTES("7") };
+    cr_assert_eq(stream_append(s, sid(ms, 0), fields, ms % 3 ? 2 : 4, limits), STREAM_ADDED);
+}
+
+static void check_texts(const struct stream *s, const bool *there, size_t most, bool reverse)
+{
+    struct stream_walk w;
+    uint64_t n = 0;
+    for (stream_walk_begin(&w, s, STREAM_ID_MIN, STREAM_ID_MAX, reverse); stream_walk_next(&w); n++) {
+        struct element field, value;
+        stream_walk_field(&w, &field, &value);
+        cr_assert(there[w.id.ms] && stream_has(s, w.id));
+        cr_assert_eq(w.fields, w.id.ms % 3 ? 1 : 2);
+        cr_assert_eq(value.s.n, text_size(w.id.ms, most));
+        cr_assert(value.s.n == 0 || value.s.p[value.s.n - 1] == (char)('a' + (w.id.ms % 26)));
+    }
+    cr_assert_eq(n, s->length);
+}
+
+static void check_nodes(const struct stream *s)
+{
+    size_t bytes = 0;
+    for (struct id_at at = id_tree_first(&s->nodes); at.leaf; id_at_next(&at)) {
+        struct lp_facts facts;
+        const uint8_t *lp = stream_node_lp(id_at_value(at));
+        cr_assert(lp_validate(bytes_of(lp, lp_bytes(lp)), &facts));
+        cr_assert_eq(lp_count(lp), lp_count_walk(lp));
+        bytes += stream_node_memory(id_at_value(at));
+    }
+    cr_assert_eq(bytes, s->node_bytes);
+}
+
+Test(stream, deleted_entries_give_up_their_memory)
+{
+    static const struct types_limits one_node = { 0 };
+    static const struct {
+        size_t most;
+        const struct types_limits *limits;
+    } cases[] = { { 40, &defaults }, { 300, &defaults }, { 2000, &defaults }, { 300, &one_node } };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct prng r;
+        struct stream *s = stream_new();
+        bool there[ENTRIES] = { false };
+        prng_init(&r, i);
+        for (uint64_t ms = 1; ms < ENTRIES; ms++) {
+            append_text(s, ms, cases[i].most, cases[i].limits);
+            there[ms] = true;
+        }
+        size_t full = s->node_bytes;
+        while (s->length > ENTRIES / 5) {
+            uint64_t ms = prng_below(&r, ENTRIES);
+            cr_assert_eq(stream_delete(s, sid(ms, 0)), there[ms]);
+            there[ms] = false;
+            check_nodes(s);
+            check_texts(s, there, cases[i].most, ms % 2);
+        }
+        cr_expect_lt(s->node_bytes, full / 3, "case %zu: %zu of %zu", i, s->node_bytes, full);
+        stream_free(s);
+    }
+}
+
+Test(stream, removed_entries_still_count_toward_the_limits_of_a_node)
+{
+    for (size_t most = 20; most < 500; most *= 4) { /* The first size reaches the limit on entries. */
+        struct stream *whole = stream_new(), *thinned = stream_new();
+        for (uint64_t ms = 1; ms < ENTRIES; ms++) {
+            append_text(whole, ms, most, &defaults);
+            append_text(thinned, ms, most, &defaults);
+            struct stream_id master = id_at_id(id_tree_last(&whole->nodes));
+            cr_assert_eq(id_at_id(id_tree_last(&thinned->nodes)).ms, master.ms);
+            if (ms != master.ms)
+                stream_delete(thinned, sid(ms, 0));
+        }
+        cr_expect_lt(thinned->node_bytes, whole->node_bytes / 4);
+        stream_free(whole);
+        stream_free(thinned);
+    }
+}
+
+Test(stream, a_purged_node_keeps_its_last_id_and_stays_full)
+{
+    struct stream *s = stream_new();
+    for (uint64_t ms = 1; ms <= 6; ms++)
+        append_text(s, ms, 2000, &nodes_of_5);
+    for (uint64_t ms = 2; ms <= 6; ms++)
+        stream_delete(s, sid(ms, 0));
+    cr_expect_lt(lp_bytes(first_lp(s)), text_size(1, 2000) + 100);
+    struct stream_trim t = { .by = STREAM_TRIM_MINID, .approximate = true, .minid = sid(5, 0) };
+    cr_expect_eq(stream_trim(s, &t), 0);
+    append_text(s, 7, 2000, &nodes_of_5);
+    cr_expect_eq(s->nodes.count, 2);
+    stream_free(s);
+}
+
 Test(stream, a_copy_is_equal_and_apart)
 {
     unsigned char a[20] = { 0 }, b[20] = { 0 };
