@@ -7,7 +7,12 @@
 #include "common/assert.h"
 #include "common/relocate.h"
 
-enum { CAP_FIRST = 4, HEIGHT_MAX = 16 };
+enum {
+    CAP_FIRST = 4,
+    CAP_SHRUNK_MIN = 8,
+    MERGED_MAX = ID_NODE_MAX * 7 / 8, /* leaves room, so that a node does not split right after a merge */
+    HEIGHT_MAX = 16,
+};
 
 /* The way from the root to a leaf: which slot was taken in each node. The leaf is step[height]. */
 struct path {
@@ -189,11 +194,10 @@ static struct id_node *split(struct id_tree *t, struct id_node *node, bool appen
     return right;
 }
 
-/* The tree is one leaf that is full but may be larger. */
-static void grow_leaf(struct id_tree *t)
+/* Changes the capacity of a tree that is a single leaf. */
+static void resize_leaf(struct id_tree *t, uint32_t cap)
 {
     struct id_node *old = t->root;
-    uint32_t cap = old->cap * 2 < ID_NODE_MAX ? old->cap * 2 : ID_NODE_MAX;
     struct id_node *node = node_new(t, cap);
     node->n = old->n;
     memcpy(node->slot, old->slot, old->n * sizeof(struct id_slot));
@@ -218,7 +222,7 @@ bool id_tree_insert(struct id_tree *t, struct stream_id id, void *p)
     if (!t->root)
         t->root = t->first = t->last = node_new(t, CAP_FIRST);
     if (t->height == 0 && t->root->n == t->root->cap && t->root->cap < ID_NODE_MAX)
-        grow_leaf(t);
+        resize_leaf(t, t->root->cap * 2 < ID_NODE_MAX ? t->root->cap * 2 : ID_NODE_MAX);
     struct id_node *node = walk_down(t, id, &path);
     uint32_t i = upper(node, id);
     if (i && slot_is(node, i - 1, id))
@@ -260,12 +264,12 @@ static void unlink_node(struct id_tree *t, struct id_node *node)
     node_free(t, node);
 }
 
-/* Puts the slots of parent's child i + 1 behind those of child i if both fit half a node. The bound
+/* Puts the slots of parent's child i + 1 behind those of child i if both fit MERGED_MAX. The bound
  * of an inner node's first slot was not kept true: that of the parent takes its place. */
 static bool merge(struct id_tree *t, struct id_node *parent, uint32_t i, bool inner)
 {
     struct id_node *a = parent->slot[i].p, *b = parent->slot[i + 1].p;
-    if (a->n + b->n > ID_NODE_MAX / 2)
+    if (a->n + b->n > MERGED_MAX)
         return false;
     memcpy(a->slot + a->n, b->slot, b->n * sizeof(struct id_slot));
     if (inner)
@@ -274,6 +278,16 @@ static bool merge(struct id_tree *t, struct id_node *parent, uint32_t i, bool in
     unlink_node(t, b);
     slot_close(parent, i + 1);
     return true;
+}
+
+/* Halves a single leaf while at most three quarters of the result would be in use. */
+static void shrink_leaf(struct id_tree *t)
+{
+    uint32_t cap = t->root->cap;
+    while (cap > CAP_SHRUNK_MIN && t->root->n <= cap * 3 / 8)
+        cap = (cap + 2) / 4 * 2; /* the capacities that growing passes through */
+    if (cap != t->root->cap)
+        resize_leaf(t, cap);
 }
 
 void *id_tree_remove(struct id_tree *t, struct stream_id id)
@@ -308,5 +322,7 @@ void *id_tree_remove(struct id_tree *t, struct stream_id id)
     }
     if (t->count == 0)
         id_tree_done(t);
+    else if (t->height == 0)
+        shrink_leaf(t);
     return p;
 }

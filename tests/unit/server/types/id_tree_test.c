@@ -127,3 +127,19 @@ Test(id_tree, appending_fills_the_leaves)
     cr_expect_leq(t.bytes, n * sizeof(struct id_slot) * 11 / 10);
     id_tree_done(&t);
 }
+
+Test(id_tree, a_tree_shrinks_when_most_ids_are_removed)
+{
+    static const uint64_t sizes[] = { 30, 100, 100000 };
+    for (size_t k = 0; k < sizeof(sizes) / sizeof(*sizes); k++) {
+        struct id_tree t = { 0 };
+        for (uint64_t i = 0; i < sizes[k]; i++)
+            id_tree_insert(&t, id_of(i), value_of(i));
+        for (uint64_t i = 0; i < sizes[k]; i++) {
+            if (i % 5)
+                id_tree_remove(&t, id_of(i));
+        }
+        cr_expect_leq(t.bytes, 2 * t.count * sizeof(struct id_slot), "%zu bytes in case %zu", t.bytes, k);
+        id_tree_done(&t);
+    }
+}
