@@ -151,17 +151,23 @@ static void *move_pending(struct stream_id id, void *old)
     return p;
 }
 
-/* A consumer with many pending entries stays, because each of them points to it. */
+/* Each pending entry points to its consumer, so a step moves consumers with a limited total of them. A consumer that
+ * stays has so many entries that the page it pins is small in comparison, or it moves in a later round. */
 static void move_consumers(void *ctx, void **items, unsigned n)
 {
-    enum { PENDING_MAX = 16 };
+    enum { STEP_PENDING = 4096 };
     (void)ctx;
+    uint64_t budget = STEP_PENDING;
     for (unsigned i = 0; i < n; i++) {
         struct stream_consumer *c = items[i];
         c->name = relocate_heap(c->name);
-        if (c->pending.count > PENDING_MAX)
+        if (c->pending.count > budget)
             continue;
-        items[i] = c = relocate_heap(c);
+        c = relocate_heap(c);
+        if (c == items[i])
+            continue;
+        items[i] = c;
+        budget -= c->pending.count;
         for (struct id_at at = id_tree_first(&c->pending); at.leaf; id_at_next(&at))
             ((struct stream_pending *)id_at_value(at))->consumer = c;
     }

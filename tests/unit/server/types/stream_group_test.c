@@ -2,7 +2,9 @@
 #include <stdio.h>
 
 #include "common/alloc.h"
+#include "common/relocate.h"
 #include "model.h"
+#include "server/types/relocate.h"
 #include "server/types/stream.h"
 
 enum { GROUPS = 3, CONSUMERS = 5, IDS = 200, NOBODY = -1 };
@@ -179,4 +181,25 @@ Test(stream_group, random_changes_leave_everything_with_who_has_it)
         stream_free(m.s);
     }
     cr_assert_eq(mem_used(), used);
+}
+
+Test(stream_group, compaction_moves_a_consumer_with_many_pending_entries)
+{
+    struct value_ref value = { stream_new(), ENC_STREAM };
+    struct stream_group *g = stream_group_add(value.object, BYTES("g"), STREAM_ID_MIN, 0);
+    struct stream_consumer *c = stream_consumer_add(g, BYTES("c"), 1);
+    for (uint64_t ms = 1; ms <= 1000; ms++)
+        stream_pend(g, c, (struct stream_id){ ms, 0 });
+    uintptr_t before = (uintptr_t)c;
+
+    relocate_set_scope(RELOCATE_EVERYTHING);
+    for (struct value_position at = { 0 }; !stream_relocate(&value, &at);)
+        ;
+    g = stream_group_find(value.object, BYTES("g"));
+    c = stream_consumer_find(g, BYTES("c"));
+    cr_expect_neq((uintptr_t)c, before);
+    cr_expect_eq(c->pending.count, 1000);
+    for (struct id_at at = id_tree_first(&g->pending); at.leaf; id_at_next(&at))
+        cr_assert_eq(((struct stream_pending *)id_at_value(at))->consumer, c);
+    stream_free(value.object);
 }
