@@ -16,7 +16,7 @@ RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page samp
 BACKEND_INDEPENDENT = """
     bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog
     composite_lines config_values defrag* doctor eviction expired_keys hash_fields history* liburing
-    memory_figures newer_commands newer_files old_files payloads renamed repair
+    memory_bound memory_figures newer_commands newer_files old_files payloads renamed repair
     replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
     data_edges generated_commands largest_values steady_memory cluster_moves
     acl cluster_routing data disk_full fixed_files guards migration_data newer_config observe power_loss relocation
@@ -27,12 +27,12 @@ BACKEND_INDEPENDENT = """
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
     cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
-    guards handover history_* liburing lint migrate migration* monitoring names newer_files overlapping_faults page
-    power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states sizes slots* staleness
-    steady_memory strong* suspend tls*""".split()
+    guards handover history_* liburing lint memory_bound migrate migration* monitoring names newer_files
+    overlapping_faults page power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
+    sizes slots* staleness steady_memory strong* suspend tls*""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
-NOT_WITH_SANITIZERS = "crash switched_off bench defrag allocator spill".split()
+NOT_WITH_SANITIZERS = "crash switched_off bench defrag memory_bound allocator spill".split()
 
 
 def is_in(item, patterns):
