@@ -4,8 +4,8 @@
  * From APART_MIN bytes on, the data has a block apart from the header. Values often have a size such as 16 KiB or
  * 1 MiB, and a header in front would push them into the allocator's next size class, which is 25% larger.
  *
- * Mappings and blobs of BLOB_LAZY bytes or more are freed by a background thread (free_later.h). For smaller blocks,
- * waking the thread costs more than freeing them, and the next value could not reuse a block that is still queued.
+ * Mappings and blobs of BLOB_LAZY bytes or more are freed by a background thread (free_later.h), and so are series of
+ * blobs above LARGE_MIN.
  *
  * A blob that is huge, or large and growing, is a mapping of its own. The kernel can enlarge that without copying it,
  * while the general allocator would copy hundreds of megabytes for one APPEND. But a mapping always starts with new
@@ -33,10 +33,11 @@ enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the dat
 #define APART_MIN          ((size_t)8000)
 #define MAPPED_NEW_MIN     ((size_t)MEM_REUSED_MAX)
 #define MAPPED_GROWING_MIN ((size_t)2 * 1024 * 1024)
-#define MOVED_MIN          ((size_t)1024 * 1024) /* Smaller values are copied into a new mapping. */
+#define LARGE_MIN          ((size_t)1024 * 1024)
 #define HUGE_MIN           ((size_t)BLOB_LAZY)
 #define AT_ONCE_MAX        ((size_t)2 * 1024 * 1024) /* Touching more new pages than this would stall the loop. */
 #define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
+#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and small heap blobs are freed at once. */
 #define REUSE_US           5000000 /* for which the allocator probably keeps the pages of a freed block */
 
 static _Atomic size_t mappings;
@@ -182,6 +183,20 @@ struct blob *blob_ref(struct blob *b)
     return b;
 }
 
+/* Blocks that are freed in a series merge into a range whose release takes milliseconds. But if the heap has handed out
+ * as much since the last one, values are being replaced. Waking the thread then costs more than freeing the block, and
+ * the next value could not reuse it while it is queued. */
+static bool should_free_later(size_t bytes)
+{
+    static uint64_t allocated_then;
+    if (bytes <= LARGE_MIN)
+        return false;
+    uint64_t allocated = mem_allocated_ever();
+    bool is_replaced = allocated - allocated_then >= bytes;
+    allocated_then = allocated;
+    return bytes >= BLOB_LAZY || (!is_replaced && free_later_pending() < QUEUED_MAX);
+}
+
 static void free_data(const struct blob *b)
 {
     if (b->cap >= MAPPED_GROWING_MIN && b->cap < HUGE_MIN)
@@ -193,7 +208,7 @@ static void free_data(const struct blob *b)
     }
     if (b->cap <= AT_ONCE_MAX)
         mem_mark_used(b->data);
-    if (b->cap >= BLOB_LAZY)
+    if (should_free_later(b->cap))
         free_later_block(b->data);
     else
         mem_free(b->data);
@@ -221,7 +236,7 @@ static char *enlarged_data(struct blob *b, size_t bytes)
         return mem_try_remap(b->data, b->cap, bytes);
     if (!wants_mapping(bytes, mapped_growing_min()))
         return mem_try_realloc(b->data, bytes);
-    char *moved = b->n >= MOVED_MIN ? mem_try_move_to_mapping(b->data, bytes) : NULL;
+    char *moved = b->n >= LARGE_MIN ? mem_try_move_to_mapping(b->data, bytes) : NULL;
     if (moved) {
         atomic_fetch_add(&mappings, 1);
         b->home = HOME_MAPPING;

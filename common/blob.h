@@ -3,14 +3,14 @@
  * From BLOB_MIN bytes on a string value lives in a blob of its own, so that it can be received straight into
  * place and sent from where it lies while the key is overwritten or deleted. A blob with more than one reference
  * is immutable: who wants to change it copies it first (blob_writable). Blobs are not thread safe. Freeing a
- * huge one can take milliseconds, so blob_unref hands its data to a background thread. */
+ * large one can take milliseconds, so blob_unref hands its data to a background thread. */
 #pragma once
 
 #include "common/bytes.h"
 
 #define BLOB_MIN      1024              /* bytes: strings below live in the entry of their key */
 #define BLOB_SLAB_MAX 4320              /* bytes */
-#define BLOB_LAZY     (8 * 1024 * 1024) /* bytes: from this size on, a thread frees the blob */
+#define BLOB_LAZY     (8 * 1024 * 1024) /* bytes: from this size on, a thread always frees the blob */
 
 struct blob {
     uint32_t refs;

@@ -203,11 +203,25 @@ Test(blob, a_value_that_is_rebuilt_again_and_again_reuses_its_pages)
     cr_expect(WITH_ASAN || page_faults() - before < ROUNDS * PAGES / 4);
 }
 
-Test(blob, a_value_of_a_few_megabytes_is_freed_without_the_thread)
+Test(blob, a_value_of_a_few_megabytes_that_is_replaced_is_freed_without_the_thread)
 {
-    blob_unref(filled((size_t)4 * MIB));
+    for (int i = 0; i < 3; i++)
+        blob_unref(filled((size_t)4 * MIB));
+    if (mem_allocated_ever() == 0)
+        cr_skip_test("only jemalloc counts allocations");
     cr_expect_eq(free_later_pending(), 0);
     cr_expect_eq(free_later_total(), 0);
+}
+
+Test(blob, a_series_of_values_of_a_few_megabytes_is_freed_by_the_thread)
+{
+    enum { BLOBS = 4 };
+    struct blob *blobs[BLOBS];
+    for (int i = 0; i < BLOBS; i++)
+        blobs[i] = filled((size_t)4 * MIB);
+    for (int i = 0; i < BLOBS; i++)
+        blob_unref(blobs[i]);
+    wait_until_freed(mem_allocated_ever() ? BLOBS - 1 : BLOBS);
 }
 
 Test(blob, padding_populates_only_pages_that_are_not_resident)
