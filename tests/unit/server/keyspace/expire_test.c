@@ -261,6 +261,23 @@ static usec_t fake_clock(void)
     return fake_us += 100;
 }
 
+/* The tables still have the times of these keys, so the cycle visits them all and finds nothing. */
+Test(expire, a_step_is_short_even_if_no_key_is_due_where_it_looks)
+{
+    enum { KEYS = 50000, KEYS_PER_STEP_MAX = 500 };
+    char text[24];
+    for (uint64_t i = 0; i < KEYS; i++)
+        ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, START + 10);
+    for (uint64_t i = 0; i < KEYS; i++)
+        ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, NO_EXPIRE);
+    ks_set_now(fx.ks, START + 100);
+    int steps = 1;
+    while (ks_expire_cycle(fx.ks, fake_clock, 1) != INT64_MAX)
+        steps++;
+    cr_expect_geq(steps, KEYS / KEYS_PER_STEP_MAX);
+    cr_expect_eq(db_size(fx.db), KEYS);
+}
+
 Test(expire, the_cycle_stops_when_its_time_is_over_and_says_so)
 {
     char text[24];
