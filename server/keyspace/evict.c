@@ -317,8 +317,7 @@ static size_t with_messages(const struct keyspace *ks, size_t not_counted, int64
     return not_counted + (caused > 0 ? (size_t)caused : 0);
 }
 
-/* Growth that is too small to matter, such as the buffer of a reply. It must not make a slice longer. */
-static size_t tolerated_growth(const struct keyspace *ks)
+size_t ks_evict_tolerance(const struct keyspace *ks)
 {
     return ks->config->maxmemory / 512;
 }
@@ -332,7 +331,7 @@ static bool is_time_up(const struct keyspace *ks, size_t not_counted, usec_t ela
     enum { WELL_ABOVE_FACTOR = 6 };
     if (elapsed <= limit)
         return false;
-    if (ks->evicted_to == 0 || mem_used_without(not_counted) <= ks->evicted_to + tolerated_growth(ks))
+    if (ks->evicted_to == 0 || mem_used_without(not_counted) <= ks->evicted_to + ks_evict_tolerance(ks))
         return true;
     uint64_t step = ks->config->maxmemory / 64;
     if (ks_over_limit(ks, not_counted + (2 * step)))
@@ -392,7 +391,7 @@ enum evict_result ks_evict(struct keyspace *ks, size_t not_counted, usec_t (*clo
         ks->evicted_to = 0;
     else if (ks->evicted_to == 0 || used < ks->evicted_to)
         ks->evicted_to = used;
-    else if (used > ks->evicted_to + tolerated_growth(ks))
-        ks->evicted_to = used - tolerated_growth(ks);
+    else if (used > ks->evicted_to + ks_evict_tolerance(ks))
+        ks->evicted_to = used - ks_evict_tolerance(ks);
     return result;
 }

@@ -337,6 +337,8 @@ enum evict_result ks_evict(struct keyspace *, size_t not_counted, usec_t (*clock
 /* Call it when an eviction that returned EVICT_RUNNING is not continued. Otherwise the next one would remove all growth
  * since then in a single slice. */
 void ks_evict_stop(struct keyspace *);
+/* The growth in bytes that is too small to matter, such as the buffer of a reply. It does not make a slice longer. */
+size_t ks_evict_tolerance(const struct keyspace *);
 bool ks_over_limit(const struct keyspace *, size_t not_counted);
 int64_t ks_hook_bytes(const struct keyspace *); /* memory that the hooks of all expired and evicted keys took */
 /* Moves keys and values out of sparse memory (common/relocate.h) for about budget_us. Returns true after a round

@@ -81,10 +81,14 @@ static enum evict_result evict_slice(struct eviction *e, size_t apart)
 }
 
 /* One slice per iteration works toward the limit. More are needed only for what commands have added since, or else a
- * pipeline would wait for one slice per command. */
+ * pipeline would wait for one slice per command. A little growth is left to the next iteration, because it is often
+ * the buffer of the replies, which is freed by then. */
 static bool has_had_its_share(const struct eviction *e)
 {
-    return e->running && e->level_turn == e->turn && mem_used() <= e->level;
+    enum { TOLERATED_MAX = 64 * 1024 };
+    size_t tolerated = ks_evict_tolerance(node_keyspace(e->node));
+    tolerated = tolerated < TOLERATED_MAX ? tolerated : TOLERATED_MAX;
+    return e->running && e->level_turn == e->turn && mem_used() <= e->level + tolerated;
 }
 
 /* While the append-only file is replayed, later commands would recreate an evicted key with a part of its value. */

@@ -209,6 +209,19 @@ def test_a_pipeline_of_reads_does_not_wait_for_one_eviction_slice_per_command(st
         wait_until(lambda: evicted(s) > 9000, what="eviction reaches the limit")
 
 
+def test_the_replies_of_a_pipeline_cause_no_further_eviction_slices(start):
+    s = start(["--maxmemory-policy", "volatile-lru", "--maxmemory-eviction-tenacity", 0])  # 16 keys per slice
+    with s.raw() as c:
+        c.cmd("EVAL", "for i = 1, 1000000 do redis.call('SET', i, 'v', 'EX', 100000) end", 0)
+        c.cmd("SET", "read", "v" * 100)
+        c.send(encode(["CONFIG", "SET", "maxmemory", used(s) * 3 // 4]) + encode(["INFO", "stats"]) +
+               encode(["GET", "read"]) * 300 + encode(["INFO", "stats"]))
+        replies = [c.read() for _ in range(303)]
+    before, after = (dict(line.split(b":", 1) for line in replies[i].split() if b":" in line) for i in (1, -1))
+    keys, iterations = (int(after[name]) - int(before[name]) for name in (b"evicted_keys", b"eventloop_cycles"))
+    assert keys <= 32 * (1 + iterations)
+
+
 def test_a_pipeline_whose_replies_nobody_reads_ends_at_the_limit(start):
     """Long before all of it has been executed."""
     s = start(["--maxmemory-clients", "3mb"])
