@@ -9,8 +9,10 @@
 #include "server/drivers/value_copy.h"
 
 #include "common/alloc.h"
+#include "common/hash.h"
 #include "common/num.h"
 #include "server/drivers/peer_link.h"
+#include "server/keyspace/slots.h"
 #include "server/persist/rdb_load.h"
 #include "server/types/hash.h"
 #include "server/types/list.h"
@@ -96,14 +98,40 @@ static void send_piece(struct value_copy *v, const char *name, struct bytes key)
 
 /* ---- hashes, sets and sorted sets ---- */
 
+/* One step of a scan visits a whole bucket, which can hold many megabytes. Large elements are therefore sent one at a
+ * time, in the order of their positions in the scan, and the cursor stops behind each. The small elements of that
+ * bucket may be sent again, which is harmless. */
 struct scan {
     struct value_copy *v;
     const struct entry *entry;
+    uint64_t large_at; /* the lowest position of a large element that is not sent yet, or NO_POSITION */
+    bool sends_large;  /* This is the second pass, which sends only what is at that position. */
 };
+
+#define NO_POSITION UINT64_MAX
+
+static size_t text_bytes(const struct element *e)
+{
+    return e->s.p ? e->s.n : 0;
+}
+
+static bool sends_now(struct scan *s, const struct element *name, size_t bytes)
+{
+    if (bytes < PIECE_BYTES || entry_encoding(s->entry) == ENC_LISTPACK ||
+        entry_encoding(s->entry) == ENC_LISTPACK_TIMES)
+        return !s->sends_large;
+    char scratch[ELEMENT_SCRATCH];
+    uint64_t position = hash_bytes(element_text(name, scratch)) >> (64 - TABLE_CURSOR_BITS);
+    if (position >= s->v->at && position < s->large_at)
+        s->large_at = position;
+    return s->sends_large && position == s->large_at;
+}
 
 static void visit_field(void *ctx, const struct element *field, const struct element *value)
 {
-    const struct scan *s = ctx;
+    struct scan *s = ctx;
+    if (!sends_now(s, field, text_bytes(field) + text_bytes(value)))
+        return;
     struct value_ref hash = entry_collection(s->entry);
     char scratch[ELEMENT_SCRATCH];
     msec_t at;
@@ -121,24 +149,48 @@ static void visit_field(void *ctx, const struct element *field, const struct ele
 
 static void visit_member(void *ctx, const struct element *member)
 {
-    add_arg(ctx, member);
+    struct scan *s = ctx;
+    if (sends_now(s, member, text_bytes(member)))
+        add_arg(s->v, member);
 }
 
 static void visit_scored(void *ctx, const struct element *member, double score)
 {
+    struct scan *s = ctx;
     char text[NUM_DOUBLE_MAX];
-    add_arg(ctx, &(struct element){ .s = bytes_of(text, num_format_double(text, score)) });
-    add_arg(ctx, member);
+    if (!sends_now(s, member, text_bytes(member)))
+        return;
+    add_arg(s->v, &(struct element){ .s = bytes_of(text, num_format_double(text, score)) });
+    add_arg(s->v, member);
+}
+
+static uint64_t scan_bucket(struct scan *s)
+{
+    struct value_ref ref = entry_collection(s->entry);
+    if (s->v->type == TYPE_HASH)
+        return hash_scan(ref, s->v->at, visit_field, s);
+    if (s->v->type == TYPE_SET)
+        return set_scan(ref, s->v->at, visit_member, s);
+    return zset_scan(ref, s->v->at, visit_scored, s);
+}
+
+/* Returns the next cursor. */
+static uint64_t scan_step(struct value_copy *v, const struct entry *e)
+{
+    struct scan s = { v, e, NO_POSITION, false };
+    uint64_t next = scan_bucket(&s);
+    if (s.large_at == NO_POSITION)
+        return next;
+    s.sends_large = true;
+    (void)scan_bucket(&s);
+    return s.large_at + 1;
 }
 
 static bool table_piece(struct value_copy *v, const struct entry *e)
 {
-    struct value_ref ref = entry_collection(e);
     int scans = 0;
     do {
-        v->at = v->type == TYPE_HASH  ? hash_scan(ref, v->at, visit_field, &(struct scan){ v, e })
-                : v->type == TYPE_SET ? set_scan(ref, v->at, visit_member, v)
-                                      : zset_scan(ref, v->at, visit_scored, v);
+        v->at = scan_step(v, e);
     } while (v->at && !piece_is_full(v) && ++scans < PIECE_SCANS);
     send_piece(v, v->type == TYPE_HASH ? "HSET" : v->type == TYPE_SET ? "SADD" : "ZADD", entry_key(e));
     return v->at == 0;

@@ -245,3 +245,20 @@ def test_the_bound_holds_on_both_nodes_of_a_slot_migration(start, pair, kind):
         reference = start()
         moving.assert_survivors_are_intact(reference, t)
         staying.assert_survivors_are_intact(reference)
+
+
+@pytest.mark.parametrize("add", [["HSET", "{b}k", 1], ["ZADD", "{b}k", 1], ["SADD", "{b}k"]], ids=lambda add: add[0])
+def test_the_source_of_a_migration_sends_large_members_one_at_a_time(pair, add):
+    source, target = pair
+    empty = resident(source)
+    with source.raw() as s:
+        for i in range(400):  # Large and small members share the buckets of the table.
+            member = b"%d:" % i + b"v" * (LIMIT // 50 if i % 20 == 0 else 100 if i % 2 else 17000)
+            assert s.cmd(*add[:2], *[i for _ in add[2:]], member) == 1
+        for i in range(6):  # These are all in one bucket.
+            assert s.cmd(add[0], "{b}few", *[i for _ in add[2:]], b"%d:" % i + b"v" * (LIMIT // 50)) == 1
+        digests = s.cmd("DEBUG", "DIGEST-VALUE", "{b}k", "{b}few")
+        Cache(s, "set", "{bar}").drift(400)
+        migration.move(source, target)
+    assert peak_resident(source) - empty <= BOUND
+    assert target.cmd("DEBUG", "DIGEST-VALUE", "{b}k", "{b}few") == digests
