@@ -1,7 +1,7 @@
 /* See turns.h. */
 #include "server/base/turns.h"
 
-#include "server/loop/process.h"
+#include "common/thread.h"
 
 void turns_init(struct turns *t, struct stats *stats, usec_t now)
 {
@@ -23,7 +23,7 @@ static void note_cost(struct turns *t, usec_t cpu, uint64_t faults)
 static void watch_cost(struct turns *t)
 {
     usec_t cpu = clock_thread_cpu_us();
-    uint64_t faults = process_thread_faults();
+    uint64_t faults = thread_page_faults();
     if (t->watched)
         note_cost(t, cpu, faults);
     t->cpu = cpu;

@@ -364,13 +364,6 @@ void process_usage_get(struct process_usage *u)
                                  seconds(children.ru_stime), seconds(thread.ru_utime), seconds(thread.ru_stime) };
 }
 
-unsigned long long process_thread_faults(void)
-{
-    struct rusage u;
-    getrusage(RUSAGE_THREAD, &u);
-    return (unsigned long long)u.ru_minflt + (unsigned long long)u.ru_majflt;
-}
-
 static unsigned long long read_rss(bool with_files)
 {
     char text[256];

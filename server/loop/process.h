@@ -125,7 +125,6 @@ struct process_thread {
     int64_t major_faults;
 };
 void process_thread_get(struct process_thread *ret_thread);
-unsigned long long process_thread_faults(void); /* page faults of this thread */
 unsigned long long process_rss(void);          /* bytes resident */
 unsigned long long process_anonymous_rss(void); /* the same without mapped files; 0 if unknown */
 /* Bytes of memory that are this process's own copy: in a child, what was copied since the fork. Takes the longer the

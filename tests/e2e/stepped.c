@@ -1,5 +1,5 @@
 /* Preload: the monotonic clock counts steps instead of time. It advances by STEP_NS when the main thread reads it or
- * returns pages to the kernel, and stands still otherwise. The durations that the server reports are then counts of
+ * returns pages to the kernel, and at no other time. The durations that the server reports are then counts of
  * work, which do not depend on the machine. In the thread named SLOW_THREAD, returning pages takes 1 ms. */
 #include <stdatomic.h>
 #include <stdbool.h>
