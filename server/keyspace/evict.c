@@ -99,6 +99,8 @@ static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
     unsigned all = sample_any(db, allkeys, items, max), n = 0;
     if (db->ks->hidden)
         all = without_hidden(db, allkeys, items, all);
+    if (allkeys && all == 0) /* A small sample can miss the keys of sparse tables. */
+        return (items[0] = db_any(db)) != NULL;
     if (allkeys || !db->sums.timed_n)
         return all;
     for (unsigned i = 0; i < all; i++) {
@@ -214,8 +216,6 @@ static bool choose_random(struct keyspace *ks, bool allkeys, struct victim *ret_
             continue;
         void *items[SAMPLES_MAX];
         unsigned n = sample(db, allkeys, items, 8);
-        if (n == 0 && allkeys)
-            n = (items[0] = db_any(db)) != NULL;
         if (n == 0)
             continue;
         set_victim(ret_victim, db, items[prng_below(&ks->prng, n)]);

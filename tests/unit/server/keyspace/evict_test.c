@@ -196,6 +196,20 @@ Test(evict, few_volatile_keys_among_many_are_found)
     cr_expect_eq(db_size(fx.db), KEYS - 4);
 }
 
+/* In a cluster, each of these keys is alone in its table, and a sample of one often misses it. */
+Test(evict, a_single_sample_is_enough_to_evict_all_keys)
+{
+    char text[24];
+    for (uint64_t i = 0; i < 2000; i++)
+        ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, NO_EXPIRE);
+    fx.config.maxmemory = 1;
+    fx.config.maxmemory_samples = 1;
+    fx.config.maxmemory_eviction_tenacity = 100;
+    fx.config.maxmemory_policy = POLICY_ALLKEYS_LRU;
+    cr_expect_eq(ks_evict(fx.ks, 0, clock_monotonic_us), EVICT_FAIL);
+    cr_expect_eq(db_size(fx.db), 0);
+}
+
 /* The table still lists the places where keys had an expiry, and most of them no longer have such a key. */
 Test(evict, the_last_volatile_keys_are_found_after_many_others_lost_their_expiry)
 {
