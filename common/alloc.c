@@ -109,12 +109,20 @@ int mem_purge_aside(bool on)
     return 0;
 }
 
+enum { PAGE_LOG = 12, PAGE_BYTES = 1 << PAGE_LOG };
+static atomic_bool releases_padding;
+
 /* jemalloc starts a large block at a random offset in an extra page, which makes a block of 16 KiB occupy 20 KiB. An
- * aligned block has the same size class and leaves that page untouched. */
+ * aligned block has the same size class and leaves that page untouched, but it may be resident from an earlier use. */
 static void *raw_alloc(size_t n, bool zero)
 {
-    enum { SMALL_MAX = 14336, PAGE_LOG = 12 };
-    return mallocx(n, (zero ? MALLOCX_ZERO : 0) | (n > SMALL_MAX ? MALLOCX_LG_ALIGN(PAGE_LOG) : 0));
+    enum { SMALL_MAX = 14336, RELEASED_MAX = 48 * 1024 };
+    if (__builtin_expect(n <= SMALL_MAX, 1))
+        return mallocx(n, zero ? MALLOCX_ZERO : 0);
+    char *p = mallocx(n, (zero ? MALLOCX_ZERO : 0) | MALLOCX_LG_ALIGN(PAGE_LOG));
+    if (p && n <= RELEASED_MAX && atomic_load_explicit(&releases_padding, memory_order_relaxed))
+        (void)madvise(p + nallocx(n, 0), PAGE_BYTES, MADV_DONTNEED);
+    return p;
 }
 
 static size_t raw_request_size(const void *p, size_t n)
@@ -151,11 +159,23 @@ static size_t read_stat(const char *name)
 }
 
 /* See raw_alloc. jemalloc 5.3.0 cannot be configured to omit these pages. */
-static size_t padding_pages(void)
+static bool has_padding(void)
 {
     bool is_padded = false;
     size_t n = sizeof is_padded;
-    if (mallctl("opt.cache_oblivious", &is_padded, &n, NULL, 0) != 0 || !is_padded)
+    return mallctl("opt.cache_oblivious", &is_padded, &n, NULL, 0) == 0 && is_padded;
+}
+
+/* With larger pages, blocks of that size have no padding, and the page behind one belongs to another block. */
+void mem_release_padding(bool on)
+{
+    atomic_store_explicit(&releases_padding, on && has_padding() && read_stat("arenas.page") == PAGE_BYTES,
+                          memory_order_relaxed);
+}
+
+static size_t padding_pages(void)
+{
+    if (!has_padding())
         return 0;
     size_t freed = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".large.ndalloc"));
     return read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".large.nmalloc")) - freed;
@@ -334,6 +354,11 @@ void *mem_move(void *p)
     void *copy = mem_dup(p, raw_usable(p));
     mem_free(p);
     return copy;
+}
+
+void mem_release_padding(bool on)
+{
+    (void)on;
 }
 
 void mem_flush_thread_cache(void)

@@ -83,6 +83,8 @@ uint64_t mem_allocated_ever(void);
  * if this is its last block, and otherwise 0. */
 bool mem_is_sparse(const void *p, size_t *ret_emptied);
 void *mem_move(void *p); /* frees the block and returns a copy; see relocate.h */
+/* While it is on, the padding of each new block of 16 to 48 KiB is returned to the kernel, which costs a system call. */
+void mem_release_padding(bool on);
 void mem_flush_thread_cache(void); /* makes the cached blocks of the calling thread available for a purge */
 void mem_purge_heap(void); /* mem_purge without the slabs; any thread may call it */
 void mem_purge(void);             /* gives free pages back to the kernel */

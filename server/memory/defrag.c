@@ -48,6 +48,7 @@ enum {
     IDLE_KEPT = 120, /* Free pages are released down to this level, */
     IDLE_MAX = 140,  /* once they take the process above this one. */
     PURGE_MIN = 15,
+    PADDING_MAX = 60,
     BUFFERS_MAX = 50, /* see base_of */
     CEILING = 200,    /* leaves room for what the allocators do not know about */
     LOOK_EVERY_MIN = 8,
@@ -82,7 +83,7 @@ struct defrag {
 
     uint64_t limit;                 /* maxmemory at the last measurement */
     uint64_t next_look, charged_to; /* values of footprint_growth_bound */
-    size_t smallest;                /* footprint since the limit last changed under low pressure */
+    size_t smallest;                /* resident size since the limit last changed; see change_limit */
     bool has_grown;                 /* since it was that small */
     size_t pressure;
     size_t pinned;  /* footprint without free pages, at the last measurement */
@@ -257,6 +258,25 @@ static size_t base_of(const struct defrag *d, size_t used)
     return (counted > d->limit + lag ? counted - lag : d->limit) + excess(buffers, part(d->limit, BUFFERS_MAX));
 }
 
+static size_t scale_of(size_t base)
+{
+    return base > SCALE_MIN ? base : SCALE_MIN;
+}
+
+/* Growth is measured anew from here. What has taken the process close to the old bound still counts, because otherwise
+ * a limit that keeps changing would hide all growth. */
+static void change_limit(struct defrag *d, uint64_t limit)
+{
+    struct footprint f = footprint_read(&d->empty);
+    size_t base = base_of(d, f.used), mark = base + part(scale_of(base), PRESSURE_CRITICAL - CRITICAL_GROWTH);
+    size_t level = excess(f.resident, d->limit ? excess(f.total, mark) : 0);
+    d->smallest = d->smallest > level ? d->smallest : level;
+    d->limit = limit;
+    d->next_look = 0;
+    d->pressure = 0;
+    mem_release_padding(false);
+}
+
 static bool is_critical(size_t above, uint64_t grown, size_t scale)
 {
     return above >= part(scale, PRESSURE_CRITICAL) || above + grown >= part(scale, NEXT_WRITE_MAX);
@@ -267,13 +287,12 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
 {
     struct footprint f = footprint_read(&d->empty);
     usec_t now = clock_monotonic_us();
-    size_t base = base_of(d, f.used);
-    size_t scale = base > SCALE_MIN ? base : SCALE_MIN;
+    size_t base = base_of(d, f.used), scale = scale_of(base);
     size_t above = excess(f.total, base);
     d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
     /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
-    d->smallest = f.total < d->smallest ? f.total : d->smallest;
-    d->has_grown = f.total - d->smallest >= part(scale, CRITICAL_GROWTH);
+    d->smallest = f.resident < d->smallest ? f.resident : d->smallest;
+    d->has_grown = f.resident - d->smallest >= part(scale, CRITICAL_GROWTH);
     size_t pinned = excess(f.total, f.slab_idle + f.heap_idle);
     bool must_compact = d->has_grown && is_critical(excess(pinned, base), grown, scale);
     d->overrun = must_compact ? d->overrun + excess(pinned, d->pinned) : 0;
@@ -284,6 +303,7 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     d->is_close = d->has_grown && is_critical(above, grown, scale);
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
     d->surplus = d->is_close ? left : 0;
+    mem_release_padding(f.padding > part(scale, PADDING_MAX));
     bool is_urgent = d->pressure >= PRESSURE_START && new_holes(d, &f, now) >= part(scale, URGENT_HOLES_MIN);
     if (is_urgent && d->stage == STAGE_NONE && may_move(d) && !ks_has_garbage(node_keyspace(d->node)))
         begin_round(d, &f, options_of(d)->defrag_cycle_max, now);
@@ -379,14 +399,9 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
 {
     uint64_t limit = options_of(d)->auto_compaction ? ks_config(node_keyspace(d->node))->maxmemory : 0;
     uint64_t grown = growth - d->charged_to;
-    bool is_new_limit = limit != d->limit;
-    d->limit = limit;
-    /* Close to the bound, earlier growth still counts. Otherwise a limit that keeps changing would hide all of it. */
-    if (is_new_limit && d->pressure < PRESSURE_CRITICAL - CRITICAL_GROWTH)
-        d->smallest = SIZE_MAX;
-    if (limit == 0)
-        d->pressure = 0;
-    else if (growth >= d->next_look || is_new_limit)
+    if (limit != d->limit)
+        change_limit(d, limit);
+    if (limit && growth >= d->next_look)
         look(d, growth, grown);
     if (d->has_grown && has_urgent_work(d)) {
         charge(d, grown);

@@ -11,13 +11,20 @@ static size_t excess(size_t a, size_t b)
     return a > b ? a - b : 0;
 }
 
-static struct footprint estimate(size_t *ret_padding)
+static size_t least(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Assumes that all padding and all pages that are being purged are resident. */
+static struct footprint estimate(size_t *ret_purging)
 {
     struct mem_stats heap;
     struct slab_stats slabs;
     mem_stats_read(&heap);
     slab_stats_get(&slabs);
-    size_t heap_idle = heap.dirty + heap_purge_pending();
+    *ret_purging = heap_purge_pending();
+    size_t heap_idle = heap.dirty + *ret_purging;
     struct footprint f = {
         .used = mem_used(),
         .total = slabs.slab_bytes + slabs.reserve_bytes + heap.active + heap_idle + heap.metadata,
@@ -25,39 +32,37 @@ static struct footprint estimate(size_t *ret_padding)
         .heap_holes = excess(heap.active, heap.allocated + heap.padding),
         .slab_idle = slabs.slab_bytes - slabs.active_bytes,
         .heap_idle = heap_idle,
+        .padding = heap.padding,
     };
     if (f.total < f.used) /* The allocator of the C library reports nothing. */
         f.total = f.used;
-    *ret_padding = heap.padding;
     return f;
 }
 
 struct footprint_baseline footprint_baseline(void)
 {
-    size_t padding;
-    struct footprint f = estimate(&padding);
+    size_t purging;
+    struct footprint f = estimate(&purging);
     size_t counted = f.used + f.slab_idle + f.heap_idle;
     return (struct footprint_baseline){ .estimated = excess(f.total, counted),
                                         .resident = excess(process_anonymous_rss(), counted),
                                         .heap_holes = f.heap_holes };
 }
 
-/* The padding of large blocks is up to a quarter of their size. It is resident only where an earlier block has used the
- * same page, so the kernel has to tell how much of it counts. */
-static size_t untouched_padding(const struct footprint_baseline *empty, size_t total, size_t padding)
-{
-    enum { NEGLIGIBLE_SHARE = 128 };
-    size_t resident = padding > total / NEGLIGIBLE_SHARE ? process_anonymous_rss() : 0;
-    size_t untouched = resident ? excess(total, excess(resident, empty->resident)) : 0;
-    return untouched < padding ? untouched : padding;
-}
-
+/* The padding of large blocks is up to a quarter of their size, but it is resident only where an earlier block has used
+ * the same page. The progress of a purge is unknown, too. The kernel's figure tells how much of the two counts. */
 struct footprint footprint_read(const struct footprint_baseline *empty)
 {
-    size_t padding;
-    struct footprint f = estimate(&padding);
+    size_t purging;
+    struct footprint f = estimate(&purging);
+    size_t resident = process_anonymous_rss();
     f.total = excess(f.total, empty->estimated);
-    f.total -= untouched_padding(empty, f.total, padding);
+    f.resident = resident ? excess(resident, empty->resident) : f.total;
+    size_t untouched = least(excess(f.total, f.resident), f.padding);
+    size_t purged = least(excess(f.total - untouched, f.resident), purging);
+    f.total -= untouched + purged;
+    f.padding -= untouched;
+    f.heap_idle -= purged;
     f.heap_holes = excess(f.heap_holes, empty->heap_holes);
     return f;
 }

@@ -9,6 +9,8 @@ struct footprint {
     size_t total;                  /* everything that the allocators hold, including the parts below */
     size_t slab_holes, heap_holes; /* free space between blocks, which only compaction can reclaim */
     size_t slab_idle, heap_idle;   /* free pages, which can be returned to the kernel */
+    size_t padding;                /* the resident part of the extra page that each large block has */
+    size_t resident;               /* of the whole process according to the kernel, or `total` if that is unknown */
 };
 
 /* The overhead of the empty server. */
@@ -19,7 +21,7 @@ struct footprint_baseline {
 };
 
 struct footprint_baseline footprint_baseline(void);
-/* Leaves out the baseline. Takes about 20 us. */
+/* Leaves out the baseline. Takes about 25 us. */
 struct footprint footprint_read(const struct footprint_baseline *);
 
 /* Sleeps while the heap is being purged (common/heap_purge.h), but only until the process has shrunk by `bytes`. */

@@ -11,6 +11,7 @@ from test_defrag import MB, counters, each, peak_resident, resident, run_all, ze
 pytestmark = pytest.mark.ouro_only
 STEP_US = 10
 BUDGET_US, SLICE_US = 2000, 500
+SLEEP_US = 10000
 OVERHEAD_US = 35 * STEP_US  # the clock reads of the loop and of a few commands
 
 
@@ -127,6 +128,43 @@ def test_the_bound_holds_while_a_purging_thread_is_slow(start, stepped, thread, 
         fill_with_large_values(c, limit)
         for first in range(0, limit * 2 // 3 // 900, batch):
             write_small_values(c, first, batch)
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
+def test_the_bound_holds_with_a_slow_purge_while_maxmemory_keeps_changing(start, stepped):
+    limit, batch = 48 * MB, 200
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "volatile-random"], env=stepped | {"SLOW_THREAD": "heap_purge"})
+    empty = resident(s)
+    with s.raw() as c:
+        fill_with_large_values(c, limit)
+        for first in range(0, limit * 2 // 3 // 900, batch):
+            c.cmd("CONFIG", "SET", "maxmemory", limit - first // batch)
+            write_small_values(c, first, batch)
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
+def test_after_lowering_maxmemory_no_command_waits_for_the_purge(start, stepped):
+    """The thread needs seconds for the pages of the evicted values."""
+    env = stepped | {"SLOW_THREAD": "heap_purge", "SLEEP_NS": str(SLEEP_US * 1000)}
+    s = start(["--maxmemory-policy", "volatile-random"], env=env)
+    with s.raw() as c:
+        fill_with_large_values(c, 128 * MB)
+        c.cmd("CONFIG", "RESETSTAT")
+        c.cmd("CONFIG", "SET", "maxmemory", 64 * MB)
+        for _ in range(500):
+            c.cmd("SET", "overwritten", "v" * 50000)
+        assert number(c, "evicted_keys") > 3000
+        assert number(c, "eventloop_duration_max") < SLEEP_US
+
+
+def test_the_padding_of_large_values_stays_within_the_bound_where_it_reuses_resident_pages(start):
+    limit = 32 * MB
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
+    empty = resident(s)
+    with s.raw() as c:
+        for size in 40000, 16000, 1500000:
+            for i in range(limit * 5 // 2 // size):
+                assert c.cmd("SET", "%d:%d" % (size, i), b"v" * size) == b"OK"
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
