@@ -65,17 +65,21 @@ static void listen_to_effects(struct aof *a, bool on)
 }
 
 /* The last file may lack its end after a power loss, one before it may not: it is complete on the disk before the
- * manifest names its successor. */
+ * manifest names its successor. Pending changes cannot move to the next file, because the new base includes them and
+ * their SELECT may be in this one. */
 static int finish_page(struct aof *a)
 {
     bool always = a->config->appendfsync == AOF_FSYNC_ALWAYS;
-    int unwritten = aof_write_pending(a); /* what found no room goes to the next file */
+    int unwritten = aof_write_pending(a);
     int r = io_tail_sync(a->tail);
     if (always && (unwritten < 0 || r < 0))
         aof_give_up(a, r < 0 ? r : unwritten, "finishing");
     if (r < 0)
         aof_spoil(a, r);
-    return r;
+    if (unwritten < 0)
+        log_warning("Can't rewrite the append-only file until its pending changes are written: %s",
+                    strerror(-unwritten));
+    return r < 0 ? r : unwritten;
 }
 
 static void end_tail(struct aof *a)

@@ -5,6 +5,7 @@ import contextlib
 import mmap
 import os
 import random
+import resource
 import shutil
 import signal
 import struct
@@ -228,6 +229,28 @@ def test_a_rewrite_writes_what_had_found_no_room(start, disk):
     s.start()
     with s.raw() as c:
         wait_until(lambda: c.cmd("DBSIZE") == n + 1, 5, what="all keys to be loaded")
+
+
+@pytest.mark.parametrize("db", [0, 3])
+def test_a_rewrite_does_not_repeat_changes_that_could_not_be_appended(start, db):
+    """The file size limit stops the incremental file, but it leaves room for a new manifest and base."""
+    s = start(["--appendonly", "yes", "--appendfsync", "no"])
+    path = os.path.join(s.dir, "appendonlydir", "appendonly.aof.1.incr.aof")
+    with s.raw() as c:
+        c.cmd("SELECT", db)
+        c.cmd("SET", "padding", b"p" * 500000)
+        limits = resource.prlimit(s.pid, resource.RLIMIT_FSIZE)
+        resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (os.path.getsize(path), limits[1]))
+        assert c.cmd("INCR", "counter") == 1
+        c.cmd("BGREWRITEAOF")
+        wait_until(lambda: s.info("persistence")["aof_rewrite_in_progress"] == "0")
+        resource.prlimit(s.pid, resource.RLIMIT_FSIZE, limits)
+        wait_until(lambda: s.info("persistence")["aof_buffer_length"] == "0")
+        before = c.cmd("DEBUG", "DIGEST")
+        assert c.cmd("DEBUG", "LOADAOF") == b"OK"
+        assert c.cmd("GET", "counter") == b"1"
+        assert c.cmd("DEBUG", "DIGEST") == before
+        assert c.cmd("BGREWRITEAOF") == b"Background append only file rewriting started"
 
 
 @pytest.mark.parametrize("in_transaction", [False, True])
