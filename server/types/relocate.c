@@ -120,7 +120,7 @@ bool zset_relocate(struct value_ref *r, struct value_position *at)
 
 /* ---- streams ---- */
 
-enum stream_stage { STAGE_NODES, STAGE_GROUPS, STAGE_PENDING };
+enum stream_stage { STAGE_PURGED, STAGE_NODES, STAGE_GROUPS, STAGE_PENDING };
 
 typedef void *id_mover(struct stream_id, void *value);
 
@@ -142,6 +142,12 @@ static void *move_node(struct stream_id id, void *node)
 {
     (void)id;
     return stream_node_relocate(node);
+}
+
+static void *keep_value(struct stream_id id, void *value)
+{
+    (void)id;
+    return value;
 }
 
 static void *move_pending(struct stream_id id, void *old)
@@ -236,6 +242,13 @@ static struct stream *move_stream(struct stream *old)
 bool stream_relocate(struct value_ref *r, struct value_position *at)
 {
     struct stream *s = r->object = move_stream(r->object);
+    if (at->stage == STAGE_PURGED) {
+        if (s->purged)
+            s->purged = relocate_heap(s->purged);
+        at->stage += !s->purged || relocate_leaf(s->purged, at, keep_value);
+    }
+    if (at->stage == STAGE_PURGED)
+        return false;
     if (at->stage == STAGE_NODES) {
         at->stage += relocate_leaf(&s->nodes, at, move_node);
         return at->stage != STAGE_NODES && s->groups.count == 0;

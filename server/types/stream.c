@@ -19,12 +19,32 @@ struct stream *stream_new(void)
     return s;
 }
 
+/* It is stored in place of a pointer in stream->purged. */
+union purged {
+    struct {
+        uint32_t entries, bytes;
+    };
+    void *value;
+};
+STATIC_ASSERT(sizeof(union purged) == sizeof(void *), "the counts fit into a value of the tree");
+
+static union purged purged_from(const struct stream *s, struct stream_id master)
+{
+    return (union purged){ .value = s->purged ? id_tree_find(s->purged, master) : NULL };
+}
+
+static void set_purged(struct stream *s, struct stream_id master, union purged counts)
+{
+    if (!s->purged)
+        s->purged = mem_zalloc(sizeof *s->purged);
+    if (!id_tree_insert(s->purged, master, counts.value))
+        id_at_set(id_tree_ge(s->purged, master), counts.value);
+}
+
 static void drop_node(struct stream *s, struct stream_id master, uint8_t *lp)
 {
-    if (s->purged.ever && lp == id_at_value(id_tree_last(&s->nodes))) {
-        /* The previous node was full once. It may have shrunk since, but it must not take new entries for that. */
-        s->purged.bytes = LP_MAX;
-    }
+    if (s->purged)
+        (void)id_tree_remove(s->purged, master);
     s->node_bytes -= stream_node_memory(lp);
     id_tree_remove(&s->nodes, master);
     stream_node_free(lp);
@@ -37,6 +57,9 @@ void stream_free(struct stream *s)
     for (struct id_at at = id_tree_first(&s->nodes); at.leaf; id_at_next(&at))
         stream_node_free(id_at_value(at));
     id_tree_done(&s->nodes);
+    if (s->purged)
+        id_tree_done(s->purged);
+    mem_free(s->purged);
     stream_groups_done(s);
     mem_free(s);
 }
@@ -73,9 +96,12 @@ static void *object_copy(const void *object, enum value_encoding enc)
     s->max_deleted = from->max_deleted;
     s->entries_added = from->entries_added;
     s->node_bytes = from->node_bytes;
-    s->purged = from->purged;
-    for (struct id_at at = id_tree_first(&from->nodes); at.leaf; id_at_next(&at))
+    for (struct id_at at = id_tree_first(&from->nodes); at.leaf; id_at_next(&at)) {
+        union purged counts = purged_from(from, id_at_id(at));
         id_tree_insert(&s->nodes, id_at_id(at), stream_node_copy(id_at_value(at)));
+        if (counts.value)
+            set_purged(s, id_at_id(at), counts);
+    }
     stream_groups_copy(s, from);
     return s;
 }
@@ -98,7 +124,8 @@ static uint64_t object_memory(const void *object, enum value_encoding enc, uint6
     const struct stream *s = object;
     (void)enc;
     (void)samples;
-    return mem_good_size(sizeof(*s)) + s->nodes.bytes + s->node_bytes + stream_groups_memory(s);
+    size_t purged = s->purged ? mem_usable(s->purged) + s->purged->bytes : 0;
+    return mem_good_size(sizeof(*s)) + purged + s->nodes.bytes + s->node_bytes + stream_groups_memory(s);
 }
 
 static void object_digest(const void *object, enum value_encoding enc, unsigned char bits[SHA1_BYTES])
@@ -336,16 +363,16 @@ static bool total_bytes(const struct bytes *fields, int n, size_t *ret_n)
 }
 
 /* Whether an entry of `more` bytes goes to the last node. */
-static bool node_takes(const struct stream *s, const uint8_t *lp, const struct stream_master *m, size_t more,
+static bool node_takes(union purged gone, const uint8_t *lp, const struct stream_master *m, size_t more,
                        const struct types_limits *limits)
 {
     size_t max = LP_MAX;
     if (limits->stream_node_max_bytes > 0 && (uint64_t)limits->stream_node_max_bytes < LP_MAX)
         max = (size_t)limits->stream_node_max_bytes;
-    if (stream_node_lp_bytes(lp) + s->purged.bytes + more >= max)
+    if (stream_node_lp_bytes(lp) + gone.bytes + more >= max)
         return false;
     return limits->stream_node_max_entries <= 0 ||
-           m->count + m->deleted + s->purged.entries < limits->stream_node_max_entries;
+           m->count + m->deleted + gone.entries < limits->stream_node_max_entries;
 }
 
 static uint8_t *master_new(const struct bytes *fields, int n)
@@ -403,7 +430,6 @@ void stream_add_node(struct stream *s, struct stream_id master, uint8_t *lp)
     }
     bool added = id_tree_insert(&s->nodes, master, lp);
     ASSERT(added);
-    s->purged.entries = s->purged.bytes = 0;
     s->node_bytes += lp_memory(lp);
 }
 
@@ -417,7 +443,7 @@ static struct id_at node_for(struct stream *s, struct stream_id id, const struct
     if (at.leaf) {
         uint8_t *node = id_at_value(at);
         stream_node_read(node, m);
-        if (node_takes(s, node, m, more, limits)) {
+        if (node_takes(purged_from(s, id_at_id(at)), node, m, more, limits)) {
             if (!m->sealed)
                 return at;
             s->node_bytes -= stream_node_memory(node);
@@ -483,17 +509,17 @@ static bool is_worth_purging(const uint8_t *node, int64_t entries, int64_t delet
     return just_deleted >= least || bytes * (size_t)deleted >= least * (size_t)entries;
 }
 
-static uint8_t *purge(struct stream *s, uint8_t *node, int64_t deleted, bool is_last)
+static uint8_t *purge(struct stream *s, struct stream_id master, uint8_t *node, int64_t deleted)
 {
     size_t bytes = stream_node_lp_bytes(node);
     node = stream_node_purge(node);
-    s->purged.ever = true;
-    if (is_last) {
-        struct stream_master m;
-        stream_node_read(node, &m);
-        s->purged.entries += (uint32_t)(deleted - m.deleted);
-        s->purged.bytes += (uint32_t)(bytes - stream_node_lp_bytes(node));
-    }
+    struct stream_master m;
+    stream_node_read(node, &m);
+    union purged counts = purged_from(s, master);
+    counts.entries += (uint32_t)(deleted - m.deleted);
+    counts.bytes += (uint32_t)(bytes - stream_node_lp_bytes(node));
+    if (counts.value)
+        set_purged(s, master, counts);
     return node;
 }
 
@@ -509,7 +535,7 @@ static void node_lost(struct stream *s, struct id_at at, int64_t n, size_t bytes
         s->node_bytes -= stream_node_memory(node);
         node = stream_node_set_counts(node, m.count - n, m.deleted + n);
         if (is_worth_purging(node, m.count + m.deleted, m.deleted + n, bytes))
-            node = purge(s, node, m.deleted + n, !at.leaf->next && at.i + 1 == at.leaf->n);
+            node = purge(s, id_at_id(at), node, m.deleted + n);
         s->node_bytes += stream_node_memory(node);
         id_at_set(at, node);
     }

@@ -36,10 +36,7 @@ struct stream {
     uint64_t entries_added; /* XSETID may set it to anything; wraps around, as Redis' does */
     struct table groups;        /* struct stream_group */
     size_t node_bytes;          /* memory of the nodes' blocks */
-    struct {
-        uint32_t entries : 31, ever : 1; /* `ever` is set if any node has been purged. */
-        uint32_t bytes;
-    } purged;                   /* what stream_node_purge has removed from the last node */
+    struct id_tree *purged;     /* what stream_node_purge has removed from each node, by its master; may be NULL */
     uint64_t groups_freed;      /* of a stream that is freed in parts: where in `groups` it is */
     struct stream_group *dying; /* and the groups taken out of there */
     /* The summary of the groups (stream_summary.c) */

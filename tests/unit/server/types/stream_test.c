@@ -388,6 +388,25 @@ Test(stream, removed_entries_still_count_toward_the_limits_of_a_node)
     }
 }
 
+/* A large entry has closed the first node. When that entry is deleted, the node has room for two small ones. */
+Test(stream, a_purged_node_that_becomes_the_last_again_has_the_room_that_it_had)
+{
+    static const struct types_limits limits = { .stream_node_max_bytes = 4096, .stream_node_max_entries = 5 };
+    static const char text[4000];
+    struct stream *s = stream_new();
+    for (uint64_t ms = 1; ms <= 7; ms++) {
+        struct bytes fields[2] = { BYTES("f"), bytes_of(text, ms == 4 ? sizeof text : 500) };
+        cr_assert_eq(stream_append(s, sid(ms, 0), fields, 2, &limits), STREAM_ADDED);
+        if (ms == 4) {
+            size_t before = lp_bytes(first_lp(s));
+            cr_assert(stream_delete(s, sid(2, 0)) && stream_delete(s, sid(4, 0)));
+            cr_assert_lt(lp_bytes(first_lp(s)), before - 500);
+        }
+        cr_expect_eq(s->nodes.count, ms < 7 ? 1 : 2, "after entry %d", (int)ms);
+    }
+    stream_free(s);
+}
+
 Test(stream, a_purged_node_keeps_its_last_id_and_stays_full)
 {
     struct stream *s = stream_new();
