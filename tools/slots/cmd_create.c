@@ -115,6 +115,7 @@ static bool await_strong_shards(struct fleet *f)
     EACH_MEMBER(f, m)
         if (m->named && m->replica && member_is_stopped(m, reason) && !fleet_wait_for_replica(m))
             return false;
+    fleet_refresh(f); /* A master may have been asked just before its replica joined. */
     EACH_MEMBER(f, m)
         if (m->named && m->slots && member_is_stopped(m, reason))
             progress_warn("%s rejects reads and writes. %s", m->address, reason);
