@@ -40,6 +40,16 @@ def settle(nodes, writers):
     return owner
 
 
+def start_and_stop_at(step, tap, source, target):
+    """The source can learn the outcome from the cluster bus and close the link before FINISH arrives."""
+    tap.stop_at(step)
+    start(source, target)
+    if step == "FINISH":
+        wait_until(lambda: tap.reached.is_set() or jobs(source)[0]["state"] == "success", 30, what="the slot has moved")
+    else:
+        tap.wait()
+
+
 def constant(node):
     return {key: value for key, value in data(node).items() if b"log" not in key[1]}
 
@@ -64,9 +74,7 @@ def test_a_cut_or_a_restart_at_each_step(durable, step, fault):
     source.cmd("DEL", *(f"{{b}}log{i}" for i in range(3)))
     with Writers([source, target]) as writers:
         writers.progress()
-        tap.stop_at(step)
-        start(source, target)
-        tap.wait()
+        start_and_stop_at(step, tap, source, target)
         victim = {"kill source": source, "kill target": target}.get(fault)
         if victim:
             kill(victim)
@@ -92,9 +100,7 @@ def test_a_failover_without_persistence(step, side):
             wait_until(cluster.nodes[i + 3].in_sync)
         with Writers(cluster.nodes, replicated=True) as writers:
             writers.progress()
-            tap.stop_at(step)
-            start(source, target)
-            tap.wait()
+            start_and_stop_at(step, tap, source, target)
             kill(cluster.nodes[side])
             tap.cut()
             wait_until(cluster.nodes[side + 3].is_master, 30)
