@@ -59,7 +59,7 @@ static unsigned sample_any(struct db *db, bool allkeys, void **items, unsigned m
 }
 
 /* Keys of hidden slots must not be evicted. They are often the oldest, so they would crowd all others out of the pool,
- * and they can be nearly all keys. Returns the new number of items, which is 0 only if there is no candidate. */
+ * and they can be nearly all keys. Returns the new number of items. */
 static unsigned without_hidden(struct db *db, bool allkeys, void **items, unsigned n)
 {
     unsigned kept = 0;
@@ -67,9 +67,9 @@ static unsigned without_hidden(struct db *db, bool allkeys, void **items, unsign
         if (!ks_key_is_hidden(db->ks, key_of(items[i])))
             items[kept++] = items[i];
     }
-    if (kept)
+    if (kept || allkeys)
         return kept;
-    items[0] = allkeys ? db_any(db) : slots_earliest(db->slots, db->ks->hidden, &entry_kind);
+    items[0] = slots_earliest(db->slots, db->ks->hidden, &entry_kind);
     return items[0] != NULL;
 }
 
@@ -99,7 +99,7 @@ static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
     unsigned all = sample_any(db, allkeys, items, max), n = 0;
     if (db->ks->hidden)
         all = without_hidden(db, allkeys, items, all);
-    if (allkeys && all == 0) /* A small sample can miss the keys of sparse tables. */
+    if (allkeys && all == 0) /* A small sample can miss the keys of sparse tables, or have only hidden ones. */
         return (items[0] = db_any(db)) != NULL;
     if (allkeys || !db->sums.timed_n)
         return all;

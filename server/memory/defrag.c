@@ -263,7 +263,7 @@ static size_t scale_of(size_t base)
     return base > SCALE_MIN ? base : SCALE_MIN;
 }
 
-/* Growth is measured anew from here. What has taken the process close to the old bound still counts, because otherwise
+/* Growth is measured again from here. What has taken the process close to the old bound still counts, because otherwise
  * a limit that keeps changing would hide all growth. */
 static void change_limit(struct defrag *d, uint64_t limit)
 {

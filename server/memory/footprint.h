@@ -10,7 +10,7 @@ struct footprint {
     size_t slab_holes, heap_holes; /* free space between blocks, which only compaction can reclaim */
     size_t slab_idle, heap_idle;   /* free pages, which can be returned to the kernel */
     size_t padding;                /* the resident part of the extra page that each large block has */
-    size_t resident;               /* of the whole process according to the kernel, or `total` if that is unknown */
+    size_t resident;               /* according to the kernel, or `total` if that is unknown */
 };
 
 /* The overhead of the empty server. */
