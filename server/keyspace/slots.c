@@ -259,16 +259,15 @@ int64_t slots_next_due(struct slots *s, const uint8_t *hidden)
     return heap_top_key(&s->due);
 }
 
+/* Visits a single slot, so that a call does no more work than it would in one large table. */
 unsigned slots_take_due(struct slots *s, const uint8_t *hidden, const struct table_kind *kind, int64_t now,
                         void **ret_items, unsigned max)
 {
-    enum { VISITS_MAX = 16 }; /* Each costs several cache misses, and may find nothing. */
-    unsigned n = 0;
-    for (int i = 0; i < VISITS_MAX && max - n >= TABLE_SLOTS && slots_next_due(s, hidden) < now; i++) {
-        struct slot *slot = HEAP_ITEM(heap_top(&s->due), struct slot, due);
-        n += table_take_due(&slot->table, kind, now, ret_items + n, max - n);
-        renew_due(s, slot);
-    }
+    if (slots_next_due(s, hidden) >= now)
+        return 0;
+    struct slot *slot = HEAP_ITEM(heap_top(&s->due), struct slot, due);
+    unsigned n = table_take_due(&slot->table, kind, now, ret_items, max);
+    renew_due(s, slot);
     return n;
 }
 

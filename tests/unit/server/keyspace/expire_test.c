@@ -278,6 +278,24 @@ Test(expire, a_step_is_short_even_if_no_key_is_due_where_it_looks)
     cr_expect_eq(db_size(fx.db), KEYS);
 }
 
+/* With hash tags, each slot has as many keys as it would in a database of 30 million. */
+Test(expire, a_step_removes_few_keys_from_large_slots)
+{
+    enum { TAGS = 32, KEYS = TAGS * 2000, EXPIRING_EVERY = 15, REMOVED_PER_STEP_MAX = 100 };
+    char text[24];
+    for (int i = 0; i < KEYS; i++) {
+        (void)snprintf(text, sizeof(text), "{%d}%d", i % TAGS, i);
+        set_until(text, "v", i % EXPIRING_EVERY ? NO_EXPIRE : START + 10);
+    }
+    ks_set_now(fx.ks, START + 100);
+    for (bool more = true; more;) {
+        uint64_t before = db_size(fx.db);
+        more = ks_expire_cycle(fx.ks, fake_clock, 1) != INT64_MAX;
+        cr_assert_leq(before - db_size(fx.db), REMOVED_PER_STEP_MAX);
+    }
+    cr_expect_eq(db_size(fx.db), KEYS - (KEYS / EXPIRING_EVERY) - 1);
+}
+
 Test(expire, the_cycle_stops_when_its_time_is_over_and_says_so)
 {
     char text[24];
