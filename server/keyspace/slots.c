@@ -66,6 +66,7 @@ static __attribute__((noinline)) void page_make(struct slots *s, unsigned page)
 {
     slots_own_heads(s);
     struct slot_page *p = slab_alloc_whole();
+    mem_populate(p, sizeof(*p)); /* The first pipeline creates all pages in one iteration. */
     *p = (struct slot_page){ 0 };
     for (unsigned i = 0; i < SLOT_PAGE; i++) {
         unsigned slot = page * SLOT_PAGE + i;
@@ -209,7 +210,7 @@ void slots_tidy(struct slots *s, uint64_t *pos, unsigned segments)
     for (; segments > 0; segments--) {
         while (slot < KEY_SLOTS && s->pages[slot / SLOT_PAGE] == &empty_page)
             slot = (slot / SLOT_PAGE + 1) * SLOT_PAGE;
-        if (slot == KEY_SLOTS)
+        if (slot >= KEY_SLOTS)
             break;
         table_tidy(&slots_at(s, slot)->table, &in_table, 1);
         if (in_table == 0)
