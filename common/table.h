@@ -135,10 +135,16 @@ enum table_sample { TABLE_SAMPLE_ALL, TABLE_SAMPLE_VOLATILE };
 unsigned table_sample(const struct table *, uint64_t hash, enum table_sample, unsigned buckets,
                       void **ret_items, unsigned max);
 /* The same from a segment that has volatile items, chosen by `pick` (any number). `max` must not be 0. The result is
- * 0 only if the table has no volatile item. It can make table_next_due later. */
-unsigned table_sample_due(struct table *, uint64_t pick, void **ret_items, unsigned max);
+ * 0 only if the table has no volatile item or `retries` is used up. It can make table_next_due later. */
+unsigned table_sample_due(struct table *, uint64_t pick, void **ret_items, unsigned max, unsigned *retries);
 
 /* ---- items that are due ---- */
+/* A search for a volatile item corrects the outdated times that it meets, and there can be millions. Each correction
+ * uses one of the caller's `retries`, and the search gives up when none is left. The next search gets further. */
+static inline bool table_may_retry(unsigned *retries)
+{
+    return *retries > 0 && --*retries > 0;
+}
 /* No volatile item is due before this time. TABLE_NOT_DUE: there is none. It may be too early,
  * never too late. */
 int64_t table_next_due(const struct table *);
@@ -150,8 +156,8 @@ int64_t table_next_due(const struct table *);
 unsigned table_take_due(struct table *, const struct table_kind *, int64_t now, void **ret_items,
                         unsigned max);
 /* The volatile item that is due first (nearly: beyond some weeks from the segment's others it may
- * be a later one). NULL: none is volatile. */
-void *table_earliest(struct table *, const struct table_kind *);
+ * be a later one). NULL: none is volatile, or `retries` is used up. */
+void *table_earliest(struct table *, const struct table_kind *, unsigned *retries);
 
 /* ---- figures ---- */
 uint64_t table_slots(const struct table *); /* O(segments) */

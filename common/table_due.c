@@ -285,7 +285,7 @@ static void *bucket_earliest(struct table *t, const struct table_kind *kind,
     return earliest;
 }
 
-void *table_earliest(struct table *t, const struct table_kind *kind)
+void *table_earliest(struct table *t, const struct table_kind *kind, unsigned *retries)
 {
     while (table_next_due(t) != TABLE_NOT_DUE) {
         struct timed_segment *s = HEAP_ITEM(heap_top(t->due), struct timed_segment, node);
@@ -298,6 +298,8 @@ void *table_earliest(struct table *t, const struct table_kind *kind)
         segment_find_min(t, s, p);
         if (item && segment_due(&s->head, p, i) == before)
             return item;
+        if (!table_may_retry(retries))
+            break;
     }
     return NULL;
 }
@@ -317,7 +319,7 @@ static unsigned sample_segment(struct table_place p, uint32_t first, void **ret_
 }
 
 /* A segment stays in the heap after its last volatile item is removed. It leaves when a sample finds it empty. */
-unsigned table_sample_due(struct table *t, uint64_t pick, void **ret_items, unsigned max)
+unsigned table_sample_due(struct table *t, uint64_t pick, void **ret_items, unsigned max, unsigned *retries)
 {
     for (uint64_t state = pick; t->due && t->due->n > 0; pick = prng_split(&state)) {
         struct timed_segment *s = HEAP_ITEM(t->due->slots[pick % t->due->n].node, struct timed_segment, node);
@@ -328,6 +330,8 @@ unsigned table_sample_due(struct table *t, uint64_t pick, void **ret_items, unsi
         for (uint32_t i = 0; i < p.n; i++)
             place_times(p)[i] = DUE_NONE;
         segment_set_min(t, s, TABLE_NOT_DUE);
+        if (!table_may_retry(retries))
+            break;
     }
     return 0;
 }

@@ -5,7 +5,10 @@
  * keys around a random position in hash order, whose bucket is one cache line. Keys to expire
  * soonest (volatile-ttl) need no sampling: the table knows which comes first. A candidate of the
  * pool is an entry's address that may have been freed or reused since; it is only believed when the
- * table still has it at its hash. */
+ * table still has it at its hash.
+ *
+ * After many keys got a later expiry or lost it, the table has as many outdated times. One search for a victim corrects
+ * only a few of them. It then settles for the best key of a sample, or the next search continues. */
 #include "common/alloc.h"
 #include "server/keyspace/inner.h"
 
@@ -14,6 +17,7 @@
     32 /* looked through for volatile keys before asking the segments that have some */
 #define CLOCK_EVERY 16 /* evictions */
 #define LAZYFREE_SLICE_US 200
+#define SEARCH_RETRIES    64
 
 struct victim {
     struct db *db;
@@ -45,17 +49,25 @@ static uint64_t next_position(struct db *db, unsigned max)
 static unsigned sample_any(struct db *db, bool allkeys, void **items, unsigned max)
 {
     struct prng *r = &db->ks->prng;
+    unsigned *retries = &db->ks->evict_retries;
     if (db->slots) {
         if (allkeys)
             return slots_sample(db->slots, r, TABLE_SAMPLE_ALL, max, items, max);
         unsigned n = slots_sample(db->slots, r, TABLE_SAMPLE_VOLATILE, VOLATILE_BUCKETS / 4, items, max);
-        return n ? n : slots_sample_due(db->slots, r, items, max);
+        return n ? n : slots_sample_due(db->slots, r, items, max, retries);
     }
     if (allkeys)
         return table_sample(&db->table, next_position(db, max), TABLE_SAMPLE_ALL, max, items, max);
     unsigned n =
         table_sample(&db->table, prng_u64(r), TABLE_SAMPLE_VOLATILE, VOLATILE_BUCKETS, items, max);
-    return n ? n : table_sample_due(&db->table, prng_u64(r), items, max);
+    return n ? n : table_sample_due(&db->table, prng_u64(r), items, max, retries);
+}
+
+static struct entry *earliest(struct db *db)
+{
+    struct keyspace *ks = db->ks;
+    return db->slots ? slots_earliest(db->slots, ks->hidden, &entry_kind, &ks->evict_retries)
+                     : table_earliest(&db->table, &entry_kind, &ks->evict_retries);
 }
 
 /* Keys of hidden slots must not be evicted. They are often the oldest, so they would crowd all others out of the pool,
@@ -69,7 +81,7 @@ static unsigned without_hidden(struct db *db, bool allkeys, void **items, unsign
     }
     if (kept || allkeys)
         return kept;
-    items[0] = slots_earliest(db->slots, db->ks->hidden, &entry_kind);
+    items[0] = earliest(db);
     return items[0] != NULL;
 }
 
@@ -80,15 +92,16 @@ static void find_expiring(void *ctx, struct entry *e)
         *found = e;
 }
 
-/* Continues a scan of the database until it finds a key with an expiry. All such keys may be in hidden slots, so the
- * scan is short while there are any. Otherwise each command could scan the whole database in vain. */
+/* Continues a scan of the database for a key with an expiry. All such keys may be in hidden slots, so while there are
+ * any, a scan that finds nothing does not count as an unfinished search. It might never end. */
 static struct entry *next_expiring(struct db *db)
 {
     enum { STEPS_WITH_HIDDEN = 256 };
-    uint64_t steps = db->ks->hidden ? STEPS_WITH_HIDDEN : UINT64_MAX;
+    unsigned steps = STEPS_WITH_HIDDEN, *retries = db->ks->hidden ? &steps : &db->ks->evict_retries;
     struct entry *found = NULL;
-    for (int rounds = 0; !found && rounds < 2 && steps--; rounds += db->evict_cursor == 0)
+    do
         db->evict_cursor = db_scan_visible(db, db->evict_cursor, find_expiring, &found);
+    while (!found && table_may_retry(retries));
     return found;
 }
 
@@ -192,7 +205,7 @@ static bool pool_take(struct keyspace *ks, bool allkeys, struct victim *ret_vict
 static bool choose_scored(struct keyspace *ks, bool allkeys, struct victim *ret_victim)
 {
     enum { TRIES = 16 };
-    for (int i = 0; i < TRIES; i++) {
+    for (int i = 0; i < TRIES && ks->evict_retries; i++) {
         pool_fill(ks, allkeys);
         if (pool_take(ks, allkeys, ret_victim))
             return true;
@@ -226,7 +239,7 @@ static bool choose_random(struct keyspace *ks, bool allkeys, struct victim *ret_
     return false;
 }
 
-/* The soonest of a sample, where the table's earliest item may be a hash with a field that is due. */
+/* For when the table's earliest item is not known yet, or is a hash with a field that is due. */
 static struct entry *soonest_sampled(struct db *db)
 {
     void *items[SAMPLES_MAX];
@@ -247,9 +260,8 @@ static bool choose_soonest(struct keyspace *ks, struct victim *ret_victim)
         struct db *x = LIST_ITEM(node, struct db, filled);
         if (!has_candidates(x, false))
             continue;
-        struct entry *e =
-            x->slots ? slots_earliest(x->slots, ks->hidden, &entry_kind) : table_earliest(&x->table, &entry_kind);
-        if (e && expiry_has_fields(expiry_raw(e)))
+        struct entry *e = earliest(x);
+        if (e ? expiry_has_fields(expiry_raw(e)) : ks->evict_retries == 0)
             e = soonest_sampled(x);
         if (e && (!soonest || expiry_get(e) < expiry_get(soonest))) {
             soonest = e;
@@ -280,9 +292,11 @@ static bool choose(struct keyspace *ks, struct victim *ret_victim)
     }
 }
 
+/* If it returns false and leaves no retries, the search is unfinished and there may still be a victim. */
 static bool choose_visible(struct keyspace *ks, struct victim *ret_victim)
 {
     enum { TRIES = 256 };
+    ks->evict_retries = SEARCH_RETRIES;
     for (int i = 0; i < TRIES && choose(ks, ret_victim); i++)
         if (!ks->hidden || !ks_key_is_hidden(ks, key_of(ret_victim->entry)))
             return true;
@@ -351,8 +365,9 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
 {
     usec_t limit = tenacity_us(ks->config->maxmemory_eviction_tenacity);
     int64_t before = ks->hook_bytes;
+    bool was_slow = false;
     for (unsigned n = 1; ks_over_limit(ks, with_messages(ks, not_counted, before)); n++) {
-        if ((n % CLOCK_EVERY == 0 || ks->garbage) && policy_can_make_room(ks) &&
+        if ((n % CLOCK_EVERY == 0 || was_slow || ks->garbage) && policy_can_make_room(ks) &&
             is_time_up(ks, with_messages(ks, not_counted, before), clock_us() - start, limit))
             return EVICT_RUNNING;
         if (ks->garbage) { /* what was evicted lazily counts until it is freed */
@@ -360,9 +375,12 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
             continue;
         }
         struct victim v;
-        if (!choose_visible(ks, &v))
+        bool found = choose_visible(ks, &v);
+        was_slow = ks->evict_retries < SEARCH_RETRIES / 2;
+        if (found)
+            db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
+        else if (ks->evict_retries > 0)
             return EVICT_FAIL;
-        db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
     }
     return EVICT_OK;
 }

@@ -93,6 +93,7 @@ struct keyspace {
 
     struct evict_candidate pool[EVICT_POOL]; /* ascending score */
     unsigned pool_n;
+    unsigned evict_retries; /* that are left in the search for one victim (see table_may_retry) */
     size_t evicted_to; /* the counted memory that an unfinished eviction has reached; otherwise 0 */
     int64_t hook_bytes; /* memory that the hooks of removed keys took: messages to clients, the stream of replicas */
     struct {

@@ -272,15 +272,17 @@ unsigned slots_take_due(struct slots *s, const uint8_t *hidden, const struct tab
     return n;
 }
 
-void *slots_earliest(struct slots *s, const uint8_t *hidden, const struct table_kind *kind)
+void *slots_earliest(struct slots *s, const uint8_t *hidden, const struct table_kind *kind, unsigned *retries)
 {
     while (slots_next_due(s, hidden) != INT64_MAX) {
         struct slot *slot = HEAP_ITEM(heap_top(&s->due), struct slot, due);
         int64_t before = heap_top_key(&s->due);
-        void *item = table_earliest(&slot->table, kind);
+        void *item = table_earliest(&slot->table, kind, retries);
         renew_due(s, slot);
         if (item && heap_key(&s->due, &slot->due) == before)
             return item;
+        if (!table_may_retry(retries))
+            break;
     }
     return NULL;
 }
@@ -298,15 +300,16 @@ unsigned slots_sample(const struct slots *s, struct prng *r, enum table_sample w
     return n;
 }
 
-unsigned slots_sample_due(struct slots *s, struct prng *r, void **ret_items, unsigned max)
+unsigned slots_sample_due(struct slots *s, struct prng *r, void **ret_items, unsigned max, unsigned *retries)
 {
-    unsigned n = 0;
-    while (n == 0 && s->due.n > 0) {
+    while (s->due.n > 0) {
         struct slot *slot = HEAP_ITEM(s->due.slots[prng_below(r, s->due.n)].node, struct slot, due);
-        n = table_sample_due(&slot->table, prng_u64(r), ret_items, max);
+        unsigned n = table_sample_due(&slot->table, prng_u64(r), ret_items, max, retries);
         renew_due(s, slot);
+        if (n || !table_may_retry(retries))
+            return n;
     }
-    return n;
+    return 0;
 }
 
 uint64_t slots_table_slots(const struct slots *s)

@@ -115,11 +115,11 @@ void slots_tidy(struct slots *, uint64_t *pos, unsigned segments);
 int64_t slots_next_due(struct slots *, const uint8_t *hidden);
 unsigned slots_take_due(struct slots *, const uint8_t *hidden, const struct table_kind *, int64_t now, void **ret_items,
                         unsigned max);
-void *slots_earliest(struct slots *, const uint8_t *hidden, const struct table_kind *);
+void *slots_earliest(struct slots *, const uint8_t *hidden, const struct table_kind *, unsigned *retries);
 /* As table_sample and table_sample_due, from random slots. */
 unsigned slots_sample(const struct slots *, struct prng *, enum table_sample, unsigned buckets, void **ret_items,
                       unsigned max);
-unsigned slots_sample_due(struct slots *, struct prng *, void **ret_items, unsigned max);
+unsigned slots_sample_due(struct slots *, struct prng *, void **ret_items, unsigned max, unsigned *retries);
 uint64_t slots_table_slots(const struct slots *);
 size_t slots_directory_bytes(const struct slots *); /* what finding the table of a slot takes, beyond an empty one's */
 /* Frees a part, as table_clear_some does; true when all is gone. */

@@ -370,7 +370,7 @@ def test_stalls_reports_every_operation(mode):
     rows = json.loads(out.stdout)
     assert {"Table growth", "Second fork", "Eviction", "FLUSHALL", "Expiration of a hash", "APPEND"} < set(rows)
     assert {"XTRIM to 1,000 elements", "XGROUP DELCONSUMER", "GETDEL of a string", "Control: reading memory"} < set(rows)
-    assert {"Eviction while keys expire", "Small values displace large ones"} < set(rows)
+    assert {"Eviction while keys expire", "Eviction after TTLs were extended", "Small values displace large ones"} < set(rows)
     assert all((row["max_without_damon_ms"] or 0) <= row["max_ms"] for row in rows.values()), rows
     assert all(0 <= row["p90_ms"] <= row["max_ms"] for row in rows.values()) and rows["APPEND"]["max_ms"] > 0, rows
 

@@ -615,7 +615,7 @@ Test(table, samples_come_from_the_place_asked_for)
         cr_assert_geq(n, 5);
         for (unsigned j = 0; j < n; j++)
             cr_assert_eq(((struct thing *)items[j])->due, 77);
-        n = table_sample_due(&m.t, prng_u64(&m.r), items, 64);
+        n = table_sample_due(&m.t, prng_u64(&m.r), items, 64, &(unsigned){ 1 });
         cr_assert_geq(n, 1);
         for (unsigned j = 0; j < n; j++)
             cr_assert_eq(((struct thing *)items[j])->due, 77);

@@ -248,6 +248,60 @@ Test(evict, tenacity_limits_the_time)
     cr_expect_lt(db_size(fx.db), KEYS);
 }
 
+enum { REFRESHED = 200000 };
+
+/* Key i first expires in 10 seconds, and then `later` + i milliseconds after the start, or never. */
+static void refresh_all(msec_t later)
+{
+    char text[24];
+    for (uint64_t i = 0; i < REFRESHED; i++)
+        ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, START + 10000);
+    for (uint64_t i = 0; i < REFRESHED; i++)
+        ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, later ? START + later + (msec_t)i : NO_EXPIRE);
+    fx.config.maxmemory = 1;
+    fx.config.maxmemory_eviction_tenacity = 10;
+}
+
+Test(evict, volatile_ttl_evicts_early_keys_without_first_correcting_all_outdated_times)
+{
+    char text[24];
+    refresh_all(20000);
+    fx.config.maxmemory_policy = POLICY_VOLATILE_TTL;
+    for (int i = 0; i < 10; i++)
+        cr_assert_eq(ks_evict(fx.ks, 0, slow_clock), EVICT_RUNNING);
+    cr_expect_eq(ks_first_due(fx.ks), START + 10001, "most times are still the old ones");
+    cr_expect_geq(ks_stats(fx.ks)->evicted, 10);
+    for (uint64_t i = REFRESHED / 2; i < REFRESHED; i++)
+        cr_assert(ks_exists(fx.db, number_key(text, i)));
+}
+
+static void expect_slow_search(int policy)
+{
+    fx.config.maxmemory_policy = policy;
+    cr_expect_eq(ks_evict(fx.ks, 0, slow_clock), EVICT_RUNNING);
+    cr_expect_eq(ks_first_due(fx.ks), START + 10001, "most times are still the old ones");
+    while (ks_evict(fx.ks, 0, slow_clock) == EVICT_RUNNING)
+        ;
+    cr_expect(!get("last"));
+    cr_expect_eq(db_size(fx.db), REFRESHED);
+}
+
+Test(evict, the_search_for_the_last_volatile_key_is_spread_over_slices)
+{
+    refresh_all(0);
+    set_until("last", "v", START + 20000);
+    expect_slow_search(POLICY_VOLATILE_TTL);
+}
+
+#ifdef BY_SLOT
+Test(evict, sampling_for_the_last_volatile_key_is_spread_over_slices)
+{
+    refresh_all(0);
+    set_until("last", "v", START + 20000);
+    expect_slow_search(POLICY_VOLATILE_LRU);
+}
+#endif
+
 /* Returns the keys that one slice evicts after `bytes` more have been allocated. */
 static uint64_t evicted_after_growth(size_t bytes)
 {

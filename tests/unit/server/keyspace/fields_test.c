@@ -291,6 +291,31 @@ Test(fields, a_time_makes_no_key_a_candidate_for_eviction_by_expiry)
     }
 }
 
+static usec_t slow_clock(void)
+{
+    static usec_t us;
+    return us += 300;
+}
+
+Test(fields, the_scan_for_a_volatile_key_among_hashes_is_spread_over_slices)
+{
+    enum { HASHES = 50000, ROUNDS = 10, HASHES_PER_SLICE_MAX = 2500 };
+    char name[16];
+    for (int i = 0; i < HASHES; i++)
+        put(db, bytes_of(name, (size_t)sprintf(name, "h%d", i)), "f", START + 1000);
+    config.maxmemory_policy = POLICY_VOLATILE_RANDOM;
+    config.maxmemory_eviction_tenacity = 10;
+    config.maxmemory = 1;
+    int slices = 0;
+    for (int i = 0; i < ROUNDS; i++) {
+        ks_set_string(db, bytes_of(name, (size_t)sprintf(name, "v%d", i)), BYTES("v"), 0, START + 5000);
+        while (ks_evict(ks, 0, slow_clock) == EVICT_RUNNING)
+            slices++;
+        cr_assert_eq(db_size(db), HASHES);
+    }
+    cr_expect_geq(slices, HASHES / HASHES_PER_SLICE_MAX);
+}
+
 #ifdef BY_SLOT
 Test(fields, eviction_by_expiry_finds_a_key_among_timed_hashes_and_hidden_keys)
 {
