@@ -210,7 +210,7 @@ void slots_tidy(struct slots *s, uint64_t *pos, unsigned segments)
     for (; segments > 0; segments--) {
         while (slot < KEY_SLOTS && s->pages[slot / SLOT_PAGE] == &empty_page)
             slot = (slot / SLOT_PAGE + 1) * SLOT_PAGE;
-        if (slot >= KEY_SLOTS)
+        if (slot == KEY_SLOTS)
             break;
         table_tidy(&slots_at(s, slot)->table, &in_table, 1);
         if (in_table == 0)
