@@ -9,7 +9,8 @@
 #define LITERALS_MAX   32
 #define DISTANCE_MAX   8192
 #define MATCH_MIN      4
-#define MATCH_MAX      (255 + 7 + 2)
+#define LONG_MATCH_MIN (7 + 2) /* From this length on, a match takes three bytes instead of two. */
+#define MATCH_MAX      (255 + LONG_MATCH_MIN)
 #define TABLE_BITS_MIN 6
 #define TABLE_BITS_MAX 13
 #define SKIP_SHIFT     5 /* after 32 bytes without a match half of the places are tried, and so on */
@@ -60,10 +61,11 @@ static inline bool put_match(struct output *o, size_t distance, size_t n)
     return true;
 }
 
-/* Compares words instead of vectors, because the next search waits for this result and vectors deliver it later. */
-static inline size_t match_length(const unsigned char *a, const unsigned char *b, size_t max)
+/* The first n bytes are known to match, and `left` bytes may be read at a. It compares words instead of vectors,
+ * because the next search waits for this result and vectors deliver it later. */
+static inline size_t match_length(const unsigned char *a, const unsigned char *b, size_t n, size_t left)
 {
-    size_t n = MATCH_MIN;
+    size_t max = left < MATCH_MAX ? left : MATCH_MAX;
 #pragma GCC unroll 4
     for (uint64_t x, y; n + sizeof x <= max; n += sizeof x) {
         memcpy(&x, a + n, sizeof x);
@@ -76,21 +78,19 @@ static inline size_t match_length(const unsigned char *a, const unsigned char *b
     return n;
 }
 
-/* Places seen, by the hash of what is there. The low 16 bits of a place are enough, because a match
- * is near and is always verified. The first place stands for "none" too. */
+/* Places seen, by the hash of what is there. The first place stands for "none" too, because every match is verified. */
 struct places {
     int shift;
-    uint16_t seen[1 << TABLE_BITS_MAX];
+    uint32_t seen[1 << TABLE_BITS_MAX];
 };
 
-/* Records the place and returns the distance to the previous one with the same hash. One that is too far away gives
- * some distance within reach, which fails the verification like any other collision. */
+/* Records the place and returns the previous one with the same hash, which may be too far away for a match. */
 static inline size_t places_swap(struct places *t, uint32_t v, size_t at)
 {
-    uint16_t *slot = &t->seen[v * 2654435761u >> t->shift];
-    size_t distance = (at - *slot - 1) % DISTANCE_MAX + 1;
-    *slot = (uint16_t)at;
-    return distance;
+    uint32_t *slot = &t->seen[v * 2654435761u >> t->shift];
+    size_t earlier = *slot;
+    *slot = (uint32_t)at;
+    return earlier;
 }
 
 /* Finds the next match from *at on, moves *at to it, and returns its length, or 0 if there is none. The step grows
@@ -103,55 +103,133 @@ static inline size_t next_match(struct places *t, const unsigned char *base, siz
         size_t next_step_at = i + (step << SKIP_SHIFT);
         for (size_t limit = next_step_at < end ? next_step_at : end; i < limit; i += step) {
             uint32_t v = four_bytes(base + i);
-            size_t distance = places_swap(t, v, i);
-            if (__builtin_expect(four_bytes(base + i - distance) != v, 1))
+            size_t earlier = places_swap(t, v, i), distance = i - earlier;
+            /* One branch covers both tests, because long texts often have equal bytes that are too far away. */
+            if (__builtin_expect(((four_bytes(base + earlier) ^ v) | distance / DISTANCE_MAX) != 0, 1))
                 continue;
             *at = i;
             *ret_distance = distance;
-            return match_length(base + i, base + i - distance, n - i < MATCH_MAX ? n - i : MATCH_MAX);
+            return match_length(base + i, base + earlier, MATCH_MIN, n - i);
         }
     }
     *at = n;
     return 0;
 }
 
-/* Whether `matches` that cover `matched` of the first `n` bytes are long, or fairly long and far apart. Matches of
- * three bytes gain almost nothing in such data. */
-static bool looks_like_text(size_t matches, size_t matched, size_t n)
+/* ---- records ----
+ *
+ * Small records tend to repeat a pattern of literals and match lengths. This search has a separate branch for each
+ * short run and each short length, so the CPU learns the pattern and starts on the next record without waiting for the
+ * table. In text, these branches would be mispredicted. */
+
+enum { RECORD_MATCH_MIN = 3 };
+
+/* Records the place p and returns true if its first three bytes were also seen at *ret_earlier. */
+static inline bool try_record(struct places *t, const unsigned char *base, const unsigned char *p,
+                              const unsigned char **ret_earlier)
 {
-    enum { LONG = 8, FAIRLY_LONG = 5, FAR_APART = 16 };
-    return matched >= matches * LONG || (matched >= matches * FAIRLY_LONG && n >= matches * FAR_APART);
+    uint32_t v = four_bytes(p);
+    *ret_earlier = base + places_swap(t, v << 8, (size_t)(p - base));
+    return ((four_bytes(*ret_earlier) ^ v) & 0xFFFFFF) == 0 && p - *ret_earlier <= DISTANCE_MAX;
 }
 
-/* Compresses with matches of three bytes or more. Regular records make its branches predictable. It stops early if the
- * records hold text. Returns the bytes consumed, or SIZE_MAX if `o` is full. */
-static size_t compress_records(struct places *t, const unsigned char *base, size_t n, struct output *o)
+/* Returns the first place from p to `last` that has a match, or NULL. */
+static inline const unsigned char *next_record_match(struct places *t, const unsigned char *base,
+                                                     const unsigned char *p, const unsigned char *last,
+                                                     const unsigned char **ret_earlier)
 {
-    enum { SHORT = 3, SAMPLE = 32 };
-    size_t written = 0, matches = 0, matched = 0;
-    for (size_t i = 1; i + SHORT < n;) {
-        uint32_t v = four_bytes(base + i) << 8;
-        size_t distance = places_swap(t, v, i), length = SHORT, max = n - i < MATCH_MAX ? n - i : MATCH_MAX;
-        if (__builtin_expect(four_bytes(base + i - distance) << 8 != v, 1)) {
-            i += 1 + ((i - written) >> SKIP_SHIFT);
-            continue;
+    enum { UNROLLED = 8 };
+    const unsigned char *from = p;
+    if (__builtin_expect(last - p >= UNROLLED, 1)) {
+#pragma GCC unroll 8
+        for (int i = 0; i < UNROLLED; i++, p++) {
+            if (try_record(t, base, p, ret_earlier))
+                return p;
         }
-        while (length < max && base[i + length] == base[i + length - distance])
-            length++;
-        if (!put_literals(o, base + written, i - written, n - written) || !put_match(o, distance, length))
-            return SIZE_MAX;
-        written = i += length;
-        matched += length;
-        if (++matches == SAMPLE && looks_like_text(matches, matched, written))
-            return written;
-        if (i + SHORT >= n)
-            break;
-        if (length > SHORT) /* Repetitions often start in the last bytes of a match. */
-            (void)places_swap(t, four_bytes(base + i - 2) << 8, i - 2);
-        (void)places_swap(t, four_bytes(base + i - 1) << 8, i - 1);
     }
-    return put_literals(o, base + written, n - written, n - written) ? n : SIZE_MAX;
+    for (; p <= last; p += 1 + ((p - from) >> SKIP_SHIFT)) {
+        if (try_record(t, base, p, ret_earlier))
+            return p;
+    }
+    return NULL;
 }
+
+/* `left` bytes, and at least STRIDE, may be read at a. */
+static inline size_t record_match_length(const unsigned char *a, const unsigned char *b, size_t left)
+{
+#pragma GCC unroll 16
+    for (size_t n = RECORD_MATCH_MIN; n < STRIDE; n++) {
+        if (a[n] != b[n])
+            return n;
+    }
+    return match_length(a, b, STRIDE, left);
+}
+
+/* Writes up to STRIDE literals and a match. The caller has checked that there is room for the longest of both. */
+static inline void put_record(struct output *o, const unsigned char *literals, size_t n, size_t distance, size_t length)
+{
+    unsigned char *to = o->p;
+    *to = (unsigned char)(n - 1);
+    memcpy(to + 1, literals, STRIDE);
+    to += n + (n > 0);
+    if (length < LONG_MATCH_MIN) {
+        uint16_t code = __builtin_bswap16((uint16_t)((length - 2) << 13 | (distance - 1)));
+        memcpy(to, &code, sizeof code);
+        o->p = to + sizeof code;
+        return;
+    }
+    to[0] = (unsigned char)(7 << 5 | (distance - 1) >> 8);
+    to[1] = (unsigned char)(length - LONG_MATCH_MIN);
+    to[2] = (unsigned char)(distance - 1);
+    o->p = to + 3;
+}
+
+/* Compresses from `at` on with matches of three bytes or more. It stops after the first match that ends beyond `until`.
+ * Returns the position that it reached, or SIZE_MAX if the output is full. */
+static __attribute__((noinline, flatten)) size_t put_records(struct places *t, struct bytes src, size_t at,
+                                                             size_t until, struct output *output)
+{
+    struct output o = *output; /* A local copy stays in registers. */
+    const unsigned char *base = (const unsigned char *)src.p, *end = base + src.n, *last = end - sizeof(uint32_t);
+    const unsigned char *from = base + at, *p = at ? from : base + 1, *earlier;
+    const unsigned char *stop = until < (size_t)(last - base) ? base + until : last;
+    while ((p = next_record_match(t, base, p, last, &earlier))) {
+        size_t run = (size_t)(p - from), left = (size_t)(end - p), distance = (size_t)(p - earlier), length;
+        if (__builtin_expect(run <= STRIDE && left >= STRIDE && o.end - o.p >= 1 + STRIDE + 3, 1)) {
+            length = record_match_length(p, earlier, left);
+            put_record(&o, from, run, distance, length);
+        } else {
+            length = match_length(p, earlier, RECORD_MATCH_MIN, left);
+            if (!put_literals(&o, from, run, run + left) || !put_match(&o, distance, length))
+                return SIZE_MAX;
+        }
+        from = p += length;
+        if (p > stop) {
+            *output = o;
+            return (size_t)(p - base);
+        }
+        (void)places_swap(t, four_bytes(p - 1) << 8, (size_t)(p - 1 - base)); /* Repetitions often start here. */
+    }
+    *output = o;
+    return put_literals(output, from, (size_t)(end - from), (size_t)(end - from)) ? src.n : SIZE_MAX;
+}
+
+/* Like put_records, but it leaves the rest to the search for text if the elements are large and a sample compresses
+ * well, which means that it has long matches. Listpacks and intsets have the number of their elements at offset 4. */
+static size_t compress_records(struct places *t, struct bytes src, struct output *o)
+{
+    enum { SMALL_ELEMENT_MAX = 24, SAMPLE = 512 };
+    size_t elements = four_bytes((const unsigned char *)src.p + 2) >> 16;
+    if (src.n <= elements * SMALL_ELEMENT_MAX)
+        return put_records(t, src, 0, src.n, o);
+    const unsigned char *start = o->p;
+    size_t at = put_records(t, src, 0, SAMPLE, o);
+    if (at >= src.n || (size_t)(o->p - start) <= at - at / 4)
+        return at;
+    return put_records(t, src, at, src.n, o);
+}
+
+/* ---- compressing and decompressing ---- */
 
 size_t lzf_compress(struct bytes src, char *dst, size_t dst_max)
 {
@@ -166,8 +244,8 @@ size_t lzf_compress(struct bytes src, char *dst, size_t dst_max)
 
     const unsigned char *base = (const unsigned char *)src.p;
     struct output o = { (unsigned char *)dst, (unsigned char *)dst + dst_max };
-    bool records = src.n > 4 && base[3] == 0; /* they start with a small number of 32 bits; text has no zero byte */
-    size_t written = records ? compress_records(&t, base, src.n, &o) : 0;
+    bool records = src.n > 8 && base[3] == 0; /* They start with a small number of 32 bits. Text has no zero byte. */
+    size_t written = records ? compress_records(&t, src, &o) : 0;
     if (written == SIZE_MAX)
         return 0;
     size_t at = written ? written : 1, distance, n; /* no match begins at 0 */

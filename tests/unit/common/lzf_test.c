@@ -59,6 +59,40 @@ Test(lzf, everything_comes_back)
     free(p);
 }
 
+/* Fills p with a header like that of a listpack, and records that differ from the previous one in a few bytes. */
+static void fill_records(char *p, size_t n, size_t record, uint16_t elements, struct prng *r)
+{
+    uint64_t changed_one_in = 1 + prng_below(r, 12), symbols = 2 + prng_below(r, 200);
+    for (size_t i = 0; i < n; i++)
+        p[i] = i < record || prng_below(r, changed_one_in) == 0 ? (char)prng_below(r, symbols) : p[i - record];
+    p[3] = 0;
+    memcpy(p + 4, &elements, sizeof elements);
+}
+
+Test(lzf, records_of_any_size_come_back)
+{
+    struct prng r;
+    prng_init(&r, 4);
+    for (int round = 0; round < 6000; round++) {
+        size_t n = 6 + prng_below(&r, round % 300 == 0 ? 200000 : round % 3 ? 100 : 2000);
+        char *p = calloc(n, 1); /* The size is exact, so that AddressSanitizer reports reads beyond it. */
+        fill_records(p, n, 1 + prng_below(&r, 60), round % 4 < 2 ? UINT16_MAX : 1, &r);
+        check_round_trip(p, n);
+        free(p);
+    }
+}
+
+Test(lzf, a_listpack_of_hexadecimal_digests_keeps_its_short_matches)
+{
+    enum { ELEMENTS = 200, ENTRY = 42, HEADER = 6 };
+    char lp[HEADER + ELEMENTS * ENTRY] = { [4] = (char)ELEMENTS }, packed[sizeof lp];
+    struct prng r;
+    prng_init(&r, 5);
+    for (size_t i = 0; i < (size_t)ELEMENTS * ENTRY; i++)
+        lp[HEADER + i] = i % ENTRY < 2 ? '-' : "0123456789abcdef"[prng_below(&r, 16)];
+    cr_expect_gt(lzf_compress(bytes_of(lp, sizeof lp), packed, sizeof lp * 93 / 100), 0);
+}
+
 Test(lzf, text_gets_smaller)
 {
     char text[5000], packed[5000];
