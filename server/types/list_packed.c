@@ -44,15 +44,28 @@ static const uint8_t *data_of(const struct packed *k)
     return codes_of(k) + codes_bytes(k->n, k->bits);
 }
 
+static inline unsigned shape_in(const uint8_t *shapes, const uint8_t *codes, unsigned bits, uint32_t i)
+{
+    if (bits == 0)
+        return shapes[0];
+    if (bits == 8)
+        return codes[i];
+    unsigned bit = i * bits;
+    return shapes[codes[bit / 8] >> (bit & 7) & ((1u << bits) - 1)];
+}
+
 static inline unsigned shape_at(const struct packed *k, uint32_t i)
 {
-    const uint8_t *codes = codes_of(k);
-    if (k->bits == 0)
-        return k->tail[0];
-    if (k->bits == 8)
-        return codes[i];
-    unsigned bit = i * k->bits;
-    return k->tail[codes[bit / 8] >> (bit & 7) & ((1u << k->bits) - 1)];
+    return shape_in(k->tail, codes_of(k), k->bits, i);
+}
+
+/* Reads the word that ends with the integer of n bytes at p. The header guarantees that it is inside the block. */
+static inline int64_t int_at(const uint8_t *p, unsigned n)
+{
+    STATIC_ASSERT(sizeof(struct packed) >= sizeof(int64_t), "room in front of the first element");
+    int64_t v;
+    memcpy(&v, p + n - sizeof v, sizeof v);
+    return v >> (64 - 8 * n);
 }
 
 static inline unsigned shape_size(unsigned shape)
@@ -226,25 +239,46 @@ static inline uint8_t *write_int_entry(uint8_t *to, const uint8_t *end, int64_t 
     return to + n + 2;
 }
 
-void packed_write_lp(const struct packed *restrict k, uint8_t *restrict lp)
+/* A short string is copied as one block of fixed size, because lengths are often unpredictable. */
+static inline uint8_t *write_string_entry(uint8_t *to, const uint8_t *from, const uint8_t *data_end, unsigned n)
 {
+    enum { BLOCK = 16 };
+    *to = (uint8_t)(LP_STRING_6 | n);
+    if (n <= BLOCK && data_end - from >= BLOCK) /* The listpack has at least as many bytes left as the data. */
+        memcpy(to + 1, from, BLOCK);
+    else
+        copy_bytes((char *)to + 1, (const char *)from, n);
+    to[1 + n] = (uint8_t)(1 + n);
+    return to + n + 2;
+}
+
+/* Writes all entries and returns their end. `bits` is k->bits as a constant, so each code width gets its own loop. */
+static inline __attribute__((always_inline)) uint8_t *write_entries(const struct packed *k, unsigned bits, uint8_t *lp)
+{
+    const uint8_t *codes = codes_of(k), *from = data_of(k), *data_end = from + k->data_bytes, *end = lp + k->lp_bytes;
     uint8_t *to = lp + LP_HEADER;
-    uint16_t n = k->n;
-    struct packed_at at = packed_seek(k, 0);
-    memcpy(lp, &k->lp_bytes, sizeof k->lp_bytes);
-    memcpy(lp + sizeof k->lp_bytes, &n, sizeof n);
-    for (uint32_t i = 0; i < n; i++, packed_next(k, &at)) {
-        struct element e;
-        packed_get(k, at, &e);
-        if (e.s.p) {
-            *to++ = (uint8_t)(0x80 | e.s.n); /* the head of a short string: see listpack.h */
-            copy_bytes((char *)to, e.s.p, e.s.n);
-            to += e.s.n;
-            *to++ = (uint8_t)(e.s.n + 1);
+    for (uint32_t i = 0, n = k->n; i < n; i++) {
+        unsigned shape = shape_in(k->tail, codes, bits, i);
+        if (shape < INT) {
+            to = write_string_entry(to, from, data_end, shape);
+            from += shape;
         } else {
-            to = write_int_entry(to, lp + k->lp_bytes, e.i, shape_size(shape_at(k, i)));
+            to = write_int_entry(to, end, int_at(from, shape - INT), shape - INT);
+            from += shape - INT;
         }
     }
+    return to;
+}
+
+void packed_write_lp(const struct packed *restrict k, uint8_t *restrict lp)
+{
+    memcpy(lp, &k->lp_bytes, sizeof k->lp_bytes);
+    memcpy(lp + sizeof k->lp_bytes, &k->n, sizeof k->n);
+    uint8_t *to = k->bits == 0   ? write_entries(k, 0, lp)
+                  : k->bits == 1 ? write_entries(k, 1, lp)
+                  : k->bits == 2 ? write_entries(k, 2, lp)
+                  : k->bits == 4 ? write_entries(k, 4, lp)
+                                 : write_entries(k, 8, lp);
     *to = LP_END;
     ASSERT((size_t)(to - lp) + 1 == k->lp_bytes);
 }
@@ -272,16 +306,10 @@ void packed_get(const struct packed *k, struct packed_at at, struct element *ret
 {
     unsigned shape = shape_at(k, at.i);
     *ret = (struct element){ 0 };
-    if (shape < INT) {
+    if (shape < INT)
         ret->s = bytes_of(at.p, shape);
-        return;
-    }
-    /* Reads the word that ends with the integer. The header guarantees that it is inside the block. */
-    STATIC_ASSERT(sizeof *k >= sizeof(int64_t), "room in front of the first element");
-    int64_t v;
-    unsigned n = shape - INT;
-    memcpy(&v, at.p + n - sizeof v, sizeof v);
-    ret->i = v >> (64 - 8 * n);
+    else
+        ret->i = int_at(at.p, shape - INT);
 }
 
 void packed_next(const struct packed *k, struct packed_at *at)

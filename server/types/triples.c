@@ -265,9 +265,19 @@ static const struct sort_keyed *by_time(const uint8_t *t, struct sort_keyed *all
     return sorted ? all : sort_keyed(all, triples_count(t), NULL, NULL);
 }
 
-static uint8_t *copy_with_back(uint8_t *to, const uint8_t *entry)
+enum { BLOCK = 32 };
+
+/* Copies the entry at *from, adds its back length, and moves *from past it. It may write up to BLOCK extra bytes. */
+static inline uint8_t *copy_with_back(uint8_t *to, const uint8_t **from, const uint8_t *end)
 {
+    const uint8_t *entry = *from;
     size_t n = lp_size(entry);
+    *from += n;
+    if (__builtin_expect(n <= BLOCK && end - entry >= BLOCK, 1)) {
+        memcpy(to, entry, BLOCK);
+        to[n] = (uint8_t)n;
+        return to + n + 1;
+    }
     memcpy(to, entry, n);
     lp_write_back(to + n, n, lp_back_size(n));
     return to + n + lp_back_size(n);
@@ -278,11 +288,14 @@ uint8_t *triples_to_listpack(const uint8_t *t)
     uint32_t n = triples_count(t);
     struct sort_keyed *all = mem_alloc((2 * (size_t)n + 1) * sizeof *all);
     const struct sort_keyed *v = by_time(t, all);
-    uint8_t *lp = lp_new(), *to = lp_append_begin(&lp, lp_bytes(t) + (size_t)n * LP_OVERHEAD_MAX);
+    uint8_t *lp = lp_new(), *to = lp_append_begin(&lp, lp_bytes(t) + (size_t)n * LP_OVERHEAD_MAX + BLOCK);
+    const uint8_t *end = t + lp_bytes(t);
     for (uint32_t i = 0; i < n; i++) {
         msec_t at = triple_time(v[i].item);
-        to = copy_with_back(copy_with_back(to, triple_field(v[i].item)), triple_value(v[i].item));
-        to += lp_encode_i64(to, at == HASH_NO_TIME ? 0 : at);
+        const uint8_t *from = triple_field(v[i].item);
+        to = copy_with_back(to, &from, end);
+        to = copy_with_back(to, &from, end);
+        to += lp_write_int(to, at == HASH_NO_TIME ? 0 : at);
     }
     lp_append_end(&lp, to, 3 * n);
     mem_free(all);
