@@ -92,6 +92,24 @@ static inline bool int_fits_smaller(int64_t v, size_t n)
     return n == 3 ? v >= 0 && v <= LP_INT_7_MAX : (v < 0 ? ~v : v) >> bits[n] == 0;
 }
 
+/* lp_text_i64 for a text at which `readable` bytes may be read. Texts that only start like integers, such as fractions
+ * and dates, are rejected by one test of eight bytes. */
+static inline bool is_integer_text(const uint8_t *p, size_t n, size_t readable)
+{
+    const uint64_t ones = 0x0101010101010101;
+    uint64_t w;
+    if (n == 0 || *p > '9')
+        return false;
+    if (readable > sizeof w) {
+        memcpy(&w, p + 1, sizeof w);
+        w ^= '0' * ones;
+        uint64_t others = (w | (w + 6 * ones)) & 0xF0 * ones; /* A carry can only follow another character. */
+        if (others && (size_t)__builtin_ctzll(others) / 8 < n - 1)
+            return false;
+    }
+    return lp_text_i64(bytes_of(p, n), &(int64_t){ 0 });
+}
+
 /* Validates the entries from p to `end`. Short strings and integers are handled inline, with their facts in local
  * variables. */
 static bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts *f)
@@ -115,7 +133,7 @@ static bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts 
             if (n > left || p[n - 1] != n - 1)
                 return false;
             string_head_max = head > string_head_max ? head : string_head_max;
-            if (lp_text_i64(bytes_of(p + 1, n - 2), &(int64_t){ 0 }))
+            if (is_integer_text(p + 1, n - 2, left - 1))
                 f->canonical = false;
             continue;
         } else if (lp_entry_size[head]) {

@@ -538,3 +538,25 @@ Test(listpack, duplicates_are_found_among_every_nth)
     cr_assert(lp_has_duplicates(lp, 2));
     lp_free(lp);
 }
+
+Test(listpack, a_string_is_canonical_unless_it_is_the_text_of_an_integer)
+{
+    struct prng r;
+    prng_init(&r, 5);
+    for (int round = 0; round < 30000; round++) {
+        size_t n = prng_below(&r, 22), ones = prng_below(&r, 6), bytes = LP_EMPTY + n + 2 + 2 * ones;
+        uint8_t *lp = calloc(1, bytes), *text = lp + LP_HEADER + 1;
+        memset(text, 1, n + 1 + 2 * ones);
+        for (size_t i = 0; i < n; i++)
+            text[i] = prng_below(&r, 8) ? (uint8_t)('0' + prng_below(&r, 10)) : (uint8_t)"--./:\xcf"[prng_below(&r, 7)];
+        lp[0] = (uint8_t)bytes;
+        lp[4] = (uint8_t)(1 + ones);
+        text[-1] = (uint8_t)(0x80 | n);
+        text[n] = (uint8_t)(n + 1);
+        lp[bytes - 1] = LP_END;
+        struct lp_facts facts;
+        cr_assert(lp_validate(bytes_of(lp, bytes), &facts));
+        cr_assert_eq(facts.canonical, !num_parse_i64(bytes_of(text, n), &(int64_t){ 0 }), "%.*s", (int)n, text);
+        free(lp);
+    }
+}
