@@ -4,7 +4,9 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/copy.h"
 #include "common/hash.h"
+#include "common/work.h"
 
 static struct bytes name_key(const void *item)
 {
@@ -23,7 +25,19 @@ static uint64_t key_hash(struct bytes key)
     return hash_bytes(key);
 }
 
-static const struct table_kind name_kind = { .key = name_key, .hash = key_hash };
+/* A lookup hashes the caller's text, because reading a key that was just assembled from pieces stalls the CPU. */
+static uint64_t name_hash(int space, struct bytes text)
+{
+    return hash_bytes(text) + (uint64_t)space * 0x9E3779B97F4A7C15u;
+}
+
+static uint64_t name_key_hash(struct bytes key)
+{
+    const struct relation_name *n = (const void *)(key.p - offsetof(struct relation_name, space));
+    return name_hash(n->space, relation_text(n));
+}
+
+static const struct table_kind name_kind = { .key = name_key, .hash = name_key_hash };
 static const struct table_kind link_kind = { .key = link_key, .hash = key_hash };
 
 STATIC_ASSERT(offsetof(struct relation_link, side) == offsetof(struct relation_link, name) + sizeof(void *),
@@ -58,8 +72,7 @@ static struct relation_name *new_name(int space, struct bytes text)
     n->user = NULL;
     n->space = space;
     n->n = (uint32_t)text.n;
-    if (text.n)
-        memcpy(n->text, text.p, text.n);
+    copy_bytes(n->text, text.p, text.n);
     return n;
 }
 
@@ -70,11 +83,10 @@ static struct relation_name *find_name(const struct relation *r, int space, stru
     struct relation_name *probe = size <= sizeof(small) ? (struct relation_name *)small : mem_alloc(size);
     probe->space = space;
     probe->n = (uint32_t)text.n;
-    if (text.n)
-        memcpy(probe->text, text.p, text.n);
+    copy_bytes(probe->text, text.p, text.n);
     struct bytes key = name_key(probe);
     struct table_at at;
-    *ret_hash = hash_bytes(key);
+    *ret_hash = name_hash(space, text);
     struct relation_name *n = table_find(&r->names, &name_kind, *ret_hash, key, &at);
     if (probe != (struct relation_name *)small)
         mem_free(probe);
@@ -127,6 +139,7 @@ void relation_unlink(struct relation *r, struct relation_link *l)
 {
     struct relation_name *name = l->name;
     struct table_at at;
+    work_count(1);
     r->links_n--;
     list_remove(&l->in_name);
     list_remove(&l->in_side);
@@ -140,7 +153,39 @@ void relation_unlink(struct relation *r, struct relation_link *l)
     }
     if (--name->links_n)
         return;
-    at = table_locate(&r->names, hash_bytes(name_key(name)), name);
+    at = table_locate(&r->names, name_hash(name->space, relation_text(name)), name);
     table_remove(&r->names, &name_kind, &at);
     mem_free(name);
+}
+
+void relation_expect(struct relation *r, uint64_t names)
+{
+    if (r->names.count == 0)
+        table_reserve(&r->names, names);
+    table_expect(&r->names, &name_kind, names);
+}
+
+/* The side has every link of the relation, so each name has one link. The tables are dropped as a whole. */
+static void unlink_only_side(struct relation *r, struct relation_side *side)
+{
+    while (!list_empty(&side->links)) {
+        struct relation_link *l = LIST_ITEM(list_first(&side->links), struct relation_link, in_side);
+        struct relation_name *name = l->name;
+        list_remove(&l->in_side);
+        if (l != &name->founder)
+            mem_free(l);
+        mem_free(name);
+    }
+    side->links_n = 0;
+    table_done(&r->names);
+    table_done(&r->links);
+    relation_init(r);
+}
+
+void relation_unlink_side(struct relation *r, struct relation_side *side)
+{
+    if (side->links_n > 0 && side->links_n == r->links_n)
+        unlink_only_side(r, side);
+    while (!list_empty(&side->links))
+        relation_unlink(r, LIST_ITEM(list_first(&side->links), struct relation_link, in_side));
 }

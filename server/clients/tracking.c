@@ -203,9 +203,8 @@ void tracking_forget(struct tracking *t, struct client *c)
 {
     if (!c->tracking)
         return;
-    struct list *keys = &c->tracking->keys.links, *prefixes = &c->tracking->prefixes.links;
-    while (!list_empty(keys))
-        relation_unlink(&t->keys, LIST_ITEM(list_first(keys), struct relation_link, in_side));
+    struct list *prefixes = &c->tracking->prefixes.links;
+    relation_unlink_side(&t->keys, &c->tracking->keys);
     while (!list_empty(prefixes))
         unlink_prefix(t, LIST_ITEM(list_first(prefixes), struct relation_link, in_side));
     mem_free(c->tracking);
@@ -224,6 +223,8 @@ void tracking_remember(struct tracking *t, struct call *c)
     struct key_refs keys;
     if (command_keys(c->cmd, c->argv, c->argc, &keys) < 0)
         return;
+    if ((uint64_t)keys.n > tracking_keys(t)) /* Otherwise, all of them may be tracked already. */
+        relation_expect(&t->keys, (uint64_t)keys.n - tracking_keys(t));
     for (int i = 0; i < keys.n; i++)
         if (!(keys.refs[i].flags & KEY_NOT_KEY))
             relation_link(&t->keys, &ct->keys, c->client, 0, c->argv[keys.refs[i].index]);
@@ -295,9 +296,7 @@ static void invalidate_all(struct tracking *t)
         if (!c->tracking)
             continue;
         send_flush(t, c);
-        struct list *keys = &c->tracking->keys.links;
-        while (!list_empty(keys))
-            relation_unlink(&t->keys, LIST_ITEM(list_first(keys), struct relation_link, in_side));
+        relation_unlink_side(&t->keys, &c->tracking->keys);
     }
 }
 

@@ -7,6 +7,7 @@
 
 #include "common/alloc.h"
 #include "common/prng.h"
+#include "common/work.h"
 
 static struct relation r;
 static struct relation_side a, b;
@@ -18,16 +19,10 @@ static void setup(void)
     relation_side_init(&b);
 }
 
-static void unlink_side(struct relation_side *s)
-{
-    while (!list_empty(&s->links))
-        relation_unlink(&r, LIST_ITEM(list_first(&s->links), struct relation_link, in_side));
-}
-
 static void teardown(void)
 {
-    unlink_side(&a);
-    unlink_side(&b);
+    relation_unlink_side(&r, &a);
+    relation_unlink_side(&r, &b);
     relation_done(&r);
 }
 
@@ -119,7 +114,7 @@ Test(relation, both_sides_are_walked_in_the_order_of_linking)
         cr_expect_eq(LIST_ITEM(node, struct relation_link, in_name)->owner, &sides[i++]);
     cr_expect_eq(i, 5);
     for (i = 0; i < 5; i++)
-        unlink_side(&sides[i]);
+        relation_unlink_side(&r, &sides[i]);
     relation_link(&r, &a, NULL, 0, BYTES("first"));
     relation_link(&r, &a, NULL, 0, BYTES("second"));
     struct relation_link *first = LIST_ITEM(list_first(&a.links), struct relation_link, in_side);
@@ -149,6 +144,25 @@ Test(relation, random_links_agree_with_a_matrix)
         linked[n][s] = !linked[n][s];
     }
     for (int i = 0; i < SIDES; i++)
-        unlink_side(&sides[i]);
+        relation_unlink_side(&r, &sides[i]);
     cr_expect_eq(r.names.count + r.links.count, 0);
+}
+
+Test(relation, the_last_side_leaves_without_removing_its_names_one_by_one)
+{
+    enum { NAMES = 2000 };
+    size_t empty = mem_used();
+    relation_expect(&r, NAMES);
+    for (int i = 0; i < NAMES; i++) {
+        relation_link(&r, i % 2 ? &a : &b, NULL, i % 3, bytes_of(&i, sizeof i));
+        relation_link(&r, &a, NULL, i % 3, bytes_of(&i, sizeof i));
+    }
+    relation_unlink_side(&r, &b);
+    cr_expect_eq(r.names.count, NAMES);
+    uint64_t before = work_steps;
+    relation_unlink_side(&r, &a);
+    cr_expect_eq(work_steps, before);
+    cr_expect_eq(r.names.count + r.links.count + r.links_n + a.links_n, 0);
+    cr_expect_leq(mem_used(), empty);
+    cr_expect_not_null(relation_link(&r, &a, NULL, 0, BYTES("n")));
 }
