@@ -208,7 +208,7 @@ usec_t turn_before_wait(void *ctx)
     s->cron_ran = false;
     if (more_to_load || !list_empty(clients_later(n->clients))) /* A wait may have ended since clients_execute. */
         return now;
-    if (eviction_is_due(n->eviction) || ks_has_garbage(n->ks))
+    if (eviction_is_due(n->eviction) || ks_has_garbage(n->ks) || tracking_has_garbage(n->tracking))
         return now;
     due = earlier(earlier(earlier(due, bus), earlier(stream, ending_deadline(n->ending))),
                   earlier(s->next_cron, dispatch_deadline(n->dispatch)));

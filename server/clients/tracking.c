@@ -2,7 +2,10 @@
  *
  * Keys and clients, prefixes and clients are relations. A key that changed is sent to those who read it and forgotten
  * at once: they read it again, or do not care. Broadcast changes are collected per prefix and sent at the end of the
- * turn, one message a client and prefix. Databases are not told apart, as in Redis. */
+ * turn, one message a client and prefix. Databases are not told apart, as in Redis.
+ *
+ * A flush, or a client that stops tracking, can make millions of links obsolete. They are detached from the client at
+ * once and freed in steps. */
 #include "server/clients/tracking.h"
 
 #include <stdlib.h>
@@ -14,6 +17,14 @@
 #include "common/work.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+
+#define FREE_STEP 1024 /* obsolete links; about 0.2 ms */
+
+struct read_keys { /* the owner of links in tracking.keys */
+    struct relation_side side;
+    struct client *client; /* NULL once the links are obsolete */
+    struct list_node in_obsolete;
+};
 
 struct change { /* of a key under a prefix, this turn */
     struct change *next;
@@ -37,7 +48,48 @@ struct tracking {
     struct list changed;      /* the prefixes that have changes */
     uint64_t turns_behind;    /* in which the table stayed above its limit: the effort grows with them */
     struct prng rng;
+    struct list obsolete; /* of struct read_keys; some may have no links left */
+    uint64_t obsolete_links;
 };
+
+static void unlink_key(struct tracking *t, struct relation_link *l)
+{
+    t->obsolete_links -= ((struct read_keys *)l->owner)->client == NULL;
+    relation_unlink(&t->keys, l);
+}
+
+static void free_obsolete(struct tracking *t, uint64_t most)
+{
+    while (!list_empty(&t->obsolete)) {
+        struct read_keys *keys = LIST_ITEM(list_first(&t->obsolete), struct read_keys, in_obsolete);
+        if (keys->side.links_n > most) {
+            while (most--)
+                unlink_key(t, LIST_ITEM(list_first(&keys->side.links), struct relation_link, in_side));
+            return;
+        }
+        most -= keys->side.links_n;
+        t->obsolete_links -= keys->side.links_n;
+        relation_unlink_side(&t->keys, &keys->side);
+        list_remove(&keys->in_obsolete);
+        mem_free(keys);
+    }
+}
+
+static void detach_keys(struct tracking *t, struct client *c)
+{
+    struct read_keys *keys = c->tracking->keys;
+    if (!keys)
+        return;
+    c->tracking->keys = NULL;
+    keys->client = NULL;
+    list_push_back(&t->obsolete, &keys->in_obsolete);
+    t->obsolete_links += keys->side.links_n;
+}
+
+bool tracking_has_garbage(const struct tracking *t)
+{
+    return t->obsolete_links > 0;
+}
 
 struct tracking *tracking_new(struct node *node)
 {
@@ -47,6 +99,7 @@ struct tracking *tracking_new(struct node *node)
     relation_init(&t->prefixes);
     list_init(&t->all_prefixes);
     list_init(&t->changed);
+    list_init(&t->obsolete);
     prng_init(&t->rng, (uint64_t)(uintptr_t)t);
     return t;
 }
@@ -55,6 +108,7 @@ void tracking_free(struct tracking *t)
 {
     if (!t)
         return;
+    free_obsolete(t, UINT64_MAX);
     relation_done(&t->keys);
     relation_done(&t->prefixes);
     mem_free(t);
@@ -70,14 +124,16 @@ uint64_t tracking_clients(const struct tracking *t)
     return t->clients;
 }
 
+/* Until all obsolete links are freed, this is an upper bound. */
 uint64_t tracking_keys(const struct tracking *t)
 {
-    return t->keys.names.count;
+    uint64_t items = tracking_items(t);
+    return t->keys.names.count < items ? t->keys.names.count : items;
 }
 
 uint64_t tracking_items(const struct tracking *t)
 {
-    return t->keys.links_n;
+    return t->keys.links_n - t->obsolete_links;
 }
 
 uint64_t tracking_prefixes(const struct tracking *t)
@@ -89,7 +145,7 @@ size_t tracking_client_memory(const struct client *c)
 {
     if (!c->tracking)
         return 0;
-    size_t links = c->tracking->keys.links_n + c->tracking->prefixes.links_n;
+    size_t links = (c->tracking->keys ? c->tracking->keys->side.links_n : 0) + c->tracking->prefixes.links_n;
     return sizeof(*c->tracking) + links * sizeof(struct relation_link);
 }
 
@@ -157,7 +213,6 @@ void tracking_enable(struct tracking *t, struct client *c, const struct tracking
 {
     if (!c->tracking) {
         c->tracking = mem_zalloc(sizeof(*c->tracking));
-        relation_side_init(&c->tracking->keys);
         relation_side_init(&c->tracking->prefixes);
         t->clients++;
     }
@@ -204,7 +259,7 @@ void tracking_forget(struct tracking *t, struct client *c)
     if (!c->tracking)
         return;
     struct list *prefixes = &c->tracking->prefixes.links;
-    relation_unlink_side(&t->keys, &c->tracking->keys);
+    detach_keys(t, c);
     while (!list_empty(prefixes))
         unlink_prefix(t, LIST_ITEM(list_first(prefixes), struct relation_link, in_side));
     mem_free(c->tracking);
@@ -223,11 +278,17 @@ void tracking_remember(struct tracking *t, struct call *c)
     struct key_refs keys;
     if (command_keys(c->cmd, c->argv, c->argc, &keys) < 0)
         return;
-    if ((uint64_t)keys.n > tracking_keys(t)) /* Otherwise, all of them may be tracked already. */
-        relation_expect(&t->keys, (uint64_t)keys.n - tracking_keys(t));
+    if (!ct->keys) {
+        ct->keys = mem_alloc(sizeof(*ct->keys));
+        *ct->keys = (struct read_keys){ .client = c->client };
+        relation_side_init(&ct->keys->side);
+    }
+    free_obsolete(t, (uint64_t)keys.n); /* Otherwise a script or a pipeline could outrun the steps. */
+    if ((uint64_t)keys.n > t->keys.names.count) /* Otherwise, all of them may be tracked already. */
+        relation_expect(&t->keys, (uint64_t)keys.n - t->keys.names.count);
     for (int i = 0; i < keys.n; i++)
         if (!(keys.refs[i].flags & KEY_NOT_KEY))
-            relation_link(&t->keys, &ct->keys, c->client, 0, c->argv[keys.refs[i].index]);
+            relation_link(&t->keys, &ct->keys->side, ct->keys, 0, c->argv[keys.refs[i].index]);
     key_refs_done(&keys);
 }
 
@@ -281,10 +342,10 @@ static void invalidate(struct tracking *t, struct relation_name *name, const str
     struct bytes key = relation_text(name);
     for (uint64_t left = name->links_n; left; left--) { /* the name goes with its last link */
         struct relation_link *l = LIST_ITEM(list_first(&name->links), struct relation_link, in_name);
-        struct client *c = l->owner;
-        if (c != by || !c->tracking->o.noloop)
+        struct client *c = ((struct read_keys *)l->owner)->client;
+        if (c && (c != by || !c->tracking->o.noloop))
             send_key(t, c, key);
-        relation_unlink(&t->keys, l);
+        unlink_key(t, l);
     }
 }
 
@@ -296,7 +357,7 @@ static void invalidate_all(struct tracking *t)
         if (!c->tracking)
             continue;
         send_flush(t, c);
-        relation_unlink_side(&t->keys, &c->tracking->keys);
+        detach_keys(t, c);
     }
 }
 
@@ -403,6 +464,9 @@ void tracking_end_of_turn(struct tracking *t)
 {
     if (!list_empty(&t->changed))
         send_pending(t);
+    free_obsolete(t, FREE_STEP);
+    if (tracking_has_garbage(t)) /* Trimming could invalidate keys that clients still have, although there is room. */
+        return;
     uint64_t max = node_options(t->node)->client.tracking_table_max_keys;
     for (uint64_t effort = 100 * (1 + t->turns_behind); max && tracking_keys(t) > max && effort; effort--)
         invalidate(t, table_random(&t->keys.names, &t->rng), NULL);

@@ -7,6 +7,7 @@
 #include "server/base/relation.h"
 
 struct tracking;
+struct read_keys;
 
 struct tracking_options {
     uint64_t redirect; /* client id that gets the messages, 0: itself */
@@ -15,7 +16,8 @@ struct tracking_options {
 
 struct client_tracking { /* of a client that tracks */
     struct tracking_options o;
-    struct relation_side keys, prefixes;
+    struct read_keys *keys; /* NULL until it reads one */
+    struct relation_side prefixes;
     bool caching; /* CLIENT CACHING was given for the next command */
 };
 
@@ -35,6 +37,7 @@ void tracking_touched(struct tracking *, struct db *, struct bytes key, struct c
 /* CACHING is good for one command or transaction; those about the client itself do not count. cmd: NULL if unknown. */
 void tracking_end_of_request(struct client *, const struct command_entry *cmd);
 void tracking_end_of_turn(struct tracking *);  /* sends broadcasts, trims the table to tracking-table-max-keys */
+bool tracking_has_garbage(const struct tracking *); /* tracking_end_of_turn has more to free */
 
 uint64_t tracking_clients(const struct tracking *);
 uint64_t tracking_keys(const struct tracking *);     /* keys remembered */

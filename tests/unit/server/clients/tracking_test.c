@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/alloc.h"
+#include "server/request/dispatch.h"
 #include "tests/unit/server/node_harness.h"
 
 static struct node_harness h;
@@ -244,18 +246,78 @@ Test(tracking, very_many_prefixes_cost_little)
     cr_expect_str_eq(peer_hear(t), ">['invalidate' ['p19999:']]");
 }
 
+static void read_keys(int n)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    buf_printf(&b, "*%d\r\n$4\r\nMGET\r\n", 1 + n);
+    for (int i = 0; i < n; i++)
+        buf_printf(&b, "$6\r\nk%05d\r\n", i);
+    peer_send_raw(t, buf_bytes(&b));
+    buf_done(&b);
+    peer_hear(t);
+}
+
+struct flush_result {
+    int64_t freed;
+    uint64_t keys;
+};
+
+static void flush_and_change(struct call *c, void *ret)
+{
+    struct tracking *all = node_tracking(c->node);
+    size_t before = mem_used();
+    tracking_touched(all, NULL, bytes_of(NULL, 0), NULL, false);
+    tracking_touched(all, NULL, BYTES("k49999"), NULL, false);
+    tracking_end_of_turn(all);
+    dispatch_retarget(node_dispatch(c->node));
+    *(struct flush_result *)ret = (struct flush_result){ (int64_t)(before - mem_used()), tracking_keys(all) };
+}
+
+static void look_for_garbage(struct call *c, void *ret)
+{
+    *(bool *)ret = tracking_has_garbage(node_tracking(c->node));
+}
+
+Test(tracking, a_flush_frees_many_keys_in_steps_and_reports_none_of_them_again)
+{
+    enum { KEYS = 50000 };
+    ask(t, "CLIENT TRACKING on");
+    read_keys(KEYS);
+    struct flush_result result;
+    node_probe(&h, flush_and_change, &result);
+    cr_expect_lt(result.freed, (int64_t)(KEYS / 10 * sizeof(struct relation_name)));
+    cr_expect_eq(result.keys, 0);
+    cr_expect_str_eq(peer_hear(t), ">['invalidate' nil]");
+    cr_expect_str_eq(peer_hear_soon(t), SILENCE);
+    bool has_garbage = true;
+    for (int i = 0; i < 1000 && has_garbage; i++)
+        node_probe(&h, look_for_garbage, &has_garbage);
+    cr_expect(!has_garbage);
+}
+
+Test(tracking, a_key_that_is_read_again_before_its_old_link_is_freed_is_reported_once)
+{
+    ask(t, "CLIENT TRACKING on");
+    read_keys(50000);
+    peer_send_raw(t, BYTES("CLIENT TRACKING off\r\nCLIENT TRACKING on\r\nGET k49998\r\nSET k49998 1\r\n"
+                           "GET k49997\r\nSET k49999 1\r\n"));
+    for (int i = 0; i < 4; i++)
+        peer_hear(t);
+    cr_expect_str_eq(peer_hear(t), ">['invalidate' ['k49998']]");
+    cr_expect_str_eq(peer_hear(t), "nil");
+    cr_expect_str_eq(peer_hear(t), "OK");
+    cr_expect_str_eq(peer_hear_soon(t), SILENCE);
+    cr_expect_eq(figures().keys, 1);
+    ask(p, "SET k49997 1");
+    cr_expect_str_eq(peer_hear(t), ">['invalidate' ['k49997']]");
+}
+
 Test(tracking, a_table_far_above_its_limit_is_trimmed_with_growing_effort)
 {
     enum { KEYS = 20000, TURNS = 60 };
     ask(p, "CONFIG SET tracking-table-max-keys 10");
     ask(t, "CLIENT TRACKING on");
-    struct buf b = BUF_INIT(BUF_UNLIMITED);
-    buf_printf(&b, "*%d\r\n$4\r\nMGET\r\n", 1 + KEYS);
-    for (int i = 0; i < KEYS; i++)
-        buf_printf(&b, "$6\r\nk%05d\r\n", i);
-    peer_send_raw(t, buf_bytes(&b));
-    buf_done(&b);
-    peer_hear(t);
+    read_keys(KEYS);
     int turns = 0;
     while (turns < TURNS && figures().keys > 10)
         turns++;
