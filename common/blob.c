@@ -21,8 +21,7 @@
 #include "common/relocate.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
-#include "common/thread.h"
-#include "common/work.h"
+#include "common/zero.h"
 
 STATIC_ASSERT(BLOB_LAZY > BLOB_MIN, "small blobs are freed at once");
 
@@ -34,14 +33,16 @@ enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the dat
 #define MAPPED_NEW_MIN     ((size_t)MEM_REUSED_MAX)
 #define MAPPED_GROWING_MIN ((size_t)2 * 1024 * 1024)
 #define LARGE_MIN          ((size_t)1024 * 1024)
-#define HUGE_MIN           ((size_t)BLOB_LAZY)
+#define HEAP_GROWING_MAX   ((size_t)7 * 1024 * 1024) /* unless a larger block was freed recently */
 #define AT_ONCE_MAX        ((size_t)2 * 1024 * 1024) /* Touching more new pages than this would stall the loop. */
 #define MAPPINGS_MAX       8192 /* vm.max_map_count is 65530 by default. */
-#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and small heap blobs are freed at once. */
+#define QUEUED_MAX         4    /* Beyond it, the thread is behind, and blobs up to UNQUEUED_MAX are freed at once. */
+#define UNQUEUED_MAX       ((size_t)7 * 1024 * 1024)
 #define REUSE_US           5000000 /* for which the allocator probably keeps the pages of a freed block */
 
 static _Atomic size_t mappings;
 static usec_t reuse_until;
+static size_t reuse_bytes; /* the largest capacity that may grow in the heap until then */
 static size_t memory_limit;
 
 void blob_set_memory_limit(size_t limit)
@@ -53,13 +54,24 @@ void blob_set_memory_limit(size_t limit)
 static bool has_room_for_old_blocks(void)
 {
     enum { LIMIT_PER_USED = 8 };
-    return memory_limit == 0 || mem_used() + HUGE_MIN < memory_limit / LIMIT_PER_USED;
+    return memory_limit == 0 || mem_used() + reuse_bytes < memory_limit / LIMIT_PER_USED;
 }
 
 /* The size from which a growing blob becomes a mapping. */
 static size_t mapped_growing_min(void)
 {
-    return clock_monotonic_us() < reuse_until && has_room_for_old_blocks() ? HUGE_MIN : MAPPED_GROWING_MIN;
+    return clock_monotonic_us() < reuse_until && has_room_for_old_blocks() ? reuse_bytes + 1 : MAPPED_GROWING_MIN;
+}
+
+static void note_freed(size_t cap)
+{
+    if (cap < MAPPED_GROWING_MIN || cap >= BLOB_LAZY)
+        return;
+    usec_t now = clock_monotonic_us();
+    if (now >= reuse_until)
+        reuse_bytes = HEAP_GROWING_MAX;
+    reuse_bytes = cap > reuse_bytes ? cap : reuse_bytes;
+    reuse_until = now + REUSE_US;
 }
 
 static bool wants_mapping(size_t cap, size_t least)
@@ -112,28 +124,28 @@ static struct blob *in_mapping(size_t n, size_t cap)
     return with_header(mem_try_remap(NULL, 0, bytes), HOME_MAPPING, n, bytes);
 }
 
-/* A new mapping is always zeroed. jemalloc zeroes a used block by releasing its pages, which is slower than memset. */
-static struct blob *try_new(size_t n, size_t cap, size_t mapped_min, bool zeroed)
+static struct blob *try_new(size_t n, size_t cap, size_t mapped_min)
 {
     ASSERT(n <= cap);
-    if (wants_mapping(cap, mapped_min))
-        return in_mapping(n, cap);
-    if (zeroed && n > AT_ONCE_MAX)
-        return in_heap(mem_try_zalloc, n, cap);
-    struct blob *b = in_heap(mem_try_alloc, n, cap);
-    if (b && zeroed)
-        memset(b->data, 0, n);
-    return b;
+    return wants_mapping(cap, mapped_min) ? in_mapping(n, cap) : in_heap(mem_try_alloc, n, cap);
 }
 
 struct blob *blob_try_new(size_t n, size_t cap)
 {
-    return try_new(n, cap, MAPPED_NEW_MIN, false);
+    return try_new(n, cap, MAPPED_NEW_MIN);
 }
 
+/* A new mapping is zero already, and in_heap has populated a block of up to AT_ONCE_MAX bytes. */
 struct blob *blob_try_zeroed(size_t n)
 {
-    return try_new(n, n, MAPPED_NEW_MIN, true);
+    struct blob *b = blob_try_new(n, n);
+    if (!b || b->home == HOME_MAPPING)
+        return b;
+    if (n <= AT_ONCE_MAX)
+        memset(b->data, 0, n);
+    else
+        zero_range(b->data, n);
+    return b;
 }
 
 struct blob *blob_new(size_t n, size_t cap)
@@ -194,13 +206,12 @@ static bool should_free_later(size_t bytes)
     uint64_t allocated = mem_allocated_ever();
     bool is_replaced = allocated - allocated_then >= bytes;
     allocated_then = allocated;
-    return bytes >= BLOB_LAZY || (!is_replaced && free_later_pending() < QUEUED_MAX);
+    return bytes >= BLOB_LAZY || (!is_replaced && (bytes > UNQUEUED_MAX || free_later_pending() < QUEUED_MAX));
 }
 
 static void free_data(const struct blob *b)
 {
-    if (b->cap >= MAPPED_GROWING_MIN && b->cap < HUGE_MIN)
-        reuse_until = clock_monotonic_us() + REUSE_US;
+    note_freed(b->cap);
     if (b->home == HOME_MAPPING) {
         atomic_fetch_sub(&mappings, 1);
         free_later_mapping(b->data, b->cap);
@@ -259,7 +270,7 @@ struct blob *blob_writable(struct blob *b, size_t cap)
             return b;
         }
     }
-    struct blob *copy = try_new(b->n, cap, cap > b->cap ? mapped_growing_min() : MAPPED_NEW_MIN, false);
+    struct blob *copy = try_new(b->n, cap, cap > b->cap ? mapped_growing_min() : MAPPED_NEW_MIN);
     if (!copy)
         return NULL;
     if (copy->home == HOME_MAPPING)
@@ -269,18 +280,6 @@ struct blob *blob_writable(struct blob *b, size_t cap)
     return copy;
 }
 
-/* Guesses from one page whether a range that is about to be zeroed is resident. Populating resident pages takes as long
- * as zeroing them. */
-static bool seems_resident(char *p, size_t n)
-{
-    enum { PROBED_MIN = 256 * 1024 }; /* Below it, the system calls cost more than they can save. */
-    if (n < PROBED_MIN)
-        return false;
-    uint64_t before = thread_page_faults();
-    ((volatile char *)p)[n / 2] = 0;
-    return thread_page_faults() == before;
-}
-
 /* The part that was just added to a mapping is zero already. If it is large, it is left untouched, because a bitmap
  * may never use it. */
 void blob_pad(struct blob *b, size_t n, size_t old_cap)
@@ -288,10 +287,9 @@ void blob_pad(struct blob *b, size_t n, size_t old_cap)
     enum { POPULATE_MIN = 2 * 1024 * 1024 }; /* The pages of smaller blobs are usually resident already. */
     ASSERT(b->refs == 1 && b->n <= old_cap && b->n <= n && n <= b->cap);
     size_t end = b->home == HOME_MAPPING && n > old_cap + AT_ONCE_MAX ? old_cap : n;
-    if (blob_allocated(b) >= POPULATE_MIN && !seems_resident(b->data + b->n, end - b->n)) {
-        work_count((end - b->n) / POPULATE_MIN);
-        mem_populate(b->data + b->n, end - b->n);
-    }
-    memset(b->data + b->n, 0, end - b->n);
+    if (blob_allocated(b) >= POPULATE_MIN)
+        zero_range(b->data + b->n, end - b->n);
+    else
+        memset(b->data + b->n, 0, end - b->n);
     b->n = n;
 }

@@ -10,7 +10,7 @@
 
 #define BLOB_MIN      1024              /* bytes: strings below live in the entry of their key */
 #define BLOB_SLAB_MAX 4320              /* bytes */
-#define BLOB_LAZY     (8 * 1024 * 1024) /* bytes: from this size on, a thread always frees the blob */
+#define BLOB_LAZY     (20 * 1024 * 1024) /* bytes: from this size on, a thread always frees the blob */
 
 struct blob {
     uint32_t refs;
@@ -22,7 +22,7 @@ struct blob {
 
 struct blob *blob_new(size_t n, size_t cap);     /* n <= cap; content undefined; one reference */
 struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to be had */
-struct blob *blob_try_zeroed(size_t n);          /* the same; large blobs are zeroed lazily by the kernel */
+struct blob *blob_try_zeroed(size_t n);          /* the same; see zero.h for how large blobs are zeroed */
 /* A copy of a value that is to be stored. Up to BLOB_SLAB_MAX bytes it comes from the slabs, whose size classes are
  * closer together than the general allocator's, so only the loop's thread may call this. */
 struct blob *blob_copy_of(struct bytes);

@@ -1,6 +1,7 @@
 /* Parts of strings: APPEND STRLEN SETRANGE GETRANGE SUBSTR. Growth goes through ks_string_extend,
  * which keeps room to grow and refuses what memory does not allow before anything changed. */
 #include "common/checked.h"
+#include "common/zero.h"
 #include "server/base/call.h"
 
 /* The length `n` (SIZE_MAX when it did not fit) is one that a string may have, or an error is
@@ -49,8 +50,7 @@ static void cmd_append(struct call *c)
         reply_error(c, err_no_memory);
         return;
     }
-    if (tail.n)
-        memcpy(p + len, tail.p, tail.n);
+    zero_overwrite(p + len, tail);
     ks_changed(c->db, key, NOTIFY_STRING, "append");
     reply_int(c, (int64_t)total);
 }
@@ -88,7 +88,7 @@ static void cmd_setrange(struct call *c)
         reply_error(c, err_no_memory);
         return;
     }
-    memcpy(p + offset, part.p, part.n);
+    zero_overwrite(p + offset, part);
     ks_changed(c->db, key, NOTIFY_STRING, "setrange");
     reply_int(c, (int64_t)total);
 }

@@ -9,6 +9,7 @@
 
 #include "common/alloc.h"
 #include "common/free_later.h"
+#include "common/prng.h"
 #include "common/sanitize.h"
 #include "common/work.h"
 #include "page_faults.h"
@@ -151,10 +152,10 @@ static struct blob *filled(size_t n)
 
 Test(blob, the_pages_of_a_large_value_are_reused)
 {
-    blob_unref(filled((size_t)10 * MIB));
+    blob_unref(filled(BLOB_LAZY));
     wait_until_freed(1);
     long before = page_faults();
-    struct blob *b = filled((size_t)10 * MIB);
+    struct blob *b = filled(BLOB_LAZY);
     cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
     blob_unref(b);
     wait_until_freed(2);
@@ -226,7 +227,7 @@ Test(blob, a_series_of_values_of_a_few_megabytes_is_freed_by_the_thread)
 
 Test(blob, padding_populates_only_pages_that_are_not_resident)
 {
-    enum { BYTES = 4 * MIB };
+    enum { BYTES = 2 * MIB };
     struct blob *b = blob_new(0, BYTES);
     for (int is_resident = 0; is_resident < 2; is_resident++) {
         uint64_t before = work_steps;
@@ -235,6 +236,61 @@ Test(blob, padding_populates_only_pages_that_are_not_resident)
         cr_expect(holds_only(b, 0));
         cr_expect(WITH_ASAN || (work_steps == before) == is_resident);
         memset(b->data, 'x', BYTES);
+    }
+    blob_unref(b);
+}
+
+/* Creates a bitmap of n bytes, at once or by extending a small one, uses a page every `step` bytes, and deletes it. */
+static void rebuild_bitmap(size_t n, bool by_extending, size_t step)
+{
+    struct blob *b = blob_try_zeroed(by_extending ? BLOB_MIN : n);
+    size_t old_cap = b->cap;
+    b = blob_writable(b, n);
+    blob_pad(b, n, old_cap);
+    for (size_t i = 0; i < n; i += step)
+        b->data[i] = 1;
+    blob_unref(b);
+    while (free_later_pending())
+        (void)sched_yield();
+}
+
+Test(blob, a_bitmap_that_is_rebuilt_and_used_keeps_its_pages)
+{
+    enum { WARM_UP = 20, ROUNDS = 10, STEP = 2 * 4096 };
+    for (size_t i = 0; i < 4; i++) {
+        size_t n = (size_t)(i < 2 ? 3 : 12) * MIB;
+        long before = 0;
+        for (int round = -WARM_UP; round < ROUNDS; round++) {
+            before = round == 0 ? page_faults() : before;
+            rebuild_bitmap(n, i % 2, STEP);
+        }
+        cr_expect(WITH_ASAN || page_faults() - before < (long)(n / STEP), "case %zu", i);
+    }
+}
+
+Test(blob, the_gap_of_a_sparse_bitmap_is_not_written)
+{
+    rebuild_bitmap((size_t)4 * MIB, true, (size_t)4 * MIB);
+    uint64_t before = work_steps;
+    for (int round = 0; round < 20; round++)
+        rebuild_bitmap((size_t)4 * MIB, true, (size_t)4 * MIB);
+    cr_expect(WITH_ASAN || work_steps == before);
+}
+
+Test(blob, padding_zeroes_exactly_its_range_however_the_pages_were_used)
+{
+    enum { BYTES = 20 * MIB };
+    struct prng r;
+    prng_init(&r, 1);
+    struct blob *b = filled(BYTES);
+    for (int round = 0; round < 30; round++) {
+        size_t from = prng_below(&r, MIB), n = 1 + prng_below(&r, BYTES - MIB - 1);
+        b->n = from;
+        blob_pad(b, from + n, b->cap);
+        char *gap = b->data + from;
+        cr_assert(gap[0] == 0 && memcmp(gap, gap + 1, n - 1) == 0);
+        cr_assert((from == 0 || gap[-1] == 'x') && gap[n] == 'x');
+        memset(gap, 'x', n);
     }
     blob_unref(b);
 }
