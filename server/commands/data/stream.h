@@ -64,7 +64,7 @@ bool trim_args_parse(struct call *, bool xadd, struct trim_args *ret_args);
 /* Trims by DELREF or ACKED. `ret_ids`, made here, gets the struct stream_id of what went. */
 uint64_t trim_with_refs(struct stream *, const struct trim_args *, struct buf *ret_ids);
 /* The rest of that, when the effect of the request itself has been stated; frees the buffer. */
-void trim_with_refs_end(struct call *, struct bytes key, struct stream *, const struct trim_args *, struct buf *ids);
+void trim_with_refs_end(struct call *, struct stream *, const struct trim_args *, struct buf *ids);
 
 /* ---- groups ---- */
 void reply_no_group(struct call *, struct bytes key,
