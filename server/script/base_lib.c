@@ -115,6 +115,20 @@ static int base_ipairs(lua_State *L, struct vm_value *v, int n)
 }
 
 /* Only appends, and only to an array that is too small to overflow. */
+static int table_concat(lua_State *L, struct vm_value *v, int n)
+{
+    if (n < 1 || n > 2 || v[1].type != LUA_TTABLE || (n == 2 && v[2].type != LUA_TSTRING))
+        return VM_DECLINED;
+    struct vm_table *t = v[1].table;
+    int length = vm_length(t);
+    struct bytes separator = n == 2 ? vm_text(v[2].string) : BYTES("");
+    struct vm_string *s = length >= 0 && length <= t->array_n ? vm_join(L, t->array, length, separator) : NULL;
+    if (!s)
+        return VM_DECLINED;
+    vm_set_object(v, LUA_TSTRING, s);
+    return 1;
+}
+
 static int table_insert(lua_State *L, struct vm_value *v, int n)
 {
     if (n != 2 || v[1].type != LUA_TTABLE || (v[1].table->marked & VM_PROXY) || v[1].table->nodes_log2 > 0 ||
@@ -245,13 +259,14 @@ static int string_char(lua_State *L, struct vm_value *v, int n)
 /* Changes the case of the 26 letters from `first` on. The process always has the C locale's character classes. */
 VM_INLINE int change_case(lua_State *L, struct vm_value *v, int n, char first)
 {
-    char text[TEXT_MAX];
-    if (!has_one(v, n, LUA_TSTRING) || v[1].string->n == 0 || v[1].string->n > TEXT_MAX)
+    if (!has_one(v, n, LUA_TSTRING))
         return VM_DECLINED;
     const struct vm_string *s = v[1].string;
-    for (size_t i = 0; i < s->n; i++)
-        text[i] = s->text[i] ^ ((unsigned char)(s->text[i] - first) < 26 ? 'a' ^ 'A' : 0);
-    return give_text(L, v, text, s->n);
+    struct vm_string *draft = vm_draft_new(L, s->n);
+    for (size_t i = 0, length = s->n; i < length; i++)
+        draft->text[i] = s->text[i] ^ ((unsigned char)(s->text[i] - first) < 26 ? 'a' ^ 'A' : 0);
+    vm_set_object(v, LUA_TSTRING, vm_draft_intern(L, draft));
+    return 1;
 }
 
 static int string_lower(lua_State *L, struct vm_value *v, int n)
@@ -441,6 +456,7 @@ const struct vm_shortcut vm_shortcuts[] = {
     { "string", "lower", string_lower },
     { "string", "sub", string_sub },
     { "string", "upper", string_upper },
+    { "table", "concat", table_concat },
     { "table", "insert", table_insert },
     { "table", "remove", table_remove },
 };

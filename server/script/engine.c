@@ -313,6 +313,16 @@ static void replace_error(struct engine *e, const char *text)
     (void)engine_protect(e, push_text, (void *)text, 0);
 }
 
+/* A large buffer is freed at once, so that the command that stores the string can use its memory. */
+void engine_push_scratch(lua_State *L)
+{
+    enum { REUSED_MAX = 256 * 1024 };
+    struct buf *scratch = &engine_of(L)->scratch;
+    lua_pushlstring(L, scratch->p, scratch->n);
+    if (scratch->cap > REUSED_MAX)
+        buf_done(scratch);
+}
+
 static void end_run(struct engine *e)
 {
     enum { SCRATCH_KEPT = 64 * 1024 };

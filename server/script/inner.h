@@ -86,6 +86,7 @@ static inline void engine_push_constant(lua_State *L, enum engine_constant which
 typedef int engine_task(lua_State *, void *ctx);
 int engine_protect(struct engine *, engine_task *, void *ctx, int args);
 int engine_compile_as(struct engine *, const char *chunk, struct bytes source, struct buf *ret_error);
+void engine_push_scratch(lua_State *); /* pushes the content of `scratch` as a string, and may empty it */
 int engine_on_error(lua_State *);   /* for lua_pcall: any error becomes {err, source, line} */
 const char *engine_asks(struct engine *); /* library.c: why the loading of a library has to end, or NULL */
 

@@ -178,7 +178,7 @@ bool json_try_encode(lua_State *L)
     struct encoder k = { .out = out, .slots_left = ENCODED_MAX };
     if (!put_value(&k, vm_at(L, 1)) || out->n > engine_room(engine_of(L)) / 2)
         return false;
-    lua_pushlstring(L, out->p, out->n);
+    engine_push_scratch(L);
     return true;
 }
 

@@ -164,14 +164,13 @@ static int pack(lua_State *L)
         return luaL_argerror(L, 0, "MessagePack pack needs input.");
     struct engine *e = engine_of(L);
     struct packer k = { L, e, e->limit };
-    struct buf *out = &e->scratch;
-    buf_clear(out);
+    buf_clear(&e->scratch);
     for (int i = 1; i <= n; i++) {
         luaL_checkstack(L, 1, "in function mp_pack");
         lua_pushvalue(L, i);
         put_top(&k, 0);
     }
-    lua_pushlstring(L, out->p, out->n);
+    engine_push_scratch(L);
     return 1;
 }
 

@@ -207,14 +207,21 @@ static int string_gsub(lua_State *L)
 
 /* ---- rep ---- */
 
-/* Fills the block with copies of the text, by doubling. */
-static struct bytes repeat_in(char *block, struct bytes text, size_t times)
+/* Fills the draft with copies of the text, by doubling. Returns false if the script has to stop. */
+static bool repeat_in(struct engine *e, struct vm_string *draft, struct bytes text)
 {
-    size_t total = text.n * times;
-    memcpy(block, text.p, text.n);
-    for (size_t n = text.n; n < total; n *= 2)
-        memcpy(block + n, block, n < total - n ? n : total - n);
-    return bytes_of(block, total);
+    enum { PIECE = 128 * 1024 }; /* A source of this size stays in the cache. */
+    memcpy(draft->text, text.p, text.n);
+    for (size_t at = text.n, piece = text.n; at < draft->n;) {
+        size_t n = piece < draft->n - at ? piece : draft->n - at;
+        memcpy(draft->text + at, draft->text, n);
+        at += n;
+        if (piece < PIECE)
+            piece = at;
+        else if (!engine_may_continue(e))
+            return false;
+    }
+    return true;
 }
 
 static int string_rep(lua_State *L)
@@ -222,20 +229,21 @@ static int string_rep(lua_State *L)
     struct bytes text = check_text(L, 1);
     int times = luaL_checkint(L, 2);
     struct engine *e = engine_of(L);
-    if (times > 0 && text.n > e->limit / (size_t)times)
-        return engine_exceed_limit(L);
-    char block[1024];
-    size_t left = times > 0 ? text.n * (size_t)times : 0;
-    if (left && text.n <= sizeof(block) / 2)
-        text = repeat_in(block, text, left < sizeof(block) ? (size_t)times : sizeof(block) / text.n);
-    luaL_Buffer out;
-    luaL_buffinit(L, &out);
-    for (size_t n; left > 0; left -= n) {
-        n = left < text.n ? left : text.n;
-        engine_work(e, L, n);
-        luaL_addlstring(&out, text.p, n);
+    if (times <= 0 || text.n == 0) {
+        lua_pushlstring(L, "", 0);
+        return 1;
     }
-    luaL_pushresult(&out);
+    if (text.n > e->limit / (size_t)times)
+        return engine_exceed_limit(L);
+    engine_work(e, L, text.n * (size_t)times);
+    vm_collect_if_due(L);
+    struct vm_string *draft = vm_draft_new(L, text.n * (size_t)times);
+    if (!repeat_in(e, draft, text)) {
+        vm_draft_free(L, draft);
+        return engine_stop(L, e->ending);
+    }
+    struct vm_string *s = vm_draft_intern(L, draft);
+    vm_set_object(L->top++, LUA_TSTRING, s);
     return 1;
 }
 

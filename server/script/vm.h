@@ -396,6 +396,17 @@ struct vm_shortcut {
 };
 extern const struct vm_shortcut vm_shortcuts[]; /* by the closure's kind, from VM_FIRST_SHORTCUT on */
 
+/* ---- building strings in place (vm_string.c) ----
+ * Lua's own functions build a long string in buffers that take several times its size until they are collected. */
+
+/* Returns a string of n bytes for the caller to fill. The collector does not know a draft, so no error may be raised
+ * until it has been interned or freed. */
+struct vm_string *vm_draft_new(lua_State *, size_t n);
+struct vm_string *vm_draft_intern(lua_State *, struct vm_string *draft); /* frees it if an equal string exists */
+void vm_draft_free(lua_State *, struct vm_string *draft);
+/* Returns NULL if a value is neither a string nor a number. */
+struct vm_string *vm_join(lua_State *, const struct vm_value *values, int count, struct bytes separator);
+
 /* ---- numbers as text (vm_string.c) ---- */
 
 #define VM_NUMBER_MAX 48

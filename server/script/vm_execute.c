@@ -299,9 +299,20 @@ static bool join_short(lua_State *L, struct vm_value *first, const struct vm_val
     return true;
 }
 
+static bool join_long(lua_State *L, struct vm_value *first, int count)
+{
+    if (count == 2 && first[1].type == LUA_TSTRING && first[1].string->n == 0)
+        return false; /* The original needs no copy for this. */
+    struct vm_string *s = vm_join(L, first, count, BYTES(""));
+    if (s)
+        vm_set_object(first, LUA_TSTRING, s);
+    return s != NULL;
+}
+
 void vm_concat(lua_State *L, int count, int last)
 {
-    if (vm_is_stock(L) || !join_short(L, L->base + last - count + 1, L->base + last))
+    struct vm_value *first = L->base + last - count + 1;
+    if (vm_is_stock(L) || !(join_short(L, first, L->base + last) || join_long(L, first, count)))
         stock_concat(L, count, last);
 }
 

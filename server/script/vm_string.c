@@ -1,4 +1,4 @@
-/* Interning strings, and converting between strings and numbers without printf and strtod. */
+/* Interning and joining strings, and converting between strings and numbers without printf and strtod. */
 #include <math.h>
 #include <stdio.h>
 
@@ -31,28 +31,8 @@ void vm_resize_strings(lua_State *L, int buckets_n)
         stock_resize_strings(L, buckets_n);
 }
 
-static __attribute__((noinline)) struct vm_string *add_string(lua_State *L, const char *p, size_t n, uint32_t hash)
+VM_INLINE struct vm_string *find_string(const struct vm_global *g, const char *p, size_t n, uint32_t hash)
 {
-    struct vm_global *g = L->global;
-    struct vm_string *s = luaM_realloc_(L, NULL, 0, sizeof(*s) + n + 1);
-    struct vm_object **bucket = &g->strings[hash & (uint32_t)(g->buckets_n - 1)];
-    *s =
-        (struct vm_string){ .next = *bucket, .type = LUA_TSTRING, .marked = g->white & VM_WHITE, .hash = hash, .n = n };
-    if (n)
-        memcpy(s->text, p, n);
-    s->text[n] = '\0';
-    *bucket = (struct vm_object *)s;
-    if (++g->strings_n > (uint32_t)g->buckets_n && g->buckets_n < INT32_MAX / 2)
-        stock_resize_strings(L, g->buckets_n * 2);
-    return s;
-}
-
-struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)
-{
-    if (vm_is_stock(L))
-        return stock_intern(L, p, n);
-    const struct vm_global *g = L->global;
-    uint32_t hash = hash_string(p, n);
     for (struct vm_object *o = g->strings[hash & (uint32_t)(g->buckets_n - 1)]; o; o = o->next) {
         struct vm_string *s = (struct vm_string *)o;
         if (s->hash != hash || s->n != n || !same_bytes(s->text, p, n))
@@ -61,7 +41,87 @@ struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)
             s->marked ^= VM_WHITE;
         return s;
     }
-    return add_string(L, p, n, hash);
+    return NULL;
+}
+
+VM_INLINE struct vm_string *link_string(lua_State *L, struct vm_string *s, uint32_t hash)
+{
+    struct vm_global *g = L->global;
+    struct vm_object **bucket = &g->strings[hash & (uint32_t)(g->buckets_n - 1)];
+    s->next = *bucket;
+    s->marked = g->white & VM_WHITE;
+    s->hash = hash;
+    *bucket = (struct vm_object *)s;
+    if (++g->strings_n > (uint32_t)g->buckets_n && g->buckets_n < INT32_MAX / 2)
+        stock_resize_strings(L, g->buckets_n * 2);
+    return s;
+}
+
+struct vm_string *vm_draft_new(lua_State *L, size_t n)
+{
+    struct vm_string *s = luaM_realloc_(L, NULL, 0, sizeof(*s) + n + 1);
+    *s = (struct vm_string){ .type = LUA_TSTRING, .n = n };
+    s->text[n] = '\0';
+    return s;
+}
+
+void vm_draft_free(lua_State *L, struct vm_string *draft)
+{
+    (void)luaM_realloc_(L, draft, sizeof(*draft) + draft->n + 1, 0);
+}
+
+struct vm_string *vm_draft_intern(lua_State *L, struct vm_string *draft)
+{
+    uint32_t hash = hash_string(draft->text, draft->n);
+    struct vm_string *known = find_string(L->global, draft->text, draft->n, hash);
+    if (!known)
+        return link_string(L, draft, hash);
+    vm_draft_free(L, draft);
+    return known;
+}
+
+static __attribute__((noinline)) struct vm_string *add_string(lua_State *L, const char *p, size_t n, uint32_t hash)
+{
+    struct vm_string *s = vm_draft_new(L, n);
+    if (n)
+        memcpy(s->text, p, n);
+    return link_string(L, s, hash);
+}
+
+struct vm_string *vm_intern(lua_State *L, const char *p, size_t n)
+{
+    if (vm_is_stock(L))
+        return stock_intern(L, p, n);
+    uint32_t hash = hash_string(p, n);
+    struct vm_string *known = find_string(L->global, p, n, hash);
+    return known ? known : add_string(L, p, n, hash);
+}
+
+/* ---- joining ---- */
+
+VM_INLINE struct bytes text_of(const struct vm_value *v, char room[VM_NUMBER_MAX])
+{
+    return v->type == LUA_TSTRING ? vm_text(v->string) : bytes_of(room, vm_format_number(room, v->number));
+}
+
+struct vm_string *vm_join(lua_State *L, const struct vm_value *values, int count, struct bytes separator)
+{
+    char room[VM_NUMBER_MAX];
+    size_t n = 0;
+    for (int i = 0; i < count; i++) {
+        if ((values[i].type != LUA_TSTRING && values[i].type != LUA_TNUMBER) || n > SIZE_MAX / 4)
+            return NULL;
+        n += text_of(&values[i], room).n + (i ? separator.n : 0);
+    }
+    struct vm_string *draft = vm_draft_new(L, n);
+    char *to = draft->text;
+    for (int i = 0; i < count; i++) {
+        struct bytes text = text_of(&values[i], room);
+        if (i && separator.n)
+            to = mempcpy(to, separator.p, separator.n);
+        to = mempcpy(to, text.p, text.n);
+    }
+    return vm_draft_intern(L, draft);
 }
 
 /* ---- numbers ---- */

@@ -190,6 +190,21 @@ def test_the_bound_holds_while_a_script_grows_strings_after_one_was_deleted(star
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
+@pytest.mark.parametrize("value", ["ARGV[2]:rep(n / 8)", "ARGV[2]:rep(n / 8):upper()", "table.concat(pieces())"])
+def test_the_bound_holds_while_scripts_build_values_that_displace_small_keys(start, value):
+    limit = 32 * MB
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
+    empty = resident(s)
+    script = """local n = ARGV[1]
+        local function pieces() local t = {} for i = 1, n / 1000 do t[i] = ARGV[2]:rep(125) end return t end
+        return redis.call('SET', ARGV[2], %s)""" % value
+    with s.raw() as c:
+        c.cmd("DEBUG", "POPULATE", limit // 150, "key", 100)
+        for i in range(30):
+            assert c.cmd("EVAL", script, 0, int(0.045 * limit), "big%05d" % i) == b"OK"
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
 @pytest.mark.parametrize("size", [20000, 700000, 3 * MB, 9 * MB])
 def test_a_distant_bit_in_an_existing_string_leaves_the_gap_zero_and_untouched(start, size):
     s = start([])

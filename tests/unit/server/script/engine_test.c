@@ -253,6 +253,34 @@ Test(engine, memory_is_counted_and_given_back)
     engine_free(s->engine);
 }
 
+/* With the collector stopped, every temporary copy would still be there at the end. */
+Test(engine, a_long_string_is_built_without_temporary_copies)
+{
+    static const char *const builders[] = {
+        "('x'):rep(2^20)", "half .. 12 .. half", "whole:upper()", "table.concat({half, 12, half}, ',')",
+    };
+    for (size_t i = 0; i < sizeof(builders) / sizeof(*builders); i++) {
+        struct server *s = open_server();
+        char script[300];
+        snprintf(script, sizeof(script),
+                 "local half, whole = ('h'):rep(2^19), ('w'):rep(2^20) for i = 1, 20 do collectgarbage() end "
+                 "collectgarbage('stop') local before = collectgarbage('count') local s = %s "
+                 "return (collectgarbage('count') - before) / 1024 * 10",
+                 builders[i]);
+        expect_reply(s, script, ":10\r\n");
+        engine_free(s->engine);
+    }
+}
+
+Test(engine, a_stopped_repetition_frees_its_string)
+{
+    struct server *s = open_server();
+    s->pauses_max = 10;
+    expect_reply(s, "return #('x'):rep(2^26)", "-ERR enough script: name, on @user_script:1.\r\n");
+    cr_expect_lt(engine_memory(s->engine), 200000);
+    engine_free(s->engine);
+}
+
 static size_t longest_string_chain(const struct engine *e)
 {
     const struct vm_global *g = e->L->global;

@@ -137,6 +137,22 @@ Test(standard_libs, shortcuts_give_the_same_results_as_the_functions, .timeout =
             "  for k, v in pairs(t) do log(#t, k, v) end end ");
 }
 
+Test(standard_libs, strings_that_are_built_in_place_are_as_in_lua, .timeout = 120)
+{
+    compare("local object = setmetatable({}, {__concat = function(a, b) return type(a) .. type(b) end}) "
+            "local values = {'', 'a', 'a\\0b', ('xY'):rep(150), ('z'):rep(9000), 7, -0.25, 1e300, 2^53} "
+            "local function value() return random(30) > 1 and pick(values) or pick{object, true} end "
+            "local function note(ok, s) log(ok, #s, s:sub(1, 400), s:sub(-400), s == s:sub(1)) end "
+            "for i = 1, 2000 do "
+            "  local t = pick{{}, {}, {}, {[2] = 'b', [1] = 'a'}, {1, nil, 3}} "
+            "  for k = 2, random(7) do t[#t + 1] = value() end "
+            "  note(pcall(function() return (table.concat(t)) end)) "
+            "  note(pcall(function() return (table.concat(t, value())) end)) "
+            "  note(pcall(function() return value() .. value() .. value() end)) "
+            "  note(pcall(string.rep, pick(values), pick{-1, 0, 1, 2, 3, 8, 29})) "
+            "end ");
+}
+
 Test(standard_libs, lengths_and_traversals_of_tables_with_holes_are_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 1500 do "
