@@ -79,11 +79,21 @@ static _Noreturn void out_of_memory(size_t n)
 #define TEXT_OF(x) #x
 #define NAME_WITH(before, number, after) before TEXT_OF(number) after
 
-/* Both settings avoid page faults. By default, the pages of a block of 8 MiB or more are released when it is freed,
+/* jemalloc never frees the record of 128 bytes that it creates for each run of pages. Many size classes have runs of a
+ * single page by default, so 3% of the peak would stay resident after a mass deletion. Longer runs need fewer records,
+ * but a block that cannot move then pins more memory. Such blocks are mostly small, so their runs grow less. jemalloc
+ * finds a free range of exactly 8 or 15 pages for reuse, but not one of 16. The lengths assume pages of 4 KiB. */
+#ifdef __x86_64__
+#define RUN_PAGES ",slab_sizes:64-512:8|513-6144:15|8192-8192:8|10240-12288:15"
+#else
+#define RUN_PAGES ""
+#endif
+
+/* The first two settings avoid page faults. By default, the pages of a block of 8 MiB or more are released when it is freed,
  * and faults take nine tenths of the time to overwrite a value of 10 MB. A free range also serves no request below 1/64
  * of its size, so the merged blocks of one large reply would be of no use to the next. */
 __attribute__((weak, visibility("default"))) const char *malloc_conf =
-    "oversize_threshold:0,lg_extent_max_active_fit:40";
+    "oversize_threshold:0,lg_extent_max_active_fit:40" RUN_PAGES;
 
 /* When adjacent free blocks add up to `bytes`, the call that frees the last one releases all their pages. */
 static void set_release_threshold(size_t bytes)

@@ -88,6 +88,23 @@ Test(alloc, a_large_free_range_serves_small_blocks)
         mem_free(blocks[i]);
 }
 
+/* jemalloc keeps its metadata after the blocks are freed. */
+Test(alloc, the_metadata_of_small_blocks_is_below_one_percent)
+{
+    enum { TOTAL = 128 << 20 };
+    static const size_t sizes[] = { 128, 1024, 3072, 8192 };
+    static void *volatile kept;
+    struct mem_stats before, after;
+    mem_stats_read(&before);
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        for (size_t n = 0; n < TOTAL && before.metadata; n += sizes[i]) /* They stay untouched, and are never freed. */
+            kept = mem_alloc(sizes[i]);
+    }
+    (void)kept;
+    mem_stats_read(&after);
+    cr_assert_lt(after.metadata - before.metadata, TOTAL / 100 * (sizeof sizes / sizeof *sizes));
+}
+
 Test(alloc, a_dense_block_is_zeroed_without_losing_its_pages)
 {
     enum { BYTES = 512 * 1024, FEW_FAULTS = 20 };
