@@ -15,6 +15,7 @@ server_tests = [
   ['http_reads', [], server_dep],
   ['base/kept', [], server_dep],
   ['base/latency', [], server_dep],
+  ['memory/footprint', [], [server_dep, thread_dep]],
   ['base/relation', [], server_dep],
   ['script/engine', [], script_dep],
   ['script/standard_libs', [], script_dep],
