@@ -25,6 +25,7 @@
 #include "server/disk/upcalls.h"
 #include "server/memory/footprint.h"
 #include "server/memory/memory.h"
+#include "server/request/scripting.h"
 
 enum {
     SLICE_US = 500,    /* of background work */
@@ -169,6 +170,8 @@ static void begin_round(struct defrag *d, const struct footprint *f, int cpu_per
     d->holes_at_start = holes_of(f);
     d->has_heap_holes = f->heap_holes > d->holes_at_start / 8;
     d->emptied_at_start = relocate_stats().emptied_bytes;
+    if (d->has_heap_holes) /* Lua's blocks cannot move, and those of past scripts are spread all over the heap. */
+        scripting_release_garbage(node_scripting(d->node));
     slab_plan_begin();
     ks_defrag_rewind(node_keyspace(d->node));
 }

@@ -643,6 +643,12 @@ void scripting_free(struct scripting *s)
     mem_free(s);
 }
 
+void scripting_release_garbage(struct scripting *s)
+{
+    engine_release_garbage(s->engine);
+    engine_release_garbage(functions_engine(s->functions));
+}
+
 struct scripting_figures scripting_figures(const struct scripting *s)
 {
     size_t engine = engine_memory(s->engine);

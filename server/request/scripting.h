@@ -60,6 +60,8 @@ const char *scripting_busy_text(const struct scripting *); /* the error of those
 const struct call *scripting_running(const struct scripting *, enum scripting_kind, const char **ret_name,
                                      msec_t *ret_ms);
 
+void scripting_release_garbage(struct scripting *); /* of both engines; see engine_release_garbage */
+
 struct scripting_figures {
     uint64_t scripts;
     size_t engine_bytes, text_bytes;

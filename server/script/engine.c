@@ -64,6 +64,16 @@ static void collect_garbage(struct engine *e)
     lua_pop(e->L, 1);
 }
 
+void engine_release_garbage(struct engine *e)
+{
+    enum { COLLECTED_MAX = 2 * 1024 * 1024 }; /* A full collection of this much takes up to about a millisecond. */
+    if (!e || e->running)
+        return;
+    if (e->bytes <= COLLECTED_MAX)
+        collect_garbage(e);
+    engine_drop_cached_blocks(e);
+}
+
 /* ---- life ---- */
 
 static struct vm_string *make_name(lua_State *L, enum engine_constant which, const char *text)

@@ -31,6 +31,8 @@ struct script_host {
 struct engine *engine_new(const struct script_host *); /* NULL: no memory */
 void engine_free(struct engine *);
 size_t engine_memory(const struct engine *); /* bytes */
+/* Frees the cached blocks and, if that is quick, the garbage. Does nothing for NULL or while a script runs. */
+void engine_release_garbage(struct engine *);
 bool engine_set_version(struct engine *, int version); /* as script_host's; false: no memory. Not while a script runs */
 
 /* Compiles. A number to run and drop it by, or -EINVAL and the error's text. */

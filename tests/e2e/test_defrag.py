@@ -86,6 +86,18 @@ def test_memory_returns_after_mass_deletion_by_default(start, n, add, remove):
         assert c.cmd("DEBUG", "DIGEST") == digest
 
 
+def test_the_garbage_of_scripts_does_not_keep_memory_from_returning(start):
+    """Each call leaves a dead Lua string between the values, in the same size class."""
+    script = """local garbage = ('g'):rep(600) .. ARGV[1]
+        for i = 1, 100 do redis.call('SADD', ARGV[1] * 100 + i, ARGV[2]) end"""
+    s = start()
+    with s.raw() as c:
+        for i in range(200):
+            assert c.cmd("EVAL", script, 0, i, "m" * 600) is None
+        assert c.cmd("FLUSHALL", "SYNC") == b"OK"
+        wait_until(lambda: waste(s) < 3 * MB, timeout=20, what="the holes are gone")
+
+
 @pytest.mark.parametrize("how", ["ASYNC", "SYNC"])
 def test_empty_slabs_between_those_of_another_database_are_released(start, how):
     s = start(["--auto-compaction", "no"])
