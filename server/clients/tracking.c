@@ -91,6 +91,11 @@ bool tracking_has_garbage(const struct tracking *t)
     return t->obsolete_links > 0;
 }
 
+void tracking_free_garbage(struct tracking *t)
+{
+    free_obsolete(t, FREE_STEP);
+}
+
 struct tracking *tracking_new(struct node *node)
 {
     struct tracking *t = mem_zalloc(sizeof(*t));
@@ -460,15 +465,20 @@ static void send_pending(struct tracking *t)
     mem_free(changed);
 }
 
+/* Each obsolete link may have a key of its own. These keys do not count, or trimming would invalidate keys that clients
+ * still cache although there is room for them. */
+static bool is_over_limit(const struct tracking *t)
+{
+    uint64_t max = node_options(t->node)->client.tracking_table_max_keys, names = t->keys.names.count;
+    return max && names > t->obsolete_links && names - t->obsolete_links > max;
+}
+
 void tracking_end_of_turn(struct tracking *t)
 {
     if (!list_empty(&t->changed))
         send_pending(t);
-    free_obsolete(t, FREE_STEP);
-    if (tracking_has_garbage(t)) /* Trimming could invalidate keys that clients still have, although there is room. */
-        return;
-    uint64_t max = node_options(t->node)->client.tracking_table_max_keys;
-    for (uint64_t effort = 100 * (1 + t->turns_behind); max && tracking_keys(t) > max && effort; effort--)
+    tracking_free_garbage(t);
+    for (uint64_t effort = 100 * (1 + t->turns_behind); is_over_limit(t) && effort; effort--)
         invalidate(t, table_random(&t->keys.names, &t->rng), NULL);
-    t->turns_behind = max && tracking_keys(t) > max ? t->turns_behind + 1 : 0;
+    t->turns_behind = is_over_limit(t) ? t->turns_behind + 1 : 0;
 }

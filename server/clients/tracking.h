@@ -38,6 +38,7 @@ void tracking_touched(struct tracking *, struct db *, struct bytes key, struct c
 void tracking_end_of_request(struct client *, const struct command_entry *cmd);
 void tracking_end_of_turn(struct tracking *);  /* sends broadcasts, trims the table to tracking-table-max-keys */
 bool tracking_has_garbage(const struct tracking *); /* tracking_end_of_turn has more to free */
+void tracking_free_garbage(struct tracking *);      /* frees one step of it now */
 
 uint64_t tracking_clients(const struct tracking *);
 uint64_t tracking_keys(const struct tracking *);     /* keys remembered */

@@ -6,6 +6,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/clients/client_evict.h"
+#include "server/clients/tracking.h"
 #include "server/disk/loading.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/slot_jobs.h"
@@ -111,6 +112,18 @@ static void keep_up_deletion(struct eviction *e)
         slot_jobs_drop_while(e->node, has_grown_while_deferred);
 }
 
+/* Keys that no client tracks anymore make room before any key is evicted or any write is rejected. Returns true if
+ * memory is still over the limit. */
+static bool is_over_without_garbage(struct node *n, size_t apart)
+{
+    while (ks_over_limit(node_keyspace(n), apart)) {
+        if (!tracking_has_garbage(node_tracking(n)))
+            return true;
+        tracking_free_garbage(node_tracking(n));
+    }
+    return false;
+}
+
 static enum evict_result evict_keys(struct node *n)
 {
     struct eviction *e = node_eviction(n);
@@ -122,7 +135,7 @@ static enum evict_result evict_keys(struct node *n)
     bool over = ks_over_limit(ks, 0);
     size_t apart = over ? memory_not_counted(n) + own_messages(e) : 0;
     if (over)
-        over = ks_over_limit(ks, apart);
+        over = is_over_without_garbage(n, apart);
     if (!over && node_stats(n)->over_memory_since)
         stats_over_memory(node_stats(n), false, clock_monotonic_us());
     bool defers = over && slot_jobs_defer_eviction(n);

@@ -1,0 +1,52 @@
+"""The memory of the tracking table: its limit, and the keys of departed clients, which are freed in steps."""
+
+import pytest
+
+from harness import encode, wait_until
+
+pytestmark = pytest.mark.ouro_only
+
+
+def track(c, keys):
+    c.cmd("CLIENT", "TRACKING", "ON")
+    c.cmd("MGET", *keys)
+
+
+def used(server):
+    return int(server.info("memory")["used_memory"])
+
+
+def pipeline(c, *commands):
+    c.send(b"".join(map(encode, commands)))
+    return [c.read() for _ in commands]
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+def test_keys_that_are_no_longer_tracked_cause_no_eviction_or_error(start, policy):
+    server = start(["--maxmemory-policy", policy])
+    with server.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 1000)
+        limit = used(server) + 2000000
+        track(c, range(40000))
+        replies = pipeline(c, ["CLIENT", "TRACKING", "OFF"], ["CONFIG", "SET", "maxmemory", limit], ["SET", "new", "v"])
+        assert replies == [b"OK"] * 3
+        assert c.cmd("DBSIZE") == 1001
+
+
+def test_the_table_is_trimmed_while_the_keys_of_another_client_are_freed(start):
+    server = start()
+    with server.raw() as stays, server.raw() as leaves:
+        track(stays, range(3000))
+        track(leaves, range(3000, 4100))
+        replies = pipeline(leaves, ["CLIENT", "TRACKING", "OFF"], ["CONFIG", "SET", "tracking-table-max-keys", 10],
+                           ["INFO", "stats"])
+        assert b"tracking_total_items:3000\r\n" not in replies[-1]
+
+
+def test_a_command_that_repeats_one_key_leaves_no_large_table(start):
+    server = start()
+    before = used(server)
+    with server.raw() as c:
+        track(c, ["k"] * 100000)
+        c.cmd("SET", "k", "v")
+    wait_until(lambda: used(server) - before < 500000, what="the memory is freed")
