@@ -485,10 +485,10 @@ struct last_pair {
     bool is_parsed, all_in_order;
 };
 
-/* Checks the score of `member` and its order. Returns the next member, or NULL if the score is not a number. */
-static inline const uint8_t *check_score(struct last_pair *last, const uint8_t *member, const uint8_t *end)
+/* Checks the score of `member`, at p, and its order. Returns the next member, or NULL if the score is not a number. */
+static inline const uint8_t *check_score(struct last_pair *last, const uint8_t *member, const uint8_t *p,
+                                         const uint8_t *end)
 {
-    const uint8_t *p = lp_skip(member);
     struct plain_score text = { 0 };
     if ((*p & LP_INT_13) == LP_STRING_6 && end - p > PLAIN_SCORE_READ) {
         size_t n = *p - (size_t)LP_STRING_6;
@@ -514,9 +514,10 @@ static __attribute__((flatten)) bool check_pairs(const uint8_t *lp, bool *ret_in
     struct lp_seen seen = lp_seen_begin(lp, lp_count(lp) / 2);
     struct last_pair last = { .is_parsed = true, .all_in_order = true };
     const uint8_t *member = lp_begin(lp), *end = lp_end(lp);
-    while (member && member < end) {
-        bool is_new = lp_seen_add(&seen, member, hash_bytes(bytes_of(member, lp_size(member))));
-        member = is_new ? check_score(&last, member, end) : NULL;
+    for (size_t guess = LP_NO_GUESS; member && member < end;) {
+        const uint8_t *score = lp_skip_like(member, &guess);
+        bool is_new = lp_seen_add(&seen, member, hash_bytes(bytes_of(member, (size_t)(score - member))));
+        member = is_new ? check_score(&last, member, score, end) : NULL;
     }
     lp_seen_end(&seen);
     *ret_in_order = last.all_in_order;
