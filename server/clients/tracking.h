@@ -37,8 +37,10 @@ void tracking_touched(struct tracking *, struct db *, struct bytes key, struct c
 /* CACHING is good for one command or transaction; those about the client itself do not count. cmd: NULL if unknown. */
 void tracking_end_of_request(struct client *, const struct command_entry *cmd);
 void tracking_end_of_turn(struct tracking *);  /* sends broadcasts, trims the table to tracking-table-max-keys */
-bool tracking_has_garbage(const struct tracking *); /* tracking_end_of_turn has more to free */
-void tracking_free_garbage(struct tracking *);      /* frees one step of it now */
+/* Garbage is the keys that were tracked before a flush, or by a client that has stopped tracking. Each call of
+ * tracking_free_garbage or tracking_end_of_turn frees a part of it. */
+bool tracking_has_garbage(const struct tracking *);
+void tracking_free_garbage(struct tracking *);
 
 uint64_t tracking_clients(const struct tracking *);
 uint64_t tracking_keys(const struct tracking *);     /* keys remembered */

@@ -93,7 +93,7 @@ static void find_expiring(void *ctx, struct entry *e)
 }
 
 /* Continues a scan of the database for a key with an expiry. All such keys may be in hidden slots, so while there are
- * any, a scan that finds nothing does not count as an unfinished search. It might never end. */
+ * any, a scan that finds nothing counts as finished. Otherwise eviction would keep scanning and never fail. */
 static struct entry *next_expiring(struct db *db)
 {
     enum { STEPS_WITH_HIDDEN = 256 };
@@ -292,15 +292,16 @@ static bool choose(struct keyspace *ks, struct victim *ret_victim)
     }
 }
 
-/* If it returns false and leaves no retries, the search is unfinished and there may still be a victim. */
-static bool choose_visible(struct keyspace *ks, struct victim *ret_victim)
+enum search_result { SEARCH_FOUND, SEARCH_UNFINISHED, SEARCH_FAILED };
+
+static enum search_result find_victim(struct keyspace *ks, struct victim *ret_victim)
 {
     enum { TRIES = 256 };
     ks->evict_retries = SEARCH_RETRIES;
     for (int i = 0; i < TRIES && choose(ks, ret_victim); i++)
         if (!ks->hidden || !ks_key_is_hidden(ks, key_of(ret_victim->entry)))
-            return true;
-    return false;
+            return SEARCH_FOUND;
+    return ks->evict_retries == 0 ? SEARCH_UNFINISHED : SEARCH_FAILED;
 }
 
 /* ---- the loop ---- */
@@ -375,12 +376,12 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
             continue;
         }
         struct victim v;
-        bool found = choose_visible(ks, &v);
-        was_slow = ks->evict_retries < SEARCH_RETRIES / 2;
-        if (found)
-            db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
-        else if (ks->evict_retries > 0)
+        enum search_result search = find_victim(ks, &v);
+        if (search == SEARCH_FAILED)
             return EVICT_FAIL;
+        was_slow = ks->evict_retries < SEARCH_RETRIES / 2;
+        if (search == SEARCH_FOUND)
+            db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
     }
     return EVICT_OK;
 }
