@@ -609,11 +609,6 @@ void *mem_try_alloc(size_t n)
     return injected_failure() ? NULL : alloc_counted(n, false);
 }
 
-void *mem_try_zalloc(size_t n)
-{
-    return injected_failure() ? NULL : alloc_counted(n, true);
-}
-
 void *mem_try_realloc(void *p, size_t n)
 {
     return injected_failure() ? NULL : realloc_counted(p, n);

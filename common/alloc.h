@@ -18,7 +18,6 @@ void *mem_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 void mem_free(void *p); /* NULL is fine */
 void mem_free_uncounted(void *p); /* for a block that the caller has already subtracted with mem_account */
 void *mem_try_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
-void *mem_try_zalloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
 char *mem_strdup(const char *s);
 char *mem_concat(const char *first, const char *second);
