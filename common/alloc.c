@@ -89,9 +89,9 @@ static _Noreturn void out_of_memory(size_t n)
 #define RUN_PAGES ""
 #endif
 
-/* The first two settings avoid page faults. By default, the pages of a block of 8 MiB or more are released when it is freed,
- * and faults take nine tenths of the time to overwrite a value of 10 MB. A free range also serves no request below 1/64
- * of its size, so the merged blocks of one large reply would be of no use to the next. */
+/* The first two settings avoid page faults. By default, the pages of a block of 8 MiB or more are released when it is
+ * freed, and faults take nine tenths of the time to overwrite a value of 10 MB. A free range also serves no request
+ * below 1/64 of its size, so the merged blocks of one large reply would be of no use to the next. */
 __attribute__((weak, visibility("default"))) const char *malloc_conf =
     "oversize_threshold:0,lg_extent_max_active_fit:40" RUN_PAGES;
 
@@ -255,7 +255,7 @@ bool mem_is_sparse(const void *p, size_t *ret_emptied)
     }
     if (mib_n == SIZE_MAX || mallctlbymib(mib, mib_n, &run, &n, (void *)&p, sizeof p) != 0)
         return false;
-    if (run.free == 0 || run.bin_free < 2 * run.regions || run.bin_free < run.bin_regions / BIN_FREE_SHARE_MIN)
+    if (run.free == 0 || run.bin_free < run.regions || run.bin_free < run.bin_regions / BIN_FREE_SHARE_MIN)
         return false;
     if ((uintptr_t)p - (uintptr_t)run.current < run.bytes)
         return false;

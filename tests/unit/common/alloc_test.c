@@ -105,6 +105,37 @@ Test(alloc, the_metadata_of_small_blocks_is_below_one_percent)
     cr_assert_lt(after.metadata - before.metadata, TOTAL / 100 * (sizeof sizes / sizeof *sizes));
 }
 
+static size_t heap_holes(void)
+{
+    struct mem_stats stats;
+    mem_flush_thread_cache();
+    mem_stats_read(&stats);
+    return stats.active - stats.allocated;
+}
+
+/* Runs are long, so one spare run in each size class would matter under a small maxmemory. */
+Test(alloc, compaction_leaves_less_than_one_free_run_in_a_size_class)
+{
+    enum { RUN_BYTES = 15 * 4096, BLOCKS = 600, KEPT_ONE_IN = 4, PASSES = 10 };
+    static void *blocks[BLOCKS];
+    for (size_t size = 1024; size <= 4096; size += 1024) {
+        size_t before = heap_holes(), emptied;
+        for (size_t i = 0; i < BLOCKS; i++)
+            blocks[i] = mem_alloc(size);
+        for (size_t i = 0; i < BLOCKS; i++)
+            if (i % KEPT_ONE_IN)
+                mem_free(blocks[i]);
+        mem_flush_thread_cache();
+        for (int pass = 0; pass < PASSES; pass++)
+            for (size_t i = 0; i < BLOCKS; i += KEPT_ONE_IN)
+                if (mem_is_sparse(blocks[i], &emptied))
+                    blocks[i] = mem_move(blocks[i]);
+        cr_expect_lt(heap_holes(), before + RUN_BYTES, "blocks of %zu bytes", size);
+        for (size_t i = 0; i < BLOCKS; i += KEPT_ONE_IN)
+            mem_free(blocks[i]);
+    }
+}
+
 Test(alloc, a_dense_block_is_zeroed_without_losing_its_pages)
 {
     enum { BYTES = 512 * 1024, FEW_FAULTS = 20 };
