@@ -114,7 +114,6 @@ static int base_ipairs(lua_State *L, struct vm_value *v, int n)
     return give_iterator(v, n, VM_VALUE(LUA_TNUMBER, number, 0));
 }
 
-/* Only appends, and only to an array that is too small to overflow. */
 static int table_concat(lua_State *L, struct vm_value *v, int n)
 {
     if (n < 1 || n > 2 || v[1].type != LUA_TTABLE || (n == 2 && v[2].type != LUA_TSTRING))
@@ -129,6 +128,7 @@ static int table_concat(lua_State *L, struct vm_value *v, int n)
     return 1;
 }
 
+/* Only appends, and only to an array that is too small to overflow. */
 static int table_insert(lua_State *L, struct vm_value *v, int n)
 {
     if (n != 2 || v[1].type != LUA_TTABLE || (v[1].table->marked & VM_PROXY) || v[1].table->nodes_log2 > 0 ||
