@@ -226,6 +226,7 @@ struct slab {
 
 struct chunk {
     uint32_t warm, cold; /* bit per slab not in use: its pages are there, or are not */
+    uint32_t lean;       /* bit per slab in use whose pages from `bump` on are not resident; see plan_replace */
     struct list_node available; /* in with_warm or only_cold, if it has such slabs */
     struct list_node all;
     bool huge;    /* has the advice for huge pages */
@@ -414,7 +415,7 @@ static struct chunk *chunk_take(uint32_t wanted, bool fills, size_t *ret_i)
     chunk_relist(c);
     if (!is_warm && !c->ready && fills)
         mem_populate(slab_start(c, i), (size_t)(slab_end(c, i) - slab_start(c, i)));
-    if (!is_warm && !c->ready && !c->cold && chunks > TINY_CHUNKS) {
+    if (!is_warm && !c->ready && !c->cold && !c->lean && chunks > TINY_CHUNKS) {
         chunk_promote(c);
         has_chunks_to_collapse = true;
     }
@@ -450,6 +451,7 @@ static void slab_give_back(struct slab *s)
     ASSERT(s->used == 0);
     struct chunk *c = chunk_of(s);
     c->warm |= 1u << slab_index(s);
+    c->lean &= ~c->warm;
     chunk_relist(c);
     slabs_warm++;
     slabs_in_use--;
@@ -507,8 +509,10 @@ static void class_advance(size_t class)
 {
     struct class *k = &classes[class];
     bool has_filled_one = k->current != &none;
-    if (has_filled_one)
+    if (has_filled_one) {
         k->current->low = k->current->capacity;
+        chunk_of(k->current)->lean &= ~(1u << slab_index(k->current));
+    }
     for (int q = QUARTERS - 1; q >= -1; q--) {
         struct slab *s = k->partial[q < 0 ? DRAINING : q];
         if (s) {
@@ -698,10 +702,46 @@ static void plan_choose(void)
     }
 }
 
+/* Returns the bytes of the free blocks that are probably resident. */
+static size_t wasted_bytes(const struct slab *s)
+{
+    bool is_lean = chunk_of(s)->lean >> slab_index(s) & 1;
+    return ((s->capacity - s->used) * class_size(s->class)) - (is_lean ? (size_t)(s->end - s->bump) : 0);
+}
+
+/* Returns true for a current slab with many holes, and for whose blocks no other slab has room. That is what remains
+ * of a size that is no longer written. With one in each class, they add up to megabytes, which a small heap notices.
+ * Blocks that cannot move keep their slab on a list, so they cannot pin one more slab in each round. */
+static bool is_remnant(const struct slab *s)
+{
+    for (int q = 0; q <= DRAINING; q++) {
+        if (classes[s->class].partial[q])
+            return false;
+    }
+    return chunks < SMALL_CHUNKS && s->used > 0 && wasted_bytes(s) >= SLAB_BYTES / 4;
+}
+
+/* Drains the current slab into a new one, whose pages become resident only as they are filled. */
+static void plan_replace(struct slab *s)
+{
+    struct slab *fresh = slab_take(s->class, false);
+    struct chunk *c = chunk_of(fresh);
+    c->lean |= 1u << slab_index(fresh);
+    chunk_demote(c);
+    release_pages(c, slab_index(fresh));
+    classes[s->class].current = fresh;
+    plan.chosen++;
+    s->low = 1;
+    partial_link(s, DRAINING);
+}
+
 static void plan_mark(struct slab *s)
 {
-    if (!s->low) /* the current one */
+    if (!s->low) { /* the current one */
+        if (is_remnant(s))
+            plan_replace(s);
         return;
+    }
     uint32_t *quota = &plan.slabs[s->class][grade_of(s)];
     if (*quota) {
         --*quota;
@@ -738,7 +778,8 @@ void slab_plan_begin(void)
 bool slab_plan_step(size_t *ret_bytes)
 {
     enum { STEP_CHUNKS = 8 };
-    for (int i = 0; i < STEP_CHUNKS && plan_next != &all_chunks.head; i++) {
+    uint64_t taken = slabs_taken; /* Replacing slabs takes system calls, so it ends the step. */
+    for (int i = 0; i < STEP_CHUNKS && plan_next != &all_chunks.head && slabs_taken == taken; i++) {
         plan_chunk(LIST_ITEM(plan_next, struct chunk, all));
         plan_next = plan_next->next;
     }

@@ -46,7 +46,7 @@ static inline size_t slab_good_size(size_t n) /* bytes really used for a request
 
 /* ---- compaction (see relocate.h) ----
  * A plan chooses the emptiest slabs whose blocks fit into the other slabs of their class. These slabs then drain: they
- * take new blocks only when the class has no other room. */
+ * take new blocks only when the class has no other room. In a small heap, a sparse last slab of a class drains, too. */
 void slab_plan_begin(void);
 /* Examines a few hundred slabs. Returns true when the plan is complete; *ret_bytes is then the size of those chosen. */
 bool slab_plan_step(size_t *ret_bytes);

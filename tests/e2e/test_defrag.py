@@ -375,3 +375,21 @@ def test_receive_buffers_are_released_after_a_burst(start):
             assert {c.cmd("PING") for _ in range(200)} == {b"PONG"}
             return resident(s) - empty < 4 * MB
         wait_until(has_shrunk, timeout=30, what="the buffers are released")
+
+
+@pytest.mark.parametrize("cluster", ["no", "yes"])
+def test_a_few_keys_in_each_size_class_do_not_break_a_small_limit(start, cluster):
+    """Random eviction leaves some keys of every earlier size, and each size class keeps a slab for them."""
+    limit = 20 * MB
+    s = start([*cache_of(limit), "--cluster-enabled", cluster])
+    with s.raw() as c:
+        if cluster == "yes":
+            c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+            wait_until(lambda: c.cmd("SET", "k", "v") == b"OK", what="the cluster is up")
+        empty, size = resident(s), 100
+        while size < 16000:
+            batch = limit // 128 // size
+            for i in range(8):
+                assert c.cmd("EVAL", WRITE_BATCH, 1, "{t}", batch, "{t}%d:%d:" % (size, i), "v" * size) is None
+            size += size // 25
+        assert peak_resident(s) - empty < 1.25 * limit

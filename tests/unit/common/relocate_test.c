@@ -56,6 +56,36 @@ Test(relocate, dense_slabs_are_left_alone)
     cr_expect_eq(plan(), 0);
 }
 
+/* Fills most of the current slab and keeps one block, which it returns. */
+static void *leave_one_block(void)
+{
+    enum { N = SLAB_BYTES / SIZE * 3 / 4 };
+    for (size_t i = 0; i < N; i++)
+        blocks[i] = slab_alloc(SIZE);
+    for (size_t i = 1; i < N; i++)
+        slab_free(blocks[i], SIZE);
+    return blocks[0];
+}
+
+Test(relocate, a_sparse_last_slab_is_replaced_only_once)
+{
+    void *block = leave_one_block();
+    cr_assert_eq(plan(), SLAB_BYTES);
+    cr_expect_neq(relocate_block(block, SIZE), block);
+    cr_expect_eq(plan(), 0);
+}
+
+Test(relocate, blocks_that_never_move_do_not_pin_a_slab_in_each_round)
+{
+    for (int round = 0; round < 10; round++) {
+        (void)leave_one_block();
+        (void)plan();
+    }
+    struct slab_stats stats;
+    slab_stats_get(&stats);
+    cr_expect_leq(stats.active_bytes, 2 * SLAB_BYTES);
+}
+
 /* With a fifth of the blocks gone, only a fifth of the rest has to move. */
 Test(relocate, one_round_closes_the_holes_with_the_fewest_moves)
 {
