@@ -112,12 +112,13 @@ static void keep_up_deletion(struct eviction *e)
         slot_jobs_drop_while(e->node, has_grown_while_deferred);
 }
 
-/* Keys that no client tracks anymore make room before any key is evicted or any write is rejected. Returns true if
- * memory is still over the limit. */
+/* Keys that no client tracks anymore make room before any key is evicted or any write is rejected. A node that does
+ * neither, such as a replica, can be far over the limit, and it frees them in steps as usual. Returns true if memory is
+ * still over the limit. */
 static bool is_over_without_garbage(struct node *n, size_t apart)
 {
     while (ks_over_limit(node_keyspace(n), apart)) {
-        if (!tracking_has_garbage(node_tracking(n)))
+        if (!tracking_has_garbage(node_tracking(n)) || !may_evict(n))
             return true;
         tracking_free_garbage(node_tracking(n));
     }

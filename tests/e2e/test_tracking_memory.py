@@ -33,6 +33,20 @@ def test_keys_that_are_no_longer_tracked_cause_no_eviction_or_error(start, polic
         assert c.cmd("DBSIZE") == 1001
 
 
+def test_a_replica_above_its_limit_still_frees_the_keys_in_steps(start):
+    """It neither evicts keys nor rejects writes, so it has no reason to block its clients."""
+    master = start()
+    replica = start(["--replicaof", "127.0.0.1", str(master.port), "--maxmemory", "1"])
+    wait_until(lambda: replica.info("replication")["master_link_status"] == "up", what="the replica is in sync")
+    with replica.raw() as c:
+        empty = used(replica)
+        track(c, range(40000))
+        half = (empty + used(replica)) // 2
+        info = pipeline(c, ["CLIENT", "TRACKING", "OFF"], ["INFO", "memory"])[-1]
+        assert int(info.split(b"used_memory:")[1].split()[0]) > half
+        wait_until(lambda: used(replica) < half, what="the memory is freed")
+
+
 def test_the_table_is_trimmed_while_the_keys_of_another_client_are_freed(start):
     server = start()
     with server.raw() as stays, server.raw() as leaves:
