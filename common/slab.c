@@ -711,14 +711,15 @@ static size_t wasted_bytes(const struct slab *s)
 
 /* Returns true for a current slab with many holes, and for whose blocks no other slab has room. That is what remains
  * of a size that is no longer written. With one in each class, they add up to megabytes, which a small heap notices.
- * Blocks that cannot move keep their slab on a list, so they cannot pin one more slab in each round. */
+ * A slab without freed blocks is still being filled. Blocks that cannot move keep their slab on a list, so they cannot
+ * pin one more slab in each round. */
 static bool is_remnant(const struct slab *s)
 {
     for (int q = 0; q <= DRAINING; q++) {
         if (classes[s->class].partial[q])
             return false;
     }
-    return chunks < SMALL_CHUNKS && s->used > 0 && wasted_bytes(s) >= SLAB_BYTES / 4;
+    return chunks < SMALL_CHUNKS && s->used > 0 && s->free && wasted_bytes(s) >= SLAB_BYTES / 4;
 }
 
 /* Drains the current slab into a new one, whose pages become resident only as they are filled. */

@@ -56,10 +56,10 @@ Test(relocate, dense_slabs_are_left_alone)
     cr_expect_eq(plan(), 0);
 }
 
-/* Fills most of the current slab and keeps one block, which it returns. */
+/* Fills half of the current slab and keeps one block, which it returns. */
 static void *leave_one_block(void)
 {
-    enum { N = SLAB_BYTES / SIZE * 3 / 4 };
+    enum { N = SLAB_BYTES / SIZE / 2 };
     for (size_t i = 0; i < N; i++)
         blocks[i] = slab_alloc(SIZE);
     for (size_t i = 1; i < N; i++)
