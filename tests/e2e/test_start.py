@@ -504,9 +504,11 @@ def _cpus_of_threads(s):
     """The CPUs that each thread may run on, by its name."""
     cpus = {}
     for tid in os.listdir("/proc/%d/task" % s.pid):
-        with open("/proc/%d/task/%s/comm" % (s.pid, tid), encoding="ascii") as f:
-            name = f.read().strip()
-        cpus[name] = os.sched_getaffinity(int(tid))
+        try:
+            with open("/proc/%d/task/%s/comm" % (s.pid, tid), encoding="ascii") as f:
+                cpus[f.read().strip()] = os.sched_getaffinity(int(tid))
+        except (FileNotFoundError, ProcessLookupError):  # The thread of a short job has ended.
+            continue
     return cpus
 
 
@@ -519,7 +521,7 @@ def test_the_loop_and_its_threads_stay_on_their_cpus(start):
                            (["--server_cpulist", first], all_of_them)):
         s = start(args)
         with s.raw() as c:
-            c.cmd("SET", "big", "x" * 10000000)
+            c.cmd("SET", "big", "x" * 30000000)
             c.cmd("UNLINK", "big")
         wait_until(lambda s=s: "blob_free" in _cpus_of_threads(s), 5, what="the thread that frees")
         cpus = _cpus_of_threads(s)
