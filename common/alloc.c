@@ -40,7 +40,7 @@
 static size_t request_max = REQUEST_MAX; /* less only in tests */
 
 static _Atomic int64_t main_bytes, other_bytes;
-static _Atomic size_t mapped_bytes, mapped_ever; /* by mem_try_remap */
+static _Atomic size_t mapped_bytes, mapped_ever, spare_bytes; /* see mem_try_remap and mem_count_as_spare */
 static _Thread_local bool is_main;
 static _Atomic uint64_t fail_after;
 static _Atomic bool fail_all; /* once fail_after is reached */
@@ -198,15 +198,16 @@ void mem_stats_read(struct mem_stats *ret_stats)
     uint64_t epoch = 1;
     size_t n = sizeof epoch;
     (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
-    size_t mapped = atomic_load(&mapped_bytes), page = read_stat("arenas.page");
+    size_t mapped = atomic_load(&mapped_bytes), spare = atomic_load(&spare_bytes), page = read_stat("arenas.page");
     *ret_stats = (struct mem_stats){
         .allocated = read_stat("stats.allocated") + mapped,
         .active = read_stat("stats.active") + mapped,
-        .resident = read_stat("stats.resident") + mapped,
+        .resident = read_stat("stats.resident") + mapped + spare,
         .retained = read_stat("stats.retained"),
         .metadata = read_stat("stats.metadata"),
         .dirty = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".pdirty")) * page,
         .padding = padding_pages() * page,
+        .spare = spare,
     };
 }
 
@@ -517,11 +518,10 @@ void *mem_map(size_t n)
     return p;
 }
 
-static void count_mapped(size_t n)
+static void count_mapped(int64_t delta)
 {
-    mem_account((int64_t)n);
-    atomic_fetch_add(&mapped_bytes, n);
-    atomic_fetch_add(&mapped_ever, n);
+    mem_account(delta);
+    atomic_fetch_add(&mapped_bytes, (size_t)delta);
 }
 
 void *mem_try_remap(void *p, size_t from, size_t to)
@@ -532,28 +532,23 @@ void *mem_try_remap(void *p, size_t from, size_t to)
                 : mmap(NULL, to, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (q == MAP_FAILED)
         return NULL;
-    count_mapped(to - from);
+    count_mapped((int64_t)(to - from));
+    atomic_fetch_add(&mapped_ever, to - from);
     return q;
 }
 
-/* The first call leaves the allocator's range mapped, but empty. It cannot change the size, so a second one follows. */
-void *mem_try_move_to_mapping(void *p, size_t to)
+void mem_count_as_spare(int64_t delta)
 {
-    size_t from = raw_usable(p);
-    if (((uintptr_t)p | from) % mem_page_bytes() || from > to || to > request_max || injected_failure())
-        return NULL;
-    void *moved = mremap(p, from, from, MREMAP_MAYMOVE | MREMAP_DONTUNMAP, NULL);
-    if (moved == MAP_FAILED)
-        return NULL;
-    void *q = mremap(moved, from, to, MREMAP_MAYMOVE);
-    if (q == MAP_FAILED) {
-        memcpy(p, moved, from);
-        (void)munmap(moved, from);
-        return NULL;
-    }
-    mem_free(p);
-    count_mapped(to);
-    return q;
+    count_mapped(-delta);
+    atomic_fetch_add(&spare_bytes, (size_t)delta);
+}
+
+bool mem_try_reuse(size_t n)
+{
+    if (n > request_max || injected_failure())
+        return false;
+    atomic_fetch_add(&mapped_ever, n);
+    return true;
 }
 
 /* Unmaps in pieces, because the kernel makes other threads wait with their own mappings and forks during each call. */

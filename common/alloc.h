@@ -55,10 +55,10 @@ void mem_unmap(void *p, size_t n);
 /* Zeroed pages that count toward mem_used() and can grow without being copied. `p` is NULL for a new mapping. Returns
  * NULL, and keeps `p`, if there is no memory. */
 void *mem_try_remap(void *p, size_t from, size_t to);
-/* Frees the heap block `p` and returns such a mapping of `to` bytes with its pages, which are moved and not copied.
- * Returns NULL, and keeps `p`, if the kernel cannot do that. */
-void *mem_try_move_to_mapping(void *p, size_t to);
 void mem_unmap_uncounted(void *p, size_t n); /* frees them, like mem_free_uncounted */
+/* Stops counting `delta` bytes of such mappings toward mem_used(), or counts them again if it is negative. */
+void mem_count_as_spare(int64_t delta);
+bool mem_try_reuse(size_t n); /* Reusing spare bytes is a try_ allocation, which tests can make fail. */
 size_t mem_page_bytes(void); /* of the system's pages: not 4 KiB everywhere */
 
 /* Fails the n-th try_ allocation from now on (0 = never): fault injection for tests. */
@@ -72,6 +72,7 @@ struct mem_stats {
     size_t allocated, active, resident, retained, metadata;
     size_t dirty;   /* free pages that are still resident */
     size_t padding; /* the part of `active` that is the extra page of each large block */
+    size_t spare;   /* freed mappings that are kept for reuse; see mapping.h */
 };
 void mem_stats_get(struct mem_stats *ret_stats); /* may be 100 ms old if mem_used() has hardly changed */
 void mem_stats_read(struct mem_stats *ret_stats); /* always current; takes about 10 us */
@@ -82,7 +83,7 @@ uint64_t mem_allocated_ever(void);
  * if this is its last block, and otherwise 0. */
 bool mem_is_sparse(const void *p, size_t *ret_emptied);
 void *mem_move(void *p); /* frees the block and returns a copy; see relocate.h */
-/* While it is on, the padding of each new block of 16 to 48 KiB is returned to the kernel, which costs a system call. */
+/* While it is on, the padding of each new block of 16 to 48 KiB is returned to the kernel with a system call. */
 void mem_release_padding(bool on);
 void mem_flush_thread_cache(void); /* makes the cached blocks of the calling thread available for a purge */
 void mem_purge_heap(void); /* mem_purge without the slabs; any thread may call it */

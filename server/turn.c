@@ -4,6 +4,7 @@
 
 #include "common/alloc.h"
 #include "common/log.h"
+#include "common/mapping.h"
 #include "server/base/latency.h"
 #include "server/base/options.h"
 #include "server/base/stats.h"
@@ -94,6 +95,7 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
     note_peak_memory(n);
     clients_cron(n->clients, now / 1000, hz);
     ks_housekeep(n->ks, clock_monotonic_us, budget_us);
+    mapping_expire_spares(now);
     migrations_cron(n->migrations, now);
     saving_cron(n->saving);
     aof_cron(n->aof);

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "common/alloc.h"
-#include "common/blob.h"
 #include "common/log.h"
 #include "server/base/config.h"
 #include "server/base/events.h"
@@ -188,7 +187,6 @@ static void commit_maxmemory(struct node *n)
             "on the maxmemory-policy.",
             (unsigned long long)limit, used);
     limit_receive_buffers(n);
-    blob_set_memory_limit(limit);
     eviction_later(node_eviction(n)); /* a transaction that sets it keeps its keys */
 }
 
@@ -330,6 +328,5 @@ void apply_to_process(struct node *n)
     set_oom_score(n);
     commit_allocator(n);
     limit_receive_buffers(n);
-    blob_set_memory_limit(node_options(n)->keyspace.maxmemory);
     commit_title(n);
 }

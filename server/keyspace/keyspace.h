@@ -192,9 +192,13 @@ enum ks_set_flags {
 struct entry *ks_set_string(struct db *, struct bytes key, struct bytes value, unsigned flags, msec_t expire);
 struct entry *ks_set_blob(struct db *, struct bytes key, struct blob *take, unsigned flags, msec_t expire);
 struct entry *ks_set_i64(struct db *, struct bytes key, int64_t v, unsigned flags, msec_t expire);
-/* In place for APPEND, SETRANGE, SETBIT, BITFIELD: makes the string raw and at least `n` bytes long, zero-filled,
+/* For changes in place: makes the string raw and at least `n` bytes long, zero-filled,
  * (keeps expiry), with room to grow; *ret_p is writable for n bytes. NULL: memory for it is not to be had. */
 struct entry *ks_string_extend(struct db *, struct bytes key, size_t n, char **ret_p);
+/* The same for SETBIT and BITFIELD, which must announce each write with blob_will_write(entry_blob(e), ...). */
+struct entry *ks_string_extend_sparse(struct db *, struct bytes key, size_t n, char **ret_p);
+/* The same for APPEND and SETRANGE, which copy `part` to `offset`. */
+struct entry *ks_string_write(struct db *, struct bytes key, size_t offset, struct bytes part);
 
 /* ---- any value ---- */
 /* Adds a collection under a key that is not there (asserted). Takes the object. */

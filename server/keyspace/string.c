@@ -55,22 +55,16 @@ static size_t grown(size_t n)
     return more < SIZE_MAX - n ? n + more : n;
 }
 
-/* A blob that has the string and is `n` bytes long; takes `b` on success. */
-static struct blob *blob_grown(struct blob *b, size_t n)
+static struct entry *extend_blob(struct entry *e, size_t n, size_t filled, char **ret_p)
 {
-    size_t old_cap = b->cap;
-    struct blob *w = blob_writable(b, n <= b->cap ? n : grown(n));
-    if (!w)
-        w = blob_writable(b, n); /* without the room */
-    if (w)
-        blob_pad(w, n, old_cap);
-    return w;
-}
-
-static struct entry *extend_blob(struct entry *e, size_t n, char **ret_p)
-{
-    struct blob *b = entry_blob(e);
-    b = blob_grown(b, n > b->n ? n : b->n);
+    struct blob *old = entry_blob(e);
+    struct blob_growth g = { .n = n > old->n ? n : old->n, .filled = filled };
+    g.cap = g.n <= old->cap ? g.n : grown(g.n);
+    struct blob *b = blob_try_extend(old, g);
+    if (!b) {
+        g.cap = g.n;
+        b = blob_try_extend(old, g);
+    }
     if (!b)
         return NULL;
     memcpy(value_at(e), &b, sizeof b);
@@ -78,14 +72,15 @@ static struct entry *extend_blob(struct entry *e, size_t n, char **ret_p)
     return e;
 }
 
-struct entry *ks_string_extend(struct db *db, struct bytes key, size_t n, char **ret_p)
+/* ks_string_extend_sparse for a caller that will write the `filled` bytes before offset `n`. */
+static struct entry *extend(struct db *db, struct bytes key, size_t n, size_t filled, char **ret_p)
 {
     struct key_at at;
     struct entry *e = db_find_present(db, db_hash(db, key), key, &at);
     ASSERT(!e || head_type(e) == TYPE_STRING);
     if (e && entry_blob(e)) {
         db_weigh(db, at.table, e, -1);
-        struct entry *grown_e = extend_blob(e, n, ret_p);
+        struct entry *grown_e = extend_blob(e, n, filled, ret_p);
         db_weigh(db, at.table, e, 1);
         return grown_e;
     }
@@ -101,15 +96,37 @@ struct entry *ks_string_extend(struct db *db, struct bytes key, size_t n, char *
         memset(text + old.n, 0, n - old.n);
         v = entry_value_string(bytes_of(text, n), key.n, ENC_RAW);
     } else {
-        struct blob *b = blob_try_zeroed(n);
+        struct blob *b = blob_try_extended_copy(old, (struct blob_growth){ .n = n, .cap = n, .filled = filled });
         if (!b)
             return NULL;
-        if (old.n)
-            memcpy(b->data, old.p, old.n);
         v = entry_value_blob(b);
     }
     e = db_put(db, key, &v, KS_KEEP_TTL, NO_EXPIRE);
     *ret_p =
         v.form == FORM_BLOB ? ((struct blob *)v.pointer)->data : (char *)short_at(value_at(e)).p;
+    return e;
+}
+
+struct entry *ks_string_extend_sparse(struct db *db, struct bytes key, size_t n, char **ret_p)
+{
+    return extend(db, key, n, 0, ret_p);
+}
+
+struct entry *ks_string_extend(struct db *db, struct bytes key, size_t n, char **ret_p)
+{
+    struct entry *e = ks_string_extend_sparse(db, key, n, ret_p);
+    if (e)
+        blob_will_write(entry_blob(e), 0, n);
+    return e;
+}
+
+struct entry *ks_string_write(struct db *db, struct bytes key, size_t offset, struct bytes part)
+{
+    char *p;
+    struct entry *e = extend(db, key, offset + part.n, part.n, &p);
+    if (e && part.n) {
+        blob_will_write(entry_blob(e), offset, offset + part.n);
+        memcpy(p + offset, part.p, part.n);
+    }
     return e;
 }

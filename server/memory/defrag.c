@@ -17,6 +17,7 @@
 #include "common/alloc.h"
 #include "common/free_later.h"
 #include "common/heap_purge.h"
+#include "common/mapping.h"
 #include "common/relocate.h"
 #include "common/slab.h"
 #include "server/base/options.h"
@@ -48,6 +49,8 @@ enum {
     URGENT_HOLES_MIN = 40,
     IDLE_KEPT = 120, /* Free pages are released down to this level, */
     IDLE_MAX = 140,  /* once they take the process above this one. */
+    ORDINARY_WRITE_MAX = 90, /* see extra_room */
+    EXTRA_ROOM_MAX = 50,
     PURGE_MIN = 15,
     PADDING_MAX = 60,
     BUFFERS_MAX = 50, /* see base_of */
@@ -230,7 +233,7 @@ static void work(struct defrag *d, usec_t budget_us)
 /* Starts a purge of the heap if that helps to release `bytes`, and returns the bytes that remain. */
 static size_t purge_heap(const struct footprint *f, size_t bytes, size_t scale)
 {
-    if (f->heap_idle < part(scale, PURGE_MIN) || (f->heap_idle <= f->slab_idle && f->slab_idle >= bytes))
+    if (!bytes || f->heap_idle < part(scale, PURGE_MIN) || (f->heap_idle <= f->slab_idle && f->slab_idle >= bytes))
         return bytes;
     heap_purge_later();
     return excess(bytes, f->heap_idle);
@@ -285,6 +288,14 @@ static bool is_critical(size_t above, uint64_t grown, size_t scale)
     return above >= part(scale, PRESSURE_CRITICAL) || above + grown >= part(scale, NEXT_WRITE_MAX);
 }
 
+/* A script that builds a large value also allocates temporary copies. Fewer free pages are kept after such a write, so
+ * that the next one fits, too. */
+static size_t extra_room(uint64_t grown, size_t scale)
+{
+    size_t room = excess(grown, part(scale, ORDINARY_WRITE_MAX));
+    return room < part(scale, EXTRA_ROOM_MAX) ? room : part(scale, EXTRA_ROOM_MAX);
+}
+
 /* Measures the pressure, and acts on it. `grown` is the number of bytes that the last commands allocated. */
 static void look(struct defrag *d, uint64_t growth, uint64_t grown)
 {
@@ -292,17 +303,18 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     usec_t now = clock_monotonic_us();
     size_t base = base_of(d, f.used), scale = scale_of(base);
     size_t above = excess(f.total, base);
-    d->pressure = excess(above, f.slab_idle + f.heap_idle) / part(scale, 1);
+    d->pressure = excess(above, footprint_idle(&f)) / part(scale, 1);
     /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
     d->smallest = f.resident < d->smallest ? f.resident : d->smallest;
     d->has_grown = f.resident - d->smallest >= part(scale, CRITICAL_GROWTH);
-    size_t pinned = excess(f.total, f.slab_idle + f.heap_idle);
+    size_t pinned = excess(f.total, footprint_idle(&f));
     bool must_compact = d->has_grown && is_critical(excess(pinned, base), grown, scale);
     d->overrun = must_compact ? d->overrun + excess(pinned, d->pinned) : 0;
     d->pinned = pinned;
     size_t left = 0;
-    if (above > part(scale, IDLE_MAX))
-        left = release_slabs(d, purge_heap(&f, above - part(scale, IDLE_KEPT), scale));
+    size_t level = above + extra_room(grown, scale);
+    if (level > part(scale, IDLE_MAX))
+        left = release_slabs(d, purge_heap(&f, mapping_release_spares(level - part(scale, IDLE_KEPT)), scale));
     d->is_close = d->has_grown && is_critical(above, grown, scale);
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
     d->surplus = d->is_close ? left : 0;
@@ -388,14 +400,13 @@ static void make_room(struct defrag *d, uint64_t growth, uint64_t grown)
         paid += bytes;
         d->overrun = excess(d->overrun, bytes);
     }
-    if (d->surplus) {
-        size_t most = RELEASE_FACTOR * grown;
-        size_t released = slab_release_some(d->surplus < most ? d->surplus : most);
-        d->surplus = excess(d->surplus, released);
-        free_later_help(excess(most, released));
-    }
-    if (d->is_close)
-        footprint_await_purge(grown);
+    if (!d->is_close)
+        return;
+    size_t most = RELEASE_FACTOR * grown;
+    size_t released = d->surplus ? slab_release_some(d->surplus < most ? d->surplus : most) : 0;
+    d->surplus = excess(d->surplus, released);
+    free_later_help(excess(most, released));
+    footprint_await_purge(grown);
 }
 
 static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth)

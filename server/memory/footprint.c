@@ -27,11 +27,12 @@ static struct footprint estimate(size_t *ret_purging)
     size_t heap_idle = heap.dirty + *ret_purging;
     struct footprint f = {
         .used = mem_used(),
-        .total = slabs.slab_bytes + slabs.reserve_bytes + heap.active + heap_idle + heap.metadata,
+        .total = slabs.slab_bytes + slabs.reserve_bytes + heap.active + heap_idle + heap.spare + heap.metadata,
         .slab_holes = excess(slabs.active_bytes, slabs.used_bytes + slabs.current_bytes),
         .heap_holes = excess(heap.active, heap.allocated + heap.padding),
         .slab_idle = slabs.slab_bytes - slabs.active_bytes,
         .heap_idle = heap_idle,
+        .spare = heap.spare,
         .padding = heap.padding,
     };
     if (f.total < f.used) /* The allocator of the C library reports nothing. */
@@ -43,7 +44,7 @@ struct footprint_baseline footprint_baseline(void)
 {
     size_t purging;
     struct footprint f = estimate(&purging);
-    size_t counted = f.used + f.slab_idle + f.heap_idle;
+    size_t counted = f.used + footprint_idle(&f);
     return (struct footprint_baseline){ .estimated = excess(f.total, counted),
                                         .resident = excess(process_anonymous_rss(), counted),
                                         .heap_holes = f.heap_holes };

@@ -9,9 +9,15 @@ struct footprint {
     size_t total;                  /* everything that the allocators hold, including the parts below */
     size_t slab_holes, heap_holes; /* free space between blocks, which only compaction can reclaim */
     size_t slab_idle, heap_idle;   /* free pages, which can be returned to the kernel */
+    size_t spare;                  /* the same for the mappings of freed large values */
     size_t padding;                /* the resident part of the extra page that each large block has */
     size_t resident;               /* according to the kernel, or `total` if that is unknown */
 };
+
+static inline size_t footprint_idle(const struct footprint *f)
+{
+    return f->slab_idle + f->heap_idle + f->spare;
+}
 
 /* The overhead of the empty server. */
 struct footprint_baseline {

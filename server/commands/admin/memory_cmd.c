@@ -1,5 +1,7 @@
 /* MEMORY. */
 #include "common/alloc.h"
+#include "common/free_later.h"
+#include "common/mapping.h"
 #include "common/num.h"
 #include "common/slab.h"
 #include "server/base/call.h"
@@ -141,7 +143,8 @@ static void cmd_memory_doctor(struct call *c)
 
 static void cmd_memory_purge(struct call *c)
 {
-    slab_release_empty();
+    (void)mapping_release_spares(SIZE_MAX);
+    free_later_help(SIZE_MAX);
     mem_purge();
     reply_ok(c);
 }

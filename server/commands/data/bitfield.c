@@ -229,18 +229,23 @@ static void run_writes(struct call *c, const struct fields *fs)
         return;
     size_t len = e ? entry_string_len(e) : 0, n = fs->end > len ? (size_t)fs->end : len;
     char *p;
-    if (!ks_string_extend(c->db, key, n, &p)) {
+    e = ks_string_extend_sparse(c->db, key, n, &p);
+    if (!e) {
         reply_error(c, err_no_memory);
         return;
     }
+    struct blob *blob = entry_blob(e);
     uint64_t changed = 0;
     bool grows = n > len, differs;
     reply_array(c, fs->n);
     for (int i = 0; i < fs->n; i++) {
         const struct field *f = &fs->v[i];
-        if (f->kind == FIELD_GET)
+        if (f->kind == FIELD_GET) {
             reply_field(c, f, bits_get(bytes_of(p, n), f->offset, f->bits));
-        else if (run_write(c, f, p, n, &differs) && (differs || grows))
+            continue;
+        }
+        blob_will_write(blob, f->offset / 8, (f->offset + f->bits + 7) / 8);
+        if (run_write(c, f, p, n, &differs) && (differs || grows))
             changed++;
     }
     if (changed) {

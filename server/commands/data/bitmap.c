@@ -34,13 +34,15 @@ static void cmd_setbit(struct call *c)
         return;
     size_t len = e ? entry_string_len(e) : 0, need = (size_t)(offset / 8) + 1;
     char *p;
-    if (!ks_string_extend(c->db, key, need > len ? need : len, &p)) {
+    e = ks_string_extend_sparse(c->db, key, need > len ? need : len, &p);
+    if (!e) {
         reply_error(c, err_no_memory);
         return;
     }
     uint8_t *byte = (uint8_t *)p + offset / 8;
     unsigned shift = 7 - (unsigned)(offset % 8), old = (*byte >> shift) & 1u;
     if (need > len || old != (unsigned)bit) {
+        blob_will_write(entry_blob(e), need - 1, need);
         *byte = (uint8_t)((*byte & ~(1u << shift)) | (unsigned)bit << shift);
         ks_changed(c->db, key, NOTIFY_STRING, "setbit");
     }
@@ -267,7 +269,7 @@ static struct blob *reusable_blob(struct call *c, const struct bytes *sources, i
     for (int i = 0; i < n; i++)
         if (sources[i].p == b->data)
             return NULL;
-    return b;
+    return blob_writable(b, length);
 }
 
 static void cmd_bitop(struct call *c)

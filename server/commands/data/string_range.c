@@ -1,7 +1,6 @@
-/* Parts of strings: APPEND STRLEN SETRANGE GETRANGE SUBSTR. Growth goes through ks_string_extend,
+/* Parts of strings: APPEND STRLEN SETRANGE GETRANGE SUBSTR. Growth goes through ks_string_write,
  * which keeps room to grow and refuses what memory does not allow before anything changed. */
 #include "common/checked.h"
-#include "common/zero.h"
 #include "server/base/call.h"
 
 /* The length `n` (SIZE_MAX when it did not fit) is one that a string may have, or an error is
@@ -43,14 +42,12 @@ static void cmd_append(struct call *c)
         return;
     }
     size_t len = entry_string_len(e), total = sum_or_max(len, tail.n);
-    char *p;
     if (!length_ok(c, total))
         return;
-    if (!ks_string_extend(c->db, key, total, &p)) {
+    if (!ks_string_write(c->db, key, len, tail)) {
         reply_error(c, err_no_memory);
         return;
     }
-    zero_overwrite(p + len, tail);
     ks_changed(c->db, key, NOTIFY_STRING, "append");
     reply_int(c, (int64_t)total);
 }
@@ -80,15 +77,13 @@ static void cmd_setrange(struct call *c)
         reply_int(c, (int64_t)len);
         return;
     }
-    char *p;
     if (!length_ok(c, end))
         return;
     size_t total = end > len ? end : len;
-    if (!ks_string_extend(c->db, key, total, &p)) {
+    if (!ks_string_write(c->db, key, (size_t)offset, part)) {
         reply_error(c, err_no_memory);
         return;
     }
-    zero_overwrite(p + offset, part);
     ks_changed(c->db, key, NOTIFY_STRING, "setrange");
     reply_int(c, (int64_t)total);
 }

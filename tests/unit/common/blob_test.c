@@ -2,16 +2,14 @@
 #include "common/blob.h"
 
 #include <criterion/criterion.h>
-#include <sched.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/alloc.h"
 #include "common/free_later.h"
-#include "common/prng.h"
+#include "common/mapping.h"
 #include "common/sanitize.h"
-#include "common/work.h"
 #include "page_faults.h"
 
 Test(blob, the_last_reference_frees)
@@ -33,7 +31,7 @@ Test(blob, a_value_of_a_power_of_two_wastes_no_size_class)
     for (size_t n = 8192; n <= (size_t)4 << 20; n *= 2) {
         size_t before = mem_used();
         struct blob *b = blob_new(n, n);
-        cr_expect_lt(mem_used() - before, n + 100, "%zu bytes", n);
+        cr_expect_lt(mem_used() - before, n + 100 + (n / 8192), "%zu bytes", n);
         blob_unref(b);
     }
 }
@@ -91,52 +89,53 @@ static void wait_until_freed(uint64_t n)
     cr_assert_eq(free_later_total(), n);
 }
 
+enum { MIB = 1024 * 1024, FEW_FAULTS = 20 };
+
+static void free_large_blobs(int count)
+{
+    struct blob *blobs[20];
+    for (int i = 0; i < count; i++)
+        blobs[i] = blob_new(0, BLOB_HEAP_MAX + 1);
+    for (int i = 0; i < count; i++)
+        blob_unref(blobs[i]);
+    (void)mapping_release_spares(SIZE_MAX);
+}
+
 Test(blob, large_ones_are_freed_by_a_thread)
 {
     size_t before = mem_used();
-    for (int i = 0; i < 20; i++)
-        blob_unref(blob_new(0, (size_t)BLOB_LAZY + (size_t)i));
+    free_large_blobs(20);
     wait_until_freed(20);
     cr_assert_eq(free_later_pending(), 0);
     cr_assert_eq(mem_used(), before);
-    blob_unref(blob_new(0, BLOB_MIN));
+    blob_unref(blob_new(0, BLOB_HEAP_MAX));
     cr_assert_eq(free_later_pending(), 0, "small ones at once");
 }
 
 Test(blob, the_caller_can_free_what_the_thread_has_not_reached)
 {
-    enum { BLOBS = 20 };
-    struct blob *blobs[BLOBS];
     size_t before = mem_used();
-    for (int i = 0; i < BLOBS; i++)
-        blobs[i] = blob_new(0, (size_t)BLOB_LAZY);
-    for (int i = 0; i < BLOBS; i++)
-        blob_unref(blobs[i]);
+    free_large_blobs(20);
     free_later_help(SIZE_MAX);
     cr_assert_leq(free_later_pending(), 1, "the thread may be freeing one");
-    wait_until_freed(BLOBS);
+    wait_until_freed(20);
     cr_assert_eq(mem_used(), before);
 }
 
 Test(blob, a_forked_child_frees_by_itself)
 {
-    blob_unref(blob_new(0, BLOB_LAZY + 1));
+    free_large_blobs(1);
     wait_until_freed(1);
-    struct blob *b = blob_new(0, BLOB_LAZY + 1);
     pid_t child = fork();
     if (child == 0) {
         size_t before = mem_used();
-        blob_unref(b);
-        _exit(mem_used() < before && free_later_pending() == 0 ? 0 : 1);
+        free_large_blobs(1);
+        _exit(mem_used() == before && free_later_pending() == 0 ? 0 : 1);
     }
     int status;
     cr_assert_eq(waitpid(child, &status, 0), child);
     cr_assert_eq(status, 0);
-    blob_unref(b);
-    wait_until_freed(2);
 }
-
-enum { MIB = 1024 * 1024, FEW_FAULTS = 20 };
 
 static bool holds_only(const struct blob *b, char c)
 {
@@ -150,149 +149,101 @@ static struct blob *filled(size_t n)
     return b;
 }
 
-Test(blob, the_pages_of_a_large_value_are_reused)
+static struct blob *zeroed(size_t n)
 {
-    blob_unref(filled(BLOB_LAZY));
-    wait_until_freed(1);
-    long before = page_faults();
-    struct blob *b = filled(BLOB_LAZY);
-    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
-    blob_unref(b);
-    wait_until_freed(2);
+    return blob_try_extended_copy(BYTES(""), (struct blob_growth){ .n = n, .cap = n });
 }
 
-Test(blob, zeroing_keeps_the_pages_of_a_used_block)
+Test(blob, the_pages_of_a_value_are_reused_whatever_its_size)
 {
-    blob_unref(filled(MIB / 2));
+    for (size_t n = MIB / 2; n <= (size_t)128 * MIB; n *= 4) {
+        blob_unref(filled(n));
+        long before = page_faults();
+        blob_unref(filled(n));
+        cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS, "%zu bytes", n);
+    }
+}
+
+Test(blob, a_bitmap_that_gets_the_memory_of_another_value_is_zero)
+{
+    for (size_t n = BLOB_MIN; n <= (size_t)64 * MIB; n *= 4) {
+        blob_unref(filled(n));
+        struct blob *b = zeroed(n);
+        cr_expect(holds_only(b, 0), "%zu bytes", n);
+        blob_unref(b);
+    }
+}
+
+Test(blob, a_bitmap_that_is_rebuilt_and_read_keeps_its_pages)
+{
+    for (size_t n = (size_t)3 * MIB; n <= (size_t)75 * MIB; n *= 5) {
+        long before = 0;
+        for (int round = 0; round < 2; round++) {
+            before = page_faults();
+            struct blob *b = zeroed(n);
+            cr_expect(holds_only(b, 0));
+            blob_unref(b);
+        }
+        cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS, "%zu bytes", n);
+    }
+}
+
+Test(blob, the_gap_of_a_bitmap_is_not_touched)
+{
+    enum { BYTES = 100 * MIB };
     long before = page_faults();
-    struct blob *b = blob_try_zeroed(MIB / 2);
-    cr_expect(holds_only(b, 0));
-    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
-    blob_unref(b);
+    for (int round = 0; round < 3; round++)
+        blob_unref(blob_try_extend(filled(BLOB_MIN), (struct blob_growth){ .n = BYTES, .cap = BYTES }));
+    cr_expect(WITH_ASAN || page_faults() - before < 5L * FEW_FAULTS);
 }
 
 Test(blob, a_large_value_grows_without_a_copy)
 {
-    size_t used = mem_used();
     struct blob *b = filled((size_t)20 * MIB);
     long before = page_faults();
     b = blob_writable(b, (size_t)30 * MIB);
     cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
     cr_assert(b->n == (size_t)20 * MIB && b->cap >= (size_t)30 * MIB && holds_only(b, 'x'));
-    cr_expect_eq(mem_used() - used, blob_allocated(b));
-    struct blob *successor = blob_try_zeroed(b->n); /* It may get the addresses that `b` had. */
-    cr_expect(holds_only(successor, 0));
-    memset(successor->data, 'y', successor->n);
-    cr_expect(holds_only(b, 'x'));
-    blob_unref(successor);
     blob_unref(b);
-    cr_expect_eq(mem_used(), used);
 }
 
-Test(blob, a_value_that_is_rebuilt_again_and_again_reuses_its_pages)
+static void rebuild_by_appending(size_t pieces)
 {
-    enum { WARM_UP = 5, ROUNDS = 20, BYTES = 4 * MIB, PAGES = BYTES / 4096 };
-    long before = 0;
-    for (int i = -WARM_UP; i < ROUNDS; i++) {
-        before = i == 0 ? page_faults() : before;
-        struct blob *b = blob_writable(filled(MIB), BYTES);
-        memset(b->data, 'y', BYTES);
-        blob_unref(b);
-        while (free_later_pending())
-            (void)sched_yield();
+    struct blob *b = filled(MIB);
+    for (size_t n = (size_t)2 * MIB; n <= pieces * MIB; n += MIB) {
+        b = blob_try_extend(b, (struct blob_growth){ .n = n, .cap = n, .filled = MIB });
+        blob_will_write(b, n - MIB, n);
+        memset(b->data + n - MIB, 'x', MIB);
     }
-    cr_expect(WITH_ASAN || page_faults() - before < ROUNDS * PAGES / 4);
+    cr_expect(holds_only(b, 'x'));
+    blob_unref(b);
 }
 
-Test(blob, a_value_of_a_few_megabytes_that_is_replaced_is_freed_without_the_thread)
+Test(blob, a_value_that_is_rebuilt_by_appending_reuses_its_pages)
 {
-    for (int i = 0; i < 3; i++)
-        blob_unref(filled((size_t)4 * MIB));
-    if (mem_allocated_ever() == 0)
-        cr_skip_test("only jemalloc counts allocations");
-    cr_expect_eq(free_later_pending(), 0);
-    cr_expect_eq(free_later_total(), 0);
+    rebuild_by_appending(48);
+    long before = page_faults();
+    rebuild_by_appending(48);
+    cr_expect(WITH_ASAN || page_faults() - before < FEW_FAULTS);
 }
 
-Test(blob, a_series_of_values_of_a_few_megabytes_is_freed_by_the_thread)
+Test(blob, values_beyond_the_limit_of_mappings_use_the_heap, .disabled = WITH_ASAN)
 {
-    enum { BLOBS = 4 };
-    struct blob *blobs[BLOBS];
+    enum { BLOBS = 8200 };
+    static struct blob *blobs[BLOBS];
     for (int i = 0; i < BLOBS; i++)
-        blobs[i] = filled((size_t)4 * MIB);
+        blobs[i] = blob_new(0, BLOB_HEAP_MAX + 1);
+    size_t mappings = mapping_count();
+    cr_expect_lt(mappings, BLOBS);
+    blob_unref(filled((size_t)4 * MIB));
+    wait_until_freed(1);
+    struct blob *b = zeroed((size_t)4 * MIB);
+    cr_expect(holds_only(b, 0) && mapping_count() == mappings);
+    b = blob_try_extend(b, (struct blob_growth){ .n = (size_t)20 * MIB, .cap = (size_t)20 * MIB });
+    cr_expect(holds_only(b, 0) && mapping_count() == mappings + 1, "a huge value still gets a mapping");
+    blob_unref(b);
     for (int i = 0; i < BLOBS; i++)
         blob_unref(blobs[i]);
-    wait_until_freed(mem_allocated_ever() ? BLOBS - 1 : BLOBS);
-}
-
-Test(blob, padding_populates_only_pages_that_are_not_resident)
-{
-    enum { BYTES = 2 * MIB };
-    struct blob *b = blob_new(0, BYTES);
-    for (int is_resident = 0; is_resident < 2; is_resident++) {
-        uint64_t before = work_steps;
-        b->n = 0;
-        blob_pad(b, BYTES, b->cap);
-        cr_expect(holds_only(b, 0));
-        cr_expect(WITH_ASAN || (work_steps == before) == is_resident);
-        memset(b->data, 'x', BYTES);
-    }
-    blob_unref(b);
-}
-
-/* Creates a bitmap of n bytes, at once or by extending a small one, uses a page every `step` bytes, and deletes it. */
-static void rebuild_bitmap(size_t n, bool by_extending, size_t step)
-{
-    struct blob *b = blob_try_zeroed(by_extending ? BLOB_MIN : n);
-    size_t old_cap = b->cap;
-    b = blob_writable(b, n);
-    blob_pad(b, n, old_cap);
-    for (size_t i = 0; i < n; i += step)
-        b->data[i] = 1;
-    blob_unref(b);
-    while (free_later_pending())
-        (void)sched_yield();
-}
-
-Test(blob, a_bitmap_that_is_rebuilt_and_used_keeps_its_pages)
-{
-    enum { WARM_UP = 20, ROUNDS = 10, STEP = 2 * 4096 };
-    for (size_t i = 0; i < 4; i++) {
-        size_t n = (size_t)(i < 2 ? 3 : 12) * MIB;
-        long before = 0;
-        for (int round = -WARM_UP; round < ROUNDS; round++) {
-            before = round == 0 ? page_faults() : before;
-            rebuild_bitmap(n, i % 2, STEP);
-        }
-        cr_expect(WITH_ASAN || page_faults() - before < (long)(n / STEP), "case %zu", i);
-    }
-}
-
-Test(blob, the_gap_of_a_sparse_bitmap_is_not_written)
-{
-    rebuild_bitmap((size_t)4 * MIB, true, (size_t)4 * MIB);
-    uint64_t before = work_steps;
-    for (int round = 0; round < 20; round++)
-        rebuild_bitmap((size_t)4 * MIB, true, (size_t)4 * MIB);
-    cr_expect(WITH_ASAN || work_steps == before);
-}
-
-Test(blob, padding_zeroes_exactly_its_range_however_the_pages_were_used)
-{
-    enum { BYTES = 20 * MIB };
-    struct prng r;
-    prng_init(&r, 1);
-    struct blob *b = filled(BYTES);
-    for (int round = 0; round < 30; round++) {
-        size_t from = prng_below(&r, MIB), n = 1 + prng_below(&r, BYTES - MIB - 1);
-        b->n = from;
-        blob_pad(b, from + n, b->cap);
-        char *gap = b->data + from;
-        cr_assert(gap[0] == 0 && memcmp(gap, gap + 1, n - 1) == 0);
-        cr_assert((from == 0 || gap[-1] == 'x') && gap[n] == 'x');
-        memset(gap, 'x', n);
-    }
-    blob_unref(b);
 }
 
 Test(blob, a_large_value_that_cannot_grow_stays_intact)

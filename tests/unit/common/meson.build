@@ -26,6 +26,7 @@ foreach name : [
     'lineage',
     'witness',
     'lzf',
+    'mapping',
     'metrics',
     'num',
     'num_double',

@@ -8,6 +8,7 @@
 
 #include "common/alloc.h"
 #include "common/blob.h"
+#include "common/mapping.h"
 #include "common/prng.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
@@ -138,6 +139,7 @@ Test(relocate, a_huge_blob_grows_without_being_copied)
     cr_assert_eq(mincore(b->data + (n / 2), 1, &present), 0);
     cr_expect_eq(present & 1, 0);
     blob_unref(b);
+    (void)mapping_release_spares(SIZE_MAX);
     cr_expect_eq(mem_used(), 0, "it stops counting before the thread has freed it");
 }
 

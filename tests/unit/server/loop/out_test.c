@@ -175,7 +175,8 @@ Test(out, a_blob_is_sent_from_where_it_lies)
 
 Test(out, one_send_to_a_client_is_bounded)
 {
-    struct blob *b = blob_try_zeroed(3 * OUT_CLIENT_MAX);
+    const size_t size = 3 * OUT_CLIENT_MAX;
+    struct blob *b = blob_try_extended_copy(BYTES(""), (struct blob_growth){ .n = size, .cap = size });
     conn_set_client(conns[0], true);
     for (int i = 0; i < 2; i++) {
         size_t n;

@@ -1,0 +1,264 @@
+/* See mapping.h.
+ *
+ * A new mapping takes the start of a spare. The rest remains a spare, into which the mapping can grow without a system
+ * call, and with which it merges again when it is freed. Adjacent ranges are joined only within one area, because
+ * mremap() refuses a range that the kernel regards as two mappings. Each mapping and each spare holds a reference to
+ * its area. */
+#include "common/mapping.h"
+
+#include <stdint.h>
+#include <string.h>
+
+#include "common/alloc.h"
+#include "common/free_later.h"
+#include "common/mapping_area.h"
+
+struct spare {
+    char *p;
+    size_t size;
+    struct area *area;
+    usec_t since; /* Only the first `used` bytes have been part of a mapping after this time. */
+    size_t used;
+    bool is_rest; /* It follows a mapping that may still grow into it. */
+};
+
+static struct spare spares[MAPPING_SPARES_MAX]; /* in the order in which they were freed */
+static size_t spares_n, spare_bytes, mappings;
+
+static size_t least(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+static void count_spare_bytes(int64_t delta)
+{
+    spare_bytes += (size_t)delta;
+    mem_count_as_spare(delta);
+}
+
+static void remove_spare(struct spare *s)
+{
+    area_unref(s->area);
+    spares_n--;
+    memmove(s, s + 1, (size_t)(spares + spares_n - s) * sizeof *s);
+}
+
+/* Takes up to `bytes` from the start of a spare. */
+static void cut(struct spare *s, size_t bytes)
+{
+    bytes = least(bytes, s->size);
+    count_spare_bytes(-(int64_t)bytes);
+    s->p += bytes;
+    s->size -= bytes;
+    s->used -= least(bytes, s->used);
+    s->is_rest = true;
+    if (s->size == 0)
+        remove_spare(s);
+}
+
+/* Releases all but the first `kept` bytes of a spare, and returns how many that were. */
+static size_t release(struct spare *s, size_t kept)
+{
+    size_t bytes = s->size - kept;
+    if (bytes) {
+        count_spare_bytes(-(int64_t)bytes);
+        free_later_mapping(s->p + kept, bytes);
+    }
+    s->size = kept;
+    s->used = least(s->used, kept);
+    if (kept == 0)
+        remove_spare(s);
+    return bytes;
+}
+
+static struct spare *spare_after(const struct mapping *m)
+{
+    for (struct spare *s = spares; s < spares + spares_n; s++) {
+        if (s->area == m->area && s->p == m->p + m->size)
+            return s;
+    }
+    return NULL;
+}
+
+static struct spare *spare_before(const struct mapping *m)
+{
+    for (struct spare *s = spares; s < spares + spares_n; s++) {
+        if (s->area == m->area && s->p + s->size == m->p)
+            return s;
+    }
+    return NULL;
+}
+
+/* It is the least likely to be large enough for a new mapping. */
+static struct spare *smallest_spare(void)
+{
+    struct spare *smallest = spares;
+    for (struct spare *s = spares; s < spares + spares_n; s++)
+        smallest = s->size < smallest->size ? s : smallest;
+    return smallest;
+}
+
+static bool is_usable(const struct spare *s, size_t bytes, enum mapping_use use)
+{
+    bytes = least(bytes, s->size);
+    return use != MAPPING_SPARSE || bytes <= MAPPING_ZEROED_MAX ||
+           area_written_bytes(s->area, s->p, s->p + bytes) <= MAPPING_ZEROED_MAX;
+}
+
+/* In a tie, `newer` wins, because its pages are more likely to be in the CPU cache. */
+static bool suits_better(const struct spare *newer, const struct spare *older, size_t size, enum mapping_use use)
+{
+    bool fits = newer->size >= size;
+    if (fits != (older->size >= size))
+        return fits;
+    if (newer->is_rest != older->is_rest)
+        return older->is_rest;
+    return fits && use == MAPPING_FIXED ? newer->size <= older->size : newer->size >= older->size;
+}
+
+static struct spare *best_spare(size_t size, enum mapping_use use)
+{
+    struct spare *best = NULL;
+    for (struct spare *s = spares; s < spares + spares_n; s++) {
+        if ((!best || suits_better(s, best, size, use)) && is_usable(s, size, use))
+            best = s;
+    }
+    return best;
+}
+
+/* Appends new pages to the first `kept` bytes at `m->p`, which may be more than its size. */
+static bool try_remap(struct mapping *m, size_t kept, size_t size)
+{
+    char *p = mem_try_remap(m->p, kept, size);
+    if (!p)
+        return false;
+    struct area *area = area_new(p, size);
+    if (kept)
+        area_copy_marks(area, m->area, m->p, m->p + kept);
+    area_unref(m->area);
+    m->p = p;
+    m->area = area;
+    return true;
+}
+
+/* Appends as much of `next`, the spare that follows `m`, as it needs, and new pages if that is not enough. */
+static bool try_extend(struct mapping *m, struct spare *next, size_t size)
+{
+    size_t page = mem_page_bytes(), reusable = m->size + (next ? next->size : 0);
+    if (size > SIZE_MAX - page)
+        return false;
+    size += -size % page;
+    if (!(reusable >= size ? mem_try_reuse(size - m->size) : try_remap(m, reusable, size)))
+        return false;
+    if (next)
+        cut(next, size - m->size);
+    m->size = size;
+    return true;
+}
+
+bool mapping_try_new(struct mapping *ret, size_t size, enum mapping_use use)
+{
+    struct spare *s = best_spare(size, use);
+    struct mapping m = { .p = s ? s->p : NULL, .area = s ? area_ref(s->area) : NULL };
+    if (!try_extend(&m, s, size ? size : 1)) {
+        area_unref(m.area);
+        return false;
+    }
+    mappings++;
+    *ret = m;
+    return true;
+}
+
+bool mapping_try_grow(struct mapping *m, size_t size, enum mapping_use use)
+{
+    if (size <= m->size)
+        return true;
+    struct spare *next = spare_after(m);
+    return try_extend(m, next && is_usable(next, size - m->size, use) ? next : NULL, size);
+}
+
+/* Merges the range of a freed mapping with the adjacent spares, which it removes. The spare that follows keeps its age.
+ * Otherwise a small value that is replaced all the time would keep a large spare forever. */
+static struct spare merged(const struct mapping *m)
+{
+    struct spare s = { .p = m->p, .size = m->size, .area = m->area, .since = clock_monotonic_us() };
+    struct spare *after = spare_after(m);
+    if (after) {
+        s.since = after->since;
+        s.used = s.size + after->used;
+        s.size += after->size;
+        remove_spare(after);
+    }
+    struct spare *before = spare_before(m);
+    if (before) {
+        s.p = before->p;
+        s.is_rest = before->is_rest;
+        s.used += s.used ? before->size : 0;
+        s.size += before->size;
+        remove_spare(before);
+    }
+    return s;
+}
+
+void mapping_free(const struct mapping *m)
+{
+    mappings--;
+    if (m->size > MAPPING_SPARE_BYTES_MAX) {
+        free_later_mapping(m->p, m->size);
+        area_unref(m->area);
+        return;
+    }
+    struct spare s = merged(m);
+    count_spare_bytes((int64_t)m->size);
+    if (spares_n == MAPPING_SPARES_MAX)
+        (void)release(smallest_spare(), 0);
+    spares[spares_n++] = s;
+    if (spare_bytes > MAPPING_SPARE_BYTES_MAX)
+        (void)mapping_release_spares(spare_bytes - MAPPING_SPARE_BYTES_MAX);
+}
+
+size_t mapping_count(void)
+{
+    return mappings;
+}
+
+void mapping_will_write(struct mapping *m, size_t from, size_t to)
+{
+    area_mark_written(m->area, m->p + from, m->p + to);
+}
+
+void mapping_will_fill(struct mapping *m, size_t from, size_t to)
+{
+    area_populate(m->area, m->p + from, m->p + to);
+    mapping_will_write(m, from, to);
+}
+
+void mapping_zero(struct mapping *m, size_t from, size_t to)
+{
+    area_zero(m->area, m->p + from, m->p + to);
+}
+
+void mapping_expire_spares(usec_t now)
+{
+    enum { AT_ONCE_MAX = 64 };
+    for (size_t i = spares_n, expired = 0; i-- > 0 && expired < AT_ONCE_MAX;) {
+        struct spare *s = &spares[i];
+        if (now - s->since < MAPPING_SPARE_US)
+            continue;
+        expired++;
+        size_t kept = s->used;
+        s->since = now;
+        s->used = 0;
+        (void)release(s, kept);
+    }
+}
+
+size_t mapping_release_spares(size_t bytes)
+{
+    while (spares_n && bytes) {
+        struct spare *s = smallest_spare();
+        size_t kept = s->size - least(s->size, bytes);
+        bytes -= least(release(s, kept - (kept % mem_page_bytes())), bytes);
+    }
+    return bytes;
+}

@@ -1,0 +1,22 @@
+/* The addresses that one system call mapped, which mapping.c divides into mappings and spares.
+ *
+ * An area records which of its pages may hold something other than zeros. Zeroing a range then writes only those pages,
+ * so the gap of a bitmap costs neither time nor memory, even if its pages have been part of another value. All ranges
+ * are given as addresses [from, to) within the area. */
+#pragma once
+
+#include <stddef.h>
+
+struct area;
+
+struct area *area_new(char *p, size_t size); /* All its pages are zero, and it has one reference. */
+struct area *area_ref(struct area *);
+void area_unref(struct area *); /* frees only the record; NULL is fine */
+/* For pages that were moved to the start of `target`. */
+void area_copy_marks(struct area *target, const struct area *source, const char *from, const char *to);
+
+void area_mark_written(struct area *, const char *from, const char *to);
+/* Gets the unmarked pages from the kernel with one call for each run, instead of a fault for each page. */
+void area_populate(const struct area *, const char *from, const char *to);
+void area_zero(struct area *, const char *from, const char *to); /* may also zero the rest of the last page */
+size_t area_written_bytes(const struct area *, const char *from, const char *to); /* in whole pages */

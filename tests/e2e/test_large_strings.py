@@ -1,0 +1,89 @@
+"""Strings of several megabytes, whose memory is reused by the next such string (common/mapping.h)."""
+
+import random
+
+import pytest
+
+from harness import wait_until
+from test_defrag import MB, peak_resident, resident
+
+pytestmark = pytest.mark.ouro_only
+SIZE = 3 * MB
+# Each entry changes the key k, which is a bitmap of SIZE bytes with only its last bit set.
+WRITES = {
+    "SETBIT": [["SETBIT", "k", 8 * MB, 1]],
+    "BITFIELD across two pages": [["BITFIELD", "k", "SET", "i16", 8 * MB - 8, -1, "INCRBY", "u8", 16 * MB, 1]],
+    "SETRANGE": [["SETRANGE", "k", MB - 5, "x" * 10000]],
+    "SETRANGE across the end": [["SETRANGE", "k", SIZE - 10000, "x" * 20000]],
+    "APPEND": [["APPEND", "k", "x" * 10000], ["APPEND", "k", "x" * 10000]],
+    "BITOP": [["SETRANGE", "source", SIZE - 1, "x"], ["BITOP", "NOT", "k", "source"]],
+    "SET": [["DEL", "k"], ["SET", "k", "x" * SIZE]],
+    "a change to a copy": [["COPY", "k", "copy"], ["SETBIT", "k", 0, 1]],
+}
+
+
+@pytest.mark.parametrize("write", WRITES)
+def test_a_new_bitmap_has_none_of_the_data_of_a_deleted_string(start, write):
+    with start().raw() as c:
+        c.cmd("SETBIT", "k", 8 * SIZE - 1, 1)
+        for command in WRITES[write]:
+            c.cmd(*command)
+        assert c.cmd("BITCOUNT", "k") > 1 and c.cmd("DEL", "k") == 1
+        c.cmd("SETBIT", "new", 16 * SIZE, 1)
+        assert c.cmd("BITCOUNT", "new") == 1
+
+
+def write_at(value, offset, part):
+    value.extend(bytes(max(0, offset + len(part) - len(value))))
+    value[offset:offset + len(part)] = part
+
+
+def test_random_changes_match_a_model(start):
+    rng, model = random.Random(1), {}
+    with start().raw() as c:
+        for _ in range(600):
+            key, action = rng.choice("abcd"), rng.choice(["SETBIT", "SETBIT", "SETRANGE", "APPEND", "SET", "GETDEL"])
+            offset = rng.randrange(rng.choice([100000, MB, SIZE]))
+            part = bytes([rng.randrange(1, 256)]) * rng.choice([1, 5000, 1500000])
+            if action == "GETDEL":
+                assert c.cmd("GETDEL", key) == model.pop(key, None)
+                continue
+            value = model.setdefault(key, bytearray())
+            if action == "SETBIT":
+                c.cmd("SETBIT", key, 8 * offset + 7, 1)
+                write_at(value, offset, bytes([(value[offset] if offset < len(value) else 0) | 1]))
+            elif action == "SETRANGE":
+                c.cmd("SETRANGE", key, offset, part)
+                write_at(value, offset, part)
+            else:
+                c.cmd(action, key, part)
+                value[0 if action == "SET" else len(value):] = part
+        assert all(c.cmd("GET", key) == value for key, value in model.items())
+
+
+@pytest.mark.parametrize("purge", [True, False])
+def test_the_allocator_releases_a_deleted_string_while_a_small_one_keeps_reusing_it(start, purge):
+    server = start()
+    empty = resident(server)
+    with server.raw() as c:
+        c.cmd("SET", "large", "x" * (100 * MB))
+        c.cmd("DEL", "large")
+        if purge:
+            c.cmd("MEMORY", "PURGE")
+
+        def is_released():
+            assert c.cmd("SET", "small", "x" * (2 * MB)) == b"OK"
+            return resident(server) - empty < 20 * MB
+
+        wait_until(is_released, timeout=60)
+
+
+def test_the_memory_bound_holds_while_values_drift_between_small_and_large(start):
+    limit, rng = 64 * MB, random.Random(1)
+    server = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
+    empty = resident(server)
+    with server.raw() as c:
+        for phase, size in enumerate([1500000, 20000, 2500000, 200000, 1200000]):
+            for i in range(2 * limit // size):
+                assert c.cmd("SET", f"{phase}:{i}", "x" * int(size * rng.uniform(0.8, 1.2))) == b"OK"
+    assert peak_resident(server) - empty <= 1.25 * limit

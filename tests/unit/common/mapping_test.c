@@ -1,0 +1,204 @@
+/* Mappings: the reuse and release of spares, and the zeroing of reused pages. */
+#include "common/mapping.h"
+
+#include <criterion/criterion.h>
+#include <string.h>
+
+#include "common/alloc.h"
+#include "common/prng.h"
+#include "common/work.h"
+
+#define MIB ((size_t)1024 * 1024)
+
+static struct mapping new_mapping(size_t size, enum mapping_use use)
+{
+    struct mapping m;
+    cr_assert(mapping_try_new(&m, size, use));
+    return m;
+}
+
+/* Returns the address of the spare. */
+static char *leave_spare(size_t size)
+{
+    struct mapping m = new_mapping(size, MAPPING_FIXED);
+    mapping_will_write(&m, 0, size);
+    mapping_free(&m);
+    return m.p;
+}
+
+static bool is_reused(struct mapping m, const char *spare)
+{
+    mapping_free(&m);
+    return m.p == spare;
+}
+
+Test(mapping, a_spare_does_not_count_as_used)
+{
+    (void)leave_spare(8 * MIB);
+    cr_expect_lt(mem_used(), 4096);
+    cr_expect_eq(mapping_release_spares(3 * MIB), 0);
+    cr_expect_eq(mapping_release_spares(8 * MIB), 3 * MIB);
+    cr_expect_eq(mem_used(), 0);
+}
+
+Test(mapping, the_use_decides_which_spare_is_taken)
+{
+    struct mapping small = new_mapping(2 * MIB, MAPPING_FIXED), large = new_mapping(8 * MIB, MAPPING_FIXED);
+    mapping_free(&small);
+    mapping_free(&large);
+    cr_expect(is_reused(new_mapping(MIB, MAPPING_FIXED), small.p));
+    cr_expect(is_reused(new_mapping(3 * MIB, MAPPING_FIXED), large.p));
+    cr_expect(is_reused(new_mapping(MIB, MAPPING_GROWING), large.p));
+}
+
+Test(mapping, a_large_gap_does_not_get_a_spare_that_is_full_of_data)
+{
+    size_t size = 2 * MAPPING_ZEROED_MAX;
+    char *spare = leave_spare(size);
+    struct mapping sparse = new_mapping(size, MAPPING_SPARSE), growing = new_mapping(MIB, MAPPING_GROWING);
+    cr_assert(sparse.p != spare && growing.p == spare);
+    cr_assert(mapping_try_grow(&growing, size, MAPPING_SPARSE));
+    uint64_t before = work_steps;
+    mapping_zero(&sparse, 0, size);
+    mapping_zero(&growing, MIB, size);
+    cr_expect_eq(work_steps, before);
+    mapping_free(&growing);
+    cr_expect(is_reused(new_mapping(size, MAPPING_SPARSE), growing.p), "a spare with few written pages is reused");
+    mapping_free(&sparse);
+}
+
+Test(mapping, zeroing_writes_only_the_pages_that_were_written)
+{
+    struct mapping m = new_mapping(64 * MIB, MAPPING_GROWING);
+    for (size_t at = 0; at < m.size; at += 8 * MIB)
+        mapping_will_write(&m, at, at + 1);
+    uint64_t before = work_steps;
+    for (int i = 0; i < 2; i++)
+        mapping_zero(&m, 0, m.size);
+    cr_expect_eq(work_steps - before, 8);
+    mapping_free(&m);
+}
+
+Test(mapping, the_parts_of_a_spare_merge_again)
+{
+    char *spare = leave_spare(6 * MIB);
+    struct mapping parts[3];
+    for (int i = 0; i < 3; i++)
+        parts[i] = new_mapping(2 * MIB, MAPPING_FIXED);
+    mapping_free(&parts[0]);
+    mapping_free(&parts[2]);
+    mapping_free(&parts[1]);
+    cr_expect(is_reused(new_mapping(6 * MIB, MAPPING_FIXED), spare));
+    cr_expect_eq(mapping_release_spares(7 * MIB), MIB);
+}
+
+Test(mapping, a_small_value_that_is_replaced_all_the_time_does_not_keep_a_large_spare)
+{
+    char *spare = leave_spare(64 * MIB);
+    usec_t expiry = clock_monotonic_us() + MAPPING_SPARE_US;
+    while (clock_monotonic_us() + MAPPING_SPARE_US <= expiry)
+        ;
+    cr_expect(is_reused(new_mapping(2 * MIB, MAPPING_FIXED), spare));
+    mapping_expire_spares(expiry);
+    cr_expect_eq(mapping_release_spares(64 * MIB), 62 * MIB);
+}
+
+Test(mapping, a_spare_expires_after_its_period)
+{
+    usec_t before = clock_monotonic_us();
+    char *spare = leave_spare(2 * MIB);
+    mapping_expire_spares(before + MAPPING_SPARE_US - 1);
+    cr_expect(is_reused(new_mapping(2 * MIB, MAPPING_FIXED), spare));
+    mapping_expire_spares(clock_monotonic_us() + MAPPING_SPARE_US);
+    cr_expect_eq(mapping_release_spares(MIB), MIB);
+}
+
+Test(mapping, the_spares_are_limited_in_number_and_size)
+{
+    static struct mapping all[MAPPING_SPARES_MAX + 10];
+    const size_t n = sizeof all / sizeof *all;
+    for (size_t size = MIB / 16; size <= 2 * MIB; size *= 32) {
+        for (size_t i = 0; i < n; i++)
+            all[i] = new_mapping(size, MAPPING_FIXED);
+        for (size_t i = 0; i < n; i++)
+            mapping_free(&all[i]);
+        size_t kept = SIZE_MAX - mapping_release_spares(SIZE_MAX);
+        cr_expect_eq(kept, size < MIB ? MAPPING_SPARES_MAX * size : MAPPING_SPARE_BYTES_MAX);
+    }
+}
+
+Test(mapping, a_failed_allocation_changes_nothing)
+{
+    char *spare = leave_spare(4 * MIB);
+    struct mapping m;
+    mem_fail_after(1);
+    cr_expect(!mapping_try_new(&m, MIB, MAPPING_GROWING));
+    m = new_mapping(MIB, MAPPING_GROWING);
+    cr_expect(!mapping_try_grow(&m, (size_t)1 << 60, MAPPING_GROWING));
+    cr_expect(!mapping_try_grow(&m, SIZE_MAX, MAPPING_GROWING));
+    cr_expect(m.size == MIB && is_reused(m, spare));
+    cr_expect_eq(mapping_release_spares(5 * MIB), MIB);
+    cr_expect_eq(mem_used(), 0);
+}
+
+/* A bitmap in a mapping, and what it should contain. */
+enum { BITMAP_MAX = 400000 };
+struct bitmap {
+    struct mapping m;
+    size_t n;
+    char expected[BITMAP_MAX];
+};
+
+static void lengthen(struct bitmap *b, struct prng *r)
+{
+    size_t n = b->n + 1 + prng_below(r, (BITMAP_MAX - b->n + 1) / 2);
+    enum mapping_use use = (enum mapping_use)prng_below(r, 3);
+    cr_assert(b->n ? mapping_try_grow(&b->m, n, use) : mapping_try_new(&b->m, n, use));
+    mapping_zero(&b->m, b->n, n);
+    memset(b->expected + b->n, 0, n - b->n);
+    b->n = n;
+}
+
+static void write_part(struct bitmap *b, struct prng *r)
+{
+    size_t from = prng_below(r, b->n), n = prng_below(r, 2) ? 1 : prng_below(r, b->n - from + 1);
+    int c = 1 + (int)prng_below(r, 255);
+    (prng_below(r, 2) ? mapping_will_write : mapping_will_fill)(&b->m, from, from + n);
+    memset(b->m.p + from, c, n);
+    memset(b->expected + from, c, n);
+}
+
+static void check_and_free(struct bitmap *b)
+{
+    if (b->n == 0)
+        return;
+    cr_assert(memcmp(b->m.p, b->expected, b->n) == 0);
+    mapping_free(&b->m);
+    b->n = 0;
+}
+
+Test(mapping, bitmaps_never_show_the_data_of_earlier_owners)
+{
+    enum { BITMAPS = 6 };
+    static struct bitmap bitmaps[BITMAPS];
+    struct prng r;
+    prng_init(&r, 1);
+    for (int step = 0; step < 10000; step++) {
+        struct bitmap *b = &bitmaps[prng_below(&r, BITMAPS)];
+        uint64_t choice = prng_below(&r, 100);
+        if (b->n == 0 || (choice < 30 && b->n < BITMAP_MAX))
+            lengthen(b, &r);
+        else if (choice < 75)
+            write_part(b, &r);
+        else if (choice < 97)
+            check_and_free(b);
+        else if (choice < 99)
+            (void)mapping_release_spares(prng_below(&r, BITMAP_MAX));
+        else
+            mapping_expire_spares(clock_monotonic_us() + MAPPING_SPARE_US);
+    }
+    for (int i = 0; i < BITMAPS; i++)
+        check_and_free(&bitmaps[i]);
+    (void)mapping_release_spares(SIZE_MAX);
+    cr_expect(mem_used() == 0 && mapping_count() == 0);
+}
