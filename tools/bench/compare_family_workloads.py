@@ -112,6 +112,7 @@ GROUP = "XGROUP CREATE events team 0 MKSTREAM"
 
 WORKLOADS = (
     W("strings", "GET", 500, "GET key:{key}", per_key="SET key:{i} {blob}"),
+    W("strings", "APPEND to a new key", 200000, "DEL log; APPEND log {blob}; APPEND log {blob}", pipeline=1),
     W("strings", "SET with TTL", 500, "SET key:{key} {blob} EX 600", per_key="SET key:{i} {blob}"),
     W("strings", "GET of a large value", 50000, "GET key:{digit}", once=TEN_BLOBS, pipeline=1),
     W("strings", "SET of a large value", 50000, "SET key:{digit} {blob}", once=TEN_BLOBS, pipeline=1),
@@ -166,6 +167,7 @@ WORKLOADS = (
     W("bitmaps", "SETBIT and BITCOUNT", 50000, "SETBIT bits {any} 1; BITCOUNT bits", once="SET bits {blob}"),
     W("bitmaps", "BITOP", 50000, "BITOP OR out [5 day:{j}]", once="MSET [5 day:{j} {blob}]"),
     W("bitmaps", "SETBIT on a new key", 200000, "DEL bits; SETBIT bits {n} 1"),
+    W("bitmaps", "BITCOUNT of a new bitmap", 20000000, "DEL bits; SETBIT bits {n} 1; BITCOUNT bits", pipeline=1),
     W("bitmaps", "BITFIELD", 5, "BITFIELD counters [INCRBY u8 #{key} 1]"),
     W("streams", "XADD", 1000, "XADD events MAXLEN ~ {n} * kind click page {text}", each=EVENTS),
     W("streams", "XRANGE", 20, "XRANGE events - +", each=EVENTS),
