@@ -27,7 +27,7 @@ __attribute__((constructor)) static void begin(void)
     is_main = true;
     step_ns = step ? strtoll(step, NULL, 10) : 0;
     sleep_ns = sleep ? strtoll(sleep, NULL, 10) : 0;
-    (void)snprintf(slow_thread, sizeof slow_thread, "%s", slow ? slow : ""); /* The server overwrites its environment. */
+    (void)snprintf(slow_thread, sizeof slow_thread, "%s", slow ? slow : ""); /* The server overwrites the original. */
 }
 
 int clock_gettime(clockid_t id, struct timespec *t)
