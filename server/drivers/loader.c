@@ -93,14 +93,6 @@ static void on_loaded(void *ctx, const struct rdb_load_report *report)
     slot_jobs_loaded(r->node, report->slot_imports);
 }
 
-static void empty_keyspace(struct replication *r)
-{
-    struct keyspace *ks = node_keyspace(r->node);
-    enum ks_del how = r->config->replica_lazy_flush ? KS_DEL_LAZY : KS_DEL_SYNC;
-    for (int i = 0; i < ks_databases(ks); i++)
-        ks_flush_db(ks_db(ks, i), how);
-}
-
 static int begin(struct replication *r, const char *path, uint64_t size, bool beside, bool foreign)
 {
     struct loading_request q = { .path = path,
@@ -121,7 +113,7 @@ static int begin(struct replication *r, const char *path, uint64_t size, bool be
     }
     saving_replaced(node_saving(r->node));
     if (!beside)
-        empty_keyspace(r);
+        ks_flush_all(node_keyspace(r->node), r->config->replica_lazy_flush ? KS_DEL_LAZY : KS_DEL_SYNC);
     return 0;
 }
 

@@ -64,3 +64,15 @@ def test_a_command_that_repeats_one_key_leaves_no_large_table(start):
         track(c, ["k"] * 100000)
         c.cmd("SET", "k", "v")
     wait_until(lambda: used(server) - before < 500000, what="the memory is freed")
+
+
+def test_a_full_sync_sends_one_invalidation_for_all_databases(start):
+    master, replica = start(["--repl-diskless-sync-delay", 0]), start()
+    with replica.raw() as tracker, replica.raw() as listener:
+        tracker.cmd("CLIENT", "TRACKING", "ON", "REDIRECT", listener.cmd("CLIENT", "ID"))
+        listener.cmd("SUBSCRIBE", "__redis__:invalidate")
+        tracker.cmd("GET", "k")
+        tracker.cmd("REPLICAOF", "127.0.0.1", master.port)
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up", what="the replica is in sync")
+        assert listener.cmd("PING") == [b"message", b"__redis__:invalidate", None]
+        assert listener.read() == [b"pong", b""]
