@@ -189,7 +189,8 @@ static void take_extensions(struct cluster *c, struct cluster_node *n, const str
         else if (x.type == WIRE_EXT_FORGOTTEN && memcmp(x.name, name, CLUSTER_NAME) != 0)
             forget_by_word(c, &x);
     }
-    if (node_set_text_if_new(&n->hostname, hostname) | node_set_text_if_new(&n->human, human))
+    bool has_new_hostname = node_set_text_if_new(&n->hostname, hostname);
+    if (node_set_text_if_new(&n->human, human) || has_new_hostname)
         save_later(c);
 }
 

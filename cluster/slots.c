@@ -408,7 +408,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
             insist = true;
             continue;
         }
-        taken += owner == c->me ? give_up(c, s, sender, verdict == CLAIM_CONFLICTS) : owner == mine;
+        taken += owner && owner == c->me ? give_up(c, s, sender, verdict == CLAIM_CONFLICTS) : owner == mine;
         slot_assign(c, s, sender);
     }
     if (insist && has_lease(c) && epoch_bump(c))

@@ -64,7 +64,7 @@ static void put_line(struct writer *w, char type, struct bytes text)
             *p++ = type;
         for (size_t i = 0; i < n; i++) {
             char ch = text.p[i];
-            p[i] = (ch == '\r') | (ch == '\n') ? ' ' : ch;
+            p[i] = ((ch == '\r') | (ch == '\n')) ? ' ' : ch;
         }
         w->cur = p + n;
         text = bytes_of(text.p + n, text.n - n);

@@ -247,7 +247,7 @@ static inline void hear_witnesses(struct node *n)
 {
     for (int i = 0; i < witnesses_up && n->r && !n->paused && !n->no_witnesses; i++)
         step(n, (struct repl_event){ .kind = REPL_WITNESS_HEARD,
-                                     .witness = { witnesses[i].id, .name = bytes_of("xyz" + i, 1) } });
+                                     .witness = { witnesses[i].id, .name = bytes_of(&"xyz"[i], 1) } });
 }
 
 static inline void run(msec_t ms)

@@ -883,8 +883,8 @@ Test(likely, a_snapshot_that_had_ended_was_no_part_of_it)
 Test(likely, a_server_that_was_killed)
 {
     static const char *const because[] = {
-        "likely: the process was killed or crashed; memory usage was 50%\n"
-        "do: search the log for BUG REPORT (a crash), then check the systemd, Docker or Kubernetes logs\n",
+        ("likely: the process was killed or crashed; memory usage was 50%\n"
+         "do: search the log for BUG REPORT (a crash), then check the systemd, Docker or Kubernetes logs\n"),
         "likely: the dataset exhausted the memory (DOCTOR no-limit)\ndo: set maxmemory\n",
         "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
     };

@@ -340,8 +340,7 @@ Test(listpack, finding_goes_over_elements_of_all_sizes)
         "9223372036854775807",
         "",
         "short",
-        "a string of more than "
-        "sixty-three bytes, so that its head has two bytes, not one"
+        "a string of more than sixty-three bytes, so that its head has two bytes, not one"
     };
     const size_t n = sizeof(texts) / sizeof(*texts);
     uint8_t *lp = lp_new();

@@ -114,7 +114,7 @@ static void check_group(const struct model *m, int g)
         if (m->owner[g][i] == NOBODY)
             continue;
         cr_assert(at.leaf);
-        cr_assert_eq(id_at_id(at).ms, i);
+        cr_assert_eq(id_at_id(at).ms, (uint64_t)i);
         const struct stream_pending *p = id_at_value(at);
         cr_assert_eq(p->consumer, consumer_of(m, g, m->owner[g][i]));
         cr_assert_eq(p->deliveries, m->deliveries[g][i]);

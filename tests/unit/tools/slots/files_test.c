@@ -79,8 +79,8 @@ Test(slots_files, keys_can_be_pasted_from_redis_cli)
         "\"a \\\"b\\\"\"\n\"caf\\xc3\\xa9\"\n",
         "key\n\"a \"\"b\"\"\"\ncaf\xc3\xa9\n",
         "127.0.0.1:6379> keys *\n 9) \"a \\\"b\\\"\"\n10) \"caf\\xc3\\xa9\"\n(0.52s)\n127.0.0.1:6379>\n",
-        "> scan 0\n1) \"17\"\n2) 1) \"a \\\"b\\\"\"\n> scan 17\n1) \"5\"\n2) (empty array)\n"
-        "1) \"0\"\n2) 1) \"caf\xc3\xa9\"\n",
+        ("> scan 0\n1) \"17\"\n2) 1) \"a \\\"b\\\"\"\n> scan 17\n1) \"5\"\n2) (empty array)\n"
+         "1) \"0\"\n2) 1) \"caf\xc3\xa9\"\n"),
     };
     for (size_t i = 0; i < sizeof(forms) / sizeof(*forms); i++) {
         struct result r = read_keys(forms[i]);
