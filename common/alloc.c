@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #ifdef HAVE_JEMALLOC
@@ -577,6 +578,36 @@ void mem_populate(void *p, size_t n)
     uintptr_t end = ((uintptr_t)p + n) & ~(page - 1);
     if (end > first && end - first >= POPULATE_MIN)
         (void)madvise((void *)first, end - first, MADV_POPULATE_WRITE); /* an older kernel refuses, and faults */
+}
+
+/* The kernel refuses to release locked pages. */
+void mem_zero_by_release(void *p, size_t n)
+{
+    size_t page = mem_page_bytes(), head = -(uintptr_t)p % page, tail = ((uintptr_t)p + n) % page;
+    if (n < head + page || madvise((char *)p + head, n - head - tail, MADV_DONTNEED) != 0) {
+        memset(p, 0, n);
+        return;
+    }
+    memset(p, 0, head);
+    memset((char *)p + n - tail, 0, tail);
+}
+
+static bool is_limited(int resource)
+{
+    struct rlimit limit;
+    return getrlimit(resource, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
+}
+
+bool mem_address_space_is_limited(void)
+{
+    static usec_t known_until;
+    static bool known;
+    usec_t now = clock_monotonic_us();
+    if (now >= known_until) {
+        known = is_limited(RLIMIT_AS) || is_limited(RLIMIT_DATA);
+        known_until = now + 100000;
+    }
+    return known;
 }
 
 /* New pages are zero, and a block that was used rarely starts with zeros. A wrong guess costs only time. */

@@ -45,6 +45,8 @@ bool mem_could_have(size_t n);
 void mem_populate(void *p, size_t n);
 /* mem_populate for bytes that were just allocated and hold nothing yet, unless they seem to be resident already. */
 void mem_populate_if_unused(void *p, size_t n);
+void mem_zero_by_release(void *p, size_t n); /* returns the whole pages among the bytes to the kernel */
+bool mem_address_space_is_limited(void);     /* by `ulimit -v` or `ulimit -d`; only for the main thread */
 /* Call it before freeing a block that may begin with zeros, so that its next owner can tell that it is resident. */
 void mem_mark_used(void *p);
 /* Zeroed pages of the kernel's that no figure counts: for what is the same in every server, with or without data. */

@@ -30,17 +30,22 @@ struct mapped_blob {
 #define APART_MIN    ((size_t)8000)
 #define GAP_MIN      ((size_t)64 * 1024)
 #define AT_ONCE_MAX  ((size_t)2 * 1024 * 1024)  /* Touching more new pages than this would stall the loop. */
-#define HUGE_MIN     ((size_t)16 * 1024 * 1024) /* So would copying or zeroing this much. */
+#define HUGE_MIN     ((size_t)16 * 1024 * 1024) /* So would copying this much. */
 #define MAPPINGS_MAX ((size_t)16384)            /* vm.max_map_count is 65530 by default. */
 
 /* `gap` is the number of zeros that the blob is about to get. The last mappings are reserved for the largest blobs. */
 static bool wants_mapping(size_t cap, size_t gap)
 {
-    if (WITH_ASAN && gap < HUGE_MIN) /* ASan checks only heap blocks. */
+    if (WITH_ASAN) /* ASan checks only heap blocks. */
         return false;
-    if (cap > BLOB_HEAP_MAX)
-        return mapping_count() < (cap >= HUGE_MIN ? MAPPINGS_MAX : MAPPINGS_MAX / 2);
-    return gap >= GAP_MIN && mapping_count() < MAPPING_SPARES_MAX / 8; /* Without a spare, the heap is faster. */
+    if (cap <= BLOB_HEAP_MAX && gap < GAP_MIN)
+        return false;
+    if (cap < MEM_REUSED_MAX && mem_address_space_is_limited()) /* Only the heap can reuse the heap's addresses. */
+        return false;
+    if (cap >= HUGE_MIN)
+        return mapping_count() < MAPPINGS_MAX;
+    /* For a small blob, the heap is faster unless there is a spare. */
+    return mapping_count() < (cap > BLOB_HEAP_MAX ? MAPPINGS_MAX / 2 : MAPPING_SPARES_MAX / 8);
 }
 
 static bool is_apart(const struct blob *b)
@@ -252,6 +257,8 @@ static void lengthen(struct blob *b, struct blob_growth g)
     if (b->home == HOME_MAPPING) {
         mapping_zero(mapping_of(b), b->n, b->n + gap);
         mapping_will_fill(mapping_of(b), b->n + gap, g.n);
+    } else if (gap > AT_ONCE_MAX) {
+        mem_zero_by_release(b->data + b->n, gap);
     } else {
         memset(b->data + b->n, 0, gap);
     }

@@ -8,11 +8,11 @@
 #include "common/alloc.h"
 #include "common/thread.h"
 
-/* Overwrites the start of a queued block. */
+/* It overwrites the start of a heap block. A mapping gets a separate one, because its first page may be absent. */
 struct queued {
     struct queued *next;
     size_t bytes;
-    bool is_mapping;
+    void *mapping; /* NULL for a heap block */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -23,10 +23,9 @@ static _Atomic uint64_t total;
 
 static void release(struct queued *q)
 {
-    if (q->is_mapping)
-        mem_unmap_uncounted(q, q->bytes);
-    else
-        mem_free_uncounted(q);
+    if (q->mapping)
+        mem_unmap_uncounted(q->mapping, q->bytes);
+    mem_free_uncounted(q);
 }
 
 /* Frees the first queued block unless it is larger than `bytes_max`. Returns its size, or 0 if nothing was freed. */
@@ -60,9 +59,9 @@ static void free_queued(void)
 
 static struct helper freer = { .name = "blob_free", .run = free_queued };
 
-static void enqueue(struct queued *q, size_t bytes, bool is_mapping)
+static void enqueue(struct queued *q, size_t bytes, void *mapping)
 {
-    *q = (struct queued){ .bytes = bytes, .is_mapping = is_mapping };
+    *q = (struct queued){ .bytes = bytes, .mapping = mapping };
     mem_account(-(int64_t)bytes);
     if (!helper_start(&freer)) {
         release(q);
@@ -78,12 +77,14 @@ static void enqueue(struct queued *q, size_t bytes, bool is_mapping)
 
 void free_later_block(void *block)
 {
-    enqueue(block, mem_usable(block), false);
+    enqueue(block, mem_usable(block), NULL);
 }
 
 void free_later_mapping(void *p, size_t bytes)
 {
-    enqueue(p, bytes, true);
+    struct queued *q = mem_alloc(sizeof *q);
+    mem_account(-(int64_t)mem_usable(q));
+    enqueue(q, bytes, p);
 }
 
 void free_later_help(size_t bytes)

@@ -11,6 +11,7 @@
 
 #include "common/alloc.h"
 #include "common/free_later.h"
+#include "common/heap_purge.h"
 #include "common/mapping_area.h"
 
 struct spare {
@@ -23,7 +24,7 @@ struct spare {
 };
 
 static struct spare spares[MAPPING_SPARES_MAX]; /* in the order in which they were freed */
-static size_t spares_n, spare_bytes, mappings;
+static size_t spares_n, spare_bytes, mappings, used_bytes;
 
 static size_t least(size_t a, size_t b)
 {
@@ -73,7 +74,7 @@ static size_t release(struct spare *s, size_t kept)
 
 static struct spare *spare_after(const struct mapping *m)
 {
-    for (struct spare *s = spares; s < spares + spares_n; s++) {
+    for (struct spare *s = spares; s < spares + spares_n && area_is_shared(m->area); s++) {
         if (s->area == m->area && s->p == m->p + m->size)
             return s;
     }
@@ -82,7 +83,7 @@ static struct spare *spare_after(const struct mapping *m)
 
 static struct spare *spare_before(const struct mapping *m)
 {
-    for (struct spare *s = spares; s < spares + spares_n; s++) {
+    for (struct spare *s = spares; s < spares + spares_n && area_is_shared(m->area); s++) {
         if (s->area == m->area && s->p + s->size == m->p)
             return s;
     }
@@ -152,6 +153,7 @@ static bool try_extend(struct mapping *m, struct spare *next, size_t size)
         return false;
     if (next)
         cut(next, size - m->size);
+    used_bytes += size - m->size;
     m->size = size;
     return true;
 }
@@ -200,21 +202,25 @@ static struct spare merged(const struct mapping *m)
     return s;
 }
 
+/* With a limit on the address space, a spare could make another allocation fail. */
+static bool may_keep(size_t bytes)
+{
+    return spares_n < MAPPING_SPARES_MAX && spare_bytes + bytes <= MAPPING_SPARE_BYTES_MAX &&
+           !mem_address_space_is_limited();
+}
+
 void mapping_free(const struct mapping *m)
 {
     mappings--;
-    if (m->size > MAPPING_SPARE_BYTES_MAX) {
+    used_bytes -= m->size;
+    if (!may_keep(m->size)) {
         free_later_mapping(m->p, m->size);
         area_unref(m->area);
         return;
     }
     struct spare s = merged(m);
     count_spare_bytes((int64_t)m->size);
-    if (spares_n == MAPPING_SPARES_MAX)
-        (void)release(smallest_spare(), 0);
     spares[spares_n++] = s;
-    if (spare_bytes > MAPPING_SPARE_BYTES_MAX)
-        (void)mapping_release_spares(spare_bytes - MAPPING_SPARE_BYTES_MAX);
 }
 
 size_t mapping_count(void)
@@ -261,4 +267,37 @@ size_t mapping_release_spares(size_t bytes)
         bytes -= least(release(s, kept - (kept % mem_page_bytes())), bytes);
     }
     return bytes;
+}
+
+/* Returns how far `bytes` is above the level, in whole steps, and raises the level accordingly. */
+static size_t growth_above(size_t *level, size_t bytes, size_t step)
+{
+    size_t growth = bytes > *level ? (bytes - *level) / step * step : 0;
+    *level += growth;
+    return growth;
+}
+
+static bool try_purge_heap(size_t bytes_min)
+{
+    struct mem_stats heap;
+    mem_stats_read(&heap);
+    if (heap.dirty >= bytes_min)
+        heap_purge_later();
+    return heap.dirty >= bytes_min;
+}
+
+/* Below their recent peak, the other allocators probably reuse free pages of their own. */
+void mapping_balance(usec_t now)
+{
+    enum { RELEASE_STEP = 4 * 1024 * 1024, PURGE_STEP = 32 * 1024 * 1024 };
+    static size_t others_peak, own_level;
+    static usec_t peak_until;
+    size_t others = mem_used_without(used_bytes);
+    (void)mapping_release_spares(growth_above(&others_peak, others, RELEASE_STEP));
+    size_t own = used_bytes + spare_bytes;
+    own_level = least(own_level, own);
+    if ((growth_above(&own_level, own, PURGE_STEP) && try_purge_heap(PURGE_STEP)) || now >= peak_until) {
+        others_peak = others;
+        peak_until = now + MAPPING_SPARE_US;
+    }
 }

@@ -16,7 +16,7 @@
 #define MAPPING_SPARES_MAX      1024
 #define MAPPING_SPARE_BYTES_MAX ((size_t)1024 * 1024 * 1024) /* of all spares together */
 #define MAPPING_SPARE_US        ((usec_t)5000000)            /* Unused pages are kept for one or two such periods. */
-#define MAPPING_ZEROED_MAX      ((size_t)32 * 1024 * 1024)   /* Zeroing more at once would stall the loop. */
+#define MAPPING_ZEROED_MAX      ((size_t)32 * 1024 * 1024)   /* Even releasing more would stall the loop. */
 
 struct mapping {
     char *p;
@@ -45,3 +45,7 @@ void mapping_zero(struct mapping *, size_t from, size_t to);      /* The bytes a
 /* Both pass spares to a background thread (free_later.h). */
 void mapping_expire_spares(usec_t now);      /* does a bounded amount of work; call it several times per second */
 size_t mapping_release_spares(size_t bytes); /* returns how much of `bytes` they could not cover */
+
+/* Mappings and the other allocators cannot use each other's free pages. This releases spares as the others grow, and
+ * the free pages of the heap as mappings grow. It is cheap enough for each loop iteration. */
+void mapping_balance(usec_t now);

@@ -1,12 +1,12 @@
 /* See mapping_area.h. */
 #include "common/mapping_area.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/work.h"
 
 #define PAGE      ((size_t)4096) /* The pages of the system may be larger. */
@@ -42,6 +42,11 @@ void area_unref(struct area *a)
 {
     if (a && --a->refs == 0)
         mem_free(a);
+}
+
+bool area_is_shared(const struct area *a)
+{
+    return a->refs > 1;
 }
 
 static struct pages pages_of(const struct area *a, const char *from, const char *to)
@@ -101,18 +106,36 @@ void area_populate(const struct area *a, const char *from, const char *to)
         mem_populate(a->p + (run.first * PAGE), (run.end - run.first) * PAGE);
 }
 
+/* Writing is usually the fastest way, and it spares the next owner the page faults. But a marked page can be absent, or
+ * protected after a fork, and then takes 100 times as long. So the pages that remain after BUDGET_US are released. */
 void area_zero(struct area *a, const char *from, const char *to)
 {
-    size_t offset = (size_t)(from - a->p);
-    for (struct pages rest = pages_of(a, from, to), run; next_run(a, &rest, true, &run);) {
-        size_t start = run.first * PAGE;
-        work_count(run.end - run.first);
-        if (start < offset) { /* The page keeps its mark for the bytes before the range. */
-            start = offset;
-            run.first++;
+    enum { PAGES_PER_CHECK = 64, BUDGET_US = 1000 };
+    struct pages rest = pages_of(a, from, to), run;
+    size_t offset = (size_t)(from - a->p), unchecked = 0;
+    if (offset % PAGE && rest.first < rest.end) { /* This page keeps its mark for the bytes before the range. */
+        if (find(a, (struct pages){ rest.first, rest.first + 1 }, true) == rest.first)
+            memset(a->p + offset, 0, PAGE - (offset % PAGE));
+        rest.first++;
+    }
+    for (usec_t end = 0; next_run(a, &rest, true, &run);) {
+        if (unchecked >= PAGES_PER_CHECK) {
+            usec_t now = clock_monotonic_us();
+            end = end ? end : now + BUDGET_US;
+            unchecked = 0;
+            if (now >= end) {
+                run.end = rest.end;
+                mem_zero_by_release(a->p + (run.first * PAGE), (run.end - run.first) * PAGE);
+                set_marks(a, run, false);
+                return;
+            }
         }
-        memset(a->p + start, 0, (run.end * PAGE) - start);
+        if (run.end - run.first > PAGES_PER_CHECK)
+            rest.first = run.end = run.first + PAGES_PER_CHECK;
+        memset(a->p + (run.first * PAGE), 0, (run.end - run.first) * PAGE);
         set_marks(a, run, false);
+        unchecked += run.end - run.first;
+        work_count(run.end - run.first);
     }
 }
 

@@ -5,6 +5,7 @@
  * are given as addresses [from, to) within the area. */
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 
 struct area;
@@ -12,6 +13,7 @@ struct area;
 struct area *area_new(char *p, size_t size); /* All its pages are zero, and it has one reference. */
 struct area *area_ref(struct area *);
 void area_unref(struct area *); /* frees only the record; NULL is fine */
+bool area_is_shared(const struct area *); /* It has more than one reference. */
 /* For pages that were moved to the start of `target`. */
 void area_copy_marks(struct area *target, const struct area *source, const char *from, const char *to);
 

@@ -519,6 +519,7 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
         d->next_collapse = now + CHECK_US + ((usec_t)(mem_used() / MIB) * 500); /* It examines all chunks. */
         slab_collapse_full();
     }
+    mapping_balance(now);
     if (now >= d->next_slice) {
         if (d->paid_in_turn == 0)
             background_work(d, now);

@@ -1,10 +1,11 @@
 """Strings of several megabytes, whose memory is reused by the next such string (common/mapping.h)."""
 
 import random
+import resource
 
 import pytest
 
-from harness import wait_until
+from harness import pass_time, wait_until
 from test_defrag import MB, peak_resident, resident
 
 pytestmark = pytest.mark.ouro_only
@@ -87,3 +88,28 @@ def test_the_memory_bound_holds_while_values_drift_between_small_and_large(start
             for i in range(2 * limit // size):
                 assert c.cmd("SET", f"{phase}:{i}", "x" * int(size * rng.uniform(0.8, 1.2))) == b"OK"
     assert peak_resident(server) - empty <= 1.25 * limit
+
+
+def replace_all_data(c, total, sizes):
+    for size in sizes:
+        assert c.cmd("FLUSHALL", "SYNC") == b"OK"
+        value = b"x" * size
+        for key in range(total // size):
+            assert c.cmd("SET", key, value) == b"OK"
+
+
+def test_the_allocators_release_old_pages_while_values_of_another_size_are_written(start):
+    server, total = start(), 300 * MB
+    with server.raw() as c:
+        replace_all_data(c, total, [2 * MB, MB // 8] * 2)
+    assert peak_resident(server) < 1.7 * total
+
+
+def test_the_allocators_share_a_limited_address_space(start):
+    server, total = start(), 300 * MB
+    with open(f"/proc/{server.pid}/statm") as statm:
+        limit = int(statm.read().split()[0]) * resource.getpagesize() + 560 * MB
+    resource.prlimit(server.pid, resource.RLIMIT_AS, (limit, limit))
+    pass_time(0.2)  # The server reads the limit ten times per second.
+    with server.raw() as c:
+        replace_all_data(c, total, [2 * MB, MB // 8, 20 * MB])

@@ -237,6 +237,10 @@ Test(blob, values_beyond_the_limit_of_mappings_use_the_heap, .disabled = WITH_AS
     cr_expect_lt(mappings, BLOBS);
     blob_unref(filled((size_t)4 * MIB));
     wait_until_freed(1);
+    long before = page_faults();
+    struct blob *sparse = zeroed((size_t)15 * MIB);
+    cr_expect_lt(page_faults() - before, FEW_FAULTS);
+    blob_unref(sparse);
     struct blob *b = zeroed((size_t)4 * MIB);
     cr_expect(holds_only(b, 0) && mapping_count() == mappings);
     b = blob_try_extend(b, (struct blob_growth){ .n = (size_t)20 * MIB, .cap = (size_t)20 * MIB });

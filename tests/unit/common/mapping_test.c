@@ -7,6 +7,7 @@
 #include "common/alloc.h"
 #include "common/prng.h"
 #include "common/work.h"
+#include "page_faults.h"
 
 #define MIB ((size_t)1024 * 1024)
 
@@ -77,6 +78,30 @@ Test(mapping, zeroing_writes_only_the_pages_that_were_written)
         mapping_zero(&m, 0, m.size);
     cr_expect_eq(work_steps - before, 8);
     mapping_free(&m);
+}
+
+Test(mapping, marked_pages_that_are_absent_are_not_all_touched)
+{
+    struct mapping m = new_mapping(1024 * MIB, MAPPING_FIXED);
+    mapping_will_write(&m, 0, m.size);
+    m.p[m.size - 1] = m.p[100] = m.p[99] = 'x';
+    long before = page_faults();
+    mapping_zero(&m, 100, m.size);
+    cr_expect_lt(page_faults() - before, (long)(m.size / mem_page_bytes() / 4));
+    cr_expect(m.p[99] == 'x' && m.p[100] == 0 && m.p[m.size - 1] == 0);
+    mapping_free(&m);
+}
+
+Test(mapping, releasing_spares_does_not_touch_their_pages)
+{
+    static struct mapping all[MAPPING_SPARES_MAX];
+    for (size_t i = 0; i < MAPPING_SPARES_MAX; i++)
+        all[i] = new_mapping(2 * MIB, MAPPING_FIXED);
+    long before = page_faults();
+    for (size_t i = 0; i < MAPPING_SPARES_MAX; i++)
+        mapping_free(&all[i]);
+    (void)mapping_release_spares(SIZE_MAX);
+    cr_expect_lt(page_faults() - before, MAPPING_SPARES_MAX / 2);
 }
 
 Test(mapping, the_parts_of_a_spare_merge_again)
