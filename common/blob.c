@@ -7,7 +7,7 @@
  * The data of a blob above BLOB_HEAP_MAX is a mapping (mapping.h), because the general allocator would copy hundreds of
  * megabytes for one APPEND. So is that of a smaller bitmap with a large gap, because a mapping needs no zeroing. The
  * kernel limits the number of mappings. Blobs beyond that limit use the heap, and a background thread frees the large
- * ones (free_later.h). */
+ * ones (free_later.h). With a limit on the address space, the same applies to all blobs below MEM_REUSED_MAX. */
 #include "common/blob.h"
 
 #include "common/alloc.h"

@@ -57,7 +57,7 @@ static void cut(struct spare *s, size_t bytes)
         remove_spare(s);
 }
 
-/* Releases all but the first `kept` bytes of a spare, and returns how many that were. */
+/* Releases all but the first `kept` bytes of a spare, and returns the number of bytes released. */
 static size_t release(struct spare *s, size_t kept)
 {
     size_t bytes = s->size - kept;
@@ -179,8 +179,8 @@ bool mapping_try_grow(struct mapping *m, size_t size, enum mapping_use use)
     return try_extend(m, next && is_usable(next, size - m->size, use) ? next : NULL, size);
 }
 
-/* Merges the range of a freed mapping with the adjacent spares, which it removes. The spare that follows keeps its age.
- * Otherwise a small value that is replaced all the time would keep a large spare forever. */
+/* Merges the range of a freed mapping with the adjacent spares, which it removes. They keep their age. Otherwise
+ * a small value that is freed now and then would keep a large spare forever. */
 static struct spare merged(const struct mapping *m)
 {
     struct spare s = { .p = m->p, .size = m->size, .area = m->area, .since = clock_monotonic_us() };
@@ -195,7 +195,8 @@ static struct spare merged(const struct mapping *m)
     if (before) {
         s.p = before->p;
         s.is_rest = before->is_rest;
-        s.used += s.used ? before->size : 0;
+        s.since = before->since < s.since ? before->since : s.since;
+        s.used = before->used + (before->used == before->size ? s.used : 0);
         s.size += before->size;
         remove_spare(before);
     }
@@ -277,13 +278,12 @@ static size_t growth_above(size_t *level, size_t bytes, size_t step)
     return growth;
 }
 
-static bool try_purge_heap(size_t bytes_min)
+static void purge_heap(size_t bytes_min)
 {
     struct mem_stats heap;
     mem_stats_read(&heap);
     if (heap.dirty >= bytes_min)
         heap_purge_later();
-    return heap.dirty >= bytes_min;
 }
 
 /* Below their recent peak, the other allocators probably reuse free pages of their own. */
@@ -296,7 +296,10 @@ void mapping_balance(usec_t now)
     (void)mapping_release_spares(growth_above(&others_peak, others, RELEASE_STEP));
     size_t own = used_bytes + spare_bytes;
     own_level = least(own_level, own);
-    if ((growth_above(&own_level, own, PURGE_STEP) && try_purge_heap(PURGE_STEP)) || now >= peak_until) {
+    bool has_grown = growth_above(&own_level, own, PURGE_STEP) > 0;
+    if (has_grown)
+        purge_heap(PURGE_STEP);
+    if (has_grown || now >= peak_until) {
         others_peak = others;
         peak_until = now + MAPPING_SPARE_US;
     }

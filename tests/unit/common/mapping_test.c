@@ -82,13 +82,26 @@ Test(mapping, zeroing_writes_only_the_pages_that_were_written)
 
 Test(mapping, marked_pages_that_are_absent_are_not_all_touched)
 {
-    struct mapping m = new_mapping(1024 * MIB, MAPPING_FIXED);
-    mapping_will_write(&m, 0, m.size);
-    m.p[m.size - 1] = m.p[100] = m.p[99] = 'x';
+    (void)leave_spare(1024 * MIB);
+    struct mapping m = new_mapping(1023 * MIB, MAPPING_FIXED), neighbor = new_mapping(MIB, MAPPING_FIXED);
+    cr_assert_eq(neighbor.p, m.p + m.size);
+    m.p[m.size - 1] = m.p[100] = m.p[99] = neighbor.p[0] = 'x';
     long before = page_faults();
     mapping_zero(&m, 100, m.size);
     cr_expect_lt(page_faults() - before, (long)(m.size / mem_page_bytes() / 4));
-    cr_expect(m.p[99] == 'x' && m.p[100] == 0 && m.p[m.size - 1] == 0);
+    cr_expect(m.p[99] == 'x' && m.p[100] == 0 && m.p[m.size - 1] == 0 && neighbor.p[0] == 'x');
+    mapping_free(&m);
+    mapping_free(&neighbor);
+}
+
+Test(mapping, zeroing_by_release_keeps_the_adjacent_bytes)
+{
+    struct mapping m = new_mapping(MIB, MAPPING_FIXED);
+    for (size_t n = 1; n < MIB / 2; n *= 3) {
+        char *gap = (char *)memset(m.p, 'x', m.size) + 4000;
+        mem_zero_by_release(gap, n);
+        cr_expect(gap[-1] == 'x' && gap[0] == 0 && memcmp(gap, gap + 1, n - 1) == 0 && gap[n] == 'x');
+    }
     mapping_free(&m);
 }
 
@@ -117,15 +130,33 @@ Test(mapping, the_parts_of_a_spare_merge_again)
     cr_expect_eq(mapping_release_spares(7 * MIB), MIB);
 }
 
+/* Returns a time at which the existing spares have expired, and later ones have not. */
+static usec_t one_period_from_just_before(void)
+{
+    usec_t now = clock_monotonic_us();
+    while (clock_monotonic_us() == now)
+        ;
+    return now + MAPPING_SPARE_US;
+}
+
 Test(mapping, a_small_value_that_is_replaced_all_the_time_does_not_keep_a_large_spare)
 {
     char *spare = leave_spare(64 * MIB);
-    usec_t expiry = clock_monotonic_us() + MAPPING_SPARE_US;
-    while (clock_monotonic_us() + MAPPING_SPARE_US <= expiry)
-        ;
+    usec_t expiry = one_period_from_just_before();
     cr_expect(is_reused(new_mapping(2 * MIB, MAPPING_FIXED), spare));
     mapping_expire_spares(expiry);
     cr_expect_eq(mapping_release_spares(64 * MIB), 62 * MIB);
+}
+
+Test(mapping, values_that_are_freed_one_after_another_do_not_keep_the_first_one_resident)
+{
+    (void)leave_spare(4 * MIB);
+    struct mapping first = new_mapping(2 * MIB, MAPPING_FIXED), second = new_mapping(2 * MIB, MAPPING_FIXED);
+    mapping_free(&first);
+    usec_t expiry = one_period_from_just_before();
+    mapping_free(&second);
+    mapping_expire_spares(expiry);
+    cr_expect_geq(mapping_release_spares(4 * MIB), 2 * MIB);
 }
 
 Test(mapping, a_spare_expires_after_its_period)
