@@ -252,8 +252,9 @@ def preempted(tmp_path_factory):
 
 
 def zeros(key, size):
-    """A short request that stores a large value, so that a pipeline of them leaves no time for background work."""
-    return ["SETRANGE", key, size - 1, "x"]
+    """A short request that stores a large value, so that a pipeline of them leaves no time for background work. It
+    writes to each page, because the others would not become resident."""
+    return ["BITFIELD", key, *(word for at in range(size - 1, 0, -4096) for word in ("SET", "u8", 8 * at, 1))]
 
 
 def run_all(c, *requests):
@@ -268,7 +269,8 @@ def test_the_bound_holds_without_cpu_time_while_large_values_displace_small_keys
     empty = resident(s)
     with s.raw() as c:
         c.cmd("DEBUG", "POPULATE", limit // (small + 40), "key", small)
-        assert set(run_all(c, *(zeros(i, large) for i in range(limit // large)))) == {large}
+        replies = run_all(c, *(zeros(i, large) for i in range(limit // large)))
+        assert {old for reply in replies for old in reply} == {0}
     assert peak_resident(s) - empty <= 1.25 * limit
 
 

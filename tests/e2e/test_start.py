@@ -523,6 +523,7 @@ def test_the_loop_and_its_threads_stay_on_their_cpus(start):
         with s.raw() as c:
             c.cmd("SET", "big", "x" * 30000000)
             c.cmd("UNLINK", "big")
+            c.cmd("MEMORY", "PURGE")
         wait_until(lambda s=s: "blob_free" in _cpus_of_threads(s), 5, what="the thread that frees")
         cpus = _cpus_of_threads(s)
         assert os.sched_getaffinity(s.pid) == {first}
