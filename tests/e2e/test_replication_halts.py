@@ -348,6 +348,7 @@ def test_commands_for_keys_that_were_skipped_are_omitted(start):
 
     master = FakeMaster(talk)
     replica = start(["--rdb-skip-unsupported-keys", "yes"] + of_master(master.port))
+    linked(replica)
     wait_until(lambda: replica.redis().get("b") == b"2", what=replica.output()[-1500:])
     state = info(replica)
     assert (state["master_link_status"], state["slave_priority"], master.connections) == ("up", LAST_CHOICE, 1)
