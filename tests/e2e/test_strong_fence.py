@@ -189,6 +189,7 @@ def test_a_stall_causes_backpressure(shard: list[Server]) -> None:
             with pytest.raises(socket.timeout):
                 while sent < 1 << 28:
                     sent += c.socket.send(batch[sent % len(batch):])
+                pytest.fail(f"The master read everything: {master.info('all')}\n{master.output()[-2000:]}")
             assert int(master.info("replication")["strong_held_bytes"]) < 1 << 20
         c.exactly(b"+OK\r\n" * (sent // len(request)), timeout=30)
 
