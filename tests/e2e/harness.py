@@ -282,11 +282,15 @@ class Server:
         # load preloaded libraries too, and a caller that does not wait expects the process to be the server at once.
         if SETPRIV and wait and not self.preexec and not self.launcher and "LD_PRELOAD" not in self.env:
             argv, before_exec = [SETPRIV, "--pdeathsig", "KILL", *argv], None
+        # When the shell that started the tests in the background exits, their process group is orphaned, and the kernel
+        # resumes its stopped processes. The server therefore gets its own group, unless a launcher or `preexec` might
+        # clear the parent-death signal. Such a server must end when the group of the tests is killed.
+        group = None if self.launcher or self.preexec else 0
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
             self.process = subprocess.Popen(argv, stdin=subprocess.PIPE if self.stdin is not None
                                             else subprocess.DEVNULL,
                                             stdout=out, stderr=err, cwd=self.dir, env=self.env,
-                                            preexec_fn=before_exec)
+                                            preexec_fn=before_exec, process_group=group)
         if self.stdin is not None:
             self.process.stdin.write(self.stdin.format(port=self.port, dir=self.dir).encode())
             self.process.stdin.close()

@@ -17,7 +17,7 @@ import xml.dom.minidom
 
 import pytest
 
-from harness import free_port, free_ports, pass_time, wait_until
+from harness import die_with_parent, free_port, free_ports, pass_time, wait_until
 from replication_harness import FAST, linked, of_master
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -38,7 +38,8 @@ class Server:
         self.process = subprocess.Popen(
             [program("OURO_SERVER", ROOT / "build/ouro-server"), "--port", str(self.port), "--bind", "127.0.0.1",
              "--unixsocket", self.socket, "--save", "", "--appendonly", "no", "--dir", str(folder)],
-            stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL)
+            stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL, preexec_fn=die_with_parent,
+            process_group=0)    # See Server.start in harness.py.
         wait_until(self.answers, what="the server answers")
 
     def answers(self):
