@@ -54,7 +54,7 @@ def start_shard(start: Start, replicas: int = 1, timeout_ms: int = 1000, args: S
 
 @contextlib.contextmanager
 def stopped(server: Server) -> Iterator[None]:
-    """Suspends the process for the duration of the block."""
+    """Suspends the process for the duration of the block, and fails if something else resumes it."""
     def is_stopped() -> bool:
         with open("/proc/%d/stat" % server.pid, encoding="ascii") as f:
             return f.read().rsplit(")", 1)[1].split()[0] == "T"
@@ -64,7 +64,9 @@ def stopped(server: Server) -> Iterator[None]:
         yield
     finally:
         if server.alive():
+            still_stopped = is_stopped()
             server.send_signal(signal.SIGCONT)
+            assert still_stopped, "the server was resumed before the end of the block"
 
 
 def kill(server: Server) -> None:

@@ -2,6 +2,7 @@
 
 The tests stop the replica of a shard with a long timeout, so that nothing is committed until they resume it."""
 
+import select
 import socket
 from typing import Any, Iterator
 
@@ -179,6 +180,14 @@ def test_a_committed_reply_leaves_while_a_large_one_behind_it_is_held(shard: lis
         assert c.read() == value
 
 
+def describe(master: Server, c: Raw) -> str:
+    """Shows whether the requests of a client were acknowledged, refused, buffered or dropped, and why."""
+    replies = c.socket.recv(200) if select.select([c.socket], [], [], 0)[0] else None
+    with master.raw() as admin:
+        clients = admin.cmd("CLIENT", "LIST").decode()
+    return f"First replies: {replies!r}\n{clients}{master.info('all')}\n{master.output()[-2000:]}"
+
+
 def test_a_stall_causes_backpressure(shard: list[Server]) -> None:
     master, replica = shard
     request = encode(["SET", "k", "v" * 10000])
@@ -189,7 +198,7 @@ def test_a_stall_causes_backpressure(shard: list[Server]) -> None:
             with pytest.raises(socket.timeout):
                 while sent < 1 << 28:
                     sent += c.socket.send(batch[sent % len(batch):])
-                pytest.fail(f"The master read everything: {master.info('all')}\n{master.output()[-2000:]}")
+                pytest.fail(f"The master read everything.\n{describe(master, c)}\n{replica.output()[-2000:]}")
             assert int(master.info("replication")["strong_held_bytes"]) < 1 << 20
         c.exactly(b"+OK\r\n" * (sent // len(request)), timeout=30)
 

@@ -115,7 +115,7 @@ def test_a_master_that_restarts_at_once_is_replaced_and_sigterm_hands_over(start
         replica.may_die = True
         replica.send_signal(signal.SIGTERM)
         replica.wait_exit()
-        assert "A replica has taken over" in replica.log()
+        assert "A replica has taken over" in replica.log(), replica.log()
         wait_fields(master, strong_state="master")
         wait_value(master, b"second")
 
