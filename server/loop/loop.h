@@ -135,6 +135,7 @@ struct conn {
     uint8_t tail_n; /* bytes that are sure to follow them */
     char tail[2];   /* and where they go */
     int err;        /* why it ends */
+    char *behind;   /* uring: replaces `tail` in a batched receive; otherwise NULL */
     struct conn *timed_prev, *timed_next;
     usec_t deadline;
     struct listener *listener; /* a unix listener's, for the name; counted */

@@ -10,7 +10,8 @@
  *     RECV_MULTI   the normal state
  *     RECV_ONE     one provided buffer, then ends: for connections that send large values, which
  *                  would have to cancel a multishot before each receive into place
- *     RECV_INTO    straight into the owner's memory (conn_recv_into), until all of it came
+ *     RECV_INTO    straight into the owner's memory (conn_recv_into), until all of it came; a batched one
+ *                  takes only what has arrived, including the first bytes behind the value
  *     a send       one piece as SEND, several as SENDMSG; short ones are continued
  *
  * The completion of a send would end the wait at once and cost another iteration. So a reply that needs no further
@@ -67,8 +68,10 @@ struct uring {
     unsigned n_iovs, n_msgs;
     struct iovec iovs[URING_IOVS];
     struct msghdr msgs[URING_MSGS];
-    char *direct; /* DIRECT_ROOM bytes for receive_directly, in use until execute has returned; allocated on demand */
+    char *direct; /* DIRECT_ROOM bytes for direct_room, in use until execute has returned; allocated on demand */
     size_t direct_used;
+    unsigned n_batched; /* receives that may still write to `direct` */
+    bool may_batch;
     bool may_send_quietly, has_unsettled;
     unsigned n_quiet;
     uint64_t quiet[QUIET_MAX]; /* tags of the quiet sends since the last settle_quiet_sends */
@@ -181,16 +184,18 @@ static void prepare_into(struct conn *c)
 {
     struct uring *u = c->io->backend;
     size_t n = c->into_n < LOOP_INTO_MAX ? c->into_n : LOOP_INTO_MAX;
-    bool with_tail = c->tail_n && n == c->into_n;
+    struct iovec tail = c->behind ? (struct iovec){ c->behind, LARGE_HEADER } : (struct iovec){ c->tail, c->tail_n };
+    bool with_tail = tail.iov_len && n == c->into_n;
+    int flags = c->behind ? MSG_DONTWAIT : MSG_WAITALL;
     while (with_tail && scratch_is_full(u))
         enter(c->io, 0, NULL);
     struct io_uring_sqe *sqe = sqe_get(c->io);
     if (with_tail) {
         u->iovs[u->n_iovs] = (struct iovec){ c->into, n };
-        u->iovs[u->n_iovs + 1] = (struct iovec){ c->tail, c->tail_n };
-        io_uring_prep_recvmsg(sqe, c->fd, scratch_msg(u, 2), MSG_WAITALL);
+        u->iovs[u->n_iovs + 1] = tail;
+        io_uring_prep_recvmsg(sqe, c->fd, scratch_msg(u, 2), (unsigned)flags);
     } else {
-        io_uring_prep_recv(sqe, c->fd, c->into, n, MSG_WAITALL);
+        io_uring_prep_recv(sqe, c->fd, c->into, n, flags);
     }
     set_tag(c->io, sqe, conn_tag(c, OP_RECV));
     c->flags |= CONN_INTO_BUSY;
@@ -243,10 +248,22 @@ static void attend_receive(struct conn *c)
 
 static void receive_ended(struct conn *c)
 {
+    struct uring *u = c->io->backend;
+    u->n_batched -= c->behind != NULL;
+    c->behind = NULL;
     c->recv_kind = RECV_NONE;
     c->flags &= ~(uint32_t)CONN_INTO_BUSY;
     c->inflight--;
     conn_attend(c);
+}
+
+/* Returns memory for `n` bytes of input, or NULL. The caller adds what it keeps to `direct_used`. */
+static char *direct_room(struct uring *u, size_t n)
+{
+    if (u->direct_used + n > DIRECT_ROOM)
+        return NULL;
+    u->direct = u->direct ? u->direct : mem_alloc(DIRECT_ROOM);
+    return u->direct + u->direct_used;
 }
 
 /* Receives without the ring: the rest of a large value into place, and up to `room` bytes behind it. No other receive
@@ -254,10 +271,9 @@ static void receive_ended(struct conn *c)
 static size_t receive_directly(struct conn *c, size_t room)
 {
     struct uring *u = c->io->backend;
-    if (u->direct_used + room > DIRECT_ROOM)
+    char *behind = direct_room(u, room);
+    if (!behind)
         return 0;
-    u->direct = u->direct ? u->direct : mem_alloc(DIRECT_ROOM);
-    char *behind = u->direct + u->direct_used;
     size_t placed = c->into_n < LOOP_INTO_MAX ? c->into_n : LOOP_INTO_MAX;
     struct iovec iov[2] = { { c->into, placed }, { behind, placed == c->into_n ? room : 0 } };
     ssize_t n = recvmsg(c->fd, &(struct msghdr){ .msg_iov = iov, .msg_iovlen = 2 }, MSG_DONTWAIT);
@@ -281,12 +297,28 @@ static void receive_large(struct conn *c)
     while (n && total < LARGE_DIRECT && recv_wanted(c) == RECV_INTO);
 }
 
-static void on_input(struct conn *c, size_t n, bool into, unsigned cqe_flags)
+/* If other connections have input, too, one system call in uring_collect receives the large values of all of them. */
+static bool batch_large(struct conn *c)
 {
     struct uring *u = c->io->backend;
-    bool was_placing = c->into_n > 0;
+    if (!u->may_batch || (u->n_batched == 0 && io_uring_cq_ready(&u->ring) == 0))
+        return false;
+    c->behind = direct_room(u, LARGE_HEADER);
+    if (!c->behind)
+        return false;
+    u->direct_used += LARGE_HEADER;
+    u->n_batched++;
+    arm_receive(c, RECV_INTO);
+    return true;
+}
+
+/* `tail` has the bytes that did not fit into place. It is NULL if the input is in a provided buffer. */
+static void on_input(struct conn *c, size_t n, const char *tail, unsigned cqe_flags)
+{
+    struct uring *u = c->io->backend;
+    bool into = tail != NULL, was_placing = c->into_n > 0;
     if (into)
-        (void)conn_placed(c, n, c->tail);
+        (void)conn_placed(c, n, tail);
     else
         (void)conn_deliver(c, buf_ring_at(&u->bufs, cqe_flags >> IORING_CQE_BUFFER_SHIFT), n);
     if (c->into_n && !was_placing)
@@ -298,18 +330,19 @@ static void on_input(struct conn *c, size_t n, bool into, unsigned cqe_flags)
         if (!into && n == LOOP_BUF_BYTES && next == RECV_ONE && !c->into_n)
             (void)receive_directly(c, PACED_BYTES);
     } else if ((cqe_flags & IORING_CQE_F_SOCK_NONEMPTY) && (next == RECV_INTO || (into && next == RECV_ONE))) {
-        receive_large(c);
+        if (next != RECV_INTO || !batch_large(c))
+            receive_large(c);
     }
 }
 
 static void on_receive(struct conn *c, int res, unsigned cqe_flags)
 {
     struct uring *u = c->io->backend;
-    bool into = c->recv_kind == RECV_INTO;
+    const char *tail = c->recv_kind != RECV_INTO ? NULL : c->behind ? c->behind : c->tail;
     if (!(cqe_flags & IORING_CQE_F_MORE))
         receive_ended(c);
     if (res > 0) {
-        on_input(c, (size_t)res, into, cqe_flags);
+        on_input(c, (size_t)res, tail, cqe_flags);
     } else if (res == 0) {
         if (conn_reads(c)) /* else it is told again, when that is read on */
             conn_eof(c);
@@ -581,7 +614,7 @@ static void on_completion(struct io *io, const struct io_uring_cqe *cqe)
     }
 }
 
-static void uring_collect(struct io *io)
+static void take_completions(struct io *io)
 {
     struct uring *u = io->backend;
     for (unsigned n = io_uring_cq_ready(&u->ring); n > 0; n--) {
@@ -593,6 +626,18 @@ static void uring_collect(struct io *io)
         on_completion(io, &cqe);
         if (io->gathered >= LOOP_GATHER_BYTES)
             loop_execute(io);
+    }
+}
+
+static void uring_collect(struct io *io)
+{
+    struct uring *u = io->backend;
+    u->may_batch = true;
+    take_completions(io);
+    u->may_batch = false;
+    if (u->n_batched) {
+        enter(io, 0, NULL);
+        take_completions(io);
     }
 }
 
@@ -632,7 +677,8 @@ static void retire_buffer(struct uring *u, unsigned id)
 static void uring_executed(struct io *io)
 {
     struct uring *u = io->backend;
-    u->direct_used = 0;
+    if (u->n_batched == 0)
+        u->direct_used = 0;
     if (!u->n_lent && !u->ran_dry)
         return;
     for (unsigned i = u->n_lent; i > 0; i--) {

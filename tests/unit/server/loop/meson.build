@@ -1,6 +1,6 @@
 # One executable a file, so that a crash names its module.
-foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'loop', 'out', 'pause', 'probe', 'process',
-                'symbols', 'system']
+foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'large', 'loop', 'out', 'pause', 'probe',
+                'process', 'symbols', 'system']
     test('server/loop/' + name,
         executable('server_loop_' + name + '_test', name + '_test.c', 'harness.c',
             dependencies: [loop_dep, dependency('criterion'), dependency('threads')]),
@@ -10,7 +10,7 @@ foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'loop', 'out',
 endforeach
 # The same tests through TLS.
 if openssl_dep.found()
-  foreach name : ['conn', 'handshakes', 'out', 'pause']
+  foreach name : ['conn', 'handshakes', 'large', 'out', 'pause']
     test('server/loop/' + name + '_tls',
         executable('server_loop_' + name + '_tls_test', name + '_test.c', 'harness.c', c_args: '-DSECURE',
             dependencies: [loop_dep, certificates_dep, dependency('criterion'), dependency('threads')]),
