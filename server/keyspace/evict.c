@@ -15,7 +15,7 @@
 #define SAMPLES_MAX 64
 #define VOLATILE_BUCKETS                                                                           \
     32 /* looked through for volatile keys before asking the segments that have some */
-#define CLOCK_EVERY 16 /* evictions */
+#define CLOCK_EVERY 16 /* evictions, or retries of their searches */
 #define LAZYFREE_SLICE_US 200
 #define SEARCH_RETRIES    64
 
@@ -366,11 +366,13 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
 {
     usec_t limit = tenacity_us(ks->config->maxmemory_eviction_tenacity);
     int64_t before = ks->hook_bytes;
-    bool was_slow = false;
-    for (unsigned n = 1; ks_over_limit(ks, with_messages(ks, not_counted, before)); n++) {
-        if ((n % CLOCK_EVERY == 0 || was_slow || ks->garbage) && policy_can_make_room(ks) &&
-            is_time_up(ks, with_messages(ks, not_counted, before), clock_us() - start, limit))
-            return EVICT_RUNNING;
+    for (unsigned steps = 1; ks_over_limit(ks, with_messages(ks, not_counted, before)); steps++) {
+        if (steps >= CLOCK_EVERY || ks->garbage) {
+            if (policy_can_make_room(ks) &&
+                is_time_up(ks, with_messages(ks, not_counted, before), clock_us() - start, limit))
+                return EVICT_RUNNING;
+            steps = 0;
+        }
         if (ks->garbage) { /* what was evicted lazily counts until it is freed */
             (void)ks_lazyfree_step(ks, clock_us, LAZYFREE_SLICE_US);
             continue;
@@ -379,7 +381,7 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
         enum search_result search = find_victim(ks, &v);
         if (search == SEARCH_FAILED)
             return EVICT_FAIL;
-        was_slow = ks->evict_retries < SEARCH_RETRIES / 2;
+        steps += SEARCH_RETRIES - ks->evict_retries;
         if (search == SEARCH_FOUND)
             db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
     }

@@ -275,6 +275,24 @@ Test(evict, volatile_ttl_evicts_early_keys_without_first_correcting_all_outdated
         cr_assert(ks_exists(fx.db, number_key(text, i)));
 }
 
+Test(evict, corrections_of_several_searches_add_up_before_the_clock_is_read)
+{
+    enum { KEPT_EVERY = 10, EVICTED = 1000 }; /* A search has to correct the times of the keys in between. */
+    char text[24];
+    for (uint64_t i = 0; i < REFRESHED; i++)
+        ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, START + 10000 + (msec_t)i);
+    for (uint64_t i = 0; i < REFRESHED; i++)
+        if (i % KEPT_EVERY)
+            ks_set_string(fx.db, number_key(text, i), BYTES("v"), 0, START + 900000);
+    fx.config.maxmemory = 1;
+    fx.config.maxmemory_eviction_tenacity = 10;
+    fx.config.maxmemory_policy = POLICY_VOLATILE_TTL;
+    uint64_t slices = 0;
+    for (; ks_stats(fx.ks)->evicted < EVICTED; slices++)
+        cr_assert_eq(ks_evict(fx.ks, 0, slow_clock), EVICT_RUNNING);
+    cr_expect_gt(slices, EVICTED * 3 / 10);
+}
+
 static void expect_slow_search(int policy)
 {
     fx.config.maxmemory_policy = policy;
