@@ -64,6 +64,7 @@ struct uring {
     bool ran_dry;
     unsigned large_heirs; /* that are left */
     uint64_t wake_count;
+    unsigned n_awaited; /* completions in the ring that were already there when the wait ended */
     unsigned n_ops; /* in the kernel, except cancels and quiet sends */
     unsigned n_iovs, n_msgs;
     struct iovec iovs[URING_IOVS];
@@ -561,6 +562,7 @@ static void uring_wait(struct io *io, usec_t timeout)
         enter(io, 0, NULL); /* It has probably slept, and the other clients that got replies may have sent more, too. */
     settle_quiet_sends(io);
     u->has_unsettled = u->n_quiet > 0;
+    u->n_awaited = io_uring_cq_ready(&u->ring);
 }
 
 static void on_conn(struct io *io, const struct io_uring_cqe *cqe)
@@ -607,6 +609,8 @@ static void on_completion(struct io *io, const struct io_uring_cqe *cqe)
         break;
     case OP_WAKE:
         arm_wake(io);
+        if (u->n_awaited == 0) /* after_wait may have run before the wakeup, so it needs another iteration */
+            io_wake(io);
         break;
     case OP_NONE:
     case OP_IGNORED:
@@ -624,6 +628,7 @@ static void take_completions(struct io *io)
         struct io_uring_cqe cqe = *ready;
         io_uring_cqe_seen(&u->ring, ready); /* handlers may submit, which may complete more */
         on_completion(io, &cqe);
+        u->n_awaited -= u->n_awaited > 0;
         if (io->gathered >= LOOP_GATHER_BYTES)
             loop_execute(io);
     }

@@ -1,7 +1,10 @@
 /* Large values that are received into the owner's memory, over both backends.
  *
- * A frame is "B", ten digits, that many bytes and possibly CRLF. The reply is "k" if it is intact, and "!" otherwise. */
+ * A frame is "B", ten digits, that many bytes and possibly CRLF. The reply is "k" if it is intact, or else "!". */
 #include "tests/unit/server/loop/harness.h"
+
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 
 #define MB     ((size_t)1024 * 1024)
 #define HEADER 11
@@ -235,11 +238,12 @@ static void hold_loop(struct world *w)
 }
 
 /* Connects clients that have sent large values before. Each then sends another one, with a small one behind it. */
-static void send_together(struct world *w, int fds[CLIENTS])
+static void send_together(struct world *w, int *fds, int n)
 {
     char got;
-    for (int i = 0; i < CLIENTS; i++) {
+    for (int i = 0; i < n; i++) {
         fds[i] = dial(w);
+        CHECK(w, setsockopt(fds[i], IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int)) == 0);
         for (int j = 0; j < 2; j++) {
             send_frame(w, fds[i], VALUE, MB, 0);
             CHECK(w, recv_n(fds[i], &got, 1) == 1 && got == 'k');
@@ -248,7 +252,7 @@ static void send_together(struct world *w, int fds[CLIENTS])
     atomic_store(&w->step, HOLD_WANTED);
     io_wake(w->io);
     CHECK(w, wait_for(&w->step, HOLDING));
-    for (int i = 0; i < CLIENTS; i++) {
+    for (int i = 0; i < n; i++) {
         send_frame(w, fds[i], VALUE + (size_t)i, MB, 0);
         send_frame(w, fds[i], 1 + (size_t)i, MB, 0);
     }
@@ -259,7 +263,7 @@ static void script_together(struct world *w)
 {
     int fds[CLIENTS];
     char got[2];
-    send_together(w, fds);
+    send_together(w, fds, CLIENTS);
     for (int i = 0; i < CLIENTS; i++)
         CHECK(w, recv_n(fds[i], got, 2) == 2 && memcmp(got, "kk", 2) == 0);
     for (int i = 0; i < CLIENTS; i++)
@@ -298,7 +302,7 @@ static void script_closed_together(struct world *w)
 {
     int fds[CLIENTS];
     char got[2];
-    send_together(w, fds);
+    send_together(w, fds, CLIENTS);
     for (int i = 0; i < CLIENTS; i++) {
         CHECK(w, memcmp(got, "kk", recv_n(fds[i], got, 2)) == 0);
         close(fds[i]);
@@ -316,5 +320,50 @@ BOTH(large, a_connection_can_be_closed_before_its_value_is_received)
     world_run(w, script_closed_together);
     for (int i = 0; i < CLIENTS; i++)
         cr_assert_eq(w->peers[i]->closed, 1);
+}
+
+static atomic_int result_ready, result_seen;
+
+/* Acts like a thread that finishes its work while the loop is receiving. */
+static void wake_during_input(struct peer *p, struct bytes b)
+{
+    if (syscalls_at_hold && !atomic_exchange(&result_ready, 1))
+        io_wake(p->w->io);
+    take_frames(p, b);
+}
+
+static void look_for_result(struct world *w)
+{
+    (void)w;
+    atomic_store(&result_seen, atomic_load(&result_ready));
+}
+
+/* Without replies, nothing but the wakeup can start the next iteration. */
+static void hold_replies(struct world *w)
+{
+    for (int i = 0; syscalls_at_hold && i < w->n_peers; i++)
+        if (w->peers[i]->conn)
+            conn_hold_output(w->peers[i]->conn, true);
+    hold_loop(w);
+}
+
+static void script_wake_together(struct world *w)
+{
+    enum { FEW = 3 }; /* so that one iteration receives all of the input */
+    int fds[FEW];
+    send_together(w, fds, FEW);
+    CHECK(w, wait_for(&result_seen, 1));
+    for (int i = 0; i < FEW; i++)
+        close(fds[i]);
+}
+
+BOTH(large, a_wakeup_during_the_input_starts_another_iteration)
+{
+    w->crlf = true;
+    w->on_input = wake_during_input;
+    w->on_placed = frame_placed;
+    w->on_turn = hold_replies;
+    w->after_wait = look_for_result;
+    world_run(w, script_wake_together);
 }
 #endif
