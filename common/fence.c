@@ -29,6 +29,16 @@ static void grow(struct fence *f)
     f->cap = cap;
 }
 
+static void hold(struct fence *f, const struct fence_state *s, uint64_t conn, struct fence_output *o, size_t bytes)
+{
+    if (f->n == f->cap)
+        grow(f);
+    *entry_at(f, f->n++) = (struct fence_entry){ conn, bytes, s->offset, s->now };
+    f->bytes += bytes;
+    o->held += bytes;
+    o->entries++;
+}
+
 void fence_submit(struct fence *f, const struct fence_state *s, uint64_t conn, struct fence_output *o, size_t unsent)
 {
     ASSERT(o->cleared + o->held <= unsent);
@@ -41,12 +51,13 @@ void fence_submit(struct fence *f, const struct fence_state *s, uint64_t conn, s
         o->cleared = unsent;
         return;
     }
-    if (f->n == f->cap)
-        grow(f);
-    *entry_at(f, f->n++) = (struct fence_entry){ conn, bytes, s->offset, s->now };
-    f->bytes += bytes;
-    o->held += bytes;
-    o->entries++;
+    hold(f, s, conn, o, bytes);
+}
+
+void fence_submit_unanswered(struct fence *f, const struct fence_state *s, uint64_t conn, struct fence_output *o)
+{
+    if (!fence_is_open(s))
+        hold(f, s, conn, o, 0);
 }
 
 bool fence_drop(struct fence *f, struct fence_entry *ret_entry)

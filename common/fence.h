@@ -66,9 +66,11 @@ static inline bool fence_is_open(const struct fence_state *s)
 
 /* Clears or queues the new output of a connection that has `unsent` bytes in all. */
 void fence_submit(struct fence *, const struct fence_state *, uint64_t conn, struct fence_output *, size_t unsent);
+/* Queues an entry of zero bytes for requests that had no reply, so that the connection's limits apply to them too. */
+void fence_submit_unanswered(struct fence *, const struct fence_state *, uint64_t conn, struct fence_output *);
 /* Removes the oldest entry if its output may leave. Entries with an unknown offset first take the state's. */
 bool fence_release(struct fence *, const struct fence_state *, struct fence_entry *ret_entry);
-/* Removes the oldest entry, whose connection must be closed. Returns false if there is none. */
+/* Removes the oldest entry, whose connection must be closed if it has bytes. Returns false if there is none. */
 bool fence_drop(struct fence *, struct fence_entry *ret_entry);
 
 /* Clears the output of an entry that fence_release returned. */

@@ -219,6 +219,8 @@ void io_fence_end(struct io *); /* closes the connections that have fenced outpu
 /* The output written since conn_out_bytes was `from` reveals no data. Returns false if it has to wait nevertheless,
  * behind earlier output. */
 bool conn_exempt_output(struct conn *, size_t from);
+/* A request that may touch data gets no reply. It counts toward the limits on input as if its reply were held. */
+void conn_note_unanswered(struct conn *);
 struct io_fence_stats {
     uint64_t conns, bytes; /* with held output, and its size */
     uint64_t aborted;      /* connections that were closed with held output */

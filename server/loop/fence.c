@@ -23,7 +23,7 @@ static void throttle(struct conn *c, const struct fence_state *s)
 {
     enum { UNCOMMITTED_MAX = 4 * 1024 * 1024 };
     bool behind = s->offset != FENCE_UNKNOWN && s->offset - UNCOMMITTED_MAX > s->commit;
-    bool full = c->fence.held && (behind || fence_is_full(&c->fence));
+    bool full = c->fence.entries && (behind || fence_is_full(&c->fence));
     c->flags = full ? c->flags | CONN_THROTTLED : c->flags & ~(uint32_t)CONN_THROTTLED;
 }
 
@@ -44,7 +44,7 @@ static void set_fenced(struct conn *c, bool on)
 {
     if (!on && has_fenced_output(c))
         abort_conn(c);
-    c->flags &= ~(uint32_t)(CONN_FENCED | CONN_THROTTLED | CONN_OUTDATED);
+    c->flags &= ~(uint32_t)(CONN_FENCED | CONN_THROTTLED | CONN_OUTDATED | CONN_UNANSWERED);
     c->flags |= on ? CONN_FENCED : 0;
     c->fence = (struct fence_output){ .cleared = conn_out_bytes(c) };
 }
@@ -72,15 +72,27 @@ bool conn_exempt_output(struct conn *c, size_t from)
     return true;
 }
 
+void conn_note_unanswered(struct conn *c)
+{
+    if (!(c->flags & CONN_FENCED))
+        return;
+    c->flags |= CONN_UNANSWERED;
+    conn_attend(c);
+}
+
+static void clear(struct conn *c, const struct fence_entry *e, const struct fence_state *s)
+{
+    fence_clear(&c->fence, e);
+    throttle(c, s);
+    conn_attend(c);
+}
+
 static void release(struct io *io, const struct fence_state *s)
 {
     for (struct fence_entry e; fence_release(&io->fence.queue, s, &e);) {
         struct conn *c = conn_of_entry(io, &e);
-        if (!c)
-            continue;
-        fence_clear(&c->fence, &e);
-        throttle(c, s);
-        conn_attend(c);
+        if (c)
+            clear(c, &e, s);
     }
 }
 
@@ -99,6 +111,9 @@ void fence_end_turn(struct io *io)
             continue;
         }
         fence_submit(&io->fence.queue, &s, id_of(c), &c->fence, c->out.bytes);
+        if (c->flags & CONN_UNANSWERED)
+            fence_submit_unanswered(&io->fence.queue, &s, id_of(c), &c->fence);
+        c->flags &= ~(uint32_t)CONN_UNANSWERED;
         throttle(c, &s);
     }
 }
@@ -109,7 +124,9 @@ uint64_t io_fence_reset(struct io *io, const struct fence_state *last)
     release(io, last);
     for (struct fence_entry e; fence_drop(&io->fence.queue, &e);) {
         struct conn *c = conn_of_entry(io, &e);
-        if (c && has_fenced_output(c))
+        if (c && e.bytes == 0)
+            clear(c, &e, last);
+        else if (c && has_fenced_output(c))
             abort_conn(c);
     }
     for (size_t i = 0; i < io->attention.n; i++) {

@@ -102,9 +102,10 @@ enum conn_flag {
     CONN_CLOSE_DELAY = 1 << 19, /* refused: the peer has time to read why (close_delay.c) */
     CONN_CLIENT = 1 << 20,      /* conn_set_client */
     CONN_FENCED = 1 << 21,      /* a client while the fence is on: only `fence.cleared` bytes may be sent */
-    CONN_THROTTLED = 1 << 22,   /* too much of its output is held, so it is not read */
+    CONN_THROTTLED = 1 << 22,   /* too many of its requests wait for the commit, so it is not read */
     CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; fence_end_turn closes it */
     CONN_SOCKET_FULL = 1 << 24, /* uring: a quiet send failed, so the next send must wait for room */
+    CONN_UNANSWERED = 1 << 25,  /* conn_note_unanswered was called in this iteration */
 };
 
 struct conn {

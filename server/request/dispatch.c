@@ -402,6 +402,9 @@ static void run_request(struct dispatch *d, struct request *r)
     int slot = plain_slot(d, r);
     if (pass_gates(d, r, &slot)) {
         client->last_cmd = r->cmd;
+        if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && client->conn &&
+            !is_exempt(d, r))
+            conn_note_unanswered(client->conn);
         if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && command_is_queued(r->cmd)) {
             queue_request(d, r, slot);
         } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && dispatch_takes_long(r)) {

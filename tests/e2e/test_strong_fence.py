@@ -2,7 +2,7 @@
 
 The tests stop the replica of a shard with a long timeout, so that nothing is committed until they resume it."""
 
-import select
+import contextlib
 import socket
 from typing import Any, Iterator
 
@@ -182,25 +182,69 @@ def test_a_committed_reply_leaves_while_a_large_one_behind_it_is_held(shard: lis
 
 def describe(master: Server, c: Raw) -> str:
     """Shows whether the requests of a client were acknowledged, refused, buffered or dropped, and why."""
-    replies = c.socket.recv(200) if select.select([c.socket], [], [], 0)[0] else None
+    replies = None
+    with contextlib.suppress(socket.timeout):
+        replies = c.socket.recv(200)
     with master.raw() as admin:
         clients = admin.cmd("CLIENT", "LIST").decode()
     return f"First replies: {replies!r}\n{clients}{master.info('all')}\n{master.output()[-2000:]}"
 
 
+def flood(shard: list[Server], c: Raw, request: bytes) -> tuple[int, bytes]:
+    """Repeats the request until the master stops reading. Returns the number of complete requests, and the bytes that
+    complete one more."""
+    master, replica = shard
+    sent = 0
+    c.socket.settimeout(0.5)
+    with contextlib.suppress(socket.timeout):
+        while sent < 1 << 28:
+            sent += c.socket.send(request[sent % len(request):])
+    assert sent < 1 << 28, f"The master read everything.\n{describe(master, c)}\n{replica.output()[-2000:]}"
+    c.socket.settimeout(30)
+    return sent // len(request), request[sent % len(request):]
+
+
 def test_a_stall_causes_backpressure(shard: list[Server]) -> None:
     master, replica = shard
-    request = encode(["SET", "k", "v" * 10000])
-    batch, sent = request * 100, 0
     with master.raw() as c:
         with stopped(replica):
-            c.socket.settimeout(0.5)
-            with pytest.raises(socket.timeout):
-                while sent < 1 << 28:
-                    sent += c.socket.send(batch[sent % len(batch):])
-                pytest.fail(f"The master read everything.\n{describe(master, c)}\n{replica.output()[-2000:]}")
+            count, _ = flood(shard, c, encode(["SET", "k", "v" * 10000]))
             assert int(master.info("replication")["strong_held_bytes"]) < 1 << 20
-        c.exactly(b"+OK\r\n" * (sent // len(request)), timeout=30)
+        c.exactly(b"+OK\r\n" * count, timeout=30)
+
+
+PUSH = encode(["RPUSH", "k", "v" * 10000])
+REPLY_OFF, REPLY_ON, REPLY_SKIP = (encode(["CLIENT", "REPLY", mode]) for mode in ("OFF", "ON", "SKIP"))
+
+
+@pytest.mark.parametrize("first, each", [
+    (REPLY_OFF, PUSH),
+    (b"", REPLY_SKIP + PUSH),
+    (REPLY_OFF, encode(["MULTI"]) + PUSH + encode(["EXEC"])),
+    (REPLY_OFF, encode(["EVAL", "redis.call('rpush', 'k', ARGV[1])", 0, "v" * 10000])),
+], ids=["off", "skip", "transaction", "script"])
+def test_a_stall_stops_a_client_without_replies(shard: list[Server], first: bytes, each: bytes) -> None:
+    master, replica = shard
+    with master.raw() as c:
+        with stopped(replica):
+            c.send(first)
+            count, rest = flood(shard, c, each)
+            with master.raw() as admin:
+                admin.send(REPLY_SKIP + encode(["PING"]))
+                assert [admin.cmd("PING"), admin.cmd("ROLE")[0]] == [b"PONG", b"master"]
+                assert "holds a lease" in admin.cmd("REPLICATION", "FORCE")
+        c.send(rest + REPLY_ON)
+        assert [c.read(), c.cmd("LLEN", "k")] == [b"OK", count + 1]
+
+
+def test_a_client_without_replies_resumes_when_the_master_is_demoted(start: Start) -> None:
+    master, replica = shard = start_shard(start, timeout_ms=LONG_MS)
+    with master.raw() as c, master.raw() as admin, stopped(replica):
+        c.send(REPLY_OFF)
+        _, rest = flood(shard, c, PUSH)
+        assert admin.cmd("REPLICAOF", "127.0.0.1", free_port()) == b"OK"
+        c.send(rest + REPLY_ON)
+        assert [c.read(), c.cmd("PING")] == [b"OK", b"PONG"]
 
 
 def test_a_large_uncommitted_stream_stops_every_client_that_waits(shard: list[Server]) -> None:
@@ -246,6 +290,12 @@ def test_tls(start: Start) -> None:
             send(c, "INCR k", "GET big", "QUIT")
             assert_silent(master, c)
         assert [c.read(), c.read(), c.read()] == [1, value, b"OK"]
+    with TlsRaw(master.tls_port) as c:
+        with stopped(replica):
+            c.send(REPLY_OFF)
+            count, rest = flood([master, replica], c, encode(["RPUSH", "list", "v" * 10000]))
+        c.send(rest + REPLY_ON)
+        assert [c.read(), c.cmd("LLEN", "list")] == [b"OK", count + 1]
 
 
 @pytest.mark.parametrize("in_same_pipeline", [False, True])
