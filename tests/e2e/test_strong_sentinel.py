@@ -111,6 +111,8 @@ def test_a_master_that_restarts_at_once_is_replaced_and_sigterm_hands_over(start
         wait_named(sentinels, replica, 1)
         retry(lambda: all(b"slave-priority', b'100" in repr(command(s, "SENTINEL", "REPLICAS", "cache")).encode()
                           for s in sentinels), "the Sentinels know that the replica can be promoted")
+        retry(lambda: command(replica, "PUBSUB", "NUMSUB", "__sentinel__:shutdown")[1] == len(sentinels),
+              "the Sentinels listen for the new master's shutdown")
         assert command(replica, "SET", "key", "second") == b"OK"
         replica.may_die = True
         replica.send_signal(signal.SIGTERM)
