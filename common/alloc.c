@@ -29,6 +29,7 @@
 #include "common/clock.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
+#include "common/value_arena.h"
 
 #if WITH_ASAN
 /* ASan reports larger ones as an error instead of returning NULL */
@@ -75,12 +76,14 @@ static _Noreturn void out_of_memory(size_t n)
 
 /* ---- the two allocators: raw_* account nothing and want n > 0 ---- */
 
+enum kind { KIND_PLAIN, KIND_ZEROED, KIND_VALUE };
+
 #ifdef HAVE_JEMALLOC
 
 #define TEXT_OF(x) #x
 #define NAME_WITH(before, number, after) before TEXT_OF(number) after
 
-/* jemalloc never frees the record of 128 bytes that it creates for each run of pages. Many size classes have runs of a
+/* An arena never frees the record of 128 bytes that it creates for each run of pages. Many size classes have runs of a
  * single page by default, so 3% of the peak would stay resident after a mass deletion. Longer runs need fewer records,
  * but a block that cannot move then pins more memory. Such blocks are mostly small, so their runs grow less. jemalloc
  * finds a free range of exactly 8 or 15 pages for reuse, but not one of 16. The lengths assume pages of 4 KiB. */
@@ -125,15 +128,27 @@ static atomic_bool releases_padding;
 
 /* jemalloc starts a large block at a random offset in an extra page, which makes a block of 16 KiB occupy 20 KiB. An
  * aligned block has the same size class and leaves that page untouched, but it may be resident from an earlier use. */
-static void *raw_alloc(size_t n, bool zero)
+static void *alloc_with_flags(size_t n, int flags)
 {
     enum { SMALL_MAX = 14336, RELEASED_MAX = 48 * 1024 };
     if (__builtin_expect(n <= SMALL_MAX, 1))
-        return mallocx(n, zero ? MALLOCX_ZERO : 0);
-    char *p = mallocx(n, (zero ? MALLOCX_ZERO : 0) | MALLOCX_LG_ALIGN(PAGE_LOG));
+        return mallocx(n, flags);
+    char *p = mallocx(n, flags | MALLOCX_LG_ALIGN(PAGE_LOG));
     if (p && n <= RELEASED_MAX && atomic_load_explicit(&releases_padding, memory_order_relaxed))
         (void)madvise(p + nallocx(n, 0), PAGE_BYTES, MADV_DONTNEED);
     return p;
+}
+
+static int flags_for(size_t n, enum kind kind)
+{
+    if (kind == KIND_VALUE)
+        return value_arena_flag(n) | value_arena_cache_flag();
+    return kind == KIND_ZEROED ? MALLOCX_ZERO : 0;
+}
+
+static void *raw_alloc(size_t n, enum kind kind)
+{
+    return alloc_with_flags(n, flags_for(n, kind));
 }
 
 static size_t raw_request_size(const void *p, size_t n)
@@ -147,14 +162,14 @@ static size_t raw_usable(const void *p)
     return sallocx((void *)p, 0);
 }
 
-static void *raw_realloc(void *p, size_t n)
+static void *raw_realloc(void *p, size_t n, enum kind kind)
 {
-    return rallocx(p, n, 0);
+    return rallocx(p, n, flags_for(n, kind));
 }
 
-static void raw_free(void *p, size_t usable)
+static void raw_free(void *p, size_t usable, enum kind kind)
 {
-    sdallocx(p, usable, 0);
+    sdallocx(p, usable, kind == KIND_VALUE ? value_arena_cache_flag() : 0);
 }
 
 size_t mem_good_size(size_t n)
@@ -169,7 +184,7 @@ static size_t read_stat(const char *name)
     return mallctl(name, &value, &n, NULL, 0) == 0 ? value : 0;
 }
 
-/* See raw_alloc. jemalloc 5.3.0 cannot be configured to omit these pages. */
+/* See alloc_with_flags. jemalloc 5.3.0 cannot be configured to omit these pages. */
 static bool has_padding(void)
 {
     bool is_padded = false;
@@ -271,7 +286,7 @@ bool mem_is_sparse(const void *p, size_t *ret_emptied)
 void *mem_move(void *p)
 {
     size_t n = raw_usable(p);
-    void *copy = mallocx(n, MALLOCX_TCACHE_NONE);
+    void *copy = alloc_with_flags(n, value_arena_flag_like(p) | MALLOCX_TCACHE_NONE);
     if (!copy)
         return p;
     memcpy(copy, p, n);
@@ -282,12 +297,14 @@ void *mem_move(void *p)
 void mem_flush_thread_cache(void)
 {
     (void)mallctl("thread.tcache.flush", NULL, NULL, NULL, 0);
+    if (is_main)
+        value_arena_flush_cache();
 }
 
 void mem_purge_heap(void)
 {
     mem_flush_thread_cache();
-    (void)mallctl(NAME_WITH("arena.", MALLCTL_ARENAS_ALL, ".purge"), NULL, NULL, NULL, 0);
+    value_arena_purge_all();
     stats_until = 0;
 }
 
@@ -300,9 +317,9 @@ const char *mem_allocator_name(void)
 
 #else
 
-static void *raw_alloc(size_t n, bool zero)
+static void *raw_alloc(size_t n, enum kind kind)
 {
-    return zero ? calloc(1, n) : malloc(n);
+    return kind == KIND_ZEROED ? calloc(1, n) : malloc(n);
 }
 
 static size_t raw_usable(const void *p)
@@ -316,14 +333,16 @@ static size_t raw_request_size(const void *p, size_t n)
     return raw_usable(p);
 }
 
-static void *raw_realloc(void *p, size_t n)
+static void *raw_realloc(void *p, size_t n, enum kind kind)
 {
+    (void)kind;
     return realloc(p, n);
 }
 
-static void raw_free(void *p, size_t usable)
+static void raw_free(void *p, size_t usable, enum kind kind)
 {
     (void)usable;
+    (void)kind;
     free(p);
 }
 
@@ -403,45 +422,60 @@ void mem_purge(void)
 
 /* ---- accounting over either ---- */
 
-static void *alloc_counted(size_t n, bool zero)
+static inline void *alloc_counted(size_t n, enum kind kind)
 {
     if (n == 0)
         n = 1;
-    void *p = __builtin_expect(n <= request_max, 1) ? raw_alloc(n, zero) : NULL;
+    void *p = __builtin_expect(n <= request_max, 1) ? raw_alloc(n, kind) : NULL;
     if (__builtin_expect(p != NULL, 1))
         mem_account((int64_t)raw_request_size(p, n));
     return p;
 }
 
-static void *realloc_counted(void *p, size_t n)
+static inline void *realloc_counted(void *p, size_t n, enum kind kind)
 {
     if (!p)
-        return alloc_counted(n, false);
+        return alloc_counted(n, kind);
     if (n == 0)
         n = 1;
     if (n > request_max)
         return NULL;
     int64_t before = (int64_t)raw_usable(p);
-    void *q = raw_realloc(p, n);
+    void *q = raw_realloc(p, n, kind);
     if (q)
         mem_account((int64_t)raw_usable(q) - before);
     return q;
 }
 
-void *mem_alloc(size_t n)
+static inline void free_counted(void *p, enum kind kind)
 {
-    void *p = alloc_counted(n, false);
+    if (!p)
+        return;
+    size_t usable = raw_usable(p);
+    mem_account(-(int64_t)usable);
+    raw_free(p, usable, kind);
+}
+
+static void *or_panic(void *p, size_t n)
+{
     if (__builtin_expect(!p, 0))
         out_of_memory(n);
     return p;
 }
 
+void *mem_alloc(size_t n)
+{
+    return or_panic(alloc_counted(n, KIND_PLAIN), n);
+}
+
+void *mem_alloc_value(size_t n)
+{
+    return or_panic(alloc_counted(n, KIND_VALUE), n);
+}
+
 void *mem_zalloc(size_t n)
 {
-    void *p = alloc_counted(n, true);
-    if (__builtin_expect(!p, 0))
-        out_of_memory(n);
-    return p;
+    return or_panic(alloc_counted(n, KIND_ZEROED), n);
 }
 
 void *mem_zalloc_dense(size_t n)
@@ -451,24 +485,27 @@ void *mem_zalloc_dense(size_t n)
 
 void *mem_realloc(void *p, size_t n)
 {
-    void *q = realloc_counted(p, n);
-    if (__builtin_expect(!q, 0))
-        out_of_memory(n);
-    return q;
+    return or_panic(realloc_counted(p, n, KIND_PLAIN), n);
+}
+
+void *mem_realloc_value(void *p, size_t n)
+{
+    return or_panic(realloc_counted(p, n, KIND_VALUE), n);
 }
 
 void mem_free(void *p)
 {
-    if (!p)
-        return;
-    size_t usable = raw_usable(p);
-    mem_account(-(int64_t)usable);
-    raw_free(p, usable);
+    free_counted(p, KIND_PLAIN);
+}
+
+void mem_free_value(void *p)
+{
+    free_counted(p, KIND_VALUE);
 }
 
 void mem_free_uncounted(void *p)
 {
-    raw_free(p, raw_usable(p));
+    raw_free(p, raw_usable(p), KIND_PLAIN);
 }
 
 /* Counts a try_ allocation down; true when this is the one that shall fail. */
@@ -632,12 +669,22 @@ void mem_mark_used(void *p)
 
 void *mem_try_alloc(size_t n)
 {
-    return injected_failure() ? NULL : alloc_counted(n, false);
+    return injected_failure() ? NULL : alloc_counted(n, KIND_PLAIN);
 }
 
 void *mem_try_realloc(void *p, size_t n)
 {
-    return injected_failure() ? NULL : realloc_counted(p, n);
+    return injected_failure() ? NULL : realloc_counted(p, n, KIND_PLAIN);
+}
+
+void *mem_try_alloc_value(size_t n)
+{
+    return injected_failure() ? NULL : alloc_counted(n, KIND_VALUE);
+}
+
+void *mem_try_realloc_value(void *p, size_t n)
+{
+    return injected_failure() ? NULL : realloc_counted(p, n, KIND_VALUE);
 }
 
 void *mem_dup(const void *p, size_t n)

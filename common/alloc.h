@@ -19,6 +19,13 @@ void mem_free(void *p); /* NULL is fine */
 void mem_free_uncounted(void *p); /* for a block that the caller has already subtracted with mem_account */
 void *mem_try_alloc(size_t n) __attribute__((malloc, alloc_size(1)));
 void *mem_try_realloc(void *p, size_t n) __attribute__((alloc_size(2)));
+/* The same for blocks that compaction can move (relocate.h), or that are freed soon; see value_arena.h. Mixing up the
+ * two families is safe, but it can keep memory from being released. */
+void *mem_alloc_value(size_t n) __attribute__((malloc, alloc_size(1)));
+void *mem_realloc_value(void *p, size_t n) __attribute__((alloc_size(2)));
+void *mem_try_alloc_value(size_t n) __attribute__((malloc, alloc_size(1)));
+void *mem_try_realloc_value(void *p, size_t n) __attribute__((alloc_size(2)));
+void mem_free_value(void *p);
 char *mem_strdup(const char *s);
 char *mem_concat(const char *first, const char *second);
 void *mem_dup(const void *p, size_t n);

@@ -79,7 +79,7 @@ static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
         return NULL;
     if (n <= AT_ONCE_MAX)
         mem_populate_if_unused(data, n);
-    struct blob *b = mem_alloc(sizeof *b);
+    struct blob *b = mem_alloc_value(sizeof *b);
     *b = (struct blob){ .refs = 1, .home = HOME_HEAP_APART, .n = n, .cap = bytes, .data = data };
     return b;
 }
@@ -90,7 +90,7 @@ static struct blob *in_mapping(size_t cap, enum mapping_use use)
     struct mapping m;
     if (!mapping_try_new(&m, mem_good_size(cap), use))
         return NULL;
-    struct mapped_blob *b = mem_alloc(sizeof *b);
+    struct mapped_blob *b = mem_alloc_value(sizeof *b);
     *b = (struct mapped_blob){ { .refs = 1, .home = HOME_MAPPING, .cap = m.size, .data = m.p }, m };
     return &b->blob;
 }
@@ -110,14 +110,20 @@ static struct blob *mapped_new(size_t n, size_t cap)
 struct blob *blob_try_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
-    return wants_mapping(cap, 0) ? mapped_new(n, cap) : in_heap(mem_try_alloc, n, cap);
+    return wants_mapping(cap, 0) ? mapped_new(n, cap) : in_heap(mem_try_alloc_value, n, cap);
 }
 
 struct blob *blob_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
     struct blob *b = wants_mapping(cap, 0) ? mapped_new(n, cap) : NULL;
-    return b ? b : in_heap(mem_alloc, n, cap);
+    return b ? b : in_heap(mem_alloc_value, n, cap);
+}
+
+struct blob *blob_new_permanent(size_t n)
+{
+    size_t bytes = mem_good_size(sizeof(struct blob) + n);
+    return in_one_block(mem_alloc(bytes), HOME_HEAP, n, bytes);
 }
 
 /* Rounds up to the largest size with the same number of blocks per slab, so that fewer classes are in use. */
@@ -168,7 +174,7 @@ static void free_data(struct blob *b)
         free_later_block(b->data);
     } else {
         mem_mark_used(b->data);
-        mem_free(b->data);
+        mem_free_value(b->data);
     }
 }
 
@@ -184,7 +190,7 @@ void blob_unref(struct blob *b)
     if (b->home == HOME_SLAB)
         slab_free_lines(b, blob_allocated(b) / SLAB_LINE);
     else
-        mem_free(b);
+        mem_free_value(b);
 }
 
 void blob_will_write(struct blob *b, size_t from, size_t to)
@@ -207,7 +213,8 @@ static bool try_enlarge(struct blob *b, size_t cap, size_t gap)
         b->cap = mapping_of(b)->size;
         return true;
     }
-    char *data = b->home == HOME_HEAP_APART && !wants_mapping(cap, gap) ? mem_try_realloc(b->data, bytes) : NULL;
+    bool stays_in_heap = b->home == HOME_HEAP_APART && !wants_mapping(cap, gap);
+    char *data = stays_in_heap ? mem_try_realloc_value(b->data, bytes) : NULL;
     if (!data)
         return false;
     b->data = data;
@@ -217,7 +224,7 @@ static bool try_enlarge(struct blob *b, size_t cap, size_t gap)
 
 static struct blob *try_copy(struct bytes s, size_t cap, size_t gap, enum mapping_use use)
 {
-    struct blob *b = wants_mapping(cap, gap) ? in_mapping(cap, use) : in_heap(mem_try_alloc, s.n + gap, cap);
+    struct blob *b = wants_mapping(cap, gap) ? in_mapping(cap, use) : in_heap(mem_try_alloc_value, s.n + gap, cap);
     if (!b)
         return NULL;
     if (b->home == HOME_MAPPING)

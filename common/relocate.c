@@ -6,13 +6,20 @@
 #include "common/alloc.h"
 #include "common/sanitize.h"
 #include "common/slab.h"
+#include "common/value_arena.h"
 
 static enum relocate_scope current_scope;
+static usec_t evacuate_until;
 static struct relocate_stats totals;
 
 void relocate_set_scope(enum relocate_scope scope)
 {
     current_scope = scope;
+}
+
+void relocate_evacuate_until(usec_t time)
+{
+    evacuate_until = time;
 }
 
 struct relocate_stats relocate_stats(void)
@@ -30,10 +37,21 @@ static bool decide(bool is_sparse)
     return moves;
 }
 
+static bool should_move(const void *block, size_t *ret_emptied)
+{
+    if (current_scope != RELOCATE_HEAP_TOO)
+        return false;
+    if (mem_is_sparse(block, ret_emptied))
+        return true;
+    bool evacuates = evacuate_until && value_arena_is_retired(block) && clock_monotonic_us() < evacuate_until;
+    totals.evacuated += evacuates;
+    return evacuates;
+}
+
 void *relocate_heap(void *block)
 {
     size_t emptied = 0;
-    if (!block || !decide(current_scope == RELOCATE_HEAP_TOO && mem_is_sparse(block, &emptied)))
+    if (!block || !decide(should_move(block, &emptied)))
         return block;
     totals.emptied_bytes += emptied;
     return mem_move(block);

@@ -4,7 +4,7 @@
  * Debian's jemalloc steps by 16; steps of 8 save about 4 bytes a key on average. A slab is
  * SLAB_BYTES aligned to its size, so that the slab of a pointer is found by a mask; its header is
  * one cache line. Not thread safe: slabs belong to the thread of the loop. Blocks are aligned to 8
- * bytes. Sizes over SLAB_MAX go through mem_alloc. The caller remembers the size (or can derive it
+ * bytes. Sizes over SLAB_MAX go through mem_alloc_value. The caller remembers the size (or can derive it
  * from the content), so nothing is stored in front of a block and freeing is told the size. */
 #pragma once
 

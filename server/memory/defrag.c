@@ -11,7 +11,10 @@
  *
  * Time slices achieve little when the process lacks CPU or a command writes megabytes. From PRESSURE_CRITICAL on, work
  * is therefore counted instead of timed: a command that makes the process grow visits its share of all blocks, so that
- * the round ends within ROUND_GROWTH. */
+ * the round ends within ROUND_GROWTH.
+ *
+ * Without maxmemory, background rounds also evacuate the arena of the values (common/value_arena.h) after a mass
+ * deletion. With a limit, values stay in the default arena, where all free pages can be reused. */
 #include "server/memory/defrag.h"
 
 #include "common/alloc.h"
@@ -20,6 +23,7 @@
 #include "common/mapping.h"
 #include "common/relocate.h"
 #include "common/slab.h"
+#include "common/value_arena.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
@@ -35,6 +39,7 @@ enum {
     CHECK_US = 1000000,    /* between measurements without pressure */
     PATIENCE_US = 2000000, /* Without pressure, holes must last this long, because new data often fills them. */
     RETRY_US = 30000000,   /* after a round that gained little */
+    RETIRE_US = 10000000,  /* Until jemalloc has released the free pages of an arena, new data can reuse them. */
     REST_FACTOR = 10,      /* Without pressure, a round is followed by a pause of this many times its CPU time. */
 };
 
@@ -62,6 +67,7 @@ enum {
 #define MIB            ((size_t)1024 * 1024)
 #define SCALE_MIN      (16 * MIB) /* Below it, fixed overheads would look like pressure. */
 #define HOLES_MIN      MIB        /* for a round without pressure, which also needs a fifth of the used memory */
+#define METADATA_MIN   (MIB / 2)  /* for replacing an arena, which also needs a sixteenth of the used memory */
 #define RELEASE_FACTOR 2 /* bytes that are released per allocated byte, if the process is close to the bound */
 #define DEBT_START_NS  4 /* per byte */
 
@@ -85,6 +91,11 @@ struct defrag {
     size_t stuck;      /* holes that the last round could not reclaim */
     usec_t stuck_until;
 
+    usec_t retire_at;   /* when the arena of the values is replaced; 0 unless its metadata is too large */
+    bool is_evacuating; /* The current round moves all blocks of the retired arena. */
+    uint64_t evacuated_at_start;
+    usec_t evacuate_at; /* for the next such round */
+
     uint64_t limit;                 /* maxmemory at the last measurement */
     uint64_t next_look, charged_to; /* values of footprint_growth_bound */
     size_t smallest;                /* resident size since the limit last changed; see change_limit */
@@ -107,10 +118,30 @@ static size_t part(size_t scale, size_t thousandths)
     return scale / 1000 * thousandths;
 }
 
+static const struct process_config *options_of(const struct defrag *d)
+{
+    return &node_options(d->node)->process;
+}
+
+/* With a limit on the address space, separate arenas could not reuse each other's addresses. */
+static bool wants_value_arena(const struct defrag *d)
+{
+    return options_of(d)->auto_compaction && !ks_config(node_keyspace(d->node))->maxmemory &&
+           !mem_address_space_is_limited();
+}
+
+static void choose_arena(struct defrag *d)
+{
+    bool is_wanted = wants_value_arena(d);
+    d->is_evacuating &= is_wanted;
+    value_arena_set_mode(d->is_evacuating ? VALUE_ARENA_UNCACHED : is_wanted ? VALUE_ARENA_ON : VALUE_ARENA_OFF);
+}
+
 struct defrag *defrag_new(struct node *node)
 {
     struct defrag *d = mem_zalloc(sizeof(*d));
     d->node = node;
+    choose_arena(d);
     d->empty = footprint_baseline();
     return d;
 }
@@ -118,11 +149,6 @@ struct defrag *defrag_new(struct node *node)
 void defrag_free(struct defrag *d)
 {
     mem_free(d);
-}
-
-static const struct process_config *options_of(const struct defrag *d)
-{
-    return &node_options(d->node)->process;
 }
 
 /* With a child, each page that changes would be copied. While a snapshot loads, not all keys are in their tables. */
@@ -171,8 +197,9 @@ static void begin_round(struct defrag *d, const struct footprint *f, int cpu_per
     d->began = d->next_slice = now;
     d->spent = 0;
     d->holes_at_start = holes_of(f);
-    d->has_heap_holes = f->heap_holes > d->holes_at_start / 8;
+    d->has_heap_holes = d->is_evacuating || f->heap_holes > d->holes_at_start / 8;
     d->emptied_at_start = relocate_stats().emptied_bytes;
+    d->evacuated_at_start = relocate_stats().evacuated;
     if (d->has_heap_holes) /* Lua's blocks cannot move, and those of past scripts are spread all over the heap. */
         scripting_release_garbage(node_scripting(d->node));
     slab_plan_begin();
@@ -183,6 +210,7 @@ static void stop_round(struct defrag *d, usec_t now)
 {
     d->total += now - d->began;
     d->stage = STAGE_NONE;
+    d->is_evacuating = false;
     d->cpu_percent = 0;
     d->debt = 0;
     d->next_look = 0;
@@ -196,6 +224,8 @@ static void finish_round(struct defrag *d, usec_t now)
     d->stuck = gained_little ? tried : 0;
     d->stuck_until = now + RETRY_US + (d->spent * REST_FACTOR * REST_FACTOR);
     d->not_before = now + PATIENCE_US + (d->spent * REST_FACTOR);
+    if (d->is_evacuating) /* A round can miss blocks, so it is repeated at once as long as it finds some. */
+        d->evacuate_at = relocate_stats().evacuated > d->evacuated_at_start ? now : d->stuck_until;
     if (d->has_heap_holes && d->pressure < PRESSURE_START)
         heap_purge_later();
     stop_round(d, now);
@@ -215,6 +245,7 @@ static bool continue_round(struct defrag *d, usec_t end)
             return false;
     }
     relocate_set_scope(d->has_heap_holes ? RELOCATE_HEAP_TOO : RELOCATE_SLABS);
+    relocate_evacuate_until(d->is_evacuating ? end + SLICE_US : 0);
     return ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, end - clock_monotonic_us());
 }
 
@@ -413,6 +444,7 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
 {
     uint64_t limit = options_of(d)->auto_compaction ? ks_config(node_keyspace(d->node))->maxmemory : 0;
     uint64_t grown = growth - d->charged_to;
+    choose_arena(d);
     if (limit != d->limit)
         change_limit(d, limit);
     if (limit && growth >= d->next_look)
@@ -471,6 +503,29 @@ static int automatic_effort(struct defrag *d, size_t holes, size_t used, usec_t 
     return now >= d->not_before ? options_of(d)->defrag_cycle_max : 0;
 }
 
+static bool is_time_to_retire(struct defrag *d, size_t metadata, size_t used, usec_t now)
+{
+    if (metadata < METADATA_MIN || metadata < used / 16)
+        d->retire_at = 0;
+    else if (d->retire_at == 0)
+        d->retire_at = now + RETIRE_US;
+    return d->retire_at && now >= d->retire_at;
+}
+
+/* Takes the next step in replacing the arena of the values. Returns true if that is a round that evacuates it. */
+static bool renew_arena(struct defrag *d, size_t used, usec_t now)
+{
+    value_arena_flush_cache();
+    struct value_arena_state arena = value_arena_check();
+    if (is_time_to_retire(d, arena.metadata, used, now) && value_arena_retire()) {
+        d->retire_at = d->evacuate_at = 0;
+        arena = value_arena_check();
+    }
+    if (arena.retired == RETIRED_EMPTY)
+        heap_purge_later();
+    return arena.retired == RETIRED_IN_USE && now >= d->evacuate_at;
+}
+
 static void consider_round(struct defrag *d, usec_t now)
 {
     const struct process_config *o = options_of(d);
@@ -478,7 +533,10 @@ static void consider_round(struct defrag *d, usec_t now)
     size_t holes = new_holes(d, &f, now);
     int automatic = o->auto_compaction ? automatic_effort(d, holes, f.used, now) : 0;
     int configured = o->activedefrag && holes > d->stuck / 8 ? configured_effort(o, holes, f.used) : 0;
-    if (automatic || configured)
+    d->is_evacuating = wants_value_arena(d) && renew_arena(d, f.used, now);
+    if (d->is_evacuating)
+        begin_round(d, &f, o->defrag_cycle_max, now);
+    else if (automatic || configured)
         begin_round(d, &f, automatic > configured ? automatic : configured, now);
 }
 
@@ -520,6 +578,7 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
         slab_collapse_full();
     }
     mapping_balance(now);
+    value_arena_balance();
     if (now >= d->next_slice) {
         if (d->paid_in_turn == 0)
             background_work(d, now);

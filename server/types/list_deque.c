@@ -36,7 +36,7 @@ static void write_header(uint8_t *lp, size_t bytes, uint32_t count)
 /* A listpack of `n` bytes of entries in a new block, with so much room in front of it. */
 static uint8_t *build(const uint8_t *entries, size_t n, uint32_t count, size_t cap, size_t front)
 {
-    uint8_t *block = mem_alloc(cap), *lp = block + DEQUE_HEADER + front;
+    uint8_t *block = mem_alloc_value(cap), *lp = block + DEQUE_HEADER + front;
     uint32_t head = DEQUE_MARK | (uint32_t)cap;
     ASSERT(DEQUE_HEADER + front + LP_EMPTY + n <= cap && cap <= DEQUE_MAX);
     memcpy(block, &head, sizeof head);
@@ -64,7 +64,7 @@ void deque_free(uint8_t *block)
     if (!block || !deque_is(block))
         lp_free(block);
     else
-        mem_free(block);
+        mem_free_value(block);
 }
 
 uint8_t *deque_relocate(uint8_t *block)
@@ -82,7 +82,7 @@ uint8_t *deque_to_lp(uint8_t *block)
     if (!deque_is(block))
         return block;
     uint8_t *lp = lp_copy(deque_lp(block));
-    mem_free(block);
+    mem_free_value(block);
     return lp;
 }
 

@@ -86,6 +86,41 @@ def test_memory_returns_after_mass_deletion_by_default(start, n, add, remove):
         assert c.cmd("DEBUG", "DIGEST") == digest
 
 
+def test_the_metadata_of_the_allocator_is_released_after_mass_deletion(start):
+    """The cases share one test, so that their servers wait at the same time. Each keeps 1 of 71 values of 16 KB."""
+    n, servers = 20000, []
+    for add, remove in [("'SET', i, v", "'DEL', i"), ("'HSET', i % 7, i, v", "'HDEL', i % 7, i"),
+                        ("'RPUSH', i, v", "'DEL', i"), ("'XADD', i % 7, i, 'f', v", "'XDEL', i % 7, i")]:
+        s = start()
+        with s.raw() as c:
+            assert c.cmd("COMMAND")  # The server keeps this reply for good, which must not pin anything.
+            each(c, 1, "")
+            empty, used = resident(s), int(s.info("memory")["used_memory"])
+            assert c.cmd("EVAL", "local v = ARGV[1] for i = 1, %d do redis.call(%s) end" % (n, add), 0,
+                         os.urandom(16000)) is None
+            each(c, n, "if i %% 71 > 0 then redis.call(%s) end" % remove)
+            live = int(s.info("memory")["used_memory"]) - used
+            servers.append((s, add, empty + 1.5 * live, c.cmd("DEBUG", "DIGEST")))
+    for s, add, bound, digest in servers:
+        wait_until(lambda: resident(s) <= bound, timeout=60, what=f"the memory of {add} is returned")
+        with s.raw() as c:
+            assert c.cmd("DEBUG", "DIGEST") == digest
+
+
+@pytest.mark.parametrize(("old", "new"), [(16000, 128000), (128000, 16000)])
+def test_the_pages_of_deleted_values_are_released_as_values_of_another_arena_arrive(start, old, new):
+    s, total = start(["--jemalloc-bg-thread", "no"]), 256 * MB
+    with s.raw() as c:
+        def load(size):
+            for i in range(total // MB):
+                assert c.cmd("EVAL", WRITE_BATCH, 0, MB // size, "%d:" % i, b"v" * size) is None
+        load(old)
+        full = resident(s)
+        assert c.cmd("FLUSHALL", "SYNC") == b"OK"
+        load(new)
+        wait_until(lambda: resident(s) < full + total / 4, what="the free pages are released")
+
+
 def test_the_garbage_of_scripts_does_not_keep_memory_from_returning(start):
     """Each call leaves a dead Lua string between the values, in the same size class."""
     script = """local garbage = ('g'):rep(600) .. ARGV[1]

@@ -162,7 +162,7 @@ static struct blob *all_infos(int resp)
     for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
         reply_info(&text.w, e);
     struct bytes s = writer_buf_bytes(&text);
-    struct blob *b = blob_new(s.n, s.n);
+    struct blob *b = blob_new_permanent(s.n);
     memcpy(b->data, s.p, s.n);
     writer_buf_done(&text);
     return b;

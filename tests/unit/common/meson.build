@@ -38,6 +38,7 @@ foreach name : [
     'sort',
     'table',
     'text',
+    'value_arena',
     'textfile',
     'thread',
     'xxh3',
