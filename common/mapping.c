@@ -13,6 +13,7 @@
 #include "common/free_later.h"
 #include "common/heap_purge.h"
 #include "common/mapping_area.h"
+#include "common/sizes.h"
 
 struct spare {
     char *p;
@@ -25,11 +26,6 @@ struct spare {
 
 static struct spare spares[MAPPING_SPARES_MAX]; /* in the order in which they were freed */
 static size_t spares_n, spare_bytes, mappings, used_bytes;
-
-static size_t least(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
 
 static void count_spare_bytes(int64_t delta)
 {
@@ -273,7 +269,7 @@ size_t mapping_release_spares(size_t bytes)
 /* Returns how far `bytes` is above the level, in whole steps, and raises the level accordingly. */
 static size_t growth_above(size_t *level, size_t bytes, size_t step)
 {
-    size_t growth = bytes > *level ? (bytes - *level) / step * step : 0;
+    size_t growth = excess(bytes, *level) / step * step;
     *level += growth;
     return growth;
 }

@@ -22,6 +22,7 @@
 #include "common/heap_purge.h"
 #include "common/mapping.h"
 #include "common/relocate.h"
+#include "common/sizes.h"
 #include "common/slab.h"
 #include "common/value_arena.h"
 #include "server/base/options.h"
@@ -108,11 +109,6 @@ struct defrag {
     usec_t debt, paid_in_turn;
 };
 
-static size_t excess(size_t a, size_t b)
-{
-    return a > b ? a - b : 0;
-}
-
 static size_t part(size_t scale, size_t thousandths)
 {
     return scale / 1000 * thousandths;
@@ -186,7 +182,7 @@ static size_t new_holes(struct defrag *d, const struct footprint *f, usec_t now)
     size_t holes = holes_of(f);
     if (now >= d->stuck_until)
         d->stuck = 0;
-    d->stuck = holes < d->stuck ? holes : d->stuck;
+    d->stuck = least(holes, d->stuck);
     return holes - d->stuck;
 }
 
@@ -220,7 +216,7 @@ static void finish_round(struct defrag *d, usec_t now)
 {
     struct footprint f = footprint_read(&d->empty);
     bool gained_little = relocate_stats().emptied_bytes - d->emptied_at_start < d->holes_at_start / 8;
-    size_t tried = holes_of(&f) < d->holes_at_start ? holes_of(&f) : d->holes_at_start; /* The plan knew no others. */
+    size_t tried = least(holes_of(&f), d->holes_at_start); /* The plan knew no others. */
     d->stuck = gained_little ? tried : 0;
     d->stuck_until = now + RETRY_US + (d->spent * REST_FACTOR * REST_FACTOR);
     d->not_before = now + PATIENCE_US + (d->spent * REST_FACTOR);
@@ -323,8 +319,7 @@ static bool is_critical(size_t above, uint64_t grown, size_t scale)
  * that the next one fits, too. */
 static size_t extra_room(uint64_t grown, size_t scale)
 {
-    size_t room = excess(grown, part(scale, ORDINARY_WRITE_MAX));
-    return room < part(scale, EXTRA_ROOM_MAX) ? room : part(scale, EXTRA_ROOM_MAX);
+    return least(excess(grown, part(scale, ORDINARY_WRITE_MAX)), part(scale, EXTRA_ROOM_MAX));
 }
 
 /* Measures the pressure, and acts on it. `grown` is the number of bytes that the last commands allocated. */
@@ -336,7 +331,7 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     size_t above = excess(f.total, base);
     d->pressure = excess(above, footprint_idle(&f)) / part(scale, 1);
     /* A lowered limit causes pressure at once, but the process is in no new danger unless it grows. */
-    d->smallest = f.resident < d->smallest ? f.resident : d->smallest;
+    d->smallest = least(f.resident, d->smallest);
     d->has_grown = f.resident - d->smallest >= part(scale, CRITICAL_GROWTH);
     size_t pinned = excess(f.total, footprint_idle(&f));
     bool must_compact = d->has_grown && is_critical(excess(pinned, base), grown, scale);
@@ -355,10 +350,9 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
         begin_round(d, &f, options_of(d)->defrag_cycle_max, now);
 
     size_t distance = excess(base + part(scale, CEILING), f.total) / 3;
-    size_t least = part(scale, LOOK_EVERY_MIN), most = part(scale, LOOK_EVERY_MAX);
-    if (distance < least || (is_urgent && d->stage != STAGE_NONE))
-        distance = least;
-    d->next_look = growth + (distance < most ? distance : most);
+    if (distance < part(scale, LOOK_EVERY_MIN) || (is_urgent && d->stage != STAGE_NONE))
+        distance = part(scale, LOOK_EVERY_MIN);
+    d->next_look = growth + least(distance, part(scale, LOOK_EVERY_MAX));
 }
 
 static bool has_urgent_work(const struct defrag *d)
@@ -371,7 +365,7 @@ static void charge(struct defrag *d, uint64_t bytes)
 {
     enum { DOUBLINGS_MAX = 8 };
     size_t doublings = (d->pressure - PRESSURE_START) / PRESSURE_DOUBLING;
-    uint64_t ns = (uint64_t)DEBT_START_NS << (doublings < DOUBLINGS_MAX ? doublings : DOUBLINGS_MAX);
+    uint64_t ns = (uint64_t)DEBT_START_NS << least(doublings, DOUBLINGS_MAX);
     d->debt += (usec_t)(bytes * ns / 1000);
     d->debt = d->debt < DEBT_MAX_US ? d->debt : DEBT_MAX_US;
 }
@@ -434,7 +428,7 @@ static void make_room(struct defrag *d, uint64_t growth, uint64_t grown)
     if (!d->is_close)
         return;
     size_t most = RELEASE_FACTOR * grown;
-    size_t released = d->surplus ? slab_release_some(d->surplus < most ? d->surplus : most) : 0;
+    size_t released = d->surplus ? slab_release_some(least(d->surplus, most)) : 0;
     d->surplus = excess(d->surplus, released);
     free_later_help(excess(most, released));
     footprint_await_purge(grown);

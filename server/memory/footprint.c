@@ -3,18 +3,9 @@
 
 #include "common/alloc.h"
 #include "common/heap_purge.h"
+#include "common/sizes.h"
 #include "common/slab.h"
 #include "server/loop/process.h"
-
-static size_t excess(size_t a, size_t b)
-{
-    return a > b ? a - b : 0;
-}
-
-static size_t least(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
 
 /* Assumes that all padding and all pages that are being purged are resident. */
 static struct footprint estimate(size_t *ret_purging)
