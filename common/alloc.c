@@ -214,7 +214,7 @@ void mem_stats_read(struct mem_stats *ret_stats)
     uint64_t epoch = 1;
     size_t n = sizeof epoch;
     (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
-    size_t mapped = atomic_load(&mapped_bytes), spare = atomic_load(&spare_bytes), page = read_stat("arenas.page");
+    size_t mapped = atomic_load(&mapped_bytes), spare = mem_spare_bytes(), page = read_stat("arenas.page");
     *ret_stats = (struct mem_stats){
         .allocated = read_stat("stats.allocated") + mapped,
         .active = read_stat("stats.active") + mapped,
@@ -579,6 +579,11 @@ void mem_count_as_spare(int64_t delta)
 {
     count_mapped(-delta);
     atomic_fetch_add(&spare_bytes, (size_t)delta);
+}
+
+size_t mem_spare_bytes(void)
+{
+    return atomic_load(&spare_bytes);
 }
 
 bool mem_try_reuse(size_t n)

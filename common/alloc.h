@@ -67,6 +67,7 @@ void *mem_try_remap(void *p, size_t from, size_t to);
 void mem_unmap_uncounted(void *p, size_t n); /* frees them, like mem_free_uncounted */
 /* Stops counting `delta` bytes of such mappings toward mem_used(), or counts them again if it is negative. */
 void mem_count_as_spare(int64_t delta);
+size_t mem_spare_bytes(void); /* the sum of those deltas */
 bool mem_try_reuse(size_t n); /* Reusing spare bytes is a try_ allocation, which tests can make fail. */
 size_t mem_page_bytes(void); /* of the system's pages: not 4 KiB everywhere */
 

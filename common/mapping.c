@@ -25,13 +25,7 @@ struct spare {
 };
 
 static struct spare spares[MAPPING_SPARES_MAX]; /* in the order in which they were freed */
-static size_t spares_n, spare_bytes, mappings, used_bytes;
-
-static void count_spare_bytes(int64_t delta)
-{
-    spare_bytes += (size_t)delta;
-    mem_count_as_spare(delta);
-}
+static size_t spares_n, mappings, used_bytes;
 
 static void remove_spare(struct spare *s)
 {
@@ -44,7 +38,7 @@ static void remove_spare(struct spare *s)
 static void cut(struct spare *s, size_t bytes)
 {
     bytes = least(bytes, s->size);
-    count_spare_bytes(-(int64_t)bytes);
+    mem_count_as_spare(-(int64_t)bytes);
     s->p += bytes;
     s->size -= bytes;
     s->used -= least(bytes, s->used);
@@ -58,7 +52,7 @@ static size_t release(struct spare *s, size_t kept)
 {
     size_t bytes = s->size - kept;
     if (bytes) {
-        count_spare_bytes(-(int64_t)bytes);
+        mem_count_as_spare(-(int64_t)bytes);
         free_later_mapping(s->p + kept, bytes);
     }
     s->size = kept;
@@ -202,7 +196,7 @@ static struct spare merged(const struct mapping *m)
 /* With a limit on the address space, a spare could make another allocation fail. */
 static bool may_keep(size_t bytes)
 {
-    return spares_n < MAPPING_SPARES_MAX && spare_bytes + bytes <= MAPPING_SPARE_BYTES_MAX &&
+    return spares_n < MAPPING_SPARES_MAX && mem_spare_bytes() + bytes <= MAPPING_SPARE_BYTES_MAX &&
            !mem_address_space_is_limited();
 }
 
@@ -216,7 +210,7 @@ void mapping_free(const struct mapping *m)
         return;
     }
     struct spare s = merged(m);
-    count_spare_bytes((int64_t)m->size);
+    mem_count_as_spare((int64_t)m->size);
     spares[spares_n++] = s;
 }
 
@@ -290,7 +284,7 @@ void mapping_balance(usec_t now)
     static usec_t peak_until;
     size_t others = mem_used_without(used_bytes);
     (void)mapping_release_spares(growth_above(&others_peak, others, RELEASE_STEP));
-    size_t own = used_bytes + spare_bytes;
+    size_t own = used_bytes + mem_spare_bytes();
     own_level = least(own_level, own);
     bool has_grown = growth_above(&own_level, own, PURGE_STEP) > 0;
     if (has_grown)
