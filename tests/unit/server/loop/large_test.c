@@ -81,7 +81,8 @@ static void send_frame(struct world *w, int fd, size_t n, size_t piece, int paus
     char *frame = malloc(n + 13);
     (void)snprintf(frame, 12, "B%010zu", n);
     fill_pattern(frame + 11, n, (unsigned)n);
-    memcpy(frame + 11 + n, "\r\n", 2);
+    frame[11 + n] = '\r';
+    frame[12 + n] = '\n';
     for (size_t at = 0; at < all; at += piece) {
         send_all(w, fd, frame + at, piece < all - at ? piece : all - at);
         if (pause_ms)
