@@ -48,6 +48,7 @@ struct vm_value {
 struct vm_string {
     VM_OBJECT_HEADER;
     uint8_t keyword;
+    bool rehashed; /* by vm_prepare_key; this byte is padding to Lua */
     uint32_t hash;
     size_t n;
     char text[]; /* followed by a zero byte */
@@ -111,7 +112,7 @@ struct vm_frame {
     int results, tail_calls;
 };
 
-enum { VM_GC_PAUSED = 0 };
+enum { VM_GC_PAUSED = 0, VM_GC_SWEEPING_STRINGS = 2 };
 
 struct vm_global {
     struct vm_object **strings;
@@ -172,8 +173,6 @@ int luaH_getn(struct vm_table *);
 struct vm_table *luaH_new(lua_State *, int array_n, int nodes_n);
 int luaH_next(lua_State *, struct vm_table *, struct vm_value *key);
 void luaH_resizearray(lua_State *, struct vm_table *, int array_n);
-struct vm_value *luaH_set(lua_State *, struct vm_table *, const struct vm_value *key);
-struct vm_value *luaH_setstr(lua_State *, struct vm_table *, struct vm_string *key);
 void *luaM_realloc_(lua_State *, void *p, size_t old, size_t n);
 int luaV_equalval(lua_State *, const struct vm_value *, const struct vm_value *);
 void luaV_gettable(lua_State *, const struct vm_value *from, const struct vm_value *key, struct vm_value *ret);
@@ -192,6 +191,10 @@ struct vm_string *vm_intern(lua_State *, const char *, size_t n) VM_REPLACES(lua
 struct vm_string *stock_intern(lua_State *, const char *, size_t n) VM_ORIGINAL(luaS_newlstr);
 void vm_resize_strings(lua_State *, int buckets_n) VM_REPLACES(luaS_resize);
 void stock_resize_strings(lua_State *, int buckets_n) VM_ORIGINAL(luaS_resize);
+struct vm_value *vm_slot(lua_State *, struct vm_table *, const struct vm_value *key) VM_REPLACES(luaH_set);
+struct vm_value *stock_slot(lua_State *, struct vm_table *, const struct vm_value *key) VM_ORIGINAL(luaH_set);
+struct vm_value *vm_field_slot(lua_State *, struct vm_table *, struct vm_string *key) VM_REPLACES(luaH_setstr);
+struct vm_value *stock_field_slot(lua_State *, struct vm_table *, struct vm_string *key) VM_ORIGINAL(luaH_setstr);
 int vm_to_string(lua_State *, struct vm_value *) VM_REPLACES(luaV_tostring);
 int stock_to_string(lua_State *, struct vm_value *) VM_ORIGINAL(luaV_tostring);
 int vm_parse_number(const char *, double *ret) VM_REPLACES(luaO_str2d);
@@ -287,6 +290,18 @@ bool vm_next(lua_State *, struct vm_table *, struct vm_value pair[2]); /* replac
 enum vm_step { VM_STEP_PAIR, VM_STEP_END, VM_STEP_UNKNOWN };
 enum vm_step vm_step(struct vm_table *, const struct vm_value *key, struct vm_value ret[2]);
 
+enum { VM_SHORT_STRING_MAX = 16, VM_ORDERED_KEY_MAX = 128 };
+void vm_rehash_as_key(struct vm_string *);
+
+/* Must be called before a string is added to a table as a key. The hash that gives keys the same order as in Redis is
+ * slow, and most longer strings never become keys, so they get it only here. Until then, no table contains the key,
+ * and a lookup correctly finds nothing with either hash. */
+VM_INLINE void vm_prepare_key(struct vm_string *s)
+{
+    if (VM_UNLIKELY(s->n > VM_SHORT_STRING_MAX) && s->n <= VM_ORDERED_KEY_MAX && !s->rehashed)
+        vm_rehash_as_key(s);
+}
+
 VM_INLINE size_t vm_nodes_n(const struct vm_table *t)
 {
     return (size_t)1 << t->nodes_log2;
@@ -380,7 +395,7 @@ VM_INLINE void vm_set(lua_State *L, struct vm_table *t, const struct vm_value *k
     else if (key->type == LUA_TNUMBER && vm_is_position(key->number, &at))
         vm_set_element(L, t, at, v);
     else
-        vm_store(L, t, key->type == LUA_TNUMBER ? vm_add_number(L, t, key->number) : luaH_set(L, t, key), v);
+        vm_store(L, t, key->type == LUA_TNUMBER ? vm_add_number(L, t, key->number) : stock_slot(L, t, key), v);
 }
 
 /* ---- shortcuts (base_lib.c) ---- */

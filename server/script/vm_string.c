@@ -9,33 +9,64 @@
 
 /* ---- interning ---- */
 
-/* Lua 5.1 hashes at most 32 bytes of a string, so strings that differ only in other bytes share one chain, and creating
- * them takes quadratic time. This hash covers every byte. It also decides the order in which `pairs` visits keys, so
- * strings that are short enough to be typical keys use Lua's formula, which gives the same order as Redis. */
-VM_INLINE uint32_t hash_string(const char *p, size_t n)
+/* Lua's formula, applied to every byte. It decides the order in which `pairs` visits keys. */
+VM_INLINE uint32_t order_hash(const char *p, size_t n)
 {
-    enum { SAME_ORDER_MAX = 128 };
-    if (n > SAME_ORDER_MAX)
-        return (uint32_t)xxh3(bytes_of(p, n));
     uint32_t h = (uint32_t)n;
     while (n > 0)
         h ^= (h << 5) + (h >> 2) + (unsigned char)p[--n];
     return h;
 }
 
+/* The hash for the string table. Lua 5.1 hashes at most 32 bytes of a string, so strings that differ only in other
+ * bytes share one chain, and creating them takes quadratic time. This hash covers every byte. */
+VM_INLINE uint32_t hash_string(const char *p, size_t n)
+{
+    return n <= VM_SHORT_STRING_MAX ? order_hash(p, n) : (uint32_t)xxh3(bytes_of(p, n));
+}
+
+void vm_rehash_as_key(struct vm_string *s)
+{
+    s->hash = order_hash(s->text, s->n);
+    s->rehashed = true;
+}
+
+static void resize_strings(lua_State *L, int buckets_n)
+{
+    struct vm_global *g = L->global;
+    if (g->gc_state == VM_GC_SWEEPING_STRINGS)
+        return;
+    size_t size = (size_t)buckets_n * sizeof(void *);
+    struct vm_object **buckets = memset(luaM_realloc_(L, NULL, 0, size), 0, size);
+    for (int i = 0; i < g->buckets_n; i++) {
+        for (struct vm_object *o = g->strings[i], *next; o; o = next) {
+            const struct vm_string *s = (const struct vm_string *)o;
+            uint32_t at = (s->rehashed ? hash_string(s->text, s->n) : s->hash) & (uint32_t)(buckets_n - 1);
+            next = o->next;
+            o->next = buckets[at];
+            buckets[at] = o;
+        }
+    }
+    (void)luaM_realloc_(L, (void *)g->strings, (size_t)g->buckets_n * sizeof(void *), 0);
+    g->strings = buckets;
+    g->buckets_n = buckets_n;
+}
+
 /* The collector halves a sparse string table after each cycle, and the next scripts would have to grow it again. */
 void vm_resize_strings(lua_State *L, int buckets_n)
 {
     enum { BUCKETS_KEPT = 4096 };
-    if (buckets_n > L->global->buckets_n || buckets_n >= BUCKETS_KEPT || vm_is_stock(L))
+    if (vm_is_stock(L))
         stock_resize_strings(L, buckets_n);
+    else if (buckets_n > L->global->buckets_n || buckets_n >= BUCKETS_KEPT)
+        resize_strings(L, buckets_n);
 }
 
 VM_INLINE struct vm_string *find_string(const struct vm_global *g, const char *p, size_t n, uint32_t hash)
 {
     for (struct vm_object *o = g->strings[hash & (uint32_t)(g->buckets_n - 1)]; o; o = o->next) {
         struct vm_string *s = (struct vm_string *)o;
-        if (s->hash != hash || s->n != n || !same_bytes(s->text, p, n))
+        if ((s->hash != hash && !s->rehashed) || s->n != n || !same_bytes(s->text, p, n))
             continue;
         if (s->marked & ~g->white & VM_WHITE) /* it was garbage, but has not been freed yet */
             s->marked ^= VM_WHITE;
@@ -53,7 +84,7 @@ VM_INLINE struct vm_string *link_string(lua_State *L, struct vm_string *s, uint3
     s->hash = hash;
     *bucket = (struct vm_object *)s;
     if (++g->strings_n > (uint32_t)g->buckets_n && g->buckets_n < INT32_MAX / 2)
-        stock_resize_strings(L, g->buckets_n * 2);
+        resize_strings(L, g->buckets_n * 2);
     return s;
 }
 

@@ -139,13 +139,28 @@ static bool grow_fields(lua_State *L, struct vm_table *t)
     return true;
 }
 
+struct vm_value *vm_slot(lua_State *L, struct vm_table *t, const struct vm_value *key)
+{
+    if (key->type == LUA_TSTRING && !vm_is_stock(L))
+        vm_prepare_key(key->string);
+    return stock_slot(L, t, key);
+}
+
+struct vm_value *vm_field_slot(lua_State *L, struct vm_table *t, struct vm_string *key)
+{
+    if (!vm_is_stock(L))
+        vm_prepare_key(key);
+    return stock_field_slot(L, t, key);
+}
+
 struct vm_value *vm_add_field(lua_State *L, struct vm_table *t, struct vm_string *key)
 {
+    vm_prepare_key(key);
     struct vm_node *node = place_key(t, key);
     if (!node && grow_fields(L, t))
         node = place_key(t, key);
     if (!node)
-        return luaH_setstr(L, t, key);
+        return stock_field_slot(L, t, key);
     if (VM_UNLIKELY(t->marked & VM_BLACK) && (key->marked & VM_WHITE))
         luaC_barrierback(L, t);
     return &node->value;
@@ -171,7 +186,7 @@ struct vm_value *vm_add_number(lua_State *L, struct vm_table *t, double key)
         return &node->value;
     node = isnan(key) ? NULL : claim_node(t, home); /* Lua raises the error for NaN. */
     if (!node)
-        return luaH_set(L, t, &VM_VALUE(LUA_TNUMBER, number, key));
+        return stock_slot(L, t, &VM_VALUE(LUA_TNUMBER, number, key));
     vm_set_number(&node->key, key);
     return &node->value;
 }

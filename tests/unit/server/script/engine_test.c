@@ -312,6 +312,25 @@ Test(engine, similar_strings_do_not_share_a_hash_chain)
     }
 }
 
+Test(engine, keys_of_up_to_128_bytes_get_the_hash_that_determines_their_order)
+{
+    struct server *s = open_server();
+    lua_State *L = s->engine->L;
+    struct vm_table *t = vm_table_new(L, 0, 0);
+    char text[128];
+    for (size_t n = 1; n <= sizeof(text); n++) {
+        text[n - 1] = (char)(n * 37);
+        uint32_t want = (uint32_t)n;
+        for (size_t i = n; i > 0; i--)
+            want ^= (want << 5) + (want >> 2) + (unsigned char)text[i - 1];
+        struct vm_string *key = vm_intern(L, text, n);
+        vm_set_field(L, t, key, &VM_VALUE(LUA_TNUMBER, number, 1));
+        cr_expect_eq(key->hash, want, "length %zu", n);
+        cr_expect_eq(vm_intern(L, text, n), key);
+    }
+    engine_free(s->engine);
+}
+
 Test(engine, objects_stored_in_old_ones_survive_incremental_collection, .timeout = 60)
 {
     struct server *s = open_server();

@@ -314,6 +314,28 @@ Test(standard_libs, number_keys_have_the_same_order_as_in_lua, .timeout = 120)
             "end ");
 }
 
+/* Lua 5.1 hashes every byte of these keys. Each is looked up both before and after it first becomes a key. */
+Test(standard_libs, longer_keys_are_found_and_ordered_as_in_lua_however_they_are_added, .timeout = 120)
+{
+    compare("local ways = {function(t, k) t[k] = 1 return t end, function(t, k) return rawset(t, k, 2) end, "
+            "  function(t, k) setmetatable({}, {__newindex = t})[k] = 3 return t end, "
+            "  function(t, k) return {[k] = 4, a = 1, b = 2} end, "
+            "  function(t, k) return cjson.decode('{\"a\":1,\"' .. k .. '\":5,\"b\":2}') end, "
+            "  function(t, k) return loadstring('return {a = 1, b = 2, ' .. k .. ' = 6}')() end} "
+            "local kept, long = {}, {} "
+            "for i = 1, 1500 do local t = {} "
+            "  for n = 1, random(20) do local k = ('k'):rep(random(21)) .. random(2^30) "
+            "    log(t[k]) t = pick(ways)(t, k) log(t[k]) kept[#kept + 1] = k end "
+            "  for k, v in pairs(t) do log(k, v) end "
+            "  long[('x'):rep(i % 150) .. i] = i "
+            "end "
+            "for round = 1, 3 do "
+            "  for _, k in ipairs(kept) do assert(k == k:sub(1, 1) .. k:sub(2)) end "
+            "  for i = 1, 1500 do assert(long[('x'):rep(i % 150) .. i] == i) end "
+            "  kept = {unpack(kept, 1, 100)} collectgarbage() collectgarbage() "
+            "end ");
+}
+
 Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 60000 do "
