@@ -139,6 +139,94 @@ static bool grow_fields(lua_State *L, struct vm_table *t)
     return true;
 }
 
+/* Lua's array part is the largest power of two that the integer keys would fill more than half. */
+enum { POSITION_BITS = 26 };
+struct census {
+    unsigned keys, positions;
+    unsigned by_log2[POSITION_BITS + 1]; /* positions by their logarithm, rounded up */
+};
+
+VM_INLINE void count_key(struct census *c, const struct vm_value *key)
+{
+    int at;
+    c->keys++;
+    if (key->type == LUA_TNUMBER && vm_is_position(key->number, &at) && at <= 1 << POSITION_BITS) {
+        c->positions++;
+        c->by_log2[31 - __builtin_clz(2 * (unsigned)at - 1)]++;
+    }
+}
+
+/* Returns false if a key is neither a string nor a number. */
+static bool count_keys(struct census *c, const struct vm_table *t)
+{
+    for (int log2 = 0, i = 0; i < t->array_n; log2++) {
+        unsigned used = 0;
+        for (int end = t->array_n < 1 << log2 ? t->array_n : 1 << log2; i < end; i++)
+            used += t->array[i].type != LUA_TNIL;
+        c->by_log2[log2] += used;
+        c->positions += used;
+        c->keys += used;
+    }
+    for (const struct vm_node *node = t->nodes, *end = node + vm_nodes_n(t); node < end; node++) {
+        if (node->value.type == LUA_TNIL)
+            continue;
+        if (node->key.type != LUA_TSTRING && node->key.type != LUA_TNUMBER)
+            return false;
+        count_key(c, &node->key);
+    }
+    return true;
+}
+
+/* The table must have room for the key, and only string and number keys. */
+VM_INLINE struct vm_value *place_any(struct vm_table *t, const struct vm_value *key)
+{
+    int at;
+    if (key->type == LUA_TSTRING)
+        return &place_key(t, key->string)->value;
+    if (vm_is_position(key->number, &at) && at <= t->array_n)
+        return &t->array[at - 1];
+    struct vm_node *node = claim_node(t, vm_number_node(t, key->number));
+    vm_set_number(&node->key, key->number);
+    return &node->value;
+}
+
+/* Resizes both parts of a table that has no free node, and adds the number key. Returns NULL, without any change, if
+ * the array part would shrink, or the table is very large or has other keys than strings and numbers. */
+static __attribute__((noinline)) struct vm_value *rebuild_with(lua_State *L, struct vm_table *t, double number)
+{
+    struct vm_value key = VM_VALUE(LUA_TNUMBER, number, number);
+    struct vm_node *old = t->nodes;
+    size_t old_n = old == no_nodes ? 0 : vm_nodes_n(t);
+    struct census c = { 0 };
+    if (t->last_free != old || old_n >= PART_MAX || t->array_n >= PART_MAX || !count_keys(&c, t))
+        return NULL;
+    count_key(&c, &key);
+    unsigned array_n = 0, in_array = 0;
+    for (unsigned log2 = 0, sum = 0; (1U << log2) / 2 < c.positions; log2++) {
+        sum += c.by_log2[log2];
+        if (c.by_log2[log2] && sum > (1U << log2) / 2) {
+            array_n = 1U << log2;
+            in_array = sum;
+        }
+    }
+    if ((int)array_n < t->array_n)
+        return NULL;
+    if ((int)array_n > t->array_n)
+        grow_array(L, t, (int)array_n);
+    if (c.keys > in_array) {
+        set_nodes(L, t, c.keys - in_array);
+    } else {
+        t->nodes = t->last_free = no_nodes;
+        t->nodes_log2 = 0;
+    }
+    for (size_t i = old_n; i-- > 0;)
+        if (old[i].value.type != LUA_TNIL)
+            vm_copy(place_any(t, &old[i].key), &old[i].value);
+    if (old_n)
+        (void)luaM_realloc_(L, old, old_n * sizeof(*old), 0);
+    return place_any(t, &key);
+}
+
 struct vm_value *vm_slot(lua_State *L, struct vm_table *t, const struct vm_value *key)
 {
     if (key->type == LUA_TSTRING && !vm_is_stock(L))
@@ -185,8 +273,10 @@ struct vm_value *vm_add_number(lua_State *L, struct vm_table *t, double key)
     if (node)
         return &node->value;
     node = isnan(key) ? NULL : claim_node(t, home); /* Lua raises the error for NaN. */
-    if (!node)
-        return stock_slot(L, t, &VM_VALUE(LUA_TNUMBER, number, key));
+    if (!node) {
+        struct vm_value *slot = isnan(key) ? NULL : rebuild_with(L, t, key);
+        return slot ? slot : stock_slot(L, t, &VM_VALUE(LUA_TNUMBER, number, key));
+    }
     vm_set_number(&node->key, key);
     return &node->value;
 }

@@ -336,6 +336,22 @@ Test(standard_libs, longer_keys_are_found_and_ordered_as_in_lua_however_they_are
             "end ");
 }
 
+Test(standard_libs, tables_that_grow_by_number_keys_have_the_same_layout_as_in_lua, .timeout = 120)
+{
+    compare("collectgarbage('stop') "
+            "for i = 1, 600 do "
+            "  local t, n = pick{{}, {}, {1, 2, 3}, {a = 1}, {[true] = 1}}, random(600) "
+            "  local keys = {function(k) return k / 8 end, function(k) return n - k end, function(k) return k end, "
+            "    function() return random(n) end, function(k) return 2^26 - 3 + k end, function(k) return k * 2 end} "
+            "  local key, other = pick(keys), pick(keys) "
+            "  for k = 1, n do t[key(k)] = k "
+            "    if random(9) == 1 then t[other(random(k))] = i % 2 == 0 and k or nil log(#t) end "
+            "    if i % 5 == 0 then t[key(k - 20)] = nil end end "
+            "  local all = {} for k, v in pairs(t) do all[#all + 1] = tostring(k) .. '=' .. v end "
+            "  log(table.concat(all, ' ')) "
+            "end ");
+}
+
 Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 60000 do "
