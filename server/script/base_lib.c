@@ -72,9 +72,12 @@ static int base_setmetatable(lua_State *L, struct vm_value *v, int n)
 static int base_tonumber(lua_State *L, struct vm_value *v, int n)
 {
     double number;
-    if (has_one(v, n, LUA_TSTRING) && vm_parse_number(v[1].string->text, &number))
+    if (!has_one(v, n, LUA_TSTRING))
+        return has_one(v, n, LUA_TNUMBER) ? give_arguments(v, 1, 1) : VM_DECLINED;
+    if (vm_parse_number(v[1].string->text, &number))
         return give_number(v, number);
-    return has_one(v, n, LUA_TNUMBER) ? give_arguments(v, 1, 1) : VM_DECLINED;
+    v->type = LUA_TNIL;
+    return 1;
 }
 
 /* Scripts cannot give numbers or strings a __tostring. */
@@ -165,9 +168,17 @@ MATH_SHORTCUT(math_ceil, ceil)
 MATH_SHORTCUT(math_floor, vm_floor)
 MATH_SHORTCUT(math_sqrt, sqrt)
 
+/* An integer division is much faster than the library's fmod. */
+VM_INLINE double remainder_of(double a, double b)
+{
+    if (fabs(a) < 0x1p63 && fabs(b) < 0x1p63 && b != 0 && (double)(int64_t)a == a && (double)(int64_t)b == b)
+        return copysign((double)((int64_t)a % (int64_t)b), a);
+    return fmod(a, b);
+}
+
 static int math_fmod(lua_State *L, struct vm_value *v, int n)
 {
-    return has_two_numbers(v, n) ? give_number(v, fmod(v[1].number, v[2].number)) : VM_DECLINED;
+    return has_two_numbers(v, n) ? give_number(v, remainder_of(v[1].number, v[2].number)) : VM_DECLINED;
 }
 
 static int math_pow(lua_State *L, struct vm_value *v, int n)

@@ -286,7 +286,7 @@ static const char *read_number(const char *p, struct vm_value *ret)
         return NULL;
     ret->type = LUA_TNUMBER;
     const char *end = vm_read_decimal(p, &ret->number);
-    if (VM_UNLIKELY(!end || (*end | 0x20) == 'e'))
+    if (VM_UNLIKELY(!end))
         ret->number = strtod(p, (char **)&end);
     return end;
 }

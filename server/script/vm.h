@@ -428,5 +428,5 @@ struct vm_string *vm_join(lua_State *, const struct vm_value *values, int count,
 size_t vm_format_number(char to[VM_NUMBER_MAX], double);              /* as "%.14g" does, without a zero byte */
 size_t vm_format_fixed(char to[VM_NUMBER_MAX], double, int decimals); /* as "%.*f" does; 0 if it is out of range */
 size_t vm_format_general(char to[VM_NUMBER_MAX], double, int digits); /* as "%.*g" does; 0 if it is out of range */
-/* Reads [-]digits[.digits] if that can be done exactly. Returns the end of the number, or NULL. */
+/* Reads [-]digits[.digits][e[+-]digits] as strtod does, if it is in range. Returns the end of the number, or NULL. */
 const char *vm_read_decimal(const char *, double *ret);

@@ -1,6 +1,7 @@
 /* Interning and joining strings, and converting between strings and numbers without printf and strtod. */
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "common/num.h"
 #include "common/same_bytes.h"
@@ -157,7 +158,7 @@ struct vm_string *vm_join(lua_State *L, const struct vm_value *values, int count
 
 /* ---- numbers ---- */
 
-enum { DECIMALS_MAX = 18, DIGITS = 14 };
+enum { DECIMALS_MAX = 18, DIGITS = 14, FRACTION_BITS = 52, BIAS = 1023 };
 static const uint64_t powers[DECIMALS_MAX + 1] = {
     1,
     10,
@@ -183,7 +184,6 @@ static const uint64_t powers[DECIMALS_MAX + 1] = {
 /* Returns v * 10^decimals, rounded exactly, with ties to even. It must fit, and 2^-60 <= v < 2^52. */
 static uint64_t scale(double v, int decimals)
 {
-    enum { FRACTION_BITS = 52, BIAS = 1023 };
     uint64_t bits, one = (uint64_t)1 << FRACTION_BITS;
     memcpy(&bits, &v, sizeof(bits));
     int shift = BIAS + FRACTION_BITS - (int)(bits >> FRACTION_BITS);
@@ -209,23 +209,83 @@ size_t vm_format_fixed(char to[VM_NUMBER_MAX], double v, int decimals)
     return n + 1 + (size_t)decimals;
 }
 
-/* Handles only numbers that need no exponent even if they are rounded up. */
+/* Returns v * 10^power, rounded exactly, with ties to even. The result must be between 1 and 2^64. */
+static uint64_t scale_far(double v, int power)
+{
+    uint64_t bits, one = (uint64_t)1 << FRACTION_BITS;
+    memcpy(&bits, &v, sizeof(bits));
+    int fives = abs(power), half = fives / 2, twos = (int)(bits >> FRACTION_BITS) - BIAS - FRACTION_BITS + power;
+    uint64_t factor = (powers[half] >> half) * (powers[fives - half] >> (fives - half));
+    unsigned __int128 top = (unsigned __int128)((bits & (one - 1)) | one) * (power > 0 ? factor : 1);
+    unsigned __int128 bottom = power > 0 ? 1 : factor;
+    top <<= twos > 0 ? twos : 0;
+    bottom <<= twos > 0 ? 0 : -twos;
+    uint64_t quotient = (uint64_t)(top / bottom);
+    return quotient + (2 * (top - quotient * bottom) + (quotient & 1) > bottom);
+}
+
+/* Rounds a positive number to its first digits, and finds the decimal exponent of the first one. Returns 0 if the
+ * number is out of range. */
+static uint64_t first_digits(double v, int digits, int *ret_exponent)
+{
+    enum { POWER_MAX = 27 }; /* 5^27 fits in 64 bits */
+    int binary = (int)(VM_VALUE(LUA_TNUMBER, number, v).bits >> FRACTION_BITS) - BIAS;
+    /* The fraction is log10(2), so the first guess is right or one too low. */
+    for (int exponent = binary * 78913 >> 18; abs(digits - 1 - exponent) <= POWER_MAX; exponent++) {
+        uint64_t rounded = scale_far(v, digits - 1 - exponent);
+        if (rounded < powers[digits]) {
+            *ret_exponent = exponent;
+            return rounded;
+        }
+    }
+    return 0;
+}
+
+/* The text must have a decimal point. */
+static size_t without_trailing_zeros(const char *text, size_t n)
+{
+    while (text[n - 1] == '0')
+        n--;
+    return n - (text[n - 1] == '.');
+}
+
+/* Handles numbers that have an exponent or are close to having one. */
+static size_t format_extreme(char to[VM_NUMBER_MAX], double v, int digits)
+{
+    enum { FIXED_EXPONENT_MIN = -4 };
+    int exponent = 0;
+    uint64_t rounded = first_digits(fabs(v), digits, &exponent);
+    if (rounded == 0)
+        return 0;
+    if (exponent >= FIXED_EXPONENT_MIN && exponent < digits) {
+        size_t n = vm_format_fixed(to, v, digits - 1 - exponent);
+        return n && exponent < digits - 1 ? without_trailing_zeros(to, n) : n;
+    }
+    size_t sign = signbit(v) ? 1 : 0;
+    to[0] = '-';
+    size_t n = sign + 1 + num_format_u64(to + sign + 1, rounded);
+    to[sign] = to[sign + 1];
+    to[sign + 1] = '.';
+    n = without_trailing_zeros(to, n);
+    to[n++] = 'e';
+    to[n++] = exponent < 0 ? '-' : '+';
+    to[n++] = (char)('0' + abs(exponent) / 10);
+    to[n++] = (char)('0' + abs(exponent) % 10);
+    return n;
+}
+
 size_t vm_format_general(char to[VM_NUMBER_MAX], double v, int digits)
 {
     double size = fabs(v);
-    if (digits < 1 || digits > DECIMALS_MAX || !(size < (double)powers[digits]))
+    if (digits < 1 || digits > DECIMALS_MAX)
         return 0;
-    if ((double)(int64_t)v == v && (v != 0 || !signbit(v)))
+    if (size < (double)powers[digits] && (double)(int64_t)v == v && (v != 0 || !signbit(v)))
         return num_format_i64(to, (int64_t)v);
-    if (size < 1e-3 || size >= (double)powers[digits - 1])
-        return 0;
+    if (!(size >= 1e-3 && size < (double)powers[digits - 1]))
+        return format_extreme(to, v, digits);
     int whole_digits = size >= 1 ? (int)num_digits10((uint64_t)size) : -(size < 0.1) - (size < 0.01);
     size_t n = vm_format_fixed(to, v, digits - whole_digits);
-    if (n == 0)
-        return 0;
-    while (to[n - 1] == '0')
-        n--;
-    return n - (to[n - 1] == '.');
+    return n ? without_trailing_zeros(to, n) : 0;
 }
 
 size_t vm_format_number(char to[VM_NUMBER_MAX], double v)
@@ -250,14 +310,25 @@ VM_INLINE const char *read_digits(const char *p, uint64_t *v)
     return p;
 }
 
+/* Reads a number that has many digits or an exponent. `end` is the end of the part before the exponent. */
+static __attribute__((noinline)) const char *read_long_decimal(const char *text, const char *end, double *ret)
+{
+    uint64_t exponent = 0;
+    if ((*end | 0x20) == 'e')
+        end = read_digits(end + 1 + (end[1] == '+' || end[1] == '-'), &exponent);
+    return num_parse_double(bytes_of(text, (size_t)(end - text)), ret) ? end : NULL;
+}
+
 /* The digits and the power of ten are exact as doubles, so their quotient is rounded correctly. */
 const char *vm_read_decimal(const char *text, double *ret)
 {
     uint64_t digits = 0;
     const char *first = text + (*text == '-'), *point = read_digits(first, &digits);
     const char *end = *point == '.' ? read_digits(point + 1, &digits) : point;
-    if (point == first || end == point + 1 || end - first > DECIMALS_MAX || digits > (uint64_t)1 << 53)
+    if (point == first || end == point + 1)
         return NULL;
+    if (end - first > DECIMALS_MAX || digits > (uint64_t)1 << 53 || (*end | 0x20) == 'e')
+        return read_long_decimal(text, end, ret);
     double v = (double)(int64_t)digits;
     if (end != point)
         v /= (double)(int64_t)powers[end - point - 1];

@@ -352,6 +352,22 @@ Test(standard_libs, tables_that_grow_by_number_keys_have_the_same_layout_as_in_l
             "end ");
 }
 
+Test(standard_libs, numbers_with_exponents_or_many_digits_convert_as_in_lua, .timeout = 120)
+{
+    compare("local function exact(x) return x and (x ~= x and 'nan' or ('%.25e'):format(x)) end "
+            "for i = 1, 60000 do "
+            "  local x = pick{random(2^30) / random(2^30), random(999) + 0.5, 1, 1 - 10^-random(17) * 5, 0, "
+            "    1 + (random(9) - 5) * 2^-52, random(2^30) * 2^23 + random(2^23), random(1e7) * 1e8 + 5} "
+            "  x = x * pick{1, 10^(random(100) - 50), 2^(random(300) - 150), 10^(random(640) - 330)} * pick{1, -1} "
+            "  local text = ('%.' .. random(21) .. 'g'):format(x) "
+            "  log(x, text) "
+            "  text = text .. pick{'', '', '', 'e', 'E5', 'e-', 'e+400', 'e-400', '12345678901', ' ', '.', 'x'} "
+            "  local ok, t = pcall(cjson.decode, '[' .. text .. ']') "
+            "  log(text, exact(tonumber(text)), ok and exact(t[1]) or t) "
+            "  log(exact(math.fmod(x, pick{random(99) - 50, 2^random(70), 0.5, -1}))) "
+            "end ");
+}
+
 Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 60000 do "
