@@ -319,14 +319,15 @@ static int change_setting(lua_State *L)
         return go_on(L);
     engine_of(L)->json_is_usual = false;
     int results = go_on(L);
-    engine_of(L)->json_is_usual = json_settings_are_usual(L, lua_upvalueindex(INFORMER));
+    json_read_settings(L, lua_upvalueindex(INFORMER));
     return results;
 }
 
 /* The table on top is `cjson` itself. Those from cjson.new() have their own settings and always use the library. */
 static void speed_up_json(lua_State *L)
 {
-    static const char *const settings[] = { "encode_number_precision", "encode_max_depth", "decode_max_depth" };
+    static const char *const settings[] = { "encode_number_precision", "encode_max_depth", "decode_max_depth",
+                                            "encode_sparse_array" };
     for (size_t i = 0; i < sizeof(settings) / sizeof(*settings); i++) {
         guard(L, settings[i], change_setting);
         lua_getfield(L, -1, settings[i]);
@@ -334,7 +335,7 @@ static void speed_up_json(lua_State *L)
         lua_setupvalue(L, -2, INFORMER);
         lua_pop(L, 1);
     }
-    engine_of(L)->json_is_usual = json_settings_are_usual(L, lua_gettop(L));
+    json_read_settings(L, lua_gettop(L));
 }
 
 static void guard_json(lua_State *L, lua_CFunction encode, lua_CFunction decode);

@@ -27,6 +27,12 @@ struct block_cache {
     unsigned next_victim;
 };
 
+/* An array with holes is too sparse if its length exceeds both `safe` and `ratio` times the number of its elements. */
+struct json_sparse {
+    int ratio, safe; /* a ratio of 0 allows any array */
+    bool as_object;  /* an array that is too sparse is encoded as an object instead of raising an error */
+};
+
 struct engine {
     lua_State *L;
     struct script_host host;
@@ -38,6 +44,7 @@ struct engine {
     int resp;     /* of replies to the script that runs: redis.setresp */
     struct buf scratch; /* of a library function, which an error may end anywhere: nothing is lost */
     bool json_is_usual; /* the settings of `cjson` allow json_lib.c to be used */
+    struct json_sparse json_sparse;
     int collections_owed; /* to free what a large script or a dropped one has left */
     /* The registry keeps these alive. */
     struct vm_table *globals; /* the real ones */
@@ -121,7 +128,7 @@ void engine_drop_cached_blocks(struct engine *);
 /* ---- json_lib.c: each converts the first argument and pushes the result, or returns false ---- */
 bool json_try_encode(lua_State *);
 bool json_try_decode(lua_State *);
-bool json_settings_are_usual(lua_State *, int library); /* `library` is the stack position of a cjson table */
+void json_read_settings(lua_State *, int library); /* into the engine; `library` is the stack position of `cjson` */
 
 /* ---- replacements of standard functions: installed when the libraries are open but not yet protected ---- */
 void base_lib_install(lua_State *);

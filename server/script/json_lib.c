@@ -1,4 +1,4 @@
-/* Fast cjson.encode and cjson.decode for ordinary values: dense arrays, objects, finite numbers and standard JSON.
+/* Fast cjson.encode and cjson.decode for ordinary values: arrays, objects, finite numbers and standard JSON.
  *
  * They give the same results as the cjson library. For anything else, including every error, they give up without any
  * effect, and guards.c calls the library. No garbage is collected while they run. */
@@ -20,11 +20,19 @@ static int setting(lua_State *L, int library, const char *name)
     return v;
 }
 
-bool json_settings_are_usual(lua_State *L, int library)
+void json_read_settings(lua_State *L, int library)
 {
     enum { PRECISION = 14 };
-    return setting(L, library, "encode_number_precision") == PRECISION &&
-           setting(L, library, "encode_max_depth") >= DEPTH_MAX && setting(L, library, "decode_max_depth") >= DEPTH_MAX;
+    struct engine *e = engine_of(L);
+    lua_getfield(L, library, "encode_sparse_array");
+    lua_call(L, 0, 3);
+    e->json_sparse = (struct json_sparse){ .as_object = lua_toboolean(L, -3),
+                                           .ratio = (int)lua_tointeger(L, -2),
+                                           .safe = (int)lua_tointeger(L, -1) };
+    lua_pop(L, 3);
+    e->json_is_usual = setting(L, library, "encode_number_precision") == PRECISION &&
+                       setting(L, library, "encode_max_depth") >= DEPTH_MAX &&
+                       setting(L, library, "decode_max_depth") >= DEPTH_MAX;
 }
 
 /* ---- encoding ---- */
@@ -84,6 +92,7 @@ static bool put_number(struct buf *out, double v)
 
 struct encoder {
     struct buf *out;
+    struct json_sparse sparse;
     int depth;
     ptrdiff_t slots_left; /* bounds the time, since a table can occur many times and have many empty slots */
 };
@@ -119,7 +128,7 @@ static bool put_object(struct encoder *k, const struct vm_table *t)
     return fine && put_end(out, BYTES("}"));
 }
 
-/* The table has `n` keys. They must be 1 to n. */
+/* `n` is the largest key. Missing elements become null. */
 static bool put_array(struct encoder *k, struct vm_table *t, int n)
 {
     struct buf *out = k->out;
@@ -131,21 +140,35 @@ static bool put_array(struct encoder *k, struct vm_table *t, int n)
 
 static bool put_table(struct encoder *k, struct vm_table *t)
 {
-    struct buf *out = k->out;
-    int n = 0;
+    int n = 0, last = 0;
     k->slots_left -= t->array_n + (ptrdiff_t)vm_nodes_n(t);
     if (k->depth > DEPTH_MAX || k->slots_left < 0)
         return false;
     for (size_t i = 0; i < vm_nodes_n(t); i++) {
+        const struct vm_value *key = &t->nodes[i].key;
+        int at;
         if (t->nodes[i].value.type == LUA_TNIL)
             continue;
-        if (t->nodes[i].key.type == LUA_TSTRING)
+        if (key->type != LUA_TNUMBER)
             return put_object(k, t);
+        if (!vm_is_position(key->number, &at)) /* cjson overflows on larger integers */
+            return key->number < INT32_MAX && put_object(k, t);
+        last = at > last ? at : last;
         n++;
     }
-    for (int i = 0; i < t->array_n; i++)
-        n += t->array[i].type != LUA_TNIL;
-    return n ? put_array(k, t, n) : put(out, BYTES("{}"));
+    for (int i = 0; i < t->array_n; i++) {
+        if (t->array[i].type != LUA_TNIL) {
+            last = i >= last ? i + 1 : last;
+            n++;
+        }
+    }
+    int64_t allowed = (int64_t)n * k->sparse.ratio;
+    if (last > n && allowed > INT32_MAX)
+        return false;
+    if (allowed > 0 && last > allowed && last > k->sparse.safe)
+        return k->sparse.as_object && put_object(k, t);
+    k->slots_left -= last - n;
+    return n ? k->slots_left >= 0 && put_array(k, t, last) : put(k->out, BYTES("{}"));
 }
 
 static bool put_value(struct encoder *k, const struct vm_value *v)
@@ -158,6 +181,8 @@ static bool put_value(struct encoder *k, const struct vm_value *v)
         return put_number(out, v->number);
     case LUA_TBOOLEAN:
         return v->boolean ? put(out, BYTES("true")) : put(out, BYTES("false"));
+    case LUA_TNIL:
+        return put(out, BYTES("null"));
     case LUA_TLIGHTUSERDATA:
         return !v->pointer && put(out, BYTES("null"));
     case LUA_TTABLE: {
@@ -175,7 +200,7 @@ bool json_try_encode(lua_State *L)
 {
     struct buf *out = &engine_of(L)->scratch;
     buf_clear(out);
-    struct encoder k = { .out = out, .slots_left = ENCODED_MAX };
+    struct encoder k = { .out = out, .sparse = engine_of(L)->json_sparse, .slots_left = ENCODED_MAX };
     if (!put_value(&k, vm_at(L, 1)) || out->n > engine_room(engine_of(L)) / 2)
         return false;
     engine_push_scratch(L);

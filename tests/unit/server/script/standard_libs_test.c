@@ -368,6 +368,21 @@ Test(standard_libs, numbers_with_exponents_or_many_digits_convert_as_in_lua, .ti
             "end ");
 }
 
+Test(standard_libs, cjson_encodes_sparse_arrays_as_the_library_does, .timeout = 120)
+{
+    compare("for i = 1, 10000 do "
+            "  if i > 500 and i % 20 == 0 then "
+            "    log(cjson.encode_sparse_array(pick{true, false, 'on', 'off'}, random(5) - 1, random(25) - 1)) end "
+            "  local t = pick{{}, {}, {1, nil, 3}, {nil, nil}, {1, 2, 3, 4, 5, 6, 7, 8}} "
+            "  for k = 2, random(12) do "
+            "    t[random(20) > 1 and random(i % 40 + 1) or pick{0, -1, 1.5, 'k', true}] = random(5) > 1 and k or nil "
+            "  end "
+            "  log(pcall(cjson.encode, pick{t, {t, t}})) "
+            "end "
+            "log(pcall(cjson.encode_sparse_array, true, -1)) log(cjson.encode_sparse_array()) "
+            "log(pcall(cjson.encode, {[99] = 1})) ");
+}
+
 Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 60000 do "
