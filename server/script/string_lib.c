@@ -161,14 +161,18 @@ static void add_looked_up(const struct matcher *m, luaL_Buffer *out, int type, c
         lua_call(L, push_captures(m, 1, from, to), 1);
     } else {
         push_capture(m, 0, from, to);
-        lua_gettable(L, REPLACEMENT);
+        if (vm_at(L, REPLACEMENT)->table->metatable)
+            lua_gettable(L, REPLACEMENT);
+        else
+            lua_rawget(L, REPLACEMENT);
     }
     if (!lua_toboolean(L, -1)) {
         lua_pop(L, 1);
-        lua_pushlstring(L, from, (size_t)(to - from));
-    } else if (!lua_isstring(L, -1)) {
-        luaL_error(L, "invalid replacement value (a %s)", luaL_typename(L, -1));
+        luaL_addlstring(out, from, (size_t)(to - from));
+        return;
     }
+    if (!lua_isstring(L, -1))
+        luaL_error(L, "invalid replacement value (a %s)", luaL_typename(L, -1));
     luaL_addvalue(out);
 }
 

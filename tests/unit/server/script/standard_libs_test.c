@@ -383,6 +383,13 @@ Test(standard_libs, cjson_encodes_sparse_arrays_as_the_library_does, .timeout = 
             "log(pcall(cjson.encode, {[99] = 1})) ");
 }
 
+Test(standard_libs, gsub_looks_up_replacements_as_in_lua)
+{
+    compare("local text = ('ab'):rep(6000) .. ('c'):rep(20000) .. 'd' "
+            "for _, by in ipairs{{}, {a = 'A', d = 1}, setmetatable({a = false}, {__index = {a = 1, b = 'B'}})} do "
+            "  for _, pattern in ipairs{'.', 'c+', '(a)b', '()', '%a+'} do log(text:gsub(pattern, by)) end end ");
+}
+
 Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
 {
     compare("for i = 1, 60000 do "
