@@ -5,6 +5,8 @@
  * try, since an earlier star taking more could only make less text available to the rest. */
 #include "common/glob.h"
 
+#include "common/work.h"
+
 #define STARS_MAX 1000 /* with something behind them; Redis finds no match for a pattern with more */
 
 /* What Redis compares: plain char, signed on our machines. This decides how a range with bytes over
@@ -153,10 +155,23 @@ struct glob glob_prepare(struct bytes pattern)
     return g;
 }
 
-/* Compares from the end, where keys with a common namespace differ. */
+/* Compares from the end, where keys with a common namespace differ. For a few bytes, a loop is faster than memcmp. */
 static inline bool same_bytes(const char *a, const char *b, size_t n)
 {
-    return n == 0 || (a[n - 1] == b[n - 1] && memcmp(a, b, n - 1) == 0);
+    enum { LOOP_MAX = 4 };
+    if (n > LOOP_MAX)
+        return a[n - 1] == b[n - 1] && memcmp(a, b, n - 1) == 0;
+    while (n > 0 && a[n - 1] == b[n - 1])
+        n--;
+    return n == 0;
+}
+
+/* The text must be at least as long as the prefix and the suffix together. */
+static inline bool has_literal_ends(const struct glob *g, struct bytes text)
+{
+    struct bytes p = g->pattern;
+    return same_bytes(p.p + p.n - g->suffix, text.p + text.n - g->suffix, g->suffix) &&
+           same_bytes(p.p, text.p, g->prefix);
 }
 
 bool glob_test(const struct glob *g, struct bytes text)
@@ -166,7 +181,139 @@ bool glob_test(const struct glob *g, struct bytes text)
         return text.n == p.n;
     if (text.n < g->prefix + g->suffix)
         return false;
-    return same_bytes(p.p + p.n - g->suffix, text.p + text.n - g->suffix, g->suffix) &&
-           same_bytes(p.p, text.p, g->prefix) &&
+    return has_literal_ends(g, text) &&
            match(bytes_of(p.p + g->prefix, p.n - g->prefix), bytes_of(text.p + g->prefix, text.n - g->prefix), false);
+}
+
+/* ---- compiled patterns ----
+ *
+ * Stars divide the elements into segments. The first and the last segment are compared in place, at the ends of the
+ * text. Each segment between them is searched for at its earliest position with the shift-and algorithm. */
+
+/* Reads a set as match_set does, from behind its '['. Returns where the pattern continues. */
+static const char *compile_set(struct glob_matcher *m, const char *p, const char *end, uint64_t bit)
+{
+    if (p < end && *p == '^') {
+        m->inverted |= bit;
+        p++;
+    }
+    while (p < end && *p != ']') {
+        if (*p == '\\' && end - p >= 2) {
+            m->listed[(uint8_t)p[1]] |= bit;
+            p += 2;
+        } else if (end - p >= 3 && p[1] == '-') {
+            int a = fold(p[0], false), b = fold(p[2], false);
+            for (int c = a < b ? a : b; c <= a || c <= b; c++)
+                m->listed[(uint8_t)c] |= bit;
+            p += 3;
+        } else {
+            m->listed[(uint8_t)*p++] |= bit;
+        }
+    }
+    return p < end ? p + 1 : p;
+}
+
+/* Appends the element at p. Returns where the pattern continues. */
+static const char *compile_element(struct glob_matcher *m, const char *p, const char *end)
+{
+    unsigned i = m->elements++;
+    uint64_t bit = (uint64_t)1 << i;
+    if (i == 0)
+        memset(m->listed, 0, sizeof(m->listed));
+    m->literal[i] = -1;
+    if (*p == '[')
+        return compile_set(m, p + 1, end, bit);
+    if (*p == '?') {
+        m->inverted |= bit;
+        return p + 1;
+    }
+    p += *p == '\\' && end - p >= 2;
+    m->literal[i] = (uint8_t)*p;
+    m->listed[(uint8_t)*p] |= bit;
+    return p + 1;
+}
+
+void glob_matcher_init(struct glob_matcher *m, struct bytes pattern)
+{
+    m->glob = glob_prepare(pattern);
+    m->compiled = m->has_star = false;
+    m->elements = m->head = m->tail = 0;
+    m->before_star = m->inverted = 0;
+    for (size_t i = m->glob.prefix; i < pattern.n - m->glob.suffix;) {
+        if (pattern.p[i] == '*') {
+            m->before_star |= m->elements ? (uint64_t)1 << (m->elements - 1) : 0;
+            m->has_star = true;
+            m->tail = 0;
+            i++;
+            continue;
+        }
+        if (m->elements == GLOB_ELEMENTS_MAX)
+            return;
+        i = (size_t)(compile_element(m, pattern.p + i, pattern.p + pattern.n) - pattern.p);
+        m->head += !m->has_star;
+        m->tail += m->has_star;
+    }
+    m->compiled = true;
+}
+
+static inline uint64_t elements_matching(const struct glob_matcher *m, char c)
+{
+    return m->listed[(uint8_t)c] ^ m->inverted;
+}
+
+/* Whether the n elements from `first` match the n bytes at t. */
+static inline bool segment_is_at(const struct glob_matcher *m, unsigned first, unsigned n, const char *t)
+{
+    for (unsigned i = 0; i < n; i++)
+        if (!(elements_matching(m, t[i]) >> (first + i) & 1))
+            return false;
+    return true;
+}
+
+/* Returns the end of the first match of elements `first` to `last`, or NULL. */
+static const char *find_segment(const struct glob_matcher *m, unsigned first, unsigned last, const char *t,
+                                const char *end)
+{
+    const uint64_t start = (uint64_t)1 << first, goal = (uint64_t)1 << last;
+    const int literal = m->literal[first];
+    uint64_t state = 0; /* Bit i is set if elements `first` to i match the bytes before t. */
+    while (t < end) {
+        if (literal >= 0 && !state && (uint8_t)*t != literal) {
+            t = memchr(t, literal, (size_t)(end - t));
+            if (!t)
+                return NULL;
+        }
+        state = (2 * state + start) & elements_matching(m, *t++);
+        if (state & goal)
+            return t;
+    }
+    return NULL;
+}
+
+/* Whether the segments between the first and the last star occur in order. */
+static bool has_inner_segments(const struct glob_matcher *m, const char *t, const char *end)
+{
+    for (unsigned first = m->head; t && first < m->elements - m->tail;) {
+        unsigned last = first + (unsigned)__builtin_ctzll(m->before_star >> first);
+        const char *next = find_segment(m, first, last, t, end);
+        work_count((uint64_t)((next ? next : end) - t));
+        t = next;
+        first = last + 1;
+    }
+    return t != NULL;
+}
+
+bool glob_matcher_test(const struct glob_matcher *m, struct bytes text)
+{
+    const struct glob *g = &m->glob;
+    if (!m->compiled || text.n == 0)
+        return glob_test(g, text);
+    size_t shortest = g->prefix + m->elements + g->suffix;
+    if ((m->has_star ? text.n < shortest : text.n != shortest) || !has_literal_ends(g, text))
+        return false;
+    if (m->elements == 0)
+        return true;
+    const char *head = text.p + g->prefix, *tail = text.p + text.n - g->suffix - m->tail;
+    return segment_is_at(m, m->elements - m->tail, m->tail, tail) && segment_is_at(m, 0, m->head, head) &&
+           has_inner_segments(m, head + m->head, tail);
 }

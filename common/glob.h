@@ -25,3 +25,21 @@ struct glob {
 };
 struct glob glob_prepare(struct bytes pattern);
 bool glob_test(const struct glob *, struct bytes text); /* the same result as glob_match */
+
+/* A pattern compiled for one pass over many texts, as in KEYS and SCAN. It takes 2 KiB, so it is not meant to be
+ * stored. An element is a part of the pattern that matches exactly one byte; bit i of a mask stands for element i
+ * after the literal prefix. With up to GLOB_ELEMENTS_MAX elements between the prefix and the suffix, a match never
+ * backtracks. Longer patterns fall back to glob_test. */
+#define GLOB_ELEMENTS_MAX 64
+struct glob_matcher {
+    struct glob glob;
+    bool compiled, has_star;
+    unsigned elements;
+    unsigned head, tail;                /* the number of elements before the first star and after the last one */
+    uint64_t before_star;               /* elements that are followed by a star */
+    uint64_t inverted;                  /* elements that match the bytes that they do not list: [^...] and ? */
+    uint64_t listed[256];               /* by byte, the elements that list it; unset if there are no elements */
+    int16_t literal[GLOB_ELEMENTS_MAX]; /* the byte of a literal element, or -1 */
+};
+void glob_matcher_init(struct glob_matcher *, struct bytes pattern);   /* borrows the pattern */
+bool glob_matcher_test(const struct glob_matcher *, struct bytes text); /* the same result as glob_match */

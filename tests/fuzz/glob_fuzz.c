@@ -86,6 +86,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct bytes pattern = bytes_of(data + 1, n), text = bytes_of(data + 1 + n, size - 1 - n);
     ASSERT(glob_match(pattern, text) == model(pattern, text, false));
     ASSERT(glob_match_nocase(pattern, text) == model(pattern, text, true));
+    struct glob_matcher matcher;
+    glob_matcher_init(&matcher, pattern);
+    ASSERT(glob_matcher_test(&matcher, text) == glob_match(pattern, text));
     if (glob_is_literal(pattern))
         ASSERT(glob_match(pattern, text) == bytes_eq(pattern, text));
     return 0;

@@ -119,8 +119,8 @@ static bool scan_options(struct call *c, enum value_type type, struct scan_state
                 return false;
             s->count = (uint64_t)count;
         } else if (has_value && arg_is(c, i, "MATCH")) {
-            s->pattern = c->argv[i + 1];
-            s->by_pattern = !bytes_eq(s->pattern, BYTES("*"));
+            glob_matcher_init(&s->matcher, c->argv[i + 1]);
+            s->by_pattern = !bytes_eq(c->argv[i + 1], BYTES("*"));
         } else if (names_only && arg_is(c, i, names_only)) {
             s->names_only = true;
             i--; /* nothing follows */
@@ -166,7 +166,7 @@ bool scan_wants(struct scan_state *s, const struct element *name)
 {
     char scratch[ELEMENT_SCRATCH];
     s->seen++;
-    return !s->by_pattern || glob_match(s->pattern, element_text(name, scratch));
+    return !s->by_pattern || glob_matcher_test(&s->matcher, element_text(name, scratch));
 }
 
 bool scan_goes_on(const struct scan_state *s, uint64_t cursor, uint64_t *steps)

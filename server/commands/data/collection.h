@@ -2,6 +2,7 @@
  * elements, the options of HSCAN, SSCAN and ZSCAN, and chance. */
 #pragma once
 
+#include "common/glob.h"
 #include "common/prng.h"
 #include "server/base/call.h"
 #include "server/types/value.h"
@@ -88,7 +89,7 @@ struct scan_state {
     struct call *c;
     uint64_t count; /* elements to look at */
     bool by_pattern, names_only; /* NOVALUES, NOSCORES */
-    struct bytes pattern;
+    struct glob_matcher matcher;
     uint64_t seen;   /* elements looked at */
     int64_t replied; /* bulks written */
     struct writer_mark cursor_mark, array_mark;

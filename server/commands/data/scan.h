@@ -7,7 +7,7 @@
 struct key_scan_filter {
     bool by_pattern, by_type;
     bool none; /* TYPE names an unknown type, so nothing matches */
-    struct glob glob;
+    struct glob_matcher matcher;
     enum value_type type;
 };
 

@@ -13,7 +13,7 @@
 
 static void filter_pattern(struct key_scan_filter *f, struct bytes pattern)
 {
-    f->glob = glob_prepare(pattern);
+    glob_matcher_init(&f->matcher, pattern);
     f->by_pattern = !bytes_eq(pattern, BYTES("*")); /* a glob's star does not match the empty key */
 }
 
@@ -24,19 +24,18 @@ static bool is_of_type(const struct key_scan_filter *f, const struct entry *e)
 
 static bool has_pattern(const struct key_scan_filter *f, const struct entry *e)
 {
-    return !f->by_pattern || glob_test(&f->glob, entry_key(e));
+    return !f->by_pattern || glob_matcher_test(&f->matcher, entry_key(e));
 }
 
 int key_scan_slot(const struct key_scan_filter *f)
 {
     if (!f->by_pattern)
         return -1;
-    struct bytes literal = bytes_of(f->glob.pattern.p, 0);
-    while (literal.n < f->glob.pattern.n && glob_is_literal(bytes_of(literal.p + literal.n, 1)))
-        literal.n++;
+    const struct glob *g = &f->matcher.glob;
+    struct bytes literal = bytes_of(g->pattern.p, g->prefix);
     const char *open = memchr(literal.p, '{', literal.n);
     const char *close = open ? memchr(open, '}', (size_t)(literal.p + literal.n - open)) : NULL;
-    return literal.n == f->glob.pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
+    return literal.n == g->pattern.n || (close && close > open + 1) ? (int)key_slot(literal) : -1;
 }
 
 /* One step of a walk. In a cluster, it skips all slots but `slot`, unless that is -1. */

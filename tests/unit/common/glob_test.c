@@ -7,6 +7,7 @@
 
 #include "common/alloc.h"
 #include "common/prng.h"
+#include "common/work.h"
 
 struct glob_case {
     const char *pattern, *text;
@@ -83,12 +84,22 @@ static const struct glob_case cases[] = {
     { "a*a*a*a*b", "aaaaaaaaaaaaaaaaaaaaaaaac", false },
 };
 
+static bool compiled_match(struct bytes pattern, struct bytes text)
+{
+    struct glob_matcher m;
+    memset(&m, 0xa5, sizeof(m));
+    glob_matcher_init(&m, pattern);
+    return glob_matcher_test(&m, text);
+}
+
 Test(glob, patterns_match_what_redis_matches)
 {
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         const struct glob_case *c = &cases[i];
         cr_assert_eq(glob_match(bytes_of_str(c->pattern), bytes_of_str(c->text)), c->match,
                      "%s on %s", c->pattern, c->text);
+        cr_assert_eq(compiled_match(bytes_of_str(c->pattern), bytes_of_str(c->text)), c->match,
+                     "compiled %s on %s", c->pattern, c->text);
     }
 }
 
@@ -184,6 +195,8 @@ Test(glob, random_patterns_agree_with_a_recursive_model)
         matches += expect;
         cr_assert_eq(glob_match(bytes_of(p, p_n), bytes_of(t, t_n)), expect, "%.*s on %.*s",
                      (int)p_n, p, (int)t_n, t);
+        cr_assert_eq(compiled_match(bytes_of(p, p_n), bytes_of(t, t_n)), expect, "compiled %.*s on %.*s",
+                     (int)p_n, p, (int)t_n, t);
     }
     cr_assert_gt(matches, 10000);
 }
@@ -211,4 +224,45 @@ Test(glob, more_than_a_thousand_stars_match_nothing)
     cr_expect(glob_match(bytes_of(pattern, 2 * 1000), bytes_of(text, sizeof(text))));
     cr_expect(glob_match(bytes_of(pattern, 2 * 1000 + 1), bytes_of(text, sizeof(text))), "a star at the end is free");
     cr_expect_not(glob_match(bytes_of(pattern, 2 * 1001), bytes_of(text, sizeof(text))));
+}
+
+/* Each text is built to match its pattern and is then changed in one byte half of the time. */
+Test(glob, compiled_patterns_agree_on_both_sides_of_the_element_limit)
+{
+    static const struct {
+        const char *pattern, *text;
+    } parts[] = { { "a", "a" },        { "b", "b" },    { "\xff", "\xff" }, { "?", "c" },
+                  { "[a-c]", "b" },    { "[^a]", "b" }, { "\\*", "*" },     { "[a-\xf0]", "\xff" },
+                  { "[\\]b]", "]" },   { "*", "" },     { "*", "aba" } };
+    enum { PARTS_MAX = 2 * GLOB_ELEMENTS_MAX, ROUNDS = 50000 };
+    struct prng r;
+    prng_init(&r, 2);
+    int matches = 0;
+    for (int round = 0; round < ROUNDS; round++) {
+        char p[PARTS_MAX * 5 + 1], t[PARTS_MAX * 3 + 1], *p_end = p, *t_end = t;
+        for (uint64_t n = 1 + prng_below(&r, round % 2 ? PARTS_MAX : 10); n > 0; n--) {
+            uint64_t k = prng_below(&r, sizeof(parts) / sizeof(*parts));
+            p_end = stpcpy(p_end, parts[k].pattern);
+            t_end = stpcpy(t_end, parts[k].text);
+        }
+        struct bytes pattern = bytes_of(p, (size_t)(p_end - p)), text = bytes_of(t, (size_t)(t_end - t));
+        if (text.n && prng_below(&r, 2))
+            t[prng_below(&r, text.n)] = "abd"[prng_below(&r, 3)];
+        bool expect = glob_match(pattern, text);
+        matches += expect;
+        cr_assert_eq(compiled_match(pattern, text), expect, "%s on %s", p, t);
+    }
+    cr_assert(matches > ROUNDS / 2 && matches < ROUNDS * 9 / 10);
+}
+
+Test(glob, compiled_patterns_search_the_text_at_most_once)
+{
+    char zeros[1000];
+    memset(zeros, '0', sizeof(zeros));
+    struct bytes text = bytes_of(zeros, sizeof(zeros));
+    uint64_t before = work_steps;
+    cr_assert(compiled_match(BYTES("?0*[0-3][^a]?"), text));
+    cr_assert_eq(work_steps, before, "the ends are compared in place");
+    cr_assert_not(compiled_match(BYTES("*00*[0-9]0001*"), text));
+    cr_assert_eq(work_steps - before, text.n);
 }
