@@ -29,6 +29,10 @@ bool intset_has_next(const struct intset *, int64_t v, uint32_t *at);
 bool intset_add(struct intset **, int64_t v);
 /* True when it was there. */
 bool intset_remove(struct intset **, int64_t v);
+/* Add or remove all members of another intset. The result is the same as with one call for each member, including its
+ * width. For adding, the two counts together must not exceed INTSET_MAX. */
+void intset_add_all(struct intset **, const struct intset *other);
+void intset_remove_all(struct intset **, const struct intset *other);
 
 /* Whether arbitrary bytes are an intset, whole: sizes, order, no duplicates. */
 bool intset_validate(struct bytes);

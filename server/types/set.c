@@ -10,6 +10,7 @@
 #include "common/num.h"
 #include "common/sha.h"
 #include "common/slab.h"
+#include "common/work.h"
 #include "server/types/intset.h"
 #include "server/types/relocate.h"
 
@@ -416,12 +417,14 @@ void set_pick(struct value_ref set, uint64_t k, struct prng *r,
 
 /* ---- many at once ---- */
 
-bool set_walk_batch(struct set_walk *w, struct set_batch *b)
+bool set_walk_up_to(struct set_walk *w, struct set_batch *b, unsigned max)
 {
+    unsigned n = 0;
+    while (n < max && walk_next(w, &b->member[n]))
+        n++;
+    b->n = n;
     b->hashed = false;
-    for (b->n = 0; b->n < SET_BATCH && walk_next(w, &b->member[b->n]);)
-        b->n++;
-    return b->n > 0;
+    return n > 0;
 }
 
 static void batch_hash(struct set_batch *b)
@@ -458,6 +461,7 @@ static uint32_t probe_table(const struct members *m, struct set_batch *b, uint32
 
 uint32_t set_probe(struct value_ref set, struct set_batch *b, uint32_t which)
 {
+    work_count((uint64_t)__builtin_popcount(which));
     if (set.enc == ENC_HASHTABLE)
         return probe_table(set.object, b, which);
     uint32_t there = 0, at = 0;
@@ -490,6 +494,40 @@ uint32_t set_add_batch(struct value_ref *set, struct set_batch *b, uint32_t whic
     for (uint32_t left = which; left; left &= left - 1)
         added |= (uint32_t)add_of_batch(set, b, lowest(left), limits) << lowest(left);
     return added;
+}
+
+void set_add_all(struct value_ref *set, struct value_ref other, const struct types_limits *limits)
+{
+    if (set->enc == ENC_INTSET && other.enc == ENC_INTSET && set_count(*set) + set_count(other) <= INTSET_MAX) {
+        struct intset *s = set->object;
+        intset_add_all(&s, other.object);
+        set->object = s;
+        if (intset_count(s) > intset_limit(limits))
+            become_table(set, 0);
+        return;
+    }
+    struct set_walk w;
+    struct set_batch b;
+    set_walk_begin(&w, other);
+    while (set_walk_batch(&w, &b))
+        set_add_batch(set, &b, SET_BATCH_ALL(&b), limits);
+}
+
+void set_remove_all(struct value_ref *set, struct value_ref other)
+{
+    if (set->enc == ENC_INTSET && other.enc == ENC_INTSET) {
+        struct intset *s = set->object;
+        intset_remove_all(&s, other.object);
+        set->object = s;
+        return;
+    }
+    struct set_walk w;
+    struct element member;
+    set_walk_begin(&w, other);
+    while (set_count(*set) > 0 && set_walk_next(&w, &member)) {
+        char scratch[ELEMENT_SCRATCH];
+        set_remove(set, element_text(&member, scratch));
+    }
 }
 
 void set_gather_batch(struct set_gather *g, const struct set_batch *b, uint32_t which)

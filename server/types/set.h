@@ -75,12 +75,20 @@ struct set_batch {
     struct element member[SET_BATCH];
     char scratch[SET_BATCH][ELEMENT_SCRATCH];
 };
-bool set_walk_batch(struct set_walk *, struct set_batch *); /* false: done, n is 0 */
+/* Reads the next 1 to `max` members; max <= SET_BATCH. Returns false, with n set to 0, at the end of the set. */
+bool set_walk_up_to(struct set_walk *, struct set_batch *, unsigned max);
+static inline bool set_walk_batch(struct set_walk *w, struct set_batch *b)
+{
+    return set_walk_up_to(w, b, SET_BATCH);
+}
 /* Those of `which` (bits) that are in the set. */
 uint32_t set_probe(struct value_ref, struct set_batch *, uint32_t which);
 /* Adds those of `which`; gives those that are new. */
 uint32_t set_add_batch(struct value_ref *, struct set_batch *, uint32_t which,
                        const struct types_limits *);
+/* Add or remove all members of another set. */
+void set_add_all(struct value_ref *, struct value_ref other, const struct types_limits *);
+void set_remove_all(struct value_ref *, struct value_ref other);
 
 /* A set that is made of members known to be different: they are gathered first, so that a table is
  * made in its final size. (One that is filled in the order of another table would grow badly: all

@@ -26,6 +26,7 @@ struct result {
     struct value_ref set;     /* with store: what it begins as, then the result */
     struct set_gather gather; /* with store: members on their way to it */
     uint64_t n, limit;        /* members so far; enough of them (0: all are wanted) */
+    uint64_t walked;          /* members that next_batch has read */
     struct writer_mark mark;
 };
 
@@ -88,6 +89,20 @@ static bool is_enough(const struct result *r)
     return r->limit && r->n >= r->limit;
 }
 
+/* Reads the next candidates, or returns false if there are none or the result is complete. With a LIMIT, a full batch
+ * could look up many more members than the command needs. A batch therefore holds only as many as are still missing,
+ * or a quarter of those read so far if that is more, which bounds the wasted lookups. */
+static bool next_batch(struct result *r, struct set_walk *w, struct set_batch *b)
+{
+    if (is_enough(r))
+        return false;
+    uint64_t n = r->limit ? r->limit - r->n : SET_BATCH;
+    n = n > r->walked / 4 ? n : r->walked / 4;
+    bool more = set_walk_up_to(w, b, n < SET_BATCH ? (unsigned)n : SET_BATCH);
+    r->walked += b->n;
+    return more;
+}
+
 /* ---- the three operations ---- */
 
 static void intersect(struct result *r, struct operands *o)
@@ -104,7 +119,7 @@ static void intersect(struct result *r, struct operands *o)
     struct set_walk w;
     struct set_batch b;
     set_walk_begin(&w, o->v[0]);
-    while (!is_enough(r) && set_walk_batch(&w, &b)) {
+    while (next_batch(r, &w, &b)) {
         uint32_t which = SET_BATCH_ALL(&b);
         for (size_t i = 1; i < n && which; i++)
             which = set_probe(o->v[i], &b, which);
@@ -150,6 +165,33 @@ static size_t expected_in_union(const struct result *r, const struct operands *o
     return r->limit && r->limit < n ? r->limit : n;
 }
 
+static bool are_intsets(const struct operands *o)
+{
+    for (size_t i = 0; i < o->n; i++)
+        if (o->v[i].enc != ENC_INTSET)
+            return false;
+    return true;
+}
+
+/* Finds duplicates by value, so only the members that are replied are converted to text. */
+static void unite_intsets(struct result *r, const struct operands *o)
+{
+    struct integer_index seen;
+    integer_index_init(&seen, expected_in_union(r, o));
+    for (size_t i = 0; i < o->n; i++) {
+        struct set_walk w;
+        struct set_batch b;
+        set_walk_begin(&w, o->v[i]);
+        while (next_batch(r, &w, &b)) {
+            uint32_t added = 0;
+            for (unsigned k = 0; k < b.n; k++)
+                added |= (uint32_t)integer_index_add(&seen, b.member[k].i) << k;
+            put(r, &b, added);
+        }
+    }
+    integer_index_done(&seen);
+}
+
 /* A union for a client. With few sets the earlier ones are asked whether they had a member; with
  * more of them, which would be quadratic, an index remembers. */
 static void unite_for_reply(struct result *r, struct operands *o)
@@ -157,6 +199,10 @@ static void unite_for_reply(struct result *r, struct operands *o)
     enum { ASK_MAX = 4 };
     bool ask = o->n <= ASK_MAX;
     qsort(o->v, o->n, sizeof(*o->v), larger_first);
+    if (!ask && are_intsets(o)) {
+        unite_intsets(r, o);
+        return;
+    }
     struct name_index seen = { 0 };
     if (!ask)
         name_index_init(&seen, expected_in_union(r, o));
@@ -164,7 +210,7 @@ static void unite_for_reply(struct result *r, struct operands *o)
         struct set_walk w;
         struct set_batch b;
         set_walk_begin(&w, o->v[i]);
-        while (!is_enough(r) && set_walk_batch(&w, &b)) {
+        while (next_batch(r, &w, &b)) {
             uint32_t which = ask ? SET_BATCH_ALL(&b) : remember(r->c, &seen, &b);
             for (size_t k = 0; ask && k < i && which; k++)
                 which &= ~set_probe(o->v[k], &b, which);
@@ -172,16 +218,6 @@ static void unite_for_reply(struct result *r, struct operands *o)
         }
     }
     name_index_done(&seen);
-}
-
-static void add_members(struct value_ref *set, struct value_ref those,
-                        const struct types_limits *limits)
-{
-    struct set_walk w;
-    struct set_batch b;
-    set_walk_begin(&w, those);
-    while (set_walk_batch(&w, &b))
-        set_add_batch(set, &b, SET_BATCH_ALL(&b), limits);
 }
 
 static void unite(struct result *r, struct operands *o)
@@ -192,7 +228,7 @@ static void unite(struct result *r, struct operands *o)
     }
     begin_with(r, set_new_large(largest(o), r->c->limits));
     for (size_t i = 0; i < o->n; i++)
-        add_members(&r->set, o->v[i], r->c->limits);
+        set_add_all(&r->set, o->v[i], r->c->limits);
 }
 
 /* Members of the first that no other set has. */
@@ -202,7 +238,7 @@ static void subtract_by_asking(struct result *r, struct operands *o)
     struct set_batch b;
     qsort(o->v + 1, o->n - 1, sizeof(*o->v), larger_first); /* likely to have it: first */
     set_walk_begin(&w, o->v[0]);
-    while (!is_enough(r) && set_walk_batch(&w, &b)) {
+    while (next_batch(r, &w, &b)) {
         uint32_t which = SET_BATCH_ALL(&b);
         for (size_t i = 1; i < o->n && which; i++)
             which &= ~set_probe(o->v[i], &b, which);
@@ -212,24 +248,13 @@ static void subtract_by_asking(struct result *r, struct operands *o)
         r->set = set_gather_done(&r->gather, r->set, r->c->limits);
 }
 
-static void remove_members(struct value_ref *set, struct value_ref those)
-{
-    struct set_walk w;
-    struct element member;
-    set_walk_begin(&w, those);
-    while (set_count(*set) > 0 && set_walk_next(&w, &member)) {
-        char scratch[ELEMENT_SCRATCH];
-        set_remove(set, element_text(&member, scratch));
-    }
-}
-
 /* A copy of the first, from which the others' members are taken away. */
 static void subtract_by_removing(struct result *r, const struct operands *o)
 {
     struct value_ref rest = set_new_large(set_count(o->v[0]), r->c->limits);
-    add_members(&rest, o->v[0], r->c->limits);
+    set_add_all(&rest, o->v[0], r->c->limits);
     for (size_t i = 1; i < o->n && set_count(rest) > 0; i++)
-        remove_members(&rest, o->v[i]);
+        set_remove_all(&rest, o->v[i]);
     if (r->store) {
         begin_with(r, rest);
         return;

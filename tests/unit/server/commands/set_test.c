@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/prng.h"
+#include "common/work.h"
 #include "harness.h"
 
 extern const struct command string_commands[], generic_commands[], set_commands[],
@@ -437,4 +439,97 @@ Test(set, members_are_counted)
         { "SUNIONCARD 1 a LIMIT -1", "-ERR LIMIT can't be negative", "", "" },
     };
     HARNESS_STEPS(&h, steps);
+}
+
+Test(set, a_limit_bounds_the_lookups)
+{
+    add_numbers("a", "m", 0, 100);
+    add_numbers("b", "m", 0, 110);
+    add_numbers("c", "m", 0, 1000);
+    add_numbers("other", "x", 0, 10);
+    uint64_t before = work_steps;
+    cr_expect_str_eq(harness_run(&h, "SINTERCARD 3 a b c LIMIT 1"), ":1");
+    cr_expect_leq(work_steps - before, 2);
+    before = work_steps;
+    cr_expect_str_eq(harness_run(&h, "SDIFFCARD 2 c other LIMIT 3"), ":3");
+    cr_expect_leq(work_steps - before, 3);
+}
+
+Test(set, stored_integer_results_are_not_resized_for_each_member)
+{
+    add_numbers("a", "", 0, 320);
+    add_numbers("b", "", 160, 480);
+    add_numbers("c", "", 0, 32);
+    uint64_t before = work_steps;
+    cr_expect_str_eq(harness_run(&h, "SUNIONSTORE r a b"), ":480");
+    cr_expect_leq(work_steps - before, 20);
+    before = work_steps;
+    cr_expect_str_eq(harness_run(&h, "SDIFFSTORE r a c c c c c c c"), ":288");
+    cr_expect_leq(work_steps - before, 20);
+}
+
+static void expect_count(const char *line, int n)
+{
+    cr_assert_eq(strtol(harness_run(&h, line) + 1, NULL, 10), n, "%s", line);
+}
+
+enum { RANDOM_SETS = 6, RANDOM_RANGE = 900 };
+
+/* Fills s0 to s5. Bit k of owners[i] tells whether set k has the integer (i - 20) * scale. */
+static void add_random_integers(struct prng *r, int64_t scale, unsigned owners[static RANDOM_RANGE])
+{
+    char line[64];
+    harness_run(&h, "DEL s0 s1 s2 s3 s4 s5");
+    uint64_t range = 30 + prng_below(r, RANDOM_RANGE - 30);
+    for (int k = 0; k < RANDOM_SETS; k++) {
+        for (uint64_t n = 1 + prng_below(r, k ? 300 : 1200); n > 0; n--) {
+            int64_t i = (int64_t)prng_below(r, range);
+            owners[i] |= 1u << k;
+            snprintf(line, sizeof(line), "SADD s%d %lld", k, (long long)((i - 20) * scale));
+            harness_run(&h, line);
+        }
+    }
+}
+
+Test(set, operations_on_many_integer_sets_agree_with_a_model)
+{
+    static const int64_t scales[] = { 1, 100, 10000000000 };
+    struct prng r;
+    prng_init(&r, 3);
+    for (int round = 0; round < 90; round++) {
+        unsigned owners[RANDOM_RANGE] = { 0 };
+        int64_t scale = scales[round % 3];
+        add_random_integers(&r, scale, owners);
+        int any = 0, first_only = 0, first_two = 0;
+        for (int i = 0; i < RANDOM_RANGE; i++) {
+            any += owners[i] != 0;
+            first_only += owners[i] == 1;
+            first_two += (owners[i] & 3) == 3;
+        }
+        expect_count("SUNIONCARD 6 s0 s1 s2 s3 s4 s5", any);
+        expect_count("SUNIONCARD 6 s0 s1 s2 s3 s4 s5 LIMIT 200", any < 200 ? any : 200);
+        expect_count("SINTERCARD 2 s0 s1 LIMIT 40", first_two < 40 ? first_two : 40);
+        expect_count("SUNIONSTORE union s5 s4 s3 s2 s1 s0", any);
+        expect_count("SDIFFSTORE diff s0 s1 s2 s3 s4 s5", first_only);
+        for (int i = 0; i < RANDOM_RANGE; i++) {
+            char line[64];
+            snprintf(line, sizeof(line), "SISMEMBER union %lld", (long long)((i - 20) * scale));
+            expect_count(line, owners[i] != 0);
+            snprintf(line, sizeof(line), "SISMEMBER diff %lld", (long long)((i - 20) * scale));
+            expect_count(line, owners[i] == 1);
+        }
+    }
+}
+
+Test(set, a_union_of_integer_sets_may_be_larger_than_expected)
+{
+    enum { SETS = 140, EACH = 500 };
+    char line[SETS * 8], key[16];
+    int n = snprintf(line, sizeof(line), "SUNIONCARD %d", SETS);
+    for (int k = 0; k < SETS; k++) {
+        snprintf(key, sizeof(key), "s%d", k);
+        add_numbers(key, "", k * (EACH - 1), k * (EACH - 1) + EACH);
+        n += snprintf(line + n, sizeof(line) - (size_t)n, " %s", key);
+    }
+    expect_count(line, SETS * (EACH - 1) + 1);
 }

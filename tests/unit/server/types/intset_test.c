@@ -185,3 +185,37 @@ Test(intset, many_are_found_one_after_the_other_in_any_order)
         intset_free(s);
     }
 }
+
+/* Some of these sets are wider than their members need. */
+static struct intset *random_intset(struct prng *r)
+{
+    static const int64_t scales[] = { 1, 1, 1000, INT64_MAX / 256 };
+    struct intset *s = intset_new();
+    int64_t scale = scales[prng_below(r, 4)], offset = (int64_t)prng_below(r, 256);
+    uint64_t range = 1 + prng_below(r, 256);
+    for (uint64_t n = prng_below(r, prng_below(r, 4) ? 300 : 3); n > 0; n--)
+        intset_add(&s, ((int64_t)prng_below(r, range) - offset) * (prng_below(r, 8) ? scale : 1));
+    if (prng_below(r, 8) == 0) {
+        intset_add(&s, INT64_MIN);
+        intset_remove(&s, INT64_MIN);
+    }
+    return s;
+}
+
+Test(intset, combining_gives_the_same_bytes_as_single_changes)
+{
+    struct prng r;
+    prng_init(&r, 7);
+    for (int round = 0; round < 20000; round++) {
+        struct intset *s = random_intset(&r), *other = random_intset(&r), *expect = intset_copy(s);
+        bool add = round % 2;
+        for (uint32_t i = 0; i < intset_count(other); i++)
+            (add ? intset_add : intset_remove)(&expect, intset_at(other, i));
+        (add ? intset_add_all : intset_remove_all)(&s, other);
+        cr_assert_eq(intset_bytes(s), intset_bytes(expect), "round %d", round);
+        cr_assert_eq(memcmp(s, expect, intset_bytes(s)), 0, "round %d", round);
+        intset_free(s);
+        intset_free(other);
+        intset_free(expect);
+    }
+}
