@@ -127,16 +127,16 @@ static bool has_letters(const char *letters, const struct client_condition *o)
 }
 
 /* The master link matches only TYPE master, so that CLIENT KILL TYPE normal does not interrupt replication. */
-static bool is_of_type(struct client *client, const struct client_condition *o)
+static int type_of(const struct client *client)
 {
-    return o->number == (client->flags & CLIENT_MASTER ? CLASS_MASTER : client_class(client));
+    return client->flags & CLIENT_MASTER ? CLASS_MASTER : client_class(client);
 }
 
 static bool holds(enum client_filter_by by, const struct client_condition *o, struct client *client, msec_t now)
 {
     char letters[CLIENT_LETTERS];
     switch (by) {
-    case FILTER_TYPE: return is_of_type(client, o);
+    case FILTER_TYPE: return o->number == type_of(client);
     case FILTER_USER: return client->user == o->user;
     case FILTER_ADDR: return is_text(conn_peer_name(client->conn), o);
     case FILTER_LADDR: return is_text(conn_local_name(client->conn), o);
@@ -279,4 +279,14 @@ bool client_filter_chooses(const struct client_filter *f, struct client *client,
         }
     }
     return true;
+}
+
+struct list_node *client_filter_skip(const struct client_filter *f, struct list_node *from, const struct list_node *end)
+{
+    if (!(f->given[0] & 1u << FILTER_TYPE))
+        return from;
+    int64_t type = f->by[FILTER_TYPE][0].number;
+    while (from != end && type_of(LIST_ITEM(from, struct client, all)) != type)
+        from = from->next;
+    return from;
 }

@@ -1,6 +1,7 @@
 /* Parses and evaluates the filters of CLIENT LIST and CLIENT KILL. */
 #pragma once
 
+#include "common/list.h"
 #include "server/base/call.h"
 
 enum client_filter_by {
@@ -36,3 +37,6 @@ bool client_filter_parse(struct call *, int from, struct client_filter *f);
 bool client_filter_is_option(const struct call *, int i); /* argv[i] names a filter */
 /* Returns true if the client meets all conditions. `now` is monotonic. */
 bool client_filter_chooses(const struct client_filter *, struct client *, msec_t now);
+/* Advances through the list of all clients past those that TYPE excludes, which is cheaper than evaluating the whole
+ * filter for each one. Returns the first other node, or `end`. */
+struct list_node *client_filter_skip(const struct client_filter *, struct list_node *from, const struct list_node *end);

@@ -32,7 +32,7 @@ static struct client *next_candidate(struct choice *ch)
     const struct client_ids *ids = &ch->filter->ids[0];
     if (!ids->set) {
         struct list_node *head = &clients_list(all)->head;
-        ch->last = (ch->last ? ch->last : head)->next;
+        ch->last = client_filter_skip(ch->filter, (ch->last ? ch->last : head)->next, head);
         return ch->last == head ? NULL : LIST_ITEM(ch->last, struct client, all);
     }
     while (ch->ids_seen < ids->n) {
