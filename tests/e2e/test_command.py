@@ -161,6 +161,14 @@ def test_info_of_what_is_unknown_is_null(both):
     assert got == [known if a.lower() == "get" else shape.null() for a in asked]
 
 
+def test_repeated_info_follows_the_protocol_of_the_request(raw):
+    for version in (2, 3, 2, 3):
+        frame(raw, "HELLO", version)
+        everything = {entry[1][0][1]: entry for entry in frame(raw, "COMMAND")[1]}
+        names = [b"get", b"client", b"get"]
+        assert frame(raw, "COMMAND", "INFO", *names) == (b"*", [everything[name] for name in names])
+
+
 def test_docs_of_all_and_of_some(both, listed):
     c, shape = both
     wanted = [(n, shape.docs(n, subs)) for n, subs in listed.items()]

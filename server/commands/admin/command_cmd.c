@@ -3,6 +3,7 @@
  *
  * Shapes follow Redis 7.2: lists of words are sets in RESP3, records are maps, names of flags are
  * status replies. */
+#include "common/alloc.h"
 #include "common/glob.h"
 #include "server/base/call.h"
 #include "server/base/command_docs.h"
@@ -154,6 +155,32 @@ static void reply_info(struct writer *w, const struct command_entry *e)
     }
 }
 
+/* Copies the text into a blob and frees the writer. */
+static struct blob *take_text(struct writer_buf *text)
+{
+    struct bytes s = writer_buf_bytes(text);
+    struct blob *b = blob_new_permanent(s.n);
+    memcpy(b->data, s.p, s.n);
+    writer_buf_done(text);
+    return b;
+}
+
+/* A command's description depends only on the protocol, so it is encoded once, on first use. */
+static void reply_info_cached(struct writer *w, const struct command_entry *e)
+{
+    static struct blob **known; /* by command ID and protocol */
+    if (!known)
+        known = mem_zalloc(2 * (size_t)command_ids() * sizeof(struct blob *));
+    struct blob **info = &known[2 * e->id + (w->resp == 3)];
+    if (!*info) {
+        struct writer_buf text;
+        writer_buf_init(&text, w->resp);
+        reply_info(&text.w, e);
+        *info = take_text(&text);
+    }
+    writer_append(w, bytes_of((*info)->data, (*info)->n));
+}
+
 static struct blob *all_infos(int resp)
 {
     struct writer_buf text;
@@ -161,11 +188,7 @@ static struct blob *all_infos(int resp)
     resp_array(&text.w, command_shown_count());
     for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
         reply_info(&text.w, e);
-    struct bytes s = writer_buf_bytes(&text);
-    struct blob *b = blob_new_permanent(s.n);
-    memcpy(b->data, s.p, s.n);
-    writer_buf_done(&text);
-    return b;
+    return take_text(&text);
 }
 
 /* Kept once somebody has asked: many clients ask as they connect, and only the protocol changes it. */
@@ -193,7 +216,7 @@ static void cmd_command_info(struct call *c)
     for (int i = 2; i < c->argc; i++) {
         const struct command_entry *e = command_find(c->argv[i]);
         if (e)
-            reply_info(c->w, e);
+            reply_info_cached(c->w, e);
         else
             reply_null(c);
     }
