@@ -30,16 +30,26 @@ static _Thread_local int arena_flag, cache_flag;
  * because a forked child may have inherited it. */
 static pthread_rwlock_t arenas_lock = PTHREAD_RWLOCK_INITIALIZER;
 
-static _Thread_local bool is_destroying;
+static const extent_hooks_t *default_hooks;
+static _Thread_local bool is_destroying, is_data_unmapped;
+
+/* jemalloc destroys an arena in three steps: it purges the free pages, calls this hook for each whole mapping of data,
+ * and frees the metadata. */
+static void destroy_extent(extent_hooks_t *hooks, void *p, size_t n, bool is_committed, unsigned arena)
+{
+    default_hooks->destroy(hooks, p, n, is_committed, arena);
+    is_data_unmapped = is_destroying;
+}
 
 /* By default, jemalloc never unmaps the metadata of a destroyed arena, so each one would leak a few mappings. At all
- * other times, the result `true` makes it keep the addresses and release only the pages, as usual. */
+ * other times, the result `true` makes it keep the addresses and release only the pages, as usual. A purge must never
+ * unmap part of a mapping: another arena could map the hole, and jemalloc would merge free ranges of the two arenas. */
 static bool unmap_extent(extent_hooks_t *hooks, void *p, size_t n, bool is_committed, unsigned arena)
 {
     (void)hooks;
     (void)is_committed;
     (void)arena;
-    return !is_destroying || munmap(p, n) != 0;
+    return !is_data_unmapped || munmap(p, n) != 0;
 }
 
 /* Versions before 5.3 cannot safely destroy an arena while other threads use the allocator. */
@@ -53,7 +63,9 @@ static bool create_arena(unsigned *ret_index)
     if (!hooks.dalloc) {
         if (mallctl("arena.0.extent_hooks", (void *)&p, &n, NULL, 0) != 0)
             return false;
+        default_hooks = p;
         hooks = *p;
+        hooks.destroy = destroy_extent;
         hooks.dalloc = unmap_extent;
     }
     p = &hooks;
@@ -202,7 +214,7 @@ void value_arena_purge_all(void)
     is_destroying = true;
     if (old && control(old, "destroy"))
         atomic_store(&retired, 0);
-    is_destroying = false;
+    is_destroying = is_data_unmapped = false;
     pthread_rwlock_unlock(&arenas_lock);
 }
 

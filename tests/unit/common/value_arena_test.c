@@ -2,11 +2,17 @@
 #include "common/value_arena.h"
 
 #include <criterion/criterion.h>
+#include <dlfcn.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "common/alloc.h"
 #include "common/relocate.h"
+#include "common/sanitize.h"
 
 enum { BLOCKS = 2000 };
 static const size_t sizes[] = { 32, 600, 8192, 16384, VALUE_ARENA_BLOCK_MAX };
@@ -79,6 +85,43 @@ Test(value_arena, a_destroyed_arena_leaves_no_mappings)
     }
     cr_assert_lt(mapped_pages(), before + ((size_t)32 * 1024 * 1024 / mem_page_bytes()));
 }
+
+#if !WITH_ASAN
+static bool skips_purges;
+static uintptr_t neighbors[2];
+static int unmapped_together, unmapped_apart;
+
+int mallctl(const char *name, void *old, size_t *old_n, void *value, size_t n);
+int mallctl(const char *name, void *old, size_t *old_n, void *value, size_t n)
+{
+    __typeof__(&mallctl) real = dlsym(RTLD_NEXT, "mallctl");
+    return skips_purges && strstr(name, ".purge") ? 0 : real(name, old, old_n, value, n);
+}
+
+__attribute__((visibility("default"))) int munmap(void *addr, size_t len)
+{
+    int covered = (neighbors[0] - (uintptr_t)addr < len) + (neighbors[1] - (uintptr_t)addr < len);
+    unmapped_apart += covered == 1;
+    unmapped_together += covered == 2;
+    return (int)syscall(SYS_munmap, addr, len);
+}
+
+/* Another arena could map the hole, and jemalloc would merge it with the free pages of this arena that follow it. */
+Test(value_arena, pages_that_missed_the_purge_leave_no_hole_in_a_mapping)
+{
+    void *purged = mem_alloc_value(VALUE_ARENA_BLOCK_MAX), *dirty = mem_alloc_value(VALUE_ARENA_BLOCK_MAX);
+    neighbors[0] = (uintptr_t)purged;
+    neighbors[1] = (uintptr_t)dirty;
+    cr_assert(value_arena_retire());
+    mem_free_value(purged);
+    mem_purge_heap();
+    mem_free_value(dirty);
+    skips_purges = true;
+    assert_is_destroyed_by_a_purge();
+    cr_assert_eq(unmapped_apart, 0);
+    cr_assert_eq(unmapped_together, 1);
+}
+#endif
 
 Test(value_arena, one_block_keeps_the_retired_arena)
 {
