@@ -287,11 +287,54 @@ static inline void copy_match(unsigned char *dst, size_t distance, size_t n, siz
         dst[i] = dst[i - distance];
 }
 
+/* Decodes while both buffers have room for the longest literal run and the longest match, so that only distances need
+ * a check. Returns false if one is invalid. */
+static inline bool decompress_inside(const unsigned char **from, const unsigned char *end, const unsigned char *base,
+                                     unsigned char **to, const unsigned char *to_end)
+{
+    enum { IN_ROOM = 1 + LITERALS_MAX + 3, OUT_ROOM = LITERALS_MAX + MATCH_MAX + STRIDE };
+    const unsigned char *p = *from;
+    unsigned char *out = *to;
+    if (end - p < IN_ROOM || to_end - out < OUT_ROOM)
+        return true;
+    const unsigned char *last = end - IN_ROOM, *out_last = to_end - OUT_ROOM;
+    while (p <= last && out <= out_last) {
+        size_t control = *p;
+        if (control < LITERALS_MAX) {
+            memcpy(out, p + 1, STRIDE);
+            if (control >= STRIDE)
+                memcpy(out + STRIDE, p + 1 + STRIDE, STRIDE);
+            out += control + 1;
+            p += control + 2;
+            control = *p;
+            if (control < LITERALS_MAX)
+                continue;
+        }
+        size_t length = (control >> 5) + 2;
+        if (length == LONG_MATCH_MIN)
+            length += *++p;
+        size_t distance = ((control & 31) << 8 | p[1]) + 1;
+        p += 2;
+        if (distance > (size_t)(out - base))
+            return false;
+        if (distance >= STRIDE && length <= STRIDE)
+            memcpy(out, out - distance, STRIDE);
+        else
+            copy_match(out, distance, length, length + STRIDE);
+        out += length;
+    }
+    *from = p;
+    *to = out;
+    return true;
+}
+
 bool lzf_decompress(struct bytes src, char *dst, size_t n)
 {
     const unsigned char *p = (const unsigned char *)src.p, *end = p + src.n;
-    unsigned char *out = (unsigned char *)dst;
-    size_t done = 0;
+    unsigned char *out = (unsigned char *)dst, *reached = out;
+    if (!decompress_inside(&p, end, out, &reached, out + n))
+        return false;
+    size_t done = (size_t)(reached - out);
     while (p < end) {
         size_t control = *p++;
         if (control < LITERALS_MAX) {

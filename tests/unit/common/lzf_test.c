@@ -182,3 +182,51 @@ Test(lzf, random_input_overruns_nothing)
     }
     cr_assert_gt(accepted, 0);
 }
+
+/* Follows the format one byte at a time. Returns the size of the output, or SIZE_MAX if the input is invalid. */
+static size_t decompress_slowly(const unsigned char *p, size_t n, char *out)
+{
+    size_t done = 0;
+    for (size_t i = 0; i < n;) {
+        size_t control = p[i++], length = control >> 5;
+        if (i + (length == 0 ? control : length == 7) >= n)
+            return SIZE_MAX;
+        if (length == 0) {
+            for (size_t k = 0; k <= control; k++)
+                out[done++] = (char)p[i++];
+            continue;
+        }
+        length += 2 + (length == 7 ? p[i++] : 0u);
+        size_t distance = ((control & 31) << 8 | p[i++]) + 1;
+        if (distance > done)
+            return SIZE_MAX;
+        for (; length > 0; length--, done++)
+            out[done] = out[done - distance];
+    }
+    return done;
+}
+
+Test(lzf, long_random_input_decompresses_as_the_format_says)
+{
+    enum { IN_MAX = 300, GUARD = 64 };
+    static char expected[IN_MAX * 100], out[sizeof expected + GUARD];
+    struct prng r;
+    prng_init(&r, 4);
+    int valid = 0;
+    for (int i = 0; i < 20000; i++) {
+        size_t n = 40 + prng_below(&r, IN_MAX - 40);
+        unsigned char *src = malloc(n);
+        for (size_t k = 0; k < n; k++) /* Most distances are short, and therefore valid. */
+            src[k] = (unsigned char)(prng_u64(&r) & (prng_below(&r, 4) ? 0x20 : i % 2 ? 0xE0 : 0x1F));
+        src[0] = 31;
+        size_t size = decompress_slowly(src, n, expected);
+        size_t claimed = size == SIZE_MAX || i % 3 == 0 ? prng_below(&r, 3000) : size;
+        memset(out + claimed, 0x5A, GUARD);
+        cr_assert(lzf_decompress(bytes_of(src, n), out, claimed) == (claimed == size));
+        cr_assert(claimed != size || memcmp(out, expected, size) == 0);
+        cr_assert(out[claimed] == 0x5A && memcmp(out + claimed, out + claimed + 1, GUARD - 1) == 0);
+        valid += claimed == size;
+        free(src);
+    }
+    cr_assert_gt(valid, 1000);
+}
