@@ -129,7 +129,7 @@ const struct config_row persist_rows[] = {
     SPECIAL("save", special_save, "3600 1 300 100 60 10000", .flags = CONFIG_WORDS | CONFIG_MULTI, TELLS),
     STRING("dbfilename", dbfilename, "dump.rdb", .flags = CONFIG_PROTECTED, .check = check_name),
     STRING("history-file", history_file, "history-{port}.ouro", .check = check_history, .apply = APPLY_HISTORY),
-    BOOL("rdbcompression", rdbcompression, "yes"),
+    BOOL("rdbcompression", rdbcompression, "yes", TELLS),
     BOOL("rdbchecksum", rdbchecksum, "yes", IMMUTABLE),
     BOOL("rdb-save-incremental-fsync", rdb_save_incremental_fsync, "yes"),
     BOOL("rdb-del-sync-files", rdb_del_sync_files, "no"),

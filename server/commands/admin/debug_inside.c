@@ -24,7 +24,7 @@ static size_t serialized_length(const struct entry *e)
 {
     enum { AROUND = 1 + 2 + 8 }; /* type, version and checksum of a DUMP payload */
     struct buf payload = BUF_INIT(BUF_UNLIMITED);
-    size_t n = rdb_dump(e, true, &payload) < 0 ? 0 : payload.n - AROUND;
+    size_t n = rdb_dump(e, rdb_dump_compresses(), &payload) < 0 ? 0 : payload.n - AROUND;
     buf_done(&payload);
     return n;
 }

@@ -18,7 +18,7 @@ static void cmd_dump(struct call *c)
         return;
     }
     struct buf payload = BUF_INIT(BUF_IF_ANY);
-    if (rdb_dump(e, true, &payload) < 0)
+    if (rdb_dump(e, rdb_dump_compresses(), &payload) < 0)
         reply_error(c, err_no_memory);
     else
         reply_bulk(c, buf_bytes(&payload));
