@@ -135,44 +135,79 @@ uint8_t *lp_skip_long(const uint8_t *p)
     return lp_skip(p);
 }
 
+/* Returns the entry that ends at p. */
+static inline const uint8_t *step_back(const uint8_t *p)
+{
+    size_t n = *--p;
+    if (__builtin_expect(n < 128, 1))
+        return p - n;
+    n &= 127;
+    for (unsigned shift = 7; *p & 128; shift += 7)
+        n |= (size_t)(*--p & 127) << shift;
+    return p - n;
+}
+
 uint8_t *lp_prev(const uint8_t *lp, const uint8_t *p)
 {
-    if (p == lp + LP_HEADER)
-        return NULL;
-    size_t n = 0;
-    unsigned shift = 0;
-    for (;; shift += 7) {
-        p--;
-        n |= (size_t)(*p & 127) << shift;
-        if (!(*p & 128))
+    return p == lp + LP_HEADER ? NULL : (uint8_t *)step_back(p);
+}
+
+/* A walk skips runs of entries of one size by a constant step, so that the CPU does not wait for each head. The end of
+ * a run is a mispredicted branch, so after RUNS_MAX short runs the walk reads every size instead. */
+enum { RUNS_MAX = 4, SHORT_RUN = 8 };
+
+/* Skips n entries, which must exist. */
+static const uint8_t *walk_forward(const uint8_t *p, size_t n)
+{
+    for (unsigned runs = 0; n > SHORT_RUN && runs < RUNS_MAX;) {
+        size_t size = lp_entry_size[*p], had = n;
+        if (size == 0)
             break;
+        for (; n > 0 && lp_entry_size[*p] == size; n--)
+            p += size;
+        runs += had - n < SHORT_RUN;
     }
-    return (uint8_t *)p - n;
+    for (; n > 0; n--)
+        p = *p >= LP_STRING_6 && *p < LP_INT_13 ? lp_skip(p) : lp_skip_used(p);
+    return p;
+}
+
+static const uint8_t *walk_backward(const uint8_t *p, size_t n)
+{
+    for (unsigned runs = 0; n > SHORT_RUN && runs < RUNS_MAX && p[-1] < 128;) {
+        size_t size = p[-1], had = n;
+        for (; n > 0 && p[-1] == size; n--)
+            p -= size + 1;
+        runs += had - n < SHORT_RUN;
+    }
+    for (; n > 0; n--)
+        p = step_back(p);
+    return p;
+}
+
+/* Seeks without the number of elements, which would take a walk of its own. */
+static uint8_t *seek_uncounted(const uint8_t *lp, int64_t index)
+{
+    work_count(index < 0 ? -(uint64_t)index : (uint64_t)index);
+    uint8_t *p = index < 0 ? lp_last(lp) : lp_first(lp);
+    for (; p && index > 0; index--)
+        p = lp_next(p);
+    for (; p && index < -1; index++)
+        p = lp_prev(lp, p);
+    return p;
 }
 
 uint8_t *lp_seek(const uint8_t *lp, int64_t index)
 {
     uint16_t n;
     memcpy(&n, lp + 4, sizeof n);
-    if (n != COUNT_UNKNOWN) { /* the shorter way */
-        if (index < -(int64_t)n || index >= n)
-            return NULL;
-        if (index >= 0 && index > n / 2)
-            index -= n;
-        else if (index < 0 && index < -(int64_t)n / 2)
-            index += n;
-    }
-    work_count(index < 0 ? -(uint64_t)index : (uint64_t)index);
-    if (index >= 0) {
-        uint8_t *p = lp_begin(lp);
-        for (; index > 0 && !lp_is_end(p); index--)
-            p = lp_skip(p);
-        return lp_is_end(p) ? NULL : p;
-    }
-    uint8_t *p = lp_last(lp);
-    while (p && ++index < 0)
-        p = lp_prev(lp, p);
-    return p;
+    if (n == COUNT_UNKNOWN)
+        return seek_uncounted(lp, index);
+    if (index < -(int64_t)n || index >= n)
+        return NULL;
+    size_t before = (size_t)(index < 0 ? index + n : index), behind = n - before;
+    work_count(before < behind ? before : behind);
+    return (uint8_t *)(before < behind ? walk_forward(lp_begin(lp), before) : walk_backward(lp_end(lp), behind));
 }
 
 /* ---- reading ---- */
@@ -315,6 +350,23 @@ uint8_t *lp_find(const uint8_t *p, struct bytes s, unsigned skip)
     if (skip == 1)
         return find(p, &f, 1);
     return skip == 0 ? find(p, &f, 0) : find(p, &f, skip);
+}
+
+uint8_t *lp_find_before(const uint8_t *lp, const uint8_t *p, struct bytes text)
+{
+    struct lp_form f;
+    lp_form_of(&f, text);
+    const struct sought s = lp_entry_size[f.head[0]] ? sought_of(&f) : (struct sought){ 0 }; /* 0 matches every tail. */
+    uint64_t steps = 0, tail;
+    const uint8_t *found = NULL;
+    for (; !found && p != lp_begin(lp); steps++) {
+        memcpy(&tail, p - sizeof tail, sizeof tail);
+        p = step_back(p);
+        if (__builtin_expect((tail & s.mask) == s.tail, 0) && form_is_at(&f, p))
+            found = p;
+    }
+    work_count(steps);
+    return (uint8_t *)found;
 }
 
 /* ---- changing ---- */

@@ -136,6 +136,9 @@ static inline __attribute__((always_inline)) uint8_t *lp_skip_like(const uint8_t
     if (n == 0)
         return lp_skip(p);
     *guess = n;
+    size_t head = *p;
+    if (__builtin_expect(head - 0x80 < 64, 1)) /* The size of a short string does not have to wait for the table. */
+        return (uint8_t *)p + (head - 0x80 + 2);
     return (uint8_t *)p + n;
 }
 
@@ -181,6 +184,8 @@ bool lp_get_i64(const uint8_t *p, int64_t *ret_v);
 bool lp_equals(const uint8_t *p, struct bytes);
 /* The first from p on that is equal, looking at every (skip + 1)-th; NULL: none. */
 uint8_t *lp_find(const uint8_t *p, struct bytes, unsigned skip);
+/* Returns the last equal entry in front of p, which is an entry or the end mark, or NULL if there is none. */
+uint8_t *lp_find_before(const uint8_t *lp, const uint8_t *p, struct bytes);
 
 /* ---- changing ---- */
 /* Inserts in front of `at` (an entry or the end mark); gives the new entry. */

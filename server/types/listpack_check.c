@@ -110,56 +110,128 @@ static inline bool is_integer_text(const uint8_t *p, size_t n, size_t readable)
     return lp_text_i64(bytes_of(p, n), &(int64_t){ 0 });
 }
 
-/* Validates the entries from p to `end`. Short strings and integers are handled inline, with their facts in local
- * variables. */
-static bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts *f)
+/* What check_entries has seen so far. It stays in registers. */
+struct tally {
+    uint32_t count;
+    unsigned small_max;  /* 1 + the largest integer of 7 bits, or 0 */
+    unsigned string_max; /* the largest head of a short string, or 0 */
+    int64_t low, high;   /* of the wider integers */
+    bool canonical;
+};
+
+/* Skips whole groups of 7-bit integers. It is a separate function so that its constants do not take registers from the
+ * loop over all entries. */
+static __attribute__((noinline)) const uint8_t *skip_small_groups(const uint8_t *p, const uint8_t *end,
+                                                                  struct lp_facts *f)
 {
-    uint32_t count = 0;
-    uint8_t string_head_max = 0;
-    size_t guess = LP_NO_GUESS, last = LP_NO_GUESS; /* Names and values alternate, so sizes repeat in pairs. */
-    int64_t low = INT64_MAX, high = INT64_MIN, v;
-    for (size_t n; p < end; p += n, count++) {
-        uint8_t head = *p;
+    const uint64_t lanes = 0x0001000100010001;
+    uint64_t from_10 = 0, from_100 = 0; /* An addition carries into bit 7 of each lane that reaches the limit. */
+    for (uint64_t w; end - p >= LP_GROUP_BYTES && lp_is_small_group(p); p += LP_GROUP_BYTES) {
+        memcpy(&w, p, sizeof w);
+        from_10 |= w + (128 - 10) * lanes;
+        from_100 |= w + (128 - 100) * lanes;
+    }
+    note_text(f, from_100 & 128 * lanes ? 3 : from_10 & 128 * lanes ? 2 : 1);
+    return p;
+}
+
+/* The following functions check a run of similar entries and return its end, or NULL if an entry is invalid. Within a
+ * run the size is known, so the CPU does not wait for each head. The end marker also ends a run. */
+
+static inline const uint8_t *check_small_ints(const uint8_t *p, const uint8_t *end, struct tally *t, struct lp_facts *f)
+{
+    enum { LONG_RUN = 8 };
+    for (int i = 0; i < LONG_RUN; i++) {
+        if (p[1] != 1) /* p[1] is at most the end marker, which fails the test. */
+            return NULL;
+        t->small_max = *p + 1u > t->small_max ? *p + 1u : t->small_max;
+        t->count++;
+        p += 2;
+        if (*p > LP_INT_7_MAX)
+            return p;
+    }
+    const uint8_t *next = skip_small_groups(p, end, f);
+    t->count += (uint32_t)((next - p) / 2);
+    return next;
+}
+
+/* `head` and the entry size n are constants, so each width gets its own loop. */
+static inline __attribute__((always_inline)) const uint8_t *check_ints(const uint8_t *p, const uint8_t *end,
+                                                                       unsigned head, size_t n, struct tally *t)
+{
+    while (head == LP_INT_13 ? (*p & 0xE0) == LP_INT_13 : *p == head) {
+        int64_t v;
+        if ((size_t)(end - p) < n || p[n - 1] != n - 1)
+            return NULL;
+        (void)lp_read_int(p, &v);
+        if (__builtin_expect(int_fits_smaller(v, n), 0))
+            t->canonical = false;
+        t->low = v < t->low ? v : t->low;
+        t->high = v > t->high ? v : t->high;
+        t->count++;
+        p += n;
+    }
+    return p;
+}
+
+static inline const uint8_t *check_strings(const uint8_t *p, const uint8_t *end, size_t n, struct tally *t)
+{
+    const unsigned head = *p;
+    t->string_max = head > t->string_max ? head : t->string_max;
+    do {
         size_t left = (size_t)(end - p);
+        if (n > left || p[n - 1] != n - 1)
+            return NULL;
+        if (__builtin_expect(p[1] <= '9', 0) && is_integer_text(p + 1, n - 2, left - 1))
+            t->canonical = false;
+        t->count++;
+        p += n;
+    } while (*p == head);
+    return p;
+}
+
+static void note_tally(struct lp_facts *f, const struct tally *t)
+{
+    f->count = t->count;
+    f->canonical &= t->canonical;
+    f->integers &= t->string_max == 0;
+    note_text(f, t->string_max & 63u);
+    if (t->small_max)
+        note_text(f, num_len_i64(t->small_max - 1));
+    if (t->low <= t->high) {
+        note_text(f, num_len_i64(t->low));
+        note_text(f, num_len_i64(t->high));
+    }
+}
+
+/* Validates the entries from p to `end`, which holds the end marker. */
+static __attribute__((flatten)) bool check_entries(const uint8_t *p, const uint8_t *end, struct lp_facts *f)
+{
+    struct tally t = { .low = INT64_MAX, .high = INT64_MIN, .canonical = true };
+    while (p && p != end) {
+        unsigned head = *p;
         if (head <= LP_INT_7_MAX) {
-            n = 2;
-            if (p[1] != 1) /* p[1] is at most the end marker, which fails the test. */
-                return false;
-            v = head;
+            p = check_small_ints(p, end, &t, f);
         } else if (head < LP_INT_13) {
-            n = (size_t)(lp_skip_like(p, &guess) - p);
-            guess = last;
-            last = n;
-            if (n > left || p[n - 1] != n - 1)
-                return false;
-            string_head_max = head > string_head_max ? head : string_head_max;
-            if (is_integer_text(p + 1, n - 2, left - 1))
-                f->canonical = false;
-            continue;
-        } else if (lp_entry_size[head]) {
-            if (lp_entry_size[head] > left)
-                return false;
-            n = lp_read_int(p, &v);
-            if (p[n - 1] != n - 1)
-                return false;
-            if (int_fits_smaller(v, n))
-                f->canonical = false;
+            p = check_strings(p, end, head - LP_STRING_6 + 2, &t);
+        } else if (head < LP_STRING_12) {
+            p = check_ints(p, end, LP_INT_13, 3, &t);
+        } else if (head == LP_INT_16) {
+            p = check_ints(p, end, LP_INT_16, 4, &t);
+        } else if (head == LP_INT_24) {
+            p = check_ints(p, end, LP_INT_24, 5, &t);
+        } else if (head == LP_INT_32) {
+            p = check_ints(p, end, LP_INT_32, 6, &t);
+        } else if (head == LP_INT_64) {
+            p = check_ints(p, end, LP_INT_64, 10, &t);
         } else {
-            if ((n = checked_long(p, left, f)) == 0)
-                return false;
-            continue;
+            size_t n = checked_long(p, (size_t)(end - p), f);
+            p = n ? p + n : NULL;
+            t.count++;
         }
-        low = v < low ? v : low;
-        high = v > high ? v : high;
     }
-    f->count = count;
-    f->integers &= string_head_max == 0;
-    note_text(f, string_head_max & 63u);
-    if (low <= high) {
-        note_text(f, num_len_i64(low));
-        note_text(f, num_len_i64(high));
-    }
-    return true;
+    note_tally(f, &t);
+    return p != NULL;
 }
 
 bool lp_validate(struct bytes b, struct lp_facts *ret_facts)
@@ -232,14 +304,30 @@ struct bytes lp_with_short_edges(const uint8_t *lp)
 
 /* ---- duplicates ---- */
 
+/* A short entry is hashed as the word that ends with it. The header keeps that word inside the block. */
+static inline uint64_t entry_hash(const uint8_t *p, const uint8_t *next)
+{
+    uint64_t w;
+    size_t n = (size_t)(next - p);
+    if (n > sizeof w)
+        return hash_bytes(bytes_of(p, n - 1));
+    memcpy(&w, next - sizeof w, sizeof w);
+    return hash_u64(w >> 8 * (sizeof w - n));
+}
+
 __attribute__((flatten)) bool lp_has_duplicates(const uint8_t *lp, unsigned step)
 {
     ASSERT(step > 0);
     struct lp_seen seen = lp_seen_begin(lp, lp_count(lp) / step + 1);
     const uint8_t *p = lp_begin(lp);
-    while (!lp_is_end(p) && lp_seen_add(&seen, p, hash_bytes(bytes_of(p, lp_size(p))))) {
-        for (unsigned i = 0; i < step && !lp_is_end(p); i++)
-            p = lp_skip(p);
+    size_t guess = LP_NO_GUESS, guess_between = LP_NO_GUESS;
+    while (!lp_is_end(p)) {
+        const uint8_t *next = lp_skip_like(p, &guess);
+        if (!lp_seen_add(&seen, p, entry_hash(p, next)))
+            break;
+        p = next;
+        for (unsigned i = 1; i < step && !lp_is_end(p); i++)
+            p = lp_skip_like(p, &guess_between);
     }
     lp_seen_end(&seen);
     return !lp_is_end(p);

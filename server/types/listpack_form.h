@@ -53,6 +53,16 @@ static inline bool lp_is_int(const uint8_t *p)
     return *p <= LP_INT_7_MAX || *p > LP_STRING_32 || (*p & 0xE0) == LP_INT_13;
 }
 
+enum { LP_GROUP = 4, LP_GROUP_BYTES = 2 * LP_GROUP };
+
+/* Returns true if the LP_GROUP_BYTES bytes at p, which must be readable, are valid entries of 7-bit integers. */
+static inline bool lp_is_small_group(const uint8_t *p)
+{
+    uint64_t w;
+    memcpy(&w, p, sizeof w);
+    return (w & 0xFF80FF80FF80FF80) == 0x0100010001000100;
+}
+
 /* Decodes an integer entry and returns its bytes, including the back length. Each width has its own branch with a
  * constant size, so the CPU can continue to the next entry before this one is loaded. */
 static inline __attribute__((always_inline)) size_t lp_read_int(const uint8_t *p, int64_t *ret_v)

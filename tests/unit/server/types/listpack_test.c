@@ -559,3 +559,94 @@ Test(listpack, a_string_is_canonical_unless_it_is_the_text_of_an_integer)
         free(lp);
     }
 }
+
+/* Random elements, each repeated up to `run_max` times. */
+static uint8_t *listpack_of_runs(struct prng *r, unsigned run_max)
+{
+    uint8_t *lp = lp_new();
+    for (int i = 0; i < 12; i++) {
+        struct text t = text_random(r, 4);
+        for (uint64_t k = t.n > 200 ? 1 : 1 + prng_below(r, run_max); k > 0; k--)
+            lp_append(&lp, text_bytes(t));
+        free(t.p);
+    }
+    return lp;
+}
+
+Test(listpack, seeking_and_searching_backward_agree_with_a_plain_walk)
+{
+    struct prng r;
+    prng_init(&r, 1);
+    for (unsigned round = 0; round < 200; round++) {
+        uint8_t *lp = listpack_of_runs(&r, 1 + round % 25);
+        struct text t = text_random(&r, 4);
+        int64_t n = lp_count(lp), i = 0;
+        const uint8_t *last = NULL;
+        if (round % 4 == 0)
+            memset(lp + 4, 0xFF, 2); /* The count is unknown. */
+        for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); p = lp_skip(p), i++) {
+            cr_assert(lp_seek(lp, i) == p && lp_seek(lp, i - n) == p);
+            last = lp_equals(p, text_bytes(t)) ? p : last;
+            cr_assert(lp_find_before(lp, lp_skip(p), text_bytes(t)) == last);
+        }
+        cr_assert(!lp_seek(lp, n) && !lp_seek(lp, -n - 1) && !lp_find_before(lp, lp_begin(lp), text_bytes(t)));
+        free(t.p);
+        lp_free(lp);
+    }
+}
+
+Test(listpack, every_entry_of_a_run_is_validated)
+{
+    struct prng r;
+    prng_init(&r, 2);
+    for (int round = 0; round < 200; round++) {
+        uint8_t *lp = listpack_of_runs(&r, 10);
+        struct bytes all = bytes_of(lp, lp_bytes(lp));
+        struct lp_facts facts;
+        size_t text_max = 0;
+        for (uint8_t *p = lp_begin(lp), *next; !lp_is_end(p); p = next) {
+            struct element e;
+            lp_get(p, &e);
+            size_t n = e.s.p ? e.s.n : num_len_i64(e.i);
+            text_max = n > text_max ? n : text_max;
+            next = lp_skip(p);
+            next[-1] ^= 1;
+            cr_assert_not(lp_validate(all, &facts));
+            next[-1] ^= 1;
+        }
+        cr_assert(lp_validate(all, &facts));
+        cr_assert(facts.canonical && facts.count == lp_count(lp) && facts.text_max == text_max);
+        lp_free(lp);
+    }
+}
+
+Test(listpack, duplicates_of_every_size_are_found)
+{
+    static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
+    for (size_t twice = 0; twice < sizeof letters; twice++) {
+        uint8_t *lp = lp_new();
+        for (size_t n = 0; n < sizeof letters; n++)
+            lp_append(&lp, bytes_of(letters, n));
+        cr_assert_not(lp_has_duplicates(lp, 1));
+        lp_append(&lp, bytes_of(letters, twice));
+        cr_assert(lp_has_duplicates(lp, 1));
+        lp_free(lp);
+    }
+}
+
+Test(listpack, one_entry_anywhere_in_a_run_of_small_integers_counts)
+{
+    enum { N = 40 };
+    static const int64_t values[] = { 9, 10, 99, 100, 127, 128, -1 };
+    for (size_t k = 0; k < N * sizeof(values) / sizeof(*values); k++) {
+        uint8_t *lp = lp_new();
+        for (size_t i = 0; i < N; i++)
+            lp_append_i64(&lp, i == k % N ? values[k / N] : 1);
+        struct lp_facts facts;
+        cr_assert(lp_validate(bytes_of(lp, lp_bytes(lp)), &facts));
+        cr_assert(facts.integers && facts.count == N && facts.text_max == num_len_i64(values[k / N]));
+        lp_skip(lp_seek(lp, (int64_t)(k % N)))[-1] ^= 2;
+        cr_assert_not(lp_validate(bytes_of(lp, lp_bytes(lp)), &facts));
+        lp_free(lp);
+    }
+}
