@@ -5,8 +5,10 @@
 
 #include "common/alloc.h"
 #include "common/sha.h"
+#include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/hash_item.h"
+#include "server/types/listpack_form.h"
 #include "server/types/relocate.h"
 #include "server/types/triples.h"
 
@@ -298,6 +300,7 @@ bool hash_delete(struct value_ref *hash, struct bytes field)
         uint8_t *lp = hash->object, *p = listpack_find(hash, field);
         if (!p)
             return false;
+        work_count(lp_count(lp) / 2); /* Each pair is either compared or moved. */
         lp_delete(&lp, p, 2);
         hash->object = lp;
         return true;
@@ -309,6 +312,68 @@ bool hash_delete(struct value_ref *hash, struct bytes field)
         return false;
     members_remove(hash->object, &hash_item_ops, &at);
     return true;
+}
+
+/* Field names in a table with linear probing. A slot holds an index into `names` plus one, or 0 if it is free. */
+struct name_set {
+    const struct bytes *names;
+    uint32_t *slots;
+    size_t mask;
+};
+
+static inline uint32_t *name_slot(const struct name_set *s, struct bytes name)
+{
+    size_t at = hash_bytes(name) & s->mask;
+    while (s->slots[at] && !bytes_eq(s->names[s->slots[at] - 1], name))
+        at = (at + 1) & s->mask;
+    return &s->slots[at];
+}
+
+/* Deletes up to `max` fields in one walk. The others move only once. */
+static uint32_t listpack_delete_named(uint8_t **lp, const struct name_set *names, size_t max)
+{
+    uint8_t *p = lp_begin(*lp), *kept = p, *to = p; /* The pairs from `kept` to p have yet to move to `to`. */
+    uint32_t deleted = 0;
+    while (deleted < max && !lp_is_end(p)) {
+        struct element field;
+        char scratch[ELEMENT_SCRATCH];
+        uint8_t *next = lp_skip(lp_skip(p));
+        lp_get(p, &field);
+        if (*name_slot(names, element_text(&field, scratch))) {
+            if (to != kept && p != kept)
+                memmove(to, kept, (size_t)(p - kept));
+            to += p - kept;
+            kept = next;
+            deleted++;
+        }
+        p = next;
+    }
+    work_count(lp_count(*lp) / 2);
+    if (deleted)
+        lp_cut(lp, to, (size_t)(kept - to), 2 * deleted);
+    return deleted;
+}
+
+uint64_t hash_delete_many(struct value_ref *hash, const struct bytes *fields, size_t n)
+{
+    enum { ONE_WALK_FROM = 16 }; /* For fewer fields, separate searches cost less than hashing every name. */
+    uint64_t deleted = 0;
+    if (hash->enc != ENC_LISTPACK || n < ONE_WALK_FROM || hash_count(*hash) < ONE_WALK_FROM) {
+        for (size_t i = 0; i < n; i++)
+            deleted += hash_delete(hash, fields[i]);
+        return deleted;
+    }
+    size_t slots = ONE_WALK_FROM;
+    while (slots < 3 * n)
+        slots *= 2;
+    struct name_set names = { fields, mem_zalloc_dense(slots * sizeof(uint32_t)), slots - 1 };
+    for (size_t i = 0; i < n; i++)
+        *name_slot(&names, fields[i]) = (uint32_t)i + 1;
+    uint8_t *lp = hash->object;
+    deleted = listpack_delete_named(&lp, &names, n);
+    hash->object = lp;
+    mem_free(names.slots);
+    return deleted;
 }
 
 /* ---- walking ---- */

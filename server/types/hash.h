@@ -42,6 +42,8 @@ bool hash_set(struct value_ref *, struct bytes field, struct bytes value, struct
 void hash_expect(struct value_ref *, const struct bytes *fields_values, size_t n,
                  const struct types_limits *);
 bool hash_delete(struct value_ref *, struct bytes field); /* true: it was there */
+/* Deletes n fields, which may repeat, and returns how many of them existed. */
+uint64_t hash_delete_many(struct value_ref *, const struct bytes *fields, size_t n);
 
 /* ---- fields that expire ----
  *

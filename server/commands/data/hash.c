@@ -125,8 +125,7 @@ static void cmd_hdel(struct call *c)
     uint64_t deleted = 0;
     if (e) {
         struct value_ref hash = ref_of(e);
-        for (int i = 2; i < c->argc; i++)
-            deleted += hash_delete(&hash, c->argv[i]);
+        deleted = hash_delete_many(&hash, c->argv + 2, (size_t)c->argc - 2);
         ref_store(e, hash);
         if (deleted) {
             changed_elements(c, key, NOTIFY_HASH, "hdel", deleted);

@@ -167,6 +167,26 @@ static void do_delete(struct pair *s, struct prng *r)
     free(field.p);
 }
 
+static void do_delete_many(struct pair *s, struct prng *r)
+{
+    struct texts names = { 0 };
+    struct bytes fields[40];
+    size_t n = prng_below(r, 40), deleted = 0;
+    for (size_t k = 0; k < n; k++) {
+        size_t i = 2 * prng_below(r, 1 + s->model.n);
+        texts_insert(&names, k, i < s->model.n ? text_new(text_bytes(s->model.v[i])) : text_random(r, 20));
+        fields[k] = text_bytes(names.v[k]);
+    }
+    for (size_t k = 0; k < n; k++) {
+        ptrdiff_t i = model_find(s, fields[k]);
+        for (int part = 0; part < 2 && i >= 0; part++)
+            texts_delete(&s->model, (size_t)i);
+        deleted += i >= 0;
+    }
+    cr_assert_eq(hash_delete_many(&s->hash, fields, n), deleted);
+    texts_done(&names);
+}
+
 static void do_random(struct pair *s, struct prng *r)
 {
     struct element field, value;
@@ -247,6 +267,23 @@ static void run(const struct types_limits *limits, unsigned seed, int rounds)
         steps[prng_below(&r, sizeof(steps) / sizeof(*steps))](&s, &r);
         check(&s);
     }
+    hash_free(s.hash);
+    texts_done(&s.model);
+}
+
+Test(hash, deleting_many_fields_of_a_listpack_does_what_a_plain_map_does)
+{
+    static const struct types_limits large = { .hash_max_listpack_entries = 512, .hash_max_listpack_value = 5000 };
+    struct prng r;
+    struct pair s = { .hash = hash_new(), .limits = &large };
+    prng_init(&r, 1);
+    for (int i = 0; i < 300; i++) {
+        for (int k = 0; k < 20; k++)
+            do_set(&s, &r);
+        do_delete_many(&s, &r);
+        check(&s);
+    }
+    cr_assert_eq(s.hash.enc, ENC_LISTPACK);
     hash_free(s.hash);
     texts_done(&s.model);
 }
