@@ -27,14 +27,14 @@ struct stream_loading {
 
 /* Steps through a listpack that is valid by itself. */
 struct steps {
-    const uint8_t *p;
+    const uint8_t *p, *end;
     bool ok;
 };
 
 static int64_t next_number(struct steps *s)
 {
     int64_t v = 0;
-    if (!lp_is_end(s->p) && lp_is_int(s->p))
+    if (__builtin_expect(*s->p <= LP_INT_7_MAX, 1) || (!lp_is_end(s->p) && lp_is_int(s->p)))
         s->p += lp_read_int(s->p, &v);
     else
         s->ok = false;
@@ -43,6 +43,8 @@ static int64_t next_number(struct steps *s)
 
 static void pass(struct steps *s, uint64_t n)
 {
+    for (; n >= LP_GROUP && s->end - s->p >= LP_GROUP_BYTES && lp_is_small_group(s->p); n -= LP_GROUP)
+        s->p += LP_GROUP_BYTES;
     for (; n > 0 && !lp_is_end(s->p); n--)
         s->p = lp_skip(s->p);
     s->ok &= n == 0;
@@ -74,7 +76,7 @@ static bool check_entry(struct stream_loading *l, struct steps *s, struct stream
 
 static __attribute__((flatten)) bool check_node(struct stream_loading *l, const uint8_t *lp, struct stream_id master)
 {
-    struct steps s = { lp_begin(lp), true };
+    struct steps s = { lp_begin(lp), lp_end(lp), true };
     int64_t count = next_number(&s), deleted = next_number(&s), fields = next_number(&s);
     if (!s.ok || count < 1 || deleted < 0 || fields < 1 || fields > UINT32_MAX)
         return false;

@@ -3,8 +3,10 @@
 
 #include "common/alloc.h"
 #include "common/assert.h"
+#include "common/copy.h"
 #include "common/relocate.h"
 #include "server/types/block.h"
+#include "server/types/listpack_form.h"
 
 #define NODE_SEALED 0x80000000u
 
@@ -141,10 +143,25 @@ struct copying {
     uint8_t *to;
 };
 
+/* lp_size with integers inline. */
+static inline size_t element_size(const uint8_t *p)
+{
+    if (*p < LP_INT_13)
+        return lp_size(p);
+    if (*p < LP_STRING_12)
+        return 2;
+    return lp_entry_size[*p] ? lp_entry_size[*p] - 1u : lp_size_rare(p);
+}
+
 /* Copies an element without its back length. Most are short: words, as long as they stay within. */
 static inline void strip(struct copying *c)
 {
-    size_t n = lp_size(c->from);
+    if (*c->from <= LP_INT_7_MAX) {
+        *c->to++ = *c->from;
+        c->from += 2;
+        return;
+    }
+    size_t n = element_size(c->from);
     if (n <= WORDS && c->end - c->from >= WORDS)
         memcpy(c->to, c->from, WORDS);
     else
@@ -155,6 +172,11 @@ static inline void strip(struct copying *c)
 
 static void strip_many(struct copying *c, int64_t n)
 {
+    for (; n >= LP_GROUP && lp_is_small_group(c->from); n -= LP_GROUP) {
+        for (size_t i = 0; i < LP_GROUP; i++)
+            *c->to++ = c->from[2 * i];
+        c->from += LP_GROUP_BYTES;
+    }
     for (; n > 0; n--)
         strip(c);
 }
@@ -202,13 +224,26 @@ __attribute__((flatten)) uint8_t *stream_node_seal(uint8_t *node)
 
 /* ---- and back ---- */
 
-/* Elements have their smallest form, so encoding them gives the bytes that they had. */
-static void unstrip(struct copying *c)
+/* Copies an element and appends its back length. The listpack has at least as many bytes left as the sealed node. */
+static inline void unstrip(struct copying *c)
 {
-    struct element e;
-    lp_get(c->from, &e);
-    c->to += e.s.p ? lp_encode(c->to, e.s) : lp_encode_i64(c->to, e.i);
-    c->from += lp_size(c->from);
+    if (*c->from <= LP_INT_7_MAX) {
+        c->to += lp_put_int(c->to, *c->from++, 0, 0);
+        return;
+    }
+    size_t n = element_size(c->from);
+    if (n <= WORDS && c->end - c->from >= WORDS)
+        memcpy(c->to, c->from, WORDS);
+    else
+        copy_bytes((char *)c->to, (const char *)c->from, n);
+    c->from += n;
+    c->to += n;
+    if (__builtin_expect(n <= 127, 1)) {
+        *c->to++ = (uint8_t)n;
+        return;
+    }
+    lp_write_back(c->to, n, lp_back_size(n));
+    c->to += lp_back_size(n);
 }
 
 static void unstrip_many(struct copying *c, int64_t n)
@@ -217,16 +252,19 @@ static void unstrip_many(struct copying *c, int64_t n)
         unstrip(c);
 }
 
-static void open_entry(struct copying *c, int64_t master_fields)
+/* Returns the number of elements that it wrote. */
+static int64_t open_entry(struct copying *c, int64_t master_fields)
 {
     bool same = *c->from & STREAM_ENTRY_SAME_FIELDS;
     unstrip_many(c, 3);
     int64_t fields = same ? master_fields : stream_node_number(c->from);
     unstrip_many(c, same ? fields : 1 + 2 * fields);
-    c->to += lp_encode_i64(c->to, same ? fields + 3 : 2 * fields + 4);
+    int64_t elements = same ? fields + 3 : 2 * fields + 4;
+    c->to += lp_write_int(c->to, elements);
+    return elements + 1;
 }
 
-static void write_lp(const uint8_t *node, uint8_t *lp)
+static __attribute__((flatten)) void write_lp(const uint8_t *node, uint8_t *lp)
 {
     struct stream_master m;
     stream_node_read(node, &m);
@@ -236,12 +274,13 @@ static void write_lp(const uint8_t *node, uint8_t *lp)
     c.to += lp_encode_i64(c.to, m.fields);
     unstrip_many(&c, m.fields);
     c.to += lp_encode_i64(c.to, 0);
+    int64_t elements = m.fields + 4;
     while (c.from != m.end)
-        open_entry(&c, m.fields);
+        elements += open_entry(&c, m.fields);
     *c.to++ = LP_END;
     ASSERT((size_t)(c.to - lp) == stream_node_lp_bytes(node));
     set32(lp, (uint32_t)(c.to - lp));
-    uint16_t count = (uint16_t)lp_count_walk(lp);
+    uint16_t count = (uint16_t)elements;
     memcpy(lp + 4, &count, sizeof count);
 }
 
