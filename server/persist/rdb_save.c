@@ -75,29 +75,33 @@ static uint32_t list_nodes(struct value_ref list)
     uint32_t chunks = list_chunks(list), n = chunks;
     for (uint32_t i = 0; i < chunks; i++) {
         bool plain;
-        if (list_chunk_bytes(list, i) < LP_EDGE)
-            continue;
-        const uint8_t *lp = (const uint8_t *)list_chunk(list, i, &plain).p;
-        if (!plain && lp_has_edge(lp))
-            n += lp_count(lp) - 1;
+        if (list_chunk_has_edge(list, i))
+            n += lp_count((const uint8_t *)list_chunk(list, i, &plain).p) - 1;
     }
     return n;
 }
 
-static void put_list(struct rdb_writer *w, struct value_ref list)
+static void put_list_chunk(struct rdb_writer *w, struct value_ref list, uint32_t i)
 {
-    uint32_t n = list_chunks(list);
-    rdb_put_length(w, list_nodes(list));
-    for (uint32_t i = 0; i < n; i++) {
-        bool plain;
+    bool plain;
+    struct bytes lzf;
+    if (list_chunk_has_edge(list, i)) {
+        put_apart(w, (const uint8_t *)list_chunk(list, i, &plain).p);
+    } else if (list_chunk_lzf(list, i, &lzf, &plain)) {
+        rdb_put_length(w, plain ? RDB_NODE_PLAIN : RDB_NODE_PACKED);
+        rdb_put_lzf(w, lzf, list_chunk_bytes(list, i));
+    } else {
         struct bytes b = list_chunk(list, i, &plain);
-        if (!plain && lp_has_edge((const uint8_t *)b.p)) {
-            put_apart(w, (const uint8_t *)b.p);
-            continue;
-        }
         rdb_put_length(w, plain ? RDB_NODE_PLAIN : RDB_NODE_PACKED);
         rdb_put_string(w, b);
     }
+}
+
+static void put_list(struct rdb_writer *w, struct value_ref list)
+{
+    rdb_put_length(w, list_nodes(list));
+    for (uint32_t i = 0, n = list_chunks(list); i < n; i++)
+        put_list_chunk(w, list, i);
 }
 
 static void put_set(struct rdb_writer *w, struct value_ref set, unsigned type)

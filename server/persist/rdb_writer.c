@@ -132,6 +132,14 @@ static bool put_small_int(struct rdb_writer *w, int64_t v)
     return true;
 }
 
+void rdb_put_lzf(struct rdb_writer *w, struct bytes lzf, size_t raw_bytes)
+{
+    rdb_put_byte(w, RDB_STR_LZF);
+    rdb_put_length(w, lzf.n);
+    rdb_put_length(w, raw_bytes);
+    rdb_put(w, lzf);
+}
+
 /* False: it would not save enough, or the memory for it is not to be had. */
 static bool put_compressed(struct rdb_writer *w, struct bytes s)
 {
@@ -148,10 +156,7 @@ static bool put_compressed(struct rdb_writer *w, struct bytes s)
     size_t n = lzf_compress(s, w->scratch, max);
     if (n == 0)
         return false;
-    rdb_put_byte(w, RDB_STR_LZF);
-    rdb_put_length(w, n);
-    rdb_put_length(w, s.n);
-    rdb_put(w, bytes_of(w->scratch, n));
+    rdb_put_lzf(w, bytes_of(w->scratch, n), s.n);
     return true;
 }
 

@@ -48,5 +48,6 @@ void rdb_put_length(struct rdb_writer *, uint64_t);
 void rdb_put_double(struct rdb_writer *, double);
 /* As an integer, compressed, or plain: whichever Redis would choose. */
 void rdb_put_string(struct rdb_writer *, struct bytes);
+void rdb_put_lzf(struct rdb_writer *, struct bytes lzf, size_t raw_bytes); /* a string that is already compressed */
 void rdb_put_i64(struct rdb_writer *, int64_t); /* the string of it */
 void rdb_put_element(struct rdb_writer *, const struct element *);

@@ -583,6 +583,27 @@ struct bytes list_chunk(struct value_ref list, uint32_t i, bool *ret_plain)
     return *ret_plain ? chunk_text(c) : bytes_of(chunk_view(c), chunk_bytes(c));
 }
 
+bool list_chunk_lzf(struct value_ref list, uint32_t i, struct bytes *ret_lzf, bool *ret_plain)
+{
+    if (list.enc == ENC_LISTPACK || !chunk_is_compressed(list_at(list.object, i)))
+        return false;
+    const struct chunk *c = list_at(list.object, i);
+    const struct compressed *z = c->data;
+    *ret_lzf = bytes_of(z->data, z->bytes);
+    *ret_plain = chunk_is_plain(c);
+    return true;
+}
+
+bool list_chunk_has_edge(struct value_ref list, uint32_t i)
+{
+    if (list.enc == ENC_LISTPACK)
+        return lp_has_edge(deque_lp(list.object));
+    const struct chunk *c = list_at(list.object, i);
+    if (c->form == CHUNK_LZF)
+        return ((const struct compressed *)c->data)->has_edge;
+    return c->form == CHUNK_BLOCK && lp_has_edge(deque_lp(c->data)); /* Packed chunks have only short elements. */
+}
+
 bool list_load_listpack(struct value_ref *list, struct bytes b, const struct types_limits *limits)
 {
     struct lp_facts facts;

@@ -106,6 +106,9 @@ uint32_t list_chunks(struct value_ref); /* 1 for a listpack */
 size_t list_chunk_bytes(struct value_ref, uint32_t i);
 /* A chunk's listpack, or (plain) its one large element; borrowed until the next is asked for. */
 struct bytes list_chunk(struct value_ref, uint32_t i, bool *ret_plain);
+/* Returns the LZF data of a chunk that is compressed in memory, or false if the chunk has another form. */
+bool list_chunk_lzf(struct value_ref, uint32_t i, struct bytes *ret_lzf, bool *ret_plain);
+bool list_chunk_has_edge(struct value_ref, uint32_t i); /* lp_has_edge, without unpacking the chunk */
 /* Appends a chunk of a saved list: a listpack from outside, checked whole (false: it is none, or
  * empty). */
 bool list_load_listpack(struct value_ref *, struct bytes, const struct types_limits *);

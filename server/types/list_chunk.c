@@ -3,6 +3,7 @@
 #include "common/assert.h"
 #include "common/lzf.h"
 #include "common/relocate.h"
+#include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
@@ -31,6 +32,7 @@ static void view_forget(const void *data)
 
 static void write_raw(const struct chunk *c, uint8_t *to)
 {
+    work_count(c->n);
     if (c->form == CHUNK_PACKED) {
         packed_write_lp(c->data, to);
         return;
@@ -204,7 +206,7 @@ bool chunk_set(struct chunk *c, uint32_t within, struct bytes s)
     return true;
 }
 
-static struct compressed *compressed_new(struct bytes raw)
+static struct compressed *compressed_new(struct bytes raw, bool plain)
 {
     if (raw.n < COMPRESS_MIN || raw.n > COMPRESS_MAX)
         return NULL;
@@ -212,6 +214,7 @@ static struct compressed *compressed_new(struct bytes raw)
     size_t bytes = lzf_compress(raw, z->data, raw.n - sizeof *z);
     struct compressed *kept = NULL;
     z->raw_bytes = (uint32_t)raw.n;
+    z->has_edge = !plain && lp_has_edge((const uint8_t *)raw.p);
     z->bytes = (uint32_t)bytes;
     if (bytes) {
         kept = block_new(compressed_bytes(z));
@@ -227,7 +230,7 @@ void chunk_compress(struct chunk *c)
         return;
     bool plain = chunk_is_plain(c);
     struct bytes raw = plain ? chunk_text(c) : bytes_of(chunk_view(c), chunk_bytes(c));
-    struct compressed *z = compressed_new(raw);
+    struct compressed *z = compressed_new(raw, plain);
     if (!plain)
         chunk_pack(c);
     if (!z)

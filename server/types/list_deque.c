@@ -232,7 +232,12 @@ void deque_extend(uint8_t **block, enum list_end end, const struct bytes *elemen
 /* Bytes of the n entries at an end. */
 static inline size_t bytes_at(const uint8_t *lp, enum list_end end, uint32_t n)
 {
+    enum { FEW = 8 };
     const uint8_t *from = end == LIST_HEAD ? lp_begin(lp) : lp_end(lp), *p = from;
+    if (__builtin_expect(n > FEW, 0)) {
+        p = lp_seek(lp, end == LIST_HEAD ? (int64_t)n : -(int64_t)n);
+        return (size_t)(end == LIST_HEAD ? (p ? p : lp_end(lp)) - from : from - p);
+    }
     for (; n > 0; n--)
         p = end == LIST_HEAD ? lp_skip(p) : lp_prev(lp, p);
     return (size_t)(end == LIST_HEAD ? p - from : from - p);

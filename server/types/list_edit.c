@@ -174,12 +174,9 @@ bool list_set(struct value_ref *list, int64_t at, struct bytes s, struct blob *s
 
 /* ---- removing by value ---- */
 
-/* Removes up to `max` entries that are equal to s, after skipping `skip` of them. The others move only once. */
-static uint32_t remove_entries(uint8_t **lp, struct bytes s, uint64_t skip, uint64_t max)
+/* Removes up to `max` entries that are equal to s, starting with the one at `from`. The others move only once. */
+static uint32_t remove_entries(uint8_t **lp, uint8_t *from, struct bytes s, uint64_t max)
 {
-    uint8_t *from = lp_find(lp_begin(*lp), s, 0);
-    for (; skip > 0; skip--)
-        from = lp_find(lp_skip(from), s, 0);
     uint8_t *to = from;
     uint32_t removed = 0;
     for (;;) {
@@ -195,32 +192,46 @@ static uint32_t remove_entries(uint8_t **lp, struct bytes s, uint64_t skip, uint
     return removed;
 }
 
-static uint64_t count_entries(const uint8_t *lp, struct bytes s)
+/* Returns the first of the last *max entries that are equal to s, and lowers *max to their number. */
+static const uint8_t *find_from_tail(const uint8_t *lp, struct bytes s, uint64_t *max)
 {
+    const uint8_t *first = lp_end(lp), *p;
     uint64_t n = 0;
-    for (const uint8_t *p = lp_begin(lp); (p = lp_find(p, s, 0)); p = lp_skip(p))
-        n++;
-    return n;
+    for (; n < *max && (p = lp_find_before(lp, first, s)); n++)
+        first = p;
+    *max = n;
+    return n ? first : NULL;
 }
 
-static bool chunk_has(const struct chunk *c, struct bytes s)
+/* A search from the tail walks the last chunk backward right away. Most other chunks have no match, and a forward
+ * search finds that out faster. */
+static uint32_t remove_in_listpack(struct chunk *c, struct bytes s, enum list_end end, uint64_t max, bool last)
 {
-    if (chunk_is_plain(c) || c->form == CHUNK_PACKED)
-        return chunk_find(c, s) < c->n;
-    return lp_find(lp_begin(chunk_view(c)), s, 0) != NULL;
+    const uint8_t *view = chunk_view(c);
+    bool backward = end == LIST_TAIL && max < c->n;
+    const uint8_t *p = backward && last ? view : lp_find(lp_begin(view), s, 0);
+    if (p && backward)
+        p = find_from_tail(view, s, &max);
+    if (!p)
+        return 0;
+    bool first = p == lp_begin(view);
+    if (max == 1 && (first || lp_is_end(lp_skip(p)))) { /* Popping keeps the room for the next push. */
+        deque_pop(chunk_open(c), first ? LIST_HEAD : LIST_TAIL, 1);
+        return 1;
+    }
+    size_t offset = (size_t)(p - view);
+    uint8_t **lp = chunk_lp(c);
+    return remove_entries(lp, *lp + offset, s, max);
 }
 
 static uint32_t remove_in_chunk(struct list *l, uint32_t i, struct bytes s, enum list_end end, uint64_t max)
 {
     struct chunk *c = list_at(l, i);
-    uint32_t n = 1;
-    if (!chunk_has(c, s))
+    if ((chunk_is_plain(c) || c->form == CHUNK_PACKED) && chunk_find(c, s) == c->n)
         return 0;
-    if (!chunk_is_plain(c)) {
-        uint8_t **lp = chunk_lp(c);
-        uint64_t equal = end == LIST_TAIL && max < c->n ? count_entries(*lp, s) : 0;
-        n = remove_entries(lp, s, equal > max ? equal - max : 0, max);
-    }
+    if (c->form == CHUNK_PACKED)
+        chunk_open(c);
+    uint32_t n = chunk_is_plain(c) ? 1 : remove_in_listpack(c, s, end, max, i == l->chunks - 1);
     c->n -= n;
     l->count -= n;
     return n;

@@ -24,7 +24,9 @@ struct chunk {
 };
 
 struct compressed {
-    uint32_t raw_bytes, bytes; /* of what was compressed, of data */
+    uint32_t raw_bytes : 31; /* of what was compressed */
+    uint32_t has_edge : 1;   /* It is a listpack for which lp_has_edge is true. */
+    uint32_t bytes;          /* of data */
     char data[];
 };
 

@@ -5,10 +5,12 @@
 #include "common/assert.h"
 #include "common/copy.h"
 #include "common/relocate.h"
+#include "common/work.h"
 #include "server/types/block.h"
 #include "server/types/listpack_form.h"
 
 enum { INT = 64, SHAPES_N = INT + 9, CODED_MAX = 16, STRING_MAX = 63 };
+enum { BLOCK = 16 }; /* Short data is copied as one block of this size where the buffers have room. */
 
 struct packed {
     uint32_t lp_bytes, data_bytes, refs;
@@ -93,45 +95,55 @@ static unsigned shape_of(const struct element *e)
     return INT + int_size(e->i);
 }
 
-/* Returns the next entry. An integer's width is tested only once. */
-static inline const uint8_t *take_element(const uint8_t *p, struct element *ret)
-{
-    if (!lp_is_int(p)) {
-        lp_get(p, ret);
-        return lp_skip(p);
-    }
-    *ret = (struct element){ 0 };
-    return p + lp_read_int(p, &ret->i);
-}
-
-/* What the elements of a listpack are like. */
+/* The elements of a listpack, separated into shapes and data. */
 struct survey {
-    uint32_t n;
-    size_t data;
-    unsigned shapes;
-    uint8_t shape[SHAPES_N], code[SHAPES_N];
+    uint8_t *shape_of, *data; /* Each has BLOCK spare bytes at its end. */
+    size_t data_bytes;
     bool seen[SHAPES_N];
 };
 
-/* False: one is too long. */
+/* Takes the entries from p on that have the same head, which gives the size of their data. Returns the next entry. */
+static inline const uint8_t *take_run(const uint8_t *p, const uint8_t *end, unsigned shape, uint8_t **shapes,
+                                      uint8_t **to)
+{
+    const uint8_t head = *p;
+    size_t n = shape_size(shape);
+    do {
+        if (n <= BLOCK && end - p >= BLOCK)
+            memcpy(*to, p + 1, BLOCK);
+        else
+            copy_bytes((char *)*to, (const char *)p + 1, n);
+        *(*shapes)++ = (uint8_t)shape;
+        *to += n;
+        p += n + 2;
+    } while (*p == head);
+    return p;
+}
+
+/* Returns false if an element is too long. */
 static bool survey(const uint8_t *lp, struct survey *s)
 {
-    *s = (struct survey){ 0 };
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p);) {
-        struct element e;
-        p = take_element(p, &e);
-        unsigned shape = shape_of(&e);
-        if (shape == SHAPES_N)
+    uint8_t *shapes = s->shape_of, *to = s->data;
+    for (const uint8_t *p = lp_begin(lp), *end = lp_end(lp); p != end;) {
+        unsigned head = *p, shape;
+        if (head <= LP_INT_7_MAX || (head >= LP_INT_13 && head < LP_STRING_12)) {
+            int64_t v;
+            p += lp_read_int(p, &v);
+            memcpy(to, &v, sizeof v);
+            shape = INT + 1 + (v != (int8_t)v);
+            *shapes++ = (uint8_t)shape;
+            to += shape - INT;
+        } else if (lp_entry_size[head]) { /* Wider integers are stored as they are in the listpack. */
+            shape = head < LP_INT_13 ? head - LP_STRING_6 : INT + lp_entry_size[head] - 2u;
+            p = take_run(p, end, shape, &shapes, &to);
+        } else {
             return false;
-        s->n++;
-        s->data += shape_size(shape);
-        if (!s->seen[shape]) {
-            s->seen[shape] = true;
-            s->code[shape] = (uint8_t)s->shapes;
-            s->shape[s->shapes++] = (uint8_t)shape;
         }
+        s->seen[shape] = true;
     }
-    return s->n > 0 && s->n <= UINT16_MAX;
+    s->data_bytes = (size_t)(to - s->data);
+    memset(shapes, *s->shape_of, BLOCK); /* put_codes reads whole groups. */
+    return true;
 }
 
 static unsigned bits_for(unsigned shapes)
@@ -152,34 +164,65 @@ static inline uint8_t *put_data(uint8_t *to, const struct element *e, unsigned s
     return to + n;
 }
 
-struct packed *packed_new(const uint8_t *lp)
+/* `bits` is k->bits as a constant, so each code width gets its own loop. */
+static inline __attribute__((always_inline)) void put_codes(struct packed *k, const uint8_t *shape_of, unsigned bits)
 {
-    struct survey s;
-    if (!survey(lp, &s))
-        return NULL;
+    uint8_t code_of[SHAPES_N], *codes = (uint8_t *)codes_of(k);
+    for (unsigned i = 0; i < k->shapes; i++)
+        code_of[k->tail[i]] = (uint8_t)i;
+    for (size_t i = 0, n = codes_bytes(k->n, bits); i < n; i++) {
+        unsigned byte = 0;
+        for (unsigned bit = 0; bit < 8; bit += bits)
+            byte |= (unsigned)code_of[*shape_of++] << bit;
+        codes[i] = (uint8_t)byte;
+    }
+}
+
+static struct packed *packed_of(const uint8_t *lp, const struct survey *s)
+{
+    uint8_t shapes[SHAPES_N], n = 0;
+    for (unsigned shape = 0; shape < SHAPES_N; shape++) {
+        shapes[n] = (uint8_t)shape;
+        n += s->seen[shape];
+    }
     struct packed head = { .lp_bytes = (uint32_t)lp_bytes(lp),
-                           .data_bytes = (uint32_t)s.data,
+                           .data_bytes = (uint32_t)s->data_bytes,
                            .refs = 1,
-                           .n = (uint16_t)s.n,
-                           .bits = (uint8_t)bits_for(s.shapes),
-                           .shapes = (uint8_t)s.shapes };
+                           .n = (uint16_t)lp_count(lp),
+                           .bits = (uint8_t)bits_for(n),
+                           .shapes = n };
     size_t bytes = packed_bytes(&head);
     if (block_memory(bytes) >= block_memory(head.lp_bytes))
         return NULL;
     struct packed *k = block_new(bytes);
     *k = head;
-    memcpy(k->tail, s.shape, listed(k));
-    uint8_t *codes = (uint8_t *)codes_of(k), *to = (uint8_t *)data_of(k);
-    memset(codes, 0, codes_bytes(k->n, k->bits));
-    uint32_t i = 0;
-    for (const uint8_t *p = lp_begin(lp); !lp_is_end(p); i++) {
-        struct element e;
-        p = take_element(p, &e);
-        unsigned shape = shape_of(&e), bit = i * head.bits;
-        to = put_data(to, &e, shape);
-        if (head.bits)
-            codes[bit / 8] |= (uint8_t)((head.bits == 8 ? shape : s.code[shape]) << (bit & 7));
-    }
+    memcpy(k->tail, shapes, listed(k));
+    if (k->bits == 1)
+        put_codes(k, s->shape_of, 1);
+    else if (k->bits == 2)
+        put_codes(k, s->shape_of, 2);
+    else if (k->bits == 4)
+        put_codes(k, s->shape_of, 4);
+    else if (k->bits == 8)
+        memcpy(k->tail, s->shape_of, k->n);
+    memcpy((uint8_t *)data_of(k), s->data, s->data_bytes);
+    return k;
+}
+
+struct packed *packed_new(const uint8_t *lp)
+{
+    size_t n = lp_count(lp), bytes = lp_bytes(lp);
+    if (n == 0 || n > UINT16_MAX || bytes > LP_EMPTY + n * (STRING_MAX + 2))
+        return NULL;
+    /* An element shrinks by at most two bytes. A chunk that cannot reach a smaller size class is offered again whenever
+     * the end of the list moves near it, so it is rejected without a walk. */
+    if (block_memory(sizeof(struct packed) + bytes - LP_EMPTY - 2 * n) >= block_memory(bytes))
+        return NULL;
+    work_count(n);
+    uint8_t *scratch = mem_alloc(bytes + 2 * (size_t)BLOCK); /* A shape and its data are no larger than their entry. */
+    struct survey s = { .shape_of = scratch, .data = scratch + n + BLOCK };
+    struct packed *k = survey(lp, &s) ? packed_of(lp, &s) : NULL;
+    mem_free(scratch);
     return k;
 }
 
@@ -242,7 +285,6 @@ static inline uint8_t *write_int_entry(uint8_t *to, const uint8_t *end, int64_t 
 /* A short string is copied as one block of fixed size, because lengths are often unpredictable. */
 static inline uint8_t *write_string_entry(uint8_t *to, const uint8_t *from, const uint8_t *data_end, unsigned n)
 {
-    enum { BLOCK = 16 };
     *to = (uint8_t)(LP_STRING_6 | n);
     if (n <= BLOCK && data_end - from >= BLOCK) /* The listpack has at least as many bytes left as the data. */
         memcpy(to + 1, from, BLOCK);

@@ -658,6 +658,28 @@ def test_11_is_the_usual_version(start):
         assert b"a" * 1000 in content(s)
 
 
+def test_dump_follows_rdbcompression(start):
+    s = start(["--rdbcompression", "no"])
+    with s.raw() as c:
+        c.cmd("SET", "k", "a" * 1000)
+        assert b"a" * 1000 in c.cmd("DUMP", "k")
+        c.cmd("CONFIG", "SET", "rdbcompression", "yes")
+        assert len(c.cmd("DUMP", "k")) < 100
+
+
+@pytest.mark.parametrize("fill", ["-2", "-5"])
+@pytest.mark.parametrize("compression", ["yes", "no"])
+def test_a_compressed_list_survives_dump_and_restore(start, fill, compression):
+    """An element of 16378 bytes has a listpack entry whose size servers encode differently."""
+    s = start(["--list-compress-depth", "1", "--list-max-listpack-size", fill, "--rdbcompression", compression])
+    small = [b"a job that compresses well: %d" % i for i in range(6000)]
+    elements = small + [b"e" * 16378] + small + [b"p" * 70000] + small
+    with s.raw() as c:
+        c.cmd("RPUSH", "l", *elements)
+        c.cmd("RESTORE", "copy", "0", c.cmd("DUMP", "l"))
+        assert c.cmd("LRANGE", "copy", "0", "-1") == elements
+
+
 def test_keys_without_elements_are_left_out_and_named(start):
     s = start(["--dbfilename", "empty.rdb"])
     s.stop()

@@ -503,3 +503,34 @@ Test(scaling, a_flush_ignores_the_watched_keys_of_other_databases)
     run(writer, "FLUSHDB");
     cr_expect_leq(counters().steps - before, 10);
 }
+
+Test(scaling, hdel_of_many_fields_walks_a_listpack_once)
+{
+    run(writer, "CONFIG SET hash-max-listpack-entries 512");
+    cr_assert_str_eq(ask(writer, repeated("HSET h", "f# v", 0, 400)), ":400");
+    expect_steps(writer, repeated("HDEL h", "f#", 0, 300), ":300", 2 * 400);
+}
+
+Test(scaling, lrem_from_the_tail_stops_at_its_last_match)
+{
+    cr_assert_str_eq(ask(writer, repeated("RPUSH l", "# x", 0, 500)), ":1000");
+    expect_steps(writer, "LREM l -2 x", ":2", 10);
+}
+
+Test(scaling, a_list_chunk_that_cannot_shrink_is_not_walked_at_each_chunk_boundary)
+{
+    const char *element = "an-element-that-has-sixty-bytes-so-that-packing-gains-little";
+    cr_assert_str_eq(ask(writer, repeated("RPUSH l", element, 0, 1000)), ":1000");
+    uint64_t before = counters().steps;
+    cr_assert_str_eq(ask(writer, repeated("RPUSH l", element, 0, 1000)), ":2000");
+    cr_expect_leq(counters().steps - before, 10);
+}
+
+Test(scaling, dump_does_not_decompress_list_chunks)
+{
+    run(writer, "CONFIG SET list-compress-depth 1");
+    cr_assert_str_eq(ask(writer, repeated("RPUSH l", "a-long-prefix-that-compresses-well:#", 0, 1000)), ":1000");
+    uint64_t before = counters().steps;
+    run(writer, "DUMP l");
+    cr_expect_leq(counters().steps - before, 10);
+}
