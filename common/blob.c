@@ -66,8 +66,8 @@ static struct blob *in_one_block(struct blob *b, enum home home, size_t n, size_
     return b;
 }
 
-/* The caller is about to fill the first `n` bytes. */
-static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
+/* The caller is about to fill the first `n` bytes. `alloc_header` must not fail. */
+static struct blob *in_heap_with(void *(*alloc)(size_t), void *(*alloc_header)(size_t), size_t n, size_t cap)
 {
     if (cap < APART_MIN) {
         size_t bytes = mem_good_size(sizeof(struct blob) + cap);
@@ -79,9 +79,14 @@ static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
         return NULL;
     if (n <= AT_ONCE_MAX)
         mem_populate_if_unused(data, n);
-    struct blob *b = mem_alloc_value(sizeof *b);
+    struct blob *b = alloc_header(sizeof *b);
     *b = (struct blob){ .refs = 1, .home = HOME_HEAP_APART, .n = n, .cap = bytes, .data = data };
     return b;
+}
+
+static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
+{
+    return in_heap_with(alloc, mem_alloc_value, n, cap);
 }
 
 /* Returns an empty blob, or NULL. */
@@ -120,10 +125,10 @@ struct blob *blob_new(size_t n, size_t cap)
     return b ? b : in_heap(mem_alloc_value, n, cap);
 }
 
-struct blob *blob_new_permanent(size_t n)
+struct blob *blob_new_permanent(size_t n, size_t cap)
 {
-    size_t bytes = mem_good_size(sizeof(struct blob) + n);
-    return in_one_block(mem_alloc(bytes), HOME_HEAP, n, bytes);
+    ASSERT(n <= cap);
+    return in_heap_with(mem_alloc, mem_alloc, n, cap);
 }
 
 /* Rounds up to the largest size with the same number of blocks per slab, so that fewer classes are in use. */

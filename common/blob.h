@@ -23,7 +23,7 @@ struct blob {
 /* A new blob has one reference and undefined content. If `n` equals `cap`, the caller may write only `n` bytes. */
 struct blob *blob_new(size_t n, size_t cap);     /* n <= cap */
 struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to be had */
-struct blob *blob_new_permanent(size_t n);       /* for a blob that is neither freed nor relocated */
+struct blob *blob_new_permanent(size_t n, size_t cap); /* for a long-lived blob that compaction does not reach */
 /* A copy of a value that is to be stored. Up to BLOB_SLAB_MAX bytes it comes from the slabs, whose size classes are
  * closer together than the general allocator's, so only the loop's thread may call this. */
 struct blob *blob_copy_of(struct bytes);
