@@ -303,7 +303,7 @@ static bool has_inner_segments(const struct glob_matcher *m, const char *t, cons
     return t != NULL;
 }
 
-bool glob_matcher_test(const struct glob_matcher *m, struct bytes text)
+bool glob_matcher_run(const struct glob_matcher *m, struct bytes text)
 {
     const struct glob *g = &m->glob;
     if (!m->compiled || text.n == 0)

@@ -41,5 +41,19 @@ struct glob_matcher {
     uint64_t listed[256];               /* by byte, the elements that list it; unset if there are no elements */
     int16_t literal[GLOB_ELEMENTS_MAX]; /* the byte of a literal element, or -1 */
 };
-void glob_matcher_init(struct glob_matcher *, struct bytes pattern);   /* borrows the pattern */
-bool glob_matcher_test(const struct glob_matcher *, struct bytes text); /* the same result as glob_match */
+void glob_matcher_init(struct glob_matcher *, struct bytes pattern); /* borrows the pattern */
+bool glob_matcher_run(const struct glob_matcher *, struct bytes text); /* use glob_matcher_test */
+
+/* Returns the same result as glob_match. The last bytes of the prefix and the suffix reject most texts without a
+ * function call. */
+static inline bool glob_matcher_test(const struct glob_matcher *m, struct bytes text)
+{
+    const struct glob *g = &m->glob;
+    if (text.n < g->prefix + g->suffix)
+        return false;
+    if (g->prefix && text.p[g->prefix - 1] != g->pattern.p[g->prefix - 1])
+        return false;
+    if (g->suffix && text.p[text.n - 1] != g->pattern.p[g->pattern.n - 1])
+        return false;
+    return glob_matcher_run(m, text);
+}
