@@ -16,7 +16,7 @@
 #include "common/blob.h"
 #include "server/types/limits.h"
 #include "server/types/list_packed.h"
-#include "server/types/listpack.h"
+#include "server/types/listpack_form.h"
 #include "server/types/value.h"
 
 extern const struct value_ops list_value_ops;
@@ -84,8 +84,14 @@ static inline bool list_walk_next(struct list_walk *w, struct element *ret) /* f
     if (__builtin_expect(!w->lp || w->left == 0 || w->backwards, 0))
         return list_walk_other(w, ret);
     w->left--;
-    lp_get(w->at.p, ret);
-    w->at.p = lp_skip(w->at.p);
+    const uint8_t *p = w->at.p;
+    if (*p >= LP_INT_13 && lp_entry_size[*p]) { /* lp_get and lp_skip would each make a call for this integer. */
+        *ret = (struct element){ 0 };
+        w->at.p = p + lp_read_int(p, &ret->i);
+        return true;
+    }
+    lp_get(p, ret);
+    w->at.p = lp_skip(p);
     return true;
 }
 
