@@ -1,7 +1,7 @@
 /* The epoll backend, for where io_uring is denied. Same behaviour: three system calls a turn (wait,
  * all receives, all sends; see batch.h), and more for large values.
  *
- * Level-triggered: an event says "there is something", one receive of LOOP_BUF_BYTES usually takes
+ * Level-triggered: an event says "there is something", one receive of a buffer's size usually takes
  * all of it, and what is left is reported again, so that nobody has to read until EAGAIN and nobody
  * starves. c->events is what the kernel watches for; 0 means that it does not know the descriptor,
  * as hang-ups are reported whether asked for or not and would spin for a connection that is not to
@@ -20,8 +20,8 @@
 
 #define EPOLL_EVENTS 512 /* taken by one wait */
 /* Of the receives of a batch: not all on the same lines of a cache. */
-#define STRIDE       (LOOP_BUF_BYTES + 64)
-#define INPUT_BYTES  (2 * BATCH_MAX * STRIDE)
+#define STRIDE(room) ((room) + 64)
+#define INPUT_BYTES  (2 * BATCH_MAX * STRIDE(LOOP_BUF_BYTES))
 #define BATCH_IOVS   1024
 #define RECEIVES_MAX 4  /* of one connection in a turn */
 #define ACCEPTS_MAX  64 /* of one listener in a turn */
@@ -161,7 +161,8 @@ static void receive(struct conn *c)
 static void receive_batch(struct io *io)
 {
     struct poller *p = io->backend;
-    if (INPUT_BYTES - p->input_used < p->n_parts * (size_t)STRIDE)
+    size_t room = p->n_parts <= BATCH_MAX / 2 ? LOOP_LONG_BUF_BYTES : LOOP_BUF_BYTES, stride = STRIDE(room);
+    if (INPUT_BYTES - p->input_used < p->n_parts * stride)
         loop_execute(io);
     char *to = p->input + p->input_used;
     unsigned n = 0, n_more = 0;
@@ -169,20 +170,20 @@ static void receive_batch(struct io *io)
         struct conn *c = p->parts[i].conn;
         if (!conn_reads(c) || wants_into(c)) /* executing may change what is wanted */
             continue;
-        batch_read(&p->batch, c->fd, to + n * (size_t)STRIDE, LOOP_BUF_BYTES);
+        batch_read(&p->batch, c->fd, to + n * stride, room);
         p->parts[n++].conn = c;
     }
     p->n_parts = 0;
-    p->input_used += n * (size_t)STRIDE;
+    p->input_used += n * stride;
     io->stats.syscalls += batch_run(&p->batch);
     for (unsigned i = 0; i < n; i++) {
         struct conn *c = p->parts[i].conn;
         ssize_t got = p->batch.results[i];
         if (got > 0)
-            (void)conn_deliver(c, to + i * (size_t)STRIDE, (size_t)got);
+            (void)conn_deliver(c, to + i * stride, (size_t)got);
         else
             receive_failed(c, got, (int)-got);
-        if (got == LOOP_BUF_BYTES)
+        if (got == (ssize_t)room)
             p->parts[n_more++].conn = c;
     }
     for (unsigned i = 0; i < n_more; i++)

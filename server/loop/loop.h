@@ -14,6 +14,7 @@
 #include "server/loop/close_delay.h"
 
 #define LOOP_BUF_BYTES       (16 * 1024)   /* one receive */
+#define LOOP_LONG_BUF_BYTES  (32 * 1024)   /* the same, while few connections are busy */
 #define LOOP_GATHER_BYTES    (1024 * 1024) /* input of a turn after which `execute` is called */
 #define LOOP_FINISH_US       (10 * 1000 * 1000) /* what conn_close_after_output waits for a peer */
 #define LOOP_STOP_US         (1000 * 1000)      /* what io_stop waits for output to leave */

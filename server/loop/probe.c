@@ -45,7 +45,7 @@ int buf_ring_init(struct buf_ring *b, struct io_uring *ring, unsigned n, size_t 
     }
     mem_populate(bufs, n_offered * bytes); /* The first requests would otherwise wait for page faults. */
     for (unsigned i = 0; i < n_offered; i++)
-        buf_ring_put(b, i);
+        buf_ring_put(b, i, bytes);
     buf_ring_publish(b);
     return 0;
 }

@@ -33,7 +33,7 @@
 #include "server/loop/backend.h"
 #include "server/loop/secure.h"
 
-#define URING_BUFS     1024 /* of LOOP_BUF_BYTES, at most */
+#define URING_BUFS     1024 /* at most, each of LOOP_BUF_BYTES then */
 #define URING_BUFS_MIN 16
 #define URING_CALM_US  1000000 /* of little need, after which the ring gets fewer again */
 #define URING_SQ       512
@@ -58,7 +58,7 @@ struct uring {
     struct buf_ring bufs;
     uint16_t *lent; /* buffers to give back after execute */
     unsigned n_lent;
-    bool *offered; /* by buffer: in the ring or lent */
+    uint32_t *offered; /* by buffer: its length if it is in the ring or lent, and otherwise 0 */
     unsigned n_want, most_lent;
     usec_t calm_since;
     bool ran_dry;
@@ -208,7 +208,7 @@ static void prepare_buffered(struct conn *c, bool multishot)
 {
     struct io_uring_sqe *sqe = sqe_get(c->io);
     bool header_only = !multishot && c->large == LARGE_STREAK && !c->secure;
-    io_uring_prep_recv(sqe, c->fd, NULL, header_only ? LARGE_HEADER : 0, 0);
+    io_uring_prep_recv(sqe, c->fd, NULL, header_only ? LARGE_HEADER : c->paced ? LOOP_BUF_BYTES : 0, 0);
     sqe->flags |= IOSQE_BUFFER_SELECT;
     sqe->buf_group = URING_BUF_GROUP;
     if (multishot)
@@ -646,19 +646,43 @@ static void uring_collect(struct io *io)
     }
 }
 
+/* Hands a buffer that is not in the ring to the kernel, or retires it if `bytes` is 0. The kernel may write to a buffer
+ * for as long as it is in the ring, so the pages that it no longer needs cannot be released any earlier. */
+static void offer_buffer(struct uring *u, unsigned id, size_t bytes)
+{
+    if (bytes < u->offered[id] && mem_page_bytes() <= LOOP_BUF_BYTES)
+        (void)madvise(buf_ring_at(&u->bufs, id) + bytes, u->offered[id] - bytes, MADV_DONTNEED);
+    u->offered[id] = (uint32_t)bytes;
+    if (bytes)
+        buf_ring_put(&u->bufs, id, bytes);
+}
+
+static size_t ring_limit(const struct io *io)
+{
+    const size_t most = URING_BUFS * (size_t)LOOP_BUF_BYTES;
+    return io->receive_limit && io->receive_limit < most ? io->receive_limit : most;
+}
+
+/* Near its limit, the ring has more buffers instead of long ones, because each busy connection needs at least one. */
+static size_t buffer_length(const struct io *io)
+{
+    const struct uring *u = io->backend;
+    return u->n_want * (size_t)LOOP_LONG_BUF_BYTES <= ring_limit(io) ? LOOP_LONG_BUF_BYTES : LOOP_BUF_BYTES;
+}
+
 /* The kernel takes the buffers of a ring in order, so a large ring walks through as much memory as
  * it has, however little is in use. It begins small, doubles when it runs dry, and shrinks when
  * that was long ago. */
-static void fit_ring(struct uring *u, size_t limit, usec_t now)
+static void fit_ring(struct io *io)
 {
-    size_t most = limit && limit / LOOP_BUF_BYTES < URING_BUFS ? limit / LOOP_BUF_BYTES : URING_BUFS;
+    struct uring *u = io->backend;
+    size_t most = ring_limit(io) / LOOP_BUF_BYTES;
+    usec_t now = io->now_monotonic;
     if (u->ran_dry && 2 * (size_t)u->n_want <= most) {
         u->n_want *= 2;
         for (unsigned id = 0; id < u->n_want; id++) {
-            if (!u->offered[id]) {
-                u->offered[id] = true;
-                buf_ring_put(&u->bufs, id);
-            }
+            if (!u->offered[id])
+                offer_buffer(u, id, buffer_length(io));
         }
         u->calm_since = now;
     }
@@ -671,14 +695,6 @@ static void fit_ring(struct uring *u, size_t limit, usec_t now)
     u->most_lent = 0;
 }
 
-/* The kernel may write to a buffer for as long as it is in the ring, so its pages cannot be released any earlier. */
-static void retire_buffer(struct uring *u, unsigned id)
-{
-    u->offered[id] = false;
-    if (mem_page_bytes() <= LOOP_BUF_BYTES)
-        (void)madvise(buf_ring_at(&u->bufs, id), LOOP_BUF_BYTES, MADV_DONTNEED);
-}
-
 static void uring_executed(struct io *io)
 {
     struct uring *u = io->backend;
@@ -686,16 +702,13 @@ static void uring_executed(struct io *io)
         u->direct_used = 0;
     if (!u->n_lent && !u->ran_dry)
         return;
-    for (unsigned i = u->n_lent; i > 0; i--) {
-        unsigned id = u->lent[i - 1];
-        if (id < u->n_want)
-            buf_ring_put(&u->bufs, id);
-        else
-            retire_buffer(u, id);
-    }
     u->most_lent = u->n_lent > u->most_lent ? u->n_lent : u->most_lent;
-    u->n_lent = 0;
-    fit_ring(u, io->receive_limit, io->now_monotonic);
+    fit_ring(io);
+    size_t length = buffer_length(io);
+    while (u->n_lent) {
+        unsigned id = u->lent[--u->n_lent];
+        offer_buffer(u, id, id < u->n_want ? length : 0);
+    }
     buf_ring_publish(&u->bufs);
 }
 
@@ -715,7 +728,7 @@ static int uring_start(struct io *io)
         mem_free(u);
         return r;
     }
-    r = buf_ring_init(&u->bufs, &u->ring, URING_BUFS, LOOP_BUF_BYTES, URING_BUFS_MIN);
+    r = buf_ring_init(&u->bufs, &u->ring, URING_BUFS, LOOP_LONG_BUF_BYTES, URING_BUFS_MIN);
     if (r < 0) {
         uring_explain("io_uring provided buffers", r, io->reason, sizeof io->reason);
         io_uring_queue_exit(&u->ring);
@@ -724,7 +737,8 @@ static int uring_start(struct io *io)
     }
     u->lent = mem_alloc(URING_BUFS * sizeof *u->lent);
     u->offered = mem_zalloc(URING_BUFS * sizeof *u->offered);
-    memset(u->offered, true, URING_BUFS_MIN);
+    for (unsigned id = 0; id < URING_BUFS_MIN; id++)
+        u->offered[id] = LOOP_LONG_BUF_BYTES;
     u->n_want = URING_BUFS_MIN;
     u->may_send_quietly = probe.quiet_sends;
     io->stats.buffer_bytes += URING_BUFS * LOOP_BUF_BYTES;

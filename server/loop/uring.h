@@ -26,13 +26,13 @@ static inline char *buf_ring_at(const struct buf_ring *b, unsigned id)
     return b->bufs + (size_t)id * b->bytes;
 }
 
-/* Hands buffer `id` to the kernel with the next buf_ring_publish. */
-static inline void buf_ring_put(struct buf_ring *b, unsigned id)
+/* Hands the first `bytes` of buffer `id` to the kernel with the next buf_ring_publish. */
+static inline void buf_ring_put(struct buf_ring *b, unsigned id, size_t bytes)
 {
     struct io_uring_buf *slot = &b->ring->bufs[b->tail++ & (b->n - 1)];
     slot->addr =
         (__u64)(uintptr_t)buf_ring_at(b, id); /* not the whole struct: bufs[0].resv is the tail */
-    slot->len = (__u32)b->bytes;
+    slot->len = (__u32)bytes;
     slot->bid = (__u16)id;
 }
 
