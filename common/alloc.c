@@ -28,6 +28,7 @@
 #include "common/assert.h"
 #include "common/clock.h"
 #include "common/sanitize.h"
+#include "common/sizes.h"
 #include "common/slab.h"
 #include "common/value_arena.h"
 
@@ -43,6 +44,7 @@ static size_t request_max = REQUEST_MAX; /* less only in tests */
 
 static _Atomic int64_t main_bytes, other_bytes;
 static _Atomic size_t mapped_bytes, mapped_ever, spare_bytes; /* see mem_try_remap and mem_count_as_spare */
+static _Atomic size_t claimed_padding;                        /* bytes; see mem_claim_padding */
 static _Thread_local bool is_main;
 static _Atomic uint64_t fail_after;
 static _Atomic bool fail_all; /* once fail_after is reached */
@@ -192,11 +194,29 @@ static bool has_padding(void)
     return mallctl("opt.cache_oblivious", &is_padded, &n, NULL, 0) == 0 && is_padded;
 }
 
-/* With larger pages, blocks of that size have no padding, and the page behind one belongs to another block. */
+/* With larger pages, blocks of 16 KiB have no padding, and the page behind one belongs to another block. */
+static bool has_page_of_padding(void)
+{
+    static _Thread_local enum { UNKNOWN, NO, YES } answer;
+    if (answer == UNKNOWN)
+        answer = has_padding() && read_stat("arenas.page") == PAGE_BYTES ? YES : NO;
+    return answer == YES;
+}
+
 void mem_release_padding(bool on)
 {
-    atomic_store_explicit(&releases_padding, on && has_padding() && read_stat("arenas.page") == PAGE_BYTES,
-                          memory_order_relaxed);
+    atomic_store_explicit(&releases_padding, on && has_page_of_padding(), memory_order_relaxed);
+}
+
+/* Blocks of the value arena are excluded, because all of them must be able to move. */
+size_t mem_size_before_padding(size_t n)
+{
+    enum { LARGE_MIN = 16 * 1024, USEFUL_MAX = 64 * 1024 };
+    STATIC_ASSERT(MEM_PADDING_BYTES == PAGE_BYTES, "the padding is one page");
+    if (n <= LARGE_MIN || n > USEFUL_MAX || value_arena_flag(n) || !has_page_of_padding())
+        return 0;
+    size_t size = nallocx(n < LARGE_MIN + PAGE_BYTES ? LARGE_MIN : n - PAGE_BYTES, 0);
+    return size < n ? size : 0;
 }
 
 static size_t padding_pages(void)
@@ -215,14 +235,15 @@ void mem_stats_read(struct mem_stats *ret_stats)
     size_t n = sizeof epoch;
     (void)mallctl("epoch", &epoch, &n, &epoch, n); /* makes jemalloc gather its figures anew */
     size_t mapped = atomic_load(&mapped_bytes), spare = mem_spare_bytes(), page = read_stat("arenas.page");
+    size_t claimed = atomic_load(&claimed_padding);
     *ret_stats = (struct mem_stats){
-        .allocated = read_stat("stats.allocated") + mapped,
+        .allocated = read_stat("stats.allocated") + mapped + claimed,
         .active = read_stat("stats.active") + mapped,
         .resident = read_stat("stats.resident") + mapped + spare,
         .retained = read_stat("stats.retained"),
         .metadata = read_stat("stats.metadata"),
         .dirty = read_stat(NAME_WITH("stats.arenas.", MALLCTL_ARENAS_ALL, ".pdirty")) * page,
-        .padding = padding_pages() * page,
+        .padding = excess(padding_pages() * page, claimed),
         .spare = spare,
     };
 }
@@ -387,6 +408,12 @@ void *mem_move(void *p)
     return copy;
 }
 
+size_t mem_size_before_padding(size_t n)
+{
+    (void)n;
+    return 0;
+}
+
 void mem_release_padding(bool on)
 {
     (void)on;
@@ -501,6 +528,21 @@ void mem_free(void *p)
 void mem_free_value(void *p)
 {
     free_counted(p, KIND_VALUE);
+}
+
+void *mem_claim_padding(void *p)
+{
+    ASSERT((uintptr_t)p % MEM_PADDING_BYTES == 0); /* Otherwise a part of the padding would precede the block. */
+    atomic_fetch_add_explicit(&claimed_padding, MEM_PADDING_BYTES, memory_order_relaxed);
+    mem_account(MEM_PADDING_BYTES);
+    __asm__("" : "+r"(p)); /* The compiler must forget the size that was requested. */
+    return p;
+}
+
+void mem_return_padding(void)
+{
+    atomic_fetch_sub_explicit(&claimed_padding, MEM_PADDING_BYTES, memory_order_relaxed);
+    mem_account(-(int64_t)MEM_PADDING_BYTES);
 }
 
 void mem_free_uncounted(void *p)

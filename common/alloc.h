@@ -95,6 +95,12 @@ bool mem_is_sparse(const void *p, size_t *ret_emptied);
 void *mem_move(void *p); /* frees the block and returns a copy; see relocate.h */
 /* While it is on, the padding of each new block of 16 to 48 KiB is returned to the kernel with a system call. */
 void mem_release_padding(bool on);
+/* The padding can hold data instead. This returns the size to allocate so that the block and its padding together hold
+ * `n` bytes, or 0 if that would save no memory. Such a block must not be moved or reallocated. */
+size_t mem_size_before_padding(size_t n);
+#define MEM_PADDING_BYTES ((size_t)4096)
+void *mem_claim_padding(void *p); /* returns `p`; the padding counts toward mem_used() until mem_return_padding */
+void mem_return_padding(void);    /* Call it when such a block is freed. */
 void mem_flush_thread_cache(void); /* makes the cached blocks of the calling thread available for a purge */
 void mem_purge_heap(void); /* mem_purge without the slabs; any thread may call it */
 void mem_purge(void);             /* gives free pages back to the kernel */

@@ -2,7 +2,8 @@
  * references.
  *
  * From APART_MIN bytes on, the data has a block apart from the header. Values often have a size such as 16 KiB or
- * 1 MiB, and a header in front would push them into the allocator's next size class, which is 25% larger.
+ * 1 MiB, and a header in front would push them into the allocator's next size class, which is 25% larger. Where
+ * it saves a size class, the data also uses the page of padding that jemalloc puts behind a large block.
  *
  * The data of a blob above BLOB_HEAP_MAX is a mapping (mapping.h), because the general allocator would copy hundreds of
  * megabytes for one APPEND. So is that of a smaller bitmap with a large gap, because a mapping needs no zeroing. The
@@ -20,7 +21,7 @@
 
 STATIC_ASSERT(sizeof(struct blob) + BLOB_SLAB_MAX == (size_t)SLAB_LINES_MAX * SLAB_LINE, "the largest class");
 
-enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the data */
+enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_HEAP_PADDED, HOME_MAPPING }; /* of the data */
 
 struct mapped_blob {
     struct blob blob;
@@ -50,7 +51,7 @@ static bool wants_mapping(size_t cap, size_t gap)
 
 static bool is_apart(const struct blob *b)
 {
-    return b->home == HOME_HEAP_APART || b->home == HOME_MAPPING;
+    return b->home != HOME_SLAB && b->home != HOME_HEAP;
 }
 
 static struct mapping *mapping_of(struct blob *b)
@@ -73,14 +74,20 @@ static struct blob *in_heap_with(void *(*alloc)(size_t), void *(*alloc_header)(s
         size_t bytes = mem_good_size(sizeof(struct blob) + cap);
         return in_one_block(alloc(bytes), HOME_HEAP, n, bytes);
     }
-    size_t bytes = mem_good_size(cap);
+    size_t bytes = mem_size_before_padding(cap);
+    enum home home = bytes ? HOME_HEAP_PADDED : HOME_HEAP_APART;
+    bytes = bytes ? bytes : mem_good_size(cap);
     char *data = alloc(bytes);
     if (!data)
         return NULL;
+    if (home == HOME_HEAP_PADDED) {
+        data = mem_claim_padding(data);
+        bytes += MEM_PADDING_BYTES;
+    }
     if (n <= AT_ONCE_MAX)
         mem_populate_if_unused(data, n);
     struct blob *b = alloc_header(sizeof *b);
-    *b = (struct blob){ .refs = 1, .home = HOME_HEAP_APART, .n = n, .cap = bytes, .data = data };
+    *b = (struct blob){ .refs = 1, .home = home, .n = n, .cap = bytes, .data = data };
     return b;
 }
 
@@ -178,6 +185,8 @@ static void free_data(struct blob *b)
     } else if (b->cap > BLOB_HEAP_MAX) {
         free_later_block(b->data);
     } else {
+        if (b->home == HOME_HEAP_PADDED)
+            mem_return_padding();
         mem_mark_used(b->data);
         mem_free_value(b->data);
     }

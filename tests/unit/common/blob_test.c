@@ -9,6 +9,7 @@
 #include "common/alloc.h"
 #include "common/free_later.h"
 #include "common/mapping.h"
+#include "common/relocate.h"
 #include "common/sanitize.h"
 #include "page_faults.h"
 
@@ -34,6 +35,52 @@ Test(blob, a_value_of_a_power_of_two_wastes_no_size_class)
         cr_expect_lt(mem_used() - before, n + 100 + (n / 8192), "%zu bytes", n);
         blob_unref(b);
     }
+}
+
+/* Returns the bytes of the pages that the heap has set aside, including its padding. */
+static size_t active_bytes(void)
+{
+    struct mem_stats stats;
+    mem_flush_thread_cache();
+    mem_stats_read(&stats);
+    return stats.active;
+}
+
+Test(blob, a_medium_value_uses_the_padding_of_its_block)
+{
+    enum { COUNT = 200, BYTES = 5 * 4096 };
+    struct blob *blobs[COUNT];
+    size_t before = active_bytes();
+    for (int i = 0; i < COUNT; i++)
+        blobs[i] = blob_new(BYTES, BYTES);
+    if (mem_page_bytes() == MEM_PADDING_BYTES)
+        cr_expect_lt(active_bytes() - before, (size_t)COUNT * (BYTES + (MEM_PADDING_BYTES / 4)));
+    for (int i = 0; i < COUNT; i++)
+        blob_unref(blobs[i]);
+}
+
+Test(blob, medium_values_keep_all_their_bytes_when_they_move_or_grow)
+{
+    enum { COUNT = 120, FIRST = 14000, STEP = 512, GROWTH = 5000 };
+    struct blob *blobs[COUNT];
+    size_t before = mem_used(), sizes[COUNT];
+    for (int i = 0; i < COUNT; i++) {
+        size_t used = mem_used(), n = FIRST + ((size_t)i * STEP);
+        blobs[i] = blob_new(n, n);
+        cr_assert_geq(blobs[i]->cap, n);
+        cr_assert_geq(mem_used() - used, blob_allocated(blobs[i]));
+        sizes[i] = blobs[i]->n = blobs[i]->cap;
+        memset(blobs[i]->data, i, sizes[i]);
+    }
+    relocate_set_scope(RELOCATE_HEAP_TOO);
+    for (int i = 0; i < COUNT; i++)
+        blobs[i] = blob_writable(blob_relocate(blobs[i]), sizes[i] + (i % 2 ? GROWTH : 0));
+    for (int i = 0; i < COUNT; i++) {
+        cr_assert_eq(blobs[i]->data[0], i);
+        cr_assert_eq(memcmp(blobs[i]->data, blobs[i]->data + 1, sizes[i] - 1), 0, "%zu bytes", sizes[i]);
+        blob_unref(blobs[i]);
+    }
+    cr_assert_eq(mem_used(), before);
 }
 
 Test(blob, who_has_it_alone_may_write_in_place)
