@@ -76,6 +76,13 @@ static _Noreturn void out_of_memory(size_t n)
     PANIC("out of memory allocating %zu bytes", n);
 }
 
+/* Hides the requested size of a block from the compiler, whose checks would reject the use of its padding. */
+static void *without_size(void *p)
+{
+    __asm__("" : "+r"(p));
+    return p;
+}
+
 /* ---- the two allocators: raw_* account nothing and want n > 0 ---- */
 
 enum kind { KIND_PLAIN, KIND_ZEROED, KIND_VALUE };
@@ -208,12 +215,11 @@ void mem_release_padding(bool on)
     atomic_store_explicit(&releases_padding, on && has_page_of_padding(), memory_order_relaxed);
 }
 
-/* Blocks of the value arena are excluded, because all of them must be able to move. */
 size_t mem_size_before_padding(size_t n)
 {
     enum { LARGE_MIN = 16 * 1024, USEFUL_MAX = 64 * 1024 };
     STATIC_ASSERT(MEM_PADDING_BYTES == PAGE_BYTES, "the padding is one page");
-    if (n <= LARGE_MIN || n > USEFUL_MAX || value_arena_flag(n) || !has_page_of_padding())
+    if (n <= LARGE_MIN || n > USEFUL_MAX || !has_page_of_padding())
         return 0;
     size_t size = nallocx(n < LARGE_MIN + PAGE_BYTES ? LARGE_MIN : n - PAGE_BYTES, 0);
     return size < n ? size : 0;
@@ -304,13 +310,13 @@ bool mem_is_sparse(const void *p, size_t *ret_emptied)
 }
 
 /* Bypasses the thread cache, which would hand the freed block out again. */
-void *mem_move(void *p)
+void *mem_move(void *p, size_t padding)
 {
     size_t n = raw_usable(p);
     void *copy = alloc_with_flags(n, value_arena_flag_like(p) | MALLOCX_TCACHE_NONE);
     if (!copy)
         return p;
-    memcpy(copy, p, n);
+    memcpy(without_size(copy), p, n + padding);
     sdallocx(p, n, MALLOCX_TCACHE_NONE);
     return copy;
 }
@@ -401,8 +407,9 @@ bool mem_is_sparse(const void *p, size_t *ret_emptied)
     return false;
 }
 
-void *mem_move(void *p)
+void *mem_move(void *p, size_t padding)
 {
+    (void)padding;
     void *copy = mem_dup(p, raw_usable(p));
     mem_free(p);
     return copy;
@@ -535,8 +542,7 @@ void *mem_claim_padding(void *p)
     ASSERT((uintptr_t)p % MEM_PADDING_BYTES == 0); /* Otherwise a part of the padding would precede the block. */
     atomic_fetch_add_explicit(&claimed_padding, MEM_PADDING_BYTES, memory_order_relaxed);
     mem_account(MEM_PADDING_BYTES);
-    __asm__("" : "+r"(p)); /* The compiler must forget the size that was requested. */
-    return p;
+    return without_size(p);
 }
 
 void mem_return_padding(void)

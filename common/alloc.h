@@ -92,11 +92,11 @@ uint64_t mem_allocated_ever(void);
 /* Returns true if moving the block would help to empty a sparse run of pages. *ret_emptied is then the size of the run
  * if this is its last block, and otherwise 0. */
 bool mem_is_sparse(const void *p, size_t *ret_emptied);
-void *mem_move(void *p); /* frees the block and returns a copy; see relocate.h */
+void *mem_move(void *p, size_t padding); /* returns a copy of the block and its claimed padding, and frees it */
 /* While it is on, the padding of each new block of 16 to 48 KiB is returned to the kernel with a system call. */
 void mem_release_padding(bool on);
 /* The padding can hold data instead. This returns the size to allocate so that the block and its padding together hold
- * `n` bytes, or 0 if that would save no memory. Such a block must not be moved or reallocated. */
+ * `n` bytes, or 0 if that would save no memory. Such a block must not be reallocated. */
 size_t mem_size_before_padding(size_t n);
 #define MEM_PADDING_BYTES ((size_t)4096)
 void *mem_claim_padding(void *p); /* returns `p`; the padding counts toward mem_used() until mem_return_padding */

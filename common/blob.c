@@ -167,6 +167,8 @@ struct blob *blob_relocate(struct blob *b)
         b->data = (char *)(b + 1);
     else if (b->home == HOME_HEAP_APART)
         b->data = relocate_heap(b->data);
+    else if (b->home == HOME_HEAP_PADDED)
+        b->data = relocate_padded(b->data);
     return b;
 }
 

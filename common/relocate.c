@@ -48,13 +48,23 @@ static bool should_move(const void *block, size_t *ret_emptied)
     return evacuates;
 }
 
-void *relocate_heap(void *block)
+static void *relocate_with(void *block, size_t padding)
 {
     size_t emptied = 0;
     if (!block || !decide(should_move(block, &emptied)))
         return block;
     totals.emptied_bytes += emptied;
-    return mem_move(block);
+    return mem_move(block, padding);
+}
+
+void *relocate_heap(void *block)
+{
+    return relocate_with(block, 0);
+}
+
+void *relocate_padded(void *block)
+{
+    return relocate_with(block, MEM_PADDING_BYTES);
 }
 
 void *relocate_block(void *block, size_t n)

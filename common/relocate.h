@@ -15,6 +15,7 @@ void *relocate_block(void *block, size_t n);     /* from slab_alloc(n) */
 void *relocate_medium(void *block, size_t n);    /* from slab_alloc_medium(n) */
 void *relocate_lines(void *block, size_t lines); /* from slab_alloc_lines(lines) */
 void *relocate_heap(void *block);                /* from mem_alloc or mem_alloc_value; may be NULL */
+void *relocate_padded(void *block); /* the same, after mem_claim_padding */
 
 enum relocate_scope {
     RELOCATE_SLABS,      /* blocks in the slabs that slab_plan_step has chosen */

@@ -72,7 +72,7 @@ Test(blob, medium_values_keep_all_their_bytes_when_they_move_or_grow)
         sizes[i] = blobs[i]->n = blobs[i]->cap;
         memset(blobs[i]->data, i, sizes[i]);
     }
-    relocate_set_scope(RELOCATE_HEAP_TOO);
+    relocate_set_scope(RELOCATE_EVERYTHING);
     for (int i = 0; i < COUNT; i++)
         blobs[i] = blob_writable(blob_relocate(blobs[i]), sizes[i] + (i % 2 ? GROWTH : 0));
     for (int i = 0; i < COUNT; i++) {

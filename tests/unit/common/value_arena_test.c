@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/alloc.h"
+#include "common/blob.h"
 #include "common/relocate.h"
 #include "common/sanitize.h"
 
@@ -64,6 +65,20 @@ Test(value_arena, its_metadata_is_released_and_the_remaining_blocks_keep_their_c
             mem_free_value(blocks[i]);
         }
     }
+}
+
+Test(value_arena, a_value_that_uses_its_padding_is_moved_completely)
+{
+    enum { BYTES = 5 * 4096 };
+    struct blob *b = blob_new(BYTES, BYTES);
+    memset(b->data, 'v', BYTES);
+    cr_assert(value_arena_retire());
+    relocate_set_scope(RELOCATE_HEAP_TOO);
+    relocate_evacuate_until(INT64_MAX);
+    b = blob_relocate(b);
+    assert_is_destroyed_by_a_purge();
+    cr_assert(b->data[0] == 'v' && memcmp(b->data, b->data + 1, BYTES - 1) == 0);
+    blob_unref(b);
 }
 
 static size_t mapped_pages(void)
