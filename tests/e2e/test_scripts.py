@@ -476,10 +476,13 @@ class TestMemoryLimit:
     ], ids=["tables", "array", "encode"])
     def test_cjson_leaks_nothing_at_the_limit(self, server, c, call, value):
         script = "local v = %s for i = 1, ARGV[1] do assert(not pcall(%s, v)) collectgarbage() end return 1"
-        assert c.cmd("EVAL", script % (value, call), 0, 3) == 1
-        before = server.rss()
-        assert c.cmd("EVAL", script % (value, call), 0, 40) == 1
-        assert server.rss() - before < 12e6 or FACTS.sanitized()  # which keeps freed memory
+
+        def resident_after(calls):
+            assert c.cmd("EVAL", script % (value, call), 0, calls) == 1
+            assert c.cmd("MEMORY", "PURGE") == b"OK"  # Free pages are no leak.
+            return server.rss()
+        before = resident_after(3)
+        assert resident_after(40) - before < 12e6 or FACTS.sanitized()  # which keeps freed memory
 
     def test_cjson_works_as_usual_near_the_limit(self, c):
         script = "return #cjson.decode('[' .. string.rep('\"{[,\\\\\"\",', 5e4) .. ARGV[1])"
