@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "common/sanitize.h"
 #include "common/work.h"
 #include "server/clients/blocked.h"
 #include "tests/unit/server/node_harness.h"
@@ -517,7 +518,8 @@ Test(scaling, lrem_from_the_tail_stops_at_its_last_match)
     expect_steps(writer, "LREM l -2 x", ":2", 10);
 }
 
-Test(scaling, a_list_chunk_that_cannot_shrink_is_not_walked_at_each_chunk_boundary)
+/* With ASan, the allocator has no size classes, so packing always saves something. */
+Test(scaling, a_list_chunk_that_cannot_shrink_is_not_walked_at_each_chunk_boundary, .disabled = WITH_ASAN)
 {
     const char *element = "an-element-that-has-sixty-bytes-so-that-packing-gains-little";
     cr_assert_str_eq(ask(writer, repeated("RPUSH l", element, 0, 1000)), ":1000");
