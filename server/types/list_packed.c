@@ -219,7 +219,7 @@ struct packed *packed_new(const uint8_t *lp)
     if (block_memory(sizeof(struct packed) + bytes - LP_EMPTY - 2 * n) >= block_memory(bytes))
         return NULL;
     work_count(n);
-    uint8_t *scratch = mem_alloc(bytes + 2 * (size_t)BLOCK); /* A shape and its data are no larger than their entry. */
+    uint8_t *scratch = mem_alloc(bytes + 2 * (size_t)BLOCK); /* A shape with its data is no larger than the entry. */
     struct survey s = { .shape_of = scratch, .data = scratch + n + BLOCK };
     struct packed *k = survey(lp, &s) ? packed_of(lp, &s) : NULL;
     mem_free(scratch);
