@@ -205,6 +205,8 @@ void conn_out_peak_anew(struct conn *);
 msec_t conn_silence(const struct conn *);
 void conn_hold_output(struct conn *, bool hold); /* nothing more is sent while held */
 void conn_send_first(struct conn *, bool first); /* replicas: handed to the kernel before the output of others */
+/* The owner does not wait for a small amount of output to leave, so a completed send need not end the loop's wait. */
+void conn_send_quietly(struct conn *, bool quietly);
 
 /* ---- the reply fence of strong mode (common/fence.h) ----
  * While it is on, the output of clients waits for the commit and the lease, and a client with too much held output is

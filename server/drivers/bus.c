@@ -149,6 +149,7 @@ void *bus_accept(struct bus *b, struct conn *conn)
     l->conn = conn;
     conn_set_handler(conn, &link_handler);
     conn_nodelay(conn, true);
+    conn_send_quietly(conn, true);
     conn_keepalive(conn, KEEPALIVE_S);
     tell_up(l);
     return l;
@@ -167,6 +168,7 @@ int bus_connect(struct bus *b, cluster_link_id id, const char *ip, int port, con
     }
     conn_set_handler(l->conn, &link_handler);
     conn_nodelay(l->conn, true);
+    conn_send_quietly(l->conn, true);
     return 0;
 }
 

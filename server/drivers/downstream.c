@@ -343,6 +343,7 @@ static void look_at(struct replication *r, struct attached *a)
 {
     struct image *i = a->image;
     size_t out = conn_out_bytes(a->client->conn);
+    conn_send_quietly(a->client->conn, !i);
     if (i && !i->stream && a->file) {
         send_pieces(a);
         if (a->at_end)

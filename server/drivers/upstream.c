@@ -131,6 +131,7 @@ static void open_link(struct replication *r, uint64_t peer, const char *ip, int 
         return;
     }
     conn_set_handler(l->conn, &handler);
+    conn_send_quietly(l->conn, true);
     set_patience(l, true);
     r->link = l;
 }

@@ -615,6 +615,11 @@ void conn_send_first(struct conn *c, bool first)
         c->flags &= ~(uint32_t)CONN_FIRST;
 }
 
+void conn_send_quietly(struct conn *c, bool quietly)
+{
+    c->flags = quietly ? c->flags | CONN_QUIET : c->flags & ~(uint32_t)CONN_QUIET;
+}
+
 /* ---- what they are ---- */
 
 int conn_fd(const struct conn *c)

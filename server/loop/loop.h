@@ -107,6 +107,7 @@ enum conn_flag {
     CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; fence_end_turn closes it */
     CONN_SOCKET_FULL = 1 << 24, /* uring: a quiet send failed, so the next send must wait for room */
     CONN_UNANSWERED = 1 << 25,  /* conn_note_unanswered was called in this iteration */
+    CONN_QUIET = 1 << 26,       /* conn_send_quietly */
 };
 
 struct conn {

@@ -48,6 +48,7 @@
 #define LARGE_DIRECT   (256 * 1024) /* bytes of one connection after which receive_large stops, for fairness */
 #define LARGE_HEIRS    64 /* connections accepted after a large value that begin with one-shot receives */
 #define QUIET_MAX      64 /* sends of one iteration; with more clients, the next input is already waiting */
+#define QUIET_BYTES    ((size_t)64 * 1024) /* in one quiet send to a connection that is not a client */
 #define SEND_MAX       ((size_t)1 << 30)
 
 enum op { OP_NONE, OP_WAKE, OP_ACCEPT, OP_RECV, OP_SEND, OP_QUIET_SEND, OP_CONNECT, OP_IGNORED };
@@ -74,7 +75,7 @@ struct uring {
     unsigned n_batched; /* receives that may still write to `direct` */
     bool may_batch;
     bool may_send_quietly, has_unsettled;
-    unsigned n_quiet;
+    unsigned n_quiet, n_quiet_replies; /* all quiet sends, and those to clients */
     uint64_t quiet[QUIET_MAX]; /* tags of the quiet sends since the last settle_quiet_sends */
 };
 
@@ -356,17 +357,17 @@ static void on_receive(struct conn *c, int res, unsigned cqe_flags)
 
 /* ---- sending ---- */
 
-/* Only for clients: the owners of other connections write more when their output has left. */
+/* The owners of connections other than clients may write more when their output has left, especially a large amount. */
 static bool may_send_quietly(const struct conn *c, const struct iovec *iov, unsigned n)
 {
     const struct uring *u = c->io->backend;
-    if ((c->flags & (CONN_CLIENT | CONN_FINISHING | CONN_SOCKET_FULL)) != CONN_CLIENT || c->secure ||
+    if (!(c->flags & (CONN_CLIENT | CONN_QUIET)) || (c->flags & (CONN_FINISHING | CONN_SOCKET_FULL)) || c->secure ||
         !u->may_send_quietly || u->n_quiet == QUIET_MAX)
         return false;
     size_t bytes = 0;
     for (unsigned i = 0; i < n; i++)
         bytes += iov[i].iov_len;
-    return bytes == c->out.bytes && bytes < SEND_MAX;
+    return bytes == c->out.bytes && bytes < (c->flags & CONN_CLIENT ? SEND_MAX : QUIET_BYTES);
 }
 
 static void attend_send(struct conn *c)
@@ -388,6 +389,7 @@ static void attend_send(struct conn *c)
     if (may_send_quietly(c, iov, n)) {
         uring_make_quiet(sqe);
         sqe->user_data = u->quiet[u->n_quiet++] = conn_tag(c, OP_QUIET_SEND);
+        u->n_quiet_replies += (c->flags & CONN_CLIENT) != 0;
         c->quiet_bytes = (uint32_t)c->out.bytes;
     } else {
         set_tag(c->io, sqe, conn_tag(c, OP_SEND));
@@ -438,7 +440,7 @@ static void settle_quiet_sends(struct io *io)
     }
     for (unsigned i = 0; i < u->n_quiet; i++)
         end_quiet_send(io, u->quiet[i], NULL);
-    u->n_quiet = 0;
+    u->n_quiet = u->n_quiet_replies = 0;
 }
 
 static void uring_attend(struct conn *c)
@@ -558,7 +560,7 @@ static void uring_wait(struct io *io, usec_t timeout)
     }
     if (io->stats.turns < io->large_batches_until)
         complete_all(io);
-    else if (timeout != 0 && u->n_quiet > 1 && io_uring_cq_ready(&u->ring) == 1)
+    else if (timeout != 0 && u->n_quiet_replies > 1 && io_uring_cq_ready(&u->ring) == 1)
         enter(io, 0, NULL); /* It has probably slept, and the other clients that got replies may have sent more, too. */
     settle_quiet_sends(io);
     u->has_unsettled = u->n_quiet > 0;

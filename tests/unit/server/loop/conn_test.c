@@ -144,6 +144,20 @@ BOTH(conn, a_request_and_its_reply_take_one_turn)
         cr_assert_lt(io_stats(w->io)->turns, EXCHANGES + 20);
 }
 
+static void make_quiet(struct peer *p)
+{
+    conn_send_quietly(p->conn, true);
+}
+
+BOTH(conn, a_small_send_to_another_server_needs_no_turn_of_its_own)
+{
+    w->on_opened = make_quiet;
+    world_run(w, script_exchanges);
+    cr_assert_eq(io_stats(w->io)->bytes_out, (uint64_t)4 * EXCHANGES);
+    if (sends_quietly())
+        cr_assert_lt(io_stats(w->io)->turns, EXCHANGES + 20);
+}
+
 BOTH(conn, a_client_gets_a_long_stream_in_order_despite_short_sends)
 {
     (void)signal(SIGCHLD, SIG_IGN);
