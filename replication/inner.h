@@ -252,6 +252,7 @@ struct link {
     msec_t stream_at;            /* like last_io, but without the answers to lag probes */
     msec_t ack_at;               /* of the last ACK */
     int64_t acked;
+    msec_t unacked_at;           /* when the stream was first applied beyond `acked` */
     msec_t acked_age;            /* of our data then */
     int64_t fsynced;
     int64_t getack_offset;       /* our offset at the master's last GETACK */

@@ -297,6 +297,8 @@ void link_applied(struct repl *r, int64_t offset, uint64_t quiet, struct bytes s
     ASSERT(offset <= l->received_to);
     if (offset - r->backlog.shown > (int64_t)quiet)
         r->quiet_from = offset - (int64_t)quiet;
+    if (history_offset(r) == l->acked)
+        l->unacked_at = r->env.now;
     r->backlog.shown = offset;
     if (quiet)
         history_note_quiet(r);
@@ -373,8 +375,10 @@ static msec_t ack_due(const struct repl *r)
     const struct link *l = &r->link;
     if (!l->plain_sync && member_ack_due(r))
         return r->env.now; /* at the end of this turn */
-    bool quick = l->master_is_ouro && l->acked != history_offset(r);
-    msec_t due = l->ack_at + (quick ? ACK_QUICK_MS : l->unheard ? ACK_AGAIN_MS : SECOND_MS);
+    msec_t due = l->ack_at + (l->unheard ? ACK_AGAIN_MS : SECOND_MS);
+    /* While writes flow, tell_progress usually acknowledges before this time, which saves a wakeup. */
+    if (l->master_is_ouro && l->acked != history_offset(r))
+        due = sooner(due, l->unacked_at + ACK_QUICK_MS);
     return l->plain_sync ? REPL_NEVER : sooner(due, fresh_deadline(r));
 }
 

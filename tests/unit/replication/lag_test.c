@@ -196,3 +196,25 @@ Test(lag, acks_come_quickly_to_one_of_us)
     does_have(applied(&b, 60110), "60110"); /* while it catches up */
     bench_done(&b);
 }
+
+Test(lag, acks_need_no_wakeup_while_writes_flow)
+{
+    struct bench b = bench_new();
+    says(&b, 9, "REPLICAOF m 6379");
+    simple(&b, REPL_PEER_UP, LINK(1));
+    hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 5000000 master\r\n");
+    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
+    simple(&b, REPL_LOADED, 0);
+    for (int i = 1; i <= 10; i++) {
+        b.env.now += 10;
+        cr_assert_gt(repl_deadline(b.r), b.env.now);
+        hears(&b, LINK(1), "0123456789");
+        if (i % 3)
+            does(applied(&b, 100 + 10 * i), "");
+        else
+            does_have(applied(&b, 100 + 10 * i), "ACK");
+    }
+    cr_assert_eq(repl_deadline(b.r), b.env.now + 25);
+    does_have(at(&b, 25), "ACK\\r\\n$3\\r\\n200");
+    bench_done(&b);
+}
