@@ -35,6 +35,7 @@ struct aof_position {
     char path[512];
     /* as recorded */
     bool there;
+    struct io_birth birth; /* of the file that grows; the inode is 0 until it is known */
     uint64_t size;
     int64_t offset;
     char id[41];
@@ -85,10 +86,11 @@ void aof_position_free(struct aof_position *p)
 /* MAGIC, then one line each: file, its inode and birth, size, boot, db, id, offset, past; the checksum of all that. */
 static void write_text(struct aof *a, const struct rdb_replication *now, bool clean, struct buf *b)
 {
-    struct io_birth birth = { 0 };
     const char *name = aof_files_last(&a->files)->name;
-    const struct aof_position *p = a->position;
-    (void)io_file_birth(aof_files_path(&a->files, name), &birth);
+    struct aof_position *p = a->position;
+    if (!p->birth.inode)
+        (void)io_file_birth(aof_files_path(&a->files, name), &p->birth);
+    const struct io_birth birth = p->birth;
     (void)buf_printf(b, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n%d\n%.*s\n%" PRId64 "\n%.*s\n", name,
                      birth.inode, birth.at_ns, io_tail_size(a->tail), clean ? "any" : p->boot[0] ? p->boot : "none",
                      now->stream_db, (int)now->id.n, now->id.n ? now->id.p : "", now->offset, (int)now->past.n,
@@ -157,7 +159,8 @@ void aof_position_turn(struct aof *a, usec_t now)
     }
     if (same_size)
         make_void(a);
-    p->due = p->at + PAUSE_US > now ? p->at + PAUSE_US : now + PAUSE_US;
+    if (p->due == INT64_MAX || p->due <= now) /* While writes flow, one of them usually makes the record earlier. */
+        p->due = now + PAUSE_US;
 }
 
 usec_t aof_position_deadline(const struct aof *a)
@@ -168,6 +171,7 @@ usec_t aof_position_deadline(const struct aof *a)
 void aof_position_forget(struct aof *a)
 {
     a->position->there = false;
+    a->position->birth = (struct io_birth){ 0 };
     a->position->due = INT64_MAX;
 }
 
