@@ -263,7 +263,9 @@ void slot_weigh(const struct db *db, struct table *t, const struct entry *e, int
 
 uint64_t ks_slot_memory(const struct keyspace *ks, unsigned slot)
 {
+    enum { AHEAD = 8 }; /* Most callers visit the slots in order, and table_bytes misses the cache for each one. */
     uint64_t n = 0;
+    slots_prefetch_segment(ks->dbs[0].slots, (slot + AHEAD) % KEY_SLOTS);
     for (int i = 0; i < ks->databases; i++) {
         const struct slot *s = slots_at(ks->dbs[i].slots, slot);
         n += s->bytes + (s->collections ? s->collections_bytes : 0) + table_bytes(&s->table);

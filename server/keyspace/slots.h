@@ -95,6 +95,12 @@ static inline struct table_place slots_place(const struct slots *s, unsigned slo
     return __builtin_expect(w != 0, 1) ? table_place_of_word(w) : table_place(&slots_at(s, slot)->table, hash);
 }
 
+/* Prefetches the only segment of a small table. */
+static inline void slots_prefetch_segment(const struct slots *s, unsigned slot)
+{
+    __builtin_prefetch((const void *)(uintptr_t)s->heads[slot].small[1]);
+}
+
 struct ks_slot_stats slots_stats(const struct slots *, unsigned slot);
 void slots_add_stats(struct slots *, unsigned slot, struct ks_slot_stats); /* however much */
 void slots_reset_stats(struct slots *, unsigned slot);
