@@ -15,7 +15,8 @@
 struct node_state {
     struct node node;          /* the first: see state_of */
     struct aof_load *aof_load; /* of the start; NULL: there was none to load */
-    usec_t next_cron;  /* monotonic us */
+    usec_t next_cron;  /* monotonic us; see schedule_cron */
+    usec_t cron_target, cron_period; /* when `hz` alone would run it next, and how often */
     uint64_t cron_runs;
     bool cron_paused;  /* DEBUG PAUSE-CRON */
     bool cron_ran;     /* in this turn */

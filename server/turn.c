@@ -78,7 +78,8 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
     if (n->options->process.dynamic_hz) /* more clients, more ticks: each tick looks at a share of them */
         while (clients_count(n->clients) / (uint64_t)hz > 200 && hz < 500)
             hz *= 2;
-    s->next_cron = now + 1000000 / hz;
+    s->cron_period = 1000000 / hz;
+    s->cron_target = now + s->cron_period;
     if (n->options->process.watchdog_period)
         crash_watchdog(n->options->process.watchdog_period, n->options->process.hz);
     if (s->cron_paused)
@@ -126,6 +127,16 @@ static usec_t expire(struct node *n, usec_t now, usec_t budget_us)
 static usec_t earlier(usec_t a, usec_t b)
 {
     return a < b ? a : b;
+}
+
+/* The cluster machine also needs an iteration every 100 ms. Waking up costs more than the work of either, so the cron
+ * moves to the machine's deadline if that is near. From then on, the two stay in step. */
+static usec_t schedule_cron(const struct node_state *s, usec_t cluster_deadline)
+{
+    enum { MOST_US = 50000 };
+    usec_t slack = earlier(s->cron_period / 2, MOST_US);
+    bool near = cluster_deadline >= s->cron_target - slack && cluster_deadline <= s->cron_target + slack;
+    return near ? cluster_deadline : s->cron_target;
 }
 
 #define DEBUGGER_WAIT_US ((usec_t)100000) /* for the user, whose input wakes the loop */
@@ -199,6 +210,7 @@ usec_t turn_before_wait(void *ctx)
         more_to_load = true;
     aof_end_of_turn(n->aof);
     usec_t bus = n->cluster ? cluster_driver_before_wait(n->cluster) : INT64_MAX;
+    s->next_cron = schedule_cron(s, bus);
     if (n->sentinel)
         bus = sentinel_driver_deadline(n->sentinel);
     if (n->options->replication.strong)

@@ -29,7 +29,7 @@ LONG = """
     cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
     guards handover history_* large_strings liburing lint memory_bound migrate migration* monitoring names newer_files
     overlapping_faults page power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
-    sizes slots* staleness steady_memory strong* suspend tls*""".split()
+    sizes slots* staleness steady_memory strong* suspend tls* wakeups""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag memory_bound allocator spill".split()
