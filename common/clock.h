@@ -40,10 +40,15 @@ static inline uint64_t clock_ticks(void)
 
 void clock_ticks_calibrate(void);            /* once at start (takes about 1 ms); safe to call again */
 bool clock_flags_constant(const char *line); /* whether a line of /proc/cpuinfo says that the counter is constant */
-extern double clock_ticks_ns;                /* nanoseconds of one tick */
+extern uint64_t clock_tick_length;           /* in units of 2^-32 ns */
 static inline uint64_t clock_ticks_to_ns(uint64_t ticks)
 {
-    return (uint64_t)(int64_t)((double)(int64_t)ticks * clock_ticks_ns); /* signed: what the processor converts */
+    return (uint64_t)((unsigned __int128)ticks * clock_tick_length >> 32);
+}
+
+static inline uint64_t clock_ticks_per_ms(void)
+{
+    return ((uint64_t)1000000 << 32) / clock_tick_length;
 }
 
 void clock_random(void *p, unsigned long n); /* bytes from the system's random source */

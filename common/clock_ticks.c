@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-double clock_ticks_ns = 1.0;
+uint64_t clock_tick_length = (uint64_t)1 << 32;
 bool clock_counter_is_constant;
 
 bool clock_flags_constant(const char *line)
@@ -40,5 +40,5 @@ void clock_ticks_calibrate(void)
     } while (now_us - begin_us < 1000);
     uint64_t ticks = clock_ticks() - begin;
     if (ticks)
-        clock_ticks_ns = (double)(now_us - begin_us) * 1000.0 / (double)ticks;
+        clock_tick_length = (uint64_t)(((unsigned __int128)(now_us - begin_us) * 1000 << 32) / ticks);
 }

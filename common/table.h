@@ -177,7 +177,7 @@ STATIC_ASSERT(sizeof(struct table_bucket) == 64, "a bucket is one cache line");
 struct table_place {
     struct table_bucket *buckets;
     uint32_t n;     /* buckets */
-    uint32_t depth; /* bits of prefix */
+    uint8_t depth;  /* bits of prefix */
 };
 
 static inline struct table_place table_place_of_word(uint64_t w)
@@ -310,6 +310,29 @@ static inline __attribute__((always_inline)) void *table_find_in(struct table_pl
         return NULL;
     }
     return table_find_on(p, kind, hash, key, ret_at);
+}
+
+/* Says in which slot of its segment an item was seen. Any value is safe to use, however the table has changed since. */
+typedef uint16_t table_hint;
+#define TABLE_NO_HINT 0
+
+static inline table_hint table_hint_for(uint32_t bucket, unsigned slot)
+{
+    return (table_hint)((bucket * TABLE_SLOTS) + slot + 1);
+}
+
+/* Like table_find_in, but it looks only at the hinted slot, so NULL does not mean that the key is missing. */
+static inline __attribute__((always_inline)) void *table_find_hinted(struct table_place p,
+                                                                     const struct table_kind *kind, uint64_t hash,
+                                                                     table_hint hint, struct bytes key,
+                                                                     struct table_at *ret_at)
+{
+    uint32_t i = hint - 1u;
+    if (i / TABLE_SLOTS >= p.n)
+        return NULL;
+    *ret_at = (struct table_at){ &p.buckets[i / TABLE_SLOTS], i % TABLE_SLOTS, hash };
+    void *item = table_slot_item(ret_at->bucket, ret_at->slot);
+    return __builtin_expect(item && table_key_eq(kind->key(item), key), 1) ? item : NULL;
 }
 
 static inline __attribute__((always_inline)) void *table_find(const struct table *t, const struct table_kind *kind,

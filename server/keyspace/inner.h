@@ -182,8 +182,10 @@ db_find(const struct db *db, uint64_t hash, struct bytes key, struct key_at *ret
 {
     uint64_t in_table = hash;
     struct table_place p = db_place(db, &in_table);
+    table_hint hint = hash == db->ks->known.hash ? db->ks->known.hint : TABLE_NO_HINT;
     ret_at->table = db_table(db, &hash);
-    return table_find_in(p, &entry_kind, in_table, key, &ret_at->in);
+    struct entry *e = table_find_hinted(p, &entry_kind, in_table, hint, key, &ret_at->in);
+    return e ? e : table_find_in(p, &entry_kind, in_table, key, &ret_at->in);
 }
 
 static inline uint64_t db_count(const struct db *db)

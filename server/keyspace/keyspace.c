@@ -295,8 +295,8 @@ find_visible(struct db *db, struct bytes key, struct key_at *ret_at)
     return e;
 }
 
-struct entry *db_find_present(struct db *db, uint64_t hash, struct bytes key,
-                              struct key_at *ret_at)
+static inline __attribute__((always_inline)) struct entry *find_present(struct db *db, uint64_t hash, struct bytes key,
+                                                                        struct key_at *ret_at)
 {
     struct entry *e = db_find(db, hash, key, ret_at);
     if (!e || !(e->head & HEAD_EXPIRES) || !db_expire_if_due(db, e, ret_at))
@@ -304,6 +304,11 @@ struct entry *db_find_present(struct db *db, uint64_t hash, struct bytes key,
     if (db->ks->expire_passive)
         db_drop(db, e, ret_at, NOTIFY_EXPIRED);
     return NULL;
+}
+
+struct entry *db_find_present(struct db *db, uint64_t hash, struct bytes key, struct key_at *ret_at)
+{
+    return find_present(db, hash, key, ret_at);
 }
 
 static __attribute__((noinline)) void count_miss(struct db *db, struct bytes key, unsigned flags)
@@ -383,7 +388,7 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
     struct keyspace *ks = db->ks;
     uint64_t hash = db_hash(db, key);
     struct key_at at;
-    struct entry *e = db_find_present(db, hash, key, &at);
+    struct entry *e = find_present(db, hash, key, &at);
     if (!e) {
         e = db_add(db, hash, entry_new(key, expire, v, access_new(ks)));
         if (own_matters(db))

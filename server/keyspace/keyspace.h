@@ -12,6 +12,7 @@
 #include "common/blob.h"
 #include "common/bytes.h"
 #include "common/clock.h"
+#include "common/table.h"
 #include "server/types/value.h"
 
 struct keyspace;
@@ -251,8 +252,9 @@ struct ks_known {
     struct bytes key;
     uint64_t hash;
     const struct entry *counted; /* the access to it that LFU has counted: to overwrite it is not another one */
+    table_hint hint;             /* from ks_prefetch_batch */
 };
-#define KS_KNOWN_NONE ((struct ks_known){ { NULL, SIZE_MAX }, 0, NULL })
+#define KS_KNOWN_NONE ((struct ks_known){ { NULL, SIZE_MAX }, 0, NULL, TABLE_NO_HINT })
 struct ks_known *ks_known(struct keyspace *);
 
 /* ---- announcing ---- */

@@ -30,21 +30,23 @@ static inline struct probe probe_of(const struct ks_wanted *key)
 }
 
 /* The first item with the right fragment, or NULL. It has no branch, since the outcome is not predictable. */
-static inline const char *candidate(const struct table_bucket *b, uint32_t fragment)
+static inline const char *candidate(const struct probe *p, uint32_t bucket, table_hint *ret_hint)
 {
-    unsigned mask = table_match(b, fragment);
-    uint64_t word = table_slot_word(b, (unsigned)__builtin_ctz(mask | 1u << (TABLE_SLOTS - 1)));
-    return (const char *)(uintptr_t)(word & TABLE_ITEM_MASK & -(uint64_t)(mask != 0));
+    const struct table_bucket *b = &p->place.buckets[bucket];
+    unsigned mask = table_match(b, p->fragment), slot = (unsigned)__builtin_ctz(mask | 1u << (TABLE_SLOTS - 1));
+    uint64_t if_found = -(uint64_t)(mask != 0);
+    *ret_hint = (table_hint)(table_hint_for(bucket, slot) & if_found);
+    return (const char *)(uintptr_t)(table_slot_word(b, slot) & TABLE_ITEM_MASK & if_found);
 }
 
 /* For an item that did not fit into its home bucket. */
-static const char *displaced_candidate(const struct probe *p)
+static const char *displaced_candidate(const struct probe *p, table_hint *ret_hint)
 {
     const char *item = NULL;
     uint32_t at = p->home;
     for (unsigned left = table_displacement(&p->place.buckets[at]); left > 0 && !item; left--) {
         at = at + 1 == p->place.n ? 0 : at + 1;
-        item = candidate(&p->place.buckets[at], p->fragment);
+        item = candidate(p, at, ret_hint);
     }
     return item;
 }
@@ -75,7 +77,7 @@ void ks_prefetch_batch(const struct ks_wanted *keys, unsigned n)
     }
     fetch_all(addresses, n, 2); /* the next bucket has most of the items that did not fit */
     for (unsigned i = 0; i < n; i++) {
-        entries[i] = candidate((const struct table_bucket *)addresses[i], probes[i].fragment);
+        entries[i] = candidate(&probes[i], probes[i].home, keys[i].ret_hint);
         addresses[found] = entries[i];
         not_at_home[missing] = (uint8_t)i;
         found += entries[i] != NULL;
@@ -83,7 +85,7 @@ void ks_prefetch_batch(const struct ks_wanted *keys, unsigned n)
     }
     for (unsigned k = 0; k < missing; k++) {
         unsigned i = not_at_home[k];
-        addresses[found] = entries[i] = displaced_candidate(&probes[i]);
+        addresses[found] = entries[i] = displaced_candidate(&probes[i], keys[i].ret_hint);
         found += entries[i] != NULL;
     }
     fetch_all(addresses, found, 2); /* most entries straddle two cache lines */

@@ -81,6 +81,7 @@ static __attribute__((noinline)) struct command_entry *resolve_unknown(const str
 void dispatch_gather(struct dispatch *d, struct client *client, const struct resp_command *cmd)
 {
     ASSERT(d->n < QUEUE_MAX && cmd->argc > 0);
+    ptrdiff_t name_at = cmd->frame ? cmd->argv[0].p - cmd->frame : 0;
     struct request *r = &d->queue[d->n++];
     *r = (struct request){
         .client = client,
@@ -88,7 +89,7 @@ void dispatch_gather(struct dispatch *d, struct client *client, const struct res
         .argv = cmd->argv,
         .blobs = cmd->blobs,
         .argc = (uint32_t)cmd->argc,
-        .name_at = cmd->frame ? (uint16_t)(cmd->argv[0].p - cmd->frame) : 0,
+        .name_at = name_at <= UINT8_MAX ? (uint8_t)name_at : 0,
         .bytes = cmd->used,
     };
     client->gathered++;
@@ -145,8 +146,8 @@ size_t dispatch_gather_short(struct dispatch *d, struct client *client, struct b
         if (!next)
             break;
         *r = (struct request){ .client = client, .cmd = head.cmd, .argv = argv, .blobs = NULL, .argc = head.argc,
-                               .keys_n = head.key_at != 0, .name_at = (uint16_t)head.name_at, .hashes = NULL,
-                               .hash = 0, .bytes = (size_t)(next - p) };
+                               .hint = TABLE_NO_HINT, .keys_n = head.key_at != 0, .name_at = (uint8_t)head.name_at,
+                               .hashes = NULL, .hash = 0, .bytes = (size_t)(next - p) };
         if (head.key_at)
             r->hash = ks_hash(client->db, argv[head.key_at]);
         else
@@ -591,7 +592,7 @@ void dispatch_config_changed(struct dispatch *d)
     d->large_request = GATES_ASK_MEMORY;
     if (cfg->request_larger_than >= 0 && (uint64_t)cfg->request_larger_than < d->large_request)
         d->large_request = (size_t)cfg->request_larger_than;
-    d->clock_old_ticks = (uint64_t)(1e6 / clock_ticks_ns);
+    d->clock_old_ticks = clock_ticks_per_ms();
 }
 
 struct guard *dispatch_guard(struct dispatch *d)

@@ -12,6 +12,7 @@
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/list.h"
+#include "common/table.h"
 #include "server/clients/wait.h"
 #include "server/loop/process.h"
 #include "server/request/dispatch.h"
@@ -33,8 +34,9 @@ struct request {
     struct bytes *argv;
     struct blob **blobs;
     uint32_t argc;
-    uint16_t keys_n;      /* hashes that follow */
-    uint16_t name_at;     /* in its frame: the place of argv[0]. 0: there is no frame in one piece */
+    table_hint hint;      /* where the prefetch saw its key, if it has only one */
+    uint8_t keys_n;       /* hashes that follow */
+    uint8_t name_at;      /* in its frame: the place of argv[0]. 0: there is no frame in one piece */
     uint64_t *hashes;     /* of the keys, in the arena; NULL when `hash` is the only one */
     uint64_t hash;
     size_t bytes;         /* of the request on the wire */
@@ -184,7 +186,7 @@ static inline void drop_blobs(struct request *r)
 static inline void dispatch_know_key(struct dispatch *d, const struct request *r)
 {
     if (__builtin_expect(r->keys_n == 1 && !r->blobs, 1))
-        *d->known = (struct ks_known){ r->argv[r->cmd->row->keys.first], r->hash, NULL };
+        *d->known = (struct ks_known){ r->argv[r->cmd->row->keys.first], r->hash, NULL, r->hint };
     else
         *d->known = KS_KNOWN_NONE;
 }

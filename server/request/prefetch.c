@@ -41,22 +41,22 @@ static bool has_script_key(const struct request *r)
            !bytes_eq(r->argv[SCRIPT_FIRST_KEY - 1], BYTES("0"));
 }
 
-unsigned prefetch_batch(const struct request *queue, unsigned n)
+unsigned prefetch_batch(struct request *queue, unsigned n)
 {
     struct ks_wanted keys[KS_PREFETCH_MAX];
     unsigned keys_n = 0, taken = 0;
     for (; taken < n && keys_n + queue[taken].keys_n <= KS_PREFETCH_MAX; taken++) {
-        const struct request *r = &queue[taken];
+        struct request *r = &queue[taken];
         if (__builtin_expect(r->keys_n == 1, 1)) {
-            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hash, r->cmd->on_objects };
+            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hash, &r->hint, r->cmd->on_objects };
             continue;
         }
         if (r->keys_n == 0 && keys_n < KS_PREFETCH_MAX && has_script_key(r)) {
             struct db *db = r->client->db;
-            keys[keys_n++] = (struct ks_wanted){ db, ks_hash(db, r->argv[SCRIPT_FIRST_KEY]), true };
+            keys[keys_n++] = (struct ks_wanted){ db, ks_hash(db, r->argv[SCRIPT_FIRST_KEY]), &r->hint, true };
         }
         for (unsigned i = 0; i < r->keys_n; i++)
-            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hashes[i], r->cmd->on_objects };
+            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hashes[i], &r->hint, r->cmd->on_objects };
     }
     if (keys_n > 1)
         ks_prefetch_batch(keys, keys_n);

@@ -10,4 +10,4 @@ struct request;
 void prefetch_hash_keys(struct arena *, struct request *);
 /* Prefetches the keys of the first requests, as many as fit into one batch, and returns the number of these requests.
  * They should run before the next call. `n` must be positive. */
-unsigned prefetch_batch(const struct request *queue, unsigned n);
+unsigned prefetch_batch(struct request *queue, unsigned n);

@@ -1,3 +1,4 @@
+#include "server/keyspace/prefetch.h"
 #include "tests/unit/server/keyspace/fixture.h"
 
 TestSuite(keyspace, .init = setup, .fini = teardown);
@@ -490,14 +491,57 @@ Test(keyspace, a_known_hash_is_of_those_very_bytes)
     set("b", "2");
     char key[] = "a", same[] = "a";
     struct bytes a = bytes_of(key, 1);
-    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, BYTES("b")), NULL };
+    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, BYTES("b")), NULL, TABLE_NO_HINT };
     cr_expect_null(ks_read(fx.db, a), "the hash is believed");
     cr_expect_not_null(ks_read(fx.db, bytes_of(same, 1)), "but not for the same key in another place");
     cr_expect_not_null(ks_read(fx.db, BYTES("b")));
-    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, a), NULL };
+    *ks_known(fx.ks) = (struct ks_known){ a, ks_hash(fx.db, a), NULL, TABLE_NO_HINT };
     cr_expect_not_null(ks_read(fx.db, a));
     *ks_known(fx.ks) = KS_KNOWN_NONE;
     cr_expect_not_null(ks_read(fx.db, a));
+}
+
+/* The keys share a hash tag, so that they are in one table in both builds. */
+static struct bytes tagged_key(char text[static 24], unsigned i)
+{
+    return bytes_of(text, (size_t)sprintf(text, "{t}%u", i));
+}
+
+Test(keyspace, prefetching_hints_at_the_slot_of_nearly_every_key)
+{
+    enum { KEYS = 20000 };
+    char text[24];
+    unsigned hits = 0;
+    for (unsigned i = 0; i < KEYS; i++)
+        ks_set_i64(fx.db, tagged_key(text, i), i, 0, NO_EXPIRE);
+    for (unsigned i = 0; i < KEYS; i++) {
+        struct bytes key = tagged_key(text, i);
+        uint64_t hash = ks_hash(fx.db, key);
+        table_hint hint = TABLE_NO_HINT;
+        ks_prefetch_batch(&(struct ks_wanted){ fx.db, hash, &hint, false }, 1);
+        struct table_place place = db_place(fx.db, &hash);
+        struct table_at at;
+        hits += table_find_hinted(place, &entry_kind, hash, hint, key, &at) != NULL;
+    }
+    cr_expect_gt(hits, KEYS * 98 / 100);
+}
+
+Test(keyspace, no_hint_changes_the_result_of_a_lookup)
+{
+    enum { KEYS = 300 };
+    char text[24];
+    for (unsigned i = 0; i < KEYS; i++)
+        ks_set_i64(fx.db, tagged_key(text, i), i, 0, NO_EXPIRE);
+    struct bytes key = tagged_key(text, KEYS);
+    for (unsigned hint = 0; hint <= UINT16_MAX; hint++) {
+        *ks_known(fx.ks) = (struct ks_known){ key, ks_hash(fx.db, key), NULL, (table_hint)hint };
+        cr_assert_null(ks_read(fx.db, key));
+        ks_set_i64(fx.db, key, 1, 0, NO_EXPIRE);
+        ks_set_string(fx.db, key, BYTES("too long for the same entry"), 0, START + 1);
+        cr_assert_eq(entry_expire(ks_read(fx.db, key)), START + 1);
+        cr_assert(ks_delete(fx.db, key, KS_DEL_AUTO));
+        cr_assert_eq(db_size(fx.db), KEYS);
+    }
 }
 
 #ifndef BY_SLOT /* Every database has slot tables then. */
