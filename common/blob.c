@@ -182,6 +182,11 @@ struct blob *blob_ref(struct blob *b)
     return b;
 }
 
+struct blob *blob_copy_or_ref(struct blob *b)
+{
+    return blob_allocated(b) > VALUE_HEAP_SMALL_MAX ? blob_ref(b) : blob_copy_of(blob_bytes(b));
+}
+
 void blob_unref(struct blob *b)
 {
     if (!b)

@@ -512,7 +512,7 @@ struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct b
     if (v.type != TYPE_STRING) {
         v.pointer = value_ops(v.type)->copy(pointer_at(value), entry_encoding(e));
     } else if (form == FORM_BLOB) {
-        v.pointer = blob_ref(pointer_at(value));
+        v.pointer = blob_copy_or_ref(pointer_at(value));
     } else if (form_is_int(form)) {
         v.i = int_at(value, form);
     } else {

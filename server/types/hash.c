@@ -35,12 +35,11 @@ static size_t item_outside(const void *item)
 
 static void item_copied(void *item)
 {
-    const uint8_t *value = value_at(item);
+    uint8_t *value = (uint8_t *)value_behind_time(value_at(item));
     if (*value != VALUE_BLOB)
         return;
-    value = value_behind_time(value);
-    if (*value == VALUE_BLOB)
-        blob_ref(blob_at(value));
+    struct blob *b = blob_copy_or_ref(blob_at(value));
+    memcpy(value + 1, (const void *)&b, sizeof(struct blob *));
 }
 
 const struct member_ops hash_item_ops = {

@@ -106,9 +106,9 @@ struct chunk chunk_copy(const struct chunk *c)
     if (c->form == CHUNK_BLOCK)
         copy.data = lp_copy(deque_lp(c->data));
     else if (c->form == CHUNK_PLAIN)
-        copy.data = blob_ref(c->data);
+        copy.data = blob_copy_or_ref(c->data);
     else if (c->form == CHUNK_PACKED)
-        copy.data = packed_ref(c->data);
+        copy.data = packed_copy(c->data);
     else
         copy.data = memcpy(block_new(compressed_bytes(z)), z, compressed_bytes(z));
     return copy;

@@ -13,7 +13,7 @@ enum { INT = 64, SHAPES_N = INT + 9, CODED_MAX = 16, STRING_MAX = 63 };
 enum { BLOCK = 16 }; /* Short data is copied as one block of this size where the buffers have room. */
 
 struct packed {
-    uint32_t lp_bytes, data_bytes, refs;
+    uint32_t lp_bytes, data_bytes;
     uint16_t n;
     uint8_t bits, shapes;
     uint8_t tail[]; /* shapes, codes, data */
@@ -187,7 +187,6 @@ static struct packed *packed_of(const uint8_t *lp, const struct survey *s)
     }
     struct packed head = { .lp_bytes = (uint32_t)lp_bytes(lp),
                            .data_bytes = (uint32_t)s->data_bytes,
-                           .refs = 1,
                            .n = (uint16_t)lp_count(lp),
                            .bits = (uint8_t)bits_for(n),
                            .shapes = n };
@@ -226,22 +225,20 @@ struct packed *packed_new(const uint8_t *lp)
     return k;
 }
 
-struct packed *packed_ref(struct packed *k)
+struct packed *packed_copy(const struct packed *k)
 {
-    ASSERT(k->refs < UINT32_MAX);
-    k->refs++;
-    return k;
+    return memcpy(block_new(packed_bytes(k)), k, packed_bytes(k));
 }
 
 void packed_free(struct packed *k)
 {
-    if (k && --k->refs == 0)
+    if (k)
         block_free(k, packed_bytes(k));
 }
 
 struct packed *packed_relocate(struct packed *k)
 {
-    return k->refs > 1 ? k : relocate_block(k, packed_bytes(k));
+    return relocate_block(k, packed_bytes(k));
 }
 
 size_t packed_memory(const struct packed *k)
@@ -391,8 +388,6 @@ static uint32_t int_entry_bytes(int64_t v)
 
 bool packed_set(struct packed *k, struct packed_at at, struct bytes s)
 {
-    if (k->refs > 1)
-        return false;
     struct element old, e = { .s = s };
     bool integer = num_parse_i64(s, &e.i);
     if (integer)

@@ -2,7 +2,6 @@
  *
  *   u32   bytes of the listpack it was made from
  *   u32   bytes of data
- *   u32   lists that have it
  *   u16   elements
  *   u8    bits of a code (0, 1, 2, 4 or 8)
  *   u8    shapes
@@ -13,8 +12,7 @@
  * A shape tells how much data an element has: 0..63 a string of so many bytes, 64 + k an integer of
  * k bytes. Most lists hold elements of one shape, and then a code takes no bits at all. From any
  * element the next and the one before are found, and any by adding up sizes. A packed chunk never
- * changes: it is unpacked instead, but for an element that takes the place of one of its shape. So
- * copies of a list share its packed chunks, and unpack what they change. */
+ * changes: it is unpacked instead, but for an element that takes the place of one of its shape. */
 #pragma once
 
 #include "server/types/listpack.h"
@@ -23,9 +21,9 @@ struct packed;
 
 /* NULL: some elements are too long, or it would not be smaller by a class of the allocator. */
 struct packed *packed_new(const uint8_t *lp);
-struct packed *packed_ref(struct packed *); /* for one list more; gives it back */
-void packed_free(struct packed *);          /* for one list less */
-struct packed *packed_relocate(struct packed *); /* see common/relocate.h; a shared one stays */
+struct packed *packed_copy(const struct packed *);
+void packed_free(struct packed *);
+struct packed *packed_relocate(struct packed *); /* see common/relocate.h */
 size_t packed_memory(const struct packed *);
 size_t packed_lp_bytes(const struct packed *);
 /* Bytes at which a listpack of such elements, of `most` at most, would fill a class of the allocator once it is packed:
@@ -44,5 +42,5 @@ void packed_next(const struct packed *, struct packed_at *);
 void packed_prev(const struct packed *, struct packed_at *);
 /* The number of the first element that is equal to the text, or the number of elements. */
 uint32_t packed_find(const struct packed *, struct bytes);
-/* True when the element could be written over the one that is there: never in a shared one. */
+/* True when the element could be written over the one that is there. */
 bool packed_set(struct packed *, struct packed_at, struct bytes);

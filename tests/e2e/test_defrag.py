@@ -86,6 +86,22 @@ def test_memory_returns_after_mass_deletion_by_default(start, n, add, remove):
         assert c.cmd("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.parametrize("add", [
+    "redis.call('SET', i, string.rep('v', 1500))",
+    "redis.call('SET', i, string.rep('v', 5000))",
+    "redis.call('HSET', i, 'f', string.rep('v', 4200))",
+    "redis.call('RPUSH', i, string.rep('v', 4200))",
+])
+def test_compaction_moves_values_that_were_copied(start, add):
+    s = start(["--list-max-listpack-size", -1])
+    with s.raw() as c:
+        each(c, 20000, add)
+        each(c, 20000, "if i % 10 == 0 then redis.call('COPY', i, 'copy' .. i) else redis.call('DEL', i) end")
+        digest = c.cmd("DEBUG", "DIGEST")
+        wait_until(lambda: waste(s) < 6 * MB, timeout=60, what="the holes are gone")
+        assert c.cmd("DEBUG", "DIGEST") == digest
+
+
 def test_the_metadata_of_the_allocator_is_released_after_mass_deletion(start):
     """The cases share one test, so that their servers wait at the same time. Each keeps 1 of 71 values of 16 KB."""
     n, servers = 20000, []

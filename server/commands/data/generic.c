@@ -219,7 +219,8 @@ static void cmd_copy(struct call *c)
         reply_int(c, 0);
         return;
     }
-    if (entry_type(e) != TYPE_STRING && !call_could_have(c, entry_memory(e, COPY_SAMPLES))) /* strings are shared */
+    /* Large strings are shared. */
+    if (entry_type(e) != TYPE_STRING && !call_could_have(c, entry_memory(e, COPY_SAMPLES)))
         return;
     if (ks_write(a.to, to)) {
         if (!a.replace) {

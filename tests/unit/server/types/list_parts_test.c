@@ -173,7 +173,7 @@ static void check_packed(const struct packed *k, const uint8_t *lp)
     free(again);
 }
 
-static void set_one(struct packed *k, uint8_t **lp, struct prng *r, bool shared)
+static void set_one(struct packed *k, uint8_t **lp, struct prng *r)
 {
     uint32_t i = (uint32_t)prng_below(r, lp_count(*lp));
     uint8_t *other = listpack_like(64, r);
@@ -181,7 +181,6 @@ static void set_one(struct packed *k, uint8_t **lp, struct prng *r, bool shared)
     char scratch[ELEMENT_SCRATCH];
     lp_get(lp_begin(other), &e);
     bool set = packed_set(k, packed_seek(k, i), element_text(&e, scratch));
-    cr_assert(!set || !shared);
     if (set)
         lp_replace(lp, lp_seek(*lp, i), element_text(&e, scratch));
     lp_free(other);
@@ -199,14 +198,12 @@ Test(list_packed, holds_what_the_listpack_held)
         if (k) {
             check_packed(k, lp);
             cr_assert_lt(packed_memory(k), lp_memory(lp));
-            cr_assert_eq(packed_ref(k), k);
-            for (int i = 0; i < 50; i++)
-                set_one(k, &lp, &r, true);
+            struct packed *copy = packed_copy(k);
             packed_free(k);
             for (int i = 0; i < 50; i++)
-                set_one(k, &lp, &r, false);
-            check_packed(k, lp);
-            packed_free(k);
+                set_one(copy, &lp, &r);
+            check_packed(copy, lp);
+            packed_free(copy);
         }
         lp_free(lp);
     }

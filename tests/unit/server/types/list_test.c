@@ -410,16 +410,12 @@ Test(list, is_saved_as_it_was_set_last)
     list_free(list);
 }
 
-Test(list, shares_its_inside_with_its_copies)
+Test(list, is_independent_of_its_copies)
 {
     struct types_limits limits = limits_of(-2);
     struct value_ref list = filled("v%07u", 100000, &limits);
     struct value_ref copy = { list_value_ops.copy(list.object, list.enc), list.enc };
-    const struct list *a = list.object, *b = copy.object;
-    uint32_t within, i = list_chunk_of(a, 50000, &within);
-    cr_assert_eq(list_at(a, i)->data, list_at(b, i)->data);
     cr_assert(list_set(&copy, 50000, BYTES("w0000000"), NULL, &limits));
-    cr_assert_neq(list_at(a, i)->data, list_at(b, i)->data);
     struct element e;
     cr_assert(list_get(list, 50000, &e));
     cr_assert(element_is(&e, BYTES("v0050000")));
