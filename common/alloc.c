@@ -599,6 +599,20 @@ bool mem_could_have(size_t n)
     return p != MAP_FAILED && munmap(p, n) == 0;
 }
 
+void *mem_try_map_aligned(size_t n, size_t alignment)
+{
+    char *p = mmap(NULL, n + alignment, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (p == MAP_FAILED)
+        return NULL;
+    size_t before = -(uintptr_t)p % alignment;
+    if (before)
+        (void)munmap(p, before);
+    p += before;
+    (void)munmap(p + n, alignment - before);
+    (void)madvise(p, n, MADV_NOHUGEPAGE);
+    return p;
+}
+
 void *mem_map(size_t n)
 {
     void *p = mmap(NULL, n, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);

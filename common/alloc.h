@@ -55,6 +55,7 @@ void mem_zero_by_release(void *p, size_t n); /* returns the whole pages among th
 bool mem_address_space_is_limited(void);     /* by `ulimit -v` or `ulimit -d`; only for the main thread */
 /* Zeroed pages of the kernel's that no figure counts: for what is the same in every server, with or without data. */
 void *mem_map(size_t n);
+void *mem_try_map_aligned(size_t n, size_t alignment); /* also uncounted, and without huge pages; may return NULL */
 void mem_unmap(void *p, size_t n);
 /* Without the thread of mem_purge_aside, the call that frees a block of this size releases its pages. */
 #define MEM_REUSED_MAX 67108864

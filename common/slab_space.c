@@ -12,6 +12,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "common/alloc.h"
 #include "common/clock.h"
 
 #ifndef MADV_COLLAPSE
@@ -82,17 +83,11 @@ static bool reserve_unused(size_t n)
 static bool add_range(size_t n)
 {
     size_t bytes = n * CHUNK_BYTES;
-    char *p = reserve_unused(chunks_n + n) ? map(bytes + CHUNK_BYTES) : NULL;
+    char *p = reserve_unused(chunks_n + n) ? mem_try_map_aligned(bytes, CHUNK_BYTES) : NULL;
     if (!p)
         return false;
-    size_t before = -(uintptr_t)p % CHUNK_BYTES;
-    if (before)
-        (void)munmap(p, before);
-    p += before;
-    (void)munmap(p + bytes, CHUNK_BYTES - before);
     /* Advice for one chunk splits the mapping. The kernel joins the parts again only if they share the bookkeeping for
      * anonymous pages, which the first write creates for the whole range. */
-    (void)madvise(p, bytes, MADV_NOHUGEPAGE);
     *(volatile char *)p = 0;
     for (size_t i = n; i > 0; i--)
         unused.chunks[unused.n++] = p + (i - 1) * CHUNK_BYTES;

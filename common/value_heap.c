@@ -94,6 +94,12 @@ static usec_t last_trim;
 static size_t recently_claimed; /* bytes of cold pages, since the last call of value_heap_growth */
 
 static struct {
+    size_t size;   /* about that of the largest recent block above VALUE_HEAP_SMALL_MAX */
+    bool is_new;   /* Such a block has been allocated since the last call of value_heap_clearing_begin. */
+    size_t wanted; /* the size for which a gap is being cleared, or 0 */
+} large;
+
+static struct {
     enum { PLAN_DONE, PLAN_COUNT, PLAN_MARK, PLAN_RELIST } pass;
     struct list_node *region; /* the one that is examined next, or the head of `regions` */
     struct block *block;      /* the next one in that region, while PLAN_RELIST is in the middle of it */
@@ -275,18 +281,7 @@ static void absorb_next_gap(struct block *b, struct legacy *l)
  * pages would make cold pages resident. */
 static struct region *map_region(void)
 {
-    if (mem_address_space_is_limited())
-        return NULL;
-    char *p = mmap(NULL, 2 * REGION_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (p == MAP_FAILED)
-        return NULL;
-    size_t before = offset_of(p) ? REGION_BYTES - offset_of(p) : 0;
-    if (before)
-        (void)munmap(p, before);
-    p += before;
-    (void)munmap(p + REGION_BYTES, REGION_BYTES - before);
-    (void)madvise(p, REGION_BYTES, MADV_NOHUGEPAGE);
-    return (struct region *)p;
+    return mem_address_space_is_limited() ? NULL : mem_try_map_aligned(REGION_BYTES, REGION_BYTES);
 }
 
 /* Returns the only gap of the new region, or NULL. */
@@ -335,23 +330,57 @@ static size_t lead_in(const struct block *gap, size_t n)
     return -(uintptr_t)gap & (alignment_for(n) - 1);
 }
 
-/* Only the first few bins of a tier can have gaps that are too small. */
-static struct block *find_gap(size_t n, enum tier last)
+static bool starts_resident(const struct block *b, size_t bytes)
+{
+    struct bits pages = { offset_of(b) >> page_log, pages_for(offset_of(b) + bytes) };
+    return bitset_find(region_of(b)->resident, pages, false) == pages.to;
+}
+
+struct search {
+    size_t n;
+    const struct block *moving; /* the block that needs another place, or NULL; its neighbors are left alone */
+    bool needs_resident;
+};
+
+static inline bool suits(const struct block *gap, struct search s)
+{
+    size_t size = lead_in(gap, s.n) + size_for(s.n);
+    return gap->size >= size && !(s.moving && (gap == previous_of(s.moving) || gap == next_of(s.moving))) &&
+           (!s.needs_resident || starts_resident(gap, size));
+}
+
+/* Returns the smallest gap that suits, or NULL. It tries only the first few gaps of each bin. */
+static inline struct block *find_in_tier(enum tier tier, struct search s)
 {
     enum { TRIES_PER_BIN = 4 };
-    size_t size = size_for(n);
-    for (size_t first = 0; first <= last * (size_t)TIER_BINS; first += TIER_BINS) {
-        struct bits r = { first + bin_for(size), first + TIER_BINS };
-        for (; (r.from = bitset_find(has_gaps, r, true)) < r.to; r.from++) {
-            struct list_node *node = list_first(&bins[r.from]);
-            for (int i = 0; node && i < TRIES_PER_BIN; i++, node = list_next(&bins[r.from], node)) {
-                struct block *b = &LIST_ITEM(node, struct gap, in_bin)->block;
-                if (b->size >= lead_in(b, n) + size)
-                    return b;
-            }
+    size_t first = tier * (size_t)TIER_BINS;
+    struct bits r = { first + bin_for(size_for(s.n)), first + TIER_BINS };
+    for (; (r.from = bitset_find(has_gaps, r, true)) < r.to; r.from++) {
+        struct list_node *node = list_first(&bins[r.from]);
+        for (int i = 0; node && i < TRIES_PER_BIN; i++, node = list_next(&bins[r.from], node)) {
+            struct block *b = &LIST_ITEM(node, struct gap, in_bin)->block;
+            if (suits(b, s))
+                return b;
         }
     }
     return NULL;
+}
+
+/* For a large block, it is worth searching the gaps that have cold pages for one that does not start with them. */
+static struct block *find_resident_gap(size_t n, const struct block *moving)
+{
+    struct block *b = find_in_tier(TIER_RESIDENT, (struct search){ n, moving, false });
+    if (b || n <= VALUE_HEAP_SMALL_MAX || totals.idle < n / 2)
+        return b;
+    return find_in_tier(TIER_COLD, (struct search){ n, moving, true });
+}
+
+static struct block *find_gap(size_t n, const struct block *moving)
+{
+    struct block *b = find_resident_gap(n, moving);
+    for (enum tier tier = TIER_COLD; !b && tier <= (moving ? TIER_COLD : TIER_DRAINING); tier++)
+        b = find_in_tier(tier, (struct search){ n, moving, false });
+    return b;
 }
 
 /* Prepares the first `size` bytes of `b`, and the header of the gap that will follow. For small blocks, it gets several
@@ -399,10 +428,10 @@ static void uncount(const struct block *b)
     totals.metadata -= b->size - n;
 }
 
-static void *alloc_up_to(size_t n, enum tier last)
+static void *alloc_block(size_t n, const struct block *moving)
 {
     ASSERT(n >= VALUE_HEAP_MIN && n <= VALUE_HEAP_MAX);
-    struct block *b = find_gap(n, last);
+    struct block *b = find_gap(n, moving);
     b = b ? b : add_region();
     if (!b)
         return NULL;
@@ -416,9 +445,18 @@ static void *alloc_up_to(size_t n, enum tier last)
     return use(b, n, &l);
 }
 
+static void note_large_block(size_t n)
+{
+    enum { DECAY = 1024 };
+    large.size = n > large.size ? n : large.size - ((large.size - n) / DECAY);
+    large.is_new = true;
+}
+
 void *value_heap_try_alloc(size_t n)
 {
-    return alloc_up_to(n, TIER_DRAINING);
+    if (n > VALUE_HEAP_SMALL_MAX)
+        note_large_block(n);
+    return alloc_block(n, NULL);
 }
 
 bool value_heap_try_resize(void *p, size_t n)
@@ -559,22 +597,52 @@ bool value_heap_plan_step(size_t *ret_bytes)
     return plan.pass == PLAN_DONE;
 }
 
-/* The holes around a larger block are small in comparison, and moving it would take long. */
+bool value_heap_clearing_begin(void)
+{
+    bool is_due = large.is_new && totals.idle > large.size + (large.size / 4) && !find_resident_gap(large.size, NULL);
+    large.is_new = false;
+    large.wanted = is_due ? large.size : 0;
+    return is_due;
+}
+
+bool value_heap_is_clearing(void)
+{
+    return large.wanted != 0;
+}
+
+void value_heap_clearing_end(void)
+{
+    large.wanted = 0;
+}
+
+/* Whether the block can move to other resident pages, and would leave the gap that is wanted. */
+static bool is_in_the_way(const struct block *b)
+{
+    const struct block *first = is_gap(previous_of(b)) ? previous_of(b) : b;
+    const struct block *last = is_gap(next_of(b)) ? next_of(b) : b;
+    size_t room = offset_of(last) + last->size - offset_of(first), needed = size_for(large.wanted) + LINE;
+    return room >= needed && starts_resident(first, needed) && find_resident_gap(value_heap_size(b + 1), b);
+}
+
+/* The holes around a larger block are small in comparison, so a plan does not move it. */
 bool value_heap_is_draining(const void *p)
 {
-    return block_of(p)->size <= VALUE_HEAP_SMALL_MAX && zone_of(block_of(p))->is_draining;
+    const struct block *b = block_of(p);
+    return (b->size <= VALUE_HEAP_SMALL_MAX && zone_of(b)->is_draining) || (large.wanted && is_in_the_way(b));
 }
 
 void *value_heap_move(void *p)
 {
     size_t n = value_heap_size(p);
-    void *copy = alloc_up_to(n, TIER_COLD);
+    void *copy = alloc_block(n, block_of(p));
     if (!copy)
         return p;
     memcpy(copy, p, n);
     size_t active = totals.active;
     value_heap_free(p);
     totals.drained += active - totals.active;
+    if (large.wanted && find_resident_gap(large.wanted, NULL))
+        value_heap_clearing_end();
     return copy;
 }
 
@@ -623,11 +691,24 @@ static size_t release_gap(struct gap *g, size_t bytes)
     return n << page_log;
 }
 
+/* Prefers one that has cold pages already, so that the others stay usable for large blocks. */
+static struct gap *gap_to_release(void)
+{
+    enum { CANDIDATES = 64 };
+    struct gap *best = oldest_idle_gap();
+    struct list_node *node = &best->in_idle;
+    for (int i = 1; i < CANDIDATES && (node = list_next(&idle_gaps, node)); i++) {
+        struct gap *g = LIST_ITEM(node, struct gap, in_idle);
+        best = g->cold_pages > best->cold_pages ? g : best;
+    }
+    return best;
+}
+
 size_t value_heap_release(size_t bytes)
 {
     size_t released = 0;
     while (released < bytes && oldest_idle_gap())
-        released += release_gap(oldest_idle_gap(), bytes - released);
+        released += release_gap(gap_to_release(), bytes - released);
     return released;
 }
 

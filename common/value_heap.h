@@ -19,7 +19,7 @@
 /* In a new block of VALUE_HEAP_ALIGNED_MIN bytes or more, a cache line starts at offset VALUE_HEAP_PREFIX. */
 #define VALUE_HEAP_ALIGNED_MIN ((size_t)8000)
 #define VALUE_HEAP_PREFIX      ((size_t)56)
-/* Blocks up to this size, including their header, are resident from the start, and compaction moves only those. */
+/* Blocks up to this size, including their header, are resident from the start, and a plan moves only those. */
 #define VALUE_HEAP_SMALL_MAX ((size_t)65 * 1024)
 #define VALUE_HEAP_IDLE_US   ((usec_t)5000000)
 
@@ -44,6 +44,15 @@ bool value_heap_plan_step(size_t *ret_bytes); /* Returns true at the end; *ret_b
 bool value_heap_is_draining(const void *p);
 void *value_heap_move(void *p); /* Returns a copy and frees the block, or returns `p` if there is no better place. */
 
+/* If blocks are large in comparison with the heap, its idle pages are often split into gaps that are all too small for
+ * the next one. Moving one block is cheaper than releasing those pages and getting new ones.
+ *
+ * The first function returns true if that is the case, at most once for each large block that is allocated. The blocks
+ * that are in the way then count as draining, until one of them has moved or the caller gives up. */
+bool value_heap_clearing_begin(void);
+bool value_heap_is_clearing(void);
+void value_heap_clearing_end(void);
+
 /* ---- free pages ---- */
 
 struct value_heap_stats { /* bytes */
@@ -56,7 +65,7 @@ struct value_heap_stats { /* bytes */
 struct value_heap_stats value_heap_stats(void);
 /* A counter that advances as the active or the resident pages grow, but not while blocks merely replace each other. */
 uint64_t value_heap_growth(void);
-/* Releases about `bytes` of idle pages, starting with those that have been free the longest. Returns their size. */
+/* Releases about `bytes` of idle pages, from the gaps that have been free the longest. Returns their size. */
 size_t value_heap_release(size_t bytes);
 /* Releases up to 1 MiB of the pages that have been idle for VALUE_HEAP_IDLE_US. If many are idle, it also releases as
  * many as the other allocators have grown by. Returns false if there was nothing to do. Call it in each iteration. */

@@ -98,6 +98,7 @@ struct defrag {
     size_t overrun; /* its growth under critical pressure, less what has been paid for with work */
     bool is_close;  /* to the bound, including free pages */
     size_t surplus; /* bytes that are to be released regardless of time */
+    bool is_borrowing; /* see release_idle */
     usec_t debt, paid_in_turn;
 };
 
@@ -265,8 +266,8 @@ static size_t release_idle(struct defrag *d, const struct footprint *f, size_t l
 {
     size_t room = excess(part(scale, IDLE_MAX + LOAN_MAX), excess(level, f->own_idle));
     size_t loan = is_mostly_values(f) ? least(least(f->own_idle, part(scale, LOAN_MAX)), room) : 0;
-    bool is_borrowing = loan && level > part(scale, IDLE_KEPT);
-    mem_before_large_blocks(part(scale, LARGE_BLOCK_MIN), is_borrowing ? footprint_make_way : NULL);
+    d->is_borrowing = loan && level > part(scale, IDLE_KEPT);
+    mem_before_large_blocks(part(scale, LARGE_BLOCK_MIN), d->is_borrowing ? footprint_make_way : NULL);
     if (level <= loan + part(scale, IDLE_MAX))
         return 0;
     size_t bytes = purge_heap(f, mapping_release_spares(level - loan - part(scale, IDLE_KEPT)), scale);
@@ -302,6 +303,7 @@ static void change_limit(struct defrag *d, uint64_t limit)
     d->limit = limit;
     d->next_look = 0;
     d->pressure = 0;
+    d->is_borrowing = false;
     mem_release_padding(false);
     mem_before_large_blocks(0, NULL);
 }
@@ -449,10 +451,25 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
         d->next_look += d->charged_to - growth;
 }
 
+/* Visits the next keys in search of a value whose move leaves a gap for the next large one. It continues where the last
+ * search ended, so it has seen all keys only when it reaches their end for the second time. */
+static void clear_gap(struct defrag *d)
+{
+    enum { STEPS_MAX = 32 };
+    if (!value_heap_clearing_begin())
+        return;
+    relocate_set_scope(RELOCATE_SLABS);
+    for (int i = 0, ends = 0; i < STEPS_MAX && ends < 2 && value_heap_is_clearing(); i++)
+        ends += ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, 0);
+    value_heap_clearing_end();
+}
+
 void defrag_keep_up(struct defrag *d)
 {
     enum { GROWTH_MIN = 32 * 1024 };
     slab_yield_to_heap();
+    if (d->is_borrowing && d->stage == STAGE_NONE && may_move(d))
+        clear_gap(d);
     uint64_t growth = footprint_growth_bound();
     if (growth - d->charged_to >= GROWTH_MIN || d->debt)
         catch_up(d, growth);

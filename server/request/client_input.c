@@ -112,6 +112,9 @@ static void receive_big(struct client *c)
     client_memory_changed(c);
     struct bytes rest = resp_parser_big(&c->parser);
     conn_recv_bulk(c->conn, (char *)rest.p, rest.n);
+    /* Many clients can start a large argument before any of their commands runs, so each must make room for its own. */
+    if (node_options(c->node)->keyspace.maxmemory)
+        (void)node_evict(c->node);
 }
 
 /* A line with nothing on it: how replicas say that they are there. */

@@ -3,11 +3,12 @@
 The servers run with stepped.c, so each duration below is a count of steps, multiplied by STEP_US.
 """
 
+import contextlib
 import random
 
 import pytest
 
-from harness import preload
+from harness import encode, pass_time, preload
 from test_defrag import MB, counters, each, peak_resident, resident, run_all, zeros
 
 pytestmark = pytest.mark.ouro_only
@@ -190,6 +191,53 @@ def test_a_full_cache_of_mixed_sizes_reuses_its_pages(start, limit, sizes):
         churn(c, rng, sizes, 4 * limit)
         assert (page_faults(s) - faults) * 4096 < 4 * limit / 20
     assert peak_resident(s) - empty <= limit + max(limit, 16 * MB) / 4
+
+
+def set_at_once(clients, values, pause=0):
+    """Every client has announced its value before any of them finishes."""
+    requests = [encode(["SET", key, value]) for key, value in values]
+    for c, request in zip(clients, requests):
+        c.send(request[:100])
+    if pause:
+        pass_time(pause)
+    for c, request in zip(clients, requests):
+        c.send(request[100:])
+    assert [c.read() for c in clients] == [b"OK"] * len(clients)
+
+
+@pytest.mark.parametrize("clients_n", [1, 4])
+def test_a_full_cache_of_few_large_values_moves_them_instead_of_getting_new_pages(start, clients_n):
+    limit, rng, sizes = 32 * MB, random.Random(1), {}
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
+    empty = resident(s)
+
+    def value_of(key):
+        return b"%08d" % int(key) * sizes.setdefault(int(key), rng.randint(50000, 1000000) // 8)
+
+    def write(keys):
+        for i in range(0, len(keys), clients_n):
+            set_at_once(clients, [(key, value_of(key)) for key in keys[i:i + clients_n]])
+
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(s.raw()) for _ in range(clients_n)]
+        write(range(400))
+        faults = page_faults(s)
+        write(range(400, 1200))
+        assert (page_faults(s) - faults) * 4096 < 800 * 525000 / 20
+        assert peak_resident(s) - empty <= 1.25 * limit
+        keys = clients[0].cmd("KEYS", "*")
+        assert len(keys) > 40 and all(clients[0].cmd("GET", key) in (value_of(key), None) for key in keys)
+
+
+def test_values_that_are_still_arriving_make_room_for_themselves(start):
+    limit, size = 32 * MB, 500000
+    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
+    empty = resident(s)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(s.raw()) for _ in range(30)]
+        churn(clients[0], random.Random(1), (size, size), 2 * limit)
+        set_at_once(clients, [(i, b"v" * size) for i in range(len(clients))], pause=0.5)
+    assert peak_resident(s) - empty <= 1.25 * limit
 
 
 @pytest.mark.parametrize("value", ["('v'):rep(ARGV[1])", "('v'):rep(ARGV[1]):upper()"])

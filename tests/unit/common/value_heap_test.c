@@ -171,6 +171,41 @@ Test(value_heap, a_resident_gap_is_preferred_to_a_closer_fit)
     cr_assert_eq(slots[0].p, gap);
 }
 
+Test(value_heap, a_large_block_takes_the_resident_start_of_a_gap_with_cold_pages)
+{
+    for (size_t i = 0; i < 4; i++)
+        put(i, i == 2 ? MIB : 200000);
+    drop(0);
+    (void)value_heap_release(SIZE_MAX);
+    char *gap = slots[2].p;
+    drop(2);
+    (void)value_heap_release(MIB / 2);
+    put(0, 200000);
+    cr_assert_eq(slots[0].p, gap);
+}
+
+Test(value_heap, one_move_clears_a_resident_gap_for_the_next_large_block)
+{
+    enum { COUNT = 12, SMALL = 300000, LARGE = 800000 };
+    for (size_t i = 0; i < COUNT; i++)
+        put(i, SMALL);
+    put(COUNT, LARGE);
+    for (size_t i = 0; i < COUNT; i += 2)
+        drop(i);
+    cr_assert(value_heap_clearing_begin());
+    unsigned moves = 0;
+    for (size_t i = 1; i < COUNT; i += 2) {
+        moves += value_heap_is_draining(slots[i].p);
+        move_if_draining(i);
+    }
+    cr_assert_eq(moves, 1);
+    cr_assert_not(value_heap_is_clearing());
+    cr_assert_not(value_heap_clearing_begin());
+    put(0, LARGE);
+    cr_assert_not(value_heap_is_cold(slots[0].p));
+    drop_all();
+}
+
 Test(value_heap, a_release_takes_only_the_requested_pages_and_the_oldest_first)
 {
     for (size_t i = 0; i < 4; i++)
