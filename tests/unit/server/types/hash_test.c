@@ -325,10 +325,10 @@ Test(hash, memory_is_exact_for_every_size)
     cr_assert_eq(mem_used(), used);
 }
 
-Test(hash, a_value_in_a_blob_is_shared_not_copied)
+Test(hash, a_large_value_is_shared_not_copied)
 {
     struct value_ref h = hash_new();
-    struct blob *b = blob_new(HASH_BLOB_MIN, HASH_BLOB_MIN);
+    struct blob *b = blob_new(100000, 100000);
     memset(b->data, 'x', b->n);
     hash_set(&h, BYTES("f"), blob_bytes(b), b, &defaults);
     struct element e;
