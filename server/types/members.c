@@ -102,21 +102,27 @@ void members_free(struct members *m, const struct member_ops *ops)
         ;
 }
 
+struct copying {
+    const struct member_ops *ops;
+    struct members *m;
+};
+
 static void *item_copy(void *ctx, void *item)
 {
-    const struct member_ops *ops = ctx;
+    struct copying *to = ctx;
+    const struct member_ops *ops = to->ops;
     size_t n = ops->size(item);
     void *twin = memcpy(slab_alloc(n), item, n);
     if (ops->copied)
         ops->copied(twin);
+    to->m->item_bytes += member_memory(ops, twin);
     return twin;
 }
 
 struct members *members_copy(const struct members *m, const struct member_ops *ops)
 {
     struct members *copy = members_new(0);
-    table_copy(&copy->table, &m->table, item_copy, (void *)ops);
-    copy->item_bytes = m->item_bytes;
+    table_copy(&copy->table, &m->table, item_copy, &(struct copying){ ops, copy });
     return copy;
 }
 

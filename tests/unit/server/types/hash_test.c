@@ -325,6 +325,19 @@ Test(hash, memory_is_exact_for_every_size)
     cr_assert_eq(mem_used(), used);
 }
 
+Test(hash, a_copy_counts_the_memory_of_its_own_values)
+{
+    static const char text[HASH_BLOB_MIN];
+    struct value_ref h = hash_new();
+    hash_set(&h, BYTES("f"), bytes_of(text, sizeof text), NULL, &defaults);
+    struct value_ref copy = { hash_value_ops.copy(h.object, h.enc), h.enc };
+    hash_set(&h, BYTES("f"), BYTES("short"), NULL, &defaults);
+    hash_set(&copy, BYTES("f"), BYTES("short"), NULL, &defaults);
+    cr_assert_eq(hash_value_ops.memory(copy.object, copy.enc, 0), hash_value_ops.memory(h.object, h.enc, 0));
+    hash_free(h);
+    hash_free(copy);
+}
+
 Test(hash, a_large_value_is_shared_not_copied)
 {
     struct value_ref h = hash_new();
