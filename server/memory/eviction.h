@@ -1,5 +1,5 @@
-/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. A slice runs before a command (node_evict in
- * request/upcalls.h), or at the end of an event loop iteration in which no command has run one. */
+/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. A slice runs before a command or when a large
+ * argument starts to arrive (node_evict in request/upcalls.h), or at the end of an event loop iteration without one. */
 #pragma once
 
 #include <stdbool.h>

@@ -107,13 +107,15 @@ static void refuse_http(struct client *c)
 
 static void receive_big(struct client *c)
 {
+    enum { EARLY_EVICTION_SHARE = 16 };
     if (c->flags & CLIENT_MASTER)
         return; /* client_input_stream copies it */
     client_memory_changed(c);
     struct bytes rest = resp_parser_big(&c->parser);
     conn_recv_bulk(c->conn, (char *)rest.p, rest.n);
-    /* Many clients can start a large argument before any of their commands runs, so each must make room for its own. */
-    if (node_options(c->node)->keyspace.maxmemory)
+    /* Many clients can start a large argument before any of their commands runs, so each must make room for its own.
+     * The request may yet be rejected, so it must not evict much. */
+    if (resp_parser_memory(&c->parser) < node_options(c->node)->keyspace.maxmemory / EARLY_EVICTION_SHARE)
         (void)node_evict(c->node);
 }
 
