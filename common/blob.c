@@ -5,9 +5,10 @@
  * large blob starts on a cache line, which vector instructions need for their full speed.
  *
  * The data of a blob above BLOB_HEAP_MAX is a mapping (mapping.h), because the general allocator would copy hundreds of
- * megabytes for one APPEND. So is that of a smaller bitmap with a large gap, because a mapping needs no zeroing. The
- * kernel limits the number of mappings. Blobs beyond that limit use the heap, and a background thread frees the large
- * ones (free_later.h). With a limit on the address space, the same applies to all blobs below MEM_REUSED_MAX. */
+ * megabytes for one APPEND. So is that of a blob that grows beyond GROWING_MAX, and of a smaller bitmap with a large
+ * gap, because a mapping needs no zeroing. The kernel limits the number of mappings. Blobs beyond that limit use the
+ * heap, and a background thread frees the large ones (free_later.h). With a limit on the address space, the same
+ * applies to all blobs below MEM_REUSED_MAX. */
 #include "common/blob.h"
 
 #include "common/alloc.h"
@@ -31,23 +32,24 @@ struct mapped_blob {
 };
 
 #define GAP_MIN      ((size_t)64 * 1024)
+#define GROWING_MAX  ((size_t)1024 * 1024)
 #define AT_ONCE_MAX  ((size_t)2 * 1024 * 1024)  /* Touching more new pages than this would stall the loop. */
 #define HUGE_MIN     ((size_t)16 * 1024 * 1024) /* So would copying this much. */
 #define MAPPINGS_MAX ((size_t)16384)            /* vm.max_map_count is 65530 by default. */
 
 /* `gap` is the number of zeros that the blob is about to get. The last mappings are reserved for the largest blobs. */
-static bool wants_mapping(size_t cap, size_t gap)
+static bool wants_mapping(size_t cap, size_t gap, bool grows)
 {
     if (WITH_ASAN) /* ASan checks only heap blocks. */
         return false;
-    if (cap <= BLOB_HEAP_MAX && gap < GAP_MIN)
+    if (cap <= (grows ? GROWING_MAX : BLOB_HEAP_MAX) && gap < GAP_MIN)
         return false;
     if (cap < MEM_REUSED_MAX && mem_address_space_is_limited()) /* Only the heap can reuse the heap's addresses. */
         return false;
     if (cap >= HUGE_MIN)
         return mapping_count() < MAPPINGS_MAX;
     /* For a small blob, the heap is faster unless there is a spare. */
-    return mapping_count() < (cap > BLOB_HEAP_MAX ? MAPPINGS_MAX / 2 : MAPPING_SPARES_MAX / 8);
+    return mapping_count() < (cap > GROWING_MAX ? MAPPINGS_MAX / 2 : MAPPING_SPARES_MAX / 8);
 }
 
 static bool is_apart(const struct blob *b)
@@ -101,9 +103,11 @@ static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
     if (!block)
         return NULL;
     struct blob *b = is_large ? apart(block, n, bytes) : in_one_block(block, HOME_HEAP, n, mem_usable(block));
-    if (!value_heap_owns(block) && n <= AT_ONCE_MAX)
+    if (n > AT_ONCE_MAX)
+        return b;
+    if (!value_heap_owns(block))
         mem_populate_if_unused(b->data, n);
-    else if (value_heap_owns(block) && value_heap_is_cold(block))
+    else if (value_heap_is_cold(block))
         mem_populate(b->data, n);
     return b;
 }
@@ -134,13 +138,13 @@ static struct blob *mapped_new(size_t n, size_t cap)
 struct blob *blob_try_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
-    return wants_mapping(cap, 0) ? mapped_new(n, cap) : in_heap(mem_try_alloc_value, n, cap);
+    return wants_mapping(cap, 0, false) ? mapped_new(n, cap) : in_heap(mem_try_alloc_value, n, cap);
 }
 
 struct blob *blob_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
-    struct blob *b = wants_mapping(cap, 0) ? mapped_new(n, cap) : NULL;
+    struct blob *b = wants_mapping(cap, 0, false) ? mapped_new(n, cap) : NULL;
     return b ? b : in_heap(mem_alloc_value, n, cap);
 }
 
@@ -226,7 +230,7 @@ static bool try_grow_mapping(struct blob *b, size_t cap, size_t gap)
 
 static bool stays_in_heap(const struct blob *b, size_t cap, size_t gap)
 {
-    return b->home == (cap > BLOB_HEAP_MAX ? HOME_HEAP_APART : HOME_HEAP) && !wants_mapping(cap, gap);
+    return b->home == (cap > BLOB_HEAP_MAX ? HOME_HEAP_APART : HOME_HEAP) && !wants_mapping(cap, gap, true);
 }
 
 static struct blob *try_grow_in_heap(struct blob *b, size_t cap)
@@ -246,7 +250,8 @@ static struct blob *try_grow_in_heap(struct blob *b, size_t cap)
 
 static struct blob *try_copy(struct bytes s, size_t cap, size_t gap, enum mapping_use use)
 {
-    struct blob *b = wants_mapping(cap, gap) ? in_mapping(cap, use) : in_heap(mem_try_alloc_value, s.n + gap, cap);
+    bool is_mapped = wants_mapping(cap, gap, use != MAPPING_FIXED);
+    struct blob *b = is_mapped ? in_mapping(cap, use) : in_heap(mem_try_alloc_value, s.n + gap, cap);
     if (!b)
         return NULL;
     if (b->home == HOME_MAPPING)

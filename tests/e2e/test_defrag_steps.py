@@ -181,7 +181,9 @@ def churn(c, rng, sizes, total):
         assert c.cmd("SET", rng.getrandbits(60), b"v" * rng.randint(*sizes)) == b"OK"
 
 
-@pytest.mark.parametrize(("limit", "sizes"), [(10 * MB, (1000, 60000)), (32 * MB, (4000, 30000)), (32 * MB, (1000, 200000))])
+@pytest.mark.parametrize(("limit", "sizes"), [
+    (10 * MB, (1000, 60000)), (32 * MB, (4000, 30000)), (32 * MB, (1000, 200000)), (128 * MB, (10000, 2000000)),
+])
 def test_a_full_cache_of_mixed_sizes_reuses_its_pages(start, limit, sizes):
     s, rng = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"]), random.Random(1)
     empty = resident(s)
@@ -238,6 +240,18 @@ def test_values_that_are_still_arriving_make_room_for_themselves(start):
         churn(clients[0], random.Random(1), (size, size), 2 * limit)
         set_at_once(clients, [(i, b"v" * size) for i in range(len(clients))], pause=0.5)
     assert peak_resident(s) - empty <= 1.25 * limit
+
+
+@pytest.mark.parametrize("options", [[], ["--client-query-buffer-limit", MB]])
+def test_a_huge_argument_of_a_request_that_never_runs_evicts_nothing(start, options):
+    s = start(["--maxmemory", 32 * MB, "--maxmemory-policy", "allkeys-lru", *options])
+    with s.raw() as c:
+        each(c, 200, "redis.call('SET', i, string.rep('v', 100000))")
+        with s.raw() as sender:
+            sender.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000000\r\n")
+            pass_time(0.2)
+        pass_time(1)  # Any command would evict while the argument is pending.
+        assert c.cmd("DBSIZE") == 200
 
 
 @pytest.mark.parametrize("value", ["('v'):rep(ARGV[1])", "('v'):rep(ARGV[1]):upper()"])

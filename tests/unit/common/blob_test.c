@@ -276,7 +276,7 @@ Test(blob, values_beyond_the_limit_of_mappings_use_the_heap, .disabled = WITH_AS
         blobs[i] = blob_new(0, BLOB_HEAP_MAX + 1);
     size_t mappings = mapping_count();
     cr_expect_lt(mappings, BLOBS);
-    blob_unref(filled((size_t)4 * MIB));
+    blob_unref(filled(BLOB_HEAP_MAX + 1));
     wait_until_freed(1);
     long before = page_faults();
     struct blob *sparse = zeroed((size_t)15 * MIB);
