@@ -10,7 +10,7 @@
 
 #define BLOB_MIN      1024                      /* bytes: strings below live in the entry of their key */
 #define BLOB_SLAB_MAX 4320                      /* bytes */
-#define BLOB_HEAP_MAX ((size_t)4 * 1024 * 1024) /* bytes: the data of a larger blob is usually a mapping */
+#define BLOB_HEAP_MAX ((size_t)8 * 1024 * 1024) /* bytes: the data of a larger blob is usually a mapping */
 
 struct blob {
     uint32_t refs;

@@ -15,7 +15,7 @@
 #include "common/clock.h"
 
 #define VALUE_HEAP_MIN ((size_t)513)
-#define VALUE_HEAP_MAX ((size_t)4 * 1024 * 1024 + 64)
+#define VALUE_HEAP_MAX ((size_t)8 * 1024 * 1024 + 64)
 /* In a new block of VALUE_HEAP_ALIGNED_MIN bytes or more, a cache line starts at offset VALUE_HEAP_PREFIX. */
 #define VALUE_HEAP_ALIGNED_MIN ((size_t)8000)
 #define VALUE_HEAP_PREFIX      ((size_t)56)
