@@ -41,6 +41,16 @@ def test_an_idle_cluster_node_has_one_timer():
         wait_until(lambda: per_node_and_second(cluster.nodes) < 15, what="ten timer wakeups per second")
 
 
+def test_the_cron_of_a_cluster_node_keeps_its_rate(start):
+    def per_second():
+        began, before = time.monotonic(), iterations(node)
+        pass_time(1)
+        return (iterations(node) - before) / (time.monotonic() - began)
+
+    node = start(["--cluster-enabled", "yes", "--hz", 15])
+    wait_until(lambda: min(per_second(), per_second()) > 15, what="15 runs of the cron, and the cluster's ticks")
+
+
 def test_sending_a_write_to_a_replica_needs_no_extra_iteration(start):
     master = start(FAST)
     caught_up(master, start(of_master(master.port)))
