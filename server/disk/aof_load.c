@@ -390,6 +390,8 @@ static void end(struct aof_load *l)
     if (l->skipped)
         log_warning("Skipped %" PRIu64 " failed commands in the append-only file (aof-load-skip-failed)", l->skipped);
     loading_set_replaying(node_loading(l->node), false);
+    buf_done(&l->in); /* It is as large as the longest command, and the loader can outlive the load. */
+    arena_done(&l->arena);
     void (*done)(void *, int) = l->done;
     l->done = NULL;
     done(l->ctx, l->error);

@@ -641,3 +641,13 @@ def test_writes_that_have_arrived_share_one_fsync(start):
                 written.add(int(info[b"aof_current_size"]) - int(info[b"aof_buffer_length"]))
             return len(written)
         wait_until(lambda: batches() == 1, what="all requests arrive during the sleep and run in one iteration")
+
+
+@pytest.mark.ouro_only
+def test_the_input_buffer_is_freed_after_loading(start):
+    s = start(ON + ["--auto-aof-rewrite-percentage", 0, "--appendfsync", "always"])
+    with s.raw() as c:
+        assert c.cmd("SET", "k", b"v" * 30000000) == b"OK"
+        assert c.cmd("DEL", "k") == 1
+    again(s)
+    wait_until(lambda: int(s.info("memory")["used_memory"]) < 10000000, what="the memory is free")
