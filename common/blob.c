@@ -17,6 +17,7 @@
 #include "common/mapping.h"
 #include "common/relocate.h"
 #include "common/sanitize.h"
+#include "common/sizes.h"
 #include "common/slab.h"
 #include "common/value_heap.h"
 
@@ -63,10 +64,14 @@ static struct mapping *mapping_of(struct blob *b)
 }
 
 /* Size classes let large blobs reuse each other's memory. A smaller blob must take about the same space in each home,
- * because slot migration recreates it in another way. */
+ * because slot migration recreates it in another way. One of megabytes gets a little room, so that a short APPEND does
+ * not have to copy it into a mapping. */
 static size_t rounded(size_t cap)
 {
-    return cap > BLOB_HEAP_MAX ? mem_good_size(cap) : cap;
+    enum { ROOM_SHARE = 64 };
+    if (cap > BLOB_HEAP_MAX)
+        return mem_good_size(cap);
+    return cap > GROWING_MAX ? least(cap + (cap / ROOM_SHARE), BLOB_HEAP_MAX) : cap;
 }
 
 static size_t header_bytes(enum home home)
@@ -98,7 +103,7 @@ static struct blob *apart(char *data, size_t n, size_t cap)
 static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
 {
     bool is_large = cap > BLOB_HEAP_MAX;
-    size_t bytes = is_large ? rounded(cap) : header_bytes(HOME_HEAP) + cap;
+    size_t bytes = (is_large ? 0 : header_bytes(HOME_HEAP)) + rounded(cap);
     void *block = alloc(bytes);
     if (!block)
         return NULL;
