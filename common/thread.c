@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 
@@ -81,11 +82,19 @@ static bool create_detached(struct beginning *take)
     return ok;
 }
 
+/* jemalloc crashes if it cannot map an arena when a thread first calls it. */
+static bool has_address_space(void)
+{
+    enum { NEEDED = 8 * 1024 * 1024 };
+    void *p = mmap(NULL, NEEDED, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    return p != MAP_FAILED && munmap(p, NEEDED) == 0;
+}
+
 bool thread_start(const char *name, void (*run)(void *arg), void *arg)
 {
     (void)pthread_once(&once, watch_forks);
     /* libc's memory: ours is counted as data, and a thread that begins in its own time would blur that. */
-    struct beginning *b = impossible ? NULL : malloc(sizeof *b);
+    struct beginning *b = impossible || !has_address_space() ? NULL : malloc(sizeof *b);
     if (!b)
         return false;
     *b = (struct beginning){ name, run, arg };
@@ -105,7 +114,7 @@ bool helper_start(struct helper *h)
     if (h->state != HELPER_NONE)
         return h->state == HELPER_RUNS;
     if (!thread_start(h->name, run_helper, h)) {
-        h->state = HELPER_IMPOSSIBLE;
+        h->state = has_address_space() ? HELPER_IMPOSSIBLE : HELPER_NONE;
         return false;
     }
     h->state = HELPER_RUNS;

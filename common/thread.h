@@ -32,7 +32,7 @@ struct helper {
     struct helper *next;
 };
 
-/* Starts it if need be. False: it is not to be had, now or ever. */
+/* Starts it if need be. False: it cannot run, either for good or until there is more address space. */
 bool helper_start(struct helper *);
 
 /* Runs; false as well in a child that was forked since. */

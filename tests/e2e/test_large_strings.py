@@ -7,6 +7,7 @@ import pytest
 
 from harness import pass_time, wait_until
 from test_defrag import MB, peak_resident, resident
+from test_defrag_steps import page_faults
 
 pytestmark = pytest.mark.ouro_only
 SIZE = 3 * MB
@@ -21,6 +22,13 @@ WRITES = {
     "SET": [["DEL", "k"], ["SET", "k", "x" * SIZE]],
     "a change to a copy": [["COPY", "k", "copy"], ["SETBIT", "k", 0, 1]],
 }
+
+
+def limit_address_space(server, room):
+    with open(f"/proc/{server.pid}/statm") as statm:
+        limit = int(statm.read().split()[0]) * resource.getpagesize() + room
+    resource.prlimit(server.pid, resource.RLIMIT_AS, (limit, limit))
+    pass_time(0.2)  # The server reads the limit ten times per second.
 
 
 @pytest.mark.parametrize("write", WRITES)
@@ -107,9 +115,28 @@ def test_the_allocators_release_old_pages_while_values_of_another_size_are_writt
 
 def test_the_allocators_share_a_limited_address_space(start):
     server, total = start(), 300 * MB
-    with open(f"/proc/{server.pid}/statm") as statm:
-        limit = int(statm.read().split()[0]) * resource.getpagesize() + 560 * MB
-    resource.prlimit(server.pid, resource.RLIMIT_AS, (limit, limit))
-    pass_time(0.2)  # The server reads the limit ten times per second.
+    limit_address_space(server, 560 * MB)
     with server.raw() as c:
         replace_all_data(c, total, [2 * MB, MB // 8, 20 * MB])
+
+
+def test_the_first_large_value_can_be_freed_when_the_address_space_is_exhausted(start):
+    server = start(["--save", ""])
+    with server.raw() as c:
+        limit_address_space(server, 500 * MB)
+        assert c.cmd("SET", "k", b"v" * (20 * MB)) == b"OK"
+        limit_address_space(server, MB)  # enough for the stack of a thread
+        assert c.cmd("DEL", "k") == 1
+        pass_time(0.3)
+        assert c.cmd("DBSIZE") == 0
+
+
+def test_a_short_append_does_not_copy_a_value_of_megabytes(start):
+    server, sizes = start(["--save", ""]), [1100000, 2 * MB, 3000000, 7000000]
+    with server.raw() as c:
+        for size in sizes:
+            assert c.cmd("SET", size, b"v" * size) == b"OK"
+        before = page_faults(server)
+        for size in sizes:
+            assert c.cmd("APPEND", size, b"x" * 10000) == size + 10000
+        assert page_faults(server) - before < 200
