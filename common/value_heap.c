@@ -641,8 +641,7 @@ void *value_heap_move(void *p)
     size_t active = totals.active;
     value_heap_free(p);
     totals.drained += active - totals.active;
-    if (large.wanted && find_resident_gap(large.wanted, NULL))
-        value_heap_clearing_end();
+    value_heap_clearing_end();
     return copy;
 }
 
