@@ -33,7 +33,8 @@ Test(blob, a_value_of_a_power_of_two_wastes_no_size_class)
     for (size_t n = 8192; n <= (size_t)4 << 20; n *= 2) {
         size_t before = mem_used();
         struct blob *b = blob_new(n, n);
-        cr_expect_lt(mem_used() - before, n + 100 + (n / 8192), "%zu bytes", n);
+        size_t room = n > (size_t)1 << 20 ? n / 64 : 0; /* for a short APPEND */
+        cr_expect_lt(mem_used() - before, n + room + 100 + (n / 8192), "%zu bytes", n);
         blob_unref(b);
     }
 }

@@ -101,6 +101,6 @@ Test(thread, that_cannot_be_had_is_refused)
     bool started = thread_start("none", nothing, NULL);
     bool helped = helper_start(&helper), again = helper_start(&helper);
     cr_assert(!started && !helped && !again);
-    cr_assert_eq(helper.state, HELPER_IMPOSSIBLE);
+    cr_assert_eq(helper.state, HELPER_NONE, "it can start once there is address space");
 }
 #endif
