@@ -718,7 +718,8 @@ bool value_heap_trim(usec_t now)
     static usec_t level_until;
     last_trim = now;
     size_t others = mem_used_without(totals.used);
-    bool has_surplus = totals.idle > KEPT_MIN + (totals.used / KEPT_SHARE);
+    /* Large blocks often come and go in turn with a mapping, as when one is appended to the other. */
+    bool has_surplus = totals.idle > KEPT_MIN + (2 * large.size) + (totals.used / KEPT_SHARE);
     if (!has_surplus || (others < level && now >= level_until)) {
         level = others;
         level_until = now + VALUE_HEAP_IDLE_US;

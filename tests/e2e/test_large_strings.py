@@ -140,3 +140,18 @@ def test_a_short_append_does_not_copy_a_value_of_megabytes(start):
         for size in sizes:
             assert c.cmd("APPEND", size, b"x" * 10000) == size + 10000
         assert page_faults(server) - before < 200
+
+
+def test_appending_megabytes_to_a_new_key_again_and_again_needs_no_new_pages(start):
+    server, piece = start(["--save", ""]), b"v" * 2000000
+
+    def faults_of(rounds):
+        before = page_faults(server)
+        for _ in range(rounds):
+            c.cmd("DEL", "k")
+            assert c.cmd("APPEND", "k", piece) + c.cmd("APPEND", "k", piece) == 3 * len(piece)
+        return page_faults(server) - before
+
+    with server.raw() as c:
+        faults_of(5)
+        assert faults_of(40) * 4096 < 8 * len(piece)
