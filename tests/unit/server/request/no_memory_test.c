@@ -205,14 +205,14 @@ Test(no_memory, that_a_large_argument_would_need_once_more)
 Test(no_memory, is_not_asked_for_values_that_are_there)
 {
     static const char *const lines[] = { "SET short %L", "GETSET short %L", "MSET short %L other 1" };
-    enum { ENOUGH_FOR_IT = 3 << 19, BULK = ENOUGH_FOR_IT };
+    enum { BULK = 1 << 20, ENOUGH_FOR_IT = BULK + 64 }; /* for its blob, but not for the whole request */
     memset(text, 'v', sizeof(text));
     propagate_detach(node_propagate(h.node), 0); /* who listens gets a copy */
     for (size_t i = 0; i < sizeof(lines) / sizeof(*lines); i++) {
         fill();
         struct buf b = BUF_INIT(BUF_UNLIMITED), request = request_of(lines[i], BULK);
         cr_expect_not(refuse_over(ENOUGH_FOR_IT, buf_bytes(&request), lines[i]), "%s", lines[i]);
-        cr_expect_str_eq(ask(other, "STRLEN short"), ":1572864", "%s", lines[i]);
+        cr_expect_str_eq(ask(other, "STRLEN short"), ":1048576", "%s", lines[i]);
         buf_append_str(&b, "MULTI\r\n");
         buf_append(&b, buf_bytes(&request));
         buf_append_str(&b, "EXEC\r\n");
@@ -224,7 +224,7 @@ Test(no_memory, is_not_asked_for_values_that_are_there)
         cr_expect_str_eq(peer_hear(p), "QUEUED");
         cr_expect_neq(peer_hear(p)[0], '-', "%s", lines[i]);
         mem_fail_over(0);
-        cr_expect_str_eq(ask(other, "STRLEN short"), ":1572864", "%s in a transaction", lines[i]);
+        cr_expect_str_eq(ask(other, "STRLEN short"), ":1048576", "%s in a transaction", lines[i]);
         peer_hang_up(p);
         buf_done(&request);
         buf_done(&b);
