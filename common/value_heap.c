@@ -226,6 +226,7 @@ static void remove_gap(struct block *b, struct legacy *to)
     totals.idle -= idle_pages << page_log;
     to->cold_pages += g->cold_pages;
     if (idle_pages > to->idle_pages) {
+        ASSERT(g->in_idle.prev); /* Every gap with idle pages is in that list. */
         to->idle_pages = idle_pages;
         to->idle_since = g->idle_since;
         list_remove(&to->in_idle);
