@@ -120,7 +120,7 @@ def test_the_allocators_share_a_limited_address_space(start):
         replace_all_data(c, total, [2 * MB, MB // 8, 20 * MB])
 
 
-def test_the_first_large_value_can_be_freed_when_the_address_space_is_exhausted(start):
+def test_the_allocator_frees_the_first_large_value_when_the_address_space_is_exhausted(start):
     server = start(["--save", ""])
     with server.raw() as c:
         limit_address_space(server, 500 * MB)
@@ -131,7 +131,7 @@ def test_the_first_large_value_can_be_freed_when_the_address_space_is_exhausted(
         assert c.cmd("DBSIZE") == 0
 
 
-def test_a_short_append_does_not_copy_a_value_of_megabytes(start):
+def test_the_allocator_has_room_for_a_short_append_to_a_value_of_megabytes(start):
     server, sizes = start(["--save", ""]), [1100000, 2 * MB, 3000000, 7000000]
     with server.raw() as c:
         for size in sizes:
@@ -142,7 +142,7 @@ def test_a_short_append_does_not_copy_a_value_of_megabytes(start):
         assert page_faults(server) - before < 200
 
 
-def test_appending_megabytes_to_a_new_key_again_and_again_needs_no_new_pages(start):
+def test_the_allocators_keep_their_pages_while_megabytes_are_appended_to_new_keys(start):
     server, piece = start(["--save", ""]), b"v" * 2000000
 
     def faults_of(rounds):
