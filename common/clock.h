@@ -41,8 +41,12 @@ static inline uint64_t clock_ticks(void)
 void clock_ticks_calibrate(void);            /* once at start (takes about 1 ms); safe to call again */
 bool clock_flags_constant(const char *line); /* whether a line of /proc/cpuinfo says that the counter is constant */
 extern uint64_t clock_tick_length;           /* in units of 2^-32 ns */
-static inline uint64_t clock_ticks_to_ns(uint64_t ticks)
+
+/* Returns the time between two results of clock_ticks, or 0 if the counter has stepped back. That can happen when the
+ * thread moves to another CPU or the virtual machine moves to another host. */
+static inline uint64_t clock_elapsed_ns(uint64_t begin, uint64_t end)
 {
+    uint64_t ticks = end > begin ? end - begin : 0;
     return (uint64_t)((unsigned __int128)ticks * clock_tick_length >> 32);
 }
 

@@ -29,16 +29,24 @@ static bool kernel_says_constant(void)
     return constant;
 }
 
-void clock_ticks_calibrate(void)
+/* Returns false if the counter has stepped back. The length would then round to 0, and others divide by it. */
+static bool measure_tick_length(void)
 {
-    clock_counter_is_constant = kernel_says_constant();
     usec_t begin_us = clock_monotonic_us();
     uint64_t begin = clock_ticks();
     usec_t now_us;
     do {
         now_us = clock_monotonic_us();
     } while (now_us - begin_us < 1000);
-    uint64_t ticks = clock_ticks() - begin;
-    if (ticks)
-        clock_tick_length = (uint64_t)(((unsigned __int128)(now_us - begin_us) * 1000 << 32) / ticks);
+    uint64_t end = clock_ticks();
+    if (end > begin)
+        clock_tick_length = (uint64_t)(((unsigned __int128)(now_us - begin_us) * 1000 << 32) / (end - begin));
+    return end >= begin;
+}
+
+void clock_ticks_calibrate(void)
+{
+    clock_counter_is_constant = kernel_says_constant();
+    while (!measure_tick_length())
+        ;
 }

@@ -330,7 +330,7 @@ static inline __attribute__((always_inline)) void run_handler_as(struct dispatch
     uint64_t errors = w->errors, inner = d->inner_errors;
     uint64_t begin = d->ticks && !outer ? d->ticks : clock_ticks();
     c->cmd->row->handler(c);
-    uint64_t end = clock_ticks(), ns = clock_ticks_to_ns(end - begin);
+    uint64_t end = clock_ticks(), ns = clock_elapsed_ns(begin, end);
     if (WITH_CHECKS && c->w == &d->lost) /* no reply was to come */
         c->w = w;
     d->current = outer;

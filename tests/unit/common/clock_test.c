@@ -47,7 +47,7 @@ static void expect_nanoseconds(void)
     usec_t before = clock_monotonic_us();
     uint64_t ticks = clock_ticks();
     nanosleep(&(struct timespec){ .tv_nsec = 50 * 1000000 }, NULL);
-    uint64_t ns = clock_ticks_to_ns(clock_ticks() - ticks);
+    uint64_t ns = clock_elapsed_ns(ticks, clock_ticks());
     uint64_t expect = (uint64_t)(clock_monotonic_us() - before) * 1000;
     cr_assert_geq(ns, expect * 8 / 10);
     cr_assert_leq(ns, expect * 12 / 10);
@@ -57,4 +57,12 @@ Test(clock, calibrated_ticks_measure_nanoseconds)
 {
     clock_ticks_calibrate();
     expect_nanoseconds();
+}
+
+Test(clock, a_backward_step_of_the_counter_takes_no_time)
+{
+    clock_ticks_calibrate();
+    uint64_t now = clock_ticks();
+    cr_assert_eq(clock_elapsed_ns(now, now - 1), 0);
+    cr_assert_eq(clock_elapsed_ns(now, 0), 0);
 }

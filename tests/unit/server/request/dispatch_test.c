@@ -1,4 +1,5 @@
-/* Replies go to the client whose command is running, even if the command also writes to other clients. */
+/* How a handler is run and timed. Replies go to the client whose command is running, even if the command also writes to
+ * other clients. */
 #include <criterion/criterion.h>
 #include <signal.h>
 
@@ -67,6 +68,23 @@ Test(dispatch, a_command_may_end_with_a_message_to_another_client)
     node_replace_command("time", &before);
     cr_assert_str_eq(ask(caller, "TIME"), "for the caller");
     cr_assert_str_eq(peer_hear(other), "for the other");
+}
+
+/* The monotonic clock counts microseconds, so it is far behind the time stamp counter. */
+static void step_counter_back(struct call *c)
+{
+    clock_counter_is_constant = false;
+    resp_simple_str(c->w, "OK");
+}
+CALLED(steps_back, step_counter_back);
+
+Test(dispatch, a_backward_step_of_the_counter_does_not_make_a_command_slow)
+{
+    cr_assert_str_eq(ask(caller, "CONFIG SET slowlog-log-slower-than 30000000"), "OK");
+    cr_assert_str_eq(ask(caller, "SLOWLOG RESET"), "OK");
+    node_replace_command("time", &steps_back);
+    cr_assert_str_eq(ask(caller, "TIME"), "OK");
+    cr_assert_str_eq(ask(caller, "SLOWLOG LEN"), ":0");
 }
 
 #if WITH_CHECKS
