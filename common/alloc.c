@@ -587,6 +587,12 @@ void mem_fail_over(size_t n)
     request_max = n ? n : REQUEST_MAX;
 }
 
+bool mem_could_map(size_t n)
+{
+    void *p = mmap(NULL, n, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    return p != MAP_FAILED && munmap(p, n) == 0;
+}
+
 bool mem_could_have(size_t n)
 {
     if (n < MEM_ASK_MIN && n <= request_max)
@@ -594,9 +600,7 @@ bool mem_could_have(size_t n)
     if (n > request_max || injected_failure())
         return false;
     /* Of the kernel and not of the allocator: what that keeps for itself, others (slabs) would not get. */
-    n += n / 4 + MEM_ASK_MIN * 4; /* what allocators round up, and lay beside */
-    void *p = mmap(NULL, n, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    return p != MAP_FAILED && munmap(p, n) == 0;
+    return mem_could_map(n + n / 4 + MEM_ASK_MIN * 4); /* what allocators round up, and lay beside */
 }
 
 void *mem_try_map_aligned(size_t n, size_t alignment)

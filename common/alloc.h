@@ -45,6 +45,7 @@ static inline size_t mem_used_without(size_t part)
  * has no way back from its middle. Costs two system calls above MEM_ASK_MIN, nothing below. */
 #define MEM_ASK_MIN ((size_t)1024 * 1024)
 bool mem_could_have(size_t n);
+bool mem_could_map(size_t n); /* whether the kernel would map n bytes now; always costs the system calls */
 
 /* Brings the pages of a new block in together: a tenth of the time, or less, of a fault at the first touch of each. For
  * large blocks that are filled at once; does nothing to small ones. */

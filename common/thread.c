@@ -5,11 +5,15 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 
-enum { STACK_BYTES = 512 * 1024 };
+#include "common/alloc.h"
+
+enum {
+    STACK_BYTES = 512 * 1024,
+    ADDRESS_SPACE_MIN = 8 * 1024 * 1024, /* jemalloc crashes if it cannot map an arena when a thread first calls it. */
+};
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static bool impossible; /* a child, or no way to learn that we became one */
@@ -82,19 +86,12 @@ static bool create_detached(struct beginning *take)
     return ok;
 }
 
-/* jemalloc crashes if it cannot map an arena when a thread first calls it. */
-static bool has_address_space(void)
-{
-    enum { NEEDED = 8 * 1024 * 1024 };
-    void *p = mmap(NULL, NEEDED, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    return p != MAP_FAILED && munmap(p, NEEDED) == 0;
-}
-
-bool thread_start(const char *name, void (*run)(void *arg), void *arg)
+/* The caller has checked that there is enough address space. */
+static bool start(const char *name, void (*run)(void *arg), void *arg)
 {
     (void)pthread_once(&once, watch_forks);
     /* libc's memory: ours is counted as data, and a thread that begins in its own time would blur that. */
-    struct beginning *b = impossible || !has_address_space() ? NULL : malloc(sizeof *b);
+    struct beginning *b = impossible ? NULL : malloc(sizeof *b);
     if (!b)
         return false;
     *b = (struct beginning){ name, run, arg };
@@ -102,6 +99,11 @@ bool thread_start(const char *name, void (*run)(void *arg), void *arg)
     if (!ok)
         free(b);
     return ok;
+}
+
+bool thread_start(const char *name, void (*run)(void *arg), void *arg)
+{
+    return mem_could_map(ADDRESS_SPACE_MIN) && start(name, run, arg);
 }
 
 static void run_helper(void *h)
@@ -113,8 +115,10 @@ bool helper_start(struct helper *h)
 {
     if (h->state != HELPER_NONE)
         return h->state == HELPER_RUNS;
-    if (!thread_start(h->name, run_helper, h)) {
-        h->state = has_address_space() ? HELPER_IMPOSSIBLE : HELPER_NONE;
+    if (!mem_could_map(ADDRESS_SPACE_MIN))
+        return false; /* A later call tries again. */
+    if (!start(h->name, run_helper, h)) {
+        h->state = HELPER_IMPOSSIBLE;
         return false;
     }
     h->state = HELPER_RUNS;
