@@ -35,11 +35,7 @@ static size_t item_outside(const void *item)
 
 static void item_copied(void *item)
 {
-    uint8_t *value = (uint8_t *)value_behind_time(value_at(item));
-    if (*value != VALUE_BLOB)
-        return;
-    struct blob *b = blob_copy_or_ref(blob_at(value));
-    memcpy(value + 1, (const void *)&b, sizeof(struct blob *));
+    item_replace_blob(item, blob_copy_or_ref);
 }
 
 const struct member_ops hash_item_ops = {

@@ -40,6 +40,17 @@ static inline const uint8_t *value_behind_time(const uint8_t *value)
     return member_rest_is_timed(value) ? value + MEMBER_TIME_SIZE : value;
 }
 
+/* If the item's value is a blob, replaces it with the result of `replace`. */
+static inline void item_replace_blob(void *item, struct blob *(*replace)(struct blob *))
+{
+    uint8_t *value = (uint8_t *)value_behind_time(value_at(item));
+    if (*value != VALUE_BLOB)
+        return;
+    struct blob *b = replace(blob_at(value));
+    if (b != blob_at(value)) /* An unneeded write would copy a page that a forked process shares. */
+        memcpy(value + 1, (const void *)&b, sizeof(struct blob *));
+}
+
 static inline size_t value_size(size_t n) /* encoded size of a value of n bytes */
 {
     if (n >= HASH_BLOB_MIN)

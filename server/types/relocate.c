@@ -76,12 +76,7 @@ static void move_hash_items(void *ctx, void **items, unsigned n)
     (void)ctx;
     for (unsigned i = 0; i < n; i++) {
         items[i] = relocate_block(items[i], item_size(items[i]));
-        uint8_t *value = (uint8_t *)value_behind_time(value_at(items[i]));
-        if (*value != VALUE_BLOB)
-            continue;
-        struct blob *b = blob_relocate(blob_at(value));
-        if (b != blob_at(value))
-            memcpy(value + 1, (const void *)&b, sizeof(struct blob *));
+        item_replace_blob(items[i], blob_relocate);
     }
 }
 
