@@ -172,14 +172,20 @@ Test(lag, a_stream_that_shall_be_quiet_has_no_marks)
     bench_done(&b);
 }
 
+/* Completes a full sync at offset 100. */
+static void follow_ouro_master(struct bench *b)
+{
+    says(b, 9, "REPLICAOF m 6379");
+    simple(b, REPL_PEER_UP, LINK(1));
+    hears(b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 5000000 master\r\n");
+    hears(b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
+    simple(b, REPL_LOADED, 0);
+}
+
 Test(lag, acks_come_quickly_to_one_of_us)
 {
     struct bench b = bench_new();
-    says(&b, 9, "REPLICAOF m 6379");
-    simple(&b, REPL_PEER_UP, LINK(1));
-    hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 5000000 master\r\n");
-    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
-    simple(&b, REPL_LOADED, 0);
+    follow_ouro_master(&b);
     hears(&b, LINK(1), "0123456789");
     does(applied(&b, 110), "");
     cr_assert_leq(repl_deadline(b.r), b.env.now + 40);
@@ -200,11 +206,7 @@ Test(lag, acks_come_quickly_to_one_of_us)
 Test(lag, acks_need_no_wakeup_while_writes_flow)
 {
     struct bench b = bench_new();
-    says(&b, 9, "REPLICAOF m 6379");
-    simple(&b, REPL_PEER_UP, LINK(1));
-    hears(&b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n+OK ouro 5000000 master\r\n");
-    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
-    simple(&b, REPL_LOADED, 0);
+    follow_ouro_master(&b);
     for (int i = 1; i <= 10; i++) {
         b.env.now += 10;
         cr_assert_gt(repl_deadline(b.r), b.env.now);
