@@ -30,6 +30,7 @@
 #define CLUSTER_IP   46 /* bytes, NUL included */
 #define CLUSTER_HOST 256
 #define CLUSTER_WITNESSES 5 /* a node in strong mode selects at most this many */
+#define CLUSTER_TICK_MS 100 /* the time between two TICKs of an idle node */
 
 struct cluster;
 struct cluster_node;

@@ -7,7 +7,7 @@
 #include "common/list.h"
 #include "common/prng.h"
 
-#define CRON_MS          100
+#define CRON_MS          CLUSTER_TICK_MS
 #define NOBODY           UINT16_MAX
 #define NODES_MAX        32768 /* records, of whatever kind */
 #define HEARSAY_MAX      2048  /* nodes that others told of and that never answered us */

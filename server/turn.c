@@ -129,12 +129,12 @@ static usec_t earlier(usec_t a, usec_t b)
     return a < b ? a : b;
 }
 
-/* The cluster machine also needs an iteration every 100 ms. Waking up costs more than the work of either, so the cron
- * moves to the machine's deadline if that is near. From then on, the two stay in step. With another `hz`, moving it
- * would change its rate. */
+/* The cluster machine also needs an iteration for each of its ticks. Waking up costs more than the work of either, so
+ * the cron moves to the machine's deadline if that is near. From then on, the two stay in step. If `hz` gives the cron
+ * another period, moving it would change its rate. */
 static usec_t schedule_cron(const struct node_state *s, usec_t cluster_deadline)
 {
-    enum { TICK_US = 100000 };
+    enum { TICK_US = CLUSTER_TICK_MS * 1000 };
     usec_t slack = s->cron_period == TICK_US ? TICK_US / 2 : 0;
     bool near = cluster_deadline >= s->cron_target - slack && cluster_deadline <= s->cron_target + slack;
     return near ? cluster_deadline : s->cron_target;
