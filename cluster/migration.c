@@ -311,8 +311,21 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
     job_act(c, j, MIGRATION_ENDED);
 }
 
+/* A target that is out of memory can fail before it has read the source's CAPA. To send the reason anyway, it relies on
+ * the cluster bus to know that the source runs Ouro. */
+static void recognize_source(struct cluster *c, struct job *j)
+{
+    const struct cluster_node *source = node_find(c, j->peer);
+    if (j->ouro || !source || !source->proves)
+        return;
+    j->ouro = true;
+    job_send_capa(c, j);
+}
+
 void job_fail(struct cluster *c, struct job *j, const char *message)
 {
+    if (j->state == MIGRATION_STATE_WAITING_FOR_ACK)
+        recognize_source(c, j);
     if (may_give_up(j)) {
         job_end(c, j, MIGRATION_STATE_FAILED, message);
         return;

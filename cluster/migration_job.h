@@ -23,7 +23,7 @@ struct job {
     unsigned n_slots;
 
     bool exports, classic;
-    bool ouro;        /* the peer has sent CAPA ouro */
+    bool ouro;        /* the peer is known to run Ouro, normally from its CAPA */
     bool inherited;   /* known from this node's master or from the migration file */
     bool linked;      /* the driver has a link for it */
     bool recorded;    /* the replicas have been told about it */

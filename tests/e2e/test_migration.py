@@ -210,6 +210,15 @@ def test_a_full_target_refuses_the_job_and_evicts_nothing(cluster):
     assert (target.cmd("DBSIZE"), target.info("stats")["evicted_keys"]) == (1000, "0")
 
 
+def test_the_source_reports_that_the_target_was_already_out_of_memory(cluster):
+    source, target = cluster.nodes[:2]
+    wait_recognized(source, target)
+    run_all(source, [["SET", f"{{b}}{i}", "x" * 500_000] for i in range(10)])
+    target.config_set("maxmemory-policy", "noeviction", "maxmemory", 1)
+    start(source, target)
+    stays_on_source(cluster, "The target ended the migration: Ran out of memory")
+
+
 @pytest.mark.parametrize(("form", "policy"), [("plain", "allkeys-lru"), ("plain", "noeviction"),
                                               ("script", "allkeys-lru"), ("transaction", "noeviction")])
 def test_an_import_makes_room_for_a_pipeline_of_writes(cluster, form, policy):
