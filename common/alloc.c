@@ -11,12 +11,16 @@
 #include "common/alloc.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #ifdef HAVE_JEMALLOC
@@ -613,8 +617,48 @@ void *mem_try_map_aligned(size_t n, size_t alignment)
         (void)munmap(p, before);
     p += before;
     (void)munmap(p + n, alignment - before);
-    (void)madvise(p, n, MADV_NOHUGEPAGE);
+    mem_advise_small(p, n);
     return p;
+}
+
+/* Before Linux 5.8 the first write to a huge page after a fork copies all of it. */
+static bool forks_copy_small_pages(void)
+{
+    static atomic_int known; /* 1: yes, -1: no */
+    int k = atomic_load_explicit(&known, memory_order_relaxed);
+    if (k == 0) {
+        struct utsname name;
+        int major = 0, minor = 0;
+        (void)(uname(&name) == 0 && sscanf(name.release, "%d.%d", &major, &minor));
+        k = major > 5 || (major == 5 && minor >= 8) ? 1 : -1;
+        atomic_store_explicit(&known, k, memory_order_relaxed);
+    }
+    return k > 0;
+}
+
+bool mem_huge_pages_are_enabled(void)
+{
+    enum { DISABLED_WITHOUT_EXCEPTION = 1 };
+    if (!forks_copy_small_pages() || prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0) == DISABLED_WITHOUT_EXCEPTION)
+        return false;
+    char text[64] = { 0 };
+    int fd = open("/sys/kernel/mm/transparent_hugepage/enabled", O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t n = read(fd, text, sizeof(text) - 1);
+    close(fd);
+    return n > 0 && !strstr(text, "[never]");
+}
+
+void mem_advise_huge(void *p, size_t n)
+{
+    if (forks_copy_small_pages())
+        (void)madvise(p, n, MADV_HUGEPAGE);
+}
+
+void mem_advise_small(void *p, size_t n)
+{
+    (void)madvise(p, n, MADV_NOHUGEPAGE);
 }
 
 void *mem_map(size_t n)
@@ -631,14 +675,43 @@ static void count_mapped(int64_t delta)
     atomic_fetch_add(&mapped_bytes, (size_t)delta);
 }
 
+static void *try_map(size_t n)
+{
+    return mem_try_map_aligned(n, n >= MEM_HUGE_PAGE ? MEM_HUGE_PAGE : mem_page_bytes());
+}
+
+static void *try_grow_by_copy(void *p, size_t from, size_t to)
+{
+    void *q = try_map(to);
+    if (q) {
+        memcpy(q, p, from);
+        mem_unmap(p, from);
+    }
+    return q;
+}
+
+/* A move between aligned addresses keeps huge pages whole, and it moves page tables instead of each of their entries.
+ *
+ * A failed mremap() may already have unmapped its target, which another thread could then own, so the target is never
+ * unmapped here. With a limit on the address space, where that failure is likely, the kernel chooses the address. */
+static void *try_grow(void *p, size_t from, size_t to)
+{
+    if (mremap(p, from, to, 0) != MAP_FAILED)
+        return p;
+    if (errno == EFAULT) /* Advice has split the range, and a forked child cannot join the parts again. */
+        return try_grow_by_copy(p, from, to);
+    void *target = mem_address_space_is_limited() ? NULL : try_map(to);
+    void *q = mremap(p, from, to, MREMAP_MAYMOVE | (target ? MREMAP_FIXED : 0), target);
+    return q == MAP_FAILED ? NULL : q;
+}
+
 void *mem_try_remap(void *p, size_t from, size_t to)
 {
     if (to > request_max || injected_failure())
         return NULL;
     will_take(to - from);
-    void *q = p ? mremap(p, from, to, MREMAP_MAYMOVE)
-                : mmap(NULL, to, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (q == MAP_FAILED)
+    void *q = p ? try_grow(p, from, to) : try_map(to);
+    if (!q)
         return NULL;
     count_mapped((int64_t)(to - from));
     atomic_fetch_add(&mapped_ever, to - from);

@@ -58,10 +58,17 @@ bool mem_address_space_is_limited(void);     /* by `ulimit -v` or `ulimit -d`; o
 void *mem_map(size_t n);
 void *mem_try_map_aligned(size_t n, size_t alignment); /* also uncounted, and without huge pages; may return NULL */
 void mem_unmap(void *p, size_t n);
+#define MEM_HUGE_PAGE ((size_t)2 * 1024 * 1024)
+/* Asks for transparent huge pages, from Linux 5.8 on. It applies to the first touch of each aligned MEM_HUGE_PAGE, and
+ * lets khugepaged fill those that are partly resident. The kernel splits a mapping where the advice changes. */
+void mem_advise_huge(void *p, size_t n);
+void mem_advise_small(void *p, size_t n); /* takes that advice back; existing huge pages stay */
+bool mem_huge_pages_are_enabled(void);    /* for memory with that advice; reads a file in /sys */
 /* Without the thread of mem_purge_aside, the call that frees a block of this size releases its pages. */
 #define MEM_REUSED_MAX 67108864
 /* Zeroed pages that count toward mem_used() and can grow without being copied. `p` is NULL for a new mapping. Returns
- * NULL, and keeps `p`, if there is no memory. */
+ * NULL, and keeps `p`, if there is no memory. They start with the advice for small pages. A new address for
+ * MEM_HUGE_PAGE bytes or more is aligned to that size, unless memory or address space is short. */
 void *mem_try_remap(void *p, size_t from, size_t to);
 void mem_unmap_uncounted(void *p, size_t n); /* frees them, like mem_free_uncounted */
 /* Stops counting `delta` bytes of such mappings toward mem_used(), or counts them again if it is negative. */

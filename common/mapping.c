@@ -3,7 +3,11 @@
  * A new mapping takes the start of a spare. The rest remains a spare, into which the mapping can grow without a system
  * call, and with which it merges again when it is freed. Adjacent ranges are joined only within one area, because
  * mremap() refuses a range that the kernel regards as two mappings. Each mapping and each spare holds a reference to
- * its area. */
+ * its area.
+ *
+ * New memory costs far less in huge pages, but one of them would make 2 MiB of a sparse bitmap resident. So only a
+ * range that will be filled gets the advice for huge pages, and it loses the advice before its mapping grows or becomes
+ * a spare. That also joins the parts into which the advice has split the kernel's mapping. */
 #include "common/mapping.h"
 
 #include <stdint.h>
@@ -148,10 +152,17 @@ static bool try_extend(struct mapping *m, struct spare *next, size_t size)
     return true;
 }
 
+static void end_advice(struct mapping *m)
+{
+    if (m->is_advised)
+        mem_advise_small(m->p, m->size);
+    m->is_advised = false;
+}
+
 bool mapping_try_new(struct mapping *ret, size_t size, enum mapping_use use)
 {
     struct spare *s = best_spare(size, use);
-    struct mapping m = { .p = s ? s->p : NULL, .area = s ? area_ref(s->area) : NULL };
+    struct mapping m = { .p = s ? s->p : NULL, .area = s ? area_ref(s->area) : NULL, .is_reused = s != NULL };
     if (!try_extend(&m, s, size ? size : 1)) {
         area_unref(m.area);
         return false;
@@ -165,6 +176,7 @@ bool mapping_try_grow(struct mapping *m, size_t size, enum mapping_use use)
 {
     if (size <= m->size)
         return true;
+    end_advice(m);
     struct spare *next = spare_after(m);
     return try_extend(m, next && is_usable(next, size - m->size, use) ? next : NULL, size);
 }
@@ -200,7 +212,7 @@ static bool may_keep(size_t bytes)
            !mem_address_space_is_limited();
 }
 
-void mapping_free(const struct mapping *m)
+void mapping_free(struct mapping *m)
 {
     mappings--;
     used_bytes -= m->size;
@@ -209,6 +221,7 @@ void mapping_free(const struct mapping *m)
         area_unref(m->area);
         return;
     }
+    end_advice(m);
     struct spare s = merged(m);
     mem_count_as_spare((int64_t)m->size);
     spares[spares_n++] = s;
@@ -228,6 +241,16 @@ void mapping_will_fill(struct mapping *m, size_t from, size_t to)
 {
     area_populate(m->area, m->p + from, m->p + to);
     mapping_will_write(m, from, to);
+}
+
+/* The last huge page would waste up to 2 MiB, so a mapping of new pages ends with small ones. A reused mapping can have
+ * resident pages after its data anyway, and small pages there would cause most of the faults in a full cache. */
+void mapping_will_fill_gradually(struct mapping *m, size_t n)
+{
+    size_t rest = m->is_reused ? -(uintptr_t)(m->p + n) % MEM_HUGE_PAGE : 0;
+    area_advise_huge(m->area, m->p, m->p + least(n + rest, m->size));
+    m->is_advised = true;
+    mapping_will_write(m, 0, n);
 }
 
 void mapping_zero(struct mapping *m, size_t from, size_t to)
@@ -250,12 +273,18 @@ void mapping_expire_spares(usec_t now)
     }
 }
 
+/* The rest of a split huge page would have to be faulted in again as small pages. */
+static size_t release_unit(const struct spare *s)
+{
+    return s->size % MEM_HUGE_PAGE == 0 && mem_huge_pages_are_enabled() ? MEM_HUGE_PAGE : mem_page_bytes();
+}
+
 size_t mapping_release_spares(size_t bytes)
 {
     while (spares_n && bytes) {
         struct spare *s = smallest_spare();
         size_t kept = s->size - least(s->size, bytes);
-        bytes -= least(release(s, kept - (kept % mem_page_bytes())), bytes);
+        bytes -= least(release(s, kept ? kept - (kept % release_unit(s)) : 0), bytes);
     }
     return bytes;
 }

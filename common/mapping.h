@@ -3,9 +3,9 @@
  * Touching a new page costs 10 to 100 times as much as writing to a resident one, so a freed mapping remains as a spare
  * for a few seconds, and new mappings are cut from the spares. Mappings count toward mem_used(), and spares do not.
  *
- * A mapping starts with undefined content. Its owner must announce every write with mapping_will_write or
- * mapping_will_fill, because mapping_zero skips all other pages, also for later owners. Only the event loop's thread
- * may call these functions. */
+ * A mapping starts with undefined content. Its owner must announce every write with one of the mapping_will_
+ * functions, because mapping_zero skips all other pages, also for later owners. Only the event loop's thread may call
+ * these functions. */
 #pragma once
 
 #include <stdbool.h>
@@ -22,6 +22,8 @@ struct mapping {
     char *p;
     size_t size;
     struct area *area;
+    bool is_reused;  /* It began as a spare. */
+    bool is_advised; /* A part of it may have the advice for huge pages. */
 };
 
 /* Decides which spare a mapping gets. */
@@ -34,15 +36,17 @@ enum mapping_use {
 /* These round the size up to whole pages. They return false, and change nothing, if there is no memory. */
 bool mapping_try_new(struct mapping *ret, size_t size, enum mapping_use);
 bool mapping_try_grow(struct mapping *, size_t size, enum mapping_use); /* may change the address */
-void mapping_free(const struct mapping *);
+void mapping_free(struct mapping *);
 size_t mapping_count(void); /* not including the spares */
 
 /* These take the offsets [from, to). */
 void mapping_will_write(struct mapping *, size_t from, size_t to);
 void mapping_will_fill(struct mapping *, size_t from, size_t to); /* also gets the pages at once */
 void mapping_zero(struct mapping *, size_t from, size_t to);      /* The bytes after the range become undefined. */
+/* For a new mapping whose first `n` bytes will all be written, possibly over many loop iterations. */
+void mapping_will_fill_gradually(struct mapping *, size_t n);
 
-/* Both pass spares to a background thread (free_later.h). */
+/* Both pass spares to a background thread (free_later.h). A release may be rounded up to whole huge pages. */
 void mapping_expire_spares(usec_t now);      /* does a bounded amount of work; call it several times per second */
 size_t mapping_release_spares(size_t bytes); /* returns how much of `bytes` they could not cover */
 

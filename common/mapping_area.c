@@ -8,6 +8,7 @@
 #include "common/assert.h"
 #include "common/bitset.h"
 #include "common/clock.h"
+#include "common/sizes.h"
 #include "common/work.h"
 
 #define PAGE      ((size_t)4096) /* The pages of the system may be larger. */
@@ -73,10 +74,45 @@ void area_mark_written(struct area *a, const char *from, const char *to)
     bitset_fill(a->written, pages_of(a, from, to), true);
 }
 
+/* Returns the size of the whole huge pages among the `n` bytes at `p`. */
+static size_t huge_part(char *p, size_t n, char **ret_start)
+{
+    size_t head = least(-(uintptr_t)p % MEM_HUGE_PAGE, n);
+    *ret_start = p + head;
+    return (n - head) / MEM_HUGE_PAGE * MEM_HUGE_PAGE;
+}
+
+/* The kernel joins the parts of a split mapping only if they share the bookkeeping for anonymous pages, which the first
+ * write creates. So a write comes first, and taking the advice back extends its bookkeeping to the whole area. */
+void area_advise_huge(const struct area *a, const char *from, const char *to)
+{
+    char *start;
+    size_t huge = huge_part(a->p + (from - a->p), (size_t)(to - from), &start);
+    if (!huge)
+        return;
+    mem_advise_huge(start, huge);
+    *(volatile char *)start = 0;
+    mem_advise_small(start, huge);
+    mem_advise_huge(start, huge);
+}
+
+/* The ends are written only after the parts have joined again; see area_advise_huge. */
+static void populate(char *p, size_t n)
+{
+    char *start;
+    size_t huge = huge_part(p, n, &start);
+    if (huge) {
+        mem_advise_huge(start, huge);
+        mem_populate(start, huge);
+        mem_advise_small(start, huge);
+    }
+    mem_populate(p, n);
+}
+
 void area_populate(const struct area *a, const char *from, const char *to)
 {
     for (struct bits rest = pages_of(a, from, to), run; next_run(a, &rest, false, &run);)
-        mem_populate(a->p + (run.from * PAGE), (run.to - run.from) * PAGE);
+        populate(a->p + (run.from * PAGE), (run.to - run.from) * PAGE);
 }
 
 /* Writing is usually the fastest way, and it spares the next owner the page faults. But a marked page can be absent, or

@@ -3,13 +3,10 @@
 
 #include <fcntl.h>
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/utsname.h>
 #include <unistd.h>
 
 #include "common/alloc.h"
@@ -121,42 +118,14 @@ void *chunk_try_map(void)
     return chunk;
 }
 
-/* Before Linux 5.8 the first write to a huge page after a fork copies all of it. */
-static bool forks_copy_small_pages(void)
-{
-    static atomic_int known; /* 1: yes, -1: no */
-    int k = atomic_load_explicit(&known, memory_order_relaxed);
-    if (k == 0) {
-        struct utsname name;
-        int major = 0, minor = 0;
-        (void)(uname(&name) == 0 && sscanf(name.release, "%d.%d", &major, &minor));
-        k = major > 5 || (major == 5 && minor >= 8) ? 1 : -1;
-        atomic_store_explicit(&known, k, memory_order_relaxed);
-    }
-    return k > 0;
-}
-
 void chunk_advise_huge(void *chunk)
 {
-    if (forks_copy_small_pages())
-        (void)madvise(chunk, CHUNK_BYTES, MADV_HUGEPAGE);
+    mem_advise_huge(chunk, CHUNK_BYTES);
 }
 
 void chunk_advise_small(void *chunk)
 {
-    (void)madvise(chunk, CHUNK_BYTES, MADV_NOHUGEPAGE);
-}
-
-/* MADV_COLLAPSE ignores this setting, but the administrator means it. */
-static bool huge_pages_are_enabled(void)
-{
-    char text[64] = { 0 };
-    int fd = open("/sys/kernel/mm/transparent_hugepage/enabled", O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t n = read(fd, text, sizeof(text) - 1);
-    close(fd);
-    return n > 0 && !strstr(text, "[never]");
+    mem_advise_small(chunk, CHUNK_BYTES);
 }
 
 static char *chunk_by_number(size_t number)
@@ -206,7 +175,7 @@ static void collapse(char *chunk)
 bool chunk_collapse(size_t number)
 {
     char *chunk = chunk_by_number(number);
-    if (!chunk || (number == 0 && !huge_pages_are_enabled()))
+    if (!chunk || (number == 0 && !mem_huge_pages_are_enabled())) /* MADV_COLLAPSE would ignore the setting. */
         return false;
     if (is_resident(chunk))
         collapse(chunk);

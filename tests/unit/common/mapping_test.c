@@ -1,11 +1,17 @@
-/* Mappings: the reuse and release of spares, and the zeroing of reused pages. */
+/* Mappings: the reuse and release of spares, huge pages, and the zeroing of reused pages. */
 #include "common/mapping.h"
 
 #include <criterion/criterion.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "common/alloc.h"
 #include "common/prng.h"
+#include "common/sizes.h"
 #include "common/work.h"
 #include "page_faults.h"
 
@@ -37,8 +43,8 @@ Test(mapping, a_spare_does_not_count_as_used)
 {
     (void)leave_spare(8 * MIB);
     cr_expect_lt(mem_used(), 4096);
-    cr_expect_eq(mapping_release_spares(3 * MIB), 0);
-    cr_expect_eq(mapping_release_spares(8 * MIB), 3 * MIB);
+    cr_expect_eq(mapping_release_spares(2 * MIB), 0);
+    cr_expect_eq(mapping_release_spares(8 * MIB), 2 * MIB);
     cr_expect_eq(mem_used(), 0);
 }
 
@@ -195,6 +201,131 @@ Test(mapping, a_failed_allocation_changes_nothing)
     cr_expect(m.size == MIB && is_reused(m, spare));
     cr_expect_eq(mapping_release_spares(5 * MIB), MIB);
     cr_expect_eq(mem_used(), 0);
+}
+
+static struct mapping filled(size_t size, size_t n)
+{
+    struct mapping m = new_mapping(size, MAPPING_FIXED);
+    mapping_will_fill_gradually(&m, n);
+    memset(m.p, 'x', n);
+    return m;
+}
+
+/* Returns how many bytes of the mapping have the advice for huge pages. */
+static size_t advised_bytes(const struct mapping *m)
+{
+    char line[512];
+    size_t bytes = 0, overlap = 0, start = (uintptr_t)m->p;
+    FILE *f = fopen("/proc/self/smaps", "re");
+    cr_assert_not_null(f);
+    while (fgets(line, sizeof line, f)) {
+        size_t from, to;
+        if (sscanf(line, "%zx-%zx ", &from, &to) == 2)
+            overlap = excess(least(to, start + m->size), from > start ? from : start);
+        else if (strncmp(line, "VmFlags:", 8) == 0 && strstr(line, " hg"))
+            bytes += overlap;
+    }
+    fclose(f);
+    return bytes;
+}
+
+static size_t resident_bytes(const struct mapping *m)
+{
+    static unsigned char pages[64 * MIB / 4096];
+    size_t bytes = 0, page = mem_page_bytes();
+    cr_assert(m->size / page <= sizeof pages && mincore(m->p, m->size, pages) == 0);
+    for (size_t i = 0; i < m->size / page; i++)
+        bytes += (pages[i] & 1) * page;
+    return bytes;
+}
+
+static void require_huge_pages(void)
+{
+    if (!mem_huge_pages_are_enabled())
+        cr_skip_test("no transparent huge pages");
+}
+
+/* Newer kernels align only the sizes that are multiples of a huge page. */
+Test(mapping, large_mappings_are_aligned_to_huge_pages_also_after_growth)
+{
+    struct mapping all[4];
+    for (size_t i = 0; i < 4; i++)
+        all[i] = new_mapping(3 * MIB, MAPPING_FIXED);
+    for (size_t i = 0; i < 4; i++) {
+        cr_expect_eq((uintptr_t)all[i].p % MEM_HUGE_PAGE, 0);
+        cr_assert(mapping_try_grow(&all[i], 21 * MIB, MAPPING_GROWING));
+        cr_expect_eq((uintptr_t)all[i].p % MEM_HUGE_PAGE, 0);
+    }
+    for (size_t i = 0; i < 4; i++)
+        mapping_free(&all[i]);
+}
+
+Test(mapping, the_last_huge_page_is_requested_only_for_a_reused_mapping)
+{
+    require_huge_pages();
+    struct mapping m = filled(12 * MIB, 9 * MIB);
+    cr_expect_eq(advised_bytes(&m), 8 * MIB);
+    cr_expect_eq(resident_bytes(&m), 9 * MIB);
+    mapping_free(&m);
+    m = filled(20 * MIB, 17 * MIB);
+    cr_expect_eq(advised_bytes(&m), 18 * MIB);
+    mapping_free(&m);
+}
+
+Test(mapping, a_bitmap_gets_small_pages_wherever_its_mapping_comes_from)
+{
+    for (int is_freed = 0; is_freed < 2; is_freed++) {
+        struct mapping m = new_mapping(16 * MIB, MAPPING_FIXED);
+        mapping_will_fill_gradually(&m, m.size); /* The data never arrives. */
+        if (is_freed) {
+            mapping_free(&m);
+            m = new_mapping(MIB, MAPPING_SPARSE);
+        }
+        cr_assert(mapping_try_grow(&m, 64 * MIB, MAPPING_SPARSE));
+        for (size_t at = 0; at < m.size; at += 4 * MIB)
+            m.p[at] = 1;
+        cr_expect_eq(advised_bytes(&m), 0);
+        cr_expect_lt(resident_bytes(&m), 4 * MIB);
+        mapping_free(&m);
+        (void)mapping_release_spares(SIZE_MAX);
+    }
+}
+
+/* A copy would make the unused end of the mapping resident. */
+Test(mapping, a_mapping_that_advice_has_split_grows_without_a_copy)
+{
+    struct mapping m = filled(12 * MIB, 9 * MIB);
+    cr_assert(mapping_try_grow(&m, 40 * MIB, MAPPING_GROWING));
+    cr_expect_eq(resident_bytes(&m), 9 * MIB);
+    mapping_will_fill(&m, 9 * MIB, 15 * MIB);
+    memset(m.p + (9 * MIB), 'x', 6 * MIB);
+    cr_assert(mapping_try_grow(&m, 64 * MIB, MAPPING_GROWING));
+    cr_expect_eq(resident_bytes(&m), 15 * MIB);
+    cr_expect_eq(advised_bytes(&m), 0);
+    mapping_free(&m);
+}
+
+Test(mapping, a_forked_child_can_grow_a_mapping_that_advice_has_split)
+{
+    struct mapping m = filled(12 * MIB, 9 * MIB);
+    pid_t child = fork();
+    if (child == 0)
+        _exit(!mapping_try_grow(&m, 40 * MIB, MAPPING_GROWING) || m.p[0] != 'x' || m.p[(9 * MIB) - 1] != 'x');
+    int status;
+    cr_assert_eq(waitpid(child, &status, 0), child);
+    cr_expect_eq(status, 0);
+    mapping_free(&m);
+}
+
+Test(mapping, a_release_is_rounded_up_only_with_huge_pages)
+{
+    require_huge_pages();
+    (void)leave_spare(8 * MIB);
+    cr_expect_eq(mapping_release_spares(MIB), 0);
+    cr_expect_eq(mem_spare_bytes(), 6 * MIB);
+    cr_assert_eq(prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0), 0);
+    cr_expect_eq(mapping_release_spares(MIB), 0);
+    cr_expect_eq(mem_spare_bytes(), 5 * MIB);
 }
 
 /* A bitmap in a mapping, and what it should contain. */
