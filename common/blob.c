@@ -133,8 +133,7 @@ static struct blob *mapped_new(size_t n, size_t cap)
     struct blob *b = in_mapping(cap, MAPPING_FIXED);
     if (!b)
         return NULL;
-    if (n <= AT_ONCE_MAX)
-        mapping_will_fill(mapping_of(b), 0, n);
+    mapping_will_fill_gradually(mapping_of(b), cap);
     mapping_will_write(mapping_of(b), 0, n == cap ? n : b->cap);
     b->n = n;
     return b;

@@ -18,7 +18,7 @@ BACKEND_INDEPENDENT = """
     composite_lines config_values defrag* doctor eviction expired_keys hash_fields history* liburing
     memory_bound memory_figures newer_commands newer_files old_files payloads renamed repair
     replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
-    data_edges generated_commands large_strings largest_values steady_memory cluster_moves
+    data_edges generated_commands huge_pages large_strings largest_values steady_memory cluster_moves
     acl cluster_routing data disk_full fixed_files guards migration_data newer_config observe power_loss relocation
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
     tool_options transactions""".split()
