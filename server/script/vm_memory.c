@@ -1,7 +1,10 @@
 /* Lua's allocator, and the pace of its garbage collector.
  *
  * The collector frees small objects in bursts, and scripts allocate the same sizes again soon. A bounded cache of free
- * blocks serves these requests without the general allocator. */
+ * blocks serves these requests without the general allocator.
+ *
+ * Large blocks are mostly copies of arguments and stored values. They come from the value heap, so that they share its
+ * free pages: a full cache has no room for a second set of them. */
 #include "common/alloc.h"
 #include "common/sanitize.h"
 #include "server/script/inner.h"
@@ -11,6 +14,7 @@ enum {
     STEP_BYTES = 1024,        /* fixed in Lua 5.1 */
     CACHED_MAX = WITH_ASAN ? 0 : GARBAGE_MIN * 3 / 2,
     SMALL_MAX = BLOCK_CLASSES * BLOCK_STEP,
+    LARGE_MIN = 16000,
 };
 
 /* One step of Lua's collector pays for STEP_BYTES of allocation, however much is owed. A function that builds a large
@@ -51,7 +55,7 @@ VM_INLINE void *take_cached(struct block_cache *cache, size_t class)
 static __attribute__((noinline)) void *take_new(struct block_cache *cache, size_t n)
 {
     if (n > SMALL_MAX)
-        return mem_try_alloc(n);
+        return n >= LARGE_MIN ? mem_try_alloc_value(n) : mem_try_alloc(n);
     if (cache->bytes > CACHED_MAX / 4 * 3)
         mem_free(take_cached(cache, cache->next_victim++ % BLOCK_CLASSES));
     return mem_try_alloc(WITH_ASAN ? n : size_of(class_of(n)));
@@ -84,7 +88,7 @@ void engine_drop_cached_blocks(struct engine *e)
 static __attribute__((noinline)) void *resize(struct block_cache *cache, void *p, size_t old, size_t n)
 {
     if (old > SMALL_MAX && n > SMALL_MAX)
-        return mem_try_realloc(p, n);
+        return n >= LARGE_MIN ? mem_try_realloc_value(p, n) : mem_try_realloc(p, n);
     if (class_of(old) == class_of(n) && !WITH_ASAN)
         return p;
     void *q = take(cache, n);
