@@ -28,8 +28,9 @@ struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to b
 struct blob *blob_copy_of(struct bytes);
 struct blob *blob_relocate(struct blob *); /* see relocate.h; a blob with other references stays */
 struct blob *blob_ref(struct blob *);
-/* For a second key with the same value. Compaction cannot move a shared blob, so this shares only large ones. */
-struct blob *blob_copy_or_ref(struct blob *);
+/* Whether several keys should share it. Compaction cannot move a shared blob, so they share only large ones. */
+bool blob_is_worth_sharing(const struct blob *);
+struct blob *blob_copy_or_ref(struct blob *); /* for a second key with the same value */
 void blob_unref(struct blob *);                  /* NULL is fine */
 /* Takes `b` and gives a blob that only the caller has, with room for `cap` bytes; content kept. NULL (b kept)
  * when memory is not to be had. */
@@ -45,6 +46,17 @@ struct blob *blob_try_extend(struct blob *b, struct blob_growth);
 struct blob *blob_try_extended_copy(struct bytes, struct blob_growth); /* the same for a new blob */
 /* Announces a write to the bytes [from, to). The other pages need no zeroing when they are reused. NULL is fine. */
 void blob_will_write(struct blob *, size_t from, size_t to);
+
+/* Where to look for the key that holds a blob. It is only a hint, so it may be wrong or outdated. */
+struct blob_owner {
+    uint64_t hash;
+    int db;
+};
+void blob_set_owner(struct blob *, struct blob_owner);
+bool blob_needs_owner(const struct blob *); /* It has room for the hint, but none has been set. */
+/* Moves other blobs so that the next one of `n` bytes needs no new pages, if that is cheaper. `relocate` must pass the
+ * blobs of that key to blob_relocate. */
+void blob_clear_gap(size_t n, void (*relocate)(void *ctx, struct blob_owner), void *ctx);
 
 size_t blob_allocated(const struct blob *); /* bytes of its header and its capacity */
 

@@ -127,6 +127,7 @@ void table_moved(struct table *); /* must be called after the struct itself was 
  * meanwhile. `visit` may not add or remove. */
 uint64_t table_scan(const struct table *, uint64_t cursor, void (*visit)(void *ctx, void *item),
                     void *ctx);
+uint64_t table_cursor_at(uint64_t hash); /* A scan from there first visits the items with this hash. */
 /* Each item equally likely; NULL when empty. */
 void *table_random(const struct table *, struct prng *);
 /* Items from a hash position on, which should be random in all its bits, from up to `buckets`

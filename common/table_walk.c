@@ -55,6 +55,11 @@ static unsigned scan_home(struct table_place p, uint32_t home, uint32_t from, ui
     return visited;
 }
 
+uint64_t table_cursor_at(uint64_t hash)
+{
+    return hash >> (64 - CURSOR_BITS);
+}
+
 uint64_t table_scan(const struct table *t, uint64_t cursor, void (*visit)(void *ctx, void *item),
                     void *ctx)
 {

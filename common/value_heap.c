@@ -22,35 +22,20 @@
 #include "common/alloc.h"
 #include "common/assert.h"
 #include "common/bitset.h"
-#include "common/list.h"
 #include "common/sizes.h"
+#include "common/value_heap_inner.h"
 
 enum {
-    GRAIN = 16,
-    LINE = 64,
-    PAGE_MIN = 4096,
     LISTED_LOG = 9, /* No request fits into a smaller gap, so it has only a struct block. */
-    REGION_LOG = 25,
-    STEPS_LOG = 5, /* bins per doubling of the size */
+    STEPS_LOG = 5,  /* bins per doubling of the size */
     TIER_BINS = (REGION_LOG - LISTED_LOG) << STEPS_LOG,
     GRADES = 16, /* of a zone's fullness */
 };
 
-#define REGION_BYTES ((size_t)1 << REGION_LOG)
-#define ZONE_BYTES   ((size_t)256 * 1024)
-#define ZONES        (REGION_BYTES / ZONE_BYTES)
-#define RELEASE_MAX  ((size_t)1024 * 1024) /* in one system call */
+#define RELEASE_MAX ((size_t)1024 * 1024) /* in one system call */
 
 enum tier { TIER_RESIDENT, TIER_COLD, TIER_DRAINING, TIERS };
 enum { BINS = TIERS * TIER_BINS };
-enum state { STATE_FREE, STATE_USED, STATE_USED_COLD };
-
-struct block {
-    uint32_t size : REGION_LOG;
-    uint32_t state : 32 - REGION_LOG;
-    uint32_t previous : REGION_LOG;   /* its size; 0 for the first block */
-    uint32_t slack : 32 - REGION_LOG; /* bytes behind the requested ones */
-};
 
 struct gap {
     struct block block;
@@ -68,18 +53,6 @@ struct legacy {
     struct list_node in_idle; /* holds the place of that gap */
 };
 
-struct zone {
-    uint32_t used, holes; /* bytes, including the headers */
-    bool is_draining;
-};
-
-struct region {
-    struct list_node all;
-    bool has_stale_bins; /* The plan has changed which zones drain. */
-    struct zone zones[ZONES];
-    uint64_t resident[REGION_BYTES / PAGE_MIN / 64]; /* All pages but the cold ones have their bit set. */
-} __attribute__((aligned(LINE)));
-
 STATIC_ASSERT(sizeof(struct block) + VALUE_HEAP_PREFIX == LINE, "an aligned block starts on a cache line");
 STATIC_ASSERT(sizeof(struct region) + sizeof(struct gap) <= PAGE_MIN, "a new region has one resident page");
 STATIC_ASSERT(VALUE_HEAP_MIN >= 1 << LISTED_LOG, "all gaps that can be used are listed");
@@ -93,11 +66,18 @@ static unsigned page_log;
 static usec_t last_trim;
 static size_t recently_claimed; /* bytes of cold pages, since the last call of value_heap_growth */
 
+static size_t large_size; /* about that of the largest recent block above VALUE_HEAP_SMALL_MAX */
+static struct value_heap_news news;
+
+/* The addresses [from, to). */
+struct range {
+    const char *from, *to;
+};
+
 static struct {
-    size_t size;   /* about that of the largest recent block above VALUE_HEAP_SMALL_MAX */
-    bool is_new;   /* Such a block has been allocated since the last call of value_heap_clearing_begin. */
-    size_t wanted; /* the size for which a gap is being cleared, or 0 */
-} large;
+    struct block *block; /* The one that is to move now, or NULL. It is the only one that drains meanwhile. */
+    struct range window;
+} clearing;
 
 static struct {
     enum { PLAN_DONE, PLAN_COUNT, PLAN_MARK, PLAN_RELIST } pass;
@@ -108,16 +88,6 @@ static struct {
 } plan;
 
 /* ---- addresses and pages ---- */
-
-static size_t offset_of(const void *p)
-{
-    return (uintptr_t)p % REGION_BYTES;
-}
-
-static struct region *region_of(const void *p)
-{
-    return (struct region *)((char *)p - offset_of(p));
-}
 
 static struct zone *zone_of(const struct block *b)
 {
@@ -132,21 +102,6 @@ static struct block *block_of(const void *p)
 static struct block *first_of(struct region *r)
 {
     return (struct block *)(r + 1);
-}
-
-static struct block *next_of(const struct block *b)
-{
-    return offset_of(b) + b->size == REGION_BYTES ? NULL : (struct block *)((char *)b + b->size);
-}
-
-static struct block *previous_of(const struct block *b)
-{
-    return b->previous ? (struct block *)((char *)b - b->previous) : NULL;
-}
-
-static bool is_gap(const struct block *b)
-{
-    return b && b->state == STATE_FREE;
 }
 
 static size_t pages_for(size_t bytes)
@@ -315,39 +270,43 @@ static void remove_region(struct region *r)
 
 /* ---- blocks ---- */
 
-static size_t alignment_for(size_t n)
-{
-    return n >= VALUE_HEAP_ALIGNED_MIN ? LINE : GRAIN;
-}
-
-static size_t size_for(size_t n)
-{
-    return (sizeof(struct block) + n + alignment_for(n) - 1) & ~(alignment_for(n) - 1);
-}
-
 /* Returns the bytes that must be skipped in a gap to align a block of `n`. */
 static size_t lead_in(const struct block *gap, size_t n)
 {
     return -(uintptr_t)gap & (alignment_for(n) - 1);
 }
 
-static bool starts_resident(const struct block *b, size_t bytes)
+static size_t resident_bytes(const struct block *gap, size_t most)
 {
-    struct bits pages = { offset_of(b) >> page_log, pages_for(offset_of(b) + bytes) };
-    return bitset_find(region_of(b)->resident, pages, false) == pages.to;
+    struct bits pages = { offset_of(gap) >> page_log, pages_for(offset_of(gap) + most) };
+    return least(excess(bitset_find(region_of(gap)->resident, pages, false) << page_log, offset_of(gap)), most);
+}
+
+size_t gap_resident_bytes(const struct block *gap)
+{
+    return resident_bytes(gap, gap->size);
+}
+
+static struct range range_of(const struct block *first, const struct block *last)
+{
+    return (struct range){ (const char *)first, (const char *)last + last->size };
+}
+
+static bool is_inside(const struct block *b, struct range r)
+{
+    return (uintptr_t)b >= (uintptr_t)r.from && (uintptr_t)b < (uintptr_t)r.to;
 }
 
 struct search {
     size_t n;
-    const struct block *moving; /* the block that needs another place, or NULL; its neighbors are left alone */
+    struct range avoided; /* empty, unless a block is being moved away from there */
     bool needs_resident;
 };
 
 static inline bool suits(const struct block *gap, struct search s)
 {
     size_t size = lead_in(gap, s.n) + size_for(s.n);
-    return gap->size >= size && !(s.moving && (gap == previous_of(s.moving) || gap == next_of(s.moving))) &&
-           (!s.needs_resident || starts_resident(gap, size));
+    return gap->size >= size && !is_inside(gap, s.avoided) && (!s.needs_resident || resident_bytes(gap, size) == size);
 }
 
 /* Returns the smallest gap that suits, or NULL. It tries only the first few gaps of each bin. */
@@ -367,20 +326,22 @@ static inline struct block *find_in_tier(enum tier tier, struct search s)
     return NULL;
 }
 
-/* For a large block, it is worth searching the gaps that have cold pages for one that does not start with them. */
-static struct block *find_resident_gap(size_t n, const struct block *moving)
+/* For a large block, it is worth searching the other tiers for a gap that does not start with cold pages. */
+static struct block *find_resident_gap(size_t n, struct range avoided)
 {
-    struct block *b = find_in_tier(TIER_RESIDENT, (struct search){ n, moving, false });
-    if (b || n <= VALUE_HEAP_SMALL_MAX || totals.idle < n / 2)
+    struct block *b = find_in_tier(TIER_RESIDENT, (struct search){ n, avoided, false });
+    if (b || (n <= VALUE_HEAP_SMALL_MAX && !clearing.block) || totals.idle < n / 2)
         return b;
-    return find_in_tier(TIER_COLD, (struct search){ n, moving, true });
+    for (enum tier tier = TIER_COLD; !b && tier < TIERS; tier++)
+        b = find_in_tier(tier, (struct search){ n, avoided, true });
+    return b;
 }
 
-static struct block *find_gap(size_t n, const struct block *moving)
+static struct block *find_gap(size_t n, struct range avoided)
 {
-    struct block *b = find_resident_gap(n, moving);
-    for (enum tier tier = TIER_COLD; !b && tier <= (moving ? TIER_COLD : TIER_DRAINING); tier++)
-        b = find_in_tier(tier, (struct search){ n, moving, false });
+    struct block *b = find_resident_gap(n, avoided);
+    for (enum tier tier = TIER_COLD; !b && tier <= (avoided.from ? TIER_COLD : TIER_DRAINING); tier++)
+        b = find_in_tier(tier, (struct search){ n, avoided, false });
     return b;
 }
 
@@ -429,35 +390,39 @@ static void uncount(const struct block *b)
     totals.metadata -= b->size - n;
 }
 
-static void *alloc_block(size_t n, const struct block *moving)
+/* Skips the bytes that align a block of `n` in `b`, which is not counted anywhere. Returns the rest. */
+static struct block *align(struct block *b, size_t n)
 {
-    ASSERT(n >= VALUE_HEAP_MIN && n <= VALUE_HEAP_MAX);
-    struct block *b = find_gap(n, moving);
-    b = b ? b : add_region();
-    if (!b)
-        return NULL;
-    struct legacy l = { 0 };
-    remove_gap(b, &l);
-    if (lead_in(b, n)) {
-        struct block *lead = b;
-        b = split(lead, lead_in(lead, n));
-        add_gap(lead, &(struct legacy){ 0 });
-    }
-    return use(b, n, &l);
+    if (!lead_in(b, n))
+        return b;
+    struct block *rest = split(b, lead_in(b, n));
+    add_gap(b, &(struct legacy){ 0 });
+    return rest;
 }
 
-static void note_large_block(size_t n)
+static void *alloc_in(struct block *gap, size_t n)
 {
-    enum { DECAY = 1024 };
-    large.size = n > large.size ? n : large.size - ((large.size - n) / DECAY);
-    large.is_new = true;
+    struct legacy l = { 0 };
+    remove_gap(gap, &l);
+    return use(align(gap, n), n, &l);
+}
+
+static void *alloc_block(size_t n, struct range avoided)
+{
+    ASSERT(n >= VALUE_HEAP_MIN && n <= VALUE_HEAP_MAX);
+    struct block *gap = find_gap(n, avoided);
+    gap = gap ? gap : add_region();
+    return gap ? alloc_in(gap, n) : NULL;
 }
 
 void *value_heap_try_alloc(size_t n)
 {
-    if (n > VALUE_HEAP_SMALL_MAX)
-        note_large_block(n);
-    return alloc_block(n, NULL);
+    enum { DECAY = 1024 };
+    if (n > VALUE_HEAP_SMALL_MAX) {
+        large_size = n > large_size ? n : large_size - ((large_size - n) / DECAY);
+        news = (struct value_heap_news){ news.blocks + 1, n };
+    }
+    return alloc_block(n, (struct range){ 0 });
 }
 
 bool value_heap_try_resize(void *p, size_t n)
@@ -473,20 +438,26 @@ bool value_heap_try_resize(void *p, size_t n)
     return true;
 }
 
-void value_heap_free(void *p)
+/* Merges a block with the gaps on both sides. The result is not counted anywhere, and its bytes are unchanged. */
+static struct block *dissolve(struct block *b, struct legacy *l)
 {
-    struct block *b = block_of(p), *previous = previous_of(b);
-    struct legacy l = { .idle_pages = b->size >> page_log };
+    struct block *previous = previous_of(b);
     uncount(b);
     zone_of(b)->is_draining &= zone_of(b)->used > 0;
     b->state = STATE_FREE;
-    absorb_next_gap(b, &l);
-    if (is_gap(previous)) {
-        remove_gap(previous, &l);
-        join_next(previous);
-        b = previous;
-    }
-    add_gap(b, &l);
+    b->is_movable = false;
+    absorb_next_gap(b, l);
+    if (!is_gap(previous))
+        return b;
+    remove_gap(previous, l);
+    join_next(previous);
+    return previous;
+}
+
+void value_heap_free(void *p)
+{
+    struct legacy l = { .idle_pages = block_of(p)->size >> page_log };
+    add_gap(dissolve(block_of(p), &l), &l);
     end_legacy(&l);
 }
 
@@ -598,52 +569,134 @@ bool value_heap_plan_step(size_t *ret_bytes)
     return plan.pass == PLAN_DONE;
 }
 
-bool value_heap_clearing_begin(void)
-{
-    bool is_due = large.is_new && totals.idle > large.size + (large.size / 4) && !find_resident_gap(large.size, NULL);
-    large.is_new = false;
-    large.wanted = is_due ? large.size : 0;
-    return is_due;
-}
-
-bool value_heap_is_clearing(void)
-{
-    return large.wanted != 0;
-}
-
-void value_heap_clearing_end(void)
-{
-    large.wanted = 0;
-}
-
-/* Whether the block can move to other resident pages, and would leave the gap that is wanted. */
-static bool is_in_the_way(const struct block *b)
-{
-    const struct block *first = is_gap(previous_of(b)) ? previous_of(b) : b;
-    const struct block *last = is_gap(next_of(b)) ? next_of(b) : b;
-    size_t room = offset_of(last) + last->size - offset_of(first), needed = size_for(large.wanted) + LINE;
-    return room >= needed && starts_resident(first, needed) && find_resident_gap(value_heap_size(b + 1), b);
-}
-
 /* The holes around a larger block are small in comparison, so a plan does not move it. */
 bool value_heap_is_draining(const void *p)
 {
     const struct block *b = block_of(p);
-    return (b->size <= VALUE_HEAP_SMALL_MAX && zone_of(b)->is_draining) || (large.wanted && is_in_the_way(b));
+    return clearing.block ? b == clearing.block : b->size <= VALUE_HEAP_SMALL_MAX && zone_of(b)->is_draining;
+}
+
+/* `copy` is a new block of the same size. */
+static void *move_to(void *copy, void *p)
+{
+    memcpy(copy, p, value_heap_size(p));
+    block_of(copy)->is_movable = block_of(p)->is_movable;
+    value_heap_free(p);
+    return copy;
+}
+
+static void *move_for_plan(void *p)
+{
+    struct block *b = block_of(p);
+    struct range neighbors = range_of(previous_of(b) ? previous_of(b) : b, next_of(b) ? next_of(b) : b);
+    void *copy = alloc_block(value_heap_size(p), neighbors);
+    if (!copy)
+        return p;
+    size_t active = totals.active;
+    (void)move_to(copy, p);
+    totals.drained += active - totals.active;
+    return copy;
+}
+
+/* ---- clearing a gap ----
+ * The blocks of a window are handled from left to right. Each one moves to a resident gap outside of the window or, if
+ * there is none, slides to the start of the gap in front of it. Either way, the free bytes gather behind it. */
+
+void value_heap_set_movable(void *p)
+{
+    block_of(p)->is_movable = true;
+}
+
+bool value_heap_is_movable(const void *p)
+{
+    return block_of(p)->is_movable;
+}
+
+struct value_heap_news value_heap_take_news(void)
+{
+    struct value_heap_news taken = news;
+    news.blocks = 0;
+    return taken;
+}
+
+/* The block must follow a gap. */
+static void *slide(void *p)
+{
+    size_t n = value_heap_size(p);
+    struct legacy l = { 0 };
+    struct block *b = align(dissolve(block_of(p), &l), n);
+    memmove(b + 1, p, n);
+    b->is_movable = true;
+    return use(b, n, &l);
+}
+
+static void *move_for_clearing(void *p)
+{
+    size_t n = value_heap_size(p);
+    struct block *gap = find_resident_gap(n, clearing.window), *previous = previous_of(block_of(p));
+    clearing.block = NULL;
+    if (gap)
+        return move_to(alloc_in(gap, n), p);
+    return is_gap(previous) && previous->size >= LINE ? slide(p) : p;
 }
 
 void *value_heap_move(void *p)
 {
-    size_t n = value_heap_size(p);
-    void *copy = alloc_block(n, block_of(p));
-    if (!copy)
-        return p;
-    memcpy(copy, p, n);
-    size_t active = totals.active;
-    value_heap_free(p);
-    totals.drained += active - totals.active;
-    value_heap_clearing_end();
-    return copy;
+    return block_of(p) == clearing.block ? move_for_clearing(p) : move_for_plan(p);
+}
+
+/* Adds the largest gaps of a tier that start with at least `bytes_min` resident bytes. */
+static void add_largest_gaps(struct window_request *r, enum tier tier, size_t bytes_min)
+{
+    enum { EXAMINED_MAX = 32 };
+    size_t first = tier * (size_t)TIER_BINS, end = r->gaps_n + (WINDOW_GAPS_MAX / TIERS), examined = 0;
+    for (size_t bin = first + TIER_BINS; bin-- > first + bin_for(bytes_min);) {
+        if (!bitset_get(has_gaps, bin))
+            continue;
+        LIST_EACH(&bins[bin], node) {
+            struct block *gap = &LIST_ITEM(node, struct gap, in_bin)->block;
+            if (gap_resident_bytes(gap) >= bytes_min)
+                r->gaps[r->gaps_n++] = gap;
+            if (r->gaps_n == end || ++examined == EXAMINED_MAX)
+                return;
+        }
+    }
+}
+
+/* Returns the first block from `b` on that is not a gap, or NULL. */
+static struct block *skip_gap(struct block *b)
+{
+    return is_gap(b) ? next_of(b) : b;
+}
+
+static void clear_window(struct window w, const struct value_heap_mover *mover)
+{
+    clearing.window = range_of(w.first, w.last);
+    for (struct block *b = skip_gap(w.first), *next; b && is_inside(b, clearing.window); b = next) {
+        next = skip_gap(next_of(b));
+        clearing.block = b;
+        mover->move(mover->ctx, b + 1);
+        if (clearing.block) { /* Its owner was not found. */
+            b->is_movable = false;
+            break;
+        }
+    }
+    clearing.block = NULL;
+}
+
+void value_heap_clear_gap(size_t n, const struct value_heap_mover *mover)
+{
+    enum { ATTEMPTS = 2, GAP_SHARE_MIN = 64 };
+    ASSERT(n > VALUE_HEAP_SMALL_MAX && n <= VALUE_HEAP_MAX);
+    for (int i = 0; i < ATTEMPTS && totals.idle >= n && !find_resident_gap(n, (struct range){ 0 }); i++) {
+        struct window_request request = { .bytes = size_for(n) + LINE, .can_move = mover->can_move };
+        for (enum tier tier = TIER_RESIDENT; tier < TIERS; tier++)
+            add_largest_gaps(&request, tier, n / GAP_SHARE_MIN);
+        struct window w;
+        if (!window_find(&request, &w))
+            return;
+        clear_window(w, mover);
+    }
 }
 
 /* ---- free pages ---- */
@@ -720,7 +773,7 @@ bool value_heap_trim(usec_t now)
     last_trim = now;
     size_t others = mem_used_without(totals.used);
     /* Large blocks often come and go in turn with a mapping, as when one is appended to the other. */
-    bool has_surplus = totals.idle > KEPT_MIN + (2 * large.size) + (totals.used / KEPT_SHARE);
+    bool has_surplus = totals.idle > KEPT_MIN + (2 * large_size) + (totals.used / KEPT_SHARE);
     if (!has_surplus || (others < level && now >= level_until)) {
         level = others;
         level_until = now + VALUE_HEAP_IDLE_US;

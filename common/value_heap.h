@@ -44,14 +44,30 @@ bool value_heap_plan_step(size_t *ret_bytes); /* Returns true at the end; *ret_b
 bool value_heap_is_draining(const void *p);
 void *value_heap_move(void *p); /* Returns a copy and frees the block, or returns `p` if there is no better place. */
 
-/* If blocks are large in comparison with the heap, its idle pages are often split into gaps that are all too small for
- * the next one. Moving one block is cheaper than releasing those pages and getting new ones.
- *
- * The first function returns true if that is the case, at most once for each large block that is allocated. The blocks
- * that are in the way then count as draining, until one of them has moved or the caller gives up. */
-bool value_heap_clearing_begin(void);
-bool value_heap_is_clearing(void);
-void value_heap_clearing_end(void);
+/* ---- clearing a gap ----
+ * If blocks are large in comparison with the heap, its idle pages are often split into gaps that are all too small for
+ * the next one. Moving a few blocks is cheaper than releasing those pages and getting new ones. */
+
+/* Says that the mover can find the owner of this block. The mark is removed when it fails to. */
+void value_heap_set_movable(void *p);
+bool value_heap_is_movable(const void *p);
+
+struct value_heap_mover {
+    bool (*can_move)(const void *p); /* for a marked block, at this moment */
+    /* Has the owner relocate its blocks (relocate.h), of which only `p` is draining. It must not free any block. */
+    void (*move)(void *ctx, void *p);
+    void *ctx;
+};
+
+/* Tries to make a resident gap for a block of `n` bytes, above VALUE_HEAP_SMALL_MAX, unless there is one. It copies at
+ * most six times as many bytes, and usually less than `n`. */
+void value_heap_clear_gap(size_t n, const struct value_heap_mover *);
+
+/* The blocks above VALUE_HEAP_SMALL_MAX that have been allocated since the last call. */
+struct value_heap_news {
+    size_t blocks, last_size;
+};
+struct value_heap_news value_heap_take_news(void);
 
 /* ---- free pages ---- */
 

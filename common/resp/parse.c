@@ -220,12 +220,14 @@ static enum resp_status parse_bulk_header(struct resp_parser *ps, struct frame *
 }
 
 /* A large bulk whose end is not here: give it a blob and let the rest come straight in. */
-static enum resp_status begin_big(struct resp_parser *ps, struct frame *f)
+static enum resp_status begin_big(struct resp_parser *ps, struct frame *f, const struct resp_limits *limits)
 {
     size_t n = (size_t)ps->bulk_len;
     size_t have = f->in.n - f->pos;
     if (have > n)
         have = n; /* only (part of) the CRLF is missing */
+    if (limits->before_big)
+        limits->before_big(limits->ctx, n);
     struct blob *b = blob_try_new(n, n);
     if (!b)
         return fail(ps, "ERR Protocol error: insufficient memory for a bulk of this length");
@@ -239,7 +241,7 @@ static enum resp_status begin_big(struct resp_parser *ps, struct frame *f)
 }
 
 /* The bytes (and CRLF) of the bulk under way. RESP_COMMAND: argument added. */
-static enum resp_status parse_bulk_body(struct resp_parser *ps, struct frame *f)
+static enum resp_status parse_bulk_body(struct resp_parser *ps, struct frame *f, const struct resp_limits *limits)
 {
     size_t n = (size_t)ps->bulk_len;
     if (ps->big) {
@@ -254,7 +256,7 @@ static enum resp_status parse_bulk_body(struct resp_parser *ps, struct frame *f)
         f->pos += 2;
     } else {
         if (f->in.n - f->pos < n + 2)
-            return n >= RESP_BIG_MIN ? begin_big(ps, f) : RESP_MORE;
+            return n >= RESP_BIG_MIN ? begin_big(ps, f, limits) : RESP_MORE;
         if (!add_arg(ps, f, f->pos, n))
             return fail_for_memory(ps);
         f->pos += n + 2;
@@ -305,7 +307,7 @@ static enum resp_status parse_multibulk(struct resp_parser *ps, struct frame *f,
         if (ps->bulk_len < 0)
             st = parse_bulk_header(ps, f, limits);
         if (st == RESP_COMMAND)
-            st = parse_bulk_body(ps, f);
+            st = parse_bulk_body(ps, f, limits);
         if (st == RESP_COMMAND)
             continue;
         if (st == RESP_MORE && !save_frame(ps, f))

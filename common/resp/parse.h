@@ -31,6 +31,8 @@ extern const char resp_error_tls[];
 struct resp_limits {
     size_t bulk_max;    /* proto-max-bulk-len */
     bool authenticated; /* small limits otherwise */
+    void (*before_big)(void *ctx, size_t n); /* if not NULL, is called before a large bulk gets its blob */
+    void *ctx;
 };
 
 struct resp_command {

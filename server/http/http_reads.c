@@ -165,7 +165,7 @@ static void run(struct http_conn *c, struct acl_user *user, struct command_entry
     client_scripted_begin(as, 3);
     c->http->ran = true;
     if (gates_pass(n, as, cmd, argc, argv, NULL, &slot))
-        dispatch_call_scripted(node_dispatch(n), as, as, cmd, argc, argv, CALL_UNHEARD);
+        dispatch_call_scripted(node_dispatch(n), as, as, cmd, argc, argv, NULL, CALL_UNHEARD);
     answer_reply(c, client_scripted_reply(as), now);
     as->conn = NULL;
     client_free_scripted(as);

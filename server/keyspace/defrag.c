@@ -8,20 +8,27 @@
 
 #define STEP_BYTES ((uint64_t)256 * 1024)
 
-static void relocate_value(struct db *db, struct entry *e, bool is_step_over)
+/* Does one step for a collection. Returns true if the value is finished. */
+static bool relocate_value(struct entry *e, struct value_position *at)
 {
-    struct defrag_round *round = &db->ks->defrag;
     if (head_form(e) == FORM_BLOB) {
         struct blob *b = blob_relocate(entry_blob(e));
         if (b != entry_blob(e))
             memcpy(value_at(e), (const void *)&b, sizeof(struct blob *));
-        return;
+        return true;
     }
     struct value_ref value = entry_collection(e);
-    struct value_position at = { 0 };
-    bool done = !is_step_over && value_ops(head_type(e))->relocate(&value, &at);
+    bool done = value_ops(head_type(e))->relocate(&value, at);
     entry_set_collection(e, value);
-    if (!done)
+    return done;
+}
+
+static void begin_value(struct db *db, struct entry *e, bool is_step_over)
+{
+    struct defrag_round *round = &db->ks->defrag;
+    struct value_position at = { 0 };
+    bool waits = is_step_over && head_form(e) != FORM_BLOB;
+    if (waits || !relocate_value(e, &at))
         round->large[round->large_n++] = (struct defrag_large){ entry_hash(db, e), e, head_type(e), at };
 }
 
@@ -37,7 +44,7 @@ static void move_entries(void *ctx, void **items, unsigned n)
         struct relocate_stats before = relocate_stats();
         struct entry *e = items[i] = entry_relocate(items[i]);
         if (entry_has_pointer(e))
-            relocate_value(db, e, before.heap_bytes >= end);
+            begin_value(db, e, before.heap_bytes >= end);
         bool moved = relocate_stats().moved != before.moved;
         db->ks->stats.defrag_key_hits += moved;
         db->ks->stats.defrag_key_misses += !moved;
@@ -52,10 +59,7 @@ static bool continue_large(struct db *db, struct defrag_large *large)
     struct table_at at;
     if (!table_try_locate(t, hash, large->entry, &at) || head_type(large->entry) != large->type)
         return true;
-    struct value_ref value = entry_collection(large->entry);
-    bool done = value_ops(large->type)->relocate(&value, &large->at);
-    entry_set_collection(large->entry, value);
-    return done;
+    return relocate_value(large->entry, &large->at);
 }
 
 /* Visits the next keys. Returns true after the last ones of the database. */
@@ -99,6 +103,13 @@ void ks_defrag_rewind(struct keyspace *ks)
     ks->defrag = (struct defrag_round){ 0 };
 }
 
+static void count_since(struct keyspace *ks, struct relocate_stats before)
+{
+    struct relocate_stats after = relocate_stats();
+    ks->stats.defrag_hits += after.moved - before.moved;
+    ks->stats.defrag_misses += after.kept - before.kept;
+}
+
 bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
     struct relocate_stats before = relocate_stats();
@@ -107,8 +118,42 @@ bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget
     do
         over = continue_round(ks);
     while (!over && clock_us() < end);
-    struct relocate_stats after = relocate_stats();
-    ks->stats.defrag_hits += after.moved - before.moved;
-    ks->stats.defrag_misses += after.kept - before.kept;
+    count_since(ks, before);
     return over;
+}
+
+/* ---- clearing a gap (common/blob.h) ---- */
+
+void ks_suggest_owner(const struct db *db, struct bytes key, struct blob *b)
+{
+    if (blob_needs_owner(b))
+        blob_set_owner(b, (struct blob_owner){ db_hash(db, key), db->id });
+}
+
+struct owner_search {
+    const struct db *db;
+    uint64_t hash;
+};
+
+static void relocate_if_owner(void *ctx, void *item)
+{
+    const struct owner_search *search = ctx;
+    if (entry_has_pointer(item) && entry_hash(search->db, item) == search->hash)
+        (void)relocate_value(item, &(struct value_position){ 0 });
+}
+
+static void relocate_owner(void *ctx, struct blob_owner owner)
+{
+    const struct keyspace *ks = ctx;
+    struct owner_search search = { &ks->dbs[owner.db], owner.hash };
+    const struct table *t = db_table(search.db, &owner.hash);
+    (void)table_scan(t, table_cursor_at(owner.hash), relocate_if_owner, &search);
+}
+
+void ks_clear_gap(struct keyspace *ks, size_t n)
+{
+    struct relocate_stats before = relocate_stats();
+    relocate_set_scope(RELOCATE_SLABS);
+    blob_clear_gap(n, relocate_owner, ks);
+    count_since(ks, before);
 }

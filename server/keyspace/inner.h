@@ -319,6 +319,13 @@ static inline bool own_matters(const struct db *db)
 }
 
 /* ---- evict.c ---- */
+/* Lets ks_clear_gap find the entry of a large string. */
+static inline void db_own_blob(const struct db *db, uint64_t hash, const struct entry *e)
+{
+    if (__builtin_expect(head_form(e) == FORM_BLOB, 0))
+        blob_set_owner(entry_blob(e), (struct blob_owner){ hash, db->id });
+}
+
 static inline uint64_t entry_hash(const struct db *db, const struct entry *e)
 {
     return db_hash(db, key_of(e));

@@ -199,6 +199,7 @@ struct entry *db_add(struct db *db, uint64_t hash, struct entry *e)
     } else {
         table_insert(&db->table, &entry_kind, hash, e, due_of(e, expire));
     }
+    db_own_blob(db, hash, e);
     db->ks->keys++;
     db_note_filled(db);
     if (expire != NO_EXPIRE)
@@ -418,8 +419,10 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
         entry_free_all(ks, e, how);
         e = new;
     }
-    if (!weighs_the_same)
+    if (!weighs_the_same) {
         db_weigh(db, at.table, e, 1);
+        db_own_blob(db, hash, e);
+    }
     if (old != expire)
         db_count_expire(db, old, expire);
     if (own_matters(db) && !(flags & KS_KEEP_TTL))

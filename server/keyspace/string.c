@@ -76,12 +76,14 @@ static struct entry *extend_blob(struct entry *e, size_t n, size_t filled, char 
 static struct entry *extend(struct db *db, struct bytes key, size_t n, size_t filled, char **ret_p)
 {
     struct key_at at;
-    struct entry *e = db_find_present(db, db_hash(db, key), key, &at);
+    uint64_t hash = db_hash(db, key);
+    struct entry *e = db_find_present(db, hash, key, &at);
     ASSERT(!e || head_type(e) == TYPE_STRING);
     if (e && entry_blob(e)) {
         db_weigh(db, at.table, e, -1);
         struct entry *grown_e = extend_blob(e, n, filled, ret_p);
         db_weigh(db, at.table, e, 1);
+        db_own_blob(db, hash, e);
         return grown_e;
     }
 

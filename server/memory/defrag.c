@@ -29,6 +29,7 @@
 #include "server/memory/footprint.h"
 #include "server/memory/memory.h"
 #include "server/request/scripting.h"
+#include "server/request/upcalls.h"
 
 enum {
     SLICE_US = 500,    /* of background work */
@@ -99,6 +100,7 @@ struct defrag {
     bool is_close;  /* to the bound, including free pages */
     size_t surplus; /* bytes that are to be released regardless of time */
     bool is_borrowing; /* see release_idle */
+    size_t announced, guesses; /* see guess_next_value */
     usec_t debt, paid_in_turn;
 };
 
@@ -451,25 +453,37 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
         d->next_look += d->charged_to - growth;
 }
 
-/* Visits the next keys in search of a value whose move leaves a gap for the next large one. It continues where the last
- * search ended, so it has seen all keys only when it reaches their end for the second time. */
-static void clear_gap(struct defrag *d)
+static void clear_gap(struct defrag *d, size_t bytes)
 {
-    enum { STEPS_MAX = 32 };
-    if (!value_heap_clearing_begin())
+    if (d->is_borrowing && may_move(d))
+        ks_clear_gap(node_keyspace(d->node), bytes);
+}
+
+void node_expect_value(struct node *n, size_t bytes)
+{
+    node_defrag(n)->announced++;
+    clear_gap(node_defrag(n), bytes);
+}
+
+/* Commands and scripts also allocate large blocks, but no value can move while they run. As long as they do, each large
+ * block is taken to announce another one of its size. */
+static void guess_next_value(struct defrag *d)
+{
+    enum { GUESSES = 16 };
+    struct value_heap_news news = value_heap_take_news();
+    if (news.blocks == 0)
         return;
-    relocate_set_scope(RELOCATE_SLABS);
-    for (int i = 0, ends = 0; i < STEPS_MAX && ends < 2 && value_heap_is_clearing(); i++)
-        ends += ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, 0);
-    value_heap_clearing_end();
+    d->guesses = news.blocks > d->announced ? GUESSES : excess(d->guesses, 1);
+    d->announced = 0;
+    if (d->guesses)
+        clear_gap(d, news.last_size);
 }
 
 void defrag_keep_up(struct defrag *d)
 {
     enum { GROWTH_MIN = 32 * 1024 };
     slab_yield_to_heap();
-    if (d->is_borrowing && d->stage == STAGE_NONE && may_move(d))
-        clear_gap(d);
+    guess_next_value(d);
     uint64_t growth = footprint_growth_bound();
     if (growth - d->charged_to >= GROWTH_MIN || d->debt)
         catch_up(d, growth);

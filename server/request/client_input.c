@@ -105,6 +105,11 @@ static void refuse_http(struct client *c)
     client_close(c);
 }
 
+static void expect_big(void *node, size_t n)
+{
+    node_expect_value(node, n);
+}
+
 static void receive_big(struct client *c)
 {
     enum { EARLY_EVICTION_SHARE = 16 };
@@ -153,7 +158,7 @@ static bool takes_short_path(const struct client *c, const struct resp_limits *l
 static size_t parse(struct client *c, struct bytes in)
 {
     struct dispatch *d = node_dispatch(c->node);
-    struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true };
+    struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true, expect_big, c->node };
     size_t pos = 0;
     while (pos < in.n) {
         if (takes_short_path(c, &limits)) {

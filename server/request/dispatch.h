@@ -36,7 +36,7 @@ void dispatch_call_again(struct client *, struct command_entry *, struct kept *)
 
 /* As dispatch_call, for a script: `inner` has the reply. What it reads and changes counts as the caller's doing. */
 void dispatch_call_scripted(struct dispatch *, struct client *caller, struct client *inner, struct command_entry *,
-                            int argc, struct bytes *argv, unsigned flags);
+                            int argc, struct bytes *argv, struct blob **blobs, unsigned flags);
 int dispatch_slot(const struct dispatch *); /* in a cluster: that of the request that runs; -1: none */
 /* Who has the command run that runs now: its client, or that of the script. NULL: none runs. */
 struct client *dispatch_actor(const struct dispatch *);

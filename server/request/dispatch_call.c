@@ -283,10 +283,15 @@ static struct blob **hold_blobs(struct call *c)
     return held;
 }
 
-static void let_blobs_go(struct dispatch *d, struct blob **held, int n)
+/* A hash or list may have kept an argument. Its key is then the first argument. */
+static void let_blobs_go(struct dispatch *d, const struct call *c, struct blob **held)
 {
-    for (int i = 0; i < n; i++)
+    bool may_keep = c->cmd->row->flags & CMD_WRITE && c->argc > 2 && !held[1];
+    for (int i = 0; i < c->argc; i++) {
+        if (held[i] && may_keep)
+            ks_suggest_owner(c->db, c->argv[1], held[i]);
         blob_unref(held[i]);
+    }
     d->ticks = 0;
 }
 
@@ -353,7 +358,7 @@ static inline __attribute__((always_inline)) void run_handler_as(struct dispatch
     if (outer)
         dispatch_retarget(d);
     if (__builtin_expect(held != NULL, 0))
-        let_blobs_go(d, held, c->argc);
+        let_blobs_go(d, c, held);
 }
 
 static void run_handler(struct dispatch *d, struct call *c)
@@ -426,7 +431,7 @@ void dispatch_call_again(struct client *client, struct command_entry *cmd, struc
 }
 
 void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct client *inner, struct command_entry *cmd,
-                            int argc, struct bytes *argv, unsigned flags)
+                            int argc, struct bytes *argv, struct blob **blobs, unsigned flags)
 {
     bool no_touch = caller->flags & CLIENT_NO_TOUCH;
     uint64_t errors = d->inner_errors; /* the script may catch those of its commands */
@@ -437,7 +442,7 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
     d->scripted_for = caller;
     if (no_touch)
         ks_set_touch(d->ks, false);
-    struct call c = dispatch_make_call(d, inner, cmd, argc, argv, NULL,
+    struct call c = dispatch_make_call(d, inner, cmd, argc, argv, blobs,
                                        flags | CALL_SCRIPTED | CALL_DENY_BLOCKING, bytes_of(NULL, 0));
     struct arena_mark scratch = arena_mark(c.arena);
     if (d->slot < 0 && node_served(d->node))

@@ -282,6 +282,33 @@ static bool forbidden(struct scripting *s, struct command_entry *cmd, int argc, 
     return is;
 }
 
+/* Returns the blob of the caller's first argument that has the same length and ending, if all bytes are equal. */
+static struct blob *blob_equal_to(const struct call *caller, struct bytes s)
+{
+    enum { ENDING = 64, ARGUMENTS_MAX = 64 };
+    for (int i = 0; s.n >= RESP_BIG_MIN && i < caller->argc && i < ARGUMENTS_MAX; i++) {
+        struct blob *b = caller->blobs[i];
+        if (b && b->n == s.n && memcmp(b->data + s.n - ENDING, s.p + s.n - ENDING, ENDING) == 0)
+            return blob_is_worth_sharing(b) && bytes_eq(blob_bytes(b), s) ? b : NULL;
+    }
+    return NULL;
+}
+
+/* Scripts often store one of their own arguments unchanged. A large one then needs no second copy. The result borrows
+ * the caller's references, which is safe because no command of a script waits or is queued. */
+static __attribute__((noinline)) struct blob **share_blobs(const struct call *caller, int n, const struct bytes *argv)
+{
+    struct blob **blobs = NULL;
+    for (int i = 0; i < n; i++) {
+        struct blob *b = blob_equal_to(caller, argv[i]);
+        if (!b)
+            continue;
+        blobs = blobs ? blobs : mem_zalloc((size_t)n * sizeof(struct blob *));
+        blobs[i] = b;
+    }
+    return blobs;
+}
+
 /* The statistics have its errors at once, whatever becomes of them in the script. */
 static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
@@ -309,7 +336,11 @@ static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc
         unsigned unheard = s->caller->flags & CALL_UNHEARD;
         unheard |= s->repl & SCRIPT_REPL_AOF ? 0 : CALL_HIDE_FROM_LOG;
         unheard |= s->repl & SCRIPT_REPL_REPLICA ? 0 : CALL_HIDE_FROM_REPLICAS;
-        dispatch_call_scripted(d, s->caller->client, inner, cmd, argc, argv, unheard);
+        bool may_share = s->caller->blobs && cmd->row->flags & CMD_WRITE;
+        struct blob **blobs = may_share ? share_blobs(s->caller, argc, argv) : NULL;
+        dispatch_call_scripted(d, s->caller->client, inner, cmd, argc, argv, blobs, unheard);
+        if (blobs)
+            mem_free((void *)blobs);
     }
     struct bytes reply = client_scripted_reply(inner);
     *ret_counted = reply.n && reply.p[0] == '-';

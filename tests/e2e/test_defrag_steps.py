@@ -207,30 +207,6 @@ def set_at_once(clients, values, pause=0):
     assert [c.read() for c in clients] == [b"OK"] * len(clients)
 
 
-@pytest.mark.parametrize("clients_n", [1, 4])
-def test_a_full_cache_of_few_large_values_moves_them_instead_of_getting_new_pages(start, clients_n):
-    limit, rng, sizes = 32 * MB, random.Random(1), {}
-    s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
-    empty = resident(s)
-
-    def value_of(key):
-        return b"%08d" % int(key) * sizes.setdefault(int(key), rng.randint(50000, 1000000) // 8)
-
-    def write(keys):
-        for i in range(0, len(keys), clients_n):
-            set_at_once(clients, [(key, value_of(key)) for key in keys[i:i + clients_n]])
-
-    with contextlib.ExitStack() as stack:
-        clients = [stack.enter_context(s.raw()) for _ in range(clients_n)]
-        write(range(400))
-        faults = page_faults(s)
-        write(range(400, 1200))
-        assert (page_faults(s) - faults) * 4096 < 800 * 525000 / 20
-        assert peak_resident(s) - empty <= 1.25 * limit
-        keys = clients[0].cmd("KEYS", "*")
-        assert len(keys) > 40 and all(clients[0].cmd("GET", key) in (value_of(key), None) for key in keys)
-
-
 def test_values_that_are_still_arriving_make_room_for_themselves(start):
     limit, size = 32 * MB, 500000
     s = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])

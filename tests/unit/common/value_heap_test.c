@@ -16,6 +16,7 @@ enum { SLOTS = 40000 };
 static struct slot {
     char *p;
     size_t n;
+    bool is_pinned, is_lost; /* Its owner refuses to move it, or cannot be found. */
 } slots[SLOTS];
 static struct prng prng;
 
@@ -37,7 +38,7 @@ static void fill(size_t i, char *p, size_t n)
         cr_assert_fail("a bad block for %zu bytes", n);
     if (n >= VALUE_HEAP_ALIGNED_MIN && ((uintptr_t)p + VALUE_HEAP_PREFIX) % 64)
         cr_assert_fail("%zu bytes are not aligned", n);
-    slots[i] = (struct slot){ memset(p, (char)i, n), n };
+    slots[i] = (struct slot){ .p = memset(p, (char)i, n), .n = n };
 }
 
 static void check(size_t i, size_t n)
@@ -65,6 +66,50 @@ static void move_if_draining(size_t i)
 {
     if (slots[i].p && value_heap_is_draining(slots[i].p))
         slots[i].p = value_heap_move(slots[i].p);
+}
+
+static size_t copied, owners_n;
+
+static struct slot *owner_of(const void *p)
+{
+    struct slot *s = slots;
+    while (s < slots + owners_n && s->p != p)
+        s++;
+    if (s == slots + owners_n)
+        cr_assert_fail("a block without an owner is marked as movable");
+    return s;
+}
+
+static bool can_move(const void *p)
+{
+    return !owner_of(p)->is_pinned;
+}
+
+static void move_by_owner(void *ctx, void *p)
+{
+    (void)ctx;
+    struct slot *s = owner_of(p);
+    if (s->is_pinned || !value_heap_is_draining(p))
+        cr_assert_fail("a block must not move");
+    if (s->is_lost)
+        return;
+    s->p = value_heap_move(p);
+    copied += s->n;
+}
+
+/* Returns the number of bytes that were copied. Only the first `slots_n` slots may be in use. */
+static size_t clear_gap(size_t n, size_t slots_n)
+{
+    copied = 0;
+    owners_n = slots_n;
+    value_heap_clear_gap(n, &(struct value_heap_mover){ can_move, move_by_owner, NULL });
+    return copied;
+}
+
+static void put_movable(size_t i, size_t n)
+{
+    put(i, n);
+    value_heap_set_movable(slots[i].p);
 }
 
 static void drop_all(void)
@@ -98,8 +143,14 @@ static void random_step(size_t slots_n, size_t largest)
 {
     size_t i = prng_below(&prng, slots_n), n = between(VALUE_HEAP_MIN, prng_below(&prng, 50) ? 12000 : largest), bytes;
     uint64_t action = prng_below(&prng, 1000);
-    if (action < 400) {
+    if (action < 20) {
         put(i, n);
+    } else if (action < 400) {
+        put_movable(i, n);
+        slots[i].is_pinned = action < 25;
+        slots[i].is_lost = action > 395;
+    } else if (action < 402) {
+        (void)clear_gap(between(VALUE_HEAP_SMALL_MAX + 1, action % 2 ? 200000 : largest), 6000);
     } else if (action < 700) {
         drop(i);
     } else if (action < 800) {
@@ -184,25 +235,60 @@ Test(value_heap, a_large_block_takes_the_resident_start_of_a_gap_with_cold_pages
     cr_assert_eq(slots[0].p, gap);
 }
 
-Test(value_heap, one_move_clears_a_resident_gap_for_the_next_large_block)
+enum { ROW = 13, MEDIUM = 300000 };
+
+/* Lays out blocks of MEDIUM bytes, with gaps of `gap` bytes between them. They have the even slots. */
+static void lay_out_row(size_t gap)
 {
-    enum { COUNT = 12, SMALL = 300000, LARGE = 800000 };
-    for (size_t i = 0; i < COUNT; i++)
-        put(i, SMALL);
-    put(COUNT, LARGE);
-    for (size_t i = 0; i < COUNT; i += 2)
+    for (size_t i = 0; i < ROW; i++)
+        put_movable(i, i % 2 ? gap : MEDIUM);
+    for (size_t i = 1; i < ROW; i += 2)
         drop(i);
-    cr_assert(value_heap_clearing_begin());
-    unsigned moves = 0;
-    for (size_t i = 1; i < COUNT; i += 2) {
-        moves += value_heap_is_draining(slots[i].p);
-        move_if_draining(i);
-    }
-    cr_assert_eq(moves, 1);
-    cr_assert_not(value_heap_is_clearing());
-    cr_assert_not(value_heap_clearing_begin());
-    put(0, LARGE);
-    cr_assert_not(value_heap_is_cold(slots[0].p));
+}
+
+static bool fits_resident_pages(size_t n)
+{
+    put(ROW, n);
+    return !value_heap_is_cold(slots[ROW].p);
+}
+
+Test(value_heap, clearing_moves_a_block_to_another_gap)
+{
+    lay_out_row(MEDIUM + 1000);
+    cr_assert_eq(clear_gap(800000, ROW), MEDIUM);
+    cr_assert_eq(clear_gap(800000, ROW), 0);
+    cr_assert(fits_resident_pages(800000));
+    drop_all();
+}
+
+Test(value_heap, clearing_slides_the_blocks_that_fit_no_other_gap)
+{
+    lay_out_row(200000);
+    cr_assert_eq(clear_gap(550000, ROW), (size_t)2 * MEDIUM);
+    cr_assert(fits_resident_pages(550000));
+    drop_all();
+}
+
+Test(value_heap, clearing_copies_nothing_if_that_costs_more_than_new_pages)
+{
+    lay_out_row(30000);
+    cr_assert_eq(clear_gap(140000, ROW), 0);
+    cr_assert_not(fits_resident_pages(140000));
+}
+
+Test(value_heap, clearing_avoids_pinned_blocks_and_forgets_those_without_an_owner)
+{
+    lay_out_row(MEDIUM + 1000);
+    for (size_t i = 0; i < ROW; i += 2)
+        slots[i].is_pinned = i != 6;
+    slots[6].is_lost = true;
+    cr_assert_eq(clear_gap(800000, ROW), 0);
+    cr_assert_not(value_heap_is_movable(slots[6].p));
+    cr_assert_not(value_heap_is_draining(slots[6].p));
+    slots[8].is_pinned = false;
+    cr_assert_eq(clear_gap(800000, ROW), MEDIUM);
+    cr_assert(value_heap_is_movable(slots[8].p));
+    cr_assert(fits_resident_pages(800000));
     drop_all();
 }
 

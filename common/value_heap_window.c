@@ -1,0 +1,93 @@
+/* Chooses the part of the value heap in which value_heap_clear_gap joins gaps. It changes nothing.
+ *
+ * The search predicts what clearing would do with each block: move it to another gap, which frees its bytes, or slide
+ * it, which only carries the free bytes along. Its time does not depend on the size of the heap. */
+#include "common/value_heap_inner.h"
+
+enum {
+    STARTS_PER_GAP = 6,
+    BLOCK_COST = 4096, /* Finding the owner of a block takes about as long as copying this many bytes. */
+    COST_FACTOR = 3,   /* Copying more than this many times the wanted size is no faster than getting new pages. */
+};
+
+struct target {
+    const struct block *gap;
+    size_t room; /* resident bytes that no block is going to take */
+    bool is_taken;
+};
+
+struct targets {
+    struct target all[WINDOW_GAPS_MAX];
+    size_t n;
+};
+
+static bool is_taken(const struct targets *ts, const struct block *gap)
+{
+    for (const struct target *t = ts->all; t < ts->all + ts->n; t++) {
+        if (t->gap == gap)
+            return t->is_taken;
+    }
+    return false;
+}
+
+/* Reserves the closest fit for `b` outside of the window that reaches from `first` to the gap behind `b`. */
+static bool try_reserve(struct targets *ts, const struct block *first, const struct block *b)
+{
+    size_t size = (size_t)b->size + LINE;
+    struct target *best = NULL;
+    for (struct target *t = ts->all; t < ts->all + ts->n; t++) {
+        bool is_outside = (uintptr_t)t->gap < (uintptr_t)first || (uintptr_t)t->gap > (uintptr_t)b + b->size;
+        if (is_outside && t->room >= size && (!best || t->room < best->room))
+            best = t;
+    }
+    if (best) {
+        best->room -= size;
+        best->is_taken = true;
+    }
+    return best != NULL;
+}
+
+/* Returns the last block of the window that starts at `first`, and lowers *cost to the cost of that window. Returns
+ * NULL if there is no cheaper one. */
+static struct block *try_window(const struct window_request *r, struct targets ts, struct block *first, size_t *cost)
+{
+    size_t freed = 0, spent = 0;
+    for (struct block *b = first; b; b = next_of(b)) {
+        bool is_wall = false;
+        if (is_gap(b)) {
+            size_t resident = is_taken(&ts, b) ? 0 : gap_resident_bytes(b);
+            freed += resident;
+            is_wall = resident < b->size;
+        } else {
+            spent += (size_t)b->size + BLOCK_COST;
+            if (spent >= *cost || !b->is_movable || !r->can_move(b + 1))
+                return NULL;
+            freed += try_reserve(&ts, first, b) ? b->size : 0;
+        }
+        if (freed >= r->bytes) {
+            *cost = spent;
+            return is_gap(next_of(b)) ? next_of(b) : b;
+        }
+        if (is_wall)
+            return NULL;
+    }
+    return NULL;
+}
+
+bool window_find(const struct window_request *r, struct window *ret)
+{
+    struct targets ts = { .n = r->gaps_n };
+    for (size_t i = 0; i < r->gaps_n; i++)
+        ts.all[i] = (struct target){ .gap = r->gaps[i], .room = gap_resident_bytes(r->gaps[i]) };
+    size_t cost = COST_FACTOR * r->bytes;
+    *ret = (struct window){ 0 };
+    for (size_t i = 0; i < r->gaps_n; i++) {
+        struct block *first = r->gaps[i];
+        for (int starts = 0; first && starts < STARTS_PER_GAP; starts++, first = previous_of(first)) {
+            struct block *last = is_gap(previous_of(first)) ? NULL : try_window(r, ts, first, &cost);
+            if (last)
+                *ret = (struct window){ first, last };
+        }
+    }
+    return ret->first != NULL;
+}

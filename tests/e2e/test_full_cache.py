@@ -1,0 +1,128 @@
+"""A full cache of few large values moves them instead of getting new pages, and every value survives that."""
+
+import contextlib
+import random
+
+import pytest
+
+from harness import Error, encode, free_port, wait_until
+from replication_harness import FAST, caught_up
+from test_defrag import MB, peak_resident, resident
+from test_defrag_steps import page_faults
+
+pytestmark = pytest.mark.ouro_only
+SIZES = (50000, 1000000)
+SET_SCRIPT = "return redis.call('SET', KEYS[1], ARGV[1])"
+
+
+def cache(limit):
+    return ["--save", "", "--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"]
+
+
+def value_of(key):
+    return b"%08d" % int(key) * (random.Random(int(key)).randint(*SIZES) // 8)
+
+
+def with_small_keys(key, value):
+    return ["MSET", key, value] + [word for i in range(100) for word in (f"small:{key}:{i}", "v" * 100)]
+
+
+# For each kind, the command that stores a value and the one that reads it.
+KINDS = {
+    "string": (lambda key, value: ["SET", key, value], lambda key: ["GET", key]),
+    "small keys too": (with_small_keys, lambda key: ["GET", key]),
+    "hash": (lambda key, value: ["HSET", key, "f", value], lambda key: ["HGET", key, "f"]),
+    "list": (lambda key, value: ["RPUSH", key, value], lambda key: ["LINDEX", key, 0]),
+    "script": (lambda key, value: ["EVAL", SET_SCRIPT, 1, key, value], lambda key: ["GET", key]),
+}
+
+
+def write(clients, kind, keys):
+    """Every client announces its value before any of them finishes."""
+    for i in range(0, len(keys), len(clients)):
+        requests = [encode(KINDS[kind][0](key, value_of(key))) for key in keys[i:i + len(clients)]]
+        for c, request in zip(clients, requests):
+            c.send(request[:200])
+        for c, request in zip(clients, requests):
+            c.send(request[200:])
+        assert not any(isinstance(c.read(), Error) for c in clients)
+
+
+def check_values(c, kind):
+    keys = c.cmd("KEYS", "[0-9]*")
+    assert len(keys) > 15
+    for key in keys:
+        assert c.cmd(*KINDS[kind][1](key)) in (value_of(key), None), key
+
+
+def check_page_reuse(s, kind, limit, clients_n, share):
+    """At most one of `share` written pages may be new."""
+    empty = resident(s)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(s.raw()) for _ in range(clients_n)]
+        write(clients, kind, range(200))
+        faults = page_faults(s)
+        write(clients, kind, range(200, 800))
+        assert (page_faults(s) - faults) * 4096 < 600 * sum(SIZES) / 2 / share
+        assert peak_resident(s) - empty <= 1.25 * limit
+        check_values(clients[0], kind)
+
+
+@pytest.mark.parametrize(("kind", "limit", "clients_n", "share"), [
+    ("string", 32 * MB, 1, 30), ("string", 16 * MB, 4, 30), ("hash", 16 * MB, 4, 30), ("list", 16 * MB, 4, 30),
+    ("small keys too", 32 * MB, 1, 20), ("script", 32 * MB, 1, 8),
+])
+def test_the_allocator_reuses_its_pages(start, kind, limit, clients_n, share):
+    check_page_reuse(start(cache(limit)), kind, limit, clients_n, share)
+
+
+def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
+    s = start(cache(20 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
+    with s.raw() as c:
+        c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        wait_until(lambda: b"cluster_state:ok" in c.cmd("CLUSTER", "INFO"))
+    check_page_reuse(s, "string", 20 * MB, 4, 20)
+
+
+def test_values_survive_while_they_are_sent_renamed_swapped_and_flushed(start):
+    s, rng = start(cache(16 * MB)), random.Random(1)
+    with s.raw() as c, s.raw(rcvbuf=4096) as slow:
+        for first in range(0, 400, 20):
+            write([c], "string", range(first, first + 1))
+            slow.send(encode(["GET", first]))
+            write([c], "string", range(first + 1, first + 20))
+            c.cmd("RENAME", first + 19, "renamed")
+            c.cmd("RENAME", "renamed", first + 19)
+            for key in c.cmd("KEYS", "*"):
+                assert c.cmd("GET", key) in (value_of(key), None), key
+            c.cmd(*rng.choice([["SWAPDB", 0, 1], ["FLUSHDB", "ASYNC"], ["PING"], ["PING"], ["PING"]]))
+            assert slow.read() in (value_of(first), None)
+
+
+def test_a_script_that_stores_its_argument_stores_exactly_what_it_passed(start):
+    script = """
+        local v = ARGV[1]
+        redis.call('MSET', 'same', v, 'changed', 'x' .. v:sub(2), 'other', ARGV[2], 'grown', v)
+        redis.call('APPEND', 'grown', '!')
+        redis.call('SETRANGE', 'other', 0, 'y')
+        redis.call('HSET', 'hash', 'f', v)
+        redis.call('RPUSH', 'list', v, ARGV[2])
+        return redis.call('BLPOP', 'list', 0)[2] == v"""
+    master = start(FAST)
+    replica = start(FAST + ["--replicaof", "127.0.0.1", master.port])
+    caught_up(master, replica)
+    a, b = b"a" + b"v" * 300000, b"b" + b"v" * 300000
+    with master.raw() as c:
+        assert c.cmd("EVAL", script, 0, a, b) == 1
+    caught_up(master, replica)
+    for s in master, replica:
+        with s.raw() as c:
+            assert c.cmd("MGET", "same", "changed", "other", "grown") == [a, b"x" + a[1:], b"y" + a[1:], a + b"!"]
+            assert c.cmd("HGET", "hash", "f") == a and c.cmd("LRANGE", "list", 0, -1) == [b]
+
+
+def test_a_script_stores_a_large_argument_without_a_copy_for_each_key(server):
+    with server.raw() as c:
+        before = int(server.info("memory")["used_memory"])
+        assert c.cmd("EVAL", "for i = 1, 20 do redis.call('SET', i, ARGV[1]) end return 1", 0, b"v" * MB) == 1
+        assert int(server.info("memory")["used_memory"]) - before < 5 * MB
