@@ -5,9 +5,9 @@
  * large blob starts on a cache line, which vector instructions need for their full speed.
  *
  * The data of a blob above BLOB_HEAP_MAX is a mapping (mapping.h), because the general allocator would copy hundreds of
- * megabytes for one APPEND. So is that of a blob that grows beyond GROWING_MAX, and of a smaller bitmap with a large
- * gap, because a mapping needs no zeroing. The kernel limits the number of mappings. Blobs beyond that limit use the
- * heap, and a background thread frees the large ones (free_later.h). With a limit on the address space, the same
+ * megabytes for one APPEND. So is that of a blob that keeps growing beyond GROWING_MAX, and of a smaller bitmap with a
+ * large gap, because a mapping needs no zeroing. The kernel limits the number of mappings. Blobs beyond that limit use
+ * the heap, and a background thread frees the large ones (free_later.h). With a limit on the address space, the same
  * applies to all blobs below MEM_REUSED_MAX. */
 #include "common/blob.h"
 
@@ -285,16 +285,24 @@ static bool try_grow_mapping(struct blob *b, size_t cap, size_t gap)
     return true;
 }
 
+/* A value that is set as a whole and grows only a little stays in the value heap, if that has free pages for it. In a
+ * mapping, it could not leave its pages to the value that replaces it. */
 static bool stays_in_heap(const struct blob *b, size_t cap, size_t gap)
 {
-    return b->home == (cap > BLOB_HEAP_MAX ? HOME_HEAP_APART : HOME_HEAP) && !wants_mapping(cap, gap, true);
+    enum { OCCASIONAL_GROWTHS = 3 };
+    bool wants_growing = b->growths >= OCCASIONAL_GROWTHS || value_heap_stats().idle < cap;
+    return b->home == (cap > BLOB_HEAP_MAX ? HOME_HEAP_APART : HOME_HEAP) && !wants_mapping(cap, gap, wants_growing);
 }
 
 static struct blob *try_grow_in_heap(struct blob *b, size_t cap)
 {
     if (b->home == HOME_HEAP) {
         b = mem_try_realloc_value(b, header_bytes(HOME_HEAP) + cap);
-        return b ? in_one_block(b, HOME_HEAP, b->n, mem_usable(b)) : NULL;
+        if (!b)
+            return NULL;
+        uint16_t growths = b->growths < UINT16_MAX ? b->growths + 1 : UINT16_MAX;
+        in_one_block(b, HOME_HEAP, b->n, mem_usable(b))->growths = growths;
+        return b;
     }
     size_t bytes = rounded(cap);
     char *data = mem_try_realloc(b->data, bytes);
@@ -361,7 +369,9 @@ static void lengthen(struct blob *b, struct blob_growth g)
 struct blob *blob_try_extend(struct blob *b, struct blob_growth g)
 {
     ASSERT(b->n <= g.n && g.filled <= g.n && g.n <= g.cap);
-    b = try_own(b, g.cap, gap_of(b->n, g));
+    /* Spare room alone does not take a blob out of the value heap. */
+    size_t cap = b->home == HOME_HEAP && g.n <= BLOB_HEAP_MAX ? least(g.cap, BLOB_HEAP_MAX) : g.cap;
+    b = try_own(b, cap, gap_of(b->n, g));
     if (b && g.n > b->n)
         lengthen(b, g);
     return b;

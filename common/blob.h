@@ -14,7 +14,8 @@
 
 struct blob {
     uint32_t refs;
-    uint32_t home; /* where its memory comes from; see blob.c */
+    uint16_t home;    /* where its memory comes from; see blob.c */
+    uint16_t growths; /* how often its capacity has grown in the heap */
     size_t n;   /* bytes in use */
     size_t cap; /* bytes at `data` */
     char *data;
@@ -38,7 +39,7 @@ struct blob *blob_writable(struct blob *b, size_t cap);
 
 struct blob_growth {
     size_t n;      /* the new length */
-    size_t cap;    /* the least capacity */
+    size_t cap;    /* the capacity that is wanted; the blob may get less, but at least `n` */
     size_t filled; /* The caller will write the last `filled` bytes. The other new bytes become zero. */
 };
 /* Like blob_writable, but it also lengthens the blob, and the caller must announce each write with blob_will_write. */

@@ -155,3 +155,19 @@ def test_the_allocators_keep_their_pages_while_megabytes_are_appended_to_new_key
     with server.raw() as c:
         faults_of(5)
         assert faults_of(40) * 4096 < 8 * len(piece)
+
+
+@pytest.mark.parametrize(("sizes", "tail"), [((500000, 1500000), 200000), ((1000000, 3000000), 100000)])
+def test_the_allocators_keep_their_pages_while_large_values_are_replaced_and_appended_to(start, sizes, tail):
+    server, rng, data = start(["--save", ""]), random.Random(1), b"v" * sizes[1]
+
+    def faults_of(rounds):
+        before = page_faults(server)
+        for _ in range(rounds):
+            assert c.cmd("SET", rng.randrange(16), data[:rng.randint(*sizes)]) == b"OK"
+            assert c.cmd("APPEND", rng.randrange(16), data[:tail]) >= tail
+        return page_faults(server) - before
+
+    with server.raw() as c:
+        faults_of(300)
+        assert faults_of(400) * 4096 < 400 * sum(sizes) / 2 / 15
