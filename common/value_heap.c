@@ -771,7 +771,7 @@ bool value_heap_trim(usec_t now)
     static size_t level; /* the size of the other allocators, without the growth that nothing has been released for */
     static usec_t level_until;
     last_trim = now;
-    size_t others = mem_used_without(totals.used);
+    size_t others = mem_used_without(totals.used) + mem_spare_bytes(); /* Reusing a spare takes no new pages. */
     /* Large blocks often come and go in turn with a mapping, as when one is appended to the other. */
     bool has_surplus = totals.idle > KEPT_MIN + (2 * large_size) + (totals.used / KEPT_SHARE);
     if (!has_surplus || (others < level && now >= level_until)) {

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/alloc.h"
+#include "common/mapping.h"
 #include "common/prng.h"
 #include "common/sanitize.h"
 #include "page_faults.h"
@@ -359,6 +360,23 @@ Test(value_heap, idle_pages_are_released_as_the_other_allocators_grow)
     trim_all(2);
     cr_expect_eq(value_heap_stats().idle, idle - (8 * MIB));
     mem_free(other);
+}
+
+Test(value_heap, idle_pages_stay_when_a_mapping_reuses_a_spare)
+{
+    struct mapping m;
+    cr_assert(mapping_try_new(&m, 8 * MIB, MAPPING_FIXED));
+    mapping_free(&m);
+    trim_all(1);
+    for (size_t i = 0; i < 16; i++)
+        put(i, MIB);
+    trim_all(1);
+    drop_all();
+    size_t idle = value_heap_stats().idle;
+    cr_assert(mapping_try_new(&m, 8 * MIB, MAPPING_FIXED));
+    trim_all(2);
+    cr_expect_eq(value_heap_stats().idle, idle);
+    mapping_free(&m);
 }
 
 Test(value_heap, a_block_keeps_its_bytes_as_it_grows_into_and_out_of_the_heap)
