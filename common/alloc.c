@@ -467,6 +467,8 @@ static __attribute__((noinline)) void *alloc_counted(size_t n, enum kind kind)
     void *p = suits_value_heap(n, kind) ? value_heap_try_alloc(n) : NULL;
     if (p) {
         mem_account((int64_t)n);
+        if (n >= large_blocks.min && value_heap_is_cold(p))
+            large_blocks.make_way(0); /* The value heap counts the new pages already, but they are still untouched. */
         return p;
     }
     will_take(n);

@@ -77,8 +77,8 @@ size_t mem_spare_bytes(void); /* the sum of those deltas */
 bool mem_try_reuse(size_t n); /* Reusing spare bytes is a try_ allocation, which tests can make fail. */
 size_t mem_page_bytes(void); /* of the system's pages: not 4 KiB everywhere */
 
-/* Has the main thread call `make_way` before it takes `min` bytes or more for one block or mapping, unless the block
- * comes from the value heap. NULL turns that off. */
+/* Has the main thread call `make_way` before it touches new pages for a block or mapping of `min` bytes or more. The
+ * argument is the part of them that no statistic includes yet. NULL turns that off. */
 void mem_before_large_blocks(size_t min, void (*make_way)(size_t bytes));
 
 /* Fails the n-th try_ allocation from now on (0 = never): fault injection for tests. */

@@ -22,6 +22,8 @@
 #include "common/value_heap.h"
 
 STATIC_ASSERT(sizeof(struct blob) + BLOB_SLAB_MAX == (size_t)SLAB_LINES_MAX * SLAB_LINE, "the largest class");
+STATIC_ASSERT(sizeof(struct blob) <= VALUE_HEAP_PREFIX, "the header fits in front of the data");
+STATIC_ASSERT(offsetof(struct blob, refs) == 0, "see struct value_heap_owner");
 STATIC_ASSERT(VALUE_HEAP_PREFIX + BLOB_HEAP_MAX <= VALUE_HEAP_MAX, "the largest block");
 
 enum home { HOME_SLAB, HOME_HEAP, HOME_HEAP_APART, HOME_MAPPING }; /* of the data */
@@ -30,13 +32,6 @@ struct mapped_blob {
     struct blob blob;
     struct mapping mapping;
 };
-
-struct heap_blob {
-    struct blob blob;
-    struct blob_owner owner; /* valid while the block is marked as movable */
-};
-
-STATIC_ASSERT(sizeof(struct heap_blob) <= VALUE_HEAP_PREFIX, "the header fits in front of the data");
 
 #define GAP_MIN      ((size_t)64 * 1024)
 #define GROWING_MAX  ((size_t)1024 * 1024)
@@ -180,9 +175,10 @@ struct blob *blob_copy_of(struct bytes s)
 
 struct blob *blob_relocate(struct blob *b)
 {
-    if (b->refs > 1)
-        return b;
-    b = b->home == HOME_SLAB ? relocate_lines(b, blob_allocated(b) / SLAB_LINE) : relocate_heap(b);
+    if (b->home != HOME_SLAB)
+        b = relocate_counted(b);
+    else if (b->refs == 1)
+        b = relocate_lines(b, blob_allocated(b) / SLAB_LINE);
     if (!is_apart(b))
         b->data = (char *)b + header_bytes(b->home);
     return b;
@@ -193,41 +189,20 @@ static bool is_in_value_heap(const struct blob *b)
     return b->home == HOME_HEAP && value_heap_owns(b);
 }
 
-void blob_set_owner(struct blob *b, struct blob_owner owner)
+void blob_set_owner(struct blob *b, uint64_t hash, int db)
 {
-    if (!is_in_value_heap(b))
-        return;
-    ((struct heap_blob *)b)->owner = owner;
-    value_heap_set_movable(b);
+    if (is_in_value_heap(b))
+        value_heap_set_owner(b, (struct value_heap_owner){ hash, db, true });
 }
 
 bool blob_needs_owner(const struct blob *b)
 {
-    return is_in_value_heap(b) && !value_heap_is_movable(b);
+    return is_in_value_heap(b) && !value_heap_has_owner(b);
 }
 
-struct relocator {
-    void (*relocate)(void *ctx, struct blob_owner);
-    void *ctx;
-};
-
-static bool is_unshared(const void *block)
+size_t blob_heap_bytes(size_t n)
 {
-    return ((const struct blob *)block)->refs == 1;
-}
-
-static void ask_owner(void *ctx, void *block)
-{
-    const struct relocator *r = ctx;
-    r->relocate(r->ctx, ((struct heap_blob *)block)->owner);
-}
-
-void blob_clear_gap(size_t n, void (*relocate)(void *ctx, struct blob_owner), void *ctx)
-{
-    struct relocator r = { relocate, ctx };
-    size_t bytes = n <= BLOB_HEAP_MAX ? header_bytes(HOME_HEAP) + rounded(n) : 0;
-    if (bytes > VALUE_HEAP_SMALL_MAX)
-        value_heap_clear_gap(bytes, &(struct value_heap_mover){ is_unshared, ask_owner, &r });
+    return n <= BLOB_HEAP_MAX ? header_bytes(HOME_HEAP) + rounded(n) : 0;
 }
 
 struct blob *blob_ref(struct blob *b)

@@ -48,16 +48,10 @@ struct blob *blob_try_extended_copy(struct bytes, struct blob_growth); /* the sa
 /* Announces a write to the bytes [from, to). The other pages need no zeroing when they are reused. NULL is fine. */
 void blob_will_write(struct blob *, size_t from, size_t to);
 
-/* Where to look for the key that holds a blob. It is only a hint, so it may be wrong or outdated. */
-struct blob_owner {
-    uint64_t hash;
-    int db;
-};
-void blob_set_owner(struct blob *, struct blob_owner);
-bool blob_needs_owner(const struct blob *); /* It has room for the hint, but none has been set. */
-/* Moves other blobs so that the next one of `n` bytes needs no new pages, if that is cheaper. `relocate` must pass the
- * blobs of that key to blob_relocate. */
-void blob_clear_gap(size_t n, void (*relocate)(void *ctx, struct blob_owner), void *ctx);
+/* Says which key holds the blob, so that value_heap_clear_gap can move it. */
+void blob_set_owner(struct blob *, uint64_t hash, int db);
+bool blob_needs_owner(const struct blob *); /* It lies in the value heap, and no owner is known. */
+size_t blob_heap_bytes(size_t n);           /* the block that a new blob takes in the value heap, or 0 */
 
 size_t blob_allocated(const struct blob *); /* bytes of its header and its capacity */
 

@@ -10,10 +10,16 @@
 
 static enum relocate_scope current_scope;
 static struct relocate_stats totals;
+static const struct value_heap_owner *current_owner;
 
 void relocate_set_scope(enum relocate_scope scope)
 {
     current_scope = scope;
+}
+
+void relocate_set_owner(const struct value_heap_owner *owner)
+{
+    current_owner = owner;
 }
 
 void relocate_plan_begin(void)
@@ -53,7 +59,13 @@ static bool should_move(const void *block, size_t *ret_emptied)
     return current_scope == RELOCATE_HEAP_TOO && mem_is_sparse(block, ret_emptied);
 }
 
-void *relocate_heap(void *block)
+static void note_owner(void *block, bool is_counted)
+{
+    if (current_owner && value_heap_owns(block))
+        value_heap_set_owner(block, (struct value_heap_owner){ current_owner->hash, current_owner->db, is_counted });
+}
+
+static void *move_if_sparse(void *block)
 {
     size_t emptied = 0;
     if (!block || !decide(should_move(block, &emptied)))
@@ -61,6 +73,18 @@ void *relocate_heap(void *block)
     totals.emptied_bytes += emptied;
     totals.heap_bytes += mem_usable(block);
     return mem_move(block);
+}
+
+void *relocate_heap(void *block)
+{
+    note_owner(block, false);
+    return move_if_sparse(block);
+}
+
+void *relocate_counted(void *block)
+{
+    note_owner(block, true);
+    return *(const uint32_t *)block == 1 ? move_if_sparse(block) : block;
 }
 
 void *relocate_block(void *block, size_t n)

@@ -13,6 +13,11 @@ void *relocate_block(void *block, size_t n);     /* from slab_alloc(n) */
 void *relocate_medium(void *block, size_t n);    /* from slab_alloc_medium(n) */
 void *relocate_lines(void *block, size_t lines); /* from slab_alloc_lines(lines) */
 void *relocate_heap(void *block);                /* from mem_alloc or mem_alloc_value; may be NULL */
+void *relocate_counted(void *block); /* the same for one that starts with a reference count; it stays if it is shared */
+
+/* Until it is called with NULL, the blocks of the value heap that these functions see are told their owner. */
+struct value_heap_owner;
+void relocate_set_owner(const struct value_heap_owner *);
 
 /* A plan chooses the slabs and the zones of the value heap whose blocks are to be moved. */
 void relocate_plan_begin(void);

@@ -13,6 +13,8 @@
  * listed in bins whose sizes are 3% apart. A page fault costs far more than a closer fit saves, so there are three
  * tiers of bins, and a later tier is used only if nothing fits in the earlier ones.
  *
+ * A block of VALUE_HEAP_OWNED_MIN bytes or more ends with room for its owner.
+ *
  * Compaction works on zones, which are equal parts of a region. A block or gap belongs to the zone where it starts. */
 #include "common/value_heap.h"
 
@@ -67,7 +69,7 @@ static usec_t last_trim;
 static size_t recently_claimed; /* bytes of cold pages, since the last call of value_heap_growth */
 
 static size_t large_size; /* about that of the largest recent block above VALUE_HEAP_SMALL_MAX */
-static struct value_heap_news news;
+static size_t large_blocks; /* since the last call of value_heap_take_news */
 
 /* The addresses [from, to). */
 struct range {
@@ -75,8 +77,8 @@ struct range {
 };
 
 static struct {
-    struct block *block; /* The one that is to move now, or NULL. It is the only one that drains meanwhile. */
-    struct range window;
+    struct range window; /* empty, unless one is being cleared */
+    struct block *block; /* The one that is to move now, or NULL. No other one drains while there is a window. */
 } clearing;
 
 static struct {
@@ -330,7 +332,7 @@ static inline struct block *find_in_tier(enum tier tier, struct search s)
 static struct block *find_resident_gap(size_t n, struct range avoided)
 {
     struct block *b = find_in_tier(TIER_RESIDENT, (struct search){ n, avoided, false });
-    if (b || (n <= VALUE_HEAP_SMALL_MAX && !clearing.block) || totals.idle < n / 2)
+    if (b || (n <= VALUE_HEAP_SMALL_MAX && !clearing.window.from) || totals.idle < n / 2)
         return b;
     for (enum tier tier = TIER_COLD; !b && tier < TIERS; tier++)
         b = find_in_tier(tier, (struct search){ n, avoided, true });
@@ -371,7 +373,8 @@ static void *use(struct block *b, size_t n, struct legacy *l)
 {
     size_t size = size_for(n);
     b->state = claim_pages(b, size, l) ? STATE_USED : STATE_USED_COLD;
-    b->slack = (size - sizeof *b - n) % LINE;
+    b->slack = (size - sizeof *b - n) % (2 * LINE);
+    b->has_owner = false;
     if (size < b->size)
         add_gap(split(b, size), l);
     end_legacy(l);
@@ -420,7 +423,7 @@ void *value_heap_try_alloc(size_t n)
     enum { DECAY = 1024 };
     if (n > VALUE_HEAP_SMALL_MAX) {
         large_size = n > large_size ? n : large_size - ((large_size - n) / DECAY);
-        news = (struct value_heap_news){ news.blocks + 1, n };
+        large_blocks++;
     }
     return alloc_block(n, (struct range){ 0 });
 }
@@ -445,7 +448,6 @@ static struct block *dissolve(struct block *b, struct legacy *l)
     uncount(b);
     zone_of(b)->is_draining &= zone_of(b)->used > 0;
     b->state = STATE_FREE;
-    b->is_movable = false;
     absorb_next_gap(b, l);
     if (!is_gap(previous))
         return b;
@@ -573,14 +575,17 @@ bool value_heap_plan_step(size_t *ret_bytes)
 bool value_heap_is_draining(const void *p)
 {
     const struct block *b = block_of(p);
-    return clearing.block ? b == clearing.block : b->size <= VALUE_HEAP_SMALL_MAX && zone_of(b)->is_draining;
+    if (clearing.window.from)
+        return b == clearing.block;
+    return b->size <= VALUE_HEAP_SMALL_MAX && zone_of(b)->is_draining;
 }
 
 /* `copy` is a new block of the same size. */
 static void *move_to(void *copy, void *p)
 {
     memcpy(copy, p, value_heap_size(p));
-    block_of(copy)->is_movable = block_of(p)->is_movable;
+    if (value_heap_has_owner(p))
+        value_heap_set_owner(copy, *owner_of(block_of(p)));
     value_heap_free(p);
     return copy;
 }
@@ -602,32 +607,36 @@ static void *move_for_plan(void *p)
  * The blocks of a window are handled from left to right. Each one moves to a resident gap outside of the window or, if
  * there is none, slides to the start of the gap in front of it. Either way, the free bytes gather behind it. */
 
-void value_heap_set_movable(void *p)
+void value_heap_set_owner(void *p, struct value_heap_owner owner)
 {
-    block_of(p)->is_movable = true;
+    struct block *b = block_of(p);
+    b->has_owner = value_heap_size(p) >= VALUE_HEAP_OWNED_MIN;
+    if (b->has_owner)
+        *owner_of(b) = owner;
 }
 
-bool value_heap_is_movable(const void *p)
+bool value_heap_has_owner(const void *p)
 {
-    return block_of(p)->is_movable;
+    return block_of(p)->has_owner;
 }
 
 struct value_heap_news value_heap_take_news(void)
 {
-    struct value_heap_news taken = news;
-    news.blocks = 0;
-    return taken;
+    struct value_heap_news news = { large_blocks, large_size };
+    large_blocks = 0;
+    return news;
 }
 
 /* The block must follow a gap. */
 static void *slide(void *p)
 {
     size_t n = value_heap_size(p);
+    struct value_heap_owner owner = *owner_of(block_of(p));
     struct legacy l = { 0 };
     struct block *b = align(dissolve(block_of(p), &l), n);
     memmove(b + 1, p, n);
-    b->is_movable = true;
-    return use(b, n, &l);
+    value_heap_set_owner(use(b, n, &l), owner);
+    return b + 1;
 }
 
 static void *move_for_clearing(void *p)
@@ -669,34 +678,40 @@ static struct block *skip_gap(struct block *b)
     return is_gap(b) ? next_of(b) : b;
 }
 
-static void clear_window(struct window w, const struct value_heap_mover *mover)
+static void clear_window(struct window w, value_heap_mover *move, void *ctx)
 {
     clearing.window = range_of(w.first, w.last);
     for (struct block *b = skip_gap(w.first), *next; b && is_inside(b, clearing.window); b = next) {
         next = skip_gap(next_of(b));
         clearing.block = b;
-        mover->move(mover->ctx, b + 1);
+        move(ctx, *owner_of(b));
         if (clearing.block) { /* Its owner was not found. */
-            b->is_movable = false;
+            b->has_owner = false;
             break;
         }
     }
-    clearing.block = NULL;
+    memset(&clearing, 0, sizeof clearing);
 }
 
-void value_heap_clear_gap(size_t n, const struct value_heap_mover *mover)
+static bool needs_clearing(size_t n)
+{
+    return totals.idle >= n && !find_resident_gap(n, (struct range){ 0 });
+}
+
+bool value_heap_clear_gap(size_t n, value_heap_mover *move, void *ctx)
 {
     enum { ATTEMPTS = 2, GAP_SHARE_MIN = 64 };
     ASSERT(n > VALUE_HEAP_SMALL_MAX && n <= VALUE_HEAP_MAX);
-    for (int i = 0; i < ATTEMPTS && totals.idle >= n && !find_resident_gap(n, (struct range){ 0 }); i++) {
-        struct window_request request = { .bytes = size_for(n) + LINE, .can_move = mover->can_move };
+    for (int i = 0; needs_clearing(n); i++) {
+        struct window_request request = { .bytes = size_for(n) + LINE };
         for (enum tier tier = TIER_RESIDENT; tier < TIERS; tier++)
             add_largest_gaps(&request, tier, n / GAP_SHARE_MIN);
         struct window w;
-        if (!window_find(&request, &w))
-            return;
-        clear_window(w, mover);
+        if (i == ATTEMPTS || !window_find(&request, &w))
+            return false;
+        clear_window(w, move, ctx);
     }
+    return true;
 }
 
 /* ---- free pages ---- */

@@ -48,24 +48,30 @@ void *value_heap_move(void *p); /* Returns a copy and frees the block, or return
  * If blocks are large in comparison with the heap, its idle pages are often split into gaps that are all too small for
  * the next one. Moving a few blocks is cheaper than releasing those pages and getting new ones. */
 
-/* Says that the mover can find the owner of this block. The mark is removed when it fails to. */
-void value_heap_set_movable(void *p);
-bool value_heap_is_movable(const void *p);
+#define VALUE_HEAP_OWNED_MIN ((size_t)4097) /* Smaller blocks have no room for an owner. */
 
-struct value_heap_mover {
-    bool (*can_move)(const void *p); /* for a marked block, at this moment */
-    /* Has the owner relocate its blocks (relocate.h), of which only `p` is draining. It must not free any block. */
-    void (*move)(void *ctx, void *p);
-    void *ctx;
+/* Where to look for the key that holds a block. It is only a hint, so it may be wrong or outdated. */
+struct value_heap_owner {
+    uint64_t hash;
+    int db;
+    bool is_counted; /* The block starts with a uint32_t that counts references, and it can move only if that is 1. */
 };
 
+/* The owner is forgotten when the block is resized, and when it fails to move the block. */
+void value_heap_set_owner(void *p, struct value_heap_owner);
+bool value_heap_has_owner(const void *p);
+
+/* Has the owner relocate its blocks (relocate.h), of which only one is draining. It must not free any block. */
+typedef void value_heap_mover(void *ctx, struct value_heap_owner);
+
 /* Tries to make a resident gap for a block of `n` bytes, above VALUE_HEAP_SMALL_MAX, unless there is one. It copies at
- * most six times as many bytes, and usually less than `n`. */
-void value_heap_clear_gap(size_t n, const struct value_heap_mover *);
+ * most six times as many bytes, and usually less than `n`. Returns false if it failed despite enough idle pages. */
+bool value_heap_clear_gap(size_t n, value_heap_mover *, void *ctx);
 
 /* The blocks above VALUE_HEAP_SMALL_MAX that have been allocated since the last call. */
 struct value_heap_news {
-    size_t blocks, last_size;
+    size_t blocks;
+    size_t size; /* about that of the largest recent one */
 };
 struct value_heap_news value_heap_take_news(void);
 

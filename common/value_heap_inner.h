@@ -15,7 +15,7 @@ enum state { STATE_FREE, STATE_USED, STATE_USED_COLD };
 struct block {
     uint32_t size : REGION_LOG;
     uint32_t state : 31 - REGION_LOG;
-    uint32_t is_movable : 1;          /* see value_heap_set_movable */
+    uint32_t has_owner : 1;           /* in its last bytes */
     uint32_t previous : REGION_LOG;   /* its size; 0 for the first block */
     uint32_t slack : 32 - REGION_LOG; /* bytes behind the requested ones */
 };
@@ -64,7 +64,13 @@ static inline size_t alignment_for(size_t n)
 
 static inline size_t size_for(size_t n)
 {
-    return (sizeof(struct block) + n + alignment_for(n) - 1) & ~(alignment_for(n) - 1);
+    size_t owner = n >= VALUE_HEAP_OWNED_MIN ? sizeof(struct value_heap_owner) : 0;
+    return (sizeof(struct block) + n + owner + alignment_for(n) - 1) & ~(alignment_for(n) - 1);
+}
+
+static inline struct value_heap_owner *owner_of(const struct block *b)
+{
+    return (struct value_heap_owner *)((char *)b + b->size) - 1;
 }
 
 /* Returns the number of bytes from the start of a gap to its first cold page, or to its end. */
@@ -81,7 +87,6 @@ struct window {
 
 struct window_request {
     size_t bytes;
-    bool (*can_move)(const void *p);
     struct block *gaps[WINDOW_GAPS_MAX]; /* The search starts near these, and expects to move blocks into them. */
     size_t gaps_n;
 };

@@ -21,6 +21,11 @@ struct targets {
     size_t n;
 };
 
+static bool can_move(const struct block *b)
+{
+    return b->has_owner && (!owner_of(b)->is_counted || *(const uint32_t *)(b + 1) == 1);
+}
+
 static bool is_taken(const struct targets *ts, const struct block *gap)
 {
     for (const struct target *t = ts->all; t < ts->all + ts->n; t++) {
@@ -60,7 +65,7 @@ static struct block *try_window(const struct window_request *r, struct targets t
             is_wall = resident < b->size;
         } else {
             spent += (size_t)b->size + BLOCK_COST;
-            if (spent >= *cost || !b->is_movable || !r->can_move(b + 1))
+            if (spent >= *cost || !can_move(b))
                 return NULL;
             freed += try_reserve(&ts, first, b) ? b->size : 0;
         }

@@ -4,6 +4,7 @@
  * table first. The round visits up to TABLE_RELOCATE_MAX keys at a time and does one step of each collection among
  * them, unless it has already copied STEP_BYTES. The remaining collections are finished before the next keys. */
 #include "common/relocate.h"
+#include "common/value_heap.h"
 #include "server/keyspace/inner.h"
 
 #define STEP_BYTES ((uint64_t)256 * 1024)
@@ -23,12 +24,23 @@ static bool relocate_value(struct entry *e, struct value_position *at)
     return done;
 }
 
+static bool visit_value(const struct db *db, struct entry *e, struct value_position *at)
+{
+    if (!db->ks->defrag.names_owners)
+        return relocate_value(e, at);
+    struct value_heap_owner owner = { .hash = entry_hash(db, e), .db = db->id };
+    relocate_set_owner(&owner);
+    bool done = relocate_value(e, at);
+    relocate_set_owner(NULL);
+    return done;
+}
+
 static void begin_value(struct db *db, struct entry *e, bool is_step_over)
 {
     struct defrag_round *round = &db->ks->defrag;
     struct value_position at = { 0 };
     bool waits = is_step_over && head_form(e) != FORM_BLOB;
-    if (waits || !relocate_value(e, &at))
+    if (waits || !visit_value(db, e, &at))
         round->large[round->large_n++] = (struct defrag_large){ entry_hash(db, e), e, head_type(e), at };
 }
 
@@ -59,7 +71,7 @@ static bool continue_large(struct db *db, struct defrag_large *large)
     struct table_at at;
     if (!table_try_locate(t, hash, large->entry, &at) || head_type(large->entry) != large->type)
         return true;
-    return relocate_value(large->entry, &large->at);
+    return visit_value(db, large->entry, &large->at);
 }
 
 /* Visits the next keys. Returns true after the last ones of the database. */
@@ -122,12 +134,12 @@ bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget
     return over;
 }
 
-/* ---- clearing a gap (common/blob.h) ---- */
+/* ---- clearing a gap (common/value_heap.h) ---- */
 
 void ks_suggest_owner(const struct db *db, struct bytes key, struct blob *b)
 {
     if (blob_needs_owner(b))
-        blob_set_owner(b, (struct blob_owner){ db_hash(db, key), db->id });
+        blob_set_owner(b, db_hash(db, key), db->id);
 }
 
 struct owner_search {
@@ -142,7 +154,7 @@ static void relocate_if_owner(void *ctx, void *item)
         (void)relocate_value(item, &(struct value_position){ 0 });
 }
 
-static void relocate_owner(void *ctx, struct blob_owner owner)
+static void relocate_owner(void *ctx, struct value_heap_owner owner)
 {
     const struct keyspace *ks = ctx;
     struct owner_search search = { &ks->dbs[owner.db], owner.hash };
@@ -150,10 +162,21 @@ static void relocate_owner(void *ctx, struct blob_owner owner)
     (void)table_scan(t, table_cursor_at(owner.hash), relocate_if_owner, &search);
 }
 
-void ks_clear_gap(struct keyspace *ks, size_t n)
+bool ks_clear_gap(struct keyspace *ks, size_t n)
 {
     struct relocate_stats before = relocate_stats();
     relocate_set_scope(RELOCATE_SLABS);
-    blob_clear_gap(n, relocate_owner, ks);
+    bool is_clear = value_heap_clear_gap(n, relocate_owner, ks);
     count_since(ks, before);
+    return is_clear;
+}
+
+/* It continues where the last call ended, so it has seen all keys only when it reaches their end twice. */
+void ks_find_owners(struct keyspace *ks, size_t steps)
+{
+    relocate_set_scope(RELOCATE_SLABS);
+    ks->defrag.names_owners = true;
+    for (int ends = 0; steps > 0 && ends < 2; steps--)
+        ends += continue_round(ks);
+    ks->defrag.names_owners = false;
 }

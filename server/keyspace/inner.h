@@ -59,6 +59,7 @@ struct evict_candidate {
 struct defrag_round {
     int db;
     bool db_is_done;
+    bool names_owners; /* see ks_find_owners */
     unsigned slot;
     uint64_t position; /* of table_relocate */
     unsigned large_n;
@@ -323,7 +324,7 @@ static inline bool own_matters(const struct db *db)
 static inline void db_own_blob(const struct db *db, uint64_t hash, const struct entry *e)
 {
     if (__builtin_expect(head_form(e) == FORM_BLOB, 0))
-        blob_set_owner(entry_blob(e), (struct blob_owner){ hash, db->id });
+        blob_set_owner(entry_blob(e), hash, db->id);
 }
 
 static inline uint64_t entry_hash(const struct db *db, const struct entry *e)

@@ -351,8 +351,10 @@ int64_t ks_hook_bytes(const struct keyspace *); /* memory that the hooks of all 
  * over all databases. All pointers to entries and into values become invalid. */
 bool ks_defrag_step(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);
 void ks_defrag_rewind(struct keyspace *); /* the next step starts a new round */
-/* Moves values so that the next blob of `n` bytes fits into resident pages. All pointers into values become invalid. */
-void ks_clear_gap(struct keyspace *, size_t n);
+/* Moves values for value_heap_clear_gap. All pointers into values become invalid. */
+bool ks_clear_gap(struct keyspace *, size_t n);
+/* Does some steps of a round, and tells the blocks of the value heap that it sees which key holds them. */
+void ks_find_owners(struct keyspace *, size_t steps);
 /* Says that the collection at this key may hold the blob, so that ks_clear_gap can move it. Not for strings. */
 void ks_suggest_owner(const struct db *, struct bytes key, struct blob *);
 /* Empties a table whose items are single blocks from mem_alloc, and frees them as `how` specifies. */

@@ -15,6 +15,7 @@
 #include "server/memory/defrag.h"
 
 #include "common/alloc.h"
+#include "common/blob.h"
 #include "common/free_later.h"
 #include "common/heap_purge.h"
 #include "common/mapping.h"
@@ -269,7 +270,6 @@ static size_t release_idle(struct defrag *d, const struct footprint *f, size_t l
     size_t room = excess(part(scale, IDLE_MAX + LOAN_MAX), excess(level, f->own_idle));
     size_t loan = is_mostly_values(f) ? least(least(f->own_idle, part(scale, LOAN_MAX)), room) : 0;
     d->is_borrowing = loan && level > part(scale, IDLE_KEPT);
-    mem_before_large_blocks(part(scale, LARGE_BLOCK_MIN), d->is_borrowing ? footprint_make_way : NULL);
     if (level <= loan + part(scale, IDLE_MAX))
         return 0;
     size_t bytes = purge_heap(f, mapping_release_spares(level - loan - part(scale, IDLE_KEPT)), scale);
@@ -307,7 +307,7 @@ static void change_limit(struct defrag *d, uint64_t limit)
     d->pressure = 0;
     d->is_borrowing = false;
     mem_release_padding(false);
-    mem_before_large_blocks(0, NULL);
+    footprint_guard(&d->empty, 0, 0);
 }
 
 static bool is_critical(size_t above, uint64_t grown, size_t scale)
@@ -339,6 +339,7 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     d->pinned = pinned;
     size_t size = is_mostly_values(&f) ? least(f.total, f.resident) : f.total;
     size_t left = release_idle(d, &f, excess(size, base) + extra_room(grown, scale), scale);
+    footprint_guard(&d->empty, part(scale, LARGE_BLOCK_MIN), d->is_borrowing ? base + part(scale, CEILING) : 0);
     d->is_close = d->has_grown && is_critical(above, grown, scale);
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
     d->surplus = d->is_close ? left : 0;
@@ -453,20 +454,29 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
         d->next_look += d->charged_to - growth;
 }
 
+/* Most blocks are told their owner when they are stored. The others need a search, which is short if there are few
+ * keys. */
 static void clear_gap(struct defrag *d, size_t bytes)
 {
-    if (d->is_borrowing && may_move(d))
-        ks_clear_gap(node_keyspace(d->node), bytes);
+    enum { BYTES_PER_STEP = 16384 }; /* Getting new pages for this many bytes takes longer than a step. */
+    struct keyspace *ks = node_keyspace(d->node);
+    if (!d->is_borrowing || !may_move(d) || ks_clear_gap(ks, bytes) || d->stage != STAGE_NONE)
+        return;
+    ks_find_owners(ks, bytes / BYTES_PER_STEP);
+    (void)ks_clear_gap(ks, bytes);
 }
 
 void node_expect_value(struct node *n, size_t bytes)
 {
+    size_t block = blob_heap_bytes(bytes);
+    if (block <= VALUE_HEAP_SMALL_MAX)
+        return;
     node_defrag(n)->announced++;
-    clear_gap(node_defrag(n), bytes);
+    clear_gap(node_defrag(n), block);
 }
 
-/* Commands and scripts also allocate large blocks, but no value can move while they run. As long as they do, each large
- * block is taken to announce another one of its size. */
+/* Commands and scripts also allocate large blocks, but no value can move while they run. As long as they do, a gap for
+ * the largest recent block is cleared after each one. */
 static void guess_next_value(struct defrag *d)
 {
     enum { GUESSES = 16 };
@@ -476,7 +486,7 @@ static void guess_next_value(struct defrag *d)
     d->guesses = news.blocks > d->announced ? GUESSES : excess(d->guesses, 1);
     d->announced = 0;
     if (d->guesses)
-        clear_gap(d, news.last_size);
+        clear_gap(d, news.size);
 }
 
 void defrag_keep_up(struct defrag *d)

@@ -72,10 +72,23 @@ size_t footprint_release_own(size_t bytes)
     return slab_release_some(bytes);
 }
 
-void footprint_make_way(size_t bytes)
+static struct {
+    struct footprint_baseline empty;
+    size_t total_max;
+} guard;
+
+static void make_way(size_t more)
 {
+    size_t bytes = excess(footprint_read(&guard.empty).total + more, guard.total_max);
     for (size_t released = 1; bytes && released; bytes = excess(bytes, released))
         released = footprint_release_own(bytes);
+}
+
+void footprint_guard(const struct footprint_baseline *empty, size_t block_min, size_t total_max)
+{
+    guard.empty = *empty;
+    guard.total_max = total_max;
+    mem_before_large_blocks(block_min, total_max ? make_way : NULL);
 }
 
 void footprint_await_purge(size_t bytes)

@@ -33,7 +33,9 @@ struct footprint footprint_read(const struct footprint_baseline *);
 
 /* Releases about `bytes` of own_idle, at least one slab or gap. Returns their size, which is 0 if there are none. */
 size_t footprint_release_own(size_t bytes);
-void footprint_make_way(size_t bytes); /* repeats that until `bytes` are released, or nothing is left */
+/* Before a block of `block_min` bytes or more gets new pages, own_idle is released so that `total` stays within
+ * `total_max`, as far as possible. A `total_max` of 0 turns that off. */
+void footprint_guard(const struct footprint_baseline *, size_t block_min, size_t total_max);
 
 /* Sleeps while the heap is being purged (common/heap_purge.h), but only until the process has shrunk by `bytes`. */
 void footprint_await_purge(size_t bytes);

@@ -33,6 +33,7 @@ KINDS = {
     "small keys too": (with_small_keys, lambda key: ["GET", key]),
     "hash": (lambda key, value: ["HSET", key, "f", value], lambda key: ["HGET", key, "f"]),
     "list": (lambda key, value: ["RPUSH", key, value], lambda key: ["LINDEX", key, 0]),
+    "set": (lambda key, value: ["SADD", key, value], lambda key: ["SRANDMEMBER", key]),
     "script": (lambda key, value: ["EVAL", SET_SCRIPT, 1, key, value], lambda key: ["GET", key]),
 }
 
@@ -70,7 +71,7 @@ def check_page_reuse(s, kind, limit, clients_n, share):
 
 @pytest.mark.parametrize(("kind", "limit", "clients_n", "share"), [
     ("string", 32 * MB, 1, 30), ("string", 16 * MB, 4, 30), ("hash", 16 * MB, 4, 30), ("list", 16 * MB, 4, 30),
-    ("small keys too", 32 * MB, 1, 20), ("script", 32 * MB, 1, 8),
+    ("small keys too", 32 * MB, 1, 20), ("set", 32 * MB, 1, 30), ("script", 32 * MB, 1, 8),
 ])
 def test_the_allocator_reuses_its_pages(start, kind, limit, clients_n, share):
     check_page_reuse(start(cache(limit)), kind, limit, clients_n, share)
@@ -82,6 +83,17 @@ def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
         c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         wait_until(lambda: b"cluster_state:ok" in c.cmd("CLUSTER", "INFO"))
     check_page_reuse(s, "string", 20 * MB, 4, 20)
+
+
+def test_the_allocator_keeps_the_bound_while_scripts_build_large_values(start):
+    limit, rng = 64 * MB, random.Random(3)
+    s = start(cache(limit))
+    empty = resident(s)
+    with s.raw() as c:
+        for key in range(400):
+            value = b"v" * rng.randint(50000, limit // 21)
+            assert c.cmd("EVAL", "return redis.call('SET', KEYS[1], ARGV[1] .. 'x')", 1, key, value) == b"OK"
+    assert peak_resident(s) - empty <= 1.25 * limit
 
 
 def test_values_survive_while_they_are_sent_renamed_swapped_and_flushed(start):

@@ -69,48 +69,54 @@ static void move_if_draining(size_t i)
         slots[i].p = value_heap_move(slots[i].p);
 }
 
-static size_t copied, owners_n;
-
-static struct slot *owner_of(const void *p)
+static void make_plan(void)
 {
-    struct slot *s = slots;
-    while (s < slots + owners_n && s->p != p)
-        s++;
-    if (s == slots + owners_n)
-        cr_assert_fail("a block without an owner is marked as movable");
-    return s;
+    size_t bytes;
+    value_heap_plan_begin();
+    while (!value_heap_plan_step(&bytes))
+        ;
 }
 
-static bool can_move(const void *p)
-{
-    return !owner_of(p)->is_pinned;
-}
+static size_t copied;
 
-static void move_by_owner(void *ctx, void *p)
+/* An owner holds the blocks of FAMILY consecutive slots, and relocates all of them. */
+enum { FAMILY = 4 };
+
+static void move_by_owner(void *ctx, struct value_heap_owner owner)
 {
     (void)ctx;
-    struct slot *s = owner_of(p);
-    if (s->is_pinned || !value_heap_is_draining(p))
-        cr_assert_fail("a block must not move");
-    if (s->is_lost)
-        return;
-    s->p = value_heap_move(p);
-    copied += s->n;
+    if (owner.hash >= SLOTS || owner.db != (int)owner.hash)
+        cr_assert_fail("the owner was overwritten");
+    size_t first = owner.hash - (owner.hash % FAMILY), moves = 0;
+    for (struct slot *s = &slots[first]; s < &slots[first + FAMILY]; s++) {
+        if (!s->p || s->is_lost || !value_heap_is_draining(s->p))
+            continue;
+        if (s->is_pinned || moves++)
+            cr_assert_fail("a block must not move");
+        s->p = value_heap_move(s->p);
+        copied += s->n;
+    }
 }
 
-/* Returns the number of bytes that were copied. Only the first `slots_n` slots may be in use. */
-static size_t clear_gap(size_t n, size_t slots_n)
+/* Returns the number of bytes that were copied. */
+static size_t clear_gap(size_t n)
 {
     copied = 0;
-    owners_n = slots_n;
-    value_heap_clear_gap(n, &(struct value_heap_mover){ can_move, move_by_owner, NULL });
+    (void)value_heap_clear_gap(n, move_by_owner, NULL);
     return copied;
+}
+
+/* No block starts with a reference count of 1, because its first four bytes are equal. */
+static void set_owner(size_t i, bool is_pinned)
+{
+    slots[i].is_pinned = is_pinned;
+    value_heap_set_owner(slots[i].p, (struct value_heap_owner){ i, (int)i, is_pinned });
 }
 
 static void put_movable(size_t i, size_t n)
 {
     put(i, n);
-    value_heap_set_movable(slots[i].p);
+    set_owner(i, false);
 }
 
 static void drop_all(void)
@@ -147,11 +153,11 @@ static void random_step(size_t slots_n, size_t largest)
     if (action < 20) {
         put(i, n);
     } else if (action < 400) {
-        put_movable(i, n);
-        slots[i].is_pinned = action < 25;
+        put(i, n);
+        set_owner(i, action < 25);
         slots[i].is_lost = action > 395;
     } else if (action < 402) {
-        (void)clear_gap(between(VALUE_HEAP_SMALL_MAX + 1, action % 2 ? 200000 : largest), 6000);
+        (void)clear_gap(between(VALUE_HEAP_SMALL_MAX + 1, action % 2 ? 200000 : largest));
     } else if (action < 700) {
         drop(i);
     } else if (action < 800) {
@@ -256,8 +262,8 @@ static bool fits_resident_pages(size_t n)
 Test(value_heap, clearing_moves_a_block_to_another_gap)
 {
     lay_out_row(MEDIUM + 1000);
-    cr_assert_eq(clear_gap(800000, ROW), MEDIUM);
-    cr_assert_eq(clear_gap(800000, ROW), 0);
+    cr_assert_eq(clear_gap(800000), MEDIUM);
+    cr_assert_eq(clear_gap(800000), 0);
     cr_assert(fits_resident_pages(800000));
     drop_all();
 }
@@ -265,7 +271,7 @@ Test(value_heap, clearing_moves_a_block_to_another_gap)
 Test(value_heap, clearing_slides_the_blocks_that_fit_no_other_gap)
 {
     lay_out_row(200000);
-    cr_assert_eq(clear_gap(550000, ROW), (size_t)2 * MEDIUM);
+    cr_assert_eq(clear_gap(550000), (size_t)2 * MEDIUM);
     cr_assert(fits_resident_pages(550000));
     drop_all();
 }
@@ -273,7 +279,7 @@ Test(value_heap, clearing_slides_the_blocks_that_fit_no_other_gap)
 Test(value_heap, clearing_copies_nothing_if_that_costs_more_than_new_pages)
 {
     lay_out_row(30000);
-    cr_assert_eq(clear_gap(140000, ROW), 0);
+    cr_assert_eq(clear_gap(140000), 0);
     cr_assert_not(fits_resident_pages(140000));
 }
 
@@ -281,15 +287,37 @@ Test(value_heap, clearing_avoids_pinned_blocks_and_forgets_those_without_an_owne
 {
     lay_out_row(MEDIUM + 1000);
     for (size_t i = 0; i < ROW; i += 2)
-        slots[i].is_pinned = i != 6;
+        set_owner(i, i != 6);
     slots[6].is_lost = true;
-    cr_assert_eq(clear_gap(800000, ROW), 0);
-    cr_assert_not(value_heap_is_movable(slots[6].p));
+    cr_assert_eq(clear_gap(800000), 0);
+    cr_assert_not(value_heap_has_owner(slots[6].p));
     cr_assert_not(value_heap_is_draining(slots[6].p));
-    slots[8].is_pinned = false;
-    cr_assert_eq(clear_gap(800000, ROW), MEDIUM);
-    cr_assert(value_heap_is_movable(slots[8].p));
+    set_owner(8, false);
+    cr_assert_eq(clear_gap(800000), MEDIUM);
+    cr_assert(value_heap_has_owner(slots[8].p));
     cr_assert(fits_resident_pages(800000));
+    drop_all();
+}
+
+Test(value_heap, clearing_moves_no_other_block_of_the_owner_although_a_plan_drains_it)
+{
+    enum { FIRST = 100, END = 2000 };
+    for (size_t i = FIRST; i < END; i++)
+        put(i, 2000);
+    lay_out_row(MEDIUM + 1000);
+    for (size_t i = FIRST; i < END; i += 2)
+        drop(i);
+    make_plan();
+    size_t sibling = FAMILY - 1;
+    for (size_t i = FIRST + 1; i < END && sibling < ROW; i += 2) {
+        if (value_heap_is_draining(slots[i].p)) {
+            fill(sibling, slots[i].p, slots[i].n);
+            slots[i].p = NULL;
+            sibling += FAMILY;
+        }
+    }
+    cr_assert_geq(sibling, ROW);
+    cr_assert_eq(clear_gap(800000), MEDIUM);
     drop_all();
 }
 
@@ -319,10 +347,7 @@ Test(value_heap, one_round_of_compaction_closes_the_holes_of_a_mass_deletion)
                 drop(i);
         }
         cr_assert_gt(value_heap_stats().active, value_heap_stats().used / 2 * 3);
-        size_t bytes;
-        value_heap_plan_begin();
-        while (!value_heap_plan_step(&bytes))
-            ;
+        make_plan();
         for (size_t i = 0; i < SLOTS; i++)
             move_if_draining(i * 7919 % SLOTS);
         cr_expect_lt(value_heap_stats().active, value_heap_stats().used / 4 * 5, "1 of %zu", kept_of[k]);
@@ -370,7 +395,6 @@ Test(value_heap, idle_pages_stay_when_a_mapping_reuses_a_spare)
     trim_all(1);
     for (size_t i = 0; i < 16; i++)
         put(i, MIB);
-    trim_all(1);
     drop_all();
     size_t idle = value_heap_stats().idle;
     cr_assert(mapping_try_new(&m, 8 * MIB, MAPPING_FIXED));
