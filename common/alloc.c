@@ -453,6 +453,13 @@ static void will_take(size_t n)
         large_blocks.make_way(n);
 }
 
+/* The same for a block of the value heap, which counts its new pages before they are touched. */
+static void will_touch(const void *p, size_t n)
+{
+    if (n >= large_blocks.min && value_heap_is_cold(p))
+        large_blocks.make_way(0);
+}
+
 static bool suits_value_heap(size_t n, enum kind kind)
 {
     return USES_VALUE_HEAP && kind == KIND_VALUE && n >= VALUE_HEAP_MIN && n <= VALUE_HEAP_MAX && is_main;
@@ -467,8 +474,7 @@ static __attribute__((noinline)) void *alloc_counted(size_t n, enum kind kind)
     void *p = suits_value_heap(n, kind) ? value_heap_try_alloc(n) : NULL;
     if (p) {
         mem_account((int64_t)n);
-        if (n >= large_blocks.min && value_heap_is_cold(p))
-            large_blocks.make_way(0); /* The value heap counts the new pages already, but they are still untouched. */
+        will_touch(p, n);
         return p;
     }
     will_take(n);
@@ -500,7 +506,10 @@ static inline void *realloc_counted(void *p, size_t n, enum kind kind)
     bool is_inside = value_heap_owns(p), belongs_inside = suits_value_heap(n, kind);
     if (is_inside != belongs_inside || (is_inside && !value_heap_try_resize(p, n)))
         return realloc_by_copy(p, n, kind);
-    will_take(is_inside ? 0 : n);
+    if (is_inside)
+        will_touch(p, n);
+    else
+        will_take(n);
     void *q = is_inside ? p : raw_realloc(p, n);
     if (q)
         mem_account((int64_t)mem_usable(q) - before);
@@ -606,7 +615,7 @@ bool mem_could_have(size_t n)
     if (n > request_max || injected_failure())
         return false;
     /* Of the kernel and not of the allocator: what that keeps for itself, others (slabs) would not get. */
-    return mem_could_map(n + n / 4 + MEM_ASK_MIN * 4); /* what allocators round up, and lay beside */
+    return mem_could_map(n + n / 4 + MEM_ASK_MIN * 4); /* for the rounding and metadata of allocators */
 }
 
 void *mem_try_map_aligned(size_t n, size_t alignment)

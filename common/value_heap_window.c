@@ -1,11 +1,13 @@
 /* Chooses the part of the value heap in which value_heap_clear_gap joins gaps. It changes nothing.
  *
  * The search predicts what clearing would do with each block: move it to another gap, which frees its bytes, or slide
- * it, which only carries the free bytes along. Its time does not depend on the size of the heap. */
+ * it, which only carries the free bytes along. It examines a limited number of blocks, however small they are. */
 #include "common/value_heap_inner.h"
+#include "common/work.h"
 
 enum {
     STARTS_PER_GAP = 6,
+    VISITS_MAX = 2048,
     BLOCK_COST = 4096, /* Finding the owner of a block takes about as long as copying this many bytes. */
     COST_FACTOR = 3,   /* Copying more than this many times the wanted size is no faster than getting new pages. */
 };
@@ -19,6 +21,11 @@ struct target {
 struct targets {
     struct target all[WINDOW_GAPS_MAX];
     size_t n;
+};
+
+struct budget {
+    size_t cost; /* of the best window so far */
+    size_t visits;
 };
 
 static bool can_move(const struct block *b)
@@ -52,12 +59,14 @@ static bool try_reserve(struct targets *ts, const struct block *first, const str
     return best != NULL;
 }
 
-/* Returns the last block of the window that starts at `first`, and lowers *cost to the cost of that window. Returns
- * NULL if there is no cheaper one. */
-static struct block *try_window(const struct window_request *r, struct targets ts, struct block *first, size_t *cost)
+/* Returns the last block of the window that starts at `first`, and lowers the budget to its cost. Returns NULL
+ * if there is no cheaper one. */
+static struct block *try_window(size_t bytes, struct targets ts, struct block *first, struct budget *budget)
 {
     size_t freed = 0, spent = 0;
-    for (struct block *b = first; b; b = next_of(b)) {
+    for (struct block *b = first; b && budget->visits; b = next_of(b)) {
+        budget->visits--;
+        work_count(1);
         bool is_wall = false;
         if (is_gap(b)) {
             size_t resident = is_taken(&ts, b) ? 0 : gap_resident_bytes(b);
@@ -65,12 +74,12 @@ static struct block *try_window(const struct window_request *r, struct targets t
             is_wall = resident < b->size;
         } else {
             spent += (size_t)b->size + BLOCK_COST;
-            if (spent >= *cost || !can_move(b))
+            if (spent >= budget->cost || !can_move(b))
                 return NULL;
             freed += try_reserve(&ts, first, b) ? b->size : 0;
         }
-        if (freed >= r->bytes) {
-            *cost = spent;
+        if (freed >= bytes) {
+            budget->cost = spent;
             return is_gap(next_of(b)) ? next_of(b) : b;
         }
         if (is_wall)
@@ -84,12 +93,12 @@ bool window_find(const struct window_request *r, struct window *ret)
     struct targets ts = { .n = r->gaps_n };
     for (size_t i = 0; i < r->gaps_n; i++)
         ts.all[i] = (struct target){ .gap = r->gaps[i], .room = gap_resident_bytes(r->gaps[i]) };
-    size_t cost = COST_FACTOR * r->bytes;
+    struct budget budget = { COST_FACTOR * r->bytes, VISITS_MAX };
     *ret = (struct window){ 0 };
     for (size_t i = 0; i < r->gaps_n; i++) {
         struct block *first = r->gaps[i];
         for (int starts = 0; first && starts < STARTS_PER_GAP; starts++, first = previous_of(first)) {
-            struct block *last = is_gap(previous_of(first)) ? NULL : try_window(r, ts, first, &cost);
+            struct block *last = is_gap(previous_of(first)) ? NULL : try_window(r->bytes, ts, first, &budget);
             if (last)
                 *ret = (struct window){ first, last };
         }

@@ -174,9 +174,11 @@ bool ks_clear_gap(struct keyspace *ks, size_t n)
 /* It continues where the last call ended, so it has seen all keys only when it reaches their end twice. */
 void ks_find_owners(struct keyspace *ks, size_t steps)
 {
+    struct relocate_stats before = relocate_stats();
     relocate_set_scope(RELOCATE_SLABS);
     ks->defrag.names_owners = true;
     for (int ends = 0; steps > 0 && ends < 2; steps--)
         ends += continue_round(ks);
     ks->defrag.names_owners = false;
+    count_since(ks, before);
 }

@@ -319,7 +319,7 @@ static inline bool own_matters(const struct db *db)
     return __builtin_expect(db->own.count || db->ks->expire_own, 0);
 }
 
-/* ---- evict.c ---- */
+/* ---- defrag.c ---- */
 /* Lets ks_clear_gap find the entry of a large string. */
 static inline void db_own_blob(const struct db *db, uint64_t hash, const struct entry *e)
 {
@@ -327,6 +327,7 @@ static inline void db_own_blob(const struct db *db, uint64_t hash, const struct 
         blob_set_owner(entry_blob(e), hash, db->id);
 }
 
+/* ---- evict.c ---- */
 static inline uint64_t entry_hash(const struct db *db, const struct entry *e)
 {
     return db_hash(db, key_of(e));

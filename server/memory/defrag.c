@@ -101,7 +101,7 @@ struct defrag {
     bool is_close;  /* to the bound, including free pages */
     size_t surplus; /* bytes that are to be released regardless of time */
     bool is_borrowing; /* see release_idle */
-    size_t announced, guesses; /* see guess_next_value */
+    size_t announced, guesses, failed_guesses; /* see guess_next_value */
     usec_t debt, paid_in_turn;
 };
 
@@ -454,16 +454,18 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
         d->next_look += d->charged_to - growth;
 }
 
-/* Most blocks are told their owner when they are stored. The others need a search, which is short if there are few
- * keys. */
-static void clear_gap(struct defrag *d, size_t bytes)
+/* Returns false if it tried and failed. Most blocks are told their owner when they are stored. The others need a
+ * search, which is short if there are few keys. */
+static bool clear_gap(struct defrag *d, size_t bytes)
 {
-    enum { BYTES_PER_STEP = 16384 }; /* Getting new pages for this many bytes takes longer than a step. */
+    enum { BYTES_PER_STEP = 16384, STEPS_MAX = 64 }; /* A step takes less time than new pages for that many bytes. */
     struct keyspace *ks = node_keyspace(d->node);
-    if (!d->is_borrowing || !may_move(d) || ks_clear_gap(ks, bytes) || d->stage != STAGE_NONE)
-        return;
-    ks_find_owners(ks, bytes / BYTES_PER_STEP);
-    (void)ks_clear_gap(ks, bytes);
+    if (!d->is_borrowing || !may_move(d) || ks_clear_gap(ks, bytes))
+        return true;
+    if (d->stage != STAGE_NONE)
+        return false;
+    ks_find_owners(ks, least(bytes / BYTES_PER_STEP, STEPS_MAX));
+    return ks_clear_gap(ks, bytes);
 }
 
 void node_expect_value(struct node *n, size_t bytes)
@@ -472,21 +474,24 @@ void node_expect_value(struct node *n, size_t bytes)
     if (block <= VALUE_HEAP_SMALL_MAX)
         return;
     node_defrag(n)->announced++;
-    clear_gap(node_defrag(n), block);
+    (void)clear_gap(node_defrag(n), block);
 }
 
 /* Commands and scripts also allocate large blocks, but no value can move while they run. As long as they do, a gap for
- * the largest recent block is cleared after each one. */
+ * the largest recent block is cleared after each one. That block can be an outlier for which no gap can be made, so
+ * the attempts become rarer while they fail. */
 static void guess_next_value(struct defrag *d)
 {
-    enum { GUESSES = 16 };
+    enum { GUESSES = 16, RETRY_EVERY = 256 };
     struct value_heap_news news = value_heap_take_news();
     if (news.blocks == 0)
         return;
     d->guesses = news.blocks > d->announced ? GUESSES : excess(d->guesses, 1);
     d->announced = 0;
+    size_t since = d->failed_guesses;
+    bool is_due = (since & (since - 1)) == 0 || since % RETRY_EVERY == 0;
     if (d->guesses)
-        clear_gap(d, news.size);
+        d->failed_guesses = is_due && clear_gap(d, news.size) ? 0 : since + 1;
 }
 
 void defrag_keep_up(struct defrag *d)

@@ -1,6 +1,7 @@
 """A full cache of few large values moves them instead of getting new pages, and every value survives that."""
 
 import contextlib
+import itertools
 import random
 
 import pytest
@@ -94,6 +95,33 @@ def test_the_allocator_keeps_the_bound_while_scripts_build_large_values(start):
             value = b"v" * rng.randint(50000, limit // 21)
             assert c.cmd("EVAL", "return redis.call('SET', KEYS[1], ARGV[1] .. 'x')", 1, key, value) == b"OK"
     assert peak_resident(s) - empty <= 1.25 * limit
+
+
+def test_the_allocator_stops_searching_for_a_gap_that_only_an_outlier_would_need(start):
+    s, rng, data = start(cache(512 * MB)), random.Random(1), b"v" * 8000000
+    keys = itertools.count()
+
+    def visited_blocks():
+        return int(s.info("stats")["active_defrag_misses"])
+
+    def add(large, batches):
+        assert c.cmd("SET", next(keys), data[:large]) == b"OK"
+        for _ in range(batches):
+            words = [word for _ in range(100) for word in (next(keys), data[:rng.randint(2000, 20000)])]
+            assert c.cmd("MSET", *words) == b"OK"
+
+    with s.raw() as c:
+        add(1, 600)
+        for _ in range(32):
+            add(rng.randint(len(data) // 2, len(data)), 1)
+        visited = 0
+        for _ in range(20):
+            add(len(data), 4)
+            before = visited_blocks()
+            for _ in range(200):
+                assert c.cmd("EVAL", "return #('x'):rep(70000)", 0) == 70000
+            visited += visited_blocks() - before
+        assert visited < 20 * 200 * 300
 
 
 def test_values_survive_while_they_are_sent_renamed_swapped_and_flushed(start):

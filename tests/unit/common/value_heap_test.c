@@ -9,6 +9,7 @@
 #include "common/mapping.h"
 #include "common/prng.h"
 #include "common/sanitize.h"
+#include "common/work.h"
 #include "page_faults.h"
 
 #define MIB ((size_t)1024 * 1024)
@@ -318,6 +319,18 @@ Test(value_heap, clearing_moves_no_other_block_of_the_owner_although_a_plan_drai
     }
     cr_assert_geq(sibling, ROW);
     cr_assert_eq(clear_gap(800000), MEDIUM);
+    drop_all();
+}
+
+Test(value_heap, clearing_examines_a_limited_number_of_small_blocks)
+{
+    for (size_t i = 0; i < 12000; i++)
+        put_movable(i, i % 100 ? 4500 : 150000);
+    for (size_t i = 0; i < 12000; i += 100)
+        drop(i);
+    uint64_t before = work_steps;
+    (void)clear_gap(6 * MIB);
+    cr_assert_leq(work_steps - before, 5000);
     drop_all();
 }
 
