@@ -71,19 +71,19 @@ def check_page_reuse(s, kind, limit, clients_n, share):
 
 
 @pytest.mark.parametrize(("kind", "limit", "clients_n", "share"), [
-    ("string", 32 * MB, 1, 30), ("string", 16 * MB, 4, 30), ("hash", 16 * MB, 4, 30), ("list", 16 * MB, 4, 30),
-    ("small keys too", 32 * MB, 1, 20), ("set", 32 * MB, 1, 30), ("script", 32 * MB, 1, 8),
+    ("string", 16 * MB, 1, 30), ("string", 32 * MB, 4, 30), ("hash", 32 * MB, 4, 30), ("list", 32 * MB, 4, 30),
+    ("small keys too", 32 * MB, 1, 20), ("set", 32 * MB, 1, 20), ("script", 32 * MB, 1, 8),
 ])
 def test_the_allocator_reuses_its_pages(start, kind, limit, clients_n, share):
     check_page_reuse(start(cache(limit)), kind, limit, clients_n, share)
 
 
 def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
-    s = start(cache(20 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
+    s = start(cache(32 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
     with s.raw() as c:
         c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         wait_until(lambda: b"cluster_state:ok" in c.cmd("CLUSTER", "INFO"))
-    check_page_reuse(s, "string", 20 * MB, 4, 20)
+    check_page_reuse(s, "string", 32 * MB, 4, 30)
 
 
 def test_the_allocator_keeps_the_bound_while_scripts_build_large_values(start):
