@@ -213,14 +213,9 @@ struct blob *blob_ref(struct blob *b)
     return b;
 }
 
-bool blob_is_worth_sharing(const struct blob *b)
-{
-    return blob_allocated(b) > VALUE_HEAP_SMALL_MAX;
-}
-
 struct blob *blob_copy_or_ref(struct blob *b)
 {
-    return blob_is_worth_sharing(b) ? blob_ref(b) : blob_copy_of(blob_bytes(b));
+    return blob_allocated(b) > VALUE_HEAP_SMALL_MAX ? blob_ref(b) : blob_copy_of(blob_bytes(b));
 }
 
 void blob_unref(struct blob *b)

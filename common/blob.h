@@ -29,9 +29,8 @@ struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to b
 struct blob *blob_copy_of(struct bytes);
 struct blob *blob_relocate(struct blob *); /* see relocate.h; a blob with other references stays */
 struct blob *blob_ref(struct blob *);
-/* Whether several keys should share it. Compaction cannot move a shared blob, so they share only large ones. */
-bool blob_is_worth_sharing(const struct blob *);
-struct blob *blob_copy_or_ref(struct blob *); /* for a second key with the same value */
+/* For a second key with the same value. Compaction cannot move a shared blob, so this shares only large ones. */
+struct blob *blob_copy_or_ref(struct blob *);
 void blob_unref(struct blob *);                  /* NULL is fine */
 /* Takes `b` and gives a blob that only the caller has, with room for `cap` bytes; content kept. NULL (b kept)
  * when memory is not to be had. */

@@ -60,6 +60,7 @@ struct scripting {
     struct debugger *debugger; /* of the script that runs next, or now */
     /* the script that runs */
     struct call *caller; /* NULL: none */
+    uint64_t used_blobs; /* one bit for each of the caller's arguments; see take_equal_blob */
     const char *name; /* SHA-1, or a function's */
     enum scripting_kind kind;
     unsigned flags; /* enum script_flags */
@@ -282,25 +283,30 @@ static bool forbidden(struct scripting *s, struct command_entry *cmd, int argc, 
     return is;
 }
 
-/* Returns the blob of the caller's first argument that has the same length and ending, if all bytes are equal. */
-static struct blob *blob_equal_to(const struct call *caller, struct bytes s)
+/* Returns the blob of the caller's first unused argument with the same length and ending, if all bytes are equal. Each
+ * is used only once: a replica or a restart makes a copy for each key, so maxmemory must count those here, too. */
+static struct blob *take_equal_blob(struct scripting *s, struct bytes arg)
 {
     enum { ENDING = 64, ARGUMENTS_MAX = 64 };
-    for (int i = 0; s.n >= RESP_BIG_MIN && i < caller->argc && i < ARGUMENTS_MAX; i++) {
-        struct blob *b = caller->blobs[i];
-        if (b && b->n == s.n && memcmp(b->data + s.n - ENDING, s.p + s.n - ENDING, ENDING) == 0)
-            return blob_is_worth_sharing(b) && bytes_eq(blob_bytes(b), s) ? b : NULL;
+    for (int i = 0; arg.n >= RESP_BIG_MIN && i < s->caller->argc && i < ARGUMENTS_MAX; i++) {
+        struct blob *b = s->used_blobs >> i & 1 ? NULL : s->caller->blobs[i];
+        if (!b || b->n != arg.n || memcmp(b->data + arg.n - ENDING, arg.p + arg.n - ENDING, ENDING) != 0)
+            continue;
+        if (!bytes_eq(blob_bytes(b), arg))
+            return NULL;
+        s->used_blobs |= (uint64_t)1 << i;
+        return b;
     }
     return NULL;
 }
 
 /* Scripts often store one of their own arguments unchanged. A large one then needs no second copy. The result borrows
  * the caller's references, which is safe because no command of a script waits or is queued. */
-static __attribute__((noinline)) struct blob **share_blobs(const struct call *caller, int n, const struct bytes *argv)
+static __attribute__((noinline)) struct blob **share_blobs(struct scripting *s, int n, const struct bytes *argv)
 {
     struct blob **blobs = NULL;
     for (int i = 0; i < n; i++) {
-        struct blob *b = blob_equal_to(caller, argv[i]);
+        struct blob *b = take_equal_blob(s, argv[i]);
         if (!b)
             continue;
         blobs = blobs ? blobs : mem_zalloc((size_t)n * sizeof(struct blob *));
@@ -337,7 +343,7 @@ static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc
         unheard |= s->repl & SCRIPT_REPL_AOF ? 0 : CALL_HIDE_FROM_LOG;
         unheard |= s->repl & SCRIPT_REPL_REPLICA ? 0 : CALL_HIDE_FROM_REPLICAS;
         bool may_share = s->caller->blobs && cmd->row->flags & CMD_WRITE;
-        struct blob **blobs = may_share ? share_blobs(s->caller, argc, argv) : NULL;
+        struct blob **blobs = may_share ? share_blobs(s, argc, argv) : NULL;
         dispatch_call_scripted(d, s->caller->client, inner, cmd, argc, argv, blobs, unheard);
         if (blobs)
             mem_free((void *)blobs);
@@ -506,6 +512,7 @@ static void begin(struct scripting *s, struct call *c, const struct program *p)
 {
     const unsigned inherited = CLIENT_READONLY | CLIENT_ASKING;
     s->caller = c;
+    s->used_blobs = 0;
     s->name = p->name;
     s->kind = p->kind;
     s->flags = p->flags | (p->read_only ? SCRIPT_NO_WRITES : 0);

@@ -161,8 +161,12 @@ def test_a_script_that_stores_its_argument_stores_exactly_what_it_passed(start):
             assert c.cmd("HGET", "hash", "f") == a and c.cmd("LRANGE", "list", 0, -1) == [b]
 
 
-def test_a_script_stores_a_large_argument_without_a_copy_for_each_key(server):
+@pytest.mark.parametrize("script", [
+    "for i = 1, 20 do redis.call('SET', i, ARGV[1]) end return 1",
+    "local words = {} for i = 1, 20 do words[i] = ARGV[1] end redis.call('RPUSH', 'k', unpack(words)) return 1",
+])
+def test_each_copy_of_a_script_argument_counts_as_it_would_on_a_replica(server, script):
     with server.raw() as c:
         before = int(server.info("memory")["used_memory"])
-        assert c.cmd("EVAL", "for i = 1, 20 do redis.call('SET', i, ARGV[1]) end return 1", 0, b"v" * MB) == 1
-        assert int(server.info("memory")["used_memory"]) - before < 5 * MB
+        assert c.cmd("EVAL", script, 0, b"v" * MB) == 1
+        assert int(server.info("memory")["used_memory"]) - before >= 20 * MB
