@@ -31,7 +31,7 @@ static int64_t on_effects(void *ctx, struct bytes resp)
 {
     struct aof *a = ctx;
     put_timestamp(a);
-    if (aof_may_write_at_once(a, resp.n))
+    if (aof_should_write_at_once(a, resp.n, resp.n))
         (void)aof_write_with(a, a->pending.n, resp);
     else
         (void)buf_append(&a->pending, resp);
@@ -42,10 +42,13 @@ static int64_t on_command(void *ctx, int argc, const struct bytes *argv)
 {
     struct aof *a = ctx;
     int longest = 0;
-    for (int i = 1; i < argc; i++)
+    size_t size = 0;
+    for (int i = 0; i < argc; i++) {
         longest = argv[i].n > argv[longest].n ? i : longest;
+        size += argv[i].n;
+    }
     put_timestamp(a);
-    if (aof_may_write_at_once(a, argv[longest].n))
+    if (aof_should_write_at_once(a, size, argv[longest].n))
         (void)aof_write_with(a, propagate_encode_without(&a->pending, argc, argv, longest), argv[longest]);
     else
         propagate_encode(&a->pending, argc, argv);

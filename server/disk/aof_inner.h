@@ -22,6 +22,7 @@ struct aof {
     int64_t told_offset; /* of the stream, that is on the disk */
     int64_t told_second; /* aof-timestamp-enabled: the last that was noted in it */
     int error;           /* of writing, or of the last sync: negative errno */
+    bool last_write_failed; /* Only the end of an iteration tries again, and sets `error`. */
     usec_t synced_at, postponed_at, retry_at;
     struct { /* under way, or done and not told */
         uint64_t size; /* of the file; 0: none */
@@ -68,7 +69,9 @@ int aof_write_pending(struct aof *); /* 0, or the -errno that left some of it pe
 /* The same with more bytes that belong at position `at` of the buffer. They are copied only if the write fails, and
  * the end of the iteration then tries again and reports the error. */
 int aof_write_with(struct aof *, size_t at, struct bytes more);
-bool aof_may_write_at_once(struct aof *, size_t n); /* whether `n` new bytes should go to aof_write_with */
+/* Returns true if a change of about `n` bytes should go to aof_write_with, either because the buffer would become too
+ * large, or because that avoids copying `uncopied` of these bytes. */
+bool aof_should_write_at_once(struct aof *, size_t n, size_t uncopied);
 void aof_tell_offset(struct aof *, int64_t offset);
 void aof_note_error(struct aof *, int r, const char *doing); /* r: -errno, or 0: it is over */
 _Noreturn void aof_give_up(struct aof *, int r, const char *doing); /* ends the process */

@@ -11,10 +11,13 @@
 #include "server/base/parts.h"
 #include "server/disk/saving.h"
 #include "server/base/stats.h"
+#include "server/keyspace/keyspace.h"
 
 #define SYNC_EVERY_US  ((usec_t)1000000)
 #define SYNC_WAIT_US   ((usec_t)2000000) /* a write waits so long for a sync under way: the disk would hold it up */
 #define RETRY_EVERY_US ((usec_t)1000000) /* of a write that failed */
+#define AT_ONCE_MIN    ((size_t)128 * 1024) /* Copying fewer bytes costs less than another system call. */
+#define BUDGET_MIN     ((size_t)256 * 1024) /* see budget */
 
 void aof_note_error(struct aof *a, int r, const char *doing)
 {
@@ -148,6 +151,7 @@ static void sync_aside(struct aof *a, usec_t now)
     uint64_t synced = io_tail_synced(a->tail, &busy, &error);
     if (busy)
         return;
+    a->postponed_at = 0;
     if (error < 0) {
         aof_spoil(a, error);
         return;
@@ -195,6 +199,8 @@ static bool postpone(struct aof *a, usec_t now)
     int error;
     if (a->config->appendfsync != AOF_FSYNC_EVERY_SECOND || node_options(a->node)->replication.strong)
         return false; /* strong mode relies on AOF_WRITTEN */
+    if (a->last_write_failed)
+        return false; /* The buffer has no limit until the error is reported and writes are rejected. */
     (void)io_tail_synced(a->tail, &busy, &error);
     if (!busy) {
         a->postponed_at = 0;
@@ -211,12 +217,27 @@ static bool postpone(struct aof *a, usec_t now)
     return false;
 }
 
-/* A large buffer means that a write has just failed or was postponed, or that it is too late to save much. */
-bool aof_may_write_at_once(struct aof *a, size_t n)
+/* Returns the number of bytes that may wait in the buffer. Eviction does not make room for them, and even a healthy
+ * disk takes long enough for an fsync that clients can send more than maxmemory in that time. The capacity can be two
+ * and a half times the content, which still fits into the 5% that compaction leaves for such buffers. */
+static size_t budget(const struct aof *a)
 {
-    enum { AT_ONCE_MIN = 128 * 1024 }; /* Copying fewer bytes costs less than another system call. */
-    return n >= AT_ONCE_MIN && a->pending.n < AT_ONCE_MIN && !a->error &&
-           !postpone(a, io_now_monotonic(node_io(a->node)));
+    enum { SHARE = 64 };
+    uint64_t limit = ks_config(node_keyspace(a->node))->maxmemory;
+    if (!limit)
+        return SIZE_MAX;
+    return limit / SHARE > BUDGET_MIN ? limit / SHARE : BUDGET_MIN;
+}
+
+bool aof_should_write_at_once(struct aof *a, size_t n, size_t uncopied)
+{
+    size_t total = a->pending.n + n;
+    bool saves_copy = uncopied >= AT_ONCE_MIN && a->pending.n < AT_ONCE_MIN; /* Later, it would not save much. */
+    bool overflows = total > BUDGET_MIN && total > budget(a);
+    if ((!saves_copy && !overflows) || a->error || a->last_write_failed)
+        return false;
+    bool prefers_to_wait = postpone(a, io_now_monotonic(node_io(a->node))); /* This also reports a slow fsync. */
+    return overflows || !prefers_to_wait;
 }
 
 static void insert(struct buf *b, size_t at, struct bytes more)
@@ -241,7 +262,8 @@ int aof_write_with(struct aof *a, size_t at, struct bytes more)
     bool child = snapshot_running(saving_snapshots(node_saving(a->node)));
     note_cost(a, "aof-write", busy ? "aof-write-pending-fsync" : child ? "aof-write-active-child" : "aof-write-alone",
               &node_stats(a->node)->worst.aof_write, began);
-    if (n == (ssize_t)(a->pending.n + more.n)) {
+    a->last_write_failed = n != (ssize_t)(a->pending.n + more.n);
+    if (!a->last_write_failed) {
         if (a->pending.n > a->pending.cap / 4)
             a->filled_at = began;
         buf_clear(&a->pending);
@@ -265,7 +287,11 @@ int aof_write_pending(struct aof *a)
 static void trim_pending(struct aof *a, usec_t now)
 {
     enum { ALWAYS_KEPT = 1 << 20, MOST_KEPT = 16 << 20, KEEP_US = 100000 };
-    if (!a->pending.n && a->pending.cap > ALWAYS_KEPT && (a->pending.cap > MOST_KEPT || now - a->filled_at > KEEP_US))
+    size_t cap = a->pending.cap;
+    if (a->pending.n || cap <= BUDGET_MIN)
+        return;
+    bool is_unused = cap > ALWAYS_KEPT && now - a->filled_at > KEEP_US;
+    if (is_unused || cap > MOST_KEPT || cap / 3 > budget(a))
         buf_done(&a->pending);
 }
 
