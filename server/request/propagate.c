@@ -24,6 +24,7 @@ enum {
     SINKS_MAX = 4,
     BUFFER_KEPT = 256 * 1024, /* A larger buffer is freed after use, because it counts toward maxmemory. */
     HEADER_MAX = 24,          /* of an array or a bulk string, with the CRLF behind the string */
+    SPARE_ROOM = 4096,        /* see reserve */
 };
 
 enum audience { FOR_LOG = 1, FOR_REPLICAS = 2, FOR_ALL = FOR_LOG | FOR_REPLICAS, FOR_UNFILTERED = 4 };
@@ -142,12 +143,43 @@ static void put_header(struct buf *b, char type, int64_t v)
     buf_append(b, BYTES("\r\n"));
 }
 
+/* A large command gets room for MULTI, EXEC and a few short commands. Otherwise they could double the buffer. */
+static void reserve(struct buf *b, size_t n)
+{
+    (void)buf_reserve(b, n > BUFFER_KEPT ? n + SPARE_ROOM : n);
+}
+
+static void prepend(struct buf *b, struct bytes front)
+{
+    if (front.n == 0)
+        return;
+    (void)buf_reserve(b, front.n);
+    memmove(b->p + front.n, b->p, b->n);
+    memcpy(b->p, front.p, front.n);
+    b->n += front.n;
+}
+
+/* Appends `from` to `to`, and leaves `from` with undefined content. A large `from` passes on its allocation, because
+ * each further copy of a value takes room from the margin above maxmemory. */
+static void transfer(struct buf *to, struct buf *from)
+{
+    if (from->n <= BUFFER_KEPT || to->n > from->cap - from->n) {
+        reserve(to, from->n);
+        buf_append(to, buf_bytes(from));
+        return;
+    }
+    struct buf old = *to;
+    prepend(from, buf_bytes(&old));
+    *to = *from;
+    *from = old;
+}
+
 size_t propagate_encode_without(struct buf *b, int argc, const struct bytes *argv, int omitted)
 {
     size_t most = HEADER_MAX, gap = 0;
     for (int i = 0; i < argc; i++)
         most += HEADER_MAX + (i == omitted ? 0 : argv[i].n);
-    (void)buf_reserve(b, most); /* Growing behind a large argument would copy it again. */
+    reserve(b, most); /* Growing behind a large argument would copy it again. */
     put_header(b, '*', argc);
     for (int i = 0; i < argc; i++) {
         put_header(b, '$', (int64_t)argv[i].n);
@@ -192,21 +224,15 @@ static void hand_out(struct propagate *p, struct bytes b, unsigned audience)
     }
 }
 
-/* Two or more commands become one transaction for those who hear them. A SELECT is within, as Redis 7.2 has it. */
-static void hand_out_block(struct propagate *p, struct bytes commands, unsigned audience)
+/* Two or more commands become one transaction for those who hear them. A SELECT is within, as Redis 7.2 has it.
+ * MULTI and EXEC are added to `commands` itself, so that a large transaction needs no second buffer. */
+static void hand_out_block(struct propagate *p, struct buf *commands, unsigned audience)
 {
-    if (p->commands <= 1 || p->apart) {
-        hand_out(p, commands, audience);
-        return;
+    if (p->commands > 1 && !p->apart) {
+        prepend(commands, BYTES("*1\r\n$5\r\nMULTI\r\n"));
+        buf_append(commands, BYTES("*1\r\n$4\r\nEXEC\r\n"));
     }
-    struct buf all = BUF_INIT(BUF_UNLIMITED);
-    struct bytes multi = BYTES("MULTI"), exec = BYTES("EXEC");
-    (void)buf_reserve(&all, commands.n + (size_t)4 * HEADER_MAX);
-    propagate_encode(&all, 1, &multi);
-    buf_append(&all, commands);
-    propagate_encode(&all, 1, &exec);
-    hand_out(p, buf_bytes(&all), audience);
-    buf_done(&all);
+    hand_out(p, buf_bytes(commands), audience);
 }
 
 /* The pending commands without the parts that are for others. */
@@ -215,6 +241,7 @@ static void hand_out_parts(struct propagate *p, enum audience to)
     struct buf some = BUF_INIT(BUF_UNLIMITED);
     const struct part *parts = (const struct part *)(const void *)p->parts.p;
     size_t at = 0;
+    reserve(&some, p->pending.n);
     for (size_t i = 0; i < p->parts.n / sizeof(*parts); i++) {
         if (parts[i].audience & to)
             continue;
@@ -223,7 +250,7 @@ static void hand_out_parts(struct propagate *p, enum audience to)
     }
     buf_append(&some, bytes_of(p->pending.p + at, p->pending.n - at));
     if (some.n)
-        hand_out_block(p, buf_bytes(&some), to);
+        hand_out_block(p, &some, to);
     buf_done(&some);
 }
 
@@ -234,7 +261,7 @@ void propagate_settle(struct propagate *p)
     if (p->unfiltered_n)
         hand_out(p, buf_bytes(&p->pending), FOR_UNFILTERED);
     if (p->parts.n == 0 || p->audience != FOR_ALL) {
-        hand_out_block(p, buf_bytes(&p->pending), p->audience);
+        hand_out_block(p, &p->pending, p->audience);
     } else {
         hand_out_parts(p, FOR_REPLICAS);
         hand_out_parts(p, FOR_LOG);
@@ -419,13 +446,14 @@ static void emit(struct effects *fx, struct call *c, unsigned audience)
     select_db(p, db_id(c->db));
     struct part part = { .from = p->pending.n, .audience = audience };
     if (fx->replaced) {
-        buf_append(&p->pending, buf_bytes(&p->replaced));
+        transfer(&p->pending, &p->replaced);
         p->commands += p->replaced_commands;
+    } else if (c->frame.n) {
+        reserve(&p->pending, c->frame.n);
+        buf_append(&p->pending, c->frame);
+        p->commands++;
     } else {
-        if (c->frame.n)
-            buf_append(&p->pending, c->frame);
-        else
-            propagate_encode(&p->pending, c->argc, c->argv);
+        propagate_encode(&p->pending, c->argc, c->argv);
         p->commands++;
     }
     part.to = p->pending.n;
@@ -447,12 +475,12 @@ bool effects_end(struct effects *fx, struct call *c)
         return true;
     bool changed = ks_stats(c->ks)->dirty != fx->dirty_before;
     bool may = fx->replaced || (c->cmd->row->flags & (CMD_WRITE | CMD_MAY_REPLICATE));
+    size_t copied = fx->replaced ? fx->to->replaced.n : c->frame.n; /* 0 is unknown */
     if (!fx->none && (changed || fx->forced) && may) {
         unsigned audience = audience_of(fx, c);
         if (audience || fx->to->unfiltered_n)
             emit(fx, c, audience);
     }
-    size_t copied = fx->replaced ? fx->to->replaced.n : c->frame.n; /* 0 is unknown */
     recycle(&fx->to->replaced);
     fx->to->replaced_commands = 0;
     bool brief = copied && copied <= BRIEF && propagate_is_settled(fx->to); /* else a transaction may go out now */

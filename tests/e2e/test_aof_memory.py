@@ -7,7 +7,7 @@ import pytest
 
 from harness import Error, encode, preload, wait_until
 from replication_harness import FAST, caught_up, linked, of_master
-from test_aof import again, content
+from test_aof import again, content, incr_of
 from test_defrag import MB, peak_resident, resident
 from test_disk_full import disk, library  # noqa: F401
 from test_full_cache import SET_SCRIPT, cache
@@ -120,3 +120,37 @@ def test_a_full_disk_loses_no_change_that_exceeds_the_buffer(start, disk):  # no
     again(s)
     with s.raw() as c:
         assert c.cmd("STRLEN", "k") == length
+
+
+@pytest.mark.parametrize("options", [[], ["EX", 1000]])
+def test_the_allocator_holds_one_copy_of_a_large_transaction(start, options):
+    size = 20 * MB
+
+    def growth(args):
+        s = start(["--save", "", *args])
+        empty = resident(s)
+        with s.raw() as c:
+            script = "redis.call('INCR', 'n') redis.call('SET', 'k', unpack(ARGV)) return redis.call('INCR', 'n')"
+            assert c.cmd("EVAL", script, 0, b"v" * size, *options) == 2
+        return peak_resident(s) - empty
+
+    assert growth(AOF + ["--appendfsync", "no"]) - growth([]) < 1.5 * size
+
+
+@pytest.mark.parametrize("before", [0, 10, 100000, 400000])
+def test_a_large_rewritten_command_keeps_its_place_in_a_transaction(start, before):
+    s = start(AOF + ["--appendfsync", "no"])
+    value, at = random.Random(1).randbytes(300000), 4102444800
+    script = """redis.call('SET', 'a', ARGV[1])
+                redis.call('SET', 'b', ARGV[2], 'EXAT', ARGV[3])
+                redis.set_repl(redis.REPL_REPLICA)
+                redis.call('SET', 'hidden', ARGV[2], 'EXAT', ARGV[3])
+                redis.set_repl(redis.REPL_ALL)
+                return redis.call('INCR', 'n')"""
+    with s.raw() as c:
+        assert c.cmd("EVAL", script, 0, b"a" * before, value, at) == 1
+    expected = [["MULTI"], ["SELECT", 0], ["SET", "a", b"a" * before], ["SET", "b", value, "PXAT", at * 1000],
+                ["INCR", "n"], ["EXEC"]]
+    with open(incr_of(s), "rb") as f:
+        is_equal = f.read() == b"".join(map(encode, expected))
+    assert is_equal
