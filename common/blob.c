@@ -35,8 +35,7 @@ struct mapped_blob {
 
 #define GAP_MIN      ((size_t)64 * 1024)
 #define GROWING_MAX  ((size_t)1024 * 1024)
-#define AT_ONCE_MAX  ((size_t)2 * 1024 * 1024)  /* Touching more new pages than this would stall the loop. */
-#define HUGE_MIN     ((size_t)16 * 1024 * 1024) /* So would copying this much. */
+#define HUGE_MIN     ((size_t)16 * 1024 * 1024) /* Copying this much would stall the loop. */
 #define MAPPINGS_MAX ((size_t)16384)            /* vm.max_map_count is 65530 by default. */
 
 /* `gap` is the number of zeros that the blob is about to get. The last mappings are reserved for the largest blobs. */
@@ -109,7 +108,7 @@ static struct blob *in_heap(void *(*alloc)(size_t), size_t n, size_t cap)
     if (!block)
         return NULL;
     struct blob *b = is_large ? apart(block, n, bytes) : in_one_block(block, HOME_HEAP, n, mem_usable(block));
-    if (n > AT_ONCE_MAX)
+    if (n > BLOB_AHEAD_MAX)
         return b;
     if (!value_heap_owns(block))
         mem_populate_if_unused(b->data, n);
@@ -129,12 +128,12 @@ static struct blob *in_mapping(size_t cap, enum mapping_use use)
     return &b->blob;
 }
 
-static struct blob *mapped_new(size_t n, size_t cap)
+static struct blob *mapped_new(size_t n, size_t cap, size_t small)
 {
     struct blob *b = in_mapping(cap, MAPPING_FIXED);
     if (!b)
         return NULL;
-    mapping_will_fill_gradually(mapping_of(b), cap);
+    mapping_will_fill_gradually(mapping_of(b), cap, small);
     mapping_will_write(mapping_of(b), 0, n == cap ? n : b->cap);
     b->n = n;
     return b;
@@ -143,13 +142,21 @@ static struct blob *mapped_new(size_t n, size_t cap)
 struct blob *blob_try_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
-    return wants_mapping(cap, 0, false) ? mapped_new(n, cap) : in_heap(mem_try_alloc_value, n, cap);
+    return wants_mapping(cap, 0, false) ? mapped_new(n, cap, 0) : in_heap(mem_try_alloc_value, n, cap);
+}
+
+struct blob *blob_try_new_lazy(size_t n)
+{
+    struct blob *b = wants_mapping(n, 0, false) ? mapped_new(n, n, MEM_HUGE_PAGE) : in_heap(mem_try_alloc_value, 0, n);
+    if (b)
+        b->n = n;
+    return b;
 }
 
 struct blob *blob_new(size_t n, size_t cap)
 {
     ASSERT(n <= cap);
-    struct blob *b = wants_mapping(cap, 0, false) ? mapped_new(n, cap) : NULL;
+    struct blob *b = wants_mapping(cap, 0, false) ? mapped_new(n, cap, 0) : NULL;
     return b ? b : in_heap(mem_alloc_value, n, cap);
 }
 
@@ -328,7 +335,7 @@ static void lengthen(struct blob *b, struct blob_growth g)
     if (b->home == HOME_MAPPING) {
         mapping_zero(mapping_of(b), b->n, b->n + gap);
         mapping_will_fill(mapping_of(b), b->n + gap, g.n);
-    } else if (gap > AT_ONCE_MAX) {
+    } else if (gap > BLOB_AHEAD_MAX) {
         mem_zero_by_release(b->data + b->n, gap);
     } else {
         memset(b->data + b->n, 0, gap);

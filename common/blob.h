@@ -12,6 +12,9 @@
 #define BLOB_SLAB_MAX 4320                      /* bytes */
 #define BLOB_HEAP_MAX ((size_t)8 * 1024 * 1024) /* bytes: the data of a larger blob is usually a mapping */
 
+/* A new blob gets at most this many bytes of pages before they are written. Getting more would stall the loop. */
+#define BLOB_AHEAD_MAX ((size_t)2 * 1024 * 1024)
+
 struct blob {
     uint32_t refs;
     uint16_t home;    /* where its memory comes from; see blob.c */
@@ -24,6 +27,9 @@ struct blob {
 /* A new blob has one reference and undefined content. If `n` equals `cap`, the caller may write only `n` bytes. */
 struct blob *blob_new(size_t n, size_t cap);     /* n <= cap */
 struct blob *blob_try_new(size_t n, size_t cap); /* NULL when memory is not to be had */
+/* Like blob_try_new(n, n), for data that may never arrive. It is slower to fill, because it gets pages only as they are
+ * written, and huge pages only after the first 2 MiB. */
+struct blob *blob_try_new_lazy(size_t n);
 /* A copy of a value that is to be stored. Up to BLOB_SLAB_MAX bytes it comes from the slabs, so only the loop's thread
  * may call this. */
 struct blob *blob_copy_of(struct bytes);

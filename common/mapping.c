@@ -245,10 +245,10 @@ void mapping_will_fill(struct mapping *m, size_t from, size_t to)
 
 /* The last huge page would waste up to 2 MiB, so a mapping of new pages ends with small ones. A reused mapping can have
  * resident pages after its data anyway, and small pages there would cause most of the faults in a full cache. */
-void mapping_will_fill_gradually(struct mapping *m, size_t n)
+void mapping_will_fill_gradually(struct mapping *m, size_t n, size_t small)
 {
     size_t rest = m->is_reused ? -(uintptr_t)(m->p + n) % MEM_HUGE_PAGE : 0;
-    area_advise_huge(m->area, m->p, m->p + least(n + rest, m->size));
+    area_advise_huge(m->area, m->p, m->p + least(n + rest, m->size), small);
     m->is_advised = true;
     mapping_will_write(m, 0, n);
 }

@@ -43,8 +43,9 @@ size_t mapping_count(void); /* not including the spares */
 void mapping_will_write(struct mapping *, size_t from, size_t to);
 void mapping_will_fill(struct mapping *, size_t from, size_t to); /* also gets the pages at once */
 void mapping_zero(struct mapping *, size_t from, size_t to);      /* The bytes after the range become undefined. */
-/* For a new mapping whose first `n` bytes will all be written, possibly over many loop iterations. */
-void mapping_will_fill_gradually(struct mapping *, size_t n);
+/* For a new mapping whose first `n` bytes will all be written, possibly over many loop iterations. The first `small`
+ * bytes get no huge pages. */
+void mapping_will_fill_gradually(struct mapping *, size_t n, size_t small);
 
 /* Both pass spares to a background thread (free_later.h). A release may be rounded up to whole huge pages. */
 void mapping_expire_spares(usec_t now);      /* does a bounded amount of work; call it several times per second */

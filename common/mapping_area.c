@@ -84,14 +84,14 @@ static size_t huge_part(char *p, size_t n, char **ret_start)
 
 /* The kernel joins the parts of a split mapping only if they share the bookkeeping for anonymous pages, which the first
  * write creates. So a write comes first, and taking the advice back extends its bookkeeping to the whole area. */
-void area_advise_huge(const struct area *a, const char *from, const char *to)
+void area_advise_huge(const struct area *a, const char *from, const char *to, size_t small)
 {
-    char *start;
-    size_t huge = huge_part(a->p + (from - a->p), (size_t)(to - from), &start);
+    char *p = a->p + (from - a->p), *start;
+    size_t n = (size_t)(to - from), huge = n > small ? huge_part(p + small, n - small, &start) : 0;
     if (!huge)
         return;
     mem_advise_huge(start, huge);
-    *(volatile char *)start = 0;
+    *(volatile char *)(small ? p : start) = 0;
     mem_advise_small(start, huge);
     mem_advise_huge(start, huge);
 }

@@ -18,8 +18,9 @@ bool area_is_shared(const struct area *); /* It has more than one reference. */
 void area_copy_marks(struct area *target, const struct area *source, const char *from, const char *to);
 
 void area_mark_written(struct area *, const char *from, const char *to);
-/* Asks for huge pages within a range whose content is undefined, until mem_advise_small is called for it. */
-void area_advise_huge(const struct area *, const char *from, const char *to);
+/* Asks for huge pages within a range whose content is undefined, until mem_advise_small is called for it. At least its
+ * first `small` bytes keep small pages. It touches one page, which is a huge one only if `small` is 0. */
+void area_advise_huge(const struct area *, const char *from, const char *to, size_t small);
 /* Gets the unmarked pages from the kernel without a fault for each, and as huge pages where whole ones fit. */
 void area_populate(const struct area *, const char *from, const char *to);
 void area_zero(struct area *, const char *from, const char *to); /* may also zero the rest of the last page */

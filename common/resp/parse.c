@@ -16,6 +16,7 @@
 #include "common/buf.h"
 #include "common/num.h"
 #include "common/resp/parse_short.h"
+#include "common/sizes.h"
 #include "common/text.h"
 
 /* Where arguments go while a frame is parsed: the arena's argv, or the parser's spans after a cut. */
@@ -125,12 +126,37 @@ static void *array_of_args(struct arena *a, size_t n, size_t size)
     return mem_could_have(n * size) ? arena_array(a, n, size) : NULL;
 }
 
+/* Getting the pages of a blob in advance is faster than page faults, but a client can announce a bulk and never send
+ * it. So the unfinished bulks of all parsers share a limit for such pages. */
+#define AHEAD_TOTAL_MAX ((size_t)32 * 1024 * 1024)
+static _Thread_local size_t ahead_total;
+
+static bool start_big(struct resp_parser *ps, size_t n)
+{
+    size_t ahead = least(n, BLOB_AHEAD_MAX);
+    bool is_lazy = ahead_total + ahead > AHEAD_TOTAL_MAX;
+    ps->big = is_lazy ? blob_try_new_lazy(n) : blob_try_new(n, n);
+    ps->big_ahead = ps->big && !is_lazy ? (uint32_t)ahead : 0;
+    ahead_total += ps->big_ahead;
+    return ps->big != NULL;
+}
+
+/* Returns the blob of the bulk under way, or NULL. Its reference passes to the caller. */
+static struct blob *end_big(struct resp_parser *ps)
+{
+    struct blob *b = ps->big;
+    ahead_total -= ps->big_ahead;
+    ps->big_ahead = 0;
+    ps->big = NULL;
+    return b;
+}
+
 static void forget_frame(struct resp_parser *ps)
 {
     for (uint32_t i = 0; ps->held && i < ps->spans_n; i++)
         blob_unref(ps->spans[i].blob);
     mem_free(ps->spans);
-    blob_unref(ps->big);
+    blob_unref(end_big(ps));
     *ps = (struct resp_parser){ .bulk_len = -1, .error = ps->error };
 }
 
@@ -228,12 +254,10 @@ static enum resp_status begin_big(struct resp_parser *ps, struct frame *f, const
         have = n; /* only (part of) the CRLF is missing */
     if (limits->before_big)
         limits->before_big(limits->ctx, n);
-    struct blob *b = blob_try_new(n, n);
-    if (!b)
+    if (!start_big(ps, n))
         return fail(ps, "ERR Protocol error: insufficient memory for a bulk of this length");
-    memcpy(b->data, f->in.p + f->pos, have);
+    memcpy(ps->big->data, f->in.p + f->pos, have);
     f->pos += have;
-    ps->big = b;
     ps->big_have = have;
     if (!save_frame(ps, f))
         return fail_for_memory(ps);
@@ -251,8 +275,7 @@ static enum resp_status parse_bulk_body(struct resp_parser *ps, struct frame *f,
             return RESP_MORE;
         if (!add_span(ps, (struct resp_span){ 0, n, ps->big }))
             return fail_for_memory(ps);
-        ps->held += ps->big->cap;
-        ps->big = NULL;
+        ps->held += end_big(ps)->cap;
         f->pos += 2;
     } else {
         if (f->in.n - f->pos < n + 2)

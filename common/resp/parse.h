@@ -55,6 +55,7 @@ struct resp_parser {
     struct resp_span *spans; /* arguments so far of a cut frame */
     uint32_t spans_n, spans_cap;
     int32_t args_left;       /* of a cut frame; 0 = none begun */
+    uint32_t big_ahead;      /* bytes of `big` that may have become resident in advance */
     size_t pos;              /* bytes of the cut frame that are parsed */
     int64_t bulk_len;        /* announced length of the bulk under way, -1 none */
     struct blob *big;        /* large bulk under way */

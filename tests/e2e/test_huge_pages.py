@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from harness import wait_until
 from test_defrag import MB, peak_resident, resident
 from test_defrag_steps import page_faults
 
@@ -71,3 +72,32 @@ def test_the_allocator_copies_a_growing_string_into_huge_pages(start):
         assert c.cmd("SET", "k", b"x" * size) == b"OK"
         with at_most_faults(server, size // PAGE // 3):
             assert c.cmd("APPEND", "k", b"x" * 200000) == size + 200000
+
+
+@pytest.mark.parametrize("size", [2 * MB, 10 * MB])
+def test_the_allocator_limits_the_pages_of_values_that_are_only_announced(start, size):
+    server, value = start(["--save", ""]), random.Random(1).randbytes(size)
+    empty = resident(server)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(server.raw()) for _ in range(100)]
+        for c in clients:
+            c.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % size + value[:10])
+        wait_until(lambda: int(server.info("memory")["used_memory"]) > len(clients) * size)
+        assert resident(server) - empty < 40 * MB
+        for c in clients[0], clients[-1]:
+            c.send(value[10:] + b"\r\n")
+            assert c.read() == b"OK" and c.cmd("GET", "k") == value
+
+
+def test_the_allocator_uses_huge_pages_again_after_abandoned_and_finished_values(start):
+    server, size, count = start(["--save", ""]), 10 * MB, 24
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            stack.enter_context(server.raw()).send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % size)
+        wait_until(lambda: int(server.info("memory")["used_memory"]) > count * size)
+    wait_until(lambda: int(server.info("memory")["used_memory"]) < size)
+    with server.raw() as c:
+        c.cmd("MEMORY", "PURGE")
+        with at_most_faults(server, count * 100):
+            for key in range(count):
+                assert c.cmd("SET", key, b"x" * size) == b"OK"

@@ -206,7 +206,7 @@ Test(mapping, a_failed_allocation_changes_nothing)
 static struct mapping filled(size_t size, size_t n)
 {
     struct mapping m = new_mapping(size, MAPPING_FIXED);
-    mapping_will_fill_gradually(&m, n);
+    mapping_will_fill_gradually(&m, n, 0);
     memset(m.p, 'x', n);
     return m;
 }
@@ -272,11 +272,24 @@ Test(mapping, the_last_huge_page_is_requested_only_for_a_reused_mapping)
     mapping_free(&m);
 }
 
+Test(mapping, a_mapping_with_a_small_start_has_no_huge_page_until_it_is_written_and_grows_without_a_copy)
+{
+    require_huge_pages();
+    struct mapping m = new_mapping(12 * MIB, MAPPING_FIXED);
+    mapping_will_fill_gradually(&m, 9 * MIB, MIB);
+    cr_expect_eq(advised_bytes(&m), 6 * MIB);
+    cr_expect_eq(resident_bytes(&m), mem_page_bytes());
+    memset(m.p, 'x', 9 * MIB);
+    cr_assert(mapping_try_grow(&m, 40 * MIB, MAPPING_GROWING));
+    cr_expect_eq(resident_bytes(&m), 9 * MIB);
+    mapping_free(&m);
+}
+
 Test(mapping, a_bitmap_gets_small_pages_wherever_its_mapping_comes_from)
 {
     for (int is_freed = 0; is_freed < 2; is_freed++) {
         struct mapping m = new_mapping(16 * MIB, MAPPING_FIXED);
-        mapping_will_fill_gradually(&m, m.size); /* The data never arrives. */
+        mapping_will_fill_gradually(&m, m.size, 0); /* The data never arrives. */
         if (is_freed) {
             mapping_free(&m);
             m = new_mapping(MIB, MAPPING_SPARSE);
