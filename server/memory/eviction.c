@@ -170,3 +170,13 @@ enum evict_result node_evict(struct node *n)
     defrag_keep_up(node_defrag(n)); /* It can now reclaim the space of the evicted keys. */
     return result;
 }
+
+void node_evict_for(struct node *n, size_t bytes)
+{
+    if (is_inside_request(n))
+        return;
+    mem_account((int64_t)bytes);
+    clients_evict(node_clients(n));
+    (void)evict_keys(n);
+    mem_account(-(int64_t)bytes);
+}

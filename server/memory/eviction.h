@@ -1,5 +1,5 @@
-/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. A slice runs before a command or when a large
- * argument starts to arrive (node_evict in request/upcalls.h), or at the end of an event loop iteration without one. */
+/* Decides when maxmemory evicts keys; keyspace/evict.c decides which. A slice runs before a command or for a large
+ * argument that is announced (see request/upcalls.h), or at the end of an event loop iteration without one. */
 #pragma once
 
 #include <stdbool.h>

@@ -105,22 +105,31 @@ static void refuse_http(struct client *c)
     client_close(c);
 }
 
-static void expect_big(void *node, size_t n)
+/* Many clients can start a large argument before any of their commands runs, so each must make room for its own. The
+ * request may yet be rejected, so it must not evict much. */
+static bool may_evict_early(const struct client *c, size_t more)
 {
-    node_expect_value(node, n);
+    enum { EARLY_EVICTION_SHARE = 16 };
+    return !(c->flags & CLIENT_MASTER) &&
+           resp_parser_memory(&c->parser) + more < node_options(c->node)->keyspace.maxmemory / EARLY_EVICTION_SHARE;
+}
+
+static void expect_big(void *client, size_t n)
+{
+    struct client *c = client;
+    if (may_evict_early(c, n))
+        node_evict_for(c->node, n);
+    node_expect_value(c->node, n);
 }
 
 static void receive_big(struct client *c)
 {
-    enum { EARLY_EVICTION_SHARE = 16 };
     if (c->flags & CLIENT_MASTER)
         return; /* client_input_stream copies it */
     client_memory_changed(c);
     struct bytes rest = resp_parser_big(&c->parser);
     conn_recv_bulk(c->conn, (char *)rest.p, rest.n);
-    /* Many clients can start a large argument before any of their commands runs, so each must make room for its own.
-     * The request may yet be rejected, so it must not evict much. */
-    if (resp_parser_memory(&c->parser) < node_options(c->node)->keyspace.maxmemory / EARLY_EVICTION_SHARE)
+    if (may_evict_early(c, 0))
         (void)node_evict(c->node);
 }
 
@@ -158,7 +167,7 @@ static bool takes_short_path(const struct client *c, const struct resp_limits *l
 static size_t parse(struct client *c, struct bytes in)
 {
     struct dispatch *d = node_dispatch(c->node);
-    struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true, expect_big, c->node };
+    struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true, expect_big, c };
     size_t pos = 0;
     while (pos < in.n) {
         if (takes_short_path(c, &limits)) {

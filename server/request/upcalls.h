@@ -32,6 +32,8 @@ const struct cluster *cluster_driver_machine(const struct cluster_driver *);
 const char *aof_obstacle(const struct aof *); /* the MISCONF error that blocks writes, or NULL */
 /* Runs one slice of eviction if maxmemory requires it on this node. The rest continues in the background. */
 enum evict_result node_evict(struct node *);
+/* Evicts keys as if `bytes` had been allocated, so that the new value can take the place of the evicted ones. */
+void node_evict_for(struct node *, size_t bytes);
 /* Announces a large argument before it is allocated. Near the memory bound, other values move to make a gap for it. */
 void node_expect_value(struct node *, size_t bytes);
 

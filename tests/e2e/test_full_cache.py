@@ -71,11 +71,23 @@ def check_page_reuse(s, kind, limit, clients_n, share):
 
 
 @pytest.mark.parametrize(("kind", "limit", "clients_n", "share"), [
-    ("string", 16 * MB, 1, 30), ("string", 32 * MB, 4, 30), ("hash", 32 * MB, 4, 30), ("list", 32 * MB, 4, 30),
+    ("string", 16 * MB, 1, 30), ("string", 16 * MB, 4, 30), ("hash", 16 * MB, 4, 30), ("list", 16 * MB, 4, 30),
     ("small keys too", 32 * MB, 1, 20), ("set", 32 * MB, 1, 20), ("script", 32 * MB, 1, 8),
 ])
 def test_the_allocator_reuses_its_pages(start, kind, limit, clients_n, share):
     check_page_reuse(start(cache(limit)), kind, limit, clients_n, share)
+
+
+def test_the_allocator_gives_an_announced_value_the_place_of_the_key_that_it_evicts(start):
+    """The values have one size, so the cache never needs a page beyond the limit."""
+    limit, size = 64 * MB, 3 * MB
+    s = start(cache(limit))
+    empty = resident(s)
+    with s.raw() as c:
+        for key in range(60):
+            assert c.cmd("SET", key, b"v" * size) == b"OK"
+        assert c.cmd("DBSIZE") == 20
+    assert peak_resident(s) - empty < 21 * size
 
 
 def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
