@@ -276,7 +276,10 @@ void mapping_expire_spares(usec_t now)
 /* The rest of a split huge page would have to be faulted in again as small pages. */
 static size_t release_unit(const struct spare *s)
 {
-    return s->size % MEM_HUGE_PAGE == 0 && mem_huge_pages_are_enabled() ? MEM_HUGE_PAGE : mem_page_bytes();
+    static size_t largest_page;
+    if (!largest_page)
+        largest_page = mem_huge_pages_are_enabled() ? MEM_HUGE_PAGE : mem_page_bytes();
+    return s->size % largest_page == 0 ? largest_page : mem_page_bytes();
 }
 
 size_t mapping_release_spares(size_t bytes)

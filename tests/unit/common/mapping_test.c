@@ -330,15 +330,20 @@ Test(mapping, a_forked_child_can_grow_a_mapping_that_advice_has_split)
     mapping_free(&m);
 }
 
-Test(mapping, a_release_is_rounded_up_only_with_huge_pages)
+Test(mapping, a_release_is_rounded_up_with_huge_pages)
 {
     require_huge_pages();
     (void)leave_spare(8 * MIB);
     cr_expect_eq(mapping_release_spares(MIB), 0);
     cr_expect_eq(mem_spare_bytes(), 6 * MIB);
+}
+
+Test(mapping, a_release_is_not_rounded_up_without_huge_pages)
+{
     cr_assert_eq(prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0), 0);
+    (void)leave_spare(8 * MIB);
     cr_expect_eq(mapping_release_spares(MIB), 0);
-    cr_expect_eq(mem_spare_bytes(), 5 * MIB);
+    cr_expect_eq(mem_spare_bytes(), 7 * MIB);
 }
 
 /* A bitmap in a mapping, and what it should contain. */
