@@ -655,18 +655,19 @@ void *value_heap_move(void *p)
 }
 
 /* Adds the largest gaps of a tier that start with at least `bytes_min` resident bytes. */
-static void add_largest_gaps(struct window_request *r, enum tier tier, size_t bytes_min)
+static void add_largest_gaps(struct targets *ts, enum tier tier, size_t bytes_min)
 {
     enum { EXAMINED_MAX = 32 };
-    size_t first = tier * (size_t)TIER_BINS, end = r->gaps_n + (WINDOW_GAPS_MAX / TIERS), examined = 0;
+    size_t first = tier * (size_t)TIER_BINS, end = ts->n + (WINDOW_GAPS_MAX / TIERS), examined = 0;
     for (size_t bin = first + TIER_BINS; bin-- > first + bin_for(bytes_min);) {
         if (!bitset_get(has_gaps, bin))
             continue;
         LIST_EACH(&bins[bin], node) {
             struct block *gap = &LIST_ITEM(node, struct gap, in_bin)->block;
-            if (gap_resident_bytes(gap) >= bytes_min)
-                r->gaps[r->gaps_n++] = gap;
-            if (r->gaps_n == end || ++examined == EXAMINED_MAX)
+            size_t resident = gap_resident_bytes(gap);
+            if (resident >= bytes_min)
+                ts->all[ts->n++] = (struct target){ .gap = gap, .room = resident };
+            if (ts->n == end || ++examined == EXAMINED_MAX)
                 return;
         }
     }
@@ -703,11 +704,11 @@ bool value_heap_clear_gap(size_t n, value_heap_mover *move, void *ctx)
     enum { ATTEMPTS = 2, GAP_SHARE_MIN = 64 };
     ASSERT(n > VALUE_HEAP_SMALL_MAX && n <= VALUE_HEAP_MAX);
     for (int i = 0; needs_clearing(n); i++) {
-        struct window_request request = { .bytes = size_for(n) + LINE };
+        struct targets ts = { 0 };
         for (enum tier tier = TIER_RESIDENT; tier < TIERS; tier++)
-            add_largest_gaps(&request, tier, n / GAP_SHARE_MIN);
+            add_largest_gaps(&ts, tier, n / GAP_SHARE_MIN);
         struct window w;
-        if (i == ATTEMPTS || !window_find(&request, &w))
+        if (i == ATTEMPTS || !window_find(size_for(n) + LINE, &ts, &w))
             return false;
         clear_window(w, move, ctx);
     }

@@ -85,11 +85,17 @@ struct window {
     struct block *first, *last;
 };
 
-struct window_request {
-    size_t bytes;
-    struct block *gaps[WINDOW_GAPS_MAX]; /* The search starts near these, and expects to move blocks into them. */
-    size_t gaps_n;
+struct target {
+    struct block *gap;
+    size_t room; /* resident bytes that no block is going to take */
+    bool is_taken;
+};
+
+/* The search starts near these gaps, and expects to move blocks into them. */
+struct targets {
+    struct target all[WINDOW_GAPS_MAX];
+    size_t n;
 };
 
 /* Finds the window that yields a resident gap of `bytes` for the least copying. Returns false if all are too costly. */
-bool window_find(const struct window_request *, struct window *ret);
+bool window_find(size_t bytes, const struct targets *, struct window *ret);

@@ -12,17 +12,6 @@ enum {
     COST_FACTOR = 3,   /* Copying more than this many times the wanted size is no faster than getting new pages. */
 };
 
-struct target {
-    const struct block *gap;
-    size_t room; /* resident bytes that no block is going to take */
-    bool is_taken;
-};
-
-struct targets {
-    struct target all[WINDOW_GAPS_MAX];
-    size_t n;
-};
-
 struct budget {
     size_t cost; /* of the best window so far */
     size_t visits;
@@ -33,13 +22,14 @@ static bool can_move(const struct block *b)
     return b->has_owner && (!owner_of(b)->is_counted || *(const uint32_t *)(b + 1) == 1);
 }
 
-static bool is_taken(const struct targets *ts, const struct block *gap)
+/* Returns the resident bytes that a gap contributes to a window. */
+static size_t usable_bytes(const struct targets *ts, const struct block *gap)
 {
     for (const struct target *t = ts->all; t < ts->all + ts->n; t++) {
         if (t->gap == gap)
-            return t->is_taken;
+            return t->is_taken ? 0 : t->room;
     }
-    return false;
+    return gap_resident_bytes(gap);
 }
 
 /* Reserves the closest fit for `b` outside of the window that reaches from `first` to the gap behind `b`. */
@@ -69,7 +59,7 @@ static struct block *try_window(size_t bytes, struct targets ts, struct block *f
         work_count(1);
         bool is_wall = false;
         if (is_gap(b)) {
-            size_t resident = is_taken(&ts, b) ? 0 : gap_resident_bytes(b);
+            size_t resident = usable_bytes(&ts, b);
             freed += resident;
             is_wall = resident < b->size;
         } else {
@@ -88,17 +78,14 @@ static struct block *try_window(size_t bytes, struct targets ts, struct block *f
     return NULL;
 }
 
-bool window_find(const struct window_request *r, struct window *ret)
+bool window_find(size_t bytes, const struct targets *ts, struct window *ret)
 {
-    struct targets ts = { .n = r->gaps_n };
-    for (size_t i = 0; i < r->gaps_n; i++)
-        ts.all[i] = (struct target){ .gap = r->gaps[i], .room = gap_resident_bytes(r->gaps[i]) };
-    struct budget budget = { COST_FACTOR * r->bytes, VISITS_MAX };
+    struct budget budget = { COST_FACTOR * bytes, VISITS_MAX };
     *ret = (struct window){ 0 };
-    for (size_t i = 0; i < r->gaps_n; i++) {
-        struct block *first = r->gaps[i];
+    for (size_t i = 0; i < ts->n; i++) {
+        struct block *first = ts->all[i].gap;
         for (int starts = 0; first && starts < STARTS_PER_GAP; starts++, first = previous_of(first)) {
-            struct block *last = is_gap(previous_of(first)) ? NULL : try_window(r->bytes, ts, first, &budget);
+            struct block *last = is_gap(previous_of(first)) ? NULL : try_window(bytes, *ts, first, &budget);
             if (last)
                 *ret = (struct window){ first, last };
         }
