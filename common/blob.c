@@ -191,20 +191,10 @@ struct blob *blob_relocate(struct blob *b)
     return b;
 }
 
-static bool is_in_value_heap(const struct blob *b)
-{
-    return b->home == HOME_HEAP && value_heap_owns(b);
-}
-
 void blob_set_owner(struct blob *b, uint64_t hash, int db)
 {
-    if (is_in_value_heap(b))
+    if (value_heap_owns(b))
         value_heap_set_owner(b, (struct value_heap_owner){ hash, db, true });
-}
-
-bool blob_needs_owner(const struct blob *b)
-{
-    return is_in_value_heap(b) && !value_heap_has_owner(b);
 }
 
 size_t blob_heap_bytes(size_t n)

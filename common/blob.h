@@ -55,8 +55,7 @@ void blob_will_write(struct blob *, size_t from, size_t to);
 
 /* Says which key holds the blob, so that value_heap_clear_gap can move it. */
 void blob_set_owner(struct blob *, uint64_t hash, int db);
-bool blob_needs_owner(const struct blob *); /* It lies in the value heap, and no owner is known. */
-size_t blob_heap_bytes(size_t n);           /* the block that a new blob takes in the value heap, or 0 */
+size_t blob_heap_bytes(size_t n); /* the block that a new blob takes in the value heap, or 0 */
 
 size_t blob_allocated(const struct blob *); /* bytes of its header and its capacity */
 

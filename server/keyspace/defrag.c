@@ -138,7 +138,7 @@ bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget
 
 void ks_suggest_owner(const struct db *db, struct bytes key, struct blob *b)
 {
-    if (blob_needs_owner(b))
+    if (value_heap_owns(b) && !value_heap_has_owner(b))
         blob_set_owner(b, db_hash(db, key), db->id);
 }
 
