@@ -254,21 +254,14 @@ static size_t release_own(struct defrag *d, size_t bytes)
     return bytes;
 }
 
-/* The value heap reports every page that it touches. The slabs and jemalloc can touch pages that they already hold
- * without notice, so the kernel's figure is a safe guide only where they hold little. */
-static bool is_mostly_values(const struct footprint *f)
-{
-    return value_heap_stats().used > f->used / 2;
-}
-
 /* `level` is the size of the process above its base. Returns the bytes that are still to be released.
  *
  * Values of mixed sizes always leave some free pages between them, and they would only fault them in again. Those
  * pages may use a part of the room that is kept for a large write, because such a write releases them first. */
-static size_t release_idle(struct defrag *d, const struct footprint *f, size_t level, size_t scale)
+static size_t release_idle(struct defrag *d, const struct footprint *f, size_t level, size_t scale, bool may_borrow)
 {
     size_t room = excess(part(scale, IDLE_MAX + LOAN_MAX), excess(level, f->own_idle));
-    size_t loan = is_mostly_values(f) ? least(least(f->own_idle, part(scale, LOAN_MAX)), room) : 0;
+    size_t loan = may_borrow ? least(least(f->own_idle, part(scale, LOAN_MAX)), room) : 0;
     d->is_borrowing = loan && level > part(scale, IDLE_KEPT);
     if (level <= loan + part(scale, IDLE_MAX))
         return 0;
@@ -337,8 +330,11 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     bool must_compact = d->has_grown && is_critical(excess(pinned, base), grown, scale);
     d->overrun = must_compact ? d->overrun + excess(pinned, d->pinned) : 0;
     d->pinned = pinned;
-    size_t size = is_mostly_values(&f) ? least(f.total, f.resident) : f.total;
-    size_t left = release_idle(d, &f, excess(size, base) + extra_room(grown, scale), scale);
+    /* The value heap reports every page that it touches. The slabs and jemalloc can touch pages that they already hold
+     * without notice, so the kernel's figure is a safe guide only where they hold little. */
+    bool is_mostly_values = value_heap_stats().used > f.used / 2;
+    size_t size = is_mostly_values ? least(f.total, f.resident) : f.total;
+    size_t left = release_idle(d, &f, excess(size, base) + extra_room(grown, scale), scale, is_mostly_values);
     footprint_guard(&d->empty, part(scale, LARGE_BLOCK_MIN), d->is_borrowing ? base + part(scale, CEILING) : 0);
     d->is_close = d->has_grown && is_critical(above, grown, scale);
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
