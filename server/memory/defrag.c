@@ -563,25 +563,17 @@ static void background_work(struct defrag *d, usec_t now)
     d->next_slice = start + (end_slice(d, start) * 100 / percent);
 }
 
-/* Returns the memory of a mass deletion faster than ks_housekeep would. The result is true if there is more to do. */
-static bool release_empty_slabs(const struct defrag *d)
+/* Returns the memory of a mass deletion faster than ks_housekeep would. The result is true if work may remain. */
+static bool release_free_pages(const struct defrag *d, usec_t now)
 {
-    if (!slab_has_surplus() || ks_has_garbage(node_keyspace(d->node)))
-        return false;
-    usec_t end = clock_monotonic_us() + slice_length(d, SLICE_US);
-    while (slab_trim() && clock_monotonic_us() < end)
-        ;
-    return slab_has_surplus();
-}
-
-static bool trim_value_heap(const struct defrag *d, usec_t now)
-{
-    if (!value_heap_trim(now))
-        return false;
-    usec_t end = clock_monotonic_us() + slice_length(d, SLICE_US);
-    while (clock_monotonic_us() < end && value_heap_trim(now))
-        ;
-    return true;
+    bool trims_slabs = slab_has_surplus() && !ks_has_garbage(node_keyspace(d->node));
+    for (usec_t end = 0; (trims_slabs && slab_trim()) || value_heap_trim(now);) {
+        usec_t clock = clock_monotonic_us();
+        end = end ? end : clock + slice_length(d, SLICE_US);
+        if (clock >= end)
+            return true;
+    }
+    return false;
 }
 
 usec_t defrag_turn(struct defrag *d, usec_t now)
@@ -598,7 +590,7 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
     } else if (d->limit) {
         defrag_keep_up(d);
     }
-    bool has_free_pages = release_empty_slabs(d) || trim_value_heap(d, now);
+    bool has_free_pages = release_free_pages(d, now);
     d->paid_in_turn = 0;
     if (has_free_pages || d->debt)
         return now;
