@@ -22,13 +22,10 @@ uint64_t histogram_bucket_top(unsigned bucket); /* largest value that falls into
 
 static inline unsigned histogram_bucket(uint64_t v)
 {
-    if (v < 1u << HISTOGRAM_SUB_BITS)
-        return (unsigned)v;
-    unsigned bits = 63 - (unsigned)__builtin_clzll(v);
-    if (bits >= HISTOGRAM_MAX_BITS)
+    if (__builtin_expect(v >> HISTOGRAM_MAX_BITS, 0))
         return HISTOGRAM_BUCKETS - 1;
-    unsigned shift = bits - HISTOGRAM_SUB_BITS;
-    return ((shift + 1) << HISTOGRAM_SUB_BITS) + (unsigned)(v >> shift) - (1u << HISTOGRAM_SUB_BITS);
+    unsigned shift = 63 ^ (unsigned)__builtin_clzll(v >> HISTOGRAM_SUB_BITS | 1); /* 0 for the exact buckets */
+    return (shift << HISTOGRAM_SUB_BITS) + (unsigned)(v >> shift);
 }
 
 static inline void histogram_add(struct histogram *h, uint64_t v)

@@ -2,6 +2,7 @@
 #include "server/keyspace/entry.h"
 
 #include "common/alloc.h"
+#include "common/copy.h"
 #include "common/num.h"
 #include "common/relocate.h"
 
@@ -44,8 +45,7 @@ static uint8_t *write_value(uint8_t *p, const struct entry_value *v)
             memcpy(p, &n, sizeof n);
             p += sizeof n;
         }
-        if (v->s.n)
-            memcpy(p, v->s.p, v->s.n);
+        copy_bytes((char *)p, v->s.p, v->s.n);
         return p + v->s.n;
     }
     if (form_is_int(v->form)) {

@@ -49,11 +49,19 @@ void notify_format(unsigned flags, char text[static 32])
     *p = '\0';
 }
 
-void ks_notify(struct db *db, struct bytes key, enum notify_class class, const char *event)
+/* Not inlined, so that a write without notifications only tests a flag. */
+static __attribute__((noinline)) void publish(struct db *db, struct bytes key, enum notify_class class,
+                                              const char *event)
 {
     struct keyspace *ks = db->ks;
-    if (ks->config->notify_flags & class && ks->hooks.notify && !ks_key_is_hidden(ks, key))
+    if (ks->hooks.notify && !ks_key_is_hidden(ks, key))
         ks->hooks.notify(ks->hooks.ctx, db->id, class, event, key);
+}
+
+void ks_notify(struct db *db, struct bytes key, enum notify_class class, const char *event)
+{
+    if (db->ks->config->notify_flags & class)
+        publish(db, key, class, event);
 }
 
 void ks_touched(struct db *db, struct bytes key)
