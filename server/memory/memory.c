@@ -9,11 +9,18 @@
 #include "server/drivers/cluster.h"
 #include "server/drivers/replication.h"
 #include "server/drivers/slot_jobs.h"
+#include "server/memory/footprint.h"
 #include "server/request/functions.h"
+#include "server/request/upcalls.h"
 #include "server/loop/process.h"
 #include "server/base/parts.h"
 #include "server/request/scripting.h"
 #include "server/base/stats.h"
+
+uint64_t memory_growth_mark(void)
+{
+    return footprint_growth_bound();
+}
 
 struct memory_buffers memory_buffers(struct node *n)
 {

@@ -23,6 +23,7 @@
 #include "server/request/route.h"
 #include "server/clients/tracking.h"
 #include "server/request/transaction.h"
+#include "server/request/upcalls.h"
 
 struct dispatch *dispatch_new(struct node *node)
 {
@@ -134,7 +135,7 @@ static inline bool read_head(struct frame_head *head, const char *p, const char 
 
 size_t dispatch_gather_short(struct dispatch *d, struct client *client, struct bytes in)
 {
-    struct frame_head head = { .n = PTRDIFF_MAX };
+    struct frame_head head = { .bytes = in.p, .n = PTRDIFF_MAX };
     struct request *const first = &d->queue[d->n], *r = first;
     const char *p = in.p, *end = in.p + in.n;
     for (; r < &d->queue[QUEUE_MAX - 1] && (head_repeats(&head, p, end) || read_head(&head, p, end)); r++) {
@@ -241,16 +242,15 @@ static void serve_others(struct dispatch *d)
     d->ticks = 0;
 }
 
-/* Nothing is to be asked of nearly all requests: an ordinary client, a command that it may use as it stands, and
- * nothing unusual about the node. gates_pass comes to the same, one question after the other. */
-static inline bool gates_stand_open(const struct dispatch *d, const struct request *r, int slot)
+/* True for nearly all requests: an ordinary client sends a well-formed command to a node in its usual state. Such a
+ * request passes every check of gates_pass, except possibly the one for maxmemory. */
+static inline bool is_ordinary(const struct dispatch *d, const struct request *r, int slot)
 {
     const unsigned asked = CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_REPLICA | CLIENT_MONITOR | CLIENT_PUBSUB |
                            CLIENT_RESTRICTED;
     return r->cmd && !(r->cmd->row->flags & (CMD_CONTAINER | CMD_PROTECTED)) &&
            command_arity_ok(r->cmd->row, (int)r->argc) && (r->client->flags & asked) == CLIENT_AUTHENTICATED &&
-           (slot >= 0 || !node_served(d->node)) && node_gates(d->node) == 0 && d->ks_config->maxmemory == 0 &&
-           r->bytes < d->large_request;
+           (slot >= 0 || !node_served(d->node)) && node_gates(d->node) == 0 && r->bytes < d->large_request;
 }
 
 /* It is logged with its call. */
@@ -279,7 +279,7 @@ static __attribute__((noinline)) bool ask_gates(struct dispatch *d, struct reque
 
 static inline bool pass_gates(struct dispatch *d, struct request *r, int *slot)
 {
-    return __builtin_expect(gates_stand_open(d, r, *slot), 1) || ask_gates(d, r, slot);
+    return __builtin_expect(is_ordinary(d, r, *slot) && d->ks_config->maxmemory == 0, 1) || ask_gates(d, r, slot);
 }
 
 static inline __attribute__((always_inline)) void call_plain(struct dispatch *d, const struct request *r, int slot)
@@ -352,10 +352,11 @@ static inline void begin_request(struct dispatch *d, const struct request *r)
 }
 
 /* CLIENT LIST names what was refused, too, if there is such a command. */
-static __attribute__((noinline)) void name_refused(struct request *r)
+static __attribute__((noinline)) void end_refused(struct dispatch *d, struct request *r)
 {
     bool whole = r->cmd && !(r->cmd->row->flags & CMD_CONTAINER && r->argc > 1);
     r->client->last_cmd = whole ? r->cmd : NULL;
+    dispatch_end_request(d, r);
 }
 
 /* Before it waits for the end of a pause: an error does not wait. False: it was refused, and has ended. */
@@ -364,8 +365,7 @@ static __attribute__((noinline)) bool may_wait(struct dispatch *d, struct reques
     begin_request(d, r);
     int slot = plain_slot(d, r);
     if (!pass_gates(d, r, &slot)) {
-        name_refused(r);
-        dispatch_end_request(d, r);
+        end_refused(d, r);
         return false;
     }
     r->client->running_bytes = 0;
@@ -401,23 +401,22 @@ static void run_request(struct dispatch *d, struct request *r)
     struct client *client = r->client;
     begin_request(d, r);
     int slot = plain_slot(d, r);
-    if (pass_gates(d, r, &slot)) {
-        client->last_cmd = r->cmd;
-        if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && client->conn &&
-            !is_exempt(d, r))
-            conn_note_unanswered(client->conn);
-        if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && command_is_queued(r->cmd)) {
-            queue_request(d, r, slot);
-        } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && dispatch_takes_long(r)) {
-            dispatch_run_aside(d, r, slot);
-            return;
-        } else if (__builtin_expect(is_exempt(d, r), 0)) {
-            call_exempt(d, r, slot);
-        } else {
-            call_plain(d, r, slot);
-        }
+    if (!pass_gates(d, r, &slot)) {
+        end_refused(d, r);
+        return;
+    }
+    client->last_cmd = r->cmd;
+    if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && client->conn && !is_exempt(d, r))
+        conn_note_unanswered(client->conn);
+    if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && command_is_queued(r->cmd)) {
+        queue_request(d, r, slot);
+    } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && dispatch_takes_long(r)) {
+        dispatch_run_aside(d, r, slot);
+        return;
+    } else if (__builtin_expect(is_exempt(d, r), 0)) {
+        call_exempt(d, r, slot);
     } else {
-        name_refused(r);
+        call_plain(d, r, slot);
     }
     dispatch_end_request(d, r);
 }
@@ -498,10 +497,37 @@ static inline bool series_may_begin(const struct dispatch *d, const struct clien
            !monitors_any(d->monitors);
 }
 
-static inline bool fits_series(const struct dispatch *d, const struct request *r, int *ret_slot)
+/* False if the request needs routing in a cluster. */
+static inline bool find_series_slot(const struct dispatch *d, const struct request *r, int *ret_slot)
 {
-    *ret_slot = is_data_command(r) ? plain_slot(d, r) : -1;
-    return is_data_command(r) && gates_stand_open(d, r, *ret_slot);
+    *ret_slot = plain_slot(d, r);
+    return *ret_slot >= 0 || !node_served(d->node);
+}
+
+/* The state of the node in which the first request of a series passed the gates. */
+struct series {
+    unsigned gates;
+    bool has_limit;  /* maxmemory is set */
+    uint64_t growth; /* memory_growth_mark, if has_limit */
+};
+
+/* The gates give the same answer to requests that differ only in their arguments. This also holds on a replica, because
+ * all requests of a series had arrived when the first one was checked for staleness. */
+static inline bool repeats_previous(const struct dispatch *d, const struct series *s, const struct request *r)
+{
+    return r->cmd == r[-1].cmd && r->argc == r[-1].argc && !r->blobs && r->bytes < d->large_request &&
+           node_gates(d->node) == s->gates;
+}
+
+/* Whether a request of the same client may follow in the series without a call of gates_pass. */
+static inline bool continues_series(const struct dispatch *d, const struct series *s, const struct request *r,
+                                    int *ret_slot)
+{
+    if (s->has_limit && (ks_over_limit(d->ks, 0) || memory_growth_mark() != s->growth))
+        return false;
+    if (__builtin_expect(repeats_previous(d, s, r), 1))
+        return find_series_slot(d, r, ret_slot);
+    return is_data_command(r) && find_series_slot(d, r, ret_slot) && is_ordinary(d, r, *ret_slot);
 }
 
 /* Runs the requests from `first` on that need no special handling, and returns their number. The client is set up and
@@ -512,14 +538,20 @@ static inline unsigned run_series(struct dispatch *d, struct request *first, con
     struct client *client = first->client;
     struct request *r = first;
     int slot;
-    if (!fits_series(d, r, &slot) || !series_may_begin(d, client))
+    if (!is_data_command(r) || !series_may_begin(d, client) || !find_series_slot(d, r, &slot))
         return 0;
+    client->gathered--;
     begin_request(d, r);
     const unsigned flags = client->flags;
     const usec_t now = io_now_wall(d->io);
+    struct series s = { .gates = node_gates(d->node), .has_limit = d->ks_config->maxmemory != 0 };
+    if (!pass_gates(d, r, &slot)) {
+        end_refused(d, r);
+        return 1;
+    }
+    s.growth = s.has_limit ? memory_growth_mark() : 0;
     struct call c = dispatch_make_call(d, client, r->cmd, 0, NULL, NULL, 0, bytes_of(NULL, 0));
     for (;;) {
-        client->gathered--;
         client->last_cmd = r->cmd;
         c.cmd = r->cmd;
         c.argc = (int)r->argc;
@@ -533,9 +565,10 @@ static inline unsigned run_series(struct dispatch *d, struct request *first, con
         bool usual = client->flags == flags && !client->pushes && !blocked_any_ready(d->node) && !c.redacted &&
                      io_now_wall(d->io) == now && d->scratch.held <= ARENA_KEEP;
         if (!usual || client->commands % SERIES_MAX == 0 || r + 1 == end || r[1].client != client ||
-            !fits_series(d, r + 1, &slot))
+            !continues_series(d, &s, r + 1, &slot))
             break;
         r++;
+        client->gathered--;
         client->running_bytes = r->bytes;
         client->commands++;
         c.w = client_writer(client);

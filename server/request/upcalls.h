@@ -1,4 +1,4 @@
-/* Functions of higher layers that the request path calls. drivers/, disk/ and memory/eviction.c implement them, so that
+/* Functions of higher layers that the request path calls. drivers/, disk/ and memory/ implement them, so that
  * this directory includes none of their headers. They are direct calls because some run for every request. */
 #pragma once
 
@@ -34,6 +34,8 @@ const char *aof_obstacle(const struct aof *); /* the MISCONF error that blocks w
 enum evict_result node_evict(struct node *);
 /* Evicts keys as if `bytes` had been allocated, so that the new value can take the place of the evicted ones. */
 void node_evict_for(struct node *, size_t bytes);
+/* Changes when the allocators have taken more memory. Until then, node_evict has no new work below maxmemory. */
+uint64_t memory_growth_mark(void);
 /* Announces a large argument before it is allocated. Near the memory bound, other values move to make a gap for it. */
 void node_expect_value(struct node *, size_t bytes);
 

@@ -16,6 +16,12 @@ def around(c: Raw, request: list[Any], *middle: Any) -> None:
     c.send(encode(request) * N + encode(middle) + encode(request) * N)
 
 
+def codes(c: Raw, count: int) -> list[Any]:
+    """Reads replies, and shortens each error to its code."""
+    replies = [c.read() for _ in range(count)]
+    return [reply.split()[0] if isinstance(reply, str) else reply for reply in replies]
+
+
 def test_monitor_sees_every_command_of_a_pipeline(server: Server) -> None:
     with server.raw() as c, server.raw() as monitor:
         assert monitor.cmd("MONITOR") == b"OK"
@@ -53,6 +59,35 @@ def test_reads_are_refused_from_the_moment_a_limit_is_set(start: Start, directiv
     replica = start(of_master(free_port()))
     with replica.raw() as c:
         around(c, ["GET", "k"], "CONFIG", "SET", directive, value)
-        replies = [c.read() for _ in range(2 * N + 1)]
-    assert replies[:N + 1] == [None] * N + [b"OK"]
-    assert [reply and reply.split()[0] for reply in replies[N + 1:]] == [code] * N
+        assert codes(c, 2 * N + 1) == [None] * N + [b"OK"] + [code] * N
+
+
+def test_a_read_does_not_admit_the_following_write_above_maxmemory(server: Server) -> None:
+    with server.raw() as c:
+        assert c.cmd("SET", "k", "old") == c.cmd("CONFIG", "SET", "maxmemory", 1) == b"OK"
+        c.send((encode(["GET", "k"]) * 2 + encode(["SET", "k", "new"])) * N)
+        assert codes(c, 3 * N) == [b"old", b"old", "OOM"] * N
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+def test_repeated_writes_exceed_maxmemory_by_at_most_one_value(server: Server, policy: str) -> None:
+    size, keys = 1 << 20, range(10)
+    limit = int(server.info("memory")["used_memory"]) + size * 9 // 2
+    with server.raw() as c:
+        assert c.cmd("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", policy) == b"OK"
+        c.send(b"".join(encode(["SETRANGE", key, size - 1, "x"]) for key in keys) + encode(["EXISTS", *keys]))
+        *writes, existing = codes(c, len(keys) + 1)
+    assert 1 <= existing <= 5
+    assert writes.count(size) == (existing if policy == "noeviction" else len(keys))
+
+
+def test_a_read_does_not_admit_the_following_write_on_a_replica(start: Start) -> None:
+    with start(of_master(free_port())).raw() as c:
+        c.send((encode(["GET", "k"]) * 2 + encode(["INCR", "k"]) * 2) * N)
+        assert codes(c, 4 * N) == [None, None, "READONLY", "READONLY"] * N
+
+
+def test_a_repeated_command_is_checked_for_its_number_of_arguments(server: Server) -> None:
+    with server.raw() as c:
+        c.send((encode(["GET", "k"]) + encode(["GET", "k", "extra"])) * N)
+        assert codes(c, 2 * N) == [None, "ERR"] * N
