@@ -511,8 +511,15 @@ struct series {
     uint64_t growth; /* memory_growth_mark, if has_limit */
 };
 
-/* The gates give the same answer to requests that differ only in their arguments. This also holds on a replica, because
- * all requests of a series had arrived when the first one was checked for staleness. */
+/* The staleness limit applies to a write only if it returns data, which an option such as GET of SET can decide. */
+static inline bool gates_read_arguments(const struct dispatch *d, const struct series *s, const struct request *r)
+{
+    return (s->gates & GATE_REPLICATION) && d->options->replication.replica_max_staleness_ms &&
+           !(r->cmd->row->flags & CMD_READ);
+}
+
+/* Unless gates_read_arguments, the gates give the same answer to requests that differ only in their arguments. This
+ * also holds on a replica, because all requests of a series had arrived when the first was checked for staleness. */
 static inline bool repeats_previous(const struct dispatch *d, const struct series *s, const struct request *r)
 {
     return r->cmd == r[-1].cmd && r->argc == r[-1].argc && !r->blobs && r->bytes < d->large_request &&
@@ -549,6 +556,8 @@ static inline unsigned run_series(struct dispatch *d, struct request *first, con
         end_refused(d, r);
         return 1;
     }
+    if (gates_read_arguments(d, &s, r))
+        end = r + 1;
     s.growth = s.has_limit ? memory_growth_mark() : 0;
     struct call c = dispatch_make_call(d, client, r->cmd, 0, NULL, NULL, 0, bytes_of(NULL, 0));
     for (;;) {

@@ -137,6 +137,14 @@ def test_scripts_functions_and_transactions_obey_the_limit(start):
             assert r.cmd("EVAL", "return 7", 0) == 7 and r.cmd("SET", "own", 1) == b"OK"
 
 
+def test_a_pipelined_write_does_not_admit_the_same_command_as_a_read(start):
+    replica = start(of_master(free_port()) + LIMIT + ["--replica-read-only", "no"])
+    with replica.raw() as c:
+        wait_until(lambda: is_stale(c.cmd("GET", "k")))
+        c.send((harness.encode(["SET", "own", 1, "NX"]) + harness.encode(["SET", "k", 2, "GET"])) * 10)
+        assert [is_stale(c.read()) for _ in range(20)] == [False, True] * 10
+
+
 def test_a_blocked_client_is_not_woken_with_old_data(start):
     master = start(FAST)
     replica = start(of_master(master.port))
