@@ -1,12 +1,15 @@
 """Consecutive data commands take a fast path. A change of state in the middle of a pipeline applies to the rest of it."""
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from harness import Raw, Server, encode, free_port, wait_until
+from harness import Raw, Server, encode, free_port, preload, wait_until
 from replication_harness import of_master
 from strong_harness import Start
+from test_defrag import MB, each, peak_resident, resident
+from test_full_cache import cache
 
 pytestmark = pytest.mark.ouro_only
 N = 40      # More than two series.
@@ -79,6 +82,21 @@ def test_repeated_writes_exceed_maxmemory_by_at_most_one_value(server: Server, p
         *writes, existing = codes(c, len(keys) + 1)
     assert 1 <= existing <= 5
     assert writes.count(size) == (existing if policy == "noeviction" else len(keys))
+
+
+def test_the_allocator_keeps_the_bound_during_a_series_below_maxmemory(start: Start, tmp_path: Path) -> None:
+    """Large values replace small ones whose slabs stay partly used, so only compaction between requests makes room."""
+    limit, small, large = 32 * MB, 130000, 15
+    s = start(cache(limit), env=preload("stopped_clock", tmp_path))
+    empty = resident(s)
+    with s.raw() as c:
+        assert c.cmd("SET", "source", b"v" * (limit // 28)) == b"OK"
+        each(c, small, "redis.call('SET', i, ('v'):rep(200))")
+        each(c, small, "if i % 4 > 0 then redis.call('DEL', i) end")
+        c.send(b"".join(encode(["BITOP", "NOT", f"large:{i}", "source"]) for i in range(large)))
+        assert codes(c, large) == [limit // 28] * large
+    assert s.info("stats")["evicted_keys"] == "0"
+    assert peak_resident(s) - empty <= 1.25 * limit
 
 
 def test_a_read_does_not_admit_the_following_write_on_a_replica(start: Start) -> None:
