@@ -129,7 +129,17 @@ static void *array_of_args(struct arena *a, size_t n, size_t size)
 /* Getting the pages of a blob in advance is faster than page faults, but a client can announce a bulk and never send
  * it. So the unfinished bulks of all parsers share a limit for such pages. */
 #define AHEAD_TOTAL_MAX ((size_t)32 * 1024 * 1024)
-static _Thread_local size_t ahead_total;
+static _Thread_local size_t ahead_total, deferred_total;
+
+size_t resp_deferred_bytes(void)
+{
+    return deferred_total;
+}
+
+static size_t deferred_bytes(const struct resp_parser *ps)
+{
+    return ps->big && ps->big_ahead < ps->big->n ? ps->big->n : 0;
+}
 
 static bool start_big(struct resp_parser *ps, size_t n)
 {
@@ -138,6 +148,7 @@ static bool start_big(struct resp_parser *ps, size_t n)
     ps->big = is_lazy ? blob_try_new_lazy(n) : blob_try_new(n, n);
     ps->big_ahead = ps->big && !is_lazy ? (uint32_t)ahead : 0;
     ahead_total += ps->big_ahead;
+    deferred_total += deferred_bytes(ps);
     return ps->big != NULL;
 }
 
@@ -145,6 +156,7 @@ static bool start_big(struct resp_parser *ps, size_t n)
 static struct blob *end_big(struct resp_parser *ps)
 {
     struct blob *b = ps->big;
+    deferred_total -= deferred_bytes(ps);
     ahead_total -= ps->big_ahead;
     ps->big_ahead = 0;
     ps->big = NULL;

@@ -73,3 +73,6 @@ struct bytes resp_parser_big(struct resp_parser *);
 void resp_parser_big_got(struct resp_parser *, size_t n);
 size_t resp_parser_memory(const struct resp_parser *); /* bytes held for a cut frame, without the caller's buffer */
 void resp_parser_done(struct resp_parser *);
+
+/* The size of this thread's unfinished bulks that get their pages only as their data arrives. */
+size_t resp_deferred_bytes(void);

@@ -3,6 +3,7 @@
 
 #include "common/alloc.h"
 #include "common/heap_purge.h"
+#include "common/resp/parse.h"
 #include "common/sizes.h"
 #include "common/slab.h"
 #include "common/value_heap.h"
@@ -59,6 +60,8 @@ struct footprint footprint_read(const struct footprint_baseline *empty)
     f.total -= untouched + purged;
     f.padding -= untouched;
     f.heap_idle -= purged;
+    /* These pages become resident without an allocation, which is what would cause the next measurement. */
+    f.resident += least(resp_deferred_bytes(), excess(f.total, f.resident));
     f.heap_holes = excess(f.heap_holes, empty->heap_holes);
     return f;
 }

@@ -12,7 +12,7 @@ struct footprint {
     size_t own_idle, heap_idle;    /* free pages, which can be returned to the kernel */
     size_t spare;                  /* the same for the mappings of freed large values */
     size_t padding;                /* the resident part of the extra page that each large block has */
-    size_t resident;               /* according to the kernel, or `total` if that is unknown */
+    size_t resident;               /* the kernel's figure plus arguments that are arriving, or `total` if unknown */
 };
 
 static inline size_t footprint_idle(const struct footprint *f)

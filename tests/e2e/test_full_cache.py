@@ -90,6 +90,24 @@ def test_the_allocator_gives_an_announced_value_the_place_of_the_key_that_it_evi
     assert peak_resident(s) - empty < 21 * size
 
 
+def test_the_allocator_keeps_the_bound_when_many_announced_values_arrive_later(start):
+    """The values do not fit into the gaps of the keys that they evict, and they get new pages only as they arrive."""
+    limit, clients_n, size = 60 * MB, 16, 3 * MB
+    s, value = start(cache(limit) + ["--maxmemory-policy", "allkeys-random"]), b"v" * size
+    empty = resident(s)
+    with contextlib.ExitStack() as stack:
+        c, *clients = [stack.enter_context(s.raw()) for _ in range(clients_n + 1)]
+        for key in range(limit // 200000):
+            assert c.cmd("SET", f"old:{key}", value[:200000]) == b"OK"
+        for key, client in enumerate(clients):
+            client.send(encode(["SET", key, value])[:100])
+        wait_until(lambda: c.cmd("DBSIZE") * 200000 < limit - clients_n * size)
+        for key, client in enumerate(clients):
+            client.send(encode(["SET", key, value])[100:])
+        assert all(client.read() == b"OK" for client in clients)
+    assert peak_resident(s) - empty <= 1.25 * limit
+
+
 def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
     s = start(cache(32 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
     with s.raw() as c:
