@@ -21,6 +21,12 @@ uint64_t clients_memory_limit(struct clients *all)
     return ks_config(node_keyspace(node))->maxmemory / 100 * (uint64_t)-limit;
 }
 
+bool clients_have_room(struct clients *all, size_t bytes)
+{
+    uint64_t limit = clients_memory_limit(all);
+    return limit == 0 || clients_stats(all)->memory_normal + bytes <= limit;
+}
+
 static bool may_go(const struct client *c)
 {
     return !(c->flags & (CLIENT_NO_EVICT | CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT | CLIENT_CLOSE_ASAP)) &&

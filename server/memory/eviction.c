@@ -176,7 +176,6 @@ void node_evict_for(struct node *n, size_t bytes)
     if (is_inside_request(n))
         return;
     mem_account((int64_t)bytes);
-    clients_evict(node_clients(n));
     (void)evict_keys(n);
     mem_account(-(int64_t)bytes);
 }

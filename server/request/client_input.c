@@ -10,6 +10,7 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/resp/parse_short.h"
+#include "server/clients/client_evict.h"
 #include "server/clients/clients.h"
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
@@ -114,10 +115,11 @@ static bool may_evict_early(const struct client *c, size_t more)
            resp_parser_memory(&c->parser) + more < node_options(c->node)->keyspace.maxmemory / EARLY_EVICTION_SHARE;
 }
 
+/* Clients are evicted before keys, so a value that exceeds maxmemory-clients must be counted first, in receive_big. */
 static void expect_big(void *client, size_t n)
 {
     struct client *c = client;
-    if (may_evict_early(c, n))
+    if (may_evict_early(c, n) && clients_have_room(node_clients(c->node), n))
         node_evict_for(c->node, n);
     node_expect_value(c->node, n);
 }

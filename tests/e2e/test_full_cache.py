@@ -108,6 +108,18 @@ def test_the_allocator_keeps_the_bound_when_many_announced_values_arrive_later(s
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
+def test_no_key_is_evicted_for_an_announced_value_that_exceeds_maxmemory_clients(start):
+    s = start(cache(32 * MB) + ["--maxmemory-clients", MB])
+    with s.raw() as c, s.raw() as sender:
+        for key in itertools.count():
+            assert c.cmd("SET", key, b"v" * 100000) == b"OK"
+            if int(s.info("memory")["used_memory"]) > 31 * MB:
+                break
+        sender.send(encode(["SET", "large", b"v" * 1900000])[:100])
+        wait_until(lambda: s.info("stats")["evicted_clients"] == "1")
+    assert s.info("stats")["evicted_keys"] == "0"
+
+
 def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
     s = start(cache(32 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
     with s.raw() as c:
