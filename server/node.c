@@ -71,21 +71,29 @@ static void on_notify(void *ctx, int db, enum notify_class class, const char *ev
     dispatch_retarget(n->dispatch);
 }
 
-static void on_touched(void *ctx, struct db *db, struct bytes key)
+static __attribute__((noinline)) void tell_key_observers(struct node *n, struct db *db, struct bytes key)
 {
-    struct node *n = ctx;
     watch_touched(n->watches, db, key);
-    if (__builtin_expect(tracking_active(n->tracking), 0)) {
+    if (tracking_active(n->tracking)) {
         const struct call *c = dispatch_current(n->dispatch);
         tracking_touched(n->tracking, db, key, dispatch_actor(n->dispatch),
                          c && (c->client->flags & CLIENT_SCRIPTED));
         dispatch_retarget(n->dispatch);
     }
-    if (__builtin_expect(blocked_clients(n->blocked) > 0, 0))
+    if (blocked_clients(n->blocked) > 0)
         blocked_key_touched(n->blocked, db, key);
     struct guard *guard = dispatch_guard(n->dispatch);
-    if (__builtin_expect(guard_keys(guard) > 0, 0))
+    if (guard_keys(guard) > 0)
         guard_touched(guard, key);
+}
+
+/* This runs for every write. It must test for each kind of observer that tell_key_observers serves. */
+static void on_touched(void *ctx, struct db *db, struct bytes key)
+{
+    struct node *n = ctx;
+    if (watch_keys(n->watches) > 0 || tracking_active(n->tracking) || blocked_clients(n->blocked) > 0 ||
+        guard_keys(dispatch_guard(n->dispatch)) > 0)
+        tell_key_observers(n, db, key);
 }
 
 static void on_flushed(void *ctx, int db, uint64_t keys)
