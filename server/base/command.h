@@ -58,7 +58,7 @@ struct command_entry {
     const struct command_entry *parent; /* of a subcommand */
     struct command_entry *subs;         /* subs_n registered subcommands */
     uint16_t subs_n;
-    bool on_objects;        /* of a collection's family: the objects of its keys are worth fetching ahead */
+    uint8_t fetch;          /* enum ks_fetch: what is worth prefetching for its keys */
     bool removed;           /* by rename-command */
     uint16_t id;            /* dense, stable within a process; index for statistics and ACL bits */
     const char *full_name;  /* "get", "config|set" */

@@ -11,6 +11,7 @@
 #include "common/histogram.h"
 #include "common/text.h"
 #include "server/base/command_docs.h"
+#include "server/keyspace/prefetch.h"
 
 #define FAMILY(name) extern const struct command name##_commands[]
 #include "server/base/families.h"
@@ -19,7 +20,7 @@
 #define FAMILY(name) name##_commands
 static const struct family {
     const struct command *rows;
-    bool on_objects;
+    enum ks_fetch fetch;
 } families[] = {
 #define FAMILY_LIST
 #include "server/base/families.h"
@@ -48,7 +49,7 @@ struct remembered {
     struct command_entry *entry; /* without subcommands */
 };
 
-static struct table {
+static struct registry {
     struct slot slots[SLOTS];
     struct remembered remembered[REMEMBERED];
     struct command_entry *entries; /* top level, order of registration */
@@ -164,11 +165,11 @@ static void init_entry(struct command_entry *e, const struct command *row, const
     }
 }
 
-static void add_command(const struct command *row, bool on_objects, unsigned mode)
+static void add_command(const struct command *row, enum ks_fetch fetch, unsigned mode)
 {
     struct command_entry *e = &T.entries[T.count++];
     init_entry(e, row, NULL);
-    e->on_objects = on_objects;
+    e->fetch = (uint8_t)fetch;
     struct slot *s = add_slot(row->name, false);
     s->entry = s->original = e;
     int n = count_rows(row->subs);
@@ -197,7 +198,7 @@ static void init_table(unsigned mode)
     for (size_t f = 0; f < sizeof(families) / sizeof(*families); f++)
         for (const struct command *row = families[f].rows; row->name; row++)
             if (is_served(NULL, row, mode))
-                add_command(row, families[f].on_objects, mode);
+                add_command(row, families[f].fetch, mode);
 }
 
 void command_table_init(void)
@@ -225,7 +226,7 @@ void command_table_done(void)
         mem_free(T.entries[i].subs);
     mem_free(T.entries);
     mem_free(T.by_id);
-    T = (struct table){ .count = 0 };
+    T = (struct registry){ .count = 0 };
 }
 
 struct command_entry *command_find_sub(struct command_entry *e, struct bytes name)

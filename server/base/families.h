@@ -1,16 +1,18 @@
 /* The families of commands, each a table at the bottom of a file of commands/. Included by command_table.c only. */
 #ifdef FAMILY_LIST
-#define F(name) { FAMILY(name), false },
-#define O(name) { FAMILY(name), true }, /* on values that are objects of their own */
+#define F(name) { FAMILY(name), KS_FETCH_KEY },
+#define S(name) { FAMILY(name), KS_FETCH_STRING }, /* commands that mostly read or replace a whole string */
+#define O(name) { FAMILY(name), KS_FETCH_OBJECT }, /* commands on collections */
 #else
 #define F(name) FAMILY(name);
+#define S(name) FAMILY(name);
 #define O(name) FAMILY(name);
 #endif
 F(ping)
 F(connection)
 F(acl)
 F(client)
-F(string)
+S(string)
 F(string_range)
 F(string_more)
 F(lcs)
@@ -66,4 +68,5 @@ F(module)
 F(memory)
 F(debug)
 #undef F
+#undef S
 #undef O

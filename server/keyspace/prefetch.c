@@ -1,11 +1,13 @@
 /* A lookup visits up to four places, each of which gives the address of the next: the table's directory, the bucket,
- * the entry, and the object of a collection. A batch takes each step for all keys before the next step.
+ * the entry, and the rest of the value. A batch takes each step for all keys before the next step.
  *
  * In a large keyspace most of these addresses also miss the TLB, and a prefetch instruction does not retire until its
  * address is translated. Only prefetches that are close together overlap, so each step first computes its addresses
  * and then prefetches them in a loop that does nothing else. */
 #include "server/keyspace/prefetch.h"
 
+#include "common/alloc.h"
+#include "common/sizes.h"
 #include "server/keyspace/inner.h"
 
 struct probe {
@@ -51,13 +53,26 @@ static const char *displaced_candidate(const struct probe *p, table_hint *ret_hi
     return item;
 }
 
-static void fetch_object(const struct entry *e)
+/* The CPU prefetches the rest of a long sequential read automatically. */
+static void fetch_value(const struct entry *e)
 {
-    enum { FLAT_LINES = 4 }; /* the CPU prefetches the rest of a sequential read automatically */
-    if (head_type(e) == TYPE_STRING)
+    enum { FETCHED_LINES = 2, FLAT_LINES = 4, STRING_LINES = 8 };
+    if (!entry_has_pointer(e)) {
+        const char *rest = (const char *)e + (size_t)64 * FETCHED_LINES;
+        size_t lines = ((uintptr_t)e % 64 + entry_size(e) + 63) / 64;
+        fetch_all(&rest, 1, (int)least(lines, STRING_LINES) - FETCHED_LINES);
         return;
-    const char *object = pointer_at(value_at(e));
-    fetch_all(&object, 1, head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET ? FLAT_LINES : 1);
+    }
+    const char *object = pointer_at(value_at(e)); /* The data of a blob usually follows its header. */
+    bool is_flat = head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET;
+    fetch_all(&object, 1, head_type(e) == TYPE_STRING ? STRING_LINES : is_flat ? FLAT_LINES : 1);
+}
+
+/* Looking at each entry slows short strings down by a few percent, so that is done only if keys are large on average. */
+static bool wants_values(const struct keyspace *ks, unsigned fetch)
+{
+    enum { SHORT_KEY_BYTES = 160 }; /* two cache lines, and a share of the table */
+    return (fetch & KS_FETCH_OBJECT) || ((fetch & KS_FETCH_STRING) && mem_used() > ks->keys * SHORT_KEY_BYTES);
 }
 
 void ks_prefetch_batch(const struct ks_wanted *keys, unsigned n)
@@ -68,12 +83,11 @@ void ks_prefetch_batch(const struct ks_wanted *keys, unsigned n)
     struct probe probes[KS_PREFETCH_MAX];
     const char *addresses[KS_PREFETCH_MAX], *entries[KS_PREFETCH_MAX];
     uint8_t not_at_home[KS_PREFETCH_MAX];
-    unsigned found = 0, missing = 0;
-    bool objects = false;
+    unsigned found = 0, missing = 0, fetch = KS_FETCH_KEY;
     for (unsigned i = 0; i < n; i++) {
         probes[i] = probe_of(&keys[i]);
         addresses[i] = (const char *)&probes[i].place.buckets[probes[i].home];
-        objects |= keys[i].object;
+        fetch |= keys[i].fetch;
     }
     fetch_all(addresses, n, 2); /* the next bucket has most of the items that did not fit */
     for (unsigned i = 0; i < n; i++) {
@@ -89,7 +103,9 @@ void ks_prefetch_batch(const struct ks_wanted *keys, unsigned n)
         found += entries[i] != NULL;
     }
     fetch_all(addresses, found, 2); /* most entries straddle two cache lines */
-    for (unsigned i = 0; objects && i < n; i++)
-        if (keys[i].object && entries[i])
-            fetch_object((const struct entry *)entries[i]);
+    if (!wants_values(keys[0].db->ks, fetch))
+        return;
+    for (unsigned i = 0; i < n; i++)
+        if (keys[i].fetch != KS_FETCH_KEY && entries[i])
+            fetch_value((const struct entry *)entries[i]);
 }

@@ -48,15 +48,16 @@ unsigned prefetch_batch(struct request *queue, unsigned n)
     for (; taken < n && keys_n + queue[taken].keys_n <= KS_PREFETCH_MAX; taken++) {
         struct request *r = &queue[taken];
         if (__builtin_expect(r->keys_n == 1, 1)) {
-            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hash, &r->hint, r->cmd->on_objects };
+            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hash, &r->hint, r->cmd->fetch };
             continue;
         }
         if (r->keys_n == 0 && keys_n < KS_PREFETCH_MAX && has_script_key(r)) {
             struct db *db = r->client->db;
-            keys[keys_n++] = (struct ks_wanted){ db, ks_hash(db, r->argv[SCRIPT_FIRST_KEY]), &r->hint, true };
+            uint64_t hash = ks_hash(db, r->argv[SCRIPT_FIRST_KEY]);
+            keys[keys_n++] = (struct ks_wanted){ db, hash, &r->hint, KS_FETCH_OBJECT };
         }
         for (unsigned i = 0; i < r->keys_n; i++)
-            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hashes[i], &r->hint, r->cmd->on_objects };
+            keys[keys_n++] = (struct ks_wanted){ r->client->db, r->hashes[i], &r->hint, r->cmd->fetch };
     }
     if (keys_n > 1)
         ks_prefetch_batch(keys, keys_n);

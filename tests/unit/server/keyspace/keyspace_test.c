@@ -518,7 +518,7 @@ Test(keyspace, prefetching_hints_at_the_slot_of_nearly_every_key)
         struct bytes key = tagged_key(text, i);
         uint64_t hash = ks_hash(fx.db, key);
         table_hint hint = TABLE_NO_HINT;
-        ks_prefetch_batch(&(struct ks_wanted){ fx.db, hash, &hint, false }, 1);
+        ks_prefetch_batch(&(struct ks_wanted){ fx.db, hash, &hint, KS_FETCH_OBJECT }, 1);
         struct table_place place = db_place(fx.db, &hash);
         struct table_at at;
         hits += table_find_hinted(place, &entry_kind, hash, hint, key, &at) != NULL;
