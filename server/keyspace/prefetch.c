@@ -56,16 +56,16 @@ static const char *displaced_candidate(const struct probe *p, table_hint *ret_hi
 /* The CPU prefetches the rest of a long sequential read automatically. */
 static void fetch_value(const struct entry *e)
 {
-    enum { FETCHED_LINES = 2, FLAT_LINES = 4, STRING_LINES = 8 };
+    enum { FETCHED_LINES = 2, FLAT_LINES = 8 };
     if (!entry_has_pointer(e)) {
         const char *rest = (const char *)e + (size_t)64 * FETCHED_LINES;
         size_t lines = ((uintptr_t)e % 64 + entry_size(e) + 63) / 64;
-        fetch_all(&rest, 1, (int)least(lines, STRING_LINES) - FETCHED_LINES);
+        fetch_all(&rest, 1, (int)least(lines, FLAT_LINES) - FETCHED_LINES);
         return;
     }
     const char *object = pointer_at(value_at(e)); /* The data of a blob usually follows its header. */
-    bool is_flat = head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET;
-    fetch_all(&object, 1, head_type(e) == TYPE_STRING ? STRING_LINES : is_flat ? FLAT_LINES : 1);
+    bool is_flat = head_type(e) == TYPE_STRING || head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET;
+    fetch_all(&object, 1, is_flat ? FLAT_LINES : 1);
 }
 
 /* Looking at each entry slows short strings down by a few percent, so that is done only if keys are large on average. */
