@@ -68,7 +68,7 @@ static void fetch_value(const struct entry *e)
     fetch_all(&object, 1, is_flat ? FLAT_LINES : 1);
 }
 
-/* Looking at each entry slows short strings down by a few percent, so that is done only if keys are large on average. */
+/* Looking at each entry slows short strings down by a few percent, so it is done only if keys are large on average. */
 static bool wants_values(const struct keyspace *ks, unsigned fetch)
 {
     enum { SHORT_KEY_BYTES = 160 }; /* two cache lines, and a share of the table */

@@ -1,4 +1,4 @@
-/* Preload: the wall clock stands still, so a series of requests is never ended by the passage of time. */
+/* Preload: the wall clock does not advance, so a series of requests is never ended by the passage of time. */
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
