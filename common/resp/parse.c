@@ -141,10 +141,10 @@ static size_t deferred_bytes(const struct resp_parser *ps)
     return ps->big && ps->big_ahead < ps->big->n ? ps->big->n : 0;
 }
 
-static bool start_big(struct resp_parser *ps, size_t n)
+static bool start_big(struct resp_parser *ps, size_t n, bool is_expected)
 {
     size_t ahead = least(n, BLOB_AHEAD_MAX);
-    bool is_lazy = ahead_total + ahead > AHEAD_TOTAL_MAX;
+    bool is_lazy = !is_expected || ahead_total + ahead > AHEAD_TOTAL_MAX;
     ps->big = is_lazy ? blob_try_new_lazy(n) : blob_try_new(n, n);
     ps->big_ahead = ps->big && !is_lazy ? (uint32_t)ahead : 0;
     ahead_total += ps->big_ahead;
@@ -264,9 +264,7 @@ static enum resp_status begin_big(struct resp_parser *ps, struct frame *f, const
     size_t have = f->in.n - f->pos;
     if (have > n)
         have = n; /* only (part of) the CRLF is missing */
-    if (limits->before_big)
-        limits->before_big(limits->ctx, n);
-    if (!start_big(ps, n))
+    if (!start_big(ps, n, !limits->before_big || limits->before_big(limits->ctx, n)))
         return fail(ps, "ERR Protocol error: insufficient memory for a bulk of this length");
     memcpy(ps->big->data, f->in.p + f->pos, have);
     f->pos += have;

@@ -31,7 +31,9 @@ extern const char resp_error_tls[];
 struct resp_limits {
     size_t bulk_max;    /* proto-max-bulk-len */
     bool authenticated; /* small limits otherwise */
-    void (*before_big)(void *ctx, size_t n); /* if not NULL, is called before a large bulk gets its blob */
+    /* If not NULL, this is called before a large bulk gets its blob. If it returns false, the bulk is unlikely to be
+     * completed, and gets no pages in advance. */
+    bool (*before_big)(void *ctx, size_t n);
     void *ctx;
 };
 

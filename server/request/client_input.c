@@ -115,13 +115,17 @@ static bool may_evict_early(const struct client *c, size_t more)
            resp_parser_memory(&c->parser) + more < node_options(c->node)->keyspace.maxmemory / EARLY_EVICTION_SHARE;
 }
 
-/* Clients are evicted before keys, so a value that exceeds maxmemory-clients must be counted first, in receive_big. */
-static void expect_big(void *client, size_t n)
+/* Nothing is prepared for a value that may exceed maxmemory-clients, because receive_big would then evict a client
+ * instead of keys. The client is charged for the capacity of the blob, which is rounded up. */
+static bool expect_big(void *client, size_t n)
 {
     struct client *c = client;
-    if (may_evict_early(c, n) && clients_have_room(node_clients(c->node), n))
+    if (!clients_have_room(node_clients(c->node), n + (n / 2)))
+        return false;
+    if (may_evict_early(c, n))
         node_evict_for(c->node, n);
     node_expect_value(c->node, n);
+    return true;
 }
 
 static void receive_big(struct client *c)

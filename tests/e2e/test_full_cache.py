@@ -8,6 +8,7 @@ import pytest
 
 from harness import Error, encode, free_port, wait_until
 from replication_harness import FAST, caught_up
+from strong_harness import stopped
 from test_defrag import MB, peak_resident, resident
 from test_defrag_steps import page_faults
 
@@ -108,8 +109,9 @@ def test_the_allocator_keeps_the_bound_when_many_announced_values_arrive_later(s
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
-def test_no_key_is_evicted_for_an_announced_value_that_exceeds_maxmemory_clients(start):
-    s = start(cache(32 * MB) + ["--maxmemory-clients", MB])
+@pytest.mark.parametrize("clients_limit", [MB, 1910000])  # The second is above the length but below the capacity.
+def test_no_key_is_evicted_for_an_announced_value_that_exceeds_maxmemory_clients(start, clients_limit):
+    s = start(cache(32 * MB) + ["--maxmemory-clients", clients_limit])
     with s.raw() as c, s.raw() as sender:
         for key in itertools.count():
             assert c.cmd("SET", key, b"v" * 100000) == b"OK"
@@ -118,6 +120,22 @@ def test_no_key_is_evicted_for_an_announced_value_that_exceeds_maxmemory_clients
         sender.send(encode(["SET", "large", b"v" * 1900000])[:100])
         wait_until(lambda: s.info("stats")["evicted_clients"] == "1")
     assert s.info("stats")["evicted_keys"] == "0"
+
+
+def test_the_allocator_keeps_the_bound_when_clients_are_evicted_for_their_announcements(start):
+    limit, clients_n = 32 * MB, 16
+    s = start(cache(limit) + ["--maxmemory-clients", "5%"])
+    empty = resident(s)
+    with contextlib.ExitStack() as stack:
+        c, *clients = [stack.enter_context(s.raw()) for _ in range(clients_n + 1)]
+        for key in range(limit // 100000):
+            assert c.cmd("SET", key, b"v" * 100000) == b"OK"
+        assert all(client.cmd("PING") == b"PONG" for client in clients)
+        with stopped(s):      # The server then reads all announcements in one iteration.
+            for client in clients:
+                client.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1900000\r\nv")
+        wait_until(lambda: s.info("stats")["evicted_clients"] == str(clients_n))
+    assert peak_resident(s) - empty <= 1.25 * limit
 
 
 def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
