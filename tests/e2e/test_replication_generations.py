@@ -266,9 +266,11 @@ def test_a_valkey_master_that_shuts_down_hands_over_to_ouro():
     try:
         cluster.create_pairs(3)
         old, new = cluster.nodes[0], cluster.nodes[3]
-        wait_until(lambda: old.cmd("WAIT", 1, 100) == 1, 10, what="the master counts its replica as online")
         old.may_die = True
         with old.raw() as c:
+            # Valkey can count a replica as online before it starts the stream, which will carry the request.
+            assert c.cmd("FLUSHALL") == b"OK"
+            wait_until(lambda: c.cmd("WAIT", 1, 100) == 1, 10, what="the replica acknowledges a write")
             c.send(encode(["SHUTDOWN", "NOSAVE", "FAILOVER"]))
             c.read_all(15)
         wait_until(new.is_master, 10)
