@@ -76,6 +76,17 @@ int buf_append(struct buf *b, struct bytes s)
     return 0;
 }
 
+int buf_insert(struct buf *b, size_t at, struct bytes more)
+{
+    size_t behind = b->n - at;
+    int r = buf_append(b, more);
+    if (r < 0 || more.n == 0)
+        return r;
+    memmove(b->p + at + more.n, b->p + at, behind);
+    memcpy(b->p + at, more.p, more.n);
+    return 0;
+}
+
 int buf_append_str(struct buf *b, const char *s)
 {
     return buf_append(b, bytes_of_str(s));

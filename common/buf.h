@@ -23,6 +23,7 @@ void buf_clear(struct buf *); /* keeps the allocation */
 
 int buf_reserve(struct buf *, size_t more); /* room for `more` bytes after n */
 int buf_append(struct buf *, struct bytes);
+int buf_insert(struct buf *, size_t at, struct bytes); /* at <= n; moves the rest up */
 int buf_append_str(struct buf *, const char *);
 int buf_append_char(struct buf *, char);
 int buf_printf(struct buf *, const char *format, ...) __attribute__((format(printf, 2, 3)));

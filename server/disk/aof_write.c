@@ -240,15 +240,6 @@ bool aof_should_write_at_once(struct aof *a, size_t n, size_t uncopied)
     return overflows || !prefers_to_wait;
 }
 
-static void insert(struct buf *b, size_t at, struct bytes more)
-{
-    size_t behind = b->n - at;
-    if (more.n == 0 || buf_append(b, more) < 0)
-        return;
-    memmove(b->p + at + more.n, b->p + at, behind);
-    memcpy(b->p + at, more.p, more.n);
-}
-
 int aof_write_with(struct aof *a, size_t at, struct bytes more)
 {
     bool busy;
@@ -272,7 +263,7 @@ int aof_write_with(struct aof *a, size_t at, struct bytes more)
         return 0;
     }
     int r = n < 0 ? (int)n : -ENOSPC;
-    insert(&a->pending, at, more);
+    (void)buf_insert(&a->pending, at, more);
     if (n > 0 && io_tail_cut(a->tail, before) < 0) /* half a command must not be followed by another */
         buf_consume(&a->pending, (size_t)n);
     return r;

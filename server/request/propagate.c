@@ -149,16 +149,6 @@ static void reserve(struct buf *b, size_t n)
     (void)buf_reserve(b, n > BUFFER_KEPT ? n + SPARE_ROOM : n);
 }
 
-static void prepend(struct buf *b, struct bytes front)
-{
-    if (front.n == 0)
-        return;
-    (void)buf_reserve(b, front.n);
-    memmove(b->p + front.n, b->p, b->n);
-    memcpy(b->p, front.p, front.n);
-    b->n += front.n;
-}
-
 /* Appends `from` to `to`, and leaves `from` with undefined content. A large `from` passes on its allocation, because
  * each further copy of a value takes room from the margin above maxmemory. */
 static void transfer(struct buf *to, struct buf *from)
@@ -169,7 +159,7 @@ static void transfer(struct buf *to, struct buf *from)
         return;
     }
     struct buf old = *to;
-    prepend(from, buf_bytes(&old));
+    (void)buf_insert(from, 0, buf_bytes(&old));
     *to = *from;
     *from = old;
 }
@@ -229,7 +219,7 @@ static void hand_out(struct propagate *p, struct bytes b, unsigned audience)
 static void hand_out_block(struct propagate *p, struct buf *commands, unsigned audience)
 {
     if (p->commands > 1 && !p->apart) {
-        prepend(commands, BYTES("*1\r\n$5\r\nMULTI\r\n"));
+        (void)buf_insert(commands, 0, BYTES("*1\r\n$5\r\nMULTI\r\n"));
         buf_append(commands, BYTES("*1\r\n$4\r\nEXEC\r\n"));
     }
     hand_out(p, buf_bytes(commands), audience);
