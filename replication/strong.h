@@ -90,6 +90,8 @@ bool repl_strong_may_promote(const struct repl *);
 bool repl_strong_needs_successor(const struct repl *);
 /* Returns true if min-replicas-to-write would stop the shard's writes without this replica. */
 bool repl_strong_is_indispensable(const struct repl *);
+/* Returns true for a replica that is a member but must not acknowledge anything until it has saved strong.conf. */
+bool repl_strong_withholds_acks(const struct repl *);
 
 /* Each returns why the operation is refused, without an error code, or NULL. Ask before sending the event. */
 const char *repl_strong_force_refusal(const struct repl *, msec_t now); /* STRONG_FORCE */

@@ -288,6 +288,11 @@ static bool may_acknowledge(const struct repl *r)
     return r->strong.id && !store_blocks(r) && has_all_commands(r);
 }
 
+bool repl_strong_withholds_acks(const struct repl *r)
+{
+    return r->replica && r->strong.id && store_blocks(r);
+}
+
 bool member_ack_due(const struct repl *r)
 {
     const struct strong_link *l = &r->strong.link;

@@ -100,6 +100,8 @@ void upstream_pause(struct replication *, uint64_t peer, bool);
 void upstream_apply(struct replication *, struct bytes);
 void upstream_apply_reset(struct replication *);
 void upstream_settle(struct replication *); /* after a step: the stream's client is there when the link is up */
+/* Closes the link to the master and discards its unsent output. `why` must be a constant. */
+void upstream_abort(struct replication *, const char *why);
 void upstream_tell_applied(struct replication *);
 void upstream_run(struct replication *);    /* executes what is to be applied; outside of steps and of dispatch_run */
 bool upstream_poll_lookup(struct replication *);

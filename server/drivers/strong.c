@@ -33,6 +33,7 @@ struct strong_driver {
     bool delay_over;                /* that time has passed, and the state is still the same */
     enum aof_safety safety;         /* of the append-only file, as last reported */
     int64_t aof_sequence;
+    bool reports_less_safety;       /* see report_safety */
     struct held_messages messages;
 };
 
@@ -192,7 +193,7 @@ void strong_driver_before_step(struct strong_driver *s, const struct repl_event 
     if (!s->fenced)
         return;
     s->before_step = state_without_clock(s);
-    if (e->kind == REPL_APPLIED)
+    if (e->kind == REPL_APPLIED || s->reports_less_safety)
         s->before_step.offset = FENCE_UNKNOWN;
 }
 
@@ -226,16 +227,23 @@ bool strong_driver_after_step(struct strong_driver *s)
 
 /* ---- the data files ---- */
 
+/* Replies and acknowledgments are queued before the append-only file is written. If the file has become less safe and
+ * strong.conf cannot be updated to say so, a restart would trust a file that lacks the changes of this iteration, so
+ * none of them may be sent. The node then stops serving, and the fence must not count that output as committed. */
 static void report_safety(struct strong_driver *s)
 {
     int64_t sequence = 0;
     enum aof_safety safety = s->enabled ? aof_safety(node_aof(s->node), &sequence) : AOF_INCOMPLETE;
     if (safety == s->safety && sequence == s->aof_sequence)
         return;
+    s->reports_less_safety = safety < s->safety;
     s->safety = safety;
     s->aof_sequence = sequence;
     uint64_t id = safety == AOF_INCOMPLETE ? 0 : strong_file_id_of_aof(s->file, safety == AOF_SYNCED);
     repl_heard(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_DURABLE, .n = id });
+    if (s->reports_less_safety && repl_strong_withholds_acks(machine_of(s)))
+        upstream_abort(replication_of(s), "the append-only file may be incomplete and strong.conf can't be saved");
+    s->reports_less_safety = false;
 }
 
 void strong_driver_shutdown(struct strong_driver *s, bool snapshot)

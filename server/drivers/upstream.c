@@ -31,6 +31,7 @@ struct master_link {
     struct client *client; /* of its stream; NULL: it has not begun */
     bool closing;          /* the machine knows */
     bool impatient;        /* see set_patience */
+    const char *aborted;   /* the reason that upstream_abort was given, or NULL */
 };
 
 static struct master_link *link_of_peer(struct replication *r, uint64_t peer)
@@ -101,7 +102,7 @@ static void on_closed(void *owner, int err)
     if (r->link == l)
         r->link = NULL;
     if (!known) {
-        const char *why = conn_why(l->conn);
+        const char *why = l->aborted ? l->aborted : conn_why(l->conn);
         why = why[0] ? why : err ? strerror(err) : "connection closed by the master";
         repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_DOWN, .peer = l->peer, .text = bytes_of_str(why) });
     }
@@ -179,6 +180,14 @@ void upstream_close(struct replication *r, uint64_t peer, bool after_output)
         conn_close_after_output(l->conn);
     else
         conn_close(l->conn);
+}
+
+void upstream_abort(struct replication *r, const char *why)
+{
+    if (!r->link || r->link->closing)
+        return;
+    r->link->aborted = why;
+    conn_close(r->link->conn);
 }
 
 bool upstream_send(struct replication *r, uint64_t peer, struct bytes b)

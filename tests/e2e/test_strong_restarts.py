@@ -9,8 +9,9 @@ from typing import Any, Callable
 
 import pytest
 
-from harness import Closed, Server, preload, wait_until
+from harness import Closed, Server, encode, preload, wait_until
 from replication_harness import Counter, of_master
+from stalled_disk import stalled_disk
 from strong_harness import STRONG, Start, force, kill, start_shard, state, stopped, wait_serving, wait_state
 from test_disk_full import Disk
 
@@ -272,3 +273,68 @@ def test_a_write_that_missed_the_full_disk_is_not_lost_silently(start: Start, di
     disk.free()
     master.start()
     assert not acknowledged or state(master) == "void"
+
+
+@pytest.mark.parametrize("size", [10, 400_000])
+@pytest.mark.parametrize("members", [1, 2])
+def test_the_only_files_of_a_shard_have_every_acknowledged_write(start: Start, disk: Disk, members: int,
+                                                                 size: int) -> None:
+    """The last member can neither append the write to its file nor record in strong.conf that the file lacks it."""
+    args = [*STRONG, "--strong-timeout", 60000, "--maxmemory", "16mb"]
+    master = last = start([*args, *EVERYSEC], env=disk.env) if members == 1 else start(args)
+    force(master)
+    if members == 2:
+        last = start([*args, *EVERYSEC, *of_master(master.port)], env=disk.env)
+        wait_serving(master, last)
+    wait_until(lambda: "\ndurable " in pathlib.Path(last.dir, "strong.conf").read_text(encoding="ascii"))
+    with master.raw() as c:
+        assert c.cmd("SET", "k", "old") == b"OK"
+        disk.full_after(0)
+        c.send(encode(["SET", "k", "v" * size]))
+        wait_until(lambda: "No space left" in last.info("replication").get("strong_reason", ""))
+        try:
+            with contextlib.suppress(Closed):
+                c.quiet()
+        finally:
+            kill(last)
+    disk.free()
+    if members == 2:
+        kill(master)
+        master.start()
+    last.start()
+    wait_until(lambda: cmd(last, "REPLICAOF", "NO", "ONE") == b"OK")
+    wait_until(lambda: cmd(last, "GET", "k") == b"old")
+
+
+@pytest.mark.parametrize("args, blocked", [(EVERYSEC, "write"), (ALWAYS, "fsync")], ids=["write", "fsync"])
+@pytest.mark.parametrize("role", ["master", "replica"])
+def test_a_blocked_disk_holds_the_reply_to_a_large_write(start: Start, tmp_path: pathlib.Path, role: str,
+                                                         args: list[str], blocked: str) -> None:
+    """The values exceed the AOF buffer. Only the files of the node with the blocked disk survive the crash."""
+    board, env = stalled_disk(tmp_path)
+    common = [*STRONG, "--strong-timeout", 60000, "--maxmemory", "16mb"]
+    master = start([*common, *args], env=env) if role == "master" else start(common)
+    force(master)
+    common += of_master(master.port)
+    replica = start([*common, *args], env=env) if role == "replica" else start(common)
+    survivor = master if role == "master" else replica
+    wait_serving(master, replica)
+    wait_until(lambda: "\ndurable " in pathlib.Path(survivor.dir, "strong.conf").read_text(encoding="ascii"))
+    values = [b"%d" % i * 400_000 for i in range(6)]
+    with master.raw() as c:
+        for key, value in enumerate(values):
+            assert c.cmd("SET", key, value) == b"OK"
+        if blocked == "write":
+            board.bytes_left = 200_000
+        else:
+            board.holds_fsync = True
+        c.send(encode(["SET", "unacknowledged", values[0]]))
+        wait_until(lambda: board.write_waits or board.fsync_waits)
+        c.quiet()
+    kill(master)
+    kill(replica)
+    board.bytes_left, board.holds_fsync = -1, False
+    master.start()
+    replica.start()
+    wait_until(lambda: cmd(survivor, "REPLICAOF", "NO", "ONE") == b"OK")
+    wait_until(lambda: cmd(survivor, "MGET", *range(len(values))) == values, what="all values are served")
