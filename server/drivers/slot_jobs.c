@@ -162,7 +162,10 @@ bool slot_import_holds_writes(struct node *node)
     struct slot_jobs *j = slot_jobs_of(node);
     EACH_LINK(j, at)
     {
-        if (LINK_AT(at)->lacks_memory && !LINK_AT(at)->closed)
+        if (LINK_AT(at)->exports || LINK_AT(at)->closed)
+            continue;
+        slot_import_check_memory(LINK_AT(at)); /* The previous write of a pipeline may have reached the limit. */
+        if (LINK_AT(at)->lacks_memory)
             return true;
     }
     return false;

@@ -56,7 +56,7 @@ bool dispatch_migration_holds(struct dispatch *d, const struct request *r)
         return false;
     if (exec ? multi_any(client, may_write_any_slot, d) : may_write_any_slot(d, cmd, argc, r->argv))
         return true;
-    if (slot_import_holds_writes(d->node) && request_may_write(d, r))
+    if (request_may_write(d, r) && slot_import_holds_writes(d->node))
         return true;
     struct route route;
     route_find(client, cmd, argc, r->argv, &(struct route_hashes){ r->keys_n, r->hash, r->hashes }, &route);

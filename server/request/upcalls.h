@@ -67,8 +67,9 @@ void replication_stream_broken(struct replication *, struct client *, const char
 /* Returns the job's slots if the next request may run, or NULL if the job has failed or has no memory left. */
 const uint8_t *slot_import_admit(struct client *);
 void slot_import_failed(struct client *, struct bytes why); /* a request was refused or returned an error */
-/* Cluster mode only. True if an import has run out of memory. Its job ends with this event loop iteration, and the copy
- * cannot be deleted before, so writes have to wait. dispatch_guard_released follows. */
+/* Cluster mode only. Fails every import that has run out of memory, and returns true if there is one. Its job ends with
+ * this event loop iteration, and the copy cannot be deleted before, so writes have to wait. dispatch_guard_released
+ * follows. */
 bool slot_import_holds_writes(struct node *);
 
 /* A client was sent to the target of an open slot, or a key moved there, so it is too late for an atomic migration. */

@@ -262,6 +262,55 @@ def test_a_target_that_runs_out_of_memory_after_the_grant_keeps_the_copy(cluster
     wait_until(lambda: count(source) == 0, what="the source deletes its keys")
 
 
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+@pytest.mark.parametrize("way", ["atomic", "classic"])
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_a_pipeline_at_maxmemory_gets_the_replies_of_single_requests(side, way, policy):
+    """The writes are short requests for 1 MB each, so the buffers of a pipeline do not decide which of them fit."""
+    own = "{bar}" if side == "source" else "{own}"
+    requests = []
+    for i in range(12):
+        requests += [["GET", own], ["GET", "{b}old"], ["GET", own], ["GET", "{b}missing"], ["ASKING"],
+                     ["GET", "{b}new"], ["GET", "{b}new"], ["SETRANGE", f"{own}{i}", 999_999, "x"],
+                     ["SET", own, i, "GET"], ["SET", "{b}old", i, "GET"], ["ASKING"], ["SET", "{b}new", i, "GET"],
+                     ["SET", "{b}missing", i]]
+
+    def replies(pipelined):
+        with make_cluster([None] * 2, 2) as pair, Tap(pair.nodes[1]) as proxy:
+            source, target = pair.nodes
+            node = source if side == "source" else target
+            assert source.cmd("SET", "{b}old", "v") == b"OK"
+            if way == "atomic":
+                proxy.announce(pair)
+                proxy.stop_at("SNAPSHOT-EOF")
+                start(source, target)
+                wait_until(lambda: count(target) == 1)
+            else:
+                assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
+                assert source.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.id()) == b"OK"
+            assert node.cmd("SETRANGE", own + "idle", 999_999, "x") == 1_000_000
+            payload = node.cmd("DUMP", own + "idle")  # Keys that have been idle for long are evicted first.
+            run_all(node, [["RESTORE", f"{own}idle{i}", 0, payload, "IDLETIME", 10000] for i in range(14)])
+            limit = int(node.info("memory")["used_memory"]) + 3_500_000
+            node.config_set("maxmemory-policy", policy, "maxmemory-samples", 64, "maxmemory", limit)
+            with node.raw() as c:
+                if pipelined:
+                    c.send(b"".join(map(encode, requests)))
+                found = [c.read() if pipelined else c.cmd(*request) for request in requests]
+            assert (node.info("stats")["evicted_keys"] != "0") == (policy == "allkeys-lru")
+            node.config_set("maxmemory", 0)
+            proxy.release()
+            owner = target if way == "atomic" and ended(source)["state"] == "success" else source
+            wait_until(lambda: owner.cmd("EXISTS", "{b}old") == 1, what="the owner has the key")
+        return [reply.split()[0] if isinstance(reply, Error) else reply for reply in found]
+
+    alone = replies(pipelined=False)
+    assert replies(pipelined=True) == alone
+    assert ("OOM" in alone) == (policy == "noeviction")
+    if side == "target":
+        assert {reply for request, reply in zip(requests, alone) if "{b}old" in request} == {"MOVED"}
+
+
 @pytest.mark.parametrize("form", ["plain", "script"])
 def test_writes_do_not_outrun_the_deletion_of_migrated_keys(form):
     limit = 24_000_000
