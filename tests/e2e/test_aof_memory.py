@@ -7,7 +7,9 @@ import pytest
 
 from harness import Error, encode, preload, wait_until
 from replication_harness import FAST, caught_up, linked, of_master
-from test_aof import again, content, incr_of
+from stalled_disk import stalled_disk
+from strong_harness import kill
+from test_aof import again, begin, content, incr_of
 from test_defrag import MB, peak_resident, resident
 from test_disk_full import disk, library  # noqa: F401
 from test_full_cache import SET_SCRIPT, cache
@@ -84,6 +86,33 @@ def test_changes_that_are_written_during_an_fsync_keep_their_order(start, slow_s
         wait_until(lambda: s.info("persistence")["aof_buffer_length"] == "0")
         before = content(c)
     again(s)
+    with s.raw() as c:
+        assert content(c) == before
+
+
+@pytest.mark.parametrize("policy", ["always", "everysec"])
+def test_short_and_blocked_writes_keep_the_order_and_the_allocator_bound(start, tmp_path, policy):
+    """The server is killed within a write, which must have been preceded by every earlier change."""
+    board, env = stalled_disk(tmp_path)
+    s = start(cache(LIMIT) + AOF + ["--appendfsync", policy], env=env)
+    empty = resident(s)
+    with s.raw() as c:
+        if policy == "everysec":
+            board.holds_fsync = True
+            wait_until(lambda: c.cmd("INCR", "n") and board.fsync_waits)
+        for kind in KINDS:
+            write(s, kind, 8, lambda: (c.cmd("APPEND", "0:0", "x"), c.cmd("DEL", "1:1"), check_buffer(s)))
+        assert peak_resident(s) - empty <= 1.25 * LIMIT
+        s.config_set("maxmemory", 2 * LIMIT)  # The last command must not evict keys.
+        assert c.cmd("SET", "buffered", 1) == b"OK"
+        before = content(c)
+        board.bytes_left = int(s.info("persistence")["aof_buffer_length"]) + MB
+        c.send(encode(["SET", "torn", b"v" * 2 * MB]))
+        wait_until(lambda: board.write_waits)
+        c.quiet()
+    kill(s)
+    board.bytes_left, board.holds_fsync = -1, False
+    begin(s)
     with s.raw() as c:
         assert content(c) == before
 
