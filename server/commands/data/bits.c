@@ -65,13 +65,14 @@ static uint64_t count_any(const uint8_t *p, size_t n)
 __attribute__((target("popcnt"))) static uint64_t count_popcnt(const uint8_t *p,
                                                                size_t n){ COUNT_BODY }
 
-/* Counts pairs of cache lines. With a call in here, GCC would omit the vzeroupper that keeps later SSE code fast. */
+/* Counts an even number of cache lines. The two halves are read side by side, which keeps more cache misses in flight.
+ * With a call in here, GCC would omit the vzeroupper that keeps later SSE code fast. */
 __attribute__((target("avx512f,avx512vpopcntdq"))) static uint64_t count_lines(const uint8_t *p, size_t n)
 {
     __m512i a = _mm512_setzero_si512(), b = a;
-    for (; n; n -= 2 * LINE, p += 2 * LINE) {
+    for (const uint8_t *middle = p + (n / 2); p < middle; p += LINE) {
         a = _mm512_add_epi64(a, _mm512_popcnt_epi64(_mm512_load_si512(p)));
-        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_load_si512(p + LINE)));
+        b = _mm512_add_epi64(b, _mm512_popcnt_epi64(_mm512_load_si512(p + (n / 2))));
     }
     return (uint64_t)_mm512_reduce_add_epi64(_mm512_add_epi64(a, b));
 }
