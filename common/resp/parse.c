@@ -262,16 +262,13 @@ static enum resp_status begin_big(struct resp_parser *ps, struct frame *f, const
 {
     size_t n = (size_t)ps->bulk_len;
     size_t have = f->in.n - f->pos;
-    if (have > n)
-        have = n; /* only (part of) the CRLF is missing */
     if (!start_big(ps, n, !limits->before_big || limits->before_big(limits->ctx, n)))
         return fail(ps, "ERR Protocol error: insufficient memory for a bulk of this length");
     memcpy(ps->big->data, f->in.p + f->pos, have);
-    f->pos += have;
     ps->big_have = have;
     if (!save_frame(ps, f))
         return fail_for_memory(ps);
-    return have == n ? RESP_MORE : RESP_BIG;
+    return RESP_BIG;
 }
 
 /* The bytes (and CRLF) of the bulk under way. RESP_COMMAND: argument added. */
@@ -289,7 +286,7 @@ static enum resp_status parse_bulk_body(struct resp_parser *ps, struct frame *f,
         f->pos += 2;
     } else {
         if (f->in.n - f->pos < n + 2)
-            return n >= RESP_BIG_MIN ? begin_big(ps, f, limits) : RESP_MORE;
+            return n >= RESP_BIG_MIN && f->in.n - f->pos < n ? begin_big(ps, f, limits) : RESP_MORE;
         if (!add_arg(ps, f, f->pos, n))
             return fail_for_memory(ps);
         f->pos += n + 2;

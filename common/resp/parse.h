@@ -3,7 +3,8 @@
  *
  * The caller keeps the bytes of an unfinished frame together: it passes the same frame again from its first byte,
  * with more bytes behind it (the memory may have moved). Large bulks leave that buffer: from RESP_BIG_MIN bytes on,
- * when not all there, the parser answers RESP_BIG, and the caller receives the rest straight into the blob.
+ * when not all there, the parser answers RESP_BIG, and the caller receives the rest straight into the blob. The
+ * beginning of that bulk is in the blob by then, so the caller must keep only the frame's first `pos` bytes.
  * Limits and error texts: Redis 7.2 (docs/protocols/clients.md). */
 #pragma once
 

@@ -128,10 +128,13 @@ static bool expect_big(void *client, size_t n)
     return true;
 }
 
-static void receive_big(struct client *c)
+/* `moved` bytes of the input are in the blob already. */
+static void receive_big(struct client *c, size_t moved)
 {
-    if (c->flags & CLIENT_MASTER)
-        return; /* client_input_stream copies it */
+    if (c->flags & CLIENT_MASTER) {
+        replication_add_extra(node_replication(c->node), moved);
+        return; /* client_input_stream copies the rest */
+    }
     client_memory_changed(c);
     struct bytes rest = resp_parser_big(&c->parser);
     conn_recv_bulk(c->conn, (char *)rest.p, rest.n);
@@ -169,9 +172,11 @@ static bool takes_short_path(const struct client *c, const struct resp_limits *l
            limits->bulk_max >= RESP_SHORT_BULK;
 }
 
-/* Gathers requests from `in` until it is used up or the client must wait. Returns the bytes used. */
-static size_t parse(struct client *c, struct bytes in)
+/* Gathers requests from the `*n` bytes at `p` until they are used up or the client must wait. Returns the bytes used.
+ * If the input ends in a large argument, its bytes move to a blob, and `*n` no longer includes them. */
+static size_t parse(struct client *c, const char *p, size_t *n)
 {
+    const struct bytes in = bytes_of(p, *n);
     struct dispatch *d = node_dispatch(c->node);
     struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true, expect_big, c };
     size_t pos = 0;
@@ -214,7 +219,8 @@ static size_t parse(struct client *c, struct bytes in)
         case RESP_MORE:
             return pos;
         case RESP_BIG:
-            receive_big(c);
+            *n = pos + c->parser.pos;
+            receive_big(c, in.n - *n);
             return pos;
         case RESP_HTTP:
         case RESP_ERROR:
@@ -249,7 +255,7 @@ static void parse_query(struct client *c)
 {
     c->unparsed = false;
     c->query_pinned = true; /* before parsing: a run in the middle may look at us */
-    c->query_used = parse(c, buf_bytes(&c->query));
+    c->query_used = parse(c, c->query.p, &c->query.n);
     if (c->gathered || c->unparsed)
         client_look_later(c);
     else
@@ -297,7 +303,7 @@ void client_input(struct client *c, struct bytes in)
             parse_query(c);
         return;
     }
-    size_t used = parse(c, in);
+    size_t used = parse(c, in.p, &in.n);
     keep(c, bytes_of(in.p + used, in.n - used));
     if (c->unparsed)
         client_look_later(c);

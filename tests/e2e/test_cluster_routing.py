@@ -1,5 +1,7 @@
 """What a node of a cluster answers: redirects, moving slots, blocked and subscribed clients, slot commands."""
 
+import re
+
 import pytest
 
 from cluster import NODE_TIMEOUT, Cluster, key_slot
@@ -227,6 +229,27 @@ def test_slot_stats_count_keys_commands_bytes_and_memory(alone):
         "ERR Start slot number 2 is greater than end slot number 1")
     alone.cmd("CLUSTER", "DELSLOTS", 7)
     assert alone.cmd("CLUSTER", "SLOT-STATS", "SLOTSRANGE", 7, 7) == []
+
+
+@pytest.mark.parametrize("missing", [80_000, 3, 2, 1])
+def test_a_large_value_that_arrives_in_pieces_is_stored_and_counted_once(alone, missing):
+    value = bytes(range(250)) * 400
+    request = encode(["SET", "foo", value])
+    with alone.raw() as c:
+        me = c.cmd("CLIENT", "ID")
+
+        def field(name):
+            return int(re.search(rb" %s=(\d+)" % name, alone.cmd("CLIENT", "LIST", "ID", me)).group(1))
+        empty = field(b"tot-mem")
+        alone.cmd("CONFIG", "RESETSTAT")
+        c.send(request[:-missing])
+        wait_until(lambda: field(b"qbuf") + field(b"argv-mem") > len(value) - missing, 5, what="the first piece is read")
+        assert field(b"tot-mem") - empty < 1.15 * len(value)
+        c.send(request[-missing:])
+        assert c.read() == b"OK"
+    stats = alone.cmd("CLUSTER", "SLOT-STATS", "SLOTSRANGE", FOO, FOO)[0][1]
+    assert stats[stats.index(b"network-bytes-in") + 1] == len(request)
+    assert alone.cmd("GET", "foo") == value
 
 
 def test_slot_stats_of_a_replica_and_of_a_transaction_and_resetting_them():

@@ -132,6 +132,20 @@ def test_a_cut_link_goes_on_where_it_was(start):
         assert m.cmd("DEBUG", "DIGEST") == r.cmd("DEBUG", "DIGEST")
 
 
+def test_a_replica_counts_each_byte_of_a_large_value_once(start):
+    """Such a value arrives in pieces, and only the rest of its request passes through the query buffer."""
+    master = start(FAST + ["--repl-backlog-size", "64mb"])
+    replica = start(of_master(master.port))
+    linked(replica)
+    with master.raw() as m, replica.raw() as r:
+        for size in (32_766, 32_768, 65_500, 100_000, 3_000_000):
+            m.send(harness.encode(["MSET", "a", os.urandom(size), "b", os.urandom(size)]) * 3)
+            assert [m.read() for _ in range(3)] == [b"OK"] * 3
+            caught_up(master, replica)
+            assert r.cmd("MGET", "a", "b") == m.cmd("MGET", "a", "b")
+    assert master.info("stats")["sync_full"] == "1"
+
+
 def test_a_transaction_that_was_cut_is_applied_once(start):
     """A link that is cut inside of MULTI goes on from before it."""
     master = start(FAST)

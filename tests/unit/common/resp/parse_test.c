@@ -251,7 +251,7 @@ Test(resp_parse, a_large_bulk_is_received_into_its_blob)
     enum { N = 100000, FIRST = 1000 };
     char head[64];
     int head_n = snprintf(head, sizeof(head), "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n", N);
-    char *in = mem_alloc((size_t)head_n + FIRST + 2);
+    char *in = mem_alloc((size_t)head_n + FIRST);
     memcpy(in, head, (size_t)head_n);
     memset(in + head_n, 'v', FIRST);
     struct run r = { 0 };
@@ -262,9 +262,10 @@ Test(resp_parse, a_large_bulk_is_received_into_its_blob)
     resp_parser_big_got(&r.parser, rest.n / 2);
     cr_assert_eq(resp_parser_big(&r.parser).n, rest.n - rest.n / 2);
     resp_parser_big_got(&r.parser, rest.n - rest.n / 2);
-    memcpy(in + head_n + FIRST, "\r\n", 2);
-    cr_assert_eq(parse(&r, bytes_of(in, (size_t)head_n + FIRST), &open_limits), RESP_MORE);
-    cr_assert_eq(parse(&r, bytes_of(in, (size_t)head_n + FIRST + 2), &open_limits), RESP_COMMAND);
+    cr_assert_eq(r.parser.pos, (size_t)head_n);
+    memcpy(in + head_n, "\r\n", 2);
+    cr_assert_eq(parse(&r, bytes_of(in, (size_t)head_n), &open_limits), RESP_MORE);
+    cr_assert_eq(parse(&r, bytes_of(in, (size_t)head_n + 2), &open_limits), RESP_COMMAND);
     cr_assert_eq(r.cmd.argc, 3);
     cr_assert(r.cmd.blobs && r.cmd.blobs[2] && !r.cmd.blobs[0]);
     cr_assert_eq(r.cmd.argv[2].n, N);
