@@ -104,8 +104,11 @@ bool strong_driver_hold_message(struct strong_driver *s, struct bytes channel, s
 
 void strong_driver_send_messages(struct strong_driver *s, held_messages_sender *send, void *ctx)
 {
+    int64_t sequence;
     if (s->messages.bytes.n == 0)
         return;
+    if (aof_safety(node_aof(s->node), &sequence) < s->safety)
+        return; /* They may reveal a write that the file lacks, so report_safety must decide about them first. */
     struct fence_state state = { .commit = INT64_MAX, .lease_until = INT64_MAX };
     if (s->fenced)
         on_fence_state(s, &state);

@@ -6,6 +6,7 @@ test_linearizability.py checks histories under partitions. These tests check wha
 import contextlib
 import itertools
 import os
+import pathlib
 import signal
 import threading
 import time
@@ -13,7 +14,7 @@ import time
 import pytest
 
 import migration_harness
-from cluster import REDIS_SERVER, Cluster
+from cluster import REDIS_SERVER, Cluster, Node
 from deployments import Shards
 from harness import Closed, Error, encode, free_port, pass_time, wait_until
 from migration_harness import SLOT, form
@@ -21,6 +22,7 @@ from network import private_network
 from slots_tool import roll, slots
 from strong_harness import (REPLY_OFF, REPLY_ON, REPLY_SKIP, flood, force, kill, state, stopped, wait_held,
                             wait_serving, wait_state)
+from test_disk_full import disk, library  # noqa: F401
 from tls_harness import tls_args
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -265,6 +267,36 @@ def test_messages_reach_other_nodes_only_after_the_commit():
             subscriber.cmd("SSUBSCRIBE", KEY)
             master.cmd("SPUBLISH", KEY, "sharded")
             assert subscriber.read() == [b"smessage", KEY.encode(), b"sharded"]
+
+
+@pytest.mark.parametrize("then", [[], [["EVAL_RO", "while true do end", 0]]], ids=["idle", "busy script"])
+def test_no_message_announces_a_write_that_missed_the_only_file(disk, then):  # noqa: F811
+    """The master has no replica, and can save neither the write nor strong.conf."""
+    with Cluster(0) as cluster:
+        master = Node(args=[*STRONG, "--appendonly", "yes", "--busy-reply-threshold", "1"])
+        master.env.update(disk.env)
+        cluster.nodes.append(master)
+        master.start()
+        other = cluster.add()
+        form(cluster, 2)
+        force(master)
+        wait_until(lambda: "\ndurable " in pathlib.Path(master.dir, "strong.conf").read_text(encoding="ascii"))
+        with master.raw() as writer, other.raw() as subscriber:
+            subscriber.cmd("SUBSCRIBE", "news")
+            wait_until(lambda: master.cmd("RPUSH", KEY, "kept") == 1)
+            master.cmd("PUBLISH", "news", "kept")
+            assert subscriber.read()[2] == b"kept"
+            disk.full_after(0)
+            writer.send(b"".join(map(encode, [["RPUSH", KEY, "lost"], ["PUBLISH", "news", "lost"], *then])))
+            try:
+                assert writer.read_all() == b""
+                subscriber.quiet(0.3)
+            finally:
+                kill(master)
+        disk.free()
+        restart(master)
+        wait_until(lambda: master.cmd("LRANGE", KEY, 0, -1) == [b"kept"])
+        kill(master)
 
 
 @pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
