@@ -375,7 +375,7 @@ enum cluster_route {
     CLUSTER_ROUTE_TRYAGAIN,    /* ret->text is the whole error */
     CLUSTER_ROUTE_DOWN,
     CLUSTER_ROUTE_CROSSSLOT,
-    CLUSTER_ROUTE_HOLD,        /* the slot is changing hands: wait, then ask again (see migration_held) */
+    CLUSTER_ROUTE_HOLD,        /* the slot is changing hands: wait, then ask again (see migration.h) */
 };
 
 struct cluster_query {

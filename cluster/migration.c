@@ -601,11 +601,6 @@ enum cluster_route cluster_jobs_route(const struct cluster *c, const struct clus
     return CLUSTER_ROUTE_MOVED;
 }
 
-const uint8_t *migration_held(const struct cluster *c)
-{
-    return c->migrations.held;
-}
-
 const uint8_t *migration_hidden(const struct cluster *c)
 {
     return c->migrations.hidden;

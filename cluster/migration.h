@@ -107,7 +107,7 @@ enum migration_action_kind {
      * far. That means that every replica that could be elected has acknowledged the offset, and that the append-only
      * file has it as far as appendfsync promises. Without replicas, answer in the same event loop iteration. */
     MIGRATION_SYNC,
-    /* migration_held or migration_hidden has changed: route the held clients again. `job` is 0. */
+    /* The held slots or migration_hidden have changed: route the held clients again. `job` is 0. */
     MIGRATION_HOLDS,
     MIGRATION_ENDED, /* the job has reached success, failed or cancelled */
 };
@@ -124,14 +124,14 @@ struct migration_action {
 
 /* ---- slots ----
  *
- * These bitmaps are like cluster_served: they live as long as the machine and change only during steps. */
+ * During the handoff, the source holds the job's slots, and they are not in cluster_served. cluster_route returns
+ * CLUSTER_ROUTE_HOLD for writes to them and, once they have been granted, for reads too. Such a command waits for the
+ * next HOLDS or CLUSTER_SLOTS_CHANGED and is routed again. Nothing is forwarded after PAUSED, so the driver must also
+ * hold FLUSHALL and must not serve blocked clients from these slots. Their keys may still expire or be evicted. */
 
-/* Slots whose keys must not change, not even by expiry, eviction, FLUSHALL or the serving of a blocked client. They are
- * not in cluster_served. cluster_route returns CLUSTER_ROUTE_HOLD for writes to them and, once the slots have been
- * granted, for reads too. Such a command waits for the next HOLDS or CLUSTER_SLOTS_CHANGED and is routed again. */
-const uint8_t *migration_held(const struct cluster *);
 /* Slots that are being imported, on the target and on its replicas. Clients are redirected, and KEYS, SCAN, DBSIZE,
- * RANDOMKEY, expiry and eviction must skip their keys. */
+ * RANDOMKEY, expiry and eviction must skip their keys. Like cluster_served, the bitmap lives as long as the machine
+ * and changes only during steps. */
 const uint8_t *migration_hidden(const struct cluster *);
 
 /* ---- jobs ---- */

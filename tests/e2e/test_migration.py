@@ -311,6 +311,25 @@ def test_a_pipeline_at_maxmemory_gets_the_replies_of_single_requests(side, way, 
         assert {reply for request, reply in zip(requests, alone) if "{b}old" in request} == {"MOVED"}
 
 
+@pytest.mark.parametrize("outcome", ["success", "failed"])
+def test_keys_expire_and_are_evicted_during_the_handoff(cluster, tap, outcome):
+    """The target is not told. It expires keys itself and keeps the last value of an evicted key."""
+    source, target, *replicas = cluster.nodes
+    run_all(source, [["SET", "{b}evicted", "v"], ["SET", "{b}expired", "v", "PX", 500]])
+    tap.stop_at("PAUSED")
+    start(source, target)
+    tap.wait()
+    wait_until(lambda: count(source) == 1, what="the key expires")
+    source.config_set("maxmemory-policy", "allkeys-lru", "maxmemory", 1)
+    wait_until(lambda: count(source) == 0, what="the key is evicted")
+    source.config_set("maxmemory-policy", "noeviction", "maxmemory", 0)
+    (tap.release if outcome == "success" else tap.cut)()
+    assert ended(source)["state"] == ended(target)["state"] == outcome
+    moved = outcome == "success"
+    assert (target if moved else source).cmd("MGET", "{b}evicted", "{b}expired") == [b"v" if moved else None, None]
+    wait_until(lambda: [count(n) for n in (source, target, *replicas)] == [0, moved, 0, moved])
+
+
 @pytest.mark.parametrize("form", ["plain", "script"])
 def test_writes_do_not_outrun_the_deletion_of_migrated_keys(form):
     limit = 24_000_000

@@ -9,7 +9,7 @@ TestSuite(migration_file, .fini = end);
 Test(migration_file, reads_the_lines_that_an_earlier_release_wrote_into_nodes_conf)
 {
     begin(THREE_MASTERS "vars unclaimed 10921-10923,16383-16383\nvars migration eo," JOB "," C "," C ",5-6\n");
-    cr_assert(cluster_serves(migration_held(m), 5));
+    cr_assert(cluster_serves(m->migrations.held, 5));
     cr_assert_str_eq(migration_file(), A " unclaimed 10921-10921 owner " B "\n"
                                        A " unclaimed 10922-10923,16383-16383 owner " C "\n"
                                        A " migration eo," JOB "," C "," C ",5-6 epoch 1\n");
@@ -29,7 +29,7 @@ Test(migration_file, embedded_lines_are_read_back)
     (void)buf_append_str(&conf, THREE_MASTERS);
     migration_file_embed(BYTES(A " unclaimed 16383-16383 owner " C "\n" EXPORT_LINE("eo", "1")), &conf);
     begin(buf_cstr(&conf));
-    cr_assert(cluster_serves(migration_held(m), 5));
+    cr_assert(cluster_serves(m->migrations.held, 5));
     cr_assert(bit_get(m->unclaimed, 16383));
     buf_done(&conf);
 }
