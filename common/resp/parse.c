@@ -169,7 +169,7 @@ static void forget_frame(struct resp_parser *ps)
         blob_unref(ps->spans[i].blob);
     mem_free(ps->spans);
     blob_unref(end_big(ps));
-    *ps = (struct resp_parser){ .bulk_len = -1, .error = ps->error };
+    *ps = (struct resp_parser){ .bulk_len = -1 };
 }
 
 /* The frame is whole: its arguments become the command's argv. */
@@ -398,6 +398,8 @@ static inline bool parse_short(struct bytes in, const struct resp_limits *limits
 enum resp_status resp_parse(struct resp_parser *ps, struct bytes input, const struct resp_limits *limits,
                             struct arena *a, struct resp_command *ret)
 {
+    if (ps->error)
+        return RESP_ERROR;
     if (input.n == 0 && !ps->big)
         return RESP_MORE;
     if (ps->args_left == 0 && parse_short(input, limits, a, ret))

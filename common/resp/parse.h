@@ -63,7 +63,7 @@ struct resp_parser {
     int64_t bulk_len;        /* announced length of the bulk under way, -1 none */
     struct blob *big;        /* large bulk under way */
     size_t big_have;         /* bytes of it received */
-    const char *error;       /* after RESP_ERROR */
+    const char *error;       /* after RESP_ERROR, which every call then returns until resp_parser_done */
     size_t held;             /* memory of the bulks in `spans` */
     char error_text[56];
 };

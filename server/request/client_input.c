@@ -169,7 +169,7 @@ static size_t placed_bytes(const struct client *c, const struct resp_command *cm
 static bool takes_short_path(const struct client *c, const struct resp_limits *limits)
 {
     return (c->flags & (CLIENT_AUTHENTICATED | CLIENT_MASTER)) == CLIENT_AUTHENTICATED && c->parser.args_left == 0 &&
-           limits->bulk_max >= RESP_SHORT_BULK;
+           !c->parser.error && limits->bulk_max >= RESP_SHORT_BULK;
 }
 
 /* Gathers requests from the `*n` bytes at `p` until they are used up or the client must wait. Returns the bytes used.
@@ -226,8 +226,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
         case RESP_ERROR:
             dispatch_run(d); /* replies to what came before go first */
             if (must_wait(c)) {
-                resp_parser_done(&c->parser); /* it waits too, and is found malformed again */
-                c->unparsed = true;
+                c->unparsed = true; /* The parser gives the same answer after the wait. */
                 return pos;
             }
             if (st == RESP_HTTP)

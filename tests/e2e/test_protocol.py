@@ -80,6 +80,19 @@ def test_a_pipeline_up_to_a_malformed_frame_is_answered(shared):
         assert c.read_all() == b"+PONG\r\n+OK\r\n-ERR Protocol error: invalid bulk length\r\n"
 
 
+@pytest.mark.parametrize("size", [10, 33_000, 40_000, 60_000, 100_000])
+def test_a_malformed_frame_behind_a_blocking_command_is_rejected_afterward(shared, size):
+    """A large value leaves the query buffer while it is parsed, so its frame cannot be parsed a second time."""
+    frame = b"*4\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n!bad\r\n" % (size, b"v" * size)
+    for _ in range(3):
+        with shared.raw() as c:
+            c.send(encode(["BLPOP", "never-pushed", 0.02]) + frame)
+            assert c.read() is None
+            assert c.read() == "ERR Protocol error: expected '$', got '!'"
+            with pytest.raises(Closed):
+                c.read()
+
+
 @pytest.mark.parametrize("data", [b"POST / HTTP/1.1\r\nHost: x\r\n\r\n",
                                   b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"])
 def test_http_is_cut_off(shared, data):
