@@ -246,6 +246,8 @@ static void report_safety(struct strong_driver *s)
     repl_heard(replication_of(s), &(struct repl_event){ .kind = REPL_STRONG_DURABLE, .n = id });
     if (s->reports_less_safety && repl_strong_withholds_acks(machine_of(s)))
         upstream_abort(replication_of(s), "the append-only file may be incomplete and strong.conf can't be saved");
+    if (s->reports_less_safety && s->messages.bytes.n)
+        io_wake(node_io(s->node)); /* strong_driver_send_messages has skipped them. */
     s->reports_less_safety = false;
 }
 
