@@ -427,6 +427,12 @@ size_t resp_parser_memory(const struct resp_parser *ps)
     return ps->spans_cap * sizeof(*ps->spans) + ps->held + (ps->big ? ps->big->cap : 0);
 }
 
+void resp_parser_retry(struct resp_parser *ps)
+{
+    if (!ps->held && !ps->big)
+        forget_frame(ps);
+}
+
 void resp_parser_done(struct resp_parser *ps)
 {
     forget_frame(ps);

@@ -63,7 +63,7 @@ struct resp_parser {
     int64_t bulk_len;        /* announced length of the bulk under way, -1 none */
     struct blob *big;        /* large bulk under way */
     size_t big_have;         /* bytes of it received */
-    const char *error;       /* after RESP_ERROR, which every call then returns until resp_parser_done */
+    const char *error;       /* after RESP_ERROR, which every later call returns, too */
     size_t held;             /* memory of the bulks in `spans` */
     char error_text[56];
 };
@@ -75,6 +75,9 @@ enum resp_status resp_parse(struct resp_parser *, struct bytes input, const stru
 struct bytes resp_parser_big(struct resp_parser *);
 void resp_parser_big_got(struct resp_parser *, size_t n);
 size_t resp_parser_memory(const struct resp_parser *); /* bytes held for a cut frame, without the caller's buffer */
+/* After an error, lets the next call parse the frame again, with the limits that apply then. The error remains if a
+ * large bulk of the frame has left the caller's buffer. */
+void resp_parser_retry(struct resp_parser *);
 void resp_parser_done(struct resp_parser *);
 
 /* The size of this thread's unfinished bulks that get their pages only as their data arrives. */

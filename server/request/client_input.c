@@ -226,7 +226,8 @@ static size_t parse(struct client *c, const char *p, size_t *n)
         case RESP_ERROR:
             dispatch_run(d); /* replies to what came before go first */
             if (must_wait(c)) {
-                c->unparsed = true; /* The parser gives the same answer after the wait. */
+                resp_parser_retry(&c->parser); /* The error waits, too. */
+                c->unparsed = true;
                 return pos;
             }
             if (st == RESP_HTTP)

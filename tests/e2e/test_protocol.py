@@ -286,6 +286,14 @@ def test_bulks_over_the_configured_limit(start):
         assert c.read_all() == b"-ERR Protocol error: invalid bulk length\r\n"
 
 
+def test_a_bulk_behind_a_blocking_command_gets_the_limit_that_applies_afterward(start):
+    s = start(["--proto-max-bulk-len", "1mb"])
+    with s.raw() as c:
+        c.send(encode(["BLPOP", "never-pushed", 0.02]) + encode(["CONFIG", "SET", "proto-max-bulk-len", "4mb"]) +
+               encode(["SET", "k", b"x" * 1_100_000]))
+        assert [c.read() for _ in range(3)] == [None, b"OK", b"OK"]
+
+
 def test_a_pipeline_of_100000_commands_in_one_write(raw):
     n = 100000
     data = encode(["INCR", "counter"]) * n
