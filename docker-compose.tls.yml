@@ -24,7 +24,7 @@ services:
     volumes: ["tls:/tls"]
     environment:
       NAMES: >-
-        localhost 127.0.0.1 ${OURO_ANNOUNCE:-127.0.0.1}
+        localhost 127.0.0.1 ${OURO_ANNOUNCE:-127.0.0.1} node1 node2 node3 node4 node5 node6
         ${OURO_NET:-172.30.77}.11 ${OURO_NET:-172.30.77}.12 ${OURO_NET:-172.30.77}.13
         ${OURO_NET:-172.30.77}.14 ${OURO_NET:-172.30.77}.15 ${OURO_NET:-172.30.77}.16
     command: ["sh", "-c", "certificates /tls $$NAMES && exec sleep infinity"]
@@ -33,32 +33,38 @@ services:
   node1:
     <<: *node
     command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7001", "--ignore-warnings", *ignored,
-              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+              "--gateway-tls-port", "7011",
+              "--cluster-announce-ip", "node1", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node2:
     <<: *node
     command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7002", "--ignore-warnings", *ignored,
-              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+              "--gateway-tls-port", "7012",
+              "--cluster-announce-ip", "node2", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node3:
     <<: *node
     command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7003", "--ignore-warnings", *ignored,
-              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+              "--gateway-tls-port", "7013",
+              "--cluster-announce-ip", "node3", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node4:
     <<: *node
     command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7004", "--ignore-warnings", *ignored,
-              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+              "--gateway-tls-port", "7014",
+              "--cluster-announce-ip", "node4", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node5:
     <<: *node
     command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7005", "--ignore-warnings", *ignored,
-              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+              "--gateway-tls-port", "7015",
+              "--cluster-announce-ip", "node5", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
   node6:
     <<: *node
     command: ["/etc/ouro/cluster.conf", "--include", "/tls/tls.conf", "--tls-port", "7006", "--ignore-warnings", *ignored,
-              "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
+              "--gateway-tls-port", "7016",
+              "--cluster-announce-ip", "node6", "--cluster-announce-hostname", "${OURO_ANNOUNCE:-127.0.0.1}"]
     volumes: ["tls:/tls:ro"]
 
   cluster:

@@ -1,5 +1,5 @@
 project('ouro', 'c',
-  version: '0.1.0',
+  version: '0.2.0',
   license: 'BSD-3-Clause',
   meson_version: '>=1.0',
   default_options: ['c_std=gnu17', 'warning_level=2', 'buildtype=release', 'b_lto=true', 'b_ndebug=false',
@@ -67,7 +67,8 @@ check_aof = executable('ouro-check-aof', 'tools/repair/check_aof.c', dependencie
 check_rdb = executable('ouro-check-rdb', 'tools/repair/check_rdb.c', dependencies: repair_dep, install: true)
 lag = executable('ouro-lag', 'tools/lag/main.c', dependencies: [lag_dep, tls_wire_dep], install: true)
 if hiredis_dep.found()
-  slots = executable('ouro-slots', slots_sources, dependencies: [slots_dep, tls_wire_dep, hiredis_dep], install: true)
+  slots = executable('ouro-slots', slots_sources, dependencies: [slots_dep, repair_dep, tls_wire_dep, hiredis_dep],
+                     install: true)
 endif
 subdir('tools/install')
 install_subdir('docs', install_dir: doc_dir)

@@ -1,7 +1,7 @@
 /* The list of things to do that a step returns. */
 #include "cluster/cluster.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 void cluster_actions_init(struct cluster_actions *a)
 {

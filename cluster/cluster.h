@@ -1,8 +1,8 @@
 /* The cluster as a state machine: who is there, who owns which slot, who is dead, who takes over.
  *
  * It does no I/O, reads no clock and knows no keyspace. What happens comes in as an event with its time; what is to be
- * done goes out as a list of actions, to be performed in order. server/drivers/cluster.c translates between the two and
- * decides nothing; tests/sim does the same over a virtual network.
+ * done goes out as a list of actions, to be performed in order. server/drivers/cluster/cluster.c translates between the
+ * two and decides nothing; tests/sim does the same over a virtual network.
  *
  *     LINK_UP, PACKET, COMMAND, TICK ... -> cluster_step -> CONNECT, SEND, SAVE, FOLLOW, STATE ...
  *
@@ -41,11 +41,22 @@ struct migration_action;
 
 enum cluster_endpoint { CLUSTER_ENDPOINT_IP, CLUSTER_ENDPOINT_HOSTNAME, CLUSTER_ENDPOINT_UNKNOWN };
 
+/* In ascending order of durability. The values are sent on the cluster bus. */
+enum cluster_persistence {
+    CLUSTER_PERSISTENCE_UNKNOWN,
+    CLUSTER_PERSISTENCE_NONE,
+    CLUSTER_PERSISTENCE_SNAPSHOTS,
+    CLUSTER_PERSISTENCE_AOF,
+    CLUSTER_PERSISTENCE_AOF_EVERYSEC,
+    CLUSTER_PERSISTENCE_AOF_ALWAYS,
+};
+
 /* What CONFIG says; texts are borrowed for the call, NULL is "". The machine keeps a copy. */
 struct cluster_config {
-    const char *announce_ip;      /* "": the others find out, and so do we from our first MEET */
+    const char *announce_ip;      /* an IP address or a host name; "": the bus connections show the address */
     const char *hostname;         /* cluster-announce-hostname */
     const char *human_nodename;
+    const char *zone;             /* availability-zone */
     uint16_t port, tls_port;      /* as announced to others; 0 = none */
     uint16_t bus_port;            /* as announced to others */
     bool tls_cluster;             /* frames name the TLS port first */
@@ -63,6 +74,7 @@ struct cluster_config {
     bool allow_reads_when_down;
     bool allow_pubsubshard_when_down;
     enum cluster_endpoint endpoint;
+    enum cluster_persistence persistence;
 };
 
 /* ---- events ---- */
@@ -113,6 +125,7 @@ enum cluster_command_kind {
     CLUSTER_SAVECONFIG,
     CLUSTER_FORGET,           /* name */
     CLUSTER_REPLICATE,        /* name, dataset_empty */
+    CLUSTER_REPLICATE_NO_ONE,
     CLUSTER_FAILOVER,         /* failover */
     CLUSTER_RESET,            /* hard, dataset_empty */
 };
@@ -136,6 +149,7 @@ struct cluster_command {
     bool hard;
     bool dataset_empty;    /* no database has a key (facts of the keyspace that the answer depends on) */
     size_t keys_in_slot;   /* of all databases */
+    bool allow_weaker;     /* SETSLOT MIGRATING: the target may protect the data less than this node does */
     bool from_master;        /* SETSLOT: in the stream of ours */
 };
 
@@ -151,6 +165,11 @@ struct cluster_strong {
     bool refuses;         /* data commands are refused */
     bool needs_successor; /* this master cannot serve until a replica replaces it */
     bool committed, has_committed, foreign_master, starting; /* as in struct strong_record */
+};
+
+struct cluster_strong_shard {
+    uint64_t id; /* 0 = none */
+    uint64_t number;
 };
 
 /* How replication stands; with every event. */
@@ -176,8 +195,11 @@ struct cluster_repl {
     bool leased;          /* strong mode: no other member can have replaced this node yet */
     struct bytes record;  /* strong mode: the newest slot record that this member knows; valid during the step */
     uint64_t record_version;
+    struct cluster_strong_shard strong_shard; /* as in struct strong_record */
     struct cluster_strong strong;
 };
+
+enum { CLUSTER_DIGEST_SETTINGS, CLUSTER_DIGEST_USERS, CLUSTER_DIGESTS };
 
 /* What a node has to do, as it tells the others. */
 struct cluster_figures {
@@ -192,6 +214,8 @@ struct cluster_figures {
     uint32_t own_lag_ms;     /* replica: an upper bound on the age of its data, at least 1; 0: unknown */
     uint16_t migrating;      /* slots in its running exports */
     double migrated;         /* share of their bytes that has been copied */
+    uint16_t symptoms;       /* what the node has found wrong with itself (health.h) */
+    uint32_t digests[CLUSTER_DIGESTS]; /* of what should be equal on all nodes; 0: unknown */
     bool on_change;          /* the node sends and expects extra frames only after a significant change */
     bool watched;            /* not sent: a client has called CLUSTER LOAD since the last measurement */
 };
@@ -235,7 +259,7 @@ struct cluster_event {
 /* ---- actions ---- */
 
 enum cluster_action_kind {
-    CLUSTER_CONNECT,       /* connect.id, .ip, .port: answer with LINK_UP or LINK_DOWN */
+    CLUSTER_CONNECT,       /* connect.id, .ip (may be a host name), .port: answer with LINK_UP or LINK_DOWN */
     CLUSTER_CLOSE,         /* close.id: drop it, no LINK_DOWN wanted */
     CLUSTER_SEND,          /* send.id, .bytes */
     CLUSTER_SAVE,          /* save.bytes is the whole nodes.conf; durable: fsync file and folder. May wait for later
@@ -243,7 +267,7 @@ enum cluster_action_kind {
     CLUSTER_SLOTS_CHANGED, /* owners changed: look at blocked clients, shard subscriptions of slots that left */
     CLUSTER_BECOME_MASTER, /* stop replicating, keep the data (a new replication id) */
     CLUSTER_FOLLOW,        /* follow.name, .ip, .port: replicate from there (also when only its address changed).
-                            * .again: nothing is new, but the link is down for long */
+                            * The port is 0 while the address is unknown */
     CLUSTER_PAUSE,         /* pause.what until pause.until; NOTHING ends it. Commands wait, they get no error */
     CLUSTER_DROP_SLOT_KEYS, /* drop.slots: bitmap of slots that are no longer ours: delete what is in them */
     CLUSTER_FLUSH,         /* RESET of a replica: empty the dataset */
@@ -253,10 +277,12 @@ enum cluster_action_kind {
     CLUSTER_NOTE,          /* note.about, .text: short, for people who ask later what happened */
     CLUSTER_MIGRATE,       /* migration: see migration.h */
 
-    /* Strong mode. cluster_repl_event (server/drivers/cluster_repl.h) turns each into an event for replication. */
+    /* Strong mode. cluster_repl_event (server/drivers/cluster/cluster_repl.h) turns each into an event for
+     * replication. */
     CLUSTER_PROMOTE,        /* promote: try to become the master. BECOME_MASTER or FOLLOW ends the attempt */
     CLUSTER_LEAVE_SHARD,    /* CLUSTER RESET: give up the membership */
     CLUSTER_RECORD_SLOTS,   /* record: the shard has to commit this slot record */
+    CLUSTER_SHARD_EXISTS,   /* strong_shard: nodes.conf names this shard, so replication must not found another one */
     CLUSTER_WITNESS_HEARD,  /* witness: this node is selected as a witness and is alive; once a second */
     CLUSTER_WITNESS_GONE,   /* witness: it is no longer selected */
     CLUSTER_WITNESS_ANSWER, /* witness.line */
@@ -292,6 +318,7 @@ struct cluster_action {
             uint16_t port;
             bool ordered; /* by an operator, or our data is of another shard: it may be replaced */
             bool other_shard; /* this node has left its shard for that of the new master */
+            bool moved;       /* the same host name now leads to another IP address */
         } follow;
         struct {
             bool handover; /* the master has paused its writes for this replica */
@@ -302,6 +329,7 @@ struct cluster_action {
             struct bytes name, ip;
             bool local; /* it has the same address as this node */
         } witness;
+        struct cluster_strong_shard strong_shard;
         struct {
             enum cluster_pause what;
             msec_t until;
@@ -387,6 +415,7 @@ struct cluster_query {
     bool migrate;       /* the command is MIGRATE */
     bool shard_pubsub;  /* SPUBLISH, SSUBSCRIBE, SUNSUBSCRIBE: the "key" is a channel */
     bool counted;
+    bool slot_has_keys; /* set together with `counted` */
     unsigned keys;      /* different keys */
     unsigned missing;   /* of them, how many are not there */
 };
@@ -446,7 +475,7 @@ enum cluster_node_flags {
 
 /* A node as texts and numbers, for CLUSTER SLOTS, SHARDS, REPLICAS. Pointers are good until the next step. */
 struct cluster_node_view {
-    const char *name, *shard, *ip, *hostname, *human_nodename;
+    const char *name, *shard, *ip, *hostname, *human_nodename, *zone;
     uint16_t port, tls_port, bus_port;
     unsigned flags;
     const struct cluster_node *master; /* of a replica; NULL = unknown */
@@ -510,3 +539,5 @@ void cluster_pulse(const struct cluster *, struct cluster_pulse *ret_pulse); /* 
 void cluster_write_nodes(const struct cluster *, bool tls, struct buf *);
 void cluster_write_node(const struct cluster *, const struct cluster_node *, bool tls, struct buf *);
 void cluster_write_info(const struct cluster *, struct buf *);  /* the text of CLUSTER INFO */
+
+struct witness *cluster_witness(struct cluster *); /* for the driver to restore and save */

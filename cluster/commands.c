@@ -161,8 +161,15 @@ static void flush_slots(struct cluster *c, const struct cluster_command *cmd)
 
 /* ---- epochs ---- */
 
+/* With a new epoch, a replaced master would take back its slots with outdated keys, even from other shards. */
 static void bump_epoch(struct cluster *c)
 {
+    struct cluster_node *n = c->me->master || c->repl.strong.on ? NULL : possible_successor(c);
+    if (n && !node_is(n, CLUSTER_NODE_FAIL)) {
+        probe(c, n);
+        return reply_error(c, "ERR Node %.40s may have replaced this master. Try again later, or run CLUSTER FORGET "
+                              "if that node is permanently down", n->name);
+    }
     bool bumped = epoch_bump(c);
     reply_status(c, "%s %" PRIu64, bumped ? "BUMPED" : "STILL", c->me->config_epoch);
 }
@@ -230,6 +237,14 @@ static void replicate(struct cluster *c, const struct cluster_command *cmd)
     }
 }
 
+static bool reaches_majority(const struct cluster *c)
+{
+    unsigned voters = 0;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        voters += c->nodes[i]->n_slots && !node_is(c->nodes[i], CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    return voters >= quorum(c);
+}
+
 static void failover(struct cluster *c, const struct cluster_command *cmd)
 {
     struct cluster_node *m = c->me->master;
@@ -258,11 +273,42 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
         election_won(c, 0);
     } else if (cmd->failover == CLUSTER_FAILOVER_FORCE) {
         trace(c, CLUSTER_TRACE_NOTICE, "Forced failover user request accepted.");
+        if (!reaches_majority(c))
+            trace(c, CLUSTER_TRACE_WARNING,
+                  "A majority of the masters is unreachable, so this election will fail. If they are lost for good, "
+                  "use ouro-slots replace --takeover or CLUSTER FAILOVER TAKEOVER.");
         c->manual.can_start = true;
     } else {
         trace(c, CLUSTER_TRACE_NOTICE, "Manual failover user request accepted.");
         manual_ask(c);
     }
+}
+
+static void leave_shard(struct cluster *c)
+{
+    cluster_jobs_demoted(c, false);
+    if (c->repl.strong.on || c->repl.strong.barred)
+        act(c, CLUSTER_LEAVE_SHARD);
+    if (node_is(c->me, CLUSTER_NODE_REPLICA)) {
+        become_master(c);
+        act(c, CLUSTER_FLUSH);
+    }
+    manual_reset(c);
+    c->lease = (struct lease){ 0 };
+    c->migrating.n = c->importing.n = c->rivals.n = c->arrived.n = 0;
+}
+
+/* A replica becomes the empty master of a new shard. */
+static void replicate_no_one(struct cluster *c)
+{
+    reply_ok(c);
+    if (!node_is(c->me, CLUSTER_NODE_REPLICA))
+        return;
+    leave_shard(c);
+    random_name(c, c->me->shard);
+    c->todo_slots = true; /* for clients that wait for slots of the old shard */
+    trace(c, CLUSTER_TRACE_NOTICE, "This replica has left its shard and is now an empty master.");
+    broadcast_pong(c, NULL);
 }
 
 static void reset(struct cluster *c, const struct cluster_command *cmd)
@@ -272,16 +318,7 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR CLUSTER RESET can't be called with master nodes containing keys");
         return;
     }
-    cluster_jobs_demoted(c, false);
-    if (c->repl.strong.on || c->repl.strong.barred)
-        act(c, CLUSTER_LEAVE_SHARD);
-    if (replica) {
-        become_master(c);
-        act(c, CLUSTER_FLUSH);
-    }
-    manual_reset(c);
-    c->lease = (struct lease){ 0 };
-    c->migrating.n = c->importing.n = c->rivals.n = c->arrived.n = 0;
+    leave_shard(c);
     while (c->n_nodes > 1)
         node_remove(c, c->nodes[c->n_nodes - 1] == c->me ? c->nodes[c->n_nodes - 2] : c->nodes[c->n_nodes - 1]);
     slots_drop_all(c, c->me);
@@ -328,6 +365,8 @@ void command_run(struct cluster *c, const struct cluster_command *cmd)
         return forget(c, cmd);
     case CLUSTER_REPLICATE:
         return replicate(c, cmd);
+    case CLUSTER_REPLICATE_NO_ONE:
+        return replicate_no_one(c);
     case CLUSTER_FAILOVER:
         return failover(c, cmd);
     case CLUSTER_RESET:

@@ -1,4 +1,5 @@
-/* Keeps a master that has just started from serving while a replica may have more of the shard's data.
+/* Keeps a master that has just started from serving while a replica may have more of the shard's data, and
+ * replaces one that is still loading. The rules are those of common/restart.h.
  *
  * Whether data was lost is decided on the replica, by the replication guard (replication/guard.c), which then asks for
  * an election. This file only makes the master wait for that decision. Ouro nodes put the history and offset of their
@@ -11,13 +12,14 @@
  * Offsets of other servers, and of a master whose append-only file has no known position, prove nothing. */
 #include "cluster/machine.h"
 
+#include "common/restart.h"
+
 #define IN_SYNC       1    /* bit of a replica's lineage: it has followed its master since its process began */
-#define LOADING       4    /* in place of the lineage of a replica that has not read its files yet */
-#define WAIT_GONE_MS  2000 /* for an unreachable replica: as long as a Redis master waits after its start */
+#define LOADING       4    /* in place of the lineage of a node that has not read its files yet */
 
 static msec_t wait_for_successor(const struct cluster *c)
 {
-    return 2 * c->config.node_timeout_ms + 5000;
+    return restart_takeover_ms(c->config.node_timeout_ms);
 }
 
 uint64_t cluster_lineage(const char *replid)
@@ -71,16 +73,16 @@ int64_t data_offset(const struct cluster *c)
 uint64_t data_lineage(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
+    if (!c->loaded && (m || c->lease.starting))
+        return LOADING;
     if (!m && !(c->lease.earning && c->lease.starting))
         return c->manual.end ? c->repl.id : 0;
     if (!m) {
         LIST_EACH(&c->me->replicas, r)
             if (has_later_history(c, LIST_ITEM(r, struct cluster_node, in_master)))
                 return CLUSTER_NO_LINEAGE; /* of what it has we have nothing */
-        return c->repl.lineage;
+        return c->repl.lineage || !c->manual.end ? c->repl.lineage : c->repl.id;
     }
-    if (!c->loaded)
-        return LOADING;
     return c->repl.lineage ? (c->repl.lineage & ~(uint64_t)IN_SYNC) | m->synced : 0;
 }
 
@@ -93,6 +95,48 @@ bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
         return sibling->offset > c->repl.offset;
     /* The offsets count in different histories. The master's own history is the one that clients wrote to. */
     return (sibling->lineage & IN_SYNC) && !c->me->master->synced;
+}
+
+/* The replication link ended together with the master's process, so we have all that it sent. A link that is still up
+ * has not delivered its last bytes. */
+static bool unlinked_together(const struct cluster *c, msec_t died_at)
+{
+    enum { TOGETHER_MS = 500 };
+    return c->me->master->synced && !c->repl.link_up && c->unlinked_at >= died_at - TOGETHER_MS &&
+           c->unlinked_at <= died_at + TOGETHER_MS && c->awake_since < died_at - TOGETHER_MS;
+}
+
+bool data_was_in_sync(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    return unlinked_together(c, m->dropped_at ? m->dropped_at : m->fail_at);
+}
+
+void data_watch_master(struct cluster *c)
+{
+    struct cluster_node *m = c->me->master;
+    if (m && m->dropped_at && data_was_in_sync(c))
+        c->master_restart.died_at = m->dropped_at;
+    if (!m || !data_is_loading(m))
+        c->master_restart.loading_since = 0;
+    else if (!c->master_restart.loading_since)
+        c->master_restart.loading_since = c->now;
+    if (m && c->loaded && data_is_loading(m) && !m->ping_sent && c->now - m->answered_at >= CRON_MS / 2)
+        probe(c, m);
+}
+
+/* After a longer gap, the links may have been cut while the master kept writing. If it was dead that long, it has
+ * been marked as failed instead. */
+bool data_replaces_loading_master(const struct cluster *c)
+{
+    enum { GAP_MS = 1000, SILENT_MS = 1000 };
+    const struct cluster_node *m = c->me->master;
+    msec_t since = c->master_restart.loading_since, died_at = c->master_restart.died_at;
+    if (!since || !m->n_slots || m->proved_at - since < RESTART_LOAD_MS || c->now - m->proved_at > SILENT_MS)
+        return false;
+    if (c->repl.strong.on)
+        return true; /* Only a full member stands, and it has every acknowledged write. */
+    return died_at && unlinked_together(c, died_at) && since - died_at < GAP_MS + c->config.node_timeout_ms / 10;
 }
 
 /* ---- as master ---- */
@@ -123,18 +167,15 @@ static bool started_empty(const struct cluster *c)
     return c->lease.starting && c->repl.lineage == CLUSTER_NO_LINEAGE;
 }
 
-/* A master without data has nothing to serve in the meantime, so it waits longer, and also for a failed node. It waits
- * for as long as a replica is loading. Other masters treat that replica as unreachable. */
+/* A master without data also waits for a failed node. */
 static bool is_gone(const struct cluster *c, const struct cluster_node *n)
 {
     msec_t waited = c->now - c->lease.since;
-    if (node_is(n, CLUSTER_NODE_NOADDR))
-        return true;
     bool reached = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL);
-    if (started_empty(c))
-        return waited >= wait_for_successor(c) && !(reached && data_is_loading(n) && !node_is(n, CLUSTER_NODE_FAIL));
-    reached = reached && !data_is_loading(n);
-    return node_is(n, CLUSTER_NODE_FAIL) || (!reached && waited >= min_ms(c->config.node_timeout_ms, WAIT_GONE_MS));
+    bool failed = node_is(n, CLUSTER_NODE_FAIL), loading = reached && !failed && data_is_loading(n);
+    if (!started_empty(c) && (failed || reached))
+        return failed;
+    return !restart_awaits_replica(loading, started_empty(c), waited, c->config.node_timeout_ms);
 }
 
 /* The master that we replaced has the shard's data too, although it has not become our replica yet. */
@@ -146,7 +187,8 @@ static bool is_predecessor(const struct cluster *c, const struct cluster_node *n
 /* It can show that it has more than our files only as a replica, which it becomes as soon as it hears our claim. */
 static bool awaits_predecessors(const struct cluster *c)
 {
-    bool just_started = c->lease.starting && c->now - c->lease.since < min_ms(c->config.node_timeout_ms, WAIT_GONE_MS);
+    bool just_started = c->lease.starting &&
+                        restart_awaits_replica(false, false, c->now - c->lease.since, c->config.node_timeout_ms);
     return started_empty(c) || (just_started && c->repl.lineage && !c->repl.strong.on);
 }
 

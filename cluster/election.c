@@ -12,7 +12,7 @@
  * its name alone gets nothing. */
 #include "cluster/machine.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 #define DELAY_MS      50
@@ -74,23 +74,13 @@ static bool data_too_old(struct cluster *c)
     return age > c->config.repl_ping_period_ms + c->config.node_timeout_ms * c->config.replica_validity_factor;
 }
 
-/* The replication link ended together with the master's process, so we have all that it sent. A link that is still up
- * has not delivered its last bytes. */
-static bool was_in_sync(const struct cluster *c)
-{
-    enum { TOGETHER_MS = 500 };
-    const struct cluster_node *m = c->me->master;
-    msec_t died_at = m->dropped_at ? m->dropped_at : m->fail_at;
-    return m->synced && !c->repl.link_up && c->unlinked_at >= died_at - TOGETHER_MS &&
-           c->unlinked_at <= died_at + TOGETHER_MS && c->awake_since < died_at - TOGETHER_MS;
-}
-
 /* A crashed process is detected long before the node timeout. That shortcut is safe only for a replica that was in
  * sync. Any other one gives the master the whole timeout to restart with its files. */
 static bool master_may_return(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
-    if (c->manual.can_start || c->repl.master_lost || c->election.state != ELECTION_IDLE || was_in_sync(c))
+    if (c->manual.can_start || c->repl.master_lost || c->election.state != ELECTION_IDLE || data_was_in_sync(c) ||
+        data_replaces_loading_master(c))
         return false;
     if (c->repl.strong.on)
         return false; /* a full member has every acknowledged write */
@@ -104,7 +94,8 @@ static bool master_may_return(const struct cluster *c)
 static bool master_is_unfit(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
-    return (c->repl.master_lost && !m->serves_strongly) || (c->repl.strong.on && m->needs_successor);
+    return (c->repl.master_lost && !m->serves_strongly) || (c->repl.strong.on && m->needs_successor) ||
+           data_replaces_loading_master(c);
 }
 
 static bool wanted(struct cluster *c)
@@ -130,6 +121,9 @@ static const char *obstacle(struct cluster *c)
         return "This replica has not received the data of its master yet.";
     if (c->joined_at && !c->manual.can_start) /* it would serve only those slots that its outdated table shows */
         return "This replica has not heard from its master on the cluster bus yet.";
+    if (!c->manual.can_start && possession_bars_election(c))
+        return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
+               "FAILOVER FORCE to give up those keys.";
     if (data_too_old(c))
         return "Disconnected from master for longer than allowed. Please check the "
                "'cluster-replica-validity-factor' configuration option.";
@@ -321,8 +315,12 @@ msec_t election_deadline(const struct cluster *c)
 void recv_vote(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     struct election *e = &c->election;
-    if (e->state != ELECTION_ASKING || !node_is(n, CLUSTER_NODE_MASTER) || !n->n_slots || f->current_epoch < e->epoch)
+    /* A member knows no owner at all if a master withholds all slots of the cluster for a migration. */
+    bool has_slots = n->n_slots || (!c->size && c->repl.incarnation);
+    if (e->state != ELECTION_ASKING || !node_is(n, CLUSTER_NODE_MASTER) || !has_slots || f->current_epoch < e->epoch)
         return;
+    if (c->now >= e->deadline)
+        return; /* This node has stalled, and the voter may have elected a sibling since. */
     for (unsigned v = 0; v < e->votes; v++)
         if (e->voters[v] == n)
             return;
@@ -335,10 +333,16 @@ void recv_vote(struct cluster *c, struct cluster_node *n, const struct frame *f)
 
 /* ---- the voter ---- */
 
+/* Cluster spec: only masters that serve slots vote. The other nodes already count a promoted node that is completing
+ * its predecessor's import, and that job may be waiting for this election. */
+static bool may_vote(const struct cluster *c)
+{
+    return node_is(c->me, CLUSTER_NODE_MASTER) && (c->me->n_slots || cluster_jobs_completing(c));
+}
+
 static void send_vote(struct cluster *c, struct cluster_node *n)
 {
-    ASSERT(node_is(c->me, CLUSTER_NODE_MASTER)); /* cluster spec: only masters that serve slots vote */
-    ASSERT(c->me->n_slots);
+    ASSERT(may_vote(c));
     struct frame ack = frame_begin(c, WIRE_AUTH_ACK);
     node_send(c, n, frame_end(c, &ack), WIRE_AUTH_ACK);
 }
@@ -365,10 +369,11 @@ void recv_vote_request(struct cluster *c, struct cluster_node *n, const struct f
         c->arrived.n = 0; /* a successor may give these slots back, and then this node must not insist on them */
     if (node_is(c->me, CLUSTER_NODE_MASTER) && !c->me->n_slots)
         correct_candidate(c, n, f);
-    if (!node_is(c->me, CLUSTER_NODE_MASTER) || !c->me->n_slots || f->current_epoch < c->current_epoch ||
-        f->current_epoch < c->last_vote_epoch)
+    if (!may_vote(c) || f->current_epoch < c->current_epoch || f->current_epoch < c->last_vote_epoch)
         return;
     if (f->current_epoch == c->last_vote_epoch) {
+        if (!n->to || !n->to->answered)
+            return; /* another candidate may have taken its address */
         if (memcmp(c->last_vote_for, n->name, CLUSTER_NAME) == 0)
             send_vote(c, n); /* it has not got it: the same vote again */
         return;
@@ -402,13 +407,14 @@ static struct cluster_node *newer_owner(const struct cluster *c, const struct cl
 }
 
 /* The master joined another shard and was promoted there while this replica was cut off from it. Only the shard IDs of
- * Ouro replicas are compared, because those of other servers may differ from their master's. */
+ * Ouro replicas are compared, because those of other servers may differ from their master's. If the replica knows a
+ * newer epoch of its master, it is this node that has missed the move. */
 static bool is_left_behind(const struct cluster_node *n, const struct frame *f)
 {
     size_t at = 0;
     struct wire_ext x;
-    return n->proves && n->master->told_shard && wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) &&
-           memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
+    return n->proves && n->master->told_shard && f->config_epoch <= n->master->config_epoch &&
+           wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) && memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
 }
 
 static void refuse(struct cluster *c, struct cluster_node *n, const char *why)
@@ -428,6 +434,16 @@ static bool last_candidate_withdrew(const struct cluster_node *master)
     return false;
 }
 
+/* The node that has replaced the candidate's master, or NULL. That master may be cut off and not follow it yet. */
+static struct cluster_node *replacement_of(const struct cluster *c, const struct cluster_node *candidate)
+{
+    const struct cluster_node *m = candidate->master;
+    if (m->master)
+        return m->master->n_slots ? m->master : NULL;
+    struct cluster_node *n = m->n_slots || candidate->is_strong ? NULL : node_successor(c, m);
+    return n && (n->n_slots || (node_is(m, CLUSTER_NODE_FAIL) && !node_is(n, CLUSTER_NODE_FAIL))) ? n : NULL;
+}
+
 /* `n` has shown itself that it is in the epoch for which it asks. */
 void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
@@ -439,15 +455,16 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     }
     if (f->current_epoch < epoch)
         return; /* its answer is older than its request, or the request was not its own */
-    if (!node_is(c->me, CLUSTER_NODE_MASTER) || !c->me->n_slots || !node_is(n, CLUSTER_NODE_REPLICA) || !m)
+    if (!may_vote(c) || !node_is(n, CLUSTER_NODE_REPLICA) || !m)
         return refuse(c, n, "it is not a replica of a known master");
     if (epoch < c->current_epoch)
         return refuse(c, n, "its epoch is outdated");
     if (epoch <= c->last_vote_epoch)
         return refuse(c, n, "already voted in this epoch");
     /* It would win no slots, and its epoch would make the shard's real master look replaced. */
-    if (m->master && m->master->n_slots && m->master->config_epoch >= f->config_epoch) {
-        slots_tell_owner(c, n, m->master, f->config_epoch, f->slots);
+    struct cluster_node *successor = replacement_of(c, n);
+    if (successor && successor->config_epoch >= f->config_epoch) {
+        slots_tell_owner(c, n, successor, f->config_epoch, f->slots);
         return refuse(c, n, "its master has already been replaced");
     }
     if (!n->is_strong && is_left_behind(n, f)) /* in strong mode, the membership decides */
@@ -463,6 +480,8 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
         slots_tell_owner(c, n, newer ? newer : m, f->config_epoch, f->slots);
     if (newer)
         return refuse(c, n, "a slot that it claims has a newer config epoch");
+    if (!n->vote_forced && barrier_stops(m, f))
+        return refuse(c, n, "it has missed a slot migration of its master");
     n->vote_epoch = 0;
     if (!lately) /* else two of its replicas with a part of the votes each would keep them for ever */
         m->voted_at = c->now;
@@ -480,25 +499,30 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     trace(c, CLUSTER_TRACE_NOTICE, "Failover auth granted to %.40s for epoch %llu", n->name, (unsigned long long)epoch);
 }
 
-/* ---- changing places ---- */
-
-/* The master has stopped claiming this slot, and no migration could bring it back. It has an owner that this node has
- * not heard from, whose claim would lose against the epoch of the election. */
-static bool is_disowned(const struct cluster *c, unsigned slot)
+/* A vote counts until the election expires, so only a later answer shows that the replica has lost. */
+struct cluster_node *possible_successor(const struct cluster *c)
 {
-    return bit_get(c->unclaimed, slot) && !bit_get(c->migrations.granted, slot) && !bit_get(c->migrations.busy, slot) &&
-           !move_get(&c->migrating, slot);
+    struct cluster_node *n = node_successor(c, c->me);
+    if (n || c->last_vote_epoch <= c->me->config_epoch)
+        return n;
+    n = node_find(c, c->last_vote_for);
+    return n && n->master == c->me && n->answered_at <= n->vote_asked_at + auth_timeout(c) ? n : NULL;
 }
+
+/* ---- changing places ---- */
 
 void take_over(struct cluster *c)
 {
     struct cluster_node *old = c->me->master;
     ASSERT(old);
+    bool shares = possession_leaves_slots(c);
+    possession_promoted(c, old);
     node_set_master(c, c->me, NULL);
     for (unsigned s = 0; old->n_slots && s < CLUSTER_SLOTS; s++)
-        if (slot_owner(c, s) == old && !is_disowned(c, s))
+        if (slot_owner(c, s) == old && possession_inherits(c, s, shares))
             slot_assign(c, s, c->me);
-    slots_vacate(c, old);
+    if (!shares)
+        slots_vacate(c, old);
     c->joined_at = 0;
     c->slots_version++;
     election_stop(c);
@@ -512,6 +536,7 @@ void take_over(struct cluster *c)
         cluster_jobs_promoted(c);
     save_durable(c);
     broadcast_pong(c, NULL);
+    address_tell_replaced(c, old);
 }
 
 void become_master(struct cluster *c)
@@ -528,24 +553,26 @@ void become_master(struct cluster *c)
 
 static int port_to_follow(const struct cluster *c, const struct cluster_node *n)
 {
-    return cluster_client_port(c, n, c->config.tls_replication);
+    return n->ip[0] ? cluster_client_port(c, n, c->config.tls_replication) : 0;
 }
 
 struct cluster_action *follow_node(struct cluster *c, const struct cluster_node *n)
 {
     struct cluster_action *a = act(c, CLUSTER_FOLLOW);
     a->follow.name = n->name;
-    a->follow.ip = arena_copy(&c->out->arena, bytes_of(n->ip, CLUSTER_IP)).p;
+    /* Replication would take an empty host for REPLICAOF NO ONE. */
+    a->follow.ip = address_host(n)[0] ? arena_copy(&c->out->arena, bytes_of(n->ip, CLUSTER_IP)).p : "?";
     a->follow.port = port_to_follow(c, n);
     return a;
 }
 
-void follow_master(struct cluster *c, bool ordered)
+struct cluster_action *follow_master(struct cluster *c, bool ordered)
 {
     struct cluster_action *a = follow_node(c, c->me->master);
     c->followed_port = a->follow.port;
     a->follow.ordered = ordered || c->foreign_data;
     a->follow.other_shard = c->foreign_data;
+    return a;
 }
 
 /* The node to follow instead of our master, if that has lost all its slots while we were not listening. */
@@ -557,7 +584,8 @@ static struct cluster_node *successor_of_master(const struct cluster *c)
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
             return c->nodes[i];
-    struct cluster_node *next = m->master;
+    bool abandoned = node_is(m, CLUSTER_NODE_FAIL) && !m->master && !c->repl.strong.on && !c->migrations.n_running;
+    struct cluster_node *next = abandoned ? node_successor(c, m) : m->master;
     bool leads = next && next != c->me && node_is(next, CLUSTER_NODE_MASTER) && same_shard(next, c->me);
     return next && (next->n_slots || leads) ? next : NULL;
 }
@@ -601,13 +629,18 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
         c->foreign_data = true;
         c->left_incarnation = c->repl.incarnation ? c->repl.incarnation : c->left_incarnation;
         c->joined_at = c->now;
+        c->me->told_shard = true;
     }
     node_set_master(c, c->me, master);
+    if (!stays)
+        possession_reset(c);
     c->slots_version++;
     c->todo_slots = true; /* clients that wait for slots of the old one must go */
     c->record.adopted_by = 0;
     c->record.heir[0] = '\0';
     c->keep_lost_until = 0;
+    EACH_BIT(c->lost, s)
+    moves_note_departure(c, s); /* this node may be promoted again before it has synced */
     c->any_lost = false; /* all of the data will be its master's */
     memset(c->lost, 0, sizeof c->lost);
     master->synced = master->needs_successor = false;

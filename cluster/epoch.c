@@ -30,6 +30,9 @@ void epoch_collision(struct cluster *c, struct cluster_node *sender)
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !node_is(sender, CLUSTER_NODE_MASTER) ||
         sender->config_epoch != c->me->config_epoch || memcmp(c->me->name, sender->name, CLUSTER_NAME) >= 0)
         return;
+    /* A new epoch would revive the claims of a master that has been replaced, or may have been while it was down. */
+    if (!c->repl.strong.on && (c->lease.earning || c->lease.minority || node_successor(c, c->me)))
+        return;
     c->me->config_epoch = ++c->current_epoch;
     c->slots_version++;
     save_durable(c);

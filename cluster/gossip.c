@@ -15,7 +15,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 /* How often each pair of nodes exchanges a PING and a PONG. */
@@ -133,6 +133,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .offset = (uint64_t)data_offset(c),
         .lineage = data_lineage(c),
         .quiet = (uint32_t)c->repl.quiet,
+        .protection = (uint8_t)cluster_protection(c),
         .sender = c->me->name,
         .slots = c->header_slots,
         .master = c->me->master ? c->me->master->name : NULL,
@@ -177,8 +178,7 @@ static void gossip_add(struct cluster *c, struct frame *f, char *room, struct cl
 static bool worth_telling(const struct cluster *c, const struct cluster_node *n, const struct cluster_node *to)
 {
     return n != c->me && n != to && n->picked != c->frames && !n->hearsay &&
-           !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_NOADDR) &&
-           (n->n_slots || (n->to && n->to->up));
+           !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_HANDSHAKE) && (n->n_slots || (n->to && n->to->up));
 }
 
 /* What a frame shall tell: `wanted` nodes by chance, one in particular (or NULL), and always all suspects. */
@@ -213,7 +213,7 @@ static void add_gossip(struct cluster *c, struct frame *f, struct cluster_node *
         struct cluster_node *n = LIST_ITEM(s, struct cluster_node, in_suspects);
         if (!suspects--)
             break;
-        if (n != to && !node_is(n, CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_NOADDR))
+        if (n != to)
             gossip_add(c, f, room, n);
     }
     f->gossip = bytes_of(room, (size_t)f->count * WIRE_GOSSIP);
@@ -257,11 +257,20 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
-    if (c->job_slots.n) {
-        struct wire_ext x = { .type = WIRE_EXT_MIGRATIONS, .text = c->job_slots };
-        n += wire_ext_put(p ? p + n : NULL, &x);
-        count++;
-    }
+    uint64_t barrier[] = { htobe64((uint64_t)c->me->barrier.offset), htobe64(c->repl.id) };
+    const struct {
+        uint16_t type;
+        struct bytes text;
+    } of_jobs[] = {
+        { WIRE_EXT_MIGRATIONS, c->job_slots },
+        { WIRE_EXT_RECEIPTS, c->receipts_to_tell },
+        { WIRE_EXT_BARRIER, bytes_of(barrier, barrier[0] && c->tells_barrier ? sizeof barrier : 0) },
+    };
+    for (size_t i = 0; i < sizeof of_jobs / sizeof of_jobs[0]; i++)
+        if (of_jobs[i].text.n) {
+            n += wire_ext_put(p ? p + n : NULL, &(struct wire_ext){ .type = of_jobs[i].type, .text = of_jobs[i].text });
+            count++;
+        }
     if (c->standing_to_tell != STANDING_PLAIN) {
         char flags[8] = { c->standing_to_tell == STANDING_SETTLED ? WIRE_SETTLED : 0 };
         struct wire_ext x = { .type = WIRE_EXT_STANDING, .text = bytes_of(flags, sizeof flags) };
@@ -287,6 +296,18 @@ void add_extensions(struct cluster *c, struct frame *f, const struct cluster_fig
     f->mflags[0] |= WIRE_EXT_DATA;
 }
 
+/* Redis logs every unknown extension, so the zone goes only to Ouro nodes and to those that have named their own. */
+static void add_zone(struct cluster *c, struct frame *f, const struct cluster_node *to)
+{
+    if (!c->zone[0] || !f->extensions || !(to->proves || to->zone))
+        return;
+    struct wire_ext x = { .type = WIRE_EXT_ZONE, .text = bytes_of_str(c->zone) };
+    char *p = arena_alloc(&c->out->arena, f->ext.n + wire_ext_put(NULL, &x));
+    memcpy(p, f->ext.p, f->ext.n);
+    f->ext = bytes_of(p, f->ext.n + wire_ext_put(p + f->ext.n, &x));
+    f->extensions++;
+}
+
 static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum wire_type type, struct news news)
 {
     struct frame f = frame_begin(c, type);
@@ -294,14 +315,18 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         trust_stamp(c, to, &f);
     if (to && type == WIRE_PING)
         c->job_slots = cluster_jobs_question(c, to);
+    c->tells_barrier |= to && type == WIRE_PING && to->echo;
     add_gossip(c, &f, to, news);
     struct wire_ext space;
     if (to && to->extensions && !news.shared)
         add_extensions(c, &f, load_gossip_for(c, to), witnesses_extension_for(c, to, &space));
     else if ((to && to->extensions) || c->job_slots.n || c->standing_to_tell != STANDING_PLAIN)
         add_extensions(c, &f, NULL, NULL);
-    c->job_slots = (struct bytes){ 0 };
+    if (to && !news.shared)
+        add_zone(c, &f, to);
+    c->job_slots = c->receipts_to_tell = (struct bytes){ 0 };
     c->standing_to_tell = STANDING_PLAIN;
+    c->tells_barrier = false;
     return frame_end(c, &f);
 }
 
@@ -409,25 +434,6 @@ static void take_signs(struct cluster *c, struct cluster_node *n, const struct g
         probe(c, n);
 }
 
-static void take_address(struct cluster *c, struct cluster_node *n, const struct gossip_entry *e)
-{
-    bool failing = node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-    /* It does not answer us, but does answer the sender, and at another address: it has moved. */
-    uint16_t port = c->config.tls_cluster ? e->other_port : e->port;
-    if ((failing || n->placeholder) && e->ip[0] && e->bus_port &&
-        (strcmp(e->ip, n->ip) != 0 || e->bus_port != n->bus_port || port != n->port)) {
-        if (n->to)
-            link_close(c, n->to);
-        memcpy(n->ip, e->ip, CLUSTER_IP);
-        n->port = port;
-        n->tls_port = c->config.tls_cluster ? e->port : e->other_port;
-        n->bus_port = e->bus_port;
-        n->flags &= (uint16_t)~CLUSTER_NODE_NOADDR;
-        n->connect_at = c->now;
-        save_later(c);
-    }
-}
-
 static void meet_by_hearsay(struct cluster *c, const struct gossip_entry *e)
 {
     if (e->flags & (CLUSTER_NODE_NOADDR | CLUSTER_NODE_HANDSHAKE) || !e->ip[0] || !e->bus_port ||
@@ -437,10 +443,7 @@ static void meet_by_hearsay(struct cluster *c, const struct gossip_entry *e)
         node_add(c, e->name, e->flags & CLUSTER_NODE_REPLICA ? CLUSTER_NODE_REPLICA : CLUSTER_NODE_MASTER);
     n->hearsay = true;
     c->n_hearsay++;
-    memcpy(n->ip, e->ip, CLUSTER_IP);
-    n->port = c->config.tls_cluster ? e->other_port : e->port;
-    n->tls_port = c->config.tls_cluster ? e->port : e->other_port;
-    n->bus_port = e->bus_port;
+    address_init(n, address_in_gossip(c, e));
     n->pong_received = n->answered_at = c->now;
     ping_later(c, n, c->now);
     save_later(c);
@@ -475,8 +478,8 @@ void gossip_take(struct cluster *c, struct cluster_node *sender, const struct fr
             continue;
         if (counts)
             take_signs(c, n, &e, sender->proves);
-        if (proved)
-            take_address(c, n, &e);
+        if (proved && n != sender && (n->ping_sent || !n->to))
+            address_reported(c, n, address_in_gossip(c, &e));
     }
     if (ask)
         probe(c, sender);

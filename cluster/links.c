@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 static uint64_t hash_of(cluster_link_id id)
@@ -49,6 +49,8 @@ void link_free(struct cluster *c, struct cluster_link *l)
         n->n_probes = 0;
     } else if (n && n->from == l) {
         n->from = NULL;
+    } else if (n && n->search.scout == l) {
+        n->search.scout = NULL;
     }
     map_remove(&c->by_link, hash_of(l->id), l);
     struct cluster_link *last = c->links[--c->n_links];
@@ -76,9 +78,8 @@ void link_bind(struct cluster *c, struct cluster_link *l, struct cluster_node *n
     l->node = n;
 }
 
-void node_connect(struct cluster *c, struct cluster_node *n)
+struct cluster_link *link_open(struct cluster *c, struct cluster_node *n, const char *host, uint16_t port)
 {
-    ASSERT(!n->to);
     cluster_link_id id;
     do
         id = c->next_link++ & ~CLUSTER_LINK_ACCEPTED;
@@ -86,16 +87,22 @@ void node_connect(struct cluster *c, struct cluster_node *n)
     struct cluster_link *l = link_new(c, id);
     l->to = true;
     l->node = n;
-    n->to = l;
+    struct cluster_action *a = act(c, CLUSTER_CONNECT);
+    a->connect.id = id;
+    a->connect.ip = arena_copy(&c->out->arena, bytes_of(host, strlen(host) + 1)).p;
+    a->connect.port = port;
+    return l;
+}
+
+void node_connect(struct cluster *c, struct cluster_node *n)
+{
+    ASSERT(!n->to);
+    n->to = link_open(c, n, n->ip, n->bus_port);
     n->n_probes = 0;
     n->connect_at = c->now + CRON_MS;
     /* A node that cannot be reached at all is as good as pinged: its silence is counted from here. */
     if (!n->ping_sent)
         n->ping_sent = c->now;
-    struct cluster_action *a = act(c, CLUSTER_CONNECT);
-    a->connect.id = id;
-    a->connect.ip = arena_copy(&c->out->arena, bytes_of(n->ip, CLUSTER_IP)).p;
-    a->connect.port = n->bus_port;
 }
 
 static void copy_ip(char dst[CLUSTER_IP], const char *ip)
@@ -118,6 +125,8 @@ void link_up(struct cluster *c, const struct cluster_event *ev)
     copy_ip(l->peer_ip, ev->link.peer_ip);
     if (!l->to)
         return;
+    if (link_is_scout(l))
+        return address_scout_up(c, l);
     struct cluster_node *n = l->node;
     n->proves = false; /* it may be another program by now, elsewhere */
     n->serves_strongly = n->needs_successor = false;
@@ -155,7 +164,7 @@ void link_down(struct cluster *c, const struct cluster_event *ev)
     if (!l)
         return;
     struct cluster_node *n = l->node;
-    bool was_up = l->up, to = l->to;
+    bool was_up = l->up, to = l->to && !link_is_scout(l);
     if (ev->link.reason == CLUSTER_DOWN_LIMIT)
         c->limit_exceeded++;
     link_free(c, l);
@@ -182,7 +191,9 @@ void link_send(struct cluster *c, struct cluster_link *l, struct bytes bytes, en
 
 void node_send(struct cluster *c, struct cluster_node *n, struct bytes bytes, enum wire_type type)
 {
-    if (n->to)
+    if (type == WIRE_UPDATE && n->from && !(n->to && n->to->up))
+        link_send(c, n->from, bytes, type); /* see address_tell_replaced */
+    else if (n->to)
         link_send(c, n->to, bytes, type);
 }
 
@@ -198,7 +209,7 @@ int64_t cluster_frame_size(const struct cluster *c, cluster_link_id id, struct b
     if (b.n < 8)
         return b.n >= 4 && memcmp(b.p, "RCmb", 4) != 0 ? -1 : 0;
     const struct cluster_link *l = link_find(c, id);
-    bool known = l && l->node && !node_is(l->node, CLUSTER_NODE_HANDSHAKE) && trusted(l, l->node);
+    bool known = l && l->node && !link_is_scout(l) && !node_is(l->node, CLUSTER_NODE_HANDSHAKE) && trusted(l, l->node);
     int64_t max = known ? INT64_C(1) << 30 : 1 << 20;
     const uint8_t *u = (const uint8_t *)b.p;
     int64_t n = (int64_t)u[4] << 24 | u[5] << 16 | u[6] << 8 | u[7];

@@ -25,7 +25,8 @@ static bool differs(double a, double b, double fraction, double at_least)
 static bool is_significant(const struct cluster_figures *a, const struct cluster_figures *b)
 {
     if (a->maxmemory != b->maxmemory || a->http_port != b->http_port || a->migrating != b->migrating ||
-        (a->replica_lag_ms < 0) != (b->replica_lag_ms < 0))
+        a->symptoms != b->symptoms || (a->replica_lag_ms < 0) != (b->replica_lag_ms < 0) ||
+        memcmp(a->digests, b->digests, sizeof(a->digests)) != 0)
         return true;
     if (a->heaviest_slot != b->heaviest_slot && fmax(a->heaviest_share, b->heaviest_share) > 0.1)
         return true;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cluster/cluster.h"
+#include "cluster/migration/safety.h"
 #include "cluster/slot_bits.h"
 #include "cluster/wire.h"
 #include "common/list.h"
@@ -56,6 +57,20 @@ struct probe {
 /* What a node's claims prove (strong_slots.c). A replica in strong mode is never settled. */
 enum node_standing { STANDING_PLAIN, STANDING_UNSETTLED, STANDING_SETTLED };
 
+struct node_address {
+    char ip[CLUSTER_IP];
+    uint16_t port, tls_port, bus_port;
+};
+
+/* The search for a node that does not answer at its address (address.c). */
+struct search {
+    struct cluster_link *scout;
+    struct node_address reported; /* not verified; all zero if there is none */
+    msec_t next_at;
+    unsigned turn;                /* selects the place that the next scout tries */
+    bool found;                   /* a scout has found it at another address */
+};
+
 struct cluster_node {
     /* What is looked at ten times a second, and when a node is picked for gossip: two cache lines. */
     uint16_t flags;
@@ -90,7 +105,9 @@ struct cluster_node {
     char name[CLUSTER_NAME + 1], ip[CLUSTER_IP];
     char shard[CLUSTER_NAME + 1];
     uint32_t index; /* in cluster.nodes */
-    char *hostname, *human;  /* NULL = none */
+    char *hostname, *human, *zone; /* NULL = none */
+    char resolved_ip[CLUSTER_IP];  /* if `ip` is a host name: where the node last answered; otherwise "" */
+    struct search search;
 
     struct list replicas;       /* of a master */
     struct list_node in_master;
@@ -119,7 +136,10 @@ struct cluster_node {
     bool vote_forced;
     bool has_jobs;           /* its last answer named slots with a migration job */
     bool succeeded_me;       /* it was a replica of this master, and has been promoted */
+    bool deposed;            /* a master that has lost slots to another master of its shard */
     bool told_shard;         /* `shard` is not made up: it has sent one as a master */
+    uint8_t protection;      /* in its last frame; see cluster_protection */
+    struct barrier barrier;
     uint64_t granted_after;  /* its config epoch when it last withheld no slots */
 
     struct cluster_figures figures;
@@ -128,6 +148,7 @@ struct cluster_node {
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
     enum node_standing standing;  /* in its last answer to a PING */
+    bool disputes;           /* during a survey: its last answer claimed a slot that this node has kept */
     bool is_strong;          /* it has said that it is in strong mode */
     bool is_witness;         /* it has been reported to replication as a witness for this shard */
     bool serves_strongly;    /* a master in strong mode that has said that it serves */
@@ -142,6 +163,7 @@ struct cluster_link {
     size_t index;               /* in cluster.links */
     struct cluster_node *node;  /* accepted: NULL until a known sender was heard */
     bool to, up;
+    bool answered;              /* opened: the expected node has sent a frame on it */
     bool proved;                /* accepted: it is the node's indeed (trust.c) */
     uint64_t proved_for;        /* ... the one with this secret */
     msec_t created, created_wall;
@@ -227,7 +249,7 @@ struct cluster_jobs {
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
     uint8_t granted[WIRE_SLOTS];  /* unclaimed slots that their owner, another node, withholds for a job */
-    uint8_t inferred[WIRE_SLOTS]; /* replica: slots whose owner only the replication stream has shown */
+    uint8_t inferred[WIRE_SLOTS]; /* replica: slots whose owner only the replication stream or an UPDATE has shown */
     msec_t asked_at;              /* when another shard last asked this node for the outcome of a job */
     bool holds_changed;
 };
@@ -243,8 +265,15 @@ struct slot_record {
     uint64_t slots_version;      /* of that text */
     bool jobs_changed;           /* since that text */
     msec_t gained_at;            /* when this node last got a slot */
+    uint8_t whole[WIRE_SLOTS];   /* of the migrating slots, those that only a job may move */
+    msec_t stopped_since;        /* master: it reaches the cluster, but has had no lease since then; otherwise 0 */
+    msec_t stays_until;          /* master: it does not leave its shard before this time */
     bool hearsay;                /* the claim that is being examined comes from a third node */
     char heir[CLUSTER_NAME + 1]; /* master: it follows this node once the loss of its last slots is committed */
+    struct slot_survey {
+        msec_t since; /* only answers to PINGs from this time on count; 0 = no survey is running */
+        msec_t ask_at, paused_until;
+    } survey;
 };
 
 struct forgotten {
@@ -254,7 +283,7 @@ struct forgotten {
 
 struct cluster {
     struct cluster_config config; /* its texts point into the arrays below */
-    char announce_ip[CLUSTER_IP], hostname[CLUSTER_HOST], human[CLUSTER_HOST];
+    char announce_ip[CLUSTER_IP], hostname[CLUSTER_HOST], human[CLUSTER_HOST], zone[CLUSTER_HOST];
     struct prng rng, secrets;
     msec_t now, wall;
     msec_t heard_at; /* of anybody, in whatever way */
@@ -292,6 +321,15 @@ struct cluster {
     bool any_departed;
     msec_t departed_at;            /* the last of them */
     struct cluster_jobs migrations;
+    struct possession possession;
+    struct receipts receipts;
+    struct bytes receipts_to_tell; /* the text of WIRE_EXT_RECEIPTS in the next PONG; empty for none */
+    int64_t import_offset;         /* master: of an import that a member of the shard has yet to reach, or 0 */
+    bool has_orphans;              /* master: it has the keys of slots that nobody claims */
+    msec_t orphans_since;          /* when it began the wait before it claims them, or 0 */
+    msec_t cycle_since;            /* replica: its master has been its replica since then; 0: it is not */
+    bool tells_barrier;            /* the next PING or PONG goes to an Ouro node */
+    msec_t split_since;            /* another master of this shard has had slots since then; 0: none has */
     uint8_t served[WIRE_SLOTS];
     uint8_t header_slots[WIRE_SLOTS]; /* of me, or of my master */
     uint64_t header_version;
@@ -337,6 +375,11 @@ struct cluster {
         struct witness own;
         msec_t report_at;
     } witnesses;
+    struct cluster_strong_shard strong_shard; /* as saved in nodes.conf */
+    struct {
+        msec_t died_at;       /* the end of the bus link, if the replication link ended with it; otherwise 0 */
+        msec_t loading_since; /* 0 unless it is loading */
+    } master_restart;         /* of this replica's master (data.c) */
     struct slot_record record;
     msec_t visit_at;               /* non-member whose master has failed: when it next changes whom it contacts */
     bool visiting;                 /* it is contacting a sibling instead of that master */
@@ -410,10 +453,46 @@ static inline bool same_shard(const struct cluster_node *a, const struct cluster
 {
     return memcmp(a->shard, b->shard, CLUSTER_NAME) == 0;
 }
-/* The master of its shard with the highest config epoch, if that is another node than this master. Otherwise NULL. */
+/* Orders two masters of one shard. A master can take the epoch of its successor's election unheard, so a tie goes
+ * against one that was deposed. */
+bool node_is_newer(const struct cluster_node *, const struct cluster_node *than);
+/* The newest master of its shard, if that is another node than this master. Otherwise NULL. */
 struct cluster_node *node_successor(const struct cluster *, const struct cluster_node *);
 void nodes_blacklist(struct cluster *, const char *name, msec_t ms);
 bool nodes_blacklisted(struct cluster *, const char *name);
+
+/* ---- address.c ---- */
+
+struct node_address address_in_frame(const struct cluster *, const struct frame *, const char *default_ip);
+struct node_address address_in_gossip(const struct cluster *, const struct gossip_entry *);
+bool address_is_new(const struct cluster_node *, struct node_address); /* it is complete, and not that of the node */
+void address_init(struct cluster_node *, struct node_address);         /* only for a new record */
+void address_proved(struct cluster *, struct cluster_link *, const struct frame *); /* a frame on our own link */
+void address_claimed(struct cluster *, struct cluster_node *, const struct cluster_link *, const struct frame *);
+void address_met(struct cluster *, struct cluster_node *, struct node_address); /* a handshake has found it there */
+void address_reported(struct cluster *, struct cluster_node *, struct node_address);
+void address_lost(struct cluster *, struct cluster_node *, const char *other_id); /* closes the link to it */
+/* This node's own PING has arrived on the link. */
+void address_reached_myself(struct cluster *, const struct cluster_link *, const struct frame *);
+void address_learn_own(struct cluster *, const struct cluster_link *, const struct frame *, bool is_trusted);
+void address_tell_replaced(struct cluster *, struct cluster_node *); /* if it cannot be connected to */
+void address_cron(struct cluster *, struct cluster_node *);
+void address_scout_up(struct cluster *, struct cluster_link *);
+void address_scout_heard(struct cluster *, struct cluster_link *, const struct frame *);
+static inline bool link_is_scout(const struct cluster_link *l)
+{
+    return l->to && l->node->to != l;
+}
+/* The host that clients and other servers may connect to, or "". cluster_client_port gives the port. */
+static inline const char *address_host(const struct cluster_node *n)
+{
+    return node_is(n, CLUSTER_NODE_NOADDR) ? "" : n->ip;
+}
+/* The IP address at which the node has answered, or else its host name. */
+static inline const char *address_ip(const struct cluster_node *n)
+{
+    return n->resolved_ip[0] ? n->resolved_ip : n->ip;
+}
 
 /* ---- links.c ---- */
 
@@ -423,6 +502,7 @@ void link_down(struct cluster *, const struct cluster_event *);
 void link_close(struct cluster *, struct cluster_link *); /* with an action */
 void link_free(struct cluster *, struct cluster_link *);  /* without */
 void link_bind(struct cluster *, struct cluster_link *, struct cluster_node *);
+struct cluster_link *link_open(struct cluster *, struct cluster_node *, const char *host, uint16_t port);
 void node_connect(struct cluster *, struct cluster_node *);
 /* `bytes` must live in the arena of the actions. */
 void link_send(struct cluster *, struct cluster_link *, struct bytes, enum wire_type);
@@ -456,7 +536,12 @@ void load_gossip_measured(struct cluster *, const struct cluster_figures *); /* 
 const struct cluster_figures *load_gossip_for(struct cluster *, struct cluster_node *to);
 void load_gossip_take(struct cluster *, struct cluster_node *sender, const struct frame *);
 
-/* ---- strong.c, strong_record.c, strong_slots.c, witnesses.c ---- */
+/* ---- data.c: a master that restarts, as its replica sees it ---- */
+bool data_was_in_sync(const struct cluster *); /* when the master's process ended */
+void data_watch_master(struct cluster *);      /* in every step */
+bool data_replaces_loading_master(const struct cluster *);
+
+/* ---- strong.c, strong_record.c, strong_slots.c, strong_survey.c, witnesses.c ---- */
 
 void strong_step(struct cluster *, const struct cluster_repl *before); /* before the event is handled */
 void strong_update_flags(struct cluster *);
@@ -473,8 +558,13 @@ bool record_has_slots(const struct cluster *);
 bool record_names_shard(const struct cluster *); /* this replica keeps its shard ID, whatever its master does */
 void record_check_superseded(struct cluster *);
 
-/* CONFLICTS: both shards own the slot, which takes an operator. The epoch decides, but the loser keeps its keys. */
-enum claim_verdict { CLAIM_BY_EPOCH, CLAIM_ACCEPTED, CLAIM_REFUSED, CLAIM_CONFLICTS };
+void survey_begin(struct cluster *);
+void survey_step(struct cluster *);
+bool survey_is_running(const struct cluster *);
+
+/* CONFLICTS: both shards own the slot, which takes an operator. The epoch decides, but the loser keeps its keys.
+ * OVERRULES: the same, except that the sender wins with any epoch. */
+enum claim_verdict { CLAIM_BY_EPOCH, CLAIM_ACCEPTED, CLAIM_REFUSED, CLAIM_CONFLICTS, CLAIM_OVERRULES };
 enum claim_verdict strong_judge_claim(const struct cluster *, unsigned own_slot, const struct cluster_node *sender);
 void strong_defend(struct cluster *, const struct cluster_node *rival, uint64_t epoch, const uint8_t *slots);
 enum node_standing strong_standing(const struct cluster *);
@@ -483,8 +573,8 @@ bool strong_is_unsettled(const struct cluster *);
 bool strong_may_delete(const struct cluster *);     /* no other member can know a slot that this master does not */
 bool strong_binds_to_shard(const struct cluster *); /* only an operator may move this node to another shard */
 bool strong_replica_may_read(const struct cluster *, unsigned slot);
-void strong_heard(struct cluster *, struct cluster_node *); /* it has answered a PING */
-void strong_slots_step(struct cluster *);                   /* at the end of a step */
+void strong_heard(struct cluster *, struct cluster_node *, const struct frame *); /* it has answered a PING */
+void strong_slots_step(struct cluster *); /* at the end of a step */
 
 /* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */
 const struct wire_ext *witnesses_extension_for(const struct cluster *, const struct cluster_node *to,
@@ -520,13 +610,17 @@ static inline struct cluster_node *slot_owner(const struct cluster *c, unsigned 
 }
 uint64_t slots_word(const struct cluster *, const struct cluster_node *, unsigned w); /* its slots, like bits_word */
 void slots_drop_all(struct cluster *, struct cluster_node *);
+/* The owner has stopped claiming this slot, and no migration could bring it back. It has a new owner that this node has
+ * not heard from, whose claim would lose against the epoch of an election. */
+bool slot_is_disowned(const struct cluster *, unsigned slot);
 /* The node has become a replica. Its slots are marked as unclaimed, because they probably have an unknown owner now. */
 void slots_vacate(struct cluster *, struct cluster_node *);
 /* A proved frame of a master that names these: which of its slots does it not name? */
 void slots_note_unclaimed(struct cluster *, const struct cluster_node *sender, const uint8_t *slots);
 /* `sender` says that it owns these; it is proved. */
 void slots_claim(struct cluster *, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots);
-void slots_claim_by_hearsay(struct cluster *, struct cluster_node *owner, uint64_t epoch, const uint8_t *slots);
+void slots_claim_by_hearsay(struct cluster *, const struct cluster_node *teller, struct cluster_node *owner,
+                            uint64_t epoch, const uint8_t *slots);
 /* Whether a claim with this epoch is too old for a slot that has an owner, even though the owner may not claim it. */
 bool slot_claim_is_outdated(const struct cluster *, unsigned slot, uint64_t epoch);
 /* Sends an UPDATE. `epoch` and `claimed` are the claim of `to` that it corrects. */
@@ -583,10 +677,12 @@ void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 void election_masters_reset(struct cluster *); /* a node goes: forget it as voter */
 void election_won(struct cluster *, uint64_t epoch); /* 0: TAKEOVER, without a vote */
+/* The node that has replaced this master, or the replica that may have done so with its vote. Otherwise NULL. */
+struct cluster_node *possible_successor(const struct cluster *);
 void take_over(struct cluster *);              /* we are the master now */
 void become_replica_of(struct cluster *, struct cluster_node *master, bool ordered);
 struct cluster_action *follow_node(struct cluster *, const struct cluster_node *); /* the roles do not change */
-void follow_master(struct cluster *, bool ordered); /* tells replication whom to follow */
+struct cluster_action *follow_master(struct cluster *, bool ordered); /* tells replication whom to follow */
 void follow_cron(struct cluster *);
 void become_master(struct cluster *);
 void vote_proved(struct cluster *, struct cluster_node *, const struct frame *);
@@ -628,6 +724,7 @@ void cluster_jobs_started(struct cluster *); /* in the first step */
 void cluster_jobs_history_renamed(struct cluster *, uint64_t old_id); /* repl.id continues that history */
 void cluster_jobs_promoted(struct cluster *);
 void cluster_jobs_demoted(struct cluster *, bool stays_in_shard); /* before it follows another master, or is reset */
+bool cluster_jobs_completing(const struct cluster *);             /* an import that its predecessor had decided */
 bool cluster_jobs_importing(const struct cluster *);
 bool cluster_jobs_setslot(struct cluster *, const struct cluster_command *); /* true: a job has answered the command */
 bool cluster_jobs_refuse_setslot(const struct cluster *, const struct cluster_command *);
@@ -645,7 +742,7 @@ void reply_ok(struct cluster *);
 void reply_error(struct cluster *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void reply_status(struct cluster *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void command_setslot(struct cluster *, const struct cluster_command *);
-bool moves_master_may_have_new_epoch(const struct cluster *); /* it was ending an import when we last heard it */
+bool moves_master_may_have_new_epoch(const struct cluster *); /* it was migrating slots when we last heard it */
 void moves_take_over(struct cluster *);                       /* completes the imports that the old master ended */
 void moves_note_departure(struct cluster *, unsigned slot);
 void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign);

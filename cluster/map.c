@@ -1,7 +1,7 @@
 /* A small open-addressed table of pointers, for names of nodes and numbers of links. */
 #include "cluster/machine.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 void map_done(struct map *m)

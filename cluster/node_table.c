@@ -1,7 +1,7 @@
 /* Who is known: records of nodes by name, who replicates whom, who reported whom, who was forgotten on purpose. */
 #include "cluster/machine.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 
@@ -103,6 +103,8 @@ void node_remove(struct cluster *c, struct cluster_node *n)
         link_close(c, n->to);
     if (n->from)
         link_close(c, n->from);
+    if (n->search.scout)
+        link_close(c, n->search.scout);
     slots_drop_all(c, n);
     moves_forget(&c->migrating, n);
     moves_forget(&c->importing, n);
@@ -127,6 +129,7 @@ void node_remove(struct cluster *c, struct cluster_node *n)
     fill_gap(c, n->index);
     mem_free(n->hostname);
     mem_free(n->human);
+    mem_free(n->zone);
     mem_free(n->reports);
     mem_free(n);
     c->todo_state = true;
@@ -197,6 +200,7 @@ void node_set_master(struct cluster *c, struct cluster_node *n, struct cluster_n
     if (n->master && n->master != master)
         leave_master(n);
     c->todo_state = true;
+    n->deposed = false;
     if (!master) {
         if (n != c->me && node_is(n, CLUSTER_NODE_REPLICA)) /* it took over, and its shard had a replica: itself */
             n->flags |= CLUSTER_NODE_MIGRATE_TO;
@@ -286,13 +290,17 @@ void nodes_blacklist(struct cluster *c, const char *name, msec_t ms)
     c->forgotten[i].until = c->now + ms;
 }
 
+bool node_is_newer(const struct cluster_node *a, const struct cluster_node *b)
+{
+    return a->config_epoch == b->config_epoch ? b->deposed && !a->deposed : a->config_epoch > b->config_epoch;
+}
+
 struct cluster_node *node_successor(const struct cluster *c, const struct cluster_node *old)
 {
     struct cluster_node *best = NULL;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        if (node_is(n, CLUSTER_NODE_MASTER) && n->config_epoch > (best ? best : old)->config_epoch &&
-            same_shard(n, old))
+        if (node_is(n, CLUSTER_NODE_MASTER) && node_is_newer(n, best ? best : old) && same_shard(n, old))
             best = n;
     }
     return best;

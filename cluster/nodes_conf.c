@@ -1,7 +1,7 @@
 /* nodes.conf, and CLUSTER NODES, which has nearly the same lines:
  *
  *   name ip:port@bus[,hostname[,aux=value]..] flags master|- ping pong epoch connected|disconnected slot slot-slot ..
- *   vars currentEpoch N lastVoteEpoch N
+ *   vars currentEpoch N lastVoteEpoch N [strongShard N strongRoster N]
  *
  * After the slots of ourselves: [slot->-name] for what is leaving, [slot-<-name] for what is coming. */
 #include "cluster/machine.h"
@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 
 /* ---- writing ---- */
@@ -113,9 +113,10 @@ static void write_node(const struct cluster *c, const struct cluster_node *n, co
     const char *hostname = node_hostname(c, n);
     const char *human = node_human(c, n);
     (void)buf_append_str(b, n->name);
-    write_text(" ", n->ip, b);
+    bool hidden = !file && node_is(n, CLUSTER_NODE_NOADDR); /* the file keeps a lost address for the search */
+    write_text(" ", hidden ? "" : n->ip, b);
     write_number(':', file ? n->port : cluster_client_port(c, n, tls), b);
-    write_number('@', n->bus_port, b);
+    write_number('@', hidden ? 0 : n->bus_port, b);
     if (hostname[0] || file)
         write_text(",", hostname, b);
     if (file) {
@@ -168,8 +169,11 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
             write_node(c, c->nodes[i], &ranges, true, false, b);
             (void)buf_append_char(b, '\n');
         }
-    (void)buf_printf(b, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", c->current_epoch,
-                     c->last_vote_epoch);
+    (void)buf_printf(b, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64, c->current_epoch, c->last_vote_epoch);
+    if (c->strong_shard.id)
+        (void)buf_printf(b, " strongShard %" PRIu64 " strongRoster %" PRIu64, c->strong_shard.id,
+                         c->strong_shard.number);
+    (void)buf_append_char(b, '\n');
 }
 
 /* ---- reading ---- */
@@ -362,6 +366,9 @@ static bool read_vars(struct reader *r)
                                                                    : NULL;
         if (epoch && !number(value, EPOCH_MAX, epoch))
             return broken(r, "invalid epoch", value);
+        if ((bytes_eq(name, BYTES("strongShard")) && !num_parse_u64(value, &r->c->strong_shard.id)) ||
+            (bytes_eq(name, BYTES("strongRoster")) && !number(value, INT64_MAX, &r->c->strong_shard.number)))
+            return broken(r, "invalid shard in strong mode", value);
         if (bytes_eq(name, BYTES("migration")) && !cluster_jobs_read(r->c, value))
             return broken(r, "invalid slot migration", value);
         if (bytes_eq(name, BYTES("unclaimed")) && !cluster_unclaimed_read(r->c, value))
@@ -379,8 +386,10 @@ static bool read_node(struct reader *r, struct bytes name)
     if (r->defined[n->index])
         return broken(r, "duplicate node", name);
     r->defined[n->index] = true;
-    if (!read_address(r, n, next_word(r)) || !read_flags(r, n, next_word(r)))
+    struct bytes address = next_word(r);
+    if (!read_address(r, n, address) || !read_flags(r, n, next_word(r)))
         return false;
+    n->told_shard = n == c->me && memmem(address.p, address.n, ",shard-id=", 10); /* Redis 7.0 saves none */
     struct bytes master = next_word(r), ping = next_word(r), pong = next_word(r), epoch = next_word(r);
     uint64_t v;
     if (!number(ping, INT64_MAX, &v) || !number(pong, INT64_MAX, &v))
@@ -421,7 +430,8 @@ static bool check_whole(struct reader *r)
         if (n->master) /* whose line may have come later */
             memcpy(n->shard, n->master->shard, CLUSTER_NAME);
         /* The file has no flag for a placeholder, so that Redis and Valkey can read it. */
-        n->placeholder = node_is(n, CLUSTER_NODE_NOADDR) && !n->config_epoch && !n->n_slots && moves_involve(c, n);
+        n->placeholder = node_is(n, CLUSTER_NODE_NOADDR) && !n->bus_port && !n->config_epoch && !n->n_slots &&
+                         moves_involve(c, n);
     }
     return true;
 }

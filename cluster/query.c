@@ -57,16 +57,17 @@ const struct cluster_node *cluster_replica(const struct cluster *c, const struct
 
 void cluster_view(const struct cluster *c, const struct cluster_node *n, struct cluster_node_view *v)
 {
-    bool me = n == c->me;
+    bool me = n == c->me, lost = node_is(n, CLUSTER_NODE_NOADDR);
     *v = (struct cluster_node_view){
         .name = n->name,
         .shard = n->shard,
-        .ip = n->ip,
+        .ip = address_host(n),
         .hostname = node_hostname(c, n),
         .human_nodename = node_human(c, n),
-        .port = n->port,
-        .tls_port = n->tls_port,
-        .bus_port = n->bus_port,
+        .zone = me ? c->zone : n->zone ? n->zone : "",
+        .port = lost ? 0 : n->port,
+        .tls_port = lost ? 0 : n->tls_port,
+        .bus_port = lost ? 0 : n->bus_port,
         .flags = n->flags,
         .master = n->master,
         .slots = n->n_slots,

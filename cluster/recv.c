@@ -9,77 +9,14 @@
  *   that we opened                                                                              */
 #include "cluster/machine.h"
 
-#include <stdio.h>
-
 #include "common/assert.h"
-
-static const char *frame_ip(const struct frame *f, const struct cluster_link *l)
-{
-    return f->ip[0] ? f->ip : l->peer_ip;
-}
-
-static void frame_ports(const struct cluster *c, const struct frame *f, uint16_t *ret_port, uint16_t *ret_tls)
-{
-    bool tls = c->config.tls_cluster;
-    *ret_port = tls ? f->other_port : f->port;
-    *ret_tls = tls ? f->port : f->other_port;
-}
-
-/* ---- addresses ---- */
-
-static bool has_ports(const struct frame *f)
-{
-    return f->port + f->other_port != 0 && f->bus_port;
-}
-
-static bool ports_differ(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
-{
-    uint16_t port, tls_port;
-    frame_ports(c, f, &port, &tls_port);
-    return port != n->port || tls_port != n->tls_port || f->bus_port != n->bus_port;
-}
-
-static bool address_differs(const struct cluster *c, const struct cluster_node *n, const struct frame *f,
-                            const struct cluster_link *l)
-{
-    const char *ip = f->ip[0] || !l->to ? frame_ip(f, l) : n->ip;
-    return strcmp(ip, n->ip) != 0 || ports_differ(c, n, f);
-}
-
-static void address_take(struct cluster *c, struct cluster_node *n, const struct frame *f, const struct cluster_link *l)
-{
-    uint16_t port, tls_port;
-    frame_ports(c, f, &port, &tls_port);
-    if (f->ip[0] || !l->to)
-        snprintf(n->ip, CLUSTER_IP, "%s", frame_ip(f, l));
-    n->port = port;
-    n->tls_port = tls_port;
-    n->bus_port = f->bus_port;
-    n->flags &= (uint16_t)~CLUSTER_NODE_NOADDR;
-    save_later(c);
-    if (c->me->master == n)
-        follow_master(c, false);
-}
-
-/* Nobody tells us our own address but those who reach us by it. */
-static void learn_own_ip(struct cluster *c, const struct cluster_link *l, const struct frame *f, bool known)
-{
-    if (c->announce_ip[0] || l->to || !l->local_ip[0])
-        return;
-    if (c->me->ip[0] && !(f->type == WIRE_MEET && known))
-        return;
-    if (strcmp(c->me->ip, l->local_ip) == 0)
-        return;
-    memcpy(c->me->ip, l->local_ip, CLUSTER_IP);
-    trace(c, CLUSTER_TRACE_NOTICE, "IP address for this node updated to %s", c->me->ip);
-    save_later(c);
-}
 
 /* ---- joining ---- */
 
 static void stranger_meets(struct cluster *c, const struct cluster_link *l, const struct frame *f)
 {
-    const char *ip = frame_ip(f, l);
+    struct node_address address = address_in_frame(c, f, l->peer_ip);
+    const char *ip = address.ip;
     if (c->n_strangers >= HANDSHAKES_MAX || c->n_nodes >= NODES_MAX || !ip[0] || !f->bus_port)
         return;
     for (size_t i = 0; i < c->n_nodes; i++)
@@ -89,9 +26,7 @@ static void stranger_meets(struct cluster *c, const struct cluster_link *l, cons
     struct cluster_node *n = node_add(c, NULL, CLUSTER_NODE_HANDSHAKE);
     n->stranger = true;
     c->n_strangers++;
-    snprintf(n->ip, CLUSTER_IP, "%s", ip);
-    frame_ports(c, f, &n->port, &n->tls_port);
-    n->bus_port = f->bus_port;
+    address_init(n, address);
     node_connect(c, n);
 }
 
@@ -102,17 +37,8 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
     struct cluster_node *n = l->node;
     if (known || memcmp(f->sender, c->me->name, CLUSTER_NAME) == 0) {
         /* Somebody whom we know already (or we ourselves). Its address is what this link has just proved. */
-        if (known && (!known->to || !known->to->up) &&
-            (strcmp(known->ip, n->ip) != 0 || known->bus_port != n->bus_port)) {
-            if (known->to)
-                link_close(c, known->to);
-            memcpy(known->ip, n->ip, CLUSTER_IP);
-            known->port = n->port;
-            known->tls_port = n->tls_port;
-            known->bus_port = n->bus_port;
-            known->flags &= (uint16_t)~CLUSTER_NODE_NOADDR;
-            save_later(c);
-        }
+        if (known)
+            address_met(c, known, address_in_frame(c, f, n->ip));
         node_remove(c, n);
         return NULL;
     }
@@ -121,9 +47,9 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
     n->flags |= f->master ? CLUSTER_NODE_REPLICA : CLUSTER_NODE_MASTER;
     c->n_strangers -= n->stranger;
     n->stranger = false;
-    frame_ports(c, f, &n->port, &n->tls_port);
-    if (f->ip[0])
-        snprintf(n->ip, CLUSTER_IP, "%s", f->ip);
+    struct node_address address = address_in_frame(c, f, n->ip);
+    if (address_is_new(n, address))
+        address_init(n, address);
     c->todo_state = true;
     save_later(c);
     trace(c, CLUSTER_TRACE_VERBOSE, "Handshake with node %.40s completed.", n->name);
@@ -174,7 +100,7 @@ static void take_shard(struct cluster *c, struct cluster_node *n, const char *sh
 
 static void take_extensions(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
-    struct bytes hostname = { 0 }, human = { 0 };
+    struct bytes hostname = { 0 }, human = { 0 }, zone = { 0 };
     char name[CLUSTER_NAME];
     memcpy(name, n->name, CLUSTER_NAME);
     size_t at = 0;
@@ -184,14 +110,26 @@ static void take_extensions(struct cluster *c, struct cluster_node *n, const str
             hostname = x.text;
         else if (x.type == WIRE_EXT_NODENAME)
             human = x.text;
+        else if (x.type == WIRE_EXT_ZONE)
+            zone = x.text;
         else if (x.type == WIRE_EXT_SHARD)
             take_shard(c, n, x.text.p);
         else if (x.type == WIRE_EXT_FORGOTTEN && memcmp(x.name, name, CLUSTER_NAME) != 0)
             forget_by_word(c, &x);
     }
+    (void)node_set_text_if_new(&n->zone, zone); /* not saved, because the first answer after a start has it */
     bool has_new_hostname = node_set_text_if_new(&n->hostname, hostname);
     if (node_set_text_if_new(&n->human, human) || has_new_hostname)
         save_later(c);
+}
+
+/* This Ouro replica was cut off while its master joined another shard, so it cannot be that master's successor. */
+static bool stayed_in_old_shard(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
+{
+    size_t at = 0;
+    struct wire_ext x;
+    return n->echo && n->master && n->master->told_shard &&
+           wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) && memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
 }
 
 /* A replica that takes its master's slots goes on with the shard, and with the moves of its slots. The id that it tells
@@ -211,7 +149,7 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
 {
     if (f->current_epoch > c->current_epoch || f->config_epoch > n->config_epoch)
         return true;
-    if (has_ports(f) && ports_differ(c, n, f))
+    if (address_is_new(n, address_in_frame(c, f, n->ip)))
         return true;
     if (!f->master != node_is(n, CLUSTER_NODE_MASTER) || (f->flags ^ n->flags) & CLUSTER_NODE_NOFAILOVER)
         return true;
@@ -224,6 +162,7 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
     while (wire_ext_next(f->ext, &at, &x))
         if ((x.type == WIRE_EXT_HOSTNAME && !bytes_eq(x.text, bytes_of_str(node_hostname(c, n)))) ||
             (x.type == WIRE_EXT_NODENAME && !bytes_eq(x.text, bytes_of_str(node_human(c, n)))) ||
+            (x.type == WIRE_EXT_ZONE && !bytes_eq(x.text, bytes_of_str(n->zone ? n->zone : ""))) ||
             (x.type == WIRE_EXT_FORGOTTEN && node_find(c, x.name)))
             return true;
     return false;
@@ -284,17 +223,22 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     n->data_received = c->now;
     if (f->type == WIRE_PONG) {
         note_answer(c, n);
-        n->standing = strong_standing_in(f);
+        enum node_standing standing = strong_standing_in(f);
+        if (c->rivals.n && standing != n->standing)
+            n->claim_version = 0; /* a claim that an open slot held back may count now */
+        n->standing = standing;
     }
     if (n == c->me->master && n->proved_at >= c->joined_at)
         c->joined_at = 0;
-    if (address_differs(c, n, f, l) && has_ports(f))
-        address_take(c, n, f, l);
+    address_proved(c, l, f);
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
     /* We may have taken the epoch of our replica's election without being heard. The majority's choice wins the tie. */
     bool wins_tie = !c->me->master && n->master == c->me && f->config_epoch == c->me->config_epoch;
     const struct cluster_node *its_master = n->master;
-    take_shard_of_successor(c, n, f);
+    if (stayed_in_old_shard(c, n, f))
+        wins_tie = false;
+    else
+        take_shard_of_successor(c, n, f);
     take_role(c, n, f);
     take_extensions(c, n, f);
     if (node_is(n, CLUSTER_NODE_MASTER)) {
@@ -308,7 +252,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     if (f->type == WIRE_PONG)
         cluster_jobs_heard(c, n, f);
     follow_empty_successor(c, n, its_master);
-    strong_heard(c, n);
+    strong_heard(c, n, f);
     if (n->vote_epoch)
         vote_proved(c, n, f);
     lease_heard(c);
@@ -317,19 +261,6 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
 static bool understands_extensions(const struct frame *f)
 {
     return f->flags & CLUSTER_NODE_EXTENSIONS || f->mflags[0] & WIRE_EXT_DATA;
-}
-
-/* It may have moved: but only when it does not answer where it was. */
-static void maybe_moved(struct cluster *c, struct cluster_link *l, struct cluster_node *n, const struct frame *f)
-{
-    bool lost = !n->to || !n->to->up || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-    if (f->type != WIRE_PING || !lost || !address_differs(c, n, f, l) || !f->bus_port)
-        return;
-    if (n->to)
-        link_close(c, n->to);
-    address_take(c, n, f, l);
-    n->connect_at = c->now;
-    trace(c, CLUSTER_TRACE_NOTICE, "Address updated for node %.40s, now %s:%d", n->name, n->ip, n->port);
 }
 
 /* A host that was away has lost our attempt to connect, and the kernel repeats it after seconds. It is there now: its
@@ -364,7 +295,7 @@ static void tell_about_shard(struct cluster *c, struct cluster_node *n, const st
 void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = sender && trusted(l, sender);
-    learn_own_ip(c, l, f, counts);
+    address_learn_own(c, l, f, counts);
     if (counts) /* the latest frame decides, because an older server may have replaced the node */
         sender->extensions = understands_extensions(f);
     if (f->type != WIRE_PONG) {
@@ -372,6 +303,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             stranger_meets(c, l, f);
         if (sender)
             failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
+        if (sender && !f->master)
+            address_tell_replaced(c, sender);
         if (counts)
             tell_about_shard(c, sender, f);
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
@@ -384,16 +317,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         if (f->type != WIRE_PONG || !(sender = handshake_done(c, l, sender, f)))
             return;
     } else if (l->to && l->node != sender) {
-        if (f->type != WIRE_PONG)
-            return;
-        struct cluster_node *n = l->node; /* another node listens at this address now */
-        trace(c, CLUSTER_TRACE_DEBUG, "PONG contains mismatching sender ID: clearing the address of node %.40s",
-              n->name);
-        n->flags |= CLUSTER_NODE_NOADDR;
-        n->ip[0] = '\0';
-        n->port = n->tls_port = n->bus_port = 0;
-        link_close(c, l);
-        save_later(c);
+        if (f->type == WIRE_PONG)
+            address_lost(c, l->node, f->sender);
         return;
     }
     if (!sender)
@@ -404,8 +329,12 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             ping_later(c, sender, c->now);
         sender->extensions = understands_extensions(f);
         sender->offset = (int64_t)f->offset;
-        sender->lineage = f->lineage;
+        if (l->to || f->master || !sender->master) /* a promoted replica counts as one until its new role is proved */
+            sender->lineage = f->lineage;
         sender->quiet = f->quiet;
+        sender->protection = f->protection;
+        if (!l->to)
+            barrier_take(c, sender, f, false);
         sender->serves = f->state == 0;
         load_gossip_take(c, sender, f);
         witnesses_take(c, l, sender, f);
@@ -418,7 +347,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         take_proved(c, l, sender, f);
         tell_about_shard(c, sender, f);
     } else {
-        maybe_moved(c, l, sender, f);
+        address_claimed(c, sender, l, f);
         connect_anew(c, l, sender);
         if (brings_news(c, sender, f))
             probe(c, sender);
@@ -428,18 +357,45 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
 
 /* ---- the other kinds, from known senders ---- */
 
+/* Accepts an UPDATE about `n` only for the slots of `loser`. */
+static void take_update_against(struct cluster *c, struct cluster_node *n, const struct frame *f,
+                                const struct cluster_node *loser)
+{
+    if (!node_is(n, CLUSTER_NODE_MASTER) || !n->has_jobs || same_shard(n, c->me) ||
+        f->update.epoch <= loser->config_epoch || !slots_any_of(c, loser, f->update.slots))
+        return;
+    uint8_t slots[WIRE_SLOTS];
+    for (unsigned w = 0; w < SLOT_WORDS; w++)
+        bits_set_word(slots, w, slots_word(c, loser, w) & bits_word(f->update.slots, w));
+    slots_claim(c, n, f->update.epoch, slots);
+}
+
 /* This replica has missed that its failed master lost slots to `n`, and is refused votes as long as it claims them. It
  * cannot learn that from the frames of `n` while `n` withholds them for a job, which may be waiting for this shard. */
 static void correct_failed_master(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
-    const struct cluster_node *master = c->me->master;
-    if (!master || !node_is(master, CLUSTER_NODE_FAIL) || !node_is(n, CLUSTER_NODE_MASTER) || !n->has_jobs ||
-        same_shard(n, c->me) || n->config_epoch <= master->config_epoch || !slots_any_of(c, master, f->update.slots))
-        return;
-    uint8_t slots[WIRE_SLOTS];
-    for (unsigned w = 0; w < SLOT_WORDS; w++)
-        bits_set_word(slots, w, slots_word(c, master, w) & bits_word(f->update.slots, w));
-    slots_claim(c, n, n->config_epoch, slots);
+    if (c->me->master && node_is(c->me->master, CLUSTER_NODE_FAIL))
+        take_update_against(c, n, f, c->me->master);
+}
+
+/* A source names the slots that it withholds to an earlier owner, with an epoch under which it owned them. A source
+ * that has restarted does not know that epoch, so a replaced master also believes other nodes. */
+static void correct_myself(struct cluster *c, struct cluster_node *sender, const struct frame *f)
+{
+    struct cluster_node *n = node_find(c, f->update.name);
+    if (n && !c->repl.strong.on && (n == sender || node_successor(c, c->me)) && f->update.epoch <= n->config_epoch)
+        take_update_against(c, n, f, c->me);
+}
+
+/* The slots that an UPDATE omits may have left before the master took its new epoch. Like granted slots, they stay
+ * with the shard unless a claim is newer than the master's last answer. */
+static void doubt_other_slots(struct cluster *c, const struct cluster_node *master, const uint8_t *named)
+{
+    for (unsigned w = 0; w < SLOT_WORDS; w++) {
+        uint64_t omitted = slots_word(c, master, w) & ~bits_word(named, w) & ~bits_word(c->unclaimed, w);
+        bits_set_word(c->unclaimed, w, bits_word(c->unclaimed, w) | omitted);
+        bits_set_word(c->migrations.granted, w, bits_word(c->migrations.granted, w) | omitted);
+    }
 }
 
 /* Somebody tells that a node has newer slots. If that node can be asked, it is; else the word is taken, as it must be
@@ -461,7 +417,9 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
         return;
     }
     bool answers = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-    if (answers && !(counts && c->lease.earning)) {
+    /* Our replica wins a tie only with its own answer, and only while we still know it as our replica. */
+    bool ties = n->master == c->me && f->update.epoch == c->me->config_epoch && !c->repl.strong.on;
+    if (ties || (answers && !(counts && c->lease.earning))) {
         probe(c, n);
         return;
     }
@@ -473,8 +431,14 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
     }
     if (f->update.epoch > n->config_epoch && !same_shard(n, c->me))
         slots_note_unclaimed(c, n, f->update.slots); /* the new epoch does not cover slots that it has granted */
+    bool unconfirmed = f->update.epoch > n->config_epoch && same_shard(n, c->me);
+    if (unconfirmed && n == c->me->master && !c->repl.strong.on)
+        doubt_other_slots(c, n, f->update.slots);
     epoch_seen(c, 0, n, f->update.epoch);
-    slots_claim_by_hearsay(c, n, f->update.epoch, f->update.slots);
+    slots_claim_by_hearsay(c, node_find(c, f->sender), n, f->update.epoch, f->update.slots);
+    /* Some of them may have left the shard before that epoch, so this node must not report them under it. */
+    for (unsigned w = 0; w < SLOT_WORDS && unconfirmed; w++)
+        bits_set_word(c->migrations.inferred, w, bits_word(c->migrations.inferred, w) | slots_word(c, n, w));
 }
 
 static void recv_fail(struct cluster *c, struct cluster_node *sender, const struct frame *f, bool counts)
@@ -506,6 +470,8 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
         break;
     case WIRE_UPDATE:
         recv_update(c, f, counts);
+        if (counts)
+            correct_myself(c, sender, f);
         break;
     case WIRE_AUTH_REQUEST:
         recv_vote_request(c, sender, f);
@@ -546,6 +512,8 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
         return;
     }
     c->received[f.type]++;
+    if (link_is_scout(l))
+        return address_scout_heard(c, l, &f);
     if (c->n_nodes > SMALL_CLUSTER)
         nodes_prefetch(c, f.gossip);
     struct cluster_node *sender = node_find(c, f.sender);
@@ -553,10 +521,10 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
     if (sender && (ourselves || node_is(sender, CLUSTER_NODE_HANDSHAKE)))
         sender = NULL;
     if (ourselves && !(l->to && node_is(l->node, CLUSTER_NODE_HANDSHAKE)))
-        return; /* somebody uses our name */
+        return address_reached_myself(c, l, &f);
     if (sender && !l->to) {
         trust_note(c, l, sender, &f);
-        if (!sender->from || trusted(l, sender))
+        if (!sender->from || trusted(l, sender) || !sender->to || !sender->to->up)
             link_bind(c, l, sender);
     }
     if (f.type == WIRE_PING || f.type == WIRE_PONG || f.type == WIRE_MEET) {

@@ -10,6 +10,8 @@ static enum cluster_route say(struct cluster_redirect *ret, enum cluster_route r
 
 static enum cluster_route point(struct cluster_redirect *ret, enum cluster_route r, const struct cluster_node *n)
 {
+    if (node_is(n, CLUSTER_NODE_NOADDR))
+        return say(ret, CLUSTER_ROUTE_DOWN, "CLUSTERDOWN The address of the slot's owner is not known");
     ret->node = n;
     return r;
 }
@@ -24,6 +26,9 @@ static const char *down(const struct cluster *c, const struct cluster_query *q, 
     if (owner == c->me && c->repl.strong.needs_successor)
         return "CLUSTERDOWN Strong mode: this master cannot prove that it has all acknowledged writes, and waits for a "
                "replica to take over. If no member has kept its data, run REPLICATION FORCE on the best node";
+    if (owner == c->me && survey_is_running(c))
+        return "CLUSTERDOWN Strong mode: after REPLICATION FORCE, this master is waiting for the other nodes to "
+               "confirm its slots";
     if (q->shard_pubsub)
         return c->config.allow_pubsubshard_when_down ? NULL : "CLUSTERDOWN The cluster is down";
     if (!c->config.allow_reads_when_down || cluster_holds_back(c))
@@ -59,6 +64,8 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
         return CLUSTER_ROUTE_SERVE;
     if ((to || imports) && !q->shard_pubsub && !q->counted)
         return CLUSTER_ROUTE_COUNT_KEYS;
+    if (to && q->slot_has_keys && migration_moves_whole(c, slot))
+        return CLUSTER_ROUTE_SERVE;
     if (to && q->missing && node_is(to, CLUSTER_NODE_NOADDR))
         return say(ret, CLUSTER_ROUTE_TRYAGAIN, "TRYAGAIN The address of the slot's target node is not known yet");
     if (to && q->missing)
@@ -76,7 +83,7 @@ const char *cluster_endpoint(const struct cluster *c, const struct cluster_node 
 {
     switch (c->config.endpoint) {
     case CLUSTER_ENDPOINT_IP:
-        return n->ip;
+        return address_host(n);
     case CLUSTER_ENDPOINT_HOSTNAME:
         if (n == c->me)
             return c->hostname[0] ? c->hostname : "?";
@@ -89,6 +96,8 @@ const char *cluster_endpoint(const struct cluster *c, const struct cluster_node 
 uint16_t cluster_client_port(const struct cluster *c, const struct cluster_node *n, bool tls)
 {
     (void)c;
+    if (node_is(n, CLUSTER_NODE_NOADDR))
+        return 0;
     return tls && n->tls_port ? n->tls_port : n->port ? n->port : n->tls_port;
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 enum { ERROR_MAX = 256 };
+enum { REPLY_MS = 200 }; /* in strong mode, a master that leaves its shard discards the replies that it holds */
 
 /* Who has claimed the slot since we import it, by a better right than its owner as we know it. NULL: nobody. */
 static const struct cluster_node *went_to(const struct cluster *c, unsigned slot)
@@ -42,6 +43,9 @@ static bool is_valid(const struct cluster *c, const struct cluster_command *cmd,
                       (int)(cmd->name.n < 200 ? cmd->name.n : 200), cmd->name.p);
     if (node_is(n, CLUSTER_NODE_REPLICA))
         return refuse(error, "ERR Target node is not a master");
+    bool opens = cmd->kind == CLUSTER_SETSLOT_MIGRATING && move_get(&c->migrating, slot) != n && n != c->me;
+    if (opens && !cmd->allow_weaker && protection_refusal(c, n))
+        return refuse(error, "%s", protection_refusal(c, n));
     if (ends && mine && n != c->me && cmd->keys_in_slot)
         return refuse(error,
                       "ERR Can't assign hashslot %u to a different node while I still hold keys for this hash slot.",
@@ -74,8 +78,10 @@ static void finish(struct cluster *c, const struct cluster_command *cmd, struct 
     struct cluster_node *owner = slot_owner(c, slot), *from = n == c->me ? move_get(&c->importing, slot) : NULL;
     if (cmd->keys_in_slot == 0)
         move_set(&c->migrating, slot, NULL);
+    c->record.stays_until = min_ms(c->record.stays_until, c->now + REPLY_MS);
     slot_assign(c, slot, n);
     if (from) {
+        possession_save_slot(c, slot);
         if (epoch_bump(c))
             trace(c, CLUSTER_TRACE_NOTICE, "configEpoch updated after importing slot %u", slot);
         move_set(&c->importing, slot, NULL);
@@ -126,8 +132,26 @@ static void told_by_master(struct cluster *c, const struct cluster_command *cmd,
         save_later(c);
     }
     bit_clear(c->imported, slot);
-    if (cmd->kind == CLUSTER_SETSLOT_NODE && n && n == c->me->master && move_get(&c->importing, slot))
+    bit_clear(c->record.whole, slot); /* a promotion takes this from the slot record */
+    if (cmd->kind == CLUSTER_SETSLOT_NODE && n && n == c->me->master && move_get(&c->importing, slot)) {
         bit_set(c->imported, slot);
+        possession_gain(c, slot);
+        possession_save_slot(c, slot);
+    }
+}
+
+/* MIGRATE commits on two shards, so a failover between the two commits would leave a second copy that ASK exposes. */
+static void open_for_export(struct cluster *c, unsigned slot, struct cluster_node *n)
+{
+    if (!move_get(&c->migrating, slot))
+        (record_is_adopted(c) && protection_is_strong(n) ? bit_set : bit_clear)(c->record.whole, slot);
+    move_set(&c->migrating, slot, n);
+    move_set(&c->arrived, slot, NULL);
+}
+
+bool migration_moves_whole(const struct cluster *c, unsigned slot)
+{
+    return bit_get(c->record.whole, slot) && move_get(&c->migrating, slot);
 }
 
 static void apply(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
@@ -135,8 +159,7 @@ static void apply(struct cluster *c, const struct cluster_command *cmd, struct c
     unsigned slot = (unsigned)cmd->slot;
     switch (cmd->kind) {
     case CLUSTER_SETSLOT_MIGRATING:
-        move_set(&c->migrating, slot, n);
-        move_set(&c->arrived, slot, NULL);
+        open_for_export(c, slot, n);
         break;
     case CLUSTER_SETSLOT_IMPORTING:
         move_set(&c->importing, slot, n);
@@ -184,7 +207,7 @@ bool moves_master_may_have_new_epoch(const struct cluster *c)
     for (size_t i = 0; i < c->importing.n; i++)
         if (bit_get(c->imported, c->importing.v[i].slot))
             return true;
-    return cluster_jobs_importing(c);
+    return c->migrations.n_running > 0; /* A source also takes an epoch, when it resumes. */
 }
 
 /* The old master may have claimed these slots without being heard. If we left them open, it would return as their
@@ -218,7 +241,12 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
         struct cluster_node *owner = slot_owner(c, s);
         if (owner == c->me || move_get(&c->importing, s))
             continue;
-        if (!owner && !c->repl.record.n && (foreign || !bit_get(c->unclaimed, s))) {
+        if (!owner && !c->me->master)
+            bit_clear(c->possession.lacking, s);
+        if (node_is(c->me, CLUSTER_NODE_REPLICA)) { /* it deletes them if it is promoted before its master does */
+            if (!foreign && owner != c->me->master)
+                moves_note_departure(c, s);
+        } else if (!owner && !c->repl.record.n && (foreign || !bit_get(c->unclaimed, s))) {
             trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
             slot_assign(c, s, c->me);
             save_durable(c);
@@ -241,6 +269,18 @@ static bool has_followed_departures(const struct cluster *c)
            c->repl.offset >= c->me->master->offset;
 }
 
+/* A successor follows its predecessor once it has no slots, and replaces it again if that has lost data. */
+static bool returns_to(const struct cluster *c, const struct cluster_node *owner)
+{
+    return !c->repl.strong.on && same_shard(owner, c->me) && node_is_newer(c->me, owner);
+}
+
+/* Its owner may have granted it to this shard, in an import that this node forgot when it restarted. */
+static bool may_have_arrived(const struct cluster *c, unsigned slot)
+{
+    return !c->repl.strong.on && bit_get(c->unclaimed, slot) && !bit_get(c->migrations.hidden, slot);
+}
+
 /* Keys that remain in a departed slot are outdated copies. Deleting them keeps them from overwriting newer values
  * through `redis-cli --cluster fix`, and from reappearing if the slot returns. A master that has just started waits
  * until it is known that no replica has newer data, so that it writes nothing before. A slot that has no owner stays
@@ -252,16 +292,20 @@ void moves_step(struct cluster *c)
         return;
     if (!master)
         memset(c->departed, 0, sizeof c->departed);
+    c->any_departed = false;
     EACH_BIT(c->departed, s)
     {
         const struct cluster_node *owner = slot_owner(c, s);
-        if (!owner)
+        if (!owner || (owner != c->me && bit_get(c->migrations.withheld, s))) /* an export may still fail */
             continue;
+        if (returns_to(c, owner) || may_have_arrived(c, s)) {
+            c->any_departed = true;
+            continue;
+        }
         bit_clear(c->departed, s);
         if (owner != c->me && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
             bit_set(c->lost, s);
             c->any_lost = true;
         }
     }
-    c->any_departed = false;
 }

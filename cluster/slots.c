@@ -1,7 +1,7 @@
 /* Who owns which slot, and what happens when somebody claims some. */
 #include "cluster/machine.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 
@@ -28,6 +28,10 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
         return;
     if (old)
         old->n_slots--;
+    if (old && n && same_shard(old, n) && !bit_get(c->unclaimed, slot)) {
+        old->deposed = true;
+        n->deposed = false;
+    }
     bool any_moves = c->migrating.n | c->importing.n | c->rivals.n | c->arrived.n;
     if (c->me && (any_moves || old || bit_get(c->departed, slot))) /* c->me is NULL while nodes.conf is being read */
         moves_end(c, slot, old, n);
@@ -39,6 +43,8 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
     }
     if (n == c->me)
         c->record.gained_at = c->now;
+    if (c->first_step_done)
+        possession_assigned(c, slot, n);
     c->slots_assigned += (n != NULL) - (old != NULL);
     c->owner[slot] = n ? (uint16_t)n->index : NOBODY;
     bit_clear(c->unclaimed, slot);
@@ -48,6 +54,12 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
     c->todo_state = c->todo_slots = true;
     if (!c->todo_save)
         save_later(c);
+}
+
+bool slot_is_disowned(const struct cluster *c, unsigned slot)
+{
+    return bit_get(c->unclaimed, slot) && !bit_get(c->migrations.granted, slot) && !bit_get(c->migrations.busy, slot) &&
+           !move_get(&c->migrating, slot);
 }
 
 void slots_drop_all(struct cluster *c, struct cluster_node *n)
@@ -225,6 +237,8 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
             granted |= c->migrations.busy[i] & (uint8_t)~c->migrations.hidden[i];
         uint8_t named = replaced ? granted : owner->granted_after >= epoch ? granted & claimed[i] : 0;
         space[i] &= (uint8_t)((named | ~(c->unclaimed[i] | granted)) & ~c->migrations.inferred[i]);
+        if (owner == c->me->master && c->possession.behind) /* this replica may know them only from an UPDATE */
+            space[i] &= (uint8_t)~c->possession.lacking[i];
     }
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
@@ -236,6 +250,8 @@ void follow_last_slots(struct cluster *c, struct cluster_node *heir)
             memcpy(c->record.heir, heir->name, sizeof c->record.heir);
         return;
     }
+    if (!same_shard(heir, c->me) && may_reclaim_orphans(c))
+        return; /* The full sync would delete the only copy of their keys. */
     trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
           heir->name);
     become_replica_of(c, heir, false);
@@ -249,7 +265,8 @@ static void follow_the_slots(struct cluster *c, struct cluster_node *sender, str
         if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
             sender = c->nodes[i]; /* our successor has the other slots, and gave this one away */
     /* A failover of this shard: it holds nothing but what was ours; or more by now, but is of the same shard. */
-    bool successor = (taken == sender->n_slots && !c->migrations.n_running) || same_shard(sender, c->me);
+    bool ids_decide = sender->told_shard && loser->told_shard;
+    bool successor = (taken == sender->n_slots && !c->migrations.n_running && !ids_decide) || same_shard(sender, c->me);
     /* The shard is about to have other slots. A predecessor that has claimed them will give them to this master. */
     if (cluster_jobs_importing(c) && (!same_shard(sender, c->me) || sender->config_epoch < loser->config_epoch))
         return;
@@ -276,10 +293,22 @@ void slots_note_unclaimed(struct cluster *c, const struct cluster_node *sender, 
     }
 }
 
-static bool beats(const struct cluster *c, const struct cluster_node *owner, unsigned slot, uint64_t epoch)
+static bool beats(const struct cluster *c, const struct cluster_node *sender, unsigned slot, uint64_t epoch)
 {
-    return !owner || owner->config_epoch < epoch ||
-           (bit_get(c->unclaimed, slot) && !slot_claim_is_outdated(c, slot, epoch));
+    const struct cluster_node *owner = slot_owner(c, slot);
+    if (!owner || owner->config_epoch < epoch)
+        return true;
+    bool ties = owner->config_epoch == epoch && same_shard(sender, owner);
+    if (ties && node_is_newer(sender, owner))
+        return true;
+    /* A failed master cannot say which slots it gave up, and they keep its replica from following the successor. */
+    if (owner == c->me->master && node_is(owner, CLUSTER_NODE_FAIL) && !c->repl.strong.on && !c->record.hearsay &&
+        !same_shard(sender, owner) && node_successor(c, owner) && !node_successor(c, sender))
+        return true;
+    bool withheld = bit_get(c->migrations.granted, slot) || bit_get(c->migrations.busy, slot);
+    if (withheld && same_shard(sender, owner) && (owner->config_epoch > epoch || node_is_newer(owner, sender)))
+        return false; /* a job grants slots to another shard, never to a master that the owner has replaced */
+    return bit_get(c->unclaimed, slot) && !slot_claim_is_outdated(c, slot, epoch);
 }
 
 /* We import it from another one. It will be ours: the end of the move decides. A replica only remembers the move. */
@@ -289,6 +318,9 @@ static bool held_back(struct cluster *c, unsigned slot, struct cluster_node *sen
     if (!from || sender == c->me->master)
         return false;
     bool goes_on = same_shard(from, sender) || from->placeholder; /* its shard is unknown, so the slot stays open */
+    /* In strong mode, the slot may have been opened by give_up, and its owner may have migrated it since. */
+    goes_on |= c->repl.strong.on && sender->standing == STANDING_SETTLED && slot_owner(c, slot) == from &&
+               bit_get(c->unclaimed, slot);
     if (goes_on || c->me->master) {
         move_set(&c->importing, slot, goes_on ? sender : NULL);
         return false;
@@ -320,10 +352,6 @@ static bool was_given(const struct cluster *c, unsigned slot, const struct clust
 static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sender, bool conflicts)
 {
     if ((conflicts || move_get(&c->arrived, slot)) && !same_shard(sender, c->me)) {
-        trace(c, CLUSTER_TRACE_WARNING,
-              "Slot %u was assigned to this node and to %.40s at the same time. Its keys remain here until "
-              "`redis-cli --cluster fix` moves them.",
-              slot, sender->name);
         move_set(&c->importing, slot, sender);
         return false;
     }
@@ -334,6 +362,15 @@ static bool give_up(struct cluster *c, unsigned slot, struct cluster_node *sende
     bit_set(c->lost, slot);
     c->any_lost = true;
     return true;
+}
+
+static void log_conflict(struct cluster *c, const struct cluster_node *rival, unsigned count, unsigned first)
+{
+    if (count)
+        trace(c, CLUSTER_TRACE_WARNING,
+              "Both this node and %.40s were assigned %u slot%s starting at %u. The keys remain here until "
+              "`redis-cli --cluster fix` moves them.",
+              rival->name, count, count == 1 ? "" : "s", first);
 }
 
 /* Redis 7.0 does not notice that a master has stopped claiming a slot. If the source of a migration took a new epoch
@@ -377,7 +414,8 @@ static void confirm_owned(struct cluster *c, const struct cluster_node *sender, 
     for (unsigned w = sender->first_word; w <= sender->last_word; w++) {
         uint64_t claimed = bits_word(slots, w), owned = claimed ? claimed & slots_word(c, sender, w) : 0;
         bits_set_word(c->unclaimed, w, bits_word(c->unclaimed, w) & ~owned);
-        bits_set_word(c->migrations.inferred, w, bits_word(c->migrations.inferred, w) & ~owned);
+        if (!c->record.hearsay)
+            bits_set_word(c->migrations.inferred, w, bits_word(c->migrations.inferred, w) & ~owned);
         bits_set_word(ret_rest, w, claimed & ~owned);
     }
 }
@@ -387,7 +425,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
     if (sender == c->me)
         return;
     struct cluster_node *mine = c->me->master ? c->me->master : c->me, *newer = NULL;
-    unsigned taken = 0;
+    unsigned taken = 0, kept = 0, first_kept = 0;
     bool insist = false, refused = false;
     rivals_yield(c, sender, slots);
     uint8_t contested[WIRE_SLOTS];
@@ -397,7 +435,8 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         struct cluster_node *owner = slot_owner(c, s);
         enum claim_verdict verdict = owner == c->me ? strong_judge_claim(c, s, sender) : CLAIM_BY_EPOCH;
         refused |= verdict == CLAIM_REFUSED;
-        if (verdict == CLAIM_REFUSED || (verdict != CLAIM_ACCEPTED && !beats(c, owner, s, epoch))) {
+        bool wins = verdict == CLAIM_ACCEPTED || verdict == CLAIM_OVERRULES;
+        if (verdict == CLAIM_REFUSED || (!wins && !beats(c, sender, s, epoch))) {
             bool tells_tie = sender->standing == STANDING_SETTLED; /* the owner may never resolve the collision */
             newer = owner->config_epoch + tells_tie > epoch ? owner : newer;
             continue;
@@ -408,9 +447,14 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
             insist = true;
             continue;
         }
-        taken += owner && owner == c->me ? give_up(c, s, sender, verdict == CLAIM_CONFLICTS) : owner == mine;
+        bool conflicts = verdict == CLAIM_CONFLICTS || verdict == CLAIM_OVERRULES;
+        if (owner != c->me || give_up(c, s, sender, conflicts))
+            taken += owner == mine;
+        else if (kept++ == 0)
+            first_kept = s;
         slot_assign(c, s, sender);
     }
+    log_conflict(c, sender, kept, first_kept);
     if (insist && has_lease(c) && epoch_bump(c))
         broadcast_pong(c, NULL);
     if (refused && sender->standing == STANDING_UNSETTLED)
@@ -429,7 +473,8 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
 
 /* A slot that its owner has granted and no longer claims goes to whoever claims it, but not to an earlier owner that
  * some node with an outdated table reports. A failed master cannot confirm its claim to its replica, though. */
-void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
+void slots_claim_by_hearsay(struct cluster *c, const struct cluster_node *teller, struct cluster_node *owner,
+                            uint64_t epoch, const uint8_t *slots)
 {
     uint8_t believed[WIRE_SLOTS];
     memcpy(believed, slots, WIRE_SLOTS);
@@ -437,10 +482,11 @@ void slots_claim_by_hearsay(struct cluster *c, struct cluster_node *owner, uint6
     EACH_BIT(c->unclaimed, s)
     {
         const struct cluster_node *last = slot_owner(c, s);
-        if (last && last->config_epoch > epoch && (!failed_master || last->has_jobs))
+        if (last && last->config_epoch > epoch && (!failed_master || (last->has_jobs && last != teller)))
             bit_clear(believed, s);
     }
     c->record.hearsay = true;
     slots_claim(c, owner, epoch, believed);
     c->record.hearsay = false;
+    owner->claim_version = 0; /* Only its own answer shows which slots it has given up, even if the claim is equal. */
 }

@@ -4,8 +4,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "common/restart.h"
 #include "common/text.h"
 
 #define SAVE_DELAY_MS 250 /* in a large cluster, news that nothing relies on are saved together */
@@ -55,7 +56,7 @@ void cluster_note(struct cluster *c, enum cluster_about about, const char *forma
 
 void cluster_note_node(struct cluster *c, const struct cluster_node *n, const char *what)
 {
-    cluster_note(c, CLUSTER_ABOUT_NODE, "%s:%u %s", n->ip, cluster_client_port(c, n, false), what);
+    cluster_note(c, CLUSTER_ABOUT_NODE, "%s:%u %s", n->ip, n->port ? n->port : n->tls_port, what);
 }
 
 void save_later(struct cluster *c)
@@ -96,7 +97,9 @@ static void configure(struct cluster *c, const struct cluster_config *config)
     keep_text(c->announce_ip, sizeof c->announce_ip, config->announce_ip);
     keep_text(c->hostname, sizeof c->hostname, config->hostname);
     keep_text(c->human, sizeof c->human, config->human_nodename);
+    keep_text(c->zone, sizeof c->zone, config->zone);
     c->config = *config;
+    c->config.zone = c->zone;
     c->config.announce_ip = c->announce_ip;
     c->config.hostname = c->hostname;
     c->config.human_nodename = c->human;
@@ -113,14 +116,16 @@ static void configure(struct cluster *c, const struct cluster_config *config)
     c->todo_state = c->todo_served = true;
 }
 
-/* New ports are announced at once: until then the other nodes redirect clients to the old ones. */
+/* A new address is announced at once: until then the other nodes redirect clients to the old one. */
 static void reconfigure(struct cluster *c, const struct cluster_config *config)
 {
     const struct cluster_node *me = c->me;
     bool moved = me->port != config->port || me->tls_port != config->tls_port || me->bus_port != config->bus_port;
+    moved |= config->announce_ip && strcmp(config->announce_ip, c->announce_ip) != 0;
+    bool persists_differently = c->config.persistence != config->persistence;
     configure(c, config);
     save_later(c);
-    if (moved)
+    if (moved || persists_differently)
         broadcast_pong(c, NULL);
 }
 
@@ -165,6 +170,7 @@ void cluster_free(struct cluster *c)
     for (size_t i = 0; i < c->n_nodes; i++) {
         mem_free(c->nodes[i]->hostname);
         mem_free(c->nodes[i]->human);
+        mem_free(c->nodes[i]->zone);
         mem_free(c->nodes[i]->reports);
         mem_free(c->nodes[i]);
     }
@@ -211,6 +217,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
     if (n->ping_sent && n->late_at != n->ping_sent && c->now - n->ping_sent >= patience(c, n) &&
         c->n_nodes <= SMALL_CLUSTER && !node_is(n, CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
         late_answer(c, n);
+    address_cron(c, n);
     failure_cron(c, n);
     if (n->n_slots && n->ping_sent && c->now - n->ping_sent > max_ms(timeout / 8, 500))
         c->lease.overdue++;
@@ -263,6 +270,9 @@ static void cron(struct cluster *c)
     follow_cron(c);
     strong_cron(c);
     cluster_jobs_cron(c);
+    possession_cron(c);
+    receipts_cron(c);
+    split_cron(c);
     if (c->now - c->arrived_at > 2 * c->config.node_timeout_ms + ARRIVAL_MS)
         c->arrived.n = 0;
     if (c->crons % 100 == 0 && c->n_forgotten)
@@ -287,11 +297,15 @@ static void check_replica_keys(struct cluster *c, const uint8_t *slots)
 static void loaded(struct cluster *c, const uint8_t *slots, bool foreign)
 {
     c->loaded = true;
+    if (c->lease.starting && c->now - c->lease.since >= RESTART_LOAD_MS)
+        c->lease.since = c->now; /* A replica may have been elected since the others answered. */
     c->todo_state = true;
     c->next_cron = c->now; /* a master that has nobody to ask serves at once */
-    if (slots && !node_is(c->me, CLUSTER_NODE_REPLICA))
+    if (c->me->master && c->foreign_data) /* it changed shards during the load, so the guard must not keep this data */
+        follow_master(c, false);
+    if (slots)
         moves_loaded(c, slots, foreign);
-    else if (slots)
+    if (slots && node_is(c->me, CLUSTER_NODE_REPLICA))
         check_replica_keys(c, slots);
 }
 
@@ -424,12 +438,14 @@ static void finish(struct cluster *c)
         state_update(c);
     }
     manual_step(c);
+    possession_step(c);
+    data_watch_master(c);
     election_step(c);
     cluster_jobs_step(c);
     moves_step(c);
     witnesses_step(c);
     strong_slots_step(c);
-    if (c->any_lost && c->repl.loading && !c->me->master) /* the rest of the snapshot would bring the keys back */
+    if (c->any_lost && (c->repl.loading || !c->loaded) && !c->me->master) /* the load would bring the keys back */
         c->keep_lost_until = max_ms(c->keep_lost_until, c->now);
     else if (c->any_lost && c->now >= c->keep_lost_until && strong_may_delete(c))
         drop_lost_keys(c);
@@ -450,6 +466,7 @@ static void first_step(struct cluster *c)
     c->next_cron = c->now;
     if (c->me->master)
         follow_master(c, false);
+    possession_started(c);
     cluster_jobs_started(c);
 }
 

@@ -135,16 +135,46 @@ static void visit_siblings(struct cluster *c)
     c->visit_at = !stranded ? 0 : c->now + (n ? VISIT_MS : 2 * c->config.node_timeout_ms + PATIENCE_MS);
 }
 
+/* A master that restarted before it had saved its promotion waits to be promoted again. The witnesses still decide. */
+static void repeat_promotion(struct cluster *c)
+{
+    if (!c->repl.strong.needs_successor || !c->repl.incarnation || !c->lease.starting ||
+        c->now - c->lease.since < PATIENCE_MS)
+        return;
+    LIST_EACH(&c->me->replicas, r)
+        if (!node_is(LIST_ITEM(r, struct cluster_node, in_master), CLUSTER_NODE_NOFAILOVER | CLUSTER_NODE_FAIL))
+            return;
+    if (state_count(c) >= quorum(c))
+        act(c, CLUSTER_PROMOTE)->promote.handover = false;
+}
+
 void strong_cron(struct cluster *c)
 {
     join_shard_of_master(c);
     take_over_if_abandoned(c);
+    repeat_promotion(c);
     visit_siblings(c);
+}
+
+/* nodes.conf names the shard, so a node cannot forget it without losing its node ID and its slots too. Of the
+ * membership number, only the upper half matters, which REPLICATION FORCE raises. */
+static void remember_shard(struct cluster *c, const struct cluster_repl *before)
+{
+    struct cluster_strong_shard now = c->repl.strong_shard;
+    if (c->repl.strong.starting || (now.id == c->strong_shard.id && now.number >> 32 <= c->strong_shard.number >> 32))
+        return;
+    if (c->repl.strong.on && !before->strong.on && !now.id) {
+        act(c, CLUSTER_SHARD_EXISTS)->strong_shard = c->strong_shard;
+        return;
+    }
+    c->strong_shard = now;
+    save_durable(c);
 }
 
 void strong_step(struct cluster *c, const struct cluster_repl *before)
 {
     const struct cluster_strong *s = &c->repl.strong;
+    remember_shard(c, before);
     record_step(c, before);
     if (c->me->master && s->on && before->strong.replica && !s->replica)
         promoted(c, before);

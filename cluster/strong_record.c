@@ -8,10 +8,12 @@
  *   slots,<ranges>                     including those of an import that the master has decided to complete
  *   job,<as in the migration file>
  *   migrating,<node ID>,<ranges>
- *   importing,<node ID>,<ranges> */
-#include "cluster/migration_job.h"
+ *   importing,<node ID>,<ranges>
+ *   whole,<ranges>                     migrating slots that only a job may move
+ *   receipt,<as in the migration file> */
+#include "cluster/migration/migration_job.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/text.h"
 
 /* ---- writing ---- */
@@ -38,14 +40,53 @@ static void write_moves(const struct moves *m, const char *kind, struct buf *b)
     for (size_t i = 0; i < m->n; i++) {
         if (i == 0 || m->v[i].node != m->v[i - 1].node)
             (void)buf_printf(b, ";%s,%s", kind, m->v[i].node->name);
-        (void)buf_printf(b, ",%u-%u", m->v[i].slot, m->v[i].slot);
+        unsigned first = m->v[i].slot;
+        while (i + 1 < m->n && m->v[i + 1].node == m->v[i].node && m->v[i + 1].slot == m->v[i].slot + 1)
+            i++;
+        (void)buf_printf(b, ",%u-%u", first, m->v[i].slot);
     }
+}
+
+static void write_whole(const struct cluster *c, struct buf *b)
+{
+    const char *kind = ";whole";
+    for (size_t i = 0; i < c->migrating.n; i++) {
+        unsigned slot = c->migrating.v[i].slot;
+        if (!bit_get(c->record.whole, slot))
+            continue;
+        (void)buf_printf(b, "%s,%u-%u", kind, slot, slot);
+        kind = "";
+    }
+}
+
+/* A receipt is committed together with its slots. Its removal waits for the next change of the record. */
+static void write_receipts(const struct cluster *c, struct buf *b)
+{
+    for (size_t i = 0; i < c->receipts.n; i++) {
+        (void)buf_append_str(b, ";receipt,");
+        receipt_write(&c->receipts.v[i], b);
+    }
+    EACH_JOB(c, j)
+    {
+        if (j->state != MIGRATION_STATE_COMMITTING && j->state != MIGRATION_STATE_CLAIMING)
+            continue;
+        struct receipt r = receipt_of(j);
+        (void)buf_append_str(b, ";receipt,");
+        receipt_write(&r, b);
+    }
+}
+
+static bool differs_only_in_receipts(struct bytes text, struct bytes published)
+{
+    static const char kind[] = ";receipt,";
+    const char *end = published.n ? memmem(published.p, published.n, kind, strlen(kind)) : NULL;
+    return bytes_eq(text, end ? bytes_of(published.p, (size_t)(end - published.p)) : published);
 }
 
 void record_publish(struct cluster *c)
 {
     struct slot_record *r = &c->record;
-    if (!record_is_adopted(c) || !record_is_outdated(c))
+    if (!record_is_adopted(c) || !record_is_outdated(c) || survey_is_running(c))
         return;
     r->slots_version = c->slots_version;
     r->jobs_changed = false;
@@ -60,8 +101,10 @@ void record_publish(struct cluster *c)
     }
     write_moves(&c->migrating, "migrating", &c->text);
     write_moves(&c->importing, "importing", &c->text);
-    if (bytes_eq(buf_bytes(&c->text), buf_bytes(&r->published)))
+    write_whole(c, &c->text);
+    if (differs_only_in_receipts(buf_bytes(&c->text), buf_bytes(&r->published)))
         return;
+    write_receipts(c, &c->text);
     buf_clear(&r->published);
     (void)buf_append(&r->published, buf_bytes(&c->text));
     act(c, CLUSTER_RECORD_SLOTS)->record = arena_copy(&c->out->arena, buf_bytes(&c->text));
@@ -181,6 +224,8 @@ bool record_adopt(struct cluster *c)
     r->gained_at = c->now;
     r->jobs_changed = true;
     buf_clear(&r->published);
+    if (!c->repl.record.n && c->repl.strong_shard.number >> 32) /* REPLICATION FORCE has discarded the record. */
+        survey_begin(c);
     if (!c->repl.record.n)
         return false;
     (void)buf_append(&r->published, c->repl.record);
@@ -188,6 +233,11 @@ bool record_adopt(struct cluster *c)
     adopt_moves(c, &c->migrating, "migrating");
     adopt_moves(c, &c->importing, "importing");
     adopt_jobs(c);
+    struct bytes rest = c->repl.record, item;
+    read_slots(next_item(&rest, "whole", &item) ? item : BYTES(""), r->whole);
+    c->receipts.n = 0;
+    for (rest = c->repl.record; next_item(&rest, "receipt", &item);)
+        (void)receipts_read(c, item);
     return true;
 }
 
@@ -197,6 +247,8 @@ void record_step(struct cluster *c, const struct cluster_repl *before)
         read_record(&c->record, c->repl.record);
         c->record.read_at = c->now;
     }
+    if (c->rivals.n && c->repl.strong.on && !before->strong.on)
+        c->slots_version++; /* claims that open slots held back during loading are examined again */
     if (c->me->master && (c->repl.strong.on || before->strong.on))
         node_set_shard(c, c->me, record_names_shard(c) ? c->record.shard : c->me->master->shard);
     if (!c->me->master && !c->repl.follows && !record_is_adopted(c))

@@ -35,7 +35,7 @@ bool strong_binds_to_shard(const struct cluster *c)
 {
     const struct cluster_node *master = c->me->master;
     if (!master)
-        return strong_is_unsettled(c);
+        return strong_is_unsettled(c) || c->now < c->record.stays_until;
     bool master_stays = c->repl.record.n && !master->master && !node_is(master, CLUSTER_NODE_FAIL);
     return c->repl.strong.starting || record_has_slots(c) || master_stays;
 }
@@ -53,12 +53,24 @@ static bool is_credible(const struct cluster *c, const struct cluster_node *n)
     return n->standing != STANDING_UNSETTLED && n->proved_at >= c->record.gained_at && !c->record.hearsay;
 }
 
+/* A master never hears of a successor that has given all slots away and left the shard. If it kept its slots,
+ * REPLICATION FORCE would take them from a new owner that is unreachable at that time. */
+static bool has_long_stopped(const struct cluster *c)
+{
+    enum { SUCCESSOR_MS = 2000 };
+    return c->record.stopped_since && c->now - c->record.stopped_since > c->config.node_timeout_ms + SUCCESSOR_MS;
+}
+
 enum claim_verdict strong_judge_claim(const struct cluster *c, unsigned slot, const struct cluster_node *sender)
 {
     if (!record_is_adopted(c) || same_shard(sender, c->me))
         return CLAIM_BY_EPOCH;
     if (!is_credible(c, sender))
         return CLAIM_REFUSED;
+    if (!is_leaving(c, slot) && sender->standing == STANDING_SETTLED && survey_is_running(c))
+        return CLAIM_OVERRULES;
+    if (!is_leaving(c, slot) && sender->standing == STANDING_SETTLED && has_long_stopped(c))
+        return CLAIM_CONFLICTS;
     if (!is_leaving(c, slot))
         return c->repl.strong.committed && c->repl.leased ? CLAIM_CONFLICTS : CLAIM_REFUSED;
     return sender->standing == STANDING_SETTLED ? CLAIM_ACCEPTED : CLAIM_BY_EPOCH;
@@ -96,9 +108,10 @@ enum node_standing strong_standing_in(const struct frame *f)
 }
 
 /* No conflict between claims shows a node its shard's master if all of its own slots have moved on. */
-void strong_heard(struct cluster *c, struct cluster_node *n)
+void strong_heard(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     const struct cluster_node *master = c->me->master;
+    n->disputes = survey_is_running(c) && !f->master && slots_any_of(c, c->me, f->slots);
     if (n->standing != STANDING_SETTLED || !c->repl.strong.refuses || c->repl.strong.candidate || !same_shard(n, c->me))
         return;
     if (n == master || (master && !master->master && same_shard(master, n) && n->config_epoch < master->config_epoch))
@@ -113,8 +126,19 @@ void strong_heard(struct cluster *c, struct cluster_node *n)
 void strong_slots_step(struct cluster *c)
 {
     struct slot_record *r = &c->record;
+    /* A successor may have returned an imported slot, so this node must stop insisting on it against its source. */
+    if (c->arrived.n && record_is_adopted(c) && (survey_is_running(c) || has_long_stopped(c))) {
+        c->arrived.n = 0;
+        c->slots_version++;
+    }
+    survey_step(c);
     record_publish(c);
-    if (!r->heir[0] || strong_is_unsettled(c))
+    /* A demotion does not restart this time, because two dropped members can keep replacing each other. */
+    if (c->repl.leased || c->now - c->heard_at > c->config.node_timeout_ms)
+        r->stopped_since = 0;
+    else if (r->stopped_since <= c->awake_since)
+        r->stopped_since = c->me->master ? 0 : c->now;
+    if (!r->heir[0] || strong_is_unsettled(c) || c->now < r->stays_until)
         return;
     struct cluster_node *heir = node_find(c, r->heir);
     r->heir[0] = '\0';

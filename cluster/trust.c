@@ -39,5 +39,5 @@ bool trusted(const struct cluster_link *l, const struct cluster_node *n)
 {
     if (l->to || l->proved)
         return true;
-    return !n->proves && (strcmp(l->peer_ip, n->ip) == 0 || strcmp(l->peer_ip, n->from_ip) == 0);
+    return !n->proves && (strcmp(l->peer_ip, address_ip(n)) == 0 || strcmp(l->peer_ip, n->from_ip) == 0);
 }

@@ -21,6 +21,7 @@ enum {
     AT_ECHO = 2224,
     AT_LINEAGE = 2232,
     AT_QUIET = 2240,
+    AT_PROTECTION = 2244,
     AT_OTHER_PORT = 2246,
     AT_BUS_PORT = 2248,
     AT_FLAGS = 2250,
@@ -186,6 +187,7 @@ bool wire_decode(struct bytes b, struct frame *f)
         .echo = get64(b.p + AT_ECHO),
         .lineage = get64(b.p + AT_LINEAGE),
         .quiet = get32(b.p + AT_QUIET),
+        .protection = (uint8_t)b.p[AT_PROTECTION],
         .sender = b.p + AT_SENDER,
         .slots = (const uint8_t *)b.p + AT_SLOTS,
     };
@@ -233,15 +235,16 @@ void wire_gossip_put(char *p, const struct gossip_entry *e)
 
 /* ---- extensions ---- */
 
-/* The figures of a node, 48 bytes:
+/* The metrics of a node, 56 bytes:
  *
  *   0 version 1  2 busy  4 commands a second  8 memory  16 maxmemory  24 clients  28 replica's lag in ms
- *   32 heaviest slot  34 its share  36 http port  38 flags: 1 = on_change
- *   40 own lag in ms  44 migrating slots  46 their progress (earlier releases send only the first 40 bytes)
+ *   32 hottest slot  34 its share  36 http port  38 flags: 1 = on_change, and the symptoms in the higher bits
+ *   40 own lag in ms  44 migrating slots  46 their progress  48 digest of the settings  52 digest of the users
+ *   (earlier releases send only the first 40 bytes)
  *
  * Shares are in 1/10000; all bits set: there is none. A later version may be longer; one that changes what is here has
  * another number. */
-enum { FIGURES_SIZE_MIN = 40, FIGURES_SIZE = 48, FIGURES_VERSION = 1, WHOLE = 10000 };
+enum { FIGURES_SIZE_MIN = 40, FIGURES_DIGESTS_AT = 48, FIGURES_SIZE = 56, FIGURES_VERSION = 1, WHOLE = 10000 };
 
 static double get_share(const char *p)
 {
@@ -271,12 +274,15 @@ static bool get_figures(struct bytes data, struct cluster_figures *f)
         .heaviest_share = get_share(data.p + 34),
         .http_port = get16(data.p + 36),
         .on_change = get16(data.p + 38) & 1,
+        .symptoms = get16(data.p + 38) >> 1,
     };
-    if (data.n >= FIGURES_SIZE) {
+    if (data.n >= FIGURES_DIGESTS_AT) {
         f->own_lag_ms = get32(data.p + 40);
         f->migrating = get16(data.p + 44);
         f->migrated = get_share(data.p + 46);
     }
+    for (size_t i = 0; data.n >= FIGURES_SIZE && i < CLUSTER_DIGESTS; i++)
+        f->digests[i] = get32(data.p + FIGURES_DIGESTS_AT + 4 * i);
     return true;
 }
 
@@ -293,10 +299,12 @@ static void put_figures(char *p, const struct cluster_figures *f)
     put16(p + 32, f->heaviest_slot < 0 ? UINT16_MAX : (uint16_t)f->heaviest_slot);
     put_share(p + 34, f->heaviest_share);
     put16(p + 36, f->http_port);
-    put16(p + 38, f->on_change);
+    put16(p + 38, (uint16_t)(f->symptoms << 1 | f->on_change));
     put32(p + 40, f->own_lag_ms);
     put16(p + 44, f->migrating);
     put_share(p + 46, f->migrated);
+    for (size_t i = 0; i < CLUSTER_DIGESTS; i++)
+        put32(p + FIGURES_DIGESTS_AT + 4 * i, f->digests[i]);
 }
 
 /*   0 kind   1 flags   8 witness ID   16 first incarnation ID   24 second incarnation ID */
@@ -332,6 +340,9 @@ static bool read_extension(struct bytes data, struct wire_ext *x)
     case WIRE_EXT_NODENAME:
         x->text = bytes_of(data.p, strnlen(data.p, data.n));
         return x->text.n < CLUSTER_HOST && wire_text_ok(x->text);
+    case WIRE_EXT_ZONE:
+        x->text = bytes_of(data.p, strnlen(data.p, data.n));
+        return x->text.n < CLUSTER_HOST;
     case WIRE_EXT_FORGOTTEN:
         if (data.n < CLUSTER_NAME + 8 || !wire_name_ok(data.p))
             return false;
@@ -386,6 +397,7 @@ static size_t extension_size(const struct wire_ext *x)
     switch (x->type) {
     case WIRE_EXT_HOSTNAME:
     case WIRE_EXT_NODENAME:
+    case WIRE_EXT_ZONE:
         return (x->text.n + 1 + 7) & ~(size_t)7;
     case WIRE_EXT_FORGOTTEN:
         return CLUSTER_NAME + 8;
@@ -499,6 +511,7 @@ void wire_encode(const struct frame *f, char *p)
     put64(p + AT_ECHO, f->echo);
     put64(p + AT_LINEAGE, f->lineage);
     put32(p + AT_QUIET, f->quiet);
+    p[AT_PROTECTION] = (char)f->protection;
     memcpy(p + AT_SENDER, f->sender, CLUSTER_NAME);
     memcpy(p + AT_SLOTS, f->slots, WIRE_SLOTS);
     if (f->master)

@@ -2,8 +2,8 @@
  *
  *   0 "RCmb"  4 length  8 version 1  10 port  12 type  14 count  16 current epoch  24 config epoch  32 offset
  *   40 sender[40]  80 slots[2048]  2128 master[40]  2168 ip[46]  2214 extensions
- *   2216 reserved[30]: of Ouro nodes 2216 secret  2224 echo (trust.c)  2232 lineage  2240 quiet, which others
- *     leave zero and ignore
+ *   2216 reserved[30]: of Ouro nodes 2216 secret  2224 echo (trust.c)  2232 lineage  2240 quiet  2244 protection,
+ *     which others leave zero and ignore
  *   2246 other port  2248 bus port  2250 flags  2252 state  2253 mflags[3]                        2256 bytes, then
  *   PING PONG MEET  count entries of 104, then extensions      FAIL  name[40]
  *   PUBLISH(SHARD)  u32 channel, u32 message, both             UPDATE  u64 epoch, name[40], slots[2048]
@@ -39,8 +39,11 @@ enum wire_type {
 
 enum { WIRE_PAUSED = 1, WIRE_FORCEACK = 2, WIRE_EXT_DATA = 4 }; /* of mflags[0] */
 enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD };
+#define WIRE_EXT_ZONE 8         /* of Valkey 9.1: the availability zone */
 #define WIRE_EXT_FIGURES 0x4f75 /* of Ouro only, far from the numbers that others give */
 #define WIRE_EXT_MIGRATIONS 0x4f80 /* for Ouro nodes only: `text` is a bitmap of slots (migration_resolve.c) */
+#define WIRE_EXT_BARRIER 0x4f81    /* `text` is the offset that a replica of the sender needs for a vote (barrier.c) */
+#define WIRE_EXT_RECEIPTS 0x4f82   /* for Ouro nodes only: `text` has the names of successful imports (receipts.c) */
 #define WIRE_EXT_WITNESS 0x4f90    /* for Ouro nodes only: a message from or to a witness (witnesses.c) */
 #define WIRE_EXT_STANDING 0x4fa0   /* for Ouro nodes only: strong mode is on; the first byte of `text` has flags */
 enum { WIRE_SETTLED = 1 };
@@ -53,6 +56,7 @@ struct frame {
     uint64_t secret, echo;  /* 0: none */
     uint64_t lineage;       /* of the offset (struct cluster_repl); 0: not said */
     uint32_t quiet;
+    uint8_t protection;     /* see cluster_protection; 0: unknown */
     const char *sender;
     const uint8_t *slots;   /* WIRE_SLOTS bytes */
     const char *master;     /* NULL: forty zero bytes */

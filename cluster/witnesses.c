@@ -56,8 +56,9 @@ void witnesses_ask(struct cluster *c, const struct witness_line *question)
 static void take_line(struct cluster *c, struct cluster_node *sender, const struct witness_line *line)
 {
     struct witness_line answer;
-    if (witness_answer(&c->witnesses.own, line, &answer)) {
-        witnesses_send(c, sender, answer);
+    if (line->kind == WITNESS_ASK) {
+        if (witness_answer(&c->witnesses.own, line, &answer))
+            witnesses_send(c, sender, answer);
         return;
     }
     if (sender->witness_id != line->witness)
@@ -78,10 +79,17 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
         sender->is_strong = x.witness.strong;
         sender->needs_successor = x.witness.needs_successor;
         sender->serves_strongly = x.witness.serves;
+        if (sender->is_strong)
+            witness_use(&c->witnesses.own);
         take_line(c, sender, &x.witness.line);
         if (is_new)
             witnesses_announce(c, sender);
     }
+}
+
+struct witness *cluster_witness(struct cluster *c)
+{
+    return &c->witnesses.own;
 }
 
 /* ---- the candidates for this shard ---- */
@@ -90,7 +98,7 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
  * its replicas could not replace the master later. */
 static bool is_eligible(const struct cluster *c, const struct cluster_node *n)
 {
-    return n->witness_id && !same_shard(n, c->me) && !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR);
+    return n->witness_id && !same_shard(n, c->me) && !node_is(n, CLUSTER_NODE_FAIL);
 }
 
 static bool shares_host_with_shard(const struct cluster *c, const struct cluster_node *n)
@@ -136,7 +144,7 @@ static void report(struct cluster *c, enum cluster_action_kind kind, const struc
     struct cluster_action *a = act(c, kind);
     a->witness.line = (struct witness_line){ .kind = WITNESS_HERE, .witness = n->witness_id };
     a->witness.name = arena_copy(&c->out->arena, bytes_of(n->name, CLUSTER_NAME));
-    a->witness.ip = arena_copy(&c->out->arena, bytes_of_str(n->ip));
+    a->witness.ip = arena_copy(&c->out->arena, bytes_of_str(address_ip(n)));
     a->witness.local = strcmp(n->ip, c->me->ip) == 0;
 }
 

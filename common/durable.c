@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 
 int durable_sync(int fd)
@@ -94,4 +94,9 @@ int durable_replace(const char *path, struct bytes content, unsigned mode)
         (void)unlink(beside);
     mem_free(beside);
     return r;
+}
+
+int durable_link(const char *from, const char *to)
+{
+    return link(from, to) < 0 && errno != EEXIST ? -errno : durable_sync_folder_of(to);
 }

@@ -19,5 +19,6 @@ int durable_sync_folder_of(const char *path); /* a new name in it stays: 0 or -e
 int durable_rename(int folder, int fd, const char *from, const char *to);
 /* Writes a file beside, then renames it: the old file is whole or the new one is. Returns as durable_rename. */
 int durable_replace(const char *path, struct bytes content, unsigned mode);
+int durable_link(const char *from, const char *to); /* a hard link; 0, also if `to` exists, or -errno */
 
 int file_write_all(int fd, struct bytes); /* 0 or -errno */

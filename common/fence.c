@@ -1,7 +1,7 @@
 /* The queue of the reply fence (see fence.h): a ring whose size is a power of two. */
 #include "common/fence.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 enum { RING_MIN = 64, RING_KEPT = 4096 }; /* entries; a larger ring is freed when it is empty */
@@ -90,4 +90,9 @@ bool fence_release(struct fence *f, const struct fence_state *s, struct fence_en
     const struct fence_entry *e = entry_at(f, 0);
     const struct fence_state then = { e->offset, s->commit, s->lease_until, e->at };
     return fence_is_open(&then) && fence_drop(f, ret_entry);
+}
+
+msec_t fence_delay(const struct fence *f, msec_t now)
+{
+    return f->n ? now - entry_at(f, 0)->at : 0;
 }

@@ -72,6 +72,7 @@ void fence_submit_unanswered(struct fence *, const struct fence_state *, uint64_
 bool fence_release(struct fence *, const struct fence_state *, struct fence_entry *ret_entry);
 /* Removes the oldest entry, whose connection must be closed if it has bytes. Returns false if there is none. */
 bool fence_drop(struct fence *, struct fence_entry *ret_entry);
+msec_t fence_delay(const struct fence *, msec_t now); /* how long the oldest entry has waited, or 0 */
 
 /* Clears the output of an entry that fence_release returned. */
 static inline void fence_clear(struct fence_output *o, const struct fence_entry *e)

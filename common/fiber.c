@@ -7,7 +7,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 #if defined(__SANITIZE_ADDRESS__)
@@ -106,6 +106,7 @@ struct fiber *fiber_new(size_t stack_bytes, void (*run)(void *ctx), void *ctx)
     f->map = mmap(NULL, f->map_bytes, PROT_READ | PROT_WRITE,
                   MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
     ASSERT(f->map != MAP_FAILED);
+    mem_advise_small(f->map, f->map_bytes); /* MAP_STACK implies this only since Linux 6.7. */
     ASSERT(mprotect(f->map, f->guard, PROT_NONE) == 0);
     f->inside = first_frame(f);
     return f;

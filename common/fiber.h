@@ -14,8 +14,8 @@ struct fiber;
 struct fiber *fiber_new(size_t stack_bytes, void (*run)(void *ctx), void *ctx);
 /* Only when it has not begun, or has returned (asserted). NULL is fine. */
 void fiber_free(struct fiber *);
-/* Runs it until it rests or returns; true: it rests, false: it has returned. Not from inside of a
- * fiber. */
+/* Runs it until it rests or returns; true: it rests, false: it has returned. The caller may be
+ * another fiber. */
 bool fiber_resume(struct fiber *);
 /* From inside: back to who called fiber_resume, until the next one. */
 void fiber_rest(struct fiber *);

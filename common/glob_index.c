@@ -1,11 +1,11 @@
 /* See glob_index.h. */
 #include "common/glob_index.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/glob.h"
 #include "common/hash.h"
 #include "common/list.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "common/work.h"
 
 /* A longer suffix rarely tells more patterns apart, and each additional length costs a lookup. */

@@ -2,7 +2,7 @@
  * step is one store. */
 #include "common/heap.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 #define CHILDREN 4

@@ -1,7 +1,7 @@
 /* Log-linear histogram (see histogram.h). */
 #include "common/histogram.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct histogram *histogram_new(void)
 {

@@ -38,6 +38,13 @@ bool num_parse_u64(struct bytes s, uint64_t *ret)
     return parse_digits(s.p, s.n, ret);
 }
 
+bool num_parse_padded_u64(struct bytes s, uint64_t *ret)
+{
+    while (s.n > 1 && s.p[0] == '0')
+        s = bytes_of(s.p + 1, s.n - 1);
+    return num_parse_u64(s, ret);
+}
+
 bool num_parse_i64(struct bytes s, int64_t *ret)
 {
     if (s.n == 0)

@@ -15,6 +15,7 @@
 /* Canonical decimal only: no '+', no leading zeros, no "-0". */
 bool num_parse_i64(struct bytes, int64_t *ret);
 bool num_parse_u64(struct bytes, uint64_t *ret);
+bool num_parse_padded_u64(struct bytes, uint64_t *ret); /* also accepts leading zeros */
 
 /* What strtod takes: decimal and hex floats, "inf", "infinity" in any case, each with an optional
  * sign. Refused: NaN, leading spaces, values that are too large, and those that are not zero but

@@ -2,7 +2,7 @@
  * again. */
 #include "common/ring.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 #define CAP_MIN 8

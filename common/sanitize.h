@@ -1,5 +1,4 @@
-/* WITH_ASAN is 1 in builds with the address sanitizer, by gcc or clang: allocators then hide
- * nothing from it. */
+/* WITH_ASAN is 1 in builds with the address sanitizer, by gcc or clang. See also memory/poison.h. */
 #pragma once
 
 #if defined(__SANITIZE_ADDRESS__)

@@ -8,7 +8,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 enum {
     STACK_BYTES = 512 * 1024,

@@ -2,7 +2,7 @@
  * their sizes differ. */
 #include "replication/backlog.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 #define BLOCK_MIN (16 * 1024)

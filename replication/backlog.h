@@ -10,7 +10,7 @@
  * nobody and are taken back when the link ends (backlog_take_back). As a master shown == end. */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/ring.h"
 
 struct backlog_block {

@@ -2,9 +2,17 @@
 #include "common/num.h"
 #include "replication/inner.h"
 
+static bool same_address(const struct repl *r, struct bytes host, int port)
+{
+    return r->link.port == port && bytes_is(host, r->link.host);
+}
+
+/* In a cluster, the master is a node ID, whatever its address is. */
 static bool same_master(const struct repl *r, struct bytes host, int port)
 {
-    return r->replica && r->link.port == port && bytes_is(host, r->link.host);
+    if (r->wanted_node.hex[0])
+        return r->replica && strcmp(r->link.node_id.hex, r->wanted_node.hex) == 0;
+    return r->replica && same_address(r, host, port);
 }
 
 /* The link waits for a decision: to name the same master again is one. */
@@ -35,6 +43,7 @@ static void set_master(struct repl *r, struct bytes host, int port)
     memmove(l->host, host.p, host.n);
     l->host[host.n] = 0;
     l->port = port;
+    l->node_id = r->wanted_node;
     struct bytes name = arena_printf(&r->arena, strchr(l->host, ':') ? "[%s]:%d" : "%s:%d", l->host, port);
     memcpy(l->name, name.p, name.n + 1);
 }
@@ -109,6 +118,17 @@ static void become_replica(struct repl *r, struct bytes host, int port, bool ord
     link_start(r);
 }
 
+/* The master is the same node, so what this replica knows about its data still holds. */
+static void reconnect(struct repl *r, struct bytes host, int port)
+{
+    omit_interrupted(r);
+    repl_link_close(r);
+    set_master(r, host, port);
+    r->link.retry_ms = 0;
+    repl_trace(r, REPL_NOTICE, "Connecting to MASTER %s", r->link.name);
+    link_start(r);
+}
+
 void follow(struct repl *r, struct bytes host, int port, bool ordered)
 {
     if (repl_defers_role_change(r)) {
@@ -130,6 +150,25 @@ void follow(struct repl *r, struct bytes host, int port, bool ordered)
         become_replica(r, host, port, ordered);
     else if (ordered && !repl_link_up(r))
         r->link.guard_off = true;
+    if (host.n && !same_address(r, host, port))
+        reconnect(r, host, port);
+}
+
+static void want_node(struct repl *r, struct bytes id)
+{
+    if (!ids_parse(id, &r->wanted_node))
+        r->wanted_node.hex[0] = '\0';
+}
+
+/* An attempt that is still connecting may have resolved the name before the master moved. */
+void follow_event(struct repl *r, const struct repl_event *e)
+{
+    uint64_t attempt = r->link.number;
+    want_node(r, e->follow.node_id);
+    follow(r, e->follow.host, e->follow.port, e->follow.ordered);
+    bool is_outdated = e->follow.moved || (e->follow.node_id.n && r->link.state == REPL_LINK_CONNECTING);
+    if (is_outdated && r->link.number == attempt && !r->follow_deferred)
+        reconnect(r, e->follow.host, e->follow.port);
 }
 
 void follow_deferred(struct repl *r)
@@ -207,6 +246,7 @@ void follow_started(struct repl *r, const struct repl_event *e)
     r->files_unknown = e->started.unknown && r->env.keys > 0;
     r->files_known = !r->files_unknown;
     if (e->follow.host.n) {
+        want_node(r, e->follow.node_id);
         become_replica(r, e->follow.host, e->follow.port, false);
         r->link.trusted = known;
         r->caught_up_at = e->started.current ? 0 : INT64_MAX;

@@ -244,7 +244,7 @@ bool guard_refuses(struct repl *r)
     l->guard_failover = !l->master_is_replica && (l->loss_is_recent || !loss.wrote_since);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
-    l->retry_at = r->env.now + (left < LOOK_MS ? left : LOOK_MS);
+    l->retry_at = r->env.now + sooner(left, r->strong.on ? SECOND_MS : LOOK_MS); /* in time to veto a founding */
     l->down_since = r->env.now; /* the master is alive, so a later election must not take our data for outdated */
     return true;
 }

@@ -37,11 +37,18 @@ static void send_auth(struct repl *r)
 /* A master ignores the capabilities that it does not know. */
 static void send_capabilities(struct repl *r)
 {
-    enum { WORDS = 7 };
-    struct bytes words[WORDS] = { BYTES("eof"), BYTES("psync2"), BYTES("ouro"), BYTES("lineage"), guard_position(r),
-                                  strong_committed_word(r), member_handshake(r) };
-    struct bytes argv[1 + 2 * WORDS] = { BYTES("REPLCONF") };
+    enum { WORDS = 9 };
+    struct bytes ledger = r->env.node_id.n ? BYTES("ouro-tx") : BYTES(""); /* Only a cluster node keeps it. */
+    struct bytes words[WORDS] = {
+        BYTES("eof"),      BYTES("psync2"),          BYTES("ouro"),       BYTES("lineage"),
+        guard_position(r), ledger, strong_committed_word(r), member_handshake(r), member_veto_word(r)
+    };
+    struct bytes argv[3 + 2 * WORDS] = { BYTES("REPLCONF") };
     int n = 1;
+    if (r->link.node_id.hex[0]) { /* first, so that another node refuses before it acts on the other words */
+        argv[n++] = BYTES("capa");
+        argv[n++] = arena_printf(&r->arena, "master-id:%s", r->link.node_id.hex);
+    }
     for (int i = 0; i < WORDS; i++) {
         if (words[i].n == 0)
             continue;
@@ -83,6 +90,8 @@ static void send_psync(struct repl *r)
     if (l->trusted && !halt_wants_full(r)) {
         bool has_all = l->psync_failover && !r->strong.id; /* in strong mode, the target may lack heartbeats */
         l->asked = l->synced || has_all ? history_offset(r) : history_common(r);
+        if (l->asked < r->resumed_at) /* If that replica had restarted, its backlog lacks the earlier PINGs. */
+            l->asked = r->resumed_at;
         if (l->master_has >= history_common(r) && l->master_has < l->asked)
             l->asked = l->master_has; /* it restarted, and its file does not count the last PINGs */
         argv[1] = bytes_of_str(r->id.hex);
@@ -175,6 +184,37 @@ static void after_introduction(struct repl *r)
     struct bytes argv[] = { BYTES("INFO"), BYTES("server"), BYTES("replication"), BYTES("keyspace") };
     send_command(r, 4, argv);
     r->link.expects = REPLY_INFO;
+}
+
+static void wrong_node(struct repl *r)
+{
+    link_fail(r, "the server at this address is not node %s", r->link.node_id.hex);
+}
+
+/* Ouro checks the capability master-id. Redis and Valkey ignore it, so they are asked for their node ID. */
+static void verify_node(struct repl *r, struct bytes capa_reply)
+{
+    if (starts_with(capa_reply, "-WRONGNODE"))
+        return wrong_node(r);
+    on_capa(r, capa_reply);
+    if (!r->link.node_id.hex[0] || r->link.master_is_ouro)
+        return after_introduction(r);
+    send_command(r, 2, (struct bytes[]){ BYTES("CLUSTER"), BYTES("MYID") });
+    r->link.expects = REPLY_MYID;
+}
+
+/* If masteruser lacks the permission, only the cluster bus can notice another node. */
+static void on_myid(struct repl *r, struct bytes line)
+{
+    if (line.p[0] == '$')
+        return;
+    if (starts_with(line, "-LOADING") || starts_with(line, "-BUSY"))
+        link_fail(r, "it is not ready to sync: %s", shown(r, line).p);
+    else if (line.p[0] == '-' ? starts_with(line, "-ERR This instance has cluster support disabled")
+                              : !bytes_is(line, r->link.node_id.hex))
+        wrong_node(r);
+    else
+        after_introduction(r);
 }
 
 /* "$<length>", the lines, and an empty one. A refusal (ACL, an old version) leaves nothing proved. */
@@ -299,7 +339,7 @@ void handshake_line(struct repl *r, struct bytes line, size_t bytes)
         return;
     }
     ASSERT(line.n > 0);
-    if (line.p[0] != '+' && line.p[0] != '-') {
+    if (line.p[0] != '+' && line.p[0] != '-' && l->expects != REPLY_MYID) {
         link_fail(r, "protocol error: '%s'", shown(r, line).p);
         return;
     }
@@ -320,10 +360,8 @@ void handshake_line(struct repl *r, struct bytes line, size_t bytes)
         break;
     case REPLY_NODE_ID: l->expects = REPLY_VERSION; break;
     case REPLY_VERSION: l->expects = REPLY_CAPA; break;
-    case REPLY_CAPA:
-        on_capa(r, line);
-        after_introduction(r);
-        break;
+    case REPLY_CAPA: verify_node(r, line); break;
+    case REPLY_MYID: on_myid(r, line); break;
     case REPLY_INFO: PANIC("is read above");
     case REPLY_PSYNC: on_psync(r, line); break;
     case REPLY_SIZE: PANIC("the payload's first line is transfer.c's"); break;

@@ -16,6 +16,7 @@ void history_backlog_make(struct repl *r, int64_t position)
     backlog_done(&r->backlog);
     backlog_init(&r->backlog, position, r->config.backlog_size);
     r->has_backlog = true;
+    r->resumed_at = 0;
     r->quiet_from = r->between[0] = r->between[1] = position;
     lag_forget(r);
 }
@@ -27,6 +28,7 @@ void history_backlog_drop(struct repl *r)
     backlog_done(&r->backlog);
     backlog_init(&r->backlog, position, r->config.backlog_size);
     r->has_backlog = false;
+    r->resumed_at = 0;
     r->quiet_from = r->between[0] = r->between[1] = position;
     lag_forget(r);
 }
@@ -62,6 +64,7 @@ void history_rewind(struct repl *r, int64_t to)
         backlog_rewind(&r->backlog, to);
     for (int i = 0; i < 2; i++)
         r->between[i] = r->between[i] < to ? r->between[i] : to;
+    r->resumed_at = r->resumed_at < to ? r->resumed_at : to;
     r->link.fsynced = r->link.fsynced < to ? r->link.fsynced : to;
     lag_forget(r);
 }
@@ -127,12 +130,15 @@ void history_new_origin(struct repl *r)
 
 /* A replica that was configured by REPLICAOF alone restarts as a master, where expiring keys and Sentinel's messages
  * count as writes. If its real master restarted from equal files, that master has lost nothing. The later restart
- * yields in such a tie (lineage_judge), so ours is dated to now. */
+ * yields in such a tie (lineage_judge), so ours is dated to now. PINGs at the end of our files do not break it. */
 void history_concede_restart(struct repl *r)
 {
     struct lineage_segment *last = r->past.n ? &r->past.v[r->past.n - 1] : NULL;
-    if (last && last->how == LINEAGE_RESTARTED)
-        last->at = r->env.wall;
+    if (!last || last->how != LINEAGE_RESTARTED)
+        return;
+    last->at = r->env.wall;
+    if (r->past.changed < last->end) /* It is still the value from the files. */
+        last->end = r->past.changed;
 }
 
 void history_restore(struct repl *r, const struct repl_event *e, bool has_id)

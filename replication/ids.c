@@ -5,13 +5,11 @@
 
 void ids_next(struct ids *ids, struct repl_id *ret_id)
 {
-    struct sha256 sha;
-    unsigned char digest[SHA256_BYTES];
+    unsigned char input[sizeof(ids->seed) + sizeof(ids->n)], digest[SHA256_BYTES];
     ids->n++;
-    sha256_init(&sha);
-    sha256_add(&sha, bytes_of(ids->seed, sizeof(ids->seed)));
-    sha256_add(&sha, bytes_of(&ids->n, sizeof(ids->n)));
-    sha256_done(&sha, digest);
+    memcpy(input, ids->seed, sizeof(ids->seed));
+    memcpy(input + sizeof(ids->seed), &ids->n, sizeof(ids->n));
+    sha256_sum(digest, bytes_of(input, sizeof(input)));
     text_hex(ret_id->hex, digest, REPL_ID_LEN / 2);
     ret_id->hex[REPL_ID_LEN] = 0;
 }

@@ -166,6 +166,16 @@ void repl_view(const struct repl *r, msec_t now, struct repl_view *ret_view)
         view_link(r, now, ret_view);
 }
 
+bool repl_strong_keeps_ledger(const struct repl *r)
+{
+    LIST_EACH(&r->replicas, n) {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        if (!(p->capa & CAPA_LEDGER) && strong_member_of(r, p) != REPL_MEMBER_NO)
+            return false;
+    }
+    return true;
+}
+
 static const struct replica *nth(const struct repl *r, int i)
 {
     LIST_EACH(&r->replicas, n)
@@ -193,6 +203,7 @@ void repl_replica_at(const struct repl *r, int i, msec_t now, struct repl_replic
         .ip = p->ip[0] ? p->ip : p->ip_seen,
         .port = p->port,
         .state = state_of(p),
+        .node_id = p->node_id,
         .ack_offset = p->acked,
         .ack_age_ms = now - p->ack_at,
         .lag_ms = lag_of(r, p, now),

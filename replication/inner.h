@@ -69,6 +69,8 @@ enum replica_capa {
     CAPA_PSYNC2 = 2,
     CAPA_OURO = 4,
     CAPA_LINEAGE = 1 << 8,       /* it judges our history itself (guard.c) */
+    CAPA_NO_DELAY = 1 << 9,      /* a backup, which pauses writes until its snapshot has begun */
+    CAPA_LEDGER = 1 << 10,       /* It keeps the records of transactions across shards. */
     CAPA_RDB_CHANNEL = 8,        /* Redis 8.0 or later, which names no version */
 };
 
@@ -91,6 +93,7 @@ struct replica {
     msec_t marks_ms;             /* wants to hear our time so often, also when idle; 0 = did not say */
     char ip[REPL_ADDR_MAX + 1];  /* as it announced itself, else empty */
     char ip_seen[64];
+    char node_id[REPL_ID_LEN + 1]; /* in the cluster; empty if it has not sent one */
     char name[REPL_ADDR_MAX + 16]; /* for traces */
     struct repl_id had_id;       /* its position when it came, for our verdict; empty = it did not say */
     int64_t had_offset;
@@ -156,6 +159,7 @@ enum link_reply {
     REPLY_NODE_ID,
     REPLY_VERSION,
     REPLY_CAPA,
+    REPLY_MYID,
     REPLY_INFO,
     REPLY_PSYNC,
     REPLY_SIZE,
@@ -198,6 +202,7 @@ struct link {
     char host[REPL_ADDR_MAX + 1];
     int port;
     char name[REPL_ADDR_MAX + 16];
+    struct repl_id node_id;      /* of the master in a cluster; otherwise "" */
 
     enum link_reply expects;
     char line[LINE_MAX_BYTES];
@@ -339,6 +344,7 @@ struct repl {
     bool started;
     bool alone;                  /* since its start it has had no replica, no link to a master and no promotion */
     bool leftover;               /* started.leftover */
+    msec_t hold_until;           /* see repl_is_held; 0 = it is not */
     bool files_known;            /* a master since its start, and it is known where the data of its files end */
     bool files_unknown;          /* a master since its start, and that is not known */
     msec_t started_at;
@@ -352,6 +358,7 @@ struct repl {
     int64_t quiet_from;          /* behind it are PINGs and GETACKs only: the data set is the same at each offset */
     int64_t whole_to;            /* as a replica: our offset before the first command that failed; -1 = none did */
     int64_t between[2];          /* offsets between two of these commands, the older first: see history_common */
+    int64_t resumed_at;          /* our offset when a replica last resumed within these commands, or 0 */
     bool getack_wanted;          /* one GETACK at the end of this step */
     msec_t getack_at;
     msec_t ping_at;              /* next PING */
@@ -368,6 +375,7 @@ struct repl {
     struct spill spill;
 
     struct link link;
+    struct repl_id wanted_node;  /* the node ID in the last FOLLOW, which may be deferred */
     bool follow_deferred;        /* REPLICAOF while the data set is being replaced */
     char deferred_host[REPL_ADDR_MAX + 1];
     int deferred_port;
@@ -540,6 +548,7 @@ void follow(struct repl *, struct bytes host, int port, bool ordered); /* ordere
 void follow_promote(struct repl *);
 void follow_started(struct repl *, const struct repl_event *);
 void follow_command(struct repl *, uint64_t client, const struct repl_command *);
+void follow_event(struct repl *, const struct repl_event *);
 void follow_deferred(struct repl *);
 
 /* ---- failover.c ---- */
@@ -584,3 +593,7 @@ void fresh_answer(struct repl *, const struct replica *, struct bytes probe);
 size_t fresh_input(struct repl *, struct bytes); /* separates answers from the stream; returns the bytes taken */
 void fresh_applied(struct repl *);          /* our offset advanced */
 void fresh_polled(struct repl *, const struct repl_event *);
+
+/* ---- restart.c ---- */
+void restart_hold(struct repl *);
+void restart_settle(struct repl *); /* after every event during a hold */

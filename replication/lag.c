@@ -6,7 +6,7 @@
  * neighbors are merged under the earlier time, so that old writes appear slightly older than they are. */
 #include "replication/inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 #define LAG_POINTS 2048
 #define POINT_MS   5 /* writes produced within this time share a point */

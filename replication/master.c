@@ -4,7 +4,7 @@
  * its states is in inner.h; the table below says the same and is checked. */
 #include "replication/inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
 
@@ -165,6 +165,7 @@ static const char *set_filter(struct repl *r, struct replica *p, struct bytes wo
 
 static void set_capa(struct repl *r, struct replica *p, struct bytes word)
 {
+    struct repl_event notice;
     if (bytes_is(word, "eof"))
         p->capa |= CAPA_EOF;
     else if (bytes_is(word, "psync2"))
@@ -173,10 +174,14 @@ static void set_capa(struct repl *r, struct replica *p, struct bytes word)
         p->capa |= CAPA_OURO;
     else if (bytes_is(word, "lineage"))
         p->capa |= CAPA_LINEAGE;
+    else if (bytes_is(word, "ouro-tx"))
+        p->capa |= CAPA_LEDGER;
     else if (bytes_is(word, "rdb-channel-repl"))
         p->capa |= CAPA_RDB_CHANNEL;
     else if (field_skip(&word, STRONG_LINE_PREFIX))
         term_heard_handshake(r, p, word);
+    else if (repl_notice_parse(word, &notice) && notice.kind == REPL_STRONG_EXISTS)
+        strong_event(r, &notice);
     else if (!strong_heard_committed(r, word))
         guard_note_position(p, word);
 }
@@ -212,7 +217,10 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
         memcpy(p->ip, text.p, text.n);
         p->ip[text.n] = 0;
     } else if (bytes_is(name, "capa")) {
-        set_capa(r, p, value);
+        if (!field_skip(&value, "master-id:"))
+            set_capa(r, p, value);
+        else if (!bytes_eq(value, r->env.node_id))
+            return "WRONGNODE This server is not the cluster node that the replica asks for";
     } else if (bytes_is(name, "version")) {
         set_version(p, value);
     } else if (bytes_is(name, "rdb-only")) {
@@ -221,10 +229,15 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
         if (v < 0 || v > 1)
             return "ERR value is out of range, value must between 0 and 1";
         p->rdb_only = v;
+    } else if (bytes_is(name, "rdb-no-delay") && bytes_is(value, "1")) {
+        p->capa |= CAPA_NO_DELAY;
     } else if (bytes_is(name, "rdb-filter-only")) {
         return set_filter(r, p, value);
-    } else if (bytes_is(name, "rdb-no-compress") || bytes_is(name, "set-cluster-node-id")) {
-        return NULL; /* a wish of Redis 8.6, and what Valkey 9 says in a cluster: an error would be in their logs */
+    } else if (bytes_is(name, "set-cluster-node-id")) {
+        if (value.n == sizeof(p->node_id) - 1)
+            memcpy(p->node_id, value.p, value.n);
+    } else if (bytes_is(name, "rdb-no-compress")) {
+        return NULL; /* Redis 8.6 sends this, and would log an error */
     } else {
         return arena_printf(&r->arena, "ERR Unrecognized REPLCONF option: %s", shown(r, name).p).p;
     }
@@ -378,6 +391,8 @@ static void accept_partial(struct repl *r, struct replica *p, int64_t offset)
 {
     attach(r, p, ONLINE);
     p->next = p->base = offset - 1;
+    if (!r->replica && p->next > history_common(r))
+        r->resumed_at = history_offset(r);
     feed_returned(r, p);
     r->stats.partial_ok++;
     if (p->capa & CAPA_PSYNC2)

@@ -13,8 +13,8 @@
  *        |   link    |   LOAD_BEGIN/CHUNK/END, APPLY
  *        +-----------+
  *
- * The driver (server/drivers/replication.c) performs the actions in order, right after the step and before anything
- * else runs, and turns what it hears into events. It decides nothing. Rules for it:
+ * The driver (server/drivers/replication/replication.c) performs the actions in order, right after the step and before
+ * anything else runs, and turns what it hears into events. It decides nothing. Rules for it:
  *
  *  1. Every event carries the environment `env`; `now` is monotonic and never goes back.
  *  2. Bytes in an event are borrowed for the step. Bytes in an action are valid until the next step or append; a blob
@@ -30,7 +30,7 @@
  *  7. After each step ask repl_deadline: at that time a TICK is wanted, if nothing else came before. */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/bytes.h"
 #include "common/clock.h"
 #include "common/lineage.h"
@@ -86,7 +86,8 @@ struct repl_config {
     bool append_fsync_known;                         /* an AOF is on: ACKs say FACK too */
     int abilities;                                   /* another number: the server knows other commands and formats */
     bool strong;                                     /* strong; see strong.h */
-    msec_t strong_timeout_ms;                        /* strong-timeout; a shard keeps the value of its founder */
+    bool strong_never_founds;                        /* strong-bootstrap no */
+    msec_t strong_timeout_ms;                        /* strong-timeout; a shard uses the value of its master */
 };
 
 /* ---- events ---- */
@@ -149,6 +150,7 @@ enum repl_event_kind {
     REPL_MASTER_POSITION,  /* peer (link), text (replid), offset: reported by the master itself, not by a replica, in
                             * reply to a request that was sent at the time n. See repl_poll_interval */
     REPL_NEW_ID,           /* the history gets a new id and forgets the one before: DEBUG CHANGE-REPL-ID */
+    REPL_HOLD,             /* a Sentinel has sent RESTART_HOLD (common/restart.h); it may come before STARTED */
 
     /* Strong mode (strong.h). A "files ID" is a nonzero number that identifies the data files on this disk. It differs
      * for a copy and for files that were deleted and created again. */
@@ -164,6 +166,7 @@ enum repl_event_kind {
                             * next FOLLOW is obeyed at once */
     REPL_STRONG_RECORD,    /* text: the master's new record (strong.h), without colons or line breaks. It counts as
                             * a change, and nothing is committed before it */
+    REPL_STRONG_EXISTS,    /* n (shard ID), offset (membership number): this node belonged to that shard */
     REPL_WITNESS_HEARD,    /* witness (id, name, host, local): an eligible witness is alive. About once a second */
     REPL_WITNESS_GONE,     /* witness (id, name): it has failed or is no longer eligible; replace it now */
     REPL_WITNESS_ANSWER,   /* witness (id, winner, loser) */
@@ -200,7 +203,7 @@ struct repl_wait {
 };
 
 struct repl_witness {
-    uint64_t id;            /* new each time the witness starts */
+    uint64_t id;            /* changes if the witness loses its file */
     struct bytes name;      /* survives its restart: a cluster node ID, or a Sentinel's ID or address */
     struct bytes host;      /* its IP address; witnesses on other hosts than the members are preferred */
     bool local;             /* it runs on the host of this node */
@@ -226,6 +229,9 @@ struct repl_event {
         bool ordered;      /* by an operator: our data may be replaced, and a halt (halt.c) ends */
         bool handover;     /* strong mode, no host: the old master has agreed, so the witnesses are not asked */
         bool other_shard;  /* strong mode: the cluster moves this node to another shard, so it leaves its own */
+        /* In a cluster, only the node with this ID is accepted as the master. Port 0: its address is unknown. */
+        struct bytes node_id;
+        bool moved;        /* the host is a name that now leads to another IP address */
     } follow;
     struct {
         struct bytes replid;     /* repl-id and repl-offset of the file that was loaded; n = 0: there were none */
@@ -323,6 +329,7 @@ struct repl_action {
     int port;
     int rdb_version;       /* START_SNAPSHOT: 10 or 11; with env.field_times 12, or REPL_RDB_VALKEY */
     bool short_edges;      /* START_SNAPSHOT: the image is for Valkey 9.1, which writes some sizes otherwise */
+    bool urgent;           /* START_SNAPSHOT: a backup pauses writes until the snapshot has begun */
     unsigned filter;       /* enum repl_filter */
     enum repl_load_mode load_mode;
     bool foreign;         /* LOAD_BEGIN: our data are of another history */
@@ -357,9 +364,13 @@ int64_t repl_append(struct repl *, struct bytes);
 /* A write that nobody keeps bytes of: it gets an offset all the same, to tell it from those before. 0: it has one. */
 int64_t repl_pass(struct repl *);
 
+/* Turns a message of common/restart.h into its event. Returns false for any other text. */
+bool repl_notice_parse(struct bytes, struct repl_event *ret);
+
 /* ---- queries: cheap, change nothing ---- */
 
 bool repl_is_replica(const struct repl *);
+bool repl_is_held(const struct repl *);       /* Sentinel has told this restarted master to reject data commands */
 bool repl_defers_role_change(const struct repl *); /* a snapshot is being loaded in place of the dataset */
 bool repl_has_synced(const struct repl *);    /* with the master that was named last, at some time since */
 bool repl_link_up(const struct repl *);       /* connected to our master, in its stream */
@@ -455,6 +466,7 @@ struct repl_replica_view {
     uint64_t peer;
     const char *ip;                  /* announced, else as seen */
     int port;                        /* listening-port; 0 = not told */
+    const char *node_id;             /* in the cluster; "" if it has not sent one */
     enum repl_replica_state state;
     int64_t ack_offset;
     msec_t ack_age_ms;               /* since the last ACK; its seconds are `lag` */

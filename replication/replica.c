@@ -62,6 +62,12 @@ void link_start(struct repl *r)
     memset(&l->info, 0, sizeof(l->info));
     strong_end_candidacy(r);
     member_link_reset(r);
+    if (l->node_id.hex[0] && !l->port) {
+        l->peer = 0;
+        l->retry_ms = RETRY_MAX_MS;
+        link_fail(r, "the address of node %s is unknown", l->node_id.hex);
+        return;
+    }
     struct repl_action *a = act_peer(r, REPL_CONNECT, l->peer);
     a->text = arena_printf(&r->arena, "%s", l->host); /* a promotion later in this step clears the host */
     a->port = l->port;
@@ -295,10 +301,14 @@ void link_applied(struct repl *r, int64_t offset, uint64_t quiet, struct bytes s
         return;
     ASSERT(offset >= r->backlog.shown);
     ASSERT(offset <= l->received_to);
-    if (offset - r->backlog.shown > (int64_t)quiet)
+    if (offset - r->backlog.shown > (int64_t)quiet) {
         r->quiet_from = offset - (int64_t)quiet;
+        strong_note_progress(r);
+    }
     if (history_offset(r) == l->acked)
         l->unacked_at = r->env.now;
+    if (offset > r->backlog.shown && offset < l->received_to) /* The link is not read while we are catching up. */
+        l->last_io = r->env.now;
     r->backlog.shown = offset;
     if (quiet)
         history_note_quiet(r);

@@ -6,7 +6,7 @@
  * more. */
 #include "replication/inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct class {
     bool stream;
@@ -31,6 +31,11 @@ bool snapshot_fits(const struct repl *r, const struct replica *p)
     return version_for(r, p) != 0;
 }
 
+static bool is_urgent(const struct replica *p)
+{
+    return p->rdb_only && (p->capa & CAPA_NO_DELAY);
+}
+
 static struct class class_of(const struct repl *r, const struct replica *p)
 {
     /* A server (it told its port) that fell back to SYNC acknowledges nothing, not even a mark. */
@@ -39,7 +44,7 @@ static struct class class_of(const struct repl *r, const struct replica *p)
     bool short_edges = p->version >= 901 && !(p->capa & CAPA_OURO);
     /* A filtered image is never a file, nor is one for Valkey alone: the file is the node's own. */
     bool special = p->filter || version == REPL_RDB_VALKEY || short_edges;
-    bool stream = ((r->config.diskless_sync && !silent) || special) && (p->capa & CAPA_EOF);
+    bool stream = ((r->config.diskless_sync && !silent) || special || is_urgent(p)) && (p->capa & CAPA_EOF);
     return (struct class){ stream, version, short_edges, p->filter };
 }
 
@@ -105,7 +110,7 @@ void snapshot_want(struct repl *r, struct replica *p)
     struct snapshot *s = running(r);
     if (s && s->stream)
         repl_trace(r, REPL_NOTICE, "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
-    if (!s || s->stream || s->users == 0 || !backlog_has(&r->backlog, s->offset))
+    if (!s || s->stream || s->users == 0 || !backlog_has(&r->backlog, s->offset) || r->env.now < term_sync_at(r))
         return;
     struct class c = class_of(r, p);
     if (c.stream || c.version != s->rdb_version || c.filter != s->filter)
@@ -219,7 +224,7 @@ static msec_t due_at(const struct repl *r, const struct replica *p, int n)
         return term_sync_at(r);
     bool enough = r->config.diskless_max_replicas > 0 && n >= r->config.diskless_max_replicas;
     bool stalls_shard = strong_member_of(r, p) != REPL_MEMBER_NO; /* until the sync makes it retire */
-    if (!class_of(r, p).stream || enough || stalls_shard)
+    if (!class_of(r, p).stream || enough || stalls_shard || (p->capa & CAPA_NO_DELAY))
         return r->env.now;
     return p->since + r->config.diskless_delay_ms;
 }
@@ -244,6 +249,7 @@ static void begin(struct repl *r, struct replica *oldest)
     a->stream = s->stream;
     a->rdb_version = s->rdb_version;
     a->short_edges = c.short_edges;
+    a->urgent = is_urgent(oldest);
     a->filter = s->filter;
     a->offset = s->offset;
     a->text = arena_printf(&r->arena, "%s", r->id.hex);

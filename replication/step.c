@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 
 /* ---- actions ---- */
@@ -204,7 +204,7 @@ static void on_follow(struct repl *r, const struct repl_event *e)
     if (e->follow.handover && e->follow.host.n == 0 && strong_is_full(r))
         follow_promote(r);
     else
-        follow(r, e->follow.host, e->follow.port, e->follow.ordered);
+        follow_event(r, e);
 }
 
 static void on_command(struct repl *r, const struct repl_event *e)
@@ -292,6 +292,8 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_SPILL_FAILED: feed_spill_failed(r, e->text); break;
     case REPL_MASTER_POSITION: fresh_polled(r, e); break;
     case REPL_NEW_ID: history_new_id(r, false, LINEAGE_RENAMED); break;
+    case REPL_HOLD: restart_hold(r); break;
+    case REPL_STRONG_EXISTS:
     case REPL_STRONG_SAVED:
     case REPL_STRONG_DURABLE:
     case REPL_STRONG_STOPPING:
@@ -310,6 +312,8 @@ static void settle(struct repl *r)
 {
     if (strong_has_work(&r->strong))
         strong_settle(r);
+    if (r->hold_until)
+        restart_settle(r);
     history_getack(r);
     lag_produced(r);
     feed(r);
@@ -342,5 +346,7 @@ msec_t repl_deadline(const struct repl *r)
     t = sooner(t, marks_deadline(r));
     if (strong_has_work(&r->strong))
         t = sooner(t, strong_deadline(r));
+    if (r->hold_until)
+        t = sooner(t, r->hold_until);
     return sooner(t, lag_deadline(r));
 }

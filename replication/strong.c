@@ -13,8 +13,11 @@
 
 msec_t strong_timeout(const struct repl *r)
 {
-    if (r->strong.membership.shard)
-        return r->strong.membership.timeout_ms;
+    return r->strong.membership.shard ? r->strong.membership.timeout_ms : strong_configured_timeout(r);
+}
+
+msec_t strong_configured_timeout(const struct repl *r)
+{
     msec_t ms = r->config.strong_timeout_ms;
     return ms < STRONG_TIMEOUT_MIN_MS ? STRONG_TIMEOUT_MIN_MS : sooner(ms, STRONG_TIMEOUT_MAX_MS);
 }
@@ -25,10 +28,45 @@ int strong_copies_required(const struct repl *r)
     return c->min_replicas_max_lag_ms || c->min_replicas_max_staleness_ms ? c->min_replicas : 0;
 }
 
+/* Delays drops until a lease that begins now has ended. Clocks may differ in speed by a tenth. */
+static void outwait_lease(struct repl *r, msec_t timeout)
+{
+    msec_t end = r->env.now + timeout + timeout / 10 + 1;
+    if (end > r->strong.drop_after)
+        r->strong.drop_after = end;
+}
+
 void strong_heard_heartbeat(struct repl *r)
 {
-    msec_t timeout = strong_timeout(r);
-    r->strong.drop_after = r->env.now + timeout + timeout / 10 + 1; /* clocks may differ in speed by a tenth */
+    r->strong.drop_after = 0; /* Every member has the current timeout, so no longer lease is left. */
+    outwait_lease(r, strong_timeout(r));
+}
+
+/* No heartbeat follows until all members have done this. */
+void strong_set_membership(struct repl *r, const struct membership *m)
+{
+    struct strong *s = &r->strong;
+    if (m->timeout_ms != strong_timeout(r)) {
+        s->lease_until = sooner(s->lease_until, r->env.now + m->timeout_ms);
+        outwait_lease(r, m->timeout_ms);
+    }
+    s->membership = *m;
+}
+
+/* A heartbeat can wait behind many writes. As long as those advance, the shard is slow but not stalled. */
+void strong_note_progress(struct repl *r)
+{
+    struct strong *s = &r->strong;
+    if (s->id && r->env.now >= s->lease_until && !s->refusal && !s->author_stalled)
+        s->waiting_since = r->env.now;
+}
+
+void strong_commit(struct repl *r, int64_t offset)
+{
+    struct strong *s = &r->strong;
+    if (offset > s->commit && s->commit < r->quiet_from)
+        strong_note_progress(r);
+    s->commit = offset;
 }
 
 void strong_close_held(struct repl *r, const char *why)
@@ -143,7 +181,7 @@ static void note_committed(struct repl *r)
     struct strong *s = &r->strong;
     if (!s->membership_end || s->commit < s->membership_end)
         return;
-    bool same = s->committed.n == s->membership.n;
+    bool same = s->committed.n == s->membership.n && s->committed.timeout_ms == s->membership.timeout_ms;
     for (int i = 0; i < s->membership.n; i++)
         same &= membership_find(&s->committed, s->membership.members[i].id) != NULL;
     s->committed = s->membership;
@@ -196,6 +234,7 @@ void strong_started(struct repl *r, const struct repl_event *e)
     if (!s->on)
         return;
     strong_heard_heartbeat(r);
+    outwait_lease(r, s->committed.timeout_ms); /* A member may not have heard of a shorter timeout yet. */
     if (r->replica || !s->id)
         return;
     if (!strong_is_full(r)) {
@@ -431,6 +470,12 @@ void strong_event(struct repl *r, const struct repl_event *e)
         r->strong.founding_open = false;
         break;
     case REPL_STRONG_RECORD: term_record(r, e->text); break;
+    case REPL_STRONG_EXISTS:
+        if (r->replica)
+            member_relay_veto(r, e->n, (uint64_t)e->offset);
+        else if (!r->strong.shard_seen && !r->strong.founding_open) /* A replica's handshake is more recent. */
+            term_veto(r, e->n, (uint64_t)e->offset);
+        break;
     case REPL_WITNESS_HEARD: witnesses_heard(r, &e->witness); break;
     case REPL_WITNESS_GONE: witnesses_gone(r, &e->witness); break;
     case REPL_WITNESS_ANSWER: votes_record(r, &e->witness); break;

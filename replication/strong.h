@@ -13,7 +13,9 @@
  *  5. Witnesses. Carry WITNESS_ASK, WITNESS_ANSWER and WITNESS_HEARD, whatever the role of this node is. A master's own
  *     vote needs no driver.
  *  6. Promotion. FOLLOW without a host, like REPLICAOF NO ONE, may take effect later or never. Only SET_ROLE or
- *     repl_is_replica tells that the node has become a master, and any event can cause that. */
+ *     repl_is_replica tells that the node has become a master, and any event can cause that.
+ *  7. Loading. Until STARTED, a replica sends repl_strong_notice to its master with REPLCONF capa, twice a second.
+ *  8. Expiration. Hide no key or hash field without deleting it, because only a deletion is committed. */
 #pragma once
 
 #include "replication/repl.h"
@@ -23,6 +25,7 @@
 enum {
     STRONG_MEMBERS_MAX = 16,
     STRONG_WITNESSES_MAX = 5,
+    STRONG_NOTICE_MAX = 64,
     STRONG_FILE_MAX = 8 << 20, /* a larger state file is damaged; the record may list a job for every slot */
     STRONG_TIMEOUT_MIN_MS = 100,
     STRONG_TIMEOUT_MAX_MS = 600 * 1000,
@@ -45,6 +48,9 @@ enum strong_state {
 enum strong_state repl_strong_state(const struct repl *);
 const char *strong_state_name(enum strong_state); /* the value of strong_state in INFO */
 
+/* Returns the message that keeps a master from founding another shard than the one in this strong.conf, or nothing. */
+struct bytes repl_strong_notice(struct bytes file, char text[STRONG_NOTICE_MAX]);
+
 /* ---- the gate and the fence ---- */
 
 /* Returns why data commands are refused and what to do about it, or NULL. The text has no error code and no line break,
@@ -66,6 +72,14 @@ struct strong_fence repl_strong_fence(const struct repl *);
 /* Returns true if this node is a serving master and all members have its stream up to `offset`. */
 bool repl_strong_committed(const struct repl *, int64_t offset);
 
+/* Returns false if a connected member runs a release that ignores the records of transactions across shards. */
+bool repl_strong_keeps_ledger(const struct repl *);
+
+/* Returns false if an expired key must stay visible until it is deleted (duty 8). */
+bool repl_may_hide_expired(const struct repl *);
+/* Returns the monotonic time as of which this replica is known to have its master's stream; it may be negative. */
+msec_t repl_strong_current_at(const struct repl *);
+
 /* ---- the record ---- */
 
 /* A text that the master commits as a part of the membership (STRONG_RECORD), so that every member has it durably. The
@@ -73,6 +87,7 @@ bool repl_strong_committed(const struct repl *, int64_t offset);
 struct strong_record {
     struct bytes text;  /* of the newest membership that this node knows; valid until the next step */
     uint64_t version;   /* changes with the text */
+    uint64_t shard, number; /* the shard that this node is in or knows that it was in, and its membership; or 0 */
     bool committed;     /* this node is a serving master, and all members have its newest membership */
     bool has_committed; /* it is a master, and has committed a membership since it started or was promoted */
     bool foreign_master; /* this member refuses its master, which belongs to another shard */
@@ -108,6 +123,7 @@ struct strong_view {
     bool can_fail_over;          /* the witnesses that were heard are a majority without the master's own vote */
     bool master_is_strong;       /* as a replica, even if strong mode is off here */
     bool refused_by_member;      /* strong mode is off on this master, so a member keeps its data instead of syncing */
+    bool rival_shard;           /* a member of another shard refuses to follow this master */
     msec_t timeout_ms;           /* the shard's value, or the configured one */
     int64_t commit;              /* -1 = unknown */
     msec_t lease_ms;             /* time left, at most timeout_ms */

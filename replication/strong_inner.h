@@ -15,6 +15,7 @@
 #define STRONG_SAYS       "Strong mode: "
 #define STRONG_ASK_MS     100        /* between two questions to a witness that has not answered */
 #define STALL_TIMEOUTS    3          /* output is held at most this long after the last heartbeat */
+#define STRONG_REFUSED_MS 3000       /* a member that refuses its master tries again at least once a second */
 #define STRONG_HEARD_MAX  32
 #define CONTESTED_SEVERAL UINT64_MAX
 #define FORCE_GAP         (1ull << 32) /* FORCE skips this many membership numbers, so that all old members follow */
@@ -33,7 +34,7 @@ struct follower {
     uint64_t id;
     int64_t acked;      /* to this master since its promotion; -1 = nothing */
     int64_t owed;       /* the end of a heartbeat or membership that it has not acknowledged; 0 = none */
-    msec_t owed_since;
+    msec_t owed_since;  /* or when it last made progress toward that offset */
     bool disowned_us;   /* it has retired, but we were not in its last membership */
     bool admitted;      /* we have added it as a joining member in this term, and have not made it full */
     bool blocked;       /* it is late, but min-replicas-to-write forbids dropping it */
@@ -44,6 +45,7 @@ struct follower {
 struct strong_peer {
     bool enabled;       /* strong mode is on there */
     bool has_shard;
+    bool changes_timeout; /* it adjusts its lease when the timeout changes, which release 523000a2 does not */
     bool misinformed;   /* our role has changed since we answered its handshake */
     bool told_stalled;  /* that answer said that we cannot serve */
     bool acked;         /* as a member, on this connection */
@@ -134,14 +136,20 @@ struct strong {
     int64_t commit;             /* -1 = unknown */
     msec_t lease_until;
     msec_t drop_after;          /* by then, every lease that we have helped to grant has ended */
-    msec_t waiting_since;       /* for the first lease in this role or on this link */
+    msec_t waiting_since;       /* for the first lease in this role or on this link, or see strong_note_progress */
     msec_t stepped_at, tick_at;
     const char *refusal;        /* repl_strong_refusal */
     char text[512];             /* room for it */
     uint64_t drops;
 
     bool founding_open;         /* the mode was turned on at run time, so a founding master keeps serving */
-    uint64_t shard_seen, number_seen; /* a replica of this shard has contacted us while we had none */
+    uint64_t shard_seen, number_seen; /* we have no membership, but were told of this shard */
+    msec_t first_replica_at;          /* the first replica in strong mode contacted this master; 0 = never */
+    struct {
+        uint64_t shard, number;
+        bool pending;
+    } veto;                     /* from a Sentinel, for the master of this replica */
+    msec_t rival_at;            /* a member of another shard last contacted this master; 0 = never */
     msec_t refused_at;          /* a member last contacted us while strong mode was off here; 0 = never */
     bool was_reset;             /* REPL_STRONG_RESET, until the next role change */
     struct strong_term term;
@@ -182,6 +190,8 @@ static inline void record_copy(struct buf *to, struct bytes text)
 /* ---- strong.c ---- */
 /* Returns the shard's timeout, or the configured one if this node has no membership. */
 msec_t strong_timeout(const struct repl *);
+msec_t strong_configured_timeout(const struct repl *);
+void strong_set_membership(struct repl *, const struct membership *); /* and adjusts the leases to its timeout */
 uint64_t strong_new_id(struct repl *);
 /* Returns true if this node is a full member. */
 bool strong_is_full(const struct repl *);
@@ -192,6 +202,8 @@ struct bytes strong_committed_word(struct repl *);  /* for the handshake, in bot
 bool strong_heard_committed(struct repl *, struct bytes word); /* false: it is another word */
 void strong_heard_heartbeat(struct repl *);         /* restarts the wait before a drop */
 /* Emits STRONG_CLOSE_HELD, which closes the connections whose output the fence holds. */
+void strong_note_progress(struct repl *);          /* Writes were applied or committed. */
+void strong_commit(struct repl *, int64_t offset); /* advances the commit offset */
 void strong_close_held(struct repl *, const char *why);
 int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */
 void strong_set_record(struct repl *, struct bytes);
@@ -212,6 +224,10 @@ msec_t strong_deadline(const struct repl *);
 void term_begin(struct repl *);
 void term_end(struct repl *);
 void term_found(struct repl *, uint64_t shard, uint64_t number); /* as the only member, with a new incarnation */
+bool term_may_found(const struct repl *);
+void member_relay_veto(struct repl *, uint64_t shard, uint64_t number);
+struct bytes member_veto_word(struct repl *);                    /* for the handshake, or nothing */
+void term_veto(struct repl *, uint64_t shard, uint64_t number);  /* that shard exists, so no other is founded */
 void term_saved(struct repl *, bool ok);            /* the proposal */
 void term_record(struct repl *, struct bytes);      /* STRONG_RECORD */
 void term_settle(struct repl *);

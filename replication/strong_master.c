@@ -8,9 +8,10 @@
 
 #include "replication/inner.h"
 
-#define FOUNDING_MS     2000 /* long enough for every running replica to reconnect */
+#define FOUNDING_MS     2000 /* long enough for every running replica and Sentinel to reconnect */
 #define HOPELESS        10   /* timeouts. Another member may know of a retirement that we have missed */
 #define LEASE_HEARTBEATS 3   /* a replica has a lease after this many */
+#define OWES_CONNECTION INT64_MAX /* as follower.owed */
 
 static void append_line(struct repl *r, struct bytes line)
 {
@@ -99,7 +100,8 @@ static bool has_beaten(const struct repl *r, const struct follower *f)
 
 static bool holds_up_commit(const struct repl *r, const struct follower *f)
 {
-    return !strong_is_released(r, f->id) && (is_late(r, f) ? !has_beaten(r, f) : f->acked < 0);
+    return !strong_is_released(r, f->id) &&
+           (is_late(r, f) ? !has_beaten(r, f) : f->acked < 0 || !connection_of(r, f->id));
 }
 
 /* A full sync retires a member. Unless we can commit afterward, that member may have newer data than we do, or may be
@@ -233,17 +235,18 @@ void term_found(struct repl *r, uint64_t shard, uint64_t number)
     term_begin(r);
 }
 
-static bool may_found(const struct repl *r)
+bool term_may_found(const struct repl *r)
 {
     const struct strong *s = &r->strong;
-    return s->on && !r->replica && !s->membership.shard && !s->shard_seen && !s->store.damage[0];
+    return s->on && !r->replica && !s->membership.shard && !s->shard_seen && !s->store.damage[0] &&
+           (s->founding_open || !r->config.strong_never_founds);
 }
 
 /* A master that has lost its directory looks like a new one. It never founds a shard alone, because the members of its
- * old shard may only be unreachable. */
+ * old shard may only be unreachable. A node that remembers that shard prevents the founding (term_veto). */
 static void found_if_ready(struct repl *r)
 {
-    if (!may_found(r) || r->env.now < term_sync_at(r))
+    if (!term_may_found(r) || r->env.now < term_sync_at(r))
         return;
     LIST_EACH(&r->replicas, n)
     {
@@ -279,7 +282,7 @@ static void advance_commit(struct repl *r)
         if (r->env.now - t->heartbeat_at > timeout / 2)
             t->eager = LEASE_HEARTBEATS;
     }
-    s->commit = lowest;
+    strong_commit(r, lowest);
     t->has_committed = true;
     t->number_committed = s->membership.number;
 }
@@ -321,16 +324,17 @@ static void send_heartbeat(struct repl *r)
 
 /* ---- rule 3: members that do not answer ---- */
 
+/* No heartbeat is sent while one member is late, so another that disconnects meanwhile would never become late. */
 static void note_what_is_owed(struct repl *r)
 {
     struct strong_term *t = &r->strong.term;
     int64_t needed = t->heartbeat_end > t->membership_end ? t->heartbeat_end : t->membership_end;
     for (int i = 0; i < t->followers_n; i++) {
         struct follower *f = &t->followers[i];
-        if (f->acked >= f->owed)
+        if (f->acked >= f->owed || (f->owed == OWES_CONNECTION && connection_of(r, f->id)))
             f->owed = 0;
-        if (!f->owed && f->acked < needed) {
-            f->owed = needed;
+        if (!f->owed && (f->acked < needed || (f->acked >= 0 && !connection_of(r, f->id)))) {
+            f->owed = f->acked < needed ? needed : OWES_CONNECTION;
             f->owed_since = r->env.now;
         }
     }
@@ -426,7 +430,10 @@ msec_t term_sync_at(const struct repl *r)
 {
     if (sync_is_premature(r))
         return REPL_NEVER;
-    return may_found(r) && !r->strong.founding_open ? r->started_at + FOUNDING_MS : 0;
+    if (!term_may_found(r) || r->strong.founding_open)
+        return 0;
+    /* Until a replica connects, this node may be unreachable for the others too. A cluster node does not need them. */
+    return (r->strong.first_replica_at && !r->env.node_id.n ? r->strong.first_replica_at : r->started_at) + FOUNDING_MS;
 }
 
 static bool is_stuck(const struct repl *r)
@@ -480,12 +487,15 @@ static bool propose_joins(const struct repl *r, struct membership *m)
     return m->n > before;
 }
 
-static bool propose_full(struct membership *m)
+/* A member may have failed while its membership waited for the commit. Once it is full, dropping it takes witnesses. */
+static bool propose_full(const struct repl *r, struct membership *m)
 {
-    bool changed = membership_count_full(m) < m->n;
-    for (int i = 0; i < m->n; i++)
-        m->members[i].full = true;
-    return changed;
+    int before = membership_count_full(m);
+    for (int i = 0; i < m->n && before < m->n; i++) {
+        const struct replica *p = connection_of(r, m->members[i].id);
+        m->members[i].full |= p && r->env.now - p->ack_at < strong_timeout(r) / 2;
+    }
+    return membership_count_full(m) > before;
 }
 
 /* A pause usually precedes a handover, in which one more change would cost this node a full sync. */
@@ -499,6 +509,20 @@ static bool propose_witness(struct repl *r, struct membership *m)
         return true;
     t->review_at = hands_over ? 0 : r->env.now + SECOND_MS;
     return false;
+}
+
+static bool propose_timeout(const struct repl *r, struct membership *m)
+{
+    const struct strong_term *t = &r->strong.term;
+    if (m->timeout_ms == strong_configured_timeout(r) || r->env.paused)
+        return false;
+    for (int i = 0; i < t->followers_n; i++) {
+        const struct replica *p = connection_of(r, t->followers[i].id);
+        if (!p || !p->strong.changes_timeout || is_late(r, &t->followers[i]))
+            return false;
+    }
+    m->timeout_ms = strong_configured_timeout(r);
+    return true;
 }
 
 static void put_first(struct membership *m, uint64_t id)
@@ -518,7 +542,8 @@ static void propose(struct repl *r)
     *m = s->membership;
     bool drops = propose_drops(r, m);
     bool joins = !term_is_deposed(r) && propose_joins(r, m);
-    if (!drops && !joins && t->announced && !(is_settled(r) && (propose_full(m) || propose_witness(r, m))))
+    if (!drops && !joins && t->announced &&
+        !(is_settled(r) && (propose_full(r, m) || propose_witness(r, m) || propose_timeout(r, m))))
         return;
     put_first(m, s->id);
     m->number = (t->number_needed > m->number ? t->number_needed : m->number) + 1;
@@ -606,7 +631,11 @@ void term_saved(struct repl *r, bool ok)
     report_joins(r);
     if (t->proposal.witnesses_n != s->membership.witnesses_n)
         forget_votes(r);
-    s->membership = t->proposal;
+    if (t->proposal.timeout_ms != s->membership.timeout_ms) {
+        repl_trace(r, REPL_NOTICE, STRONG_SAYS "the timeout is now %lld ms.", (long long)t->proposal.timeout_ms);
+        t->eager = LEASE_HEARTBEATS;
+    }
+    strong_set_membership(r, &t->proposal);
     list_followers(r, true);
     update_contested(r);
     strong_set_record(r, buf_bytes(&s->record_proposed));
@@ -641,11 +670,13 @@ static void hear_retired(struct repl *r, struct bytes text)
         f->disowned_us = true;
 }
 
-static void refuse_to_found(struct repl *r, uint64_t shard, uint64_t number)
+void term_veto(struct repl *r, uint64_t shard, uint64_t number)
 {
     struct strong *s = &r->strong;
+    if (!s->on || s->membership.shard)
+        return;
     if (!s->shard_seen)
-        repl_trace(r, REPL_WARNING, STRONG_SAYS "a replica belongs to a shard that this master has no record of.");
+        repl_trace(r, REPL_WARNING, STRONG_SAYS "shard %" PRIx64 " exists, but this node has no record of it.", shard);
     if (s->founding_open)
         return;
     s->number_seen = shard == s->shard_seen && s->number_seen > number ? s->number_seen : number;
@@ -653,7 +684,23 @@ static void refuse_to_found(struct repl *r, uint64_t shard, uint64_t number)
     replica_drop_all(r, "this master may lack the data of its shard");
 }
 
-/* <shard>:<incarnation>:<membership number>:<restarted>:<abandoned incarnation>:<retirement> */
+static void note_rival(struct repl *r, uint64_t shard)
+{
+    struct strong *s = &r->strong;
+    if (!s->rival_at || r->env.now - s->rival_at >= STRONG_REFUSED_MS)
+        repl_trace(r, REPL_WARNING, STRONG_SAYS "a replica is a member of another shard (%" PRIx64 ") and keeps its "
+                   "data. It may have acknowledged writes that this master lacks. See DOCTOR.", shard);
+    s->rival_at = r->env.now;
+}
+
+static bool changes_timeout(struct bytes retired)
+{
+    for (int field = 0; field < 3; field++)
+        (void)field_take(&retired, ':');
+    return bytes_is(field_take(&retired, ':'), "1");
+}
+
+/* <shard>:<incarnation>:<membership number>:<restarted>:<abandoned incarnation>:<retirement>:<changes timeout> */
 void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
 {
     struct strong *s = &r->strong;
@@ -663,12 +710,17 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
         !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX / 2, &number) || !field_take_number(&word, 0, 1, &restarted))
         return;
     p->strong = (struct strong_peer){ .enabled = true, .has_shard = shard != 0, .id = id };
+    p->strong.changes_timeout = changes_timeout(word);
+    if (!s->first_replica_at)
+        s->first_replica_at = r->env.now;
     if (retirement_tells(&s->relayed, id)) /* before its own retirement, however old, replaces that one */
         p->strong.relayed = s->relayed.id;
     if (!s->on && id)
         s->refused_at = r->env.now;
-    if (s->on && !r->replica && shard && !s->membership.shard)
-        refuse_to_found(r, shard, (uint64_t)number);
+    if (!r->replica && shard)
+        term_veto(r, shard, (uint64_t)number);
+    if (s->term.active && id && shard != s->membership.shard)
+        note_rival(r, shard);
     hear_retired(r, word);
     if (!s->term.active || shard != s->membership.shard)
         return;
@@ -711,6 +763,8 @@ static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t 
     if (!p->strong.acked)
         r->strong.term.eager = LEASE_HEARTBEATS;
     p->strong.acked = true;
+    if (f->acked >= 0 && f->acked < r->quiet_from && offset > f->acked && !is_late(r, f))
+        f->owed_since = r->env.now; /* It is still applying writes, and the fence slows the writers to its pace. */
     f->acked = offset > f->acked ? offset : f->acked;
     advance_commit(r);
 }

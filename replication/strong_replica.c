@@ -2,6 +2,7 @@
  * The rules are those of docs/protocols/strong.md. */
 #include <inttypes.h>
 
+#include "common/restart.h"
 #include "replication/inner.h"
 
 #define BACKOFF_MAX  3     /* a replica that is dropped again and again waits up to 2^3 timeouts before it joins */
@@ -47,7 +48,7 @@ struct bytes member_handshake(struct repl *r)
     const struct strong *s = &r->strong;
     if (!s->on)
         return BYTES("");
-    return arena_printf(&r->arena, STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%d:%s",
+    return arena_printf(&r->arena, STRONG_LINE_PREFIX "%" PRIx64 ":%" PRIx64 ":%" PRIu64 ":%d:%s:1",
                         s->membership.shard, s->id, s->membership.number, s->restarted, retired_text(r).p);
 }
 
@@ -58,6 +59,7 @@ void member_heard_answer(struct repl *r, struct bytes rest)
     struct bytes word = take_word(&rest);
     uint64_t shard, id, retired;
     int64_t number, offset, stalled;
+    s->veto.pending = false;
     if (!field_skip(&word, STRONG_LINE_PREFIX) || !field_take_id(&word, &shard) || !field_take_id(&word, &id) ||
         !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX, &number) ||
         !field_take_number(&word, 0, OFFSET_MAX, &offset) || !field_take_id(&word, &retired)) {
@@ -76,6 +78,31 @@ void member_heard_answer(struct repl *r, struct bytes rest)
     if (s->id && membership_find(&s->membership, id) && field_take_number(&word, 0, 1, &stalled))
         s->author_stalled = stalled;
     (void)strong_heard_committed(r, take_word(&rest));
+}
+
+/* A master founds a shard only with a replica, so it is enough that a Sentinel reaches either of them. */
+void member_relay_veto(struct repl *r, uint64_t shard, uint64_t number)
+{
+    struct strong *s = &r->strong;
+    if (!s->on || s->membership.shard || repl_link_up(r))
+        return;
+    if (shard != s->veto.shard)
+        repl_trace(r, REPL_NOTICE, STRONG_SAYS "Sentinel reports that shard %" PRIx64 " exists.", shard);
+    if (shard != s->veto.shard && r->link.peer && !s->link.shard) { /* The handshake has to be repeated. */
+        repl_link_close(r);
+        r->link.retry_at = r->env.now;
+    }
+    s->veto.shard = shard;
+    s->veto.number = number;
+    s->veto.pending = !s->link.shard;
+}
+
+struct bytes member_veto_word(struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (!s->on || !s->veto.pending || s->membership.shard)
+        return BYTES("");
+    return arena_printf(&r->arena, RESTART_SHARD "%" PRIx64 ":%" PRIu64, s->veto.shard, s->veto.number);
 }
 
 static const char out_of_date[] =
@@ -184,7 +211,7 @@ static void apply_membership(struct repl *r, struct bytes text)
     }
     if (s->id && m.shard == s->membership.shard && m.number < s->membership.number)
         return; /* after a restart, the stream may resume before the membership in strong.conf */
-    s->membership = m;
+    strong_set_membership(r, &m);
     s->membership_end = history_offset(r);
     s->restarted = false;
     s->store.damage[0] = 0;
@@ -204,7 +231,7 @@ static void apply_commit(struct repl *r, struct bytes text)
     struct strong *s = &r->strong;
     int64_t commit;
     if (s->id && field_take_number(&text, 0, history_offset(r), &commit) && commit > s->commit)
-        s->commit = commit;
+        strong_commit(r, commit);
 }
 
 /* The third heartbeat proves that all members have acknowledged the second, which was appended after we applied the
@@ -337,7 +364,7 @@ void member_settle(struct repl *r)
         s->commit = history_offset(r);
     bool pair = s->membership.n == 2 && s->link.id != s->id && membership_find(&s->membership, s->link.id);
     if (pair && may_acknowledge(r) && repl_link_up(r))
-        s->commit = history_offset(r);
+        strong_commit(r, history_offset(r));
     if (must_tell_retired(r)) /* a process that shuts down has no later step */
         link_ack(r);
 }

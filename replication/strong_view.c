@@ -3,8 +3,6 @@
 
 #include "replication/inner.h"
 
-#define REFUSED_MS 3000 /* a member that refuses its master tries again at least once a second */
-
 enum strong_state repl_strong_state(const struct repl *r)
 {
     const struct strong *s = &r->strong;
@@ -16,7 +14,7 @@ enum strong_state repl_strong_state(const struct repl *r)
         return s->candidate ? STRONG_CANDIDATE : strong_is_full(r) ? STRONG_MEMBER : STRONG_JOINING;
     if (s->id)
         return term_is_deposed(r) ? STRONG_DEPOSED : STRONG_MASTER;
-    return s->membership.shard || s->shard_seen || s->store.damage[0] ? STRONG_VOID : STRONG_FOUNDING;
+    return term_may_found(r) ? STRONG_FOUNDING : STRONG_VOID;
 }
 
 const char *strong_state_name(enum strong_state state)
@@ -50,10 +48,14 @@ static const char *save_failure(struct repl *r)
 static const char *void_reason(struct repl *r)
 {
     struct strong *s = &r->strong;
-    (void)snprintf(s->text, sizeof(s->text), STRONG_SAYS "this master may lack acknowledged writes, because it %s. "
+    const char *missing = r->config.strong_never_founds ? "has no strong.conf, and strong-bootstrap is off"
+                                                        : "has no strong.conf although its shard already exists";
+    (void)snprintf(s->text, sizeof(s->text),
+                   STRONG_SAYS
+                   "this master may lack acknowledged writes, because it %s. "
                    "Promote a member of the shard. If none is left, back up each node and run REPLICATION FORCE on "
                    "the one with the newest data to accept a possible loss",
-                   s->why_retired ? s->why_retired : "has no strong.conf although its replicas belong to a shard");
+                   s->why_retired ? s->why_retired : missing);
     return s->text;
 }
 
@@ -68,7 +70,7 @@ static const char *master_refusal(struct repl *r)
     if (strong_has_stalled(r))
         return STRONG_SAYS "a member does not answer, and no majority of the witnesses has allowed this master to "
                            "continue without it. Restore the network or restart the missing nodes. If they are gone "
-                           "for good, run REPLICATION FORCE";
+                           "for good, run REPLICATION FORCE to accept a possible loss";
     return NULL;
 }
 
@@ -170,6 +172,16 @@ bool repl_strong_committed(const struct repl *r, int64_t offset)
     return s->term.active && !s->refusal && offset <= (alone ? history_offset(r) : s->commit);
 }
 
+bool repl_may_hide_expired(const struct repl *r)
+{
+    return !r->strong.on;
+}
+
+msec_t repl_strong_current_at(const struct repl *r)
+{
+    return r->strong.lease_until - strong_timeout(r);
+}
+
 /* ---- other queries ---- */
 
 struct strong_record repl_strong_record(const struct repl *r)
@@ -178,6 +190,8 @@ struct strong_record repl_strong_record(const struct repl *r)
     return (struct strong_record){
         .text = buf_bytes(&s->record),
         .version = s->record_version,
+        .shard = s->membership.shard ? s->membership.shard : s->shard_seen,
+        .number = s->membership.shard ? s->membership.number : s->number_seen,
         .committed = s->term.announced && !s->refusal && s->commit >= s->term.membership_end,
         .has_committed = s->term.has_committed,
         .foreign_master = s->master_of_other_shard,
@@ -235,7 +249,8 @@ void repl_strong_view(const struct repl *r, msec_t now, struct strong_view *ret_
         .witnesses_heard = witnesses_usable(r, master, true, now),
         .can_fail_over = 2 * witnesses_usable(r, 0, true, now) > m->witnesses_n,
         .master_is_strong = r->replica && s->master_is_strong,
-        .refused_by_member = !s->on && !r->replica && s->refused_at && now - s->refused_at < REFUSED_MS,
+        .refused_by_member = !s->on && !r->replica && s->refused_at && now - s->refused_at < STRONG_REFUSED_MS,
+        .rival_shard = s->term.active && s->rival_at && now - s->rival_at < STRONG_REFUSED_MS,
         .timeout_ms = strong_timeout(r),
         .commit = fence.commit,
         .lease_ms = fence.lease_until > now ? sooner(fence.lease_until - now, strong_timeout(r)) : 0,

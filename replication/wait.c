@@ -2,7 +2,7 @@
  * their numbers, by offset, by id and by deadline. */
 #include "replication/inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 void wait_init(struct waits *w)
 {

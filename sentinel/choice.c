@@ -62,6 +62,16 @@ static bool is_eligible(const struct sentinel *s, const struct replica *r)
            allowed && now - r->i.info_at <= info_max && recent;
 }
 
+/* A server that is loading may turn out to have newer files than a replica that has restarted too. */
+static bool awaits_load(const struct replica *r)
+{
+    const struct master *m = r->i.master;
+    bool loading = m->i.loading && link_ok(m->i.link);
+    EACH_INSTANCE(&m->replicas, i)
+        loading |= i->loading && !i->down && !replica_of(i)->stranger;
+    return r->i.loading || (loading && has_restarted(r) && r->i.strong == STRONG_ROLE_OFF);
+}
+
 static bool has_masters_id(const struct replica *r)
 {
     return strcmp(r->i.history.id, r->i.master->i.history.id) == 0;
@@ -71,6 +81,8 @@ static bool is_better(const struct replica *a, const struct replica *b)
 {
     if (a->i.failed_at != b->i.failed_at)
         return a->i.failed_at < b->i.failed_at; /* only the witnesses know which member can win, so each is tried */
+    if (restart_was_in_sync(a) != restart_was_in_sync(b))
+        return restart_was_in_sync(a);
     bool take_turns = a->i.master->i.deposed && link_ok(a->i.master->i.link);
     if (take_turns && a->i.membership != b->i.membership)
         return a->i.membership < b->i.membership; /* each promotion raises the number */
@@ -114,7 +126,7 @@ struct replica *choice_best(const struct sentinel *s, struct master *m, msec_t h
     EACH_INSTANCE(&m->replicas, i) {
         struct replica *r = replica_of(i);
         if (is_eligible(s, r) && i->info_at >= heard_since && (!lacks_data(r) || may_lose_data(s, m)) &&
-            (!best || is_better(r, best)))
+            !awaits_load(r) && (!best || is_better(r, best)))
             best = r;
     }
     return best;

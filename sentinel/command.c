@@ -228,6 +228,7 @@ static void remove_master(struct request *r)
     if (!m)
         return;
     tell(r->s, SENTINEL_WARNING, "-monitor", &m->i, NULL);
+    strong_forget_shard(r->s, m);
     instance_free(r->s, &m->i);
     save_or_refuse(r->s);
     resp_ok(r->w);

@@ -144,13 +144,14 @@ static bool awaits_answers(const struct sentinel *s, struct master *m)
     return false;
 }
 
-/* The master handed over to a replica that died before any Sentinel saw it promoted, or the two follow each other. No
- * replica can take over, but the master still has the data. Only the leader may do this: another Sentinel may have
- * demoted it on purpose. */
+/* The master handed over to a replica that died before any Sentinel saw it promoted, the two follow each other, or the
+ * master has restarted as the replica of a server with unrelated data. No replica can take over, but the master still
+ * has the data. Only the leader may do this: another Sentinel may have demoted it on purpose. */
 static void reinstate(struct sentinel *s, struct master *m)
 {
-    const struct instance *followed = followed_by_master(m);
-    if (!followed || !(followed->down || followed->role == REPLICA) || !send_replicaof(s, &m->i, NULL))
+    struct instance *followed = followed_by_master(m);
+    if (!followed || !(followed->down || followed->role == REPLICA || replica_of(followed)->stranger) ||
+        !send_replicaof(s, &m->i, NULL))
         return;
     note(s, SENTINEL_WARNING, "Master '%s' follows %s, which cannot serve. Making it a master again.", m->i.name,
          followed->name);
@@ -302,7 +303,7 @@ static void wait_promotion(struct sentinel *s, struct master *m)
 /* The old master may be back, or was silent only: what clients go on to write there would be lost. */
 static void demote(struct sentinel *s, struct master *m)
 {
-    if (!m->demoted && link_ok(m->i.link))
+    if (!m->demoted && link_ok(m->i.link) && !m->i.loading)
         m->demoted = send_replicaof(s, &m->i, &m->promoted->i.at);
 }
 
@@ -341,7 +342,7 @@ static bool needs_reconf(const struct replica *r)
 {
     const struct instance *i = &r->i;
     return r != i->master->promoted && r->reconf == RECONF_NONE && !r->stranger && link_ok(i->link) &&
-           i->info_at >= i->link->commands.since;
+           i->info_at >= i->link->commands.since && !i->loading;
 }
 
 /* At most parallel-syncs at a time: those that copy the new master's data do not serve. In strong mode, a replica
@@ -368,14 +369,15 @@ static void reconfigure_next(struct sentinel *s, struct master *m)
 
 static void reconfigure(struct sentinel *s, struct master *m)
 {
-    if (m->promoted->i.down)
+    bool late = s->env.now - m->state_since > m->failover_timeout;
+    if (m->promoted->i.down && !late) /* After that, this Sentinel is needed to replace it. */
         return;
-    demote(s, m);
+    if (!m->promoted->i.down)
+        demote(s, m);
     int missing = 0;
     EACH_INSTANCE(&m->replicas, i)
         missing += i != &m->promoted->i && replica_of(i)->reconf != RECONF_DONE && !i->down &&
-                   !replica_of(i)->stranger;
-    bool late = s->env.now - m->state_since > m->failover_timeout;
+                   !replica_of(i)->stranger && !i->loading;
     if (missing && !late) {
         reconfigure_next(s, m);
         return;

@@ -54,6 +54,7 @@ struct link {
     msec_t good_at;          /* last answer that says: it serves */
     msec_t answered_at;      /* last answer of any kind to a PING */
     msec_t heard_at;         /* anything in the hello channel */
+    msec_t lost_at;          /* a master first closed or refused the connection since it last served; 0: never */
     bool hears_shutdown;     /* the hello connection has also asked for SENTINEL_SHUTDOWN */
 };
 
@@ -108,6 +109,10 @@ struct instance {
     msec_t started_at; /* of its process */
     struct lineage_info history;
     bool has_aof, failing_over, is_ouro;
+    bool loading;       /* it is reading its files, and the other fields still describe its previous process */
+    msec_t loading_at;  /* when it last said so */
+    msec_t held_at;     /* our last RESTART_HOLD to it */
+    uint64_t shard;     /* strong mode: its ID; 0: none */
     enum strong_role strong;
     bool deposed;       /* strong mode: it is a master that has its data, but cannot commit */
     int64_t membership; /* strong mode: the number of the newest membership that it knows */
@@ -125,6 +130,9 @@ struct replica {
     bool stranger;       /* another server has its address (membership.c) */
     bool unidentified;   /* it was replaced as the master before we had ever seen its INFO */
     msec_t master_until; /* when it was replaced as the master; 0: we have not seen that */
+    msec_t superseded_until; /* it was replaced while it restarted, so until then its role as a master is outdated */
+    msec_t listed_at;    /* when the master's INFO last listed it */
+    msec_t current_at;   /* it has all that its master had written by then; 0: unknown */
     int priority;
     bool announced;
     int64_t offset;
@@ -149,6 +157,15 @@ struct renamed {
     char *from, *to;
 };
 
+/* A restart of the master whose outcome is still open (restart.c). */
+struct restart {
+    msec_t seen_at;   /* the first INFO of the new process; 0: there is no such restart */
+    msec_t died_at;   /* the end of the previous process */
+    msec_t loaded_at; /* 0 while it is loading */
+    bool empty;       /* it has started without data */
+    bool had_keys;    /* before the restart, or that is unknown */
+};
+
 struct master {
     struct instance i;
     struct list replicas, peers;
@@ -163,6 +180,7 @@ struct master {
     msec_t reboot_since; /* another run id came up; 0: no */
     uint64_t known[KNOWN_MAX]; /* a ring of the IDs that members of the group have had (membership.c) */
     unsigned known_n;
+    struct restart restart;
 
     char leader[SENTINEL_ID_LEN + 1]; /* whom we voted for */
     uint64_t leader_epoch;
@@ -281,6 +299,7 @@ const struct address *master_address(const struct master *);
 struct link *link_new(void);
 void link_unref(struct sentinel *, struct link *);
 bool link_ok(const struct link *);
+bool link_has_room(const struct link *, unsigned requests); /* ask_instance would send that many */
 void link_share(struct sentinel *, struct peer *); /* with the same Sentinel's instance for another master */
 void link_drop_commands(struct sentinel *, struct link *); /* the connection ends; it is made anew */
 void link_log_in_again(struct sentinel *, struct link *);  /* at the next tick, with the credentials of then */
@@ -313,8 +332,18 @@ bool send_new_role(struct sentinel *, struct instance *);
 /* The sane way to another master, with the same. False: not sent. */
 bool send_replicaof(struct sentinel *, struct instance *, const struct address *master /* NULL: no one */);
 
+/* ---- restart.c ---- */
+void restart_on_info(struct sentinel *, struct instance *, bool new_process, const struct lineage_info *before);
+void restart_replaced(const struct sentinel *, struct replica *); /* sets superseded_until */
+bool restart_was_in_sync(const struct replica *);                 /* with a master that is loading now */
+bool restart_needs_failover(const struct sentinel *, struct master *);
+void restart_tick(struct sentinel *, struct master *);
+
 /* ---- strong.c ---- */
 void strong_take_state(struct instance *, struct bytes strong_state); /* from INFO */
+void strong_on_info(struct sentinel *, struct instance *);            /* remembers the shard, or vetoes another one */
+bool strong_is_of_shard(const struct sentinel *, const struct instance *); /* the one that this Sentinel remembers */
+void strong_forget_shard(struct sentinel *, const struct master *);
 void strong_revive_shard(struct sentinel *, struct master *);         /* if no replica can be promoted */
 void strong_announce(struct sentinel *, struct instance *); /* the witness ID, if the instance is in strong mode */
 void strong_on_line(struct sentinel *, struct instance *, const struct witness_line *); /* from its hello channel */

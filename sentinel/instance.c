@@ -1,7 +1,7 @@
 /* Masters, their replicas, and the other Sentinels that watch them. */
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "sentinel/inner.h"
 
@@ -244,7 +244,8 @@ void master_reset(struct sentinel *s, struct master *m, bool keep_peers)
     m->i.role = MASTER;
     m->i.strong = STRONG_ROLE_OFF;
     m->i.failed_at = 0;
-    m->i.killed_script = m->forced = false;
+    m->i.killed_script = m->i.loading = m->forced = false;
+    m->restart = (struct restart){ 0 };
     m->state = FAILOVER_NONE;
     m->state_since = m->failover_at = 0;
     m->promoted = NULL;
@@ -265,6 +266,7 @@ void master_switch(struct sentinel *s, struct master *m, const struct address *t
             others[n++] = (struct other){ i->at, replica_of(i)->master_until, replica_of(i)->unidentified };
     if (!same_address(&before, &now))
         others[n++] = (struct other){ before, s->env.now, !m->i.info_at };
+    bool restarting = m->restart.seen_at != 0;
     master_reset(s, m, true);
     m->i.at = now;
     for (int i = 0; i < n; i++) {
@@ -273,6 +275,8 @@ void master_switch(struct sentinel *s, struct master *m, const struct address *t
             continue;
         r->master_until = others[i].master_until;
         r->unidentified = others[i].unidentified;
+        if (restarting && same_address(&r->i.at, &before))
+            restart_replaced(s, r);
     }
     mem_free(others);
     save(s);

@@ -32,7 +32,7 @@ static bool looks_down(const struct sentinel *s, struct instance *i)
         return true;
     if (i->kind != MASTER)
         return false;
-    if (i->role == MASTER && i->strong == STRONG_ROLE_UNFIT)
+    if ((i->role == MASTER && i->strong == STRONG_ROLE_UNFIT) || restart_needs_failover(s, m))
         return true;
     /* The delay lets the result of another Sentinel's failover arrive. In strong mode, haste cannot lose data. */
     msec_t delay = 2 * (i->strong == STRONG_ROLE_OFF ? s->periods.info : s->periods.publish);

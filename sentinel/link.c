@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/resp/read.h"
 #include "sentinel/inner.h"
@@ -183,10 +183,15 @@ static int gather(struct bytes *argv, const char *word, va_list ap)
     return n;
 }
 
+bool link_has_room(const struct link *l, unsigned requests)
+{
+    return link_ok(l) && l->waiting_n + requests <= (unsigned)(WAITING_MAX * l->refs);
+}
+
 bool ask_instance(struct sentinel *s, struct instance *i, enum reply_kind kind, const char *word, ...)
 {
     struct link *l = i->link;
-    if (!link_ok(l) || l->waiting_n >= (unsigned)(WAITING_MAX * l->refs))
+    if (!link_has_room(l, 1))
         return false;
     struct bytes argv[WORDS_MAX];
     va_list ap;
@@ -241,10 +246,16 @@ static bool channel_open(struct sentinel *s, struct instance *i, struct channel 
     return true;
 }
 
+/* A master that restarts without its data serves clients until a Sentinel reaches it (restart.c). */
+static msec_t reconnect_period(const struct sentinel *s, const struct instance *i)
+{
+    return i->kind == MASTER && i->is_ouro ? s->periods.ping / 10 : s->periods.ping;
+}
+
 static void connect_missing(struct sentinel *s, struct instance *i)
 {
     struct link *l = i->link;
-    if (i->at.port == 0 || s->env.now - l->tried_at < s->periods.ping)
+    if (i->at.port == 0 || s->env.now - l->tried_at < reconnect_period(s, i))
         return;
     l->tried_at = s->env.now;
     if (!l->commands.conn) {
@@ -253,6 +264,8 @@ static void connect_missing(struct sentinel *s, struct instance *i)
             return;
         introduce(s, i, &l->commands, "cmd");
         (void)ask_instance(s, i, REPLY_PING, "PING", NULL);
+        if (i->is_ouro)
+            ask_info(s, i); /* It may have restarted. */
         l->pinged_at = s->env.now;
         if (!l->unanswered_since)
             l->unanswered_since = s->env.now;
@@ -363,8 +376,10 @@ void link_lost(struct sentinel *s, sentinel_conn_id conn, int err)
     if (i)
         tell(s, SENTINEL_DEBUG, c == &l->commands ? "-cmd-link-reconnection" : "-pubsub-link-reconnection", i, "#%s",
              strerror(err));
-    if (c == &l->commands)
+    if (c == &l->commands) {
         l->waiting_n = 0;
+        l->lost_at = l->lost_at ? l->lost_at : s->env.now;
+    }
     channel_end(s, c);
 }
 

@@ -70,7 +70,7 @@ static bool is_stranger(const struct sentinel *s, const struct replica *r)
 {
     const struct instance *i = &r->i;
     if (!i->history.has_keys || !i->history.id[0] || !i->master->known_n || may_have_lost_its_ids(i) ||
-        r->unidentified || served_the_group(s, r) || was_forced(i))
+        r->unidentified || served_the_group(s, r) || was_forced(i) || strong_is_of_shard(s, i))
         return false;
     uint64_t marks[MARKS];
     for (int k = marks_of(i, marks); k-- > 0;)

@@ -1,7 +1,7 @@
 /* What can be set of a master: by lines of the file, and by SENTINEL SET. */
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "sentinel/inner.h"
 

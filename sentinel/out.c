@@ -2,7 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "sentinel/inner.h"
 
 struct sentinel_action *add_action(struct sentinel *s, enum sentinel_action_kind kind)

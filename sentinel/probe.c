@@ -1,7 +1,9 @@
 /* What an instance is asked regularly, and what its INFO makes of it. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/num.h"
+#include "common/restart.h"
 #include "sentinel/inner.h"
 
 /* ---- asking ---- */
@@ -27,6 +29,18 @@ void ask_info(struct sentinel *s, struct instance *i)
         i->info_asked_at = s->env.now;
 }
 
+static bool info_is_urgent(const struct sentinel *s, const struct instance *i)
+{
+    enum { RESTART_MS = 125 };
+    const struct master *m = i->master;
+    if (i->kind == SENTINEL || i->link->waiting_n)
+        return false;
+    bool restarts = i->loading || (m->restart.seen_at && (m->i.loading || s->env.now - m->i.held_at < s->periods.ping));
+    bool outdated = i->info_asked_at < m->restart.seen_at && i->kind == REPLICA;
+    return outdated || (restarts && s->env.now - i->info_asked_at >= RESTART_MS) ||
+           (i->kind == REPLICA && failover_is_urgent(s, m));
+}
+
 void probe_instance(struct sentinel *s, struct instance *i)
 {
     struct link *l = i->link;
@@ -37,7 +51,7 @@ void probe_instance(struct sentinel *s, struct instance *i)
     if (i->kind != SENTINEL && (!i->info_at || now - i->info_at > info_period(s, i)) &&
         (!i->info_asked_at || now - i->info_asked_at >= ping))
         ask_info(s, i);
-    else if (i->kind == REPLICA && failover_is_urgent(s, i->master) && l->waiting_n == 0)
+    else if (info_is_urgent(s, i))
         ask_info(s, i);
     if (now - l->answered_at > ping && now - l->pinged_at > ping / 2 && ask_instance(s, i, REPLY_PING, "PING", NULL)) {
         l->pinged_at = now;
@@ -73,6 +87,13 @@ void on_ping(struct sentinel *s, struct instance *i, struct bytes answer, bool i
     l->answered_at = s->env.now;
 }
 
+/* Without its EXEC, the server would answer every later PING with QUEUED, and would count as down forever. */
+static bool begin_transaction(struct sentinel *s, struct instance *i)
+{
+    enum { REQUESTS_MAX = 8 };
+    return link_has_room(i->link, REQUESTS_MAX) && ask_instance(s, i, REPLY_IGNORED, "MULTI", NULL);
+}
+
 static bool ask_for_new_role(struct sentinel *s, struct instance *i)
 {
     return ask_instance(s, i, REPLY_IGNORED, "CONFIG", "REWRITE", NULL) &&
@@ -83,7 +104,7 @@ static bool ask_for_new_role(struct sentinel *s, struct instance *i)
 
 bool send_new_role(struct sentinel *s, struct instance *i)
 {
-    return ask_instance(s, i, REPLY_IGNORED, "MULTI", NULL) && ask_for_new_role(s, i);
+    return begin_transaction(s, i) && ask_for_new_role(s, i);
 }
 
 bool send_replicaof(struct sentinel *s, struct instance *i, const struct address *master)
@@ -94,7 +115,7 @@ bool send_replicaof(struct sentinel *s, struct instance *i, const struct address
         return false;
     if (i->failing_over) /* it refuses SLAVEOF until then, and the Sentinel that began the handover may be gone */
         (void)ask_instance(s, i, REPLY_IGNORED, "FAILOVER", "ABORT", NULL);
-    return ask_instance(s, i, REPLY_IGNORED, "MULTI", NULL) &&
+    return begin_transaction(s, i) &&
            ask_instance(s, i, REPLY_IGNORED, "SLAVEOF", master ? shown_host(s, master) : "NO", master ? port : "ONE",
                         NULL) &&
            ask_for_new_role(s, i);
@@ -154,9 +175,13 @@ static void read_replica(struct sentinel *s, struct instance *i, struct bytes li
 {
     struct address a;
     struct bytes host = part(line, "ip=");
-    if (i->kind == MASTER && may_have_host(s, host) && address_set(&a, host, number(part(line, "port="))) && a.port &&
-        replica_new(s, master_of(i), &a))
+    if (i->kind != MASTER || !may_have_host(s, host) || !address_set(&a, host, number(part(line, "port="))) || !a.port)
+        return;
+    if (replica_new(s, master_of(i), &a))
         save(s);
+    struct instance *listed = instance_at(&master_of(i)->replicas, &a);
+    if (listed)
+        replica_of(listed)->listed_at = s->env.now;
 }
 
 static void read_master_host(struct sentinel *s, struct replica *r, struct bytes host)
@@ -189,6 +214,8 @@ static void read_of_replica(struct sentinel *s, struct replica *r, struct bytes 
         r->priority = (int)number(value);
     else if (bytes_is(name, "slave_repl_offset"))
         r->offset = number(value);
+    else if (bytes_is(name, "slave_lag_ms") && number(value) >= 0)
+        r->current_at = r->i.info_asked_at - number(value);
     else if (bytes_is(name, "replica_announced"))
         r->announced = number(value) != 0;
 }
@@ -223,6 +250,8 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->about->serves = number(value) != 0;
     else if (bytes_is(name, "strong_roster"))
         r->about->membership = number(value);
+    else if (bytes_is(name, "strong_shard"))
+        r->about->shard = strtoull(arena_printf(&s->arena, "%.*s", (int)value.n, value.p).p, NULL, 16);
     else if (bytes_is(name, "aof_enabled"))
         r->about->has_aof = number(value) != 0;
     else if (bytes_is(name, "master_failover_state"))
@@ -240,9 +269,10 @@ static struct report read_all(struct sentinel *s, struct instance *i, struct byt
     i->is_ouro = false;
     i->strong = STRONG_ROLE_OFF;
     i->membership = 0;
+    i->shard = 0;
     i->serves = false;
     if (i->kind == REPLICA)
-        replica_of(i)->link_down_ms = 0;
+        replica_of(i)->link_down_ms = replica_of(i)->current_at = 0;
     for (size_t at = 0; at < text.n;) {
         const char *end = memchr(text.p + at, '\n', text.n - at);
         size_t n = end ? (size_t)(end - (text.p + at)) : text.n - at;
@@ -344,7 +374,8 @@ static void put_right(struct sentinel *s, struct replica *r)
     bool idle = is_master && r->i.strong == STRONG_ROLE_UNFIT;
     /* A promotion that we have not heard of would have given it the newer membership. */
     bool outdated = is_master && r->i.strong == STRONG_ROLE_MASTER && m->i.serves && r->i.membership < m->i.membership;
-    bool at_once = is_deposed(r) || ((idle || outdated) && m->state == FAILOVER_NONE);
+    bool superseded = is_master && s->env.now < r->superseded_until;
+    bool at_once = is_deposed(r) || ((idle || outdated || superseded) && m->state == FAILOVER_NONE);
     /* A deposed master serves again when the member that won against it reports that it has lost its data. A member
      * can replace a void master without witnesses once it has contacted that master. */
     bool awaited = r->i.strong == STRONG_ROLE_UNFIT || (r->i.strong == STRONG_ROLE_MEMBER && !r->i.serves);
@@ -381,6 +412,22 @@ static void note_guard(const struct sentinel *s, struct replica *r, const struct
     /* Earlier releases do not say whether the loss is recent. */
     r->wants_failover = report->guard_failover.n ? bytes_is(report->guard_failover, "yes")
                                                  : r->guards_since - r->i.master->i.started_at <= RECENT_MS;
+    /* However long the replica took to load, a master that we have held since its restart has few writes to lose. */
+    const struct master *m = r->i.master;
+    r->wants_failover |= m->restart.seen_at && s->env.now - m->i.held_at < RESTART_HOLD_MS;
+}
+
+/* Until an Ouro server has loaded its files, it reports the role of a master and an empty history. */
+static void on_loading(struct sentinel *s, struct instance *i)
+{
+    read_run_id(s, i, info_value(i, "run_id:"));
+    i->is_ouro = true;
+    i->serves = i->failing_over = false;
+    i->info_at = i->loading_at = s->env.now;
+    if (i->kind != REPLICA)
+        return;
+    replica_of(i)->link_ok = false;
+    replica_of(i)->guards_since = 0;
 }
 
 void on_info(struct sentinel *s, struct instance *i, struct bytes text)
@@ -388,7 +435,15 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     buf_clear(&i->info);
     (void)buf_append(&i->info, text);
     struct lineage_info before = i->history;
-    bool knows_witness = i->strong != STRONG_ROLE_OFF && i->info_at >= i->link->commands.since;
+    bool knows_witness = i->strong != STRONG_ROLE_OFF && i->info_at >= i->link->commands.since && !i->loading;
+    bool new_process = !bytes_is(info_value(i, "run_id:"), i->runid);
+    i->loading = bytes_is(info_value(i, "\nloading:"), "1") && bytes_is(info_value(i, "\nrole:"), "master") &&
+                 info_value(i, "\nouro_version:").n;
+    if (i->loading) {
+        on_loading(s, i);
+        restart_on_info(s, i, new_process, &before);
+        return;
+    }
     struct report report = read_all(s, i, text);
     if (!knows_witness && !i->failing_over) /* see probe_instance */
         strong_announce(s, i);
@@ -400,6 +455,8 @@ void on_info(struct sentinel *s, struct instance *i, struct bytes text)
     if (!report.loading)
         membership_update(s, i, i->kind == REPLICA && follows_master(s, replica_of(i)));
     i->info_at = s->env.now;
+    restart_on_info(s, i, new_process, &before);
+    strong_on_info(s, i);
     if (i->kind == MASTER && master_of(i)->says_leaving && report.leaving && !s->tilt_since)
         failover_for_shutdown(s, master_of(i));
     if (i->kind == MASTER && i->link->waiting_n == 0) /* otherwise this INFO may be older than the request */

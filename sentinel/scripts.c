@@ -3,7 +3,7 @@
  * signal; 2 and more means that they failed for good (redis.io/docs, Sentinel: notification-script). */
 #include <inttypes.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "sentinel/inner.h"
 
 enum { ARGS_MAX = 9, QUEUE_MAX = 256, RUNNING_MAX = 16, TRIES_MAX = 10 };

@@ -107,6 +107,7 @@ int sentinel_load(struct sentinel *, int n, const struct sentinel_line *, const 
 /* Says the lines that bring back the state: `emit` gets each as text, quoted where it must be. */
 void sentinel_lines(const struct sentinel *, void (*emit)(void *ctx, struct bytes line), void *ctx);
 const char *sentinel_id(const struct sentinel *); /* 40 hex digits */
+struct witness *sentinel_witness(struct sentinel *); /* for the driver to restore and save (common/witness.h) */
 
 /* ---- running ---- */
 /* Once, after sentinel_load: tells what is watched. */

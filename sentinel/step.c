@@ -1,7 +1,7 @@
 /* The way in: one event, one look at the time. */
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/text.h"
 #include "sentinel/inner.h"
 
@@ -119,6 +119,7 @@ static void decide(struct sentinel *s, struct master *m)
     }
     failover_go_on(s, m);
     ask_peers(s, m, false);
+    restart_tick(s, m);
     membership_expire(s, m);
 }
 

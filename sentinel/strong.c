@@ -2,6 +2,10 @@
  *
  * The messages travel on the hello channel, so they need no other connection or permission. A server consumes what a
  * Sentinel publishes to it, and gives its questions to its own subscribers, which are all of the Sentinels. */
+#include <inttypes.h>
+
+#include "common/crc64.h"
+#include "common/restart.h"
 #include "sentinel/inner.h"
 
 static enum strong_role role_of(struct bytes state)
@@ -76,8 +80,10 @@ static void publish(struct sentinel *s, struct instance *i, struct witness_line 
 
 void strong_announce(struct sentinel *s, struct instance *i)
 {
-    if (i->strong != STRONG_ROLE_OFF)
-        publish(s, i, witness_here(&s->witness));
+    if (i->strong == STRONG_ROLE_OFF)
+        return;
+    witness_use(&s->witness);
+    publish(s, i, witness_here(&s->witness));
 }
 
 /* The answer depends on no clock, so it is also given in TILT mode. */
@@ -86,4 +92,64 @@ void strong_on_line(struct sentinel *s, struct instance *i, const struct witness
     struct witness_line answer;
     if (line->witness == s->witness.id && witness_answer(&s->witness, line, &answer))
         publish(s, i, answer);
+}
+
+struct witness *sentinel_witness(struct sentinel *s)
+{
+    return &s->witness;
+}
+
+/* ---- the veto against a second founding ---- */
+
+/* A Sentinel whose configuration file was written from scratch has a new ID, and may monitor another deployment. */
+static uint64_t group_of(const struct sentinel *s, const struct master *m)
+{
+    return crc64(crc64(0, bytes_of_str(s->id)), bytes_of_str(m->i.name));
+}
+
+void strong_forget_shard(struct sentinel *s, const struct master *m)
+{
+    witness_remember(&s->witness, (struct witness_shard){ .group = group_of(s, m) });
+}
+
+bool strong_is_of_shard(const struct sentinel *s, const struct instance *i)
+{
+    return i->shard && i->shard == witness_recall(&s->witness, group_of(s, i->master)).id;
+}
+
+static bool was_turned_off(const struct master *m)
+{
+    EACH_INSTANCE(&m->replicas, i)
+        if (i->shard && !i->down)
+            return false;
+    return m->i.role == MASTER && m->i.strong == STRONG_ROLE_OFF;
+}
+
+static void send_veto(struct sentinel *s, struct instance *i)
+{
+    struct witness_shard known = witness_recall(&s->witness, group_of(s, i->master));
+    if (!known.id)
+        return;
+    struct bytes veto = arena_printf(&s->arena, RESTART_SHARD "%" PRIx64 ":%" PRIu64, known.id, known.number);
+    (void)ask_instance(s, i, REPLY_IGNORED, "PUBLISH", SENTINEL_HELLO, veto.p, NULL);
+}
+
+void strong_on_info(struct sentinel *s, struct instance *i)
+{
+    struct master *m = i->master;
+    struct witness_shard known = witness_recall(&s->witness, group_of(s, m));
+    struct witness_shard shown = { known.group, i->shard, (uint64_t)i->membership };
+    if (i->kind == REPLICA && replica_of(i)->stranger)
+        return;
+    if (known.id && i->strong != STRONG_ROLE_OFF && !i->shard) {
+        send_veto(s, i);
+    } else if (i->kind == MASTER && was_turned_off(m)) {
+        strong_forget_shard(s, m);
+    } else if (shown.id && (!known.id || (shown.id == known.id && shown.number >> 32 > known.number >> 32))) {
+        witness_remember(&s->witness, shown);
+    } else if (shown.id && shown.id != known.id && i->kind == MASTER && i->serves) {
+        note(s, SENTINEL_WARNING, "Master '%s' has founded a new shard in strong mode. Unless the mode was turned off "
+             "and on, it may lack acknowledged writes of shard %" PRIx64 ".", m->i.name, known.id);
+        witness_remember(&s->witness, shown);
+    }
 }

@@ -13,7 +13,7 @@
 
 #include <sys/types.h>
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/buf.h"
 #include "common/bytes.h"
 #include "common/clock.h"
@@ -104,6 +104,7 @@ struct io_stats {
     uint64_t read_events, write_events;
     uint64_t bytes_in, bytes_out;
     uint64_t accepted, accept_errors;
+    uint64_t fence_resets;             /* calls of io_fence_reset */
     size_t out_bytes;                  /* queued output over all connections */
     uint64_t reply_expands, reply_shrinks; /* own blocks of slow connections: made or enlarged; given back */
     size_t buffer_bytes;               /* memory of receive rings and output blocks */
@@ -116,6 +117,8 @@ size_t io_idle_output(const struct io *);
 /* ---- listeners ---- */
 /* addr: "127.0.0.1", "::1", "*" (all IPv4), "::*" (all IPv6). Sets SO_REUSEADDR, IPV6_V6ONLY. 0 or -errno. */
 int io_listen_tcp(struct io *, const char *addr, int port, int backlog, struct listener **ret_listener);
+/* The same with SO_REUSEPORT, so that the processes of one user can share the port. */
+int io_listen_shared(struct io *, const char *addr, int port, int backlog, struct listener **ret_listener);
 int io_listen_unix(struct io *, const char *path, unsigned perm /* 0 = leave */, int backlog, struct listener **ret_l);
 int listener_set_group(struct listener *, const char *name); /* of a Unix socket; -ENOENT: there is no such group */
 int listener_mark(struct listener *, uint32_t mark); /* SO_MARK, of its connections too; 0 or -errno */
@@ -147,7 +150,9 @@ const char *conn_why(const struct conn *); /* in `connected` and `closed`: why T
 bool conn_identity(const struct conn *, enum tls_field, int i, struct buf *ret_name);
 
 /* ---- connections ---- */
-/* Connects to the first of the addresses that answers: numbers with spaces between, no names (see io_lookup_begin).
+/* Connects to the first of the addresses that answers: IP addresses with spaces between, or one host name. A name is
+ * resolved in the background, and until `connected` only conn_nodelay has an effect on its socket. If it has no
+ * address, only `closed` follows, with EHOSTUNREACH.
  * `secure`: with TLS; -EPROTONOSUPPORT: io_use_tls gave nothing to do that with. 0: `connected` follows, in a later
  * turn, and after a failure `closed` too. What is written before it is up is sent then. -errno: nothing was begun. */
 int io_connect(struct io *, const char *addresses, int port, const char *source_addr, bool secure, void *owner,
@@ -162,6 +167,7 @@ void io_lookup_drop(struct io_lookup *); /* at any time; NULL is fine */
 #define CONN_BYTES 512 /* what a connection costs in the loop, for CLIENT LIST tot-mem */
 int conn_fd(const struct conn *);
 void conn_set_owner(struct conn *, void *owner); /* for conns from `opened` the return value does it */
+const struct conn_handler *conn_handler(const struct conn *);
 void conn_set_handler(struct conn *, const struct conn_handler *); /* must outlive the connection */
 /* "127.0.0.1:6379", "[::1]:6379" forms as CLIENT LIST prints; unix: "/path:0". NUL-terminated, lives with the conn. */
 const char *conn_peer_name(struct conn *);
@@ -203,13 +209,12 @@ void conn_out_peak_anew(struct conn *);
 /* Since the peer sent something or, where output waits, took some of it: in the midst of a long transfer nothing else
  * tells. A system call: for a connection that is about to be given up. */
 msec_t conn_silence(const struct conn *);
-void conn_hold_output(struct conn *, bool hold); /* nothing more is sent while held */
 void conn_send_first(struct conn *, bool first); /* replicas: handed to the kernel before the output of others */
 /* The owner does not wait for a small amount of output to leave, so a completed send need not end the loop's wait. */
 void conn_send_quietly(struct conn *, bool quietly);
 
-/* ---- the reply fence of strong mode (common/fence.h) ----
- * While it is on, the output of clients waits for the commit and the lease, and a client with too much held output is
+/* ---- the reply fence (common/fence.h), which is the only way to hold output ----
+ * In strong mode, the output of clients waits for the commit and the lease, and a client with too much held output is
  * not read. */
 void conn_set_client(struct conn *, bool is); /* only clients are fenced; one that ends with held output is closed */
 /* `state` is called once per iteration, after all other handlers. It must read the clock, and must not write. */
@@ -218,11 +223,18 @@ void io_fence_begin(struct io *, void (*state)(void *ctx, struct fence_state *re
  * other output are closed. Returns how many of them had output from earlier iterations. */
 uint64_t io_fence_reset(struct io *, const struct fence_state *last);
 void io_fence_end(struct io *); /* closes the connections that have fenced output */
+/* Holds the unsent output of all clients, and whatever follows it, as if the lease had expired. This also works while
+ * the fence is off. io_fence_resume lets that output continue, or without `send` closes its connections. */
+void io_fence_suspend(struct io *);
+void io_fence_resume(struct io *, bool send);
 /* The output written since conn_out_bytes was `from` reveals no data. Returns false if it has to wait nevertheless,
  * behind earlier output. */
 bool conn_exempt_output(struct conn *, size_t from);
 /* A request that may touch data gets no reply. It counts toward the limits on input as if its reply were held. */
 void conn_note_unanswered(struct conn *);
+/* Whether the owner should stop executing the input that it has, because the shard is far behind with its commits. If
+ * the connection is behind, the loop starts another iteration when that changes. */
+bool conn_awaits_commit(const struct conn *);
 struct io_fence_stats {
     uint64_t conns, bytes; /* with held output, and its size */
     uint64_t aborted;      /* connections that were closed with held output */
@@ -242,8 +254,9 @@ void io_dialogue_close(struct io_dialogue *); /* NULL is fine */
 
 /* Input flow. While paused no bytes are read (what is already in flight is still delivered). */
 void conn_pause_input(struct conn *, bool pause);
-/* From now on, one turn reads about 80 KB of it at most, so that a bulk transfer does not delay other clients. */
-void conn_pace_input(struct conn *);
+/* The owner has input that it has not executed yet. Meanwhile the connection is not read, and `closed` is postponed if
+ * the peer disconnects. Afterward, each iteration reads a limited amount for as long as the peer keeps sending. */
+void conn_set_behind(struct conn *, bool behind);
 /* Large values: the next n bytes of the stream go to dst (input already delivered is not meant: the node copied that).
  * Until all n have come or the conn closes, `input` is not called; dst must live that long. */
 void conn_recv_into(struct conn *, char *dst, size_t n);
@@ -316,7 +329,10 @@ int io_file_close(struct io_file *);
  * fails before removes it, and leaves the one that was there. */
 struct io_keep;
 struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char *to);
-int io_keep_result(struct io_keep *); /* -EINPROGRESS, 0 or -errno */
+/* Starts no thread: the caller may still write the file, and then calls io_keep_finish from any thread. */
+struct io_keep *io_keep_new(struct io_file *take, const char *from, const char *to);
+void io_keep_cancel(struct io_keep *); /* removes the file unless it has been renamed */
+int io_keep_result(struct io_keep *); /* -EINPROGRESS, 0, DURABLE_UNSURE or -errno */
 void io_keep_finish(struct io_keep *); /* now, blocking */
 void io_keep_drop(struct io_keep *);   /* frees; a file that was not renamed yet is removed. NULL is fine */
 /* Syncs the file, renames it, syncs the folder. Returns as io_replace_file. */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/num.h"
@@ -14,7 +14,7 @@
 #include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/drivers/sentinel.h"
+#include "server/drivers/sentinel/sentinel.h"
 #include "server/observe/info.h"
 #include "server/io.h"
 #include "server/clients/listeners.h"

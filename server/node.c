@@ -1,7 +1,7 @@
 /* The node: makes the parts, wires their hooks to each other, and frees them (see node.h; the files: node_inner.h). */
 #include "server/node_inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/hash.h"
 #include "common/log.h"
 #include "common/prng.h"
@@ -18,20 +18,23 @@
 #include "server/loop/process.h"
 #include "server/memory/defrag.h"
 #include "server/request/dispatch.h"
-#include "server/drivers/balance.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/sentinel.h"
-#include "server/drivers/slot_jobs.h"
-#include "server/drivers/strong.h"
-#include "server/drivers/ending.h"
+#include "server/drivers/balance/balance.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/sentinel/sentinel.h"
+#include "server/drivers/migration/migrations.h"
+#include "server/drivers/replication/strong.h"
+#include "server/drivers/shutdown/ending.h"
 #include "server/memory/eviction.h"
 #include "server/clients/guard.h"
+#include "server/gateway/classes/classes.h"
+#include "server/gateway/gateway.h"
+#include "server/gateway/program/program.h"
 #include "server/http/http.h"
 #include "server/base/latency.h"
 #include "server/clients/listeners.h"
 #include "server/disk/loading.h"
-#include "server/drivers/migrate.h"
+#include "server/drivers/migration/migrate.h"
 #include "server/clients/monitor.h"
 #include "server/clients/multi.h"
 #include "server/clients/watch.h"
@@ -45,6 +48,7 @@
 #include "server/clients/wait.h"
 #include "server/observe/doctor.h"
 #include "server/observe/heavy_slots.h"
+#include "server/observe/large_keys.h"
 #include "server/observe/history.h"
 
 /* ---- hooks of the keyspace ---- */
@@ -65,9 +69,11 @@ static void on_fields_removed(void *ctx, struct db *db, struct bytes key, const 
 
 static void on_notify(void *ctx, int db, enum notify_class class, const char *event, struct bytes key)
 {
-    (void)class;
     struct node *n = ctx;
-    pubsub_keyspace_event(n->pubsub, ks_config(n->ks)->notify_flags, db, event, key);
+    if (slot_events_withhold(n, db, class, event, key))
+        return;
+    pubsub_keyspace_event(n->pubsub, gateway_event_audience(n, event, key), ks_config(n->ks)->notify_flags, db, event,
+                          key);
     dispatch_retarget(n->dispatch);
 }
 
@@ -77,7 +83,7 @@ static __attribute__((noinline)) void tell_key_observers(struct node *n, struct 
     if (tracking_active(n->tracking)) {
         const struct call *c = dispatch_current(n->dispatch);
         tracking_touched(n->tracking, db, key, dispatch_actor(n->dispatch),
-                         c && (c->client->flags & CLIENT_SCRIPTED));
+                         c && (c->flags & CALL_SCRIPTED));
         dispatch_retarget(n->dispatch);
     }
     if (blocked_clients(n->blocked) > 0)
@@ -100,6 +106,8 @@ static void on_flushed(void *ctx, int db, uint64_t keys)
 {
     struct node *n = ctx;
     char who[CLIENT_WHO_MAX];
+    if (process_id() != n->pid) /* A forked debugging session must not touch the server's files, saves or migrations. */
+        return;
     if (!(n->gates & GATE_LOADING)) /* else it is in the append-only file */
         events_note(n->events, EVENT_FLUSH, "%s by %s: %llu keys", db == KS_ALL ? "FLUSHALL" : "FLUSHDB",
                     client_who(dispatch_actor(n->dispatch), who), (unsigned long long)keys);
@@ -118,7 +126,7 @@ static void on_freed(void *ctx, enum notify_class why, usec_t us)
 
 static bool on_kept(void *ctx, const struct client *c)
 {
-    return dispatch_keeps(((struct node *)ctx)->dispatch, c);
+    return dispatch_keeps(((struct node *)ctx)->dispatch, c) || gateway_keeps(c);
 }
 
 /* Each part looks at what it has of the client itself: their order does not matter. Replication is told last, since it
@@ -134,8 +142,9 @@ static void on_leaves(void *ctx, struct client *c, bool closed)
     multi_discard(c);
     if (closed && (c->flags & CLIENT_REPLICATION))
         replication_client_gone(n->replication, c);
-    if (c->flags & CLIENT_IMPORT)
+    if (client_is_import(c))
         slot_jobs_client_gone(c);
+    gateway_client_leaves(c, closed);
 }
 
 static const struct call *on_asked_for_call(void *ctx)
@@ -159,7 +168,9 @@ static void *on_opened(void *ctx, struct conn *conn, struct listener *l)
         return cluster_driver_accept(n->cluster, conn);
     if (kind == PORT_HTTP)
         return http_accept(n->http, conn);
-    return clients_opened(n->clients, conn, l);
+    if ((kind == PORT_GATEWAY || kind == PORT_GATEWAY_TLS) && n->gateway)
+        return gateway_accept(n->gateway, conn, l);
+    return clients_opened(n->clients, conn, l, &client_kind_normal);
 }
 
 static void on_input(void *owner, struct bytes in)
@@ -189,9 +200,9 @@ static void on_error_written(void *ctx, struct bytes text)
     struct node *n = ctx;
     const struct call *c = dispatch_current(n->dispatch);
     stats_error(n->stats, text);
-    if (c && __builtin_expect(c->client->flags & CLIENT_MASTER, 0))
+    if (c && __builtin_expect(client_is_master(c->client), 0))
         replication_answered_error(n->replication, c->cmd->full_name, text, true);
-    if (c && __builtin_expect(c->client->flags & CLIENT_IMPORT, 0))
+    if (c && __builtin_expect(client_is_import(c->client), 0))
         slot_import_failed(c->client, text);
 }
 
@@ -212,6 +223,7 @@ static void on_after_wait(void *ctx)
     struct node *n = ctx;
     turns_begin(&state_of(n)->turns, io_now_monotonic(n->io), latency_enabled(n->latency));
     ks_set_now(n->ks, io_now_wall(n->io) / 1000);
+    dispatch_begin_turn(n->dispatch);
     if (n->cluster)
         cluster_driver_after_wait(n->cluster);
     if (n->sentinel)
@@ -283,8 +295,11 @@ static void make_parts(struct node *n)
     n->acl_log = acl_log_new(n);
     n->clients = clients_new(n, &(struct clients_hooks){ n, on_kept, on_leaves, on_asked_for_call, on_asked_for_room });
     n->dispatch = dispatch_new(n);
+    n->hot_keys = hot_keys_new(n);
+    n->large_keys = large_keys_new(n);
     n->scripting = scripting_new(n);
     n->migrations = migrations_new(n);
+    n->snapshots = snapshots_new(n);
     n->saving = saving_new(n);
     n->loading = loading_new(n);
     n->eviction = eviction_new(n);
@@ -323,8 +338,12 @@ int node_new(struct config *config, struct options *options, int argc, char **ar
         r = cluster_driver_new(n, &n->cluster);
     if (n->cluster) {
         n->served = cluster_served(cluster_driver_machine(n->cluster));
+        n->slot_jobs = slot_jobs_new(n, cluster_driver_machine(n->cluster));
         n->heavy_slots = heavy_slots_new(n);
         n->balancer = balancer_new(n);
+        n->gateway = gateway_new(n);
+        n->classes = classes_new(n);
+        n->programs = programs_new(n);
     }
     if (r < 0) {
         node_free(n);
@@ -343,12 +362,18 @@ void node_free(struct node *n)
         return;
     if (n->scripting)
         scripting_abort(n->scripting);
+    programs_free(n->programs);
+    n->programs = NULL;
     replication_end(n->replication);
-    listeners_close(n->listeners);
     aof_load_free(state_of(n)->aof_load);
     saving_end(n->saving);
+    snapshots_end(n->snapshots);
     sentinel_driver_free(n->sentinel);
     n->sentinel = NULL;
+    n->observers_n = 0;
+    listeners_close(n->listeners);
+    slot_jobs_free(n->slot_jobs);
+    n->slot_jobs = NULL;
     cluster_driver_free(n->cluster);
     n->cluster = NULL;
     n->served = NULL;
@@ -356,6 +381,9 @@ void node_free(struct node *n)
         io_take_back(n->io);
     http_free(n->http);
     clients_free(n->clients);
+    gateway_free(n->gateway);
+    classes_free(n->classes);
+    n->classes = NULL;
     scripting_free(n->scripting);
     migrations_free(n->migrations);
     replication_free(n->replication);
@@ -365,6 +393,9 @@ void node_free(struct node *n)
     loading_free(n->loading); /* a load that is given up empties the keyspace, which tells the parts below */
     aof_free(n->aof);         /* Closing clients and ending replication still use persistence. */
     saving_free(n->saving);
+    snapshots_free(n->snapshots);
+    hot_keys_free(n->hot_keys);
+    large_keys_free(n->large_keys);
     heavy_slots_free(n->heavy_slots);
     balancer_free(n->balancer);
     dispatch_free(n->dispatch);

@@ -6,6 +6,7 @@
  *     shutdown.c   SHUTDOWN and signals */
 #pragma once
 
+#include "server/auto_placement.h"
 #include "server/base/parts.h"
 #include "server/base/turns.h"
 #include "server/node.h"
@@ -22,6 +23,7 @@ struct node_state {
     bool cron_ran;     /* in this turn */
     struct turns turns;
     struct load_meter load; /* cluster mode */
+    struct auto_placement placement;
     volatile int signalled;
     int last_signal; /* that began a shutdown */
     bool signal_waits; /* `signalled` counts when the append-only file has its first base */

@@ -9,12 +9,13 @@
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/ending.h"
-#include "server/drivers/strong.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/shutdown/ending.h"
+#include "server/drivers/replication/strong.h"
+#include "server/gateway/gateway.h"
 #include "server/io.h"
 #include "server/loop/process.h"
-#include "server/disk/snapshot.h"
+#include "server/snapshot/snapshot.h"
 #include "server/request/dispatch.h"
 
 /* What the end of the process must not lose. Returns 1 if a snapshot was saved, otherwise 0 or -errno. */
@@ -82,6 +83,8 @@ int node_shutdown(struct node *n, unsigned flags)
     s->stopping = true;
     /* What came in the same turn is not executed: it would not be saved. */
     dispatch_pause(n->dispatch, PAUSE_FOR_SHUTDOWN, PAUSE_ALL, INT64_MAX);
+    if (n->gateway)
+        gateway_shutdown(n->gateway);
     strong_driver_shutdown(n->strong, r > 0);
     io_stop(n->io);
     return 0;

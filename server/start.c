@@ -12,9 +12,11 @@
 #include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/sentinel.h"
+#include "server/disk/stray_keys.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/migration/migrations.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/sentinel/sentinel.h"
 #include "server/io.h"
 #include "server/persist/rdb_load.h"
 #include "server/observe/history.h"
@@ -27,6 +29,8 @@ static void be_ready(struct node *n)
     bool known = !s->aof_load || aof_position_read(n->aof, &position);
     if (!known) /* the base still tells the origin of the data */
         memcpy(position.repl_past, loading_last_report(n->loading)->repl_past, sizeof(position.repl_past));
+    if (n->cluster)
+        slot_durability_started(n, s->aof_load != NULL);
     if (n->cluster) /* its first step says whom to follow: replication goes on from there by what the file says */
         cluster_driver_after_wait(n->cluster);
     const struct rdb_load_report *file = s->aof_load ? &position : loading_last_report(n->loading);
@@ -38,6 +42,11 @@ static void be_ready(struct node *n)
         return;
     }
     loading_propagate_expired(n->loading);
+    bool from_master = replication_is_replica(n->replication) &&
+                       !repl_past_is_ours(replication_machine(n->replication), bytes_of_str(file->repl_past));
+    stray_keys_start(n, s->aof_load || from_master ? NULL : file);
+    if (replication_is_replica(n->replication)) /* It may be connecting already. */
+        stray_keys_before_sync(n);
     if (n->cluster) /* what it came back with is known by now */
         cluster_driver_loaded(n->cluster, bytes_of_str(file->repl_past));
     if (s->ready)
@@ -91,10 +100,15 @@ static int load_append_only_file(struct node *n)
     return r;
 }
 
-static bool starts_as_replica(const struct node *n)
+/* A node that may continue as a replica keeps expired keys, because its master may have renewed them. */
+static bool keeps_expired(const struct node *n)
 {
-    return n->cluster ? cluster_is_replica(cluster_driver_machine(n->cluster))
-                      : n->options->replication.replicaof != NULL;
+    if (n->options->replication.strong)
+        return true;
+    if (!n->cluster)
+        return n->options->replication.replicaof != NULL;
+    const struct cluster *cluster = cluster_driver_machine(n->cluster);
+    return cluster_is_replica(cluster) || cluster_replica(cluster, cluster_myself(cluster), 0);
 }
 
 static int load_from_disk(struct node *n)
@@ -103,7 +117,7 @@ static int load_from_disk(struct node *n)
     int aof = load_append_only_file(n);
     if (aof != -ENOENT)
         return aof;
-    struct loading_request req = { .path = saving_path(n->saving), .keep_expired = starts_as_replica(n),
+    struct loading_request req = { .path = saving_path(n->saving), .keep_expired = keeps_expired(n),
                                    .done = on_loaded, .ctx = n };
     state_of(n)->load_began = clock_wall_us() / 1000;
     int r = loading_begin(n->loading, &req);

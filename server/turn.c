@@ -2,9 +2,9 @@
  * the next turn begins; what is only statistics and housekeeping is done `hz` times a second. */
 #include "server/node_inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
-#include "common/mapping.h"
+#include "common/memory/mapping.h"
 #include "server/base/latency.h"
 #include "server/base/options.h"
 #include "server/base/stats.h"
@@ -20,14 +20,18 @@
 #include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
-#include "server/drivers/balance.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/migrate.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/sentinel.h"
-#include "server/drivers/strong.h"
-#include "server/drivers/ending.h"
+#include "server/drivers/balance/balance.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/migration/migrate.h"
+#include "server/drivers/migration/migrations.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/sentinel/sentinel.h"
+#include "server/drivers/replication/strong.h"
+#include "server/drivers/shutdown/ending.h"
+#include "server/gateway/tx/driver.h"
 #include "server/memory/eviction.h"
+#include "server/gateway/gateway.h"
+#include "server/gateway/program/program.h"
 #include "server/http/http.h"
 #include "server/io.h"
 #include "server/loop/process.h"
@@ -38,6 +42,7 @@
 #include "server/observe/doctor.h"
 #include "server/observe/heavy_slots.h"
 #include "server/observe/history.h"
+#include "server/observe/large_keys.h"
 
 /* How long each kind of background work may take in a turn. Kinds that come together share one millisecond, since
  * requests wait for all of them. Expiry's share is scaled by active-expire-effort. */
@@ -90,6 +95,7 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
         if (n->cluster) {
             heavy_slots_cron(n->heavy_slots);
             load_meter_cron(&s->load, n, now);
+            auto_placement_cron(&s->placement, n, now / 1000);
         }
         io_reap_orphans();
     }
@@ -153,7 +159,11 @@ static usec_t busy_turn(struct node *n, usec_t now)
         if (scripting_kill(n->scripting, SCRIPTING_SCRIPT) == SCRIPT_OF_OTHER_KIND)
             (void)scripting_kill(n->scripting, SCRIPTING_FUNCTION);
     }
+    if (n->tx && tx_driver_is_awake(n))
+        tx_driver_turn(n);
     clients_execute(n->clients);
+    if (n->gateway)
+        gateway_execute(n->gateway);
     (void)replication_before_wait(n->replication);
     if (n->cluster)
         (void)cluster_driver_before_wait(n->cluster);
@@ -161,6 +171,8 @@ static usec_t busy_turn(struct node *n, usec_t now)
     aof_end_of_turn(n->aof);
     if (n->options->replication.strong)
         (void)strong_driver_before_wait(n->strong);
+    if (n->gateway)
+        (void)gateway_before_wait(n->gateway);
     (void)http_before_wait(n->http, now, true);
     turns_end(&s->turns);
     history_turn(n->history);
@@ -191,13 +203,21 @@ usec_t turn_before_wait(void *ctx)
     else
         (void)ks_lazyfree_step(n->ks, clock_monotonic_us, share_us);
     due = earlier(due, defrag_turn(n->defrag, now));
+    due = earlier(due, snapshots_turn(n->snapshots));
     if (n->balancer)
         due = earlier(due, balancer_turn(n->balancer, now));
+    const bool transactions = n->tx && tx_driver_is_awake(n);
+    if (transactions) {
+        programs_execute(n->programs);
+        tx_driver_turn(n);
+    }
     if (blocked_any_ready(n)) /* a key that expired */
         blocked_serve_ready(n);
     if (n->options->replication.strong)
         strong_driver_turn(n->strong);
     clients_execute(n->clients); /* those that the above released */
+    if (n->gateway)
+        gateway_execute(n->gateway);
     usec_t stream = replication_before_wait(n->replication);
     unsigned shutdown_flags;
     if (ending_is_over(n->ending, &shutdown_flags)) {
@@ -216,17 +236,24 @@ usec_t turn_before_wait(void *ctx)
         bus = sentinel_driver_deadline(n->sentinel);
     if (n->options->replication.strong)
         due = earlier(due, strong_driver_before_wait(n->strong));
+    if (n->gateway)
+        due = earlier(due, gateway_before_wait(n->gateway));
     usec_t http = http_before_wait(n->http, now, false);
+    due = earlier(due, large_keys_turn(n->large_keys, now));
     turns_end(&s->turns);
     if (s->cron_ran) /* behind the end: the figures of the turn are complete */
         history_turn(n->history);
     s->cron_ran = false;
     if (more_to_load || !list_empty(clients_later(n->clients))) /* A wait may have ended since clients_execute. */
         return now;
+    if (dispatch_wants_turn(n->dispatch) || (n->slot_jobs && slot_jobs_want_turn(n->slot_jobs)))
+        return now;
     if (eviction_is_due(n->eviction) || ks_has_garbage(n->ks) || tracking_has_garbage(n->tracking))
         return now;
     due = earlier(earlier(earlier(due, bus), earlier(stream, ending_deadline(n->ending))),
                   earlier(s->next_cron, dispatch_deadline(n->dispatch)));
+    if (transactions)
+        due = earlier(due, earlier(programs_deadline(n->programs), tx_driver_deadline(n)));
     due = earlier(due, earlier(http, aof_position_deadline(n->aof)));
     return earlier(due, earlier(waits_deadline(n->waits), migrations_deadline(n->migrations)));
 }

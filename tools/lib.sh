@@ -7,10 +7,13 @@ say() { printf '==> %s\n' "$*"; }
 
 # Debian packages by what they are for.
 packages_build="gcc libc6-dev meson ninja-build pkg-config python3 liburing-dev libjemalloc-dev libssl-dev libhiredis-dev
-                liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev"
-packages_test="libcriterion-dev clang libclang-rt-14-dev clang-format redis-server redis-tools python3-redis python3-pytest
+                liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev nettle-dev"
+packages_test="libcriterion-dev clang libclang-rt-dev clang-format redis-server redis-tools python3-redis python3-pytest
                python3-pytest-xdist golang-go libseccomp-dev openssl iproute2 procps ca-certificates curl"
+packages_arm64= # the cross build
+[ "$(uname -m)" != x86_64 ] || packages_arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user"
 packages_page="chromium" # the tests of the web page
+packages_applications="ruby-sidekiq python3-celery python3-rq python3-django-redis" # the tests of the gateway
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
 packages_package="debhelper dpkg-dev fakeroot"
 # debootstrap makes the base image when none can be pulled.
@@ -41,8 +44,9 @@ ensure_packages() {
     [ ${#missing[@]} = 0 ] && return 0
     say "installing ${missing[*]}"
     reconfigure=--reconfigure
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+    as_root apt-get update -qq || return
+    as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null ||
+        return
     # Debian starts a redis-server of its own: it must not sit on our port.
     if printf '%s\n' "${missing[@]}" | grep -qx redis-server && command -v systemctl >/dev/null; then
         as_root systemctl disable --now redis-server >/dev/null 2>&1 || true

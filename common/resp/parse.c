@@ -11,7 +11,7 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/buf.h"
 #include "common/num.h"

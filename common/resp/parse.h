@@ -9,7 +9,7 @@
 #pragma once
 
 #include "common/arena.h"
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/bytes.h"
 
 #define RESP_INLINE_MAX (64 * 1024)  /* bytes of an inline command or of a length line */
@@ -65,7 +65,7 @@ struct resp_parser {
     size_t big_have;         /* bytes of it received */
     const char *error;       /* after RESP_ERROR, which every later call returns, too */
     size_t held;             /* memory of the bulks in `spans` */
-    char error_text[56];
+    char error_text[48];
 };
 
 enum resp_status resp_parse(struct resp_parser *, struct bytes input, const struct resp_limits *, struct arena *,

@@ -6,7 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/copy.h"
 #include "common/num.h"
@@ -371,4 +371,11 @@ void writer_buf_done(struct writer_buf *b)
 {
     mem_free(b->p);
     writer_buf_init(b, b->w.resp);
+}
+
+void resp_request(struct writer *w, int argc, const struct bytes *argv)
+{
+    resp_array(w, argc);
+    for (int i = 0; i < argc; i++)
+        resp_bulk(w, argv[i]);
 }

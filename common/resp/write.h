@@ -8,7 +8,7 @@
  * A writer may be `muted` (CLIENT REPLY OFF, a master's stream): everything is accepted and dropped by the owner. */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/bytes.h"
 
 struct writer;
@@ -73,6 +73,7 @@ void resp_set(struct writer *w, int64_t n);              /* *n or ~n */
 void resp_push(struct writer *w, int64_t n);             /* *n or >n */
 void resp_attribute(struct writer *w, int64_t pairs);    /* RESP3 only: the caller asks w->resp */
 void resp_empty_array(struct writer *w);
+void resp_request(struct writer *w, int argc, const struct bytes *argv); /* a request to another server */
 
 /* -text. `text` starts with its code ("ERR no such key", "WRONGTYPE ..."); CR and LF become spaces, so that no
  * content can split the reply. */

@@ -6,7 +6,7 @@
 #include <openssl/err.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
 #include "common/tls/pem.h"

@@ -32,6 +32,8 @@ enum command_flags {
     CMD_CONTAINER = 1 << 21, /* has subcommands: `subs` */
     CMD_SCRIPT = 1 << 22, /* may take long without others being served: see dispatch_aside.c */
     CMD_KEEPS_BLOBS = 1 << 23, /* arguments that came in blobs become values without being copied */
+    CMD_CROSS_DB = 1 << 24,    /* the arguments after its keys may name another database */
+    CMD_UNNAMED_KEYS = 1 << 25, /* reads keys that it does not name; implied for scripts and for reads without keys */
 };
 
 /* Position of the keys in argv: first, last (negative: from the end, -1 = last), step; {0} = none. */
@@ -42,6 +44,39 @@ struct command_keys_at {
 #define KEY_1 { 1, 1, 1 }
 #define KEYS_AT(first, last, step) { first, last, step }
 
+/* The class of a command: which nodes run it for a client of the gateway. A request whose keys are all on one shard
+ * runs there whole, so the classes for several keys describe requests that span shards. */
+enum command_routing {
+    ROUTING_KEYS,       /* the owner of its only key; see command_routing for subcommands */
+    ROUTING_SPLIT,      /* one command for each shard, with the keys of that shard */
+    ROUTING_COMPOSED,   /* a built-in sequence of single-key commands */
+    ROUTING_BORROWED,   /* its normal handler, on copies of the remote keys */
+    ROUTING_PROGRAM,    /* EXEC and scripts: each command inside follows its own class */
+    ROUTING_CHANNEL,    /* the shard of a channel, which is hashed like a key */
+    ROUTING_CURSOR,     /* one shard after another */
+    ROUTING_FLUSH,      /* every master; it changes all slots */
+    ROUTING_ALL_SHARDS, /* every master */
+    ROUTING_ALL_NODES,  /* every master and replica */
+    ROUTING_LOCAL,      /* the node that received it */
+    ROUTING_CLUSTER,    /* rejected as by a standalone server */
+    ROUTING_REJECTED,   /* rejected, because it concerns one node and belongs on the normal port */
+    ROUTING_MIGRATE,    /* also rejected; on the normal port, either side of a key-by-key migration serves it */
+};
+
+/* How the replies of several nodes become one. An error of any node is the result, except with MERGE_ANY. */
+enum command_merge {
+    MERGE_NONE,
+    MERGE_FIRST, /* The replies are equivalent. */
+    MERGE_ANY,   /* the first reply that is not an error */
+    MERGE_SUM,   /* These three combine integers, also inside arrays of the same shape. */
+    MERGE_MIN,
+    MERGE_MAX,
+    MERGE_CONCAT, /* Arrays or strings are joined. */
+    MERGE_UNION,  /* Arrays are joined without duplicates. */
+    MERGE_BY_KEY, /* Elements follow the order of the keys in the request. */
+    MERGE_CUSTOM, /* The gateway has a function for this command. */
+};
+
 struct command {
     const char *name;              /* lower case; of a subcommand: the word only ("set" of "config|set") */
     void (*handler)(struct call *);
@@ -49,6 +84,8 @@ struct command {
     unsigned flags;
     struct command_keys_at keys;
     const struct command *subs;    /* containers: rows of the subcommands, ended by COMMANDS_END */
+    enum command_routing routing;
+    enum command_merge merge;
 };
 #define COMMANDS_END { .name = NULL }
 
@@ -104,6 +141,12 @@ struct command_entry *command_by_id(int id);
 static inline bool command_arity_ok(const struct command *row, int argc)
 {
     return row->arity >= 0 ? argc == row->arity : argc >= -row->arity;
+}
+/* A subcommand that has neither a key nor a class of its own has the class of its container. */
+static inline enum command_routing command_routing(const struct command_entry *e)
+{
+    bool inherits = e->parent && e->row->routing == ROUTING_KEYS && !e->row->keys.first;
+    return (inherits ? e->parent : e)->row->routing;
 }
 bool command_is(const struct command_entry *, const char *name); /* of the top level, by its original name */
 bool command_is_exec(const struct command_entry *);

@@ -9,7 +9,7 @@
 
 #include <errno.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
 #include "server/base/command_docs.h"
@@ -52,13 +52,32 @@ void key_refs_done(struct key_refs *k)
 
 /* ---- by specification ---- */
 
+/* GEORADIUS writes to its last destination, which may itself be named "store". */
+static int last_destination(const struct key_spec *s, const struct bytes *argv, int argc)
+{
+    int found = 0;
+    for (int i = s->start; i < argc - 1; i++) {
+        if (bytes_is(argv[i], s->keyword))
+            found = i + 1;
+        if (bytes_is(argv[i], "store") || bytes_is(argv[i], "storedist"))
+            i++;
+    }
+    return found;
+}
+
 /* The argument after the keyword; 0: not there. A keyword with nothing after it does not count. */
 static int after_keyword(const struct key_spec *s, const struct bytes *argv, int argc)
 {
+    if (strncmp(s->keyword, "STORE", strlen("STORE")) == 0)
+        return last_destination(s, argv, argc);
     if (s->start >= 0) {
-        for (int i = s->start; i < argc - 1; i++)
-            if (bytes_is(argv[i], s->keyword))
+        bool has_names = strcmp(s->keyword, "STREAMS") == 0; /* A group or a consumer can be named "streams". */
+        for (int i = has_names ? 1 : s->start; i < argc - 1; i++) {
+            if (has_names && s->start > 1 && bytes_is(argv[i], "group"))
+                i += 2;
+            else if (i >= s->start && bytes_is(argv[i], s->keyword))
                 return i + 1;
+        }
         return 0;
     }
     for (int i = argc + s->start; i > 0; i--)
@@ -69,6 +88,8 @@ static int after_keyword(const struct key_spec *s, const struct bytes *argv, int
 
 static int spec_range(const struct key_spec *s, int begin, int argc, struct key_refs *k)
 {
+    if (s->last < 0 && begin == argc && k->n > 0)
+        return 0; /* PFMERGE without sources still writes its destination. */
     int last = begin + s->last;
     if (s->last < 0)
         last = s->limit > 1 ? begin + (argc - begin) / s->limit + s->last : argc + s->last;

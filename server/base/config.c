@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/glob.h"
 #include "common/log.h"
@@ -349,11 +349,14 @@ void config_on_change(struct config *c, void (*changed)(void *ctx, const struct 
 static void tell_changes(const struct config *c, int n, const struct setting *settings)
 {
     struct buf now = BUF_INIT(BUF_UNLIMITED);
-    for (int i = 0; i < n && c->changed; i++) {
+    for (int i = 0; i < n; i++) {
         const struct setting *s = &settings[i];
         buf_clear(&now);
         config_entry_text(s->e, &now);
-        if (bytes_cmp(buf_bytes(&now), buf_bytes(&s->old)) != 0) /* CONFIG_APPLY_SAME */
+        if (bytes_cmp(buf_bytes(&now), buf_bytes(&s->old)) == 0) /* CONFIG_APPLY_SAME */
+            continue;
+        s->e->unsaved = true;
+        if (c->changed)
             c->changed(c->changed_ctx, s->e->row, buf_bytes(&s->old));
     }
     buf_done(&now);

@@ -12,6 +12,7 @@ struct config_entry {
     char *loaded_text;  /* the value after config_load, if in_include; else NULL */
     bool seen;          /* a line of the files or the command line has set it */
     bool in_include;    /* the last such line was in an included file */
+    bool unsaved;       /* CONFIG SET has changed it since the start or the last rewrite */
 };
 
 struct config_rules {
@@ -34,6 +35,7 @@ struct config {
     struct config_rewriting *rewriting; /* while config_rewrite runs */
     void (*changed)(void *ctx, const struct config_row *, struct bytes old); /* or NULL */
     void *changed_ctx;
+    bool users_unsaved;
 };
 
 struct config_entry *config_entry_find(const struct config *, struct bytes name,

@@ -10,7 +10,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/text.h"
 #include "common/textfile.h"
 #include "server/base/config_private.h"
@@ -339,6 +339,29 @@ static int convert_old(struct buf *text)
     return cause ? -EILSEQ : 0;
 }
 
+void config_list_unsaved(const struct config *c, struct buf *b)
+{
+    size_t start = b->n;
+    if (c->users_unsaved)
+        (void)buf_append_str(b, "user");
+    for (int i = 0; i < c->n; i++)
+        if (c->entries[i].unsaved)
+            (void)buf_printf(b, "%s%s", b->n > start ? "," : "", c->entries[i].row->name);
+}
+
+void config_set_users_unsaved(struct config *c, bool unsaved)
+{
+    c->users_unsaved = unsaved;
+}
+
+static void mark_saved(struct config *c)
+{
+    const struct config_entry *aclfile = config_entry_find(c, BYTES("aclfile"), NULL);
+    c->users_unsaved &= aclfile && !config_entry_is_default(aclfile);
+    for (int i = 0; i < c->n; i++)
+        c->entries[i].unsaved = false;
+}
+
 int config_rewrite(struct config *c, bool force_all, struct buf *error)
 {
     if (!c->file) {
@@ -368,6 +391,8 @@ int config_rewrite(struct config *c, bool force_all, struct buf *error)
     }
     if (r < 0)
         (void)buf_printf(error, "ERR Rewriting config file: %s", strerror(-r));
+    else
+        mark_saved(c);
     mem_free(w.old);
     mem_free(w.wanted);
     buf_done(&w.tail);

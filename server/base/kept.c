@@ -1,7 +1,7 @@
 /* Requests kept beyond their turn (see kept.h). */
 #include "server/base/kept.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct kept *kept_new(int argc, const struct bytes *argv, struct blob **take_blobs)
 {

@@ -1,7 +1,7 @@
 /* A request kept beyond its turn: queued by MULTI, waiting for a key, or held while its client may not run. */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/bytes.h"
 
 struct kept {

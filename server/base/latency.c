@@ -1,7 +1,7 @@
 /* Latency (see latency.h): events of the monitor in rings of one sample a second, and a histogram per command. */
 #include "server/base/latency.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/histogram.h"
 
 enum { EVENTS_MAX = 32 };

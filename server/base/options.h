@@ -103,7 +103,7 @@ enum { DISKLESS_LOAD_DISABLED, DISKLESS_LOAD_EMPTY_DB, DISKLESS_LOAD_SWAPDB };
 enum { DISKLESS_LOAD_FLUSHDB = -1, DISKLESS_LOAD_FLUSH_BEFORE = -2 }; /* of newer servers; they act as "disabled" */
 enum { PROPAGATION_IGNORE, PROPAGATION_PANIC, PROPAGATION_PANIC_ON_REPLICAS };
 enum { ON_UNKNOWN_RESYNC, ON_UNKNOWN_STOP, ON_UNKNOWN_IGNORE }; /* as enum repl_on_unknown */
-/* server/drivers/replication.c, gates.c */
+/* server/drivers/replication/replication.c, gates.c */
 struct replication_config {
     char *replicaof; /* "host port", or NULL: a master. REPLICAOF keeps it up to date */
     struct bytes masterauth;                             /* n = 0: none */
@@ -121,7 +121,7 @@ struct replication_config {
     int propagation_error_behavior;                                  /* PROPAGATION_* */
     int replica_on_unknown_command;                                  /* ON_UNKNOWN_* */
     uint64_t repl_backlog_size, repl_backlog_spill_size, repl_backlog_spill_reserve; /* bytes; 0 = none */
-    bool strong;
+    bool strong, strong_bootstrap;
     char *strong_config_file;
     int strong_timeout;                                              /* ms */
     int64_t repl_backlog_ttl;                                        /* s */
@@ -141,6 +141,7 @@ struct monitor_config {
 };
 
 enum rdb_save_version { RDB_SAVE_10, RDB_SAVE_11, RDB_SAVE_AUTO, RDB_SAVE_80 };
+enum snapshot_setting { SNAPSHOT_BY_AUTO, SNAPSHOT_BY_WALK, SNAPSHOT_BY_FORK };
 struct save_point {
     int64_t seconds, changes;
 };
@@ -156,6 +157,7 @@ struct persist_config {
     int sanitize_dump_payload;               /* not 0: checks are counted. They are always done */
     int rdb_key_save_delay, key_load_delay;  /* us a key; negative: a us for that many keys */
     int loading_process_events_interval_bytes;
+    int snapshot_method;  /* enum snapshot_setting */
     int rdb_save_version; /* enum rdb_save_version */
     bool rdb_skip_unsupported_keys, aof_load_skip_failed;
     /* the append-only file: server/disk/aof.c */
@@ -167,7 +169,7 @@ struct persist_config {
     uint64_t auto_aof_rewrite_min_size;   /* bytes */
 };
 
-/* the cluster: server/drivers/cluster.c */
+/* the cluster: server/drivers/cluster/cluster.c */
 struct cluster_settings {
     bool enabled, require_full_coverage, replica_no_failover;
     bool allow_reads_when_down, allow_pubsubshard_when_down, allow_replica_migration;
@@ -178,9 +180,11 @@ struct cluster_settings {
     int migration_barrier, replica_validity_factor;
     int preferred_endpoint_type;          /* enum cluster_endpoint */
     int64_t node_timeout, ping_interval;  /* ms */
+    bool migration_evicts;                /* an import may evict keys to make room */
     int64_t migration_log_max;            /* ended slot migrations that are kept */
     int64_t migration_failover_bytes;     /* unsent bytes at which writes are paused; -1: at once */
     bool auto_balance;
+    bool auto_placement;
     int auto_balance_by;                  /* enum balance_metric */
     int auto_balance_threshold;           /* percent */
     int auto_balance_cooldown;            /* seconds */
@@ -190,11 +194,23 @@ struct cluster_settings {
     uint64_t link_sendbuf_limit;          /* bytes, 0 = none */
 };
 
+enum { GATEWAY_STRICT, GATEWAY_RELAXED };
+enum { GATEWAY_OPEN_AUTO, GATEWAY_OPEN_LEARNED, GATEWAY_OPEN_ALL };
+/* server/gateway */
+struct gateway_config {
+    int port; /* 0: none */
+    int timeout_ms;
+    int consistency;  /* GATEWAY_STRICT or GATEWAY_RELAXED */
+    int open_scripts; /* GATEWAY_OPEN_* */
+    bool reuse_port;
+    uint64_t transfer_limit; /* bytes */
+};
+
 enum { TLS_AUTH_NO, TLS_AUTH_YES, TLS_AUTH_OPTIONAL }; /* as enum tls_ask */
 enum { TLS_USER_OFF, TLS_USER_CN, TLS_USER_URI };
 /* server/clients/certificates.c, server/clients/listeners.c */
 struct tls_config {
-    int port; /* 0: none */
+    int port, gateway_port; /* 0: none */
     int session_cache_size, session_cache_timeout /* s */, auth_clients; /* TLS_AUTH_* */
     int auth_clients_user;    /* TLS_USER_* */
     int auto_reload_interval; /* s; 0: never */
@@ -218,9 +234,10 @@ struct options {
     struct replication_config replication;
     struct persist_config persist;
     struct cluster_settings cluster;
+    struct gateway_config gateway;
     struct tls_config tls;
     struct later_config *later;
-    struct newer_config *newer; /* values that have no effect (config/options_newer.c) */
+    struct newer_config *newer; /* values that have no effect (config/options_ignored.c) */
 };
 
 /* Where masters and other Sentinels reach this server. */

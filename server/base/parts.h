@@ -4,6 +4,8 @@
  * names of the parts, so a file that needs one of them depends on that part, not on what wires them all (node.h). */
 #pragma once
 
+#define NODE_OBSERVERS_MAX 12
+
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -25,16 +27,23 @@ struct doctor;
 struct ending;
 struct events;
 struct eviction;
+struct gateway;
+struct gateway_classes;
 struct heavy_slots;
 struct history;
+struct hot_keys;
 struct http;
 struct io;
+struct large_keys;
 struct latency;
 struct listeners;
 struct loading;
 struct migrations;
+struct slot_jobs;
+struct driver_observer;
 struct monitors;
 struct options;
+struct programs;
 struct propagate;
 struct pubsub;
 struct replication;
@@ -42,9 +51,11 @@ struct saving;
 struct scripting;
 struct sentinel_driver;
 struct slowlog;
+struct snapshots;
 struct stats;
 struct strong_driver;
 struct tracking;
+struct tx_driver;
 struct waits;
 struct watch_table;
 
@@ -56,7 +67,8 @@ enum node_gate {
     GATE_REPLICATION = 1 << 3, /* a replica, or min-replicas-to-write */
     GATE_AOF_ERROR = 1 << 5, /* changes cannot be appended: no writes */
     GATE_BUSY = 1 << 4, /* a script takes long: nothing else may look at the data */
-    GATE_STRONG = 1 << 6, /* strong mode is on, and this node cannot serve data now */
+    GATE_STRONG = 1 << 6, /* strong mode or a Sentinel keeps this node from serving data now */
+    GATE_EXPIRY = 1 << 7, /* a replica in strong mode has keys with a TTL, whose reads may have to wait */
 };
 
 /* By why a command is in it (clients/slowlog.h). */
@@ -79,6 +91,8 @@ struct node {
     struct events *events;
     struct history *history;
     struct doctor *doctor;
+    struct hot_keys *hot_keys;
+    struct large_keys *large_keys;
     struct monitors *monitors;
     struct tracking *tracking;
     struct propagate *propagate;
@@ -94,12 +108,16 @@ struct node {
     struct eviction *eviction;
     struct replication *replication;
     struct strong_driver *strong;
+    struct snapshots *snapshots;
     struct saving *saving;
     struct loading *loading;
     struct defrag *defrag;
     struct cluster_driver *cluster;   /* NULL: not in cluster mode */
     const uint8_t *served;            /* its map */
     struct heavy_slots *heavy_slots;  /* NULL: not in cluster mode */
+    struct slot_jobs *slot_jobs;      /* NULL: not in cluster mode */
+    const struct driver_observer *observers[NODE_OBSERVERS_MAX]; /* see drivers/observer.h */
+    int observers_n;
     struct balancer *balancer;        /* NULL: not in cluster mode */
     struct sentinel_driver *sentinel; /* NULL: not in Sentinel mode */
     unsigned gates;                   /* enum node_gate */
@@ -107,6 +125,11 @@ struct node {
     char run_id[41];
     msec_t start_ms;
     char **argv;
+    /* The parts of server/gateway, which are NULL outside of cluster mode. */
+    struct gateway *gateway;
+    struct gateway_classes *classes;
+    struct programs *programs;
+    struct tx_driver *tx;
 };
 
 static inline struct io *node_io(struct node *n) { return n->io; }
@@ -121,6 +144,8 @@ static inline struct stats *node_stats(struct node *n) { return n->stats; }
 static inline struct events *node_events(struct node *n) { return n->events; }
 static inline struct history *node_history(struct node *n) { return n->history; }
 static inline struct doctor *node_doctor(struct node *n) { return n->doctor; }
+static inline struct hot_keys *node_hot_keys(struct node *n) { return n->hot_keys; }
+static inline struct large_keys *node_large_keys(struct node *n) { return n->large_keys; }
 static inline struct tracking *node_tracking(struct node *n) { return n->tracking; }
 static inline struct dispatch *node_dispatch(struct node *n) { return n->dispatch; }
 static inline struct monitors *node_monitors(struct node *n) { return n->monitors; }
@@ -139,6 +164,7 @@ static inline struct ending *node_ending(struct node *n) { return n->ending; }
 static inline struct eviction *node_eviction(struct node *n) { return n->eviction; }
 static inline struct replication *node_replication(struct node *n) { return n->replication; }
 static inline struct strong_driver *node_strong(struct node *n) { return n->strong; }
+static inline struct snapshots *node_snapshots(struct node *n) { return n->snapshots; }
 static inline struct saving *node_saving(struct node *n) { return n->saving; }
 static inline struct loading *node_loading(struct node *n) { return n->loading; }
 static inline struct defrag *node_defrag(struct node *n) { return n->defrag; }
@@ -146,6 +172,7 @@ static inline struct defrag *node_defrag(struct node *n) { return n->defrag; }
 static inline struct cluster_driver *node_cluster(struct node *n) { return n->cluster; }
 static inline struct heavy_slots *node_heavy_slots(struct node *n) { return n->heavy_slots; }
 static inline struct balancer *node_balancer(struct node *n) { return n->balancer; }
+static inline struct gateway *node_gateway(struct node *n) { return n->gateway; }
 static inline struct sentinel_driver *node_sentinel(struct node *n) { return n->sentinel; }
 static inline const uint8_t *node_served(const struct node *n) { return n->served; } /* cluster_served, or NULL */
 

@@ -2,7 +2,7 @@
  * never get a second link, so the first is part of its name and needs no allocation or table entry. */
 #include "server/base/relation.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/copy.h"
 #include "common/hash.h"

@@ -8,7 +8,7 @@
 
 #include "common/bytes.h"
 #include "common/list.h"
-#include "common/table.h"
+#include "common/table/table.h"
 
 struct relation {
     struct table names, links; /* `links` lacks the founders */

@@ -1,7 +1,7 @@
 /* Counters of the node (see stats.h). */
 #include "server/base/stats.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/command.h"
 
 enum { SAMPLES = 16, CODES_MAX = 128, CODE_BYTES = 64 };

@@ -11,6 +11,7 @@ struct stats {
     uint64_t commands;          /* total_commands_processed */
     uint64_t errors;            /* total_error_replies */
     uint64_t unexpected_errors;
+    uint64_t evicted_scripts;
     uint64_t denied_auth, denied_cmd, denied_key, denied_channel, denied_tls_cert; /* acl_access_denied_* */
     uint64_t peak_memory;       /* used_memory_peak */
     uint64_t startup_memory;

@@ -6,7 +6,7 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/log.h"
@@ -17,11 +17,13 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
+#include "server/clients/wait.h"
 
 struct acl {
     struct node *node;
     struct acl_user **users;
     size_t n;
+    uint64_t version;
 };
 
 /* ---- the users ---- */
@@ -61,6 +63,11 @@ struct acl_user *acl_default(const struct acl *a)
     struct acl_user *u = acl_find(a, BYTES("default"));
     ASSERT(u);
     return u;
+}
+
+uint64_t acl_version(const struct acl *a)
+{
+    return a->version;
 }
 
 size_t acl_count(const struct acl *a)
@@ -103,7 +110,7 @@ static void mark(struct client *c, const struct acl_user *u)
 /* Who changes its own user, by itself or by a script, hears how that went. */
 static void let_go(struct client *c)
 {
-    if (c->flags & CLIENT_PROTECTED)
+    if (client_is_running(c))
         client_close_after_reply(c);
     else
         client_close(c);
@@ -112,6 +119,7 @@ static void let_go(struct client *c)
 /* After a change: what its clients may, and who has to go. NULL: all users have changed. */
 static void tell_clients(struct acl *a, const struct acl_user *changed, bool gone)
 {
+    a->version++;
     struct clients *all = a->node ? node_clients(a->node) : NULL;
     if (!all)
         return;
@@ -119,7 +127,7 @@ static void tell_clients(struct acl *a, const struct acl_user *changed, bool gon
     {
         struct client *c = LIST_ITEM(n, struct client, all);
         const struct acl_user *u = c->user;
-        if ((changed && u != changed) || (c->flags & CLIENT_MASTER))
+        if ((changed && u != changed) || client_is_master(c))
             continue;
         if (gone) {
             c->user = acl_default(a);

@@ -35,6 +35,8 @@ bool acl_default_is_open(const struct acl *);          /* anybody is logged in a
 struct acl_user *acl_authenticate(const struct acl *, struct bytes name, struct bytes password);
 void acl_log_in(struct client *, struct acl_user *);
 
+uint64_t acl_version(const struct acl *); /* changes whenever an existing user does */
+
 /* ---- showing ---- */
 size_t acl_count(const struct acl *);
 struct acl_user *acl_at(const struct acl *, size_t i); /* by name */

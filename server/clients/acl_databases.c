@@ -3,7 +3,7 @@
 
 #include <limits.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/base/command_docs.h"
 
@@ -88,7 +88,9 @@ static bool is_one_of(const struct command_entry *cmd, const char *const *names)
 
 static bool uses_all_databases(const struct command_entry *cmd)
 {
-    static const char *const names[] = { "flushall", "trimslots", "debug", "monitor", "psync", "sync", NULL };
+    static const char *const names[] = {
+        "flushall", "trimslots", "cluster|flushslot", "debug", "monitor", "psync", "sync", NULL,
+    };
     return is_one_of(cmd, names);
 }
 

@@ -1,7 +1,7 @@
 /* See acl_log.h. */
 #include "server/clients/acl_log.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/list.h"
 #include "server/clients/client.h"
 #include "server/base/options.h"
@@ -84,11 +84,18 @@ static struct refusal *find_same(struct acl_log *l, int reason, enum acl_context
     return NULL;
 }
 
+/* The log counts toward maxmemory, and the names in it come from clients. */
+static struct bytes shortened(struct bytes text)
+{
+    enum { TEXT_MAX = 4096 };
+    return bytes_of(text.p, text.n < TEXT_MAX ? text.n : TEXT_MAX);
+}
+
 static char *client_text(struct client *c)
 {
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     client_describe(c, &b);
-    char *text = mem_text(b.p, b.n);
+    char *text = mem_text(b.p, shortened(buf_bytes(&b)).n);
     buf_done(&b);
     return text;
 }
@@ -97,6 +104,8 @@ void acl_log_add(struct acl_log *l, struct client *c, int reason, enum acl_conte
                  struct bytes user)
 {
     msec_t now = io_now_wall(node_io(l->node)) / 1000;
+    object = shortened(object);
+    user = shortened(user);
     struct refusal *r = find_same(l, reason, context, object, user, now);
     count(l, reason);
     if (r) {

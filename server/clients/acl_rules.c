@@ -3,10 +3,10 @@
 
 #include <ctype.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/glob_index.h"
 #include "server/base/command_docs.h"
-#include "server/clients/acl_newer.h"
+#include "server/clients/acl_foreign_names.h"
 
 static const char syntax_error[] = "Syntax error";
 static const char unknown_command[] = "Unknown command or category name in ACL";

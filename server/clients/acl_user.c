@@ -3,7 +3,7 @@
 
 #include <ctype.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/sha.h"
 #include "common/text.h"
@@ -251,12 +251,17 @@ bool acl_hears(const struct acl_user *u, struct bytes channel, bool is_pattern)
     return false;
 }
 
-bool acl_reads_all_keys(const struct acl_user *u, int db)
+bool acl_reads_key(const struct acl_user *u, int db, struct bytes key)
 {
     for (size_t i = 0; i < u->rights_n; i++)
-        if (acl_databases_have(&u->rights[i].databases, db) && acl_rights_key(&u->rights[i], BYTES("*"), ACL_READS))
+        if (acl_databases_have(&u->rights[i].databases, db) && acl_rights_key(&u->rights[i], key, ACL_READS))
             return true;
     return false;
+}
+
+bool acl_reads_all_keys(const struct acl_user *u, int db)
+{
+    return acl_reads_key(u, db, BYTES("*"));
 }
 
 bool acl_user_is_full(const struct acl_user *u)

@@ -33,6 +33,7 @@ enum acl_verdict acl_check(const struct acl_user *, int db, const struct command
  */
 void acl_explain(const struct acl_user *, const struct command_entry *, enum acl_verdict, struct bytes what,
                  bool verbose, struct buf *);
+bool acl_reads_key(const struct acl_user *, int db, struct bytes key); /* by its key patterns alone */
 bool acl_reads_all_keys(const struct acl_user *, int db);
 bool acl_hears(const struct acl_user *, struct bytes channel, bool is_pattern);
 

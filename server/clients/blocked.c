@@ -10,7 +10,7 @@
  * client that blocks again keeps its position. */
 #include "server/clients/blocked.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/work.h"
@@ -18,9 +18,11 @@
 #include "server/base/parts.h"
 #include "server/base/relation.h"
 #include "server/clients/wait.h"
+#include "server/keyspace/locks.h"
 
 struct block {
     struct wait wait;
+    struct block_waiter *waiter; /* If this is set, `wait` only names the client. */
     struct relation_side keys, groups;
     enum value_type type;
     unsigned flags;  /* enum block_flags */
@@ -30,9 +32,10 @@ struct block {
 
 /* Created when first needed, and freed with the name. */
 struct key_state {
-    struct list_node in_ready;
+    struct list_node in_ready, in_passed;
     struct relation_name *name;
     uint64_t wake_when_gone; /* clients with BLOCK_WAKE_WHEN_GONE */
+    int64_t turns;           /* that waiters have passed on since the key was last served */
     bool mixed;              /* clients have waited for different types */
     bool came; /* something to serve may have come; else it was only touched, and may be gone */
 };
@@ -42,6 +45,8 @@ struct blocked {
     struct relation keys;
     struct relation groups; /* a name is the address of a key's name, followed by the name of the group */
     struct list ready;      /* of struct key_state */
+    struct list locked;     /* the same, for ready keys in locked slots */
+    struct list passed;     /* the same, for keys whose waiters have passed their turn on */
     struct list paused;     /* of struct wait: their time to run again came while writes were paused */
     const struct block *blocked_again; /* by the command that was run last */
     uint64_t clients, keys_wake_when_gone;
@@ -55,6 +60,8 @@ struct blocked *blocked_new(struct node *node)
     relation_init(&b->keys);
     relation_init(&b->groups);
     list_init(&b->ready);
+    list_init(&b->locked);
+    list_init(&b->passed);
     list_init(&b->paused);
     return b;
 }
@@ -104,6 +111,7 @@ static void unlink_one(struct blocked *b, struct relation_link *l)
     }
     if (l->name->links_n == 1 && s) {
         list_remove(&s->in_ready);
+        list_remove(&s->in_passed);
         mem_free(s);
     }
     relation_unlink(&b->keys, l);
@@ -145,6 +153,16 @@ static void reply_timed_out(struct wait *w)
         resp_null_array(client_writer(w->client));
 }
 
+static bool has_locked_key(const struct block *k)
+{
+    const struct keyspace *ks = node_keyspace(k->wait.client->node);
+    LIST_EACH(&k->keys.links, n) {
+        if (ks_key_is_locked(ks, relation_text(LIST_ITEM(n, struct relation_link, in_side)->name)))
+            return true;
+    }
+    return false;
+}
+
 static void on_time_out(struct wait *w, bool writes_paused)
 {
     struct block *k = (struct block *)w;
@@ -153,6 +171,8 @@ static void on_time_out(struct wait *w, bool writes_paused)
         wait_finish(w, false);
     } else if (writes_paused) {
         list_push_back(&node_blocked(w->client->node)->paused, &w->in_queue);
+    } else if (has_locked_key(k)) {
+        wait_set_deadline(w, io_now_monotonic(node_io(w->client->node)) + 1000);
     } else {
         wait_retry(w);
     }
@@ -171,9 +191,12 @@ void blocked_resume(struct blocked *b)
     }
 }
 
-/* A client that understands redirects stays connected, and keeps waiting if it reads from replicas. */
+/* A client that understands redirects stays connected, and keeps waiting if it reads from replicas. In a cluster,
+ * the change of the slots' owner follows at once and redirects the client (blocked_send_away). */
 static void on_demoted(struct wait *w, const char *error, const char *redirect)
 {
+    if (node_cluster(w->client->node))
+        return;
     if (!redirect || !(w->client->capabilities & CAPABLE_OF_REDIRECT))
         wait_disconnect(w, error);
     else if (client_wants_master(w->client, w->cmd->row->flags))
@@ -208,25 +231,18 @@ static void wake_after(struct block *k, msec_t time)
     wait_set_deadline(&k->wait, never ? INT64_MAX : io_now_monotonic(io) + ((time + 1) * 1000 - io_now_wall(io)));
 }
 
-void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_type type,
-                   msec_t deadline, unsigned flags)
+static void link_keys(struct call *c, struct block *k, const struct bytes *keys, int n)
 {
     struct blocked *b = node_blocked(c->node);
-    struct block *k = wait_in_call(c, &for_keys);
-    if (!k->wait.retrying) {
-        relation_side_init(&k->keys);
-        relation_side_init(&k->groups);
-        k->type = type;
-        k->flags = flags;
-        k->deadline = deadline;
-        b->clients++;
-    }
-    for (int i = 0; i < n && !k->wait.retrying; i++) {
+    relation_side_init(&k->keys);
+    relation_side_init(&k->groups);
+    b->clients++;
+    for (int i = 0; i < n; i++) {
         struct relation_link *l = relation_link(&b->keys, &k->keys, k, db_id(c->db), keys[i]);
         if (!l)
             continue; /* given twice */
         const struct block *oldest = LIST_ITEM(list_first(&l->name->links), struct relation_link, in_name)->owner;
-        if (oldest->type != type)
+        if (oldest->type != k->type)
             state_of(l->name)->mixed = true;
         if (!(k->flags & BLOCK_WAKE_WHEN_GONE))
             continue;
@@ -234,19 +250,32 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
         b->keys_wake_when_gone++;
         state_of(l->name)->wake_when_gone++;
     }
-    b->blocked_again = k;
+}
+
+void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_type type,
+                   msec_t deadline, unsigned flags)
+{
+    if (client_is_session(c->client)) { /* Its gateway does the waiting. */
+        resp_null_array(c->w);
+        return;
+    }
+    struct block *k = wait_in_call(c, &for_keys);
+    if (!k->wait.retrying) {
+        k->type = type;
+        k->flags = flags;
+        k->deadline = deadline;
+        link_keys(c, k, keys, n);
+    }
+    node_blocked(c->node)->blocked_again = k;
     k->runs_again = false;
     list_remove(&k->wait.in_queue);
     if (k->deadline)
         wake_after(k, k->deadline);
 }
 
-void block_in_group(struct call *c, struct bytes group)
+static void link_group(struct call *c, struct block *k, struct bytes group)
 {
     struct blocked *b = node_blocked(c->node);
-    struct block *k = wait_of(c->client, &for_keys);
-    if (k->wait.retrying)
-        return;
     char *text = arena_alloc(c->arena, sizeof(void *) + group.n);
     memcpy(text + sizeof(void *), group.p, group.n);
     LIST_EACH(&k->keys.links, n) {
@@ -263,6 +292,29 @@ void block_in_group(struct call *c, struct bytes group)
     }
 }
 
+void block_in_group(struct call *c, struct bytes group)
+{
+    struct block *k = wait_of(c->client, &for_keys);
+    if (k && !k->wait.retrying)
+        link_group(c, k, group);
+}
+
+void block_waiter_add(struct call *c, struct bytes key, struct block_waiter *w)
+{
+    struct block *k = w->block = mem_alloc(sizeof(*k));
+    *k = (struct block){ .wait.client = c->client, .waiter = w, .type = w->type };
+    k->flags = w->group.p ? BLOCK_WAKE_WHEN_GONE : 0;
+    link_keys(c, k, &key, 1);
+    if (w->group.p && !w->claims)
+        link_group(c, k, w->group);
+}
+
+void block_waiter_remove(struct block_waiter *w)
+{
+    on_release(&w->block->wait);
+    mem_free(w->block);
+}
+
 void block_show_request(struct call *c)
 {
     struct wait *w = wait_of(c->client, &for_keys);
@@ -274,7 +326,7 @@ void block_until(struct call *c, msec_t time)
 {
     struct block *k = wait_of(c->client, &for_keys);
     ASSERT(time > c->now);
-    if (k->deadline && k->deadline < time)
+    if (!k || (k->deadline && k->deadline < time))
         return;
     k->runs_again = true;
     wake_after(k, time - 1);
@@ -299,6 +351,27 @@ void key_ready(struct call *c, struct bytes key)
     struct blocked *b = node_blocked(c->node);
     if (b->clients)
         make_ready(b, relation_find(&b->keys, db_id(c->db), key), true);
+}
+
+void block_waiter_pass_turn(struct block_waiter *w, unsigned successors)
+{
+    struct relation_link *l = LIST_ITEM(list_first(&w->block->keys.links), struct relation_link, in_side);
+    struct key_state *s = state_of(l->name);
+    s->turns += successors;
+    if (!list_linked(&s->in_passed))
+        list_push_back(&node_blocked(w->block->wait.client->node)->passed, &s->in_passed);
+}
+
+bool blocked_any_passed(const struct blocked *b)
+{
+    return !list_empty(&b->passed);
+}
+
+void blocked_serve_passed(struct blocked *b)
+{
+    while (blocked_any_passed(b))
+        make_ready(b, LIST_ITEM(list_pop_front(&b->passed), struct key_state, in_passed)->name, true);
+    blocked_serve_ready(b->node);
 }
 
 bool blocked_any_ready(struct node *node)
@@ -326,7 +399,9 @@ static bool blocks_again(struct blocked *b, struct block *k)
 static void serve_key(struct blocked *b, struct relation_name *name, bool came)
 {
     struct db *db = ks_db(node_keyspace(b->node), name->space);
-    const struct key_state *state = name->user;
+    struct key_state *state = name->user;
+    int64_t turns = state->turns;
+    state->turns = 0;
     for (struct list_node *at = list_first(&name->links); at;) {
         struct block *k = LIST_ITEM(at, struct relation_link, in_name)->owner;
         at = list_next(&name->links, at);
@@ -335,9 +410,15 @@ static void serve_key(struct blocked *b, struct relation_name *name, bool came)
         struct entry *e = ks_find(db, relation_text(name), KS_ASIDE);
         if ((!e || (!state->mixed && entry_type(e) != k->type)) && state->wake_when_gone == 0)
             return; /* nothing left for all the others */
-        if (client_is_closing(k->wait.client))
+        if (client_is_closing(k->wait.client) || (k->waiter && k->waiter->woken))
             continue;
-        bool waits = !for_this_one(e, k, came) || blocks_again(b, k);
+        if (k->waiter && for_this_one(e, k, came))
+            k->waiter->turn(k->waiter, e);
+        if (k->waiter && k->waiter->woken && --turns > 0)
+            continue;
+        if (k->waiter && k->waiter->woken && k->type != TYPE_STREAM)
+            return;
+        bool waits = k->waiter || !for_this_one(e, k, came) || blocks_again(b, k);
         if (waits && k->groups.links_n)
             at = behind_group(b, name, k);
     }
@@ -351,11 +432,20 @@ void blocked_serve_ready(struct node *node)
     b->serving = true;
     while (!list_empty(&b->ready)) {
         struct key_state *s = LIST_ITEM(list_pop_front(&b->ready), struct key_state, in_ready);
+        if (ks_key_is_locked(node_keyspace(node), relation_text(s->name))) {
+            list_push_back(&b->locked, &s->in_ready);
+            continue;
+        }
         bool came = s->came;
         s->came = false;
         serve_key(b, s->name, came);
     }
     b->serving = false;
+}
+
+void blocked_slots_unlocked(struct blocked *b)
+{
+    list_splice(&b->ready, &b->locked);
 }
 
 struct whole_db {

@@ -13,6 +13,7 @@ void blocked_serve_ready(struct node *);    /* runs the commands of those who ca
 /* A command whose block_until time comes while writes are paused waits for blocked_resume. */
 bool blocked_any_paused(const struct blocked *);
 void blocked_resume(struct blocked *);
+void blocked_slots_unlocked(struct blocked *); /* A key in a locked slot is not served until this call. */
 /* The keyspace's `touched` hook, called only while somebody is blocked: a key was changed or deleted, or (key.p NULL) a
  * database flushed or swapped. Wakes those who asked to be woken when their key goes. */
 void blocked_key_touched(struct blocked *, struct db *, struct bytes key);
@@ -23,3 +24,20 @@ void blocked_send_away(struct blocked *,
                        void *ctx);
 uint64_t blocked_clients(const struct blocked *);
 uint64_t blocked_keys(const struct blocked *), blocked_keys_on_nokey(const struct blocked *);
+
+/* A waiter stands in a key's queue for a client of a gateway. It is told when its turn comes, and consumes nothing. */
+struct block_waiter {
+    enum value_type type;
+    struct bytes group; /* of XREADGROUP; otherwise `p` is NULL */
+    bool claims;        /* It gets every turn, even if another member of its group does. */
+    /* Its client is about to take the data, so the turn ends here. Later turns skip it until this is cleared. */
+    bool woken;
+    void (*turn)(struct block_waiter *, const struct entry *); /* may set `woken`; the entry may be NULL */
+    struct block *block;
+};
+void block_waiter_add(struct call *, struct bytes key, struct block_waiter *);
+void block_waiter_remove(struct block_waiter *);
+/* The next clients get their turn in blocked_serve_passed, which may write and so must not run during a pause. */
+void block_waiter_pass_turn(struct block_waiter *, unsigned successors);
+bool blocked_any_passed(const struct blocked *);
+void blocked_serve_passed(struct blocked *);

@@ -13,7 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/hash.h"
 #include "common/log.h"
 #include "common/tls/tls.h"
@@ -58,7 +58,7 @@ static bool is_set(const char *text)
 
 static bool is_wanted(const struct tls_config *t)
 {
-    return t->port || t->replication || t->cluster;
+    return t->port || t->gateway_port || t->replication || t->cluster;
 }
 
 static struct tls_rules rules_of(const struct tls_config *t, enum tls_role role)

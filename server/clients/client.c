@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/clients/clients.h"
 #include "server/clients/slowlog.h"
@@ -17,19 +17,24 @@
 
 void client_close(struct client *c)
 {
-    if (!c->conn || (c->flags & CLIENT_CLOSE_ASAP))
+    if (!client_has_peer(c) || (c->flags & CLIENT_CLOSE_ASAP))
         return;
     c->flags |= CLIENT_CLOSE_ASAP;
     client_count_memory(c);
-    conn_close(c->conn);
+    if (client_is_session(c))
+        c->kind->transport->close(c);
+    else
+        conn_close(c->conn);
 }
 
 void client_close_after_reply(struct client *c)
 {
-    if (!c->conn || client_is_closing(c))
+    if (!client_has_peer(c) || client_is_closing(c))
         return;
     c->flags |= CLIENT_CLOSE_AFTER;
-    if (!(c->flags & CLIENT_PROTECTED)) /* else client_end_of_request does, when the reply is written */
+    if (client_is_session(c))
+        c->kind->transport->close(c);
+    else if (!client_is_running(c)) /* else client_end_of_request does, when the reply is written */
         conn_close_after_output(c->conn);
 }
 
@@ -38,31 +43,89 @@ bool client_is_closing(const struct client *c)
     return c->flags & (CLIENT_CLOSE_ASAP | CLIENT_CLOSE_AFTER);
 }
 
-/* ---- output ---- */
+/* ---- kinds ---- */
 
-static const unsigned mute =
-    CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_CLOSE_ASAP | CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT;
-
-static __attribute__((noinline)) struct writer *unusual_writer(struct client *c)
+static struct writer *null_writer(struct client *c)
 {
-    if (c->conn && (c->flags & (mute | CLIENT_PROTECTED)) == (CLIENT_REPLICA | CLIENT_PROTECTED))
-        return clients_stray_writer(node_clients(c->node));
-    if (c->flags & CLIENT_SCRIPTED)
-        return &c->pushes->w;
     return io_null_writer(node_io(c->node), c->resp);
 }
 
+static struct writer *buffer_writer(struct client *c)
+{
+    return &c->pushes->w;
+}
+
+static const unsigned mute = CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_CLOSE_ASAP;
+
+/* A reply would corrupt the replication stream; see clients_disconnect_stray. */
+static struct writer *replica_writer(struct client *c)
+{
+    bool stray = c->conn && (c->flags & (mute | CLIENT_PROTECTED)) == CLIENT_PROTECTED;
+    return stray ? clients_stray_writer(node_clients(c->node)) : null_writer(c);
+}
+
+const struct client_kind client_kind_normal = { NULL, CLIENT_GATES_ALL };
+const struct client_kind client_kind_replica = { replica_writer, CLIENT_GATES_ALL, 'S', .is_link = true,
+                                                 .replicates = true };
+const struct client_kind client_kind_master = { null_writer, CLIENT_GATES_NONE, 'M', .is_link = true,
+                                                .replicates = true };
+const struct client_kind client_kind_import = { null_writer, CLIENT_GATES_IMPORT, 'i', .is_link = true };
+const struct client_kind client_kind_scripted = { buffer_writer, CLIENT_GATES_ALL, .is_scripted = true };
+const struct client_kind client_kind_forked = { buffer_writer, CLIENT_GATES_ALL, .is_scripted = true };
+
+/* ---- the peer ---- */
+
+const char *client_peer_name(const struct client *c)
+{
+    if (c->kind->peer_name)
+        return c->kind->peer_name(c);
+    return c->conn ? conn_peer_name(c->conn) : "";
+}
+
+const char *client_local_name(const struct client *c)
+{
+    return c->conn ? conn_local_name(c->conn) : "";
+}
+
+bool client_is_loopback(const struct client *c)
+{
+    if (client_is_session(c))
+        return c->kind->transport->is_loopback(c);
+    return c->conn && conn_is_loopback(c->conn);
+}
+
+bool client_has_peer(const struct client *c)
+{
+    return c->conn || client_is_session(c);
+}
+
+bool client_stays_open(const struct client *c)
+{
+    return c->conn ? !conn_is_closing(c->conn) : client_is_session(c);
+}
+
+bool client_writes_to(const struct client *c, const struct conn *conn)
+{
+    return c->conn == conn;
+}
+
+/* ---- output ---- */
+
 struct writer *client_writer(struct client *c)
 {
-    if (__builtin_expect(!c->conn || (c->flags & (mute | CLIENT_SCRIPTED)), 0))
-        return unusual_writer(c);
+    if (__builtin_expect(c->kind->writer != NULL, 0))
+        return c->kind->writer(c);
+    if (__builtin_expect(c->flags & mute, 0))
+        return null_writer(c);
     return conn_writer(c->conn, c->resp);
 }
 
 struct writer *client_push_writer(struct client *c)
 {
-    if (!c->conn || client_is_closing(c)) /* nothing comes behind the last reply */
+    if (!client_has_peer(c) || client_is_closing(c)) /* nothing comes behind the last reply */
         return io_null_writer(node_io(c->node), c->resp);
+    if (!c->conn)
+        return c->kind->transport->push_writer(c);
     if (c->wait)
         c->wait->exempt = false;
     if (!(c->flags & CLIENT_PROTECTED))
@@ -84,26 +147,42 @@ void client_flush_pushes(struct client *c)
     c->pushes = NULL;
 }
 
-size_t client_output_mark(const struct client *c)
+size_t client_output_bytes(const struct client *c)
 {
-    return c->conn ? conn_out_bytes(c->conn) : 0;
+    if (__builtin_expect(c->conn != NULL, 1))
+        return conn_out_bytes(c->conn);
+    return client_is_session(c) ? c->kind->transport->output_bytes(c) : 0;
+}
+
+size_t client_output_since(const struct client *c, const char *at)
+{
+    return c->conn ? conn_out_since(c->conn, at) : 0;
+}
+
+void client_note_unanswered(struct client *c)
+{
+    if (c->conn)
+        conn_note_unanswered(c->conn);
 }
 
 bool client_exempt_output(struct client *c, size_t mark)
 {
-    return c->conn && conn_exempt_output(c->conn, mark);
+    if (!client_is_session(c) || mark > 0)
+        return c->conn && conn_exempt_output(c->conn, mark);
+    c->kind->transport->exempt_output(c);
+    return true;
 }
 
 void client_error_now(struct client *c, struct bytes text)
 {
-    size_t mark = client_output_mark(c);
+    size_t mark = client_output_bytes(c);
     resp_error(client_writer(c), text);
     (void)client_exempt_output(c, mark);
 }
 
 int client_class(const struct client *c)
 {
-    if ((c->flags & CLIENT_REPLICA) && !(c->flags & CLIENT_MONITOR))
+    if (client_is_replica(c) && !(c->flags & CLIENT_MONITOR))
         return CLIENT_CLASS_REPLICA;
     return c->flags & CLIENT_PUBSUB ? CLIENT_CLASS_PUBSUB : CLIENT_CLASS_NORMAL;
 }
@@ -130,8 +209,8 @@ static bool over_output_limit(struct client *c)
 void client_check_output_limit(struct client *c)
 {
     client_memory_changed(c);
-    if (!c->conn || (c->flags & (CLIENT_CLOSE_ASAP | CLIENT_REPLICA | CLIENT_MASTER)) || !over_output_limit(c))
-        return; /* what replicas have not read yet is the replication machine's to judge */
+    if (!c->conn || (c->flags & CLIENT_CLOSE_ASAP) || c->kind->is_link || !over_output_limit(c))
+        return; /* The driver of a link limits its output. */
     clients_stats(node_clients(c->node))->output_limit_closed++;
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     client_describe_for_log(c, &line);
@@ -159,6 +238,11 @@ void client_count_waited(struct client *c, const struct command_entry *cmd, cons
 
 void client_end_of_request(struct client *c)
 {
+    if ((c->flags & CLIENT_FORWARDING) && client_is_session(c)) {
+        if (!(c->flags & CLIENT_BLOCKED))
+            c->kind->transport->request_ended(c);
+        return;
+    }
     if ((c->flags & (CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT)) && !(c->flags & CLIENT_BLOCKED)) {
         unsigned skip = c->flags & CLIENT_REPLY_SKIP_NEXT ? CLIENT_REPLY_SKIP : 0;
         c->flags = (c->flags & ~(unsigned)(CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT)) | skip;

@@ -7,7 +7,7 @@
  * (ceiling in a test). */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/buf.h"
 #include "common/bytes.h"
 #include "common/clock.h"
@@ -16,6 +16,7 @@
 #include "server/base/command.h"
 #include "server/io.h"
 #include "server/base/kept.h"
+#include "server/clients/client_kind.h"
 #include "server/keyspace/keyspace.h"
 
 struct acl_user;
@@ -46,30 +47,28 @@ enum client_flags {
     CLIENT_NO_TOUCH = 1 << 14,
     CLIENT_TRACKING = 1 << 15,
     CLIENT_AUTHENTICATED = 1 << 16,
-    CLIENT_REPLICA = 1 << 17,
-    CLIENT_MASTER = 1 << 18,
+    CLIENT_FORWARDING = 1 << 17, /* a gateway session, or a gateway client that awaits forwarded replies */
     CLIENT_PUBSUB = 1 << 19,     /* has subscriptions */
     CLIENT_HELD = 1 << 20,       /* it waits (wait.h): its input stays in `query` */
     CLIENT_PROTECTED = 1 << 21,  /* executing right now; a close is deferred to the end of the command */
-    CLIENT_IMPORT = 1 << 22,     /* the link of a slot import (request/dispatch_import.c) */
     CLIENT_TRACKING_BROKEN = 1 << 23, /* its redirection target is gone */
     CLIENT_STASHING = 1 << 24,   /* this run stashed a request of it: those behind must follow (stash_mark) */
     CLIENT_REPLICATION = 1 << 25, /* the replication machine knows its id: hears when it goes */
-    CLIENT_SCRIPTED = 1 << 27,   /* has no connection: runs what a script calls */
     CLIENT_RESTRICTED = 1 << 28, /* its user may not do everything: gates ask */
     CLIENT_DEBUGS = 1 << 29,     /* SCRIPT DEBUG: its next script is debugged (debugging.h) */
     CLIENT_DEBUGS_SYNC = 1 << 30, /* ... in this process */
-    CLIENT_FENCED = 1 << 26,     /* its output waits until the cluster knows us again (cluster_clients.h) */
 };
 
 /* What it said by CLIENT CAPA that it understands. RESET does not take it back: it is about the program. */
 enum client_capability {
     CAPABLE_OF_REDIRECT = 1 << 0, /* a replica answers -REDIRECT host:port instead of serving old data or refusing */
+    CAPABLE_OF_SCRIPT_REDIRECT = 1 << 1, /* that includes scripts, because the master changed after it had connected */
 };
 
 struct client {
     uint64_t id;
-    struct conn *conn;
+    const struct client_kind *kind;
+    struct conn *conn; /* or NULL. Outside this directory, only the input path and the drivers of links may use it. */
     struct node *node;
     struct db *db;
     unsigned flags;    /* enum client_flags */
@@ -95,21 +94,25 @@ struct client {
     uint64_t memory_sum : 2;      /* which one; see client_count_memory */
     uint64_t commands, bytes_in;
     int64_t write_offset;      /* of the replication stream after its last write, for WAIT */
+    msec_t awaits_expiry_since; /* Unix time; nonzero while its request waits because of GATE_EXPIRY */
     uint32_t gathered;         /* its requests in dispatch's queue */
     bool unparsed;             /* `query` holds bytes that wait for a run, or for the release of the client */
     bool query_pinned;         /* gathered requests point into `query` */
-    bool in_later;             /* on clients_later, by `later` */
+    bool in_later : 1;         /* on clients_later, by `later` */
     bool knows_databases : 1;  /* it has selected one, or asked how many a cluster has */
     bool input_paused : 1;     /* see client_pause_input */
     bool cluster_cli : 1;      /* it began like redis-cli --cluster (slot_classic.h) */
     bool job_refused : 1;      /* a migration job that its MIGRATE started could not begin */
+    bool behind : 1;           /* see client_set_behind */
+    bool overran : 1;          /* It has exceeded its time budget before. */
     uint8_t surveyed_at : 3;   /* `commands` at its last CLUSTER NODES, if that was one of its first; otherwise 0 */
-    size_t query_used;         /* bytes of `query` that go when the pin goes */
+    size_t query_used;         /* bytes of `query` that are parsed; they stay at least while it is pinned */
     struct list_node later;
     size_t stash_memory;       /* bytes */
-    struct writer_buf *pushes; /* for client_push_writer while it runs; NULL: none. CLIENT_SCRIPTED: its replies */
+    struct writer_buf *pushes; /* for client_push_writer while it runs; NULL: none. If scripted: its replies */
     struct kept *stash_first; /* requests that came while it was held */
     struct kept *stash_mark;  /* the last that this run stashed: they go before what is in the stash */
+    uint32_t spent, spent_in;  /* clock ticks that its requests took, and in which iteration (dispatch_budget.c) */
     uint32_t peak_period;      /* in which its output's peak began anew last: see clients_set_peak_period */
     uint32_t blocked_ns;       /* what its command took until it waited */
 };
@@ -149,7 +152,46 @@ void clients_recent_max(const struct clients_stats *, msec_t now, size_t *ret_in
 #define CLIENTS_PEAK_PERIOD 5000
 void clients_set_peak_period(struct clients *, msec_t ms);
 
-/* It speaks TLS. */
+/* ---- kinds ---- */
+static inline bool client_is_master(const struct client *c)
+{
+    return c->kind == &client_kind_master;
+}
+
+static inline bool client_is_replica(const struct client *c)
+{
+    return c->kind == &client_kind_replica;
+}
+
+static inline bool client_is_import(const struct client *c)
+{
+    return c->kind == &client_kind_import;
+}
+
+/* A client of the gateway port, or a session that stands in for one. */
+static inline bool client_is_gateway(const struct client *c)
+{
+    return c->kind->gates == CLIENT_GATES_GATEWAY;
+}
+
+static inline bool client_is_session(const struct client *c)
+{
+    return c->kind->transport != NULL;
+}
+
+/* The state that belongs to the client's kind. It starts zeroed. */
+static inline void *client_extra(const struct client *c)
+{
+    return (void *)(c + 1);
+}
+
+/* ---- the peer; these also work for a client without a connection ---- */
+const char *client_peer_name(const struct client *); /* as conn_peer_name, or "" */
+const char *client_local_name(const struct client *);
+bool client_is_loopback(const struct client *);
+bool client_has_peer(const struct client *);  /* false in scripts and the append-only file, and after a disconnect */
+bool client_stays_open(const struct client *); /* A reply that is written in a later iteration can still be sent. */
+bool client_writes_to(const struct client *, const struct conn *);
 static inline bool client_is_secure(const struct client *c)
 {
     return c->conn && conn_is_secure(c->conn);
@@ -163,10 +205,12 @@ struct writer *client_writer(struct client *);
 struct writer *client_push_writer(struct client *);
 void client_flush_pushes(struct client *); /* what waits for its reply goes out now; only before the reply begins */
 /* In strong mode, all output waits for the commit and the lease (io.h). Output that reveals no data may be exempted:
- * take client_output_mark, write, and pass the mark to client_exempt_output, which returns false if the output has to
- * wait nevertheless. */
-size_t client_output_mark(const struct client *);
+ * call client_output_bytes, write, and pass that mark to client_exempt_output, which returns false if the output has
+ * to wait nevertheless. */
 bool client_exempt_output(struct client *, size_t mark);
+void client_note_unanswered(struct client *);                      /* see conn_note_unanswered */
+size_t client_output_bytes(const struct client *);                 /* that are queued and not sent yet */
+size_t client_output_since(const struct client *, const char *at); /* see conn_out_since */
 void client_error_now(struct client *, struct bytes text); /* an exempt error reply */
 void client_close(struct client *);             /* now, output dropped; safe for the client that runs */
 void client_close_after_reply(struct client *);
@@ -180,7 +224,7 @@ void client_end_of_request(struct client *); /* SKIP flags, deferred close, outp
 static inline void client_request_ended(struct client *c)
 {
     enum { OUTPUT_CHECK_EVERY = 16 };
-    const unsigned busy = CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT | CLIENT_CLOSE_AFTER;
+    const unsigned busy = CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT | CLIENT_CLOSE_AFTER | CLIENT_FORWARDING;
     if ((c->flags & busy) || c->pushes || c->tracking || c->gathered == 0 || c->commands % OUTPUT_CHECK_EVERY == 0)
         client_end_of_request(c);
 }

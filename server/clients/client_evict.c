@@ -29,8 +29,7 @@ bool clients_have_room(struct clients *all, size_t bytes)
 
 static bool may_go(const struct client *c)
 {
-    return !(c->flags & (CLIENT_NO_EVICT | CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT | CLIENT_CLOSE_ASAP)) &&
-           c->conn;
+    return !(c->flags & (CLIENT_NO_EVICT | CLIENT_CLOSE_ASAP)) && !c->kind->is_link && client_has_peer(c);
 }
 
 static unsigned bucket_of(const struct client *c)

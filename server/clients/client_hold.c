@@ -1,6 +1,6 @@
 /* The input of waiting clients (wait.h): the stash of requests that were already parsed, and the list of clients to
  * resume after the next run. request/client_input.c runs that input. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/clients/clients.h"
 #include "server/base/parts.h"
 
@@ -19,6 +19,18 @@ void client_pause_input(struct client *c, bool pause)
         return;
     c->input_paused = pause;
     conn_pause_input(c->conn, pause);
+}
+
+void client_set_behind(struct client *c, bool behind)
+{
+    if (behind != c->behind && c->conn)
+        conn_set_behind(c->conn, behind);
+    c->behind = behind;
+}
+
+bool client_awaits_commit(const struct client *c)
+{
+    return c->conn && conn_awaits_commit(c->conn);
 }
 
 void client_stash(struct client *c, struct kept *k)

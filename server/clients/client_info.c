@@ -1,7 +1,7 @@
 /* What a client looks like from outside: its line in CLIENT LIST, and how much memory it uses. */
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
@@ -21,11 +21,11 @@ const char *client_who(const struct client *c, char dst[static CLIENT_WHO_MAX])
 {
     if (!c)
         return "the server";
-    if (c->flags & CLIENT_MASTER)
+    if (client_is_master(c))
         return "the master";
-    if (!c->conn)
+    if (!client_peer_name(c)[0])
         return "a script";
-    struct bytes host = conn_name_host(conn_peer_name(c->conn));
+    struct bytes host = conn_name_host(client_peer_name(c));
     if (c->name && c->name[0])
         snprintf(dst, CLIENT_WHO_MAX, "%s", c->name);
     else
@@ -161,23 +161,24 @@ void client_flag_letters(const struct client *c, char ret_letters[static CLIENT_
         unsigned flag;
         char letter;
     } letters[] = {
-        { CLIENT_REPLICA, 'S' },     { CLIENT_MASTER, 'M' },     { CLIENT_PUBSUB, 'P' },
-        { CLIENT_MULTI, 'x' },       { CLIENT_BLOCKED, 'b' },
+        { CLIENT_PUBSUB, 'P' },      { CLIENT_MULTI, 'x' },       { CLIENT_BLOCKED, 'b' },
         { CLIENT_TRACKING, 't' },    { CLIENT_TRACKING_BROKEN, 'R' },
         { 0, 'B' },                  { CLIENT_DIRTY_CAS, 'd' },  { CLIENT_CLOSE_AFTER, 'c' },
         { CLIENT_CLOSE_ASAP, 'A' },  { CLIENT_UNIX, 'U' },       { CLIENT_READONLY, 'r' },
-        { CLIENT_NO_EVICT, 'e' },    { CLIENT_NO_TOUCH, 'T' },  { CLIENT_IMPORT, 'i' },
+        { CLIENT_NO_EVICT, 'e' },    { CLIENT_NO_TOUCH, 'T' },
     };
-    STATIC_ASSERT(sizeof(letters) / sizeof(*letters) + sizeof("O") <= CLIENT_LETTERS, "room for all of them");
+    STATIC_ASSERT(sizeof(letters) / sizeof(*letters) + sizeof("OS") <= CLIENT_LETTERS, "room for all of them");
     char *p = ret_letters;
     if (c->flags & CLIENT_MONITOR)
         *p++ = 'O';
+    if (c->kind->letter)
+        *p++ = c->kind->letter;
     for (size_t i = 0; i < sizeof(letters) / sizeof(*letters); i++) {
         bool on = c->flags & letters[i].flag;
         if (letters[i].letter == 'B')
             on = c->tracking && c->tracking->o.bcast;
         if (letters[i].letter == 'b')
-            on |= c->wait && c->wait->kind->counted;
+            on = (on && !client_is_gateway(c)) || (c->wait && c->wait->kind->counted);
         if (on)
             *p++ = letters[i].letter;
     }
@@ -209,7 +210,7 @@ static void describe(struct client *c, const char *(*shown)(const char *), struc
     char letters[CLIENT_LETTERS];
     client_flag_letters(c, letters);
     buf_printf(b, "id=%llu addr=%s laddr=%s fd=%d name=%s age=%lld idle=%lld flags=%s", (unsigned long long)c->id,
-               c->conn ? conn_peer_name(c->conn) : "", c->conn ? conn_local_name(c->conn) : "",
+               client_peer_name(c), client_local_name(c),
                c->conn ? conn_fd(c->conn) : -1, c->name ? shown(c->name) : "", (long long)(now - c->created) / 1000,
                (long long)(now - c->last_active) / 1000, letters);
     bool running = c->flags & CLIENT_PROTECTED;
@@ -222,7 +223,7 @@ static void describe(struct client *c, const char *(*shown)(const char *), struc
     describe_output(&out, running, b);
     buf_printf(b, " tot-mem=%zu events=%s cmd=%s user=%s redir=%lld resp=%d lib-name=%s lib-ver=%s", client_memory(c),
                out.bytes && !running ? "rw" : "r", c->last_cmd ? c->last_cmd->full_name : "NULL",
-               c->flags & CLIENT_MASTER ? "(superuser)" : shown(c->user->name),
+               client_is_master(c) ? "(superuser)" : shown(c->user->name),
                c->tracking ? (long long)redirect : -1LL, c->resp, c->lib_name ? c->lib_name : "",
                c->lib_ver ? c->lib_ver : "");
     if (c->capabilities & CAPABLE_OF_REDIRECT) /* the lines of others are those of Redis 7.2 */

@@ -4,11 +4,11 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 #include "common/log.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/clients/acl.h"
 #include "server/clients/acl_log.h"
 #include "server/base/options.h"
@@ -21,7 +21,7 @@ struct clients {
     struct list all;    /* linked through client.all, oldest first */
     struct list later;  /* linked through client.later */
     struct table by_id;
-    uint64_t count, next_id;
+    uint64_t count, sessions, next_id;
     struct list_node *cron_next; /* where clients_cron continues; NULL for the start */
     msec_t peak_period;
     struct clients_stats stats;
@@ -89,7 +89,7 @@ uint64_t clients_count(const struct clients *all)
 
 uint64_t clients_connections(const struct clients *all)
 {
-    return all->by_id.count;
+    return all->by_id.count - all->sessions;
 }
 
 struct libraries *clients_libraries(struct clients *all)
@@ -114,6 +114,25 @@ struct client *client_by_id(struct clients *all, uint64_t id)
     return table_find(&all->by_id, &by_id_kind, id_hash(key), key, &at);
 }
 
+static void index_as(struct clients *all, struct client *c, uint64_t id)
+{
+    c->id = id;
+    table_insert(&all->by_id, &by_id_kind, id_hash(id_key(c)), c, TABLE_NOT_DUE);
+}
+
+static void unindex(struct clients *all, const struct client *c)
+{
+    struct table_at at;
+    if (table_find(&all->by_id, &by_id_kind, id_hash(id_key(c)), id_key(c), &at))
+        table_remove(&all->by_id, &by_id_kind, &at);
+}
+
+void client_set_id(struct client *c, uint64_t unused_id)
+{
+    unindex(node_clients(c->node), c);
+    index_as(node_clients(c->node), c, unused_id);
+}
+
 /* ---- creating ---- */
 
 static void begin_as_default(struct client *c)
@@ -124,9 +143,10 @@ static void begin_as_default(struct client *c)
         c->flags &= ~(unsigned)CLIENT_AUTHENTICATED;
 }
 
-static struct client *new_client(struct node *node, struct conn *conn)
+static struct client *new_client(struct node *node, struct conn *conn, const struct client_kind *kind)
 {
-    struct client *c = mem_zalloc(sizeof(*c));
+    struct client *c = mem_zalloc(sizeof(*c) + kind->extra);
+    c->kind = kind;
     c->conn = conn;
     c->node = node;
     c->db = ks_db(node_keyspace(node), 0);
@@ -137,14 +157,13 @@ static struct client *new_client(struct node *node, struct conn *conn)
     return c;
 }
 
-static struct client *enroll(struct clients *all, struct conn *conn)
+static struct client *enroll(struct clients *all, struct conn *conn, const struct client_kind *kind)
 {
-    struct client *c = new_client(all->node, conn);
-    c->id = all->next_id++;
+    struct client *c = new_client(all->node, conn, kind);
     list_push_back(&all->all, &c->all);
-    struct bytes key = bytes_of(&c->id, sizeof(c->id));
-    table_insert(&all->by_id, &by_id_kind, id_hash(key), c, TABLE_NOT_DUE);
-    all->count++;
+    index_as(all, c, all->next_id++);
+    all->count += !client_is_session(c);
+    all->sessions += client_is_session(c);
     return c;
 }
 
@@ -208,7 +227,7 @@ static void log_in_by_certificate(struct client *c)
     buf_done(&first);
 }
 
-void *clients_opened(struct clients *all, struct conn *conn, struct listener *listener)
+void *clients_opened(struct clients *all, struct conn *conn, struct listener *listener, const struct client_kind *kind)
 {
     const char *why = refusal(all, conn);
     if (why) {
@@ -218,7 +237,7 @@ void *clients_opened(struct clients *all, struct conn *conn, struct listener *li
         writer_append(conn_writer(conn, 2), bytes_of(line, (size_t)n));
         return NULL;
     }
-    struct client *c = enroll(all, conn);
+    struct client *c = enroll(all, conn, kind);
     conn_set_client(conn, true);
     if (listener_is_unix(listener))
         c->flags |= CLIENT_UNIX;
@@ -233,8 +252,8 @@ void *clients_opened(struct clients *all, struct conn *conn, struct listener *li
 
 struct client *clients_add_master(struct clients *all, struct conn *conn, struct db *db)
 {
-    struct client *c = enroll(all, conn);
-    c->flags |= CLIENT_MASTER | CLIENT_AUTHENTICATED;
+    struct client *c = enroll(all, conn, &client_kind_master);
+    c->flags |= CLIENT_AUTHENTICATED;
     c->flags &= ~(unsigned)CLIENT_RESTRICTED;
     c->db = db;
     return c;
@@ -242,21 +261,40 @@ struct client *clients_add_master(struct clients *all, struct conn *conn, struct
 
 void clients_mark_replica(struct client *c)
 {
-    ASSERT(!(c->flags & (CLIENT_REPLICA | CLIENT_MASTER)));
+    ASSERT(c->kind == &client_kind_normal);
     struct clients *all = node_clients(c->node);
     client_uncount_memory(c);
     all->count--;
-    c->flags |= CLIENT_REPLICA;
+    c->kind = &client_kind_replica;
     conn_set_client(c->conn, false);
+}
+
+struct client *clients_add_session(struct clients *all, const struct client_kind *kind)
+{
+    struct client *c = enroll(all, NULL, kind);
+    c->flags |= CLIENT_FORWARDING;
+    return c;
 }
 
 struct client *client_new_scripted(struct clients *all)
 {
-    struct client *c = new_client(all->node, NULL);
-    c->flags |= CLIENT_AUTHENTICATED | CLIENT_SCRIPTED;
+    return client_new_scripted_as(all, &client_kind_scripted);
+}
+
+struct client *client_new_scripted_as(struct clients *all, const struct client_kind *kind)
+{
+    struct client *c = new_client(all->node, NULL, kind);
+    c->flags |= CLIENT_AUTHENTICATED;
     c->flags &= ~(unsigned)CLIENT_RESTRICTED;
     c->pushes = mem_alloc(sizeof(*c->pushes));
     writer_buf_init(c->pushes, 2);
+    return c;
+}
+
+struct client *client_new_for_peer(struct clients *all, struct conn *conn)
+{
+    struct client *c = client_new_scripted(all);
+    c->conn = conn;
     return c;
 }
 
@@ -296,20 +334,18 @@ void client_closed(struct client *c, int err)
     struct clients *all = node_clients(c->node);
     if (all->hooks.keeps(all->hooks.ctx, c)) { /* its script is still running; this is called again afterwards */
         c->conn = NULL;
+        c->flags |= CLIENT_CLOSE_ASAP;
         return;
     }
-    log_verbose("Client closed connection %s (%s)", c->conn ? conn_peer_name(c->conn) : "",
-                err ? strerror(err) : "orderly");
+    log_verbose("Client closed connection %s (%s)", client_peer_name(c), err ? strerror(err) : "orderly");
     all->hooks.leaves(all->hooks.ctx, c, true);
     client_drop_input(c); /* must follow `leaves`, which may have queued the client to resume */
     if (all->cron_next == &c->all)
         all->cron_next = list_next(&all->all, &c->all);
     list_remove(&c->all);
-    struct bytes key = bytes_of(&c->id, sizeof(c->id));
-    struct table_at at;
-    if (table_find(&all->by_id, &by_id_kind, id_hash(key), key, &at))
-        table_remove(&all->by_id, &by_id_kind, &at);
-    all->count -= !(c->flags & CLIENT_REPLICA);
+    unindex(all, c);
+    all->count -= !client_is_replica(c) && !client_is_session(c);
+    all->sessions -= client_is_session(c);
     client_uncount_memory(c);
     if (c->pushes)
         writer_buf_done(c->pushes);
@@ -373,9 +409,8 @@ void clients_disconnect_stray(struct clients *all, struct client *c, const char 
 
 static bool timed_out(const struct client *c, msec_t now, int timeout_s)
 {
-    unsigned exempt =
-        CLIENT_REPLICA | CLIENT_MASTER | CLIENT_IMPORT | CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_BLOCKED | CLIENT_HELD;
-    return timeout_s && !(c->flags & exempt) && now - c->last_active > (msec_t)timeout_s * 1000;
+    unsigned exempt = CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_BLOCKED | CLIENT_HELD | CLIENT_FORWARDING;
+    return timeout_s && !c->kind->is_link && !(c->flags & exempt) && now - c->last_active > (msec_t)timeout_s * 1000;
 }
 
 /* Returns true if a request is still arriving or a reply is still being sent. */
@@ -407,7 +442,7 @@ void clients_cron(struct clients *all, msec_t now, int hz)
 {
     int timeout_s = node_options(all->node)->net.timeout;
     all->stats.memory_kept = 0;
-    for (size_t n = clients_cron_share(all->count, hz); n > 0; n--) {
+    for (size_t n = clients_cron_share(all->count + all->sessions, hz); n > 0; n--) {
         if (!all->cron_next)
             all->cron_next = list_first(&all->all);
         struct client *c = LIST_ITEM(all->cron_next, struct client, all);

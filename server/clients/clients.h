@@ -23,6 +23,9 @@ struct list *clients_later(struct clients *); /* clients that need a look after 
 void client_look_later(struct client *);      /* puts it on that list */
 /* Stops or resumes reading. While it is stopped, the server cannot notice a disconnect. */
 void client_pause_input(struct client *, bool pause);
+/* A client is behind from when it yields until it has run its input or waits for something else (conn_set_behind). */
+void client_set_behind(struct client *, bool behind);
+bool client_awaits_commit(const struct client *); /* see conn_awaits_commit */
 struct kept *client_unstash(struct client *); /* the oldest request that client_stash kept; NULL: none */
 void client_drop_input(struct client *);      /* the client goes: stash, query, parser */
 
@@ -33,15 +36,21 @@ struct bytes clients_stray(struct clients *);
 void clients_disconnect_stray(struct clients *, struct client *, const char *command);
 
 /* io_handler's opened and closed. */
-void *clients_opened(struct clients *, struct conn *, struct listener *);
+void *clients_opened(struct clients *, struct conn *, struct listener *, const struct client_kind *);
 void client_closed(struct client *, int err);
 /* The client of a master's stream: obeyed, not answered, on a connection that we opened and whose bytes come by
  * client_input_stream. */
 struct client *clients_add_master(struct clients *, struct conn *, struct db *);
+void client_set_id(struct client *, uint64_t unused_id);
 void clients_mark_replica(struct client *); /* an accepted client becomes a replica: counted apart */
+
+/* A gateway session. It is in the set, but counts neither as connected nor toward maxclients. */
+struct client *clients_add_session(struct clients *, const struct client_kind *);
 
 /* A client that is none of the set: what it is answered is read by a script. */
 struct client *client_new_scripted(struct clients *);
+struct client *client_new_scripted_as(struct clients *, const struct client_kind *);
+struct client *client_new_for_peer(struct clients *, struct conn *); /* the same, with the address of an HTTP peer */
 void client_free_scripted(struct client *);
 void client_scripted_begin(struct client *, int resp); /* drops the last reply */
 void client_scripted_limit(struct client *, size_t reply_max); /* bytes; small replies always fit */

@@ -1,10 +1,10 @@
 /* Keys under way (see guard.h): a table of names. */
 #include "server/clients/guard.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/clients/client.h"
 #include "server/clients/multi.h"
 
@@ -111,7 +111,7 @@ static bool queued_is_guarded(void *ctx, const struct command_entry *cmd, int ar
 bool guard_stops(const struct guard *g, const struct client *client, const struct command_entry *cmd, int argc,
                  const struct bytes *argv)
 {
-    if (g->names.count == 0 || !cmd || (client->flags & (CLIENT_REPLICA | CLIENT_MASTER)))
+    if (g->names.count == 0 || !cmd || client->kind->replicates)
         return false;
     if (!(client->flags & CLIENT_MULTI))
         return names_guarded(g, cmd, argc, argv);

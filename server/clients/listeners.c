@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -27,7 +27,7 @@ struct port {
 struct listeners {
     struct node *node;
     struct port open[PORTS], prepared[PORTS], former_bus;
-    bool secure_bus;
+    bool secure_bus, gateway_suspended;
     struct listener *unix_socket;
 };
 
@@ -37,7 +37,9 @@ struct listeners {
 static struct port port_wanted(const struct listeners *ls, enum port_kind kind)
 {
     const struct options *o = node_options(ls->node);
-    const int numbers[PORTS] = { o->net.port, o->tls.port, o->net.http_port, ls->open[PORT_BUS].number };
+    const int numbers[PORTS] = {
+        o->net.port, o->tls.port, o->gateway.port, o->tls.gateway_port, o->net.http_port, ls->open[PORT_BUS].number,
+    };
     struct buf bind = BUF_INIT(BUF_UNLIMITED);
     for (int i = 0; i < o->net.bind_n; i++)
         (void)buf_printf(&bind, "%s ", o->net.bind[i]);
@@ -78,10 +80,10 @@ static bool may_skip(enum port_kind kind, const char *addr, int number, bool opt
 static void configure(const struct listeners *ls, enum port_kind kind, struct listener *l)
 {
     int64_t mark = node_options(ls->node)->net.socket_mark_id;
-    int r = mark && kind <= PORT_TLS ? listener_mark(l, (uint32_t)mark) : 0;
+    int r = mark && kind < PORT_HTTP ? listener_mark(l, (uint32_t)mark) : 0;
     if (r < 0) /* without the permission to set it the server still serves, as Redis does */
         log_warning("Can't mark the listening socket with socket-mark-id: %s", strerror(-r));
-    if (kind == PORT_TLS || (kind == PORT_BUS && ls->secure_bus))
+    if (kind == PORT_TLS || kind == PORT_GATEWAY_TLS || (kind == PORT_BUS && ls->secure_bus))
         listener_secure(l, kind == PORT_BUS);
     listener_set_tag(l, (int)kind);
 }
@@ -89,14 +91,18 @@ static void configure(const struct listeners *ls, enum port_kind kind, struct li
 /* Returns 0, or -errno with no socket open. */
 static int port_open(const struct listeners *ls, enum port_kind kind, struct port *p)
 {
+    const struct options *o = node_options(ls->node);
+    bool shared = o->gateway.reuse_port && (kind == PORT_GATEWAY || kind == PORT_GATEWAY_TLS);
+    if (shared && ls->gateway_suspended)
+        return 0;
     char *words = mem_strdup(p->addresses), *rest = words;
     int r = 0;
     for (char *word; r == 0 && p->number && p->n < BIND_MAX && (word = strsep(&rest, " ")) != NULL;) {
         bool optional = word[0] == '-';
         if (!word[0])
             continue;
-        r = io_listen_tcp(node_io(ls->node), word + optional, p->number, node_options(ls->node)->net.tcp_backlog,
-                          &p->v[p->n]);
+        r = (shared ? io_listen_shared : io_listen_tcp)(node_io(ls->node), word + optional, p->number,
+                                                        o->net.tcp_backlog, &p->v[p->n]);
         if (r == 0)
             configure(ls, kind, p->v[p->n++]);
         else if (may_skip(kind, word + optional, p->number, optional, r))
@@ -145,10 +151,13 @@ static int open_all(struct listeners *ls)
     r = net->unixsocket && net->unixsocket[0] ? open_unix(ls, net) : 0;
     if (r < 0)
         return r;
-    r = open_wanted(ls, PORT_TLS);
-    if (r < 0) {
-        log_warning("Failed listening on port %d (tls), aborting.", o->tls.port);
-        return r;
+    for (enum port_kind kind = PORT_TLS; kind < PORT_HTTP; kind++) {
+        r = open_wanted(ls, kind);
+        if (r < 0) {
+            log_warning("Failed listening on port %d (%s), aborting.", ls->open[kind].number,
+                        kind == PORT_TLS ? "tls" : "gateway");
+            return r;
+        }
     }
     if (ls->open[PORT_TCP].n == 0 && ls->open[PORT_TLS].n == 0 && !ls->unix_socket) {
         log_warning("Configured to not listen anywhere, exiting.");
@@ -237,6 +246,19 @@ void listeners_abort(struct node *n)
         if (ls->open[k].suspended && port_open(ls, (enum port_kind)k, &ls->open[k]) < 0)
             log_warning("Unable to reopen port %d after a rejected CONFIG SET", ls->open[k].number);
         ls->open[k].suspended = false;
+    }
+}
+
+/* ---- the gateway ---- */
+
+void listeners_suspend_gateway(struct listeners *ls, bool suspend)
+{
+    if (suspend == ls->gateway_suspended || !node_options(ls->node)->gateway.reuse_port)
+        return;
+    ls->gateway_suspended = suspend;
+    for (enum port_kind kind = PORT_GATEWAY; kind <= PORT_GATEWAY_TLS; kind++) {
+        port_close(&ls->open[kind]);
+        (void)port_open(ls, kind, &ls->open[kind]);
     }
 }
 

@@ -1,4 +1,4 @@
-/* All sockets that the node listens on: for clients (`port`, `tls-port`, `unixsocket`), HTTP and the cluster bus. */
+/* All sockets that the node listens on: for clients, the gateway, HTTP and the cluster bus. */
 #pragma once
 
 #include <stdbool.h>
@@ -8,7 +8,7 @@ struct listeners;
 struct node;
 
 /* The tag of each listener (listener_tag). The Unix socket is PORT_TCP. */
-enum port_kind { PORT_TCP, PORT_TLS, PORT_HTTP, PORT_BUS };
+enum port_kind { PORT_TCP, PORT_TLS, PORT_GATEWAY, PORT_GATEWAY_TLS, PORT_HTTP, PORT_BUS };
 
 /* Opens all but the bus; addresses with a leading '-' are optional. Logs failures, and returns 0 or -errno. A failure
  * of the HTTP port is only logged, because the server must still serve its data. */
@@ -20,6 +20,9 @@ void listeners_close(struct listeners *);
 int listeners_prepare(struct node *, enum port_kind, const char **ret_error);
 void listeners_commit(struct node *);
 void listeners_abort(struct node *);
+
+/* Closes or reopens the gateway ports if they are shared, so that the other nodes of the host get all connections. */
+void listeners_suspend_gateway(struct listeners *, bool suspend);
 
 /* Opens the bus on another port, at the addresses of `bind`. Returns 0, or -errno with nothing changed. The previous
  * port stays open until the next move, because other nodes connect to it until they learn the new one. */

@@ -1,7 +1,7 @@
 /* MONITOR (see monitor.h). A line per command: `+1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`. */
 #include "server/clients/monitor.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/text.h"
 
 enum { MONITORS_MAX_LINE = 64 * 1024 * 1024 };
@@ -86,12 +86,12 @@ void monitors_feed(struct monitors *m, struct client *c, int argc, const struct 
     struct buf line = BUF_INIT(MONITORS_MAX_LINE);
     buf_printf(&line, "%lld.%06lld [%d ", (long long)(wall_us / 1000000), (long long)(wall_us % 1000000),
                db_id(c->db));
-    if (!c->conn)
+    if (!client_peer_name(c)[0])
         buf_append_str(&line, "lua");
     else if (c->flags & CLIENT_UNIX)
         buf_printf(&line, "unix:%s", conn_local_name(c->conn));
     else
-        buf_append_str(&line, conn_peer_name(c->conn));
+        buf_append_str(&line, client_peer_name(c));
     buf_append_str(&line, "]");
     for (int i = 0; i < argc; i++) {
         buf_append_str(&line, " ");
@@ -99,6 +99,8 @@ void monitors_feed(struct monitors *m, struct client *c, int argc, const struct 
     }
     LIST_EACH(&m->clients, n) {
         struct client *to = LIST_ITEM(n, struct monitor, in_list)->client;
+        if (client_is_gateway(to) && c->kind->is_link) /* The node on which the command first ran has shown it. */
+            continue;
         resp_simple(client_push_writer(to), buf_bytes(&line));
         client_check_output_limit(to);
     }

@@ -1,7 +1,7 @@
 /* The queue of MULTI (see multi.h). */
 #include "server/clients/multi.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
 

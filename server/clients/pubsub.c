@@ -6,8 +6,8 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
-#include "common/blob.h"
+#include "common/memory/alloc.h"
+#include "common/memory/blob.h"
 #include "common/glob_index.h"
 #include "common/sort.h"
 #include "common/work.h"
@@ -27,6 +27,8 @@ struct pubsub {
     uint64_t patterns_added;
     struct sort_keyed *matches;  /* scratch space for one message, with room to sort */
     size_t matches_n, matches_cap;
+    struct pubsub *of_sessions; /* The sessions of gateways have their own tables, so that no figure counts them. */
+    enum pubsub_audience audience; /* of the current message */
 };
 
 static struct relation_name *find_name(const struct pubsub *p, enum pubsub_kind kind, struct bytes text)
@@ -50,8 +52,16 @@ void pubsub_free(struct pubsub *p)
     for (int i = 0; i < KINDS; i++)
         relation_done(&p->names[i]);
     glob_index_free(p->patterns);
+    pubsub_free(p->of_sessions);
     mem_free(p->matches);
     mem_free(p);
+}
+
+static struct pubsub *tables_of(struct pubsub *p, const struct client *c)
+{
+    if (client_is_session(c) && !p->of_sessions)
+        p->of_sessions = pubsub_new();
+    return client_is_session(c) ? p->of_sessions : p;
 }
 
 uint64_t pubsub_clients(const struct pubsub *p)
@@ -91,6 +101,7 @@ struct pattern {
 
 bool pubsub_add(struct pubsub *p, struct client *c, enum pubsub_kind kind, struct bytes name)
 {
+    p = tables_of(p, c);
     if (!c->subs) {
         c->subs = mem_alloc(sizeof(*c->subs));
         p->clients++;
@@ -120,12 +131,22 @@ static void unlink_one(struct pubsub *p, struct relation_link *l)
     relation_unlink(&p->names[name->space], l);
 }
 
+static struct relation_link *find_link(struct pubsub *p, const struct client *c, enum pubsub_kind kind,
+                                       struct bytes text)
+{
+    struct relation_name *name = c->subs ? find_name(p, kind, text) : NULL;
+    return name ? relation_find_link(&p->names[kind], name, &c->subs->side[kind]) : NULL;
+}
+
+bool pubsub_has(struct pubsub *p, const struct client *c, enum pubsub_kind kind, struct bytes text)
+{
+    return find_link(tables_of(p, c), c, kind, text) != NULL;
+}
+
 bool pubsub_remove(struct pubsub *p, struct client *c, enum pubsub_kind kind, struct bytes text)
 {
-    if (!c->subs)
-        return false;
-    struct relation_name *name = find_name(p, kind, text);
-    struct relation_link *l = name ? relation_find_link(&p->names[kind], name, &c->subs->side[kind]) : NULL;
+    p = tables_of(p, c);
+    struct relation_link *l = find_link(p, c, kind, text);
     if (!l)
         return false;
     unlink_one(p, l);
@@ -137,6 +158,7 @@ void pubsub_forget(struct pubsub *p, struct client *c)
 {
     if (!c->subs)
         return;
+    p = tables_of(p, c);
     for (int i = 0; i < KINDS; i++)
         while (!list_empty(&c->subs->side[i].links))
             unlink_one(p, LIST_ITEM(list_first(&c->subs->side[i].links), struct relation_link, in_side));
@@ -170,15 +192,17 @@ static struct blob *share(struct bytes message, uint64_t subscribers)
     return b;
 }
 
-static uint64_t send_all(struct relation_name *name, const char *kind, const struct bytes *pattern,
-                         struct bytes channel, struct bytes message)
+static uint64_t send_all(const struct pubsub *p, struct relation_name *name, const char *kind,
+                         const struct bytes *pattern, struct bytes channel, struct bytes message)
 {
     /* In strong mode, Sentinels must hear each other and this server even while nothing can be committed. */
     bool exempt = bytes_eq(channel, BYTES("__sentinel__:hello"));
     struct blob *shared = share(message, name->links_n);
     LIST_EACH(&name->links, n) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
-        size_t mark = exempt ? client_output_mark(l->owner) : 0;
+        if (p->audience == PUBSUB_NORMAL_PORT && client_is_gateway(l->owner))
+            continue;
+        size_t mark = exempt ? client_output_bytes(l->owner) : 0;
         send_message(l->owner, kind, pattern, channel, message, shared);
         if (exempt)
             (void)client_exempt_output(l->owner, mark);
@@ -204,7 +228,7 @@ static uint64_t deliver(struct pubsub *p, struct bytes channel, struct bytes mes
     uint64_t receivers = 0;
     struct relation_name *name = find_name(p, shard ? PUBSUB_SHARD : PUBSUB_CHANNEL, channel);
     if (name)
-        receivers += send_all(name, shard ? "smessage" : "message", NULL, channel, message);
+        receivers += send_all(p, name, shard ? "smessage" : "message", NULL, channel, message);
     if (shard || pubsub_count(p, PUBSUB_PATTERN) == 0)
         return receivers;
     p->matches_n = 0;
@@ -212,47 +236,67 @@ static uint64_t deliver(struct pubsub *p, struct bytes channel, struct bytes mes
     const struct sort_keyed *sorted = p->matches_n > 1 ? sort_keyed(p->matches, p->matches_n, NULL, NULL) : p->matches;
     for (size_t i = 0; i < p->matches_n; i++) {
         struct bytes text = relation_text(sorted[i].item);
-        receivers += send_all(sorted[i].item, "pmessage", &text, channel, message);
+        receivers += send_all(p, sorted[i].item, "pmessage", &text, channel, message);
     }
+    return receivers;
+}
+
+static uint64_t publish(struct pubsub *p, enum pubsub_audience to, struct bytes channel, struct bytes message,
+                        bool shard)
+{
+    uint64_t receivers = 0;
+    for (struct pubsub *tables = p; tables; tables = to == PUBSUB_ALL_GATEWAYS ? tables->of_sessions : NULL) {
+        tables->audience = to;
+        receivers += deliver(tables, channel, message, shard);
+    }
+    p->delivered += receivers;
     return receivers;
 }
 
 uint64_t pubsub_publish(struct pubsub *p, struct bytes channel, struct bytes message, bool shard)
 {
-    uint64_t receivers = deliver(p, channel, message, shard);
-    p->delivered += receivers;
-    return receivers;
+    return publish(p, shard ? PUBSUB_NORMAL_PORT : PUBSUB_THIS_NODE, channel, message, shard);
 }
 
-static void publish_event(struct pubsub *p, const char *kind, int db, struct bytes tail, struct bytes message)
+uint64_t pubsub_publish_to_shard(struct pubsub *p, struct bytes channel, struct bytes message)
+{
+    return publish(p, PUBSUB_ALL_GATEWAYS, channel, message, true);
+}
+
+static void publish_event(struct pubsub *p, enum pubsub_audience to, const char *kind, int db, struct bytes tail,
+                          struct bytes message)
 {
     char small[512];
     size_t size = tail.n + 48;
     char *text = size <= sizeof(small) ? small : mem_alloc(size);
     int n = snprintf(text, size, "__%s@%d__:", kind, db);
     memcpy(text + n, tail.p, tail.n);
-    pubsub_publish(p, bytes_of(text, (size_t)n + tail.n), message, false);
+    (void)publish(p, to, bytes_of(text, (size_t)n + tail.n), message, false);
     if (text != small)
         mem_free(text);
 }
 
-void pubsub_keyspace_event(struct pubsub *p, unsigned notify_flags, int db, const char *event, struct bytes key)
+void pubsub_keyspace_event(struct pubsub *p, enum pubsub_audience to, unsigned notify_flags, int db, const char *event,
+                           struct bytes key)
 {
-    if (pubsub_count(p, PUBSUB_CHANNEL) + pubsub_count(p, PUBSUB_PATTERN) == 0)
+    if (p->clients == 0 && !(p->of_sessions && p->of_sessions->clients))
         return;
     struct bytes name = bytes_of_str(event);
     if (notify_flags & NOTIFY_KEYSPACE)
-        publish_event(p, "keyspace", db, key, name);
+        publish_event(p, to, "keyspace", db, key, name);
     if (notify_flags & NOTIFY_KEYEVENT)
-        publish_event(p, "keyevent", db, name, key);
+        publish_event(p, to, "keyevent", db, name, key);
 }
 
 void pubsub_end_channel(struct pubsub *p, enum pubsub_kind kind, struct bytes text)
 {
     static const char *const verbs[] = { "unsubscribe", "punsubscribe", "sunsubscribe" };
-    struct relation_name *name;
-    while ((name = find_name(p, kind, text))) {
-        struct client *c = LIST_ITEM(list_first(&name->links), struct relation_link, in_name)->owner;
+    struct relation_name *name = find_name(p, kind, text);
+    for (struct list_node *at = name ? list_first(&name->links) : NULL; at;) { /* The last link frees the name. */
+        struct client *c = LIST_ITEM(at, struct relation_link, in_name)->owner;
+        at = list_next(&name->links, at);
+        if (client_is_gateway(c))
+            continue;
         pubsub_remove(p, c, kind, text);
         struct writer *w = client_push_writer(c);
         resp_push(w, 3);
@@ -263,6 +307,21 @@ void pubsub_end_channel(struct pubsub *p, enum pubsub_kind kind, struct bytes te
 }
 
 /* ---- figures ---- */
+
+static bool count_receivers(void *sum, void *pattern)
+{
+    *(uint64_t *)sum += ((const struct pattern *)pattern)->name->links_n;
+    return false;
+}
+
+uint64_t pubsub_receivers(struct pubsub *p, struct bytes channel)
+{
+    const struct relation_name *name = find_name(p, PUBSUB_CHANNEL, channel);
+    uint64_t receivers = name ? name->links_n : 0;
+    if (pubsub_count(p, PUBSUB_PATTERN))
+        (void)glob_index_search(p->patterns, channel, count_receivers, &receivers);
+    return receivers;
+}
 
 uint64_t pubsub_delivered(const struct pubsub *p)
 {

@@ -7,24 +7,36 @@ struct pubsub;
 
 enum pubsub_kind { PUBSUB_CHANNEL, PUBSUB_PATTERN, PUBSUB_SHARD };
 
+/* Who gets a message. A gateway's client must get it once, although several nodes may publish it. */
+enum pubsub_audience {
+    PUBSUB_NORMAL_PORT,  /* It originated on another node, which has told the gateways. */
+    PUBSUB_THIS_NODE,    /* Every node publishes it to its own clients. */
+    PUBSUB_ALL_GATEWAYS, /* It originates here, so the sessions of other gateways get it too. */
+};
+
 struct pubsub *pubsub_new(void);
 void pubsub_free(struct pubsub *);
 bool pubsub_add(struct pubsub *, struct client *, enum pubsub_kind, struct bytes name);    /* false: had it already */
 bool pubsub_remove(struct pubsub *, struct client *, enum pubsub_kind, struct bytes name); /* false: had it not */
+bool pubsub_has(struct pubsub *, const struct client *, enum pubsub_kind, struct bytes name);
 void pubsub_forget(struct pubsub *, struct client *); /* the client goes: all without replies */
 uint64_t pubsub_clients(const struct pubsub *); /* that have subscriptions */
 uint64_t pubsub_client_count(const struct client *, enum pubsub_kind);
 /* Channels + patterns: RESP2 subscriber mode while > 0 (or shard). */
 uint64_t pubsub_client_total(const struct client *);
 uint64_t pubsub_publish(struct pubsub *, struct bytes channel, struct bytes message, bool shard); /* receivers */
+/* For SPUBLISH on this node. pubsub_publish is for the shard messages that arrive on the cluster bus. */
+uint64_t pubsub_publish_to_shard(struct pubsub *, struct bytes channel, struct bytes message);
+uint64_t pubsub_receivers(struct pubsub *, struct bytes channel); /* what PUBLISH would return */
 uint64_t pubsub_delivered(const struct pubsub *); /* messages to subscribers, since the start */
 uint64_t pubsub_count(const struct pubsub *, enum pubsub_kind);       /* distinct names */
 uint64_t pubsub_subscribers(const struct pubsub *, enum pubsub_kind, struct bytes name);
 /* Calls for every name (of a client, or of all when client is NULL). */
 void pubsub_each(struct pubsub *, struct client *, enum pubsub_kind, void (*visit)(void *ctx, struct bytes name),
                  void *ctx);
-/* Ends all subscriptions of the name, with the message of an unsubscription to each subscriber. */
+/* Unsubscribes all clients of the normal port from the name, and tells them. */
 void pubsub_end_channel(struct pubsub *, enum pubsub_kind, struct bytes name);
 size_t pubsub_client_memory(const struct client *);
 /* The keyspace's notify hook: publishes __keyspace@db__:key and __keyevent@db__:event as flags ask. */
-void pubsub_keyspace_event(struct pubsub *, unsigned notify_flags, int db, const char *event, struct bytes key);
+void pubsub_keyspace_event(struct pubsub *, enum pubsub_audience, unsigned notify_flags, int db, const char *event,
+                           struct bytes key);

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/list.h"
 
 enum { ARGS_MAX = 32, ARG_BYTES = 128 };
@@ -102,10 +102,11 @@ void slowlog_note(struct slowlog *s, struct client *client, int argc, const stru
     struct slowlog_entry *e = mem_zalloc(sizeof(*e) + (size_t)n * sizeof(*e->argv));
     e->id = s->next_id++;
     e->at_s = now / 1000;
+    e->logged_us = clock_wall_us();
     e->value = value;
     e->own_us = own_us;
     e->argc = n;
-    e->peer = mem_strdup(client->conn ? conn_peer_name(client->conn) : "");
+    e->peer = mem_strdup(client_peer_name(client));
     e->name = mem_strdup(client->name ? client->name : "");
     for (int i = 0; i < n; i++) {
         if (i == n - 1 && argc > n) {

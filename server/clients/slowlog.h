@@ -11,6 +11,7 @@ struct slowlog;
 struct slowlog_entry {
     struct list_node in_log;
     int64_t id;
+    usec_t logged_us;    /* wall time, by which a gateway merges the logs of several nodes */
     int64_t at_s;        /* s since 1970 */
     int64_t value;       /* us that it took, or bytes */
     int64_t own_us;      /* of that, what it ran for itself: not while others had the processor. -1: not measured */

@@ -5,7 +5,7 @@
  * readers until those are freed. */
 #include "server/clients/tracked_keys.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/copy.h"
 #include "common/hash.h"
 #include "common/work.h"
@@ -149,6 +149,7 @@ void tracked_keys_add(struct tracked_keys *t, struct key_reader *r, struct bytes
         k = mem_alloc(offsetof(struct tracked_key, text) + (key.n < 4 ? 4 : key.n)); /* at least sizeof(*k) */
         *k = (struct tracked_key){ .n = (uint32_t)key.n, .is_listed = true };
         copy_bytes(k->text, key.p, key.n);
+        t->text_bytes += key.n;
         table_insert(&t->keys, &key_kind, hash, k, TABLE_NOT_DUE);
     }
     table_insert(&r->keys, &key_kind, hash, k, TABLE_NOT_DUE);
@@ -156,6 +157,18 @@ void tracked_keys_add(struct tracked_keys *t, struct key_reader *r, struct bytes
     append_reader(k, r);
     r->refs++;
     t->pairs++;
+}
+
+uint64_t tracked_keys_memory(const struct tracked_keys *t)
+{
+    enum { KEY_BYTES = 40 }; /* besides the name */
+    uint64_t bytes = t->pairs * TRACKED_PAIR_BYTES, keys = t->keys.count;
+    return keys > t->obsolete_pairs ? bytes + (keys - t->obsolete_pairs) * (KEY_BYTES + t->text_bytes / keys) : bytes;
+}
+
+struct bytes tracked_key_text(const struct tracked_key *k)
+{
+    return key_text(k);
 }
 
 struct tracked_key *tracked_keys_find(const struct tracked_keys *t, struct bytes key)
@@ -169,6 +182,7 @@ void tracked_keys_remove(struct tracked_keys *t, struct tracked_key *k,
     uint64_t hash = hash_bytes(key_text(k));
     take_out(&t->keys, hash, k);
     k->is_listed = false;
+    t->text_bytes -= k->n;
     for (uint32_t i = 0; i < k->readers_n; i++) {
         struct key_reader *r = readers_of(k)[i];
         if (!r->client)
@@ -203,6 +217,7 @@ static void free_pair(void *ctx, void *item)
         prune_readers(k, true);
     if (k->refs)
         return;
+    t->text_bytes -= k->is_listed ? k->n : 0;
     if (k->is_listed && t->keys.count) /* The table may have been dropped as a whole. */
         take_out(&t->keys, hash_bytes(key_text(k)), k);
     mem_free(k);

@@ -9,7 +9,7 @@
 
 #include "common/bytes.h"
 #include "common/list.h"
-#include "common/table.h"
+#include "common/table/table.h"
 
 #define TRACKED_PAIR_BYTES 24 /* the typical memory of a pair, without its key */
 
@@ -21,6 +21,7 @@ struct tracked_keys {
     struct table keys;   /* of struct tracked_key; includes keys that have only obsolete pairs */
     struct list retired; /* of struct key_reader, whose pairs are not all freed yet */
     uint64_t pairs, obsolete_pairs;
+    uint64_t text_bytes; /* of the names in `keys` */
 };
 
 void tracked_keys_init(struct tracked_keys *);
@@ -36,6 +37,10 @@ void tracked_keys_free_obsolete(struct tracked_keys *, uint64_t pairs);
 void tracked_keys_expect(struct tracked_keys *, struct key_reader *, uint64_t n);
 void tracked_keys_add(struct tracked_keys *, struct key_reader *, struct bytes key); /* the pair may exist already */
 
+/* Estimates the memory of the table without the obsolete pairs and the keys that only they may have. */
+uint64_t tracked_keys_memory(const struct tracked_keys *);
+
+struct bytes tracked_key_text(const struct tracked_key *);
 struct tracked_key *tracked_keys_find(const struct tracked_keys *, struct bytes key); /* or NULL */
 /* Removes the key and calls `notify` for each of its readers that is not retired, in the order of their first reads.
  * `notify` may retire readers, but it must not change the table in any other way. */

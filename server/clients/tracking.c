@@ -7,8 +7,9 @@
 
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "common/keyslot.h"
 #include "common/prng.h"
 #include "common/sort.h"
 #include "common/work.h"
@@ -37,10 +38,12 @@ struct tracking {
     struct tracked_keys keys;
     struct relation prefixes;
     struct list all_prefixes; /* of struct prefix */
-    uint64_t clients;
+    uint64_t clients, sessions; /* The first includes the second. */
+    tracking_stand_in *stand_in;
     struct list changed;      /* the prefixes that have changes */
     uint64_t turns_behind;    /* in which the table stayed above its limit: the effort grows with them */
     struct prng rng;
+    uint8_t foreign_slots[KEY_SLOTS / 8];
 };
 
 static void detach_keys(struct tracking *t, struct client *c)
@@ -88,7 +91,7 @@ bool tracking_active(const struct tracking *t)
 
 uint64_t tracking_clients(const struct tracking *t)
 {
-    return t->clients;
+    return t->clients - t->sessions;
 }
 
 /* Until all obsolete pairs are freed, this is an upper bound. */
@@ -119,7 +122,7 @@ size_t tracking_client_memory(const struct client *c)
 
 /* ---- messages ---- */
 
-static void redirection_broken(struct client *c)
+void tracking_redirection_broken(struct client *c)
 {
     c->flags |= CLIENT_TRACKING_BROKEN;
     if (c->resp < 3)
@@ -130,30 +133,48 @@ static void redirection_broken(struct client *c)
     resp_int(w, (int64_t)c->tracking->o.redirect);
 }
 
+static struct writer *begin_push(struct client *to, bool redirected)
+{
+    bool as_message = to->resp < 3 && !client_is_session(to);
+    if (as_message && !(redirected && (to->flags & CLIENT_PUBSUB)))
+        return NULL; /* RESP2 hears of it as a message of a channel, on a connection of its own */
+    struct writer *w = client_push_writer(to);
+    if (as_message) {
+        resp_array(w, 3);
+        resp_bulk_str(w, "message");
+        resp_bulk_str(w, "__redis__:invalidate");
+    } else {
+        resp_push(w, 2);
+        resp_bulk_str(w, "invalidate");
+    }
+    return w;
+}
+
 /* Begins an invalidation for the client: the writer wants an array of keys (or a null) next. NULL: nobody to tell. */
 static struct writer *begin_message(struct tracking *t, struct client *c, struct client **ret_to)
 {
     struct client *to = c;
+    if (client_is_gateway(c) && !client_is_session(c)) /* Its stand-in gets the same message. */
+        return NULL;
     if (c->tracking->o.redirect) {
         to = client_by_id(node_clients(t->node), c->tracking->o.redirect);
         if (!to || client_is_closing(to)) {
-            redirection_broken(c);
+            tracking_redirection_broken(c);
             return NULL;
         }
     }
-    if (to->resp < 3 && (to == c || !(to->flags & CLIENT_PUBSUB)))
-        return NULL; /* RESP2 hears of it as a message of a channel, on a connection of its own */
-    struct writer *w = client_push_writer(to);
-    if (to->resp >= 3) {
-        resp_push(w, 2);
-        resp_bulk_str(w, "invalidate");
-    } else {
-        resp_array(w, 3);
-        resp_bulk_str(w, "message");
-        resp_bulk_str(w, "__redis__:invalidate");
-    }
     *ret_to = to;
-    return w;
+    return begin_push(to, to != c);
+}
+
+void tracking_relay(struct client *to, bool redirected, struct bytes keys)
+{
+    struct writer *w = begin_push(to, redirected);
+    if (w && keys.n)
+        writer_append(w, keys);
+    else if (w)
+        resp_null(w);
+    client_check_output_limit(to);
 }
 
 static void send_key(struct tracking *t, struct client *c, struct bytes key)
@@ -183,6 +204,7 @@ void tracking_enable(struct tracking *t, struct client *c, const struct tracking
         c->tracking = mem_zalloc(sizeof(*c->tracking));
         relation_side_init(&c->tracking->prefixes);
         t->clients++;
+        t->sessions += client_is_session(c);
     }
     c->flags |= CLIENT_TRACKING;
     c->flags &= ~(unsigned)CLIENT_TRACKING_BROKEN;
@@ -234,25 +256,49 @@ void tracking_forget(struct tracking *t, struct client *c)
     c->tracking = NULL;
     c->flags &= ~(unsigned)(CLIENT_TRACKING | CLIENT_TRACKING_BROKEN);
     t->clients--;
+    t->sessions -= client_is_session(c);
 }
 
 /* ---- reading ---- */
 
+void tracking_set_stand_in(struct tracking *t, tracking_stand_in *stand_in)
+{
+    t->stand_in = stand_in;
+}
+
+/* Returns where the client's current reads are remembered, or NULL if they are not. A session has only the flag. */
+static struct key_reader *reader_of(struct tracking *t, struct client *c)
+{
+    const struct client_tracking *ct = c->tracking;
+    if (!(c->flags & CLIENT_TRACKING) ||
+        (ct && (ct->o.bcast || (ct->o.optin && !ct->caching) || (ct->o.optout && ct->caching))))
+        return NULL;
+    c = t->stand_in ? t->stand_in(c) : c;
+    if (!c || !c->tracking)
+        return NULL;
+    if (!c->tracking->keys)
+        c->tracking->keys = key_reader_new(c);
+    return c->tracking->keys;
+}
+
+void tracking_remember_key(struct tracking *t, struct client *c, struct bytes key)
+{
+    struct key_reader *reader = reader_of(t, c);
+    if (reader)
+        tracked_keys_add(&t->keys, reader, key);
+}
+
 void tracking_remember(struct tracking *t, struct call *c)
 {
-    struct client_tracking *ct = c->client->tracking;
-    if (!ct || ct->o.bcast || (ct->o.optin && !ct->caching) || (ct->o.optout && ct->caching))
-        return;
+    struct key_reader *reader = reader_of(t, c->client);
     struct key_refs keys;
-    if (command_keys(c->cmd, c->argv, c->argc, &keys) < 0)
+    if (!reader || command_keys(c->cmd, c->argv, c->argc, &keys) < 0)
         return;
-    if (!ct->keys)
-        ct->keys = key_reader_new(c->client);
     tracked_keys_free_obsolete(&t->keys, (uint64_t)keys.n); /* Otherwise a pipeline could pile up obsolete pairs. */
-    tracked_keys_expect(&t->keys, ct->keys, (uint64_t)keys.n);
+    tracked_keys_expect(&t->keys, reader, (uint64_t)keys.n);
     for (int i = 0; i < keys.n; i++)
         if (!(keys.refs[i].flags & KEY_NOT_KEY))
-            tracked_keys_add(&t->keys, ct->keys, c->argv[keys.refs[i].index]);
+            tracked_keys_add(&t->keys, reader, c->argv[keys.refs[i].index]);
     key_refs_done(&keys);
 }
 
@@ -318,12 +364,12 @@ static void invalidate(struct tracking *t, struct tracked_key *key, const struct
     tracked_keys_remove(&t->keys, key, notify_reader, &(struct invalidation){ t, by });
 }
 
-static void invalidate_all(struct tracking *t)
+static void invalidate_all(struct tracking *t, bool only_broadcast)
 {
     struct list *all = clients_list(node_clients(t->node));
     LIST_EACH(all, n) {
         struct client *c = LIST_ITEM(n, struct client, all);
-        if (!c->tracking)
+        if (!c->tracking || (only_broadcast && !c->tracking->o.bcast))
             continue;
         send_flush(t, c);
         detach_keys(t, c);
@@ -335,15 +381,57 @@ void tracking_touched(struct tracking *t, struct db *db, struct bytes key, struc
     (void)db;
     if (!key.p) {
         if (key.n == 0) /* KS_SWAPPED is not told, as in Redis: keys are followed by name, whatever their database */
-            invalidate_all(t);
+            invalidate_all(t, false);
         return;
     }
+    by = by && t->stand_in ? t->stand_in(by) : by;
     /* With BCAST, Redis tells a client what its scripts have changed in spite of NOLOOP: it cannot know that itself. */
     if (!list_empty(&t->all_prefixes))
         touch_prefixes(t, key, by && !scripted ? by->id : 0);
     struct tracked_key *tracked = tracked_keys_find(&t->keys, key);
     if (tracked)
         invalidate(t, tracked, by);
+}
+
+struct lost_slots {
+    uint8_t slots[KEY_SLOTS / 8];
+    struct tracked_key **keys;
+    size_t keys_n;
+};
+
+static void collect_lost(void *ctx, void *key)
+{
+    struct lost_slots *lost = ctx;
+    unsigned slot = key_slot(tracked_key_text(key));
+    if (lost->slots[slot / 8] >> slot % 8 & 1)
+        lost->keys[lost->keys_n++] = key;
+}
+
+/* Deleting the slots' keys is not enough: that takes a while, and clients also cache that a key does not exist.
+ * A client must drop its whole cache if its keys are unknown (BCAST), or if searching the table would take long. */
+void tracking_set_foreign_slots(struct tracking *t, const uint8_t *slots)
+{
+    enum { SEARCHED_MAX = 50000 };
+    struct lost_slots lost = { 0 };
+    bool any = false;
+    for (size_t i = 0; i < sizeof(lost.slots); i++) {
+        lost.slots[i] = slots[i] & ~t->foreign_slots[i];
+        any |= lost.slots[i] != 0;
+        t->foreign_slots[i] = slots[i];
+    }
+    if (!any || !tracking_active(t))
+        return;
+    invalidate_all(t, t->keys.keys.count <= SEARCHED_MAX);
+    if (t->keys.pairs == 0)
+        return;
+    lost.keys = mem_alloc(t->keys.keys.count * sizeof(struct tracked_key *));
+    uint64_t cursor = 0;
+    do
+        cursor = table_scan(&t->keys.keys, cursor, collect_lost, &lost);
+    while (cursor);
+    for (size_t i = 0; i < lost.keys_n; i++)
+        invalidate(t, lost.keys[i], NULL);
+    mem_free((void *)lost.keys);
 }
 
 static struct bytes change_key(const void *item)
@@ -429,12 +517,20 @@ static void send_pending(struct tracking *t)
     mem_free(changed);
 }
 
+/* The table counts toward maxmemory, and evicting keys does not remove its entries for keys that do not exist. */
+static bool takes_too_much_memory(const struct tracking *t)
+{
+    enum { SHARE = 4, ALWAYS_ALLOWED = 4 * 1024 * 1024 };
+    uint64_t limit = node_options(t->node)->keyspace.maxmemory, bytes = limit ? tracked_keys_memory(&t->keys) : 0;
+    return bytes > ALWAYS_ALLOWED && bytes > limit / SHARE;
+}
+
 /* Each obsolete pair may have a key of its own. These keys do not count, or trimming would invalidate keys that clients
  * still cache although there is room for them. */
 static bool is_over_limit(const struct tracking *t)
 {
     uint64_t max = node_options(t->node)->client.tracking_table_max_keys, keys = t->keys.keys.count;
-    return max && keys > t->keys.obsolete_pairs && keys - t->keys.obsolete_pairs > max;
+    return (max && keys > t->keys.obsolete_pairs && keys - t->keys.obsolete_pairs > max) || takes_too_much_memory(t);
 }
 
 void tracking_end_of_turn(struct tracking *t)

@@ -31,6 +31,7 @@ void tracking_forget(struct tracking *, struct client *); /* CLIENT TRACKING off
 
 /* A read-only command of a tracking client ran: remembers its keys. */
 void tracking_remember(struct tracking *, struct call *);
+void tracking_remember_key(struct tracking *, struct client *, struct bytes key); /* for any client */
 /* The keyspace's `touched` hook; key.p NULL: everything (flush). `by` is the client that runs now, or NULL; `scripted`:
  * by a script. */
 void tracking_touched(struct tracking *, struct db *, struct bytes key, struct client *by, bool scripted);
@@ -47,3 +48,16 @@ uint64_t tracking_keys(const struct tracking *);     /* keys remembered */
 uint64_t tracking_items(const struct tracking *);    /* pairs of key and client */
 uint64_t tracking_prefixes(const struct tracking *);
 size_t tracking_client_memory(const struct client *);
+
+/* Takes the bitmap of the slots that are not served by this node's shard. This node will not see changes of their keys,
+ * so it invalidates what clients have cached from the slots that are new in the bitmap. */
+void tracking_set_foreign_slots(struct tracking *, const uint8_t *slots);
+
+/* ---- clients of the gateway ----
+ * A session tracks keys in place of such a client, on every node. The function returns that session, NULL if there is
+ * none, or the client itself if it does not come through a gateway. */
+typedef struct client *tracking_stand_in(struct client *);
+void tracking_set_stand_in(struct tracking *, tracking_stand_in *);
+/* Passes on what a session has reported. `keys` is a RESP array, or empty for all keys. */
+void tracking_relay(struct client *to, bool redirected, struct bytes keys);
+void tracking_redirection_broken(struct client *);

@@ -1,7 +1,7 @@
 /* Waiting clients (see wait.h). No other file sets or clears CLIENT_HELD and CLIENT_BLOCKED; tools/gauges checks it. */
 #include "server/clients/wait.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
@@ -15,6 +15,12 @@ struct waits {
 
 /* ---- beginning ---- */
 
+/* The gateway counts the client whose WAIT runs in sessions. */
+static bool is_counted(const struct wait *w)
+{
+    return w->kind->counted && !(w->kind->unblock && client_is_session(w->client));
+}
+
 static struct wait *begin(struct client *c, const struct wait_kind *kind)
 {
     ASSERT(!c->wait);
@@ -23,7 +29,7 @@ static struct wait *begin(struct client *c, const struct wait_kind *kind)
     w->kind = kind;
     w->client = c;
     c->flags |= CLIENT_HELD;
-    node_waits(c->node)->blocked += kind->counted;
+    node_waits(c->node)->blocked += is_counted(w);
     if (kind->survives_eof)
         client_pause_input(c, true);
     return w;
@@ -31,7 +37,7 @@ static struct wait *begin(struct client *c, const struct wait_kind *kind)
 
 bool call_may_block(const struct call *c)
 {
-    return !(c->flags & CALL_DENY_BLOCKING) && c->client->conn;
+    return !(c->flags & CALL_DENY_BLOCKING) && client_has_peer(c->client);
 }
 
 void *wait_in_call(struct call *c, const struct wait_kind *kind)
@@ -61,11 +67,33 @@ void wait_hold(struct client *c)
         (void)begin(c, &held);
 }
 
+static const struct wait_kind yielded = { .size = sizeof(struct wait) };
+
+void wait_yield(struct client *c, struct list *queue)
+{
+    list_push_back(queue, &begin(c, &yielded)->in_queue);
+    client_set_behind(c, true);
+}
+
+bool wait_is_yield(const struct client *c)
+{
+    return wait_of(c, &yielded) != NULL;
+}
+
 /* ---- waiting ---- */
 
 void wait_set_deadline(struct wait *w, usec_t monotonic_us)
 {
     heap_set(&node_waits(w->client->node)->deadlines, &w->by_deadline, monotonic_us);
+}
+
+void wait_change_kind(struct wait *w, const struct wait_kind *kind)
+{
+    struct waits *all = node_waits(w->client->node);
+    all->blocked -= is_counted(w);
+    heap_remove(&all->deadlines, &w->by_deadline);
+    w->kind = kind;
+    all->blocked += is_counted(w);
 }
 
 void wait_wake(struct wait *w)
@@ -93,7 +121,7 @@ void wait_end(struct client *c)
     struct waits *all = node_waits(c->node);
     c->wait = NULL;
     c->flags &= ~(unsigned)(CLIENT_HELD | CLIENT_BLOCKED);
-    all->blocked -= w->kind->counted;
+    all->blocked -= is_counted(w);
     heap_remove(&all->deadlines, &w->by_deadline);
     list_remove(&w->in_queue);
     if (w->kind->release)
@@ -102,7 +130,7 @@ void wait_end(struct client *c)
     kept_free(w->shown);
     mem_free(w);
     c->last_active = io_now_monotonic(node_io(c->node)) / 1000; /* waiting is not idle time */
-    if (c->stash_first || c->unparsed || c->input_paused)
+    if (c->stash_first || c->unparsed || c->input_paused || c->behind)
         client_look_later(c);
 }
 
@@ -208,7 +236,10 @@ void waits_time_out(struct waits *all, usec_t now, bool writes_paused)
 void waits_demote(struct node *node, const char *error, const char *redirect)
 {
     LIST_EACH(clients_list(node_clients(node)), at) {
-        struct wait *w = LIST_ITEM(at, struct client, all)->wait;
+        struct client *c = LIST_ITEM(at, struct client, all);
+        struct wait *w = c->wait;
+        if (redirect && (c->capabilities & CAPABLE_OF_REDIRECT))
+            c->capabilities |= CAPABLE_OF_SCRIPT_REDIRECT;
         if (w && w->kind->demoted && !w->retrying && !client_is_closing(w->client))
             w->kind->demoted(w, error, redirect);
     }

@@ -2,7 +2,8 @@
  *
  * A waiting client runs no further requests; its input is kept and runs in order when the wait ends. The client has one
  * `struct wait`, whose `struct wait_kind` says what a timeout, CLIENT UNBLOCK and a role change do to it. To add a kind
- * of wait, define a wait_kind and a struct whose first member is the `struct wait`; drivers/waiting.c is an example.
+ * of wait, define a wait_kind and a struct whose first member is the `struct wait`; drivers/replication/waiting.c is an
+ * example.
  *
  *   running --wait_in_call--> waiting --reply, wait_finish--> running
  *                              ^   |
@@ -55,6 +56,10 @@ void *wait_in_call(struct call *, const struct wait_kind *);
 void wait_in_queue(struct client *, struct list *queue);
 /* Holds a client until wait_end, unless it already waits. It does not count as blocked. */
 void wait_hold(struct client *);
+/* Holds a client until wait_end, for its time budget or for a snapshot. It does not count as blocked, and the requests
+ * that have arrived run even if it disconnects. */
+void wait_yield(struct client *, struct list *queue);
+bool wait_is_yield(const struct client *);
 
 /* ---- waiting ---- */
 static inline void *wait_of(const struct client *c, const struct wait_kind *kind) /* NULL: no wait of this kind */
@@ -62,10 +67,17 @@ static inline void *wait_of(const struct client *c, const struct wait_kind *kind
     return c->wait && c->wait->kind == kind ? c->wait : NULL;
 }
 void wait_set_deadline(struct wait *, usec_t monotonic_us);
+void wait_change_kind(struct wait *, const struct wait_kind *); /* keeps the record, but not the deadline */
 /* Makes the deadline due. Unlike wait_retry, this is safe anywhere, for example in the `done` function of a job. */
 void wait_wake(struct wait *);
 /* Whether client_pause_input is allowed. It is not if the command consumes data or could wait forever. */
 bool wait_may_pause_input(const struct wait *);
+/* Whether the client's own command is running, here or in the sessions of its gateway. If that command closes the
+ * client, the reply comes first. */
+static inline bool client_is_running(const struct client *c)
+{
+    return (c->flags & CLIENT_PROTECTED) || (client_is_gateway(c) && c->wait && c->wait->kind->survives_eof);
+}
 const struct kept *wait_shown_request(const struct wait *); /* for SLOWLOG; NULL if the request was not kept */
 
 /* ---- ending; these free the record ---- */

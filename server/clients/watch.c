@@ -1,7 +1,7 @@
 /* WATCH as a relation of keys and clients (see watch.h). */
 #include "server/clients/watch.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/work.h"
 #include "server/base/relation.h"
 #include "server/clients/client.h"
@@ -148,6 +148,27 @@ void watch_touched(struct watch_table *t, struct db *db, struct bytes key)
     do {
         cursor = table_scan(&t->keys.names, cursor, mark_if_there, &whole);
     } while (cursor);
+}
+
+void watch_each_key(const struct client *c, void (*visit)(void *ctx, struct bytes key), void *ctx)
+{
+    if (!c->watches)
+        return;
+    LIST_EACH(&c->watches->side.links, n) {
+        visit(ctx, relation_text(LIST_ITEM(n, struct relation_link, in_side)->name));
+    }
+}
+
+bool watch_any(const struct client *c, bool (*test)(void *ctx, struct db *, struct bytes key), void *ctx)
+{
+    if (!c->watches)
+        return false;
+    LIST_EACH(&c->watches->side.links, n) {
+        struct relation_link *l = LIST_ITEM(n, struct relation_link, in_side);
+        if (test(ctx, ks_db(db_keyspace(c->db), l->name->space), relation_text(l->name)))
+            return true;
+    }
+    return false;
 }
 
 bool watch_is_stale(const struct client *c)

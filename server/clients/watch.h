@@ -18,6 +18,8 @@ void watch_touched(struct watch_table *, struct db *, struct bytes key);
 void watch_add(struct watch_table *, struct client *, struct db *, struct bytes key);
 void watch_drop_all(struct watch_table *, struct client *);
 bool watch_is_stale(const struct client *); /* a watched key has expired since WATCH */
+void watch_each_key(const struct client *, void (*visit)(void *ctx, struct bytes key), void *ctx);
+bool watch_any(const struct client *, bool (*test)(void *ctx, struct db *, struct bytes key), void *ctx);
 size_t watch_client_memory(const struct client *);
 uint64_t watch_clients(const struct watch_table *);
 uint64_t watch_keys(const struct watch_table *);

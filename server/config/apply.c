@@ -5,7 +5,7 @@
 #include <locale.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/base/config.h"
 #include "server/base/events.h"
@@ -24,10 +24,10 @@
 #include "server/disk/aof.h"
 #include "server/disk/aof_files.h"
 #include "server/disk/saving.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/strong.h"
-#include "server/drivers/waiting.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/replication/strong.h"
+#include "server/drivers/replication/waiting.h"
 #include "server/io.h"
 #include "server/loop/process.h"
 #include "server/memory/eviction.h"
@@ -118,6 +118,8 @@ static void commit_strong(struct node *n)
     }
 PREPARE_PORT(prepare_tcp_port, PORT_TCP)
 PREPARE_PORT(prepare_tls_port, PORT_TLS)
+PREPARE_PORT(prepare_gateway_port, PORT_GATEWAY)
+PREPARE_PORT(prepare_gateway_tls_port, PORT_GATEWAY_TLS)
 PREPARE_PORT(prepare_http_port, PORT_HTTP)
 PREPARE_PORT(prepare_bus_port, PORT_BUS)
 
@@ -268,6 +270,8 @@ static const struct config_effect effects[] = {
     { APPLY_OOM_SCORE, NULL, prepare_oom_score, set_oom_score },
     { APPLY_TCP_PORT, listeners_commit, prepare_tcp_port, listeners_abort },
     { APPLY_TLS_PORT, listeners_commit, prepare_tls_port, listeners_abort },
+    { APPLY_GATEWAY_PORT, listeners_commit, prepare_gateway_port, listeners_abort },
+    { APPLY_GATEWAY_TLS_PORT, listeners_commit, prepare_gateway_tls_port, listeners_abort },
     { APPLY_HTTP_PORT, listeners_commit, prepare_http_port, listeners_abort },
     { APPLY_BUS_PORT, listeners_commit, prepare_bus_port, listeners_abort },
     { APPLY_APPENDONLY, commit_appendonly, prepare_appendonly, NULL },

@@ -33,6 +33,8 @@ enum apply {
     APPLY_CLUSTER = 1 << 23,
     APPLY_STRONG = 1 << 24,
     APPLY_LOCALE = 1 << 25,
+    APPLY_GATEWAY_PORT = 1 << 26,
+    APPLY_GATEWAY_TLS_PORT = 1 << 27,
 };
 
 void node_owner_init(struct options *, struct config *); /* before config_load: attaches the rows and the effects */

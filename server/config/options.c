@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <syslog.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/base/parts.h"
 #include "server/clients/acl.h"
@@ -51,7 +51,7 @@ static const char *check_zone(void *base)
 #define BASE net_config
 static const struct config_row net_rows[] = {
     SPECIAL("bind", special_bind, "* -::*", .flags = CONFIG_WORDS,
-            .apply = APPLY_TCP_PORT | APPLY_TLS_PORT | APPLY_BUS_PORT),
+            .apply = APPLY_TCP_PORT | APPLY_TLS_PORT | APPLY_GATEWAY_PORT | APPLY_GATEWAY_TLS_PORT | APPLY_BUS_PORT),
     STRING_OR_NULL("bind-source-addr", bind_source_addr),
     INT("port", port, "6379", 0, 65535,
         .apply = APPLY_TCP_PORT | APPLY_TITLE | APPLY_HISTORY | APPLY_REPLICATION | APPLY_CLUSTER),
@@ -67,7 +67,7 @@ static const struct config_row net_rows[] = {
     INT("io-threads", io_threads, "1", 1, 128, IMMUTABLE),
     BOOL("io-threads-do-reads", io_threads_do_reads, "no", IMMUTABLE),
     I64("socket-mark-id", socket_mark_id, "0", 0, UINT32_MAX, IMMUTABLE),
-    STRING("availability-zone", availability_zone, "", .check = check_zone),
+    STRING("availability-zone", availability_zone, "", .check = check_zone, .apply = APPLY_CLUSTER),
     INT("http-port", http_port, "0", 0, 65535, .apply = APPLY_HTTP_PORT),
     ROW("http-bind", CONFIG_SPECIAL, AT(http_bind, char *), "127.0.0.1", .special = &special_names,
         .flags = CONFIG_WORDS, .apply = APPLY_HTTP_PORT),
@@ -427,6 +427,7 @@ void options_attach(struct options *o, struct config *c, struct node *node)
     config_attach(c, replication_rows, &o->replication, node);
     config_attach(c, persist_rows, &o->persist, node);
     config_attach(c, cluster_rows, &o->cluster, node);
+    config_attach(c, gateway_rows, &o->gateway, node);
     config_attach(c, tls_rows, &o->tls, node);
     config_attach(c, later_rows, o->later, node);
     config_attach(c, newer_rows, o->newer, node);

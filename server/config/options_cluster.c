@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <limits.h>
 
-#include "cluster/balance.h"
+#include "cluster/balance/balance.h"
 #include "cluster/cluster.h"
 #include "server/config/apply.h"
 #include "server/config/options_private.h"
@@ -46,6 +46,9 @@ static const char *check_nodename(void *base)
 static const char *check_ip(void *base)
 {
     const struct cluster_settings *s = base;
+    enum { LONGEST = 45 }; /* that fits into a frame of the cluster bus */
+    if (s->announce_ip && strlen(s->announce_ip) > LONGEST)
+        return "cluster-announce-ip is too long. Use cluster-announce-hostname for a name of more than 45 characters";
     return has_none_of(CUT_A_LINE "@", s->announce_ip) ? NULL : "cluster-announce-ip contains invalid character";
 }
 
@@ -84,6 +87,7 @@ const struct config_row cluster_rows[] = {
     INT("cluster-announce-bus-port", announce_bus_port, "0", 0, 65535, TELLS),
     INT("cluster-announce-tls-port", announce_tls_port, "0", 0, 65535, TELLS),
     ENUM("cluster-preferred-endpoint-type", preferred_endpoint_type, "ip", endpoint_words, TELLS),
+    BOOL("cluster-auto-placement", auto_placement, "no"),
     BOOL("cluster-auto-balance", auto_balance, "no"),
     ENUM("cluster-auto-balance-by", auto_balance_by, "memory", balance_words),
     INT("cluster-auto-balance-threshold", auto_balance_threshold, "10", 1, 1000),
@@ -101,6 +105,7 @@ const struct config_row cluster_rows[] = {
     BOOL("cluster-allow-replica-migration", allow_replica_migration, "yes", TELLS),
     INT("cluster-migration-barrier", migration_barrier, "1", 0, INT_MAX, TELLS),
     MEMORY("cluster-link-sendbuf-limit", link_sendbuf_limit, "0", 0, 0),
+    BOOL("cluster-slot-migration-evict", migration_evicts, "no"),
     I64("cluster-slot-migration-log-max-len", migration_log_max, "1000", 0, INT64_MAX, TELLS),
     I64("slot-migration-max-failover-repl-bytes", migration_failover_bytes, "0", -1, INT64_MAX),
     CONFIG_ROWS_END,

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <limits.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
 #include "server/config/options_private.h"

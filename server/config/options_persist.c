@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <limits.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/config/apply.h"
 #include "server/config/options_private.h"
@@ -121,6 +121,9 @@ enum { NO, YES, CLIENTS };
 static const struct config_word sanitize_words[] = {
     { "no", NO }, { "yes", YES }, { "clients", CLIENTS }, { NULL }
 };
+static const struct config_word method_words[] = {
+    { "auto", SNAPSHOT_BY_AUTO }, { "walk", SNAPSHOT_BY_WALK }, { "fork", SNAPSHOT_BY_FORK }, { NULL }
+};
 static const struct config_word version_words[] = {
     { "10", RDB_SAVE_10 }, { "11", RDB_SAVE_11 }, { "auto", RDB_SAVE_AUTO }, { "80", RDB_SAVE_80 }, { NULL }
 };
@@ -140,6 +143,7 @@ const struct config_row persist_rows[] = {
     INT("loading-process-events-interval-bytes", loading_process_events_interval_bytes, "2097152",
         1024, INT_MAX, HIDDEN),
     ENUM("rdb-save-version", rdb_save_version, "auto", version_words, .apply = APPLY_SAVING | APPLY_REPLICATION),
+    ENUM("snapshot-method", snapshot_method, "auto", method_words),
     BOOL("rdb-skip-unsupported-keys", rdb_skip_unsupported_keys, "no"),
     BOOL("appendonly", appendonly, "no", .flags = CONFIG_NOT_LOADING, .apply = APPLY_APPENDONLY | APPLY_REPLICATION),
     STRING("appendfilename", appendfilename, "appendonly.aof", IMMUTABLE, .check = check_append_names),

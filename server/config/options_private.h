@@ -48,6 +48,7 @@ void special_bind_done(struct net_config *);
 void special_names_done(struct net_config *);
 
 extern const struct config_row cluster_rows[]; /* options_cluster.c */
+extern const struct config_row gateway_rows[]; /* options_gateway.c */
 extern const struct config_row tls_rows[];     /* options_tls.c */
 /* options_replication.c */
 extern const struct config_row replication_rows[];
@@ -61,6 +62,6 @@ extern const struct config_line_rule later_lines[];
 struct later_config *later_new(void);
 void later_free(struct later_config *);
 
-/* options_newer.c */
+/* options_ignored.c */
 extern const struct config_row newer_rows[];
 struct newer_config *newer_new(void); /* freed with mem_free, after config_free */

@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <limits.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "replication/strong.h"
 #include "server/config/apply.h"
@@ -109,8 +109,7 @@ const struct config_row replication_rows[] = {
     BOOL("replica-ignore-maxmemory", replica_ignore_maxmemory, "yes", OLD_NAME("slave-ignore-maxmemory")),
     BOOL("replica-lazy-flush", replica_lazy_flush, "no", OLD_NAME("slave-lazy-flush")),
     BOOL("replica-ignore-disk-write-errors", replica_ignore_disk_write_errors, "no"),
-    ENUM("repl-diskless-load", repl_diskless_load, "disabled", diskless_load_words,
-         .flags = CONFIG_NOT_LOADING, TELLS),
+    ENUM("repl-diskless-load", repl_diskless_load, "disabled", diskless_load_words, .flags = CONFIG_NOT_LOADING, TELLS),
     I64("replica-max-staleness-ms", replica_max_staleness_ms, "0", 0, INT64_MAX, TELLS),
     BOOL("replica-empty-master-guard", replica_empty_master_guard, "yes", TELLS),
     I64("replica-empty-master-guard-time", replica_empty_master_guard_time, "300", 1, INT32_MAX, TELLS),
@@ -126,6 +125,7 @@ const struct config_row replication_rows[] = {
     /* strong mode */
     BOOL("strong", strong, "no", .flags = CONFIG_NOT_LOADING, .apply = APPLY_STRONG | APPLY_REPLICATION),
     INT("strong-timeout", strong_timeout, "1000", STRONG_TIMEOUT_MIN_MS, STRONG_TIMEOUT_MAX_MS, TELLS),
+    BOOL("strong-bootstrap", strong_bootstrap, "yes", TELLS),
     STRING("strong-config-file", strong_config_file, "strong.conf", .apply = APPLY_STARTUP_ONLY),
     /* the link */
     INT("repl-ping-replica-period", repl_ping_replica_period, "10", 1, INT_MAX, OLD_NAME("repl-ping-slave-period"),

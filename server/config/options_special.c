@@ -5,7 +5,7 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
 #include "server/io.h"

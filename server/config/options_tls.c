@@ -11,8 +11,10 @@
 #ifdef HAVE_TLS
 enum { SWITCH_EFFECTS = APPLY_CERTIFICATES | APPLY_TLS_PORT | APPLY_TITLE | APPLY_REPLICATION | APPLY_CLUSTER };
 #define SWITCH .apply = SWITCH_EFFECTS
+#define GATEWAY_SWITCH .apply = (APPLY_CERTIFICATES | APPLY_GATEWAY_TLS_PORT)
 #else
 #define SWITCH .flags = CONFIG_DEFAULT_ONLY
+#define GATEWAY_SWITCH SWITCH
 #endif
 #define RULE .apply = APPLY_CERTIFICATES
 #define PATH .apply = APPLY_CERTIFICATES, .flags = CONFIG_APPLY_SAME
@@ -27,6 +29,7 @@ static const struct config_word user_words[] = {
 
 const struct config_row tls_rows[] = {
     INT("tls-port", port, "0", 0, 65535, SWITCH),
+    INT("gateway-tls-port", gateway_port, "0", 0, 65535, GATEWAY_SWITCH),
     BOOL("tls-replication", replication, "no", SWITCH),
     BOOL("tls-cluster", cluster, "no", SWITCH),
     ENUM("tls-auth-clients", auth_clients, "yes", auth_words, RULE),

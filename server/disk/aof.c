@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/disk/upcalls.h"
 #include "server/base/events.h"
@@ -140,7 +140,7 @@ static int save_base_now(struct aof *a, const char *when)
     bool as_commands = a->rewrite.as_commands = !a->config->aof_use_rdb_preamble;
     aof_fill_base_request(a, &req);
     log_notice("Creating AOF base file %s on %s", aof_files_base_name(&a->files, seq, as_commands), when);
-    int r = snapshot_save_now(saving_snapshots(node_saving(a->node)), &req, &result);
+    int r = snapshot_save_now(node_keyspace(a->node), &req, &result);
     if (r == 0)
         r = aof_files_check_base(&a->files, seq, as_commands, result.bytes);
     return r < 0 ? r : aof_files_take_base(&a->files, seq, as_commands, aof_files_next(&a->files, AOF_INCR), false);
@@ -180,9 +180,9 @@ int aof_start(struct aof *a)
 
 static void kill_child(struct aof *a)
 {
-    struct snapshots *images = saving_snapshots(node_saving(a->node));
+    struct snapshots *images = node_snapshots(a->node);
     log_notice("Killing running AOF rewrite child: %d", snapshot_pid(images));
-    snapshot_kill_and_wait(images);
+    snapshot_cancel_and_wait(images);
 }
 
 static void stop(struct aof *a)
@@ -272,6 +272,11 @@ int aof_at_shutdown(struct aof *a, bool force)
 
 /* ---- life ---- */
 
+static void on_turn(void *aof)
+{
+    aof_cron(aof);
+}
+
 struct aof *aof_new(struct node *node)
 {
     struct aof *a = mem_zalloc(sizeof(*a));
@@ -279,6 +284,7 @@ struct aof *aof_new(struct node *node)
     a->config = &node_options(node)->persist;
     a->sink = -1;
     a->pending = BUF_INIT(BUF_UNLIMITED);
+    a->rewrite.ticket = (struct snapshot_ticket){ .ready = on_turn, .ctx = a };
     a->rewrite.last_s = -1;
     a->rewrite.last_ok = true;
     aof_files_init(&a->files, a->config);
@@ -291,6 +297,7 @@ void aof_free(struct aof *a)
     if (!a)
         return;
     io_tail_close(a->tail);
+    snapshot_leave_queue(&a->rewrite.ticket);
     aof_files_done(&a->files);
     aof_position_free(a->position);
     buf_done(&a->pending);
@@ -347,7 +354,7 @@ size_t aof_memory(const struct aof *a)
 
 void aof_info(const struct aof *a, struct buf *b)
 {
-    const struct snapshot_figures *figures = snapshot_figures(saving_snapshots(node_saving(a->node)));
+    const struct snapshot_figures *figures = snapshot_figures(node_snapshots(a->node));
     info_u64(b, "aof_enabled", a->state != AOF_OFF);
     info_u64(b, "aof_rewrite_in_progress", a->rewrite.running);
     info_u64(b, "aof_rewrite_scheduled", a->rewrite.scheduled);

@@ -6,7 +6,7 @@
 #include "server/disk/aof_files.h"
 #include "server/disk/aof_position.h"
 #include "server/io.h"
-#include "server/persist/rdb_save.h"
+#include "server/snapshot/snapshot.h"
 
 struct aof {
     struct node *node;
@@ -33,6 +33,7 @@ struct aof {
     char obstacle[160];
     struct { /* the base that is made */
         bool running, scheduled;
+        struct snapshot_ticket ticket;
         int64_t seq, first_incr;
         bool as_commands;
         usec_t began;
@@ -58,7 +59,6 @@ int aof_turn_page(struct aof *, int64_t seq, const char *when);
 void aof_close_tail(struct aof *); /* nothing is appended any more */
 
 /* ---- aof_rewrite.c ---- */
-struct snapshot_request;
 void aof_fill_base_request(struct aof *, struct snapshot_request *ret); /* rewrite.seq and .as_commands are set */
 /* If a sync has failed, abandons that file and continues as if the append-only file had just been enabled. */
 void aof_leave_spoilt_file(struct aof *);

@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/log.h"
@@ -409,6 +409,7 @@ struct aof_load *aof_load_begin(struct node *node, struct aof_files *files, void
     l->client = client_new_scripted(node_clients(node));
     l->began = clock_monotonic_us();
     arena_init(&l->arena);
+    tx_ledger_replace(node, BYTES(""));
     loading_set_replaying(node_loading(node), true);
     return l;
 }

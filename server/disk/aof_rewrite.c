@@ -1,4 +1,4 @@
-/* Rewrites the append-only file: a child process writes a new base file while changes go to a new incremental file. A
+/* Rewrites the append-only file: a snapshot becomes the new base file while changes go to a new incremental file. A
  * rewrite starts on request, when the file has grown enough, or to recover from a damaged file. */
 #include "server/disk/aof_inner.h"
 
@@ -6,10 +6,8 @@
 #include <inttypes.h>
 
 #include "common/log.h"
-#include "server/disk/loading.h"
 #include "server/base/events.h"
 #include "server/base/parts.h"
-#include "server/request/propagate.h"
 #include "server/disk/saving.h"
 
 enum { FAILURES_BEFORE_REST = 3 }; /* consecutive failed rewrites before backing off */
@@ -66,6 +64,7 @@ static void rewrite_done(void *ctx, const struct snapshot_result *result)
         else
             log_warning("Background AOF rewrite terminated with error: %s", strerror(-r));
         rewrite_failed(a);
+        a->rewrite.scheduled |= result->retries;
         return;
     }
     log_notice("Background AOF rewrite terminated with success");
@@ -101,7 +100,7 @@ void aof_fill_base_request(struct aof *a, struct snapshot_request *ret)
 /* Starts a snapshot of the current data as the base. Later changes go to the incremental file `first_incr`. */
 static int begin_base(struct aof *a, int64_t first_incr)
 {
-    struct snapshots *images = saving_snapshots(node_saving(a->node));
+    struct snapshots *images = node_snapshots(a->node);
     struct snapshot_request req;
     a->rewrite.seq = aof_files_next(&a->files, AOF_BASE);
     a->rewrite.first_incr = first_incr;
@@ -134,10 +133,7 @@ void aof_leave_spoilt_file(struct aof *a)
 
 int aof_rewrite_now(struct aof *a)
 {
-    /* During a transaction, the snapshot would include changes that are appended later. During a load, it would be
-     * incomplete. */
-    if (snapshot_running(saving_snapshots(node_saving(a->node))) || !propagate_is_settled(node_propagate(a->node)) ||
-        loading_state(node_loading(a->node)) != LOADING_NONE) {
+    if (!snapshot_may_start(node_snapshots(a->node))) {
         a->rewrite.scheduled = true;
         return -EBUSY;
     }
@@ -217,14 +213,11 @@ static bool may_rewrite(const struct aof *a)
 
 void aof_cron(struct aof *a)
 {
-    if (snapshot_running(saving_snapshots(node_saving(a->node))) ||
-        loading_state(node_loading(a->node)) != LOADING_NONE)
-        return;
-    if (!may_rewrite(a))
+    if (a->rewrite.running || !may_rewrite(a))
         return;
     bool wanted = a->rewrite.scheduled || a->recovery.needed;
     uint64_t growth = wanted ? 0 : growth_that_counts(a);
-    if ((!wanted && !growth) || !has_settled(a))
+    if ((!wanted && !growth) || !snapshot_take_turn(node_snapshots(a->node), &a->rewrite.ticket) || !has_settled(a))
         return;
     if (growth)
         log_notice("Starting automatic rewriting of AOF on %" PRIu64 "%% growth", growth);

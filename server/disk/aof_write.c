@@ -42,7 +42,7 @@ void aof_give_up(struct aof *a, int r, const char *doing)
 
 static bool child_has_disk(const struct aof *a)
 {
-    return a->config->no_appendfsync_on_rewrite && snapshot_running(saving_snapshots(node_saving(a->node)));
+    return a->config->no_appendfsync_on_rewrite && snapshot_running(node_snapshots(a->node));
 }
 
 /* How far the stream is on the disk, for those who count on it (WAITAOF, ACKs of a replica). */
@@ -163,6 +163,13 @@ static void sync_aside(struct aof *a, usec_t now)
     }
 }
 
+void aof_start_sync(struct aof *a)
+{
+    aof_hurry(a);
+    if (a->tail && !a->error && a->config->appendfsync != AOF_FSYNC_ALWAYS)
+        sync_aside(a, io_now_monotonic(node_io(a->node)));
+}
+
 /* The loop stood still for it. */
 static void note_cost(struct aof *a, const char *event, const char *when, uint64_t *worst, usec_t began)
 {
@@ -250,7 +257,7 @@ int aof_write_with(struct aof *a, size_t at, struct bytes more)
     struct bytes parts[IO_TAIL_PARTS] = { bytes_of(p, at), more, bytes_of(p + at, a->pending.n - at) };
     ssize_t n = io_tail_write(a->tail, parts);
     (void)io_tail_synced(a->tail, &busy, &error);
-    bool child = snapshot_running(saving_snapshots(node_saving(a->node)));
+    bool child = snapshot_running(node_snapshots(a->node));
     note_cost(a, "aof-write", busy ? "aof-write-pending-fsync" : child ? "aof-write-active-child" : "aof-write-alone",
               &node_stats(a->node)->worst.aof_write, began);
     a->last_write_failed = n != (ssize_t)(a->pending.n + more.n);

@@ -5,7 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "cluster/gateway/tx.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
@@ -16,6 +17,7 @@
 #include "server/loop/process.h"
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
+#include "server/disk/upcalls.h"
 #include "server/request/scripting.h"
 
 #define TELL_EVERY_US 5000000 /* the progress, in the log */
@@ -35,6 +37,7 @@ struct loading {
     uint64_t used_memory_at_start;
     bool replaying;
     struct functions *functions; /* of the file that is loaded; NULL: none */
+    struct buf ledger;           /* likewise */
     struct buf expired; /* keys that were left out: struct expired_key, then the name, one after the other */
     struct rdb_load_report last;
 };
@@ -49,15 +52,16 @@ struct loading *loading_new(struct node *node)
     struct loading *l = mem_zalloc(sizeof(*l));
     l->node = node;
     l->last.repl_stream_db = -1;
-    l->expired = BUF_INIT(BUF_UNLIMITED);
+    l->expired = l->ledger = BUF_INIT(BUF_UNLIMITED);
     l->now = l->later = BUF_INIT(BUF_UNLIMITED); /* the image; only where a load is slowed down on purpose */
     return l;
 }
 
-static void drop_pushed(struct loading *l)
+static void drop_buffers(struct loading *l)
 {
     buf_done(&l->now);
     buf_done(&l->later);
+    buf_done(&l->ledger);
     l->all_pushed = false;
 }
 
@@ -67,7 +71,7 @@ void loading_free(struct loading *l)
         return;
     rdb_loading_free(l->load);
     functions_free(l->functions);
-    drop_pushed(l);
+    drop_buffers(l);
     buf_done(&l->expired);
     mem_free(l);
 }
@@ -136,6 +140,13 @@ static bool keep_function(void *ctx, struct bytes source, char *reason, size_t r
     return add_function(l->node, &in_use, source, l->req.replace, reason, reason_max);
 }
 
+static bool keep_ledger(void *ctx, struct bytes records)
+{
+    struct loading *l = ctx;
+    (void)buf_append(&l->ledger, records);
+    return tx_records_are_valid(records);
+}
+
 /* Replicas that continue the history of the file still have the key. Where the file is loaded onto other keys, a newer
  * one may have this name. */
 static void note_expired(void *ctx, int db, struct bytes key)
@@ -172,6 +183,7 @@ int loading_begin(struct loading *l, const struct loading_request *req)
                  .dropped_ctx = l,
                  .function = keep_function,
                  .function_ctx = l,
+                 .ledger = keep_ledger,
                  .skip_foreign = o->persist.rdb_skip_unsupported_keys,
                  .onto = req->onto,
                  .replace = req->replace },
@@ -188,6 +200,8 @@ int loading_begin(struct loading *l, const struct loading_request *req)
         return r;
     if (!req->path)
         load = rdb_loading_pushed(ks, &lo);
+    if (!req->beside && !req->onto) /* The old data is gone even if the load fails. */
+        tx_ledger_replace(l->node, BYTES(""));
     l->load = load;
     l->req = *req;
     l->cancelled = l->aux_told = false;
@@ -293,14 +307,16 @@ static void end(struct loading *l)
     set_gates(l);
     if (fine && !req.trial) {
         l->last = report;
-        if (!req.onto)
+        if (!req.onto) {
             scripting_take_functions(node_scripting(l->node), l->functions);
+            tx_ledger_replace(l->node, buf_bytes(&l->ledger));
+        }
         l->functions = NULL;
         saving_loaded(node_saving(l->node));
     }
     drop_functions(l);
     rdb_loading_free(load);
-    drop_pushed(l);
+    drop_buffers(l);
     if (req.done)
         req.done(req.ctx, &report);
 }
@@ -311,7 +327,7 @@ static void give_up(struct loading *l)
     l->load = NULL;
     set_gates(l);
     rdb_loading_free(load);
-    drop_pushed(l);
+    drop_buffers(l);
     drop_functions(l);
 }
 

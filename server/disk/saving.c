@@ -8,22 +8,18 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
 #include "server/request/functions.h"
 #include "server/base/events.h"
-#include "server/base/latency.h"
-#include "server/disk/loading.h"
-#include "server/loop/process.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/base/oom_score.h"
-#include "server/base/stats.h"
+#include "server/disk/upcalls.h"
 #include "server/persist/rdb_format.h"
+#include "server/persist/rdb_load.h"
 #include "server/request/scripting.h"
-#include "server/base/title.h"
 #include "server/base/version.h"
 
 #define RETRY_MS 5000
@@ -32,6 +28,7 @@ struct saving {
     struct node *node;
     const struct persist_config *config;
     struct snapshots *snapshots;
+    struct snapshot_ticket ticket;
     bool ended; /* The server is stopping. The RDB file may be the one that SHUTDOWN SAVE wrote, so it must stay. */
     void (*identity)(void *ctx, struct rdb_replication *ret);
     void *identity_ctx;
@@ -57,26 +54,6 @@ static msec_t now_ms(void)
 static uint64_t total_dirty(const struct saving *s)
 {
     return ks_stats(node_keyspace(s->node))->dirty;
-}
-
-/* ---- the child's own ---- */
-
-static void be_child(void *ctx, enum snapshot_purpose purpose)
-{
-    static const char *const names[] = { "ouro-rdb-bgsave", "ouro-rdb-to-slaves", "ouro-aof-rewrite" };
-    struct saving *s = ctx;
-    struct options *o = node_options(s->node);
-    const char *cpus = purpose == SNAPSHOT_AOF ? o->process.aof_rewrite_cpulist : o->process.bgsave_cpulist;
-    title_set_child(node_options(s->node), names[purpose]);
-    (void)oom_score_set(&node_options(s->node)->process, OOM_CHILD, NULL);
-    (void)process_pin(cpus);
-}
-
-static void on_forked(void *ctx, usec_t took)
-{
-    struct saving *s = ctx;
-    latency_event(node_latency(s->node), "fork", took / 1000, now_ms());
-    stats_at_most(&node_stats(s->node)->worst.fork, took);
 }
 
 /* ---- parts of a request ---- */
@@ -116,6 +93,7 @@ void saving_fill_request(struct saving *s, int version, struct snapshot_request 
                  .now = now_ms(),
                  .used_memory = mem_used(),
                  .server_version = BYTES(REDIS_VERSION),
+                 .ledger = tx_ledger_snapshot(s->node),
                  .functions = functions_sources(functions),
                  .functions_n = functions_libraries(functions) },
         .incremental_fsync = c->rdb_save_incremental_fsync,
@@ -199,7 +177,7 @@ int saving_now(struct saving *s)
     saving_fill_request(s, 0, &req);
     req.purpose = SNAPSHOT_SAVE;
     req.path = saving_path(s);
-    int r = snapshot_save_now(s->snapshots, &req, &result);
+    int r = snapshot_save_now(node_keyspace(s->node), &req, &result);
     saving_note(s->node, "SAVE", &result);
     if (r == 0)
         note_saved(s, total_dirty(s));
@@ -218,6 +196,11 @@ static void background_done(void *ctx, const struct snapshot_result *r)
         log_warning("Background saving terminated by signal %d", r->signo);
         if (!r->killed)
             note_result(s, false);
+    } else if (r->killed) {
+        log_notice("Background saving canceled");
+    } else if (r->retries) {
+        if (!s->done) /* A replica asks again automatically. */
+            saving_schedule(s);
     } else {
         log_warning("Background saving error");
         note_result(s, false);
@@ -230,7 +213,7 @@ int saving_background(struct saving *s, enum snapshot_purpose purpose, int versi
                       void (*done)(void *ctx, const struct snapshot_result *), void *ctx)
 {
     struct snapshot_request req;
-    if (snapshot_running(s->snapshots))
+    if (!snapshot_may_start(s->snapshots))
         return -EBUSY;
     drop_received(s);
     saving_fill_request(s, version, &req);
@@ -262,6 +245,7 @@ int saving_background(struct saving *s, enum snapshot_purpose purpose, int versi
 void saving_schedule(struct saving *s)
 {
     s->scheduled = true;
+    (void)snapshot_take_turn(s->snapshots, &s->ticket); /* If the queue is empty, saving_cron starts the save. */
 }
 
 static bool may_try(const struct saving *s)
@@ -269,32 +253,28 @@ static bool may_try(const struct saving *s)
     return s->last_ok || now_ms() - s->last_try > RETRY_MS;
 }
 
-static void begin_scheduled(void *ctx)
-{
-    struct saving *s = ctx;
-    if (s->scheduled && may_try(s))
-        (void)saving_background(s, SNAPSHOT_SAVE, 0, NULL, NULL);
-}
-
 static bool point_is_due(const struct saving *s, const struct save_point *p)
 {
     return total_dirty(s) - s->saved_dirty >= (uint64_t)p->changes && (now_ms() - s->last_save) / 1000 >= p->seconds;
 }
 
+static void save_if_due(void *ctx)
+{
+    struct saving *s = ctx;
+    const struct save_point *due = NULL;
+    for (int i = 0; i < s->config->save_n && !due && !s->running; i++)
+        due = point_is_due(s, &s->config->save[i]) ? &s->config->save[i] : NULL;
+    if ((!due && !s->scheduled) || !may_try(s) || !snapshot_take_turn(s->snapshots, &s->ticket))
+        return;
+    if (due)
+        log_notice("%" PRId64 " changes in %" PRId64 " seconds. Saving...", due->changes, due->seconds);
+    (void)saving_background(s, SNAPSHOT_SAVE, 0, NULL, NULL);
+}
+
 void saving_cron(struct saving *s)
 {
     look_at_received(s);
-    if (snapshot_running(s->snapshots) || loading_state(node_loading(s->node)) != LOADING_NONE)
-        return;
-    for (int i = 0; i < s->config->save_n && may_try(s); i++) {
-        const struct save_point *p = &s->config->save[i];
-        if (!point_is_due(s, p))
-            continue;
-        log_notice("%" PRId64 " changes in %" PRId64 " seconds. Saving...", p->changes, p->seconds);
-        (void)saving_background(s, SNAPSHOT_SAVE, 0, NULL, NULL);
-        return;
-    }
-    begin_scheduled(s);
+    save_if_due(s);
 }
 
 /* ---- when data go, or the process ---- */
@@ -315,11 +295,12 @@ void saving_sync_file_used(struct saving *s)
 /* An image of data that are about to go is of no use: on disk it would be taken for the new data. */
 static void end_child(struct saving *s, const char *why)
 {
-    if (!snapshot_running(s->snapshots) || snapshot_purpose(s->snapshots) == SNAPSHOT_AOF)
+    if (!snapshot_is_saving(s->snapshots))
         return;
-    log_notice("%s, but there is a pending RDB child running. Killing process %d and removing its temp file to avoid "
-               "any race", why, snapshot_pid(s->snapshots));
-    snapshot_kill_and_wait(s->snapshots);
+    if (!snapshot_walks(s->snapshots))
+        log_notice("%s, but there is a pending RDB child running. Killing process %d and removing its temp file to "
+                   "avoid any race", why, snapshot_pid(s->snapshots));
+    snapshot_cancel_and_wait(s->snapshots);
 }
 
 void saving_replaced(struct saving *s)
@@ -343,7 +324,7 @@ int saving_at_shutdown(struct saving *s, unsigned flags)
 {
     if (s->running) {
         log_warning("There is a child saving an .rdb. Killing it!");
-        snapshot_kill_and_wait(s->snapshots);
+        snapshot_cancel_and_wait(s->snapshots);
     }
     bool wanted = (flags & SHUTDOWN_SAVE) || (saving_has_points(s) && !(flags & SHUTDOWN_NOSAVE));
     if (!wanted && s->received)
@@ -367,13 +348,12 @@ int saving_at_shutdown(struct saving *s, unsigned flags)
 struct saving *saving_new(struct node *node)
 {
     struct saving *s = mem_zalloc(sizeof(*s));
-    struct snapshot_hooks hooks = { be_child, on_forked, s };
     s->node = node;
     s->config = &node_options(node)->persist;
-    s->snapshots = snapshots_new(node_io(node), node_keyspace(node), &hooks);
+    s->snapshots = node_snapshots(node);
+    s->ticket = (struct snapshot_ticket){ .ready = save_if_due, .ctx = s };
     s->last_save = now_ms();
     s->last_ok = true;
-    snapshots_on_idle(s->snapshots, begin_scheduled, s);
     rdb_count_checks(s->config->sanitize_dump_payload);
     rdb_set_dump_version(configured_version(s));
     return s;
@@ -381,10 +361,8 @@ struct saving *saving_new(struct node *node)
 
 void saving_end(struct saving *s)
 {
-    if (!s)
-        return;
-    s->ended = true;
-    snapshots_end(s->snapshots);
+    if (s)
+        s->ended = true;
 }
 
 void saving_free(struct saving *s)
@@ -392,13 +370,8 @@ void saving_free(struct saving *s)
     if (!s)
         return;
     drop_received(s);
-    snapshots_free(s->snapshots);
+    snapshot_leave_queue(&s->ticket);
     mem_free(s);
-}
-
-struct snapshots *saving_snapshots(struct saving *s)
-{
-    return s->snapshots;
 }
 
 void saving_configured(struct saving *s)
@@ -413,7 +386,7 @@ void saving_configured(struct saving *s)
 static int64_t current_s(const struct snapshots *all)
 {
     struct snapshot_progress p;
-    if (!snapshot_running(all) || snapshot_purpose(all) == SNAPSHOT_AOF)
+    if (!snapshot_is_saving(all))
         return -1;
     snapshot_progress(all, &p);
     return (clock_monotonic_us() / 1000 - p.started) / 1000;

@@ -1,19 +1,18 @@
 /* Keeping the data set on disk: SAVE, BGSAVE, save points, what a failure means, and what is true
- * at shutdown. The part of the node that decides when an image is taken; persist/snapshot.h takes
+ * at shutdown. The part of the node that decides when an image is taken; snapshot/snapshot.h takes
  * it. */
 #pragma once
 
-#include "server/disk/snapshot.h"
+#include "server/snapshot/snapshot.h"
 
 struct node;
 struct saving;
 struct persist_config;
 
 struct saving *saving_new(struct node *);
-/* The first step of the teardown: kills the child while the components that it reports to still exist. */
+/* The first step of the teardown: the RDB file is not removed after this. */
 void saving_end(struct saving *);
 void saving_free(struct saving *);
-struct snapshots *saving_snapshots(struct saving *);
 void saving_configured(struct saving *); /* directives have changed */
 
 /* The image file is written now; nobody is served meanwhile. 0 or -errno (logged). -EBUSY: one is

@@ -1,7 +1,7 @@
 /* See skim.h. */
 #include "server/disk/skim.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"

@@ -1,8 +1,8 @@
-/* Functions of higher layers that the append-only file calls. drivers/replication.c and memory/defrag.c implement
- * them. */
+/* Functions of higher layers that this directory calls. drivers/replication/replication.c, memory/defrag.c and
+ * gateway/tx/records.c implement them. */
 #pragma once
 
-#include <stdint.h>
+#include "common/bytes.h"
 
 struct node;
 struct rdb_replication;
@@ -10,6 +10,10 @@ struct replication;
 
 /* Compacts memory if the process is about to outgrow maxmemory. Call it only between commands. */
 void node_compact(struct node *);
+
+/* The ledger of transactions across shards belongs to the data set. It is empty outside of cluster mode. */
+struct bytes tx_ledger_snapshot(struct node *); /* valid until the ledger changes or the event loop iteration ends */
+void tx_ledger_replace(struct node *, struct bytes records);
 
 /* Call when a write reaches the append-only file. On a master without a backlog, this advances the offset by one and
  * returns it, so that the write can be told from earlier ones. Otherwise it returns 0. */

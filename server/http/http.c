@@ -1,6 +1,6 @@
 /* HTTP connections and routing (see http.h). A connection moves through these states:
  *
- *   READING -- complete request --> SCRAPING (/metrics only) --> SENDING -- all sent --> READING
+ *   READING -- complete request --> SCRAPING (/metrics) or RELAYING (/r/ID) --> SENDING -- all sent --> READING
  *
  * Any website can make a browser send requests to a local port. It cannot read the response, which has no
  * Access-Control-* fields, unless its own host name points to this machine (DNS rebinding). So without a password, /r
@@ -12,16 +12,17 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "common/metrics.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/acl.h"
 #include "server/disk/loading.h"
-#include "server/drivers/ending.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/shutdown/ending.h"
+#include "server/drivers/replication/replication.h"
 #include "server/http/http_inner.h"
+#include "server/observe/checkup.h"
 
 #define SECOND ((usec_t)1000000)
 #define HEAD_US (10 * SECOND) /* timeout for receiving a request */
@@ -101,6 +102,21 @@ static void health(struct http_conn *c, usec_t now)
         http_say(c, 200, NULL, "ok\n", now);
 }
 
+/* Like /health, this route needs no login, so it does not give the reasons. */
+static void cluster_health(struct http_conn *c, usec_t now)
+{
+    if (!node_cluster(c->http->node)) {
+        http_say(c, 404, NULL, "Cluster mode is disabled.\n", now);
+        return;
+    }
+    struct checkup k;
+    char text[16];
+    checkup_init(&k, c->http->node);
+    (void)snprintf(text, sizeof(text), "%s\n", health_state_names[k.verdict.state]);
+    http_say(c, k.verdict.state == HEALTH_DOWN ? 503 : 200, NULL, text, now);
+    checkup_done(&k);
+}
+
 static size_t waiting_output(const struct http *h)
 {
     size_t n = 0;
@@ -136,12 +152,12 @@ static enum scrape_path path_of(struct bytes path)
 {
     static const struct bytes paths[SCRAPE_PATHS] = {
         [SCRAPE_METRICS] = BYTES("/metrics"), [SCRAPE_HEALTH] = BYTES("/health"),
-        [SCRAPE_READS] = BYTES("/r"), [SCRAPE_PAGE] = BYTES("/"),
+        [SCRAPE_READS] = BYTES("/r"), [SCRAPE_PAGE] = BYTES("/"), [SCRAPE_CLUSTER] = BYTES("/health/cluster"),
     };
     for (int i = 0; i < SCRAPE_PATHS; i++)
         if (bytes_eq(path, paths[i]))
             return (enum scrape_path)i;
-    return SCRAPE_OTHER;
+    return http_relay_target(path).n ? SCRAPE_READS : SCRAPE_OTHER;
 }
 
 static void serve_path(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
@@ -149,6 +165,7 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     switch (c->path) {
     case SCRAPE_METRICS: metrics(c, r, now, busy); return;
     case SCRAPE_HEALTH: health(c, now); return;
+    case SCRAPE_CLUSTER: cluster_health(c, now); return;
     case SCRAPE_PAGE: http_page(c, now); return;
     case SCRAPE_READS:
         if (!is_overloaded(c, now, busy))
@@ -157,7 +174,7 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     case SCRAPE_OTHER:
     case SCRAPE_PATHS: break;
     }
-    http_say(c, 404, NULL, "Not found. The available paths are /, /metrics, /health and /r.\n", now);
+    http_say(c, 404, NULL, "Not found. The available paths are /, /metrics, /health, /health/cluster and /r.\n", now);
 }
 
 static void serve(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
@@ -171,7 +188,7 @@ static void serve(struct http_conn *c, const struct http_request *r, usec_t now,
                  "Protected mode: only local connections are accepted until the default user has a password.\n", now);
     else if (r->origin.n && !http_origin_is_own(r->origin, r->host))
         http_say(c, 403, NULL, "Cross-site requests are not allowed.\n", now);
-    else if (r->options && c->path != SCRAPE_HEALTH) /* HAProxy's health checks use OPTIONS by default */
+    else if (r->options && c->path != SCRAPE_HEALTH && c->path != SCRAPE_CLUSTER) /* HAProxy checks with OPTIONS */
         http_say(c, 405, "Allow: GET, HEAD\r\n", "Only GET and HEAD are allowed.\n", now);
     else
         serve_path(c, r, now, busy);
@@ -217,10 +234,15 @@ static void read_request(struct http_conn *c, usec_t now, bool busy)
     }
 }
 
+static bool awaits_response(const struct http_conn *c)
+{
+    return c->state == SCRAPING || c->state == RELAYING;
+}
+
 static bool has_request(const struct http_conn *c)
 {
     struct http_request r;
-    return c->state == SCRAPING || (c->in.n && http_parse(buf_bytes(&c->in), &r) != 0);
+    return awaits_response(c) || (c->in.n && http_parse(buf_bytes(&c->in), &r) != 0);
 }
 
 /* Advances the connection. Returns its next deadline. */
@@ -238,7 +260,7 @@ static usec_t attend(struct http_conn *c, usec_t now, bool busy)
         read_request(c, now, busy);
     if (c->input_ended && !has_request(c))
         conn_close_after_output(c->conn);
-    if (conn_is_closing(c->conn) || c->state == SCRAPING)
+    if (conn_is_closing(c->conn) || awaits_response(c))
         return INT64_MAX;
     if (c->state == SENDING)
         return c->in.n ? now + POLL_US : c->since + SEND_US;
@@ -275,6 +297,7 @@ static void on_closed(void *owner, int err)
 {
     (void)err;
     struct http *h = ((struct http_conn *)owner)->http;
+    http_relays_forget(owner);
     free_conn(owner);
     if (h->conns_n)
         return;
@@ -294,7 +317,7 @@ static bool make_room(struct http *h)
         if (conn_is_closing(c->conn))
             continue;
         n++;
-        if (c->in.n == 0 && c->state != SCRAPING && conn_out_bytes(c->conn) == 0 && (!idle || c->since < idle->since))
+        if (c->in.n == 0 && !awaits_response(c) && conn_out_bytes(c->conn) == 0 && (!idle || c->since < idle->since))
             idle = c;
     }
     if (n < CONNS_MAX)
@@ -353,6 +376,8 @@ usec_t http_before_wait(struct http *h, usec_t now, bool busy)
             usec_t due = attend(LIST_ITEM(i, struct http_conn, in_list), now, busy);
             h->deadline = due < h->deadline ? due : h->deadline;
         }
+        usec_t due = http_relays_expire(h, now);
+        h->deadline = due < h->deadline ? due : h->deadline;
     }
     return h->news || (h->scraping && !busy) ? now : h->deadline;
 }
@@ -364,6 +389,7 @@ struct http *http_new(struct node *n)
     h->out = BUF_INIT(BUF_UNLIMITED);
     h->page_fields = BUF_INIT(BUF_UNLIMITED);
     list_init(&h->conns);
+    list_init(&h->relays);
     h->scrape = scrape_new(n);
     return h;
 }
@@ -374,6 +400,7 @@ void http_free(struct http *h)
         return;
     while (!list_empty(&h->conns))
         free_conn(LIST_ITEM(list_first(&h->conns), struct http_conn, in_list));
+    http_relays_free(h);
     scrape_free(h->scrape);
     buf_done(&h->out);
     buf_done(&h->page_fields);

@@ -12,12 +12,14 @@
 struct acl_user;
 struct node;
 
+enum { HTTP_REPLY_MAX = 1 << 20 }; /* bytes of a command's reply */
+
 struct http_conn {
     struct list_node in_list;
     struct http *http;
     struct conn *conn;
     struct buf in;
-    enum { READING, SCRAPING, SENDING } state;
+    enum { READING, SCRAPING, RELAYING, SENDING } state;
     usec_t since;          /* monotonic time of the last state change, or of the request's first byte */
     enum scrape_path path; /* this and the next two describe the current request */
     bool head_only, keep_alive;
@@ -28,6 +30,8 @@ struct http {
     struct node *node;
     struct list conns;
     int conns_n;
+    struct list relays; /* see http_relay.c */
+    int relays_n;
     struct scrape *scrape;
     bool scraping, has_text;
     usec_t text_at, deadline;
@@ -58,6 +62,16 @@ bool http_may_scrape(struct http_conn *, const struct http_request *, usec_t now
 /* ---- http_reads.c ---- */
 /* Serves GET /r?WORD&WORD...: runs one read-only command and sends its reply in RESP3. */
 void http_read(struct http_conn *, const struct http_request *, usec_t now);
+void http_send_reply(struct http_conn *, struct bytes resp3, usec_t now);
+
+/* ---- http_relay.c ---- */
+struct bytes http_relay_target(struct bytes path); /* the node ID in the path; empty if there is none */
+/* Runs the command on that node. The connection is RELAYING until the response is sent. */
+void http_relay(struct http_conn *, const struct http_request *, const struct acl_user *, int argc,
+                const struct bytes *argv, usec_t now);
+usec_t http_relays_expire(struct http *, usec_t now); /* returns the next deadline */
+void http_relays_forget(struct http_conn *);          /* The connection has closed. */
+void http_relays_free(struct http *);                 /* after the loop has stopped */
 
 /* ---- http_page.c ---- */
 void http_page(struct http_conn *, usec_t now);

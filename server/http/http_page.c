@@ -22,10 +22,7 @@ static void append_hash(struct buf *b, struct bytes text)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     unsigned char sum[SHA256_BYTES + 1] = { 0 }; /* a multiple of 3 */
-    struct sha256 s;
-    sha256_init(&s);
-    sha256_add(&s, text);
-    sha256_done(&s, sum);
+    sha256_sum(sum, text);
     for (size_t i = 0; i < sizeof(sum); i += 3) {
         unsigned bits = (unsigned)sum[i] << 16 | (unsigned)sum[i + 1] << 8 | sum[i + 2];
         for (int shift = 18; shift >= 0; shift -= 6)

@@ -13,7 +13,7 @@
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
 
-enum { WORDS_MAX = 128, ITEMS_MAX = 100, POINTS_DEFAULT = 120, NUMBERS_MAX = 1500, REPLY_MAX = 1 << 20 };
+enum { WORDS_MAX = 128, ITEMS_MAX = 100, POINTS_DEFAULT = 120, NUMBERS_MAX = 1500 };
 
 /* ---- argument checks: each returns an error message or NULL ---- */
 
@@ -111,6 +111,8 @@ static const struct {
     { "command|docs", check_docs },
     { "doctor", NULL },
     { "doctor|checks", NULL },
+    { "doctor|health", NULL },
+    { "doctor|keys", NULL },
     { "doctor|list", NULL },
     { "history|events", check_events },
     { "history|get", check_history },
@@ -136,13 +138,13 @@ const char *http_reads_refusal(const struct command_entry *cmd, int argc, const 
 
 /* ---- running it ---- */
 
-static void answer_reply(struct http_conn *c, struct bytes reply, usec_t now)
+void http_send_reply(struct http_conn *c, struct bytes reply, usec_t now)
 {
     static const char no_right[] = "-NOPERM ";
     const size_t n = sizeof(no_right) - 1;
     struct http_body body = { "application/octet-stream", NULL, reply };
     int status = 200;
-    if (reply.n > REPLY_MAX) {
+    if (reply.n > HTTP_REPLY_MAX) {
         status = 503;
         body =
             (struct http_body){ "text/plain", NULL, BYTES("The reply is larger than 1 MB. Use redis-cli instead.\n") };
@@ -158,16 +160,14 @@ static void run(struct http_conn *c, struct acl_user *user, struct command_entry
                 usec_t now)
 {
     struct node *n = c->http->node;
-    struct client *as = client_new_scripted(node_clients(n));
+    struct client *as = client_new_for_peer(node_clients(n), c->conn);
     int slot = -1;
-    as->conn = c->conn;
     acl_log_in(as, user);
     client_scripted_begin(as, 3);
     c->http->ran = true;
     if (gates_pass(n, as, cmd, argc, argv, NULL, &slot))
         dispatch_call_scripted(node_dispatch(n), as, as, cmd, argc, argv, NULL, CALL_UNHEARD);
-    answer_reply(c, client_scripted_reply(as), now);
-    as->conn = NULL;
+    http_send_reply(c, client_scripted_reply(as), now);
     client_free_scripted(as);
 }
 
@@ -183,9 +183,13 @@ void http_read(struct http_conn *c, const struct http_request *r, usec_t now)
     const char *refusal = argc > 0 ? http_reads_refusal(cmd, argc, argv)
                                    : "Specify a command and its arguments, for example "
                                      "/r?INFO&replication\n";
+    int at;
     if (refusal)
         http_say(c, 400, NULL, refusal, now);
-    else
+    else if (http_relay_target(r->path).n && command_arity_ok(cmd->row, argc) &&
+             acl_check(user, 0, cmd, argc, argv, &at) == ACL_ALLOWED)
+        http_relay(c, r, user, argc, argv, now);
+    else /* This also rejects a command that the user may not relay. */
         run(c, user, cmd, argc, argv, now);
     buf_done(&text);
 }

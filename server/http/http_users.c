@@ -12,10 +12,8 @@
 static void log_refusal(struct http_conn *c, int reason, struct bytes object, struct bytes user)
 {
     struct node *n = c->http->node;
-    struct client *as = client_new_scripted(node_clients(n));
-    as->conn = c->conn;
+    struct client *as = client_new_for_peer(node_clients(n), c->conn);
     acl_log_add(node_acl_log(n), as, reason, ACL_TOPLEVEL, object, user);
-    as->conn = NULL;
     client_free_scripted(as);
 }
 

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/base/latency.h"
 #include "server/base/options.h"
@@ -12,8 +12,8 @@
 #include "server/base/version.h"
 #include "server/clients/certificates.h"
 #include "server/clients/slowlog.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
 #include "server/observe/info.h"
 #include "server/io.h"
 #include "server/loop/process.h"
@@ -385,7 +385,7 @@ static bool certificates(struct scrape *s)
 static scrape_step_fn *const steps[] = {
     server, clients, memory, persistence, stats, replication, cpu, cluster, sentinel, databases,
     errors, configuration, command_logs, limits, spikes, certificates, scrape_replicas,
-    scrape_libraries, scrape_turns, scrape_history, scrape_own, scrape_strong, scrape_scan_slots,
+    scrape_libraries, scrape_turns, scrape_history, scrape_own, scrape_strong, scrape_gateway, scrape_scan_slots,
     scrape_heavy_slots, scrape_slots, scrape_sentinel, scrape_findings, scrape_requests,
     scrape_commands, scrape_percentiles, scrape_histograms,
 };

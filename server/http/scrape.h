@@ -16,5 +16,13 @@ bool scrape_step(struct scrape *);
 struct bytes scrape_text(const struct scrape *); /* borrowed until the next step */
 void scrape_forget(struct scrape *);             /* frees the text */
 /* Counts a response in ouro_http_requests_total. */
-enum scrape_path { SCRAPE_OTHER, SCRAPE_METRICS, SCRAPE_HEALTH, SCRAPE_READS, SCRAPE_PAGE, SCRAPE_PATHS };
+enum scrape_path {
+    SCRAPE_OTHER,
+    SCRAPE_METRICS,
+    SCRAPE_HEALTH,
+    SCRAPE_READS,
+    SCRAPE_PAGE,
+    SCRAPE_CLUSTER,
+    SCRAPE_PATHS
+};
 void scrape_count(struct scrape *, enum scrape_path, int status);

@@ -6,7 +6,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/disk/aof.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/replication/replication.h"
 #include "server/io.h"
 #include "server/observe/history.h"
 

@@ -49,6 +49,7 @@ typedef bool scrape_step_fn(struct scrape *);
 scrape_step_fn scrape_commands, scrape_percentiles, scrape_histograms;
 scrape_step_fn scrape_sentinel; /* scrape_sentinel.c */
 scrape_step_fn scrape_strong;   /* scrape_strong.c */
+scrape_step_fn scrape_gateway;  /* scrape_gateway.c */
 /* scrape_own.c: Ouro-specific metrics */
 scrape_step_fn scrape_own, scrape_replicas, scrape_libraries, scrape_requests, scrape_findings;
 scrape_step_fn scrape_turns, scrape_history; /* scrape_history.c */

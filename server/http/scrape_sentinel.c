@@ -7,7 +7,7 @@
 #include "common/resp/read.h"
 #include "common/resp/write.h"
 #include "server/base/parts.h"
-#include "server/drivers/sentinel.h"
+#include "server/drivers/sentinel/sentinel.h"
 
 enum field {
     NAME, IP, PORT, FLAGS, EPOCH, LAST_PING, QUORUM, DOWN_AFTER, FAILOVER_TIMEOUT, PARALLEL_SYNCS, REPLICAS, SENTINELS,

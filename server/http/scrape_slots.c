@@ -6,7 +6,8 @@
 
 #include "common/keyslot.h"
 #include "server/base/parts.h"
-#include "server/drivers/cluster.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/observe/checkup.h"
 
 static const struct cluster *cluster_of(const struct scrape *s)
 {
@@ -156,12 +157,30 @@ static void write_nodes(struct scrape *s, const struct cluster *c)
     s->headed = false;
 }
 
+static void write_health(struct scrape *s)
+{
+    static const struct family health = { "ouro_cluster_health", GAUGE, "1 for the state of the whole cluster" };
+    struct checkup k;
+    checkup_init(&k, s->node);
+    for (enum health_state state = HEALTH_OK; state < HEALTH_STATES; state++) {
+        scrape_open(s, &health, 1, &(struct metrics_label){ "state", bytes_of_str(health_state_names[state]) });
+        metrics_count(&s->text, state == k.verdict.state);
+    }
+    s->headed = false;
+    scrape_one(s, "ouro_cluster_unavailable_slots", GAUGE, "Slots without a working master",
+               k.verdict.unavailable_slots);
+    scrape_one(s, "ouro_cluster_read_only_slots", GAUGE, "Slots whose master rejects writes",
+               k.verdict.read_only_slots);
+    checkup_done(&k);
+}
+
 bool scrape_slots(struct scrape *s)
 {
     if (node_cluster(s->node)) {
         write_ratios(s);
         write_states(s, cluster_of(s));
         write_nodes(s, cluster_of(s));
+        write_health(s);
     }
     return false;
 }

@@ -3,7 +3,7 @@
 
 #include "replication/strong.h"
 #include "server/base/parts.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/replication/replication.h"
 
 bool scrape_strong(struct scrape *s)
 {

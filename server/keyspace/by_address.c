@@ -1,9 +1,9 @@
 /* See by_address.h. Each region has a stack of small blocks. Regions that are 8 GiB apart share one. */
 #include "server/keyspace/by_address.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 
 enum { REGION_SHIFT = 21, REGIONS = 4096, BLOCK_ITEMS = 62 };
 

@@ -78,6 +78,8 @@ static void flush(struct db *db, enum ks_del how, struct bytes told)
     ks->keys -= db_count(db);
     ks->sums.volatile_n -= db->sums.volatile_n;
     ks->sums.timed_n -= db->sums.timed_n;
+    if (walk_is_saving(ks) && db->origin.walk) /* Only the queue saves keys before it frees them. */
+        how = KS_DEL_LAZY;
     if (how == KS_DEL_SYNC || (how == KS_DEL_AUTO && (db_count(db) <= TINY || lazyfree_affords_db(db)))) {
         struct freeing f = { ks, how };
         uint64_t pos = 0;
@@ -98,7 +100,7 @@ void ks_flush_all(struct keyspace *ks, enum ks_del how)
     /* Observers hear of the flush through database 0, even if it was never used. */
     for (struct db *db = ks_db(ks, 0); db; db = ks_next_used(ks, db))
         flush(db, how, db->id == 0 ? whole_db : KS_FLUSHED_TOO);
-    if (how == KS_DEL_SYNC)
+    if (how == KS_DEL_SYNC && !walk_is_saving(ks))
         lazyfree_all(ks);
 }
 
@@ -137,6 +139,7 @@ void ks_swap(struct keyspace *ks, int a, int b)
     y->sums = tmp.sums;
     x->expire_sum = y->expire_sum;
     y->expire_sum = tmp.expire_sum;
+    walk_swapped(x, y);
     look_anew(x);
     look_anew(y);
     ks->pool_n = 0; /* Candidates store the number of their database. */
@@ -150,8 +153,10 @@ void ks_replace_all(struct keyspace *ks, struct keyspace *from)
     for (int i = 0; i < ks->databases; i++) {
         struct db *x = &ks->dbs[i], *y = &from->dbs[i];
         ASSERT(!x->slots == !y->slots);
-        if (db_count(x) == 0 && db_count(y) == 0)
+        if (db_count(x) == 0 && db_count(y) == 0) {
+            x->origin.walk = 0; /* The mark of new keys may change below. */
             continue;
+        }
         ks_touched(x, whole_db);
         lazyfree_db(x, false);
         table_swap(&x->table, &y->table);
@@ -167,6 +172,7 @@ void ks_replace_all(struct keyspace *ks, struct keyspace *from)
         y->expire_sum = 0;
         ks_touched(x, KS_SWAPPED); /* keys that were not there are now */
     }
+    ks->mark = from->mark;
     ks->keys = from->keys;
     ks->sums = from->sums;
     ks->is_measured = false;
@@ -191,9 +197,9 @@ struct entry *db_random(struct db *db)
         if (!e || !entry_is_expired(e, db->ks->now))
             return e;
         struct key_at at = db_locate(db, e);
+        i += db->ks->expire_passive || ks_key_is_reserved(db->ks, key_of(e)); /* Otherwise it is deleted now. */
         if (!db_expire_if_due(db, e, &at))
             return e;
-        i += db->ks->expire_passive; /* else it has gone */
     }
     return e;
 }
@@ -352,7 +358,7 @@ uint64_t db_drop_slot(struct db *db, unsigned slot)
     db->slots->collections -= s->collections;
     s->bytes = s->collections = 0;
     s->collections_bytes = 0;
-    lazyfree_table(db->ks, &s->table);
+    lazyfree_table(db, &s->table);
     return n;
 }
 

@@ -1,10 +1,9 @@
-/* A round of compaction: visits every key and relocates what lies in sparse memory (common/relocate.h).
+/* A round of compaction: visits every key and relocates what lies in sparse memory (common/memory/relocate.h).
  *
  * An entry is one allocation that only its table points to, and whatever else remembers its address checks it with the
  * table first. The round visits up to TABLE_RELOCATE_MAX keys at a time and does one step of each collection among
  * them, unless it has already copied STEP_BYTES. The remaining collections are finished before the next keys. */
-#include "common/relocate.h"
-#include "common/value_heap.h"
+#include "common/memory/relocate.h"
 #include "server/keyspace/inner.h"
 
 #define STEP_BYTES ((uint64_t)256 * 1024)
@@ -24,23 +23,12 @@ static bool relocate_value(struct entry *e, struct value_position *at)
     return done;
 }
 
-static bool visit_value(const struct db *db, struct entry *e, struct value_position *at)
-{
-    if (!db->ks->defrag.names_owners)
-        return relocate_value(e, at);
-    struct value_heap_owner owner = { .hash = entry_hash(db, e), .db = db->id };
-    relocate_set_owner(&owner);
-    bool done = relocate_value(e, at);
-    relocate_set_owner(NULL);
-    return done;
-}
-
 static void begin_value(struct db *db, struct entry *e, bool is_step_over)
 {
     struct defrag_round *round = &db->ks->defrag;
     struct value_position at = { 0 };
     bool waits = is_step_over && head_form(e) != FORM_BLOB;
-    if (waits || !visit_value(db, e, &at))
+    if (waits || !relocate_value(e, &at))
         round->large[round->large_n++] = (struct defrag_large){ entry_hash(db, e), e, head_type(e), at };
 }
 
@@ -53,6 +41,8 @@ static void move_entries(void *ctx, void **items, unsigned n)
     }
     uint64_t end = relocate_stats().heap_bytes + STEP_BYTES;
     for (unsigned i = 0; i < n; i++) {
+        if (items[i] == db->ks->walk.large)
+            continue;
         struct relocate_stats before = relocate_stats();
         struct entry *e = items[i] = entry_relocate(items[i]);
         if (entry_has_pointer(e))
@@ -69,9 +59,10 @@ static bool continue_large(struct db *db, struct defrag_large *large)
     uint64_t hash = large->hash;
     const struct table *t = db_table(db, &hash);
     struct table_at at;
-    if (!table_try_locate(t, hash, large->entry, &at) || head_type(large->entry) != large->type)
+    if (!table_try_locate(t, hash, large->entry, &at) || head_type(large->entry) != large->type ||
+        large->entry == db->ks->walk.large)
         return true;
-    return visit_value(db, large->entry, &large->at);
+    return relocate_value(large->entry, &large->at);
 }
 
 /* Visits the next keys. Returns true after the last ones of the database. */
@@ -132,53 +123,4 @@ bool ks_defrag_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget
     while (!over && clock_us() < end);
     count_since(ks, before);
     return over;
-}
-
-/* ---- clearing a gap (common/value_heap.h) ---- */
-
-void ks_suggest_owner(const struct db *db, struct bytes key, struct blob *b)
-{
-    if (value_heap_owns(b) && !value_heap_has_owner(b))
-        blob_set_owner(b, db_hash(db, key), db->id);
-}
-
-struct owner_search {
-    const struct db *db;
-    uint64_t hash;
-};
-
-static void relocate_if_owner(void *ctx, void *item)
-{
-    const struct owner_search *search = ctx;
-    if (entry_has_pointer(item) && entry_hash(search->db, item) == search->hash)
-        (void)relocate_value(item, &(struct value_position){ 0 });
-}
-
-static void relocate_owner(void *ctx, struct value_heap_owner owner)
-{
-    const struct keyspace *ks = ctx;
-    struct owner_search search = { &ks->dbs[owner.db], owner.hash };
-    const struct table *t = db_table(search.db, &owner.hash);
-    (void)table_scan(t, table_cursor_at(owner.hash), relocate_if_owner, &search);
-}
-
-bool ks_clear_gap(struct keyspace *ks, size_t n)
-{
-    struct relocate_stats before = relocate_stats();
-    relocate_set_scope(RELOCATE_SLABS);
-    bool is_clear = value_heap_clear_gap(n, relocate_owner, ks);
-    count_since(ks, before);
-    return is_clear;
-}
-
-/* It continues where the last call ended, so it has seen all keys only when it reaches their end twice. */
-void ks_find_owners(struct keyspace *ks, size_t steps)
-{
-    struct relocate_stats before = relocate_stats();
-    relocate_set_scope(RELOCATE_SLABS);
-    ks->defrag.names_owners = true;
-    for (int ends = 0; steps > 0 && ends < 2; steps--)
-        ends += continue_round(ks);
-    ks->defrag.names_owners = false;
-    count_since(ks, before);
 }

@@ -1,10 +1,16 @@
 /* Entries: making and changing them, and the accessors of keyspace.h (layout: entry.h). */
 #include "server/keyspace/entry.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/copy.h"
 #include "common/num.h"
-#include "common/relocate.h"
+#include "common/memory/relocate.h"
+
+#define TYPES_OF(form)                                                                                                 \
+    (form) >= ENC_LISTPACK && (form) < ENCODINGS_N ? TYPE_HASH : TYPE_STRING,                                          \
+        (form) == ENC_STREAM ? TYPE_STREAM : TYPE_LIST, TYPE_SET, TYPE_ZSET
+#define TYPES_FROM(form) TYPES_OF(form), TYPES_OF((form) + 1), TYPES_OF((form) + 2), TYPES_OF((form) + 3)
+const uint8_t head_types[HEAD_KIND + 1] = { TYPES_FROM(0), TYPES_FROM(4), TYPES_FROM(8), TYPES_FROM(12) };
 
 /* ---- values ---- */
 
@@ -127,6 +133,7 @@ struct entry *entry_new(struct bytes key, msec_t expire, const struct entry_valu
         sizeof(struct entry) + expiry_size(expire) + key_size(key.n) + value_size(v->form, v->s.n);
     struct entry *e = entry_alloc(n);
     e->head = head_make(v->type, v->form, access);
+    ASSERT(!WITH_CHECKS || head_type(e) == v->type);
     (void)write_value(write_key(write_expiry(e, expire), key), v);
     return e;
 }
@@ -160,8 +167,7 @@ void entry_overwrite(struct entry *e, msec_t expire, const struct entry_value *v
     uint8_t *value = value_at(e);
     size_t old = entry_expiry_size(e), new = expiry_size(expire);
     move_rest(e, expire, (size_t)(value - e->rest) - old);
-    uint32_t expires = e->head & HEAD_EXPIRES;
-    e->head = head_make(v->type, v->form, access) | expires;
+    e->head = head_make(v->type, v->form, access) | (e->head & (HEAD_MARK | HEAD_EXPIRES));
     (void)write_expiry(e, expire);
     (void)write_value(value - old + new, v);
 }
@@ -213,10 +219,10 @@ enum value_type entry_type(const struct entry *e)
     return head_type(e);
 }
 
-/* A hash whose fields have no times: one comparison, as for a type. */
+/* A hash whose fields have no times. */
 bool entry_is_plain_hash(const struct entry *e)
 {
-    return (e->head & (7 | 8 << 3)) == TYPE_HASH;
+    return head_type(e) == TYPE_HASH && !(head_form(e) & ENC_TIMES);
 }
 
 enum value_encoding entry_encoding(const struct entry *e)
@@ -304,7 +310,7 @@ void entry_set_encoding(struct entry *e, enum value_encoding encoding)
         ASSERT(form_is_short(form)); /* raw and embstr have the same layout, the others have not */
         ASSERT(form_is_short((unsigned)encoding));
     }
-    e->head = (e->head & ~(15u << 3)) | (uint32_t)encoding << 3;
+    e->head = (e->head & ~(15u << HEAD_FORM_SHIFT)) | (uint32_t)encoding << HEAD_FORM_SHIFT;
 }
 
 size_t entry_own_bytes(const struct entry *e)

@@ -1,10 +1,9 @@
 /* A key with its value in one allocation.
  *
- *   head  4 bytes:  type 3 bits | form 4 | has an expiry 1 | access 24 (LRU clock, or LFU minutes
- * and counter) expiry 0, 6 or 14 bytes: ms since 1970 in 48 bits; all ones: the next 8 bytes have
- * it (times beyond the year 10889) key    1 byte length (255: 4 more bytes have it), bytes value by
- * form: short string (1 byte length, 255: 2 more; bytes), integer of 2, 4 or 8 bytes, or an 8-byte
- * pointer
+ *   head    4 bytes: type 2 bits (see head_type) | form 4 | mark 1 | has an expiry 1 | access 24 (access.c)
+ *   expiry  0, 6 or 14 bytes: ms since 1970 in 48 bits; if those are all ones, the next 8 bytes have it
+ *   key     1 byte length (255: 4 more bytes have it), bytes
+ *   value   by form: short string (1 byte length, 255: 2 more; bytes), integer of 2, 4 or 8 bytes, or a pointer
  *
  * Nothing is aligned but the head. The size follows from the content, so nothing tells the
  * allocator's class; a value is changed in place only when the class stays the same. Access bits
@@ -12,8 +11,8 @@
 #pragma once
 
 #include "common/hash.h"
-#include "common/slab.h"
-#include "common/table.h"
+#include "common/memory/slab.h"
+#include "common/table/table.h"
 #include "server/keyspace/keyspace.h"
 
 struct entry {
@@ -28,9 +27,12 @@ enum entry_form {
     FORM_INT32,
 };
 STATIC_ASSERT(FORM_INT32 < 16, "a form has 4 bits");
-STATIC_ASSERT(TYPES_N <= 8, "a type has 3 bits");
+STATIC_ASSERT(TYPES_N == 6 && TYPE_HASH % 4 == TYPE_STRING && TYPE_STREAM % 4 == TYPE_LIST, "see head_type");
 STATIC_ASSERT(sizeof(struct entry) == 4, "the head");
 
+#define HEAD_FORM_SHIFT   2
+#define HEAD_KIND         63u       /* the type and the form */
+#define HEAD_MARK         (1u << 6) /* tells whether a walk has saved the key (walk.c) */
 #define HEAD_EXPIRES      (1u << 7)
 #define HEAD_ACCESS_SHIFT 8
 #define EXPIRY_SHORT      6
@@ -60,17 +62,19 @@ static inline msec_t expiry_of_key(msec_t stored)
 
 static inline uint32_t head_make(enum value_type type, unsigned form, uint32_t access)
 {
-    return (uint32_t)type | form << 3 | access << HEAD_ACCESS_SHIFT;
+    return ((uint32_t)type & 3) | form << HEAD_FORM_SHIFT | access << HEAD_ACCESS_SHIFT;
 }
 
+/* The head has only the low two bits of the type. The form tells strings from hashes, and lists from streams. */
+extern const uint8_t head_types[HEAD_KIND + 1];
 static inline enum value_type head_type(const struct entry *e)
 {
-    return (enum value_type)(e->head & 7);
+    return (enum value_type)head_types[e->head & HEAD_KIND];
 }
 
 static inline unsigned head_form(const struct entry *e)
 {
-    return e->head >> 3 & 15;
+    return e->head >> HEAD_FORM_SHIFT & 15;
 }
 
 static inline uint32_t head_access(const struct entry *e)
@@ -182,7 +186,7 @@ static inline bool form_is_int(unsigned form)
 static inline bool entry_has_pointer(const struct entry *e) /* to a blob or an object */
 {
     unsigned form = head_form(e);
-    return head_type(e) != TYPE_STRING || form == FORM_BLOB;
+    return form >= ENC_LISTPACK && form <= FORM_BLOB;
 }
 
 static inline struct bytes short_at(const uint8_t *value)
@@ -246,7 +250,7 @@ static inline size_t entry_size(const struct entry *e)
 #define ENTRY_SLAB_MAX SLAB_MEDIUM_MAX
 struct entry *entry_alloc(size_t n);
 void entry_give_back(struct entry *, size_t n); /* n: its size */
-struct entry *entry_relocate(struct entry *);   /* without its value; see common/relocate.h */
+struct entry *entry_relocate(struct entry *);   /* without its value; see common/memory/relocate.h */
 
 /* ---- making and changing (entry.c) ---- */
 

@@ -13,7 +13,7 @@
  *
  * After many keys got a later expiry or lost it, the table has as many outdated times. One search for a victim corrects
  * only a few of them. It then settles for the best key of a sample, or the next search continues. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/work.h"
 #include "server/keyspace/inner.h"
 
@@ -73,17 +73,17 @@ static unsigned sample_any(struct db *db, bool allkeys, void **items, unsigned m
 static struct entry *earliest(struct db *db)
 {
     struct keyspace *ks = db->ks;
-    return db->slots ? slots_earliest(db->slots, ks->hidden, &entry_kind, &ks->evict_retries)
+    return db->slots ? slots_earliest(db->slots, ks_spared(ks), &entry_kind, &ks->evict_retries)
                      : table_earliest(&db->table, &entry_kind, &ks->evict_retries);
 }
 
-/* Keys of hidden slots must not be evicted. They are often the oldest, so they would crowd all others out of the pool,
- * and they can be nearly all keys. Returns the new number of items. */
+/* Keys of hidden or locked slots must not be evicted. They are often the oldest, so they would crowd all others out of
+ * the pool, and they can be nearly all keys. Returns the new number of items. */
 static unsigned without_hidden(struct db *db, bool allkeys, void **items, unsigned n)
 {
     unsigned kept = 0;
     for (unsigned i = 0; i < n; i++) {
-        if (!ks_key_is_hidden(db->ks, key_of(items[i])))
+        if (!ks_key_is_spared(db->ks, key_of(items[i])))
             items[kept++] = items[i];
     }
     if (kept || allkeys)
@@ -104,7 +104,7 @@ static void find_expiring(void *ctx, struct entry *e)
 static struct entry *next_expiring(struct db *db)
 {
     enum { STEPS_WITH_HIDDEN = 256 };
-    unsigned steps = STEPS_WITH_HIDDEN, *retries = db->ks->hidden ? &steps : &db->ks->evict_retries;
+    unsigned steps = STEPS_WITH_HIDDEN, *retries = ks_spared(db->ks) ? &steps : &db->ks->evict_retries;
     struct entry *found = NULL;
     do
         db->evict_cursor = db_scan_visible(db, db->evict_cursor, find_expiring, &found);
@@ -117,7 +117,7 @@ static struct entry *next_expiring(struct db *db)
 static unsigned sample(struct db *db, bool allkeys, void **items, unsigned max)
 {
     unsigned all = sample_any(db, allkeys, items, max), n = 0;
-    if (db->ks->hidden)
+    if (ks_spared(db->ks))
         all = without_hidden(db, allkeys, items, all);
     if (allkeys && all == 0) /* A small sample can miss the keys of sparse tables, or have only hidden ones. */
         return (items[0] = db_any(db)) != NULL;
@@ -389,7 +389,7 @@ static enum search_result find_victim(struct keyspace *ks, struct victim *ret_vi
     enum { TRIES = 256 };
     ks->evict_retries = SEARCH_RETRIES;
     for (int i = 0; i < TRIES && choose(ks, ret_victim); i++)
-        if (!ks->hidden || !ks_key_is_hidden(ks, key_of(ret_victim->entry)))
+        if (!ks_key_is_spared(ks, key_of(ret_victim->entry)))
             return SEARCH_FOUND;
     return ks->evict_retries == 0 ? SEARCH_UNFINISHED : SEARCH_FAILED;
 }

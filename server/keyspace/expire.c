@@ -4,12 +4,13 @@
  * time, so the cycle touches due buckets only and can say exactly when it wants to run again.
  * Nothing is sampled. The databases are in a heap, too: those that have nothing to expire cost nothing. */
 #include "server/keyspace/inner.h"
+#include "server/types/hash.h"
 
 static msec_t db_next_due(const struct db *db, enum due_kind kind)
 {
     if (kind == DUE_OWN)
         return own_next_due(db);
-    return db->slots ? slots_next_due(db->slots, db->ks->hidden) : table_next_due(&db->table);
+    return db->slots ? slots_next_due(db->slots, ks_spared(db->ks)) : table_next_due(&db->table);
 }
 
 /* For what is taken from the table. Hashes with times are taken whenever their bucket comes up: only the hash knows
@@ -30,7 +31,7 @@ static void expire_some(struct db *db)
     unsigned fields = 0, max = db->sums.timed_n ? BATCH_HASHES : BATCH;
     void *due[BATCH];
     const struct keyspace *ks = db->ks;
-    unsigned n = db->slots ? slots_take_due(db->slots, ks->hidden, &taking_kind, ks->now, due, max)
+    unsigned n = db->slots ? slots_take_due(db->slots, ks_spared(ks), &taking_kind, ks->now, due, max)
                            : table_take_due(&db->table, &taking_kind, ks->now, due, max);
     for (unsigned i = 0; i < n && db->sums.timed_n; i++)
         fields_fetch(due[i]);
@@ -95,4 +96,42 @@ msec_t ks_expire_cycle(struct keyspace *ks, usec_t (*clock_us)(void), usec_t bud
     if (next <= ks->now)
         ks->stats.expired_time_cap_reached++;
     return next > ks->now ? next : ks->now;
+}
+
+/* ---- replicas in strong mode ---- */
+
+/* Deletions and renewals leave due times behind that are too early, and a replica has no cycle that corrects them. If
+ * one call meets too many, the request waits, and its next attempt continues. */
+enum { CORRECTIONS_MAX = 10000 };
+
+static msec_t exact_due(const struct entry *e, unsigned *retries)
+{
+    if (expiry_has_fields(expiry_raw(e)))
+        hash_correct_due(entry_collection(e), retries);
+    return due_of(e, expiry_raw(e));
+}
+
+bool ks_awaits_deletion(struct db *db, struct bytes key, msec_t time)
+{
+    struct key_at at;
+    unsigned retries = CORRECTIONS_MAX;
+    const struct entry *e = db_find(db, db_hash(db, key), key, &at);
+    if (!e || !(e->head & HEAD_EXPIRES) || due_of(e, expiry_raw(e)) >= time)
+        return false;
+    msec_t due = exact_due(e, &retries);
+    return due < time && (due >= db->ks->undecided_from || !retries);
+}
+
+bool ks_awaits_any_deletion(struct keyspace *ks, msec_t time)
+{
+    unsigned retries = CORRECTIONS_MAX;
+    struct db *db;
+    msec_t at;
+    while (ks->undecided_from < time && (db = first_due(ks, DUE_KEYS, &at)) && at < time) {
+        const struct entry *e = db->slots ? slots_earliest(db->slots, ks->hidden, &entry_kind, &retries)
+                                          : table_earliest(&db->table, &entry_kind, &retries);
+        if ((e && exact_due(e, &retries) < time) || !table_may_retry(&retries))
+            return true;
+    }
+    return false;
 }

@@ -3,7 +3,7 @@
  * A hash with expiring fields is treated as a volatile key. The table knows when its first field is due
  * (entry_due_fields), so the cycle in expire.c finds it like any expiring key. The hash then finds its own expired
  * fields (value_ops.expire). */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/keyspace/inner.h"
 #include "server/types/hash.h"
 
@@ -108,6 +108,10 @@ unsigned fields_expire(struct db *db, struct entry **entry, const struct key_at 
 {
     enum { AT_ONCE = 64 };
     struct entry *e = *entry;
+    if (walk_is_unsaved(db->ks, &db->origin, e) && !walk_save_some(db->ks, db->origin, e)) {
+        note_due(db, at, e, db->ks->now - 1); /* The next attempt saves the next part. */
+        return 0;
+    }
     const struct value_ops *ops = value_ops(head_type(e));
     struct gone g = { db, key_of(e) };
     struct value_ref r = entry_collection(e);
@@ -133,7 +137,7 @@ unsigned fields_expire(struct db *db, struct entry **entry, const struct key_at 
 struct entry *ks_expire_fields(struct db *db, struct entry *e)
 {
     const struct keyspace *ks = db->ks;
-    if (!ks_expires(ks))
+    if (!ks_expires(ks) || (e && ks_key_is_reserved(ks, key_of(e))))
         return e;
     while (e && expiry_has_fields(expiry_raw(e)) &&
            value_ops(head_type(e))->due(entry_collection(e)) < ks->now) {

@@ -1,16 +1,17 @@
-/* Hidden slots (see keyspace.h). Their keys stay in the ordinary tables, so snapshots and lookups by name include them;
- * only the operations that select their own keys skip them. */
-#include "common/alloc.h"
+/* Hidden slots (keyspace.h) and locked slots (locks.h). Their keys stay in the ordinary tables, so snapshots and
+ * lookups by name include them; only the operations that select their own keys skip them. */
+#include "common/memory/alloc.h"
 #include "server/keyspace/inner.h"
+#include "server/keyspace/locks.h"
 
 enum { MAP_BYTES = KEY_SLOTS / 8 };
 
-/* Expiration dropped the slot from its heap while it was hidden. */
+/* Expiration dropped the slot from its heap while it was hidden or locked. */
 static void reveal(struct keyspace *ks, unsigned slot)
 {
     for (int i = 0; i < ks->databases; i++) {
         struct db *db = &ks->dbs[i];
-        if (db_slot_size(db, slot) == 0)
+        if (db_slot_size(db, slot) == 0 || (db->sums.volatile_n == 0 && db->sums.timed_n == 0))
             continue;
         slots_note_due(db->slots, slots_at(db->slots, slot));
         db_note_due(db, DUE_KEYS, DUE_UNKNOWN);
@@ -22,11 +23,43 @@ void ks_hide_slots(struct keyspace *ks, const uint8_t *slots)
     bool any = false;
     for (unsigned i = 0; i < MAP_BYTES; i++) {
         any |= slots[i] != 0;
+        ks->hidden_or_locked[i] = slots[i] | ks->locked[i];
         for (unsigned shown = ks->hidden ? ks->hidden[i] & ~slots[i] : 0; shown; shown &= shown - 1)
             reveal(ks, i * 8 + (unsigned)__builtin_ctz(shown));
     }
     mem_free(ks->hidden);
     ks->hidden = any ? mem_dup(slots, MAP_BYTES) : NULL;
+}
+
+void ks_lock_slot(struct keyspace *ks, unsigned slot, bool locked)
+{
+    unsigned i = slot / 8;
+    ASSERT(slot_in(ks->locked, slot) != locked);
+    ks->locked[i] ^= (uint8_t)(1U << slot % 8);
+    ks->locked_n += locked ? 1 : -1;
+    ks->hidden_or_locked[i] = ks->locked[i] | (ks->hidden ? ks->hidden[i] : 0);
+    if (!locked)
+        reveal(ks, slot);
+}
+
+const uint8_t *ks_locked_slots(const struct keyspace *ks)
+{
+    return ks->locked_n ? ks->locked : NULL;
+}
+
+bool ks_slot_is_locked(const struct keyspace *ks, unsigned slot)
+{
+    return slot_in(ks_locked_slots(ks), slot);
+}
+
+bool ks_key_is_locked(const struct keyspace *ks, struct bytes key)
+{
+    return ks->locked_n && slot_in(ks->locked, key_slot(key));
+}
+
+void ks_set_in_step(struct keyspace *ks, bool on)
+{
+    ks->in_step = on;
 }
 
 bool ks_key_is_hidden(const struct keyspace *ks, struct bytes key)

@@ -5,7 +5,9 @@
 #include "common/prng.h"
 #include "server/keyspace/entry.h"
 #include "server/keyspace/keyspace.h"
+#include "server/keyspace/locks.h"
 #include "server/keyspace/slots.h"
+#include "server/keyspace/walk.h"
 
 struct garbage;
 
@@ -22,10 +24,29 @@ struct db_sums {
     uint64_t timed_n; /* hashes whose fields have times; fields_settle first */
 };
 
+/* Says which walk may still need the keys of a table, and under which database number it saves them. */
+struct walk_origin {
+    uint32_t walk; /* its number, or 0 for none */
+    int db;
+};
+
+struct walk {
+    uint32_t number;       /* 0 if no walk is active */
+    struct ks_saver saver; /* zeroed when the walk is canceled */
+    uint32_t unsaved_mark;
+    uint64_t unsaved;    /* keys */
+    struct db *db;       /* The databases before this one have been scanned. */
+    struct entry *large; /* the key that is being saved in parts; compaction must not move it or its value */
+    int large_db;
+    bool awaited;
+};
+
 struct db {
     struct table table;
     struct slots *slots; /* or NULL: then the keys are in it, and `table` is empty */
     struct keyspace *ks;
+    struct walk_origin origin;
+    uint64_t walk_cursor;
     struct table own; /* own.c; empty but on a writable replica */
     int id;
     struct db_sums sums;
@@ -59,7 +80,6 @@ struct evict_candidate {
 struct defrag_round {
     int db;
     bool db_is_done;
-    bool names_owners; /* see ks_find_owners */
     unsigned slot;
     uint64_t position; /* of table_relocate */
     unsigned large_n;
@@ -79,9 +99,12 @@ struct keyspace {
     bool touching;    /* lookups write access bits: touch_wanted and not shared */
     bool touch_wanted, shared;
     int16_t children; /* forked processes that share our pages */
+    msec_t undecided_from; /* see ks_awaits_deletion */
     bool expire_passive; /* replica || paused */
+    bool expire_by_deletion;
     bool replica, paused, expire_blind, expire_own, active_expire;
     int databases;
+    uint32_t mark; /* 0 or HEAD_MARK, for new entries */
     uint64_t keys; /* in all databases, expired or not */
     struct db_sums sums;
     struct heap due[DUE_KINDS]; /* databases: nothing of one is due before its time here, which may be too early */
@@ -116,7 +139,14 @@ struct keyspace {
     uint64_t measured;   /* stats.dirty when the last round of measuring began */
     bool is_measured;    /* no collection came or went since */
     struct defrag_round defrag;
+    struct walk walk;
+    uint32_t walks; /* that have begun */
     uint8_t *hidden; /* a bitmap of slots (hidden.c); NULL if there are none */
+    unsigned locked_n;
+    bool in_step;
+    ks_event_fn *diverted_events;
+    void *diverted_ctx;
+    uint8_t locked[KEY_SLOTS / 8], hidden_or_locked[KEY_SLOTS / 8]; /* see locks.h */
     struct db dbs[];
 };
 
@@ -283,7 +313,57 @@ static inline void db_count_expire(struct db *db, msec_t old, msec_t new)
 struct entry *db_put(struct db *, struct bytes key, const struct entry_value *, unsigned flags,
                      msec_t expire);
 
+/* ---- walk.c ---- */
+static inline bool walk_is_saving(const struct keyspace *ks)
+{
+    return ks->walk.saver.save != NULL;
+}
+
+static inline bool walk_is_unsaved(const struct keyspace *ks, const struct walk_origin *from, const struct entry *e)
+{
+    return __builtin_expect(from->walk != 0, 0) && from->walk == ks->walk.number &&
+           (e->head & HEAD_MARK) == ks->walk.unsaved_mark;
+}
+
+/* These three take an unsaved key. */
+bool walk_is_large(const struct keyspace *, const struct entry *);
+__attribute__((noinline)) void walk_save(struct keyspace *, struct walk_origin, struct entry *);
+bool walk_save_some(struct keyspace *, struct walk_origin, struct entry *); /* bounded work; true if it is now saved */
+
+__attribute__((noinline)) void walk_save_if_written(struct db *, struct entry *);
+struct entry *walk_find_unsaved(struct db *, struct bytes key); /* NULL if the key is missing or saved */
+void walk_swapped(struct db *, struct db *);
+
+static inline void walk_found(struct db *db, struct entry *e)
+{
+    if (__builtin_expect(db->origin.walk != 0, 0))
+        walk_save_if_written(db, e);
+}
+
+static inline void walk_before_change(struct db *db, struct entry *e)
+{
+    if (walk_is_unsaved(db->ks, &db->origin, e))
+        walk_save(db->ks, db->origin, e);
+}
+
 /* ---- hidden.c ---- */
+/* The slots that active expiration and eviction skip, or NULL. */
+static inline const uint8_t *ks_spared(const struct keyspace *ks)
+{
+    return ks->locked_n ? ks->hidden_or_locked : ks->hidden;
+}
+
+static inline bool ks_key_is_spared(const struct keyspace *ks, struct bytes key)
+{
+    return ks_spared(ks) && slot_in(ks_spared(ks), key_slot(key));
+}
+
+/* A command such as SCAN has reached a locked key, which it must not delete. */
+static inline bool ks_key_is_reserved(const struct keyspace *ks, struct bytes key)
+{
+    return ks->locked_n && !ks->in_step && slot_in(ks->locked, key_slot(key));
+}
+
 /* A random slot of a database that has keys; NULL if all of them are hidden. */
 struct slot *db_pick_visible(struct db *);
 
@@ -295,7 +375,10 @@ void value_free(struct keyspace *, struct entry *, enum ks_del);     /* what the
 void entry_free_all(struct keyspace *, struct entry *, enum ks_del); /* and the entry */
 /* Takes the keys away, empties the database. Few: a database by slot keeps its tables. */
 void lazyfree_db(struct db *, bool few);
-void lazyfree_table(struct keyspace *, struct table *); /* takes the keys away, leaves it empty */
+/* If a walk still needs a key that has left its table, this saves it, or takes it and returns true. */
+bool lazyfree_takes_unsaved(struct keyspace *, const struct walk_origin *, struct entry *);
+void lazyfree_step(struct keyspace *);            /* frees a slice of the queue, which must not be empty */
+void lazyfree_table(struct db *, struct table *); /* takes the keys away, leaves it empty */
 /* Returns whether KS_DEL_AUTO may free all keys at once, and counts that work if so. */
 bool lazyfree_affords_db(struct db *);
 void lazyfree_all(struct keyspace *); /* finishes everything now */
@@ -320,13 +403,6 @@ static inline bool own_matters(const struct db *db)
 }
 
 /* ---- defrag.c ---- */
-/* Lets ks_clear_gap find the entry of a large string. */
-static inline void db_own_blob(const struct db *db, uint64_t hash, const struct entry *e)
-{
-    if (__builtin_expect(head_form(e) == FORM_BLOB, 0))
-        blob_set_owner(entry_blob(e), hash, db->id);
-}
-
 /* ---- evict.c ---- */
 static inline uint64_t entry_hash(const struct db *db, const struct entry *e)
 {

@@ -7,7 +7,7 @@
  * active expiry needs. */
 #include "server/keyspace/keyspace.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/keyspace/inner.h"
 #include "server/types/hash.h"
 
@@ -42,6 +42,7 @@ struct keyspace *ks_new(int databases, const struct ks_config *borrowed,
 struct keyspace *ks_new_beside(const struct keyspace *like)
 {
     struct keyspace *ks = ks_new(like->databases, like->config, NULL);
+    ks->expire_by_deletion = like->expire_by_deletion; /* hash_hidden_before is global */
     ks_set_now(ks, like->now);
     if (like->dbs[0].slots)
         ks_keep_by_slot(ks);
@@ -117,12 +118,17 @@ int db_id(const struct db *db)
     return db->id;
 }
 
+static inline void hide_fields(const struct keyspace *ks)
+{
+    hash_hidden_before = ks->expire_blind || ks->expire_by_deletion ? 0 : ks->now;
+}
+
 void ks_set_now(struct keyspace *ks, msec_t now)
 {
     if (now == ks->now)
         return;
     ks->now = now;
-    hash_hidden_before = ks->expire_blind ? 0 : now;
+    hide_fields(ks);
     ks->lru_now = (uint32_t)(now / 1000) & SECONDS_MASK;
     ks->lfu_now = (uint16_t)(now / 60000);
 }
@@ -147,7 +153,23 @@ void ks_set_paused(struct keyspace *ks, bool on)
 void ks_set_expire_blind(struct keyspace *ks, bool on)
 {
     ks->expire_blind = on;
-    hash_hidden_before = on ? 0 : ks->now;
+    hide_fields(ks);
+}
+
+void ks_set_expire_by_deletion(struct keyspace *ks, bool on)
+{
+    ks->expire_by_deletion = on;
+    hide_fields(ks);
+}
+
+bool ks_expires_by_deletion(const struct keyspace *ks)
+{
+    return ks->expire_by_deletion;
+}
+
+void ks_set_undecided_from(struct keyspace *ks, msec_t time)
+{
+    ks->undecided_from = time;
 }
 
 void ks_set_active_expire(struct keyspace *ks, bool on)
@@ -189,6 +211,7 @@ static inline __attribute__((always_inline)) void replace_at(struct db *db, cons
 struct entry *db_add(struct db *db, uint64_t hash, struct entry *e)
 {
     msec_t expire = expiry_raw(e);
+    e->head = (e->head & ~HEAD_MARK) | db->ks->mark;
     if (__builtin_expect(db->slots != NULL, 0)) {
         struct slot *s = slots_make(db->slots, ks_hash_slot(hash));
         table_insert(&s->table, &entry_kind, hash << (64 - SLOT_HASH_BITS), e, due_of(e, expire));
@@ -199,7 +222,6 @@ struct entry *db_add(struct db *db, uint64_t hash, struct entry *e)
     } else {
         table_insert(&db->table, &entry_kind, hash, e, due_of(e, expire));
     }
-    db_own_blob(db, hash, e);
     db->ks->keys++;
     db_note_filled(db);
     if (expire != NO_EXPIRE)
@@ -265,23 +287,34 @@ void db_drop(struct db *db, struct entry *e, const struct key_at *at, enum notif
         ks->stats.expired++;
     else
         ks->stats.evicted++;
-    free_dropped(ks, e, why);
+    if (!lazyfree_takes_unsaved(ks, &db->origin, e))
+        free_dropped(ks, e, why);
 }
 
 __attribute__((noinline)) bool db_expire_if_due(struct db *db, struct entry *e,
                                                 const struct key_at *at)
 {
     const struct keyspace *ks = db->ks;
-    if (!entry_is_expired(e, ks->now) || ks->expire_blind)
+    if (!ks_is_expired(ks, e) || ks->expire_blind)
         return false;
-    if (!ks->expire_passive)
+    if (!ks->expire_passive && !ks_key_is_reserved(ks, key_of(e)))
         db_drop(db, e, at, NOTIFY_EXPIRED);
     return true;
 }
 
 bool ks_is_expired(const struct keyspace *ks, const struct entry *e)
 {
-    return entry_is_expired(e, ks->now);
+    return entry_is_expired(e, ks->now) && !(ks->expire_by_deletion && ks->expire_passive);
+}
+
+/* Applies the expiration times of an entry that a lookup has found. Returns what is left of it, or NULL. */
+static __attribute__((noinline)) struct entry *apply_expiry(struct db *db, struct entry *e, struct key_at *at)
+{
+    if (entry_is_expired(e, db->ks->now) && db_expire_if_due(db, e, at))
+        return NULL;
+    if (db->ks->expire_by_deletion && expiry_has_fields(expiry_raw(e)) && (e = ks_expire_fields(db, e)))
+        *at = db_locate(db, e);
+    return e;
 }
 
 /* ---- lookup ---- */
@@ -291,8 +324,8 @@ static inline __attribute__((always_inline)) struct entry *
 find_visible(struct db *db, struct bytes key, struct key_at *ret_at)
 {
     struct entry *e = db_find(db, db_hash(db, key), key, ret_at);
-    if (e && __builtin_expect(e->head & HEAD_EXPIRES, 0) && db_expire_if_due(db, e, ret_at))
-        return NULL;
+    if (e && __builtin_expect(e->head & HEAD_EXPIRES, 0))
+        return apply_expiry(db, e, ret_at);
     return e;
 }
 
@@ -300,11 +333,12 @@ static inline __attribute__((always_inline)) struct entry *find_present(struct d
                                                                         struct key_at *ret_at)
 {
     struct entry *e = db_find(db, hash, key, ret_at);
-    if (!e || !(e->head & HEAD_EXPIRES) || !db_expire_if_due(db, e, ret_at))
+    if (!e || !(e->head & HEAD_EXPIRES))
         return e;
-    if (db->ks->expire_passive)
+    struct entry *left = apply_expiry(db, e, ret_at);
+    if (!left && db->ks->expire_passive)
         db_drop(db, e, ret_at, NOTIFY_EXPIRED);
-    return NULL;
+    return left;
 }
 
 struct entry *db_find_present(struct db *db, uint64_t hash, struct bytes key, struct key_at *ret_at)
@@ -329,6 +363,7 @@ struct entry *ks_find(struct db *db, struct bytes key, unsigned flags)
         count_miss(db, key, flags);
         return NULL;
     }
+    walk_found(db, e);
     if (!(flags & KS_NO_STATS))
         db->ks->stats.hits++;
     if (!(flags & KS_NO_TOUCH))
@@ -344,6 +379,7 @@ struct entry *ks_read(struct db *db, struct bytes key)
         count_miss(db, key, 0);
         return NULL;
     }
+    walk_found(db, e);
     db->ks->stats.hits++;
     access_touch(db->ks, e);
     return e;
@@ -353,8 +389,10 @@ struct entry *ks_write(struct db *db, struct bytes key)
 {
     struct key_at at;
     struct entry *e = find_visible(db, key, &at);
-    if (e)
-        access_touch(db->ks, e);
+    if (!e)
+        return NULL;
+    walk_found(db, e);
+    access_touch(db->ks, e);
     return e;
 }
 
@@ -397,6 +435,7 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
         return e;
     }
 
+    walk_before_change(db, e);
     msec_t old = expiry_raw(e);
     if (flags & KS_KEEP_TTL)
         expire = expiry_of_key(old);
@@ -415,14 +454,13 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
             replace_at(db, &at, e, due);
     } else {
         struct entry *new = entry_new(key, expire, v, access);
+        new->head |= ks->mark;
         replace_at(db, &at, new, due);
         entry_free_all(ks, e, how);
         e = new;
     }
-    if (!weighs_the_same) {
+    if (!weighs_the_same)
         db_weigh(db, at.table, e, 1);
-        db_own_blob(db, hash, e);
-    }
     if (old != expire)
         db_count_expire(db, old, expire);
     if (own_matters(db) && !(flags & KS_KEEP_TTL))
@@ -467,7 +505,8 @@ static bool remove_found(struct db *db, struct entry *e, const struct key_at *at
     if (!e)
         return false;
     db_take_out(db, e, at);
-    entry_free_all(db->ks, e, how);
+    if (!lazyfree_takes_unsaved(db->ks, &db->origin, e))
+        entry_free_all(db->ks, e, how);
     return true;
 }
 
@@ -491,6 +530,7 @@ struct entry *ks_move(struct db *from, struct bytes key, struct db *to, struct b
     struct key_at at;
     struct entry *e = db_find_present(from, db_hash(from, key), key, &at);
     ASSERT(e);
+    ASSERT(!walk_is_unsaved(from->ks, &from->origin, e)); /* The command has looked it up. */
     bool rename = !bytes_eq(key, to_key);
     db_take_out(from, e, &at);
     if (rename)
@@ -530,6 +570,7 @@ struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct b
 
 struct entry *ks_set_expire(struct db *db, struct entry *e, msec_t at)
 {
+    ASSERT(!walk_is_unsaved(db->ks, &db->origin, e)); /* The command has looked it up. */
     msec_t old = expiry_raw(e);
     if (own_matters(db))
         own_changed(db, key_of(e), at);

@@ -9,10 +9,10 @@
  * Verbs do not announce changes by themselves: the command says so with ks_changed (watch, notify, tracking, dirty). */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/bytes.h"
 #include "common/clock.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/types/value.h"
 
 struct keyspace;
@@ -129,6 +129,15 @@ void ks_set_expire_passive(struct keyspace *, bool);
 void ks_set_paused(struct keyspace *, bool); /* the same, while writes are paused: nothing changes then */
 /* While a master's stream is applied: expired keys are as good as others (its DEL will come). Default off. */
 void ks_set_expire_blind(struct keyspace *, bool);
+/* Strong mode: nothing is hidden. A lookup deletes an expired key or field, or shows it if this node may not delete it.
+ * A caller that skips an entry because of ks_is_expired must then look it up. Default off. */
+void ks_set_expire_by_deletion(struct keyspace *, bool);
+bool ks_expires_by_deletion(const struct keyspace *);
+/* Returns true if the key or one of its fields was due before `time`, and the master's deletion or renewal may still be
+ * on its way. That is the case for times from ks_set_undecided_from on. */
+bool ks_awaits_deletion(struct db *, struct bytes key, msec_t time);
+bool ks_awaits_any_deletion(struct keyspace *, msec_t time); /* the same for all keys; it may err toward true */
+void ks_set_undecided_from(struct keyspace *, msec_t);
 /* Clients write here all the same: keys that they give an expiry do expire (own.c). Default off. */
 void ks_set_expire_own(struct keyspace *, bool);
 void ks_forget_own(struct keyspace *);              /* those keys are like all others from now on */
@@ -347,16 +356,10 @@ void ks_evict_stop(struct keyspace *);
 size_t ks_evict_tolerance(const struct keyspace *);
 bool ks_over_limit(const struct keyspace *, size_t not_counted);
 int64_t ks_hook_bytes(const struct keyspace *); /* memory that the hooks of all expired and evicted keys took */
-/* Moves keys and values out of sparse memory (common/relocate.h) for about budget_us. Returns true after a round
+/* Moves keys and values out of sparse memory (common/memory/relocate.h) for about budget_us. Returns true after a round
  * over all databases. All pointers to entries and into values become invalid. */
 bool ks_defrag_step(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);
 void ks_defrag_rewind(struct keyspace *); /* the next step starts a new round */
-/* Moves values for value_heap_clear_gap. All pointers into values become invalid. */
-bool ks_clear_gap(struct keyspace *, size_t n);
-/* Does some steps of a round, and tells the blocks of the value heap that it sees which key holds them. */
-void ks_find_owners(struct keyspace *, size_t steps);
-/* Says that the collection at this key may hold the blob, so that ks_clear_gap can move it. Not for strings. */
-void ks_suggest_owner(const struct db *, struct bytes key, struct blob *);
 /* Empties a table whose items are single blocks from mem_alloc, and frees them as `how` specifies. */
 struct table;
 void ks_discard_table(struct keyspace *, struct table *, enum ks_del how);

@@ -1,10 +1,10 @@
 /* Freeing what keys pointed to: at once, or bit by bit between commands.
  *
  * A large collection or a whole database goes to a queue in O(1); ks_lazyfree_step works it off in
- * slices of a few microseconds. Blobs look after themselves (common/blob.h: large ones are
+ * slices of a few microseconds. Blobs look after themselves (common/memory/blob.h: large ones are
  * freed by a thread). */
-#include "common/alloc.h"
-#include "common/free_later.h"
+#include "common/memory/alloc.h"
+#include "common/memory/free_later.h"
 #include "server/keyspace/by_address.h"
 #include "server/keyspace/inner.h"
 
@@ -29,9 +29,9 @@ struct garbage {
     uint64_t pos;              /* table_clear_some */
     bool tables_gone;          /* of a database; entries may still be in `sorted` */
     struct by_address *sorted; /* entries that have left the tables but are not freed yet; may be NULL */
+    struct entry *unsaved;     /* instead of all the above: a large key that a walk must save first */
+    struct walk_origin origin; /* of the keys */
 };
-
-static void queue_step(struct keyspace *);
 
 static void queue(struct keyspace *ks, struct garbage *g)
 {
@@ -62,7 +62,7 @@ static bool is_behind(const struct keyspace *ks)
 static void limit_backlog(struct keyspace *ks)
 {
     while (ks->garbage && is_behind(ks))
-        queue_step(ks);
+        lazyfree_step(ks);
 }
 
 static uint64_t collection_blocks(enum value_type type, struct value_ref v)
@@ -169,19 +169,34 @@ void entry_free_all(struct keyspace *ks, struct entry *e, enum ks_del how)
     entry_free(e);
 }
 
-static struct garbage *garbage_of_keys(uint64_t keys)
+bool lazyfree_takes_unsaved(struct keyspace *ks, const struct walk_origin *from, struct entry *e)
+{
+    if (!walk_is_unsaved(ks, from, e))
+        return false;
+    if (!walk_is_large(ks, e)) {
+        walk_save(ks, *from, e);
+        return false;
+    }
+    struct garbage *g = mem_alloc(sizeof *g);
+    *g = (struct garbage){ .unsaved = e, .origin = *from };
+    queue(ks, g);
+    return true;
+}
+
+static struct garbage *garbage_of_keys(const struct db *db, uint64_t keys)
 {
     struct garbage *g = mem_alloc(sizeof *g);
     *g = (struct garbage){ .counted = keys, .sorted = keys >= SORTED_MIN ? by_address_new() : NULL };
+    g->origin = db->origin;
     return g;
 }
 
-void lazyfree_table(struct keyspace *ks, struct table *t)
+void lazyfree_table(struct db *db, struct table *t)
 {
-    struct garbage *g = garbage_of_keys(t->count);
+    struct garbage *g = garbage_of_keys(db, t->count);
     table_init(&g->table);
     table_swap(&g->table, t);
-    queue(ks, g);
+    queue(db->ks, g);
 }
 
 static void free_plain(void *ctx, void *item)
@@ -212,6 +227,8 @@ static void give_entry(void *ctx, void *item)
     enum { BLOCKS_MAX = 8 };
     struct keyspace *ks = ctx;
     struct entry *e = item;
+    if (lazyfree_takes_unsaved(ks, &ks->garbage->origin, e))
+        return;
     if (head_type(e) != TYPE_STRING && blocks_of(e) > BLOCKS_MAX)
         queue_object(ks, head_type(e), entry_collection(e), 0); /* it was counted as a key of its database */
     else
@@ -235,6 +252,7 @@ static bool slots_clear(struct db *db)
     if (s->count) {
         struct garbage *g = mem_alloc(sizeof *g);
         *g = (struct garbage){ .counted = s->count, .tables_gone = true, .sorted = by_address_new() };
+        g->origin = db->origin;
         while (!slots_clear_some(s, &g->pos, sort_entry, g->sorted))
             ;
         queue(db->ks, g);
@@ -252,7 +270,7 @@ static void slots_replace(struct db *db)
         slots_free(old);
         return;
     }
-    struct garbage *g = garbage_of_keys(old->count);
+    struct garbage *g = garbage_of_keys(db, old->count);
     g->slots = old;
     queue(db->ks, g);
 }
@@ -266,13 +284,14 @@ void lazyfree_db(struct db *db, bool few)
         if (!few || !slots_clear(db))
             slots_replace(db);
     } else if (db->table.count) {
-        lazyfree_table(db->ks, &db->table);
+        lazyfree_table(db, &db->table);
     } else {
         table_done(&db->table);
     }
     db->sums = (struct db_sums){ 0 };
     db->expire_sum = 0;
     db->tidy_pos = 0;
+    db->origin.walk = 0;
 }
 
 /* ---- working the queue off ---- */
@@ -309,9 +328,19 @@ static bool database_step(struct keyspace *ks, struct garbage *g)
     return true;
 }
 
+static bool unsaved_step(struct keyspace *ks, struct garbage *g)
+{
+    if (walk_is_unsaved(ks, &g->origin, g->unsaved) && !walk_save_some(ks, g->origin, g->unsaved))
+        return false;
+    give_entry(ks, g->unsaved);
+    return true;
+}
+
 /* Frees a slice of it; true when it is gone. */
 static bool garbage_step(struct keyspace *ks, struct garbage *g)
 {
+    if (g->unsaved)
+        return unsaved_step(ks, g);
     if (!g->object)
         return database_step(ks, g);
     if (!value_ops(g->type)->free_some(g->object, g->encoding, SLICE_ELEMENTS))
@@ -321,7 +350,7 @@ static bool garbage_step(struct keyspace *ks, struct garbage *g)
 }
 
 /* One slice of the first in the queue. */
-static void queue_step(struct keyspace *ks)
+void lazyfree_step(struct keyspace *ks)
 {
     struct garbage *g = ks->garbage;
     if (!garbage_step(ks, g))
@@ -338,7 +367,7 @@ bool ks_lazyfree_step(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budg
         return false;
     usec_t end = clock_us() + budget_us;
     do
-        queue_step(ks);
+        lazyfree_step(ks);
     while (ks->garbage && clock_us() < end + (is_behind(ks) ? OVERTIME_FACTOR * budget_us : 0));
     ks->garbage_level = mem_used();
     return ks->garbage != NULL;
@@ -352,7 +381,7 @@ bool ks_has_garbage(const struct keyspace *ks)
 void lazyfree_all(struct keyspace *ks)
 {
     while (ks->garbage)
-        queue_step(ks);
+        lazyfree_step(ks);
 }
 
 void ks_dissolve(struct keyspace *take, struct keyspace *heir)

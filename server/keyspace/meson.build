@@ -16,6 +16,7 @@ keyspace_lib = static_library('keyspace',
     'prefetch.c',
     'slots.c',
     'string.c',
+  'walk.c',
     include_directories: common_inc,
     dependencies: [common_dep, types_dep],
 )

@@ -54,8 +54,16 @@ static __attribute__((noinline)) void publish(struct db *db, struct bytes key, e
                                               const char *event)
 {
     struct keyspace *ks = db->ks;
-    if (ks->hooks.notify && !ks_key_is_hidden(ks, key))
+    if (ks->diverted_events)
+        ks->diverted_events(ks->diverted_ctx, db->id, class, event, key);
+    else if (ks->hooks.notify && !ks_key_is_hidden(ks, key))
         ks->hooks.notify(ks->hooks.ctx, db->id, class, event, key);
+}
+
+void ks_divert_events(struct keyspace *ks, ks_event_fn *receive, void *ctx)
+{
+    ks->diverted_events = receive;
+    ks->diverted_ctx = ctx;
 }
 
 void ks_notify(struct db *db, struct bytes key, enum notify_class class, const char *event)
@@ -73,6 +81,7 @@ void ks_touched(struct db *db, struct bytes key)
 
 void ks_changed(struct db *db, struct bytes key, enum notify_class class, const char *event)
 {
+    ASSERT(!WITH_CHECKS || !walk_find_unsaved(db, key));
     ks_touched(db, key);
     ks_notify(db, key, class, event);
     db->ks->stats.dirty++;

@@ -1,7 +1,7 @@
 /* Keys that clients of a writable replica gave an expiry. The master knows nothing of them, so no DEL will come: they
  * are expired here, unlike all others on a replica. Found by name, since the entry may be another by then; a key whose
  * expiry the master's stream has changed is the master's again. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/keyspace/inner.h"
 
 struct own_key {

@@ -6,7 +6,7 @@
  * and then prefetches them in a loop that does nothing else. */
 #include "server/keyspace/prefetch.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sizes.h"
 #include "server/keyspace/inner.h"
 

@@ -3,7 +3,7 @@
 
 #include <stdint.h>
 
-#include "common/table.h"
+#include "common/table/table.h"
 
 struct db;
 

@@ -1,7 +1,7 @@
 /* A database kept by hash slot (see slots.h). */
 #include "server/keyspace/slots.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/prng.h"
 

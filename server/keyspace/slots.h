@@ -14,8 +14,8 @@
 #include "common/heap.h"
 #include "common/keyslot.h"
 #include "common/prng.h"
-#include "common/slab.h"
-#include "common/table.h"
+#include "common/memory/slab.h"
+#include "common/table/table.h"
 #include "server/keyspace/keyspace.h"
 
 #define SLOT_HASH_BITS KEY_SLOT_SHIFT /* of a full hash, below the slot */

@@ -1,5 +1,5 @@
 /* Setting strings: which of the forms a value gets, and growing one in place. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/keyspace/inner.h"
 
@@ -80,10 +80,10 @@ static struct entry *extend(struct db *db, struct bytes key, size_t n, size_t fi
     struct entry *e = db_find_present(db, hash, key, &at);
     ASSERT(!e || head_type(e) == TYPE_STRING);
     if (e && entry_blob(e)) {
+        walk_before_change(db, e);
         db_weigh(db, at.table, e, -1);
         struct entry *grown_e = extend_blob(e, n, filled, ret_p);
         db_weigh(db, at.table, e, 1);
-        db_own_blob(db, hash, e);
         return grown_e;
     }
 

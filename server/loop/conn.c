@@ -14,7 +14,8 @@
  * LINGERING is there because closing a socket with unread input makes the kernel send RST, which
  * can destroy the last reply before the peer read it. Refused peers skip it: close_delay.c keeps their
  * sockets. The owner hears `closed` once, at the end of the turn in which CLOSING or LINGERING
- * began; only a receive into the owner's own memory delays that until the kernel gave it back. */
+ * began. A receive into the owner's own memory delays that until the kernel gave it back, and
+ * conn_set_behind until the owner has executed its input. */
 #include "server/loop/loop.h"
 
 #include <errno.h>
@@ -23,7 +24,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/sizes.h"
 #include "server/loop/backend.h"
@@ -33,6 +34,14 @@
 #define GENERATION_MASK 0xffffffu /* what a completion's tag has room for */
 
 STATIC_ASSERT(sizeof(struct conn) <= 320, "idle connections are cheap");
+
+struct dial {
+    struct io_lookup *lookup; /* of a host name, or NULL */
+    int port;
+    const char *rest;   /* of the addresses */
+    const char *source; /* "": any */
+    char text[];        /* both */
+};
 
 /* ---- the table ---- */
 
@@ -119,6 +128,8 @@ void conn_free(struct conn *c)
     listener_unref(c->listener);
     mem_free(c->peer_name);
     mem_free(c->local_name);
+    if (c->dial)
+        io_lookup_drop(c->dial->lookup);
     mem_free(c->dial);
     mem_free(c);
 }
@@ -211,8 +222,8 @@ void conn_sent(struct conn *c, size_t n)
 void conn_sent_plain(struct conn *c, size_t n)
 {
     c->io->stats.bytes_out += n;
-    if (c->flags & CONN_FENCED)
-        fence_sent(&c->fence, n);
+    if (c->flags & CONN_FENCED) /* A send that began before io_fence_suspend has bytes that were never cleared. */
+        fence_sent(&c->fence, least(n, c->fence.cleared));
     out_consume(c, n);
     if (conn_out_bytes(c))
         conn_attend(c);
@@ -240,9 +251,15 @@ static void output_finished(struct conn *c)
 
 static bool has_finished(const struct conn *c)
 {
-    const uint32_t busy = CONN_LINGERING | CONN_CLOSING | CONN_SENDING | CONN_CONNECTING;
+    const uint32_t busy = CONN_LINGERING | CONN_CLOSING | CONN_SENDING | CONN_CONNECTING | CONN_BEHIND;
     return (c->flags & CONN_FINISHING) && !(c->flags & busy) && conn_out_bytes(c) == 0 &&
            (!c->secure || secure_is_idle(c));
+}
+
+/* Requests that have arrived run even if the peer has gone, but not if the owner or the fence closed the connection. */
+static bool owner_needs_time(const struct conn *c)
+{
+    return (c->flags & CONN_BEHIND) && c->err != 0 && c->err != ECONNABORTED;
 }
 
 static bool settle(struct conn *c)
@@ -253,7 +270,7 @@ static bool settle(struct conn *c)
     if (c->secure && (c->flags & CONN_CLOSING))
         secure_closing(c);
     if ((c->flags & CONN_OWNED) && (c->flags & (CONN_CLOSING | CONN_LINGERING)) &&
-        !(c->flags & CONN_INTO_BUSY)) {
+        !(c->flags & CONN_INTO_BUSY) && !owner_needs_time(c)) {
         c->flags &= ~(uint32_t)CONN_OWNED;
         c->handler->closed(c->owner, c->err);
         c->owner = NULL;
@@ -315,7 +332,7 @@ void conns_expire(struct io *io)
     while (io->timed_head && io->timed_head->deadline <= io->now_monotonic) {
         struct conn *c = io->timed_head;
         conn_unlimit_time(c);
-        if (c->secure && secure_waits_for_us(c))
+        if ((c->flags & CONN_BEHIND) || (c->secure && secure_waits_for_us(c)))
             conn_limit_time(c);
         else
             conn_end(c, conn_out_bytes(c) || (c->secure && !secure_is_up(c)) ? ETIMEDOUT : 0);
@@ -397,13 +414,6 @@ static void set_tcp(int fd, int option, int value)
     (void)setsockopt(fd, IPPROTO_TCP, option, &value, sizeof value);
 }
 
-struct dial {
-    int port;
-    const char *rest;   /* of the addresses */
-    const char *source; /* "": any */
-    char text[];        /* both */
-};
-
 static struct dial *dial_new(const char *addresses, int port, const char *source_addr)
 {
     size_t n = strlen(addresses) + 1, n_source = source_addr ? strlen(source_addr) : 0;
@@ -423,7 +433,8 @@ static bool connect_next(struct conn *c)
     if (fd < 0)
         return false;
     c->io->ops->cancel(c);
-    (void)close(c->fd);
+    if (c->fd >= 0)
+        (void)close(c->fd);
     c->fd = fd;
     c->err = 0;
     if (c->flags & CONN_NODELAY)
@@ -439,9 +450,10 @@ int io_connect(struct io *io, const char *addresses, int port, const char *sourc
                struct conn **ret_conn)
 {
     struct sockaddr_storage to;
-    socklen_t n_to;
-    int fd = addr_socket(&addresses, port, source_addr, &to, &n_to);
-    if (fd < 0)
+    socklen_t n_to = 0;
+    bool is_name = *addresses && !strchr(addresses, ' ') && lookup_is_needed(addresses);
+    int fd = is_name ? -1 : addr_socket(&addresses, port, source_addr, &to, &n_to);
+    if (fd < 0 && !is_name)
         return fd;
     struct conn *c = conn_new(io, fd);
     if (secure && !secure_dials(c)) {
@@ -452,7 +464,9 @@ int io_connect(struct io *io, const char *addresses, int port, const char *sourc
     c->owner = owner;
     if (*addresses)
         c->dial = dial_new(addresses, port, source_addr);
-    int r = io->ops->connect(c, (struct sockaddr *)&to, n_to);
+    if (is_name)
+        c->dial->lookup = lookup_for_conn(c, addresses);
+    int r = is_name ? 0 : io->ops->connect(c, (struct sockaddr *)&to, n_to);
     if (r < 0) {
         conn_free(c);
         return r;
@@ -475,6 +489,14 @@ void conn_connected(struct conn *c, int err)
     } else {
         conn_up(c);
     }
+}
+
+void conn_resolved(struct conn *c, const char *addresses)
+{
+    c->dial->rest = addresses;
+    c->flags &= ~(uint32_t)CONN_CONNECTING;
+    if (!(c->flags & CONN_CLOSING) && !connect_next(c))
+        conn_end(c, EHOSTUNREACH);
 }
 
 void conn_up(struct conn *c)
@@ -596,15 +618,15 @@ void conn_pause_input(struct conn *c, bool pause)
     flag_set(c, CONN_PAUSED, pause);
 }
 
-void conn_pace_input(struct conn *c)
+void conn_set_behind(struct conn *c, bool behind)
 {
-    c->paced = true;
-    conn_attend(c);
-}
-
-void conn_hold_output(struct conn *c, bool hold)
-{
-    flag_set(c, CONN_HELD, hold);
+    enum { PACED_RECEIVES = 16 };
+    c->paced = PACED_RECEIVES;
+    flag_set(c, CONN_BEHIND, behind);
+    if (behind || !(c->flags & CONN_FINISHING))
+        return;
+    conn_unlimit_time(c); /* The peer gets the full time to read the last replies. */
+    finish(c);
 }
 
 void conn_send_first(struct conn *c, bool first)
@@ -630,6 +652,11 @@ int conn_fd(const struct conn *c)
 void conn_set_owner(struct conn *c, void *owner)
 {
     c->owner = owner;
+}
+
+const struct conn_handler *conn_handler(const struct conn *c)
+{
+    return c->handler;
 }
 
 void conn_set_handler(struct conn *c, const struct conn_handler *handler)

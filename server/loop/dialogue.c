@@ -6,7 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/clock.h"
 #include "server/loop/loop.h"
 #include "server/loop/secure.h"

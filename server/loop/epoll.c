@@ -15,7 +15,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/loop/batch.h"
 
 #define EPOLL_EVENTS 512 /* taken by one wait */
@@ -60,7 +60,7 @@ static int control(struct io *io, int op, int fd, uint32_t events, uint64_t tag)
 
 static void watch(struct conn *c, uint32_t events)
 {
-    if (events == c->events)
+    if (events == c->events || c->fd < 0) /* there is no socket while a name is being resolved */
         return;
     int op = !c->events ? EPOLL_CTL_ADD : events ? EPOLL_CTL_MOD : EPOLL_CTL_DEL;
     if (op == EPOLL_CTL_ADD) /* a batch would wait for it, and not every descriptor was born so */
@@ -430,6 +430,7 @@ static int epoll_start(struct io *io)
     if (p->input == MAP_FAILED)
         return start_failed(io, p, "mmap");
     (void)madvise(p->input, INPUT_BYTES, MADV_DONTFORK);
+    mem_advise_small(p->input, INPUT_BYTES);
     io->stats.buffer_bytes += INPUT_BYTES;
     return 0;
 }

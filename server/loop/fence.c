@@ -27,6 +27,16 @@ static void throttle(struct conn *c, const struct fence_state *s)
     c->flags = full ? c->flags | CONN_THROTTLED : c->flags & ~(uint32_t)CONN_THROTTLED;
 }
 
+/* Short requests can take long to apply, so limits in bytes do not keep the members close. */
+bool conn_awaits_commit(const struct conn *c)
+{
+    enum { ENTRIES_FREE = 4, DELAY_MAX_MS = 50 };
+    if (c->flags & CONN_CLOSING)
+        return false;
+    msec_t delay = fence_delay(&c->io->fence.queue, c->io->now_monotonic / 1000);
+    return (c->flags & CONN_THROTTLED) || (c->fence.entries >= ENTRIES_FREE && delay > DELAY_MAX_MS);
+}
+
 static bool has_fenced_output(const struct conn *c)
 {
     return (c->flags & (CONN_FENCED | CONN_CLOSING)) == CONN_FENCED &&
@@ -42,7 +52,7 @@ static void abort_conn(struct conn *c)
 /* What a connection has queued before it is fenced may leave. */
 static void set_fenced(struct conn *c, bool on)
 {
-    if (!on && has_fenced_output(c))
+    if (has_fenced_output(c))
         abort_conn(c);
     c->flags &= ~(uint32_t)(CONN_FENCED | CONN_THROTTLED | CONN_OUTDATED | CONN_UNANSWERED);
     c->flags |= on ? CONN_FENCED : 0;
@@ -85,6 +95,8 @@ static void clear(struct conn *c, const struct fence_entry *e, const struct fenc
     fence_clear(&c->fence, e);
     throttle(c, s);
     conn_attend(c);
+    if (c->flags & CONN_BEHIND)
+        io_wake(c->io);
 }
 
 static void release(struct io *io, const struct fence_state *s)
@@ -96,11 +108,18 @@ static void release(struct io *io, const struct fence_state *s)
     }
 }
 
+static struct fence_state in_effect(const struct io *io, struct fence_state s)
+{
+    s.lease_until = io->fence.suspended ? 0 : s.lease_until;
+    return s;
+}
+
 /* Every connection that was written to in this iteration is in io->attention. */
 void fence_end_turn(struct io *io)
 {
     struct fence_state s;
     io->fence.state(io->fence.ctx, &s);
+    s = in_effect(io, s);
     release(io, &s);
     for (size_t i = 0; i < io->attention.n; i++) {
         struct conn *c = io->attention.v[i];
@@ -120,12 +139,14 @@ void fence_end_turn(struct io *io)
 
 uint64_t io_fence_reset(struct io *io, const struct fence_state *last)
 {
+    io->stats.fence_resets++;
     uint64_t before = io->fence.aborted;
-    release(io, last);
+    const struct fence_state s = in_effect(io, *last);
+    release(io, &s);
     for (struct fence_entry e; fence_drop(&io->fence.queue, &e);) {
         struct conn *c = conn_of_entry(io, &e);
         if (c && e.bytes == 0)
-            clear(c, &e, last);
+            clear(c, &e, &s);
         else if (c && has_fenced_output(c))
             abort_conn(c);
     }
@@ -133,8 +154,8 @@ uint64_t io_fence_reset(struct io *io, const struct fence_state *last)
         struct conn *c = io->attention.v[i];
         if (!has_fenced_output(c) || (c->flags & CONN_OUTDATED))
             continue;
-        if (fence_is_open(last))
-            fence_submit(&io->fence.queue, last, id_of(c), &c->fence, conn_out_bytes(c));
+        if (fence_is_open(&s))
+            fence_submit(&io->fence.queue, &s, id_of(c), &c->fence, conn_out_bytes(c));
         else
             c->flags |= CONN_OUTDATED; /* not closed yet: the running command may still exempt its reply */
     }
@@ -153,6 +174,34 @@ void io_fence_end(struct io *io)
     io->fence.state = NULL;
     set_all_fenced(io, false);
     fence_done(&io->fence.queue);
+}
+
+/* While the fence is off, nothing submits the output of these connections, so it stays. */
+void io_fence_suspend(struct io *io)
+{
+    io->fence.suspended = true;
+    for (uint32_t i = 0; i < io->n_slots; i++) {
+        struct conn *c = io->slots[i].conn;
+        if (c && (c->flags & (CONN_CLIENT | CONN_FENCED)) == CONN_CLIENT && conn_out_bytes(c)) {
+            c->flags |= CONN_FENCED;
+            c->fence = (struct fence_output){ 0 };
+        }
+    }
+}
+
+void io_fence_resume(struct io *io, bool send)
+{
+    for (uint32_t i = 0; io->fence.suspended && i < io->n_slots; i++) {
+        struct conn *c = io->slots[i].conn;
+        if (!c || !(c->flags & CONN_FENCED))
+            continue;
+        if (!send && conn_out_bytes(c) > c->fence.cleared)
+            conn_end(c, ECONNABORTED);
+        else if (!io->fence.state)
+            c->flags &= ~(uint32_t)CONN_FENCED;
+        conn_attend(c);
+    }
+    io->fence.suspended = false;
 }
 
 struct io_fence_stats io_fence_stats(const struct io *io)

@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/durable.h"
 #include "server/loop/jobs.h"
 
@@ -188,7 +188,7 @@ static void keep_settle(struct io_keep *k, int fsynced)
     (void)pthread_mutex_lock(&k->lock);
     if (k->result == -EINPROGRESS) {
         int r = fsynced < 0 ? fsynced : durable_rename(k->folder, k->file->fd, k->from, k->to);
-        k->result = r < 0 ? r : 0;
+        k->result = r;
         if (r < 0)
             (void)unlinkat(k->folder, k->from, 0);
     }
@@ -206,17 +206,24 @@ static void keep_run(void *arg)
     keep_unref(arg);
 }
 
-struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char *to)
+struct io_keep *io_keep_new(struct io_file *take, const char *from, const char *to)
 {
-    static struct job_queue queue = { .name = "file_sync", .parallel = true };
     struct io_keep *k = mem_zalloc(sizeof(*k));
     (void)pthread_mutex_init(&k->lock, NULL);
-    k->refs = 2;
+    k->refs = 1;
     k->result = -EINPROGRESS;
     k->file = take;
     k->folder = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     k->from = mem_strdup(from);
     k->to = mem_strdup(to);
+    return k;
+}
+
+struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char *to)
+{
+    static struct job_queue queue = { .name = "file_sync", .parallel = true };
+    struct io_keep *k = io_keep_new(take, from, to);
+    k->refs++;
     (void)job_start(NULL, &queue, keep_run, NULL, k);
     return k;
 }
@@ -229,10 +236,15 @@ int io_keep_result(struct io_keep *k)
     return r;
 }
 
+void io_keep_cancel(struct io_keep *k)
+{
+    keep_settle(k, -ECANCELED);
+}
+
 void io_keep_drop(struct io_keep *k)
 {
     if (!k)
         return;
-    keep_settle(k, -ECANCELED);
+    io_keep_cancel(k);
     keep_unref(k);
 }

@@ -6,7 +6,7 @@
 #include <pthread.h>
 #include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/thread.h"
 #include "server/io.h"
 

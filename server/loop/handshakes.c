@@ -10,7 +10,7 @@
  *
  * If the thread cannot be started, the event loop runs at most one step per iteration, after submitting the previous
  * replies. While other clients are active, steps get a quarter of the time. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/loop/secure_inner.h"
 

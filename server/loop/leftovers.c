@@ -29,7 +29,8 @@ enum {
     RDB_END_BYTES = 9,
 };
 
-/* Returns the PID in "temp-<pid>.rdb" (a save) or "temp-<seconds>.<pid>.rdb" (a full sync), or 0 for other names. */
+/* Returns the PID in "temp-<pid>.rdb" or "temp-walk-<pid>.rdb" (a save) or "temp-<seconds>.<pid>.rdb" (a full sync),
+ * or 0 for other names. */
 static int writer_of(const char *name, bool *ret_synced)
 {
     char same[NAME_MAX_BYTES];
@@ -40,6 +41,8 @@ static int writer_of(const char *name, bool *ret_synced)
         (void)snprintf(same, sizeof(same), "temp-%lld.%d.rdb", seconds, pid);
     else if (sscanf(name, "temp-%d.rdb", &pid) == 1)
         (void)snprintf(same, sizeof(same), "temp-%d.rdb", pid);
+    else if (sscanf(name, "temp-walk-%d.rdb", &pid) == 1)
+        (void)snprintf(same, sizeof(same), "temp-walk-%d.rdb", pid);
     else
         return 0;
     bool ours = strcmp(name, same) == 0 && pid > 0 && pid < PID_END && (!*ret_synced || seconds >= SECONDS_MIN);

@@ -13,7 +13,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/loop/backend.h"
 #include "server/loop/secure.h"
@@ -32,6 +32,12 @@ static uint32_t listener_slot(struct io *io)
     return io->n_listeners++;
 }
 
+static void rest_until(struct listener *l, usec_t at)
+{
+    l->retry_at = at;
+    l->io->listeners_rest = true;
+}
+
 /* Takes over fd and, when it succeeds, path. */
 static int listener_new(struct io *io, int fd, char *path, int backlog,
                         struct listener **ret_listener)
@@ -47,7 +53,7 @@ static int listener_new(struct io *io, int fd, char *path, int backlog,
     l->backlog = backlog;
     l->index = listener_slot(io);
     l->generation = ++io->listener_generation & 0xffffff;
-    l->retry_at = 1; /* accepts from the next turn on: until then it is said what it is for */
+    rest_until(l, 1); /* accepts from the next turn on: until then it is said what it is for */
     io->listeners[l->index] = l;
     *ret_listener = l;
     return 0;
@@ -67,7 +73,7 @@ static int bind_patiently(const struct io *io, int fd, const struct sockaddr *a,
     }
 }
 
-static int listen_at(struct io *io, const struct sockaddr_storage *a, socklen_t n, int backlog,
+static int listen_at(struct io *io, const struct sockaddr_storage *a, socklen_t n, int backlog, bool shared,
                      struct listener **ret_listener)
 {
     int fd = socket(a->ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -76,6 +82,8 @@ static int listen_at(struct io *io, const struct sockaddr_storage *a, socklen_t 
     const int one = 1;
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+    if (shared)
+        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof one);
     if (a->ss_family == AF_INET6)
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
     int r = bind_patiently(io, fd, (const struct sockaddr *)a, n);
@@ -88,13 +96,13 @@ static int listen_at(struct io *io, const struct sockaddr_storage *a, socklen_t 
 
 /* A name means its IPv4 addresses, as in Redis: the first that can be bound. The look-up blocks: at the start there is
  * nobody to serve yet, and CONFIG SET bind answers with the result. */
-int io_listen_tcp(struct io *io, const char *addr, int port, int backlog,
-                  struct listener **ret_listener)
+static int listen_tcp(struct io *io, const char *addr, int port, int backlog, bool shared,
+                      struct listener **ret_listener)
 {
     struct sockaddr_storage a;
     socklen_t n;
     if (addr_parse(addr, port, &a, &n) == 0)
-        return listen_at(io, &a, n, backlog, ret_listener);
+        return listen_at(io, &a, n, backlog, shared, ret_listener);
     struct addrinfo hints = { .ai_family = AF_INET, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE };
     struct addrinfo *found = NULL;
     char service[16];
@@ -106,10 +114,20 @@ int io_listen_tcp(struct io *io, const char *addr, int port, int backlog,
     int r = -EHOSTUNREACH;
     for (const struct addrinfo *i = found; i && r < 0; i = i->ai_next) {
         memcpy(&a, i->ai_addr, i->ai_addrlen);
-        r = listen_at(io, &a, i->ai_addrlen, backlog, ret_listener);
+        r = listen_at(io, &a, i->ai_addrlen, backlog, shared, ret_listener);
     }
     freeaddrinfo(found);
     return r;
+}
+
+int io_listen_tcp(struct io *io, const char *addr, int port, int backlog, struct listener **ret_listener)
+{
+    return listen_tcp(io, addr, port, backlog, false, ret_listener);
+}
+
+int io_listen_shared(struct io *io, const char *addr, int port, int backlog, struct listener **ret_listener)
+{
+    return listen_tcp(io, addr, port, backlog, true, ret_listener);
 }
 
 /* What is left at the path would make bind fail: the socket of a process that is gone, a link, or the empty file that
@@ -192,7 +210,7 @@ void listener_rest(struct listener *l)
     if (l->fd < 0 || l->retry_at)
         return;
     l->io->ops->unlisten(l);
-    l->retry_at = l->io->now_monotonic + LOOP_ACCEPT_RETRY_US;
+    rest_until(l, l->io->now_monotonic + LOOP_ACCEPT_RETRY_US);
 }
 
 void listener_close(struct listener *l)
@@ -237,14 +255,14 @@ void listener_failed(struct listener *l, int err)
 {
     bool lasts = err == EMFILE || err == ENFILE || err == ENOMEM || err == ENOBUFS;
     if (lasts)
-        l->retry_at = l->io->now_monotonic + LOOP_ACCEPT_RETRY_US;
+        rest_until(l, l->io->now_monotonic + LOOP_ACCEPT_RETRY_US);
     listener_log_error(l->io, err);
 }
 
 usec_t listeners_deadline(const struct io *io)
 {
     usec_t first = INT64_MAX;
-    for (uint32_t i = 0; i < io->n_listeners; i++) {
+    for (uint32_t i = 0; io->listeners_rest && i < io->n_listeners; i++) {
         const struct listener *l = io->listeners[i];
         if (l && l->retry_at && l->retry_at < first)
             first = l->retry_at;
@@ -254,6 +272,8 @@ usec_t listeners_deadline(const struct io *io)
 
 void listeners_retry(struct io *io)
 {
+    if (!io->listeners_rest)
+        return;
     for (uint32_t i = 0; i < io->n_listeners; i++) {
         struct listener *l = io->listeners[i];
         if (!l || !l->retry_at || l->retry_at > io->now_monotonic)
@@ -262,6 +282,7 @@ void listeners_retry(struct io *io)
         if ((l->secure && secures_are_full(io)) || io->ops->listen(l) < 0)
             l->retry_at = io->now_monotonic + LOOP_ACCEPT_RETRY_US;
     }
+    io->listeners_rest = listeners_deadline(io) != INT64_MAX;
 }
 
 void listeners_free(struct io *io)

@@ -12,7 +12,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
 #include "server/loop/backend.h"
@@ -86,6 +86,7 @@ void io_free(struct io *io)
 {
     if (!io)
         return;
+    lookups_free(io);
     jobs_detach(io);
     out_release_window(io);
     listeners_free(io);
@@ -262,7 +263,7 @@ static bool kernel_has_unsent(const struct conn *c)
 
 static bool output_pending(const struct io *io)
 {
-    const uint32_t never = CONN_HELD | CONN_CLOSING | CONN_CONNECTING;
+    const uint32_t never = CONN_CLOSING | CONN_CONNECTING;
     for (uint32_t i = 0; i < io->n_slots; i++) {
         const struct conn *c = io->slots[i].conn;
         if (c && !(c->flags & never) && (conn_sendable(c) || kernel_has_unsent(c)))

@@ -84,7 +84,7 @@ enum conn_flag {
     CONN_OWNED = 1 << 0,     /* the owner has yet to hear `closed` */
     CONN_ATTENTION = 1 << 1, /* in io->attention: to be looked at before the wait */
     CONN_SENDING = 1 << 2,   /* a send is under way (uring), or waits for room (epoll) */
-    CONN_HELD = 1 << 3,
+    CONN_BEHIND = 1 << 3,    /* conn_set_behind */
     CONN_PAUSED = 1 << 4,
     CONN_CONNECTING = 1 << 5,
     CONN_FINISHING = 1 << 6,  /* closes once its output is sent */
@@ -102,7 +102,7 @@ enum conn_flag {
     CONN_LOOPBACK_KNOWN = 1 << 18,
     CONN_CLOSE_DELAY = 1 << 19, /* refused: the peer has time to read why (close_delay.c) */
     CONN_CLIENT = 1 << 20,      /* conn_set_client */
-    CONN_FENCED = 1 << 21,      /* a client while the fence is on: only `fence.cleared` bytes may be sent */
+    CONN_FENCED = 1 << 21,      /* a client behind the fence: only `fence.cleared` bytes may be sent */
     CONN_THROTTLED = 1 << 22,   /* too many of its requests wait for the commit, so it is not read */
     CONN_OUTDATED = 1 << 23,    /* its new output precedes io_fence_reset; fence_end_turn closes it */
     CONN_SOCKET_FULL = 1 << 24, /* uring: a quiet send failed, so the next send must wait for room */
@@ -123,7 +123,7 @@ struct conn {
     uint8_t recv_cancelled; /* uring: its cancel was submitted */
     uint8_t large;          /* uring: one-shot receives left before going back to multishot */
     uint8_t inflight;       /* uring: operations in the kernel; a step of its handshake */
-    bool paced;             /* uring: conn_pace_input; epoll paces every connection */
+    uint8_t paced;          /* uring: receives are limited until so many have emptied the socket; always in epoll */
     union {
         uint32_t events;      /* epoll: what the kernel watches for */
         uint32_t quiet_bytes; /* uring: the length of its quiet send, or 0 */
@@ -203,10 +203,13 @@ struct io {
         void *ctx;
         struct fence queue;
         uint64_t aborted;
+        bool suspended; /* see io_fence_suspend */
     } fence;
 
     struct listener **listeners; /* NULL entries are free */
     uint32_t n_listeners, listener_generation;
+    bool listeners_rest; /* Some listener may have a retry_at. */
+    struct lookup_query *queries; /* the names that are being resolved */
     usec_t accept_logged_at;
     struct secures *secures; /* secure.c; NULL: TLS was never used */
     char reason[160];
@@ -249,6 +252,7 @@ void conn_vec_push(struct conn_vec *, struct conn *);
 void conn_end(struct conn *, int err); /* from the backend: broken; ends at the end of the turn */
 void conn_eof(struct conn *);          /* from the backend: the peer sends no more */
 void conn_connected(struct conn *, int err);
+void conn_resolved(struct conn *, const char *addresses); /* "" for none; valid as long as its lookup */
 struct conn *conn_accepted(struct listener *, int fd); /* NULL if it was closed at once */
 void conn_open(struct conn *, struct listener *); /* its owner hears `opened` */
 void conn_up(struct conn *);                      /* and here `connected` */
@@ -270,7 +274,8 @@ void conns_free(struct io *);
 static inline bool conn_reads(const struct conn *c) /* bytes are wanted from the kernel */
 {
     return !(c->flags & (CONN_CLOSING | CONN_EOF | CONN_CONNECTING)) &&
-           (!(c->flags & (CONN_PAUSED | CONN_THROTTLED)) || (c->flags & (CONN_FINISHING | CONN_LINGERING)));
+           (!(c->flags & (CONN_PAUSED | CONN_THROTTLED | CONN_BEHIND)) ||
+            (c->flags & (CONN_FINISHING | CONN_LINGERING)));
 }
 static inline bool conn_drops_input(const struct conn *c)
 {
@@ -284,7 +289,7 @@ bool secure_sends(struct conn *);
 static inline bool conn_sends(struct conn *c) /* there is output the kernel may have, which conn_iovec gives */
 {
     return (conn_sendable(c) || c->secure) &&
-           !(c->flags & (CONN_SENDING | CONN_HELD | CONN_CONNECTING | CONN_CLOSING)) &&
+           !(c->flags & (CONN_SENDING | CONN_CONNECTING | CONN_CLOSING)) &&
            (!c->secure || secure_sends(c));
 }
 struct iovec;
@@ -311,6 +316,9 @@ int addr_socket(const char **addresses, int port, const char *source_addr, struc
                 socklen_t *ret_len);
 /* lookup.c: io_lookup_begin and its result, waited for. -ETIMEDOUT: not known in time; -EHOSTUNREACH: no such host. */
 int lookup_wait(const char *host, msec_t timeout, char ret_addresses[IO_ADDRESSES_MAX]);
+bool lookup_is_needed(const char *host);                            /* it is not an IP address */
+struct io_lookup *lookup_for_conn(struct conn *, const char *name); /* conn_resolved follows */
+void lookups_free(struct io *);
 
 void addr_format(const struct sockaddr_storage *, char *ret_text, size_t n);
 bool addr_is_loopback(const struct sockaddr_storage *);

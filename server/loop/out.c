@@ -23,7 +23,7 @@
 #include <errno.h>
 #include <sys/uio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 
 #define BLOCK_CAP     (OUT_BLOCK_BYTES - sizeof(struct out_block))

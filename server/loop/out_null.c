@@ -1,5 +1,5 @@
 /* The writer that keeps nothing: for connections that end, and for commands whose replies nobody reads. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/loop/loop.h"
 

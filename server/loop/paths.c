@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/io.h"
 
 enum { PATH_BYTES_MAX = 64 * 1024 };

@@ -12,7 +12,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/loop/uring.h"
 
@@ -34,6 +34,7 @@ int buf_ring_init(struct buf_ring *b, struct io_uring *ring, unsigned n, size_t 
     }
     (void)madvise(entries, n_ring, MADV_DONTFORK);
     (void)madvise(bufs, n * bytes, MADV_DONTFORK);
+    mem_advise_small(bufs, n * bytes); /* Most buffers are never touched. */
     *b = (struct buf_ring){ .ring = entries, .bufs = bufs, .bytes = bytes, .n = n };
     struct io_uring_buf_reg reg = { .ring_addr = (__u64)(uintptr_t)entries,
                                     .ring_entries = n,

@@ -19,6 +19,8 @@
 
 #include "common/buf.h"
 #include "common/log.h"
+#include "common/memory/alloc.h"
+#include "common/memory/small_pages.h"
 #include "common/thread.h"
 #include "server/io.h"
 
@@ -239,7 +241,9 @@ bool process_disable_thp(void)
     if (read_small("/sys/kernel/mm/transparent_hugepage/enabled", mode, sizeof(mode)) < 0 || !strstr(mode, "[always]"))
         return true; /* nobody gets them unasked */
     const unsigned long except_advised = 1 << 1; /* Linux 6.18: those who ask (slabs) still do */
-    return prctl(PR_SET_THP_DISABLE, 1, except_advised, 0, 0) == 0 || prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) == 0;
+    if (prctl(PR_SET_THP_DISABLE, 1, except_advised, 0, 0) == 0)
+        return true;
+    return (mem_huge_pages_are_enabled() && small_pages_for_heap()) || prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) == 0;
 }
 
 int process_oom_score_adj_read(int *ret_value)

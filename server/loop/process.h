@@ -21,7 +21,7 @@ bool process_notify_upstart(void);                 /* raises SIGSTOP as upstart 
  * also for nodes that join when there are as many clients as allowed, if the hard limit permits it. */
 int process_raise_file_limit(int maxclients, bool cluster);
 void process_unlimit_core(void);
-bool process_disable_thp(void); /* no huge pages but where they are asked for; see common/slab.c */
+bool process_disable_thp(void); /* no huge pages but where they are asked for; see common/memory/slab.c */
 /* Takes argv's memory for the title; title_set writes it, cut to what fits. */
 void process_title_init(int argc, char **argv);
 void process_title_set(const char *title);

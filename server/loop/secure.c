@@ -12,7 +12,7 @@
 #include <sys/socket.h>
 #include <sys/uio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/loop/secure_inner.h"
 

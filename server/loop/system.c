@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/memory/alloc.h"
 #include "server/loop/process.h"
 
 enum { PATH_BYTES = 1024, TEXT_BYTES = 16384 };
@@ -135,54 +136,82 @@ static bool find_group(const char *root, const char *controller, char *ret_path,
     return found;
 }
 
-struct group_file {
-    const char *controller, *old, *new; /* names of the same file in cgroup 1 and 2 */
+struct group {
+    const char *root, *controller;
+    char path[512];
+    bool old; /* cgroup v1 */
 };
 
-/* Calls `visit` with the file's text for this process's cgroup and each ancestor, because any of them may set a limit.
- * In a container, only the root may exist, while /proc shows the host's path. */
-static void each_group(const char *root, const struct group_file *f,
-                       void (*visit)(struct process_system *, const char *), struct process_system *s)
+static bool group_read(const struct group *g, const char *name, char *text, size_t size)
 {
-    char group[512], path[PATH_BYTES], text[4096];
-    bool old;
-    if (!find_group(root, f->controller, group, sizeof(group), &old))
+    char path[PATH_BYTES];
+    snprintf(path, sizeof(path), "/sys/fs/cgroup%s%s%s/%s", g->old ? "/" : "", g->old ? g->controller : "", g->path,
+             name);
+    return read_file(g->root, path, text, size);
+}
+
+/* Returns the number after `word` in the file, or -1. The value "max" is read as 0. */
+static int64_t group_number(const struct group *g, const char *name, const char *word)
+{
+    char text[TEXT_BYTES];
+    return group_read(g, name, text, sizeof(text)) ? number_of(text, word) : -1;
+}
+
+/* Visits this process's cgroup and each ancestor, because any of them may set a limit. In a container, only the root
+ * may exist, while /proc shows the host's path. */
+static void each_group(const char *root, const char *controller, void (*visit)(const struct group *, void *), void *ctx)
+{
+    struct group g = { .root = root, .controller = controller };
+    if (!find_group(root, controller, g.path, sizeof(g.path), &g.old))
         return;
     for (;;) {
-        snprintf(path, sizeof(path), "/sys/fs/cgroup%s%s%s/%s", old ? "/" : "", old ? f->controller : "", group,
-                 old ? f->old : f->new);
-        if (read_file(root, path, text, sizeof(text)))
-            visit(s, text);
-        char *last = strrchr(group, '/');
+        visit(&g, ctx);
+        char *last = strrchr(g.path, '/');
         if (!last)
             return;
         *last = '\0';
     }
 }
 
-static void take_memory_limit(struct process_system *s, const char *text)
+/* A limit is positive, 0 if there is none, or -1 if it is unknown. */
+static int64_t lower_limit(int64_t a, int64_t b)
 {
-    const int64_t none = INT64_C(1) << 60; /* for no limit, cgroup v1 has a huge number and v2 has "max" */
-    int64_t limit = text[0] == 'm' ? none : strtoll(text, NULL, 10);
-    if (s->memory_limit < 0)
-        s->memory_limit = 0;
-    if (limit > 0 && limit < none && (s->memory_limit == 0 || limit < s->memory_limit))
-        s->memory_limit = limit;
+    if (a > 0 && b > 0)
+        return a < b ? a : b;
+    return a > b ? a : b;
 }
 
-static const struct group_file memory_limit_file = { "memory", "memory.limit_in_bytes", "memory.max" };
+/* Above memory.high, the kernel throttles the process. The hierarchical limit includes the ancestors that a container
+ * cannot see. */
+static int64_t group_memory_limit(const struct group *g)
+{
+    if (!g->old)
+        return lower_limit(group_number(g, "memory.max", ""), group_number(g, "memory.high", ""));
+    int64_t limit = lower_limit(group_number(g, "memory.limit_in_bytes", ""),
+                                group_number(g, "memory.stat", "hierarchical_memory_limit "));
+    return limit < INT64_C(1) << 60 ? limit : 0; /* Without a limit, cgroup v1 reports a huge number. */
+}
+
+static void take_memory_limit(const struct group *g, void *ctx)
+{
+    int64_t *lowest = ctx;
+    *lowest = lower_limit(*lowest, group_memory_limit(g));
+}
 
 uint64_t process_memory_available(const char *root)
 {
-    struct process_system s = { 0 };
-    int64_t physical = process_memory_total();
-    each_group(root, &memory_limit_file, take_memory_limit, &s);
-    return (uint64_t)(s.memory_limit > 0 && s.memory_limit < physical ? s.memory_limit : physical);
+    int64_t lowest = process_memory_total();
+    each_group(root, "memory", take_memory_limit, &lowest);
+    return (uint64_t)lowest;
 }
 
 /* Keeps the values of the cgroup that was throttled most. */
-static void take_throttling(struct process_system *s, const char *text)
+static void take_throttling(const struct group *g, void *ctx)
 {
+    struct process_system *s = ctx;
+    char text[4096];
+    if (!group_read(g, "cpu.stat", text, sizeof(text)))
+        return;
     int64_t periods = number_of(text, "nr_periods "), stopped = number_of(text, "nr_throttled ");
     int64_t us = number_of(text, "throttled_usec "), ns = number_of(text, "throttled_time ");
     if (s->cpu_periods < 0)
@@ -227,8 +256,9 @@ static void read_memory(const char *root, struct process_system *s)
         s->swapped = swapped < 0 ? -1 : swapped * 1024;
         s->resident = resident < 0 ? 0 : resident * 1024;
     }
-    /* Reading smaps_rollup walks all memory, so do it only if transparent huge pages are in effect. */
-    if (s->huge_pages == 1 && prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0) == 0 &&
+    /* Reading smaps_rollup walks all memory, so do it only if huge pages are in effect on a kernel that copies them
+     * whole after a fork. The server requests none there. */
+    if (s->huge_pages == 1 && !mem_huge_pages_are_enabled() && prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0) == 0 &&
         read_file(root, "/proc/self/smaps_rollup", text, sizeof(text)) && number_of(text, "AnonHugePages:") > 0)
         s->huge_bytes = number_of(text, "AnonHugePages:") * 1024;
 }
@@ -247,11 +277,10 @@ static void read_disk(const char *snapshot, struct process_system *s)
 
 void process_read_system(const char *root, const char *snapshot, struct process_system *s)
 {
-    static const struct group_file cpu = { "cpu", "cpu.stat", "cpu.stat" };
     process_read_settings(root, s);
     process_time_clock(s);
-    each_group(root, &memory_limit_file, take_memory_limit, s);
-    each_group(root, &cpu, take_throttling, s);
+    each_group(root, "memory", take_memory_limit, &s->memory_limit);
+    each_group(root, "cpu", take_throttling, s);
     s->listen_overflows = listen_overflows(root);
     read_memory(root, s);
     read_disk(snapshot, s);
@@ -270,28 +299,19 @@ bool process_is_supervised(void)
 
 /* ---- what changes from second to second ---- */
 
-static int64_t group_number(const char *root, const char *group, bool old, const char *name)
+/* Keeps the highest fraction of a limit that is in use, excluding reclaimable page cache such as a snapshot that was
+ * just written. */
+static void take_memory_share(const struct group *g, void *ctx)
 {
-    char path[PATH_BYTES];
-    snprintf(path, sizeof(path), "/sys/fs/cgroup%s%s/%s", old ? "/memory" : "", group, name);
-    return read_number(root, path);
-}
-
-/* Returns the fraction of the limit in use, excluding reclaimable page cache such as a snapshot that was just
- * written. */
-static double memory_share(const char *root, const char *group, bool old)
-{
-    const int64_t none = INT64_C(1) << 60; /* "max" parses as 0 */
-    char path[PATH_BYTES], stat[TEXT_BYTES];
-    int64_t limit = group_number(root, group, old, old ? "memory.limit_in_bytes" : "memory.max");
-    if (limit <= 0 || limit >= none)
-        return 0;
-    int64_t used = group_number(root, group, old, old ? "memory.usage_in_bytes" : "memory.current");
-    snprintf(path, sizeof(path), "/sys/fs/cgroup%s%s/memory.stat", old ? "/memory" : "", group);
-    int64_t files = read_file(root, path, stat, sizeof(stat))
-                        ? number_of(stat, old ? "total_inactive_file " : "inactive_file ")
-                        : 0;
-    return files < used ? (double)(used - (files > 0 ? files : 0)) / (double)limit : 0;
+    struct process_limits *l = ctx;
+    int64_t limit = group_memory_limit(g);
+    if (limit <= 0)
+        return;
+    int64_t used = group_number(g, g->old ? "memory.usage_in_bytes" : "memory.current", "");
+    int64_t files = group_number(g, "memory.stat", g->old ? "total_inactive_file " : "inactive_file ");
+    double share = (double)(used - (files > 0 ? files : 0)) / (double)limit;
+    if (share > l->memory_share)
+        l->memory_share = share;
 }
 
 void process_read_limits(const char *root, struct process_limits *ret_limits)
@@ -299,19 +319,9 @@ void process_read_limits(const char *root, struct process_limits *ret_limits)
     struct process_limits l = { 0 };
     struct process_load load;
     struct statvfs disk;
-    char group[512];
-    bool old;
     process_load_get(&load);
     l.throttled_s = load.throttled_s;
     l.disk_free = statvfs(".", &disk) == 0 ? (double)disk.f_bavail * (double)disk.f_frsize : 0;
-    bool more = find_group(root, "memory", group, sizeof(group), &old);
-    while (more) { /* take the maximum over this cgroup and its ancestors */
-        double share = memory_share(root, group, old);
-        l.memory_share = share > l.memory_share ? share : l.memory_share;
-        char *last = strrchr(group, '/');
-        more = last != NULL;
-        if (last)
-            *last = '\0';
-    }
+    each_group(root, "memory", take_memory_share, &l);
     *ret_limits = l;
 }

@@ -9,7 +9,8 @@
  *
  *     RECV_MULTI   the normal state
  *     RECV_ONE     one provided buffer, then ends: for connections that send large values, which
- *                  would have to cancel a multishot before each receive into place
+ *                  would have to cancel a multishot before each receive into place, and for paced ones,
+ *                  whose input arrives faster than it is executed (conn_set_behind)
  *     RECV_INTO    straight into the owner's memory (conn_recv_into), until all of it came; a batched one
  *                  takes only what has arrived, including the first bytes behind the value
  *     a send       one piece as SEND, several as SENDMSG; short ones are continued
@@ -27,7 +28,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
 #include "server/loop/backend.h"
@@ -299,6 +300,21 @@ static void receive_large(struct conn *c)
     while (n && total < LARGE_DIRECT && recv_wanted(c) == RECV_INTO);
 }
 
+/* Follows the first buffer of a paced connection, and returns true if input is left. A master gets more than a client,
+ * because its stream has the writes of many clients. */
+static bool receive_paced(struct conn *c)
+{
+    for (size_t left = c->flags & CONN_CLIENT ? PACED_BYTES : DIRECT_ROOM; left > 0; left -= PACED_BYTES) {
+        if (c->into_n)
+            return false;
+        if (!conn_reads(c) || !direct_room(c->io->backend, PACED_BYTES))
+            return true;
+        if (!receive_directly(c, PACED_BYTES))
+            return false;
+    }
+    return true;
+}
+
 /* If other connections have input, too, one system call in uring_collect receives the large values of all of them. */
 static bool batch_large(struct conn *c)
 {
@@ -329,8 +345,8 @@ static void on_input(struct conn *c, size_t n, const char *tail, unsigned cqe_fl
         return;
     enum recv_kind next = recv_wanted(c);
     if (c->paced) {
-        if (!into && n == LOOP_BUF_BYTES && next == RECV_ONE && !c->into_n)
-            (void)receive_directly(c, PACED_BYTES);
+        if (into || n < LOOP_BUF_BYTES || !receive_paced(c))
+            c->paced--;
     } else if ((cqe_flags & IORING_CQE_F_SOCK_NONEMPTY) && (next == RECV_INTO || (into && next == RECV_ONE))) {
         if (next != RECV_INTO || !batch_large(c))
             receive_large(c);

@@ -1,7 +1,7 @@
 /* See defrag.h.
  *
- * A round first plans what to empty (common/relocate.h) and then visits all keys (keyspace/defrag.c). The blocks of
- * a slab are spread over the whole keyspace, so nearly all memory comes free at the end of the round. A round must
+ * A round first plans what to empty (common/memory/relocate.h) and then visits all keys (keyspace/defrag.c). The blocks
+ * of a slab are spread over the whole keyspace, so nearly all memory comes free at the end of the round. A round must
  * therefore start early and finish before the process reaches 1.25 times maxmemory.
  *
  * Pressure is the resident memory above maxmemory that cannot simply be released, in thousandths of maxmemory. From
@@ -14,15 +14,14 @@
  * the round ends within ROUND_GROWTH. */
 #include "server/memory/defrag.h"
 
-#include "common/alloc.h"
-#include "common/blob.h"
-#include "common/free_later.h"
-#include "common/heap_purge.h"
-#include "common/mapping.h"
-#include "common/relocate.h"
+#include "common/memory/alloc.h"
+#include "common/memory/free_later.h"
+#include "common/memory/heap_purge.h"
+#include "common/memory/mapping.h"
+#include "common/memory/relocate.h"
 #include "common/sizes.h"
-#include "common/slab.h"
-#include "common/value_heap.h"
+#include "common/memory/slab.h"
+#include "common/memory/value_heap.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
@@ -30,7 +29,6 @@
 #include "server/memory/footprint.h"
 #include "server/memory/memory.h"
 #include "server/request/scripting.h"
-#include "server/request/upcalls.h"
 
 enum {
     SLICE_US = 500,    /* of background work */
@@ -101,7 +99,6 @@ struct defrag {
     bool is_close;  /* to the bound, including free pages */
     size_t surplus; /* bytes that are to be released regardless of time */
     bool is_borrowing; /* see release_idle */
-    size_t announced, guesses, failed_guesses; /* see guess_next_value */
     usec_t debt, paid_in_turn;
 };
 
@@ -450,51 +447,10 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
         d->next_look += d->charged_to - growth;
 }
 
-/* Returns false if it tried and failed. Most blocks are told their owner when they are stored. The others need a
- * search, which is short if there are few keys. */
-static bool clear_gap(struct defrag *d, size_t bytes)
-{
-    enum { BYTES_PER_STEP = 16384, STEPS_MAX = 64 }; /* A step takes less time than new pages for that many bytes. */
-    struct keyspace *ks = node_keyspace(d->node);
-    if (!d->is_borrowing || !may_move(d) || ks_clear_gap(ks, bytes))
-        return true;
-    if (d->stage != STAGE_NONE)
-        return false;
-    ks_find_owners(ks, least(bytes / BYTES_PER_STEP, STEPS_MAX));
-    return ks_clear_gap(ks, bytes);
-}
-
-void node_expect_value(struct node *n, size_t bytes)
-{
-    size_t block = blob_heap_bytes(bytes);
-    if (block <= VALUE_HEAP_SMALL_MAX)
-        return;
-    node_defrag(n)->announced++;
-    (void)clear_gap(node_defrag(n), block);
-}
-
-/* Commands and scripts also allocate large blocks, but no value can move while they run. As long as they do, a gap for
- * the largest recent block is cleared after each one. That block can be an outlier for which no gap can be made, so
- * the attempts become rarer while they fail. */
-static void guess_next_value(struct defrag *d)
-{
-    enum { GUESSES = 16, RETRY_EVERY = 256 };
-    struct value_heap_news news = value_heap_take_news();
-    if (news.blocks == 0)
-        return;
-    d->guesses = news.blocks > d->announced ? GUESSES : excess(d->guesses, 1);
-    d->announced = 0;
-    size_t since = d->failed_guesses;
-    bool is_due = (since & (since - 1)) == 0 || since % RETRY_EVERY == 0;
-    if (d->guesses)
-        d->failed_guesses = is_due && clear_gap(d, news.size) ? 0 : since + 1;
-}
-
 void defrag_keep_up(struct defrag *d)
 {
     enum { GROWTH_MIN = 32 * 1024 };
     slab_yield_to_heap();
-    guess_next_value(d);
     uint64_t growth = footprint_growth_bound();
     if (growth - d->charged_to >= GROWTH_MIN || d->debt)
         catch_up(d, growth);

@@ -1,19 +1,20 @@
 /* See eviction.h. */
 #include "server/memory/eviction.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/latency.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/clients/client_evict.h"
 #include "server/clients/tracking.h"
 #include "server/disk/loading.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/slot_jobs.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/migration/migrations.h"
 #include "server/io.h"
 #include "server/memory/defrag.h"
 #include "server/memory/memory.h"
 #include "server/request/dispatch.h"
+#include "server/request/scripting.h"
 #include "server/request/upcalls.h"
 
 struct eviction {
@@ -113,11 +114,13 @@ static void keep_up_deletion(struct eviction *e)
 }
 
 /* Keys that no client tracks anymore make room before any key is evicted or any write is rejected. A node that does
- * neither, such as a replica, can be far over the limit, and it frees them in steps as usual. Returns true if memory is
- * still over the limit. */
+ * neither, such as a replica, can be far over the limit, and it frees them in steps as usual. Scripts from EVAL and
+ * Lua's garbage go first on every node. Returns true if memory is still over the limit. */
 static bool is_over_without_garbage(struct node *n, size_t apart)
 {
     while (ks_over_limit(node_keyspace(n), apart)) {
+        if (scripting_make_room(node_scripting(n)))
+            continue;
         if (!tracking_has_garbage(node_tracking(n)) || !may_evict(n))
             return true;
         tracking_free_garbage(node_tracking(n));

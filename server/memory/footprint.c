@@ -1,12 +1,12 @@
 /* See footprint.h. */
 #include "server/memory/footprint.h"
 
-#include "common/alloc.h"
-#include "common/heap_purge.h"
+#include "common/memory/alloc.h"
+#include "common/memory/heap_purge.h"
 #include "common/resp/parse.h"
 #include "common/sizes.h"
-#include "common/slab.h"
-#include "common/value_heap.h"
+#include "common/memory/slab.h"
+#include "common/memory/value_heap.h"
 #include "server/loop/process.h"
 
 /* Assumes that all padding and all pages that are being purged are resident. */

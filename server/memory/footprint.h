@@ -37,7 +37,8 @@ size_t footprint_release_own(size_t bytes);
  * `total_max`, as far as possible. A `total_max` of 0 turns that off. */
 void footprint_guard(const struct footprint_baseline *, size_t block_min, size_t total_max);
 
-/* Sleeps while the heap is being purged (common/heap_purge.h), but only until the process has shrunk by `bytes`. */
+/* Sleeps while the heap is being purged (common/memory/heap_purge.h), but only until the process has shrunk by
+ * `bytes`. */
 void footprint_await_purge(size_t bytes);
 
 /* A counter that advances by at least as much as `total` grows. It is cheap enough to read for each command. */

@@ -2,13 +2,13 @@
 #include "server/memory/memory.h"
 
 #include "common/clock.h"
-#include "common/slab.h"
-#include "common/value_heap.h"
+#include "common/memory/slab.h"
+#include "common/memory/value_heap.h"
 #include "server/disk/aof.h"
 #include "server/clients/clients.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/slot_jobs.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/migration/migrations.h"
 #include "server/memory/footprint.h"
 #include "server/request/functions.h"
 #include "server/request/upcalls.h"
@@ -16,6 +16,7 @@
 #include "server/base/parts.h"
 #include "server/request/scripting.h"
 #include "server/base/stats.h"
+#include "server/snapshot/snapshot.h"
 
 uint64_t memory_growth_mark(void)
 {
@@ -31,11 +32,18 @@ struct memory_buffers memory_buffers(struct node *n)
     return (struct memory_buffers){ backlog, stream - backlog, aof_memory(node_aof(n)) };
 }
 
+static size_t snapshot_buffers(struct node *n)
+{
+    struct snapshot_progress p;
+    snapshot_progress(node_snapshots(n), &p);
+    return p.buffer_bytes;
+}
+
 size_t memory_not_counted(struct node *n)
 {
     struct memory_buffers b = memory_buffers(n);
     return b.replicas + b.aof + clients_stats(node_clients(n))->memory_closing + io_idle_output(node_io(n)) +
-           slot_jobs_figures(n).export_memory;
+           slot_jobs_figures(n).export_memory + snapshot_buffers(n);
 }
 
 size_t memory_counted(struct node *n)
@@ -63,7 +71,7 @@ static struct memory_overheads overheads(struct node *n)
     for (struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db))
         o.tables += db_table_bytes(db) + db_slot_bytes(db);
     o.total = o.startup + o.buffers.backlog + o.buffers.aof + o.clients + o.replicas + o.cluster_links + o.scripts +
-              o.functions + o.tables + o.idle_output;
+              o.functions + o.tables + o.idle_output + snapshot_buffers(n);
     return o;
 }
 

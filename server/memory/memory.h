@@ -1,7 +1,7 @@
 /* What the node's memory is used for: one account for INFO memory, MEMORY STATS and eviction. All in bytes. */
 #pragma once
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct node;
 

@@ -3,9 +3,10 @@
 
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/observe/agreement.h"
 #include "server/observe/doctor_collect.h"
 
 enum { HOLD_S = 10, LINGER_S = 60, SECOND_US = 1000000 };
@@ -21,6 +22,7 @@ static const struct {
     { "replication", doctor_replication_checks, REPLICATION_CHECKS },
     { "strong", doctor_strong_checks, STRONG_CHECKS },
     { "cluster", doctor_cluster_checks, CLUSTER_CHECKS },
+    { "gateway", doctor_gateway_checks, GATEWAY_CHECKS },
     { "clients", doctor_client_checks, CLIENT_CHECKS },
     { "security", doctor_security_checks, SECURITY_CHECKS },
     { "sentinel", doctor_sentinel_checks, SENTINEL_CHECKS },
@@ -28,9 +30,8 @@ static const struct {
 enum {
     GROUPS = sizeof(groups) / sizeof(*groups),
     CHECKS = SYSTEM_CHECKS + MEMORY_CHECKS + PERSISTENCE_CHECKS + REPLICATION_CHECKS + STRONG_CHECKS + CLUSTER_CHECKS +
-             CLIENT_CHECKS + SECURITY_CHECKS + SENTINEL_CHECKS
+             GATEWAY_CHECKS + CLIENT_CHECKS + SECURITY_CHECKS + SENTINEL_CHECKS
 };
-_Static_assert(CHECKS == 53, "as docs/doctor.md says");
 
 const char *const doctor_severity_names[] = { "note", "warning", "error" };
 
@@ -46,11 +47,13 @@ struct doctor {
     struct node *node;
     struct doctor_collector collector;
     struct doctor_facts facts;
+    struct agreement agreement;
     size_t part;      /* the next part of the facts to collect */
     usec_t next;      /* when the next round starts */
     usec_t real, own; /* `own` advances `pace` times as fast as `real`; see doctor_set_pace */
     int pace;
     int findings;
+    bool caught_up; /* The last evaluation had the facts about the system and the data. */
     struct record records[CHECKS];
 };
 
@@ -102,6 +105,8 @@ void doctor_reset(struct doctor *d)
         memset(r->copied, 0, sizeof(r->copied));
     }
     d->collector.before = (struct slow_command){ .known = true };
+    d->facts.gateway.broken_at_reset = d->facts.gateway.broken;
+    d->facts.gateway.stopped_at_reset = d->facts.gateway.stopped;
 }
 
 /* ---- evaluating ---- */
@@ -174,21 +179,35 @@ static void judge_all(struct doctor *d, usec_t now)
     const char *group;
     for (int i = 0; i < CHECKS; i++)
         update(d, &d->records[i], check_at(i, &group), now);
+    d->caught_up = d->facts.system_known && !d->facts.loading;
+}
+
+static collect_fn *const parts[] = {
+    collect_node,     collect_system,   collect_history, collect_data,     collect_moves,
+    collect_clients,  collect_replicas, collect_strong,  collect_security, collect_sentinels,
+    collect_slow_log, collect_nodes,    collect_loads,   collect_gateway,  collect_health,
+};
+enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
+
+void doctor_catch_up(struct doctor *d)
+{
+    if (d->caught_up)
+        return;
+    if (!d->real)
+        d->own = d->real = clock_monotonic_us();
+    for (size_t i = 0; i < PARTS; i++)
+        parts[i](&d->collector, &d->facts, d->own);
+    judge_all(d, d->own);
 }
 
 void doctor_cron(struct doctor *d, usec_t now)
 {
-    static collect_fn *const parts[] = {
-        collect_node, collect_system, collect_history, collect_data, collect_moves, collect_clients,
-        collect_replicas, collect_strong, collect_security, collect_sentinels, collect_slow_log, collect_nodes,
-        collect_loads,
-    };
-    enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
     d->own += d->real ? (now - d->real) * d->pace : now;
     d->real = now;
     if (d->part == 0 && d->own < d->next)
         return;
     if (d->part == PARTS) {
+        agreement_check(&d->agreement, d->node, d->own);
         judge_all(d, d->own);
         d->part = 0;
         d->next = d->own + SECOND_US;
@@ -200,6 +219,11 @@ void doctor_cron(struct doctor *d, usec_t now)
 
 /* ---- queries ---- */
 
+const struct agreement *doctor_agreement(const struct doctor *d)
+{
+    return &d->agreement;
+}
+
 int doctor_findings(const struct doctor *d)
 {
     return d->findings;
@@ -209,6 +233,16 @@ static enum doctor_severity severity_of(const struct doctor *d, int i)
 {
     const char *group;
     return d->records[i].words.urgent ? DOCTOR_ERROR : check_at(i, &group)->severity;
+}
+
+bool doctor_has_own_error(const struct doctor *d)
+{
+    const char *group;
+    for (int i = 0; d->findings && i < CHECKS; i++)
+        if (d->records[i].hold.told && d->records[i].state == DOCTOR_FOUND && severity_of(d, i) == DOCTOR_ERROR &&
+            strcmp(check_at(i, &group)->id, "cluster-down") != 0)
+            return true;
+    return false;
 }
 
 static bool comes_before(const struct doctor *d, int a, int b)
@@ -249,6 +283,7 @@ void doctor_report(const struct doctor *d, int i, struct doctor_report *ret_repo
     ret_report->condition = check->condition;
     ret_report->severity = severity_of(d, i);
     ret_report->state = r->hold.told ? DOCTOR_FOUND : r->state == DOCTOR_FOUND ? DOCTOR_PENDING : r->state;
+    ret_report->early = r->words.early;
     ret_report->why = ret_report->state == DOCTOR_UNKNOWN ? r->words.say : "";
 }
 

@@ -18,6 +18,8 @@ struct doctor *doctor_new(struct node *);
 void doctor_free(struct doctor *); /* NULL is fine */
 /* Call several times per second. Each call collects some of the facts and takes less than 0.25 ms. */
 void doctor_cron(struct doctor *, usec_t now);
+/* Right after startup or loading, this runs the checks at once, so that a query need not wait for doctor_cron. */
+void doctor_catch_up(struct doctor *);
 
 struct doctor_finding {
     const char *id, *group, *say, *fix; /* valid until the next doctor_cron */
@@ -26,6 +28,7 @@ struct doctor_finding {
     bool ended;   /* the condition no longer holds */
 };
 int doctor_findings(const struct doctor *);
+bool doctor_has_own_error(const struct doctor *); /* a current error, other than the verdict on the cluster */
 /* Gets the i-th finding, ordered by descending severity and then oldest first. Returns false if there is none. */
 bool doctor_finding(const struct doctor *, int i, struct doctor_finding *ret_finding);
 
@@ -36,6 +39,7 @@ struct doctor_report {
     const char *why;                    /* the reason for DOCTOR_UNKNOWN, otherwise "" */
     enum doctor_severity severity;
     enum doctor_state state;
+    bool early; /* The state is DOCTOR_UNKNOWN only because the server has not run long enough. */
 };
 int doctor_checks(void); /* the number of checks */
 void doctor_report(const struct doctor *, int i, struct doctor_report *ret_report);
@@ -45,6 +49,7 @@ void doctor_write(const struct doctor *, struct buf *); /* appends the reply of 
 void doctor_write_gone(const struct doctor *, struct buf *);
 /* DOCTOR RESET: forgets replicas that have left, past full syncs, and slow commands from before the last restart. */
 void doctor_reset(struct doctor *);
+const struct agreement *doctor_agreement(const struct doctor *);
 /* DEBUG DOCTOR-PACE: speeds up DOCTOR's own clock by this factor. */
 void doctor_set_pace(struct doctor *, int factor);
 

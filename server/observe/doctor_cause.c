@@ -14,7 +14,7 @@ static const struct {
     const char *check, *why;
     uint64_t events;
 } explanations[] = {
-    { "limit-tight", "copy-on-write during a snapshot exhausted the memory", E(MEMORY_LIMIT) },
+    { "limit-tight", "a snapshot exhausted the memory", E(MEMORY_LIMIT) },
     { "no-limit", "the dataset outgrew the container's memory limit", E(MEMORY_LIMIT) },
     { "swap", "data was swapped out to disk", E(LONG_TURN) | E(SLOW) },
     { "volatile-empty", "too few keys were eligible for eviction", E(OOM) },
@@ -95,7 +95,7 @@ static bool tells_of_a_kill(const struct event *e)
 
 static void explain_full_memory(const struct last *l, struct buf *b)
 {
-    buf_append_str(b, l->saving ? "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\n"
+    buf_append_str(b, l->saving ? "likely: a snapshot exhausted the memory (DOCTOR limit-tight)\n"
                                   "do: lower maxmemory\n"
                                 : "likely: the dataset exhausted the memory (DOCTOR no-limit)\ndo: set maxmemory\n");
 }

@@ -28,7 +28,7 @@ static enum doctor_state no_pool(const struct doctor_facts *f, struct doctor_wor
 {
     const double few = 10; /* lower rates are harmless, such as health checks of an idle server */
     if (f->ten.minutes < 10)
-        return doctor_unknown(w, "the history covers less than 10 minutes");
+        return doctor_too_early(w, "the history covers less than 10 minutes");
     double new = (double)f->ten.mean[SERIES_CLIENTS_NEW], commands = (double)f->ten.mean[SERIES_COMMANDS];
     if (new < few || new <= 0.1 * commands)
         return DOCTOR_FINE;
@@ -99,7 +99,7 @@ static enum doctor_state unread_replies(const struct doctor_facts *f, struct doc
 {
     const double much = 100.0 * 1024 * 1024;
     if (!f->rows)
-        return doctor_unknown(w, "the history has no samples yet");
+        return doctor_too_early(w, "the history has no samples yet");
     if (f->unread <= much || f->unread * 10 <= (double)f->used)
         return DOCTOR_FINE;
     if (f->reader.id == 0 || f->reader.bytes * 2 < f->unread) {

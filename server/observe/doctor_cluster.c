@@ -1,6 +1,7 @@
 /* Checks of DOCTOR: the cluster. */
 #include "server/observe/doctor_facts.h"
 
+#include <ctype.h>
 #include <math.h>
 
 #include "cluster/cluster.h"
@@ -15,28 +16,12 @@ static void suggest_cluster_fix(const struct doctor_facts *f, struct doctor_word
 
 static enum doctor_state cluster_down(const struct doctor_facts *f, struct doctor_words *w)
 {
-    enum { SLOTS = 16384 };
-    if (!f->cluster || (!f->refuses && f->failed.slots == 0))
+    if (!f->cluster || f->health.state == HEALTH_OK || (f->health.state != HEALTH_DOWN && !f->health.refuses))
         return DOCTOR_FINE;
-    const char *whose = f->refuses ? "Clients get CLUSTERDOWN" : "Commands on some keys fail";
-    if (f->failed.slots) {
-        if (f->strong.view.state == STRONG_OFF)
-            doctor_fix(w, "restart %s; if it is lost for good, CLUSTER FAILOVER TAKEOVER on its replica",
-                       f->failed.name);
-        else
-            doctor_fix(w, "restart %s if it is down, and run DOCTOR on the nodes of its shard", f->failed.name);
-        return doctor_found(w, "%s: %u of %d slots belong to failed masters such as %s.", whose, f->failed.slots, SLOTS,
-                            f->failed.name);
-    }
-    if (f->owned < SLOTS) {
-        if (f->owned)
-            suggest_cluster_fix(f, w);
-        else
-            doctor_fix(w, "run ouro-slots create with the addresses of all nodes");
-        return doctor_found(w, "%s: %u of %d slots belong to no node.", whose, SLOTS - f->owned, SLOTS);
-    }
-    doctor_fix(w, "check in CLUSTER NODES which masters are down, and whether this host can reach them");
-    return doctor_found(w, "%s: this node cannot reach a majority of the masters.", whose);
+    const char *say = f->health.reason.say;
+    doctor_fix(w, "%s", f->health.reason.fix);
+    return doctor_found(w, "%s: %c%s", f->health.refuses ? "Clients get CLUSTERDOWN" : "Commands on some keys fail",
+                        tolower((unsigned char)say[0]), say + 1);
 }
 
 static enum doctor_state one_is_enough(const struct doctor_facts *f, struct doctor_words *w)
@@ -113,6 +98,21 @@ static enum doctor_state same_host(const struct doctor_facts *f, struct doctor_w
                         f->same_host.host, f->same_host.slots);
 }
 
+static enum doctor_state placement(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || !f->placement.risk[0])
+        return DOCTOR_FINE;
+    if (f->placement.handover_helps)
+        suggest_cluster_fix(f, w);
+    else if (!f->placement.loses_shard)
+        doctor_fix(w, "start or add nodes elsewhere, so that each place has fewer than half of the masters");
+    else if (f->same_host.slots && f->same_host.elsewhere)
+        return DOCTOR_FINE; /* same-host reports it. */
+    else
+        doctor_fix(w, "give that master a replica elsewhere with ouro-slots add --replica-of");
+    return doctor_found(w, "%s.", f->placement.risk);
+}
+
 static enum doctor_state slot_stuck(const struct doctor_facts *f, struct doctor_words *w)
 {
     enum { LONG_S = 600 };
@@ -154,7 +154,7 @@ static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_w
     if (!f->cluster)
         return DOCTOR_FINE;
     if (f->ten.minutes < 10)
-        return doctor_unknown(w, "the history covers less than 10 minutes");
+        return doctor_too_early(w, "the history covers less than 10 minutes");
     double errors = (double)f->ten.mean[SERIES_CROSSSLOT], commands = (double)f->ten.mean[SERIES_COMMANDS];
     if (errors <= 0.001 * (commands + errors))
         return DOCTOR_FINE;
@@ -167,7 +167,7 @@ static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_w
 
 const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
     { "cluster-down", DOCTOR_ERROR, cluster_down,
-      "cluster_state is fail, or a master has failed and no node has taken over its slots" },
+      "cluster_state is fail, or the master of a slot is missing, unreachable, loading or stopped" },
     { "one-is-enough", DOCTOR_NOTE, one_is_enough,
       "all masters together have used less than half a CPU and half of one host's memory for 24 h" },
     { "heavy-slot", DOCTOR_WARNING, heavy_slot,
@@ -176,6 +176,8 @@ const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
       "this master has over 1.3 times the mean CPU utilization (from 5%) or memory (from 100 MB)" },
     { "no-replica", DOCTOR_WARNING, no_replica, "a master with slots has no replica, while other masters have one" },
     { "same-host", DOCTOR_WARNING, same_host, "a master and all its replicas have the same IP address" },
+    { "placement", DOCTOR_WARNING, placement,
+      "the cluster spans several hosts or zones, but the loss of one of them would stop it" },
     { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot has been migrating or importing for 10 min, and no keys move" },
     { "bus-closed", DOCTOR_ERROR, bus_closed,
       "a running or newly introduced node does not respond on its cluster bus port" },

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
@@ -13,7 +13,8 @@
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
-#include "server/drivers/replication.h"
+#include "server/disk/stray_keys.h"
+#include "server/drivers/replication/replication.h"
 #include "server/loop/jobs.h"
 #include "server/observe/history.h"
 #include "server/memory/memory.h"
@@ -40,6 +41,7 @@ void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     f->loading = loading_state(node_loading(n)) != LOADING_NONE;
     f->now = io_now_wall(io) / 1000;
     f->started = node_start_ms(n);
+    stray_keys_find(n, f->stray_file, sizeof(f->stray_file));
     f->uring = strcmp(io_backend_name(io), "io_uring") == 0;
     f->uring_reason = io_backend_reason(io);
     f->maxclients = (uint64_t)f->options->net.maxclients;
@@ -222,8 +224,11 @@ void collect_data(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     f->aof_on = aof_is_on(node_aof(n));
     f->last_save = saved.last_save_ms;
     f->changes = saved.dirty;
-    f->child = snapshot_running(saving_snapshots(node_saving(n)));
-    f->fork_us = snapshot_figures(saving_snapshots(node_saving(n)))->fork_us;
+    f->child = snapshot_running(node_snapshots(n));
+    const struct snapshot_figures *last = snapshot_figures(node_snapshots(n));
+    f->fork_us = last->fork_us;
+    f->walks = snapshot_walks(node_snapshots(n)) && (!f->aof_on || node_options(n)->persist.aof_use_rdb_preamble);
+    f->cow_bytes = last->cow_save > last->cow_aof ? last->cow_save : last->cow_aof;
 }
 
 /* ---- replicas ---- */

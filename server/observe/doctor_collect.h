@@ -71,6 +71,11 @@ struct cluster_tracking {
     usec_t calm_since; /* since when one machine would have been enough, or 0 */
 };
 
+struct gateway_tracking {
+    usec_t since;
+    uint64_t spanning, open_runs; /* the counters at that time */
+};
+
 /* The slowest command of earlier runs. It comes from the history, because a restart clears the slow log. */
 struct slow_command {
     bool known;
@@ -84,14 +89,16 @@ struct doctor_collector {
     struct system_state system;
     struct data_state data;
     struct cluster_tracking cluster;
+    struct gateway_tracking gateway;
     struct slow_command before;
 };
 
 typedef void collect_fn(struct doctor_collector *, struct doctor_facts *, usec_t now);
 collect_fn collect_node, collect_system, collect_history, collect_data, collect_replicas; /* doctor_collect.c */
 collect_fn collect_strong;                                                                /* doctor_collect.c */
-collect_fn collect_nodes, collect_moves, collect_loads;                                   /* doctor_collect_cluster.c */
+collect_fn collect_nodes, collect_moves, collect_loads, collect_health;                   /* doctor_collect_cluster.c */
 collect_fn collect_clients, collect_slow_log, collect_security, collect_sentinels;        /* doctor_collect_clients.c */
+collect_fn collect_gateway;                                                               /* doctor_collect_gateway.c */
 void collect_done(struct doctor_collector *);
 /* Returns the memory growth of the last minute in bytes/s, or 0 if there was none or it stopped in the last 10 s. */
 double collect_growth(const struct history_image *);

@@ -12,8 +12,8 @@
 #include "server/clients/acl_log.h"
 #include "server/clients/clients.h"
 #include "server/clients/slowlog.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/sentinel.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/sentinel/sentinel.h"
 #include "server/clients/certificates.h"
 
 /* ---- connected clients ---- */
@@ -28,7 +28,7 @@ static void put_program(char ret_name[static DOCTOR_NAME], struct client *c)
 {
     char host[DOCTOR_NAME], text[2 * DOCTOR_NAME];
     const char *program = c->lib_name ? c->lib_name : c->name;
-    put_host(host, conn_peer_name(c->conn));
+    put_host(host, client_peer_name(c));
     snprintf(text, sizeof(text), "%.30s%s%s", program ? program : "", program ? " at " : "at ", host);
     doctor_copy_name(ret_name, bytes_of_str(text));
 }
@@ -44,7 +44,7 @@ struct sample {
 static void sample_client(struct sample *s, struct client *c, msec_t now)
 {
     enum { IDLE_MS = 3600 * 1000 };
-    if (!c || !c->conn || s->n == SAMPLE)
+    if (!c || !client_has_peer(c) || s->n == SAMPLE)
         return;
     put_program(s->who[s->n], c);
     s->hash[s->n] = hash_bytes(bytes_of_str(s->who[s->n]));
@@ -81,12 +81,12 @@ static void collect_readers(struct doctor_collector *l, struct doctor_facts *f)
         const struct list_node *at = end ? list->head.next : list->head.prev;
         for (int i = 0; i < EACH_END && at != &list->head; i++, at = end ? at->next : at->prev) {
             struct client *c = LIST_ITEM(at, struct client, all);
-            double waits = c->conn && !(c->flags & CLIENT_REPLICA) ? (double)conn_out_bytes(c->conn) : 0;
+            double waits = !client_is_replica(c) ? (double)client_output_bytes(c) : 0;
             if (waits <= f->reader.bytes)
                 continue;
             f->reader.bytes = waits;
             f->reader.id = c->id;
-            doctor_copy_name(f->reader.who, bytes_of_str(c->name && c->name[0] ? c->name : conn_peer_name(c->conn)));
+            doctor_copy_name(f->reader.who, bytes_of_str(c->name && c->name[0] ? c->name : client_peer_name(c)));
         }
     }
 }
@@ -135,7 +135,7 @@ static bool is_from_afar(struct client *c, const char *host)
     char own[DOCTOR_NAME];
     if (reach_of(host) == THIS_MACHINE)
         return false;
-    put_host(own, conn_local_name(c->conn));
+    put_host(own, client_local_name(c));
     return strcmp(host, own) != 0;
 }
 
@@ -153,12 +153,12 @@ static bool is_on_container_host(const char *host, const struct options *o)
 static void judge_told_address(const char *told, struct client *c, struct doctor_facts *f)
 {
     char host[DOCTOR_NAME], used[DOCTOR_NAME];
-    put_host(host, conn_peer_name(c->conn));
+    put_host(host, client_peer_name(c));
     enum reach needed = reach_of(host), given = reach_of(told);
     if (f->announce.told[0] || given == NOWHERE || needed <= given || !is_from_afar(c, host) ||
         is_on_container_host(host, f->options))
         return;
-    put_host(used, conn_local_name(c->conn));
+    put_host(used, client_local_name(c));
     snprintf(f->announce.told, sizeof(f->announce.told), "%s", told);
     snprintf(f->announce.client, sizeof(f->announce.client), "%s", host);
     snprintf(f->announce.used, sizeof(f->announce.used), "%s", reach_of(used) >= needed ? used : "");
@@ -182,12 +182,13 @@ static void collect_newest(struct doctor_collector *l, struct doctor_facts *f)
     f->announce.told[0] = '\0';
     for (struct list_node *at = list->head.prev; at != &list->head && n < NEWEST; at = at->prev) {
         struct client *c = LIST_ITEM(at, struct client, all);
-        if (!c->conn || conn_is_unix(c->conn))
+        if (!client_has_peer(c) || (c->flags & CLIENT_UNIX))
             continue;
-        put_host(hosts[n], conn_peer_name(c->conn));
+        put_host(hosts[n], client_peer_name(c));
         f->clients_from_afar = f->clients_from_afar || is_from_afar(c, hosts[n]);
         n++;
-        if (told[0] && !(c->flags & (CLIENT_REPLICA | CLIENT_MASTER)))
+        bool is_server = c->kind->replicates || c->kind->is_link;
+        if (told[0] && !is_server && !client_is_gateway(c) && !client_is_session(c)) /* Those get no redirects. */
             judge_told_address(told, c, f);
     }
     for (int i = 0; i < n; i++) {

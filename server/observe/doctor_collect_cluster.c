@@ -5,10 +5,11 @@
 #include <string.h>
 
 #include "cluster/cluster.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/parts.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/observe/checkup.h"
 
 #define SECOND ((usec_t)1000000)
 
@@ -65,11 +66,6 @@ static void find_spare(const struct cluster *c, struct doctor_facts *f)
 static void judge_master(const struct cluster *c, const struct cluster_node *node, const struct cluster_node_view *v,
                          struct doctor_facts *found)
 {
-    found->owned += v->slots;
-    if (v->flags & CLUSTER_NODE_FAIL) {
-        put_address(found->failed.name, v);
-        found->failed.slots += v->slots;
-    }
     if (v->replicas == 0 && !(v->flags & CLUSTER_NODE_FAIL) && v->slots > found->alone.slots) {
         found->alone.slots = v->slots;
         put_address(found->alone.name, v);
@@ -103,9 +99,6 @@ static void end_round(const struct cluster *c, struct doctor_facts *f, struct do
     f->same_host = found->same_host;
     f->same_host.elsewhere = elsewhere;
     f->masters = found->masters;
-    f->failed = found->failed;
-    f->owned = found->owned;
-    f->refuses = !cluster_ok(c);
     if (!others_have)
         f->alone.slots = 0;
     if (f->alone.slots)
@@ -194,6 +187,25 @@ void collect_nodes(struct doctor_collector *l, struct doctor_facts *f, usec_t no
         end_round(c, f, past->found);
     }
     judge_bus(l, f, now);
+}
+
+void collect_health(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
+{
+    (void)now;
+    if (!f->cluster)
+        return;
+    struct checkup k;
+    checkup_init(&k, l->node);
+    const struct health_verdict *v = &k.verdict;
+    f->health.state = v->state;
+    f->health.refuses = !cluster_ok(machine_of(l));
+    f->health.reasons = v->reasons_n;
+    if (v->reasons_n)
+        f->health.reason = v->reasons[0];
+    snprintf(f->placement.risk, sizeof(f->placement.risk), "%s", v->risk_text);
+    f->placement.loses_shard = v->risk.danger == PLACEMENT_LOSES_SHARD;
+    f->placement.handover_helps = v->handover >= 0;
+    checkup_done(&k);
 }
 
 /* ---- slot migrations ---- */

@@ -59,7 +59,7 @@ static enum doctor_state fsync_slow(const struct doctor_facts *f, struct doctor_
     if (!f->aof_on || f->options->persist.appendfsync == AOF_FSYNC_NO)
         return DOCTOR_FINE;
     if (!f->rows)
-        return doctor_unknown(w, "the history has no samples yet");
+        return doctor_too_early(w, "the history has no samples yet");
     if (f->slow_fsyncs < OFTEN)
         return DOCTOR_FINE;
     doctor_fix(w, "move the data directory to a faster or dedicated disk");
@@ -73,11 +73,21 @@ static enum doctor_state fork_slow(const struct doctor_facts *f, struct doctor_w
 {
     enum { SLOW_US = 200000 };
     const struct persist_config *p = &f->options->persist;
-    if (f->fork_us <= SLOW_US || (p->save_n == 0 && !p->appendonly))
+    if (f->fork_us <= SLOW_US || f->walks || (p->save_n == 0 && !p->appendonly))
         return DOCTOR_FINE;
-    doctor_fix(w, "split the data across more masters, or persist on a replica instead");
+    doctor_fix(w, "CONFIG SET snapshot-method walk%s", p->aof_use_rdb_preamble ? "" : " aof-use-rdb-preamble yes");
     return doctor_found(w, "fork() blocks all clients for %s on every snapshot.",
                         doctor_time((double)f->fork_us / 1e6).s);
+}
+
+static enum doctor_state stray_keys(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->stray_file[0])
+        return DOCTOR_FINE;
+    doctor_fix(w, "ouro-slots restore %s %s --keep-existing%s", doctor_quote(f->stray_file, "stray-keys-ID.rdb").s,
+               f->cluster ? doctor_quote(f->myself, "HOST:PORT").s : "MASTER:PORT", doctor_tool_options(f->options).s);
+    return doctor_found(w, "Keys that this node loaded but could not serve are kept in a file. Restore them only if "
+                           "they are from a backup; after a crash, they are outdated. Then delete the file.");
 }
 
 const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
@@ -87,6 +97,7 @@ const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
       "a master with replicas has no persistence and is restarted automatically" },
     { "fsync-slow", DOCTOR_WARNING, fsync_slow, "three fsyncs took over 1 s within 10 min" },
     { "fork-slow", DOCTOR_WARNING, fork_slow, "the last fork took more than 200 ms" },
+    { "stray-keys", DOCTOR_WARNING, stray_keys, "the data directory has a file with keys that the node discarded" },
 };
 
 /* ---- replication ---- */
@@ -130,6 +141,8 @@ static enum doctor_state master_lost(const struct doctor_facts *f, struct doctor
         doctor_fix(w, "set masterauth to the master's password");
     else if (strstr(why, "DENIED"))
         doctor_fix(w, "set requirepass on the master, and the same password as masterauth here");
+    else if (f->cluster)
+        doctor_fix(w, "restart the master or restore the network; see ouro-slots status");
     else
         doctor_fix(w, "restart the master, or point this replica to the new one with REPLICAOF");
     return doctor_found(w, "This replica has no link to its master %s, so its data is getting stale: %s", f->lost.name,
@@ -142,8 +155,8 @@ static enum doctor_state replicas_few(const struct doctor_facts *f, struct docto
     if (f->replica || f->good_replicas >= least)
         return DOCTOR_FINE;
     doctor_fix(w, "start replicas, or accept the risk with CONFIG SET min-replicas-to-write %d", f->good_replicas);
-    return doctor_found(w, "Writes are rejected: min-replicas-to-write is %d, and %d replicas are up to date.", least,
-                        f->good_replicas);
+    return doctor_found(w, "Writes are rejected: min-replicas-to-write is %d, and %d %s up to date.", least,
+                        f->good_replicas, f->good_replicas == 1 ? "replica is" : "replicas are");
 }
 
 /* Two minutes of writes and at least twice the current size, provided that this leaves half of the free memory. */
@@ -177,7 +190,7 @@ static enum doctor_state backlog_short(const struct doctor_facts *f, struct doct
     if (f->replicas == 0)
         return DOCTOR_FINE;
     if (f->backlog_window < 0)
-        return doctor_unknown(w, "writes have been measured for less than a minute");
+        return doctor_too_early(w, "writes have been measured for less than a minute");
     if (f->backlog_window >= ENOUGH_S)
         return DOCTOR_FINE;
     suggest_larger_backlog(f, w);
@@ -192,7 +205,7 @@ static enum doctor_state stale_reads(const struct doctor_facts *f, struct doctor
     if (!f->replica || f->options->replication.replica_max_staleness_ms > 0 || f->strong.view.state != STRONG_OFF)
         return DOCTOR_FINE;
     if (!f->rows)
-        return doctor_unknown(w, "the history has no samples yet");
+        return doctor_too_early(w, "the history has no samples yet");
     if (f->data_age < 0 && f->last[SERIES_READS] > 0)
         return doctor_unknown(w, "the age of this replica's data is unknown");
     if (f->data_age <= 1 || f->last[SERIES_READS] <= 0)

@@ -4,7 +4,9 @@
 
 #include <stdbool.h>
 
+#include "cluster/health.h"
 #include "replication/strong.h"
+#include "server/gateway/crossings.h"
 #include "server/loop/process.h"
 #include "server/observe/doctor.h"
 
@@ -54,6 +56,9 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     msec_t last_save;
     uint64_t changes;
     usec_t fork_us;
+    char stray_file[256]; /* see server/disk/stray_keys.h */
+    bool walks;         /* Snapshots and rewrites currently do not fork. */
+    uint64_t cow_bytes; /* copied during the last forked save or rewrite, whichever is more */
 
     /* ---- replication ---- */
     int replicas;
@@ -97,12 +102,16 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     int masters, cluster_nodes; /* counts only masters with slots */
     char myself[DOCTOR_NAME];   /* ip:port, for tools */
     int cluster_replicas;       /* this node's replicas according to the cluster */
-    bool refuses;               /* cluster_state is fail */
     struct {
-        char name[DOCTOR_NAME]; /* one of them, ip:port */
-        unsigned slots;
-    } failed;       /* failed masters that have not been replaced */
-    unsigned owned; /* slots that are assigned to a node */
+        enum health_state state;
+        struct health_reason reason; /* the first one, unless the state is HEALTH_OK */
+        int reasons;
+        bool refuses; /* cluster_state is fail */
+    } health;
+    struct {
+        char risk[480]; /* "" if the placement is safe */
+        bool loses_shard, handover_helps;
+    } placement;
     struct {
         /* spare_host has a replica that another master can spare */
         char name[DOCTOR_NAME], id[41], spare_host[DOCTOR_NAME];
@@ -135,6 +144,17 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         int slot; /* -1 if unknown */
         double share;
     } heavy;
+
+    /* ---- the gateway ---- */
+    struct {
+        char link_error[400];
+        double lock_s;      /* the age of the oldest lock */
+        unsigned lock_home; /* a slot of the shard that coordinates its transaction */
+        uint64_t broken, stopped, broken_at_reset, stopped_at_reset; /* transactions and scripts */
+        uint64_t spanning, open_runs;                                /* in the last minute */
+        char open_script[DOCTOR_NAME];
+        struct crossing crossing; /* the most frequent one that a hash tag avoids; `command` is NULL if there is none */
+    } gateway;
 
     /* ---- clients ---- */
     uint64_t clients, maxclients, maxclients_wanted;
@@ -183,6 +203,7 @@ struct doctor_words {
     char say[560]; /* the description, or the reason for DOCTOR_UNKNOWN */
     char fix[512]; /* the fix: a command or an instruction */
     bool urgent;   /* raises the severity to error */
+    bool early;    /* see struct doctor_report */
 };
 
 typedef enum doctor_state doctor_judge(const struct doctor_facts *, struct doctor_words *);
@@ -197,10 +218,11 @@ struct doctor_check {
 enum {
     SYSTEM_CHECKS = 10,
     MEMORY_CHECKS = 6,
-    PERSISTENCE_CHECKS = 5,
+    PERSISTENCE_CHECKS = 6,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
-    CLUSTER_CHECKS = 10,
+    CLUSTER_CHECKS = 11,
+    GATEWAY_CHECKS = 5,
     CLIENT_CHECKS = 4,
     SECURITY_CHECKS = 3,
     SENTINEL_CHECKS = 1
@@ -208,7 +230,8 @@ enum {
 extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_memory_checks[MEMORY_CHECKS],
     doctor_persistence_checks[PERSISTENCE_CHECKS], doctor_replication_checks[REPLICATION_CHECKS],
     doctor_strong_checks[STRONG_CHECKS], doctor_cluster_checks[CLUSTER_CHECKS], doctor_client_checks[CLIENT_CHECKS],
-    doctor_security_checks[SECURITY_CHECKS], doctor_sentinel_checks[SENTINEL_CHECKS];
+    doctor_security_checks[SECURITY_CHECKS], doctor_sentinel_checks[SENTINEL_CHECKS],
+    doctor_gateway_checks[GATEWAY_CHECKS];
 
 const struct doctor_facts *doctor_facts(const struct doctor *); /* the most recently collected facts */
 bool doctor_is_ignored(const char *check, const char *ignored); /* by ignore-warnings (doctor_system.c) */
@@ -224,6 +247,7 @@ enum doctor_step doctor_hold_step(struct doctor_hold *, bool holds, usec_t now);
 
 /* ---- writing findings ---- */
 enum doctor_state doctor_unknown(struct doctor_words *, const char *why);
+enum doctor_state doctor_too_early(struct doctor_words *, const char *why); /* unknown until more time has passed */
 /* Sets the description and returns DOCTOR_FOUND. doctor_fix sets the fix. */
 enum doctor_state doctor_found(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void doctor_fix(struct doctor_words *, const char *format, ...) __attribute__((format(printf, 2, 3)));

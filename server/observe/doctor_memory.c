@@ -11,26 +11,46 @@ static bool evicts(const struct doctor_facts *f)
     return f->options->keyspace.maxmemory_policy != POLICY_NOEVICTION;
 }
 
-/* Returns the data size that leaves room for copy-on-write during a snapshot: 70% of the limit. */
-static double room_for_data(double limit)
+/* The advice is about a server with maxmemory, where snapshot-method auto walks. */
+static bool would_fork(const struct doctor_facts *f)
 {
-    return 0.7 * limit;
+    const struct persist_config *p = &f->options->persist;
+    return p->snapshot_method == SNAPSHOT_BY_FORK || (p->appendonly && !p->aof_use_rdb_preamble);
+}
+
+/* Estimates the peak memory during a snapshot as a multiple of the data. Fragmentation alone can add a quarter. With
+ * fork, each write to a new page copies it. The estimate assumes uniform writes, and a gigabit link for a full sync. */
+static double peak_factor(const struct doctor_facts *f)
+{
+    const double least = 1.25, page = 4096, bytes_per_s = f->replicas > 0 ? 125e6 : 500e6, small = 64e6;
+    if (!would_fork(f))
+        return least;
+    double expected = 1 - exp(-page * (double)f->ten.mean[SERIES_WRITES] / bytes_per_s);
+    double measured = fmin((double)f->cow_bytes / fmax((double)f->used, small), 1);
+    return fmax(least, 1 + fmax(expected, measured));
+}
+
+/* Returns the maxmemory that leaves room for a snapshot. */
+static double room_for_data(const struct doctor_facts *f, double limit)
+{
+    return limit * (would_fork(f) ? fmin(0.7, 0.9 / peak_factor(f)) : 0.75);
 }
 
 static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->system_known)
-        return doctor_unknown(w, "the first system check is still running");
+        return doctor_too_early(w, "the first system check is still running");
     if (f->system.memory_limit < 0)
         return doctor_unknown(w, "the memory limit of this cgroup cannot be read");
     if (f->options->keyspace.maxmemory || f->system.memory_limit == 0)
         return DOCTOR_FINE;
-    double limit = (double)f->system.memory_limit, data = room_for_data(limit);
+    double limit = (double)f->system.memory_limit, data = room_for_data(f, limit);
+    double needed = (double)f->used * 1.12 / room_for_data(f, 1); /* The data can still grow a little. */
     if ((double)f->used < data)
         doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(data).s);
     else
-        doctor_fix(w, "give the container %s, then CONFIG SET maxmemory %s", doctor_size((double)f->used * 1.6).s,
-                   doctor_limit(room_for_data((double)f->used * 1.6)).s);
+        doctor_fix(w, "give the container %s, then CONFIG SET maxmemory %s", doctor_size(needed).s,
+                   doctor_limit(room_for_data(f, needed)).s);
     return doctor_found(w,
                         "The container is limited to %s, and maxmemory is not set. The data (now %s) can grow until "
                         "the kernel kills the server.",
@@ -40,19 +60,23 @@ static enum doctor_state no_limit(const struct doctor_facts *f, struct doctor_wo
 static enum doctor_state limit_tight(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->system_known)
-        return doctor_unknown(w, "the first system check is still running");
+        return doctor_too_early(w, "the first system check is still running");
     double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
     double most = (double)f->options->keyspace.maxmemory;
     bool copies = f->options->persist.save_n > 0 || f->options->persist.appendonly || f->replicas > 0;
-    if (!copies || limit <= 0 || most <= 0.8 * limit)
+    if (!copies || limit <= 0 || most * peak_factor(f) <= limit)
         return DOCTOR_FINE;
-    if ((double)f->used < room_for_data(limit))
-        doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(limit)).s);
+    if (most <= 0.8 * limit)
+        doctor_fix(w, "CONFIG SET snapshot-method auto aof-use-rdb-preamble yes");
+    else if ((double)f->used < room_for_data(f, limit))
+        doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(room_for_data(f, limit)).s);
     else /* a lower limit would evict keys or reject writes at once */
-        doctor_fix(w, "provide %s of memory, or delete data and then lower maxmemory", doctor_size(most / 0.7).s);
+        doctor_fix(w, "provide %s of memory, or delete data and then lower maxmemory",
+                   doctor_size(most / room_for_data(f, 1)).s);
     return doctor_found(w,
-                        "A snapshot needs extra memory while clients write, but maxmemory is %s and the %s has only "
-                        "%s. The kernel may kill the server.",
+                        "%s extra memory while clients write, but maxmemory is %s and the %s has only %s. The kernel "
+                        "may kill the server.",
+                        would_fork(f) ? "A forked snapshot needs" : "Fragmentation and buffers need",
                         doctor_size(most).s, f->system.memory_limit > 0 ? "container" : "machine",
                         doctor_size(limit).s);
 }
@@ -74,7 +98,7 @@ static void suggest_more_memory(const struct doctor_facts *f, struct doctor_word
 {
     double most = fmax((double)f->options->keyspace.maxmemory, (double)f->counted);
     double limit = (double)(f->system.memory_limit > 0 ? f->system.memory_limit : f->memory_total);
-    double more = fmin(1.5 * most, room_for_data(limit));
+    double more = fmin(1.5 * most, room_for_data(f, limit));
     if (more > 1.1 * most)
         doctor_fix(w, "CONFIG SET maxmemory %s", doctor_limit(more).s);
     else
@@ -120,7 +144,7 @@ static enum doctor_state fragmented(const struct doctor_facts *f, struct doctor_
 {
     const double least = 100.0 * 1024 * 1024;
     if (f->hour.minutes < 60)
-        return doctor_unknown(w, "the history covers less than an hour");
+        return doctor_too_early(w, "the history covers less than an hour");
     double used = (double)f->hour.mean[SERIES_MEMORY_USED], resident = (double)f->hour.mean[SERIES_MEMORY_RSS];
     double now = (double)f->resident - (double)f->used; /* the hourly mean lags behind a recovery */
     if (f->child || resident <= 1.5 * used || resident - used <= least || now <= least)
@@ -135,7 +159,7 @@ static enum doctor_state expiry_late(const struct doctor_facts *f, struct doctor
 {
     enum { MOST = 10 };
     if (!f->rows)
-        return doctor_unknown(w, "the history has no samples yet");
+        return doctor_too_early(w, "the history has no samples yet");
     double late = (double)f->last[SERIES_EXPIRY_LATE];
     int effort = f->options->keyspace.active_expire_effort;
     if (late <= 10 || f->replica)
@@ -151,7 +175,7 @@ static enum doctor_state expiry_late(const struct doctor_facts *f, struct doctor
 const struct doctor_check doctor_memory_checks[MEMORY_CHECKS] = {
     { "no-limit", DOCTOR_WARNING, no_limit, "maxmemory is 0, and the container has a memory limit" },
     { "limit-tight", DOCTOR_WARNING, limit_tight,
-      "maxmemory exceeds 80% of the container's or host's memory, and there are snapshots or replicas" },
+      "maxmemory exceeds 80% of the memory (less if snapshots fork under writes), with snapshots or replicas" },
     { "nearly-full", DOCTOR_ERROR, nearly_full,
       "usage exceeds 90% of maxmemory with noeviction, or writes were rejected in the last minute" },
     { "volatile-empty", DOCTOR_ERROR, volatile_empty,

@@ -76,6 +76,11 @@ static enum doctor_state mixed(const struct doctor_facts *f, struct doctor_words
         return doctor_found(w, "The master is in strong mode, but this replica is not. Its reads can be stale, and "
                                "it cannot take over.");
     }
+    if (v->rival_shard) {
+        doctor_fix(w, "stop writing here and compare the data; CONFIG SET strong no discards it on that replica");
+        return doctor_found(w, "A replica is a member of another shard and refuses to sync. It may have acknowledged "
+                               "writes that this master lacks.");
+    }
     if (v->refused_by_member) {
         doctor_fix(w, "stop writing here, promote that replica, and make this node its replica with strong yes");
         return doctor_found(w, "This master is not in strong mode, but one of its replicas is a member of a shard in "
@@ -95,8 +100,11 @@ static enum doctor_state mixed(const struct doctor_facts *f, struct doctor_words
     }
     if (v->state == STRONG_OFF || v->timeout_ms == f->options->replication.strong_timeout)
         return DOCTOR_FINE;
-    doctor_fix(w, "CONFIG SET strong-timeout %lld", (long long)v->timeout_ms);
-    return doctor_found(w, "strong-timeout is %d on this node, but the shard keeps the %lld that it was created with.",
+    if (v->state == STRONG_MASTER)
+        doctor_fix(w, "reconnect all members, and upgrade those that run an older release");
+    else
+        doctor_fix(w, "CONFIG SET strong-timeout %lld", (long long)v->timeout_ms);
+    return doctor_found(w, "strong-timeout is %d on this node, but the shard uses %lld.",
                         f->options->replication.strong_timeout, (long long)v->timeout_ms);
 }
 

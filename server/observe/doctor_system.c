@@ -68,7 +68,7 @@ static const struct setting {
       "command "
       "'sysctl vm.overcommit_memory=1' for this to take effect." },
     { "THP", "huge-pages", gives_huge_pages,
-      "Transparent huge pages are enabled for all processes, which increases memory usage and fork latency. To "
+      "Transparent huge pages are enabled for all processes, which increases memory usage with disable-thp no. To "
       "change this, run as root: echo madvise > /sys/kernel/mm/transparent_hugepage/enabled" },
     { "tcp-backlog", "backlog-queue", cuts_backlog, NULL },
 };
@@ -154,11 +154,11 @@ static bool forks(const struct doctor_facts *f)
 static enum doctor_state overcommit(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (f->system.overcommit < 0)
         return doctor_unknown(w, "/proc/sys/vm/overcommit_memory can't be read");
     double most = (f->system.overcommit == 2 ? 0.2 : 0.5) * (double)f->memory_total;
-    if (!is_bad("overcommit", &f->system, 0) || !forks(f) || (double)f->used <= most)
+    if (!is_bad("overcommit", &f->system, 0) || !forks(f) || f->walks || (double)f->used <= most)
         return DOCTOR_FINE;
     doctor_fix(w, "sysctl -w vm.overcommit_memory=1");
     return doctor_found(w,
@@ -170,7 +170,7 @@ static enum doctor_state overcommit(const struct doctor_facts *f, struct doctor_
 static enum doctor_state huge_pages(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (f->system.huge_pages < 0)
         return doctor_unknown(w, "/sys/kernel/mm/transparent_hugepage/enabled can't be read");
     if (!is_bad("THP", &f->system, 0) || f->system.huge_bytes <= 0)
@@ -185,7 +185,7 @@ static enum doctor_state huge_pages(const struct doctor_facts *f, struct doctor_
 static enum doctor_state backlog_queue(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (f->system.listen_overflows < 0 || f->system.somaxconn < 0)
         return doctor_unknown(w, "/proc/net/netstat or /proc/sys/net/core/somaxconn can't be read");
     int backlog = f->options->net.tcp_backlog;
@@ -203,7 +203,7 @@ static enum doctor_state slow_clock(const struct doctor_facts *f, struct doctor_
     static const char *const quick[] = { "tsc", "kvm-clock", "arch_sys_counter", "hyperv_clocksource_tsc_page" };
     enum { NS_MAX = 200 };
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (!f->system.clock_source[0])
         return doctor_unknown(w, CLOCKSOURCE " can't be read");
     for (size_t i = 0; i < sizeof(quick) / sizeof(*quick); i++)
@@ -245,7 +245,7 @@ static enum doctor_state io_backend(const struct doctor_facts *f, struct doctor_
 static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (f->periods_lately < 0)
         return doctor_unknown(w, "the cpu.stat file of this cgroup cannot be read");
     if (f->periods_lately == 0 || f->throttled_lately * 20 <= f->periods_lately)
@@ -261,7 +261,7 @@ static enum doctor_state cpu_throttled(const struct doctor_facts *f, struct doct
 static enum doctor_state cpu_neighbours(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (f->ten.minutes < 10)
-        return doctor_unknown(w, "the history covers less than 10 minutes");
+        return doctor_too_early(w, "the history covers less than 10 minutes");
     if (f->ten.mean[SERIES_LOOP_WAIT] <= 0.1)
         return DOCTOR_FINE;
     doctor_fix(w, "run fewer processes on these CPUs, or set CPUAffinity= in the unit");
@@ -275,7 +275,7 @@ static enum doctor_state swap(const struct doctor_facts *f, struct doctor_words 
 {
     const int64_t few = 16 << 20; /* the kernel swaps out unused code and buffers of an idle server */
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (f->system.swapped < 0)
         return doctor_unknown(w, "/proc/self/status can't be read");
     if (f->system.swapped * 100 <= f->system.resident || f->system.swapped < few)
@@ -289,7 +289,7 @@ static enum doctor_state disk_room(const struct doctor_facts *f, struct doctor_w
 {
     const struct process_system *s = &f->system;
     if (not_yet(f))
-        return doctor_unknown(w, not_yet(f));
+        return doctor_too_early(w, not_yet(f));
     if (s->disk_size <= 0)
         return doctor_unknown(w, "the file system of the data directory does not report its size");
     if (!forks(f))

@@ -15,6 +15,12 @@ enum doctor_state doctor_unknown(struct doctor_words *w, const char *why)
     return DOCTOR_UNKNOWN;
 }
 
+enum doctor_state doctor_too_early(struct doctor_words *w, const char *why)
+{
+    w->early = true;
+    return doctor_unknown(w, why);
+}
+
 enum doctor_state doctor_found(struct doctor_words *w, const char *format, ...)
 {
     va_list args;

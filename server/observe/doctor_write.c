@@ -51,6 +51,18 @@ static void write_finding(struct buf *b, const struct doctor_finding *f, msec_t 
         buf_printf(b, "%*sdo: %s\n", INDENT, "", f->fix);
 }
 
+static void write_cluster(struct buf *b, const struct doctor_facts *f)
+{
+    buf_printf(b, "cluster: %s", health_state_names[f->health.state]);
+    if (f->health.reasons > 1)
+        buf_printf(b, "; DOCTOR HEALTH lists the %d reasons", f->health.reasons);
+    buf_append_str(b, "\n");
+    if (!f->health.reasons)
+        return;
+    write_wrapped(b, f->health.reason.say);
+    buf_printf(b, "%*sdo: %s\n", INDENT, "", f->health.reason.fix);
+}
+
 /* ---- load and limits ---- */
 
 /* Reports whether one node is enough, from the utilization of the thread that runs commands. Under CPU contention, the
@@ -131,7 +143,7 @@ void doctor_write(const struct doctor *d, struct buf *b)
     for (int i = 0; i < doctor_checks(); i++) {
         struct doctor_report r;
         doctor_report(d, i, &r);
-        unknown += r.state == DOCTOR_UNKNOWN;
+        unknown += r.state == DOCTOR_UNKNOWN && !r.early;
         pending += r.state == DOCTOR_PENDING;
     }
     int checks = doctor_checks() - (facts->sentinel ? unknown : 0); /* the others do not apply to a Sentinel */
@@ -148,6 +160,8 @@ void doctor_write(const struct doctor *d, struct buf *b)
         write_load(b, facts);
     if (n == 0 && !facts->sentinel)
         write_nearest(b, facts);
+    if (facts->cluster)
+        write_cluster(b, facts);
     for (int i = 0; doctor_finding(d, i, &f); i++)
         write_finding(b, &f, facts->now);
 }

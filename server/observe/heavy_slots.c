@@ -4,9 +4,9 @@
 #include <math.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/parts.h"
-#include "server/drivers/cluster.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/io.h"
 
 enum {

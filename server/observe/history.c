@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/parts.h"
 #include "server/base/version.h"
 #include "server/io.h"

@@ -7,11 +7,12 @@
 #include "server/clients/clients.h"
 #include "server/base/config.h"
 #include "server/request/dispatch.h"
-#include "server/drivers/sentinel.h"
+#include "server/drivers/sentinel/sentinel.h"
 #include "server/loop/process.h"
 #include "server/base/parts.h"
+#include "server/observe/gateway_report.h"
 
-enum { DEFAULT = 1, ALL = 2, EVERYTHING = 4, IN_SENTINEL = 8 /* and nothing else there */ };
+enum { DEFAULT = 1, ALL = 2, EVERYTHING = 4, IN_SENTINEL = 8 /* and nothing else there */, OMITTED_IF_EMPTY = 16 };
 
 static void info_modules(struct node *n, struct buf *b)
 {
@@ -46,6 +47,7 @@ static const struct section {
     { "Errorstats", info_errorstats, DEFAULT | ALL | EVERYTHING },
     { "Latencystats", info_latencystats, ALL | EVERYTHING },
     { "Cluster", info_cluster, DEFAULT | ALL | EVERYTHING },
+    { "Gateway", info_gateway, DEFAULT | ALL | EVERYTHING | OMITTED_IF_EMPTY },
     { "Keyspace", info_keyspace, DEFAULT | ALL | EVERYTHING },
     { "Sentinel", info_sentinel, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
     { "TLS", info_tls, EVERYTHING | IN_SENTINEL },
@@ -75,10 +77,14 @@ void info_build(struct node *node, int n, const struct bytes *names, struct buf 
         bool there = node_sentinel(node) ? sections[i].in & IN_SENTINEL : sections[i].write != info_sentinel;
         if (!there || !wanted(&sections[i], n, names))
             continue;
+        size_t before = b->n;
         if (b->n)
             buf_append_str(b, "\r\n");
         buf_printf(b, "# %s\r\n", sections[i].name);
+        size_t heading_end = b->n;
         sections[i].write(node, b);
+        if ((sections[i].in & OMITTED_IF_EMPTY) && b->n == heading_end)
+            b->n = before;
     }
 }
 

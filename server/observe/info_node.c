@@ -1,5 +1,5 @@
 /* INFO sections about the node: server, clients, memory, persistence, cpu, cluster, keyspace. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "common/text.h"
 #include "server/disk/aof.h"
@@ -9,10 +9,10 @@
 #include "server/base/config.h"
 #include "server/memory/defrag.h"
 #include "server/request/dispatch.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/slot_jobs.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/ending.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/migration/migrations.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/shutdown/ending.h"
 #include "server/request/functions.h"
 #include "server/observe/info.h"
 #include "server/clients/listeners.h"
@@ -87,6 +87,9 @@ void info_server(struct node *n, struct buf *b)
     info_line(b, "ouro_version", "%s", OURO_VERSION);
     info_line(b, "io_backend", "%s", io_backend_name(io));
     info_line(b, "io_backend_reason", "%s", io_backend_reason(io));
+    (void)buf_append_str(b, "config_unsaved:");
+    config_list_unsaved(node_config(n), b);
+    (void)buf_append_str(b, "\r\n");
 }
 
 static struct bus_figures bus_figures(struct node *n)
@@ -186,28 +189,33 @@ void info_memory(struct node *n, struct buf *b)
 
 static void info_snapshot(struct node *n, struct buf *b)
 {
-    const struct snapshots *images = saving_snapshots(node_saving(n));
+    const struct snapshots *images = node_snapshots(n);
     struct snapshot_progress p;
     snapshot_progress(images, &p);
-    msec_t age = snapshot_running(images) && p.cow_at ? clock_monotonic_us() / 1000 - p.cow_at : 0;
-    info_u64(b, "current_cow_peak", snapshot_running(images) ? p.cow_peak : 0);
+    msec_t age = p.cow_at ? clock_monotonic_us() / 1000 - p.cow_at : 0;
+    info_u64(b, "current_cow_peak", p.cow_peak);
     info_u64(b, "current_cow_size", p.cow_bytes);
     info_line(b, "current_cow_size_age", "%lld", (long long)age / 1000);
     info_line(b, "current_fork_perc", "%.2f", p.keys_total ? 100.0 * (double)p.keys / (double)p.keys_total : 0);
     info_u64(b, "current_save_keys_processed", p.keys);
     info_u64(b, "current_save_keys_total", p.keys_total);
+    info_line(b, "snapshot_method", "%s", snapshot_walks(images) ? "walk" : "fork");
+    info_u64(b, "snapshot_buffer_bytes", p.buffer_bytes);
+    info_u64(b, "snapshot_spilled_bytes", p.spilled_bytes);
+    const char *error = snapshot_figures(images)->last_error;
+    info_line(b, "snapshot_last_error", "%s", error[0] ? error : "none");
 }
 
 void info_persistence(struct node *n, struct buf *b)
 {
     struct saving *saving = node_saving(n);
-    const struct snapshots *images = saving_snapshots(saving);
+    const struct snapshots *images = node_snapshots(n);
     const struct snapshot_figures *figures = snapshot_figures(images);
     const struct rdb_load_report *loaded = loading_last_report(node_loading(n));
     enum loading_state loading = loading_state(node_loading(n));
     struct saving_figures f;
     saving_figures(saving, &f);
-    bool saves = snapshot_running(images) && snapshot_purpose(images) != SNAPSHOT_AOF;
+    bool saves = snapshot_is_saving(images);
     info_u64(b, "loading", loading == LOADING_BLOCKING);
     info_u64(b, "async_loading", loading == LOADING_BESIDE);
     info_snapshot(n, b);

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "replication/strong.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -84,7 +84,7 @@ static void info_guards(struct node *n, const struct repl *machine, const struct
         if (v->guard_left_ms >= 0)
             info_line(b, "repl_guard_ends_in_seconds", "%lld", (long long)(v->guard_left_ms + 999) / 1000);
         info_line(b, "repl_guard_failover", "%s", repl_wants_failover(machine) ? "yes" : "no");
-    } else if (cluster && cluster_awaits_data(cluster)) {
+    } else if (cluster ? cluster_awaits_data(cluster) : repl_is_held(machine)) {
         info_line(b, "repl_guard", "this master has just started and is checking whether its replicas have newer data");
     }
 }
@@ -97,11 +97,13 @@ static void info_strong(struct node *n, const struct repl *machine, msec_t now, 
     if (v.state == STRONG_OFF)
         return;
     info_u64(b, "strong_serving", !repl_strong_refusal(machine));
+    info_line(b, "strong_shard", "%016llx", (unsigned long long)v.shard);
     info_u64(b, "strong_roster", v.membership);
     info_line(b, "strong_members", "%d", v.members);
     info_line(b, "strong_witnesses", "%d/%d", v.witnesses_heard, v.witnesses);
     info_line(b, "strong_commit_offset", "%lld", (long long)v.commit);
     info_line(b, "strong_lease_ms", "%lld", (long long)v.lease_ms);
+    info_line(b, "strong_timeout_ms", "%lld", (long long)v.timeout_ms);
     info_u64(b, "strong_drops", v.drops);
     if (v.reason)
         info_line(b, "strong_reason", "%s", v.reason);

@@ -4,11 +4,11 @@
 #include "common/histogram.h"
 #include "server/clients/clients.h"
 #include "server/memory/defrag.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/slot_jobs.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/migration/migrations.h"
 #include "server/observe/info.h"
 #include "server/base/latency.h"
-#include "server/drivers/migrate.h"
+#include "server/drivers/migration/migrate.h"
 #include "server/base/parts.h"
 #include "server/persist/rdb_load.h"
 #include "server/clients/pubsub.h"
@@ -55,6 +55,7 @@ static void info_keyspace_stats(struct node *n, struct buf *b)
     info_u64(b, "current_eviction_exceeded_time", (uint64_t)current / 1000);
     info_u64(b, "keyspace_hits", k->hits);
     info_u64(b, "keyspace_misses", k->misses);
+    info_u64(b, "evicted_scripts", s->evicted_scripts);
     info_u64(b, "expired_subkeys", k->expired_fields); /* Redis 7.4's name, then that of Valkey 9 */
     info_u64(b, "expired_fields", k->expired_fields);
     info_u64(b, "keys_with_volatile_items", ks_timed_hashes(node_keyspace(n)));
@@ -107,7 +108,7 @@ void info_stats(struct node *n, struct buf *b)
     info_u64(b, "pubsub_channels", pubsub_count(node_pubsub(n), PUBSUB_CHANNEL));
     info_u64(b, "pubsub_patterns", pubsub_count(node_pubsub(n), PUBSUB_PATTERN));
     info_u64(b, "pubsubshard_channels", pubsub_count(node_pubsub(n), PUBSUB_SHARD));
-    const struct snapshot_figures *images = snapshot_figures(saving_snapshots(node_saving(n)));
+    const struct snapshot_figures *images = snapshot_figures(node_snapshots(n));
     info_u64(b, "latest_fork_usec", (uint64_t)images->fork_us);
     info_u64(b, "total_forks", images->forks);
     info_u64(b, "migrate_cached_sockets", migrations_sockets(node_migrations(n)));

@@ -1,14 +1,17 @@
 /* See load_meter.h. */
 #include "server/observe/load_meter.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/clients/clients.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/slot_jobs.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/migration/migrations.h"
+#include "server/observe/agreement.h"
+#include "server/observe/checkup.h"
+#include "server/observe/doctor.h"
 #include "server/observe/heavy_slots.h"
 
 #define EVERY_US ((usec_t)1000000)
@@ -70,9 +73,12 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
         .replica_lag_ms = oldest_replica(replication_machine(node_replication(n)), now / 1000),
         .http_port = (uint16_t)node_options(n)->net.http_port,
         .own_lag_ms = own_lag(replication_machine(node_replication(n)), now / 1000),
+        .symptoms = (uint16_t)checkup_symptoms(n),
     };
     f.heaviest_share = heavy_slots_share(node_heavy_slots(n), SLOT_CPU_NS, &f.heaviest_slot);
     measure_exports(n, &f);
+    for (int i = 0; i < CLUSTER_DIGESTS; i++)
+        f.digests[i] = doctor_agreement(node_doctor(n))->topics[i].digest;
     bool first = m->at == 0;
     m->at = now;
     m->cpu = cpu;

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/io.h"
 #include "server/observe/file.h"
 #include "server/observe/report.h"
@@ -92,7 +92,7 @@ static bool print(const struct request *q, const char *path, struct history_imag
     if (history_file_read(path, image, &why) < 0)
         return complain(path, why);
     struct events events = { .ring = image->event, .next = image->head.next_event };
-    int64_t from, to;
+    int64_t from = 0, to = 0;
     if (!parse_range(q, end_of(image, &events), &from, &to))
         return false;
     struct report r;

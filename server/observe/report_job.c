@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/observe/history.h"
@@ -107,7 +107,7 @@ void report_reply(struct call *c, const struct report_order *order)
     struct draft *d = mem_zalloc(sizeof(*d));
     d->order = *order;
     buf_init(&d->text, BUF_UNLIMITED);
-    if (!call_may_block(c) || conn_is_closing(c->client->conn)) {
+    if (!call_may_block(c) || !client_stays_open(c->client)) {
         write_report(order, history_image(history), node_events(c->node), &d->text);
         resp_verbatim(c->w, "txt", buf_bytes(&d->text));
         draft_free(d);

@@ -1,7 +1,7 @@
 /* See resample.h. */
 #include "server/observe/resample.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/observe/samples.h"
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/parts.h"
 #include "server/loop/jobs.h"
 #include "server/loop/process.h"

@@ -7,7 +7,7 @@
 #include "server/base/events.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/replication/replication.h"
 
 #define QUIET_S 10 /* quiet seconds before a condition ends */
 

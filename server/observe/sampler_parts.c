@@ -4,7 +4,7 @@
 #include <math.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/clients/clients.h"
@@ -12,8 +12,8 @@
 #include "server/clients/slowlog.h"
 #include "server/disk/aof.h"
 #include "server/disk/saving.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
 #include "server/io.h"
 #include "server/loop/process.h"
 #include "server/request/scripting.h"
@@ -156,7 +156,7 @@ static void take_keys(struct sampler *s)
 static void take_disk(struct sampler *s)
 {
     struct node *n = s->node;
-    const struct snapshots *images = saving_snapshots(node_saving(n));
+    const struct snapshots *images = node_snapshots(n);
     struct snapshot_progress p;
     struct saving_figures f;
     snapshot_progress(images, &p);

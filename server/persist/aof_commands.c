@@ -3,9 +3,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "common/num.h"
+#include "server/persist/rdb_format.h"
 #include "common/resp/write.h"
 #include "server/persist/rdb_load.h"
 #include "server/persist/rdb_save.h"
@@ -104,6 +105,12 @@ int rdb_save_commands(const struct rdb_sink *sink, struct keyspace *ks, const st
         char note[NUM_I64_MAX + 8];
         int n = snprintf(note, sizeof(note), "#TS:%" PRId64 "\r\n", o->now / 1000);
         writer_append(&c.out.w, bytes_of(note, (size_t)n));
+    }
+    if (o->ledger.n) {
+        (void)buf_append_str(&c.payload, RDB_LEDGER_PREFIX);
+        (void)buf_append(&c.payload, o->ledger);
+        put_command(&c, 2, (struct bytes[]){ BYTES("PING"), buf_bytes(&c.payload) });
+        buf_clear(&c.payload);
     }
     for (size_t i = 0; i < o->functions_n; i++) {
         struct bytes load[3] = { BYTES("FUNCTION"), BYTES("LOAD"), o->functions[i] };

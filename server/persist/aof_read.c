@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "common/num.h"
 #include "common/resp/read.h"
 
 ssize_t aof_read_command(struct bytes in, struct arena *a, int *ret_argc, struct bytes **ret_argv)
@@ -34,4 +35,11 @@ ssize_t aof_read_command(struct bytes in, struct arena *a, int *ret_argc, struct
     *ret_argc = (int)argc;
     *ret_argv = argv;
     return (ssize_t)at;
+}
+
+bool aof_read_timestamp(struct bytes line, int64_t *ret_seconds)
+{
+    while (line.n && (line.p[line.n - 1] == '\n' || line.p[line.n - 1] == '\r'))
+        line.n--;
+    return line.n > 4 && memcmp(line.p, "#TS:", 4) == 0 && num_parse_i64(bytes_of(line.p + 4, line.n - 4), ret_seconds);
 }

@@ -1,5 +1,5 @@
 /* DUMP payloads: a value as in a file, with a version and a checksum of its own behind it. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/buf.h"
 #include "common/crc64.h"

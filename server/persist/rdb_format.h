@@ -28,6 +28,9 @@
 #define RDB_VERSION_MIN 1
 #define RDB_VERSION_CHECKSUM 5 /* the first with a checksum behind the end mark */
 #define RDB_DUMP_FOOTER 10u /* bytes: version and checksum */
+/* The ledger of transactions across shards is an auxiliary field. Among commands, it is the argument of a PING. */
+#define RDB_LEDGER_FIELD  "ouro-tx"
+#define RDB_LEDGER_PREFIX RDB_LEDGER_FIELD ":"
 
 enum rdb_opcode {
     RDB_OP_HASH_NAMES = 242, /* Redis 8.10: names of fields that several hashes share */

@@ -2,7 +2,7 @@
  * compact hashes without expiry times. */
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "server/persist/rdb_inner.h"
 #include "server/types/hash.h"

@@ -6,9 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/buf.h"
+#include "common/clock.h"
 #include "common/log.h"
 #include "common/text.h"
 #include "server/persist/rdb_inner.h"
@@ -131,6 +132,8 @@ static bool load_aux(struct load *l)
         p->repl_offset = number(value);
     } else if (bytes_is(name, "ouro-repl-past")) {
         keep_text(p->repl_past, sizeof p->repl_past, value);
+    } else if (bytes_is(name, RDB_LEDGER_FIELD) && l->o->ledger && !l->o->ledger(l->o->function_ctx, value)) {
+        return rdb_corrupt(l->r, "the ledger of transactions across shards is damaged");
     }
     return true;
 }
@@ -218,9 +221,21 @@ static bool put_all(struct load *l)
     return done == n;
 }
 
+static bool visit(struct load *l, struct entry *take)
+{
+    bool goes_on = l->o->visit(l->o->ctx, db_id(l->db), take);
+    l->report->keys++;
+    ks_drop_made(l->db, take);
+    while (ks_has_garbage(l->ks))
+        (void)ks_lazyfree_step(l->ks, clock_monotonic_us, 0);
+    return goes_on || rdb_fail(l->r, RDB_CANCELLED, "loading was canceled");
+}
+
 static bool store(struct load *l, struct bytes key, struct rdb_value *v)
 {
     struct entry *e = rdb_value_make(v, l->db, key, l->prefix.expire);
+    if (l->o->visit)
+        return visit(l, e);
     bool lfu = is_lfu(ks_config(l->ks)->maxmemory_policy);
     if (lfu && l->prefix.has_freq)
         entry_set_freq(l->ks, e, l->prefix.freq);
@@ -334,7 +349,7 @@ static bool resize_db(struct load *l)
     uint64_t keys, expires;
     if (!rdb_get_length(l->r, &keys) || !rdb_get_length(l->r, &expires))
         return false;
-    if (!l->o->skim)
+    if (!l->o->skim && !l->o->visit)
         db_reserve(l->db, rdb_reader_trust(l->r, keys));
     return true;
 }

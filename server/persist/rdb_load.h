@@ -86,6 +86,7 @@ struct rdb_load_options {
     /* A library of functions. False: it is refused, with a reason in `reason`. NULL: they are skipped and counted. */
     bool (*function)(void *ctx, struct bytes source, char *reason, size_t reason_max);
     void *function_ctx;
+    bool (*ledger)(void *function_ctx, struct bytes); /* gets RDB_LEDGER_FIELD; false if that is damaged. May be NULL */
     /* The keyspace may have keys already, which stay: those of the file replace them, or are an error. A failure leaves
      * what has been loaded. */
     bool onto, replace;
@@ -99,7 +100,9 @@ struct rdb_load_options {
     /* Called about every progress_bytes; false gives up. May be NULL. */
     bool (*progress)(void *ctx, uint64_t bytes, uint64_t keys);
     uint64_t progress_bytes;
-    void *ctx; /* of progress */
+    /* If set, each key is passed to it and then freed, instead of being stored. Returning false cancels the load. */
+    bool (*visit)(void *ctx, int db, const struct entry *);
+    void *ctx; /* of progress and visit */
 };
 
 #define RDB_KEY_SHOWN 96

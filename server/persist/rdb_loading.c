@@ -4,7 +4,7 @@
 
 #include <errno.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/fiber.h"
 #include "server/loop/process.h"

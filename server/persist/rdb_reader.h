@@ -9,7 +9,7 @@
 
 #include <sys/types.h>
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/bytes.h"
 #include "common/num.h"
 

@@ -8,7 +8,7 @@
  * reader's. */
 #include "server/persist/rdb_save_inner.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/persist/rdb_format.h"
 #include "server/types/hash.h"
@@ -70,10 +70,10 @@ static void put_apart(struct rdb_writer *w, const uint8_t *lp)
     }
 }
 
-static uint32_t list_nodes(struct value_ref list)
+static uint32_t list_nodes(struct rdb_writer *w, struct value_ref list)
 {
     uint32_t chunks = list_chunks(list), n = chunks;
-    for (uint32_t i = 0; i < chunks; i++) {
+    for (uint32_t i = 0; i < chunks && rdb_writer_continues(w, 0); i++) {
         bool plain;
         if (list_chunk_has_edge(list, i))
             n += lp_count((const uint8_t *)list_chunk(list, i, &plain).p) - 1;
@@ -93,14 +93,14 @@ static void put_list_chunk(struct rdb_writer *w, struct value_ref list, uint32_t
     } else {
         struct bytes b = list_chunk(list, i, &plain);
         rdb_put_length(w, plain ? RDB_NODE_PLAIN : RDB_NODE_PACKED);
-        rdb_put_string(w, b);
+        rdb_put_stored(w, b);
     }
 }
 
 static void put_list(struct rdb_writer *w, struct value_ref list)
 {
-    rdb_put_length(w, list_nodes(list));
-    for (uint32_t i = 0, n = list_chunks(list); i < n; i++)
+    rdb_put_length(w, list_nodes(w, list));
+    for (uint32_t i = 0, n = list_chunks(list); i < n && rdb_writer_continues(w, list_chunk_bytes(list, i)); i++)
         put_list_chunk(w, list, i);
 }
 
@@ -118,7 +118,7 @@ static void put_set(struct rdb_writer *w, struct value_ref set, unsigned type)
     struct element member;
     rdb_put_length(w, set_count(set));
     set_walk_begin(&walk, set);
-    while (set_walk_next(&walk, &member))
+    while (set_walk_next(&walk, &member) && rdb_writer_continues(w, element_bytes(&member)))
         rdb_put_element(w, &member);
 }
 
@@ -137,7 +137,7 @@ static void put_zset(struct rdb_writer *w, struct value_ref zset, unsigned type)
     if (n == 0)
         return;
     zset_walk_begin(&walk, zset, n - 1, true);
-    while (zset_walk_next(&walk, &member, &score)) {
+    while (zset_walk_next(&walk, &member, &score) && rdb_writer_continues(w, element_bytes(&member))) {
         rdb_put_element(w, &member);
         rdb_put_double(w, score);
     }
@@ -164,7 +164,7 @@ static void put_consumer(struct rdb_writer *w, const struct stream_consumer *c)
     if (w->version >= RDB_VERSION)
         rdb_put_u64le(w, (uint64_t)c->active);
     rdb_put_length(w, c->pending.count);
-    for (struct id_at at = id_tree_first(&c->pending); at.leaf; id_at_next(&at))
+    for (struct id_at at = id_tree_first(&c->pending); at.leaf && rdb_writer_continues(w, 0); id_at_next(&at))
         put_raw_id(w, id_at_id(at));
 }
 
@@ -174,7 +174,7 @@ static void put_group(struct rdb_writer *w, const struct stream_group *g)
     put_id(w, g->last);
     rdb_put_length(w, (uint64_t)g->entries_read);
     rdb_put_length(w, g->pending.count);
-    for (struct id_at at = id_tree_first(&g->pending); at.leaf; id_at_next(&at)) {
+    for (struct id_at at = id_tree_first(&g->pending); at.leaf && rdb_writer_continues(w, 0); id_at_next(&at)) {
         const struct stream_pending *p = id_at_value(at);
         put_raw_id(w, id_at_id(at));
         rdb_put_u64le(w, (uint64_t)p->delivered);
@@ -183,7 +183,7 @@ static void put_group(struct rdb_writer *w, const struct stream_group *g)
     size_t n;
     struct stream_consumer **consumers = stream_consumers_sorted(g, &n);
     rdb_put_length(w, n);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < n && rdb_writer_continues(w, 0); i++)
         put_consumer(w, consumers[i]);
     mem_free(consumers);
 }
@@ -203,6 +203,8 @@ static void put_stream(struct rdb_writer *w, const struct stream *s)
 {
     rdb_put_length(w, s->nodes.count);
     for (struct id_at at = id_tree_first(&s->nodes); at.leaf; id_at_next(&at)) {
+        if (!rdb_writer_continues(w, stream_node_lp_bytes(id_at_value(at))))
+            return;
         struct stream_id id = id_at_id(at);
         uint64_t raw[2] = { __builtin_bswap64(id.ms), __builtin_bswap64(id.seq) };
         rdb_put_string(w, bytes_of(raw, sizeof raw));
@@ -216,7 +218,7 @@ static void put_stream(struct rdb_writer *w, const struct stream *s)
     size_t n;
     struct stream_group **groups = stream_groups_sorted(s, &n);
     rdb_put_length(w, n);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < n && rdb_writer_continues(w, 0); i++)
         put_group(w, groups[i]);
     mem_free(groups);
 }
@@ -226,7 +228,7 @@ static void put_value(struct rdb_writer *w, const struct entry *e, unsigned type
     char scratch[ELEMENT_SCRATCH];
     switch (entry_type(e)) {
     case TYPE_STRING:
-        rdb_put_string(w, entry_string(e, scratch));
+        rdb_put_stored(w, entry_string(e, scratch));
         return;
     case TYPE_LIST:
         put_list(w, entry_collection(e));
@@ -326,16 +328,23 @@ static void see_entry(void *ctx, struct entry *e)
         save_oldest(s);
 }
 
+void rdb_save_select(struct rdb_writer *w, int db, uint64_t keys, uint64_t expiring)
+{
+    rdb_put_byte(w, RDB_OP_SELECTDB);
+    rdb_put_length(w, (uint64_t)db);
+    if (keys == 0)
+        return;
+    rdb_put_byte(w, RDB_OP_RESIZEDB);
+    rdb_put_length(w, keys);
+    rdb_put_length(w, expiring);
+}
+
 static void save_db(struct saving *s, struct db *db)
 {
     if (db_size(db) == 0)
         return;
     uint64_t before = s->report.keys, cursor = 0;
-    rdb_put_byte(s->w, RDB_OP_SELECTDB);
-    rdb_put_length(s->w, (uint64_t)db_id(db));
-    rdb_put_byte(s->w, RDB_OP_RESIZEDB);
-    rdb_put_length(s->w, db_size(db));
-    rdb_put_length(s->w, db_volatile(db));
+    rdb_save_select(s->w, db_id(db), db_size(db), db_volatile(db));
     while ((cursor = db_scan(db, cursor, see_entry, s)) != 0 && !s->w->error)
         ;
     while (s->saved != s->seen)
@@ -357,7 +366,7 @@ static void put_aux_i64(struct rdb_writer *w, const char *name, int64_t v)
     rdb_put_i64(w, v);
 }
 
-static void put_header(struct rdb_writer *w, const struct rdb_save_options *o)
+void rdb_save_header(struct rdb_writer *w, const struct rdb_save_options *o)
 {
     const char version[4] = { '0', '0', (char)('0' + w->version / 10), (char)('0' + w->version % 10) };
     bool valkey = w->version >= RDB_VERSION_VALKEY;
@@ -374,6 +383,8 @@ static void put_header(struct rdb_writer *w, const struct rdb_save_options *o)
         put_aux(w, "repl-id", o->replication->id);
         put_aux_i64(w, "repl-offset", o->replication->offset);
     }
+    if (o->ledger.n && !o->no_keys)
+        put_aux(w, RDB_LEDGER_FIELD, o->ledger);
     put_aux_i64(w, "aof-base", o->aof_base);
     for (size_t i = 0; i < o->functions_n && !o->no_functions; i++) {
         rdb_put_byte(w, RDB_OP_FUNCTION2);
@@ -388,15 +399,20 @@ int rdb_save_version(struct keyspace *ks, int version)
     return version < RDB_VERSION_TIMES ? RDB_VERSION_TIMES : version;
 }
 
+int rdb_save_file_version(struct keyspace *ks, const struct rdb_save_options *o)
+{
+    return o->no_keys && o->version > RDB_VERSION ? RDB_VERSION : rdb_save_version(ks, o->version);
+}
+
 int rdb_save(const struct rdb_sink *sink, struct keyspace *ks, const struct rdb_save_options *o,
              struct rdb_save_report *ret_report)
 {
-    const int version = o->no_keys && o->version > RDB_VERSION ? RDB_VERSION : rdb_save_version(ks, o->version);
+    const int version = rdb_save_file_version(ks, o);
     struct rdb_writer *w = mem_alloc(sizeof *w);
     struct saving s = { .w = w, .ks = ks, .o = o };
     rdb_writer_init(w, sink, version, o->compress, o->checksum, RDB_WRITER_FILE);
     w->short_edges = o->short_edges;
-    put_header(w, o);
+    rdb_save_header(w, o);
     for (int i = 0; i < ks_databases(ks) && !w->error && !o->no_keys; i++)
         save_db(&s, ks_db(ks, i));
     rdb_put_byte(w, RDB_OP_EOF);

@@ -1,7 +1,7 @@
 /* Saving: one value, one key, or all databases as an RDB file, in a stream through a sink (rdb_writer.h).
  *
- * Nothing is copied but what passes through the writer's buffer. The keyspace must not change while it is saved: the
- * caller saves from a forked child, or holds everything else up. Reading it changes nothing, not even access times. */
+ * Nothing is copied but what passes through the writer's buffer. What is being saved must not change meanwhile.
+ * Reading it changes nothing, not even access times. */
 #pragma once
 
 #include "server/keyspace/keyspace.h"
@@ -39,6 +39,7 @@ struct rdb_save_options {
     const struct rdb_replication *replication; /* NULL: none to be kept */
     const struct bytes *functions;             /* libraries' sources */
     size_t functions_n;
+    struct bytes ledger;        /* see RDB_LEDGER_FIELD */
     bool no_keys, no_functions; /* filters: what is left out */
     /* After each key, with the bytes written so far: for progress, pauses, and to give up (non-zero, which rdb_save
      * returns). May be NULL. */
@@ -52,6 +53,10 @@ struct rdb_save_report {
 
 /* The version that a file has when `version` is asked for. */
 int rdb_save_version(struct keyspace *, int version);
+/* The parts of a file, for a caller that chooses the order of the keys. If `keys` is 0, RESIZEDB is left out. */
+int rdb_save_file_version(struct keyspace *, const struct rdb_save_options *);
+void rdb_save_header(struct rdb_writer *, const struct rdb_save_options *);
+void rdb_save_select(struct rdb_writer *, int db, uint64_t keys, uint64_t expiring);
 /* Writes a whole file. 0, or the negative errno of the sink or of saved_key; the sink then has a part of the file,
  * which is good for nothing. ret_report may be NULL. */
 int rdb_save(const struct rdb_sink *, struct keyspace *, const struct rdb_save_options *,

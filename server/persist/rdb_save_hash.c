@@ -1,6 +1,6 @@
 /* Saves hashes in the encoding of the target RDB version. Version 12 (Redis 7.4) and Valkey 9 encode field expiry
  * differently, and older versions cannot store it (see rdb_save.h). */
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_save_inner.h"
 #include "server/types/triples.h"
@@ -37,7 +37,7 @@ static void put_fields(struct rdb_writer *w, struct value_ref hash, unsigned typ
     msec_t at;
     rdb_put_length(w, hash_count(hash));
     hash_walk_begin(&walk, hash);
-    while (hash_walk_next_time(&walk, &field, &value, &at)) {
+    while (hash_walk_next_time(&walk, &field, &value, &at) && rdb_writer_continues(w, element_bytes(&value))) {
         if (type == RDB_HASH_TIMES)
             rdb_put_length(w, at == HASH_NO_TIME ? 0 : (uint64_t)(at - lowest) + 1);
         rdb_put_element(w, &field);
@@ -48,7 +48,7 @@ static void put_fields(struct rdb_writer *w, struct value_ref hash, unsigned typ
 }
 
 /* hash_due is exact only for the compact form. A table may report a later time once fields are overdue by weeks. */
-static msec_t lowest_time(struct value_ref hash)
+static msec_t lowest_time(struct rdb_writer *w, struct value_ref hash)
 {
     if (hash.enc == ENC_LISTPACK_TIMES)
         return hash_due(hash);
@@ -56,7 +56,7 @@ static msec_t lowest_time(struct value_ref hash)
     struct element field, value;
     msec_t at, lowest = TABLE_NOT_DUE;
     hash_walk_begin(&walk, hash);
-    while (hash_walk_next_time(&walk, &field, &value, &at))
+    while (hash_walk_next_time(&walk, &field, &value, &at) && rdb_writer_continues(w, 0))
         lowest = at != HASH_NO_TIME && at < lowest ? at : lowest;
     return lowest;
 }
@@ -65,7 +65,7 @@ void rdb_put_hash(struct rdb_writer *w, struct value_ref hash, unsigned type)
 {
     msec_t lowest = 0;
     if (type == RDB_HASH_TIMES || type == RDB_HASH_LISTPACK_TIMES) {
-        lowest = lowest_time(hash);
+        lowest = lowest_time(w, hash);
         rdb_put_u64le(w, (uint64_t)lowest);
     }
     if (type == RDB_HASH_LISTPACK)

@@ -3,6 +3,11 @@
 
 #include "server/persist/rdb_save.h"
 
+static inline size_t element_bytes(const struct element *e)
+{
+    return e->s.p ? e->s.n : 0;
+}
+
 bool rdb_hash_has_times(struct value_ref hash); /* at least one field has an expiry */
 unsigned rdb_hash_type(const struct rdb_writer *, struct value_ref hash);
 void rdb_put_hash(struct rdb_writer *, struct value_ref hash, unsigned type);

@@ -5,9 +5,9 @@
  * Newer servers have two things more. Ids that producers gave to their entries (Redis 8.6) are passed over. Pending
  * entries that a consumer gave back (Redis 8.8) are in no consumer's list; here they go to the first one, as idle since
  * ever, so that whoever claims idle entries gets them. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "server/persist/rdb_inner.h"
 #include "server/types/listpack_form.h"
 #include "server/types/stream.h"

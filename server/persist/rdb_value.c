@@ -2,7 +2,7 @@
  * element by element, and an element that is there already is a failure. */
 #include <math.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/checked.h"
 #include "server/persist/rdb_inner.h"

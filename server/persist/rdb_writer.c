@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/crc64.h"
 #include "common/lzf.h"
 #include "server/persist/rdb_format.h"
@@ -132,11 +132,41 @@ static bool put_small_int(struct rdb_writer *w, int64_t v)
     return true;
 }
 
-void rdb_put_lzf(struct rdb_writer *w, struct bytes lzf, size_t raw_bytes)
+enum { PIECE_BYTES = 128 * 1024, PIECES_COMPRESSED_MAX = 8 << 20 };
+
+static struct bytes piece_at(struct bytes s, size_t at)
+{
+    return bytes_of(s.p + at, s.n - at < (size_t)2 * PIECE_BYTES ? s.n - at : PIECE_BYTES);
+}
+
+static void put_pieces(struct rdb_writer *w, struct bytes s)
+{
+    for (size_t at = 0; at < s.n && rdb_writer_continues(w, 0); at += piece_at(s, at).n)
+        rdb_put(w, piece_at(s, at));
+}
+
+static bool reserve_scratch(struct rdb_writer *w, size_t n)
+{
+    if (w->scratch_cap >= n)
+        return true;
+    char *p = mem_try_realloc(w->scratch, n);
+    if (!p)
+        return false;
+    w->scratch = p;
+    w->scratch_cap = n;
+    return true;
+}
+
+static void put_lzf_header(struct rdb_writer *w, size_t lzf_bytes, size_t raw_bytes)
 {
     rdb_put_byte(w, RDB_STR_LZF);
-    rdb_put_length(w, lzf.n);
+    rdb_put_length(w, lzf_bytes);
     rdb_put_length(w, raw_bytes);
+}
+
+void rdb_put_lzf(struct rdb_writer *w, struct bytes lzf, size_t raw_bytes)
+{
+    put_lzf_header(w, lzf.n, raw_bytes);
     rdb_put(w, lzf);
 }
 
@@ -146,14 +176,7 @@ static bool put_compressed(struct rdb_writer *w, struct bytes s)
     if (!w->compress || s.n < RDB_LZF_MIN || s.n >= UINT32_MAX)
         return false;
     size_t max = s.n - RDB_LZF_GAIN;
-    if (w->scratch_cap < max) {
-        char *p = mem_try_realloc(w->scratch, max);
-        if (!p)
-            return false;
-        w->scratch = p;
-        w->scratch_cap = max;
-    }
-    size_t n = lzf_compress(s, w->scratch, max);
+    size_t n = reserve_scratch(w, max) ? lzf_compress(s, w->scratch, max) : 0;
     if (n == 0)
         return false;
     rdb_put_lzf(w, bytes_of(w->scratch, n), s.n);
@@ -171,6 +194,36 @@ void rdb_put_string(struct rdb_writer *w, struct bytes s)
     rdb_put(w, s);
 }
 
+/* LZF data can be concatenated. Returns its size in w->scratch, or 0 if it would be too large. */
+static size_t compress_pieces(struct rdb_writer *w, struct bytes s)
+{
+    size_t max = s.n < PIECES_COMPRESSED_MAX ? s.n - RDB_LZF_GAIN : PIECES_COMPRESSED_MAX - RDB_LZF_GAIN, total = 0;
+    if (!w->compress || s.n >= UINT32_MAX || !reserve_scratch(w, max))
+        return 0;
+    for (size_t at = 0; at < s.n; at += piece_at(s, at).n) {
+        size_t n = rdb_writer_continues(w, PIECE_BYTES) ? lzf_compress(piece_at(s, at), w->scratch + total, max - total)
+                                                        : 0;
+        total += n;
+        if (n == 0 || total == max)
+            return 0;
+    }
+    return total;
+}
+
+void rdb_put_stored(struct rdb_writer *w, struct bytes s)
+{
+    if (s.n < (size_t)2 * PIECE_BYTES || !w->in_pieces) {
+        rdb_put_string(w, s);
+        return;
+    }
+    size_t compressed = compress_pieces(w, s);
+    if (compressed)
+        put_lzf_header(w, compressed, s.n);
+    else
+        rdb_put_length(w, s.n);
+    put_pieces(w, compressed ? bytes_of(w->scratch, compressed) : s);
+}
+
 void rdb_put_i64(struct rdb_writer *w, int64_t v)
 {
     if (put_small_int(w, v))
@@ -184,7 +237,7 @@ void rdb_put_i64(struct rdb_writer *w, int64_t v)
 void rdb_put_element(struct rdb_writer *w, const struct element *e)
 {
     if (e->s.p)
-        rdb_put_string(w, e->s);
+        rdb_put_stored(w, e->s);
     else
         rdb_put_i64(w, e->i);
 }

@@ -32,7 +32,19 @@ struct rdb_writer {
     size_t scratch_cap;
     char *buf; /* n of cap bytes */
     size_t n, cap;
+    bool in_pieces; /* Long elements are compressed in pieces and with bounded memory. */
+    /* Called with sink.ctx wherever other code may run before the value is continued. May be NULL. */
+    void (*pause)(void *ctx, size_t bytes_read);
 };
+
+/* Call it between the elements of a value, while no pointer into a shared scratch buffer is held. Returns false after
+ * an error. */
+static inline bool rdb_writer_continues(struct rdb_writer *w, size_t bytes_read)
+{
+    if (w->pause)
+        w->pause(w->sink.ctx, bytes_read);
+    return w->error == 0;
+}
 
 void rdb_writer_init(struct rdb_writer *, const struct rdb_sink *, int version, bool compress,
                      bool checksum, size_t buf_bytes);
@@ -48,6 +60,7 @@ void rdb_put_length(struct rdb_writer *, uint64_t);
 void rdb_put_double(struct rdb_writer *, double);
 /* As an integer, compressed, or plain: whichever Redis would choose. */
 void rdb_put_string(struct rdb_writer *, struct bytes);
+void rdb_put_stored(struct rdb_writer *, struct bytes); /* the same for bytes that stay valid during a pause */
 void rdb_put_lzf(struct rdb_writer *, struct bytes lzf, size_t raw_bytes); /* a string that is already compressed */
 void rdb_put_i64(struct rdb_writer *, int64_t); /* the string of it */
 void rdb_put_element(struct rdb_writer *, const struct element *);

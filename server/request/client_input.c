@@ -5,7 +5,7 @@
  * A client that is not authenticated is parsed one request at a time, since AUTH changes the limits of the next. */
 #include "server/request/client_input.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/log.h"
@@ -36,7 +36,7 @@ static void close_for(struct client *c, const char *why)
 bool client_input_fits(struct client *c, size_t waiting)
 {
     size_t bytes = waiting + multi_request_bytes(c);
-    if (bytes <= node_options(c->node)->client.client_query_buffer_limit || !c->conn || (c->flags & CLIENT_MASTER))
+    if (bytes <= node_options(c->node)->client.client_query_buffer_limit || !c->conn || client_is_master(c))
         return true;
     if (c->flags & CLIENT_CLOSE_ASAP)
         return false;
@@ -44,6 +44,13 @@ bool client_input_fits(struct client *c, size_t waiting)
     client_note_killed(c, "client-query-buffer-limit", bytes);
     close_for(c, "Closing client that reached max query buffer length");
     return false;
+}
+
+/* Input that waits only for the time budget does not count, because the server chose to read that much. */
+static void check_query_limit(struct client *c)
+{
+    if (!c->behind)
+        (void)client_input_fits(c, c->query.n - c->query_used + resp_parser_memory(&c->parser));
 }
 
 static void keep(struct client *c, struct bytes in)
@@ -58,7 +65,7 @@ static void keep(struct client *c, struct bytes in)
         return;
     }
     client_memory_changed(c);
-    (void)client_input_fits(c, c->query.n + resp_parser_memory(&c->parser));
+    check_query_limit(c);
 }
 
 /* The client gets an alert that it understands: a failed handshake. */
@@ -69,10 +76,10 @@ static void refuse_tls(struct client *c)
     usec_t now = io_now_monotonic(node_io(c->node));
     if (now >= stats->tls_told_until) {
         log_warning("A client attempted a TLS handshake on the plaintext port (addr=%s laddr=%s)",
-                    conn_peer_name(c->conn), conn_local_name(c->conn));
+                    client_peer_name(c), client_local_name(c));
         stats->tls_told_until = now + 1000 * 1000;
     }
-    size_t mark = client_output_mark(c);
+    size_t mark = client_output_bytes(c);
     writer_append(client_writer(c), bytes_of(alert, sizeof(alert)));
     (void)client_exempt_output(c, mark);
     client_close_after_reply(c);
@@ -82,7 +89,7 @@ static void protocol_error(struct client *c, const char *text)
 {
     if (client_is_closing(c))
         return;
-    if (c->flags & CLIENT_MASTER) {
+    if (client_is_master(c)) {
         replication_stream_broken(node_replication(c->node), c, text);
         return;
     }
@@ -90,7 +97,7 @@ static void protocol_error(struct client *c, const char *text)
         refuse_tls(c);
         return;
     }
-    log_verbose("Protocol error (%s) from client %s", text, conn_peer_name(c->conn));
+    log_verbose("Protocol error (%s) from client %s", text, client_peer_name(c));
     client_error_now(c, bytes_of_str(text));
     client_close_after_reply(c);
 }
@@ -102,7 +109,7 @@ static void refuse_http(struct client *c)
         return;
     log_warning("Possible SECURITY ATTACK detected. The data port received an HTTP request, possibly from a browser "
                 "in a cross-protocol attack. No commands were executed. Connection from %s aborted.",
-                conn_peer_name(c->conn));
+                client_peer_name(c));
     client_close(c);
 }
 
@@ -111,7 +118,7 @@ static void refuse_http(struct client *c)
 static bool may_evict_early(const struct client *c, size_t more)
 {
     enum { EARLY_EVICTION_SHARE = 16 };
-    return !(c->flags & CLIENT_MASTER) &&
+    return !client_is_master(c) &&
            resp_parser_memory(&c->parser) + more < node_options(c->node)->keyspace.maxmemory / EARLY_EVICTION_SHARE;
 }
 
@@ -124,16 +131,19 @@ static bool expect_big(void *client, size_t n)
         return false;
     if (may_evict_early(c, n))
         node_evict_for(c->node, n);
-    node_expect_value(c->node, n);
     return true;
 }
 
 /* `moved` bytes of the input are in the blob already. */
 static void receive_big(struct client *c, size_t moved)
 {
-    if (c->flags & CLIENT_MASTER) {
+    if (client_is_master(c)) {
         replication_add_extra(node_replication(c->node), moved);
         return; /* client_input_stream copies the rest */
+    }
+    if (client_is_session(c)) { /* A gateway must send whole requests. */
+        client_close(c);
+        return;
     }
     client_memory_changed(c);
     struct bytes rest = resp_parser_big(&c->parser);
@@ -145,9 +155,9 @@ static void receive_big(struct client *c, size_t moved)
 /* A line with nothing on it: how replicas say that they are there. */
 static void empty_line(struct client *c, size_t n)
 {
-    if (c->flags & CLIENT_MASTER)
+    if (client_is_master(c))
         replication_add_extra(node_replication(c->node), n);
-    else if (c->flags & CLIENT_REPLICA)
+    else if (client_is_replica(c))
         replication_alive(node_replication(c->node), c);
 }
 
@@ -161,14 +171,21 @@ static const char *whole_frame(const struct resp_command *cmd, const char *first
 static size_t placed_bytes(const struct client *c, const struct resp_command *cmd)
 {
     size_t n = 0;
-    for (int i = 0; i < cmd->argc && !(c->flags & CLIENT_MASTER); i++)
+    for (int i = 0; i < cmd->argc && !client_is_master(c); i++)
         n += cmd->blobs[i] ? cmd->argv[i].n : 0;
     return n;
 }
 
+/* Effects can have longer arguments than any request, such as the record of a transaction or a value for RESTORE. */
+static size_t bulk_max(const struct client *c)
+{
+    bool sends_effects = c->kind->gates == CLIENT_GATES_NONE || c->kind->gates == CLIENT_GATES_IMPORT;
+    return sends_effects ? (size_t)1 << 40 : node_options(c->node)->client.proto_max_bulk_len;
+}
+
 static bool takes_short_path(const struct client *c, const struct resp_limits *limits)
 {
-    return (c->flags & (CLIENT_AUTHENTICATED | CLIENT_MASTER)) == CLIENT_AUTHENTICATED && c->parser.args_left == 0 &&
+    return (c->flags & CLIENT_AUTHENTICATED) && !client_is_master(c) && c->parser.args_left == 0 &&
            !c->parser.error && limits->bulk_max >= RESP_SHORT_BULK;
 }
 
@@ -178,7 +195,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
 {
     const struct bytes in = bytes_of(p, *n);
     struct dispatch *d = node_dispatch(c->node);
-    struct resp_limits limits = { node_options(c->node)->client.proto_max_bulk_len, true, expect_big, c };
+    struct resp_limits limits = { bulk_max(c), true, expect_big, c };
     size_t pos = 0;
     while (pos < in.n) {
         if (takes_short_path(c, &limits)) {
@@ -196,7 +213,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
             pos += cmd.used;
             if (cmd.blobs)
                 cmd.used += placed_bytes(c, &cmd);
-            if (__builtin_expect(c->flags & CLIENT_MASTER, 0))
+            if (__builtin_expect(client_is_master(c), 0))
                 cmd.used += replication_take_extra(node_replication(c->node));
             dispatch_gather(d, c, &cmd);
             if (!limits.authenticated) {
@@ -205,6 +222,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
             }
             if (dispatch_full(d)) {
                 dispatch_run(d);
+                dispatch_yield_early(d, c);
                 if (must_wait(c) || client_is_closing(c)) {
                     c->unparsed = pos < in.n;
                     return pos;
@@ -213,7 +231,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
             break;
         case RESP_EMPTY:
             pos += cmd.used;
-            if (__builtin_expect(c->flags & (CLIENT_MASTER | CLIENT_REPLICA), 0))
+            if (__builtin_expect(c->kind->replicates, 0))
                 empty_line(c, cmd.used);
             break;
         case RESP_MORE:
@@ -225,6 +243,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
         case RESP_HTTP:
         case RESP_ERROR:
             dispatch_run(d); /* replies to what came before go first */
+            gateway_await_replies(c);
             if (must_wait(c)) {
                 resp_parser_retry(&c->parser); /* The error waits, too. */
                 c->unparsed = true;
@@ -244,6 +263,8 @@ static size_t parse(struct client *c, const char *p, size_t *n)
 static void unpin(struct client *c)
 {
     c->query_pinned = false;
+    if (c->unparsed && c->query_used < c->query.n / 2)
+        return; /* Moving the rest of a long pipeline at every yield would take quadratic time. */
     if (c->query_used)
         buf_consume(&c->query, c->query_used);
     c->query_used = 0;
@@ -255,7 +276,9 @@ static void parse_query(struct client *c)
 {
     c->unparsed = false;
     c->query_pinned = true; /* before parsing: a run in the middle may look at us */
-    c->query_used = parse(c, c->query.p, &c->query.n);
+    size_t from = c->query_used, n = c->query.n - from;
+    c->query_used = from + (n ? parse(c, c->query.p + from, &n) : 0);
+    c->query.n = from + n;
     if (c->gathered || c->unparsed)
         client_look_later(c);
     else
@@ -263,12 +286,13 @@ static void parse_query(struct client *c)
 }
 
 /* Query buffers count toward maxmemory, so a pipeline that piles up during a wait would evict keys afterward. The
- * links of replication and imports control their own input. */
+ * links of replication and imports control their own input. A gateway passes on the backpressure of a shard. */
 static bool has_enough_input(const struct client *c)
 {
     enum { HELD_INPUT_MAX = 64 * 1024 };
-    return c->query.n >= HELD_INPUT_MAX && must_wait(c) && !(c->flags & (CLIENT_MASTER | CLIENT_IMPORT)) &&
-           (!c->wait || wait_may_pause_input(c->wait)) && node_options(c->node)->keyspace.maxmemory;
+    bool limited = c->kind->gates == CLIENT_GATES_ALL && node_options(c->node)->keyspace.maxmemory;
+    return c->query.n - c->query_used >= HELD_INPUT_MAX && must_wait(c) && (limited || client_is_gateway(c)) &&
+           (!c->wait || wait_may_pause_input(c->wait));
 }
 
 /* Reading resumes only after the held requests have run. Otherwise each of many short waits would admit more. */
@@ -330,14 +354,23 @@ void client_input_placed(struct client *c, size_t n)
     resp_parser_big_got(&c->parser, n);
 }
 
+struct conn *client_input_divert(struct client *c, const struct conn_handler *handler)
+{
+    wait_hold(c);
+    conn_set_handler(c->conn, handler);
+    return c->conn;
+}
+
 /* ---- after a wait ---- */
 
-/* Gathers the stashed requests again, as far as the queue has room. The slices are copied to the turn's arena. */
+/* Gathers some stashed requests again, with their slices in the arena. The client may yield after any of them,
+ * and the others then have to be stashed once more. */
 static void gather_stash(struct client *c)
 {
     struct dispatch *d = node_dispatch(c->node);
     struct arena *a = dispatch_arena(d);
-    while (c->stash_first && !dispatch_full(d)) {
+    enum { AT_ONCE = 32 };
+    for (int n = 0; n < AT_ONCE && c->stash_first && !dispatch_full(d); n++) {
         struct kept *k = client_unstash(c);
         struct resp_command cmd = { .argc = k->argc };
         cmd.argv = arena_array(a, (size_t)k->argc, sizeof(*cmd.argv));
@@ -358,11 +391,27 @@ static void gather_stash(struct client *c)
     }
 }
 
+/* A client that begins another wait is read again, because the server must notice if it disconnects. */
+static void update_behind(struct client *c)
+{
+    if (wait_is_yield(c))
+        return;
+    if (!c->wait && !client_is_closing(c) && must_wait(c)) {
+        client_look_later(c);
+        return;
+    }
+    client_set_behind(c, false);
+    if (!must_wait(c))
+        check_query_limit(c);
+}
+
 /* One client of the list: what it was waiting for has happened. */
 static void go_on(struct client *c)
 {
     if (c->query_pinned)
         unpin(c);
+    if (c->behind)
+        update_behind(c);
     if (client_is_closing(c))
         return;
     if (c->flags & CLIENT_HELD) {

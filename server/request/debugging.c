@@ -1,7 +1,7 @@
 /* See debugging.h. The language's side is server/script/debugger.c. */
 #include "server/request/debugging.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/log.h"
 #include "common/resp/parse.h"
@@ -10,6 +10,7 @@
 #include "server/request/client_input.h"
 #include "server/request/dispatch.h"
 #include "server/base/parts.h"
+#include "server/keyspace/walk.h"
 #include "server/request/propagate.h"
 #include "server/script/debugger.h"
 #include "server/request/scripting.h"
@@ -139,12 +140,6 @@ static void on_closed(void *owner, int err)
 
 static const struct conn_handler of_session = { .input = on_input, .closed = on_closed };
 
-static void take_connection(struct session *s)
-{
-    wait_hold(s->client); /* what it sent behind EVAL is not run */
-    conn_set_handler(s->client->conn, &of_session);
-}
-
 /* ---- reading commands ---- */
 
 /* Lets a turn of the loop pass. When the user has gone the script runs on like any other. */
@@ -245,9 +240,10 @@ static int run_child(void *ctx, struct io_child *self)
     struct writer_buf replies;
     s->child = self;
     propagate_detach_all(node_propagate(s->all->node));
+    ks_walk_cancel(node_keyspace(s->all->node)); /* It would write to the scratch file of the parent. */
     writer_buf_init(&replies, client->resp);
     client->pushes = &replies;
-    client->flags |= CLIENT_SCRIPTED;
+    client->kind = &client_kind_forked;
     run_script(s);
     int r = io_child_write(self, writer_buf_bytes(&replies));
     log_warning("Lua debugging session child exiting");
@@ -286,13 +282,13 @@ static void run_forked(struct session *s)
     }
     log_warning("Forked for debugging eval");
     s->call = NULL;
-    take_connection(s);
+    client_input_divert(s->client, &of_session);
 }
 
 static void run_here(struct session *s)
 {
     log_warning("Synchronous debugging eval session started");
-    take_connection(s);
+    client_input_divert(s->client, &of_session);
     pause_others(s->all, true);
     run_script(s);
     pause_others(s->all, false);

@@ -1,11 +1,11 @@
 /* From gathered requests to handlers (see dispatch.h; the files: dispatch_inner.h).
  *
  * dispatch_gather resolves the command and hashes its keys; dispatch_run walks the queue, prefetching the keys of each
- * batch first. A request that may not run yet (its client is blocked or paused) is moved to the
+ * batch first. A request that may not run yet (its client is blocked, paused or out of time) is moved to the
  * client's stash and comes back by dispatch_gather when the client is released. */
 #include "server/request/dispatch.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 #include "common/resp/parse_short.h"
@@ -13,6 +13,7 @@
 #include "server/clients/clients.h"
 #include "server/request/dispatch_inner.h"
 #include "server/request/gates.h"
+#include "server/request/hot_keys.h"
 #include "server/clients/guard.h"
 #include "server/base/kept.h"
 #include "server/base/latency.h"
@@ -21,6 +22,7 @@
 #include "server/base/parts.h"
 #include "server/request/prefetch.h"
 #include "server/request/route.h"
+#include "server/request/slot_locks.h"
 #include "server/clients/tracking.h"
 #include "server/request/transaction.h"
 #include "server/request/upcalls.h"
@@ -35,6 +37,8 @@ struct dispatch *dispatch_new(struct node *node)
     list_init(&d->paused);
     list_init(&d->guarded);
     list_init(&d->unserved);
+    list_init(&d->budget.yielded);
+    list_init(&d->walk.waiting);
     d->guard = guard_new();
     d->io = node_io(node);
     d->ks = node_keyspace(node);
@@ -72,11 +76,12 @@ struct arena *dispatch_arena(struct dispatch *d)
 
 /* ---- gathering ---- */
 
-/* NULL unless it comes from a master, whose stream may have the original name of a renamed command. */
+/* NULL unless it comes from another server, which may use the original name of a renamed command. */
 static __attribute__((noinline)) struct command_entry *resolve_unknown(const struct client *client,
                                                                        const struct resp_command *cmd)
 {
-    return client->flags & (CLIENT_MASTER | CLIENT_IMPORT) ? command_resolve_replicated(cmd->argv, cmd->argc) : NULL;
+    bool from_server = client_is_gateway(client) ? client_is_session(client) : client->kind->gates != CLIENT_GATES_ALL;
+    return from_server ? command_resolve_replicated(cmd->argv, cmd->argc) : NULL;
 }
 
 void dispatch_gather(struct dispatch *d, struct client *client, const struct resp_command *cmd)
@@ -191,15 +196,13 @@ static inline void call_request(struct dispatch *d, const struct request *r)
 static inline size_t begin_in_slot(struct dispatch *d, const struct client *client, unsigned slot)
 {
     d->slot = (int)slot;
-    return conn_out_bytes(client->conn);
+    return client_output_bytes(client);
 }
 
 static inline void end_in_slot(struct dispatch *d, const struct request *r, unsigned slot, size_t out_before)
 {
     d->slot = -1;
-    if (!r->client->conn)
-        return;
-    size_t out = conn_out_bytes(r->client->conn);
+    size_t out = client_output_bytes(r->client);
     size_t reply = out > out_before ? out - out_before : 0;
     ks_slot_count(d->ks, slot, dispatch_slot_use(r->cmd), d->ns, r->bytes, reply);
 }
@@ -226,7 +229,7 @@ static void queue_request(struct dispatch *d, struct request *r, int slot)
 {
     struct client *client = r->client;
     transaction_queue(client, r->cmd, kept_new((int)r->argc, r->argv, r->blobs));
-    size_t mark = d->options->replication.strong ? client_output_mark(client) : 0;
+    size_t mark = d->options->replication.strong ? client_output_bytes(client) : 0;
     resp_simple_str(client_writer(client), "QUEUED");
     if (d->options->replication.strong)
         (void)client_exempt_output(client, mark);
@@ -246,9 +249,8 @@ static void serve_others(struct dispatch *d)
  * request passes every check of gates_pass, except possibly the one for maxmemory. */
 static inline bool is_ordinary(const struct dispatch *d, const struct request *r, int slot)
 {
-    const unsigned asked = CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_REPLICA | CLIENT_MONITOR | CLIENT_PUBSUB |
-                           CLIENT_RESTRICTED;
-    return r->cmd && !(r->cmd->row->flags & (CMD_CONTAINER | CMD_PROTECTED)) &&
+    const unsigned asked = CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_RESTRICTED;
+    return r->cmd && !(r->cmd->row->flags & (CMD_CONTAINER | CMD_PROTECTED)) && !r->client->kind->is_link &&
            command_arity_ok(r->cmd->row, (int)r->argc) && (r->client->flags & asked) == CLIENT_AUTHENTICATED &&
            (slot >= 0 || !node_served(d->node)) && node_gates(d->node) == 0 && r->bytes < d->large_request;
 }
@@ -264,7 +266,7 @@ static void note_large_request(struct dispatch *d, size_t bytes)
 void dispatch_output_grown(struct dispatch *d, const struct client *client)
 {
     int64_t limit = d->options->monitor.reply_larger_than;
-    if (d->current && limit >= 0 && conn_out_bytes(client->conn) >= (uint64_t)limit)
+    if (d->current && limit >= 0 && client_output_bytes(client) >= (uint64_t)limit)
         d->slow_ns = 0;
 }
 
@@ -322,7 +324,7 @@ void dispatch_call_plain(struct dispatch *d, const struct request *r, int slot)
 static __attribute__((noinline)) void end_unusual(struct dispatch *d, struct request *r)
 {
     struct client *client = r->client;
-    if ((client->flags & CLIENT_REPLICA) && clients_stray(node_clients(d->node)).n)
+    if (client_is_replica(client) && clients_stray(node_clients(d->node)).n)
         clients_disconnect_stray(node_clients(d->node), client, r->cmd ? r->cmd->full_name : "<unknown>");
     if (client->flags & CLIENT_ASKING)
         spend_asking(client, r->cmd);
@@ -334,7 +336,7 @@ static __attribute__((noinline)) void end_unusual(struct dispatch *d, struct req
 void dispatch_end_request(struct dispatch *d, struct request *r)
 {
     struct client *client = r->client;
-    if (__builtin_expect((client->flags & (CLIENT_REPLICA | CLIENT_ASKING)) || client->tracking || r->blobs, 0))
+    if (__builtin_expect((client->flags & CLIENT_ASKING) || client->kind->is_link || client->tracking || r->blobs, 0))
         end_unusual(d, r);
     client->running_bytes = 0;
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
@@ -380,7 +382,7 @@ static __attribute__((noinline)) bool may_wait(struct dispatch *d, struct reques
 static __attribute__((noinline)) void call_exempt(struct dispatch *d, const struct request *r, int slot)
 {
     struct client *client = r->client;
-    size_t mark = client_output_mark(client);
+    size_t mark = client_output_bytes(client);
     call_plain(d, r, slot);
     if (client_exempt_output(client, mark) && client->wait && !client->pushes)
         client->wait->exempt = true;
@@ -406,12 +408,12 @@ static void run_request(struct dispatch *d, struct request *r)
         return;
     }
     client->last_cmd = r->cmd;
-    if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && client->conn && !is_exempt(d, r))
-        conn_note_unanswered(client->conn);
+    if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && !is_exempt(d, r))
+        client_note_unanswered(client);
     if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && command_is_queued(r->cmd)) {
         queue_request(d, r, slot);
     } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && dispatch_takes_long(r)) {
-        dispatch_run_aside(d, r, slot);
+        dispatch_run_aside(d, r, slot, NULL);
         return;
     } else if (__builtin_expect(is_exempt(d, r), 0)) {
         call_exempt(d, r, slot);
@@ -421,11 +423,11 @@ static void run_request(struct dispatch *d, struct request *r)
     dispatch_end_request(d, r);
 }
 
-/* Whether the node has any reason to make requests wait. `step` and run_series both ask only this, so a reason that is
- * missing here has no effect on either. */
+/* Whether the node has any reason to make requests wait. Apart from walk_concerns, `step` and
+ * run_series both ask only this, so a reason that is missing here has no effect on either. */
 static inline bool requests_may_wait(const struct dispatch *d)
 {
-    return d->pause != PAUSE_NONE || guard_is_active(d->guard) || (node_gates(d->node) & GATE_STRONG);
+    return d->pause != PAUSE_NONE || guard_is_active(d->guard) || (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY));
 }
 
 /* Makes the client wait if one of those reasons applies. False: the request was refused instead, and has ended. */
@@ -448,6 +450,104 @@ static __attribute__((noinline)) bool hold_if_needed(struct dispatch *d, struct 
     return true;
 }
 
+static inline bool walk_concerns(const struct dispatch *d, const struct request *r)
+{
+    return __builtin_expect(d->walk.commands != 0, 0) && r->cmd && (r->cmd->row->flags & d->walk.commands);
+}
+
+/* A command that only works on keys. It cannot pause clients, guard keys or change the configuration. */
+static inline bool only_works_on_keys(const struct request *r)
+{
+    const unsigned other = CMD_ADMIN | CMD_BLOCKING | CMD_MOVABLE_KEYS | CMD_SCRIPT | CMD_NOSCRIPT;
+    return r->keys_n && !(r->cmd->row->flags & other);
+}
+
+static struct gateway_plan ask_gateway(const struct request *r)
+{
+    struct gateway_request q = { NULL, (int)r->argc, r->argv, dispatch_frame(r), -1 };
+    if (r->cmd && !((r->cmd->row->flags & CMD_CONTAINER) && q.argc > 1) && command_arity_ok(r->cmd->row, q.argc)) {
+        q.cmd = r->cmd;
+        if (r->keys_n == 1 && !r->hashes && only_works_on_keys(r))
+            q.slot = (int)ks_hash_slot(r->hash);
+    }
+    return gateway_intercept(r->client, &q);
+}
+
+void dispatch_call_planned(struct dispatch *d, const struct request *r, void (*handler)(struct call *))
+{
+    struct client *client = r->client;
+    size_t mark = client_output_bytes(client);
+    bool exempt = client_is_session(client) && is_exempt(d, r) && !r->keys_n;
+    *d->known = KS_KNOWN_NONE;
+    struct call c = dispatch_make_call(d, client, r->cmd, (int)r->argc, r->argv, r->blobs, 0, bytes_of(NULL, 0));
+    dispatch_run_call_with(d, &c, handler);
+    if (exempt && !client->wait)
+        (void)client_exempt_output(client, mark);
+    if (blocked_any_ready(d->node) && !dispatch_is_busy(d))
+        serve_others(d);
+}
+
+/* Like run_request, but with the gateway's handler. Without a handler, the request is one that MULTI queues. */
+static void run_planned(struct dispatch *d, struct request *r, struct gateway_plan plan)
+{
+    struct client *client = r->client;
+    int argc = (int)r->argc, slot = -1;
+    begin_request(d, r);
+    d->ticks = 0;
+    if (!(plan.way == GATEWAY_ELSEWHERE ? gates_pass_client(client, r->cmd, argc, r->argv) : ask_gates(d, r, &slot))) {
+        end_refused(d, r);
+        return;
+    }
+    client->last_cmd = r->cmd;
+    if (plan.way == GATEWAY_HERE && (r->cmd->row->flags & CMD_SCRIPT) && dispatch_takes_long(r)) {
+        dispatch_run_aside(d, r, slot, plan.handler);
+        return;
+    }
+    if (plan.handler)
+        dispatch_call_planned(d, r, plan.handler);
+    else
+        queue_request(d, r, -1);
+    dispatch_end_request(d, r);
+}
+
+/* Returns false if the request continues on the normal path, which includes waiting. */
+static __attribute__((noinline)) bool step_gateway(struct dispatch *d, struct request *r)
+{
+    struct client *client = r->client;
+    freeze_clock(d);
+    struct gateway_plan plan = ask_gateway(r);
+    if (plan.way == GATEWAY_TAKEN) {
+        begin_request(d, r);
+        client->last_cmd = r->cmd;
+        dispatch_end_request(d, r);
+        return true;
+    }
+    if (client->wait || (plan.way == GATEWAY_HERE && !plan.handler))
+        return false;
+    if (plan.way != GATEWAY_ELSEWHERE && requests_may_wait(d) && !hold_if_needed(d, r))
+        return true;
+    if (plan.way == GATEWAY_HERE && d->locks && !client->wait)
+        slot_locks_hold(d->locks, client, r->cmd, (int)r->argc, r->argv);
+    if (client->wait)
+        return false;
+    run_planned(d, r, plan);
+    return true;
+}
+
+/* The same for the stream of a master and the link of a slot import. */
+static inline bool step_stream(struct dispatch *d, struct request *r, bool held)
+{
+    bool paused = __builtin_expect(d->pause != PAUSE_NONE, 0) && dispatch_pause_applies(d, r);
+    if (!paused && !dispatch_is_busy(d) && !held) {
+        (r->client->kind->gates == CLIENT_GATES_NONE ? dispatch_run_streamed : dispatch_run_imported)(d, r);
+        return true;
+    }
+    if (paused && !held)
+        wait_in_queue(r->client, &d->paused);
+    dispatch_hold_stream(d, r);
+    return false;
+}
+
 /* Takes the next request off the queue and decides: run it, keep it for later, or drop it. */
 static __attribute__((noinline)) void step(struct dispatch *d, struct request *r)
 {
@@ -458,18 +558,17 @@ static __attribute__((noinline)) void step(struct dispatch *d, struct request *r
         return;
     }
     const unsigned stop = CLIENT_HELD | CLIENT_STASHING;
-    if (__builtin_expect(client->flags & (CLIENT_MASTER | CLIENT_IMPORT), 0)) {
-        bool paused = __builtin_expect(d->pause != PAUSE_NONE, 0) && dispatch_pause_applies(d, r);
-        if (!paused && !dispatch_is_busy(d) && !(client->flags & stop)) {
-            (client->flags & CLIENT_MASTER ? dispatch_run_streamed : dispatch_run_imported)(d, r);
+    if (walk_concerns(d, r) && !(client->flags & stop))
+        dispatch_hold_for_walk(d, r);
+    if (__builtin_expect(client->kind->gates != CLIENT_GATES_ALL, 0)) {
+        bool held = client->flags & stop;
+        if (client_is_gateway(client) ? !held && step_gateway(d, r) : step_stream(d, r, held))
             return;
-        }
-        if (paused && !(client->flags & stop))
-            wait_in_queue(client, &d->paused);
-        dispatch_hold_stream(d, r);
     }
     if (__builtin_expect(requests_may_wait(d), 0) && !(client->flags & stop) && !hold_if_needed(d, r))
         return;
+    if (__builtin_expect(d->locks != NULL, 0) && !(client->flags & stop))
+        slot_locks_hold(d->locks, client, r->cmd, (int)r->argc, r->argv);
     if (client->flags & stop) {
         d->ticks = 0;
         struct kept *k = kept_new((int)r->argc, r->argv, r->blobs);
@@ -482,11 +581,9 @@ static __attribute__((noinline)) void step(struct dispatch *d, struct request *r
 
 /* ---- a series of data commands from one client ---- */
 
-/* A command that only works on keys. It cannot pause clients, guard keys or change the configuration. */
 static inline bool is_data_command(const struct request *r)
 {
-    const unsigned other = CMD_ADMIN | CMD_BLOCKING | CMD_MOVABLE_KEYS | CMD_SCRIPT | CMD_NOSCRIPT;
-    return r->keys_n && !r->blobs && !(r->cmd->row->flags & other);
+    return only_works_on_keys(r) && !r->blobs;
 }
 
 /* Whether `step` and the end of a request have nothing to do but to run it. */
@@ -494,7 +591,7 @@ static inline bool series_may_begin(const struct dispatch *d, const struct clien
 {
     const unsigned harmless = CLIENT_UNIX | CLIENT_READONLY | CLIENT_NO_EVICT;
     return (client->flags & ~harmless) == CLIENT_AUTHENTICATED && !client->tracking && !requests_may_wait(d) &&
-           !monitors_any(d->monitors);
+           !client->kind->is_link && !monitors_any(d->monitors);
 }
 
 /* False if the request needs routing in a cluster. */
@@ -507,8 +604,8 @@ static inline bool find_series_slot(const struct dispatch *d, const struct reque
 /* The state of the node in which the first request of a series passed the gates. */
 struct series {
     unsigned gates;
-    bool has_limit;  /* maxmemory is set */
-    uint64_t growth; /* memory_growth_mark, if has_limit */
+    bool rechecks;   /* maxmemory is set, or a snapshot is walking the keys */
+    uint64_t growth; /* memory_growth_mark, if `rechecks` */
 };
 
 /* The staleness limit applies to a write only if it returns data, which an option such as GET of SET can decide. */
@@ -527,10 +624,11 @@ static inline bool repeats_previous(const struct dispatch *d, const struct serie
 }
 
 /* Whether a request of the same client may follow in the series without a call of gates_pass. */
-static inline bool continues_series(const struct dispatch *d, const struct series *s, const struct request *r,
+static inline bool continues_series(struct dispatch *d, const struct series *s, const struct request *r,
                                     int *ret_slot)
 {
-    if (s->has_limit && (ks_over_limit(d->ks, 0) || memory_growth_mark() != s->growth))
+    if (s->rechecks && (ks_over_limit(d->ks, 0) || memory_growth_mark() != s->growth ||
+                        (walk_concerns(d, r) && dispatch_walk_may_hold(d, r))))
         return false;
     if (__builtin_expect(repeats_previous(d, s, r), 1))
         return find_series_slot(d, r, ret_slot);
@@ -545,20 +643,21 @@ static inline unsigned run_series(struct dispatch *d, struct request *first, con
     struct client *client = first->client;
     struct request *r = first;
     int slot;
-    if (!is_data_command(r) || !series_may_begin(d, client) || !find_series_slot(d, r, &slot))
+    if (!is_data_command(r) || !series_may_begin(d, client) || !find_series_slot(d, r, &slot) ||
+        (walk_concerns(d, r) && dispatch_walk_may_hold(d, r)))
         return 0;
     client->gathered--;
     begin_request(d, r);
     const unsigned flags = client->flags;
     const usec_t now = io_now_wall(d->io);
-    struct series s = { .gates = node_gates(d->node), .has_limit = d->ks_config->maxmemory != 0 };
+    struct series s = { .gates = node_gates(d->node), .rechecks = d->ks_config->maxmemory || d->walk.commands };
     if (!pass_gates(d, r, &slot)) {
         end_refused(d, r);
         return 1;
     }
     if (gates_read_arguments(d, &s, r))
         end = r + 1;
-    s.growth = s.has_limit ? memory_growth_mark() : 0;
+    s.growth = s.rechecks ? memory_growth_mark() : 0;
     struct call c = dispatch_make_call(d, client, r->cmd, 0, NULL, NULL, 0, bytes_of(NULL, 0));
     for (;;) {
         client->last_cmd = r->cmd;
@@ -594,6 +693,15 @@ static void reset_arenas(struct dispatch *d)
     arena_reset(&d->scratch);
 }
 
+/* until_sample is negative and counts back from the end of the batch. */
+static __attribute__((noinline)) void sample_batch(struct dispatch *d, unsigned end)
+{
+    while (d->until_sample < 0) {
+        const struct request *r = &d->queue[end + d->until_sample];
+        d->until_sample += hot_keys_sample(node_hot_keys(d->node), r->client, r->cmd, (int)r->argc, r->argv);
+    }
+}
+
 void dispatch_run(struct dispatch *d)
 {
     if (d->running)
@@ -603,12 +711,19 @@ void dispatch_run(struct dispatch *d)
         return;
     }
     d->running = true;
-    d->ticks = d->clock_ticks = clock_ticks();
+    uint64_t charged = d->ticks = d->clock_ticks = clock_ticks();
     for (unsigned i = 0, n = d->n; i < n;) {
-        for (unsigned end = i + prefetch_batch(d->queue + i, n - i); i < end;) {
+        unsigned batch = prefetch_batch(d->queue + i, n - i), end = i + batch;
+        d->until_sample -= batch;
+        if (__builtin_expect(d->until_sample < 0, 0))
+            sample_batch(d, end);
+        while (i < end) {
+            struct client *client = d->queue[i].client;
+            budget_check(d, client);
             unsigned done = run_series(d, &d->queue[i], &d->queue[end]);
             if (done == 0)
                 step(d, &d->queue[i]);
+            charged = budget_charge(d, client, charged);
             i += done ? done : 1;
             if (__builtin_expect(d->scratch.held > ARENA_KEEP, 0))
                 arena_reset(&d->scratch); /* else a pipeline of SORT would need the memory of all at once */
@@ -634,7 +749,7 @@ void dispatch_config_changed(struct dispatch *d)
     d->large_request = GATES_ASK_MEMORY;
     if (cfg->request_larger_than >= 0 && (uint64_t)cfg->request_larger_than < d->large_request)
         d->large_request = (size_t)cfg->request_larger_than;
-    d->clock_old_ticks = clock_ticks_per_ms();
+    d->budget.of_clients = d->clock_old_ticks = clock_ticks_per_ms();
 }
 
 struct guard *dispatch_guard(struct dispatch *d)

@@ -65,6 +65,11 @@ void dispatch_set_crowded(struct dispatch *, bool crowded);
 
 /* The command that runs now (outermost), or NULL. */
 const struct call *dispatch_current(const struct dispatch *);
+
+/* While a snapshot walks the keys, writers of large unsaved values wait (keyspace/walk.h). */
+void dispatch_set_walking(struct dispatch *, bool);
+void dispatch_walk_advanced(struct dispatch *);          /* The waiting requests try again. */
+usec_t dispatch_master_held_us(const struct dispatch *); /* how long the master's current request has waited, or 0 */
 /* Something was written to other clients in the middle of a call: points the running call's writer at its client again.
  * The hooks of node.c do this after notifications and invalidations. Without it the next reply would go to the other
  * client: with WITH_CHECKS, that is a panic. */
@@ -73,6 +78,13 @@ void dispatch_writer_moved(struct dispatch *, const struct writer *, const struc
 /* Between begin and end the time that commands see stands still (EXEC, script). Nests. */
 void dispatch_freeze_time(struct dispatch *);
 void dispatch_thaw_time(struct dispatch *);
+
+/* ---- the time budget of each client (dispatch_budget.c) ---- */
+void dispatch_begin_turn(struct dispatch *); /* renews the budgets, and resumes the clients that have yielded */
+bool dispatch_wants_turn(struct dispatch *); /* One of them can resume, so the loop must not sleep. */
+/* Call before gathering another full queue from a client. It yields now if it probably could not finish that queue,
+ * because parsed requests cost more to keep than bytes. */
+void dispatch_yield_early(struct dispatch *, struct client *);
 
 /* ---- keys under way (guard.h) ---- */
 struct guard *dispatch_guard(struct dispatch *);

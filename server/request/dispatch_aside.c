@@ -8,7 +8,7 @@
  *
  * To a request that rests the world stands still: the call that it is in, its time and its memory are put away, and are
  * there again when it goes on. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/fiber.h"
 #include "server/clients/clients.h"
 #include "server/request/dispatch_inner.h"
@@ -25,6 +25,7 @@ struct aside {
     struct request request;
     struct kept *kept; /* its arguments */
     int slot;
+    void (*handler)(struct call *); /* from the gateway; NULL for the command's own */
     unsigned loading; /* enum call_flags of a command of the append-only file; 0: a client's request */
     enum { ASIDE_IDLE, ASIDE_RUNS, ASIDE_RESTS, ASIDE_QUITS } state;
     struct arena arena;
@@ -55,6 +56,8 @@ static void run(void *ctx)
         struct request *r = &a->request;
         if (a->loading)
             dispatch_call(a->dispatch, r->client, r->cmd, (int)r->argc, r->argv, NULL, a->loading);
+        else if (a->handler)
+            dispatch_call_planned(a->dispatch, r, a->handler);
         else
             dispatch_call_plain(a->dispatch, r, a->slot);
         a->state = ASIDE_IDLE;
@@ -128,7 +131,7 @@ static void finish(struct aside *a)
     kept_free(a->kept);
     a->kept = NULL;
     arena_reset(&a->arena);
-    if (!a->loading && !client->conn)
+    if (!a->loading && !client_has_peer(client))
         client_closed(client, 0);
 }
 
@@ -166,8 +169,9 @@ static bool begin(struct aside *a, const struct request *r)
     return false;
 }
 
-void dispatch_run_aside(struct dispatch *d, const struct request *r, int slot)
+void dispatch_run_aside(struct dispatch *d, const struct request *r, int slot, void (*handler)(struct call *))
 {
+    d->aside->handler = handler;
     d->aside->slot = slot;
     d->aside->loading = 0;
     if (!begin(d->aside, r))
@@ -219,7 +223,7 @@ void dispatch_go_on(struct dispatch *d)
     node_set_gate(d->node, GATE_BUSY, false);
     if (a->loading)
         ks_set_expire_blind(d->ks, false);
-    else
+    else if (!(client->flags & CLIENT_BLOCKED)) /* Otherwise the script continues in a transaction across shards. */
         wait_end(client);
     finish(a);
     wait_end_queue(&a->streams);

@@ -8,7 +8,7 @@
 #include "common/histogram.h"
 #include "common/log.h"
 #include "common/num.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "server/request/dispatch_inner.h"
 #include "server/clients/acl.h"
 #include "server/request/gates.h"
@@ -23,6 +23,7 @@
 #include "server/clients/slowlog.h"
 #include "server/base/stats.h"
 #include "server/clients/tracking.h"
+#include "server/request/upcalls.h"
 
 enum { SLOW_US = 10000 }; /* of events, whatever slowlog-log-slower-than says: they are few */
 
@@ -30,6 +31,28 @@ static void read_thread_usage(struct dispatch *d)
 {
     process_thread_get(&d->before);
     d->before_is_current = true;
+}
+
+static void read_cpu_time(struct dispatch *d)
+{
+    enum { EVERY_MS = 4 };
+    d->cpu.used = clock_thread_cpu_us();
+    d->cpu.ticks = clock_ticks();
+    d->cpu.next_ms = d->monotonic_ms + EVERY_MS;
+    d->ticks = 0;
+}
+
+/* A call's duration includes the time in which the thread was preempted, and one such call can make an idle slot look
+ * hot. So its slot is charged at most the CPU time since the last reading, plus any part of the call before that. */
+static __attribute__((noinline)) void discount_time_off_cpu(struct dispatch *d, uint64_t now)
+{
+    enum { SHORT_NS = 200000 };
+    if (d->ns < SHORT_NS || !d->cpu.ticks)
+        return;
+    uint64_t covered = clock_elapsed_ns(d->cpu.ticks, now);
+    uint64_t most = (uint64_t)(clock_thread_cpu_us() - d->cpu.used) * 1000 + (d->ns > covered ? d->ns - covered : 0);
+    if (most < d->ns)
+        d->ns = most;
 }
 
 /* Reading the thread's usage is a system call, so most turns reuse the reading of the same millisecond. */
@@ -43,6 +66,8 @@ void dispatch_set_clock(struct dispatch *d)
     ks_set_now(d->ks, wall / 1000);
     if (__builtin_expect(d->crowded, 0) && d->monotonic_ms != previous_ms)
         read_thread_usage(d);
+    if (node_served(d->node) && d->monotonic_ms >= d->cpu.next_ms)
+        read_cpu_time(d);
 }
 
 void dispatch_set_crowded(struct dispatch *d, bool crowded)
@@ -101,7 +126,8 @@ struct client *dispatch_actor(const struct dispatch *d)
 {
     if (!d->current)
         return NULL;
-    return d->current->client->flags & CLIENT_SCRIPTED ? d->scripted_for : d->current->client;
+    struct client *c = d->current->client;
+    return c->kind->is_scripted && !c->kind->peer_name ? d->scripted_for : c;
 }
 
 bool dispatch_is_secure(const struct call *c)
@@ -152,7 +178,7 @@ static const struct writer_ops lost_ops = { lost_grow, lost_copy, lost_ref, lost
 void dispatch_writer_moved(struct dispatch *d, const struct writer *w, const struct conn *to)
 {
     struct call *c = d ? d->current : NULL;
-    if (!c || c->w != w || c->client->conn == to)
+    if (!c || c->w != w || client_writes_to(c->client, to))
         return;
     d->lost = (struct writer){ .resp = c->client->resp, .ops = &lost_ops, .errors = w->errors };
     c->w = &d->lost;
@@ -235,8 +261,10 @@ static __attribute__((noinline)) void look_closely(struct dispatch *d, const str
     note_slow(d, c, us, waited);
     if (!(c->flags & CALL_SCRIPTED)) /* else it was never sent */
         log_command(d, c, COMMANDLOG_LARGE_REQUEST, cfg->request_larger_than, request_bytes(c->argc, c->argv), 0);
-    if (c->client->conn)
-        log_command(d, c, COMMANDLOG_LARGE_REPLY, cfg->reply_larger_than, conn_out_since(c->client->conn, reply), 0);
+    if (client_is_session(c->client) && !(c->flags & CALL_IN_EXEC)) /* Its output is only this reply. */
+        log_command(d, c, COMMANDLOG_LARGE_REPLY, cfg->reply_larger_than, client_output_bytes(c->client), 0);
+    else if (client_has_peer(c->client))
+        log_command(d, c, COMMANDLOG_LARGE_REPLY, cfg->reply_larger_than, client_output_since(c->client, reply), 0);
     if (latency_enabled(d->latency))
         latency_event(d->latency, c->cmd->row->flags & CMD_FAST ? "fast-command" : "command", (msec_t)(us / 1000),
                       c->now);
@@ -269,7 +297,7 @@ static void count_inner(struct dispatch *d, const struct call *c)
 
 static void feed_monitors(struct dispatch *d, const struct call *c)
 {
-    if (c->cmd->row->flags & (CMD_SKIP_MONITOR | CMD_ADMIN))
+    if (c->cmd->row->flags & (CMD_SKIP_MONITOR | CMD_ADMIN) || gateway_runs_unseen(c->client))
         return;
     monitors_feed(d->monitors, c->client, c->argc, shown_argv(c), io_now_wall(d->io));
 }
@@ -283,15 +311,10 @@ static struct blob **hold_blobs(struct call *c)
     return held;
 }
 
-/* A hash or list may have kept an argument. Its key is then the first argument. */
 static void let_blobs_go(struct dispatch *d, const struct call *c, struct blob **held)
 {
-    bool may_keep = c->cmd->row->flags & CMD_WRITE && c->argc > 2 && !held[1];
-    for (int i = 0; i < c->argc; i++) {
-        if (held[i] && may_keep)
-            ks_suggest_owner(c->db, c->argv[1], held[i]);
+    for (int i = 0; i < c->argc; i++)
         blob_unref(held[i]);
-    }
     d->ticks = 0;
 }
 
@@ -316,13 +339,25 @@ static void end_inner(struct dispatch *d, struct call *c)
 static inline void keep_clock(struct dispatch *d, uint64_t now)
 {
     if (__builtin_expect(now - d->clock_ticks > d->clock_old_ticks, 0)) {
+        discount_time_off_cpu(d, now);
         io_refresh_now(d->io);
         d->clock_ticks = now;
     }
 }
 
+/* For a client that waits or forwards. A session has no connection that would report a large reply. */
+static bool is_counted(struct dispatch *d, const struct client *client)
+{
+    if ((client->flags & CLIENT_BLOCKED) || gateway_runs_unseen(client))
+        return false;
+    if (client_output_bytes(client) >= (uint64_t)d->options->monitor.reply_larger_than)
+        d->slow_ns = 0;
+    return true;
+}
+
 /* `plain` is a constant: see dispatch_run_plain_call. */
-static inline __attribute__((always_inline)) void run_handler_as(struct dispatch *d, struct call *c, bool plain)
+static inline __attribute__((always_inline)) void run_handler_as(struct dispatch *d, struct call *c, bool plain,
+                                                                 void (*substitute)(struct call *))
 {
     struct blob **held = !plain && __builtin_expect(c->blobs != NULL, 0) ? hold_blobs(c) : NULL;
     struct call *outer = plain ? NULL : d->current;
@@ -334,13 +369,13 @@ static inline __attribute__((always_inline)) void run_handler_as(struct dispatch
     const char *reply = w->cur;
     uint64_t errors = w->errors, inner = d->inner_errors;
     uint64_t begin = d->ticks && !outer ? d->ticks : clock_ticks();
-    c->cmd->row->handler(c);
+    (substitute ? substitute : c->cmd->row->handler)(c);
     uint64_t end = clock_ticks(), ns = clock_elapsed_ns(begin, end);
     if (WITH_CHECKS && c->w == &d->lost) /* no reply was to come */
         c->w = w;
     d->current = outer;
     uint64_t errors_made = c->w == w ? w->errors - errors : 0; /* a replica is written to elsewhere from then on */
-    if (__builtin_expect(!(c->client->flags & CLIENT_BLOCKED), 1))
+    if (__builtin_expect(!(c->client->flags & (CLIENT_BLOCKED | CLIENT_FORWARDING)), 1) || is_counted(d, c->client))
         account(d, c, ns, errors_made != d->inner_errors - inner, reply);
     else
         c->client->blocked_ns = ns < UINT32_MAX ? (uint32_t)ns : UINT32_MAX;
@@ -363,12 +398,17 @@ static inline __attribute__((always_inline)) void run_handler_as(struct dispatch
 
 static void run_handler(struct dispatch *d, struct call *c)
 {
-    run_handler_as(d, c, false);
+    run_handler_as(d, c, false, NULL);
+}
+
+void dispatch_run_call_with(struct dispatch *d, struct call *c, void (*handler)(struct call *))
+{
+    run_handler_as(d, c, false, handler);
 }
 
 void dispatch_run_plain_call(struct dispatch *d, struct call *c)
 {
-    run_handler_as(d, c, true);
+    run_handler_as(d, c, true, NULL);
 }
 
 /* A script reads by its commands; the keys that it was given say nothing. */

@@ -29,7 +29,7 @@ static bool is_control(const struct command_entry *cmd)
 /* Returns NULL if the request is a write to keys of these slots. */
 static const char *write_obstacle(const struct request *r, const uint8_t *slots)
 {
-    if (!(r->cmd->row->flags & CMD_WRITE) || command_is(r->cmd, "migrate"))
+    if (!(r->cmd->row->flags & CMD_WRITE) || r->cmd->row->routing == ROUTING_MIGRATE)
         return "The command is not allowed in a slot import";
     struct route route;
     route_find(r->client, r->cmd, (int)r->argc, r->argv, &(struct route_hashes){ r->keys_n, r->hash, r->hashes },
@@ -37,6 +37,18 @@ static const char *write_obstacle(const struct request *r, const uint8_t *slots)
     if (route.slot < 0 || !cluster_serves(slots, (unsigned)route.slot))
         return "The keys are not in the slots of this import";
     return NULL;
+}
+
+/* An Ouro source sends small collections with RESTORE, where Valkey uses ordinary writes. A user that was set up for
+ * Valkey may lack that command, so on this link the permission to SET the key is enough. */
+static bool is_forbidden(const struct request *r)
+{
+    struct client *c = r->client;
+    int argc = (int)r->argc, at;
+    if (command_is(r->cmd, "restore") &&
+        acl_check(c->user, db_id(c->db), command_find_original(BYTES("set")), 3, r->argv, &at) == ACL_ALLOWED)
+        return false;
+    return gate_forbids(c, c->db, r->cmd, argc, r->argv, ACL_TOPLEVEL, NULL);
 }
 
 static void run(struct dispatch *d, const struct request *r, const uint8_t *slots)
@@ -47,8 +59,7 @@ static void run(struct dispatch *d, const struct request *r, const uint8_t *slot
         return;
     }
     const char *obstacle = is_control(r->cmd) ? NULL : write_obstacle(r, slots);
-    if (!obstacle && (client->flags & CLIENT_RESTRICTED) &&
-        gate_forbids(client, client->db, r->cmd, (int)r->argc, r->argv, ACL_TOPLEVEL, NULL))
+    if (!obstacle && (client->flags & CLIENT_RESTRICTED) && is_forbidden(r))
         obstacle = "NOPERM The source's user has no permission for the command or its keys";
     if (obstacle) {
         if (!is_skipped(r->cmd))

@@ -6,13 +6,15 @@
  *   dispatch_stream.c  requests of a master's stream
  *   dispatch_import.c  requests on the link of a slot import
  *   dispatch_aside.c   requests on a stack of their own, which can rest
+ *   dispatch_walk.c    requests that wait for a snapshot to save a large value
+ *   dispatch_budget.c  the time that a client may use in one iteration
  *   dispatch_pause.c   CLIENT PAUSE, and who waits for it */
 #pragma once
 
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/list.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/clients/wait.h"
 #include "server/loop/process.h"
 #include "server/request/dispatch.h"
@@ -42,6 +44,14 @@ struct request {
     size_t bytes;         /* of the request on the wire */
 };
 STATIC_ASSERT(sizeof(struct request) == 64, "a line of the cache");
+
+/* Times are in clock ticks. */
+struct budget {
+    uint32_t turn; /* counts event loop iterations */
+    uint64_t of_clients, of_links;
+    uint64_t spent_by_clients; /* in this iteration, without links */
+    struct list yielded;
+};
 
 struct dispatch {
     struct node *node;
@@ -77,6 +87,13 @@ struct dispatch {
     struct list guarded; /* clients held by a key under way */
     struct list unserved; /* clients that wait until this node can serve in strong mode */
     struct guard *guard;
+    struct slot_locks *locks; /* NULL unless this node takes part in a transaction across shards */
+    struct budget budget;
+    struct {
+        unsigned commands; /* the flags of the commands that may have to wait; 0 unless a walk is running */
+        struct list waiting;
+        usec_t master_held_at;
+    } walk;
     /* parts that every call needs, fetched once */
     struct io *io;
     struct keyspace *ks;
@@ -93,6 +110,12 @@ struct dispatch {
     bool crowded;                /* others have the processor at times; then */
     struct process_thread before; /* is what the loop's thread had used at most 1 ms before the running call */
     bool before_is_current;       /* it was read in this turn, after the loop's last wait */
+    int64_t until_sample;         /* requests to skip before the next one is sampled for hot_keys.h */
+    struct {
+        usec_t used;
+        uint64_t ticks;
+        msec_t next_ms;
+    } cpu; /* cluster mode: a recent reading of the thread's CPU time */
     struct writer lost; /* WITH_CHECKS: in place of the running call's writer when that goes to another client */
 };
 
@@ -130,6 +153,8 @@ static inline struct call dispatch_make_call(struct dispatch *d, struct client *
     };
 }
 void dispatch_run_call(struct dispatch *, struct call *);
+/* The same with another handler than the command's own. The keys are not tracked. */
+void dispatch_run_call_with(struct dispatch *, struct call *, void (*handler)(struct call *));
 /* The same for a call that is not nested, has no blobs, and is not monitored, tracked or exempt from touching keys. */
 void dispatch_run_plain_call(struct dispatch *, struct call *);
 
@@ -145,7 +170,8 @@ void aside_free(struct aside *);
 /* Whether it has to be run there. */
 bool dispatch_takes_long(const struct request *);
 /* Takes the blobs. The request is ended, now or later. */
-void dispatch_run_aside(struct dispatch *, const struct request *, int slot);
+void dispatch_run_aside(struct dispatch *, const struct request *, int slot, void (*gateway_handler)(struct call *));
+void dispatch_call_planned(struct dispatch *, const struct request *, void (*gateway_handler)(struct call *));
 void dispatch_hold_stream(struct dispatch *, const struct request *); /* a master's client waits with it */
 
 /* ---- dispatch_stream.c ---- */
@@ -155,6 +181,34 @@ void dispatch_run_streamed(struct dispatch *, struct request *);
 /* ---- dispatch_pause.c ---- */
 bool dispatch_pause_applies(const struct dispatch *, const struct request *);
 bool dispatch_migration_holds(struct dispatch *, const struct request *); /* it must wait for a slot migration */
+
+/* ---- dispatch_walk.c; for the commands in walk.commands ---- */
+bool dispatch_walk_may_hold(struct dispatch *, const struct request *); /* a quick check that may err toward true */
+void dispatch_hold_for_walk(struct dispatch *, const struct request *); /* makes the client wait if necessary */
+
+/* ---- dispatch_budget.c ---- */
+void dispatch_enforce_budget(struct dispatch *, struct client *);
+
+/* Call before a request. The client may be held afterward. */
+static inline void budget_check(struct dispatch *d, struct client *client)
+{
+    if (client->spent_in != d->budget.turn) {
+        client->spent_in = d->budget.turn;
+        client->spent = 0;
+    } else if (__builtin_expect(client->spent > d->budget.of_clients, 0)) {
+        dispatch_enforce_budget(d, client);
+    }
+}
+
+/* Charges the time since `began` to the client, and returns the current time. */
+static inline uint64_t budget_charge(struct dispatch *d, struct client *client, uint64_t began)
+{
+    uint64_t now = d->ticks ? d->ticks : clock_ticks(), ticks = now > began ? now - began : 0;
+    client->spent = client->spent + ticks < UINT32_MAX ? (uint32_t)(client->spent + ticks) : UINT32_MAX;
+    if (!client->kind->is_link)
+        d->budget.spent_by_clients += ticks;
+    return now;
+}
 
 /* ---- dispatch_import.c ---- */
 void dispatch_run_imported(struct dispatch *, struct request *);

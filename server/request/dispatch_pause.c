@@ -23,15 +23,29 @@ static bool request_may_write(const struct dispatch *d, const struct request *r)
                                    : may_write((void *)d, r->cmd, (int)r->argc, r->argv);
 }
 
+/* Client libraries retry a transaction only if all of its commands are redirected, not just EXEC or the writes.
+ * So while a slot is handed off, a transaction waits before it queues any command for that slot. */
+static bool is_being_queued(const struct request *r)
+{
+    return (r->client->flags & CLIENT_MULTI) && command_is_queued(r->cmd);
+}
+
+static bool transaction_awaits_failover(const struct dispatch *d, const struct request *r)
+{
+    return is_being_queued(r) && d->pauses[PAUSE_FOR_FAILOVER].kind != PAUSE_NONE && node_served(d->node) &&
+           !client_is_master(r->client) && (r->cmd->row->keys.first || (r->cmd->row->flags & CMD_MOVABLE_KEYS));
+}
+
 bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
 {
-    if (d->pause == PAUSE_NONE || (r->client->flags & CLIENT_REPLICA))
+    if (d->pause == PAUSE_NONE || client_is_replica(r->client))
         return false;
     /* The node's own pauses are about clients: the stream of a new master goes on. */
-    enum pause_kind kind = r->client->flags & CLIENT_MASTER ? d->pauses[PAUSE_BY_COMMAND].kind : d->pause;
+    enum pause_kind kind = client_is_master(r->client) ? d->pauses[PAUSE_BY_COMMAND].kind : d->pause;
     if (kind != PAUSE_WRITE)
         return kind == PAUSE_ALL;
-    return r->cmd && (request_may_write(d, r) || route_awaits_failover(r->client, r->cmd));
+    return r->cmd &&
+           (request_may_write(d, r) || route_awaits_failover(r->client, r->cmd) || transaction_awaits_failover(d, r));
 }
 
 /* FLUSHALL affects every slot, and a script that declares no keys may use any. */
@@ -49,20 +63,20 @@ bool dispatch_migration_holds(struct dispatch *d, const struct request *r)
     struct client *client = r->client;
     const struct command_entry *cmd = r->cmd;
     int argc = (int)r->argc;
-    if (!guard_holds(d->guard) || !cmd || !command_arity_ok(cmd->row, argc) || (client->flags & CLIENT_REPLICA))
+    if (!guard_holds(d->guard) || !cmd || !command_arity_ok(cmd->row, argc) || client_is_replica(client))
         return false;
-    bool exec = command_is_exec(cmd);
-    if (client->flags & CLIENT_MULTI ? command_is_queued(cmd) : exec)
+    bool exec = command_is_exec(cmd), queued = is_being_queued(r);
+    if (exec && !(client->flags & CLIENT_MULTI))
         return false;
-    if (exec ? multi_any(client, may_write_any_slot, d) : may_write_any_slot(d, cmd, argc, r->argv))
+    if (exec ? multi_any(client, may_write_any_slot, d) : !queued && may_write_any_slot(d, cmd, argc, r->argv))
         return true;
-    if (request_may_write(d, r) && slot_import_holds_writes(d->node))
+    if (!queued && request_may_write(d, r) && slot_import_holds_writes(d->node))
         return true;
     struct route route;
     route_find(client, cmd, argc, r->argv, &(struct route_hashes){ r->keys_n, r->hash, r->hashes }, &route);
     if (route.slot < 0 || cluster_serves(node_served(d->node), (unsigned)route.slot))
         return false;
-    return route_holds(client, cmd, route.slot, request_may_write(d, r));
+    return route_holds(client, cmd, route.slot, queued || request_may_write(d, r));
 }
 
 /* The pause in force, from those that were asked for. Who was held by more than that goes on, and may be held again. */

@@ -5,6 +5,7 @@
 #include "server/base/kept.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
+#include "server/persist/rdb_format.h"
 #include "server/request/propagate.h"
 #include "server/request/route.h"
 #include "server/base/stats.h"
@@ -69,6 +70,14 @@ static struct request *unwrapped(struct dispatch *d, struct request *r)
     return inner;
 }
 
+/* A PING with a record of a transaction across shards counts as a write. */
+static bool is_plain_ping(const struct dispatch *d, const struct request *r)
+{
+    const struct bytes prefix = BYTES(RDB_LEDGER_PREFIX);
+    return r->cmd == d->ping &&
+           (r->argc != 2 || r->argv[1].n < prefix.n || memcmp(r->argv[1].p, prefix.p, prefix.n) != 0);
+}
+
 /* Of a master's stream: obeyed as it comes; what cannot be obeyed is told in the log, not to the master. */
 void dispatch_run_streamed(struct dispatch *d, struct request *received)
 {
@@ -84,7 +93,7 @@ void dispatch_run_streamed(struct dispatch *d, struct request *received)
         refuse_streamed(d, r);
     } else if ((client->flags & CLIENT_MULTI) && command_is_queued(r->cmd)) {
         transaction_queue(client, r->cmd, kept_new((int)r->argc, r->argv, r->blobs));
-    } else if (r->cmd != d->ping) {
+    } else if (!is_plain_ping(d, r)) {
         client->last_cmd = r->cmd;
         if (!replication_leaves_out(node_replication(d->node), r->cmd))
             call_streamed(d, r);
@@ -93,7 +102,7 @@ void dispatch_run_streamed(struct dispatch *d, struct request *received)
     if (__builtin_expect(blocked_any_ready(d->node), 0))
         blocked_serve_ready(d->node);
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
-    bool quiet = r->cmd && (r->cmd == d->ping || r->cmd == d->replconf);
+    bool quiet = r->cmd && (is_plain_ping(d, r) || r->cmd == d->replconf);
     replication_ran(node_replication(d->node), client, r->bytes, quiet);
     if (quiet && r->cmd == d->ping && r->argc == 2)
         replication_pinged(node_replication(d->node), r->argv[1]);

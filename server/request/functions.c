@@ -4,10 +4,10 @@
 
 #include <ctype.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/hash.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "common/text.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_reader.h"

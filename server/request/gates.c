@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "common/log.h"
 #include "server/clients/acl_log.h"
@@ -15,6 +15,7 @@
 #include "server/clients/watch.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/keyspace/locks.h"
 #include "server/base/stats.h"
 #include "server/request/propagate.h"
 #include "server/clients/pubsub.h"
@@ -39,13 +40,13 @@ static bool refuse(struct client *client, struct command_entry *cmd, const char 
         cmd->stats->rejected++;
     if (client->flags & CLIENT_MULTI)
         client->flags |= CLIENT_DIRTY_EXEC;
-    if (!cmd || !command_is_exec(cmd) || (client->flags & CLIENT_SCRIPTED)) {
+    if (!cmd || !command_is_exec(cmd) || client->kind->is_scripted) {
         client_error_now(client, bytes_of_str(text));
         return false;
     }
     multi_discard(client);
     watch_drop_all(node_watches(client->node), client);
-    size_t mark = client_output_mark(client);
+    size_t mark = client_output_bytes(client);
     resp_errorf(client_writer(client), "EXECABORT Transaction discarded because of: %s",
                 strncmp(text, "ERR ", 4) == 0 ? text + 4 : text);
     (void)client_exempt_output(client, mark);
@@ -59,7 +60,7 @@ static bool refuse_unknown(struct client *client, int argc, const struct bytes *
         log_warning("Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands to "
                     "Ouro. This is likely due to an attacker attempting to use Cross Protocol Scripting to compromise "
                     "your Ouro instance. Connection from %s aborted.",
-                    conn_peer_name(client->conn));
+                    client_peer_name(client));
         client_close(client);
         return false;
     }
@@ -97,7 +98,7 @@ static bool refuse_subcommand(struct client *client, struct bytes container, str
 
 bool gate_protected_ok(struct client *client, int mode)
 {
-    return mode == PROTECTED_YES || (mode == PROTECTED_LOCAL && conn_is_loopback(client->conn));
+    return mode == PROTECTED_YES || (mode == PROTECTED_LOCAL && client_is_loopback(client));
 }
 
 /* What is wrong with the request itself; true when nothing is. */
@@ -188,7 +189,7 @@ static bool memory_passes(struct client *client, struct command_entry *cmd)
     if (ks_config(node_keyspace(client->node))->maxmemory == 0)
         return true;
     bool lacks = gate_lacks_memory(client->node);
-    if (client->pushes && !(client->flags & CLIENT_SCRIPTED)) /* whose reply they are */
+    if (client->pushes && !client->kind->is_scripted) /* whose reply they are */
         client_flush_pushes(client); /* of evicted keys: before the reply, as in Redis */
     if (!lacks)
         return true;
@@ -287,7 +288,7 @@ static bool gives_answer(struct client *client, struct command_entry *cmd, int a
         return refuse(client, cmd, masterdown_text);
     if (!(gates & GATE_LOADING) && !age_passes(client, cmd, argc, argv)) /* LOADING is the more specific error */
         return false;
-    if ((client->flags & (CLIENT_REPLICA | CLIENT_MONITOR)) &&
+    if ((client_is_replica(client) || (client->flags & CLIENT_MONITOR)) &&
         (cmd->row->flags & (CMD_WRITE | CMD_READ | CMD_MAY_REPLICATE)))
         return refuse(client, cmd, "ERR Replica can't interact with the keyspace");
     return true;
@@ -340,19 +341,96 @@ static bool strong_passes(struct client *client, struct command_entry *cmd, int 
 
 bool gate_role_allows(struct client *client, const struct command_entry *cmd)
 {
-    bool asked = node_options(client->node)->replication.strong && (cmd->row->flags & CMD_WRITE) && client->conn;
+    bool asked = node_options(client->node)->replication.strong && (cmd->row->flags & CMD_WRITE) &&
+                 client_has_peer(client);
     const char *obstacle = asked ? read_only_obstacle(client->node) : NULL;
     if (obstacle)
         resp_error_str(client_writer(client), obstacle);
     return !obstacle;
 }
 
+static bool reads_overdue_key(void *ctx, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    const struct client *client = ctx;
+    struct key_refs keys;
+    if ((cmd->row->flags & CMD_WRITE) || !command_arity_ok(cmd->row, argc) || command_keys(cmd, argv, argc, &keys) < 0)
+        return false;
+    bool overdue = (cmd->row->flags & (CMD_UNNAMED_KEYS | CMD_SCRIPT | (keys.n ? 0 : CMD_READ))) &&
+                   ks_awaits_any_deletion(node_keyspace(client->node), client->awaits_expiry_since);
+    for (int i = 0; i < keys.n && !overdue; i++)
+        overdue = ks_awaits_deletion(client->db, argv[keys.refs[i].index], client->awaits_expiry_since);
+    key_refs_done(&keys);
+    return overdue;
+}
+
+/* A replica shows an expired key until the master deletes it, which is what keeps reads linearizable. This wait only
+ * keeps the delay of the link from extending the TTL. What expires during the wait does not prolong it. */
+static bool awaits_expiry(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    if (!client->awaits_expiry_since)
+        client->awaits_expiry_since = io_now_wall(node_io(client->node)) / 1000;
+    if (client->flags & CLIENT_MULTI)
+        return command_is_exec(cmd) && multi_any(client, reads_overdue_key, client);
+    return reads_overdue_key(client, cmd, argc, argv);
+}
+
 bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
+    if ((node_gates(client->node) & (GATE_EXPIRY | GATE_STRONG | GATE_LOADING | GATE_BUSY)) == GATE_EXPIRY && cmd &&
+        (client->flags & CLIENT_AUTHENTICATED) && awaits_expiry(client, cmd, argc, argv))
+        return true;
+    client->awaits_expiry_since = 0;
     return (node_gates(client->node) & (GATE_STRONG | GATE_LOADING)) == GATE_STRONG && cmd &&
-           (client->flags & (CLIENT_AUTHENTICATED | CLIENT_REPLICA)) == CLIENT_AUTHENTICATED &&
+           (client->flags & CLIENT_AUTHENTICATED) && !client_is_replica(client) &&
            command_arity_ok(cmd->row, argc) && gate_touches_data(client, cmd, argc, argv) &&
            strong_delays(node_strong(client->node), does(client, cmd, CMD_WRITE));
+}
+
+/* ---- routing ---- */
+
+/* `by_keys`: the error tells which keys exist, so in strong mode it waits for the commit. */
+static void send_away(struct client *client, struct command_entry *cmd, struct bytes text, bool by_keys)
+{
+    if (command_is_exec(cmd)) {
+        multi_discard(client);
+        watch_drop_all(node_watches(client->node), client);
+    } else if (client->flags & CLIENT_MULTI) {
+        client->flags |= CLIENT_DIRTY_EXEC;
+    }
+    cmd->stats->rejected++;
+    if (by_keys)
+        resp_error(client_writer(client), text);
+    else
+        client_error_now(client, text);
+}
+
+static bool slot_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv,
+                        const struct route_hashes *hashes, int *ret_slot)
+{
+    struct route_reason why;
+    enum route_action action = route_pass(client, cmd, argc, argv, hashes, &why);
+    *ret_slot = why.keys.slot >= 0 ? why.keys.slot : -1;
+    if (action == ROUTE_SERVE || action == ROUTE_HOLD) /* Dispatch holds a request that would run now: route_holds. */
+        return true;
+    if (client_is_session(client)) /* gateway_intercept has routed it. */
+        return true;
+    if (why.answer == CLUSTER_ROUTE_ASK)
+        slot_classic_redirected(client->node, (unsigned)why.keys.slot);
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    route_write_error(client, why.answer, &why.keys, &why.redirect, &text);
+    send_away(client, cmd, buf_bytes(&text), why.keys.counted);
+    buf_done(&text);
+    return false;
+}
+
+static bool role_passes(struct client *client, struct command_entry *cmd)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    bool stays = !route_needs_master(client, cmd) || !replication_redirect(node_replication(client->node), &text);
+    if (!stays)
+        send_away(client, cmd, buf_bytes(&text), false);
+    buf_done(&text);
+    return stays;
 }
 
 /* ---- all gates ---- */
@@ -410,8 +488,7 @@ static bool script_passes(struct client *client, struct command_entry *cmd, cons
     return !obstacle || refuse(client, cmd, obstacle);
 }
 
-bool gates_pass(struct node *node, struct client *client, struct command_entry *cmd, int argc,
-                const struct bytes *argv, const struct route_hashes *hashes, int *slot)
+static inline bool client_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if (!known_and_shaped(client, cmd, argc, argv))
         return false;
@@ -424,12 +501,25 @@ bool gates_pass(struct node *node, struct client *client, struct command_entry *
         return false;
     if ((client->flags & CLIENT_MULTI) && (flags & CMD_NO_MULTI))
         return refuse(client, cmd, "ERR Command not allowed inside a transaction");
-    if (*slot < 0 && node_cluster(node) && !route_pass(client, cmd, argc, argv, hashes, slot))
+    return true;
+}
+
+bool gates_pass_client(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return client_passes(client, cmd, argc, argv) && subscriber_passes(client, cmd);
+}
+
+bool gates_pass(struct node *node, struct client *client, struct command_entry *cmd, int argc,
+                const struct bytes *argv, const struct route_hashes *hashes, int *slot)
+{
+    if (!client_passes(client, cmd, argc, argv))
         return false;
-    if (__builtin_expect(client->capabilities != 0, 0) && !route_stays(client, cmd))
+    if (*slot < 0 && node_cluster(node) && !slot_passes(client, cmd, argc, argv, hashes, slot))
+        return false;
+    if (__builtin_expect(client->capabilities != 0, 0) && !role_passes(client, cmd))
         return false;
     unsigned gates = node_gates(node);
-    if (__builtin_expect(client->flags & (CLIENT_REPLICA | CLIENT_MONITOR), 0))
+    if (__builtin_expect(client_is_replica(client) || (client->flags & CLIENT_MONITOR), 0))
         gates |= GATE_REPLICATION;
     if (__builtin_expect(gates == 0, 1))
         return memory_passes(client, cmd) && script_passes(client, cmd, argv) && subscriber_passes(client, cmd);
@@ -531,6 +621,8 @@ static const char *slot_obstacle(struct client *inner, struct command_entry *cmd
 {
     if (guard_holds(dispatch_guard(node_dispatch(inner->node))) >= GUARD_HOLDS_FLUSH && command_is_flush(cmd))
         return "TRYAGAIN Script attempted to flush while slots are changing their owner";
+    if (command_is_flush(cmd) && ks_locked_slots(node_keyspace(inner->node)))
+        return "TRYAGAIN Script attempted to flush while a transaction across shards holds locks";
     if (cmd->row->keys.first == 0 && !(cmd->row->flags & CMD_MOVABLE_KEYS))
         return NULL;
     struct route r;
@@ -561,7 +653,7 @@ bool gates_pass_scripted(struct client *inner, struct command_entry *cmd, int ar
                          const struct gate_script *s)
 {
     const char *obstacle = state_obstacle(inner->node, cmd, s);
-    if (!obstacle && node_cluster(inner->node) && !s->obeyed)
+    if (!obstacle && node_cluster(inner->node) && !s->obeyed && s->slot)
         obstacle = slot_obstacle(inner, cmd, argc, argv, s);
     if (obstacle)
         return refuse(inner, cmd, obstacle);

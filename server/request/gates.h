@@ -13,6 +13,8 @@ struct route_hashes;
 #define GATES_ASK_MEMORY ((size_t)128 * 1024) /* bytes of a request whose elements may need a megabyte or more */
 bool gates_pass(struct node *, struct client *, struct command_entry *cmd, int argc,
                 const struct bytes *argv, const struct route_hashes *, int *slot);
+/* Only the gates that concern the client and not this node, for a request that the gateway runs elsewhere. */
+bool gates_pass_client(struct client *, struct command_entry *cmd, int argc, const struct bytes *argv);
 /* Of a command that waited: what may have changed since, the rights of its user and whether there is room for data. */
 bool gates_pass_again(struct client *, struct command_entry *cmd, int argc, const struct bytes *argv);
 /* Strong mode: whether the request may read or change data. Other requests are never refused, and their replies are
@@ -35,7 +37,7 @@ struct gate_script {
     bool has_written; /* then it may go on: half of it would be worse than a write too many */
     bool no_memory; /* when it began, and it has not written since */
     bool allow_all; /* commands that scripts may not call, too: DEBUG SET-DISABLE-DENY-SCRIPTS */
-    int *slot;      /* of the keys so far, -1: none */
+    int *slot;      /* of the keys so far, -1: none. If this is NULL, the gateway checks the slots. */
 };
 bool gate_is_for_scripts(struct client *inner, struct command_entry *cmd, int argc, const struct bytes *argv,
                          const struct gate_script *);

@@ -12,8 +12,9 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "common/keyslot.h"
 #include "common/num.h"
 #include "replication/membership.h"
 #include "replication/strong.h"
@@ -27,7 +28,7 @@ enum {
     SPARE_ROOM = 4096,        /* see reserve */
 };
 
-enum audience { FOR_LOG = 1, FOR_REPLICAS = 2, FOR_ALL = FOR_LOG | FOR_REPLICAS, FOR_UNFILTERED = 4 };
+enum audience { FOR_LOG = 1, FOR_REPLICAS = 2, FOR_ALL = FOR_LOG | FOR_REPLICAS, FOR_EFFECTS = 4 };
 
 struct part { /* of `pending`, that is not for all */
     size_t from, to;
@@ -37,7 +38,7 @@ struct part { /* of `pending`, that is not for all */
 struct propagate {
     struct propagate_sink sinks[SINKS_MAX];
     unsigned char hears[SINKS_MAX]; /* the audience of each sink; 0 if the position is free */
-    int sinks_n, unfiltered_n;
+    int sinks_n, effect_sinks_n;
     int db;            /* selected in the stream, -1 unknown: SELECT goes first */
     int multi_depth;
     uint64_t commands; /* in `pending` */
@@ -48,6 +49,8 @@ struct propagate {
     struct buf parts;  /* struct part */
     struct buf replaced; /* of the running command: what effect_replace gave */
     uint64_t replaced_commands;
+    struct kept *replacements, *last_replacement; /* the same as arguments, if a sink takes effects */
+    struct buf slots;                             /* of the effect that is being handed out */
 };
 
 struct propagate *propagate_new(void)
@@ -55,7 +58,7 @@ struct propagate *propagate_new(void)
     struct propagate *p = mem_zalloc(sizeof(*p));
     p->db = -1;
     p->pending = BUF_INIT(BUF_UNLIMITED);
-    p->replaced = p->parts = BUF_INIT(BUF_UNLIMITED);
+    p->replaced = p->parts = p->slots = BUF_INIT(BUF_UNLIMITED);
     return p;
 }
 
@@ -66,18 +69,19 @@ void propagate_free(struct propagate *p)
     buf_done(&p->pending);
     buf_done(&p->replaced);
     buf_done(&p->parts);
+    buf_done(&p->slots);
     mem_free(p);
 }
 
 int propagate_attach(struct propagate *p, const struct propagate_sink *sink)
 {
     for (int i = 0; i < SINKS_MAX; i++) {
-        if (p->sinks[i].bytes)
+        if (p->hears[i])
             continue;
         p->sinks[i] = *sink;
-        p->hears[i] = sink->unfiltered ? FOR_UNFILTERED : sink->data_only ? FOR_LOG : FOR_REPLICAS;
+        p->hears[i] = sink->effect ? FOR_EFFECTS : sink->data_only ? FOR_LOG : FOR_REPLICAS;
         p->sinks_n++;
-        p->unfiltered_n += sink->unfiltered;
+        p->effect_sinks_n += sink->effect != NULL;
         p->db = -1; /* a new listener knows no database yet */
         return i;
     }
@@ -86,8 +90,8 @@ int propagate_attach(struct propagate *p, const struct propagate_sink *sink)
 
 void propagate_detach(struct propagate *p, int slot)
 {
-    ASSERT(slot >= 0 && slot < SINKS_MAX && p->sinks[slot].bytes);
-    p->unfiltered_n -= p->sinks[slot].unfiltered;
+    ASSERT(slot >= 0 && slot < SINKS_MAX && p->hears[slot]);
+    p->effect_sinks_n -= p->sinks[slot].effect != NULL;
     p->hears[slot] = 0;
     p->sinks[slot] = (struct propagate_sink){ 0 };
     p->sinks_n--;
@@ -97,7 +101,7 @@ void propagate_detach_all(struct propagate *p)
 {
     memset(p->sinks, 0, sizeof(p->sinks));
     memset(p->hears, 0, sizeof(p->hears));
-    p->sinks_n = p->unfiltered_n = 0;
+    p->sinks_n = p->effect_sinks_n = 0;
 }
 
 void propagate_forget_db(struct propagate *p)
@@ -123,7 +127,7 @@ bool propagate_wanted(const struct propagate *p)
 bool propagate_reaches_replicas(const struct propagate *p)
 {
     for (int i = 0; i < SINKS_MAX; i++)
-        if (p->sinks[i].bytes && !p->sinks[i].data_only)
+        if (p->hears[i] && !p->sinks[i].data_only)
             return true;
     return false;
 }
@@ -248,8 +252,6 @@ void propagate_settle(struct propagate *p)
 {
     if (p->pending.n == 0)
         return;
-    if (p->unfiltered_n)
-        hand_out(p, buf_bytes(&p->pending), FOR_UNFILTERED);
     if (p->parts.n == 0 || p->audience != FOR_ALL) {
         hand_out_block(p, &p->pending, p->audience);
     } else {
@@ -262,10 +264,30 @@ void propagate_settle(struct propagate *p)
     p->commands = 0;
 }
 
+static void hand_out_effect(struct propagate *p, int db, int argc, const struct bytes *argv)
+{
+    struct effect e = { .cmd = command_resolve_replicated(argv, argc), .db = db, .argc = argc, .argv = argv };
+    if (!e.cmd || !(e.cmd->row->flags & CMD_WRITE) || command_keys(e.cmd, argv, argc, &e.keys) < 0)
+        return;
+    for (int i = 0; i < e.keys.n; i++) {
+        uint16_t slot = (uint16_t)key_slot(argv[e.keys.refs[i].index]);
+        (void)buf_append(&p->slots, bytes_of(&slot, sizeof(slot)));
+        e.slots = (const void *)p->slots.p;
+        e.crosses_slots |= slot != e.slots[0];
+    }
+    for (int i = 0; i < SINKS_MAX && e.keys.n; i++)
+        if (p->sinks[i].effect)
+            p->sinks[i].effect(p->sinks[i].ctx, &e);
+    recycle(&p->slots);
+    key_refs_done(&e.keys);
+}
+
 static void put_for(struct propagate *p, unsigned audience, int db, int argc, const struct bytes *argv)
 {
     if (!propagate_wanted(p))
         return;
+    if (p->effect_sinks_n)
+        hand_out_effect(p, db, argc, argv);
     p->audience |= p->db != db ? FOR_ALL : audience; /* SELECT is for all */
     select_db(p, db);
     struct part part = { .from = p->pending.n, .audience = audience };
@@ -369,8 +391,14 @@ void effect_replace(struct call *c, int argc, const struct bytes *argv)
     fx->replaced = true;
     if (!fx->to)
         return;
-    propagate_encode(&fx->to->replaced, argc, argv);
-    fx->to->replaced_commands++;
+    struct propagate *p = fx->to;
+    propagate_encode(&p->replaced, argc, argv);
+    p->replaced_commands++;
+    if (!p->effect_sinks_n)
+        return;
+    struct kept *k = kept_new(argc, argv, NULL); /* The handler may still find expired keys, whose DEL goes first. */
+    *(p->replacements ? &p->last_replacement->next : &p->replacements) = k;
+    p->last_replacement = k;
 }
 
 void effect_none(struct call *c)
@@ -429,10 +457,9 @@ static bool hand_out_directly(const struct effects *fx, const struct call *c, un
 static void emit(struct effects *fx, struct call *c, unsigned audience)
 {
     struct propagate *p = fx->to;
-    if (hand_out_directly(fx, c, audience | FOR_UNFILTERED))
+    if (hand_out_directly(fx, c, audience))
         return;
-    /* SELECT is for all, and a part without an audience must be filtered out. */
-    p->audience |= p->db != db_id(c->db) || !audience ? FOR_ALL : audience;
+    p->audience |= p->db != db_id(c->db) ? FOR_ALL : audience; /* SELECT is for all */
     select_db(p, db_id(c->db));
     struct part part = { .from = p->pending.n, .audience = audience };
     if (fx->replaced) {
@@ -458,6 +485,20 @@ static unsigned audience_of(const struct effects *fx, const struct call *c)
     return FOR_ALL & ~(c->flags / CALL_HIDE_FROM_LOG) & ~(fx->message ? (unsigned)FOR_LOG : 0);
 }
 
+static void end_for_effect_sinks(const struct effects *fx, const struct call *c, bool has_effect)
+{
+    struct propagate *p = fx->to;
+    if (has_effect && !fx->replaced)
+        hand_out_effect(p, db_id(c->db), c->argc, c->argv);
+    while (p->replacements) {
+        struct kept *k = p->replacements;
+        p->replacements = k->next;
+        if (has_effect)
+            hand_out_effect(p, db_id(c->db), k->argc, k->argv);
+        kept_free(k);
+    }
+}
+
 bool effects_end(struct effects *fx, struct call *c)
 {
     enum { BRIEF = 1024 }; /* bytes that are copied at once */
@@ -466,11 +507,11 @@ bool effects_end(struct effects *fx, struct call *c)
     bool changed = ks_stats(c->ks)->dirty != fx->dirty_before;
     bool may = fx->replaced || (c->cmd->row->flags & (CMD_WRITE | CMD_MAY_REPLICATE));
     size_t copied = fx->replaced ? fx->to->replaced.n : c->frame.n; /* 0 is unknown */
-    if (!fx->none && (changed || fx->forced) && may) {
-        unsigned audience = audience_of(fx, c);
-        if (audience || fx->to->unfiltered_n)
-            emit(fx, c, audience);
-    }
+    bool has_effect = !fx->none && (changed || fx->forced) && may;
+    if (__builtin_expect(fx->to->effect_sinks_n || fx->to->replacements, 0))
+        end_for_effect_sinks(fx, c, has_effect);
+    if (has_effect && audience_of(fx, c))
+        emit(fx, c, audience_of(fx, c));
     recycle(&fx->to->replaced);
     fx->to->replaced_commands = 0;
     bool brief = copied && copied <= BRIEF && propagate_is_settled(fx->to); /* else a transaction may go out now */

@@ -8,6 +8,7 @@
 #include "common/arena.h"
 #include "common/buf.h"
 #include "server/base/call.h"
+#include "server/base/effect.h"
 
 struct propagate;
 
@@ -16,9 +17,11 @@ struct propagate_sink {
     /* One or more whole RESP commands, in order; borrowed. Returns the offset of a stream behind them, or 0. */
     int64_t (*bytes)(void *ctx, struct bytes resp);
     bool data_only;  /* no messages */
-    bool unfiltered; /* it also gets what scripts hide with redis.set_repl, and no MULTI or EXEC */
     /* Optional. May be called instead of `bytes` for a command that is not encoded yet, which saves a copy. */
     int64_t (*command)(void *ctx, int argc, const struct bytes *argv);
+    /* A sink has either this or `bytes`. It gets each write to keys as soon as its command has ended, even inside a
+     * transaction, and even if a script hides it with redis.set_repl. The effect is borrowed. */
+    void (*effect)(void *ctx, const struct effect *);
 };
 
 void propagate_encode(struct buf *, int argc, const struct bytes *argv); /* Appends the command in RESP. */

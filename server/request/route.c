@@ -6,20 +6,13 @@
 #include "server/request/upcalls.h"
 #include "server/request/gates.h"
 #include "server/clients/multi.h"
-#include "server/clients/watch.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/keyspace/locks.h"
 
 static const struct cluster *machine_of(const struct client *client)
 {
     return cluster_driver_machine(node_cluster(client->node));
-}
-
-static bool is_shard_pubsub(const struct command_entry *cmd)
-{
-    const char *name = cmd->row->name;
-    return (cmd->row->flags & CMD_PUBSUB) && name[0] == 's' &&
-           (!strcmp(name, "ssubscribe") || !strcmp(name, "sunsubscribe") || !strcmp(name, "spublish"));
 }
 
 /* ---- keys ---- */
@@ -88,14 +81,25 @@ void route_find(struct client *client, const struct command_entry *cmd, int argc
     add_request(cmd, argc, argv, ret_route);
 }
 
+int route_transaction_slot(struct client *client)
+{
+    struct route r = { .slot = ROUTE_NO_KEYS };
+    for (int i = 0; (client->flags & CLIENT_MULTI) && r.slot == ROUTE_NO_KEYS && i < multi_count(client); i++) {
+        struct command_entry *queued;
+        const struct kept *k = multi_at(client, i, &queued);
+        add_request(queued, k->argc, k->argv, &r);
+    }
+    return r.slot;
+}
+
 /* Such a command names a key once, and means two. */
 static bool goes_between_databases(const struct db *db, const struct command_entry *cmd, int argc,
                                    const struct bytes *argv)
 {
-    if (ks_is_single(db_keyspace((struct db *)db)))
+    if (!(cmd->row->flags & CMD_CROSS_DB) || ks_is_single(db_keyspace((struct db *)db)))
         return false;
-    bool names_db = command_is(cmd, "move");
-    for (int i = 3; i < argc && command_is(cmd, "copy"); i++)
+    bool names_db = cmd->row->keys.last == 1; /* With only one key, the destination must be a database. */
+    for (int i = cmd->row->keys.last + 1; i < argc; i++)
         names_db |= bytes_is(argv[i], "db");
     return names_db;
 }
@@ -158,14 +162,19 @@ enum cluster_route route_decide(struct client *client, const struct command_entr
         .write = (flags & CMD_WRITE) || (command_is_exec(cmd) && multi_has_flags(client, CMD_WRITE)),
         .readonly = client->flags & CLIENT_READONLY,
         .asking = (client->flags & CLIENT_ASKING) || (cmd->row->flags & CMD_ASKING),
-        .migrate = !cmd->parent && !strcmp(cmd->row->name, "migrate"),
-        .shard_pubsub = is_shard_pubsub(cmd),
+        .migrate = cmd->row->routing == ROUTING_MIGRATE,
+        .shard_pubsub = cmd->row->routing == ROUTING_CHANNEL,
     };
+    bool locked = q.slot >= 0 && !q.shard_pubsub && ks_slot_is_locked(node_keyspace(client->node), (unsigned)q.slot);
+    q.readonly &= !locked; /* A replica may have a part of the transaction, so it redirects to its master. */
     enum cluster_route answer = cluster_route(machine, &q, ret);
+    if (locked && (answer == CLUSTER_ROUTE_SERVE || answer == CLUSTER_ROUTE_COUNT_KEYS))
+        return CLUSTER_ROUTE_HOLD;
     if (answer != CLUSTER_ROUTE_COUNT_KEYS)
         return answer;
     count_keys(client, cmd, argc, argv, r);
     q.counted = true;
+    q.slot_has_keys = ks_slot_size(node_keyspace(client->node), (unsigned)q.slot) > 0;
     q.keys = r->keys;
     q.missing = r->missing;
     return cluster_route(machine, &q, ret);
@@ -178,8 +187,8 @@ bool route_holds(struct client *client, const struct command_entry *cmd, int slo
         .first_slot = slot,
         .write = may_write,
         .asking = (client->flags & CLIENT_ASKING) || (cmd->row->flags & CMD_ASKING),
-        .migrate = command_is(cmd, "migrate"),
-        .shard_pubsub = is_shard_pubsub(cmd),
+        .migrate = cmd->row->routing == ROUTING_MIGRATE,
+        .shard_pubsub = cmd->row->routing == ROUTING_CHANNEL,
     };
     struct cluster_redirect unused;
     enum cluster_route answer = cluster_route(machine_of(client), &q, &unused);
@@ -263,80 +272,43 @@ void route_write_error(struct client *client, enum cluster_route answer, const s
     }
 }
 
-/* `by_keys`: the error tells which keys exist, so in strong mode it waits for the commit. */
-static void send_away(struct client *client, struct command_entry *cmd, struct bytes text, bool by_keys)
-{
-    if (command_is_exec(cmd)) {
-        multi_discard(client);
-        watch_drop_all(node_watches(client->node), client);
-    } else if (client->flags & CLIENT_MULTI) {
-        client->flags |= CLIENT_DIRTY_EXEC;
-    }
-    cmd->stats->rejected++;
-    if (by_keys)
-        resp_error(client_writer(client), text);
-    else
-        client_error_now(client, text);
-}
-
-static bool tell(struct client *client, struct command_entry *cmd, enum cluster_route answer, const struct route *r,
-                 const struct cluster_redirect *redirect)
-{
-    struct buf text = BUF_INIT(BUF_UNLIMITED);
-    route_write_error(client, answer, r, redirect, &text);
-    send_away(client, cmd, buf_bytes(&text), r->counted);
-    buf_done(&text);
-    return false;
-}
-
-static bool needs_master(const struct client *client, const struct command_entry *cmd)
+bool route_needs_master(const struct client *client, const struct command_entry *cmd)
 {
     unsigned flags = cmd->row->flags;
     if (command_is_exec(cmd))
         flags |= (multi_has_flags(client, CMD_WRITE) ? CMD_WRITE : 0) |
                  (multi_has_flags(client, CMD_READ) ? CMD_READ : 0);
+    else if ((flags & CMD_SCRIPT) && (client->capabilities & CAPABLE_OF_SCRIPT_REDIRECT))
+        flags |= CMD_READ; /* Other clients chose a replica, and their scripts run there, as in Valkey. */
     return client_wants_master(client, flags);
 }
 
 bool route_awaits_failover(const struct client *client, const struct command_entry *cmd)
 {
-    return client->capabilities && cmd && needs_master(client, cmd) &&
+    return client->capabilities && cmd && route_needs_master(client, cmd) &&
            replication_hands_over(node_replication(client->node));
 }
 
-bool route_stays(struct client *client, struct command_entry *cmd)
+enum route_action route_pass(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv,
+                             const struct route_hashes *h, struct route_reason *ret)
 {
-    struct buf text = BUF_INIT(BUF_UNLIMITED);
-    bool stays = !needs_master(client, cmd) || !replication_redirect(node_replication(client->node), &text);
-    if (!stays)
-        send_away(client, cmd, buf_bytes(&text), false);
-    buf_done(&text);
-    return stays;
-}
-
-bool route_pass(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv,
-                const struct route_hashes *h, int *ret_slot)
-{
-    *ret_slot = ROUTE_NO_KEYS;
+    ret->keys.slot = ROUTE_NO_KEYS;
     bool exec = (client->flags & CLIENT_MULTI) && command_is_exec(cmd);
     if (cmd->row->keys.first == 0 && !(cmd->row->flags & CMD_MOVABLE_KEYS) && !exec)
-        return true;
-    struct route r;
-    route_find(client, cmd, argc, argv, h, &r);
-    if (r.slot == ROUTE_NO_KEYS)
-        return true;
-    if (__builtin_expect(r.slot >= 0, 1)) {
-        *ret_slot = r.slot;
-        if (__builtin_expect(cluster_serves(cluster_served(machine_of(client)), (unsigned)r.slot), 1))
-            return true;
+        return ROUTE_SERVE;
+    route_find(client, cmd, argc, argv, h, &ret->keys);
+    int slot = ret->keys.slot;
+    if (slot == ROUTE_NO_KEYS || (slot >= 0 && cluster_serves(node_served(client->node), (unsigned)slot)))
+        return ROUTE_SERVE;
+    ret->redirect = (struct cluster_redirect){ 0 };
+    ret->answer = route_decide(client, cmd, argc, argv, &ret->keys, &ret->redirect);
+    switch (ret->answer) {
+    case CLUSTER_ROUTE_SERVE: return ROUTE_SERVE;
+    case CLUSTER_ROUTE_HOLD: return ROUTE_HOLD;
+    case CLUSTER_ROUTE_MOVED:
+    case CLUSTER_ROUTE_ASK: return ROUTE_REDIRECT;
+    default: return ROUTE_REFUSE;
     }
-    struct cluster_redirect redirect = { 0 };
-    enum cluster_route answer = route_decide(client, cmd, argc, argv, &r, &redirect);
-    if (answer == CLUSTER_ROUTE_ASK)
-        slot_classic_redirected(client->node, (unsigned)r.slot);
-    if (answer == CLUSTER_ROUTE_HOLD) /* it is only queued or checked now; it waits before it runs (route_holds) */
-        return true;
-    return answer == CLUSTER_ROUTE_SERVE || tell(client, cmd, answer, &r, &redirect);
 }
 
 bool route_still_served(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv,

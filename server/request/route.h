@@ -1,6 +1,5 @@
-/* Whether a request may run on this node of a cluster, and what its client is told if not: MOVED, ASK, TRYAGAIN,
- * CLUSTERDOWN, CROSSSLOT. The machine of cluster/ decides; here is what it must know of the request. Only in cluster
- * mode, but for route_stays. */
+/* Decides where a request runs, and words the error if that is not here: MOVED, ASK, TRYAGAIN, CLUSTERDOWN or
+ * CROSSSLOT. The state machine in cluster/ knows the slots, and this file knows the request. It sends no reply. */
 #pragma once
 
 #include "cluster/cluster.h"
@@ -38,17 +37,33 @@ void route_write_error(struct client *, enum cluster_route, const struct route *
 bool route_holds(struct client *, const struct command_entry *, int slot, bool may_write);
 static inline bool command_is_flush(const struct command_entry *cmd)
 {
-    return command_is(cmd, "flushall") || command_is(cmd, "flushdb");
+    return cmd->row->routing == ROUTING_FLUSH;
 }
 
-/* The gate: true, or the client was told. *ret_slot: of the keys, -1 when there are none. */
-bool route_pass(struct client *, struct command_entry *, int argc, const struct bytes *argv,
-                const struct route_hashes *, int *ret_slot);
-/* Outside of a cluster, for a client with capabilities: a replica sends it to its master by -REDIRECT host:port. True:
- * it is served here. */
-bool route_stays(struct client *, struct command_entry *);
+enum route_action {
+    ROUTE_SERVE,
+    ROUTE_HOLD,     /* The slot is changing its owner. The request may be queued, but must wait before it runs. */
+    ROUTE_REDIRECT, /* Another node serves it: MOVED or ASK. */
+    ROUTE_REFUSE,   /* No node can serve it now. */
+};
+
+/* What an action is based on. For ROUTE_SERVE, only `keys.slot` is set. */
+struct route_reason {
+    struct route keys;
+    enum cluster_route answer;
+    struct cluster_redirect redirect;
+};
+
+/* Cluster mode only. */
+enum route_action route_pass(struct client *, const struct command_entry *, int argc, const struct bytes *argv,
+                             const struct route_hashes *, struct route_reason *ret);
+/* Outside of a cluster: whether the client wants a replica to answer this command with REDIRECT. */
+bool route_needs_master(const struct client *, const struct command_entry *);
 /* True if the request would be redirected to the target of a FAILOVER that has not ended yet, and so must wait. */
 bool route_awaits_failover(const struct client *, const struct command_entry *);
 /* Whether a blocked client's command would still run here; else its error is written to `ret_error`. */
 bool route_still_served(struct client *, const struct command_entry *, int argc, const struct bytes *argv,
                         struct buf *ret_error);
+
+/* The slot of the first command with keys in the client's open transaction. It is negative if there is none. */
+int route_transaction_slot(struct client *);

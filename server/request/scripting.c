@@ -3,13 +3,14 @@
 
 #include <ctype.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/hash.h"
+#include "common/list.h"
 #include "common/log.h"
 #include "common/sha.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "common/text.h"
 #include "server/clients/acl_log.h"
 #include "server/clients/clients.h"
@@ -34,6 +35,9 @@ struct script {
     size_t code_bytes;
     uint64_t runs;
     unsigned flags; /* enum script_flags */
+    bool permanent;
+    struct list_node in_evictable;
+    struct script **recent, **newcomer; /* the elements of these arrays that may point to it */
     struct bytes text; /* follows the struct in the same allocation */
 };
 
@@ -49,6 +53,9 @@ struct scripting {
     struct script *recent[RECENT]; /* by the hash of their text, or NULL */
     struct script *newcomers[NEWCOMERS]; /* a ring of the scripts that last had their first run, or NULL */
     unsigned newcomers_next;
+    struct list evictable; /* the scripts that are not permanent, least recently used first */
+    size_t evictable_n, evictable_bytes;
+    size_t live_bytes; /* an estimate of what both engines take without their garbage */
     size_t text_bytes, engine_start;
     size_t code_bytes; /* that compiled scripts take in the engine; lua-memory-limit does not count them */
     struct cpu_timer *timer;         /* interrupts `watched`; created for the first script */
@@ -58,7 +65,10 @@ struct scripting {
     bool allow_all;       /* DEBUG SET-DISABLE-DENY-SCRIPTS */
     struct debugging *debugging;
     struct debugger *debugger; /* of the script that runs next, or now */
+    struct list apart;        /* see scripting_new_apart */
+    struct list_node in_parent; /* in that list */
     /* the script that runs */
+    struct script_detour *detour; /* or NULL */
     struct call *caller; /* NULL: none */
     uint64_t used_blobs; /* one bit for each of the caller's arguments; see take_equal_blob */
     const char *name; /* SHA-1, or a function's */
@@ -125,7 +135,108 @@ void scripting_flush(struct scripting *s, enum ks_del how)
     ks_discard_table(node_keyspace(s->node), &s->scripts, how);
     memset(s->recent, 0, sizeof(s->recent));
     memset(s->newcomers, 0, sizeof(s->newcomers));
-    s->text_bytes = s->code_bytes = 0;
+    list_init(&s->evictable);
+    s->text_bytes = s->code_bytes = s->evictable_n = s->evictable_bytes = s->live_bytes = 0;
+}
+
+/* ---- maxmemory ---- */
+
+static size_t script_bytes(const struct script *script)
+{
+    return sizeof(*script) + script->text.n + script->code_bytes;
+}
+
+static void drop_code(struct scripting *s, struct script *script)
+{
+    if (script->compiled >= 0)
+        engine_drop(s->engine, script->compiled);
+    s->code_bytes -= script->code_bytes;
+    s->evictable_bytes -= script->permanent ? 0 : script->code_bytes;
+    s->live_bytes -= script->code_bytes < s->live_bytes ? script->code_bytes : s->live_bytes;
+    script->compiled = -1;
+    script->code_bytes = 0;
+}
+
+static void set_permanent(struct scripting *s, struct script *script, bool permanent)
+{
+    if (permanent && !script->permanent) {
+        list_remove(&script->in_evictable);
+        s->evictable_n--;
+        s->evictable_bytes -= script_bytes(script);
+    } else if (!permanent && script->permanent) {
+        list_push_back(&s->evictable, &script->in_evictable);
+        s->evictable_n++;
+        s->evictable_bytes += script_bytes(script);
+    }
+    script->permanent = permanent;
+}
+
+static void evict(struct scripting *s, struct script *script)
+{
+    struct table_at at = table_locate(&s->scripts, sha_hash(script_key(script)), script);
+    table_remove(&s->scripts, &scripts_kind, &at);
+    drop_code(s, script);
+    set_permanent(s, script, true); /* This takes it off the list. */
+    if (*script->recent == script)
+        *script->recent = NULL;
+    if (script->newcomer && *script->newcomer == script)
+        *script->newcomer = NULL;
+    s->text_bytes -= script_bytes(script);
+    node_stats(s->node)->evicted_scripts++;
+    mem_free(script);
+}
+
+/* A full cache evicts all the time. Without this allowance, nearly every EVALSHA would fail there. */
+static size_t allowance(const struct scripting *s)
+{
+    enum { SHARE = 64, BYTES_MIN = 512 * 1024 };
+    uint64_t limit = node_options(s->node)->keyspace.maxmemory;
+    return !limit ? SIZE_MAX : limit / SHARE > BYTES_MIN ? limit / SHARE : BYTES_MIN;
+}
+
+/* Returns true if it has evicted a script. */
+static bool evict_beyond(struct scripting *s, size_t kept)
+{
+    enum { STEP = 256 };
+    int n = 0;
+    for (; n < STEP && s->evictable_n > kept && s->evictable_bytes > allowance(s); n++)
+        evict(s, LIST_ITEM(list_first(&s->evictable), struct script, in_evictable));
+    return n > 0;
+}
+
+static size_t engines_memory(const struct scripting *s)
+{
+    const struct engine *of_functions = functions_engine(s->functions);
+    return engine_memory(s->engine) + (of_functions ? engine_memory(of_functions) : 0);
+}
+
+/* A collection takes time in proportion to the live data, so it waits for a proportional amount of garbage. */
+bool scripting_make_room(struct scripting *s)
+{
+    if (s->caller)
+        return false;
+    bool evicted = evict_beyond(s, 0);
+    size_t bytes = engines_memory(s);
+    s->live_bytes = bytes < s->live_bytes ? bytes : s->live_bytes;
+    if (bytes - s->live_bytes <= allowance(s) || bytes - s->live_bytes <= s->live_bytes / 4)
+        return evicted;
+    engine_release_all_garbage(s->engine);
+    engine_release_all_garbage(functions_engine(s->functions));
+    s->live_bytes = engines_memory(s);
+    return true;
+}
+
+bool scripting_may_load(struct scripting *s, struct bytes text)
+{
+    enum { ALWAYS_ALLOWED = 4 * 1024 * 1024 };
+    uint64_t limit = node_options(s->node)->keyspace.maxmemory;
+    size_t bytes = s->text_bytes + s->code_bytes - s->evictable_bytes + text.n;
+    if (!limit || bytes <= ALWAYS_ALLOWED || bytes <= limit / 2 || mem_used() + text.n <= limit - limit / 8)
+        return true;
+    char sha[SHA_DIGITS + 1];
+    sha1_hex(sha, text);
+    const struct script *known = find(s, sha);
+    return known && known->permanent;
 }
 
 /* ---- the first line: "#!lua flags=no-writes,allow-stale" ---- */
@@ -209,6 +320,7 @@ static bool compile(struct scripting *s, struct script *script, struct buf *ret_
     size_t after = engine_memory(s->engine);
     script->code_bytes = after > before + source.n ? after - before : source.n;
     s->code_bytes += script->code_bytes;
+    s->evictable_bytes += script->permanent ? 0 : script->code_bytes;
     return true;
 }
 
@@ -218,15 +330,14 @@ static void note_first_run(struct scripting *s, struct script *script)
 {
     struct script **slot = &s->newcomers[s->newcomers_next++ % NEWCOMERS], *oldest = *slot;
     *slot = script;
-    if (!oldest || oldest->runs > 1)
-        return;
-    engine_drop(s->engine, oldest->compiled);
-    oldest->compiled = -1;
-    s->code_bytes -= oldest->code_bytes;
+    script->newcomer = slot;
+    if (oldest && oldest->runs == 1)
+        drop_code(s, oldest);
 }
 
-struct script *scripting_add(struct scripting *s, struct bytes text, struct buf *ret_error)
+static struct script *find_or_add(struct scripting *s, struct bytes text, struct buf *ret_error)
 {
+    enum { KEPT = 500 }; /* while there is room; clients of Redis 7.4 and Valkey can count on that many */
     struct script **recent = &s->recent[hash_bytes(text) % RECENT];
     if (*recent && bytes_eq((*recent)->text, text))
         return *recent;
@@ -235,7 +346,7 @@ struct script *scripting_add(struct scripting *s, struct bytes text, struct buf 
     struct script *known = find(s, sha);
     if (known)
         return *recent = known;
-    struct script made = { .text = text };
+    struct script made = { .text = text, .permanent = true, .recent = recent };
     if (!compile(s, &made, ret_error))
         return NULL;
     struct script *script = mem_alloc(sizeof(made) + text.n);
@@ -244,7 +355,17 @@ struct script *scripting_add(struct scripting *s, struct bytes text, struct buf 
     memcpy(script->sha, sha, sizeof(sha));
     table_insert(&s->scripts, &scripts_kind, sha_hash(script_key(script)), script, TABLE_NOT_DUE);
     s->text_bytes += text.n + sizeof(*script);
+    (void)evict_beyond(s, KEPT - 1);
+    set_permanent(s, script, false);
     return *recent = script;
+}
+
+struct script *scripting_add(struct scripting *s, struct bytes text, bool permanent, struct buf *ret_error)
+{
+    struct script *script = find_or_add(s, text, ret_error);
+    if (script && permanent)
+        set_permanent(s, script, true);
+    return script;
 }
 
 unsigned scripting_flags(struct scripting *s, const struct command_entry *cmd, const struct bytes *argv)
@@ -254,7 +375,7 @@ unsigned scripting_flags(struct scripting *s, const struct command_entry *cmd, c
     struct bytes text = argv[1];
     const struct function *fn = NULL;
     const struct script *script = NULL;
-    if (cmd->row->name[0] == 'f' && (fn = functions_find(s->functions, argv[1])))
+    if (scripting_kind_of(cmd) == SCRIPTING_FUNCTION && (fn = functions_find(s->functions, argv[1])))
         flags = fn->flags;
     else if (strncmp(cmd->row->name, "evalsha", 7) == 0 && (script = scripting_find(s, argv[1])))
         flags = script->flags;
@@ -315,45 +436,80 @@ static __attribute__((noinline)) struct blob **share_blobs(struct scripting *s, 
     return blobs;
 }
 
+static bool is_apart(const struct scripting *s)
+{
+    return list_linked(&s->in_parent);
+}
+
+static bool passes_gates(struct scripting *s, const struct script_call *c)
+{
+    struct gate_script asks = {
+        .flags = s->flags,
+        .obeyed = (s->caller->flags & CALL_FROM_MASTER) || is_apart(s),
+        .has_written = s->has_written,
+        .no_memory = s->no_memory && !s->has_written,
+        .allow_all = s->allow_all,
+        .slot = s->detour ? NULL : &s->slot,
+    };
+    return gate_is_for_scripts(c->inner, c->cmd, c->argc, c->argv, &asks) && !forbidden(s, c->cmd, c->argc, c->argv) &&
+           gates_pass_scripted(c->inner, c->cmd, c->argc, c->argv, &asks);
+}
+
+static void watch_engine(void *ctx, struct engine *);
+
+static bool takes_detour(struct scripting *s, const struct script_call *c, struct bytes *ret_reply)
+{
+    struct engine *watched = s->watched;
+    s->watched = NULL; /* The timer of a suspended script stops. */
+    bool answered = s->detour->call(s->detour, c, ret_reply);
+    watch_engine(s, watched);
+    return answered;
+}
+
+static struct bytes run_command(struct scripting *s, struct script_call *c)
+{
+    bool writes = c->cmd->row->flags & CMD_WRITE;
+    struct bytes reply;
+    s->has_written |= writes;
+    c->flags = s->caller->flags & CALL_UNHEARD;
+    c->flags |= s->repl & SCRIPT_REPL_AOF ? 0 : CALL_HIDE_FROM_LOG;
+    c->flags |= s->repl & SCRIPT_REPL_REPLICA ? 0 : CALL_HIDE_FROM_REPLICAS;
+    if (s->detour && takes_detour(s, c, &reply))
+        return reply;
+    struct blob **blobs = s->caller->blobs && writes ? share_blobs(s, c->argc, c->argv) : NULL;
+    dispatch_call_scripted(node_dispatch(s->node), s->caller->client, c->inner, c->cmd, c->argc, c->argv, blobs,
+                           c->flags);
+    if (blobs)
+        mem_free((void *)blobs);
+    return client_scripted_reply(c->inner);
+}
+
 /* The statistics have its errors at once, whatever becomes of them in the script. */
 static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
     struct scripting *s = ctx;
-    struct client *inner = s->inner;
-    struct dispatch *d = node_dispatch(s->node);
-    struct command_entry *cmd = command_resolve(argv, argc);
-    struct gate_script asks = {
-        .flags = s->flags,
-        .obeyed = s->caller->flags & CALL_FROM_MASTER,
-        .has_written = s->has_written,
-        .no_memory = s->no_memory && !s->has_written,
-        .allow_all = s->allow_all,
-        .slot = &s->slot,
-    };
-    bool runs = false;
+    struct script_call call = { s->inner, command_resolve(argv, argc), argc, argv, 0, s->flags & SCRIPT_ALLOW_OOM };
+    struct bytes reply = BYTES("");
+    if (s->detour && (s->detour->stop || s->killed))
+        return reply;
+    if (s->detour && is_apart(s) && s->detour->replay(s->detour, &call, &reply)) {
+        s->has_written = true; /* Only a script that has written is replayed. */
+        *ret_counted = reply.n && reply.p[0] == '-';
+        return reply;
+    }
     if (s->debugger)
         debugger_called(s->debugger, argc, argv);
-    client_scripted_begin(inner, resp);
-    client_scripted_limit(inner, reply_max);
-    if (gate_is_for_scripts(inner, cmd, argc, argv, &asks) && !forbidden(s, cmd, argc, argv) &&
-        gates_pass_scripted(inner, cmd, argc, argv, &asks)) {
-        runs = true;
-        s->has_written |= (cmd->row->flags & CMD_WRITE) != 0;
-        unsigned unheard = s->caller->flags & CALL_UNHEARD;
-        unheard |= s->repl & SCRIPT_REPL_AOF ? 0 : CALL_HIDE_FROM_LOG;
-        unheard |= s->repl & SCRIPT_REPL_REPLICA ? 0 : CALL_HIDE_FROM_REPLICAS;
-        bool may_share = s->caller->blobs && cmd->row->flags & CMD_WRITE;
-        struct blob **blobs = may_share ? share_blobs(s, argc, argv) : NULL;
-        dispatch_call_scripted(d, s->caller->client, inner, cmd, argc, argv, blobs, unheard);
-        if (blobs)
-            mem_free((void *)blobs);
-    }
-    struct bytes reply = client_scripted_reply(inner);
+    client_scripted_begin(s->inner, resp);
+    client_scripted_limit(s->inner, reply_max);
+    bool runs = passes_gates(s, &call);
+    reply = runs ? run_command(s, &call) : client_scripted_reply(s->inner);
     *ret_counted = reply.n && reply.p[0] == '-';
     if (*ret_counted)
         stats_error(node_stats(s->node), bytes_of(reply.p + 1, reply.n - 3));
     if (s->debugger && reply.n)
         debugger_answered(s->debugger, reply, !runs);
+    if (s->detour && !is_apart(s))
+        s->detour->answered(s->detour, &call, reply);
     return reply;
 }
 
@@ -405,14 +561,19 @@ usec_t scripting_busy_threshold(const struct scripting *s)
     return clock_duration_ms(node_options(s->node)->process.busy_reply_threshold) * 1000;
 }
 
+static const char killed_text[] = "Script killed by user with SCRIPT KILL...";
+
 static const char *pause_script(void *ctx)
 {
     struct scripting *s = ctx;
+    if (s->detour && is_apart(s))
+        s->detour->pause(s->detour);
+    if (s->detour && (is_apart(s) || s->detour->stop))
+        return s->killed ? killed_text : s->detour->stop;
     usec_t threshold = scripting_busy_threshold(s);
     usec_t taken = clock_monotonic_us() - s->began;
-    /* A forked debugging session serves no other client. The client that loads the AOF has the flag, but no socket. */
-    const struct client *client = s->caller->client;
-    bool forked = client->flags & CLIENT_SCRIPTED && client->conn;
+    /* A forked debugging session serves no other client. */
+    bool forked = s->caller->client->kind == &client_kind_forked;
     if (threshold == 0 || taken < threshold || forked)
         return NULL;
     if (!s->slow) {
@@ -424,7 +585,7 @@ static const char *pause_script(void *ctx)
     struct engine *watched = s->watched; /* a full sync may load libraries in the meantime */
     dispatch_rest(node_dispatch(s->node));
     watch_engine(s, watched);
-    return s->killed ? "Script killed by user with SCRIPT KILL..." : NULL;
+    return s->killed ? killed_text : NULL;
 }
 
 enum script_end scripting_kill(struct scripting *s, enum scripting_kind kind)
@@ -446,9 +607,22 @@ const char *scripting_busy_text(const struct scripting *s)
                : "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
 }
 
+/* Scripts apart do not make the server busy, but they can be killed after the same time. */
+static struct scripting *find_slow(struct scripting *parent)
+{
+    struct scripting *found = parent;
+    LIST_EACH(&parent->apart, at) {
+        struct scripting *s = LIST_ITEM(at, struct scripting, in_parent);
+        if (!parent->caller && s->caller && clock_monotonic_us() - s->began >= scripting_busy_threshold(s) &&
+            (found == parent || !(s->has_written || s->killed)))
+            found = s;
+    }
+    return found;
+}
+
 void scripting_kill_reply(struct call *c, enum scripting_kind kind)
 {
-    struct scripting *s = node_scripting(c->node);
+    struct scripting *s = find_slow(node_scripting(c->node));
     switch (scripting_kill(s, kind)) {
     case SCRIPT_ENDS: reply_ok(c); break;
     case SCRIPT_NONE: reply_error(c, "NOTBUSY No scripts in execution right now."); break;
@@ -517,7 +691,7 @@ static void begin(struct scripting *s, struct call *c, const struct program *p)
     s->kind = p->kind;
     s->flags = p->flags | (p->read_only ? SCRIPT_NO_WRITES : 0);
     s->repl = SCRIPT_REPL_ALL;
-    s->no_memory = gate_lacks_memory(c->node);
+    s->no_memory = !is_apart(s) && gate_lacks_memory(c->node);
     s->slot = dispatch_slot(node_dispatch(c->node));
     s->has_written = s->slow = s->killed = false;
     s->began = clock_monotonic_us();
@@ -534,12 +708,28 @@ static size_t memory_limit(const struct scripting *s, const struct call *c)
     return c->flags & CALL_FROM_MASTER ? 0 : node_options(s->node)->process.lua_memory_limit;
 }
 
-static void run(struct call *c, const struct program *p, int keys_n)
+static void run_engine(struct scripting *s, const struct program *p, const struct script_input *in)
 {
-    struct scripting *s = node_scripting(c->node);
+    if (s->detour && is_apart(s)) {
+        *engine_random_state(p->engine) = s->detour->random;
+        engine_run(p->engine, p->compiled, in);
+        return;
+    }
+    if (s->detour)
+        s->detour->random = *engine_random_state(p->engine);
+    debugger_attach(p->engine, s->debugger);
+    dispatch_freeze_time(node_dispatch(s->node));
+    engine_run(p->engine, p->compiled, in);
+    dispatch_thaw_time(node_dispatch(s->node));
+    debugger_attach(p->engine, NULL);
+}
+
+static void run(struct scripting *s, struct call *c, const struct program *p, int keys_n)
+{
     struct dispatch *d = node_dispatch(c->node);
     ASSERT(!s->caller);
-    const char *obstacle = c->flags & CALL_FROM_MASTER ? NULL : gate_script(c->node, p->flags);
+    unsigned flags = s->detour ? p->flags & ~(unsigned)SCRIPT_NO_CLUSTER : p->flags;
+    const char *obstacle = (c->flags & CALL_FROM_MASTER) || is_apart(s) ? NULL : gate_script(c->node, flags);
     if (!obstacle && p->read_only && !(p->flags & (SCRIPT_NO_WRITES | SCRIPT_SAYS_NOTHING)))
         obstacle = "ERR Can not execute a script with write flag using *_ro command.";
     if (obstacle) {
@@ -556,24 +746,20 @@ static void run(struct call *c, const struct program *p, int keys_n)
         .as_arguments = p->kind == SCRIPTING_FUNCTION,
         .memory_limit = memory_limit(s, c),
         .code_bytes = p->kind == SCRIPTING_SCRIPT ? s->code_bytes : 0,
+        .repeatable = s->detour != NULL,
     };
-    debugger_attach(p->engine, s->debugger);
-    dispatch_freeze_time(d);
-    engine_run(p->engine, p->compiled, &in);
-    dispatch_thaw_time(d);
-    debugger_attach(p->engine, NULL);
+    run_engine(s, p, &in);
     s->caller = NULL;
     client_scripted_begin(s->inner, 2); /* frees a large last reply */
     if (s->debugger) {
         debugger_end(s->debugger);
         dispatch_retarget(d);
     }
-    engine_reply(p->engine, c->w);
+    engine_reply(p->engine, s->detour && s->detour->discards ? client_writer(s->inner) : c->w);
 }
 
-void scripting_run(struct call *c, struct script *script, int keys_n, bool read_only)
+static void run_script(struct scripting *s, struct call *c, struct script *script, int keys_n, bool read_only)
 {
-    struct scripting *s = node_scripting(c->node);
     struct buf error = BUF_INIT(BUF_UNLIMITED);
     if (script->compiled < 0 && !compile(s, script, &error)) {
         resp_error(c->w, buf_bytes(&error));
@@ -582,15 +768,71 @@ void scripting_run(struct call *c, struct script *script, int keys_n, bool read_
     }
     if (script->runs++ == 0)
         note_first_run(s, script);
+    if (!script->permanent) {
+        list_remove(&script->in_evictable);
+        list_push_back(&s->evictable, &script->in_evictable);
+    }
     struct program p = { s->engine, script->compiled, script->flags, SCRIPTING_SCRIPT, script->sha, read_only };
-    run(c, &p, keys_n);
+    run(s, c, &p, keys_n);
+}
+
+static void run_function(struct scripting *s, struct call *c, const struct function *fn, int keys_n, bool read_only)
+{
+    struct program p = { functions_engine(s->functions), fn->compiled, fn->flags, SCRIPTING_FUNCTION, fn->name.p,
+                         read_only };
+    run(s, c, &p, keys_n);
+}
+
+void scripting_run(struct call *c, struct script *script, int keys_n, bool read_only)
+{
+    run_script(node_scripting(c->node), c, script, keys_n, read_only);
 }
 
 void scripting_run_function(struct call *c, const struct function *fn, int keys_n, bool read_only)
 {
-    struct program p = { functions_engine(scripting_functions(node_scripting(c->node))), fn->compiled, fn->flags,
-                         SCRIPTING_FUNCTION, fn->name.p, read_only };
-    run(c, &p, keys_n);
+    run_function(node_scripting(c->node), c, fn, keys_n, read_only);
+}
+
+void scripting_call_with(struct call *c, struct script_detour *detour)
+{
+    node_scripting(c->node)->detour = detour;
+    c->cmd->row->handler(c);
+    node_scripting(c->node)->detour = NULL;
+}
+
+static const struct function *load_function(struct functions *f, struct bytes name, struct bytes source,
+                                            struct buf *ret_error)
+{
+    const struct function *fn = functions_find(f, name);
+    if (fn && bytes_eq(fn->library->source, source))
+        return fn;
+    if (!functions_load(f, source, true, ret_error)) { /* A library that was deleted since may use the same names. */
+        functions_clear(f);
+        buf_clear(ret_error);
+        (void)functions_load(f, source, true, ret_error);
+    }
+    return functions_find(f, name);
+}
+
+void scripting_run_apart(struct scripting *s, struct call *c, struct bytes source, int keys_n,
+                         struct script_detour *detour)
+{
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    bool read_only = c->cmd->row->flags & CMD_READ, is_function = scripting_kind_of(c->cmd) == SCRIPTING_FUNCTION;
+    int version = node_scripting(s->node)->host.version;
+    if (s->host.version != version)
+        (void)scripting_set_version(s, version);
+    const struct function *fn = is_function ? load_function(s->functions, c->argv[1], source, &error) : NULL;
+    struct script *script = is_function ? NULL : scripting_add(s, source, true, &error);
+    s->detour = detour;
+    if (fn)
+        run_function(s, c, fn, keys_n, read_only);
+    else if (script)
+        run_script(s, c, script, keys_n, read_only);
+    else
+        resp_error(c->w, error.n ? buf_bytes(&error) : BYTES("ERR Function not found"));
+    s->detour = NULL;
+    buf_done(&error);
 }
 
 struct debugging *scripting_debugging(struct scripting *s)
@@ -653,6 +895,15 @@ struct scripting *scripting_new(struct node *node)
     s->inner = client_new_scripted(node_clients(node));
     s->debugging = debugging_new(node);
     table_init(&s->scripts);
+    list_init(&s->evictable);
+    list_init(&s->apart);
+    return s;
+}
+
+struct scripting *scripting_new_apart(struct scripting *parent)
+{
+    struct scripting *s = scripting_new(parent->node);
+    list_push_back(&parent->apart, &s->in_parent);
     return s;
 }
 
@@ -660,6 +911,7 @@ void scripting_free(struct scripting *s)
 {
     if (!s)
         return;
+    list_remove(&s->in_parent);
     cpu_timer_free(s->timer);
     debugging_free(s->debugging);
     scripting_flush(s, KS_DEL_SYNC);

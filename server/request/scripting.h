@@ -15,8 +15,9 @@ struct scripting *scripting_new(struct node *);
 void scripting_free(struct scripting *);
 
 struct script *scripting_find(struct scripting *, struct bytes sha); /* 40 hex digits of any case; NULL */
-/* What is known under this text, or compiled now. NULL and an error for the client. */
-struct script *scripting_add(struct scripting *, struct bytes text, struct buf *ret_error);
+/* What is known under this text, or compiled now. NULL and an error for the client. Unless the script is or has
+ * been added as `permanent`, it can be evicted by the next call of this function or of scripting_make_room. */
+struct script *scripting_add(struct scripting *, struct bytes text, bool permanent, struct buf *ret_error);
 struct bytes script_sha(const struct script *);
 struct bytes script_text(const struct script *);
 void scripting_flush(struct scripting *, enum ks_del how);
@@ -39,6 +40,34 @@ void scripting_run_function(struct call *, const struct function *, int keys_n, 
 /* Whether scripts may call commands with CMD_NOSCRIPT that do not need a connection: for DEBUG. */
 void scripting_allow_all(struct scripting *, bool may);
 
+/* ---- scripts of the gateway, whose commands may run on other nodes ---- */
+struct script_call {
+    struct client *inner;      /* has the script's database and RESP version */
+    struct command_entry *cmd; /* NULL if it is unknown */
+    int argc;
+    struct bytes *argv;
+    unsigned flags; /* CALL_UNHEARD */
+    bool allows_oom; /* The script has the flag allow-oom. */
+};
+
+/* It takes the place of all cluster checks. A function that returns true has answered the call. */
+struct script_detour {
+    bool (*replay)(struct script_detour *, const struct script_call *, struct bytes *ret_reply); /* before the gates */
+    bool (*call)(struct script_detour *, const struct script_call *, struct bytes *ret_reply);   /* after them */
+    void (*answered)(struct script_detour *, const struct script_call *, struct bytes reply);
+    void (*pause)(struct script_detour *); /* called periodically */
+    const char *stop; /* Set this and answer with nothing to end the script with this error. */
+    bool discards;    /* Set this to drop the script's reply. */
+    uint64_t random;  /* the state of math.random at the start */
+};
+/* Runs the handler of EVAL, FCALL or a variant. It uses `call` and `answered`, and sets `random`. */
+void scripting_call_with(struct call *, struct script_detour *);
+/* Returns further engines, whose script can be suspended while others run. Free them before `parent`. */
+struct scripting *scripting_new_apart(struct scripting *parent);
+/* Runs the script, or the call's function from this library, independently of the node's state. It uses `replay`,
+ * `call`, `pause` and `random`. The functions may suspend the fiber, and `call` must answer. */
+void scripting_run_apart(struct scripting *, struct call *, struct bytes source, int keys_n, struct script_detour *);
+
 /* ---- debugging (debugging.h) ---- */
 struct debugger;
 struct debugging;
@@ -48,6 +77,10 @@ bool scripting_is_debugged(const struct scripting *);
 
 /* ---- the one that takes long ---- */
 enum scripting_kind { SCRIPTING_SCRIPT, SCRIPTING_FUNCTION };
+static inline enum scripting_kind scripting_kind_of(const struct command_entry *cmd)
+{
+    return cmd->row->name[0] == 'f' ? SCRIPTING_FUNCTION : SCRIPTING_SCRIPT;
+}
 enum script_end { SCRIPT_ENDS, SCRIPT_NONE, SCRIPT_HAS_WRITTEN, SCRIPT_OF_OTHER_KIND };
 enum script_end scripting_kill(struct scripting *, enum scripting_kind);
 void scripting_kill_reply(struct call *, enum scripting_kind); /* SCRIPT KILL, FUNCTION KILL */
@@ -60,6 +93,10 @@ const char *scripting_busy_text(const struct scripting *); /* the error of those
 const struct call *scripting_running(const struct scripting *, enum scripting_kind, const char **ret_name,
                                      msec_t *ret_ms);
 
+/* Evicts scripts and collects garbage if they take more than a small share of maxmemory. Returns false if there was
+ * nothing to free, or if a script is running. */
+bool scripting_make_room(struct scripting *);
+bool scripting_may_load(struct scripting *, struct bytes text); /* false if permanent scripts take too much memory */
 void scripting_release_garbage(struct scripting *); /* of both engines; see engine_release_garbage */
 
 struct scripting_figures {

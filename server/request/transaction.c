@@ -18,8 +18,7 @@ void transaction_queue(struct client *c, struct command_entry *cmd, struct kept 
     (void)client_input_fits(c, 0);
 }
 
-/* The rules of its user have changed since it was queued. */
-static bool forbidden_since(struct client *client, const struct command_entry *cmd, const struct kept *request)
+bool transaction_forbids(struct client *client, const struct command_entry *cmd, const struct kept *request)
 {
     if (__builtin_expect(!(client->flags & CLIENT_RESTRICTED), 1))
         return false;
@@ -53,7 +52,7 @@ static void run_queue(struct call *c)
         struct kept *k = multi_at(client, i, &cmd);
         if ((flags & CALL_FROM_MASTER) && replication_leaves_out(node_replication(c->node), cmd))
             continue;
-        if (!forbidden_since(client, cmd, k) && ((flags & CALL_FROM_MASTER) || gate_role_allows(client, cmd)))
+        if (!transaction_forbids(client, cmd, k) && ((flags & CALL_FROM_MASTER) || gate_role_allows(client, cmd)))
             dispatch_call(d, client, cmd, k->argc, k->argv, k->blobs, flags);
     }
     dispatch_thaw_time(d);

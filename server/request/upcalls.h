@@ -11,6 +11,7 @@
 
 struct aof;
 struct buf;
+struct call;
 struct client;
 struct cluster;
 struct cluster_driver;
@@ -36,8 +37,6 @@ enum evict_result node_evict(struct node *);
 void node_evict_for(struct node *, size_t bytes);
 /* Changes when the allocators have taken more memory. Until then, node_evict has no new work below maxmemory. */
 uint64_t memory_growth_mark(void);
-/* Announces a large argument before it is allocated. Near the memory bound, other values move to make a gap for it. */
-void node_expect_value(struct node *, size_t bytes);
 
 /* ---- strong mode, while GATE_STRONG is set ---- */
 /* Returns true if a request should wait until dispatch_shard_changed. The first call starts the time limit. */
@@ -75,6 +74,33 @@ bool slot_import_holds_writes(struct node *);
 /* A client was sent to the target of an open slot, or a key moved there, so it is too late for an atomic migration. */
 void slot_classic_redirected(struct node *, unsigned slot);
 bool slot_classic_holds(struct client *, int slot); /* its request for this open slot has to wait */
+
+/* ---- clients with CLIENT_GATES_GATEWAY ---- */
+struct gateway_request {
+    struct command_entry *cmd; /* NULL unless the command is known and has a valid number of arguments */
+    int argc;
+    const struct bytes *argv;
+    struct bytes frame; /* the request in RESP, or empty if it did not arrive in one piece */
+    int slot;           /* of a plain data command with one key; otherwise -1 */
+};
+
+enum gateway_way {
+    GATEWAY_HERE,      /* The request passes all of this node's gates and waits. */
+    GATEWAY_LOCKING,   /* The same, but its handler takes slot locks, so it does not wait for them first. */
+    GATEWAY_ELSEWHERE, /* Only the gates that concern the client apply. */
+    GATEWAY_TAKEN,     /* It has been forwarded or refused, so it only has to end. */
+};
+
+struct gateway_plan {
+    enum gateway_way way;
+    void (*handler)(struct call *); /* replaces the command's handler unless it is NULL */
+};
+
+/* Decides about the next request. If this makes the client wait, it is asked again afterward. */
+struct gateway_plan gateway_intercept(struct client *, const struct gateway_request *);
+/* True if the request is a part of another one, which its gateway counts and shows to MONITOR. */
+bool gateway_runs_unseen(const struct client *);
+void gateway_await_replies(struct client *); /* holds the client if it has unanswered forwarded requests */
 
 /* ---- replicas ---- */
 void replication_alive(struct replication *, struct client *); /* a replica sent an empty line as a keepalive */

@@ -252,9 +252,9 @@ static bool call_stoppably(lua_State *L)
     lua_insert(L, -2);
     lua_xmove(L, co, 1);
     engine_watch_plainly(co);
-    engine_switch(engine_of(L), co);
+    engine_enter(L, -1);
     bool failed = lua_pcall(co, 0, 1, 0);
-    engine_switch(engine_of(L), L);
+    engine_return(L);
     lua_xmove(co, L, 1);
     lua_remove(L, -2);
     return !failed;

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/script/inner.h"
 #include "server/script/values.h"
@@ -24,10 +24,8 @@ struct task {
 
 static int run_task(lua_State *L)
 {
-    const struct task *t = L->base->pointer;
-    for (struct vm_value *v = L->base + 1; v < L->top; v++)
-        vm_copy(v - 1, v);
-    L->top--;
+    const struct task *t = lua_touserdata(L, 1);
+    lua_remove(L, 1);
     return t->run(L, t->ctx);
 }
 
@@ -36,17 +34,17 @@ int engine_protect(struct engine *e, engine_task *run, void *ctx, int args)
     lua_State *L = e->L;
     struct task t = { run, ctx };
     int at = lua_gettop(L) - args + 1;
-    enum { PUSHED = 3 };
-    for (int i = 1; i <= args; i++)
-        vm_copy(L->top - i + PUSHED, L->top - i);
-    L->top -= args;
     engine_push_constant(L, CONSTANT_ON_ERROR);
     engine_push_constant(L, CONSTANT_RUN_TASK);
-    vm_set_object(L->top++, LUA_TLIGHTUSERDATA, &t);
-    L->top += args;
+    lua_pushlightuserdata(L, &t);
+    for (int i = 0; i < args; i++) {
+        lua_pushvalue(L, at);
+        lua_remove(L, at);
+    }
     int failed = lua_pcall(L, args + 1, 1, at);
-    vm_copy(L->top - 2, L->top - 1);
-    lua_pop(L, 1);
+    lua_remove(L, at);
+    if (failed)
+        engine_return(L);
     return failed;
 }
 
@@ -64,6 +62,14 @@ static void collect_garbage(struct engine *e)
     lua_pop(e->L, 1);
 }
 
+void engine_release_all_garbage(struct engine *e)
+{
+    if (!e || e->running)
+        return;
+    collect_garbage(e);
+    engine_drop_cached_blocks(e);
+}
+
 void engine_release_garbage(struct engine *e)
 {
     enum { COLLECTED_MAX = 2 * 1024 * 1024 }; /* A full collection of this much takes up to about a millisecond. */
@@ -76,18 +82,15 @@ void engine_release_garbage(struct engine *e)
 
 /* ---- life ---- */
 
-static struct vm_string *make_name(lua_State *L, enum engine_constant which, const char *text)
+static void make_name(lua_State *L, enum engine_constant which, const char *text)
 {
     lua_pushstring(L, text);
-    struct vm_string *name = vm_at(L, -1)->string;
     lua_rawseti(L, LUA_REGISTRYINDEX, which);
-    return name;
 }
 
 /* The numbers of luaL_ref follow those of the constants. */
 static void make_constants(lua_State *L)
 {
-    struct engine *e = engine_of(L);
     lua_pushcfunction(L, engine_on_error);
     lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_ON_ERROR);
     lua_pushcfunction(L, run_task);
@@ -98,12 +101,14 @@ static void make_constants(lua_State *L)
     lua_pushliteral(L, "ERR not enough memory");
     lua_setfield(L, -2, "err");
     lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_NO_MEMORY);
-    e->keys_name = make_name(L, CONSTANT_KEYS, "KEYS");
-    e->args_name = make_name(L, CONSTANT_ARGV, "ARGV");
+    make_name(L, CONSTANT_KEYS, "KEYS");
+    make_name(L, CONSTANT_ARGV, "ARGV");
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_GLOBALS);
+    lua_pushthread(L);
+    lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_RUNNING);
     for (int i = 0; i < SCRIPT_FIELDS; i++)
-        e->fields[i] = make_name(L, CONSTANT_FIELDS + i, script_field_names[i]);
-    for (int i = 0; i <= LUA_TTHREAD; i++)
-        e->type_names[i] = make_name(L, CONSTANT_TYPES + i, lua_typename(L, i));
+        make_name(L, CONSTANT_FIELDS + i, script_field_names[i]);
     lua_pushinteger(L, 0);
     lua_rawseti(L, LUA_REGISTRYINDEX, 0); /* luaL_unref writes here, and must not need memory */
 }
@@ -111,7 +116,7 @@ static void make_constants(lua_State *L)
 static int open_engine(lua_State *L)
 {
     lua_gc(L, LUA_GCSTOP, 0); /* closing in the middle of a collection is not safe */
-    vm_check_layout(L);
+    engine_measure_tables(L);
     lua_settop(L, 0);
     make_constants(L);
     sandbox_open(L);
@@ -125,6 +130,7 @@ struct engine *engine_new(const struct script_host *host)
     e->host = *host;
     e->scratch = BUF_INIT(BUF_UNLIMITED);
     engine_limit_memory(e, 0);
+    (void)string_hash_start();
     e->L = lua_newstate(engine_reallocate, e);
     if (e->L)
         lua_atpanic(e->L, on_panic);
@@ -229,7 +235,7 @@ void engine_drop_all(struct engine *e)
 static void note_place(lua_State *L)
 {
     lua_Debug at;
-    for (int level = 1; level <= 2 && lua_getstack(L, level, &at); level++) {
+    for (int level = 1; lua_getstack(L, level, &at); level++) {
         lua_getinfo(L, "Sl", &at);
         if (at.what[0] == 'C')
             continue;
@@ -244,6 +250,7 @@ static void note_place(lua_State *L)
 /* Any error becomes a table with `err`, and where it was. */
 int engine_on_error(lua_State *L)
 {
+    engine_return(L);
     lua_settop(L, 1);
     if (lua_istable(L, 1)) {
         lua_getfield(L, 1, "err");
@@ -273,6 +280,15 @@ static void push_texts(lua_State *L, const struct bytes *texts, int n)
     }
 }
 
+static void set_global(lua_State *L, enum engine_constant name, int index)
+{
+    engine_push_constant(L, CONSTANT_GLOBALS);
+    engine_push_constant(L, name);
+    lua_pushvalue(L, index);
+    lua_rawset(L, -3);
+    lua_pop(L, 1);
+}
+
 struct run {
     int script;
     const struct script_input *in;
@@ -285,6 +301,7 @@ static int run_script(lua_State *L, void *ctx)
     struct engine *e = engine_of(L);
     if (e->bytes > e->check_at) /* earlier scripts may have left garbage */
         engine_collect(L);
+    engine_collect_if_due(L);
     r->live_before = e->live;
     lua_rawgeti(L, LUA_REGISTRYINDEX, r->script);
     push_texts(L, r->in->keys, r->in->keys_n);
@@ -293,8 +310,8 @@ static int run_script(lua_State *L, void *ctx)
         lua_call(L, 2, 1);
         return 1;
     }
-    vm_set_field(L, e->globals, e->args_name, vm_at(L, -1));
-    vm_set_field(L, e->globals, e->keys_name, vm_at(L, -2));
+    set_global(L, CONSTANT_KEYS, 2);
+    set_global(L, CONSTANT_ARGV, 3);
     lua_pop(L, 2);
     lua_call(L, 0, 1);
     return 1;
@@ -336,6 +353,21 @@ static void replace_error(struct engine *e, const char *text)
     (void)engine_protect(e, push_text, (void *)text, 0);
 }
 
+struct buf *engine_scratch_for(lua_State *L, size_t bytes)
+{
+    struct buf *scratch = &engine_of(L)->scratch;
+    engine_require_room(L, bytes);
+    buf_clear(scratch);
+    if (bytes < scratch->cap)
+        return scratch;
+    buf_done(scratch);
+    scratch->p = mem_try_alloc_value(bytes + 1); /* The stored value can then reuse its pages. */
+    if (!scratch->p)
+        luaL_error(L, "not enough memory");
+    scratch->cap = bytes + 1;
+    return scratch;
+}
+
 /* A large buffer is freed at once, so that the command that stores the string can use its memory. */
 void engine_push_scratch(lua_State *L)
 {
@@ -374,11 +406,18 @@ static void end_failed_run(struct engine *e, int failed, const char *name)
     }
 }
 
+uint64_t *engine_random_state(struct engine *e)
+{
+    return &e->random;
+}
+
 void engine_run(struct engine *e, int script, const struct script_input *in)
 {
     ASSERT(lua_gettop(e->L) == 0);
     e->resp = 2;
-    e->over_limit = false;
+    e->run_debt = 0;
+    e->clock_calls = in->repeatable;
+    e->over_limit = e->limit_waived = false;
     engine_set_code_bytes(e, in->code_bytes);
     engine_limit_memory(e, in->memory_limit);
     e->result_max = e->limit;
@@ -406,14 +445,28 @@ static int collect_some(lua_State *L, void *ctx)
     return 0;
 }
 
+static int free_last_run(lua_State *L, void *ctx)
+{
+    (void)ctx;
+    lua_pushnil(L);
+    set_global(L, CONSTANT_ARGV, 1);
+    engine_collect(L);
+    return 0;
+}
+
 void engine_reply(struct engine *e, struct writer *w)
 {
     ASSERT(lua_gettop(e->L) == 1);
     script_write_value(e, w, e->resp == 3);
+    /* A full cache has no room for the large strings of two scripts. The work is in proportion to their size. */
+    enum { RUN_DEBT_MAX = 256 * 1024, RUN_DEBT_SHARE = 4 };
+    if (e->run_debt > RUN_DEBT_MAX + e->bytes / RUN_DEBT_SHARE) {
+        (void)engine_protect(e, free_last_run, NULL, 0);
+        lua_pop(e->L, 1);
+    }
     /* Lua collects when its memory has doubled; this is for what a large script left to many small ones. */
     enum { RUNS_PER_STEP = 64 };
-    bool stopped = e->L->global->gc_threshold > ENGINE_NO_LIMIT; /* by collectgarbage('stop'); a step restarts it */
-    if (++e->runs % RUNS_PER_STEP == 0 && (e->collections_owed || stopped || e->L->global->gc_pause != LUAI_GCPAUSE)) {
+    if (++e->runs % RUNS_PER_STEP == 0 && (e->collections_owed || e->collector_changed)) {
         (void)engine_protect(e, collect_some, NULL, 0);
         lua_pop(e->L, 1);
     }

@@ -16,7 +16,8 @@ enum script_repl { SCRIPT_REPL_NONE = 0, SCRIPT_REPL_AOF = 1, SCRIPT_REPL_REPLIC
 struct script_host {
     void *ctx;
     /* Runs a command. Its reply, of RESP version `resp`, is whole and borrowed until the next call; it is empty if it
-     * would take more than `reply_max` bytes. *ret_counted: it is an error that the statistics have already. */
+     * would take more than `reply_max` bytes, or if `pause` is going to end the script. *ret_counted: it is an error
+     * that the statistics have already. */
     struct bytes (*call)(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted);
     bool (*may_call)(void *ctx, int argc, const struct bytes *argv, bool *ret_known); /* redis.acl_check_cmd */
     void (*set_repl)(void *ctx, int flags); /* enum script_repl */
@@ -33,6 +34,7 @@ void engine_free(struct engine *);
 size_t engine_memory(const struct engine *); /* bytes */
 /* Frees the cached blocks and, if that is quick, the garbage. Does nothing for NULL or while a script runs. */
 void engine_release_garbage(struct engine *);
+void engine_release_all_garbage(struct engine *); /* likewise, however long it takes */
 bool engine_set_version(struct engine *, int version); /* as script_host's; false: no memory. Not while a script runs */
 
 /* Compiles. A number to run and drop it by, or -EINVAL and the error's text. */
@@ -64,7 +66,9 @@ struct script_input {
     bool as_arguments; /* a function's: two tables, and no globals */
     size_t memory_limit; /* bytes that the whole engine may use, and the size of the result; 0: no limit */
     size_t code_bytes;   /* the size of all compiled scripts, which is added to the limit */
+    bool repeatable;     /* os.clock counts its own calls instead of CPU time, so that a second run gets the same */
 };
+uint64_t *engine_random_state(struct engine *); /* of math.random */
 /* Runs it to its end. The result, which may be an error, is kept until engine_reply writes it. */
 void engine_run(struct engine *, int script, const struct script_input *);
 void engine_reply(struct engine *, struct writer *);

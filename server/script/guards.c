@@ -6,28 +6,30 @@
 #include <string.h>
 
 #include "common/assert.h"
+#include "common/sizes.h"
 #include "server/script/inner.h"
 
 enum { TEXT_MAX = 1 << 30 }; /* bytes that the libraries can still count */
 
-/* What stands in front of a function has its upvalue, the function, and perhaps another that tells it something. */
-enum { UPVALUE = 1, GUARDED, INFORMER };
-
-static int go_on(lua_State *L)
+int guard_call_original(lua_State *L)
 {
-    return lua_tocfunction(L, lua_upvalueindex(GUARDED))(L);
+    return lua_tocfunction(L, lua_upvalueindex(GUARD_ORIGINAL))(L);
 }
 
-/* Of the table on top. Errors are told with the name that the caller used, as before. */
-static void guard(lua_State *L, const char *name, lua_CFunction by)
+void guard_top(lua_State *L, lua_CFunction guard)
 {
-    lua_getfield(L, -1, name);
     ASSERT(lua_iscfunction(L, -1));
-    if (!lua_getupvalue(L, -1, UPVALUE))
+    if (!lua_getupvalue(L, -1, GUARD_UPVALUE))
         lua_pushnil(L);
     lua_insert(L, -2);
     lua_pushnil(L);
-    lua_pushcclosure(L, by, INFORMER);
+    lua_pushcclosure(L, guard, GUARD_EXTRA);
+}
+
+void guard_field(lua_State *L, const char *name, lua_CFunction guard)
+{
+    lua_getfield(L, -1, name);
+    guard_top(L, guard);
     lua_setfield(L, -2, name);
 }
 
@@ -62,10 +64,11 @@ int guards_load(lua_State *L, struct bytes text, const char *name)
         return LUA_ERRSYNTAX;
     }
     struct chunk c = { .text = text };
-    size_t threshold = L->global->gc_threshold; /* LUA_GCRESTART would begin a collection for each chunk */
+    size_t before = engine_of(L)->bytes;
     lua_gc(L, LUA_GCSTOP, 0);
     int failed = lua_load(L, read_chunk, &c, name);
-    L->global->gc_threshold = threshold;
+    lua_gc(L, LUA_GCRESTART, 0);
+    engine_owe(engine_of(L), excess(engine_of(L)->bytes, before));
     return failed;
 }
 
@@ -117,6 +120,7 @@ static int safe_load(lua_State *L)
     lua_pushcfunction(L, join_pieces);
     lua_pushvalue(L, 1);
     int failed = lua_pcall(L, 1, 1, 0);
+    engine_return(L);
     if (!failed) {
         size_t n;
         const char *text = lua_tolstring(L, -1, &n);
@@ -131,14 +135,15 @@ static int safe_unpack(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
     int64_t first = luaL_optint(L, 2, 1), last = lua_isnoneornil(L, 3) ? (int)lua_objlen(L, 1) : luaL_checkint(L, 3);
-    int64_t n = last - first + 1;
-    if (n <= 0)
-        return 0;
-    if (n > INT32_MAX || !lua_checkstack(L, (int)n))
-        return luaL_error(L, "too many results to unpack");
-    for (int64_t i = first; i <= last; i++)
-        lua_rawgeti(L, 1, (int)i);
-    return (int)n;
+    return last - first >= LUAI_MAXCSTACK ? luaL_error(L, "too many results to unpack") : guard_call_original(L);
+}
+
+/* "stop", "setpause" and "setstepmul" outlast the script, so engine_reply has to drive the collector from then on. */
+static int safe_collectgarbage(lua_State *L)
+{
+    const char *option = luaL_optstring(L, 1, "");
+    engine_of(L)->collector_changed |= strcmp(option, "stop") == 0 || strncmp(option, "set", 3) == 0;
+    return guard_call_original(L);
 }
 
 /* bit.tohex(x, digits): the sign of the digits says in which case, and the smallest int has no other sign. */
@@ -152,7 +157,7 @@ static int safe_tohex(lua_State *L)
         lua_settop(L, 1);
         lua_pushinteger(L, digits < -DIGITS ? -DIGITS : digits > DIGITS ? DIGITS : digits);
     }
-    return go_on(L);
+    return guard_call_original(L);
 }
 
 /* ---- JSON ---- */
@@ -177,11 +182,12 @@ static void add_holes(struct json *j, double length, double filled)
 {
     enum { NULL_BYTES = 5 };
     lua_State *L = j->L;
-    lua_pushvalue(L, lua_upvalueindex(INFORMER));
+    lua_pushvalue(L, lua_upvalueindex(GUARD_EXTRA));
     lua_call(L, 0, 3);
-    struct json_sparse sparse = { .ratio = (int)lua_tointeger(L, -2), .safe = (int)lua_tointeger(L, -1) };
+    lua_Integer ratio = lua_tointeger(L, -2), safe = lua_tointeger(L, -1);
     lua_pop(L, 3);
-    if (!json_is_too_sparse(&sparse, (int)length, (int)filled))
+    int32_t allowed = (int32_t)((uint32_t)filled * (uint32_t)ratio); /* In cjson, the product wraps around. */
+    if (ratio <= 0 || (int)length <= allowed || (int)length <= safe)
         j->left -= (int64_t)length * NULL_BYTES;
 }
 
@@ -236,7 +242,7 @@ static bool may_reach_limit(const struct engine *e, size_t bytes)
 static int go_on_past_limit(lua_State *L)
 {
     struct engine *e = engine_of(L);
-    lua_pushvalue(L, lua_upvalueindex(GUARDED));
+    lua_pushvalue(L, lua_upvalueindex(GUARD_ORIGINAL));
     lua_insert(L, 1);
     e->limit_waived = true;
     int failed = lua_pcall(L, 1, 1, 0);
@@ -256,11 +262,11 @@ static int safe_encode(lua_State *L)
 {
     struct json j = { .L = L, .left = TEXT_MAX };
     if (lua_gettop(L) != 1)
-        return go_on(L);
+        return guard_call_original(L);
     add_json(&j);
     if (j.left < 0 && !j.too_deep)
         return luaL_error(L, "Cannot serialise, text too large");
-    return may_reach_limit(engine_of(L), (size_t)(TEXT_MAX - j.left)) ? go_on_past_limit(L) : go_on(L);
+    return may_reach_limit(engine_of(L), (size_t)(TEXT_MAX - j.left)) ? go_on_past_limit(L) : guard_call_original(L);
 }
 
 /* The memory that the tables of a JSON text need, without their strings and unused slots. */
@@ -287,90 +293,47 @@ static int safe_decode(lua_State *L)
 {
     struct engine *e = engine_of(L);
     if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
-        return go_on(L);
+        return guard_call_original(L);
     size_t n = lua_objlen(L, 1);
     if (n > TEXT_MAX)
         return luaL_error(L, "JSON text too large");
     if (!may_reach_limit(e, n * EXPANSION_MAX))
-        return go_on(L);
-    size_t needed = decoded_bytes(lua_tostring(L, 1), n);
-    if (needed > engine_room(e))
-        engine_collect(L);
-    return needed > engine_room(e) ? engine_exceed_limit(L) : go_on_past_limit(L);
+        return guard_call_original(L);
+    engine_require_room(L, decoded_bytes(lua_tostring(L, 1), n));
+    return go_on_past_limit(L);
 }
 
-static int fast_encode(lua_State *L)
-{
-    return lua_gettop(L) == 1 && engine_of(L)->json_is_usual && json_try_encode(L) ? 1 : safe_encode(L);
-}
-
-static int fast_decode(lua_State *L)
-{
-    struct engine *e = engine_of(L);
-    bool fits = lua_gettop(L) == 1 && lua_type(L, 1) == LUA_TSTRING &&
-                !may_reach_limit(e, vm_at(L, 1)->string->n * EXPANSION_MAX);
-    return fits && e->json_is_usual && json_try_decode(L) ? 1 : safe_decode(L);
-}
-
-/* Stands in front of a setting that json_lib.c depends on. Without arguments, it only reports the value. */
-static int change_setting(lua_State *L)
-{
-    if (lua_gettop(L) == 0)
-        return go_on(L);
-    engine_of(L)->json_is_usual = false;
-    int results = go_on(L);
-    json_read_settings(L, lua_upvalueindex(INFORMER));
-    return results;
-}
-
-/* The table on top is `cjson` itself. Those from cjson.new() have their own settings and always use the library. */
-static void speed_up_json(lua_State *L)
-{
-    static const char *const settings[] = { "encode_number_precision", "encode_max_depth", "decode_max_depth",
-                                            "encode_sparse_array" };
-    for (size_t i = 0; i < sizeof(settings) / sizeof(*settings); i++) {
-        guard(L, settings[i], change_setting);
-        lua_getfield(L, -1, settings[i]);
-        lua_pushvalue(L, -2);
-        lua_setupvalue(L, -2, INFORMER);
-        lua_pop(L, 1);
-    }
-    json_read_settings(L, lua_gettop(L));
-}
-
-static void guard_json(lua_State *L, lua_CFunction encode, lua_CFunction decode);
+static void guard_json(lua_State *L);
 
 static int safe_new(lua_State *L)
 {
-    int n = go_on(L);
-    guard_json(L, safe_encode, safe_decode);
+    int n = guard_call_original(L);
+    guard_json(L);
     return n;
 }
 
 /* The table on top: the library, or one that it made. */
-static void guard_json(lua_State *L, lua_CFunction encode, lua_CFunction decode)
+static void guard_json(lua_State *L)
 {
-    guard(L, "encode", encode);
+    guard_field(L, "encode", safe_encode);
     lua_getfield(L, -1, "encode");
     lua_getfield(L, -2, "encode_sparse_array");
-    lua_setupvalue(L, -2, INFORMER);
+    lua_setupvalue(L, -2, GUARD_EXTRA);
     lua_pop(L, 1);
-    guard(L, "decode", decode);
-    guard(L, "new", safe_new);
+    guard_field(L, "decode", safe_decode);
+    guard_field(L, "new", safe_new);
 }
 
 void guards_install(lua_State *L)
 {
-    static const luaL_Reg globals[] = { { "load", safe_load },
-                                        { "loadstring", safe_loadstring },
-                                        { "unpack", safe_unpack },
-                                        { NULL, NULL } };
+    lua_register(L, "load", safe_load);
+    lua_register(L, "loadstring", safe_loadstring);
     lua_pushvalue(L, LUA_GLOBALSINDEX);
-    luaL_register(L, NULL, globals);
+    guard_field(L, "collectgarbage", safe_collectgarbage);
+    guard_field(L, "unpack", safe_unpack);
     lua_getfield(L, -1, "bit");
-    guard(L, "tohex", safe_tohex);
+    guard_field(L, "tohex", safe_tohex);
     lua_getfield(L, -2, "cjson");
-    guard_json(L, fast_encode, fast_decode);
-    speed_up_json(L);
+    guard_json(L);
     lua_pop(L, 3);
 }

@@ -1,36 +1,18 @@
-/* What the files of the engine share. Nobody else includes this.
- *
- *   engine.c     compiles, runs, tells where an error was
- *   watch.c      stops a script and limits its memory
- *   string_lib.c, table_lib.c, coroutine_lib.c   standard functions, replaced so that they can be stopped
- *   sandbox.c    the libraries, made read-only
- *   guards.c     what Lua and its libraries do not look at
- *   library.c    libraries of functions
- *   debugger.c   stops scripts (with debugger_inner.h)
- *   redis_lib.c  redis.*
- *   struct_lib.c, msgpack_lib.c   struct.*, cmsgpack.*
- *   json_lib.c   the common cases of cjson.*
- *   vm_*.c       faster replacements of Lua's internals
- *   values.c     replies to values and back */
+/* What the files of the engine share. Nobody else includes this. README.md lists the files. */
 #pragma once
+
+#include <lauxlib.h>
 
 #include "server/script/engine.h"
 #include "server/script/values.h"
-#include "server/script/vm_api.h"
 
 enum { BLOCK_STEP = 16, BLOCK_CLASSES = 40 };
 
-/* Free blocks, in a list for each size class (vm_memory.c). */
+/* Free blocks, in a list for each size class (allocator.c). */
 struct block_cache {
     void *first[BLOCK_CLASSES];
     size_t bytes;
     unsigned next_victim;
-};
-
-/* An array with holes is too sparse if its length exceeds both `safe` and `ratio` times the number of its elements. */
-struct json_sparse {
-    int ratio, safe; /* a ratio of 0 allows any array */
-    bool as_object;  /* an array that is too sparse is encoded as an object instead of raising an error */
 };
 
 struct engine {
@@ -39,23 +21,25 @@ struct engine {
     size_t bytes; /* that Lua has */
     uint64_t runs;
     uint64_t random; /* state of math.random */
+    uint64_t clock_calls; /* 0 unless the run is repeatable */
     struct registering *registering; /* while a library is loaded */
     struct debugger *debugger; /* of the script that runs; NULL: none */
     int resp;     /* of replies to the script that runs: redis.setresp */
     struct buf scratch; /* of a library function, which an error may end anywhere: nothing is lost */
-    bool json_is_usual; /* the settings of `cjson` allow json_lib.c to be used */
-    struct json_sparse json_sparse;
     int collections_owed; /* to free what a large script or a dropped one has left */
-    /* The registry keeps these alive. */
-    struct vm_table *globals; /* the real ones */
-    struct vm_string *keys_name, *args_name, *fields[SCRIPT_FIELDS], *type_names[LUA_TTHREAD + 1];
+    bool collector_changed; /* A script has stopped the collector or changed its pace. */
+    /* allocator.c */
     struct block_cache blocks;
+    size_t element_bytes, node_bytes; /* of one slot in the array part and in the hash part of a table */
+    size_t last_size;                 /* of the latest request, if it was granted within the limit; otherwise 0 */
     /* Memory, in bytes (watch.c) */
     size_t limit;      /* including `code_bytes`, or ENGINE_NO_LIMIT */
     size_t code_bytes; /* of compiled scripts, as of the last run */
     size_t live;       /* left by the last full collection, adjusted when scripts end, are compiled or are dropped */
     size_t collect_at; /* above this, a full collection is due */
     size_t check_at;   /* the lower of `collect_at` and `limit` */
+    size_t debt;       /* allocated without enough work by the collector; see engine_owe */
+    size_t run_debt;   /* all that the last script has added to `debt` */
     size_t result_max; /* the limit of the last script, which also applies to its reply */
     bool limit_waived; /* for code that cannot handle a failed allocation */
     bool over_limit;   /* the limit has refused an allocation of the running script */
@@ -68,7 +52,9 @@ struct engine {
 
 static inline struct engine *engine_of(lua_State *L)
 {
-    return L->global->allocate_ctx;
+    void *e;
+    (void)lua_getallocf(L, &e);
+    return e;
 }
 
 /* ---- engine.c ---- */
@@ -81,9 +67,10 @@ enum engine_constant { /* by number in the registry, from 1 on without a gap */
     CONSTANT_NO_MEMORY, /* {err = ...} */
     CONSTANT_KEYS,      /* "KEYS" */
     CONSTANT_ARGV,      /* "ARGV" */
+    CONSTANT_GLOBALS,   /* the real table behind the proxy */
+    CONSTANT_RUNNING,   /* keeps the coroutine `running` alive */
     CONSTANT_FIELDS,    /* names, as in enum script_field (values.h) */
-    CONSTANT_TYPES = CONSTANT_FIELDS + SCRIPT_FIELDS, /* the results of `type` */
-    CONSTANT_LAST = CONSTANT_TYPES + LUA_TTHREAD,
+    CONSTANT_LAST = CONSTANT_FIELDS + SCRIPT_FIELDS - 1,
 };
 static inline void engine_push_constant(lua_State *L, enum engine_constant which)
 {
@@ -94,22 +81,28 @@ static inline void engine_push_constant(lua_State *L, enum engine_constant which
 typedef int engine_task(lua_State *, void *ctx);
 int engine_protect(struct engine *, engine_task *, void *ctx, int args);
 int engine_compile_as(struct engine *, const char *chunk, struct bytes source, struct buf *ret_error);
+/* Returns `scratch`, empty and with room for a result, or raises an error. Lua's library builds a long string in
+ * buffers of several times its size, which would break the bound on resident memory. */
+struct buf *engine_scratch_for(lua_State *, size_t bytes);
 void engine_push_scratch(lua_State *); /* pushes the content of `scratch` as a string, and may empty it */
 int engine_on_error(lua_State *);   /* for lua_pcall: any error becomes {err, source, line} */
 const char *engine_asks(struct engine *); /* library.c: why the loading of a library has to end, or NULL */
 
 /* ---- watch.c ---- */
 #define ENGINE_NO_LIMIT (SIZE_MAX / 4)
-bool engine_may_grow(struct engine *, size_t more); /* for an allocation that passes `check_at` */
 void engine_set_code_bytes(struct engine *, size_t bytes); /* takes effect with the next engine_limit_memory */
 void engine_limit_memory(struct engine *, size_t limit); /* 0: no limit */
 size_t engine_room(const struct engine *); /* bytes left below the limit */
 void engine_collect(lua_State *);          /* runs a full garbage collection */
+void engine_collect_if_due(lua_State *);
+void engine_owe(struct engine *, size_t bytes);      /* The collector will catch up with so many allocated bytes. */
+void engine_require_room(lua_State *, size_t bytes); /* collects garbage if necessary, or raises the limit's error */
 void engine_cover_frame(lua_State *);      /* required in a hook before anything that can collect garbage */
 int engine_exceed_limit(lua_State *);      /* raises the error of an allocation above the limit */
 void engine_watch(struct engine *, bool on); /* turns the periodic checks, or the debugger, on or off */
 void engine_watch_plainly(lua_State *);      /* replaces the debugger's hook with the periodic checks */
-void engine_switch(struct engine *, lua_State *to); /* before a coroutine is resumed, and after it returns */
+void engine_enter(lua_State *, int index);   /* before the coroutine at this stack position is resumed */
+void engine_return(lua_State *); /* after that, and wherever an error is caught, which may come from a coroutine */
 bool engine_may_continue(struct engine *);     /* asks the host; raises no error and collects no garbage */
 void engine_check(lua_State *);                /* the same, but stops the script, and collects if that is due */
 int engine_stop(lua_State *, const char *why); /* raises an error that the script cannot catch */
@@ -123,17 +116,16 @@ static inline void engine_work(struct engine *e, lua_State *L, size_t steps)
         engine_check(L);
 }
 
-/* ---- vm_memory.c ---- */
+/* ---- allocator.c ---- */
+void *engine_reallocate(void *engine, void *p, size_t old, size_t n);
+void engine_measure_tables(lua_State *); /* once, while the collector is stopped */
 void engine_drop_cached_blocks(struct engine *);
 
-/* ---- json_lib.c: each converts the first argument and pushes the result, or returns false ---- */
-bool json_try_encode(lua_State *);
-bool json_try_decode(lua_State *);
-bool json_is_too_sparse(const struct json_sparse *, int length, int elements);
-void json_read_settings(lua_State *, int library); /* into the engine; `library` is the stack position of `cjson` */
+/* ---- string_hash.c ---- */
+bool string_hash_start(void);   /* before the first state is created; returns whether the module is in effect */
+void string_hash_restore(void); /* The allocator must call it before it fails a request. */
 
 /* ---- replacements of standard functions: installed when the libraries are open but not yet protected ---- */
-void base_lib_install(lua_State *);
 void coroutine_lib_install(lua_State *);
 void string_lib_install(lua_State *);
 void table_lib_install(lua_State *);
@@ -149,8 +141,15 @@ void sandbox_refuse_unknown(lua_State *); /* a name that is not in the table on 
 /* The value on top, a table, is replaced by one that shows the same and takes nothing. */
 void sandbox_protect(lua_State *);
 void sandbox_see_through(lua_State *, int index); /* Replaces a proxy with its table, which scripts must not get. */
+void sandbox_check_writable(lua_State *, int index); /* raises an error for a proxy */
 
-/* ---- guards.c ---- */
+/* ---- guards.c ----
+ * A guard takes the place of a library's C function, and runs the original in its own call frame. Errors therefore have
+ * the same function name and position as without the guard. */
+enum { GUARD_UPVALUE = 1, GUARD_ORIGINAL, GUARD_EXTRA }; /* its upvalues; the first is that of the original */
+void guard_top(lua_State *, lua_CFunction guard);                     /* replaces the function on top */
+void guard_field(lua_State *, const char *name, lua_CFunction guard); /* replaces one in the table on top */
+int guard_call_original(lua_State *);
 void guards_install(lua_State *); /* once the libraries are open and nothing is protected yet */
 /* Compiles text: pushes the function and returns 0, or pushes the error. Compiled code is an error as well. */
 int guards_load(lua_State *, struct bytes text, const char *name);

@@ -1,10 +1,13 @@
-# Lua and its libraries are linked in: the program runs where they are not installed.
-lua_dep = dependency('lua5.1', static: true)
-cjson_dep = dependency('lua5.1-cjson', static: true)
-bitop_dep = dependency('lua5.1-bitop', static: true)
+# By default, Lua and its libraries are linked statically, because string_hash.c cannot work otherwise.
+lua_deps = []
+shared_lua_deps = []
+foreach name : ['lua5.1', 'lua5.1-cjson', 'lua5.1-bitop']
+  lua_deps += dependency(name, static: not get_option('shared-lua'))
+  shared_lua_deps += dependency(name, static: false)
+endforeach
 
 script_lib = static_library('script',
-    'base_lib.c',
+    'allocator.c',
     'coroutine_lib.c',
     'debugger.c',
     'debugger_command.c',
@@ -12,29 +15,21 @@ script_lib = static_library('script',
     'engine.c',
     'flags.c',
     'guards.c',
-    'json_lib.c',
     'library.c',
     'msgpack_lib.c',
     'pattern.c',
+    'pattern_compile.c',
     'redis_lib.c',
     'sandbox.c',
+    'string_hash.c',
     'string_lib.c',
     'struct_lib.c',
     'table_lib.c',
     'values.c',
-    'vm_execute.c',
-    'vm_memory.c',
-    'vm_string.c',
-    'vm_table.c',
     'watch.c',
-    # Tests run long scripts, and the inline functions of vm.h are very slow without optimization.
-    override_options: get_option('optimization') == '0' ? ['optimization=1'] : [],
     include_directories: common_inc,
-    dependencies: [common_dep, lua_dep, cjson_dep, bitop_dep],
+    dependencies: [common_dep, lua_deps[0].partial_dependency(compile_args: true)],
 )
-# See vm.h.
-lua_replaced = ['-Wl,--wrap=luaC_step,--wrap=luaO_str2d,--wrap=luaS_newlstr,--wrap=luaS_resize',
-                '-Wl,--wrap=luaH_set,--wrap=luaH_setnum,--wrap=luaH_setstr',
-                '-Wl,--wrap=luaD_call,--wrap=luaV_concat,--wrap=luaV_execute,--wrap=luaV_tostring']
-script_dep = declare_dependency(link_with: script_lib, link_args: lua_replaced,
-    dependencies: [common_dep, lua_dep, cjson_dep, bitop_dep])
+script_dep = declare_dependency(link_with: script_lib, dependencies: [common_dep, lua_deps],
+    link_args: get_option('shared-lua') ? [] : ['-Wl,--wrap=luaS_newlstr'])
+script_shared_lua_dep = declare_dependency(link_with: script_lib, dependencies: [common_dep, shared_lua_deps]) # for tests

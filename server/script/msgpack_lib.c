@@ -82,8 +82,7 @@ static struct table_shape shape_of(lua_State *L)
     for (lua_pushnil(L); lua_next(L, -2); s.n++) {
         lua_pop(L, 1);
         double key = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
-        int position;
-        s.array = s.array && vm_is_position(key, &position);
+        s.array = s.array && key >= 1 && key <= INT32_MAX && key == (int)key;
         max = key > max ? key : max;
     }
     s.array = s.array && max == (double)s.n;

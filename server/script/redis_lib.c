@@ -43,13 +43,13 @@ static const char *take_arguments(lua_State *L, int argc, struct arguments *a)
         a->argv = lua_newuserdata(L, (size_t)argc * sizeof(*a->argv));
         size_t numbers = 0;
         for (int i = 0; i < argc; i++)
-            numbers += L->base[i].type == LUA_TNUMBER;
+            numbers += lua_type(L, i + 1) == LUA_TNUMBER;
         if (numbers > ARGS_ON_STACK)
             a->numbers = lua_newuserdata(L, numbers * sizeof(*a->numbers));
     }
     for (int i = 0; i < argc; i++) {
-        if (L->base[i].type == LUA_TSTRING)
-            a->argv[i] = vm_text(L->base[i].string);
+        if (lua_type(L, i + 1) == LUA_TSTRING)
+            a->argv[i].p = lua_tolstring(L, i + 1, &a->argv[i].n);
         else if (!script_argument(L, i + 1, *a->numbers++, &a->argv[i]))
             return "ERR Lua redis lib command arguments must be strings or integers";
     }
@@ -69,8 +69,10 @@ static void call_server(lua_State *L)
     struct engine *e = engine_of(L);
     bool counted;
     struct bytes reply = e->host.call(e->host.ctx, e->resp, engine_room(e), argc, a.argv, &counted);
-    if (reply.n == 0)
+    if (reply.n == 0) {
+        engine_check(L);
         engine_exceed_limit(L);
+    }
     lua_settop(L, 0); /* many arguments fill the stack */
     script_push_reply(L, reply);
     if (counted) {
@@ -87,7 +89,13 @@ static int redis_pcall(lua_State *L)
 
 static bool is_error(lua_State *L)
 {
-    return lua_istable(L, -1) && vm_get_field(vm_at(L, -1)->table, engine_of(L)->fields[FIELD_ERR])->type != LUA_TNIL;
+    if (!lua_istable(L, -1))
+        return false;
+    engine_push_constant(L, CONSTANT_FIELDS + FIELD_ERR);
+    lua_rawget(L, -2);
+    bool has_error = !lua_isnil(L, -1);
+    lua_pop(L, 1);
+    return has_error;
 }
 
 static int redis_call(lua_State *L)

@@ -7,24 +7,17 @@
 #include <lualib.h>
 #include <lua5.1/lua-bitop.h>
 #include <lua5.1/lua-cjson.h>
+#include <math.h>
 
 #include "common/assert.h"
 #include "common/clock.h"
 #include "server/script/inner.h"
 
 static const char real_key; /* in the metatable of a front: the table behind */
-static const char globals_key; /* in the registry: the real globals */
 
 static int refuse_write(lua_State *L)
 {
     return luaL_error(L, "Attempt to modify a readonly table");
-}
-
-/* The same from a function that was called for it: without a place. */
-static int refuse_raw(lua_State *L)
-{
-    lua_pushliteral(L, "Attempt to modify a readonly table");
-    return lua_error(L);
 }
 
 static int no_such_global(lua_State *L)
@@ -33,18 +26,11 @@ static int no_such_global(lua_State *L)
                       lua_isstring(L, 2) ? lua_tostring(L, 2) : luaL_typename(L, 2));
 }
 
-static void push_globals(lua_State *L)
-{
-    lua_pushlightuserdata(L, (void *)&globals_key);
-    lua_rawget(L, LUA_REGISTRYINDEX);
-}
-
 /* Pushes the table behind a front; false and nothing: it is none. */
 static inline bool push_behind(lua_State *L, int index)
 {
-    if (!lua_istable(L, index) || !(vm_at(L, index)->table->marked & VM_PROXY))
+    if (!lua_istable(L, index) || !lua_getmetatable(L, index))
         return false;
-    (void)lua_getmetatable(L, index);
     lua_pushlightuserdata(L, (void *)&real_key);
     lua_rawget(L, -2);
     lua_remove(L, -2);
@@ -59,18 +45,15 @@ void sandbox_protect(lua_State *L)
     luaL_checkstack(L, 6, "protect");
     int real = lua_gettop(L);
     lua_newtable(L); /* the front */
-    lua_createtable(L, 1, 3); /* its metatable */
+    lua_createtable(L, 0, 3); /* its metatable */
     lua_pushlightuserdata(L, (void *)&real_key);
     lua_pushvalue(L, real);
     lua_rawset(L, -3);
     lua_pushvalue(L, real);
     lua_setfield(L, -2, "__index");
-    lua_pushvalue(L, real);
-    lua_rawseti(L, -2, 1); /* see VM_PROXY */
     lua_pushcfunction(L, refuse_write);
     lua_setfield(L, -2, "__newindex");
     lua_setmetatable(L, -2);
-    vm_at(L, -1)->table->marked |= VM_PROXY;
     lua_replace(L, real);
 }
 
@@ -82,79 +65,25 @@ void sandbox_see_through(lua_State *L, int index)
         lua_replace(L, index);
 }
 
-static int safe_next(lua_State *L)
+/* In Redis, this error has no position. */
+void sandbox_check_writable(lua_State *L, int index)
 {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_settop(L, 2);
+    if (!push_behind(L, index))
+        return;
+    lua_pushliteral(L, "Attempt to modify a readonly table");
+    lua_error(L);
+}
+
+static int safe_read(lua_State *L)
+{
     sandbox_see_through(L, 1);
-    if (lua_next(L, 1))
-        return 2;
-    lua_pushnil(L);
-    return 1;
+    return guard_call_original(L);
 }
 
-static int safe_pairs(lua_State *L)
+static int safe_write(lua_State *L)
 {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_pushvalue(L, 1);
-    lua_pushnil(L);
-    return 3;
-}
-
-static int safe_rawget(lua_State *L)
-{
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checkany(L, 2);
-    lua_settop(L, 2);
-    sandbox_see_through(L, 1);
-    lua_rawget(L, 1);
-    return 1;
-}
-
-static int safe_rawset(lua_State *L)
-{
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checkany(L, 2);
-    luaL_checkany(L, 3);
-    lua_settop(L, 3);
-    if (push_behind(L, 1))
-        return refuse_raw(L);
-    lua_rawset(L, 1);
-    return 1;
-}
-
-/* Functions of `table` that write past a metatable: the upvalue. */
-static int safe_change(lua_State *L)
-{
-    if (push_behind(L, 1))
-        return refuse_raw(L);
-    return vm_at(L, lua_upvalueindex(1))->closure->function(L);
-}
-
-static void guard_changes(lua_State *L)
-{
-    static const char *const names[] = { "insert", "remove", "sort", "setn" };
-    lua_getglobal(L, LUA_TABLIBNAME);
-    for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++) {
-        lua_getfield(L, -1, names[i]);
-        lua_pushcclosure(L, safe_change, 1);
-        lua_setfield(L, -2, names[i]);
-    }
-    lua_pop(L, 1);
-}
-
-static int safe_setmetatable(lua_State *L)
-{
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_argcheck(L, lua_isnoneornil(L, 2) || lua_istable(L, 2), 2, "nil or table expected");
-    if (push_behind(L, 1))
-        return refuse_raw(L);
-    if (luaL_getmetafield(L, 1, "__metatable"))
-        return luaL_error(L, "cannot change a protected metatable");
-    lua_settop(L, 2);
-    lua_setmetatable(L, 1);
-    return 1;
+    sandbox_check_writable(L, 1);
+    return guard_call_original(L);
 }
 
 /* A metatable that others share is shown as a front: that of strings, and that of the globals. */
@@ -176,7 +105,7 @@ static int safe_getmetatable(lua_State *L)
         return 1;
     lua_newtable(L); /* without the way to the real table */
     if (lua_type(L, 1) == LUA_TSTRING) {
-        push_globals(L);
+        engine_push_constant(L, CONSTANT_GLOBALS);
         lua_getfield(L, -1, LUA_STRLIBNAME); /* its read-only proxy */
         lua_setfield(L, -3, "__index");
         lua_pop(L, 1);
@@ -188,18 +117,16 @@ static int safe_getmetatable(lua_State *L)
 /* An error with a text of its own arrives as that text. */
 static int safe_pcall(lua_State *L)
 {
-    luaL_checkany(L, 1);
-    int failed = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
-    if (failed && lua_istable(L, -1)) {
+    int results = guard_call_original(L);
+    engine_return(L);
+    if (!lua_toboolean(L, -results) && lua_istable(L, -1)) {
         lua_getfield(L, -1, "err");
         if (lua_isstring(L, -1))
             lua_replace(L, -2);
         else
             lua_pop(L, 1);
     }
-    lua_pushboolean(L, !failed);
-    lua_insert(L, 1);
-    return lua_gettop(L);
+    return results;
 }
 
 /* ---- chance: the same numbers for a seed as in Redis ---- */
@@ -219,7 +146,7 @@ static int math_random(lua_State *L)
         return luaL_error(L, "wrong number of arguments");
     int low = n == 1 ? 1 : luaL_checkint(L, 1), high = luaL_checkint(L, n == 1 ? 1 : 2);
     luaL_argcheck(L, low <= high, n == 1 ? 1 : 2, "interval is empty");
-    lua_pushnumber(L, vm_floor(r * ((double)high - low + 1)) + low);
+    lua_pushnumber(L, floor(r * ((double)high - low + 1)) + low);
     return 1;
 }
 
@@ -242,15 +169,23 @@ static void replace_chance(lua_State *L)
     clock_random(&engine_of(L)->random, sizeof(engine_of(L)->random));
 }
 
-static const luaL_Reg replaced[] = {
-    { "next", safe_next },
-    { "rawget", safe_rawget },
-    { "rawset", safe_rawset },
-    { "setmetatable", safe_setmetatable },
-    { "getmetatable", safe_getmetatable },
-    { "pcall", safe_pcall },
-    { NULL, NULL },
-};
+static void guard_globals(lua_State *L)
+{
+    lua_register(L, "getmetatable", safe_getmetatable);
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    guard_field(L, "next", safe_read);
+    guard_field(L, "rawget", safe_read);
+    guard_field(L, "rawset", safe_write);
+    guard_field(L, "setmetatable", safe_write);
+    guard_field(L, "pcall", safe_pcall);
+    lua_getglobal(L, "pairs");
+    (void)lua_getupvalue(L, -1, 1); /* the iterator that it returns */
+    guard_top(L, safe_read);
+    (void)lua_setupvalue(L, -2, 1);
+    lua_getglobal(L, LUA_TABLIBNAME);
+    guard_field(L, "setn", safe_write);
+    lua_pop(L, 3);
+}
 
 /* ---- the libraries ---- */
 
@@ -280,7 +215,9 @@ static void add_library(lua_State *L, lua_CFunction open, const char *name)
 /* Processor time, with which scripts measure themselves: TIME stands still while they run. */
 static int os_clock(lua_State *L)
 {
-    lua_pushnumber(L, (double)clock_thread_cpu_us() / 1e6);
+    const double calls_per_second = 1e7; /* roughly, so that a loop that waits for the clock takes about as long */
+    uint64_t *calls = &engine_of(L)->clock_calls;
+    lua_pushnumber(L, *calls ? (double)(*calls)++ / calls_per_second : (double)clock_thread_cpu_us() / 1e6);
     return 1;
 }
 
@@ -310,19 +247,12 @@ static void open_libraries(lua_State *L)
         lua_pushnil(L);
         lua_setglobal(L, removed[i]);
     }
-    lua_pushvalue(L, LUA_GLOBALSINDEX);
-    luaL_register(L, NULL, replaced);
-    lua_pushcfunction(L, safe_next);
-    lua_pushcclosure(L, safe_pairs, 1);
-    lua_setfield(L, -2, "pairs");
-    lua_pop(L, 1);
+    guard_globals(L);
     coroutine_lib_install(L);
     string_lib_install(L);
     table_lib_install(L);
-    guard_changes(L);
     replace_chance(L);
     guards_install(L);
-    base_lib_install(L); /* last, because it marks the functions that scripts will see */
 }
 
 /* Every table among the globals goes behind a front. */
@@ -372,24 +302,18 @@ void sandbox_restrict(lua_State *L)
 {
     if (lua_isnil(L, -1)) {
         lua_pop(L, 1);
-        push_globals(L);
+        engine_push_constant(L, CONSTANT_GLOBALS);
     }
     lua_getmetatable(L, LUA_GLOBALSINDEX);
     engine_push_constant(L, CONSTANT_INDEX);
     lua_pushvalue(L, -3);
     lua_rawset(L, -3);
-    lua_pushvalue(L, -2);
-    lua_rawseti(L, -2, 1);
     lua_pop(L, 2);
 }
 
 static void protect_globals(lua_State *L)
 {
     lua_pushvalue(L, LUA_GLOBALSINDEX);
-    lua_pushlightuserdata(L, (void *)&globals_key);
-    lua_pushvalue(L, -2);
-    lua_rawset(L, LUA_REGISTRYINDEX);
-    engine_of(L)->globals = vm_at(L, -1)->table;
     sandbox_refuse_unknown(L);
     sandbox_protect(L);
     lua_pushvalue(L, -1);

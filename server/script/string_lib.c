@@ -1,8 +1,9 @@
-/* The functions of the `string` library whose running time is not bounded by the size of their arguments: find, match,
- * gmatch, gsub and rep. They behave as in Lua 5.1, but can be interrupted (see watch.c). */
+/* The functions of the `string` library that could otherwise not be interrupted (see watch.c) or would need too much
+ * memory. They behave as in Lua 5.1. */
 #include <lualib.h>
 #include <string.h>
 
+#include "common/sizes.h"
 #include "server/script/pattern.h"
 
 static struct bytes check_text(lua_State *L, int index)
@@ -12,54 +13,46 @@ static struct bytes check_text(lua_State *L, int index)
     return text;
 }
 
-static void matcher_init(struct matcher *m, lua_State *L, struct bytes subject)
+/* ---- the values of a match: its captures or, if the pattern has none, the whole match ---- */
+
+static int values_n(const struct pattern *p)
 {
-    m->L = L;
-    m->engine = engine_of(L);
-    m->begin = subject.p;
-    m->end = subject.p + subject.n;
-    memset(m->set_items, 0, sizeof(m->set_items));
+    return p->captures_n ? p->captures_n : 1;
 }
 
-/* In a pattern without captures, the first capture is the whole match: [from, to). */
-VM_INLINE void push_capture(const struct matcher *m, int i, const char *from, const char *to)
+/* Pushes `n` values, from number `first` on, and returns `n`. */
+static int push_values(lua_State *L, const struct pattern *p, int first, int n)
 {
-    if (i >= m->captures_n && i > 0)
-        luaL_error(m->L, "invalid capture index");
-    else if (i >= m->captures_n)
-        lua_pushlstring(m->L, from, (size_t)(to - from));
-    else if (m->captures[i].n == CAPTURE_OPEN)
-        luaL_error(m->L, "unfinished capture");
-    else if (m->captures[i].n == CAPTURE_POSITION)
-        lua_pushinteger(m->L, m->captures[i].at - m->begin + 1);
-    else
-        lua_pushlstring(m->L, m->captures[i].at, (size_t)m->captures[i].n);
-}
-
-VM_INLINE int push_captures(const struct matcher *m, int at_least, const char *from, const char *to)
-{
-    int n = m->captures_n > at_least ? m->captures_n : at_least;
-    luaL_checkstack(m->L, n, "too many captures");
-    for (int i = 0; i < n; i++)
-        push_capture(m, i, from, to);
+    luaL_checkstack(L, n, "too many captures");
+    for (int i = first; i < first + n; i++) {
+        struct bytes text = p->captures_n ? pattern_capture(p, i) : p->match;
+        switch (p->captures_n ? p->captures[i].kind : CAPTURE_TEXT) {
+        case CAPTURE_TEXT:
+            lua_pushlstring(L, text.p, text.n);
+            break;
+        case CAPTURE_POSITION:
+            lua_pushinteger(L, text.p - p->subject.p + 1);
+            break;
+        default:
+            return luaL_error(L, "unfinished capture");
+        }
+    }
     return n;
+}
+
+/* Where the search for the next match starts. An empty match must not be found again. */
+static size_t offset_after(const struct pattern *p)
+{
+    return (size_t)(p->match.p - p->subject.p) + (p->match.n ? p->match.n : 1);
 }
 
 /* ---- find, match ---- */
 
 /* The optional third argument counts from 1, or from the end if it is negative. */
-static const char *search_start(lua_State *L, struct bytes subject)
+static size_t first_offset(lua_State *L, struct bytes subject)
 {
-    lua_Integer n = (lua_Integer)subject.n, given = luaL_optinteger(L, 3, 1), at = given < 0 ? given + n : given - 1;
-    return subject.p + (at < 0 ? 0 : at > n ? n : at);
-}
-
-/* Returns the end of the first match and moves *from to its beginning, or returns NULL. */
-static const char *search(struct matcher *m, const char **from, struct bytes pattern)
-{
-    bool anchored = pattern.p[0] == '^';
-    pattern_check(m->L, pattern);
-    return pattern_search(m, from, pattern.p + anchored, anchored);
+    lua_Integer given = luaL_optinteger(L, 3, 1);
+    return given < 0 ? excess(subject.n, -(size_t)given) : least(excess((size_t)given, 1), subject.n);
 }
 
 static int push_nil(lua_State *L)
@@ -68,63 +61,65 @@ static int push_nil(lua_State *L)
     return 1;
 }
 
+static int push_bounds(lua_State *L, struct bytes subject, struct bytes match)
+{
+    lua_pushinteger(L, match.p - subject.p + 1);
+    lua_pushinteger(L, match.p + match.n - subject.p);
+    return 2;
+}
+
 static int string_find(lua_State *L)
 {
-    struct bytes subject = check_text(L, 1), pattern = check_text(L, 2);
-    const char *from = search_start(L, subject), *to;
-    bool plain = lua_toboolean(L, 4) || !strpbrk(pattern.p, "^$*+?.([%-");
-    struct matcher m;
-    if (plain) { /* memmem takes linear time */
-        from = memmem(from, subject.n - (size_t)(from - subject.p), pattern.p, pattern.n);
-        to = from ? from + pattern.n : NULL;
-    } else {
-        matcher_init(&m, L, subject);
-        to = search(&m, &from, pattern);
+    struct bytes subject = check_text(L, 1), text = check_text(L, 2);
+    size_t offset = first_offset(L, subject);
+    if (lua_toboolean(L, 4) || !strpbrk(text.p, "$%(*+-.?[^")) { /* memmem takes linear time. */
+        const char *found = memmem(subject.p + offset, subject.n - offset, text.p, text.n);
+        return found ? push_bounds(L, subject, bytes_of(found, text.n)) : push_nil(L);
     }
-    if (!to)
+    struct pattern p;
+    pattern_compile(L, &p, text.p, true);
+    if (!pattern_search(L, &p, subject, offset))
         return push_nil(L);
-    lua_pushinteger(L, from - subject.p + 1);
-    lua_pushinteger(L, to - subject.p);
-    return 2 + (plain ? 0 : push_captures(&m, 0, from, to));
+    int bounds = push_bounds(L, subject, p.match);
+    return bounds + push_values(L, &p, 0, p.captures_n);
 }
 
 static int string_match(lua_State *L)
 {
-    struct bytes subject = check_text(L, 1), pattern = check_text(L, 2);
-    const char *from = search_start(L, subject);
-    struct matcher m;
-    matcher_init(&m, L, subject);
-    const char *to = search(&m, &from, pattern);
-    return to ? push_captures(&m, 1, from, to) : push_nil(L);
+    struct bytes subject = check_text(L, 1), text = check_text(L, 2);
+    size_t offset = first_offset(L, subject);
+    struct pattern p;
+    pattern_compile(L, &p, text.p, true);
+    return pattern_search(L, &p, subject, offset) ? push_values(L, &p, 0, values_n(&p)) : push_nil(L);
 }
 
 /* ---- gmatch ---- */
 
-enum { SUBJECT = 1, PATTERN, OFFSET }; /* upvalues of the iterator */
+/* The third upvalue of an iterator. The first two keep its strings alive. */
+struct cursor {
+    struct bytes subject;
+    const char *pattern;
+    size_t offset;
+};
 
 static int next_match(lua_State *L)
 {
-    struct bytes subject;
-    subject.p = lua_tolstring(L, lua_upvalueindex(SUBJECT), &subject.n);
-    const char *pattern = lua_tostring(L, lua_upvalueindex(PATTERN));
-    struct vm_value *offset = vm_at(L, lua_upvalueindex(OFFSET));
-    const char *from = subject.p + (ptrdiff_t)offset->number;
-    struct matcher m;
-    matcher_init(&m, L, subject);
-    const char *to = from <= m.end ? pattern_search(&m, &from, pattern, false) : NULL;
-    if (!to)
+    struct cursor *c = lua_touserdata(L, lua_upvalueindex(3));
+    struct pattern p;
+    pattern_compile(L, &p, c->pattern, false);
+    if (!pattern_search(L, &p, c->subject, c->offset))
         return 0;
-    offset->number = (double)(to - subject.p + (to == from));
-    return push_captures(&m, 1, from, to);
+    c->offset = offset_after(&p);
+    return push_values(L, &p, 0, values_n(&p));
 }
 
 static int string_gmatch(lua_State *L)
 {
-    (void)check_text(L, SUBJECT);
-    pattern_check(L, check_text(L, PATTERN));
-    lua_settop(L, PATTERN);
-    lua_pushinteger(L, 0);
-    lua_pushcclosure(L, next_match, OFFSET);
+    struct cursor c = { .subject = check_text(L, 1) };
+    c.pattern = check_text(L, 2).p;
+    lua_settop(L, 2);
+    *(struct cursor *)lua_newuserdata(L, sizeof(c)) = c;
+    lua_pushcclosure(L, next_match, 3);
     return 1;
 }
 
@@ -132,122 +127,138 @@ static int string_gmatch(lua_State *L)
 
 enum { REPLACEMENT = 3 }; /* stack position of the argument */
 
-/* A '%' at the very end adds the zero byte that terminates the string, as in Lua 5.1. */
-static void add_template(const struct matcher *m, luaL_Buffer *out, const char *from, const char *to)
+/* Appends the replacement of the current match. Returns false if the match is to stay as it is. */
+typedef bool replacer(lua_State *, const struct pattern *, luaL_Buffer *out);
+
+/* A '%' at the very end escapes the zero byte that terminates the string, as in Lua 5.1. */
+static bool replace_by_template(lua_State *L, const struct pattern *p, luaL_Buffer *out)
 {
-    size_t n;
-    const char *text = lua_tolstring(m->L, REPLACEMENT, &n);
-    for (size_t i = 0; i < n; i++) {
-        if (text[i] != '%' || text[++i] < '0' || text[i] > '9') {
-            luaL_addchar(out, text[i]);
-            continue;
-        }
-        engine_work(m->engine, m->L, 1);
-        if (text[i] == '0') {
-            luaL_addlstring(out, from, (size_t)(to - from));
-        } else {
-            push_capture(m, text[i] - '1', from, to);
+    struct bytes text = check_text(L, REPLACEMENT);
+    size_t done = 0;
+    for (const char *escape; done < text.n && (escape = memchr(text.p + done, '%', text.n - done));) {
+        int digit = escape[1] - '0';
+        engine_work(engine_of(L), L, 1);
+        luaL_addlstring(out, text.p + done, (size_t)(escape - text.p) - done);
+        done = (size_t)(escape - text.p) + 2;
+        if (digit < 1 || digit > 9) {
+            struct bytes meant = digit == 0 ? p->match : bytes_of(escape + 1, 1);
+            luaL_addlstring(out, meant.p, meant.n);
+        } else if (digit <= values_n(p)) {
+            (void)push_values(L, p, digit - 1, 1);
             luaL_addvalue(out);
+        } else {
+            luaL_error(L, "invalid capture index");
         }
     }
+    luaL_addlstring(out, text.p + done, excess(text.n, done));
+    return true;
 }
 
-/* The replacement is a function or a table. If it gives false or nil, the match stays as it is. */
-static void add_looked_up(const struct matcher *m, luaL_Buffer *out, int type, const char *from, const char *to)
+static bool append_answer(lua_State *L, luaL_Buffer *out)
 {
-    lua_State *L = m->L;
-    if (type == LUA_TFUNCTION) {
-        lua_pushvalue(L, REPLACEMENT);
-        lua_call(L, push_captures(m, 1, from, to), 1);
-    } else {
-        push_capture(m, 0, from, to);
-        if (vm_at(L, REPLACEMENT)->table->metatable)
-            lua_gettable(L, REPLACEMENT);
-        else
-            lua_rawget(L, REPLACEMENT);
-    }
-    if (!lua_toboolean(L, -1)) {
-        lua_pop(L, 1);
-        luaL_addlstring(out, from, (size_t)(to - from));
-        return;
-    }
-    if (!lua_isstring(L, -1))
+    bool is_text = lua_isstring(L, -1);
+    if (is_text)
+        luaL_addvalue(out);
+    else if (lua_toboolean(L, -1))
         luaL_error(L, "invalid replacement value (a %s)", luaL_typename(L, -1));
-    luaL_addvalue(out);
+    else
+        lua_pop(L, 1);
+    return is_text;
+}
+
+static bool replace_by_call(lua_State *L, const struct pattern *p, luaL_Buffer *out)
+{
+    lua_pushvalue(L, REPLACEMENT);
+    lua_call(L, push_values(L, p, 0, values_n(p)), 1);
+    return append_answer(L, out);
+}
+
+static bool replace_by_lookup(lua_State *L, const struct pattern *p, luaL_Buffer *out)
+{
+    (void)push_values(L, p, 0, 1);
+    lua_gettable(L, REPLACEMENT);
+    return append_answer(L, out);
+}
+
+static replacer *choose_replacer(lua_State *L)
+{
+    if (lua_isstring(L, REPLACEMENT))
+        return replace_by_template;
+    if (lua_isfunction(L, REPLACEMENT))
+        return replace_by_call;
+    luaL_argcheck(L, lua_istable(L, REPLACEMENT), REPLACEMENT, "string/function/table expected");
+    return replace_by_lookup;
 }
 
 static int string_gsub(lua_State *L)
 {
-    struct bytes subject = check_text(L, 1), pattern = check_text(L, 2);
-    int type = lua_type(L, REPLACEMENT), max = luaL_optint(L, 4, (lua_Integer)subject.n + 1), count = 0;
-    bool anchored = pattern.p[0] == '^', is_text = type == LUA_TSTRING || type == LUA_TNUMBER;
-    luaL_argcheck(L, is_text || type == LUA_TFUNCTION || type == LUA_TTABLE, REPLACEMENT,
-                  "string/function/table expected");
-    pattern_check(L, pattern);
-    struct matcher m;
+    struct bytes subject = check_text(L, 1), text = check_text(L, 2);
+    int max = luaL_optint(L, 4, INT32_MAX), count = 0;
+    replacer *replace = choose_replacer(L);
+    struct pattern p;
+    pattern_compile(L, &p, text.p, true);
+    if (p.is_anchored && max > 1)
+        max = 1;
     luaL_Buffer out;
-    matcher_init(&m, L, subject);
     luaL_buffinit(L, &out);
-    const char *s = subject.p; /* the text before this is done */
-    for (const char *from = s, *to; count < max && from <= m.end; from = to + (to == from)) {
-        to = pattern_search(&m, &from, pattern.p + anchored, anchored);
-        if (!to)
-            break;
-        count++;
-        luaL_addlstring(&out, s, (size_t)(from - s));
-        if (is_text)
-            add_template(&m, &out, from, to);
-        else
-            add_looked_up(&m, &out, type, from, to);
-        s = to;
-        if (anchored)
-            break;
+    const char *kept = subject.p; /* the start of the text that is still to be copied */
+    for (; count < max && pattern_search(L, &p, subject, count ? offset_after(&p) : 0); count++) {
+        luaL_addlstring(&out, kept, (size_t)(p.match.p - kept));
+        kept = p.match.p + (replace(L, &p, &out) ? p.match.n : 0);
     }
-    luaL_addlstring(&out, s, (size_t)(m.end - s));
+    luaL_addlstring(&out, kept, (size_t)(subject.p + subject.n - kept));
     luaL_pushresult(&out);
     lua_pushinteger(L, count);
     return 2;
 }
 
-/* ---- rep ---- */
+/* ---- rep, upper, lower: see engine_scratch_for ---- */
 
-/* Fills the draft with copies of the text, by doubling. Returns false if the script has to stop. */
-static bool repeat_in(struct engine *e, struct vm_string *draft, struct bytes text)
+/* Changes the case of the 26 letters from `first` on. The process always has the C locale's character classes. */
+static int change_case(lua_State *L, char first)
 {
-    enum { PIECE = 128 * 1024 }; /* A source of this size stays in the cache. */
-    memcpy(draft->text, text.p, text.n);
-    for (size_t at = text.n, piece = text.n; at < draft->n;) {
-        size_t n = piece < draft->n - at ? piece : draft->n - at;
-        memcpy(draft->text + at, draft->text, n);
-        at += n;
-        if (piece < PIECE)
-            piece = at;
-        else if (!engine_may_continue(e))
-            return false;
-    }
-    return true;
+    struct bytes text = check_text(L, 1);
+    struct buf *out = engine_scratch_for(L, text.n);
+    for (size_t i = 0; i < text.n; i++)
+        out->p[i] = (char)(text.p[i] ^ ((unsigned char)(text.p[i] - first) < 26 ? 'a' ^ 'A' : 0));
+    out->n = text.n;
+    lua_settop(L, 0);
+    if (text.n > engine_of(L)->bytes / 2) /* The argument is often garbage now, and the result can take its place. */
+        engine_collect(L);
+    engine_push_scratch(L);
+    return 1;
+}
+
+static int string_lower(lua_State *L)
+{
+    return change_case(L, 'A');
+}
+
+static int string_upper(lua_State *L)
+{
+    return change_case(L, 'a');
 }
 
 static int string_rep(lua_State *L)
 {
+    enum { PIECE = 128 * 1024 }; /* A source of this size stays in the cache. */
     struct bytes text = check_text(L, 1);
     int times = luaL_checkint(L, 2);
     struct engine *e = engine_of(L);
     if (times <= 0 || text.n == 0) {
-        lua_pushlstring(L, "", 0);
+        lua_pushliteral(L, "");
         return 1;
     }
     if (text.n > e->limit / (size_t)times)
         return engine_exceed_limit(L);
-    engine_work(e, L, text.n * (size_t)times);
-    vm_collect_if_due(L);
-    struct vm_string *draft = vm_draft_new(L, text.n * (size_t)times);
-    if (!repeat_in(e, draft, text)) {
-        vm_draft_free(L, draft);
-        return engine_stop(L, e->ending);
+    size_t total = text.n * (size_t)times;
+    struct buf *out = engine_scratch_for(L, total);
+    (void)buf_append(out, text);
+    for (size_t piece = text.n; out->n < total; piece = piece < PIECE ? out->n : piece) {
+        engine_work(e, L, piece);
+        (void)buf_append(out, bytes_of(out->p, least(piece, total - out->n)));
     }
-    struct vm_string *s = vm_draft_intern(L, draft);
-    vm_set_object(L->top++, LUA_TSTRING, s);
+    engine_push_scratch(L);
     return 1;
 }
 
@@ -256,6 +267,7 @@ void string_lib_install(lua_State *L)
     static const luaL_Reg functions[] = { { "find", string_find },     { "match", string_match },
                                           { "gmatch", string_gmatch }, { "gfind", string_gmatch },
                                           { "gsub", string_gsub },     { "rep", string_rep },
+                                          { "lower", string_lower },   { "upper", string_upper },
                                           { NULL, NULL } };
     lua_getglobal(L, LUA_STRLIBNAME);
     luaL_register(L, NULL, functions);

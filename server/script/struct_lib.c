@@ -1,292 +1,222 @@
 /* The library `struct` of scripts: Lua values as the bytes of C types and back. The format string is described in
- * https://redis.io/docs/latest/develop/interact/programmability/lua-api (struct library). */
+ * https://redis.io/docs/latest/develop/interact/programmability/lua-api (struct library).
+ *
+ * A layout turns the format into fields with an offset and a size. Every number passes through a 64-bit word, so byte
+ * order is handled in one place. */
 #include <ctype.h>
-#include <endian.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "common/sizes.h"
 #include "server/script/inner.h"
 
-enum { INT_BYTES_MAX = 32, ALIGN_MAX = 8 };
+enum { FORMAT = 1, DATA = 2 }; /* stack positions of the arguments */
+enum { INT_BYTES_MAX = 32 };
 
-struct format {
-    lua_State *L;
-    const char *at;
-    bool big;
-    size_t align; /* at most; 1: none */
+enum kind { UNKNOWN, FILLER, ORDER, ALIGNMENT, SIGNED, UNSIGNED, REAL, CHARS, C_STRING };
+
+static const struct letter {
+    uint8_t kind, size;
+    bool takes_size; /* Digits may follow, which replace `size`. */
+} letters[256] = {
+    [' '] = { FILLER, 0 },         ['x'] = { FILLER, 1 },          ['<'] = { ORDER, 0 },
+    ['>'] = { ORDER, 0 },          ['!'] = { ALIGNMENT, 8, true }, ['b'] = { SIGNED, 1 },
+    ['B'] = { UNSIGNED, 1 },       ['h'] = { SIGNED, 2 },          ['H'] = { UNSIGNED, 2 },
+    ['i'] = { SIGNED, 4, true },   ['I'] = { UNSIGNED, 4, true },  ['l'] = { SIGNED, 8 },
+    ['L'] = { UNSIGNED, 8 },       ['T'] = { UNSIGNED, 8 },        ['f'] = { REAL, 4 },
+    ['d'] = { REAL, 8 },           ['c'] = { CHARS, 1, true },     ['s'] = { C_STRING, 0 },
 };
 
-VM_INLINE size_t read_number(struct format *f, size_t otherwise)
+/* ---- the layout ---- */
+
+struct layout {
+    const char *rest; /* of the format */
+    bool is_big_endian;
+    size_t alignment;
+    /* The current field. If its size depends on its value, it is 0 until the caller sets it. */
+    unsigned char letter;
+    enum kind kind;
+    size_t offset, size;
+};
+
+static void read_size(lua_State *L, struct layout *l)
 {
-    if (!isdigit((unsigned char)*f->at))
-        return otherwise;
-    size_t n = 0;
-    for (; isdigit((unsigned char)*f->at); f->at++) {
-        size_t digit = (size_t)(*f->at - '0');
-        if (n > (INT32_MAX - digit) / 10)
-            luaL_error(f->L, "integral size overflow");
-        n = n * 10 + digit;
+    l->size = strtoul(l->rest, (char **)&l->rest, 10);
+    if (l->size > INT32_MAX)
+        luaL_error(L, "integral size overflow");
+    if (l->kind == ALIGNMENT && __builtin_popcountl(l->size) != 1)
+        luaL_error(L, "alignment %d is not a power of 2", (int)l->size);
+    if ((l->kind == SIGNED || l->kind == UNSIGNED) && l->size > INT_BYTES_MAX)
+        luaL_error(L, "integral size %d is larger than limit of %d", (int)l->size, INT_BYTES_MAX);
+}
+
+/* Moves to the next field; a setting is an empty filler. At the end, returns false with the total in `offset`. */
+static bool next_field(lua_State *L, struct layout *l)
+{
+    l->offset += l->size;
+    l->letter = (unsigned char)*l->rest++;
+    l->kind = letters[l->letter].kind;
+    l->size = letters[l->letter].size;
+    if (letters[l->letter].takes_size && isdigit((unsigned char)*l->rest))
+        read_size(L, l);
+    if (l->kind == ORDER)
+        l->is_big_endian = l->letter == '>';
+    if (l->kind == ALIGNMENT)
+        l->alignment = l->size;
+    if (l->kind == ORDER || l->kind == ALIGNMENT) {
+        l->kind = FILLER;
+        l->size = 0;
     }
-    return n;
+    size_t mask = l->kind == CHARS ? 0 : excess(least(l->size, l->alignment), 1);
+    l->offset += (mask + 1 - (l->offset & mask)) & mask; /* also for sizes such as 3, as in Redis */
+    return l->letter != '\0';
 }
 
-VM_INLINE size_t int_bytes(struct format *f, size_t otherwise)
+static bool is_text(const struct layout *l)
 {
-    size_t n = read_number(f, otherwise);
-    if (n > INT_BYTES_MAX)
-        luaL_error(f->L, "integral size %d is larger than limit of %d", (int)n, INT_BYTES_MAX);
-    return n;
+    return l->kind == CHARS || l->kind == C_STRING;
 }
 
-/* Bytes of one option, whose letter has been read. */
-VM_INLINE size_t option_bytes(struct format *f, char option)
+static int refuse_letter(lua_State *L, const struct layout *l)
 {
-    switch (option) {
-    case 'B': case 'b': return 1;
-    case 'H': case 'h': return sizeof(short);
-    case 'L': case 'l': return sizeof(long);
-    case 'T': return sizeof(size_t);
-    case 'f': return sizeof(float);
-    case 'd': return sizeof(double);
-    case 'x': return 1;
-    case 'c': return read_number(f, 1);
-    case 'i': case 'I': return int_bytes(f, sizeof(int));
-    default: return 0;
+    return luaL_argerror(L, FORMAT, lua_pushfstring(L, "invalid format option '%c'", l->letter));
+}
+
+static int struct_size(lua_State *L)
+{
+    struct layout l = { .rest = luaL_checkstring(L, FORMAT) };
+    while (next_field(L, &l)) {
+        luaL_argcheck(L, !is_text(&l) || l.size > 0, FORMAT,
+                      l.kind == CHARS ? "option 'c0' has no fixed size" : "option 's' has no fixed size");
+        if (l.kind == UNKNOWN && !isalnum(l.letter)) /* Redis ignores unknown letters and digits here. */
+            return refuse_letter(L, &l);
     }
+    lua_pushinteger(L, (lua_Integer)l.offset);
+    return 1;
 }
 
-/* Options that say how to read on. False: it is none of these. */
-VM_INLINE bool control(struct format *f, char option)
+/* ---- numbers. Bytes beyond the eighth are zero even for a negative number, as in Redis. ---- */
+
+union word {
+    uint64_t bits;
+    double real;
+};
+
+union half_word {
+    uint32_t bits;
+    float real;
+};
+
+static size_t place_of_byte(const struct layout *l, size_t significance)
 {
-    switch (option) {
-    case ' ': return true;
-    case '>': f->big = true; return true;
-    case '<': f->big = false; return true;
-    case '!': {
-        size_t n = read_number(f, ALIGN_MAX);
-        if (n == 0 || (n & (n - 1)))
-            luaL_error(f->L, "alignment %d is not a power of 2", (int)n);
-        f->align = n;
-        return true;
-    }
-    default: return false;
-    }
+    return l->is_big_endian ? l->size - 1 - significance : significance;
 }
 
-static size_t padding(const struct format *f, char option, size_t bytes, size_t at)
+static uint64_t to_word(const struct layout *l, double v)
 {
-    size_t align = bytes < f->align ? bytes : f->align;
-    return option == 'c' || align < 2 ? 0 : (align - (at & (align - 1))) & (align - 1);
+    if (l->kind != REAL)
+        return v < 0 ? (uint64_t)(int64_t)v : (uint64_t)v;
+    return l->size == sizeof(float) ? (union half_word){ .real = (float)v }.bits : (union word){ .real = v }.bits;
 }
 
-static bool is_integer(char option)
+static double from_word(const struct layout *l, uint64_t word)
 {
-    switch (option) {
-    case 'b': case 'B': case 'h': case 'H': case 'l': case 'L': case 'T': case 'i': case 'I': return true;
-    default: return false;
-    }
-}
-
-static void refuse_option(struct format *f, char option)
-{
-    lua_pushfstring(f->L, "invalid format option '%c'", option);
-    luaL_argerror(f->L, 1, lua_tostring(f->L, -1));
+    if (l->kind == REAL)
+        return l->size == sizeof(float) ? (union half_word){ (uint32_t)word }.real : (union word){ word }.real;
+    size_t unused = excess(64, 8 * l->size) % 64;
+    return l->kind == SIGNED ? (double)((int64_t)(word << unused) >> unused) : (double)word;
 }
 
 /* ---- packing ---- */
 
-/* The low `bytes` bytes. Those beyond the eighth are zero even for a negative number, as in Redis. */
-static void put_bits(struct format *f, luaL_Buffer *b, uint64_t bits, size_t bytes)
+/* Returns the bytes of the current field. `room` must be zeroed. */
+static const char *encode(lua_State *L, struct layout *l, int argument, char room[INT_BYTES_MAX])
 {
-    if ((size_t)(b->buffer + sizeof(b->buffer) - b->p) < INT_BYTES_MAX)
-        (void)luaL_prepbuffer(b);
-    size_t zeros = bytes > sizeof(bits) ? bytes - sizeof(bits) : 0, n = bytes - zeros;
-    uint64_t ordered = f->big && n ? htobe64(bits << (64 - 8 * n)) : htole64(bits);
-    if (zeros)
-        memset(b->p, 0, bytes);
-    memcpy(b->p + (f->big ? zeros : 0), &ordered, sizeof(ordered));
-    b->p += bytes;
-}
-
-/* Returns how many bytes it made of argument `arg`. */
-static size_t put_text(struct format *f, luaL_Buffer *b, int arg, char option, size_t bytes)
-{
-    size_t n;
-    const char *p = luaL_checklstring(f->L, arg, &n);
-    if (option == 's' || bytes == 0)
-        bytes = n;
-    luaL_argcheck(f->L, n >= bytes, arg + 1, "string too short"); /* one too many, as Redis counts */
-    luaL_addlstring(b, p, bytes);
-    if (option == 's')
-        luaL_addchar(b, '\0');
-    return bytes + (option == 's');
-}
-
-static size_t put_option(struct format *f, luaL_Buffer *b, int *arg, char option, size_t bytes)
-{
-    if (is_integer(option)) {
-        double v = luaL_checknumber(f->L, (*arg)++);
-        put_bits(f, b, v < 0 ? (uint64_t)(int64_t)v : (uint64_t)v, bytes);
-    } else if (option == 'f') {
-        float v = (float)luaL_checknumber(f->L, (*arg)++);
-        uint32_t bits;
-        memcpy(&bits, &v, sizeof(bits));
-        put_bits(f, b, bits, bytes);
-    } else if (option == 'd') {
-        put_bits(f, b, VM_VALUE(LUA_TNUMBER, number, luaL_checknumber(f->L, (*arg)++)).bits, bytes);
-    } else if (option == 'x') {
-        luaL_addchar(b, '\0');
-    } else if (option == 's' || option == 'c') {
-        return put_text(f, b, (*arg)++, option, bytes);
-    } else {
-        refuse_option(f, option);
+    if (is_text(l)) {
+        size_t n;
+        const char *text = luaL_checklstring(L, argument, &n);
+        luaL_argcheck(L, n >= l->size, argument + 1, "string too short"); /* one too many, as Redis counts */
+        l->size = l->size ? l->size : n + (l->kind == C_STRING);
+        return text;
     }
-    return bytes;
+    uint64_t word = to_word(l, luaL_checknumber(L, argument));
+    for (size_t i = 0; i < least(l->size, sizeof(word)); i++)
+        room[place_of_byte(l, i)] = (char)(word >> (8 * i));
+    return room;
 }
 
 static int struct_pack(lua_State *L)
 {
-    struct format f = { L, luaL_checkstring(L, 1), false, 1 };
-    int arg = 2;
-    size_t total = 0;
-    luaL_Buffer b;
-    lua_pushnil(L); /* a missing argument is not what the buffer keeps on the stack */
-    luaL_buffinit(L, &b);
-    while (*f.at) {
-        char option = *f.at++;
-        if (control(&f, option))
-            continue;
-        size_t bytes = option_bytes(&f, option);
-        for (size_t pad = padding(&f, option, bytes, total); pad > 0; pad--, total++)
-            luaL_addchar(&b, '\0');
-        total += put_option(&f, &b, &arg, option, bytes);
+    struct layout l = { .rest = luaL_checkstring(L, FORMAT) };
+    int argument = FORMAT;
+    luaL_Buffer out;
+    lua_pushnil(L); /* Redis reports a missing argument as nil. */
+    luaL_buffinit(L, &out);
+    for (size_t written = 0; next_field(L, &l); written = l.offset + l.size) {
+        char room[INT_BYTES_MAX] = { 0 };
+        if (l.kind == UNKNOWN)
+            return refuse_letter(L, &l);
+        luaL_addlstring(&out, room, l.offset - written);
+        const char *bytes = l.kind == FILLER ? room : encode(L, &l, ++argument, room);
+        luaL_addlstring(&out, bytes, l.size);
     }
-    luaL_pushresult(&b);
+    luaL_pushresult(&out);
     return 1;
 }
 
 /* ---- unpacking ---- */
 
-static double get_integer(const struct format *f, const char *p, size_t bytes, bool with_sign)
+static void require_data(lua_State *L, bool is_there)
 {
-    uint64_t bits = 0;
-    for (size_t i = bytes < 8 ? bytes : 8; i-- > 0;)
-        bits = bits << 8 | (unsigned char)p[f->big ? bytes - 1 - i : i];
-    if (!with_sign)
-        return (double)bits;
-    unsigned unused = bytes < 8 ? 64 - 8 * (unsigned)bytes : 0;
-    return bytes ? (double)((int64_t)(bits << unused) >> unused) : 0;
+    luaL_argcheck(L, is_there, DATA, "data string too short");
 }
 
-static double get_float(const struct format *f, const char *p, size_t bytes)
+/* Finds the size of an "s" or "c0" field. For "c0", it is the previous result, which is taken back. */
+static size_t measure_text(lua_State *L, const struct layout *l, struct bytes rest)
 {
-    char raw[sizeof(double)];
-    for (size_t i = 0; i < bytes; i++)
-        raw[f->big ? bytes - 1 - i : i] = p[i];
-    float single;
-    double v;
-    if (bytes == sizeof(single)) {
-        memcpy(&single, raw, sizeof(single));
-        return single;
+    if (l->kind == C_STRING) {
+        size_t n = strlen(rest.p);
+        return n < rest.n ? n + 1 : (size_t)luaL_error(L, "unfinished string in data");
     }
-    memcpy(&v, raw, sizeof(v));
-    return v;
-}
-
-struct input {
-    struct bytes in;
-    size_t at;
-    int values; /* pushed */
-};
-
-/* As many bytes as the value before says, which is taken back. */
-static size_t length_before(struct format *f, struct input *s)
-{
-    if (s->values == 0 || !lua_isnumber(f->L, -1))
-        luaL_error(f->L, "format 'c0' needs a previous size");
-    double n = lua_tonumber(f->L, -1);
-    lua_pop(f->L, 1);
-    s->values--;
-    luaL_argcheck(f->L, n >= 0 && n <= (double)(s->in.n - s->at), 2, "data string too short");
+    if (lua_gettop(L) == DATA || !lua_isnumber(L, -1))
+        luaL_error(L, "format 'c0' needs a previous size");
+    double n = lua_tonumber(L, -1);
+    require_data(L, n >= 0 && n <= (double)rest.n);
+    lua_pop(L, 1);
     return (size_t)n;
 }
 
-static void get_text(struct format *f, struct input *s, char option, size_t bytes)
+static void push_decoded(lua_State *L, struct layout *l, struct bytes rest)
 {
-    const char *p = s->in.p + s->at;
-    if (option == 'c') {
-        lua_pushlstring(f->L, p, bytes);
-        s->at += bytes;
+    luaL_checkstack(L, 2, "too many results");
+    if (is_text(l)) {
+        l->size = l->size ? l->size : measure_text(L, l, rest);
+        lua_pushlstring(L, rest.p, l->size - (l->kind == C_STRING));
         return;
     }
-    const char *end = memchr(p, '\0', s->in.n - s->at);
-    if (!end)
-        luaL_error(f->L, "unfinished string in data");
-    lua_pushlstring(f->L, p, (size_t)(end - p));
-    s->at += (size_t)(end - p) + 1;
-}
-
-static void get_option(struct format *f, struct input *s, char option, size_t bytes)
-{
-    const char *p = s->in.p + s->at;
-    luaL_checkstack(f->L, 2, "too many results");
-    if (is_integer(option))
-        lua_pushnumber(f->L, get_integer(f, p, bytes, islower((unsigned char)option)));
-    else if (option == 'f' || option == 'd')
-        lua_pushnumber(f->L, get_float(f, p, bytes));
-    else if (option == 'c' || option == 's') {
-        get_text(f, s, option, bytes);
-        s->values++;
-        return;
-    } else if (option != 'x')
-        refuse_option(f, option);
-    s->at += bytes;
-    s->values += option != 'x';
+    uint64_t word = 0;
+    for (size_t i = 0; i < least(l->size, sizeof(word)); i++)
+        word |= (uint64_t)(unsigned char)rest.p[place_of_byte(l, i)] << (8 * i);
+    lua_pushnumber(L, from_word(l, word));
 }
 
 static int struct_unpack(lua_State *L)
 {
-    struct format f = { L, luaL_checkstring(L, 1), false, 1 };
-    struct input s = { 0 };
-    s.in.p = luaL_checklstring(L, 2, &s.in.n);
-    lua_Integer from = luaL_optinteger(L, 3, 1);
-    luaL_argcheck(L, from != 0, 3, "offset must be 1 or greater");
-    s.at = (size_t)from - 1; /* what is beyond the data, as below 0, the first option finds */
-    lua_settop(L, 2);
-    while (*f.at) {
-        char option = *f.at++;
-        size_t bytes = option_bytes(&f, option);
-        luaL_argcheck(L, s.at <= s.in.n, 2, "data string too short");
-        s.at += padding(&f, option, bytes, s.at);
-        luaL_argcheck(L, s.at <= s.in.n && bytes <= s.in.n - s.at, 2, "data string too short");
-        if (control(&f, option))
-            continue;
-        if (option == 'c' && bytes == 0)
-            bytes = length_before(&f, &s);
-        get_option(&f, &s, option, bytes);
+    struct layout l = { .rest = luaL_checkstring(L, FORMAT) };
+    struct bytes data;
+    data.p = luaL_checklstring(L, DATA, &data.n);
+    size_t start = l.offset = (size_t)luaL_optinteger(L, DATA + 1, 1) - 1; /* A negative one lies beyond the data. */
+    luaL_argcheck(L, start != SIZE_MAX, DATA + 1, "offset must be 1 or greater");
+    lua_settop(L, DATA);
+    while (next_field(L, &l)) {
+        require_data(L, start <= data.n && l.offset + l.size <= data.n);
+        if (l.kind == UNKNOWN)
+            return refuse_letter(L, &l);
+        if (l.kind != FILLER)
+            push_decoded(L, &l, bytes_of(data.p + l.offset, data.n - l.offset));
     }
-    lua_pushinteger(L, (lua_Integer)s.at + 1);
-    return s.values + 1;
-}
-
-static int struct_size(lua_State *L)
-{
-    struct format f = { L, luaL_checkstring(L, 1), false, 1 };
-    size_t total = 0;
-    while (*f.at) {
-        char option = *f.at++;
-        if (control(&f, option))
-            continue;
-        size_t bytes = option_bytes(&f, option);
-        if (option == 's')
-            luaL_argerror(L, 1, "option 's' has no fixed size");
-        if (option == 'c' && bytes == 0)
-            luaL_argerror(L, 1, "option 'c0' has no fixed size");
-        if (!isalnum((unsigned char)option)) /* Redis takes letters of no meaning as nothing */
-            refuse_option(&f, option);
-        total += padding(&f, option, bytes, total) + bytes;
-    }
-    lua_pushinteger(L, (lua_Integer)total);
-    return 1;
+    lua_pushinteger(L, (lua_Integer)(l.offset + 1));
+    return lua_gettop(L) - DATA;
 }
 
 int luaopen_struct(lua_State *L)

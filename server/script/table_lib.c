@@ -1,256 +1,151 @@
-/* The loops of the table library, which can be interrupted here (see watch.c). A single call can take minutes:
- * the length of a sparse table or a negative position can be in the billions, and quicksort has quadratic inputs.
- *
- * The sort is not stable and comparison functions can have side effects, so it makes the same comparisons in the same
- * order as Lua 5.1 does. */
-#include <locale.h>
+/* Guards for the table library. They protect the sandbox's tables and keep a script stoppable (see watch.c). A single
+ * call can take minutes: the length of a sparse table or a negative position can be in the billions, and sorting has
+ * quadratic inputs. */
 #include <lualib.h>
 
 #include "server/script/inner.h"
 
-enum { TABLE = 1, FUNCTION = 2 }; /* stack positions of the arguments */
+enum { TABLE = 1, FUNCTION = 2, POSITION = 2, SEPARATOR = 2 }; /* stack positions of the arguments */
+enum { UNINTERRUPTED_MAX = 100000 }; /* elements that the library may shift in one call */
 
-static int checked_length(lua_State *L)
+static int64_t length_of_table(lua_State *L)
 {
     luaL_checktype(L, TABLE, LUA_TTABLE);
-    return vm_length(vm_at(L, TABLE)->table);
+    return (int)lua_objlen(L, TABLE);
 }
 
-static void copy_element(struct engine *e, lua_State *L, int from, int to)
+/* ---- shifting ---- */
+
+/* Swaps the value on top with each of `n` elements in turn, so that it ends up as the last one's old value. */
+static void carry_through(lua_State *L, int64_t at, int64_t n, int direction)
 {
-    engine_work(e, L, 1);
-    lua_rawgeti(L, TABLE, from);
-    lua_rawseti(L, TABLE, to);
+    for (struct engine *e = engine_of(L); n > 0; n--, at += direction) {
+        engine_work(e, L, 1);
+        lua_rawgeti(L, TABLE, (int)at);
+        lua_insert(L, -2);
+        lua_rawseti(L, TABLE, (int)at);
+    }
+}
+
+static int shift_in_library(lua_State *L, int64_t n)
+{
+    engine_work(engine_of(L), L, n > 0 ? (size_t)n : 0);
+    return guard_call_original(L);
 }
 
 static int table_insert(lua_State *L)
 {
-    int end = (int)((unsigned)checked_length(L) + 1), at = end, argc = lua_gettop(L);
-    if (argc == 3) {
-        struct engine *e = engine_of(L);
-        at = luaL_checkint(L, 2);
-        for (int i = end; i > at; i--)
-            copy_element(e, L, i - 1, i);
-    } else if (argc != 2) {
-        return luaL_error(L, "wrong number of arguments to 'insert'");
-    }
-    lua_rawseti(L, TABLE, at);
+    sandbox_check_writable(L, TABLE);
+    if (lua_gettop(L) != 3)
+        return guard_call_original(L);
+    int64_t length = length_of_table(L), at = luaL_checkint(L, POSITION), n = length - at + 2;
+    if (n <= UNINTERRUPTED_MAX)
+        return shift_in_library(L, n);
+    carry_through(L, at, n, 1);
     return 0;
 }
 
 static int table_remove(lua_State *L)
 {
-    int last = checked_length(L), at = luaL_optint(L, 2, last);
-    if (at < 1 || at > last)
-        return 0;
-    lua_rawgeti(L, TABLE, at);
-    for (struct engine *e = engine_of(L); at < last; at++)
-        copy_element(e, L, at + 1, at);
+    sandbox_check_writable(L, TABLE);
+    if (lua_isnoneornil(L, POSITION))
+        return guard_call_original(L);
+    int64_t length = length_of_table(L), at = luaL_checkint(L, POSITION), n = at > 0 ? length - at + 1 : 0;
+    if (n <= UNINTERRUPTED_MAX)
+        return shift_in_library(L, n);
     lua_pushnil(L);
-    lua_rawseti(L, TABLE, last);
+    carry_through(L, length, n, -1);
     return 1;
 }
 
-/* ---- traversal ---- */
+/* ---- joining ---- */
 
-/* Calls the function with the key and value on top, which stay. If it has a result, pushes it and returns true. */
-static bool visit(struct engine *e, lua_State *L)
+/* Returns an upper bound of the result's size, or 0 if an element is neither a string nor a number. */
+static size_t joined_size(lua_State *L, int64_t n, size_t separator)
 {
-    engine_work(e, L, 1);
-    lua_pushvalue(L, FUNCTION);
-    lua_pushvalue(L, -3);
-    lua_pushvalue(L, -3);
-    lua_call(L, 2, 1);
-    if (!lua_isnil(L, -1))
-        return true;
-    lua_pop(L, 1);
-    return false;
+    enum { NUMBER_MAX = 21 }; /* -1.2345678901234e-123 */
+    size_t bytes = 0;
+    for (int64_t i = 1; i <= n && bytes < ENGINE_NO_LIMIT; i++) {
+        lua_rawgeti(L, TABLE, (int)i);
+        int type = lua_type(L, -1);
+        bytes += separator + (type == LUA_TSTRING ? lua_objlen(L, -1) : NUMBER_MAX);
+        lua_pop(L, 1);
+        if (type != LUA_TSTRING && type != LUA_TNUMBER)
+            return 0;
+    }
+    return bytes;
 }
 
-static int table_foreach(lua_State *L)
+/* Joins a whole table with a long result in the scratch buffer (see engine_scratch_for). */
+static int table_concat(lua_State *L)
 {
-    struct engine *e = engine_of(L);
-    luaL_checktype(L, TABLE, LUA_TTABLE);
-    luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
+    enum { JOINED_HERE_MIN = 64 * 1024 };
+    struct bytes separator, element;
+    separator.p = luaL_optlstring(L, SEPARATOR, "", &separator.n);
+    int64_t n = length_of_table(L);
+    size_t bytes = lua_gettop(L) <= SEPARATOR ? joined_size(L, n, separator.n) : 0;
+    if (bytes < JOINED_HERE_MIN || bytes > engine_room(engine_of(L)))
+        return guard_call_original(L);
+    struct buf *out = engine_scratch_for(L, bytes);
+    for (int64_t i = 1; i <= n; i++) {
+        lua_rawgeti(L, TABLE, (int)i);
+        element.p = lua_tolstring(L, -1, &element.n);
+        (void)buf_append(out, element);
+        (void)buf_append(out, separator);
+        lua_pop(L, 1);
+    }
+    out->n -= separator.n;
+    engine_push_scratch(L);
+    return 1;
+}
+
+/* ---- callbacks: the hook counts the instructions of a Lua function, and these count the calls of any other ---- */
+
+static int counted_call(lua_State *L)
+{
+    engine_work(engine_of(L), L, 1);
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    lua_call(L, 2, 1);
+    return 1;
+}
+
+static int counted_less(lua_State *L)
+{
+    engine_work(engine_of(L), L, 1);
+    lua_pushboolean(L, lua_lessthan(L, 1, 2));
+    return 1;
+}
+
+static int run_with_callback(lua_State *L)
+{
     sandbox_see_through(L, TABLE);
-    for (lua_pushnil(L); lua_next(L, TABLE); lua_pop(L, 1))
-        if (visit(e, L))
-            return 1;
-    return 0;
-}
-
-static int table_foreachi(lua_State *L)
-{
-    struct engine *e = engine_of(L);
-    int n = checked_length(L);
-    luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
-    for (int i = 0; i < n; i++) {
-        lua_pushnumber(L, i + 1);
-        lua_rawgeti(L, TABLE, i + 1);
-        if (visit(e, L))
-            return 1;
-        lua_pop(L, 2);
+    if (lua_iscfunction(L, FUNCTION)) {
+        lua_settop(L, FUNCTION);
+        lua_pushcclosure(L, counted_call, 1);
     }
-    return 0;
-}
-
-static int table_maxn(lua_State *L)
-{
-    luaL_checktype(L, TABLE, LUA_TTABLE);
-    const struct vm_table *t = vm_at(L, TABLE)->table;
-    int last = t->array_n;
-    while (last > 0 && t->array[last - 1].type == LUA_TNIL)
-        last--;
-    double max = last;
-    for (const struct vm_node *node = t->nodes, *end = node + vm_nodes_n(t); node < end; node++)
-        if (node->value.type != LUA_TNIL && node->key.type == LUA_TNUMBER && node->key.number > max)
-            max = node->key.number;
-    lua_pushnumber(L, max);
-    return 1;
-}
-
-/* ---- sorting ---- */
-
-struct sort {
-    lua_State *L;
-    struct engine *engine;
-    bool has_order; /* the script passed a comparison function */
-    bool bytewise;  /* the locale orders strings by their bytes */
-};
-
-VM_INLINE bool is_less(const struct sort *s, const struct vm_value *a, const struct vm_value *b)
-{
-    if (a->type == LUA_TNUMBER && b->type == LUA_TNUMBER)
-        return a->number < b->number;
-    if (a->type == LUA_TSTRING && b->type == LUA_TSTRING && s->bytewise)
-        return bytes_cmp(vm_text(a->string), vm_text(b->string)) < 0;
-    return luaV_lessthan(s->L, a, b);
-}
-
-/* `a` and `b` are negative stack positions. */
-VM_INLINE bool less(const struct sort *s, int a, int b)
-{
-    lua_State *L = s->L;
-    engine_work(s->engine, L, 1);
-    if (!s->has_order)
-        return is_less(s, vm_at(L, a), vm_at(L, b));
-    lua_pushvalue(L, FUNCTION);
-    lua_pushvalue(L, a - 1);
-    lua_pushvalue(L, b - 2);
-    lua_call(L, 2, 1);
-    bool is = lua_toboolean(L, -1);
-    lua_pop(L, 1);
-    return is;
-}
-
-/* Pops the top value into element `top`, and the one below it into element `below`. */
-VM_INLINE void store_two(lua_State *L, int top, int below)
-{
-    lua_rawseti(L, TABLE, top);
-    lua_rawseti(L, TABLE, below);
-}
-
-/* Element `a` is on the stack, and is popped. Swaps it with element `b` if that one is less. */
-static void order_with(const struct sort *s, int a, int b)
-{
-    lua_rawgeti(s->L, TABLE, b);
-    if (less(s, -1, -2))
-        store_two(s->L, a, b);
-    else
-        lua_pop(s->L, 2);
-}
-
-/* The first and the last element are in order already. */
-static void order_middle(const struct sort *s, int low, int middle, int high)
-{
-    lua_rawgeti(s->L, TABLE, middle);
-    lua_rawgeti(s->L, TABLE, low);
-    if (less(s, -2, -1)) {
-        store_two(s->L, middle, low);
-        return;
-    }
-    lua_pop(s->L, 1);
-    order_with(s, middle, high);
-}
-
-/* Moves smaller elements before the middle one and larger ones behind it. Returns its new position. */
-static int partition(const struct sort *s, int low, int middle, int high)
-{
-    static const char invalid[] = "invalid order function for sorting";
-    lua_State *L = s->L;
-    int i = low, j = high - 1;
-    lua_rawgeti(L, TABLE, middle); /* the pivot stays on the stack */
-    lua_pushvalue(L, -1);
-    lua_rawgeti(L, TABLE, j);
-    store_two(L, middle, j);
-    for (;;) {
-        for (lua_rawgeti(L, TABLE, ++i); less(s, -1, -2); lua_rawgeti(L, TABLE, ++i)) {
-            if (i > high)
-                luaL_error(L, invalid);
-            lua_pop(L, 1);
-        }
-        for (lua_rawgeti(L, TABLE, --j); less(s, -3, -1); lua_rawgeti(L, TABLE, --j)) {
-            if (j < low)
-                luaL_error(L, invalid);
-            lua_pop(L, 1);
-        }
-        if (j < i)
-            break;
-        store_two(L, i, j);
-    }
-    lua_pop(L, 3);
-    lua_rawgeti(L, TABLE, high - 1);
-    lua_rawgeti(L, TABLE, i);
-    store_two(L, high - 1, i);
-    return i;
-}
-
-/* Recursion is into the smaller part only, so its depth is logarithmic. */
-static void sort_range(const struct sort *s, int low, int high)
-{
-    while (low < high) {
-        int middle = low + (high - low) / 2;
-        lua_rawgeti(s->L, TABLE, low);
-        order_with(s, low, high);
-        if (high - low == 1)
-            return;
-        order_middle(s, low, middle, high);
-        if (high - low == 2)
-            return;
-        int pivot = partition(s, low, middle, high);
-        if (pivot - low < high - pivot) {
-            sort_range(s, low, pivot - 1);
-            low = pivot + 1;
-        } else {
-            sort_range(s, pivot + 1, high);
-            high = pivot - 1;
-        }
-    }
+    return guard_call_original(L);
 }
 
 static int table_sort(lua_State *L)
 {
-    enum { OVERRUN = 3 }; /* an invalid comparison function moves the indexes this far past the end */
-    int n = checked_length(L);
-    const char *locale = setlocale(LC_COLLATE, NULL);
-    bool bytewise = strcmp(locale, "C") == 0 || strncmp(locale, "C.", 2) == 0;
-    struct sort s = { L, engine_of(L), !lua_isnoneornil(L, FUNCTION), bytewise };
-    luaL_argcheck(L, n <= INT32_MAX - OVERRUN, TABLE, "array too big");
-    if (s.has_order)
-        luaL_checktype(L, FUNCTION, LUA_TFUNCTION);
-    lua_settop(L, FUNCTION);
-    sort_range(&s, 1, n);
-    return 0;
+    sandbox_check_writable(L, TABLE);
+    luaL_argcheck(L, length_of_table(L) < INT32_MAX / 2, TABLE, "array too big"); /* The indexes would overflow. */
+    if (!lua_isnoneornil(L, FUNCTION))
+        return run_with_callback(L);
+    lua_settop(L, TABLE);
+    lua_pushcfunction(L, counted_less);
+    return guard_call_original(L);
 }
 
 void table_lib_install(lua_State *L)
 {
-    static const luaL_Reg functions[] = {
-        { "foreach", table_foreach }, { "foreachi", table_foreachi }, { "insert", table_insert },
-        { "maxn", table_maxn },       { "remove", table_remove },     { "sort", table_sort },
-        { NULL, NULL },
-    };
     lua_getglobal(L, LUA_TABLIBNAME);
-    luaL_register(L, NULL, functions);
+    guard_field(L, "concat", table_concat);
+    guard_field(L, "foreach", run_with_callback);
+    guard_field(L, "foreachi", run_with_callback);
+    guard_field(L, "insert", table_insert);
+    guard_field(L, "remove", table_remove);
+    guard_field(L, "sort", table_sort);
     lua_pop(L, 1);
 }

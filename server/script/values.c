@@ -19,9 +19,9 @@ const char *const script_field_names[SCRIPT_FIELDS] = {
 static void push_field(lua_State *L, enum script_field name, struct bytes text)
 {
     lua_createtable(L, 0, 1);
+    engine_push_constant(L, CONSTANT_FIELDS + name);
     lua_pushlstring(L, text.p, text.n);
-    vm_set_field(L, vm_at(L, -2)->table, engine_of(L)->fields[name], vm_at(L, -1));
-    lua_pop(L, 1);
+    lua_rawset(L, -3);
 }
 
 static void push_double(lua_State *L, struct bytes text)
@@ -72,7 +72,7 @@ static void push_null(lua_State *L, const struct resp_token *t)
 static struct bytes push_any(lua_State *L, struct bytes in);
 
 /* Reads a line with a small number that is not negative. Returns the length of the line, or 0 for any other line. */
-VM_INLINE size_t read_count(struct bytes in, size_t *ret)
+static inline size_t read_count(struct bytes in, size_t *ret)
 {
     enum { LINE_BYTES_MAX = 18 };
     size_t n = 0, at = 1, end = in.n < LINE_BYTES_MAX ? in.n : LINE_BYTES_MAX;
@@ -85,7 +85,7 @@ VM_INLINE size_t read_count(struct bytes in, size_t *ret)
 static struct bytes push_array(lua_State *L, struct bytes in, int64_t n);
 
 /* Pushes the first value of `in` and returns the rest. The most common kinds do not need the general reader. */
-VM_INLINE struct bytes push_value(lua_State *L, struct bytes in)
+static inline struct bytes push_value(lua_State *L, struct bytes in)
 {
     size_t n, used = read_count(in, &n);
     if (used && in.p[0] == '$' && used + n + 2 <= in.n) {
@@ -190,20 +190,6 @@ static int64_t whole(double v)
     return v >= -9223372036854775808.0 && v < 9223372036854775808.0 ? (int64_t)v : INT64_MIN;
 }
 
-static inline void write_scalar(const struct out *o, const struct vm_value *v)
-{
-    if (v->type == LUA_TSTRING)
-        resp_bulk(o->w, vm_text(v->string));
-    else if (v->type == LUA_TNUMBER)
-        resp_int(o->w, whole(v->number));
-    else if (v->type == LUA_TBOOLEAN && o->resp3)
-        resp_bool(o->w, v->boolean);
-    else if (v->type == LUA_TBOOLEAN && v->boolean)
-        resp_int(o->w, 1);
-    else
-        resp_null(o->w);
-}
-
 static bool wants_more(const struct out *o)
 {
     return !o->ended && !o->w->muted;
@@ -212,10 +198,12 @@ static bool wants_more(const struct out *o)
 /* The field on the stack, if it has the type; else nothing. */
 static bool take_field(lua_State *L, enum script_field name, int type)
 {
-    const struct vm_value *v = vm_get_field(vm_at(L, -1)->table, engine_of(L)->fields[name]);
-    if (v->type == type)
-        vm_push(L, v);
-    return v->type == type;
+    engine_push_constant(L, CONSTANT_FIELDS + name);
+    lua_rawget(L, -2);
+    if (lua_type(L, -1) == type)
+        return true;
+    lua_pop(L, 1);
+    return false;
 }
 
 /* Counts the string against the limit. */
@@ -251,30 +239,8 @@ static void write_pairs(struct out *o, bool values)
         resp_later_set(o->w, m, n);
 }
 
-/* Writes an array without tables in it that is within the limit, so its length is known. False: it is another. */
-static bool write_flat_array(struct out *o)
-{
-    struct vm_table *t = vm_at(o->L, -1)->table;
-    int64_t bytes = 0;
-    int n = 0;
-    for (const struct vm_value *v; (v = vm_get_element(t, n + 1))->type != LUA_TNIL; n++) {
-        if (v->type == LUA_TTABLE)
-            return false;
-        bytes += SCRIPT_VALUE_BYTES + (v->type == LUA_TSTRING ? (int64_t)v->string->n : 0);
-    }
-    if (bytes > o->left || !wants_more(o))
-        return false;
-    o->left -= bytes;
-    resp_array(o->w, n);
-    for (int i = 1; i <= n && wants_more(o); i++)
-        write_scalar(o, vm_get_element(t, i));
-    return true;
-}
-
 static void write_array(struct out *o)
 {
-    if (write_flat_array(o))
-        return;
     struct writer_mark m = resp_later(o->w);
     int n = 0;
     for (;; n++) {
@@ -388,12 +354,19 @@ static void write_top(struct out *o)
         lua_pop(L, 1);
         return;
     }
-    const struct vm_value *v = vm_at(L, -1);
-    o->left -= v->type == LUA_TSTRING ? (int64_t)v->string->n : 0;
-    if (v->type == LUA_TTABLE)
+    int type = lua_type(L, -1);
+    if (type == LUA_TTABLE)
         write_table(o);
+    else if (type == LUA_TSTRING)
+        resp_bulk(o->w, top_text(o));
+    else if (type == LUA_TNUMBER)
+        resp_int(o->w, whole(lua_tonumber(L, -1)));
+    else if (type == LUA_TBOOLEAN && o->resp3)
+        resp_bool(o->w, lua_toboolean(L, -1));
+    else if (type == LUA_TBOOLEAN && lua_toboolean(L, -1))
+        resp_int(o->w, 1);
     else
-        write_scalar(o, v);
+        resp_null(o->w);
     lua_pop(L, 1);
 }
 

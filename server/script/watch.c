@@ -2,16 +2,17 @@
  *
  * The host is asked whether the script may continue on three occasions:
  *
- *   - after about WORK_PER_CHECK instructions of a coroutine (Lua's count hook; see count_instructions);
+ *   - after about WORK_PER_CHECK instructions of a coroutine (Lua's count hook);
  *   - after as many steps of a library function that can run for long (engine_work);
  *   - at the next instruction or call after engine_interrupt. The host calls it from a timer, because counting is not
  *     enough: one instruction can copy a large string, and each new coroutine starts with a new count.
  *
  * Lua 5.1 cannot collect garbage while it allocates. The allocator therefore requests a full collection, through the
  * same interrupt, when half of the remaining memory has been used. */
+#include "common/sizes.h"
 #include "server/script/inner.h"
 
-enum { WORK_PER_CHECK = 100000 };
+enum { WORK_PER_CHECK = 100000, DEBT_MAX = 256 * 1024 };
 
 static void on_hook(lua_State *, lua_Debug *);
 
@@ -39,10 +40,22 @@ void engine_limit_memory(struct engine *e, size_t limit)
     plan_collection(e);
 }
 
+/* The collector allocates a little itself, and it is the only way to get below the limit again. */
+static void run_collector(lua_State *L, int what, int amount)
+{
+    struct engine *e = engine_of(L);
+    bool was_waived = e->limit_waived;
+    e->limit_waived = true;
+    engine_cover_frame(L);
+    lua_gc(L, what, amount);
+    e->limit_waived = was_waived;
+    e->debt = 0;
+}
+
 void engine_collect(lua_State *L)
 {
     struct engine *e = engine_of(L);
-    lua_gc(L, LUA_GCCOLLECT, 0);
+    run_collector(L, LUA_GCCOLLECT, 0);
     e->live = e->bytes;
     plan_collection(e);
 }
@@ -52,13 +65,30 @@ size_t engine_room(const struct engine *e)
     return e->bytes < e->limit ? e->limit - e->bytes : 0;
 }
 
-bool engine_may_grow(struct engine *e, size_t more)
+/* Lua's collector takes one small step per allocation, however large that is, so large strings would outrun it. */
+void engine_owe(struct engine *e, size_t bytes)
 {
-    engine_interrupt(e);
-    if (more <= engine_room(e) || e->limit_waived)
-        return true;
-    e->over_limit = true;
-    return false;
+    e->debt += bytes;
+    e->run_debt += bytes;
+    if (e->debt > DEBT_MAX)
+        engine_interrupt(e);
+}
+
+void engine_collect_if_due(lua_State *L)
+{
+    struct engine *e = engine_of(L);
+    if (e->bytes > e->collect_at)
+        engine_collect(L);
+    else if (e->debt > DEBT_MAX)
+        run_collector(L, LUA_GCSTEP, (int)least(e->debt / 1024, INT32_MAX));
+}
+
+void engine_require_room(lua_State *L, size_t bytes)
+{
+    if (bytes > engine_room(engine_of(L)))
+        engine_collect(L);
+    if (bytes > engine_room(engine_of(L)))
+        engine_exceed_limit(L);
 }
 
 int engine_exceed_limit(lua_State *L)
@@ -80,13 +110,33 @@ void engine_interrupt(struct engine *e)
         lua_sethook(L, on_hook, LUA_MASKCOUNT | LUA_MASKCALL, 1);
 }
 
-void engine_switch(struct engine *e, lua_State *to)
+/* Pops the coroutine. An error can leave it before engine_return is reached, so the registry has to keep it alive. */
+static void switch_to_top(lua_State *L)
 {
+    struct engine *e = engine_of(L);
+    lua_State *to = lua_tothread(L, -1);
     e->running = to;
+    lua_rawseti(L, LUA_REGISTRYINDEX, CONSTANT_RUNNING);
     if (e->ending)
         lua_sethook(to, on_hook, LUA_MASKCOUNT, 1);
     else if (e->interrupted)
         engine_interrupt(e);
+}
+
+void engine_enter(lua_State *L, int index)
+{
+    lua_pushvalue(L, index);
+    switch_to_top(L);
+}
+
+void engine_return(lua_State *L)
+{
+    const lua_State *running = engine_of(L)->running;
+    if (!running || running == L)
+        return;
+    (void)lua_checkstack(L, 1);
+    lua_pushthread(L);
+    switch_to_top(L);
 }
 
 bool engine_may_continue(struct engine *e)
@@ -120,10 +170,7 @@ void engine_check(lua_State *L)
     struct engine *e = engine_of(L);
     if (!engine_may_continue(e))
         engine_stop(L, e->ending);
-    if (e->bytes <= e->collect_at)
-        return;
-    engine_cover_frame(L);
-    engine_collect(L);
+    engine_collect_if_due(L);
 }
 
 static void on_hook(lua_State *L, lua_Debug *at)

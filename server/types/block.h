@@ -6,9 +6,9 @@
 
 #include <stdbool.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sanitize.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 
 static inline void *block_new(size_t n)
 {

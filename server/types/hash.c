@@ -3,7 +3,7 @@
  * A value is overwritten in place as long as its item keeps its size class. */
 #include "server/types/hash.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sha.h"
 #include "common/work.h"
 #include "server/types/block.h"

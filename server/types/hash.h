@@ -5,7 +5,7 @@
  * Verbs take the hash as a value_ref (see value.h); those that only read, by value. */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "common/clock.h"
 #include "common/prng.h"
 #include "server/types/limits.h"
@@ -89,6 +89,7 @@ static inline uint64_t hash_visible(struct value_ref hash) /* fields that are no
 /* No field is due before this; it may be too early. TABLE_NOT_DUE: no field has a time. A table may report fields that
  * are overdue by more than 24 days as overdue by 24 days (see table_take_due). */
 int64_t hash_due(struct value_ref);
+void hash_correct_due(struct value_ref, unsigned *retries); /* makes hash_due exact; see table_may_retry */
 bool hash_any_field_timed(struct value_ref); /* hash_due() != TABLE_NOT_DUE, but stops at the first such field */
 /* Removes fields whose time is before `now`, up to `max` (>= 8) and HASH_EXPIRE_MAX, after telling their names. 0 does
  * not mean that none is left: see hash_due. */

@@ -363,6 +363,13 @@ int64_t hash_due(struct value_ref hash)
     return hash.enc == ENC_HASHTABLE_TIMES && m->timed ? table_next_due(&m->table) : TABLE_NOT_DUE;
 }
 
+void hash_correct_due(struct value_ref hash, unsigned *retries)
+{
+    struct members *m = hash.object;
+    if (hash.enc == ENC_HASHTABLE_TIMES && m->timed)
+        (void)table_earliest(&m->table, &member_kind, retries);
+}
+
 bool hash_any_field_timed(struct value_ref hash)
 {
     if (hash.enc != ENC_LISTPACK_TIMES)

@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
-#include "common/relocate.h"
+#include "common/memory/relocate.h"
 
 enum {
     CAP_FIRST = 4,

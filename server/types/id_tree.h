@@ -47,7 +47,7 @@ void *id_tree_remove(struct id_tree *, struct stream_id);          /* the value;
 struct id_at id_tree_ge(const struct id_tree *, struct stream_id); /* the first that is not below */
 struct id_at id_tree_le(const struct id_tree *, struct stream_id); /* the last that is not above */
 
-/* Relocates the nodes that lead to an ID in the tree (common/relocate.h), and returns its place. */
+/* Relocates the nodes that lead to an ID in the tree (common/memory/relocate.h), and returns its place. */
 struct id_at id_tree_relocate(struct id_tree *, struct stream_id);
 
 static inline struct id_at id_tree_first(const struct id_tree *t)

@@ -3,16 +3,15 @@
  * neither split nor go (`fixed`), so that every verb is written once. */
 #include "server/types/list.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/sha.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "common/work.h"
-#include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
 #include "server/types/relocate.h"
 
-enum { RING_MIN = 4, ESTIMATED_OVERHEAD = 8, PACK_FROM = 2 };
+enum { RING_MIN = 4, ESTIMATED_OVERHEAD = 8 };
 
 /* ---- limits: list-max-listpack-size ---- */
 
@@ -100,42 +99,14 @@ void list_drop_chunk(struct list *l, uint32_t i)
 
 /* ---- forms by place ---- */
 
-/* From chunk to chunk elements are mostly alike. Of one that is far from full nothing is learned. */
-static void learn_full(struct list *l, const struct chunk *c)
-{
-    const struct fill f = list_fill(l->fill);
-    if (c->form != CHUNK_PACKED || chunk_bytes(c) < f.bytes / 4 * 3)
-        return;
-    size_t full = packed_full(c->data, f.bytes);
-    l->full = full < UINT16_MAX ? (uint16_t)full : UINT16_MAX;
-}
-
-/* The last but one of an end stays as it is: a list that shrinks and grows by a few elements at a
- * chunk's border would pack and unpack it each time. */
 void list_settle(struct list *l, uint32_t i)
 {
-    struct chunk *c = list_at(l, i);
-    if (l->fixed)
+    if (l->depth == 0)
         return;
-    uint32_t inside = i < l->chunks - 1 - i ? i : l->chunks - 1 - i;
-    bool changed = c->form == CHUNK_BLOCK || c->form == CHUNK_PLAIN;
-    if (l->depth && inside >= l->depth) {
-        if (changed || inside == l->depth)
-            chunk_compress(c);
-    } else if (chunk_is_compressed(c)) {
-        chunk_decompress(c);
-    } else if (inside == 0 && !chunk_is_plain(c)) {
-        chunk_open(c);
-    } else if (inside >= PACK_FROM && c->form == CHUNK_BLOCK) {
-        chunk_pack(c);
-        learn_full(l, c);
-    }
-}
-
-void list_settle_edited(struct list *l, uint32_t i)
-{
-    if (l->depth)
-        list_settle(l, i);
+    if (i >= l->depth && l->chunks - 1 - i >= l->depth)
+        chunk_compress(list_at(l, i));
+    else
+        chunk_decompress(list_at(l, i));
 }
 
 static void settle_from(struct list *l, enum list_end end, uint32_t inside)
@@ -151,12 +122,9 @@ static bool compressed_at(const struct list *l, enum list_end end, uint32_t insi
 
 void list_settle_end(struct list *l, enum list_end end)
 {
-    if (l->fixed || l->chunks == 0)
+    if (l->depth == 0)
         return;
     settle_from(l, end, 0);
-    settle_from(l, end, PACK_FROM);
-    if (!l->depth)
-        return;
     settle_from(l, end, l->depth);
     uint32_t inside = l->depth < l->chunks ? l->depth : l->chunks;
     while (inside-- > 0 && compressed_at(l, end, inside))
@@ -169,7 +137,7 @@ struct list *list_open(struct value_ref ref, const struct types_limits *limits, 
 {
     if (ref.enc == ENC_QUICKLIST)
         return ref.object;
-    o->chunk = (struct chunk){ ref.object, lp_count(deque_lp(ref.object)), CHUNK_BLOCK };
+    o->chunk = (struct chunk){ ref.object, lp_count(ref.object), CHUNK_BLOCK };
     o->one = (struct list){ .ring = &o->chunk,
                             .chunks = 1,
                             .count = o->chunk.n,
@@ -204,7 +172,7 @@ struct value_ref list_new(void)
 static int object_free_some(void *object, enum value_encoding enc, unsigned effort)
 {
     if (enc == ENC_LISTPACK) {
-        deque_free(object);
+        lp_free(object);
         return true;
     }
     struct list *l = object;
@@ -229,7 +197,7 @@ static void object_free(void *object, enum value_encoding enc)
 static void *object_copy(const void *object, enum value_encoding enc)
 {
     if (enc == ENC_LISTPACK)
-        return lp_copy(deque_lp(object));
+        return lp_copy(object);
     const struct list *from = object;
     struct list *to = chunks_new(from->chunks);
     for (uint32_t i = 0; i < from->chunks; i++)
@@ -243,7 +211,7 @@ static void *object_copy(const void *object, enum value_encoding enc)
 
 static uint64_t object_elements(const void *object, enum value_encoding enc)
 {
-    return enc == ENC_LISTPACK ? lp_count(deque_lp(object)) : ((const struct list *)object)->count;
+    return enc == ENC_LISTPACK ? lp_count(object) : ((const struct list *)object)->count;
 }
 
 static uint64_t object_blocks(const void *object)
@@ -266,16 +234,17 @@ static struct memory chunks_memory(const struct list *l, uint32_t from, uint32_t
     return m;
 }
 
-/* Chunks near the ends have another form than those between: they are counted, and from the middle
+/* Chunks near the ends may be partly filled or uncompressed: they are counted, and from the middle
  * on some of the others, for all of these. */
 static uint64_t estimate_memory(const struct list *l, uint64_t samples)
 {
+    enum { END_CHUNKS = 2 };
     uint32_t n = l->chunks;
-    if (samples == 0 || n <= 2 * PACK_FROM)
+    if (samples == 0 || n <= 2 * END_CHUNKS)
         return chunks_memory(l, 0, n, 0).bytes;
-    struct memory head = chunks_memory(l, 0, PACK_FROM, 0);
-    struct memory tail = chunks_memory(l, n - PACK_FROM, n, 0);
-    struct memory some = chunks_memory(l, n / 2, n - PACK_FROM, samples);
+    struct memory head = chunks_memory(l, 0, END_CHUNKS, 0);
+    struct memory tail = chunks_memory(l, n - END_CHUNKS, n, 0);
+    struct memory some = chunks_memory(l, n / 2, n - END_CHUNKS, samples);
     uint64_t others = l->count - head.elements - tail.elements;
     return head.bytes + tail.bytes +
            (uint64_t)((double)some.bytes * (double)others / (double)some.elements);
@@ -284,7 +253,7 @@ static uint64_t estimate_memory(const struct list *l, uint64_t samples)
 static uint64_t object_memory(const void *object, enum value_encoding enc, uint64_t samples)
 {
     if (enc == ENC_LISTPACK)
-        return deque_memory(object);
+        return lp_memory(object);
     const struct list *l = object;
     return slab_good_size(sizeof *l) + mem_good_size((l->mask + (size_t)1) * sizeof(struct chunk)) +
            estimate_memory(l, samples);
@@ -318,14 +287,14 @@ uint64_t list_count(struct value_ref list)
 static void become_chunks(struct value_ref *list, const struct types_limits *limits)
 {
     struct list *l = chunks_new(0);
-    uint32_t n = lp_count(deque_lp(list->object));
+    uint32_t n = lp_count(list->object);
     l->fill = limits->list_max_listpack_size;
     l->depth = (uint32_t)limits->list_compress_depth;
     if (n > 0) {
         list_insert_chunk(l, 0, (struct chunk){ list->object, n, CHUNK_BLOCK });
         l->count = n;
     } else {
-        deque_free(list->object);
+        lp_free(list->object);
     }
     *list = (struct value_ref){ l, ENC_QUICKLIST };
 }
@@ -333,7 +302,7 @@ static void become_chunks(struct value_ref *list, const struct types_limits *lim
 static inline void expect(struct value_ref *list, const struct bytes *elements, size_t n,
                           const struct fill *f, const struct types_limits *limits)
 {
-    const uint8_t *lp = deque_lp(list->object);
+    const uint8_t *lp = list->object;
     size_t bytes = lp_bytes(lp);
     for (size_t i = 0; i < n; i++) {
         if (__builtin_add_overflow(bytes, elements[i].n, &bytes))
@@ -356,7 +325,7 @@ void list_expect_next(struct value_ref *list, size_t n, const struct types_limit
     if (list->enc != ENC_LISTPACK)
         return;
     const struct fill f = list_fill(limits->list_max_listpack_size);
-    const struct chunk whole = { list->object, lp_count(deque_lp(list->object)), CHUNK_BLOCK };
+    const struct chunk whole = { list->object, lp_count(list->object), CHUNK_BLOCK };
     if (!fill_takes(&f, &whole, n))
         become_chunks(list, limits);
 }
@@ -373,7 +342,7 @@ void list_relax(struct value_ref *list, const struct types_limits *limits)
     if (chunk_is_plain(c) || c->n > f.count / 2 ||
         (f.count == UINT64_MAX && chunk_bytes(c) > f.bytes / 2))
         return;
-    uint8_t *block = *chunk_open(c);
+    uint8_t *block = *chunk_lp(c);
     l->chunks = 0;
     list_free(*list);
     *list = (struct value_ref){ block, ENC_LISTPACK };
@@ -410,10 +379,16 @@ bool list_index_of(uint64_t count, int64_t index, uint64_t *ret_index)
 
 /* ---- the ends ---- */
 
-static inline bool end_takes(const struct list *l, const struct fill *f, const struct chunk *c, size_t n)
+static uint8_t *push_in_listpack(uint8_t *lp, enum list_end end, struct bytes s)
 {
-    const struct fill until = { l->full ? l->full : f->bytes, f->count };
-    return fill_takes(&until, c, n);
+    lp_insert(&lp, end == LIST_HEAD ? lp_begin(lp) : lp_end(lp), s);
+    return lp;
+}
+
+static uint8_t *drop_from_listpack(uint8_t *lp, enum list_end end)
+{
+    lp_delete(&lp, end == LIST_HEAD ? lp_begin(lp) : lp_last(lp), 1);
+    return lp;
 }
 
 static inline void push_in_chunks(struct list *l, enum list_end end, struct bytes s,
@@ -422,44 +397,30 @@ static inline void push_in_chunks(struct list *l, enum list_end end, struct byte
     const struct fill f = list_fill(l->fill);
     struct chunk *c = list_at(l, end == LIST_HEAD ? 0 : l->chunks - 1);
     l->count++;
-    if (l->chunks == 0 || !end_takes(l, &f, c, s.n)) {
+    if (l->chunks == 0 || !fill_takes(&f, c, s.n)) {
         list_insert_chunk(l, end == LIST_HEAD ? 0 : l->chunks, chunk_new(&f, s, shared));
         list_settle_end(l, end);
         return;
     }
-    deque_push(chunk_open(c), end, s, f.bytes);
+    c->data = push_in_listpack(*chunk_lp(c), end, s);
     c->n++;
 }
 
 void list_push(struct value_ref *list, enum list_end end, struct bytes s, struct blob *shared,
                const struct types_limits *limits)
 {
-    if (list->enc == ENC_LISTPACK) {
-        uint8_t *block = list->object;
-        deque_push(&block, end, s, list_fill(limits->list_max_listpack_size).bytes);
-        list->object = block;
-        return;
-    }
-    push_in_chunks(list->object, end, s, shared);
+    if (list->enc == ENC_LISTPACK)
+        list->object = push_in_listpack(list->object, end, s);
+    else
+        push_in_chunks(list->object, end, s, shared);
 }
 
 void list_extend(struct value_ref *list, enum list_end end, const struct bytes *elements,
                  struct blob *const *shared, size_t n, const struct types_limits *limits)
 {
-    const struct fill f = list_fill(limits->list_max_listpack_size);
-    if (list->enc == ENC_LISTPACK)
-        expect(list, elements, n, &f, limits);
-    if (list->enc == ENC_LISTPACK) {
-        uint8_t *block = list->object;
-        if (n == 1)
-            deque_push(&block, end, elements[0], f.bytes);
-        else
-            deque_extend(&block, end, elements, n, f.bytes);
-        list->object = block;
-        return;
-    }
+    list_expect(list, elements, n, limits);
     for (size_t i = 0; i < n; i++)
-        push_in_chunks(list->object, end, elements[i], shared ? shared[i] : NULL);
+        list_push(list, end, elements[i], shared ? shared[i] : NULL, limits);
 }
 
 /* ---- deleting ---- */
@@ -467,19 +428,12 @@ void list_extend(struct value_ref *list, enum list_end end, const struct bytes *
 void list_delete_within(struct list *l, uint32_t i, uint32_t within, uint32_t n)
 {
     struct chunk *c = list_at(l, i);
-    uint32_t had = c->n;
     c->n -= n;
     l->count -= n;
     if (chunk_is_plain(c) || n == 0)
         return;
-    if (within == 0) {
-        deque_pop(chunk_open(c), LIST_HEAD, n);
-    } else if (within + n == had) {
-        deque_pop(chunk_open(c), LIST_TAIL, n);
-    } else {
-        uint8_t **lp = chunk_lp(c);
-        lp_delete(lp, lp_seek(*lp, within), n);
-    }
+    uint8_t **lp = chunk_lp(c);
+    lp_delete(lp, lp_seek(*lp, within), n);
 }
 
 /* Whole chunks go, parts of the first and the last: at most two chunks are left that lost some. Whole chunks move
@@ -507,7 +461,7 @@ static void delete_from_chunk(struct list *l, uint32_t i, uint32_t within, uint6
     }
     list_close_gap(l, gap, dropped);
     for (uint32_t k = first; k < i - dropped; k++)
-        list_settle_edited(l, k);
+        list_settle(l, k);
     if (dropped) {
         list_settle_end(l, LIST_HEAD);
         list_settle_end(l, LIST_TAIL);
@@ -544,17 +498,13 @@ struct value_ref list_cut(struct value_ref *list, uint64_t from, uint64_t n)
 void list_drop(struct value_ref *list, enum list_end end)
 {
     if (list->enc == ENC_LISTPACK) {
-        uint8_t *block = list->object;
-        deque_pop(&block, end, 1);
-        list->object = block;
+        list->object = drop_from_listpack(list->object, end);
         return;
     }
     struct list *l = list->object;
     struct chunk *c = list_at(l, end == LIST_HEAD ? 0 : l->chunks - 1);
     if (c->n > 1 && c->form == CHUNK_BLOCK) {
-        uint8_t *block = c->data;
-        deque_pop(&block, end, 1);
-        c->data = block;
+        c->data = drop_from_listpack(c->data, end);
         c->n--;
         l->count--;
         return;
@@ -571,7 +521,7 @@ uint32_t list_chunks(struct value_ref list)
 
 size_t list_chunk_bytes(struct value_ref list, uint32_t i)
 {
-    return list.enc == ENC_LISTPACK ? lp_bytes(deque_lp(list.object)) : chunk_bytes(list_at(list.object, i));
+    return list.enc == ENC_LISTPACK ? lp_bytes(list.object) : chunk_bytes(list_at(list.object, i));
 }
 
 struct bytes list_chunk(struct value_ref list, uint32_t i, bool *ret_plain)
@@ -597,11 +547,11 @@ bool list_chunk_lzf(struct value_ref list, uint32_t i, struct bytes *ret_lzf, bo
 bool list_chunk_has_edge(struct value_ref list, uint32_t i)
 {
     if (list.enc == ENC_LISTPACK)
-        return lp_has_edge(deque_lp(list.object));
+        return lp_has_edge(list.object);
     const struct chunk *c = list_at(list.object, i);
     if (c->form == CHUNK_LZF)
         return ((const struct compressed *)c->data)->has_edge;
-    return c->form == CHUNK_BLOCK && lp_has_edge(deque_lp(c->data)); /* Packed chunks have only short elements. */
+    return c->form == CHUNK_BLOCK && lp_has_edge(c->data);
 }
 
 bool list_load_listpack(struct value_ref *list, struct bytes b, const struct types_limits *limits)
@@ -611,9 +561,9 @@ bool list_load_listpack(struct value_ref *list, struct bytes b, const struct typ
         return false;
     const struct fill f = list_fill(limits->list_max_listpack_size);
     uint8_t *lp = lp_from_bytes(b, &facts);
-    if (list->enc == ENC_LISTPACK && lp_is_empty(deque_lp(list->object)) &&
+    if (list->enc == ENC_LISTPACK && lp_is_empty(list->object) &&
         fill_fits(&f, lp_bytes(lp), facts.count)) {
-        deque_free(list->object);
+        lp_free(list->object);
         list->object = lp;
         return true;
     }

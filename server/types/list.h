@@ -2,9 +2,8 @@
  * changes to chunks and back as Redis 7.2's does: back when one chunk is left that is at most half
  * full.
  *
- * A chunk is a listpack filled up to the limit, or a blob that holds one large element; inside the
- * list it takes less memory than that (list_inner.h). Listpacks at the ends have room in front and
- * behind (list_deque.h). The chunks' descriptors (pointer and number of elements, 16 bytes) lie in
+ * A chunk is a listpack filled up to the limit, or a blob that holds one large element. It may be
+ * compressed (list_inner.h). The chunks' descriptors (pointer and number of elements, 16 bytes) lie in
  * a ring: both ends cost O(1), an index is found by adding up numbers that lie side by side, from
  * the nearer end.
  *
@@ -13,9 +12,8 @@
  * copy. Element bytes may not lie in the list. */
 #pragma once
 
-#include "common/blob.h"
+#include "common/memory/blob.h"
 #include "server/types/limits.h"
-#include "server/types/list_packed.h"
 #include "server/types/listpack_form.h"
 #include "server/types/value.h"
 
@@ -72,9 +70,8 @@ struct list_walk {
     bool backwards, plain, done;
     bool fleeting;        /* an element is good only until the next one is read, of any list */
     uint32_t chunk, left; /* elements of the chunk that are to come */
-    const struct packed *packed; /* the chunk, if it is of this form, */
-    const uint8_t *lp;           /* or its listpack */
-    struct packed_at at;         /* the next element */
+    const uint8_t *lp;    /* the listpack of the chunk, unless it is plain */
+    const uint8_t *next;  /* the next element in it */
 };
 void list_walk_begin(struct list_walk *, struct value_ref, uint64_t index, bool backwards);
 bool list_walk_other(struct list_walk *, struct element *ret); /* the less common ways */
@@ -84,14 +81,14 @@ static inline bool list_walk_next(struct list_walk *w, struct element *ret) /* f
     if (__builtin_expect(!w->lp || w->left == 0 || w->backwards, 0))
         return list_walk_other(w, ret);
     w->left--;
-    const uint8_t *p = w->at.p;
+    const uint8_t *p = w->next;
     if (*p >= LP_INT_13 && lp_entry_size[*p]) { /* lp_get and lp_skip would each make a call for this integer. */
         *ret = (struct element){ 0 };
-        w->at.p = p + lp_read_int(p, &ret->i);
+        w->next = p + lp_read_int(p, &ret->i);
         return true;
     }
     lp_get(p, ret);
-    w->at.p = lp_skip(p);
+    w->next = lp_skip(p);
     return true;
 }
 
@@ -114,7 +111,7 @@ size_t list_chunk_bytes(struct value_ref, uint32_t i);
 struct bytes list_chunk(struct value_ref, uint32_t i, bool *ret_plain);
 /* Returns the LZF data of a chunk that is compressed in memory, or false if the chunk has another form. */
 bool list_chunk_lzf(struct value_ref, uint32_t i, struct bytes *ret_lzf, bool *ret_plain);
-bool list_chunk_has_edge(struct value_ref, uint32_t i); /* lp_has_edge, without unpacking the chunk */
+bool list_chunk_has_edge(struct value_ref, uint32_t i); /* lp_has_edge, without decompressing the chunk */
 /* Appends a chunk of a saved list: a listpack from outside, checked whole (false: it is none, or
  * empty). */
 bool list_load_listpack(struct value_ref *, struct bytes, const struct types_limits *);
@@ -124,6 +121,6 @@ struct list_facts {
     uint32_t chunks;
     int fill;
     uint32_t depth;
-    uint64_t bytes; /* of listpacks and large elements, before packing and compressing */
+    uint64_t bytes; /* of listpacks and large elements, before compression */
 };
 struct list_facts list_facts(struct value_ref);

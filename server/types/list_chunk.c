@@ -1,11 +1,10 @@
 /* The forms of a chunk: see list_inner.h. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/lzf.h"
-#include "common/relocate.h"
+#include "common/memory/relocate.h"
 #include "common/work.h"
 #include "server/types/block.h"
-#include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
 
 enum { COMPRESS_MIN = 48, COMPRESS_MAX = 1 << 20, VIEW_KEPT = 128 * 1024 }; /* bytes */
@@ -33,10 +32,6 @@ static void view_forget(const void *data)
 static void write_raw(const struct chunk *c, uint8_t *to)
 {
     work_count(c->n);
-    if (c->form == CHUNK_PACKED) {
-        packed_write_lp(c->data, to);
-        return;
-    }
     const struct compressed *z = c->data;
     if (!lzf_decompress(bytes_of(z->data, z->bytes), (char *)to, z->raw_bytes))
         PANIC("corrupt compressed list chunk");
@@ -60,7 +55,7 @@ static const uint8_t *view_of(const struct chunk *c)
 const uint8_t *chunk_view(const struct chunk *c)
 {
     ASSERT(!chunk_is_plain(c));
-    return c->form == CHUNK_BLOCK ? deque_lp(c->data) : view_of(c);
+    return c->form == CHUNK_BLOCK ? c->data : view_of(c);
 }
 
 struct bytes chunk_text(const struct chunk *c)
@@ -81,14 +76,10 @@ void chunk_free(struct chunk *c)
     struct compressed *z = c->data;
     switch ((enum chunk_form)c->form) {
     case CHUNK_BLOCK:
-        deque_free(c->data);
+        lp_free(c->data);
         return;
     case CHUNK_PLAIN:
         blob_unref(c->data);
-        return;
-    case CHUNK_PACKED:
-        view_forget(c->data);
-        packed_free(c->data);
         return;
     case CHUNK_LZF:
     case CHUNK_LZF_PLAIN:
@@ -104,11 +95,9 @@ struct chunk chunk_copy(const struct chunk *c)
     struct chunk copy = *c;
     const struct compressed *z = c->data;
     if (c->form == CHUNK_BLOCK)
-        copy.data = lp_copy(deque_lp(c->data));
+        copy.data = lp_copy(c->data);
     else if (c->form == CHUNK_PLAIN)
         copy.data = blob_copy_or_ref(c->data);
-    else if (c->form == CHUNK_PACKED)
-        copy.data = packed_copy(c->data);
     else
         copy.data = memcpy(block_new(compressed_bytes(z)), z, compressed_bytes(z));
     return copy;
@@ -118,11 +107,9 @@ void chunk_relocate(struct chunk *c)
 {
     bool is_viewed = view.of == c->data;
     if (c->form == CHUNK_BLOCK)
-        c->data = deque_relocate(c->data);
+        c->data = relocate_block(c->data, lp_bytes(c->data));
     else if (c->form == CHUNK_PLAIN)
         c->data = blob_relocate(c->data);
-    else if (c->form == CHUNK_PACKED)
-        c->data = packed_relocate(c->data);
     else
         c->data = relocate_block(c->data, compressed_bytes(c->data));
     if (is_viewed)
@@ -133,11 +120,9 @@ size_t chunk_memory(const struct chunk *c)
 {
     switch ((enum chunk_form)c->form) {
     case CHUNK_BLOCK:
-        return deque_memory(c->data);
+        return lp_memory(c->data);
     case CHUNK_PLAIN:
         return blob_allocated(c->data);
-    case CHUNK_PACKED:
-        return packed_memory(c->data);
     case CHUNK_LZF:
     case CHUNK_LZF_PLAIN:
         return block_memory(compressed_bytes(c->data));
@@ -149,11 +134,9 @@ size_t chunk_bytes(const struct chunk *c)
 {
     switch ((enum chunk_form)c->form) {
     case CHUNK_BLOCK:
-        return lp_bytes(deque_lp(c->data));
+        return lp_bytes(c->data);
     case CHUNK_PLAIN:
         return blob_bytes(c->data).n;
-    case CHUNK_PACKED:
-        return packed_lp_bytes(c->data);
     case CHUNK_LZF:
     case CHUNK_LZF_PLAIN:
         return ((const struct compressed *)c->data)->raw_bytes;
@@ -170,7 +153,7 @@ static void replace(struct chunk *c, enum chunk_form form, void *data)
     c->form = form;
 }
 
-uint8_t **chunk_open(struct chunk *c)
+uint8_t **chunk_lp(struct chunk *c)
 {
     if (c->form != CHUNK_BLOCK) {
         uint8_t *lp = block_new(chunk_bytes(c));
@@ -178,32 +161,6 @@ uint8_t **chunk_open(struct chunk *c)
         replace(c, CHUNK_BLOCK, lp);
     }
     return (uint8_t **)&c->data;
-}
-
-uint8_t **chunk_lp(struct chunk *c)
-{
-    uint8_t **lp = chunk_open(c);
-    *lp = deque_to_lp(*lp);
-    return lp;
-}
-
-void chunk_pack(struct chunk *c)
-{
-    if (c->form != CHUNK_BLOCK)
-        return;
-    struct packed *k = packed_new(deque_lp(c->data));
-    if (k)
-        replace(c, CHUNK_PACKED, k);
-    else
-        chunk_lp(c);
-}
-
-bool chunk_set(struct chunk *c, uint32_t within, struct bytes s)
-{
-    if (c->form != CHUNK_PACKED || !packed_set(c->data, packed_seek(c->data, within), s))
-        return false;
-    view_forget(c->data);
-    return true;
 }
 
 static struct compressed *compressed_new(struct bytes raw, bool plain)
@@ -231,8 +188,6 @@ void chunk_compress(struct chunk *c)
     bool plain = chunk_is_plain(c);
     struct bytes raw = plain ? chunk_text(c) : bytes_of(chunk_view(c), chunk_bytes(c));
     struct compressed *z = compressed_new(raw, plain);
-    if (!plain)
-        chunk_pack(c);
     if (!z)
         return;
     if (block_memory(compressed_bytes(z)) < chunk_memory(c))
@@ -244,7 +199,7 @@ void chunk_compress(struct chunk *c)
 void chunk_decompress(struct chunk *c)
 {
     if (c->form == CHUNK_LZF) {
-        chunk_open(c);
+        chunk_lp(c);
     } else if (c->form == CHUNK_LZF_PLAIN) {
         size_t n = chunk_bytes(c);
         struct blob *b = blob_new(n, n);

@@ -1,7 +1,6 @@
 /* Lists changed inside: elements that are inserted, replaced, or removed by their value. */
 #include "common/assert.h"
 #include "common/work.h"
-#include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
 #include "server/types/listpack_form.h"
 
@@ -10,8 +9,6 @@ static uint32_t chunk_find(const struct chunk *c, struct bytes s)
 {
     if (chunk_is_plain(c))
         return chunk_bytes(c) == s.n && bytes_eq(chunk_text(c), s) ? 0 : 1;
-    if (c->form == CHUNK_PACKED)
-        return packed_find(c->data, s);
     const uint8_t *p = lp_begin(chunk_view(c)), *found = lp_find(p, s, 0);
     if (!found)
         return c->n;
@@ -89,7 +86,7 @@ static void insert_at(struct list *l, uint32_t i, uint32_t within, struct bytes 
     struct chunk *c = list_at(l, i);
     if (l->fixed || fill_takes(f, c, s.n)) {
         insert_in_chunk(l, i, within, s);
-        list_settle_edited(l, i);
+        list_settle(l, i);
         return;
     }
     if (within == c->n && i + 1 < l->chunks && fill_takes(f, list_at(l, i + 1), s.n)) {
@@ -136,11 +133,9 @@ static void set_at(struct list *l, uint32_t i, uint32_t within, struct bytes s, 
     bool plain = chunk_is_plain(c);
     if (!plain && (l->fixed ||
                    (!fill_is_large(&f, s.n) && chunk_bytes(c) + s.n + LP_OVERHEAD_MAX < LP_MAX))) {
-        if (chunk_set(c, within, s))
-            return;
         uint8_t **lp = chunk_lp(c);
         lp_replace(lp, lp_seek(*lp, within), s);
-        list_settle_edited(l, i);
+        list_settle(l, i);
         return;
     }
     if (plain && i + 1 < l->chunks && fill_takes(&f, list_at(l, i + 1), s.n)) {
@@ -214,11 +209,6 @@ static uint32_t remove_in_listpack(struct chunk *c, struct bytes s, enum list_en
         p = find_from_tail(view, s, &max);
     if (!p)
         return 0;
-    bool first = p == lp_begin(view);
-    if (max == 1 && (first || lp_is_end(lp_skip(p)))) { /* Popping keeps the room for the next push. */
-        deque_pop(chunk_open(c), first ? LIST_HEAD : LIST_TAIL, 1);
-        return 1;
-    }
     size_t offset = (size_t)(p - view);
     uint8_t **lp = chunk_lp(c);
     return remove_entries(lp, *lp + offset, s, max);
@@ -227,10 +217,8 @@ static uint32_t remove_in_listpack(struct chunk *c, struct bytes s, enum list_en
 static uint32_t remove_in_chunk(struct list *l, uint32_t i, struct bytes s, enum list_end end, uint64_t max)
 {
     struct chunk *c = list_at(l, i);
-    if ((chunk_is_plain(c) || c->form == CHUNK_PACKED) && chunk_find(c, s) == c->n)
+    if (chunk_is_plain(c) && chunk_find(c, s) == c->n)
         return 0;
-    if (c->form == CHUNK_PACKED)
-        chunk_open(c);
     uint32_t n = chunk_is_plain(c) ? 1 : remove_in_listpack(c, s, end, max, i == l->chunks - 1);
     c->n -= n;
     l->count -= n;
@@ -269,7 +257,7 @@ uint64_t list_remove(struct value_ref *list, struct bytes s, enum list_end end, 
         if (list_at(l, i)->n == 0)
             emptied = true;
         else if (n > 0)
-            list_settle_edited(l, i);
+            list_settle(l, i);
     }
     if (emptied && !l->fixed)
         drop_empty_chunks(l, end == LIST_HEAD ? 0 : l->chunks - seen, end == LIST_HEAD ? seen : l->chunks);

@@ -1,18 +1,14 @@
 /* The large form of a list: a ring of chunks (see list.h), and the forms that a chunk may have.
  *
- * Chunks at the ends are listpacks, with room when they are not small (list_deque.h). Those farther
- * inside are packed (list_packed.h) if that saves memory; those beyond list-compress-depth are
- * compressed. A chunk that is edited stays a listpack until chunks near it are split or merged.
+ * Chunks are listpacks or single large elements. Those beyond list-compress-depth are compressed.
  * Nothing relies on the form: who needs a listpack asks for one. */
 #pragma once
 
 #include "server/types/list.h"
-#include "server/types/list_packed.h"
 
 enum chunk_form {
-    CHUNK_BLOCK,     /* a listpack, maybe with room around it */
+    CHUNK_BLOCK,     /* a listpack */
     CHUNK_PLAIN,     /* the blob of one large element */
-    CHUNK_PACKED,    /* struct packed */
     CHUNK_LZF,       /* struct compressed */
     CHUNK_LZF_PLAIN, /* the same, of one large element */
 };
@@ -36,7 +32,6 @@ struct list {
     uint32_t head; /* place of the first chunk */
     uint32_t chunks;
     bool fixed;     /* a listpack in disguise */
-    uint16_t full;  /* bytes at which a chunk at an end is full; 0: as `fill` says (see list_packed_full) */
     uint64_t count; /* elements of all chunks */
     int fill;       /* list-max-listpack-size and -compress-depth of when it got chunks, which it */
     uint32_t depth; /* keeps, as Redis' lists do */
@@ -60,23 +55,18 @@ static inline bool chunk_is_compressed(const struct chunk *c)
 /* ---- chunks (list_chunk.c) ---- */
 void chunk_free(struct chunk *);
 struct chunk chunk_copy(const struct chunk *);
-void chunk_relocate(struct chunk *); /* see common/relocate.h */
+void chunk_relocate(struct chunk *); /* see common/memory/relocate.h */
 size_t chunk_memory(const struct chunk *);
 size_t chunk_bytes(const struct chunk *); /* of its listpack or large element, whatever the form */
-void chunk_compress(struct chunk *); /* compressed, or packed, or without room: what is smallest */
+void chunk_compress(struct chunk *); /* unless that saves no memory */
 void chunk_decompress(struct chunk *);
 /* Of a plain one: its element. Read it before the next view of any chunk. */
 struct bytes chunk_text(const struct chunk *);
 /* The rest is for all but plain ones. */
 /* Its listpack, to be read until the next view of any chunk; there is one copy for all lists. */
 const uint8_t *chunk_view(const struct chunk *);
-/* Its block, so that elements can be pushed and popped. */
-uint8_t **chunk_open(struct chunk *);
-/* A bare listpack, to be changed anywhere. */
+/* Its listpack, decompressed so that it can be changed. */
 uint8_t **chunk_lp(struct chunk *);
-void chunk_pack(struct chunk *); /* packed, or without room */
-/* True when the element could be replaced in the form that the chunk has. */
-bool chunk_set(struct chunk *, uint32_t within, struct bytes);
 
 /* ---- the list as chunks (list.c) ---- */
 struct fill {
@@ -119,9 +109,6 @@ void list_drop_chunk(struct list *, uint32_t i);
 void list_close_gap(struct list *, uint32_t i, uint32_t n); /* chunks i to i + n - 1 are freed or moved already */
 /* Gives chunk i the form of its place. */
 void list_settle(struct list *, uint32_t i);
-/* After a change within chunk i. It is compressed again if its place requires that, but it is not packed again:
- * packing costs more than the change, and more changes are likely. */
-void list_settle_edited(struct list *, uint32_t i);
 /* list_settle for the chunks whose distance from an end may have changed. */
 void list_settle_end(struct list *, enum list_end);
 uint32_t list_chunk_of(const struct list *, uint64_t index, uint32_t *ret_within);

@@ -1,6 +1,5 @@
 /* Lists read: by index, and walked. */
 #include "common/assert.h"
-#include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
 
 struct list_needle list_needle_of(struct bytes s)
@@ -19,8 +18,6 @@ static void get_in_chunk(const struct chunk *c, uint32_t within, struct element 
 {
     if (chunk_is_plain(c))
         get_plain(c, ret);
-    else if (c->form == CHUNK_PACKED)
-        packed_get(c->data, packed_seek(c->data, within), ret);
     else
         lp_get(lp_seek(chunk_view(c), within), ret);
 }
@@ -28,7 +25,7 @@ static void get_in_chunk(const struct chunk *c, uint32_t within, struct element 
 bool list_get(struct value_ref list, int64_t at, struct element *ret)
 {
     if (list.enc == ENC_LISTPACK) {
-        const uint8_t *p = lp_seek(deque_lp(list.object), at);
+        const uint8_t *p = lp_seek(list.object, at);
         if (p)
             lp_get(p, ret);
         return p != NULL;
@@ -52,14 +49,14 @@ static inline void get_lp_end(const uint8_t *lp, enum list_end end, struct eleme
 void list_get_end(struct value_ref list, enum list_end end, struct element *ret)
 {
     if (list.enc == ENC_LISTPACK) {
-        get_lp_end(deque_lp(list.object), end, ret);
+        get_lp_end(list.object, end, ret);
         return;
     }
     const struct list *l = list.object;
     ASSERT(l->chunks > 0);
     const struct chunk *c = list_at(l, end == LIST_HEAD ? 0 : l->chunks - 1);
     if (c->form == CHUNK_BLOCK)
-        get_lp_end(deque_lp(c->data), end, ret);
+        get_lp_end(c->data, end, ret);
     else
         get_in_chunk(c, end == LIST_HEAD ? 0 : c->n - 1, ret);
 }
@@ -69,14 +66,11 @@ void list_get_end(struct value_ref list, enum list_end end, struct element *ret)
 /* Goes to an element of a chunk; what is there is the next. */
 static void enter(struct list_walk *w, const struct chunk *c, uint32_t within)
 {
-    w->packed = c->form == CHUNK_PACKED ? c->data : NULL;
     w->plain = chunk_is_plain(c);
     w->left = w->backwards ? within + 1 : c->n - within;
     w->lp = NULL;
-    if (w->packed)
-        w->at = packed_seek(w->packed, within);
-    else if (!w->plain)
-        w->at.p = lp_seek(w->lp = chunk_view(c), within);
+    if (!w->plain)
+        w->next = lp_seek(w->lp = chunk_view(c), within);
 }
 
 void list_walk_begin(struct list_walk *w, struct value_ref list, uint64_t index, bool backwards)
@@ -86,7 +80,7 @@ void list_walk_begin(struct list_walk *w, struct value_ref list, uint64_t index,
     if (w->done)
         return;
     if (list.enc == ENC_LISTPACK) {
-        const uint8_t *lp = deque_lp(list.object);
+        const uint8_t *lp = list.object;
         enter(w, &(struct chunk){ list.object, lp_count(lp), CHUNK_BLOCK }, (uint32_t)index);
         return;
     }
@@ -115,17 +109,11 @@ bool list_walk_other(struct list_walk *w, struct element *ret)
     if (w->left == 0 && !next_chunk(w))
         return false;
     w->left--;
-    if (w->packed) {
-        packed_get(w->packed, w->at, ret);
-        if (w->left && w->backwards)
-            packed_prev(w->packed, &w->at);
-        else if (w->left)
-            packed_next(w->packed, &w->at);
-    } else if (w->plain) {
+    if (w->plain) {
         get_plain(list_at(w->list.object, w->chunk), ret);
     } else {
-        lp_get(w->at.p, ret);
-        w->at.p = w->backwards ? lp_prev(w->lp, w->at.p) : lp_skip(w->at.p);
+        lp_get(w->next, ret);
+        w->next = w->backwards ? lp_prev(w->lp, w->next) : lp_skip(w->next);
     }
     return true;
 }

@@ -1,6 +1,6 @@
 /* Listpacks from outside (DUMP payloads, RDB files): nothing in them is believed. They are checked
  * whole before any verb of listpack.h may walk them. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 #include "common/num.h"

@@ -2,7 +2,7 @@
  * collected in a hash table with linear probing. */
 #pragma once
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/same_bytes.h"
 #include "server/types/listpack.h"
 

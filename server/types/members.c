@@ -1,8 +1,8 @@
 /* See members.h. */
 #include "server/types/members.h"
 
-#include "common/alloc.h"
-#include "common/slab.h"
+#include "common/memory/alloc.h"
+#include "common/memory/slab.h"
 #include "server/types/intset.h"
 #include "server/types/listpack.h"
 

@@ -1,4 +1,4 @@
-/* What large sets and hashes are made of: the table of common/table.h with one slab allocation per
+/* What large sets and hashes are made of: the table of common/table/table.h with one slab allocation per
  * element.
  *
  *   item: length of the name, 1 byte (255: 8 more bytes have it) | name | what the type adds
@@ -11,7 +11,7 @@
 
 #include "common/hash.h"
 #include "common/prng.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/types/value.h"
 
 struct members {

@@ -2,13 +2,12 @@
  * and never an address, so it is safe to use after any change to the collection. */
 #include "server/types/relocate.h"
 
-#include "common/relocate.h"
-#include "common/slab.h"
+#include "common/memory/relocate.h"
+#include "common/memory/slab.h"
 #include "server/types/hash_item.h"
 #include "server/types/intset.h"
-#include "server/types/list_deque.h"
 #include "server/types/list_inner.h"
-#include "server/types/stream_index.h"
+#include "server/types/stream.h"
 #include "server/types/zset_inner.h"
 
 /* Returns false if the collection is more than one block. */
@@ -29,7 +28,7 @@ bool list_relocate(struct value_ref *r, struct value_position *at)
 {
     enum { STEP_CHUNKS = 8 };
     if (r->enc == ENC_LISTPACK) {
-        r->object = deque_relocate(r->object);
+        r->object = relocate_block(r->object, lp_bytes(r->object));
         return true;
     }
     struct list *l = r->object;
@@ -115,7 +114,7 @@ bool zset_relocate(struct value_ref *r, struct value_position *at)
 
 /* ---- streams ---- */
 
-enum stream_stage { STAGE_PURGED, STAGE_INDEX, STAGE_INDEX_GROUPS, STAGE_NODES, STAGE_GROUPS, STAGE_PENDING };
+enum stream_stage { STAGE_PURGED, STAGE_NODES, STAGE_GROUPS, STAGE_PENDING };
 
 typedef void *id_mover(struct stream_id, void *value);
 
@@ -143,12 +142,6 @@ static void *keep_value(struct stream_id id, void *value)
 {
     (void)id;
     return value;
-}
-
-/* Relocates one leaf of a tree that does not own its values. The tree is NULL if it is gone, even between two steps. */
-static bool relocate_keys(struct id_tree *t, struct value_position *at)
-{
-    return relocate_leaf(t ? t : &(struct id_tree){ 0 }, at, keep_value);
 }
 
 static void *move_pending(struct stream_id id, void *old)
@@ -246,15 +239,9 @@ bool stream_relocate(struct value_ref *r, struct value_position *at)
     if (at->stage == STAGE_PURGED) {
         if (s->purged)
             s->purged = relocate_heap(s->purged);
-        at->stage += relocate_keys(s->purged, at);
+        at->stage += !s->purged || relocate_leaf(s->purged, at, keep_value);
     }
-    if (at->stage == STAGE_INDEX) {
-        s->index = relocate_heap(s->index);
-        at->stage += relocate_keys(s->index ? &s->index->references : NULL, at);
-    }
-    if (at->stage == STAGE_INDEX_GROUPS)
-        at->stage += relocate_keys(s->index ? &s->index->groups : NULL, at);
-    if (at->stage < STAGE_NODES)
+    if (at->stage == STAGE_PURGED)
         return false;
     if (at->stage == STAGE_NODES) {
         at->stage += relocate_leaf(&s->nodes, at, move_node);

@@ -1,4 +1,4 @@
-/* The `relocate` operations of value_ops: they move a collection out of sparse memory (common/relocate.h). */
+/* The `relocate` operations of value_ops: they move a collection out of sparse memory (common/memory/relocate.h). */
 #pragma once
 
 #include "server/types/value.h"

@@ -6,10 +6,10 @@
  *   table     the rest */
 #include "server/types/set.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/sha.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "common/work.h"
 #include "server/types/intset.h"
 #include "server/types/relocate.h"

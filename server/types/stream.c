@@ -1,7 +1,7 @@
 /* Entries of streams (see stream.h). Groups are stream_group.c. */
 #include "server/types/stream.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
 #include "common/sha.h"

@@ -19,7 +19,7 @@
 #pragma once
 
 #include "common/clock.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "server/types/id_tree.h"
 #include "server/types/limits.h"
 #include "server/types/listpack.h"
@@ -39,15 +39,12 @@ struct stream {
     struct id_tree *purged;     /* what stream_node_purge has removed from each node, by its master; may be NULL */
     uint64_t groups_freed;      /* of a stream that is freed in parts: where in `groups` it is */
     struct stream_group *dying; /* and the groups taken out of there */
-    uint64_t consumers_freed;   /* and where it is in the consumers of the first of those */
     /* The summary of the groups (stream_summary.c) */
     size_t group_bytes;
-    struct stream_index *index;       /* from pending entries to groups (stream_index.h), or NULL */
-    struct stream_group *busy;        /* a ring of the groups that have pending entries outside the index, or NULL */
-    struct stream_id pending_from;    /* No entry below this ID is pending outside the index. */
-    struct stream_id pending_to;      /* No entry above this ID is pending outside the index. */
+    struct stream_group *busy;        /* a ring of the groups that have pending entries, or NULL */
+    struct stream_id pending_from;    /* No entry below this ID is pending. */
+    struct stream_id pending_to;      /* No entry above this ID is pending. */
     struct stream_id received_by_all; /* No group's `last` is below this ID. */
-    uint64_t search_credit;           /* deliveries that have not yet paid for a search without the index */
     uint64_t search_cursor;           /* the position in `groups` where a group was last found to be behind */
 };
 
@@ -65,10 +62,8 @@ struct stream_group {
     struct table consumers; /* struct stream_consumer */
     struct stream_ages *ages; /* pending entries by time (stream_ages.c); NULL: nobody has asked */
     struct stream_group *next_dying;
+    uint64_t consumers_freed; /* the position of table_clear_some while the group is freed in parts */
     struct stream_group *prev_busy, *next_busy;
-    struct stream_id indexed_to; /* The index covers the pending entries up to this ID. */
-    uint32_t index_number;       /* 0 if the index covers none */
-    uint32_t last_drop;          /* 0 except during stream_drop_references */
     size_t own_bytes;         /* the group, its name and its table of consumers */
     size_t consumer_bytes;    /* the sum of stream_consumer_memory */
     size_t counted_bytes;     /* the group's share of stream->group_bytes */
@@ -170,6 +165,9 @@ void stream_groups_copy(struct stream *to, const struct stream *from);
 uint64_t stream_groups_blocks(const struct stream *); /* of memory; of many groups at least their number */
 /* All of them in the order of their names; the array is of mem_alloc, the caller's. */
 struct stream_group **stream_groups_sorted(const struct stream *, size_t *ret_n);
+/* The same for the groups that have pending entries and that a filter accepts. */
+typedef bool stream_filter(void *ctx, const void *item);
+struct stream_group **stream_busy_groups_sorted(const struct stream *, stream_filter *, void *ctx, size_t *ret_n);
 
 struct stream_consumer *stream_consumer_find(const struct stream_group *, struct bytes name);
 struct stream_consumer *stream_consumer_add(struct stream_group *, struct bytes name,
@@ -188,10 +186,6 @@ struct stream_pending *stream_pend(struct stream_group *, struct stream_consumer
                                    struct stream_id);
 void stream_delivered(struct stream_group *, struct stream_id, struct stream_pending *, msec_t when);
 bool stream_acknowledge(struct stream_group *, struct stream_id); /* true: it was pending */
-/* Acknowledges `n` entries in all groups. Then it reports those that were pending, once for each group that had any, in
- * the order of the groups' names. */
-typedef void stream_drop_report(void *ctx, const struct stream_group *, const struct stream_id *ids, size_t n);
-void stream_drop_references(struct stream *, const struct stream_id *ids, size_t n, stream_drop_report *, void *ctx);
 /* The pending entry whose delivery is the longest ago, among those that are still in the stream (stream_ages.c): when
  * that was, INT64_MAX if there is none; and the entry itself, which the caller then has to deliver anew. */
 msec_t stream_oldest_delivery(const struct stream *, struct stream_group *);
@@ -220,10 +214,15 @@ void stream_group_recount(struct stream_group *);     /* after any change; visit
 void stream_group_leave(struct stream_group *);       /* before it is removed from its stream */
 void stream_group_moved(struct stream_group *, const struct stream_group *old);
 
-/* Finds the groups in which an entry is pending. With a visitor, it passes each of them, and the visitor may
- * acknowledge entries in that group. Without one, it stops at the first. Returns whether there was any. */
-typedef void stream_group_visitor(void *ctx, struct stream_group *);
-bool stream_find_pending(struct stream *, struct stream_id, stream_group_visitor *, void *ctx);
+/* Returns NULL at the end of the ring. */
+static inline struct stream_group *stream_next_busy(const struct stream_group *g)
+{
+    return g->next_busy == g->stream->busy ? NULL : g->next_busy;
+}
+
+/* Whether at least one of `n` entries is pending in a group that has pending entries, or in any group. */
+bool stream_group_has_any_pending(const struct stream_group *, const struct stream_id *ids, size_t n);
+bool stream_has_any_pending(struct stream *, const struct stream_id *ids, size_t n);
 
 enum stream_reference {
     STREAM_UNREFERENCED,

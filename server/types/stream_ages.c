@@ -4,7 +4,7 @@
  * one with an earlier time (XCLAIM with IDLE or TIME) takes logarithmic time. An entry that is acknowledged or
  * delivered again leaves a stale record behind. Stale records are dropped when they reach the top or when the array is
  * full. A group whose readers never claim by age has no heap. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/types/stream.h"
 

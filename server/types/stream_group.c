@@ -1,13 +1,12 @@
 /* Consumer groups of streams (see stream.h): members by name, pending entries, and how far a group
  * has read. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
-#include "common/buf.h"
 #include "common/hash.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "common/sort.h"
 #include "common/work.h"
-#include "server/types/stream_index.h"
+#include "server/types/stream.h"
 
 enum { CONSUMER_BLOCKS = 2 }; /* the consumer and its name */
 
@@ -47,8 +46,6 @@ static void named_remove(struct table *t, void *item)
     struct table_at at = table_locate(t, hash_bytes(item_name(item)), item);
     table_remove(t, &named, &at);
 }
-
-typedef bool stream_filter(void *ctx, const void *item);
 
 struct gather {
     void **items;
@@ -105,6 +102,18 @@ struct stream_group **stream_groups_sorted(const struct stream *s, size_t *ret_n
     return (struct stream_group **)items_sorted(&s->groups, NULL, NULL, ret_n);
 }
 
+struct stream_group **stream_busy_groups_sorted(const struct stream *s, stream_filter *filter, void *ctx,
+                                                size_t *ret_n)
+{
+    struct gather g = { mem_alloc((s->groups.count + 1) * sizeof(void *)), 0, filter, ctx };
+    for (struct stream_group *busy = s->busy; busy; busy = stream_next_busy(busy)) {
+        work_count(1);
+        gather_item(&g, busy);
+    }
+    *ret_n = g.n;
+    return (struct stream_group **)sort_items(g.items, g.n);
+}
+
 struct stream_consumer **stream_consumers_sorted(const struct stream_group *g, size_t *ret_n)
 {
     return (struct stream_consumer **)items_sorted(&g->consumers, NULL, NULL, ret_n);
@@ -153,8 +162,6 @@ uint64_t stream_consumer_remove(struct stream_group *g, struct stream_consumer *
     uint64_t n = c->pending.count;
     for (struct id_at at = id_tree_first(&c->pending); at.leaf; id_at_next(&at)) {
         id_tree_remove(&g->pending, id_at_id(at));
-        if (stream_index_covers(g, id_at_id(at)))
-            stream_index_remove(g, id_at_id(at));
         slab_free(id_at_value(at), sizeof(struct stream_pending));
     }
     named_remove(&g->consumers, c);
@@ -207,7 +214,6 @@ static void group_free(struct stream_group *g)
 struct value_ref stream_cut_group(struct stream *s, struct stream_group *g)
 {
     struct stream *cut = stream_new();
-    stream_index_cut_group(g, cut);
     named_remove(&s->groups, g);
     named_insert(&cut->groups, g);
     stream_group_leave(g);
@@ -236,7 +242,6 @@ struct value_ref stream_cut_consumer(struct stream_group *g, struct stream_consu
     }
     struct stream *cut = stream_new();
     struct stream_group *holder = stream_group_add(cut, BYTES(""), STREAM_ID_MIN, 0);
-    stream_index_cut_group(g, cut);
     named_remove(&g->consumers, c);
     named_insert(&holder->consumers, c);
     holder->pending = c->pending;
@@ -259,14 +264,12 @@ void stream_groups_done(struct stream *s)
         group_free(groups[i]);
     mem_free(groups);
     table_done(&s->groups);
-    stream_index_free(s->index);
 }
 
 static void let_die(void *ctx, void *item)
 {
     struct stream *s = ctx;
     struct stream_group *g = item;
-    g->index_number = 0; /* The index has been emptied. */
     g->next_dying = s->dying;
     s->dying = g;
 }
@@ -282,8 +285,6 @@ static void free_consumer(void *ctx, void *item)
 bool stream_groups_free_some(struct stream *s, unsigned effort)
 {
     for (unsigned done = 0; done < effort; done++) {
-        if (stream_index_free_one(s->index))
-            continue;
         struct stream_group *g = s->dying;
         if (!g) {
             if (s->groups.count == 0)
@@ -292,10 +293,9 @@ bool stream_groups_free_some(struct stream *s, unsigned effort)
         } else if (g->pending.count) {
             stream_acknowledge(g, id_at_id(id_tree_last(&g->pending)));
         } else if (g->consumers.count) {
-            table_clear_some(&g->consumers, &s->consumers_freed, free_consumer, &done);
+            table_clear_some(&g->consumers, &g->consumers_freed, free_consumer, &done);
         } else {
             s->dying = g->next_dying;
-            s->consumers_freed = 0;
             group_free(g);
         }
     }
@@ -324,8 +324,6 @@ static void pending_insert(struct stream_group *g, struct stream_consumer *c, st
                            struct stream_pending *p)
 {
     id_tree_insert(&g->pending, id, p);
-    if (stream_index_covers(g, id))
-        stream_index_add(g, id);
     consumer_take(g, c, id, p);
 }
 
@@ -337,7 +335,6 @@ struct stream_pending *stream_pend(struct stream_group *g, struct stream_consume
         p = slab_alloc(sizeof(*p));
         *p = (struct stream_pending){ .deliveries = 1, .delivered = STREAM_NOT_DELIVERED };
         pending_insert(g, c, id, p);
-        g->stream->search_credit++;
     } else if (p->consumer != c) {
         consumer_drop(g, p->consumer, id);
         consumer_take(g, c, id, p);
@@ -351,62 +348,10 @@ bool stream_acknowledge(struct stream_group *g, struct stream_id id)
     struct stream_pending *p = id_tree_remove(&g->pending, id);
     if (!p)
         return false;
-    if (stream_index_covers(g, id))
-        stream_index_remove(g, id);
     consumer_drop(g, p->consumer, id);
     slab_free(p, sizeof(*p));
     stream_group_changed(g);
     return true;
-}
-
-/* The entries that one group has lost form a list, from its `last_drop` backward. Positions start at 1. */
-struct drop {
-    const struct stream_id *id;
-    uint32_t previous;
-};
-
-struct drops {
-    const struct stream_id *id, *end; /* the entries that are left, from the current one on */
-    struct buf all;                   /* struct drop */
-    struct buf groups;                /* struct stream_group * */
-};
-
-/* A group often has the next entries too. Dropping them now, while its trees are in the CPU cache, is much faster. */
-static void drop_from_group(void *ctx, struct stream_group *g)
-{
-    struct drops *d = ctx;
-    if (!g->last_drop)
-        buf_append(&d->groups, bytes_of(&g, sizeof(void *)));
-    for (const struct stream_id *id = d->id; id < d->end && stream_acknowledge(g, *id); id++) {
-        struct drop drop = { id, g->last_drop };
-        buf_append(&d->all, bytes_of(&drop, sizeof drop));
-        ASSERT(d->all.n / sizeof drop <= UINT32_MAX);
-        g->last_drop = (uint32_t)(d->all.n / sizeof drop);
-    }
-}
-
-void stream_drop_references(struct stream *s, const struct stream_id *ids, size_t n, stream_drop_report *report,
-                            void *ctx)
-{
-    struct drops d = { .end = ids + n, .all = BUF_INIT(BUF_UNLIMITED), .groups = BUF_INIT(BUF_UNLIMITED) };
-    for (d.id = ids; d.id < d.end; d.id++)
-        stream_find_pending(s, *d.id, drop_from_group, &d);
-    size_t groups_n = d.groups.n / sizeof(void *);
-    if (groups_n == 0)
-        return;
-    void **groups = sort_items((void **)(void *)d.groups.p, groups_n);
-    const struct drop *all = (const void *)d.all.p;
-    struct stream_id *dropped = mem_alloc(n * sizeof(*dropped));
-    for (size_t i = 0; i < groups_n; i++) {
-        struct stream_group *g = groups[i];
-        size_t first = n;
-        for (; g->last_drop; g->last_drop = all[g->last_drop - 1].previous)
-            dropped[--first] = *all[g->last_drop - 1].id;
-        report(ctx, g, dropped + first, n - first);
-    }
-    mem_free(dropped);
-    buf_done(&d.all);
-    buf_done(&d.groups);
 }
 
 static void group_copy(struct stream *to, const struct stream_group *from)
@@ -447,7 +392,7 @@ static void add_blocks(void *ctx, void *item)
 uint64_t stream_groups_blocks(const struct stream *s)
 {
     enum { MANY = 4096 }; /* So many groups are too many to free at once, whatever they hold. */
-    uint64_t blocks = s->index ? s->index->references.count / ID_NODE_MAX : 0, cursor = 0;
+    uint64_t blocks = 0, cursor = 0;
     if (s->groups.count > MANY)
         return s->groups.count;
     do {

@@ -1,10 +1,10 @@
 /* See stream_node.h. */
 #include "server/types/stream_node.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/copy.h"
-#include "common/relocate.h"
+#include "common/memory/relocate.h"
 #include "server/types/block.h"
 #include "server/types/listpack_form.h"
 

@@ -22,7 +22,7 @@ enum { STREAM_ENTRY_DELETED = 1, STREAM_ENTRY_SAME_FIELDS = 2 }; /* flags */
 
 void stream_node_free(uint8_t *node);
 uint8_t *stream_node_copy(const uint8_t *node);
-uint8_t *stream_node_relocate(uint8_t *node); /* see common/relocate.h */
+uint8_t *stream_node_relocate(uint8_t *node); /* see common/memory/relocate.h */
 size_t stream_node_memory(const uint8_t *node);
 size_t stream_node_lp_bytes(const uint8_t *node); /* of its listpack, whatever the form */
 

@@ -1,9 +1,9 @@
 /* What a stream keeps about all of its groups together: their memory, the entries that they reference, and which of
  * them have pending entries. Commands that need these answers then do not visit every group. */
-#include "common/alloc.h"
-#include "common/slab.h"
+#include "common/memory/alloc.h"
+#include "common/memory/slab.h"
 #include "common/work.h"
-#include "server/types/stream_index.h"
+#include "server/types/stream.h"
 
 /* ---- memory ---- */
 
@@ -27,16 +27,10 @@ static size_t group_memory(const struct stream_group *g)
 
 size_t stream_groups_memory(const struct stream *s)
 {
-    return table_bytes(&s->groups) + s->group_bytes + stream_index_memory(s->index);
+    return table_bytes(&s->groups) + s->group_bytes;
 }
 
-/* ---- the ring of busy groups, which have pending entries that the index does not cover ---- */
-
-/* Returns NULL at the end of the ring. */
-static struct stream_group *next_busy(const struct stream_group *g)
-{
-    return g->next_busy == g->stream->busy ? NULL : g->next_busy;
-}
+/* ---- the ring of busy groups ---- */
 
 static void enlist(struct stream_group *g)
 {
@@ -55,7 +49,7 @@ static void unlist(struct stream_group *g)
     if (!g->next_busy)
         return;
     if (g->stream->busy == g)
-        g->stream->busy = next_busy(g);
+        g->stream->busy = stream_next_busy(g);
     g->prev_busy->next_busy = g->next_busy;
     g->next_busy->prev_busy = g->prev_busy;
     g->prev_busy = g->next_busy = NULL;
@@ -63,7 +57,6 @@ static void unlist(struct stream_group *g)
 
 void stream_group_moved(struct stream_group *g, const struct stream_group *old)
 {
-    stream_index_group_moved(g);
     if (g->stream->busy == old)
         g->stream->busy = g;
     if (g->next_busy == old)
@@ -80,13 +73,6 @@ static void lower_to(struct stream_id *bound, struct stream_id id)
         *bound = id;
 }
 
-/* Returns a lower bound of the pending entries of a busy group that the index does not cover. */
-static struct stream_id uncovered_from(const struct stream_group *g)
-{
-    struct stream_id first = id_at_id(id_tree_first(&g->pending));
-    return stream_index_covers(g, first) ? g->indexed_to : first;
-}
-
 void stream_group_changed(struct stream_group *g)
 {
     struct stream *s = g->stream;
@@ -94,11 +80,11 @@ void stream_group_changed(struct stream_group *g)
     s->group_bytes += bytes - g->counted_bytes;
     g->counted_bytes = bytes;
     lower_to(&s->received_by_all, g->last);
-    if (g->pending.count == 0 || stream_index_covers(g, id_at_id(id_tree_last(&g->pending)))) {
+    if (g->pending.count == 0) {
         unlist(g);
         return;
     }
-    lower_to(&s->pending_from, uncovered_from(g));
+    lower_to(&s->pending_from, id_at_id(id_tree_first(&g->pending)));
     struct stream_id highest = id_at_id(id_tree_last(&g->pending));
     if (stream_id_cmp(highest, s->pending_to) > 0)
         s->pending_to = highest;
@@ -165,88 +151,40 @@ static bool is_unread(struct stream *s, struct stream_id id)
     return false;
 }
 
-struct search {
-    struct stream_id id;
-    stream_group_visitor *visit; /* If this is NULL, the search ends at the first hit. */
-    void *ctx;
-    size_t hits, misses;
-};
-
-/* Returns true if the search is over. */
-static bool search_group(struct search *q, struct stream_group *g)
+static bool may_be_pending(const struct stream *s, struct stream_id id)
 {
-    if (!id_tree_find(&g->pending, q->id))
-        return false;
-    q->hits++;
-    if (q->visit)
-        q->visit(q->ctx, g);
-    return !q->visit;
+    return stream_id_cmp(id, s->pending_from) >= 0 && stream_id_cmp(id, s->pending_to) <= 0;
 }
 
-static bool search_index(struct search *q, const struct stream *s)
+bool stream_group_has_any_pending(const struct stream_group *g, const struct stream_id *ids, size_t n)
 {
-    for (struct stream_group *g = NULL; (g = stream_index_next(s, q->id, g));) {
-        work_count(1);
-        if (stream_index_covers(g, q->id) && search_group(q, g))
+    struct stream_id first = id_at_id(id_tree_first(&g->pending));
+    for (size_t i = 0; i < n; i++)
+        if (stream_id_cmp(ids[i], first) >= 0 && id_tree_find(&g->pending, ids[i]))
             return true;
-    }
     return false;
 }
 
-static void search_ring(struct search *q, struct stream *s)
+bool stream_has_any_pending(struct stream *s, const struct stream_id *ids, size_t n)
 {
-    if (stream_id_cmp(q->id, s->pending_from) < 0 || stream_id_cmp(q->id, s->pending_to) > 0)
-        return;
+    while (n && !may_be_pending(s, *ids))
+        ids++, n--;
+    if (n == 0)
+        return false;
     struct stream_id lowest = STREAM_ID_MAX;
-    for (struct stream_group *g = s->busy, *next; g; g = next) {
+    for (struct stream_group *g = s->busy; g; g = stream_next_busy(g)) {
         work_count(1);
-        next = next_busy(g); /* The visitor can take the group out of the ring. */
-        struct stream_id from = uncovered_from(g);
-        size_t hits = q->hits;
-        lower_to(&lowest, from);
-        if (stream_id_cmp(q->id, from) >= 0 && !stream_index_covers(g, q->id) && search_group(q, g)) {
+        if (stream_group_has_any_pending(g, ids, n)) {
             s->busy = g;
-            return;
+            return true;
         }
-        q->misses += q->hits == hits;
+        lower_to(&lowest, id_at_id(id_tree_first(&g->pending)));
     }
     s->pending_from = lowest;
-}
-
-/* The index costs more than it saves while a stream has few busy groups, or while searches are rare in comparison with
- * deliveries, as when all groups read each entry. Otherwise, a search indexes one entry for each group that it visited
- * in vain. It therefore takes at most a few times as long as without an index, and the total number of such visits is
- * proportional to the number of deliveries. */
-static void extend_index(struct stream *s, const struct search *q)
-{
-    enum { MISSES_MIN = 8, MISSES_PER_HIT = 4, MISSES_PER_CREDIT = 2, BYTES_PER_CREDIT = 64 };
-    if (q->misses < MISSES_MIN + MISSES_PER_HIT * q->hits)
-        return;
-    /* Deliveries that were acknowledged long ago must not postpone the index, so the current size limits the credit. */
-    uint64_t credit = s->group_bytes / BYTES_PER_CREDIT, cost = q->misses / MISSES_PER_CREDIT;
-    if (credit > s->search_credit)
-        credit = s->search_credit;
-    if (cost <= credit) {
-        s->search_credit = credit - cost;
-        return;
-    }
-    s->search_credit = 0;
-    for (size_t left = q->misses; left && s->busy;)
-        left -= stream_index_extend(s->busy->prev_busy, left);
-}
-
-bool stream_find_pending(struct stream *s, struct stream_id id, stream_group_visitor *visit, void *ctx)
-{
-    struct search q = { .id = id, .visit = visit, .ctx = ctx };
-    if (!search_index(&q, s))
-        search_ring(&q, s);
-    extend_index(s, &q);
-    return q.hits > 0;
+    return false;
 }
 
 enum stream_reference stream_reference_to(struct stream *s, struct stream_id id)
 {
-    if (is_unread(s, id))
-        return STREAM_UNREAD;
-    return stream_find_pending(s, id, NULL, NULL) ? STREAM_PENDING : STREAM_UNREFERENCED;
+    return is_unread(s, id) ? STREAM_UNREAD : stream_has_any_pending(s, &id, 1) ? STREAM_PENDING : STREAM_UNREFERENCED;
 }

@@ -112,7 +112,7 @@ struct value_ops {
     /* Adds the content to a digest as DEBUG DIGEST of Redis does (sha.h: digest_mix what has an order, digest_xor what
      * has none): equal exactly for equal contents, whatever the encoding. */
     void (*digest)(const void *object, enum value_encoding, unsigned char bits[20]);
-    /* Moves the next part out of sparse memory (common/relocate.h), and returns true after the last part. The
+    /* Moves the next part out of sparse memory (common/memory/relocate.h), and returns true after the last part. The
      * collection may change between calls. */
     bool (*relocate)(struct value_ref *, struct value_position *);
     /* Types whose elements may have a time at which they expire (hashes); else NULL. See hash_due, hash_expire. */

@@ -3,15 +3,14 @@
 
 #include <math.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
 #include "common/sha.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "common/sort.h"
 #include "server/types/listpack_form.h"
 #include "server/types/listpack_seen.h"
-#include "server/types/score_order.h"
 #include "server/types/relocate.h"
 #include "server/types/zset_inner.h"
 
@@ -477,51 +476,26 @@ static inline const uint8_t *take_score(const uint8_t *p, double *ret)
     return num_parse_double(e.s, ret) ? lp_skip(p) : NULL;
 }
 
-/* What check_pairs knows about the previous pair. */
-struct last_pair {
-    const uint8_t *member; /* NULL before the first pair */
-    struct plain_score text;
-    double score;
-    bool is_parsed, all_in_order;
-};
-
-/* Checks the score of `member`, at p, and its order. Returns the next member, or NULL if the score is not a number. */
-static inline const uint8_t *check_score(struct last_pair *last, const uint8_t *member, const uint8_t *p,
-                                         const uint8_t *end)
-{
-    struct plain_score text = { 0 };
-    if ((*p & LP_INT_13) == LP_STRING_6 && end - p > PLAIN_SCORE_READ) {
-        size_t n = *p - (size_t)LP_STRING_6;
-        text = plain_score_read(bytes_of(p + 1, n));
-        if (plain_score_is_below(&last->text, &text)) {
-            *last = (struct last_pair){ member, text, 0, false, last->all_in_order };
-            return p + n + 2;
-        }
-    }
-    double score = 0, before = last->score;
-    if (!last->is_parsed)
-        (void)take_score(lp_skip(last->member), &before);
-    p = take_score(p, &score);
-    bool in_order = !p || !last->member || score > before ||
-                    (score == before && member_is_before(last->member, member));
-    *last = (struct last_pair){ member, text, score, true, last->all_in_order && in_order };
-    return p;
-}
-
 /* Returns false if a member is repeated or a score is not a number. The order is by score, and then by member. */
 static __attribute__((flatten)) bool check_pairs(const uint8_t *lp, bool *ret_in_order)
 {
     struct lp_seen seen = lp_seen_begin(lp, lp_count(lp) / 2);
-    struct last_pair last = { .is_parsed = true, .all_in_order = true };
-    const uint8_t *member = lp_begin(lp), *end = lp_end(lp);
-    for (size_t guess = LP_NO_GUESS; member && member < end;) {
-        const uint8_t *score = lp_skip_like(member, &guess);
-        bool is_new = lp_seen_add(&seen, member, hash_bytes(bytes_of(member, (size_t)(score - member))));
-        member = is_new ? check_score(&last, member, score, end) : NULL;
+    const uint8_t *member = lp_begin(lp), *last = NULL;
+    double score, last_score = -INFINITY;
+    bool in_order = true;
+    while (!lp_is_end(member)) {
+        const uint8_t *next = take_score(lp_skip(member), &score);
+        if (!next || !lp_seen_add(&seen, member, hash_bytes(bytes_of(member, lp_size(member)))))
+            break;
+        if (last && score <= last_score && (score < last_score || !member_is_before(last, member)))
+            in_order = false;
+        last_score = score;
+        last = member;
+        member = next;
     }
     lp_seen_end(&seen);
-    *ret_in_order = last.all_in_order;
-    return member != NULL;
+    *ret_in_order = in_order;
+    return lp_is_end(member);
 }
 
 static struct value_ref rebuild(const uint8_t *lp, const struct types_limits *limits)

@@ -1,8 +1,8 @@
 /* A large sorted set copied: the tree node by node, the items leaf by leaf. Items lie anywhere in
  * memory, and so do the buckets that their twins go to: both are fetched for a leaf at once, so
  * that the processor waits for many of them at a time. */
-#include "common/alloc.h"
-#include "common/slab.h"
+#include "common/memory/alloc.h"
+#include "common/memory/slab.h"
 #include "server/types/zset_inner.h"
 
 struct copying {

@@ -3,9 +3,9 @@
  * somewhere (one shift or one split) and goes down again. */
 #include "server/types/zset_tree.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
-#include "common/relocate.h"
+#include "common/memory/relocate.h"
 
 struct step {
     struct zinner *node;

@@ -83,8 +83,8 @@ void ztree_rescore(struct ztree *, double from, double to, void *item);
  * end. */
 uint64_t ztree_find(const struct ztree *, const struct ztree_bound *, struct ztree_at *ret_at);
 struct ztree_at ztree_seek(const struct ztree *, uint64_t rank); /* rank <= count */
-/* Relocates the leaf with this rank, the nodes above it and, through `move`, its items (common/relocate.h). Returns the
- * rank at which the next leaf starts. rank < count. */
+/* Relocates the leaf with this rank, the nodes above it and, through `move`, its items (common/memory/relocate.h).
+ * Returns the rank at which the next leaf starts. rank < count. */
 uint64_t ztree_relocate(struct ztree *, uint64_t rank, void *(*move)(void *ctx, void *item), void *ctx);
 /* Whether all invariants hold; for tests. O(n). */
 bool ztree_check(const struct ztree *);

@@ -9,6 +9,8 @@ import subprocess
 import tempfile
 import time
 
+from harness import WaitTimeout
+
 CHROMIUM = shutil.which("chromium")
 
 
@@ -63,7 +65,8 @@ class Browser:
         os.write(self.to, json.dumps(request).encode() + b"\0")
         while True:
             message = self._receive(30)
-            assert message, "no answer to " + method
+            if not message:
+                raise WaitTimeout("no answer to " + method)
             if message.get("id") != request["id"]:
                 self.events.append(message)
                 continue
@@ -123,8 +126,8 @@ class Page:
                 value = None
             if value:
                 return value
-            assert time.monotonic() < end, "not true: %s; the page says:\n%s" % (
-                script, self.run("document.body.innerText"))
+            if time.monotonic() > end:
+                raise WaitTimeout("not true: %s; the page says:\n%s" % (script, self.run("document.body.innerText")))
             time.sleep(0.05)
 
     def press(self, key, code=0, shift=False):

@@ -87,10 +87,13 @@ class Node(Server):
         return found
 
     def id(self):
-        return self.cmd("CLUSTER", "MYID").decode()
+        def loaded():
+            reply = self.cmd("CLUSTER", "MYID")
+            return not str(reply).startswith("LOADING") and reply.decode()
+        return wait_until(loaded, 30, what="the node has loaded its data")
 
     def me(self):
-        return self.nodes()[self.id()]
+        return wait_until(self.nodes, 30, what="the node has loaded its data")[self.id()]
 
     def is_master(self):
         return "master" in self.me()["flags"]
@@ -144,9 +147,10 @@ class Cluster:
 
     def replica_of(self, master):
         name = master.id()
-        return next(self.by_port(x["port"]) for x in master.nodes().values() if x["master"] == name)
+        ports = wait_until(lambda: [x["port"] for x in master.nodes().values() if x["master"] == name], 30, what="a replica")
+        return self.by_port(ports[0])
 
-    def cli(self, command, *args, timeout=120, fails=False):
+    def cli(self, command, *args, timeout=300, fails=False):
         """redis-cli --cluster COMMAND; its output. The exit code must be 0, or not with `fails`."""
         run = subprocess.run([REDIS_CLI, "--cluster", command, *map(str, args)], stdout=subprocess.PIPE,
                              stderr=subprocess.STDOUT, timeout=timeout, check=False, input=b"yes\n" * 10)
@@ -178,8 +182,7 @@ class Cluster:
                                         if x["slots"] and not any(s.startswith("[") for s in x["slots"]))),
                            tuple(sorted((x["id"], x["master"]) for x in known if x["port"] in ports))))
             return len(views) == 1
-        wait_until(agreed, timeout, 0.05, "cluster ok; " + "\n".join(
-            n.cmd("CLUSTER", "NODES").decode() for n in self.alive()[:1]))
+        wait_until(agreed, timeout, 0.05, "cluster ok; %s" % [n.nodes() for n in self.alive()[:1]])
 
     def by_port(self, port):
         return next(n for n in self.nodes if n.port == port)

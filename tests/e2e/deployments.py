@@ -8,7 +8,7 @@ import contextlib
 import os
 
 from cluster import key_slot
-from harness import Closed, Error, Server, free_port, wait_until
+from harness import Closed, Error, Server, WaitTimeout, free_port, wait_until
 from tls_harness import tls_args
 
 TAG = "b"
@@ -144,9 +144,9 @@ def repeat_until(condition, host, *command):
     """Sends a command that starts something, and repeats it every few seconds, because that can time out."""
     for _ in range(10):
         reply = host.ask(*command)
-        with contextlib.suppress(AssertionError):
+        with contextlib.suppress(WaitTimeout):
             return wait_until(condition, 6)
-    raise AssertionError("%s has no effect; the last reply was %r" % (command, reply))
+    raise WaitTimeout("%s has no effect; the last reply was %r" % (command, reply))
 
 
 def kill(host):
@@ -267,7 +267,7 @@ class Shards(Deployment):
         views = {tuple((first, last, master[1], *sorted(r[1] for r in replicas)) for first, last, master, *replicas in m)
                  for m in maps}
         return (len(views) == 1 and {port for row in views.pop() for port in row[2:]} == {n.port for n in self.nodes} and
-                all(b"cluster_state:ok" in bytes(node.ask("CLUSTER", "INFO") or b"") for node in self.nodes) and
+                all("cluster_state:ok" in str(node.ask("CLUSTER", "INFO")) for node in self.nodes) and
                 super().is_healthy())
 
     def report(self):

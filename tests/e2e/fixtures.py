@@ -63,6 +63,12 @@ FACTS = _Facts()
 
 
 @pytest.fixture(autouse=True)
+def state_directory(tmp_path_factory):
+    """What an interrupted `ouro-slots roll` records must not reach a later test that uses the same ports."""
+    os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.getbasetemp() / ("state-" + os.urandom(8).hex()))
+
+
+@pytest.fixture(autouse=True)
 def _conditions(request):
     needs = request.node.get_closest_marker("needs")
     if needs:

@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 import harness
-from harness import BINARY, ROOT, Raw, free_ports
+from harness import BINARY, ROOT, Closed, Raw, free_ports
 
 
 def section(name, title):
@@ -35,6 +35,12 @@ def page(name, title):
     return [line for line in found if line and not line.startswith("#")]
 
 
+def permissions(role):
+    """The ACL rules that the manual gives a role."""
+    table = section("docs/security.md", "Permissions for each role")
+    return re.search(r"(?m)^\| %s \| `(.*?)`" % re.escape(role), table)[1].replace("\\|", "|")
+
+
 def own_ports(*of_page):
     """A free port for each port of a page, and what Shell needs to exchange them. redis-cli alone gets the first."""
     first = free_ports(len(of_page))
@@ -56,6 +62,12 @@ class Shell:
                                                else BINARY)
         self.env = dict(os.environ, PATH="%s:%s" % (folder / "bin", os.environ["PATH"]))
 
+    def install(self, program):
+        """Replaces ouro-server, as an upgrade does. Running servers are not affected."""
+        link = self.folder / "bin" / "ouro-server"
+        link.unlink()
+        link.symlink_to(os.path.abspath(program))
+
     def paste(self, block):
         """Runs a block that must not fail at any line. The next block starts in the directory where this one ends."""
         self.env["TMPDIR"] = str(self.folder)
@@ -75,7 +87,7 @@ class Shell:
             code = p.wait(seconds)
             out.seek(0)
             said = out.read().decode()
-        assert code == 0, (line, said)
+        harness.check_exit_code(code, 0, repr((line, said)))
         return said
 
     def finish(self):
@@ -94,5 +106,5 @@ def ask(port, *args):
 def answers(port):
     try:
         return ask(port, "PING") == b"PONG"
-    except OSError:
+    except (OSError, Closed):
         return False

@@ -104,6 +104,13 @@ class Raw:
         self.send(encode(args))
         return self.read()
 
+    def atomically(self, *commands):
+        """Runs the commands in a transaction and returns their replies. No key expires and no timer fires between them."""
+        self.send(b"".join(map(encode, [["MULTI"], *commands, ["EXEC"]])))
+        *queued, replies = [self.read() for _ in range(len(commands) + 2)]
+        assert queued == [b"OK"] + [b"QUEUED"] * len(commands), queued
+        return replies
+
     def read_frame(self, timeout=None):
         """The next frame as raw bytes. Closed at the end, TimeoutError when nothing comes."""
         end = time.monotonic() + (timeout or self.timeout)
@@ -134,7 +141,7 @@ class Raw:
     def read(self, timeout=None):
         return plain(resp.parse(self.read_frame(timeout))[0])
 
-    def read_all(self, timeout=5):
+    def read_all(self, timeout=20):
         """Everything up to the end of the connection."""
         end = time.monotonic() + timeout
         try:
@@ -165,7 +172,7 @@ class Raw:
             return
         raise AssertionError("unexpected %r" % frame)
 
-    def is_closed(self, timeout=5):
+    def is_closed(self, timeout=20):
         """Whether the server closes the connection within the time; what comes before is thrown
         away."""
         try:
@@ -184,16 +191,33 @@ class Raw:
         self.close()
 
 
+class WaitTimeout(AssertionError):
+    """A condition did not become true in time."""
+
+
 def wait_until(condition, timeout=15.0, step=0.01, what="condition"):
-    """Polls; returns the first true value. AssertionError when the time is up."""
+    """Polls; returns the first true value. WaitTimeout when the time is up."""
     end = time.monotonic() + timeout
     while True:
-        value = condition()
+        try:
+            value = condition()
+        except Exception as e:
+            # redis-py raises this during a full sync. It is matched by name, because tools use this file without redis-py.
+            if type(e).__name__ != "BusyLoadingError":
+                raise
+            value = None
         if value:
             return value
         if time.monotonic() > end:
-            raise AssertionError("not within %.1f s: %s" % (timeout, what))
+            raise WaitTimeout("not within %.1f s: %s" % (timeout, what))
         time.sleep(step)
+
+
+def check_exit_code(code, expected, output):
+    """Raises WaitTimeout if ouro-slots failed because a step exceeded its time limit."""
+    if code == 1 != expected and re.search(r"gave up after \d+ s", output):
+        raise WaitTimeout(output)
+    assert code == expected, "exit code %d instead of %d: %s" % (code, expected, output)
 
 
 def pass_time(seconds):
@@ -203,7 +227,7 @@ def pass_time(seconds):
     time.sleep(seconds)
 
 
-def run_once(*args, timeout=10, stdin=b"", env=None, cwd=None):
+def run_once(*args, timeout=30, stdin=b"", env=None, cwd=None):
     """Runs the program to its end: (exit code, stdout, stderr). Killed (-9) when it does not
     end."""
     process = subprocess.Popen([BINARY, *map(str, args)], stdin=subprocess.PIPE,
@@ -298,7 +322,8 @@ class Server:
             self.wait_ready()
         return self
 
-    def wait_ready(self, timeout=20):
+    def wait_ready(self, timeout=60):
+        """Waits until the server replies and has loaded its files, unless the test delays the load to observe it."""
         def ready():
             if self.process.poll() is not None:
                 raise AssertionError("the server ended with %r at start:\n%s" % (
@@ -306,8 +331,11 @@ class Server:
             try:
                 with socket.create_connection(("127.0.0.1", self.port), 1) as s:
                     s.sendall(b"PING\r\n\n")
-                    return s.recv(1) in (b"+", b"-")
-            except OSError:
+                    reply = s.recv(8)
+                if reply == b"-LOADING" and "--key-load-delay" not in self.args:
+                    return self.info("persistence")["loading"] == "0"
+                return reply[:1] in (b"+", b"-")
+            except (OSError, Closed):
                 return False
         wait_until(ready, timeout, what="PING answered; output:\n" + self.output())
 
@@ -318,13 +346,13 @@ class Server:
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
-    def wait_exit(self, timeout=15):
-        """The exit code; AssertionError if it does not end."""
+    def wait_exit(self, timeout=30):
+        """The exit code; WaitTimeout if it does not end."""
         self.may_die = True
         try:
             return self.process.wait(timeout)
         except subprocess.TimeoutExpired:
-            raise AssertionError("the server does not end; output:\n" + self.output()) from None
+            raise WaitTimeout("the server does not end; output:\n" + self.output()) from None
 
     def send_signal(self, number):
         os.kill(self.process.pid, number)
@@ -347,7 +375,7 @@ class Server:
         try:
             return wait_until(lambda: re.search(pattern, self.log()), timeout, what="log line %r" % pattern)
         except AssertionError as e:
-            raise AssertionError("%s in:\n%s" % (e, self.log())) from None
+            raise WaitTimeout("%s in:\n%s" % (e, self.log())) from None
 
     def raw(self, **kw):
         return Raw(("127.0.0.1", self.port), **kw)
@@ -390,7 +418,7 @@ class Server:
             os.kill(self.process.pid, signal.SIGCONT)
             os.kill(self.process.pid, signal_number)
             try:
-                self.process.wait(15)
+                self.process.wait(40)
             except subprocess.TimeoutExpired:
                 self.process.kill()
                 self.process.wait()

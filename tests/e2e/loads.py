@@ -16,7 +16,7 @@ import time
 
 import pytest
 
-from harness import pass_time
+from harness import WaitTimeout, pass_time
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 # writes: acknowledged since the start. lost: acknowledged ones that are missing, found by this check. errors: calls that
@@ -24,12 +24,12 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 Account = collections.namedtuple("Account", "writes lost errors worst_ms")
 
 
-def go_build(folder, package, name):
+def go_build(folder, package, name, module="goclient"):
     """Builds a program of goclient/; skips where Go or its modules are out of reach."""
     if shutil.which("go") is None:
         pytest.skip("no go")
     target = os.path.join(str(folder), name)
-    done = subprocess.run(["go", "build", "-o", target, package], cwd=os.path.join(HERE, "goclient"),
+    done = subprocess.run(["go", "build", "-o", target, package], cwd=os.path.join(HERE, module),
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     if done.returncode and any(w in done.stdout for w in (b"dial tcp", b"no such host", b"proxy")):
         reasons = [line for line in done.stdout.decode().splitlines() if not line.startswith("go: downloading")]
@@ -52,7 +52,9 @@ class GoLoad:
 
     def line(self, timeout):
         ready, _, _ = select.select([self.process.stdout], [], [], timeout)
-        return self.process.stdout.readline().decode().strip() if ready else "nothing within %d s" % timeout
+        if not ready:
+            raise WaitTimeout("no output within %d s: %s" % (timeout, self.complaints()))
+        return self.process.stdout.readline().decode().strip()
 
     def complaints(self):
         """What went wrong so far, in go-redis' words."""

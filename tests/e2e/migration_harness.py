@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from cluster import Cluster, key_slot
-from harness import Closed, Error, Raw, encode, pass_time, wait_until
+from harness import Closed, Error, Raw, WaitTimeout, encode, pass_time, wait_until
 from replication_harness import Threads, contents
 
 VALKEY91 = os.environ.get("VALKEY91")
@@ -220,7 +220,8 @@ class Tap:
         self.word = b"\n" + word.encode() + b"\r"
 
     def wait(self):
-        assert self.reached.wait(30), f"the link never carried {self.word}"
+        if not self.reached.wait(30):
+            raise WaitTimeout(f"the link never carried {self.word}")
 
     def release(self):
         self.word = None

@@ -1,14 +1,30 @@
-/* A preload that answers for two host names, whatever the system's resolver knows:
+/* A preload that answers for some host names, whatever the system's resolver knows:
  *
  *     slow.invalid    not known, after three seconds: a name server that does not answer
- *     both.invalid    ::1, then 127.0.0.1: as Debian's /etc/hosts has localhost */
+ *     both.invalid    ::1, then 127.0.0.1: as Debian's /etc/hosts has localhost
+ *     NAME.invalid    the address in the file $OURO_TEST_HOSTS/NAME.invalid, if that variable is set */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 typedef int resolver(const char *, const char *, const struct addrinfo *, struct addrinfo **);
+
+static int from_file(resolver *next, const char *node, const char *service, const struct addrinfo *hints,
+                     struct addrinfo **ret)
+{
+    char path[4096], ip[64];
+    (void)snprintf(path, sizeof(path), "%s/%s", getenv("OURO_TEST_HOSTS"), node);
+    FILE *f = fopen(path, "re");
+    if (!f)
+        return EAI_NONAME;
+    int result = fgets(ip, sizeof(ip), f) ? next(ip, service, hints, ret) : EAI_NONAME;
+    (void)fclose(f);
+    return result;
+}
 
 int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints, struct addrinfo **ret)
 {
@@ -17,6 +33,8 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
         sleep(3);
         return EAI_AGAIN;
     }
+    if (node && strstr(node, ".invalid") && getenv("OURO_TEST_HOSTS"))
+        return from_file(next, node, service, hints, ret);
     if (!node || strcmp(node, "both.invalid") != 0)
         return next(node, service, hints, ret);
     struct addrinfo numeric = hints ? *hints : (struct addrinfo){ 0 }, *v4 = NULL;

@@ -15,7 +15,7 @@ TOOL = os.environ.get("OURO_SLOTS") or os.path.join(os.path.dirname(harness.BINA
 def slots(*args, code=0, **options):
     """Returns stdout followed by stderr."""
     done = subprocess.run([TOOL, *map(str, args)], capture_output=True, text=True, timeout=180, check=False, **options)
-    assert done.returncode == code, (args, done.returncode, done.stdout[-3000:], done.stderr[-3000:])
+    harness.check_exit_code(done.returncode, code, "%s\n%s%s" % (args, done.stdout[-3000:], done.stderr[-3000:]))
     return done.stdout + done.stderr
 
 
@@ -56,27 +56,32 @@ def check(cluster, data):
             assert client.cmd("MGET", *keys) == [data[key] for key in keys]
 
 
-def roll(cluster, *args, code=0, before_restart=None):
-    """Runs `roll` with a command that asks this process to restart the node with SIGTERM, as systemd would. Returns
-    the output, and for each restart the node and whether it was a master."""
-    restarts = []
+def roll_with(restart, address, *args, code=0):
+    """Runs `roll` with a command that makes this process call restart(host, port, ID, role), and returns the output."""
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "requests")
         os.mkfifo(path)
-        command = 'echo "$OURO_HOST $OURO_PORT $OURO_ID" > ' + path
-        with open(path, "r+b", 0) as requests, background("roll", cluster.nodes[0].address, "--exec", command,
-                                                          "--wait", 60, *args) as tool:
+        command = 'echo "$OURO_HOST,$OURO_PORT,$OURO_ID,$OURO_ROLE" > ' + path
+        with open(path, "r+b", 0) as requests, background("roll", address, "--exec", command, "--wait", 60, *args) as tool:
             while tool.poll() is None:
-                if not select.select([requests], [], [], 0.05)[0]:
-                    continue
-                words = requests.readline().decode().split()
-                node = cluster.by_port(int(words[1]))
-                assert words == ["127.0.0.1", str(node.port), node.id()]
-                restarts.append((node, node.is_master()))
-                if before_restart:
-                    before_restart(node)
-                node.stop()
-                node.start()
+                if select.select([requests], [], [], 0.05)[0]:
+                    restart(*requests.readline().decode().strip().split(","))
             said = tool.stdout.read()
-    assert tool.returncode == code, said
-    return said, restarts
+    harness.check_exit_code(tool.returncode, code, said)
+    return said
+
+
+def roll(cluster, *args, code=0, before_restart=None):
+    """Restarts the nodes with SIGTERM, as systemd would. Returns the output, and for each restart the node and whether
+    it was a master."""
+    restarts = []
+
+    def restart(host, port, name, _):
+        node = cluster.by_port(int(port))
+        assert (host, name) == (node.address.split(":")[0], node.id())
+        restarts.append((node, node.is_master()))
+        if before_restart:
+            before_restart(node)
+        node.stop()
+        node.start()
+    return roll_with(restart, cluster.nodes[0].address, *args, code=code), restarts

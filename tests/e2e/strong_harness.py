@@ -5,7 +5,7 @@ import signal
 import socket
 from typing import Any, Callable, Iterator, Sequence
 
-from harness import Raw, Server, encode, wait_until
+from harness import Raw, Server, WaitTimeout, encode, wait_until
 from replication_harness import FAST, of_master
 
 Start = Callable[..., Server]
@@ -20,8 +20,8 @@ def state(server: Server) -> str:
 def wait_state(server: Server, *states: str, timeout: float = 30) -> None:
     try:
         wait_until(lambda: state(server) in states, timeout, what="strong_state is " + " or ".join(states))
-    except AssertionError as e:
-        raise AssertionError("%s\n%s\n%s" % (e, server.info("replication"), server.log()[-3000:])) from None
+    except WaitTimeout as e:
+        raise WaitTimeout("%s\n%s\n%s" % (e, server.info("replication"), server.log()[-3000:])) from None
 
 
 def wait_serving(master: Server, *replicas: Server, timeout: float = 30) -> None:

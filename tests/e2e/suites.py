@@ -10,26 +10,27 @@ import fnmatch
 WITHOUT_SERVER = "gauges lint manual_examples manual_log references".split()
 
 # These files check the manual, the web page or the dashboards against a server. Other files test the same server code.
-RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page samples".split()
+RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page retries samples".split()
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
     bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog
-    composite_lines config_values defrag* doctor eviction expired_keys hash_fields history* liburing
+    composite_lines config_values defrag* doctor eviction* expired_keys hash_fields history* liburing
     memory_bound memory_figures newer_commands newer_files old_files payloads renamed repair
     replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
-    data_edges generated_commands huge_pages large_strings largest_values steady_memory cluster_moves
+    data_edges generated_commands huge_page* large_strings largest_values steady_memory cluster_moves
     acl cluster_routing data disk_full fixed_files guards migration_data newer_config observe power_loss relocation
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
-    tool_options transactions""".split()
+    gateway_differential gateway_reports planned_* tool_options transactions walk_random""".split()
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
+    cluster_addresses cluster_valkey_tools gateway_differential gateway_reports
     cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
     guards handover history_* large_strings liburing lint memory_bound migrate migration* monitoring names newer_files
-    overlapping_faults page power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
-    sizes slots* staleness steady_memory strong* suspend tls* wakeups""".split()
+    overlapping_faults page planned_* power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
+    sizes slots* staleness steady_memory strong* suspend tls* wakeups walk""".split()
 
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag memory_bound allocator spill".split()

@@ -362,3 +362,11 @@ def test_rewrite_with_users_of_an_included_file(start, tmp_path):
             assert [u for u in listed if b" gone " not in u] == users
             assert [u for u in listed if b" gone " in u] in ([], [b"user gone off sanitize-payload resetchannels -@all"])
             assert isinstance(c.cmd("AUTH", "gone", "x"), Error) and c.cmd("CONFIG", "REWRITE") == b"OK"
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("command", ["PFMERGE hidden", "XREADGROUP COUNT 1 GROUP streams c STREAMS hidden >"])
+def test_keys_in_unusual_positions_are_checked(server, command):
+    with server.raw() as c:
+        assert c.cmd("ACL", "SETUSER", "default", "resetkeys", "~[^h]*") == b"OK"
+        assert c.cmd(*command.split()).startswith("NOPERM")

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import Error, encode, pass_time, wait_until
+from harness import Error, encode, pass_time, preload, wait_until
 from replication_harness import FAST, REDIS, Redis, linked, of_master
 
 ON = ["--appendonly", "yes", "--save", ""]
@@ -246,8 +246,9 @@ def test_one_rewrite_at_a_time_and_a_base_that_knows_its_date(start):
     s = start(ON + ["--aof-timestamp-enabled", "yes", "--aof-use-rdb-preamble", "no", "--rdb-key-save-delay", "100000"])
     with s.raw() as c:
         c.cmd("MSET", "a", 1, "b", 2)
-        assert c.cmd("BGREWRITEAOF") == b"Background append only file rewriting started"
-        assert c.cmd("BGREWRITEAOF") == "ERR Background append only file rewriting already in progress"
+        c.send(encode(["BGREWRITEAOF"]) * 2)
+        assert c.read() == b"Background append only file rewriting started"
+        assert c.read() == "ERR Background append only file rewriting already in progress"
         rewritten(s)
         with open(os.path.join(folder(s), "appendonly.aof.2.base.aof"), "rb") as f:
             assert f.read(5) == b"#TS:1"
@@ -269,10 +270,10 @@ def test_strings_longer_than_the_limit_of_today(start):
         assert isinstance(c.cmd("SETRANGE", "a", mb, "y"), Error)
 
 
-def test_what_it_costs_is_told(start):
-    s = start(ON + ["--appendfsync", "always", "--latency-monitor-threshold", "1"])
+def test_what_it_costs_is_told(start, tmp_path):
+    s = start(ON + ["--appendfsync", "always", "--latency-monitor-threshold", "1"], env=preload("slow_sync", tmp_path))
     with s.raw() as c:
-        wait_until(lambda: c.cmd("SET", "k", "x" * 3000000) and
+        wait_until(lambda: c.cmd("SET", "k", "x" * 20000000) and
                    {b"aof-write", b"aof-write-alone", b"aof-fsync-always"} <= {e[0] for e in c.cmd("LATENCY", "LATEST")})
     assert int(s.info("debug")["eventloop_duration_aof_sum"]) >= 1000
 

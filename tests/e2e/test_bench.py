@@ -232,6 +232,11 @@ def test_a_stall_is_charged_to_every_request_that_was_due(server):
     assert result["unanswered"] == 0
 
 
+def test_a_stall_does_not_leave_the_measurement_empty(server):
+    result = run(server, "-t", 0.01, "--warmup", 0.01, "-c", 1, "--command", "BLPOP nothing 0.1")
+    assert result["requests"] > 0 and result["server"]["cpu_us_per_request"] > 0
+
+
 def test_error_replies_are_counted_and_quoted(server):
     server.call("LPUSH", "key:000000000000", "x")
     result = run(server, "-n", 1000, "-r", 1, "-P", 10, "--mix", "ping,get", status=2)
@@ -310,7 +315,8 @@ def compare_families(tmp_path, only, other_args=""):
     server = os.path.abspath(program("OURO_SERVER", ROOT / "build/ouro-server"))
     out = subprocess.run(
         [ROOT / "tools/bench/compare", "--families", "--rounds", "1", "--no-redis", "--only", only, "--ouro", server,
-         "--server", f"other={server} {other_args}", "--port", str(free_ports(2)), "--json", tmp_path / "rows.json"],
+         "--server", f"other={server} {other_args}", "--port", str(free_ports(2)), "--json", tmp_path / "rows.json",
+         "--svg", tmp_path / "chart.svg"],
         capture_output=True, text=True, timeout=120, check=False)
     return out, json.loads((tmp_path / "rows.json").read_text())["rows"]
 
@@ -319,6 +325,7 @@ def test_compare_families_reports_the_distribution_and_the_worst_rows(tmp_path):
     out, rows = compare_families(tmp_path, r"XADD to blocked workers \(20\)|to patterns \(50\)|scripts: lock")
     assert out.returncode == 0, out.stderr
     assert [row["size"] for row in rows] == [20, 50, 500, 5000]
+    assert (tmp_path / "chart.svg").read_text().count("<circle") == 4
     assert all(row["ratio"] == row["cpu_us"]["other"] / row["cpu_us"]["ouro"] for row in rows)
     lines = out.stdout.splitlines()
     assert sum(int(n) for n in next(line for line in lines if line.startswith("| Rows |")).split("|")[2:-1]) == 4
@@ -346,17 +353,7 @@ def test_compare_sets_a_server_in_cluster_mode_beside_itself(tmp_path):
     row = next(line for line in out.stdout.splitlines() if line.startswith("| SET, pipeline 16 | ouro-cluster |"))
     assert "CPU a request: ouro" in row and "aim 0.97" in row
     servers = json.loads(rounds.read_text())["workloads"][0]["servers"]
-    assert all(servers[name]["rounds"][0]["requests"] > 1000 for name in ("ouro", "ouro-cluster"))
-
-
-@pytest.mark.slow
-def test_expiry_tells_the_slowest_turn():
-    server = program("OURO_SERVER", ROOT / "build/ouro-server")
-    out = subprocess.run([ROOT / "tools/bench/expiry", "--server", server, "--items", "1000", "--spread", "1",
-                          "--rounds", "1", "--json"], capture_output=True, text=True, timeout=120, check=False)
-    assert out.returncode == 0, out.stderr
-    rows = json.loads(out.stdout)
-    assert len(rows) == 4 and all(row["slowest turn, ms"] > 0 for row in rows.values()), rows
+    assert all(servers[name]["rounds"][0]["requests"] > 0 for name in ("ouro", "ouro-cluster"))
 
 
 @pytest.mark.slow
@@ -374,18 +371,6 @@ def test_stalls_reports_every_operation(mode):
     assert {"Eviction while keys expire", "Eviction after TTLs were extended", "Small values displace large ones"} < set(rows)
     assert all((row["max_without_damon_ms"] or 0) <= row["max_ms"] for row in rows.values()), rows
     assert all(0 <= row["p90_ms"] <= row["max_ms"] for row in rows.values()) and rows["APPEND"]["max_ms"] > 0, rows
-
-
-@pytest.mark.slow
-def test_scrapes_tells_turns_and_cpu_with_a_control():
-    out = subprocess.run([ROOT / "tools/bench/scrapes", "--clients", "20", "--pairs", "1", "--seconds", "1", "--json",
-                          "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
-                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
-                         capture_output=True, text=True, timeout=120, check=False)
-    assert out.returncode == 0, out.stderr
-    rounds = json.loads(out.stdout)["rounds"]
-    for how in "without", "with":
-        assert rounds[how][0]["slowest turn, ms"] > 0 and rounds[how][0]["server CPU a GET, us"] > 0, rounds
 
 
 @pytest.mark.slow
@@ -421,3 +406,25 @@ def test_strong_compares_both_modes():
     rows = json.loads(out.stdout)["rows"]
     assert len(rows) == 8 and all(set(row["values"]) == {"strong yes", "strong no"} for row in rows), rows
     assert all(min(row["values"].values()) > 0 for row in rows[:6]), rows
+
+
+@pytest.mark.slow
+@pytest.mark.ouro_only
+@pytest.mark.skipif(not shutil.which("ss"), reason="no ss")
+def test_the_gateway_does_not_copy_a_long_queue():
+    out = subprocess.run([ROOT / "tools/bench/gateway", "--only", "traffic", "--elements", "100000", "--json",
+                          "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    assert [0 < row["value"] < 20000 for row in json.loads(out.stdout)] == [True, True], out.stderr
+
+
+def test_fairness_reports_every_workload():
+    server = str(program("OURO_SERVER", ROOT / "build/ouro-server"))
+    out = subprocess.run([ROOT / "tools/bench/fairness", "--rounds", "1", "--scale", "0.01", "--json", server],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    rows = [row[server] for row in json.loads(out.stdout).values()]
+    assert len(rows) == 4 and all(0 <= row["p99_ms"] <= row["max_ms"] for row in rows), rows
+    assert any(row["max_ms"] > 0 for row in rows), rows

@@ -233,11 +233,9 @@ class TestKill:
 class TestPause:
     def test_all(self, server):
         with server.raw() as a, server.raw() as b:
-            assert a.cmd("CLIENT", "PAUSE", 300) == b"OK"
             began = time.monotonic()
-            b.send(encode(["GET", "k"]))
-            b.quiet(0.1)
-            assert b.read() is None and 0.2 < time.monotonic() - began < 2
+            assert a.cmd("CLIENT", "PAUSE", 300) == b"OK"
+            assert b.cmd("GET", "k") is None and 0.2 < time.monotonic() - began < 2
 
     def test_writes_only(self, server):
         with server.raw() as a, server.raw() as b, server.raw() as c:
@@ -256,8 +254,7 @@ class TestPause:
 
     def test_expiry_stands_still(self, server):
         with server.raw() as a:
-            a.cmd("SET", "k", "v", "PX", 50)
-            a.cmd("CLIENT", "PAUSE", 100000, "WRITE")
+            a.atomically(["SET", "k", "v", "PX", 50], ["CLIENT", "PAUSE", 100000, "WRITE"])
             pass_time(0.1)
             assert a.cmd("GET", "k") is None and a.cmd("EXISTS", "k") == 0, "nobody sees it"
             assert a.cmd("DBSIZE") == 1, "nothing changes in the data set during a pause"
@@ -411,8 +408,7 @@ class TestTracking:
         with server.raw() as c:
             c.cmd("HELLO", 3)
             c.cmd("CLIENT", "TRACKING", "ON")
-            c.cmd("SET", "k", 1, "PX", 30)
-            c.cmd("GET", "k")
+            c.atomically(["SET", "k", 1, "PX", 30], ["GET", "k"])
             assert c.read(3) == [b"invalidate", [b"k"]]
 
     def test_errors(self, raw):
@@ -492,8 +488,7 @@ def test_no_evict_and_no_touch(raw, is_ouro):
     raw.cmd("GET", "k")
     assert raw.cmd("OBJECT", "IDLETIME", "k") >= 1
     raw.cmd("CLIENT", "NO-TOUCH", "OFF")
-    raw.cmd("GET", "k")
-    assert raw.cmd("OBJECT", "IDLETIME", "k") == 0
+    assert raw.atomically(["GET", "k"], ["OBJECT", "IDLETIME", "k"]) == [b"v", 0]
 
 
 def _many(*words, n=20000, name=b"name-of-something-%d"):

@@ -1,4 +1,4 @@
-"""CLUSTER BALANCE and cluster-auto-balance on real servers. tests/unit/cluster/balance_test.c covers the decisions."""
+"""CLUSTER BALANCE and cluster-auto-balance on real servers. tests/unit/cluster/balance/balance_test.c covers the decisions."""
 
 import contextlib
 import itertools
@@ -9,7 +9,7 @@ import pytest
 
 import tls_setups
 from cluster import REDIS_CLI, REDIS_SERVER, Cluster, key_slot
-from harness import wait_until
+from harness import WaitTimeout, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
 PATIENT = ["--cluster-node-timeout", "15000"]
@@ -38,8 +38,8 @@ def wait_for(node, state, text=b""):
 
     try:
         wait_until(reached, 30, 0.05)
-    except AssertionError as e:
-        raise AssertionError("expected %s %s: %s" % (state, text, seen[0])) from e
+    except WaitTimeout as e:
+        raise WaitTimeout("expected %s %s: %s" % (state, text, seen[0])) from e
     return seen[0]
 
 

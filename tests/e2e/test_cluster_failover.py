@@ -8,7 +8,7 @@ import time
 import pytest
 
 from cluster import REDIS_CLI, REDIS_SERVER, Cluster, key_slot
-from harness import Closed, Error, pass_time, wait_until
+from harness import Closed, Error, WaitTimeout, pass_time, wait_until
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
@@ -36,7 +36,7 @@ def write_until_taken(cluster, key, value, seconds):
                     return n, time.monotonic() - begin
             except (OSError, Closed, TimeoutError):
                 pass
-    raise AssertionError("nobody takes writes after %d s" % seconds)
+    raise WaitTimeout("nobody takes writes after %d s" % seconds)
 
 
 def test_a_replica_serves_reads_to_who_asked_for_it_and_sends_others_away(six):

@@ -1,4 +1,4 @@
-"""The cluster examples of docs/cluster.md and docs/operations.md, run as a new user would paste them."""
+"""The cluster examples of docs/cluster.md and docs/manage.md, run as a new user would paste them."""
 
 import os
 import re
@@ -9,7 +9,7 @@ import pytest
 
 from cluster import REDIS_CLI, key_slot
 from guide import Shell, answers, ask, blocks, page
-from harness import free_ports, wait_until
+from harness import BINARY, free_ports, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
 
@@ -50,46 +50,52 @@ def test_the_page_is_true(shell):
     wait_until(lambda: not any(map(answers, shell.ports)), 20)
 
 
-def test_adding_and_removing_a_shard_and_a_rolling_upgrade_keep_all_keys(shell):
+def test_a_rolling_upgrade_and_adding_and_removing_a_shard_keep_all_keys(shell):
+    """The cluster starts with the previous release if that is available."""
     from redis.cluster import RedisCluster
     start, _, _ = blocks("docs/cluster.md", "Quick start")
+    shell.install(os.environ.get("OURO_PREVIOUS") or BINARY)
     shell.paste(start)
     keys = ["k%d" % i for i in range(200)]
     with RedisCluster("127.0.0.1", shell.ports[0]) as client:
         for key in keys:
             client.set(key, key)
+
+    def values(field, ports=shell.ports):
+        return {re.search(rb"\n%s:(\S+)" % field, ask(p, "INFO", "server")).group(1) for p in ports}
+    before = values(b"run_id")
+    shell.install(BINARY)
+    roll, = blocks("docs/manage.md", "Rolling upgrade of a cluster")
+    # A daemon would outlive the test.
+    shell.paste(roll.replace("--daemonize yes", "--repl-diskless-sync-delay 0 &").replace("--exec", "--settle 0 --exec"))
+    assert not before & values(b"run_id")
+    for state in b"state=online", b"master_link_status:up":
+        wait_until(lambda s=state: sum(s in ask(p, "INFO", "replication") for p in shell.ports) == 3, 60)
     added = shell.ports[-1] + 1
 
-    shell.paste(*blocks("docs/cluster.md", "Adding a shard"))
+    shell.paste(*blocks("docs/manage.md", "Adding a shard"))
     assert ask(added, "DBSIZE") > 20 and ask(added + 1, "ROLE")[2] == added
-    shell.paste(*blocks("docs/cluster.md", "Removing a shard"))
+    assert values(b"ouro_version") == values(b"ouro_version", [added])
+    shell.paste(*blocks("docs/manage.md", "Removing a shard"))
     wait_until(lambda: not answers(added) and not answers(added + 1), 20)
     assert b"cluster_known_nodes:6\r" in ask(shell.ports[0], "CLUSTER", "INFO")
 
-    def run_ids():
-        return {re.search(rb"run_id:(\w+)", ask(p, "INFO", "server")).group(1) for p in shell.ports}
-    before = run_ids()
-    roll, = blocks("docs/operations.md", "Rolling upgrade of a cluster")
-    # A daemon would outlive the test.
-    shell.paste(roll.replace("--daemonize yes", "--repl-diskless-sync-delay 0 &").replace("--exec", "--settle 0 --exec"))
-    assert "nothing to fix" in shell.paste(*blocks("docs/cluster.md", "Repairing a cluster"))
-    assert "3 shards, 6 nodes" in shell.paste(blocks("docs/cluster.md", "Cluster status")[0].strip() + " || [ $? = 3 ]\n")
-    assert not before & run_ids()
+    assert "nothing to fix" in shell.paste(*blocks("docs/manage.md", "Repairing a cluster"))
+    assert "3 shards, 6 nodes" in shell.paste(blocks("docs/manage.md", "Cluster status")[0].strip() + " || [ $? = 3 ]\n")
     wait_until(lambda: all(b"cluster_state:ok" in ask(p, "CLUSTER", "INFO") for p in shell.ports), 20)
     with RedisCluster("127.0.0.1", shell.ports[0]) as client:
         assert [client.get(key).decode() for key in keys] == keys
 
 
 def test_a_standalone_server_is_converted_inspected_and_rebalanced(shell):
-    def run(title):
-        return [shell(line) for line in page("docs/cluster.md", title)]
-    fix, add, copy = page("docs/cluster.md", "Converting a standalone server")
-    first, other = shell.ports[0], shell.ports[3]
+    def run(title, name="docs/reference/commands.md"):
+        return [shell(line) for line in page(name, title)]
+    fix, add = page("docs/migrate.md", "Converting a standalone server")
+    first = shell.ports[0]
     start = "mkdir -p {0}; ouro-server --port {0} --bind 127.0.0.1 --dir {0} --logfile log {1} &"
-    shell(start.format(7001, "") + start.format(7004, ""))
-    wait_until(lambda: answers(first) and answers(other), 20)
+    shell(start.format(7001, ""))
+    wait_until(lambda: answers(first), 20)
     assert ask(first, "MSET", *[word for i in range(300) for word in ("cart:%d" % i, "x")]) == b"OK"
-    assert ask(other, "SET", "imported", "x") == b"OK"
     shell("redis-cli -p 7001 SHUTDOWN SAVE")
     wait_until(lambda: not answers(first), 20)
     shell("".join(start.format(port, "--cluster-enabled yes") for port in (7001, 7002, 7003)))
@@ -97,12 +103,13 @@ def test_a_standalone_server_is_converted_inspected_and_rebalanced(shell):
     assert "CLUSTERDOWN" in ask(first, "GET", "cart:1")
     shell(fix)
     shell(add)
-    shell(copy.replace("6379", "7004"))
+    run("Changing a setting on all nodes", "docs/manage.md")
+    assert {ask(port, "CONFIG", "GET", "maxmemory")[1] for port in shell.ports[:3]} == {b"2147483648"}
     assert "key-count" in run("CLUSTER SLOT-STATS")[1]
     assert all(re.match(r"0-\{", said) for said in run("CLUSTERSCAN"))
-    assert "301 keys" in run("Rebalancing with ouro-slots")[0] and (shell.folder / "plan.svg").exists()
+    assert "300 keys" in run("Rebalancing with ouro-slots", "docs/manage.md")[0] and (shell.folder / "plan.svg").exists()
     sizes = [ask(port, "DBSIZE") for port in shell.ports[:3]]
-    assert sum(sizes) == 301 and min(sizes) > 50
-    status, *by_cpu = page("docs/operations.md", "First checks")[-3:]
+    assert sum(sizes) == 300 and min(sizes) > 50
+    status, *by_cpu = page("docs/monitoring.md", "First checks")[-3:]
     assert "3 shards, 3 nodes" in shell(status + " || [ $? = 3 ]")
     assert all(map(shell, by_cpu))

@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from cluster import PEERS, REDIS_CLI, Cluster, key_slot
-from harness import Error, wait_until
+from harness import Error, WaitTimeout, wait_until
 from replication_harness import contents
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -161,8 +161,8 @@ def test_all_nodes_tell_the_same_of_the_cluster(six, peer):
         return all(v == views[0] and str(v).count(".example") == str(v).count("online") == 6 for v in views)
     try:
         wait_until(agreed, 30, 0.1)
-    except AssertionError:
-        raise AssertionError("they differ:\n" + "\n".join(map(str, views))) from None
+    except WaitTimeout:
+        raise WaitTimeout("they differ:\n" + "\n".join(map(str, views))) from None
     shards = views[0]
     assert [len(s[1]) for s in shards] == [2, 2, 2]
     wait_until(lambda: all(slots_of(n) == slots_of(six.nodes[0]) for n in six.nodes), 20, what="the same slots")

@@ -69,7 +69,7 @@ def test_no_acknowledged_write_is_lost_with_a_master(tmp_path):
     found, _ = failover("--trials", "1", "--timeout", "1000", "--only", "kill,freeze,manual")
     assert {k: (r["lost"], r["taken_over"]) for k, r in found.items()} == {k: (0, 1) for k in ("kill", "freeze", "manual")}
     assert found["freeze"]["both_ms"] == 0
-    assert found["kill"]["gap_max_ms"] < 3000 and found["freeze"]["gap_max_ms"] < 6000      # of a busy machine
+    assert found["kill"]["gap_max_ms"] < 3e3 and found["freeze"]["gap_max_ms"] < 6e3      # of a busy machine
     assert found["manual"]["errors"] == 0
 
 

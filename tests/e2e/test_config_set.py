@@ -42,7 +42,9 @@ def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_p
                "tls-ca-cert-dir": tmp_path, "tls-protocols": "TLSv1.3", "tls-ciphers": "HIGH",
                "tls-ciphersuites": "TLS_AES_128_GCM_SHA256", "oom-score-adj": "absolute", "history-file": "other.ouro",
                "cluster-auto-balance-by": "ops", "cluster-auto-balance-window": "01:00-05:00",
-               "cluster-auto-balance-threshold": 25, "cluster-auto-balance-interval": 120, "strong-timeout": 2000}
+               "cluster-auto-balance-threshold": 25, "cluster-auto-balance-interval": 120, "strong-timeout": 2000,
+               "snapshot-method": "walk", "gateway-port": free_port(), "gateway-tls-port": free_port(),
+               "gateway-consistency": "relaxed", "gateway-open-scripts": "all"}
     proc = pathlib.Path("/proc/%d" % server.pid)
     with server.raw() as c, server.raw() as tracker, busy_port() as busy:
         tracker.cmd("HELLO", 3)
@@ -79,7 +81,7 @@ def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_p
                 assert state() == before, (name, value, reply)
         assert tried > 150
         # No new value is valid for these.
-        assert sorted(without_value) == ["io-backend", "strong-config-file", "tls-dh-params-file"]
+        assert sorted(without_value) == ["gateway-reuse-port", "io-backend", "strong-config-file", "tls-dh-params-file"]
         assert tracker.cmd("PING") == b"PONG", "it got no invalidation and is still connected"
     with server.raw() as plain, TlsRaw(server.tls_port) as secure:
         assert plain.cmd("PING") == secure.cmd("PING") == b"PONG"

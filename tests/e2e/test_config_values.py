@@ -64,9 +64,12 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "min-replicas-max-staleness-ms", "rdb-save-version", "rdb-skip-unsupported-keys",
               "repl-backlog-spill-reserve", "repl-backlog-spill-size", "replica-empty-master-guard", "replica-empty-master-guard-time",
               "replica-max-staleness-ms", "tls-auth-clients-user", "tls-auto-reload-interval", "replica-on-unknown-command",
+              "cluster-auto-placement",
               "cluster-auto-balance", "cluster-auto-balance-by", "cluster-auto-balance-cooldown", "cluster-auto-balance-interval",
-              "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate",
-              "strong", "strong-timeout", "strong-config-file"}
+              "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate", "cluster-slot-migration-evict",
+              "gateway-consistency", "gateway-open-scripts", "gateway-port", "gateway-reuse-port", "gateway-timeout",
+              "gateway-tls-port", "gateway-transfer-limit",
+              "snapshot-method", "strong", "strong-bootstrap", "strong-timeout", "strong-config-file"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",
@@ -127,6 +130,8 @@ def directives(c):
 def is_known(name, value):
     if name in ("cluster-announce-ip", "cluster-announce-human-nodename") and any(b in value for b in NOT_IN_A_LINE):
         return True
+    if name == "cluster-announce-ip" and len(value) > 45:
+        return True             # It does not fit into a bus frame. Valkey 9 rejects it too.
     if name == "availability-zone" and "\n" in value:
         return True             # a line of INFO has it
     if name == "maxmemory" and value.endswith("%"):

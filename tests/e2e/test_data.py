@@ -54,8 +54,8 @@ def hear_of(subscriber, key):
 
 class TestExpiry:
     def test_a_key_is_gone_when_its_time_has_come(self, raw):
-        raw.cmd("SET", "k", "v", "PX", 60)
-        assert raw.cmd("GET", "k") == b"v" and 0 < raw.cmd("PTTL", "k") <= 60
+        _, value, left = raw.atomically(["SET", "k", "v", "PX", 60], ["GET", "k"], ["PTTL", "k"])
+        assert value == b"v" and 0 < left <= 60
         pass_time(0.07)
         assert raw.cmd("GET", "k") is None
         assert raw.cmd("TTL", "k") == -2
@@ -134,9 +134,9 @@ class TestExpiry:
     def test_persist_overwrite_and_rename(self, raw):
         raw.cmd("SET", "k", "v", "EX", 100)
         raw.cmd("SET", "k", "v", "KEEPTTL")
-        assert raw.cmd("TTL", "k") == 100
+        assert 80 < raw.cmd("TTL", "k") <= 100
         raw.cmd("RENAME", "k", "l")
-        assert raw.cmd("TTL", "l") == 100
+        assert 80 < raw.cmd("TTL", "l") <= 100
         assert raw.cmd("PERSIST", "l") == 1
         assert raw.cmd("TTL", "l") == -1
         raw.cmd("EXPIRE", "l", 100)
@@ -413,8 +413,7 @@ class TestEviction:
                          "k").startswith("ERR An LFU maxmemory policy is selected")
         server.config_set("maxmemory-policy", "allkeys-lru")
         with server.raw() as c:
-            c.cmd("SET", "k", "v")
-            assert c.cmd("OBJECT", "IDLETIME", "k") == 0
+            assert c.atomically(["SET", "k", "v"], ["OBJECT", "IDLETIME", "k"]) == [b"OK", 0]
             assert c.cmd("OBJECT", "FREQ",
                          "k").startswith("ERR An LFU maxmemory policy is not selected")
 

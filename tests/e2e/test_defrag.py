@@ -59,7 +59,7 @@ def resident(s, field="RssAnon"):
 
 
 def peak_resident(s):
-    return resident(s, "VmHWM") - resident(s, "RssFile")
+    return resident(s, "VmHWM") - resident(s, "RssFile") - resident(s, "RssShmem")
 
 
 def each(c, n, body, first=1):

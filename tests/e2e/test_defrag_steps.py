@@ -91,11 +91,10 @@ def test_empty_slabs_are_released_within_the_budget(start, stepped):
     with s.raw() as c:
         c.cmd("DEBUG", "POPULATE", 600000, "key", 100)
         before = resident(s)
-        script = "for i = 0, 599999 do if i % 8000 < 7000 then redis.call('DEL', 'key:' .. i) end end"
-        control = longest_iteration(c, ["EVAL", script.replace("DEL", "EXISTS"), 0], *[["PING"]] * 3)
-        longest = longest_iteration(c, ["EVAL", script, 0], *set_limit(20 * MB))
+        delete(c, 600000, "i % 8000 < 7000")
+        longest = longest_iteration(c, *set_limit(20 * MB))
         assert resident(s) < before / 2
-    assert BUDGET_US <= longest - control <= BUDGET_US + OVERHEAD_US
+    assert BUDGET_US <= longest <= BUDGET_US + OVERHEAD_US
 
 
 def fill_with_large_values(c, limit):

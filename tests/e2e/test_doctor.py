@@ -42,8 +42,7 @@ def hurry(server, factor=100):
 
 
 def found(server, check):
-    wait_until(lambda: check in findings(server), what="DOCTOR finds " + check)
-    return findings(server)[check]
+    return wait_until(lambda: findings(server).get(check), what="DOCTOR finds " + check)
 
 
 def gone(server, finding):
@@ -61,8 +60,8 @@ def mend(server, finding):
 def test_the_page_lists_all_checks(shared):
     with shared.raw() as c:
         checks = maps(c.cmd("DOCTOR", "CHECKS"))
-    assert len(checks) == 53
-    with open(os.path.join(ROOT, "docs/doctor.md"), encoding="utf-8") as f:
+    assert len(checks) == 60
+    with open(os.path.join(ROOT, "docs/reference/diagnostics.md"), encoding="utf-8") as f:
         rows = re.findall(r"(?m)^\| (\w+) \| `([\w-]+)` \| (\w+) \| (.*) \|$", f.read())
     assert rows == [(m["group"], m["id"], m["severity"], m["when"]) for m in checks]
 
@@ -73,7 +72,7 @@ def test_the_text_fits_a_terminal(start):
     with server.raw() as c:
         text = c.cmd("DOCTOR").decode()
     lines = text.split("\n")
-    assert re.match(r"\d+ findings? from 53 checks$", lines[0]), text
+    assert re.match(r"\d+ findings? from 60 checks$", lines[0]), text
     assert "do: " + finding["do"] in text and max(map(len, lines)) <= 100, text
     assert re.search(r"(?m)^error    open-door +since \d\d:\d\d$", text), text
 
@@ -116,7 +115,7 @@ def test_data_without_a_limit_get_one(start, tmp_path):
     enter = "mount --bind %s /sys/fs/cgroup && exec \"$0\" \"$@\"" % tmp_path
     server = hurry(start(launcher=["unshare", "-m", "sh", "-c", enter]))
     finding = found(server, "no-limit")
-    assert "is limited to 1.0 GB" in finding["say"] and finding["do"] == "CONFIG SET maxmemory 716mb"
+    assert "is limited to 1.0 GB" in finding["say"] and finding["do"] == "CONFIG SET maxmemory 768mb"
     mend(server, finding)
 
 

@@ -277,4 +277,5 @@ def test_a_replica_that_is_being_filled_is_waited_for(start):
         c.send(encode(["SHUTDOWN", "NOSAVE"]))
         assert master.wait_exit(30) == 0
     assert "1 of 1 replicas are in sync" in master.log()
-    assert replica.redis().dbsize() == 300
+    with replica.raw() as r:
+        wait_until(lambda: r.cmd("DBSIZE") == 300)

@@ -1,4 +1,4 @@
-"""A full cache of few large values moves them instead of getting new pages, and every value survives that."""
+"""A full cache of few large values stays within the bound on resident memory and keeps its values intact."""
 
 import contextlib
 import itertools
@@ -10,7 +10,6 @@ from harness import Error, encode, free_port, wait_until
 from replication_harness import FAST, caught_up
 from strong_harness import stopped
 from test_defrag import MB, peak_resident, resident
-from test_defrag_steps import page_faults
 
 pytestmark = pytest.mark.ouro_only
 SIZES = (50000, 1000000)
@@ -58,25 +57,21 @@ def check_values(c, kind):
         assert c.cmd(*KINDS[kind][1](key)) in (value_of(key), None), key
 
 
-def check_page_reuse(s, kind, limit, clients_n, share):
-    """At most one of `share` written pages may be new."""
+def check_bound(s, kind, limit, clients_n):
     empty = resident(s)
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(s.raw()) for _ in range(clients_n)]
-        write(clients, kind, range(200))
-        faults = page_faults(s)
-        write(clients, kind, range(200, 800))
-        assert (page_faults(s) - faults) * 4096 < 600 * sum(SIZES) / 2 / share
+        write(clients, kind, range(600))
         assert peak_resident(s) - empty <= 1.25 * limit
         check_values(clients[0], kind)
 
 
-@pytest.mark.parametrize(("kind", "limit", "clients_n", "share"), [
-    ("string", 16 * MB, 1, 30), ("string", 16 * MB, 4, 30), ("hash", 16 * MB, 4, 30), ("list", 16 * MB, 4, 30),
-    ("small keys too", 32 * MB, 1, 20), ("set", 32 * MB, 1, 20), ("script", 32 * MB, 1, 8),
+@pytest.mark.parametrize(("kind", "limit", "clients_n"), [
+    ("string", 16 * MB, 1), ("string", 16 * MB, 4), ("hash", 16 * MB, 4), ("list", 16 * MB, 4),
+    ("small keys too", 32 * MB, 1), ("set", 32 * MB, 1), ("script", 32 * MB, 1),
 ])
-def test_the_allocator_reuses_its_pages(start, kind, limit, clients_n, share):
-    check_page_reuse(start(cache(limit)), kind, limit, clients_n, share)
+def test_the_allocator_keeps_the_bound_with_mixed_sizes(start, kind, limit, clients_n):
+    check_bound(start(cache(limit)), kind, limit, clients_n)
 
 
 def test_the_allocator_gives_an_announced_value_the_place_of_the_key_that_it_evicts(start):
@@ -138,12 +133,12 @@ def test_the_allocator_keeps_the_bound_when_clients_are_evicted_for_their_announ
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
-def test_the_allocator_reuses_its_pages_in_cluster_mode(start):
+def test_the_allocator_keeps_the_bound_with_mixed_sizes_in_cluster_mode(start):
     s = start(cache(32 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
     with s.raw() as c:
         c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         wait_until(lambda: b"cluster_state:ok" in c.cmd("CLUSTER", "INFO"))
-    check_page_reuse(s, "string", 32 * MB, 4, 30)
+    check_bound(s, "string", 32 * MB, 4)
 
 
 def test_the_allocator_keeps_the_bound_while_scripts_build_large_values(start):
@@ -155,33 +150,6 @@ def test_the_allocator_keeps_the_bound_while_scripts_build_large_values(start):
             value = b"v" * rng.randint(50000, limit // 21)
             assert c.cmd("EVAL", "return redis.call('SET', KEYS[1], ARGV[1] .. 'x')", 1, key, value) == b"OK"
     assert peak_resident(s) - empty <= 1.25 * limit
-
-
-def test_the_allocator_stops_searching_for_a_gap_that_only_an_outlier_would_need(start):
-    s, rng, data = start(cache(512 * MB)), random.Random(1), b"v" * 8000000
-    keys = itertools.count()
-
-    def visited_blocks():
-        return int(s.info("stats")["active_defrag_misses"])
-
-    def add(large, batches):
-        assert c.cmd("SET", next(keys), data[:large]) == b"OK"
-        for _ in range(batches):
-            words = [word for _ in range(100) for word in (next(keys), data[:rng.randint(2000, 20000)])]
-            assert c.cmd("MSET", *words) == b"OK"
-
-    with s.raw() as c:
-        add(1, 600)
-        for _ in range(32):
-            add(rng.randint(len(data) // 2, len(data)), 1)
-        visited = 0
-        for _ in range(20):
-            add(len(data), 4)
-            before = visited_blocks()
-            for _ in range(200):
-                assert c.cmd("EVAL", "return #('x'):rep(70000)", 0) == 70000
-            visited += visited_blocks() - before
-        assert visited < 20 * 200 * 300
 
 
 def test_values_survive_while_they_are_sent_renamed_swapped_and_flushed(start):

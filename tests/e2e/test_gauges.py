@@ -21,7 +21,7 @@ TREE = {
     "server/request/dispatch.h": "void dispatch_run(void);\n",
     "server/request/upcalls.h": "void node_evict(void);\n",
     "server/request/gates.c": '#include "server/request/upcalls.h"\n',
-    "server/drivers/cluster.h": '#include "cluster/cluster.h"\n',
+    "server/drivers/cluster/cluster.h": '#include "cluster/cluster.h"\n',
     "server/node.h": "void node_run(void);\n",
     "server/node.c": '#include "server/request/upcalls.h"\nvoid node_evict(void)\n{\n}\n',
     "server/commands/data/string.c": '#include "server/base/call.h"\n#include "server/keyspace/keyspace.h"\n',
@@ -45,8 +45,8 @@ def test_each_folder_may_use_what_is_below_it(tmp_path):
 
 @pytest.mark.parametrize("path, text, about", [
     ("server/base/stats.c", '#include "server/request/dispatch.h"\n', "server/request/dispatch.h"),
-    ("server/request/route.c", '#include "server/drivers/cluster.h"\n', "server/drivers/cluster.h"),
-    ("server/drivers/bus.c", '#include "server/node.h"\n', "server/node.h"),
+    ("server/request/route.c", '#include "server/drivers/cluster/cluster.h"\n', "server/drivers/cluster/cluster.h"),
+    ("server/drivers/cluster/bus.c", '#include "server/node.h"\n', "server/node.h"),
     ("server/node.c", '#include "server/commands/data/bits.h"\n', "server/commands/data/bits.h"),
     ("server/commands/data/hash.c", '#include "server/base/parts.h"\n', "server/base/parts.h"),
     ("server/keyspace/db.c", '#include "server/io.h"\n', "server/io.h"),
@@ -61,7 +61,7 @@ def test_what_points_upwards_is_reported(tmp_path, path, text, about):
 
 
 @pytest.mark.parametrize("path, owner, text", [
-    ("server/drivers/moves.c", "server/clients/wait.c", "c->flags |= CLIENT_HELD;\n"),
+    ("server/drivers/migration/moves.c", "server/clients/wait.c", "c->flags |= CLIENT_HELD;\n"),
     ("server/request/gates.c", "server/clients/wait.c", "c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_BLOCKED);\n"),
     ("server/disk/aof.c", "server/loop/jobs.c", 'thread_start("sync", run, NULL);\n'),
     ("server/observe/doctor.c", "server/loop/handshakes.c", "helper_start(&helper);\n"),

@@ -108,7 +108,7 @@ def test_a_replica_keeps_what_its_master_lost_for_a_while_and_follows_a_whole_ma
                 wait_until(lambda: guard_of(replica), 15, what=what)
                 told = replica.info("replication")
                 assert replica.redis().dbsize() == KEYS, what
-                assert told["master_link_status"] == "down" and int(told["master_link_down_since_seconds"]) <= 8, what
+                assert told["master_link_status"] == "down" and float(told["master_link_down_since_seconds"]) <= 8, what
                 assert 200 < int(told["repl_guard_ends_in_seconds"]) <= 300, what
                 replica.redis().config_set("replica-empty-master-guard-time", 1)        # seen at the next look
             write(master, 5, 1000)

@@ -159,7 +159,7 @@ def test_events_watch_and_tracking(start):
         heard.cmd("SUBSCRIBE", "__keyspace@0__:h")
         tracker.cmd("HELLO", 3)
         tracker.cmd("CLIENT", "TRACKING", "ON")
-        c.cmd("HSETEX", "h", "PX", 50, "FIELDS", 1, "a", 1)
+        c.cmd("HSETEX", "h", "PX", 1000, "FIELDS", 1, "a", 1)
         watcher.cmd("WATCH", "h")
         tracker.cmd("HGETALL", "h")
         events = [heard.read()[2] for _ in range(4)]

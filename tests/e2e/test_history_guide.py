@@ -1,4 +1,4 @@
-"""Examples of docs/history.md as a new user types them."""
+"""Examples of docs/monitoring.md as a new user types them."""
 
 import shutil
 
@@ -18,7 +18,7 @@ def test_what_happened_at_night(tmp_path):
         wait_until(lambda: answers(port), 20)
         assert ask(port, "DEBUG", "HISTORY-FILE") == b"OK" and ask(port, "FLUSHALL") == b"OK"
         wait_until(lambda: any(ask(port, "HISTORY", "GET", "clients", "FROM", "-2s")[5]), 20)
-        report, events, series, down = page("docs/history.md", "Investigating an incident")
+        report, events, series, down = page("docs/monitoring.md", "Investigating an incident")
         said = shell(report)
         assert ", master, " in said and " to 03:" in said      # 03:20:00, or now if it is just then
         assert "FLUSHALL by " in shell(events)

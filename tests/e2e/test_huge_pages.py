@@ -1,4 +1,4 @@
-"""Values of several megabytes get their new memory in transparent huge pages (common/mapping.c)."""
+"""Values of several megabytes get their new memory in transparent huge pages (common/memory/mapping.c)."""
 
 import contextlib
 import mmap

@@ -1,4 +1,4 @@
-"""The first screen of README.md, and the ways from redis-server to Ouro and back in docs/install.md, as typed by
+"""The first screen of README.md, and the ways from redis-server to Ouro and back in docs/migrate.md, as typed by
 a new user."""
 
 import os
@@ -63,12 +63,13 @@ def serves_the_page(port):
 @pytest.mark.slow
 def test_the_demo_cluster(shell, checkout):
     first = free_ports(36)
-    start, write, status = [line.replace("7001", str(first)) for line in page("README.md", "Starting a cluster")[:3]]
+    start, write, status, across = [line.replace(" 7011", " %d" % (first + 10)) if "7011" in line else
+                                    line.replace("7001", str(first)) for line in page("README.md", "Starting a cluster")]
     shell("TMPDIR=. %s -p %d >demo.log &" % (start, first))
     wait_until(lambda: "Ctrl-C" in shell("cat demo.log || true"), 60)
     shell.port_of = ("$^", "")      # These lines name their own ports.
-    assert shell(write) == "OK\n"
-    assert shell(status).startswith("CLUSTER OK: 3 shards, 6 nodes")
+    assert shell(write) == shell(across) == "OK\n"
+    wait_until(lambda: shell(status + " || true").startswith("CLUSTER OK: 3 shards, 6 nodes"), 30, 0.2)
     assert "http://127.0.0.1:7021/" in section("README.md", "Starting a cluster") and serves_the_page(first + 20)
 
 
@@ -77,24 +78,6 @@ def test_the_web_page(shell, checkout):
     line = re.search(r"`(\./tools/run .*?)`", section("README.md", "The web page")).group(1)
     shell("%s --port 6379 &" % line.replace("9121", str(http)))
     wait_until(lambda: serves_the_page(http), 20)
-
-
-@pytest.mark.slow
-def test_point_in_time_recovery(shell):
-    start = "ouro-server --port 6379 --bind 127.0.0.1 --appendonly yes --aof-timestamp-enabled yes --save '' &"
-    shell(start)
-    wait_until(lambda: answers(shell.port), 20)
-    assert ask(shell.port, "SET", "kept", "yes") == b"OK"
-    before = int(ask(shell.port, "TIME")[0])
-    wait_until(lambda: int(ask(shell.port, "TIME")[0]) > before + 1)
-    assert ask(shell.port, "FLUSHALL") == b"OK"
-    pid = int(re.search(rb"process_id:(\d+)", ask(shell.port, "INFO", "server")).group(1))
-    shell("redis-cli SHUTDOWN; timeout 20 tail --pid %d -s 0.05 -f /dev/null || true" % pid)
-    line, = page("docs/persistence.md", "Point-in-time recovery")
-    shell(re.sub(r"\d{10}", str(before), line))
-    shell(start)
-    wait_until(lambda: answers(shell.port), 20)
-    assert ask(shell.port, "GET", "kept") == b"yes"
 
 
 def test_the_first_screen(shell, checkout):
@@ -130,11 +113,11 @@ def test_with_the_files_of_redis_and_back(shell):
     shell("redis-server /etc/redis/redis.conf")
     wait_until(lambda: answers(shell.port), 20)
     assert ask(shell.port, "SET", "from", "redis") == b"OK"
-    exchange(page("docs/install.md", "Reusing the existing files"), "redis-server", "ouro-server")
+    exchange(page("docs/migrate.md", "Reusing the existing files"), "redis-server", "ouro-server")
     assert ask(shell.port, "GET", "from") == b"redis"
     assert ask(shell.port, "HSET", "back", "from", "ouro") == 1
 
-    version, rewrite, *rest = page("docs/install.md", "Switching back to Redis")
+    version, rewrite, *rest = page("docs/migrate.md", "Switching back to Redis")
     assert shell(version) == "OK\n"
     assert "rewriting" in shell(rewrite)
     idle = rb"aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0"
@@ -149,7 +132,7 @@ def test_without_a_stop(shell):
     shell("mkdir old && cd old && redis-server --port 6379 --save '' &")
     wait_until(lambda: answers(shell.port), 20)
     assert ask(shell.port, "SET", "from", "redis") == b"OK"
-    start, state, failover = page("docs/install.md", "Zero-downtime migration")
+    start, state, failover = page("docs/migrate.md", "Migrating a running server")
     shell(start)
     wait_until(lambda: answers(shell.other), 20)
     wait_until(lambda: "master_link_status:up" in shell(state), 30, 0.2)

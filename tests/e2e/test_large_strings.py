@@ -1,4 +1,4 @@
-"""Strings of several megabytes, whose memory is reused by the next such string (common/mapping.h)."""
+"""Strings of several megabytes, whose memory is reused by the next such string (common/memory/mapping.h)."""
 
 import random
 import resource
@@ -117,7 +117,11 @@ def test_the_allocators_share_a_limited_address_space(start):
     server, total = start(), 300 * MB
     limit_address_space(server, 560 * MB)
     with server.raw() as c:
-        replace_all_data(c, total, [2 * MB, MB // 8, 20 * MB])
+        replace_all_data(c, total, [2 * MB, MB // 8])
+        # The heap cannot reuse addresses while a background thread releases their pages. It keeps them mapped afterward.
+        assert c.cmd("FLUSHALL", "SYNC") == b"OK"
+        wait_until(lambda: c.cmd("MEMORY", "PURGE") and server.rss() < 50 * MB, 60, what="the pages are released")
+        replace_all_data(c, total, [20 * MB])
 
 
 def test_the_allocator_frees_the_first_large_value_when_the_address_space_is_exhausted(start):

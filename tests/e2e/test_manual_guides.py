@@ -1,4 +1,4 @@
-"""Examples of docs/sentinel.md, docs/persistence.md and docs/operations.md as a new user types them."""
+"""Examples of docs/sentinel.md, docs/persistence.md and docs/monitoring.md as a new user types them."""
 
 import os
 import shutil
@@ -56,18 +56,10 @@ def test_append_only_file_backup_and_repair(shell):
     assert shell(rewrite) == "OK\n" and "appendonly yes\n" in (shell.folder / "redis.conf").read_text()
 
     assert ask(port, "SET", "second", "key") == b"OK"
-    snapshot, hold, progress, copy, release = page("docs/persistence.md", "Backup")
-    shell(snapshot)
-    assert shell(hold) == "OK\n"
-    rewritten(shell, progress)
-    shell(copy)
-    assert shell(release) == "OK\n"
-    assert "2 keys" in shell("ouro-check-rdb backup.rdb")
-    shell("ouro-check-aof backup-aof/appendonly.aof.manifest")
     shell("redis-cli SHUTDOWN")
     wait_until(lambda: not answers(port), 20)
 
-    check_rdb, fix_rdb, check_aof, fix_aof = page("docs/persistence.md", "Repair")
+    check_rdb, fix_rdb, check_aof, fix_aof = page("docs/recovery.md", "Repair")
     shell(check_rdb)
     shell(check_aof)
     for name, check, fix in (("dump.rdb", check_rdb, fix_rdb),
@@ -85,7 +77,7 @@ def test_append_only_file_backup_and_repair(shell):
 def test_a_first_look(shell):
     shell("ouro-server --port 6379 &")
     wait_until(lambda: answers(shell.ports[0]), 20)
-    doctor, report, lag, slow, info, system, *of_cluster = page("docs/operations.md", "First checks")
+    doctor, report, lag, slow, info, system, *of_cluster = page("docs/monitoring.md", "First checks")
     assert "checks" in shell(doctor) and ", master, " in shell(report)
     assert "io_backend:" in shell(info)
     shell(slow)
@@ -99,5 +91,5 @@ def test_a_first_look(shell):
 
 def test_a_directive_is_found_in_the_sample_file(shell):
     (shell.folder / "redis.conf.sample").symlink_to(os.path.join(ROOT, "redis.conf.sample"))
-    said = shell(page("docs/configuration.md", "Configuration")[0])
+    said = shell(page("docs/reference/configuration.md", "Configuration")[0])
     assert "#" in said and said.endswith("maxmemory-policy noeviction\n")

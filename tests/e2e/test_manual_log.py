@@ -9,7 +9,6 @@ import pytest
 from harness import ROOT
 
 FOLDERS = ("server", "common", "replication", "cluster", "sentinel")
-PAGES = {"operations.md": "## Log messages\n", "compatibility.md": "## Additional log messages\n"}
 
 
 def texts():
@@ -25,11 +24,10 @@ def texts():
 
 
 @pytest.mark.ouro_only
-@pytest.mark.parametrize("page", PAGES)
-def test_quoted_lines_are_in_the_source(page):
-    with open(os.path.join(ROOT, "docs", page), encoding="utf-8") as f:
-        section = f.read().split(PAGES[page])[1].split("\n## ")[0]
-    quoted = re.findall(r"^\| `([^`]+)` \|", section, re.M)
+def test_quoted_lines_are_in_the_source():
+    with open(os.path.join(ROOT, "docs/reference/diagnostics.md"), encoding="utf-8") as f:
+        section = f.read().split("## Log messages\n")[1].split("\n## ")[0]
+    quoted = [text for cell in re.findall(r"^\| `([^|]+)` \|", section, re.M) for text in cell.split("`, `")]
     assert len(quoted) > 20
     source = texts()
     missing = [q for q in quoted if not re.search(".*".join(re.escape(part) for part in q.split("...")), source)]

@@ -1,5 +1,5 @@
-"""docs/compatibility.md and docs/configuration.md beside a running server: their tables name all that Ouro has and Redis 7.2
-does not, and nothing else. tests/vectors/redis-7.2-names.txt has the names of Redis."""
+"""Compares docs/reference/configuration.md and the other reference pages with a running server. Their tables name all
+that Ouro has and Redis 7.2 does not, and nothing else. tests/vectors/redis-7.2-names.txt has the names of Redis."""
 
 import os
 import re
@@ -19,12 +19,13 @@ def text(name):
 
 
 def section(page, heading):
-    return text("docs/%s.md" % page).split("\n## %s\n" % heading)[1].split("\n## ")[0]
+    return text("docs/reference/%s.md" % page).split("\n## %s\n" % heading)[1].split("\n## ")[0]
 
 
 def first_column(page, heading):
-    """What stands between backticks at the beginning of each row of the table."""
-    return re.findall(r"(?m)^\| `([^`]+)` \|", section(page, heading))
+    """The names in the first column of a table. A cell may have several."""
+    cells = re.findall(r"(?m)^\| `([^|]+)` \|", section(page, heading))
+    return [name for cell in cells for name in cell.split("`, `")]
 
 
 def of_redis(kind):
@@ -51,8 +52,7 @@ def test_commands(shared):
     with shared.raw() as c:
         table = c.cmd("COMMAND")
     there = {name[0].decode() for command in table for name in [command] + command[9]}
-    ours, redis = first_column("compatibility", "Additional commands"), of_redis("commands")
-    ours += first_column("compatibility", "Commands from newer servers")
+    ours, redis = first_column("commands", "Additional commands"), of_redis("commands")
     containers = {name.split("|")[0] for name in there - redis if "|" in name}
     assert sorted(name.lower().replace(" ", "|") for name in ours) == sorted(there - redis - containers)
     assert redis <= there
@@ -72,20 +72,17 @@ def test_info_fields(start):
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
     there = fields(master) | fields(replica)
-    ours = first_column("compatibility", "Additional INFO fields")
+    ours = first_column("diagnostics", "Additional INFO fields")
     assert there - of_redis("fields") <= set(ours)
     with open(BINARY, "rb") as f:       # the others are shown in trouble only
         program = f.read()
     assert [name for name in set(ours) - there if name.encode() + b"\0" not in program] == []
-    assert len(set(ours) - there) == 14
+    assert len(set(ours) - there) == 15
 
 
-def test_log_lines():
-    lines = first_column("compatibility", "Additional log messages")
-    with open(BINARY, "rb") as f:
-        program = f.read()
-    assert [line for line in lines for part in line.split("...") if part.strip(" .:,") and part.encode() not in program] == []
-    assert len(lines) > 20
+def test_the_generated_tables_are_current():
+    check = subprocess.run([os.path.join(ROOT, "tools/make-reference"), "--check"], capture_output=True, text=True)
+    assert check.returncode == 0, check.stdout + check.stderr
 
 
 @pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")

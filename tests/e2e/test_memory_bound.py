@@ -166,7 +166,8 @@ def children(s):
 
 @pytest.mark.parametrize("cause", ["BGSAVE", "BGREWRITEAOF", "full sync"])
 def test_the_bound_returns_after_a_child_process_while_sizes_keep_drifting(start, cause):
-    s, replica = start([*CACHE, *FAST, "--repl-backlog-size", "256kb", "--rdb-key-save-delay", 1000000]), start()
+    s = start([*CACHE, *FAST, "--repl-backlog-size", "256kb", "--snapshot-method", "fork", "--rdb-key-save-delay", 1000000])
+    replica = start()
     empty = resident(s)
     with s.raw() as c, replica.raw() as r:
         cache = Cache(c, "sorted set")
@@ -195,6 +196,22 @@ def test_the_bound_returns_after_a_child_process_while_sizes_keep_drifting(start
         cache.assert_survivors_are_intact(start())
         if cause == "full sync":
             wait_until(lambda: c.cmd("DEBUG", "DIGEST") == r.cmd("DEBUG", "DIGEST"), what="the replica has the same data")
+
+
+def test_the_bound_holds_during_a_walk_while_sizes_drift(start):
+    s = start([*CACHE, "--rdb-key-save-delay", 10 ** 9])
+    empty = resident(s)
+    with s.raw() as c:
+        cache = Cache(c, "sorted set")
+        cache.drift(150)
+        assert c.cmd("BGSAVE").startswith(b"Background")
+        for size in (400, 3000, 250):
+            for _ in range(STEPS):
+                cache.drift(size, steps=1)
+                assert resident(s) - empty <= BOUND + 1.25 * MB      # The walk buffers at least 1 MB.
+        assert s.info("persistence")["rdb_bgsave_in_progress"] == "1" and not children(s)
+        s.config_set("rdb-key-save-delay", 0)
+        s.wait_log("Background saving terminated with success", 30)
 
 
 class Redirected(collections.namedtuple("Redirected", "source target")):

@@ -602,7 +602,7 @@ class TestMeanwhile:
 
     def test_a_key_that_expires_is_not_missed(self, server, gate):
         with server.raw() as c:
-            c.cmd("SET", "k", 1, "PX", 100)
+            c.cmd("SET", "k", 1, "PX", 1000)
             with self.begin(server, gate, "k") as m:
                 wait_until(lambda: c.cmd("DBSIZE") == 0, what="expired")
                 gate.open.set()

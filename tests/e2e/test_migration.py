@@ -216,7 +216,7 @@ def test_the_source_reports_that_the_target_was_already_out_of_memory(cluster):
     run_all(source, [["SET", f"{{b}}{i}", "x" * 500_000] for i in range(10)])
     target.config_set("maxmemory-policy", "noeviction", "maxmemory", 1)
     start(source, target)
-    stays_on_source(cluster, "The target ended the migration: Ran out of memory")
+    stays_on_source(cluster, "maxmemory leaves room for 0")
 
 
 @pytest.mark.parametrize(("form", "policy"), [("plain", "allkeys-lru"), ("plain", "noeviction"),
@@ -370,11 +370,11 @@ def test_only_writes_to_the_moving_slot_wait(cluster, tap, succeeds):
     with source.raw() as blocked, source.raw() as plain, source.raw() as multi, source.raw() as script, \
             source.raw() as keyless:
         blocked.send(encode(["BLPOP", "{b}list", 0]))
+        assert multi.cmd("MULTI") == b"OK" and multi.cmd("INCR", "{b}n") == b"QUEUED"
         tap.stop_at("PAUSED")
         start(source, target)
         tap.wait()
         plain.send(encode(["INCR", "{b}n"]))
-        assert multi.cmd("MULTI") == b"OK" and multi.cmd("INCR", "{b}n") == b"QUEUED"
         multi.send(encode(["EXEC"]))
         script.send(encode(["EVAL", incr, 1, "{b}n"]))
         keyless.send(encode(["EVAL", incr, 0]))

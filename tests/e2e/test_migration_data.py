@@ -172,7 +172,7 @@ def test_values_that_change_during_the_copy_arrive_exactly(pair, case):
         reference.finish()
 
 
-def test_the_source_avoids_needless_page_copies_while_a_forked_copy_runs():
+def test_the_source_queues_a_forked_copy_and_avoids_needless_page_copies():
     """One switch pauses compaction, table maintenance and access tracking. The last is the easiest to observe."""
     with make_cluster([None] * 2, 2, ["--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0",
                                       "--lfu-decay-time", "0"]) as cluster:
@@ -192,9 +192,9 @@ def test_the_source_avoids_needless_page_copies_while_a_forked_copy_runs():
         child = int(wait_until(provoke_fork, 60, what="the source forks")[1])
         os.kill(child, signal.SIGSTOP)
         assert not tracks_access()
-        assert source.cmd("BGSAVE") == b"Background saving started"
-        wait_until(lambda: source.info("persistence")["rdb_bgsave_in_progress"] == "0", what="the snapshot is saved")
-        assert not tracks_access(), "one child is still running"
+        assert source.cmd("BGSAVE", "SCHEDULE") == b"Background saving scheduled"
+        assert source.cmd("BGREWRITEAOF") == b"Background append only file rewriting scheduled"
         assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == b"OK"
         assert ended(source)["state"] == "cancelled"
-        wait_until(tracks_access, what="the child has exited")
+        source.wait_log(r"(?s)Background saving terminated with success.*rewriting started.*rewrite finished successfully")
+        wait_until(tracks_access, what="the children have exited")

@@ -1,6 +1,6 @@
 """Atomic slot migration with Valkey 9, with older servers in the cluster, and over TLS.
 
-OURO_PREVIOUS names the ouro-server of an earlier release."""
+OURO_OLDER names the ouro-server of release 56c5c70, which has no atomic migration."""
 
 import contextlib
 import os
@@ -18,9 +18,9 @@ from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
-PREVIOUS = os.environ.get("OURO_PREVIOUS")
+PREVIOUS = os.environ.get("OURO_OLDER")
 OLDER = [pytest.param(REDIS_SERVER, id="redis70", marks=pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")),
-         pytest.param(PREVIOUS, id="previous", marks=pytest.mark.skipif(not PREVIOUS, reason="no OURO_PREVIOUS"))]
+         pytest.param(PREVIOUS, id="previous", marks=pytest.mark.skipif(not PREVIOUS, reason="no OURO_OLDER"))]
 
 
 @needs_valkey9
@@ -54,6 +54,7 @@ def test_slots_move_to_valkey_and_back_with_the_operators_user():
             caught_up(target, replica)
             cluster.wait_ok()
             assert data(target, (0, 2)) == before
+            wait_until(lambda n=replica: n.cmd("DBSIZE"), what="the replica has heard the claim and shows the keys")
             assert data(replica) == data(target)    # a Valkey master relays the link without SELECT
             assert target.cmd("HPEXPIRETIME", "{b}h600", "FIELDS", 1, "0.25") == [4_000_000_000_123]
             assert list(jobs(source)[0]) == list(jobs(target)[0])

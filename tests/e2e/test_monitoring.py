@@ -16,7 +16,7 @@ import urllib.request
 import pytest
 
 from guide import Shell, answers, blocks, own_ports
-from harness import ROOT, free_port, preload, wait_until
+from harness import ROOT, WaitTimeout, free_port, preload, wait_until
 from strong_harness import force
 from tls_harness import tls_args
 
@@ -116,8 +116,8 @@ def test_dashboard_and_alerts_have_their_figures(start, prometheus):
         return [title for title, e in expressions() if not p.query(e)]
     try:
         wait_until(lambda: not empty_panels(), 60, 0.2)
-    except AssertionError:
-        assert empty_panels() == []
+    except WaitTimeout:
+        raise WaitTimeout("these panels stay empty: %s" % empty_panels()) from None
 
     groups = p.ask("rules")["groups"]
     rules = [r for g in groups for r in g["rules"]]
@@ -132,13 +132,13 @@ def test_dashboard_and_alerts_have_their_figures(start, prometheus):
 
 @pytest.mark.slow
 def test_the_example_of_the_manual(tools, tmp_path):
-    (port, _, http), exchange = own_ports(7411, 7412, 9121)
+    (port, _, http), exchange = own_ports(7611, 7612, 9121)
     copy = shutil.copytree(FILES, tmp_path / "docs" / "monitoring") / "prometheus.yml"
     copy.write_text(copy.read_text().replace("9121", str(http)).replace("15s", "1s"))
     shell = Shell(tmp_path, exchange)
     shell.env["PATH"] += ":" + tools
     try:
-        output = shell.paste(*blocks("docs/metrics.md", "Prometheus and Grafana"))
+        output = shell.paste(*blocks("docs/monitoring.md", "Prometheus and Grafana"))
         assert json.loads(output)["data"]["result"][0]["metric"]["instance"] == "127.0.0.1:%d" % http
         wait_until(lambda: not answers(port))
     finally:

@@ -1,27 +1,16 @@
 """Host names in the place of addresses: those with several addresses, and a name server that does not answer."""
 
-import os
-import shutil
-import subprocess
 import time
 
 import pytest
 
 from harness import wait_until
-
-HERE = os.path.dirname(os.path.abspath(__file__))
+from resolver import resolver_env
 
 
 @pytest.fixture(scope="module", name="names")
 def _names(tmp_path_factory):
-    """The environment in which resolver.c answers."""
-    compiler = shutil.which("cc") or shutil.which("gcc")
-    if compiler is None:
-        pytest.skip("no C compiler")
-    path = str(tmp_path_factory.mktemp("names") / "resolver.so")
-    subprocess.run([compiler, "-shared", "-fPIC", "-o", path, os.path.join(HERE, "resolver.c"), "-ldl"], check=True)
-    asan = os.environ.get("ASAN_OPTIONS", "")
-    return {"LD_PRELOAD": path, "ASAN_OPTIONS": asan + ":verify_asan_link_order=0"}
+    return resolver_env(tmp_path_factory.mktemp("names"))
 
 
 def test_bind_to_a_name_listens_on_its_ipv4_address(start, names):

@@ -1,4 +1,4 @@
-"""Examples of docs/tls.md and docs/metrics.md as a new user types them."""
+"""Examples of docs/tls.md and docs/monitoring.md as a new user types them."""
 
 import re
 import shutil
@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.ouro_only,
 
 @pytest.fixture
 def shell(tmp_path):
-    ports, (pattern, own_port) = own_ports(6379, 7301, 9121, 6380, 7000)
+    ports, (pattern, own_port) = own_ports(6379, 7501, 9121, 6380, 7000)
     directories = {"/etc/ouro/": "./", " /tls/": " ./"}
     run = Shell(tmp_path, ("|".join([pattern, *directories]), lambda match: directories.get(match[0]) or own_port(match)))
     run.ports = ports
@@ -71,11 +71,11 @@ def test_the_directives_for_a_secret_of_cert_manager(shell):
 def test_metrics(shell):
     shell("ouro-server --port 6379 --http-port 9121 &")
     wait_until(lambda: answers(shell.ports[0]), 20)
-    *_, metrics, health, user = page("docs/metrics.md", "Enabling the HTTP port")
+    *_, metrics, health, user = page("docs/monitoring.md", "Enabling the HTTP port")
     assert "\nredis_up 1\n" in shell(metrics) and shell(health + " 2>/dev/null").strip() == "ok"
     assert shell(user) == "OK\n"
 
     assert ask(shell.ports[0], "ACL", "SETUSER", "page", "on", ">yes", "+replication|lag") == b"OK"
-    info, lag = page("docs/metrics.md", "Running commands over HTTP")
+    info, lag = page("docs/reference/commands.md", "Running commands over HTTP")
     assert "role:master" in shell(info)
     assert "role" in shell(lag + " --fail")      # curl reads the password from the shell's input

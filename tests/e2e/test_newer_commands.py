@@ -186,9 +186,9 @@ def test_a_waiting_reader_gets_an_entry_when_it_is_old_enough(server):
         assert (entry, deliveries) == (b"1-0", 1) and 100 <= idle < 5000
 
         # Nothing is written during a pause.
-        reader.send(b"XREADGROUP GROUP g b BLOCK 0 CLAIM 200 STREAMS s >\r\n")
+        reader.send(b"XREADGROUP GROUP g b BLOCK 0 CLAIM 1200 STREAMS s >\r\n")
         wait_until(lambda: server.info("clients")["blocked_clients"] == "1", what="the reader waits")
         c.cmd("CLIENT", "PAUSE", 10000, "WRITE")
-        reader.quiet(0.3)
+        reader.quiet(1.3)
         c.cmd("CLIENT", "UNPAUSE")
         assert reader.read()[0][1][0][0] == b"1-0"

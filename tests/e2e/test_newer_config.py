@@ -29,9 +29,9 @@ def test_every_newer_directive_loads_with_its_default(start):
 
 
 def test_the_manual_names_every_directive_without_effect():
-    source = pathlib.Path(ROOT, "server/config/options_newer.c").read_text()
+    source = pathlib.Path(ROOT, "server/config/options_ignored.c").read_text()
     names = re.findall(r'(?m)^    [A-Z_]+\("([a-z0-9-]+)"', source)
-    manual = pathlib.Path(ROOT, "docs/configuration.md").read_text()
+    manual = pathlib.Path(ROOT, "docs/reference/configuration.md").read_text()
     assert len(names) > 40 and [name for name in names if "`" + name not in manual] == []
 
 

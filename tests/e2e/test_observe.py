@@ -225,7 +225,7 @@ class TestInfo:
         assert re.search(r"calls=6,", server.info("commandstats")["cmdstat_get"])
         # the measuring clock is calibrated at the start, and may be a little off
         assert 590000 <= usec("debug") and 295000 <= usec("exec")
-        assert usec("get") < 150000 and usec("rpush") < 150000 and usec("multi") < 150000
+        assert max(usec("get"), usec("rpush"), usec("multi")) < 150e3
 
     def test_error_statistics(self, server):
         with server.raw() as c:
@@ -296,17 +296,17 @@ class TestMonitor:
 
 
 class TestSlowlog:
-    def test_entries(self, server):
+    def test_entries(self, start):
+        server = start(["--slowlog-log-slower-than", 400000])
         with server.raw() as c:
             c.cmd("CLIENT", "SETNAME", "slow one")
             c.cmd("CLIENT", "SETNAME", "slow-one")
-            server.config_set("slowlog-log-slower-than", 10000)
-            c.cmd("DEBUG", "SLEEP", "0.02")
+            c.cmd("DEBUG", "SLEEP", "0.5")
             got = c.cmd("SLOWLOG", "GET")
             assert len(got) == 1
             number, at, micros, args, address, name = got[0]
-            assert number == 0 and abs(at - time.time()) < 3 and 20000 <= micros < 2000000
-            assert args == [b"DEBUG", b"SLEEP", b"0.02"]
+            assert number == 0 and abs(at - time.time()) < 3 and 490e3 <= micros < 3e6
+            assert args == [b"DEBUG", b"SLEEP", b"0.5"]
             assert name == b"slow-one"
             assert address.startswith(b"127.0.0.1:")
             assert c.cmd("SLOWLOG", "LEN") == 1
@@ -457,13 +457,11 @@ class TestMemoryAndObject:
         assert [raw.cmd("OBJECT", "ENCODING", k) for k in ("n", "long", "none")] == [b"int", b"raw",
             None]
         assert raw.cmd("OBJECT", "ENCODING", "short") in (b"embstr", b"raw")
-        raw.cmd("APPEND", "n", "x")
+        assert raw.atomically(["APPEND", "n", "x"], ["OBJECT", "IDLETIME", "n"]) == [6, 0]
         assert raw.cmd("OBJECT", "ENCODING", "n") == b"raw"
-        assert raw.cmd("OBJECT", "IDLETIME", "n") == 0
         assert raw.cmd("OBJECT", "REFCOUNT", "long") == 1
         wait_until(lambda: raw.cmd("OBJECT", "IDLETIME", "n") >= 1, 3, 0.2, what="idle time grows")
-        raw.cmd("TOUCH", "n")
-        assert raw.cmd("OBJECT", "IDLETIME", "n") == 0
+        assert raw.atomically(["TOUCH", "n"], ["OBJECT", "IDLETIME", "n"]) == [1, 0]
 
 
 class TestDebug:
@@ -509,8 +507,7 @@ class TestDebug:
             assert len(a) == 2 and a[1] == b"0" * 40 and a[0] != a[1]
 
     def test_object(self, raw):
-        raw.cmd("SET", "k", "v")
-        text = raw.cmd("DEBUG", "OBJECT", "k")
+        _, text = raw.atomically(["SET", "k", "v"], ["DEBUG", "OBJECT", "k"])
         assert re.match(rb"Value at:(0x)?[0-9a-f]+ refcount:1 encoding:embstr serializedlength:\d+ lru:\d+ lru_seconds_idle:0", text), text
         assert raw.cmd("DEBUG", "OBJECT", "none") == "ERR no such key"
 
@@ -711,7 +708,7 @@ def test_time_goes_on_within_a_pipeline(shared, raw):
     assert {raw.read(30) for _ in range(1000)} == {4}
     assert raw.read() is None
     assert raw.read() == b"OK"
-    assert raw.read() > 9990
+    assert raw.read() > 9990.0
     raw.cmd("DEL", "long")
 
 

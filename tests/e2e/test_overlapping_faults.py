@@ -363,9 +363,11 @@ def test_sentinel_returns_to_a_former_master_when_its_successor_restarts_empty(s
     sentinel = watch(master, 1)
     stop(master)
     wait_until(lambda: "+switch-master" in sentinel.log(), 30)
+    sentinel.send_signal(signal.SIGSTOP)    # Otherwise it could hold the restarted master before these writes.
     wipe(replica)
     replica.start()
     write(replica, "new")
+    sentinel.send_signal(signal.SIGCONT)
     master.start()
     wait_until(lambda: has(replica), 60)
     assert has(master)

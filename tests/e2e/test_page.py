@@ -2,7 +2,6 @@
 import json
 import os
 import re
-import shlex
 import signal
 import subprocess
 
@@ -15,6 +14,7 @@ from harness import BINARY, free_port, pass_time, wait_until
 from replication_harness import REDIS, Redis, linked, of_master
 from strong_harness import STRONG, force, stopped, wait_serving
 from test_doctor import hurry
+from test_hot_keys import requests_for
 
 VIEWS = "overview", "load", "replicas", "slots", "plan", "history", "doctor"
 EVIL = "<img/src=x/onerror=window.hacked=1>"
@@ -145,8 +145,7 @@ def test_a_missing_right_is_said(listen, browser, tab):
     tab.wait("document.body.innerText.includes('ACL SETUSER page +replication|lag')")
     with server.raw() as c:     # the rights that the manual gives are all that the page needs
         c.cmd("AUTH", "secret")
-        words = shlex.split(" ".join(guide.page("docs/page.md", "Access control")).replace("\\", ""))
-        assert c.cmd("ACL", "SETUSER", "page", *[word for word in words if word[0] == "+"]) == b"OK"
+        assert c.cmd("ACL", "SETUSER", "page", *guide.permissions("Web page").split()) == b"OK"
     tab.run("kept.clear()")
     for view in VIEWS:
         show(tab, view)
@@ -239,7 +238,7 @@ def status_says(tab, mark, text):
 def test_unassigned_slots_are_an_outage_on_every_view(listen, tab):
     server = listen(["--cluster-enabled", "yes"])
     tab.open(server.page)
-    assert status_says(tab, "bad", "16,384 slots are not assigned").startswith("The cluster is down.")
+    assert status_says(tab, "bad", "16384 of 16384 slots belong to no node").startswith("The cluster is down.")
     for view in VIEWS[1:]:
         show(tab, view)
         assert tab.run("notice.textContent").startswith("The cluster is down.") and "Cluster down" in tab.run("document.title")
@@ -247,7 +246,7 @@ def test_unassigned_slots_are_an_outage_on_every_view(listen, tab):
     server.config_set("cluster-require-full-coverage", "no")
     with server.raw() as c:
         c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16382)
-        assert "1 slot is not assigned" in status_says(tab, "bad", "Part of the cluster is down.")
+        status_says(tab, "bad", "Part of the cluster is down.1 of 16384 slots belong to no node")
         c.cmd("CLUSTER", "ADDSLOTS", 16383)
     tab.wait("!document.querySelector('.status.bad')")
 
@@ -267,9 +266,32 @@ def test_the_overview_follows_another_shard_from_lag_to_outage(tab):
             node.may_die = True
             node.send_signal(signal.SIGKILL)
         said = status_says(tab, "bad", "It has no working replica.")
-        assert "the master %s " % master.address in said and "5,461 slots are unavailable" in said
+        assert "The master %s " % master.address in said and "5461 slots are unavailable" in said
         status_says(tab, "bad", "The cluster is down.")
         assert tab.run(row_of % master.address).split()[-2:] == ["master,", "failed"], "no stale load is shown"
+
+
+def test_the_page_shows_the_keys_findings_and_history_of_other_nodes(tab):
+    def shows(selector, text):
+        tab.wait("[...document.querySelectorAll('%s')].some(e => e.textContent.includes(%s))" % (selector, json.dumps(text)), 60)
+    with Cluster(3, args=["--cluster-node-timeout", "15000"]) as cluster:
+        other, _, here = cluster.create().nodes
+        assert other.cmd("SET", "{b}large" + EVIL, "x" * 200000) == other.cmd("DEBUG", "DOCTOR-PACE", 100) == b"OK"
+        other.config_set("maxmemory", 1)
+        tab.open(serve_page(here))
+        with requests_for(other, "{b}hot" + EVIL):
+            assert other.address in status_says(tab, "bad", "degraded: 5,461 slots reject writes")
+            shows(".keys tr", "{b}hot" + EVIL + other.address)
+        shows(".keys tr", "{b}large" + EVIL + other.address)
+        shows("tr", other.address + "Writes ")
+        assert tab.run("!!document.querySelector('.meter .lost') && !window.hacked && !document.images.length")
+        tab.look(320)
+        assert tab.run("document.documentElement.scrollWidth") <= 320
+        show(tab, "slots")
+        shows("tr", "%d%s" % (key_slot("b"), other.address))
+        show(tab, "history")
+        tab.run("(s => { s.value = 'node=%s'; s.onchange({ target: s }) })(document.querySelector('select'))" % other.id())
+        shows("tr", "maxmemory")
 
 
 def test_the_overview_shows_the_progress_of_a_migration_on_every_node(tab):
@@ -286,6 +308,13 @@ def test_the_overview_shows_the_progress_of_a_migration_on_every_node(tab):
             assert re.fullmatch("1,000 slots " + title, text)
         assert source.cmd("CLUSTER", "CANCELSLOTMIGRATIONS") == b"OK"
         tab.wait("!document.querySelector('progress')", 60)
+
+
+def test_invisible_characters_in_a_key_are_escaped(listen, tab):
+    tab.open(listen().page)
+    tab.wait("!!frame.shown")
+    key = list("\ufeffcaf\u00e9\u202e\n".encode())
+    assert tab.run("asReadable(new Uint8Array(%s))" % key) == "\\xef\\xbb\\xbfcaf\u00e9\\xe2\\x80\\xae\\x0a"
 
 
 def test_value_axes_end_at_round_numbers(listen, tab):
@@ -317,7 +346,8 @@ def test_the_heaviest_slot_is_told_with_its_node(listen, tab):
     tab.wait("!!frame.shown")
     say = """(a => [a.textContent.replaceAll("\\u00a0", " "), [...a.querySelectorAll("a")].map(e => e.href)])(
         answerSlots({ me: %d, nodes: [1, 2].map(id => ({ id, role: "master", ip: "127.0.0.1", port: 7000 + id,
-            "http-port": 9000 + id, busy: id / 4, "heaviest-slot": id * 100, "heaviest-share": %s })) }))"""
+            "http-port": 9000 + id, busy: id / 4, "commands-per-second": 900,
+            "heaviest-slot": id * 100, "heaviest-share": %s })) }))"""
     assert tab.run(say % (1, 0.75)) == [
         "Slot 200 on 127.0.0.1:7002 accounts for 50% of the cluster's load, so more than 2 masters would not help.",
         ["http://127.0.0.1:9002/#slots"]]

@@ -102,12 +102,11 @@ def test_bgsave_saves_the_moment_it_began(start):
     with s.raw() as c:
         c.cmd("DEBUG", "POPULATE", 200)
         before = digest(c)
-        c.cmd("CONFIG", "SET", "rdb-key-save-delay", 1000)
-        assert c.cmd("BGSAVE") == b"Background saving started"
-        for i in range(200):
-            c.cmd("SET", "key:%d" % i, "changed")
-        assert c.cmd("BGSAVE").startswith("ERR Background save already in progress")
-        assert c.cmd("SAVE").startswith("ERR Background save already in progress")
+        c.cmd("CONFIG", "SET", "rdb-key-save-delay", 4000)
+        c.send(b"BGSAVE\r\nBGSAVE\r\nSAVE\r\n" + b"".join(encode(["SET", "key:%d" % i, "changed"]) for i in range(200)))
+        assert c.read() == b"Background saving started"
+        assert all(c.read().startswith("ERR Background save already in progress") for _ in range(2))
+        c.exactly(b"+OK\r\n" * 200)
         wait_saved(s)
         c.send(encode(["SHUTDOWN", "NOSAVE"]))
     assert s.wait_exit() == 0

@@ -18,11 +18,11 @@ def listen(start):
     return make
 
 
-def ask(server, words, user=None):
+def ask(server, words, user=None, path="/r"):
     """Status and reply of /r; the text of a refusal."""
     c = http.client.HTTPConnection("127.0.0.1", server.http, timeout=20)
     fields = {"Authorization": "Basic " + base64.b64encode(user.encode()).decode()} if user else {}
-    c.request("GET", "/r?" + words, headers=fields)
+    c.request("GET", path + "?" + words, headers=fields)
     answer = c.getresponse()
     body = answer.read()
     c.close()
@@ -49,7 +49,7 @@ def test_replies_are_those_of_the_data_port(listen):
 
 
 def test_the_rights_are_those_of_the_user(listen):
-    server = listen(["--requirepass", "secret"])
+    server = listen(["--requirepass", "secret", "--slowlog-log-slower-than", "-1"])
     with server.raw() as c:
         c.cmd("AUTH", "secret")
         c.cmd("ACL", "SETUSER", "page", "on", ">long", "-@all", "+info", "+slowlog|len")

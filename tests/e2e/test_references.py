@@ -87,6 +87,18 @@ def test_references():
     assert not found, "dead references:\n" + "\n".join(found)
 
 
+def test_the_installed_manual_links_only_to_installed_files():
+    with open(os.path.join(ROOT, "tools/install/meson.build"), encoding="utf-8") as f:
+        listed = "".join(re.findall(r"install_data\(files\(([^)]*)\),\s*install_dir: doc_dir\)", f.read()))
+    installed = {*re.findall(r"'\.\./\.\./([^']+)'", listed), *(path for path in tree() if path.startswith("docs/"))}
+    assert "README.md" in installed
+    found = []
+    for path in sorted(path for path in installed if path.endswith(".md")):
+        with open(os.path.join(ROOT, path), encoding="utf-8") as f:
+            found += ["%s: %s" % (path, link) for link in dead_links(path, f.read(), installed)]
+    assert not found, "name these files without a link:\n" + "\n".join(found)
+
+
 @pytest.mark.parametrize("text, content, wrong", [
     ("docs/a.md", "[a](b.md) [b](#one-two) [c](#three) [d](../README.md)\n# One: two\n", ["#three"]),
     ("docs/a.md", "[a](c.md) ![x](../tools/x.svg) [w](https://example.org/x.md)", ["../tools/x.svg", "c.md"]),

@@ -151,3 +151,11 @@ def test_cut_at_a_time(start, folder):
     assert run(AOF, "--truncate-to-timestamp", "3999999999", "--yes", manifest).returncode == 0
     r = start(["--appendonly", "yes", "--dir", str(folder.parent)]).redis()
     assert r.dbsize() == 100 and not r.exists("later")
+
+
+def test_a_time_that_cannot_be_reached_is_an_error(folder):
+    manifest = next(folder.glob("*.manifest"))
+    max(folder.glob("*.incr.aof")).write_bytes(b"*1\r\n$8\r\nFLUSHALL\r\n")
+    for time, message in [("3999999999", "no timestamps"), ("1000000000", "rewritten after")]:
+        p = run(AOF, "--truncate-to-timestamp", time, "--yes", manifest)
+        assert p.returncode == 1 and message in p.stderr and "incr.aof: intact" not in p.stdout

@@ -168,7 +168,7 @@ def test_a_transaction_that_was_cut_is_applied_once(start):
 
 
 def test_a_promoted_replica_takes_the_others_along(start):
-    master = start(FAST)
+    master = start(FAST + ["--repl-ping-replica-period", "3600"])   # Heartbeats would change the offsets.
     fill(master, 20)
     a = start(of_master(master.port) + FAST)
     b = start(of_master(master.port))
@@ -277,6 +277,7 @@ def test_wait_counts_replicas_that_have_it(start):
             assert c.cmd("WAIT", 2, 5000) == 2
         os.kill(replicas[0].pid, signal.SIGSTOP)
         c.cmd("SET", "k", "x")
+        assert c.cmd("WAIT", 1, 0) == 1
         began = time.monotonic()
         assert c.cmd("WAIT", 2, 300) == 1
         assert time.monotonic() - began >= 0.29
@@ -656,12 +657,12 @@ def test_lag_is_the_age_of_the_data(start, proxy):
     slow.rate = 200 * 1000
     m, r = master.redis(), replica.redis()
     errors = []
-    end = time.monotonic() + 5
-    pad = "x" * 1000
-    while time.monotonic() < end:
+    began, written = time.monotonic(), 0
+    while (elapsed := time.monotonic() - began) < 5:
+        size = int(1.75 * slow.rate * elapsed) - written    # The load exceeds the link's rate, however slowly this loop runs.
+        written += size
         p = m.pipeline(transaction=False)
-        for i in range(4):
-            p.set("pad%d" % i, pad)
+        p.set("pad", "x" * size)
         p.set("clock", repr(time.time()))
         p.execute()
         pass_time(0.01)
@@ -701,22 +702,24 @@ def test_a_slow_replica_whose_link_is_cut_goes_on_from_the_spill_file(start, pro
     slow = proxy(master.port)
     replica = start(of_master(slow.port))
     linked(replica)
-    slow.rate = 4 * 1000 * 1000
+    slow.rate = 100 * 1000
     c = master.redis()
     for i in range(80):                      # 70 MB: more than memory holds for it
         p = c.pipeline(transaction=False)
         for k in range(10):
             p.set("k%d" % k, ("%d" % i) * 50000)
         p.execute()
-    assert int(replication(master)["repl_spilled_bytes"]) > 1024 * 1024
+    wait_until(lambda: int(replication(master)["repl_spilled_bytes"]) > 1024 * 1024)
+    slow.rate = 4 * 1000 * 1000
 
     def acknowledged():
         return int(re.search(r"offset=(\d+)", replication(master)["slave0"]).group(1))
-    wait_until(lambda: acknowledged() > 12 * 1000 * 1000, 20)    # beyond what was under way when it became slow
-    for _ in range(2):
+    wait_until(lambda: acknowledged() > 12 * 1000 * 1000, 60)    # beyond what was under way when it became slow
+    for cuts in "1", "2":
         slow.cut()
         master.wait_log("Keeping the unread data of replica")
         c.set("between", 1)
+        wait_until(lambda: master.info("stats")["sync_partial_ok"] == cuts, what="the replica has reconnected")
         linked(replica)
     slow.rate = 0
     slow.cut()
@@ -808,8 +811,8 @@ def test_a_killed_child_fails_the_sync_and_it_is_tried_again(start):
         with open("/proc/%d/task/%d/children" % (master.pid, master.pid), encoding="ascii") as f:
             return f.read().split()
     pid = int(wait_until(child, 10)[0])
-    os.kill(pid, signal.SIGKILL)
     master.config_set("rdb-key-save-delay", "0")
+    os.kill(pid, signal.SIGKILL)
     caught_up(master, replica, timeout=30)
     with replica.raw() as r:
         assert r.cmd("DBSIZE") == 20000

@@ -198,13 +198,9 @@ def test_keys_of_a_replicas_own_clients_expire_there(start):
     linked(replica)
     m, r = master.redis(), replica.redis()
     m.set("masters", 1, px=100)
-    wait_until(lambda: r.dbsize() == 1)
-    r.set("own", 1, px=300)
-    r.set("later", 1)
-    r.pexpire("later", 300)
-    r.set("kept", 1, px=300)
-    r.persist("kept")
-    assert replica.info("stats")["slave_expires_tracked_keys"] == "2"
+    caught_up(master, replica)
+    writes = r.pipeline().set("own", 1, px=300).set("later", 1).pexpire("later", 300).set("kept", 1, px=300).persist("kept")
+    assert writes.info("stats").execute()[-1]["slave_expires_tracked_keys"] == 2
     wait_until(lambda: r.dbsize() == 1)
     assert r.get("kept") == b"1"
     assert replica.info("stats")["slave_expires_tracked_keys"] == "0"

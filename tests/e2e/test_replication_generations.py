@@ -127,6 +127,9 @@ def make(name, start, genuine):
 
 
 def exercise(first, middle, last):
+    # A demoted Ouro master discards its trailing PINGs, and a Redis replica that has received them then needs a full sync.
+    for server in first, middle:
+        server.config_set("repl-ping-replica-period", 3600)
     newer = set.intersection(*map(understood, (first, middle, last)))
     fill(first, 40)
     write(first, newer)

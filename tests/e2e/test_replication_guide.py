@@ -41,7 +41,7 @@ def test_the_page_is_true(shell):
             assert r.mget("k%d" % i for i in range(1000)) == [b"%d" % i for i in range(1000)]
             with pytest.raises(redis.exceptions.ReadOnlyError):
                 r.set("k0", "x")
-            assert r.info("replication")["slave_lag_ms"] >= 0
+            wait_until(lambda: r.info("replication")["slave_lag_ms"] >= 0, what="the replica knows its lag")
     look = json.loads(shell("ouro-lag 127.0.0.1:7101 --once --json"))
     assert len(look["replicas"]) == 2 and all(r["lag_ms"] < 10000 for r in look["replicas"])
 

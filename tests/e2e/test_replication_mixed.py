@@ -42,7 +42,7 @@ def test_the_middle_of_a_chain_is_promoted_and_its_master_follows(start, genuine
     def other(args=()):
         return genuine(program, args)
     ends, between = (other, ouro) if middle == "ouro" else (ouro, other)
-    first = ends()
+    first = ends(["--repl-ping-replica-period", "3600"])    # Redis also sends PINGs during a pause.
     fill(first, 50)
     second = between(of_master(first.port))
     linked(second)

@@ -109,8 +109,9 @@ def test_the_delay_gathers_replicas_and_their_number_ends_it(start):
 def test_a_replica_that_comes_while_a_file_is_saved_waits_for_that(start):
     master = start(FAST + ["--rdb-key-save-delay", "5000"])
     populate(master, 300)
+    replica = start()
     master.redis().bgsave()
-    replica = start(of_master(master.port))
+    replica.redis().replicaof("127.0.0.1", master.port)
     wait_until(lambda: states(master) == ["wait_bgsave"], 10)
     assert "Starting BGSAVE for SYNC" not in master.output()
     master.config_set("rdb-key-save-delay", 0)
@@ -236,7 +237,7 @@ def test_a_paused_replica_holds_the_stream(start):
         for how in (["WRITE"], ["ALL"]):
             m.cmd("SET", "k", "old")
             caught_up(master, replica)
-            assert r.cmd("CLIENT", "PAUSE", 300 if how == ["ALL"] else 100000, *how) == b"OK"
+            assert r.cmd("CLIENT", "PAUSE", 1500 if how == ["ALL"] else 100000, *how) == b"OK"
             m.cmd("SET", "k", "new")
             m.cmd("INCR", "n")
             assert m.cmd("WAIT", 1, 100) == 0
@@ -284,12 +285,12 @@ def test_an_acknowledgement_from_the_future(start, ack):
 
 def test_data_are_removed_when_the_image_for_a_replica_is_complete_but_not_sent(start):
     """What was sent of it is not taken for the whole: the replica gets another one."""
-    master = start(FAST + ["--rdb-key-save-delay", "2000"])
+    master = start(FAST + ["--rdb-key-save-delay", "12000"])
     populate(master, 50)
     replica = start(of_master(master.port))
     wait_until(lambda: master.info("persistence")["rdb_bgsave_in_progress"] == "1", 10)
     with master.raw() as c:
-        c.send(encode(["DEBUG", "SLEEP", "0.4"]) + encode(["FLUSHALL"]))
+        c.send(encode(["DEBUG", "SLEEP", "1"]) + encode(["FLUSHALL"]))
         assert [c.read(), c.read()] == [b"OK", b"OK"]
     linked(replica)
     assert replica.redis().dbsize() == 0

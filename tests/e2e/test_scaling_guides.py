@@ -4,6 +4,7 @@ benchmark example of docs/performance.md, exactly as the pages print them except
 import os
 import re
 import shutil
+import select
 import signal
 import sys
 
@@ -157,16 +158,30 @@ def test_the_production_cluster_survives_the_loss_of_a_host(shell_on, tmp_path):
         assert client.get("greeting") == b"hello"
 
     wait_until(lambda: sum(admin(node, "DBSIZE") for node in nodes) == 2, 20)
-    lost = next(node[0] for node in nodes if roles[node][0] == b"master" and admin(node, "DBSIZE"))
-    for node in nodes:
-        if node[0] == lost:
-            os.kill(int(re.search(rb"process_id:(\d+)", admin(node, "INFO", "server")).group(1)), signal.SIGKILL)
+
+    def signal_host(host, number):
+        for pid in [re.search(rb"process_id:(\d+)", admin(node, "INFO", "server"))[1] for node in nodes if node[0] == host]:
+            with open(os.pidfd_open(int(pid)), "rb") as process:
+                os.kill(int(pid), number)
+                wait_until(lambda: select.select([process], [], [], 1)[0], 60, what="the node exits")
+
+    # One host reboots, and then the host that took over from it fails.
+    rebooted, lost = (next(node[0] for node in nodes if roles[node][0] == role and admin(node, "DBSIZE"))
+                      for role in (b"master", b"slave"))
+    shell.env["REDISCLI_AUTH"] = "ADMIN-PASSWORD"
+    signal_host(rebooted, signal.SIGTERM)
+    for i, node in enumerate(nodes):
+        if node[0] == rebooted:
+            shell("ouro-server %d.conf --dir %d &" % (i, i))
+    wait_until(lambda: "CLUSTER OK" in shell("ouro-slots status %s:%d || true" % (lost, first)), 90, 0.5)
+    signal_host(lost, signal.SIGKILL)
+    wait_until(lambda: "CLUSTER DEGRADED" in shell("ouro-slots status %s:%d || true" % (rebooted, first)), 60, 0.5)
     wait_until(lambda: any(admin(node, "GET", "greeting") == b"hello" for node in nodes if node[0] != lost), 60, 0.1)
 
 
 @pytest.mark.slow
 def test_the_benchmark_example(shell_on):
-    _, exchange = own_ports(7401)
+    _, exchange = own_ports(7601)
     shell = shell_on(exchange)
     example, = blocks("docs/performance.md", "Running your own benchmarks")
     short = example.replace("1000000", "1000").replace(" --mix", " -t 0.2 --mix").replace(" --rate", " -t 0.2 --rate")

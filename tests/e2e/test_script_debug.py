@@ -103,6 +103,35 @@ def test_changes_of_a_forked_session_are_lost_and_nobody_waits(start):
         assert other.cmd("DEBUG", "LOADAOF") == b"OK" and other.cmd("KEYS", "*") == [b"n"]
 
 
+def flush_in_forked_session(server):
+    with session(server, "YES", b"redis.call('flushall') return redis.call('dbsize')", (0,)) as c:
+        assert c.ask("c") == ["<endsession>"]
+        ends(c, 0)
+
+
+def test_flushall_in_a_forked_session_keeps_the_rdb_file(start):
+    server = start(["--save", "3600 1"])
+    with server.raw() as c:
+        assert c.cmd("SET", "n", 7) == b"OK" and c.cmd("SAVE") == b"OK"
+        flush_in_forked_session(server)
+        assert c.cmd("DEBUG", "RELOAD", "NOSAVE") == b"OK"
+        assert c.cmd("GET", "n") == b"7"
+
+
+@pytest.mark.parametrize("method", ["fork", "walk"])
+def test_flushall_in_a_forked_session_does_not_cancel_a_save(start, method):
+    server = start(["--snapshot-method", method, "--rdb-key-save-delay", "100000000"])
+    with server.raw() as c:
+        assert c.cmd("DEBUG", "POPULATE", 1000) == b"OK"
+        assert c.cmd("BGSAVE") == b"Background saving started"
+        flush_in_forked_session(server)
+        assert b"rdb_bgsave_in_progress:1" in c.cmd("INFO", "persistence")
+        if method == "walk":  # A forked save cannot be sped up.
+            server.config_set("rdb-key-save-delay", "0")
+            wait_until(lambda: b"rdb_bgsave_in_progress:0" in c.cmd("INFO", "persistence"))
+            assert b"rdb_last_bgsave_status:ok" in c.cmd("INFO", "persistence")
+
+
 def test_others_wait_for_a_synchronous_session_and_its_changes_stay(shared):
     with shared.raw() as other, session(shared, "SYNC") as c:
         other.send(encode(["GET", "n"]))

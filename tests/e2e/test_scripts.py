@@ -352,8 +352,7 @@ def test_scripts_that_ran_once_keep_only_their_text(server):
 
 
 def test_time_stands_still(raw):
-    raw.cmd("SET", "k", "v", "PX", 20)
-    script = "for i = 1, 3000000 do local x = i * i end return redis.call('exists', 'k')"
+    script = "redis.call('set', 'k', 'v', 'px', 20) for i = 1, 3000000 do local x = i * i end return redis.call('exists', 'k')"
     assert raw.cmd("EVAL", script, 0) == 1
     sleeper = "redis.call('set', 'k', 'v', 'px', 1) redis.call('debug', 'sleep', 0.01) return redis.call('get', 'k')"
     assert raw.cmd("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1) == b"OK" and raw.cmd("EVAL", sleeper, 0) == b"v"

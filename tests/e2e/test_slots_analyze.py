@@ -80,3 +80,9 @@ def test_a_plan_by_keys_respects_maxmemory(cluster):
     small.config_set("maxmemory", int(small.info("memory")["used_memory"]) + 2000000)
     plan = json.loads(tool("plan", small.address, "--by", "keys", "--json"))
     assert 500000 < plan["moved_bytes"] < 2000000 and small.address in plan["limit"]
+
+
+def test_the_report_says_that_it_omits_other_databases(server):
+    for db in 0, 3:
+        server.redis(db=db).set("key", 1)
+        assert ("other databases have keys" in tool("analyze", "127.0.0.1:%d" % server.port)) == (db == 3)

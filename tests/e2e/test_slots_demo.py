@@ -33,6 +33,9 @@ def test_a_demo_serves_load_and_leaves_nothing_behind(tmp_path, topology, roles,
             servers = ready["servers"]
             assert [s["role"] for s in servers] == roles and ready["directory"].startswith(str(tmp_path))
             wait_until(lambda: all(ask(s["port"], "DBSIZE") > 20 for s in servers if s["role"] != "sentinel"), 30)
+            if topology == "cluster":
+                assert not any(b"errorstat_MOVED" in ask(s["port"], "INFO", "errorstats") for s in servers)
+                assert ask(ready["gateway_port"], "MSET", "a", 1, "b", 2) == b"OK"
             opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
             with opener.open("http://127.0.0.1:%d/" % servers[0]["http_port"]) as page:
                 assert b"<html" in page.read()
@@ -53,7 +56,8 @@ def test_a_strong_demo_is_ready_when_all_nodes_are_members(tmp_path, topology):
             nodes = [s for s in ready["servers"] if s["role"] != "sentinel"]
             for s in nodes:
                 assert b"strong_state:" + {"master": b"master", "replica": b"member"}[s["role"]] in ask(s["port"], "INFO")
-            wait_until(lambda: all(ask(s["port"], "DBSIZE") > 20 for s in nodes), 30)
+            for s in nodes:  # A replica replies with an error while its lease is late.
+                wait_until(lambda: isinstance(keys := ask(s["port"], "DBSIZE"), int) and keys > 20, 30)
         finally:
             demo.kill()
 

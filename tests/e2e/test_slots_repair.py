@@ -126,7 +126,7 @@ def test_an_unassigned_slot_goes_to_the_node_with_its_keys(c, everywhere):
     for n in c.nodes if everywhere else [c.source]:
         assert n.cmd("CLUSTER", "DELSLOTS", SLOT) == b"OK"
     assert slots_json("status", c.seed, code=1)[0]["unavailable_slots"] == 1
-    assert "Assign 1 slots" in slots("fix", c.seed)
+    assert "Assign 1 slot " in slots("fix", c.seed)
     assert_closed(c, c.source)
 
 

@@ -213,7 +213,7 @@ def test_bad_input_changes_nothing(server):
                 (["add", seed, empty.address, empty.address], "listed twice"),
                 (["add", seed, empty.address, "--replicas", 1], "not enough"),
                 (["add", seed, empty.address, "--replica-of", "f" * 40], "not a node of a shard"),
-                (["add", empty.address, seed, "--wait", 0], "is not empty"),
+                (["add", empty.address, seed, "--wait", 0], f"ouro-slots add {seed} {empty.address}"),
                 (["create", seed, other.nodes[0].address, "--replicas", 0], "another cluster"),
                 (["remove", seed, nobody], "not a node of this cluster"),
                 (["remove", seed, "f" * 40], "not a node of this cluster"),
@@ -323,3 +323,18 @@ def test_add_copies_the_functions_that_a_new_shard_lacks(strong):
         assert old.cmd("FUNCTION", "LOAD", library("second", 2)) == b"second"
         assert "another version of the function library first" in slots(*add)
         assert [master.cmd("FCALL", name, 0) for name in ("first", "second")] == [3, 2]
+
+
+def test_balance_shows_its_plan_and_evens_out_the_load():
+    with Cluster(2) as c:
+        first, second = c.nodes
+        assert first.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16382) == second.cmd("CLUSTER", "ADDSLOTS", 16383) == b"OK"
+        data = fill(form(c, 0))
+        balance = ("balance", first.address, "--by", "keys")
+        assert "has 100.0% of the load by keys and will have 50.0%" in slots(*balance, "--dry-run")
+        # The writes above are in the past, so they are no load.
+        assert "no load by ops" in slots("balance", first.address, "--by", "ops", "--over", 0.05)
+        assert second.cmd("DBSIZE") == 0
+        assert slots_json(*balance)[-1]["keys"] == second.cmd("DBSIZE") == 300
+        assert slots_json(*balance)[-1]["slots"] == 0
+        check(c, data)

@@ -494,10 +494,10 @@ def test_the_program_and_an_empty_server_are_small(start):
     if FACTS.sanitized():
         pytest.skip("built with a sanitizer")
     text, data = subprocess.run(["size", BINARY], stdout=subprocess.PIPE, check=True).stdout.split()[6:8]
-    assert int(text) + int(data) < 3.6 * MB
+    assert int(text) + int(data) < 4.2 * MB
     memory = start().info("memory")
     assert int(memory["used_memory_startup"]) < 0.65 * MB
-    assert int(memory["used_memory_rss"]) < 10.5 * MB    # 1.7 of them are OpenSSL's libraries, shared with other programs
+    assert int(memory["used_memory_rss"]) < 11.25 * MB   # This includes OpenSSL and Nettle, which are shared with other programs
 
 
 def _cpus_of_threads(s):

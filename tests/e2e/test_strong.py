@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from harness import Closed, Error, Server, encode, run_once, wait_until
+from harness import Closed, Error, Server, encode, pass_time, run_once, wait_until
 from ports import free_port
 from replication_harness import FAST, REDIS, Counter, Redis, caught_up, linked, of_master
 from strong_harness import STRONG, Start, force, kill, start_shard, state, stopped, wait_serving, wait_state
@@ -38,6 +38,8 @@ def test_round_robin_reads_from_replicas_are_never_stale(start: Start) -> None:
 def test_the_first_requests_wait_for_the_shard_instead_of_failing(start: Start) -> None:
     master = start(STRONG)
     replica = start([*STRONG, *of_master(master.port)])
+    wait_until(lambda: master.info("replication")["connected_slaves"] == "1")
+    pass_time(1)    # Founding takes 2 seconds, and a request waits for 2.5.
     assert master.redis().set("k", 1)
     linked(replica)
     assert replica.redis().get("k") == b"1"
@@ -301,7 +303,7 @@ def test_a_member_that_cannot_execute_a_command_stops_serving_old_data(start: St
 
 # ---- other servers ----
 
-OTHERS = [program for program in (REDIS, os.environ.get("VALKEY91"), os.environ.get("OURO_PREVIOUS")) if program]
+OTHERS = [program for program in (REDIS, os.environ.get("VALKEY91"), os.environ.get("OURO_OLDER")) if program]
 
 
 @pytest.mark.parametrize("program", OTHERS)

@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
 KEY = "{b}list"     # in SLOT, which the first master owns
 STRONG = ["--strong", "yes", "--save", "", "--shutdown-on-sigterm", "failover"]
-PREVIOUS = os.environ.get("OURO_PREVIOUS")
+PREVIOUS = os.environ.get("OURO_OLDER")
 
 
 def has_witnesses(node, count):

@@ -1,11 +1,12 @@
 """Strong mode with Sentinel: the witnesses, the choice of a replica, and groups that include other Sentinels."""
 
 import contextlib
-import os
+import shutil
 import signal
 
 import pytest
 
+import guide
 import harness
 import tls_setups
 from harness import Closed, free_port, wait_until
@@ -132,11 +133,13 @@ def test_a_removed_replica_is_not_promoted_despite_its_priority(start):
         wait_value(removed, b"later")
 
 
-def test_a_restarted_sentinel_is_replaced_as_a_witness(start):
+def test_a_sentinel_whose_file_is_a_copy_is_replaced_as_a_witness(start):
     with group(start, OURS, [100]) as (master, [replica], sentinels):
         for sentinel in sentinels[:2]:
             number = master.info("replication")["strong_roster"]
             kill(sentinel)
+            path = sentinel.conf_path + ".witness"
+            shutil.move(shutil.copy(path, path + ".backup"), path)
             restart(sentinel)
             retry(lambda: int(replica.info("replication")["strong_roster"]) >= int(number) + 2, "the witness is replaced")
             wait_shard(master, [replica])
@@ -158,8 +161,7 @@ def with_password(server):
 
 
 def test_failover_with_tls_passwords_and_the_documented_user():
-    with open(os.path.join(harness.ROOT, "docs", "sentinel.md"), encoding="utf-8") as f:
-        user = next(line for line in f if line.startswith("user sentinel on >secret "))
+    user = "user sentinel on >secret %s\n" % guide.permissions("Sentinel (`auth-user`)")
     conf = CONF + user + "requirepass password\nmasterauth password\n"
     with contextlib.ExitStack() as stack:
         def node(more=""):

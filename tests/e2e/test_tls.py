@@ -11,6 +11,7 @@ import subprocess
 
 import pytest
 
+from fixtures import FACTS
 from harness import Closed, Raw, encode, run_once, wait_until
 from ports import free_port
 from tls_harness import TlsRaw, at, context, start_tls, tls_args
@@ -336,6 +337,11 @@ def dearest_turn(server, action):
         return int(server.info("debug")["eventloop_cpu_max"])
 
 
+def slow_bundle_size():
+    """The number of certificates that take a noticeable time to load. A sanitizer makes each many times slower."""
+    return 200 if FACTS.sanitized() else 1000
+
+
 def test_renewal_beside_the_loop(start, tmp_path):
     """A large bundle of authorities costs the loop what reading it takes, but for a transaction, which can't wait."""
     authority, bundle = pathlib.Path(at("ca.crt")).read_bytes(), tmp_path / "ca.crt"
@@ -343,7 +349,7 @@ def test_renewal_beside_the_loop(start, tmp_path):
     server = start_tls(start, ca_cert_file=bundle, auto_reload_interval=1)
 
     def by_itself(_):
-        bundle.write_bytes(authority * 1000)
+        bundle.write_bytes(authority * slow_bundle_size())
         server.wait_log("The TLS files were reloaded and apply to new connections", 60)
 
     def by_command(c):
@@ -365,7 +371,7 @@ def test_files_that_were_loaded_for_a_client_that_has_gone(start, tmp_path):
     for end in (".crt", ".key"):
         shutil.copy(at("server" + end), tmp_path / ("mine" + end))
     authorities = tmp_path / "ca.crt"
-    authorities.write_bytes(pathlib.Path(at("ca.crt")).read_bytes() * 1000)     # takes long enough to go meanwhile
+    authorities.write_bytes(pathlib.Path(at("ca.crt")).read_bytes() * slow_bundle_size())
     server = start_tls(start)
     old = serial(server.tls_port)
     change = ["CONFIG", "SET", "tls-cert-file", tmp_path / "mine.crt", "tls-key-file", tmp_path / "mine.key",

@@ -123,11 +123,14 @@ def test_slots(tmp_path):
         tool("slots", "plan", addresses[1], "--by", "keys", "--out", plan, "--no-color", *trust(), *own())
         tool("slots", "run", plan, *trust(), *own())
         assert sorted(n.cmd("DBSIZE") for n in nodes) == [0, 200, 200]
-        for command in (["remove", addresses[0], addresses[2], "--settle", 0], ["add", addresses[0], addresses[2]],
+        for command in (["config", addresses[0], "set", "hz", 11], ["acl", addresses[0]], ["replace", addresses[0]],
+                        ["remove", addresses[0], addresses[2], "--settle", 0], ["add", addresses[0], addresses[2]],
                         ["fix", addresses[1]], ["status", addresses[2]]):
             tool("slots", *command, *trust(), *own())
         assert sum(n.cmd("DBSIZE") for n in nodes) == 400 and all(n.me()["slots"] for n in nodes)
         assert "certificate required" in tool("slots", "analyse", addresses[0], *trust(), code=1)
+        said = tool("slots", "create", *addresses, *trust(), code=1)
+        assert "--cert" in said and said.count("certificate required") == 1
     finally:
         for node in nodes:
             node.finish()

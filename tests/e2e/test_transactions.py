@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from harness import Error, encode, pass_time
+from harness import Error, encode, pass_time, wait_until
 
 
 def test_queue_and_run(raw):
@@ -119,10 +119,9 @@ def test_watch_in_another_database(shared, raw):
 
 def test_an_expired_watched_key(server):
     with server.raw() as c, server.raw() as other:
-        c.cmd("SET", "k", 1, "PX", 30)
+        c.cmd("SET", "k", 1, "PX", 1000)
         c.cmd("WATCH", "k")
-        pass_time(0.05)
-        assert other.cmd("GET", "k") is None
+        wait_until(lambda: other.cmd("GET", "k") is None)
         c.cmd("MULTI")
         assert c.cmd("EXEC") is None
         c.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)

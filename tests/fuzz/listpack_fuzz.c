@@ -10,7 +10,7 @@
 #include "common/assert.h"
 #include "server/types/hash.h"
 #include "server/types/intset.h"
-#include "server/types/list_deque.h"
+#include "server/types/list.h"
 #include "server/types/set.h"
 #include "server/types/zset.h"
 
@@ -136,47 +136,6 @@ static void check_pairs(const uint8_t *whole, uint32_t count)
     lp_free(lp);
 }
 
-static void check_packed(const uint8_t *lp, uint32_t count)
-{
-    struct packed *k = packed_new(lp);
-    if (!k)
-        return;
-    size_t n = packed_lp_bytes(k);
-    uint8_t *back = malloc(n);
-    ASSERT(back && n == lp_bytes(lp));
-    packed_write_lp(k, back);
-    ASSERT(same_entries(back, lp));
-    free(back);
-    struct packed_at at = packed_seek(k, count - 1);
-    for (uint32_t i = count - 1; i > 0; i--)
-        packed_prev(k, &at);
-    ASSERT(at.p == packed_seek(k, 0).p);
-    packed_free(k);
-}
-
-/* Popped from both ends and pushed to the other, a list is as long as before. */
-static void check_deque(const uint8_t *whole, uint32_t count)
-{
-    uint8_t *block = lp_copy(whole);
-    for (uint32_t i = 0; i < count; i++) {
-        struct element e;
-        char scratch[ELEMENT_SCRATCH], text[64];
-        enum list_end end = i % 3 ? LIST_HEAD : LIST_TAIL;
-        list_get_end((struct value_ref){ block, ENC_LISTPACK }, end, &e);
-        struct bytes s = element_text(&e, scratch);
-        s.n = s.n < sizeof text ? s.n : sizeof text;
-        if (s.n)
-            memcpy(text, s.p, s.n);
-        deque_pop(&block, end, 1);
-        ASSERT(lp_count(deque_lp(block)) == count - 1);
-        deque_push(&block, end == LIST_HEAD ? LIST_TAIL : LIST_HEAD, bytes_of(text, s.n), 8192);
-        ASSERT(deque_memory(block) >= lp_bytes(deque_lp(block)));
-    }
-    block = deque_to_lp(block);
-    ASSERT(is_valid(block, count));
-    deque_free(block);
-}
-
 static void check_loads(struct bytes b)
 {
     struct value_ref v;
@@ -203,8 +162,6 @@ static void check_listpack(struct bytes b)
     check_places(lp, ours.count);
     check_split(lp, ours.count);
     check_pairs(lp, ours.count);
-    check_packed(lp, ours.count);
-    check_deque(lp, ours.count);
     check_changes(lp);
     check_loads(b);
 }

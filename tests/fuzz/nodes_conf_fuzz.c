@@ -1,7 +1,7 @@
 /* nodes.conf: any text is refused with a reason, or loaded; what is loaded is saved as a text that loads. */
 #include "cluster/cluster.h"
 
-#include "cluster/migration_file.h"
+#include "cluster/migration/migration_file.h"
 #include "common/assert.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -3,7 +3,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
 #include "common/resp/parse.h"

@@ -3,7 +3,7 @@
  * once, and nothing is left allocated. */
 #include <stdint.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "sentinel/sentinel.h"
 

@@ -8,7 +8,7 @@
  *   the rest  operations */
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/buf.h"
 #include "server/persist/rdb_format.h"

@@ -1,16 +1,18 @@
-/* See bus_node.h. The driver is what server/drivers/cluster.c and bus.c are in the server. */
+/* See bus_node.h. The driver is what server/drivers/cluster/cluster.c and bus.c are in the server. */
 #include "tests/sim/bus_node.h"
 
 #include <stdio.h>
 
-#include "cluster/migration_file.h"
-#include "common/alloc.h"
+#include "cluster/migration/migration_file.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
-#include "server/drivers/cluster_repl.h"
+#include "server/drivers/cluster/cluster_repl.h"
+#include "tests/sim/addresses.h"
 #include "tests/sim/cluster_checks.h"
 #include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/node_strong.h"
+#include "tests/sim/witness_disk.h"
 
 enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 512, MEASURE_MS = 1000, SILENCE_MS = 50 };
 #define WALL_START INT64_C(1700000000000)
@@ -21,7 +23,8 @@ struct link {
     uint64_t end; /* 0 = free */
     cluster_link_id id;
     bool up;
-    int peer; /* the number of the node at the other end */
+    int peer; /* the number of the node at the other end, or -1 */
+    const char *peer_ip;
     struct buf in;
 };
 
@@ -48,6 +51,7 @@ struct bus_node {
     struct buf jobs, saving_jobs; /* the migration file, whose writes are all synced, and its next version */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct buf questions; /* struct cluster_event: for the witnesses */
+    struct witness_disk witness;
     struct link links[LINKS_MAX];
     int links_n;    /* entries from here on are free */
     bool told_soon; /* a timer will tell the machine how replication stands */
@@ -60,6 +64,7 @@ struct bus_node {
 };
 
 static void step(struct bus_node *b, struct cluster_event *e);
+static void tell_loaded(struct bus_node *b);
 
 /* ---- names ---- */
 
@@ -69,10 +74,9 @@ static void name_of(int i, char name[CLUSTER_NAME + 1])
     snprintf(name, CLUSTER_NAME + 1, "%016llx%024d", (unsigned long long)prng_split(&s), i);
 }
 
-static struct bus_node *node_at(const struct crew *crew, int port)
+static int number_in(const char *name)
 {
-    int i = port % 10000 - PORT;
-    return i >= 0 && i < crew->n ? crew->nodes[i] : NULL;
+    return name[CLUSTER_NAME - 1] - '0';
 }
 
 /* ---- links ---- */
@@ -115,7 +119,8 @@ static void tell_link(struct bus_node *b, cluster_link_id id, enum cluster_event
     struct cluster_event e = { .kind = kind };
     e.link.id = id;
     e.link.reason = why;
-    e.link.peer_ip = e.link.local_ip = "127.0.0.1";
+    e.link.peer_ip = kind == CLUSTER_LINK_UP ? link_by_id(b, id)->peer_ip : NULL;
+    e.link.local_ip = addresses_ip(b->crew->addresses, b->i);
     step(b, &e);
 }
 
@@ -127,6 +132,7 @@ static void on_accepted(void *self, uint64_t end, int from)
         peer++;
     b->accepted = (b->accepted + 1) & ~CLUSTER_LINK_ACCEPTED;
     struct link *l = link_add(b, end, b->accepted | CLUSTER_LINK_ACCEPTED, peer);
+    l->peer_ip = addresses_ip(b->crew->addresses, peer);
     l->up = true;
     tell_link(b, l->id, CLUSTER_LINK_UP, 0);
 }
@@ -188,15 +194,25 @@ static void on_down(void *self, uint64_t end)
 
 /* ---- actions ---- */
 
+static struct node_route route_to_master(void *self, struct bytes host, int port)
+{
+    const struct crew *crew = ((struct bus_node *)self)->crew;
+    return (struct node_route){ .wanted = node_host(crew->nodes[port - PORT]->data),
+                                .reached = addresses_route(crew->addresses, host, port, ADDRESS_CLIENTS).host };
+}
+
 static void to_replication(struct bus_node *b, const struct cluster_action *a)
 {
     struct repl_event e;
     if (!cluster_repl_event(a, &e))
         return;
+    bool was_replica = node_master(b->data) >= 0;
     if (e.kind == REPL_FOLLOW)
-        node_follow(b->data, a->kind == CLUSTER_FOLLOW ? node_host(node_at(b->crew, a->follow.port)->data) : -1, &e);
+        node_follow(b->data, e.follow.host.n ? node_host(b->crew->nodes[number_in(a->follow.name)]->data) : -1, &e);
     else
         node_tell_strong(b->data, &e);
+    if (a->kind == CLUSTER_FOLLOW && was_replica && node_master(b->data) < 0)
+        world_fail(b->w, "role-differs", "%s stops replicating, but is still a replica in the cluster", b->host_name);
 }
 
 /* Replication may be inside a step of this machine, so the question is given from a timer. */
@@ -326,13 +342,12 @@ static void trace(struct bus_node *b, const char *text)
 
 static void act_on(struct bus_node *b, const struct cluster_action *a)
 {
-    struct bus_node *other;
+    struct destination to;
     struct link *l;
     switch (a->kind) {
     case CLUSTER_CONNECT:
-        other = node_at(b->crew, a->connect.port);
-        ASSERT(other);
-        (void)link_add(b, world_connect(b->w, b->host, other->host), a->connect.id, other->i);
+        to = addresses_route(b->crew->addresses, bytes_of_str(a->connect.ip), a->connect.port, ADDRESS_BUS);
+        link_add(b, world_connect(b->w, b->host, to.host), a->connect.id, to.node)->peer_ip = to.ip;
         break;
     case CLUSTER_CLOSE:
         if ((l = link_by_id(b, a->close.id))) {
@@ -407,6 +422,7 @@ static void step(struct bus_node *b, struct cluster_event *e)
         act_on(b, &b->actions.v[i]);
     tell_replication(b); /* a pause may have begun or ended */
     arm(b);
+    witness_disk_flush(&b->witness, b->w, cluster_witness(b->machine));
     b->stepping = false;
     if (!b->migrations)
         return;
@@ -431,6 +447,8 @@ static void tick(struct bus_node *b)
 static void on_turn(void *self, struct node *data, enum node_news news)
 {
     struct bus_node *b = self;
+    if (news == NODE_STARTED)
+        return tell_loaded(b);
     if (b->machine && b->migrations && !b->stepping)
         migration_node_settle(b->migrations);
     if (!b->machine || b->told_soon || !cluster_repl_changed(&b->repl, b->machine, node_repl(data)))
@@ -507,9 +525,16 @@ static void tell_loaded(struct bus_node *b)
 
 static void on_booted(void *self)
 {
+    static const enum cluster_persistence persistences[] = {
+        [NODE_NO_FILES] = CLUSTER_PERSISTENCE_NONE,
+        [NODE_SNAPSHOTS] = CLUSTER_PERSISTENCE_SNAPSHOTS,
+        [NODE_AOF_EVERYSEC] = CLUSTER_PERSISTENCE_AOF_EVERYSEC,
+        [NODE_AOF_ALWAYS] = CLUSTER_PERSISTENCE_AOF_ALWAYS,
+    };
     struct bus_node *b = self;
     struct cluster_config config = {
-        .announce_ip = "127.0.0.1",
+        .announce_ip = addresses_announced(b->crew->addresses, b->i),
+        .hostname = addresses_hostname(b->crew->addresses, b->i),
         .port = (uint16_t)(PORT + b->i),
         .bus_port = (uint16_t)(BUS_PORT + b->i),
         .node_timeout_ms = b->crew->node_timeout,
@@ -521,12 +546,14 @@ static void on_booted(void *self)
         .allow_replica_migration = b->crew->replicas_migrate,
         .repl_timeout_ms = 6 * b->crew->repl_ping_period,
         .migration_log_max = 4,
+        .persistence = b->migrations ? persistences[node_persistence(b->data)] : CLUSTER_PERSISTENCE_UNKNOWN,
     };
     const char *error = NULL;
     b->machine = cluster_new(&config, prng_u64(world_prng(b->w)));
     if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error) ||
         !migration_file_load(b->machine, buf_bytes(&b->jobs), &error))
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, error);
+    witness_disk_load(&b->witness, b->w, cluster_witness(b->machine));
     b->jobs_unsure = b->jobs.n > 0;
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
@@ -534,7 +561,6 @@ static void on_booted(void *self)
     b->told_soon = false;
     tick(b); /* as in server/start.c, the first step says whom to follow, and replication starts before LOADED */
     node_start(b->data);
-    tell_loaded(b);
     if (!b->migrations)
         world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
 }
@@ -580,8 +606,11 @@ static void write_disk(struct bus_node *b)
         char name[CLUSTER_NAME + 1], master[CLUSTER_NAME + 1];
         name_of(k, name);
         name_of(crew_first_master(b->crew, k), master);
-        (void)buf_printf(&b->disk, "%s 127.0.0.1:%d@%d,,tls-port=0,shard-id=%s %s%s %s 0 0 %d connected", name,
-                         PORT + k, BUS_PORT + k, master, k == b->i ? "myself," : "", k < masters ? "master" : "slave",
+        const struct addresses *at = b->crew->addresses;
+        const char *host = *addresses_announced(at, k) ? addresses_announced(at, k) : addresses_ip(at, k);
+        (void)buf_printf(&b->disk, "%s %s:%d@%d,%s", name, host, PORT + k, BUS_PORT + k, addresses_hostname(at, k));
+        (void)buf_printf(&b->disk, ",tls-port=0,shard-id=%s %s%s %s 0 0 %d connected", master,
+                         k == b->i ? "myself," : "", k < masters ? "master" : "slave",
                          k < masters ? "-" : master, crew_first_master(b->crew, k) + 1);
         for (int key = 0; b->migrations && key < b->crew->keys; key++)
             if (b->crew->first_owner[key] == k)
@@ -611,6 +640,7 @@ struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
     node_observe_turns(data, (struct node_observer){ on_turn, b });
     b->questions = BUF_INIT(BUF_UNLIMITED);
     node_reach_witnesses(data, (struct node_witnesses){ on_question, b });
+    node_use_router(data, (struct node_router){ route_to_master, b });
     cluster_actions_init(&b->actions);
     b->host = world_host(b->w, b->host_name, &ops, b);
     crew->nodes[i] = b;
@@ -629,6 +659,7 @@ void bus_node_free(struct bus_node *b)
     buf_done(&b->saving_jobs);
     buf_done(&b->unsent);
     buf_done(&b->questions);
+    buf_done(&b->witness.file);
     if (b->migrations)
         migration_node_free(b->migrations);
     node_free(b->data);
@@ -677,7 +708,7 @@ const struct cluster *bus_node_machine(const struct bus_node *b)
 
 bool bus_node_runs(const struct bus_node *b)
 {
-    return world_runs(b->w, b->host);
+    return world_runs(b->w, b->host) && !node_is_starting(b->data);
 }
 
 static const struct cluster_node *owner_of(const struct bus_node *b, int shard)
@@ -777,6 +808,7 @@ bool bus_node_routes(const struct bus_node *b, int key, bool write)
         .slot = (int)slot,
         .write = write,
         .readonly = true,
+        .slot_has_keys = node_key(b->data, key) != 0,
         .counted = true,
         .keys = 1,
         .missing = node_key(b->data, key) == 0,
@@ -797,7 +829,7 @@ static int number_of(const struct bus_node *b, const struct cluster_node *n)
     if (!n)
         return -1;
     cluster_view(b->machine, n, &v);
-    return v.port - PORT;
+    return number_in(v.name);
 }
 
 int bus_node_shard_owner(const struct bus_node *b, int shard)
@@ -864,10 +896,11 @@ void bus_node_replicate(struct bus_node *b, const struct bus_node *master)
         b, (struct cluster_command){ .kind = CLUSTER_REPLICATE, .name = bytes_of_str(name), .dataset_empty = true });
 }
 
-void bus_node_bump_epoch(struct bus_node *b)
+bool bus_node_bump_epoch(struct bus_node *b)
 {
     world_trace(b->w, b->host, "is sent CLUSTER BUMPEPOCH");
     (void)command(b, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH });
+    return strncmp(b->actions.reply.text.p, "BUMPED", strlen("BUMPED")) == 0;
 }
 
 void bus_node_add_slots(struct bus_node *b, struct cluster_range r)
@@ -878,8 +911,7 @@ void bus_node_add_slots(struct bus_node *b, struct cluster_range r)
 
 void bus_node_take_slot(struct bus_node *b, int key)
 {
-    int slot = (int)bus_node_key_slot(b->crew, key);
-    struct cluster_range r = { slot, slot };
+    struct cluster_range r = b->crew->key_slots[key];
     (void)command(b, (struct cluster_command){ .kind = CLUSTER_DELSLOTS, .ranges = &r, .n_ranges = 1 });
     (void)command(b, (struct cluster_command){ .kind = CLUSTER_ADDSLOTS, .ranges = &r, .n_ranges = 1 });
     (void)command(b, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH });

@@ -2,7 +2,7 @@
  * half that replicates (repl_node.h). Two hosts of the world that live, stall, crash and are cut off together. */
 #pragma once
 
-#include "cluster/migration.h"
+#include "cluster/migration/migration.h"
 #include "tests/sim/repl_node.h"
 
 enum { CREW_MAX = 10, BUS_NODE_PORT = 7000 /* of node 0 */ };
@@ -16,11 +16,13 @@ struct crew {
     bool partial_coverage; /* cluster-require-full-coverage is off, and most slots have no owner */
     msec_t node_timeout, repl_ping_period;
     struct cluster_checks *checks;
+    struct addresses *addresses;
     int keys;                                  /* that can move */
     struct cluster_range key_slots[NODE_KEYS]; /* each key is in the last slot of its range */
 
     /* Only with atomic migrations (resharding.c). The ranges of the keys are then the only slots that have owners. */
     struct migration_checks *migration_checks;
+    struct tx_play *transactions; /* NULL without --gateway */
     int first_owner[NODE_KEYS];
     bool replicas_migrate;
     bool like_valkey;           /* CAPA is ignored on migration links */
@@ -55,7 +57,7 @@ int bus_node_shard(const struct bus_node *);   /* which third (or so) of the slo
 int bus_node_shard_owner(const struct bus_node *, int shard); /* in its view; -1: nobody */
 
 void bus_node_lose_power(struct bus_node *); /* nodes.conf goes back to its last durable version */
-void bus_node_bump_epoch(struct bus_node *);
+bool bus_node_bump_epoch(struct bus_node *); /* returns whether the node took a new epoch */
 void bus_node_add_slots(struct bus_node *, struct cluster_range);
 void bus_node_failover(struct bus_node *, enum cluster_failover);
 

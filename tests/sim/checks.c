@@ -1,6 +1,6 @@
 #include "tests/sim/checks.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct seen {
     uint64_t key, digest; /* key 0 = free */

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "cluster/machine.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct vote {
     uint64_t epoch;
@@ -17,6 +17,7 @@ struct cluster_checks {
     struct buf votes;
     enum cluster_failover ordered[CREW_MAX]; /* the option of the last CLUSTER FAILOVER that the node accepted */
     uint64_t own_epoch[CREW_MAX];            /* the highest config epoch that it had as a master */
+    msec_t promoted_at[CREW_MAX];
 };
 
 /* The owner of a slot that can move, before a step. */
@@ -24,6 +25,8 @@ struct ownership {
     const struct cluster_node *owner;
     uint64_t epoch;
     bool unclaimed;
+    bool failed; /* The same step may clear the flag, once that node has no slots. */
+    bool offered; /* SETSLOT MIGRATING has opened it on this node */
 };
 
 struct cluster_checks *cluster_checks_new(const struct crew *crew, struct promotion_observer observer)
@@ -78,6 +81,14 @@ static void check_majority(const struct cluster_checks *k, int node, uint64_t ep
                    epoch, granted, voters);
 }
 
+static msec_t promoted_at(const struct cluster_checks *k, const struct cluster_node *n)
+{
+    for (int i = 0; i < k->crew->n; i++)
+        if (memcmp(bus_node_name(k->crew->nodes[i]), n->name, CLUSTER_NAME) == 0)
+            return k->promoted_at[i];
+    return 0;
+}
+
 /* Cluster specification: a frame moves a slot only to a node with a higher config epoch than its owner has. */
 static void check_ownership(const struct cluster_checks *k, int node, const struct cluster *c, unsigned slot,
                             struct ownership was)
@@ -85,8 +96,12 @@ static void check_ownership(const struct cluster_checks *k, int node, const stru
     const struct cluster_node *owner = slot_owner(c, slot);
     if (!was.owner || was.unclaimed || !owner || owner == was.owner || owner == c->me)
         return;
+    if (was.offered && owner->standing == STANDING_SETTLED) /* in strong mode, the commit decides and not the epoch */
+        return;
     /* An elected replica wins against its master, and a live master against a failed one of its shard. */
-    bool wins_tie = (was.owner == c->me || node_is(was.owner, CLUSTER_NODE_FAIL)) && same_shard(owner, was.owner);
+    bool failed = was.failed || node_is(was.owner, CLUSTER_NODE_FAIL);
+    bool replaced = promoted_at(k, owner) > promoted_at(k, was.owner);
+    bool wins_tie = (was.owner == c->me || failed || replaced) && same_shard(owner, was.owner);
     if (owner->config_epoch + wins_tie <= was.epoch)
         world_fail(k->crew->w, "stale-claim-wins", "node %d gives slot %u to a claim of epoch %" PRIu64
                    ", although its owner has epoch %" PRIu64, node, slot, owner->config_epoch, was.epoch);
@@ -123,6 +138,19 @@ uint64_t cluster_checks_witness(const struct crew *crew, int node)
     return bus_node_machine(crew->nodes[node])->witnesses.own.id;
 }
 
+bool cluster_checks_is_barred(const struct crew *crew, int node)
+{
+    const struct cluster *c = bus_node_machine(crew->nodes[node]);
+    for (int i = 0; i < crew->n && c->me->master; i++) {
+        const struct cluster *voter = bus_node_machine(crew->nodes[i]);
+        const struct cluster_node *master = voter ? node_find(voter, c->me->master->name) : NULL;
+        struct frame request = { .offset = (uint64_t)c->repl.offset, .lineage = data_lineage(c) };
+        if (master && barrier_stops(master, &request))
+            return true;
+    }
+    return possession_bars_election(c);
+}
+
 void cluster_checks_unsaved(struct cluster_checks *k, int node)
 {
     k->own_epoch[node] = 0;
@@ -141,7 +169,9 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         unsigned slot = bus_node_key_slot(k->crew, key);
         const struct cluster_node *owner = slot_owner(c, slot);
         was[key] = (struct ownership){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
+        was[key].failed = owner && node_is(owner, CLUSTER_NODE_FAIL);
         was[key].unclaimed |= bit_get(c->migrations.busy, slot);
+        was[key].offered = owner == c->me && move_get(&c->migrating, slot);
     }
     cluster_step(c, e, out);
     if (world_tracing && tracked)
@@ -156,6 +186,8 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         check_majority(k, node, c->election.epoch, voters < c->size ? voters : c->size);
     if (!master || c->me->master)
         return;
+    k->promoted_at[node] = world_now(k->crew->w);
+    order |= master->master == c->me && !c->me->n_slots; /* it ends a cycle of replicas, and claims nothing */
     if (!order && !c->repl.strong.on) /* in strong mode, the votes were counted in an earlier step */
         check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
     enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;

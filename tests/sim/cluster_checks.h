@@ -13,6 +13,7 @@ struct promotion_observer {
 
 struct cluster_checks *cluster_checks_new(const struct crew *, struct promotion_observer);
 void cluster_checks_free(struct cluster_checks *);
+bool cluster_checks_is_barred(const struct crew *, int node); /* from automatic elections, because of a migration */
 
 /* Calls cluster_step for the machine of `node`, and compares its state before and after. */
 void cluster_checks_step(struct cluster_checks *, int node, struct cluster *, const struct cluster_event *,

@@ -1,15 +1,19 @@
 /* See crew_play.h. */
 #include "tests/sim/crew_play.h"
 
+#include "tests/sim/addresses.h"
+
 void crew_play_build(struct play *p, struct crew *crew)
 {
     static const char *const names[CREW_MAX] = { "0", "1", "2", "3", "4", "5", "6", "7", "8", "9" };
     p->crew = crew;
     p->config.clustered = true;
+    crew->addresses = addresses_new(p);
     for (int i = 0; i < crew->n; i++) {
         struct member *m = play_add_server(p, names[i], crew_first_master(crew, i));
         m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
     }
+    addresses_start(crew->addresses);
 }
 
 struct run_result crew_play_end(struct play *p)
@@ -17,6 +21,7 @@ struct run_result crew_play_end(struct play *p)
     struct run_result result = play_end(p);
     for (int i = 0; i < p->crew->n; i++)
         bus_node_free(p->crew->nodes[i]);
+    addresses_free(p->crew->addresses);
     cluster_checks_free(p->crew->checks);
     checks_free(p->checks);
     return result;

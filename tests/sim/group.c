@@ -25,6 +25,22 @@ static int named_by(const struct group *g, int i)
     return play_is_up(&g->play, g->servers + i) ? sentinel_node_master(g->sentinels[i]) : NO_MEMBER;
 }
 
+/* A master that has restarted empty accepts no write once a Sentinel can tell that its replica is loading. */
+static void check_hold(const struct group *g, int master)
+{
+    enum { NOTICE_MS = 1500 };
+    const struct play *p = &g->play;
+    const struct member *m = &p->members[master];
+    if (!m->boot_at || node_facts(m->data)->changed_master || p->faults > 1 || play_has_data(p, master))
+        return;
+    for (int r = 0; r < g->servers; r++)
+        for (int s = g->servers; s < p->n && node_is_starting(p->members[r].data); s++)
+            if (master == 0 && !p->members[s].hurt && p->members[r].boot_at < m->boot_at + NOTICE_MS / 3 &&
+                play_in_touch(p, s, master, NOTICE_MS) && play_in_touch(p, s, r, NOTICE_MS))
+                world_fail(p->w, "serves-without-data", "%s accepts a write while %s is loading", play_name(p, master),
+                           play_name(p, r));
+}
+
 /* Clients ask any Sentinel for the master, and keep their connection to the server that they last wrote to. */
 static void serve(struct play *p)
 {
@@ -37,8 +53,10 @@ static void serve(struct play *p)
         bool has_clients = server == writer && node_facts(data)->acknowledged;
         for (int i = 0; i < SENTINELS; i++)
             has_clients |= named_by(g, i) == server;
-        if (has_clients && world_runs(p->w, server) && node_write(data, 1, 20))
-            play_wait(p, server);
+        if (!has_clients || !world_runs(p->w, server) || !node_write(data, 1, 20))
+            continue;
+        check_hold(g, server);
+        play_wait(p, server);
     }
 }
 
@@ -116,6 +134,11 @@ static uint64_t witness(const struct play *p, int member)
     return member < g->servers ? 0 : sentinel_node_witness(g->sentinels[member - g->servers]);
 }
 
+static bool knows_shard(const struct play *p, int member)
+{
+    return sentinel_node_saw_shard(group_of(p)->sentinels[member - group_of(p)->servers]);
+}
+
 static const struct topology topology = {
     .serve = serve,
     .operate = operate,
@@ -123,6 +146,7 @@ static const struct topology topology = {
     .can_recover = can_recover,
     .disagreement = disagreement,
     .witness = witness,
+    .knows_shard = knows_shard,
 };
 
 static const char *const server_names[SERVERS_MAX] = { "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4" };

@@ -2,7 +2,7 @@
  * finds an ancestor in logarithmic time. */
 #include "tests/sim/ledger.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 struct write {
     uint64_t operation;

@@ -20,13 +20,14 @@ enum { KIND_MAX = 96, KINDS_MAX = 64, EXAMPLES = 5, RUN_SECONDS_MAX = 10 };
 __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
-    "usage: ouro-sim [--standalone | --cluster | --migrations | --sentinel] [--strong | --strong-off]\n"
+    "usage: ouro-sim [--standalone | --cluster | --migrations | --gateway | --sentinel] [--strong | --strong-off]\n"
     "                [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
     "  --cluster     simulate clusters\n"
     "  --migrations  simulate clusters with atomic slot migrations, as --cluster does for every third seed\n"
+    "  --gateway     simulate the gateway and its transactions in such clusters; odd seeds use strong mode\n"
     "  --sentinel    simulate a master with replicas and Sentinels\n"
     "  --strong      simulate strong mode; the seed chooses the topology unless an option above does\n"
     "  --strong-off  run the clients and checks of --strong against servers with `strong no`, which must fail\n"
@@ -81,6 +82,17 @@ static struct run_result run_standalone(uint64_t seed)
     return play_mode == PLAY_PLAIN ? run_random(seed) : run_strong_standalone(seed);
 }
 
+static struct run_result run_gateway(uint64_t seed)
+{
+    run_forwarding(seed);
+    enum play_mode chosen = play_mode;
+    if (chosen == PLAY_PLAIN && seed % 2)
+        play_mode = PLAY_STRONG;
+    struct run_result result = run_transactions(seed);
+    play_mode = chosen;
+    return result;
+}
+
 /* Strong mode uses the cheaper topologies more often. */
 static struct run_result run_default(uint64_t seed)
 {
@@ -100,6 +112,8 @@ static void run_remaining(const struct options *o)
         progress->sum.excused += one.excused;
         progress->sum.replies += one.replies;
         progress->sum.forced += one.forced;
+        progress->sum.ended_runs += one.ended_runs;
+        progress->sum.transactions += one.transactions;
         progress->sum.full += one.full;
         progress->sum.partial += one.partial;
         progress->sum.virtual_ms += one.virtual_ms;
@@ -168,6 +182,9 @@ static int random_runs(const struct options *o)
     if (sum->replies)
         printf("%" PRIu64 " replies checked; REPLICATION FORCE was needed %" PRIu64 " times\n", sum->replies,
                sum->forced);
+    if (sum->ended_runs)
+        printf("all locks ended in %" PRIu64 " runs; %" PRIu64 " programs checked for atomicity and isolation\n",
+               sum->ended_runs, sum->transactions);
     return failures > 0;
 }
 
@@ -187,6 +204,8 @@ static int parse_option(struct options *o, char **argv)
         o->run = run_cluster;
     else if (strcmp(*argv, "--migrations") == 0)
         o->run = run_resharding;
+    else if (strcmp(*argv, "--gateway") == 0)
+        o->run = run_gateway;
     else if (strcmp(*argv, "--sentinel") == 0)
         o->run = run_group;
     else if (strcmp(*argv, "--keep-going") == 0)

@@ -7,10 +7,11 @@ sim_repl = static_library('sim_repl', 'repl_node.c', 'node_clients.c', 'node_dis
   dependencies: [sim_world_dep, replication_dep])
 sim_repl_dep = declare_dependency(link_with: sim_repl, dependencies: [sim_world_dep, replication_dep])
 sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'whole.c', 'crew_play.c', 'cluster_checks.c',
-  'resharding.c', 'migration_node.c', 'migration_checks.c',
+  'addresses.c', 'resharding.c', 'migration_node.c', 'migration_checks.c',
   'strong_play.c', 'strong_clients.c', 'strong_checks.c', 'strong_faults.c', 'strong_recovery.c',
   'strong_invariants.c', 'strong_standing.c', 'strong_standalone.c', 'strong_cluster.c',
-  'group.c', 'sentinel_node.c', 'play.c', 'nemesis.c', 'promises.c', '../../server/drivers/cluster_repl.c')
+  'tx_play.c', 'tx_node.c', 'tx_programs.c', 'tx_history.c', 'forward_play.c',
+  'group.c', 'sentinel_node.c', 'play.c', 'nemesis.c', 'promises.c', '../../server/drivers/cluster/cluster_repl.c')
 # Cluster nodes have a world of their own: thousands of nodes, whole frames, no byte streams.
 cluster_world = static_library('cluster_world', 'cluster_world.c', 'redis_rules.c', dependencies: [cluster_dep])
 cluster_world_dep = declare_dependency(link_with: cluster_world, dependencies: [cluster_dep])

@@ -3,10 +3,14 @@
 
 #include <inttypes.h>
 
-#include "cluster/migration_job.h"
-#include "common/alloc.h"
+#include "cluster/migration/migration_job.h"
+#include "common/assert.h"
+#include "common/memory/alloc.h"
+#include "tests/sim/cluster_checks.h"
 #include "tests/sim/node_strong.h"
 #include "tests/sim/strong_standing.h"
+
+enum { IDS_MAX = 32 };
 
 struct key {
     uint64_t value; /* what the next client must find */
@@ -15,10 +19,11 @@ struct key {
     write_id head;  /* its dataset right afterward */
     bool excused;
     bool rolled_back; /* the master had lost later writes, which a replica may still have */
-    uint32_t parties; /* the members of both shards of the last handoff that do not know its outcome yet */
-    uint32_t skipped; /* those of them that their master did not have to wait for, or that have restarted */
-    uint32_t missed;  /* the nodes that were skipped in that handoff, and whose slot table has been right since */
-    uint32_t detached; /* those of them that knew the decision, but not from the master that later claimed the key */
+    bool failed_over; /* its shard has a new master, which has not served it yet */
+    int importer;     /* the master that keeps the barrier of the last import, or -1 once it has restarted */
+    write_id copy;    /* the write that brought it to the target of the current handoff */
+    write_id import;  /* the same for the last handoff; 0 if a crash may have destroyed it */
+    uint32_t unaware; /* the members of both shards of a handoff that may not know its outcome yet */
 };
 
 struct migration_checks {
@@ -26,13 +31,16 @@ struct migration_checks {
     const struct ledger *ledger;
     struct key keys[NODE_KEYS];
     enum migration_state seen[CREW_MAX][NODE_KEYS]; /* of the node's job for the key; SUCCESS if it has none */
-    int shard[CREW_MAX];                            /* named by the node that was its first master */
-    int promoted[CREW_MAX];                         /* by shard: the last node that became its master */
+    int shard[CREW_MAX];                            /* an index of `shard_ids` */
+    char shard_ids[IDS_MAX][CLUSTER_NAME];
+    int shards;
+    int promoted[IDS_MAX];                          /* by shard: the last node that became its master */
     msec_t began_at[CREW_MAX][NODE_KEYS];           /* that job */
     msec_t uncounted_at[CREW_MAX][CREW_MAX];        /* when a master last did not have to wait for a member */
+    write_id copies[CREW_MAX][NODE_KEYS];           /* the key's last write when that node had the whole copy */
+    bool was_strong[CREW_MAX];                      /* in its last step; the modes wait for different replicas */
     struct buf late;                                /* the write_id of each write by a master that had been replaced */
     write_id newest;                                /* of the clients' writes */
-    uint32_t restarted;                             /* a bit for each node that has taken no step since it crashed */
     uint64_t handoffs;
 };
 
@@ -130,10 +138,20 @@ void migration_checks_read(struct migration_checks *k, int key, int node)
         return;
     if (k->shard[node] != x->shard && !(predecessor_claims(k, key, node) && value == x->value))
         world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which belongs to shard %d", node, key, x->shard);
+    if (k->shard[node] == x->shard && !ledger_contains(k->ledger, node_holds(data_of(k, node)), x->import))
+        world_fail(k->crew->w, "import-lost", "node %d serves key %d without having imported it", node, key);
     if (value != x->value && !x->rolled_back && ledger_contains(k->ledger, node_holds(data_of(k, node)), x->head) &&
         !is_late(k, node_last_put(data_of(k, node), key)))
         world_fail(k->crew->w, "migration-loses-writes", "key %d is %" PRIu64 " on node %d instead of %" PRIu64, key,
                    value, node, x->value);
+}
+
+/* A dropped member whose clock has stopped can be promoted with a lease and an outdated slot record. It executes writes
+ * that it can never commit, so they do not show that a key has returned to its shard. */
+static bool may_have_outdated_record(const struct migration_checks *k, int key, int node)
+{
+    const struct cluster_repl *repl = &machine_of(k, node)->repl;
+    return repl->incarnation && !repl->strong.has_committed && k->shard[node] != k->keys[key].shard;
 }
 
 /* What a master writes after it has been replaced may or may not survive, with or without a migration. */
@@ -145,6 +163,8 @@ static void expect(struct migration_checks *k, int key, int node)
         return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
     x->value = node_key(data_of(k, node), key);
     x->head = node_holds(data_of(k, node));
+    x->failed_over = false;
+    x->import = x->shard == k->shard[node] ? x->import : 0;
     x->shard = k->shard[node];
     x->rolled_back = false;
 }
@@ -153,6 +173,8 @@ static void expect(struct migration_checks *k, int key, int node)
 void migration_checks_written(struct migration_checks *k, int key, int node)
 {
     write_id write = node_last_put(data_of(k, node), key);
+    if (may_have_outdated_record(k, key, node))
+        return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
     expect(k, key, node);
     if (write <= k->newest && !is_replaced(k, node))
         k->keys[key].rolled_back = true;
@@ -167,14 +189,6 @@ static bool counts_for(const struct migration_checks *k, int master, int member)
     const struct cluster *c = machine_of(k, master);
     const struct cluster_node *n = node_find(c, bus_node_name(k->crew->nodes[member]));
     return n->master == c->me && !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL);
-}
-
-/* Acknowledgments are counted and not matched with nodes, so a failed replica that has just sent one can stand in for a
- * sibling whose replication link is down. */
-static void note_uncounted(struct migration_checks *k, int master)
-{
-    for (int i = 0; i < k->crew->n; i++)
-        k->uncounted_at[master][i] = world_now(k->crew->w);
 }
 
 enum knowledge { KNOWS_EXPORT, KNOWS_DATA, KNOWS_DECISION };
@@ -195,18 +209,14 @@ static void check_members(struct migration_checks *k, int key, int master, enum 
     for (int i = 0; i < k->crew->n; i++) {
         if (k->shard[i] != k->shard[master])
             continue;
-        x->parties |= 1U << i;
-        x->missed &= ~(1U << i);
-        if (i != master && what == KNOWS_DECISION && node_master(data_of(k, i)) != node_host(data_of(k, master)))
-            x->detached |= 1U << i;
         if (i == master || knows(k, key, master, i, what))
             continue;
-        x->skipped |= 1U << i;
         bool counted = k->uncounted_at[master][i] < k->began_at[master][key] && machine_of(k, i) &&
                        node_master(data_of(k, i)) == node_host(data_of(k, master)) &&
                        standing_waits_for(node_repl(data_of(k, master)), node_repl(data_of(k, i)));
-        if (!counted && !is_replaced(k, i)) /* it was promoted after the pause began */
-            excuse(k, key, i, "is promoted although it missed the handoff");
+        x->unaware |= 1U << i;
+        if (is_replaced(k, master))
+            excuse(k, key, master, "hands it over although it has been replaced");
         if (required && counted && !x->excused)
             world_fail(k->crew->w, "replica-left-behind", "node %d hands over key %d before its replica %d has %s",
                        master, key, i, things[what]);
@@ -221,7 +231,7 @@ static void paused(struct migration_checks *k, int key, int node)
     bool rolled_back = k->keys[key].rolled_back || node_key(data_of(k, node), key) != k->keys[key].value;
     expect(k, key, node);
     k->keys[key].rolled_back = rolled_back;
-    k->keys[key].decided = k->keys[key].detached = 0;
+    k->keys[key].decided = 0;
 }
 
 static void claimed(struct migration_checks *k, int key, int node)
@@ -248,6 +258,8 @@ static void arrived(struct migration_checks *k, int key, int node)
     k->handoffs += !x->excused;
     expect(k, key, node);
     x->head = node_last_put(data_of(k, node), key);
+    x->importer = node;
+    x->import = ledger_contains(k->ledger, node_holds(data_of(k, node)), x->copy) ? x->copy : 0;
 }
 
 /* In strong mode, the slot record completes an import whose job has not survived. */
@@ -255,12 +267,26 @@ static void note_record(struct migration_checks *k, int key, int node)
 {
     const struct cluster *c = machine_of(k, node);
     struct key *x = &k->keys[key];
-    if (!(x->decided >> k->shard[node] & 1) || x->shard == k->shard[node] || job_of(k, node, key) ||
-        strong_standing(c) != STANDING_SETTLED || !bit_get(c->record.owned, bus_node_key_slot(k->crew, key)))
+    if (!(x->decided >> k->shard[node] & 1) || x->shard == k->shard[node])
+        return;
+    const struct job *j = job_of(k, node, key);
+    bool moves_on = j && j->exports && j->state <= MIGRATION_STATE_WAITING_TO_PAUSE && c->repl.strong.has_committed;
+    if ((!moves_on && (j || strong_standing(c) != STANDING_SETTLED)) ||
+        !bit_get(c->record.owned, bus_node_key_slot(k->crew, key)))
         return;
     if (!is_late(k, node_last_put(data_of(k, node), key))) /* it executes writes before it has a lease */
         claimed(k, key, node);
     arrived(k, key, node);
+}
+
+/* If the target was replaced before anyone heard its claim, the source may resume with its own copy. That failover
+ * has then lost only the target's last writes. */
+static void resolved(struct migration_checks *k, int key, int node)
+{
+    const struct key *x = &k->keys[key];
+    if (!machine_of(k, node)->repl.strong.on && bus_node_key_owner(k->crew->nodes[node], key) == node &&
+        x->shard != k->shard[node] && x->failed_over)
+        expect(k, key, node);
 }
 
 static void changed(struct migration_checks *k, int key, int node, enum migration_state state)
@@ -269,6 +295,15 @@ static void changed(struct migration_checks *k, int key, int node, enum migratio
     k->seen[node][key] = state;
     if (before == MIGRATION_STATE_SUCCESS)
         k->began_at[node][key] = world_now(k->crew->w);
+    if (before == MIGRATION_STATE_RESOLVING && state == MIGRATION_STATE_SUCCESS)
+        resolved(k, key, node);
+    if (state == MIGRATION_STATE_WAITING_FOR_PAUSED)
+        k->copies[node][key] = node_last_put(data_of(k, node), key);
+    if (state == MIGRATION_STATE_REQUESTED) {
+        k->keys[key].copy = node_key(data_of(k, node), key) ? k->copies[node][key] : 0;
+        if (!node_would_keep(data_of(k, node), k->copies[node][key]))
+            world_fail(k->crew->w, "copy-not-durable", "node %d asks for key %d before it has saved it", node, key);
+    }
     if (state == MIGRATION_STATE_COMMITTING && before == MIGRATION_STATE_REQUESTED)
         check_members(k, key, node, KNOWS_DATA, true);
     if (state == MIGRATION_STATE_CLAIMING) /* the wait for the decision has a time limit */
@@ -289,9 +324,22 @@ static void changed(struct migration_checks *k, int key, int node, enum migratio
 /* The jobs that its new shard has already begun could not wait for it. */
 static void changed_shard(struct migration_checks *k, int node)
 {
-    for (int s = 0; s < k->crew->masters; s++)
-        if (memcmp(machine_of(k, node)->me->shard, bus_node_name(k->crew->nodes[s]), CLUSTER_NAME) == 0)
-            k->shard[node] = s;
+    const char *id = machine_of(k, node)->me->shard;
+    int s = 0;
+    while (s < k->shards && memcmp(id, k->shard_ids[s], CLUSTER_NAME) != 0)
+        s++;
+    if (s == k->shards) { /* it has separated from a split shard */
+        ASSERT(s < IDS_MAX);
+        memcpy(k->shard_ids[k->shards++], id, CLUSTER_NAME);
+        for (int i = 0; i < k->crew->n && !is_replaced(k, node); i++)
+            if (i != node && k->shard[i] == k->shard[node] && machine_of(k, i) && machine_of(k, i)->me->n_slots)
+                k->promoted[k->shard[node]] = i;
+        k->promoted[s] = node;
+        for (int key = 0; key < k->crew->keys; key++)
+            if (bus_node_key_owner(k->crew->nodes[node], key) == node && k->keys[key].shard == k->shard[node])
+                k->keys[key].shard = s;
+    }
+    k->shard[node] = s;
     for (int i = 0; i < k->crew->n; i++)
         k->uncounted_at[i][node] = world_now(k->crew->w);
 }
@@ -304,76 +352,118 @@ static bool is_mistaken(const struct migration_checks *k, int key, int node)
     return owner && same_shard(owner, c->me) != (k->keys[key].shard == k->shard[node]);
 }
 
-/* A replica without a job for the key knows the outcome only from its slot table. If it has missed handoffs, the table
- * may be right by chance, and wrong again after it has caught up with only some of them. */
-static void note_outcome(struct migration_checks *k, int key, int node)
+static bool is_up_to_date(const struct migration_checks *k, int key, int node)
 {
-    struct key *x = &k->keys[key];
-    uint32_t bit = 1U << node;
-    if ((x->missed | k->restarted) & bit && is_mistaken(k, key, node)) {
-        x->parties |= bit;
-        x->skipped |= bit;
+    int master = k->promoted[k->shard[node]];
+    return machine_of(k, master) && !job_of(k, master, key) && !job_of(k, node, key) && !is_mistaken(k, key, node) &&
+           !cluster_holds_back(machine_of(k, master)) && node_holds(data_of(k, node)) == node_holds(data_of(k, master));
+}
+
+/* A master that starts without an import has lost it in a crash, like any other write. That the target itself keeps it
+ * is checked before the handoff. */
+static void note_lost_imports(struct migration_checks *k, int node)
+{
+    for (int key = 0; key < k->crew->keys; key++) {
+        struct key *x = &k->keys[key];
+        x->importer = x->importer == node ? -1 : x->importer;
+        if (x->shard == k->shard[node] && !ledger_contains(k->ledger, node_holds(data_of(k, node)), x->import))
+            x->import = 0;
     }
-    if (!(x->parties & bit))
-        return;
-    int owner = bus_node_key_owner(k->crew->nodes[node], key);
-    if (owner < 0 || k->shard[owner] != x->shard || job_of(k, owner, key) || is_mistaken(k, key, node))
-        return;
-    if (x->shard == k->shard[node] && machine_of(k, node)->me->master->port != BUS_NODE_PORT + owner)
-        return; /* the shard has two masters, and this replica would replace the one that lacks the key */
-    x->missed |= x->skipped & bit;
-    x->parties &= ~bit;
-    x->skipped &= ~bit;
+}
+
+/* A dropped master whose clock has stopped believes that it has a lease, but it can never commit a write. */
+static bool has_dropped(const struct migration_checks *k, int node, int master)
+{
+    if (!machine_of(k, node)->repl.strong.on || !node_repl(data_of(k, node)) || !node_repl(data_of(k, master)))
+        return false;
+    struct standing own, old;
+    standing_read(node_repl(data_of(k, node)), &own);
+    standing_read(node_repl(data_of(k, master)), &old);
+    return own.shard == old.shard && own.number > old.number && !standing_lists(&own, old.id);
 }
 
 void migration_checks_step(struct migration_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
-    if (memcmp(c->me->shard, bus_node_name(k->crew->nodes[k->shard[node]]), CLUSTER_NAME) != 0)
+    for (; k->shards < k->crew->masters; k->shards++)
+        memcpy(k->shard_ids[k->shards], bus_node_name(k->crew->nodes[k->shards]), CLUSTER_NAME);
+    if (!c->me->master && !c->loaded)
+        note_lost_imports(k, node);
+    if (memcmp(c->me->shard, k->shard_ids[k->shard[node]], CLUSTER_NAME) != 0)
         changed_shard(k, node);
+    int master = c->me->master ? c->me->master->port - BUS_NODE_PORT : node;
     if (c->me->master && !is_replaced(k, node) && same_shard(c->me->master, c->me) &&
-        k->shard[c->me->master->port - BUS_NODE_PORT] == k->shard[node])
-        k->promoted[k->shard[node]] = c->me->master->port - BUS_NODE_PORT; /* the old master has prevailed */
-    for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++) {
-        bool attached = machine_of(k, i) && node_master(data_of(k, i)) == node_host(data_of(k, node));
-        if (i != node && (attached || k->shard[i] == k->shard[node]) && !counts_for(k, node, i))
-            note_uncounted(k, node);
-    }
+        k->shard[master] == k->shard[node] && !has_dropped(k, node, master))
+        k->promoted[k->shard[node]] = master; /* the old master has prevailed */
+    for (int i = 0; i < k->crew->n && migration_running(c) && !c->me->master; i++)
+        if (i != node && (!counts_for(k, node, i) || k->was_strong[node] != c->repl.strong.on))
+            k->uncounted_at[node][i] = world_now(k->crew->w);
+    k->was_strong[node] = c->repl.strong.on;
     for (int key = 0; key < k->crew->keys; key++) {
-        struct key *x = &k->keys[key];
         const struct job *j = job_of(k, node, key);
         enum migration_state state = j ? j->state : MIGRATION_STATE_SUCCESS;
         if (state != k->seen[node][key])
             changed(k, key, node, state);
         note_record(k, key, node);
-        if (j && x->detached >> node & 1 && c->me->master && j->history != c->repl.id)
-            x->skipped |= x->parties & 1U << node; /* the decision does not count under its replication ID */
-        if (j && j->exports && j->decided && x->missed >> node & 1 && x->shard == k->shard[node]) {
-            x->parties |= 1U << node; /* it has replayed an old export, but not the import that followed */
-            x->skipped |= 1U << node;
-        }
-        if (!j && c->me->master && !x->excused)
-            note_outcome(k, key, node);
+        if (k->keys[key].unaware >> node & 1 && is_up_to_date(k, key, node))
+            k->keys[key].unaware &= ~(1U << node);
     }
-    k->restarted &= ~(1U << node);
 }
 
-static bool completes_import(const struct migration_checks *k, int node, int key)
+/* The import of a missing key writes nothing, so the ledger cannot show that this replica's history lacks it. */
+static bool restores_lost_write(const struct migration_checks *k, int key, int node)
 {
-    const struct job *j = job_of(k, node, key);
-    return j && !j->exports && j->inherited && !machine_of(k, node)->me->master;
+    const struct key *x = &k->keys[key];
+    return machine_of(k, node)->repl.master_lost && x->shard == k->shard[node] && !x->value &&
+           !ledger_contains(k->ledger, x->head, node_last_put(data_of(k, node), key));
 }
 
-void migration_checks_promoted(struct migration_checks *k, int node)
+void migration_checks_promoted(struct migration_checks *k, int node, bool forced)
 {
+    /* A replica that missed both an export and the return of the slot is stopped only by the importer's barrier. */
+    for (int key = 0; key < k->crew->keys; key++) {
+        struct key *x = &k->keys[key];
+        x->failed_over |= x->shard == k->shard[node];
+        if (x->shard == k->shard[node] && x->importer != k->promoted[x->shard] && node_last_put(data_of(k, node), key))
+            x->import = 0;
+        x->rolled_back |= restores_lost_write(k, key, node);
+    }
     int before = k->promoted[k->shard[node]];
     k->promoted[k->shard[node]] = node;
-    for (int key = 0; key < k->crew->keys; key++) {
-        if (k->keys[key].skipped >> node & 1)
-            excuse(k, key, node, "is promoted although it missed the handoff");
-        if (before != node && completes_import(k, before, key) && !job_of(k, node, key))
-            excuse(k, key, before, "is replaced too, before it has completed the import of its predecessor");
-    }
+    if (forced || machine_of(k, node)->repl.master_lost)
+        note_lost_imports(k, node);
+    for (int key = 0; key < k->crew->keys && forced; key++)
+        if (k->keys[key].unaware >> node & 1 ||
+            (is_mistaken(k, key, node) && !(job_of(k, node, key) && job_of(k, before, key))))
+            excuse(k, key, node, "is promoted by force although it missed the handoff");
+}
+
+bool migration_checks_is_barred(const struct migration_checks *k, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    int master = c->me->master ? c->me->master->port - BUS_NODE_PORT : node;
+    bool barred = cluster_checks_is_barred(k->crew, node), missed = false;
+    for (int key = 0; key < k->crew->keys; key++)
+        missed |= k->keys[key].unaware >> node & 1;
+    for (int key = 0; key < k->crew->keys && c->joined_at; key++)
+        if (is_mistaken(k, key, node)) /* it has joined the shard, and has never heard which slots that has */
+            return true;
+    return barred && (missed || k->uncounted_at[master][node] || migration_running(c));
+}
+
+void migration_checks_forced(struct migration_checks *k, int key, int node)
+{
+    excuse(k, key, node, "is forced by the operator");
+}
+
+bool migration_checks_is_replaced_by(const struct migration_checks *k, int node, int successor)
+{
+    return node != successor && k->promoted[k->shard[node]] == successor;
+}
+
+bool migration_checks_is_settled(const struct migration_checks *k, int node)
+{
+    return machine_of(k, node) && strong_standing(machine_of(k, node)) == STANDING_SETTLED;
 }
 
 void migration_checks_bumped(struct migration_checks *k, int node)
@@ -385,15 +475,11 @@ void migration_checks_bumped(struct migration_checks *k, int node)
 
 void migration_checks_crashed(struct migration_checks *k, int node)
 {
-    k->restarted |= 1U << node;
     for (int i = 0; i < k->crew->n; i++)
         k->uncounted_at[i][node] = world_now(k->crew->w);
     for (int key = 0; key < k->crew->keys; key++) {
-        if (completes_import(k, node, key))
-            excuse(k, key, node, "fails too, before it has completed the import of its predecessor");
         k->seen[node][key] = MIGRATION_STATE_SUCCESS;
-        if (cluster_is_replica(machine_of(k, node)))
-            k->keys[key].skipped |= k->keys[key].parties & 1U << node;
+        k->keys[key].unaware |= 1U << node;
     }
 }
 

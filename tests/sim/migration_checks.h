@@ -11,9 +11,13 @@ struct migration_checks *migration_checks_new(struct crew *, const struct ledger
 void migration_checks_free(struct migration_checks *);
 
 void migration_checks_step(struct migration_checks *, int node); /* after each step of its machine */
-void migration_checks_promoted(struct migration_checks *, int node);
+void migration_checks_promoted(struct migration_checks *, int node, bool forced); /* by FORCE or TAKEOVER */
 void migration_checks_bumped(struct migration_checks *, int node); /* by CLUSTER BUMPEPOCH */
 void migration_checks_crashed(struct migration_checks *, int node);
+void migration_checks_forced(struct migration_checks *, int key, int node); /* by REPLICATION FORCE or SETSLOT */
+bool migration_checks_is_replaced_by(const struct migration_checks *, int node, int successor);
+bool migration_checks_is_settled(const struct migration_checks *, int node); /* a serving master in strong mode */
+bool migration_checks_is_barred(const struct migration_checks *, int node); /* rightly, from automatic elections */
 
 /* These nodes (a bit for each) accept writes for the key at this moment. */
 void migration_checks_serving(struct migration_checks *, int key, uint32_t nodes);

@@ -2,14 +2,16 @@
  * data is `PUT key value`, where the value 0 deletes the key. */
 #include "tests/sim/migration_node.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
+#include "tests/sim/addresses.h"
 #include "common/assert.h"
 #include "common/num.h"
-#include "server/drivers/cluster_repl.h"
+#include "server/drivers/cluster/cluster_repl.h"
 #include "tests/sim/node_inner.h"
+#include "tests/sim/tx_play.h"
 
 enum { LINKS_MAX = 64, WORDS_MAX = 8 * NODE_KEYS, SYNCS_MAX = 256, COPY_MS = 15 };
-enum work { WORK_COPY, WORK_DRAIN, WORKS };
+enum work { WORK_COPY, WORK_DRAIN, WORK_PERSIST, WORKS };
 
 struct link {
     uint64_t end;     /* 0 = free */
@@ -34,6 +36,7 @@ struct migration_node {
         int64_t offset;
     } syncs[SYNCS_MAX];
     int syncs_n;
+    uint64_t persist_ticket;
     uint64_t online[CREW_MAX * 2]; /* the connections of the replicas that have been told about the jobs */
     int online_n;
     bool settling;
@@ -163,6 +166,8 @@ static void run(struct migration_node *m, struct link *l, const struct resp_comm
     struct migration_event e = { MIGRATION_MESSAGE, l->job, cmd->argv + 2, (size_t)cmd->argc - 2 };
     if (bytes_is(cmd->argv[0], "put"))
         take_key(m, l, cmd);
+    else if (bytes_is(cmd->argv[0], "accounts"))
+        tx_play_import(m->crew->transactions, m->i, cmd->argv[1]);
     else if (!l->job)
         take_request(m, l, e);
     else if (!m->crew->like_valkey || !bytes_is(e.argv[0], "capa"))
@@ -240,8 +245,9 @@ void migration_node_cut(struct migration_node *m)
 static void connect_to(struct migration_node *m, const struct migration_action *a)
 {
     struct buf *all = &m->crew->migration_links;
-    struct node *target = bus_node_data(m->crew->nodes[a->port - BUS_NODE_PORT]);
-    struct link *l = link_add(m, world_connect(m->w, node_host(m->data), node_host(target)));
+    struct destination to = addresses_route(m->crew->addresses, bytes_of_str(a->ip), a->port, ADDRESS_CLIENTS);
+    int host = to.node < 0 ? addresses_nowhere(m->crew->addresses) : to.host;
+    struct link *l = link_add(m, world_connect(m->w, node_host(m->data), host));
     l->job = a->job;
     while (all->n <= l->end / 2)
         buf_append_char(all, all->n == l->end / 2 ? '1' : '\0');
@@ -295,6 +301,10 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
         encode(&m->text, a->argc, a->argv);
         node_propagate(m->data, buf_bytes(&m->text));
         break;
+    case MIGRATION_PERSIST:
+        m->persist_ticket = a->job ? m->persist_ticket : a->ticket;
+        later(m, a->job, WORK_PERSIST, a->job ? COPY_MS : 2000);
+        break;
     case MIGRATION_SYNC:
         ASSERT(m->syncs_n < SYNCS_MAX);
         m->syncs[m->syncs_n].ticket = a->ticket;
@@ -306,14 +316,38 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
     }
 }
 
+static void persist(struct migration_node *m, migration_id job)
+{
+    if (node_persist(m->data))
+        (void)give(m, (struct migration_event){ MIGRATION_PERSISTED, job, .ticket = job ? 0 : m->persist_ticket });
+    else
+        later(m, job, WORK_PERSIST, 100);
+}
+
+static void drain(struct migration_node *m, const struct link *l)
+{
+    struct buf state = BUF_INIT(BUF_UNLIMITED);
+    uint32_t keys = 0;
+    for (int key = 0; key < m->crew->keys; key++)
+        keys |= (uint32_t)moves_key(m, l, key) << key;
+    if (!tx_play_export(m->crew->transactions, m->i, keys, &state))
+        return later(m, l->job, WORK_DRAIN, 30);
+    if (state.n)
+        send_command(m, l, 2, (struct bytes[]){ BYTES("ACCOUNTS"), buf_bytes(&state) });
+    buf_done(&state);
+    (void)give(m, (struct migration_event){ MIGRATION_DRAINED, l->job });
+}
+
 void migration_node_timer(struct migration_node *m, uint64_t tag)
 {
     migration_id job = (tag - MIGRATION_TIMER) / WORKS;
+    if ((tag - MIGRATION_TIMER) % WORKS == WORK_PERSIST)
+        return persist(m, job);
     struct link *l = link_of_job(m, job);
     if (!l)
         return;
     if ((tag - MIGRATION_TIMER) % WORKS == WORK_DRAIN) {
-        (void)give(m, (struct migration_event){ MIGRATION_DRAINED, job });
+        drain(m, l);
     } else if (!l->uncopied) {
         (void)give(m, (struct migration_event){ MIGRATION_COPIED, job });
     } else {
@@ -369,7 +403,10 @@ static bool give_next(struct migration_node *m)
         (void)give(m, (struct migration_event){ MIGRATION_FROM_MASTER, 0, cmd.argv + 2, (size_t)cmd.argc - 2 });
         return true;
     }
-    if (!migration_running(machine_of(m)) || cluster_is_replica(machine_of(m))) {
+    if (!migration_running(machine_of(m)))
+        m->syncs_n = 0;
+    if (!(migration_running(machine_of(m)) || migration_informs_replicas(machine_of(m))) ||
+        cluster_is_replica(machine_of(m))) {
         m->syncs_n = 0;
         return false;
     }
@@ -453,6 +490,7 @@ void migration_node_crashed(struct migration_node *m)
     for (int i = 0; i < m->links_n; i++)
         link_forget(&m->links[i]);
     m->links_n = m->syncs_n = m->online_n = 0;
+    tx_play_crashed(m->crew->transactions, m->i);
     buf_clear(&m->from_master);
 }
 

@@ -1,8 +1,8 @@
 /* The migration driver of a simulated cluster node: links, the copy of keys, and acknowledgments of replicas. It is a
- * model of the server's driver, for the events and actions of cluster/migration.h. */
+ * model of the server's driver, for the events and actions of cluster/migration/migration.h. */
 #pragma once
 
-#include "cluster/migration.h"
+#include "cluster/migration/migration.h"
 #include "tests/sim/bus_node.h"
 
 enum { MIGRATION_TIMER = 0x100 }; /* the tags of its timers, on the host of the bus, are this or greater */

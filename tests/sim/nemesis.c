@@ -6,6 +6,7 @@
  *
  * Some windows last only a millisecond, such as the one between a vote and its arrival. An ambush waits for such a
  * moment (world_moment) and then hits the process or the link involved. */
+#include "tests/sim/addresses.h"
 #include "tests/sim/strong_play.h"
 
 enum fault { CRASH, CRASH_SHARD, STALL, ISOLATE, CUT_LINK, CUT_REPLICATION, DELAY, OPERATE, FAULTS };
@@ -23,6 +24,7 @@ struct nemesis {
     unsigned ambush_percent; /* of gaps */
     bool long_faults;        /* the next fault outlasts the timeout */
     bool burst;              /* the faults follow each other closely */
+    unsigned load_percent;   /* of restarts with files: loading them takes time */
     unsigned loss_percent;   /* of crashes: the node restarts without its files, or with a backup */
 };
 
@@ -92,6 +94,11 @@ static void note_noise(struct play *p, msec_t until)
     p->noise_until = until > p->noise_until ? until : p->noise_until;
     for (int s = 0; s < p->shards_n; s++)
         p->shards[s].death.member = NO_MEMBER;
+}
+
+void nemesis_note_noise(struct play *p, msec_t until)
+{
+    note_noise(p, until);
 }
 
 static void note_fault(struct play *p, int member, msec_t until)
@@ -234,6 +241,7 @@ static void crash(struct nemesis *n, int member, enum node_death how, enum files
     world_trace(n->w, -1, "FAULT: %s %s%s%s", play_name(p, member), deaths[how], m->data ? fates[files] : "",
                 down == FOREVER ? "; it stays down" : "");
     m->boot_at = world_now(n->w) + down;
+    m->hurt_until = m->boot_at;
     bool quiet = p->noise_until == 0 || world_now(n->w) - p->noise_until > 2 * p->timeout;
     bool quick = quiet && how != NODE_POWER_LOST && files == FILES_KEPT && play_is_master(p, member);
     note_fault(p, member, m->boot_at);
@@ -254,7 +262,15 @@ static void crash(struct nemesis *n, int member, enum node_death how, enum files
         node_wipe(m->data);
     if (files == FILES_RESTORED)
         node_restore(m->data);
+    msec_t load = down != FOREVER && node_holds(m->data) && world_chance(n->w, n->load_percent) ? duration(n) : 0;
+    node_set_load_time(m->data, load);
+    if (load && m->boot_at + load > p->faults_until)
+        p->faults_until = m->boot_at + load;
+    if (m->boot_at + load > p->noise_until)
+        p->noise_until = m->boot_at + load;
     promises_after_crash(p, member);
+    if (p->crew)
+        addresses_crashed(p->crew->addresses, member);
 }
 
 static enum node_death random_death(struct nemesis *n)
@@ -276,9 +292,23 @@ static void crash_and_restart(struct nemesis *n, int member, enum node_death how
     crash(n, member, how, files, world_chance(n->w, 30) ? between(n, 0, 100) : duration(n));
 }
 
+/* Every server of shard 0 restarts, and only one replica has its files, which take long to load. */
+static void lose_all_but_one(struct nemesis *n)
+{
+    struct nemesis slow = *n;
+    int keeper = aimed_member(n, REPLICAS, 100);
+    slow.load_percent = 100;
+    slow.long_faults = true;
+    for (int i = 0; i < n->p->n; i++)
+        if (n->p->members[i].shard == 0)
+            crash(&slow, i, NODE_KILLED, i == keeper ? FILES_KEPT : FILES_DELETED, between(n, 0, 300));
+}
+
 /* Every server of shard 0, or every process. */
 static void crash_together(struct nemesis *n)
 {
+    if (n->loss_percent && !n->p->topology->shards_change && world_chance(n->w, 50))
+        return lose_all_but_one(n);
     enum node_death how = random_death(n);
     bool all = world_chance(n->w, 25);
     for (int i = 0; i < n->p->n; i++)
@@ -298,6 +328,7 @@ void nemesis_freeze(struct play *p, int member, msec_t ms)
     if (!world_runs(p->w, m->hosts[0]))
         return;
     world_trace(p->w, -1, "FAULT: %s is frozen", play_name(p, member));
+    p->members[member].hurt_until = world_now(p->w) + ms;
     note_fault(p, member, world_now(p->w) + ms);
     note_noise(p, world_now(p->w) + ms);
     for (int i = 0; i < m->hosts_n; i++)
@@ -349,6 +380,7 @@ static void choose_kinds(struct nemesis *n)
         }
     n->ambush_percent = world_chance(n->w, n->p->topology->shards_change ? 70 : 30) ? 70 : 0;
     n->burst = world_chance(n->w, 35);
+    n->load_percent = world_chance(n->w, 50) ? 60 : 0;
     n->loss_percent = world_chance(n->w, 50) ? 40 : 0;
 }
 

@@ -83,6 +83,9 @@ static void info(struct node *n, struct buf *b)
     repl_view(n->repl, node_now(n), &v);
     buf_printf(b, "run_id:%s\r\nuptime_in_seconds:%lld\r\nrole:%s\r\n", n->run_id,
                seconds_of(world_now(n->w) - n->booted_at), v.replica ? "slave" : "master");
+    buf_printf(b, "ouro_version:0\r\nloading:%d\r\n", n->loading);
+    if (v.replica)
+        buf_printf(b, "slave_lag_ms:%lld\r\n", (long long)v.staleness_ms);
     if (v.replica)
         info_replica(&v, repl_strong_may_promote(n->repl) ? 100 : 0, b);
     for (int i = 0; i < v.replicas; i++) {
@@ -101,6 +104,9 @@ static void info(struct node *n, struct buf *b)
     if (n->config.strong_run)
         buf_printf(b, "strong_state:%s\r\nstrong_roster:%llu\r\n", strong_state_name(repl_strong_state(n->repl)),
                    (unsigned long long)node_strong_view(n).membership);
+    if (repl_strong_state(n->repl) != STRONG_OFF)
+        buf_printf(b, "strong_serving:%d\r\nstrong_shard:%llx\r\n", !repl_strong_refusal(n->repl),
+                   (unsigned long long)node_strong_view(n).shard);
     buf_append_str(b, "# Keyspace\r\n");
     if (node_keys(n))
         buf_printf(b, "db0:keys=%llu,expires=0,avg_ttl=0\r\n", (unsigned long long)node_keys(n));
@@ -165,7 +171,7 @@ void node_rewrite_config(struct node *n)
 {
     struct repl_view v;
     repl_view(n->repl, node_now(n), &v);
-    if (!n->config.read_only_config)
+    if (!n->config.read_only_config && n->started)
         n->boot_master = v.replica ? world_find(n->w, bytes_of_str(v.master_host)) : -1;
 }
 
@@ -184,7 +190,7 @@ static void run(struct node *n, struct conn *c, const struct resp_command *cmd)
     bool syncs = bytes_is(name, "psync") || bytes_is(name, "sync");
     bool changes_role = bytes_is(name, "slaveof") || bytes_is(name, "replicaof") || bytes_is(name, "failover");
     if (bytes_is(name, "ping")) {
-        world_send(n->w, end, BYTES("+PONG\r\n"));
+        world_send(n->w, end, n->started ? BYTES("+PONG\r\n") : BYTES("-LOADING the files are being loaded\r\n"));
     } else if ((n->loading || n->in_cluster.holds_back) && (syncs || changes_role)) {
         world_send(n->w, end, BYTES("-LOADING the data set is being loaded\r\n"));
     } else if (syncs || changes_role || bytes_is(name, "replconf")) {

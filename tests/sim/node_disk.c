@@ -19,7 +19,7 @@ static void after(struct node *n, enum tag tag, msec_t min, msec_t max)
     world_timer(n->w, n->host, at, tag | (uint64_t)n->disk.generation << 32);
 }
 
-/* As `identity` in server/drivers/replication.c. */
+/* As `identity` in server/drivers/replication/replication.c. */
 static void capture(const struct node *n, struct files *f)
 {
     *f = (struct files){ .there = true, .data = n->data };
@@ -171,6 +171,28 @@ bool node_save(struct node *n)
     return true;
 }
 
+enum node_persistence node_persistence(const struct node *n)
+{
+    return n->config.persistence;
+}
+
+bool node_persist(struct node *n)
+{
+    if (!has_aof(n))
+        return node_save(n);
+    if (n->disk.rewriting)
+        return false;
+    n->disk.syncing = n->data;
+    make_durable(n, &n->data);
+    return true;
+}
+
+bool node_would_keep(const struct node *n, write_id write)
+{
+    return n->config.persistence == NODE_NO_FILES ||
+           ledger_contains(n->ledger, has_aof(n) ? n->disk.synced.head : n->disk.files.data.head, write);
+}
+
 void node_save_commands(struct node *n)
 {
     if (has_aof(n) || !node_save(n))
@@ -189,6 +211,8 @@ static void shut_down(struct node *n)
 void node_dying(struct node *n, enum node_death how)
 {
     struct disk *d = &n->disk;
+    if (!n->started)
+        return;
     if (how == NODE_STOPPED)
         shut_down(n);
     if (!has_aof(n) || !n->repl)

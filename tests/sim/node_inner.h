@@ -22,6 +22,7 @@ enum tag {
     TAG_FSYNCED,
     TAG_REWRITTEN,
     TAG_STRONG_SAVED,
+    TAG_STARTING,
 };
 
 struct data {
@@ -83,6 +84,7 @@ struct strong_driver {
     bool faulty_disk, linked_as_member;
     uint64_t durable_id; /* as last reported with REPL_STRONG_DURABLE */
     struct node_witnesses witnesses;
+    uint64_t notice_end; /* the connection on which a replica that is loading tells its master of their shard */
 };
 
 struct client_wait {
@@ -104,6 +106,10 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct sim_clock clock;
     struct disk disk;
     struct strong_driver strong;
+    struct node_router router;
+    bool link_is_misrouted;
+    char boot_host[64], boot_node_id[REPL_ID_LEN]; /* in a cluster: of boot_master */
+    int boot_port;
     int boot_master, first_master; /* at the next start, and at the last one */
     struct node_observer observer, cluster;
     struct node_guest guest;
@@ -114,6 +120,7 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     bool busy, started, linked;
     struct ring events;
     msec_t armed, booted_at;
+    msec_t load_ms; /* what is left of the time that a start takes */
     char run_id[REPL_ID_LEN + 1];
     struct data data;
     bool loading, paused, child;
@@ -165,6 +172,7 @@ void disk_check_ack(struct node *, struct bytes sent); /* to its master */
 /* node_strong.c */
 void strong_driver_act(struct node *, const struct repl_action *);
 void strong_driver_started(struct node *, struct repl_event *); /* fills in the fields for strong mode */
+void strong_driver_loading(struct node *); /* twice a second until the start */
 void strong_driver_saved(struct node *);
 void strong_driver_connecting(struct node *);
 void strong_driver_report_durable(struct node *);

@@ -52,6 +52,27 @@ void strong_driver_started(struct node *n, struct repl_event *e)
     e->started.strong_file.text = buf_bytes(&d->file);
 }
 
+/* As server/drivers/replication/loading_notice.c. */
+void strong_driver_loading(struct node *n)
+{
+    char text[STRONG_NOTICE_MAX];
+    if (!n->config.repl.strong || n->config.clustered || n->boot_master < 0 ||
+        !repl_strong_notice(buf_bytes(&n->strong.disk.file), text).n)
+        return;
+    world_close(n->w, n->strong.notice_end);
+    n->strong.notice_end = world_connect(n->w, n->host, n->boot_master);
+    buf_clear(&n->text);
+    buf_printf(&n->text, "REPLCONF capa %s\r\n", text);
+    world_send(n->w, n->strong.notice_end, buf_bytes(&n->text));
+}
+
+bool node_reminds(const struct node *n, int host)
+{
+    if (node_is_starting(n))
+        return n->config.repl.strong && n->boot_master == host && n->strong.disk.file.n;
+    return node_master(n) == host && node_strong_view(n).shard;
+}
+
 void strong_driver_report_durable(struct node *n)
 {
     bool durable = n->config.strong_run && n->config.persistence == NODE_AOF_ALWAYS && !n->disk.rewriting;
@@ -129,6 +150,11 @@ static void ask(struct node *n, const struct repl_action *a)
 bool strong_driver_take_message(struct node *n, int from, struct bytes message)
 {
     struct witness_line line;
+    struct repl_event notice;
+    if (repl_notice_parse(message, &notice)) {
+        node_event(n, &notice);
+        return true;
+    }
     if (!witness_line_parse(message, &line))
         return false;
     struct bytes name = bytes_of_str(world_name(n->w, from));
@@ -191,7 +217,8 @@ bool node_is_strong(const struct node *n)
 
 bool node_admits(const struct node *n, bool write)
 {
-    return !repl_strong_refusal(n->repl) && (!write || repl_writes_allowed(n->repl, node_now(n)));
+    return !repl_strong_refusal(n->repl) && !repl_is_held(n->repl) &&
+           (!write || repl_writes_allowed(n->repl, node_now(n)));
 }
 
 struct fence_state node_fence_state(const struct node *n)

@@ -28,3 +28,4 @@ struct node_witnesses {
 };
 void node_tell_strong(struct node *, struct repl_event *); /* an event about witnesses or the shard */
 void node_reach_witnesses(struct node *, struct node_witnesses);
+bool node_reminds(const struct node *, int host); /* it has a shard, and that host is its master */

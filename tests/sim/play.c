@@ -2,6 +2,7 @@
 #include "tests/sim/play.h"
 
 #include "common/assert.h"
+#include "tests/sim/addresses.h"
 #include "tests/sim/strong_play.h"
 
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
@@ -62,6 +63,8 @@ void play_boot(struct play *p, int member)
 {
     struct member *m = &p->members[member];
     m->promoted_behind = false;
+    if (p->crew)
+        addresses_booting(p->crew->addresses, member);
     for (int i = 0; i < m->hosts_n; i++)
         world_boot(p->w, m->hosts[i]);
 }
@@ -74,12 +77,27 @@ bool play_is_up(const struct play *p, int member)
 bool play_is_master(const struct play *p, int member)
 {
     const struct node *data = p->members[member].data;
-    return data && node_repl(data) && !repl_is_replica(node_repl(data));
+    return data && node_repl(data) && !node_is_starting(data) && !repl_is_replica(node_repl(data));
 }
 
 const char *play_name(const struct play *p, int member)
 {
     return world_name(p->w, p->members[member].hosts[0]);
+}
+
+static bool is_clear(const struct play *p, int from, int to, msec_t ms)
+{
+    enum { BACKOFF_MS = 20 * 1000 }; /* of TCP retransmissions */
+    const struct path *path = world_path(p->w, p->members[from].hosts[0], p->members[to].hosts[0]);
+    msec_t since = world_now(p->w) - ms;
+    msec_t lossy_until = path->dropping_until > path->lagging_until ? path->dropping_until : path->lagging_until;
+    return play_is_up(p, from) && p->members[from].hurt_until <= since && path->rejecting_until <= since &&
+           (!lossy_until || lossy_until + BACKOFF_MS <= since);
+}
+
+bool play_in_touch(const struct play *p, int a, int b, msec_t ms)
+{
+    return is_clear(p, a, b, ms) && is_clear(p, b, a, ms);
 }
 
 bool play_has_data(const struct play *p, int member)
@@ -218,6 +236,8 @@ void play_await_agreement(struct play *p, const char *kind)
             return;
         for (int s = 0; s < p->shards_n && !problem && !p->topology->shards_change; s++)
             problem = shard_problem(p, s, since);
+        if (!problem && p->crew)
+            problem = addresses_problem(p->crew->addresses);
         if (!problem && p->strong)
             problem = strong_play_problem(p, since);
         if (!problem)
@@ -278,6 +298,9 @@ void play_through(struct play *p)
     p->faults_from = world_now(p->w);
     nemesis_run(p);
     play_for(p, p->faults_until > world_now(p->w) ? p->faults_until - world_now(p->w) : 0);
+    for (int i = 0; i < p->n; i++) /* A freeze prolongs a load. */
+        while (p->members[i].data && node_is_starting(p->members[i].data))
+            play_for(p, LOOK_MS);
     p->faults_over = true;
     if (p->strong)
         strong_play_heal(p);

@@ -17,6 +17,7 @@ struct member {
     int shard;
     msec_t boot_at;        /* while it is down */
     bool hurt;             /* it was the victim of a fault */
+    msec_t hurt_until;     /* the end of its last freeze or downtime */
     bool position_lost;   /* its data is from an append-only file of unknown position */
     bool promoted_behind;  /* this process was promoted without the shard's replicated data */
 };
@@ -64,6 +65,7 @@ struct topology {
     void (*write)(struct play *, int member, int key, uint64_t value);
     void (*promote)(struct play *, int member);           /* an order that may be wrong */
     void (*follow)(struct play *, int member, int other); /* likewise */
+    bool (*knows_shard)(const struct play *, int member); /* only for Sentinel: it has seen the shard in an INFO */
     uint64_t (*witness)(const struct play *, int member); /* the witness ID of a live member, or 0; also for Sentinel */
 };
 
@@ -104,6 +106,8 @@ void play_boot(struct play *, int member);
 bool play_is_up(const struct play *, int member);
 bool play_is_master(const struct play *, int member);
 const char *play_name(const struct play *, int member);
+/* Both have been running for this long, and the network between them has worked for much longer. */
+bool play_in_touch(const struct play *, int a, int b, msec_t ms);
 void play_for(struct play *, msec_t);
 void play_wait(struct play *, int member); /* a client that has just written sometimes sends WAIT or WAITAOF */
 bool play_has_data(const struct play *, int member); /* it runs, and has data from before the faults */
@@ -116,6 +120,7 @@ struct run_result play_end(struct play *); /* frees the world; the caller frees 
 /* nemesis.c */
 void nemesis_run(struct play *);
 void nemesis_reconnect(struct play *, int member); /* the machine of a dead member answers again */
+void nemesis_note_noise(struct play *, msec_t until); /* a fault that does not only concern a replication link */
 /* Single faults, for strong_faults.c. */
 void nemesis_cut(struct play *, int a, int b, msec_t ms);
 void nemesis_delay(struct play *, int from, int to, msec_t delay, msec_t ms); /* on the client port */

@@ -51,6 +51,8 @@ void promises_after_crash(struct play *p, int member)
     struct shard *s = &p->shards[m->shard];
     write_id files = node_holds(m->data);
     s->promised = surviving(p, m->shard);
+    if (s->death.member == member && !ledger_contains(p->ledger, files, s->acknowledged))
+        s->death.stale = 0; /* the master returns without writes, so even a stale replica may have more */
     m->position_lost = node_position_unknown(m->data);
     s->position_lost |= m->position_lost;
     bool older_origin = files < s->promised && !ledger_common(p->ledger, files, s->promised);

@@ -7,7 +7,7 @@
 
 #include <stdbool.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 
 #define CRON_MS   100

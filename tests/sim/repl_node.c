@@ -1,11 +1,11 @@
-/* See repl_node.h. The driver here is what server/drivers/replication.c is in the server, with a world instead of
- * sockets, files and children. Events that arise while actions are performed wait in a queue. */
+/* See repl_node.h. The driver here is what server/drivers/replication/replication.c is in the server, with a world
+ * instead of sockets, files and children. Events that arise while actions are performed wait in a queue. */
 #include "tests/sim/node_inner.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/crc64.h"
 #include "common/num.h"
@@ -35,7 +35,7 @@ static uint64_t keys(const struct data *d)
     uint64_t n = 0;
     for (int i = 0; i < CELLS; i++)
         n += d->cell[i] != 0;
-    for (int i = 0; i < NODE_KEYS; i++)
+    for (int i = 0; i < NODE_LEDGER_KEY; i++)
         n += d->key[i] != 0;
     return n;
 }
@@ -236,6 +236,8 @@ static void settle(struct node *n)
     if (!n->repl)
         return;
     arm(n);
+    if (!n->started)
+        return;
     disk_turn(n);
     if (n->config.strong_run)
         node_tell(n, NODE_TURN_ENDS);
@@ -516,6 +518,8 @@ static void send_peer(struct node *n, uint64_t peer, struct bytes b)
 {
     static const char word[] = "$4\r\ncapa\r\n$4\r\nouro\r\n$4\r\ncapa\r\n$7\r\nlineage\r\n";
     const char *at = n->config.plain && (peer & REPL_LINK) ? memmem(b.p, b.n, word, sizeof(word) - 1) : NULL;
+    if (peer == n->link_peer && n->link_is_misrouted && memmem(b.p, b.n, "PSYNC", 5))
+        world_fail(n->w, "wrong-master", "%s asks another server than its master for data", world_name(n->w, n->host));
     if (at) {
         size_t before = (size_t)(at - b.p), header = b.p[1] == '9' ? 4 : 5;
         world_send(n->w, end_of_peer(n, peer), header == 4 ? BYTES("*5\r\n") : BYTES("*7\r\n"));
@@ -529,12 +533,17 @@ static void send_peer(struct node *n, uint64_t peer, struct bytes b)
 static void do_connect(struct node *n, const struct repl_action *a)
 {
     int to = world_find(n->w, a->text);
+    struct node_route route = { to, to };
+    if (n->router.route)
+        route = n->router.route(n->router.ctx, a->text, a->port);
+    to = route.wanted;
+    n->link_is_misrouted = route.reached != to;
     ASSERT(to >= 0);
     strong_driver_connecting(n);
     n->link_peer = a->peer;
     n->link_host = to;
     n->facts.changed_master |= to != n->first_master;
-    n->link_end = world_connect(n->w, n->host, to);
+    n->link_end = world_connect(n->w, n->host, route.reached);
     n->link_paused = false;
     buf_clear(&n->link_held);
 }
@@ -687,7 +696,7 @@ static void on_bytes(void *self, uint64_t end, struct bytes b)
         link_bytes(n, b);
     else if (of_guest(n, end))
         n->guest.ops->bytes(n->guest.self, end, b);
-    else
+    else if (end != n->strong.notice_end)
         clients_input(n, end, b);
 }
 
@@ -739,6 +748,7 @@ static void on_timer(void *self, uint64_t tag)
     case TAG_FSYNCED:
     case TAG_REWRITTEN: disk_timer(n, tag); break;
     case TAG_STRONG_SAVED: strong_driver_saved(n); break;
+    case TAG_STARTING: node_start(n); break;
     case TAG_HELD: {
         struct buf held = n->link_held;
         n->link_held = BUF_INIT(BUF_UNLIMITED);
@@ -771,8 +781,30 @@ static void on_booted(void *self)
         node_start(n);
 }
 
+void node_set_load_time(struct node *n, msec_t ms)
+{
+    n->load_ms = ms;
+}
+
+bool node_is_starting(const struct node *n)
+{
+    return n->repl && !n->started;
+}
+
+static void load_some(struct node *n)
+{
+    msec_t ms = n->load_ms < 500 ? n->load_ms : 500;
+    world_trace(n->w, n->host, "loads its files for another %lld ms", (long long)n->load_ms);
+    n->load_ms -= ms;
+    strong_driver_loading(n);
+    world_timer(n->w, n->host, world_now(n->w) + ms, TAG_STARTING);
+}
+
 void node_start(struct node *n)
 {
+    n->loading = n->load_ms > 0;
+    if (n->loading)
+        return load_some(n);
     const struct files *f = &n->disk.files;
     struct repl_event e = { .kind = REPL_STARTED };
     e.started.replid = bytes_of_str(f->id);
@@ -783,11 +815,17 @@ void node_start(struct node *n)
     strong_driver_started(n, &e);
     n->started = true;
     n->first_master = n->boot_master;
-    if (n->boot_master >= 0) {
+    if (n->boot_master >= 0 && n->router.route) {
+        e.follow.host = bytes_of_str(n->boot_host);
+        e.follow.port = n->boot_port;
+        e.follow.node_id = bytes_of(n->boot_node_id, REPL_ID_LEN);
+    } else if (n->boot_master >= 0) {
         e.follow.host = bytes_of_str(world_name(n->w, n->boot_master));
         e.follow.port = n->boot_master + 1;
     }
     node_event(n, &e);
+    if (n->cluster.tell)
+        n->cluster.tell(n->cluster.ctx, n, NODE_STARTED);
 }
 
 static void on_crashed(void *self)
@@ -929,7 +967,7 @@ static void written(struct node *n, const struct buf *b)
 
 bool node_is_writable(const struct node *n)
 {
-    return n->repl && !repl_is_replica(n->repl) && !is_paused(n) && !n->loading;
+    return n->repl && !repl_is_replica(n->repl) && !is_paused(n) && !n->loading && !repl_is_held(n->repl);
 }
 
 static void turn(struct node *n)
@@ -1014,7 +1052,7 @@ void node_command(struct node *n, int argc, const char *const *argv)
     struct bytes v[8];
     char port[8][16];
     ASSERT(argc <= 7);
-    if (!n->repl)
+    if (!n->started)
         return;
     int k = 0;
     for (int i = 0; i < argc; i++) {
@@ -1055,13 +1093,25 @@ void node_calm(struct node *n)
     n->config.fail_percent = 0;
 }
 
+void node_use_router(struct node *n, struct node_router router)
+{
+    n->router = router;
+}
+
 void node_follow(struct node *n, int host, struct repl_event *e)
 {
+    if (host >= 0 && n->router.route) {
+        snprintf(n->boot_host, sizeof(n->boot_host), "%.*s", (int)e->follow.host.n, e->follow.host.p);
+        memcpy(n->boot_node_id, e->follow.node_id.p, REPL_ID_LEN);
+        n->boot_port = e->follow.port;
+        if (!e->follow.port) /* no connection will name the master */
+            n->link_host = host;
+    }
     if (!n->started) {
         n->boot_master = host;
         return;
     }
-    if (host >= 0) {
+    if (host >= 0 && !n->router.route) {
         e->follow.host = bytes_of_str(world_name(n->w, host));
         e->follow.port = host + 1;
     }

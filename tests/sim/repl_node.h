@@ -9,7 +9,7 @@
 #include "tests/sim/ledger.h"
 #include "tests/sim/world.h"
 
-enum { NODE_KEYS = 12 };
+enum { NODE_KEYS = 12, NODE_LEDGER_KEY = NODE_KEYS - 1 /* stays in its shard; see tx_node.c */ };
 
 struct node;
 struct checks;
@@ -57,9 +57,14 @@ void node_calm(struct node *);                                              /* s
 
 enum node_death { NODE_STOPPED, NODE_KILLED, NODE_POWER_LOST };
 void node_dying(struct node *, enum node_death); /* before world_crash: decides what the files hold afterward */
+void node_set_load_time(struct node *, msec_t);  /* of its next start */
+bool node_is_starting(const struct node *);      /* it runs, and is loading its files */
 bool node_save(struct node *);                   /* as SAVE; false if the node cannot save now */
 void node_save_commands(struct node *);          /* saves the data without its position */
 void node_wipe(struct node *);                   /* deletes the data files */
+bool node_persist(struct node *);                /* saves or syncs all of its data; false if it cannot now */
+bool node_would_keep(const struct node *, write_id); /* through a power failure; true if it has no persistence */
+enum node_persistence node_persistence(const struct node *);
 void node_back_up(struct node *);
 void node_restore(struct node *);                /* replaces the files with the last backup, if there is one */
 bool node_position_unknown(const struct node *); /* of the files of a node that is down */
@@ -72,6 +77,15 @@ struct node_cluster_state {
     bool holds_back;     /* PSYNC is answered with LOADING */
 };
 void node_start(struct node *);
+/* In a cluster, an address may lead to another host than the master. */
+struct node_route {
+    int wanted, reached;
+};
+struct node_router {
+    struct node_route (*route)(void *ctx, struct bytes host, int port);
+    void *ctx;
+};
+void node_use_router(struct node *, struct node_router);
 void node_follow(struct node *, int host, struct repl_event *); /* REPL_FOLLOW for that host; -1 = none */
 void node_in_cluster(struct node *, struct node_cluster_state);
 
@@ -92,6 +106,7 @@ enum node_news {
     NODE_REPLACED, /* a full sync has replaced its dataset */
     NODE_PROMOTED,
     NODE_TURN_ENDS,      /* only for the cluster half, and in strong mode runs */
+    NODE_STARTED,        /* it has loaded its files; only for the cluster half */
     NODE_REPLACING,      /* a full sync is about to replace its dataset */
     NODE_ASKS,           /* it asks a witness; see node_facts.question */
     NODE_CLIENTS_CLOSED, /* replies that the fence holds are never sent */

@@ -7,6 +7,7 @@
 #include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/strong_play.h"
+#include "tests/sim/tx_play.h"
 
 enum { KEYS = 8, OPERATOR_MS = 30 * 1000 };
 
@@ -15,9 +16,11 @@ struct resharding {
     struct crew crew;
     enum migration_state aim;
     unsigned cut_percent, classic_percent;
+    bool blackout; /* all nodes will lose power at that step */
     uint64_t last_value;
     uint32_t written;  /* a bit for each key that has accepted a write since the last look */
     uint32_t opened;   /* a bit for each key whose slot SETSLOT has ever opened */
+    uint32_t copied;   /* a bit for each key of which an interrupted MIGRATE has left a copy */
     uint32_t promoted; /* a bit for each node that has been */
     int host;          /* of the clients and the operator, for their timers */
 };
@@ -43,6 +46,8 @@ static void put(struct play *p, int i, int key, uint64_t value)
 {
     struct resharding *r = resharding_of(p);
     struct crew *crew = &r->crew;
+    if (r->copied >> key & 1 && cluster_migrating_to(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key)))
+        world_fail(p->w, "second-copy", "node %d changes key %d, and ASK can expose its old copy", i, key);
     node_apply(bus_node_data(crew->nodes[i]), key, value);
     migration_checks_written(crew->migration_checks, key, i);
     migration_node_wrote(bus_node_migrations(crew->nodes[i]), key);
@@ -96,11 +101,27 @@ static bool is_open(const struct resharding *r, int key)
 
 static void start_classic(struct resharding *r, struct bus_node *source, struct bus_node *target, int key)
 {
+    if (r->play.strong && !node_admits(bus_node_data(source), true))
+        return;
     if (is_open(r, key) || !bus_node_setslot(target, CLUSTER_SETSLOT_IMPORTING, key, source))
         return;
     r->opened |= 1U << key;
-    if (bus_node_setslot(source, CLUSTER_SETSLOT_MIGRATING, key, target))
+    if (bus_node_setslot(source, CLUSTER_SETSLOT_MIGRATING, key, target) &&
+        (!r->play.strong || world_chance(r->crew.w, 50)))
         (void)migration_node_start_classic(bus_node_migrations(source), key);
+}
+
+/* In strong mode, a tool sends MIGRATE for one key of an open slot, perhaps after a failover. If the server moves only
+ * that key, the command is interrupted between the target's commit and the source's. */
+static void migrate_key(struct resharding *r, int source, int key)
+{
+    struct bus_node *b = r->crew.nodes[source];
+    unsigned slot = bus_node_key_slot(&r->crew, key);
+    if (migration_moves_whole(bus_node_machine(b), slot))
+        (void)migration_node_start_classic(bus_node_migrations(b), key);
+    else if (migration_checks_is_settled(r->crew.migration_checks, source) && !r->play.strong->told_to_leave &&
+             !strong_checks_suspended(r->play.strong->checks, key))
+        r->copied |= 1U << key;
 }
 
 /* An operator who finds no job for an open slot closes it, without moving any key. */
@@ -109,11 +130,15 @@ static void close_slots(struct resharding *r)
     for (uint32_t left = r->opened; left; left &= left - 1) {
         int key = __builtin_ctz(left);
         unsigned slot = bus_node_key_slot(&r->crew, key);
+        bool continues = r->play.strong && !r->play.faults_over && world_chance(r->crew.w, 60);
         for (int i = 0; i < r->crew.n; i++) {
             struct bus_node *b = r->crew.nodes[i];
             const struct cluster *c = bus_node_machine(b);
-            if (is_master(b) && cluster_next_move(c, slot) == slot &&
-                (!migration_of_slot(c, slot) || world_chance(r->crew.w, 10)))
+            if (!is_master(b) || cluster_next_move(c, slot) != slot)
+                continue;
+            if (continues && cluster_migrating_to(c, slot) && !migration_of_slot(c, slot))
+                migrate_key(r, i, key);
+            else if (!continues && (!migration_of_slot(c, slot) || world_chance(r->crew.w, 10)))
                 (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
         }
     }
@@ -147,7 +172,11 @@ static void serve(struct play *p)
     for (int key = 0; key < KEYS; key++)
         if (p->agreeing || world_chance(p->w, 40))
             write_key(r, key);
+    for (int i = 0; i < p->n && p->faults_over; i++)
+        if (i != p->dead && !play_is_up(p, i)) /* a blackout can outlast the other faults */
+            play_boot(p, i);
     close_slots(r);
+    tx_play_serve(r->crew.transactions);
     for (int i = p->faults_over || !p->faults_from ? 0 : any_below(p->w, 3); i > 0; i--)
         start_job(r);
 }
@@ -158,21 +187,19 @@ static void operate(struct play *p, int member)
     int dice = any_below(p->w, 100);
     if (!bus_node_runs(b))
         return;
-    if (is_master(b) && dice < 70)
-        migration_checks_bumped(resharding_of(p)->crew.migration_checks, member);
     if (!is_master(b))
         bus_node_failover(b, dice < 55   ? CLUSTER_FAILOVER_DEFAULT
                              : dice < 90 ? CLUSTER_FAILOVER_FORCE
                                          : CLUSTER_FAILOVER_TAKEOVER);
-    else if (dice < 70)
-        bus_node_bump_epoch(b);
-    else
+    else if (dice >= 70)
         migration_node_cancel(bus_node_migrations(b));
+    else if (bus_node_bump_epoch(b))
+        migration_checks_bumped(resharding_of(p)->crew.migration_checks, member);
 }
 
 /* ---- the steps of a job ---- */
 
-enum deed { DEED_WRITE, DEED_CUT, DEED_OPERATE, DEEDS };
+enum deed { DEED_WRITE, DEED_CUT, DEED_OPERATE, DEED_BLACKOUT, DEEDS };
 
 static void soon(struct resharding *r, enum deed deed, int argument)
 {
@@ -188,6 +215,9 @@ static void on_timer(void *self, uint64_t tag)
         write_key(r, argument);
     } else if (tag % DEEDS == DEED_OPERATE) {
         operate(&r->play, argument);
+    } else if (tag % DEEDS == DEED_BLACKOUT) {
+        for (int i = 0; i < r->crew.n && r->play.dead == NO_MEMBER && !r->play.faults_over; i++)
+            nemesis_restart(&r->play, i, NODE_POWER_LOST);
     } else if (bus_node_runs(r->crew.nodes[argument])) {
         world_trace(r->crew.w, -1, "FAULT: the migration links of %d are reset", argument);
         migration_node_cut(bus_node_migrations(r->crew.nodes[argument]));
@@ -201,11 +231,18 @@ static void job_changed(void *ctx, int node, int key, enum migration_state state
     struct world *w = r->crew.w;
     if (world_chance(w, 50))
         soon(r, DEED_WRITE, key);
+    if (r->play.strong && state == MIGRATION_STATE_PAUSED && play_mode == PLAY_STRONG &&
+        !node_is_strong(r->play.members[node].data))
+        strong_checks_suspend(r->play.strong->checks, key, "a master exports it without strong mode");
     if (state != r->aim || r->play.faults_over)
         return;
     int other = any_below(w, r->crew.n);
     if (world_chance(w, r->cut_percent))
         soon(r, world_chance(w, 70) ? DEED_CUT : DEED_OPERATE, world_chance(w, 60) ? node : other);
+    if (r->blackout && world_chance(w, 20)) {
+        r->blackout = false;
+        soon(r, DEED_BLACKOUT, 0);
+    }
     bool self = world_chance(w, 60);
     if (other != node)
         world_moment(w, bus_node_host(r->crew.nodes[self ? node : other]),
@@ -216,7 +253,7 @@ static void promoted(void *ctx, int node, int master, enum promotion how)
 {
     struct resharding *r = ctx;
     r->promoted |= 1U << node;
-    migration_checks_promoted(r->crew.migration_checks, node);
+    migration_checks_promoted(r->crew.migration_checks, node, how == PROMOTED_BY_FORCE);
 }
 
 /* ---- recovery ---- */
@@ -245,14 +282,49 @@ static bool lacks_majority(const struct resharding *r)
     return false;
 }
 
-/* The promotion of a replica that missed a handoff can leave a slot without an owner, or with two jobs that wait for
- * each other. */
-static bool is_beyond_limits(const struct resharding *r)
+/* The dead master has the only copy of an import, or is the only node that knows the outcome of a handoff. */
+static bool lacks_successor(const struct resharding *r)
 {
-    for (int key = 0; key < KEYS; key++)
-        if (migration_checks_excused(r->crew.migration_checks, key))
+    for (int i = 0; i < r->crew.n && r->play.dead != NO_MEMBER; i++)
+        if (i != r->play.dead && node_master(r->play.members[i].data) == r->play.members[r->play.dead].hosts[0] &&
+            migration_checks_is_barred(r->crew.migration_checks, i))
             return true;
     return false;
+}
+
+/* A master does not take back a slot without an owner while another master is silent. */
+static bool awaits_dead_master(const struct resharding *r)
+{
+    for (int i = 0; i < r->crew.n && r->play.dead != NO_MEMBER; i++)
+        for (int key = 0; key < KEYS && is_master(r->crew.nodes[i]); key++)
+            if (bus_node_key_owner(r->crew.nodes[i], key) < 0 && node_key(r->play.members[i].data, key) &&
+                bus_node_sees_master(r->crew.nodes[i], r->crew.nodes[r->play.dead]))
+                return true;
+    return false;
+}
+
+/* A forced failover can leave a slot without an owner, or with two jobs that wait for each other. The operator then
+ * follows the log and the manual. */
+static void repair_key(struct resharding *r, int key)
+{
+    struct bus_node *owner = NULL, *any = NULL;
+    for (int i = 0; i < r->crew.n; i++) {
+        struct bus_node *b = r->crew.nodes[i];
+        if (!is_master(b))
+            continue;
+        migration_id job = migration_of_slot(bus_node_machine(b), bus_node_key_slot(&r->crew, key));
+        for (int other = 0; job && other < KEYS; other++) /* the command decides the whole job */
+            if (migration_of_slot(bus_node_machine(b), bus_node_key_slot(&r->crew, other)) == job)
+                migration_checks_forced(r->crew.migration_checks, other, i);
+        if (job)
+            return (void)bus_node_setslot(b, CLUSTER_SETSLOT_NODE, key, b);
+        if (cluster_importing_from(bus_node_machine(b), bus_node_key_slot(&r->crew, key))) /* it lost a conflict */
+            (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
+        owner = bus_node_key_owner(b, key) == i ? b : owner;
+        any = !any || bus_node_epoch(b) > bus_node_epoch(any) ? b : any;
+    }
+    if (!owner && any)
+        bus_node_take_slot(any, key);
 }
 
 /* Whether the node replicates from the dead one, directly or through other replicas. */
@@ -285,8 +357,10 @@ static const char *node_problem(const struct resharding *r, int i)
     const struct bus_node *b = crew->nodes[i], *first = crew->nodes[r->play.dead == 0];
     const struct node *data = bus_node_data(b);
     /* A replica may not know which keys its master had yet to delete, and a master that restarts keeps them in an
-     * open slot. They are harmless, because an import deletes them first. */
+     * open slot. They are harmless, because an import deletes them first. A replaced master keeps them for a dead
+     * successor. */
     bool tidy = is_master(b) && !(r->promoted >> i & 1) && !(r->classic_percent && r->play.members[i].hurt);
+    tidy &= r->play.dead == NO_MEMBER || !migration_checks_is_replaced_by(crew->migration_checks, i, r->play.dead);
     if (has_overdue_job(r, i))
         return "a job has not ended";
     for (int key = 0; key < KEYS; key++) {
@@ -308,6 +382,20 @@ static const char *node_problem(const struct resharding *r, int i)
     return NULL;
 }
 
+/* No node can tell that a slot without an owner and without keys should be its own. */
+static bool is_empty_orphan(const struct resharding *r, int key)
+{
+    bool unassigned = false;
+    for (int i = 0; i < r->crew.n; i++) {
+        const struct bus_node *b = r->crew.nodes[i];
+        if (!bus_node_runs(b) || node_key(bus_node_data(b), key) || bus_node_key_owner(b, key) == i ||
+            migration_running(bus_node_machine(b)))
+            return false;
+        unassigned |= bus_node_key_owner(b, key) < 0;
+    }
+    return unassigned;
+}
+
 static const char *disagreement(struct play *p, msec_t waited)
 {
     struct resharding *r = resharding_of(p);
@@ -317,8 +405,19 @@ static const char *disagreement(struct play *p, msec_t waited)
     if (!problem && r->written != (1U << KEYS) - 1)
         problem = "a slot accepts no writes";
     r->written = 0;
-    return problem && (lacks_majority(r) || (waited > OPERATOR_MS && is_beyond_limits(r))) ? PLAY_LEFT_TO_OPERATOR
-                                                                                           : problem;
+    for (int i = 0; i < p->n && p->strong && !problem && waited > OPERATOR_MS; i++)
+        if (i != p->dead && follows_dead_node(r, i)) /* all slots are served, so the dead master has none */
+            return PLAY_LEFT_TO_OPERATOR;
+    for (int key = 0; key < KEYS && problem && waited > OPERATOR_MS && !p->strong; key++)
+        if (is_empty_orphan(r, key))
+            migration_checks_forced(r->crew.migration_checks, key, 0);
+    for (int key = 0; key < KEYS && problem && waited > OPERATOR_MS; key++)
+        if (p->strong ? strong_checks_suspended(p->strong->checks, key)
+                      : migration_checks_excused(r->crew.migration_checks, key))
+            repair_key(r, key);
+    bool needs_dead_node = problem && (lacks_majority(r) || (waited > 3 * p->timeout && lacks_successor(r)) ||
+                                       (waited > OPERATOR_MS && awaits_dead_master(r)));
+    return needs_dead_node ? PLAY_LEFT_TO_OPERATOR : problem;
 }
 
 static void resync(struct play *p, int member, int writer)
@@ -355,6 +454,24 @@ static void promote(struct play *p, int member)
 static void follow(struct play *p, int member, int other)
 {
     bus_node_replicate(resharding_of(p)->crew.nodes[member], resharding_of(p)->crew.nodes[other]);
+}
+
+/* A key that another shard serves keeps its guarantees. */
+static void give_up(struct play *p, uint32_t members)
+{
+    struct crew *crew = &resharding_of(p)->crew;
+    resharding_of(p)->promoted |= members;
+    for (int key = 0; key < KEYS; key++) {
+        bool safe = false;
+        for (int i = 0; i < crew->n; i++)
+            safe |= !(members >> i & 1) && migration_checks_is_settled(crew->migration_checks, i) &&
+                    bus_node_key_owner(crew->nodes[i], key) == i &&
+                    !migration_of_slot(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key));
+        if (safe)
+            continue;
+        strong_checks_suspend(p->strong->checks, key, "its shard needs REPLICATION FORCE");
+        migration_checks_forced(crew->migration_checks, key, __builtin_ctz(members));
+    }
 }
 
 /* ---- a run ---- */
@@ -417,28 +534,46 @@ static void build(struct resharding *r)
     crew_play_build(p, crew);
     r->host = world_host(p->w, "clients", &ops, r);
     world_boot(p->w, r->host);
-    if (p->strong)
+    if (p->strong) {
         strong_play_build(p, KEYS, UINT32_MAX);
+        p->strong->give_up = give_up;
+    }
     /* Half of the runs aim at the steps from the pause to the claim. */
     static const enum migration_state late[] = { MIGRATION_STATE_PAUSED, MIGRATION_STATE_GRANTED,
                                                  MIGRATION_STATE_COMMITTING, MIGRATION_STATE_CLAIMING };
     r->aim = world_chance(p->w, 50) ? late[any_below(p->w, 4)]
                                     : (enum migration_state)any_below(p->w, MIGRATION_STATE_SUCCESS + 1);
+    r->blackout = world_chance(p->w, p->config.persistence == NODE_SNAPSHOTS ? 25 : 5);
     r->cut_percent = world_chance(p->w, 50) ? 30 : 0;
     r->classic_percent = world_chance(p->w, 25) ? 50 : 0;
 }
 
-struct run_result run_resharding(uint64_t seed)
+static struct run_result run(uint64_t seed, bool with_transactions)
 {
     struct resharding r = { 0 };
     play_init(&r.play, seed, &topology);
     build(&r);
+    r.crew.transactions = with_transactions ? tx_play_new(&r.play) : NULL;
     play_through(&r.play);
+    struct run_result checked = { 0 };
+    tx_play_finish(r.crew.transactions, &checked);
     struct run_result result = crew_play_end(&r.play);
+    result.ended_runs = checked.ended_runs;
+    result.transactions = checked.transactions;
     result.handoffs = migration_checks_handoffs(r.crew.migration_checks);
     for (int key = 0; key < KEYS; key++)
         result.excused += migration_checks_excused(r.crew.migration_checks, key);
     buf_done(&r.crew.migration_links);
     migration_checks_free(r.crew.migration_checks);
     return result;
+}
+
+struct run_result run_resharding(uint64_t seed)
+{
+    return run(seed, false);
+}
+
+struct run_result run_transactions(uint64_t seed)
+{
+    return run(seed, true);
 }

@@ -8,6 +8,7 @@ struct run_result {
     uint64_t states, full, partial, virtual_ms, writes;
     uint64_t handoffs, excused; /* of keys in migrations: those that were checked, and those that hit a known limit */
     uint64_t replies, forced;   /* in strong mode: replies that were checked, and uses of REPLICATION FORCE */
+    uint64_t ended_runs, transactions; /* with --gateway: runs in which all locks ended, and atomic programs */
 };
 
 /* PLAY_STRONG_OFF has the clients, faults and checks of PLAY_STRONG, but the servers run with `strong no`. */
@@ -17,7 +18,9 @@ extern enum play_mode play_mode;
 struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
 struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */
 struct run_result run_resharding(uint64_t seed); /* a cluster with atomic migrations (resharding.c) */
+struct run_result run_transactions(uint64_t seed); /* the same with transactions across shards (tx_play.h) */
 struct run_result run_group(uint64_t seed);  /* a master with replicas and Sentinels (group.c) */
+void run_forwarding(uint64_t seed);          /* gateway clients, against a model of the shards (forward_play.c) */
 /* These two need a strong play_mode. run_resharding and run_group work in every mode. */
 struct run_result run_strong_standalone(uint64_t seed);
 struct run_result run_strong_cluster(uint64_t seed);

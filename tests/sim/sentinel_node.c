@@ -1,13 +1,14 @@
-/* See sentinel_node.h. The driver corresponds to server/drivers/sentinel.c. */
+/* See sentinel_node.h. The driver corresponds to server/drivers/sentinel/sentinel.c. */
 #include "tests/sim/sentinel_node.h"
 
 #include <inttypes.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/resp/parse.h"
 #include "common/text.h"
 #include "sentinel/inner.h"
+#include "tests/sim/witness_disk.h"
 
 enum { SOCKETS_MAX = 64, LINES_MAX = 64, CLOCK_START = 1000000 };
 #define WALL_START INT64_C(1700000000000)
@@ -27,6 +28,8 @@ struct sentinel_node {
     struct sentinel *machine; /* NULL while it is down */
     struct sentinel_actions actions;
     struct buf file;
+    struct witness_disk witness;
+    bool saw_shard;
     struct socket sockets[SOCKETS_MAX];
     int sockets_n; /* entries from here on are free */
     struct arena arena;
@@ -187,6 +190,10 @@ static void perform(struct sentinel_node *s, const struct sentinel_action *a)
 
 static void perform_all(struct sentinel_node *s)
 {
+    if (s->machine->witness.unsaved && s->machine->witness.id == s->witness.id)
+        s->saw_shard = s->machine->witness.shards_n > 0; /* Turning the mode off clears it. */
+    s->saw_shard |= s->machine->witness.shards_n > 0;
+    witness_disk_flush(&s->witness, s->w, sentinel_witness(s->machine));
     if (s->actions.save) {
         buf_clear(&s->file);
         sentinel_lines(s->machine, write_line, &s->file);
@@ -322,6 +329,7 @@ static void on_booted(void *self)
         seed[i] = (unsigned char)prng_u64(world_prng(s->w));
     s->machine = sentinel_new(&(struct sentinel_config){ .port = s->host + 1 }, seed);
     load(s);
+    witness_disk_load(&s->witness, s->w, sentinel_witness(s->machine));
     struct sentinel_env env = environment(s);
     sentinel_start(s->machine, &env, &s->actions);
     perform_all(s);
@@ -381,6 +389,7 @@ void sentinel_node_free(struct sentinel_node *s)
     sentinel_actions_done(&s->actions);
     arena_done(&s->arena);
     buf_done(&s->file);
+    buf_done(&s->witness.file);
     mem_free(s);
 }
 
@@ -411,6 +420,11 @@ bool sentinel_node_disowns(const struct sentinel_node *s, int host)
 uint64_t sentinel_node_witness(const struct sentinel_node *s)
 {
     return s->machine->witness.id;
+}
+
+bool sentinel_node_saw_shard(const struct sentinel_node *s)
+{
+    return s->saw_shard;
 }
 
 bool sentinel_node_is_idle(const struct sentinel_node *s)

@@ -32,3 +32,4 @@ bool sentinel_node_disowns(const struct sentinel_node *, int host); /* it has re
 uint64_t sentinel_node_witness(const struct sentinel_node *); /* its witness ID */
 bool sentinel_node_is_idle(const struct sentinel_node *); /* no failover is in progress */
 void sentinel_node_failover(struct sentinel_node *, bool coordinated);
+bool sentinel_node_saw_shard(const struct sentinel_node *); /* in any of its processes */

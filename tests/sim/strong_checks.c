@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/buf.h"
 
 struct key {
@@ -21,12 +21,14 @@ struct strong_checks {
     struct key keys[NODE_KEYS];
     uint64_t incarnations[HOSTS_MAX];
     struct buf retired; /* incarnation IDs */
+    struct buf expiry;  /* an msec_t for each value: the world time at which it expires, or 0 */
 };
 
 struct strong_checks *strong_checks_new(struct world *w, bool clocks_hold)
 {
     struct strong_checks *k = mem_alloc(sizeof(*k));
     *k = (struct strong_checks){ w, ledger_new(), clocks_hold, .retired = BUF_INIT(BUF_UNLIMITED) };
+    k->expiry = BUF_INIT(BUF_UNLIMITED);
     return k;
 }
 
@@ -34,12 +36,30 @@ void strong_checks_free(struct strong_checks *k)
 {
     ledger_free(k->values);
     buf_done(&k->retired);
+    buf_done(&k->expiry);
     mem_free(k);
+}
+
+static msec_t *expiry_of(struct strong_checks *k, write_id value)
+{
+    const msec_t none = 0;
+    while (k->expiry.n <= value * sizeof(none))
+        buf_append(&k->expiry, bytes_of(&none, sizeof(none)));
+    return (msec_t *)(void *)k->expiry.p + value;
 }
 
 write_id strong_checks_append(struct strong_checks *k, write_id value)
 {
-    return ledger_apply(k->values, value, ++k->writes);
+    write_id next = ledger_apply(k->values, value, ++k->writes);
+    if (world_chance(k->w, 30))
+        *expiry_of(k, next) = world_now(k->w) + (msec_t)world_between(k->w, 100, 1000);
+    return next;
+}
+
+write_id strong_checks_expired(struct strong_checks *k, write_id value)
+{
+    msec_t at = *expiry_of(k, value);
+    return at && at < world_now(k->w) ? ledger_apply(k->values, value, 0) : 0;
 }
 
 write_id strong_checks_newest(const struct strong_checks *k, int key)

@@ -23,6 +23,8 @@ struct strong_checks *strong_checks_new(struct world *, bool clocks_hold);
 void strong_checks_free(struct strong_checks *);
 
 write_id strong_checks_append(struct strong_checks *, write_id value); /* the result of a new write */
+/* Some writes set a TTL. If this value's has passed, returns the value that stands for its deletion; otherwise 0. */
+write_id strong_checks_expired(struct strong_checks *, write_id value);
 write_id strong_checks_newest(const struct strong_checks *, int key);  /* of the values that clients have seen */
 void strong_checks_reply(struct strong_checks *, int host, struct observation); /* a reply leaves the host */
 uint64_t strong_checks_replies(const struct strong_checks *);                   /* how many were checked */

@@ -5,7 +5,7 @@
  * client sees a new value, the others read that key on every node, because a stale read is most likely then. */
 #include "tests/sim/strong_clients.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/fence.h"
 #include "tests/sim/strong_play.h"
 
@@ -145,12 +145,26 @@ static void write_key(struct strong_clients *s, int member, struct observation *
     if (!s->check_all && !node_is_strong(data))
         strong_checks_suspend(s->checks, o->key, "a master accepts writes without strong mode");
     o->wrote = true;
-    o->value = strong_checks_append(s->checks, o->value);
     if (p->topology->write)
         p->topology->write(p, member, o->key, o->value);
     else
         node_apply(data, o->key, o->value);
     o->dataset = node_holds(data);
+}
+
+/* As in server/keyspace/, a master deletes an expired key that it looks up. Other nodes can only hide or show it. */
+static void execute(struct strong_clients *s, int member, bool write, struct observation *o)
+{
+    const struct node *data = s->p->members[member].data;
+    write_id deleted = strong_checks_expired(s->checks, o->value);
+    bool deletes = deleted && world_runs(s->p->w, node_host(data)) && node_is_writable(data) &&
+                   node_admits(data, true) && routes(s, member, o->key, true);
+    if (deletes || (deleted && repl_may_hide_expired(node_repl(data))))
+        o->value = deleted;
+    if (write)
+        o->value = strong_checks_append(s->checks, o->value);
+    if (write || deletes)
+        write_key(s, member, o);
 }
 
 /* A frozen node stands for one that is paused within an event loop iteration. It has read its clock before the pause,
@@ -181,8 +195,7 @@ static void request(struct strong_clients *s, int member, enum request kind, int
         c->blocked = true;
         c->awaited = o;
     } else {
-        if (write)
-            write_key(s, member, &o);
+        execute(s, member, write, &o);
         c->replies[c->unsent++] = o;
     }
     end_turn(s, member, 1U << i);

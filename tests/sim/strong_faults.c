@@ -3,7 +3,8 @@
 #include "tests/sim/strong_play.h"
 
 enum fault {
-    SPLIT, PROMOTE, FOLLOW, RESTART, WITNESSES, SLOW_LINK, CLOCK, TOGGLE, BACK_UP, BAD_DISK, HAND_OVER, FAULTS
+    SPLIT, PROMOTE, FOLLOW, RESTART, WITNESSES, SLOW_LINK, CLOCK, TOGGLE, BACK_UP, BAD_DISK, HAND_OVER, TIMEOUT,
+    FAULTS
 };
 
 static msec_t timeouts(struct play *p, unsigned min_percent, unsigned max_percent)
@@ -90,7 +91,7 @@ static void split(struct play *p, int member)
     if (both_percent == 100 || !world_chance(p->w, 50))
         return;
     play_for(p, timeouts(p, 0, 150));
-    for (int i = 0; i < p->n; i++) /* those that may have decided the race forget their votes */
+    for (int i = 0; i < p->n; i++) /* those that may have decided the race must not forget their votes */
         if (sides[i] == BOTH)
             nemesis_restart(p, i, NODE_KILLED);
 }
@@ -148,6 +149,16 @@ static void toggle(struct play *p, int member)
         p->strong->told_to_leave |= (uint32_t)node_set_strong(data, !node_wants_strong(data)) << member;
 }
 
+static void change_timeout(struct play *p, int member)
+{
+    struct repl_config config = p->config.repl;
+    config.strong_timeout_ms = (msec_t)world_between(p->w, 500, 3000);
+    world_trace(p->w, p->members[member].hosts[0], "is sent CONFIG SET strong-timeout %lld",
+                (long long)config.strong_timeout_ms);
+    if (runs(p, member))
+        node_configure(p->members[member].data, &config);
+}
+
 /* ---- the interface ---- */
 
 void strong_faults_choose(struct play *p)
@@ -178,6 +189,7 @@ void strong_faults_inject(struct play *p, int member)
     case SLOW_LINK: slow_link(p, member); break;
     case CLOCK: disturb_clock(p, member); break;
     case TOGGLE: toggle(p, member); break;
+    case TIMEOUT: change_timeout(p, world_chance(p->w, 70) ? master : member); break;
     case BACK_UP: node_back_up(data); break;
     case BAD_DISK:
         world_trace(p->w, -1, "FAULT: the disk of %s is slow and almost full", play_name(p, member));

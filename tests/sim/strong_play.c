@@ -1,7 +1,9 @@
 /* See strong_play.h. */
 #include "tests/sim/strong_play.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
+#include "tests/sim/bus_node.h"
+#include "tests/sim/tx_play.h"
 
 static int member_of_host(const struct play *p, int host)
 {
@@ -47,6 +49,7 @@ static void observe(void *play, struct node *data, enum node_news news)
     struct play *p = play;
     struct strong_play *s = p->strong;
     int member = member_of_host(p, node_host(data));
+    tx_play_observe(p->crew ? p->crew->transactions : NULL, member, news);
     if (news == NODE_TURN_ENDS)
         end_turn(p, member);
     else if (news == NODE_CLIENTS_CLOSED)
@@ -160,6 +163,10 @@ void strong_play_start(struct play *p)
     if (play_mode == PLAY_STRONG && !p->strong->on)
         turn(p, true);
     resume_checks(p);
+    p->config.repl.strong_never_founds = !p->crew && world_chance(p->w, 50);
+    for (int i = 0; i < p->n && p->config.repl.strong_never_founds; i++)
+        if (strong_play_uses(p, i))
+            node_configure(p->members[i].data, &p->config.repl);
     if (play_mode != PLAY_STRONG || !world_chance(p->w, 8))
         return;
     turn(p, false);

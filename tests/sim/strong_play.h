@@ -11,6 +11,7 @@ struct strong_play {
     struct strong_checks *checks;
     struct strong_clients *clients;
     struct strong_recovery *recovery;
+    void (*give_up)(struct play *, uint32_t members); /* with migrations: before REPLICATION FORCE in their shard */
     int keys;
     uint32_t shards;  /* a bit for each shard that uses strong mode */
     bool on;          /* the operator wants it to be on now */

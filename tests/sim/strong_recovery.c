@@ -4,7 +4,7 @@
  * each other member: that one is alive, or a live node can tell that it has retired, or a majority of the witnesses is
  * left and has not been asked by it. Once this has held after the faults, REPLICATION FORCE is ruled out. It is also
  * ruled out for a shard whose servers never restarted and were never told to leave. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "tests/sim/strong_play.h"
 #include "tests/sim/strong_standing.h"
@@ -19,8 +19,8 @@ struct strong_recovery {
     struct standing seen[MEMBERS_MAX]; /* after the last turn of each server */
     struct buf dropped;                /* struct pair: an incarnation, and 0 or the one that dropped it */
     struct buf asked;                  /* struct pair: the incarnation that asked the witnesses, and the other one */
-    uint32_t forgot;                   /* a bit for each server that has lost its record of the shard */
     uint32_t due;                      /* a bit for each shard that must recover */
+    bool forcing;                      /* REPLICATION FORCE is running */
     uint64_t forced;
     msec_t ordered_at;                 /* the last REPLICATION FORCE, or the orders that follow it */
 };
@@ -62,15 +62,32 @@ uint64_t strong_recovery_forced(const struct strong_recovery *r)
 
 /* ---- what happens during a run ---- */
 
-/* A master and a replica that have both lost strong.conf cannot tell that their shard existed. */
+/* A cluster node always remembers its shard. Otherwise a Sentinel or a replica has to reach the master and say so,
+ * unless the operator has set `strong-bootstrap no`. */
+static bool is_remembered(const struct play *p, int master)
+{
+    enum { NOTICE_MS = 1500 };
+    if (p->crew || p->config.repl.strong_never_founds)
+        return !(p->strong->told_to_leave >> master & 1);
+    for (int i = 0; i < p->n && !p->strong->told_to_leave; i++) {
+        const struct node *data = p->members[i].data;
+        if (i != master && play_in_touch(p, i, master, NOTICE_MS) &&
+            (data ? node_reminds(data, p->members[master].hosts[0]) : p->topology->knows_shard(p, i)))
+            return true;
+    }
+    return false;
+}
+
 static void note_founding(struct play *p, int member)
 {
     const struct strong_play *s = p->strong;
-    if (__builtin_popcount(s->recovery->forgot) < 2)
+    if (s->recovery->forcing)
         return;
+    if (is_remembered(p, member))
+        world_fail(p->w, "second-founding", "%s founds a shard, although the old one is known", play_name(p, member));
     for (int key = 0; key < s->keys; key++)
         if (p->topology->shards_change || key == p->members[member].shard)
-            strong_checks_suspend(s->checks, key, "two nodes without strong.conf have founded a new shard");
+            strong_checks_suspend(s->checks, key, "no reachable node remembered its shard");
 }
 
 static void note_drop(struct play *p, int member, uint64_t dropped)
@@ -99,7 +116,6 @@ void strong_recovery_observe(struct play *p, int member)
             note_drop(p, member, before.members[i]);
     if (!p->faults_from)
         return;
-    r->forgot |= (uint32_t)!now->shard << member;
     if (!before.shard && now->id && now->number == 0)
         note_founding(p, member);
 }
@@ -245,22 +261,34 @@ static void force(struct play *p, int shard)
 {
     struct strong_recovery *r = p->strong->recovery;
     int best = strong_recovery_best(p, shard);
-    check_needless_stop(p, shard);
-    if (!node_force(p->members[best].data))
+    if (!p->topology->shards_change)
+        check_needless_stop(p, shard);
+    r->forcing = true;
+    bool accepted = node_force(p->members[best].data);
+    r->forcing = false;
+    if (!accepted)
         return;
-    strong_checks_resume(p->strong->checks, shard);
+    if (!p->topology->shards_change && !strong_checks_suspended(p->strong->checks, shard))
+        strong_checks_resume(p->strong->checks, shard);
     r->forced++;
     r->ordered_at = world_now(p->w);
     r->due |= 1U << shard;
 }
 
-/* A replica that belongs to no shard cannot tell that its master has every acknowledged write, so the empty master
+/* A replica from outside the shard cannot tell that its master has every acknowledged write, so the empty master
  * guard may keep its data until the operator repeats the order to follow, as its log says. */
 static void release_guards(struct play *p)
 {
     for (int i = 0; i < p->n; i++) {
         const struct node *data = p->members[i].data;
-        if (strong_play_uses(p, i) && play_is_up(p, i) && node_facts(data)->refused && !node_strong_view(data).shard)
+        if (!strong_play_uses(p, i) || !play_is_up(p, i) || !node_facts(data)->refused)
+            continue;
+        struct strong_view v = node_strong_view(data);
+        bool foreign = false; /* It has restored a backup from its time in another shard. */
+        for (int m = 0; m < p->n && !v.incarnation; m++)
+            foreign |= p->members[m].hosts[0] == node_master(data) && play_is_master(p, m) &&
+                       node_strong_view(p->members[m].data).shard != v.shard;
+        if (!v.shard || foreign)
             play_resync(p, i);
     }
 }
@@ -287,17 +315,70 @@ static bool has_strays(const struct play *p)
     return false;
 }
 
+/* After a second founding, or writes without strong mode, there may be two shards. As the log of a member advises, the
+ * operator discards one of them. */
+static void discard_rivals(struct play *p, int shard)
+{
+    int best = strong_recovery_best(p, shard);
+    uint64_t kept = node_strong_view(p->members[best].data).shard;
+    for (int i = 0; i < p->n; i++) {
+        struct node *data = p->members[i].data;
+        if (!is_live_server(p, i, shard) || i == best || node_strong_view(data).shard == kept)
+            continue;
+        if (node_strong_view(data).shard && node_set_strong(data, false))
+            (void)node_set_strong(data, true);
+        p->topology->resync(p, i, best);
+        p->strong->recovery->ordered_at = world_now(p->w);
+    }
+}
+
+/* Some nodes with the same shard ID do not follow the same master yet. */
+static bool is_regrouping(const struct play *p, int shard)
+{
+    uint64_t id = node_strong_view(p->members[strong_recovery_best(p, shard)].data).shard;
+    for (int i = 0; i < p->n; i++)
+        if (!play_is_up(p, i) || (!is_live_server(p, i, shard) && node_strong_view(p->members[i].data).shard == id))
+            return true;
+    return !id;
+}
+
+/* Where nodes move between shards, the operator forces one shard at a time, and then looks at the cluster again.
+ * Sometimes that happens so early that the slot tables are still outdated. */
+static void force_next_shard(struct play *p, msec_t waited)
+{
+    for (int i = 0; i < p->n; i++) {
+        int shard = shard_of(p, i);
+        uint32_t members = 0;
+        if (can_recover(p, shard))
+            continue;
+        for (int m = 0; m < p->n; m++)
+            members |= (uint32_t)is_live_server(p, m, shard) << m;
+        if (waited <= PATIENCE_MS && (!members || is_regrouping(p, shard) || !world_chance(p->w, 30)))
+            continue;
+        p->strong->give_up(p, members);
+        return force(p, shard);
+    }
+    for (int i = 0; i < p->n && waited > PATIENCE_MS && is_unchecked(p); i++)
+        if (play_is_master(p, i))
+            discard_rivals(p, i);
+}
+
 bool strong_recovery_operate(struct play *p, msec_t waited)
 {
     struct strong_recovery *r = p->strong->recovery;
     if (!p->faults_over)
         return true;
-    if (is_unchecked(p))
-        return waited < PATIENCE_MS;
+    for (int shard = 0; shard < p->shards_n && !p->topology->shards_change; shard++)
+        if (p->strong->shards >> shard & 1 && strong_checks_suspended(p->strong->checks, shard) &&
+            waited > PATIENCE_MS && world_now(p->w) - r->ordered_at > PATIENCE_MS)
+            discard_rivals(p, shard);
     if (waited > 4 * PATIENCE_MS)
         release_guards(p);
-    if (p->topology->shards_change)
-        return waited < PATIENCE_MS || strong_recovery_is_due(p);
+    if (p->topology->shards_change) {
+        if (p->dead == NO_MEMBER && world_now(p->w) - r->ordered_at > PATIENCE_MS / 4)
+            force_next_shard(p, waited);
+        return p->dead == NO_MEMBER || waited < PATIENCE_MS || strong_recovery_is_due(p);
+    }
     for (int shard = 0; shard < p->shards_n; shard++) {
         if (!(p->strong->shards >> shard & 1) || r->due >> shard & 1)
             continue;

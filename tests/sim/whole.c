@@ -45,14 +45,14 @@ static void write_at(struct cluster_play *c, int i)
     play_wait(&c->play, i);
 }
 
-/* The only fault of the run has killed a master whose replica was in sync. Two replicas can split the vote, and then
- * the next election takes two node timeouts. */
+/* The only fault of the run has killed a master whose replica was in sync, and it is still down or loading. Two
+ * replicas can split the vote, and then the next election takes two node timeouts. */
 static void check_quick_failover(const struct cluster_play *c)
 {
     enum { FAILOVER_MS = 1000 };
     const struct play *p = &c->play;
     const struct quick_death *death = &p->shards[0].death;
-    if (p->faults != 1 || death->member == NO_MEMBER || play_is_up(p, death->member) || c->crew.masters < 3 ||
+    if (p->faults != 1 || death->member == NO_MEMBER || play_is_master(p, death->member) || c->crew.masters < 3 ||
         p->n > 2 * c->crew.masters || c->moves || c->promoted || world_now(p->w) - death->at <= FAILOVER_MS)
         return;
     world_fail(p->w, "slow-failover", "node %d was killed %d ms ago and is not replaced", death->member, FAILOVER_MS);
@@ -196,16 +196,21 @@ static void reattach(struct cluster_play *c)
         }
 }
 
-/* A replica that was away while its master took a slot can be elected without that slot. The old master returns and
- * keeps the slot alone. All nodes agree on that, and an operator has to move the slot. */
-static bool is_split(const struct cluster_play *c)
+/* A master that was replaced without its last import becomes a shard of its own. These runs have fixed shards, so the
+ * operator then moves that slot to its successor. */
+static void merge_new_shards(struct cluster_play *c)
 {
     for (int i = 0; i < c->crew.n; i++) {
-        const struct bus_node *b = c->crew.nodes[i];
-        if (bus_node_runs(b) && !cluster_is_replica(bus_node_machine(b)) && bus_node_epoch(b) && bus_node_shard(b) < 0)
-            return true;
+        struct bus_node *b = c->crew.nodes[i];
+        int successor = bus_node_runs(b) ? bus_node_shard_owner(b, i % c->crew.masters) : -1;
+        if (successor < 0 || successor == i || !bus_node_runs(c->crew.nodes[successor]) ||
+            !memcmp(cluster_myshardid(bus_node_machine(b)),
+                    cluster_myshardid(bus_node_machine(c->crew.nodes[successor])), CLUSTER_NAME))
+            continue;
+        for (int key = 0; key < c->crew.keys; key++)
+            if (bus_node_key_owner(b, key) == i)
+                bus_node_take_slot(c->crew.nodes[successor], key);
     }
-    return false;
 }
 
 static const char *disagreement(struct play *p, msec_t waited)
@@ -216,12 +221,16 @@ static const char *disagreement(struct play *p, msec_t waited)
         travel_mend(&c->travel);
     if ((repairs || c->forced[0]) && waited > 3 * p->timeout)
         reattach(c);
+    for (int i = 0; i < p->n && repairs && p->dead != NO_MEMBER && waited > 3 * p->timeout; i++)
+        if (i != p->dead && node_master(p->members[i].data) == p->members[p->dead].hosts[0] &&
+            cluster_checks_is_barred(&c->crew, i))
+            return PLAY_LEFT_TO_OPERATOR; /* the dead master may have the only copy of an import */
     const struct bus_node *first = c->crew.nodes[p->dead == 0];
     for (int i = 0; i < p->n; i++)
         if (i != p->dead && !bus_node_agrees(c->crew.nodes[i], first))
             return "the cluster is down or disagrees about slots";
-    if (repairs && is_split(c))
-        return PLAY_LEFT_TO_OPERATOR;
+    if (repairs)
+        merge_new_shards(c);
     if (repairs && !travel_rests(&c->travel)) {
         travel_mend(&c->travel);
         return "a key is not on the owner of its slot";

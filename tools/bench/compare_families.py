@@ -2,7 +2,7 @@
 
 Each row starts new servers and sends the same requests to all of them. One connection sends a pipeline that ends with
 PING and waits for the reply before it sends the next. Every server therefore sees the same batches, and the speed of
-this client does not affect the result. Rounds are interleaved, and each server's best round counts.
+this client does not affect the result. Rounds are interleaved, and each server's median round counts.
 """
 
 import json
@@ -17,6 +17,7 @@ from contextlib import ExitStack
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from compare_chart import svg
 from compare_family_workloads import KEYS, LARGE, SCRIPTS, WORKLOADS, Renderer, Workload, encode
 from compare_report import table
 from compare_servers import CALL_LIMIT_S, Server, cpu_clock
@@ -147,7 +148,7 @@ def run_round(row: Row, sessions: Sequence[Session], batches: Sequence[bytes]) -
 
 def measure(w: Workload, size: int, servers: Sequence[Server], rounds: int) -> Row:
     row, renderer = Row(w.family, w.name, size), Renderer(size)
-    best: dict[str, float] = {}
+    measured: list[dict[str, float]] = []
     with ExitStack() as stack:
         sessions = start_sessions(w, renderer, servers, stack)
         first, count = 1, 1
@@ -158,11 +159,12 @@ def measure(w: Workload, size: int, servers: Sequence[Server], rounds: int) -> R
             turn = i % len(sessions)
             found = run_round(row, sessions[turn:] + sessions[:turn], batches)
             if i > 0:
-                best.update({name: min(us, best.get(name, us)) for name, us in found.items()})
+                measured.append(found)
             if found:
                 most = min(ROUND_BYTES // len(batches[0]), ROUND_OPERATIONS // w.pipeline)
                 count = max(1, min(int(ROUND_US / max(found.values())), most))
-    row.cpu_us = {s.name: best[s.name] / w.pipeline for s in servers if s.name not in row.errors}
+    names = [s.name for s in servers if s.name not in row.errors]
+    row.cpu_us = {name: statistics.median(found[name] for found in measured) / w.pipeline for name in names}
     return row
 
 
@@ -185,6 +187,14 @@ def spread(name: str, ratios: Sequence[float]) -> list[str]:
     return [name, str(len(ratios)), *(f"{r:.2f}" for r in (min(ratios), statistics.median(ratios), max(ratios)))]
 
 
+def by_family(rows: Sequence[Row], own: Sequence[str]) -> dict[str, list[float]]:
+    families: dict[str, list[float]] = {}
+    for row in rows:
+        if (ratio := row.ratio(own)) is not None:
+            families.setdefault(row.family, []).append(ratio)
+    return families
+
+
 def markdown(rows: Sequence[Row], servers: Sequence[Server], own: Sequence[str]) -> str:
     rated = [(ratio, row) for row in rows if (ratio := row.ratio(own)) is not None]
     parts = [
@@ -192,8 +202,7 @@ def markdown(rows: Sequence[Row], servers: Sequence[Server], own: Sequence[str])
         f" other server divided by that of {own[0]}, so higher is better. Times are microseconds per operation."
     ]
     if rated:
-        families = dict.fromkeys(row.family for _, row in rated)
-        lines = [spread(name, [ratio for ratio, row in rated if row.family == name]) for name in families]
+        lines = [spread(name, ratios) for name, ratios in by_family(rows, own).items()]
         worst = [
             [title(row.family, row.name, row.size)]
             + [f"{row.cpu_us[s.name]:.2f}" if s.name in row.cpu_us else "-" for s in servers]
@@ -210,7 +219,8 @@ def markdown(rows: Sequence[Row], servers: Sequence[Server], own: Sequence[str])
     return "\n\n".join(parts)
 
 
-def run(pattern: str | None, servers: Sequence[Server], own: Sequence[str], rounds: int, json_path: str | None) -> int:
+def run(pattern: str | None, servers: Sequence[Server], own: Sequence[str], rounds: int, json_path: str | None,
+        svg_path: str | None) -> int:
     """Prints the report. Returns 1 if a row has no ratio."""
     chosen, rows = selected(pattern), []
     if not chosen or not own or len(servers) == len(own):
@@ -232,5 +242,8 @@ def run(pattern: str | None, servers: Sequence[Server], own: Sequence[str], roun
             "rows": [asdict(row) | {"ratio": row.ratio(own)} for row in rows],
         }
         Path(json_path).write_text(json.dumps(data, indent=1), encoding="utf-8")
+    if svg_path:
+        others = [f"{s.name.capitalize()} {s.version}" for s in servers if s.name not in own]
+        Path(svg_path).write_text(svg(by_family(rows, own), others), encoding="utf-8")
     print(markdown(rows, servers, own))
     return int(any(row.ratio(own) is None for row in rows))

@@ -128,7 +128,6 @@ WORKLOADS = (
     W("keys", "COPY of a sorted set", 500, "COPY board copy REPLACE", each=ZSET),
     W("keys", "SORT", 300, "SORT numbers DESC LIMIT 0 10", each="RPUSH numbers {rand}"),
     W("keys", "MULTI", 4, "MULTI; [INCR key:{key};] EXEC"),
-    W("keys", "SWAPDB with blocked workers", 20, "SWAPDB 0 1", workers="BLPOP [10 jobs:{i}:{j}] 0"),
     W(
         "eviction",
         "SET of 4 to 30 kB",
@@ -138,20 +137,11 @@ WORKLOADS = (
         pipeline=16,
         grows=False,
     ),
-    W(
-        "eviction",
-        "SET in ten databases",
-        8,
-        "SELECT {digit}; SET new:{i} {job}",
-        each=FULL_CACHE + "; [4000 SELECT {digit}; SET old:{i}:{j} {job};] ECHO done",
-        grows=False,
-    ),
     W("hashes", "HGET and HSET", 40, "HGET hash:{key} field:{any}; HSET hash:{key} field:{any} {text}", per_key=HASHES),
     W("hashes", "HGETALL", 20, "HGETALL hash:{key}", per_key=HASHES),
     W("hashes", "HEXPIRE", 12, "HEXPIRE hash:{key} 900 FIELDS 1 field:{any}", per_key=HASHES),
     W("hashes", "HSETEX", 12, "HSETEX hash:{key} EX 900 FIELDS 1 field:{any} {text}", per_key=HASHES),
     W("hashes", "HGETEX", 1000, "HGETEX hash EX 900 FIELDS 1 field:{any}", each="HSET hash field:{i} {text}"),
-    W("hashes", "HEXPIRE of all fields", 40, "HEXPIRE hash:{key} 900 FIELDS {n} [field:{j}]", per_key=HASHES),
     W("lists", "RPUSH and LPOP", 1000, "RPUSH list {job}; LPOP list", each="RPUSH list {job}"),
     W("lists", "LRANGE", 100, "LRANGE list 0 -1", each=LIST),
     W("lists", "LINDEX and LSET", 2000, "LINDEX list {any}; LSET list {any} {text}", each=LIST),
@@ -159,37 +149,23 @@ WORKLOADS = (
     W("lists", "LPOS", 500, "LPOS list item:{any}", each=LIST),
     W("lists", "LPUSH to blocked workers", 20, "LPUSH jobs {job}", workers="BRPOP urgent jobs 0", pipeline=4),
     W("sets", "SADD and SREM", 2000, "SADD a new:{i}; SISMEMBER a user:{any}; SREM a new:{i}", each=TWO_SETS),
-    W("sets", "SRANDMEMBER with repeats", 12, "SRANDMEMBER a -{n}", each="SADD a user:{i}"),
     W("sets", "SINTER", 500, "SINTER a b", each=TWO_SETS),
-    W("sets", "SINTER of listpacks", 100, "SINTER a b", each="CONFIG SET set-max-listpack-entries 2000; " + TWO_SETS),
     W("sets", "SDIFFSTORE", 500, "SDIFFSTORE out a b", each=TWO_SETS),
     W("sets", "SUNIONSTORE", 500, "SUNIONSTORE out a b", each=TWO_SETS),
-    W("sets", "SUNION of many sets", 8, "SUNION [tag:{j}]", each="SADD tag:{i} [40 post:{rand}]"),
     W("sorted sets", "ZINCRBY and ZRANK", 2000, "ZINCRBY board 5 user:{same}; ZRANK board user:{same}", each=ZSET),
     W("sorted sets", "ZRANGE", 50, "ZRANGE board 0 -1 WITHSCORES", each=ZSET),
     W("sorted sets", "bulk ZADD", 150, "ZADD board [-{rand} new:{j}]; ZREMRANGEBYSCORE board -inf 0", each=ZSET),
     W("sorted sets", "ZUNIONSTORE", 500, "ZUNIONSTORE out 2 a b AGGREGATE MAX", each=TWO_ZSETS),
     W("sorted sets", "ZINTER", 500, "ZINTER 2 a b WITHSCORES", each=TWO_ZSETS),
     W("sorted sets", "ZDIFF", 500, "ZDIFF 2 a b", each=TWO_ZSETS),
-    W(
-        "sorted sets",
-        "ZDIFFSTORE of many sets",
-        15,
-        "ZDIFFSTORE out {n+1} all [seen:{j}]",
-        each="ZADD seen:{i} [8 1 post:{key}{j}]",
-        once="ZADD all [1000 {rand} post:{j}]",
-    ),
     W("geo", "GEOADD and GEODIST", 2000, "GEOADD places {point} place:{any}; GEODIST places place:0 place:1", PLACES),
     W("geo", "GEOSEARCH by radius", 2000, "GEOSEARCH places FROMLONLAT {point} BYRADIUS 2 km COUNT 10", PLACES),
     W("geo", "GEOSEARCH by box", 2000, "GEOSEARCH places FROMLONLAT {point} BYBOX 3 2 km WITHCOORD", PLACES),
     W("HyperLogLog", "PFADD", 80, "PFADD visits user:{any}", each="PFADD visits user:{i}"),
     W("HyperLogLog", "PFCOUNT", 600, "COPY all new REPLACE; PFADD new [3 {text}]; PFCOUNT new", "PFADD all {text}"),
-    W("HyperLogLog", "PFMERGE, sparse", 2, "DEL out; PFMERGE out [day:{j}]", each="PFADD day:{i} [70 {rand}]"),
     W("HyperLogLog", "PFMERGE, dense", 2, "PFMERGE out [day:{j}]", each="PFADD day:{i} [3000 {rand}]"),
     W("bitmaps", "SETBIT and BITCOUNT", 50000, "SETBIT bits {any} 1; BITCOUNT bits", once="SET bits {blob}"),
     W("bitmaps", "BITOP", 50000, "BITOP OR out [5 day:{j}]", once="MSET [5 day:{j} {blob}]"),
-    W("bitmaps", "SETBIT on a new key", 200000, "DEL bits; SETBIT bits {n} 1"),
-    W("bitmaps", "BITCOUNT of a new bitmap", 20000000, "DEL bits; SETBIT bits {n} 1; BITCOUNT bits", pipeline=1),
     W("bitmaps", "BITFIELD", 5, "BITFIELD counters [INCRBY u8 #{key} 1]"),
     W("streams", "XADD", 1000, "XADD events MAXLEN ~ {n} * kind click page {text}", each=EVENTS),
     W("streams", "XRANGE", 20, "XRANGE events - +", each=EVENTS),
@@ -266,7 +242,7 @@ WORKLOADS = (
 )
 
 REPEAT = re.compile(r"\[(?:(\d+) )?([^\]]*)\]")
-PLACEHOLDER = re.compile(r"\{([@\w+]+)\}")
+PLACEHOLDER = re.compile(r"\{([@\w]+)\}")
 
 
 class Renderer:
@@ -314,7 +290,7 @@ class Renderer:
         def repeat(match: re.Match[str]) -> str:
             return " ".join(match.group(2).replace("{j}", str(j)) for j in range(int(match.group(1) or self.size)))
 
-        text = REPEAT.sub(repeat, template).replace("{n}", str(self.size)).replace("{n+1}", str(self.size + 1))
+        text = REPEAT.sub(repeat, template).replace("{n}", str(self.size))
         for name, source in SCRIPTS.items():
             text = text.replace(f"{{@{name}}}", hashlib.sha1(source.encode(), usedforsecurity=False).hexdigest())
         return text

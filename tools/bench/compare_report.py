@@ -9,12 +9,12 @@ TOLERANCE = 0.02  # of a target: what rounds differ by on an idle machine
 TITLES = {"rps": "throughput", "cpu": "CPU a request", "p99.9": "p99.9"}
 
 
-def best(results, metric):
-    """The best round's number, or None: machines are noisy, and noise only ever makes a round worse."""
+def typical(results, metric):
+    """Returns the median of the rounds, or None."""
     values = [r[metric] for r in results if r.get(metric) is not None]
     if not values:
         return None
-    return max(values) if metric in HIGHER_IS_BETTER else min(values)
+    return median(values)
 
 
 def ratio(value, base, metric):
@@ -79,7 +79,7 @@ def speed_row(w, name, per_server, base, own):
     if word:
         return [w.name, name, word, "", "", "", "", ""]
     rounds, base_rounds = per_server[name]["rounds"], per_server.get(base, {"rounds": []})["rounds"]
-    cells = [with_ratio(best(rounds, m), best(base_rounds, m), m, digits)
+    cells = [with_ratio(typical(rounds, m), typical(base_rounds, m), m, digits)
              for m, digits in (("rps", 0), ("cpu", 3), ("p50", 1), ("p99.9", 1))]
     if isinstance(w, Speed):
         cells[0] += " *" if client_bound(rounds) else " ~" if contended(w, rounds) else ""
@@ -124,7 +124,7 @@ def markdown(results, bases, versions, own):
     compared = set(bases.values())
     base = compared.pop() if len(compared) == 1 else "itself without the cluster"
     parts = ["Servers: " + ", ".join(f"{n} {versions[n]}" for n in bases) +
-             f". In brackets: how many times better than {base} (best rounds); by the aims "
+             f". In brackets: how many times better than {base} (medians); by the aims "
              "the median of neighbouring rounds."]
     if speed_rows:
         parts.append("`*`: the load generator was the limit; `~`: other processes had the cores. Look at CPU a request "

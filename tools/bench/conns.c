@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tools/bench/link.h"
 
 #define GROUP 100 /* below every server's backlog */

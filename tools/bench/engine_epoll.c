@@ -8,7 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 #define EVENTS 256
 #define RECEIVE_BYTES (256 * 1024)

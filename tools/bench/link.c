@@ -13,7 +13,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tools/bench/replies.h"
 
 static int connect_unix(const struct options *o, int *ret_fd)

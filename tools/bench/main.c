@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tools/bench/options.h"
 #include "tools/bench/report.h"
 #include "tools/bench/run.h"

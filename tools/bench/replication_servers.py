@@ -8,6 +8,8 @@ import contextlib
 import json
 import multiprocessing
 import os
+import pathlib
+import re
 import shutil
 import signal
 import socket
@@ -102,6 +104,20 @@ def follow(replica, master):
 def load(master, bench, *args):
     out = subprocess.run([bench, "-p", str(master.port), "--json", *args], check=True, capture_output=True)
     return json.loads(out.stdout)
+
+
+def count_instructions(master: Server, bench: str, command: str, pipeline: int) -> float:
+    """One connection makes the number of requests in each event loop iteration exact."""
+    def tell_callgrind(word: str) -> None:
+        subprocess.run(["vgdb", f"--pid={master.process.pid}", word], check=True, capture_output=True)
+    requests = 4000 * pipeline
+    tell_callgrind("zero")
+    load(master, bench, "--mix", command, "-c", "1", "-P", str(pipeline), "-r", "1000", "-n", str(requests))
+    tell_callgrind("dump")
+    dump, = pathlib.Path(master.dir).glob(f"callgrind.out.{master.process.pid}.*")
+    total, = re.findall(rb"(?m)^totals: (\d+)", dump.read_bytes())
+    dump.unlink()
+    return int(total) / requests
 
 
 def start_cluster(program: str, args: tuple[str, ...]) -> list[Server]:

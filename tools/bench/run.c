@@ -19,13 +19,13 @@
 #include <sys/socket.h>
 #include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tools/bench/clock.h"
 #include "tools/bench/conns.h"
 #include "tools/bench/engine.h"
 
 #define REST_LIMIT (2 * NSEC_PER_SEC) /* how long replies are waited for after the window */
-#define WAIT_MAX NSEC_PER_SEC
+#define WAIT_MAX   NSEC_PER_SEC
 
 struct run {
     const struct options *options;
@@ -39,15 +39,15 @@ struct run {
     nsec_t now; /* since the last wake-up */
     nsec_t start, measure_at, end;
     bool measuring, stopping;
-    uint64_t sent, replied, in_flight; /* all connections, all time */
-    uint64_t replied_before;           /* the window */
-    uint64_t left;                     /* requests that may still be sent */
+    uint64_t sent, replied, in_flight;    /* all connections, all time */
+    uint64_t sent_before, replied_before; /* the window */
+    uint64_t left;                        /* requests that may still be sent */
     struct target_sample sample_before;
     uint64_t client_before;
 
     struct conn **fresh; /* filled since the last wait: to be stamped when it begins */
     uint32_t fresh_n;
-    struct conn *current; /* whose replies are being read */
+    struct conn *current;  /* whose replies are being read */
     char plain[64 * 1024]; /* decrypted, with --tls */
 
     /* open loop */
@@ -278,6 +278,7 @@ static void window_begin(struct run *r)
         histogram_clear(&c->latency);
         c->measured = c->replies; /* the window's end makes it the difference */
     }
+    r->sent_before = r->sent;
     r->replied_before = r->replied;
     target_sample(&r->result->target, &r->sample_before);
     r->client_before = client_cpu();
@@ -329,18 +330,26 @@ static bool all_done(const struct run *r)
     return (r->left == 0 && r->in_flight == 0) || r->alive == 0 || interrupted;
 }
 
+/* A stall can outlast a short window. A closed loop then continues until it has measured one whole
+ * request, because an empty window would report a cost of zero. */
+static nsec_t window_limit(const struct run *r)
+{
+    bool is_empty = !r->measuring || r->replied <= r->sent_before;
+    return is_empty && !(r->options->rate > 0) ? r->end + REST_LIMIT : r->end;
+}
+
 /* Warm-up and window. */
 static int run_window(struct run *r)
 {
     int e = 0;
     for (uint32_t i = 0; i < r->conns_n && !(r->options->rate > 0); i++)
         fill(r, &r->conns[i]);
-    for (nsec_t now = bench_now(); now < r->end && e == 0 && !all_done(r); now = r->now) {
+    for (nsec_t now = bench_now(); now < window_limit(r) && e == 0 && !all_done(r); now = r->now) {
         if (!r->measuring && now >= r->measure_at)
             window_begin(r);
         if (r->options->rate > 0)
             pace(r, bench_now());
-        e = one_turn(r, now, r->end);
+        e = one_turn(r, now, window_limit(r));
     }
     return e;
 }
@@ -352,8 +361,7 @@ static int run_rest(struct run *r)
     nsec_t limit = bench_now() + REST_LIMIT;
     bool open = r->options->rate > 0;
     int e = 0;
-    for (nsec_t now = bench_now(); now < limit && e == 0 && r->alive && !interrupted;
-         now = r->now) {
+    for (nsec_t now = bench_now(); now < limit && e == 0 && r->alive && !interrupted; now = r->now) {
         if (open)
             pace(r, now);
         if (r->in_flight == 0 && !(open && r->left && r->next_due < r->end))
@@ -371,8 +379,7 @@ static int run_rest(struct run *r)
         }
     }
     for (; open && r->left && r->next_due < r->end && r->next_due < now; schedule_next(r)) {
-        histogram_record(&r->result->latency, (uint64_t)(now - r->next_due),
-                         1); /* of no command yet */
+        histogram_record(&r->result->latency, (uint64_t)(now - r->next_due), 1); /* of no command yet */
         r->result->unanswered++;
         r->left--;
     }
@@ -404,8 +411,8 @@ static int run_busy(struct run *r, struct buf *ret_error)
     };
     int e = engine_open(o->engine, &config, &r->ops, &r->engine);
     if (e < 0) {
-        (void)buf_printf(ret_error, "cannot set up the %s engine: %s",
-                         o->engine == ENGINE_EPOLL ? "epoll" : "io_uring", strerror(-e));
+        (void)buf_printf(ret_error, "cannot set up the %s engine: %s", o->engine == ENGINE_EPOLL ? "epoll" : "io_uring",
+                         strerror(-e));
         return e;
     }
     r->result->engine = r->ops->name;
@@ -417,16 +424,14 @@ static int run_busy(struct run *r, struct buf *ret_error)
     window_end(r);
     if (e == 0)
         e = run_rest(r);
-    r->result->complete =
-        o->requests || o->load ? r->left == 0 && !r->result->unanswered : !interrupted;
+    r->result->complete = o->requests || o->load ? r->left == 0 && !r->result->unanswered : !interrupted;
     r->ops->close(r->engine);
     if (e < 0)
         (void)buf_printf(ret_error, "the %s engine failed: %s", r->result->engine, strerror(-e));
     return e;
 }
 
-static void prepare(struct run *r, const struct options *o, struct workload *w,
-                    struct run_result *result)
+static void prepare(struct run *r, const struct options *o, struct workload *w, struct run_result *result)
 {
     *result = (struct run_result){ .commands_n = w->commands_n };
     result->commands = mem_zalloc(w->commands_n * sizeof *result->commands);
@@ -456,8 +461,7 @@ static void summarize(struct run_result *result)
     }
 }
 
-int run(const struct options *o, struct workload *w, struct run_result *ret_result,
-        struct buf *ret_error)
+int run(const struct options *o, struct workload *w, struct run_result *ret_result, struct buf *ret_error)
 {
     struct run r;
     struct target_sample before = { 0 };

@@ -53,7 +53,7 @@ int target_probe(struct target *t, const struct options *o, const struct wire *w
             t->pid = strtoll(pid, NULL, 10);
     }
     buf_done(&info);
-    return r == -EPROTO ? 0 : r; /* INFO may be forbidden: then we know less */
+    return r == -EPROTO || (r == -ECONNRESET && o->pid) ? 0 : r; /* INFO may be forbidden, and nutcracker hangs up. */
 }
 
 static bool read_small(const char *path, char *ret_text, size_t size)

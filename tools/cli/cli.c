@@ -11,7 +11,7 @@
 #include "common/num.h"
 
 enum {
-    OPTIONS_MAX = 64,
+    OPTIONS_MAX = 128,
     OPERAND = 1,      /* what getopt_long returns for an argument that is not an option */
     FIRST_LONG = 256, /* what it returns for the long form of the first option */
 };
@@ -206,6 +206,9 @@ enum cli_result cli_parse(struct cli *cli, int argc, char **argv)
             return CLI_ERROR;
         if (p.help)
             return CLI_HELP;
+        while (cli->is_operand && optind < argc && cli->is_operand(cli, argv[optind]))
+            if (add_operand(cli, argv[optind++]) == CLI_ERROR)
+                return CLI_ERROR;
     }
     if (p.version) {
         puts("ouro " OURO_VERSION);

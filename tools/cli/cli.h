@@ -35,6 +35,8 @@ struct cli {
     struct connection_options *connection; /* receives defaults and options; NULL if the tool connects to nothing */
     const char **operands;                 /* receives the arguments that are not options */
     int operands_max, operands_n;
+    /* Optional. Returns true for an argument that is an operand although it looks like an option. */
+    bool (*is_operand)(const struct cli *, const char *word);
 };
 
 enum cli_result {

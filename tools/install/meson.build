@@ -8,7 +8,8 @@ programs = [server, bench, lag, check_rdb, check_aof]
 if hiredis_dep.found()
   programs += slots
 endif
-foreach program : programs
+# A man page includes the output of --help, so a cross build has none.
+foreach program : meson.is_cross_build() ? [] : programs
   name = program.name() + '.1'
   custom_target(name, input: 'man' / program.name() + '.txt', output: name, capture: true,
                 command: [make_man, program, '@INPUT@', meson.project_version(), etc_dir, get_option('prefix') / doc_dir],
@@ -20,6 +21,8 @@ foreach program : ['ouro-bench', 'ouro-lag', 'ouro-slots', 'ouro-check-rdb', 'ou
   install_symlink(program, pointing_to: 'ouro-server', install_dir: get_option('datadir') / 'bash-completion' / 'completions')
 endforeach
 install_data(files('../../redis.conf.sample', '../../sentinel.conf.sample', '../../README.md'), install_dir: doc_dir)
+# The container image installs only what has this tag.
+install_data(files('../../LICENSE', '../../THIRD-PARTY-LICENSES'), install_dir: doc_dir, install_tag: 'runtime')
 
 if get_option('redis-names')
   foreach link, program : { 'redis-server': 'ouro-server', 'redis-sentinel': 'ouro-server',
@@ -32,7 +35,11 @@ if get_option('service')
   unit_dir = get_option('prefix') / 'lib/systemd/system'
   install_data('ouro.conf', 'sentinel.conf', 'create-config', install_dir: get_option('datadir') / 'ouro')
   meson.add_install_script('create-config', meson.current_source_dir(), etc_dir)
-  foreach unit : ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service']
+  units = ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service']
+  if hiredis_dep.found()
+    units += 'ouro-cluster.service'
+  endif
+  foreach unit : units
     configure_file(input: unit + '.in', output: unit, configuration: paths, install_dir: unit_dir)
   endforeach
   configure_file(input: 'ouro.tmpfiles.in', output: 'ouro.conf', configuration: paths,

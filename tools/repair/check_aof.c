@@ -54,6 +54,8 @@ struct text {
     char reason[512]; /* "": whole */
     bool image_bad;   /* the damage is in the image: nothing can be cut */
     bool too_young;   /* it was cut in mind at --truncate-to-timestamp */
+    bool has_timestamps;
+    int64_t created_s; /* of the RDB preamble; 0 if there is none */
 };
 
 static int complain(const char *path, const char *why)
@@ -101,6 +103,7 @@ static void check_image(struct text *t, const struct repair_options *o)
     image_read(&m, &r, o, t->path, t->size, false);
     t->good = m.report.bytes;
     t->keys = image_keys(&m);
+    t->created_s = m.report.ctime_s;
     if (m.report.error.failure != RDB_FINE) {
         damaged(t, image_reason(&m.report, reason));
         t->good = m.report.error.offset;
@@ -119,16 +122,6 @@ static void check_image(struct text *t, const struct repair_options *o)
 static bool is_word(struct bytes b, const char *word)
 {
     return b.n == strlen(word) && strncasecmp(b.p, word, b.n) == 0;
-}
-
-/* "#TS:<seconds>" */
-static bool is_too_young(struct bytes note, int64_t until)
-{
-    int64_t seconds;
-    while (note.n && (note.p[note.n - 1] == '\n' || note.p[note.n - 1] == '\r'))
-        note.n--;
-    return until && note.n > 4 && memcmp(note.p, "#TS:", 4) == 0 &&
-           num_parse_i64(bytes_of(note.p + 4, note.n - 4), &seconds) && seconds > until;
 }
 
 static void check_commands(struct text *t, int64_t until)
@@ -151,10 +144,13 @@ static void check_commands(struct text *t, int64_t until)
         }
         if (n <= 0)
             break;
-        if (argc == 0 && is_too_young(bytes_of(in.p, (size_t)n), until)) {
-            t->too_young = true;
-            break;
+        int64_t seconds;
+        if (argc == 0 && aof_read_timestamp(bytes_of(in.p, (size_t)n), &seconds)) {
+            t->has_timestamps = true;
+            t->too_young = until && seconds > until;
         }
+        if (t->too_young)
+            break;
         used += (size_t)n;
         at += (uint64_t)n;
         t->commands += argc > 0;
@@ -263,12 +259,25 @@ static void print_json(struct json *j, const struct text *t, bool repaired)
     json_end_object(j);
 }
 
+/* Returns why --truncate-to-timestamp cannot be applied to the file, or NULL. */
+static const char *time_refusal(const struct repair_options *o, const struct text *t, bool last)
+{
+    if (o->until && t->created_s > o->until)
+        return "the file was rewritten after that time, so it no longer contains the earlier data";
+    if (o->until && last && t->commands && !t->has_timestamps && !t->reason[0])
+        return "the file has no timestamps, because aof-timestamp-enabled was off; to undo a flush, use "
+               "'ouro-slots restore --before-flush'";
+    return NULL;
+}
+
 /* True: the file can be used. */
 static bool check_one(const struct repair_options *o, const char *path, bool last, struct json *j)
 {
     struct text t;
     if (check(&t, path, o))
         return false;
+    if (time_refusal(o, &t, last))
+        return complain(path, time_refusal(o, &t, last)) == 0;
     bool fine = !t.reason[0] && !t.too_young, repaired = false;
     if (!o->json)
         print_text(&t);

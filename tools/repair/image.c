@@ -6,7 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/durable.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_save.h"
@@ -18,7 +18,7 @@
 #define PROGRESS_BYTES ((uint64_t)16 << 20)
 
 /* The server's defaults: it brings the values to its own limits when it loads the file. */
-static const struct types_limits limits = {
+const struct types_limits image_limits = {
     .hash_max_listpack_entries = 128,
     .hash_max_listpack_value = 64,
     .set_max_intset_entries = 512,
@@ -60,7 +60,7 @@ void image_read(struct image *m, struct rdb_reader *r, const struct repair_optio
                          .size = size };
     m->ks = ks_new(DATABASES, &m->config, &(struct ks_hooks){ 0 });
     ks_set_now(m->ks, (msec_t)time(NULL) * 1000);
-    struct rdb_load_options o = { .limits = &limits,
+    struct rdb_load_options o = { .limits = &image_limits,
                                   .onto = true,
                                   .keys_only = !values,
                                   .skip_foreign = options->skip_unsupported,

@@ -19,6 +19,8 @@ void say_progress_over(void);
 bool say_confirm(const struct repair_options *, const char *question); /* --yes, or "y" from standard input */
 
 /* ---- image.c: an RDB file in memory ---- */
+extern const struct types_limits image_limits;
+
 struct image {
     struct ks_config config;
     struct keyspace *ks;

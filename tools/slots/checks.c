@@ -57,8 +57,7 @@ bool fleet_agrees(struct fleet *f, void *context)
             continue;
         first = first ? first : m;
         if (m->view != first->view)
-            return fleet_pending(f, "%s and %s disagree about the cluster's nodes or slots", first->address,
-                                 m->address);
+            return fleet_pending(f, "%s and %s do not have the same nodes and slots yet", first->address, m->address);
     }
     return first || fleet_pending(f, "no node is reachable");
 }
@@ -72,10 +71,10 @@ bool fleet_serves(struct fleet *f, void *context)
             return fleet_pending(f, "slot %d has no owner; run 'ouro-slots fix'", s);
     EACH_MEMBER(f, m)
         if (m->slots && !m->reachable)
-            return fleet_pending(f, "a master is unreachable: %s", m->error);
+            return fleet_pending(f, "a master is unreachable: %s%s", m->error, f->group ? "" : FLEET_DEAD_ADVICE);
     EACH_MEMBER(f, m)
         if (m->reachable && !m->outside && !m->state_ok)
-            return fleet_pending(f, "%s reports that the cluster is down", m->address);
+            return fleet_pending(f, "%s does not report cluster_state:ok yet", m->address);
     return fleet_agrees(f, context);
 }
 
@@ -89,6 +88,8 @@ bool fleet_is_quiet(struct fleet *f, void *context)
 {
     (void)context;
     bool quiet = true;
+    if (f->group)
+        return true;
     EACH_MEMBER(f, m) {
         redisReply *jobs = quiet && m->reachable && !m->replica ? member_ask(m, "CLUSTER GETSLOTMIGRATIONS") : NULL;
         if (!jobs)

@@ -2,31 +2,32 @@
  *
  * Nodes that have joined already keep their roles, so running the command again continues an interrupted run. */
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "join.h"
 #include "mover.h"
+#include "settings/drift.h"
+#include "settings/inherit.h"
 
-/* Returns false unless each node that is not among the first `members` is empty and alone. */
-static bool newcomers_are_empty(struct fleet *f, int members)
+/* redis-cli's add-node takes the new node first. Returns false if the operator seems to have used that order. */
+static bool is_in_right_order(struct fleet *f, int members, struct member *const *nodes)
 {
-    for (int i = members; i < f->n; i++) {
-        const struct member *m = f->members[i];
-        bool joining = member_knows(m, f->members[0]), stranger = false;
-        struct node_line line;
-        for (const char *at = m->nodes; node_line_next(&at, &line);) {
-            struct slot_word w;
-            const struct member *known = fleet_by_id(f, line.id);
-            stranger |= !known;
-            if (line.myself && node_line_slots(&line.slots, &w))
-                return fleet_fail(f, "%s is not empty: it owns slots. Run FLUSHALL and CLUSTER RESET on it first",
-                                  m->address);
-        }
-        if (stranger && !joining)
-            return fleet_fail(f, "%s belongs to another cluster; run CLUSTER RESET on it first", m->address);
-        if (info_keys(m->info) > 0)
-            return fleet_fail(f, "%s is not empty: it has keys. Run FLUSHALL on it first", m->address);
-    }
-    return true;
+    const struct options *o = f->o;
+    const struct member *first = f->members[0];
+    int existing = 0;
+    while (existing < o->nodes_n && !nodes[existing]->peers && !nodes[existing]->state_ok)
+        existing++;
+    if (members > 1 || first->slots || info_keys(first->info) > 0 || existing == o->nodes_n)
+        return true;
+    struct buf others = BUF_INIT(BUF_UNLIMITED);
+    for (int i = 0; i < o->nodes_n; i++)
+        if (i != existing)
+            (void)buf_printf(&others, " %s", o->nodes[i]);
+    (void)fleet_fail(f,
+                     "%s is empty and belongs to no cluster. A node of the existing cluster must come first. Run this "
+                     "with the same options: ouro-slots add %s %s:%d%s",
+                     first->address, o->nodes[existing], o->server.host, o->server.port, buf_cstr(&others));
+    buf_done(&others);
+    return false;
 }
 
 static bool seat_as_replicas(struct fleet *f, struct seat *seats)
@@ -50,7 +51,7 @@ static bool seat_as_shards(struct fleet *f, struct seat *seats)
     const struct options *o = f->o;
     int missing = o->replicas_given ? o->nodes_n / (1 + o->replicas) : 1;
     if (missing < 1)
-        return fleet_fail(f, "%d nodes are not enough for a master with %d replicas", o->nodes_n, o->replicas);
+        return fleet_fail(f, "there are not enough nodes for a master with %d replica%s", PLURAL(o->replicas));
     for (int i = 0; i < f->n; i++) {
         const struct member *m = f->members[i];
         if (m->named && m->master && !m->master->named)
@@ -122,11 +123,9 @@ static bool prepare(struct fleet *f, struct mover *v)
     if (!fleet_open(f))
         return false;
     int members = f->n;
-    if (!join_dial(f, fleet_patience(f), nodes) || !newcomers_are_empty(f, members))
-        return false;
-    for (int i = members; i < f->n; i++)
-        f->members[i]->outside = true;
-    return rebalance_prepare(v);
+    live_allow_anonymous(f->live);
+    return join_dial(f, fleet_patience(f), nodes) && is_in_right_order(f, members, nodes) && join_admit(f, members) &&
+           rebalance_prepare(v);
 }
 
 int cmd_add(const struct options *o)
@@ -136,12 +135,13 @@ int cmd_add(const struct options *o)
     struct mover *v = mover_new(f);
     if (prepare(f, v)) {
         struct seat *seats = join_seats(f);
-        if (o->replica_of ? seat_as_replicas(f, seats) : seat_as_shards(f, seats))
-            (void)add(f, v, seats);
+        bool seated = o->replica_of ? seat_as_replicas(f, seats) : seat_as_shards(f, seats);
+        if (seated && inherit_settings(f, seats) && add(f, v, seats))
+            drift_warn(f);
         mem_free(seats);
     }
-    int code = progress_finish(fleet_error(f), "Done. The cluster has %d nodes; %d slots with %.0f keys were moved.",
-                               f->n, v->done, v->keys);
+    int code = progress_finish(fleet_error(f), "Done. The cluster has %d node%s. Moved %d slot%s with %.0f key%s.",
+                               PLURAL(f->n), PLURAL(v->done), PLURAL(v->keys));
     mem_free(v);
     fleet_free(f);
     return code;

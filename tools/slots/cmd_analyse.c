@@ -4,16 +4,17 @@
 #include <unistd.h>
 
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/json.h"
 #include "hot_keys.h"
 #include "keyfile.h"
 #include "live.h"
 #include "picture.h"
 #include "plan.h"
+#include "progress.h"
 #include "tags.h"
 
-enum { SAMPLE = 20000, SEED = 1, TOP_SLOTS = 10 };
+enum { SAMPLE = 20000, SEED = 1, TOP_SLOTS = 10, IDLE_REQUESTS = 20 };
 #define TOP_SLOT_SHARE 0.01 /* of the total; a slot with less is not examined closely */
 
 struct analysis {
@@ -25,7 +26,9 @@ struct analysis {
     double shares[SLOTS]; /* the fraction of each slot's keys whose memory was measured */
     struct load *slots;   /* the counters of a cluster, or NULL */
     int top_slots[TOP_SLOTS], top_slots_n;
-    struct hot_keys *hot; /* only for cpu and ops of a cluster */
+    struct hot_keys *hot; /* only for cpu and ops of a running server */
+    bool since_startup;   /* The cluster is idle, so `slots` has its totals instead of its current load. */
+    bool other_databases; /* Some keys are not in database 0, so they were not read. */
 };
 
 /* ---- input ---- */
@@ -107,16 +110,48 @@ static bool has_slot_stats(struct live *l, const struct slot_map *map)
     return true;
 }
 
+/* Replaces the totals since startup with their increase, because a key that was hot yesterday would hide today's. */
+static bool measure_current_load(struct analysis *a, struct live *l)
+{
+    progress_sleep(a->o->over_s > 0 ? a->o->over_s : 1);
+    if (!live_slot_loads(l, &a->map, 1, a->has))
+        return false;
+    for (int s = 0; s < SLOTS; s++)
+        for (int by = BY_CPU; by <= BY_OPS; by++)
+            a->slots[s].of[by] = fmax(0, a->map.loads[s].of[by] - a->slots[s].of[by]);
+    a->since_startup = a->o->over_s <= 0 && slots_total(a, a->has[BY_OPS] ? BY_OPS : BY_CPU) < IDLE_REQUESTS;
+    if (a->since_startup)
+        memcpy(a->slots, a->map.loads, sizeof(a->map.loads));
+    return true;
+}
+
+static bool watch_standalone(struct analysis *a, struct live *l)
+{
+    if (a->o->by == BY_CPU) {
+        live_fail(l, "a standalone server has no per-key data for cpu; use --by ops");
+        return false;
+    }
+    a->slots = mem_zalloc(sizeof(a->map.loads));
+    a->hot = hot_keys_new();
+    a->has[BY_OPS] = true;
+    return hot_keys_observe_all(a->hot, l, &a->map, a->o->over_s, a->slots);
+}
+
 /* The masters' counters show which slots deserve a closer look. */
 static bool read_slots(struct analysis *a, struct live *l, int sample)
 {
     enum metric by = a->o->by_given ? a->o->by : BY_MEMORY;
-    if (!live_is_cluster(l) || !has_slot_stats(l, &a->map))
+    bool by_load = by == BY_CPU || by == BY_OPS;
+    if (!live_is_cluster(l))
+        return !by_load || watch_standalone(a, l);
+    if (!has_slot_stats(l, &a->map))
         return true;
     if (!live_slot_loads(l, &a->map, 1, a->has))
         return false;
     a->slots = mem_alloc(sizeof(a->map.loads));
     memcpy(a->slots, a->map.loads, sizeof(a->map.loads));
+    if (by_load && a->has[by] && !measure_current_load(a, l))
+        return false;
     memset(a->map.loads, 0, sizeof(a->map.loads));
     find_top_slots(a, by);
 
@@ -125,7 +160,7 @@ static bool read_slots(struct analysis *a, struct live *l, int sample)
     for (int s = 0; s < SLOTS && by == BY_MEMORY; s++)
         if (a->slots[s].of[BY_KEYS] > 0 && a->slots[s].of[BY_MEMORY] * SLOTS > 4 * memory)
             a->shares[s] = fmin(1, sample * a->slots[s].of[BY_MEMORY] / memory / a->slots[s].of[BY_KEYS]);
-    if ((by == BY_CPU || by == BY_OPS) && a->has[by]) {
+    if (by_load && a->has[by]) {
         a->hot = hot_keys_new();
         hot_keys_observe(a->hot, l, &a->map, a->top_slots, a->top_slots_n);
     }
@@ -143,6 +178,10 @@ static bool read_live(struct analysis *a)
     ok = ok && live_keys(l, &a->map, sample, take_key, a, a->shares);
     if (!ok)
         (void)complain("%s", live_error(l) ? live_error(l) : "unexpected reply from the server");
+    for (int i = 0; ok && i < (live_is_cluster(l) ? a->map.masters_n : 1); i++) {
+        redisContext *c = live_master(l, i);
+        a->other_databases |= c && live_next_db(l, c, 1) >= 0;
+    }
     live_close(l);
     if (ok && a->hot) {
         hot_keys_each(a->hot, take_missing_key, a);
@@ -245,7 +284,8 @@ static int find_heaviest(const struct analysis *a, const struct tag **ret_tags, 
     }
     int kept = 0;
     for (int i = 0; i < n && kept < a->o->top; i++)
-        if ((a->o->slot < 0 || ret_tags[i]->slot == a->o->slot) && !is_guess(a, ret_tags[i]))
+        if ((a->o->slot < 0 || ret_tags[i]->slot == a->o->slot) && !is_guess(a, ret_tags[i]) &&
+            (!a->hot || weight_of(a, ret_tags[i]) > 0))
             ret_tags[kept++] = ret_tags[i];
     return kept;
 }
@@ -256,6 +296,12 @@ static void report_tags(const struct analysis *a, const struct tag **heaviest, i
     printf("%llu keys, %llu hash tags; keys with a tag: %.1f%% of %s\n", (unsigned long long)tags_keys(a->tags),
            (unsigned long long)tags_count(a->tags), total > 0 ? tags_tagged(a->tags, a->by) * 100 / total : 0,
            metric_names[a->by]);
+    if (a->other_databases)
+        printf("Only the keys of database 0 were read, but other databases have keys too.\n");
+    if (a->since_startup)
+        printf("The cluster is nearly idle now, so this report uses the totals since startup.\n");
+    else if (a->hot && total <= 0)
+        printf("No key was requested during the measurement. Run this again under load, or with a longer --over.\n");
     if (n == 0)
         return;
     printf("\n%s hash tags and keys by %s, and the number of masters beyond which more do not help:\n",
@@ -346,6 +392,10 @@ static void report_json(const struct analysis *a, const struct tag **heaviest, i
     json_number(&j, "keys", (double)tags_keys(a->tags));
     json_number(&j, "tags", (double)tags_count(a->tags));
     json_number(&j, "total", total);
+    if (a->hot)
+        json_bool(&j, "since_startup", a->since_startup);
+    if (a->other_databases)
+        json_bool(&j, "other_databases_omitted", true);
     json_number(&j, "tagged", tags_tagged(a->tags, a->by));
     json_array(&j, "heaviest");
     for (int i = 0; i < n; i++) {

@@ -3,8 +3,10 @@
  * Every step is safe to repeat: slots that have an owner stay with it, and a replica stays a replica. The command can
  * therefore run at every start of the nodes, as in docker-compose.yml, and twice at the same time. */
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "join.h"
+#include "settings/drift.h"
+#include "settings/inherit.h"
 
 static bool same_cluster(const struct member *a, const struct member *b)
 {
@@ -34,12 +36,12 @@ static struct member *check_nodes(struct fleet *f)
         if (keys && !all_assigned(f))
             (void)fleet_fail(f,
                              "%s has keys, and some slots are unassigned. Assign them with 'ouro-slots fix', or "
-                             "flush the node first",
+                             "use empty nodes",
                              m->address);
         else if (base && !same_cluster(base, m))
             (void)fleet_fail(f,
-                             keys ? "%s has keys from another cluster; flush it first"
-                                  : "%s belongs to another cluster; run CLUSTER RESET on it first",
+                             keys ? "%s has keys from another cluster. " JOIN_NEEDS_EMPTY
+                                  : "%s belongs to another cluster. " JOIN_NEEDS_REMOVAL,
                              m->address);
         base = base ? base : m;
     }
@@ -48,7 +50,7 @@ static struct member *check_nodes(struct fleet *f)
         overlap |= m->claimed > m->slots;
     EACH_MEMBER(f, m)
         if (overlap && m->claimed && !m->peers && m != base)
-            (void)fleet_fail(f, "%s and another node claim the same slots; run CLUSTER RESET on it first", m->address);
+            (void)fleet_fail(f, "%s and another node claim the same slots. " JOIN_NEEDS_EMPTY, m->address);
     return fleet_error(f) ? NULL : base ? base : f->members[0];
 }
 
@@ -122,9 +124,23 @@ static bool await_strong_shards(struct fleet *f)
     return true;
 }
 
+/* By default, three nodes become three masters and not a single one, unless strong mode needs replicas. */
+static int count_masters(const struct fleet *f, bool quiet)
+{
+    const struct options *o = f->o;
+    int masters = o->nodes_n / (1 + o->replicas);
+    if (quiet || o->replicas_given || masters >= 3 || all_assigned(f))
+        return masters;
+    if (o->nodes_n == 3 && !info_find(f->members[0]->info, "strong_serving"))
+        masters = 3;
+    progress_warn("the cluster gets %d master%s and %d replica%s; choose another layout with --replicas. Automatic "
+                  "failover needs three masters with a replica each", PLURAL(masters), PLURAL(o->nodes_n - masters));
+    return masters;
+}
+
 static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_changed)
 {
-    int masters = f->o->nodes_n / (1 + f->o->replicas), missing = masters, n = f->n;
+    int masters = count_masters(f, quiet), missing = masters, n = f->n;
     bool assigned = all_assigned(f);
     struct seat *seats = join_seats(f);
     for (int i = 0; i < n; i++)
@@ -140,9 +156,11 @@ static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_chan
     }
     if (*ret_changed && !quiet)
         join_describe(f, seats);
-    if (!quiet)
+    if (!quiet) {
         join_warn_of_risk(f, seats);
-    bool ok = f->o->dry_run || assigned || assign_slots(f, seats, masters);
+        drift_warn(f);
+    }
+    bool ok = inherit_check_logins(f, seats) && (f->o->dry_run || assigned || assign_slots(f, seats, masters));
     if (ok && !f->o->dry_run) {
         progress_bar(1, 3, "introducing the nodes");
         ok = join_meet(f, via);
@@ -157,7 +175,7 @@ bool create_cluster(struct fleet *f, bool quiet, struct member *ret_nodes[], boo
 {
     const struct options *o = f->o;
     if (o->nodes_n < 1 + o->replicas)
-        return fleet_fail(f, "%d nodes are not enough for masters with %d replicas each", o->nodes_n, o->replicas);
+        return fleet_fail(f, "there are not enough nodes for masters with %d replica%s each", PLURAL(o->replicas));
     if (!join_dial(f, o->wait_s, ret_nodes) || !fleet_wait(f, o->wait_s, named_are_reachable, NULL))
         return false;
     struct member *via = check_nodes(f);
@@ -195,7 +213,8 @@ int cmd_create(const struct options *o)
     if (ok && o->json)
         print_json(o, nodes, o->dry_run ? "dry-run" : result);
     else
-        code = progress_finish(fleet_error(f), "%s a cluster of %d nodes with %d masters", result, o->nodes_n, masters);
+        code = progress_finish(fleet_error(f), "%s a cluster of %d node%s with %d master%s", result,
+                               PLURAL(o->nodes_n), PLURAL(masters));
     fleet_free(f);
     return code;
 }

@@ -1,11 +1,11 @@
 /* ouro-slots demo: runs a topology on the loopback interface, with web pages and a sample load, until interrupted. */
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "demo.h"
 #include "fleet.h"
 
 /* These are added to a server's port. */
-enum { SENTINEL_OFFSET = 10, HTTP_OFFSET = 20, BUS_OFFSET = 30, PORTS_USED = 36 };
+enum { SENTINEL_OFFSET = 10, GATEWAY_OFFSET = 10, HTTP_OFFSET = 20, BUS_OFFSET = 30, PORTS_USED = 36 };
 
 static bool lay_out(struct demo *d, const struct options *o)
 {
@@ -19,6 +19,7 @@ static bool lay_out(struct demo *d, const struct options *o)
     for (int i = 0; sentinel && i < 3; i++)
         d->servers[d->n++] =
             (struct demo_server){ .port = first + SENTINEL_OFFSET + i, .master_port = first, .sentinel = true };
+    d->gateway_port = cluster ? first + GATEWAY_OFFSET : 0;
     if (first + PORTS_USED > 65536)
         (void)snprintf(d->error, sizeof(d->error), "the first port must be at most %d", 65536 - PORTS_USED);
     return !d->error[0];
@@ -57,7 +58,9 @@ static void print_json(const struct demo *d, bool started)
     struct json j = JSON_INIT;
     json_object(&j, NULL);
     json_str(&j, "event", started ? "ready" : "plan");
-    json_str(&j, "directory", d->directory);
+    json_str(&j, "directory", d->scratch.path);
+    if (d->gateway_port)
+        json_int(&j, "gateway_port", d->gateway_port);
     json_array(&j, "servers");
     for (const struct demo_server *s = d->servers; s < d->servers + d->n; s++) {
         json_object(&j, NULL);
@@ -88,6 +91,9 @@ static void print_text(const struct demo *d, bool started)
         return;
     printf("\nThe demo is ready, and a sample load is running. In another terminal, try:\n\n");
     printf("    redis-cli %s-p %d SET greeting hello\n", first->bus_port ? "-c " : "", first->port);
+    if (d->gateway_port)
+        printf("    redis-cli -p %d MSET a 1 b 2    # on this port, the cluster looks like one server\n",
+               d->gateway_port);
     printf("    %s 127.0.0.1:%d\n", first->bus_port ? "ouro-slots status" : "ouro-lag", first->port);
     if (d->strong)
         printf("    redis-cli -p %d INFO replication    # shows the members and witnesses\n", first->port);
@@ -95,7 +101,7 @@ static void print_text(const struct demo *d, bool started)
         printf("    kill -9 %d    # crashes a master, so that a replica takes over\n", first->pid);
     if (last->sentinel)
         printf("    redis-cli -p %d SENTINEL GET-MASTER-ADDR-BY-NAME mymaster\n", last->port);
-    printf("\nThe logs are in %s. Ctrl-C stops the servers and deletes their data.\n", d->directory);
+    printf("\nThe logs are in %s. Ctrl-C stops the servers and deletes their data.\n", d->scratch.path);
 }
 
 static void print_servers(const struct demo *d, const struct options *o)

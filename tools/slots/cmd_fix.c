@@ -1,6 +1,6 @@
-/* ouro-slots fix: assigns slots that have no owner, and closes open slots (see repair.c). */
+/* ouro-slots fix: assigns slots that have no owner, closes open slots (see repair.c), and spreads the roles. */
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "mover.h"
 
 /* The master that has the most keys of the slot, or NULL. */
@@ -52,38 +52,13 @@ static int choose_owners(struct fleet *f, struct member *chosen[SLOTS])
     return n;
 }
 
-/* Other nodes may still list a former owner, and they accept a new one only under a higher epoch. */
-static bool claim(struct member *m, struct member *const chosen[SLOTS])
-{
-    int n = 0;
-    for (int s = 0; s < SLOTS; s++)
-        n += chosen[s] == m;
-    if (n)
-        progress_step("Assign %d slots without an owner to %s", n, m->address);
-    if (!n || m->fleet->o->dry_run)
-        return true;
-    for (int s = 0; s < SLOTS; s++) {
-        if (chosen[s] != m)
-            continue;
-        int first = s;
-        while (s + 1 < SLOTS && chosen[s + 1] == m)
-            s++;
-        if (member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", first, s))
-            continue;
-        for (int busy = first; busy <= s; busy++)
-            if (!member_do(m, "CLUSTER SETSLOT %d NODE %s", busy, m->id))
-                return false;
-    }
-    return member_do(m, "CLUSTER BUMPEPOCH");
-}
-
 static bool assign_missing(struct fleet *f, int *ret_assigned)
 {
     struct member **chosen = mem_zalloc(SLOTS * sizeof(*chosen));
     *ret_assigned = choose_owners(f, chosen);
     EACH_MEMBER(f, m)
         if (!fleet_error(f))
-            (void)claim(m, chosen);
+            (void)repair_claim(m, chosen);
     mem_free((void *)chosen);
     return !fleet_error(f);
 }
@@ -97,8 +72,31 @@ static bool masters_are_reachable(struct fleet *f, void *context)
         unassigned |= !f->owner[s];
     EACH_MEMBER(f, m)
         if (!m->reachable && (m->slots || (unassigned && !m->replica)))
-            return fleet_pending(f, "a master is unreachable: %s", m->error);
+            return fleet_pending(f, "a master is unreachable: %s" FLEET_DEAD_ADVICE, m->error);
     return true;
+}
+
+/* A node that has just been restarted refuses connections at first, and then loads its data. */
+static bool is_ready_to_place(struct fleet *f, void *context)
+{
+    const double *patient_until = context;
+    if (!fleet_serves(f, NULL))
+        return false;
+    const struct member *m = fleet_placement_needs(f);
+    if (m && (strstr(m->error, "LOADING") || progress_now() < *patient_until))
+        return fleet_pending(f, "a safe placement may need a node that is not ready: %s", m->error);
+    return true;
+}
+
+static void fix_placement(struct fleet *f, int *changes)
+{
+    double patient_until = progress_now() + fleet_patience(f);
+    if (!f->o->dry_run && !fleet_wait(f, f->o->wait_s, is_ready_to_place, &patient_until))
+        return;
+    const struct member *m = fleet_placement_needs(f);
+    if (fleet_place_safely(f, changes) && m && !f->o->dry_run)
+        (void)fleet_fail(f, "the placement may still be unsafe, because %s was unreachable" FLEET_DEAD_ADVICE,
+                         m->address);
 }
 
 int cmd_fix(const struct options *o)
@@ -106,17 +104,17 @@ int cmd_fix(const struct options *o)
     progress_start(o, true);
     struct fleet *f = fleet_new(o);
     struct mover *v = mover_new(f);
-    int assigned = 0, marks = 0;
+    int assigned = 0, marks = 0, roles = 0;
     bool ok = fleet_open(f) && fleet_lock(f) && fleet_wait(f, o->wait_s, fleet_is_quiet, NULL) &&
               fleet_wait(f, fleet_patience(f), masters_are_reachable, NULL) && assign_missing(f, &assigned);
     if (ok && !(assigned && o->dry_run)) {
         ok = fleet_wait(f, o->wait_s, fleet_agrees, NULL);
         marks = f->marks_n;
-        if (ok && repair_all(v) && !o->dry_run)
-            (void)fleet_wait(f, o->wait_s, fleet_serves, NULL);
+        if (ok && repair_all(v))
+            fix_placement(f, &roles);
     }
     int code = progress_finish(fleet_error(f), "%s Every slot has one owner, and no migration is open.",
-                               assigned || marks ? "Fixed." : "There was nothing to fix.");
+                               assigned || marks || roles ? "Fixed." : "There was nothing to fix.");
     mem_free(v);
     fleet_free(f);
     return code;

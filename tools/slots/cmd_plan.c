@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/json.h"
 #include "keyfile.h"
 #include "limits.h"
@@ -12,6 +12,7 @@
 #include "picture.h"
 #include "plan.h"
 #include "planfile.h"
+#include "progress.h"
 
 enum { SAMPLE = 5, LIMIT_TEXT_MAX = 400 };
 
@@ -30,23 +31,6 @@ static bool read_table(struct planning *p)
     bool ok = slotfile_read(f, &p->o->input, &p->map, &said);
     (void)fclose(f);
     sheet_report_print(&said, p->o->what);
-    return ok;
-}
-
-/* What is added within --over seconds, in place of the sums since the start. */
-static bool measure_rates(struct planning *p, struct live *l, int sample, bool has[METRICS])
-{
-    struct load *before = mem_alloc(sizeof(p->map.loads));
-    memcpy(before, p->map.loads, sizeof(p->map.loads));
-    (void)usleep((useconds_t)(p->o->over_s * 1e6));
-    bool ok = live_slot_loads(l, &p->map, sample, has);
-    for (int s = 0; ok && s < SLOTS; s++) {
-        for (int m = BY_CPU; m <= BY_OPS; m++) {
-            double d = p->map.loads[s].of[m] - before[s].of[m];
-            p->map.loads[s].of[m] = d > 0 ? d : 0;
-        }
-    }
-    mem_free(before);
     return ok;
 }
 
@@ -74,7 +58,7 @@ static bool read_cluster(struct planning *p)
         warn_of_open_slots(p, l);
     bool ok = !live_error(l) && limits_read(l, &p->map) && live_slot_loads(l, &p->map, sample, has);
     if (ok && p->o->over_s > 0)
-        ok = measure_rates(p, l, sample, has);
+        ok = live_slot_rates(l, &p->map, sample, has);
     if (ok && !has[p->o->by])
         live_fail(l, "not all nodes report %s per slot", metric_names[p->o->by]);
     ok = ok && !live_error(l);
@@ -119,7 +103,7 @@ static void report_text(const struct planning *p)
     if (p->o->map)
         picture_text(stdout, &p->map, plan->owner, p->o->by, colour);
     char memory[METRIC_TEXT_MAX];
-    printf("\n%d slots to move: %.0f keys, %s\n", plan->moves_n, plan->moved_load.of[BY_KEYS],
+    printf("\n%d slot%s to move: %.0f key%s, %s\n", PLURAL(plan->moves_n), PLURAL(plan->moved_load.of[BY_KEYS]),
            metric_format(memory, BY_MEMORY, plan->moved_load.of[BY_MEMORY]));
     printf("the best possible balance is at least %.4f times the mean; this plan is %.1f%% above that\n", plan->bound,
            (plan->after / plan->bound - 1) * 100);
@@ -190,7 +174,7 @@ static int write_files(const struct planning *p)
         if (!f)
             return 1;
         char title[160];
-        (void)snprintf(title, sizeof(title), "%.100s: %d slots to move", p->o->what, p->plan.moves_n);
+        (void)snprintf(title, sizeof(title), "%.100s: %d slot%s to move", p->o->what, PLURAL(p->plan.moves_n));
         picture_svg(f, &p->map, p->plan.owner, p->o->by, title);
         if (fclose(f) != 0)
             return complain("%s: could not be written", p->o->svg);

@@ -3,7 +3,7 @@
  * A master hands over to a replica that stays. If none stays, its slots move to the other masters. Each run looks only
  * at the current roles, so running the command again continues an interrupted run. */
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "join.h"
 #include "mover.h"
 
@@ -36,9 +36,17 @@ static bool mark_nodes(struct fleet *f)
         if (!mark_one(f, f->o->nodes[i], members))
             return false;
     fleet_refresh(f);
-    EACH_MEMBER(f, m)
-        if (f->o->shard && m->named && m->master)
-            m->master->named = true;
+    /* A drained node follows another master, so the shard of a replica may not be the one that the operator means. */
+    EACH_MEMBER(f, m) {
+        if (!f->o->shard || !m->named || !m->master || m->master->named)
+            continue;
+        if (m->master->slots)
+            return fleet_fail(f,
+                              "%s is a replica of %s, which it may have joined after its own shard was drained. To "
+                              "remove only this node, omit --shard. To remove a shard that has slots, name its master",
+                              m->address, m->master->address);
+        m->master->named = true;
+    }
     EACH_MEMBER(f, m)
         if (f->o->shard && m->master && m->master->named)
             m->named = true;
@@ -91,6 +99,23 @@ static bool hand_over(struct fleet *f)
     return true;
 }
 
+static bool replica_migration_is(struct member *m, const char *value)
+{
+    return member_directive_is(m, "cluster-allow-replica-migration", value);
+}
+
+/* A run that was killed during the drain could not turn the directive on again, and its old value is not recorded. The
+ * removed nodes therefore get the value that all remaining nodes have. */
+static void restore_replica_migration(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (!m->named && !m->outside && m->reachable && !replica_migration_is(m, "yes"))
+            return;
+    EACH_MEMBER(f, m)
+        if (m->named && replica_migration_is(m, "no"))
+            (void)member_try(m, "CONFIG SET cluster-allow-replica-migration yes");
+}
+
 /* A shard that loses its last slot would otherwise follow another master, and copy all of its data for nothing. */
 static bool drain(struct mover *v, const struct transfer *list, int n)
 {
@@ -98,11 +123,8 @@ static bool drain(struct mover *v, const struct transfer *list, int n)
     bool changed[FLEET_MAX] = { false };
     for (int i = 0; n && i < f->n; i++) {
         struct member *m = f->members[i];
-        redisReply *r = m->named ? member_ask(m, "CONFIG GET cluster-allow-replica-migration") : NULL;
-        changed[i] = r && strcmp(reply_text(r, "cluster-allow-replica-migration"), "yes") == 0 &&
+        changed[i] = m->named && replica_migration_is(m, "yes") &&
                      member_try(m, "CONFIG SET cluster-allow-replica-migration no");
-        if (r)
-            freeReplyObject(r);
     }
     bool ok = mover_run(v, list, n);
     for (int i = 0; i < f->n; i++)
@@ -152,6 +174,7 @@ static bool dismiss(struct fleet *f)
             return false;
     if (!settle(f, true))
         return false;
+    restore_replica_migration(f);
     for (int replicas = 1; replicas >= 0; replicas--)
         EACH_MEMBER(f, m)
             if (m->named && m->reachable && m->replica == replicas && !member_do(m, "CLUSTER RESET HARD"))
@@ -189,9 +212,9 @@ int cmd_remove(const struct options *o)
     EACH_MEMBER(f, m)
         remaining += !m->named && !m->outside;
     int code = progress_finish(fleet_error(f),
-                               "Done. The cluster has %d nodes; %d slots with %.0f keys were moved. "
+                               "Done. The cluster has %d node%s. Moved %d slot%s with %.0f key%s. "
                                "You can stop the removed nodes.",
-                               remaining, v->done, v->keys);
+                               PLURAL(remaining), PLURAL(v->done), PLURAL(v->keys));
     mem_free(v);
     fleet_free(f);
     return code;

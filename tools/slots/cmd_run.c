@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "mover.h"
 #include "planfile.h"
 

@@ -4,14 +4,14 @@
 #include <stdlib.h>
 
 #include "commands.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "join.h"
+#include "settings/drift.h"
 #include "status.h"
 
-enum { EXIT_DOWN = 1, EXIT_DEGRADED = 3, LAG_LIMIT_MS = 10000 };
+enum { EXIT_DOWN = 1, EXIT_DEGRADED = 3 };
 
-PRINTF_LIKE(4)
-static struct status_note *note(struct status *s, const char *kind, const struct member *m, const char *format, ...)
+struct status_note *status_note(struct status *s, const char *kind, const struct member *m, const char *format, ...)
 {
     s->notes = mem_realloc(s->notes, ((size_t)s->notes_n + 1) * sizeof(*s->notes));
     struct status_note *n = &s->notes[s->notes_n++];
@@ -31,72 +31,12 @@ static struct status_note *note(struct status *s, const char *kind, const struct
     return n;
 }
 
-/* The master's figure is exact. The replica's own is an upper bound, which is used if the master's list is ambiguous.
- */
-static double lag_ms(const struct member *m)
-{
-    char name[32], line[400], address[320];
-    (void)snprintf(address, sizeof(address), "ip=%s,port=%d,", m->host, m->port);
-    for (int i = 0; i < info_number(m->master->info, "connected_slaves") && i < FLEET_MAX; i++) {
-        (void)snprintf(name, sizeof(name), "slave%d", i);
-        info_copy(m->master->info, name, line, sizeof(line));
-        (void)snprintf(name, sizeof(name), "replica%d_lag_ms", i);
-        if (strstr(line, address) && info_find(m->master->info, name))
-            return info_number(m->master->info, name);
-    }
-    return info_find(m->info, "slave_lag_ms") ? info_number(m->info, "slave_lag_ms") : -1;
-}
-
-static void judge_replica(struct status *s, struct status_row *row)
-{
-    const struct member *m = row->node;
-    if (!info_is(m->info, "master_link_status", "up") || !m->master || !m->master->reachable) {
-        row->state = info_is(m->info, "master_sync_in_progress", "1") ? "syncing" : "disconnected";
-        note(s, "problem", m, "The replica is not in sync with a reachable master.");
-        return;
-    }
-    double ms = lag_ms(m);
-    row->lag_ms = ms >= 0 ? ms : NAN;
-    row->lag_bytes =
-        fmax(0, info_number(m->master->info, "master_repl_offset") - info_number(m->info, "slave_repl_offset"));
-    if (ms > LAG_LIMIT_MS) {
-        row->state = "lagging";
-        note(s, "problem", m, "The replica is %.0f s behind its master.", ms / 1000);
-    }
-}
-
 static void add_row(struct status *s, struct member *m)
 {
     for (int i = 0; i < s->rows_n; i++)
         if (s->rows[i].node == m)
             return;
-    struct status_row *row = &s->rows[s->rows_n++];
-    *row = (struct status_row){ m, NAN, NAN, NAN, "ok" };
-    char reason[STOP_REASON_SIZE];
-    if (!m->reachable) {
-        /* A master that only rejects our login may well be serving its clients. */
-        bool down = m->slots && (!m->refuses || m->failing);
-        row->state = strstr(m->error, "LOADING") ? "loading" : "unreachable";
-        s->unavailable_slots += down ? m->slots : 0;
-        note(s, down ? "outage" : "problem", NULL, "A %s is unreachable: %s",
-             m->replica ? "replica"
-             : m->slots ? "master"
-                        : "node without slots",
-             m->error);
-    } else if (member_is_stopped(m, reason)) {
-        bool joining = info_is(m->info, "strong_state", "outside") || info_is(m->info, "strong_state", "joining");
-        row->state = joining ? "nonmember" : "stopped";
-        s->unavailable_slots += m->slots;
-        note(s, m->slots ? "outage" : "problem", m, "%s", reason);
-    } else if (!m->state_ok) {
-        row->state = "clusterdown";
-        note(s, m->slots ? "outage" : "problem", m, "The node reports that the cluster is down.");
-    } else if (m->failing) {
-        row->state = "suspected";
-        note(s, "problem", m, "Other nodes flag this node as failed or unreachable.");
-    }
-    if (m->reachable && m->replica)
-        judge_replica(s, row);
+    s->rows[s->rows_n++] = (struct status_row){ m, NAN, NAN, NAN, "ok" };
 }
 
 static void add_shard(struct status *s, struct member *master)
@@ -110,23 +50,16 @@ static void add_shard(struct status *s, struct member *master)
 static void collect_rows(struct status *s)
 {
     struct fleet *f = s->fleet;
-    int unassigned = 0;
-    for (int slot = 0; slot < SLOTS; slot++) {
-        unassigned += !f->owner[slot];
+    for (int slot = 0; slot < SLOTS; slot++)
         if (f->owner[slot] && (slot == 0 || f->owner[slot] != f->owner[slot - 1]))
             add_shard(s, f->owner[slot]);
-    }
     EACH_MEMBER(f, m) {
         s->shards += m->slots > 0;
         s->strong_shards += m->slots && info_find(m->info, "strong_serving");
         add_shard(s, member_shard(m));
         if (m->slots && !member_replicas(m))
-            note(s, "warning", m, "The master has no replica.");
+            status_note(s, "warning", m, "The master has no replica.");
     }
-    s->unavailable_slots += unassigned;
-    if (unassigned)
-        note(s, "outage", NULL, "%d slots have no owner. Run 'ouro-slots %s'.", unassigned,
-             unassigned == SLOTS ? "create" : "fix");
 }
 
 static void collect_load(struct status *s)
@@ -158,11 +91,17 @@ static void collect_migrations(struct status *s, struct member *m)
         char keys[64] = "";
         if (done && total)
             (void)snprintf(keys, sizeof(keys), ", %lld of %lld keys", done->integer, total->integer);
-        note(s, "migration", m, "Slots %.60s are moving to %s: %s%s.", reply_text(job, "slot_ranges"),
-             to ? to->address : "an unknown node", reply_text(job, "state"), keys);
+        status_note(s, "migration", m, "Slots %.60s are moving to %s: %s%s.", reply_text(job, "slot_ranges"),
+                    to ? to->address : "an unknown node", reply_text(job, "state"), keys);
     }
     if (jobs)
         freeReplyObject(jobs);
+}
+
+static bool is_judged_afresh(const char *check)
+{
+    return strcmp(check, "cluster-down") == 0 || strcmp(check, "strong-stopped") == 0 ||
+           strcmp(check, "placement") == 0;
 }
 
 static void collect_findings(struct status *s, struct member *m)
@@ -172,8 +111,8 @@ static void collect_findings(struct status *s, struct member *m)
         const redisReply *found = r->element[i];
         if (strcmp(reply_text(found, "state"), "ended") == 0)
             continue; /* DOCTOR keeps it for a minute, but it says nothing about the cluster now */
-        if (strcmp(reply_text(found, "id"), "strong-stopped") == 0)
-            continue; /* add_row has reported it for each node. */
+        if (is_judged_afresh(reply_text(found, "id")))
+            continue;
         int k = 0;
         while (k < s->notes_n && (!s->notes[k].id[0] || strcmp(s->notes[k].id, reply_text(found, "id")) != 0))
             k++;
@@ -181,7 +120,7 @@ static void collect_findings(struct status *s, struct member *m)
             s->notes[k].nodes++;
             continue;
         }
-        struct status_note *n = note(s, reply_text(found, "severity"), m, "%s", reply_text(found, "say"));
+        struct status_note *n = status_note(s, reply_text(found, "severity"), m, "%s", reply_text(found, "say"));
         (void)snprintf(n->id, sizeof(n->id), "%s", reply_text(found, "id"));
         (void)snprintf(n->fix, sizeof(n->fix), "%s", reply_text(found, "do"));
         printable(n->id);
@@ -189,6 +128,86 @@ static void collect_findings(struct status *s, struct member *m)
     }
     if (r)
         freeReplyObject(r);
+}
+
+static void rank_keys(struct status_keys *keys, const struct member *m, const redisReply *list, const char *field)
+{
+    for (size_t i = 0; list && i < list->elements; i++) {
+        const redisReply *entry = list->element[i], *name = reply_field(entry, "key"), *db = reply_field(entry, "db");
+        const redisReply *amount = reply_field(entry, field), *truncated = reply_field(entry, "truncated");
+        if (!name || !name->str || (size_t)name->len > sizeof(keys->top->name) || !db || !amount || !truncated)
+            continue;
+        if (keys->n == STATUS_KEYS && amount->integer <= keys->top[STATUS_KEYS - 1].amount)
+            continue;
+        int at = keys->n < STATUS_KEYS ? keys->n++ : STATUS_KEYS - 1;
+        for (; at > 0 && keys->top[at - 1].amount < amount->integer; at--)
+            keys->top[at] = keys->top[at - 1];
+        keys->top[at] =
+            (struct status_key){ m, "", (size_t)name->len, truncated->integer, db->integer, amount->integer };
+        memcpy(keys->top[at].name, name->str, (size_t)name->len);
+    }
+}
+
+/* Replicas have their own hot keys, but the large keys of their master. */
+static void collect_keys(struct status *s)
+{
+    s->hot.n = s->large.n = 0;
+    s->scanning = false;
+    EACH_MEMBER(s->fleet, m) {
+        redisReply *r = m->reachable ? member_ask(m, "DOCTOR KEYS") : NULL;
+        const redisReply *scanned = r ? reply_field(r, "scanned-percent") : NULL;
+        if (scanned)
+            rank_keys(&s->hot, m, reply_field(r, "hot"), "requests-per-second");
+        if (scanned && !m->replica) {
+            rank_keys(&s->large, m, reply_field(r, "large"), "bytes");
+            s->scanning |= scanned->integer < 100;
+        }
+        freeReplyObject(r);
+    }
+}
+
+static void collect_group(struct status *s)
+{
+    struct fleet *f = s->fleet;
+    EACH_MEMBER(f, m) {
+        if (m->reachable && m->slots && m->replica)
+            status_note(s, "outage", m, "This server should be the master, but it is a replica.");
+        else if (m->reachable && !m->slots && !m->replica)
+            status_note(s, "problem", m, "This server should be a replica, but it is a master.");
+    }
+    if (!f->sentinels)
+        return;
+    status_judge_sentinels(s);
+    EACH_MEMBER(f->sentinels, m)
+        if (m->reachable)
+            collect_findings(s, m);
+}
+
+static void collect_cluster(struct status *s)
+{
+    struct fleet *f = s->fleet;
+    collect_load(s);
+    if (!fleet_agrees(f, NULL))
+        status_note(s, "problem", NULL, "%s.", f->pending);
+    for (int i = 0; i < f->marks_n; i++)
+        status_note(s, "problem", f->marks[i].at,
+                    "Slot %d is %s %s. If the migration was interrupted, run 'ouro-slots fix'.", f->marks[i].slot,
+                    f->marks[i].importing ? "being imported from" : "migrating to",
+                    f->marks[i].peer ? f->marks[i].peer->address : "an unknown node");
+    char risk[512];
+    struct seat *seats = join_seats(f);
+    if (!s->handover_helps && spread_risk(seats, f->n, risk, sizeof(risk)))
+        status_note(s, "warning", NULL, "T%s.", risk + 1);
+    mem_free(seats);
+    EACH_MEMBER(f, m)
+        if (m->reachable)
+            collect_migrations(s, m);
+}
+
+static void note_drift(void *context, bool serious, const char *text)
+{
+    struct status *s = context;
+    status_note(s, serious && !s->nodes_compare ? "problem" : "warning", NULL, "%s", text);
 }
 
 static void collect(struct status *s)
@@ -200,21 +219,14 @@ static void collect(struct status *s)
         fleet_refresh(f);
     }
     collect_rows(s);
-    collect_load(s);
-    if (!fleet_agrees(f, NULL))
-        note(s, "problem", NULL, "%s.", f->pending);
-    for (int i = 0; i < f->marks_n; i++)
-        note(s, "problem", f->marks[i].at, "Slot %d is %s %s. If the migration was interrupted, run 'ouro-slots fix'.",
-             f->marks[i].slot, f->marks[i].importing ? "being imported from" : "migrating to",
-             f->marks[i].peer ? f->marks[i].peer->address : "an unknown node");
-    char risk[512];
-    struct seat *seats = join_seats(f);
-    if (spread_risk(seats, f->n, risk, sizeof(risk)))
-        note(s, "warning", NULL, "T%s.", risk + 1);
-    mem_free(seats);
-    EACH_MEMBER(f, m)
-        if (m->reachable)
-            collect_migrations(s, m);
+    status_judge(s);
+    (f->group ? collect_group : collect_cluster)(s);
+    drift_find(f, note_drift, s);
+    collect_keys(s);
+    for (int i = 0; i < 3 && s->scanning; i++) {
+        progress_sleep(0.1);
+        collect_keys(s);
+    }
     EACH_MEMBER(f, m)
         if (m->reachable)
             collect_findings(s, m);
@@ -225,7 +237,7 @@ int cmd_status(const struct options *o)
     struct status *s = mem_zalloc(sizeof(*s));
     s->fleet = fleet_new(o);
     int code = EXIT_DOWN;
-    if (fleet_open(s->fleet)) {
+    if (fleet_open_any(s->fleet)) {
         collect(s);
         (o->json ? status_print_json : status_print_text)(s);
         code = s->health == HEALTH_DOWN ? EXIT_DOWN : s->health == HEALTH_DEGRADED ? EXIT_DEGRADED : 0;

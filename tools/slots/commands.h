@@ -8,11 +8,18 @@ int cmd_plan(const struct options *);
 int cmd_run(const struct options *);
 int cmd_create(const struct options *);
 int cmd_demo(const struct options *);
+int cmd_serve(const struct options *);
 int cmd_status(const struct options *);
 int cmd_add(const struct options *);
 int cmd_remove(const struct options *);
 int cmd_roll(const struct options *);
+int cmd_backup(const struct options *);
+int cmd_restore(const struct options *);
+int cmd_import(const struct options *);
 int cmd_fix(const struct options *);
+int cmd_replace(const struct options *);
+int cmd_balance(const struct options *);
+int cmd_settings(const struct options *); /* config and acl */
 
 struct fleet;
 struct member;

@@ -6,6 +6,7 @@
 #include <sys/types.h>
 
 #include "progress.h"
+#include "scratch.h"
 
 enum { DEMO_SERVERS_MAX = 6 };
 
@@ -19,10 +20,10 @@ struct demo_server {
 struct demo {
     struct demo_server servers[DEMO_SERVERS_MAX];
     int n;
+    int gateway_port; /* that the nodes of a cluster share, or 0 */
     bool strong;
-    char directory[PATH_MAX], error[PATH_MAX + 512];
-    pid_t janitor;
-    int janitor_pipe;
+    char error[PATH_MAX + 512];
+    struct scratch scratch;
 };
 
 /* ---- demo_servers.c ---- */

@@ -1,9 +1,10 @@
 /* The sample load of the demo (see demo.h): a small shop with sessions, carts and one hot key. The set of keys is
- * bounded. The load follows redirects, and it looks for the new master after a failover. */
+ * bounded. In a cluster, it reads the slot map at the start and after an error. Otherwise it tries the next server. */
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "demo.h"
+#include "nodeline.h"
 
 enum { REQUESTS_PER_STEP = 20, LINKS_MAX = 32, USERS = 20000 };
 
@@ -15,6 +16,7 @@ struct demo_load {
     } links[LINKS_MAX];
     int port_of[SLOTS]; /* 0 if the slot's master is unknown */
     int guess;          /* the index of the server to try in that case */
+    bool has_map;
     unsigned seed;
 };
 
@@ -49,25 +51,36 @@ static void try_next_server(struct demo_load *l)
     while (l->guess && (l->demo->servers[l->guess].sentinel || !l->demo->servers[l->guess].pid));
 }
 
+static redisContext *link_to_guess(struct demo_load *l)
+{
+    const struct demo_server *guess = &l->demo->servers[l->guess];
+    return guess->pid ? link_to(l, guess->port) : NULL;
+}
+
+static void read_slot_map(struct demo_load *l)
+{
+    redisContext *c = link_to_guess(l);
+    redisReply *r = c ? redisCommand(c, "CLUSTER NODES") : NULL;
+    l->has_map = r && r->type == REDIS_REPLY_STRING;
+    struct node_line line;
+    struct slot_word w;
+    for (const char *text = l->has_map ? r->str : ""; node_line_next(&text, &line);)
+        while (node_line_slots(&line.slots, &w))
+            for (int slot = w.first; !w.direction && slot <= w.last; slot++)
+                l->port_of[slot] = line.port;
+    freeReplyObject(r);
+}
+
 static void send_request(struct demo_load *l, const char *format, const char *key, int number)
 {
-    static const char moved_to[] = " 127.0.0.1:";
-    int *known = &l->port_of[key_slot(bytes_of_str(key))];
-    for (int attempt = 0; attempt < 2; attempt++) {
-        const struct demo_server *guess = &l->demo->servers[l->guess];
-        redisContext *c = *known ? link_to(l, *known) : guess->pid ? link_to(l, guess->port) : NULL;
-        redisReply *r = c ? redisCommand(c, format, key, number) : NULL;
-        bool failed = !r || r->type == REDIS_REPLY_ERROR;
-        const char *target = r && failed && strncmp(r->str, "MOVED", 5) == 0 ? strstr(r->str, moved_to) : NULL;
-        if (failed)
-            *known = target ? (int)(strtol(target + strlen(moved_to), NULL, 10) & 0xffff) : 0;
-        if (failed && !target)
-            try_next_server(l);
-        if (r)
-            freeReplyObject(r);
-        if (!target)
-            return;
+    int port = l->port_of[key_slot(bytes_of_str(key))];
+    redisContext *c = port ? link_to(l, port) : link_to_guess(l);
+    redisReply *r = c ? redisCommand(c, format, key, number) : NULL;
+    if (!r || r->type == REDIS_REPLY_ERROR) {
+        l->has_map = false;
+        try_next_server(l);
     }
+    freeReplyObject(r);
 }
 
 void demo_load_step(struct demo_load *l)
@@ -82,6 +95,8 @@ void demo_load_step(struct demo_load *l)
         { 10, "{cart:%d}:items", "HGETALL %s" },
         { 10, "{sale}:ranking", "ZINCRBY %s 1 item:%d" },
     };
+    if (l->demo->servers[0].bus_port && !l->has_map)
+        read_slot_map(l);
     for (int i = 0; i < REQUESTS_PER_STEP && !progress_interrupted(); i++) {
         int kind = 0, user = rand_r(&l->seed) % (1 + rand_r(&l->seed) % USERS);
         for (int roll = rand_r(&l->seed) % 100; roll >= mix[kind].percent; kind++)

@@ -1,19 +1,13 @@
-/* Starts and stops the servers of the demo (see demo.h).
- *
- * The kernel kills the servers when this process dies. A janitor process removes their directory when its pipe from
- * this process is closed, so that also happens after SIGKILL. */
-#include <arpa/inet.h>
+/* Starts and stops the servers of the demo (see demo.h). */
 #include <errno.h>
-#include <fcntl.h>
-#include <ftw.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "demo.h"
+#include "launch.h"
 #include "nodeline.h"
 
 enum { PATH_SIZE = PATH_MAX + 64 };
@@ -32,57 +26,14 @@ redisContext *demo_connect(int port)
 
 static bool port_is_free(struct demo *d, int port)
 {
-    struct sockaddr_in address = { AF_INET, htons((uint16_t)port), { htonl(INADDR_LOOPBACK) }, { 0 } };
-    int fd = socket(AF_INET, SOCK_STREAM, 0), on = 1;
-    bool ok = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
-              bind(fd, (struct sockaddr *)&address, sizeof(address)) == 0;
-    if (!ok)
-        (void)FAIL(d, "cannot use port %d: %s. Choose another first port with -p", port, strerror(errno));
-    if (fd >= 0)
-        (void)close(fd);
-    return ok;
-}
-
-static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *where)
-{
-    (void)status, (void)type, (void)where;
-    (void)remove(path);
-    return 0;
-}
-
-static void be_janitor(const char *directory, int pipe_end)
-{
-    (void)setsid();
-    char byte;
-    while (read(pipe_end, &byte, 1) < 0 && errno == EINTR)
-        continue;
-    for (int i = 0; i < 20 && access(directory, F_OK) == 0; i++) { /* A dying server may still create a file. */
-        (void)usleep(i ? 50000 : 0);
-        (void)nftw(directory, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
-    }
-    _exit(0);
+    int error = launch_probe_port(port);
+    return error == 0 || FAIL(d, "cannot use port %d: %s. Choose another first port with -p", port, strerror(-error));
 }
 
 static bool make_directory(struct demo *d)
 {
-    const char *parent = getenv("TMPDIR");
-    parent = parent && parent[0] ? parent : "/tmp";
-    (void)snprintf(d->directory, sizeof(d->directory), "%s/ouro-demo-XXXXXX", parent);
-    int ends[2];
-    if (!mkdtemp(d->directory))
-        return FAIL(d, "cannot create a directory in %s: %s", parent, strerror(errno));
-    if (pipe2(ends, O_CLOEXEC) < 0 || (d->janitor = fork()) < 0) {
-        (void)FAIL(d, "cannot start a process: %s", strerror(errno));
-        (void)rmdir(d->directory);
-        return false;
-    }
-    if (d->janitor == 0) {
-        (void)close(ends[1]);
-        be_janitor(d->directory, ends[0]);
-    }
-    (void)close(ends[0]);
-    d->janitor_pipe = ends[1];
-    return true;
+    int error = scratch_create(&d->scratch, "demo");
+    return error == 0 || FAIL(d, "cannot create a directory %s: %s", d->scratch.path, strerror(-error));
 }
 
 static bool write_config(struct demo *d, const struct demo_server *s, const char *directory)
@@ -104,41 +55,20 @@ static bool write_config(struct demo *d, const struct demo_server *s, const char
         (void)fprintf(f, "strong yes\n");
     if (s->bus_port)
         (void)fprintf(f, "cluster-enabled yes\ncluster-port %d\ncluster-node-timeout 5000\n", s->bus_port);
+    if (d->gateway_port)
+        (void)fprintf(f, "gateway-port %d\ngateway-reuse-port yes\ncluster-databases 16\n", d->gateway_port);
     if (s->master_port && !s->sentinel)
         (void)fprintf(f, "replicaof 127.0.0.1 %d\n", s->master_port);
     return fclose(f) == 0 || FAIL(d, "%s: %s", path, strerror(errno));
 }
 
-/* Runs the ouro-server that is installed next to this program, or else the one in PATH. */
-static void be_server(const struct demo_server *s, const char *directory, pid_t parent)
-{
-    (void)setpgid(0, 0); /* Ctrl-C reaches only the demo, which then stops the servers. */
-    if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent || chdir(directory) < 0)
-        _exit(1);
-    int log = open("log", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-    if (log < 0 || dup2(log, STDOUT_FILENO) < 0 || dup2(log, STDERR_FILENO) < 0)
-        _exit(1);
-    char path[PATH_SIZE] = "";
-    const char *mode = s->sentinel ? "--sentinel" : NULL;
-    char *slash = readlink("/proc/self/exe", path, PATH_MAX) > 0 ? strrchr(path, '/') : NULL;
-    if (slash) {
-        memcpy(slash, "/ouro-server", sizeof("/ouro-server"));
-        (void)execl(path, path, "ouro.conf", mode, (char *)NULL);
-    }
-    (void)execlp("ouro-server", "ouro-server", "ouro.conf", mode, (char *)NULL);
-    (void)fprintf(stderr, "cannot run ouro-server: %s\n", strerror(errno));
-    _exit(127);
-}
-
 static bool spawn(struct demo *d, struct demo_server *s)
 {
     char directory[PATH_SIZE];
-    (void)snprintf(directory, sizeof(directory), "%s/%d", d->directory, s->port);
+    (void)snprintf(directory, sizeof(directory), "%s/%d", d->scratch.path, s->port);
     if (!write_config(d, s, directory))
         return false;
-    pid_t parent = getpid(), child = fork();
-    if (child == 0)
-        be_server(s, directory, parent);
+    pid_t child = scratch_start_server(directory, s->sentinel ? "--sentinel" : NULL);
     s->pid = child > 0 ? child : 0;
     return child > 0 || FAIL(d, "cannot start a process: %s", strerror(errno));
 }
@@ -174,7 +104,7 @@ static bool is_ready(const struct demo *d, const struct demo_server *s, info_con
 static bool report_exit(struct demo *d, const struct demo_server *s)
 {
     char path[PATH_SIZE], line[256] = "";
-    (void)snprintf(path, sizeof(path), "%s/%d/log", d->directory, s->port);
+    (void)snprintf(path, sizeof(path), "%s/%d/log", d->scratch.path, s->port);
     FILE *f = fopen(path, "r");
     while (f && fgets(line, sizeof(line), f))
         line[strcspn(line, "\n")] = '\0';
@@ -205,7 +135,7 @@ bool demo_start(struct demo *d, double seconds)
     for (const struct demo_server *s = d->servers; s < d->servers + d->n; s++)
         if (!port_is_free(d, s->port) || !port_is_free(d, s->http_port) || !port_is_free(d, s->bus_port))
             return false;
-    if (!make_directory(d))
+    if (!port_is_free(d, d->gateway_port) || !make_directory(d))
         return false;
     /* A master starts before its replicas, and they are in sync before the Sentinels look for them. */
     double end = progress_now() + seconds;
@@ -247,8 +177,5 @@ void demo_stop(struct demo *d)
             (void)waitpid(s->pid, NULL, 0);
         s->pid = 0;
     }
-    if (d->janitor > 0) {
-        (void)close(d->janitor_pipe);
-        (void)waitpid(d->janitor, NULL, 0);
-    }
+    scratch_remove(&d->scratch);
 }

@@ -7,10 +7,10 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/crc64.h"
 
-enum { ID_PREFIX_MIN = 8, SAMPLE_KEYS = 5 };
+enum { SAMPLE_KEYS = 5 };
 
 struct fleet *fleet_new(const struct options *o)
 {
@@ -36,6 +36,8 @@ void fleet_free(struct fleet *f)
     EACH_MEMBER(f, m)
         member_free(m);
     live_close(f->live);
+    fleet_free(f->sentinels);
+    mem_free(f->own_options);
     mem_free(f->marks);
     mem_free(f);
 }
@@ -78,8 +80,7 @@ static struct member *member_new(struct fleet *f)
     return m;
 }
 
-/* Takes the member. It returns the one that the fleet has for this ID, or NULL if the fleet is full. */
-static struct member *enroll(struct fleet *f, struct member *m)
+struct member *fleet_enroll(struct fleet *f, struct member *m)
 {
     struct member *known = fleet_by_id(f, m->id);
     if (known || f->n == FLEET_MAX - 1) {
@@ -121,10 +122,10 @@ struct member *fleet_dial(struct fleet *f, const char *address, double seconds)
         struct node_line line;
         for (const char *at = m->nodes; node_line_next(&at, &line);)
             m->peers++;
-        return enroll(f, m);
+        return fleet_enroll(f, m);
     }
     if (strstr(m->error, "cluster support disabled"))
-        (void)fleet_fail(f, "%s is not a cluster node: it has cluster support disabled", address);
+        (void)fleet_fail(f, "%s is not a cluster node: it has cluster support disabled, or is a gateway port", address);
     (void)member_failed(m);
     member_free(m);
     return NULL;
@@ -179,7 +180,7 @@ static void discover(struct fleet *f, struct member *from)
             m = member_new(f);
             memcpy(m->id, line.id, sizeof(m->id));
             (void)snprintf(m->address, sizeof(m->address), "%s", line.id);
-            if (!(m = enroll(f, m)))
+            if (!(m = fleet_enroll(f, m)))
                 return;
         }
         from->peers += m != from;
@@ -241,6 +242,10 @@ static void merge_view(struct fleet *f, struct member *from, unsigned long long 
 
 void fleet_refresh(struct fleet *f)
 {
+    if (f->group) {
+        group_refresh(f);
+        return;
+    }
     EACH_MEMBER(f, m) { /* This also visits the members that it discovers. */
         member_probe(m);
         discover(f, m);
@@ -271,6 +276,10 @@ bool fleet_loads(struct fleet *f, struct load ret_loads[SLOTS])
     bool has[METRICS] = { false };
     if (!live_error(l) && live_slot_loads(l, map, o->sample ? o->sample : SAMPLE_KEYS, has) && !has[o->by])
         live_fail(l, "not all nodes report %s per slot", metric_names[o->by]);
+    if (!live_error(l) && o->over_s > 0 && (o->by == BY_CPU || o->by == BY_OPS)) {
+        progress_step("Measure the load for %g s", o->over_s);
+        (void)live_slot_rates(l, map, o->sample ? o->sample : SAMPLE_KEYS, has);
+    }
     if (live_error(l))
         (void)fleet_fail(f, "%s", live_error(l));
     memcpy(ret_loads, map->loads, sizeof(map->loads));

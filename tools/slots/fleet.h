@@ -8,7 +8,9 @@
 #include "nodeline.h"
 #include "progress.h"
 
-enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, STOP_REASON_SIZE = 512 };
+enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, STOP_REASON_SIZE = 512, ID_PREFIX_MIN = 8 };
+
+#define FLEET_DEAD_ADVICE ". If it will not return, see 'ouro-slots replace --help'"
 
 struct member {
     struct fleet *fleet;
@@ -20,6 +22,7 @@ struct member {
     int given_port;
     bool named;   /* The command adds or removes this node. */
     bool outside; /* It has not joined yet or is leaving, so the others need not agree with it or about it. */
+    bool joins_full_cache; /* It is a new master of a cluster that evicts keys, so clients may fill it at any time. */
 
     /* The rest is set by fleet_refresh. */
     bool reachable;
@@ -55,6 +58,12 @@ struct fleet {
     char lock_name[80]; /* empty until fleet_lock */
     char error[900], pending[640];
     bool interrupted; /* `error` reports a signal. */
+    bool recovering;  /* Nodes may join although the cluster is down. */
+
+    bool group;              /* It is a master with its replicas, not a cluster. The master owns all slots. */
+    struct fleet *sentinels; /* of the group, or NULL. The `master` of each is the member that it considers master. */
+    char master_name[256];   /* by which the Sentinels know the group */
+    struct options *own_options;
 };
 
 #define EACH_MEMBER(f, m) for (struct member **m##_at = (f)->members, *(m) = *m##_at; (m); (m) = *++m##_at)
@@ -67,6 +76,9 @@ bool member_try(struct member *, const char *format, ...);        /* likewise */
 bool member_do(struct member *, const char *format, ...);         /* A failure is also the fleet's failure. */
 redisReply *member_reply(struct member *);                        /* of a command that was appended to `c` */
 bool member_failed(struct member *);                              /* makes its `error` the fleet's; returns false */
+bool member_try_words(struct member *, int n, const struct bytes *words);
+bool member_directive_is(struct member *, const char *name, const char *value); /* false if it cannot be read */
+int member_index(const struct member *);                                        /* in `members`; -1 for NULL */
 bool member_update_info(struct member *);
 void member_probe(struct member *); /* connects if necessary, and reads INFO and CLUSTER NODES */
 void member_set_timeout(struct member *, int seconds);
@@ -92,6 +104,8 @@ bool fleet_open(struct fleet *);
 /* Connects to a node that need not be in the cluster, trying for `seconds`. It returns NULL on failure. */
 struct member *fleet_dial(struct fleet *, const char *address, double seconds);
 void fleet_refresh(struct fleet *);
+/* Takes the member. It returns the one that the fleet has for this ID, or NULL if the fleet is full. */
+struct member *fleet_enroll(struct fleet *, struct member *);
 struct member *fleet_by_id(const struct fleet *, const char *id);
 /* Finds a node by address, ID or unique ID prefix. An address that no member announces is dialed, which can add a
  * member. It returns NULL without recording an error. */
@@ -99,6 +113,15 @@ struct member *fleet_lookup(struct fleet *, const char *name);
 bool fleet_slot_is_open(const struct fleet *, int slot);
 /* The load of every slot, from the masters. */
 bool fleet_loads(struct fleet *, struct load ret_loads[SLOTS]);
+
+/* ---- group.c ---- */
+
+/* Like fleet_open, but the address can also be that of a standalone master, a replica, a Sentinel or a gateway.
+ * The members of a group have no `nodes`. */
+bool fleet_open_any(struct fleet *);
+/* Finds or adds the server at an address, even if it is unreachable. It returns NULL for an invalid address. */
+struct member *group_server(struct fleet *, const char *host, int port);
+void group_refresh(struct fleet *); /* what fleet_refresh does for a group */
 
 /* ---- checks.c ---- */
 
@@ -129,3 +152,18 @@ bool fleet_promote(struct member *replica);
 struct member *fleet_successor(struct member *master);
 /* Waits until clients have stopped sending requests that the node has to redirect. */
 bool fleet_settle(struct member *);
+
+/* ---- safe_placement.c ---- */
+
+/* Hands over and swaps replicas until the cluster survives the loss of any host or zone, and warns if it cannot. It
+ * counts its steps in *changes. The cluster must be serving. */
+bool fleet_place_safely(struct fleet *, int *changes);
+/* Returns an unreachable node if handovers among the others cannot make the placement safe, or else NULL. */
+const struct member *fleet_placement_needs(struct fleet *);
+
+/* ---- group_failover.c ---- */
+
+fleet_condition group_is_monitored; /* Every Sentinel is reachable and sees every server in its role. */
+/* Whether Sentinels monitor a group that was opened through one of its servers. */
+bool group_has_unknown_sentinels(struct fleet *);
+bool group_fail_over(struct fleet *); /* has the Sentinels promote a replica, without losing a write */

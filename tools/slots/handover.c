@@ -6,6 +6,7 @@
 enum {
     FAILOVER_RETRY_S = 7, /* A node abandons a manual failover after 5 seconds. */
     FAILOVER_ATTEMPTS = 3,
+    ELECTION_BACKOFF_TIMEOUTS = 4,
     SETTLE_PERIODS_MAX = 5,
 };
 
@@ -43,9 +44,41 @@ bool fleet_wait_for_replica(struct member *replica)
     return fleet_wait(replica->fleet, replica->fleet->o->wait_s, has_caught_up, &k);
 }
 
+static bool has_link(const struct member *from, const struct member *to)
+{
+    struct node_line line;
+    for (const char *at = from->nodes; node_line_next(&at, &line);)
+        if (strcmp(line.id, to->id) == 0)
+            return line.linked;
+    return false;
+}
+
+/* A restarted replica can be in sync before the masters have reconnected to its bus port. Their votes would be lost. */
+static bool can_be_elected(const struct member *replica)
+{
+    int voters = 0, votes = 0;
+    EACH_MEMBER(replica->fleet, m) {
+        bool linked = has_link(m, replica) && has_link(replica, m);
+        if (m == replica->master && !linked)
+            return false;
+        voters += m->slots > 0;
+        votes += m->slots && linked;
+    }
+    return 2 * votes > voters;
+}
+
+/* After a lost election, Redis starts no other for several node timeouts, although each request pauses writes. */
+static double election_backoff_s(struct member *m)
+{
+    redisReply *r = info_find(m->info, "ouro_version") ? NULL : member_ask(m, "CONFIG GET cluster-node-timeout");
+    double timeout_ms = r ? strtod(reply_text(r, "cluster-node-timeout"), NULL) : 0;
+    freeReplyObject(r);
+    return ELECTION_BACKOFF_TIMEOUTS * timeout_ms / 1000;
+}
+
 struct promotion {
     struct member *replica;
-    double asked_at;
+    double ask_at;
     int attempts;
 };
 
@@ -57,10 +90,13 @@ static bool is_promoted(struct fleet *f, void *context)
         return member_failed(m);
     if (!m->replica)
         return fleet_serves(f, NULL);
-    if (!p->attempts || progress_now() - p->asked_at > FAILOVER_RETRY_S) {
-        if (p->attempts++ == FAILOVER_ATTEMPTS)
+    if (progress_now() >= p->ask_at) {
+        if (p->attempts == FAILOVER_ATTEMPTS)
             return fleet_fail(f, "%s did not take over from its master; see its log", m->address);
-        p->asked_at = progress_now();
+        if (!can_be_elected(m))
+            return fleet_pending(f, "%s and the masters are not connected on the cluster bus yet", m->address);
+        bool next_is_last = ++p->attempts == FAILOVER_ATTEMPTS - 1;
+        p->ask_at = progress_now() + FAILOVER_RETRY_S + (next_is_last ? election_backoff_s(m) : 0);
         (void)member_do(m, "CLUSTER FAILOVER");
     }
     return fleet_pending(f, "%s has not taken over yet", m->address);

@@ -12,12 +12,20 @@ static const char help_all[] =
     "\n"
     "Commands:\n"
     "  demo TOPOLOGY             Run replicas, sentinel or cluster locally, with web pages and a sample load.\n"
+    "  serve DIR                 Run a persistent cluster on this host's CPUs that looks like one server.\n"
     "  create HOST:PORT...       Create a cluster from empty nodes, spread across hosts and zones.\n"
     "  status CLUSTER            Show the shards, replicas, lag, load, migrations and problems.\n"
     "  add CLUSTER HOST:PORT...  Add a shard and rebalance, or add replicas.\n"
     "  remove CLUSTER NODE...    Remove nodes, or drain and remove a shard.\n"
     "  roll CLUSTER --exec CMD   Restart every node, one at a time, without downtime.\n"
-    "  fix CLUSTER               Finish or roll back interrupted migrations, and assign slots that have no owner.\n"
+    "  fix CLUSTER               Repair interrupted migrations, slots without an owner and an unsafe placement.\n"
+    "  replace CLUSTER NODE...   Replace dead nodes, a host or a lost shard, or take over after losing the majority.\n"
+    "  balance CLUSTER           Plan, show and run a rebalance.\n"
+    "  config CLUSTER [ACTION]   Compare, change and save the directives of all nodes.\n"
+    "  acl CLUSTER [ACTION]      Compare, change and save the users of all nodes.\n"
+    "  backup CLUSTER DIR        Save all shards as of one moment.\n"
+    "  restore SOURCE CLUSTER    Load a backup, RDB files or append-only files, or undo a flush.\n"
+    "  import SOURCE CLUSTER     Copy a running Redis or Valkey server or cluster, and cut over.\n"
     "  analyze FILE|HOST:PORT    Find hot or large hash tags and predict the balance on 3, 6 and 12 masters.\n"
     "  plan FILE|HOST:PORT       Compute which slots to move. This changes nothing.\n"
     "  run PLAN                  Move the slots of a plan.\n"
@@ -36,6 +44,18 @@ static const char help_all[] =
     "      --settle SECONDS      Before a former master stops serving redirects, wait until it has sent none for\n" \
     "                            this long, but at most five times as long (default: 2).\n"
 
+#define SENTINEL_HELP \
+    "      --master-name NAME    The master to use if the address is that of a Sentinel that monitors several.\n" \
+    "      --sentinel-user NAME  ACL user for the Sentinels.\n" \
+    "      --sentinel-pass PASSWORD\n" \
+    "                            Password of the Sentinels, if it differs from that of the servers.\n"
+
+#define KEEP_SETTINGS_HELP \
+    "      --keep-settings       Do not copy the cluster's users and directives to the new nodes.\n"
+
+#define KEEP_ROLES_HELP \
+    "      --keep-roles          Do not change roles to make the cluster survive the loss of a host or zone.\n"
+
 #define BALANCE_HELP \
     "      --by METRIC           What to balance: memory (default), keys, cpu or ops.\n" \
     "      --within PERCENT      Accept masters that are this close to their share (default: 2).\n"
@@ -43,6 +63,8 @@ static const char help_all[] =
 #define MOVE_HELP \
     "      --keys-per-second N   Limit the average rate of migration (default: no limit).\n" \
     "      --key-by-key          Use MIGRATE even if the nodes support atomic slot migration.\n" \
+    "      --allow-evictions     Let a target evict keys by its maxmemory-policy to make room for the slots.\n" \
+    "      --allow-weaker        Move slots even to a master without their strong mode or with less persistence.\n" \
     "      --batch N             Keys per MIGRATE command (default: 100).\n" \
     "      --timeout MS          Timeout of a MIGRATE command in milliseconds (default: 60000).\n"
 
@@ -53,13 +75,27 @@ static const char help_demo[] =
     "\n"
     "  replicas                  A master and two replicas, on ports 7101 to 7103.\n"
     "  sentinel                  The same on ports 7201 to 7203, with Sentinels on ports 7211 to 7213.\n"
-    "  cluster                   Three masters with one replica each, on ports 7001 to 7006.\n"
+    "  cluster                   Three masters with one replica each, on ports 7001 to 7006. On their shared\n"
+    "                            gateway port 7011, they look like one standalone server.\n"
     "\n"
     "Use -p to choose another first port. The demo uses ports up to that port + 35.\n"
     "\n"
     "Options:\n"
     "      --strong              Use strong mode: no failover loses an acknowledged write, and no read is stale.\n"
     "      --wait SECONDS        Time limit for the servers to start (default: 60).\n"
+    DRY_RUN_HELP;
+
+static const char help_serve[] =
+    "Usage: ouro-slots serve DIR [OPTION]...\n"
+    "Runs one master per CPU, with append-only files in DIR. The masters share the gateway port 6379 (or -p) of\n"
+    "127.0.0.1, where they look like one standalone server. A master that exits is restarted. Ctrl-C stops them all,\n"
+    "and the same command starts them again with their data. They log to standard error.\n"
+    "\n"
+    "Options:\n"
+    "      --config FILE         Directives for every node, such as bind, requirepass, masterauth and maxmemory.\n"
+    "                            Put those for one node, such as http-port, in DIR/nodes/PORT/local.conf.\n"
+    "      --shards N            Number of masters of a new cluster (default: the number of CPUs, at most 64).\n"
+    "      --node-port PORT      First of the 2 * N ports that the nodes of a new cluster use (default: 7401).\n"
     DRY_RUN_HELP;
 
 static const char help_create[] =
@@ -70,31 +106,35 @@ static const char help_create[] =
     "slots while any node holds keys. The nodes must be given as arguments, not with -h, -p or -u.\n"
     "\n"
     "Options:\n"
-    "      --replicas N          Replicas per master (default: 1).\n"
+    "      --replicas N          Replicas per master (default: 1, but 0 for three nodes without strong mode).\n"
     "      --wait SECONDS        Time limit for all nodes to be reachable, and to agree (default: 60).\n"
     DRY_RUN_HELP;
 
 static const char help_status[] =
     "Usage: ouro-slots status CLUSTER [OPTION]...\n"
-    "Asks every node and shows the shards, replicas, lag, load, running migrations and DOCTOR findings. The memory\n"
-    "bar is relative to maxmemory, or to the host's memory if there is no limit.\n"
+    "Asks every node and shows the shards, replicas, lag, load, running migrations, DOCTOR findings, and hot and\n"
+    "large keys. CLUSTER can also be a standalone server or a Sentinel. The memory bar is relative to maxmemory, or\n"
+    "to the host's memory if there is no limit.\n"
     "\n"
     "The exit status is 0 if the cluster is healthy, and 1 if it is down or cannot be reached. It is 3 if the\n"
-    "cluster is degraded: a node is unreachable, a replica is disconnected or more than 10 seconds behind, a slot\n"
-    "is open, the nodes disagree, or DOCTOR reports an error.\n"
+    "cluster is degraded: a node is unreachable or rejects writes, a replica is disconnected or more than 10 seconds\n"
+    "behind, a slot is open, the nodes disagree, the placement needs a handover, or DOCTOR reports an error.\n"
     "\n"
     "Options:\n"
+    SENTINEL_HELP
     "      --no-color            Do not use ANSI colors.\n";
 
 static const char help_add[] =
     "Usage: ouro-slots add CLUSTER HOST:PORT... [OPTION]...\n"
     "Adds empty nodes to a cluster. By default they form one new shard with one master. Once its replicas are in\n"
     "sync, the shard receives its share of the load, as far as its maxmemory allows.\n"
+    "The nodes first get the cluster's users, function libraries, and the directives that affect data or clients.\n"
     "\n"
     "Options:\n"
     "      --replicas N          Form as many shards as possible, with N replicas each.\n"
     "      --replica-of NODE     Add the nodes as replicas to the shard of NODE (HOST:PORT or ID), and move no slots.\n"
     "                            With 'auto', they join the shards that have the fewest replicas.\n"
+    KEEP_SETTINGS_HELP
     BALANCE_HELP
     MOVE_HELP
     WAIT_HELP
@@ -107,7 +147,7 @@ static const char help_remove[] =
     "within their maxmemory. The removed nodes are reset, which deletes their data, and they keep running.\n"
     "\n"
     "Options:\n"
-    "      --shard               Remove the whole shard of each NODE: its master and all replicas.\n"
+    "      --shard               Remove the whole shard of each NODE, which must be the shard's master.\n"
     BALANCE_HELP
     MOVE_HELP
     SETTLE_HELP
@@ -118,15 +158,22 @@ static const char help_roll[] =
     "Usage: ouro-slots roll CLUSTER --exec CMD [OPTION]...\n"
     "Restarts every node, one at a time. In each shard the replicas come first. The master then hands over to a\n"
     "replica, restarts, and takes its role back. A node is restarted only while the whole cluster is healthy.\n"
+    "Directives and users that were changed at run time and not saved are set again after each restart.\n"
     "\n"
-    "/bin/sh runs CMD on this host with the node in the environment variables OURO_HOST, OURO_PORT and OURO_ID. CMD\n"
-    "must restart the node and return. For example:\n"
+    "CLUSTER can also be a Sentinel, or a standalone server with any replicas, which needs --allow-downtime.\n"
+    "\n"
+    "/bin/sh runs CMD on this host with the node in the environment variables OURO_HOST, OURO_PORT, OURO_ID and\n"
+    "OURO_ROLE (master, replica or sentinel). CMD must restart the node and return. For example:\n"
     "  --exec 'ssh \"$OURO_HOST\" sudo systemctl restart \"ouro-server@$OURO_PORT\"'\n"
     "\n"
     "Options:\n"
     "      --exec CMD            The command that restarts one node.\n"
     "      --since TIME          Skip the nodes that have started since this Unix time, to resume a stopped run.\n"
-    "      --allow-downtime      Also restart masters that have no replica, if they have persistence.\n"
+    "      --allow-downtime      Also restart masters that cannot hand over, if they have persistence.\n"
+    "      --discard-unsaved     Let the nodes start with only their saved settings.\n"
+    "      --sentinels           Also restart the Sentinels, before the servers.\n"
+    KEEP_ROLES_HELP
+    SENTINEL_HELP
     SETTLE_HELP
     WAIT_HELP
     DRY_RUN_HELP;
@@ -136,10 +183,146 @@ static const char help_fix[] =
     "Repairs the slot assignment while clients keep writing. An interrupted migration is finished, or rolled back\n"
     "if no key has moved yet. Slots without an owner get one. Stray keys of an open slot, which are on a master\n"
     "that clients are not sent to, return to the slot's owner.\n"
+    "Finally, masters hand over and replicas swap shards until the cluster survives the loss of any host or zone.\n"
     "\n"
     "Options:\n"
     "      --prefer owner|stray  Which value to keep if a stray key differs from the owner's (default: stop).\n"
+    KEEP_ROLES_HELP
     MOVE_HELP
+    WAIT_HELP
+    DRY_RUN_HELP;
+
+static const char help_replace[] =
+    "Usage: ouro-slots replace CLUSTER [DEAD]... [NEW]... [OPTION]...\n"
+    "Replaces dead nodes with empty ones. CLUSTER is a live node. NEW is the HOST:PORT of an empty node, which may\n"
+    "reuse a dead node's address. DEAD is the HOST:PORT, host or ID of dead nodes; by default, all are replaced.\n"
+    "\n"
+    "The new nodes get the cluster's settings and join the shards that have the fewest replicas. The cluster then\n"
+    "forgets the dead nodes and spreads its masters across hosts and zones. If data could be lost, the command says\n"
+    "what is at risk and changes nothing until you add one of the first three options.\n"
+    "\n"
+    "CLUSTER can also be a Sentinel or a standalone master. The new servers then become replicas of the master.\n"
+    "\n"
+    "Options:\n"
+    "      --takeover            Promote replicas that cannot be elected, and force stopped shards in strong mode.\n"
+    "                            Writes that only the dead nodes have are lost. This needs no new nodes.\n"
+    "      --from BACKUP         Rebuild shards that have no live node from a backup, or another source of 'restore'.\n"
+    "      --empty               Rebuild them without their keys. Without new nodes, the other masters get the slots.\n"
+    KEEP_SETTINGS_HELP
+    KEEP_ROLES_HELP
+    WAIT_HELP
+    DRY_RUN_HELP;
+
+static const char help_balance[] =
+    "Usage: ouro-slots balance CLUSTER [OPTION]...\n"
+    "Shows each master's share of the load, and moves as few slots as it can to make the shares equal.\n"
+    "\n"
+    "Options:\n"
+    BALANCE_HELP
+    "      --over SECONDS        Measure cpu and ops for this long (default: 5).\n"
+    MOVE_HELP
+    WAIT_HELP
+    DRY_RUN_HELP;
+
+#define SETTINGS_HELP \
+    "\n" \
+    "A change is saved once all nodes have accepted it, and undone if one rejects it. CLUSTER can also be a\n" \
+    "standalone server or a Sentinel. The exit status of diff is 3 if there are differences.\n" \
+    "\n" \
+    "Options:\n" \
+    "      --skip-unreachable    Continue without the nodes that cannot be reached.\n" \
+    SENTINEL_HELP \
+    DRY_RUN_HELP
+
+static const char help_config[] =
+    "Usage: ouro-slots config CLUSTER [ACTION] [OPTION]...\n"
+    "Compares, changes and saves the directives of all nodes.\n"
+    "\n"
+    "Actions:\n"
+    "  diff [PATTERN]...         Show the directives that differ, except addresses and paths. This is the default.\n"
+    "  get [PATTERN]...          Show the values of directives.\n"
+    "  set NAME VALUE...         Set one or more directives.\n"
+    "  sync                      Copy the directives that affect data or clients from the given node to the others.\n"
+    "  save                      Save the current directives and users of each node.\n"
+    SETTINGS_HELP;
+
+static const char help_acl[] =
+    "Usage: ouro-slots acl CLUSTER [ACTION] [OPTION]...\n"
+    "Compares, changes and saves the ACL users of all nodes.\n"
+    "\n"
+    "Actions:\n"
+    "  diff [PATTERN]...         Show the users that differ. This is the default.\n"
+    "  list [PATTERN]...         Show the users, without their passwords.\n"
+    "  setuser NAME [RULE]...    Create or change a user with the rules of ACL SETUSER.\n"
+    "  deluser NAME...           Delete users.\n"
+    "  sync                      Copy the users of the given node to the others, and delete their other users.\n"
+    "  save                      Save the current users of each node.\n"
+    SETTINGS_HELP;
+
+#define LOAD_HELP \
+    "      --keep-existing       Skip the keys and function libraries that the target already has.\n" \
+    "      --replace             Overwrite them.\n" \
+    "      --flush               Delete all keys and function libraries of the target first.\n" \
+    "      --users               Also create the ACL users that the target lacks.\n" \
+    "      --allow-evictions     Continue if the target evicts keys by its maxmemory-policy.\n" \
+    "      --skip-unsupported    Omit data that Ouro does not support, such as module types.\n"
+
+static const char help_backup[] =
+    "Usage: ouro-slots backup CLUSTER DIR [OPTION]...\n"
+    "Saves all shards as of one moment, as RDB files with a manifest. Writes pause until every master has started\n"
+    "its snapshot. CLUSTER can also be a standalone server or a Sentinel. DIR must be new or empty.\n"
+    "\n"
+    "Options:\n"
+    "      --verify              Check the existing backup in DIR. Omit CLUSTER; no server is needed.\n"
+    "      --skip-unsupported    Accept snapshots with data that Ouro cannot restore, such as module types.\n"
+    SENTINEL_HELP
+    WAIT_HELP
+    DRY_RUN_HELP;
+
+static const char help_restore[] =
+    "Usage: ouro-slots restore SOURCE... CLUSTER [OPTION]...\n"
+    "Loads keys and function libraries into a running cluster of any size, a standalone server or a Sentinel group.\n"
+    "SOURCE is a backup, an RDB file, an append-only directory, or a directory of those. It is never modified. By\n"
+    "default, the command changes nothing if the target has one of the keys with another value.\n"
+    "\n"
+    "An append-only file is replayed by a temporary server, which needs the memory of one shard and space in TMPDIR.\n"
+    "\n"
+    "Options:\n"
+    LOAD_HELP
+    "      --match PATTERN       Restore only the keys that match this glob pattern, and no function libraries.\n"
+    "      --slots LIST          Restore only the keys of these slots, such as 0-99,200, and no function libraries.\n"
+    "      --before-flush        Restore what the last FLUSHALL or FLUSHDB in each append-only file deleted.\n"
+    "      --skip-flushes N      With --before-flush, ignore the last N flushes and undo the one before them.\n"
+    "      --until TIME          Replay append-only files through this second: a Unix time, or 'YYYY-MM-DD HH:MM:SS'\n"
+    "                            in local time or followed by Z or an offset. It needs aof-timestamp-enabled.\n"
+    "      --allow-partial       Let --until or --before-flush restore a part of a transaction across shards.\n"
+    SENTINEL_HELP
+    WAIT_HELP
+    DRY_RUN_HELP;
+
+static const char help_import[] =
+    "Usage: ouro-slots import SOURCE CLUSTER [OPTION]...\n"
+    "Copies all databases and function libraries of a running Redis, Valkey or Ouro. SOURCE is a HOST:PORT or a URI\n"
+    "(rediss:// for TLS). Each side can be a cluster, a standalone server or a Sentinel group. By default, the target\n"
+    "must be empty. The connection options apply to the target, and --insecure applies to both sides.\n"
+    "\n"
+    "Options:\n"
+    "      --follow              Keep applying the source's writes until you type cutover or send SIGUSR1. The\n"
+    "                            cutover pauses the source's writes for 24 hours, applies the rest, and verifies.\n"
+    "      --cutover             Like --follow, but cut over as soon as the target has caught up.\n"
+    "      --scan                Copy once with SCAN and DUMP instead of PSYNC. This misses concurrent writes.\n"
+    "      --settle SECONDS      Start over only when no slot of the source has moved for this long (default: 2).\n"
+    LOAD_HELP
+    "      --source-user NAME    ACL user for the source.\n"
+    "      --source-pass PASSWORD\n"
+    "                            Password of the source (default: the environment variable OURO_SOURCE_AUTH).\n"
+    "      --source-cacert FILE  Trusted CA certificates for the source.\n"
+    "      --source-cert FILE    Client certificate for the source.\n"
+    "      --source-key FILE     Private key of that certificate.\n"
+    "      --source-sni HOST     Server name to send to the source.\n"
+    "      --source-master-name NAME\n"
+    "                            The master to copy if SOURCE is a Sentinel that monitors several.\n"
+    SENTINEL_HELP
     WAIT_HELP
     DRY_RUN_HELP;
 
@@ -160,6 +343,7 @@ static const char help_analyse[] =
     "\n"
     "Options:\n"
     "      --by METRIC           keys, memory, cpu or ops (default: memory if it is known, otherwise keys).\n"
+    "      --over SECONDS        Measure cpu and ops for this long (default: 1). MONITOR finds the keys.\n"
     "      --masters LIST        Numbers of masters to evaluate (default: 3,6,12).\n"
     "      --top N               Number of tags to show (default: 20).\n"
     "      --slot N              Show only the tags and keys of this slot.\n"
@@ -218,6 +402,10 @@ void help_print(enum command which)
         [COMMAND_REMOVE] = help_remove, [COMMAND_ROLL] = help_roll,
         [COMMAND_FIX] = help_fix,       [COMMAND_ANALYZE] = help_analyse,
         [COMMAND_PLAN] = help_plan,     [COMMAND_RUN] = help_run,
+        [COMMAND_BACKUP] = help_backup, [COMMAND_RESTORE] = help_restore,
+        [COMMAND_IMPORT] = help_import, [COMMAND_SERVE] = help_serve,
+        [COMMAND_CONFIG] = help_config, [COMMAND_REPLACE] = help_replace,
+        [COMMAND_ACL] = help_acl,       [COMMAND_BALANCE] = help_balance,
         [COMMANDS] = help_all,
     };
     printf("%s%s", texts[which], help_shared);

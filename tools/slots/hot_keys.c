@@ -1,13 +1,13 @@
 /* See hot_keys.h. */
 #include "hot_keys.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/clock.h"
 #include "common/hash.h"
-#include "common/table.h"
+#include "common/table/table.h"
 #include "common/text.h"
 
-enum { WATCH_US = 1000000, COMMANDS_MAX = 20000, REQUESTS_MIN = 20 };
+enum { WATCH_US = 1000000, COMMANDS_MAX = 20000, COMMANDS_ON_REQUEST = 1000000, REQUESTS_MIN = 20 };
 
 struct seen {
     unsigned requests;
@@ -19,6 +19,8 @@ struct hot_keys {
     struct table table; /* of struct seen */
     bool wanted[SLOTS];
     unsigned requests[SLOTS];
+    bool covers_all;
+    redisReply *commands; /* the reply to COMMAND, or NULL */
 };
 
 static struct bytes seen_key(const void *item)
@@ -54,6 +56,7 @@ void hot_keys_free(struct hot_keys *h)
     uint64_t pos = 0;
     while (!table_clear_some(&h->table, &pos, free_item, NULL))
         continue;
+    freeReplyObject(h->commands);
     mem_free(h);
 }
 
@@ -76,8 +79,22 @@ static void count(struct hot_keys *h, struct bytes key)
     h->requests[key_slot(key)]++;
 }
 
-/* Returns the index of the command's first key, if it has one. MONITOR shows a script's commands individually. */
-static size_t first_key(const struct bytes *argv, size_t argc)
+/* An entry of COMMAND has the name, the arity, the flags and the position of the first key. */
+static bool starts_with_key(const struct hot_keys *h, struct bytes name)
+{
+    for (size_t i = 0; h->commands && i < h->commands->elements; i++) {
+        redisReply **all = h->commands->element, *entry = all[i];
+        if (entry->elements < 4 || !entry->element[0]->str || !bytes_is(name, entry->element[0]->str))
+            continue;
+        all[i] = all[i / 2]; /* Frequent commands move to the front. */
+        all[i / 2] = entry;
+        return entry->element[3]->integer == 1;
+    }
+    return true;
+}
+
+/* Returns the index of the command's first key, or at least argc. MONITOR shows a script's commands individually. */
+static size_t first_key(const struct hot_keys *h, const struct bytes *argv, size_t argc)
 {
     static const char *const second[] = { "bitop", "lmpop", "memory",     "object", "sintercard", "xgroup",
                                           "xinfo", "zdiff", "zintercard", "zinter", "zmpop",      "zunion" };
@@ -87,7 +104,7 @@ static size_t first_key(const struct bytes *argv, size_t argc)
     if (bytes_is(argv[0], "blmpop") || bytes_is(argv[0], "bzmpop"))
         return 3;
     if (!bytes_is(argv[0], "xread") && !bytes_is(argv[0], "xreadgroup"))
-        return 1;
+        return starts_with_key(h, argv[0]) ? 1 : argc;
     size_t streams = 1;
     while (streams < argc && !bytes_is(argv[streams], "streams"))
         streams++;
@@ -103,28 +120,48 @@ static void read_line(struct hot_keys *h, const char *line)
     size_t argc;
     arena_init(&arena);
     if (command && text_split(bytes_of_str(command + 2), &arena, &argv, &argc) && argc > 1) {
-        size_t at = first_key(argv, argc);
+        size_t at = first_key(h, argv, argc);
         if (at < argc && h->wanted[key_slot(argv[at])])
             count(h, argv[at]);
     }
     arena_done(&arena);
 }
 
-static void watch(struct hot_keys *h, struct live *l, const struct master *m)
+static bool watch(struct hot_keys *h, struct live *l, const struct master *m, usec_t duration, int commands_max)
 {
     redisContext *c = live_dial(l, m->host, m->port);
+    if (c && !h->commands) {
+        h->commands = live_words(l, c, "COMMAND");
+        live_forget_error(l);
+    }
     redisReply *r = c ? live_words(l, c, "MONITOR") : NULL;
-    usec_t end = clock_monotonic_us() + WATCH_US;
+    bool accepted = r != NULL;
+    usec_t end = clock_monotonic_us() + duration;
     if (r)
-        (void)redisSetTimeout(c, (struct timeval){ .tv_sec = WATCH_US / 1000000 });
+        (void)redisSetTimeout(c, (struct timeval){ .tv_sec = duration / 1000000, .tv_usec = duration % 1000000 });
     for (int commands = 0; r; commands++) {
         if (r->str)
             read_line(h, r->str);
         freeReplyObject(r);
-        r = commands < COMMANDS_MAX && clock_monotonic_us() < end ? live_reply(l, c) : NULL;
+        r = commands < commands_max && clock_monotonic_us() < end ? live_reply(l, c) : NULL;
     }
     redisFree(c);
-    live_forget_error(l);
+    return accepted;
+}
+
+bool hot_keys_observe_all(struct hot_keys *h, struct live *l, const struct slot_map *map, double seconds,
+                          struct load ret_slots[SLOTS])
+{
+    h->covers_all = true;
+    for (int s = 0; s < SLOTS; s++)
+        h->wanted[s] = true;
+    if (!watch(h, l, map->masters, seconds > 0 ? (usec_t)(seconds * 1e6) : WATCH_US,
+               seconds > 0 ? COMMANDS_ON_REQUEST : COMMANDS_MAX))
+        return false;
+    live_forget_error(l); /* An idle server makes the last read time out. */
+    for (int s = 0; s < SLOTS; s++)
+        ret_slots[s].of[BY_OPS] = h->requests[s];
+    return true;
 }
 
 void hot_keys_observe(struct hot_keys *h, struct live *l, const struct slot_map *map, const int *slots, int slots_n)
@@ -136,13 +173,14 @@ void hot_keys_observe(struct hot_keys *h, struct live *l, const struct slot_map 
             owns_any |= h->wanted[slots[i]];
         }
         if (owns_any)
-            watch(h, l, &map->masters[master]);
+            (void)watch(h, l, &map->masters[master], WATCH_US, COMMANDS_MAX);
+        live_forget_error(l);
     }
 }
 
 bool hot_keys_cover(const struct hot_keys *h, unsigned slot)
 {
-    return h->requests[slot] >= REQUESTS_MIN;
+    return h->covers_all || h->requests[slot] >= REQUESTS_MIN;
 }
 
 double hot_keys_take(struct hot_keys *h, struct bytes key)

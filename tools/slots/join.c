@@ -1,7 +1,8 @@
 /* See join.h. */
 #include "join.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
+#include "transfer/function_libraries.h"
 
 bool join_dial(struct fleet *f, double seconds, struct member *ret_nodes[])
 {
@@ -17,6 +18,28 @@ bool join_dial(struct fleet *f, double seconds, struct member *ret_nodes[])
     return true;
 }
 
+bool join_admit(struct fleet *f, int members)
+{
+    for (int i = members; i < f->n; i++) {
+        struct member *m = f->members[i];
+        bool joining = member_knows(m, f->members[0]), stranger = false;
+        struct node_line line;
+        for (const char *at = m->nodes; node_line_next(&at, &line);) {
+            struct slot_word w;
+            const struct member *known = fleet_by_id(f, line.id);
+            stranger |= !known;
+            if (line.myself && node_line_slots(&line.slots, &w))
+                return fleet_fail(f, "%s is not empty: it owns slots. " JOIN_NEEDS_EMPTY, m->address);
+        }
+        if (stranger && !joining)
+            return fleet_fail(f, "%s belongs to another cluster. " JOIN_NEEDS_REMOVAL, m->address);
+        if (info_keys(m->info) > 0)
+            return fleet_fail(f, "%s is not empty: it has keys. " JOIN_NEEDS_EMPTY, m->address);
+        m->outside = true;
+    }
+    return true;
+}
+
 struct seat *join_seats(const struct fleet *f)
 {
     struct seat *seats = mem_zalloc((size_t)f->n * sizeof(*seats));
@@ -27,9 +50,8 @@ struct seat *join_seats(const struct fleet *f)
             seats[i].role = SEAT_MASTER;
         else if (m->named && !m->replica)
             seats[i].role = SEAT_UNDECIDED;
-        for (int k = 0; m->master && m->reachable && k < f->n; k++)
-            if (f->members[k] == m->master)
-                seats[i].master = k;
+        if (m->reachable)
+            seats[i].master = member_index(m->master);
     }
     return seats;
 }
@@ -61,13 +83,22 @@ static bool all_joined(struct fleet *f, void *context)
     EACH_MEMBER(f, m)
         if (m->named && !m->reachable)
             return fleet_pending(f, "%s", m->error);
-    return fleet_serves(f, context);
+    if (!f->recovering)
+        return fleet_serves(f, context);
+    EACH_MEMBER(f, m) {
+        if (!m->named)
+            continue;
+        EACH_MEMBER(f, other)
+            if (other->reachable && !(member_knows(m, other) && member_knows(other, m)))
+                return fleet_pending(f, "%s and %s have not met yet", m->address, other->address);
+    }
+    return true;
 }
 
 bool join_meet(struct fleet *f, struct member *via)
 {
     EACH_MEMBER(f, m)
-        m->outside = false;
+        m->outside &= !m->named;
     EACH_MEMBER(f, m)
         if (m->named && m != via && !(member_knows(via, m) && member_knows(m, via)) &&
             !member_do(via, "CLUSTER MEET %s %d %d", m->ip, m->port, m->bus_port))
@@ -82,4 +113,20 @@ bool join_replicate(struct fleet *f, const struct seat *seats, int seats_n)
             !member_do(f->members[i], "CLUSTER REPLICATE %s", member_shard(f->members[seats[i].master])->id))
             return false;
     return fleet_wait(f, f->o->wait_s, all_joined, NULL);
+}
+
+bool join_copy_libraries(struct fleet *f, struct member *to)
+{
+    struct keyset wanted = { 0 };
+    EACH_MEMBER(f, from) {
+        if (!from->slots || from == to || libraries_read(from, &wanted))
+            continue;
+        if (strstr(from->error, "NOPERM"))
+            progress_warn("no functions are copied from %s", from->error);
+        else
+            (void)fleet_fail(f, "cannot copy the cluster's functions: %s", from->error);
+    }
+    bool ok = !fleet_error(f) && libraries_load_missing(to, &wanted);
+    keyset_clear(&wanted);
+    return ok;
 }

@@ -1,11 +1,17 @@
-/* Brings nodes into a cluster. `create` and `add` share these steps, each of which is safe to repeat. */
+/* Brings nodes into a cluster. `create`, `add` and `replace` share these steps, each of which is safe to repeat. */
 #pragma once
 
 #include "fleet.h"
 #include "spread.h"
 
+/* A node that cannot join may be in use and named by mistake, so the advice contains no command that deletes data. */
+#define JOIN_NEEDS_EMPTY   "Check the address, or start a new node in an empty directory"
+#define JOIN_NEEDS_REMOVAL "Check the address, or take the node out of that cluster with 'ouro-slots remove'"
+
 /* Connects to the nodes that the command line lists and marks them as `named`. */
 bool join_dial(struct fleet *, double seconds, struct member *ret_nodes[]);
+/* Fails unless each node that is not among the first `members` is empty and alone. It marks them as `outside`. */
+bool join_admit(struct fleet *, int members);
 
 /* One seat per member, at the same index. Named nodes that have no role yet are undecided. Other nodes that neither own
  * slots nor follow a master are replicas of no master. The caller frees the result. */

@@ -8,7 +8,8 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
+#include "progress.h"
 #include "tools/tls/wire.h"
 
 enum { TIMEOUT_S = 30, ARGS_MAX = 16 };
@@ -23,7 +24,7 @@ struct live {
         char id[41], master[41];
     } * replicas;
     int replicas_n;
-    bool cluster;
+    bool cluster, anonymous;
     int timeout_s;
     char error[512];
 };
@@ -95,9 +96,16 @@ static bool log_in(struct live *l, redisContext *c)
     if (!o->server.user)
         argv[1] = o->server.password;
     redisReply *r = live_command(l, c, o->server.user ? 3 : 2, argv, NULL);
+    if (!r && l->anonymous && (r = live_words(l, c, "PING")))
+        live_forget_error(l);
     if (r)
         freeReplyObject(r);
     return r;
+}
+
+void live_allow_anonymous(struct live *l)
+{
+    l->anonymous = true;
 }
 
 void live_ip(const redisContext *c, char *ret_ip, size_t max)
@@ -557,4 +565,20 @@ bool live_keys(struct live *l, const struct slot_map *map, int sample,
             return false;
     }
     return true;
+}
+
+bool live_slot_rates(struct live *l, struct slot_map *map, int sample, bool ret_has[METRICS])
+{
+    struct load *before = mem_alloc(sizeof(map->loads));
+    memcpy(before, map->loads, sizeof(map->loads));
+    progress_sleep(l->options->over_s);
+    bool ok = live_slot_loads(l, map, sample, ret_has);
+    for (int s = 0; ok && s < SLOTS; s++) {
+        for (int m = BY_CPU; m <= BY_OPS; m++) {
+            double added = map->loads[s].of[m] - before[s].of[m];
+            map->loads[s].of[m] = added > 0 ? added : 0;
+        }
+    }
+    mem_free(before);
+    return ok;
 }

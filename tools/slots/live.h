@@ -14,6 +14,8 @@ struct live *live_open(const struct options *, struct slot_map *);
 struct live *live_bare(const struct options *); /* connected to nothing yet */
 redisContext *live_dial(struct live *, const char *host, int port); /* logged in; the caller's. NULL: live_error */
 void live_set_timeout(struct live *, int seconds); /* of the connections made from now on */
+/* From now on, a failed login is no error on a server that needs none, such as a node that has no users yet. */
+void live_allow_anonymous(struct live *);
 void live_ip(const redisContext *, char *ret_ip, size_t max); /* of the node: numbers, no name */
 void live_close(struct live *);
 const char *live_error(const struct live *); /* NULL: none yet */
@@ -34,6 +36,8 @@ void live_forget_error(struct live *);
 /* What the masters count by slot, into the map. Where there is no CLUSTER SLOT-STATS, keys are counted and the memory
  * of `sample` keys a slot is measured. ret_has: which of the metrics are known of all. */
 bool live_slot_loads(struct live *, struct slot_map *, int sample, bool ret_has[METRICS]);
+/* After live_slot_loads: replaces the totals of cpu and ops with what is added to them within --over seconds. */
+bool live_slot_rates(struct live *, struct slot_map *, int sample, bool ret_has[METRICS]);
 /* The keys of a slot in all databases of its master, at one moment. 0 also where nobody counts them and only database 0
  * has keys; -1: an error (live_error). */
 int64_t live_slot_keys(struct live *, redisContext *, int slot);

@@ -2,7 +2,7 @@
 #include <stdarg.h>
 #include <sys/time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "fleet.h"
 
 enum { PROBE_TIMEOUT_S = 5, RETRY_SILENT_S = 10 };
@@ -65,6 +65,36 @@ bool member_do(struct member *m, const char *format, ...)
     redisReply *r;
     SEND_AND_READ(m, format, r);
     return discard(r) || member_failed(m);
+}
+
+bool member_try_words(struct member *m, int n, const struct bytes *words)
+{
+    const char **argv = mem_alloc((size_t)n * sizeof(*argv));
+    size_t *lengths = mem_alloc((size_t)n * sizeof(*lengths));
+    for (int i = 0; i < n; i++) {
+        argv[i] = words[i].p;
+        lengths[i] = words[i].n;
+    }
+    if (m->c)
+        (void)redisAppendCommandArgv(m->c, n, argv, lengths);
+    mem_free((void *)argv);
+    mem_free(lengths);
+    return discard(member_reply(m));
+}
+
+bool member_directive_is(struct member *m, const char *name, const char *value)
+{
+    redisReply *r = member_ask(m, "CONFIG GET %s", name);
+    bool is = r && strcmp(reply_text(r, name), value) == 0;
+    return discard(r) && is;
+}
+
+int member_index(const struct member *m)
+{
+    for (int i = 0; m && i < m->fleet->n; i++)
+        if (m->fleet->members[i] == m)
+            return i;
+    return -1;
 }
 
 bool member_failed(struct member *m)
@@ -142,8 +172,9 @@ static bool read_state(struct member *m)
 {
     char *state = NULL;
     member_set_timeout(m, PROBE_TIMEOUT_S);
-    bool ok = read_text(m, "CLUSTER NODES", &m->nodes) && check_identity(m) && read_text(m, "INFO", &m->info) &&
-              read_text(m, "CLUSTER INFO", &state);
+    bool ok = m->fleet->group ? read_text(m, "INFO", &m->info)
+                              : read_text(m, "CLUSTER NODES", &m->nodes) && check_identity(m) &&
+                                    read_text(m, "INFO", &m->info) && read_text(m, "CLUSTER INFO", &state);
     member_set_timeout(m, FLEET_TIMEOUT_S);
     m->state_ok = info_is(state, "cluster_state", "ok");
     mem_free(state);

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 const char *const metric_names[METRICS] = { "keys", "memory", "cpu", "ops" };
 

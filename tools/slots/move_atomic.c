@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "mover.h"
 
 enum { ATTEMPTS = 5, POLL_MIN_US = 2000, POLL_MAX_US = 100000 };
@@ -81,6 +81,31 @@ static bool mentions_any(const char *text, const char *const *words)
     return *words;
 }
 
+/* Valkey and earlier Ouro releases do not know EVICT. The target's configuration then decides whether it evicts. */
+static bool try_start(struct member *from, const struct member *to, const char *command)
+{
+    if (mover_may_evict(to)) {
+        struct buf evicting = BUF_INIT(BUF_UNLIMITED);
+        (void)buf_printf(&evicting, "%s EVICT", command);
+        bool started = member_try(from, buf_cstr(&evicting), to->id);
+        buf_done(&evicting);
+        if (started || !strstr(from->error, "syntax error"))
+            return started;
+    }
+    return member_try(from, command, to->id);
+}
+
+static bool start_job(struct member *from, const struct member *to, const char *command)
+{
+    if (try_start(from, to, command))
+        return true;
+    struct buf weaker = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&weaker, "%s ALLOWWEAKER", command);
+    bool started = mover_may_weaken(from) && try_start(from, to, buf_cstr(&weaker));
+    buf_done(&weaker);
+    return started;
+}
+
 enum atomic_result atomic_move(struct mover *v, struct member *from, struct member *to, const int *slots, int n)
 {
     /* The source logs in to the target as masteruser, which may not have the permissions for an import. */
@@ -92,7 +117,7 @@ enum atomic_result atomic_move(struct mover *v, struct member *from, struct memb
     (void)buf_append_str(&command, " NODE %s");
     bool moved = false;
     for (int attempt = 1; attempt <= ATTEMPTS && !progress_interrupted(); attempt++) {
-        moved = member_try(from, buf_cstr(&command), to->id) && await_job(v, from, buf_cstr(&ranges));
+        moved = start_job(from, to, buf_cstr(&command)) && await_job(v, from, buf_cstr(&ranges));
         if (moved || !mentions_any(from->error, temporary))
             break;
         progress_sleep(0.2 * attempt);
@@ -106,6 +131,6 @@ enum atomic_result atomic_move(struct mover *v, struct member *from, struct memb
         return ATOMIC_UNAVAILABLE;
     }
     if (fleet_continues(v->fleet))
-        (void)member_failed(from);
+        (void)fleet_fail(v->fleet, "cannot move slots to %s: %s", to->address, from->error);
     return ATOMIC_FAILED;
 }

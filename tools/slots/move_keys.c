@@ -5,7 +5,7 @@
  * does not have. */
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "mover.h"
 
 enum { HEAD_MAX = 12, KEY_OVERHEAD = 128 };
@@ -45,7 +45,7 @@ long long keys_count(struct member *m, int slot)
  * values, and it may need more memory per key than the source. */
 static bool page_fits(struct member *from, struct member *to, const redisReply *keys)
 {
-    if (info_number(to->info, "maxmemory") <= 0)
+    if (info_number(to->info, "maxmemory") <= 0 || mover_may_evict(to))
         return true;
     for (size_t i = 0; i < keys->elements; i++) {
         (void)redisAppendCommand(from->c, "ASKING"); /* for keys on a node that does not own the slot */
@@ -156,11 +156,23 @@ static bool assign(int slot, struct member *from, struct member *to)
            strstr(from->error, "only with masters") || strstr(from->error, "LOADING") || member_failed(from);
 }
 
+static bool open_slot(int slot, struct member *from, struct member *to)
+{
+    bool was_open = fleet_slot_is_open(to->fleet, slot);
+    if (!member_do(to, "CLUSTER SETSLOT %d IMPORTING %s", slot, from->id))
+        return false;
+    if (member_try(from, "CLUSTER SETSLOT %d MIGRATING %s", slot, to->id))
+        return true;
+    if (mover_may_weaken(from))
+        return member_do(from, "CLUSTER SETSLOT %d MIGRATING %s ALLOWWEAKER", slot, to->id);
+    if (!was_open && strstr(from->error, "would weaken the data"))
+        (void)member_try(to, "CLUSTER SETSLOT %d STABLE", slot);
+    return member_failed(from);
+}
+
 bool keys_move_slot(struct mover *v, int slot, struct member *from, struct member *to)
 {
-    if (from &&
-        (!member_do(to, "CLUSTER SETSLOT %d IMPORTING %s", slot, from->id) ||
-         !member_do(from, "CLUSTER SETSLOT %d MIGRATING %s", slot, to->id) || !keys_drain(v, slot, from, to, true)))
+    if (from && (!open_slot(slot, from, to) || !keys_drain(v, slot, from, to, true)))
         return false;
     return assign(slot, from, to);
 }

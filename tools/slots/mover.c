@@ -1,10 +1,13 @@
 /* Splits a list of moves into batches and verifies each one (see mover.h). */
 #include "mover.h"
 
-#include "common/alloc.h"
+#include <math.h>
+
+#include "common/memory/alloc.h"
 
 /* A batch is what an interruption waits for, and what a failure has to repeat. */
 enum { ATOMIC_SLOTS_MAX = 1024, ATOMIC_KEYS_MAX = 200000, ATOMIC_BYTES_MAX = 256 << 20, KEYS_SLOTS_MAX = 32 };
+enum { SNAPSHOT_SHARE = 8 };
 
 /* Plans fill a node to PLANNER_FILL. This leaves a margin for the data to grow while a plan runs. */
 static const double fill_max = 0.95;
@@ -18,16 +21,29 @@ struct mover *mover_new(struct fleet *f)
     return v;
 }
 
+bool mover_may_evict(const struct member *m)
+{
+    return (m->fleet->o->allow_evictions || m->joins_full_cache) && info_number(m->info, "maxmemory") > 0 &&
+           !info_is(m->info, "maxmemory_policy", "noeviction");
+}
+
 bool mover_has_room(struct member *to, double bytes)
 {
     double limit = info_number(to->info, "maxmemory");
     double used = info_number(to->info, "used_memory") - info_number(to->info, "mem_not_counted_for_evict");
-    if (limit <= 0 || bytes <= 0 || used + bytes <= fill_max * limit)
+    if (limit <= 0 || bytes <= 0 || used + bytes <= fill_max * limit || mover_may_evict(to))
         return true;
     char texts[3][METRIC_TEXT_MAX];
-    return fleet_fail(to->fleet, "%s has no room for %s more: it uses %s, and its maxmemory is %s. Raise that limit",
+    return fleet_fail(to->fleet,
+                      "%s has no room for %s more: it uses %s, and its maxmemory is %s. Raise that limit, or use "
+                      "--allow-evictions for a cache with an eviction policy",
                       to->address, metric_format(texts[0], BY_MEMORY, bytes), metric_format(texts[1], BY_MEMORY, used),
                       metric_format(texts[2], BY_MEMORY, limit));
+}
+
+bool mover_may_weaken(const struct member *from)
+{
+    return from->fleet->o->allow_weaker && strstr(from->error, "would weaken the data");
 }
 
 bool mover_check_memory(struct mover *v, const struct transfer *list, int n)
@@ -67,12 +83,18 @@ static void collect(const struct mover *v, const struct transfer *list, int n, c
 {
     double rate = v->fleet->o->keys_per_second;
     double keys_max = rate > 0 && rate / 2 < ATOMIC_KEYS_MAX ? rate / 2 : ATOMIC_KEYS_MAX;
+    double bytes_max = ATOMIC_BYTES_MAX;
+    if (mover_may_evict(b->to)) /* The keys of a running import cannot be evicted, however cold they are. */
+        bytes_max = fmin(bytes_max, info_number(b->to->info, "maxmemory") / 8);
+    /* A target with only save points takes a snapshot for each batch, so the batches grow with its dataset. */
+    bool grows = b->atomic && rate <= 0 && info_number(b->to->info, "aof_enabled") <= 0;
+    double bytes_min = grows ? info_number(b->to->info, "used_memory") / SNAPSHOT_SHARE : 0;
     for (int i = 0; i < n && b->n < (b->atomic ? ATOMIC_SLOTS_MAX : KEYS_SLOTS_MAX); i++) {
         if (moved[list[i].slot] || list[i].from != b->from || list[i].to != b->to)
             continue;
         const struct load *load = &v->loads[list[i].slot];
-        if (b->n && (b->load.of[BY_KEYS] + load->of[BY_KEYS] > keys_max ||
-                     b->load.of[BY_MEMORY] + load->of[BY_MEMORY] > ATOMIC_BYTES_MAX))
+        double bytes = b->load.of[BY_MEMORY] + load->of[BY_MEMORY];
+        if (b->n && bytes >= bytes_min && (b->load.of[BY_KEYS] + load->of[BY_KEYS] > keys_max || bytes > bytes_max))
             break;
         b->slots[b->n++] = list[i].slot;
         b->load.of[BY_KEYS] += load->of[BY_KEYS];
@@ -80,12 +102,13 @@ static void collect(const struct mover *v, const struct transfer *list, int n, c
     }
 }
 
-static bool target_kept_everything(struct member *to, double evicted_before)
+static bool target_kept_everything(const struct batch *b, double evicted_before)
 {
+    struct member *to = b->to;
     if (!member_update_info(to))
         return false;
     double evicted = info_number(to->info, "evicted_keys") - evicted_before;
-    if (evicted > 0)
+    if (evicted > 0 && b->load.of[BY_KEYS] > 0 && !mover_may_evict(to))
         return fleet_fail(to->fleet, "%s evicted %.0f keys during the migration; raise its maxmemory", to->address,
                           evicted);
     return info_is(to->info, "role", "master") ||
@@ -108,7 +131,7 @@ static bool move_batch(struct mover *v, struct batch *b, bool *moved)
     }
     while (!b->atomic && n < b->n && !progress_interrupted() && keys_move_slot(v, b->slots[n], b->from, b->to))
         n++;
-    if (!target_kept_everything(b->to, evicted))
+    if (!target_kept_everything(b, evicted))
         return false;
     for (int i = 0; i < n; i++) {
         moved[b->slots[i]] = true;

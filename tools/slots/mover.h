@@ -1,7 +1,7 @@
 /* Moves slots between masters: atomically if both shards support that, and otherwise key by key.
  *
  * It checks the target's memory before each step. A slot counts as moved only if the target owns it and has neither
- * restarted nor evicted a key in the meantime. */
+ * restarted nor, unless that is allowed, evicted a key in the meantime. */
 #pragma once
 
 #include "fleet.h"
@@ -32,6 +32,10 @@ bool mover_check_memory(struct mover *, const struct transfer *, int n);
 /* Performs the transfers, waits until all nodes agree, and verifies the new owner of every slot. */
 bool mover_run(struct mover *, const struct transfer *, int n);
 void mover_count_keys(struct mover *, double keys); /* reports progress and applies --keys-per-second */
+/* Whether the node may evict keys to make room for slots. It uses the node's last INFO. */
+bool mover_may_evict(const struct member *);
+/* Whether the source has just refused a target that protects the data less, and --allow-weaker overrides that. */
+bool mover_may_weaken(const struct member *from);
 /* Fails if the node cannot take so many more bytes. It uses the node's last INFO. */
 bool mover_has_room(struct member *to, double bytes);
 
@@ -57,14 +61,16 @@ int keys_next_database(const struct member *, int db); /* the first one from `db
 /* Finishes or rolls back the migration of a slot that has marks, and refreshes the fleet. */
 bool repair_slot(struct mover *, int slot);
 bool repair_all(struct mover *);
+/* Assigns to a master the unassigned slots for which it is `chosen`. */
+bool repair_claim(struct member *, struct member *const chosen[SLOTS]);
 
 /* ---- rebalance.c ---- */
 
 /* Locks the cluster and waits until it is healthy and quiet. It repairs open slots that involve named nodes, which an
  * interrupted run has left, and fails if there are others. */
 bool rebalance_prepare(struct mover *);
-/* Plans moves that drain the `drained` masters, or else fill the `filled` ones. Both lists end with NULL. The caller
- * frees the result, which is NULL on failure. */
+/* Plans moves that drain the `drained` masters, or else fill the `filled` ones, or else balance all. Both lists end
+ * with NULL. The caller frees the result, which is NULL on failure. */
 struct transfer *rebalance_plan(struct mover *, struct member *const *filled, struct member *const *drained,
                                 int *ret_n);
 /* Prints one line for each pair of source and target. */

@@ -37,18 +37,19 @@ bool node_line_next(const char **at, struct node_line *ret_line)
         const char *start = *at;
         size_t length = strcspn(start, "\n");
         *at += length + (start[length] != '\0');
-        char head[1024], address[640], flags[128];
+        char head[1024], address[640], flags[128], ping_sent[24], link[16];
         (void)snprintf(head, sizeof(head), "%.*s", (int)(length < sizeof(head) ? length : sizeof(head) - 1), start);
         struct node_line line = { 0 };
         int used = 0;
-        int fields = sscanf(head, "%40[0-9a-f] %639s %127s %40s %*s %*s %llu %*s%n", line.id, address, flags,
-                            line.master_id, &line.epoch, &used);
-        if (fields < 5 || !used || strlen(line.id) != NODE_ID_SIZE - 1 || strstr(flags, "handshake"))
+        int fields = sscanf(head, "%40[0-9a-f] %639s %127s %40s %23s %*s %llu %15s%n", line.id, address, flags,
+                            line.master_id, ping_sent, &line.epoch, link, &used);
+        if (fields < 7 || !used || strlen(line.id) != NODE_ID_SIZE - 1 || strstr(flags, "handshake"))
             continue;
         parse_address(address, &line);
         line.myself = strstr(flags, "myself");
         line.replica = strstr(flags, "slave");
         line.failing = strstr(flags, ",fail") || strncmp(flags, "fail", 4) == 0;
+        line.linked = strcmp(link, "connected") == 0 && strcmp(ping_sent, "0") == 0;
         line.slots = start + used;
         *ret_line = line;
         return true;

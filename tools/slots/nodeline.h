@@ -11,6 +11,7 @@ struct node_line {
     char host[256]; /* empty if the address is unknown, or if it has characters that no host name has */
     int port, bus_port;
     bool myself, replica, failing;
+    bool linked; /* The bus link to the node is up, and the last ping has been answered. */
     unsigned long long epoch;
     const char *slots; /* the rest of the line, for node_line_slots */
 };

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 static void take_word(struct open_slots *o, int master, const char *word)
 {

@@ -58,7 +58,10 @@ static enum command find_command(const char *name)
     static const char *const names[COMMANDS] = {
         [COMMAND_DEMO] = "demo", [COMMAND_CREATE] = "create", [COMMAND_STATUS] = "status", [COMMAND_ADD] = "add",
         [COMMAND_REMOVE] = "remove", [COMMAND_ROLL] = "roll", [COMMAND_FIX] = "fix", [COMMAND_ANALYZE] = "analyze",
-        [COMMAND_PLAN] = "plan", [COMMAND_RUN] = "run",
+        [COMMAND_BACKUP] = "backup", [COMMAND_RESTORE] = "restore", [COMMAND_IMPORT] = "import",
+        [COMMAND_REPLACE] = "replace", [COMMAND_CONFIG] = "config", [COMMAND_ACL] = "acl",
+        [COMMAND_BALANCE] = "balance",
+        [COMMAND_PLAN] = "plan", [COMMAND_RUN] = "run", [COMMAND_SERVE] = "serve",
     };
     for (int i = 0; name && i < COMMANDS; i++)
         if (strcmp(name, names[i]) == 0)
@@ -74,6 +77,20 @@ static enum cli_result take_topology(struct options *o, const struct cli *cli)
     return strcmp(o->server.host, "127.0.0.1") == 0 ? CLI_RUN : cli_error(cli, "'demo' runs only on 127.0.0.1");
 }
 
+static enum cli_result take_directory(struct options *o, const struct cli *cli)
+{
+    o->what = cli->operands[1];
+    if (cli->operands_n != 2)
+        return cli_error(cli, "'serve' needs one argument, the data directory");
+    if (o->replicas_given && o->replicas)
+        return cli_error(cli, "'serve' runs only masters; use 'create' for a cluster with replicas");
+    const char *from_environment = getenv("REDISCLI_AUTH");
+    if (strcmp(o->server.host, "127.0.0.1") != 0 || o->server.tls ||
+        (o->server.password && o->server.password != from_environment))
+        return cli_error(cli, "'serve' takes addresses, passwords and TLS settings from the file that --config names");
+    return CLI_RUN;
+}
+
 /* The first operand is a node of the cluster, unless an option has named one. */
 static enum cli_result take_cluster(struct options *o, const struct cli *cli)
 {
@@ -82,6 +99,10 @@ static enum cli_result take_cluster(struct options *o, const struct cli *cli)
         return cli_error(cli, "'%s' needs the HOST:PORT of a node of the cluster, or -h, -p or -u", o->command);
     o->nodes_n = cli->operands_n - first;
     memcpy(o->nodes, cli->operands + first, (size_t)o->nodes_n * sizeof(*o->nodes));
+    if (o->which == COMMAND_CONFIG || o->which == COMMAND_ACL)
+        return settings_take_action(o, cli);
+    if (o->which == COMMAND_REPLACE)
+        return o->empty && o->from ? cli_error(cli, "use either --empty or --from") : CLI_RUN;
     if (o->which != COMMAND_ADD && o->which != COMMAND_REMOVE && o->nodes_n)
         return cli_error(cli, "unexpected argument '%s'", o->nodes[0]);
     if ((o->which == COMMAND_ADD || o->which == COMMAND_REMOVE) && !o->nodes_n)
@@ -102,8 +123,14 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
         return o->command ? cli_error(cli, "unknown command '%s'", o->command) : cli_error(cli, "no command was given");
     if (o->strong && o->which != COMMAND_DEMO)
         return cli_error(cli, "--strong is an option of 'demo'; set the directive 'strong yes' on your nodes");
+    if ((o->takeover || o->empty || o->from) && o->which != COMMAND_REPLACE)
+        return cli_error(cli, "--takeover, --empty and --from are options of 'replace'");
     if (o->server.db)
         return cli_error(cli, "the URI must not select a database other than 0");
+    if (o->which == COMMAND_BACKUP || o->which == COMMAND_RESTORE || o->which == COMMAND_IMPORT)
+        return transfer_take_operands(o, cli);
+    if (o->which == COMMAND_SERVE)
+        return take_directory(o, cli);
     if (o->which == COMMAND_CREATE) {
         o->nodes_n = n;
         memcpy(o->nodes, cli->operands + 1, (size_t)n * sizeof(*o->nodes));
@@ -161,15 +188,32 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "replica-of", 0, CLI_TEXT, &o->replica_of },
         { "shard", 0, CLI_FLAG, &o->shard },
         { "key-by-key", 0, CLI_FLAG, &o->key_by_key },
+        { "allow-evictions", 0, CLI_FLAG, &o->allow_evictions },
+        { "allow-weaker", 0, CLI_FLAG, &o->allow_weaker },
         { "exec", 0, CLI_TEXT, &o->exec },
         { "since", 0, CLI_U64, &o->since, 1, 1e11 },
         { "allow-downtime", 0, CLI_FLAG, &o->allow_downtime },
         { "settle", 0, CLI_REAL, &o->settle_s, 0, 3600 },
         { "prefer", 0, CLI_CUSTOM, &o->prefer, .parse = parse_prefer },
+        { "shards", 0, CLI_INT, &o->shards, 1, SERVE_SHARDS_MAX },
+        { "node-port", 0, CLI_INT, &o->node_port, 1, 65535 },
+        { "config", 0, CLI_TEXT, &o->config },
+        { "master-name", 0, CLI_TEXT, &o->master_name },
+        { "sentinel-user", 0, CLI_TEXT, &o->sentinel_user },
+        { "sentinel-pass", 0, CLI_TEXT, &o->sentinel_password },
+        { "keep-settings", 0, CLI_FLAG, &o->keep_settings },
+        { "keep-roles", 0, CLI_FLAG, &o->keep_roles },
+        { "discard-unsaved", 0, CLI_FLAG, &o->discard_unsaved },
+        { "skip-unreachable", 0, CLI_FLAG, &o->skip_unreachable },
+        { "sentinels", 0, CLI_FLAG, &o->sentinels },
+        { "takeover", 0, CLI_FLAG, &o->takeover },
+        { "empty", 0, CLI_FLAG, &o->empty },
+        { "from", 0, CLI_TEXT, &o->from },
+        TRANSFER_OPTIONS(&o->transfer),
         { 0 },
     };
     const char *operands[1 + NODES_MAX] = { NULL };
-    struct cli cli = { "ouro-slots", table, &o->server, operands, 1 + NODES_MAX };
+    struct cli cli = { "ouro-slots", table, &o->server, operands, 1 + NODES_MAX, .is_operand = settings_is_operand };
     enum cli_result result = cli_parse(&cli, argc, argv);
     o->command = operands[0];
     o->which = find_command(o->command);
@@ -178,11 +222,15 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         o->replicas = 1;
     if (o->wait_s < 0)
         o->wait_s = o->which == COMMAND_CREATE || o->which == COMMAND_DEMO ? 60 : 600;
+    if (o->which == COMMAND_BALANCE && o->over_s == 0)
+        o->over_s = 5;
     o->within = within_percent / 100;
     if (o->server.password && !*o->server.password)
         o->server.password = NULL;
     if (result == CLI_RUN)
         result = take_operands(o, &cli);
+    if (result == CLI_RUN)
+        result = transfer_check_command(o, &cli);
     if (result == CLI_HELP)
         help_print(o->which);
     *ret_exit = result == CLI_ERROR ? 2 : 0;

@@ -2,13 +2,18 @@
 #pragma once
 
 #include "model.h"
+#include "settings/arguments.h"
 #include "sheet.h"
 #include "tools/cli/connection.h"
+#include "transfer/arguments.h"
 
-#define NODES_MAX 1000
+#define NODES_MAX        1000
+#define SERVE_SHARDS_MAX 64
 
 enum command {
     COMMAND_DEMO, COMMAND_CREATE, COMMAND_STATUS, COMMAND_ADD, COMMAND_REMOVE, COMMAND_ROLL, COMMAND_FIX,
+    COMMAND_BACKUP, COMMAND_RESTORE, COMMAND_IMPORT,
+    COMMAND_REPLACE, COMMAND_CONFIG, COMMAND_ACL, COMMAND_BALANCE, COMMAND_SERVE,
     COMMAND_ANALYZE, COMMAND_PLAN, COMMAND_RUN, COMMANDS
 };
 
@@ -18,9 +23,9 @@ enum prefer { PREFER_NONE, PREFER_OWNER, PREFER_STRAY };
 struct options {
     const char *command; /* as typed */
     enum command which;  /* COMMANDS if there is no such command */
-    const char *nodes[NODES_MAX]; /* of create, add and remove */
+    const char *nodes[NODES_MAX]; /* nodes, the paths of backup and restore, or the arguments of `action` */
     int nodes_n, replicas, wait_s;
-    const char *what;    /* a file, HOST:PORT, or the topology of demo */
+    const char *what;    /* a file, a directory, HOST:PORT, or the topology of demo */
     bool live;           /* it is HOST:PORT */
     struct connection_options server;
     char address[280]; /* holds `what` when options named the server */
@@ -33,10 +38,18 @@ struct options {
     double within, over_s, keys_per_second;
     const char *svg, *out;
     const char *replica_of, *exec;
-    bool replicas_given, shard, key_by_key, allow_downtime;
+    bool replicas_given, shard, key_by_key, allow_evictions, allow_weaker, allow_downtime;
     double settle_s;
     uint64_t since; /* Unix time; 0 if not given */
     enum prefer prefer;
+    enum settings_action action;
+    bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels;
+    bool takeover, empty;
+    const char *from; /* the backup of a lost shard */
+    int shards, node_port; /* 0 if not given */
+    const char *config;
+    struct transfer_options transfer;
+    const char *master_name, *sentinel_user, *sentinel_password;
 };
 
 void help_print(enum command); /* COMMANDS prints the overview. */

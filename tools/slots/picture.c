@@ -3,7 +3,7 @@
 
 #include <math.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 enum { COLUMNS = 64, CELL = 16, CELLS = SLOTS / CELL, COLOURS = 12 };
 

@@ -1,7 +1,7 @@
 /* See plan.h. */
 #include "plan.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 /* Returns the node's least loaded slot if the plan leaves the node without slots, and otherwise -1. */
 static int slot_to_keep(const struct planner_input *in, const struct planner_plan *plan, int node)

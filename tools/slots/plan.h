@@ -1,7 +1,8 @@
-/* Runs the planner (cluster/planner.h) on a slot map. Each master's weight and memory limit are in struct master. */
+/* Runs the planner (cluster/balance/planner.h) on a slot map. Each master's weight and memory limit are in struct
+ * master. */
 #pragma once
 
-#include "cluster/planner.h"
+#include "cluster/balance/planner.h"
 #include "model.h"
 
 struct move {

@@ -9,13 +9,15 @@
 #include "commands.h"
 #include "common/clock.h"
 
-enum { TEXT_MAX = 1024, BAR_WIDTH = 20, WARNINGS_MAX = 32 };
+enum { TEXT_MAX = 1024, BAR_WIDTH = 20, WARNINGS_MAX = 32, COUNTS_MAX = 8 };
 
 static struct {
     bool json, events, dry_run, terminal, bar_visible;
     double shown_at, done, total;
     char warnings[WARNINGS_MAX][TEXT_MAX];
-    int warnings_n;
+    int warnings_n, counts_n;
+    const char *count_names[COUNTS_MAX];
+    double counts[COUNTS_MAX];
 } out;
 
 static volatile sig_atomic_t interrupted;
@@ -162,10 +164,20 @@ void progress_waiting(const char *reason)
     progress_bar(out.done, out.total, "waiting: %s", reason);
 }
 
+void progress_count(const char *name, double value)
+{
+    if (out.counts_n == COUNTS_MAX)
+        return;
+    out.count_names[out.counts_n] = name;
+    out.counts[out.counts_n++] = value;
+}
+
 void progress_result(struct json *j, const char *result)
 {
     json_object(j, NULL);
     json_str(j, "result", result);
+    for (int i = 0; i < out.counts_n; i++)
+        json_number(j, out.count_names[i], out.counts[i]);
     json_array(j, "warnings");
     for (int i = 0; i < out.warnings_n; i++)
         json_str(j, NULL, out.warnings[i]);

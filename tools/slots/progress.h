@@ -8,6 +8,7 @@
 #include "options.h"
 
 #define PRINTF_LIKE(n) __attribute__((format(printf, n, (n) + 1)))
+#define PLURAL(n)      (n), (n) == 1 ? "" : "s" /* the arguments of a format such as "%d node%s" */
 
 /* Also catches SIGINT, SIGTERM and SIGHUP. A second signal of the same kind ends the process at once. Without
  * `json_events`, --json prints no steps and no progress. */
@@ -22,6 +23,7 @@ void progress_bar(double done, double total, const char *format, ...) PRINTF_LIK
 void progress_waiting(const char *reason); /* shows the last bar again, with the reason for a delay */
 void progress_clear(void);                 /* removes the bar, before other output */
 
+void progress_count(const char *name, double value); /* adds a number to the JSON result; keeps `name` */
 /* Opens the JSON object of the result and adds the warnings. */
 void progress_result(struct json *, const char *result);
 /* Prints the result and returns the exit status. `error` is NULL on success. */

@@ -1,5 +1,5 @@
-/* Plans the moves of `add` and `remove` with the planner that the server also uses (see mover.h). */
-#include "common/alloc.h"
+/* Plans the moves of `add`, `remove` and `balance` with the planner that the server also uses (see mover.h). */
+#include "common/memory/alloc.h"
 #include "mover.h"
 #include "plan.h"
 
@@ -35,8 +35,24 @@ static struct planner_node describe_node(const struct member *m, bool drained)
     return (struct planner_node){
         .weight = drained ? 0 : 1,
         .used_memory = info_number(m->info, "used_memory") - info_number(m->info, "mem_not_counted_for_evict"),
-        .maxmemory = info_number(m->info, "maxmemory"),
+        .maxmemory = mover_may_evict(m) ? 0 : info_number(m->info, "maxmemory"),
     };
+}
+
+static bool is_full_cache(const struct member *m)
+{
+    struct planner_node node = describe_node(m, false);
+    return planner_room(&node) <= 0 && info_number(m->info, "evicted_keys") > 0;
+}
+
+/* A new master may evict like the old ones, unless it has less memory and would therefore evict more than they do. */
+static void note_full_cache(struct fleet *f, struct member *const *filled)
+{
+    for (; filled && *filled; filled++)
+        EACH_MEMBER(f, m)
+            if (m->slots && !m->named && is_full_cache(m) &&
+                info_number((*filled)->info, "maxmemory") >= info_number(m->info, "maxmemory"))
+                (*filled)->joins_full_cache = true;
 }
 
 static bool plan_is_usable(struct fleet *f, const struct planner_plan *plan, struct member *const *masters,
@@ -45,7 +61,7 @@ static bool plan_is_usable(struct fleet *f, const struct planner_plan *plan, str
     if (plan->stranded)
         return fleet_fail(f,
                           "the remaining masters have no room for %d of the slots within %.0f%% of their maxmemory. "
-                          "Raise that limit or delete data first",
+                          "Raise that limit, or use --allow-evictions for a cache with an eviction policy",
                           plan->stranded, 100 * PLANNER_FILL);
     for (; filled && *filled; filled++) {
         int slots = 0;
@@ -71,6 +87,7 @@ struct transfer *rebalance_plan(struct mover *v, struct member *const *filled, s
     struct fleet *f = v->fleet;
     if (!fleet_loads(f, v->loads))
         return NULL;
+    note_full_cache(f, filled);
     struct member *masters[FLEET_MAX];
     struct planner_node *nodes = mem_zalloc((size_t)f->n * sizeof(*nodes));
     struct planner_slot *slots = mem_zalloc(SLOTS * sizeof(*slots));
@@ -83,9 +100,10 @@ struct transfer *rebalance_plan(struct mover *v, struct member *const *filled, s
                 slots[s] = (struct planner_slot){ v->loads[s].of[f->o->by], v->loads[s].of[BY_MEMORY], (int16_t)n,
                                                   .pinned = drained && !listed(drained, m) };
         nodes[n] = describe_node(m, listed(drained, m));
+        nodes[n].closed = filled && !listed(filled, m);
         masters[n++] = m;
     }
-    struct planner_input input = { slots, nodes, n, f->o->within, .spread_empty = !drained };
+    struct planner_input input = { slots, nodes, n, f->o->within, .spread_empty = filled != NULL };
     struct planner_plan *plan = mem_zalloc(sizeof(*plan));
     plan_keeping_masters(&input, slots, plan);
     struct transfer *list = plan_is_usable(f, plan, masters, filled) ? mem_alloc(SLOTS * sizeof(*list)) : NULL;
@@ -116,7 +134,7 @@ void rebalance_describe(const struct mover *v, const struct transfer *list, int 
         }
         char memory[METRIC_TEXT_MAX];
         if (slots)
-            progress_step("Move %d slots (%.0f keys, %s) from %s to %s", slots, keys,
+            progress_step("Move %d slot%s (%.0f key%s, %s) from %s to %s", PLURAL(slots), PLURAL(keys),
                           metric_format(memory, BY_MEMORY, bytes), list[i].from->address, list[i].to->address);
     }
     mem_free(shown);

@@ -146,3 +146,28 @@ bool repair_all(struct mover *v)
            fleet_fail(f, "slot %d is still open on %s; another tool may be migrating slots", f->marks[0].slot,
                       f->marks[0].at->address);
 }
+
+/* Other nodes may still list a former owner, and they accept a new one only under a higher epoch. */
+bool repair_claim(struct member *m, struct member *const chosen[SLOTS])
+{
+    int n = 0;
+    for (int s = 0; s < SLOTS; s++)
+        n += chosen[s] == m;
+    if (n)
+        progress_step("Assign %d slot%s without an owner to %s", PLURAL(n), m->address);
+    if (!n || m->fleet->o->dry_run)
+        return true;
+    for (int s = 0; s < SLOTS; s++) {
+        if (chosen[s] != m)
+            continue;
+        int first = s;
+        while (s + 1 < SLOTS && chosen[s + 1] == m)
+            s++;
+        if (member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", first, s))
+            continue;
+        for (int busy = first; busy <= s; busy++)
+            if (!member_do(m, "CLUSTER SETSLOT %d NODE %s", busy, m->id))
+                return false;
+    }
+    return member_do(m, "CLUSTER BUMPEPOCH");
+}

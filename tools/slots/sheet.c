@@ -153,6 +153,17 @@ struct bytes sheet_trim(struct bytes text)
     return text;
 }
 
+/* The error values of spreadsheets, such as #DIV/0!, #NAME? and #N/A, are bad cells and not comments. */
+static bool is_comment(const struct sheet *s, struct bytes text)
+{
+    if (!s->schema->has_comments || !text.n || text.p[0] != '#')
+        return false;
+    size_t n = 1;
+    while (n < text.n && ((text.p[n] >= 'A' && text.p[n] <= 'Z') || text.p[n] == '/' || text.p[n] == '0'))
+        n++;
+    return !bytes_is(bytes_of(text.p, n), "#N/A") && !(n > 3 && n < text.n && (text.p[n] == '!' || text.p[n] == '?'));
+}
+
 bool sheet_is_blank(const struct sheet *s, struct bytes line)
 {
     if (s->options.format == SHEET_PLAIN && !s->schema->has_comments)
@@ -163,7 +174,7 @@ bool sheet_is_blank(const struct sheet *s, struct bytes line)
     size_t i = 0;
     while (i < line.n && line.p[i] && strchr(",;\t\"", line.p[i]))
         i++;
-    return i == line.n || (s->schema->has_comments && line.p[0] == '#');
+    return i == line.n || is_comment(s, line);
 }
 
 static bool is_separator(char c, char separator)
@@ -220,7 +231,7 @@ void sheet_split(struct sheet *s, struct bytes line, char separator, struct cell
         bool quoted = opens && cut_quoted(s, &line, separator, &cell);
         if (!quoted)
             cell = verbatim ? cut_bare(&line, separator) : sheet_trim(cut_bare(&line, separator));
-        if (s->schema->has_comments && !quoted && cell.n && cell.p[0] == '#' && ret->all_n >= s->schema->required)
+        if (!quoted && is_comment(s, cell) && ret->all_n >= s->schema->required)
             return;
         ret->first_quoted |= first && quoted;
         ret->unclosed |= opens && !quoted;

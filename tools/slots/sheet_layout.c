@@ -2,7 +2,7 @@
  * data, and the decimal mark. */
 #include <ctype.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "sheet_inner.h"
 
 enum { SAMPLE_ROWS = 500, TITLE_ROWS = 10 };
@@ -236,7 +236,7 @@ static bool is_preamble(struct sheet *s, const struct sample *m, int row, char s
     struct cells c;
     sheet_split(s, m->text[row], separator, &c);
     if (s->schema->columns[0].kind != SHEET_TEXT)
-        return !c.v[0].n || !(isdigit((unsigned char)c.v[0].p[0]) || c.v[0].p[0] == '-');
+        return !c.v[0].n || !(isdigit((unsigned char)c.v[0].p[0]) || c.v[0].p[0] == '-' || c.v[0].p[0] == '#');
     for (int i = 1; i < c.n && separator != ' '; i++)
         if (c.v[i].n && !isalpha((unsigned char)c.v[i].p[0]) && !(c.v[i].p[0] & 0x80))
             return false;
@@ -260,6 +260,23 @@ static int count_list_titles(struct sheet *s, const struct sample *m)
     return 0;
 }
 
+/* A header that lacks a required column is skipped, and the columns are read by position. That is wrong if it has
+ * known names in other positions. */
+static void check_skipped_header(struct sheet *s, const struct sample *m, int row)
+{
+    struct cells c;
+    int cell_of[SHEET_COLUMNS_MAX], known = 0, misplaced = 0;
+    sheet_split(s, m->text[row], s->separator, &c);
+    (void)map_columns(s->schema, &c, cell_of);
+    for (int i = 0; i < s->schema->n; i++) {
+        known += cell_of[i] >= 0;
+        misplaced += cell_of[i] >= 0 && cell_of[i] != i;
+    }
+    if (known > 1 && misplaced && (s->separator != ' ' || known == c.n))
+        (void)sheet_fail(s, "the header in line %ld lacks a required column; the columns are %s", m->line[row],
+                         s->schema->layout);
+}
+
 /* Returns the first row of data. */
 static int find_separator(struct sheet *s, const struct sample *m)
 {
@@ -268,6 +285,8 @@ static int find_separator(struct sheet *s, const struct sample *m)
     while (k.first < TITLE_ROWS && first < k.first && is_preamble(s, m, first, k.separator))
         first++;
     s->separator = k.separator;
+    if (first > 0)
+        check_skipped_header(s, m, first - 1);
     skip_titles(s, m, first);
     return first;
 }

@@ -1,10 +1,10 @@
 /* See spread.h. */
 #include "spread.h"
 
-#include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "cluster/placement.h"
+#include "common/memory/alloc.h"
 
 enum { HOST_COST = 1 << 12, ZONE_COST = 1 };
 
@@ -57,6 +57,7 @@ static void assign_replica(struct seat *seats, int n, int seat)
         int replicas = 0, cost = shard_cost(seats, n, seat, m, -1);
         for (int i = 0; i < n; i++)
             replicas += seats[i].role == SEAT_REPLICA && seats[i].master == m;
+        replicas -= seats[m].first && !replicas;
         if (best < 0 || replicas < best_replicas || (replicas == best_replicas && cost < best_cost)) {
             best = m;
             best_replicas = replicas;
@@ -107,35 +108,21 @@ void spread_seats(struct seat *seats, int n, int new_masters)
     mem_free(fresh);
 }
 
-static bool risk_at(const struct seat *seats, int n, int master, bool zone, char *ret_text, int size)
-{
-    int masters = 0, masters_here = 0, replicas = 0, replicas_here = 0;
-    for (int i = 0; i < n; i++) {
-        bool here = same_place(&seats[i], &seats[master], zone);
-        bool follows = seats[i].role == SEAT_REPLICA && seats[i].master == master;
-        masters += seats[i].role == SEAT_MASTER;
-        masters_here += seats[i].role == SEAT_MASTER && here;
-        replicas += follows;
-        replicas_here += follows && here;
-    }
-    const char *kind = zone ? "zone" : "host", *name = zone ? seats[master].zone : seats[master].host;
-    if (replicas && replicas_here == replicas)
-        return snprintf(ret_text, (size_t)size,
-                        "the cluster cannot survive the loss of %s %s, which has a master and all of its replicas",
-                        kind, name) > 0;
-    if (masters_here > 1 && 2 * masters_here >= masters)
-        return snprintf(ret_text, (size_t)size,
-                        "the cluster cannot survive the loss of %s %s, which has %d of the %d masters; a failover "
-                        "needs a majority of them",
-                        kind, name, masters_here, masters) > 0;
-    return false;
-}
-
 bool spread_risk(const struct seat *seats, int n, char *ret_text, int size)
 {
-    for (int zone = 0; zone < 2; zone++)
-        for (int m = 0; m < n; m++)
-            if (seats[m].role == SEAT_MASTER && risk_at(seats, n, m, zone, ret_text, size))
-                return true;
-    return false;
+    struct placement_node *nodes = mem_zalloc((size_t)n * sizeof(*nodes));
+    for (int i = 0; i < n; i++) {
+        nodes[i] = (struct placement_node){ .host = seats[i].host, .zone = seats[i].zone, .master = PLACEMENT_UNUSED };
+        if (seats[i].role == SEAT_MASTER)
+            nodes[i].master = PLACEMENT_MASTER;
+        else if (seats[i].role == SEAT_REPLICA && seats[i].master >= 0)
+            nodes[i].master = seats[i].master;
+    }
+    struct placement_risk risk = placement_risk(nodes, n, false);
+    if (risk.danger == PLACEMENT_SAFE)
+        risk = placement_risk(nodes, n, true);
+    if (risk.danger != PLACEMENT_SAFE)
+        placement_describe(nodes, &risk, ret_text, (size_t)size);
+    mem_free(nodes);
+    return risk.danger != PLACEMENT_SAFE;
 }

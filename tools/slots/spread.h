@@ -10,6 +10,7 @@ struct seat {
     enum seat_role role;
     int master;  /* the index of a replica's master, or -1 */
     bool closed; /* This master gets no further replicas. */
+    bool first;  /* This master gets its first replica before the other masters do. */
 };
 
 /* Makes `new_masters` of the undecided seats masters and the others replicas. Ties are broken by position. Seats

@@ -4,11 +4,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/text.h"
 #include "status.h"
 
 enum { BAR = 8 };
-
-static const char *const health_names[] = { "ok", "degraded", "down" };
 
 static void print_loud(const struct status *s, const char *color, const char *text, int width)
 {
@@ -20,23 +19,34 @@ static void print_loud(const struct status *s, const char *color, const char *te
     printf("%s%*s", colored ? "\033[0m" : "", width > 0 ? width : 0, "");
 }
 
+static const char *topology(const struct status *s)
+{
+    if (!s->fleet->group)
+        return "cluster";
+    return s->fleet->sentinels || s->rows_n > 1 ? "group" : "server";
+}
+
 static void print_headline(const struct status *s)
 {
     static const char *const colors[] = { "1;32", "1;30;43", "1;37;41" };
     char text[32];
-    (void)snprintf(text, sizeof(text), "cluster %s", health_names[s->health]);
+    (void)snprintf(text, sizeof(text), "%s %s", topology(s), health_state_names[s->health]);
     print_loud(s, colors[s->health], text, 0);
     int unreachable = 0;
     EACH_MEMBER(s->fleet, m)
         unreachable += !m->reachable;
-    printf(": %d shards", s->shards);
+    printf(s->fleet->group ? ": %d master%s" : ": %d shard%s", PLURAL(s->shards));
     if (s->strong_shards)
         printf(" (%d in strong mode)", s->strong_shards);
-    printf(", %d nodes", s->rows_n);
+    printf(", %d node%s", PLURAL(s->rows_n));
     if (unreachable)
         printf(", %d unreachable", unreachable);
-    if (s->unavailable_slots)
+    if (s->unavailable_slots && !s->fleet->group)
         printf(", %d of %d slots unavailable", s->unavailable_slots, SLOTS);
+    if (s->read_only_slots && !s->fleet->group)
+        printf(", %d of %d slots reject writes", s->read_only_slots, SLOTS);
+    if (s->fleet->sentinels)
+        printf(", %d Sentinel%s", PLURAL(s->fleet->sentinels->n));
     printf("\n\n");
 }
 
@@ -72,13 +82,16 @@ static void print_table(const struct status *s)
     for (int i = 0; i < s->rows_n; i++) {
         const struct status_row *row = &s->rows[i];
         const struct member *m = row->node;
-        printf("%s%-*s %.8s %-7s ", m->replica ? "  " : "", width + 2 * !m->replica, m->address, m->id,
-               m->replica ? "replica" : "master");
+        printf("%s%-*s %-8.8s %-7s ", m->replica ? "  " : "", width + 2 * !m->replica, m->address,
+               s->fleet->group ? "-" : m->id, m->replica ? "replica" : "master");
         if (strcmp(row->state, "ok") == 0)
             printf("%-12s", row->state);
         else
             print_loud(s, "1;31", row->state, 12);
-        printf(m->replica ? " %5.0d" : " %5d", m->slots);
+        if (s->fleet->group)
+            printf(" %5s", "-");
+        else
+            printf(m->replica ? " %5.0d" : " %5d", m->slots);
         if (m->reachable)
             print_figures(row);
         printf("\n");
@@ -95,12 +108,27 @@ static void print_notes(const struct status *s, const char *kind, bool loud)
             print_loud(s, "1;31", kind, 10);
         else
             printf("%-10s", kind);
-        printf("%s%s%s", n->id, n->id[0] ? " on " : "", n->node);
+        if (!n->names_node)
+            printf("%s%s%s", n->id, n->id[0] ? " on " : "", n->node);
         if (n->nodes > 1)
             printf(" and %d more", n->nodes - 1);
-        printf("%s%s\n", n->node[0] ? ": " : "", n->text);
+        printf("%s%s\n", n->node[0] && !n->names_node ? ": " : "", n->text);
         if (n->fix[0])
             printf("%10sFix: %s\n", "", n->fix);
+    }
+}
+
+/* Names are quoted as in redis-cli. */
+static void print_keys(const struct status_keys *keys, bool hot)
+{
+    for (const struct status_key *k = keys->top; k < keys->top + keys->n; k++) {
+        char amount[METRIC_TEXT_MAX];
+        struct buf name = BUF_INIT(BUF_UNLIMITED);
+        text_quote(&name, bytes_of(k->name, k->name_n));
+        printf("%-10s%s%s in database %lld of %s: %s%s\n", hot ? "hot key" : "large key", buf_cstr(&name),
+               k->truncated ? "..." : "", k->db, k->node->address,
+               metric_format(amount, hot ? BY_OPS : BY_MEMORY, (double)k->amount), hot ? "/s" : "");
+        buf_done(&name);
     }
 }
 
@@ -109,10 +137,14 @@ void status_print_text(const struct status *s)
     static const char *const kinds[] = { "outage", "problem", "error", "migration", "warning", "note" };
     print_headline(s);
     print_table(s);
-    if (s->notes_n)
+    if (s->notes_n || s->hot.n || s->large.n || s->scanning)
         printf("\n");
     for (size_t i = 0; i < sizeof(kinds) / sizeof(*kinds); i++)
         print_notes(s, kinds[i], i < 3);
+    print_keys(&s->hot, true);
+    print_keys(&s->large, false);
+    if (s->scanning)
+        printf("%-10sThe search for large keys continues in the background; run status again to see them.\n", "note");
 }
 
 static void json_row(struct json *j, const struct status_row *row)
@@ -145,13 +177,47 @@ static void json_row(struct json *j, const struct status_row *row)
     json_end_object(j);
 }
 
+static void json_keys(struct json *j, const char *name, const struct status_keys *keys, const char *unit)
+{
+    json_array(j, name);
+    for (const struct status_key *k = keys->top; k < keys->top + keys->n; k++) {
+        json_object(j, NULL);
+        json_text(j, "key", bytes_of(k->name, k->name_n));
+        json_bool(j, "truncated", k->truncated);
+        json_int(j, "db", k->db);
+        json_str(j, "node", k->node->address);
+        json_int(j, unit, k->amount);
+        json_end_object(j);
+    }
+    json_end_array(j);
+}
+
+static void json_sentinels(struct json *j, struct fleet *sentinels)
+{
+    json_array(j, "sentinels");
+    EACH_MEMBER(sentinels, m) {
+        json_object(j, NULL);
+        json_str(j, "address", m->address);
+        json_str(j, "state", m->reachable ? "ok" : "unreachable");
+        json_end_object(j);
+    }
+    json_end_array(j);
+}
+
 void status_print_json(const struct status *s)
 {
     struct json j = JSON_INIT;
     json_object(&j, NULL);
-    json_str(&j, "result", health_names[s->health]);
+    json_str(&j, "result", health_state_names[s->health]);
     json_int(&j, "shards", s->shards);
     json_int(&j, "unavailable_slots", s->unavailable_slots);
+    json_int(&j, "read_only_slots", s->read_only_slots);
+    json_str(&j, "topology", topology(s));
+    json_keys(&j, "hot_keys", &s->hot, "requests_per_second");
+    json_keys(&j, "large_keys", &s->large, "bytes");
+    json_bool(&j, "large_keys_complete", !s->scanning);
+    if (s->fleet->sentinels)
+        json_sentinels(&j, s->fleet->sentinels);
     json_array(&j, "nodes");
     for (int i = 0; i < s->rows_n; i++)
         json_row(&j, &s->rows[i]);

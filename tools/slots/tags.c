@@ -6,9 +6,9 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/hash.h"
-#include "common/table.h"
+#include "common/table/table.h"
 
 struct tags {
     struct table table; /* of struct tag */

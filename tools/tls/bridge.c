@@ -6,7 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/thread.h"
 #include "tools/tls/wire.h"
 
@@ -17,6 +17,7 @@ struct bridge {
     int near;
     struct buf to_far, to_near; /* ciphertext, plaintext */
     bool far_ended;             /* buffered plaintext is still delivered */
+    bool answered, rejected;    /* whether plaintext has arrived, and whether TLS failed before that */
     char piece[PIECE];
 };
 
@@ -43,6 +44,18 @@ static bool seal_piece(struct bridge *b)
     return n == 0 || (n > 0 && tls_seal(b->far.tls, &v, 1, v.iov_len, &b->to_far) == v.iov_len);
 }
 
+/* In TLS 1.3, a server rejects a client's certificate only after the client has finished its handshake. */
+static void report_failure(struct bridge *b)
+{
+    const char *why = tls_why(b->far.tls);
+    b->rejected = !b->answered;
+    if (b->rejected)
+        (void)buf_printf(&b->to_near, "-ERR TLS: %s%s\r\n", why,
+                         strstr(why, "certificate required") ? "; give one with --cert and --key" : "");
+    else
+        fprintf(stderr, "TLS: %s\n", why);
+}
+
 static void open_piece(struct bridge *b)
 {
     ssize_t got = pull(b->far.fd, b->piece);
@@ -55,9 +68,10 @@ static void open_piece(struct bridge *b)
         (void)buf_reserve(&b->to_near, PIECE);
         state = tls_take(b->far.tls, b->to_near.p + b->to_near.n, PIECE, &n, &b->to_far);
         b->to_near.n += n;
+        b->answered |= n > 0;
     }
     if (state == TLS_FAILED)
-        fprintf(stderr, "TLS: %s\n", tls_why(b->far.tls));
+        report_failure(b);
     b->far_ended |= state == TLS_ENDED || state == TLS_FAILED;
 }
 
@@ -90,6 +104,9 @@ static void run(void *arg)
     while (turn(b))
         ;
     wire_close(&b->far);
+    if (b->rejected && shutdown(b->near, SHUT_WR) == 0) /* The client reads the error only after it has written. */
+        while (recv(b->near, b->piece, PIECE, 0) > 0)
+            continue;
     close(b->near);
     buf_done(&b->to_far);
     buf_done(&b->to_near);

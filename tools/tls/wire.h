@@ -18,5 +18,6 @@ int wire_get(const struct wire *, struct buf *in);
 void wire_close(struct wire *);
 
 /* For libraries that need an unencrypted descriptor: starts a thread that takes ownership of the wire and relays
- * between it and *ret_fd. If TLS fails, the thread prints the reason to stderr and closes its end. */
+ * between it and *ret_fd. If TLS fails, the thread closes its end. It delivers the reason as a RESP error if the server
+ * has not replied yet, and otherwise prints it to stderr. */
 int wire_bridge(struct wire *, int *ret_fd);

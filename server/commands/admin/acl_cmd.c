@@ -6,6 +6,7 @@
 #include "server/clients/acl_log.h"
 #include "server/clients/client.h"
 #include "server/base/command_docs.h"
+#include "server/base/config.h"
 #include "server/base/events.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -90,6 +91,7 @@ static void cmd_getuser(struct call *c)
 /* What users may do, and their passwords, is nobody's business who reads the history. */
 static void note_change(struct call *c, const char *what, struct bytes user)
 {
+    config_set_users_unsaved(node_config(c->node), true);
     int n = user.n < 40 ? (int)user.n : 40;
     events_note(node_events(c->node), EVENT_ACL, "user %.*s %s by %s", n, user.p, what, c->client->user->name);
 }
@@ -218,6 +220,7 @@ static void cmd_load(struct call *c)
         return;
     if (acl_load(acl_of(c), &error) == 0) {
         events_note(node_events(c->node), EVENT_ACL, "ACL file reloaded by %s", c->client->user->name);
+        config_set_users_unsaved(node_config(c->node), false);
         reply_ok(c);
     } else {
         resp_errorf(c->w, "ERR %s", buf_cstr(&error));
@@ -229,11 +232,13 @@ static void cmd_save(struct call *c)
 {
     if (!has_file(c))
         return;
-    if (acl_save(acl_of(c)) == 0)
+    if (acl_save(acl_of(c)) == 0) {
+        config_set_users_unsaved(node_config(c->node), false);
         reply_ok(c);
-    else
+    } else {
         reply_error(c, "ERR There was an error trying to save the ACLs. Please check the server logs for more "
                        "information");
+    }
 }
 
 static void cmd_help(struct call *c)
@@ -274,22 +279,22 @@ static void cmd_help(struct call *c)
 #define ADMIN   (ANYTIME | CMD_ADMIN)
 static const struct command acl_subs[] = {
     { "cat", cmd_cat, -2, ANYTIME, NO_KEYS, NULL },
-    { "deluser", cmd_deluser, -3, ADMIN, NO_KEYS, NULL },
+    { "deluser", cmd_deluser, -3, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_MAX },
     { "dryrun", cmd_dryrun, -4, ADMIN, NO_KEYS, NULL },
     { "genpass", cmd_genpass, -2, ANYTIME, NO_KEYS, NULL },
     { "getuser", cmd_getuser, 3, ADMIN, NO_KEYS, NULL },
     { "help", cmd_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "list", cmd_list, 2, ADMIN, NO_KEYS, NULL },
-    { "load", cmd_load, 2, ADMIN, NO_KEYS, NULL },
-    { "log", cmd_log, -2, ADMIN, NO_KEYS, NULL },
-    { "save", cmd_save, 2, ADMIN, NO_KEYS, NULL },
-    { "setuser", cmd_setuser, -3, ADMIN, NO_KEYS, NULL },
+    { "load", cmd_load, 2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
+    { "log", cmd_log, -2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_CUSTOM },
+    { "save", cmd_save, 2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
+    { "setuser", cmd_setuser, -3, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     { "users", cmd_users, 2, ADMIN, NO_KEYS, NULL },
     { "whoami", cmd_whoami, 2, ANYTIME, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 const struct command acl_commands[] = {
-    { "acl", NULL, -2, CMD_CONTAINER, NO_KEYS, acl_subs },
+    { "acl", NULL, -2, CMD_CONTAINER, NO_KEYS, acl_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

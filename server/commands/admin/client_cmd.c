@@ -1,12 +1,13 @@
 /* CLIENT and its subcommands, but KILL and LIST's filters (client_kill.c) and tracking (client_tracking.c). */
 #include "server/commands/admin/client_cmd.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/clients/wait.h"
 #include "server/clients/libraries.h"
 #include "server/request/dispatch.h"
 #include "server/base/parts.h"
+#include "server/gateway/classes/classes.h"
 
 static void cmd_client_getname(struct call *c)
 {
@@ -124,7 +125,7 @@ static void cmd_client_unblock(struct call *c)
     if (!arg_i64(c, 2, &id))
         return;
     struct client *target = client_by_id(node_clients(c->node), (uint64_t)id);
-    bool done = target && wait_unblock(target, error);
+    bool done = target && gateway_shows_client(c->client, target, true) && wait_unblock(target, error);
     c->w = client_writer(c->client); /* the other client was written to */
     reply_int(c, done);
 }
@@ -245,22 +246,22 @@ static const struct command client_subs[] = {
     { "help", cmd_client_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "id", cmd_client_id, 2, OWN, NO_KEYS, NULL },
     { "info", cmd_client_info, 2, OWN, NO_KEYS, NULL },
-    { "kill", cmd_client_kill, -3, ADMIN, NO_KEYS, NULL },
-    { "list", cmd_client_list, -2, ADMIN, NO_KEYS, NULL },
+    { "kill", cmd_client_kill, -3, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_CUSTOM },
+    { "list", cmd_client_list, -2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_CONCAT },
     { "no-evict", cmd_client_no_evict, 3, ADMIN, NO_KEYS, NULL },
     { "no-touch", cmd_client_no_touch, 3, OWN, NO_KEYS, NULL },
-    { "pause", cmd_client_pause, -3, ADMIN, NO_KEYS, NULL },
+    { "pause", cmd_client_pause, -3, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     { "reply", cmd_client_reply, 3, OWN, NO_KEYS, NULL },
     { "setinfo", cmd_client_setinfo, 4, OWN, NO_KEYS, NULL },
     { "setname", cmd_client_setname, 3, OWN, NO_KEYS, NULL },
     { "tracking", cmd_client_tracking, -3, OWN, NO_KEYS, NULL },
     { "trackinginfo", cmd_client_trackinginfo, 2, OWN, NO_KEYS, NULL },
-    { "unblock", cmd_client_unblock, -3, ADMIN, NO_KEYS, NULL },
-    { "unpause", cmd_client_unpause, 2, ADMIN, NO_KEYS, NULL },
+    { "unblock", cmd_client_unblock, -3, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_SUM },
+    { "unpause", cmd_client_unpause, 2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     COMMANDS_END,
 };
 
 const struct command client_commands[] = {
-    { "client", NULL, -2, CMD_CONTAINER, NO_KEYS, client_subs },
+    { "client", NULL, -2, CMD_CONTAINER, NO_KEYS, client_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

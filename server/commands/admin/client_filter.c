@@ -129,7 +129,7 @@ static bool has_letters(const char *letters, const struct client_condition *o)
 /* The master link matches only TYPE master, so that CLIENT KILL TYPE normal does not interrupt replication. */
 static int type_of(const struct client *client)
 {
-    return client->flags & CLIENT_MASTER ? CLASS_MASTER : client_class(client);
+    return client_is_master(client) ? CLASS_MASTER : client_class(client);
 }
 
 static bool holds(enum client_filter_by by, const struct client_condition *o, struct client *client, msec_t now)
@@ -138,9 +138,9 @@ static bool holds(enum client_filter_by by, const struct client_condition *o, st
     switch (by) {
     case FILTER_TYPE: return o->number == type_of(client);
     case FILTER_USER: return client->user == o->user;
-    case FILTER_ADDR: return is_text(conn_peer_name(client->conn), o);
-    case FILTER_LADDR: return is_text(conn_local_name(client->conn), o);
-    case FILTER_IP: return bytes_eq(o->text, conn_name_host(conn_peer_name(client->conn)));
+    case FILTER_ADDR: return is_text(client_peer_name(client), o);
+    case FILTER_LADDR: return is_text(client_local_name(client), o);
+    case FILTER_IP: return bytes_eq(o->text, conn_name_host(client_peer_name(client)));
     case FILTER_NAME: return is_text(client->name, o);
     case FILTER_LIB_NAME: return is_text(client->lib_name, o);
     case FILTER_LIB_VER: return is_text(client->lib_ver, o);

@@ -6,6 +6,8 @@
 #include "server/clients/client.h"
 #include "server/commands/admin/client_cmd.h"
 #include "server/commands/admin/client_filter.h"
+#include "server/drivers/replication/replication.h"
+#include "server/gateway/classes/classes.h"
 
 static msec_t now_ms(struct call *c)
 {
@@ -16,6 +18,11 @@ static msec_t now_ms(struct call *c)
 static bool is_closed(const struct client *client)
 {
     return client->flags & CLIENT_CLOSE_ASAP;
+}
+
+static bool is_caller(const struct call *c, const struct client *client)
+{
+    return client == c->client || client->id == gateway_origin(c->client);
 }
 
 struct choice {
@@ -50,11 +57,20 @@ static struct client *next_chosen(struct choice *ch)
     msec_t now = now_ms(ch->c);
     for (struct client *client; (client = next_candidate(ch));) {
         work_count(1);
-        if (!is_closed(client) && !(client == ch->c->client && ch->filter->skip_me) &&
+        if (!is_closed(client) && !(is_caller(ch->c, client) && ch->filter->skip_me) &&
+            gateway_shows_client(ch->c->client, client, ch->filter->ids[0].set) &&
             client_filter_chooses(ch->filter, client, now))
             return client;
     }
     return NULL;
+}
+
+/* A Sentinel disconnects the clients of a former master to make them look for the new one. That would only abort the
+ * requests of a client that follows redirects. */
+static bool is_spared(const struct call *c, const struct client *client)
+{
+    return (client->capabilities & CAPABLE_OF_REDIRECT) && !(client->flags & (CLIENT_PUBSUB | CLIENT_READONLY)) &&
+           replication_is_sentinel(c->client) && replication_is_replica(node_replication(c->node));
 }
 
 void cmd_client_kill(struct call *c)
@@ -69,11 +85,13 @@ void cmd_client_kill(struct call *c)
         return;
     }
     int64_t killed = 0;
-    bool me = false;
+    struct client *me = NULL;
     struct choice choice = { .c = c, .filter = &f };
     for (struct client *client; (client = next_chosen(&choice));) {
-        if (client == c->client)
-            me = true;
+        if (is_spared(c, client))
+            continue;
+        if (is_caller(c, client))
+            me = client;
         else
             client_close(client);
         killed++;
@@ -85,7 +103,7 @@ void cmd_client_kill(struct call *c)
     else
         reply_error(c, "ERR No such client");
     if (me)
-        client_close_after_reply(c->client);
+        client_close_after_reply(me);
 }
 
 static void list_line(struct client *client, struct buf *out)
@@ -100,7 +118,7 @@ static int list_ids(struct call *c, struct buf *out)
     int i = 3;
     for (int64_t id; i < c->argc && num_parse_i64(c->argv[i], &id); i++) {
         struct client *client = client_by_id(node_clients(c->node), (uint64_t)id);
-        if (client && !is_closed(client))
+        if (client && !is_closed(client) && gateway_shows_client(c->client, client, true))
             list_line(client, out);
     }
     return i;

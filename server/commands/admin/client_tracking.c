@@ -9,12 +9,20 @@
 #include "common/num.h"
 #include "server/base/parts.h"
 #include "server/clients/tracking.h"
+#include "server/gateway/classes/classes.h"
 
 struct request {
     struct tracking_options o;
     struct bytes *prefixes;
     int prefixes_n;
 };
+
+/* A missing client of another gateway is noticed at the first invalidation, which breaks the redirection. */
+static bool may_exist(const struct call *c, uint64_t id)
+{
+    const struct client *local = client_by_id(node_clients(c->node), id);
+    return local ? !client_is_session(local) : client_is_gateway(c->client) && gateway_node_of_client(c->node, id);
+}
 
 /* The options after ON / OFF. False after an error reply. */
 static bool parse(struct call *c, struct request *r)
@@ -30,7 +38,7 @@ static bool parse(struct call *c, struct request *r)
             int64_t id;
             if (!arg_i64(c, ++i, &id))
                 return false;
-            if (id < 1 || !client_by_id(node_clients(c->node), (uint64_t)id)) {
+            if (id < 1 || !may_exist(c, (uint64_t)id)) {
                 reply_error(c, "ERR The client ID you want redirect to does not exist");
                 return false;
             }

@@ -5,11 +5,12 @@
 #include "common/keyslot.h"
 #include "common/num.h"
 #include "server/clients/client.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/moves.h"
-#include "server/drivers/slot_classic.h"
-#include "server/drivers/slot_jobs.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/migration/moves.h"
+#include "server/drivers/migration/slot_classic.h"
+#include "server/drivers/migration/migrations.h"
 #include "server/base/parts.h"
+#include "server/gateway/gateway.h"
 
 bool cluster_is_on(struct call *c)
 {
@@ -144,6 +145,8 @@ static void cmd_setslot(struct call *c)
     int argc = parse_setslot_timeout(c, &timeout_ms);
     if (argc < 0)
         return;
+    command.allow_weaker = argc == 6 && arg_is(c, 3, "migrating") && arg_is(c, 5, "allowweaker");
+    argc -= command.allow_weaker;
     for (size_t i = 0; i < sizeof(forms) / sizeof(*forms); i++) {
         if (!arg_is(c, 3, forms[i].word) || argc != forms[i].argc)
             continue;
@@ -263,7 +266,16 @@ static void run_named(struct call *c, enum cluster_command_kind kind)
 }
 
 static void cmd_forget(struct call *c) { run_named(c, CLUSTER_FORGET); }
-static void cmd_replicate(struct call *c) { run_named(c, CLUSTER_REPLICATE); }
+
+static void cmd_replicate(struct call *c)
+{
+    if (c->argc == 3)
+        run_named(c, CLUSTER_REPLICATE);
+    else if (c->argc > 4 || !arg_is(c, 2, "no") || !arg_is(c, 3, "one"))
+        reply_error(c, "ERR wrong number of arguments for 'cluster|replicate' command");
+    else if (cluster_is_on(c))
+        run(c, (struct cluster_command){ .kind = CLUSTER_REPLICATE_NO_ONE });
+}
 
 static void cmd_count_failure_reports(struct call *c)
 {
@@ -387,6 +399,8 @@ static void cmd_help(struct call *c)
         "    Return key names stored by current node in a slot.",
         "GETSLOTMIGRATIONS [PROGRESS]",
         "    Return the running and recent slot migrations of this node.",
+        "FLUSHSLOT <slot> [ASYNC|SYNC]",
+        "    Delete all keys of <slot> on this node.",
         "FLUSHSLOTS",
         "    Delete current node own slots information.",
         "INFO",
@@ -397,7 +411,7 @@ static void cmd_help(struct call *c)
         "    Return the load that each node last reported.",
         "MEET <ip> <port> [<bus-port>]",
         "    Connect nodes into a working cluster.",
-        "MIGRATESLOTS SLOTSRANGE <start slot> <end slot> [...] NODE <node-id> [MAXRATE <bytes>] [SLOTSRANGE ...]",
+        "MIGRATESLOTS SLOTSRANGE <start> <end> [...] NODE <node-id> [MAXRATE <bytes>] [EVICT] [ALLOWWEAKER] [...]",
         "    Move slots with their keys to another master atomically.",
         "MYID",
         "    Return the node id.",
@@ -408,6 +422,8 @@ static void cmd_help(struct call *c)
         "    <id> <ip:port@bus-port[,hostname]> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...",
         "REPLICATE <node-id>",
         "    Configure current node as replica to <node-id>.",
+        "REPLICATE NO ONE",
+        "    Turn this replica into an empty master.",
         "RESET [HARD|SOFT]",
         "    Reset current node (default: soft).",
         "SET-CONFIG-EPOCH <epoch>",
@@ -428,6 +444,8 @@ static void cmd_help(struct call *c)
         "    start, end, master and replicas IP addresses, ports and ids",
         "SHARDS",
         "    Return information about slot range mappings and the nodes associated with them.",
+        "TRANSACTIONS [HOLD <ms>]",
+        "    List the transactions across shards on this node, or keep new ones from starting for a time.",
         "LINKS",
         "    Return information about all network links between this node and its peers.",
         "    Output format is an array where each array element is a map containing attributes of a link",
@@ -469,6 +487,12 @@ static void cmd_asking(struct call *c)
         set_flag(c, CLIENT_ASKING, 0);
 }
 
+static void cmd_gateway(struct call *c)
+{
+    if (cluster_is_on(c))
+        gateway_accept_link(c);
+}
+
 #define ADMIN (CMD_ADMIN | CMD_STALE | CMD_NO_ASYNC_LOADING)
 static const struct command cluster_subs[] = {
     { "addslots", cmd_addslots, -3, ADMIN, NO_KEYS, NULL },
@@ -477,14 +501,18 @@ static const struct command cluster_subs[] = {
     { "bumpepoch", cmd_bumpepoch, 2, ADMIN, NO_KEYS, NULL },
     { "cancelslotmigrations", cmd_cluster_cancelslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "count-failure-reports", cmd_count_failure_reports, 3, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
-    { "countkeysinslot", cmd_countkeysinslot, 3, CMD_STALE, NO_KEYS, NULL },
+    { "countkeysinslot", cmd_countkeysinslot, 3, CMD_STALE | CMD_UNNAMED_KEYS, NO_KEYS, NULL },
     { "delslots", cmd_delslots, -3, ADMIN, NO_KEYS, NULL },
     { "delslotsrange", cmd_delslotsrange, -4, ADMIN, NO_KEYS, NULL },
     { "explain", cmd_cluster_explain, -3, CMD_STALE, NO_KEYS, NULL },
     { "failover", cmd_failover, -2, ADMIN, NO_KEYS, NULL },
+    { "flushslot", cmd_cluster_flushslot, -3, CMD_WRITE | CMD_ADMIN | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "flushslots", cmd_flushslots, 2, ADMIN, NO_KEYS, NULL },
     { "forget", cmd_forget, 3, ADMIN, NO_KEYS, NULL },
-    { "getkeysinslot", cmd_getkeysinslot, 4, CMD_STALE, NO_KEYS, NULL },
+    { "gateway", cmd_gateway, 4,
+      CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_SKIP_SLOWLOG | CMD_NO_MULTI | CMD_ALLOW_BUSY,
+      NO_KEYS, NULL },
+    { "getkeysinslot", cmd_getkeysinslot, 4, CMD_STALE | CMD_UNNAMED_KEYS, NO_KEYS, NULL },
     { "getslotmigrations", cmd_cluster_getslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "help", cmd_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "info", cmd_cluster_info, 2, CMD_STALE, NO_KEYS, NULL },
@@ -497,7 +525,7 @@ static const struct command cluster_subs[] = {
     { "myshardid", cmd_myshardid, 2, CMD_STALE, NO_KEYS, NULL },
     { "nodes", cmd_cluster_nodes, 2, CMD_STALE, NO_KEYS, NULL },
     { "replicas", cmd_cluster_replicas, 3, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
-    { "replicate", cmd_replicate, 3, ADMIN, NO_KEYS, NULL },
+    { "replicate", cmd_replicate, -3, ADMIN, NO_KEYS, NULL },
     { "reset", cmd_reset, -2, CMD_ADMIN | CMD_NOSCRIPT | CMD_STALE, NO_KEYS, NULL },
     { "saveconfig", cmd_saveconfig, 2, ADMIN, NO_KEYS, NULL },
     { "set-config-epoch", cmd_set_config_epoch, 3, ADMIN, NO_KEYS, NULL },
@@ -508,14 +536,15 @@ static const struct command cluster_subs[] = {
     { "slot-stats", cmd_cluster_slot_stats, -4, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "slots", cmd_cluster_slots, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "syncslots", cmd_cluster_syncslots, -3, ADMIN, NO_KEYS, NULL },
+    { "transactions", cmd_cluster_transactions, -2, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 const struct command cluster_commands[] = {
-    { "cluster", NULL, -2, CMD_CONTAINER, NO_KEYS, cluster_subs },
-    { "clusterscan", cmd_clusterscan, -2, CMD_READ, KEYS_AT(1, 1, 1), NULL },
-    { "readonly", cmd_readonly, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL },
-    { "readwrite", cmd_readwrite, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL },
-    { "asking", cmd_asking, 1, CMD_FAST, NO_KEYS, NULL },
+    { "cluster", NULL, -2, CMD_CONTAINER, NO_KEYS, cluster_subs, ROUTING_CLUSTER },
+    { "clusterscan", cmd_clusterscan, -2, CMD_READ, KEYS_AT(1, 1, 1), NULL, ROUTING_CLUSTER },
+    { "readonly", cmd_readonly, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_CLUSTER },
+    { "readwrite", cmd_readwrite, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_CLUSTER },
+    { "asking", cmd_asking, 1, CMD_FAST, NO_KEYS, NULL, ROUTING_CLUSTER },
     COMMANDS_END,
 };

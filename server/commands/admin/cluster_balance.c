@@ -9,7 +9,7 @@
 #include "server/clients/acl_user.h"
 #include "server/clients/wait.h"
 #include "server/commands/admin/cluster_cmd.h"
-#include "server/drivers/balance.h"
+#include "server/drivers/balance/balance.h"
 #include "server/io.h"
 
 struct balance_wait {

@@ -13,9 +13,11 @@ const struct cluster_node *arg_node(struct call *, int i);
 /* cluster_balance.c */
 void cmd_cluster_balance(struct call *);
 /* cluster_show.c */
+void cmd_cluster_flushslot(struct call *);
 void cmd_cluster_slots(struct call *);
 void cmd_cluster_shards(struct call *);
 void cmd_cluster_links(struct call *);
+void cmd_cluster_transactions(struct call *); /* cluster_transactions.c */
 void cmd_cluster_nodes(struct call *);
 void cmd_cluster_info(struct call *);
 void cmd_cluster_replicas(struct call *);

@@ -5,8 +5,8 @@
 
 #include "server/base/parts.h"
 #include "server/clients/client.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
 #include "server/request/dispatch.h"
 
 /* Rounds to the precision of the cluster bus. */

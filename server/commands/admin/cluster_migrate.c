@@ -1,32 +1,48 @@
 /* The commands of atomic slot migration: CLUSTER MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS and SYNCSLOTS.
- * Their syntax and replies are Valkey 9's. MAXRATE, PROGRESS and NAME are Ouro's additions. */
+ * Their syntax and replies are Valkey 9's. MAXRATE, EVICT, ALLOWWEAKER, PROGRESS and NAME are Ouro's additions. */
 #include "common/arena.h"
 #include "server/base/parts.h"
 #include "server/commands/admin/cluster_cmd.h"
-#include "server/drivers/slot_jobs.h"
+#include "server/drivers/migration/migrations.h"
 
-/* The machine parses everything except MAXRATE, which may follow each node ID. */
+/* Reads the options after the node ID in argv[*at], and advances to the last one. Returns false after an error. */
+static bool parse_options(struct call *c, int *at, struct slot_job_options *ret, bool *ret_allow_weaker)
+{
+    *ret = (struct slot_job_options){ 0 };
+    for (;; ++*at) {
+        int64_t rate;
+        if (arg_is(c, *at + 1, "evict")) {
+            ret->evict = true;
+        } else if (arg_is(c, *at + 1, "allowweaker")) {
+            *ret_allow_weaker = true;
+        } else if (arg_is(c, *at + 1, "maxrate") && *at + 2 < c->argc) {
+            if (!arg_i64_range(c, ++*at + 1, 0, INT64_MAX, &rate))
+                return false;
+            ret->max_rate = (uint64_t)rate;
+        } else {
+            return true;
+        }
+    }
+}
+
+/* The machine parses everything except MAXRATE and EVICT. */
 void cmd_cluster_migrateslots(struct call *c)
 {
     if (!cluster_is_on(c))
         return;
     struct bytes *argv = arena_array(c->arena, (size_t)c->argc, sizeof(*argv));
-    uint64_t *rates = arena_array(c->arena, (size_t)c->argc, sizeof(*rates));
+    struct slot_job_options *options = arena_array(c->arena, (size_t)c->argc, sizeof(*options));
     size_t argc = 0, groups = 0;
     for (int i = 2; i < c->argc; i++) {
         bool from_cli = bytes_eq(c->argv[i], BYTES("SLOTSRANGE\0")); /* valkey-cli 9.1 includes the NUL */
         argv[argc++] = from_cli ? BYTES("SLOTSRANGE") : c->argv[i];
-        if (!arg_is(c, i - 1, "node"))
-            continue;
-        int64_t rate = 0;
-        if (arg_is(c, i + 1, "maxrate") && i + 2 < c->argc) {
-            i += 2;
-            if (!arg_i64_range(c, i, 0, INT64_MAX, &rate))
-                return;
-        }
-        rates[groups++] = (uint64_t)rate;
+        bool allow_weaker = false;
+        if (arg_is(c, i - 1, "node") && !parse_options(c, &i, &options[groups++], &allow_weaker))
+            return;
+        if (allow_weaker)
+            argv[argc++] = BYTES("ALLOWWEAKER");
     }
-    slot_jobs_migrate(c, argv, argc, rates, groups);
+    slot_jobs_migrate(c, argv, argc, options, groups);
 }
 
 void cmd_cluster_cancelslotmigrations(struct call *c)

@@ -2,10 +2,10 @@
 #include "common/arena.h"
 #include "server/clients/client.h"
 #include "server/commands/admin/cluster_cmd.h"
-#include "server/drivers/cluster.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/drivers/slot_classic.h"
+#include "server/drivers/migration/slot_classic.h"
 #include "server/request/dispatch.h"
 
 static void reply_text(struct call *c, struct buf *text)
@@ -82,7 +82,7 @@ static void reply_slots_node(struct call *c, const struct cluster_node *n, const
     resp_bulk(c->w, bytes_of(v->name, CLUSTER_NAME));
     bool ip = preferred(c) != CLUSTER_ENDPOINT_IP;
     bool hostname = preferred(c) != CLUSTER_ENDPOINT_HOSTNAME && v->hostname[0];
-    resp_map(c->w, ip + hostname);
+    resp_map(c->w, ip + hostname + (v->zone[0] != '\0'));
     if (ip) {
         resp_bulk_str(c->w, "ip");
         resp_bulk_str(c->w, v->ip);
@@ -90,6 +90,10 @@ static void reply_slots_node(struct call *c, const struct cluster_node *n, const
     if (hostname) {
         resp_bulk_str(c->w, "hostname");
         resp_bulk_str(c->w, v->hostname);
+    }
+    if (v->zone[0]) {
+        resp_bulk_str(c->w, "availability-zone");
+        resp_bulk_str(c->w, v->zone);
     }
 }
 
@@ -106,7 +110,7 @@ static void reply_slots_range(struct call *c, struct cluster_range r, const stru
     reply_slots_node(c, owner, &v);
     for (size_t i = 0; (replica = cluster_replica(machine, owner, i)); i++) {
         cluster_view(machine, replica, &v);
-        if ((v.flags & CLUSTER_NODE_FAIL) || v.offset == 0)
+        if ((v.flags & (CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR)) || v.offset == 0)
             continue; /* it cannot serve */
         reply_slots_node(c, replica, &v);
         n++;
@@ -196,7 +200,7 @@ static void pair(struct call *c, const char *name, const char *value)
 
 static void reply_shard_node(struct call *c, const struct cluster_node *n, const struct cluster_node_view *v)
 {
-    resp_map(c->w, 6 + (v->port != 0) + (v->tls_port != 0) + (v->hostname[0] != '\0'));
+    resp_map(c->w, 6 + (v->port != 0) + (v->tls_port != 0) + (v->hostname[0] != '\0') + (v->zone[0] != '\0'));
     resp_bulk_str(c->w, "id");
     resp_bulk(c->w, bytes_of(v->name, CLUSTER_NAME));
     if (v->port) {
@@ -216,6 +220,8 @@ static void reply_shard_node(struct call *c, const struct cluster_node *n, const
     resp_bulk_str(c->w, "replication-offset");
     reply_int(c, v->offset);
     pair(c, "health", health(v));
+    if (v->zone[0])
+        pair(c, "availability-zone", v->zone);
 }
 
 /* The shard whose first node is number `first`. */

@@ -1,4 +1,5 @@
-/* TRIMSLOTS, which Redis 8.4 replicates after a slot migration. */
+/* Commands that delete whole slots, and that other servers replicate: TRIMSLOTS (Redis), FLUSHSLOT (Valkey). */
+#include "cluster/migration/migration.h"
 #include "common/keyslot.h"
 #include "server/commands/admin/cluster_cmd.h"
 #include "server/keyspace/keyspace.h"
@@ -60,7 +61,23 @@ static void cmd_trimslots(struct call *c)
     reply_ok(c);
 }
 
+/* It propagates as TRIMSLOTS does. The memory is always freed in the background. */
+void cmd_cluster_flushslot(struct call *c)
+{
+    int slot;
+    if (!cluster_is_on(c) || !arg_slot(c, 2, &slot))
+        return;
+    if (c->argc > 4 || (c->argc == 4 && !arg_is(c, 3, "sync") && !arg_is(c, 3, "async"))) {
+        reply_error(c, "ERR syntax error");
+    } else if (!(c->flags & CALL_FROM_MASTER) && migration_of_slot(cluster_of(c), (unsigned)slot)) {
+        resp_errorf(c->w, "ERR Slot %d is being migrated", slot);
+    } else {
+        (void)ks_drop_slot(c->ks, (unsigned)slot);
+        reply_ok(c);
+    }
+}
+
 const struct command cluster_stream_commands[] = {
-    { "trimslots", cmd_trimslots, -5, CMD_WRITE, NO_KEYS, NULL },
+    { "trimslots", cmd_trimslots, -5, CMD_WRITE, NO_KEYS, NULL, ROUTING_CLUSTER },
     COMMANDS_END,
 };

@@ -3,7 +3,7 @@
  *
  * Shapes follow Redis 7.2: lists of words are sets in RESP3, records are maps, names of flags are
  * status replies. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/glob.h"
 #include "server/base/call.h"
 #include "server/base/command_docs.h"
@@ -515,6 +515,6 @@ static const struct command command_subs[] = {
 };
 
 const struct command command_commands[] = {
-    { "command", cmd_command, -1, ANYTIME | CMD_CONTAINER, NO_KEYS, command_subs },
+    { "command", cmd_command, -1, ANYTIME | CMD_CONTAINER, NO_KEYS, command_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

@@ -5,18 +5,20 @@
 #include "server/base/call.h"
 #include "server/base/config.h"
 #include "server/clients/client.h"
-#include "server/drivers/strong.h"
+#include "server/drivers/replication/strong.h"
 #include "server/io.h"
 #include "server/request/gates.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/gateway/classes/classes.h"
 
 /* Errors name at most two pieces of what the client sent, cut short. */
 enum { ERROR_MAX_BYTES = 1024 };
 
 struct get_reply {
     struct writer *w;
+    int gateway_databases, gateway_port; /* 0 on the normal port */
     int64_t n;
 };
 
@@ -24,7 +26,12 @@ static void emit_pair(void *ctx, struct bytes name, struct bytes value)
 {
     struct get_reply *g = ctx;
     resp_bulk(g->w, name);
-    resp_bulk(g->w, value);
+    if (g->gateway_databases && bytes_is(name, "databases"))
+        resp_bulk_i64(g->w, g->gateway_databases);
+    else if (g->gateway_port && bytes_is(name, "port"))
+        resp_bulk_i64(g->w, g->gateway_port);
+    else
+        resp_bulk(g->w, g->gateway_databases && bytes_is(name, "cluster-enabled") ? BYTES("no") : value);
     g->n++;
 }
 
@@ -33,6 +40,10 @@ static void cmd_config_get(struct call *c)
     for (int i = 2; i < c->argc; i++)
         c->client->knows_databases |= arg_is(c, i, "cluster-databases");
     struct get_reply g = { .w = c->w };
+    if (gateway_origin(c->client)) {
+        g.gateway_databases = ks_databases(c->ks);
+        g.gateway_port = node_options(c->node)->gateway.port;
+    }
     struct writer_mark m = resp_later(c->w);
     config_get(node_config(c->node), c->argc - 2, c->argv + 2, emit_pair, &g);
     resp_later_map(c->w, m, g.n);
@@ -86,7 +97,7 @@ static void cmd_config_set(struct call *c)
     struct buf error = BUF_INIT(ERROR_MAX_BYTES);
     /* With `dir`, the command cannot wait, because a job would resolve relative paths in the old directory. That
      * directory may also have lost its name, so restoring the old value is not enough to return to it. */
-    bool may_wait = !sets_dir(c) && call_may_block(c) && !conn_is_closing(c->client->conn);
+    bool may_wait = !sets_dir(c) && call_may_block(c) && client_stays_open(c->client);
     int old_dir = sets_dir(c) ? io_cwd_hold() : -1;
     int r = config_set(node_config(c->node), c->argc - 2, c->argv + 2, may, may_wait ? c : NULL, &error);
     io_cwd_release(old_dir, r < 0);
@@ -140,14 +151,14 @@ enum { CONFIG_ADMIN = CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE };
 
 static const struct command config_subs[] = {
     { "get", cmd_config_get, -3, CONFIG_ADMIN, NO_KEYS, NULL },
-    { "set", cmd_config_set, -4, CONFIG_ADMIN, NO_KEYS, NULL },
-    { "rewrite", cmd_config_rewrite, 2, CONFIG_ADMIN, NO_KEYS, NULL },
-    { "resetstat", cmd_config_resetstat, 2, CONFIG_ADMIN, NO_KEYS, NULL },
+    { "set", cmd_config_set, -4, CONFIG_ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
+    { "rewrite", cmd_config_rewrite, 2, CONFIG_ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
+    { "resetstat", cmd_config_resetstat, 2, CONFIG_ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     { "help", cmd_config_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 const struct command config_commands[] = {
-    { "config", NULL, -2, CMD_CONTAINER, NO_KEYS, config_subs },
+    { "config", NULL, -2, CMD_CONTAINER, NO_KEYS, config_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

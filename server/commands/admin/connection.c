@@ -8,7 +8,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/version.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/replication/replication.h"
 
 static const char wrong_pass[] = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -118,10 +118,11 @@ static void cmd_hello(struct call *c)
     resp_bulk_str(c->w, "id");
     resp_int(c->w, (int64_t)c->client->id);
     resp_bulk_str(c->w, "mode");
-    resp_bulk_str(c->w, node_mode(c->node));
+    resp_bulk_str(c->w, client_is_gateway(c->client) ? "standalone" : node_mode(c->node));
     if (has_role) {
         resp_bulk_str(c->w, "role");
-        resp_bulk_str(c->w, replication_is_replica(node_replication(c->node)) ? "replica" : "master");
+        bool replica = replication_is_replica(node_replication(c->node)) && !client_is_gateway(c->client);
+        resp_bulk_str(c->w, replica ? "replica" : "master");
     }
     resp_bulk_str(c->w, "modules");
     resp_empty_array(c->w);
@@ -139,7 +140,7 @@ static void cmd_quit(struct call *c)
 
 static void cmd_reset(struct call *c)
 {
-    if (c->client->flags & (CLIENT_REPLICA | CLIENT_MASTER)) {
+    if (c->client->kind->replicates) {
         reply_error(c, "ERR can only reset normal client connections");
         return;
     }
@@ -154,10 +155,11 @@ static void cmd_select(struct call *c)
     if (!arg_i64_range(c, 1, INT32_MIN, INT32_MAX, &id))
         return;
     bool here = id >= 0 && id < ks_databases(c->ks);
-    if (c->client->flags & CLIENT_MASTER)
+    if (client_is_master(c->client))
         replication_selected(node_replication(c->node), id, here);
     if (ks_is_single(c->ks) && id != 0) {
-        reply_error(c, "ERR SELECT is not allowed in cluster mode");
+        reply_error(c, client_is_gateway(c->client) ? "ERR DB index is out of range (cluster-databases is 1)"
+                                                    : "ERR SELECT is not allowed in cluster mode");
         return;
     }
     if (!here) {
@@ -171,10 +173,10 @@ static void cmd_select(struct call *c)
 
 #define FLAGS (CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_FAST | CMD_NO_AUTH | CMD_ALLOW_BUSY)
 const struct command connection_commands[] = {
-    { "auth", cmd_auth, -2, FLAGS, NO_KEYS, NULL },
-    { "hello", cmd_hello, -1, FLAGS, NO_KEYS, NULL },
-    { "quit", cmd_quit, -1, FLAGS, NO_KEYS, NULL },
-    { "reset", cmd_reset, 1, FLAGS, NO_KEYS, NULL },
-    { "select", cmd_select, 2, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL },
+    { "auth", cmd_auth, -2, FLAGS, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "hello", cmd_hello, -1, FLAGS, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "quit", cmd_quit, -1, FLAGS, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "reset", cmd_reset, 1, FLAGS, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "select", cmd_select, 2, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_LOCAL },
     COMMANDS_END,
 };

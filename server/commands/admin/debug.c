@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/log.h"
 #include "common/num.h"
@@ -15,8 +15,8 @@
 #include "server/disk/aof.h"
 #include "server/disk/aof_load.h"
 #include "server/base/config.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
 #include "server/io.h"
 #include "server/disk/loading.h"
 #include "server/loop/process.h"
@@ -26,6 +26,7 @@
 #include "server/request/scripting.h"
 #include "server/observe/doctor.h"
 #include "server/observe/history.h"
+#include "server/gateway/classes/classes.h"
 
 /* ---- replies of every kind ---- */
 
@@ -126,7 +127,7 @@ static void debug_sleep(struct call *c)
 static void populate_one(struct call *c, struct bytes prefix, int64_t i, int64_t size)
 {
     struct bytes key = arena_printf(c->arena, "%.*s:%lld", (int)prefix.n, prefix.p, (long long)i);
-    if (ks_exists(c->db, key))
+    if (ks_exists(c->db, key) || (client_is_session(c->client) && !gateway_owns_key(c->node, key)))
         return;
     struct bytes value = arena_printf(c->arena, "value:%lld", (long long)i);
     if (size) {
@@ -599,6 +600,7 @@ static void debugCommand(struct call *c)
 }
 
 const struct command debug_commands[] = {
-    { "debug", debugCommand, -2, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_PROTECTED, NO_KEYS, NULL },
+    { "debug", debugCommand, -2, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_PROTECTED, NO_KEYS, NULL,
+      ROUTING_ALL_SHARDS, MERGE_CUSTOM },
     COMMANDS_END,
 };

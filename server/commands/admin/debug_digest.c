@@ -4,6 +4,8 @@
 
 #include "common/sha.h"
 #include "common/text.h"
+#include "server/commands/admin/debug_cmd.h"
+#include "server/gateway/classes/classes.h"
 
 static void mix_number(unsigned char bits[SHA1_BYTES], uint32_t v)
 {
@@ -46,6 +48,14 @@ static void add_key(void *ctx, struct entry *e)
     digest_xor(total->bits, bytes_of(one.bits, sizeof(one.bits)));
 }
 
+static void digest_add_keys(struct db *db, struct digest *total)
+{
+    uint64_t cursor = 0;
+    do { /* nothing changes in between: every key is seen exactly once */
+        cursor = db_scan(db, cursor, add_key, total);
+    } while (cursor);
+}
+
 void digest_keyspace(struct keyspace *ks, struct digest *ret)
 {
     *ret = (struct digest){ { 0 } };
@@ -54,10 +64,7 @@ void digest_keyspace(struct keyspace *ks, struct digest *ret)
         if (db_size(db) == 0)
             continue;
         mix_number(ret->bits, (uint32_t)i);
-        uint64_t cursor = 0;
-        do { /* nothing changes in between: every key is seen exactly once */
-            cursor = db_scan(db, cursor, add_key, ret);
-        } while (cursor);
+        digest_add_keys(db, ret);
     }
 }
 
@@ -65,4 +72,32 @@ void digest_hex(const struct digest *d, char text[static 41])
 {
     text_hex(text, d->bits, sizeof(d->bits));
     text[40] = '\0';
+}
+
+/* The gateway combines these into the digest that one server would have (gateway/merge.c). */
+static void reply_digest_parts(struct call *c)
+{
+    reply_array(c, ks_databases(c->ks));
+    for (int i = 0; i < ks_databases(c->ks); i++) {
+        struct digest d = { { 0 } };
+        if (db_size(ks_db(c->ks, i)) == 0) {
+            reply_null(c);
+            continue;
+        }
+        digest_add_keys(ks_db(c->ks, i), &d);
+        reply_bulk(c, bytes_of(d.bits, sizeof(d.bits)));
+    }
+}
+
+void debug_digest(struct call *c)
+{
+    if (gateway_origin(c->client)) {
+        reply_digest_parts(c);
+        return;
+    }
+    struct digest d;
+    char text[41];
+    digest_keyspace(c->ks, &d);
+    digest_hex(&d, text);
+    resp_simple_str(c->w, text);
 }

@@ -60,15 +60,6 @@ void debug_object(struct call *c)
     resp_simple_str(c->w, text);
 }
 
-void debug_digest(struct call *c)
-{
-    struct digest d;
-    char text[41];
-    digest_keyspace(c->ks, &d);
-    digest_hex(&d, text);
-    resp_simple_str(c->w, text);
-}
-
 void debug_digest_value(struct call *c)
 {
     reply_array(c, c->argc - 2);

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
-#include "common/relocate.h"
-#include "common/blob.h"
+#include "common/memory/alloc.h"
+#include "common/memory/relocate.h"
+#include "common/memory/blob.h"
 #include "server/clients/client_evict.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <limits.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
 #include "common/log.h"

@@ -1,7 +1,12 @@
 /* DOCTOR: reports problems of this server with suggested fixes (server/observe/doctor.h). */
+#include <math.h>
+
 #include "server/base/call.h"
 #include "server/base/parts.h"
+#include "server/clients/acl_user.h"
+#include "server/observe/checkup.h"
 #include "server/observe/doctor.h"
+#include "server/observe/large_keys.h"
 
 static void cmd_doctor(struct call *c)
 {
@@ -10,6 +15,7 @@ static void cmd_doctor(struct call *c)
         return;
     }
     struct buf text = BUF_INIT(BUF_UNLIMITED);
+    doctor_catch_up(node_doctor(c->node));
     doctor_write(node_doctor(c->node), &text);
     resp_verbatim(c->w, "txt", buf_bytes(&text));
     buf_done(&text);
@@ -19,6 +25,18 @@ static void put(struct call *c, const char *name, const char *value)
 {
     resp_bulk_str(c->w, name);
     resp_bulk_str(c->w, value);
+}
+
+static void put_int(struct call *c, const char *name, int64_t value)
+{
+    resp_bulk_str(c->w, name);
+    reply_int(c, value);
+}
+
+static void put_array(struct call *c, const char *name, int n)
+{
+    resp_bulk_str(c->w, name);
+    reply_array(c, n);
 }
 
 static void cmd_doctor_list(struct call *c)
@@ -31,8 +49,7 @@ static void cmd_doctor_list(struct call *c)
         put(c, "id", f.id);
         put(c, "severity", doctor_severity_names[f.severity]);
         put(c, "group", f.group);
-        resp_bulk_str(c->w, "since");
-        reply_int(c, f.since);
+        put_int(c, "since", f.since);
         put(c, "say", f.say);
         put(c, "do", f.fix);
         put(c, "state", f.ended ? "ended" : "found");
@@ -47,6 +64,7 @@ static void cmd_doctor_checks(struct call *c)
                                           [DOCTOR_UNKNOWN] = "not looked at",
                                           [DOCTOR_IGNORED] = "ignored" };
     const struct doctor *d = node_doctor(c->node);
+    doctor_catch_up(node_doctor(c->node));
     reply_array(c, doctor_checks());
     for (int i = 0; i < doctor_checks(); i++) {
         struct doctor_report r;
@@ -59,6 +77,80 @@ static void cmd_doctor_checks(struct call *c)
         put(c, "state", states[r.state]);
         put(c, "why", r.why);
     }
+}
+
+static void put_node_id(struct call *c, const char *name, const struct checkup *k, int node)
+{
+    resp_bulk_str(c->w, name);
+    resp_bulk(c->w, k->views && node >= 0 ? bytes_of(k->views[node].name, CLUSTER_NAME) : BYTES(""));
+}
+
+static void cmd_doctor_health(struct call *c)
+{
+    struct checkup k;
+    checkup_init(&k, c->node);
+    resp_map(c->w, 6);
+    put(c, "state", health_state_names[k.verdict.state]);
+    put_int(c, "unavailable-slots", k.verdict.unavailable_slots);
+    put_int(c, "read-only-slots", k.verdict.read_only_slots);
+    put_array(c, "reasons", k.verdict.reasons_n);
+    for (int i = 0; i < k.verdict.reasons_n; i++) {
+        const struct health_reason *r = &k.verdict.reasons[i];
+        resp_map(c->w, 5);
+        put(c, "id", r->id);
+        put(c, "state", health_state_names[r->state]);
+        put_node_id(c, "node", &k, r->node);
+        put(c, "say", r->say);
+        put(c, "do", r->fix);
+    }
+    put_array(c, "symptoms", __builtin_popcount(k.nodes[k.myself].symptoms));
+    for (unsigned rest = k.nodes[k.myself].symptoms; rest; rest &= rest - 1)
+        resp_bulk_str(c->w, health_symptom_name(rest & -rest));
+    put_array(c, "nodes", k.views ? k.n : 0);
+    for (int i = 0; k.views && i < k.n; i++) {
+        resp_map(c->w, 4);
+        put_node_id(c, "id", &k, i);
+        put(c, "host", k.nodes[i].host);
+        put(c, "zone", k.nodes[i].zone);
+        put(c, "state", health_symptom_name(k.nodes[i].symptoms));
+    }
+    checkup_done(&k);
+}
+
+/* Starts a map to which the caller adds two fields. A name that was cut cannot be matched against key patterns. */
+static void begin_key(struct call *c, const struct key_name *name)
+{
+    const struct acl_user *user = c->client->flags & CLIENT_RESTRICTED ? c->client->user : NULL;
+    bool cut = name->length > TOP_KEY_NAME;
+    resp_map(c->w, 5);
+    resp_bulk_str(c->w, "key");
+    if (!user || (cut ? acl_reads_all_keys(user, name->db) : acl_reads_key(user, name->db, key_name_text(name))))
+        resp_bulk(c->w, key_name_text(name));
+    else
+        resp_null(c->w);
+    put_int(c, "truncated", cut);
+    put_int(c, "db", name->db);
+}
+
+static void cmd_doctor_keys(struct call *c)
+{
+    struct hot_key hot[TOP_KEYS];
+    struct large_key large[TOP_KEYS];
+    int hot_n = hot_keys_top(node_hot_keys(c->node), hot), large_n = large_keys_top(node_large_keys(c->node), large);
+    resp_map(c->w, 3);
+    put_array(c, "hot", hot_n);
+    for (int i = 0; i < hot_n; i++) {
+        begin_key(c, &hot[i].name);
+        put_int(c, "requests-per-second", llround(hot[i].per_second));
+        put_int(c, "percent", llround(100 * hot[i].share));
+    }
+    put_array(c, "large", large_n);
+    for (int i = 0; i < large_n; i++) {
+        begin_key(c, &large[i].name);
+        put(c, "type", large[i].type);
+        put_int(c, "bytes", (int64_t)large[i].bytes);
+    }
+    put_int(c, "scanned-percent", (int64_t)(100 * large_keys_progress(node_large_keys(c->node))));
 }
 
 static void cmd_doctor_reset(struct call *c)
@@ -78,6 +170,10 @@ static void cmd_doctor_help(struct call *c)
         "CHECKS",
         "    Return all checks: id, severity, group, when (the condition), state (fine, pending, found, not looked at,",
         "    ignored), why (it was not looked at).",
+        "HEALTH",
+        "    Return the state of the whole cluster (ok, degraded, down), with reasons and fixes.",
+        "KEYS",
+        "    Return this server's hot and large keys. A name is null if the user may not read that key.",
         "RESET",
         "    Acknowledge past events: replicas that have left, full syncs, and slow commands before the last restart.",
         NULL,
@@ -88,13 +184,15 @@ static void cmd_doctor_help(struct call *c)
 #define FLAGS (CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE)
 static const struct command doctor_subs[] = {
     { "checks", cmd_doctor_checks, 2, FLAGS, NO_KEYS, NULL },
+    { "health", cmd_doctor_health, 2, FLAGS, NO_KEYS, NULL },
     { "help", cmd_doctor_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
+    { "keys", cmd_doctor_keys, 2, FLAGS, NO_KEYS, NULL },
     { "list", cmd_doctor_list, 2, FLAGS, NO_KEYS, NULL },
     { "reset", cmd_doctor_reset, 2, FLAGS, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 const struct command doctor_commands[] = {
-    { "doctor", cmd_doctor, -1, FLAGS | CMD_CONTAINER, NO_KEYS, doctor_subs },
+    { "doctor", cmd_doctor, -1, FLAGS | CMD_CONTAINER, NO_KEYS, doctor_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

@@ -306,23 +306,24 @@ static void cmd_help(struct call *c)
 }
 
 static const struct command function_subs[] = {
-    { "delete", cmd_delete, 3, CMD_WRITE | CMD_NOSCRIPT, NO_KEYS, NULL },
+    { "delete", cmd_delete, 3, CMD_WRITE | CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "dump", cmd_dump, 2, CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "flush", cmd_flush, -2, CMD_WRITE | CMD_NOSCRIPT, NO_KEYS, NULL },
+    { "flush", cmd_flush, -2, CMD_WRITE | CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "help", cmd_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
-    { "kill", cmd_kill, 2, CMD_NOSCRIPT | CMD_ALLOW_BUSY, NO_KEYS, NULL },
+    { "kill", cmd_kill, 2, CMD_NOSCRIPT | CMD_ALLOW_BUSY, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_ANY },
     { "list", cmd_list, -2, CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "load", cmd_load, -3, CMD_WRITE | CMD_DENY_OOM | CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "restore", cmd_restore, -3, CMD_WRITE | CMD_DENY_OOM | CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "stats", cmd_stats, 2, CMD_NOSCRIPT | CMD_ALLOW_BUSY, NO_KEYS, NULL },
+    { "load", cmd_load, -3, CMD_WRITE | CMD_DENY_OOM | CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_FIRST },
+    { "restore", cmd_restore, -3, CMD_WRITE | CMD_DENY_OOM | CMD_NOSCRIPT, NO_KEYS, NULL,
+      ROUTING_ALL_SHARDS, MERGE_FIRST },
+    { "stats", cmd_stats, 2, CMD_NOSCRIPT | CMD_ALLOW_BUSY, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_CUSTOM },
     COMMANDS_END,
 };
 
 #define RUNS                                                                                                           \
     (CMD_SCRIPT | CMD_NOSCRIPT | CMD_STALE | CMD_SKIP_MONITOR | CMD_NO_MANDATORY_KEYS | CMD_MOVABLE_KEYS)
 const struct command function_commands[] = {
-    { "fcall", cmd_fcall, -3, RUNS, NO_KEYS, NULL },
-    { "fcall_ro", cmd_fcall_ro, -3, RUNS | CMD_READ, NO_KEYS, NULL },
-    { "function", NULL, -2, CMD_CONTAINER, NO_KEYS, function_subs },
+    { "fcall", cmd_fcall, -3, RUNS, NO_KEYS, NULL, ROUTING_PROGRAM },
+    { "fcall_ro", cmd_fcall_ro, -3, RUNS | CMD_READ, NO_KEYS, NULL, ROUTING_PROGRAM },
+    { "function", NULL, -2, CMD_CONTAINER, NO_KEYS, function_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

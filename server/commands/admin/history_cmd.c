@@ -8,7 +8,7 @@
 #include "common/num.h"
 #include "server/base/parts.h"
 #include "server/clients/client.h"
-#include "server/drivers/replication.h"
+#include "server/drivers/replication/replication.h"
 #include "server/io.h"
 #include "server/observe/resample.h"
 #include "server/observe/history.h"
@@ -283,7 +283,7 @@ static void describe_self(struct call *c, char *dst, size_t size)
 {
     struct replication *replication = node_replication(c->node);
     bool replica = replication && repl_is_replica(replication_machine(replication));
-    const char *address = c->client->conn ? conn_local_name(c->client->conn) : "this server";
+    const char *address = client_has_peer(c->client) ? client_local_name(c->client) : "this server";
     snprintf(dst, size, "%s, %s", address, replica ? "replica" : "master");
 }
 
@@ -329,6 +329,6 @@ static const struct command history_subs[] = {
 };
 
 const struct command history_commands[] = {
-    { "history", NULL, -2, CMD_CONTAINER, NO_KEYS, history_subs },
+    { "history", NULL, -2, CMD_CONTAINER, NO_KEYS, history_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

@@ -11,6 +11,6 @@ static void cmd_info(struct call *c)
 }
 
 const struct command info_commands[] = {
-    { "info", cmd_info, -1, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
+    { "info", cmd_info, -1, CMD_LOADING | CMD_STALE, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_CUSTOM },
     COMMANDS_END,
 };

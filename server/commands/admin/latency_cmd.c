@@ -268,11 +268,11 @@ static const struct command latency_subs[] = {
     { "histogram", cmd_latency_histogram, -2, FLAGS, NO_KEYS, NULL },
     { "history", cmd_latency_history, 3, FLAGS, NO_KEYS, NULL },
     { "latest", cmd_latency_latest, 2, FLAGS, NO_KEYS, NULL },
-    { "reset", cmd_latency_reset, -2, FLAGS, NO_KEYS, NULL },
+    { "reset", cmd_latency_reset, -2, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_MAX },
     COMMANDS_END,
 };
 
 const struct command latency_commands[] = {
-    { "latency", NULL, -2, CMD_CONTAINER, NO_KEYS, latency_subs },
+    { "latency", NULL, -2, CMD_CONTAINER, NO_KEYS, latency_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

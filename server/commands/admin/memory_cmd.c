@@ -1,10 +1,10 @@
 /* MEMORY. */
-#include "common/alloc.h"
-#include "common/free_later.h"
-#include "common/mapping.h"
+#include "common/memory/alloc.h"
+#include "common/memory/free_later.h"
+#include "common/memory/mapping.h"
 #include "common/num.h"
-#include "common/slab.h"
-#include "common/value_heap.h"
+#include "common/memory/slab.h"
+#include "common/memory/value_heap.h"
 #include "server/base/call.h"
 #include "server/clients/clients.h"
 #include "server/memory/memory.h"
@@ -197,13 +197,13 @@ static const struct command memory_subs[] = {
     { "doctor", cmd_memory_doctor, 2, 0, NO_KEYS, NULL },
     { "help", cmd_memory_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "malloc-stats", cmd_memory_malloc_stats, 2, 0, NO_KEYS, NULL },
-    { "purge", cmd_memory_purge, 2, 0, NO_KEYS, NULL },
+    { "purge", cmd_memory_purge, 2, 0, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "stats", cmd_memory_stats, 2, 0, NO_KEYS, NULL },
     { "usage", cmd_memory_usage, -3, CMD_READ, KEYS_AT(2, 2, 1), NULL },
     COMMANDS_END,
 };
 
 const struct command memory_commands[] = {
-    { "memory", NULL, -2, CMD_CONTAINER, NO_KEYS, memory_subs },
+    { "memory", NULL, -2, CMD_CONTAINER, NO_KEYS, memory_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

@@ -1,9 +1,11 @@
-/* MIGRATE: arguments, and what of them is here; server/drivers/migrate.c does the rest.
+/* MIGRATE: arguments, and what of them is here; server/drivers/migration/migrate.c does the rest.
  *
  * It waits for another server: alone, or, inside of a transaction, with all of this one. */
 #include "common/arena.h"
-#include "server/drivers/migrate.h"
-#include "server/drivers/slot_classic.h"
+#include "server/commands/data/dump.h"
+#include "server/drivers/migration/migrate.h"
+#include "server/drivers/migration/migrations.h"
+#include "server/drivers/migration/slot_classic.h"
 #include "server/base/parts.h"
 
 enum { TIMEOUT_DEFAULT_MS = 1000 };
@@ -109,7 +111,19 @@ static void cmd_migrate(struct call *c)
         migrate_now(c, &q);
 }
 
+/* The target's half of MIGRATE in a cluster. */
+static void cmd_restore_asking(struct call *c)
+{
+    if (!slot_durability_admits_key(c))
+        return;
+    uint64_t changes = ks_stats(c->ks)->dirty;
+    dump_restore(c);
+    if (ks_stats(c->ks)->dirty != changes)
+        slot_durability_key_arrived(c);
+}
+
 const struct command migrate_commands[] = {
-    { "migrate", cmd_migrate, -6, CMD_WRITE | CMD_MOVABLE_KEYS, KEYS_AT(3, 3, 1), NULL },
+    { "restore-asking", cmd_restore_asking, -4, CMD_WRITE | CMD_DENY_OOM | CMD_ASKING, KEY_1, NULL },
+    { "migrate", cmd_migrate, -6, CMD_WRITE | CMD_MOVABLE_KEYS, KEYS_AT(3, 3, 1), NULL, ROUTING_MIGRATE },
     COMMANDS_END,
 };

@@ -61,6 +61,6 @@ static const struct command module_subs[] = {
 };
 
 const struct command module_commands[] = {
-    { "module", NULL, -2, CMD_CONTAINER, NO_KEYS, module_subs },
+    { "module", NULL, -2, CMD_CONTAINER, NO_KEYS, module_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

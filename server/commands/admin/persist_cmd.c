@@ -5,8 +5,8 @@
 #include "server/base/parts.h"
 #include "server/disk/aof.h"
 #include "server/base/call.h"
-#include "server/drivers/ending.h"
-#include "server/drivers/handover.h"
+#include "server/drivers/shutdown/ending.h"
+#include "server/drivers/shutdown/handover.h"
 #include "server/node.h"
 #include "server/disk/saving.h"
 
@@ -26,8 +26,7 @@ static void cmd_save(struct call *c)
 static void bgsave_later(struct call *c, bool schedule)
 {
     struct saving *s = node_saving(c->node);
-    struct snapshots *images = saving_snapshots(s);
-    if (snapshot_running(images) && snapshot_purpose(images) != SNAPSHOT_AOF) {
+    if (snapshot_is_saving(node_snapshots(c->node))) {
         reply_error(c, in_progress);
     } else if (schedule || (c->flags & CALL_IN_EXEC)) {
         saving_schedule(s);
@@ -46,11 +45,10 @@ static void cmd_bgsave(struct call *c)
         return;
     }
     /* In a transaction the image would have a part of it. */
-    if (snapshot_running(saving_snapshots(s)) || (c->flags & CALL_IN_EXEC)) {
+    int r = c->flags & CALL_IN_EXEC ? -EBUSY : saving_background(s, SNAPSHOT_SAVE, 0, NULL, NULL);
+    if (r == -EBUSY)
         bgsave_later(c, c->argc == 2);
-        return;
-    }
-    if (saving_background(s, SNAPSHOT_SAVE, 0, NULL, NULL) == 0)
+    else if (r == 0)
         resp_simple_str(c->w, "Background saving started");
     else
         reply_error(c, failed);
@@ -135,11 +133,14 @@ static void cmd_shutdown(struct call *c)
 }
 
 const struct command persist_commands[] = {
-    { "save", cmd_save, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL },
-    { "bgsave", cmd_bgsave, -1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
-    { "bgrewriteaof", cmd_bgrewriteaof, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
-    { "lastsave", cmd_lastsave, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL },
+    { "save", cmd_save, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL,
+      ROUTING_ALL_SHARDS, MERGE_FIRST },
+    { "bgsave", cmd_bgsave, -1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL,
+      ROUTING_ALL_SHARDS, MERGE_FIRST },
+    { "bgrewriteaof", cmd_bgrewriteaof, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL,
+      ROUTING_ALL_SHARDS, MERGE_FIRST },
+    { "lastsave", cmd_lastsave, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_MIN },
     { "shutdown", cmd_shutdown, -1, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_NO_MULTI | CMD_ALLOW_BUSY,
-      NO_KEYS, NULL },
+      NO_KEYS, NULL, ROUTING_REJECTED },
     COMMANDS_END,
 };

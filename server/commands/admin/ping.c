@@ -1,6 +1,7 @@
 /* PING and ECHO. */
 #include "server/base/call.h"
 #include "server/clients/client.h"
+#include "server/gateway/tx/driver.h"
 
 static void cmd_echo(struct call *c)
 {
@@ -16,6 +17,10 @@ static void cmd_ping(struct call *c)
         reply_arity_error(c);
         return;
     }
+    if (c->argc == 2 && (c->flags & (CALL_FROM_MASTER | CALL_SCRIPTED)) == CALL_FROM_MASTER && !tx_driver_replay(c)) {
+        reply_error(c, "ERR The record of a transaction across shards is damaged");
+        return;
+    }
     if (client_in_subscriber_mode(c->client)) {
         reply_array(c, 2);
         resp_bulk_str(c->w, "pong");
@@ -27,7 +32,7 @@ static void cmd_ping(struct call *c)
 }
 
 const struct command ping_commands[] = {
-    { "ping", cmd_ping, -1, CMD_FAST, NO_KEYS, NULL },
-    { "echo", cmd_echo, 2, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL },
+    { "ping", cmd_ping, -1, CMD_FAST, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "echo", cmd_echo, 2, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_LOCAL },
     COMMANDS_END,
 };

@@ -3,11 +3,12 @@
 #include "common/arena.h"
 #include "common/glob.h"
 #include "server/base/call.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/hello_channel.h"
-#include "server/drivers/sentinel.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/hello_channel.h"
+#include "server/drivers/sentinel/sentinel.h"
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
+#include "server/request/upcalls.h"
 
 static const char *const verbs[] = { "subscribe", "psubscribe", "ssubscribe" };
 static const char *const unverbs[] = { "unsubscribe", "punsubscribe", "sunsubscribe" };
@@ -92,7 +93,11 @@ static void cmd_sunsubscribe(struct call *c) { unsubscribe(c, PUBSUB_SHARD); }
 static void publish(struct call *c, bool shard)
 {
     bool consumed = !shard && hello_channel_take(c);
-    uint64_t receivers = consumed ? 0 : pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], shard);
+    uint64_t receivers = 0;
+    if (shard)
+        receivers = pubsub_publish_to_shard(node_pubsub(c->node), c->argv[1], c->argv[2]);
+    else if (!consumed)
+        receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], false);
     if (consumed)
         effect_none(c);
     else if (node_cluster(c->node)) /* the bus reaches the replicas, so the stream would deliver the message twice */
@@ -158,7 +163,10 @@ static void cmd_pubsub_shardnumsub(struct call *c) { count_subscribers(c, PUBSUB
 
 static void cmd_pubsub_numpat(struct call *c)
 {
-    reply_int(c, (int64_t)pubsub_count(node_pubsub(c->node), PUBSUB_PATTERN));
+    if (gateway_runs_unseen(c->client)) /* The gateway counts the distinct patterns of all nodes. */
+        list_channels(c, PUBSUB_PATTERN);
+    else
+        reply_int(c, (int64_t)pubsub_count(node_pubsub(c->node), PUBSUB_PATTERN));
 }
 
 static void cmd_pubsub_help(struct call *c)
@@ -184,24 +192,24 @@ static void cmd_pubsub_help(struct call *c)
 #define PUB (CMD_PUBSUB | CMD_LOADING | CMD_STALE | CMD_FAST)
 #define ASK (CMD_PUBSUB | CMD_LOADING | CMD_STALE)
 static const struct command pubsub_subs[] = {
-    { "channels", cmd_pubsub_channels, -2, ASK, NO_KEYS, NULL },
-    { "numpat", cmd_pubsub_numpat, 2, ASK, NO_KEYS, NULL },
-    { "numsub", cmd_pubsub_numsub, -2, ASK, NO_KEYS, NULL },
-    { "shardchannels", cmd_pubsub_shardchannels, -2, ASK, NO_KEYS, NULL },
-    { "shardnumsub", cmd_pubsub_shardnumsub, -2, ASK, NO_KEYS, NULL },
+    { "channels", cmd_pubsub_channels, -2, ASK, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_UNION },
+    { "numpat", cmd_pubsub_numpat, 2, ASK, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_CUSTOM },
+    { "numsub", cmd_pubsub_numsub, -2, ASK, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_SUM },
+    { "shardchannels", cmd_pubsub_shardchannels, -2, ASK, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_UNION },
+    { "shardnumsub", cmd_pubsub_shardnumsub, -2, ASK, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_SUM },
     { "help", cmd_pubsub_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 const struct command pubsub_commands[] = {
-    { "subscribe", cmd_subscribe, -2, SUB, NO_KEYS, NULL },
-    { "psubscribe", cmd_psubscribe, -2, SUB, NO_KEYS, NULL },
-    { "ssubscribe", cmd_ssubscribe, -2, SUB, KEYS_AT(1, -1, 1), NULL },
-    { "unsubscribe", cmd_unsubscribe, -1, SUB, NO_KEYS, NULL },
-    { "punsubscribe", cmd_punsubscribe, -1, SUB, NO_KEYS, NULL },
-    { "sunsubscribe", cmd_sunsubscribe, -1, SUB, KEYS_AT(1, -1, 1), NULL },
-    { "publish", cmd_publish, 3, PUB | CMD_MAY_REPLICATE, NO_KEYS, NULL },
-    { "spublish", cmd_spublish, 3, PUB | CMD_MAY_REPLICATE, KEYS_AT(1, 1, 1), NULL },
-    { "pubsub", NULL, -2, CMD_CONTAINER, NO_KEYS, pubsub_subs },
+    { "subscribe", cmd_subscribe, -2, SUB, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "psubscribe", cmd_psubscribe, -2, SUB, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "ssubscribe", cmd_ssubscribe, -2, SUB, KEYS_AT(1, -1, 1), NULL, ROUTING_CHANNEL },
+    { "unsubscribe", cmd_unsubscribe, -1, SUB, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "punsubscribe", cmd_punsubscribe, -1, SUB, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "sunsubscribe", cmd_sunsubscribe, -1, SUB, KEYS_AT(1, -1, 1), NULL, ROUTING_CHANNEL },
+    { "publish", cmd_publish, 3, PUB | CMD_MAY_REPLICATE, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "spublish", cmd_spublish, 3, PUB | CMD_MAY_REPLICATE, KEYS_AT(1, 1, 1), NULL, ROUTING_CHANNEL },
+    { "pubsub", NULL, -2, CMD_CONTAINER, NO_KEYS, pubsub_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

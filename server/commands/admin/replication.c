@@ -8,12 +8,12 @@
 #include "server/disk/aof.h"
 #include "server/base/call.h"
 #include "server/clients/client.h"
-#include "server/drivers/cluster.h"
-#include "server/drivers/replication.h"
-#include "server/drivers/sentinel.h"
-#include "server/drivers/strong.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/sentinel/sentinel.h"
+#include "server/drivers/replication/strong.h"
 #include "server/base/parts.h"
-#include "server/drivers/waiting.h"
+#include "server/drivers/replication/waiting.h"
 
 /* REPLICAOF SLAVEOF REPLCONF PSYNC SYNC FAILOVER */
 /* In a cluster it is the cluster that says who follows whom, and a master that must hear its replicas first (they may
@@ -246,6 +246,8 @@ static void cmd_replication_force(struct call *c)
         resp_errorf(c->w, "ERR %s", refusal);
     else
         reply_ok(c);
+    if (!refusal && node_cluster(c->node)) /* The next command must not read a slot that has moved away. */
+        cluster_driver_replication_changed(node_cluster(c->node));
 }
 
 static void cmd_replication_help(struct call *c)
@@ -268,15 +270,16 @@ static const struct command replication_subs[] = {
 
 #define ADMIN (CMD_ADMIN | CMD_NOSCRIPT)
 const struct command replication_commands[] = {
-    { "replicaof", cmd_of_machine, 3, ADMIN | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
-    { "slaveof", cmd_of_machine, 3, ADMIN | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
-    { "role", cmd_role, 1, CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL },
-    { "replconf", cmd_of_machine, -1, ADMIN | CMD_LOADING | CMD_STALE | CMD_ALLOW_BUSY, NO_KEYS, NULL },
-    { "psync", cmd_of_machine, -3, ADMIN | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL },
-    { "sync", cmd_of_machine, 1, ADMIN | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL },
-    { "failover", cmd_of_machine, -1, ADMIN | CMD_STALE, NO_KEYS, NULL },
-    { "wait", cmd_wait, 3, 0, NO_KEYS, NULL },
-    { "waitaof", cmd_waitaof, 4, CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "replication", NULL, -2, CMD_CONTAINER, NO_KEYS, replication_subs },
+    { "replicaof", cmd_of_machine, 3, ADMIN | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL, ROUTING_REJECTED },
+    { "slaveof", cmd_of_machine, 3, ADMIN | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL, ROUTING_REJECTED },
+    { "role", cmd_role, 1, CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "replconf", cmd_of_machine, -1, ADMIN | CMD_LOADING | CMD_STALE | CMD_ALLOW_BUSY, NO_KEYS, NULL,
+      ROUTING_REJECTED },
+    { "psync", cmd_of_machine, -3, ADMIN | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL, ROUTING_REJECTED },
+    { "sync", cmd_of_machine, 1, ADMIN | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL, ROUTING_REJECTED },
+    { "failover", cmd_of_machine, -1, ADMIN | CMD_STALE, NO_KEYS, NULL, ROUTING_REJECTED },
+    { "wait", cmd_wait, 3, 0, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_MIN },
+    { "waitaof", cmd_waitaof, 4, CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_MIN },
+    { "replication", NULL, -2, CMD_CONTAINER, NO_KEYS, replication_subs, ROUTING_REJECTED },
     COMMANDS_END,
 };

@@ -55,7 +55,8 @@ static void eval(struct call *c, bool by_sha, bool read_only)
     if (n < 0)
         return;
     struct buf error = BUF_INIT(BUF_UNLIMITED);
-    struct script *script = by_sha ? scripting_find(s, c->argv[1]) : scripting_add(s, c->argv[1], &error);
+    bool permanent = c->flags & CALL_FROM_MASTER; /* Redis 6 replicates later runs as EVALSHA. */
+    struct script *script = by_sha ? scripting_find(s, c->argv[1]) : scripting_add(s, c->argv[1], permanent, &error);
     if (script)
         scripting_run(c, script, n, read_only);
     else if (by_sha)
@@ -74,8 +75,13 @@ static void cmd_evalsha_ro(struct call *c) { eval(c, true, true); }
 
 static void cmd_load(struct call *c)
 {
+    if (!(c->flags & CALL_FROM_MASTER) && !scripting_may_load(node_scripting(c->node), c->argv[2])) {
+        reply_error(c, "OOM scripts from SCRIPT LOAD use more than half of 'maxmemory'. Pass values as arguments "
+                       "instead of in the script's text, and run SCRIPT FLUSH.");
+        return;
+    }
     struct buf error = BUF_INIT(BUF_UNLIMITED);
-    const struct script *script = scripting_add(node_scripting(c->node), c->argv[2], &error);
+    const struct script *script = scripting_add(node_scripting(c->node), c->argv[2], true, &error);
     if (script)
         reply_bulk(c, script_sha(script));
     else
@@ -156,23 +162,23 @@ static void cmd_help(struct call *c)
 }
 
 static const struct command script_subs[] = {
-    { "debug", cmd_debug, 3, CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "exists", cmd_exists, -3, CMD_NOSCRIPT, NO_KEYS, NULL },
-    { "flush", cmd_flush, -2, CMD_NOSCRIPT, NO_KEYS, NULL },
+    { "debug", cmd_debug, 3, CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_REJECTED },
+    { "exists", cmd_exists, -3, CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_MAX },
+    { "flush", cmd_flush, -2, CMD_NOSCRIPT, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     { "help", cmd_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
-    { "kill", cmd_kill, 2, CMD_NOSCRIPT | CMD_ALLOW_BUSY, NO_KEYS, NULL },
-    { "load", cmd_load, 3, CMD_NOSCRIPT | CMD_STALE, NO_KEYS, NULL },
-    { "show", cmd_show, 3, CMD_NOSCRIPT | CMD_STALE, NO_KEYS, NULL },
+    { "kill", cmd_kill, 2, CMD_NOSCRIPT | CMD_ALLOW_BUSY, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_ANY },
+    { "load", cmd_load, 3, CMD_NOSCRIPT | CMD_STALE, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
+    { "show", cmd_show, 3, CMD_NOSCRIPT | CMD_STALE, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_ANY },
     COMMANDS_END,
 };
 
 #define RUNS                                                                                                           \
     (CMD_SCRIPT | CMD_NOSCRIPT | CMD_STALE | CMD_SKIP_MONITOR | CMD_NO_MANDATORY_KEYS | CMD_MOVABLE_KEYS)
 const struct command script_commands[] = {
-    { "eval", cmd_eval, -3, RUNS, NO_KEYS, NULL },
-    { "eval_ro", cmd_eval_ro, -3, RUNS | CMD_READ, NO_KEYS, NULL },
-    { "evalsha", cmd_evalsha, -3, RUNS, NO_KEYS, NULL },
-    { "evalsha_ro", cmd_evalsha_ro, -3, RUNS | CMD_READ, NO_KEYS, NULL },
-    { "script", NULL, -2, CMD_CONTAINER, NO_KEYS, script_subs },
+    { "eval", cmd_eval, -3, RUNS, NO_KEYS, NULL, ROUTING_PROGRAM },
+    { "eval_ro", cmd_eval_ro, -3, RUNS | CMD_READ, NO_KEYS, NULL, ROUTING_PROGRAM },
+    { "evalsha", cmd_evalsha, -3, RUNS, NO_KEYS, NULL, ROUTING_PROGRAM },
+    { "evalsha_ro", cmd_evalsha_ro, -3, RUNS | CMD_READ, NO_KEYS, NULL, ROUTING_PROGRAM },
+    { "script", NULL, -2, CMD_CONTAINER, NO_KEYS, script_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

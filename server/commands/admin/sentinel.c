@@ -1,5 +1,5 @@
 /* SENTINEL: the machine answers (sentinel/command.c). In Sentinel mode only. */
-#include "server/drivers/sentinel.h"
+#include "server/drivers/sentinel/sentinel.h"
 #include "server/base/parts.h"
 
 static void cmd_sentinel(struct call *c)

@@ -1,11 +1,14 @@
 /* SLOWLOG and COMMANDLOG. */
 #include "server/base/parts.h"
 #include "server/clients/slowlog.h"
+#include "server/request/upcalls.h"
 
 #include "common/num.h"
 
 static void reply_entry(struct call *c, const struct slowlog_entry *e)
 {
+    if (gateway_runs_unseen(c->client)) /* The gateway sorts by this, and removes it. */
+        reply_int(c, e->logged_us);
     reply_array(c, 6);
     reply_int(c, e->id);
     reply_int(c, e->at_s);
@@ -135,23 +138,23 @@ static void cmd_commandlog_help(struct call *c)
 
 #define FLAGS (CMD_ADMIN | CMD_LOADING | CMD_STALE)
 static const struct command slowlog_subs[] = {
-    { "get", cmd_slowlog_get, -2, FLAGS, NO_KEYS, NULL },
-    { "len", cmd_slowlog_len, 2, FLAGS, NO_KEYS, NULL },
-    { "reset", cmd_slowlog_reset, 2, FLAGS, NO_KEYS, NULL },
+    { "get", cmd_slowlog_get, -2, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_CUSTOM },
+    { "len", cmd_slowlog_len, 2, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_SUM },
+    { "reset", cmd_slowlog_reset, 2, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     { "help", cmd_slowlog_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 static const struct command commandlog_subs[] = {
-    { "get", cmd_commandlog_get, 4, FLAGS, NO_KEYS, NULL },
-    { "len", cmd_commandlog_len, 3, FLAGS, NO_KEYS, NULL },
-    { "reset", cmd_commandlog_reset, 3, FLAGS, NO_KEYS, NULL },
+    { "get", cmd_commandlog_get, 4, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_CUSTOM },
+    { "len", cmd_commandlog_len, 3, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_SUM },
+    { "reset", cmd_commandlog_reset, 3, FLAGS, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     { "help", cmd_commandlog_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };
 
 const struct command slowlog_commands[] = {
-    { "slowlog", NULL, -2, CMD_CONTAINER, NO_KEYS, slowlog_subs },
-    { "commandlog", NULL, -2, CMD_CONTAINER, NO_KEYS, commandlog_subs },
+    { "slowlog", NULL, -2, CMD_CONTAINER, NO_KEYS, slowlog_subs, ROUTING_LOCAL },
+    { "commandlog", NULL, -2, CMD_CONTAINER, NO_KEYS, commandlog_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

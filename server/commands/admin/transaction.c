@@ -55,10 +55,11 @@ static void cmd_unwatch(struct call *c)
 
 #define FLAGS (CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_FAST)
 const struct command transaction_commands[] = {
-    { "multi", cmd_multi, 1, FLAGS | CMD_ALLOW_BUSY, NO_KEYS, NULL },
-    { "exec", cmd_exec, 1, CMD_SCRIPT | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_SKIP_SLOWLOG, NO_KEYS, NULL },
-    { "discard", cmd_discard, 1, FLAGS | CMD_ALLOW_BUSY, NO_KEYS, NULL },
-    { "watch", cmd_watch, -2, FLAGS | CMD_ALLOW_BUSY, KEYS_AT(1, -1, 1), NULL },
-    { "unwatch", cmd_unwatch, 1, FLAGS | CMD_ALLOW_BUSY, NO_KEYS, NULL },
+    { "multi", cmd_multi, 1, FLAGS | CMD_ALLOW_BUSY, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "exec", cmd_exec, 1, CMD_SCRIPT | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_SKIP_SLOWLOG, NO_KEYS, NULL,
+      ROUTING_PROGRAM },
+    { "discard", cmd_discard, 1, FLAGS | CMD_ALLOW_BUSY, NO_KEYS, NULL, ROUTING_LOCAL },
+    { "watch", cmd_watch, -2, FLAGS | CMD_ALLOW_BUSY, KEYS_AT(1, -1, 1), NULL, ROUTING_SPLIT, MERGE_FIRST },
+    { "unwatch", cmd_unwatch, 1, FLAGS | CMD_ALLOW_BUSY, NO_KEYS, NULL, ROUTING_LOCAL },
     COMMANDS_END,
 };

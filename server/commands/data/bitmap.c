@@ -314,6 +314,6 @@ const struct command bitmap_commands[] = {
     { "getbit", cmd_getbit, 3, CMD_READ | CMD_FAST, KEY_1, NULL },
     { "bitcount", cmd_bitcount, -2, CMD_READ, KEY_1, NULL },
     { "bitpos", cmd_bitpos, -3, CMD_READ, KEY_1, NULL },
-    { "bitop", cmd_bitop, -4, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(2, -1, 1), NULL },
+    { "bitop", cmd_bitop, -4, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(2, -1, 1), NULL, ROUTING_BORROWED },
     COMMANDS_END,
 };

@@ -145,6 +145,7 @@ bool scan_begin(struct call *c, enum value_type type, struct scan_state *s, uint
         reply_error(c, "ERR invalid cursor");
         return false;
     }
+    *ret_cursor = cursor_resume(*ret_cursor, &s->cursor_tag);
     if (!read_typed(c, c->argv[1], type, &e))
         return false;
     if (!e) {
@@ -175,14 +176,14 @@ bool scan_goes_on(const struct scan_state *s, uint64_t cursor, uint64_t *steps)
     uint64_t most;
     if (__builtin_mul_overflow(s->count, (uint64_t)STEPS_PER_ELEMENT, &most))
         most = UINT64_MAX;
-    return cursor && s->seen < s->count && ++*steps < most;
+    return cursor && (!cursor_can_hold(cursor) || (s->seen < s->count && ++*steps < most));
 }
 
 void scan_end(struct scan_state *s, uint64_t cursor)
 {
     struct writer *w = s->c->w;
     char text[NUM_I64_MAX], header[WRITER_GAP];
-    size_t n = num_format_u64(text, cursor), at = 0;
+    size_t n = num_format_u64(text, cursor_make(cursor, s->cursor_tag)), at = 0;
     header[at++] = '$';
     at += num_format_u64(header + at, n);
     memcpy(header + at, "\r\n", 2);

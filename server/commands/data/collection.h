@@ -86,6 +86,7 @@ void reply_draws(struct call *, uint64_t n, enum draw_with, draw_one *, const vo
 
 /* ---- HSCAN, SSCAN, ZSCAN ---- */
 struct scan_state {
+    uint64_t cursor_tag;
     struct call *c;
     uint64_t count; /* elements to look at */
     bool by_pattern, names_only; /* NOVALUES, NOSCORES */

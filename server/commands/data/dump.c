@@ -2,6 +2,8 @@
  *
  * The order of RESTORE's checks is Redis': options, the name, the time, the checksum, then the value, which is read
  * whole before a key that it replaces is touched. */
+#include "server/commands/data/dump.h"
+
 #include "common/arena.h"
 #include "common/buf.h"
 #include "common/log.h"
@@ -144,7 +146,7 @@ static void restore_expired(struct call *c, bool deleted)
     reply_ok(c);
 }
 
-static void cmd_restore(struct call *c)
+void dump_restore(struct call *c)
 {
     struct bytes key = c->argv[1];
     struct restore_args a;
@@ -180,7 +182,6 @@ static void cmd_restore(struct call *c)
 
 const struct command dump_commands[] = {
     { "dump", cmd_dump, 2, CMD_READ, KEY_1, NULL },
-    { "restore", cmd_restore, -4, CMD_WRITE | CMD_DENY_OOM, KEY_1, NULL },
-    { "restore-asking", cmd_restore, -4, CMD_WRITE | CMD_DENY_OOM | CMD_ASKING, KEY_1, NULL },
+    { "restore", dump_restore, -4, CMD_WRITE | CMD_DENY_OOM, KEY_1, NULL },
     COMMANDS_END,
 };

@@ -2,7 +2,7 @@
  * within a circle, a box or a polygon.
  *
  * The area is covered by a few ranges of scores; what lies in them is looked at one by one. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/buf.h"
 #include "common/num.h"
@@ -429,10 +429,10 @@ static void cmd_georadiusbymember_ro(struct call *c)
 
 const struct command geo_search_commands[] = {
     { "geosearch", cmd_geosearch, -7, CMD_READ, KEY_1, NULL },
-    { "geosearchstore", cmd_geosearchstore, -8, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL },
-    { "georadius", cmd_georadius, -6, STORING, KEY_1, NULL },
+    { "geosearchstore", cmd_geosearchstore, -8, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL, ROUTING_BORROWED },
+    { "georadius", cmd_georadius, -6, STORING, KEY_1, NULL, ROUTING_BORROWED },
     { "georadius_ro", cmd_georadius_ro, -6, CMD_READ, KEY_1, NULL },
-    { "georadiusbymember", cmd_georadiusbymember, -5, STORING, KEY_1, NULL },
+    { "georadiusbymember", cmd_georadiusbymember, -5, STORING, KEY_1, NULL, ROUTING_BORROWED },
     { "georadiusbymember_ro", cmd_georadiusbymember_ro, -5, CMD_READ, KEY_1, NULL },
     COMMANDS_END,
 };

@@ -353,9 +353,9 @@ static void cmd_pfselftest(struct call *c)
 
 const struct command hll_commands[] = {
     { "pfadd", cmd_pfadd, -2, CMD_WRITE | CMD_DENY_OOM | CMD_FAST, KEY_1, NULL },
-    { "pfcount", cmd_pfcount, -2, CMD_READ | CMD_MAY_REPLICATE, KEYS_AT(1, -1, 1), NULL },
-    { "pfmerge", cmd_pfmerge, -2, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(1, -1, 1), NULL },
+    { "pfcount", cmd_pfcount, -2, CMD_READ | CMD_MAY_REPLICATE, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "pfmerge", cmd_pfmerge, -2, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
     { "pfdebug", cmd_pfdebug, 3, CMD_WRITE | CMD_DENY_OOM | CMD_ADMIN, KEYS_AT(2, 2, 1), NULL },
-    { "pfselftest", cmd_pfselftest, 1, CMD_ADMIN, NO_KEYS, NULL },
+    { "pfselftest", cmd_pfselftest, 1, CMD_ADMIN, NO_KEYS, NULL, ROUTING_LOCAL },
     COMMANDS_END,
 };

@@ -6,7 +6,7 @@
  * asked for: bits instead of the numbers of the textbook's matrix. They suffice to walk back,
  * because where the bytes differ, a growth at column j means that the length came from the row
  * above. */
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/checked.h"
 #include "server/base/call.h"
@@ -225,6 +225,6 @@ static void cmd_lcs(struct call *c)
 }
 
 const struct command lcs_commands[] = {
-    { "lcs", cmd_lcs, -3, CMD_READ, KEYS_AT(1, 2, 1), NULL },
+    { "lcs", cmd_lcs, -3, CMD_READ, KEYS_AT(1, 2, 1), NULL, ROUTING_BORROWED },
     COMMANDS_END,
 };

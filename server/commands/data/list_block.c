@@ -99,10 +99,10 @@ static void cmd_blmpop(struct call *c)
 
 #define WAITS (CMD_WRITE | CMD_BLOCKING)
 const struct command list_block_commands[] = {
-    { "blpop", cmd_blpop, -3, WAITS, KEYS_AT(1, -2, 1), NULL },
-    { "brpop", cmd_brpop, -3, WAITS, KEYS_AT(1, -2, 1), NULL },
-    { "blmove", cmd_blmove, 6, WAITS | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL },
-    { "brpoplpush", cmd_brpoplpush, 4, WAITS | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL },
-    { "blmpop", cmd_blmpop, -5, WAITS | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
+    { "blpop", cmd_blpop, -3, WAITS, KEYS_AT(1, -2, 1), NULL, ROUTING_COMPOSED },
+    { "brpop", cmd_brpop, -3, WAITS, KEYS_AT(1, -2, 1), NULL, ROUTING_COMPOSED },
+    { "blmove", cmd_blmove, 6, WAITS | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL, ROUTING_COMPOSED },
+    { "brpoplpush", cmd_brpoplpush, 4, WAITS | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL, ROUTING_COMPOSED },
+    { "blmpop", cmd_blmpop, -5, WAITS | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_COMPOSED },
     COMMANDS_END,
 };

@@ -274,8 +274,8 @@ const struct command list_more_commands[] = {
     { "lrem", cmd_lrem, 4, CMD_WRITE, KEY_1, NULL },
     { "ltrim", cmd_ltrim, 4, CMD_WRITE, KEY_1, NULL },
     { "lpos", cmd_lpos, -3, CMD_READ, KEY_1, NULL },
-    { "lmove", cmd_lmove, 5, CHANGES, KEYS_AT(1, 2, 1), NULL },
-    { "rpoplpush", cmd_rpoplpush, 3, CHANGES, KEYS_AT(1, 2, 1), NULL },
-    { "lmpop", cmd_lmpop, -4, CMD_WRITE | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
+    { "lmove", cmd_lmove, 5, CHANGES, KEYS_AT(1, 2, 1), NULL, ROUTING_COMPOSED },
+    { "rpoplpush", cmd_rpoplpush, 3, CHANGES, KEYS_AT(1, 2, 1), NULL, ROUTING_COMPOSED },
+    { "lmpop", cmd_lmpop, -4, CMD_WRITE | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_COMPOSED },
     COMMANDS_END,
 };

@@ -2,7 +2,7 @@
  * hash, because stored tables are traversed in the order of the high bits. */
 #include "server/commands/data/name_index.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/hash.h"
 
 void name_index_resize(struct name_index *x, size_t slots)

@@ -3,7 +3,8 @@
  * KEYS writes its replies while it walks. SCAN notes the entries of a step first, because the
  * cursor is replied before them; its work is bounded by COUNT, whatever the pattern. Expired keys
  * are not shown, and SCAN removes those it met, whatever type it looks for. */
-#include "common/alloc.h"
+#include "common/buf.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/glob.h"
 #include "common/keyslot.h"
@@ -53,20 +54,28 @@ struct keys_walk {
     struct call *c;
     struct key_scan_filter filter;
     int64_t n;
+    struct buf expired; /* the names, as struct bytes, of skipped keys that must be deleted */
 };
 
 static void keys_visit(void *ctx, struct entry *e)
 {
     struct keys_walk *k = ctx;
-    if (!has_pattern(&k->filter, e) || ks_is_expired(k->c->ks, e))
+    if (!has_pattern(&k->filter, e))
         return;
-    reply_bulk(k->c, entry_key(e));
-    k->n++;
+    if (!ks_is_expired(k->c->ks, e)) {
+        reply_bulk(k->c, entry_key(e));
+        k->n++;
+    } else if (ks_expires_by_deletion(k->c->ks)) {
+        struct bytes key = arena_copy(k->c->arena, entry_key(e));
+        (void)buf_append(&k->expired, bytes_of(&key, sizeof(key)));
+    }
 }
 
 /* A pattern without special bytes names one key at most. */
 static void keys_literal(struct call *c)
 {
+    if (ks_expires_by_deletion(c->ks) && !ks_key_is_hidden(c->ks, c->argv[1]))
+        (void)ks_exists(c->db, c->argv[1]);
     struct entry *e = ks_find(c->db, c->argv[1], KS_ASIDE);
     bool shown = e && !ks_is_expired(c->ks, e) && !ks_key_is_hidden(c->ks, entry_key(e));
     reply_array(c, shown);
@@ -80,7 +89,7 @@ static void cmd_keys(struct call *c)
         keys_literal(c);
         return;
     }
-    struct keys_walk k = { .c = c };
+    struct keys_walk k = { .c = c, .expired = BUF_INIT(BUF_UNLIMITED) };
     filter_pattern(&k.filter, c->argv[1]);
     struct writer_mark mark = resp_later(c->w);
     int slot = key_scan_slot(&k.filter);
@@ -89,6 +98,9 @@ static void cmd_keys(struct call *c)
         cursor = scan_step(c, slot, cursor, keys_visit, &k);
     } while (cursor && !c->w->muted); /* muted: nobody hears the rest */
     resp_later_array(c->w, mark, k.n);
+    for (size_t i = 0; i < k.expired.n / sizeof(struct bytes); i++)
+        (void)ks_exists(c->db, ((const struct bytes *)(const void *)k.expired.p)[i]);
+    buf_done(&k.expired);
 }
 
 /* ---- SCAN ---- */
@@ -206,7 +218,7 @@ void key_scan_reply(struct call *c, struct key_scan_walk *s, struct bytes cursor
 static void cmd_scan(struct call *c)
 {
     struct key_scan_options o = { .count = SCAN_COUNT_DEFAULT };
-    uint64_t cursor;
+    uint64_t cursor, tag;
     if (!cursor_parse(c->argv[1], &cursor)) {
         reply_error(c, "ERR invalid cursor");
         return;
@@ -217,15 +229,16 @@ static void cmd_scan(struct call *c)
     struct key_scan_walk s;
     key_scan_begin(&s, c, &o);
     int slot = key_scan_slot(&o.filter);
+    cursor = cursor_resume(cursor, &tag);
     do {
         cursor = scan_step(c, slot, cursor, key_scan_visit, &s);
-    } while (cursor && key_scan_may_continue(&s));
+    } while (cursor && (!cursor_can_hold(cursor) || key_scan_may_continue(&s)));
     char text[NUM_I64_MAX];
-    key_scan_reply(c, &s, bytes_of(text, num_format_u64(text, cursor)));
+    key_scan_reply(c, &s, bytes_of(text, num_format_u64(text, cursor_make(cursor, tag))));
 }
 
 const struct command scan_commands[] = {
-    { "keys", cmd_keys, 2, CMD_READ, NO_KEYS, NULL },
-    { "scan", cmd_scan, -2, CMD_READ, NO_KEYS, NULL },
+    { "keys", cmd_keys, 2, CMD_READ, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_CONCAT },
+    { "scan", cmd_scan, -2, CMD_READ, NO_KEYS, NULL, ROUTING_CURSOR },
     COMMANDS_END,
 };

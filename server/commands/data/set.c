@@ -413,7 +413,7 @@ static void cmd_sscan(struct call *c)
 const struct command set_commands[] = {
     { "sadd", cmd_sadd, -3, CMD_WRITE | CMD_DENY_OOM | CMD_FAST, KEY_1, NULL },
     { "srem", cmd_srem, -3, CMD_WRITE | CMD_FAST, KEY_1, NULL },
-    { "smove", cmd_smove, 4, CMD_WRITE | CMD_FAST, KEYS_AT(1, 2, 1), NULL },
+    { "smove", cmd_smove, 4, CMD_WRITE | CMD_FAST, KEYS_AT(1, 2, 1), NULL, ROUTING_COMPOSED },
     { "scard", cmd_scard, 2, CMD_READ | CMD_FAST, KEY_1, NULL },
     { "sismember", cmd_sismember, 3, CMD_READ | CMD_FAST, KEY_1, NULL },
     { "smismember", cmd_smismember, -3, CMD_READ | CMD_FAST, KEY_1, NULL },

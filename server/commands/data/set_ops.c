@@ -477,14 +477,14 @@ static void cmd_sdiffcard(struct call *c)
 #define STORE_FLAGS (CMD_WRITE | CMD_DENY_OOM)
 
 const struct command set_ops_commands[] = {
-    { "sinter", cmd_sinter, -2, CMD_READ, KEYS_AT(1, -1, 1), NULL },
-    { "sunion", cmd_sunion, -2, CMD_READ, KEYS_AT(1, -1, 1), NULL },
-    { "sdiff", cmd_sdiff, -2, CMD_READ, KEYS_AT(1, -1, 1), NULL },
-    { "sinterstore", cmd_sinterstore, -3, STORE_FLAGS, KEYS_AT(1, -1, 1), NULL },
-    { "sunionstore", cmd_sunionstore, -3, STORE_FLAGS, KEYS_AT(1, -1, 1), NULL },
-    { "sdiffstore", cmd_sdiffstore, -3, STORE_FLAGS, KEYS_AT(1, -1, 1), NULL },
-    { "sintercard", cmd_sintercard, -3, CMD_READ | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
-    { "sunioncard", cmd_sunioncard, -3, CMD_READ | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
-    { "sdiffcard", cmd_sdiffcard, -3, CMD_READ | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
+    { "sinter", cmd_sinter, -2, CMD_READ, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "sunion", cmd_sunion, -2, CMD_READ, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "sdiff", cmd_sdiff, -2, CMD_READ, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "sinterstore", cmd_sinterstore, -3, STORE_FLAGS, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "sunionstore", cmd_sunionstore, -3, STORE_FLAGS, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "sdiffstore", cmd_sdiffstore, -3, STORE_FLAGS, KEYS_AT(1, -1, 1), NULL, ROUTING_BORROWED },
+    { "sintercard", cmd_sintercard, -3, CMD_READ | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_BORROWED },
+    { "sunioncard", cmd_sunioncard, -3, CMD_READ | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_BORROWED },
+    { "sdiffcard", cmd_sdiffcard, -3, CMD_READ | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_BORROWED },
     COMMANDS_END,
 };

@@ -461,7 +461,7 @@ static void cmd_sort_ro(struct call *c)
 }
 
 const struct command sort_commands[] = {
-    { "sort", cmd_sort, -2, CMD_WRITE | CMD_DENY_OOM | CMD_MOVABLE_KEYS, KEY_1, NULL },
-    { "sort_ro", cmd_sort_ro, -2, CMD_READ | CMD_MOVABLE_KEYS, KEY_1, NULL },
+    { "sort", cmd_sort, -2, CMD_WRITE | CMD_DENY_OOM | CMD_MOVABLE_KEYS, KEY_1, NULL, ROUTING_BORROWED },
+    { "sort_ro", cmd_sort_ro, -2, CMD_READ | CMD_MOVABLE_KEYS | CMD_UNNAMED_KEYS, KEY_1, NULL, ROUTING_BORROWED },
     COMMANDS_END,
 };

@@ -6,15 +6,12 @@
 #include "server/base/call.h"
 #include "server/commands/data/collection.h"
 #include "server/types/stream.h"
+#include "server/types/stream_id_text.h"
 
 extern const char
     err_stream_id[]; /* "ERR Invalid stream ID specified as stream command argument" */
 
-#define STREAM_ID_TEXT 48 /* bytes of "ms-seq", rounded up */
-struct bytes stream_id_text(char text[STREAM_ID_TEXT], struct stream_id);
 struct bytes effect_stream_id(struct call *, struct stream_id); /* in the arena */
-/* "ms-seq" or "ms" (then with `seq`). The names - and + are not taken. */
-bool stream_id_parse(struct bytes, uint64_t seq, struct stream_id *ret_id);
 bool arg_stream_id(struct call *, int i, uint64_t seq,
                    struct stream_id *ret_id); /* or the error was replied */
 /* A bound of a range: also -, + and with a '(' in front for "not this one" */
@@ -64,7 +61,7 @@ bool trim_args_parse(struct call *, bool xadd, struct trim_args *ret_args);
 /* Trims by DELREF or ACKED. `ret_ids`, made here, gets the struct stream_id of what went. */
 uint64_t trim_with_refs(struct stream *, const struct trim_args *, struct buf *ret_ids);
 /* The rest of that, when the effect of the request itself has been stated; frees the buffer. */
-void trim_with_refs_end(struct call *, struct stream *, const struct trim_args *, struct buf *ids);
+void trim_with_refs_end(struct call *, struct bytes key, struct stream *, const struct trim_args *, struct buf *ids);
 
 /* ---- groups ---- */
 void reply_no_group(struct call *, struct bytes key,

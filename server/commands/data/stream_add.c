@@ -273,7 +273,7 @@ static void cmd_xadd(struct call *c)
     if (a.auto_seq || a.trim.approximate || a.refs_at || a.producer_at)
         effect_exact(c, &a, s, a.id);
     if (a.refs)
-        trim_with_refs_end(c, s, &a, &ids);
+        trim_with_refs_end(c, key, s, &a, &ids);
     key_ready(c, key);
 }
 
@@ -298,7 +298,7 @@ static void cmd_xtrim(struct call *c)
             effect_exact(c, &a, s, STREAM_ID_MIN);
     }
     if (a.refs)
-        trim_with_refs_end(c, s, &a, &ids);
+        trim_with_refs_end(c, c->argv[1], s, &a, &ids);
     reply_int(c, (int64_t)removed);
 }
 

@@ -2,7 +2,7 @@
  * stream_claim.c. */
 #include "server/commands/data/stream.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 
 /* ---- shared ---- */
@@ -395,7 +395,7 @@ static const struct command xgroup_subs[] = {
 };
 
 const struct command stream_group_commands[] = {
-    { "xgroup", NULL, -2, CMD_CONTAINER, NO_KEYS, xgroup_subs },
+    { "xgroup", NULL, -2, CMD_CONTAINER, NO_KEYS, xgroup_subs, ROUTING_LOCAL },
     { "xack", cmd_xack, -4, CMD_WRITE | CMD_FAST, KEY_1, NULL },
     { "xpending", cmd_xpending, -3, CMD_READ, KEY_1, NULL },
     COMMANDS_END,

@@ -1,7 +1,7 @@
 /* XINFO: what a stream, its groups and their consumers look like. */
 #include "server/commands/data/stream.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 enum { FULL_COUNT = 10 }; /* entries that FULL shows unless told */
 
@@ -243,6 +243,6 @@ static const struct command xinfo_subs[] = {
 };
 
 const struct command stream_info_commands[] = {
-    { "xinfo", NULL, -2, CMD_CONTAINER, NO_KEYS, xinfo_subs },
+    { "xinfo", NULL, -2, CMD_CONTAINER, NO_KEYS, xinfo_subs, ROUTING_LOCAL },
     COMMANDS_END,
 };

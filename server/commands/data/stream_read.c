@@ -448,8 +448,7 @@ static void cmd_xreadgroup(struct call *c)
 }
 
 const struct command stream_read_commands[] = {
-    { "xread", cmd_xread, -4, CMD_READ | CMD_BLOCKING | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
-    { "xreadgroup", cmd_xreadgroup, -7, CMD_WRITE | CMD_BLOCKING | CMD_MOVABLE_KEYS, NO_KEYS,
-      NULL },
+    { "xread", cmd_xread, -4, CMD_READ | CMD_BLOCKING | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_SPLIT, MERGE_BY_KEY },
+    { "xreadgroup", cmd_xreadgroup, -7, CMD_WRITE | CMD_BLOCKING | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_COMPOSED },
     COMMANDS_END,
 };

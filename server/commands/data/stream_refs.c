@@ -4,6 +4,7 @@
  * Changes are propagated as XDEL, XACK and ordinary trimming, which Redis 7.0 understands. */
 #include "server/commands/data/stream.h"
 
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/num.h"
 
@@ -22,15 +23,15 @@ bool arg_refs(const struct call *c, int i, enum stream_refs *ret_refs)
 /* ---- references ---- */
 
 /* Propagates "command key [group] id ...", unless there are no IDs. */
-static void effect_ids(struct call *c, const char *command, const struct bytes *group, const struct stream_id *ids,
-                       size_t n)
+static void effect_ids(struct call *c, const char *command, struct bytes key, const struct bytes *group,
+                       const struct stream_id *ids, size_t n)
 {
     struct bytes *argv = arena_array(c->arena, n + 3, sizeof(*argv));
     int argc = 0;
     if (n == 0)
         return;
     argv[argc++] = bytes_of_str(command);
-    argv[argc++] = c->argv[1];
+    argv[argc++] = key;
     if (group)
         argv[argc++] = *group;
     for (size_t i = 0; i < n; i++)
@@ -38,12 +39,35 @@ static void effect_ids(struct call *c, const char *command, const struct bytes *
     effect_replace(c, argc, argv);
 }
 
-static void propagate_drops(void *call, const struct stream_group *g, const struct stream_id *ids, size_t n)
+struct ids {
+    const struct stream_id *id;
+    size_t n;
+};
+
+static bool any_is_pending(void *ctx, const void *group)
 {
-    struct call *c = call;
-    struct bytes name = stream_name_bytes(g->name);
-    ks_stats(c->ks)->dirty += n;
-    effect_ids(c, "XACK", &name, ids, n);
+    const struct ids *ids = ctx;
+    return stream_group_has_any_pending(group, ids->id, ids->n);
+}
+
+/* Removes the entries from the pending lists of all groups, by name so that propagation is deterministic. */
+static void drop_references(struct call *c, struct bytes key, struct stream *s, struct ids ids)
+{
+    if (!stream_has_any_pending(s, ids.id, ids.n))
+        return;
+    struct stream_id *dropped = arena_array(c->arena, ids.n, sizeof(*dropped));
+    size_t n;
+    struct stream_group **groups = stream_busy_groups_sorted(s, any_is_pending, &ids, &n);
+    for (size_t i = 0; i < n; i++) {
+        struct bytes name = stream_name_bytes(groups[i]->name);
+        size_t dropped_n = 0;
+        for (size_t k = 0; k < ids.n && groups[i]->pending.count; k++)
+            if (stream_acknowledge(groups[i], ids.id[k]))
+                dropped[dropped_n++] = ids.id[k];
+        ks_stats(c->ks)->dirty += dropped_n;
+        effect_ids(c, "XACK", key, &name, dropped, dropped_n);
+    }
+    mem_free(groups);
 }
 
 /* ---- trimming ---- */
@@ -80,7 +104,7 @@ uint64_t trim_with_refs(struct stream *s, const struct trim_args *a, struct buf 
     return stream_trim(s, &trim);
 }
 
-void trim_with_refs_end(struct call *c, struct stream *s, const struct trim_args *a, struct buf *ids)
+void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, const struct trim_args *a, struct buf *ids)
 {
     size_t n = ids->n / sizeof(struct stream_id);
     const struct stream_id *went = (const struct stream_id *)(const void *)ids->p;
@@ -88,9 +112,9 @@ void trim_with_refs_end(struct call *c, struct stream *s, const struct trim_args
         /* This can leave gaps, as XDEL does, and groups must know about them. */
         if (stream_id_cmp(went[n - 1], s->max_deleted) > 0)
             s->max_deleted = went[n - 1];
-        effect_ids(c, "XDEL", NULL, went, n);
+        effect_ids(c, "XDEL", key, NULL, went, n);
     } else if (n) {
-        stream_drop_references(s, went, n, propagate_drops, c);
+        drop_references(c, key, s, (struct ids){ went, n });
     }
     buf_done(ids);
 }
@@ -168,7 +192,7 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
             reply_int(c, NOT_THERE);
             continue;
         }
-        acked[acked_n++] = ids[i]; /* without a group, collects the IDs for DELREF */
+        acked[acked_n++] = ids[i]; /* without a group, collects the IDs for drop_references */
         if (a->refs == REFS_ACKED && stream_reference_to(s, ids[i]) != STREAM_UNREFERENCED) {
             outcome = STILL_REFERENCED; /* even if the entry is gone, as in Redis */
         } else if (stream_delete(s, ids[i])) {
@@ -179,13 +203,13 @@ static void delete_entries(struct call *c, struct stream *s, struct stream_group
     }
     if (g) {
         ks_stats(c->ks)->dirty += acked_n;
-        effect_ids(c, "XACK", &name, acked, acked_n);
+        effect_ids(c, "XACK", key, &name, acked, acked_n);
     }
     if (deleted_n)
         changed_elements(c, key, NOTIFY_STREAM, "xdel", deleted_n);
-    effect_ids(c, "XDEL", NULL, deleted, deleted_n);
+    effect_ids(c, "XDEL", key, NULL, deleted, deleted_n);
     if (a->refs == REFS_DROP)
-        stream_drop_references(s, acked, acked_n, propagate_drops, c);
+        drop_references(c, key, s, (struct ids){ acked, acked_n });
 }
 
 static void cmd_xdelex(struct call *c)

@@ -51,8 +51,8 @@ static void cmd_bzmpop(struct call *c)
 
 #define WAITS (CMD_WRITE | CMD_BLOCKING)
 const struct command zset_block_commands[] = {
-    { "bzpopmin", cmd_bzpopmin, -3, WAITS | CMD_FAST, KEYS_AT(1, -2, 1), NULL },
-    { "bzpopmax", cmd_bzpopmax, -3, WAITS | CMD_FAST, KEYS_AT(1, -2, 1), NULL },
-    { "bzmpop", cmd_bzmpop, -5, WAITS | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
+    { "bzpopmin", cmd_bzpopmin, -3, WAITS | CMD_FAST, KEYS_AT(1, -2, 1), NULL, ROUTING_COMPOSED },
+    { "bzpopmax", cmd_bzpopmax, -3, WAITS | CMD_FAST, KEYS_AT(1, -2, 1), NULL, ROUTING_COMPOSED },
+    { "bzmpop", cmd_bzmpop, -5, WAITS | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_COMPOSED },
     COMMANDS_END,
 };

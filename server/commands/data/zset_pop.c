@@ -92,6 +92,6 @@ static void cmd_zmpop(struct call *c)
 const struct command zset_pop_commands[] = {
     { "zpopmin", cmd_zpopmin, -2, CMD_WRITE | CMD_FAST, KEY_1, NULL },
     { "zpopmax", cmd_zpopmax, -2, CMD_WRITE | CMD_FAST, KEY_1, NULL },
-    { "zmpop", cmd_zmpop, -4, CMD_WRITE | CMD_MOVABLE_KEYS, NO_KEYS, NULL },
+    { "zmpop", cmd_zmpop, -4, CMD_WRITE | CMD_MOVABLE_KEYS, NO_KEYS, NULL, ROUTING_COMPOSED },
     COMMANDS_END,
 };

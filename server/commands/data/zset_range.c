@@ -3,7 +3,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/commands/data/zset_cmd.h"
 
@@ -356,7 +356,7 @@ const struct command zset_range_commands[] = {
     { "zrevrangebyscore", cmd_zrevrangebyscore, -4, CMD_READ, KEY_1, NULL },
     { "zrangebylex", cmd_zrangebylex, -4, CMD_READ, KEY_1, NULL },
     { "zrevrangebylex", cmd_zrevrangebylex, -4, CMD_READ, KEY_1, NULL },
-    { "zrangestore", cmd_zrangestore, -5, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL },
+    { "zrangestore", cmd_zrangestore, -5, CMD_WRITE | CMD_DENY_OOM, KEYS_AT(1, 2, 1), NULL, ROUTING_BORROWED },
     { "zcount", cmd_zcount, 4, CMD_READ | CMD_FAST, KEY_1, NULL },
     { "zlexcount", cmd_zlexcount, 4, CMD_READ | CMD_FAST, KEY_1, NULL },
     { "zremrangebyrank", cmd_zremrangebyrank, 4, CMD_WRITE, KEY_1, NULL },

@@ -3,7 +3,7 @@
  * except for the reply of ZDIFF, which already has the order of its first sorted set. */
 #include <math.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/num.h"
 #include "common/sort.h"
@@ -531,12 +531,12 @@ static void cmd_zintercard(struct call *c)
 #define READS  (CMD_READ | CMD_MOVABLE_KEYS)
 #define STORES (CMD_WRITE | CMD_DENY_OOM | CMD_MOVABLE_KEYS)
 const struct command zset_store_commands[] = {
-    { "zunion", cmd_zunion, -3, READS, NO_KEYS, NULL },
-    { "zinter", cmd_zinter, -3, READS, NO_KEYS, NULL },
-    { "zdiff", cmd_zdiff, -3, READS, NO_KEYS, NULL },
-    { "zintercard", cmd_zintercard, -3, READS, NO_KEYS, NULL },
-    { "zunionstore", cmd_zunionstore, -4, STORES, KEY_1, NULL },
-    { "zinterstore", cmd_zinterstore, -4, STORES, KEY_1, NULL },
-    { "zdiffstore", cmd_zdiffstore, -4, STORES, KEY_1, NULL },
+    { "zunion", cmd_zunion, -3, READS, NO_KEYS, NULL, ROUTING_BORROWED },
+    { "zinter", cmd_zinter, -3, READS, NO_KEYS, NULL, ROUTING_BORROWED },
+    { "zdiff", cmd_zdiff, -3, READS, NO_KEYS, NULL, ROUTING_BORROWED },
+    { "zintercard", cmd_zintercard, -3, READS, NO_KEYS, NULL, ROUTING_BORROWED },
+    { "zunionstore", cmd_zunionstore, -4, STORES, KEY_1, NULL, ROUTING_BORROWED },
+    { "zinterstore", cmd_zinterstore, -4, STORES, KEY_1, NULL, ROUTING_BORROWED },
+    { "zdiffstore", cmd_zdiffstore, -4, STORES, KEY_1, NULL, ROUTING_BORROWED },
     COMMANDS_END,
 };

@@ -18,6 +18,7 @@ function nodeLink(node, hash) {
 
 const byAddress = (a, b) => addressOf(a).localeCompare(addressOf(b), "en", { numeric: true });
 const isUp = node => !node.failed && !node.suspected;
+const isServing = node => isUp(node) && !["stopped", "loading"].includes(node.state);
 const mastersOf = nodes => nodes.filter(n => n.role === "master" && n.busy !== null);
 const slotsIn = ranges => sum(ranges.map(([first, last]) => last - first + 1));
 
@@ -27,7 +28,8 @@ const NO_METRICS = Object.fromEntries(["age-ms", "busy", "memory-bytes", "maxmem
 
 /** Combines a node of CLUSTER SHARDS with its metrics. The last metrics of a node that is down are not shown. */
 function nodeOf(entry, metrics, line) {
-    const failed = entry.health.startsWith("fail"), suspected = /^\S+ \S+ \S*fail\?/.test(line || "");
+    const failed = entry.health.startsWith("fail") && metrics?.state !== "stopped";
+    const suspected = /^\S+ \S+ \S*fail\?/.test(line || "");
     return { ...NO_METRICS, ...metrics, ...(failed || suspected) && NO_METRICS, ...entry, failed, suspected,
         port: entry.port || entry["tls-port"] };
 }
@@ -43,10 +45,11 @@ function shardOf(entry, nodes) {
 /** Returns the shards, which keep their numbers and colors when slots move or a replica takes over, all nodes, and for
  * each slot the index of its shard or -1. `trouble` is the reason if the metrics are missing. */
 async function askCluster(age) {
-    const [entries, me, load, text] = await Promise.all([ask(age, ["CLUSTER", "SHARDS"]),
-        ask(60000, ["CLUSTER", "MYID"]),
-        tryAsk(age, ["CLUSTER", "LOAD"]), tryAsk(age, ["CLUSTER", "NODES"])]);
+    const here = (how, name, maxAge = age) => how(maxAge, ["CLUSTER", name], asText, "");
+    const [entries, me, load, text, health] = await Promise.all([here(ask, "SHARDS"), here(ask, "MYID", 60000),
+        here(tryAsk, "LOAD"), here(tryAsk, "NODES"), askHealth()]);
     const metrics = new Map(load instanceof Trouble ? [] : load.map(node => [node.id, node]));
+    health.nodes?.forEach(node => metrics.set(node.id, { ...metrics.get(node.id), ...node }));
     const lines = new Map(text instanceof Trouble ? [] : text.split("\n").map(line => [line.slice(0, 40), line]));
     const shards = entries.filter(entry => entry.nodes.length > 0)
         .map(entry => shardOf(entry, entry.nodes.map(node => nodeOf(node, metrics.get(node.id), lines.get(node.id)))))
@@ -56,29 +59,34 @@ async function askCluster(age) {
         Object.assign(shard, { number: i + 1, name: `Shard ${i + 1}`, color: "shard" + i % SHARD_COLORS });
         shard.ranges.forEach(([first, last]) => owner.fill(i, first, last + 1));
     });
-    return { shards, owner, me, myLine: lines.get(me) || "", trouble: load instanceof Trouble && load,
+    return { shards, owner, me, health, myLine: lines.get(me) || "", trouble: load instanceof Trouble && load,
         nodes: shards.flatMap(shard => [shard.master, ...shard.others]) };
 }
 
-/** Returns each master's hottest slot with its share of the cluster's load, hottest first. A nearly idle cluster has
- * none. */
+/** Returns each master's hottest slot with its share of the cluster's load, hottest first. The few requests of an idle
+ * node do not make a slot hot. */
 function hottestSlots(masters) {
     const busy = sum(masters.map(n => n.busy));
-    return masters.filter(n => busy >= 0.001 && n["heaviest-slot"] !== null)
+    return masters.filter(n => busy >= 0.001 && n["heaviest-slot"] !== null && n["commands-per-second"] >= 50)
         .map(n => ({ slot: n["heaviest-slot"], node: n, share: n["heaviest-share"] * n.busy / busy }))
         .filter(hot => hot.share > 0).sort((a, b) => b.share - a.share);
 }
 
-/** The slots that the maps label. The few requests of an idle node do not make a slot hot. */
-const hotSlots = cluster => hottestSlots(mastersOf(cluster.nodes))
-    .filter(hot => hot.share >= 0.03 && hot.node["commands-per-second"] >= 50).slice(0, 3);
+/** The slots that the maps label. */
+const hotSlots = cluster => hottestSlots(mastersOf(cluster.nodes)).filter(hot => hot.share >= 0.03).slice(0, 3);
 
-const stateOf = node => node.failed ? el("span", { class: "bad" }, "failed") :
-    node.suspected ? el("span", { class: "bad" }, "not responding") : null;
+const STATES = { stopped: "stopped", loading: "loading", nonmember: "not a member", syncing: "in a full sync",
+    disconnected: "not in sync", oom: "out of memory", noreplicas: "too few replicas", "disk-error": "disk error" };
+
+/** Returns what is wrong with a node, or null. */
+function stateOf(node) {
+    const text = node.failed ? "failed" : node.suspected ? "not responding" : STATES[node.state];
+    return text ? el("span", { class: "bad" }, text) : null;
+}
 
 const nodesTable = (nodes, hash, more = []) => table("Cluster nodes", [
     ["Node", n => nodeLink(n, hash)],
-    ["Role", n => [n.role, !isUp(n) && ", ", stateOf(n)]],
+    ["Role", n => [n.role, stateOf(n) && ", ", stateOf(n)]],
     ["CPU", n => orUnknown(percent)(n.busy), "number"],
     ["Memory", n => orUnknown(bytes)(n["memory-bytes"]), "number"],
     ["Commands/s", n => orUnknown(number)(n["commands-per-second"]), "number"],

@@ -121,7 +121,7 @@ function rangeControls(choose) {
 }
 
 views.history = {
-    title: "History", question: "What happened?", every: 5000,
+    title: "History", question: "What happened?", ofOneNode: true, every: 5000,
     async show(refresh) {
         this.refresh = refresh;
         const step = Math.ceil(past.span / POINTS), end = endOfRange();

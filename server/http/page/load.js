@@ -147,7 +147,7 @@ function showLoad(now, series, costly, slow) {
 }
 
 views.load = {
-    title: "Load", question: "Is one node enough?", every: 2000,
+    title: "Load", question: "Is one node enough?", ofOneNode: true, every: 2000,
     async show() {
         const now = await info(2000, "memory", "stats"), series = await askLoadSeries();
         const cluster = frame.clustered && await askCluster(5000).catch(asTrouble);

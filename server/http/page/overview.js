@@ -11,16 +11,22 @@ const status = (mark, verdict, reasons) => el("div", { class: "status " + mark }
 const facts = rows => el("dl", { class: "facts" }, rows.map(([title, value, bad]) =>
     el("div", { class: bad ? "bad" : null }, el("dt", {}, title), el("dd", {}, value))));
 
-const askClusterState = () => tryAsk(900, ["CLUSTER", "INFO"]);
+const askClusterState = () => tryAsk(900, ["CLUSTER", "INFO"], asText, "");
+const askHealth = () => tryAsk(900, ["DOCTOR", "HEALTH"], asText, "");
 const isClusterDown = state => typeof state === "string" && state.includes("cluster_state:fail");
 const askFindings = () => tryAsk(15000, ["DOCTOR", "LIST"]);
 
 /* The overview reports these from fresher data. */
-const SHOWN_LIVE = ["cluster-down", "replica-gone", "master-lost", "sentinels-few", "strong-stopped"];
+const SHOWN_LIVE = ["cluster-down", "replica-gone", "master-lost", "sentinels-few", "strong-stopped", "replicas-few"];
+const isCurrent = f => f.state !== "ended";
+
+/** The reasons of DOCTOR HEALTH. One that only points to a finding is left out if the findings are shown. */
+const reasonLines = (health, hasFindings) => (health.reasons || []).filter(r => r.id !== "finding" || !hasFindings)
+    .map(r => [r.say, " ", el("small", {}, "Fix: " + r.do)]);
 
 const doctorErrors = findings => findings instanceof Trouble ? [] :
-    findings.filter(f => f.severity === "error" && !SHOWN_LIVE.includes(f.id)).map(f =>
-        [f.say, " ", el("a", { href: "#doctor" }, "See Doctor.")]);
+    findings.filter(f => f.severity === "error" && isCurrent(f) && !SHOWN_LIVE.includes(f.id)).map(f =>
+        [f.nodes && nodeNames(f.nodes) + ": ", f.say, " ", el("a", { href: "#doctor" }, "See Doctor.")]);
 
 function replicationWarnings(now, lag) {
     const replicas = lag instanceof Trouble ? [] : lag.replicas;
@@ -35,7 +41,7 @@ function replicationWarnings(now, lag) {
     ].filter(Boolean);
 }
 
-function serverStatus(now, lag, findings) {
+function serverStatus(now, lag, findings, health) {
     const isReplica = now.role === "slave", replicas = Number(now.connected_slaves);
     if (isStopped(now))
         return stoppedStatus(now);
@@ -45,6 +51,8 @@ function serverStatus(now, lag, findings) {
             "This replica is not connected to its master.",
         [`The master is ${now.master_host}:${now.master_port}.`, now.repl_halt || now.repl_guard,
             ...warnings].filter(Boolean));
+    if (health.state === "degraded")
+        return status("note", "The server is degraded.", [...reasonLines(health, warnings.length > 0), ...warnings]);
     if (warnings.length > 0)
         return status("note", "The server is up, but it needs attention.", warnings);
     return status("good", "The server is up.",
@@ -64,11 +72,12 @@ function serverFacts(now, data) {
 }
 
 async function serverOverview() {
-    const [now, data, series, lag, findings] = await Promise.all([info(900, "replication"),
+    const [now, data, series, lag, findings, health, keys] = await Promise.all([info(900, "replication"),
         info(1900, "memory", "clients", "keyspace"), askLoadSeries(), tryAsk(900, ["REPLICATION", "LAG"]),
-            askFindings()]);
-    return [serverStatus(now, lag, findings), serverFacts(now, data), strongFacts(now),
+        askFindings(), askHealth(), tryAsk(2900, KEYS, asReadable)]);
+    return [serverStatus(now, lag, findings, health), serverFacts(now, data), strongFacts(now),
         orMissing("Load", series, () => tiles(series, fullness(data), ["commands", "hits", "cpu", "memory"])),
+        keyTables([{ reply: keys }]),
         orMissing("Replicas", lag, () => lag.replicas.length > 0 && replicasTable(lag.replicas))];
 }
 

@@ -3,7 +3,7 @@
 const $ = id => document.getElementById(id);
 const RETRY_MS = [2000, 5000]; // short, so that a restart shows quickly
 const frame = { view: null, shown: null, sentinel: false, clustered: false, loading: false, isDown: false, port: 0,
-    timer: 0, run: 0, failures: 0, asked: 0, ahead: 0, told: "" };
+    timer: 0, run: 0, failures: 0, asked: 0, ahead: 0, told: "", nodes: [], me: "" };
 
 const VIEWS = ["overview", "load", "replicas", "slots", "plan", "history", "doctor"];
 const VIEWS_SENTINEL = ["overview", "history", "doctor"];
@@ -38,8 +38,15 @@ function showServer(now) {
         showNotice();
 }
 
+/** Choosing a node reloads the page, so that no rate is computed from the counters of two nodes. */
+const nodeChoice = () => Boolean(frame.view.ofOneNode) && frame.nodes.length > 1 && el("div", { class: "controls" },
+    el("label", {}, "Node ", el("select", { onchange: event => location.search = event.target.value },
+        frame.nodes.map(node => el("option", { value: node.id === frame.me ? "" : "node=" + node.id,
+            selected: node.id === (CHOSEN_NODE || frame.me) }, `${addressOf(node)}, ${node.role}`)))));
+
 function fill(parts) {
-    const main = $("main"), now = el("main", { id: "main", tabindex: -1 }, el("h1", {}, frame.view.question), parts);
+    const main = $("main"), now = el("main", { id: "main", tabindex: -1 }, el("h1", {}, frame.view.question),
+        nodeChoice(), parts);
     patch(main, now);
     frame.shown = frame.view;
     if (frame.view.drawn)
@@ -87,15 +94,19 @@ async function refresh() {
     clearTimeout(frame.timer);
     try {
         const age = frame.failures || frame.loading ? 0 : 1900;
-        const now = await info(age, "server", "replication", "persistence"), mode = await info(age && 60000, "cluster");
+        const now = await infoOf("", age, "server", "replication", "persistence");
+        const mode = await infoOf("", age && 60000, "cluster");
         compareClocks(now.server_time_usec);
         frame.sentinel = now.redis_mode === "sentinel";
         frame.clustered = mode.cluster_enabled === "1";
         frame.loading = now.loading === "1";
-        frame.isDown = frame.clustered && isClusterDown(await askClusterState());
+        frame.isDown = frame.clustered &&
+            ((await askHealth()).state === "down" || isClusterDown(await askClusterState()));
         frame.port = now.tcp_port;
         const names = frame.sentinel ? VIEWS_SENTINEL : VIEWS;
         frame.view = views[names.includes(location.hash.slice(1)) ? location.hash.slice(1) : names[0]];
+        if (frame.clustered && frame.view.ofOneNode)
+            ({ nodes: frame.nodes = [], me: frame.me } = await askCluster(5000).catch(asTrouble));
         if (run !== frame.run)
             return;
         showNav(names);

@@ -92,9 +92,11 @@ async function showReplica(lag) {
 }
 
 views.replicas = {
-    title: "Replicas", question: "How far behind are the replicas?", every: 1000,
+    title: "Replicas", question: "How far behind are the replicas?", ofOneNode: true, every: 1000,
     async show() {
         const lag = await ask(900, ["REPLICATION", "LAG"]);
-        return lag.role === "master" ? showMaster(lag) : showReplica(lag);
+        const cluster = frame.clustered && await askCluster(2000).catch(asTrouble);
+        return [await (lag.role === "master" ? showMaster(lag) : showReplica(lag)),
+            cluster && orMissing("Other shards", cluster, allReplicasTable)];
     },
 };

@@ -6,13 +6,15 @@ const utf8 = new TextDecoder();
 const asText = bytes => utf8.decode(bytes);
 const asBytes = bytes => Array.from(bytes, byte => String.fromCharCode(byte)).join("");
 
-const strictUtf8 = new TextDecoder("utf-8", { fatal: true });
+const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const escaped = c => "\\x" + c.charCodeAt(0).toString(16).padStart(2, "0");
 
-/** Decodes keys and values. Control characters and binary bytes are escaped as in redis-cli. */
+/** Decodes keys and values. Binary bytes and invisible characters are escaped as in redis-cli, so that they can neither
+ * hide nor reorder the text. */
 function asReadable(bytes) {
     try {
-        return strictUtf8.decode(bytes).replace(/[\0-\x1f\x7f]/g, escaped);
+        return strictUtf8.decode(bytes)
+            .replace(/[\p{Cc}\p{Cf}]/gu, c => asBytes(new TextEncoder().encode(c)).replace(/./gs, escaped));
     } catch {
         return asBytes(bytes).replace(/[^ -~]/g, escaped);
     }
@@ -59,10 +61,11 @@ function parseReply(bytes, text = asText) {
     return value();
 }
 
-async function askNow(words, text) {
+async function askNow(words, text, node) {
     let answer, body;
     try {
-        answer = await fetch("r?" + words.map(encodeURIComponent).join("&"), { signal: AbortSignal.timeout(5000) });
+        answer = await fetch(`r${node && "/" + node}?` + words.map(encodeURIComponent).join("&"),
+            { signal: AbortSignal.timeout(5000) });
         body = new Uint8Array(await answer.arrayBuffer());
     } catch {
         throw new Trouble("away", "The server is not responding.");
@@ -73,18 +76,31 @@ async function askNow(words, text) {
     throw new Trouble(kinds[answer.status] || "refused", asText(body).trim());
 }
 
+/* Requests for other nodes queue in a few lanes, so that they never occupy all of the browser's connections. */
+const lanes = [null, null, null];
+
+function askInLane(words, text, node) {
+    const reply = Promise.allSettled([lanes.shift()]).then(() => askNow(words, text, node));
+    lanes.push(reply);
+    return reply;
+}
+
+/** Views that show one node ask the one in the page's address. "" is the node that serves the page. */
+const CHOSEN_NODE = /\bnode=([0-9a-f]{40})/.exec(location.search)?.[1] || "";
+const shownNode = () => frame.view.ofOneNode && frame.clustered ? CHOSEN_NODE : "";
+
 /* Replies are cached, so that charts share requests and a denied command is not retried every second. */
 const kept = new Map();
 const REFUSAL_MS = 60000;
 const FORGET_MS = 120000; // longer than any age
 
 /** Returns the reply to a command, from the cache if it is at most `age` ms old. */
-function ask(age, words, text) {
-    const key = words.join(" "), old = kept.get(key), now = Date.now();
+function ask(age, words, text, node = shownNode()) {
+    const key = node + words.join(" "), old = kept.get(key), now = Date.now();
     if (old && now - old.at < (old.refused ? REFUSAL_MS : age))
         return old.reply;
     kept.forEach((entry, other) => now - entry.at > FORGET_MS && kept.delete(other));
-    const entry = { at: now, reply: askNow(words, text) };
+    const entry = { at: now, reply: (node ? askInLane : askNow)(words, text, node) };
     entry.reply.catch(e => {
         if (e.kind === "right" || /^(ERR unknown|This command is not available)/.test(e.message))
             entry.refused = true;
@@ -102,16 +118,18 @@ function asTrouble(e) {
     return e;
 }
 
-const tryAsk = (age, words, text) => ask(age, words, text).catch(asTrouble);
+const tryAsk = (age, words, text, node) => ask(age, words, text, node).catch(asTrouble);
 
 /** Sections of INFO as an object. */
-async function info(age, ...sections) {
-    const lines = (await ask(age, ["INFO", ...sections])).split("\r\n");
+async function infoOf(node, age, ...sections) {
+    const lines = (await ask(age, ["INFO", ...sections], asText, node)).split("\r\n");
     return Object.fromEntries(lines.filter(line => line.includes(":")).map(line => {
         const colon = line.indexOf(":");
         return [line.slice(0, colon), line.slice(colon + 1)];
     }));
 }
+
+const info = (age, ...sections) => infoOf(shownNode(), age, ...sections);
 
 /** Parses a composite INFO value, such as "keys=3,expires=0". */
 const fieldsOf = text => Object.fromEntries(text.split(",").map(field => field.split("=")));

@@ -15,41 +15,19 @@ const replicasOf = shard => shard.others.filter(node => node.role !== "master");
 const listed = shards => shards.length === 1 ? shards[0].name :
     "Shards " + shards.map(shard => shard.number).join(", ");
 
-/** Returns the sentences that explain why slots are not being served. */
-function outagesOf(cluster, isDown) {
-    const unassigned = SLOTS - sum(cluster.shards.map(shard => shard.slots));
-    const lost = cluster.shards.filter(shard => shard.slots > 0 && !isUp(shard.master));
-    const serving = cluster.shards.filter(shard => shard.slots > 0).length;
-    const causes = [
-        ...lost.map(shard => `${shard.name}: the master ${addressOf(shard.master)} ` +
-            `${shard.master.failed ? "has failed" : "is not responding"}, ` +
-            `so ${several(shard.slots, "slot is", "slots are")} unavailable. ` +
-            (replicasOf(shard).some(isUp) ? "No replica has taken over yet." : "It has no working replica.")),
-        lost.length > 0 && lost.length * 2 >= serving && "This node cannot reach a majority of the masters.",
-        unassigned > 0 && `${several(unassigned, "slot is", "slots are")} not assigned to any node.`,
-    ].filter(Boolean);
-    return isDown && causes.length === 0 ? ["This node is not confirmed by a majority of the masters."] : causes;
-}
-
-/** Describes the problem of a node that has no slots, or returns false. */
-function nodeWarning(cluster, shard, node) {
-    const name = `${shard.name}: the ${node.role === "master" ? "node" : "replica"} ${addressOf(node)}`;
-    if (!isUp(node))
-        return `${name} ${node.failed ? "has failed" : "is not responding"}.`;
-    if (node.role === "master" || !isUp(shard.master))
+/** A lag is worth a note long before it makes the cluster degraded. A Redis replica reports nothing itself. */
+function lagWarning(cluster, shard, node) {
+    const name = `${shard.name}: the replica ${addressOf(node)}`, lag = lagOf(cluster, shard, node);
+    if (!isUp(shard.master) || node.state !== "ok")
         return false;
-    const lag = lagOf(cluster, shard, node);
-    if (isDisconnected(shard))
-        return `${name} is not in sync with its master.`;
-    return lag >= LATE && `${name} is ${duration(lag)} behind.`;
+    return isDisconnected(shard) ? `${name} is not in sync.` : lag >= LATE && `${name} is ${duration(lag)} behind.`;
 }
 
 function warningsOf(cluster) {
     const serving = cluster.shards.filter(shard => shard.slots > 0 && isUp(shard.master));
     const alone = serving.filter(shard => shard.others.length === 0);
     return [
-        ...cluster.shards.flatMap(shard => (shard.slots > 0 ? shard.others : [shard.master, ...shard.others])
-            .map(node => nodeWarning(cluster, shard, node))),
+        ...cluster.shards.flatMap(shard => replicasOf(shard).map(node => lagWarning(cluster, shard, node))),
         alone.length > 0 && alone.length < serving.length &&
             `${listed(alone)} ${alone.length > 1 ? "have" : "has"} no replica.`,
         ...serving.filter(shard => shard.master.busy > 0.9).map(shard =>
@@ -57,20 +35,23 @@ function warningsOf(cluster) {
     ].filter(Boolean);
 }
 
+/** The verdict is that of DOCTOR HEALTH. The page only adds notes. */
 function clusterStatus(cluster, state, migrations, findings, now) {
-    const isDown = isClusterDown(state), outages = outagesOf(cluster, isDown);
-    const warnings = [...warningsOf(cluster), ...strongWarnings(now), migrations.failure, ...doctorErrors(findings)]
-        .filter(Boolean);
+    const health = cluster.health, errors = doctorErrors(findings);
+    const reasons = reasonLines(health, errors.length > 0), isExplained = reasons.length > 0;
+    const warnings = [...reasons, ...isExplained ? [] : errors, ...warningsOf(cluster), ...strongWarnings(now),
+        migrations.failure].filter(Boolean);
     if (isStopped(now))
-        return stoppedStatus(now, outages);
-    if (isStrong(now) && cluster.shards.some(shard => shard.slots > 0 && !isUp(shard.master)))
-        outages.push("In strong mode, a shard stops if no node can prove that it has all the data. " +
-            "The pages of that shard's nodes show the reason and the fix.");
-    if (outages.length > 0)
-        return status("bad", isDown ? "The cluster is down." : "Part of the cluster is down.",
-            [...outages, ...warnings]);
-    if (state instanceof Trouble)
-        return status("note", "The cluster's state is unknown.", [state.message, ...warnings]);
+        return stoppedStatus(now, reasons);
+    if (health.state === "down" || (health instanceof Trouble && isClusterDown(state)))
+        return status("bad", isClusterDown(state) ? "The cluster is down." : "Part of the cluster is down.", warnings);
+    if (health instanceof Trouble)
+        return status("note", "The cluster's state is unknown.", [health.message, ...warnings]);
+    if (health["read-only-slots"] > 0)
+        return status("bad", "The cluster is degraded: " +
+            `${several(health["read-only-slots"], "slot rejects", "slots reject")} writes.`, warnings);
+    if (health.state === "degraded")
+        return status("note", "The cluster is degraded.", warnings);
     if (warnings.length > 0)
         return status("note", "The cluster is up, but it needs attention.", warnings);
     return status("good", "The cluster is up.",
@@ -80,7 +61,7 @@ function clusterStatus(cluster, state, migrations, findings, now) {
 /** Replicas repeat their master's writes and data, so only the masters count toward the load. */
 function totals(cluster) {
     const masters = mastersOf(cluster.nodes), up = cluster.nodes.filter(isUp);
-    const served = sum(cluster.shards.filter(shard => isUp(shard.master)).map(shard => shard.slots));
+    const served = sum(cluster.shards.filter(shard => isServing(shard.master)).map(shard => shard.slots));
     const isPartial = cluster.shards.some(({ master }) => isUp(master) && master.busy === null);
     const total = (field, write) => masters.length === 0 ? "unknown" :
         (isPartial ? "over " : "") + write(sum(masters.map(n => n[field])));
@@ -88,7 +69,7 @@ function totals(cluster) {
         ["Shards", number(cluster.shards.length)],
         ["Nodes up", `${up.length} of ${cluster.nodes.length}`, up.length < cluster.nodes.length],
         ["Slots with a master", served === SLOTS ? "100%" : `${Math.floor(served / SLOTS * 100)}%`, served < SLOTS],
-        ["Commands/s", total("commands-per-second", number)],
+        ["Clients", total("clients", number)],
         ["Memory", total("memory-bytes", bytes)],
     ]);
 }
@@ -103,7 +84,7 @@ const rangesPath = ranges => ranges.map(([first, last]) => `M${first} 0H${last +
 function slotStrip(cluster, moving) {
     const hot = hotSlots(cluster).sort((a, b) => Math.abs(b.slot - SLOTS / 2) - Math.abs(a.slot - SLOTS / 2));
     labelRows = Math.max(labelRows, hot.length);
-    const row = 20, top = labelRows * row + 4, height = 40, isLost = shard => !isUp(shard.master);
+    const row = 20, top = labelRows * row + 4, height = 40, isLost = shard => !isServing(shard.master);
     const band = (y, size, ...paths) =>
         svg("svg", { y, height: size, viewBox: `0 0 ${SLOTS} 1`, preserveAspectRatio: "none" }, paths);
     const label = cluster.shards.map(shard => `${shard.name} has ${several(shard.slots, "slot")}.`).join(" ") +
@@ -134,6 +115,8 @@ const stripCaption = (cluster, moving) => ["Each color is a shard.",
 
 function replicaState(cluster, shard, node) {
     const lag = lagOf(cluster, shard, node);
+    if (stateOf(node))
+        return [node.role, ", ", stateOf(node)];
     if (node.role === "master")
         return node === shard.master ? "master" : "former master";
     if (isDisconnected(shard) || !isUp(shard.master))
@@ -142,20 +125,32 @@ function replicaState(cluster, shard, node) {
         lag === null ? "lag unknown" : lag < 0.001 ? "up to date" : `${duration(lag)} behind`)];
 }
 
+function allReplicasTable(cluster) {
+    const rows = cluster.shards.flatMap(shard => replicasOf(shard).map(node => ({ shard, node })));
+    return rows.length > 0 && table("Replicas of all shards", [
+        ["Replica", ({ node }) => addressOf(node)],
+        ["Master", ({ shard }) => addressOf(shard.master)],
+        ["State", ({ shard, node }) => replicaState(cluster, shard, node)],
+    ], rows);
+}
+
+/** A cache stays at its limit, and its buffers may add a little. */
+const isOverLimit = node => node.state === "oom" || node["memory-bytes"] > 1.1 * (node["maxmemory-bytes"] || Infinity);
+
 /** The bars of CPU and of memory with a limit show how full a node is. The others compare the nodes. */
 function shardsTable(cluster) {
     const most = field => Math.max(...cluster.nodes.map(node => node[field] ?? 0)) || 1;
     const [memory, commands] = [most("memory-bytes"), most("commands-per-second")];
-    const gauge = (field, write, topOf) => ({ shard, node }) => node[field] === null ? isUp(node) ? "unknown" : "" :
-        meter(node[field] / topOf(node), write(node[field]), shard.color);
+    const gauge = (field, write, topOf, isFull) => ({ shard, node }) =>
+        node[field] === null ? isUp(node) ? "unknown" : "" :
+            meter(node[field] / topOf(node), write(node[field]), isFull?.(node) ? "lost" : shard.color);
     return table("Shards", [
         ["Shard", ({ shard, node }) => node === shard.master && [el("span", { class: "chip " + shard.color }),
             el("b", {}, shard.name), " ", el("small", {}, several(shard.slots, "slot"))]],
-        ["Node", ({ node }) => [nodeLink(node, ""), node.id === cluster.me && el("small", {}, " (this node)")]],
-        ["Role", ({ shard, node }) => isUp(node) ? replicaState(cluster, shard, node) :
-            [node.role, ", ", stateOf(node)]],
-        ["CPU", gauge("busy", percent, () => 1)],
-        ["Memory", gauge("memory-bytes", bytes, node => node["maxmemory-bytes"] || memory)],
+        ["Node", ({ node }) => [nodeLink(node, ""), " ", node.id === cluster.me && el("small", {}, "(this node)")]],
+        ["Role", ({ shard, node }) => replicaState(cluster, shard, node)],
+        ["CPU", gauge("busy", percent, () => 1, node => node.busy > 0.9)],
+        ["Memory", gauge("memory-bytes", bytes, node => node["maxmemory-bytes"] || memory, isOverLimit)],
         ["Commands/s", gauge("commands-per-second", number, () => commands)],
     ], cluster.shards.flatMap(shard => [shard.master, ...shard.others].map(node => ({ shard, node }))),
     ({ shard, node }) => node === shard.master ? "shard" : "member");
@@ -163,8 +158,10 @@ function shardsTable(cluster) {
 
 async function clusterOverview(view) {
     const age = view.every - 100, cluster = await askCluster(age);
-    const [state, migrations, findings, now] = await Promise.all([askClusterState(), askMigrations(cluster, age),
-        askFindings(), info(age, "replication")]);
+    const [state, migrations, now, lists, keys, trends] = await Promise.all([askClusterState(),
+        askMigrations(cluster, age), info(age, "replication"), askAllFindings(cluster),
+        askEach(cluster, cluster.nodes, 2900, KEYS, asReadable), askTrends(cluster)]);
+    const findings = mergeFindings(lists);
     view.every = cluster.nodes.length > 32 ? 5000 : 1000;
     return [clusterStatus(cluster, state, migrations, findings, now), totals(cluster), strongFacts(now),
         el("section", {}, el("h2", {}, "Slots"), slotStrip(cluster, migrations.ranges),
@@ -172,6 +169,8 @@ async function clusterOverview(view) {
         el("section", { hidden: migrations.rows.length === 0 }, el("h2", {}, "Migrations"),
             progressList(migrations.rows)),
         el("div", { class: "shards" }, shardsTable(cluster)),
+        trendTiles(cluster, trends), keyTables(keys), hostsTable(cluster),
+        findingsTable(findings), unanswered("Findings", lists),
         cluster.trouble && missing("Load", cluster.trouble),
         migrations.trouble && missing("Migrations", migrations.trouble)];
 }

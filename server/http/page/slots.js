@@ -19,30 +19,31 @@ const weightOf = (map, slot) => {
     return b && (map.heaviest + 1) ** (b / 255) - 1;
 };
 
-function topSlots(map, n) {
-    const order = [];
-    for (let slot = 0; slot < SLOTS; slot++)
-        if (map.map.charCodeAt(slot))
-            order.push({ slot, weight: weightOf(map, slot) });
-    return order.sort((a, b) => b.weight - a.weight || a.slot - b.slot).slice(0, n);
-}
+const topSlots = (map, n) => map.weights.map((weight, slot) => ({ slot, weight })).filter(s => s.weight > 0)
+    .sort((a, b) => b.weight - a.weight || a.slot - b.slot).slice(0, n);
 
-/** Adds this node's slot statistics to the cluster. */
+/** Adds the slot statistics of all masters to the cluster. A weight is null if the slot's master has not replied. */
 async function askSlots(by) {
-    const [cluster, map] = await Promise.all([askCluster(5000), ask(9000, ["CLUSTER", "SLOT-MAP", "BY", by], asBytes)]);
-    return { ...cluster, map, mine: cluster.shards.findIndex(shard => shard.slots > 0 &&
-        shard.master.id === cluster.me) };
+    const cluster = await askCluster(5000);
+    const replies = await askEach(cluster, slotOwners(cluster), 9000, ["CLUSTER", "SLOT-MAP", "BY", by], asBytes);
+    const maps = new Map(answered(replies).map(({ node, reply }) => [node, reply]));
+    const weights = Array.from(cluster.owner, (owner, slot) => {
+        const map = maps.get(cluster.shards[owner]?.master);
+        return map ? weightOf(map, slot) : null;
+    });
+    const all = field => [...maps.values()].map(map => map[field]);
+    return { ...cluster, replies, map: { weights, total: sum(all("total")), heaviest: highest(all("heaviest")) } };
 }
 
 /* ---- the map ---- */
 
 const shown = { by: "cpu", cursor: null };
 
-/** Returns the slots to label, as [slot, text]. Only the CPU time is known for other masters. */
+/** Returns the slots to label, as [slot, text]. */
 function labelsOf(cluster) {
     if (shown.by === "cpu")
         return hotSlots(cluster).map(hot => [hot.slot, `${hot.slot}: ${percent(hot.share)}`]);
-    return topSlots(cluster.map, 3).filter(s => cluster.mine >= 0 && s.weight > cluster.map.total * 0.03)
+    return topSlots(cluster.map, 3).filter(s => s.weight > cluster.map.total * 0.03)
         .map(s => [s.slot, `${s.slot}: ${MEASURES[shown.by][1](s.weight)}`]);
 }
 
@@ -70,12 +71,13 @@ function drawLabel(ctx, [slot, text], rows, color) {
 function drawMap(canvas, cluster) {
     const style = getComputedStyle(canvas), ctx = canvas.getContext("2d"), cell = canvas.width / SIDE;
     const color = name => style.getPropertyValue("--" + name), ink = color("ink"), rows = [];
-    const colors = cluster.shards.map(shard => color(isUp(shard.master) ? shard.color : "outage"));
+    const colors = cluster.shards.map(shard => color(isServing(shard.master) ? shard.color : "outage"));
     ctx.clearRect(0, 0, canvas.width, canvas.height);
     for (let slot = 0; slot < SLOTS; slot++) {
-        const owner = cluster.owner[slot], b = cluster.map.map.charCodeAt(slot);
+        const owner = cluster.owner[slot], weight = cluster.map.weights[slot];
+        const shade = Math.log1p(weight) / Math.log1p(cluster.map.heaviest || 1);
         ctx.fillStyle = colors[owner];
-        ctx.globalAlpha = owner < 0 ? 0 : owner === cluster.mine ? 0.15 + 0.85 * b / 255 : 0.3;
+        ctx.globalAlpha = owner < 0 ? 0 : weight === null ? 0.3 : Math.min(1, 0.15 + 0.85 * shade);
         ctx.fillRect(slot % SIDE * cell, Math.floor(slot / SIDE) * cell, cell, cell);
     }
     ctx.globalAlpha = 1;
@@ -89,12 +91,12 @@ function drawMap(canvas, cluster) {
 
 function describeSlot(cluster, slot) {
     const owner = cluster.shards[cluster.owner[slot]]?.master;
-    const weight = weightOf(cluster.map, slot), total = cluster.map.total;
+    const weight = cluster.map.weights[slot], total = cluster.map.total;
     if (!owner)
         return `Slot ${slot} is unassigned.`;
     const of = owner.id === cluster.me ? "this node" : addressOf(owner);
-    return `Slot ${slot}, ${of}` + (owner.id !== cluster.me ? "" : total === 0 || weight === 0 ? ": no load." :
-        `: about ${percent(weight / total)} of its ${MEASURES[shown.by][0]}.`);
+    return `Slot ${slot}, ${of}` + (weight === null ? "" : total === 0 || weight === 0 ? ": no load." :
+        `: about ${percent(weight / total)} of the cluster's ${MEASURES[shown.by][0]}.`);
 }
 
 function moveCursor(canvas, cluster, slot) {
@@ -137,7 +139,7 @@ function answerSlots(cluster) {
 }
 
 function mapOfSlots(cluster, what, said) {
-    const hint = "Each dot is a slot, in the color of its shard. This node's slots are shaded by load.";
+    const hint = "Each dot is a slot, in the color of its shard and shaded by load.";
     const label = `Map of the 16384 slots by ${what}. Use the arrow keys to move between slots. ${said.textContent}`;
     return el("figure", { class: "map" },
         el("canvas", { width: 768, height: 768, tabindex: 0, role: "img", "aria-label": label,
@@ -146,22 +148,21 @@ function mapOfSlots(cluster, what, said) {
             shown.cursor === null ? hint : describeSlot(cluster, shown.cursor)));
 }
 
-/** Shows the command that lists the top slot's hash tags, because the page cannot read keys. */
+/** Shows the command that lists the top slot's hash tags. */
 function tagsOfTopSlot(cluster, by) {
     const metric = by === "reads" || by === "writes" ? "ops" : by, hottest = by === "cpu" && hottestIn(cluster);
-    const slot = hottest ? hottest.slot : cluster.map["heaviest-slot"], node = cluster.shards[cluster.mine].master;
+    const slot = hottest ? hottest.slot : topSlots(cluster.map, 1)[0].slot, node = slotOwners(cluster).find(isUp);
     return el("p", {}, `To list the hash tags in slot ${slot}, run `,
         command(`ouro-slots analyze ${addressOf(node)} --by ${metric} --slot ${slot}`));
 }
 
 function topSlotsTable(cluster, by) {
     const [what, write] = MEASURES[by], map = cluster.map, isNow = by === "memory" || by === "keys";
-    if (cluster.mine < 0)
-        return el("p", {}, "This node owns no slots. If it is a replica, open the page of its master.");
-    if (map.total === 0)
-        return el("p", {}, `This node's slots report no ${what}.`);
-    return el("div", {}, table(`Top slots on this node by ${what}`, [
+    if (!map.weights.some(Boolean))
+        return el("p", {}, `The slots report no ${what}.`);
+    return el("div", {}, table(`Top slots by ${what}`, [
         ["Slot", s => s.slot],
+        ["Node", s => addressOf(cluster.shards[cluster.owner[s.slot]].master)],
         ["Share", s => percent(s.weight / map.total), "number"],
         [isNow ? "Estimate" : "Since startup", s => write(s.weight), "number"],
     ], topSlots(map, 10)),
@@ -184,6 +185,7 @@ views.slots = {
         return [said,
             el("div", { class: "controls" }, measureChoice(by, MEASURES, choose)),
             el("div", { class: "two-columns" }, mapOfSlots(cluster, MEASURES[by][0], said), topSlotsTable(cluster, by)),
+            unanswered("Slots", cluster.replies),
             orMissing("Other nodes", cluster.trouble || cluster.nodes, nodes => nodesTable(nodes, "#slots", [
                 ["Slots", n => orUnknown(number)(n.slots), "number"], ["Hottest slot", hottestOf, "number"]])),
         ];

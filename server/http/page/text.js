@@ -82,8 +82,8 @@ function patch(old, now) {
 
 /* ---- parts of all views ---- */
 
-/** The views by name: title, question, every (refresh ms), show(refresh) for the elements, and an optional
- * drawn(main). */
+/** The views by name: title, question, every (refresh ms), show(refresh) for the elements, and optionally
+ * drawn(main) and ofOneNode. */
 const views = {};
 
 /** Builds a view's one-sentence summary. `mark` is "good", "note" or "bad". */
@@ -128,5 +128,8 @@ function command(text) {
             onclick: event => copy(event.target, text, event.target.previousSibling) }, "Copy"));
 }
 
-/** The start of a command line for this server. */
-const redisCli = () => `redis-cli -h ${location.hostname.replace(/[[\]]/g, "")} -p ${frame.port}`;
+/** The start of a command line for the server that is shown. */
+function redisCli() {
+    const { ip, port } = frame.nodes.find(node => node.id === shownNode()) || { ip: location.hostname, port: frame.port };
+    return `redis-cli -h ${ip.replace(/[^\w.:-]/g, "")} -p ${port}`;
+}

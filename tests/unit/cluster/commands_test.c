@@ -248,6 +248,7 @@ Test(commands, a_replaced_master_keeps_its_keys_until_it_knows_that_it_stays_a_m
     for (int i = 0; i < 300 && !dropped; i++) {
         tick_after(100);
         dropped = find_action(CLUSTER_DROP_SLOT_KEYS) != NULL;
+        receive(link_to(D), &f); /* It would keep them for a successor that has failed. */
     }
     cr_assert(dropped);
     end();

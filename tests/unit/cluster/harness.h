@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/cluster.h"
-#include "cluster/migration_file.h"
+#include "cluster/migration/migration_file.h"
 #include "cluster/wire.h"
 
 #define A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"

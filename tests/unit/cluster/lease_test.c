@@ -98,6 +98,23 @@ Test(lease, a_master_that_starts_does_not_know_its_data_before_its_replica_was_h
     end();
 }
 
+Test(lease, a_master_with_data_waits_for_as_long_as_its_replica_is_loading)
+{
+    begin(WITH_REPLICA);
+    repl.lineage = OURS;
+    connect_to(A);
+    connect_to(C);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    for (int i = 0; i < 30; i++) {
+        replica_says(LOADING, 0);
+        tick_after(100);
+    }
+    cr_assert(cluster_holds_back(m));
+    replica_says(OURS, 0);
+    cr_assert_not(cluster_holds_back(m));
+    end();
+}
+
 /* While its replica may be elected it would lose what it executes. */
 Test(lease, a_master_that_was_given_up_waits_for_the_election_of_its_replica)
 {

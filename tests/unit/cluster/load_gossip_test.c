@@ -14,6 +14,7 @@ static const struct cluster_figures some = {
     .own_lag_ms = 250,
     .migrating = 100,
     .migrated = 0.25,
+    .digests = { 0x01020305, UINT32_MAX },
 };
 
 static void expect_equal(const struct cluster_figures *a, const struct cluster_figures *b)
@@ -24,6 +25,7 @@ static void expect_equal(const struct cluster_figures *a, const struct cluster_f
     cr_expect(a->clients == b->clients && a->replica_lag_ms == b->replica_lag_ms);
     cr_expect(a->heaviest_slot == b->heaviest_slot && a->http_port == b->http_port);
     cr_expect(a->own_lag_ms == b->own_lag_ms && a->migrating == b->migrating);
+    cr_expect_arr_eq(a->digests, b->digests, sizeof(a->digests));
     cr_expect_float_eq(a->migrated, b->migrated, 0.0001);
 }
 
@@ -55,8 +57,8 @@ Test(metrics, come_back_as_they_were_sent)
     const struct cluster_figures *all[] = { &some, &none, &most };
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
         char p[64];
-        cr_assert_eq(encode(all[i], p), 56u);
-        cr_assert(decode(p, 56, &got));
+        cr_assert_eq(encode(all[i], p), 64u);
+        cr_assert(decode(p, 64, &got));
         expect_equal(all[i], &got);
     }
 }

@@ -429,6 +429,9 @@ Test(recv, of_two_masters_with_one_epoch_the_smaller_name_moves)
     f.config_epoch = 2;
     receive(link_to(C), &f);
     cluster_view(m, cluster_myself(m), &v);
+    cr_assert_eq(v.config_epoch, 2, "a master that has just started may have lost its slots");
+    receive(link_to(C), &f);
+    cluster_view(m, cluster_myself(m), &v);
     cr_assert_eq(v.config_epoch, 4, "one more than the highest seen");
     cr_assert_eq(acts.v[0].kind, CLUSTER_SAVE);
     cr_assert(acts.v[0].save.durable);

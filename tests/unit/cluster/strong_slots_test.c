@@ -1,5 +1,5 @@
 /* The slots of a shard in strong mode: its committed record decides what it owns, and epochs do not. */
-#include "tests/unit/cluster/migration_harness.h"
+#include "tests/unit/cluster/migration/migration_harness.h"
 
 #define IN_SHARD ",,shard-id=" A
 #define OTHER_SHARDS                                                                 \
@@ -164,12 +164,91 @@ Test(record, a_target_claims_slots_only_after_its_shard_has_committed_them)
     import_until_requested(true);
     give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
     note_actions();
-    cr_assert_str_eq(proposed, SLOTS "0-5460,16000-16001");
+    cr_assert_not_null(strstr(proposed, SLOTS "0-5460,16000-16001;receipt," JOB ","), "%s", proposed);
     give(MIGRATION_SYNCED, "");
     c_claims(10922, 15999, 3, SETTLED);
     cr_assert_not(owns(16000));
     commit();
     cr_assert(owns(16000));
+}
+
+Test(record, a_source_hands_over_only_writes_that_its_shard_has_committed)
+{
+    begin_as_master();
+    give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C " ALLOWWEAKER");
+    give(MIGRATION_CONNECTED, "");
+    give(MIGRATION_REPLY, "+OK");
+    give(MIGRATION_MESSAGE, "CAPA ouro");
+    give(MIGRATION_COPIED, "");
+    give(MIGRATION_MESSAGE, "REQUEST-PAUSE");
+    commit();
+    give(MIGRATION_SYNCED, "");
+    saved(true);
+    give(MIGRATION_DRAINED, "");
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_HOLD);
+    cr_assert_str_empty(said());
+    give(MIGRATION_SYNCED, "");
+    cr_assert_str_eq(said(), "link: PAUSED;");
+}
+
+Test(record, a_replaced_target_drops_its_decision_once_the_source_has_resumed)
+{
+    begin_as_master();
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    c_claims(10922, 15999, 3, SETTLED);
+    tick_after(1100); /* The silence causes a PING. */
+    c_claims(10922, 15999, 3, SETTLED);
+    cr_assert(migration_running(m));
+    c_claims(10922, 16383, 4, SETTLED);
+    commit(); /* by REPLICATION FORCE */
+    cr_assert_not(migration_running(m) || owns(16000));
+}
+
+/* C wins slots 0-99 from this node, and then stops claiming them. */
+static void lose_conflict(void)
+{
+    begin_as_master();
+    c_claims(0, 99, 9, SETTLED);
+    commit();
+    c_claims(10922, 16383, 9, SETTLED);
+}
+
+static void b_claims_lost_slots(char standing)
+{
+    struct frame f = frame_of(B, WIRE_PONG);
+    f.slots = slots(1, 0, 99);
+    f.current_epoch = f.config_epoch = 12;
+    answer(f, standing);
+}
+
+Test(record, the_loser_of_a_conflict_follows_the_slot_to_its_next_owner)
+{
+    lose_conflict();
+    b_claims_lost_slots(SETTLED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(B));
+    cr_assert_eq(cluster_importing_from(m, 5), node_of(B));
+}
+
+Test(record, the_loser_of_a_conflict_follows_a_slot_that_moved_while_it_was_loading)
+{
+    lose_conflict();
+    repl.strong.on = false;
+    repl.strong.starting = true;
+    b_claims_lost_slots(SETTLED);
+    repl.strong.on = true;
+    repl.strong.starting = false;
+    b_claims_lost_slots(SETTLED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(B));
+}
+
+Test(record, the_loser_of_a_conflict_follows_the_slot_once_its_next_owner_is_settled)
+{
+    lose_conflict();
+    b_claims_lost_slots(UNSETTLED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+    b_claims_lost_slots(SETTLED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(B));
 }
 
 Test(record, a_target_gives_up_if_a_valkey_source_would_resume_before_the_commit)
@@ -210,6 +289,42 @@ Test(record, a_successor_completes_a_setslot_node_whose_record_has_not_arrived)
     cr_assert_null(cluster_importing_from(m, 16000));
 }
 
+Test(record, a_member_that_knows_no_owner_of_any_slot_counts_the_vote_of_its_master)
+{
+    begin(A " 127.0.0.1:7000@17000" IN_SHARD " myself,slave " D " 0 0 1 connected\n"
+          D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 1 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    repl.strong.on = repl.strong.replica = repl.follows = true;
+    repl.incarnation = 7;
+    has_record(SLOTS "0-16383");
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_FORCE } });
+    struct frame request;
+    cr_assert_neq(place_of_send(link_to(D), WIRE_AUTH_REQUEST, &request), SIZE_MAX);
+    struct frame vote = frame_of(D, WIRE_AUTH_ACK);
+    vote.master = NULL;
+    vote.current_epoch = request.current_epoch;
+    receive(link_to(D), &vote);
+    cr_assert_not_null(find_action(CLUSTER_PROMOTE));
+}
+
+Test(record, a_member_that_knows_no_owner_of_any_slot_counts_the_vote_of_another_shard)
+{
+    begin(A " 127.0.0.1:7000@17000" IN_SHARD " myself,slave " D " 0 0 1 connected\n"
+          D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 1 connected\n"
+          B " 127.0.0.1:7001@17001 master - 0 0 2 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    repl.strong.on = repl.strong.replica = repl.follows = true;
+    repl.incarnation = 7;
+    has_record("shard," A ";slots");
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_FORCE } });
+    struct frame vote = frame_of(B, WIRE_AUTH_ACK);
+    vote.current_epoch = 4;
+    receive(link_to(B), &vote);
+    cr_assert_not_null(find_action(CLUSTER_PROMOTE));
+}
+
 #define EXPORTING SLOTS "0-5460;job,eo," JOB "," C "," C ",5-6"
 
 Test(record, a_successor_resumes_an_export_only_on_the_word_of_a_settled_target)
@@ -223,6 +338,34 @@ Test(record, a_successor_resumes_an_export_only_on_the_word_of_a_settled_target)
     cr_assert_str_eq(proposed, SLOTS "0-5460");
 }
 
+Test(record, a_target_that_has_joined_and_taken_over_the_shard_of_its_source_ends_the_export)
+{
+    promote_with(SLOTS "0-5460;job,eo," JOB "," A "," A ",5-6");
+    commit();
+    c_claims(10922, 16383, 3, SETTLED);
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
+}
+
+Test(record, a_successor_keeps_the_receipts_of_the_record_until_the_source_is_settled)
+{
+    promote_with(SLOTS "0-5460;receipt," JOB "," C ",16000");
+    c_claims(10922, 16383, 3, UNSETTLED);
+    cr_assert_not_null(strstr(migration_file(), " receipt " JOB "," C ",16000\n"));
+    c_claims(10922, 16383, 3, SETTLED);
+    cr_assert_not(migration_informs_replicas(m));
+}
+
+Test(record, a_master_that_has_long_stopped_yields_slots_to_a_settled_master_and_keeps_their_keys)
+{
+    begin_as_master();
+    repl.leased = false;
+    c_claims(0, 99, 9, SETTLED);
+    cr_assert(owns(5));
+    for (int i = 0; i < 10; i++)
+        c_claims(0, 99, 9, SETTLED);
+    cr_assert_not(owns(5) || cluster_serves(dropped, 5));
+}
+
 Test(record, a_successor_completes_an_export_only_on_the_word_of_a_settled_target)
 {
     promote_with(EXPORTING);
@@ -232,4 +375,94 @@ Test(record, a_successor_completes_an_export_only_on_the_word_of_a_settled_targe
     c_claims(5, 6, 9, SETTLED);
     cr_assert(cluster_serves(dropped, 5));
     cr_assert_str_eq(proposed, SLOTS "0-4,7-5460");
+}
+
+/* A conflict can open thousands of slots at once, and every membership carries the record. */
+Test(record, adjacent_open_slots_of_one_peer_form_a_range)
+{
+    promote_with(SLOTS "0-5460;importing," B ",10921-10921;importing," C ",10922-10922,10923-16000,16002-16002");
+    cr_assert_str_eq(proposed, SLOTS "0-5460;importing," B ",10921-10921;importing," C ",10922-16000,16002-16002");
+}
+
+Test(record, dropped_members_that_keep_replacing_each_other_still_yield_their_slots)
+{
+    begin_as_master();
+    repl.leased = repl.strong.committed = false;
+    c_claims(10922, 16383, 3, SETTLED);
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = NULL;
+    f.flags = CLUSTER_NODE_MASTER | CLUSTER_NODE_MYSELF;
+    f.slots = slots(3, 0, 5460);
+    f.current_epoch = f.config_epoch = 4;
+    answer(f, UNSETTLED);
+    cr_assert(cluster_is_replica(m));
+    repl.strong.replica = repl.follows = true;
+    pass(1000, "bc");
+    promote();
+    cr_assert(owns(5));
+    pass(1100, "b"); /* The silence causes a PING. */
+    c_claims(0, 99, 9, SETTLED);
+    cr_assert_not(owns(5) || cluster_serves(dropped, 5));
+}
+
+static void force(void)
+{
+    proposed[0] = '\0';
+    repl.incarnation++;
+    repl.strong_shard = (struct cluster_strong_shard){ 1, UINT64_C(1) << 32 };
+    repl.strong.committed = repl.strong.has_committed = repl.leased = true;
+    has_record("");
+    cr_assert_eq(route(5, false), CLUSTER_ROUTE_DOWN);
+}
+
+/* A dropped member is promoted with the highest epoch, and is sent REPLICATION FORCE right away. */
+static void promote_and_force(void)
+{
+    promote_with(SLOTS "0-5460");
+    force();
+}
+
+Test(record, a_forced_master_does_not_insist_on_a_slot_that_has_returned_to_its_source)
+{
+    begin_as_master();
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    note_actions();
+    give(MIGRATION_SYNCED, "");
+    commit();
+    cr_assert(owns(16000));
+    force();
+    c_claims(10922, 16383, 9, SETTLED);
+    cr_assert_not(owns(16000));
+}
+
+Test(record, a_forced_master_yields_slots_to_a_settled_master_with_a_lower_epoch)
+{
+    promote_and_force();
+    c_claims(0, 99, 3, UNSETTLED);
+    cr_assert_eq(route(5, false), CLUSTER_ROUTE_DOWN);
+    cr_assert_str_empty(proposed);
+    c_claims(0, 99, 3, SETTLED);
+    cr_assert_gt(own_epoch(), 3);
+    cr_assert_str_eq(proposed, SLOTS "100-5460;importing," C ",0-99");
+    cr_assert_eq(route(100, true), CLUSTER_ROUTE_SERVE);
+    cr_assert_not(cluster_serves(dropped, 5));
+}
+
+Test(record, a_forced_master_does_not_wait_forever_for_a_shard_that_has_stopped_too)
+{
+    promote_and_force();
+    for (int i = 0; i < 10; i++)
+        c_claims(0, 99, 3, UNSETTLED);
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
+}
+
+Test(record, a_forced_master_in_a_minority_keeps_waiting)
+{
+    promote_and_force();
+    for (int i = 0; i < 1000; i++) {
+        tick_after(20);
+        note_actions();
+    }
+    cr_assert_str_empty(proposed);
 }

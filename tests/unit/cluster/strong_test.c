@@ -1,5 +1,5 @@
 /* Strong mode in the cluster: witness messages on the bus, the promotion of a candidate, and reads on replicas. */
-#include "cluster/migration.h"
+#include "cluster/migration/migration.h"
 #include "tests/unit/cluster/harness.h"
 
 /* This node is A, and both A and D are replicas of B. C and E are the other masters. */

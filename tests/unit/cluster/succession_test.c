@@ -1,5 +1,5 @@
 /* Failovers that coincide with slot migrations: replaced masters, outdated claims, and masters without slots. */
-#include "tests/unit/cluster/migration_harness.h"
+#include "tests/unit/cluster/migration/migration_harness.h"
 
 #define SHARD_A  "3333333333333333333333333333333333333333"
 #define IN(name) ",,shard-id=" name
@@ -514,7 +514,48 @@ Test(succession, a_replaced_source_resumes_without_overtaking_the_epoch_of_its_s
     cr_assert_eq(me.config_epoch, 1);
 }
 
-static bool source_votes_for_a_replica_of_the_target(uint64_t claim_epoch)
+/* C has announced a barrier at offset 256 and failed. D is its replica. */
+static bool votes_for_a_replica_at(uint64_t offset)
+{
+    static const char barrier[8] = { [6] = 1 };
+    char space[16];
+    start_without_replica(WITH_NODES("master", " slave " C " 0 0 3"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass(200, "bc");
+    struct frame f = frame_of(C, WIRE_PONG);
+    f.ext = bytes_of(space, wire_ext_put(space, &(struct wire_ext){ WIRE_EXT_BARRIER, bytes_of(barrier, 8) }));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    hear(f);
+    cr_assert_not_null(strstr(migration_file(), " barrier " C " offset 256\n"));
+    pass(2 * test_config().node_timeout_ms, "b");
+    f = frame_of(B, WIRE_FAIL);
+    f.fail.name = C;
+    hear(f);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    f = frame_of(D, WIRE_AUTH_REQUEST);
+    f.master = C;
+    f.current_epoch = 8;
+    f.config_epoch = 3;
+    f.slots = slots(3, 10922, 16383);
+    f.offset = offset;
+    hear(f);
+    f.type = WIRE_PONG;
+    hear(f);
+    return sent(0, WIRE_AUTH_ACK);
+}
+
+Test(succession, a_replica_below_the_barrier_of_its_master_gets_no_vote)
+{
+    cr_assert_not(votes_for_a_replica_at(255));
+}
+
+Test(succession, a_replica_that_has_reached_the_barrier_gets_a_vote)
+{
+    cr_assert(votes_for_a_replica_at(256));
+}
+
+static bool source_votes_for_a_replica_of_the_target(uint64_t claim_epoch, bool has_receipt)
 {
     start_without_replica(WITH_NODES("master", " slave " C " 0 0 3"));
     link_event(CLUSTER_LINK_UP, link_to(D), 0);
@@ -530,15 +571,22 @@ static bool source_votes_for_a_replica_of_the_target(uint64_t claim_epoch)
     request.mflags[0] |= WIRE_FORCEACK;
     hear(request);
     request.type = WIRE_PONG;
+    char space[2 * CLUSTER_NAME];
+    struct wire_ext receipt = { .type = WIRE_EXT_RECEIPTS, .text = bytes_of_str(has_receipt ? job().name : JOB) };
+    request.ext = bytes_of(space, wire_ext_put(space, &receipt));
+    request.extensions = 1;
+    request.mflags[0] |= WIRE_EXT_DATA;
     hear(request);
     return sent(0, WIRE_AUTH_ACK);
 }
 
 Test(succession, a_source_with_a_new_epoch_votes_for_a_replica_that_claims_its_granted_slots)
 {
-    cr_assert(source_votes_for_a_replica_of_the_target(4));
+    cr_assert(source_votes_for_a_replica_of_the_target(4, false));
     end();
-    cr_assert_not(source_votes_for_a_replica_of_the_target(1));
+    cr_assert_not(source_votes_for_a_replica_of_the_target(1, false));
+    end();
+    cr_assert(source_votes_for_a_replica_of_the_target(1, true));
 }
 
 Test(succession, a_source_yields_to_a_target_that_has_granted_the_slots_in_turn)
@@ -617,6 +665,10 @@ Test(succession, a_source_asks_the_master_of_the_shard_that_its_target_has_joine
     connect_to(D);
     pass(200, "bcd");
     grant_and_lose_link();
+    link_event(CLUSTER_LINK_DOWN, link_to(B), 0);
+    while (!link_to(B))
+        tick_after(20);
+    connect_to(B); /* It has not proved itself on the new link. */
     bool asked = false;
     for (int i = 0; i < 50; i++) {
         struct frame follows = frame_of(C, WIRE_PONG), objects = frame_of(B, WIRE_PONG);
@@ -685,7 +737,7 @@ static void add_shard(struct frame *f, const char *shard)
     f->mflags[0] |= WIRE_EXT_DATA;
 }
 
-static bool votes_for_a_replica_in(const char *shard)
+static bool votes_for_a_replica_in(const char *shard, uint64_t epoch)
 {
     begin(THREE_MASTERS);
     connect_to(B);
@@ -698,6 +750,7 @@ static bool votes_for_a_replica_in(const char *shard)
     request.mflags[0] |= WIRE_FORCEACK;
     hear(request);
     request.type = WIRE_PONG;
+    request.config_epoch = epoch;
     add_shard(&request, shard);
     hear(request);
     return sent(0, WIRE_AUTH_ACK);
@@ -705,9 +758,14 @@ static bool votes_for_a_replica_in(const char *shard)
 
 Test(succession, a_replica_gets_no_vote_if_its_master_has_moved_to_another_shard_without_it)
 {
-    cr_assert(votes_for_a_replica_in(SHARD_A));
+    cr_assert(votes_for_a_replica_in(SHARD_A, 2));
     end();
-    cr_assert_not(votes_for_a_replica_in(NOBODY_KNOWN));
+    cr_assert_not(votes_for_a_replica_in(NOBODY_KNOWN, 2));
+}
+
+Test(succession, a_voter_that_has_missed_the_move_of_a_master_votes_for_its_replica)
+{
+    cr_assert(votes_for_a_replica_in(NOBODY_KNOWN, 3));
 }
 
 Test(succession, votes_do_not_cover_slots_that_the_replication_stream_adds_during_the_election)
@@ -720,7 +778,7 @@ Test(succession, votes_do_not_cover_slots_that_the_replication_stream_adds_durin
     give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
     give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
     give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " SHARD_A " SLOTSRANGE 6000 6000");
-    for (uint64_t epoch = 4; epoch <= 5; epoch++) {
+    for (uint64_t epoch = 4; epoch <= 6; epoch += 2) {
         cr_assert(cluster_is_replica(m));
         for (int i = 0; i < 2; i++) {
             struct frame vote = frame_of(i ? B : C, WIRE_AUTH_ACK);
@@ -773,4 +831,846 @@ Test(succession, a_replica_whose_link_ends_together_with_its_first_sync_stands_f
         }
         cr_assert_eq(asks, synced);
     }
+}
+
+/* We are A, and C has replaced D, which does not know that. */
+#define C_HAS_REPLACED_D                                                                                               \
+    A " 127.0.0.1:7000@17000 myself,master - 0 0 4 connected 0-5460\n"                                                 \
+    B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"                                                    \
+    C " 127.0.0.1:7002@17002" IN(SHARD_A) " master - 0 0 3 connected 10922-16383\n"                                    \
+    D " 127.0.0.1:7003@17003" IN(SHARD_A) " master,fail - 0 0 1 connected\nvars currentEpoch 4 lastVoteEpoch 0\n"
+
+Test(succession, a_replaced_master_does_not_get_the_slots_that_its_successor_withholds)
+{
+    begin(C_HAS_REPLACED_D);
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+    c_withholds_from(16000, 3);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 1, 10922, 16383));
+    cr_assert_eq(cluster_owner(m, 16000), node_of(C));
+}
+
+Test(succession, a_master_that_withholds_slots_takes_them_from_an_owner_that_has_given_them_up)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(B, 2, 1, 0));
+    c_withholds_from(5461, 9);
+    cr_assert_eq(cluster_owner(m, 5461), node_of(C)); /* otherwise B would still count as a voter */
+}
+
+Test(succession, an_export_does_not_wait_for_an_older_export_in_the_shard_that_its_target_has_left)
+{
+    start_without_replica(C_HAS_REPLACED_D);
+    pass(200, "bc");
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    grant_and_lose_link();
+    uint8_t bitmaps[3][WIRE_SLOTS] = { { 0x60 }, { 0x60 } }; /* slots 5 and 6 are busy and withheld */
+    for (msec_t until = now + 30000; now < until && migration_running(m);) {
+        pass(20, "b");
+        struct frame old_master = claim_of(D, 1, 1, 0), target = frame_of(C, WIRE_PONG);
+        add_job_slots(&old_master, (const uint8_t *)bitmaps, sizeof bitmaps);
+        target.master = B;
+        hear(target);
+        hear(old_master);
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(A));
+}
+
+Test(succession, a_takeover_by_a_replica_from_an_earlier_shard_does_not_change_the_shard_of_its_master)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    struct frame f = claim_of(D, 1, 0, 10);
+    char space[64];
+    f.ext = bytes_of(space, wire_ext_put(space, &(struct wire_ext){ .type = WIRE_EXT_SHARD, .text = BYTES(JOB) }));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    f.secret = 7;
+    receive(accepted(), &f);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(f);
+    cr_assert_str_eq(cluster_myshardid(m), SHARD_A);
+    cr_assert_eq(cluster_owner(m, 0), node_of(A));
+}
+
+Test(succession, an_empty_master_is_not_released_by_the_first_frame_of_its_promoted_replica)
+{
+    begin(WITH_REPLICA(" 0-5460"));
+    repl.lineage = CLUSTER_NO_LINEAGE;
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = A;
+    f.lineage = cluster_lineage(JOB);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(f);
+    connect_to(B);
+    connect_to(C);
+    f = claim_of(D, 4, 0, 5460);
+    receive(accepted(), &f);
+    pass(300, "bc");
+    cr_assert(cluster_holds_back(m));
+}
+
+Test(succession, a_master_that_stalls_after_an_unheard_new_epoch_waits_for_its_replica)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    struct frame replica = frame_of(D, WIRE_PONG);
+    replica.master = A;
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(replica);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    pass(200, "bc");
+    cr_assert(cluster_may_answer(m));
+    tick_after(5000);
+    pass(200, "bc");
+    cr_assert_not(cluster_may_answer(m)); /* D may have been elected in the same epoch */
+    struct frame update = frame_of(B, WIRE_UPDATE);
+    update.update.name = D;
+    update.update.epoch = 4;
+    update.update.slots = slots(0, 0, 5460);
+    hear(update);
+    hear(claim_of(D, 4, 0, 5460));
+    cr_assert(cluster_is_replica(m));
+}
+
+/* The Ouro node D, whose shard ID is JOB, claims all of our slots. */
+static void lose_all_to_d(const char *conf)
+{
+    begin(conf);
+    struct cluster_config config = test_config();
+    config.allow_replica_migration = false;
+    step((struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
+    struct frame f = claim_of(D, 9, 0, 10);
+    char space[64];
+    f.ext = bytes_of(space, wire_ext_put(space, &(struct wire_ext){ .type = WIRE_EXT_SHARD, .text = BYTES(JOB) }));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    f.secret = 7;
+    receive(accepted(), &f);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(f);
+}
+
+Test(succession, a_master_of_another_shard_that_has_only_our_slots_is_not_our_successor)
+{
+    lose_all_to_d(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,master - 0 0 1 connected 0-10\n"
+                  D " 127.0.0.1:7003@17003 master - 0 0 2 connected\n");
+    cr_assert_not(cluster_is_replica(m));
+}
+
+Test(succession, a_master_whose_file_has_no_shard_id_stays_in_the_shard_of_its_successor)
+{
+    lose_all_to_d(A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-10\n"
+                  D " 127.0.0.1:7003@17003 slave " A " 0 0 1 connected\n");
+    cr_assert_not(find_action(CLUSTER_FOLLOW)->follow.other_shard);
+}
+
+Test(succession, a_change_of_shard_during_the_first_load_is_repeated_afterward)
+{
+    begin(EMPTY_SHARD);
+    struct cluster_command order = { .kind = CLUSTER_REPLICATE, .name = BYTES(B) };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = order });
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded = { slots(0, 5461, 5461) } });
+    const struct cluster_action *follow = find_action(CLUSTER_FOLLOW);
+    cr_assert(follow && follow->follow.ordered);
+}
+
+/* ---- nodes that return with an outdated slot table ---- */
+
+Test(succession, a_source_never_yields_to_an_earlier_owner)
+{
+    serving(THREE_MASTERS);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    grant_and_lose_link();
+    pass_hearing(3 * test_config().node_timeout_ms + 5000, "c", claim_of(B, 2, 5, 5));
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    cr_assert_eq(cluster_owner(m, 5), cluster_myself(m));
+    cr_assert_eq(cluster_owner(m, 6), cluster_myself(m));
+}
+
+Test(succession, an_earlier_owner_gives_up_slots_that_their_owner_withholds)
+{
+    serving(THREE_MASTERS);
+    c_withholds_from(16000, 9);
+    struct frame f = frame_of(C, WIRE_UPDATE);
+    f.update.name = C;
+    f.update.slots = slots(3, 5, 6);
+    f.update.epoch = 1;
+    hear(f);
+    cr_assert_eq(cluster_owner(m, 5), cluster_myself(m));
+    f.update.epoch = 3;
+    hear(f);
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+}
+
+/* D asks about a slot that our table gives to B, whose epoch is 2. */
+static bool tells_predecessor_of_another_owner(uint64_t epoch)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    struct frame ping = claim_of(D, epoch, 1, 0), pong;
+    ping.type = WIRE_PING;
+    ping.secret = 7;
+    add_job_slots(&ping, slots(1, 5461, 5461), WIRE_SLOTS);
+    cluster_link_id link = accepted();
+    receive(link, &ping);
+    cr_assert_neq(place_of_send(link, WIRE_PONG, &pong), SIZE_MAX);
+    size_t at = 0;
+    struct wire_ext x;
+    cr_assert(wire_ext_find(pong.ext, WIRE_EXT_MIGRATIONS, &at, &x));
+    return cluster_serves((const uint8_t *)x.text.p, 5461);
+}
+
+Test(succession, a_successor_reports_only_owners_that_are_newer_than_its_predecessor)
+{
+    cr_assert(tells_predecessor_of_another_owner(1));
+    end();
+    cr_assert_not(tells_predecessor_of_another_owner(3));
+}
+
+Test(succession, a_promoted_replica_keeps_the_slots_that_it_knows_only_from_an_export)
+{
+    start_without_replica(EMPTY_SHARD);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " C " NAME " JOB " SLOTSRANGE 5 6 CAPA ouro");
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
+    pass(3000, "bc");
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    cr_assert_eq(cluster_owner(m, 5), cluster_myself(m));
+}
+
+/* D asks to replace its failed master C, which has no slots. */
+static bool votes_for_d(const char *my_slots, const char *shard_of_b, const char *migrations)
+{
+    char conf[1024];
+    snprintf(conf, sizeof conf,
+             A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected%s\n" B
+               " 127.0.0.1:7001@17001%s master - 0 0 4 connected 5461-16383\n" C
+               " 127.0.0.1:7002@17002" IN(SHARD_A) " master,fail - 0 0 3 connected\n" D " 127.0.0.1:7003@17003" IN(
+                   SHARD_A) " slave " C " 0 0 3 connected\n"
+                            "vars currentEpoch 4 lastVoteEpoch 0\n",
+             my_slots, shard_of_b);
+    begin_with_migrations(conf, migrations);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_AUTH_REQUEST);
+    f.master = C;
+    f.current_epoch = 8;
+    f.config_epoch = 3;
+    f.slots = slots(3, 1, 0);
+    hear(f);
+    f.type = WIRE_PONG;
+    hear(f);
+    return sent(0, WIRE_AUTH_ACK);
+}
+
+Test(succession, a_master_that_has_been_replaced_gets_no_second_successor)
+{
+    cr_assert(votes_for_d(" 0-5460", "", ""));
+    end();
+    cr_assert_not(votes_for_d(" 0-5460", IN(SHARD_A), ""));
+}
+
+Test(succession, a_master_without_slots_votes_while_it_completes_an_import)
+{
+    cr_assert_not(votes_for_d("", "", ""));
+    end();
+    cr_assert(votes_for_d("", "", A " migration iod," JOB "," C ",,5-6 epoch 1\n"));
+}
+
+Test(succession, an_update_does_not_extend_the_new_epoch_of_our_master_to_slots_that_it_omits)
+{
+    start_without_replica(EMPTY_SHARD);
+    struct frame f = frame_of(B, WIRE_UPDATE);
+    f.update.name = D;
+    for (int slot = 5; slot <= 6; slot++) {
+        f.update.epoch = (uint64_t)slot;
+        f.update.slots = slots(3, slot, slot);
+        hear(f);
+    }
+    hear(claim_of(B, 4, 5, 5));
+    cr_assert_eq(cluster_owner(m, 5), node_of(B));
+}
+
+Test(succession, a_replaced_master_keeps_the_keys_of_a_successor_that_has_failed)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 4, 7, 5460));
+    cr_assert_eq(cluster_owner(m, 7), node_of(D));
+    for (msec_t until = now + 4 * test_config().node_timeout_ms + 4000; now < until;) {
+        tick_after(100);
+        cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    }
+}
+
+Test(succession, the_offset_of_a_restarted_master_does_not_prove_that_its_replica_has_an_import)
+{
+    start_without_replica(EMPTY_SHARD);
+    repl = (struct cluster_repl){ .link_up = true, .heard = now, .offset = 500, .id = 10 };
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = claim_of(D, 4, 5461, 5461);
+    f.offset = 100;
+    f.lineage = 18;
+    hear(f);
+    cr_assert_not_null(strstr(migration_file(), " incomplete "));
+    f.lineage = 0;
+    hear(f);
+    cr_assert_null(strstr(migration_file(), " incomplete "));
+}
+
+Test(succession, a_replica_with_an_outdated_table_follows_the_successor_of_its_failed_master)
+{
+    begin(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,slave " D " 0 0 5 connected\n"
+          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+          C " 127.0.0.1:7002@17002" IN(SHARD_A) " master - 0 0 6 connected 10922-16383\n"
+          D " 127.0.0.1:7003@17003" IN(SHARD_A) " master,fail - 0 0 5 connected 5460\n"
+          "vars currentEpoch 6 lastVoteEpoch 0\n");
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    hear(claim_of(B, 2, 5460, 10921));
+    cr_assert_not_null(find_action(CLUSTER_FOLLOW));
+    cr_assert_str_eq(find_action(CLUSTER_FOLLOW)->follow.name, C);
+}
+
+Test(succession, a_master_that_has_just_started_names_the_history_of_its_paused_offset)
+{
+    begin(WITH_REPLICA(" 0-5460"));
+    repl.id = 10;
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_MFSTART), paused;
+    f.master = A;
+    hear(f);
+    cr_assert_neq(place_of_send(link_to(D), WIRE_PING, &paused), SIZE_MAX);
+    cr_assert_eq(paused.lineage, 10);
+}
+
+Test(succession, a_source_that_has_voted_for_its_own_replica_grants_no_slots)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    export_until_paused(true);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_AUTH_REQUEST);
+    f.master = A;
+    f.current_epoch = 8;
+    f.slots = slots(3, 0, 5460);
+    f.mflags[0] |= WIRE_FORCEACK;
+    hear(f);
+    f.type = WIRE_PONG;
+    hear(f);
+    cr_assert(sent(0, WIRE_AUTH_ACK));
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+}
+
+Test(succession, a_successor_without_slots_follows_the_sibling_that_has_them)
+{
+    start_without_replica(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,master - 0 0 6 connected\n"
+                          B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 2 connected 5461-10921\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          "vars currentEpoch 6 lastVoteEpoch 0\n");
+    pass(2 * test_config().node_timeout_ms, "bc");
+    cr_assert_not(cluster_is_replica(m));
+    pass(3000, "bc");
+    cr_assert(cluster_is_replica(m));
+}
+
+static bool wins_with_votes_after(msec_t stall)
+{
+    start_without_replica(EMPTY_SHARD);
+    repl.master_lost = true;
+    pass(300, "bc");
+    for (int i = 0; i < 2; i++) {
+        struct frame vote = frame_of(i ? C : B, WIRE_AUTH_ACK);
+        vote.current_epoch = 100;
+        now += i * stall;
+        hear(vote);
+    }
+    return !cluster_is_replica(m);
+}
+
+Test(succession, a_vote_that_is_read_after_the_election_has_expired_does_not_count)
+{
+    cr_assert(wins_with_votes_after(10));
+    end();
+    cr_assert_not(wins_with_votes_after(3 * test_config().node_timeout_ms));
+}
+
+static bool reclaims_dropped_import(bool decided, bool source_resumes)
+{
+    start_without_replica(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,slave " D " 0 0 1 connected\n"
+                          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          D " 127.0.0.1:7003@17003" IN(SHARD_A) " master - 0 0 1 connected 0-5460\n"
+                          "vars currentEpoch 3 lastVoteEpoch 0\n");
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " C " NAME " JOB " SLOTSRANGE 16383 16383");
+    if (decided)
+        give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    hear(claim_of(C, 3, 10922, 16382));
+    tick_after(1);
+    connect_to_ouro(claim_of(D, 1, 0, 5460));
+    hear(claim_of(D, 1, 0, 5460));
+    cr_assert_eq(migration_running(m), 0);
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    struct frame demoted = frame_of(D, WIRE_PONG);
+    demoted.master = A;
+    hear(demoted);
+    pass_hearing(4 * test_config().node_timeout_ms + 3000, "b", claim_of(C, 3, 10922, 16382 + source_resumes));
+    return cluster_owner(m, 16383) == node_of(A);
+}
+
+Test(succession, a_promoted_replica_reclaims_a_decided_import_that_its_master_had_dropped)
+{
+    cr_assert(reclaims_dropped_import(true, false));
+    end();
+    cr_assert_not(reclaims_dropped_import(true, true));
+    end();
+    cr_assert_not(reclaims_dropped_import(false, false));
+}
+
+Test(succession, an_outdated_table_does_not_complete_the_import_of_a_slot_that_is_returning)
+{
+    start_with_failed_master();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 1, 1, 5460));
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 0 0");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+    cr_assert_neq(cluster_owner(m, 0), node_of(A));
+}
+
+Test(succession, a_replaced_target_neither_claims_the_slots_nor_reports_an_outcome)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame replica = claim_of(D, 1, 0, 5460);
+    replica.master = A;
+    pass_hearing(200, "bc", replica);
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    uint8_t bitmaps[3][WIRE_SLOTS] = { 0 };
+    bitmaps[0][16000 / 8] = bitmaps[1][16000 / 8] = 3; /* busy and withheld */
+    for (int i = 0; i < 200 && migration_running(m); i++) {
+        pass_hearing(20, "b", claim_of(D, 5, 1, 5460));
+        struct frame source = claim_of(C, 3, 10922, 15999);
+        add_job_slots(&source, (const uint8_t *)bitmaps, sizeof bitmaps);
+        hear(source);
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    cr_assert_not_null(action_of(MIGRATION_ENDED));
+    cr_assert_null(strstr(said(), "link:"));
+    cr_assert_neq(cluster_owner(m, 16000), node_of(A));
+}
+
+Test(succession, a_master_that_returns_with_the_epoch_of_its_successor_is_no_target)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(D, 4, 5461, 10921));
+    hear(claim_of(B, 4, 1, 0));
+    cr_assert_str_eq(give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " B),
+                     "ERR Target node has been replaced by another master of its shard");
+    cr_assert_str_eq(give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " D), "OK");
+}
+
+static uint64_t own_epoch(void)
+{
+    struct cluster_node_view v;
+    cluster_view(m, node_of(A), &v);
+    return v.config_epoch;
+}
+
+Test(succession, an_epoch_collision_does_not_put_a_master_ahead_of_its_successor)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    cr_assert_not(cluster_holds_back(m));
+    while (!link_to(D))
+        pass(20, "bc");
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 1, 100, 5460)); /* It withholds the other slots. */
+    cr_assert_eq(cluster_owner(m, 100), node_of(D));
+    cr_assert_eq(own_epoch(), 1);
+    hear(claim_of(D, 1, 0, 5460));
+    cr_assert(cluster_is_replica(m));
+}
+
+Test(succession, a_master_that_has_stalled_resolves_an_epoch_collision_after_a_majority_has_answered)
+{
+    start_without_replica(WITH_NODES("master", " master - 0 0 0"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass_hearing(200, "bc", claim_of(D, 0, 1, 0));
+    tick_after(600);
+    hear(claim_of(D, 1, 1, 0));
+    cr_assert_eq(own_epoch(), 1);
+    pass_hearing(200, "bc", claim_of(D, 1, 1, 0));
+    cr_assert_eq(own_epoch(), 4);
+}
+
+Test(succession, a_conflict_about_several_slots_logs_one_warning)
+{
+    serving(THREE_MASTERS);
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    give(MIGRATION_SYNCED, "");
+    saved(true);
+    hear(claim_of(B, 9, 16000, 16001));
+    int warnings = 0;
+    for (size_t i = 0; i < acts.n; i++) {
+        if (acts.v[i].kind != CLUSTER_TRACE || acts.v[i].trace.level != CLUSTER_TRACE_WARNING)
+            continue;
+        cr_assert_not_null(strstr(acts.v[i].trace.text, "2 slots starting at 16000"));
+        warnings++;
+    }
+    cr_assert_eq(warnings, 1);
+}
+
+Test(succession, a_target_does_not_claim_slots_that_a_successor_of_the_source_serves)
+{
+    start_without_replica(WITH_NODES("master", " slave " C " 0 0 3"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass(200, "bc");
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    hear(claim_of(D, 4, 10922, 16383));
+    give(MIGRATION_SYNCED, "");
+    cr_assert_eq(cluster_owner(m, 16000), node_of(D));
+    pass_hearing(500, "b", claim_of(D, 4, 10922, 16383));
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+}
+
+Test(succession, a_predecessor_of_the_source_does_not_end_an_import_after_the_source_has_left_its_shard)
+{
+    start_without_replica(WITH_NODES("master", " slave " C " 0 0 3"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass(200, "bc");
+    hear(claim_of(D, 4, 10922, 16383));
+    hear(claim_of(C, 5, 10922, 16383));
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 5");
+    struct frame moved = frame_of(C, WIRE_PONG);
+    moved.master = B;
+    for (int i = 0; i < 200 && migration_running(m); i++) {
+        pass_hearing(20, "b", moved);
+        hear(claim_of(D, 4, 16000, 16001));
+        saved(true);
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+    cr_assert_eq(cluster_owner(m, 16000), node_of(A));
+}
+
+Test(succession, a_replica_believes_a_busy_source_that_has_given_slots_to_its_failed_master)
+{
+    start_with_failed_master();
+    struct frame busy = claim_of(B, 9, 5462, 10921);
+    add_job_slots(&busy, slots(2, 7000, 7000), WIRE_SLOTS);
+    hear(busy);
+    struct cluster_node_view master;
+    cluster_view(m, node_of(D), &master);
+    for (int from_source = 0; from_source < 2; from_source++) {
+        struct frame update = frame_of(from_source ? B : C, WIRE_UPDATE);
+        update.update.name = D;
+        update.update.epoch = master.config_epoch;
+        update.update.slots = slots(3, 5461, 5461);
+        hear(update);
+        cr_assert_eq(cluster_owner(m, 5461), node_of(from_source ? D : B));
+    }
+}
+
+Test(succession, a_successor_completes_the_rest_of_an_import_whose_other_slots_have_moved_on)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 10919 10921");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    uint8_t dropped = 0;
+    for (int i = 0; i < 500 && migration_running(m); i++) {
+        pass_hearing(20, "", claim_of(B, 2, 5461, 10918));
+        hear(claim_of(C, 9, 10920, 10920));
+        if (find_action(CLUSTER_DROP_SLOT_KEYS))
+            dropped |= find_action(CLUSTER_DROP_SLOT_KEYS)->drop.slots[10920 / 8];
+        saved(true);
+    }
+    cr_assert_eq(dropped, 1 << 10920 % 8);
+    for (int slot = 10919; slot <= 10921; slot++) {
+        cr_assert_eq(cluster_owner(m, slot), node_of(slot == 10920 ? C : A));
+        cr_assert_not(cluster_serves(migration_hidden(m), slot));
+    }
+}
+
+Test(succession, a_candidate_skips_the_epoch_that_its_master_may_have_taken_to_end_an_export)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " JOB " SLOTSRANGE 5 6");
+    struct cluster_command force = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_FORCE };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = force });
+    struct frame request;
+    cr_assert_neq(place_of_send(0, WIRE_AUTH_REQUEST, &request), SIZE_MAX);
+    cr_assert_eq(request.current_epoch, 5);
+}
+
+Test(succession, a_successor_without_slots_keeps_the_keys_of_slots_that_its_predecessor_resumes)
+{
+    start_without_replica(EMPTY_SHARD);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 5, 5) });
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    hear(claim_of(D, 1, 5, 6));
+    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    hear(claim_of(B, 9, 5, 5));
+    cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+}
+
+Test(succession, a_promoted_source_gives_a_third_master_only_the_slots_that_it_claims)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " JOB " SLOTSRANGE 5 6 CAPA ouro");
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    pass_hearing(1000, "b", claim_of(C, 3, 5, 5));
+    cr_assert_eq(migration_running(m), 0);
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+    cr_assert_eq(cluster_owner(m, 6), node_of(A));
+}
+
+Test(succession, a_failed_master_does_not_keep_slots_that_a_replayed_export_gave_it)
+{
+    begin(A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"
+          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+          C " 127.0.0.1:7002@17002 master,fail - 0 0 3 connected 10922-16383\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    connect_to(B);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " C " NAME " JOB " SLOTSRANGE 6000 6000");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " C " NAME " SHARD_A " SLOTSRANGE 6000 6000");
+    cr_assert_eq(cluster_owner(m, 6000), node_of(C));
+    pass(300, "b");
+    cr_assert_eq(cluster_owner(m, 6000), node_of(B));
+}
+
+Test(succession, a_promoted_replica_revokes_a_decision_that_its_master_has_forgotten)
+{
+    start_without_replica(EMPTY_SHARD);
+    connect_to_ouro(claim_of(D, 1, 1, 0));
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    for (int i = 0; i < 10 && migration_running(m); i++) {
+        tick_after(1100);
+        hear(claim_of(D, 1, 1, 0));
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_not_null(strstr(said(), "replicas: FINISH STATE FAILED NAME " JOB));
+}
+
+Test(succession, a_replica_of_a_failed_master_without_slots_follows_a_successor_that_it_already_knows)
+{
+    begin(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,slave " D " 0 0 1 connected\n"
+          B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 2 connected\n"
+          D " 127.0.0.1:7003@17003" IN(SHARD_A) " master,fail - 0 0 1 connected\n");
+    tick_after(200);
+    cr_assert_not_null(strstr(memory_of().p, "myself,slave " B));
+}
+
+Test(succession, an_old_export_gives_its_target_only_the_slots_that_the_target_claims_or_withholds)
+{
+    for (int withholds = 0; withholds < 2; withholds++) {
+        if (withholds)
+            end();
+        start_without_replica(EMPTY_SHARD);
+        give(MIGRATION_FROM_MASTER, "EXPORT TARGET " C " NAME " JOB " SLOTSRANGE 5 6 CAPA ouro");
+        struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+        step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+        link_event(CLUSTER_LINK_DOWN, link_to(C), 0);
+        pass(300, "b");
+        connect_to_ouro(claim_of(C, 3, 10922, 16383));
+        const uint8_t bitmaps[3][WIRE_SLOTS] = { { 1 << 5 }, { 1 << 5 } }; /* busy and withheld */
+        struct frame answer = claim_of(C, 3, 5, withholds ? 4 : 5);
+        if (withholds)
+            add_job_slots(&answer, (const uint8_t *)bitmaps, sizeof bitmaps);
+        pass_hearing(10000, "b", answer);
+        cr_assert_eq(migration_running(m), 0);
+        cr_assert_eq(cluster_owner(m, 5), node_of(C));
+        cr_assert_eq(cluster_owner(m, 6), node_of(A));
+    }
+}
+
+Test(succession, a_replaced_master_learns_from_a_third_node_that_a_withheld_slot_has_moved)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    c_withholds_from(16000, 9);
+    for (int replaced = 0; replaced < 2; replaced++) {
+        if (replaced)
+            hear(claim_of(D, 4, 1, 5460));
+        struct frame update = frame_of(B, WIRE_UPDATE);
+        update.update.name = C;
+        update.update.epoch = 9;
+        update.update.slots = slots(2, 0, 0);
+        hear(update);
+        cr_assert_eq(cluster_owner(m, 0), node_of(replaced ? C : A));
+    }
+    cr_assert(cluster_is_replica(m));
+}
+
+Test(succession, a_master_tells_a_new_replica_which_slots_without_an_owner_have_their_keys_here)
+{
+    restart_with_keys_of_a_demoted_master();
+    tick_after(200);
+    cr_assert(migration_informs_replicas(m));
+    give(MIGRATION_REPLICA_ONLINE, "");
+    cr_assert_str_eq(said(), "replicas: UNOWNED 6000 6000;");
+}
+
+Test(succession, a_promoted_replica_reclaims_the_slots_whose_keys_its_master_has_reported)
+{
+    start_without_replica(FAILED_MASTER);
+    struct frame demoted = frame_of(B, WIRE_PONG);
+    demoted.master = C;
+    hear(demoted);
+    give(MIGRATION_FROM_MASTER, "UNOWNED 10921 10922");
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    pass_hearing(4 * test_config().node_timeout_ms + 3000, "", claim_of(C, 3, 10922, 15999));
+    cr_assert_null(cluster_owner(m, 10920));
+    cr_assert_eq(cluster_owner(m, 10921), node_of(A));
+    cr_assert_eq(cluster_owner(m, 10922), node_of(C));
+}
+
+static bool accepts_bumpepoch(void)
+{
+    uint64_t before = own_epoch();
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    cr_assert_eq(acts.reply.error, own_epoch() == before);
+    return !acts.reply.error;
+}
+
+Test(succession, a_master_refuses_bumpepoch_until_the_replica_that_it_voted_for_has_lost)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame replica = claim_of(D, 1, 0, 5460);
+    replica.master = A;
+    replica.current_epoch = 4;
+    struct frame request = replica;
+    request.type = WIRE_AUTH_REQUEST;
+    request.mflags[0] |= WIRE_FORCEACK;
+    hear(request);
+    hear(replica);
+    cr_assert_not(accepts_bumpepoch());
+    pass_hearing(4 * test_config().node_timeout_ms, "bc", replica);
+    cr_assert(accepts_bumpepoch());
+}
+
+Test(succession, a_master_refuses_bumpepoch_until_its_successor_is_forgotten)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 4, 1, 5460));
+    cr_assert_not(accepts_bumpepoch());
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = { .kind = CLUSTER_FORGET, .name = BYTES(D) } });
+    cr_assert(accepts_bumpepoch());
+}
+
+Test(succession, a_master_claims_no_unassigned_slot_while_the_successor_of_its_owner_is_silent)
+{
+    restart_with_keys_of_a_demoted_master(); /* B follows D, which this node still knows as a replica. */
+    connect_to(C);
+    pass(10 * test_config().node_timeout_ms, "c");
+    cr_assert_not(cluster_holds_back(m));
+    cr_assert_null(cluster_owner(m, 6000));
+}
+
+Test(succession, a_successor_with_other_slots_keeps_the_keys_of_slots_that_its_predecessor_resumes)
+{
+    start_with_failed_master();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(B, 2, 5, 5));
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 5, 5) });
+    hear(claim_of(D, 3, 5, 6));
+    hear(claim_of(D, 3, 6, 6));
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_eq(cluster_owner(m, 6), node_of(A));
+    hear(claim_of(D, 3, 5, 5));
+    cr_assert_eq(cluster_owner(m, 5), node_of(D));
+    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+}
+
+Test(succession, a_source_does_not_wait_for_a_replaced_target_that_an_outdated_replica_follows)
+{
+    for (uint64_t epoch = 3; epoch <= 5; epoch += 2) { /* With epoch 5, the target may have been promoted again. */
+        if (epoch == 5)
+            end();
+        begin_with_migrations(A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n"
+                              B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 4 connected 5461-10921\n"
+                              C " 127.0.0.1:7002@17002" IN(SHARD_A) " master,fail - 0 0 3 connected\n"
+                              D " 127.0.0.1:7003@17003" IN(SHARD_A) " slave " C " 0 0 3 connected\n"
+                              "vars currentEpoch 5 lastVoteEpoch 0\n",
+                              A " migration eo," JOB "," C "," SHARD_A ",5-6 epoch 1\n");
+        connect_to(B);
+        link_event(CLUSTER_LINK_UP, link_to(D), 0);
+        cr_assert_eq(migration_running(m), 1);
+        struct frame replica = claim_of(D, epoch, 1, 0);
+        replica.master = C;
+        for (int i = 0; i < 200; i++) {
+            pass_hearing(20, "", replica);
+            hear(claim_of(B, 4, 5461, 10921));
+        }
+        cr_assert_eq(migration_running(m), epoch == 5);
+    }
+}
+
+Test(succession, a_source_waits_for_its_own_former_replica_if_the_target_follows_that_node)
+{
+    begin_with_migrations(WITH_REPLICA(" 0-5460"), A " migration eo," JOB "," C "," C ",5-6 epoch 1\n");
+    connect_to(B);
+    connect_to(C);
+    struct frame first = frame_of(C, WIRE_PONG), second = frame_of(B, WIRE_PONG);
+    first.master = B;
+    second.master = D;
+    for (int i = 0; i < 1000; i++) {
+        pass_hearing(20, "", second);
+        hear(first);
+    }
+    cr_assert_not(cluster_holds_back(m));
+    cr_assert_eq(migration_running(m), 1);
+}
+
+Test(succession, an_old_import_does_not_take_a_slot_from_a_later_owner_that_has_failed)
+{
+    start_without_replica(FAILED_MASTER);
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 10922 10922");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    pass(2 * test_config().node_timeout_ms, "b");
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    for (int i = 0; i < 200; i++) {
+        pass(20, "b");
+        saved(true);
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+    cr_assert_eq(cluster_owner(m, 10922), node_of(C));
+}
+
+Test(succession, a_master_that_loses_its_last_slot_stays_for_the_keys_of_a_slot_without_an_owner)
+{
+    restart_with_keys_of_a_demoted_master();
+    connect_to(C);
+    hear(claim_of(C, 9, 0, 5460));
+    cr_assert_eq(cluster_owner(m, 0), node_of(C));
+    cr_assert_not(cluster_is_replica(m));
+}
+
+Test(succession, a_promoted_replica_keeps_loaded_keys_of_a_granted_slot_until_another_shard_claims_it)
+{
+    start_with_failed_master();
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 15999, 15999) });
+    c_withholds_from(15999, 3);
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    hear(claim_of(C, 3, 10922, 15999));
+    cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
 }

@@ -4,7 +4,7 @@
 #include <criterion/criterion.h>
 #include <signal.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 
 Test(arena, blocks_are_aligned_and_do_not_overlap)

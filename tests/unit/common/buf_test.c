@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 Test(buf, appends_accumulate_in_order)
 {

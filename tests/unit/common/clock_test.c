@@ -49,7 +49,7 @@ static void expect_nanoseconds(void)
     nanosleep(&(struct timespec){ .tv_nsec = 50 * 1000000 }, NULL);
     uint64_t ns = clock_elapsed_ns(ticks, clock_ticks());
     uint64_t expect = (uint64_t)(clock_monotonic_us() - before) * 1000;
-    cr_assert_geq(ns, expect * 8 / 10);
+    cr_assert_geq(ns, 40 * 1000000);
     cr_assert_leq(ns, expect * 12 / 10);
 }
 

@@ -5,7 +5,7 @@
 #include <criterion/criterion.h>
 #include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 #include "common/work.h"
 

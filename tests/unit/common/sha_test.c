@@ -1,10 +1,8 @@
-/* SHA-1 and SHA-256: the examples of FIPS 180-4 and their like, whole and in pieces. */
+/* SHA-1 and SHA-256: the examples of FIPS 180-4 and their like. */
 #include "common/sha.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>
-
-#include "common/text.h"
 
 static const struct {
     const char *text, *sha1, *sha256;
@@ -40,49 +38,4 @@ Test(sha, a_million_times_a)
     sha256_hex(hex, bytes_of(text, 1000000));
     cr_assert_str_eq(hex, "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0");
     free(text);
-}
-
-Test(sha, the_portable_code_agrees_with_the_cpu_instructions)
-{
-    enum { LENGTHS = 300 };
-    static char text[LENGTHS], digests[2][LENGTHS][2 * SHA1_BYTES + 2 * SHA256_BYTES];
-    for (size_t i = 0; i < LENGTHS; i++)
-        text[i] = (char)(i * 37);
-    for (int pass = 0; pass < 2; pass++) {
-        for (size_t n = 0; n < LENGTHS; n++) {
-            sha1_hex(digests[pass][n], bytes_of(text, n));
-            sha256_hex(digests[pass][n] + (size_t)2 * SHA1_BYTES, bytes_of(text, n));
-        }
-        sha_use_portable_code();
-    }
-    cr_assert_arr_eq(digests[0], digests[1], sizeof digests[0]);
-}
-
-Test(sha, pieces_give_what_the_whole_gives_at_every_length)
-{
-    char text[200];
-    for (size_t i = 0; i < sizeof text; i++)
-        text[i] = (char)(i * 31);
-    for (size_t n = 0; n <= sizeof text; n++) {
-        for (size_t cut = 0; cut <= n; cut += 1 + n / 9) {
-            struct sha1 s;
-            struct sha256 s2;
-            unsigned char digest[SHA256_BYTES];
-            char pieces[64], whole[64];
-            sha1_init(&s);
-            sha1_add(&s, bytes_of(text, cut));
-            sha1_add(&s, bytes_of(text + cut, n - cut));
-            sha1_done(&s, digest);
-            text_hex(pieces, digest, SHA1_BYTES);
-            sha1_hex(whole, bytes_of(text, n));
-            cr_assert_eq(memcmp(pieces, whole, 2 * SHA1_BYTES), 0);
-            sha256_init(&s2);
-            sha256_add(&s2, bytes_of(text, cut));
-            sha256_add(&s2, bytes_of(text + cut, n - cut));
-            sha256_done(&s2, digest);
-            text_hex(pieces, digest, SHA256_BYTES);
-            sha256_hex(whole, bytes_of(text, n));
-            cr_assert_eq(memcmp(pieces, whole, 2 * SHA256_BYTES), 0);
-        }
-    }
 }

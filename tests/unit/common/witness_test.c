@@ -83,3 +83,49 @@ Test(witness, invalid_lines_are_refused)
     for (size_t i = 0; i < sizeof lines / sizeof *lines; i++)
         cr_assert_not(witness_line_parse(bytes_of_str(lines[i]), &line), "%s", lines[i]);
 }
+
+Test(witness, a_restart_keeps_every_vote_that_was_told)
+{
+    struct witness w, again, copy;
+    struct witness_line answer;
+    struct buf file = BUF_INIT(BUF_UNLIMITED);
+    witness_init(&w, 1);
+    witness_init(&again, 2);
+    witness_init(&copy, 3);
+    witness_remember(&w, (struct witness_shard){ 7, 8, 0 });
+    witness_saved(&w, WITNESS_SAVED);
+    cr_assert_not(witness_answer(&w, &(struct witness_line){ WITNESS_ASK, w.id, 1, 2 }, &answer));
+    witness_format(&w, &file);
+    for (size_t n = 0; n < file.n; n++) {
+        cr_assert_not(witness_restore(&again, bytes_of(file.p, n), false));
+        file.p[n] ^= 1;
+        cr_assert(n + 1 == file.n || !witness_restore(&again, buf_bytes(&file), false));
+        file.p[n] ^= 1;
+    }
+    cr_assert(witness_restore(&again, buf_bytes(&file), false));
+    cr_assert(witness_answer(&again, &(struct witness_line){ WITNESS_ASK, w.id, 2, 1 }, &answer));
+    cr_assert(answer.kind == WITNESS_SAYS && answer.first == 1);
+    cr_assert(witness_restore(&copy, buf_bytes(&file), true));
+    cr_assert_neq(copy.id, w.id);
+    cr_assert_eq(witness_recall(&copy, 7).id, 8);
+    buf_done(&file);
+    witness_done(&w);
+    witness_done(&again);
+    witness_done(&copy);
+}
+
+Test(witness, after_a_failed_save_it_votes_only_under_an_id_that_cannot_return)
+{
+    for (enum witness_save result = WITNESS_NOT_SAVED; result <= WITNESS_OUTDATED; result++) {
+        struct witness w;
+        witness_init(&w, 1);
+        witness_use(&w);
+        witness_saved(&w, WITNESS_SAVED);
+        struct witness_line ask = { WITNESS_ASK, w.id, 1, 2 }, answer;
+        cr_assert_not(witness_answer(&w, &ask, &answer));
+        witness_saved(&w, result);
+        cr_assert(witness_answer(&w, &ask, &answer));
+        cr_assert_eq(answer.kind, result == WITNESS_NOT_SAVED ? WITNESS_SAYS : WITNESS_HERE);
+        witness_done(&w);
+    }
+}

@@ -3,7 +3,7 @@
 
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 
 static char byte_at(int64_t position)

@@ -299,3 +299,18 @@ Test(guard, a_replica_that_restarted_does_not_accept_a_handover_that_was_meant_f
     cr_assert(repl_is_replica(b.r));
     bench_done(&b);
 }
+
+Test(guard, a_ping_at_the_end_of_an_old_snapshot_does_not_make_it_the_newer_one)
+{
+    struct repl_config c = bench_config();
+    unsigned char seed[REPL_SEED_BYTES] = { 1 };
+    struct bench b = { .r = repl_new(&c, seed), .env = { .now = 1000, .wall = 10000, .keys = 12 } };
+    b.text = b.traces = BUF_INIT(BUF_UNLIMITED);
+    struct repl_event e = { .kind = REPL_STARTED, .started = { .replid = BYTES(ID_A), .offset = 114 } };
+    e.started.past = BYTES(ID_A ":114 history:5000:5000:100:1:o0");
+    bench_step(&b, &e);
+    repl_append(b.r, BYTES("PUBLISH hello\r\n"));
+    bench_step(&b, &(struct repl_event){ .kind = REPL_FOLLOW, .follow = { BYTES("m"), 6379 } });
+    cr_assert(syncs_with(&b, 1, 10000, ID_A ":100 " ID_B ":900 history:5000:5000:900:1:r9000:o0"));
+    bench_done(&b);
+}

@@ -20,6 +20,8 @@ Test(founding, a_master_does_not_found_a_shard_alone)
     contains(repl_strong_refusal(a->r), "REPLICATION FORCE");
     start(b, a);
     run(0);
+    cr_assert_eq(repl_strong_state(a->r), STRONG_FOUNDING); /* The network may have been down until now. */
+    run(2100);
     is_in(a, "master");
     is_in(b, "member");
     cr_assert(answers(a) && answers(b));
@@ -96,6 +98,36 @@ Test(commit, a_master_drops_a_joining_member_that_it_has_added_without_witnesses
     crash(c);
     write_to(a);
     run(2 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(commit, a_joining_member_that_fails_before_the_commit_does_not_become_full)
+{
+    found(2, 3);
+    a->no_witnesses = b->paused = true;
+    start(c, a);
+    run(TIMEOUT / 2);
+    is_in(c, "joining");
+    crash(c);
+    run(10);
+    b->paused = false;
+    write_to(a);
+    run(2 * TIMEOUT);
+    cr_assert(answers(a) && answers(b));
+}
+
+Test(commit, the_timeout_stays_while_a_member_runs_an_older_release)
+{
+    found(2, 0);
+    struct strong_peer *peer = &LIST_ITEM(a->r->replicas.head.next, struct replica, in_list)->strong;
+    peer->changes_timeout = false;
+    a->config.strong_timeout_ms = TIMEOUT / 2;
+    reconfigure(a);
+    run(TIMEOUT);
+    cr_assert_eq(view(b).timeout_ms, TIMEOUT);
+    peer->changes_timeout = true;
+    run(TIMEOUT);
+    cr_assert_eq(view(b).timeout_ms, TIMEOUT / 2);
     cr_assert(answers(a) && answers(b));
 }
 

@@ -349,6 +349,21 @@ Test(sentinel, a_larger_offset_of_an_ended_history_does_not_win)
     end(w);
 }
 
+Test(sentinel, a_master_that_restarts_as_the_replica_of_a_stranger_is_promoted_again)
+{
+    struct world *w = begin_with_data(20);
+    w->nodes[1].gone = true;
+    w->nodes[2].master = -1;
+    w->nodes[2].history = 77;
+    restart(w, 2);
+    world_run(w, 30000);
+    w->nodes[0].master = 2;
+    w->nodes[0].link_down = true;
+    world_run(w, 90000);
+    cr_expect(w->nodes[0].master == -1 && world_master_seen_by(w, 0) == 0);
+    end(w);
+}
+
 Test(sentinel, a_stranger_at_the_address_of_a_replica_is_neither_reconfigured_nor_promoted)
 {
     static const struct {

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "common/prng.h"
 #include "common/witness.h"

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/text.h"
 #include "server/base/command.h"
 #include "tests/unit/server/acl_stubs.h"

@@ -82,7 +82,7 @@ static const char *set_port(int port)
 Test(listeners, move_to_another_port_and_keep_their_clients)
 {
     int old = h.port, new = 0;
-    for (int port = 7860; port < 7880 && !new; port++)
+    for (int port = 8860; port < 8880 && !new; port++)
         if (!answers(port) && strcmp(set_port(port), "OK") == 0)
             new = port;
     cr_assert(new, "no other port is free");

@@ -12,6 +12,8 @@ server_tests = [
   ['base/command_table', [], server_dep],
   ['request/functions', [], server_dep],
   ['base/events', [], server_dep],
+  ['gateway/merge', [], server_dep],
+  ['gateway/script_proof', [], server_dep],
   ['http_reads', [], server_dep],
   ['base/kept', [], server_dep],
   ['base/latency', [], server_dep],
@@ -31,9 +33,9 @@ server_tests = [
   ['request/dispatch', ['node_harness.c'], [server_dep, thread_dep]],
   ['request/gates', ['node_harness.c'], [server_dep, thread_dep]],
   ['request/route', ['node_harness.c'], [server_dep, thread_dep]],
-  ['drivers/cluster_clients', ['node_harness.c'], [server_dep, thread_dep]],
-  ['drivers/bus', ['node_harness.c'], [server_dep, thread_dep]],
-  ['drivers/nodes_file', [], [server_dep, thread_dep]],
+  ['drivers/cluster/cluster_clients', ['node_harness.c'], [server_dep, thread_dep]],
+  ['drivers/cluster/bus', ['node_harness.c'], [server_dep, thread_dep]],
+  ['drivers/cluster/nodes_file', [], [server_dep, thread_dep]],
   ['listeners', ['node_harness.c'], [server_dep, thread_dep]],
   ['scaling', ['node_harness.c'], [server_dep, thread_dep]],
   ['scrape', ['node_harness.c'], [server_dep, thread_dep]],
@@ -78,4 +80,12 @@ foreach t : server_tests
     suite: 'server',
     args: ['--short-filename', '-j1'],
     timeout: 120)
+endforeach
+
+foreach t : [['string_hash', script_dep, get_option('shared-lua')], ['shared_lua', script_shared_lua_dep, true]]
+  test('server/script/' + t[0],
+    executable('server_script_' + t[0] + '_test', 'script/string_hash_test.c',
+      c_args: '-DSHARED_LUA=@0@'.format(t[2].to_int()), dependencies: [t[1], criterion_dep, m_dep]),
+    suite: 'server',
+    args: ['--short-filename', '-j1'])
 endforeach

@@ -10,14 +10,14 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/log.h"
 #include "common/num.h"
 #include "server/config/apply.h"
 #include "server/config/options_rows.h"
 #include "server/request/propagate.h"
 
-enum { PORT_FIRST = 7860, PORT_LAST = 7879, PATIENCE_MS = 5000, SOON_MS = 100 };
+enum { PORT_FIRST = 7860, PORT_LAST = 8859, PATIENCE_MS = 30000, SOON_MS = 100 };
 
 struct peer {
     int fd;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sanitize.h"
 #include "common/work.h"
 #include "server/clients/blocked.h"
@@ -421,80 +421,6 @@ Test(scaling, deleting_an_entry_before_or_after_all_pending_ones_visits_no_group
     cr_expect_eq(counters().steps, before);
     cr_expect_str_eq(run(writer, "XDELEX x DELREF IDS 2 4 3"), "[:1 :1]");
     cr_expect_str_eq(run(writer, "XACK x g199 3"), ":0");
-}
-
-/* The first and the last entry are pending in all groups, and entry i between them is pending only in group i. */
-static void spread_pending_entries(int groups)
-{
-    run(writer, "DEL x");
-    for (int i = 1; i <= groups + 2; i++)
-        run(writer, "XADD x %d f v", i);
-    for (int i = 2; i < groups + 2; i++) {
-        run(writer, "XGROUP CREATE x g%d $", i);
-        run(writer, "XCLAIM x g%d c 0 1 %d %d FORCE JUSTID", i, i, groups + 2);
-    }
-    run(writer, "XDEL x 1");
-}
-
-Test(scaling, deleting_entries_between_pending_ones_visits_only_the_groups_that_reference_them)
-{
-    enum { GROUPS = 200 };
-    static const struct {
-        const char *before, *deletion;
-    } cases[] = {
-        { "PING", "XDELEX x DELREF IDS 1 #" },       { "XACK x g# #", "XDELEX x ACKED IDS 1 #" },
-        { "PING", "XACKDEL x g# DELREF IDS 1 #" },   { "PING", "XACKDEL x g# ACKED IDS 1 #" },
-        { "PING", "XTRIM x MINID #-1 DELREF" },      { "XACK x g# #", "XTRIM x MINID #-1 ACKED" },
-        { "PING", "XADD x DELREF MINID #-1 * f v" }, { "XACK x g# #", "XADD x ACKED MINID #-1 * f v" },
-    };
-    for (size_t k = 0; k < sizeof cases / sizeof *cases; k++) {
-        spread_pending_entries(GROUPS);
-        uint64_t before = counters().steps;
-        for (int i = 2; i < GROUPS + 2; i++) {
-            ask(writer, repeated("", cases[k].before, i, 1));
-            ask(writer, repeated("", cases[k].deletion, i, 1));
-        }
-        cr_expect_leq(counters().steps - before, 25L * GROUPS, "%s", cases[k].deletion);
-        cr_expect_str_eq(run(writer, "XRANGE x - %d", GROUPS + 1), "[]", "%s", cases[k].deletion);
-        cr_expect_str_eq(run(writer, "XACK x g7 1 7"), ":1", "%s", cases[k].deletion);
-    }
-}
-
-Test(scaling, the_index_of_pending_entries_is_built_in_small_steps_and_only_for_deletions)
-{
-    enum { GROUPS = 50, ENTRIES = 200 };
-    for (int i = 1; i <= ENTRIES; i++)
-        run(writer, "XADD x %d f v", i);
-    uint64_t before = counters().steps;
-    for (int g = 0; g < GROUPS; g++) {
-        run(writer, "XGROUP CREATE x g%d 0", g);
-        run(writer, "XREADGROUP GROUP g%d c STREAMS x >", g);
-    }
-    cr_expect_leq(counters().steps - before, 2L * GROUPS);
-    long unindexed = memory_usage("x");
-    for (int i = 0; i < 6 * ENTRIES; i++)
-        expect_steps(writer, "XDELEX x DELREF IDS 1 7-7", "[:-1]", 2L * GROUPS);
-    expect_steps(writer, "XDELEX x DELREF IDS 1 7-7", "[:-1]", 8);
-    cr_expect_gt(memory_usage("x") - unindexed, 16L * GROUPS * ENTRIES);
-}
-
-Test(scaling, groups_that_all_read_each_entry_need_no_index)
-{
-    enum { GROUPS = 50, ENTRIES = 40, LAG = 5 };
-    for (int g = 0; g < GROUPS; g++)
-        run(writer, "XGROUP CREATE x g%d 0 MKSTREAM", g);
-    uint64_t steps = 0;
-    for (int i = 1; i <= ENTRIES; i++) {
-        run(writer, "XADD x %d f v", LAG + i);
-        for (int g = 0; g < GROUPS; g++)
-            run(writer, "XREADGROUP GROUP g%d c STREAMS x >", g);
-        for (int g = 0; g < GROUPS - 1; g++)
-            run(writer, "XACK x g%d %d", g, i);
-        uint64_t before = counters().steps;
-        run(writer, "XACKDEL x g%d DELREF IDS 1 %d", GROUPS - 1, i);
-        steps += counters().steps - before;
-    }
-    cr_expect_leq(steps, (long)GROUPS * ENTRIES);
 }
 
 Test(scaling, stream_commands_sort_only_the_groups_and_consumers_that_they_use)

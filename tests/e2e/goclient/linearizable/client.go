@@ -75,8 +75,10 @@ func (o *object) request(c command) []string {
 		return []string{c.name, queue, c.value}
 	case "BLPOP":
 		return []string{c.name, queue, "0.02"}
+	case "SET", "APPEND":
+		return []string{c.name, text, c.value}
 	}
-	return []string{c.name, text, c.value}
+	return o.requestAcrossShards(c)
 }
 
 // requests returns what a client sends for the call. The reply to the last request is the result.
@@ -86,7 +88,9 @@ func (k call) requests() [][]string {
 		plain = append(plain, k.object.request(c))
 	}
 	switch {
-	case k.op.form == "multi":
+	case k.op.form == "declared" || k.op.form == "undeclared":
+		return [][]string{k.script(plain)}
+	case k.op.form == "multi" || k.op.form == "watch":
 		return append(append([][]string{{"MULTI"}}, plain...), []string{"EXEC"})
 	case k.op.form == "script" && k.op.writes():
 		return [][]string{{"EVAL", "return {redis.call('APPEND', KEYS[1], ARGV[1]), redis.call('RPUSH', KEYS[2], ARGV[2])," +
@@ -155,6 +159,8 @@ func (c *client) run(node string, calls []call, prefix string) (executed int) {
 		k.op.node = node
 		if e, refused := reply.(errorReply); err != nil {
 			c.history.record(c.id, k.object, k.op, begin, nil)
+		} else if k.op.form == "watch" && reply == nil {
+			continue // An aborted transaction stays out of the history.
 		} else if !refused {
 			c.history.record(c.id, k.object, k.op, begin, k.outcome(reply))
 			executed++
@@ -184,11 +190,17 @@ func (c *client) work(node string, tags []string, writer bool, pause time.Durati
 			return
 		case <-time.After(time.Duration(c.random.Int63n(int64(2*wait) + 1))):
 		}
+		if c.history.gateway && writer && c.random.Intn(8) == 0 {
+			c.transferWithWatch(node, tags[c.random.Intn(len(tags))])
+		}
 		calls := make([]call, []int{1, 1, 1, 3}[c.random.Intn(4)])
 		for i := range calls {
 			op := c.randomRead()
 			if writer && i != 1 {
 				op = c.randomWrite()
+			}
+			if c.history.gateway && c.random.Intn(2) == 0 {
+				op = c.randomAcrossShards(op.writes())
 			}
 			calls[i] = c.history.begin(tags[c.random.Intn(len(tags))], op)
 		}
@@ -202,6 +214,9 @@ func (c *client) work(node string, tags []string, writer bool, pause time.Durati
 // readAll reads every object from whichever of the nodes serves it.
 func (c *client) readAll(nodes []string, deadline time.Time) error {
 	op := operation{form: "multi", commands: []command{{name: "GET"}, {name: "LRANGE"}}, final: true}
+	if c.history.gateway {
+		op.commands = append(op.commands, command{name: "DONE"}, command{name: "MGET"})
+	}
 	next := 0
 	for _, o := range c.history.objects {
 		for c.run(nodes[next%len(nodes)], []call{{o, op}}, "") == 0 {

@@ -41,15 +41,18 @@ type Counts struct {
 // Verdict counts objects. Lost is the subset of Illegal that is illegal even without the reads before the final one.
 type Verdict struct {
 	Counts
-	Objects   int      `json:"objects"`
-	Illegal   int      `json:"illegal"`
-	Lost      int      `json:"lost"`
-	Undecided int      `json:"undecided"`
-	Files     []string `json:"files"`
+	Objects    int      `json:"objects"`
+	Illegal    int      `json:"illegal"`
+	Lost       int      `json:"lost"`
+	Unbalanced int      `json:"unbalanced"` // A read saw accounts with a wrong sum.
+	Repeated   int      `json:"repeated"`   // A read saw the same write twice.
+	Undecided  int      `json:"undecided"`
+	Files      []string `json:"files"`
 }
 
 type history struct {
 	sync.Mutex
+	gateway bool // The keys are spread over the shards, and the clients also use the operations of gateway.go.
 	start   time.Time
 	objects []*object
 	current map[string]*object
@@ -70,6 +73,9 @@ func (h *history) begin(tag string, op operation) call {
 	o := h.current[tag]
 	if o == nil || o.writes >= writesPerObject || o.unanswered >= unansweredPerObject {
 		o = &object{tag: tag, name: fmt.Sprintf("{%s}%d", tag, len(h.objects))}
+		if h.gateway {
+			o.name = fmt.Sprint(tag, len(h.objects))
+		}
 		h.current[tag] = o
 		h.objects = append(h.objects, o)
 	}
@@ -140,6 +146,7 @@ func withoutReads(operations []porcupine.Operation) (kept []porcupine.Operation)
 func (h *history) check(directory string, timeout time.Duration) Verdict {
 	v := Verdict{Counts: h.counts, Objects: len(h.objects), Files: []string{}}
 	for _, o := range h.objects {
+		v.checkInvariants(o)
 		switch porcupine.CheckOperationsTimeout(model, o.operations, timeout) {
 		case porcupine.Unknown:
 			v.Undecided++

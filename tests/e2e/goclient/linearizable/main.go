@@ -41,6 +41,7 @@ var kinds = []struct {
 
 func main() {
 	cluster := flag.Bool("cluster", false, "send READONLY before reads")
+	gateway := flag.Bool("gateway", false, "spread the keys of each object over the shards, and add transfers")
 	seed := flag.Int64("seed", 1, "the seed of the random operations")
 	tags := flag.String("tags", "a,b,c", "the hash tags of the keys")
 	pause := flag.Duration("pause", 3*time.Millisecond, "the average pause between the requests of a client")
@@ -57,6 +58,7 @@ func main() {
 	}
 
 	h, clients := newHistory(), 0
+	h.gateway = *gateway
 	newClient := func(timeout time.Duration) *client {
 		clients++
 		return &client{id: clients - 1, history: h, random: rand.New(rand.NewSource(*seed*1000 + int64(clients))),

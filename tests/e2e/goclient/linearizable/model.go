@@ -10,10 +10,13 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// An object is a string and a list with the same hash tag. Objects are independent, so each has its own history.
+// An object is a string and a list, and for a gateway also a second list and bank accounts. Objects are independent,
+// so each has its own history.
 type state struct {
-	text  string
-	queue string // Each element is followed by a space, which keeps the state comparable.
+	text     string
+	queue    string // Each element is followed by a space, which keeps the state comparable.
+	done     string
+	balances balances
 }
 
 // A command is one Redis command on an object. Every value is written only once.
@@ -24,7 +27,7 @@ type command struct {
 
 // An operation is a list of commands that must take effect atomically.
 type operation struct {
-	form     string // "command", "multi" or "script"
+	form     string // "command", "multi", "script", or a form of gateway.go
 	commands []command
 	node     string
 	final    bool // The operation is the read that ends the run.
@@ -34,7 +37,9 @@ type operation struct {
 // at any later time, or never.
 type outcome []string
 
-func (c command) writes() bool { return c.name != "GET" && c.name != "LRANGE" }
+func (c command) writes() bool {
+	return c.name != "GET" && c.name != "LRANGE" && c.name != "MGET" && c.name != "DONE"
+}
 
 func (o operation) writes() bool {
 	for _, c := range o.commands {
@@ -66,7 +71,7 @@ func (s state) apply(c command) (state, string) {
 		s.queue = rest
 		return s, head
 	}
-	panic("the model has no command " + c.name)
+	return s.applyAcrossShards(c)
 }
 
 var model = porcupine.Model{

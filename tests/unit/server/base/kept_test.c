@@ -3,7 +3,7 @@
 
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 TestSuite(kept, .timeout = 10);
 

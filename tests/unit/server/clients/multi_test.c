@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tests/unit/server/node_harness.h"
 
 static struct node_harness h;
@@ -80,7 +80,7 @@ Test(multi, a_watched_key_that_was_touched_dooms_the_transaction)
         { "FLUSHALL", "WATCH a", "XGROUP CREATE a g 0 MKSTREAM", true },
         { "PFADD a x", "WATCH a", "PFADD a y", true },
         { "PFADD a x", "WATCH a", "PFDEBUG GETREG a", false },
-        { "DEBUG SET-ACTIVE-EXPIRE 0|SET a 1 PX 10", "WATCH a", "sleep", true },
+        { "DEBUG SET-ACTIVE-EXPIRE 0|SET a 1 PX 1000", "WATCH a", "DEBUG SLEEP 1.01", true },
         { "DEBUG SET-ACTIVE-EXPIRE 0|SET a 1 PX 10|sleep", "WATCH a", "GET a", false },
         { "DEBUG SET-ACTIVE-EXPIRE 0|SET a 1 PX 10|sleep", "WATCH a", "SET a 2", true },
     };
@@ -162,9 +162,9 @@ Test(multi, watching_very_many_keys_is_not_quadratic)
         cr_assert_str_eq(ask(p, buf_cstr(&line)), "OK");
     }
     cr_expect_eq(watched().keys, 50000);
-    usec_t begin = clock_monotonic_us();
+    clock_t begin = clock();
     cr_assert_str_eq(ask(p, "UNWATCH"), "OK");
-    cr_expect_lt(clock_monotonic_us() - begin, 1000000);
+    cr_expect_lt(clock() - begin, CLOCKS_PER_SEC);
     buf_done(&line);
 }
 

@@ -4,7 +4,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 
 static int64_t max_len;
 static struct slowlog *entries;
@@ -13,7 +13,7 @@ static struct client client; /* without a connection */
 static void setup(void)
 {
     max_len = 3;
-    client = (struct client){ .name = (char *)"bob" };
+    client = (struct client){ .kind = &client_kind_scripted, .name = (char *)"bob" };
     entries = slowlog_new(&max_len);
 }
 

@@ -4,8 +4,9 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/request/dispatch.h"
 #include "tests/unit/server/node_harness.h"
 
@@ -73,7 +74,7 @@ Test(tracking, a_key_that_was_read_is_reported_once)
 
 Test(tracking, what_expires_is_reported_too)
 {
-    ask(p, "SET a 1 PX 30");
+    ask(p, "SET a 1 PX 1000");
     ask(t, "CLIENT TRACKING on");
     ask(t, "GET a");
     cr_expect_str_eq(peer_hear(t), ">['invalidate' ['a']]");
@@ -233,10 +234,10 @@ Test(tracking, very_many_prefixes_cost_little)
     buf_printf(&b, "*%d\r\n$6\r\nCLIENT\r\n$8\r\nTRACKING\r\n$2\r\non\r\n$5\r\nBCAST\r\n", 4 + 2 * N);
     for (int i = 0; i < N; i++)
         buf_printf(&b, "$6\r\nPREFIX\r\n$7\r\np%05d:\r\n", i);
-    usec_t begin = clock_monotonic_us();
+    clock_t begin = clock();
     peer_send_raw(t, buf_bytes(&b));
     cr_expect_str_eq(peer_hear(t), "OK");
-    cr_expect_lt(clock_monotonic_us() - begin, 500000);
+    cr_expect_lt(clock() - begin, CLOCKS_PER_SEC / 2);
     buf_done(&b);
     cr_expect_eq(figures().prefixes, N);
     ask(p, "SET p00777:x 1");

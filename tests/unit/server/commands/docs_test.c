@@ -56,6 +56,27 @@ Test(docs, every_row_agrees_with_docs_json)
         check_row(command_by_id(id), printed);
 }
 
+static bool has_exactly_one_key(const struct command *row)
+{
+    return row->keys.first && row->keys.first == row->keys.last && !(row->flags & CMD_MOVABLE_KEYS);
+}
+
+Test(docs, every_command_has_a_gateway_class)
+{
+    command_table_init();
+    for (int id = 0; id < command_ids(); id++) {
+        const struct command_entry *e = command_by_id(id);
+        const struct command *row = e->row;
+        enum command_routing class = command_routing(e);
+        cr_expect(class != ROUTING_KEYS || has_exactly_one_key(row), "%s needs a class in its row", e->full_name);
+        cr_expect_eq(class == ROUTING_CHANNEL, (row->flags & CMD_PUBSUB) && row->keys.first, "%s", e->full_name);
+        bool everywhere = class == ROUTING_FLUSH || class == ROUTING_ALL_SHARDS || class == ROUTING_ALL_NODES;
+        cr_expect_eq(row->merge != MERGE_NONE, everywhere || class == ROUTING_SPLIT, "%s: merge rule", e->full_name);
+        if (everywhere || class == ROUTING_LOCAL)
+            cr_expect(!command_docs_has_keys(command_docs(e)), "the class of %s ignores its keys", e->full_name);
+    }
+}
+
 Test(docs, a_command_is_found_by_its_full_name_and_remembered)
 {
     command_table_init();
@@ -293,7 +314,8 @@ Test(keys, a_keyword_announces_keys)
         { "georadius k 1 1 1 km STORE d", "1:RO,access 7:OW,update" },
         { "georadius k 1 1 1 km count 1 any asc store d", "1:RO,access 11:OW,update" },
         { "georadius k 1 1 1 km storedist d store e", "1:RO,access 9:OW,update 7:OW,update" },
-        { "georadius k 1 1 1 km store d store e", "1:RO,access 7:OW,update" },
+        { "georadius k 1 1 1 km store d store e", "1:RO,access 9:OW,update" },
+        { "georadius k 1 1 1 km storedist store store e", "1:RO,access 9:OW,update 7:OW,update" },
         { "georadius k 1 1 1 km store", "1:RO,access" },
         { "georadius k 1 1 1 store d", "1:RO,access" },
         { "georadiusbymember k m 1 km store d", "1:RO,access 6:OW,update" },

@@ -45,7 +45,7 @@ Test(dump, a_payload_makes_the_key_again)
         { "RESTORE b 0 " X, "-BUSYKEY Target key name already exists.", "", "" },
         { "RESTORE b 0 " AB " REPLACE", "OK", "new b, restore b", NULL },
         { "TYPE b", "list", "", "" },
-        { "RESTORE-ASKING c 0 " X, "OK", "new c, restore c", NULL },
+        { "RESTORE c 0 " X, "OK", "new c, restore c", NULL },
     };
     HARNESS_STEPS(&h, steps);
     harness_run(&h, "RESTORE b 0 " AB " REPLACE"); /* clients may wait for a list */

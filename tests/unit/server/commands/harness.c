@@ -4,7 +4,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
 #include "server/clients/client.h"
@@ -43,6 +43,11 @@ bool call_reads_all_keys(const struct call *c)
 {
     (void)c;
     return true;
+}
+
+struct command_entry *command_resolve_replicated(const struct bytes *argv, int argc)
+{
+    abort(); /* Only a sink for effects needs the command table, which would link the whole server. */
 }
 
 bool client_in_subscriber_mode(const struct client *client)

@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
-#include "common/blob.h"
+#include "common/memory/alloc.h"
+#include "common/memory/blob.h"
 #include "common/prng.h"
 #include "server/keyspace/entry.h"
 

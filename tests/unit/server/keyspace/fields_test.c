@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/clock.h"
 #include "common/keyslot.h"
 #include "server/keyspace/inner.h"

@@ -5,8 +5,8 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "common/alloc.h"
-#include "common/slab.h"
+#include "common/memory/alloc.h"
+#include "common/memory/slab.h"
 #include "server/keyspace/inner.h"
 
 #define START ((msec_t)1700000000000)

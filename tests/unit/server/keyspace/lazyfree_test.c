@@ -1,7 +1,7 @@
 #include "tests/unit/server/keyspace/fixture.h"
 
 #include "common/clock.h"
-#include "common/slab.h"
+#include "common/memory/slab.h"
 
 TestSuite(lazyfree, .init = setup, .fini = teardown);
 

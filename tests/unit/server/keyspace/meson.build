@@ -1,6 +1,6 @@
 # The table's test is here because the keyspace is what it is made for.
 foreach name, source : {
-    'table': '../../common/table_test.c',
+    'table': '../../common/table/table_test.c',
     'entry': 'entry_test.c',
     'evict': 'evict_test.c',
     'expire': 'expire_test.c',

@@ -3,8 +3,8 @@
 
 #include <sys/resource.h>
 
-#include "common/alloc.h"
-#include "common/blob.h"
+#include "common/memory/alloc.h"
+#include "common/memory/blob.h"
 #include "server/loop/backend.h"
 #include "server/loop/loop.h"
 
@@ -236,7 +236,8 @@ static void script_never_reads(struct world *w)
 {
     int fd = dial(w);
     send_all(w, fd, "x", 1);
-    CHECK(w, wait_for(&w->opened, 1));
+    char first;
+    CHECK(w, recv_n(fd, &first, 1) == 1); /* The server has begun to reply. */
     nap_ms(50);
     atomic_store(&w->step, 1); /* close it now */
     io_wake(w->io);
@@ -382,7 +383,8 @@ static void script_expire(struct world *w)
 {
     int fd = dial(w);
     send_all(w, fd, "x", 1);
-    CHECK(w, wait_for(&w->opened, 1));
+    char first;
+    CHECK(w, recv_n(fd, &first, 1) == 1); /* The server has begun to reply. */
     nap_ms(50);
     CHECK(w, atomic_load(&w->closed) == 0);
     atomic_store(&w->step, 1);

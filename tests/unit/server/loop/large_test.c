@@ -382,9 +382,11 @@ static void look_for_result(struct world *w)
 /* Without replies, nothing but the wakeup can start the next iteration. */
 static void hold_replies(struct world *w)
 {
-    for (int i = 0; syscalls_at_hold && i < w->n_peers; i++)
+    for (int i = 0; !syscalls_at_hold && i < w->n_peers; i++)
         if (w->peers[i]->conn)
-            conn_hold_output(w->peers[i]->conn, true);
+            conn_set_client(w->peers[i]->conn, true);
+    if (syscalls_at_hold)
+        io_fence_suspend(w->io);
     hold_loop(w);
 }
 

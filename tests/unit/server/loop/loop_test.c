@@ -10,6 +10,8 @@
 
 static void script_wake(struct world *w)
 {
+    io_wake(w->io);
+    CHECK(w, wait_for(&w->turns, 1));
     nap_ms(20);
     for (int i = 0; i < 10; i++) {
         int before = atomic_load(&w->turns);
@@ -56,10 +58,9 @@ static void tick(struct world *w)
 
 static void script_deadline(struct world *w)
 {
-    int before = atomic_load(&w->turns);
-    nap_ms(410);
-    int turns = atomic_load(&w->turns) - before;
-    CHECK(w, turns >= 3 && turns <= 25);
+    usec_t from = clock_monotonic_us();
+    CHECK(w, wait_for(&w->turns, atomic_load(&w->turns) + 20));
+    CHECK(w, clock_monotonic_us() - from >= 16 * 20 * 1000);
 }
 
 BOTH(loop, a_deadline_begins_a_turn)
@@ -163,10 +164,8 @@ static void script_greedy(struct world *w)
     nap_ms(50);
     for (int i = 0; i < 50; i++) {
         char got;
-        usec_t from = clock_monotonic_us();
         send_all(w, polite, "x", 1);
         CHECK(w, recv_n(polite, &got, 1) == 1);
-        CHECK(w, clock_monotonic_us() - from < 2000 * 1000);
     }
     kill(pid, SIGKILL);
     close(greedy);

@@ -1,6 +1,6 @@
 /* Output: the writer against a plain model, without a kernel. */
-#include "common/alloc.h"
-#include "common/blob.h"
+#include "common/memory/alloc.h"
+#include "common/memory/blob.h"
 #include "tests/unit/server/loop/harness.h"
 
 #include <sys/uio.h>

@@ -9,8 +9,9 @@
 
 static void hold_then_reply(struct peer *p, struct bytes b)
 {
-    conn_hold_output(p->conn, true);
+    conn_set_client(p->conn, true);
     writer_append(conn_writer(p->conn, 2), b);
+    io_fence_suspend(p->w->io);
     atomic_store(&p->w->step, 10);
 }
 
@@ -19,7 +20,7 @@ static void release_at_step_1(struct world *w)
     if (atomic_load(&w->step) != 1)
         return;
     atomic_store(&w->step, 2);
-    conn_hold_output(w->peers[0]->conn, false);
+    io_fence_resume(w->io, true);
 }
 
 static bool readable(int fd, int ms)
@@ -44,6 +45,24 @@ static void script_hold(struct world *w)
 BOTH(pause, held_output_waits_for_the_release)
 {
     w->on_bytes = hold_then_reply;
+    w->on_turn = release_at_step_1;
+    world_run(w, script_hold);
+}
+
+static void all_is_committed(void *ctx, struct fence_state *ret)
+{
+    *ret = (struct fence_state){ .lease_until = INT64_MAX };
+}
+
+static void hold_in_strong_mode(struct peer *p, struct bytes b)
+{
+    io_fence_begin(p->w->io, all_is_committed, NULL);
+    hold_then_reply(p, b);
+}
+
+BOTH(pause, a_suspended_fence_also_holds_committed_output)
+{
+    w->on_bytes = hold_in_strong_mode;
     w->on_turn = release_at_step_1;
     world_run(w, script_hold);
 }

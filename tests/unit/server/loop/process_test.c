@@ -53,7 +53,7 @@ Test(process, sleeping_takes_the_time_asked_and_nonsense_none)
         double seconds;
         usec_t least, most;
     } cases[] = {
-        { 0.03, 30000, 5000000 }, { 0, 0, 20000 }, { -1, 0, 20000 }, { NAN, 0, 20000 }, { -INFINITY, 0, 20000 },
+        { 0.03, 30000, 5000000 }, { 0, 0, 900000 }, { -1, 0, 900000 }, { NAN, 0, 900000 }, { -INFINITY, 0, 900000 },
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         usec_t begin = clock_monotonic_us();

@@ -104,6 +104,29 @@ Test(system, groups_of_the_first_kind)
     cr_expect_eq(s.cpu_throttled_us, 7000);
 }
 
+Test(system, the_throttling_limit_counts_as_a_limit)
+{
+    put("/proc/self/cgroup", "0::/slice/service\n");
+    put("/sys/fs/cgroup/slice/service/memory.max", "400000000\n");
+    put("/sys/fs/cgroup/slice/service/memory.high", "max\n");
+    put("/sys/fs/cgroup/slice/memory.max", "max\n");
+    put("/sys/fs/cgroup/slice/memory.high", "200000000\n");
+    put("/sys/fs/cgroup/slice/memory.current", "100000000\n");
+    struct process_limits limits;
+    process_read_limits(root, &limits);
+    cr_expect_eq(limits.memory_share, 0.5);
+    cr_expect_eq(look().memory_limit, 200000000);
+    cr_expect_eq(process_memory_available(root), 200000000);
+}
+
+Test(system, the_limit_of_a_hidden_ancestor_counts)
+{
+    put("/proc/self/cgroup", "12:memory:/pod/container\n");
+    put("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n");
+    put("/sys/fs/cgroup/memory/memory.stat", "cache 1\nhierarchical_memory_limit 200000000\n");
+    cr_expect_eq(process_memory_available(root), 200000000);
+}
+
 Test(system, no_limit_is_none)
 {
     put("/proc/self/cgroup", "5:memory:/\n0::/\n");

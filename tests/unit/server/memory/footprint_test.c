@@ -9,8 +9,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
-#include "common/heap_purge.h"
+#include "common/memory/alloc.h"
+#include "common/memory/heap_purge.h"
 
 enum { BLOCK = 1024 * 1024, FREED_BLOCKS = 16, SLACK = 2 * BLOCK };
 

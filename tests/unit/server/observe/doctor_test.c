@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "cluster/cluster.h"
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/observe/doctor_collect.h"
 
@@ -52,7 +52,6 @@ static struct doctor_facts healthy(void)
         .backlog_window = 600,
         .write_rate = 100000,
         .masters = 3,
-        .owned = 16384,
         .cluster_nodes = 6,
         .myself = "10.0.0.1:6379",
         .stuck = { .slot = -1 },
@@ -162,6 +161,10 @@ MAKE(memory_only_master)
 {
     options.persist.save_n = 0;
 }
+MAKE(stray_keys)
+{
+    strcpy(f->stray_file, "/data/stray.rdb");
+}
 MAKE(fork_slow)
 {
     f->fork_us = 400000;
@@ -219,20 +222,22 @@ MAKE(stale_reads)
 }
 MAKE(cluster_down)
 {
-    strcpy(f->failed.name, "10.0.0.2:6379"), f->failed.slots = 5461, f->refuses = true;
+    f->health.state = HEALTH_DOWN, f->health.refuses = true;
+    f->health.reason = (struct health_reason){ .say = "The master 10.0.0.2:6379 is unreachable.", .fix = "restart it" };
 }
 MAKE(some_slots_gone)
 {
     cluster_down(f);
-    f->refuses = false;
+    f->health.refuses = false;
 }
-MAKE(no_slots)
+MAKE(two_hosts)
 {
-    f->refuses = true, f->owned = 0;
+    strcpy(f->placement.risk, "The cluster cannot survive the loss of host 10.0.0.2");
 }
-MAKE(minority)
+MAKE(placement)
 {
-    f->refuses = true;
+    two_hosts(f);
+    f->placement.handover_helps = true;
 }
 MAKE(one_is_enough)
 {
@@ -316,6 +321,27 @@ MAKE(strong_master)
     f->strong.view = (struct strong_view){ .state = STRONG_MASTER, .members = 2, .witnesses = 3, .witnesses_heard = 3,
                                            .can_fail_over = true, .timeout_ms = 1000 };
 }
+MAKE(gateway_link)
+{
+    strcpy(f->gateway.link_error, "NOAUTH");
+}
+MAKE(gateway_lock)
+{
+    f->gateway.lock_s = 720, f->gateway.lock_home = 16000;
+}
+MAKE(gateway_partial)
+{
+    f->gateway.broken = 5, f->gateway.broken_at_reset = 2;
+}
+MAKE(gateway_scripts)
+{
+    f->gateway.open_runs = 1204, strcpy(f->gateway.open_script, "expire_all");
+}
+MAKE(gateway_tags)
+{
+    f->gateway.spanning = 400;
+    f->gateway.crossing = (struct crossing){ "mset", 0.5, CROSSING_TAG_ID, { "a:*", "b:*" }, { "a:{*}", "b:{*}" } };
+}
 MAKE(strong_stopped)
 {
     f->strong.view.state = STRONG_VOID, strcpy(f->strong.refusal, "Strong mode: the cause");
@@ -360,22 +386,23 @@ static const struct {
     { "cpu-neighbours", cpu_neighbours, "40% of the time", "CPUAffinity" },
     { "swap", swap, "50.0 MB of memory is swapped out", "maxmemory" },
     { "disk-room", disk_room, "50.0 GB are free, and it needs about 54.0 GB", "disk space" },
-    { "no-limit", no_limit, "is limited to 8.0 GB", "CONFIG SET maxmemory 5734mb" },
+    { "no-limit", no_limit, "is limited to 8.0 GB", "CONFIG SET maxmemory 6144mb" },
     { "limit-tight", limit_tight, "maxmemory is 7.0 GB and the container has only 8.0 GB",
-      "CONFIG SET maxmemory 5734mb" },
-    { "nearly-full", nearly_full, "now 97%, full in about 3 h at this rate", "CONFIG SET maxmemory 5734mb" },
-    { "volatile-empty", volatile_empty, "Only 1,204 of 1.0 M keys", "CONFIG SET maxmemory 5734mb" },
+      "CONFIG SET maxmemory 6144mb" },
+    { "nearly-full", nearly_full, "now 97%, full in about 3 h at this rate", "CONFIG SET maxmemory 6144mb" },
+    { "volatile-empty", volatile_empty, "Only 1,204 of 1.0 M keys", "CONFIG SET maxmemory 6144mb" },
     { "fragmented", fragmented, "1.0 GB of resident memory", "MEMORY PURGE" },
     { "expiry-late", expiry_late, "deleted 30 s late", "CONFIG SET active-expire-effort 4" },
     { "save-failed", save_failed, "(unsaved changes: 10); writes are rejected", "BGSAVE" },
     { "save-old", save_old, "unsaved changes: 10. The last snapshot is 25 h old", "BGSAVE" },
     { "memory-only-master", memory_only_master, "its replicas (1)", "CONFIG SET appendonly yes" },
     { "fsync-slow", fsync_slow, "3 times in 10 minutes", "disk" },
-    { "fork-slow", fork_slow, "for 400 ms", "more masters" },
+    { "fork-slow", fork_slow, "for 400 ms", "snapshot-method walk" },
+    { "stray-keys", stray_keys, "kept in a file", "ouro-slots restore /data/stray.rdb" },
     { "replica-gone", replica_gone, "Replica 10.0.0.3:6379 (and 1 more) left 84 s ago", "DOCTOR RESET" },
     { "master-lost", master_lost, "no link to its master 10.0.0.1:6379, so its data is getting stale: it answered",
       "set masterauth" },
-    { "replicas-few", replicas_few, "min-replicas-to-write is 2, and 1 replicas",
+    { "replicas-few", replicas_few, "min-replicas-to-write is 2, and 1 replica is",
       "CONFIG SET min-replicas-to-write 1" },
     { "replica-slow", replica_slow,
       "is 6.5 s behind and falling further behind: it receives 2.0 MB/s, and the master writes 5.1", "bandwidth" },
@@ -389,17 +416,22 @@ static const struct {
     { "strong-mixed", strong_mixed, "Replica 10.0.0.3:6379 is not in strong mode", "set strong yes" },
     { "strong-foreign", strong_foreign, "10.0.0.3:6379 does not run Ouro", "cluster-replica-no-failover yes" },
     { "strong-eviction", strong_eviction, "volatile-lfu", "CONFIG SET maxmemory-policy noeviction" },
-    { "cluster-down", cluster_down,
-      "get CLUSTERDOWN: 5461 of 16384 slots belong to failed masters such as 10.0.0.2:6379", "restart 10.0.0.2:6379" },
+    { "cluster-down", cluster_down, "get CLUSTERDOWN: the master 10.0.0.2:6379 is unreachable", "restart it" },
     { "one-is-enough", one_is_enough, "costs you 6 processes", "CLUSTER LOAD" },
     { "heavy-slot", heavy_slot, "Slot 7 alone causes 50%", "ouro-slots analyze 10.0.0.1:6379 --by cpu --slot 7" },
     { "uneven", uneven, "2.0 times its share of the load", "ouro-slots plan 10.0.0.1:6379 --by cpu" },
     { "no-replica", no_replica, "If 10.0.0.2:6379 fails, 5461 slots", "CLUSTER REPLICATE" },
     { "same-host", same_host, "If 10.0.0.2 fails, 5461 slots", "CLUSTER REPLICATE" },
+    { "placement", placement, "the loss of host 10.0.0.2", "ouro-slots fix 10.0.0.1:6379" },
     { "slot-stuck", slot_stuck, "slot 7 has been stuck for 12 min", "ouro-slots fix 10.0.0.1:6379" },
     { "bus-closed", bus_closed, "10.0.0.2:6379 is unreachable on cluster bus port 16379", "open port 16379" },
     { "announce", announce, "redirected to 127.0.0.1, which 10.0.0.9", "cluster-announce-ip" },
     { "crossslot", crossslot, "180,000 requests per hour", "CLUSTER EXPLAIN" },
+    { "gateway-link", gateway_link, "fail: NOAUTH", "masterauth" },
+    { "gateway-lock", gateway_lock, "for 12 min", "slot 16000" },
+    { "gateway-partial", gateway_partial, "restart: 3;", "strong mode" },
+    { "gateway-scripts", gateway_scripts, "expire_all, which may use undeclared keys, run 1,204 times", "KEYS" },
+    { "gateway-tags", gateway_tags, "50% of them are 'mset'", "a:{*} and b:{*}" },
     { "clients-full", clients_full, "9,500 of 10,000 connections", "CONFIG SET maxclients 20000" },
     { "no-pool", no_pool, "5000 connections per second for 10000 commands", "pool" },
     { "keys-command", keys_command, "Client cron ran KEYS in the last hour, which blocked all clients for 340 ms",
@@ -422,7 +454,7 @@ static const struct doctor_check *find(const char *id)
                    { doctor_persistence_checks, PERSISTENCE_CHECKS }, { doctor_replication_checks, REPLICATION_CHECKS },
                    { doctor_cluster_checks, CLUSTER_CHECKS },         { doctor_client_checks, CLIENT_CHECKS },
                    { doctor_security_checks, SECURITY_CHECKS },       { doctor_sentinel_checks, SENTINEL_CHECKS },
-                   { doctor_strong_checks, STRONG_CHECKS } };
+                   { doctor_strong_checks, STRONG_CHECKS },           { doctor_gateway_checks, GATEWAY_CHECKS } };
     for (size_t g = 0; g < sizeof(groups) / sizeof(*groups); g++)
         for (int i = 0; i < groups[g].n; i++)
             if (strcmp(groups[g].checks[i].id, id) == 0)
@@ -603,9 +635,8 @@ Test(doctor, advice_fits_the_cause)
                      { "replica-gone", "check whether its process", replica_silent },
                      { "master-lost", "restart the master", master_dead },
                      { "unread-replies", "client-output-buffer-limit", many_that_do_not_read },
-                     { "cluster-down", "CLUSTER FAILOVER TAKEOVER", some_slots_gone },
-                     { "cluster-down", "ouro-slots create", no_slots },
-                     { "cluster-down", "CLUSTER NODES", minority },
+                     { "cluster-down", "restart it", some_slots_gone },
+                     { "placement", "add nodes elsewhere", two_hosts },
                      { "keys-command", "fewer processes", slow_for_lack_of_a_core },
                      { "keys-command", "LRANGE with smaller ranges", whole_list },
                      { "keys-command", "HSCAN", whole_hash },
@@ -644,6 +675,23 @@ MAKE(data_above_the_safe_limit)
 {
     limit_tight(f);
     f->used = 6 * GB;
+}
+MAKE(tight_with_fork)
+{
+    limit_tight(f);
+    options.persist.snapshot_method = SNAPSHOT_BY_FORK;
+}
+MAKE(fork_under_writes)
+{
+    options.persist.snapshot_method = SNAPSHOT_BY_FORK;
+    options.keyspace.maxmemory = 6 * GB;
+    f->replicas = 1, f->ten.mean[SERIES_WRITES] = 20000;
+}
+MAKE(fork_has_copied_much)
+{
+    options.persist.snapshot_method = SNAPSHOT_BY_FORK;
+    options.keyspace.maxmemory = 6 * GB;
+    f->cow_bytes = f->used / 2;
 }
 MAKE(no_memory_for_a_backlog)
 {
@@ -684,7 +732,10 @@ Test(doctor, fixes_are_safe_to_paste)
         { "open-door", plain_port_too, "CONFIG SET protected-mode yes" },
         { "open-door", open_master, "give clients and replicas passwords" },
         { "io-backend", old_kernel, "upgrade the kernel" },
-        { "limit-tight", data_above_the_safe_limit, "provide 10.0 GB of memory" },
+        { "limit-tight", data_above_the_safe_limit, "provide 9.3 GB of memory" },
+        { "limit-tight", tight_with_fork, "CONFIG SET maxmemory 5734mb" },
+        { "limit-tight", fork_under_writes, "CONFIG SET snapshot-method auto" },
+        { "limit-tight", fork_has_copied_much, "CONFIG SET snapshot-method auto" },
         { "backlog-short", no_memory_for_a_backlog, "provide more memory" },
         { "announce", announced_by_name, "CONFIG SET cluster-announce-hostname 10.0.0.1" },
         { "slot-stuck", stuck_with_tls,
@@ -699,6 +750,19 @@ Test(doctor, fixes_are_safe_to_paste)
         cr_expect_eq(find(fixes[i].id)->judge(&f, &words), DOCTOR_FOUND, "case %zu", i);
         cr_expect_eq(strncmp(words.fix, fixes[i].start, strlen(fixes[i].start)), 0, "%s", words.fix);
     }
+}
+
+Test(doctor, a_server_that_walks_gets_no_advice_about_fork)
+{
+    static const char *const ids[] = { "limit-tight", "fork-slow", "overcommit" };
+    struct doctor_facts f = healthy();
+    fork_under_writes(&f);
+    fork_slow(&f);
+    overcommit(&f);
+    options.persist.snapshot_method = SNAPSHOT_BY_AUTO;
+    f.walks = true;
+    for (size_t i = 0; i < sizeof(ids) / sizeof(*ids); i++)
+        cr_expect_eq(find(ids[i])->judge(&f, &(struct doctor_words){ .say = "" }), DOCTOR_FINE, "%s", ids[i]);
 }
 
 /* Memory at the end of each second, MB. */
@@ -886,7 +950,7 @@ Test(likely, a_server_that_was_killed)
         ("likely: the process was killed or crashed; memory usage was 50%\n"
          "do: search the log for BUG REPORT (a crash), then check the systemd, Docker or Kubernetes logs\n"),
         "likely: the dataset exhausted the memory (DOCTOR no-limit)\ndo: set maxmemory\n",
-        "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
+        "likely: a snapshot exhausted the memory (DOCTOR limit-tight)\ndo: lower maxmemory\n"
     };
     for (int i = 0; i < 3; i++) {
         struct history_image *image =

@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 
 enum { START_S = 1000020, DAY_S = 86400, HOUR_S = 3600 };

@@ -1,7 +1,7 @@
 /* The history's rings: retention and per-minute summaries. */
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/observe/image.h"
 
 static struct history_image *new_image(void)

@@ -6,7 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/observe/image.h"
 #include "server/observe/print.h"
 

@@ -5,7 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "server/observe/report.h"
 #include "server/observe/escape.h"
 
@@ -95,7 +95,7 @@ Test(report, a_night_is_told)
                      "memory_rss  ▆▆▆▆▆▆▆▆▆▆▆▆▆▇██ ▆▆▆▆▆▆▆  9.8 -> 15.6 GB          03:14:06\n"
                      "03:10:38  save            BGSAVE begins (900 s, 1 change)\n"
                      "03:14:09  start           the previous process was killed\n"
-                     "likely: copy-on-write during a snapshot exhausted the memory (DOCTOR limit-tight)\n"
+                     "likely: a snapshot exhausted the memory (DOCTOR limit-tight)\n"
                      "do: lower maxmemory\n");
     mem_free(n.image);
 }

@@ -182,7 +182,7 @@ Test(client_input, a_pause_ends_by_itself_and_for_all_who_wait)
 Test(client_input, who_leaves_or_is_killed_during_a_pause_is_not_met_again)
 {
     struct peer *third = node_dial(&h);
-    ask(other, "CLIENT PAUSE 200 WRITE");
+    ask(other, "CLIENT PAUSE 60000 WRITE");
     peer_send(p, "SET a p");
     peer_send(third, "SET b third");
     ask(other, "PING");
@@ -192,7 +192,7 @@ Test(client_input, who_leaves_or_is_killed_during_a_pause_is_not_met_again)
     cr_expect_str_eq(ask(other, "CLIENT UNPAUSE"), "OK");
     cr_expect_str_eq(peer_hear(third), "OK");
     (void)snprintf(kill, sizeof(kill), "CLIENT KILL ID %s", ask(third, "CLIENT ID") + 1);
-    ask(other, "CLIENT PAUSE 200 WRITE");
+    ask(other, "CLIENT PAUSE 60000 WRITE");
     peer_send(third, "SET c third");
     ask(other, "PING");
     cr_expect_str_eq(ask(other, kill), ":1");

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tests/unit/server/node_harness.h"
 #include "server/request/propagate.h"
 

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tests/unit/server/node_harness.h"
 
 static struct node_harness h;
@@ -48,12 +48,12 @@ static bool same_stream(const char *got, const char *want)
     return *got == '\0';
 }
 
-struct effect {
+struct effect_case {
     const char *lines; /* separated by '|' */
     const char *stream;
 };
 
-static void check(const struct effect *e)
+static void check(const struct effect_case *e)
 {
     char lines[512];
     snprintf(lines, sizeof(lines), "%s", e->lines);
@@ -63,7 +63,7 @@ static void check(const struct effect *e)
     cr_expect(same_stream(got, e->stream), "%s\n  gave %s\n  want %s", e->lines, got, e->stream);
 }
 
-static void check_all(const struct effect *cases, size_t n)
+static void check_all(const struct effect_case *cases, size_t n)
 {
     for (size_t i = 0; i < n; i++)
         check(&cases[i]);
@@ -72,7 +72,7 @@ static void check_all(const struct effect *cases, size_t n)
 
 Test(effects, of_strings_and_expiry_are_what_a_replica_can_repeat_at_any_time)
 {
-    static const struct effect cases[] = {
+    static const struct effect_case cases[] = {
         { "SET a 1", "SELECT 0; SET a 1" },
         { "SET a 1 NX", "" },
         { "SET a 2 GET", "SET a 2" },
@@ -108,7 +108,7 @@ Test(effects, of_strings_and_expiry_are_what_a_replica_can_repeat_at_any_time)
 
 Test(effects, of_generic_commands_go_as_they_came)
 {
-    static const struct effect cases[] = {
+    static const struct effect_case cases[] = {
         { "SET mv 1|MOVE mv 1", "SELECT 0; SET mv 1; MOVE mv 1" },
         { "SELECT 2|SET k2 1|SELECT 0|set k0 1", "SELECT 2; SET k2 1; SELECT 0; set k0 1" },
         { "COPY k0 k1 REPLACE", "COPY k0 k1 REPLACE" },
@@ -126,7 +126,7 @@ Test(effects, of_generic_commands_go_as_they_came)
 
 Test(effects, of_a_transaction_are_wrapped_when_there_are_two_or_more)
 {
-    static const struct effect cases[] = {
+    static const struct effect_case cases[] = {
         { "MULTI|SET a 1|INCR a|GET a|EXEC", "MULTI; SELECT 0; SET a 1; INCR a; EXEC" },
         { "MULTI|SET a 1|GET a|EXEC", "SET a 1" },
         { "MULTI|GET a|EXEC", "" },
@@ -156,7 +156,7 @@ static void pass_100_ms(void)
 
 Test(effects, of_a_key_found_expired_go_with_those_of_the_command_that_found_it)
 {
-    static const struct effect cases[] = {
+    static const struct effect_case cases[] = {
         { "INCR y", "MULTI; DEL y; INCR y; EXEC" },
         { "GET z", "DEL z" },
         { "MGET u v w", "MULTI; DEL u; DEL v; EXEC" },
@@ -177,9 +177,10 @@ Test(effects, of_a_key_found_expired_go_with_those_of_the_command_that_found_it)
 
 Test(effects, of_active_expiry_is_a_deletion)
 {
-    ask(p, "SET ex 1 PX 20");
     ask(p, "CONFIG SET lazyfree-lazy-expire yes");
-    pass_100_ms();
+    ask(p, "SET ex 1 PX 20");
+    while (strcmp(ask(p, "DBSIZE"), ":0") != 0)
+        pass_100_ms();
     const char *got = node_stream(&h);
     cr_expect(same_stream(got, "SELECT 0; SET ex 1 PXAT +0; UNLINK ex"), "%s", got);
 }
@@ -283,5 +284,28 @@ Test(propagate, what_is_for_replicas_is_not_in_the_file)
     propagate_to_replicas(q, 0, 3, set);
     propagate_multi_end(q);
     cr_expect_eq(file.bytes, before + one + strlen("*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n"));
+    propagate_free(q);
+}
+
+static void describe_effect(void *ctx, const struct effect *e)
+{
+    (void)buf_printf(ctx, "%s in %d:", e->cmd->full_name, e->db);
+    for (int i = 0; i < e->keys.n; i++)
+        (void)buf_printf(ctx, " %u", e->slots[i]);
+    (void)buf_append_str(ctx, e->crosses_slots ? " crosses; " : "; ");
+}
+
+Test(propagate, an_effect_has_the_slots_of_all_its_keys)
+{
+    command_table_init();
+    struct propagate *q = propagate_new();
+    struct buf heard = BUF_INIT(BUF_UNLIMITED);
+    propagate_attach(q, &(struct propagate_sink){ .ctx = &heard, .effect = describe_effect });
+    propagate_command(q, 3, 3, (struct bytes[]){ BYTES("RENAME"), BYTES("foo"), BYTES("bar") });
+    propagate_command(q, 0, 3, (struct bytes[]){ BYTES("SPUBLISH"), BYTES("foo"), BYTES("bar") });
+    propagate_command(q, 0, 1, (struct bytes[]){ BYTES("FLUSHALL") });
+    propagate_command(q, 0, 3, (struct bytes[]){ BYTES("DEL"), BYTES("foo"), BYTES("{foo}2") });
+    cr_expect_str_eq(buf_cstr(&heard), "rename in 3: 12182 5061 crosses; del in 0: 12182 12182; ");
+    buf_done(&heard);
     propagate_free(q);
 }

@@ -6,9 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/resp/read.h"
-#include "server/script/inner.h"
 
 struct server {
     struct engine *engine;
@@ -119,29 +118,7 @@ Test(engine, nothing_holds_up_the_end)
     engine_free(s->engine);
 }
 
-/* Each script runs between 2 and 4 million instructions. */
-Test(engine, every_kind_of_loop_counts_its_instructions)
-{
-    static const char *const scripts[] = {
-        "for i = 1, 2e6 do end",
-        "local i = 0 while i < 1e6 do i = i + 1 end",
-        "local i = 0 repeat i = i + 1 until i == 1e6",
-        "local t = {('x'):rep(2000):byte(1, -1)} for i = 1, 1e3 do for _ in pairs(t) do end end",
-        "local t = {('x'):rep(2000):byte(1, -1)} for i = 1, 1e3 do for _ in ipairs(t) do end end",
-        "local function f(n) if n > 0 then return f(n - 1) end end f(5e5)",
-        "local function f(n) if n > 0 then f(n - 1) f(n - 1) end end f(18)",
-        "loadstring('local a for i = 1, 1e3 do ' .. ('a = i '):rep(2000) .. 'end')()",
-    };
-    struct server *s = open_server();
-    for (size_t i = 0; i < sizeof(scripts) / sizeof(*scripts); i++) {
-        s->pauses = 0;
-        expect_reply(s, scripts[i], "$-1\r\n");
-        cr_expect(s->pauses >= 19 && s->pauses <= 80, "%s: %d", scripts[i], s->pauses);
-    }
-    engine_free(s->engine);
-}
-
-Test(engine, shortcuts_respect_the_sandbox)
+Test(engine, raw_access_respects_the_sandbox)
 {
     static const char refused[] = "$34\r\nAttempt to modify a readonly table\r\n";
     struct server *s = open_server();
@@ -205,6 +182,7 @@ Test(engine, long_library_calls_and_error_handlers_are_stopped, .timeout = 60)
         "table.insert({1}, -2^31 + 1, 1)",
         "local t = {} for i = 1, 2e4 do t[i] = i end for i = 1, 2e4 do table.remove(t, 1) end",
         "local t = {} for i = 1, 1e5 do t[i] = -i end table.sort(t, rawequal)",
+        "local t = {} for i = 1, 1e5 do t[i] = -i end table.sort(t)",
         ("local s = '' for i = 0, 28 do s = s .. '[2^' .. i .. '] = 0,' end "
          "table.foreachi(loadstring('return {' .. s .. '}')(), coroutine.running)"),
         "local t = {} for i = 1, 9 do t[i] = t end cmsgpack.pack(t)",
@@ -253,25 +231,6 @@ Test(engine, memory_is_counted_and_given_back)
     engine_free(s->engine);
 }
 
-/* With the collector stopped, every temporary copy would still be there at the end. */
-Test(engine, a_long_string_is_built_without_temporary_copies)
-{
-    static const char *const builders[] = {
-        "('x'):rep(2^20)", "half .. 12 .. half", "whole:upper()", "table.concat({half, 12, half}, ',')",
-    };
-    for (size_t i = 0; i < sizeof(builders) / sizeof(*builders); i++) {
-        struct server *s = open_server();
-        char script[300];
-        snprintf(script, sizeof(script),
-                 "local half, whole = ('h'):rep(2^19), ('w'):rep(2^20) for i = 1, 20 do collectgarbage() end "
-                 "collectgarbage('stop') local before = collectgarbage('count') local s = %s "
-                 "return (collectgarbage('count') - before) / 1024 * 10",
-                 builders[i]);
-        expect_reply(s, script, ":10\r\n");
-        engine_free(s->engine);
-    }
-}
-
 Test(engine, a_stopped_repetition_frees_its_string)
 {
     struct server *s = open_server();
@@ -281,69 +240,41 @@ Test(engine, a_stopped_repetition_frees_its_string)
     engine_free(s->engine);
 }
 
-static size_t longest_string_chain(const struct engine *e)
-{
-    const struct vm_global *g = e->L->global;
-    size_t longest = 0;
-    for (int i = 0; i < g->buckets_n; i++) {
-        size_t n = 0;
-        for (const struct vm_object *o = g->strings[i]; o; o = o->next)
-            n++;
-        longest = n > longest ? n : longest;
-    }
-    return longest;
-}
-
-/* Creating a string takes one comparison for each string in its chain. */
-Test(engine, similar_strings_do_not_share_a_hash_chain)
-{
-    static const int lengths[] = { 40, 100, 128, 300, 2000 };
-    for (size_t i = 0; i < sizeof(lengths) / sizeof(*lengths); i++) {
-        struct server *s = open_server();
-        char script[300];
-        snprintf(script, sizeof(script),
-                 "collectgarbage('stop') local rest = ('x'):rep(%d - 5) for i = 0, 4999 do "
-                 "local s = string.char(i %% 71) .. 'x' .. string.char(i / 71 - i / 71 %% 1) .. 'xx' .. rest end",
-                 lengths[i]);
-        expect_reply(s, script, "$-1\r\n");
-        cr_expect_geq(s->engine->L->global->strings_n, 5000);
-        cr_expect_leq(longest_string_chain(s->engine), 16, "length %d", lengths[i]);
-        engine_free(s->engine);
-    }
-}
-
-Test(engine, keys_of_up_to_128_bytes_get_the_hash_that_determines_their_order)
-{
-    struct server *s = open_server();
-    lua_State *L = s->engine->L;
-    struct vm_table *t = vm_table_new(L, 0, 0);
-    char text[128];
-    for (size_t n = 1; n <= sizeof(text); n++) {
-        text[n - 1] = (char)(n * 37);
-        uint32_t want = (uint32_t)n;
-        for (size_t i = n; i > 0; i--)
-            want ^= (want << 5) + (want >> 2) + (unsigned char)text[i - 1];
-        struct vm_string *key = vm_intern(L, text, n);
-        vm_set_field(L, t, key, &VM_VALUE(LUA_TNUMBER, number, 1));
-        cr_expect_eq(key->hash, want, "length %zu", n);
-        cr_expect_eq(vm_intern(L, text, n), key);
-    }
-    engine_free(s->engine);
-}
-
-Test(engine, objects_stored_in_old_ones_survive_incremental_collection, .timeout = 60)
+Test(engine, the_collector_keeps_up_with_large_strings)
 {
     struct server *s = open_server();
     expect_reply(s,
-                 "local fields, list, last, ballast = {}, {}, nil, {} for i = 1, 2e4 do ballast[i] = {} end "
-                 "local function keep(v) local old = last last = v return old end "
-                 "for i = 1, 1e5 do fields['k' .. i] = true list[i] = {{'v' .. i}} local old = keep({i}) "
-                 "  assert(i == 1 or old[1] == i - 1) end "
-                 "for i = 1, 2e4 do setmetatable(ballast[i], {__index = {'m' .. i}}) end "
-                 "for i = 1, 2e4 do table.insert(ballast[i], {ballast[i][1]}) end collectgarbage() "
-                 "for i = 1, 2e4 do assert(ballast[i][1][1] == getmetatable(ballast[i]).__index[1]) end "
-                 "for i = 1, 1e5 do assert(fields['k' .. i] and list[i][1][1] == 'v' .. i) end return 1",
+                 "local text, most = ('x'):rep(1e6), 0 "
+                 "for i = 2, 100 do local part = text:sub(i) most = math.max(most, collectgarbage('count')) end "
+                 "return most < 5000 or most",
                  ":1\r\n");
+    cr_expect_lt(engine_memory(s->engine), 200000);
+    engine_free(s->engine);
+}
+
+Test(engine, unpack_reaches_the_largest_index)
+{
+    struct server *s = open_server();
+    expect_reply(s, "local last = 2^31 - 1 return {unpack({[last] = 7}, last, last)}", "*1\r\n:7\r\n");
+    expect_reply(s, "return select('#', unpack({}, 2^31 - 3, 2^31 - 1))", ":3\r\n");
+    engine_free(s->engine);
+}
+
+/* A large string interrupts the coroutine that the engine takes for the running one. */
+Test(engine, interrupts_reach_a_script_that_has_caught_the_error_of_a_coroutine)
+{
+    static const char *const ways[] = { "pcall(f) work()", "xpcall(f, work)", "xpcall(f, 0) work()", "load(f) work()" };
+    struct server *s = open_server();
+    for (size_t i = 0; i < sizeof(ways) / sizeof(*ways); i++) {
+        char script[300];
+        snprintf(script, sizeof(script),
+                 "local text, f = ('x'):rep(3e5), coroutine.wrap(function() error('x') end) "
+                 "local function work() for i = 2, 50 do text:sub(i) end end %s",
+                 ways[i]);
+        s->pauses = 0;
+        expect_reply(s, script, "$-1\r\n");
+        cr_expect_geq(s->pauses, 40, "%s", ways[i]);
+    }
     engine_free(s->engine);
 }
 

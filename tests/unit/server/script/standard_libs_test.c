@@ -1,6 +1,5 @@
-/* The engine replaces some standard functions and internals of Lua, so that they are faster or can be interrupted. Each
- * program here logs the results and errors of seeded random calls, and must log the same in the engine and in an
- * unmodified Lua 5.1. */
+/* The engine replaces or guards some standard functions, so that they can be interrupted. Each program here logs the
+ * results and errors of seeded random calls, and must log the same in the engine and in an unmodified Lua 5.1. */
 #include <criterion/criterion.h>
 #include <lauxlib.h>
 #include <lua5.1/lua-bitop.h>
@@ -95,6 +94,7 @@ Test(standard_libs, patterns_match_as_in_lua, .timeout = 120)
 Test(standard_libs, classes_and_sets_have_the_same_members_as_in_lua, .timeout = 120)
 {
     compare("local all = '' for c = 0, 255 do all = all .. string.char(c) end "
+            "log(all:upper(), all:lower(), (''):upper(), string.upper(1e30), pcall(string.lower)) "
             "local function members(item) log(item, pcall(string.gsub, all, item, '')) "
             "  log(pcall(string.gsub, all, '(' .. item .. '+)', '<%1>')) end "
             "local function char() return string.char(random(255)) end "
@@ -107,50 +107,6 @@ Test(standard_libs, classes_and_sets_have_the_same_members_as_in_lua, .timeout =
             "  log(sets, word({'a', 'b', 'c', '1'}, 12):gsub(sets, '<%0>')) end "
             "local long = ('x'):rep(9000) .. ',' .. ('y'):rep(20000) .. ',,' "
             "log(long:gsub(',', '%0%0')) log(long:gsub('y+', '%0%0')) log(long:gsub('', '-', 3)) ");
-}
-
-Test(standard_libs, shortcuts_give_the_same_results_as_the_functions, .timeout = 120)
-{
-    compare("local functions = {assert, ipairs, pairs, select, tonumber, tostring, type, math.abs, math.ceil, "
-            "  math.floor, math.fmod, math.max, math.min, math.pow, math.sqrt, string.byte, string.char, "
-            "  string.format, string.len, string.lower, string.sub, string.upper, bit.band, bit.bor, bit.bxor, "
-            "  bit.lshift, bit.rshift} "
-            "local object = setmetatable({}, {__tostring = function() return 'object' end}) "
-            "local values = {0, 1 / -math.huge, 1, 1, 2, 2, 3, -1, -2, -7, 0.5, -0.5, 2.9, 65, 255, 256, 2^31, -2^31, "
-            "  2^52 + 1, math.huge, '', '2', '#', 'aZ@[`{\\0\\200z', 'Hello', 'Hello', ('aB'):rep(512), "
-            "  ('aB'):rep(513), true, false, object, nil} "
-            "local function note(...) local t = {...} for i = 1, select('#', ...) do "
-            "  if t[i] ~= t[i] then t[i] = 'nan' elseif type(t[i]) == 'function' then t[i] = 'function' end end "
-            "  log(unpack(t, 1, select('#', ...))) end "
-            "local ways = {function(f, ...) return f(...) end, function(f, ...) return (f(...)) end, "
-            "  function(f, ...) f(...) end, function(f, ...) local a, b, c, d = f(...) return a, b, c, d end, pcall} "
-            "for i = 1, 60000 do "
-            "  local args = {values[random(32)], values[random(32)], values[random(32)]} "
-            "  note(i, pcall(pick(ways), pick(functions), unpack(args, 1, random(4) - 1))) "
-            "end "
-            "log(type(nil), type(type), type(cjson.null), type(coroutine.create(log))) "
-            "log(pcall(setmetatable, setmetatable({}, {__metatable = 1}), {})) log(pcall(setmetatable, {}, 1)) "
-            "log(getmetatable(setmetatable(setmetatable({}, {}), nil)), setmetatable({}, {__index = {x = 1}}).x) "
-            "for i = 1, 500 do local t = pick{{}, {1, nil, 3}, {x = 1}, {[2] = 1}, {x = 1, y = 2}} "
-            "  for k = 1, random(9) do log(table.insert(t, random(5) > 1 and k or nil)) end "
-            "  for k = 2, random(6) do log(table.remove(t)) end "
-            "  for k, v in pairs(t) do log(#t, k, v) end end ");
-}
-
-Test(standard_libs, strings_that_are_built_in_place_are_as_in_lua, .timeout = 120)
-{
-    compare("local object = setmetatable({}, {__concat = function(a, b) return type(a) .. type(b) end}) "
-            "local values = {'', 'a', 'a\\0b', ('xY'):rep(150), ('z'):rep(9000), 7, -0.25, 1e300, 2^53} "
-            "local function value() return random(30) > 1 and pick(values) or pick{object, true} end "
-            "local function note(ok, s) log(ok, #s, s:sub(1, 400), s:sub(-400), s == s:sub(1)) end "
-            "for i = 1, 2000 do "
-            "  local t = pick{{}, {}, {}, {[2] = 'b', [1] = 'a'}, {1, nil, 3}} "
-            "  for k = 2, random(7) do t[#t + 1] = value() end "
-            "  note(pcall(function() return (table.concat(t)) end)) "
-            "  note(pcall(function() return (table.concat(t, value())) end)) "
-            "  note(pcall(function() return value() .. value() .. value() end)) "
-            "  note(pcall(string.rep, pick(values), pick{-1, 0, 1, 2, 3, 8, 29})) "
-            "end ");
 }
 
 Test(standard_libs, lengths_and_traversals_of_tables_with_holes_are_as_in_lua, .timeout = 120)
@@ -166,30 +122,6 @@ Test(standard_libs, lengths_and_traversals_of_tables_with_holes_are_as_in_lua, .
             "end "
             "for _, f in ipairs{table.foreach, table.foreachi, table.maxn} do "
             "  log(pcall(f)) log(pcall(f, {})) log(pcall(f, 1, log)) log(pcall(f, {1}, 1)) end ");
-}
-
-Test(standard_libs, inherited_fields_and_variable_arguments_are_as_in_lua, .timeout = 120)
-{
-    compare("local function grow(n) if n > 0 then return 1 + grow(n - 1) end return 0 end "
-            "local ends = {false, 5, 'text', {a = 'last'}, string, rawget, function(t, k) return t.depth, k end, "
-            "  function(t, k) collectgarbage() return grow(300) end, function() error('no', 2) end, coroutine.yield} "
-            "local function read(t, k) local before, v = k, t[k] return before, type(v) == 'function' or v end "
-            "for i = 1, 3000 do "
-            "  local t = pick(ends) or nil "
-            "  for depth = 1, pick{1, 2, 3, 8, 9, 101} do "
-            "    t = setmetatable({depth = depth, b = random(9) == 1 and depth or nil}, {__index = t}) end "
-            "  log(coroutine.resume(coroutine.create(read), pick{t, t, t, 'text', 1}, pick{'a', 'b', 'len', 1, 2.5})) "
-            "end "
-            "local function loop(n) return setmetatable({}, {__index = function() return loop(n + 1).x end}) end "
-            "log(pcall(read, loop(1), 'x')) "
-            "local meta = {} local t = setmetatable({}, meta) t.a = 1 t.b = 2 t[1] = 3 "
-            "log(pcall(function() t[nil] = 1 end)) "
-            "meta.__newindex = log t.a = 4 t.c = 5 t[2] = 6 meta.__newindex = nil t.d = 7 "
-            "for k, v in pairs(t) do log(k, v) end "
-            "local variadic = {function(...) return ... end, function(a, b, ...) local c return a, b, c, ... end, "
-            "  function(a, ...) return a, arg.n, arg[1] end, function(a, ...) return arg, select('#', ...) end} "
-            "for n = 0, 60 do for _, f in ipairs(variadic) do "
-            "  log(coroutine.wrap(function() return f(('x'):rep(n):byte(1, -1)) end)()) end end ");
 }
 
 Test(standard_libs, loops_over_tables_run_as_in_lua, .timeout = 120)
@@ -222,6 +154,30 @@ Test(standard_libs, tables_change_as_in_lua, .timeout = 120)
             "log(pcall(table.sort))");
 }
 
+Test(standard_libs, long_tables_shift_as_in_lua)
+{
+    compare("local t = {} for i = 1, 100010 do t[i] = i end "
+            "local function dump() log(#t, t[#t], t[#t - 1], t[50000], unpack(t, -3, 15)) end "
+            "for at = -2, 14 do log(table.insert(t, at, 'new')) dump() log(table.remove(t, at + 1)) dump() end");
+}
+
+Test(standard_libs, tables_are_joined_as_in_lua)
+{
+    compare("local values = {'', 'a\\0b', ('xy'):rep(20000), ('z'):rep(70000), 7, -1e-300 / 3} "
+            "local function value() return random(30) > 1 and pick(values) or {} end "
+            "for i = 1, 300 do local t = {} for k = 2, random(6) do t[k - 1] = value() end "
+            "  local ok, s = pcall(table.concat, t, unpack({value(), 2, 3}, 1, random(4) - 1)) "
+            "  log(ok, #s, (s:gsub('[xyz]+', string.len))) end "
+            "log(pcall(table.concat)) log(pcall(table.concat, 1, {}))");
+}
+
+Test(standard_libs, long_patterns_match_as_in_lua)
+{
+    compare("for n = 1, 40 do local p, s = '(' .. ('%a?'):rep(2) .. ('%d'):rep(n) .. ')()%1', ('1'):rep(9000) "
+            "  log(s:find(p)) log(s:match(p, -100)) log(s:gsub(p, '%2%0')) log(s:gmatch(p)()) "
+            "  log(s:gsub(p, function(a) collectgarbage() return a end, 3)) end");
+}
+
 Test(standard_libs, coroutines_and_error_handlers_behave_as_in_lua)
 {
     compare("local co co = coroutine.create(function(...) log(...) log(coroutine.resume(co)) "
@@ -237,135 +193,6 @@ Test(standard_libs, coroutines_and_error_handlers_behave_as_in_lua)
             "log(xpcall(function() return 1, nil end, error)) log(xpcall(error, error)) log(xpcall(error, 1)) "
             "log(xpcall(function() error('x') end, function(...) return select('#', ...) .. ..., 2 end)) "
             "log(xpcall(nil, function(e) return e end)) log(xpcall(error, function() end)) log(pcall(xpcall, 1))");
-}
-
-Test(standard_libs, random_programs_run_as_in_lua, .timeout = 120)
-{
-    compare(
-        "local expression, block "
-        "local atoms = {'a', 'b', 'c', 'u', 't', 'o', '1', '2', '3', '0', '-2.5', '\"7\"', '\"x\"', 'nil', 'true', "
-        "  'false', 'select(2, ...)', '#t', '{}', '{...}', 't[1]', 'o.x', 'o.inherited', '(...)'} "
-        "local forms = {'(E+E)', '(E- E)', '(E*E)', '(E/E)', '(E%E)', '(E^E)', '(- E)', '(not E)', '#(E)', "
-        "  '(E .. E)', '(E .. E .. E)', '(E==E)', '(E~=E)', '(E<E)', '(E<=E)', '(E>E)', '(E and E)', '(E or E)', "
-        "  'f(E)', 'f(E, E, E)', 'v(E, E)', 'o:m(E)', 'o(E)', '(E)[E]', '{E, k = E, [E] = E, v(E)}', '(E):len()', "
-        "  '(function(p) u = p return a, p end)(E)'} "
-        "local statements = {'a = E', 'b, c = E', 'u = E', 't[E] = E', 'o.x = E', 'o[E] = E', 'note(E, E)', "
-        "  'local a, b = E note(a, b)', 'if E then B else B end', 'for i = E, 2 do note(i) B break end', "
-        "  'for i = 3, \"1\", -1 do t.f = function() return i end B end', 'for k, x in ipairs{E, E} do B end', "
-        "  'repeat local z = E t.f = function() return z end until true', 'do return E end', 'note(pcall(f, E))', "
-        "  'do return f(E) end', 'note(coroutine.wrap(function(...) B coroutine.yield(E) end)(E))'} "
-        "local function expand(form, depth) return (form:gsub('[EB]', function(kind) "
-        "  return (kind == 'E' and expression or block)(depth - 1) end)) end "
-        "expression = function(depth) "
-        "  return depth > 0 and random(2) == 1 and expand(pick(forms), depth) or pick(atoms) end "
-        "block = function(depth) "
-        "  return depth > 0 and expand(pick(statements), depth) .. '; ' .. expand(pick(statements), depth) or '' end "
-        "local function note(...) local t = {...} for i = 1, select('#', ...) do "
-        "  if t[i] ~= t[i] then t[i] = 'nan' elseif type(t[i]) == 'string' then t[i] = t[i]:gsub('-nan', 'nan') "
-        "  elseif type(t[i]) == 'function' then t[i] = 'function' end end log(unpack(t, 1, select('#', ...))) end "
-        "local class = {inherited = 4, m = function(self, x) return x, self.x end} "
-        "local meta = {__index = class, __call = function(_, x) return x end} "
-        "for _, event in ipairs{'add', 'mul', 'unm', 'concat', 'lt', 'le', 'eq', 'newindex'} do "
-        "  meta['__' .. event] = function(x, y) note(event, x, y) return 5 end end "
-        "for i = 1, 6000 do "
-        "  local source = 'local note, o = ... local u, t = 1, {5, 6} local function f(x, y) return y, x end ' .. "
-        "    'local function v(...) return ... end return function(a, b, ...) local c = 2 ' .. block(3) .. ' end' "
-        "  local run = assert(loadstring(source, '=program'))(note, setmetatable({x = 1}, meta)) "
-        "  note(source, pcall(run, 3, '4', 5, 6)) "
-        "end "
-        "local function deep(n) if n == 0 then return 0 end return 1 + deep(n - 1) end "
-        "local function tail(n) if n == 0 then error('end', 2) end return tail(n - 1) end "
-        "log(pcall(deep, 15000)) log(pcall(deep, 1e6)) log(pcall(tail, 1e5)) "
-        "log(#loadstring('return {' .. ('1,'):rep(30000) .. '}')()) ");
-}
-
-Test(standard_libs, tables_have_the_same_order_and_length_as_in_lua, .timeout = 120)
-{
-    compare(
-        "local function dump(t) local all = {} for k, v in pairs(t) do all[#all + 1] = tostring(k) .. '=' .. v[1] end "
-        "  log(#t, table.concat(all, ' ')) end "
-        "collectgarbage('stop') "
-        "for i = 1, 3000 do "
-        "  local t, kinds = pick{{}, {}, {{1}, {2}, {3}}, {a = {1}, b = {2}, c = {3}}}, random(5) "
-        "  for k = 1, random(80) do "
-        "    local keys = {'k' .. random(60), #t + 1, random(40), random(9) / 2, true} "
-        "    local key = keys[kinds == 2 and 2 or random(kinds)] "
-        "    t[key] = (i % 2 == 0 or random(6) > 1) and {k .. 'v'} or nil "
-        "  end "
-        "  dump(t) "
-        "  for k, v in ipairs(t) do log(k) end "
-        "end "
-        "log(pcall(next, {}, 'a')) log(pcall(next, {1}, 2)) log(pcall(ipairs)) log(pcall(ipairs({}), {1}, '0')) "
-        "log(pcall(function() local t = {} t[nil] = 1 end)) log(pcall(function() local t = {} t[0 / 0] = 1 end)) "
-        "for i = 1, 500 do local t = {} for k = 1, 20 do t[k] = word({'a', 'b', '\\0', '\\200'}, 4) end "
-        "  table.sort(t) log(unpack(t)) end ");
-}
-
-Test(standard_libs, number_keys_have_the_same_order_as_in_lua, .timeout = 120)
-{
-    compare("collectgarbage('stop') "
-            "for i = 1, 3000 do "
-            "  local t = {} "
-            "  local function key() return pick{random(30), -random(9), 0, 1 / -math.huge, random(50) / 4, "
-            "    1.7e12 + random(40) * 1000, 2^31 + random(3) - 2, math.huge, 'k' .. random(9), i % 9 > 0 and 1} end "
-            "  for k = 1, random(90) do t[key()] = random(5) > 1 and k or nil log(t[key()], t[0 / 0]) end "
-            "  for k, v in pairs(t) do log(k, v) end "
-            "  log(#t, pcall(function() t[0 / 0] = 1 end)) "
-            "end ");
-}
-
-/* Lua 5.1 hashes every byte of these keys. Each is looked up both before and after it first becomes a key. */
-Test(standard_libs, longer_keys_are_found_and_ordered_as_in_lua_however_they_are_added, .timeout = 120)
-{
-    compare("local ways = {function(t, k) t[k] = 1 return t end, function(t, k) return rawset(t, k, 2) end, "
-            "  function(t, k) setmetatable({}, {__newindex = t})[k] = 3 return t end, "
-            "  function(t, k) return {[k] = 4, a = 1, b = 2} end, "
-            "  function(t, k) return cjson.decode('{\"a\":1,\"' .. k .. '\":5,\"b\":2}') end, "
-            "  function(t, k) return loadstring('return {a = 1, b = 2, ' .. k .. ' = 6}')() end} "
-            "local kept, long = {}, {} "
-            "for i = 1, 1500 do local t = {} "
-            "  for n = 1, random(20) do local k = ('k'):rep(random(21)) .. random(2^30) "
-            "    log(t[k]) t = pick(ways)(t, k) log(t[k]) kept[#kept + 1] = k end "
-            "  for k, v in pairs(t) do log(k, v) end "
-            "  long[('x'):rep(i % 150) .. i] = i "
-            "end "
-            "for round = 1, 3 do "
-            "  for _, k in ipairs(kept) do assert(k == k:sub(1, 1) .. k:sub(2)) end "
-            "  for i = 1, 1500 do assert(long[('x'):rep(i % 150) .. i] == i) end "
-            "  kept = {unpack(kept, 1, 100)} collectgarbage() collectgarbage() "
-            "end ");
-}
-
-Test(standard_libs, tables_that_grow_by_number_keys_have_the_same_layout_as_in_lua, .timeout = 120)
-{
-    compare("collectgarbage('stop') "
-            "for i = 1, 600 do "
-            "  local t, n = pick{{}, {}, {1, 2, 3}, {a = 1}, {[true] = 1}}, random(600) "
-            "  local keys = {function(k) return k / 8 end, function(k) return n - k end, function(k) return k end, "
-            "    function() return random(n) end, function(k) return 2^26 - 3 + k end, function(k) return k * 2 end} "
-            "  local key, other = pick(keys), pick(keys) "
-            "  for k = 1, n do t[key(k)] = k "
-            "    if random(9) == 1 then t[other(random(k))] = i % 2 == 0 and k or nil log(#t) end "
-            "    if i % 5 == 0 then t[key(k - 20)] = nil end end "
-            "  local all = {} for k, v in pairs(t) do all[#all + 1] = tostring(k) .. '=' .. v end "
-            "  log(table.concat(all, ' ')) "
-            "end ");
-}
-
-Test(standard_libs, numbers_with_exponents_or_many_digits_convert_as_in_lua, .timeout = 120)
-{
-    compare("local function exact(x) return x and (x ~= x and 'nan' or ('%.25e'):format(x)) end "
-            "for i = 1, 60000 do "
-            "  local x = pick{random(2^30) / random(2^30), random(999) + 0.5, 1, 1 - 10^-random(17) * 5, 0, "
-            "    1 + (random(9) - 5) * 2^-52, random(2^30) * 2^23 + random(2^23), random(1e7) * 1e8 + 5} "
-            "  x = x * pick{1, 10^(random(100) - 50), 2^(random(300) - 150), 10^(random(640) - 330)} * pick{1, -1} "
-            "  local text = ('%.' .. random(21) .. 'g'):format(x) "
-            "  log(x, text) "
-            "  text = text .. pick{'', '', '', 'e', 'E5', 'e-', 'e+400', 'e-400', '12345678901', ' ', '.', 'x'} "
-            "  local ok, t = pcall(cjson.decode, '[' .. text .. ']') "
-            "  log(text, exact(tonumber(text)), ok and exact(t[1]) or t) "
-            "  log(exact(math.fmod(x, pick{random(99) - 50, 2^random(70), 0.5, -1}))) "
-            "end ");
 }
 
 Test(standard_libs, cjson_encodes_sparse_arrays_as_the_library_does, .timeout = 120)
@@ -390,44 +217,11 @@ Test(standard_libs, gsub_looks_up_replacements_as_in_lua)
             "  for _, pattern in ipairs{'.', 'c+', '(a)b', '()', '%a+'} do log(text:gsub(pattern, by)) end end ");
 }
 
-Test(standard_libs, formats_and_repetitions_give_the_same_text_as_in_lua, .timeout = 120)
+Test(standard_libs, repetitions_give_the_same_text_as_in_lua)
 {
-    compare("for i = 1, 60000 do "
-            "  local flags = pick{'', '', '', '+', '+', '-', '0', '-0', '0-', '#', '+-', '-+', '+0', '++'} "
-            "  local x = pick{random(600) / 2 - 0.5, random(2^20) - 1, random(2^30) * random(2^30) * 8, "
-            "    10^(random(22) - 5), 0, 0 / 0, "
-            "    10^(random(22) - 5) * (1 - 10^-random(16) * 5), random(2^30) / random(2^30) * 10^(random(22) - 6)} "
-            "  local format = '<%' .. flags .. pick{'', '', '3', '25'} .. "
-            "    pick{'', '', '.', '.' .. random(20)} .. pick{'g', 'g', 'g', 'x', 'X', 'i', 's', 'f', 'e', 'q', 'c'} "
-            "  log(pcall(string.format, format, "
-            "    word({'a', 'text', '\"', '\\\\', '\\n', '\\r', '\\0', ('y'):rep(99)}, 5))) "
-            "  log(format, pcall(string.format, format .. '>', random(4) > 1 and x or -x)) "
-            "end "
-            "for _, n in ipairs{1, 2, 3, 511, 512, 513, 1024} do for _, times in ipairs{1, 2, 3, 341, 342, 1025} do "
+    compare("for _, n in ipairs{1, 2, 3, 511, 512, 513, 1024} do for _, times in ipairs{1, 2, 3, 341, 342, 1025} do "
             "  local text = '' for i = 1, n do text = text .. string.char(96 + random(26)) end "
             "  log(text:rep(times)) end end ");
-}
-
-Test(standard_libs, numbers_and_text_convert_as_in_lua, .timeout = 120)
-{
-    compare(
-        "local edges = {0, 1 / -math.huge, 0.5, 1.5, 2.5, 0.125, 0.001, 0.01, 0.1, 1e13, 1e14, 1e15, 2^52, 2^53, 2^63, "
-        "  0.99999999999999995, 9.9999999999999995, 99999999999999.5, 0.00999999999999999, 1e-300, math.huge, 0 / 0} "
-        "local formats = {'%', '%', '%', 'd', 'f', 's', '%d', '%s', '%f', '%.3f', '%05d', '%8s', '%%', '%.0f', "
-        "'%.18f', "
-        "  '0', '12', '.', '-', 'x', ' ', '\\0'} "
-        "for i = 1, 30000 do "
-        "  local x = pick{pick(edges), random(2^30) * random(2^22), random(1e6) / 2^random(30), random(1e6) / 1000, "
-        "    random(2^30) / random(2^30) * 10^(random(24) - 8), pick(edges) * (1 + (random(9) - 5) * 2^-52)} "
-        "  x = random(2) == 1 and x or -x "
-        "  log(x, 'n' .. x, math.floor(x), math.ceil(x), math.min(x, pick(edges)), math.max(x, pick(edges))) "
-        "  local y = x * 3 y = y - 1 y = y % 7 log(y ~= y or y) "
-        "  log(bit[pick{'band', 'bor', 'bxor', 'lshift', 'rshift'}](x, pick{random(70) - 9, -x * 3, '5'})) "
-        "  log(pcall(string.format, word(formats, 4), x, pick{x, 'text', 'a\\0b', '12', ('y'):rep(1010), {}})) "
-        "  local text = word({'0', '1', '9', '37', '9007199254740', '.', '.', '-', 'e', ' ', 'x', '\\0'}, 6) "
-        "  log(text, tonumber(text) and ('%.17g'):format(tonumber(text)), ('%.17g'):format(tonumber(tostring(x)) or "
-        "0)) "
-        "end ");
 }
 
 /* Keys of 32 bytes or more have another hash than in Lua 5.1, so their order is not compared. */

@@ -1,7 +1,7 @@
 /* The *_cut functions must leave the same collection as removing the elements one by one, and must lose no memory. */
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sha.h"
 #include "server/types/list.h"
 #include "server/types/stream.h"

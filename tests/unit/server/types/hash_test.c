@@ -1,7 +1,7 @@
 /* Hashes: each change does what a plain map does, in the encoding that Redis 7.2 would have. */
 #include "server/types/hash.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sanitize.h"
 #include "model.h"
 

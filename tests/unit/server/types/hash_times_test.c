@@ -1,6 +1,6 @@
 /* Hash field expiry: each operation matches a simple model, a list of fields, values and times. */
-#include "common/alloc.h"
-#include "common/table.h"
+#include "common/memory/alloc.h"
+#include "common/table/table.h"
 #include "model.h"
 #include "server/types/triples.h"
 

@@ -4,7 +4,7 @@
 
 #include <math.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/num.h"
 #include "model.h"
 

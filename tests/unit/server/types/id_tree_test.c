@@ -1,7 +1,7 @@
 /* The ordered map of stream IDs against a plain array. */
 #include "server/types/id_tree.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "model.h"
 
 enum { IDS = 3000 };

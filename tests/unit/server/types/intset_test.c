@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 
 static void expect_bytes(const struct intset *s, const char *hex)

@@ -2,7 +2,6 @@
  * and merge all the time. */
 #include "server/types/list.h"
 
-#include "common/sanitize.h"
 #include "model.h"
 #include "server/types/list_inner.h"
 
@@ -263,7 +262,7 @@ static void push_n(struct value_ref *list, unsigned n, size_t bytes,
     }
 }
 
-/* ---- long lists: chunks that are packed, compressed, and opened again ---- */
+/* ---- long lists: chunks that are compressed and opened again ---- */
 
 enum content { EIGHT_BYTES, NUMBERS, FEW_LENGTHS, ANYTHING, REPEATED, CONTENTS_N };
 
@@ -344,7 +343,6 @@ static void live_long(enum content kind, int depth, struct prng *r)
         push_like(&list, &m, kind, r, &limits);
     compare(list, &m);
     cr_expect(depth == 0 || kind == NUMBERS || count_form(list, CHUNK_LZF) > 0, "%d", kind);
-    cr_expect(depth > 0 || kind == ANYTHING || count_form(list, CHUNK_PACKED) > 2, "%d", kind);
     struct value_ref twin = { list_value_ops.copy(list.object, list.enc), list.enc };
     struct texts of_twin = texts_copy(&m);
     for (int i = 0; i < 1500; i++) {
@@ -397,8 +395,9 @@ static struct value_ref filled(const char *format, unsigned n, const struct type
 Test(list, is_saved_as_it_was_set_last)
 {
     struct types_limits limits = limits_of(-2);
+    limits.list_compress_depth = 2;
     struct value_ref list = filled("v%07u", 4000, &limits);
-    cr_assert_eq(count_form(list, CHUNK_PACKED), 1, "the only one that is unpacked to be read");
+    cr_assert_eq(count_form(list, CHUNK_LZF), 1);
     for (int round = 0; round < 2; round++) {
         struct bytes s = round ? BYTES("x0000000") : BYTES("w0000000");
         bool plain;
@@ -406,7 +405,6 @@ Test(list, is_saved_as_it_was_set_last)
         struct bytes chunk = list_chunk(list, 2, &plain);
         cr_assert_not_null(memmem(chunk.p, chunk.n, s.p, s.n), "%.*s", (int)s.n, s.p);
     }
-    cr_assert_eq(count_form(list, CHUNK_PACKED), 1);
     list_free(list);
 }
 
@@ -421,22 +419,6 @@ Test(list, is_independent_of_its_copies)
     cr_assert(element_is(&e, BYTES("v0050000")));
     list_free(copy);
     list_free(list);
-}
-
-Test(list, of_short_elements_takes_less_than_its_listpacks)
-{
-    struct types_limits limits = limits_of(-2);
-    static const struct {
-        const char *format;
-        double share; /* of the listpacks, at most */
-    } cases[] = { { "v%07u", 0.9 }, { "%u", 0.8 }, { "user:%u", 0.9 } };
-    for (size_t i = 0; !WITH_ASAN && i < sizeof(cases) / sizeof(*cases); i++) {
-        struct value_ref list = filled(cases[i].format, 100000, &limits);
-        double memory = (double)list_value_ops.memory(list.object, list.enc, 0);
-        cr_expect_leq(memory / (double)list_facts(list).bytes, cases[i].share, "%s: %f",
-                      cases[i].format, memory / (double)list_facts(list).bytes);
-        list_free(list);
-    }
 }
 
 Test(list, of_equal_elements_has_its_memory_estimated_well)

@@ -2,7 +2,7 @@
  */
 #include "server/types/listpack.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "model.h"
 
 static size_t memory(void)

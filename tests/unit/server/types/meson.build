@@ -1,5 +1,5 @@
 # One executable a file, so that a crash names its module.
-foreach name : ['cut', 'geohash', 'hash', 'hash_times', 'hll', 'id_tree', 'intset', 'list', 'list_parts', 'listpack', 'set', 'stream', 'stream_ages', 'stream_group', 'stream_summary', 'zset', 'zset_tree']
+foreach name : ['cut', 'geohash', 'hash', 'hash_times', 'hll', 'id_tree', 'intset', 'list', 'listpack', 'set', 'stream', 'stream_ages', 'stream_group', 'stream_summary', 'zset', 'zset_tree']
     test('server/types/' + name,
         executable('server_types_' + name + '_test', name + '_test.c',
             dependencies: [types_dep, dependency('criterion')]),

@@ -1,7 +1,7 @@
 /* Sets: each change does what a plain set does, in the encoding that Redis 7.2 would have. */
 #include "server/types/set.h"
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/sanitize.h"
 #include "model.h"
 #include "server/types/intset.h"

@@ -1,7 +1,7 @@
 /* A group's pending entries ordered by age, checked against a linear search. */
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "common/prng.h"
 #include "server/types/stream.h"
 

@@ -1,8 +1,8 @@
 /* Groups, consumers and pending entries against a plain table of who has what. */
 #include <stdio.h>
 
-#include "common/alloc.h"
-#include "common/relocate.h"
+#include "common/memory/alloc.h"
+#include "common/memory/relocate.h"
 #include "model.h"
 #include "server/types/relocate.h"
 #include "server/types/stream.h"

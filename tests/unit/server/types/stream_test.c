@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "model.h"
 
 static const struct types_limits nodes_of_5 = { .stream_node_max_entries = 5 };

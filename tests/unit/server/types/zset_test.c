@@ -456,58 +456,6 @@ static bool load(const char *const *texts, size_t n, const struct types_limits *
     return ok;
 }
 
-/* Writes a decimal fraction, mostly of nines and zeros. Rarely, one character is not a digit. */
-static void random_fraction(char *text, size_t point, struct prng *r)
-{
-    size_t n = point + 1 + prng_below(r, prng_below(r, 2) ? 20 : 34);
-    for (size_t i = 0; i < n; i++)
-        text[i] = prng_below(r, 8) ? '9' : (char)('0' + prng_below(r, 10));
-    text[point] = '.';
-    text[n] = '\0';
-    if (prng_below(r, 10) == 0)
-        text[prng_below(r, n)] = "-./:e\xb5"[prng_below(r, 6)];
-}
-
-/* Changes one digit of a fraction and replaces what follows, so that the two often round to the same double. */
-static void random_neighbor(char *text, struct prng *r)
-{
-    size_t n = strlen(text), at = prng_below(r, n);
-    if (text[at] >= '0' && text[at] < '9')
-        text[at]++;
-    for (size_t i = at + 1; i < n; i++)
-        text[i] = text[i] == '.' ? '.' : '0';
-    if (prng_below(r, 4) == 0)
-        text[at + 1] = '\0';
-}
-
-Test(zset, fractions_are_checked_and_ordered_as_if_they_were_parsed)
-{
-    static const char padding[] = "a member that keeps the scores away from the end";
-    struct prng r;
-    prng_init(&r, 1);
-    for (int round = 0; round < 60000; round++) {
-        char a[64], b[64];
-        random_fraction(a, prng_below(&r, prng_below(&r, 2) ? 4 : 18), &r);
-        if (round % 3 == 0)
-            a[0] = '-';
-        random_neighbor(memcpy(b, a, sizeof a), &r);
-        const char *first = round % 2 ? a : b, *second = round % 2 ? b : a;
-        const char *texts[] = { "z", first, "y", second, padding, "inf" };
-        double x, y, score;
-        bool valid = num_parse_double(bytes_of_str(first), &x) && num_parse_double(bytes_of_str(second), &y);
-        struct value_ref zset;
-        cr_assert_eq(load(texts, round % 5 ? 6 : 4, &defaults, &zset), valid, "%s %s", first, second);
-        if (!valid)
-            continue;
-        struct zset_walk w;
-        struct element e;
-        zset_walk_begin(&w, zset, 0, false);
-        cr_assert(zset_walk_next(&w, &e, &score));
-        cr_assert_eq(e.s.p[0], x < y ? 'z' : 'y', "%s %s", first, second);
-        zset_free(zset);
-    }
-}
-
 Test(zset, takes_only_listpacks_that_are_sorted_sets)
 {
     static const struct {

@@ -3,7 +3,7 @@
 
 #include <math.h>
 
-#include "common/slab.h"
+#include "common/memory/slab.h"
 #include "model.h"
 
 struct pair {

@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "common/alloc.h"
+#include "common/memory/alloc.h"
 #include "tools/bench/workload.h"
 
 static const struct options plain = {

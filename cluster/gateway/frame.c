@@ -1,0 +1,91 @@
+/* The frames on a gateway link (see frame.h). */
+#include "cluster/gateway/frame.h"
+
+#include "common/assert.h"
+#include "common/sizes.h"
+
+void frame_append(struct buf *b, const struct link_frame *f)
+{
+    size_t size = FRAME_HEADER + f->payload.n;
+    if (b->cap - b->n < size && buf_reserve(b, size) < 0)
+        PANIC("A gateway frame does not fit its buffer");
+    frame_write_header(b->p + b->n, f);
+    if (f->payload.n)
+        memcpy(b->p + b->n + FRAME_HEADER, f->payload.p, f->payload.n);
+    b->n += size;
+}
+
+static bool read_header(const char *p, size_t payload_max, struct link_frame *f)
+{
+    uint64_t word;
+    uint32_t session;
+    memcpy(&word, p, sizeof(word));
+    memcpy(&session, p + sizeof(word), sizeof(session));
+    word = le64toh(word);
+    *f = (struct link_frame){ word & 0xff, word >> 8 & 0xff, le32toh(session), bytes_of(p + FRAME_HEADER, word >> 16) };
+    return f->kind >= FRAME_STATE && f->kind < FRAME_KINDS && f->session < FRAME_SESSIONS &&
+           f->payload.n <= payload_max;
+}
+
+static struct bytes take(struct bytes *in, size_t n)
+{
+    struct bytes taken = bytes_of(in->p, n);
+    *in = bytes_of(in->p + n, in->n - n);
+    return taken;
+}
+
+/* Moves input to `partial` until it has `size` bytes. Returns false if there is no memory for it. */
+static bool fill(struct buf *partial, struct bytes *in, size_t size)
+{
+    return buf_append(partial, take(in, least(excess(size, partial->n), in->n))) == 0;
+}
+
+enum frame_status frame_read(struct buf *partial, struct bytes *in, size_t payload_max, struct link_frame *ret_frame)
+{
+    if (in->n == 0)
+        return FRAME_INCOMPLETE;
+    if (partial->n == 0 && in->n >= FRAME_HEADER && read_header(in->p, payload_max, ret_frame) &&
+        ret_frame->payload.n <= in->n - FRAME_HEADER) {
+        (void)take(in, FRAME_HEADER + ret_frame->payload.n);
+        return FRAME_IN_PLACE;
+    }
+    if (!fill(partial, in, FRAME_HEADER))
+        return FRAME_INVALID;
+    if (partial->n < FRAME_HEADER)
+        return FRAME_INCOMPLETE;
+    if (!read_header(partial->p, payload_max, ret_frame) || !fill(partial, in, FRAME_HEADER + ret_frame->payload.n))
+        return FRAME_INVALID;
+    ret_frame->payload.p = partial->p + FRAME_HEADER;
+    return partial->n == FRAME_HEADER + ret_frame->payload.n ? FRAME_COPIED : FRAME_INCOMPLETE;
+}
+
+void frame_put_number(struct buf *b, uint64_t number)
+{
+    number = htole64(number);
+    (void)buf_append(b, bytes_of(&number, sizeof(number)));
+}
+
+void frame_put_prefix(struct buf *b, struct bytes prefix)
+{
+    frame_put_number(b, prefix.n);
+    (void)buf_append(b, prefix);
+}
+
+bool frame_take_number(struct bytes *in, uint64_t *ret_number)
+{
+    uint64_t number;
+    if (in->n < sizeof(number))
+        return false;
+    memcpy(&number, take(in, sizeof(number)).p, sizeof(number));
+    *ret_number = le64toh(number);
+    return true;
+}
+
+bool frame_take_prefix(struct bytes *in, struct bytes *ret_prefix)
+{
+    uint64_t n;
+    if (!frame_take_number(in, &n) || n > in->n)
+        return false;
+    *ret_prefix = take(in, n);
+    return true;
+}

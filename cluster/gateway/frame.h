@@ -1,0 +1,74 @@
+/* The frames on a gateway link (docs/protocols/gateway.md). Numbers are little-endian.
+ *
+ *     offset 0: kind    1: flags    2: payload size (48 bits)    8: session (32 bits)    12: payload */
+#pragma once
+
+#include <endian.h>
+
+#include "common/buf.h"
+
+#define FRAME_VERSION "1"
+
+enum {
+    FRAME_HEADER = 12,
+    FRAME_SESSIONS = 1 << 22,   /* on one link */
+    FRAME_WINDOW = 1024 * 1024, /* A session sends no more while this many bytes are in flight. */
+};
+
+enum frame_kind {
+    /* from the gateway */
+    FRAME_STATE = 1, /* Opens or updates a session. The payload is the client's identity. */
+    FRAME_REQUEST,
+    FRAME_UNWATCH,
+    FRAME_CREDIT,  /* the number of payload bytes that the gateway has consumed */
+    FRAME_MESSAGE, /* of a transaction; it has no session */
+    /* Each side sends this once. The session's number is free when both have. With flags, a reply was too large. */
+    FRAME_CLOSE,
+    /* from the owner */
+    FRAME_REPLY,
+    FRAME_REFUSED, /* The flags are an enum forward_refusal. The payload is a node ID or an error text. */
+    FRAME_PUSH,
+    FRAME_BYE, /* No unanswered request of any open session has run or will run. */
+    FRAME_KINDS,
+};
+
+/* The flags of FRAME_REQUEST. All others require FRAME_FIRST. */
+enum frame_flags {
+    FRAME_FIRST = 1 << 0, /* No earlier request is unanswered, so the session stops refusing. */
+    FRAME_ASKING = 1 << 1,
+    FRAME_UNCHECKED = 1 << 2,
+    FRAME_NOTED = 1 << 3, /* The prefix is a note. */
+    FRAME_EXEC = 1 << 4,  /* The prefix has a stamp and a slot for each watch. The queued commands precede EXEC. */
+};
+
+struct link_frame {
+    enum frame_kind kind;
+    unsigned flags;
+    uint32_t session;
+    struct bytes payload;
+};
+
+static inline void frame_write_header(char dst[static FRAME_HEADER], const struct link_frame *f)
+{
+    uint64_t word = htole64((uint64_t)f->payload.n << 16 | f->flags << 8 | f->kind);
+    uint32_t session = htole32(f->session);
+    memcpy(dst, &word, sizeof(word));
+    memcpy(dst + sizeof(word), &session, sizeof(session));
+}
+
+void frame_append(struct buf *, const struct link_frame *);
+
+enum frame_status {
+    FRAME_INCOMPLETE, /* The input is used up. */
+    FRAME_INVALID,
+    FRAME_IN_PLACE, /* The payload points into the input. */
+    FRAME_COPIED,   /* The payload points into `partial`, which the caller must empty before the next call. */
+};
+/* Takes the next frame from `in`. `partial` collects a frame that arrives in pieces, and grows only as they arrive. */
+enum frame_status frame_read(struct buf *partial, struct bytes *in, size_t payload_max, struct link_frame *ret_frame);
+
+/* The parts of payloads: 64-bit numbers, and prefixes, which are a number and that many bytes. */
+void frame_put_number(struct buf *, uint64_t);
+void frame_put_prefix(struct buf *, struct bytes);
+bool frame_take_number(struct bytes *in, uint64_t *ret_number);
+bool frame_take_prefix(struct bytes *in, struct bytes *ret_prefix);

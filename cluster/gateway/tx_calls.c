@@ -1,0 +1,300 @@
+/* The home's requests to participants. A call goes to the current owner of its slots, and is repeated until it is
+ * answered. Before BEGIN, any trouble ends the attempt instead, so that its other locks are not held meanwhile. */
+#include "cluster/gateway/tx_inner.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/memory/alloc.h"
+
+enum {
+    RESEND_MIN_MS = 250,
+    RESEND_BYTES_PER_MS = 10000, /* A large request needs time to arrive. */
+    OBSTACLE_MAX_MS = 30000,
+    SCRIPT_RECORDS_MAX = 64 << 20,
+    STEP_RECORD_BYTES = 64, /* in addition to the reply */
+};
+
+/* ---- shards ---- */
+
+void tx_add_shard(struct tx *tx, unsigned anchor, struct tx_slots slots)
+{
+    unsigned i = 0;
+    while (i < tx->shards_n && tx->shards[i].anchor != anchor)
+        i++;
+    if (i == tx->shards_n) {
+        tx->shards = mem_realloc(tx->shards, ++tx->shards_n * sizeof(*tx->shards));
+        tx->shards[i] = (struct tx_shard){ .anchor = anchor, .data = BUF_INIT(BUF_UNLIMITED) };
+    }
+    tx_slots_add(&tx->shards[i].slots, slots);
+}
+
+void tx_drop_shards(struct tx *tx)
+{
+    for (unsigned i = 0; i < tx->shards_n; i++) {
+        tx_slots_done(&tx->shards[i].slots);
+        buf_done(&tx->shards[i].data);
+    }
+    mem_free(tx->shards);
+    tx->shards = NULL;
+    tx->shards_n = tx->numbered = 0;
+}
+
+static int compare_anchors(const void *a, const void *b)
+{
+    return (int)((const struct tx_shard *)a)->anchor - (int)((const struct tx_shard *)b)->anchor;
+}
+
+/* The order of the answers differs in a recovery, but the anchors are recorded. */
+static void number_shards(struct tx *tx)
+{
+    qsort(tx->shards + tx->numbered, tx->shards_n - tx->numbered, sizeof(*tx->shards), compare_anchors);
+    tx->numbered = tx->shards_n;
+}
+
+unsigned tx_shards(const struct tx *tx)
+{
+    return tx->numbered;
+}
+
+int tx_shard_of(const struct tx *tx, unsigned slot)
+{
+    for (unsigned i = 0; i < tx->numbered; i++)
+        if (tx_slots_has(tx->shards[i].slots, slot))
+            return (int)i;
+    return -1;
+}
+
+/* ---- making calls ---- */
+
+static struct tx_call *call_at(struct list_node *at)
+{
+    return LIST_ITEM(at, struct tx_call, in_calls);
+}
+
+static struct tx_call *add_call(struct tx *tx)
+{
+    struct tx_call *call = mem_zalloc(sizeof(*call));
+    call->tag = ++tx->machine->last_tag;
+    call->interval = RESEND_MIN_MS;
+    list_push_back(&tx->calls, &call->in_calls);
+    return call;
+}
+
+static void drop_call(struct tx_call *call)
+{
+    list_remove(&call->in_calls);
+    tx_slots_done(&call->slots);
+    mem_free(call);
+}
+
+void tx_calls_drop(struct tx *tx)
+{
+    LIST_EACH_SAFE(&tx->calls, at) {
+        drop_call(call_at(at));
+    }
+}
+
+void tx_call_lock(struct tx *tx, struct tx_slots take)
+{
+    for (unsigned i = 0; i < tx->shards_n; i++)
+        tx_slots_remove(&take, tx->shards[i].slots);
+    if (take.n)
+        add_call(tx)->slots = take;
+    else
+        tx_slots_done(&take);
+}
+
+bool tx_is_full(const struct tx *tx)
+{
+    return (tx->flags & TX_SCRIPT) && tx->recorded_bytes > SCRIPT_RECORDS_MAX;
+}
+
+/* Returns false if the transaction has failed. */
+static bool begin_calling(struct tx *tx, bool last)
+{
+    if (tx->state != TX_RUNNING && tx->state != TX_CALLING)
+        return false;
+    if (!last && tx_is_full(tx)) {
+        tx_fail(tx, TX_STOPPED, BYTES(TX_FULL_TEXT));
+        return false;
+    }
+    tx->state = TX_CALLING;
+    tx->since = tx->machine->now;
+    tx_wake(tx);
+    return true;
+}
+
+void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
+{
+    tx->flags |= slots ? 0 : TX_ALL_SLOTS;
+    if (begin_calling(tx, false))
+        tx_call_lock(tx, tx_slots_of(slots, slots_n));
+}
+
+void tx_step(struct tx *tx, unsigned shard, struct bytes request, bool last)
+{
+    if (!begin_calling(tx, last))
+        return;
+    ASSERT(shard < tx->numbered);
+    struct buf copy = BUF_INIT(BUF_UNLIMITED); /* The request may be a part of the previous reply. */
+    (void)buf_append(&copy, request);
+    buf_done(&tx->shards[shard].data);
+    tx->shards[shard].data = copy;
+    tx->shards[shard].last = last;
+    add_call(tx)->shard = shard;
+}
+
+struct bytes tx_reply(const struct tx *tx, unsigned shard)
+{
+    ASSERT(shard < tx->numbered);
+    return buf_bytes(&tx->shards[shard].data);
+}
+
+/* ---- sending ---- */
+
+/* Moves the slots that the call's peer does not own to a new call. */
+static void split_by_owner(struct tx *tx, struct tx_call *call)
+{
+    struct tx_slots others = { 0 };
+    size_t kept = 1;
+    for (size_t i = 1; i < call->slots.n; i++) {
+        struct tx_peer owner;
+        uint16_t slot = call->slots.v[i];
+        if (tx_locate(tx->machine, slot, &owner) != TX_UNREACHABLE && tx_same_peer(&owner, &call->peer)) {
+            call->slots.v[kept++] = slot;
+            continue;
+        }
+        others.v = others.v ? others.v : mem_alloc(call->slots.n * sizeof(slot));
+        others.v[others.n++] = slot;
+    }
+    call->slots.n = kept;
+    if (others.n)
+        add_call(tx)->slots = others;
+}
+
+static msec_t transfer_ms(const struct tx *tx, const struct tx_call *call)
+{
+    return call->slots.n ? 0 : (msec_t)(tx->shards[call->shard].data.n / RESEND_BYTES_PER_MS);
+}
+
+static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer *to)
+{
+    struct tx_machine *m = tx->machine;
+    call->peer = *to;
+    call->sent = true;
+    call->due = m->now + call->interval + transfer_ms(tx, call);
+    call->interval = call->interval < TX_RESEND_MAX_MS ? 2 * call->interval : TX_RESEND_MAX_MS;
+    if (call->slots.n) {
+        split_by_owner(tx, call);
+        tx_send(m, to,
+                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot, .flags = tx->flags,
+                                      .rank = tx->rank, .slots = call->slots, .data = buf_bytes(&tx->check) });
+        return;
+    }
+    const struct tx_shard *s = &tx->shards[call->shard];
+    tx_send(m, to,
+            &(struct tx_message){ TX_STEP, tx->item.id, .tag = call->tag, .anchor = s->anchor, .count = s->steps,
+                                  .locks = s->slots.n, .last = s->last, .data = buf_bytes(&s->data) });
+}
+
+void tx_calls_send(struct tx *tx)
+{
+    LIST_EACH(&tx->calls, at) {
+        struct tx_call *call = call_at(at);
+        struct tx_peer owner;
+        unsigned slot = call->slots.n ? call->slots.v[0] : tx->shards[call->shard].anchor;
+        enum tx_location location = tx_locate(tx->machine, slot, &owner);
+        bool moved = call->sent && !tx_same_peer(&owner, &call->peer);
+        if (!tx_has_begun(tx) && (moved || location == TX_UNREACHABLE)) {
+            tx_retry(tx);
+            return;
+        }
+        if (tx_has_begun(tx) && location == TX_FOREIGN) {
+            tx_fail(tx, call->slots.n ? TX_STOPPED : TX_BROKEN,
+                    BYTES("the owner of one of its slots does not support transactions across shards"));
+            return;
+        }
+        if (location != TX_UNREACHABLE && (moved || tx->machine->now >= call->due))
+            send_call(tx, call, &owner);
+    }
+}
+
+static void repeat_soon(struct tx *tx, struct tx_call *call)
+{
+    call->due = tx->machine->now + TX_TICK_MS / 2 + transfer_ms(tx, call);
+    call->interval = RESEND_MIN_MS;
+    tx_tick_by(tx->machine, call->due);
+}
+
+static void answer_for_link(const struct tx *tx, const struct tx_call *call, const char *refusal)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED), message = BUF_INIT(BUF_UNLIMITED);
+    enum tx_kind kind = refusal && !tx_has_begun(tx) ? TX_REFUSAL : TX_RETRY;
+    if (refusal && call->slots.n)
+        (void)buf_printf(&text, kind == TX_REFUSAL ? "-%s\r\n" : "%s", refusal);
+    tx_message_write(&(struct tx_message){ kind, tx->item.id, .tag = call->tag, .data = buf_bytes(&text) }, &message);
+    tx_received(tx->machine, &call->peer, buf_bytes(&message));
+    buf_done(&text);
+    buf_done(&message);
+}
+
+void tx_link_lost(struct tx_machine *m, const struct tx_peer *peer, const char *refusal)
+{
+    LIST_EACH(&m->attempts.order, in_order) {
+        const struct tx *tx = tx_item_at(in_order);
+        LIST_EACH(&tx->calls, at) {
+            if (call_at(at)->sent && tx_same_peer(&call_at(at)->peer, peer))
+                answer_for_link(tx, call_at(at), refusal);
+        }
+    }
+}
+
+/* ---- answers ---- */
+
+static void complete(struct tx *tx, struct tx_call *call, const struct tx_message *answer)
+{
+    if (call->slots.n) {
+        tx_add_shard(tx, (unsigned)answer->anchor, call->slots);
+    } else {
+        struct tx_shard *s = &tx->shards[call->shard];
+        s->steps++;
+        buf_clear(&s->data);
+        (void)buf_append(&s->data, answer->data);
+        tx->recorded_bytes += STEP_RECORD_BYTES + answer->data.n;
+    }
+    drop_call(call);
+    if (!list_empty(&tx->calls))
+        return;
+    number_shards(tx);
+    tx_wake(tx);
+}
+
+static void take_answer(struct tx *tx, struct tx_call *call, const struct tx_message *answer)
+{
+    if (answer->kind == (call->slots.n ? TX_GRANTED : TX_REPLY))
+        complete(tx, call, answer);
+    else if (!tx_has_begun(tx) && answer->kind == TX_REFUSAL)
+        tx_fail(tx, TX_REFUSED, answer->data);
+    else if (!tx_has_begun(tx))
+        tx_retry(tx);
+    else if (answer->kind != TX_RETRY)
+        tx_fail(tx, TX_BROKEN, BYTES("a shard has lost its records, or the program ran differently in a recovery"));
+    else if (answer->data.n && tx->machine->now - tx->since > OBSTACLE_MAX_MS)
+        tx_fail(tx, TX_STOPPED, answer->data);
+    else
+        repeat_soon(tx, call);
+}
+
+void tx_calls_answered(struct tx_machine *m, const struct tx_message *answer)
+{
+    struct tx *tx = tx_index_find(&m->attempts, answer->id);
+    if (!tx || (tx->state != TX_LOCKING_HOME && tx->state != TX_LOCKING && tx->state != TX_CALLING))
+        return;
+    LIST_EACH(&tx->calls, at) {
+        if (call_at(at)->tag == answer->tag) {
+            take_answer(tx, call_at(at), answer);
+            return;
+        }
+    }
+}

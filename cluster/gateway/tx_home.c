@@ -1,0 +1,488 @@
+/* The home of a transaction: its attempts to lock, BEGIN, END and recovery. tx_inner.h has the state diagram.
+ *
+ * The functions that programs call only change the state and wake the transaction. tx_home_advance does the rest. */
+#include "cluster/gateway/tx_inner.h"
+
+#include "common/assert.h"
+#include "common/memory/alloc.h"
+
+enum {
+    ADMITTED_MAX = 1024,
+    BACKOFF_MAX_MS = 64,
+    SCRIPT_RECOVERIES_MAX = 3,
+};
+
+/* ---- creating and freeing ---- */
+
+void tx_wake(struct tx *tx)
+{
+    if (!list_linked(&tx->in_ready))
+        list_push_back(&tx->machine->ready, &tx->in_ready);
+}
+
+static void enter(struct tx *tx, enum tx_state state)
+{
+    tx->state = state;
+    tx_wake(tx);
+}
+
+static void admit(struct tx *tx, enum tx_state state)
+{
+    list_remove(&tx->in_all);
+    list_push_back(&tx->machine->admitted, &tx->in_all);
+    tx->machine->admitted_n++;
+    tx->admitted = true;
+    enter(tx, state);
+}
+
+static struct tx *create(struct tx_machine *m)
+{
+    struct tx *tx = mem_zalloc(sizeof(*tx));
+    tx->machine = m;
+    tx->program = tx->check = BUF_INIT(BUF_UNLIMITED);
+    list_init(&tx->calls);
+    return tx;
+}
+
+static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
+{
+    ASSERT(q->slots_n > 0);
+    struct tx *tx = create(m);
+    tx->flags = q->flags;
+    tx->home_slot = q->slots[0];
+    tx->owner = q->owner;
+    tx->timeout_ms = q->timeout_ms;
+    tx->rank = (struct tx_rank){ TX_LEVEL_UNSTARTED, (uint64_t)m->host.wall(m->host.ctx), ++m->last_tie };
+    tx->declared = tx_slots_of(q->flags & TX_ALL_SLOTS ? NULL : q->slots, q->slots_n);
+    if (q->flags & TX_OPEN)
+        tx_slots_add(&tx->declared, (struct tx_slots){ &(uint16_t){ 0 }, 1 });
+    (void)buf_append(&tx->program, q->program);
+    (void)buf_append(&tx->check, q->check);
+    return tx;
+}
+
+static void take_id(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    m->last_id.number++;
+    tx_index_add(&m->attempts, &tx->item, m->last_id);
+}
+
+static void forget_attempt(struct tx *tx)
+{
+    if (tx->item.id.number)
+        tx_index_remove(&tx->machine->attempts, &tx->item);
+    tx->item.id.number = 0;
+    tx_calls_drop(tx);
+    tx_drop_shards(tx);
+}
+
+static void destroy(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    forget_attempt(tx);
+    list_remove(&tx->in_all);
+    list_remove(&tx->in_ready);
+    m->admitted_n -= tx->admitted;
+    tx_slots_done(&tx->declared);
+    buf_done(&tx->program);
+    buf_done(&tx->check);
+    mem_free(tx);
+    if (m->admitted_n < ADMITTED_MAX && !list_empty(&m->queued)) {
+        struct tx *next = LIST_ITEM(list_first(&m->queued), struct tx, in_all);
+        admit(next, next->state == TX_QUEUED ? TX_RESTING : next->state);
+    }
+}
+
+/* ---- releasing ---- */
+
+/* A participant takes part in only some transactions. Telling it about all earlier ones keeps its list of ended IDs
+ * short. This node knows that only for its own term. */
+static struct tx_message release_of(const struct tx_machine *m, struct tx_id id)
+{
+    struct tx_message release = { .kind = TX_RELEASE, .id = id };
+    uint64_t first = id.term == m->last_id.term ? 0 : id.number;
+    LIST_EACH(&m->attempts.order, at) {
+        struct tx_id active = ((const struct tx_item *)tx_item_at(at))->id;
+        if (active.term != id.term || active.number < first)
+            continue;
+        if (active.number >= id.number)
+            break;
+        if (active.number > first)
+            tx_ranges_append(&release.ended, (struct tx_range){ first, active.number - 1 });
+        first = active.number + 1;
+    }
+    tx_ranges_append(&release.ended, (struct tx_range){ first, id.number });
+    return release;
+}
+
+static void release_attempt(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    if (!tx->item.id.number)
+        return;
+    struct tx_message release = release_of(m, tx->item.id);
+    for (unsigned i = 0; i < tx->shards_n; i++)
+        (void)tx_send_to_owner(m, tx->shards[i].anchor, &release);
+    LIST_EACH(&tx->calls, at) {
+        const struct tx_call *call = LIST_ITEM(at, struct tx_call, in_calls);
+        if (call->sent && call->slots.n)
+            tx_send(m, &call->peer, &release);
+    }
+    tx_message_done(&release);
+    forget_attempt(tx);
+}
+
+/* During a handoff, the new owner may already be the home of transactions that this node has never seen. */
+void tx_home_ask(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *ask)
+{
+    if (!m->last_id.term || tx_index_find(&m->attempts, ask->id))
+        return;
+    bool is_own = ask->id.term == m->last_id.term;
+    if (!is_own && !(tx_may_write(m) && m->host.service(m->host.ctx, (unsigned)ask->slot) == TX_SERVED))
+        return;
+    if (!is_own)
+        tx_prove_mastership(m);
+    struct tx_message release = release_of(m, ask->id);
+    tx_send(m, from, &release);
+    tx_message_done(&release);
+}
+
+/* ---- failures ---- */
+
+static void report(struct tx *tx, enum tx_failure failure, struct bytes text)
+{
+    enter(tx, tx_has_begun(tx) ? TX_ENDING : TX_CANCELED);
+    tx->machine->hooks.failed(tx->machine->hooks.ctx, tx, failure, text);
+}
+
+/* After BEGIN, the client must not hear of the failure until END can be recorded. */
+void tx_fail(struct tx *tx, enum tx_failure failure, struct bytes text)
+{
+    if (!tx_has_begun(tx)) {
+        report(tx, failure, text);
+        return;
+    }
+    tx->failure = failure;
+    (void)buf_append(&tx->check, text);
+    enter(tx, TX_FAILING);
+}
+
+static void rest(struct tx *tx, msec_t ms)
+{
+    tx->machine->stats.retried += tx->item.id.number != 0;
+    release_attempt(tx);
+    tx->rest_until = tx->machine->now + ms;
+    enter(tx, TX_RESTING);
+}
+
+void tx_retry(struct tx *tx)
+{
+    tx->backoff_ms = tx->backoff_ms < BACKOFF_MAX_MS / 2 ? 2 * tx->backoff_ms + 1 : BACKOFF_MAX_MS;
+    rest(tx, tx->backoff_ms);
+}
+
+static bool awaits_lock(const struct tx *tx)
+{
+    return !list_empty(&tx->calls) && LIST_ITEM(list_first(&tx->calls), struct tx_call, in_calls)->slots.n;
+}
+
+void tx_home_yield(struct tx_machine *m, const struct tx_message *yield)
+{
+    struct tx *tx = tx_index_find(&m->attempts, yield->id);
+    if (!tx || !tx_outranks(yield->rank, tx->rank))
+        return;
+    if (tx->state == TX_LOCKING_HOME || (tx->state == TX_LOCKING && awaits_lock(tx)))
+        rest(tx, 0);
+    else if (tx->state == TX_CALLING && awaits_lock(tx) && m->now - tx->since >= TX_LOCK_WAIT_MS)
+        tx_fail(tx, TX_STOPPED, BYTES("it reached an undeclared key after a write and blocked another script"));
+}
+
+/* ---- BEGIN and END ---- */
+
+static void record_begin(struct tx *tx)
+{
+    struct buf data = BUF_INIT(BUF_UNLIMITED);
+    for (unsigned i = 0; i < tx->shards_n; i++)
+        tx_message_write(&(struct tx_message){ TX_RECORD_SHARD, .anchor = tx->shards[i].anchor,
+                                               .slots = tx->shards[i].slots, .last = i + 1 == tx->shards_n },
+                         &data);
+    (void)buf_append(&data, buf_bytes(&tx->program));
+    tx_record(tx->machine, &(struct tx_message){ TX_RECORD_BEGIN, tx->item.id, .tag = tx->seed, .slot = tx->home_slot,
+                                                 .count = tx->recoveries, .time = (uint64_t)tx->time,
+                                                 .flags = tx->flags, .rank = tx->rank, .data = buf_bytes(&data) });
+    buf_done(&data);
+}
+
+static void begin(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    tx->rank.level = tx->flags & TX_OPEN ? TX_LEVEL_OPEN : TX_LEVEL_STARTED;
+    tx->time = m->host.wall(m->host.ctx);
+    tx->seed = prng_u64(&m->prng);
+    buf_done(&tx->check);
+    record_begin(tx);
+    m->stats.committed++;
+    enter(tx, TX_BEGUN);
+}
+
+static void end(struct tx *tx)
+{
+    if (tx_has_begun(tx))
+        tx_record(tx->machine, &(struct tx_message){ .kind = TX_RECORD_END, .id = tx->item.id });
+    release_attempt(tx);
+    destroy(tx);
+}
+
+/* ---- terms ---- */
+
+static struct tx *restore(struct tx_machine *m, struct bytes record)
+{
+    struct tx_message r, shard = { 0 };
+    bool valid = tx_message_read(&record, &r);
+    ASSERT(valid);
+    struct tx *tx = create(m);
+    tx_index_add(&m->attempts, &tx->item, r.id);
+    tx->flags = (unsigned)r.flags;
+    tx->home_slot = (unsigned)r.slot;
+    tx->rank = r.rank;
+    tx->time = (msec_t)r.time;
+    tx->seed = r.tag;
+    tx->recoveries = r.count + 1;
+    for (; !shard.last && tx_message_read(&r.data, &shard); tx_message_done(&shard))
+        tx_add_shard(tx, (unsigned)shard.anchor, shard.slots);
+    tx->numbered = tx->shards_n;
+    (void)buf_append(&tx->program, r.data);
+    tx_message_done(&r);
+    return tx;
+}
+
+/* A script may be what crashed the server. It runs a moment later, when the new count has been written. */
+static void recover(struct tx *tx)
+{
+    tx->machine->stats.recovered++;
+    tx->rest_until = tx->machine->now + 1;
+    admit(tx, TX_RECOVERING);
+    if (!(tx->flags & TX_SCRIPT))
+        return;
+    if (tx->recoveries > SCRIPT_RECOVERIES_MAX)
+        tx_fail(tx, TX_STOPPED, BYTES("its home failed four times while it ran"));
+    else
+        record_begin(tx);
+}
+
+void tx_home_begin_term(struct tx_machine *m)
+{
+    m->last_id = (struct tx_id){ prng_u64(&m->prng) | 1, 0 };
+    LIST_EACH(&m->begun.order, at) {
+        const struct tx_begun *b = tx_item_at(at);
+        recover(restore(m, buf_bytes(&b->record)));
+    }
+}
+
+/* Nothing is released here. The participants ask the successor, which knows what has begun. */
+void tx_home_end_term(struct tx_machine *m)
+{
+    struct list all;
+    list_init(&all);
+    list_splice(&all, &m->admitted);
+    list_splice(&all, &m->queued);
+    m->last_id.term = 0;
+    for (struct list_node *at; (at = list_pop_front(&all));) {
+        struct tx *tx = LIST_ITEM(at, struct tx, in_all);
+        if (tx->state != TX_CANCELED && tx->state != TX_ENDING)
+            report(tx, tx_has_begun(tx) ? TX_REPLACED : TX_MOVED, BYTES("this node is no longer the master"));
+        destroy(tx);
+    }
+}
+
+/* ---- advancing ---- */
+
+static bool is_resting(struct tx *tx)
+{
+    if (tx->machine->now >= tx->rest_until)
+        return false;
+    tx_tick_by(tx->machine, tx->rest_until);
+    return true;
+}
+
+/* Returns the worst location of the declared slots, and those that are here. */
+static enum tx_location survey(const struct tx *tx, struct tx_slots *ret_local)
+{
+    enum tx_location worst = TX_HERE;
+    *ret_local = (struct tx_slots){ mem_alloc(tx->declared.n * sizeof(uint16_t)), 0 };
+    for (size_t i = 0; i < tx->declared.n; i++) {
+        struct tx_peer owner;
+        enum tx_location location = tx_locate(tx->machine, tx->declared.v[i], &owner);
+        worst = location > worst ? location : worst;
+        if (location == TX_HERE)
+            ret_local->v[ret_local->n++] = tx->declared.v[i];
+    }
+    return worst;
+}
+
+/* The home locks its own slots first, so transactions on a hot key queue here without holding remote locks. That
+ * record also keeps the home's slot from moving while participants may ask about the attempt. */
+static void attempt(struct tx *tx)
+{
+    struct tx_slots local;
+    enum tx_location worst = survey(tx, &local);
+    if (!tx_slots_has(local, tx->home_slot)) {
+        tx_fail(tx, TX_MOVED, BYTES("its first slot has moved"));
+    } else if (worst == TX_UNREACHABLE || tx->machine->mode != TX_SERVING) {
+        tx_retry(tx);
+    } else {
+        take_id(tx);
+        tx->state = TX_LOCKING_HOME;
+        tx_call_lock(tx, local);
+        tx_calls_send(tx);
+        return;
+    }
+    tx_slots_done(&local);
+}
+
+static void lock_others(struct tx *tx)
+{
+    struct tx_slots all = { 0 };
+    tx_slots_add(&all, tx->declared);
+    tx_call_lock(tx, all);
+    tx->since = tx->machine->now;
+    enter(tx, TX_LOCKING);
+}
+
+static void advance_attempt(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    if (m->mode != TX_SERVING || !tx_may_write(m))
+        tx_retry(tx);
+    else if (list_empty(&tx->calls))
+        (tx->state == TX_LOCKING ? begin : lock_others)(tx);
+    else if (tx->state == TX_LOCKING && m->now - tx->since >= TX_LOCK_WAIT_MS)
+        rest(tx, TX_LOCK_WAIT_MS / 4); /* A participant may be frozen, so leave the other slots free for a while. */
+    else
+        tx_calls_send(tx);
+}
+
+static void advance_unstarted(struct tx *tx)
+{
+    if (!tx->expires_at)
+        tx->expires_at = tx->machine->now + tx->timeout_ms;
+    if (tx->state == TX_CANCELED)
+        end(tx);
+    else if (tx->machine->now > tx->expires_at)
+        tx_fail(tx, TX_TIMED_OUT, BYTES("its slots could not be locked in time"));
+    else if (tx->state >= TX_LOCKING_HOME)
+        advance_attempt(tx);
+    else if (tx->state == TX_RESTING && !is_resting(tx))
+        attempt(tx);
+}
+
+/* The home's slot cannot move during a transaction. If it has, this ledger is outdated, for example after REPLICATION
+ * FORCE on a replaced master, and its programs must not write to other shards. */
+static bool is_at_home(struct tx *tx)
+{
+    struct tx_peer owner;
+    enum tx_location location = tx_locate(tx->machine, tx->home_slot, &owner);
+    if (location == TX_REMOTE || location == TX_FOREIGN)
+        tx_fail(tx, TX_BROKEN, BYTES("another node has taken its first slot"));
+    return location == TX_HERE;
+}
+
+static void advance_started(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    if (tx->state == TX_BEGUN || (tx->state == TX_RECOVERING && !is_resting(tx))) {
+        tx->state = TX_RUNNING;
+        m->hooks.run(m->hooks.ctx, tx, buf_bytes(&tx->program));
+    } else if (tx->state == TX_CALLING && list_empty(&tx->calls)) {
+        tx->state = TX_RUNNING;
+        m->hooks.resume(m->hooks.ctx, tx);
+    } else if (tx->state == TX_FAILING) {
+        *(tx->failure == TX_BROKEN ? &m->stats.broken : &m->stats.stopped) += 1;
+        report(tx, tx->failure, buf_bytes(&tx->check));
+    }
+    if (tx->state == TX_CALLING && is_at_home(tx))
+        tx_calls_send(tx);
+    else if (tx->state == TX_ENDING)
+        end(tx);
+}
+
+void tx_home_advance(struct tx *tx)
+{
+    if (!tx_has_begun(tx))
+        advance_unstarted(tx);
+    else if (tx_may_write(tx->machine))
+        advance_started(tx);
+}
+
+void tx_home_tick(struct tx_machine *m)
+{
+    LIST_EACH(&m->admitted, at) {
+        tx_wake(LIST_ITEM(at, struct tx, in_all));
+    }
+    LIST_EACH(&m->queued, at) {
+        struct tx *tx = LIST_ITEM(at, struct tx, in_all);
+        if (tx->expires_at >= m->now)
+            break;
+        tx_wake(tx);
+    }
+}
+
+/* ---- for programs ---- */
+
+struct tx *tx_start(struct tx_machine *m, const struct tx_request *q)
+{
+    struct tx *tx = create_from(m, q);
+    list_push_back(&m->queued, &tx->in_all);
+    enter(tx, TX_QUEUED);
+    if (m->admitted_n < ADMITTED_MAX)
+        admit(tx, TX_RESTING);
+    return tx;
+}
+
+struct tx *tx_start_late(struct tx_machine *m, const struct tx_request *q)
+{
+    if (m->last_id.term && m->replaced)
+        return NULL;
+    m->replaced = false;
+    if (!m->last_id.term) /* The node has become a master since the last tx_run. */
+        tx_home_begin_term(m);
+    struct tx *tx = create_from(m, q);
+    take_id(tx);
+    tx->rank.level = TX_LEVEL_STARTED;
+    struct tx_message lock = { TX_LOCK, tx->item.id, .slot = tx->home_slot, .rank = tx->rank, .slots = tx->declared };
+    if (!tx_participant_seize(m, &lock)) {
+        destroy(tx);
+        return NULL;
+    }
+    tx_add_shard(tx, tx->declared.v[0], tx->declared);
+    tx->numbered = 1;
+    admit(tx, TX_BEGUN);
+    begin(tx);
+    return tx;
+}
+
+void tx_finish(struct tx *tx)
+{
+    enter(tx, tx_has_begun(tx) ? TX_ENDING : TX_CANCELED);
+}
+
+struct bytes tx_program(const struct tx *tx)
+{
+    return buf_bytes(&tx->program);
+}
+
+void *tx_owner(const struct tx *tx)
+{
+    return tx->owner;
+}
+
+void tx_set_owner(struct tx *tx, void *owner)
+{
+    tx->owner = owner;
+}
+
+uint64_t tx_seed(const struct tx *tx)
+{
+    return tx->seed;
+}

@@ -1,0 +1,219 @@
+/* The state of the transaction machine (tx.h), shared by its files. */
+#pragma once
+
+#include "cluster/gateway/tx.h"
+#include "cluster/gateway/tx_message.h"
+#include "cluster/slot_bits.h"
+#include "common/list.h"
+#include "common/prng.h"
+#include "common/table/table.h"
+
+enum {
+    TX_TICK_MS = 20,        /* while there is any transaction */
+    TX_ASK_MS = 100,        /* between two ASKs or YIELDs about a record */
+    TX_LOCK_WAIT_MS = 1000, /* before an attempt ends, or a started transaction obeys YIELD */
+    TX_RESEND_MAX_MS = 2000,
+};
+
+/* ---- objects by ID, in the order of their insertion (tx_machine.c) ---- */
+
+struct tx_item { /* the first member of such an object */
+    struct tx_id id;
+    struct list_node in_order;
+};
+
+struct tx_index {
+    struct table table;
+    struct list order;
+};
+
+void *tx_index_find(const struct tx_index *, struct tx_id);
+void tx_index_add(struct tx_index *, struct tx_item *, struct tx_id);
+void tx_index_remove(struct tx_index *, struct tx_item *);
+
+static inline void *tx_item_at(struct list_node *in_order)
+{
+    return LIST_ITEM(in_order, struct tx_item, in_order);
+}
+
+/* ---- the ledger ---- */
+
+struct tx_done_step {
+    uint64_t hash;
+    size_t reply_at, reply_n; /* in tx_entry.replies */
+};
+
+/* What a participant has recorded about a transaction. */
+struct tx_entry {
+    struct tx_item item;
+    unsigned home_slot, anchor;
+    struct tx_slots slots;
+    bool unlocked; /* by the last step */
+    msec_t time;
+    struct buf steps, replies; /* `steps` is an array of struct tx_done_step. */
+    /* Only in memory: */
+    struct tx_rank rank; /* a lower bound */
+    msec_t ask_at, yield_at;
+    unsigned foreign_asks; /* consecutive ASKs for which the home was TX_FOREIGN */
+};
+
+struct tx_begun {
+    struct tx_item item;
+    struct buf record; /* its BEGIN */
+};
+
+/* ---- the home ---- */
+
+/* A LOCK or STEP that has not been answered. */
+struct tx_call {
+    struct list_node in_calls;
+    uint64_t tag;
+    struct tx_slots slots; /* of a LOCK; empty for a STEP */
+    unsigned shard;        /* of a STEP */
+    bool sent;
+    struct tx_peer peer; /* if it was sent */
+    msec_t due, interval;
+};
+
+struct tx_shard {
+    unsigned anchor;
+    struct tx_slots slots;
+    uint64_t steps;  /* that have been answered */
+    struct buf data; /* the current step's request, and then its reply */
+    bool last;
+};
+
+/*   QUEUED -> RESTING <-> LOCKING_HOME -> LOCKING -> BEGUN -> RUNNING <-> CALLING -> FAILING
+ *                ^---------------------------'         ^         '------> ENDING <-----'
+ *                                                  RECOVERING */
+enum tx_state {
+    TX_QUEUED,  /* Too many transactions have been admitted. */
+    TX_RESTING, /* before an attempt */
+    TX_LOCKING_HOME,
+    TX_LOCKING,
+    TX_CANCELED,
+    TX_RECOVERING, /* From here on, the ledger has the program. */
+    TX_BEGUN,
+    TX_RUNNING, /* The program has control. */
+    TX_CALLING,
+    TX_FAILING,
+    TX_ENDING,
+};
+
+struct tx {
+    struct tx_item item; /* It is in `attempts` unless the number is 0. */
+    struct tx_machine *machine;
+    struct list_node in_all, in_ready;
+    enum tx_state state;
+    bool admitted;
+    unsigned flags, home_slot;
+    struct tx_slots declared;
+    struct buf program, check;
+    void *owner;
+    struct tx_rank rank;
+    msec_t time;
+    uint64_t seed, recoveries;
+    msec_t timeout_ms, expires_at; /* for reaching BEGIN */
+    msec_t since;                  /* when the current calls began */
+    msec_t rest_until, backoff_ms;
+    struct list calls;
+    struct tx_shard *shards;
+    unsigned shards_n, numbered; /* The first `numbered` shards keep their positions. */
+    size_t recorded_bytes;
+    enum tx_failure failure; /* in FAILING, with the text in `check` */
+};
+
+struct tx_machine {
+    struct tx_host host;
+    struct tx_hooks hooks;
+    struct prng prng;
+    struct tx_stats stats;
+    enum tx_mode mode;
+    msec_t now, tick_at;
+    struct buf inbox, reading; /* each a sequence of a struct tx_peer, a size_t and that many bytes */
+    struct buf scratch;
+
+    struct tx_index entries, begun, terms;
+    struct tx_entry **holders; /* by slot; NULL until the first lock */
+    bool replaced;             /* A master or a file has changed the ledger, which ends this node's term. */
+
+    struct list waiters;                    /* by descending rank */
+    bool may_grant;                         /* Something has changed for them. */
+    bool clients_first;                     /* see tx_host.set_locked */
+    uint8_t vacating[2][CLUSTER_SLOTS / 8]; /* by tx_vacate, in this period and the previous one */
+    unsigned vacating_periods;              /* until both are empty */
+    msec_t vacating_until;
+
+    struct tx_id last_id; /* The term is 0 until this node can write as a master. */
+    uint64_t last_tag, last_tie;
+    struct list queued, admitted, ready; /* of struct tx */
+    size_t admitted_n;
+    struct tx_index attempts;
+};
+
+static inline bool tx_may_write(const struct tx_machine *m)
+{
+    return m->mode >= TX_DRAINING && !m->replaced;
+}
+
+static inline bool tx_outranks(struct tx_rank a, struct tx_rank b)
+{
+    if (a.level != b.level)
+        return a.level > b.level;
+    return a.born != b.born ? a.born < b.born : a.tie < b.tie;
+}
+
+static inline bool tx_same_peer(const struct tx_peer *a, const struct tx_peer *b)
+{
+    return memcmp(a, b, sizeof(*a)) == 0;
+}
+
+static inline bool tx_has_begun(const struct tx *tx)
+{
+    return tx->state >= TX_RECOVERING;
+}
+
+/* tx_machine.c */
+enum tx_location tx_locate(const struct tx_machine *, unsigned slot, struct tx_peer *ret);
+void tx_send(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+enum tx_location tx_send_to_owner(struct tx_machine *, unsigned slot, const struct tx_message *);
+void tx_tick_by(struct tx_machine *, msec_t);
+
+/* tx_ledger.c */
+void tx_record(struct tx_machine *, const struct tx_message *); /* applies the record and passes it to the host */
+/* Call before an answer that relies on the absence of a record. It records nothing of substance, but in strong mode the
+ * answer then needs a commit, which a replaced master cannot get even if a wrong clock has extended its lease. */
+void tx_prove_mastership(struct tx_machine *);
+bool tx_has_ended(const struct tx_machine *, struct tx_id);
+struct tx_entry *tx_holder(const struct tx_machine *, unsigned slot);
+size_t tx_entry_steps(const struct tx_entry *);
+struct bytes tx_entry_reply(const struct tx_entry *, size_t step, uint64_t *ret_hash);
+
+/* tx_participant.c */
+void tx_participant_lock(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+void tx_participant_step(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+void tx_participant_release(struct tx_machine *, const struct tx_message *);
+void tx_participant_grant(struct tx_machine *);
+/* Locks the slots of a LOCK without queuing. Returns false if that is not possible now. */
+bool tx_participant_seize(struct tx_machine *, const struct tx_message *);
+void tx_participant_tick(struct tx_machine *);
+void tx_participant_drop_waiters(struct tx_machine *);
+
+/* tx_home.c */
+void tx_home_begin_term(struct tx_machine *);
+void tx_home_end_term(struct tx_machine *);
+void tx_home_advance(struct tx *); /* for one that was in `ready` */
+void tx_home_tick(struct tx_machine *);
+void tx_home_ask(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+void tx_home_yield(struct tx_machine *, const struct tx_message *);
+void tx_wake(struct tx *);
+void tx_retry(struct tx *); /* ends an attempt that has not begun */
+void tx_fail(struct tx *, enum tx_failure, struct bytes text);
+
+/* tx_calls.c */
+void tx_call_lock(struct tx *, struct tx_slots take);
+void tx_calls_send(struct tx *); /* those that are due */
+void tx_calls_answered(struct tx_machine *, const struct tx_message *);
+void tx_calls_drop(struct tx *);
+void tx_add_shard(struct tx *, unsigned anchor, struct tx_slots);
+void tx_drop_shards(struct tx *);

@@ -1,0 +1,61 @@
+/* The messages and the ledger records of transactions. Both have one encoding (docs/protocols/gateway.md). */
+#pragma once
+
+#include "cluster/gateway/tx_sets.h"
+#include "common/buf.h"
+#include "common/clock.h"
+
+/* These values are stored in files. Every kind has `id`, and the comments name the other fields that it uses. */
+enum tx_kind {
+    /* records */
+    TX_RECORD_LOCK = 1, /* slot (of the home), anchor, slots, time, last (already unlocked) */
+    TX_RECORD_STEP,     /* count (earlier steps), tag (hash of the request), data (reply), last */
+    TX_RECORD_RELEASE,  /* ended */
+    TX_RECORD_BEGIN,    /* slot, rank, flags, time, tag (seed), count (recoveries), data (see TX_RECORD_SHARD) */
+    TX_RECORD_END,
+    TX_RECORD_SHARD, /* anchor, slots, last. The data of BEGIN is one of these per shard, and then the program. */
+    TX_RECORD_ENDED, /* ended; also a message to the new owner of a slot */
+    /* from the home */
+    TX_LOCK = 16, /* tag, slot, flags, rank, slots, data (check) */
+    TX_STEP,      /* tag, anchor, count, locks, data (request), last */
+    TX_RELEASE,   /* ended */
+    /* answers, which repeat the tag */
+    TX_GRANTED, /* anchor */
+    TX_REPLY,   /* data */
+    TX_REFUSAL, /* data */
+    TX_RETRY,   /* data (the cause, if it may last until an operator acts) */
+    TX_LOST,    /* The request contradicts the participant's ledger. */
+    /* from a participant */
+    TX_ASK,   /* slot */
+    TX_YIELD, /* rank (of the waiter) */
+};
+
+struct tx_id {
+    uint64_t term, number;
+};
+
+enum tx_level { TX_LEVEL_UNSTARTED, TX_LEVEL_STARTED, TX_LEVEL_OPEN };
+
+struct tx_rank {
+    uint64_t level;
+    uint64_t born; /* the wall time of the first attempt */
+    uint64_t tie;
+};
+
+struct tx_message {
+    enum tx_kind kind;
+    struct tx_id id;
+    uint64_t tag, slot;
+    uint64_t anchor; /* The first slot that a participant has granted. It is the address of that shard. */
+    uint64_t count, last, time, flags;
+    uint64_t locks; /* the number of slots that the participant has granted */
+    struct tx_rank rank;
+    struct tx_slots slots;
+    struct tx_ranges ended; /* numbers of the ID's term */
+    struct bytes data;
+};
+
+void tx_message_write(const struct tx_message *, struct buf *);
+/* Consumes one message, whose data points into the input. After a success, call tx_message_done. */
+bool tx_message_read(struct bytes *in, struct tx_message *ret);
+void tx_message_done(struct tx_message *);

@@ -1,0 +1,300 @@
+/* A participant grants locks by rank, runs each step once, and keeps its records until the home releases them.
+ *
+ * A LOCK waits here only for other transactions. For any other obstacle the answer is RETRY, which makes a transaction
+ * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle. */
+#include "cluster/gateway/tx_inner.h"
+
+#include "common/memory/alloc.h"
+#include "common/xxh3.h"
+
+enum {
+    WAITER_MS = 2 * TX_RESEND_MAX_MS, /* A home that still needs the lock has asked again by then. */
+    VACATING_PERIOD_MS = 40,
+    FOREIGN_ASKS_MAX = 50, /* leaves time to correct an outdated view of the slot's owner */
+};
+
+struct waiter {
+    struct list_node in_waiters;
+    struct tx_peer from;
+    struct tx_message lock; /* owns its slots; its data is `check` */
+    msec_t expires_at;
+    char check[];
+};
+
+static void answer(struct tx_machine *m, const struct tx_peer *to, const struct tx_message *request, enum tx_kind kind,
+                   struct bytes data)
+{
+    if (kind == TX_LOST)
+        tx_prove_mastership(m);
+    tx_send(m, to, &(struct tx_message){ kind, request->id, .tag = request->tag, .data = data });
+}
+
+/* ---- the queue ---- */
+
+static struct waiter *waiter_at(struct list_node *at)
+{
+    return LIST_ITEM(at, struct waiter, in_waiters);
+}
+
+static void drop_waiter(struct waiter *w)
+{
+    list_remove(&w->in_waiters);
+    tx_message_done(&w->lock);
+    mem_free(w);
+}
+
+void tx_participant_drop_waiters(struct tx_machine *m)
+{
+    LIST_EACH_SAFE(&m->waiters, at) {
+        drop_waiter(waiter_at(at));
+    }
+}
+
+void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *lock)
+{
+    if (lock->slots.n == 0)
+        return;
+    struct waiter *w = mem_alloc(sizeof(*w) + lock->data.n);
+    w->from = *from;
+    w->expires_at = m->now + WAITER_MS;
+    w->lock = (struct tx_message){ TX_LOCK, lock->id, .tag = lock->tag, .slot = lock->slot, .rank = lock->rank };
+    w->lock.flags = lock->flags;
+    w->lock.data = bytes_of(memcpy(w->check, lock->data.p, lock->data.n), lock->data.n);
+    tx_slots_add(&w->lock.slots, lock->slots);
+    struct list_node *before = m->waiters.head.prev;
+    while (before != &m->waiters.head && tx_outranks(lock->rank, waiter_at(before)->lock.rank))
+        before = before->prev;
+    list_insert_between(before, &w->in_waiters, before->next);
+    if (before != &m->waiters.head && waiter_at(before)->lock.tag == lock->tag)
+        drop_waiter(waiter_at(before)); /* The home has repeated its request. */
+    m->may_grant = true;
+}
+
+/* ---- granting ---- */
+
+static bool has_started(const struct tx_message *lock)
+{
+    return lock->rank.level != TX_LEVEL_UNSTARTED;
+}
+
+/* The target of a handoff serves a slot before the source hides its keys, so KEYS and DBSIZE would see them twice. */
+static bool is_handing_off(const struct tx_machine *m)
+{
+    struct tx_peer owner;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        if (m->host.service(m->host.ctx, slot) == TX_NOT_SERVED && tx_locate(m, slot, &owner) == TX_HERE)
+            return true;
+    return false;
+}
+
+/* Returns NULL, or the data of a RETRY. */
+static const char *slots_obstacle(const struct tx_machine *m, const struct tx_message *lock)
+{
+    for (size_t i = 0; i < lock->slots.n; i++) {
+        enum tx_service service = m->host.service(m->host.ctx, lock->slots.v[i]);
+        if (service != TX_SERVED)
+            return service == TX_MOVING_KEYS ? "one of its slots is being migrated key by key" : "";
+    }
+    if ((lock->flags & TX_ALL_SLOTS) && is_handing_off(m))
+        return "";
+    if (has_started(lock))
+        return NULL;
+    bool vacating = m->vacating_periods &&
+                    (tx_slots_overlap(lock->slots, m->vacating[0]) || tx_slots_overlap(lock->slots, m->vacating[1]));
+    return vacating || m->mode != TX_SERVING ? "" : NULL;
+}
+
+/* Returns true if any of the slots is locked, and sends YIELD to the holders that may have a lower rank. */
+static bool contend(struct tx_machine *m, const struct tx_message *lock)
+{
+    bool locked = false;
+    for (size_t i = 0; i < lock->slots.n; i++) {
+        struct tx_entry *holder = tx_holder(m, lock->slots.v[i]);
+        locked |= holder != NULL;
+        if (!holder || m->now < holder->yield_at || !tx_outranks(lock->rank, holder->rank))
+            continue;
+        holder->yield_at = m->now + TX_ASK_MS;
+        struct tx_message yield = { TX_YIELD, holder->item.id, .rank = lock->rank };
+        (void)tx_send_to_owner(m, holder->home_slot, &yield);
+    }
+    return locked;
+}
+
+static struct tx_entry *record_lock(struct tx_machine *m, const struct tx_message *lock)
+{
+    tx_record(m, &(struct tx_message){ TX_RECORD_LOCK, lock->id, .slot = lock->slot, .anchor = lock->slots.v[0],
+                                       .slots = lock->slots, .time = (uint64_t)m->host.wall(m->host.ctx) });
+    struct tx_entry *e = tx_index_find(&m->entries, lock->id);
+    e->rank = lock->rank;
+    e->ask_at = m->now + TX_ASK_MS;
+    return e;
+}
+
+/* Returns false after it has answered the waiter. */
+static bool admit(struct tx_machine *m, const struct waiter *w)
+{
+    const struct tx_message *lock = &w->lock;
+    const char *obstacle = m->host.obstacle(m->host.ctx, has_started(lock) && !(lock->flags & TX_READ_ONLY));
+    if (has_started(lock)) {
+        if (obstacle)
+            answer(m, &w->from, lock, TX_RETRY, bytes_of_str(obstacle));
+        return !obstacle;
+    }
+    struct buf refusal = BUF_INIT(BUF_UNLIMITED);
+    if (obstacle)
+        (void)buf_printf(&refusal, "-%s\r\n", obstacle);
+    bool admitted = !obstacle && m->hooks.admit(m->hooks.ctx, lock->data, lock->slots.v, lock->slots.n, &refusal);
+    if (!admitted)
+        answer(m, &w->from, lock, TX_REFUSAL, buf_bytes(&refusal));
+    buf_done(&refusal);
+    return admitted;
+}
+
+/* Returns false if the waiter must keep waiting. `wanted` has the slots for which higher ranks wait. A started
+ * transaction overtakes them, because they may be waiting for its end. */
+static bool serve_waiter(struct tx_machine *m, struct waiter *w, const uint8_t *wanted)
+{
+    struct tx_message *lock = &w->lock;
+    struct tx_entry *e = tx_index_find(&m->entries, lock->id);
+    if (e)
+        tx_slots_remove(&lock->slots, e->slots);
+    const char *obstacle = tx_may_write(m) ? slots_obstacle(m, lock) : "";
+    if (obstacle) {
+        answer(m, &w->from, lock, TX_RETRY, bytes_of_str(obstacle));
+        return true;
+    }
+    if (!e || lock->slots.n) {
+        if (lock->slots.n == 0 || (e && e->unlocked) || tx_has_ended(m, lock->id)) {
+            answer(m, &w->from, lock, TX_LOST, BYTES(""));
+            return true;
+        }
+        if (contend(m, lock) || (!has_started(lock) && tx_slots_overlap(lock->slots, wanted)))
+            return false;
+        if (!admit(m, w))
+            return true;
+        e = record_lock(m, lock);
+    }
+    tx_send(m, &w->from, &(struct tx_message){ TX_GRANTED, lock->id, .tag = lock->tag, .anchor = e->anchor });
+    return true;
+}
+
+void tx_participant_grant(struct tx_machine *m)
+{
+    uint8_t wanted[CLUSTER_SLOTS / 8] = { 0 };
+    m->may_grant = false;
+    LIST_EACH_SAFE(&m->waiters, at) {
+        struct waiter *w = waiter_at(at);
+        if (m->now >= w->expires_at || serve_waiter(m, w, wanted)) {
+            drop_waiter(w);
+            continue;
+        }
+        for (size_t i = 0; i < w->lock.slots.n; i++)
+            bit_set(wanted, w->lock.slots.v[i]);
+    }
+}
+
+bool tx_participant_seize(struct tx_machine *m, const struct tx_message *lock)
+{
+    if (slots_obstacle(m, lock) || m->host.obstacle(m->host.ctx, false) || contend(m, lock))
+        return false;
+    (void)record_lock(m, lock);
+    return true;
+}
+
+/* ---- steps ---- */
+
+static void run_step(struct tx_machine *m, const struct tx_entry *e, const struct tx_message *step, uint64_t hash)
+{
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    m->host.step_begins(m->host.ctx, e->time);
+    m->hooks.step(m->hooks.ctx, step->data, &reply);
+    if (!m->replaced) /* The step may have been DEBUG RELOAD. */
+        tx_record(m, &(struct tx_message){ TX_RECORD_STEP, step->id, .tag = hash, .count = step->count,
+                                           .last = step->last, .data = buf_bytes(&reply) });
+    m->host.step_ends(m->host.ctx);
+    buf_done(&reply);
+}
+
+/* During a handoff, the record may already be at the new owner. So only a node that serves the slot may conclude from
+ * a missing record that it is lost. */
+static bool is_responsible(const struct tx_machine *m, const struct tx_entry *e, unsigned anchor)
+{
+    struct tx_peer owner;
+    return e ? tx_locate(m, anchor, &owner) == TX_HERE : m->host.service(m->host.ctx, anchor) == TX_SERVED;
+}
+
+void tx_participant_step(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *step)
+{
+    const struct tx_entry *e = tx_index_find(&m->entries, step->id);
+    if (!tx_may_write(m) || !is_responsible(m, e, (unsigned)step->anchor)) {
+        answer(m, from, step, TX_RETRY, BYTES(""));
+        return;
+    }
+    uint64_t hash = xxh3(step->data), recorded_hash = ~hash;
+    struct bytes reply = BYTES("");
+    if (e && e->anchor == step->anchor && e->slots.n >= step->locks) {
+        if (step->count == tx_entry_steps(e) && !e->unlocked)
+            run_step(m, e, step, hash);
+        if (!m->replaced && step->count < tx_entry_steps(e))
+            reply = tx_entry_reply(e, step->count, &recorded_hash);
+    }
+    answer(m, from, step, hash == recorded_hash ? TX_REPLY : TX_LOST, reply);
+}
+
+/* ---- the end of a transaction ---- */
+
+/* A node that cannot write now sends ASK later. */
+void tx_participant_release(struct tx_machine *m, const struct tx_message *release)
+{
+    LIST_EACH_SAFE(&m->waiters, at) {
+        if (memcmp(&waiter_at(at)->lock.id, &release->id, sizeof(release->id)) != 0)
+            continue;
+        drop_waiter(waiter_at(at));
+        m->may_grant = true;
+    }
+    if (tx_may_write(m) && tx_index_find(&m->entries, release->id))
+        tx_record(m, &(struct tx_message){ TX_RECORD_RELEASE, release->id, .ended = release->ended });
+}
+
+/* If a server without a ledger has replaced the home, nobody will ever finish the transaction or answer. */
+static void ask_home(struct tx_machine *m, struct tx_entry *e)
+{
+    struct tx_id id = e->item.id;
+    e->ask_at = m->now + TX_ASK_MS;
+    enum tx_location home = tx_send_to_owner(m, e->home_slot, &(struct tx_message){ TX_ASK, id, .slot = e->home_slot });
+    e->foreign_asks = home == TX_FOREIGN ? e->foreign_asks + 1 : 0;
+    if (e->foreign_asks < FOREIGN_ASKS_MAX)
+        return;
+    struct tx_range only = { id.number, id.number };
+    tx_participant_release(m, &(struct tx_message){ TX_RELEASE, id, .ended = { &only, 1, 1 } });
+}
+
+bool tx_vacate(struct tx_machine *m, const uint8_t *slots)
+{
+    LIST_EACH(&m->entries.order, at) {
+        const struct tx_entry *e = tx_item_at(at);
+        if (!tx_slots_overlap(e->slots, slots))
+            continue;
+        for (size_t i = 0; i < sizeof(m->vacating[0]); i++)
+            m->vacating[0][i] |= slots[i];
+        m->vacating_periods = 2;
+        return false;
+    }
+    return true;
+}
+
+void tx_participant_tick(struct tx_machine *m)
+{
+    if (m->vacating_periods && m->now >= m->vacating_until) {
+        memcpy(m->vacating[1], m->vacating[0], sizeof(m->vacating[0]));
+        memset(m->vacating[0], 0, sizeof(m->vacating[0]));
+        m->vacating_periods--;
+        m->vacating_until = m->now + VACATING_PERIOD_MS;
+    }
+    m->may_grant |= !list_empty(&m->waiters);
+    LIST_EACH_SAFE(&m->entries.order, at) {
+        struct tx_entry *e = tx_item_at(at);
+        if (tx_may_write(m) && m->now >= e->ask_at)
+            ask_home(m, e);
+    }
+}

@@ -1,0 +1,91 @@
+/* A transaction across shards, as its program sees it (docs/protocols/gateway.md).
+ *
+ * A transaction locks its slots, records its program and then only rolls forward. Programs, steps and replies are
+ * opaque bytes here. A program must be deterministic: a successor runs it again from its start, and must make the same
+ * calls in the same order when it gets the same replies.
+ *
+ *     tx_start -> hook `run` -> { tx_step... or tx_lock -> hook `resume` }... -> tx_finish
+ *
+ * No function here calls a hook, so all may be called from hooks, fibers and command handlers. Bytes are borrowed. */
+#pragma once
+
+#include "common/buf.h"
+#include "common/clock.h"
+
+struct tx;         /* one transaction, at its home */
+struct tx_machine; /* all transactions of a node */
+
+enum tx_flags {
+    TX_ALL_SLOTS = 1 << 0, /* It locks every slot. */
+    TX_SCRIPT = 1 << 1,    /* The limits on records and recoveries apply, so it can be stopped halfway. */
+    TX_OPEN = 1 << 2,      /* It also locks slot 0, and has the highest rank once it has started. */
+    TX_READ_ONLY = 1 << 3, /* Its further locks do not wait for a disk or for replicas. */
+};
+
+struct tx_request {
+    struct bytes program;
+    struct bytes check;    /* for the hook `admit` of every participant */
+    const uint16_t *slots; /* At least one, in any order and possibly repeated. This node must own the first. */
+    size_t slots_n;
+    unsigned flags;
+    msec_t timeout_ms; /* for getting the locks */
+    void *owner;       /* see tx_owner */
+};
+
+/* Why a transaction ended without tx_finish. */
+enum tx_failure {
+    /* Before `run`. Nothing has changed. */
+    TX_REFUSED,   /* A participant refused. The text is a RESP reply, usually from its hook `admit`. */
+    TX_MOVED,     /* This node does not own the first slot. Route the request again. */
+    TX_TIMED_OUT, /* The locks were not granted in time. */
+    /* After `run`. Earlier steps remain applied. */
+    TX_STOPPED,  /* It lost a deadlock or exceeded a limit. The text names the cause. */
+    TX_BROKEN,   /* A participant has lost its records, or a replay diverged. Disconnect the client. */
+    TX_REPLACED, /* This node is no longer the master, and a successor continues. Disconnect the client. */
+};
+
+/* Hooks are called between commands. All but `failed` are called only while the node may write. */
+struct tx_hooks {
+    void *ctx;
+    /* Participant, just before it grants `slots` (ascending) to a transaction that has not started: checks WATCH and
+     * the gates. To refuse, appends a RESP reply and returns false. It can be called several times per transaction. */
+    bool (*admit)(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal);
+    /* Participant: runs a step to its end and appends the reply. It is called at most once per step. */
+    void (*step)(void *ctx, struct bytes request, struct buf *ret_reply);
+    /* Home: the slots are locked and the program is recorded, so run it. In a recovery, tx_owner is NULL. The program
+     * stays valid until the transaction ends. */
+    void (*run)(void *ctx, struct tx *, struct bytes program);
+    void (*resume)(void *ctx, struct tx *); /* Home: all requested steps or locks are done. */
+    /* Home: the transaction is freed after this call, during which tx_step, tx_lock and tx_finish do nothing. */
+    void (*failed)(void *ctx, struct tx *, enum tx_failure, struct bytes text);
+};
+
+/* Attempts are repeated until the timeout. Either `run` or `failed` follows. */
+struct tx *tx_start(struct tx_machine *, const struct tx_request *);
+/* For a script that has written and now needs another shard: locks the slots and records the program before it
+ * returns, so that the records join the script's effects. The program must contain the replies so far. `run` follows.
+ * Returns NULL if a slot is locked or not served here. Only TX_SCRIPT is allowed as a flag. */
+struct tx *tx_start_late(struct tx_machine *, const struct tx_request *);
+/* Ends and frees the transaction; no hook follows. The client may get its reply at once. Before `run`, this cancels a
+ * transaction from tx_start. Afterward, a program must run to its end even if its client has left. */
+void tx_finish(struct tx *);
+
+struct bytes tx_program(const struct tx *);
+void *tx_owner(const struct tx *);
+void tx_set_owner(struct tx *, void *);
+uint64_t tx_seed(const struct tx *); /* It is the same in a recovery. */
+
+/* The shards on which the transaction has locks are numbered from 0, which is the home. The numbers are the same in a
+ * recovery, and tx_lock only adds new ones. */
+unsigned tx_shards(const struct tx *);
+int tx_shard_of(const struct tx *, unsigned slot); /* -1 if the transaction has not locked the slot */
+
+/* Requests a step. Call it at most once per shard before `resume`; those steps run in parallel. With `last`, the step
+ * also unlocks the shard, and neither tx_lock nor another step for that shard may follow. */
+void tx_step(struct tx *, unsigned shard, struct bytes request, bool last);
+struct bytes tx_reply(const struct tx *, unsigned shard); /* valid from `resume` until the shard's next tx_step */
+/* Whether a script has recorded so much that anything but its last steps would stop it, with this text. */
+bool tx_is_full(const struct tx *);
+#define TX_FULL_TEXT "the replies of its commands exceed 64 MB"
+/* Requests further locks, or all slots if `slots` is NULL. No step may be outstanding. `resume` follows. */
+void tx_lock(struct tx *, const uint16_t *slots, size_t slots_n);

@@ -1,0 +1,276 @@
+/* Atomic slot migration on the source: it copies the slots, holds their writes, and grants them to the target.
+ *
+ * Until the grant, the source may give up at any time. After it, only the target's shard can decide the outcome, and
+ * the source neither serves nor claims the slots until it knows that decision. Its successor must do the same, so the
+ * job is saved and replicated first. That happens before writes are held, and so does not lengthen the pause. */
+#include "cluster/migration/migration_job.h"
+
+#include <stdio.h>
+
+#include "common/assert.h"
+
+#define FINISH_MS 1000 /* after the grant, how long the link may take to bring the outcome */
+#define TOOL_MS   3000 /* redis-cli expects a source to stay a master until it has sent SETSLOT NODE */
+
+/* ---- starting and canceling ---- */
+
+static struct job *start(struct cluster *c, const struct cluster_node *target, const struct range_list *ranges)
+{
+    struct job *j = job_new(c, MIGRATION_STATE_CONNECTING, true, NULL, target->name, ranges);
+    struct migration_action *a = job_act(c, j, MIGRATION_CONNECT);
+    a->ip = arena_copy(&c->out->arena, bytes_of(address_ip(target), CLUSTER_IP)).p;
+    a->port = cluster_client_port(c, target, c->config.tls_replication);
+    j->linked = true;
+    return j;
+}
+
+static bool slots_can_leave(struct cluster *c, const struct range_list *ranges, const uint8_t *earlier)
+{
+    if (ranges->owner != c->me) {
+        reply_error(c, "ERR Slots are not served by this node.");
+        return false;
+    }
+    for (size_t i = 0; i < ranges->n; i++)
+        for (int s = ranges->v[i].first; s <= ranges->v[i].last; s++)
+            if (bit_get(c->migrations.busy, (unsigned)s)) {
+                reply_error(c, "ERR I am already migrating slot %d.", s);
+                return false;
+            }
+    if (!bits_overlap(ranges->slots, earlier))
+        return true;
+    reply_error(c, "ERR Slot ranges in migrations overlap");
+    return false;
+}
+
+/* Parses one group of MIGRATESLOTS. Returns its target, or NULL after replying with an error. */
+static struct cluster_node *take_group(struct cluster *c, struct words *w, const uint8_t *earlier,
+                                       struct range_list *ret, bool *ret_may_weaken)
+{
+    if (!words_take(w, "SLOTSRANGE")) {
+        reply_error(c, "ERR syntax error");
+        return NULL;
+    }
+    if (!words_take_ranges(c, w, true, ret) || !slots_can_leave(c, ret, earlier))
+        return NULL;
+    if (w->n < 2 || !words_take(w, "NODE")) {
+        reply_error(c, "ERR syntax error");
+        return NULL;
+    }
+    struct bytes name = *w->v++;
+    w->n--;
+    *ret_may_weaken = words_take(w, "ALLOWWEAKER");
+    struct cluster_node *target = command_node(c, name);
+    if (name.n != CLUSTER_NAME)
+        reply_error(c, "ERR Invalid node name: %.*s", (int)(name.n < 200 ? name.n : 200), name.p);
+    else if (!target || node_is(target, CLUSTER_NODE_HANDSHAKE))
+        reply_error(c, "ERR Unknown node name: %.40s", name.p);
+    else if (target == c->me)
+        reply_error(c, "ERR Target node can not be this node.");
+    else if (node_is(target, CLUSTER_NODE_MASTER) && same_shard(target, c->me))
+        reply_error(c, "ERR Target node is in the same shard as this node");
+    else if (node_is(target, CLUSTER_NODE_MASTER) && node_successor(c, target))
+        reply_error(c, "ERR Target node has been replaced by another master of its shard");
+    else if (!*ret_may_weaken && protection_refusal(c, target))
+        reply_error(c, "%s", protection_refusal(c, target));
+    else
+        return target;
+    return NULL;
+}
+
+void source_start(struct cluster *c, struct words all)
+{
+    static const uint8_t none[WIRE_SLOTS];
+    const char *obstacle = jobs_obstacle(c, false);
+    if (obstacle)
+        return reply_error(c, "%s", obstacle);
+    uint8_t earlier[WIRE_SLOTS] = { 0 };
+    struct range_list ranges;
+    struct words w = all;
+    bool may_weaken;
+    do {
+        if (!take_group(c, &w, earlier, &ranges, &may_weaken))
+            return;
+        for (size_t i = 0; i < WIRE_SLOTS; i++)
+            earlier[i] |= ranges.slots[i];
+    } while (w.n);
+    for (w = all; w.n;) {
+        const struct cluster_node *target = take_group(c, &w, none, &ranges, &may_weaken);
+        ASSERT(target);
+        struct job *j = start(c, target, &ranges);
+        j->may_weaken = may_weaken;
+        trace(c, CLUSTER_TRACE_NOTICE, "Slot migration %s started: export of %u slots starting at %d to %s", j->name,
+              j->n_slots, j->ranges[0].first, j->peer);
+    }
+    reply_ok(c);
+}
+
+void source_start_classic(struct cluster *c, unsigned slot)
+{
+    ASSERT(slot < CLUSTER_SLOTS);
+    const char *obstacle = jobs_obstacle(c, true);
+    const struct cluster_node *target = move_get(&c->migrating, slot);
+    if (obstacle)
+        return reply_error(c, "%s", obstacle);
+    if (!target || same_shard(target, c->me) || node_successor(c, target) || slot_owner(c, slot) != c->me ||
+        job_of_slot(c, slot))
+        return reply_error(c, "ERR Slot %u is not open for a migration", slot);
+    if (!target->proves && !target->protection)
+        return reply_error(c, "ERR The target is not known to be an Ouro node");
+    struct cluster_range range = { (int)slot, (int)slot };
+    struct range_list ranges = { .v = &range, .n = 1 };
+    bit_set(ranges.slots, slot);
+    start(c, target, &ranges)->classic = true;
+    reply_ok(c);
+}
+
+void source_cancel(struct cluster *c, migration_id id)
+{
+    bool found = false;
+    EACH_JOB(c, j)
+    {
+        if (!j->exports || (id && j->id != id) || j->state == MIGRATION_STATE_ON_MASTER)
+            continue;
+        found = true;
+        if (!job_withholds(j))
+            job_end(c, j, MIGRATION_STATE_CANCELLED, "");
+    }
+    if (found)
+        reply_ok(c);
+    else
+        reply_error(c, "ERR No migrations ongoing");
+}
+
+/* ---- the link ---- */
+
+static void fail_with(struct cluster *c, struct job *j, const char *prefix, struct bytes text)
+{
+    char message[JOB_MESSAGE_MAX];
+    snprintf(message, sizeof message, "%s%.*s", prefix, (int)(text.n < 256 ? text.n : 256), text.n ? text.p : "");
+    if (job_withholds(j))
+        source_resume(c, j, message);
+    else
+        job_fail(c, j, message);
+}
+
+static void established(struct cluster *c, struct job *j, struct bytes reply)
+{
+    if (!reply.n || reply.p[0] == '-')
+        return fail_with(c, j, "Received error during handshake to target: ", reply);
+    job_enter(c, j, MIGRATION_STATE_SNAPSHOTTING);
+    job_send_capa(c, j);
+    job_send(c, j, "ACK");
+    job_act(c, j, MIGRATION_COPY);
+}
+
+static void pause_writes(struct cluster *c, struct job *j)
+{
+    if (!has_lease(c)) { /* a replica may have replaced this node before it learned about the job */
+        j->waiting = true;
+        return;
+    }
+    job_enter(c, j, MIGRATION_STATE_PAUSED);
+    j->handoff_at = c->now;
+    /* A write may cover slots that move and slots that stay. If a failover lost it here, half of it would remain. */
+    if (c->repl.strong.on && c->repl.incarnation)
+        job_sync(c, j);
+    else
+        job_send(c, j, "PAUSED");
+}
+
+void source_event(struct cluster *c, struct job *j, const struct migration_event *e)
+{
+    enum migration_state state = j->state;
+    if (e->kind == MIGRATION_AUTHENTICATING && state == MIGRATION_STATE_CONNECTING) {
+        job_enter(c, j, MIGRATION_STATE_AUTHENTICATING);
+    } else if (e->kind == MIGRATION_CONNECTED && state < MIGRATION_STATE_ESTABLISHING) {
+        job_enter(c, j, MIGRATION_STATE_ESTABLISHING);
+        job_send_establish(c, j);
+    } else if (e->kind == MIGRATION_REPLY && state == MIGRATION_STATE_ESTABLISHING) {
+        established(c, j, e->text);
+    } else if (e->kind == MIGRATION_COPIED && state == MIGRATION_STATE_SNAPSHOTTING) {
+        job_enter(c, j, MIGRATION_STATE_REPLICATING);
+        job_send(c, j, "SNAPSHOT-EOF");
+        job_start_acks(c, j);
+    } else if (e->kind == MIGRATION_DRAINED && state == MIGRATION_STATE_WAITING_TO_PAUSE && !j->waiting) {
+        pause_writes(c, j);
+    }
+}
+
+static void prepare(struct cluster *c, struct job *j)
+{
+    job_enter(c, j, MIGRATION_STATE_WAITING_TO_PAUSE);
+    moves_set_all(&c->arrived, j->slots, NULL); /* the node that they came from may now claim them rightly */
+    receipts_keep(c);
+    job_record(c, j);
+    job_sync(c, j);
+    job_save(c, j);
+}
+
+static void grant(struct cluster *c, struct job *j)
+{
+    ASSERT(j->recorded);
+    job_enter(c, j, MIGRATION_STATE_GRANTED);
+    job_send_grant(c, j);
+    if (j->classic)
+        c->record.stays_until = c->now + TOOL_MS;
+}
+
+/* An Ouro target sends FINISH FAILED only if its shard will never claim the slots. */
+static bool take_finish(struct cluster *c, struct job *j, struct words w)
+{
+    struct parts p;
+    if (!words_take_parts(c, &w, false, &p) || strcmp(p.name, j->name) != 0)
+        return false;
+    if (bytes_is(p.state, "FAILED"))
+        fail_with(c, j, "The target ended the migration: ", p.message.n ? p.message : BYTES("cancelled"));
+    else if (bytes_is(p.state, "SUCCESS") && j->state == MIGRATION_STATE_GRANTED)
+        source_yield(c, j, job_peer_master(c, j));
+    else
+        return false;
+    return true;
+}
+
+bool source_message(struct cluster *c, struct job *j, struct words w)
+{
+    if (j->state == MIGRATION_STATE_REPLICATING && words_take(&w, "REQUEST-PAUSE"))
+        prepare(c, j);
+    else if (j->state == MIGRATION_STATE_PAUSED && !j->waiting && words_take(&w, "REQUEST-FAILOVER"))
+        grant(c, j);
+    else
+        return j->ouro && words_take(&w, "FINISH") && take_finish(c, j, w);
+    return true;
+}
+
+void source_step(struct cluster *c, struct job *j)
+{
+    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && j->waiting && !j->ticket && !j->saving && has_lease(c) &&
+        !strong_is_unsettled(c) && barrier_permits(c, j)) {
+        j->waiting = false;
+        job_act(c, j, MIGRATION_DRAIN);
+    }
+    if (j->state == MIGRATION_STATE_PAUSED && j->waiting && !j->ticket) {
+        j->waiting = false;
+        job_send(c, j, "PAUSED");
+    }
+    if (j->state != MIGRATION_STATE_GRANTED)
+        return;
+    if (!job_slots_of(c, j, c->me))
+        job_end(c, j, MIGRATION_STATE_SUCCESS, ""); /* the claim has arrived on the cluster bus */
+    else if (c->now - j->since > FINISH_MS)
+        job_fail(c, j, "");
+}
+
+/* ---- outcomes ---- */
+
+void source_yield(struct cluster *c, struct job *j, struct cluster_node *to)
+{
+    job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    slots_give(c, j->slots, to);
+}
+
+void source_resume(struct cluster *c, struct job *j, const char *message)
+{
+    job_end(c, j, MIGRATION_STATE_FAILED, message);
+    save_durable(c);
+    broadcast_pong(c, NULL);
+}

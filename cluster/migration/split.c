@@ -1,0 +1,157 @@
+/* Repairs a shard that has two masters with slots, has no master, or has dropped slots in a failover.
+ *
+ * It gets two when a replica takes over without the last import, because it is forced to or because its master has
+ * lost older data. The old master has the only copy of those slots. With a shard ID of its own, it no longer counts as
+ * replaced, and can migrate them. */
+#include "cluster/machine.h"
+
+enum { SETTLE_MS = 2000 }; /* in addition to the time in which all nodes hear of a change */
+
+static bool is_split(const struct cluster *c)
+{
+    if (!c->me->n_slots || c->repl.strong.on || c->migrations.n_running || !has_lease(c))
+        return false;
+    const struct cluster_node *n = node_successor(c, c->me);
+    return n && n->n_slots && !n->has_jobs && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+}
+
+/* A replica can win an election after a sibling has taken all slots unheard. Returns that sibling, or NULL. */
+static struct cluster_node *owner_of_shard(const struct cluster *c)
+{
+    if (c->me->master || c->me->n_slots || c->repl.strong.on || c->migrations.n_running || c->importing.n)
+        return NULL;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n->n_slots && same_shard(n, c->me) && n->config_epoch < c->me->config_epoch &&
+            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            return n;
+    }
+    return NULL;
+}
+
+/* Two masters without slots can each take the other for its successor. */
+static void break_cycle(struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    if (!m || m->master != c->me || c->repl.strong.on) {
+        c->cycle_since = 0;
+    } else if (!c->cycle_since) {
+        c->cycle_since = c->now;
+    } else if (m->proved_at - c->cycle_since > c->config.node_timeout_ms + SETTLE_MS &&
+               memcmp(c->me->name, m->name, CLUSTER_NAME) < 0) {
+        trace(c, CLUSTER_TRACE_WARNING, "This node and %.40s are replicas of each other. Taking over.", m->name);
+        become_master(c);
+        broadcast_pong(c, NULL);
+    }
+}
+
+unsigned next_orphan(const struct cluster *c, unsigned from)
+{
+    for (unsigned w = from / 64; w < SLOT_WORDS; w++) {
+        uint64_t orphans = bits_word(c->unclaimed, w) & ~bits_word(c->possession.lacking, w);
+        for (; orphans; orphans &= orphans - 1) {
+            unsigned s = w * 64 + (unsigned)__builtin_ctzll(orphans);
+            if (s >= from && !slot_owner(c, s) && !move_get(&c->importing, s))
+                return s;
+        }
+    }
+    return CLUSTER_SLOTS;
+}
+
+bool may_reclaim_orphans(const struct cluster *c)
+{
+    return !c->me->master && !c->repl.strong.on && next_orphan(c, 0) < CLUSTER_SLOTS && !node_successor(c, c->me);
+}
+
+/* A node that has replicas may have been promoted without being heard. */
+static bool may_be_master(const struct cluster_node *n)
+{
+    return node_is(n, CLUSTER_NODE_MASTER) || !list_empty(&n->replicas);
+}
+
+/* A silent master may own the slots, unless it has been replaced, and a job may be deciding about them. */
+static bool masters_are_idle(const struct cluster *c, msec_t since)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n == c->me || !may_be_master(n) || (node_is(n, CLUSTER_NODE_FAIL) && node_successor(c, n)))
+            continue;
+        if (n->has_jobs || n->proved_at < since)
+            return false;
+    }
+    return !c->migrations.n_running;
+}
+
+/* In a large cluster, gossip about a master replaces most PINGs to it, so its answer has to be requested. */
+static void ask_masters(struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n != c->me && may_be_master(n) && !n->n_probes && c->now - n->proved_at > SETTLE_MS)
+            probe(c, n);
+    }
+}
+
+/* A successor leaves out slots that its master did not claim, because they may have moved. If they have not, this
+ * shard still has their only copy. */
+static void reclaim_orphans(struct cluster *c)
+{
+    c->has_orphans = may_reclaim_orphans(c);
+    if (!c->has_orphans || !has_lease(c) || !masters_are_idle(c, 0)) {
+        c->orphans_since = 0;
+    } else if (!c->orphans_since) {
+        c->orphans_since = c->now;
+    } else if (masters_are_idle(c, c->orphans_since + 2 * c->config.node_timeout_ms + SETTLE_MS) &&
+               c->now - c->orphans_since > 2 * c->config.node_timeout_ms + SETTLE_MS) {
+        trace(c, CLUSTER_TRACE_WARNING, "No master claims slots starting at %u, whose keys this node has. Taking them.",
+              next_orphan(c, 0));
+        for (unsigned s = next_orphan(c, 0); s < CLUSTER_SLOTS; s = next_orphan(c, s + 1))
+            slot_assign(c, s, c->me);
+        (void)epoch_bump(c);
+        save_durable(c);
+        broadcast_pong(c, NULL);
+    } else {
+        ask_masters(c);
+    }
+}
+
+/* A successor that has failed may return without its data, and then the keys of its slots exist only here. */
+static void keep_keys_of_failed_successor(struct cluster *c)
+{
+    const struct cluster_node *n = c->keep_lost_until && !c->repl.strong.on ? node_successor(c, c->me) : NULL;
+    if (n && node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && slots_any_of(c, n, c->lost))
+        c->keep_lost_until = c->now + c->config.node_timeout_ms + SETTLE_MS;
+}
+
+static void separate(struct cluster *c)
+{
+    char shard[CLUSTER_NAME + 1];
+    trace(c, CLUSTER_TRACE_WARNING,
+          "Node %.40s has replaced this master but does not have %u of its slots. This node keeps them as a new "
+          "shard; add a replica to it or migrate them.",
+          node_successor(c, c->me)->name, c->me->n_slots);
+    random_name(c, shard);
+    node_set_shard(c, c->me, shard);
+    possession_reset(c);
+    save_durable(c);
+    broadcast_pong(c, NULL);
+}
+
+void split_cron(struct cluster *c)
+{
+    keep_keys_of_failed_successor(c);
+    reclaim_orphans(c);
+    break_cycle(c);
+    struct cluster_node *owner = c->orphans_since ? NULL : owner_of_shard(c);
+    if (!owner && !is_split(c)) {
+        c->split_since = 0;
+    } else if (!c->split_since) {
+        c->split_since = c->now;
+    } else if (c->now - c->split_since > 2 * c->config.node_timeout_ms + SETTLE_MS) {
+        c->split_since = 0;
+        if (owner)
+            follow_last_slots(c, owner);
+        else
+            separate(c);
+    }
+}

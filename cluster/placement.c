@@ -1,0 +1,171 @@
+/* See placement.h.
+ *
+ * Spreading the masters is a matching problem: each shard picks one of the places of its nodes, and each place has a
+ * capacity. A crowded place may need a chain of handovers, in which one makes room for the next. */
+#include "cluster/placement.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/crc64.h"
+#include "common/memory/alloc.h"
+
+/* A place is identified by the index of its first node. */
+struct places {
+    int *of;      /* by node */
+    int *masters; /* by place */
+    int count, all_masters;
+};
+
+/* A host without a zone counts as a zone of its own. */
+static const char *place_name(const struct placement_node *node, bool zone)
+{
+    return zone && node->zone[0] ? node->zone : node->host;
+}
+
+static int *new_ints(int n)
+{
+    return mem_zalloc(((size_t)n + 1) * sizeof(int));
+}
+
+static struct places places_find(const struct placement_node *nodes, int n, bool zone)
+{
+    struct places p = { .of = new_ints(n), .masters = new_ints(n) };
+    int *table = new_ints(2 * n); /* a hash table of places, each plus 1 */
+    for (int i = 0; i < n; i++) {
+        if (nodes[i].master == PLACEMENT_UNUSED)
+            continue;
+        const char *name = place_name(&nodes[i], zone);
+        int at = (int)(crc64(0, bytes_of_str(name)) % (2 * (uint64_t)n));
+        while (table[at] && strcmp(place_name(&nodes[table[at] - 1], zone), name) != 0)
+            at = (at + 1) % (2 * n);
+        if (!table[at]) {
+            table[at] = i + 1;
+            p.count++;
+        }
+        p.of[i] = table[at] - 1;
+        p.masters[p.of[i]] += nodes[i].master == PLACEMENT_MASTER;
+        p.all_masters += nodes[i].master == PLACEMENT_MASTER;
+    }
+    mem_free(table);
+    return p;
+}
+
+static void places_done(struct places *p)
+{
+    mem_free(p->of);
+    mem_free(p->masters);
+}
+
+/* The number of masters that one place may have. With fewer than three masters, no placement keeps a majority. */
+static int capacity(const struct places *p)
+{
+    return p->all_masters < 3 ? 1 : (p->all_masters - 1) / 2;
+}
+
+struct placement_risk placement_risk(const struct placement_node *nodes, int n, bool zone)
+{
+    enum { HERE = 1, ELSEWHERE = 2 };
+    struct places p = places_find(nodes, n, zone);
+    struct placement_risk risk = { .zone = zone, .places = p.count, .masters = p.all_masters };
+    int *replicas = new_ints(n);
+    for (int i = 0; i < n; i++)
+        if (nodes[i].master >= 0)
+            replicas[nodes[i].master] |= p.of[i] == p.of[nodes[i].master] ? HERE : ELSEWHERE;
+    for (int i = 0; i < n && risk.danger == PLACEMENT_SAFE; i++) {
+        if (nodes[i].master != PLACEMENT_MASTER || (zone && !nodes[i].zone[0]))
+            continue;
+        risk.node = i;
+        risk.masters_here = p.masters[p.of[i]];
+        if (replicas[i] == HERE)
+            risk.danger = PLACEMENT_LOSES_SHARD;
+        else if (risk.masters_here > capacity(&p))
+            risk.danger = PLACEMENT_LOSES_MAJORITY;
+    }
+    mem_free(replicas);
+    places_done(&p);
+    return risk;
+}
+
+void placement_describe(const struct placement_node *nodes, const struct placement_risk *risk, char *ret_text,
+                        size_t size)
+{
+    char contents[96] = "a master and all of its replicas";
+    if (risk->danger == PLACEMENT_LOSES_MAJORITY)
+        (void)snprintf(contents, sizeof(contents), "%d of the %d masters; a failover needs a majority of them",
+                       risk->masters_here, risk->masters);
+    (void)snprintf(ret_text, size, "the cluster cannot survive the loss of %s %s, which has %s",
+                   risk->zone ? "zone" : "host", place_name(&nodes[risk->node], risk->zone), contents);
+}
+
+/* ---- Handovers ---- */
+
+void placement_promote(struct placement_node *nodes, int n, int replica)
+{
+    int master = nodes[replica].master;
+    for (int i = 0; i < n; i++)
+        if (i == master || nodes[i].master == master)
+            nodes[i].master = replica;
+    nodes[replica].master = PLACEMENT_MASTER;
+}
+
+static int count_crowded(const struct places *p, int n)
+{
+    int crowded = 0;
+    for (int place = 0; place < n; place++)
+        crowded += p->masters[place] > capacity(p);
+    return crowded;
+}
+
+/* Searches breadth first from the crowded places for a place with room, and returns the replica there. Promoting it
+ * either relieves a crowded place or moves the room one step closer to one. */
+static int end_of_shortest_chain(const struct placement_node *nodes, int n, const struct places *p)
+{
+    int *depth = new_ints(n), best = -1;
+    for (int place = 0; place < n; place++)
+        depth[place] = p->masters[place] > capacity(p);
+    bool grew = true;
+    for (int level = 1; grew && best < 0; level++) {
+        grew = false;
+        for (int i = 0; i < n; i++) {
+            int master = nodes[i].master, to = p->of[i];
+            if (master < 0 || nodes[master].master != PLACEMENT_MASTER || nodes[i].pinned)
+                continue;
+            if (depth[p->of[master]] != level || depth[to])
+                continue;
+            depth[to] = level + 1;
+            grew = true;
+            if (p->masters[to] < (best < 0 ? capacity(p) : p->masters[p->of[best]]))
+                best = i;
+        }
+    }
+    mem_free(depth);
+    return best;
+}
+
+/* Plays all handovers through. It returns the first one if they leave fewer places crowded, and otherwise -1. */
+static int rehearse(const struct placement_node *original, int n, bool zone, bool *ret_safe)
+{
+    struct placement_node *nodes = mem_alloc((size_t)n * sizeof(*nodes));
+    memcpy(nodes, original, (size_t)n * sizeof(*nodes));
+    struct places p = places_find(nodes, n, zone);
+    int before = count_crowded(&p, n), first = end_of_shortest_chain(nodes, n, &p);
+    for (int next = first; next >= 0; next = end_of_shortest_chain(nodes, n, &p)) {
+        p.masters[p.of[nodes[next].master]]--;
+        p.masters[p.of[next]]++;
+        placement_promote(nodes, n, next);
+    }
+    int after = count_crowded(&p, n);
+    places_done(&p);
+    mem_free(nodes);
+    *ret_safe = after == 0;
+    return after < before ? first : -1;
+}
+
+/* Safe zones imply safe hosts. If the zones cannot be made safe, only hosts count, so the two goals never alternate. */
+int placement_next_handover(const struct placement_node *nodes, int n)
+{
+    bool safe = true;
+    int next = n ? rehearse(nodes, n, true, &safe) : -1;
+    return safe ? next : rehearse(nodes, n, false, &safe);
+}

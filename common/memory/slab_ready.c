@@ -1,0 +1,156 @@
+/* See slab_ready.h. The first write to a huge page stops the writer until the system has found and
+ * cleared 2 MiB: 0.1 ms at best, and 3 to 10 in a virtual machine whose host has to find the memory
+ * first. So a thread does it while the chunk before is being used up; it hands over by one atomic
+ * pointer. When it was too slow the loop maps a chunk of small pages, 1 us each. What the loop gives
+ * back comes to the thread by a stack. A forked child does not have it and takes what was ready. */
+#include "common/memory/slab_ready.h"
+
+#include <errno.h>
+#include <semaphore.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <time.h>
+
+#include "common/assert.h"
+#include "common/thread.h"
+
+enum { KEEP_S = 1 }; /* a chunk that nobody takes goes back */
+
+static sem_t wanted;
+static _Atomic(char *) ready;
+static atomic_bool under_way; /* one is to be made ready */
+
+static atomic_bool collapse_wanted, collapse_allowed;
+
+/* At the start of a chunk that is to be released. */
+struct gone {
+    struct gone *next;
+};
+static _Atomic(struct gone *) gone;
+
+void *chunk_map(void)
+{
+    char *p = chunk_try_map();
+    if (!p)
+        PANIC("out of memory mapping %zu bytes for slabs", CHUNK_BYTES);
+    return p;
+}
+
+size_t chunk_drop_ready(void)
+{
+    char *p = atomic_exchange(&ready, NULL);
+    if (!p)
+        return 0;
+    chunk_release(p);
+    return CHUNK_BYTES;
+}
+
+/* ---- the thread ---- */
+
+/* Waits until one is wanted; false: not for so long, unless `limit_s` is 0. */
+static bool await_wish(time_t limit_s)
+{
+    struct timespec end;
+    (void)clock_gettime(CLOCK_REALTIME, &end);
+    end.tv_sec += limit_s;
+    for (;;) {
+        int r = limit_s ? sem_timedwait(&wanted, &end) : sem_wait(&wanted);
+        if (r == 0)
+            return true;
+        if (errno == ETIMEDOUT)
+            return false;
+    }
+}
+
+static void make_ready(void)
+{
+    char *p = chunk_try_map();
+    if (p) {
+        chunk_advise_huge(p);
+        *(volatile char *)p = 0;
+    }
+    atomic_store(&ready, p);
+    atomic_store(&under_way, false);
+}
+
+static void release_gone(void)
+{
+    for (struct gone *g = atomic_exchange(&gone, NULL), *next; g; g = next) {
+        next = g->next;
+        chunk_release(g);
+    }
+}
+
+/* Returns true if a chunk was made ready. */
+static bool attend_requests(void)
+{
+    bool makes = atomic_load(&under_way);
+    if (makes)
+        make_ready();
+    release_gone();
+    return makes;
+}
+
+static void attend_chunks(void)
+{
+    for (time_t limit_s = 0;;) {
+        if (!await_wish(limit_s)) { /* what grew has ended to grow */
+            (void)chunk_drop_ready();
+            limit_s = 0;
+            continue;
+        }
+        bool collapses = atomic_exchange(&collapse_wanted, false);
+        size_t next = 0;
+        do { /* The event loop may need a chunk in the meantime. */
+            if (attend_requests())
+                limit_s = KEEP_S;
+        } while (collapses && atomic_load(&collapse_allowed) && chunk_collapse(next++));
+    }
+}
+
+static struct helper maker = { .name = "slab_ready", .run = attend_chunks };
+
+static bool start_maker(void)
+{
+    if (maker.state == HELPER_NONE && sem_init(&wanted, 0, 0) != 0)
+        return false;
+    return helper_start(&maker);
+}
+
+void *chunk_take_ready(void)
+{
+    return atomic_exchange(&ready, NULL);
+}
+
+void chunk_want_ready(void)
+{
+    if (atomic_load(&under_way) || atomic_load(&ready) || !start_maker())
+        return;
+    atomic_store(&under_way, true);
+    (void)sem_post(&wanted);
+}
+
+static void hand_over(struct gone *g)
+{
+    struct gone *next = atomic_load(&gone);
+    do
+        g->next = next;
+    while (!atomic_compare_exchange_weak(&gone, &next, g)); /* from here on it may be released */
+    if (!next) /* else the thread has not looked since the last one */
+        (void)sem_post(&wanted);
+}
+
+void chunk_release_later(void *chunk)
+{
+    if (start_maker())
+        hand_over(chunk);
+    else
+        chunk_release(chunk);
+}
+
+void chunks_collapse_later(bool on)
+{
+    atomic_store(&collapse_allowed, on);
+    if (on && start_maker() && !atomic_exchange(&collapse_wanted, true))
+        (void)sem_post(&wanted);
+}

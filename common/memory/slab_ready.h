@@ -1,0 +1,24 @@
+/* Memory of chunks for slabs: mapped and aligned, at best made ready by a thread before it is
+ * needed, and given back by it. (A part of slab.c.) */
+#pragma once
+
+#include <stddef.h>
+
+#include "common/memory/slab_space.h"
+
+/* A chunk aligned to its size; its pages come as they are touched. Panics when there is none. */
+void *chunk_map(void);
+/* Has the thread call chunk_release soon. A call takes 10 us with huge pages and 250 us without, and many chunks can
+ * become empty at once. */
+void chunk_release_later(void *chunk);
+
+/* A chunk of huge pages that are there; NULL: none is ready now. */
+void *chunk_take_ready(void);
+/* One will be needed soon. Does not wait; nothing when one is ready or under way. What nobody takes
+ * within a second goes back to the system. */
+void chunk_want_ready(void);
+/* Gives what waits to be taken back to the system; bytes. */
+size_t chunk_drop_ready(void);
+
+/* Makes the thread call chunk_collapse for all chunks, or stop doing so. */
+void chunks_collapse_later(bool on);

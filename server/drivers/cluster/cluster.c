@@ -1,0 +1,634 @@
+/* The cluster's driver (see cluster.h): translates and decides nothing.
+ *
+ * What is heard while the actions of a step are performed (a connection that cannot be begun, the result of a save)
+ * waits until they are done. Steps happen where bytes or time are heard, which is before anything of the turn is
+ * executed, or inside of a CLUSTER command. */
+#include "server/drivers/cluster/cluster.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/memory/alloc.h"
+#include "cluster/migration/migration.h"
+#include "common/assert.h"
+#include "common/keyslot.h"
+#include "common/log.h"
+#include "server/disk/stray_keys.h"
+#include "server/disk/witness_file.h"
+#include "server/drivers/cluster/cluster_clients.h"
+#include "server/drivers/cluster/cluster_repl.h"
+#include "server/request/dispatch.h"
+#include "server/clients/listeners.h"
+#include "server/drivers/cluster/bus.h"
+#include "server/drivers/observer.h"
+#include "server/drivers/cluster/nodes_file.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/replication/strong.h"
+#include "server/base/events.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/pubsub.h"
+#include "server/request/propagate.h"
+
+#define SILENCE_MS 50 /* between two steps, after which the machine is told of the time before anything is executed */
+
+struct cluster_driver {
+    struct node *node;
+    struct io *io;
+    struct cluster *machine;
+    struct bus *bus;
+    struct nodes_file *nodes_conf;
+    struct witness_file *witness_file;
+    const struct cluster_settings *settings;
+    struct cluster_actions actions;
+    bool performing;
+    bool configured; /* directives have changed in this turn */
+    bool secure;     /* the bus uses TLS */
+    int bus_port;    /* where it listens */
+    struct cluster_event *heard; /* arose during a step of this machine or of replication */
+    size_t heard_n, heard_cap;
+    msec_t stepped_at;  /* the last step */
+    bool turn_begins;   /* all replies were given to the kernel: none is to be held */
+    struct cluster_repl_memory repl; /* as the machine was told */
+    bool load_watched;                 /* CLUSTER LOAD was called since the last measurement */
+    struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
+    bool slots_cached;
+};
+
+static msec_t now_ms(const struct cluster_driver *d)
+{
+    return io_now_monotonic(d->io) / 1000;
+}
+
+/* ---- configuration ---- */
+
+/* The client port that the bus port is derived from; 0: it is closed. */
+static int base_port(const struct cluster_driver *d)
+{
+    const struct options *o = node_options(d->node);
+    return o->tls.cluster && o->tls.port ? o->tls.port : o->net.port;
+}
+
+static int wanted_bus_port(const struct cluster_driver *d)
+{
+    return d->settings->port ? d->settings->port : base_port(d) + 10000;
+}
+
+static enum cluster_persistence persistence_of(const struct cluster_driver *d)
+{
+    const struct persist_config *p = &node_options(d->node)->persist;
+    if (!p->appendonly)
+        return p->save_n ? CLUSTER_PERSISTENCE_SNAPSHOTS : CLUSTER_PERSISTENCE_NONE;
+    return p->appendfsync == AOF_FSYNC_ALWAYS ? CLUSTER_PERSISTENCE_AOF_ALWAYS
+           : p->appendfsync == AOF_FSYNC_NO   ? CLUSTER_PERSISTENCE_AOF
+                                              : CLUSTER_PERSISTENCE_AOF_EVERYSEC;
+}
+
+static struct cluster_config machine_config(const struct cluster_driver *d)
+{
+    const struct cluster_settings *s = d->settings;
+    const struct net_config *net = &node_options(d->node)->net;
+    const struct tls_config *tls = &node_options(d->node)->tls;
+    return (struct cluster_config){
+        .announce_ip = s->announce_ip ? s->announce_ip : "",
+        .hostname = s->announce_hostname ? s->announce_hostname : "",
+        .human_nodename = s->announce_human_nodename ? s->announce_human_nodename : "",
+        .zone = net->availability_zone,
+        .port = (uint16_t)(s->announce_port ? s->announce_port : net->port),
+        .tls_port = (uint16_t)(s->announce_tls_port ? s->announce_tls_port : tls->port),
+        .tls_cluster = d->secure,
+        .tls_replication = tls->replication,
+        .bus_port = (uint16_t)(s->announce_bus_port ? s->announce_bus_port : d->bus_port),
+        .node_timeout_ms = s->node_timeout,
+        .ping_interval_ms = s->ping_interval,
+        .repl_ping_period_ms = (msec_t)node_options(d->node)->replication.repl_ping_replica_period * 1000,
+        .repl_timeout_ms = (msec_t)node_options(d->node)->replication.repl_timeout * 1000,
+        .migration_log_max = (size_t)s->migration_log_max,
+        .replica_validity_factor = s->replica_validity_factor,
+        .migration_barrier = s->migration_barrier,
+        .replica_no_failover = s->replica_no_failover,
+        .allow_replica_migration = s->allow_replica_migration,
+        .require_full_coverage = s->require_full_coverage,
+        .allow_reads_when_down = s->allow_reads_when_down,
+        .allow_pubsubshard_when_down = s->allow_pubsubshard_when_down,
+        .endpoint = (enum cluster_endpoint)s->preferred_endpoint_type,
+        .persistence = persistence_of(d),
+    };
+}
+
+/* ---- actions ---- */
+
+static void hear(struct cluster_driver *d, struct cluster_event h)
+{
+    if (d->heard_n == d->heard_cap) {
+        d->heard_cap = d->heard_cap ? d->heard_cap * 2 : 8;
+        d->heard = mem_realloc(d->heard, d->heard_cap * sizeof(*d->heard));
+    }
+    d->heard[d->heard_n++] = h;
+}
+
+static void do_connect(struct cluster_driver *d, const struct cluster_action *a)
+{
+    const char *source = node_options(d->node)->net.bind_source_addr;
+    int r = bus_connect(d->bus, a->connect.id, a->connect.ip, a->connect.port, source);
+    if (r < 0) {
+        log_debug("Unable to connect to Cluster Node [%s]:%d -> %s", a->connect.ip, a->connect.port, strerror(-r));
+        hear(d, (struct cluster_event){ .kind = CLUSTER_LINK_DOWN, .link = { a->connect.id, CLUSTER_DOWN_TIMEOUT } });
+    }
+}
+
+static void do_send(struct cluster_driver *d, const struct cluster_action *a)
+{
+    size_t waiting = bus_send(d->bus, a->send.id, a->send.bytes);
+    uint64_t limit = d->settings->link_sendbuf_limit;
+    if (limit && waiting > limit) {
+        log_warning("Freeing outbound cluster link exceeding the send buffer limit of %llu bytes (it has %zu)",
+                    (unsigned long long)limit, waiting);
+        bus_fail(d->bus, a->send.id, CLUSTER_DOWN_LIMIT);
+    }
+}
+
+/* Written at the end of the turn; until then nothing is said that may rely on it. */
+static void do_save(struct cluster_driver *d, const struct cluster_action *a)
+{
+    nodes_file_put(d->nodes_conf, a->save.bytes, a->save.migrations, a->save.durable);
+    bus_hold(d->bus);
+}
+
+static void tell_replication(struct cluster_driver *d, const struct cluster_action *a)
+{
+    struct repl_event e;
+    if (!cluster_repl_event(a, &e))
+        return;
+    if (e.kind == REPL_FOLLOW)
+        replication_follow(node_replication(d->node), &e);
+    else
+        replication_tell(node_replication(d->node), &e);
+}
+
+/* A master that was stopped (SIGSTOP, a paused machine) may have been replaced. It must not acknowledge the writes of
+ * the interrupted iteration until it knows. */
+static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
+{
+    struct dispatch *dispatch = node_dispatch(d->node);
+    dispatch_unpause(dispatch, PAUSE_FOR_FAILOVER);
+    if (a->pause.what != CLUSTER_PAUSE_NOTHING)
+        dispatch_pause(dispatch, PAUSE_FOR_FAILOVER, a->pause.what == CLUSTER_PAUSE_ALL ? PAUSE_ALL : PAUSE_WRITE,
+                       a->pause.until);
+    if (a->pause.what != CLUSTER_PAUSE_ALL)
+        io_fence_resume(node_io(d->node), cluster_may_answer(d->machine));
+    else if (!d->turn_begins)
+        io_fence_suspend(node_io(d->node));
+}
+
+/* Without the FLUSHALL, a restart would bring the keys back from the append-only file. */
+static void do_flush(struct cluster_driver *d)
+{
+    ks_flush_all(node_keyspace(d->node), KS_DEL_LAZY);
+    propagate_command(node_propagate(d->node), 0, 2, (struct bytes[]){ BYTES("FLUSHALL"), BYTES("ASYNC") });
+}
+
+static void do_trace(const struct cluster_action *a)
+{
+    switch (a->trace.level) {
+    case CLUSTER_TRACE_DEBUG: log_debug("%s", a->trace.text); break;
+    case CLUSTER_TRACE_VERBOSE: log_verbose("%s", a->trace.text); break;
+    case CLUSTER_TRACE_NOTICE: log_notice("%s", a->trace.text); break;
+    case CLUSTER_TRACE_WARNING: log_warning("%s", a->trace.text); break;
+    }
+}
+
+static void do_note(struct cluster_driver *d, const struct cluster_action *a)
+{
+    static const enum event_kind kinds[] = {
+        [CLUSTER_ABOUT_STATE] = EVENT_CLUSTER_STATE,
+        [CLUSTER_ABOUT_NODE] = EVENT_NODE,
+        [CLUSTER_ABOUT_FAILOVER] = EVENT_FAILOVER,
+    };
+    events_note(node_events(d->node), kinds[a->note.about], "%s", a->note.text);
+}
+
+static void perform(struct cluster_driver *d, const struct cluster_action *a)
+{
+    DRIVERS_NOTIFY(d->node, cluster_action, a);
+    switch (a->kind) {
+    case CLUSTER_CONNECT: do_connect(d, a); break;
+    case CLUSTER_CLOSE: bus_close(d->bus, a->close.id); break;
+    case CLUSTER_SEND: do_send(d, a); break;
+    case CLUSTER_SAVE: do_save(d, a); break;
+    case CLUSTER_SLOTS_CHANGED: cluster_clients_slots_changed(d->node); break;
+    case CLUSTER_BECOME_MASTER:
+    case CLUSTER_FOLLOW:
+    case CLUSTER_PROMOTE:
+    case CLUSTER_LEAVE_SHARD:
+    case CLUSTER_RECORD_SLOTS:
+    case CLUSTER_SHARD_EXISTS:
+    case CLUSTER_WITNESS_HEARD:
+    case CLUSTER_WITNESS_GONE:
+    case CLUSTER_WITNESS_ANSWER: tell_replication(d, a); break;
+    case CLUSTER_PAUSE: do_pause(d, a); break;
+    case CLUSTER_FLUSH: do_flush(d); break;
+    case CLUSTER_STATE:
+        if (!a->state.ok)
+            cluster_clients_slots_changed(d->node);
+        break;
+    case CLUSTER_PUBLISH:
+        (void)pubsub_publish(node_pubsub(d->node), a->publish.channel, a->publish.message, a->publish.sharded);
+        break;
+    case CLUSTER_TRACE: do_trace(a); break;
+    case CLUSTER_NOTE: do_note(d, a); break;
+    case CLUSTER_DROP_SLOT_KEYS:
+    case CLUSTER_MIGRATE: break; /* the migration driver performs these */
+    }
+}
+
+/* ---- steps ---- */
+
+static void step(struct cluster_driver *d, struct cluster_event *e)
+{
+    ASSERT(!d->performing);
+    d->performing = true;
+    e->now = d->stepped_at = now_ms(d);
+    e->wall = io_now_wall(d->io) / 1000;
+    e->repl = cluster_repl_update(&d->repl, d->machine, replication_machine(node_replication(d->node)),
+                                  ks_keys(node_keyspace(d->node)), e->now);
+    struct driver_activity activity = drivers_activity(d->node);
+    e->repl.writes_pending = activity.migrates_keys || activity.drops_keys || activity.runs_transactions;
+    e->repl.leaving = activity.shuts_down;
+    d->slots_cached = false;
+    cluster_actions_clear(&d->actions);
+    cluster_step(d->machine, e, &d->actions);
+    for (size_t i = 0; i < d->actions.n; i++)
+        perform(d, &d->actions.v[i]);
+    DRIVERS_NOTIFY(d->node, cluster_stepped);
+    dispatch_retarget(node_dispatch(d->node)); /* others may have been written to while a command runs */
+    d->performing = false;
+}
+
+/* What was heard meanwhile. The answer to a command is in `actions`: the caller has it by then. */
+static void settle(struct cluster_driver *d)
+{
+    for (size_t i = 0; i < d->heard_n; i++) {
+        struct cluster_event e = d->heard[i];
+        step(d, &e);
+    }
+    d->heard_n = 0;
+}
+
+static void give(struct cluster_driver *d, struct cluster_event *e)
+{
+    step(d, e);
+    settle(d);
+}
+
+static void on_up(void *ctx, cluster_link_id id, const char *peer_ip, const char *local_ip)
+{
+    struct cluster_event e = {
+        .kind = CLUSTER_LINK_UP,
+        .link = { .id = id, .peer_ip = peer_ip, .local_ip = local_ip },
+    };
+    give(ctx, &e);
+}
+
+static void on_down(void *ctx, cluster_link_id id, enum cluster_down why)
+{
+    struct cluster_event e = { .kind = CLUSTER_LINK_DOWN, .link = { .id = id, .reason = why } };
+    give(ctx, &e);
+}
+
+static void on_frame(void *ctx, cluster_link_id id, struct bytes frame)
+{
+    struct cluster_event e = { .kind = CLUSTER_PACKET, .packet = { .id = id, .frame = frame } };
+    give(ctx, &e);
+}
+
+void cluster_driver_after_wait(struct cluster_driver *d)
+{
+    msec_t now = now_ms(d);
+    if (now < cluster_deadline(d->machine) && now - d->stepped_at < SILENCE_MS)
+        return;
+    struct cluster_event e = { .kind = CLUSTER_TICK };
+    d->turn_begins = true;
+    give(d, &e);
+    d->turn_begins = false;
+}
+
+/* Were we stopped in the middle of the turn? Then its replies are not sent (the machine pauses us: do_pause). */
+static void look_for_hole(struct cluster_driver *d)
+{
+    io_refresh_now(d->io);
+    if (now_ms(d) - d->stepped_at < SILENCE_MS)
+        return;
+    struct cluster_event e = { .kind = CLUSTER_TICK };
+    give(d, &e);
+}
+
+/* Replies and frames of the turn leave after this. */
+static int save(struct cluster_driver *d)
+{
+    int r = nodes_file_write(d->nodes_conf);
+    bus_release(d->bus, r == 0);
+    struct cluster_event e = { .kind = CLUSTER_SAVED, .saved.ok = r == 0 };
+    give(d, &e);
+    return r;
+}
+
+static void configure_machine(struct cluster_driver *d)
+{
+    struct cluster_config config = machine_config(d);
+    struct cluster_event e = { .kind = CLUSTER_CONFIGURED, .config = &config };
+    give(d, &e);
+}
+
+/* The bus moves to the port that the next start will use, so that nodes.conf of the other nodes holds then. It stays
+ * if its announced port is fixed, since that one is forwarded to the present port. */
+static void move_bus(struct cluster_driver *d)
+{
+    int port = wanted_bus_port(d);
+    if (port == d->bus_port || !base_port(d))
+        return;
+    bool fixed = d->settings->announce_bus_port != 0;
+    int r = fixed ? -EPERM : listeners_move_bus(node_listeners(d->node), port);
+    if (r < 0) {
+        log_warning("Can't move the cluster bus to port %d (%s), so it remains on port %d. Set cluster-port before "
+                    "the next restart",
+                    port, fixed ? "cluster-announce-bus-port is set" : strerror(-r), d->bus_port);
+        return;
+    }
+    log_notice("The cluster bus has moved from port %d to %d", d->bus_port, port);
+    d->bus_port = port;
+}
+
+/* Runs at the end of a turn in which CONFIG SET changed something. */
+static void configure_bus(struct cluster_driver *d)
+{
+    d->configured = false;
+    d->secure = node_options(d->node)->tls.cluster;
+    bus_set_secure(d->bus, d->secure);
+    listeners_secure_bus(node_listeners(d->node), d->secure);
+    move_bus(d);
+    configure_machine(d);
+}
+
+static void send_message(void *ctx, struct bytes channel, struct bytes message, bool sharded)
+{
+    struct cluster_event e = { .kind = CLUSTER_PUBLISHED, .publish = { channel, message, sharded } };
+    give(ctx, &e);
+}
+
+void cluster_driver_replication_changed(struct cluster_driver *d)
+{
+    give(d, &(struct cluster_event){ .kind = CLUSTER_REPL });
+}
+
+usec_t cluster_driver_before_wait(struct cluster_driver *d)
+{
+    witness_file_flush(d->witness_file);
+    look_for_hole(d);
+    strong_driver_send_messages(node_strong(d->node), send_message, d);
+    if (d->configured)
+        configure_bus(d);
+    else if (persistence_of(d) != (cluster_protection(d->machine) & CLUSTER_PROTECTION_PERSISTENCE))
+        configure_machine(d);
+    DRIVERS_NOTIFY(d->node, cluster_settling);
+    settle(d);
+    if (cluster_repl_changed(&d->repl, d->machine, replication_machine(node_replication(d->node))))
+        cluster_driver_replication_changed(d);
+    usec_t jobs = INT64_MAX;
+    DRIVERS_NOTIFY(d->node, cluster_settled, &jobs);
+    if (nodes_file_waits(d->nodes_conf)) {
+        (void)save(d);
+        look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
+    } else if (nodes_file_tidy(d->nodes_conf, now_ms(d))) {
+        look_for_hole(d);
+    }
+    if (nodes_file_waits(d->nodes_conf) || d->heard_n)
+        return 0; /* hearing of it had consequences: they are saved at the end of the next turn */
+    msec_t next = cluster_deadline(d->machine);
+    return next >= jobs / 1000 ? jobs : next * 1000;
+}
+
+/* A master deletes the loaded keys of other nodes' slots. Returns false if it has such keys and cannot save them. */
+static bool save_stray_keys(struct cluster_driver *d, const uint8_t *with_keys)
+{
+    uint8_t stray[KEY_SLOTS / 8] = { 0 };
+    bool any = false;
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++) {
+        const struct cluster_node *owner = cluster_serves(with_keys, slot) ? cluster_owner(d->machine, slot) : NULL;
+        if (!owner || owner == cluster_myself(d->machine) || cluster_importing_from(d->machine, slot))
+            continue;
+        stray[slot / 8] |= (uint8_t)(1U << slot % 8);
+        any = true;
+    }
+    return !any || stray_keys_save_slots(d->node, stray);
+}
+
+void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
+{
+    uint8_t with_keys[KEY_SLOTS / 8] = { 0 };
+    const struct keyspace *ks = node_keyspace(d->node);
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
+        if (ks_slot_size(ks, slot))
+            with_keys[slot / 8] |= (uint8_t)(1u << slot % 8);
+    bool foreign = !repl_past_is_ours(replication_machine(node_replication(d->node)), past);
+    if (!foreign && !replication_is_replica(node_replication(d->node)))
+        foreign = !save_stray_keys(d, with_keys); /* Foreign keys stay in memory. */
+    struct cluster_event e = { .kind = CLUSTER_LOADED, .loaded = { with_keys, foreign } };
+    give(d, &e);
+}
+
+void cluster_driver_command(struct cluster_driver *d, struct call *c, struct cluster_command *command)
+{
+    struct cluster_event e = { .kind = CLUSTER_COMMAND, .command = *command };
+    step(d, &e);
+    struct bytes text = arena_copy(c->arena, d->actions.reply.text);
+    bool error = d->actions.reply.error;
+    if (!error)
+        DRIVERS_NOTIFY(d->node, cluster_command, command);
+    settle(d);
+    int r = command->kind == CLUSTER_SAVECONFIG ? save(d) : 0;
+    c->w = client_writer(c->client);
+    if (r < 0)
+        resp_errorf(c->w, "ERR error saving the cluster node config: %s", strerror(-r));
+    else if (error)
+        resp_error(c->w, text);
+    else
+        resp_simple(c->w, text);
+}
+
+void cluster_driver_close_slot(struct cluster_driver *d, unsigned slot)
+{
+    struct cluster_command stable = { .kind = CLUSTER_SETSLOT_STABLE, .slot = (int)slot };
+    hear(d, (struct cluster_event){ .kind = CLUSTER_COMMAND, .command = stable });
+}
+
+void cluster_driver_fail_over(struct cluster_driver *d)
+{
+    hear(d, (struct cluster_event){ .kind = CLUSTER_COMMAND, .command = { .kind = CLUSTER_FAILOVER } });
+}
+
+bool cluster_driver_migration(struct cluster_driver *d, const struct migration_event *event, struct buf *ret_reply)
+{
+    struct cluster_event e = { .kind = CLUSTER_MIGRATION, .migration = event };
+    step(d, &e);
+    bool ok = !d->actions.reply.error;
+    if (ret_reply)
+        (void)buf_append(ret_reply, d->actions.reply.text);
+    settle(d);
+    return ok;
+}
+
+void cluster_driver_published(struct cluster_driver *d, struct bytes channel, struct bytes message, bool sharded)
+{
+    if (!strong_driver_hold_message(node_strong(d->node), channel, message, sharded))
+        send_message(d, channel, message, sharded);
+}
+
+void cluster_driver_measured(struct cluster_driver *d, const struct cluster_figures *f)
+{
+    struct cluster_figures figures = *f;
+    figures.watched = d->load_watched;
+    d->load_watched = false;
+    struct cluster_event e = { .kind = CLUSTER_MEASURED, .figures = &figures };
+    give(d, &e);
+}
+
+void cluster_driver_nominate(struct cluster_driver *d, const struct cluster_node *successor)
+{
+    struct cluster_event e = { .kind = CLUSTER_NOMINATED, .successor = successor };
+    give(d, &e);
+}
+
+static void ask_witness(struct node *node, const struct repl_action *a)
+{
+    struct cluster_driver *d = node_cluster(node);
+    hear(d, cluster_repl_question(a));
+}
+
+void cluster_driver_watch_load(struct cluster_driver *d)
+{
+    d->load_watched = true;
+}
+
+struct writer_buf *cluster_driver_slots_reply(struct cluster_driver *d, int resp, bool tls)
+{
+    for (int i = 0; i < 4 && !d->slots_cached; i++)
+        writer_buf_reset(&d->slots_replies[i / 2][i % 2]);
+    d->slots_cached = true;
+    return &d->slots_replies[resp == 3][tls];
+}
+
+void cluster_driver_drop_packets(struct cluster_driver *d, int type)
+{
+    cluster_debug_drop(d->machine, type);
+}
+
+void cluster_driver_close_on_drop(struct cluster_driver *d, bool on)
+{
+    cluster_debug_close(d->machine, on);
+}
+
+/* ---- the bus ---- */
+
+bool cluster_driver_has_room(struct cluster_driver *d, uint64_t clients)
+{
+    return clients + bus_links(d->bus) < (uint64_t)node_options(d->node)->net.maxclients || bus_drop_stranger(d->bus);
+}
+
+void *cluster_driver_accept(struct cluster_driver *d, struct conn *conn)
+{
+    (void)cluster_driver_has_room(d, clients_connections(node_clients(d->node))); /* a node may exceed it */
+    return bus_accept(d->bus, conn);
+}
+
+struct bus_figures cluster_driver_figures(const struct cluster_driver *d)
+{
+    return (struct bus_figures){ bus_links(d->bus), bus_memory(d->bus) };
+}
+
+void cluster_driver_link(const struct cluster_driver *d, cluster_link_id id, size_t *ret_used, size_t *ret_allocated)
+{
+    *ret_used = bus_link_queued(d->bus, id);
+    *ret_allocated = *ret_used;
+}
+
+void cluster_driver_kill_link(struct cluster_driver *d, cluster_link_id id)
+{
+    bus_fail(d->bus, id, CLUSTER_DOWN_EOF);
+}
+
+const struct cluster *cluster_driver_machine(const struct cluster_driver *d)
+{
+    return d->machine;
+}
+
+/* ---- life ---- */
+
+static int listen_on_bus(struct cluster_driver *d)
+{
+    bus_set_secure(d->bus, d->secure);
+    listeners_secure_bus(node_listeners(d->node), d->secure);
+    int r = listeners_move_bus(node_listeners(d->node), d->bus_port);
+    if (r == -ERANGE)
+        log_warning("Redis port number too high for cluster mode. Cluster bus port number, which is generally port "
+                    "plus 10000, should be between 1 and 65535.");
+    else if (r < 0)
+        log_warning("Failed listening on port %d (cluster), aborting: %s", d->bus_port, strerror(-r));
+    return r;
+}
+
+void cluster_driver_configured(struct cluster_driver *d)
+{
+    d->configured = true;
+    configure_machine(d);
+}
+
+int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
+{
+    struct cluster_driver *d = mem_zalloc(sizeof(*d));
+    d->node = node;
+    d->io = node_io(node);
+    d->settings = &node_options(node)->cluster;
+    d->secure = node_options(node)->tls.cluster;
+    d->bus_port = wanted_bus_port(d);
+    cluster_actions_init(&d->actions);
+    for (int i = 0; i < 4; i++)
+        writer_buf_init(&d->slots_replies[i / 2][i % 2], 2 + i / 2);
+    struct cluster_config config = machine_config(d);
+    uint64_t seeds[2];
+    clock_random(seeds, sizeof(seeds));
+    d->machine = cluster_new(&config, seeds[0]);
+    cluster_set_secret(d->machine, seeds[1]);
+    d->bus = bus_new(d->io, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, d });
+    d->stepped_at = now_ms(d);
+    int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);
+    if (r == 0)
+        r = nodes_file_load(d->nodes_conf, d->machine, now_ms(d), io_now_wall(d->io) / 1000);
+    if (r == 0)
+        r = listen_on_bus(d);
+    if (r < 0) {
+        cluster_driver_free(d);
+        return r;
+    }
+    static const struct driver_observer observer = { .witness_asked = ask_witness };
+    drivers_observe(node, &observer);
+    d->witness_file = witness_file_open(d->settings->config_file, cluster_witness(d->machine));
+    *ret_driver = d;
+    return 0;
+}
+
+void cluster_driver_free(struct cluster_driver *d)
+{
+    if (!d)
+        return;
+    bus_free(d->bus);
+    for (int i = 0; i < 4; i++)
+        writer_buf_done(&d->slots_replies[i / 2][i % 2]);
+    cluster_free(d->machine);
+    cluster_actions_done(&d->actions);
+    witness_file_free(d->witness_file);
+    nodes_file_close(d->nodes_conf);
+    mem_free(d->heard);
+    mem_free(d);
+}

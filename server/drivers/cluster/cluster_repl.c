@@ -1,0 +1,176 @@
+/* See cluster_repl.h. */
+#include "server/drivers/cluster/cluster_repl.h"
+
+#include "replication/strong.h"
+
+static struct cluster_strong strong_state_of(const struct repl *repl, const struct strong_record *record)
+{
+    enum strong_state state = repl_strong_state(repl);
+    bool replica = repl_is_replica(repl);
+    return (struct cluster_strong){
+        .on = state != STRONG_OFF,
+        .replica = replica && state != STRONG_OFF,
+        .candidate = state == STRONG_CANDIDATE,
+        .barred = replica && state != STRONG_CANDIDATE && !repl_strong_may_promote(repl),
+        .serves = state == STRONG_MASTER && !repl_strong_refusal(repl),
+        .refuses = repl_strong_refusal(repl) != NULL,
+        .needs_successor = repl_strong_needs_successor(repl),
+        .foreign_master = record->foreign_master,
+        .starting = record->starting,
+        .committed = record->committed,
+        .has_committed = record->has_committed,
+    };
+}
+
+/* While the link is down, `heard` keeps its last value. Other nodes send no clients to a replica whose offset is 0, and
+ * prefer any other replica in an election. */
+struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
+                                        const struct repl *repl, uint64_t keys, msec_t now)
+{
+    struct cluster_repl *s = &memory->state;
+    s->offset = repl_data_offset(repl);
+    int64_t quiet = s->offset - repl_last_change(repl);
+    s->quiet = quiet > 0 && quiet < UINT32_MAX ? quiet : 0;
+    bool has_data = !repl_is_replica(repl) || keys > 0;
+    s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
+    s->id = cluster_lineage(repl_replid(repl));
+    s->follows = repl_is_replica(repl);
+    s->loading = repl_defers_role_change(repl);
+    s->master_lost = repl_wants_failover(repl);
+    struct strong_record record = repl_strong_record(repl);
+    s->strong = strong_state_of(repl, &record);
+    struct strong_fence fence = repl_strong_fence(repl);
+    s->incarnation = fence.incarnation;
+    s->leased = fence.lease_until > now;
+    s->record = record.text;
+    s->record_version = record.version;
+    s->strong_shard = (struct cluster_strong_shard){ record.shard, record.number };
+    s->past = memory->past;
+    s->past_n = 0;
+    const char *id;
+    while (cluster_holds_back(cluster) && (id = repl_past_id(repl, s->past_n)))
+        memory->past[s->past_n++] = cluster_lineage(id);
+    s->synced = repl_has_synced(repl);
+    s->link_up = repl_link_up(repl);
+    if (s->link_up) {
+        struct repl_view v;
+        repl_view(repl, now, &v);
+        s->heard = now - (v.last_io_ms > 0 ? v.last_io_ms : 0);
+    }
+    return *s;
+}
+
+bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct cluster *cluster,
+                          const struct repl *repl)
+{
+    bool moved = cluster_watches_offset(cluster) && repl_data_offset(repl) != memory->state.offset;
+    struct strong_record record = repl_strong_record(repl);
+    struct cluster_strong strong = strong_state_of(repl, &record);
+    bool loaded = memory->state.loading && !cluster_is_replica(cluster) && !repl_defers_role_change(repl);
+    return moved || loaded || repl_link_up(repl) != memory->state.link_up ||
+           repl_wants_failover(repl) != memory->state.master_lost ||
+           record.version != memory->state.record_version ||
+           memcmp(&strong, &memory->state.strong, sizeof strong) != 0;
+}
+
+static struct repl_event witness_event(enum repl_event_kind kind, const struct cluster_action *a)
+{
+    const struct witness_line *line = &a->witness.line;
+    return (struct repl_event){
+        .kind = kind,
+        .witness = { .id = line->witness,
+                     .name = a->witness.name,
+                     .host = a->witness.ip,
+                     .local = a->witness.local,
+                     .winner = line->first,
+                     .loser = line->second },
+    };
+}
+
+bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
+{
+    switch (a->kind) {
+    case CLUSTER_FOLLOW:
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW,
+                                    .follow = { .host = bytes_of_str(a->follow.ip),
+                                                .port = a->follow.port,
+                                                .node_id = bytes_of(a->follow.name, CLUSTER_NAME),
+                                                .moved = a->follow.moved,
+                                                .ordered = a->follow.ordered,
+                                                .other_shard = a->follow.other_shard } };
+        return true;
+    case CLUSTER_BECOME_MASTER:
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW };
+        return true;
+    case CLUSTER_PROMOTE:
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = a->promote.handover };
+        return true;
+    case CLUSTER_LEAVE_SHARD:
+        *ret = (struct repl_event){ .kind = REPL_STRONG_RESET };
+        return true;
+    case CLUSTER_RECORD_SLOTS:
+        *ret = (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = a->record };
+        return true;
+    case CLUSTER_SHARD_EXISTS:
+        *ret = (struct repl_event){ .kind = REPL_STRONG_EXISTS, .n = a->strong_shard.id,
+                                    .offset = (int64_t)a->strong_shard.number };
+        return true;
+    case CLUSTER_WITNESS_HEARD:
+        *ret = witness_event(REPL_WITNESS_HEARD, a);
+        return true;
+    case CLUSTER_WITNESS_GONE:
+        *ret = witness_event(REPL_WITNESS_GONE, a);
+        return true;
+    case CLUSTER_WITNESS_ANSWER:
+        *ret = witness_event(REPL_WITNESS_ANSWER, a);
+        return true;
+    default:
+        return false;
+    }
+}
+
+struct cluster_event cluster_repl_question(const struct repl_action *a)
+{
+    return (struct cluster_event){
+        .kind = CLUSTER_WITNESS_ASK,
+        .question = { WITNESS_ASK, a->ask.witness, a->ask.own, a->ask.other },
+    };
+}
+
+struct acks {
+    int acked, awaited;
+};
+
+/* Counts the connections with this node ID. A silent one may be left over from a node that has failed. */
+static struct acks count_acks(const struct repl *repl, const char *node_id, int64_t offset, msec_t now)
+{
+    enum { ACK_AGE_MS = 1500 }; /* replicas acknowledge at least once a second */
+    struct acks acks = { 0 };
+    struct repl_view view;
+    repl_view(repl, now, &view);
+    for (int i = 0; i < view.replicas; i++) {
+        struct repl_replica_view r;
+        repl_replica_at(repl, i, now, &r);
+        if (r.state == REPL_REPLICA_ONLINE && r.ack_age_ms < ACK_AGE_MS && !strncmp(r.node_id, node_id, CLUSTER_NAME))
+            *(r.ack_offset >= offset ? &acks.acked : &acks.awaited) += 1;
+    }
+    return acks;
+}
+
+/* While the cluster is down, there may be no majority to turn a suspicion into FAIL. */
+bool cluster_repl_shard_has(const struct cluster *cluster, const struct repl *repl, int64_t offset, msec_t now)
+{
+    if (repl_strong_state(repl) != STRONG_OFF)
+        return repl_strong_committed(repl, offset);
+    unsigned dead = cluster_ok(cluster) ? CLUSTER_NODE_FAIL : CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL;
+    int missing = 0;
+    const struct cluster_node *replica;
+    for (size_t i = 0; (replica = cluster_replica(cluster, cluster_myself(cluster), i)); i++) {
+        struct cluster_node_view v;
+        cluster_view(cluster, replica, &v);
+        missing += !(v.flags & dead) && !count_acks(repl, v.name, offset, now).acked;
+    }
+    /* Redis replicas do not send their node ID, so all such connections have to acknowledge. */
+    struct acks unnamed = count_acks(repl, "", offset, now);
+    return !missing || (unnamed.acked >= missing && !unnamed.awaited);
+}

@@ -1,0 +1,283 @@
+/* Slot migrations and replicas (see moves.h). */
+#include "server/drivers/migration/moves.h"
+
+#include "common/num.h"
+#include "replication/strong.h"
+#include "server/base/parts.h"
+#include "server/clients/wait.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/migration/migrations_inner.h"
+#include "server/drivers/migration/slot_classic.h"
+#include "server/request/propagate.h"
+
+static const struct cluster *machine_of(struct node *node)
+{
+    return cluster_driver_machine(node_cluster(node));
+}
+
+/* ---- which replicas count ---- */
+
+static bool is_strong(struct node *node)
+{
+    return repl_strong_state(replication_machine(node_replication(node))) != STRONG_OFF;
+}
+
+struct attached_replicas {
+    int online, syncing;
+    bool all_ouro;
+};
+
+static struct attached_replicas attached(struct node *node)
+{
+    const struct replication *rep = node_replication(node);
+    struct attached_replicas a = { .all_ouro = true };
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    for (int i = 0; i < v.replicas; i++) {
+        struct repl_replica_view r;
+        repl_replica_at(replication_machine(rep), i, replication_now(rep), &r);
+        a.all_ouro &= r.ouro;
+        a.online += r.lag_ms >= 0; /* it has loaded its snapshot and acknowledged */
+        a.syncing += r.state != REPL_REPLICA_ONLINE;
+    }
+    return a;
+}
+
+/* While the cluster is down there may be no majority to turn a suspicion into FAIL. */
+static int count_alive(const struct cluster *machine, const struct cluster_node *master, int64_t min_offset)
+{
+    unsigned dead = cluster_ok(machine) ? CLUSTER_NODE_FAIL : CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL;
+    const struct cluster_node *replica;
+    int n = 0;
+    for (size_t i = 0; (replica = cluster_replica(machine, master, i)); i++) {
+        struct cluster_node_view v;
+        cluster_view(machine, replica, &v);
+        n += !(v.flags & dead) && v.offset >= min_offset;
+    }
+    return n;
+}
+
+int moves_successors(const struct cluster *machine, const struct cluster_node *master)
+{
+    return count_alive(machine, master, 1);
+}
+
+/* The offsets on the cluster bus are up to a ping interval old, so the replication connections correct the count: a
+ * replica that has just finished a full sync is needed, and one that has just begun one is not. */
+static int replicas_needed(struct node *node)
+{
+    const struct cluster *machine = machine_of(node);
+    struct attached_replicas a = attached(node);
+    int most = count_alive(machine, cluster_myself(machine), 0) - a.syncing;
+    int needed = moves_successors(machine, cluster_myself(machine));
+    needed = a.online > needed ? a.online : needed;
+    return needed < most ? needed : most > 0 ? most : 0;
+}
+
+bool moves_must_wait(struct node *node)
+{
+    return is_strong(node) || replicas_needed(node) > 0;
+}
+
+bool moves_replicated(struct node *node, int64_t offset)
+{
+    if (is_strong(node))
+        return repl_strong_committed(replication_machine(node_replication(node)), offset);
+    return replication_acked(node_replication(node), offset, false) >= replicas_needed(node);
+}
+
+/* ---- sending changes to the replicas ---- */
+
+int moves_replicas_online(struct node *node)
+{
+    return attached(node).online;
+}
+
+bool moves_replicate(struct node *node, int argc, const struct bytes *argv)
+{
+    if (replication_is_replica(node_replication(node)))
+        return false;
+    /* In strong mode, a member that is disconnected now may continue the stream later, and must not miss this. The
+     * stream also reaches Redis and Valkey replicas, which would reject or misread the plain command. */
+    if (is_strong(node)) {
+        propagate_wrapped(node_propagate(node), argc, argv);
+        return true;
+    }
+    struct attached_replicas a = attached(node);
+    if (!a.all_ouro || !a.online)
+        return false;
+    propagate_to_replicas(node_propagate(node), 0, argc, argv);
+    return true;
+}
+
+static bool send_setslot(struct node *node, unsigned slot, const char *action, struct bytes name)
+{
+    char number[24];
+    struct bytes argv[5] = { BYTES("CLUSTER"), BYTES("SETSLOT"), bytes_of(number, num_format_i64(number, slot)),
+                             bytes_of_str(action), name };
+    return moves_replicate(node, name.n ? 5 : 4, argv);
+}
+
+static bool send_command(struct node *node, const struct cluster_command *cmd)
+{
+    const char *action = cmd->kind == CLUSTER_SETSLOT_MIGRATING   ? "MIGRATING"
+                         : cmd->kind == CLUSTER_SETSLOT_IMPORTING ? "IMPORTING"
+                         : cmd->kind == CLUSTER_SETSLOT_NODE      ? "NODE"
+                                                                  : "STABLE";
+    return send_setslot(node, (unsigned)cmd->slot, action, cmd->name);
+}
+
+static void send_state(struct node *node, unsigned slot)
+{
+    const struct cluster *machine = machine_of(node);
+    const struct cluster_node *to = cluster_migrating_to(machine, slot);
+    const struct cluster_node *other = to ? to : cluster_importing_from(machine, slot);
+    if (!other) {
+        (void)send_setslot(node, slot, "STABLE", BYTES(""));
+        return;
+    }
+    struct cluster_node_view v;
+    cluster_view(machine, other, &v);
+    (void)send_setslot(node, slot, to ? "MIGRATING" : "IMPORTING", bytes_of(v.name, CLUSTER_NAME));
+}
+
+/* A snapshot does not say which slots are open, so a replica that comes online is sent all of them. That also cancels
+ * the changes that clients are waiting for, so those are sent again. */
+static bool send_open_slots(struct slot_moves *m, struct node *node)
+{
+    const struct cluster *machine = machine_of(node);
+    unsigned slot = cluster_next_move(machine, 0);
+    int before = m->online;
+    m->online = slot == CLUSTER_SLOTS || cluster_is_replica(machine) ? 0 : attached(node).online;
+    if (m->online <= before)
+        return false;
+    for (; slot < CLUSTER_SLOTS; slot = cluster_next_move(machine, slot + 1))
+        send_state(node, slot);
+    return true;
+}
+
+void moves_revoke(struct slot_moves *m, unsigned slot)
+{
+    m->revoked[slot / 8] |= (uint8_t)(1U << slot % 8);
+    m->any_revoked = true;
+}
+
+static bool send_revoked(struct slot_moves *m, struct node *node)
+{
+    if (!m->any_revoked)
+        return false;
+    if (!replication_is_replica(node_replication(node)) && !attached(node).online)
+        return false;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        if (cluster_serves(m->revoked, slot))
+            send_state(node, slot);
+    memset(m->revoked, 0, sizeof(m->revoked));
+    m->any_revoked = false;
+    return true;
+}
+
+/* ---- CLUSTER SETSLOT ---- */
+
+struct setslot_wait {
+    struct wait wait;
+    struct slot_moves *all;
+    unsigned slot;
+    int64_t offset; /* the replicas must acknowledge this */
+    usec_t until;
+    bool sent;      /* the change is in the stream, and nothing after it overrides it */
+    bool revokes;   /* it was sent and has not been applied */
+};
+
+static void on_release(struct wait *w)
+{
+    struct setslot_wait *k = (struct setslot_wait *)w;
+    if (k->revokes)
+        moves_revoke(k->all, k->slot);
+}
+
+static const struct wait_kind for_replicas = {
+    .size = sizeof(struct setslot_wait),
+    .counted = true,
+    .retries = true,
+    .release = on_release,
+};
+
+static struct setslot_wait *begin_wait(struct call *c, const struct cluster_command *cmd, msec_t timeout_ms)
+{
+    struct setslot_wait *k = wait_in_call(c, &for_replicas);
+    usec_t now = io_now_monotonic(node_io(c->node));
+    k->all = &slot_jobs_of(c->node)->moves;
+    k->slot = (unsigned)cmd->slot;
+    k->until = timeout_ms == 0 ? INT64_MAX : now + (clock_duration_ms(timeout_ms) * 1000);
+    list_push_back(&k->all->waiting, &k->wait.in_queue);
+    return k;
+}
+
+/* Returns true if the command may take effect now. Otherwise the call is suspended or has failed. */
+static bool replicas_agree(struct call *c, const struct cluster_command *cmd, msec_t timeout_ms)
+{
+    struct setslot_wait *k = wait_of(c->client, &for_replicas);
+    bool first = !k;
+    if (first)
+        k = begin_wait(c, cmd, timeout_ms);
+    bool sends = !k->sent && send_command(c->node, cmd);
+    k->sent |= sends;
+    k->revokes |= sends;
+    if (first || sends)
+        k->offset = replication_request_acks(node_replication(c->node));
+    if (!first && moves_replicated(c->node, k->offset))
+        return true;
+    if (!first && io_now_monotonic(node_io(c->node)) >= k->until) {
+        resp_error_str(client_writer(c->client), "NOREPLICAS Not enough good replicas to write.");
+        return false;
+    }
+    if (!first)
+        (void)wait_in_call(c, &for_replicas);
+    wait_set_deadline(&k->wait, k->until);
+    return false;
+}
+
+void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_ms)
+{
+    const struct cluster *machine = machine_of(c->node);
+    bool changes = cluster_setslot_changes_shard(machine, cmd);
+    effect_none(c);
+    if (changes && call_may_block(c) && moves_must_wait(c->node) && !replicas_agree(c, cmd, timeout_ms))
+        return;
+    struct setslot_wait *k = wait_of(c->client, &for_replicas);
+    if (changes && !(k && k->sent))
+        (void)send_command(c->node, cmd); /* first, because giving away the last slot makes this node a replica */
+    unsigned slot = (unsigned)cmd->slot;
+    bool was_open = cluster_migrating_to(machine, slot) != NULL;
+    cluster_driver_command(node_cluster(c->node), c, cmd);
+    if (!was_open && cluster_migrating_to(machine, slot))
+        slot_classic_opened(c, slot);
+    if (k && changes)
+        k->revokes = false;
+}
+
+/* ---- once per event loop iteration ---- */
+
+void moves_turn(struct slot_moves *m, struct node *node)
+{
+    bool overridden = send_open_slots(m, node);
+    overridden |= send_revoked(m, node);
+    LIST_EACH(&m->waiting, n)
+    {
+        struct setslot_wait *k = LIST_ITEM(n, struct setslot_wait, wait.in_queue);
+        k->sent &= !overridden;
+        if (overridden || moves_replicated(node, k->offset))
+            wait_wake(&k->wait);
+    }
+}
+
+void moves_init(struct slot_moves *m)
+{
+    list_init(&m->waiting);
+}
+
+void moves_done(struct slot_moves *m)
+{
+    wait_end_queue(&m->waiting);
+}

@@ -1,0 +1,255 @@
+/* What the master sends in a full sync becomes the data set: by way of a file, or straight in
+ * (server/disk/loading.h). */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/memory/alloc.h"
+#include "common/assert.h"
+#include "common/log.h"
+#include "server/drivers/observer.h"
+#include "server/disk/aof.h"
+#include "server/drivers/replication/replication_inner.h"
+#include "server/disk/loading.h"
+#include "server/disk/skim.h"
+#include "server/loop/process.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/disk/saving.h"
+
+#define PUSH_BYTES ((size_t)8 * 1024 * 1024) /* received between two io_file_push */
+
+static void failed(struct replication *r, const char *why, unsigned how) /* enum repl_load_failure */
+{
+    repl_heard(r, &(struct repl_event){ .kind = REPL_LOAD_FAILED, .text = bytes_of_str(why), .n = how });
+}
+
+/* The image is a good one, of the data that we have: it is our file from now on. */
+static void keep_file(struct replication *r)
+{
+    struct saving *s = node_saving(r->node);
+    if (!r->load_path)
+        return;
+    if (saving_drops_sync_files(s)) {
+        log_notice("Removing the RDB file obtained from the master. This replica has persistence disabled");
+        return;
+    }
+    saving_take_file(s, r->load_file, r->load_path);
+    r->load_file = NULL;
+    mem_free(r->load_path);
+    r->load_path = NULL;
+}
+
+static void remove_file(struct replication *r)
+{
+    io_file_close(r->load_file);
+    r->load_file = NULL;
+    if (r->load_path)
+        io_unlink(r->load_path);
+    mem_free(r->load_path);
+    r->load_path = NULL;
+    skim_free(r->load_skim);
+    r->load_skim = NULL;
+}
+
+/* ---- into the keyspace ---- */
+
+/* The next image of this master would fail in the same way. Bytes that came straight in may have been damaged on their
+ * way; those of a file had the right checksum. */
+static unsigned failure_of(const struct rdb_load_report *report, bool was_file) /* enum repl_load_failure */
+{
+    enum rdb_failure failure = report->error.failure;
+    bool unknown = report->version == 0; /* the first bytes are those of another format */
+    if (failure == RDB_UNSUPPORTED || failure == RDB_FOREIGN)
+        return REPL_UNREADABLE | REPL_UNSUPPORTED;
+    return failure == RDB_CORRUPT && (was_file || unknown) ? REPL_UNREADABLE : 0;
+}
+
+static void on_loaded(void *ctx, const struct rdb_load_report *report)
+{
+    struct replication *r = ctx;
+    bool was_file = r->load_path;
+    r->loading = false;
+    if (report->error.failure == RDB_FINE)
+        keep_file(r);
+    remove_file(r);
+    if (report->error.failure != RDB_FINE) {
+        log_warning("Can't load the RDB received from the master: %s (at byte %llu%s%s)", report->error.reason,
+                    (unsigned long long)report->error.offset, report->key[0] ? ", key " : "", report->key);
+        failed(r, report->error.reason, failure_of(report, was_file));
+        return;
+    }
+    r->stream_db = report->repl_stream_db < 0 ? 0 : report->repl_stream_db;
+    r->may_differ = false;
+    r->failed = 0;
+    r->failed_names[0] = 0;
+    /* The old append-only files stay until new ones are complete. The new base must record the new history. */
+    struct aof *aof = node_aof(r->node);
+    bool had_aof = aof_is_on(aof);
+    (void)aof_switch(aof, false);
+    bool lacks = report->foreign || repl_past_omits(bytes_of_str(report->repl_past));
+    repl_heard(r, &(struct repl_event){ .kind = REPL_LOADED, .n = lacks });
+    (void)aof_switch(aof, had_aof);
+    DRIVERS_NOTIFY(r->node, sync_loaded, report->slot_imports);
+}
+
+static int begin(struct replication *r, const char *path, uint64_t size, bool beside, bool foreign)
+{
+    struct loading_request q = { .path = path,
+                                 .size = size == REPL_SIZE_UNKNOWN ? 0 : size,
+                                 .beside = beside,
+                                 .hides_old = foreign,
+                                 .keep_expired = true,
+                                 .verified = path != NULL,
+                                 .done = on_loaded,
+                                 .ctx = r };
+    int e = loading_begin(node_loading(r->node), &q);
+    r->loading = e == 0;
+    if (e < 0)
+        return e;
+    if (path) {
+        log_notice("MASTER <-> REPLICA sync: Flushing old data");
+        log_notice("MASTER <-> REPLICA sync: Loading DB in memory");
+    }
+    saving_replaced(node_saving(r->node));
+    if (!beside)
+        ks_flush_all(node_keyspace(r->node), r->config->replica_lazy_flush ? KS_DEL_LAZY : KS_DEL_SYNC);
+    return 0;
+}
+
+/* ---- before our data go ---- */
+
+static void give_up(struct replication *r, const char *why, unsigned how)
+{
+    log_warning("Can't load the RDB received from the master: %s", why);
+    remove_file(r);
+    failed(r, why, REPL_DATA_KEPT | how);
+}
+
+/* The file is whole, and can't be loaded here. */
+static void refuse(struct replication *r, const struct rdb_load_report *report)
+{
+    struct buf why = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&why, "%s%s%s", report->error.reason, report->key[0] ? ", key " : "", report->key);
+    give_up(r, buf_cstr(&why), failure_of(report, true));
+    buf_done(&why);
+}
+
+static void on_tried(void *ctx, const struct rdb_load_report *report)
+{
+    struct replication *r = ctx;
+    r->loading = false;
+    if (report->error.failure != RDB_FINE) {
+        refuse(r, report);
+        return;
+    }
+    int e = begin(r, r->load_path, 0, false, false);
+    if (e < 0)
+        give_up(r, strerror(-e), 0);
+}
+
+static int try_file(struct replication *r)
+{
+    struct loading_request q = { .path = r->load_path,
+                                 .beside = true,
+                                 .trial = true,
+                                 .keep_expired = true,
+                                 .verified = true,
+                                 .done = on_tried,
+                                 .ctx = r };
+    int e = loading_begin(node_loading(r->node), &q);
+    r->loading = e == 0;
+    return e;
+}
+
+/* ---- actions ---- */
+
+/* "temp-<seconds>.<pid>.rdb", as Redis names it. A name is used once: the file before may still be on its way to the
+ * disk, and is renamed then. */
+static int begin_file(struct replication *r)
+{
+    struct buf path = BUF_INIT(BUF_UNLIMITED);
+    int64_t now_s = io_now_wall(node_io(r->node)) / 1000000;
+    r->load_named_s = now_s > r->load_named_s ? now_s : r->load_named_s + 1;
+    (void)buf_printf(&path, "temp-%lld.%d.rdb", (long long)r->load_named_s, process_id());
+    r->load_path = mem_strdup(buf_cstr(&path));
+    buf_done(&path);
+    r->load_unpushed = 0;
+    rdb_check_init(&r->load_check);
+    r->load_skim = skim_new(r->node);
+    return io_file_create(r->load_path, 0644, &r->load_file);
+}
+
+void loader_begin(struct replication *r, const struct repl_action *a)
+{
+    ASSERT(!r->loading && !r->load_path);
+    r->load_mode = a->load_mode;
+    r->load_trial = a->trial;
+    bool swap = a->load_mode == REPL_LOAD_SWAP;
+    int e = a->load_mode == REPL_LOAD_FILE ? begin_file(r) : begin(r, NULL, a->n, swap, a->foreign);
+    if (e == 0)
+        return;
+    log_warning("Can't start receiving the RDB from the master: %s", strerror(-e));
+    remove_file(r);
+    failed(r, strerror(-e), REPL_DATA_KEPT);
+}
+
+void loader_chunk(struct replication *r, struct bytes b)
+{
+    size_t used;
+    if (r->loading) {
+        (void)loading_push(node_loading(r->node), b, &used); /* on_loaded hears of a failure */
+        return;
+    }
+    int e = r->load_file ? io_file_write(r->load_file, b) : 0;
+    rdb_check_add(&r->load_check, b);
+    if (r->load_skim)
+        skim_add(r->load_skim, b);
+    r->load_unpushed += b.n;
+    if (e == 0 && r->load_file && r->load_unpushed >= PUSH_BYTES) {
+        io_file_push(r->load_file); /* so that there is little left to wait for at the end */
+        r->load_unpushed = 0;
+    }
+    if (e == 0)
+        return;
+    log_warning("Can't write the RDB received from the master to %s: %s", r->load_path, strerror(-e));
+    remove_file(r);
+    failed(r, strerror(-e), REPL_DATA_KEPT);
+}
+
+static bool checks(const struct replication *r)
+{
+    return node_options(r->node)->persist.rdbchecksum && !rdb_skips_checksums();
+}
+
+void loader_end(struct replication *r)
+{
+    if (r->loading) {
+        loading_push_end(node_loading(r->node));
+        return;
+    }
+    if (!r->load_file)
+        return; /* it failed before, and the machine is about to hear that */
+    const char *flaw = rdb_check_end(&r->load_check, checks(r));
+    if (flaw) {
+        give_up(r, flaw,
+                (r->load_check.unreadable ? REPL_UNREADABLE : 0) | (r->load_check.newer ? REPL_UNSUPPORTED : 0));
+        return;
+    }
+    const struct rdb_load_report *report = skim_end(r->load_skim);
+    if (report->error.failure != RDB_FINE) {
+        refuse(r, report);
+        return;
+    }
+    int e = r->load_trial ? try_file(r) : begin(r, r->load_path, 0, false, false);
+    if (e < 0)
+        give_up(r, strerror(-e), 0);
+}
+
+void loader_abort(struct replication *r)
+{
+    if (r->loading)
+        loading_cancel(node_loading(r->node));
+    r->loading = false;
+    remove_file(r);
+}

@@ -1,0 +1,137 @@
+/* What the files of the replication driver share.
+ *
+ *     replication.c   life, configuration, steps, role; queries of the rest of the server
+ *     upstream.c      the connection to our master, and its stream
+ *     downstream.c    attached replicas: output, images, the spill file
+ *     loader.c        what the master sends becomes the data set */
+#pragma once
+
+#include "server/base/command.h"
+#include "server/drivers/replication/replication.h"
+#include "server/io.h"
+#include "server/persist/rdb_check.h"
+#include "server/persist/rdb_load.h"
+#include "server/snapshot/snapshot.h"
+
+struct propagate;
+struct master_link;
+struct master_poll;
+struct later;
+struct skim;
+
+struct replication {
+    bool replica, started, ended;
+    bool role_by_sentinel; /* who asked last for another role was a Sentinel */
+    bool demotes_waits;    /* waiting clients have not been told of the new master yet */
+    bool may_differ;       /* since its last full sync, this replica has been allowed to write or to evict keys */
+    char *first_host; /* whom the cluster named before the data were loaded, or NULL */
+    int first_port;
+    char *first_node_id;
+    struct node *node;
+    const struct replication_config *config;
+    struct repl *machine;
+    msec_t deadline; /* of the machine; asked for again when it has stepped, see repl_next_tick() */
+    bool stepped;
+    bool strong_active; /* the strong mode driver must see each step */
+    struct repl_actions actions;
+    bool performing;
+    struct later *later; /* heard while actions were performed */
+    size_t later_n, later_cap;
+    int sink;      /* slot of propagate, -1: the stream is not wanted */
+    bool appended; /* since the last step with APPENDED */
+
+    char past[REPL_PAST_TEXT]; /* for the file that is saved */
+
+    struct list attached; /* of struct attached: replicas, in the order in which they came */
+    struct list images;   /* of struct image */
+    struct snapshot_ticket ticket;
+    int64_t sync_offset;  /* while a snapshot for a full sync starts: the offset in FULLRESYNC; otherwise -1 */
+    struct io_scratch *spill; /* NULL: none */
+    uint64_t spill_size;   /* as it was when the file was made */
+    uint64_t spill_used;   /* bytes written since; beyond spill_size they take the place of others */
+
+    struct master_link *link; /* the newest; NULL: none */
+    struct command_entry probe; /* stands in for REPLCONF in calls that are not counted */
+    struct command_stats probe_stats;
+    struct master_poll *poll;
+    bool polling;
+    struct io_lookup *lookup; /* of the master's name */
+    uint64_t lookup_peer;
+    int lookup_port;
+    int stream_db;            /* the database the master's stream is in, while no client says it */
+    bool db_missing;          /* this server does not have it */
+    int64_t applied, told_applied; /* offsets of the stream */
+    int64_t quiet_from;       /* up to `applied` only PINGs and REPLCONFs follow */
+    size_t unapplied;         /* bytes of a transaction whose EXEC has not come */
+    size_t extra;             /* replication_add_extra */
+    uint64_t failed;          /* commands of the stream since the last full sync: the data differ from the master's */
+    int64_t failed_at;        /* the last one: its offset, and the link that brought it */
+    uint64_t failed_peer;
+    char failed_name[64];     /* and its name */
+    char failed_names[200];   /* of all, each once, as far as there is room */
+    char failed_text[200];    /* what is to be told to the machine when the request under way has ended; "": nothing */
+    unsigned failed_how;      /* enum repl_refusal */
+    msec_t told_unsaved;      /* replication_unsaved said so last; 0: never */
+    struct bytes input;       /* of the event under way: bytes to apply that lie in it need no copy */
+    struct bytes apply;       /* part of it, to be executed */
+    struct buf held;          /* to be executed too, and came otherwise */
+
+    /* a load */
+    enum repl_load_mode load_mode;
+    bool load_trial;          /* the file is read through before the data set goes */
+    bool loading, load_pushed; /* one is under way; it takes bytes */
+    struct io_file *load_file; /* where they go, when they do not go straight in */
+    char *load_path;
+    int64_t load_named_s;     /* in the name of the last one */
+    struct rdb_check load_check;
+    struct skim *load_skim;   /* whether what is in the file can be loaded here */
+    size_t load_unpushed;     /* bytes of it that the kernel was not asked yet to write */
+};
+
+/* One step of the machine, and its actions. Heard in the middle of that, an event waits for its turn; bytes cannot
+ * be in it then. */
+void repl_heard(struct replication *, struct repl_event *);
+msec_t repl_next_tick(struct replication *); /* the machine's deadline, cached */
+int repl_stream_db(const struct replication *); /* the database the stream is in at this point */
+void repl_heard_kind(struct replication *, enum repl_event_kind);
+
+/* upstream.c */
+void upstream_connect(struct replication *, const struct repl_action *);
+void upstream_close(struct replication *, uint64_t peer, bool after_output);
+bool upstream_send(struct replication *, uint64_t peer, struct bytes); /* false: it is none */
+void upstream_pause(struct replication *, uint64_t peer, bool);
+void upstream_apply(struct replication *, struct bytes);
+void upstream_apply_reset(struct replication *);
+void upstream_settle(struct replication *); /* after a step: the stream's client is there when the link is up */
+/* Closes the link to the master and discards its unsent output. `why` must be a constant. */
+void upstream_abort(struct replication *, const char *why);
+void upstream_tell_applied(struct replication *);
+void upstream_run(struct replication *);    /* executes what is to be applied; outside of steps and of dispatch_run */
+bool upstream_poll_lookup(struct replication *);
+int upstream_db(const struct replication *);
+uint64_t upstream_peer(const struct replication *);
+struct conn *upstream_conn(const struct replication *); /* NULL if there is none */
+void upstream_free(struct replication *);
+
+/* downstream.c */
+void downstream_attach(struct replication *, uint64_t peer);
+bool downstream_counts_probe(struct replication *, const struct client *); /* true once a second for a replica */
+void downstream_send(struct replication *, uint64_t peer, struct bytes);
+void downstream_range(struct replication *, const struct repl_action *);
+void downstream_close(struct replication *, uint64_t peer, bool after_output);
+void downstream_start_image(struct replication *, const struct repl_action *);
+void downstream_send_image(struct replication *, const struct repl_action *);
+void downstream_drop_image(struct replication *, uint32_t id);
+void downstream_forget(struct replication *, const struct client *);
+void downstream_look(struct replication *); /* every turn: who took bytes, who can take more of an image */
+bool downstream_child_is_ours(const struct replication *);
+void downstream_free(struct replication *);
+void spillfile_write(struct replication *, const struct repl_action *);
+void spillfile_read(struct replication *, const struct repl_action *);
+void spillfile_close(struct replication *);
+
+/* loader.c */
+void loader_begin(struct replication *, const struct repl_action *);
+void loader_chunk(struct replication *, struct bytes);
+void loader_end(struct replication *);
+void loader_abort(struct replication *);

@@ -1,0 +1,194 @@
+/* Waiting for replicas before the end (see ending.h). */
+#include "server/drivers/shutdown/ending.h"
+
+#include "common/memory/alloc.h"
+#include "common/log.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/wait.h"
+#include "server/request/dispatch.h"
+#include "server/drivers/shutdown/handover.h"
+#include "server/drivers/migration/migrate.h"
+#include "server/drivers/observer.h"
+#include "server/drivers/replication/replication.h"
+
+enum { LOOK_MS = 20 };
+
+const char ending_error[] = "ERR Errors trying to SHUTDOWN. Check logs.";
+
+struct ending {
+    struct node *node;
+    bool waits;
+    struct handover *handover; /* the first stage of the wait, or NULL */
+    unsigned flags;
+    msec_t until;     /* monotonic */
+    struct list waiting; /* clients that asked for it */
+};
+
+static void on_activity(struct node *node, struct driver_activity *activity)
+{
+    const struct ending *e = node_ending(node);
+    activity->shuts_down |= e->waits;
+    activity->shutdown_pauses |= e->waits && !e->handover;
+}
+
+struct ending *ending_new(struct node *node)
+{
+    static const struct driver_observer observer = { .activity = on_activity };
+    struct ending *e = mem_zalloc(sizeof(*e));
+    e->node = node;
+    list_init(&e->waiting);
+    drivers_observe(node, &observer);
+    return e;
+}
+
+void ending_free(struct ending *e)
+{
+    mem_free(e);
+}
+
+static msec_t now(const struct ending *e)
+{
+    return replication_now(node_replication(e->node));
+}
+
+/* A MIGRATE that is cut off would leave its keys on both servers, and a transaction would keep its locks. */
+static bool replicas_have_all(const struct ending *e)
+{
+    return !migrations_pending(node_migrations(e->node)) && !drivers_activity(e->node).runs_transactions &&
+           repl_caught_up(replication_machine(node_replication(e->node)));
+}
+
+static void end_handover(struct ending *e)
+{
+    handover_free(e->handover);
+    e->handover = NULL;
+}
+
+/* Returns false if there is nothing to wait for. */
+static bool wait_for_replicas(struct ending *e)
+{
+    if (replication_is_replica(node_replication(e->node)) || replicas_have_all(e))
+        return false;
+    log_notice("Waiting for replicas before shutting down.");
+    replication_ask_acks(node_replication(e->node)); /* before the stream stands still */
+    dispatch_pause(node_dispatch(e->node), PAUSE_FOR_SHUTDOWN, PAUSE_WRITE, INT64_MAX);
+    return true;
+}
+
+bool ending_begin(struct ending *e, unsigned flags)
+{
+    msec_t timeout = (msec_t)node_options(e->node)->process.shutdown_timeout * 1000;
+    if ((flags & SHUTDOWN_NOW) || timeout == 0) {
+        end_handover(e);
+        e->waits = false;
+        return false;
+    }
+    if (e->waits)
+        return true;
+    e->flags = flags;
+    e->until = now(e) + timeout;
+    /* A busy script would never let the handover begin. */
+    if ((flags & SHUTDOWN_FAILOVER) && !dispatch_is_busy(node_dispatch(e->node)))
+        e->handover = handover_begin(e->node, timeout);
+    e->waits = e->handover || wait_for_replicas(e);
+    return e->waits;
+}
+
+void ending_skip_handover(struct ending *e)
+{
+    if (!e->handover)
+        return;
+    log_warning("Not waiting any longer for a replica to take over.");
+    end_handover(e);
+    (void)wait_for_replicas(e);
+}
+
+bool ending_waits(const struct ending *e)
+{
+    return e->waits;
+}
+
+/* What each replica has, for whoever wonders afterwards. */
+static void tell(const struct ending *e)
+{
+    const struct repl *machine = replication_machine(node_replication(e->node));
+    struct repl_view v;
+    repl_view(machine, now(e), &v);
+    static const char *const states[] = { "wait_bgsave", "send_bulk", "online" };
+    int in_sync = 0;
+    for (int i = 0; i < v.replicas; i++) {
+        struct repl_replica_view r;
+        repl_replica_at(machine, i, now(e), &r);
+        if (r.state == REPL_REPLICA_ONLINE && r.ack_offset >= v.offset) {
+            in_sync++;
+            continue;
+        }
+        log_warning("Lagging replica %s:%d reported offset %lld behind master, lag=%lld, state=%s.", r.ip, r.port,
+                    (long long)(v.offset - r.ack_offset), (long long)(r.ack_age_ms < 0 ? -1 : r.ack_age_ms / 1000),
+                    states[r.state]);
+    }
+    log_warning("%d of %d replicas are in sync when shutting down.", in_sync, v.replicas);
+}
+
+bool ending_is_over(struct ending *e, unsigned *ret_flags)
+{
+    if (!e->waits || (e->handover && handover_continues(e->handover)))
+        return false;
+    if (e->handover) {
+        end_handover(e);
+        (void)wait_for_replicas(e);
+    }
+    bool is_master = !replication_is_replica(node_replication(e->node));
+    if (is_master && now(e) < e->until && !replicas_have_all(e))
+        return false;
+    if (is_master)
+        tell(e);
+    e->waits = false;
+    *ret_flags = e->flags | SHUTDOWN_NOW;
+    return true;
+}
+
+void ending_hold(struct ending *e, struct client *client)
+{
+    wait_in_queue(client, &e->waiting);
+}
+
+void ending_failed(struct ending *e)
+{
+    struct dispatch *d = node_dispatch(e->node);
+    end_handover(e);
+    e->waits = false;
+    dispatch_unpause(d, PAUSE_FOR_SHUTDOWN);
+    LIST_EACH(&e->waiting, n)
+    {
+        struct client *client = LIST_ITEM(n, struct wait, in_queue)->client;
+        resp_error_str(client_writer(client), ending_error);
+        client_end_of_request(client);
+    }
+    wait_end_queue(&e->waiting);
+    dispatch_retarget(d);
+}
+
+bool ending_abort(struct ending *e)
+{
+    if (!e->waits)
+        return false;
+    log_warning("Shutdown manually aborted.");
+    ending_failed(e);
+    return true;
+}
+
+msec_t ending_left_ms(const struct ending *e)
+{
+    msec_t left = e->until - now(e);
+    return e->waits ? left > 0 ? left : 0 : -1;
+}
+
+usec_t ending_deadline(const struct ending *e)
+{
+    if (!e->waits)
+        return INT64_MAX;
+    msec_t next = now(e) + LOOK_MS;
+    return (next < e->until ? next : e->until) * 1000;
+}

@@ -1,0 +1,668 @@
+/* Channels (see channel.h): the driver of cluster/gateway/forward.h. */
+#include "server/gateway/inner.h"
+
+#include "common/memory/alloc.h"
+#include "common/num.h"
+#include "replication/strong.h"
+#include "server/clients/acl.h"
+#include "server/clients/multi.h"
+#include "server/clients/tracking.h"
+#include "server/drivers/replication/replication.h"
+#include "server/request/propagate.h"
+#include "server/gateway/tokens.h"
+
+/* The gateway's end of a session. Its link owns it. */
+struct lane {
+    struct forward_lane queue;
+    struct gateway_link *link;
+    struct gateway_channel *channel; /* NULL once FRAME_CLOSE has been sent */
+    struct lane *next_free;
+    uint32_t number;
+    bool open;                 /* FRAME_CLOSE has not been received. */
+    uint64_t identity_version; /* that the session has */
+    size_t consumed;           /* bytes since the last FRAME_CREDIT */
+};
+
+struct contact {
+    struct lane *lane;
+    bool wrote;
+};
+
+struct gateway_channel {
+    struct forward queue;
+    struct gateway *gateway;
+    struct client *client;    /* NULL once it is closed */
+    struct contact *contacts; /* by peer */
+    int contacts_n;
+    size_t pipelined; /* requests */
+    bool outdated;
+    uint64_t identity_version, acl_version;
+    struct buf identity;
+    const struct gateway_channel_events *events;
+    void *ctx;
+    int64_t committed_offset; /* the client's write_offset when it was last known to be committed */
+    uint64_t fence_resets;    /* at that time */
+    struct list_node in_gateway, in_committing;
+    struct heap_node timer;
+};
+
+struct request {
+    struct forward_request forward;
+    struct gateway_peer *peer; /* that it was last routed to, or NULL */
+    char *refusal;             /* the error text with which that peer refused it, or NULL */
+    void (*done)(void *ctx, const struct gateway_answer *);
+    void *ctx;
+    unsigned frame_flags;
+    bool pipelined;
+    uint16_t merged; /* of a batch, the number of its requests */
+    char payload[];
+};
+
+static void read_clock(struct gateway *g)
+{
+    g->driver.now = gateway_now(g);
+    g->driver.timeout_ms = node_options(g->node)->gateway.timeout_ms;
+}
+
+/* A timer is never postponed, so a busy channel rarely touches the heap. */
+static void schedule(struct gateway_channel *ch)
+{
+    struct heap *timers = &ch->gateway->timers;
+    msec_t deadline = forward_deadline(&ch->queue);
+    if (deadline < (heap_has(&ch->timer) ? heap_key(timers, &ch->timer) : INT64_MAX))
+        heap_set(timers, &ch->timer, deadline);
+}
+
+/* ---- lanes ---- */
+
+static void lane_send(struct lane *lane, enum frame_kind kind, unsigned flags, struct bytes payload)
+{
+    if (lane->link->state == LINK_UP)
+        frame_append(&lane->link->out, &(struct link_frame){ kind, flags, lane->number, payload });
+}
+
+static void update_identity(struct gateway_channel *ch)
+{
+    struct buf now = BUF_INIT(BUF_UNLIMITED);
+    gateway_identity_write(ch->client, &now);
+    ch->identity_version += !bytes_eq(buf_bytes(&now), buf_bytes(&ch->identity));
+    buf_done(&ch->identity);
+    ch->identity = now;
+    ch->outdated = ch->client->tracking && ch->client->tracking->caching; /* That ends with the request. */
+    ch->acl_version = acl_version(node_acl(ch->gateway->node));
+}
+
+/* A client whose user was deleted is the default user until it is freed, and its sessions must not get that identity.
+ */
+static void send_identity(struct gateway_channel *ch, struct lane *lane)
+{
+    if ((ch->outdated || ch->acl_version != acl_version(node_acl(ch->gateway->node))) && !client_is_closing(ch->client))
+        update_identity(ch);
+    if (lane->identity_version != ch->identity_version)
+        lane_send(lane, FRAME_STATE, 0, buf_bytes(&ch->identity));
+    lane->identity_version = ch->identity_version;
+}
+
+static void add_contacts(struct gateway_channel *ch)
+{
+    int peers = ch->gateway->peers_n;
+    ch->contacts = mem_realloc(ch->contacts, (size_t)peers * sizeof(*ch->contacts));
+    while (ch->contacts_n < peers)
+        ch->contacts[ch->contacts_n++] = (struct contact){ 0 };
+}
+
+static __attribute__((noinline)) struct lane *lane_open(struct gateway_channel *ch, struct gateway_link *link)
+{
+    struct lane *lane = link->free_lanes;
+    if (lane) {
+        link->free_lanes = lane->next_free;
+    } else {
+        link->lanes = mem_realloc(link->lanes, (link->lanes_n + 1) * sizeof(*link->lanes));
+        lane = link->lanes[link->lanes_n] = mem_alloc(sizeof(*lane));
+        lane->number = link->lanes_n++;
+    }
+    *lane = (struct lane){ .link = link, .channel = ch, .number = lane->number, .open = true };
+    add_contacts(ch);
+    ch->contacts[link->peer->index].lane = lane;
+    send_identity(ch, lane);
+    return lane;
+}
+
+static void lane_close(struct lane *lane)
+{
+    lane->channel->contacts[lane->link->peer->index].lane = NULL;
+    lane->channel = NULL;
+    lane_send(lane, FRAME_CLOSE, 0, BYTES(""));
+}
+
+static void report_loss(struct gateway_channel *ch, const struct lane *lane)
+{
+    if (ch->client && ch->events && ch->events->lost)
+        ch->events->lost(ch->ctx, lane->link->peer->id);
+}
+
+static void lane_lost(struct lane *lane, bool orderly)
+{
+    struct gateway_channel *ch = lane->channel;
+    if (!ch)
+        return;
+    read_clock(ch->gateway);
+    lane_close(lane);
+    forward_lost(&ch->queue, &lane->queue, orderly);
+    schedule(ch);
+    report_loss(ch, lane);
+}
+
+void lanes_end(struct gateway_link *link, bool orderly)
+{
+    for (uint32_t i = 0; i < link->lanes_n; i++) {
+        lane_lost(link->lanes[i], orderly);
+        mem_free(link->lanes[i]);
+    }
+    mem_free(link->lanes);
+    link->lanes = NULL;
+    link->lanes_n = 0;
+    link->free_lanes = NULL;
+}
+
+static void give_credit(struct lane *lane, size_t bytes)
+{
+    lane->consumed += bytes;
+    if (lane->consumed < FRAME_WINDOW / 4)
+        return;
+    uint64_t credit = htole64(lane->consumed);
+    lane_send(lane, FRAME_CREDIT, 0, bytes_of(&credit, sizeof(credit)));
+    lane->consumed = 0;
+}
+
+static void receive_refusal(struct gateway_channel *ch, struct lane *lane, const struct link_frame *f)
+{
+    struct gateway *g = ch->gateway;
+    struct request *r = (struct request *)lane->queue.first;
+    bool redirects = f->flags == FORWARD_MOVED || f->flags == FORWARD_ASK;
+    int peer = redirects && cluster_find(g->cluster, f->payload) ? peer_by_id(g, f->payload.p)->index : FORWARD_NO_PEER;
+    mem_free(r->refusal);
+    r->refusal = !redirects && f->payload.n ? mem_text(f->payload.p, f->payload.n) : NULL;
+    g->stats.refused++;
+    forward_refused(&ch->queue, &lane->queue, (enum forward_refusal)f->flags, peer);
+}
+
+bool lanes_receive(struct gateway_link *link, const struct link_frame *f)
+{
+    struct lane *lane = f->session < link->lanes_n ? link->lanes[f->session] : NULL;
+    if (!lane || !lane->open)
+        return false;
+    if (f->kind == FRAME_CLOSE) {
+        if (f->flags && lane->queue.first) /* Like a write, it must not be repeated. */
+            lane->queue.first->flags |= FORWARD_WRITES;
+        lane_lost(lane, false);
+        lane->open = false;
+        lane->next_free = link->free_lanes;
+        link->free_lanes = lane;
+        return true;
+    }
+    struct gateway_channel *ch = lane->channel;
+    if (!ch)
+        return true;
+    read_clock(ch->gateway);
+    give_credit(lane, f->payload.n);
+    if (f->kind == FRAME_REPLY && lane->queue.first)
+        forward_replied(&ch->queue, &lane->queue, f->payload);
+    else if (f->kind == FRAME_REFUSED && lane->queue.first && f->flags <= FORWARD_ASK)
+        receive_refusal(ch, lane, f);
+    else if (f->kind != FRAME_PUSH)
+        return false;
+    else if (ch->events && ch->events->pushed)
+        ch->events->pushed(ch->ctx, link->peer->id, f->payload);
+    schedule(ch);
+    return true;
+}
+
+/* ---- the state machine's callbacks ---- */
+
+/* In strong mode, the reply of another node proves that its write is committed, but a local reply is only held by the
+ * fence. If the next request left before the commit, it could survive a failover that loses the earlier write.
+ *
+ * Offsets say nothing after a reset of the fence. The write is then safe if its reply has left. */
+static bool awaits_commit(struct gateway_channel *ch)
+{
+    const struct client *c = ch->client;
+    struct replication *replication = node_replication(c->node);
+    if (c->write_offset == ch->committed_offset || !node_options(c->node)->replication.strong || client_is_session(c))
+        return false;
+    struct strong_fence fence = repl_strong_fence(replication_machine(replication));
+    uint64_t resets = io_stats(node_io(c->node))->fence_resets;
+    bool comparable = fence.on && resets == ch->fence_resets && !replication_is_replica(replication) &&
+                      c->write_offset <= propagate_offset(node_propagate(c->node));
+    if (comparable ? c->write_offset > fence.commit : !client_stays_open(c) || client_output_bytes(c))
+        return true;
+    ch->committed_offset = c->write_offset;
+    ch->fence_resets = resets;
+    return false;
+}
+
+static struct forward_lane *on_route(struct forward *f, struct forward_request *r, bool *ret_hopeless)
+{
+    struct gateway_channel *ch = (struct gateway_channel *)f;
+    struct gateway *g = ch->gateway;
+    if (!gateway_is_running(g))
+        return NULL;
+    struct gateway_peer *p = r->peer == FORWARD_NO_PEER ? peer_by_slot(g, r->slot) : g->peers[r->peer];
+    ((struct request *)r)->peer = p;
+    if (!p)
+        return NULL;
+    if (p->index != PEER_SELF && awaits_commit(ch)) {
+        ((struct request *)r)->peer = g->peers[PEER_SELF];
+        if (!list_linked(&ch->in_committing))
+            list_push_back(&g->committing, &ch->in_committing);
+        return NULL;
+    }
+    if (p->requests.state == LINK_UP) {
+        struct lane *lane = p->index < ch->contacts_n ? ch->contacts[p->index].lane : NULL;
+        return &(lane ? lane : lane_open(ch, &p->requests))->queue;
+    }
+    if (!link_request(&p->requests)) {
+        *ret_hopeless = p->requests.rejected || (r->flags & FORWARD_PINNED);
+        r->peer = FORWARD_NO_PEER; /* A redirect has led nowhere. */
+        r->asking = false;
+    }
+    return NULL;
+}
+
+static void on_send(struct forward *f, struct forward_lane *queue, struct forward_request *r, bool first)
+{
+    struct gateway_channel *ch = (struct gateway_channel *)f;
+    struct lane *lane = (struct lane *)queue;
+    const struct request *request = (struct request *)r;
+    send_identity(ch, lane);
+    if (r->flags & FORWARD_WRITES)
+        ch->contacts[request->peer->index].wrote = true;
+    lane_send(lane, FRAME_REQUEST, request->frame_flags | (first ? FRAME_FIRST : 0) | (r->asking ? FRAME_ASKING : 0),
+              bytes_of(request->payload, r->size));
+}
+
+static void on_abandon(struct forward *f, struct forward_lane *queue)
+{
+    lane_close((struct lane *)queue);
+    report_loss((struct gateway_channel *)f, (struct lane *)queue);
+}
+
+static void request_free(struct gateway *g, struct request *r)
+{
+    g->stats.queued_bytes -= r->forward.size;
+    if (r->refusal)
+        mem_free(r->refusal);
+    mem_free(r);
+}
+
+static void channel_close(struct gateway_channel *ch)
+{
+    for (struct forward_request *r = forward_clear(&ch->queue), *next; r; r = next) {
+        next = r->next;
+        request_free(ch->gateway, (struct request *)r);
+    }
+    for (int i = 0; i < ch->contacts_n; i++)
+        if (ch->contacts[i].lane)
+            lane_close(ch->contacts[i].lane);
+    list_remove(&ch->in_committing);
+    ch->client = NULL;
+    ch->pipelined = 0;
+}
+
+static void answer(struct client *client, const struct request *r, const struct gateway_answer *a)
+{
+    if (r->pipelined)
+        front_answered(client, a);
+    else if (r->done)
+        r->done(r->ctx, a);
+}
+
+static void write_failure(struct writer *w, const struct request *r)
+{
+    if (!r->peer)
+        resp_error_str(w, "CLUSTERDOWN Hash slot not served");
+    else if (r->peer->requests.error[0])
+        resp_error_str(w, r->peer->requests.error);
+    else if (r->refusal)
+        resp_error_str(w, r->refusal);
+    else
+        resp_errorf(w, "CLUSTERDOWN Node %s did not serve the request within gateway-timeout", r->peer->id);
+}
+
+static __attribute__((noinline)) void fail(struct gateway_channel *ch, const struct request *r,
+                                           enum forward_outcome outcome)
+{
+    struct client *client = ch->client;
+    if (outcome == FORWARD_UNKNOWN) {
+        ch->gateway->stats.unknown_outcomes++;
+        if (r->pipelined)
+            channel_close(ch);
+        answer(client, r, &(struct gateway_answer){ GATEWAY_UNKNOWN, BYTES(""), NULL });
+        return;
+    }
+    struct writer_buf error;
+    writer_buf_init(&error, 2);
+    write_failure(&error.w, r);
+    ch->gateway->stats.timeouts += outcome == FORWARD_TIMED_OUT;
+    answer(client, r, &(struct gateway_answer){ GATEWAY_FAILED, writer_buf_bytes(&error), NULL });
+    writer_buf_done(&error);
+}
+
+/* Any reply other than an array means that nothing has run. */
+static void finish_batch(struct gateway_channel *ch, const struct request *batch, struct bytes reply)
+{
+    if (token_take(&reply).kind != '*')
+        return;
+    for (unsigned i = 0; i < batch->merged && ch->client; i++) {
+        ((struct request *)ch->queue.first)->peer = batch->peer;
+        if (batch->forward.flags & FORWARD_WRITES)
+            gateway_mark_written(ch, ch->queue.first->slot);
+        forward_answer_merged(&ch->queue, token_take_value(&reply));
+    }
+}
+
+static struct forward_request *on_merge(struct forward *, unsigned n);
+
+static void on_finish(struct forward *f, struct forward_request *take, enum forward_outcome outcome, struct bytes reply)
+{
+    struct gateway_channel *ch = (struct gateway_channel *)f;
+    struct request *r = (struct request *)take;
+    ch->pipelined -= r->pipelined;
+    if (r->merged && outcome != FORWARD_UNKNOWN) {
+        finish_batch(ch, r, reply);
+    } else if (outcome == FORWARD_REPLIED) {
+        ch->gateway->stats.forwarded += r->peer->index != PEER_SELF;
+        answer(ch->client, r, &(struct gateway_answer){ GATEWAY_REPLIED, reply, r->peer->id });
+    } else {
+        fail(ch, r, outcome);
+    }
+    request_free(ch->gateway, r);
+}
+
+/* ---- all channels ---- */
+
+void channels_init(struct gateway *g)
+{
+    g->driver = (struct forward_driver){
+        .route = on_route,
+        .send = on_send,
+        .abandon = on_abandon,
+        .finish = on_finish,
+        .merge = on_merge,
+    };
+    list_init(&g->channels);
+    list_init(&g->committing);
+    list_init(&g->dead_channels);
+}
+
+void channels_tick(struct gateway *g)
+{
+    read_clock(g);
+    LIST_EACH_SAFE(&g->committing, at) {
+        struct gateway_channel *ch = LIST_ITEM(at, struct gateway_channel, in_committing);
+        if (awaits_commit(ch))
+            continue;
+        list_remove(at);
+        forward_wake(&ch->queue);
+        schedule(ch);
+    }
+    for (size_t n = g->timers.n; n > 0 && heap_top_key(&g->timers) <= g->driver.now; n--) {
+        struct gateway_channel *ch = HEAP_ITEM(heap_pop(&g->timers), struct gateway_channel, timer);
+        forward_tick(&ch->queue);
+        schedule(ch);
+    }
+}
+
+void channels_wake(struct gateway *g)
+{
+    read_clock(g);
+    LIST_EACH(&g->channels, at) {
+        struct gateway_channel *ch = LIST_ITEM(at, struct gateway_channel, in_gateway);
+        forward_wake(&ch->queue);
+        schedule(ch);
+    }
+}
+
+void channels_sweep(struct gateway *g)
+{
+    while (!list_empty(&g->dead_channels)) {
+        struct gateway_channel *ch = LIST_ITEM(list_pop_front(&g->dead_channels), struct gateway_channel, in_gateway);
+        heap_remove(&g->timers, &ch->timer);
+        buf_done(&ch->identity);
+        mem_free(ch->contacts);
+        mem_free(ch);
+    }
+}
+
+/* ---- one channel ---- */
+
+struct gateway_channel *gateway_channel_new(struct client *c, const struct gateway_channel_events *events, void *ctx)
+{
+    struct gateway *g = node_gateway(c->node);
+    struct gateway_channel *ch = mem_alloc(sizeof(*ch));
+    *ch = (struct gateway_channel){ .gateway = g, .client = c, .events = events, .ctx = ctx };
+    ch->fence_resets = io_stats(node_io(c->node))->fence_resets;
+    forward_init(&ch->queue, &g->driver);
+    update_identity(ch);
+    list_push_back(&g->channels, &ch->in_gateway);
+    g->used = true;
+    return ch;
+}
+
+/* A callback may get here, so the memory stays until channels_sweep. */
+void gateway_channel_free(struct gateway_channel *ch)
+{
+    if (!ch)
+        return;
+    channel_close(ch);
+    list_remove(&ch->in_gateway);
+    list_push_back(&ch->gateway->dead_channels, &ch->in_gateway);
+}
+
+void channel_outdate(struct gateway_channel *ch, bool diverged)
+{
+    ch->outdated = true;
+    ch->identity_version += diverged;
+}
+
+bool gateway_channel_is_idle(const struct gateway_channel *ch)
+{
+    return !ch->queue.first;
+}
+
+bool channel_has_pipeline(const struct gateway_channel *ch)
+{
+    return ch->pipelined > 0;
+}
+
+bool channel_has_room(const struct gateway_channel *ch, bool plenty)
+{
+    return ch->queue.bytes + (ch->pipelined * sizeof(struct request)) < (plenty ? FRAME_WINDOW / 2 : FRAME_WINDOW);
+}
+
+bool gateway_wrote_to(const struct gateway_channel *ch, const char *node)
+{
+    int index = peer_by_id(ch->gateway, node)->index;
+    return index < ch->contacts_n && ch->contacts[index].wrote;
+}
+
+void gateway_mark_written(struct gateway_channel *ch, int slot)
+{
+    const struct gateway_peer *p = peer_by_slot(ch->gateway, slot);
+    if (!p)
+        return;
+    if (p->index >= ch->contacts_n)
+        add_contacts(ch);
+    ch->contacts[p->index].wrote = true;
+    if (p->requests.state == LINK_DOWN)
+        gateway_connect(ch->gateway->node, p->id);
+}
+
+void gateway_cancel(struct gateway_channel *ch, const void *ctx)
+{
+    for (struct forward_request *r = ch->queue.first; r; r = r->next)
+        if (((struct request *)r)->ctx == ctx)
+            ((struct request *)r)->done = NULL;
+}
+
+void channel_unwatch(struct gateway_channel *ch)
+{
+    for (int i = 0; i < ch->contacts_n; i++)
+        if (ch->contacts[i].lane)
+            lane_send(ch->contacts[i].lane, FRAME_UNWATCH, 0, BYTES(""));
+}
+
+/* ---- requests ---- */
+
+static size_t command_size(int argc, const struct bytes *argv)
+{
+    size_t size = strlen("*\r\n") + num_digits10((uint64_t)argc);
+    for (int i = 0; i < argc; i++)
+        size += strlen("$\r\n\r\n") + num_digits10(argv[i].n) + argv[i].n;
+    return size;
+}
+
+static void put(struct request *r, struct bytes b)
+{
+    if (b.n)
+        memcpy(r->payload + r->forward.size, b.p, b.n);
+    r->forward.size += b.n;
+}
+
+static void put_length(struct request *r, char type, size_t n)
+{
+    char line[32] = { type };
+    put(r, bytes_of(line, 1 + num_format_u64(line + 1, n)));
+    put(r, BYTES("\r\n"));
+}
+
+static void put_command(struct request *r, int argc, const struct bytes *argv)
+{
+    put_length(r, '*', (size_t)argc);
+    for (int i = 0; i < argc; i++) {
+        put_length(r, '$', argv[i].n);
+        put(r, argv[i]);
+        put(r, BYTES("\r\n"));
+    }
+}
+
+static void put_prefix(struct request *r, struct bytes prefix, enum frame_flags meaning)
+{
+    uint64_t n = htole64(prefix.n);
+    put(r, bytes_of(&n, sizeof(n)));
+    put(r, prefix);
+    r->frame_flags |= meaning;
+}
+
+static struct request *request_new(size_t room, int slot, unsigned flags)
+{
+    struct request *r = mem_alloc(sizeof(*r) + room);
+    *r = (struct request){ .forward = { .flags = flags, .slot = slot, .peer = FORWARD_NO_PEER } };
+    return r;
+}
+
+static void submit(struct gateway_channel *ch, struct request *r)
+{
+    if (!ch->client) {
+        mem_free(r);
+        return;
+    }
+    if (ch->outdated && !client_is_closing(ch->client))
+        update_identity(ch);
+    ch->pipelined += r->pipelined;
+    ch->gateway->stats.queued_bytes += r->forward.size;
+    read_clock(ch->gateway);
+    forward_submit(&ch->queue, &r->forward);
+    schedule(ch);
+}
+
+void channel_pipeline(struct gateway_channel *ch, const struct gateway_request *q, int slot, unsigned flags)
+{
+    struct request *r = request_new(q->frame.n ? q->frame.n : command_size(q->argc, q->argv), slot, flags);
+    r->pipelined = true;
+    if (q->frame.n)
+        put(r, q->frame);
+    else
+        put_command(r, q->argc, q->argv);
+    submit(ch, r);
+}
+
+static struct bytes payload_of(const struct forward_request *r)
+{
+    return bytes_of(((const struct request *)r)->payload, r->size);
+}
+
+/* Each change of shard costs a round trip, but a batch of writes costs locks and records. Its note has all requests,
+ * and a copy of the first one leads it to its home. */
+static struct forward_request *on_merge(struct forward *f, unsigned n)
+{
+    enum { CHANGES_MIN = 16, BYTES_MAX = 256 * 1024 };
+    struct gateway_channel *ch = (struct gateway_channel *)f;
+    if (n <= CHANGES_MIN || !gateway_is_running(ch->gateway))
+        return NULL;
+    const struct forward_request *last = f->first;
+    size_t changes = 0, bytes = last->size;
+    for (unsigned i = 1; i < n; i++, last = last->next) {
+        changes += peer_by_slot(ch->gateway, last->slot) != peer_by_slot(ch->gateway, last->next->slot);
+        bytes += last->next->size;
+    }
+    if (changes < CHANGES_MIN || bytes > BYTES_MAX)
+        return NULL;
+    struct buf note = BUF_INIT(BUF_UNLIMITED);
+    for (const struct forward_request *r = f->first; r != last->next; r = r->next)
+        (void)buf_append(&note, payload_of(r));
+    struct request *batch = request_new(sizeof(uint64_t) + bytes + f->first->size, f->first->slot, 0);
+    put_prefix(batch, buf_bytes(&note), FRAME_NOTED);
+    put(batch, payload_of(f->first));
+    buf_done(&note);
+    batch->merged = (uint16_t)n;
+    batch->pipelined = true;
+    ch->pipelined++;
+    ch->gateway->stats.queued_bytes += batch->forward.size;
+    return &batch->forward;
+}
+
+static struct request *ask_begin(const struct gateway_ask *ask, size_t room)
+{
+    unsigned flags = FORWARD_PARALLEL | (ask->flags & GATEWAY_WRITES ? FORWARD_WRITES : 0) |
+                     (ask->flags & GATEWAY_BLOCKS ? FORWARD_BLOCKS : 0) | (ask->node ? FORWARD_PINNED : 0);
+    struct request *r = request_new(sizeof(uint64_t) + room + command_size(ask->argc, ask->argv), ask->slot, flags);
+    r->done = ask->done;
+    r->ctx = ask->ctx;
+    r->frame_flags = ask->flags & GATEWAY_UNCHECKED ? FRAME_UNCHECKED : 0;
+    return r;
+}
+
+static void ask_end(struct gateway_channel *ch, const struct gateway_ask *ask, struct request *r)
+{
+    put_command(r, ask->argc, ask->argv);
+    if (r->frame_flags)
+        r->forward.flags |= FORWARD_ALONE;
+    if (ask->node && gateway_is_running(ch->gateway))
+        r->forward.peer = peer_by_id(ch->gateway, ask->node)->index;
+    ch->outdated |= !ch->queue.first;
+    submit(ch, r);
+}
+
+void gateway_ask(struct gateway_channel *ch, const struct gateway_ask *ask)
+{
+    struct request *r = ask_begin(ask, ask->note.n);
+    if (ask->note.n)
+        put_prefix(r, ask->note, FRAME_NOTED);
+    ask_end(ch, ask, r);
+}
+
+void channel_ask_exec(struct gateway_channel *ch, const struct gateway_ask *ask, struct bytes watches)
+{
+    struct command_entry *cmd;
+    const struct kept *k;
+    size_t room = watches.n;
+    for (int i = 0; (k = multi_at(ch->client, i, &cmd)); i++)
+        room += command_size(k->argc, k->argv);
+    struct request *r = ask_begin(ask, room);
+    put_prefix(r, watches, FRAME_EXEC);
+    for (int i = 0; (k = multi_at(ch->client, i, &cmd)); i++)
+        if (!front_keeps_queued(cmd))
+            put_command(r, k->argc, k->argv);
+    ask_end(ch, ask, r);
+}

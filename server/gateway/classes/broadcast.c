@@ -1,0 +1,171 @@
+/* Commands that run on every master or on every node, outside of transactions.
+ *
+ * Reads of the keyspace need every slot, so they wait for a failover. Changes report the nodes that they missed. The
+ * other commands describe the nodes themselves, and leave out those that are down. */
+#include "server/gateway/classes/round.h"
+
+#include "common/glob.h"
+#include "common/memory/alloc.h"
+#include "server/base/config.h"
+#include "server/base/options.h"
+#include "server/gateway/merge.h"
+
+static bool is_named(const struct command_entry *cmd, const char *full_name)
+{
+    return strcmp(cmd->full_name, full_name) == 0;
+}
+
+/* A node that misses SCRIPT LOAD fetches the script when it needs it. */
+static bool needs_every_reply(const struct command_entry *cmd)
+{
+    if (command_routing(cmd) == ROUTING_ALL_SHARDS)
+        return cmd->row->merge != MERGE_ANY && !command_is(cmd, "info");
+    return (cmd->row->merge == MERGE_FIRST && !is_named(cmd, "script|load")) || is_named(cmd, "acl|deluser");
+}
+
+static bool has_failed(const struct round_part *p)
+{
+    return token_is_error(buf_bytes(&p->reply));
+}
+
+/* Returns false if there is nothing to explain, because the command has failed everywhere or nowhere. */
+static bool explain_partial_failure(struct node *node, const struct round_part *parts, size_t n, struct buf *out)
+{
+    size_t failed = 0;
+    for (const struct round_part *p = parts; p < parts + n; p++)
+        failed += has_failed(p);
+    if (failed == 0 || failed == n)
+        return false;
+    for (const struct round_part *p = parts; p < parts + n; p++) {
+        if (!has_failed(p))
+            continue;
+        struct bytes error = token_peek(buf_bytes(&p->reply)).text;
+        struct cluster_node_view v = classes_view(node, p->node);
+        if (out->n == 0)
+            (void)buf_printf(out, "-%.*s (failed on", (int)error.n, error.p);
+        (void)buf_printf(out, " %s:%d", v.ip, v.port ? v.port : v.tls_port);
+    }
+    (void)buf_append_str(out, "; the other nodes have run the command)\r\n");
+    return true;
+}
+
+static void merge_parts(const struct wait *w, const struct round_part *parts, size_t n, struct buf *out)
+{
+    struct node *node = w->client->node;
+    struct bytes *replies = mem_alloc(n * sizeof(*replies));
+    size_t used = 0, start = 0;
+    bool any = merge_rule(w->cmd, w->request->argc, w->request->argv) == MERGE_ANY;
+    if (command_is(w->cmd, "randomkey"))
+        clock_random(&start, sizeof(start));
+    for (size_t i = 0; i < n; i++) {
+        const struct round_part *p = &parts[(start % n + i) % n];
+        bool optional = i > 0 && !needs_every_reply(w->cmd) && !(any && p->replied);
+        if (!(optional && has_failed(p)))
+            replies[used++] = buf_bytes(&p->reply);
+        if (start && !token_peek(replies[i]).null)
+            break;
+    }
+    if (command_is(w->cmd, "info") && !has_failed(parts)) {
+        int port = node_options(node)->gateway.port;
+        merge_info(&(struct merge_info){ replies, used, !parts[0].has_slots, n - used, port }, out);
+    } else {
+        merge_replies(w->cmd, w->request->argc, w->request->argv, replies, used, out);
+    }
+    mem_free(replies);
+}
+
+static void on_done(struct client *c, const struct round_part *parts, size_t n)
+{
+    struct wait *w = c->wait;
+    usec_t took = clock_monotonic_us() - ((struct round_wait *)w)->began;
+    if ((w->cmd->row->flags & CMD_READ) || command_is(w->cmd, "debug") || command_is(w->cmd, "save"))
+        c->blocked_ns = took < UINT32_MAX / 1000 ? (uint32_t)took * 1000 : UINT32_MAX; /* SLOWLOG omits the parts. */
+    if (n == 0) {
+        wait_fail(w, "CLUSTERDOWN Not all hash slots are served");
+        return;
+    }
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    bool explains = needs_every_reply(w->cmd) && merge_rule(w->cmd, w->request->argc, w->request->argv) != MERGE_ANY;
+    if (!explains || !explain_partial_failure(c->node, parts, n, &reply))
+        merge_parts(w, parts, n, &reply);
+    classes_reply(w, buf_bytes(&reply));
+    buf_done(&reply);
+}
+
+static bool identifies_node(const char *directive)
+{
+    static const char *const patterns[] = {
+        "port", "*-port", "bind*", "*-bind", "unixsocket", "*-announce-*", "availability-zone", "dir", "dbfilename",
+    };
+    for (size_t i = 0; i < sizeof(patterns) / sizeof(*patterns); i++)
+        if (glob_match(bytes_of_str(patterns[i]), bytes_of_str(directive)))
+            return true;
+    return false;
+}
+
+static bool rejects_directives(struct call *c)
+{
+    for (int i = 2; i + 1 < c->argc; i += 2) {
+        const struct config_row *row = config_find(node_config(c->node), c->argv[i]);
+        if (!row || (row->flags & CONFIG_IMMUTABLE) || !identifies_node(row->name))
+            continue;
+        resp_errorf(c->w,
+                    "ERR CONFIG SET failed (possibly related to argument '%s') - it identifies one node, so set "
+                    "it on that node's normal port",
+                    row->name);
+        return true;
+    }
+    return false;
+}
+
+/* The command's own handler, which knows where the passwords are, does not run on this call. */
+static void hide_secrets(struct call *c)
+{
+    bool config = is_named(c->cmd, "config|set"), acl = c->cmd->parent && command_is(c->cmd->parent, "acl");
+    for (int i = 2; i < c->argc && (config || acl); i++) {
+        const struct config_row *row = config && i % 2 ? config_find(node_config(c->node), c->argv[i - 1]) : NULL;
+        if (acl || (row && (row->flags & CONFIG_SENSITIVE)))
+            call_redact(c, i);
+    }
+}
+
+static struct kept *shown_request(const struct call *c)
+{
+    struct kept *shown = kept_new(c->argc, c->argv, NULL);
+    for (int i = 0; i < c->argc; i++)
+        if (i >= 64 || (c->redacted >> i & 1))
+            shown->argv[i] = BYTES("(redacted)");
+    return shown;
+}
+
+static bool masters_and_this_node(struct client *c, const struct cluster_node_view *v)
+{
+    return v->slots || (v->flags & CLUSTER_NODE_MYSELF);
+}
+
+void broadcast_begin(struct call *c)
+{
+    static const struct wait_kind for_nodes = {
+        .size = sizeof(struct round_wait), .retries = true, .survives_eof = true, .release = round_wait_release
+    };
+    hide_secrets(c);
+    if (is_named(c->cmd, "config|set") && rejects_directives(c))
+        return;
+    struct round_request r = {
+        .argc = c->argc,
+        .argv = c->argv,
+        .note = c->cmd->row->flags & CMD_READ ? NOTE_RUN_WITH_SLOTS : NOTE_RUN,
+        .includes = command_routing(c->cmd) == ROUTING_ALL_SHARDS ? round_masters : NULL,
+        .timeout_ms = node_options(c->node)->gateway.timeout_ms,
+        .done = on_done,
+    };
+    /* Client libraries send these when they connect, which must work while a shard is frozen. */
+    if (command_is(c->cmd, "info") || is_named(c->cmd, "script|load") || is_named(c->cmd, "script|exists"))
+        r.timeout_ms = PATIENCE_MS;
+    if (command_is(c->cmd, "info"))
+        r.includes = masters_and_this_node;
+    struct round_wait *w = wait_in_call(c, &for_nodes);
+    w->wait.shown = c->redacted ? shown_request(c) : NULL;
+    w->began = clock_monotonic_us();
+    w->round = round_start(c->client, &r);
+}

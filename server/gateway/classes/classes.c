@@ -1,0 +1,257 @@
+/* The state and the timers of the classes, and their view of the cluster (see classes.h). */
+#include "server/gateway/classes/inner.h"
+
+#include "common/crc64.h"
+#include "common/keyslot.h"
+#include "common/memory/alloc.h"
+#include "server/clients/blocked.h"
+#include "server/clients/tracking.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/observer.h"
+#include "server/gateway/classes/round.h"
+#include "server/gateway/identity.h"
+#include "server/request/dispatch.h"
+#include "server/request/gates.h"
+
+static void on_cluster_action(struct node *node, const struct cluster_action *a)
+{
+    if (a->kind != CLUSTER_SLOTS_CHANGED)
+        return;
+    node_classes(node)->slots_changed = true;
+    node_classes(node)->slots_changed_at = classes_now(node) / 1000;
+}
+
+/* The start and the cancellation of a key-by-key migration change where a missing key is created. */
+static void on_cluster_command(struct node *node, const struct cluster_command *command)
+{
+    if (command->kind < CLUSTER_SETSLOT_MIGRATING || command->kind > CLUSTER_SETSLOT_NODE)
+        return;
+    waiters_wake_slot(node_classes(node), (unsigned)command->slot);
+    mirror_trackers_invalidate(node_classes(node));
+}
+
+struct gateway_classes *classes_new(struct node *node)
+{
+    static const struct driver_observer observer = { .cluster_action = on_cluster_action,
+                                                     .cluster_command = on_cluster_command };
+    struct gateway_classes *all = mem_zalloc(sizeof(*all));
+    all->node = node;
+    list_init(&all->rounds);
+    list_init(&all->blocked);
+    list_init(&all->woken);
+    list_init(&all->mirrored);
+    relation_init(&all->waiters);
+    relation_init(&all->trackers);
+    drivers_observe(node, &observer);
+    tracking_set_stand_in(node_tracking(node), mirror_tracker);
+    return all;
+}
+
+void classes_free(struct gateway_classes *all)
+{
+    if (!all)
+        return;
+    tracking_set_stand_in(node_tracking(all->node), NULL);
+    relation_done(&all->waiters);
+    relation_done(&all->trackers);
+    mem_free(all);
+}
+
+static bool may_pass_turns(struct node *node)
+{
+    struct dispatch *d = node_dispatch(node);
+    return blocked_any_passed(node_blocked(node)) && !dispatch_holds_writes(d) && !dispatch_is_busy(d);
+}
+
+usec_t classes_deadline(const struct gateway_classes *all)
+{
+    if (all->slots_changed || blocked_any_ready(all->node) || may_pass_turns(all->node))
+        return 0;
+    return list_empty(&all->rounds) && list_empty(&all->woken) && list_empty(&all->mirrored) ? INT64_MAX : all->tick_at;
+}
+
+void classes_execute(struct gateway_classes *all)
+{
+    if (may_pass_turns(all->node))
+        blocked_serve_passed(node_blocked(all->node));
+    if (classes_now(all->node) < all->tick_at && !all->slots_changed)
+        return;
+    all->tick_at = classes_now(all->node) + CLASSES_TICK_US;
+    if (all->slots_changed) {
+        all->slots_changed = false;
+        blocking_slots_changed(all);
+        waiters_slots_changed(all);
+        mirrors_slots_changed(all);
+    }
+    replicas_wait_check_role(all);
+    rounds_tick(all);
+    mirrors_tick(all);
+    waiters_tick(all);
+}
+
+/* ---- clients ---- */
+
+struct class_state *class_state(struct client *c)
+{
+    void **place = gateway_class_state(c);
+    if (!*place) {
+        struct class_state *s = *place = mem_zalloc(sizeof(*s));
+        relation_side_init(&s->waiters);
+        relation_side_init(&s->tracker);
+    }
+    return *place;
+}
+
+void gateway_class_forget(struct client *c, bool closed)
+{
+    struct class_state *s = *gateway_class_state(c);
+    if (!s)
+        return;
+    mirrors_free(s->mirrors);
+    s->mirrors = NULL;
+    if (!closed)
+        return;
+    waiters_forget(c);
+    relation_unlink_side(&node_classes(c->node)->trackers, &s->tracker);
+    round_free(s->script_search);
+    mem_free(s);
+    *gateway_class_state(c) = NULL;
+}
+
+void classes_reply(struct wait *w, struct bytes reply)
+{
+    size_t mark = client_output_bytes(w->client);
+    writer_append(client_writer(w->client), reply);
+    if (!gate_touches_data(w->client, w->cmd, w->request->argc, w->request->argv))
+        (void)client_exempt_output(w->client, mark);
+    wait_finish(w, token_is_error(reply));
+}
+
+/* An ID has 53 bits, so that it fits a JavaScript number. The top bit separates it from the IDs of the normal port. */
+static uint64_t id_prefix(const char *node)
+{
+    enum { TOP = 1 << 20 };
+    return TOP | crc64(0, bytes_of_str(node)) % TOP;
+}
+
+uint64_t gateway_new_client_id(struct node *node)
+{
+    uint64_t prefix = id_prefix(cluster_myid(classes_cluster(node))), id;
+    do
+        id = prefix << 32 | ++node_classes(node)->last_client;
+    while (client_by_id(node_clients(node), id));
+    return id;
+}
+
+uint64_t gateway_origin(const struct client *c)
+{
+    if (c->kind->peer_name == gateway_identity_address)
+        return ((const struct gateway_identity *)client_extra(c))->origin;
+    return client_is_gateway(c) ? c->id : 0;
+}
+
+const char *gateway_node_of_client(struct node *node, uint64_t id)
+{
+    struct cluster_node_view v;
+    for (size_t i = 0; classes_view_at(node, i, &v); i++)
+        if (!(v.flags & CLUSTER_NODE_MYSELF) && id >> 32 == id_prefix(v.name))
+            return v.name;
+    return NULL;
+}
+
+/* The IDs of the normal port repeat on every node, so through the gateway they select nobody. */
+bool gateway_shows_client(const struct client *asker, const struct client *c, bool by_id)
+{
+    if (!gateway_origin(asker))
+        return true;
+    return client_is_gateway(c) ? !client_is_session(c) : !by_id && !c->kind->is_link;
+}
+
+bool gateway_owns_key(struct node *node, struct bytes key)
+{
+    return classes_owns(node, key_slot(key));
+}
+
+/* MIGRATE usually deletes its keys between commands. */
+static bool is_from_migrate(struct node *node, const char *event)
+{
+    const struct call *c = dispatch_current(node_dispatch(node));
+    return c ? (c->cmd->row->flags & CMD_ASKING) || c->cmd->row->routing == ROUTING_MIGRATE : strcmp(event, "del") == 0;
+}
+
+/* A replica and the target of an atomic migration repeat the owner's events, and a key that moves has not changed. */
+enum pubsub_audience gateway_event_audience(struct node *node, const char *event, struct bytes key)
+{
+    const struct cluster *cluster = node_cluster(node) ? classes_cluster(node) : NULL;
+    if (!cluster || cluster_is_replica(cluster))
+        return PUBSUB_NORMAL_PORT;
+    unsigned slot = key_slot(key);
+    bool moves = cluster_importing_from(cluster, slot) || cluster_migrating_to(cluster, slot);
+    bool original = moves ? !is_from_migrate(node, event) : classes_owns(node, slot);
+    return original ? PUBSUB_ALL_GATEWAYS : PUBSUB_NORMAL_PORT;
+}
+
+/* ---- the cluster ---- */
+
+const struct cluster *classes_cluster(struct node *node)
+{
+    return cluster_driver_machine(node_cluster(node));
+}
+
+static struct cluster_node_view view_of(struct node *node, const struct cluster_node *other)
+{
+    struct cluster_node_view v = { .name = "", .ip = "", .flags = CLUSTER_NODE_FAIL };
+    if (other)
+        cluster_view(classes_cluster(node), other, &v);
+    return v;
+}
+
+struct cluster_node_view classes_view(struct node *node, const char *id)
+{
+    return view_of(node, cluster_find(classes_cluster(node), bytes_of_str(id)));
+}
+
+bool classes_view_at(struct node *node, size_t i, struct cluster_node_view *ret)
+{
+    if (i >= cluster_size(classes_cluster(node)))
+        return false;
+    *ret = view_of(node, cluster_at(classes_cluster(node), i));
+    return true;
+}
+
+const char *classes_owner(struct node *node, unsigned slot)
+{
+    return view_of(node, cluster_owner(classes_cluster(node), slot)).name;
+}
+
+bool classes_owns(struct node *node, unsigned slot)
+{
+    return cluster_owner(classes_cluster(node), slot) == cluster_myself(classes_cluster(node));
+}
+
+bool classes_is_reachable(const struct cluster_node_view *v)
+{
+    return !(v->flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_NOADDR));
+}
+
+bool classes_is_temporary(struct bytes error)
+{
+    static const char *const codes[] = { "-CLUSTERDOWN ", "-LOADING ", "-MASTERDOWN ", "-STALE ", "-TRYAGAIN " };
+    for (size_t i = 0; i < sizeof(codes) / sizeof(*codes); i++)
+        if (error.n > strlen(codes[i]) && memcmp(error.p, codes[i], strlen(codes[i])) == 0)
+            return true;
+    return false;
+}
+
+void note_send(struct gateway_channel *channel, const char *node, struct bytes note,
+               void (*done)(void *ctx, const struct gateway_answer *), void *ctx)
+{
+    struct gateway_ask ask = { .node = node,
+                               .argc = 1,
+                               .argv = &BYTES("reset"),
+                               .note = note,
+                               .flags = GATEWAY_UNCHECKED,
+                               .done = done,
+                               .ctx = ctx };
+    gateway_ask(channel, &ask);
+}

@@ -1,0 +1,30 @@
+/* The command classes that need more than forwarding: blocking commands, subscriptions, tracking, and commands for the
+ * whole cluster. This header has what the rest of the server calls; forwarding uses hooks.h. */
+#pragma once
+
+#include "common/clock.h"
+#include "server/clients/client.h"
+#include "server/clients/pubsub.h"
+
+struct gateway_classes;
+
+struct gateway_classes *classes_new(struct node *);
+void classes_free(struct gateway_classes *);
+void classes_execute(struct gateway_classes *);          /* once per event loop iteration, between commands */
+usec_t classes_deadline(const struct gateway_classes *); /* monotonic */
+
+/* The IDs of gateway clients are unique in the cluster, because their high bits come from the node's ID. */
+uint64_t gateway_new_client_id(struct node *);
+uint64_t gateway_origin(const struct client *); /* the ID of the gateway client that it is or acts for, or 0 */
+const char *gateway_node_of_client(struct node *, uint64_t id); /* another node that may have it, or NULL */
+/* Whether CLIENT LIST, KILL and UNBLOCK of `asker` apply to the other client. */
+bool gateway_shows_client(const struct client *asker, const struct client *, bool by_id);
+
+bool gateway_owns_key(struct node *, struct bytes key);
+enum pubsub_audience gateway_event_audience(struct node *, const char *event, struct bytes key);
+/* Whether the command changes subscriptions, MONITOR or tracking, which other nodes must learn. If it has run with its
+ * own handler, as in EXEC, call gateway_refresh_mirrors. */
+bool gateway_is_mirrored(const struct command_entry *);
+void gateway_refresh_mirrors(struct client *);
+/* For WAIT: a request may write through a transaction, and so on nodes that its channel never sees. */
+void gateway_note_writes(struct client *, const struct command_entry *, int argc, const struct bytes *argv);

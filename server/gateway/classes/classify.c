@@ -1,0 +1,95 @@
+/* Chooses the handler of a request by its class (see hooks.h). */
+#include "server/gateway/classes/inner.h"
+
+#include "server/gateway/classes/round.h"
+#include "server/gateway/merge.h"
+#include "server/request/dispatch.h"
+#include "server/request/scripting.h"
+#include "server/request/upcalls.h"
+
+static bool is_blocking(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return (cmd->row->flags & CMD_BLOCKING) && blocking_applies(cmd, argc, argv);
+}
+
+/* A flush or a change of functions runs as a transaction, so that it is atomic and is never repeated. */
+static bool writes_all_shards(const struct command_entry *cmd)
+{
+    enum command_routing class = command_routing(cmd);
+    return (class == ROUTING_FLUSH || class == ROUTING_ALL_SHARDS) && (cmd->row->flags & CMD_WRITE);
+}
+
+/* A replica or a master without slots would give a different reply. */
+static bool needs_master(const struct command_entry *cmd)
+{
+    return command_is(cmd, "role") || (cmd->parent && command_is(cmd->parent, "function"));
+}
+
+static gateway_handler *for_whole_cluster(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    if (writes_all_shards(cmd))
+        return gateway_forward;
+    if (command_is(cmd, "wait") || command_is(cmd, "waitaof"))
+        return replicas_wait_begin;
+    return merge_rule(cmd, argc, argv) == MERGE_NONE ? NULL : broadcast_begin;
+}
+
+/* A command that waits for its mirrors could not resume before the script ends. */
+static void reject_busy(struct call *c)
+{
+    reply_error(c, scripting_busy_text(node_scripting(c->node)));
+}
+
+gateway_handler *gateway_classify(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    gateway_handler *mirrored = mirrors_handler(cmd);
+    if (mirrored)
+        return dispatch_is_busy(node_dispatch(c->node)) ? reject_busy : mirrored;
+    if (gateway_is_rejected(cmd))
+        return gateway_reject;
+    switch (command_routing(cmd)) {
+    case ROUTING_LOCAL:
+        return needs_master(cmd) ? gateway_forward : NULL;
+    case ROUTING_CURSOR:
+        return cursor_begin;
+    case ROUTING_FLUSH:
+    case ROUTING_ALL_SHARDS:
+    case ROUTING_ALL_NODES:
+        return for_whole_cluster(cmd, argc, argv);
+    default:
+        break;
+    }
+    return is_blocking(cmd, argc, argv) ? blocking_begin : gateway_forward;
+}
+
+gateway_handler *gateway_session_handler(struct client *session, const struct command_entry *cmd, int argc,
+                                         const struct bytes *argv)
+{
+    struct bytes note = gateway_session_note(session);
+    switch (note.n ? note.p[0] : 0) {
+    case NOTE_RUN:
+        return cmd->row->handler;
+    case NOTE_RUN_WITH_SLOTS:
+        return round_serve_with_slots;
+    case NOTE_WAIT:
+        return replicas_wait_serve;
+    case NOTE_SCAN:
+        return command_is(cmd, "scan") ? cursor_serve : gateway_reject;
+    case NOTE_PROBE:
+        return argc == 2 ? waiter_serve : gateway_reject;
+    case NOTE_MIRROR:
+        return mirror_serve;
+    case NOTE_INVALIDATE:
+        return invalidation_serve;
+    default:
+        break;
+    }
+    if (writes_all_shards(cmd))
+        return gateway_program_handler(session, cmd, argc, argv, true);
+    return (cmd->row->flags & CMD_SCRIPT) && script_search_holds(session, cmd, argv) ? cmd->row->handler : NULL;
+}
+
+bool gateway_runs_unseen(const struct client *c)
+{
+    return client_is_session(c) && gateway_session_note(c).n;
+}

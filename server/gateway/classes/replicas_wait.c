@@ -1,0 +1,157 @@
+/* WAIT and WAITAOF: the minimum over the shards that the client may have written to.
+ *
+ * Each master waits for all that it has written so far, which includes the client's writes by any path. A master that
+ * fails before it has confirmed them counts as zero, because its successor may not have them. */
+#include "server/gateway/classes/round.h"
+
+#include "common/keyslot.h"
+#include "common/memory/alloc.h"
+#include "common/num.h"
+#include "server/base/options.h"
+#include "server/clients/clients.h"
+#include "server/gateway/merge.h"
+#include "server/request/propagate.h"
+
+static void connect_to_masters(struct gateway_classes *all)
+{
+    if (classes_now(all->node) < all->connect_at)
+        return;
+    all->connect_at = classes_now(all->node) + CLASSES_TICK_US;
+    struct cluster_node_view v;
+    for (size_t i = 0; classes_view_at(all->node, i, &v); i++)
+        if (v.slots)
+            gateway_connect(all->node, v.name);
+}
+
+void gateway_note_writes(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    struct key_refs keys;
+    unsigned flags = cmd->row->flags;
+    if ((flags & CMD_READ) || !(flags & (CMD_WRITE | CMD_SCRIPT)) || command_is_exec(cmd) ||
+        command_keys(cmd, argv, argc, &keys) < 0)
+        return;
+    if ((flags & CMD_SCRIPT) || keys.n == 0) {
+        class_state(c)->wrote_anywhere = true;
+        connect_to_masters(node_classes(c->node));
+    }
+    for (int i = 0; i < keys.n; i++)
+        gateway_mark_written(gateway_channel_of(c), (int)key_slot(argv[keys.refs[i].index]));
+    key_refs_done(&keys);
+}
+
+static bool wrote_to(struct client *c, const struct cluster_node_view *v)
+{
+    return class_state(c)->wrote_anywhere || ((v->flags & CLUSTER_NODE_MYSELF) && c->write_offset) ||
+           (v->name[0] && gateway_wrote_to(gateway_channel_of(c), v->name));
+}
+
+static bool wrote_to_master(struct client *c, const struct cluster_node_view *v)
+{
+    return v->slots && wrote_to(c, v);
+}
+
+/* Strong mode loses no acknowledged write. */
+static void doubt_writes(struct node *node, const struct cluster_node_view *master)
+{
+    if (node_options(node)->replication.strong)
+        return;
+    LIST_EACH(clients_list(node_clients(node)), at) {
+        struct client *c = LIST_ITEM(at, struct client, all);
+        if (client_is_gateway(c) && !client_is_session(c) && !client_is_closing(c) && wrote_to(c, master) &&
+            class_state(c)->confirmed_at != c->commands)
+            class_state(c)->lost_writes = true;
+    }
+}
+
+/* A master that has handed its slots over has lost nothing. */
+void gateway_link_lost(struct node *node, const char *other)
+{
+    struct cluster_node_view v = classes_view(node, other);
+    if (v.slots || (v.name[0] && !classes_is_reachable(&v) && !(v.flags & CLUSTER_NODE_REPLICA)))
+        doubt_writes(node, &v);
+}
+
+/* The clients of this node stay connected when it is replaced, and no link ends. */
+void replicas_wait_check_role(struct gateway_classes *all)
+{
+    struct cluster_node_view me = classes_view(all->node, cluster_myid(classes_cluster(all->node)));
+    if (all->had_slots && (me.flags & CLUSTER_NODE_REPLICA))
+        doubt_writes(all->node, &me);
+    all->had_slots = me.slots > 0;
+}
+
+static struct bytes no_confirmation(const struct wait *w)
+{
+    return command_is(w->cmd, "wait") ? BYTES(":0\r\n") : BYTES("*2\r\n:0\r\n:0\r\n");
+}
+
+static void on_done(struct client *c, const struct round_part *parts, size_t n)
+{
+    struct wait *w = c->wait;
+    struct bytes *replies = mem_alloc((n + 1) * sizeof(*replies));
+    for (size_t i = 0; i < n; i++) {
+        bool demoted = memmem(parts[i].reply.p, parts[i].reply.n, "-UNBLOCKED", strlen("-UNBLOCKED"));
+        replies[i] = parts[i].replied && !demoted ? buf_bytes(&parts[i].reply) : no_confirmation(w);
+    }
+    if (n == 0 || class_state(c)->lost_writes)
+        replies[n++] = no_confirmation(w);
+    class_state(c)->lost_writes = false;
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    merge_replies(w->cmd, w->request->argc, w->request->argv, replies, n, &reply);
+    if (command_is(w->cmd, "wait") && token_peek(buf_bytes(&reply)).n > 0)
+        class_state(c)->confirmed_at = c->commands;
+    classes_reply(w, buf_bytes(&reply));
+    buf_done(&reply);
+    mem_free(replies);
+}
+
+static void on_unblock(struct wait *w)
+{
+    writer_append(client_writer(w->client), no_confirmation(w));
+}
+
+static bool has_written(struct client *c)
+{
+    struct cluster_node_view v;
+    for (size_t i = 0; classes_view_at(c->node, i, &v); i++)
+        if (wrote_to(c, &v))
+            return true;
+    return false;
+}
+
+void replicas_wait_begin(struct call *c)
+{
+    static const struct wait_kind for_shards = {
+        .size = sizeof(struct round_wait),
+        .counted = true,
+        .retries = true,
+        .unblock = on_unblock,
+        .release = round_wait_release,
+    };
+    int64_t ms = 0;
+    (void)num_parse_i64(c->argv[c->argc - 1], &ms); /* The masters report invalid arguments. */
+    replicas_wait_check_role(node_classes(c->node));
+    bool written = has_written(c->client);
+    bool moved = node_classes(c->node)->slots_changed_at >= c->client->created;
+    struct round_request r = {
+        .argc = c->argc,
+        .argv = c->argv,
+        .note = written ? NOTE_WAIT : NOTE_RUN,
+        .flags = GATEWAY_BLOCKS,
+        .includes = written && !moved ? wrote_to_master : round_masters,
+        .timeout_ms = ms > 0 && ms < INT32_MAX ? ms + PATIENCE_MS : 0,
+        .done = on_done,
+    };
+    struct round_wait *w = wait_in_call(c, &for_shards);
+    w->round = round_start(c->client, &r);
+}
+
+void replicas_wait_serve(struct call *c)
+{
+    if (cluster_is_replica(classes_cluster(c->node))) {
+        gateway_session_refuse(c->client);
+        return;
+    }
+    c->client->write_offset = propagate_offset(node_propagate(c->node));
+    c->cmd->row->handler(c);
+}

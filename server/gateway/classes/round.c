@@ -1,0 +1,189 @@
+/* Rounds (see round.h). */
+#include "server/gateway/classes/round.h"
+
+#include <stdio.h>
+
+#include "common/bitset.h"
+#include "common/keyslot.h"
+#include "common/memory/alloc.h"
+
+struct round {
+    struct list_node in_all;
+    struct client *client;
+    struct round_request request;
+    struct kept *arguments;
+    usec_t deadline;
+    struct round_part *parts;
+    size_t n, open;
+    uint64_t covered[KEY_SLOTS / 64];
+    bool inexact; /* The replies overlap, or one of them is unusable. */
+    bool final;   /* A node has sent an error that a repetition would not change. */
+};
+
+bool round_masters(struct client *c, const struct cluster_node_view *v)
+{
+    return v->slots > 0;
+}
+
+/* The reply is preceded by the bounds of this node's slot ranges, and by a null. */
+void round_serve_with_slots(struct call *c)
+{
+    const struct cluster *cluster = classes_cluster(c->node);
+    const struct cluster_node *owner;
+    for (struct cluster_range r = { .last = -1 }; cluster_next_range(cluster, r.last + 1, &r, &owner);) {
+        if (owner != cluster_myself(cluster))
+            continue;
+        reply_int(c, r.first);
+        reply_int(c, r.last);
+    }
+    reply_null(c);
+    c->cmd->row->handler(c);
+}
+
+static void take_slots(struct round *r, struct bytes *reply)
+{
+    if (token_is_error(*reply)) {
+        r->final |= !classes_is_temporary(*reply);
+        r->inexact = true;
+        return;
+    }
+    r->inexact |= token_peek(*reply).null; /* A node without slots may be a replica, which has its master's keys. */
+    for (struct resp_token first; (first = token_take(reply)).kind == ':';) {
+        struct bits range = { (size_t)first.n, (size_t)token_take(reply).n + 1 };
+        if (range.from >= range.to || range.to > KEY_SLOTS || bitset_count(r->covered, range))
+            r->inexact = true;
+        else
+            bitset_fill(r->covered, range, true);
+    }
+}
+
+static void end_part(struct round_part *p, struct bytes reply)
+{
+    (void)buf_append(&p->reply, reply.n ? reply : BYTES("-CLUSTERDOWN A node did not reply\r\n"));
+    gateway_channel_free(p->channel);
+    p->channel = NULL;
+    p->round->open--;
+}
+
+static bool is_complete(const struct round *r)
+{
+    if (r->open || r->request.note != NOTE_RUN_WITH_SLOTS || r->final)
+        return !r->open;
+    return !r->inexact && bitset_count(r->covered, (struct bits){ 0, KEY_SLOTS }) == KEY_SLOTS;
+}
+
+static void on_answer(void *ctx, const struct gateway_answer *a)
+{
+    struct round_part *p = ctx;
+    struct round *r = p->round;
+    struct bytes reply = a->reply;
+    if (a->outcome == GATEWAY_UNKNOWN) { /* The reply has exceeded client-output-buffer-limit. */
+        client_close(r->client);
+        return;
+    }
+    if (r->request.note == NOTE_RUN_WITH_SLOTS)
+        take_slots(r, &reply);
+    p->replied = a->outcome == GATEWAY_REPLIED;
+    bool enough = r->request.one_is_enough && p->replied && !token_is_error(reply);
+    end_part(p, reply);
+    if (enough || is_complete(r))
+        r->request.done(r->client, r->parts, r->n);
+}
+
+static void add_part(struct round *r, const struct cluster_node *node)
+{
+    struct cluster_node_view v;
+    cluster_view(classes_cluster(r->client->node), node, &v);
+    if ((v.flags & CLUSTER_NODE_HANDSHAKE) || (r->request.includes && !r->request.includes(r->client, &v)))
+        return;
+    struct round_part *p = &r->parts[r->n++];
+    *p = (struct round_part){ .round = r, .has_slots = v.slots > 0, .reply = BUF_INIT(BUF_UNLIMITED) };
+    snprintf(p->node, sizeof(p->node), "%s", v.name);
+    p->channel = gateway_channel_new(r->client, NULL, NULL);
+    r->open++;
+    const char note = (char)r->request.note;
+    struct gateway_ask ask = { .node = p->node,
+                               .argc = r->arguments->argc,
+                               .argv = r->arguments->argv,
+                               .note = bytes_of(&note, 1),
+                               .flags = r->request.flags,
+                               .done = on_answer,
+                               .ctx = p };
+    gateway_ask(p->channel, &ask);
+}
+
+static void free_parts(struct round *r)
+{
+    for (size_t i = 0; i < r->n; i++) {
+        gateway_channel_free(r->parts[i].channel);
+        buf_done(&r->parts[i].reply);
+    }
+    mem_free(r->parts);
+}
+
+static void send_all(struct round *r)
+{
+    const struct cluster *cluster = classes_cluster(r->client->node);
+    free_parts(r);
+    r->parts = mem_alloc(cluster_size(cluster) * sizeof(*r->parts));
+    r->n = 0;
+    r->inexact = false;
+    memset(r->covered, 0, sizeof(r->covered));
+    add_part(r, cluster_myself(cluster));
+    for (size_t i = 0; i < cluster_size(cluster); i++)
+        if (cluster_at(cluster, i) != cluster_myself(cluster))
+            add_part(r, cluster_at(cluster, i));
+}
+
+struct round *round_start(struct client *c, const struct round_request *request)
+{
+    struct round *r = mem_zalloc(sizeof(*r));
+    r->client = c;
+    r->request = *request;
+    r->arguments = kept_new(request->argc, request->argv, NULL);
+    r->deadline = request->timeout_ms ? classes_now(c->node) + request->timeout_ms * 1000 : INT64_MAX;
+    list_push_back(&node_classes(c->node)->rounds, &r->in_all);
+    send_all(r);
+    return r;
+}
+
+void round_free(struct round *r)
+{
+    if (!r)
+        return;
+    list_remove(&r->in_all);
+    free_parts(r);
+    kept_free(r->arguments);
+    mem_free(r);
+}
+
+void round_wait_release(struct wait *w)
+{
+    round_free(((struct round_wait *)w)->round);
+}
+
+static void tick(struct round *r)
+{
+    bool late = classes_now(r->client->node) >= r->deadline;
+    for (struct round_part *p = r->parts; p < r->parts + r->n; p++) {
+        if (!p->channel)
+            continue;
+        struct cluster_node_view v = classes_view(r->client->node, p->node);
+        if (!(v.flags & CLUSTER_NODE_MYSELF) && (late || !classes_is_reachable(&v))) {
+            end_part(p, BYTES(""));
+            r->inexact = true;
+        }
+    }
+    if (is_complete(r))
+        r->request.done(r->client, r->parts, r->n);
+    else if (!r->open && late)
+        r->request.done(r->client, NULL, 0);
+    else if (!r->open)
+        send_all(r);
+}
+
+void rounds_tick(struct gateway_classes *all)
+{
+    LIST_EACH_SAFE(&all->rounds, at)
+        tick(LIST_ITEM(at, struct round, in_all));
+}

@@ -1,0 +1,175 @@
+/* Blocking commands, on the owner of a key (see blocking.c).
+ *
+ * A waiter stands in the key's queue among the clients of the normal port. When its turn comes, it wakes its gateway
+ * and is skipped until the next probe, but keeps its place. The turn passes on when the waiter leaves, or after a short
+ * time, so that a frozen gateway cannot keep data from the other clients. */
+#include "server/gateway/classes/inner.h"
+
+#include "common/keyslot.h"
+#include "common/memory/alloc.h"
+#include "common/num.h"
+#include "server/clients/blocked.h"
+#include "server/types/stream.h"
+#include "server/types/stream_id_text.h"
+
+enum { TURN_US = 200 * 1000, NEVER = -1 };
+
+struct waiter {
+    struct block_waiter queued;
+    struct client *session;
+    int64_t number; /* of the key in the request */
+    unsigned slot;
+    struct stream_id after; /* for XREAD */
+    msec_t min_idle;        /* of CLAIM, or NEVER */
+    struct list_node in_woken;
+    usec_t turn_ends;
+    char group[];
+};
+
+/* Returns the milliseconds until a try would get a reply from this entry, or NEVER. */
+static msec_t ready_in(const struct waiter *w, const struct entry *e)
+{
+    bool fits = e && entry_type(e) == w->queued.type;
+    if (!fits || w->queued.type != TYPE_STREAM)
+        return fits || w->queued.group.p ? 0 : NEVER;
+    const struct stream *s = entry_object(e);
+    struct stream_group *group = w->queued.group.p ? stream_group_find(s, w->queued.group) : NULL;
+    struct stream_id last;
+    if (w->queued.group.p && !group)
+        return 0;
+    if (s->length && stream_last_valid(s, &last) && stream_id_cmp(last, group ? group->last : w->after) > 0)
+        return 0;
+    msec_t at, now = node_now(w->session->node);
+    if (!group || w->min_idle < 0 || __builtin_add_overflow(stream_oldest_delivery(s, group), w->min_idle, &at))
+        return NEVER;
+    return at > now ? at - now : 0;
+}
+
+static void set_woken(struct waiter *w, bool woken)
+{
+    w->queued.woken = woken;
+    w->turn_ends = classes_now(w->session->node) + TURN_US;
+    list_remove(&w->in_woken);
+    if (woken)
+        list_push_back(&node_classes(w->session->node)->woken, &w->in_woken);
+}
+
+static void wake(struct waiter *w)
+{
+    set_woken(w, true);
+    resp_int(client_push_writer(w->session), w->number);
+}
+
+static struct waiter *waiter_of(const struct relation_name *name)
+{
+    return LIST_ITEM(list_first(&name->links), struct relation_link, in_name)->owner;
+}
+
+static void wake_if_in_slot(void *slot, void *name)
+{
+    if (waiter_of(name)->slot == *(unsigned *)slot)
+        wake(waiter_of(name));
+}
+
+void waiters_wake_slot(struct gateway_classes *all, unsigned slot)
+{
+    uint64_t cursor = 0;
+    do
+        cursor = table_scan(&all->waiters.names, cursor, wake_if_in_slot, &slot);
+    while (cursor);
+}
+
+static void wake_if_moved(void *node, void *name)
+{
+    if (!waiter_of(name)->queued.woken && !classes_owns(node, waiter_of(name)->slot))
+        wake(waiter_of(name));
+}
+
+/* A gateway can miss a change of owner that is soon reversed. */
+void waiters_slots_changed(struct gateway_classes *all)
+{
+    uint64_t cursor = 0;
+    do
+        cursor = table_scan(&all->waiters.names, cursor, wake_if_moved, all->node);
+    while (cursor);
+}
+
+/* With CLAIM, each delivery changes when an entry can be claimed, so the gateway must always probe again. */
+static void on_turn(struct block_waiter *queued, const struct entry *e)
+{
+    struct waiter *w = (struct waiter *)queued;
+    if (w->min_idle >= 0 || ready_in(w, e) == 0)
+        wake(w);
+}
+
+static struct waiter *find_or_add(struct call *c, const struct waiter *like)
+{
+    struct relation *all = &node_classes(c->node)->waiters;
+    const uint64_t name[] = { c->client->id, (uint64_t)like->number };
+    struct relation_name *known = relation_find(all, 0, bytes_of(name, sizeof(name)));
+    if (known)
+        return waiter_of(known);
+    struct bytes group = like->queued.group;
+    struct waiter *w = mem_alloc(sizeof(*w) + group.n);
+    *w = *like;
+    w->queued.group.p = group.p ? memcpy(w->group, group.p, group.n) : NULL;
+    (void)relation_link(all, &class_state(c->client)->waiters, w, 0, bytes_of(name, sizeof(name)));
+    block_waiter_add(c, c->argv[1], &w->queued);
+    return w;
+}
+
+/* Replies with the result of ready_in and with the resolved stream ID. */
+void waiter_serve(struct call *c)
+{
+    struct bytes note = note_values(c);
+    struct waiter like = { .queued.turn = on_turn, .session = c->client, .min_idle = NEVER };
+    like.slot = key_slot(c->argv[1]);
+    like.number = token_take(&note).n;
+    like.queued.type = (enum value_type)token_take(&note).n;
+    bool first = token_take(&note).n;
+    struct bytes id = token_take(&note).text;
+    (void)num_parse_i64(token_take(&note).text, &like.min_idle);
+    like.queued.group = note.n ? token_take(&note).text : bytes_of(NULL, 0);
+    like.queued.claims = like.min_idle >= 0;
+    const struct entry *e = ks_find(c->db, c->argv[1], KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY);
+    if (bytes_is(id, "$") && e && entry_type(e) == TYPE_STREAM)
+        like.after = ((const struct stream *)entry_object(e))->last;
+    else
+        (void)stream_id_parse(id, 0, &like.after);
+
+    struct waiter *w = find_or_add(c, &like);
+    /* A key of another type is an error when the command starts, but it does not end a wait. */
+    msec_t ms = first && e && entry_type(e) != w->queued.type ? 0 : ready_in(w, e);
+    set_woken(w, ms == 0);
+    if (ms != 0 && w->queued.type == TYPE_STREAM && cluster_migrating_to(classes_cluster(c->node), w->slot))
+        ms = TURN_US / 1000; /* MIGRATE can take the stream at any time, so the gateway polls. */
+    char text[STREAM_ID_TEXT];
+    reply_int(c, ms);
+    reply_bulk(c, stream_id_text(text, w->after));
+}
+
+/* An expired turn passes to two waiters, so the delay grows only with the logarithm of the number of stuck ones. */
+void waiters_tick(struct gateway_classes *all)
+{
+    LIST_EACH_SAFE(&all->woken, at) {
+        struct waiter *w = LIST_ITEM(at, struct waiter, in_woken);
+        if (w->turn_ends > classes_now(all->node))
+            return;
+        list_remove(at);
+        block_waiter_pass_turn(&w->queued, 2);
+    }
+}
+
+void waiters_forget(struct client *session)
+{
+    struct relation_side *side = &class_state(session)->waiters;
+    LIST_EACH(&side->links, at) {
+        struct waiter *w = LIST_ITEM(at, struct relation_link, in_side)->owner;
+        if (w->queued.woken)
+            block_waiter_pass_turn(&w->queued, 1);
+        block_waiter_remove(&w->queued);
+        list_remove(&w->in_woken);
+        mem_free(w);
+    }
+    relation_unlink_side(&node_classes(session->node)->waiters, side);
+}

@@ -1,0 +1,287 @@
+/* The clients of the gateway port.
+ *
+ * A forwarded request joins the client's channel, and the client continues with its next request. Any other request,
+ * including one that gets an error here, first waits until that channel is empty. Replies therefore stay in order, and
+ * the client's state cannot change while it has requests in flight. */
+#include "server/gateway/inner.h"
+
+#include "server/base/stats.h"
+#include "server/clients/acl.h"
+#include "server/clients/clients.h"
+#include "server/clients/multi.h"
+#include "server/clients/tracking.h"
+#include "server/clients/wait.h"
+#include "server/gateway/classes/classes.h"
+
+static const struct client_kind front_kind = { .gates = CLIENT_GATES_GATEWAY, .extra = sizeof(struct front) };
+
+/* ---- connections ---- */
+
+static void begin_leaving(struct front *f)
+{
+    if (!list_linked(&f->in_leaving))
+        list_push_back(&node_gateway(f->client->node)->leaving, &f->in_leaving);
+}
+
+/* As on one server, the requests that have arrived still run, even if their replies cannot be sent. */
+static void on_input_ended(void *client)
+{
+    struct front *f = client_extra(client);
+    conn_set_behind(f->conn, true);
+    begin_leaving(f);
+}
+
+bool gateway_keeps(const struct client *c)
+{
+    if (c->kind != &front_kind || !(c->flags & CLIENT_FORWARDING) || client_is_closing(c))
+        return false;
+    begin_leaving(client_extra(c));
+    return true;
+}
+
+/* A blocking command does not count, because it must not take an element for a client that has gone. */
+static bool has_work(const struct client *c)
+{
+    if (!client_has_peer(c))
+        return c->flags & CLIENT_FORWARDING;
+    if (client_is_closing(c) || (c->wait && (c->wait->kind->counted || c->wait->kind->consumes)))
+        return false;
+    return (c->flags & CLIENT_FORWARDING) || c->wait || c->stash_first || c->unparsed;
+}
+
+void fronts_close_finished(struct gateway *g)
+{
+    LIST_EACH_SAFE(&g->leaving, at) {
+        struct front *f = LIST_ITEM(at, struct front, in_leaving);
+        bool works = has_work(f->client);
+        if (client_has_peer(f->client))
+            conn_set_behind(f->conn, works);
+        if (works)
+            continue;
+        list_remove(at);
+        if (client_has_peer(f->client))
+            conn_close_after_output(f->conn);
+        else
+            client_closed(f->client, 0);
+    }
+}
+
+void *gateway_accept(struct gateway *g, struct conn *conn, struct listener *listener)
+{
+    struct client *c = clients_opened(node_clients(g->node), conn, listener, &front_kind);
+    if (!c)
+        return NULL;
+    client_set_id(c, gateway_new_client_id(g->node));
+    *(struct front *)client_extra(c) = (struct front){ .client = c, .conn = conn };
+    g->front_handler = *conn_handler(conn);
+    g->front_handler.input_ended = on_input_ended;
+    conn_set_handler(conn, &g->front_handler);
+    g->used = true;
+    g->stats.clients++;
+    return c;
+}
+
+void front_leaves(struct client *c, bool closed)
+{
+    struct front *f = client_extra(c);
+    front_unwatch(c);
+    gateway_channel_free(f->channel);
+    f->channel = NULL;
+    if (!closed)
+        return;
+    list_remove(&f->in_leaving);
+    node_gateway(c->node)->stats.clients--;
+    node_gateway(c->node)->stats.requests += c->commands;
+}
+
+bool gateway_input_ended(const struct client *c)
+{
+    return list_linked(&((struct front *)client_extra(c))->in_leaving) || !client_stays_open(c);
+}
+
+struct gateway_channel *gateway_channel_of(struct client *c)
+{
+    struct front *f = client_extra(c);
+    if (!f->channel)
+        f->channel = gateway_channel_new(c, NULL, NULL);
+    return f->channel;
+}
+
+/* ---- replies ---- */
+
+bool front_exempts(const struct client *c, const struct gateway_answer *a)
+{
+    return node_options(c->node)->replication.strong && a->node != node_gateway(c->node)->peers[PEER_SELF]->id;
+}
+
+void gateway_relay(struct client *c, const struct gateway_answer *a)
+{
+    if (a->outcome == GATEWAY_UNKNOWN) {
+        client_close_after_reply(c);
+        return;
+    }
+    bool exempt = front_exempts(c, a);
+    size_t mark = exempt ? client_output_bytes(c) : 0;
+    if (a->reply.n)
+        writer_append(client_writer(c), a->reply);
+    if (exempt)
+        (void)client_exempt_output(c, mark);
+    if (a->outcome == GATEWAY_FAILED)
+        stats_error(node_stats(c->node), bytes_of(a->reply.p + 1, a->reply.n - strlen("-\r\n")));
+}
+
+void front_answered(struct client *c, const struct gateway_answer *a)
+{
+    struct front *f = client_extra(c);
+    gateway_relay(c, a);
+    bool idle = !channel_has_pipeline(f->channel);
+    if (idle) {
+        c->flags &= ~(unsigned)CLIENT_FORWARDING;
+        client_check_output_limit(c);
+    }
+    if (f->state != FRONT_RUNS && (idle || (f->state == FRONT_AWAITS_ROOM && channel_has_room(f->channel, true)))) {
+        f->state = FRONT_RUNS;
+        wait_end(c);
+    }
+}
+
+void gateway_await_replies(struct client *c)
+{
+    if (c->kind != &front_kind || !(c->flags & CLIENT_FORWARDING) || c->wait)
+        return;
+    ((struct front *)client_extra(c))->state = FRONT_AWAITS_REPLIES;
+    wait_hold(c);
+}
+
+/* ---- handlers ---- */
+
+bool front_may_write(const struct command_entry *cmd)
+{
+    return (cmd->row->flags & (CMD_READ | CMD_WRITE | CMD_MAY_REPLICATE)) != CMD_READ;
+}
+
+void front_cancel_asks(struct wait *w)
+{
+    gateway_cancel(gateway_channel_of(w->client), w);
+}
+
+void front_finish_call(void *wait, const struct gateway_answer *a)
+{
+    struct wait *w = wait;
+    gateway_relay(w->client, a);
+    wait_finish(w, a->reply.n == 0 || a->reply.p[0] == '-');
+}
+
+void gateway_forward_alone(struct call *c)
+{
+    static const struct wait_kind forwarded = { .size = sizeof(struct wait), .release = front_cancel_asks };
+    const struct gateway_ask ask = {
+        .slot = gateway_slots_of(c->client, c->cmd, c->argc, c->argv).first,
+        .argc = c->argc,
+        .argv = c->argv,
+        .flags = front_may_write(c->cmd) ? GATEWAY_WRITES : 0,
+        .done = front_finish_call,
+        .ctx = wait_in_call(c, &forwarded),
+    };
+    gateway_ask(gateway_channel_of(c->client), &ask);
+}
+
+/* This runs only if front_intercept could not put the request in the pipeline. */
+void gateway_forward(struct call *c)
+{
+    (front_splits(c->client, c->cmd, c->argc) ? front_split : gateway_forward_alone)(c);
+}
+
+bool gateway_is_rejected(const struct command_entry *cmd)
+{
+    enum command_routing routing = command_routing(cmd);
+    return routing == ROUTING_CLUSTER || routing == ROUTING_REJECTED || routing == ROUTING_MIGRATE;
+}
+
+void gateway_reject(struct call *c)
+{
+    const struct options *o = node_options(c->node);
+    if (c->client->flags & CLIENT_MULTI)
+        c->client->flags |= CLIENT_DIRTY_EXEC;
+    size_t mark = client_output_bytes(c->client);
+    if (command_routing(c->cmd) == ROUTING_CLUSTER)
+        reply_error(c, "ERR This instance has cluster support disabled");
+    else if (!gateway_is_rejected(c->cmd) && (c->client->flags & CLIENT_MULTI))
+        resp_errorf(c->w, "ERR The gateway port does not allow '%s' inside a transaction", c->cmd->full_name);
+    else
+        resp_errorf(c->w, "ERR The gateway port does not allow '%s'. Use the node's normal port (%d)",
+                    c->cmd->full_name, o->net.port ? o->net.port : o->tls.port);
+    (void)client_exempt_output(c->client, mark);
+}
+
+/* ---- where a request runs ---- */
+
+/* Replies that arrive early are kept outside of the fence, and an invalidation could overtake them. */
+bool front_is_relaxed(const struct client *c)
+{
+    const struct options *o = node_options(c->node);
+    return o->gateway.consistency == GATEWAY_RELAXED && !o->replication.strong && !c->tracking;
+}
+
+static gateway_handler *choose_handler(struct client *c, const struct gateway_request *r)
+{
+    if (r->slot >= 0 && !c->tracking && !gateway_is_rejected(r->cmd)) {
+        bool direct = !(c->flags & CLIENT_FORWARDING) && cluster_serves(node_served(c->node), (unsigned)r->slot) &&
+                      !(node_gates(c->node) & (GATE_STRONG | GATE_LOADING));
+        return direct ? NULL : gateway_forward;
+    }
+    if (command_is_exec(r->cmd) && front_exec_is_local(c))
+        return NULL;
+    gateway_handler *handler = front_multi_handler(c, r->cmd);
+    return handler ? handler : gateway_classify(c, r->cmd, r->argc, r->argv);
+}
+
+/* True if gates_pass_client would pass the request, and nothing about the client applies to this request alone. */
+static bool may_pipeline(const struct client *c, const struct gateway_request *r)
+{
+    int at;
+    if ((c->flags & (CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_REPLY_SKIP)) != CLIENT_AUTHENTICATED ||
+        ((c->flags & CLIENT_PUBSUB) && client_in_subscriber_mode(c)) || (c->tracking && c->tracking->caching))
+        return false;
+    if (r->slot < 0 && ((r->cmd->row->flags & CMD_PROTECTED) || front_splits(c, r->cmd, r->argc)))
+        return false;
+    return !(c->flags & CLIENT_RESTRICTED) ||
+           acl_check(c->user, db_id(c->db), r->cmd, r->argc, r->argv, &at) == ACL_ALLOWED;
+}
+
+static enum gateway_way pipeline(struct client *c, const struct gateway_request *r)
+{
+    struct gateway_channel *ch = gateway_channel_of(c);
+    if ((c->flags & CLIENT_FORWARDING) && !channel_has_room(ch, false)) {
+        ((struct front *)client_extra(c))->state = FRONT_AWAITS_ROOM;
+        wait_hold(c);
+        return GATEWAY_HERE;
+    }
+    unsigned flags = front_may_write(r->cmd) ? FORWARD_WRITES : 0;
+    if (r->slot >= 0 && front_is_relaxed(c))
+        flags |= FORWARD_PARALLEL;
+    else if (r->slot >= 0 && !c->tracking && (r->cmd->row->flags & (CMD_READ | CMD_WRITE)))
+        flags |= FORWARD_MERGEABLE;
+    c->flags |= CLIENT_FORWARDING;
+    channel_pipeline(ch, r, r->slot >= 0 ? r->slot : gateway_slots_of(c, r->cmd, r->argc, r->argv).first, flags);
+    return GATEWAY_TAKEN;
+}
+
+struct gateway_plan front_intercept(struct client *c, const struct gateway_request *r)
+{
+    struct front *f = client_extra(c);
+    if (f->watches_in_multi && !(c->flags & CLIENT_MULTI)) /* A gate has refused EXEC. */
+        front_unwatch(c);
+    f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
+    gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
+    if (r->cmd && (r->slot < 0 || (c->flags & CLIENT_MULTI)))
+        gateway_note_writes(c, r->cmd, r->argc, r->argv);
+    if (handler == gateway_forward && may_pipeline(c, r))
+        return (struct gateway_plan){ pipeline(c, r), NULL };
+    gateway_await_replies(c);
+    if (f->channel && !c->wait && (handler || r->slot < 0))
+        channel_outdate(f->channel, false);
+    if ((c->flags & CLIENT_MULTI) && r->cmd && command_is_queued(r->cmd) && handler != gateway_reject)
+        return (struct gateway_plan){ GATEWAY_ELSEWHERE, NULL };
+    return (struct gateway_plan){ handler ? GATEWAY_ELSEWHERE : GATEWAY_HERE, handler };
+}

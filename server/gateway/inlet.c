@@ -1,0 +1,195 @@
+/* The links that other gateways have opened to this node.
+ *
+ * A gateway states the permissions of its sessions itself, so only a user with all permissions may have a link. The
+ * connection remains that of a client, so the fence, CLIENT KILL and ACL DELUSER apply to it. Frames are written to it
+ * at once, because the fence cannot protect a reply that waits in another buffer. */
+#include "server/gateway/inner.h"
+
+#include "common/log.h"
+#include "common/memory/alloc.h"
+#include "common/text.h"
+#include "server/clients/clients.h"
+#include "server/request/client_input.h"
+#include "server/request/dispatch.h"
+
+struct inlet_slot {
+    struct session *session;
+    bool closing; /* This node has sent FRAME_CLOSE, and ignores the number until the gateway has too. */
+};
+
+void inlet_send(struct inlet *in, const struct link_frame *f, bool exempt)
+{
+    struct gateway *g = in->gateway;
+    if (!gateway_is_running(g))
+        return;
+    if (!in->conn) {
+        (void)lanes_receive(&g->peers[PEER_SELF]->requests, f);
+        return;
+    }
+    size_t mark = exempt ? conn_out_bytes(in->conn) : 0;
+    link_write_frame(in->conn, f);
+    if (exempt)
+        (void)conn_exempt_output(in->conn, mark);
+}
+
+static void detach(struct inlet_slot *slot)
+{
+    if (!slot->session)
+        return;
+    slot->session->inlet = NULL;
+    client_close(slot->session->client);
+    *slot = (struct inlet_slot){ .closing = true };
+}
+
+void inlet_close_session(struct inlet *in, uint32_t number)
+{
+    unsigned flags = in->slots[number].session->overflowed;
+    detach(&in->slots[number]);
+    inlet_send(in, &(struct link_frame){ .kind = FRAME_CLOSE, .flags = flags, .session = number }, true);
+}
+
+/* ---- input ---- */
+
+static bool receive(struct inlet *in, const struct link_frame *f)
+{
+    struct gateway *g = in->gateway;
+    if (f->kind == FRAME_MESSAGE) {
+        in->has_messages = true;
+        if (f->flags < GATEWAY_TOPICS)
+            g->listeners[f->flags]->received(g->node, in->conn ? in->id : cluster_myid(g->cluster), f->payload);
+        return true;
+    }
+    if (f->kind == FRAME_STATE && f->session == in->slots_n) {
+        in->slots = mem_realloc(in->slots, (in->slots_n + 1) * sizeof(*in->slots));
+        in->slots[in->slots_n++] = (struct inlet_slot){ 0 };
+    }
+    if (f->session >= in->slots_n)
+        return false;
+    struct inlet_slot *slot = &in->slots[f->session];
+    if (f->kind == FRAME_CLOSE) {
+        if (slot->session)
+            inlet_close_session(in, f->session);
+        slot->closing = false;
+        return true;
+    }
+    if (f->kind == FRAME_STATE && !slot->session && !slot->closing)
+        slot->session = session_new(in, f->session);
+    return slot->closing || (slot->session && session_receive(slot->session, f));
+}
+
+/* A frame holds a request, or the program and values of a transaction. */
+static size_t payload_max(const struct inlet *in)
+{
+    const struct options *o = node_options(in->gateway->node);
+    enum { AT_LEAST = 1 << 30 };
+    size_t max = o->client.client_query_buffer_limit > AT_LEAST ? o->client.client_query_buffer_limit : AT_LEAST;
+    return !in->conn || max > SIZE_MAX / 2 ? SIZE_MAX : 2 * max;
+}
+
+bool inlet_input(struct inlet *in, struct bytes bytes)
+{
+    const size_t max = payload_max(in);
+    struct link_frame f;
+    for (enum frame_status status; (status = frame_read(&in->partial, &bytes, max, &f)) != FRAME_INCOMPLETE;) {
+        if (status == FRAME_INVALID || (!in->gateway->stopped && !receive(in, &f)))
+            return false;
+        if (status == FRAME_COPIED) {
+            dispatch_run(node_dispatch(in->gateway->node));
+            buf_done(&in->partial);
+        }
+    }
+    return true;
+}
+
+static void on_input(void *owner, struct bytes bytes)
+{
+    struct inlet *in = owner;
+    struct client *c = in->client;
+    c->bytes_in += bytes.n;
+    c->last_active = gateway_now(in->gateway);
+    bool restricted = c->flags & CLIENT_RESTRICTED;
+    if (client_is_closing(c) || (!restricted && inlet_input(in, bytes)))
+        return;
+    log_warning("Closing the gateway link from %s: %s", client_peer_name(c),
+                restricted ? "its user no longer has all permissions" : "it sent an invalid frame");
+    client_close(c);
+}
+
+/* ---- beginning and end ---- */
+
+static void inlet_free(struct inlet *in)
+{
+    list_remove(&in->in_gateway);
+    buf_done(&in->partial);
+    mem_free(in->slots);
+    mem_free(in);
+}
+
+static void on_closed(void *owner, int err)
+{
+    struct inlet *in = owner;
+    struct gateway *g = in->gateway;
+    for (uint32_t i = 0; i < in->slots_n; i++)
+        detach(&in->slots[i]);
+    client_closed(in->client, err);
+    if (in->has_messages)
+        messages_lost(g, in->id, NULL);
+    inlet_free(in);
+}
+
+static const char *obstacle_to_link(const struct call *c)
+{
+    const unsigned special = CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_TRACKING;
+    char id[CLUSTER_NAME / 2];
+    if (c->client->flags & CLIENT_RESTRICTED)
+        return "NOPERM A gateway link needs a user with all permissions";
+    if (c->client->kind != &client_kind_normal || (c->client->flags & special) || !call_may_block(c))
+        return "ERR This connection cannot become a gateway link";
+    if (!bytes_eq(c->argv[2], BYTES(FRAME_VERSION)))
+        return "ERR This node supports only version " FRAME_VERSION " of the gateway protocol";
+    return text_unhex(id, sizeof(id), c->argv[3]) ? NULL : "ERR Invalid node ID";
+}
+
+void gateway_accept_link(struct call *c)
+{
+    static const struct client_kind link_kind = { .gates = CLIENT_GATES_ALL, .letter = 'G', .is_link = true };
+    static const struct conn_handler handler = { .input = on_input, .closed = on_closed };
+    const char *obstacle = obstacle_to_link(c);
+    if (obstacle) {
+        reply_error(c, obstacle);
+        return;
+    }
+    struct gateway *g = node_gateway(c->node);
+    struct inlet *in = mem_alloc(sizeof(*in));
+    *in = (struct inlet){ .gateway = g, .client = c->client, .partial = BUF_INIT(BUF_IF_ANY) };
+    memcpy(in->id, c->argv[3].p, CLUSTER_NAME);
+    list_push_back(&g->inlets, &in->in_gateway);
+    g->used = true;
+    resp_simple_str(c->w, cluster_myid(g->cluster));
+    c->client->kind = &link_kind;
+    in->conn = client_input_divert(c->client, &handler);
+    conn_set_owner(in->conn, in);
+}
+
+void inlets_shutdown(struct gateway *g)
+{
+    LIST_EACH(&g->inlets, at) {
+        struct inlet *in = LIST_ITEM(at, struct inlet, in_gateway);
+        for (uint32_t i = 0; i < in->slots_n; i++) {
+            struct session *s = in->slots[i].session;
+            if (s && (session_is_running(s) || client_is_closing(s->client)))
+                inlet_close_session(in, i);
+            detach(&in->slots[i]);
+        }
+        inlet_send(in, &(struct link_frame){ .kind = FRAME_BYE }, true);
+    }
+    dispatch_retarget(node_dispatch(g->node));
+}
+
+void inlets_free(struct gateway *g)
+{
+    LIST_EACH_SAFE(&g->inlets, at) {
+        inlet_free(LIST_ITEM(at, struct inlet, in_gateway));
+    }
+    mem_free(g->local.slots);
+}

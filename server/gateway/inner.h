@@ -1,0 +1,206 @@
+/* What the files of forwarding share; README.md lists them. */
+#pragma once
+
+#include "cluster/cluster.h"
+#include "cluster/gateway/forward.h"
+#include "cluster/gateway/frame.h"
+#include "common/heap.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/gateway/channel.h"
+#include "server/gateway/gateway.h"
+#include "server/gateway/hooks.h"
+#include "server/gateway/identity.h"
+#include "server/gateway/messages.h"
+#include "server/gateway/session.h"
+#include "server/request/upcalls.h"
+
+enum { PEER_SELF = 0, GATEWAY_ERROR_MAX = 384 };
+
+/* An outgoing connection. The links of PEER_SELF are always up, and gateway_execute delivers their output. */
+struct gateway_link {
+    struct gateway_peer *peer;
+    enum { LINK_DOWN, LINK_CONNECTING, LINK_UP } state;
+    struct conn *conn;
+    struct buf out, partial;
+    int greetings;         /* replies that the handshake still expects */
+    bool wanted, rejected; /* `rejected`: the node has answered the last handshake with an error */
+    msec_t until;          /* of the pause after a failure, or of the handshake */
+    uint64_t fence_resets; /* when the oldest message in `out` was written */
+    struct lane **lanes;   /* by session number */
+    uint32_t lanes_n;
+    struct lane *free_lanes;
+    char error[GATEWAY_ERROR_MAX]; /* for clients: why the link is not up */
+};
+
+struct gateway_peer {
+    struct gateway *gateway;
+    int index;
+    char id[CLUSTER_NAME + 1];
+    struct gateway_link requests, messages;
+};
+
+/* The accepted end of another gateway's link. The inlet for PEER_SELF has neither a connection nor a client. */
+struct inlet {
+    struct gateway *gateway;
+    struct list_node in_gateway;
+    struct conn *conn;
+    struct client *client; /* that sent CLUSTER GATEWAY */
+    char id[CLUSTER_NAME + 1];
+    bool has_messages;
+    struct buf partial;
+    struct inlet_slot *slots; /* by session number */
+    uint32_t slots_n;
+};
+
+struct gateway {
+    bool used; /* Until then, an event loop iteration does nothing here. */
+    bool stopped, is_member;
+    struct node *node;
+    const struct cluster *cluster;
+    struct gateway_stats stats;
+
+    struct gateway_peer **peers;
+    int peers_n;
+    int *peer_of_slot; /* a cache with the peer's index + 1, or NULL */
+    msec_t links_due;
+    const struct gateway_message_events *listeners[GATEWAY_TOPICS];
+
+    struct forward_driver driver;
+    struct list channels, dead_channels;
+    struct list committing; /* channels that wait for the commit of a local write */
+    struct heap timers;     /* of channels; a timer may be early */
+
+    struct conn_handler front_handler;
+    struct list leaving; /* fronts whose peer has stopped sending */
+
+    struct writer_ops reply_ops; /* those of a writer_buf, with error statistics */
+    struct inlet local;
+    struct list inlets;
+    struct list attended; /* sessions that have pushes or are closing */
+    uint64_t stamp_base;  /* random; a session's stamp is this plus its client ID */
+};
+
+/* The cluster machine is freed before the clients, whose cleanup may still get here. */
+static inline bool gateway_is_running(const struct gateway *g)
+{
+    return !g->stopped && node_cluster(g->node);
+}
+
+static inline msec_t gateway_now(const struct gateway *g)
+{
+    return io_now_monotonic(node_io(g->node)) / 1000;
+}
+
+/* ---- link.c ---- */
+void peers_init(struct gateway *);
+void peers_done(struct gateway *);
+struct gateway_peer *peer_by_id(struct gateway *, const char *id);
+struct gateway_peer *peer_by_slot(struct gateway *, int slot); /* NULL if the slot has no owner */
+void peers_forget_slots(struct gateway *);
+/* Asks for a link that is not up. Returns false if an attempt has just failed, or if the node is known to be down. */
+bool link_request(struct gateway_link *);
+void messages_lost(struct gateway *, const char *peer, const char *refusal); /* tells all listeners */
+void links_tick(struct gateway *);
+bool links_deliver_local(struct gateway *); /* Returns false if there was nothing. */
+bool links_flush(struct gateway *);         /* Returns true if links_deliver_local has work. */
+void link_write_frame(struct conn *, const struct link_frame *);
+
+/* ---- channel.c ---- */
+void channels_init(struct gateway *);
+void channels_tick(struct gateway *);
+void channels_wake(struct gateway *);
+void channels_sweep(struct gateway *);                                /* frees those that were closed */
+bool lanes_receive(struct gateway_link *, const struct link_frame *); /* false: a protocol error */
+void lanes_end(struct gateway_link *, bool orderly);
+/* The client's identity may have changed. With `diverged`, that of its sessions may have changed too. */
+void channel_outdate(struct gateway_channel *, bool diverged);
+bool channel_has_pipeline(const struct gateway_channel *); /* unanswered requests from channel_pipeline */
+bool channel_has_room(const struct gateway_channel *, bool plenty);
+/* Queues a request whose answer goes to front_answered. `flags` are enum forward_flags. */
+void channel_pipeline(struct gateway_channel *, const struct gateway_request *, int slot, unsigned flags);
+void channel_ask_exec(struct gateway_channel *, const struct gateway_ask *, struct bytes watches); /* see FRAME_EXEC */
+void channel_unwatch(struct gateway_channel *);
+
+/* ---- front.c: the state of a client of the gateway port ---- */
+struct front {
+    void *class_state;
+    struct client *client;
+    struct conn *conn;
+    struct gateway_channel *channel; /* created on first use */
+    struct list_node in_leaving;
+    struct gateway_watch *watches; /* sorted by slot */
+    uint32_t watches_n;
+    bool watches_in_multi; /* The previous request found both. */
+    enum { FRONT_RUNS, FRONT_AWAITS_ROOM, FRONT_AWAITS_REPLIES } state;
+};
+
+struct gateway_plan front_intercept(struct client *, const struct gateway_request *);
+void front_answered(struct client *, const struct gateway_answer *);
+bool front_exempts(const struct client *, const struct gateway_answer *); /* from the fence of this node */
+void front_leaves(struct client *, bool closed);
+void fronts_close_finished(struct gateway *);
+bool front_is_relaxed(const struct client *);
+bool front_may_write(const struct command_entry *);
+struct wait;
+void front_cancel_asks(struct wait *);                             /* a `release` for handlers that use gateway_ask */
+void front_finish_call(void *wait, const struct gateway_answer *); /* a `done` that relays the answer */
+
+/* ---- front_multi.c, front_split.c ---- */
+gateway_handler *front_multi_handler(struct client *, const struct command_entry *); /* NULL for other commands */
+bool front_keeps_queued(const struct command_entry *); /* It concerns the connection, so EXEC does not forward it. */
+bool front_exec_is_local(struct client *);
+void front_unwatch(struct client *);
+bool front_splits(const struct client *, const struct command_entry *, int argc);
+void front_split(struct call *);
+
+/* ---- inlet.c ---- */
+bool inlet_input(struct inlet *, struct bytes); /* false: a protocol error. The bytes must last until dispatch_run. */
+void inlet_send(struct inlet *, const struct link_frame *, bool exempt);
+void inlet_close_session(struct inlet *, uint32_t number);
+void inlets_shutdown(struct gateway *);
+void inlets_free(struct gateway *);
+
+/* ---- session.c ---- */
+struct session {
+    struct gateway_identity identity;
+    void *class_state;
+    struct client *client;
+    struct inlet *inlet; /* NULL once the gateway has gone */
+    uint32_t number;
+    bool invalid;  /* Its identity cannot be used on this node. */
+    bool refusing; /* until FRAME_FIRST */
+    bool awaits_credit;
+    bool overflowed;        /* A reply has exceeded client-output-buffer-limit. */
+    msec_t watches_checked; /* for expired keys */
+    int64_t shared_offset;  /* the last write_offset that the real client got from it */
+    size_t unacknowledged;  /* bytes */
+    struct writer_buf reply, pushes;
+    struct list_node in_attended;
+    /* of the current request */
+    bool exempt, spans;
+    unsigned flags;               /* enum frame_flags */
+    enum forward_refusal refusal; /* if `refusing`; the payload is in `reply` */
+    struct buf prefix;            /* the note, or an array of struct gateway_watch */
+};
+
+struct session *session_new(struct inlet *, uint32_t number);
+bool session_receive(struct session *, const struct link_frame *); /* false: a protocol error */
+bool session_is_running(const struct session *);                   /* A command has begun and has not replied. */
+void session_refuse(struct session *, enum forward_refusal, const char *text);
+void session_send_pushes(struct session *);
+void session_leaves(struct session *);
+void sessions_attend(struct gateway *);
+
+/* ---- session_route.c ---- */
+struct gateway_slots {
+    int first; /* or GATEWAY_ANY_SLOT */
+    bool several;
+    bool all_plain; /* All are served here, and none is being exported. */
+};
+struct gateway_slots gateway_slots_of(struct client *, const struct command_entry *, int argc,
+                                      const struct bytes *argv);
+struct gateway_plan session_intercept(struct client *, const struct gateway_request *);
+void watch_put(struct buf *, struct gateway_watch);
+bool watch_take(struct bytes *in, struct gateway_watch *ret_watch);
+void sessions_check_watches(struct gateway *); /* after a change of slot owners */

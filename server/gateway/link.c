@@ -1,0 +1,455 @@
+/* The other nodes, and the two outgoing links to each: one for requests, and a fenced one for messages (messages.h).
+ *
+ * No frame is sent before the handshake has succeeded, because another kind of server would run its bytes as commands.
+ * Links connect only in links_tick, so asking for one never runs a callback. */
+#include "server/gateway/inner.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "common/log.h"
+#include "common/memory/alloc.h"
+#include "server/drivers/peer/peer_link.h"
+#include "server/request/dispatch.h"
+
+enum { TICK_MS = 100, HANDSHAKE_MS = 10000, OUT_KEPT = 128 * 1024, UNSENT_MAX = 64 * 1024 * 1024 };
+
+/* ---- peers ---- */
+
+static struct gateway_peer *peer_add(struct gateway *g, const char *id)
+{
+    struct gateway_peer *p = mem_zalloc(sizeof(*p));
+    p->gateway = g;
+    p->index = g->peers_n++;
+    (void)snprintf(p->id, sizeof(p->id), "%.*s", CLUSTER_NAME, id);
+    p->requests = p->messages = (struct gateway_link){
+        .peer = p,
+        .state = p->index == PEER_SELF ? LINK_UP : LINK_DOWN,
+        .out = BUF_INIT(BUF_UNLIMITED),
+        .partial = BUF_INIT(BUF_IF_ANY),
+    };
+    g->peers = mem_realloc(g->peers, (size_t)g->peers_n * sizeof(*g->peers));
+    return g->peers[p->index] = p;
+}
+
+void peers_init(struct gateway *g)
+{
+    (void)peer_add(g, cluster_myid(g->cluster));
+}
+
+static void link_clear(struct gateway_link *l, bool orderly)
+{
+    l->state = LINK_DOWN;
+    buf_done(&l->out);
+    buf_done(&l->partial);
+    lanes_end(l, orderly);
+}
+
+void peers_done(struct gateway *g)
+{
+    for (int i = 0; i < g->peers_n; i++) {
+        link_clear(&g->peers[i]->requests, false);
+        link_clear(&g->peers[i]->messages, false);
+        mem_free(g->peers[i]);
+    }
+    mem_free(g->peers);
+    mem_free(g->peer_of_slot);
+}
+
+struct gateway_peer *peer_by_id(struct gateway *g, const char *id)
+{
+    memcpy(g->peers[PEER_SELF]->id, cluster_myid(g->cluster), CLUSTER_NAME); /* CLUSTER RESET HARD changes it. */
+    for (int i = 0; i < g->peers_n; i++)
+        if (strncmp(g->peers[i]->id, id, CLUSTER_NAME) == 0)
+            return g->peers[i];
+    return peer_add(g, id);
+}
+
+static bool is_working_master(const struct cluster_node_view *v)
+{
+    return v->slots && !(v->flags & CLUSTER_NODE_FAIL);
+}
+
+static struct gateway_peer *any_master(struct gateway *g)
+{
+    struct cluster_node_view v;
+    cluster_view(g->cluster, cluster_myself(g->cluster), &v);
+    for (size_t i = 0; !is_working_master(&v) && i < cluster_size(g->cluster); i++)
+        cluster_view(g->cluster, cluster_at(g->cluster, i), &v);
+    return is_working_master(&v) ? peer_by_id(g, v.name) : NULL;
+}
+
+static __attribute__((noinline)) struct gateway_peer *find_owner(struct gateway *g, int slot)
+{
+    if (slot == GATEWAY_ANY_SLOT)
+        return any_master(g);
+    const struct cluster_node *owner = cluster_owner(g->cluster, (unsigned)slot);
+    if (!owner)
+        return NULL;
+    struct cluster_node_view v;
+    cluster_view(g->cluster, owner, &v);
+    struct gateway_peer *p = peer_by_id(g, v.name);
+    if (!g->peer_of_slot)
+        g->peer_of_slot = mem_zalloc(CLUSTER_SLOTS * sizeof(*g->peer_of_slot));
+    g->peer_of_slot[slot] = p->index + 1;
+    return p;
+}
+
+struct gateway_peer *peer_by_slot(struct gateway *g, int slot)
+{
+    int cached = slot >= 0 && g->peer_of_slot ? g->peer_of_slot[slot] : 0;
+    return cached ? g->peers[cached - 1] : find_owner(g, slot);
+}
+
+void peers_forget_slots(struct gateway *g)
+{
+    mem_free(g->peer_of_slot);
+    g->peer_of_slot = NULL;
+    g->driver.map_version++;
+}
+
+/* A node that has left the cluster looks like a failed one without slots. */
+static struct cluster_node_view view_of(const struct gateway_peer *p)
+{
+    struct cluster_node_view v = { .ip = "", .flags = CLUSTER_NODE_FAIL };
+    const struct cluster_node *n = cluster_find(p->gateway->cluster, bytes_of_str(p->id));
+    if (n)
+        cluster_view(p->gateway->cluster, n, &v);
+    return v;
+}
+
+/* ---- the end of a link ---- */
+
+static void ignore_input(void *owner, struct bytes in)
+{
+    (void)owner, (void)in;
+}
+
+static void ignore_closed(void *owner, int err)
+{
+    (void)owner, (void)err;
+}
+
+void messages_lost(struct gateway *g, const char *peer, const char *refusal)
+{
+    for (int topic = 0; topic < GATEWAY_TOPICS && gateway_is_running(g); topic++)
+        g->listeners[topic]->lost(g->node, peer, refusal);
+}
+
+static void report_loss(struct gateway_link *l)
+{
+    if (l == &l->peer->messages)
+        messages_lost(l->peer->gateway, l->peer->id, l->rejected ? l->error : NULL);
+}
+
+static void link_end(struct gateway_link *l, bool orderly)
+{
+    static const struct conn_handler ignore = { .input = ignore_input, .closed = ignore_closed };
+    struct gateway *g = l->peer->gateway;
+    if (l->conn) {
+        conn_set_handler(l->conn, &ignore);
+        conn_close(l->conn);
+    }
+    if (l == &l->peer->requests && l->state == LINK_UP && gateway_is_running(g))
+        gateway_link_lost(g->node, l->peer->id);
+    g->stats.lost_links += l->state == LINK_UP && !orderly;
+    l->conn = NULL;
+    l->wanted = false;
+    l->until = l->state == LINK_UP ? 0 : gateway_now(g) + TICK_MS;
+    link_clear(l, orderly);
+    channels_wake(g);
+    report_loss(l);
+}
+
+static void set_unreachable(struct gateway_link *l, const char *why)
+{
+    struct cluster_node_view v = view_of(l->peer);
+    l->rejected = false;
+    (void)snprintf(l->error, sizeof(l->error), "CLUSTERDOWN The gateway cannot reach node %s (%s:%u): %s", l->peer->id,
+                   v.ip, v.port ? v.port : v.tls_port, why);
+}
+
+static void link_fail(struct gateway_link *l, const char *why)
+{
+    set_unreachable(l, why);
+    if (l->state == LINK_UP)
+        log_notice("Lost the gateway link to node %s: %s", l->peer->id, why);
+    link_end(l, false);
+}
+
+static void link_rejected(struct gateway_link *l, struct bytes reply)
+{
+    enum { QUOTED = 100 };
+    struct cluster_node_view v = view_of(l->peer);
+    (void)snprintf(l->error, sizeof(l->error),
+                   "ERR Node %s:%u rejected the gateway's link. It must run an Ouro version with the gateway, and "
+                   "masteruser and masterauth must name a user with all permissions. Its reply was: %.*s",
+                   v.ip, v.port ? v.port : v.tls_port, reply.n < QUOTED ? (int)reply.n : QUOTED, reply.p);
+    if (!l->rejected)
+        log_warning("%s", l->error + strlen("ERR "));
+    l->rejected = true;
+    link_end(l, false);
+}
+
+/* ---- output ---- */
+
+void link_write_frame(struct conn *conn, const struct link_frame *f)
+{
+    struct writer *w = conn_writer(conn, 2);
+    frame_write_header(writer_room(w, FRAME_HEADER), f);
+    w->cur += FRAME_HEADER;
+    if (f->payload.n)
+        writer_append(w, f->payload);
+}
+
+static void empty(struct buf *b)
+{
+    (b->cap > OUT_KEPT ? buf_done : buf_clear)(b);
+}
+
+static void flush(struct gateway_link *l)
+{
+    if (l->out.n == 0)
+        return;
+    writer_append(conn_writer(l->conn, 2), buf_bytes(&l->out));
+    empty(&l->out);
+}
+
+/* The fence does not see messages that wait in `out`. After it was reset, they may describe writes that were lost. */
+static bool has_outdated_messages(const struct gateway_link *l)
+{
+    return l->out.n && l->fence_resets != io_stats(node_io(l->peer->gateway->node))->fence_resets;
+}
+
+static bool has_local_output(const struct gateway *g)
+{
+    return g->peers[PEER_SELF]->requests.out.n || g->peers[PEER_SELF]->messages.out.n;
+}
+
+bool links_flush(struct gateway *g)
+{
+    for (int i = PEER_SELF + 1; i < g->peers_n; i++)
+        flush(&g->peers[i]->requests);
+    return has_local_output(g);
+}
+
+static void deliver_local(struct gateway *g, struct gateway_link *l)
+{
+    if (l->out.n == 0)
+        return;
+    struct buf frames = l->out;
+    l->out = l->partial; /* Frames are never cut here, so the two buffers take turns. */
+    if (!inlet_input(&g->local, buf_bytes(&frames)))
+        log_warning("The gateway has sent an invalid frame to its own node");
+    dispatch_run(node_dispatch(g->node));
+    empty(&frames);
+    l->partial = frames;
+}
+
+bool links_deliver_local(struct gateway *g)
+{
+    struct gateway_peer *self = g->peers[PEER_SELF];
+    if (!has_local_output(g))
+        return false;
+    deliver_local(g, &self->requests);
+    if (has_outdated_messages(&self->messages)) {
+        empty(&self->messages.out);
+        report_loss(&self->messages);
+    }
+    deliver_local(g, &self->messages);
+    return true;
+}
+
+/* ---- input ---- */
+
+static void link_up(struct gateway_link *l)
+{
+    if (has_outdated_messages(l)) {
+        link_fail(l, "this node has changed its role");
+        return;
+    }
+    l->state = LINK_UP;
+    l->rejected = false;
+    l->error[0] = '\0';
+    conn_set_client(l->conn, l == &l->peer->messages);
+    flush(l);
+    channels_wake(l->peer->gateway);
+}
+
+/* AUTH fails with ERR on a node that needs no password, which is harmless. */
+static bool is_rejection(const struct gateway_link *l, const struct resp_token *t)
+{
+    return t->kind == '-' && (l->greetings == 1 || t->text.n < 8 || memcmp(t->text.p, "ERR AUTH", 8) != 0);
+}
+
+static void read_greetings(struct gateway_link *l, struct bytes in)
+{
+    (void)buf_append(&l->partial, in);
+    for (; l->greetings > 0; l->greetings--) {
+        struct resp_token t;
+        enum resp_read_status status = resp_read(buf_bytes(&l->partial), 0, &t);
+        if (status == RESP_READ_MORE)
+            return;
+        if (status == RESP_READ_TOKEN && is_rejection(l, &t)) {
+            link_rejected(l, t.text);
+            return;
+        }
+        if (status == RESP_READ_ERROR ||
+            (l->greetings == 1 && (t.kind != '+' || !bytes_eq(t.text, bytes_of_str(l->peer->id))))) {
+            link_fail(l, "another server answers at its address");
+            return;
+        }
+        buf_consume(&l->partial, t.used);
+    }
+    if (l->partial.n) /* Only FRAME_BYE is sent without a request. */
+        link_fail(l, "it is shutting down");
+    else
+        link_up(l);
+}
+
+static void on_input(void *owner, struct bytes in)
+{
+    struct gateway_link *l = owner;
+    if (l->state == LINK_CONNECTING) {
+        read_greetings(l, in);
+        return;
+    }
+    struct link_frame f;
+    for (enum frame_status status; (status = frame_read(&l->partial, &in, SIZE_MAX, &f)) != FRAME_INCOMPLETE;) {
+        if (status != FRAME_INVALID && f.kind == FRAME_BYE) {
+            set_unreachable(l, "it has shut down");
+            link_end(l, true);
+            return;
+        }
+        if (status == FRAME_INVALID || !lanes_receive(l, &f)) {
+            link_fail(l, "it sent an invalid frame");
+            return;
+        }
+        if (status == FRAME_COPIED)
+            empty(&l->partial);
+    }
+}
+
+static void on_closed(void *owner, int err)
+{
+    struct gateway_link *l = owner;
+    const char *tls = conn_why(l->conn);
+    l->conn = NULL;
+    link_fail(l, tls[0] ? tls : peer_link_error(err).p);
+}
+
+/* ---- connecting ---- */
+
+/* These limits end a link whose node has vanished or has stopped reading, so its output cannot grow forever. */
+static void on_connected(void *owner, int err)
+{
+    struct gateway_link *l = owner;
+    const struct options *o = node_options(l->peer->gateway->node);
+    if (err)
+        return;
+    conn_keepalive(l->conn, o->net.tcp_keepalive);
+    conn_ack_timeout(l->conn, o->gateway.timeout_ms > HANDSHAKE_MS ? o->gateway.timeout_ms : HANDSHAKE_MS);
+}
+
+static void link_connect(struct gateway_link *l, const struct cluster_node_view *v)
+{
+    static const struct conn_handler handler = { .input = on_input, .closed = on_closed, .connected = on_connected };
+    struct gateway *g = l->peer->gateway;
+    const struct options *o = node_options(g->node);
+    int port = o->tls.replication ? v->tls_port : v->port;
+    if (!v->ip[0] || !port) {
+        link_fail(l, "it has no known address that matches tls-replication");
+        return;
+    }
+    int r = io_connect(node_io(g->node), v->ip, port, o->net.bind_source_addr, o->tls.replication, l, &l->conn);
+    if (r < 0) {
+        l->conn = NULL;
+        link_fail(l, strerror(-r));
+        return;
+    }
+    conn_set_handler(l->conn, &handler);
+    conn_nodelay(l->conn, true);
+    conn_send_quietly(l->conn, true);
+    l->state = LINK_CONNECTING;
+    l->until = gateway_now(g) + HANDSHAKE_MS;
+    struct writer *w = conn_writer(l->conn, 2);
+    l->greetings = 1 + peer_auth_as_replica(w, g->node);
+    struct bytes me = bytes_of_str(cluster_myid(g->cluster));
+    resp_request(w, 4, (struct bytes[]){ BYTES("CLUSTER"), BYTES("GATEWAY"), BYTES(FRAME_VERSION), me });
+}
+
+bool link_request(struct gateway_link *l)
+{
+    struct gateway *g = l->peer->gateway;
+    l->wanted = true;
+    if (l->state == LINK_DOWN && gateway_now(g) < l->until)
+        return false;
+    if (l->state == LINK_DOWN)
+        g->links_due = gateway_now(g);
+    if (!(view_of(l->peer).flags & CLUSTER_NODE_FAIL))
+        return true;
+    set_unreachable(l, "it has failed");
+    return false;
+}
+
+void gateway_connect(struct node *node, const char *other)
+{
+    struct gateway_link *l = &peer_by_id(node_gateway(node), other)->requests;
+    if (l->state == LINK_DOWN)
+        (void)link_request(l);
+}
+
+/* A failed master that still has slots may yet reply. Once it is replaced, the requests should go to its successor. */
+static void link_tick(struct gateway_link *l, msec_t now)
+{
+    if (l->state == LINK_DOWN && (!l->wanted || now < l->until))
+        return;
+    struct cluster_node_view v = view_of(l->peer);
+    if ((v.flags & CLUSTER_NODE_FAIL) && v.slots == 0)
+        link_fail(l, "it has failed or left the cluster");
+    else if (l->state == LINK_DOWN)
+        link_connect(l, &v);
+    else if (l->state == LINK_CONNECTING && now >= l->until)
+        link_fail(l, strerror(ETIMEDOUT));
+}
+
+void links_tick(struct gateway *g)
+{
+    msec_t now = gateway_now(g);
+    if (now < g->links_due)
+        return;
+    g->links_due = now + TICK_MS;
+    for (int i = PEER_SELF + 1; i < g->peers_n; i++) {
+        link_tick(&g->peers[i]->requests, now);
+        link_tick(&g->peers[i]->messages, now);
+    }
+}
+
+/* ---- messages ---- */
+
+void gateway_listen(struct node *node, enum gateway_topic topic, const struct gateway_message_events *events)
+{
+    node_gateway(node)->listeners[topic] = events;
+}
+
+void gateway_send(struct node *node, enum gateway_topic topic, const char *to, struct bytes message)
+{
+    struct gateway *g = node_gateway(node);
+    if (!gateway_is_running(g))
+        return;
+    g->used = true;
+    struct gateway_link *l = &peer_by_id(g, to)->messages;
+    const struct link_frame f = { .kind = FRAME_MESSAGE, .flags = topic, .payload = message };
+    if (l->peer->index != PEER_SELF && l->out.n + (l->conn ? conn_out_bytes(l->conn) : 0) > UNSENT_MAX)
+        return;
+    if (l->state == LINK_UP && l->conn) {
+        link_write_frame(l->conn, &f);
+        dispatch_retarget(node_dispatch(node));
+        return;
+    }
+    if (l->out.n == 0)
+        l->fence_resets = io_stats(node_io(node))->fence_resets;
+    frame_append(&l->out, &f);
+    if (l->state != LINK_UP)
+        (void)link_request(l);
+}

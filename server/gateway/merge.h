@@ -1,0 +1,26 @@
+/* Combines the replies of several nodes into the reply of one server, by the rule in the command's row. */
+#pragma once
+
+#include "common/buf.h"
+#include "server/base/command.h"
+
+/* Appends the result of n >= 1 replies. It handles every rule except MERGE_BY_KEY. Where one node must stand for all,
+ * that is the first. The result depends only on the arguments. */
+void merge_replies(const struct command_entry *, int argc, const struct bytes *argv, const struct bytes *replies,
+                   size_t n, struct buf *out);
+
+/* For DEBUG and CLIENT KILL, the rule depends on the arguments. MERGE_NONE means that one node is enough. */
+enum command_merge merge_rule(const struct command_entry *, int argc, const struct bytes *argv);
+
+struct merge_info {
+    const struct bytes *replies;
+    size_t n;
+    bool first_has_no_slots; /* It then contributes only the sections about its process and its clients. */
+    size_t missing;          /* masters that have not replied */
+    int port;                /* for tcp_port; 0 keeps the first node's */
+};
+void merge_info(const struct merge_info *, struct buf *out);
+
+/* For replies that are a bulk string in RESP2 and a verbatim string in RESP3. */
+struct bytes merge_text_of(struct bytes reply);
+void merge_put_text(struct buf *out, struct bytes like_reply, struct bytes text);

@@ -1,0 +1,210 @@
+/* INFO of a cluster as one standalone master (see merge.h). The result has the sections of the first node, and in each
+ * section the fields of all nodes. */
+#include "server/gateway/merge.h"
+
+#include "common/glob.h"
+#include "common/memory/alloc.h"
+#include "common/num.h"
+#include "common/text.h"
+
+enum rule { FIRST, SUM, MIN, MAX, MEAN, LIMIT, STATUS, HUMAN };
+
+/* The first pattern that matches a field decides. Other numbers are summed, and other texts are the first node's. */
+static const struct {
+    const char *pattern;
+    enum rule rule;
+} rules[] = {
+    { "*_human", HUMAN },
+    { "*_status", STATUS },
+    { "maxmemory", LIMIT },
+    { "maxclients", FIRST },
+    { "total_system_*", FIRST },
+    { "*_perc", MEAN },
+    { "*_ratio", MEAN },
+    { "avg_ttl", MEAN },
+    { "usec_per_call", MEAN },
+    { "p[0-9]*", MAX },
+    { "*_max*", MAX },
+    { "number_of_*", MAX },
+    { "*loading", MAX },
+    { "loading_*_time", MIN },
+    { "*_in_progress", MAX },
+    { "*_scheduled", MAX },
+    { "*_running", MAX },
+    { "*_time_sec", MAX },
+    { "*_usec", MAX },
+    { "*_age", MAX },
+    { "*_prefixes", MAX },
+    { "aof_enabled", MIN },
+    { "rdb_last_save_time", MIN },
+    { "rdb_saves", MIN },
+    { "aof_rewrites", MIN },
+    { "*_oldest_*", MAX },
+};
+
+struct section {
+    const struct merge_info *info;
+    struct bytes *texts;  /* of each contributing node */
+    struct bytes *values; /* of the current field; `p` is NULL if a node lacks it */
+    struct bytes *parts;  /* of the current part of a field such as "keys=1,expires=0" */
+    size_t n;
+    double previous; /* the last number written, which a *_human field repeats */
+    struct buf *out;
+};
+
+static struct bytes cut(struct bytes *text, const char *separator)
+{
+    const char *end = text->n ? memmem(text->p, text->n, separator, strlen(separator)) : NULL;
+    struct bytes head = end ? bytes_of(text->p, (size_t)(end - text->p)) : *text;
+    *text = end ? bytes_of(end + strlen(separator), text->n - head.n - strlen(separator)) : bytes_of(NULL, 0);
+    return head;
+}
+
+/* Returns what follows the name in a line that starts with it, up to `end`. The name includes its terminator. */
+static struct bytes find(struct bytes text, struct bytes name, const char *end)
+{
+    for (size_t at = 0; at < text.n; at++) {
+        const char *hit = memmem(text.p + at, text.n - at, name.p, name.n);
+        if (!hit)
+            break;
+        at = (size_t)(hit - text.p);
+        if (at == 0 || hit[-1] == '\n')
+            return cut(&(struct bytes){ hit + name.n, text.n - at - name.n }, end);
+    }
+    return bytes_of(NULL, 0);
+}
+
+static enum rule rule_of(struct bytes name)
+{
+    for (size_t i = 0; i < sizeof(rules) / sizeof(*rules); i++)
+        if (glob_match(bytes_of_str(rules[i].pattern), name))
+            return rules[i].rule;
+    return SUM;
+}
+
+static bool parse_number(struct bytes value, double *ret)
+{
+    return value.n && num_parse_double(cut(&value, "%"), ret);
+}
+
+static double combine(enum rule rule, const struct bytes *values, size_t n)
+{
+    double sum = 0, min = 0, max = 0, v;
+    unsigned found = 0, nonzero = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (!parse_number(values[i], &v))
+            continue;
+        min = !found || v < min ? v : min;
+        max = !found || v > max ? v : max;
+        sum += v;
+        found++;
+        nonzero += v != 0;
+    }
+    switch (rule) {
+    case MIN:
+        return min;
+    case MAX:
+        return max;
+    case MEAN:
+        return nonzero ? sum / nonzero : 0;
+    case LIMIT:
+        return nonzero == found ? sum : 0; /* One unlimited node makes the total unlimited. */
+    default:
+        return sum;
+    }
+}
+
+/* A number keeps the format of `first`, which is one of the values. */
+static void put_value(struct section *s, struct bytes name, struct bytes first, const struct bytes *values)
+{
+    enum rule rule = rule_of(name);
+    for (size_t i = 0; i < s->n && rule == STATUS; i++)
+        if (values[i].n && !bytes_is(values[i], "ok"))
+            first = values[i];
+    if (rule == HUMAN && s->previous >= 0 && s->previous < (double)INT64_MAX) {
+        char text[TEXT_MEMORY_MAX];
+        (void)buf_append(s->out, bytes_of(text, text_format_memory(text, (uint64_t)s->previous)));
+    } else if (!parse_number(first, &s->previous) || rule == FIRST || s->n == 1) {
+        (void)buf_append(s->out, first);
+    } else {
+        struct bytes decimals = cut(&first, "%");
+        (void)cut(&decimals, ".");
+        s->previous = combine(rule, values, s->n);
+        (void)buf_printf(s->out, "%.*f%s", (int)decimals.n, s->previous, first.p ? "%" : "");
+    }
+}
+
+static void put_parts(struct section *s, struct bytes first)
+{
+    while (first.n) {
+        struct bytes value = cut(&first, ","), name = cut(&value, "=");
+        for (size_t i = 0; i < s->n; i++) {
+            s->parts[i] = cut(&s->values[i], ",");
+            (void)cut(&s->parts[i], "=");
+        }
+        (void)buf_printf(s->out, "%.*s%s", (int)name.n, name.p, value.p ? "=" : "");
+        put_value(s, name, value, s->parts);
+        (void)buf_append_str(s->out, first.n ? "," : "");
+    }
+}
+
+/* Writes a line of one node, unless an earlier node has the same field. */
+static void put_field(struct section *s, size_t node, struct bytes line)
+{
+    struct bytes name = cut(&line, ":");
+    if (!line.p)
+        return;
+    for (size_t i = 0; i < s->n; i++) {
+        s->values[i] = find(s->texts[i], bytes_of(name.p, name.n + 1), "\r\n");
+        if (i < node && s->values[i].p)
+            return;
+    }
+    (void)buf_append(s->out, bytes_of(name.p, name.n + 1));
+    if (bytes_is(name, "redis_mode"))
+        (void)buf_append_str(s->out, "standalone");
+    else if (bytes_is(name, "role"))
+        (void)buf_append_str(s->out, "master");
+    else if (bytes_is(name, "cluster_enabled") || bytes_is(name, "cluster_connections"))
+        (void)buf_append_str(s->out, "0");
+    else if (bytes_is(name, "tcp_port") && s->info->port)
+        (void)buf_printf(s->out, "%d", s->info->port);
+    else if (memmem(line.p, line.n, ",share=", strlen(",share="))) /* Each node ranks its own gateway_crossing lines. */
+        (void)buf_append(s->out, line);
+    else if (s->n > 1 && memchr(line.p, '=', line.n))
+        put_parts(s, line);
+    else
+        put_value(s, name, line, s->values);
+    (void)buf_append_str(s->out, "\r\n");
+}
+
+static void put_section(struct section *s, struct bytes title)
+{
+    const struct merge_info *m = s->info;
+    bool of_process = bytes_is(title, "# Server") || bytes_is(title, "# TLS");
+    bool of_clients = bytes_is(title, "# Clients") || bytes_is(title, "# Gateway");
+    size_t from = m->first_has_no_slots && m->n > 1 && !of_process && !of_clients;
+    s->n = of_process || bytes_is(title, "# Replication") ? 1 : m->n - from;
+    for (size_t i = 0; i < s->n; i++)
+        s->texts[i] = find(merge_text_of(m->replies[from + i]), title, "\r\n\r\n");
+    (void)buf_printf(s->out, "%s%.*s\r\n", s->out->n ? "\r\n" : "", (int)title.n, title.p);
+    for (size_t i = 0; i < s->n; i++)
+        for (struct bytes lines = s->texts[i]; lines.n;)
+            put_field(s, i, cut(&lines, "\r\n"));
+}
+
+void merge_info(const struct merge_info *m, struct buf *out)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    struct bytes *room = mem_alloc(3 * m->n * sizeof(*room));
+    struct section s = { .info = m, .texts = room, .values = room + m->n, .parts = room + 2 * m->n, .out = &text };
+    for (struct bytes lines = merge_text_of(m->replies[0]); lines.n;) {
+        struct bytes line = cut(&lines, "\r\n");
+        if (line.n && line.p[0] == '#')
+            put_section(&s, line);
+    }
+    if (m->missing && text.n)
+        (void)buf_printf(&text, "\r\n# Incomplete\r\ngateway_missing_shards:%zu\r\n", m->missing);
+    merge_put_text(out, m->replies[0], buf_bytes(&text));
+    mem_free(room);
+    buf_done(&text);
+}

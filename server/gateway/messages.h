@@ -1,0 +1,24 @@
+/* Opaque messages between nodes, for transactions and lock-free reads.
+ *
+ * Each direction has its own link. In strong mode it is fenced, so a message leaves only after everything that its
+ * sender wrote in that event loop iteration is committed. Messages on one link arrive in order and at most once. */
+#pragma once
+
+#include "common/bytes.h"
+
+struct node;
+
+enum gateway_topic { GATEWAY_TOPIC_TRANSACTIONS, GATEWAY_TOPIC_READS, GATEWAY_TOPICS }; /* the flags of the frame */
+
+/* These run between commands, but possibly while a long script is suspended (dispatch_is_busy). */
+struct gateway_message_events {
+    void (*received)(struct node *, const char *from, struct bytes);
+    /* Messages to or from this node may have been lost. `refusal` is NULL, or an error for clients if the node has
+     * rejected the link, for example because it runs Redis. */
+    void (*lost)(struct node *, const char *peer, const char *refusal);
+};
+void gateway_listen(struct node *, enum gateway_topic, const struct gateway_message_events *must_outlive);
+
+/* Sends to the node with this ID, which may be this node, and connects if necessary. It calls no event itself. While
+ * more than 64 MB wait for that node, the message is dropped without notice. */
+void gateway_send(struct node *, enum gateway_topic, const char *to, struct bytes);

@@ -1,0 +1,196 @@
+/* See interpreter.h. */
+#include "server/gateway/program/interpreter.h"
+
+#include "server/base/parts.h"
+#include "server/clients/multi.h"
+#include "server/gateway/merge.h"
+#include "server/gateway/program/borrowed.h"
+#include "server/gateway/program/postponed.h"
+#include "server/gateway/program/task.h"
+#include "server/gateway/program/scripts.h"
+
+/* ---- results ---- */
+
+struct result *result_new(struct run *r, const struct instruction *in, int parts)
+{
+    struct result *result = arena_alloc(&r->arena, sizeof(*result) + (size_t)parts * sizeof(struct bytes));
+    *result = (struct result){ .in = *in, .n = parts };
+    return result;
+}
+
+struct result *result_of(struct run *r, struct bytes reply)
+{
+    struct result *result = result_new(r, &(struct instruction){ 0 }, 1);
+    result->parts[0] = reply;
+    return result;
+}
+
+struct result *result_of_op(struct run *r, unsigned shard, enum op_kind kind, const struct instruction *in)
+{
+    struct result *result = result_new(r, in, 1);
+    run_queue(r, shard, kind, in->argc, in->argv, BYTES(""), &result->parts[0]);
+    return result;
+}
+
+void result_write(const struct result *result, struct buf *out)
+{
+    for (int i = 0; i < result->n && result->in.keys_n; i++) {
+        if (token_is_error(result->parts[i])) {
+            (void)buf_append(out, result->parts[i]);
+            return;
+        }
+    }
+    if (result->merge)
+        result->merge(result, out);
+    else
+        (void)buf_append(out, result->parts[0]);
+}
+
+static void merge_by_rule(const struct result *result, struct buf *out)
+{
+    merge_replies(result->in.cmd, result->in.argc, result->in.argv, result->parts, (size_t)result->n, out);
+}
+
+void result_merge_elements(const struct result *result, struct buf *out)
+{
+    int elements = 0;
+    char type = '*';
+    for (int i = 0; i < result->n; i++) {
+        struct resp_token header = token_peek(result->parts[i]);
+        if (header.null)
+            continue;
+        type = header.kind;
+        elements++;
+    }
+    if (elements == 0) {
+        (void)buf_append(out, result->parts[0]);
+        return;
+    }
+    token_put(out, type, elements);
+    for (int i = 0; i < result->n; i++) {
+        struct bytes part = result->parts[i];
+        (void)token_take(&part);
+        (void)buf_append(out, part);
+    }
+}
+
+/* ---- commands ---- */
+
+/* Each key gets its own command, so that no effect names two slots even if a migration begins in the meantime. */
+static struct result *split(struct run *r, const struct instruction *in)
+{
+    int width = in->cmd->row->keys.step;
+    if (in->argc != 1 + width * in->keys_n)
+        return result_of_op(r, RUN_HOME, OP_CHECK, in);
+    struct result *result = result_new(r, in, in->keys_n);
+    struct bytes *argv = arena_array(&r->arena, 1 + (size_t)width, sizeof(*argv));
+    argv[0] = in->argv[0];
+    for (int i = 0; i < in->keys_n; i++) {
+        memcpy(argv + 1, in->argv + in->keys[i].index, (size_t)width * sizeof(*argv));
+        run_queue(r, run_shard_of(r, in->keys[i].slot), OP_CALL, 1 + width, argv, BYTES(""), &result->parts[i]);
+    }
+    result->merge = in->cmd->row->merge == MERGE_BY_KEY ? result_merge_elements : merge_by_rule;
+    return result;
+}
+
+static struct result *without_keys(struct run *r, const struct instruction *in)
+{
+    if (command_routing(in->cmd) == ROUTING_CURSOR)
+        return interpret_scan(r, in);
+    if (instruction_needs_all_shards(in->cmd) && r->tx) {
+        struct result *result = result_new(r, in, (int)tx_shards(r->tx));
+        for (int i = 0; i < result->n; i++)
+            run_queue(r, (unsigned)i, OP_CALL, in->argc, in->argv, BYTES(""), &result->parts[i]);
+        result->merge = merge_by_rule;
+        return result;
+    }
+    struct result *result = result_of_op(r, RUN_HOME, OP_CALL, in);
+    r->context.db = db_id(multi_select(ks_db(node_keyspace(r->node), r->context.db), in->cmd, in->argc, in->argv));
+    return result;
+}
+
+static bool is_on_shard(struct run *r, const struct instruction *in, unsigned shard)
+{
+    for (int i = 0; i < in->keys_n; i++)
+        if (run_shard_of(r, in->keys[i].slot) != shard)
+            return false;
+    return true;
+}
+
+struct result *interpret_command(struct run *r, const struct instruction *in)
+{
+    r->has_written |= !instruction_only_reads(in->cmd);
+    if (r->postpones && (command_is(in->cmd, "publish") || command_is(in->cmd, "spublish")))
+        return postpone_message(r, in);
+    if (in->keys_n == 0)
+        return without_keys(r, in);
+    unsigned shard = run_shard_of(r, in->keys[0].slot);
+    bool together = is_on_shard(r, in, shard);
+    if (together && !((in->cmd->row->flags & CMD_WRITE) && instruction_crosses_slots(in)))
+        return result_of_op(r, shard, OP_CALL, in);
+    enum command_routing class = command_routing(in->cmd);
+    if (class == ROUTING_SPLIT)
+        return in->cmd->row->keys.step ? split(r, in) : interpret_streams(r, in);
+    struct bytes reply = together ? run_ask(r, shard, OP_TRY, in) : BYTES("");
+    if (reply.n)
+        return result_of(r, reply);
+    return class == ROUTING_COMPOSED ? interpret_composed(r, in) : result_of(r, borrowed_run(r, in));
+}
+
+/* ---- programs ---- */
+
+struct task_results {
+    struct task_results *next;
+    struct result *first;
+    int n;
+    bool is_exec;
+};
+
+static struct task_results *interpret_task(struct run *r, struct decoder *program)
+{
+    r->flags = (unsigned)decode_number(program, TASK_STORED);
+    struct decoder d = { .rest = decode_string(program) };
+    r->hindrance = r->flags & TASK_HINDERED ? decode_string(&d) : BYTES("");
+    r->context = step_context_decode(&d, r->node);
+    r->script_reply_max = decode_number(&d, SIZE_MAX);
+    r->journal = decode_string(&d);
+    r->borrowed_bytes = 0;
+    r->postpones = r->flags & TASK_OPEN;
+    struct task_results *results = arena_zalloc(&r->arena, sizeof(*results));
+    results->is_exec = r->flags & TASK_EXEC;
+    for (struct result **end = &results->first; d.rest.n && r->outcome == RUN_OK; end = &(*end)->next, results->n++) {
+        struct instruction in;
+        if (!instruction_decode(&d, &r->arena, &in)) {
+            decode_fail(&d);
+            break;
+        }
+        struct bytes source = decode_string(&d);
+        *end = in.cmd->row->flags & CMD_SCRIPT ? result_of(r, scripts_run(r, &in, source)) : interpret_command(r, &in);
+    }
+    if (d.failed)
+        run_fail(r, RUN_LOST);
+    if (r->postpones)
+        postponed_publish(r);
+    return results;
+}
+
+void interpret_program(struct run *r)
+{
+    struct decoder d = { .rest = buf_bytes(&r->program) };
+    struct task_results *tasks = NULL;
+    if (decode_number(&d, UINT64_MAX) != PROGRAM_VERSION)
+        run_fail(r, RUN_LOST);
+    for (struct task_results **end = &tasks; d.rest.n && r->outcome == RUN_OK; end = &(*end)->next)
+        *end = interpret_task(r, &d);
+    run_flush_last(r);
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    for (; tasks && r->outcome == RUN_OK; tasks = tasks->next) {
+        buf_clear(&reply);
+        if (tasks->is_exec)
+            token_put(&reply, '*', tasks->n);
+        for (const struct result *result = tasks->first; result; result = result->next)
+            result_write(result, &reply);
+        encode_string(&r->replies, buf_bytes(&reply));
+    }
+    buf_done(&reply);
+}

@@ -1,0 +1,58 @@
+/* See postponed.h. */
+#include "server/gateway/program/postponed.h"
+
+#include "server/gateway/program/borrowed.h"
+
+enum { POSTPONED_BYTES_MAX = 16 << 20 };
+
+static void postpone(struct run *r, unsigned shard, int db, int argc, const struct bytes *argv, struct bytes event)
+{
+    encode_number(&r->messages, shard);
+    encode_number(&r->messages, (uint64_t)db);
+    encode_number(&r->messages, r->context.flags);
+    encode_strings(&r->messages, argc, argv);
+    encode_string(&r->messages, event);
+}
+
+struct result *postpone_message(struct run *r, const struct instruction *in)
+{
+    if (r->messages.n > POSTPONED_BYTES_MAX) {
+        postponed_publish(r);
+        run_flush(r);
+        r->postpones = true;
+    }
+    run_flush(r); /* The events of earlier commands come first. */
+    unsigned shard = in->keys_n ? run_shard_of(r, in->keys[0].slot) : RUN_HOME;
+    postpone(r, shard, r->context.db, in->argc, in->argv, BYTES(""));
+    struct result *result = result_new(r, in, 1);
+    const struct bytes without_message[] = { in->argv[0], in->argv[1], BYTES("") };
+    run_queue(r, shard, OP_RECEIVERS, 3, without_message, in->argv[1], &result->parts[0]);
+    return result;
+}
+
+/* Events are recorded with the replies, so they have the same limit. */
+void postpone_events(struct run *r, unsigned shard, struct bytes events)
+{
+    struct key_copy event;
+    struct decoder d = { .rest = events };
+    for (struct bytes from = d.rest; key_copy_decode(&d, r->node, &event); from = d.rest)
+        postpone(r, shard, event.db, 1, &BYTES("PING"), bytes_of(from.p, from.n - d.rest.n));
+}
+
+void postponed_publish(struct run *r)
+{
+    const struct step_context current = r->context;
+    run_flush(r);
+    r->postpones = false;
+    for (struct decoder d = { .rest = buf_bytes(&r->messages) }; d.rest.n;) {
+        int argc;
+        unsigned shard = (unsigned)decode_number(&d, UINT32_MAX);
+        r->context.db = (int)decode_number(&d, INT32_MAX);
+        r->context.flags = (unsigned)decode_number(&d, UINT32_MAX);
+        const struct bytes *argv = decode_strings(&d, &r->arena, &argc);
+        struct bytes event = decode_string(&d);
+        run_queue(r, shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
+    }
+    buf_clear(&r->messages);
+    r->context = current;
+}

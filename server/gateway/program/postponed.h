@@ -1,0 +1,9 @@
+/* The messages and keyspace events of an open script, which are published in its last round. Until then, the script may
+ * not have locked all of its keys, so a subscriber could read them before they are written. */
+#pragma once
+
+#include "server/gateway/program/interpreter.h"
+
+struct result *postpone_message(struct run *, const struct instruction *); /* PUBLISH or SPUBLISH */
+void postpone_events(struct run *, unsigned shard, struct bytes events);
+void postponed_publish(struct run *); /* queues them, and stops postponing */

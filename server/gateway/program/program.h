@@ -1,0 +1,26 @@
+/* Requests that span shards: multi-key commands, MULTI/EXEC and scripts. README.md explains how they run.
+ *
+ * Requests enter through gateway_program_handler (server/gateway/hooks.h). */
+#pragma once
+
+#include "common/clock.h"
+
+struct node;
+struct programs;
+
+struct programs *programs_new(struct node *);      /* also starts the driver of transactions */
+void programs_free(struct programs *);             /* before the clients and the script cache are freed; accepts NULL */
+void programs_execute(struct programs *);          /* once per event loop iteration, between commands */
+usec_t programs_deadline(const struct programs *); /* when programs_execute is due, in monotonic time */
+
+struct program_stats {
+    uint64_t merged;             /* requests that shared their transaction with others */
+    uint64_t lock_free_reads;    /* read-only requests that needed no locks */
+    uint64_t borrowed_bytes;     /* of the values that this node has copied for commands such as RENAME */
+    uint64_t open_scripts;       /* scripts and functions that are known to use undeclared keys */
+    uint64_t open_runs;          /* transactions that ran such a script */
+    uint64_t stopped_scripts;    /* because of a deadlock, a limit or a replay that diverged */
+    char last_open_script[64];   /* its SHA-1 or function name */
+    struct crossings *crossings; /* NULL until a request has spanned shards */
+};
+const struct program_stats *programs_stats(const struct programs *);

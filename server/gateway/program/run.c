@@ -1,0 +1,271 @@
+/* The fiber and the rounds of a run (see run.h). */
+#include "server/gateway/program/run.h"
+
+#include "common/fiber.h"
+#include "common/memory/alloc.h"
+#include "server/gateway/program/interpreter.h"
+#include "server/gateway/program/postponed.h"
+#include "server/gateway/program/scheduler.h"
+
+enum {
+    STACK_BYTES = 8 << 20, /* Only the pages that are used take memory. Lua needs as much as on the normal port. */
+    IDLE_STACKS_MAX = 64,
+};
+
+#define REPLY_FAILED BYTES("-ERR The transaction has ended\r\n")
+
+/* ---- fibers, which are reused because creating one takes several system calls ---- */
+
+struct run_stack {
+    struct fiber *fiber;
+    struct run *run; /* NULL while it is idle */
+    struct run_stack *next;
+};
+
+static void stack_main(void *ctx)
+{
+    struct run_stack *stack = ctx;
+    while (stack->run) {
+        interpret_program(stack->run);
+        stack->run = NULL;
+        fiber_rest(stack->fiber);
+    }
+}
+
+static struct run_stack *take_stack(struct programs *p)
+{
+    struct run_stack *stack = p->idle_stacks;
+    if (stack) {
+        p->idle_stacks = stack->next;
+        p->idle_stacks_n--;
+        return stack;
+    }
+    stack = mem_zalloc(sizeof(*stack));
+    stack->fiber = fiber_new(STACK_BYTES, stack_main, stack);
+    return stack;
+}
+
+static void trim_stacks(struct programs *p, unsigned kept)
+{
+    while (p->idle_stacks_n > kept) {
+        struct run_stack *stack = take_stack(p);
+        (void)fiber_resume(stack->fiber);
+        fiber_free(stack->fiber);
+        mem_free(stack);
+    }
+}
+
+void run_free_stacks(struct programs *p)
+{
+    trim_stacks(p, 0);
+}
+
+void run_resume(struct run *r)
+{
+    struct programs *p = r->programs;
+    list_remove(&r->in_ready);
+    if (!r->stack) {
+        r->stack = take_stack(p);
+        r->stack->run = r;
+    }
+    (void)fiber_resume(r->stack->fiber);
+    if (r->stack->run)
+        return;
+    r->stack->next = p->idle_stacks;
+    p->idle_stacks = r->stack;
+    p->idle_stacks_n++;
+    trim_stacks(p, IDLE_STACKS_MAX);
+    scheduler_run_ended(r);
+}
+
+void run_wait(struct run *r)
+{
+    fiber_rest(r->stack->fiber);
+}
+
+void run_yield(struct run *r)
+{
+    if (r->outcome != RUN_OK)
+        return;
+    list_push_back(&r->programs->ready, &r->in_ready);
+    run_wait(r);
+}
+
+/* ---- lifetime ---- */
+
+struct run *run_new(struct programs *p)
+{
+    struct run *r = mem_zalloc(sizeof(*r));
+    r->programs = p;
+    r->node = p->node;
+    r->program = r->error = r->replies = r->slots = r->messages = BUF_INIT(BUF_UNLIMITED);
+    list_init(&r->tasks);
+    list_init(&r->followers);
+    return r;
+}
+
+void run_free(struct run *r)
+{
+    for (unsigned i = 0; i < r->shards_n; i++) {
+        buf_done(&r->shards[i].step);
+        buf_done(&r->shards[i].targets);
+    }
+    reading_free(r->reads);
+    mem_free(r->shards);
+    buf_done(&r->program);
+    buf_done(&r->error);
+    buf_done(&r->replies);
+    buf_done(&r->slots);
+    buf_done(&r->messages);
+    arena_done(&r->arena);
+    mem_free(r);
+}
+
+void run_fail(struct run *r, enum run_outcome outcome)
+{
+    if (r->outcome == RUN_OK)
+        r->outcome = outcome;
+}
+
+/* ---- locks ---- */
+
+unsigned run_shard_of(struct run *r, unsigned slot)
+{
+    if (r->outcome != RUN_OK)
+        return RUN_HOME;
+    int shard = r->reads ? reading_shard_of(r->reads, slot) : tx_shard_of(r->tx, slot);
+    if (shard >= 0)
+        return (unsigned)shard;
+    run_fail(r, r->reads ? RUN_CONFLICT : RUN_LOST);
+    return RUN_HOME;
+}
+
+bool run_has_locks(const struct run *r, const struct instruction *in)
+{
+    if (r->outcome != RUN_OK || (r->flags & TASK_ALL_SLOTS))
+        return true;
+    for (int i = 0; i < in->keys_n; i++)
+        if (tx_shard_of(r->tx, in->keys[i].slot) < 0)
+            return false;
+    return !instruction_needs_all_shards(in->cmd);
+}
+
+void run_lock(struct run *r, const struct instruction *in)
+{
+    if (r->outcome != RUN_OK)
+        return;
+    uint16_t *slots = arena_array(&r->arena, (size_t)in->keys_n, sizeof(*slots));
+    for (int i = 0; i < in->keys_n; i++)
+        slots[i] = in->keys[i].slot;
+    if (instruction_needs_all_shards(in->cmd))
+        r->flags |= TASK_ALL_SLOTS;
+    tx_lock(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slots, (size_t)in->keys_n);
+    run_wait(r);
+}
+
+/* ---- rounds ---- */
+
+static struct run_shard *shard_at(struct run *r, unsigned shard)
+{
+    if (shard >= r->shards_n)
+        r->shards = mem_realloc(r->shards, (shard + 1) * sizeof(*r->shards));
+    while (shard >= r->shards_n)
+        r->shards[r->shards_n++] = (struct run_shard){ .step.max = BUF_UNLIMITED, .targets.max = BUF_UNLIMITED };
+    return &r->shards[shard];
+}
+
+/* Each task has its own copy of the identity, so the address stands for the task. */
+static bool same_context(const struct step_context *a, const struct step_context *b)
+{
+    return a->identity.p == b->identity.p && a->db == b->db && a->resp == b->resp && a->flags == b->flags;
+}
+
+void run_queue(struct run *r, unsigned shard, enum op_kind kind, int argc, const struct bytes *argv, struct bytes data,
+               struct bytes *ret_reply)
+{
+    if (ret_reply)
+        *ret_reply = REPLY_FAILED;
+    if (r->outcome != RUN_OK)
+        return;
+    struct run_shard *s = shard_at(r, shard);
+    bool is_first = !s->step.n;
+    if (is_first || !same_context(&s->context, &r->context)) {
+        s->context = r->context;
+        encode_number(&s->step, OP_CONTEXT);
+        step_context_encode(&s->step, &s->context);
+    }
+    if (is_first && r->postpones)
+        run_queue_data(r, shard, OP_KEEP_EVENTS, BYTES(""), NULL);
+    encode_number(&s->step, kind);
+    encode_strings(&s->step, argc, argv);
+    encode_string(&s->step, data);
+    (void)buf_append(&s->targets, bytes_of((const void *)&ret_reply, sizeof(struct bytes *)));
+}
+
+void run_queue_data(struct run *r, unsigned shard, enum op_kind kind, struct bytes data, struct bytes *ret_reply)
+{
+    run_queue(r, shard, kind, 1, &BYTES("PING"), data, ret_reply);
+}
+
+bool run_take_replies(struct run *r, unsigned shard, struct bytes replies)
+{
+    struct run_shard *s = shard_at(r, shard);
+    struct decoder d = { .rest = arena_copy(&r->arena, replies) };
+    struct bytes **targets = (struct bytes **)(void *)s->targets.p;
+    for (size_t i = 0; i < s->targets.n / sizeof(struct bytes *); i++) {
+        struct bytes reply = decode_string(&d);
+        if (r->reads && bytes_eq(reply, REPLY_TOO_LARGE))
+            r->has_read_too_much = true;
+        if (targets[i] && !d.failed)
+            *targets[i] = reply;
+    }
+    if (r->postpones)
+        postpone_events(r, shard, d.rest);
+    buf_clear(&s->step);
+    buf_clear(&s->targets);
+    return !d.failed;
+}
+
+static void exchange_steps(struct run *r, bool last)
+{
+    bool any = false;
+    for (unsigned i = 0; i < r->shards_n; i++) {
+        if (!r->shards[i].step.n)
+            continue;
+        tx_step(r->tx, i, buf_bytes(&r->shards[i].step), last);
+        any = true;
+    }
+    if (any)
+        run_wait(r);
+    for (unsigned i = 0; i < r->shards_n && r->outcome == RUN_OK; i++)
+        if (r->shards[i].step.n && !run_take_replies(r, i, tx_reply(r->tx, i)))
+            run_fail(r, RUN_LOST);
+}
+
+static void flush(struct run *r, bool last)
+{
+    if (r->outcome != RUN_OK)
+        return;
+    if (r->reads)
+        reading_exchange(r->reads, last);
+    else
+        exchange_steps(r, last);
+}
+
+void run_flush(struct run *r)
+{
+    flush(r, false);
+}
+
+void run_flush_last(struct run *r)
+{
+    flush(r, true);
+}
+
+struct bytes run_ask(struct run *r, unsigned shard, enum op_kind kind, const struct instruction *in)
+{
+    struct bytes reply;
+    run_queue(r, shard, kind, in->argc, in->argv, BYTES(""), &reply);
+    run_flush(r);
+    return reply;
+}

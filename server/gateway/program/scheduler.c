@@ -1,0 +1,504 @@
+/* See scheduler.h. */
+#include "server/gateway/program/scheduler.h"
+
+#include <stdlib.h>
+
+#include "cluster/cluster.h"
+#include "common/memory/alloc.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/gateway/crossings.h"
+#include "server/gateway/program/interpreter.h"
+#include "server/gateway/session.h"
+#include "server/gateway/tx/driver.h"
+#include "server/request/dispatch.h"
+#include "server/request/gates.h"
+#include "server/request/upcalls.h"
+#include "server/script/flags.h"
+
+enum {
+    MERGED_TASKS_MAX = 128,
+    MERGED_BYTES_MAX = 1 << 20,
+    MERGE_PATIENCE_MS = 250, /* After this, tasks run separately, because another one may need a shard that is down. */
+    READ_ATTEMPTS = 2,
+    READINGS_MAX = 4096, /* Each has a fiber, and the kernel limits the number of mappings. */
+    ORPHAN_BYTES_MAX = 8 << 20,
+};
+
+#define WATCH_FAILED   BYTES("*-1\r\n")
+#define SCRIPT_IS_OPEN BYTES("+OPEN\r\n")
+
+static struct task *first_task(const struct list *tasks)
+{
+    return LIST_ITEM(list_first(tasks), struct task, in_queue);
+}
+
+static bool is_merged(const struct run *r)
+{
+    return list_first(&r->tasks) != list_last(&r->tasks);
+}
+
+void scheduler_submit(struct programs *p, struct task *task)
+{
+    list_push_back(&p->submitted, &task->in_queue);
+}
+
+static void submit_again(struct programs *p, struct list *tasks, unsigned more_flags)
+{
+    for (struct task *task; (task = task_pop(tasks));) {
+        task->flags |= more_flags;
+        scheduler_submit(p, task);
+    }
+}
+
+/* ---- starting ---- */
+
+static void add_task(struct run *r, struct task *task)
+{
+    if (list_empty(&r->tasks))
+        encode_number(&r->program, PROGRAM_VERSION);
+    list_push_back(&r->tasks, &task->in_queue);
+    task->run = r;
+    encode_number(&r->program, task->flags & TASK_STORED);
+    encode_string(&r->program, buf_bytes(&task->text));
+    (void)buf_append(&r->slots, buf_bytes(&task->slots));
+}
+
+/* The first slot of a transaction names its home. A request without local keys takes any slot of this node. */
+static uint16_t find_home_slot(const struct run *r)
+{
+    const struct cluster *machine = cluster_driver_machine(node_cluster(r->node));
+    for (size_t i = 0; i < slot_list_size(&r->slots); i++)
+        if (cluster_owner(machine, slot_list_items(&r->slots)[i]) == cluster_myself(machine))
+            return slot_list_items(&r->slots)[i];
+    uint16_t owned = 0;
+    for (uint16_t slot = 0; slot < KEY_SLOTS; slot++) {
+        if (cluster_serves(node_served(r->node), slot))
+            return slot;
+        if (cluster_owner(machine, slot) == cluster_myself(machine))
+            owned = slot;
+    }
+    return owned;
+}
+
+static struct tx_request make_request(struct run *r, unsigned flags)
+{
+    uint16_t home = find_home_slot(r);
+    (void)buf_insert(&r->slots, 0, bytes_of(&home, sizeof(home)));
+    msec_t waited = (io_now_monotonic(node_io(r->node)) - first_task(&r->tasks)->arrived) / 1000;
+    /* The error must reach the gateway before its own timeout, which would disconnect the client. */
+    msec_t left = node_options(r->node)->gateway.timeout_ms * 3 / 4 - waited;
+    return (struct tx_request){
+        .program = buf_bytes(&r->program),
+        .slots = slot_list_items(&r->slots),
+        .slots_n = slot_list_size(&r->slots),
+        .flags = (flags & TASK_ALL_SLOTS ? TX_ALL_SLOTS : 0) | (flags & TASK_SCRIPT ? TX_SCRIPT : 0) |
+                 (flags & TASK_OPEN ? TX_OPEN : 0) | (flags & (TASK_WRITES | TASK_MAY_WRITE) ? 0 : TX_READ_ONLY),
+        .timeout_ms = is_merged(r) || (flags & TASK_BATCH) || left < MERGE_PATIENCE_MS ? MERGE_PATIENCE_MS : left,
+        .owner = r,
+    };
+}
+
+static bool adds_slot_0(const struct tx_request *request)
+{
+    bool adds = (request->flags & (TX_OPEN | TX_ALL_SLOTS)) == TX_OPEN;
+    for (size_t i = 0; adds && i < request->slots_n; i++)
+        adds = request->slots[i] != 0;
+    return adds;
+}
+
+static void start_transaction(struct run *r)
+{
+    struct programs *p = r->programs;
+    unsigned flags = 0;
+    int last_db = 0;
+    LIST_EACH(&r->tasks, at) {
+        const struct task *task = LIST_ITEM(at, struct task, in_queue);
+        flags |= task->flags;
+        last_db = task->last_db > last_db ? task->last_db : last_db;
+    }
+    struct tx_request request = make_request(r, flags);
+    struct buf check = BUF_INIT(BUF_UNLIMITED);
+    encode_number(&check, flags | (adds_slot_0(&request) ? TASK_ADDS_SLOT_0 : 0));
+    encode_number(&check, (uint64_t)last_db);
+    encode_number(&check, first_task(&r->tasks)->script);
+    (void)buf_append(&check, buf_bytes(&first_task(&r->tasks)->watches));
+    request.check = buf_bytes(&check);
+    r->tx = tx_start(tx_driver_machine(r->node), &request);
+    r->is_locking = true;
+    buf_done(&check);
+    p->stats.open_runs += (flags & TASK_OPEN) != 0;
+    if (!p->by_slot)
+        p->by_slot = (struct run **)mem_zalloc(KEY_SLOTS * sizeof(struct run *));
+    for (size_t i = 0; i < request.slots_n; i++)
+        p->by_slot[request.slots[i]] = r;
+}
+
+static void set_stopped(struct run *r, struct bytes cause)
+{
+    run_fail(r, RUN_STOPPED);
+    (void)buf_printf(&r->error, "-ERR " SCRIPT_STOPPED "%.*s\r\n", (int)cause.n, cause.p);
+    r->programs->stats.stopped_scripts++;
+}
+
+void scheduler_submit_late(struct programs *p, struct task *task)
+{
+    struct run *r = run_new(p);
+    task->flags &= ~(unsigned)TASK_OPEN;
+    add_task(r, task);
+    struct tx_request request = make_request(r, TASK_SCRIPT | TASK_WRITES);
+    r->tx = tx_start_late(tx_driver_machine(r->node), &request);
+    if (r->tx)
+        return;
+    set_stopped(r, BYTES("it used an undeclared key while one of its own slots could not be locked"));
+    list_push_back(&p->ready, &r->in_ready);
+}
+
+/* ---- merging ---- */
+
+static void note_followers(struct run *leader)
+{
+    if (list_empty(&leader->followers) || list_linked(&leader->in_leaders))
+        return;
+    leader->followed_until = io_now_monotonic(node_io(leader->node)) + (usec_t)MERGE_PATIENCE_MS * 1000;
+    list_push_back(&leader->programs->leaders, &leader->in_leaders);
+}
+
+static bool follow(struct programs *p, struct task *task)
+{
+    for (size_t i = 0; p->by_slot && i < slot_list_size(&task->slots); i++) {
+        struct run *leader = p->by_slot[slot_list_items(&task->slots)[i]];
+        if (!leader)
+            continue;
+        list_push_back(&leader->followers, &task->in_queue);
+        note_followers(leader);
+        return true;
+    }
+    return false;
+}
+
+static void start_merged(struct programs *p, struct list *tasks)
+{
+    struct run *r = run_new(p);
+    for (int n = 0; n < MERGED_TASKS_MAX && r->program.n < MERGED_BYTES_MAX && !list_empty(tasks); n++)
+        add_task(r, task_pop(tasks));
+    list_splice(&r->followers, tasks);
+    note_followers(r);
+    start_transaction(r);
+}
+
+static usec_t followers_deadline(const struct programs *p)
+{
+    if (list_empty(&p->leaders))
+        return INT64_MAX;
+    return LIST_ITEM(list_first(&p->leaders), struct run, in_leaders)->followed_until;
+}
+
+static void start_task(struct programs *p, struct task *task)
+{
+    if (task->flags & TASK_DROPPED) {
+        task_abandon(task);
+        return;
+    }
+    if (!(task->flags & TASK_LOCKS) && p->reads.running >= READINGS_MAX) {
+        if (task->flags & TASK_BATCH) {
+            task_reply(task, REPLY_SEPARATELY);
+            return;
+        }
+        task->flags |= TASK_LOCKS;
+    }
+    if ((task->flags & (TASK_LOCKS | TASK_ALONE)) == TASK_LOCKS && follow(p, task))
+        return;
+    struct run *r = run_new(p);
+    add_task(r, task);
+    if (task->flags & TASK_LOCKS) {
+        start_transaction(r);
+        return;
+    }
+    r->reads = reading_new(r);
+    run_resume(r);
+}
+
+/* ---- ending ---- */
+
+static void retire(struct run *r)
+{
+    struct programs *p = r->programs;
+    for (size_t i = 0; p->by_slot && i < slot_list_size(&r->slots); i++)
+        if (p->by_slot[slot_list_items(&r->slots)[i]] == r)
+            p->by_slot[slot_list_items(&r->slots)[i]] = NULL;
+    list_remove(&r->in_leaders);
+    if (p->stopping)
+        submit_again(p, &r->followers, 0);
+    else if (!list_empty(&r->followers))
+        start_merged(p, &r->followers);
+    run_free(r);
+}
+
+static void end_task(struct run *r, struct task *task, struct bytes reply)
+{
+    struct programs *p = r->programs;
+    if ((task->flags & TASK_BATCH) && r->reads && (r->outcome != RUN_OK || r->has_read_too_much)) {
+        task_reply(task, REPLY_SEPARATELY);
+        return;
+    }
+    switch (r->outcome) {
+    case RUN_OK:
+        p->stats.lock_free_reads += r->reads != NULL;
+        task_reply(task, reply);
+        break;
+    case RUN_CONFLICT:
+        task->flags |= ++task->read_attempts == READ_ATTEMPTS ? TASK_LOCKS : 0;
+        scheduler_submit(p, task);
+        break;
+    case RUN_REOPEN:
+        task->flags |= TASK_OPEN;
+        scheduler_submit(p, task);
+        break;
+    case RUN_STOPPED:
+        task_reply(task, buf_bytes(&r->error));
+        break;
+    case RUN_LOST:
+        task_abandon(task);
+        break;
+    }
+}
+
+void scheduler_run_ended(struct run *r)
+{
+    if (r->tx)
+        tx_finish(r->tx);
+    struct decoder replies = { .rest = buf_bytes(&r->replies) };
+    bool merged = is_merged(r);
+    for (struct task *task; (task = task_pop(&r->tasks));) {
+        r->programs->stats.merged += merged;
+        end_task(r, task, decode_string(&replies));
+    }
+    retire(r);
+}
+
+/* A request still runs if its client does not wait for the reply. But clients that time out and reconnect must not
+ * pile up requests for a shard that is down. */
+void scheduler_orphan(struct task *task)
+{
+    enum { OVERHEAD = 1024 };
+    struct run *r = task->run;
+    if (task->programs->orphan_bytes < ORPHAN_BYTES_MAX) {
+        task->orphan_bytes = task->text.n + OVERHEAD;
+        task->programs->orphan_bytes += task->orphan_bytes;
+    } else if (r && r->is_locking && !is_merged(r)) {
+        run_fail(r, RUN_LOST);
+        scheduler_run_ended(r);
+    } else {
+        task->flags |= TASK_DROPPED;
+    }
+}
+
+/* As on one server, a script without flags runs even if a gate is closed, and only its first write can fail. */
+static bool runs_hindered(struct task *task, struct bytes refusal)
+{
+    bool lacks_memory = reply_has_code(refusal, "OOM");
+    if (!(task->flags & TASK_MAY_WRITE) ||
+        !(lacks_memory || reply_has_code(refusal, "NOREPLICAS") || reply_has_code(refusal, "MISCONF")))
+        return false;
+    struct buf prefix = BUF_INIT(BUF_UNLIMITED);
+    encode_string(&prefix, refusal);
+    (void)buf_insert(&task->text, 0, buf_bytes(&prefix));
+    buf_done(&prefix);
+    task->flags = (task->flags & ~(unsigned)TASK_MAY_WRITE) | TASK_HINDERED | (lacks_memory ? TASK_WRITES : 0);
+    return true;
+}
+
+static void refuse_task(struct run *r, struct task *task, struct bytes refusal)
+{
+    bool is_open = bytes_eq(refusal, SCRIPT_IS_OPEN);
+    task->flags |= is_open ? TASK_OPEN : 0;
+    if (is_open || runs_hindered(task, refusal)) {
+        scheduler_submit(r->programs, task);
+        return;
+    }
+    if (bytes_eq(refusal, WATCH_FAILED) && task->session && task->session->resp == 3)
+        refusal = BYTES("_\r\n");
+    if (token_is_error(refusal) && (task->flags & TASK_EXEC))
+        refusal = arena_printf(&r->arena, "-EXECABORT Transaction discarded because of: %.*s", (int)refusal.n - 1,
+                               refusal.p + 1);
+    task_reply(task, refusal);
+}
+
+static void end_unstarted(struct run *r, enum tx_failure failure, struct bytes refusal)
+{
+    if (is_merged(r))
+        submit_again(r->programs, &r->tasks, TASK_ALONE);
+    else if (failure == TX_REFUSED)
+        refuse_task(r, task_pop(&r->tasks), refusal);
+    else if (failure == TX_MOVED)
+        task_reroute(task_pop(&r->tasks));
+    else
+        task_reply(task_pop(&r->tasks), BYTES("-CLUSTERDOWN The slots of this request could not be locked within "
+                                              "gateway-timeout\r\n"));
+    retire(r);
+}
+
+/* ---- the hooks of transactions ---- */
+
+static int compare_slots(const void *a, const void *b)
+{
+    return *(const uint16_t *)a - *(const uint16_t *)b;
+}
+
+/* `check` is the flags of the tasks, their highest database, the fingerprint of a script, and the watches. */
+static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal)
+{
+    struct programs *p = ctx;
+    struct decoder d = { .rest = check };
+    uint64_t flags = decode_number(&d, UINT32_MAX);
+    bool has_keys = !((flags & TASK_ADDS_SLOT_0) && slots_n == 1 && slots[0] == 0);
+    bool grows = has_keys && (flags & (TASK_GROWS | TASK_MAY_WRITE));
+    const char *obstacle = gate_script(p->node, (flags & (TASK_WRITES | TASK_MAY_WRITE) ? 0 : SCRIPT_NO_WRITES) |
+                                                    (grows ? 0 : SCRIPT_ALLOW_OOM));
+    if (decode_number(&d, INT32_MAX) >= (uint64_t)ks_databases(node_keyspace(p->node)))
+        obstacle = LACKS_DATABASE;
+    if (obstacle) {
+        (void)buf_printf(ret_refusal, "-%s\r\n", obstacle);
+        return false;
+    }
+    if (scripts_find_open(&p->scripts, decode_number(&d, UINT64_MAX)) && !(flags & TASK_OPEN)) {
+        (void)buf_append(ret_refusal, SCRIPT_IS_OPEN); /* It would otherwise become late, and could deadlock. */
+        return false;
+    }
+    while (d.rest.n) {
+        uint64_t stamp = decode_number(&d, UINT64_MAX);
+        uint16_t slot = (uint16_t)decode_number(&d, KEY_SLOTS - 1);
+        if (bsearch(&slot, slots, slots_n, sizeof(slot), compare_slots) &&
+            !gateway_watch_holds(p->node, (struct gateway_watch){ stamp, slot })) {
+            (void)buf_append(ret_refusal, WATCH_FAILED);
+            return false;
+        }
+    }
+    return true;
+}
+
+static void on_step(void *ctx, struct bytes request, struct buf *ret_reply)
+{
+    step_run(&((struct programs *)ctx)->steps, request, NULL, ret_reply);
+}
+
+static void note_admitted(const struct task *task)
+{
+    struct open_script *open = scripts_find_open(&task->programs->scripts, task->script);
+    if (open && task->checks_full_slot && !(task->flags & TASK_HINDERED))
+        open->full_slot = -1;
+}
+
+static void on_run(void *ctx, struct tx *tx, struct bytes program)
+{
+    struct run *r = tx_owner(tx);
+    if (r) {
+        r->is_locking = false;
+        note_admitted(first_task(&r->tasks));
+    } else {
+        r = run_new(ctx);
+        r->tx = tx;
+        (void)buf_append(&r->program, program);
+        tx_set_owner(tx, r);
+    }
+    r->admitted_shards = tx_shards(tx);
+    run_resume(r);
+}
+
+static void on_resume(void *ctx, struct tx *tx)
+{
+    run_resume(tx_owner(tx));
+}
+
+static void on_failed(void *ctx, struct tx *tx, enum tx_failure failure, struct bytes text)
+{
+    struct run *r = tx_owner(tx);
+    if (!r)
+        return;
+    r->tx = NULL;
+    r->is_locking = false;
+    switch (failure) {
+    case TX_REFUSED:
+    case TX_MOVED:
+    case TX_TIMED_OUT:
+        end_unstarted(r, failure, text);
+        return;
+    case TX_STOPPED:
+        set_stopped(r, text);
+        break;
+    case TX_BROKEN:
+    case TX_REPLACED:
+        run_fail(r, RUN_LOST);
+        break;
+    }
+    run_resume(r);
+}
+
+/* ---- the event loop ---- */
+
+static void resume_ready(struct programs *p)
+{
+    struct list ready;
+    list_init(&ready);
+    list_splice(&ready, &p->ready);
+    while (!list_empty(&ready))
+        run_resume(LIST_ITEM(list_first(&ready), struct run, in_ready));
+}
+
+void programs_execute(struct programs *p)
+{
+    usec_t now = io_now_monotonic(node_io(p->node));
+    if (programs_deadline(p) > now || dispatch_is_busy(node_dispatch(p->node)))
+        return;
+    reads_expire(p, now);
+    while (followers_deadline(p) <= now)
+        submit_again(p, &LIST_ITEM(list_pop_front(&p->leaders), struct run, in_leaders)->followers, TASK_ALONE);
+    resume_ready(p);
+    for (struct task *task; (task = task_pop(&p->submitted));)
+        start_task(p, task);
+}
+
+usec_t programs_deadline(const struct programs *p)
+{
+    if (!list_empty(&p->submitted) || !list_empty(&p->ready))
+        return 0;
+    usec_t followers = followers_deadline(p), reads = reads_deadline(&p->reads);
+    return followers < reads ? followers : reads;
+}
+
+const struct program_stats *programs_stats(const struct programs *p)
+{
+    return &p->stats;
+}
+
+struct programs *programs_new(struct node *node)
+{
+    struct programs *p = mem_zalloc(sizeof(*p));
+    p->node = node;
+    list_init(&p->submitted);
+    list_init(&p->ready);
+    list_init(&p->leaders);
+    step_runner_init(&p->steps, node);
+    reads_init(p);
+    tx_driver_start(node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_failed });
+    return p;
+}
+
+void programs_free(struct programs *p)
+{
+    if (!p)
+        return;
+    p->stopping = true;
+    tx_driver_stop(p->node);
+    resume_ready(p);
+    reads_expire(p, INT64_MAX);
+    for (struct task *task; (task = task_pop(&p->submitted));)
+        task_reroute(task);
+    run_free_stacks(p);
+    crossings_free(p->stats.crossings);
+    scripts_free_all(&p->scripts);
+    step_runner_done(&p->steps);
+    mem_free((void *)p->by_slot);
+    mem_free(p);
+}

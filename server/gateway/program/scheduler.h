@@ -1,0 +1,32 @@
+/* Starts runs for tasks, and answers or retries the tasks when a run ends. It also holds this directory's state.
+ *
+ * A task that needs a slot of a running transaction of this home becomes its follower. All followers then share the
+ * next transaction, so a hot key allows many requests per round trip. */
+#pragma once
+
+#include "server/gateway/program/task.h"
+#include "server/gateway/program/program.h"
+#include "server/gateway/program/reads.h"
+#include "server/gateway/program/scripts.h"
+
+struct programs {
+    struct node *node;
+    struct list submitted; /* tasks */
+    struct list ready;     /* runs that have yielded */
+    struct list leaders;   /* runs with followers, the longest waiting first */
+    struct run **by_slot;  /* the latest transaction that needs each slot; allocated on first use */
+    struct run_stack *idle_stacks;
+    unsigned idle_stacks_n;
+    size_t orphan_bytes; /* of the tasks whose sessions have closed */
+    bool stopping;
+    struct step_runner steps;
+    struct reads reads;
+    struct scripts scripts;
+    struct program_stats stats;
+};
+
+void scheduler_submit(struct programs *, struct task *); /* It starts in programs_execute. */
+/* Locks the task's local slots at once, inside the script that has written to them. */
+void scheduler_submit_late(struct programs *, struct task *);
+void scheduler_orphan(struct task *);   /* Its session has closed. This may free the task. */
+void scheduler_run_ended(struct run *); /* frees the run */

@@ -1,0 +1,315 @@
+/* A script inside a transaction (see scripts.h). Other clients are served while it computes or waits for a step. */
+#include "common/num.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/clients.h"
+#include "server/clients/multi.h"
+#include "server/gateway/hooks.h"
+#include "server/gateway/identity.h"
+#include "server/gateway/program/interpreter.h"
+#include "server/gateway/program/scheduler.h"
+#include "server/request/functions.h"
+#include "server/request/scripting.h"
+
+enum {
+    SLICE_US = 1000,
+    TIME_LIMIT_MIN_MS = 25000,
+    TIME_MARGIN_MS = 5000,    /* The error must reach the gateway before its own timeout. */
+    COUNTED_WAIT_US = 100000, /* A longer wait is not the script's fault, but that of a failover or another lock. */
+    IDLE_ENGINE_BYTES_MAX = 1 << 20, /* with its cached scripts and garbage */
+};
+
+static const char err_diverged[] = SCRIPT_STOPPED "it used an undeclared key, and made other calls when it ran again";
+
+struct remote_script {
+    struct script_detour detour; /* first */
+    struct run *run;
+    const struct instruction *in;
+    struct bytes source;
+    struct decoder journal;
+    uint64_t hash, journal_hash;
+    bool replays, has_written, has_undeclared;
+    int checked_db;          /* This database exists */
+    unsigned checked_shards; /* on the shards below this number. */
+    usec_t time; /* what TIME returns; 0 until its first call */
+    usec_t suspended, resumed, spent_us;
+    struct buf reply;
+};
+
+/* ---- engines; there is always one, because a script that holds locks must not wait for another script ---- */
+
+static struct scripting *take_engine(struct programs *p)
+{
+    return p->scripts.idle_n ? p->scripts.idle[--p->scripts.idle_n] : scripting_new_apart(node_scripting(p->node));
+}
+
+static void return_engine(struct programs *p, struct scripting *engine)
+{
+    struct scripting_figures scripts = scripting_figures(engine);
+    struct functions_figures functions = functions_figures(scripting_functions(engine));
+    if (p->scripts.idle_n < IDLE_ENGINES_MAX &&
+        scripts.cache_bytes + functions.engine_bytes + functions.text_bytes <= IDLE_ENGINE_BYTES_MAX)
+        p->scripts.idle[p->scripts.idle_n++] = engine;
+    else
+        scripting_free(engine);
+}
+
+/* ---- time ---- */
+
+static void suspend_clock(struct remote_script *s)
+{
+    s->suspended = clock_monotonic_us();
+    s->spent_us += s->suspended - s->resumed;
+}
+
+static void resume_clock(struct remote_script *s)
+{
+    s->resumed = clock_monotonic_us();
+    s->spent_us += s->resumed - s->suspended < COUNTED_WAIT_US ? s->resumed - s->suspended : COUNTED_WAIT_US;
+    msec_t spent_ms = s->spent_us / 1000;
+    if (s->run->outcome != RUN_OK)
+        s->detour.stop = "The transaction has ended";
+    else if (spent_ms > TIME_LIMIT_MIN_MS && spent_ms + TIME_MARGIN_MS > node_options(s->run->node)->gateway.timeout_ms)
+        s->detour.stop = SCRIPT_STOPPED "it could not finish within gateway-timeout";
+}
+
+static void on_pause(struct script_detour *detour)
+{
+    struct remote_script *s = (struct remote_script *)detour;
+    if (clock_monotonic_us() - s->resumed < SLICE_US)
+        return;
+    suspend_clock(s);
+    run_yield(s->run);
+    resume_clock(s);
+}
+
+/* ---- calls ---- */
+
+static bool on_replay(struct script_detour *detour, const struct script_call *call, struct bytes *ret_reply)
+{
+    struct remote_script *s = (struct remote_script *)detour;
+    if (!s->replays)
+        return false;
+    s->hash = scripts_hash_call(s->hash, call);
+    if (s->journal.rest.n) {
+        *ret_reply = decode_string(&s->journal);
+        if (call->cmd && !token_is_error(*ret_reply))
+            call->inner->db = multi_select(call->inner->db, call->cmd, call->argc, call->argv);
+        return true;
+    }
+    s->replays = false;
+    if (s->hash == s->journal_hash)
+        return false;
+    detour->stop = err_diverged;
+    *ret_reply = BYTES("");
+    return true;
+}
+
+static void lock_undeclared(struct remote_script *s, const struct instruction *in)
+{
+    struct run *r = s->run;
+    if (!s->has_undeclared)
+        (void)scripts_mark_open(r->programs, s->in, s->source);
+    if (!(r->flags & TASK_OPEN) && !r->has_written)
+        run_fail(r, RUN_REOPEN);
+    s->has_undeclared = true;
+    run_lock(r, in);
+}
+
+/* The shard of slot 0 admits an open script without this check if it has none of the declared keys. */
+static bool has_checked_maxmemory(const struct remote_script *s, unsigned slot)
+{
+    struct run *r = s->run;
+    unsigned shard = run_shard_of(r, slot);
+    if (shard == RUN_HOME || !(r->flags & TASK_OPEN) || shard != run_shard_of(r, 0))
+        return shard < r->admitted_shards;
+    for (int i = 0; i < s->in->keys_n; i++)
+        if (run_shard_of(r, s->in->keys[i].slot) == shard)
+            return true;
+    return false;
+}
+
+/* Returns a slot that the command may add data to, on a shard that has not checked maxmemory. Otherwise returns -1. */
+static int find_unchecked_slot(const struct remote_script *s, const struct instruction *in)
+{
+    for (int i = 0; i < in->keys_n && (in->cmd->row->flags & CMD_DENY_OOM); i++)
+        if ((in->keys[i].flags & (KEY_INSERT | KEY_UPDATE)) && !has_checked_maxmemory(s, in->keys[i].slot))
+            return in->keys[i].slot;
+    return -1;
+}
+
+static const struct result *call_within_maxmemory(struct remote_script *s, const struct instruction *in, int slot)
+{
+    struct run *r = s->run;
+    struct bytes error = BYTES("");
+    if (slot >= 0)
+        run_queue_data(r, run_shard_of(r, (unsigned)slot), OP_ROOM, BYTES(""), &error);
+    if (!s->has_written && !(r->flags & TASK_ALL_SLOTS)) { /* Nothing can be evicted while all slots are locked. */
+        run_flush(r);
+        if (error.n)
+            return result_of(r, error);
+    }
+    s->has_written |= (in->cmd->row->flags & CMD_WRITE) != 0;
+    const struct result *result = interpret_command(r, in);
+    run_flush(r);
+    if (reply_has_code(error, "OOM"))
+        scripts_mark_open(r->programs, s->in, s->source)->full_slot = slot;
+    return result;
+}
+
+/* LOCK checks neither a database that the script selects nor an undeclared shard. Returns an error, or NULL. */
+static const struct result *check_database(struct remote_script *s, const struct instruction *in)
+{
+    struct run *r = s->run;
+    const int db = r->context.db;
+    if (db == 0 || r->outcome != RUN_OK || !(in->keys_n || instruction_needs_all_shards(in->cmd)))
+        return NULL;
+    unsigned first = db > s->checked_db ? RUN_HOME + 1 : s->checked_shards, shards = tx_shards(r->tx);
+    struct bytes *errors = arena_array(&r->arena, shards, sizeof(*errors));
+    r->context.db = 0;
+    for (unsigned i = first; i < shards; i++)
+        run_queue_data(r, i, OP_DATABASE, arena_printf(&r->arena, "%d", db), &errors[i]);
+    r->context.db = db;
+    run_flush(r);
+    for (unsigned i = first; i < shards; i++)
+        if (errors[i].n)
+            return result_of(r, errors[i]);
+    s->checked_db = db;
+    s->checked_shards = shards;
+    return NULL;
+}
+
+static struct bytes call_in_steps(struct remote_script *s, const struct script_call *call)
+{
+    struct run *r = s->run;
+    struct arena_mark mark = arena_mark(&r->arena);
+    struct instruction in = instruction_of(&r->arena, call->cmd, call->argc, call->argv);
+    suspend_clock(s);
+    if (!run_has_locks(r, &in))
+        lock_undeclared(s, &in);
+    r->context.db = db_id(call->inner->db);
+    r->context.resp = call->inner->resp;
+    r->context.flags = call->flags | CALL_SCRIPTED;
+    r->context.reply_max = r->script_reply_max;
+    const struct result *result = check_database(s, &in);
+    if (!result)
+        result = call_within_maxmemory(s, &in, call->allows_oom ? -1 : find_unchecked_slot(s, &in));
+    call->inner->db = ks_db(node_keyspace(r->node), r->context.db);
+    resume_clock(s);
+    buf_clear(&s->reply);
+    if (!s->detour.stop)
+        result_write(result, &s->reply);
+    arena_release(&r->arena, mark);
+    /* An empty reply raises the error of lua-memory-limit. */
+    return bytes_eq(buf_bytes(&s->reply), REPLY_TOO_LARGE) ? BYTES("") : buf_bytes(&s->reply);
+}
+
+/* It is a step, so that a recovery gets the same time. */
+static usec_t ask_time(struct remote_script *s, const struct script_call *call)
+{
+    int64_t seconds, microseconds;
+    s->run->context.flags = 0;
+    suspend_clock(s);
+    struct bytes reply = run_ask(s->run, RUN_HOME, OP_CALL, &(struct instruction){ .argc = 1, .argv = call->argv });
+    resume_clock(s);
+    (void)token_take(&reply);
+    bool valid =
+        num_parse_i64(token_take(&reply).text, &seconds) && num_parse_i64(token_take(&reply).text, &microseconds);
+    return valid ? seconds * 1000000 + microseconds : 0;
+}
+
+static struct bytes tell_time(struct remote_script *s, const struct script_call *call)
+{
+    if (!s->time)
+        s->time = ask_time(s, call);
+    if (s->detour.stop)
+        return BYTES("");
+    struct writer *w = client_writer(call->inner);
+    resp_array(w, 2);
+    resp_bulk_i64(w, s->time / 1000000);
+    resp_bulk_i64(w, s->time % 1000000);
+    return client_scripted_reply(call->inner);
+}
+
+static bool on_call(struct script_detour *detour, const struct script_call *call, struct bytes *ret_reply)
+{
+    struct remote_script *s = (struct remote_script *)detour;
+    unsigned hindered = reply_has_code(s->run->hindrance, "OOM") ? CMD_DENY_OOM : CMD_WRITE;
+    if (s->run->outcome == RUN_OK && s->run->messages.n && tx_is_full(s->run->tx)) {
+        detour->stop = SCRIPT_STOPPED TX_FULL_TEXT; /* A failed transaction could not publish the messages. */
+        *ret_reply = BYTES("");
+        return true;
+    }
+    if (gateway_is_rejected(call->cmd))
+        *ret_reply = scripts_reject(call);
+    else if (s->run->hindrance.n && !s->has_written && (call->cmd->row->flags & hindered))
+        *ret_reply = s->run->hindrance;
+    else if (command_is(call->cmd, "time"))
+        *ret_reply = tell_time(s, call);
+    else
+        *ret_reply = call_in_steps(s, call);
+    return true;
+}
+
+/* ---- running ---- */
+
+static void prepare(struct remote_script *s)
+{
+    struct run *r = s->run;
+    s->detour = (struct script_detour){ .replay = on_replay, .call = on_call, .pause = on_pause };
+    s->detour.random = tx_seed(r->tx) * (2 * r->scripts_begun++ + 1);
+    s->resumed = clock_monotonic_us();
+    s->checked_db = r->context.db;
+    s->checked_shards = r->admitted_shards;
+    if (!r->journal.n)
+        return;
+    s->journal.rest = r->journal;
+    s->detour.random = decode_number(&s->journal, UINT64_MAX);
+    s->time = (usec_t)decode_number(&s->journal, INT64_MAX);
+    s->journal_hash = decode_number(&s->journal, UINT64_MAX);
+    s->replays = s->has_undeclared = s->has_written = r->has_written = true;
+}
+
+static struct bytes run_for(struct remote_script *s, struct client *caller)
+{
+    struct run *r = s->run;
+    const struct step_context outside = r->context;
+    struct scripting *engine = take_engine(r->programs);
+    client_scripted_begin(caller, outside.resp);
+    struct call call = { .argc = s->in->argc,
+                         .argv = s->in->argv,
+                         .w = client_writer(caller),
+                         .cmd = s->in->cmd,
+                         .db = ks_db(node_keyspace(r->node), outside.db),
+                         .client = caller,
+                         .node = r->node };
+    prepare(s);
+    scripting_run_apart(engine, &call, s->source, s->in->keys_n, &s->detour);
+    return_engine(r->programs, engine);
+    r->context = outside;
+    r->programs->stats.stopped_scripts += (s->replays || s->detour.stop) && r->outcome == RUN_OK;
+    if (s->replays && !s->detour.stop)
+        return arena_printf(&r->arena, "-ERR %s\r\n", err_diverged);
+    return arena_copy(&r->arena, client_scripted_reply(caller));
+}
+
+struct bytes scripts_run(struct run *r, const struct instruction *in, struct bytes source)
+{
+    if (!source.n) {
+        struct bytes found = run_ask(r, RUN_HOME, OP_SOURCE, in);
+        if (!found.n || found.p[0] != '+')
+            return found;
+        source = bytes_of(found.p + 1, found.n - 1);
+    }
+    run_flush(r); /* The replies to earlier commands must not be in the part of the arena that each call releases. */
+    struct client *caller = r->outcome == RUN_OK ? gateway_identity_client(r->node, r->context.identity) : NULL;
+    if (!caller) {
+        run_fail(r, RUN_LOST);
+        return BYTES("");
+    }
+    struct remote_script s = { .run = r, .in = in, .source = source, .reply = BUF_INIT(BUF_UNLIMITED) };
+    struct bytes reply = run_for(&s, caller);
+    buf_done(&s.reply);
+    gateway_identity_client_free(caller);
+    return reply;
+}

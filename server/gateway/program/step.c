@@ -1,0 +1,272 @@
+/* Runs steps on a participant (see step.h). The home has checked the permissions, and LOCK has checked the gates. */
+#include "server/gateway/program/step.h"
+
+#include "common/num.h"
+#include "common/sizes.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/clients.h"
+#include "server/clients/pubsub.h"
+#include "server/gateway/identity.h"
+#include "server/gateway/program/borrowed.h"
+#include "server/gateway/program/reads.h"
+#include "server/gateway/program/scripts.h"
+#include "server/gateway/session.h"
+#include "server/keyspace/locks.h"
+#include "server/request/dispatch.h"
+#include "server/request/gates.h"
+#include "server/request/propagate.h"
+
+void step_context_encode(struct buf *out, const struct step_context *c)
+{
+    encode_string(out, c->identity);
+    encode_number(out, (uint64_t)c->db);
+    encode_number(out, c->resp == 3);
+    encode_number(out, c->flags);
+    encode_number(out, c->reply_max);
+}
+
+struct step_context step_context_decode(struct decoder *d, struct node *node)
+{
+    struct step_context c;
+    c.identity = decode_string(d);
+    c.db = (int)decode_number(d, (uint64_t)ks_databases(node_keyspace(node)) - 1);
+    c.resp = decode_number(d, 1) ? 3 : 2;
+    c.flags = decode_number(d, UINT32_MAX) & (CALL_SCRIPTED | CALL_UNHEARD);
+    c.reply_max = decode_number(d, SIZE_MAX);
+    return c;
+}
+
+void step_runner_init(struct step_runner *s, struct node *node)
+{
+    *s = (struct step_runner){ .node = node, .identity = BUF_INIT(BUF_UNLIMITED), .events = BUF_INIT(BUF_UNLIMITED) };
+    s->inner = client_new_scripted(node_clients(node));
+}
+
+void step_runner_done(struct step_runner *s)
+{
+    gateway_identity_client_free(s->client);
+    client_free_scripted(s->inner);
+    buf_done(&s->identity);
+    arena_done(&s->arena);
+}
+
+static bool enter_context(struct step_runner *s, struct decoder *d)
+{
+    s->context = step_context_decode(d, s->node);
+    s->db = ks_db(node_keyspace(s->node), s->context.db);
+    s->reply_room = s->context.reply_max ? s->context.reply_max : BUF_UNLIMITED;
+    if (node_options(s->node)->replication.strong)
+        s->context.flags &= ~(unsigned)CALL_UNHEARD;
+    if (s->client && bytes_eq(buf_bytes(&s->identity), s->context.identity))
+        return true;
+    if (!s->client || !gateway_identity_apply(s->client, s->context.identity)) {
+        gateway_identity_client_free(s->client);
+        s->client = gateway_identity_client(s->node, s->context.identity);
+    }
+    buf_clear(&s->identity);
+    (void)buf_append(&s->identity, s->context.identity);
+    return s->client != NULL;
+}
+
+/* ---- calling handlers ---- */
+
+struct bytes step_call(struct step_runner *s, struct db *db, struct command_entry *cmd, int argc, struct bytes *argv)
+{
+    struct dispatch *d = node_dispatch(s->node);
+    struct client *client = s->context.flags & CALL_SCRIPTED ? s->inner : s->client;
+    client->db = db;
+    client_scripted_begin(client, s->context.resp);
+    client_scripted_limit(client, s->reply_room);
+    if (client == s->inner)
+        dispatch_call_scripted(d, s->client, client, cmd, argc, argv, NULL, s->context.flags);
+    else
+        dispatch_call(d, client, cmd, argc, argv, NULL, CALL_IN_EXEC | CALL_DENY_BLOCKING);
+    client_scripted_limit(client, BUF_UNLIMITED);
+    struct bytes reply = client_scripted_reply(client);
+    bool fits = reply.n && reply.n <= s->reply_room + REPLY_TOO_LARGE.n;
+    s->reply_room = fits ? excess(s->reply_room, reply.n) : 0;
+    return fits ? reply : REPLY_TOO_LARGE;
+}
+
+static struct call begin_unseen(struct step_runner *s, struct db *db, const struct instruction *in)
+{
+    client_scripted_begin(s->client, s->context.resp);
+    return (struct call){
+        .argc = in->argc,
+        .flags = s->context.flags | CALL_DENY_BLOCKING,
+        .argv = in->argv,
+        .w = client_writer(s->client),
+        .db = db,
+        .ks = db_keyspace(db),
+        .now = node_now(s->node),
+        .arena = &s->arena,
+        .limits = &node_options(s->node)->types,
+        .cmd = in->cmd,
+        .client = s->client,
+        .node = s->node,
+        .fx = arena_zalloc(&s->arena, sizeof(struct effects)),
+    };
+}
+
+struct bytes step_call_unseen(struct step_runner *s, struct db *db, const struct instruction *in)
+{
+    struct call c = begin_unseen(s, db, in);
+    in->cmd->row->handler(&c);
+    return client_scripted_reply(s->client);
+}
+
+bool step_may_cross_slots(struct node *node, const struct instruction *in)
+{
+    for (int i = 0; i < in->keys_n && (in->cmd->row->flags & CMD_WRITE); i++)
+        if (gateway_slot_is_exported(node, in->keys[i].slot))
+            return false;
+    return true;
+}
+
+/* ---- operations ---- */
+
+static struct bytes op_call(struct step_runner *s, const struct instruction *in)
+{
+    struct bytes reply = step_call(s, s->db, in->cmd, in->argc, in->argv);
+    for (int i = 0; s->reads && i < in->keys_n; i++)
+        read_set_watch(s->reads, s->db, instruction_key(in, i));
+    unsigned use = in->cmd->row->flags & (CMD_READ | CMD_WRITE);
+    if (in->keys_n && !(s->context.flags & CALL_SCRIPTED)) /* Dispatch counts the commands of scripts. */
+        ks_slot_count(db_keyspace(s->db), in->keys[0].slot, use, 0, 0, reply.n);
+    return reply;
+}
+
+static struct bytes op_peek(struct step_runner *s, const struct instruction *in)
+{
+    if (!ks_write(s->db, instruction_key(in, 0)))
+        return BYTES("");
+    return step_call_unseen(s, s->db, in);
+}
+
+static struct bytes op_scan(struct step_runner *s, const struct instruction *in, struct bytes data)
+{
+    struct call c = begin_unseen(s, s->db, in);
+    scan_own_range(&c, data);
+    return client_scripted_reply(s->client);
+}
+
+static struct bytes op_source(struct step_runner *s, const struct instruction *in)
+{
+    struct bytes source;
+    if (!scripts_find_source(s->node, in, &source))
+        return step_call(s, s->db, in->cmd, in->argc, in->argv);
+    client_scripted_begin(s->client, 2);
+    writer_append(client_writer(s->client), BYTES("+"));
+    writer_append(client_writer(s->client), source);
+    return client_scripted_reply(s->client);
+}
+
+static uint64_t count_receivers(struct step_runner *s, const struct instruction *in, struct bytes channel)
+{
+    struct pubsub *pubsub = node_pubsub(s->node);
+    return in->keys_n ? pubsub_subscribers(pubsub, PUBSUB_SHARD, channel) : pubsub_receivers(pubsub, channel);
+}
+
+static struct bytes op_database(struct step_runner *s, struct bytes data)
+{
+    int64_t db;
+    bool exists = num_parse_i64(data, &db) && db < ks_databases(node_keyspace(s->node));
+    return exists ? BYTES("") : BYTES("-" LACKS_DATABASE "\r\n");
+}
+
+static void keep_event(void *events, int db, unsigned class, const char *event, struct bytes key)
+{
+    key_copy_encode(events, &(struct key_copy){ COPY_EVENT, db, key, class, bytes_of_str(event) });
+}
+
+static struct bytes run_op(struct step_runner *s, enum op_kind kind, const struct instruction *in, struct bytes data,
+                           struct buf *scratch)
+{
+    switch (kind) {
+    case OP_CALL:
+        return op_call(s, in);
+    case OP_TRY:
+        return step_may_cross_slots(s->node, in) ? op_call(s, in) : BYTES("");
+    case OP_PEEK:
+        return op_peek(s, in);
+    case OP_SOURCE:
+        return op_source(s, in);
+    case OP_SCAN:
+        return op_scan(s, in, data);
+    case OP_CHECK:
+        return borrowed_check(s, in);
+    case OP_FETCH:
+        borrowed_fetch(s, in, data, scratch);
+        break;
+    case OP_COMPUTE:
+        borrowed_compute(s, in, data, scratch);
+        break;
+    case OP_APPLY:
+        borrowed_apply(s, data, scratch);
+        break;
+    case OP_ROOM:
+        if (gate_lacks_memory(s->node))
+            return BYTES("-OOM command not allowed when used memory > 'maxmemory'.\r\n");
+        break;
+    case OP_RECEIVERS:
+        token_put(scratch, ':', (int64_t)count_receivers(s, in, data));
+        break;
+    case OP_DATABASE:
+        return op_database(s, data);
+    case OP_KEEP_EVENTS:
+        ks_divert_events(node_keyspace(s->node), keep_event, &s->events);
+        break;
+    case OP_CONTEXT:
+    case OP_KINDS:
+        break;
+    }
+    return buf_bytes(scratch);
+}
+
+/* Even a read changes data if it finds an expired key, so it must not run on a slot that someone else has locked. */
+static bool may_run(struct step_runner *s, enum op_kind kind, const struct instruction *in)
+{
+    if ((kind == OP_SOURCE) != ((in->cmd->row->flags & CMD_SCRIPT) != 0))
+        return false;
+    if ((kind == OP_PEEK || kind == OP_CHECK || kind == OP_COMPUTE) && !in->keys_n)
+        return false;
+    for (int i = 0; s->reads && kind <= OP_PEEK && i < in->keys_n; i++)
+        if (!read_set_allows(s->reads, in->keys[i].slot))
+            return false;
+    return !s->reads || instruction_only_reads(in->cmd);
+}
+
+static bool run_next(struct step_runner *s, struct decoder *d, struct buf *out)
+{
+    enum op_kind kind = (enum op_kind)decode_number(d, OP_KINDS - 1);
+    if (kind == OP_CONTEXT)
+        return enter_context(s, d);
+    struct instruction in;
+    bool known = instruction_decode(d, &s->arena, &in);
+    struct bytes data = decode_string(d);
+    if (d->failed || !s->db || (known && !may_run(s, kind, &in)))
+        return false;
+    struct buf scratch = BUF_INIT(BUF_UNLIMITED);
+    encode_string(out, known ? run_op(s, kind, &in, data, &scratch)
+                             : BYTES("-ERR The shard that owns the key does not know this command\r\n"));
+    buf_done(&scratch);
+    return true;
+}
+
+void step_run(struct step_runner *s, struct bytes step, struct read_set *reads, struct buf *out)
+{
+    struct decoder d = { .rest = step };
+    s->reads = reads;
+    s->db = NULL;
+    bool valid = true;
+    for (; valid && d.rest.n; arena_reset(&s->arena))
+        valid = run_next(s, &d, out);
+    ks_divert_events(node_keyspace(s->node), NULL, NULL);
+    if (valid && s->events.n)
+        (void)buf_append(out, buf_bytes(&s->events));
+    buf_done(&s->events);
+    client_scripted_begin(s->inner, 2); /* frees a large last reply */
+    if (s->client)
+        client_scripted_begin(s->client, 2);
+}

@@ -1,0 +1,294 @@
+/* Decides which requests run as programs, and turns them into tasks (see task.h). */
+#include "server/gateway/program/task.h"
+
+#include "common/memory/alloc.h"
+#include "common/sizes.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/multi.h"
+#include "server/clients/wait.h"
+#include "server/gateway/crossings.h"
+#include "server/gateway/hooks.h"
+#include "server/gateway/identity.h"
+#include "server/gateway/program/scheduler.h"
+#include "server/gateway/session.h"
+#include "server/request/gates.h"
+#include "server/request/scripting.h"
+
+struct task_wait {
+    struct wait wait;
+    struct task *task;
+};
+
+static void release(struct wait *w)
+{
+    struct task *task = ((struct task_wait *)w)->task;
+    task->session = NULL;
+    if (list_linked(&task->in_queue))
+        scheduler_orphan(task);
+}
+
+static const struct wait_kind waits_for_task = { .size = sizeof(struct task_wait), .release = release };
+
+/* ---- building ---- */
+
+/* Returns the source, or nothing if the program has to look it up when it gets there. */
+static struct bytes add_script(struct task *task, struct node *node, const struct instruction *in)
+{
+    struct bytes source = BYTES("");
+    task->flags |= TASK_SCRIPT | TASK_ALONE;
+    (void)scripts_find_source(node, in, &source);
+    if (scripts_is_open(node->programs, in, source, task->flags & TASK_EXEC))
+        task->flags |= TASK_OPEN;
+    task->script = scripts_fingerprint(in, source);
+    const struct open_script *open = scripts_find_open(&node->programs->scripts, task->script);
+    task->checks_full_slot = open && open->full_slot >= 0;
+    if (task->checks_full_slot)
+        slot_list_add(&task->slots, (uint16_t)open->full_slot);
+    if (!(in->cmd->row->flags & CMD_READ) &&
+        (scripting_flags(node_scripting(node), in->cmd, in->argv) & SCRIPT_SAYS_NOTHING))
+        task->flags |= TASK_MAY_WRITE;
+    return task->flags & TASK_ALL_SLOTS ? BYTES("") : source; /* An earlier command may load or flush scripts. */
+}
+
+/* The first two keys in different slots represent the request in the advice on hash tags. */
+static void add_key(struct task *task, const struct call *c, struct bytes key, uint16_t slot)
+{
+    struct program_stats *stats = &c->node->programs->stats;
+    if (!task->first_key.p) {
+        task->first_key = key;
+    } else if (!task->crosses_slots && memcmp(task->slots.p, &slot, sizeof(slot)) != 0) {
+        task->crosses_slots = true;
+        if (!stats->crossings)
+            stats->crossings = crossings_new();
+        crossings_note(stats->crossings, c->cmd->row->name, task->first_key, key);
+    }
+    slot_list_add(&task->slots, slot);
+}
+
+static void add_command(struct task *task, struct call *c, const struct command_entry *cmd, int argc,
+                        const struct bytes *argv)
+{
+    struct instruction in = instruction_of(c->arena, cmd, argc, argv);
+    unsigned flags = gate_command_flags(c->node, cmd, argc, argv);
+    for (int i = 0; i < in.keys_n; i++)
+        add_key(task, c, instruction_key(&in, i), in.keys[i].slot);
+    task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
+    if (!instruction_only_reads(cmd))
+        task->flags |= TASK_LOCKS;
+    if (instruction_needs_all_shards(cmd))
+        task->flags |= TASK_ALL_SLOTS | TASK_LOCKS | TASK_ALONE;
+    if (command_routing(cmd) == ROUTING_BORROWED && instruction_crosses_slots(&in))
+        task->flags |= TASK_ALONE; /* A transaction keeps the copied values of all its tasks until it ends. */
+    int db = db_id(multi_select(c->db, cmd, argc, argv));
+    task->last_db = db > task->last_db ? db : task->last_db;
+    encode_strings(&task->text, argc, argv);
+    encode_string(&task->text, flags & CMD_SCRIPT ? add_script(task, c->node, &in) : BYTES(""));
+}
+
+static void add_transaction(struct task *task, struct call *c)
+{
+    struct command_entry *cmd;
+    const struct kept *queued;
+    task->flags |= TASK_EXEC;
+    for (int i = 0; (queued = multi_at(c->client, i, &cmd)); i++)
+        add_command(task, c, cmd, queued->argc, queued->argv);
+    const struct gateway_watch *watches;
+    for (size_t i = 0, n = gateway_session_watches(c->client, &watches); i < n; i++) {
+        task->flags |= TASK_LOCKS | TASK_ALONE;
+        slot_list_add(&task->slots, (uint16_t)watches[i].slot);
+        encode_number(&task->watches, watches[i].stamp);
+        encode_number(&task->watches, watches[i].slot);
+    }
+}
+
+/* The gateway has checked these requests as it does before it forwards one. Returns false if one is unknown here. */
+static bool add_batch(struct task *task, struct call *c)
+{
+    for (struct bytes note = gateway_session_note(c->client); note.n;) {
+        int64_t argc = token_take(&note).n;
+        if (argc < 1 || (uint64_t)argc > least(note.n, INT32_MAX))
+            return false;
+        struct bytes *argv = arena_array(c->arena, (size_t)argc, sizeof(*argv));
+        for (int i = 0; i < argc; i++) {
+            struct resp_token token = token_take(&note);
+            if (token.kind != '$')
+                return false;
+            argv[i] = token.text;
+        }
+        const struct command_entry *cmd = command_resolve_whole(argv, (int)argc);
+        if (!cmd || !command_arity_ok(cmd->row, (int)argc) || !instruction_is_supported(cmd))
+            return false;
+        add_command(task, c, cmd, (int)argc, argv);
+    }
+    return true;
+}
+
+static void add_context(struct task *task, const struct client *session, size_t reply_max)
+{
+    struct buf identity = BUF_INIT(BUF_UNLIMITED);
+    gateway_identity_write(session, &identity);
+    const struct options *o = node_options(session->node);
+    struct step_context context = {
+        .identity = buf_bytes(&identity),
+        .db = db_id(session->db),
+        .resp = session->resp,
+        .reply_max = reply_max ? reply_max : o->client.output_limit[CLIENT_CLASS_NORMAL].hard,
+    };
+    step_context_encode(&task->text, &context);
+    encode_number(&task->text, o->process.lua_memory_limit);
+    buf_done(&identity);
+}
+
+static struct task *begin_task(struct call *c, struct bytes journal, size_t reply_max)
+{
+    struct task *task = mem_zalloc(sizeof(*task));
+    task->text = task->slots = task->watches = BUF_INIT(BUF_UNLIMITED);
+    task->programs = c->node->programs;
+    task->last_db = db_id(c->db);
+    task->arrived = io_now_monotonic(node_io(c->node));
+    add_context(task, c->client, reply_max);
+    encode_string(&task->text, journal);
+    return task;
+}
+
+static void suspend_call(struct task *task, struct call *c)
+{
+    wait_end(c->client);     /* Dispatch holds the session of a slow script, */
+    if (call_may_block(c)) { /* which may have closed since. */
+        ((struct task_wait *)wait_in_call(c, &waits_for_task))->task = task;
+        task->session = c->client;
+    }
+}
+
+struct task *task_new(struct call *c, struct bytes journal)
+{
+    struct task *task = begin_task(c, journal, 0);
+    if (command_is_exec(c->cmd))
+        add_transaction(task, c);
+    else
+        add_command(task, c, c->cmd, c->argc, c->argv);
+    suspend_call(task, c);
+    return task;
+}
+
+/* ---- ending ---- */
+
+static void task_free(struct task *task)
+{
+    task->programs->orphan_bytes -= task->orphan_bytes;
+    buf_done(&task->text);
+    buf_done(&task->slots);
+    buf_done(&task->watches);
+    mem_free(task);
+}
+
+void task_reply(struct task *task, struct bytes reply)
+{
+    if (task->session) {
+        if ((task->flags & TASK_BATCH) && token_is_error(reply))
+            reply = REPLY_SEPARATELY; /* It must not count as an error. */
+        writer_append(client_writer(task->session), reply);
+        wait_finish(task->session->wait, token_is_error(reply));
+    }
+    task_free(task);
+}
+
+void task_reroute(struct task *task)
+{
+    if (task->session) {
+        gateway_session_refuse(task->session);
+        wait_finish(task->session->wait, false);
+    }
+    task_free(task);
+}
+
+void task_abandon(struct task *task)
+{
+    struct client *session = task->session;
+    if (session) {
+        client_close(session);
+        wait_end(session);
+    }
+    task_free(task);
+}
+
+/* ---- handlers ---- */
+
+static void handle_as_program(struct call *c)
+{
+    scheduler_submit(c->node->programs, task_new(c, BYTES("")));
+}
+
+/* Large values are better read separately, with backpressure. */
+void gateway_run_batch(struct call *c)
+{
+    enum { READ_BYTES_MAX = 1 << 20 };
+    struct task *task = begin_task(c, BYTES(""), instruction_only_reads(c->cmd) ? READ_BYTES_MAX : 0);
+    task->flags = TASK_BATCH | TASK_EXEC;
+    if (add_batch(task, c)) {
+        suspend_call(task, c);
+        scheduler_submit(c->node->programs, task);
+    } else {
+        writer_append(c->w, REPLY_SEPARATELY);
+        task_free(task);
+    }
+}
+
+static void handle_script(struct call *c, bool spans)
+{
+    struct instruction in = instruction_of(c->arena, c->cmd, c->argc, c->argv);
+    struct bytes source;
+    if (!scripts_find_source(c->node, &in, &source)) {
+        c->cmd->row->handler(c); /* It replies with the error. */
+    } else if (spans || scripts_is_open(c->node->programs, &in, source, false)) {
+        scripting_show(c);
+        handle_as_program(c);
+    } else {
+        scripts_run_locally(c, &in);
+    }
+}
+
+static void handle_spanning_script(struct call *c)
+{
+    handle_script(c, true);
+}
+
+static void handle_local_script(struct call *c)
+{
+    handle_script(c, false);
+}
+
+static const struct command_entry *find_unsupported(const struct client *session)
+{
+    struct command_entry *cmd;
+    for (int i = 0; multi_at(session, i, &cmd); i++)
+        if (!instruction_is_supported(cmd))
+            return cmd;
+    return NULL;
+}
+
+static void reject_transaction(struct call *c)
+{
+    resp_errorf(c->w, "EXECABORT Transaction discarded because of: the gateway port allows '%s' only outside of MULTI",
+                find_unsupported(c->client)->full_name);
+}
+
+static bool may_leave_shard(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd);
+}
+
+gateway_handler *gateway_program_handler(struct client *session, const struct command_entry *cmd, int argc,
+                                         const struct bytes *argv, bool spans)
+{
+    if (command_is_exec(cmd)) {
+        if ((session->flags & (CLIENT_MULTI | CLIENT_DIRTY_EXEC | CLIENT_DIRTY_CAS)) != CLIENT_MULTI ||
+            !(spans || multi_any(session, may_leave_shard, NULL)))
+            return NULL;
+        return find_unsupported(session) ? reject_transaction : handle_as_program;
+    }
+    if (cmd->row->flags & CMD_SCRIPT)
+        return spans ? handle_spanning_script : handle_local_script;
+    return spans ? handle_as_program : NULL;
+}

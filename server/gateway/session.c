@@ -1,0 +1,327 @@
+/* Sessions (see session.h): turns frames into a client's input, and its output into frames.
+ *
+ * Requests go through the normal input path, where they may wait. All other frames, and the flags of a request, take
+ * effect at once. That is in order because the gateway sends them only when no request is unanswered. */
+#include "server/gateway/inner.h"
+
+#include "common/memory/alloc.h"
+#include "common/sizes.h"
+#include "server/base/stats.h"
+#include "server/clients/acl.h"
+#include "server/clients/clients.h"
+#include "server/clients/multi.h"
+#include "server/clients/wait.h"
+#include "server/clients/watch.h"
+#include "server/request/client_input.h"
+#include "server/request/dispatch.h"
+#include "server/request/gates.h"
+#include "server/request/transaction.h"
+
+static struct session *session_of(const struct client *c)
+{
+    return client_extra(c);
+}
+
+/* ---- output ---- */
+
+static void attend(struct client *c)
+{
+    struct session *s = session_of(c);
+    if (!list_linked(&s->in_attended))
+        list_push_back(&node_gateway(c->node)->attended, &s->in_attended);
+}
+
+static void count_error(struct writer *w, struct bytes text)
+{
+    const struct session *s = (void *)((char *)w - offsetof(struct session, reply));
+    stats_error(node_stats(s->client->node), text);
+}
+
+static struct writer *reply_writer(struct client *c)
+{
+    struct writer *w = &session_of(c)->reply.w;
+    w->ops = &node_gateway(c->node)->reply_ops;
+    w->resp = c->resp;
+    return w;
+}
+
+static struct writer *push_writer(struct client *c)
+{
+    struct writer *w = &session_of(c)->pushes.w;
+    w->resp = c->resp;
+    attend(c);
+    return w;
+}
+
+static size_t output_bytes(const struct client *c)
+{
+    return writer_buf_bytes(&session_of(c)->reply).n;
+}
+
+static bool is_loopback(const struct client *c)
+{
+    const struct session *s = session_of(c);
+    return s->identity.loopback && s->inlet && (!s->inlet->client || client_is_loopback(s->inlet->client));
+}
+
+static void exempt_output(struct client *c)
+{
+    session_of(c)->exempt = true;
+}
+
+/* A muted buffer has exceeded its limit. */
+static void send_buffer(struct session *s, struct writer_buf *b, enum frame_kind kind, unsigned flags)
+{
+    enum { KEPT = 4096 };
+    const struct link_frame f = { kind, flags, s->number, writer_buf_bytes(b) };
+    s->unacknowledged += f.payload.n;
+    s->overflowed |= b->w.muted;
+    if (s->overflowed)
+        client_close(s->client);
+    if (!(s->client->flags & CLIENT_CLOSE_ASAP))
+        inlet_send(s->inlet, &f, s->exempt && kind != FRAME_PUSH);
+    (b->n_cap > KEPT ? writer_buf_done : writer_buf_reset)(b);
+}
+
+/* Pushes cannot wait for credit, so the limit for subscribers applies to what the gateway has not consumed. */
+void session_send_pushes(struct session *s)
+{
+    if (s->pushes.w.cur == s->pushes.p)
+        return;
+    uint64_t limit = node_options(s->client->node)->client.output_limit[CLIENT_CLASS_PUBSUB].hard;
+    if (limit && excess(s->unacknowledged, FRAME_WINDOW) > limit)
+        client_close(s->client);
+    send_buffer(s, &s->pushes, FRAME_PUSH, 0);
+}
+
+static void clear_flags(struct session *s)
+{
+    multi_discard(s->client);
+    s->client->flags &= ~(unsigned)CLIENT_ASKING;
+    if (s->flags & FRAME_UNCHECKED)
+        acl_log_in(s->client, s->client->user);
+    buf_done(&s->prefix);
+    s->flags = 0;
+}
+
+/* A write on the gateway's own node counts as the real client's, like one that ran without a session. */
+static void share_write_offset(struct session *s)
+{
+    struct client *c = s->client, *origin = client_by_id(node_clients(c->node), s->identity.origin);
+    if (origin && c->write_offset != s->shared_offset)
+        origin->write_offset = s->shared_offset = c->write_offset;
+}
+
+static void request_ended(struct client *c)
+{
+    struct session *s = session_of(c);
+    struct bytes reply = writer_buf_bytes(&s->reply);
+    if (reply.n == 0 && !s->refusing && !(s->flags & FRAME_NOTED)) /* wait_disconnect */
+        client_close(c);
+    node_gateway(c->node)->stats.spanning += s->spans && !s->refusing;
+    if (s->inlet && !s->inlet->conn && node_options(c->node)->replication.strong)
+        share_write_offset(s);
+    if (s->flags || c->multi)
+        clear_flags(s);
+    send_buffer(s, &s->reply, s->refusing ? FRAME_REFUSED : FRAME_REPLY, s->refusal);
+    s->refusal = FORWARD_BEHIND;
+    s->exempt = s->spans = false;
+    session_send_pushes(s);
+}
+
+/* FORWARD_ASK reveals that a key is missing, so it is fenced like a reply. */
+void session_refuse(struct session *s, enum forward_refusal why, const char *text)
+{
+    gateway_class_refused(s->client);
+    s->refusing = true;
+    s->refusal = why;
+    s->exempt = why != FORWARD_ASK;
+    writer_buf_reset(&s->reply);
+    if (text)
+        writer_append(&s->reply.w, bytes_of_str(text));
+}
+
+void gateway_session_refuse(struct client *c)
+{
+    session_refuse(session_of(c), FORWARD_LATER, NULL);
+}
+
+/* ---- beginning and end ---- */
+
+struct session *session_new(struct inlet *in, uint32_t number)
+{
+    static const struct client_transport transport = {
+        push_writer, output_bytes, is_loopback, exempt_output, request_ended, attend,
+    };
+    static const struct client_kind kind = {
+        .writer = reply_writer,
+        .gates = CLIENT_GATES_GATEWAY,
+        .letter = 'g',
+        .extra = sizeof(struct session),
+        .peer_name = gateway_identity_address,
+        .transport = &transport,
+    };
+    struct client *c = clients_add_session(node_clients(in->gateway->node), &kind);
+    struct session *s = session_of(c);
+    *s = (struct session){ .client = c, .inlet = in, .number = number, .prefix = BUF_INIT(BUF_UNLIMITED) };
+    writer_buf_init(&s->reply, 2);
+    writer_buf_init(&s->pushes, 2);
+    in->gateway->reply_ops = *s->reply.w.ops;
+    in->gateway->reply_ops.on_error = count_error;
+    c->flags |= CLIENT_AUTHENTICATED;
+    in->gateway->stats.sessions++;
+    return s;
+}
+
+void session_leaves(struct session *s)
+{
+    if (s->inlet)
+        inlet_close_session(s->inlet, s->number);
+    list_remove(&s->in_attended);
+    writer_buf_done(&s->reply);
+    writer_buf_done(&s->pushes);
+    buf_done(&s->prefix);
+    gateway_identity_done(s->client);
+    node_gateway(s->client->node)->stats.sessions--;
+}
+
+bool session_is_running(const struct session *s)
+{
+    return s->client->flags & (CLIENT_BLOCKED | CLIENT_PROTECTED);
+}
+
+void sessions_attend(struct gateway *g)
+{
+    struct list busy;
+    list_init(&busy);
+    for (struct list_node *at; (at = list_pop_front(&g->attended));) {
+        struct session *s = LIST_ITEM(at, struct session, in_attended);
+        if (s->client->gathered || dispatch_keeps(node_dispatch(g->node), s->client))
+            list_push_back(&busy, at);
+        else if (client_is_closing(s->client))
+            client_closed(s->client, 0);
+        else
+            session_send_pushes(s);
+    }
+    list_splice(&g->attended, &busy);
+}
+
+/* ---- input ---- */
+
+struct bytes gateway_session_note(const struct client *c)
+{
+    const struct session *s = session_of(c);
+    return s->flags & FRAME_NOTED ? buf_bytes(&s->prefix) : BYTES("");
+}
+
+size_t gateway_session_watches(const struct client *c, const struct gateway_watch **ret_watches)
+{
+    const struct session *s = session_of(c);
+    *ret_watches = (const void *)s->prefix.p;
+    return s->flags & FRAME_EXEC ? s->prefix.n / sizeof(**ret_watches) : 0;
+}
+
+/* The gateway has already replied QUEUED, so a command that fails here only makes EXEC abort. */
+static void queue_command(struct session *s, const struct resp_command *request)
+{
+    struct client *c = s->client;
+    struct command_entry *cmd = command_resolve(request->argv, request->argc);
+    struct kept *k = kept_new(request->argc, request->argv, request->blobs);
+    if (gates_pass_client(c, cmd, k->argc, k->argv) && command_is_queued(cmd) && !gateway_is_rejected(cmd)) {
+        transaction_queue(c, cmd, k);
+        return;
+    }
+    kept_free(k);
+    c->flags |= CLIENT_DIRTY_EXEC;
+    writer_buf_reset(&s->reply);
+}
+
+/* Leaves the last request, which is EXEC, in `payload`. */
+static bool queue_transaction(struct session *s, struct bytes *payload)
+{
+    const struct resp_limits limits = { .bulk_max = payload->n, .authenticated = true };
+    struct arena *arena = dispatch_arena(node_dispatch(s->client->node));
+    struct resp_parser parser = { 0 };
+    struct resp_command request;
+    enum resp_status status;
+    const unsigned restricted = s->client->flags & CLIENT_RESTRICTED; /* EXEC checks the permissions. */
+    s->client->flags &= ~restricted;
+    multi_begin(s->client);
+    while ((status = resp_parse(&parser, *payload, &limits, arena, &request)) == RESP_COMMAND &&
+           request.used < payload->n) {
+        queue_command(s, &request);
+        *payload = bytes_of(payload->p + request.used, payload->n - request.used);
+    }
+    for (int i = 0; status == RESP_COMMAND && request.blobs && i < request.argc; i++)
+        blob_unref(request.blobs[i]);
+    resp_parser_done(&parser);
+    s->client->flags |= restricted;
+    return status == RESP_COMMAND;
+}
+
+static bool apply_flags(struct session *s, unsigned flags, struct bytes *payload)
+{
+    struct client *c = s->client;
+    struct bytes prefix = BYTES("");
+    if ((flags & (FRAME_NOTED | FRAME_EXEC)) && !frame_take_prefix(payload, &prefix))
+        return false;
+    s->flags = flags;
+    if (flags & FRAME_ASKING)
+        c->flags |= CLIENT_ASKING;
+    if (flags & FRAME_UNCHECKED)
+        c->flags &= ~(unsigned)CLIENT_RESTRICTED;
+    if (!(flags & FRAME_EXEC))
+        return buf_append(&s->prefix, prefix) == 0;
+    for (struct gateway_watch watch; watch_take(&prefix, &watch);)
+        (void)buf_append(&s->prefix, bytes_of(&watch, sizeof(watch)));
+    return prefix.n == 0 && !(flags & FRAME_NOTED) && queue_transaction(s, payload);
+}
+
+static bool receive_request(struct session *s, const struct link_frame *f)
+{
+    struct client *c = s->client;
+    struct bytes payload = f->payload;
+    if (s->flags || c->query.n - c->query_used > FRAME_WINDOW)
+        return false;
+    if (f->flags) {
+        if (!(f->flags & FRAME_FIRST) || c->gathered || c->stash_first || session_is_running(s))
+            return false;
+        s->refusing = false;
+        if (f->flags != FRAME_FIRST && !apply_flags(s, f->flags, &payload))
+            return false;
+    }
+    client_input(c, payload);
+    return true;
+}
+
+static bool receive_credit(struct session *s, struct bytes payload)
+{
+    uint64_t bytes;
+    if (!frame_take_number(&payload, &bytes) || bytes > s->unacknowledged)
+        return false;
+    s->unacknowledged -= bytes;
+    if (s->awaits_credit)
+        wait_end(s->client);
+    s->awaits_credit = false;
+    return true;
+}
+
+bool session_receive(struct session *s, const struct link_frame *f)
+{
+    if (client_is_closing(s->client))
+        return true;
+    switch (f->kind) {
+    case FRAME_REQUEST:
+        return receive_request(s, f);
+    case FRAME_CREDIT:
+        return receive_credit(s, f->payload);
+    case FRAME_STATE:
+        s->invalid = !gateway_identity_apply(s->client, f->payload);
+        return true;
+    case FRAME_UNWATCH:
+        watch_drop_all(node_watches(s->client->node), s->client);
+        return true;
+    default:
+        return false;
+    }
+}

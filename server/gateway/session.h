@@ -1,0 +1,26 @@
+/* Sessions: the clients without a socket that run a gateway's requests on this node.
+ *
+ * A session is in the list of clients, and can wait (clients/wait.h), subscribe and track keys. Everything that one
+ * request writes to client_writer is one reply, and client_push_writer works too. After client_close, the outcome of
+ * its unanswered writes is unknown to the gateway, which then disconnects the real client. */
+#pragma once
+
+#include "server/clients/client.h"
+
+/* Call this instead of replying if the current request has changed nothing, and then return from the handler or call
+ * wait_finish. The gateway sends the request again, to the node that owns its slot by then. */
+void gateway_session_refuse(struct client *session);
+struct bytes gateway_session_note(const struct client *session); /* from gateway_ask, for the current request */
+
+/* For a slot of this node. An export cannot forward an effect that names several slots. */
+bool gateway_slot_is_exported(struct node *, unsigned slot);
+
+/* The keys that a client watches in one slot. The stamp names the session that watches them, on any node. */
+struct gateway_watch {
+    uint64_t stamp;
+    unsigned slot;
+};
+/* The watches of the EXEC that this session is running. Its commands are in the session's queue (clients/multi.h). */
+size_t gateway_session_watches(const struct client *session, const struct gateway_watch **ret_watches);
+/* Call this on the slot's owner. Returns false if EXEC must abort. The gateway removes the watches after EXEC. */
+bool gateway_watch_holds(struct node *, struct gateway_watch);

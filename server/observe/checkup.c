@@ -1,0 +1,164 @@
+/* See checkup.h. */
+#include "server/observe/checkup.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/memory/alloc.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/memory/memory.h"
+#include "server/observe/agreement.h"
+#include "server/observe/doctor_facts.h"
+
+/* ---- This node ---- */
+
+static bool can_evict(struct node *n)
+{
+    enum maxmemory_policy policy = node_options(n)->keyspace.maxmemory_policy;
+    return policy <= POLICY_VOLATILE_TTL ? ks_volatile(node_keyspace(n)) > 0 : policy != POLICY_NOEVICTION;
+}
+
+/* Memory usage can hover around the limit, so the rejections of the last second count too. */
+static bool is_out_of_memory(struct node *n)
+{
+    uint64_t limit = node_options(n)->keyspace.maxmemory;
+    if (!limit || can_evict(n))
+        return false;
+    return memory_counted(n) > limit || doctor_facts(node_doctor(n))->last[SERIES_OOM_REFUSED] > 0;
+}
+
+static unsigned master_symptoms(struct node *n)
+{
+    unsigned set = is_out_of_memory(n) ? SYMPTOM_OOM : 0;
+    const struct cluster *c = node_cluster(n) ? cluster_driver_machine(node_cluster(n)) : NULL;
+    if (!replication_has_good_replicas(node_replication(n)))
+        set |= SYMPTOM_NOREPLICAS;
+    if (c && cluster_next_move(c, 0) < CLUSTER_SLOTS)
+        set |= SYMPTOM_OPEN_SLOT;
+    return set;
+}
+
+static unsigned replica_symptoms(const struct repl_view *v)
+{
+    if (v->link != REPL_LINK_CONNECTED)
+        return v->sync_in_progress ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
+    return v->staleness_ms > HEALTH_LAG_MS ? SYMPTOM_LAGGING : 0;
+}
+
+static unsigned strong_symptoms(const struct replication *r)
+{
+    if (!repl_strong_refusal(replication_machine(r)))
+        return 0;
+    struct strong_view v;
+    repl_strong_view(replication_machine(r), replication_now(r), &v);
+    return v.state == STRONG_OUTSIDE || v.state == STRONG_JOINING ? SYMPTOM_NONMEMBER : SYMPTOM_STOPPED;
+}
+
+unsigned checkup_symptoms(struct node *n)
+{
+    const struct replication *r = node_replication(n);
+    struct repl_view v;
+    repl_view(replication_machine(r), replication_now(r), &v);
+    unsigned set = strong_symptoms(r) | (v.replica ? replica_symptoms(&v) : master_symptoms(n));
+    if (node_gates(n) & GATE_LOADING)
+        set |= SYMPTOM_LOADING;
+    if (node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR))
+        set |= SYMPTOM_DISK;
+    if (node_cluster(n) && !cluster_ok(cluster_driver_machine(node_cluster(n))))
+        set |= SYMPTOM_CLUSTERDOWN;
+    if (doctor_has_own_error(node_doctor(n)))
+        set |= SYMPTOM_FINDING;
+    return set | agreement_symptoms(doctor_agreement(node_doctor(n)));
+}
+
+/* ---- The other nodes ---- */
+
+/* Redis and Valkey nodes report no symptoms. */
+static unsigned peer_symptoms(const struct cluster *c, const struct cluster_node_view *v)
+{
+    if (v->flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR))
+        return SYMPTOM_UNREACHABLE;
+    if (v->needs_successor)
+        return SYMPTOM_STOPPED;
+    struct cluster_figures figures;
+    return cluster_figures(c, cluster_find(c, bytes_of(v->name, CLUSTER_NAME)), &figures) ? figures.symptoms : 0;
+}
+
+static int by_id(const void *a, const void *b)
+{
+    const struct cluster_node_view *x = a, *y = b;
+    return memcmp(x->name, y->name, CLUSTER_NAME);
+}
+
+static int index_of(const struct checkup *k, const struct cluster *c, const struct cluster_node *node)
+{
+    if (!node)
+        return -1;
+    struct cluster_node_view v;
+    cluster_view(c, node, &v);
+    const struct cluster_node_view *found = bsearch(&v, k->views, (size_t)k->n, sizeof(v), by_id);
+    return found ? (int)(found - k->views) : -1;
+}
+
+static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
+{
+    k->views = mem_alloc(cluster_size(c) * sizeof(*k->views));
+    for (size_t i = 0; i < cluster_size(c); i++) {
+        cluster_view(c, cluster_at(c, i), &k->views[k->n]);
+        k->n += !(k->views[k->n].flags & CLUSTER_NODE_HANDSHAKE);
+    }
+    qsort(k->views, (size_t)k->n, sizeof(*k->views), by_id);
+    k->myself = index_of(k, c, cluster_myself(c));
+    k->nodes = mem_alloc((size_t)k->n * sizeof(*k->nodes));
+    for (int i = 0; i < k->n; i++) {
+        const struct cluster_node_view *v = &k->views[i];
+        struct health_node *node = &k->nodes[i];
+        *node = (struct health_node){
+            .host = v->ip[0] || i != k->myself ? v->ip : "127.0.0.1",
+            .zone = v->zone,
+            .replica = v->flags & CLUSTER_NODE_REPLICA,
+            .no_failover = v->flags & CLUSTER_NODE_NOFAILOVER,
+            .master = index_of(k, c, v->master),
+            .slots = v->slots,
+            .symptoms = peer_symptoms(c, v),
+        };
+        int port = v->tls_port && (tls || !v->port) ? v->tls_port : v->port;
+        (void)snprintf(node->address, sizeof(node->address), "%s:%d", node->host, port);
+    }
+}
+
+static void list_standalone(struct checkup *k, struct node *n)
+{
+    const struct options *o = node_options(n);
+    bool replica = replication_is_replica(node_replication(n));
+    k->n = 1;
+    k->nodes = mem_alloc(sizeof(*k->nodes));
+    *k->nodes = (struct health_node){ .host = "", .zone = "", .replica = replica, .master = -1 };
+    k->nodes->slots = replica ? 0 : CLUSTER_SLOTS;
+    (void)snprintf(k->nodes->address, sizeof(k->nodes->address), "on port %d", o->net.port ? o->net.port : o->tls.port);
+}
+
+void checkup_init(struct checkup *k, struct node *n)
+{
+    *k = (struct checkup){ 0 };
+    if (node_cluster(n))
+        list_cluster(k, cluster_driver_machine(node_cluster(n)), doctor_tools_use_tls(node_options(n)));
+    else
+        list_standalone(k, n);
+    k->nodes[k->myself].symptoms = checkup_symptoms(n);
+    char seed[2 * sizeof(struct doctor_argument)];
+    (void)snprintf(seed, sizeof(seed), "%s%s", doctor_quote(k->nodes[k->myself].address, "HOST:PORT").s,
+                   doctor_tool_options(node_options(n)).s);
+    health_judge(&(struct health_input){ k->nodes, k->n, k->views != NULL, seed }, &k->verdict);
+}
+
+void checkup_done(struct checkup *k)
+{
+    health_verdict_done(&k->verdict);
+    mem_free(k->nodes);
+    mem_free(k->views);
+}

@@ -1,0 +1,20 @@
+/* This node's input to the health verdict (cluster/health.h): its own symptoms, and those that the other nodes have
+ * sent on the cluster bus. Outside of a cluster, the verdict covers only this server. */
+#pragma once
+
+#include "cluster/cluster.h"
+#include "cluster/health.h"
+
+struct node;
+
+/* It is valid until the next step of the cluster. */
+struct checkup {
+    struct health_verdict verdict;
+    struct health_node *nodes;       /* ordered by ID, so that all nodes reach the same verdict */
+    struct cluster_node_view *views; /* in the same order; NULL outside of a cluster */
+    int n, myself;
+};
+
+unsigned checkup_symptoms(struct node *); /* enum health_symptom */
+void checkup_init(struct checkup *, struct node *);
+void checkup_done(struct checkup *);

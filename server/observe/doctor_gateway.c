@@ -1,0 +1,68 @@
+/* Checks of DOCTOR: the gateway. */
+#include "server/observe/doctor_facts.h"
+
+enum { OLD_LOCK_S = 5, OFTEN_PER_MINUTE = 100 };
+
+static enum doctor_state link_rejected(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->gateway.link_error[0])
+        return DOCTOR_FINE;
+    doctor_fix(w, "upgrade all nodes, set masterauth, and give masteruser all permissions");
+    return doctor_found(w, "Gateway requests for another shard fail: %s", f->gateway.link_error);
+}
+
+static enum doctor_state old_lock(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->gateway.lock_s < OLD_LOCK_S)
+        return DOCTOR_FINE;
+    doctor_fix(w, "restore any failed shard; run CLUSTER TRANSACTIONS on the master of slot %u", f->gateway.lock_home);
+    return doctor_found(w, "A transaction across shards has held its locks for %s. Requests for its slots wait.",
+                        doctor_time(f->gateway.lock_s).s);
+}
+
+static enum doctor_state partial(const struct doctor_facts *f, struct doctor_words *w)
+{
+    uint64_t broken = f->gateway.broken - f->gateway.broken_at_reset;
+    uint64_t stopped = f->gateway.stopped - f->gateway.stopped_at_reset;
+    if (!broken && !stopped)
+        return DOCTOR_FINE;
+    doctor_fix(w, "check the data, %s, and run DOCTOR RESET",
+               broken ? "turn on strong mode" : "look up the script's error");
+    return doctor_found(w,
+                        "Requests across shards may be partly applied (transactions that lost writes in a failover or "
+                        "restart: %s; scripts that were stopped: %s).",
+                        doctor_count((double)broken).s, doctor_count((double)stopped).s);
+}
+
+static enum doctor_state open_scripts(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->gateway.open_runs < OFTEN_PER_MINUTE)
+        return DOCTOR_FINE;
+    doctor_fix(w, "pass all keys in KEYS, and give them to redis.call directly");
+    return doctor_found(w,
+                        "Scripts such as %s, which may use undeclared keys, run %s times per minute. Only one such "
+                        "script runs in the cluster at a time.",
+                        f->gateway.open_script, doctor_count((double)f->gateway.open_runs).s);
+}
+
+static enum doctor_state missing_tags(const struct doctor_facts *f, struct doctor_words *w)
+{
+    const struct crossing *c = &f->gateway.crossing;
+    if (!c->command || (double)f->gateway.spanning * c->share < OFTEN_PER_MINUTE)
+        return DOCTOR_FINE;
+    doctor_fix(w, "name the keys %s and %s", c->tagged[0], c->tagged[1]);
+    return doctor_found(
+        w,
+        "%s requests per minute span shards, which takes several round trips. %.0f%% of them are '%s' with "
+        "keys such as %s and %s. A hash tag would keep these on one shard.",
+        doctor_count((double)f->gateway.spanning).s, 100 * c->share, c->command, c->keys[0], c->keys[1]);
+}
+
+const struct doctor_check doctor_gateway_checks[GATEWAY_CHECKS] = {
+    { "gateway-link", DOCTOR_ERROR, link_rejected, "another node rejects this node's gateway link" },
+    { "gateway-lock", DOCTOR_ERROR, old_lock, "a transaction across shards has held its locks for 5 s" },
+    { "gateway-partial", DOCTOR_WARNING, partial,
+      "a transaction or script across shards has ended early since the last DOCTOR RESET" },
+    { "gateway-scripts", DOCTOR_NOTE, open_scripts, "100 scripts per minute may use undeclared keys" },
+    { "gateway-tags", DOCTOR_NOTE, missing_tags, "one hash tag would keep 100 requests per minute on one shard" },
+};

@@ -1,0 +1,36 @@
+/* The interface between the snapshot queue and the methods that take a snapshot. Private to this directory. */
+#pragma once
+
+#include "server/snapshot/snapshot.h"
+
+enum { SNAPSHOT_PUSH_BYTES = 4 << 20 }; /* written between two calls of io_file_push */
+
+/* The first member of a method's state. */
+struct snapshot_run {
+    const struct snapshot_method *method;
+    int pid;
+    usec_t fork_us;
+};
+
+struct snapshot_method {
+    usec_t (*turn)(struct snapshot_run *); /* Works in the event loop, and returns its next deadline. May be NULL. */
+    void (*pause)(struct snapshot_run *, bool);
+    void (*cancel)(struct snapshot_run *);
+    void (*wait)(struct snapshot_run *); /* After `cancel`, this ends the run before it returns. */
+    void (*progress)(const struct snapshot_run *, struct snapshot_progress *); /* sets the fields that it knows */
+};
+
+/* The request stays valid until snapshot_ended. Returns 0 or -errno. */
+int fork_start(struct node *, const struct snapshot_request *, struct snapshot_run **ret_run);
+struct snapshot_run *walk_start(struct node *, const struct snapshot_request *);
+
+/* A walk is failing for a reason that a fork would avoid. Returns true if the next snapshot will fork. */
+enum snapshot_fallback { SNAPSHOT_FORK_IF_IT_FITS, SNAPSHOT_FORK_ANYWAY };
+bool snapshot_fall_back(struct snapshots *, enum snapshot_fallback);
+
+/* Both methods log the same lines about their file. */
+void snapshot_log_open_error(int error, const char *temp);
+void snapshot_log_file(const struct snapshot_request *, const char *temp, int error, const char *what);
+
+/* A method calls this once for each run, and frees the run itself. */
+void snapshot_ended(struct snapshots *, struct snapshot_result);

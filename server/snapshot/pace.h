@@ -1,0 +1,32 @@
+/* Decides when a snapshot's walk and the copy or deletion of slots may run, and for how long.
+ *
+ * They run in slices between two polls for requests. While clients are active, the slices are short and take a fixed
+ * share of the time. In a migration, the target's work counts too, because storing a small key takes five times as long
+ * as sending it. The target never slows its link down, because forwarded writes would pile up. It asks the source to
+ * yield instead. */
+#pragma once
+
+#include <stdbool.h>
+
+#include "common/clock.h"
+
+struct pace {
+    struct node *node;
+    int copies;                 /* the walks and slot exports that split the share */
+    uint64_t imported_commands; /* These do not count as client activity. */
+    bool clients_active;
+    usec_t window_at;
+    uint64_t commands; /* that clients had sent at window_at */
+};
+
+struct pace_slice {
+    usec_t began, end; /* 0 if the work must still rest */
+    usec_t target_us;  /* estimated work outside the slice, such as on the target of a migration */
+    bool yields;
+};
+
+bool pace_clients_active(struct pace *);
+/* Each user keeps its own `rest_until`, before which no slice begins that yields to clients. */
+struct pace_slice pace_begin(const struct pace *, bool yields, usec_t rest_until);
+bool pace_is_used_up(struct pace_slice);
+void pace_end(const struct pace *, struct pace_slice, usec_t *rest_until);

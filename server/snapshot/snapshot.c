@@ -1,0 +1,263 @@
+/* The snapshot queue (see snapshot.h). */
+#include "server/snapshot/method.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "common/memory/alloc.h"
+#include "server/base/latency.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/base/stats.h"
+#include "server/keyspace/walk.h"
+#include "server/loop/process.h"
+#include "server/request/dispatch.h"
+#include "server/request/propagate.h"
+#include "server/snapshot/pace.h"
+
+struct snapshots {
+    struct node *node;
+    struct list queue;                    /* of struct snapshot_ticket */
+    const struct snapshot_ticket *called; /* the ticket whose `ready` is running */
+    struct snapshot_figures figures;
+    struct pace pace;
+    uint64_t memory_available; /* as of the last snapshot */
+    bool falls_back;           /* With snapshot-method auto, the next snapshot forks. */
+
+    struct snapshot_run *run; /* NULL if no snapshot is running */
+    struct snapshot_request req;
+    char *path;
+    uint64_t keys_total;
+    usec_t started;
+    bool awaited; /* inside snapshot_cancel_and_wait */
+};
+
+struct snapshots *snapshots_new(struct node *node)
+{
+    struct snapshots *s = mem_zalloc(sizeof *s);
+    s->node = s->pace.node = node;
+    s->figures.save_s = -1;
+    s->memory_available = process_memory_available("");
+    list_init(&s->queue);
+    return s;
+}
+
+void snapshots_end(struct snapshots *s)
+{
+    if (!s)
+        return;
+    s->req.done = NULL;
+    snapshot_cancel_and_wait(s);
+}
+
+void snapshots_free(struct snapshots *s)
+{
+    snapshots_end(s);
+    mem_free(s);
+}
+
+struct pace *snapshots_pace(struct snapshots *s)
+{
+    return &s->pace;
+}
+
+/* ---- the queue ---- */
+
+/* During a transaction, a snapshot would include changes that are propagated later. During a load, it would be
+ * incomplete. */
+bool snapshot_may_start(const struct snapshots *s)
+{
+    return !s->run && propagate_is_settled(node_propagate(s->node)) &&
+           !(node_gates(s->node) & (GATE_LOADING | GATE_LOADING_BESIDE));
+}
+
+/* A new walk would first have to finish a canceled one at once, so owners that can wait do. */
+static bool is_free(const struct snapshots *s)
+{
+    return snapshot_may_start(s) && !ks_walk_is_active(node_keyspace(s->node));
+}
+
+bool snapshot_take_turn(struct snapshots *s, struct snapshot_ticket *t)
+{
+    bool is_next = list_empty(&s->queue) || list_first(&s->queue) == &t->in_queue || s->called == t;
+    if (is_next && is_free(s)) {
+        snapshot_leave_queue(t);
+        return true;
+    }
+    if (!list_linked(&t->in_queue))
+        list_push_back(&s->queue, &t->in_queue);
+    return false;
+}
+
+static void call_next(struct snapshots *s)
+{
+    while (!list_empty(&s->queue) && is_free(s) && !dispatch_is_busy(node_dispatch(s->node))) {
+        s->called = LIST_ITEM(list_pop_front(&s->queue), struct snapshot_ticket, in_queue);
+        s->called->ready(s->called->ctx);
+        s->called = NULL;
+    }
+}
+
+static void finish_canceled_walk(struct snapshots *s, struct keyspace *ks)
+{
+    struct pace_slice slice = pace_begin(&s->pace, false, 0);
+    while (ks_walk_step(ks) == KS_WALK_CONTINUES && !pace_is_used_up(slice))
+        ;
+}
+
+usec_t snapshots_turn(struct snapshots *s)
+{
+    struct keyspace *ks = node_keyspace(s->node);
+    if (s->run)
+        return s->run->method->turn ? s->run->method->turn(s->run) : INT64_MAX;
+    if (ks_walk_is_active(ks))
+        finish_canceled_walk(s, ks);
+    call_next(s);
+    return ks_walk_is_active(ks) ? 0 : INT64_MAX;
+}
+
+/* ---- choosing the method ---- */
+
+static bool copy_fits(const struct snapshots *s)
+{
+    return 2 * (uint64_t)mem_used() <= s->memory_available;
+}
+
+static bool should_walk(const struct snapshots *s, bool urgent)
+{
+    const struct options *o = node_options(s->node);
+    if (o->persist.snapshot_method != SNAPSHOT_BY_AUTO)
+        return o->persist.snapshot_method == SNAPSHOT_BY_WALK;
+    return !s->falls_back && (urgent || o->keyspace.maxmemory || !copy_fits(s));
+}
+
+bool snapshot_walks(const struct snapshots *s)
+{
+    return s->run ? s->run->method->turn != NULL : should_walk(s, false);
+}
+
+bool snapshot_fall_back(struct snapshots *s, enum snapshot_fallback when)
+{
+    s->falls_back = node_options(s->node)->persist.snapshot_method == SNAPSHOT_BY_AUTO &&
+                    (when == SNAPSHOT_FORK_ANYWAY || copy_fits(s));
+    return s->falls_back;
+}
+
+/* ---- the running snapshot ---- */
+
+static void count_fork(struct snapshots *s, usec_t took)
+{
+    s->figures.forks++;
+    s->figures.fork_us = took;
+    latency_event(node_latency(s->node), "fork", took / 1000, clock_wall_us() / 1000);
+    stats_at_most(&node_stats(s->node)->worst.fork, took);
+}
+
+static void note_outcome(struct snapshots *s, const struct snapshot_result *r)
+{
+    char *text = s->figures.last_error;
+    if (r->killed)
+        return;
+    if (r->signo)
+        (void)snprintf(text, sizeof(s->figures.last_error), "killed by signal %d", r->signo);
+    else if (r->error)
+        (void)snprintf(text, sizeof(s->figures.last_error), "%s while %s", strerror(-r->error),
+                       r->what[0] ? r->what : "saving");
+    else
+        text[0] = '\0';
+}
+
+int snapshot_start(struct snapshots *s, const struct snapshot_request *req)
+{
+    ASSERT(req->path || req->output);
+    if (s->run)
+        return -EBUSY;
+    s->req = *req;
+    s->req.path = s->path = req->path ? mem_strdup(req->path) : NULL;
+    s->keys_total = ks_keys(node_keyspace(s->node));
+    s->started = clock_monotonic_us();
+    s->memory_available = process_memory_available("");
+    if (should_walk(s, req->urgent) && !req->slots && !req->rdb.as_commands) { /* A walk produces only RDB data. */
+        s->run = walk_start(s->node, &s->req);
+        return 0;
+    }
+    s->falls_back = false;
+    int r = fork_start(s->node, &s->req, &s->run);
+    if (r < 0) {
+        note_outcome(s, &(struct snapshot_result){ .error = r, .what = "forking" });
+        mem_free(s->path);
+        return r;
+    }
+    count_fork(s, s->run->fork_us);
+    return 0;
+}
+
+void snapshot_ended(struct snapshots *s, struct snapshot_result r)
+{
+    r.took_us = clock_monotonic_us() - s->started;
+    note_outcome(s, &r);
+    if (s->req.purpose == SNAPSHOT_AOF)
+        s->figures.cow_aof = r.cow_bytes;
+    if (snapshot_is_saving(s)) {
+        s->figures.cow_save = r.cow_bytes;
+        s->figures.save_s = r.took_us / 1000000;
+    }
+    mem_free(s->path);
+    s->run = NULL;
+    if (s->req.done)
+        s->req.done(s->req.ctx, &r);
+    if (!s->awaited) /* The caller of snapshot_cancel_and_wait is about to replace the data or to shut down. */
+        call_next(s);
+}
+
+bool snapshot_running(const struct snapshots *s)
+{
+    return s->run != NULL;
+}
+
+bool snapshot_is_saving(const struct snapshots *s)
+{
+    return s->run && (s->req.purpose == SNAPSHOT_SAVE || s->req.purpose == SNAPSHOT_SYNC);
+}
+
+int snapshot_pid(const struct snapshots *s)
+{
+    return s->run ? s->run->pid : 0;
+}
+
+void snapshot_pause(struct snapshots *s, bool pause)
+{
+    if (s->run)
+        s->run->method->pause(s->run, pause);
+}
+
+void snapshot_cancel(struct snapshots *s)
+{
+    if (s->run)
+        s->run->method->cancel(s->run);
+}
+
+void snapshot_cancel_and_wait(struct snapshots *s)
+{
+    if (!s->run)
+        return;
+    snapshot_cancel(s);
+    s->awaited = true;
+    s->run->method->wait(s->run);
+    s->awaited = false;
+}
+
+void snapshot_progress(const struct snapshots *s, struct snapshot_progress *ret)
+{
+    *ret = (struct snapshot_progress){ 0 };
+    if (!s->run)
+        return;
+    ret->keys_total = s->keys_total;
+    ret->started = s->started / 1000;
+    s->run->method->progress(s->run, ret);
+}
+
+const struct snapshot_figures *snapshot_figures(const struct snapshots *s)
+{
+    return &s->figures;
+}

@@ -1,0 +1,305 @@
+/* Takes a snapshot without fork. The event loop walks the keys in paced slices:
+ *
+ *   keyspace/walk.h --> encoder.h --> spool.h --> walk_file.h, or the `output` function of the request
+ *
+ * The walk pauses while the reader is behind, except when a client is waiting to modify a large value. */
+#include "server/snapshot/method.h"
+
+#include <errno.h>
+
+#include "common/crc64.h"
+#include "common/log.h"
+#include "common/memory/alloc.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/keyspace/walk.h"
+#include "server/request/dispatch.h"
+#include "server/snapshot/encoder.h"
+#include "server/snapshot/pace.h"
+#include "server/snapshot/walk_file.h"
+
+enum {
+    MB = 1 << 20,
+    BATCHES_AHEAD = 4, /* The walk pauses while so many batches are ready for the reader. */
+    AWAITED_SLICE_US = 1000,
+    KEYS_PER_US = 2,       /* an estimate for the keys that writes save */
+    CHARGED_MAX_US = 1000, /* of the work between two slices */
+};
+
+struct walk_run {
+    struct snapshot_run run;
+    struct node *node;
+    const struct snapshot_request *req;
+    struct spool spool;
+    size_t batch_bytes; /* This much leaves the spool in one loop iteration. */
+    struct encoder *encoder;
+    struct walk_file *file; /* NULL for a stream */
+    enum { ENCODING, DRAINING, CHECKSUM_ADDED } stage;
+    bool paused;
+    uint64_t crc;
+    usec_t rest_until;
+    usec_t output_us;          /* spent on output since the last slice */
+    uint64_t keys_after_slice; /* Writes have saved the keys beyond this number. */
+    usec_t delayed_at; /* rdb-key-save-delay applies from this time, for so many keys */
+    int64_t delayed_keys;
+    struct snapshot_result result;
+};
+
+static void fail(struct walk_run *w, int error, const char *what)
+{
+    if (error == 0 || w->result.error)
+        return;
+    w->result.error = error;
+    w->result.what = what;
+}
+
+static void check_scratch(struct walk_run *w, int error)
+{
+    if (error && !w->result.error)
+        w->result.retries = snapshot_fall_back(node_snapshots(w->node), SNAPSHOT_FORK_IF_IT_FITS);
+    fail(w, error, "using the scratch file");
+}
+
+/* ---- encoding ---- */
+
+static void save(void *ctx, int db, const struct entry *e)
+{
+    encoder_put(((struct walk_run *)ctx)->encoder, db, e);
+}
+
+static bool save_part(void *ctx, int db, const struct entry *e)
+{
+    return encoder_put_part(((struct walk_run *)ctx)->encoder, db, e);
+}
+
+static bool may_write(void *ctx)
+{
+    const struct call *c = dispatch_current(node_dispatch(((struct walk_run *)ctx)->node));
+    return c && (c->cmd->row->flags & CMD_WRITE);
+}
+
+static void end_encoding(struct walk_run *w)
+{
+    w->stage = DRAINING;
+    snapshots_pace(node_snapshots(w->node))->copies--;
+    dispatch_set_walking(node_dispatch(w->node), false);
+}
+
+static void step(struct walk_run *w)
+{
+    enum ks_walk_result r = w->req->rdb.no_keys ? KS_WALK_DONE : ks_walk_step(node_keyspace(w->node));
+    if (r == KS_WALK_CONTINUES)
+        return;
+    if (r == KS_WALK_INCOMPLETE)
+        fail(w, -ENOTRECOVERABLE, "counting the saved keys");
+    encoder_finish(w->encoder);
+    end_encoding(w);
+}
+
+static int key_delay(const struct walk_run *w)
+{
+    return node_options(w->node)->persist.rdb_key_save_delay;
+}
+
+/* Returns the time from which the walk may continue, apart from pacing. */
+static usec_t may_continue_at(const struct walk_run *w)
+{
+    int64_t us = key_delay(w);
+    if (w->stage != ENCODING || w->spool.ready_bytes >= BATCHES_AHEAD * w->batch_bytes)
+        return INT64_MAX;
+    return us == 0 ? 0 : w->delayed_at + (us > 0 ? w->delayed_keys * us : w->delayed_keys / -us);
+}
+
+static void encode_slice(struct walk_run *w, struct pace *pace)
+{
+    struct pace_slice slice = pace_begin(pace, pace_clients_active(pace), w->rest_until);
+    if (!slice.end || may_continue_at(w) > slice.began)
+        return;
+    uint64_t keys = encoder_keys(w->encoder);
+    w->delayed_at = slice.began;
+    do {
+        step(w);
+        w->delayed_keys = (int64_t)(encoder_keys(w->encoder) - keys) + 1;
+    } while (may_continue_at(w) < slice.end && !pace_is_used_up(slice));
+    /* The work between the slices also counts toward the walk's share of the time. */
+    usec_t between = w->output_us + (usec_t)((keys - w->keys_after_slice) / KEYS_PER_US);
+    slice.target_us = between < CHARGED_MAX_US ? between : CHARGED_MAX_US;
+    w->output_us = 0;
+    w->keys_after_slice = encoder_keys(w->encoder);
+    pace_end(pace, slice, &w->rest_until);
+}
+
+/* It stops after the large value, so that the waiting clients choose the next one. */
+static void encode_awaited(struct walk_run *w)
+{
+    usec_t end = clock_monotonic_us() + AWAITED_SLICE_US;
+    do
+        step(w);
+    while (ks_walk_is_awaited(node_keyspace(w->node)) && clock_monotonic_us() < end);
+}
+
+/* A replica acknowledges nothing while its master's stream waits. In strong mode, that stalls the shard, and the master
+ * would soon drop the replica. */
+static void protect_membership(struct walk_run *w)
+{
+    const struct replication_config *c = &node_options(w->node)->replication;
+    if (!c->strong || w->result.error ||
+        dispatch_master_held_us(node_dispatch(w->node)) < (usec_t)c->strong_timeout * 1000 / 4)
+        return;
+    w->result.retries = snapshot_fall_back(node_snapshots(w->node), SNAPSHOT_FORK_ANYWAY);
+    fail(w, -ETIME, "holding replication in strong mode to save a large value");
+}
+
+/* ---- output ---- */
+
+static bool has_output(const struct walk_run *w)
+{
+    if (w->paused || (w->file && w->file->job) || w->stage == CHECKSUM_ADDED)
+        return false;
+    return w->stage == DRAINING || w->spool.ready_bytes >= (w->file ? w->batch_bytes : 1);
+}
+
+/* The order of the blocks is final only when they leave the spool, so the checksum is computed here. */
+static void take_output(struct walk_run *w, struct list *blocks)
+{
+    if (w->stage == DRAINING && w->spool.ready_bytes == 0) {
+        check_scratch(w, spool_append(&w->spool, bytes_of(&w->crc, sizeof(w->crc)), false));
+        w->stage = CHECKSUM_ADDED;
+    }
+    check_scratch(w, spool_take(&w->spool, w->batch_bytes, blocks));
+    LIST_EACH(blocks, at) {
+        const struct spool_block *b = LIST_ITEM(at, struct spool_block, in_list);
+        if (w->req->rdb.checksum)
+            w->crc = crc64(w->crc, bytes_of(b->data, b->n));
+        w->result.bytes += b->n;
+    }
+}
+
+static void write_stream(struct walk_run *w)
+{
+    struct list blocks;
+    list_init(&blocks);
+    if (has_output(w))
+        take_output(w, &blocks);
+    LIST_EACH(&blocks, at) {
+        const struct spool_block *b = LIST_ITEM(at, struct spool_block, in_list);
+        if (!w->result.error)
+            w->req->output(w->req->ctx, bytes_of(b->data, b->n));
+    }
+    spool_release(&w->spool, &blocks);
+}
+
+static void write_file(struct walk_run *w)
+{
+    if (w->file->job)
+        return;
+    spool_release(&w->spool, &w->file->blocks);
+    fail(w, w->file->error, w->file->what);
+    if (!has_output(w))
+        return;
+    take_output(w, &w->file->blocks);
+    if (!w->result.error)
+        walk_file_write(w->file, node_io(w->node), w->stage == CHECKSUM_ADDED);
+}
+
+/* ---- the method ---- */
+
+static void walk_end(struct snapshot_run *run)
+{
+    struct walk_run *w = (struct walk_run *)run;
+    w->result.keys = encoder_keys(w->encoder);
+    encoder_free(w->encoder);
+    if (w->stage == ENCODING) {
+        ks_walk_cancel(node_keyspace(w->node));
+        end_encoding(w);
+    }
+    const struct snapshot_result *r = &w->result;
+    if (w->file && !r->killed && !r->retries)
+        snapshot_log_file(w->req, w->file->temp, r->error, r->what);
+    else if (r->error && !r->killed)
+        log_warning("The snapshot failed while %s: %s%s", r->what, strerror(-r->error),
+                    r->retries ? ". The next snapshot will use fork." : "");
+    walk_file_free(w->file);
+    spool_done(&w->spool);
+    snapshot_ended(node_snapshots(w->node), w->result);
+    mem_free(w);
+}
+
+static usec_t walk_turn(struct snapshot_run *run)
+{
+    struct walk_run *w = (struct walk_run *)run;
+    const struct keyspace *ks = node_keyspace(w->node);
+    struct pace *pace = snapshots_pace(node_snapshots(w->node));
+    if (ks_walk_is_awaited(ks))
+        encode_awaited(w);
+    else
+        encode_slice(w, pace);
+    if (!ks_walk_is_awaited(ks))
+        dispatch_walk_advanced(node_dispatch(w->node));
+    protect_membership(w);
+    check_scratch(w, encoder_error(w->encoder));
+    usec_t began = clock_monotonic_us();
+    (w->file ? write_file : write_stream)(w);
+    w->output_us += clock_monotonic_us() - began;
+    if (w->result.error || (w->stage == CHECKSUM_ADDED && !(w->file && w->file->job))) {
+        walk_end(run);
+        return 0;
+    }
+    if (ks_walk_is_awaited(ks) || has_output(w))
+        return 0;
+    usec_t at = may_continue_at(w);
+    return pace_clients_active(pace) && w->rest_until > at ? w->rest_until : at;
+}
+
+static void walk_pause(struct snapshot_run *run, bool pause)
+{
+    struct walk_run *w = (struct walk_run *)run;
+    if (w->paused && !pause)
+        io_wake(node_io(w->node));
+    w->paused = pause;
+}
+
+static void walk_cancel(struct snapshot_run *run)
+{
+    struct walk_run *w = (struct walk_run *)run;
+    w->result.killed = true;
+    fail(w, -EINTR, "saving");
+    io_wake(node_io(w->node));
+}
+
+static void walk_progress(const struct snapshot_run *run, struct snapshot_progress *p)
+{
+    const struct walk_run *w = (const struct walk_run *)run;
+    p->keys = encoder_keys(w->encoder);
+    p->buffer_bytes = w->spool.memory + encoder_memory(w->encoder);
+    p->spilled_bytes = w->spool.spilled_bytes;
+}
+
+/* The spool may use 16 MB, but between 2% and 5% of maxmemory, and at least 1 MB. */
+static size_t spool_limit(uint64_t maxmemory)
+{
+    const uint64_t usual = (uint64_t)16 * MB;
+    if (maxmemory && maxmemory / 20 < usual)
+        return maxmemory / 20 > MB ? maxmemory / 20 : MB;
+    return maxmemory / 50 > usual ? maxmemory / 50 : usual;
+}
+
+struct snapshot_run *walk_start(struct node *node, const struct snapshot_request *req)
+{
+    static const struct snapshot_method method = {
+        .turn = walk_turn, .pause = walk_pause, .cancel = walk_cancel, .wait = walk_end, .progress = walk_progress
+    };
+    struct keyspace *ks = node_keyspace(node);
+    struct walk_run *w = mem_alloc(sizeof(*w));
+    *w = (struct walk_run){ .run = { .method = &method, .pid = node_pid(node) }, .node = node, .req = req };
+    spool_init(&w->spool, spool_limit(ks_config(ks)->maxmemory));
+    w->batch_bytes = w->spool.memory_max / 8 < MB ? w->spool.memory_max / 8 : MB;
+    w->encoder = encoder_new(ks, &req->rdb, &w->spool);
+    w->file = req->path ? walk_file_new(req) : NULL;
+    if (!req->rdb.no_keys)
+        ks_walk_begin(ks, &(struct ks_saver){ save, save_part, may_write, w });
+    snapshots_pace(node_snapshots(node))->copies++;
+    dispatch_set_walking(node_dispatch(node), true);
+    io_wake(node_io(node));
+    return &w->run;
+}

@@ -1,0 +1,22 @@
+/* Writes the output of a walk to a temporary file in a background thread, and then syncs and renames that file. */
+#pragma once
+
+#include "server/snapshot/snapshot.h"
+
+struct walk_file {
+    char temp[48];
+    struct job *job; /* While this is not NULL, the remaining fields belong to the thread. */
+    struct io_file *file;
+    struct io_keep *keep;
+    struct list blocks; /* of struct spool_block */
+    bool incremental_fsync, is_last;
+    size_t unpushed;
+    int error;        /* 0 or -errno */
+    const char *what; /* the operation that failed */
+};
+
+struct walk_file *walk_file_new(const struct snapshot_request *); /* A failure sets `error`. */
+/* Starts a job that writes `blocks` and wakes the loop. After the last blocks, it replaces the old file. */
+void walk_file_write(struct walk_file *, struct io *, bool is_last);
+/* Removes the file unless it has been renamed. It does not wait for a write or an fsync. NULL is fine. */
+void walk_file_free(struct walk_file *);

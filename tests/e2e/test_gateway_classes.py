@@ -1,0 +1,634 @@
+"""The gateway's blocking commands, subscriptions, tracking, and commands for the whole cluster."""
+
+import contextlib
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from cluster import key_slot
+from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
+from harness import Error, Push, encode, free_port, wait_until
+from migration_harness import form, move
+from tls_harness import TlsRaw, tls_args
+
+pytestmark = pytest.mark.ouro_only
+
+KEYS = A, B, C = [key_on(shard).encode() for shard in range(3)]
+ARGS = ["--cluster-databases", 4, "--enable-debug-command", "yes", "--repl-diskless-sync-delay", 0]
+REPLICA = 3
+
+
+@pytest.fixture(scope="module")
+def shared_cluster():
+    with gateway_cluster(replicas=True, args=[*ARGS, "--cluster-node-timeout", 30000]) as made:
+        yield made
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    shared_cluster.flush()
+    return shared_cluster
+
+
+@pytest.fixture
+def connect(cluster):
+    with contextlib.ExitStack() as stack:
+        def make(node=0, resp=2):
+            c = stack.enter_context(cluster.nodes[node].gateway())
+            c.cmd("HELLO", resp)
+            return c
+        yield make
+
+
+def info(c, section):
+    """Repeats INFO if a master was too slow for it."""
+    def complete():
+        fields = dict(line.split(":", 1) for line in c.cmd("INFO", section).decode().splitlines() if ":" in line)
+        return "gateway_missing_shards" not in fields and [fields]
+    return wait_until(complete)[0]
+
+
+def block(observer, c, *request):
+    client = c.cmd("CLIENT", "ID")
+    c.send(encode(request))
+    wait_until(lambda: b"flags=b" in observer.cmd("CLIENT", "LIST", "ID", client), what="the client is blocked")
+    return client
+
+
+def scan(connections, *options, cursor=b"0"):
+    keys = []
+    while True:
+        connections = connections[1:] + connections[:1]
+        cursor, found = connections[0].cmd("SCAN", cursor, *options)
+        assert int(cursor) < 2 ** 53
+        keys += found
+        if cursor == b"0":
+            return keys
+
+
+def fill(c, keys):
+    c.send(b"".join(encode(["SET", key, 1]) for key in keys))
+    assert all(c.read() == b"OK" for _ in keys)
+    return sorted(keys)
+
+
+@contextlib.contextmanager
+def moved(cluster, key, source, target):
+    move(cluster.nodes[source], cluster.nodes[target], key_slot(key))
+    yield
+    move(cluster.nodes[target], cluster.nodes[source], key_slot(key))
+    cluster.wait_ok()
+
+
+def open_slot(source, target, slot):
+    assert target.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", source.id()) == b"OK"
+    assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id()) == b"OK"
+
+
+@contextlib.contextmanager
+def frozen(node):
+    node.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.send_signal(signal.SIGCONT)
+
+
+# ---- blocking commands ----
+
+@pytest.mark.parametrize("node", [0, REPLICA])
+@pytest.mark.parametrize("request_, write, reply", [
+    (["BLPOP", A, B, C, 0], ["RPUSH", C, "x", "y"], [C, b"x"]),
+    (["BRPOP", C, A, A, 0], ["RPUSH", A, "x", "y"], [A, b"y"]),
+    (["BLMPOP", 0, 3, A, B, C, "LEFT", "COUNT", 5], ["RPUSH", B, "x", "y"], [B, [b"x", b"y"]]),
+    (["BZPOPMAX", A, B, 0], ["ZADD", B, 1, "x"], [B, b"x", b"1"]),
+    (["BZMPOP", 0, 2, B, C, "MIN"], ["ZADD", C, 1, "x"], [C, [[b"x", b"1"]]]),
+    (["BLMOVE", B, C, "LEFT", "LEFT", 0], ["RPUSH", B, "x"], b"x"),
+    (["XREAD", "BLOCK", 0, "STREAMS", A, B, "$", "$"], ["XADD", B, 1, "f", "v"], [[B, [[b"1-0", [b"f", b"v"]]]]]),
+    (["XREAD", "BLOCK", 0, "STREAMS", B, "+"], ["XADD", B, 1, "f", "v"], [[B, [[b"1-0", [b"f", b"v"]]]]]),
+])
+def test_a_write_on_any_shard_serves_a_blocked_client(connect, node, request_, write, reply):
+    c, waiter = connect(1), connect(node)
+    block(c, waiter, *request_)
+    waiter.send(encode(["PING"]))
+    c.cmd(*write)
+    assert [waiter.read(), waiter.read()] == [reply, b"PONG"]
+    wait_until(lambda: info(c, "clients")["total_blocking_keys"] == "0")
+
+
+def test_a_pop_looks_at_its_keys_in_order_before_it_times_out(connect):
+    c = connect()
+    c.cmd("RPUSH", B, "b")
+    c.cmd("RPUSH", C, "c")
+    assert [c.cmd("BLPOP", A, C, B, 0.001) for _ in range(3)] == [[C, b"c"], [B, b"b"], None]
+    c.cmd("SET", C, 1)
+    assert c.cmd("BLPOP", A, B, C, 0).startswith("WRONGTYPE")
+    assert c.cmd("BLPOP", A, B, -1) == "ERR timeout is negative"
+    assert c.cmd("BLMPOP", 0, 2, A, B, "UP") == "ERR syntax error"
+
+
+def test_clients_of_both_ports_are_served_in_order_of_arrival(cluster, connect):
+    c, first, last = connect(), connect(), connect()
+    with cluster.nodes[1].raw() as direct:
+        block(c, first, "BLPOP", A, B, 0)
+        direct.send(encode(["BLPOP", B, 0]))
+        wait_until(lambda: info(c, "clients")["blocked_clients"] == "2")
+        block(c, last, "BLPOP", B, 0)
+        assert info(c, "clients")["blocked_clients"] == "3"
+        c.cmd("RPUSH", B, 1, 2, 3)
+        served = [waiter.read()[1] for waiter in (first, direct, last)]
+        assert sorted(served) == [b"1", b"2", b"3"] and served[0] < served[2]   # A slow gateway can lose its turn.
+
+
+def test_a_frozen_gateway_or_a_closed_client_keeps_no_element(cluster, connect):
+    c, gone, stuck, waiter = connect(), connect(), connect(REPLICA), connect()
+    ids = [block(c, client, "BLPOP", B, 0) for client in (gone, stuck, waiter)]
+    gone.close()
+    wait_until(lambda: not c.cmd("CLIENT", "LIST", "ID", ids[0]))
+    with frozen(cluster.nodes[REPLICA]):
+        c.cmd("RPUSH", B, 1)
+        assert waiter.read() == [B, b"1"]
+    c.cmd("RPUSH", B, 2)
+    assert stuck.read() == [B, b"2"]
+
+
+def test_many_waiters_of_a_frozen_gateway_do_not_starve_a_client(cluster, connect):
+    c, waiter = connect(), connect()
+    stuck = [connect(REPLICA) for _ in range(200)]   # One turn after another would outlast the timeout below.
+    for client in stuck:
+        client.send(encode(["BLPOP", B, 0]))
+    wait_until(lambda: int(cluster.nodes[REPLICA].info("clients")["blocked_clients"]) == 200)
+    block(c, waiter, "BLPOP", B, 30)
+    with frozen(cluster.nodes[REPLICA]):
+        c.cmd("RPUSH", B, 1)
+        assert waiter.read() == [B, b"1"]
+    for client in stuck:
+        client.close()
+    wait_until(lambda: info(c, "clients")["total_blocking_keys"] == "0")
+
+
+def test_a_client_that_leaves_before_it_is_registered_takes_nothing(cluster, connect):
+    c, gone = connect(), connect()
+    client = gone.cmd("CLIENT", "ID")
+    with frozen(cluster.nodes[1]):
+        gone.send(encode(["BLPOP", B, C, 0]))
+        gone.close()
+        assert [c.cmd("PING"), c.cmd("RPUSH", C, 1)] == [b"PONG", 1]
+    wait_until(lambda: not c.cmd("CLIENT", "LIST", "ID", client))
+    assert c.cmd("LLEN", C) == 1
+
+
+def test_a_turn_does_not_pass_while_writes_are_paused(cluster, connect):
+    c, gone, owner = connect(), connect(), cluster.nodes[1]
+    client = block(c, gone, "BLPOP", B, 0)
+    with owner.raw() as direct, owner.raw() as admin:
+        block(admin, direct, "BLPOP", B, 0)
+        for request in (["MULTI"], ["RPUSH", B, 1], ["CLIENT", "PAUSE", 60000, "WRITE"], ["EXEC"]):
+            admin.cmd(*request)
+        assert c.cmd("CLIENT", "KILL", "ID", client) == 1
+        assert [c.cmd("LLEN", B) for _ in range(5)] + [admin.cmd("CLIENT", "UNPAUSE")] == [1] * 5 + [b"OK"]
+        assert direct.read() == [B, b"1"]
+
+
+def test_client_unblock_works_from_another_gateway(connect):
+    c, waiter = connect(2), connect()
+    assert c.cmd("CLIENT", "UNBLOCK", block(c, waiter, "BLPOP", A, B, 0)) == 1
+    assert waiter.read() is None
+    assert c.cmd("CLIENT", "UNBLOCK", block(c, waiter, "BLPOP", A, B, 0), "ERROR") == 1
+    assert waiter.read().startswith("UNBLOCKED")
+
+
+def test_a_group_gets_each_entry_once(connect):
+    c, first, second = connect(), connect(), connect()
+    c.cmd("XGROUP", "CREATE", B, "g", "$", "MKSTREAM")
+    for reader in (first, second):
+        block(c, reader, "XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", B, ">")
+    c.cmd("XADD", B, 1, "f", "v")
+    assert first.read() == [[B, [[b"1-0", [b"f", b"v"]]]]]
+    claimed = first.cmd("XREADGROUP", "GROUP", "g", "d", "BLOCK", 0, "CLAIM", 50, "STREAMS", B, ">")
+    assert claimed[0][1][0][0] == b"1-0"
+    c.cmd("DEL", B)
+    assert second.read().startswith("NOGROUP")
+
+
+# ---- subscriptions and tracking ----
+
+@pytest.mark.parametrize("node, resp", [(0, 2), (REPLICA, 3)])
+def test_each_message_arrives_once(connect, node, resp):
+    c, listener = connect(1), connect(node, resp)
+    assert c.cmd("CONFIG", "SET", "notify-keyspace-events", "E$") == b"OK"
+    assert listener.cmd("PSUBSCRIBE", "*") == [b"psubscribe", b"*", 1]
+    listener.send(encode(["SSUBSCRIBE", *KEYS]))
+    assert [listener.read()[2] for _ in KEYS] == [1, 2, 3]
+    wait_until(lambda: c.cmd("PUBSUB", "SHARDNUMSUB", A, B) == [A, 1, B, 1] and c.cmd("PUBSUB", "NUMPAT") == 1)
+    assert c.cmd("PUBSUB", "SHARDCHANNELS") == sorted(KEYS)
+    for key in KEYS:
+        c.cmd("SET", key, 1)
+        assert listener.read() == [b"pmessage", b"*", b"__keyevent@0__:set", key]
+        assert c.cmd("SPUBLISH", key, "m") >= 1
+        assert listener.read() == [b"smessage", key, b"m"]
+    assert c.cmd("WAIT", 1, 0) == 1
+    c.cmd("PUBLISH", "end", "m")
+    assert listener.read() == [b"pmessage", b"*", b"end", b"m"]
+    assert listener.cmd("SUNSUBSCRIBE", B) == [b"sunsubscribe", B, 2]
+    wait_until(lambda: c.cmd("SPUBLISH", B, "m") == 0)
+    assert listener.cmd("RESET") == b"RESET"
+
+
+def test_a_pattern_counts_once_on_all_gateways(connect):
+    for node, pattern in enumerate(["a*", "a*", "b*"]):
+        connect(node).cmd("PSUBSCRIBE", pattern)
+    c = connect()
+    wait_until(lambda: c.cmd("PUBSUB", "NUMPAT") == 2)
+    assert c.cmd("EVAL", "return redis.call('PUBSUB', 'NUMPAT')", 0) >= 2
+
+
+def test_needless_unsubscribing_queues_nothing_for_a_frozen_node(cluster, connect):
+    c = connect()
+    c.cmd("SSUBSCRIBE", A)
+    with frozen(cluster.nodes[REPLICA]):
+        assert c.cmd("SUNSUBSCRIBE", "x" * 100000)[2] == 1
+        assert int(cluster.nodes[0].info("gateway")["gateway_queued_bytes"]) < 100000
+
+
+def test_a_subscription_inside_a_transaction_reaches_all_shards(connect):
+    c, listener = connect(), connect(0, 3)
+    c.cmd("CONFIG", "SET", "notify-keyspace-events", "E$")
+    for request in (["MULTI"], ["SUBSCRIBE", "__keyevent@0__:set"], ["EXEC"]):
+        listener.cmd(*request)
+    wait_until(lambda: c.cmd("SET", C, 1) and listener.cmd("PING") == [b"message", b"__keyevent@0__:set", C])
+
+
+def test_monitor_shows_each_command_once(connect):
+    c, monitor = connect(1), connect(REPLICA)
+    assert monitor.cmd("MONITOR") == b"OK"
+    address = "%s:%d" % c.socket.getsockname()
+    for request in (["RPUSH", A, b"1"], ["SET", C, b"1"], ["DBSIZE"], ["BLPOP", B, A, b"0"], ["WAIT", b"1", b"0"], ["PING"]):
+        c.cmd(*request)
+        assert f'[0 {address}] "{request[0]}"' in monitor.read().decode()
+
+
+@pytest.mark.parametrize("options", [[], ["BCAST", "PREFIX", "key"]])
+def test_tracking_covers_all_shards(connect, options):
+    c, cache = connect(1), connect(0, 3)
+    assert cache.cmd("CLIENT", "TRACKING", "ON", "NOLOOP", *options) == b"OK"
+    for reads in ([["GET", key] for key in KEYS], [["MGET", *KEYS]]):
+        for read in reads:
+            cache.cmd(*read)
+        for key in KEYS:
+            c.cmd("INCR", key)
+            assert cache.read() == [b"invalidate", [key]]
+    assert [cache.cmd("GET", B), cache.cmd("INCR", B), cache.cmd("GET", B)] == [b"2", 3, b"3"]
+    c.cmd("FLUSHALL")
+    assert cache.read() == [b"invalidate", None]
+
+
+def test_optin_tracking_redirects_to_another_gateway(connect):
+    c, cache, listener = connect(), connect(), connect(2)
+    assert cache.cmd("CLIENT", "TRACKING", "ON", "OPTIN", "REDIRECT", listener.cmd("CLIENT", "ID")) == b"OK"
+    listener.cmd("SUBSCRIBE", "__redis__:invalidate")
+    other = key_on(1, "other")
+    cache.send(encode(["CLIENT", "CACHING", "YES"]) + encode(["GET", B]) + encode(["GET", other]))
+    assert [cache.read() for _ in range(3)] == [b"OK", None, None]
+    fill(c, [other.encode(), B])
+    assert listener.read() == [b"message", b"__redis__:invalidate", [B]]
+
+
+@pytest.mark.parametrize("requests, replies", [
+    ([["INCR", C]], [1]),
+    ([["MULTI"], ["INCR", C], ["EXEC"]], [b"OK", b"QUEUED", [1]]),
+])
+def test_an_invalidation_waits_for_earlier_replies(cluster, connect, requests, replies):
+    cache, c = connect(0, 3), connect()
+    cache.cmd("CLIENT", "TRACKING", "ON")
+    cache.cmd("GET", B)
+    cluster.nodes[2].cmd("CLIENT", "PAUSE", 60000, "WRITE")
+    cache.send(b"".join(map(encode, requests)))
+    wait_until(lambda: int(cluster.nodes[2].info("clients")["blocked_clients"]) == 1)
+    c.cmd("SET", B, 1)
+    cluster.nodes[2].cmd("CLIENT", "UNPAUSE")
+    assert [cache.read() for _ in replies] == replies and cache.read() == [b"invalidate", [B]]
+
+
+# ---- the whole cluster ----
+
+@pytest.mark.parametrize("node", [0, REPLICA])
+def test_the_keyspace_looks_like_one(cluster, connect, node):
+    c = connect(node)
+    assert c.cmd("RANDOMKEY") is None
+    fill(c, KEYS)
+    assert c.cmd("SCAN", 0) == [b"0", KEYS]
+    seen = set()
+    wait_until(lambda: seen.add(c.cmd("RANDOMKEY")) or seen == set(KEYS), step=0)
+    tagged = fill(c, [b"{t}%d" % i for i in range(100)])
+    keys = sorted(KEYS + tagged + fill(c, [b"k%d" % i for i in range(97)]))
+    assert c.cmd("DBSIZE") == 200 and sorted(c.cmd("KEYS", "*")) == keys
+    assert sorted(scan([c, connect(1)], "COUNT", 7)) == keys
+    assert sorted(scan([c], "MATCH", "{t}*")) == tagged and scan([c], "TYPE", "list") == []
+    assert c.cmd("SCAN", "x") == "ERR invalid cursor" and c.cmd("SCAN", 2 ** 64 - 1) == [b"0", []]
+    c.cmd("SELECT", 2)
+    c.cmd("SET", C, 1)
+    assert info(c, "keyspace") == {"db0": "keys=200,expires=0,avg_ttl=0", "db2": "keys=1,expires=0,avg_ttl=0"}
+    assert c.cmd("FLUSHDB") == b"OK" and list(info(c, "keyspace")) == ["db0"]
+    assert c.cmd("FLUSHALL") == b"OK" and info(c, "keyspace") == {}
+
+
+@pytest.mark.parametrize("request_", [["KEYS", "*"], ["SCAN", 0]])
+def test_a_reply_above_the_output_limit_disconnects_its_client(cluster, connect, request_):
+    c, owner = connect(1), cluster.nodes[0]
+    c.cmd("SET", b"{%s}" % A + b"x" * 2 ** 21, 1)
+    owner.config_set("client-output-buffer-limit", "normal 1mb 0 0")
+    try:
+        c.send(encode(request_))
+        assert c.is_closed()
+    finally:
+        owner.config_set("client-output-buffer-limit", "normal 0 0 0")
+
+
+def test_a_replica_describes_a_standalone_master(cluster, connect):
+    c = connect(REPLICA)
+    fields, hello = info(c, "everything"), c.cmd("HELLO", 3)
+    assert (fields["redis_mode"], fields["role"], fields["cluster_enabled"]) == ("standalone", "master", "0")
+    assert int(fields["tcp_port"]) == cluster.nodes[REPLICA].gateway_port
+    assert (hello[b"mode"], hello[b"role"], c.cmd("ROLE")[0]) == (b"standalone", b"master", b"master")
+    assert c.cmd("CONFIG", "GET", "databases") == {b"databases": b"4"}
+
+
+def test_debug_agrees_with_one_server(connect, raw):
+    c = connect()
+    for request in (["DEBUG", "POPULATE", 50], ["SELECT", 1], ["SET", C, 1], ["DEBUG", "DIGEST"], ["SELECT", 0],
+                    ["DEBUG", "DIGEST-VALUE", *KEYS, "missing"], ["DBSIZE"], ["DEBUG", "OBJECT", "missing"]):
+        assert c.cmd(*request) == raw.cmd(*request), request
+    assert all(b"encoding:" in c.cmd("DEBUG", "OBJECT", key) for key in KEYS)
+
+
+def test_settings_reach_all_nodes(cluster, connect):
+    c = connect()
+    assert c.cmd("CONFIG", "SET", "maxmemory", "1gb", "slowlog-log-slower-than", 0) == b"OK"
+    assert all(node.cmd("CONFIG", "GET", "maxmemory")[1] == b"1073741824" for node in cluster.nodes)
+    assert info(c, "memory")["maxmemory_human"] == "3.00G"
+    assert c.cmd("ACL", "SETUSER", "app", "on", ">secret", "+ping") == b"OK"
+    c.cmd("STRLEN", C)
+    log = c.cmd("SLOWLOG", "GET", -1)
+    assert "secret" not in str(log)
+    assert [entry[3][0] for entry in log if entry[3][0] in (b"STRLEN", b"ACL")][:2] == [b"STRLEN", b"ACL"]
+    assert c.cmd("CONFIG", "SET", "maxmemory", 0, "slowlog-log-slower-than", 10000) == b"OK"
+    assert "identifies one node" in c.cmd("CONFIG", "SET", "cluster-announce-port", 1)
+    user = connect(REPLICA)
+    assert user.cmd("AUTH", "app", "secret") == b"OK"
+    for request in (["KEYS", "*"], ["SCAN", 0], ["BLPOP", B, 0], ["MONITOR"], ["PSUBSCRIBE", "*"], ["FLUSHALL"]):
+        assert user.cmd(*request).startswith("NOPERM")
+    c.cmd("ACL", "SETUSER", "app", "+acl")
+    assert user.cmd("ACL", "DELUSER", "app") == 1 and user.is_closed()
+    assert all(node.cmd("ACL", "USERS") == [b"default"] for node in cluster.nodes)
+
+
+def test_a_large_reply_of_another_shard_is_logged(connect):
+    c = connect()
+    c.cmd("SETRANGE", C, 2 ** 20, "x")
+    c.cmd("GET", C)
+    assert c.cmd("COMMANDLOG", "GET", 1, "large-reply")[0][3] == [b"GET", C]
+
+
+def test_client_list_and_kill_see_each_client_once(connect):
+    c, other = connect(), connect(REPLICA)
+    other.cmd("CLIENT", "SETNAME", "worker")
+    fill(other, KEYS)
+    assert c.cmd("CLIENT", "LIST").count(b" name=worker ") == 1
+    assert c.cmd("CLIENT", "KILL", "ID", other.cmd("CLIENT", "ID")) == 1 and other.is_closed()
+    own = c.cmd("CLIENT", "ID")
+    assert c.cmd("CLIENT", "KILL", "ID", own) == 0
+    assert c.cmd("CLIENT", "KILL", "ID", own, "SKIPME", "NO") == 1 and c.is_closed()
+
+
+def test_scripts_and_functions_are_known_on_every_shard(cluster, connect):
+    c = connect()
+    sha = cluster.nodes[2].cmd("SCRIPT", "LOAD", "return KEYS[1]")
+    assert c.cmd("SCRIPT", "EXISTS", sha, "0" * 40) == [1, 0]
+    assert c.cmd("EVALSHA", sha, 1, B) == B
+    assert [c.cmd("MULTI"), c.cmd("EVALSHA", sha, 1, A), c.cmd("EXEC")][2] == [A]
+    assert c.cmd("SCRIPT", "FLUSH") == b"OK" and c.cmd("EVALSHA", sha, 1, C).startswith("NOSCRIPT")
+    assert c.cmd("SCRIPT", "KILL").startswith("NOTBUSY")
+    assert c.cmd("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function(k) return k[1] end)") == b"l"
+    assert [c.cmd("FCALL", "f", 1, key) for key in KEYS] == KEYS
+    assert c.cmd("FUNCTION", "FLUSH") == b"OK" and isinstance(c.cmd("FCALL", "f", 1, C), Error)
+
+
+@pytest.mark.parametrize("key", [A, B])
+def test_a_long_script_on_one_shard_can_be_killed_or_leave_its_shard(connect, key):
+    c, runner = connect(), connect()
+    assert c.cmd("CONFIG", "SET", "busy-reply-threshold", 1) == b"OK"
+    runner.send(encode(["EVAL", "while true do end", 1, key]))
+    wait_until(lambda: str(c.cmd("GET", key)).startswith("BUSY"))
+    assert str(connect().cmd("CLIENT", "TRACKING", "ON")).startswith("BUSY") == (key == A)
+    assert c.cmd("SET", C, 1) == b"OK" and c.cmd("SCRIPT", "KILL") == b"OK"
+    assert "Script killed" in runner.read()
+    late = "redis.call('INCR', KEYS[1]) for i = 1, 3e6 do end return redis.call('INCR', unpack(ARGV))"
+    assert runner.cmd("EVAL", late, 1, key, C) == 2 and c.cmd("GET", key) == b"1"
+    assert c.cmd("CONFIG", "SET", "busy-reply-threshold", 5000) == b"OK"
+
+
+def test_a_large_session_is_evicted_instead_of_other_clients(cluster, connect):
+    c, owner = connect(), cluster.nodes[1]
+    c.cmd("CLIENT", "TRACKING", "ON")
+    c.cmd("EXISTS", *(b"{%s}%d" % (B, i) for i in range(30000)))
+    with owner.raw() as bystander:
+        assert bystander.cmd("CONFIG", "SET", "maxmemory-clients", 500000) == b"OK"
+        assert b"evicted_clients:1\r" in bystander.cmd("INFO", "stats")
+        assert bystander.cmd("CONFIG", "SET", "maxmemory-clients", 0) == b"OK"
+
+
+def test_wait_covers_the_shards_that_were_written(cluster, connect):
+    with frozen(cluster.nodes[REPLICA + 2]):
+        for write, timeout, replicas in ((["SET", A, 1], 0, 1), (["SET", B, 1], 0, 1), (["SET", C, 1], 20, 0),
+                                         (["MSET", A, 1, C, 1], 20, 0)):
+            c = connect()
+            c.cmd(*write)
+            assert c.cmd("WAIT", 1, timeout) == replicas, write
+    assert c.cmd("WAIT", 1, 0) == 1
+
+
+# ---- migrations and failovers ----
+
+class Listeners:
+    """One client of each kind that depends on the owner of B."""
+
+    def __init__(self, connect):
+        self.c, self.popper, self.reader, self.subscriber, self.cache = (connect() for _ in range(5))
+        self.stream = b"{%s}stream" % B
+        self.c.cmd("XADD", self.stream, 1, "f", "old")
+        self.c.cmd("CONFIG", "SET", "notify-keyspace-events", "KA")
+        block(self.c, self.popper, "BLPOP", A, B, 0)
+        block(self.c, self.reader, "XREAD", "BLOCK", 0, "STREAMS", self.stream, "$")
+        self.subscriber.cmd("SUBSCRIBE", b"__keyspace@0__:" + self.stream)
+        self.subscriber.cmd("SSUBSCRIBE", B)
+        self.cache.cmd("HELLO", 3)
+        self.cache.cmd("CLIENT", "TRACKING", "ON")
+        self.cache.cmd("LLEN", B)
+
+    def check_blocked(self):
+        assert self.c.cmd("DBSIZE") == 1
+        self.c.cmd("RPUSH", B, "x")
+        self.c.cmd("XADD", self.stream, 2, "f", "new")
+        assert self.popper.read() == [B, b"x"]
+        assert self.reader.read() == [[self.stream, [[b"2-0", [b"f", b"new"]]]]]
+        assert isinstance(self.cache.read(), Push)
+
+    def check_subscriber(self):
+        self.c.cmd("SPUBLISH", B, "m")
+        assert [self.subscriber.read()[2] for _ in range(2)] == [b"xadd", b"m"]
+
+
+def test_waiting_clients_follow_a_migration(cluster, connect):
+    listeners = Listeners(connect)
+    with moved(cluster, B, 1, 2):
+        listeners.check_blocked()
+        listeners.check_subscriber()
+
+
+def test_workers_get_each_job_once_while_its_queue_moves(cluster, connect):
+    def work(worker):
+        return list(iter(lambda: int(worker.cmd("BLPOP", *KEYS, 0)[1]), -1))
+
+    def push(jobs):
+        assert all(c.cmd("RPUSH", KEYS[job % 3], job) > 0 for job in jobs)
+
+    c = connect()
+    with ThreadPoolExecutor(5) as pool:
+        workers = [pool.submit(work, connect(node)) for node in range(4)]
+        pushing = pool.submit(push, range(200))
+        with moved(cluster, B, 1, 0):
+            pushing.result()
+            pushing = pool.submit(push, range(200, 400))
+        pushing.result()
+        wait_until(lambda: c.cmd("DBSIZE") == 0)
+        push([-1] * len(workers))
+        assert sorted(job for worker in workers for job in worker.result()) == list(range(400))
+
+
+def test_waiting_clients_follow_a_migration_key_by_key(cluster, connect):
+    listeners, waiter = Listeners(connect), connect()
+    c, source, target, slot = listeners.c, cluster.nodes[1], cluster.nodes[2], key_slot(B)
+    open_slot(source, target, slot)
+    assert source.cmd("MIGRATE", "127.0.0.1", target.port, listeners.stream, 0, 20000) == b"OK"
+    listeners.check_blocked()
+    listeners.check_subscriber()
+    c.cmd("DEL", listeners.stream)
+    block(c, waiter, "BLPOP", B, 0)
+    for node in (target, source):
+        assert node.cmd("CLUSTER", "SETSLOT", slot, "STABLE") == b"OK"
+    c.cmd("RPUSH", B, "x")
+    assert waiter.read() == [B, b"x"]
+
+
+def test_scan_misses_nothing_while_its_slot_moves(cluster, connect):
+    c = connect()
+    keys = fill(c, [b"{%s}%d" % (B, i) for i in range(100)])
+    source, target, slot = cluster.nodes[1], cluster.nodes[2], key_slot(B)
+    open_slot(source, target, slot)
+    for half in (keys[:50], keys[50:]):
+        assert source.cmd("MIGRATE", "127.0.0.1", target.port, "", 0, 20000, "KEYS", *half) == b"OK"
+        assert sorted(scan([c])) == sorted(c.cmd("KEYS", "*")) == keys
+    for node in (target, source):
+        assert node.cmd("CLUSTER", "SETSLOT", slot, "NODE", target.id()) == b"OK"
+    cluster.wait_ok()
+    cursor, found = c.cmd("SCAN", 0, "COUNT", 50)
+    move(target, source, slot)
+    after = c.cmd("SCAN", 0, "COUNT", 1)[0]
+    if int(after) >> 27 != int(cursor) >> 27:   # One pair of processes in 4,096 has the same fingerprint.
+        assert sorted({*found, *scan([c], cursor=cursor)}) == keys
+    cluster.wait_ok()
+
+
+@pytest.mark.slow
+def test_waiting_clients_follow_failovers():
+    with gateway_cluster(replicas=True, args=[*ARGS, "--cluster-node-timeout", 30000]) as cluster, \
+            contextlib.ExitStack() as stack:
+        def connect():
+            return stack.enter_context(cluster.nodes[0].gateway())
+        master, replica = cluster.nodes[1], cluster.nodes[REPLICA + 1]
+        listeners = Listeners(connect)
+        local = stack.enter_context(master.gateway())
+        assert [local.cmd("SET", B + b"{%s}" % B, 1), local.cmd("DEL", B + b"{%s}" % B)] == [b"OK", 1]
+        assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+        wait_until(lambda: replica.is_master() and master.in_sync())
+        assert local.cmd("WAIT", 1, 0) == 0   # A replaced master cannot tell whether its successor has its writes.
+        listeners.check_blocked()
+        listeners.check_subscriber()
+
+        cluster.wait_ok()
+        cluster.flush()
+        listeners = Listeners(connect)
+        c, counter = listeners.c, connect()
+        assert c.cmd("WAIT", 1, 0) == 1
+        replica.may_die = True
+        replica.stop(signal.SIGKILL)
+        assert listeners.subscriber.is_closed()
+        assert b"gateway_missing_shards:" in c.cmd("INFO")
+        assert f"failed on 127.0.0.1:{replica.port};" in c.cmd("CONFIG", "SET", "timeout", 0)
+        counter.send(encode(["DBSIZE"]))
+        assert master.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        assert counter.read() == 1
+        listeners.check_blocked()
+
+        cluster.flush()
+        Listeners(connect).c.send(encode(["WAIT", 9, 0]))
+        wait_until(lambda: info(c, "clients")["blocked_clients"] == "3")
+        for node in (master, cluster.nodes[0]):   # An owner and a gateway shut down while clients wait.
+            node.stop()
+            assert node.wait_exit() == 0
+
+
+@pytest.mark.slow
+def test_a_silent_master_invalidates_the_cache():
+    with gateway_cluster(2, args=["--cluster-node-timeout", 30000]) as cluster, cluster.nodes[0].gateway() as cache:
+        for request in (["HELLO", 3], ["DBSIZE"], ["CLIENT", "TRACKING", "ON"], ["GET", C]):
+            cache.cmd(*request)
+        with frozen(cluster.nodes[1]):
+            cluster.nodes[0].config_set("cluster-node-timeout", 200)
+            assert cache.read() == [b"invalidate", None]
+
+
+@pytest.mark.slow
+def test_wait_does_not_confirm_a_transaction_whose_participant_has_restarted():
+    with gateway_cluster(aof=True, args=["--cluster-node-timeout", 30000]) as cluster, \
+            cluster.nodes[0].gateway() as c, cluster.nodes[0].gateway() as other:
+        assert c.cmd("MSET", B, 1, C, 1) == b"OK"
+        assert other.cmd("SET", B, 2) == b"OK" and other.cmd("GET", C) == b"1"
+        cluster.nodes[2].stop(signal.SIGKILL)
+        cluster.nodes[2].start()
+        assert other.cmd("GET", C) == b"1"
+        assert [c.cmd("WAITAOF", 1, 0, 0), other.cmd("WAITAOF", 1, 0, 0)] == [[0, 0], [1, 0]]
+
+
+@pytest.mark.slow
+def test_waiting_clients_on_a_replica_survive_a_crash_in_strong_mode_with_tls_and_acls():
+    conf = ("user copy on >secret ~* +psync +replconf +ping +info +select +@write\nmasteruser copy\nmasterauth secret\n"
+            "user app on >secret ~*key* &* +@all -type -reset\n")
+    args = ["--strong", "yes", "--shutdown-timeout", 1, "--cluster-node-timeout", 10000]
+    with GatewayCluster(args) as cluster, contextlib.ExitStack() as stack:
+        ports = [free_port() for _ in range(6)]
+        for port in ports:
+            cluster.add(args=["--gateway-tls-port", port, *tls_args(free_port(), replication="yes")], conf=conf)
+        nodes = form(cluster, 3).nodes
+        for i in range(3):
+            wait_strong(nodes[i], nodes[REPLICA + i])
+
+        def connect():
+            c = stack.enter_context(TlsRaw(ports[REPLICA + 1]))
+            assert c.cmd("AUTH", "app", "secret") == b"OK"
+            return c
+        c = connect()
+        for request in (["DBSIZE"], ["SCAN", 0], ["BLPOP", B, 0], ["SSUBSCRIBE", B], ["MONITOR"]):
+            assert "masteruser" in c.cmd(*request)
+        for node in nodes:
+            assert node.cmd("ACL", "SETUSER", "copy", "&*", "+@all") == b"OK"
+        wait_until(lambda: c.cmd("SCRIPT", "FLUSH") == b"OK")
+        listeners = Listeners(connect)
+        nodes[1].may_die = True
+        nodes[1].stop(signal.SIGKILL)
+        assert listeners.subscriber.is_closed()
+        c.send(encode(["SCAN", 0]))
+        listeners.check_blocked()
+        assert listeners.stream in c.read()[1]

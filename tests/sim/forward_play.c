@@ -1,0 +1,335 @@
+/* Runs the forwarding queue (cluster/gateway/forward.h) of one client against a model of the shards.
+ *
+ * The model knows where each key is, but the slot maps of the gateway and of the nodes lag behind. Slots move at once
+ * or key by key, and links end in order. In a rough run, links also break and nodes freeze. A session whose link is
+ * lost may still run the requests that it has received. */
+#include "cluster/gateway/forward.h"
+#include "cluster/gateway/frame.h"
+#include "common/memory/alloc.h"
+#include "common/prng.h"
+#include "tests/sim/run.h"
+#include "tests/sim/world.h"
+
+enum { NODES = 4, GATEWAY = NODES, SLOTS = 3, KEYS = 2 * SLOTS, REQUESTS = 60, SESSIONS = 16, NOBODY = -1 };
+enum { CLIENTS = 8, FAULT_STEPS = 1500, STEPS_MAX = 200000, ROUGH_TIMEOUT_MS = 100 };
+
+struct request {
+    struct forward_request forward;
+    int key;
+    int runs, ran_at;
+    enum forward_outcome outcome;
+    struct request *parts; /* of a batch */
+    int parts_n;
+};
+
+/* A request, and later its answer. */
+struct message {
+    struct request *request;
+    bool first, asking;
+    int ran_at; /* 0 if it was refused */
+    enum forward_refusal why;
+    int peer;
+    bool merged; /* A batch has run its parts. */
+};
+
+struct session {
+    struct forward_lane lane;
+    int node;
+    bool open, refusing;
+    unsigned sent, served, delivered;
+    struct message messages[REQUESTS]; /* a ring */
+};
+
+struct model {
+    struct forward queue;
+    struct forward_driver driver;
+    struct world *world;
+    struct prng rng;
+    bool rough, relaxed, disconnected;
+    int owner[SLOTS], target[SLOTS], maps[NODES + 1][SLOTS];
+    bool moved[KEYS]; /* to the target of its slot */
+    msec_t down_until[NODES], frozen_until[NODES];
+    struct session sessions[SESSIONS];
+    struct request requests[2 * REQUESTS]; /* A batch is REQUESTS places behind its first part. */
+    int submitted, finished, runs;
+};
+
+static int pick(struct model *m, int n)
+{
+    return (int)prng_below(&m->rng, (uint64_t)n);
+}
+
+static void check(struct model *m, bool holds, const char *kind, const struct request *r)
+{
+    if (!holds)
+        world_fail(m->world, kind, "request %d of a %s client", (int)(r - m->requests),
+                   m->relaxed ? "relaxed" : "strict");
+}
+
+/* ---- the gateway ---- */
+
+static struct forward_lane *route(struct forward *f, struct forward_request *r, bool *ret_hopeless)
+{
+    struct model *m = (struct model *)f;
+    int node = r->peer == FORWARD_NO_PEER ? m->maps[GATEWAY][r->slot] : r->peer;
+    if (m->down_until[node] > m->driver.now) {
+        *ret_hopeless = m->rough && pick(m, 10) == 0;
+        return NULL;
+    }
+    struct session *unused = NULL;
+    for (struct session *s = m->sessions; s < m->sessions + SESSIONS; s++) {
+        if (s->open && s->node == node)
+            return &s->lane;
+        if (!unused && !s->open && s->served == s->sent)
+            unused = s;
+    }
+    if (!unused)
+        return NULL;
+    *unused = (struct session){ .node = node, .open = true };
+    return &unused->lane;
+}
+
+static void send_request(struct forward *f, struct forward_lane *lane, struct forward_request *r, bool first)
+{
+    struct model *m = (struct model *)f;
+    struct session *s = (struct session *)lane;
+    struct request *request = (struct request *)r;
+    size_t bytes = 0;
+    bool alone = r->asking || (r->flags & FORWARD_ALONE);
+    for (unsigned i = s->delivered; i < s->sent; i++) {
+        const struct message *earlier = &s->messages[i % REQUESTS];
+        bytes += earlier->request->forward.size;
+        alone |= earlier->asking || (earlier->request->forward.flags & FORWARD_ALONE);
+    }
+    check(m, bytes < FRAME_WINDOW && (bytes == 0 || !alone), "forward-breaks-protocol", request);
+    s->messages[s->sent++ % REQUESTS] = (struct message){ request, first, r->asking };
+}
+
+static void abandon(struct forward *f, struct forward_lane *lane)
+{
+    ((struct session *)lane)->open = false;
+}
+
+static struct forward_request *merge(struct forward *f, unsigned n)
+{
+    struct request *first = (struct request *)f->first, *batch = first + REQUESTS;
+    *batch = (struct request){ .key = first->key, .parts = first, .parts_n = (int)n };
+    batch->forward = (struct forward_request){ .size = 50, .slot = first->forward.slot, .peer = FORWARD_NO_PEER };
+    return &batch->forward;
+}
+
+static void finish_batch(struct forward *f, const struct request *batch, struct bytes reply)
+{
+    struct message answer = { 0 };
+    if (reply.n)
+        memcpy(&answer, reply.p, reply.n);
+    for (int i = 0; answer.merged && i < batch->parts_n; i++) {
+        const struct message part = { .request = &batch->parts[i], .ran_at = answer.ran_at + 1 + i };
+        forward_answer_merged(f, bytes_of(&part, sizeof(part)));
+    }
+}
+
+static void finish(struct forward *f, struct forward_request *take, enum forward_outcome outcome, struct bytes reply)
+{
+    struct model *m = (struct model *)f;
+    struct request *r = (struct request *)take;
+    if (r->parts && outcome != FORWARD_UNKNOWN) {
+        finish_batch(f, r, reply);
+        return;
+    }
+    check(m, (r->parts ? r->parts : r) == &m->requests[m->finished++], "forward-reorders-replies", r);
+    check(m, m->rough || outcome == FORWARD_REPLIED, "forward-fails-without-fault", r);
+    r->outcome = outcome;
+    if (outcome == FORWARD_REPLIED) {
+        struct message answer = { 0 };
+        memcpy(&answer, reply.p, reply.n);
+        check(m, answer.request == r, "forward-mixes-replies", r);
+        r->ran_at = answer.ran_at;
+    }
+    if (outcome != FORWARD_UNKNOWN)
+        return;
+    m->disconnected = true;
+    (void)forward_clear(f);
+    for (int i = 0; i < SESSIONS; i++)
+        m->sessions[i].open = false;
+}
+
+static void submit(struct model *m)
+{
+    struct request *r = &m->requests[m->submitted];
+    r->key = m->submitted++ && pick(m, 3) == 0 ? r[-1].key : pick(m, KEYS);
+    r->outcome = FORWARD_UNKNOWN;
+    r->forward.size = pick(m, 8) ? 50 : FRAME_WINDOW * 2 / 3;
+    r->forward.flags = pick(m, 3) ? 0 : FORWARD_WRITES;
+    r->forward.flags |= m->relaxed && pick(m, 8) ? FORWARD_PARALLEL : 0;
+    r->forward.flags |= pick(m, 16) ? 0 : FORWARD_ALONE;
+    r->forward.flags |= !m->relaxed && pick(m, 4) ? FORWARD_MERGEABLE : 0;
+    r->forward.slot = r->key % SLOTS;
+    r->forward.peer = FORWARD_NO_PEER;
+    forward_submit(&m->queue, &r->forward);
+}
+
+static void deliver(struct model *m, struct session *s)
+{
+    const struct message answer = s->messages[s->delivered++ % REQUESTS];
+    if (answer.ran_at)
+        forward_replied(&m->queue, &s->lane, bytes_of(&answer, sizeof(answer)));
+    else
+        forward_refused(&m->queue, &s->lane, answer.why, answer.peer);
+}
+
+/* ---- the shards ---- */
+
+static void note_run(struct model *m, struct request *r, int at)
+{
+    if (!(r->forward.flags & FORWARD_WRITES))
+        return;
+    check(m, r->runs++ == 0, "forward-writes-twice", r);
+    r->ran_at = at;
+}
+
+static void serve(struct model *m, struct session *s)
+{
+    struct message *q = &s->messages[s->served++ % REQUESTS];
+    struct request *r = q->request;
+    int slot = r->forward.slot, believed = m->maps[s->node][slot];
+    q->peer = FORWARD_NO_PEER;
+    if (s->refusing && !q->first) {
+        q->why = FORWARD_BEHIND;
+    } else if (m->moved[r->key] ? s->node == m->target[slot] && q->asking : s->node == m->owner[slot]) {
+        q->ran_at = ++m->runs;
+    } else if (s->node == m->owner[slot]) {
+        q->why = FORWARD_ASK;
+        q->peer = m->target[slot];
+    } else {
+        q->why = believed == s->node ? FORWARD_LATER : FORWARD_MOVED;
+        q->peer = believed == s->node ? FORWARD_NO_PEER : believed;
+    }
+    s->refusing = !q->ran_at;
+    if (q->ran_at)
+        note_run(m, r, q->ran_at);
+    q->merged = q->ran_at && r->parts && pick(m, 3);
+    for (int i = 0; q->merged && i < r->parts_n; i++)
+        note_run(m, &r->parts[i], ++m->runs);
+}
+
+static void migrate(struct model *m)
+{
+    int key = pick(m, KEYS), slot = key % SLOTS;
+    if (m->target[slot] == NOBODY)
+        m->target[slot] = (m->owner[slot] + 1 + pick(m, NODES - 1)) % NODES;
+    m->moved[key] = true;
+    if (pick(m, 2))
+        return;
+    m->owner[slot] = m->target[slot];
+    m->target[slot] = NOBODY;
+    m->moved[slot] = m->moved[slot + SLOTS] = false;
+}
+
+static void gossip(struct model *m)
+{
+    int node = pick(m, 2) ? GATEWAY : pick(m, NODES), slot = pick(m, SLOTS);
+    if (node == GATEWAY && m->maps[node][slot] != m->owner[slot]) {
+        m->driver.map_version++;
+        forward_wake(&m->queue);
+    }
+    m->maps[node][slot] = m->owner[slot];
+}
+
+static void end_link(struct model *m, struct session *s, bool orderly)
+{
+    while (orderly && s->open && s->delivered < s->served)
+        deliver(m, s);
+    if (!s->open)
+        return;
+    if (orderly || pick(m, 2))
+        s->sent = s->served;
+    s->open = false;
+    m->down_until[s->node] = m->driver.now + pick(m, 2 * ROUGH_TIMEOUT_MS);
+    forward_lost(&m->queue, &s->lane, orderly);
+}
+
+static void inject_fault(struct model *m)
+{
+    int kind = pick(m, 10), which = pick(m, NODES);
+    if (kind < 8)
+        migrate(m);
+    else if (kind == 8)
+        end_link(m, &m->sessions[which], !m->rough || pick(m, 4) == 0);
+    else
+        m->frozen_until[which] = m->driver.now + pick(m, 2 * ROUGH_TIMEOUT_MS);
+}
+
+/* ---- the run ---- */
+
+static void step(struct model *m)
+{
+    struct session *s = &m->sessions[pick(m, pick(m, 4) ? NODES : SESSIONS)];
+    if (s->served < s->sent && m->frozen_until[s->node] <= m->driver.now && pick(m, 2))
+        serve(m, s);
+    if (s->open && s->delivered < s->served && pick(m, 2))
+        deliver(m, s);
+    if (m->submitted < REQUESTS && !m->disconnected && pick(m, 8) == 0)
+        submit(m);
+    if (pick(m, 3) == 0)
+        gossip(m);
+    m->driver.now += pick(m, 2);
+    if (forward_deadline(&m->queue) <= m->driver.now)
+        forward_tick(&m->queue);
+}
+
+static void check_history(struct model *m)
+{
+    for (const struct request *r = m->requests; r < m->requests + m->submitted; r++) {
+        check(m, !r->runs || r->outcome == FORWARD_REPLIED || r->outcome == FORWARD_UNKNOWN, "forward-error-has-run",
+              r);
+        for (const struct request *earlier = m->requests; r->ran_at && earlier < r; earlier++) {
+            bool parallel = r->forward.flags & earlier->forward.flags & FORWARD_PARALLEL;
+            bool skipped = !earlier->runs && (earlier->forward.flags & FORWARD_WRITES) &&
+                           earlier->forward.outcome == FORWARD_UNKNOWN;
+            if (!parallel || r->forward.slot == earlier->forward.slot)
+                check(m, earlier->ran_at < r->ran_at && !skipped, "forward-overtakes", r);
+        }
+    }
+}
+
+static void run_client(struct model *m)
+{
+    m->driver = (struct forward_driver){ .now = 1,
+                                         .route = route,
+                                         .send = send_request,
+                                         .abandon = abandon,
+                                         .finish = finish,
+                                         .merge = merge,
+                                         .timeout_ms = m->rough ? ROUGH_TIMEOUT_MS : STEPS_MAX };
+    forward_init(&m->queue, &m->driver);
+    for (int slot = 0; slot < SLOTS; slot++) {
+        m->owner[slot] = slot;
+        m->target[slot] = NOBODY;
+    }
+    for (int steps = 0; m->finished < REQUESTS && !m->disconnected; steps++) {
+        check(m, steps < STEPS_MAX, "forward-stalls", &m->requests[m->finished]);
+        if (steps < FAULT_STEPS && pick(m, 25) == 0)
+            inject_fault(m);
+        step(m);
+    }
+    for (struct session *s = m->sessions; s < m->sessions + SESSIONS; s++)
+        while (s->served < s->sent)
+            serve(m, s);
+    check_history(m);
+}
+
+void run_forwarding(uint64_t seed)
+{
+    struct world *world = world_new(seed);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        struct model *m = mem_zalloc(sizeof(*m));
+        m->world = world;
+        m->rough = i & 1;
+        m->relaxed = i & 2;
+        prng_init(&m->rng, (seed * CLIENTS) + i);
+        run_client(m);
+        mem_free(m);
+    }
+    world_free(world);
+}

@@ -1,0 +1,242 @@
+/* The format and the limits of transactions across shards. The simulator tests their protocol. */
+#include "tests/unit/cluster/gateway/tx_fake.h"
+
+#include <criterion/criterion.h>
+
+static struct fake f;
+
+static void set_up(void)
+{
+    fake_init(&f);
+}
+
+static void tear_down(void)
+{
+    fake_done(&f);
+}
+
+TestSuite(tx, .init = set_up, .fini = tear_down);
+
+/* Without its slots and ranges. The kind is 0 if there is none. */
+static struct tx_message last_sent(void)
+{
+    struct tx_message m;
+    struct bytes sent = buf_bytes(&f.sent);
+    (void)tx_message_read(&sent, &m);
+    tx_message_done(&m);
+    return m;
+}
+
+static enum tx_kind ask(struct tx_message m)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    tx_message_write(&m, &b);
+    buf_clear(&f.sent);
+    tx_received(f.machine, &fake_peer, buf_bytes(&b));
+    buf_done(&b);
+    fake_pass(&f, 0);
+    return last_sent().kind;
+}
+
+static enum tx_kind lock(uint64_t term, uint16_t slot)
+{
+    return ask((struct tx_message){ TX_LOCK, { term, 1 }, .slot = REMOTE_SLOT, .slots = { &slot, 1 } });
+}
+
+static void release(uint64_t term)
+{
+    (void)ask((struct tx_message){ TX_RELEASE, { term, 1 }, .ended = { &(struct tx_range){ 1, 1 }, 1 } });
+}
+
+static void start(uint16_t slot, uint16_t other, unsigned flags)
+{
+    struct tx_request q = { BYTES("program"), .slots = (uint16_t[]){ slot, other }, 2, flags, .timeout_ms = 5000 };
+    (void)tx_start(f.machine, &q);
+    fake_pass(&f, 0);
+}
+
+/* Returns the size of the snapshot. */
+static size_t restart(void)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    tx_save(f.machine, &b);
+    size_t size = b.n;
+    tx_clear(f.machine);
+    cr_assert(tx_replay(f.machine, buf_bytes(&b)));
+    buf_done(&b);
+    fake_pass(&f, 10);
+    return size;
+}
+
+Test(tx, the_stored_format_does_not_change)
+{
+    const struct bytes stored = BYTES("\x01\x9b\x01\x07\x01\xc0\x3e\x05\xe8\x07\x01\x05\x00\x00"
+                                      "\x03\x03\x07\x01\x00\x01\x01\x00\x00");
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    release(7);
+    cr_assert(bytes_eq(buf_bytes(&f.stream), stored));
+    for (size_t n = 1; n < stored.n; n++)
+        cr_assert_eq(tx_records_are_valid(bytes_of(stored.p, n)), n == 14, "%zu bytes", n);
+}
+
+Test(tx, a_step_runs_once_and_only_with_its_locks_and_earlier_steps)
+{
+    struct tx_message step = { TX_STEP, { 7, 1 }, .anchor = 5, .locks = 1, .data = BYTES("a") };
+    struct tx_message other = step, later = step, wider = step;
+    other.data = BYTES("b");
+    later.count = 2;
+    wider.count = 1;
+    wider.locks = 2;
+    cr_assert_eq(ask(step), TX_LOST);
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    cr_assert_eq(ask(step), TX_REPLY);
+    (void)restart();
+    cr_assert_eq(ask(step), TX_REPLY);
+    cr_assert(bytes_eq(last_sent().data, BYTES("a")));
+    cr_assert_eq(ask(other), TX_LOST);
+    cr_assert_eq(ask(later), TX_LOST);
+    cr_assert_eq(ask(wider), TX_LOST);
+    cr_assert_eq(f.steps, 1);
+}
+
+Test(tx, the_newest_1024_terms_are_remembered)
+{
+    for (uint64_t term = 2; term <= 1026; term++) {
+        cr_assert_eq(lock(term, 5), TX_GRANTED);
+        release(term);
+    }
+    (void)restart();
+    cr_assert_eq(lock(2, 5), TX_GRANTED);
+    cr_assert_eq(lock(3, 6), TX_LOST);
+}
+
+Test(tx, a_stuck_transaction_does_not_make_the_ledger_grow)
+{
+    start(1, 2, 0);
+    for (int i = 0; i < 2000; i++) {
+        start(3, 4, 0);
+        tx_finish(f.running);
+    }
+    fake_pass(&f, 0);
+    cr_assert_lt(restart(), 150);
+    cr_assert(tx_is_locked(f.machine, 1));
+}
+
+Test(tx, a_home_admits_1024_transactions_and_the_others_wait_or_time_out)
+{
+    for (uint16_t slot = 0; slot < 1030; slot++)
+        start(slot, slot, 0);
+    cr_assert_eq(f.runs, 1024);
+    tx_finish(f.running);
+    fake_pass(&f, 5100);
+    cr_assert_eq(f.runs, 1025);
+    cr_assert_eq(f.failures[TX_TIMED_OUT], 5);
+}
+
+Test(tx, only_a_script_is_given_up_after_three_recoveries)
+{
+    start(1, 1, TX_SCRIPT);
+    start(2, 2, 0);
+    for (int i = 0; i < 3; i++)
+        (void)restart();
+    cr_assert(tx_is_locked(f.machine, 1));
+    (void)restart();
+    cr_assert_eq(f.failures[TX_STOPPED], 1);
+    cr_assert(!tx_is_locked(f.machine, 1) && tx_is_locked(f.machine, 2));
+}
+
+Test(tx, a_script_is_stopped_after_64_mb_of_replies)
+{
+    static char megabyte[1 << 20];
+    start(1, 1, TX_SCRIPT);
+    while (f.running && f.steps < 100) {
+        tx_step(f.running, 0, bytes_of(megabyte, sizeof(megabyte)), false);
+        fake_pass(&f, 0);
+        buf_clear(&f.stream);
+    }
+    cr_assert_eq(f.steps, 64);
+    cr_assert_eq(tx_stats(f.machine)->stopped, 1);
+    cr_assert_eq(tx_stats(f.machine)->entries, 0);
+}
+
+Test(tx, a_silent_participant_does_not_keep_the_other_slots_locked)
+{
+    start(1, REMOTE_SLOT, 0);
+    cr_assert(tx_is_locked(f.machine, 1));
+    fake_pass(&f, 1100);
+    cr_assert(!tx_is_locked(f.machine, 1));
+    fake_pass(&f, 4000);
+    cr_assert_eq(f.failures[TX_TIMED_OUT], 1);
+    cr_assert_eq(tx_stats(f.machine)->entries + f.runs, 0);
+}
+
+Test(tx, a_rejected_link_fails_a_new_transaction_at_once_and_a_script_after_30_seconds)
+{
+    start(1, REMOTE_SLOT, 0);
+    start(2, 2, TX_SCRIPT);
+    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    for (int seconds = 0; seconds < 32; seconds++) {
+        cr_assert_eq(f.failures[TX_STOPPED], 0);
+        tx_link_lost(f.machine, &fake_peer, "ERR wrong password");
+        fake_pass(&f, 1000);
+        cr_assert_eq(f.failures[TX_REFUSED], 1);
+    }
+    cr_assert_eq(f.failures[TX_STOPPED], 1);
+}
+
+Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)
+{
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    fake_pass(&f, 600 * 1000);
+    cr_assert_eq(last_sent().kind, TX_ASK);
+    cr_assert(tx_is_locked(f.machine, 5));
+    f.remote = TX_FOREIGN;
+    fake_pass(&f, 6000);
+    cr_assert(!tx_is_locked(f.machine, 5));
+}
+
+Test(tx, an_answer_about_an_unknown_transaction_needs_a_commit)
+{
+    cr_assert_eq(ask((struct tx_message){ TX_ASK, { 7, 1 }, .slot = REMOTE_SLOT }), 0);
+    cr_assert_eq(ask((struct tx_message){ TX_ASK, { 7, 1 }, .slot = 5 }), TX_RELEASE);
+    cr_assert_gt(f.stream.n, 0);
+}
+
+Test(tx, a_former_home_does_not_continue_its_programs)
+{
+    struct buf shard = BUF_INIT(BUF_UNLIMITED), begin = BUF_INIT(BUF_UNLIMITED);
+    tx_message_write(&(struct tx_message){ TX_RECORD_SHARD, .anchor = REMOTE_SLOT, .last = 1 }, &shard);
+    tx_message_write(&(struct tx_message){ TX_RECORD_BEGIN, { 7, 1 }, .slot = REMOTE_SLOT, .data = buf_bytes(&shard) },
+                     &begin);
+    cr_assert(tx_replay(f.machine, buf_bytes(&begin)));
+    fake_pass(&f, 10);
+    tx_lock(f.running, &(uint16_t){ 5 }, 1);
+    fake_pass(&f, 0);
+    cr_assert_eq(f.failures[TX_BROKEN], 1);
+    cr_assert_eq(tx_stats(f.machine)->running + tx_stats(f.machine)->entries, 0);
+    buf_done(&shard);
+    buf_done(&begin);
+}
+
+Test(tx, a_handoff_keeps_new_transactions_away_only_while_it_asks)
+{
+    const uint8_t slots[2048] = { 0xff };
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    cr_assert(!tx_vacate(f.machine, slots));
+    cr_assert_eq(lock(8, 6), TX_RETRY);
+    cr_assert_eq(lock(9, 8), TX_GRANTED);
+    fake_pass(&f, 150);
+    cr_assert_eq(lock(8, 6), TX_GRANTED);
+}
+
+Test(tx, a_transaction_of_all_slots_waits_until_the_source_of_a_handoff_has_let_go)
+{
+    struct tx_message all = {
+        TX_LOCK, { 1, 1 }, .slot = REMOTE_SLOT, .flags = TX_ALL_SLOTS, .slots = { &(uint16_t){ 5 }, 1 }
+    };
+    f.handing_off = 1;
+    cr_assert_eq(ask(all), TX_RETRY);
+    cr_assert_eq(lock(2, 6), TX_GRANTED);
+    f.handing_off = 0;
+    cr_assert_eq(ask(all), TX_GRANTED);
+}

@@ -1,0 +1,191 @@
+/* Discovers a master and its replicas outside of a cluster, directly or through a Sentinel (see fleet.h).
+ *
+ * Such servers have no node IDs, so a member stands for an address. Its `id` is derived from that address. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "common/crc64.h"
+#include "common/memory/alloc.h"
+#include "fleet.h"
+
+static bool is_at(const struct member *m, const char *host, int port)
+{
+    return m->port == port && (strcmp(m->host, host) == 0 || strcmp(m->ip, host) == 0);
+}
+
+/* One server can have several addresses, which its run ID reveals. */
+struct member *group_server(struct fleet *f, const char *host, int port)
+{
+    if (port <= 0 || !host[0] ||
+        host[strspn(host, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:_-")])
+        return NULL;
+    EACH_MEMBER(f, m)
+        if (is_at(m, host, port))
+            return m;
+    struct member *added = mem_zalloc(sizeof(*added));
+    added->fleet = f;
+    added->port = port;
+    (void)snprintf(added->host, sizeof(added->host), "%s", host);
+    (void)snprintf(added->address, sizeof(added->address), "%s:%d", host, port);
+    (void)snprintf(added->id, sizeof(added->id), "%016" PRIx64 "%024d", crc64(0, bytes_of_str(added->address)), port);
+    member_probe(added);
+    EACH_MEMBER(f, m)
+        if (added->reachable && strcmp(m->run_id, added->run_id) == 0)
+            memcpy(added->id, m->id, sizeof(added->id));
+    return fleet_enroll(f, added);
+}
+
+static struct member *listed_member(struct fleet *f, const redisReply *entry)
+{
+    return group_server(f, reply_text(entry, "ip"), (int)strtol(reply_text(entry, "port"), NULL, 10));
+}
+
+static void add_listed(struct fleet *to, struct member *sentinel, const char *what, const char *name)
+{
+    redisReply *r = member_ask(sentinel, "SENTINEL %s %s", what, name);
+    for (size_t i = 0; r && i < r->elements; i++)
+        (void)listed_member(to, r->element[i]);
+    freeReplyObject(r);
+}
+
+/* Returns the master that the Sentinel with the newest configuration names. */
+static struct member *ask_sentinels(struct fleet *f)
+{
+    struct member *master = NULL;
+    long long newest = -1;
+    EACH_MEMBER(f->sentinels, s) {
+        member_probe(s);
+        redisReply *r = s->reachable ? member_ask(s, "SENTINEL MASTER %s", f->master_name) : NULL;
+        s->master = r ? listed_member(f, r) : NULL;
+        if (!r)
+            continue;
+        long long epoch = strtoll(reply_text(r, "config-epoch"), NULL, 10);
+        if (epoch > newest) {
+            newest = epoch;
+            master = s->master;
+        }
+        freeReplyObject(r);
+        add_listed(f, s, "REPLICAS", f->master_name);
+        add_listed(f->sentinels, s, "SENTINELS", f->master_name);
+    }
+    return master;
+}
+
+static void follow_links(struct member *m)
+{
+    char host[256], field[32], port[8];
+    info_copy(m->info, "master_host", host, sizeof(host));
+    m->replica = info_is(m->info, "role", "slave");
+    m->master = m->replica ? group_server(m->fleet, host, (int)info_number(m->info, "master_port")) : NULL;
+    for (int i = 0; i < (int)info_number(m->info, "connected_slaves") && i < FLEET_MAX; i++) {
+        (void)snprintf(field, sizeof(field), "slave%d", i);
+        const char *line = info_find(m->info, field);
+        if (line && sscanf(line, "ip=%255[^,],port=%7[0-9]", host, port) == 2)
+            (void)group_server(m->fleet, host, (int)strtol(port, NULL, 10));
+    }
+}
+
+static struct member *top_of_chain(struct fleet *f)
+{
+    struct member *top = NULL;
+    EACH_MEMBER(f, m)
+        if (!top && m->reachable)
+            top = m;
+    for (int i = 0; top && top->reachable && top->master && i < f->n; i++)
+        top = top->master;
+    return top ? top : f->owner[0];
+}
+
+void group_refresh(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        member_probe(m);
+    struct member *master = f->sentinels ? ask_sentinels(f) : NULL;
+    EACH_MEMBER(f, m)
+        if (m->reachable)
+            follow_links(m);
+    master = master ? master : top_of_chain(f);
+    EACH_MEMBER(f, m) {
+        if (!m->reachable) {
+            m->replica = m != master;
+            m->master = m->replica ? master : NULL;
+        }
+        m->slots = m->claimed = m == master ? SLOTS : 0;
+        m->peers = f->n - 1;
+        m->state_ok = m->reachable;
+        m->view = m->replica == (m == master); /* It differs if a server's own role is not the expected one. */
+    }
+    for (int s = 0; s < SLOTS; s++)
+        f->owner[s] = master;
+}
+
+static bool choose_master_name(struct fleet *f, struct member *sentinel)
+{
+    redisReply *r = member_ask(sentinel, "SENTINEL MASTERS");
+    if (!r)
+        return fleet_fail(f, "%s", sentinel->error);
+    for (size_t i = 0; i < r->elements; i++) {
+        const char *name = reply_text(r->element[i], "name");
+        if (f->o->master_name ? strcmp(name, f->o->master_name) == 0 : r->elements == 1)
+            (void)snprintf(f->master_name, sizeof(f->master_name), "%s", name);
+    }
+    if (!f->master_name[0] && f->o->master_name)
+        (void)fleet_fail(f, "the Sentinel %s monitors no master named %s", sentinel->address, f->o->master_name);
+    else if (!f->master_name[0])
+        (void)fleet_fail(f, "the Sentinel %s monitors %zu masters; choose one with --master-name", sentinel->address,
+                         r->elements);
+    freeReplyObject(r);
+    return !fleet_error(f);
+}
+
+/* A gateway port looks like a standalone server, so the cluster is opened through that node's own port. */
+static bool open_behind_gateway(struct fleet *f, const struct member *gateway)
+{
+    const char *listener = strstr(gateway->info, f->o->server.tls ? ":name=tls," : ":name=tcp,");
+    const char *port = listener ? strstr(listener, ",port=") : NULL;
+    f->own_options = mem_alloc(sizeof(*f->own_options));
+    *f->own_options = *f->o;
+    f->own_options->server.port = port ? (int)strtol(port + strlen(",port="), NULL, 10) : 0;
+    f->o = f->own_options;
+    if (port && fleet_open(f) && strcmp(f->members[0]->run_id, gateway->run_id) == 0)
+        return true;
+    f->error[0] = '\0';
+    return fleet_fail(f, "%s is a gateway port; give the normal port of a node", gateway->address);
+}
+
+bool fleet_open_any(struct fleet *f)
+{
+    struct options *login = mem_alloc(sizeof(*login));
+    *login = *f->o;
+    if (login->sentinel_password) {
+        login->server.user = login->sentinel_user;
+        login->server.password = login->sentinel_password;
+    }
+    struct fleet *probe = fleet_new(login);
+    probe->own_options = login;
+    probe->group = true;
+    struct member *first = group_server(probe, login->server.host, login->server.port);
+    if (first && first->refuses && login->server.password) { /* Sentinels often have no password. */
+        login->server.password = NULL;
+        member_probe(first);
+    }
+    if (first && info_is(first->info, "cluster_enabled", "0") && info_number(first->info, "gateway_clients") > 0) {
+        bool opened = open_behind_gateway(f, first);
+        fleet_free(probe);
+        return opened;
+    }
+    bool sentinel = first && info_find(first->info, "sentinel_masters");
+    f->group = sentinel || (first && first->reachable && !info_is(first->info, "cluster_enabled", "1"));
+    if (sentinel)
+        f->sentinels = probe;
+    else
+        fleet_free(probe);
+    if (!f->group)
+        return fleet_open(f); /* This also reports a failure to connect. */
+    if (sentinel && !choose_master_name(f, first))
+        return false;
+    if (!sentinel && (first = group_server(f, f->o->server.host, f->o->server.port)) && !first->reachable)
+        return member_failed(first);
+    group_refresh(f);
+    return f->owner[0] ? !fleet_error(f) : fleet_fail(f, "cannot find the address of the master");
+}

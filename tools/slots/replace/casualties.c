@@ -1,0 +1,175 @@
+/* Finds, selects and forgets dead nodes (see replace.h). */
+#include <math.h>
+#include <stdlib.h>
+
+#include "replace.h"
+#include "tools/slots/join.h"
+
+enum { DEFAULT_NODE_TIMEOUT_MS = 15000, MARGIN_S = 10 };
+
+double casualties_patience(struct fleet *f)
+{
+    redisReply *r = member_ask(f->members[0], "CONFIG GET cluster-node-timeout");
+    double ms = r ? strtod(reply_text(r, "cluster-node-timeout"), NULL) : DEFAULT_NODE_TIMEOUT_MS;
+    freeReplyObject(r);
+    return fmin(f->o->wait_s, 2 * ms / 1000 + MARGIN_S);
+}
+
+bool shard_is_lost(const struct member *master)
+{
+    EACH_MEMBER(master->fleet, m)
+        if (m->reachable && member_shard(m) == master)
+            return false;
+    return master->slots > 0;
+}
+
+/* A node drops the address of another when a stranger answers there. */
+static bool considers_alive(const struct member *observer, const struct member *m)
+{
+    struct node_line line;
+    for (const char *at = observer->nodes; node_line_next(&at, &line);)
+        if (strcmp(line.id, m->id) == 0)
+            return !line.failing && line.port && line.host[0];
+    return false;
+}
+
+static bool unreachable_are_dead(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m) {
+        if (m->reachable || m->replaced)
+            continue;
+        if (m->refuses || strstr(m->error, "LOADING") || strstr(m->error, "BUSY"))
+            return fleet_pending(f, "a node is running, but cannot be queried: %s", m->error);
+        EACH_MEMBER(f, observer)
+            if (!observer->named && considers_alive(observer, m))
+                return fleet_pending(f, "%s does not consider %s failed", observer->address, m->address);
+    }
+    return true;
+}
+
+bool casualties_confirm(struct fleet *f)
+{
+    if (!fleet_wait(f, casualties_patience(f), unreachable_are_dead, NULL))
+        return false;
+    EACH_MEMBER(f, m)
+        if (!m->reachable && m->retry_at > 0) /* Each attempt to reach a silent host takes seconds. */
+            m->retry_at = INFINITY;
+    return true;
+}
+
+/* ---- The operands ---- */
+
+static bool select_dead(struct fleet *f, const char *name)
+{
+    bool found = false;
+    EACH_MEMBER(f, m) {
+        bool matches = (strlen(name) >= ID_PREFIX_MIN && strncmp(m->id, name, strlen(name)) == 0) ||
+                       (m->host[0] && strcmp(m->host, name) == 0) || (!m->replaced && strcmp(m->address, name) == 0);
+        if (matches && !m->reachable)
+            found = m->outside = true;
+    }
+    return found;
+}
+
+/* A node that is only rebooting must not be forgotten, so a partial replacement has to name its nodes. */
+static bool select_by_default(struct fleet *f, int new_nodes)
+{
+    int dead = 0, lost = 0;
+    EACH_MEMBER(f, m) {
+        dead += !m->reachable;
+        lost += shard_is_lost(m);
+    }
+    if (new_nodes && new_nodes < dead && !lost)
+        return fleet_fail(f,
+                          "%d nodes are dead, but you listed %d new node%s. Also list the address, host or ID of "
+                          "the dead nodes to replace",
+                          dead, PLURAL(new_nodes));
+    EACH_MEMBER(f, m)
+        m->outside |= !m->reachable && (new_nodes >= dead || shard_is_lost(member_shard(m)));
+    return true;
+}
+
+/* No new node gets a role before all have joined. So if one has not joined, this is not a repeated run. */
+static bool check_first_run(struct fleet *f)
+{
+    bool needed = false;
+    for (int s = 0; s < SLOTS; s++)
+        needed |= !f->owner[s];
+    EACH_MEMBER(f, m) {
+        needed |= !m->reachable;
+        if (m->named && (m->slots || m->replica))
+            return fleet_fail(f,
+                              "%s is running. To replace a live node, use 'ouro-slots add --replica-of' and then "
+                              "'ouro-slots remove'",
+                              m->address);
+    }
+    return needed || fleet_fail(f, "the cluster has no dead node. To add nodes, use 'ouro-slots add'");
+}
+
+bool casualties_select(struct fleet *f)
+{
+    int members = f->n, new_nodes = 0;
+    bool selected = false;
+    char unknown[sizeof(f->error)] = "";
+    live_allow_anonymous(f->live);
+    for (int i = 0; i < f->o->nodes_n; i++) {
+        if (select_dead(f, f->o->nodes[i])) {
+            selected = true;
+            continue;
+        }
+        struct member *m = fleet_dial(f, f->o->nodes[i], 0);
+        if (m) {
+            new_nodes += !m->named;
+            m->named = true;
+        } else {
+            memcpy(unknown, f->error, sizeof(unknown));
+            f->error[0] = '\0';
+        }
+    }
+    if (unknown[0] && (f->n > members || !new_nodes))
+        return fleet_fail(f, "an argument is neither a dead node of this cluster nor a new node: %s", unknown);
+    if (unknown[0])
+        progress_warn("skipping a node that may have been replaced already: %s", unknown);
+    if (selected && !new_nodes && !f->o->empty)
+        return fleet_fail(f, "no new node is running at these addresses. To only forget dead nodes, use 'ouro-slots "
+                             "remove'");
+    return join_admit(f, members) && (f->n == members || check_first_run(f)) &&
+           (selected || unknown[0] || select_by_default(f, new_nodes));
+}
+
+/* ---- Forgetting ---- */
+
+/* Gossip can introduce a dead node to a new one, and a replica refuses to forget its master, so this is repeated. */
+static bool are_forgotten(struct fleet *f, void *context)
+{
+    (void)context;
+    bool forgotten = true;
+    EACH_MEMBER(f, dead) {
+        if (!dead->outside)
+            continue;
+        if (dead->reachable)
+            return fleet_fail(f, "%s has returned. Check the cluster with 'ouro-slots status'", dead->address);
+        EACH_MEMBER(f, m) {
+            if (!member_knows(m, dead))
+                continue;
+            forgotten = member_try(m, "CLUSTER FORGET %s", dead->id)
+                            ? fleet_pending(f, "%s still lists %s", m->address, dead->address)
+                            : fleet_pending(f, "%s", m->error);
+        }
+    }
+    return forgotten;
+}
+
+bool casualties_forget(struct fleet *f)
+{
+    if (!casualties_confirm(f) || !fleet_wait(f, casualties_patience(f), are_forgotten, NULL))
+        return false;
+    EACH_MEMBER(f, m) {
+        if (!m->outside)
+            continue;
+        m->master = NULL;
+        m->retry_at = INFINITY;
+    }
+    return true;
+}

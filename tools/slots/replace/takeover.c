@@ -1,0 +1,159 @@
+/* Promotes surviving replicas without an election (see replace.h). */
+#include "replace.h"
+
+/* A shard in strong mode gets this long to prove that it has every write, before it is forced. */
+enum { PROOF_S = 5 };
+
+static bool is_stopped(const struct member *m)
+{
+    char reason[STOP_REASON_SIZE];
+    return member_is_stopped(m, reason);
+}
+
+static double offset_of(const struct member *m)
+{
+    return info_number(m->info, m->replica ? "slave_repl_offset" : "master_repl_offset");
+}
+
+static bool is_strong(const struct member *m)
+{
+    return info_find(m->info, "strong_serving") != NULL;
+}
+
+/* A replica outside strong mode would end the shard's guarantees, so it is the last resort. */
+static bool is_better(const struct member *a, const struct member *b)
+{
+    return is_strong(a) != is_strong(b) ? is_strong(a) : offset_of(a) > offset_of(b);
+}
+
+struct member *takeover_candidate(struct member *master)
+{
+    if (!master->slots || (master->reachable && !is_stopped(master)))
+        return NULL;
+    struct member *best = master->reachable ? master : NULL;
+    EACH_MEMBER(master->fleet, m)
+        if (m->reachable && m->master == master && (!best || is_better(m, best)))
+            best = m;
+    return best;
+}
+
+static bool shards_have_masters(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m)
+        if (takeover_candidate(m))
+            return fleet_pending(f, "the shard of %s has no working master", m->address);
+    return true;
+}
+
+/* Like fleet_wait, but running out of time is not an error. */
+static bool wait_at_most(struct fleet *f, double seconds)
+{
+    if (!fleet_wait(f, seconds, shards_have_masters, NULL) && !f->interrupted)
+        f->error[0] = '\0';
+    return fleet_continues(f);
+}
+
+/* Offsets of different histories cannot be compared, and a restart can reset them. */
+static bool is_clear_choice(struct member *master, const struct member *chosen)
+{
+    EACH_MEMBER(master->fleet, m) {
+        if (!m->reachable || member_shard(m) != master || m == chosen)
+            continue;
+        double committed = info_number(chosen->info, "strong_commit_offset");
+        bool other_history =
+            info_number(m->info, "strong_commit_offset") > committed && offset_of(m) < offset_of(chosen);
+        if ((info_keys(m->info) > 0 && info_keys(chosen->info) == 0) ||
+            (is_strong(chosen) && (committed < 0 || other_history)))
+            return fleet_fail(m->fleet,
+                              "cannot tell whether %s or %s has the newer data. Back up both, and then stop "
+                              "the one that you do not want to use",
+                              chosen->address, m->address);
+    }
+    return true;
+}
+
+static void describe(const struct member *master, const struct member *chosen)
+{
+    progress_step("Let %s take over the %d slot%s of %s with its %.0f key%s. %s", chosen->address,
+                  PLURAL(master->slots), master == chosen ? "its stopped shard" : master->address,
+                  PLURAL(info_keys(chosen->info)),
+                  is_strong(chosen) ? "Writes are lost if it was not a member of the shard until the failure."
+                                    : "Writes that it had not received are lost.");
+    if (chosen->replica && info_number(chosen->info, "master_link_down_since_seconds") < 0)
+        progress_warn("%s has not synced since it started, so its data may be old or missing", chosen->address);
+}
+
+bool takeover_offer(struct fleet *f)
+{
+    int masters = 0, alive = 0;
+    EACH_MEMBER(f, m) {
+        masters += m->slots > 0;
+        alive += m->slots && m->reachable;
+    }
+    bool majority = 2 * alive > masters;
+    if (majority && !wait_at_most(f, casualties_patience(f)))
+        return false;
+    EACH_MEMBER(f, m) {
+        const struct member *chosen = takeover_candidate(m);
+        if (chosen && !is_clear_choice(m, chosen))
+            return false;
+        if (chosen)
+            describe(m, chosen);
+    }
+    return f->o->takeover || shards_have_masters(f, NULL) ||
+           fleet_fail(f,
+                      "%s. Nothing was changed. Restart the dead nodes if you can. Otherwise, make sure that they "
+                      "are down and not just cut off, and add --takeover. Writes that only they have will be lost",
+                      majority ? "a shard has not recovered automatically"
+                               : "no replica can be elected without a majority of the masters");
+}
+
+static bool has_taken_over(struct fleet *f, void *context)
+{
+    const struct member *former = context;
+    EACH_MEMBER(f, m) {
+        struct node_line line;
+        struct slot_word w;
+        for (const char *at = m->nodes; node_line_next(&at, &line);)
+            if (strcmp(line.id, former->id) == 0 && node_line_slots(&line.slots, &w))
+                return fleet_pending(f, "%s has not learned of the takeover yet", m->address);
+    }
+    return true;
+}
+
+/* The first takeover can restore the majority, so another replica may be elected at any moment. */
+static bool promote(struct member *master, struct member *chosen)
+{
+    struct fleet *f = master->fleet;
+    bool accepted = member_try(chosen, "CLUSTER FAILOVER TAKEOVER");
+    if (is_strong(chosen))
+        return true;
+    if (!accepted && !strstr(chosen->error, "to a replica"))
+        return member_failed(chosen);
+    return fleet_wait(f, f->o->wait_s, has_taken_over, master);
+}
+
+bool takeover_run(struct fleet *f)
+{
+    if (!f->o->takeover)
+        return true;
+    EACH_MEMBER(f, m) {
+        struct member *chosen = takeover_candidate(m);
+        if (chosen && !m->reachable && !promote(m, chosen))
+            return false;
+    }
+    if (!wait_at_most(f, PROOF_S))
+        return false;
+    EACH_MEMBER(f, m) {
+        struct member *chosen = takeover_candidate(m);
+        if (!chosen || !is_stopped(chosen))
+            continue;
+        if (!is_clear_choice(m, chosen))
+            return false;
+        progress_step("Force %s to serve, although it cannot prove that it has every write", chosen->address);
+        if (!member_try(chosen, "REPLICATION FORCE")) /* The shard may have resumed just now. */
+            progress_warn("%s", chosen->error);
+    }
+    return fleet_wait(f, casualties_patience(f), shards_have_masters, NULL);
+}

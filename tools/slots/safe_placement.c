@@ -1,0 +1,150 @@
+/* Changes roles until the cluster survives the loss of any host or zone (see fleet.h). */
+#include "cluster/placement.h"
+#include "common/memory/alloc.h"
+#include "fleet.h"
+
+static struct placement_node *describe_nodes(struct fleet *f)
+{
+    struct placement_node *nodes = mem_zalloc((size_t)f->n * sizeof(*nodes));
+    for (int i = 0; i < f->n; i++) {
+        struct member *m = f->members[i];
+        nodes[i] = (struct placement_node){ m->host, m->zone, m->slots ? PLACEMENT_MASTER : PLACEMENT_UNUSED, false };
+        if (!m->reachable || !m->master || !m->master->slots)
+            continue;
+        nodes[i].master = member_index(m->master);
+        nodes[i].pinned = member_directive_is(m, "cluster-replica-no-failover", "yes") ||
+                          (info_find(m->master->info, "strong_serving") && !info_find(m->info, "strong_serving"));
+    }
+    return nodes;
+}
+
+/* Counts the kinds of places, hosts and zones, of which a single one has all nodes of the shard. */
+static int confinement(const struct placement_node *nodes, int n, int master)
+{
+    bool host = true, zone = nodes[master].zone[0] != '\0';
+    for (int i = 0; i < n; i++) {
+        if (nodes[i].master != master)
+            continue;
+        host &= strcmp(nodes[i].host, nodes[master].host) == 0;
+        zone &= strcmp(nodes[i].zone, nodes[master].zone) == 0;
+    }
+    return host + zone;
+}
+
+/* A swap leaves two shards with one copy less until the full syncs end, so each shard must tolerate that. */
+static bool may_leave_shard(const struct member *replica)
+{
+    struct member *master = replica->master;
+    return master && member_directive_is(master, "min-replicas-to-write", "0") &&
+           !info_find(master->info, "strong_serving");
+}
+
+static bool may_swap(const struct member *a, const struct member *b)
+{
+    return info_number(a->info, "maxmemory") == info_number(b->info, "maxmemory") && may_leave_shard(a) &&
+           may_leave_shard(b);
+}
+
+/* Swaps the masters of two replicas if that spreads the first one's shard and does not harm the other's. */
+static bool try_swap(const struct fleet *f, struct placement_node *nodes, int n, int a, int b)
+{
+    int of_a = nodes[a].master, of_b = nodes[b].master;
+    if (of_b < 0 || of_a == of_b || nodes[b].pinned || strcmp(nodes[a].host, nodes[b].host) == 0)
+        return false;
+    int before_a = confinement(nodes, n, of_a), before_b = confinement(nodes, n, of_b);
+    nodes[a].master = of_b;
+    nodes[b].master = of_a;
+    if (confinement(nodes, n, of_a) < before_a && confinement(nodes, n, of_b) <= before_b &&
+        may_swap(f->members[a], f->members[b]))
+        return true;
+    nodes[a].master = of_a;
+    nodes[b].master = of_b;
+    return false;
+}
+
+static bool reassign(struct fleet *f, const struct placement_node *nodes, int replica)
+{
+    struct member *m = f->members[replica], *master = f->members[nodes[replica].master];
+    progress_step("Make %s a replica of %s to spread the shards", m->address, master->address);
+    return f->o->dry_run || member_do(m, "CLUSTER REPLICATE %s", master->id);
+}
+
+static bool spread_shards(struct fleet *f, struct placement_node *nodes, int n, int *changes)
+{
+    for (int a = 0; a < n; a++) {
+        if (nodes[a].master < 0 || nodes[a].pinned || !confinement(nodes, n, nodes[a].master))
+            continue;
+        for (int b = 0; b < n; b++) {
+            if (!try_swap(f, nodes, n, a, b))
+                continue;
+            ++*changes;
+            if (!fleet_continues(f) || !reassign(f, nodes, a) || !reassign(f, nodes, b))
+                return false;
+            if (!f->o->dry_run && !(fleet_wait_for_replica(f->members[a]) && fleet_wait_for_replica(f->members[b]) &&
+                                    fleet_wait(f, f->o->wait_s, fleet_agrees, NULL)))
+                return false;
+        }
+    }
+    return true;
+}
+
+static bool spread_masters(struct fleet *f, struct placement_node *nodes, int n, int *changes)
+{
+    for (int i; (i = placement_next_handover(nodes, n)) >= 0; placement_promote(nodes, n, i)) {
+        progress_step("Hand over from %s to %s to spread the masters", f->members[nodes[i].master]->address,
+                      f->members[i]->address);
+        ++*changes;
+        if (!f->o->dry_run && !fleet_promote(f->members[i]))
+            return false;
+    }
+    return true;
+}
+
+static bool is_avoidable(struct placement_risk risk)
+{
+    return risk.danger != PLACEMENT_SAFE && risk.places > 1;
+}
+
+/* Prefers a node that is loading its data. */
+static const struct member *unreachable_node(struct fleet *f)
+{
+    const struct member *found = NULL;
+    EACH_MEMBER(f, m)
+        if (!m->reachable && !m->outside && (!found || strstr(m->error, "LOADING")))
+            found = m;
+    return found;
+}
+
+const struct member *fleet_placement_needs(struct fleet *f)
+{
+    const struct member *absent = f->o->keep_roles ? NULL : unreachable_node(f);
+    if (!absent)
+        return NULL;
+    struct placement_node *nodes = describe_nodes(f);
+    for (int i; (i = placement_next_handover(nodes, f->n)) >= 0;)
+        placement_promote(nodes, f->n, i);
+    bool unsafe = is_avoidable(placement_risk(nodes, f->n, false)) || is_avoidable(placement_risk(nodes, f->n, true));
+    mem_free(nodes);
+    return unsafe ? absent : NULL;
+}
+
+bool fleet_place_safely(struct fleet *f, int *changes)
+{
+    if (f->group || f->o->keep_roles)
+        return true;
+    int n = f->n;
+    struct placement_node *nodes = describe_nodes(f);
+    bool ok = spread_shards(f, nodes, n, changes) && spread_masters(f, nodes, n, changes);
+    for (int zone = 0; ok && zone < 2; zone++) {
+        struct placement_risk risk = placement_risk(nodes, n, zone);
+        if (!is_avoidable(risk))
+            continue;
+        char text[512];
+        placement_describe(nodes, &risk, text, sizeof(text));
+        progress_warn("%s. %s", text,
+                      unreachable_node(f) ? "Run 'ouro-slots fix' when all nodes are reachable"
+                                          : "Add a replica elsewhere with 'ouro-slots add --replica-of'");
+    }
+    mem_free(nodes);
+    return ok;
+}

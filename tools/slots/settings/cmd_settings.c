@@ -1,0 +1,272 @@
+/* ouro-slots config and acl: compare, change and save the directives or users of all nodes.
+ *
+ * A change is saved only after every node has accepted it. If one rejects it, the others get their old values back. */
+#include "common/glob.h"
+#include "drift.h"
+#include "tools/slots/commands.h"
+
+enum { EXIT_DIFFERENT = 3 };
+
+/* ---- Showing ---- */
+
+static bool is_selected(const struct survey *s, struct bytes name)
+{
+    const struct options *o = s->fleet->o;
+    for (int i = 0; i < o->nodes_n; i++)
+        if (glob_match_nocase(bytes_of_str(o->nodes[i]), name))
+            return true;
+    if (o->nodes_n || s->kind == SETTING_USER)
+        return !o->nodes_n;
+    /* requirepass only sets the default user's password, which `acl` compares. */
+    bool may_differ = directive_is(name, DIRECTIVE_LOCAL) || bytes_is(name, "requirepass");
+    return !directive_is(name, DIRECTIVE_ALIAS) && (o->action == ACTION_SHOW || !may_differ);
+}
+
+static void print_setting(const struct survey *s, struct bytes name)
+{
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&line, "%.*s: ", SHOW(name));
+    survey_describe(s, name, FLEET_MAX, &line);
+    (void)puts(printable(buf_cstr(&line)));
+    buf_done(&line);
+}
+
+static int show(const struct survey *s)
+{
+    const struct options *o = s->fleet->o;
+    struct keyset shown = { 0 };
+    bool matched = false;
+    for (size_t i = 0; i < s->names.n; i++) {
+        struct bytes name = s->names.items[i].key;
+        if (!is_selected(s, name))
+            continue;
+        matched = true;
+        if (o->action == ACTION_SHOW || survey_differs(s, name, false))
+            (void)keyset_add(&shown, 0, name);
+    }
+    if (!matched)
+        return progress_finish("no node has a setting of that name", "Failed.");
+    bool different = o->action == ACTION_DIFF && shown.n;
+    if (o->json) {
+        struct json j = JSON_INIT;
+        progress_result(&j, different ? "different" : "done");
+        json_array(&j, "settings");
+        for (size_t i = 0; i < shown.n; i++)
+            survey_json(s, shown.items[i].key, &j);
+        json_end_array(&j);
+        json_end_object(&j);
+        json_print(&j, stdout);
+    } else if (!shown.n) {
+        (void)puts("There are no differences.");
+    }
+    for (size_t i = 0; !o->json && i < shown.n; i++)
+        print_setting(s, shown.items[i].key);
+    keyset_clear(&shown);
+    return different ? EXIT_DIFFERENT : 0;
+}
+
+/* ---- Checks before a change ---- */
+
+static bool may_set_directive(const struct survey *s, const char *name)
+{
+    struct fleet *f = s->fleet;
+    if (f->n > 1 && directive_is(bytes_of_str(name), DIRECTIVE_IDENTITY))
+        return fleet_fail(f, "each node needs its own value of %s, so use CONFIG SET on one node at a time", name);
+    EACH_MEMBER(f, m) {
+        redisReply *r = m->reachable ? member_ask(m, "CONFIG GET %s", name) : NULL;
+        if (r && !r->elements)
+            (void)fleet_fail(f, "%s has no directive named %s", m->address, name);
+        freeReplyObject(r);
+    }
+    return !fleet_error(f);
+}
+
+static bool may_delete_user(struct fleet *f, const char *name)
+{
+    if (f->o->server.user && strcmp(f->o->server.user, name) == 0)
+        return fleet_fail(f, "you are logged in as %s; log in as another user to delete it", name);
+    EACH_MEMBER(f, m)
+        if (m->reachable && member_directive_is(m, "masteruser", name))
+            return fleet_fail(f, "%s is the masteruser of %s, so deleting it would stop replication", name, m->address);
+    return true;
+}
+
+static bool may_change(const struct survey *s)
+{
+    struct fleet *f = s->fleet;
+    for (int i = 0; i < f->o->nodes_n && !fleet_error(f); i++) {
+        const char *name = f->o->nodes[i];
+        if (s->kind == SETTING_DIRECTIVE && i % 2 == 0)
+            (void)may_set_directive(s, name);
+        else if (f->o->action == ACTION_DELETE && !keyset_find(&s->names, 0, bytes_of_str(name)))
+            progress_warn("no node has the user %s", name);
+        else if (f->o->action == ACTION_DELETE)
+            (void)may_delete_user(f, name);
+    }
+    return fleet_continues(f);
+}
+
+/* ---- Changing ---- */
+
+/* The member whose settings `sync` copies. */
+static int source_index(const struct fleet *f)
+{
+    for (int i = 0; f->sentinels && i < f->n; i++)
+        if (f->members[i]->slots)
+            return i;
+    return 0;
+}
+
+/* The value that the command gives a directive; `p` is NULL if it gives none. */
+static struct bytes new_value(const struct survey *s, const char *name)
+{
+    const struct options *o = s->fleet->o;
+    if (s->kind == SETTING_DIRECTIVE && o->action == ACTION_SYNC && directive_is(bytes_of_str(name), DIRECTIVE_SHARED))
+        return settings_value(&s->of[source_index(s->fleet)], name);
+    for (int i = 0; s->kind == SETTING_DIRECTIVE && i < o->nodes_n; i += 2)
+        if (strcasecmp(o->nodes[i], name) == 0)
+            return bytes_of_str(o->nodes[i + 1]);
+    return bytes_of(NULL, 0);
+}
+
+/* Gives a node the users, or the directives that the command affects, that member `from` had at the start. */
+static bool copy_from(const struct survey *s, int from, struct member *m)
+{
+    int changes = 0;
+    if (s->kind == SETTING_USER)
+        return settings_set_users(m, &s->of[from], true, &changes);
+    struct keyset wanted = { 0 };
+    for (size_t i = 0; i < s->of[from].n; i++) {
+        const struct keyset_item *item = &s->of[from].items[i];
+        char name[128];
+        (void)snprintf(name, sizeof(name), "%.*s", SHOW(item->key));
+        if (new_value(s, name).p)
+            settings_put(&wanted, item->key, item->text);
+    }
+    bool ok = settings_set_directives(m, &wanted, &changes);
+    keyset_clear(&wanted);
+    return ok;
+}
+
+static bool send_change(const struct survey *s, struct member *m)
+{
+    const struct options *o = s->fleet->o;
+    bool user = s->kind == SETTING_USER, deletes = o->action == ACTION_DELETE;
+    struct bytes words[2 + NODES_MAX] = { bytes_of_str(user ? "ACL" : "CONFIG"), bytes_of_str(deletes ? "DELUSER"
+                                                                                              : user  ? "SETUSER"
+                                                                                                      : "SET") };
+    for (int i = 0; i < o->nodes_n; i++) {
+        words[2 + i] = bytes_of_str(o->nodes[i]);
+        if (deletes || (user ? i == 0 : i % 2 == 0))
+            progress_step("%s %s%s on %s", deletes ? "Delete" : "Set", user ? "the user " : "", o->nodes[i],
+                          m->address);
+    }
+    return o->dry_run || member_try_words(m, 2 + o->nodes_n, words) || member_failed(m);
+}
+
+static bool replicas_have_left(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m)
+        if (!m->replica && info_number(m->info, "strong_members") > 1)
+            return fleet_pending(f, "the shard of %s still has replicas in strong mode", m->address);
+    return true;
+}
+
+/* Strong mode starts on the masters and ends on the replicas, so nodes are changed in two rounds. */
+static bool change_nodes(const struct survey *s, bool undo, bool changed[])
+{
+    struct fleet *f = s->fleet;
+    bool replicas_first = bytes_is(new_value(s, "strong"), undo ? "yes" : "no"), second[FLEET_MAX] = { false };
+    for (int i = 0; i < s->n; i++)
+        second[i] = f->members[i]->replica != replicas_first;
+    for (int round = 0; round < 2; round++) {
+        if (round && replicas_first && !f->o->dry_run && !fleet_wait(f, fleet_patience(f), replicas_have_left, NULL))
+            return false;
+        for (int i = 0; i < s->n; i++) {
+            if (!s->known[i] || second[i] != round || changed[i] != undo)
+                continue;
+            changed[i] = !undo;
+            if (undo)
+                (void)copy_from(s, i, f->members[i]);
+            else if (!(f->o->action == ACTION_SYNC ? copy_from(s, source_index(f), f->members[i])
+                                                   : send_change(s, f->members[i])))
+                return false;
+        }
+    }
+    return !fleet_error(f);
+}
+
+static bool change(const struct survey *s)
+{
+    struct fleet *f = s->fleet;
+    bool changed[FLEET_MAX] = { false };
+    if (change_nodes(s, false, changed))
+        return true;
+    char cause[sizeof(f->error)];
+    memcpy(cause, f->error, sizeof(cause));
+    f->error[0] = '\0';
+    bool undone = change_nodes(s, true, changed);
+    f->error[0] = '\0';
+    return fleet_fail(f, "%s. %s", cause,
+                      undone ? "All nodes have their previous settings" : "Some nodes may have the change, unsaved");
+}
+
+static void save(const struct survey *s, struct member *m)
+{
+    bool everything = s->fleet->o->action == ACTION_SAVE;
+    if (everything)
+        progress_step("Save the settings of %s", m->address);
+    if (settings_save(m, s->kind) && s->kind == SETTING_DIRECTIVE && (everything || new_value(s, "requirepass").p) &&
+        !member_directive_is(m, "aclfile", ""))
+        (void)settings_save(m, SETTING_USER);
+}
+
+/* Replicas and Sentinels keep their connections, so a wrong password would show only when they reconnect. */
+static void warn_of_logins(const struct survey *s)
+{
+    EACH_MEMBER(s->fleet, m)
+        if (m->master && settings_login_fails(m, m->master))
+            progress_warn(SETTINGS_LOGIN_FAILS, m->address, m->master->address);
+    if (s->fleet->sentinels && new_value(s, "requirepass").p)
+        progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
+}
+
+static bool all_have_answered(const struct survey *s)
+{
+    struct fleet *f = s->fleet;
+    for (int i = 0; i < s->n; i++) {
+        struct member *m = f->members[i];
+        if (!s->known[i] && (m->reachable || (f->o->action == ACTION_SYNC && i == source_index(f))))
+            return member_failed(m);
+        if (!s->known[i] && !f->o->skip_unreachable)
+            return fleet_fail(f, "a node is unreachable: %s. To continue without it, use --skip-unreachable", m->error);
+        if (!s->known[i])
+            progress_warn("skipping %s", m->error);
+    }
+    return true;
+}
+
+int cmd_settings(const struct options *o)
+{
+    progress_start(o, true);
+    struct fleet *f = fleet_new(o);
+    struct survey s = { 0 };
+    bool reads = o->action == ACTION_DIFF || o->action == ACTION_SHOW;
+    bool ok = fleet_open_any(f) && (reads || fleet_lock(f));
+    if (ok)
+        survey_take(&s, f, o->which == COMMAND_ACL ? SETTING_USER : SETTING_DIRECTIVE);
+    ok = ok && all_have_answered(&s) && (reads || o->action == ACTION_SAVE || (may_change(&s) && change(&s)));
+    int nodes = 0;
+    for (int i = 0; ok && !reads && i < s.n; i++) {
+        nodes += s.known[i];
+        if (s.known[i])
+            save(&s, f->members[i]);
+    }
+    if (ok && !reads)
+        warn_of_logins(&s);
+    int code = ok && reads ? show(&s) : progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
+    survey_done(&s);
+    fleet_free(f);
+    return code;
+}

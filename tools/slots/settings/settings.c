@@ -1,0 +1,185 @@
+/* See settings.h. */
+#include "settings.h"
+
+#include "common/memory/alloc.h"
+#include "tools/slots/transfer/function_libraries.h"
+#include "tools/slots/transfer/users.h"
+
+void settings_put(struct keyset *set, struct bytes name, struct bytes text)
+{
+    struct keyset_item *item = keyset_add(set, 0, name);
+    item->text = text.n ? arena_copy(&set->arena, text) : BYTES("");
+}
+
+struct bytes settings_value(const struct keyset *set, const char *name)
+{
+    const struct keyset_item *item = keyset_find(set, 0, bytes_of_str(name));
+    return item ? item->text : BYTES("");
+}
+
+bool settings_read(struct member *m, enum setting_kind kind, struct keyset *ret_set)
+{
+    if (kind != SETTING_DIRECTIVE)
+        return kind == SETTING_USER ? users_read(m, ret_set) : libraries_read(m, ret_set);
+    redisReply *r = member_ask(m, "CONFIG GET *");
+    if (!r)
+        return false;
+    for (size_t i = 0; i + 1 < r->elements; i += 2) {
+        const redisReply *name = r->element[i], *value = r->element[i + 1];
+        settings_put(ret_set, bytes_of(name->str, name->len), bytes_of(value->str, value->len));
+    }
+    freeReplyObject(r);
+    return true;
+}
+
+/* Cuts the next word from a line of ACL LIST. It skips the defaults that only some servers list. */
+static struct bytes next_rule(struct bytes *line)
+{
+    while (line->n) {
+        const char *space = memchr(line->p, ' ', line->n);
+        struct bytes word = bytes_of(line->p, space ? (size_t)(space - line->p) : line->n);
+        size_t used = word.n + (space != NULL);
+        *line = bytes_of(line->p + used, line->n - used);
+        if (word.n && !bytes_is(word, "sanitize-payload") && !bytes_is(word, "alldbs") &&
+            !bytes_is(word, "resetchannels"))
+            return word;
+    }
+    return BYTES("");
+}
+
+bool settings_equal(enum setting_kind kind, struct bytes a, struct bytes b)
+{
+    if (kind != SETTING_USER)
+        return bytes_eq(a, b);
+    while (a.n || b.n)
+        if (!bytes_eq(next_rule(&a), next_rule(&b)))
+            return false;
+    return true;
+}
+
+void settings_format(enum setting_kind kind, const struct keyset_item *item, struct buf *out)
+{
+    struct bytes text = item->text;
+    if (kind == SETTING_LIBRARY) {
+        (void)buf_printf(out, "%zu bytes of code", text.n);
+    } else if (kind == SETTING_DIRECTIVE) {
+        (void)buf_append(out, text.n && directive_is(item->key, DIRECTIVE_SECRET) ? BYTES("(password)") : text);
+    } else {
+        struct bytes rule;
+        for (int i = 0; (rule = next_rule(&text)).n; i++) {
+            if (i > 2) /* The line starts with "user NAME". */
+                (void)buf_append_char(out, ' ');
+            if (i >= 2)
+                (void)buf_append(out, rule.p[0] == '#' ? BYTES("(password)") : rule);
+        }
+    }
+}
+
+bool settings_set_directives(struct member *m, const struct keyset *wanted, int *changes)
+{
+    struct keyset present = { 0 };
+    if (!settings_read(m, SETTING_DIRECTIVE, &present))
+        return member_failed(m);
+    struct bytes *words = mem_alloc((2 + 2 * wanted->n) * sizeof(*words));
+    int n = 0;
+    words[n++] = BYTES("CONFIG");
+    words[n++] = BYTES("SET");
+    for (size_t i = 0; i < wanted->n; i++) {
+        const struct keyset_item *item = &wanted->items[i], *has = keyset_find(&present, 0, item->key);
+        if (!has || bytes_eq(has->text, item->text))
+            continue;
+        struct buf value = BUF_INIT(BUF_UNLIMITED);
+        settings_format(SETTING_DIRECTIVE, item, &value);
+        progress_step("Set %.*s to '%s' on %s", SHOW(item->key), buf_cstr(&value), m->address);
+        buf_done(&value);
+        words[n++] = item->key;
+        words[n++] = item->text;
+        ++*changes;
+    }
+    bool ok = n == 2 || m->fleet->o->dry_run || member_try_words(m, n, words) || member_failed(m);
+    mem_free(words);
+    keyset_clear(&present);
+    return ok;
+}
+
+/* The connection to a node that lacked the operator's user belongs to the default user, which may lose access. */
+static void log_in_again(struct member *m)
+{
+    const struct connection_options *login = &m->fleet->o->server;
+    if (login->user && login->password)
+        (void)member_try(m, "AUTH %s %s", login->user, login->password);
+}
+
+static bool set_user(struct member *m, const struct keyset_item *user, const struct keyset *present, int *changes)
+{
+    const struct keyset_item *has = keyset_find(present, 0, user->key);
+    if (has && settings_equal(SETTING_USER, has->text, user->text))
+        return true;
+    progress_step("%s the user %.*s on %s", has ? "Update" : "Create", SHOW(user->key), m->address);
+    ++*changes;
+    if (m->fleet->o->dry_run)
+        return true;
+    if (bytes_eq(user->key, BYTES("default")))
+        log_in_again(m);
+    return users_define(m, user->text);
+}
+
+bool settings_set_users(struct member *m, const struct keyset *wanted, bool exactly, int *changes)
+{
+    struct keyset present = { 0 };
+    bool ok = settings_read(m, SETTING_USER, &present) || member_failed(m);
+    const struct keyset_item *last = keyset_find(wanted, 0, BYTES("default"));
+    for (size_t i = 0; ok && i < wanted->n; i++)
+        ok = &wanted->items[i] == last || set_user(m, &wanted->items[i], &present, changes);
+    ok = ok && (!last || set_user(m, last, &present, changes));
+    for (size_t i = 0; ok && exactly && i < present.n; i++) {
+        struct bytes name = present.items[i].key;
+        if (keyset_find(wanted, 0, name))
+            continue;
+        progress_step("Delete the user %.*s on %s", SHOW(name), m->address);
+        ++*changes;
+        ok = m->fleet->o->dry_run || member_do(m, "ACL DELUSER %b", name.p, name.n);
+    }
+    keyset_clear(&present);
+    return ok;
+}
+
+bool settings_save(struct member *m, enum setting_kind kind)
+{
+    if (m->fleet->o->dry_run || (kind == SETTING_USER ? users_save(m) : member_try(m, "CONFIG REWRITE")))
+        return true;
+    const char *what = kind == SETTING_USER ? "users" : "directives";
+    if (!strstr(m->error, "without a config file"))
+        return fleet_fail(m->fleet, "the %s are in effect, but they could not be saved: %s", what, m->error);
+    progress_warn("%s has no configuration file, so a restart discards the changes to its %s", m->address, what);
+    return true;
+}
+
+static bool rejects_login(const struct member *m, struct bytes user, struct bytes password)
+{
+    struct options anonymous = *m->fleet->o;
+    anonymous.server.password = NULL;
+    struct live *l = live_bare(&anonymous);
+    struct member probe = { .fleet = m->fleet, .c = live_dial(l, m->ip, m->c->tcp.port) };
+    if (!password.n)
+        (void)member_try(&probe, "PING");
+    else if (user.n)
+        (void)member_try(&probe, "AUTH %b %b", user.p, user.n, password.p, password.n);
+    else
+        (void)member_try(&probe, "AUTH %b", password.p, password.n);
+    redisFree(probe.c);
+    live_close(l);
+    return strstr(probe.error, "NOAUTH") || strstr(probe.error, "WRONGPASS");
+}
+
+bool settings_login_fails(struct member *replica, const struct member *master)
+{
+    struct keyset own = { 0 };
+    if (!master->c || !settings_read(replica, SETTING_DIRECTIVE, &own))
+        return false;
+    struct bytes by_certificate = settings_value(&own, "tls-auth-clients-user");
+    bool fails = (!by_certificate.n || bytes_is(by_certificate, "off")) &&
+                 rejects_login(master, settings_value(&own, "masteruser"), settings_value(&own, "masterauth"));
+    keyset_clear(&own);
+    return fails;
+}

@@ -1,0 +1,36 @@
+/* The state that each node keeps for itself, but that should be equal everywhere: directives, ACL users and function
+ * libraries. Functions that return false have recorded the reason in the fleet, unless they say otherwise. */
+#pragma once
+
+#include "directives.h"
+#include "tools/slots/fleet.h"
+#include "tools/slots/transfer/keyset.h"
+
+enum setting_kind { SETTING_DIRECTIVE, SETTING_USER, SETTING_LIBRARY, SETTING_KINDS };
+
+#define SHOW(b) (int)(b).n, (b).n ? (b).p : "" /* the arguments of %.*s */
+
+/* Adds a node's settings of one kind to a set. An item's text is the value, the line of ACL LIST or the code. A failure
+ * is recorded only in the member's `error`. */
+bool settings_read(struct member *, enum setting_kind, struct keyset *ret_set);
+bool settings_equal(enum setting_kind, struct bytes a, struct bytes b);
+struct bytes settings_value(const struct keyset *, const char *name); /* empty if it is missing */
+void settings_put(struct keyset *, struct bytes name, struct bytes text);
+/* Appends a setting's value without passwords or their hashes. */
+void settings_format(enum setting_kind, const struct keyset_item *, struct buf *);
+
+/* These change only what differs, print each change as a step, and count it in *changes. A dry run only prints. */
+/* Sets all or none of the directives. It skips those that the node does not have. */
+bool settings_set_directives(struct member *, const struct keyset *wanted, int *changes);
+/* With `exactly`, it also deletes all other users. */
+bool settings_set_users(struct member *, const struct keyset *wanted, bool exactly, int *changes);
+
+/* Writes the directives or the users to the node's files. It only warns if the node has no such file. */
+bool settings_save(struct member *, enum setting_kind);
+
+#define SETTINGS_LOGIN_FAILS                                                                                           \
+    "%s cannot log in to its master %s. Set masterauth on every node, and masteruser if that is not the default "      \
+    "user's password"
+
+/* Logs in to the master as the replica would. It returns false if that works or the result is inconclusive. */
+bool settings_login_fails(struct member *replica, const struct member *master);

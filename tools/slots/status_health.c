@@ -1,0 +1,149 @@
+/* Finds the symptoms of every node by asking it, and gets the verdict from cluster/health.h (see status.h). */
+#include <math.h>
+
+#include "common/memory/alloc.h"
+#include "status.h"
+
+/* The master's figure is exact. The replica's own is an upper bound, which is used if the master's list is ambiguous.
+ */
+static double lag_ms(const struct member *m)
+{
+    char name[32], line[400], address[320];
+    (void)snprintf(address, sizeof(address), "ip=%s,port=%d,", m->host, m->port);
+    for (int i = 0; i < info_number(m->master->info, "connected_slaves") && i < FLEET_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "slave%d", i);
+        info_copy(m->master->info, name, line, sizeof(line));
+        (void)snprintf(name, sizeof(name), "replica%d_lag_ms", i);
+        if (strstr(line, address) && info_find(m->master->info, name))
+            return info_number(m->master->info, name);
+    }
+    return info_find(m->info, "slave_lag_ms") ? info_number(m->info, "slave_lag_ms") : -1;
+}
+
+static unsigned examine_link(struct status_row *row)
+{
+    const struct member *m = row->node;
+    if (!info_is(m->info, "master_link_status", "up") || !m->master)
+        return info_is(m->info, "master_sync_in_progress", "1") ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
+    if (!m->master->reachable)
+        return m->master->refuses ? 0 : SYMPTOM_DISCONNECTED;
+    double ms = lag_ms(m);
+    row->lag_ms = ms >= 0 ? ms : NAN;
+    row->lag_bytes =
+        fmax(0, info_number(m->master->info, "master_repl_offset") - info_number(m->info, "slave_repl_offset"));
+    return ms > HEALTH_LAG_MS ? SYMPTOM_LAGGING : 0;
+}
+
+/* For Redis, Valkey, an earlier release, or a user who may not run DOCTOR. */
+static unsigned symptoms_in_info(const struct member *m)
+{
+    const char *info = m->info;
+    unsigned set = m->state_ok ? 0 : SYMPTOM_CLUSTERDOWN;
+    double limit = info_is(info, "maxmemory_policy", "noeviction") ? info_number(info, "maxmemory") : 0;
+    bool joining = info_is(info, "strong_state", "outside") || info_is(info, "strong_state", "joining");
+    if (info_is(info, "strong_serving", "0"))
+        set |= joining ? SYMPTOM_NONMEMBER : SYMPTOM_STOPPED;
+    if (info_is(info, "loading", "1"))
+        set |= SYMPTOM_LOADING;
+    if (info_is(info, "aof_last_write_status", "err"))
+        set |= SYMPTOM_DISK;
+    if (m->replica)
+        return set;
+    if (limit > 0 && info_number(info, "used_memory") - info_number(info, "mem_not_counted_for_evict") > limit)
+        set |= SYMPTOM_OOM;
+    if (info_is(info, "min_slaves_good_slaves", "0"))
+        set |= SYMPTOM_NOREPLICAS;
+    return set;
+}
+
+static unsigned own_symptoms(struct status *s, struct member *m)
+{
+    redisReply *r = member_ask(m, "DOCTOR HEALTH");
+    const redisReply *names = r ? reply_field(r, "symptoms") : NULL;
+    s->nodes_compare &= names != NULL;
+    unsigned set = names ? 0 : symptoms_in_info(m);
+    for (size_t i = 0; names && i < names->elements; i++)
+        set |= names->element[i]->str ? health_symptom_find(names->element[i]->str) : 0;
+    freeReplyObject(r);
+    return set;
+}
+
+static unsigned examine(struct status *s, struct status_row *row)
+{
+    struct member *m = row->node;
+    if (!m->reachable && strstr(m->error, "LOADING"))
+        return SYMPTOM_LOADING;
+    if (!m->reachable)
+        return m->refuses && !m->failing ? SYMPTOM_NO_LOGIN : SYMPTOM_UNREACHABLE;
+    return own_symptoms(s, m) | (m->failing ? SYMPTOM_SUSPECTED : 0) | (m->replica ? examine_link(row) : 0);
+}
+
+static void describe(struct status *s, struct status_row *row, struct health_node *ret)
+{
+    const struct member *m = row->node;
+    *ret = (struct health_node){
+        .host = m->host,
+        .zone = m->zone,
+        .replica = m->replica,
+        .no_failover = m->nodes && strstr(m->nodes, "myself,slave,nofailover"),
+        .master = -1,
+        .slots = (unsigned)m->slots,
+        .symptoms = examine(s, row),
+    };
+    (void)snprintf(ret->address, sizeof(ret->address), "%s", m->address);
+    for (int i = 0; i < s->rows_n; i++)
+        if (s->rows[i].node == m->master)
+            ret->master = i;
+    unsigned only_in_notes = SYMPTOM_FINDING | SYMPTOM_OPEN_SLOT | SYMPTOM_SETTINGS | SYMPTOM_USERS;
+    row->state = health_symptom_name(ret->symptoms & ~only_in_notes);
+}
+
+static void note_reason(struct status *s, const struct health_reason *r)
+{
+    if (health_symptom_find(r->id) & (SYMPTOM_FINDING | SYMPTOM_OPEN_SLOT))
+        return; /* These are listed one by one. */
+    const struct member *m = r->node >= 0 ? s->rows[r->node].node : NULL;
+    char reason[STOP_REASON_SIZE] = "";
+    const char *detail = m && !member_is_stopped(m, reason) && !m->reachable ? m->error : reason;
+    struct status_note *n = status_note(s, r->state == HEALTH_DOWN ? "outage" : "problem", m, "%s%s%s%s", r->say,
+                                        detail[0] ? " (" : "", detail, detail[0] ? ")" : "");
+    n->names_node = true;
+    (void)snprintf(n->id, sizeof(n->id), "%s", r->state == HEALTH_DOWN && !s->fleet->group ? "cluster-down" : r->id);
+    (void)snprintf(n->fix, sizeof(n->fix), "%s", r->fix);
+    printable(n->fix);
+}
+
+void status_judge(struct status *s)
+{
+    struct health_node *nodes = mem_alloc((size_t)s->rows_n * sizeof(*nodes));
+    s->nodes_compare = !s->fleet->group;
+    for (int i = 0; i < s->rows_n; i++)
+        describe(s, &s->rows[i], &nodes[i]);
+    struct health_verdict v;
+    health_judge(&(struct health_input){ nodes, s->rows_n, !s->fleet->group, s->fleet->members[0]->address }, &v);
+    s->health = v.state;
+    s->unavailable_slots = (int)v.unavailable_slots;
+    s->read_only_slots = (int)v.read_only_slots;
+    for (int i = 0; i < v.reasons_n; i++)
+        note_reason(s, &v.reasons[i]);
+    s->handover_helps = v.handover >= 0;
+    health_verdict_done(&v);
+    mem_free(nodes);
+}
+
+void status_judge_sentinels(struct status *s)
+{
+    const struct fleet *f = s->fleet;
+    struct member *asked = NULL;
+    EACH_MEMBER(f->sentinels, m) {
+        if (!m->reachable)
+            status_note(s, "problem", NULL, "A Sentinel is unreachable: %s", m->error);
+        else if (m->master != f->owner[0])
+            status_note(s, "problem", m, "This Sentinel names %s as the master.",
+                        m->master ? m->master->address : "no server");
+        else
+            asked = m;
+    }
+    if (asked && !member_try(asked, "SENTINEL CKQUORUM %s", f->master_name) && strstr(asked->error, "NOQUORUM"))
+        status_note(s, "problem", NULL, "The Sentinels cannot fail over: %s", asked->error);
+}

@@ -1,0 +1,483 @@
+/* Converts an append-only file to a snapshot (see archive.h).
+ *
+ * The parts are concatenated in a temporary directory, and that copy is truncated at the requested point. A temporary
+ * server then loads and saves it, because only a server can execute the commands exactly as they were logged. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "archive.h"
+#include "common/durable.h"
+#include "common/memory/alloc.h"
+#include "server/persist/aof_manifest.h"
+#include "server/persist/aof_read.h"
+#include "server/persist/rdb_format.h"
+
+enum { CHUNK = 1 << 20, ALL_DATABASES = -1, SAME_ACCIDENT_S = 600 };
+
+struct flush {
+    uint64_t offset, writes_before;
+    int64_t time;
+    int db;
+};
+
+struct replay {
+    struct archive *a;
+    const struct transfer_options *o;
+    const char *name, *directory;
+    int fd;               /* of the copy */
+    uint64_t size, whole; /* `whole` is the end of the last command that is not inside a transaction. */
+    uint64_t writes;
+    int64_t time, db; /* `time` is the last timestamp, or 0. */
+    bool in_transaction, reached_time, has_gap;
+    struct flush *flushes;
+    size_t flushes_n;
+    struct cut_block block; /* the one that is being read */
+    struct cut_file cut;
+};
+
+static bool copy_failed(struct replay *r, int error)
+{
+    return fleet_fail(r->a->f, "cannot write to %s: %s; set TMPDIR to use another directory", r->a->scratch.path,
+                      strerror(error));
+}
+
+/* ---- Finding the point ---- */
+
+static bool rewritten_later(struct replay *r, int64_t time)
+{
+    char text[TIME_TEXT_SIZE];
+    return fleet_fail(r->a->f, "%s cannot be restored to a time before %s, when it was rewritten or its timestamps "
+                               "begin; try the file of another node of that shard", r->name, time_text(time, text));
+}
+
+static ssize_t read_copy(void *context, void *to, size_t size)
+{
+    const struct replay *r = context;
+    ssize_t n = read(r->fd, to, size);
+    return n < 0 ? -errno : n;
+}
+
+static bool skip_record(void *context, const struct record *record)
+{
+    (void)record;
+    return fleet_continues(context);
+}
+
+/* To exclude a transaction, the cut may move back within the second of --until. */
+static void end_block(struct replay *r, uint64_t end)
+{
+    r->whole = r->block.end = end;
+    cut_end_block(&r->a->cut, &r->block);
+    if (!r->reached_time)
+        r->cut.at = end;
+    if (!r->reached_time && (!r->o->until || r->time < r->o->until))
+        r->cut.limit = end;
+    r->block = (struct cut_block){ .start = end, .db = (int)r->db };
+}
+
+static bool scan_preamble(struct replay *r, const char *path)
+{
+    char header[RDB_HEADER_BYTES];
+    if (pread(r->fd, header, sizeof(header), 0) != sizeof(header) || rdb_header_version(header) == RDB_HEADER_NONE)
+        return true;
+    struct rdb_reader reader;
+    struct rdb_load_report report;
+    (void)lseek(r->fd, 0, SEEK_SET);
+    rdb_reader_init(&reader, &(struct rdb_source){ read_copy, r, r->size }, true);
+    struct buf ledger = BUF_INIT(BUF_UNLIMITED);
+    const struct record_visitor visitor = { skip_record, r->a->f, NULL, &ledger };
+    bool ok = records_read(r->a->f, &reader, path, &visitor, &report);
+    rdb_reader_done(&reader);
+    cut_add_records(&r->a->cut, r->a->replays_n, buf_bytes(&ledger));
+    buf_done(&ledger);
+    r->block.writes = true;
+    end_block(r, report.bytes);
+    if (report.foreign)
+        progress_warn("%s: keys of unsupported types that are omitted: %" PRIu64, path, report.foreign);
+    return ok && (!r->o->until || report.ctime_s <= r->o->until || rewritten_later(r, report.ctime_s));
+}
+
+static void scan_annotation(struct replay *r, struct bytes line)
+{
+    int64_t time;
+    if (!aof_read_timestamp(line, &time))
+        return;
+    r->reached_time |= r->o->until && time > r->o->until;
+    if (r->reached_time && !r->time && (r->writes || r->flushes_n || !r->whole))
+        (void)rewritten_later(r, time);
+    r->time = time;
+}
+
+/* A base file in text form has all of its ledger in one command, apart from the data that those steps wrote. */
+static void scan_ledger(struct replay *r, struct bytes text)
+{
+    size_t prefix = strlen(RDB_LEDGER_PREFIX);
+    if (text.n < prefix || memcmp(text.p, RDB_LEDGER_PREFIX, prefix) != 0)
+        return;
+    size_t before = r->a->cut.n;
+    cut_add_records(&r->a->cut, r->a->replays_n, bytes_of(text.p + prefix, text.n - prefix));
+    r->block.writes |= r->a->cut.n > before + 1;
+}
+
+static void scan_command(struct replay *r, int argc, const struct bytes *argv)
+{
+    if (bytes_is(argv[0], "multi") || bytes_is(argv[0], "exec")) {
+        r->in_transaction = bytes_is(argv[0], "multi");
+    } else if (bytes_is(argv[0], "select")) {
+        if (argc != 2 || !num_parse_i64(argv[1], &r->db) || r->db < 0 || r->db >= DATABASES_MAX)
+            (void)fleet_fail(r->a->f, "%s selects a database that is not from 0 to %d", r->name, DATABASES_MAX - 1);
+    } else if (bytes_is(argv[0], "flushall") || bytes_is(argv[0], "flushdb")) {
+        r->block.writes = r->block.flushes = true;
+        if (r->reached_time)
+            return;
+        r->flushes = mem_realloc(r->flushes, (r->flushes_n + 1) * sizeof(*r->flushes));
+        r->flushes[r->flushes_n++] =
+            (struct flush){ r->whole, r->writes, r->time, bytes_is(argv[0], "flushdb") ? (int)r->db : ALL_DATABASES };
+    } else if (!bytes_is(argv[0], "ping")) {
+        r->block.writes = true;
+        r->writes += !r->reached_time;
+    } else if (argc == 2) {
+        scan_ledger(r, argv[1]);
+    }
+}
+
+/* Scans from `whole` to the end of the copy. It returns false for invalid data. */
+static bool scan_commands(struct replay *r)
+{
+    struct buf in = BUF_INIT(BUF_UNLIMITED);
+    struct arena arena = { 0 };
+    ssize_t n = 0;
+    for (uint64_t at = r->whole; n >= 0 && at + in.n < r->size && fleet_continues(r->a->f);) {
+        (void)buf_reserve(&in, CHUNK);
+        n = pread(r->fd, in.p + in.n, CHUNK, (off_t)(at + in.n));
+        if (n <= 0)
+            break;
+        in.n += (size_t)n;
+        size_t used = 0;
+        struct bytes *argv;
+        for (int argc; (n = aof_read_command(bytes_of(in.p + used, in.n - used), &arena, &argc, &argv)) > 0;) {
+            if (argc)
+                scan_command(r, argc, argv);
+            else
+                scan_annotation(r, bytes_of(in.p + used, (size_t)n));
+            used += (size_t)n;
+            if (!r->in_transaction)
+                end_block(r, at + used);
+        }
+        at += used;
+        buf_consume(&in, used);
+        arena_reset(&arena);
+        progress_bar((double)at, (double)r->size, "reading %s", r->name);
+    }
+    buf_done(&in);
+    arena_done(&arena);
+    return n >= 0;
+}
+
+static bool copy_part(struct replay *r, const char *path)
+{
+    int from = open(path, O_RDONLY | O_CLOEXEC), error = 0;
+    if (from < 0)
+        return fleet_fail(r->a->f, "%s: %s", path, strerror(errno));
+    char *chunk = mem_alloc(CHUNK);
+    ssize_t n = 0;
+    while (!error && fleet_continues(r->a->f) && (n = read(from, chunk, CHUNK)) > 0) {
+        error = file_write_all(r->fd, bytes_of(chunk, (size_t)n));
+        r->size += (uint64_t)n;
+    }
+    if (n < 0)
+        (void)fleet_fail(r->a->f, "%s: %s", path, strerror(errno));
+    mem_free(chunk);
+    (void)close(from);
+    return error ? copy_failed(r, -error) : !fleet_error(r->a->f);
+}
+
+static bool add_part(struct replay *r, const char *path, bool last)
+{
+    uint64_t start = r->size;
+    /* After the time of --until, the parts serve only to complete transactions, so they may be damaged or missing. */
+    r->has_gap |= r->reached_time && (r->whole != r->size || access(path, R_OK) < 0);
+    if (r->has_gap)
+        return true;
+    if (!copy_part(r, path) || (start == 0 && !scan_preamble(r, path)))
+        return false;
+    bool valid = scan_commands(r) && (r->size > start || !strstr(path, ".base.rdb"));
+    /* The copy of a file that was being written can end inside a command. */
+    if (valid && (r->whole == r->size || r->reached_time || (last && r->o->before_flush && r->flushes_n)))
+        return !fleet_error(r->a->f);
+    return fleet_fail(r->a->f, "%s is truncated or damaged after byte %" PRIu64 "; run ouro-check-aof --fix on a copy "
+                               "to keep the commands before that", path, r->whole - start);
+}
+
+static bool add_parts(struct replay *r)
+{
+    struct buf text, error = BUF_INIT(BUF_UNLIMITED);
+    struct aof_manifest m = { 0 };
+    char *copy = mem_strdup(r->name);
+    const char *directory = dirname(copy);
+    bool ok = archive_read_text(r->a, r->name, &text) && (aof_manifest_read(buf_bytes(&text), &m, &error) == 0 ||
+                                                          fleet_fail(r->a->f, "%s: %s", r->name, buf_cstr(&error)));
+    if (ok && aof_manifest_base(&m))
+        ok = add_part(r, archive_path(r->a, directory, aof_manifest_base(&m)->name), !aof_manifest_last(&m));
+    r->cut.limit = r->cut.at; /* A base file cannot be cut. */
+    for (size_t i = 0; ok && i < m.n; i++)
+        if (m.files[i].type == AOF_INCR)
+            ok = add_part(r, archive_path(r->a, directory, m.files[i].name), &m.files[i] == aof_manifest_last(&m));
+    aof_manifest_done(&m);
+    mem_free(copy);
+    buf_done(&text);
+    buf_done(&error);
+    return ok;
+}
+
+/* Moves the cut back to the chosen flush, and returns the databases that it emptied, or NULL if there is no such flush.
+ * Flushes without a write between them count as one. */
+static const bool *choose_flush(struct replay *r)
+{
+    bool *databases = arena_zalloc(&r->a->arena, DATABASES_MAX);
+    const struct flush *chosen = NULL;
+    int count = 0;
+    for (size_t i = r->flushes_n; i-- > 0;) {
+        const struct flush *flush = &r->flushes[i];
+        count += i + 1 == r->flushes_n || flush->writes_before != flush[1].writes_before;
+        if (count != r->o->skip_flushes + 1)
+            continue;
+        chosen = flush;
+        for (int db = 0; db < DATABASES_MAX; db++)
+            databases[db] |= flush->db == db || flush->db == ALL_DATABASES;
+    }
+    if (!chosen) {
+        progress_warn("skipped %s, which contains no %sflush", r->name, count ? "earlier " : "");
+        return NULL;
+    }
+    char text[TIME_TEXT_SIZE];
+    progress_step("Replay %s up to the %s at %s (later writes: %" PRIu64 ")", r->name,
+                  chosen->db == ALL_DATABASES ? "FLUSHALL" : "FLUSHDB",
+                  chosen->time ? time_text(chosen->time, text) : "an unknown time", r->writes - chosen->writes_before);
+    if (count > r->o->skip_flushes + 1)
+        progress_warn("%s also contains an earlier flush, which --skip-flushes %d would undo", r->name,
+                      r->o->skip_flushes + 1);
+    if (chosen->time && r->a->flush_time && llabs(chosen->time - r->a->flush_time) > SAME_ACCIDENT_S)
+        (void)fleet_fail(r->a->f, "the shards were flushed at different times; restore them one at a time");
+    r->a->flush_time = chosen->time;
+    r->cut.at = r->cut.limit = chosen->offset;
+    return databases;
+}
+
+/* ---- The temporary server ---- */
+
+static bool server_failed(struct replay *r)
+{
+    char line[400], reason[sizeof(line)] = "it was killed; use a host with enough free memory for one shard";
+    FILE *log = fopen(archive_path(r->a, r->directory, "log"), "r");
+    while (log && fgets(line, sizeof(line), log)) {
+        const char *warning = strstr(line, " # ");
+        if (strstr(line, "WARNING") || strstr(line, "Server initialized") || (!warning && !strstr(line, "cannot run")))
+            continue;
+        line[strcspn(line, "\n")] = '\0';
+        (void)snprintf(reason, sizeof(reason), "%s", warning ? warning + 3 : line);
+        break;
+    }
+    if (log)
+        (void)fclose(log);
+    return fleet_fail(r->a->f, "a temporary server could not replay %s: %s", r->name, reason);
+}
+
+/* Returns false while the server is starting or loading. */
+static bool try_to_save(struct replay *r, const char *socket)
+{
+    redisContext *c = redisConnectUnix(socket);
+    redisReply *reply = c && !c->err ? redisCommand(c, "SAVE") : NULL;
+    bool answered = reply && reply->str && !strstr(reply->str, "LOADING") && !strstr(reply->str, "BUSY");
+    if (answered && reply->type == REDIS_REPLY_ERROR)
+        (void)server_failed(r);
+    freeReplyObject(reply);
+    redisFree(c);
+    return answered;
+}
+
+/* If memory runs out, the kernel must not kill a real server instead, whose restart could replace the only copy. */
+static void prefer_for_oom_kill(pid_t server)
+{
+    char path[64];
+    (void)snprintf(path, sizeof(path), "/proc/%d/oom_score_adj", (int)server);
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    (void)file_write_all(fd, BYTES("1000"));
+    (void)close(fd);
+}
+
+static bool run_server(struct replay *r)
+{
+    struct bytes config = arena_printf(&r->a->arena,
+                                       "port 0\nunixsocket socket\nsave \"\"\nappendonly yes\nappendfsync no\n"
+                                       "auto-aof-rewrite-percentage 0\nproto-max-bulk-len 4gb\ndatabases %d\n"
+                                       "rdb-skip-unsupported-keys %s\naof-load-skip-failed %s\n", DATABASES_MAX,
+                                       r->o->skip_unsupported ? "yes" : "no", r->o->skip_unsupported ? "yes" : "no");
+    int error = durable_replace(archive_path(r->a, r->directory, "ouro.conf"), config, 0600);
+    int directory = error < 0 ? -1 : open(r->directory, O_PATH | O_CLOEXEC);
+    if (directory < 0)
+        return copy_failed(r, error < 0 ? -error : errno);
+    char socket[64]; /* The real path can be too long for a socket address. */
+    (void)snprintf(socket, sizeof(socket), "/proc/self/fd/%d/socket", directory);
+    pid_t server = scratch_start_server(r->directory, NULL);
+    if (server < 0)
+        (void)fleet_fail(r->a->f, "cannot start a process: %s", strerror(errno));
+    else
+        prefer_for_oom_kill(server);
+    while (fleet_continues(r->a->f) && !try_to_save(r, socket)) {
+        if (waitpid(server, NULL, WNOHANG) == server) {
+            server = -1;
+            (void)server_failed(r);
+        }
+        progress_waiting("a temporary server is replaying the commands");
+        progress_sleep(0.02);
+    }
+    if (server > 0 && kill(server, SIGKILL) == 0)
+        (void)waitpid(server, NULL, 0);
+    (void)close(directory);
+    return !fleet_error(r->a->f);
+}
+
+/* ---- All shards ---- */
+
+static void choose_point(struct replay *r)
+{
+    if (r->o->until && !r->time && (r->writes || r->flushes_n)) {
+        (void)fleet_fail(r->a->f, "%s has no timestamps, because aof-timestamp-enabled was off; --before-flush works "
+                                  "without them", r->name);
+        return;
+    }
+    r->a->cut_at_time |= r->reached_time;
+    const bool *databases = r->o->before_flush ? choose_flush(r) : NULL;
+    r->cut.skipped = r->o->before_flush && !databases;
+    if (r->cut.skipped)
+        return;
+    char text[TIME_TEXT_SIZE];
+    if (!databases)
+        progress_step("Replay %s up to %s", r->name, r->reached_time ? time_text(r->o->until, text) : "its end");
+    struct archive_file *file = archive_add_file(r->a, archive_path(r->a, r->directory, "dump.rdb"));
+    if (file) {
+        file->name = r->name;
+        file->databases = databases;
+    }
+}
+
+static bool open_copy(struct replay *r)
+{
+    r->fd = open(archive_path(r->a, r->directory, "appendonly.aof"), O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    return r->fd >= 0 || copy_failed(r, errno);
+}
+
+bool aof_add(struct archive *a, const char *path, bool is_manifest)
+{
+    if (a->replays_n == FLEET_MAX)
+        return fleet_fail(a->f, "the source has more than %d files", FLEET_MAX);
+    struct replay *r = arena_zalloc(&a->arena, sizeof(*r));
+    *r = (struct replay){ .a = a, .o = &a->f->o->transfer, .name = path, .cut.steps = BUF_INIT(BUF_UNLIMITED) };
+    int error = a->scratch.janitor ? 0 : scratch_create(&a->scratch, "restore");
+    if (error)
+        return copy_failed(r, -error);
+    r->directory = arena_printf(&a->arena, "%s/%d", a->scratch.path, a->replays_n).p;
+    if (mkdir(r->directory, 0700) < 0)
+        return copy_failed(r, errno);
+    if (!open_copy(r))
+        return false;
+    if (is_manifest ? add_parts(r) : add_part(r, path, true))
+        choose_point(r);
+    cut_end_block(&a->cut, NULL);
+    (void)close(r->fd);
+    mem_free(r->flushes);
+    a->replays[a->replays_n++] = r;
+    return !fleet_error(a->f);
+}
+
+static bool read_block(struct replay *r, const struct cut_block *block, struct buf *out)
+{
+    char db[16];
+    int digits = snprintf(db, sizeof(db), "%d", block->db);
+    (void)buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%d\r\n%s\r\n", digits, db);
+    (void)buf_reserve(out, block->end - block->start);
+    for (uint64_t at = block->start; at < block->end;) {
+        ssize_t n = pread(r->fd, out->p + out->n, block->end - at, (off_t)at);
+        if (n <= 0)
+            return copy_failed(r, n < 0 ? errno : EIO);
+        out->n += (size_t)n;
+        at += (uint64_t)n;
+    }
+    return true;
+}
+
+static bool apply_cut(struct replay *r, const struct cut_file *cut)
+{
+    struct buf steps = BUF_INIT(BUF_UNLIMITED);
+    struct cut_block block;
+    bool ok = true;
+    for (size_t at = 0; ok && at < cut->steps.n; at += sizeof(block)) {
+        memcpy(&block, cut->steps.p + at, sizeof(block));
+        ok = read_block(r, &block, &steps);
+    }
+    int error = ftruncate(r->fd, (off_t)cut->at) < 0 ? -errno : file_write_all(r->fd, buf_bytes(&steps));
+    buf_done(&steps);
+    return ok && (!error || copy_failed(r, -error));
+}
+
+static void convert(struct replay *r, const struct cut_file *cut)
+{
+    if (cut->at < r->cut.at)
+        progress_warn("%s: the last %" PRIu64 " bytes of that second are omitted to keep transactions whole", r->name,
+                      r->cut.at - cut->at);
+    if (!open_copy(r))
+        return;
+    if (!cut->skipped && apply_cut(r, cut))
+        (void)run_server(r);
+    if (ftruncate(r->fd, 0) < 0) /* The next shard needs the space. */
+        (void)copy_failed(r, errno);
+    (void)close(r->fd);
+}
+
+/* Without a choice of the point, there is nothing better to restore. */
+static void report_partial(struct archive *a, const struct cut_result *result)
+{
+    const struct transfer_options *o = &a->f->o->transfer;
+    const char *name = a->replays[result->file]->name;
+    if (o->allow_partial || !(o->until || o->before_flush))
+        progress_warn("transactions across shards that may be restored only in part: %zu (see %s)", result->partial,
+                      name);
+    else
+        (void)fleet_fail(a->f, "%zu transaction%s across shards would be restored only in part, because %s has the "
+                               "rest after %s or not at all. Nothing was changed. Use %s, or accept that with "
+                               "--allow-partial", PLURAL(result->partial), name,
+                         o->before_flush ? "its flush" : "that time",
+                         o->before_flush ? "--until with a time before the flushes instead" : "an earlier time");
+}
+
+bool aof_convert_all(struct archive *a)
+{
+    if (!a->replays_n)
+        return true;
+    struct cut_file *cuts = arena_zalloc(&a->arena, (size_t)a->replays_n * sizeof(*cuts));
+    for (int i = 0; i < a->replays_n; i++)
+        cuts[i] = a->replays[i]->cut;
+    struct cut_result result = cut_choose(&a->cut, cuts, !a->f->o->transfer.before_flush);
+    cut_done(&a->cut);
+    if (result.partial)
+        report_partial(a, &result);
+    if (result.completed && !fleet_error(a->f))
+        progress_step("Complete the transactions across shards that were running (%zu)", result.completed);
+    for (int i = 0; i < a->replays_n; i++) {
+        if (!fleet_error(a->f))
+            convert(a->replays[i], &cuts[i]);
+        buf_done(&cuts[i].steps);
+    }
+    a->replays_n = 0;
+    return !fleet_error(a->f);
+}

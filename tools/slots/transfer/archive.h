@@ -1,0 +1,61 @@
+/* The RDB files of a backup or restore. Append-only files are converted to temporary RDB files first. */
+#pragma once
+
+#include "cut.h"
+#include "records.h"
+#include "tools/slots/scratch.h"
+
+#define MANIFEST_NAME   "manifest"
+#define INCOMPLETE_NAME "INCOMPLETE"
+#define SHARD_PREFIX    "ouro-shard-"
+
+struct archive_file {
+    const char *path, *name; /* `name` is for messages. */
+    const char *origin;      /* the address of the master, in a backup */
+    uint8_t claims[SLOTS];   /* enum claim. Keys of other slots are leftovers or unfinished copies of a migration. */
+    const bool *databases;   /* those to restore; NULL means all */
+    bool measured;           /* The next fields are known, and the file must match them. */
+    uint64_t size, checksum, keys;
+};
+
+struct archive {
+    struct fleet *f;
+    struct archive_file *files[FLEET_MAX];
+    int n;
+    bool is_backup; /* It has a manifest. */
+    msec_t time;    /* of the backup */
+    struct keyset libraries;
+    struct keyset users; /* An item's key is the name, and its text is the line of ACL LIST. */
+    uint64_t keys;       /* after a walk */
+    int walks;
+    bool cut_at_time;   /* --until has excluded some writes. */
+    int64_t flush_time; /* of a flush that is being undone, in seconds; 0 if unknown */
+    struct replay *replays[FLEET_MAX]; /* the append-only files that have not been converted yet */
+    int replays_n;
+    struct cut cut;
+    struct scratch scratch;
+    struct arena arena;
+};
+
+/* ---- archive.c ---- */
+
+struct archive *archive_new(struct fleet *);
+void archive_free(struct archive *);
+const char *archive_path(struct archive *, const char *directory, const char *name);
+struct archive_file *archive_add_file(struct archive *, const char *path); /* with all slots; NULL on failure */
+/* Adds a backup, an RDB file, an append-only file, or a directory of those. */
+bool archive_add(struct archive *, const char *path);
+/* Reads and checks all files, and visits each key once. `visit` may be NULL. `activity` is for the progress bar. */
+bool archive_walk(struct archive *, const char *activity, bool (*visit)(void *, const struct record *), void *context);
+bool archive_read_text(struct archive *, const char *path, struct buf *ret_text);
+
+/* ---- manifest.c ---- */
+
+void manifest_format(const struct archive *, struct buf *ret_text);
+bool manifest_read(struct archive *, const char *directory);
+
+/* ---- aof_replay.c ---- */
+
+/* `path` is an AOF manifest or a single file. It finds the point of --until and --before-flush. */
+bool aof_add(struct archive *, const char *path, bool is_manifest);
+bool aof_convert_all(struct archive *); /* The first walk calls it, because the points depend on each other. */

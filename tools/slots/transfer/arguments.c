@@ -1,0 +1,129 @@
+/* See arguments.h. */
+#include "arguments.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "common/num.h"
+#include "tools/slots/options.h"
+
+bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value)
+{
+    while (*(text += strspn(text, ", "))) {
+        if (!isdigit((unsigned char)*text))
+            return false;
+        char *end;
+        long first = strtol(text, &end, 10), last = first;
+        if (*end == '-' && isdigit((unsigned char)end[1]))
+            last = strtol(end + 1, &end, 10);
+        if (last < first || last >= SLOTS)
+            return false;
+        memset(slots + first, value, (size_t)(last - first + 1));
+        text = end;
+    }
+    return true;
+}
+
+bool time_parse(void *to, const char *text)
+{
+    int64_t *seconds = to;
+    if (num_parse_i64(bytes_of_str(text), seconds))
+        return *seconds > 0;
+    struct tm t = { .tm_isdst = -1 }, zone = { 0 };
+    const char *rest = strptime(text, "%Y-%m-%d", &t);
+    rest = rest && (*rest == 'T' || *rest == ' ') ? strptime(rest + 1, "%H:%M:%S", &t) : NULL;
+    bool local = rest && !*rest;
+    if (rest && !local)
+        rest = strptime(rest, " %z", &zone);
+    if (!rest || *rest)
+        return false;
+    int day = t.tm_mday;
+    *seconds = local ? mktime(&t) : timegm(&t) - zone.tm_gmtoff;
+    return *seconds > 0 && t.tm_mday == day;
+}
+
+const char *time_text(int64_t seconds, char text[static TIME_TEXT_SIZE])
+{
+    struct tm t = { 0 };
+    (void)gmtime_r(&(time_t){ seconds }, &t);
+    (void)strftime(text, TIME_TEXT_SIZE, "%Y-%m-%dT%H:%M:%SZ", &t);
+    return text;
+}
+
+enum cli_result transfer_check_command(const struct options *o, const struct cli *cli)
+{
+    const struct transfer_options *t = &o->transfer;
+    if (o->which != COMMAND_BACKUP && t->verify)
+        return cli_error(cli, "--verify is an option of 'backup'; use --dry-run to check without changing anything");
+    if (o->which != COMMAND_RESTORE && (t->match || t->slots || t->until || t->before_flush))
+        return cli_error(cli, "--match, --slots, --until and --before-flush are options of 'restore'");
+    if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan))
+        return cli_error(cli, "--follow, --cutover and --scan are options of 'import'");
+    if (o->which != COMMAND_RESTORE && o->which != COMMAND_IMPORT && (t->keep || t->replace || t->flush))
+        return cli_error(cli, "--keep-existing, --replace and --flush are options of 'restore' and 'import'");
+    return CLI_RUN;
+}
+
+static enum cli_result check_options(struct options *o, const struct cli *cli)
+{
+    struct transfer_options *t = &o->transfer;
+    uint8_t slots[SLOTS];
+    if (o->slot >= 0 || o->keys_per_second > 0 || o->since)
+        return cli_error(cli, "--slot, --since and --keys-per-second are not options of '%s'", o->command);
+    if (t->keep + t->replace + t->flush > 1)
+        return cli_error(cli, "use only one of --keep-existing, --replace and --flush");
+    if (t->flush && (t->match || t->slots || t->before_flush))
+        return cli_error(cli, "--flush deletes all keys, but --match, --slots and --before-flush restore only some");
+    t->follow |= t->cutover;
+    if (t->follow && (t->scan || t->keep || t->replace))
+        return cli_error(cli, "--follow cannot be combined with --scan, --keep-existing or --replace");
+    if (t->skip_flushes && !t->before_flush)
+        return cli_error(cli, "--skip-flushes needs --before-flush");
+    if (t->slots && !slot_ranges_parse(t->slots, slots, 1))
+        return cli_error(cli, "--slots needs a list of slots or ranges, such as 0-99,200");
+    if (t->until > time(NULL))
+        return cli_error(cli, "the time of --until is in the future; a Unix time must be in seconds");
+    t->existing = t->keep ? EXISTING_KEEP : t->replace ? EXISTING_REPLACE : t->flush ? EXISTING_FLUSH : EXISTING_REFUSE;
+    return CLI_RUN;
+}
+
+static bool set_address(struct connection_options *c, const char *text)
+{
+    return strstr(text, "://") ? connection_set_uri(c, text) && !c->db
+                               : !strchr(text, '/') && connection_set_address(c, text);
+}
+
+/* The source never gets the target's password. */
+static bool take_source(struct options *o)
+{
+    struct connection_options *c = &o->transfer.source;
+    (void)connection_set_address(c, "127.0.0.1:6379");
+    c->password = c->password ? c->password : getenv("OURO_SOURCE_AUTH");
+    c->password = c->password && *c->password ? c->password : NULL;
+    c->tls = c->cacert || c->cert || c->sni;
+    c->insecure = o->server.insecure;
+    return set_address(c, o->nodes[0]);
+}
+
+enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
+{
+    if (check_options(o, cli) != CLI_RUN)
+        return CLI_ERROR;
+    const char **operands = cli->operands + 1;
+    int n = cli->operands_n - 1;
+    bool backup = o->which == COMMAND_BACKUP, ok = n > 0;
+    if (ok && !o->server.address_given && !o->transfer.verify) {
+        n--;
+        ok = set_address(&o->server, backup ? *operands++ : operands[n]);
+    }
+    o->nodes_n = n;
+    memcpy(o->nodes, operands, (size_t)n * sizeof(*o->nodes));
+    if (ok && (o->which == COMMAND_RESTORE ? n > 0 : n == 1) && (o->which != COMMAND_IMPORT || take_source(o)))
+        return CLI_RUN;
+    return cli_error(cli, "'%s' needs %s", o->command,
+                     o->transfer.verify            ? "only the directory with --verify"
+                     : backup                      ? "the HOST:PORT of a node, followed by a directory"
+                     : o->which == COMMAND_RESTORE ? "files or directories, followed by the HOST:PORT of a node"
+                                                   : "the HOST:PORT of the source, followed by that of the target");
+}

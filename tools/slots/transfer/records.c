@@ -1,0 +1,140 @@
+/* See records.h. */
+#include "records.h"
+
+#include <inttypes.h>
+#include <time.h>
+
+#include "common/keyslot.h"
+#include "common/log.h"
+#include "common/sha.h"
+#include "common/text.h"
+#include "function_libraries.h"
+#include "server/types/hash.h"
+#include "tools/repair/repair.h"
+
+enum { KEY_OVERHEAD = 16, MEMORY_SAMPLES = 16, KEY_SHOWN = 48 };
+
+struct reading {
+    const struct record_visitor *visitor;
+    struct rdb_reader *reader;
+    uint64_t offset;
+};
+
+/* The decoder allocates entries from a keyspace. This one always stays empty. */
+static struct keyspace *empty_keyspace(void)
+{
+    static const struct ks_config config = { .maxmemory_policy = POLICY_NOEVICTION, .maxmemory_samples = 5 };
+    static struct keyspace *ks;
+    if (!ks) {
+        log_set_level(LOG_LEVEL_NOTHING); /* The log would go to standard output. */
+        ks = ks_new(DATABASES_MAX, &config, &(struct ks_hooks){ 0 });
+    }
+    return ks;
+}
+
+static bool on_key(void *context, int db, const struct entry *e)
+{
+    struct reading *r = context;
+    struct bytes key = entry_key(e);
+    uint64_t offset = rdb_reader_offset(r->reader);
+    const struct record record = { db, (int)key_slot(key), key, entry_expire(e), e, offset - r->offset };
+    r->offset = offset;
+    return r->visitor->visit(r->visitor->context, &record);
+}
+
+static bool on_library(void *context, struct bytes code, char *reason, size_t reason_max)
+{
+    (void)snprintf(reason, reason_max, "it has no name");
+    return libraries_add(((struct reading *)context)->visitor->libraries, code);
+}
+
+static bool on_ledger(void *context, struct bytes records)
+{
+    return buf_append(((struct reading *)context)->visitor->ledger, records) == 0;
+}
+
+bool records_read(struct fleet *f, struct rdb_reader *reader, const char *name, const struct record_visitor *v,
+                  struct rdb_load_report *ret_report)
+{
+    struct reading r = { v, reader, 0 };
+    const struct rdb_load_options options = {
+        .limits = &image_limits,
+        .onto = true,
+        .skip_foreign = f->o->transfer.skip_unsupported,
+        .function = v->libraries ? on_library : NULL,
+        .function_ctx = &r,
+        .ledger = v->ledger ? on_ledger : NULL,
+        .visit = on_key,
+        .ctx = &r,
+    };
+    enum rdb_failure failure = rdb_load(reader, empty_keyspace(), &options, ret_report);
+    if (failure == RDB_FINE || failure == RDB_CANCELLED)
+        return failure == RDB_FINE;
+    return fleet_fail(f, "%s: %s (at byte %" PRIu64 "%s%s)%s", name, ret_report->error.reason, ret_report->error.offset,
+                      ret_report->key[0] ? ", key " : "", ret_report->key,
+                      failure == RDB_FOREIGN ? "; use --skip-unsupported to omit such data" : "");
+}
+
+uint64_t record_memory(const struct record *r)
+{
+    uint64_t base = KEY_OVERHEAD + r->key.n;
+    if (entry_type(r->entry) == TYPE_STRING)
+        return base + entry_string_len(r->entry);
+    struct value_ref ref = entry_collection(r->entry);
+    return base + value_ops(entry_type(r->entry))->memory(ref.object, ref.enc, MEMORY_SAMPLES);
+}
+
+msec_t record_field_expiry(const struct record *r)
+{
+    bool timed = entry_type(r->entry) == TYPE_HASH && hash_has_times(entry_collection(r->entry));
+    return timed ? hash_due(entry_collection(r->entry)) : NO_EXPIRE;
+}
+
+static void value_digest(const struct rdb_value *v, unsigned char ret_digest[DIGEST_SIZE])
+{
+    memset(ret_digest, (int)v->type, DIGEST_SIZE);
+    if (v->type == TYPE_STRING)
+        digest_mix(ret_digest, v->s);
+    else
+        value_ops(v->type)->digest(v->ref.object, v->ref.enc, ret_digest);
+}
+
+void record_digest(const struct record *r, unsigned char ret_digest[DIGEST_SIZE])
+{
+    char scratch[ELEMENT_SCRATCH];
+    struct rdb_value v = { .type = entry_type(r->entry) };
+    if (v.type == TYPE_STRING)
+        v.s = entry_string(r->entry, scratch);
+    else
+        v.ref = entry_collection(r->entry);
+    value_digest(&v, ret_digest);
+}
+
+bool payload_has_digest(struct bytes payload, const unsigned char digest[DIGEST_SIZE])
+{
+    struct bytes body;
+    struct rdb_value v;
+    unsigned char actual[DIGEST_SIZE];
+    if (!rdb_dump_check(payload, false, &body) ||
+        !rdb_dump_load(body, rdb_dump_version(payload), &image_limits, &v, NULL))
+        return false;
+    value_digest(&v, actual);
+    rdb_value_done(&v);
+    return memcmp(actual, digest, DIGEST_SIZE) == 0;
+}
+
+msec_t wall_ms(void)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    return (msec_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+const char *key_text(int db, struct bytes key, char text[static KEY_TEXT_SIZE])
+{
+    struct buf quoted = BUF_INIT(BUF_UNLIMITED);
+    (void)text_quote(&quoted, bytes_of(key.p, key.n < KEY_SHOWN ? key.n : KEY_SHOWN));
+    (void)snprintf(text, KEY_TEXT_SIZE, "%s%s in database %d", buf_cstr(&quoted), key.n > KEY_SHOWN ? "..." : "", db);
+    buf_done(&quoted);
+    return text;
+}

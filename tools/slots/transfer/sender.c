@@ -1,0 +1,365 @@
+/* See sender.h. Each database of a master has its own connection, because writes that are pipelined after a rejected
+ * SELECT would go to the wrong database. */
+#include "sender.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <sys/socket.h>
+
+#include "common/memory/alloc.h"
+
+enum { BATCH_COMMANDS = 16384, BATCH_BYTES = 4 << 20, SEND_BYTES = 32 << 10, READ_BYTES = 256 << 10, IDLE_LINKS = 256 };
+
+struct queued {
+    struct request request;
+    size_t start, size;       /* of the command in the queue's text */
+    size_t key_start, key_n;  /* within the command */
+    bool asking;              /* It was redirected with ASK. */
+};
+
+struct queue {
+    struct buf text;
+    struct queued *items;
+    size_t n, capacity;
+};
+
+struct link {
+    struct member *to;
+    int db;
+    redisContext *c;
+    struct queue queue;
+    size_t sent, offered, answered; /* bytes, bytes and commands of the queue */
+    int64_t nested;                 /* tokens of the last reply that have not been read yet */
+    struct buf in;
+};
+
+struct sender {
+    struct fleet *f;
+    struct link *links;
+    size_t links_n, commands, bytes;
+    struct queue retries;
+    bool rejected, disconnected;
+    char rejection[640];
+};
+
+static struct queued *queue_push(struct queue *q)
+{
+    if (q->n == q->capacity) {
+        q->capacity = q->capacity ? q->capacity * 2 : 64;
+        q->items = mem_realloc(q->items, q->capacity * sizeof(*q->items));
+    }
+    q->text.max = BUF_UNLIMITED;
+    q->items[q->n] = (struct queued){ .start = q->text.n };
+    return &q->items[q->n++];
+}
+
+static void queue_copy(struct queue *to, const struct queue *from, const struct queued *item)
+{
+    struct queued *copy = queue_push(to);
+    *copy = *item;
+    copy->start = to->text.n;
+    (void)buf_append(&to->text, bytes_of(from->text.p + item->start, item->size));
+}
+
+static void queue_done(struct queue *q)
+{
+    buf_done(&q->text);
+    mem_free(q->items);
+}
+
+/* ---- Connections ---- */
+
+struct sender *sender_new(struct fleet *f)
+{
+    struct sender *s = mem_zalloc(sizeof(*s));
+    s->f = f;
+    return s;
+}
+
+static void drop_link(struct sender *s, size_t i)
+{
+    redisFree(s->links[i].c);
+    queue_done(&s->links[i].queue);
+    buf_done(&s->links[i].in);
+    s->links[i] = s->links[--s->links_n];
+}
+
+static void close_links(struct sender *s)
+{
+    while (s->links_n)
+        drop_link(s, s->links_n - 1);
+}
+
+void sender_free(struct sender *s)
+{
+    if (!s)
+        return;
+    close_links(s);
+    queue_done(&s->retries);
+    mem_free(s->links);
+    mem_free(s);
+}
+
+bool sender_was_disconnected(const struct sender *s)
+{
+    return s->disconnected;
+}
+
+static void link_lost(struct sender *s, const struct link *l, const char *why)
+{
+    s->disconnected |= !fleet_error(s->f);
+    (void)fleet_fail(s->f, "%s: lost the connection: %s", l->to->address, why);
+}
+
+/* A server with the directive `timeout` closes idle connections. */
+static bool drop_if_closed(struct sender *s, size_t i)
+{
+    if (s->links[i].queue.n || poll(&(struct pollfd){ s->links[i].c->fd, POLLIN, 0 }, 1, 0) <= 0)
+        return false;
+    drop_link(s, i);
+    return true;
+}
+
+static struct link *link_to(struct sender *s, struct member *m, int db)
+{
+    for (size_t i = 0; i < s->links_n; i++)
+        if (s->links[i].to == m && s->links[i].db == db && !drop_if_closed(s, i))
+            return &s->links[i];
+    redisContext *c = member_connect(m);
+    if (!c) {
+        s->disconnected = true;
+        (void)member_failed(m);
+        return NULL;
+    }
+    if (db) {
+        (void)redisAppendCommand(c, "SELECT %d", db);
+        freeReplyObject(live_reply(s->f->live, c));
+    }
+    if (live_error(s->f->live)) {
+        s->disconnected = c->err != 0;
+        (void)fleet_fail(s->f, "cannot select database %d: %s", db, live_error(s->f->live));
+        redisFree(c);
+        return NULL;
+    }
+    s->links = mem_realloc(s->links, (s->links_n + 1) * sizeof(*s->links));
+    s->links[s->links_n] = (struct link){ .to = m, .db = db, .c = c, .in = BUF_INIT(BUF_UNLIMITED) };
+    return &s->links[s->links_n++];
+}
+
+static void link_send(struct sender *s, struct link *l)
+{
+    l->offered = l->queue.text.n;
+    ssize_t n = send(l->c->fd, l->queue.text.p + l->sent, l->offered - l->sent, MSG_DONTWAIT | MSG_NOSIGNAL);
+    if (n >= 0)
+        l->sent += (size_t)n;
+    else if (errno != EAGAIN && errno != EINTR)
+        link_lost(s, l, strerror(errno));
+}
+
+/* ---- Replies ---- */
+
+static bool has_code(struct bytes error, const char *code)
+{
+    size_t n = strlen(code);
+    return error.n > n && memcmp(error.p, code, n) == 0 && error.p[n] == ' ';
+}
+
+static bool is_temporary(struct bytes error)
+{
+    static const char *const codes[] = { "MOVED",      "ASK",      "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
+                                         "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY" };
+    for (size_t i = 0; i < sizeof(codes) / sizeof(*codes); i++)
+        if (has_code(error, codes[i]))
+            return true;
+    return false;
+}
+
+static void take_reply(struct sender *s, struct link *l, const struct resp_token *t)
+{
+    struct queued *item = &l->queue.items[l->answered++];
+    if (!item->request.done)
+        return;
+    bool temporary = t->kind == '-' && is_temporary(t->text);
+    if (temporary && !s->rejected)
+        (void)snprintf(s->rejection, sizeof(s->rejection), "%s: %.*s", l->to->address, (int)t->text.n, t->text.p);
+    s->rejected |= temporary;
+    if (temporary && !item->request.once) {
+        item->asking = has_code(t->text, "ASK");
+        queue_copy(&s->retries, &l->queue, item);
+    } else {
+        item->request.done(&item->request, bytes_of(l->queue.text.p + item->start + item->key_start, item->key_n), t);
+    }
+}
+
+static bool link_is_waiting(const struct link *l)
+{
+    return l->answered < l->queue.n || l->nested;
+}
+
+static void link_receive(struct sender *s, struct link *l)
+{
+    (void)buf_reserve(&l->in, READ_BYTES);
+    ssize_t n = recv(l->c->fd, l->in.p + l->in.n, READ_BYTES, MSG_DONTWAIT);
+    if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
+        link_lost(s, l, n ? strerror(errno) : "the server closed it");
+    l->in.n += n > 0 ? (size_t)n : 0;
+    size_t at = 0;
+    for (struct resp_token t; link_is_waiting(l); at += t.used) {
+        enum resp_read_status status = resp_read(bytes_of(l->in.p + at, l->in.n - at), SIZE_MAX / 2, &t);
+        if (status == RESP_READ_ERROR)
+            link_lost(s, l, "invalid reply");
+        if (status != RESP_READ_TOKEN)
+            break;
+        if (l->nested)
+            l->nested--;
+        else
+            take_reply(s, l, &t);
+        l->nested += t.kind == '*' && !t.null ? t.n : 0;
+    }
+    if (at)
+        buf_consume(&l->in, at);
+}
+
+/* Sends all queued commands and reads their replies. */
+static bool exchange(struct sender *s)
+{
+    struct pollfd *fds = mem_zalloc((s->links_n + 1) * sizeof(*fds));
+    for (double heard = progress_now(); fleet_continues(s->f);) {
+        const struct link *waiting = NULL;
+        for (size_t i = 0; i < s->links_n; i++) {
+            const struct link *l = &s->links[i];
+            waiting = link_is_waiting(l) ? l : waiting;
+            fds[i] = (struct pollfd){ .fd = link_is_waiting(l) ? l->c->fd : -1,
+                                      .events = l->sent < l->queue.text.n ? POLLIN | POLLOUT : POLLIN };
+        }
+        if (!waiting)
+            break;
+        if (poll(fds, s->links_n, 100) > 0)
+            heard = progress_now();
+        else if (progress_now() - heard > FLEET_TIMEOUT_S)
+            link_lost(s, waiting, "timed out");
+        for (size_t i = 0; i < s->links_n; i++) {
+            if (fds[i].revents & ~POLLOUT)
+                link_receive(s, &s->links[i]);
+            if (fds[i].revents & POLLOUT)
+                link_send(s, &s->links[i]);
+        }
+    }
+    mem_free(fds);
+    for (size_t i = 0; i < s->links_n; i++) {
+        struct link *l = &s->links[i];
+        l->sent = l->offered = l->answered = l->queue.n = l->queue.text.n = 0;
+    }
+    s->commands = s->bytes = 0;
+    return !fleet_error(s->f);
+}
+
+static struct member *importer_of(const struct fleet *f, int slot)
+{
+    for (int i = 0; i < f->marks_n; i++)
+        if (f->marks[i].slot == slot && f->marks[i].at == f->owner[slot] && !f->marks[i].importing)
+            return f->marks[i].peer;
+    return NULL;
+}
+
+static void requeue(struct sender *s)
+{
+    for (size_t i = 0; i < s->retries.n; i++) {
+        const struct queued *item = &s->retries.items[i];
+        struct member *importer = item->asking ? importer_of(s->f, item->request.slot) : NULL;
+        struct link *l = link_to(s, importer ? importer : s->f->owner[item->request.slot], item->request.db);
+        if (!l)
+            break;
+        if (importer) {
+            (void)queue_push(&l->queue);
+            (void)buf_append_str(&l->queue.text, "*1\r\n$6\r\nASKING\r\n");
+        }
+        queue_copy(&l->queue, &s->retries, item);
+    }
+    s->retries.n = s->retries.text.n = 0;
+}
+
+bool sender_drain(struct sender *s)
+{
+    double start = progress_now();
+    for (int round = 0; exchange(s) && s->rejected; round++) {
+        s->rejected = false;
+        if (round && progress_now() - start > s->f->o->wait_s)
+            return fleet_fail(s->f, "gave up after %d s: %s", s->f->o->wait_s, s->rejection);
+        if (round)
+            progress_waiting(s->rejection);
+        progress_sleep(round < 20 ? 0.01 * round : 0.2);
+        if (fleet_wait(s->f, s->f->o->wait_s, masters_serve, NULL))
+            requeue(s);
+    }
+    return !fleet_error(s->f);
+}
+
+/* ---- Commands ---- */
+
+static void put_line_end(struct buf *b)
+{
+    b->p[b->n++] = '\r';
+    b->p[b->n++] = '\n';
+}
+
+/* Also reserves room for `n` bytes and a line end. */
+static void put_header(struct buf *b, char kind, size_t n)
+{
+    (void)buf_reserve(b, n + NUM_I64_MAX + 8);
+    b->p[b->n++] = kind;
+    b->n += num_format_i64(b->p + b->n, (int64_t)n);
+    put_line_end(b);
+}
+
+bool sender_add(struct sender *s, const struct request *r, int argc, const struct bytes *argv, int key)
+{
+    if (s->links_n > IDLE_LINKS + (size_t)s->f->n && sender_drain(s))
+        close_links(s);
+    struct link *l = fleet_error(s->f) ? NULL : link_to(s, s->f->owner[r->slot], r->db);
+    if (!l)
+        return false;
+    struct queued *item = queue_push(&l->queue);
+    struct buf *text = &l->queue.text;
+    put_header(text, '*', (size_t)argc);
+    for (int i = 0; i < argc; i++) {
+        put_header(text, '$', argv[i].n);
+        if (i == key)
+            item->key_start = text->n - item->start;
+        (void)buf_append(text, argv[i]);
+        put_line_end(text);
+    }
+    item->request = *r;
+    item->key_n = argv[key].n;
+    item->size = text->n - item->start;
+    s->bytes += item->size;
+    if (text->n - l->offered >= SEND_BYTES) /* The servers work while the batch is being filled. */
+        link_send(s, l);
+    return (++s->commands < BATCH_COMMANDS && s->bytes < BATCH_BYTES) || sender_drain(s);
+}
+
+static void on_replicated(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    const struct member *m = r->context;
+    (void)key;
+    if (reply->kind != ':' || reply->n < r->number)
+        progress_warn("not all replicas of %s have confirmed the keys yet", m->address);
+}
+
+bool sender_replicate(struct sender *s, int ms)
+{
+    if (!sender_drain(s))
+        return false;
+    for (size_t i = s->links_n; i-- > 0;) {
+        if (drop_if_closed(s, i))
+            continue;
+        struct link *l = &s->links[i];
+        int replicas = 0;
+        EACH_MEMBER(s->f, m)
+            replicas += m->master == l->to && info_is(m->info, "master_link_status", "up");
+        queue_push(&l->queue)->request =
+            (struct request){ .done = on_replicated, .context = l->to, .once = true, .number = replicas };
+        (void)buf_printf(&l->queue.text, "WAIT %d %d\r\n", replicas, ms);
+    }
+    return sender_drain(s);
+}

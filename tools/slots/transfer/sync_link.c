@@ -1,0 +1,124 @@
+/* See sync_link.h. */
+#include "sync_link.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+
+enum { READ_BYTES = 256 << 10, REPLY_MAX = 4096 };
+
+static bool sync_fail(struct sync_link *l, const char *why)
+{
+    (void)snprintf(l->error, sizeof(l->error), "cannot replicate from %s: %.320s", l->master->address, why);
+    return false;
+}
+
+static bool offer(struct sync_link *l, const char *option, const char *value)
+{
+    redisReply *r = redisCommand(l->c, "REPLCONF %s %s", option, value);
+    bool accepted = r && r->type != REDIS_REPLY_ERROR;
+    freeReplyObject(r);
+    return accepted;
+}
+
+bool sync_open(struct sync_link *l, struct member *m, unsigned flags)
+{
+    l->master = m;
+    l->state = SYNC_REQUESTED;
+    l->in = BUF_INIT(BUF_UNLIMITED);
+    if (!(l->c = member_connect(m)))
+        return sync_fail(l, m->error);
+    (void)offer(l, "capa", "psync2");
+    /* The master chooses the RDB version by this. */
+    (void)offer(l, "version", info_find(m->info, "valkey_version") ? "9.0.0" : "7.2.4");
+    if (flags & SYNC_ONLY_SNAPSHOT)
+        (void)offer(l, "rdb-only", "1");
+    if (offer(l, "rdb-no-delay", "1") || !(flags & SYNC_AT_ONCE))
+        (void)offer(l, "capa", "eof");
+    return !l->c->err || sync_fail(l, l->c->errstr);
+}
+
+void sync_close(struct sync_link *l)
+{
+    redisFree(l->c);
+    l->c = NULL;
+    buf_done(&l->in);
+}
+
+static bool send_command(struct sync_link *l, const char *name, const char *argument, long long number)
+{
+    int done = 0;
+    (void)redisAppendCommand(l->c, "%s %s %lld", name, argument, number);
+    return (redisBufferWrite(l->c, &done) == REDIS_OK && done) || sync_fail(l, "lost the connection");
+}
+
+bool sync_request(struct sync_link *l, bool resume)
+{
+    l->heard_at = progress_now();
+    return send_command(l, "PSYNC", resume ? l->replid : "?", resume ? l->offset + 1 : -1);
+}
+
+bool sync_acknowledge(struct sync_link *l)
+{
+    return send_command(l, "REPLCONF", "ACK", l->offset);
+}
+
+void sync_keep_alive(struct sync_link *l)
+{
+    (void)send(l->c->fd, "\n", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+}
+
+static bool take_line(struct sync_link *l, const char *line)
+{
+    int at = 0;
+    if (l->state == SYNC_REQUESTED && sscanf(line, "+FULLRESYNC %40s %n", l->replid, &at) == 1) {
+        l->offset = strtoll(line + at, NULL, 10);
+        l->state = SYNC_STARTED;
+    } else if (l->state == SYNC_REQUESTED && strncmp(line, "+CONTINUE", strlen("+CONTINUE")) == 0) {
+        (void)sscanf(line, "+CONTINUE %40s", l->replid);
+        l->state = SYNC_STREAM;
+    } else if (l->state == SYNC_STARTED && line[0] == '$') {
+        if (sscanf(line, "$EOF:%40s", l->mark) != 1)
+            l->size = strtoull(line + 1, NULL, 10);
+        l->state = SYNC_SNAPSHOT;
+    } else if (line[0]) { /* Empty lines keep the connection alive. */
+        l->forbidden = strncmp(line, "-ERR", 4) == 0 || strncmp(line, "-NOPERM", 7) == 0;
+        return sync_fail(l, line + (line[0] == '-'));
+    }
+    return true;
+}
+
+bool sync_receive(struct sync_link *l, int ms)
+{
+    if (ms)
+        sync_wait(l, 1, ms);
+    (void)buf_reserve(&l->in, READ_BYTES);
+    ssize_t n = recv(l->c->fd, l->in.p + l->in.n, READ_BYTES, MSG_DONTWAIT);
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return progress_now() - l->heard_at < SYNC_SILENCE_S || sync_fail(l, "timed out");
+    if (n <= 0)
+        return sync_fail(l, n ? strerror(errno) : "it closed the connection; see its log");
+    l->in.n += (size_t)n;
+    l->heard_at = progress_now();
+    while (l->state < SYNC_SNAPSHOT) {
+        char *end = memchr(l->in.p, '\n', l->in.n);
+        if (!end)
+            return l->in.n < REPLY_MAX || sync_fail(l, "invalid reply");
+        *end = '\0';
+        l->in.p[strcspn(l->in.p, "\r")] = '\0';
+        if (!take_line(l, l->in.p))
+            return false;
+        buf_consume(&l->in, (size_t)(end + 1 - l->in.p));
+    }
+    return true;
+}
+
+void sync_wait(const struct sync_link *links, int n, int ms)
+{
+    struct pollfd fds[FLEET_MAX];
+    for (int i = 0; i < n; i++)
+        fds[i] = (struct pollfd){ .fd = links[i].c ? links[i].c->fd : -1, .events = POLLIN };
+    (void)poll(fds, (nfds_t)n, ms);
+}

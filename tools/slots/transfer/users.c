@@ -1,0 +1,89 @@
+/* See users.h. */
+#include "users.h"
+
+#include "common/memory/alloc.h"
+
+bool users_read(struct member *m, struct keyset *set)
+{
+    redisReply *list = member_ask(m, "ACL LIST");
+    if (!list)
+        return false;
+    for (size_t i = 0; i < list->elements; i++) {
+        const char *line = list->element[i]->str, *name = line ? strchr(line, ' ') : NULL;
+        struct keyset_item *user = name ? keyset_add(set, 0, bytes_of(name + 1, strcspn(name + 1, " "))) : NULL;
+        if (user && !user->text.n)
+            user->text = arena_copy(&set->arena, bytes_of_str(line));
+    }
+    freeReplyObject(list);
+    return true;
+}
+
+void users_collect(struct fleet *f, struct keyset *set)
+{
+    EACH_MASTER(f, m) {
+        if (!users_read(m, set))
+            progress_warn("cannot read the ACL users: %s", m->error);
+    }
+}
+
+bool users_define(struct member *m, struct bytes line)
+{
+    char *copy = mem_zalloc(line.n + 1), *rest;
+    struct bytes *words = mem_alloc((line.n + 3) * sizeof(*words));
+    int n = 1;
+    memcpy(copy, line.p, line.n);
+    for (char *word = strtok_r(copy, " ", &rest); word; word = strtok_r(NULL, " ", &rest)) {
+        words[n++] = bytes_of_str(word);
+        if (n == 3)
+            words[n++] = BYTES("reset");
+    }
+    words[0] = BYTES("ACL");
+    words[1] = BYTES("SETUSER"); /* in place of "user" */
+    bool ok = member_try_words(m, n, words) || fleet_fail(m->fleet, "cannot create a user: %s", m->error);
+    mem_free(words);
+    mem_free(copy);
+    return ok;
+}
+
+bool users_save(struct member *m)
+{
+    return member_try(m, "ACL SAVE") || (strstr(m->error, "not configured") && member_try(m, "CONFIG REWRITE"));
+}
+
+static void restore_on(struct member *m, const struct keyset *set, bool create, struct keyset *reported)
+{
+    struct keyset present = { 0 };
+    bool changed = false;
+    if (!users_read(m, &present)) {
+        if (create)
+            (void)fleet_fail(m->fleet, "cannot create users: %s", m->error);
+        return;
+    }
+    for (size_t i = 0; i < set->n; i++) {
+        struct bytes name = set->items[i].key;
+        if (keyset_find(&present, 0, name))
+            continue;
+        bool first = !keyset_add(reported, 0, name)->number++;
+        if (first && create)
+            progress_step("Create the user %.*s", (int)name.n, name.p);
+        else if (first)
+            progress_warn("the target lacks the user %.*s, which --users would create", (int)name.n, name.p);
+        if (create && !m->fleet->o->dry_run)
+            changed |= users_define(m, set->items[i].text);
+    }
+    if (changed && !users_save(m))
+        progress_warn("the new users will be lost at the next restart: %s", m->error);
+    keyset_clear(&present);
+}
+
+bool users_restore(struct fleet *f, const struct keyset *set, bool create)
+{
+    struct keyset reported = { 0 };
+    if (create && !set->n)
+        progress_warn("--users has no effect, because the source lists no users");
+    EACH_MEMBER(f, m)
+        if (set->n)
+            restore_on(m, set, create, &reported);
+    keyset_clear(&reported);
+    return !fleet_error(f);
+}
