@@ -86,11 +86,18 @@ groups:
           summary: "{{ $labels.instance }} is the only member of its shard, so no replica can take over"
 
       - alert: OuroClusterDown
-        expr: redis_cluster_state == 0 or redis_cluster_slots_fail > 0
+        expr: redis_cluster_state == 0 or redis_cluster_slots_fail > 0 or ouro_cluster_unavailable_slots > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reports that the cluster is not serving all slots"
+
+      - alert: OuroClusterDegraded
+        expr: ouro_cluster_health{state="degraded"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports that the cluster is degraded; run ouro-slots status for the reasons"
 
       - alert: OuroHeavySlot
         expr: ouro_slot_heaviest_ratio{by="cpu"} > 0.5 and on(instance) rate(redis_active_time_main_thread_seconds_total[5m]) > 0.5
@@ -100,7 +107,7 @@ groups:
           summary: "One slot causes {{ $value | humanizePercentage }} of the load on {{ $labels.instance }}; more masters will not help"
 
       - alert: OuroFinding
-        expr: ouro_doctor_finding{severity="error"} == 1
+        expr: ouro_doctor_finding{severity="error"} == 1 or ouro_doctor_finding{check=~"placement|same-host"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:

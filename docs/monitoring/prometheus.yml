@@ -1,4 +1,4 @@
-# Prometheus scrapes every node of a deployment; see docs/metrics.md.
+# Prometheus scrapes every node of a deployment; see docs/monitoring.md.
 global:
   scrape_interval: 15s
 
