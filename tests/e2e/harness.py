@@ -333,7 +333,9 @@ class Server:
                     s.sendall(b"PING\r\n\n")
                     reply = s.recv(8)
                 if reply == b"-LOADING" and "--key-load-delay" not in self.args:
-                    return self.info("persistence")["loading"] == "0"
+                    with self.raw() as c:   # INFO may be renamed.
+                        text = c.cmd("INFO", "persistence")
+                    return isinstance(text, bytes) and b"\nloading:0" in text
                 return reply[:1] in (b"+", b"-")
             except (OSError, Closed):
                 return False

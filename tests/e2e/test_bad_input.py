@@ -160,25 +160,31 @@ def test_globs_that_explode_in_naive_matchers(shared, raw):
 
 def test_maxmemory_in_the_middle_of_a_pipeline(server):
     """What fits is done, what does not is refused, reads and deletes go on: request by request."""
+    def pipelined(requests):
+        """Input that the server has read ahead counts toward maxmemory, so each pipeline is much smaller than the limit."""
+        replies = []
+        for first in range(0, len(requests), 30):
+            batch = requests[first:first + 30]
+            c.send(b"".join(map(encode, batch)))
+            replies += [c.read() for _ in batch]
+        return replies
+
     with server.raw() as c:
         base = int(server.info("memory")["used_memory"])
         server.config_set("maxmemory", base + (4 << 20))
         n, value = 2000, "x" * 10000
-        c.send(b"".join(encode(["SET", "k%d" % i, value]) for i in range(n)) + encode(["GET", "k0"]) +
-               encode(["DEL", *("k%d" % i for i in range(n))]) + encode(["SET", "after", "v"]))
-        replies = [c.read() for _ in range(n)]
+        keys = ["k%d" % i for i in range(n)]
+        *replies, read, deleted, after = pipelined([["SET", key, value] for key in keys] +
+                                                   [["GET", "k0"], ["DEL", *keys], ["SET", "after", "v"]])
         stored = replies.count(b"OK")
         assert 200 < stored < 500, stored
         assert set(replies) == {b"OK", "OOM command not allowed when used memory > 'maxmemory'."}
-        assert c.read() == value.encode()
-        assert c.read() == stored
-        assert c.read() == b"OK"
-        c.send(encode(["MULTI"]) + b"".join(encode(["SET", "m%d" % i, value]) for i in range(n)) + encode(["EXEC"]))
-        replies = [c.read() for _ in range(n + 1)]
+        assert (read, deleted, after) == (value.encode(), stored, b"OK")
+        replies = pipelined([["MULTI"], *(["SET", key, value] for key in keys), ["EXEC"]])
         # Requests behind the first refusal are not kept, so there may be room to answer QUEUED again.
         refused = replies.index("OOM command not allowed when used memory > 'maxmemory'.")
         assert 200 < refused < 500, "what is queued takes memory, too"
-        assert c.read().startswith("EXECABORT Transaction discarded because of")
+        assert replies[-1].startswith("EXECABORT Transaction discarded because of")
         assert c.cmd("DBSIZE") == 1 and c.cmd("SET", "after", "w") == b"OK"
 
 
